@@ -146,7 +146,8 @@ type WindowView[K, V any] struct {
 }
 
 // WindowedTable is [App.Table] for a windowed aggregation. Its store has all windows that are still retained, also closed ones
-// and, with OnWindowClose, open ones.
+// and, with OnWindowClose, open ones. If it has slices of time (see [topology.Merger]), a query first reads all slices of its
+// windows into memory, and then merges them.
 func (a *App) WindowedTable[K, V any](of topology.Queryable[topology.WindowedKey[K], V]) *WindowView[K, V] {
 	return &WindowView[K, V]{newStoreView(a, of, "WindowedTable")}
 }
@@ -293,11 +294,16 @@ func (v *storeView[K, V]) get(ctx context.Context, key K, opts []QueryOption) (e
 		return e, false, err
 	}
 	req.To, req.Limit = append(slices.Clip(req.From), 0), 1
-	page, err := q.Page(ctx, req)
-	if err != nil || len(page.Rows) == 0 {
-		return e, false, err
+	if v.rows.Kind() == state.Window { // the store may have slices
+		req.Key, req.OneKey = query.KeyPart(state.Window, req.From), true
 	}
-	return v.entry(page.Rows[0])
+	for r, err := range q.Rows(ctx, req, []int32{req.Task.Partition}) {
+		if err != nil {
+			return e, false, err
+		}
+		return v.entry(r)
+	}
+	return e, false, nil
 }
 
 func (v *storeView[K, V]) entry(r query.Row) (e Entry[K, V], found bool, err error) {
@@ -332,16 +338,8 @@ func (v *storeView[K, V]) scan(ctx context.Context, req query.Request, o queryOp
 			partitions = append(partitions, p)
 		}
 	}
-	var readers []*query.Reader
-	for _, p := range partitions {
-		req.Task = plan.TaskID{SubTopology: v.sub, Partition: p}
-		readers = append(readers, q.Reader(req))
-	}
-	for {
-		r, more, err := query.NextRow(ctx, readers, o.reverse)
-		if err == nil && !more {
-			return
-		}
+	req.Task.SubTopology = v.sub
+	for r, err := range q.Rows(ctx, req, partitions) {
 		var e Entry[K, V]
 		found := false
 		if err == nil {

@@ -4,9 +4,11 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/app/slicing"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/aggregate"
@@ -201,10 +203,12 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 	}
 	rows.key = windowedSerde(spec.Key, g.windows)
 	op.node.Stamped = a.stepIn != nil
+	format := plan.NewRowFormat(spec.Key, spec.Aggregate)
+	format.Merge = aggregate.MergeEncoded(spec.Aggregate, merge)
 	rows.node = op.addCode(run.Code{
 		Compile: func(i *run.Instance, n *graph.Node) any { return window.Windowed(spec, i, n) },
 		Combine: aggregate.Combine(spec.Key, spec.Aggregate, spec.Step, spec.StepIn, spec.Windows),
-		Rows:    plan.NewRowFormat(spec.Key, spec.Aggregate),
+		Rows:    format,
 	})
 	encodable[K, V](g.out)
 	g.aggregations, g.out.t.windows[rows.node] = append(g.aggregations, rows.node), g.windows
@@ -216,7 +220,7 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 //go:noinline
 func mergerOf[K, V, A any](t *Topology, name string, a aggregator[K, V, A], w Windows, o *options) aggregate.Merger[K, V, A] {
 	merge, _ := o.merger.(func(A, A) A)
-	t.checkMerger(name, a.traits, w, o.merger, merge != nil, reflect.TypeFor[A]())
+	t.checkMerger(name, a.traits, w, o, merge != nil, reflect.TypeFor[A]())
 	if merge == nil {
 		return a.merge
 	}
@@ -224,15 +228,15 @@ func mergerOf[K, V, A any](t *Topology, name string, a aggregator[K, V, A], w Wi
 }
 
 // checkMerger reports a [Merger] that is missing, useless or has the wrong type.
-func (t *Topology) checkMerger(name string, a traits, w Windows, merger any, fits bool, aggregates reflect.Type) {
-	switch {
+func (t *Topology) checkMerger(name string, a traits, w Windows, o *options, fits bool, aggregates reflect.Type) {
+	switch merger := o.merger; {
 	case merger == nil && a.kind == "aggregate" && w.kind == sessionWindows:
 		t.mistake(name, "a record can join two sessions: set the function that combines their aggregates, %s, with Merger", aggregates)
 	case merger == nil:
 	case a.ready:
 		t.mistake(name, "%s needs no Merger: remove it", strings.ToUpper(string(a.kind[:1]))+string(a.kind[1:]))
-	case w.kind == slidingWindows:
-		t.mistake(name, "sliding windows do not use a Merger: remove it")
+	case w.kind == slidingWindows && !o.onClose:
+		t.mistake(name, "sliding windows use a Merger only with OnWindowClose: add that option, or remove the Merger")
 	case !fits:
 		t.mistake(name, "Merger has a %T, but the aggregates are %s: give it a func(%[2]s, %[2]s) %[2]s that is not nil", merger, aggregates)
 	}
@@ -251,6 +255,7 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 	}
 	n, retention := &op.node, max(o.retention, w.retention())
 	timing := w.run(retention)
+	sliced := n.Mergeable && o.onClose && w.kind != sessionWindows && w.advance < w.size
 	n.Mergeable = n.Mergeable && w.kind == timeWindows // the bounds of other windows depend on each record
 	n.Behind = timing.Behind
 	n.Past, n.Time, n.Needs = prop.InWindows, prop.Watermark, prop.Transactions
@@ -268,5 +273,9 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 		n.Store.Kind, n.Store.WindowSize = state.Session, 0
 	}
 	n.Routing.Owner = stores.TableOwner(n.Store.Kind)
+	if sliced {
+		n.Windows.Sliced, n.Layout, n.Routing.Owner = true, "slices", window.SliceOwner
+		n.Store.Retention = run.Total(retention, time.Duration(slicing.Reach(n.Windows))*time.Millisecond)
+	}
 	return op, rows, timing
 }

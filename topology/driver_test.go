@@ -228,6 +228,12 @@ func (f *fakeTask) Approach(_ *plan.Record, eventTime int64) plan.Turn {
 	return plan.Turn{Time: max(f.streamTime, eventTime)}
 }
 
+// These make it a plan.CallContext, which work needs that yields to a commit.
+func (f *fakeTask) Calling(int64)   {}
+func (f *fakeTask) Start(plan.Call) { panic("the driver runs no calls") }
+func (f *fakeTask) Block(bool)      {}
+func (f *fakeTask) WakeAt(int64)    {}
+
 func (f *fakeTask) Passed(int64)  {}
 func (f *fakeTask) Latest() int64 { return f.streamTime }
 
@@ -266,7 +272,7 @@ type fakeStore struct {
 	values        map[string][]byte
 	gets, puts    int
 	deletes, cuts int
-	scans         int
+	scans, bytes  int
 }
 
 func newFakeStore() *fakeStore { return &fakeStore{values: map[string][]byte{}} }
@@ -279,6 +285,7 @@ func (s *fakeStore) Get(dst, key []byte) ([]byte, bool, error) {
 
 func (s *fakeStore) Put(key, value []byte, _ int64) error {
 	s.puts++
+	s.bytes += len(key) + len(value)
 	if _, found := s.values[string(key)]; !found {
 		i, _ := slices.BinarySearch(s.keys, string(key))
 		s.keys = slices.Insert(s.keys, i, string(key))
@@ -289,6 +296,7 @@ func (s *fakeStore) Put(key, value []byte, _ int64) error {
 
 func (s *fakeStore) Delete(key []byte, _ int64) error {
 	s.deletes++
+	s.bytes += len(key)
 	delete(s.values, string(key))
 	if i, found := slices.BinarySearch(s.keys, string(key)); found {
 		s.keys = slices.Delete(s.keys, i, i+1)

@@ -177,7 +177,7 @@ type MergerOption interface {
 	WindowOption
 }
 
-// Merger sets the function that combines two aggregates into the aggregate of all their records. It has two uses.
+// Merger sets the function that combines two aggregates into the aggregate of all their records. It has three uses.
 //
 // Behind [Stream.GroupBy] it makes Reduce and Aggregate faster. Each task then aggregates its own records of a key until the next
 // commit, and writes only the result to the repartition topic. That also spreads the work for a hot key over all tasks. Count
@@ -191,6 +191,11 @@ type MergerOption interface {
 //
 // The function that adds a record gets most records without their passing through a serde, so the serde must return them as they
 // were. If their key or value has a field with a tag such as json:"-", they therefore stay single too.
+//
+// With hopping or sliding windows and [OnWindowClose], a record is added once, to its slice of time, and not to each of its windows.
+// A window is merged from slices when it closes, so long windows cost no more than short ones. Count does this by itself, too. If
+// a merge fails and [OnError] drops records, the results of the affected windows are dropped and counted. A deploy cannot change a
+// store from whole windows to slices, or back.
 //
 // With sessions, [WindowedGroup.Aggregate] needs it when a record joins two of them. The first argument is then the aggregate of
 // the earlier session.

@@ -31,7 +31,8 @@ func Identity[V any](v V) V { return v }
 // NaN and infinities have the same effect as with the operator +.
 //
 // Integers never wrap around. If a sum on the way to the result does not fit into N, the record fails, see [OnError]. If the policy
-// drops such records, Sum takes its input in order, so that it drops the same ones in each run.
+// drops such records, Sum takes its input in order, so that it drops the same ones in each run. In windows that are merged
+// from slices (see [Merger]), the result of a window can fail instead.
 func (g *Grouped[K, V]) Sum[N Number](name string, f func(V) N, opts ...TableOption) *Table[K, N] {
 	if isFloat[N]() {
 		return &Table[K, N]{resultsOf[K](aggregateByKey(g.out, name, totalling[K]("sum", f), collect(opts)), sumOf[N], nil)}

@@ -32,7 +32,7 @@ func (t *Topology) routings(g *graph.Graph, part *graph.SubTopology) map[string]
 		if index := n.IndexStore(); index != nil && n.TTL.MS != 0 {
 			all[index.Name] = t.routing(g, n, timers.IndexOwner)
 		} else if index != nil {
-			all[index.Name] = t.routing(g, n, window.BoundsOwner)
+			all[index.Name] = t.routing(g, n, window.IndexOwner)
 		}
 	}
 	return all

@@ -213,7 +213,7 @@ func TestSessionMistakes(t *testing.T) {
 	want := `topology: 6 mistakes in the program:
 	operator "unmerged": a record can join two sessions: set the function that combines their aggregates, int64, with Merger
 	operator "typed": Merger has a func(int32, int32) int32, but the aggregates are int64: give it a func(int64, int64) int64 that is not nil
-	operator "needless": sliding windows do not use a Merger: remove it
+	operator "needless": sliding windows use a Merger only with OnWindowClose: add that option, or remove the Merger
 	operator "short": the retention is 5ms: it must be at least gap plus grace, 10ms
 	operator "gapless": the gap between sessions is 0s: it must be whole milliseconds, and at least one
 	operator "graceless": the grace is -1ns: it must be whole milliseconds, and not negative`

@@ -36,7 +36,7 @@ type Windows struct {
 func Tumbling(size time.Duration) Windows { return Windows{size: size, advance: size} }
 
 // Hopping returns windows of a size that start at multiples of advance since the Unix epoch. Each record
-// belongs to size/advance windows.
+// belongs to size/advance windows. If these are many, see [Merger] for how to add it only once.
 func Hopping(size, advance time.Duration) Windows { return Windows{size: size, advance: advance} }
 
 // Session returns windows of activity. Records of a key that are at most gap apart belong to one session.
@@ -48,7 +48,7 @@ func Session(gap time.Duration) Windows { return Windows{kind: sessionWindows, s
 
 // Sliding returns windows for all combinations of records of a key that are at most difference apart
 // (KIP-450). One window ends with each record, and one starts behind it. A window lasts from its Start to
-// Start plus difference, both included.
+// Start plus difference, both included. If a window has many records, see [Merger] for how to add each only once.
 func Sliding(difference time.Duration) Windows {
 	return Windows{kind: slidingWindows, size: difference}
 }

@@ -134,6 +134,12 @@ const (
 	SessionGapExclusive Name = "session-gap-exclusive"
 	// SlidingWindowMissing: a record that is out of order gets no sliding window for the records behind it.
 	SlidingWindowMissing Name = "sliding-window-missing"
+	// SliceTakesLateRecord: a record that is late for some of its windows is added to the slice of the records that are in time.
+	SliceTakesLateRecord Name = "slice-takes-late-record"
+	// PiecesOverlap: what is merged of three or more slices counts from one window too early.
+	PiecesOverlap Name = "pieces-overlap"
+	// PieceRepeatsWindow: after a restart, a key whose slices have not changed gets its latest result again.
+	PieceRepeatsWindow Name = "piece-repeats-window"
 	// DistinctForgetsAtStart: after a restart, Distinct reads only the later of its two windows.
 	DistinctForgetsAtStart Name = "distinct-forgets-at-start"
 	// RowLivesTooLong: a row expires a millisecond after its time-to-live.

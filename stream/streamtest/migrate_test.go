@@ -53,7 +53,11 @@ var keepers = map[string]func(*payments, keeping) *payments{
 	},
 	"tumbling windows": inWindows(topology.Tumbling(time.Minute)),
 	"sliding windows":  inWindows(topology.Sliding(time.Minute)),
-	"sessions":         inWindows(topology.Session(time.Minute)),
+	"slices": func(in *payments, k keeping) *payments {
+		windows := in.GroupByKey().Window(topology.Hopping(time.Minute, time.Second))
+		return windows.Reduce("sums", payment.plus, topology.Merger(payment.plus), topology.OnWindowClose(), k.option).DropWindow()
+	},
+	"sessions": inWindows(topology.Session(time.Minute)),
 	"top": func(in *payments, k keeping) *payments {
 		byAmount := func(a, b payment) int { return cmp.Compare(a.Amount, b.Amount) }
 		sums := in.GroupByKey().Window(topology.Tumbling(5*time.Second)).Reduce("sums", payment.plus, k.option, topology.OnWindowClose())

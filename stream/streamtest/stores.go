@@ -1,11 +1,14 @@
 package streamtest
 
 import (
+	"bytes"
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/slicing"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
@@ -17,6 +20,8 @@ import (
 type view[K, V any] struct {
 	driver *Driver
 	rows   statekey.Reader[K, V]
+	// slices is nil unless the rows are slices.
+	slices *slicing.Store
 }
 
 // newView returns a view of the store of an operator. key returns the serde of its keys, which include the windows.
@@ -37,7 +42,7 @@ func newView[K, V any](d *Driver, operator string, kind state.Kind, key func(sta
 					value = migrated
 				}
 			}
-			return view[K, V]{d, statekey.ReaderOf(statekey.NewRows(spec, key(spec), value))}
+			return view[K, V]{d, statekey.ReaderOf(statekey.NewRows(spec, key(spec), value)), slicing.Of(sub, spec.Name)}
 		}
 	}
 	d.t.Fatalf("streamtest: the topology has no store %q", operator)
@@ -82,6 +87,12 @@ func (v view[K, V]) get(key K) (V, bool) {
 	v.driver.t.Helper()
 	return findKey(v, key, func(s *changelog.Store, raw []byte) (value V, found bool, err error) {
 		stored, found, err := s.Get(nil, raw)
+		if start, _, _ := statekey.SplitWindowKey(raw); v.slices != nil {
+			err = v.eachWindow(s, start, start, func(key, row []byte) bool {
+				stored, found = row, bytes.Equal(key, raw)
+				return !found
+			})
+		}
 		if err == nil && found {
 			_, value, _, found, err = v.rows.Decode(raw, stored)
 		}
@@ -101,15 +112,41 @@ func (v view[K, V]) scan(f func(raw []byte, key K, value V, timestamp int64, fou
 	}
 	for _, s := range v.stores() {
 		var failed error
-		err := s.Scan(from, to, false, func(raw, stored []byte) bool {
+		each := func(raw, stored []byte) bool {
 			key, value, timestamp, found, err := v.rows.Decode(raw, stored)
 			if failed = err; err == nil {
 				f(raw, key, value, timestamp, found)
 			}
 			return err == nil
-		})
-		v.driver.must(cmp.Or(err, failed))
+		}
+		if v.slices != nil {
+			v.driver.must(v.eachWindow(s, 0, math.MaxInt64-1, each))
+		} else {
+			v.driver.must(s.Scan(from, to, false, each))
+		}
+		v.driver.must(failed)
 	}
+}
+
+// eachWindow calls f with the rows of the windows that start from one time to another, until it returns false. The store has slices.
+func (v view[K, V]) eachWindow(s *changelog.Store, from, to int64, f func(key, row []byte) bool) error {
+	var rows []slicing.Row
+	low, high := v.slices.Range(from, to)
+	scanErr := s.Scan(low, high, false, func(key, row []byte) bool {
+		rows = append(rows, slicing.Row{Key: bytes.Clone(key), Value: bytes.Clone(row)})
+		return true
+	})
+	retained, err := v.slices.Retained(s)
+	q := slicing.Query{Store: v.slices}
+	if err := cmp.Or(scanErr, err, q.Add(rows, retained)); err != nil {
+		return err
+	}
+	for r, err := range q.Between(from, to, false) {
+		if err != nil || !f(r.Key, r.Value) {
+			return err
+		}
+	}
+	return nil
 }
 
 // Entry is a key of a store with its value.

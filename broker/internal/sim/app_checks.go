@@ -140,7 +140,7 @@ func (a *streamApp) compare(what string, got, want results) {
 func (a *streamApp) checkStores(t *worker.Task) {
 	for i, spec := range t.Sub.Stores {
 		sliding := slices.ContainsFunc(t.Sub.Operators, func(o plan.Operator) bool {
-			return o.Store == spec.Name && o.Windows != nil && o.Windows.Kind == plan.SlidingWindows
+			return o.Store == spec.Name && o.Windows != nil && o.Windows.Kind == plan.SlidingWindows && !o.Windows.Sliced
 		})
 		a.checkStore(t.Stores[i].Engine(), spec, t.ID, sliding)
 	}
@@ -183,7 +183,7 @@ func firstLive(rows results, spec state.Spec, sliding bool) int64 {
 	now, clockRow := int64(-1), string(statekey.WindowKey(nil, -1, nil))
 	for key, values := range rows {
 		if strings.HasPrefix(key, clockRow) {
-			now = int64(binary.BigEndian.Uint64([]byte(values[0])))
+			now = max(now, int64(binary.BigEndian.Uint64([]byte(values[0]))))
 		}
 	}
 	first := now - spec.Retention.Milliseconds()

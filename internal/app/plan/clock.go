@@ -15,7 +15,8 @@ type TTL struct {
 }
 
 // Some stores have a second one with their rows in another order: by timestamp for a time-to-live, and by key for sessions
-// and sliding windows. IndexSuffix follows the name of the first store in its name, and IndexFormat is the format of its keys.
+// and sliding windows. That of a store with slices has what was merged of them. IndexSuffix follows the name of the first store in
+// its name, and IndexFormat is the format of its keys.
 const (
 	IndexSuffix = "-index"
 	IndexFormat = "index"

@@ -167,9 +167,14 @@ func (c *comparison) store(was, now *ManifestStore) {
 		c.changed(class, now.Operator, topic, fmt.Sprintf("store %q: %s", now.Name, what), a, b, do)
 	}
 	changed(Safe, "the operator's name", was.Operator, now.Operator, "")
-	if was.Layout == now.Layout {
+	switch {
+	case was.Layout == now.Layout:
 		changed(Safe, "the kind of its operator", was.KindLabel, now.KindLabel, "")
-	} else {
+	case was.Windows != nil && now.Windows != nil && was.Windows.Sliced != now.Windows.Sliced:
+		rows := map[bool]string{false: "whole windows", true: "slices of time"}
+		changed(Incompatible, "the content of its rows", rows[was.Windows.Sliced], rows[now.Windows.Sliced],
+			"hopping and sliding windows are stored as slices if they have OnWindowClose and a Merger or a ready aggregate: undo the change, "+reset)
+	default:
 		c.add(Incompatible, now.Operator, was.Changelog,
 			fmt.Sprintf("store %q: the kind of its operator changed from %s to %s", now.Name, was.KindLabel, now.KindLabel), reset)
 	}
@@ -187,7 +192,7 @@ func (c *comparison) store(was, now *ManifestStore) {
 	default:
 		storeWindows(was, now, reset, changed)
 	}
-	if was.Windows != nil && now.Windows != nil && was.Windows.OnClose && !now.Windows.OnClose {
+	if was.Windows != nil && now.Windows != nil && was.Windows.OnClose && !now.Windows.OnClose && !was.Windows.Sliced {
 		c.add(Safe, now.Operator, was.Changelog, fmt.Sprintf("store %q: it no longer emits windows when they close", now.Name),
 			"an open window that gets no further record would never be emitted, so the app starts only if no window is open")
 		c.found[len(c.found)-1].forgetsWaiting = true
@@ -230,7 +235,9 @@ func storeWindows(was, now *ManifestStore, reset string, changed func(class Clas
 	} else {
 		changed(Safe, "the grace", duration(a.GraceMS), duration(b.GraceMS), "")
 	}
-	changed(Safe, "the retention", duration(was.RetentionMS), duration(now.RetentionMS), "")
+	if a.Sliced == b.Sliced { // slices are kept longer than windows
+		changed(Safe, "the retention", duration(was.RetentionMS), duration(now.RetentionMS), "")
+	}
 }
 
 // partitioners finds stores whose rows are in the partitions that producers with another partitioner chose.

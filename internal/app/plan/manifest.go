@@ -143,6 +143,8 @@ type Windows struct {
 	// OnClose is set if results are emitted once, when their window closes. For a join it concerns the
 	// records without a partner.
 	OnClose bool `json:"on_close,omitempty"`
+	// Sliced is set if the store has slices of time, from which the windows are merged. See package slicing.
+	Sliced bool `json:"sliced,omitempty"`
 	// IdleMS is the time without records after which windows close by the clock.
 	IdleMS int64 `json:"idle_ms,omitempty"`
 	// Calendar is set for calendar windows, except in a manifest that was decoded.

@@ -61,6 +61,8 @@ type RowFormat struct {
 	Key, Value func([]byte) string
 	// ParseKey is the inverse of Key. It takes strings literally, because many ids begin with "0x".
 	ParseKey func(string) ([]byte, error)
+	// Merge combines two encoded aggregates of a store with slices. It returns nil for a null aggregate.
+	Merge func(a, b []byte) ([]byte, error)
 }
 
 // NewRowFormat returns the format of rows with these serdes.

@@ -171,6 +171,8 @@ type Sample struct {
 // Rows is a page of the rows of a store.
 type Rows struct {
 	Rows []Row `json:"rows"`
+	// Slices is set if the rows are not windows, but the slices of time from which these are merged.
+	Slices bool `json:"slices,omitempty"`
 	// Next is the parameter "cursor" for the next page, or "" at the end. A page before the end can be empty.
 	Next string `json:"next,omitempty"`
 }

@@ -73,6 +73,8 @@ type step struct {
 	name string
 	// form has the choices that are left of How.Form.
 	form int
+	// inPlace is set for an aggregation whose functions change their arguments.
+	inPlace bool
 }
 
 // choose returns a number below n. All are 0 in the plainest form.

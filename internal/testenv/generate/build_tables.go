@@ -1,6 +1,7 @@
 package generate
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 	"time"
@@ -22,7 +23,7 @@ type (
 type numbers[T any] struct {
 	// text converts them. Each reader does that itself, which keeps the order of the readers.
 	text func() T
-	// write builds a To, which needs no conversion.
+	// write builds a To, which needs no conversion. It can be nil.
 	write func(to *step)
 }
 
@@ -125,11 +126,32 @@ func (s *step) foldRecord(a string, r *record) (string, error) {
 func plus(a, b string) string  { return model.Text(model.Parse(a) + model.Parse(b)) }
 func minus(a, b string) string { return model.Text(model.Parse(a) - model.Parse(b)) }
 
+// tally is an aggregate that its functions change in place.
+type tally struct{ Sum string }
+
+// take changes both of its arguments, so an aggregate that two windows share gives wrong results.
+func (t *tally) take(other *tally) *tally {
+	t.Sum, other.Sum = plus(t.Sum, other.Sum), "1000000"
+	return t
+}
+
+func (s *step) foldInPlace(t *tally, r *record) (_ *tally, err error) {
+	t = cmp.Or(t, new(tally))
+	t.Sum, err = s.foldRecord(t.Sum, r)
+	return t, err
+}
+
 func (s *step) aggregate() {
 	var opts []any
 	kind, cogroup := s.Windows.Kind, len(s.In) > 1
-	if s.Fold == model.Total && (kind == model.Session || kind != model.Sliding && (kind != "" || !cogroup) && s.choose(4) < 3) {
-		opts = append(opts, topology.Merger(plus))
+	allowed := (kind != model.Sliding || s.Windows.OnClose) && (kind != "" || !cogroup)
+	if s.Fold == model.Total && (kind == model.Session || allowed && s.choose(4) < 3) {
+		s.inPlace = (kind == model.Hopping || kind == model.Sliding) && !cogroup && s.choose(2) == 0
+		if s.inPlace {
+			opts = append(opts, topology.Merger((*tally).take))
+		} else {
+			opts = append(opts, topology.Merger(plus))
+		}
 	}
 	if s.How.AnyOrder {
 		opts = append(opts, topology.AnyOrder())
@@ -186,6 +208,9 @@ func (s *step) aggregateInWindows(more []any) {
 		g = in.windowedTable().Rewindow(s.windows())
 	}
 	switch s.side = g.Late; {
+	case s.inPlace:
+		t := g.AggregateRecord(s.name, s.foldInPlace, opts...)
+		s.windowedNumbers = &numbers[*windowedTable]{text: func() *windowedTable { return t.MapValues(func(t *tally) string { return t.Sum }) }}
 	case s.Fold == model.Count:
 		s.windowedNumbers = windowedNumbersOf(g.Count(s.name, opts...))
 	case s.Fold == model.Sum && s.choose(2) == 0:
@@ -279,7 +304,7 @@ func (s *step) joinTables(in, other *table) *table {
 }
 
 func (s *step) onWindowedTable() {
-	if n := s.from(0).windowedNumbers; n != nil && s.Op == model.To {
+	if n := s.from(0).windowedNumbers; n != nil && n.write != nil && s.Op == model.To {
 		n.write(s)
 		return
 	}

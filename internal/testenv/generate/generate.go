@@ -342,9 +342,12 @@ func (g *generator) aggregate(windowed bool) model.Step {
 		w.Kind = pick(g, model.Days, model.Days, model.Weeks, model.Months)
 	case w.Kind == model.Hopping:
 		w.Advance = g.span(1, 5, 5, 10, 20)
-		w.Size = w.Advance*pick[int64](g, 1, 1, 1, 2, 3) + g.sometimes(8, 2)
+		w.Size = w.Advance*pick[int64](g, 1, 1, 1, 1, 2, 3, 5, 12) + g.sometimes(6, 2)
 	default:
 		w.Size = g.span(1, 4, 10)
+		if w.Kind == model.Sliding && w.OnClose && g.oneIn(3) {
+			w.Size *= 7
+		}
 	}
 	s.Windows, s.Grace = w, g.span(0, 0, 4, 15)
 	return s

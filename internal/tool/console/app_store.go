@@ -16,6 +16,7 @@ type storeData struct {
 	appHead
 	Store   storeRow     `json:"store"`
 	Rows    []status.Row `json:"rows"`
+	Slices  bool         `json:"slices,omitempty"`
 	Next    string       `json:"next,omitempty"`
 	Mistake string       `json:"-"`
 }
@@ -40,7 +41,7 @@ func storePage(ctx context.Context, r *request) (any, error) {
 	for _, p := range a.answering() {
 		if s := a.graph.Store(name); s != nil && p.status.Store(name) != nil { // it asks the other processes for their rows
 			rows, err := r.browse(ctx, p.Process, name)
-			d := storeData{appHead: a.appHead, Store: storeRow{Store: *s}, Rows: rows.Rows[:min(len(rows.Rows), rowsPerPage)], Next: rows.Next}
+			d := storeData{appHead: a.appHead, Store: storeRow{Store: *s}, Rows: rows.Rows[:min(len(rows.Rows), rowsPerPage)], Slices: rows.Slices, Next: rows.Next}
 			d.Mistake, err = r.mistake(err)
 			return d, err
 		}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/slicing"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/state"
@@ -38,7 +39,9 @@ type browsing struct {
 	spec     state.Spec
 	format   *plan.RowFormat
 	calendar *plan.Calendar
-	request  Request
+	// slices is nil unless the rows are slices. They are shown as they are, because a page of windows would need all of them.
+	slices  *slicing.Store
+	request Request
 	// key is encoded, and nil for all keys. prefix applies to the text of keys.
 	key    []byte
 	prefix string
@@ -71,6 +74,7 @@ func newBrowsing(p *plan.Physical, parameters url.Values) (*browsing, error) {
 			continue
 		}
 		b := &browsing{sub: sub, spec: sub.Stores[at], format: sub.RowFormat(name), prefix: parameters.Get("prefix"), to: math.MaxInt64 - 1}
+		b.slices = slicing.Of(sub, name)
 		for _, o := range sub.Operators {
 			if o.Store == name && o.Windows != nil {
 				b.calendar = o.Windows.Calendar
@@ -113,6 +117,9 @@ func (b *browsing) narrow() {
 	case kind.Expires(): // the latest windows first
 		req.Reverse, req.OneKey, req.Key = true, b.key != nil, b.key
 		req.From, req.To = statekey.WindowKey(nil, max(0, b.from-b.spec.WindowSize.Milliseconds()), nil), statekey.WindowKey(nil, b.to+1, nil)
+		if b.slices != nil {
+			req.From, req.To = b.slices.Range(b.from, b.to)
+		}
 		if kind == state.Session {
 			req.To = statekey.WindowKey(nil, math.MaxInt64, nil)
 		}
@@ -148,7 +155,7 @@ func (b *browsing) requestOf(partition int32) Request {
 }
 
 func (b *browsing) read(ctx context.Context, q *Service) (status.Rows, error) {
-	out := status.Rows{Rows: []status.Row{}}
+	out := status.Rows{Rows: []status.Row{}, Slices: b.slices != nil}
 	if b.from > b.to {
 		return out, nil
 	}
@@ -186,6 +193,9 @@ func (b *browsing) show(r Row) (out status.Row, matches bool) {
 		end := first + b.spec.WindowSize.Milliseconds()
 		if b.calendar != nil {
 			end = b.calendar.Window(first).End
+		} else if b.slices != nil {
+			_, first, key, valid = slicing.SplitKey(r.Key)
+			end = first + slicing.Step(b.slices.Windows)
 		}
 		out.WindowStart, out.WindowEnd, last = &first, &end, end-1
 	case state.Session:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/progress"
+	"github.com/leatlog/leat/internal/app/slicing"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/report"
@@ -46,6 +47,8 @@ type Request struct {
 	After []progress.Position `json:",omitempty"`
 	// Here is true if other processes must not be asked.
 	Here bool `json:"-"`
+	// slices is set by the process that answers, if the rows of the store are slices.
+	slices *slicing.Store
 }
 
 // Row is an encoded row of a store.
@@ -65,6 +68,8 @@ type Page struct {
 	// Clock is the row of statekey.VersionClockKey. It has the time of a versioned store, which determines the versions that
 	// are too old.
 	Clock []byte `json:"clock,omitempty"`
+	// Retained is the result of slicing.Store.Retained for a store with slices.
+	Retained int64 `json:"retained,omitempty"`
 }
 
 // local answers a request from a task of this process.
@@ -90,6 +95,7 @@ func (q *Service) local(ctx context.Context, req Request) (Page, error) {
 			return Page{}, fmt.Errorf("%w: task %s lacks input that is %v old, and MaxStaleness is %v", ErrStale, req.Task, age.Round(time.Millisecond), req.MaxStaleness)
 		}
 	}
+	req.slices = slicing.Of(t.Sub, req.Store)
 	p, err := readPage(t.Engines[store], t.Sub.Stores[store].Kind, req)
 	switch {
 	case errors.Is(err, state.ErrClosed): // the task has just left
@@ -120,6 +126,9 @@ func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
 			return Page{}, err
 		}
 		p.Clock = clock
+	}
+	if req.slices != nil {
+		req.Key, _ = statekey.VersionPrefix(statekey.VersionKey(nil, req.Key, 0))
 	}
 	size := 0
 	limit := max(1, min(req.Limit, PageRows))
@@ -161,12 +170,25 @@ func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
 			p.Next = append(last[:len(last):len(last)], 0)
 		}
 	}
-	return p, nil
+	var err error
+	if req.slices != nil {
+		p.Retained, err = req.slices.Retained(engine)
+	}
+	return p, err
+}
+
+// split returns the time at the start of a key of the store, and what follows it of the user's key.
+func (req *Request) split(kind state.Kind, key []byte) (time, part []byte) {
+	part = KeyPart(kind, key)
+	if time = key[:len(key)-len(part)]; req.slices != nil {
+		part, _ = statekey.VersionPrefix(part)
+	}
+	return time, part
 }
 
 // wants reports whether the request includes a row.
 func (req *Request) wants(kind state.Kind, key []byte) bool {
-	if req.OneKey && !bytes.Equal(KeyPart(kind, key), req.Key) {
+	if _, part := req.split(kind, key); req.OneKey && !bytes.Equal(part, req.Key) {
 		return false
 	}
 	if kind == state.Session {
@@ -178,10 +200,11 @@ func (req *Request) wants(kind state.Kind, key []byte) bool {
 
 // seek returns the limit at which to continue after a row of another key.
 func (req *Request) seek(kind state.Kind, key []byte) []byte {
-	part := KeyPart(kind, key)
-	at := bytes.Clone(key[:len(key)-len(part)])
-	order := bytes.Compare(part, req.Key)
+	time, part := req.split(kind, key)
+	at, order := bytes.Clone(time), bytes.Compare(part, req.Key)
 	switch {
+	case req.Reverse && order > 0 && req.slices != nil: // behind the times that follow the key
+		return append(append(at, req.Key...), 0x80)
 	case req.Reverse && order > 0: // the key in the same window, which the limit includes
 		return append(append(at, req.Key...), 0)
 	case req.Reverse:

@@ -60,6 +60,9 @@ func (l *Lag) Current() int64 {
 	return plan.NoTime
 }
 
+// Passed returns the greatest event time that the current record has [Lag.Reached].
+func (l *Lag) Passed() int64 { return min(l.at.Stamp.Time, l.Current()) }
+
 // Reached reports whether the current record is late for everything that closes at an event time.
 func (l *Lag) Reached(eventTime int64) bool {
 	return l.at.Stamp.Time >= eventTime && l.Current() >= eventTime

@@ -1,6 +1,7 @@
 package aggregate
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -13,8 +14,8 @@ import (
 // the aggregate is a zero value.
 type Step[K, V, A any] func(aggregate A, found bool, r *run.Record[K, V]) (A, error)
 
-// Merger combines two aggregates: those of two sessions that record r joins, the earlier one first, or a total and a partial
-// aggregate.
+// Merger combines two aggregates: those of two sessions that record r joins, the earlier one first, a total and a partial
+// aggregate, or two slices of a window.
 type Merger[K, V, A any] func(a, b A, r *run.Record[K, V]) (A, error)
 
 // ErrUnchanged is the error of a [Step] that leaves the aggregate as it is.
@@ -133,4 +134,23 @@ func ForTask[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *g
 		}
 	}
 	return spec
+}
+
+// MergeEncoded returns plan.RowFormat.Merge.
+//
+//go:noinline
+func MergeEncoded[K, V, A any](values run.Serde[A], merge Merger[K, V, A]) func(a, b []byte) ([]byte, error) {
+	null := run.NullCheck[A]()
+	return func(a, b []byte) (_ []byte, err error) {
+		defer run.RecoverTo(&err)
+		x, xErr := values.Decode(a)
+		y, yErr := values.Decode(b)
+		if err = cmp.Or(xErr, yErr); err != nil {
+			return nil, err
+		}
+		if x, err = merge(x, y, nil); err != nil || null.IsNull(x) {
+			return nil, err
+		}
+		return values.Append([]byte{}, x)
+	}
 }

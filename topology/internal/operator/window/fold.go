@@ -24,8 +24,8 @@ type fold struct {
 	// step adds the record to the aggregate of from, which is nil for the first record of a window. It puts the result
 	// into to, which may be the same cell, and reports whether it is not null. After an error, to keeps its value.
 	step func(to, from stores.AnyCell) (present bool, err error)
-	// merge puts the combined aggregates of two sessions into to.
-	merge func(to, earlier, later stores.AnyCell) error
+	// merge puts the combined aggregates of two sessions or slices into to, and reports whether that is not null.
+	merge func(to, earlier, later stores.AnyCell) (present bool, err error)
 	// copy copies an aggregate, so that changing the copy does not change the original.
 	copy func(to, from stores.AnyCell) error
 	// move assigns an aggregate, clears it in from, and reports whether it is not null.
@@ -93,9 +93,10 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 			to.(*stores.Cell[K, A]).Value = value
 			return !null.IsNull(value), nil
 		},
-		merge: func(to, earlier, later stores.AnyCell) (err error) {
-			to.(*stores.Cell[K, A]).Value, err = merge(earlier.(*stores.Cell[K, A]).Value, later.(*stores.Cell[K, A]).Value, r)
-			return err
+		merge: func(to, earlier, later stores.AnyCell) (present bool, err error) {
+			target := to.(*stores.Cell[K, A])
+			target.Value, err = merge(earlier.(*stores.Cell[K, A]).Value, later.(*stores.Cell[K, A]).Value, r)
+			return !null.IsNull(target.Value), err
 		},
 		copy: func(to, from stores.AnyCell) (err error) {
 			to.(*stores.Cell[K, A]).Value, err = copyOf(from.(*stores.Cell[K, A]).Value)
@@ -128,6 +129,9 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 // record with these bytes of its key.
 func newWindowAggregation(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) (*stores.EventClock, func(raw []byte, timestamp int64) error) {
 	switch {
+	case n.Windows.Sliced:
+		a := newSlicedAggregation(i, n, w, f)
+		return &a.cache.Clock, a.process
 	case w.Sessions:
 		a := &sessionAggregation{fold: f, spans: newSpans(i, n, w, f), gap: w.Size}
 		return &a.spans.clock, a.process

@@ -1,22 +1,42 @@
 package window
 
 import (
-	"bytes"
-
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/slicing"
+	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// BoundsOwner is the plan.RowOwner of the second store of sessions and sliding windows, see [spilledSpans].
-func BoundsOwner(key, row []byte) (plan.Owner, error) {
-	if bounds, ok := bytes.CutPrefix(key, []byte{'b'}); ok {
-		return stores.SizedKey(bounds, row)
+// IndexOwner is the plan.RowOwner of the second store of an aggregation in windows, see [spilledSpans] and pieces.go.
+func IndexOwner(key, row []byte) (plan.Owner, error) {
+	if len(key) > 0 {
+		switch key[0] {
+		case horizonKey[0], positionRow:
+			return plan.Owner{All: true}, nil
+		case 'b':
+			return stores.SizedKey(key[1:], row)
+		case currentRow:
+			return run.KeyAfter(key, 1)
+		case pieceRow, endRow:
+			if p, err := parsePiece(key); err == nil {
+				return plan.Owner{Key: run.NotNil([]byte(p.key))}, nil
+			}
+		}
 	}
-	if !bytes.Equal(key, horizonKey) {
+	return plan.Owner{}, plan.ErrRowLayout
+}
+
+// SliceOwner is the plan.RowOwner of a store with slices.
+func SliceOwner(key, _ []byte) (plan.Owner, error) {
+	if start, _, _ := statekey.SplitWindowKey(key); start == stores.ClockRowStart {
+		return plan.Owner{All: true}, nil
+	}
+	_, _, own, ok := slicing.SplitKey(key)
+	if !ok {
 		return plan.Owner{}, plan.ErrRowLayout
 	}
-	return plan.Owner{All: true}, nil
+	return plan.Owner{Key: own}, nil
 }
 
 // SuppressionOwner is the plan.RowOwner of [Suppress].

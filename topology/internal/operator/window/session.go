@@ -89,7 +89,7 @@ func (a *sessionAggregation) aggregate(to stores.AnyCell) error {
 			from = p.cell
 			continue
 		}
-		if err := a.merge(to, from, p.cell); err != nil {
+		if _, err := a.merge(to, from, p.cell); err != nil {
 			return run.Wrap("merge sessions", err)
 		}
 		from = to

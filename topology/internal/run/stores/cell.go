@@ -38,6 +38,9 @@ type CellType struct {
 	appendValue            func(dst []byte, from AnyCell) ([]byte, error)
 }
 
+// KeyText returns the key of a cell for an error message.
+func (t *CellType) KeyText(c AnyCell) string { return run.KeyText(t.key(c)) }
+
 // NewCellType returns the operations on cells with these serdes.
 //
 //go:noinline

@@ -68,17 +68,22 @@ func (r *Rows) Decode(to AnyCell, stored []byte) (timestamp int64, err error) {
 	return int64(binary.BigEndian.Uint64(stored)), nil
 }
 
-// Put writes the value of a cell and returns the size of its row.
-func (r *Rows) Put(rowKey []byte, c AnyCell, timestamp int64) (size int, err error) {
-	row := binary.BigEndian.AppendUint64(r.ValueBuf[:0], uint64(timestamp))
-	if row, err = r.Cells.appendValue(row, c); err != nil {
-		return 0, &run.RowError{Key: run.KeyText(r.Cells.key(c)), Err: run.Wrap("the result does not encode", err)}
+// Encode returns the row for the value of a cell. It is valid until the next use of ValueBuf.
+func (r *Rows) Encode(c AnyCell, timestamp int64) (row []byte, err error) {
+	if row, err = r.Cells.appendValue(binary.BigEndian.AppendUint64(r.ValueBuf[:0], uint64(timestamp)), c); err != nil {
+		return nil, &run.RowError{Key: r.Cells.KeyText(c), Err: run.Wrap("the result does not encode", err)}
 	}
-	r.ValueBuf = row
-	if len(row) >= run.LargeRow {
-		if err := r.checkSize(row, c); err != nil {
-			return 0, err
-		}
+	if r.ValueBuf = row; len(row) >= run.LargeRow {
+		err = r.checkSize(row, c)
+	}
+	return row, err
+}
+
+// Put writes the value of a cell and returns the size of its row, which it leaves in ValueBuf.
+func (r *Rows) Put(rowKey []byte, c AnyCell, timestamp int64) (size int, err error) {
+	row, err := r.Encode(c, timestamp)
+	if err != nil {
+		return 0, err
 	}
 	if err := r.readBack(c, row[TimestampSize:]); err != nil {
 		return 0, err
@@ -126,10 +131,10 @@ func (r *Rows) checkSize(row []byte, c AnyCell) error {
 	switch size, limit := r.I.Ctx.RowSize(r.name, row); {
 	case limit == 0 || size <= limit/2:
 	case size > limit:
-		return &run.RowError{Key: run.KeyText(r.Cells.key(c)), Err: tooLarge(size, limit)}
+		return &run.RowError{Key: r.Cells.KeyText(c), Err: tooLarge(size, limit)}
 	default:
 		r.I.Ctx.Warn(r.Operator, fmt.Errorf("the result of key %s has %d bytes and is written completely at each change: it fails above %d bytes, so store less in it or use several keys",
-			run.KeyText(r.Cells.key(c)), size, limit))
+			r.Cells.KeyText(c), size, limit))
 	}
 	return nil
 }

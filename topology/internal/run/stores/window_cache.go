@@ -96,10 +96,23 @@ func (c *WindowCache) list() error {
 	return err
 }
 
+// Settle writes an entry if it is dirty, and returns its row, or nil if it has none. The row is valid until the next call.
+func (c *WindowCache) Settle(e *Entry) (row []byte, err error) {
+	switch {
+	case e.Dirty:
+		if _, err = c.Write(e); e.Present {
+			row = c.ValueBuf
+		}
+	case e.Present:
+		row, err = c.Encode(e.Cell, e.Timestamp)
+	}
+	return row, c.Broken(err)
+}
+
 // DropFirst removes the first page, whose window is closed.
 func (c *WindowCache) DropFirst() {
 	p := c.Pages[0]
-	c.Pages = slices.Delete(c.Pages, 0, 1)
+	c.Pages[0], c.Pages = nil, c.Pages[1:]
 	if c.last == p {
 		c.last = nil
 	}

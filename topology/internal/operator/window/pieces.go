@@ -1,0 +1,315 @@
+package window
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/timers"
+)
+
+// This file keeps the pieces of a [slicedAggregation]. They are in its second store, and in memory as far as they fit:
+//
+//	| 'p' | first (8) | key, escaped (n) | last (8) | serial (8) |  ->  row of the piece
+//	| 'e' | the same                                             |  ->  empty: a current piece may have ended before first
+//	| 'c' | key (n) |                                               ->  | last (8) | row of the current piece |
+//	| 's' |                                                         ->  | next serial (8) | start (8) | key (n) |
+//
+// The last row has the window and the key of the latest result. Only sliding windows have the two kinds before it.
+const (
+	pieceRow    = 'p'
+	endRow      = 'e'
+	currentRow  = 'c'
+	positionRow = 's'
+)
+
+// piece is an aggregate that counts in the windows of a key that start from first to last.
+type piece struct {
+	first int64
+	key   string
+	last  int64
+	// serial tells apart the pieces that are equal otherwise, so that writing one never needs a read.
+	serial uint64
+	// row is like that of a slice, and never changes. It is empty for a null aggregate. See also [failedRow].
+	row []byte
+	// storedAt is the value of first under which the store has the piece, or notStored. pending is its index in the list of such pieces.
+	storedAt int64
+	pending  int
+}
+
+const (
+	notStored = -1
+	// pieceBytes is roughly the memory of a piece without its key and row.
+	pieceBytes = 112
+)
+
+func (p *piece) Before(other *piece) bool { return p.compare(other) < 0 }
+
+func (p *piece) compare(other *piece) int {
+	if p.first != other.first {
+		return cmp.Compare(p.first, other.first)
+	}
+	if order := strings.Compare(p.key, other.key); order != 0 {
+		return order
+	}
+	return cmp.Or(cmp.Compare(p.last, other.last), cmp.Compare(p.serial, other.serial))
+}
+
+func (p *piece) weight() int { return pieceBytes + len(p.key) + len(p.row) }
+
+// parsePiece is the inverse of [pieceQueue.rowKey].
+func parsePiece(rowKey []byte) (*piece, error) {
+	if end := len(rowKey) - 8; end > 1 {
+		first, rest, _ := statekey.SplitWindowKey(rowKey[1:end])
+		if key, last, ok := statekey.SplitVersionKey(nil, rest); ok {
+			return &piece{first: first, key: string(key), last: last, serial: binary.BigEndian.Uint64(rowKey[end:]), storedAt: first}, nil
+		}
+	}
+	return nil, plan.ErrRowLayout
+}
+
+// pieceQueue has pieces in the order of their first windows and keys. Those before the horizon are in memory, and reach the store
+// only if they are still there at a commit. The others are only in the store.
+type pieceQueue struct {
+	i     *run.Instance
+	store state.Store
+	tag   byte
+	// heap is empty only if the whole queue is. horizon is nil if it has all pieces.
+	heap         timers.MinHeap[*piece]
+	horizon      *piece
+	pending      []*piece
+	bytes, limit int
+	keyBuf       []byte
+}
+
+// rowKey returns the key of a piece in the store, with another first window. It is valid until the next call.
+func (q *pieceQueue) rowKey(p *piece, first int64) []byte {
+	q.keyBuf = statekey.VersionKey(statekey.WindowKey(append(q.keyBuf[:0], q.tag), first, nil), []byte(p.key), p.last)
+	q.keyBuf = binary.BigEndian.AppendUint64(q.keyBuf, p.serial)
+	return q.keyBuf
+}
+
+// head returns the first piece, or nil.
+func (q *pieceQueue) head() *piece {
+	if len(q.heap) == 0 {
+		return nil
+	}
+	return q.heap[0]
+}
+
+// push adds a piece. If that is stored already, its row stays under the former first window for as long as it is in memory.
+func (q *pieceQueue) push(p *piece) error {
+	if q.horizon != nil && !p.Before(q.horizon) {
+		return q.write(p)
+	}
+	q.heap.Push(p)
+	if p.storedAt == notStored {
+		p.pending, q.pending = len(q.pending), append(q.pending, p)
+	}
+	if q.bytes += p.weight(); q.bytes > q.limit && len(q.heap) > 1 {
+		return q.spill()
+	}
+	return nil
+}
+
+// pop removes the first piece. The caller must push it again or discard it.
+func (q *pieceQueue) pop() (*piece, error) {
+	p := q.heap.Pop()
+	q.bytes -= p.weight()
+	if p.storedAt == notStored {
+		last := len(q.pending) - 1
+		moved := q.pending[last]
+		q.pending[p.pending], moved.pending = moved, p.pending
+		q.pending[last], q.pending = nil, q.pending[:last]
+	}
+	if len(q.heap) == 0 && q.horizon != nil {
+		return p, q.load(q.horizon)
+	}
+	return p, nil
+}
+
+// discard deletes the row of a piece, if it has one.
+func (q *pieceQueue) discard(p *piece) error {
+	if p.storedAt == notStored {
+		return nil
+	}
+	key := q.rowKey(p, p.storedAt)
+	p.storedAt = notStored
+	return q.store.Delete(key, q.i.Ctx.WallTime())
+}
+
+// write makes sure that the store has a piece under its present first window.
+func (q *pieceQueue) write(p *piece) error {
+	if p.storedAt == p.first {
+		return nil
+	}
+	if err := q.discard(p); err != nil {
+		return err
+	}
+	p.storedAt = p.first
+	q.i.Ctx.Changed()
+	return q.store.Put(q.rowKey(p, p.first), run.NotNil(p.row), q.i.Ctx.WallTime())
+}
+
+func (q *pieceQueue) flush() error {
+	for _, p := range q.pending {
+		if err := q.write(p); err != nil {
+			return err
+		}
+	}
+	clear(q.pending)
+	q.pending = q.pending[:0]
+	return nil
+}
+
+// spill lowers the horizon, so that half of the pieces leave the memory.
+func (q *pieceQueue) spill() error {
+	slices.SortFunc(q.heap, (*piece).compare) // a sorted list is a heap
+	keep := len(q.heap) / 2
+	for _, p := range q.heap[keep:] {
+		if err := q.write(p); err != nil {
+			return err
+		}
+		q.bytes -= p.weight()
+	}
+	q.horizon = q.heap[keep]
+	q.heap = slices.Delete(q.heap, keep, len(q.heap))
+	q.pending = slices.DeleteFunc(q.pending, func(p *piece) bool { return p.storedAt != notStored })
+	for at, p := range q.pending {
+		p.pending = at
+	}
+	return nil
+}
+
+// load fills an empty heap with the stored pieces from one on, up to half of the limit.
+func (q *pieceQueue) load(from *piece) error {
+	q.horizon = nil
+	return q.scan(q.rowKey(from, from.first), []byte{q.tag + 1}, func(p *piece) bool {
+		if len(q.heap) > 0 && q.bytes > q.limit/2 {
+			q.horizon = p
+			return false
+		}
+		q.heap, q.bytes = append(q.heap, p), q.bytes+p.weight()
+		return true
+	})
+}
+
+func (q *pieceQueue) scan(from, to []byte, f func(*piece) bool) error {
+	var failed error
+	err := q.store.Scan(from, to, false, func(key, row []byte) bool {
+		var p *piece
+		if p, failed = parsePiece(key); failed != nil {
+			return false
+		}
+		p.row = slices.Clone(row)
+		return f(p)
+	})
+	return cmp.Or(err, failed)
+}
+
+// currentPieces has the piece of each key with its latest sliding window. The start of its next window is not known yet, so
+// the piece cannot wait in the queue.
+type currentPieces struct {
+	// ends has an entry behind the last window of each piece that no other one follows.
+	ends pieceQueue
+	// known has nil for a key without a piece. complete is set if the store has no other keys. changed has the keys to write, and
+	// isChanged says of these whether the store has a row.
+	known        map[string]*piece
+	complete     bool
+	changed      []string
+	isChanged    map[string]bool
+	bytes, limit int
+}
+
+func currentKey(key string) []byte { return append([]byte{currentRow}, key...) }
+
+func (c *currentPieces) open() error {
+	c.known, c.isChanged, c.complete = map[string]*piece{}, map[string]bool{}, true
+	if err := c.ends.load(&piece{}); err != nil {
+		return err
+	}
+	return c.ends.store.Scan([]byte{currentRow}, []byte{currentRow + 1}, false, func(_, _ []byte) bool {
+		c.complete = false
+		return false
+	})
+}
+
+// get returns the piece of a key, or nil.
+func (c *currentPieces) get(key string) (*piece, error) {
+	if p, known := c.known[key]; known || c.complete {
+		return p, nil
+	}
+	row, found, err := c.ends.store.Get(nil, currentKey(key))
+	if err != nil || !found {
+		return nil, err
+	}
+	if len(row) < 8 {
+		return nil, plan.ErrRowLayout
+	}
+	return &piece{key: key, last: timers.NumberAt(row, 0), row: row[8:], storedAt: notStored}, nil
+}
+
+// replace replaces the piece that get has returned. Either can be nil.
+func (c *currentPieces) replace(key string, old, p *piece) error {
+	if _, changed := c.isChanged[key]; !changed {
+		c.changed, c.isChanged[key] = append(c.changed, key), old != nil
+		c.bytes += pieceBytes + len(key)
+	}
+	if cached := c.known[key]; cached != nil {
+		c.bytes -= cached.weight()
+	}
+	if c.known[key] = p; p != nil {
+		c.bytes += p.weight()
+	}
+	if c.bytes <= c.limit {
+		return nil
+	}
+	err := c.write()
+	c.known, c.complete, c.bytes = map[string]*piece{}, false, 0
+	return err
+}
+
+func (c *currentPieces) write() (err error) {
+	store, now := c.ends.store, c.ends.i.Ctx.WallTime()
+	for _, key := range c.changed {
+		c.bytes -= pieceBytes + len(key)
+		if p := c.known[key]; p != nil {
+			err = store.Put(currentKey(key), append(timers.AppendNumber(nil, p.last), p.row...), now)
+		} else if delete(c.known, key); c.isChanged[key] {
+			err = store.Delete(currentKey(key), now)
+		}
+		if err != nil {
+			return err
+		}
+		delete(c.isChanged, key)
+	}
+	clear(c.changed)
+	c.changed = c.changed[:0]
+	return nil
+}
+
+// dropEnded removes up to n pieces whose last windows start before a time, and reports whether there may be more.
+func (c *currentPieces) dropEnded(before int64, n int) (more bool, err error) {
+	for ; c.ends.head() != nil && c.ends.head().first <= before; n-- {
+		if n == 0 {
+			return true, nil
+		}
+		end, err := c.ends.pop()
+		if err = cmp.Or(err, c.ends.discard(end)); err != nil {
+			return false, err
+		}
+		p, err := c.get(end.key)
+		if p != nil && p.last < end.first {
+			err = c.replace(end.key, p, nil)
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}

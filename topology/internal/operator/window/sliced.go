@@ -1,0 +1,520 @@
+package window
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/slicing"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/mutant"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/aggregate"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+	"github.com/leatlog/leat/topology/internal/run/timers"
+)
+
+// slicedAggregation aggregates by key and hopping or sliding window, if it can merge aggregates and emits only closed windows.
+//
+// It adds each record once, to its slice (see package slicing, and Traub et al., "Efficient Window Aggregation with General Stream
+// Slicing", 2019). When its first window closes, a slice is final. Merging all 1,440 slices of a day for each window would only
+// move the cost from the records to the results, and a merge cannot be undone when a slice leaves. So the operator keeps what it has
+// merged as pieces: aggregates that count in a range of windows, as slices do. A final slice is copied to a piece.
+//
+// One rule closes a window of a key. Take the pieces that begin with it, and merge them, from the longest to the shortest. The
+// total is the result. Each sum on the way becomes a piece for those windows that the shorter pieces do not reach:
+//
+//	window   5  6  7  8  9             5    6      7  8   9
+//	before   [a-]              after        [a+b+c]
+//	         [b-------]                            [b+c]
+//	         [c----------]                                [c]
+//
+// For records in order this is the algorithm with two stacks, and takes about three merges for each slice, however long the windows
+// are. But it needs no order, so slices of late records are no special case. And it only ever takes the first pieces of one queue
+// for all keys, so they can exceed the memory, and a restart continues with them. The rejected alternative is a tree for each key
+// in memory. It would have to be built again after each restart and eviction, from all slices of the key.
+//
+// Pieces are encoded, and each merge decodes its own copies. So a Merger that changes its arguments cannot change another window.
+type slicedAggregation struct {
+	*fold
+	// cache has the slices that are not final, with a page for each first window. Their keys include the last one.
+	cache stores.WindowCache
+	// Windows start at multiples of advance, and have the records of size milliseconds.
+	size, advance, grace, idle, retention int64
+	// watermark is as in [windowedAggregation].
+	watermark int64
+
+	index  state.Store
+	pieces pieceQueue
+	// current is nil for hopping windows.
+	current *currentPieces
+	serial  uint64
+	// latest has the window and the key of the latest result. position and retained are the rows that the stores have.
+	latest   piece
+	position []byte
+	retained int64
+
+	group  []*piece
+	keyBuf []byte
+}
+
+func newSlicedAggregation(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) *slicedAggregation {
+	a := &slicedAggregation{
+		fold: f, size: w.Size, advance: slicing.Step(n.Windows), grace: w.Grace, idle: w.Idle, retention: w.Retention,
+		watermark: plan.NoTime, index: i.Ctx.Store(n.IndexStore().Name),
+	}
+	kept := n.Store.Retention.Milliseconds()
+	a.cache = stores.NewWindowCache(i, n, f.cells, kept, max(a.advance, kept/32))
+	a.cache.Limit /= 2
+	a.pieces = pieceQueue{i: i, store: a.index, tag: pieceRow, limit: a.cache.Limit}
+	if w.Sliding {
+		a.size++ // they include their ends
+		a.pieces.limit /= 2
+		a.current = &currentPieces{ends: pieceQueue{i: i, store: a.index, tag: endRow, limit: a.pieces.limit / 2}, limit: a.pieces.limit / 2}
+	}
+	i.Register(a)
+	return a
+}
+
+// closes returns the time at which the window with a start closes.
+func (a *slicedAggregation) closes(start int64) int64 { return start + a.size + a.grace }
+
+// firstOpen returns the start of the first window that is open at a time.
+func (a *slicedAggregation) firstOpen(time int64) int64 {
+	return aggregate.FirstWindow(time-a.grace, a.size, a.advance)
+}
+
+// Open reads the clock row, and finds the first slices and pieces.
+func (a *slicedAggregation) Open() error {
+	if err := a.cache.OpenClock(); err != nil {
+		return err
+	}
+	a.cache.Unlisted = a.firstOpen(a.cache.Clock.Time)
+	if _, err := a.cache.First(); err != nil {
+		return err
+	}
+	if err := run.InOrder(a.readPosition, a.openPieces); err != nil {
+		return a.cache.Broken(err)
+	}
+	row, found, err := a.cache.Store.Get(nil, slicing.RetainedKey())
+	if found {
+		a.retained, _, _ = statekey.SplitWindowKey(row)
+	}
+	return a.cache.Broken(err)
+}
+
+// readPosition also checks that the two stores belong together. Users delete the changelog of the first one to begin empty.
+func (a *slicedAggregation) readPosition() (err error) {
+	if a.cache.Clock.Stored < 0 {
+		return a.clearIndex()
+	}
+	if a.position, _, err = a.index.Get(nil, []byte{positionRow}); err != nil {
+		return err
+	}
+	if len(a.position) < 16 {
+		return fmt.Errorf("its second store, whose name ends with %s, is empty, so open windows would lack records: "+
+			"delete the changelog of its first store as well, or start the app over with `leat app reset`", plan.IndexSuffix)
+	}
+	a.serial, a.latest = binary.BigEndian.Uint64(a.position), piece{first: timers.NumberAt(a.position, 8), key: string(a.position[16:])}
+	return nil
+}
+
+func (a *slicedAggregation) clearIndex() error {
+	var keys [][]byte
+	err := a.index.Scan(nil, nil, false, func(key, _ []byte) bool {
+		keys = append(keys, bytes.Clone(key))
+		return true
+	})
+	for _, key := range keys {
+		if err == nil {
+			a.cache.I.Ctx.Changed()
+			err = a.index.Delete(key, a.cache.I.Ctx.WallTime())
+		}
+	}
+	return err
+}
+
+// openPieces fills the queue. Rows before the latest result are pieces that have moved on without a change, see [slicedAggregation.closeKey].
+func (a *slicedAggregation) openPieces() error {
+	if a.current != nil {
+		if err := a.current.open(); err != nil {
+			return err
+		}
+	}
+	behind := &piece{first: a.latest.first, key: a.latest.key, last: math.MaxInt64}
+	var moved []*piece
+	err := a.pieces.scan([]byte{pieceRow}, a.pieces.rowKey(behind, behind.first), func(p *piece) bool {
+		if p.first = a.latest.first; p.key <= a.latest.key && !mutant.Is(mutant.PieceRepeatsWindow) {
+			p.first += a.advance
+		}
+		moved = append(moved, p)
+		return true
+	})
+	if err == nil {
+		err = a.pieces.load(behind)
+	}
+	for _, p := range moved {
+		if err == nil {
+			err = a.pieces.push(p)
+		}
+	}
+	return err
+}
+
+func (a *slicedAggregation) Figures() plan.CacheFigures {
+	f := a.cache.Figures()
+	if f.Bytes += int64(a.pieces.bytes); a.current != nil {
+		f.Bytes += int64(a.current.bytes + a.current.ends.bytes)
+	}
+	return f
+}
+
+func (a *slicedAggregation) process(raw []byte, timestamp int64) error {
+	clock := &a.cache.Clock
+	own, last := aggregate.FirstWindow(timestamp, a.size, a.advance), timestamp-timestamp%a.advance
+	late := a.closes(last)
+	if a.current != nil {
+		late = timestamp + a.grace + 1
+	}
+	if clock.Reached(late) || a.closes(last) <= clock.Time {
+		return a.dropLate(late)
+	}
+	if clock.Reached(a.closes(own)) && !mutant.Is(mutant.SliceTakesLateRecord) {
+		own = a.firstOpen(clock.Passed())
+	}
+	first := own
+	if a.closes(own) <= clock.Time {
+		first = a.firstOpen(clock.Time)
+	}
+	a.keyBuf = statekey.VersionKey(a.keyBuf[:0], raw, last)
+	p := a.cache.PageAt(first)
+	e := a.cache.Cached(p, a.keyBuf)
+	if e == nil {
+		var err error
+		if e, err = a.cache.Add(p, a.keyBuf, a.key()); err != nil {
+			return err
+		}
+	}
+	var from stores.AnyCell
+	if e.Present {
+		from = e.Cell
+	}
+	if present, err := a.step(e.Cell, from); err == nil {
+		if a.cache.Changed(e, present, timestamp); first > own {
+			clock.CountMissed(timestamp)
+		}
+	} else if err := a.fail(err); err != nil {
+		return err
+	}
+	if !a.cache.Full() {
+		return nil
+	}
+	if err := run.InOrder(a.Punctuate, a.flushSlices); err != nil {
+		return err
+	}
+	a.cache.Evict(a.cache.Pages...)
+	a.cache.ForgetPages()
+	return nil
+}
+
+// Follow implements run.Timed.
+func (a *slicedAggregation) Follow(watermark int64) { a.watermark = a.cache.Clock.At(watermark) }
+
+// next returns the start of the first window that is not emitted yet, or noHorizon.
+func (a *slicedAggregation) next() int64 {
+	start := int64(noHorizon)
+	if len(a.cache.Pages) > 0 {
+		start = a.cache.Pages[0].Start
+	}
+	if p := a.pieces.head(); p != nil {
+		start = min(start, p.first)
+	}
+	return start
+}
+
+// Hold implements run.Timed.
+func (a *slicedAggregation) Hold(w plan.Watermark) plan.Watermark {
+	clock := &a.cache.Clock
+	w.Time, w.Busy = clock.Hold(w.Time), w.Busy || a.idle > 0 && a.HasOpen()
+	if a.HasOpen() {
+		w.Due = clock.When(a.closes(a.next()))
+		w.Time = min(w.Time, w.Due-1) // it may have yielded to a commit between two keys
+	}
+	return w
+}
+
+// HasOpen implements run.Closing.
+func (a *slicedAggregation) HasOpen() bool { return a.next() != noHorizon }
+
+// EmitOpen implements run.Closing.
+func (a *slicedAggregation) EmitOpen() error {
+	a.watermark = noHorizon
+	return a.Punctuate()
+}
+
+// Punctuate emits the windows that have closed, in the order of their starts and keys.
+func (a *slicedAggregation) Punctuate() error { return a.cache.I.Timers.WorkOff(a.closeSome) }
+
+// closeSome emits some results, and reports whether it has left others for the next call.
+func (a *slicedAggregation) closeSome() (more bool, err error) {
+	clock := &a.cache.Clock
+	now := max(clock.Time, a.watermark, clock.IdleLimit(a.idle))
+	for work, enough := 0, min(closedAtOnce, a.cache.Limit/pieceBytes); ; work += len(a.group) {
+		page, err := a.cache.First()
+		if err != nil {
+			return false, err
+		}
+		start := a.next()
+		if start == noHorizon || a.closes(start) > now {
+			break
+		}
+		if work > enough {
+			return true, nil
+		}
+		clock.SkipTo(a.closes(start))
+		if a.group = a.group[:0]; page != nil && page.Start == start {
+			err = a.finish(page)
+		} else {
+			err = a.closeKey(start, a.pieces.head().key)
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	if clock.SkipTo(a.watermark); a.current != nil {
+		more, err = a.current.dropEnded(a.firstOpen(clock.Time), closedAtOnce)
+	}
+	return more, a.cache.Broken(err)
+}
+
+// finish writes the slices whose first window has closed, and copies them to pieces.
+func (a *slicedAggregation) finish(page *stores.Page) error {
+	add := func(raw, row []byte) error {
+		key, last, ok := statekey.SplitVersionKey(a.keyBuf[:0], raw)
+		if a.keyBuf = key; !ok {
+			return a.cache.Broken(plan.ErrRowLayout)
+		}
+		return a.cache.Broken(a.pieces.push(a.newPiece(page.Start, string(key), last, bytes.Clone(row))))
+	}
+	for _, e := range page.List {
+		row, err := a.cache.Settle(e)
+		if err == nil && row != nil && page.Complete {
+			err = add([]byte(e.Raw), row)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if a.cache.DropFirst(); page.Complete {
+		return nil
+	}
+	from, to := statekey.WindowKey(nil, page.Start, nil), statekey.WindowKey(nil, page.Start+1, nil)
+	return stores.EachRow(a.cache.I, a.cache.Operator, a.cache.Store, from, to, func(key, row []byte) error {
+		return add(key[statekey.WindowStartSize:], row)
+	})
+}
+
+func (a *slicedAggregation) newPiece(first int64, key string, last int64, row []byte) *piece {
+	a.serial++
+	return &piece{first: first, key: key, last: last, serial: a.serial, row: row, storedAt: notStored}
+}
+
+// closeKey emits the result of a key, and replaces the pieces that begin with its window.
+func (a *slicedAggregation) closeKey(start int64, key string) error {
+	a.cache.I.Ctx.Changed()
+	a.latest.first, a.latest.key = start, key
+	total := sum{cell: a.spare(0)}
+	if err := a.cells.DecodeKey(total.cell, append(a.keyBuf[:0], key...)); err != nil {
+		return a.cache.Broken(run.Wrap("stored key", err))
+	}
+	if err := a.cut(start, key, &total); err != nil {
+		return a.cache.Broken(err)
+	}
+	i, w := a.cache.I, run.Window{Start: start, End: start + a.size}
+	if a.current != nil {
+		w.End--
+	}
+	if total.failure != nil {
+		i.Ctx.Dropped(a.cache.Operator, plan.DropError, fmt.Errorf("the window from %s of key %s has no result: %w",
+			plan.TimeText(start), a.cells.KeyText(total.cell), total.failure))
+		return nil
+	}
+	if !total.present {
+		return nil
+	}
+	defer func(current plan.Stamp) { i.Stamp = current }(i.Stamp)
+	i.Stamp = a.cache.Clock.Closing(a.closes(start), key)
+	return a.emit(total.cell, w, true, total.timestamp)
+}
+
+// cut applies the rule of [slicedAggregation], and leaves the result in total.
+func (a *slicedAggregation) cut(start int64, key string, total *sum) (err error) {
+	var current *piece
+	if a.current != nil {
+		if current, err = a.current.get(key); err != nil {
+			return err
+		}
+	}
+	if current != nil && current.last >= start {
+		a.group = append(a.group, current)
+	}
+	for p := a.pieces.head(); p != nil && p.first == start && p.key == key; p = a.pieces.head() {
+		if _, err := a.pieces.pop(); err != nil {
+			return err
+		}
+		a.group = append(a.group, p)
+	}
+	defer clear(a.group)
+	if current != nil && len(a.group) > 1 && a.group[0].last > a.group[1].last {
+		slices.SortStableFunc(a.group, func(x, y *piece) int { return int(x.last - y.last) })
+	}
+	if only := a.group[0]; len(a.group) == 1 && a.current == nil && only.last > start {
+		// Its row stays as it is. Otherwise one record of a quiet key would be written again for each of its windows.
+		only.first += a.advance
+		return errors.Join(a.add(total, only.row), a.pieces.push(only))
+	}
+	for n, p := range slices.Backward(a.group) {
+		if err := errors.Join(a.add(total, p.row), a.pieces.discard(p)); err != nil {
+			return err
+		}
+		first := start + a.advance
+		if n > 0 {
+			first = a.group[n-1].last + a.advance
+		}
+		if mutant.Is(mutant.PiecesOverlap) && n > 1 {
+			first -= a.advance
+		}
+		if first > p.last {
+			continue
+		}
+		row, err := a.encode(total)
+		if err != nil {
+			return err
+		}
+		if next := a.newPiece(first, key, p.last, row); a.current == nil || p.last > a.group[0].last {
+			err = a.pieces.push(next)
+		} else {
+			return a.keepCurrent(current, next)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if current != nil {
+		return a.current.replace(key, current, nil)
+	}
+	return nil
+}
+
+// keepCurrent keeps the piece with the total of a sliding window for the next one.
+func (a *slicedAggregation) keepCurrent(old, p *piece) error {
+	if err := a.current.replace(p.key, old, p); err != nil || a.group[len(a.group)-1].last > p.last {
+		return err
+	}
+	return a.current.ends.push(a.newPiece(p.last+1, p.key, p.last, nil))
+}
+
+// sum is the aggregate of some pieces.
+type sum struct {
+	cell      stores.AnyCell
+	present   bool
+	timestamp int64
+	// row is its encoded form if that is known. failure is set if it could not be computed.
+	row     []byte
+	failure error
+}
+
+// failedRow begins the row of a piece that could not be computed, in place of a timestamp. The text of the error follows.
+var failedRow = bytes.Repeat([]byte{0xff}, stores.TimestampSize)
+
+// add merges the row of a piece into a sum.
+func (a *slicedAggregation) add(s *sum, row []byte) error {
+	if len(row) == 0 || s.failure != nil {
+		return nil
+	}
+	if text, failed := bytes.CutPrefix(row, failedRow); failed {
+		s.failure = errors.New(string(text))
+		return nil
+	}
+	into := s.cell
+	if s.present {
+		into = a.spare(1)
+	}
+	timestamp, err := a.cache.Decode(into, row)
+	if s.timestamp = max(s.timestamp, timestamp); err != nil || !s.present {
+		s.present, s.row = true, row
+		return err
+	}
+	s.row = nil
+	if s.present, err = a.mergeInto(s.cell, into); err != nil {
+		return a.failed(s, &run.RowError{Key: a.cells.KeyText(s.cell), Err: run.Wrap("merge the slices of a window", err)})
+	}
+	return nil
+}
+
+// mergeInto turns a panic into an error, because no record is at hand that the task could isolate.
+func (a *slicedAggregation) mergeInto(later, earlier stores.AnyCell) (present bool, err error) {
+	defer run.RecoverTo(&err)
+	return a.merge(later, earlier, later)
+}
+
+// encode returns the row of a piece for a sum.
+func (a *slicedAggregation) encode(s *sum) ([]byte, error) {
+	if s.failure == nil && s.present && s.row == nil {
+		row, err := a.cache.Encode(s.cell, s.timestamp)
+		if s.row = bytes.Clone(row); err != nil {
+			if err := a.failed(s, err); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if s.failure != nil {
+		return append(slices.Clip(failedRow), s.failure.Error()...), nil
+	}
+	return s.row, nil
+}
+
+// failed applies the policy to an error of a sum. No single record is its cause. So if the policy drops records, the operator drops
+// the results of the windows that have the whole sum.
+func (a *slicedAggregation) failed(s *sum, err error) error {
+	var row *run.RowError
+	if !a.skips || errors.Is(err, plan.ErrTemporary) || !errors.As(err, &row) {
+		return err
+	}
+	s.failure = row.Err
+	return nil
+}
+
+func (a *slicedAggregation) flushSlices() error { return a.cache.FlushEntries(nil) }
+
+func (a *slicedAggregation) Flush() error {
+	return run.InOrder(a.Punctuate, a.flushSlices, a.flushPieces, a.cache.Clock.Flush, a.flushRetained, a.cache.Expire)
+}
+
+func (a *slicedAggregation) flushPieces() error {
+	err := a.pieces.flush()
+	if a.current != nil && err == nil {
+		err = run.InOrder(a.current.write, a.current.ends.flush)
+	}
+	position := append(timers.AppendNumber(binary.BigEndian.AppendUint64(nil, a.serial), a.latest.first), a.latest.key...)
+	if err == nil && a.cache.Clock.Time >= 0 && !bytes.Equal(position, a.position) {
+		a.position, err = position, a.index.Put([]byte{positionRow}, position, a.cache.I.Ctx.WallTime())
+	}
+	return a.cache.Broken(err)
+}
+
+func (a *slicedAggregation) flushRetained() error {
+	now := a.cache.Clock.Time
+	first := aggregate.FirstWindow(now, a.retention, a.advance)
+	if first <= a.retained {
+		return nil
+	}
+	a.retained = first
+	return a.cache.Broken(a.cache.Store.Put(slicing.RetainedKey(), timers.AppendNumber(nil, first), now))
+}
