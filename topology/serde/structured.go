@@ -92,3 +92,6 @@ type namedSerde[T any] struct {
 func (s namedSerde[T]) Name() string { return s.name }
 
 func typeName[T any]() string { return reflect.TypeFor[T]().String() }
+
+// StandardJSON tells a source to measure the decoding, because package fastjson would be faster.
+func (*jsonSerde[T]) StandardJSON() {}

@@ -43,6 +43,10 @@ type OperatorFigures struct {
 	// Spent is the time for the Timed records that were examined, without the time of the operators behind this one.
 	Timed int
 	Spent time.Duration
+	// Decoding is the time in which encoding/json has decoded the values of Decoded records of a topic. It is a part of Spent, unless
+	// the task has decoded them ahead, to sort them.
+	Decoded  int
+	Decoding time.Duration
 	// Keys has the key of each examined record if the operator works by key.
 	Keys []string
 	// Samples are results, see Observation.Sampled.

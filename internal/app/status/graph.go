@@ -109,6 +109,7 @@ func (o *Operator) Add(other Operator) {
 	slices.SortFunc(o.HotKeys, func(a, b HotKey) int { return cmp.Or(cmp.Compare(b.Share, a.Share), cmp.Compare(a.Key, b.Key)) })
 	o.HotKeys = o.HotKeys[:min(len(o.HotKeys), maxHotKeys)]
 
+	o.DecodingJSON += other.DecodingJSON
 	o.In, o.Out, o.InRate, o.OutRate = o.In+other.In, o.Out+other.Out, o.InRate+other.InRate, o.OutRate+other.OutRate
 	o.Busy += other.Busy
 	for reason, n := range other.Dropped {

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -44,6 +45,30 @@ func (a *app) problems() (problems []problem) {
 	return problems
 }
 
+// busyFrom is the number of seconds that the operators of a process must work each second for it to count as busy. Fetches, flushes
+// and commits take much of the rest.
+const busyFrom = 0.25
+
+// advice returns how a busy app could be faster. That is not a problem, so only the pages of the app show it.
+func (a *app) advice() []problem {
+	var busy, decoding float64
+	var most status.Operator
+	for _, o := range a.graph.Operators {
+		if busy, decoding = busy+o.Busy, decoding+o.DecodingJSON; o.DecodingJSON > most.DecodingJSON {
+			most = o
+		}
+	}
+	if busy < busyFrom*float64(len(a.answering())) || decoding <= busy/2 {
+		return nil
+	}
+	return []problem{{
+		Severity: info, Title: fmt.Sprintf("Decoding JSON takes %.0f %% of the time of the operators", 100*min(1, decoding/busy)),
+		Action: "Use `fastjson.Serde` in place of `serde.JSON`, first for " + quoted(cmp.Or(most.Topic, most.Name)) +
+			". It decodes more than twice as fast and writes the same bytes, so the app needs no reset.",
+		Link: link("apps", a.App, "operators", most.Name), LinkText: "Show the operator",
+	}}
+}
+
 // pageOf returns the page that shows the most about a problem, and the text of its link.
 func (a *app) pageOf(p status.Problem) (path, text string) {
 	switch {
@@ -61,7 +86,7 @@ func (a *app) pageOf(p status.Problem) (path, text string) {
 
 // problemsAt returns the problems for the page of the app with this path. They neither name the app nor lead to that page.
 func (a *app) problemsAt(path string, others bool) []problem {
-	problems := slices.DeleteFunc(a.problems(), func(p problem) bool { return !others && p.Link != path })
+	problems := slices.DeleteFunc(append(a.problems(), a.advice()...), func(p problem) bool { return !others && p.Link != path })
 	for i := range problems {
 		if problems[i].App = ""; problems[i].Link == path {
 			problems[i].Link = ""

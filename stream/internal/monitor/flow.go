@@ -41,8 +41,8 @@ type operatorID struct {
 
 type operatorFlow struct {
 	in, out meter
-	// spent is the time in seconds for timed records.
-	spent, timed float64
+	// spent is the time in seconds for timed records, and decoding that for decoded ones.
+	spent, timed, decoding, decoded float64
 	// keys has the estimated number of records of the most frequent keys, among keyed records.
 	keys  map[string]float64
 	keyed float64
@@ -139,6 +139,7 @@ func (o *operatorFlow) add(now time.Time, figures plan.OperatorFigures) {
 		o.scale(0.5)
 	}
 	o.spent, o.timed = o.spent+figures.Spent.Seconds(), o.timed+float64(figures.Timed)
+	o.decoding, o.decoded = o.decoding+figures.Decoding.Seconds(), o.decoded+float64(figures.Decoded)
 	for _, key := range figures.Keys {
 		// Each task examines the same number of records, so those of a busy task stand for more.
 		weight := float64(figures.In) / float64(len(figures.Keys))
@@ -155,6 +156,7 @@ func (o *operatorFlow) add(now time.Time, figures plan.OperatorFigures) {
 // scale changes the weight of the records that were examined so far.
 func (o *operatorFlow) scale(by float64) {
 	o.spent, o.timed, o.keyed, o.examined = o.spent*by, o.timed*by, o.keyed*by, o.examined*by
+	o.decoding, o.decoded = o.decoding*by, o.decoded*by
 	for key := range o.keys {
 		o.keys[key] *= by
 	}
@@ -167,11 +169,12 @@ func (f *flow) addTo(now time.Time, g *status.Graph) {
 	f.asked = now
 	for id, o := range f.operators {
 		part := status.Operator{In: o.in.total, Out: o.out.total, InRate: o.in.rate(now), OutRate: o.out.rate(now)}
-		if part.Busy = o.spent / max(1, o.timed); part.In > 0 {
-			part.Busy *= part.InRate
-		} else { // it reads a repartition topic
-			part.Busy *= part.OutRate
+		rate := part.InRate
+		if part.In == 0 { // it reads a repartition topic
+			rate = part.OutRate
 		}
+		part.DecodingJSON = o.decoding / max(1, o.decoded) * rate
+		part.Busy = max(o.spent/max(1, o.timed)*rate, part.DecodingJSON)
 		for key, n := range o.keys {
 			if n > o.keyed/100 {
 				part.HotKeys = append(part.HotKeys, status.HotKey{Key: key, Share: n / o.keyed})
