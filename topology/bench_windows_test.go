@@ -44,19 +44,3 @@ func BenchmarkWindowsAndExpiry(b *testing.B) {
 		})
 	}
 }
-
-// A hundred keys have a record every 100 ms, and a commit follows each 100 s. Without a Merger, a record is added to each window.
-func BenchmarkLongWindows(b *testing.B) {
-	plus := func(a, b int64) int64 { return a + b }
-	for _, w := range []topology.Windows{
-		topology.Hopping(10*time.Second, time.Second), topology.Hopping(time.Hour, time.Second), topology.Sliding(time.Second), topology.Sliding(10 * time.Minute),
-	} {
-		for _, opts := range [][]topology.WindowOption{{topology.OnWindowClose()}, {topology.OnWindowClose(), topology.Merger(plus)}} {
-			b.Run(fmt.Sprintf("%v/merger=%v", w, len(opts) > 1), func(b *testing.B) {
-				top := topology.New()
-				top.From(in).GroupByKey().Window(w).Aggregate("a", func(n int64, _ string) int64 { return n + 1 }, opts...)
-				benchmarkOverTime(b, top, 100_000, func(i int) plan.Record { return rec(fmt.Sprintf("user-%06d", i%100), "", 4e6+int64(i)) })
-			})
-		}
-	}
-}

@@ -19,8 +19,9 @@ type Run struct {
 	tasks      []*task
 	cacheBytes int // of each task
 	out        func(topic string, r *plan.Record)
-	// Changes is the number of changelog records, and Dropped the number of records that were left out.
-	Changes, Dropped int64
+	// Changes is the number of changelog records, and ChangedBytes the size of their keys and values. Dropped is the number of
+	// records that were left out.
+	Changes, ChangedBytes, Dropped int64
 }
 
 // NewRun starts a topology. It passes output records to out, which can be nil.
@@ -246,5 +247,9 @@ func (t *task) Global(topic string) state.Reader { panic("no global table of " +
 // changeCounter is a changelog that only counts its records.
 type changeCounter struct{ run *Run }
 
-func (c changeCounter) Append(int64, []byte, []byte) error { c.run.Changes++; return nil }
-func (c changeCounter) NextOffset() int64                  { return int64(c.run.Changes) }
+func (c changeCounter) Append(_ int64, key, value []byte) error {
+	c.run.Changes, c.run.ChangedBytes = c.run.Changes+1, c.run.ChangedBytes+int64(len(key)+len(value))
+	return nil
+}
+
+func (c changeCounter) NextOffset() int64 { return int64(c.run.Changes) }

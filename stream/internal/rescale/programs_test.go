@@ -93,6 +93,10 @@ var operators = map[string]func(p *program) int{
 	"hopping": func(p *program) int { return p.op(model.Updates, p.count(model.Hopping, 60, 20, p.byKey())) },
 	"session": func(p *program) int { return p.op(model.Updates, p.count(model.Session, 20, 0, p.byKey())) },
 	"sliding": func(p *program) int { return p.op(model.Updates, p.count(model.Sliding, 30, 0, p.byKey())) },
+	"sliding without slices": func(p *program) int {
+		w := model.Windows{Kind: model.Sliding, Size: 30, OnClose: true}
+		return p.op(model.Updates, p.add(model.Step{Op: model.Aggregate, Fold: model.Total, Windows: w, Grace: 15, How: model.How{Form: 3}}, p.byKey()))
+	},
 	"combined before the repartition": func(p *program) int {
 		return p.op(model.Updates, p.count(model.Hopping, 100, 40, p.op(model.GroupBy, p.events())))
 	},

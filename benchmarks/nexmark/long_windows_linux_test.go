@@ -1,0 +1,58 @@
+package nexmark
+
+import (
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Ten keys have two records a second each, for two hours, with a commit after each 100 records. Without a Merger, a record is added
+// to each of its windows. The figures are for one record.
+func BenchmarkLongWindows(b *testing.B) {
+	const records, perCommit = 2 * 3600 * 20, 100
+	cpu := func() float64 {
+		var usage syscall.Rusage
+		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+			b.Fatal(err)
+		}
+		return float64(usage.Utime.Nano()+usage.Stime.Nano()) / 1e3
+	}
+	var calls int
+	add, plus := func(n int64, _ string) int64 { calls++; return n + 1 }, func(a, b int64) int64 { calls++; return a + b }
+	for _, w := range []topology.Windows{
+		topology.Hopping(10*time.Second, time.Second), topology.Hopping(time.Hour, time.Second), topology.Sliding(time.Second), topology.Sliding(10 * time.Minute),
+	} {
+		for _, opts := range [][]topology.WindowOption{{topology.OnWindowClose()}, {topology.OnWindowClose(), topology.Merger(plus)}} {
+			b.Run(fmt.Sprintf("%v/merger=%v", w, len(opts) > 1), func(b *testing.B) {
+				top := topology.New()
+				top.From(topology.NewTopic("in", serde.String, serde.String)).GroupByKey().Window(w).Aggregate("a", add, opts...)
+				for b.Loop() {
+					r, err := NewRun(top, 64<<20, nil)
+					began, batch := cpu(), make([]plan.Record, perCommit)
+					calls = 0
+					for i := 0; i < records && err == nil; i++ {
+						batch[i%perCommit] = plan.Record{Key: []byte{'0' + byte(i%10)}, Value: []byte{}, Timestamp: 1e9 + int64(i*50)}
+						if (i+1)%perCommit > 0 {
+							continue
+						}
+						if err = r.Feed("in", batch); err == nil {
+							err = r.Commit()
+						}
+					}
+					if err != nil {
+						b.Fatal(err)
+					}
+					b.ReportMetric((cpu()-began)/records, "cpu-µs")
+					b.ReportMetric(float64(calls)/records, "calls")
+					b.ReportMetric(float64(r.Changes)/records, "changes")
+					b.ReportMetric(float64(r.ChangedBytes)/records, "changed-bytes")
+				}
+			})
+		}
+	}
+}
