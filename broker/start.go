@@ -73,7 +73,9 @@ func (b *Broker) openDirectory(context.Context) error {
 	if _, err := readIdentity(b.env.FS, b.cfg.DataDir); err != nil {
 		return err
 	}
-	directory, err := storage.OpenDirectory(storage.Env{FS: b.env.FS, Now: b.env.Now, Logger: b.logger,
+	// Connections leave a quarter of the descriptors to the logs. Those in the two files of the journal can use most of that.
+	journaled := max(openFilesLimit()/10, storage.DefaultJournalLogs)
+	directory, err := storage.OpenDirectory(storage.Env{FS: b.env.FS, Now: b.env.Now, Logger: b.logger, JournalLogs: journaled,
 		Synced: b.metrics.synced, KeepFree: *b.cfg.MinFree}, b.cfg.DataDir)
 	if err != nil {
 		return err

@@ -79,7 +79,11 @@ func TestStartWithManySegments(t *testing.T) {
 		if how != "a clean stop" {
 			readEverything(t, c.addrs(), names, logs*(segments*recordsPerSegment+1))
 			t.Logf("everything read: %s", c.sizes(t, 0))
-			if files := c.openFiles(t, 0); files > 100+storage.DefaultOpenFiles {
+			unsynced := 0 // segments with records in the journal
+			if how == "kill -9" {
+				unsynced = logs
+			}
+			if files := c.openFiles(t, 0); files > 100+max(storage.DefaultOpenFiles, unsynced) {
 				t.Errorf("%d files are open after everything was read", files)
 			}
 		}

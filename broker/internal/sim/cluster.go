@@ -63,6 +63,7 @@ type Cluster struct {
 	wrongClocks bool   // clocks of nodes may be wrong
 	compactsAll bool   // the topics of the coordinators are compacted too, so their replicas may differ
 	bulkBytes   int64  // see storage.Env
+	journalLogs int    // see storage.Env
 	tightDisks  bool   // disks report little free space
 	strike      string // the fault that follows the next acknowledgement
 	damaged     []damaged
@@ -116,6 +117,9 @@ func (c *Cluster) start() {
 	c.tightDisks, c.compactsAll = c.s.random.IntN(2) == 0, c.s.random.IntN(3) == 0
 	if c.s.random.IntN(3) == 0 {
 		c.bulkBytes = 200 // the writes of the simulator are small, and would all go through the journal
+	}
+	if c.s.random.IntN(4) == 0 {
+		c.journalLogs = 3 // as with a low limit of open files
 	}
 	c.losesDisks = c.s.random.IntN(2) == 0
 	for id := int32(1); id <= nodeCount; id++ {

@@ -174,7 +174,8 @@ func (p *process) start() error {
 		disk.FS = tightDisk{disk.FS}
 	}
 	directory, err := storage.OpenDirectory(storage.Env{FS: disk, Now: n.time, Logger: logger, Go: p.life.Go,
-		Sleep: func(d time.Duration, _ <-chan struct{}) { c.s.sleep(d) }, JournalBytes: 16 << 10, BulkBytes: c.bulkBytes}, "data")
+		Sleep: func(d time.Duration, _ <-chan struct{}) { c.s.sleep(d) }, JournalBytes: 16 << 10, BulkBytes: c.bulkBytes,
+		JournalLogs: c.journalLogs}, "data")
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"path"
 	"sync"
 	"sync/atomic"
 
@@ -143,11 +144,7 @@ func (d *Directory) Commit(requests []CommitRequest) {
 		}
 	}
 	for rest := entries; len(rest) > 0; {
-		n, size := 1, rest[0].size
-		for n < min(len(rest), journaledLogs) && size+rest[n].size <= roundBytes {
-			size += rest[n].size
-			n++
-		}
+		n := d.roundOf(rest)
 		err := d.journal.write(rest[:n])
 		for i := range rest[:n] {
 			if l := rest[i].log; errors.Is(err, errNoJournal) {
@@ -176,6 +173,18 @@ func (d *Directory) Commit(requests []CommitRequest) {
 	clear(alone)
 	clear(bulk)
 	d.entries, d.alone, d.bulk = entries, alone, bulk
+}
+
+// roundOf returns how many of the first entries fit into a round of the journal, but at least one.
+func (d *Directory) roundOf(entries []entry) int {
+	head, size := 0, int64(0)
+	for n := range entries {
+		head, size = head+entrySize(path.Base(entries[n].log.dir)), size+entries[n].size
+		if n > 0 && (n == d.env.JournalLogs || head > roundEntryBytes || size > roundBytes) {
+			return n
+		}
+	}
+	return len(entries)
 }
 
 func setInRound(inRound bool, lists ...[]*Log) {

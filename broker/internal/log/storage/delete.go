@@ -79,10 +79,13 @@ func (d *Directory) Delete(topic string, partition int32) error {
 // appends, for seconds.
 const removalPause = 5 * time.Millisecond
 
-// fill sets the defaults of JournalBytes, BulkBytes, Go and Sleep.
+// fill sets the defaults of JournalBytes, JournalLogs, BulkBytes, Go and Sleep.
 func (e *Env) fill() {
 	if e.JournalBytes == 0 {
 		e.JournalBytes = 1 << 20
+	}
+	if e.JournalLogs == 0 {
+		e.JournalLogs = DefaultJournalLogs
 	}
 	if e.BulkBytes == 0 || e.BulkBytes > journaledBytes {
 		e.BulkBytes = journaledBytes

@@ -13,6 +13,9 @@ import (
 // DefaultOpenFiles is the default limit of a [FileCache].
 const DefaultOpenFiles = 2048
 
+// DefaultJournalLogs is the default of Env.JournalLogs.
+const DefaultJournalLogs = DefaultOpenFiles / 4
+
 // FileCache limits the number of open files of the logs that share it. Files in use stay open. Of
 // the others, it closes the least recently used. A file with unsynced data counts as in use,
 // because only the descriptor that was open during a failed write-back reports the failure. Safe

@@ -80,6 +80,7 @@ type journal struct {
 	previous []byte // the header of the last round
 	buffer   []byte
 	retry    time.Time // of the next attempt to enlarge a file, after a failure
+	crowded  bool      // a file has been given up because of Env.JournalLogs
 }
 
 type journalFile struct {
@@ -103,9 +104,8 @@ const (
 	journaledBytes = 64 << 10
 	// roundBytes limits the records of a round, so that a file has space for some rounds.
 	roundBytes = 512 << 10
-	// journaledLogs is the number of logs from which a file is full. The segments of these logs stay open until
-	// they are synced, and a process cannot open many files.
-	journaledLogs = DefaultOpenFiles / 4
+	// roundEntryBytes limits the entries of a round, so that its header is below maxHeader.
+	roundEntryBytes = maxHeader - headerFixed - headerSum
 
 	journalRetry = time.Minute
 )
@@ -215,10 +215,18 @@ func (j *journal) end(head []byte, size int) error {
 // full.
 func (j *journal) room(size int64) (*journalFile, error) {
 	f := &j.files[j.current]
-	if f.file != nil && f.used+roundUp(size) <= f.size && len(f.logs) < journaledLogs {
-		return f, nil
+	env := &j.directory.env
+	if f.file != nil && f.used+roundUp(size) <= f.size {
+		if len(f.logs) < env.JournalLogs {
+			return f, nil
+		}
+		if !j.crowded {
+			j.crowded = true
+			env.Logger.Warn().Int("partitions", env.JournalLogs).
+				Msg("more partitions are being written than can stay open, so the disk has much more to write. Raise the limit of open files (ulimit -n)")
+		}
 	}
-	next, first := j.current, j.directory.env.JournalBytes
+	next, first := j.current, env.JournalBytes
 	if f.file != nil {
 		next = 1 - next
 	}
@@ -233,7 +241,7 @@ func (j *journal) room(size int64) (*journalFile, error) {
 		for _, dir := range slices.Sorted(maps.Keys(f.logs)) {
 			logs = append(logs, f.logs[dir])
 		}
-		j.directory.env.Go(func() { j.settle(f, logs) })
+		env.Go(func() { j.settle(f, logs) })
 	}
 	return &j.files[next], nil
 }

@@ -74,7 +74,7 @@ const (
 	headerFixed = 52 // bytes before the entries
 	headerSum   = 4
 	entryFixed  = 54 // bytes before the name
-	// maxHeader is more than journaledLogs entries with the longest names need.
+	// maxHeader has room for 800 entries with the longest names, and for about 3,000 with usual ones.
 	maxHeader = 256 << 10
 )
 

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -472,6 +474,64 @@ func TestJournalLimitsOpenFiles(t *testing.T) {
 	}
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// While the limit of open files allows it, the number of logs must not decide how often they are synced. Below
+// that limit, the broker says why it is slow.
+func TestManyLogsShareTheJournal(t *testing.T) {
+	const rounds = 3
+	for _, test := range []struct {
+		logs, limit, name int
+		journalSyncs      int // of each commit, if the logs themselves are not synced
+	}{
+		{logs: 100, limit: 2000, name: 5, journalSyncs: 1},
+		{logs: 1000, limit: 2000, name: 5, journalSyncs: 1},
+		{logs: 1000, limit: 2000, name: 240, journalSyncs: 2}, // one header would be too large
+		{logs: 100, limit: 50, name: 5},
+	} {
+		disk := vfs.NewMem()
+		var journalSyncs, otherSyncs int
+		var logged bytes.Buffer
+		env := testEnv(vfs.NewFaulty(disk, func(o vfs.Operation) error {
+			if o.Kind == vfs.KindSync && strings.Contains(o.Path, "journal") {
+				journalSyncs++
+			} else if o.Kind == vfs.KindSync || o.Kind == vfs.KindSyncAll {
+				otherSyncs++
+			}
+			return nil
+		}))
+		var background []func()
+		env.Go = func(f func()) { background = append(background, f) }
+		env.JournalBytes, env.JournalLogs, env.Logger = 4<<20, test.limit, zerolog.New(&logged)
+		d, err := OpenDirectory(env, "data")
+		if err != nil {
+			t.Fatal(err)
+		}
+		topic := strings.Repeat("t", test.name)
+		requests := make([]CommitRequest, test.logs)
+		for n := range requests {
+			requests[n] = CommitRequest{mustLog(t, d, topic, int32(n), 1), func(int64, error) {}}
+		}
+		for round := range 1 + rounds {
+			if round == 1 { // the first one has made the names durable
+				journalSyncs, otherSyncs = 0, 0
+			}
+			for _, r := range requests {
+				mustAppend(t, r.Log, batchOf(1, 10, "x"))
+			}
+			d.Commit(requests)
+		}
+		crowded := test.journalSyncs == 0
+		if !crowded && (journalSyncs != rounds*test.journalSyncs || otherSyncs > 0) || strings.Contains(logged.String(), "ulimit") != crowded {
+			t.Errorf("%+v: %d syncs of the journal, %d others, logged %q", test, journalSyncs, otherSyncs, logged.String())
+		}
+		after := mustOpenDirectory(t, disk.Crash(nil))
+		for n := range requests {
+			if end := mustLog(t, after, topic, int32(n), 1).EndOffset(); end != 1+rounds {
+				t.Fatalf("%+v: after a power failure, log %d ends at %d", test, n, end)
+			}
+		}
 	}
 }
 

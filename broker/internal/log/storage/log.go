@@ -30,6 +30,10 @@ type Env struct {
 	Files *FileCache
 	// JournalBytes is the size of the first file of the journal. Default: 1 MiB.
 	JournalBytes int64
+	// JournalLogs is the number of logs from which a file of the journal counts as full. Their active segments stay
+	// open until they are synced, so the two files can need twice as many descriptors. If more logs are written
+	// all the time, they are also synced all the time, and the journal saves little. Default: [DefaultJournalLogs].
+	JournalLogs int
 	// BulkBytes is the size of new records above which a round of group commit syncs their log instead of copying
 	// them to the journal. Default: 64 KiB, which is also the maximum.
 	BulkBytes int64
