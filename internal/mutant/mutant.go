@@ -73,6 +73,10 @@ const (
 	// LateBatchBeginsTransaction: a batch is appended though the coordinator knows nothing of
 	// the partition (before KIP-890).
 	LateBatchBeginsTransaction Name = "late-batch-begins-transaction"
+	// ListedPartitionNotJoined: a partition that joins a transaction without a write gets no marker.
+	ListedPartitionNotJoined Name = "listed-partition-not-joined"
+	// EarlierJoinsForgotten: a coordinator that has taken over a transaction writes markers only to the partitions that join later.
+	EarlierJoinsForgotten Name = "earlier-joins-forgotten"
 	// ReadBeyondLastStable: readers of committed records get what is still open.
 	ReadBeyondLastStable Name = "read-beyond-last-stable"
 	// AbortedNotListed: nobody tells them which transactions were aborted.

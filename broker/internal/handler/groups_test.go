@@ -212,9 +212,9 @@ type fakeVerifier struct {
 	asked []string
 }
 
-func (v *fakeVerifier) VerifyPartition(id string, producer int64, epoch int16, topic string, partition int32, add bool, done func(*kerr.Error)) {
-	v.asked = append(v.asked, fmt.Sprintf("%s %d %d %s-%d %v", id, producer, epoch, topic, partition, add))
-	done(kerr.ConcurrentTransactions)
+func (v *fakeVerifier) Enlist(r *kmsg.AddPartitionsToTxnRequestTransaction, done func([]*kerr.Error)) {
+	v.asked = append(v.asked, fmt.Sprintf("%s %d %d %s-%d %v", r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Topics[0].Topic, r.Topics[0].Partitions[0], !r.VerifyOnly))
+	done([]*kerr.Error{kerr.ConcurrentTransactions})
 }
 
 // TestTxnOffsetCommitAsksTheCoordinator mixes existing and missing partitions. The coordinators get

@@ -36,6 +36,7 @@ type produceOp struct {
 	response  *kmsg.ProduceResponse
 	flat      []kmsg.ProduceResponseTopicPartition // of all topics; the tag of an append is its index here
 	waiting   atomic.Int32                         // appends without a result, plus one until all were started
+	asking    unverified                           // until all appends were started
 	unwritten atomic.Int32                         // transactional batches that wait to be verified, plus one until all appends were started
 }
 
@@ -70,6 +71,7 @@ func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.
 			tag++
 		}
 	}
+	h.verify(op.asking)
 	op.written()
 	op.done()
 }

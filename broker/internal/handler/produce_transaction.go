@@ -50,6 +50,9 @@ type verifying struct {
 	queues map[producerPlace][]*transactionalAppend
 }
 
+// unverified collects batches for which the coordinator must be asked, so that all of a request share one question.
+type unverified []*transactionalAppend
+
 // verifyTries bounds how often a batch is verified if other transactions of the producer end
 // meanwhile.
 const verifyTries = 5
@@ -73,13 +76,13 @@ func (op *produceOp) appendTransactional(body *kmsg.ProduceRequest, name string,
 	v.queues[a.place] = append(waiting, a)
 	v.mu.Unlock()
 	if len(waiting) == 0 {
-		op.h.appendWaiting(a.place)
+		op.h.appendWaiting(a.place, &op.asking)
 	}
 }
 
-// appendWaiting appends the batches of a producer up to the first one that must be verified. Only
+// appendWaiting appends the batches of a producer up to the first one that must be verified, and adds that to ask. Only
 // one goroutine at a time may call it for a place.
-func (h *Handler) appendWaiting(place producerPlace) {
+func (h *Handler) appendWaiting(place producerPlace, ask *unverified) {
 	v := &h.verifying
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -92,6 +95,7 @@ func (h *Handler) appendWaiting(place producerPlace) {
 		}
 		v.mu.Lock()
 		if !settled {
+			*ask = append(*ask, a)
 			return
 		}
 		queue = v.queues[place] // it may have grown meanwhile
@@ -101,13 +105,13 @@ func (h *Handler) appendWaiting(place producerPlace) {
 	delete(v.queues, place)
 }
 
-// try appends the batch and returns true, or starts to verify it and returns false.
+// try appends the batch and returns true, or returns false if it must be verified.
 func (a *transactionalAppend) try() bool {
 	for {
 		if !a.verified {
 			state := a.partition.TransactionState(a.place.producerID, a.batch.ProducerEpoch())
 			if a.ended = state.Ended; !state.Open && !mutant.Is(mutant.LateBatchBeginsTransaction) {
-				break
+				return false
 			}
 		}
 		if a.partition.AppendVerified(a.batch, a.ended, a.acks, a.deadline, a.tag, a.op) {
@@ -120,28 +124,63 @@ func (a *transactionalAppend) try() bool {
 			return true
 		}
 	}
-	place, h := a.place, a.op.h // a must not be used after the response
-	h.Transactions.VerifyPartition(a.id, a.place.producerID, a.batch.ProducerEpoch(), a.topic, a.place.partition, a.add, func(err *kerr.Error) {
-		if err == nil {
-			a.verified = true
-			h.appendWaiting(place)
-			return
+}
+
+// verify asks the coordinators about batches, once for each transaction, and then appends or refuses them.
+func (h *Handler) verify(batches unverified) {
+	type question struct {
+		id         string
+		producerID int64
+		epoch      int16
+		add        bool
+	}
+	var groups []unverified
+	index := map[question]int{}
+	for _, a := range batches {
+		q := question{a.id, a.place.producerID, a.batch.ProducerEpoch(), a.add}
+		if _, ok := index[q]; !ok {
+			index[q], groups = len(groups), append(groups, nil)
 		}
-		a.op.refuse(a.tag, a.refusal(err), "")
+		groups[index[q]] = append(groups[index[q]], a)
+	}
+	for _, group := range groups {
+		first := group[0]
+		r := &kmsg.AddPartitionsToTxnRequestTransaction{TransactionalID: first.id, ProducerID: first.place.producerID,
+			ProducerEpoch: first.batch.ProducerEpoch(), VerifyOnly: !first.add}
+		for _, a := range group {
+			if n := len(r.Topics); n == 0 || r.Topics[n-1].Topic != a.topic {
+				r.Topics = append(r.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: a.topic})
+			}
+			last := &r.Topics[len(r.Topics)-1]
+			last.Partitions = append(last.Partitions, a.place.partition)
+		}
+		h.Transactions.Enlist(r, func(each []*kerr.Error) { h.verified(group, each) })
+	}
+}
+
+// verified continues with the coordinator's answers about batches.
+func (h *Handler) verified(batches unverified, answers []*kerr.Error) {
+	var next unverified
+	for i, a := range batches {
+		if a.verified = answers[i] == nil; a.verified {
+			h.appendWaiting(a.place, &next)
+			continue
+		}
+		a.op.refuse(a.tag, a.refusal(answers[i]), "")
 		a.op.written()
-		h.skipWaiting(place)
-	})
-	return false
+		h.skipWaiting(a.place, &next)
+	}
+	h.verify(next)
 }
 
 // skipWaiting continues after a batch that was refused.
-func (h *Handler) skipWaiting(place producerPlace) {
+func (h *Handler) skipWaiting(place producerPlace, ask *unverified) {
 	v := &h.verifying
 	v.mu.Lock()
 	v.queues[place][0] = nil
 	v.queues[place] = v.queues[place][1:]
 	v.mu.Unlock()
-	h.appendWaiting(place)
+	h.appendWaiting(place, ask)
 }
 
 // refusal returns the error for the producer if the coordinator refuses the batch or cannot be
@@ -157,6 +196,8 @@ func (a *transactionalAppend) refusal(err *kerr.Error) *kerr.Error {
 		return kerr.NotEnoughReplicas
 	case kerr.NetworkException, kerr.CoordinatorLoadInProgress, kerr.CoordinatorNotAvailable, kerr.NotCoordinator:
 		return kerr.NotEnoughReplicas // all producers retry after this error
+	case kerr.OperationNotAttempted:
+		return kerr.NotEnoughReplicas // the coordinator does not know another partition of the request
 	case kerr.TransactionAbortable:
 		if a.op.response.Version < 11 {
 			return kerr.InvalidTxnState

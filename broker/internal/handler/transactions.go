@@ -21,11 +21,10 @@ type Transactions interface {
 	// VerifyPartitions checks whether the transaction includes the partitions. err is an error for
 	// all of them, each has one result per partition.
 	VerifyPartitions(r *kmsg.AddPartitionsToTxnRequestTransaction, done func(err *kerr.Error, each []*kerr.Error))
-	// VerifyPartition asks the coordinator of a transaction, which may be on another node, whether the
-	// transaction is open and includes a partition (KIP-890). If add is true, the coordinator adds the
-	// partition first and begins the transaction if necessary. done gets nil or the error for the
-	// client, which is TRANSACTION_ABORTABLE if the transaction does not include the partition.
-	VerifyPartition(transactionalID string, producerID int64, epoch int16, topic string, partition int32, add bool, done func(*kerr.Error))
+	// Enlist asks the coordinator of a transaction, which may be on another node, to add partitions to it and to begin it if
+	// necessary (KIP-890). With r.VerifyOnly it only asks whether the transaction is open and includes them. done gets nil or
+	// an error for each partition, in the order of r. TRANSACTION_ABORTABLE means that the transaction does not include it.
+	Enlist(r *kmsg.AddPartitionsToTxnRequestTransaction, done func(each []*kerr.Error))
 	EndTxn(r *kmsg.EndTxnRequest, respond func(*kmsg.EndTxnResponse))
 	DescribeTransactions(r *kmsg.DescribeTransactionsRequest, respond func(*kmsg.DescribeTransactionsResponse))
 	ListTransactions(r *kmsg.ListTransactionsRequest, respond func(*kmsg.ListTransactionsResponse))

@@ -31,7 +31,10 @@ func txnOffsetCommit(h *Handler, _ context.Context, request *wire.Request, respo
 		return
 	}
 	enlist := func(partition int32, add bool, done func(*kerr.Error)) {
-		h.Transactions.VerifyPartition(body.TransactionalID, body.ProducerID, body.ProducerEpoch, metadata.OffsetsTopic, partition, add, done)
+		h.Transactions.Enlist(&kmsg.AddPartitionsToTxnRequestTransaction{
+			TransactionalID: body.TransactionalID, ProducerID: body.ProducerID, ProducerEpoch: body.ProducerEpoch, VerifyOnly: !add,
+			Topics: []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: metadata.OffsetsTopic, Partitions: []int32{partition}}},
+		}, func(each []*kerr.Error) { done(each[0]) })
 	}
 	h.commitOffsets(&c, func(known []kmsg.OffsetCommitRequestTopic, done func(codes []int16)) {
 		if !h.admitOffsets(request, body.Group, known, done) {

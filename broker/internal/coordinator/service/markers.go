@@ -178,7 +178,11 @@ func (w *markerWork) send(node int32, partitions []metadata.TopicPartition) {
 		m.TransactionVersion = int8(txn.V2)
 	}
 	for _, tp := range partitions {
-		m.Topics = append(m.Topics, kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: tp.Topic, Partitions: []int32{tp.Partition}})
+		if n := len(m.Topics); n == 0 || m.Topics[n-1].Topic != tp.Topic {
+			m.Topics = append(m.Topics, kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: tp.Topic})
+		}
+		last := &m.Topics[len(m.Topics)-1]
+		last.Partitions = append(last.Partitions, tp.Partition)
 	}
 	r := kmsg.NewPtrWriteTxnMarkersRequest()
 	r.Markers = []kmsg.WriteTxnMarkersRequestMarker{m}

@@ -36,7 +36,7 @@ type Config struct {
 	Current func() bool
 	// NewProducerID allocates an unused producer id.
 	NewProducerID func(done func(id int64, err *kerr.Error))
-	// Groups and Transactions configure the coordinators. New sets Transactions.Prepared.
+	// Groups and Transactions configure the coordinators. New sets Transactions.PartitionsOf and Prepared.
 	Groups       group.Config
 	Transactions txn.Config
 	Logger       zerolog.Logger
@@ -59,21 +59,20 @@ func New(cfg Config) *Coordinators {
 	runtime := func(shard func(partition int32) coordinator.Shard) *coordinator.Runtime {
 		return coordinator.NewRuntime(coordinator.Config{Now: cfg.Now, AfterFunc: cfg.AfterFunc, Go: cfg.Go, NewShard: shard, Current: cfg.Current, Logger: cfg.Logger})
 	}
-	partitions := func(topic string) func() int32 {
-		return func() int32 {
-			if t, ok := cfg.Image().Topic(topic); ok {
-				return int32(len(t.Partitions))
-			}
-			return 0
+	partitionsOf := func(topic string) int32 {
+		if t, ok := cfg.Image().Topic(topic); ok {
+			return int32(len(t.Partitions))
 		}
+		return 0
 	}
+	partitions := func(topic string) func() int32 { return func() int32 { return partitionsOf(topic) } }
 	c := &Coordinators{}
 	c.groups = runtime(func(int32) coordinator.Shard { return group.NewShard(cfg.Groups) })
 	c.Groups = group.NewService(c.groups, cfg.Groups, partitions(metadata.OffsetsTopic))
 
 	c.Transactions = &Transactions{cfg: cfg, groups: c.Groups, epochs: map[int32]int32{}, ending: map[string]*markerWork{}}
 	settings := cfg.Transactions
-	settings.Prepared = c.Transactions.prepared
+	settings.PartitionsOf, settings.Prepared = partitionsOf, c.Transactions.prepared
 	c.transactions = runtime(func(p int32) coordinator.Shard { return txn.NewShard(p, settings) })
 	c.Transactions.Service = txn.NewService(c.transactions, txn.ServiceConfig{
 		Partitions: partitions(metadata.TransactionsTopic), PartitionFor: group.PartitionFor,

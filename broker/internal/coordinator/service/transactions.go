@@ -1,6 +1,7 @@
 package service
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -55,35 +56,37 @@ func (t *Transactions) ListTransactions(r *kmsg.ListTransactionsRequest, respond
 	t.Service.ListTransactions(r, t.cfg.Now().UnixMilli(), respond)
 }
 
-// VerifyPartition implements handler.Transactions. It asks the coordinator, which may be another
-// node.
-func (t *Transactions) VerifyPartition(id string, producerID int64, epoch int16, topic string, partition int32, add bool, done func(*kerr.Error)) {
-	r := &txn.Partitions{TransactionalID: id, ProducerID: producerID, ProducerEpoch: epoch, VerifyOnly: !add,
-		Topics: []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: topic, Partitions: []int32{partition}}}}
+// Enlist implements handler.Transactions.
+func (t *Transactions) Enlist(r *txn.Partitions, done func(each []*kerr.Error)) {
+	count := 0
+	for _, topic := range r.Topics {
+		count += len(topic.Partitions)
+	}
+	answer := func(err *kerr.Error, each []*kerr.Error) {
+		if err != nil || each == nil {
+			each = slices.Repeat([]*kerr.Error{err}, count)
+		}
+		done(each)
+	}
 	// The lock of the shard is held during the answer. Continue on another goroutine.
-	later := func(err *kerr.Error) { t.cfg.Go(func() { done(err) }) }
-	switch node := t.coordinator(id); {
+	later := func(err *kerr.Error, each []*kerr.Error) { t.cfg.Go(func() { answer(err, each) }) }
+	switch node := t.coordinator(r.TransactionalID); {
 	case node < 0:
-		done(kerr.CoordinatorNotAvailable)
+		answer(kerr.CoordinatorNotAvailable, nil)
 	case node != t.cfg.NodeID:
 		request := kmsg.NewPtrAddPartitionsToTxnRequest()
 		request.Transactions = []txn.Partitions{*r}
 		t.cfg.Ask(node, request, func(response kmsg.Response, err error) {
 			if err != nil {
-				done(kerr.NetworkException)
+				answer(kerr.NetworkException, nil)
 				return
 			}
-			done(worst(response.(*kmsg.AddPartitionsToTxnResponse)))
+			answer(enlisted(response.(*kmsg.AddPartitionsToTxnResponse), count))
 		})
-	case add:
-		t.AddPartitions(r, true, later)
+	case r.VerifyOnly:
+		t.VerifyPartitions(r, later)
 	default:
-		t.VerifyPartitions(r, func(err *kerr.Error, each []*kerr.Error) {
-			if err == nil {
-				err = each[0]
-			}
-			later(err)
-		})
+		t.AddPartitions(r, true, func(err *kerr.Error) { later(err, nil) })
 	}
 }
 
@@ -96,17 +99,19 @@ func (t *Transactions) coordinator(id string) int32 {
 	return topic.Partitions[group.PartitionFor(id, int32(len(topic.Partitions)))].Leader
 }
 
-// worst returns the error in a response about one partition, from whichever field has it.
-func worst(response *kmsg.AddPartitionsToTxnResponse) *kerr.Error {
-	code := response.ErrorCode
+// enlisted returns the error of a whole response, or those of its count partitions, which are in the order of the request.
+func enlisted(response *kmsg.AddPartitionsToTxnResponse, count int) (err *kerr.Error, each []*kerr.Error) {
 	for _, x := range response.Transactions {
 		for _, topic := range x.Topics {
 			for _, p := range topic.Partitions {
-				code = max(code, p.ErrorCode)
+				each = append(each, errorFor(p.ErrorCode))
 			}
 		}
 	}
-	return errorFor(code)
+	if response.ErrorCode == 0 && len(each) != count {
+		return kerr.UnknownServerError, nil
+	}
+	return errorFor(response.ErrorCode), each
 }
 
 // errorFor returns the error for a code, or nil for 0.

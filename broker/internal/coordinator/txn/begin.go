@@ -8,7 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
-	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 	"github.com/leatlog/leat/internal/mutant"
 )
@@ -130,23 +129,25 @@ func (s *Shard) AddPartitions(r *Partitions, byBroker bool, now time.Time, answe
 	if err != nil {
 		return say(answer, err)
 	}
-	next := t.with(Ongoing, now)
-	if next.version = V1; byBroker {
-		next.version = V2
-	}
-	if t.state == Ongoing {
-		next.partitions = maps.Clone(t.partitions)
-	} else {
-		next.started, next.partitions = now.UnixMilli(), map[metadata.TopicPartition]struct{}{}
-	}
-	for _, topic := range r.Topics {
-		for _, p := range topic.Partitions {
-			next.partitions[metadata.TopicPartition{Topic: topic.Topic, Partition: p}] = struct{}{}
-		}
-	}
-	if t.state == Ongoing && len(next.partitions) == len(t.partitions) {
+	unlisted := t.join(r)
+	if t.state == Ongoing && len(unlisted) == 0 {
 		return say(answer, nil)
 	}
+	next := t.with(Ongoing, now)
+	if t.state != Ongoing {
+		next.started = now.UnixMilli()
+	}
+	if byBroker {
+		next.version, next.partitions = V2, s.listAhead(t, unlisted)
+		if result := record(next, answer); len(result.Records[0].Value) <= maxListedAhead {
+			t.entries += len(next.partitions)
+			return result
+		}
+	} else {
+		next.version = V1
+	}
+	next.partitions = unlisted
+	maps.Copy(next.partitions, t.members())
 	return record(next, answer)
 }
 

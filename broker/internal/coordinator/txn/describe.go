@@ -32,7 +32,7 @@ func (s *Shard) Describe(id string) Description {
 
 func (t *transaction) describe() Description {
 	return Description{TransactionalID: t.id, State: t.state, ProducerID: t.producerID, Epoch: t.epoch, Timeout: t.timeout,
-		Started: t.started, Partitions: t.sorted()}
+		Started: t.started, Partitions: sorted(t.members())}
 }
 
 // List describes all transactional ids, sorted.

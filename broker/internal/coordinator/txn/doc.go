@@ -18,9 +18,9 @@
 //	  | all markers are written     | all markers are written
 //	CompleteCommit                CompleteAbort
 //
-// Each step writes one record. The producer gets the answer to EndTxn as soon as the Prepare record is
-// committed. The shard then calls Config.Prepared, which writes a marker to each partition and calls
-// [Shard.Complete].
+// Each step writes one record, and further partitions may need more (listing.go). The producer gets the answer
+// to EndTxn as soon as the Prepare record is committed. The shard then calls Config.Prepared, which writes a marker
+// to each partition and calls [Shard.Complete].
 //
 // # Invariants
 //
@@ -30,7 +30,7 @@
 //   - A committed Prepare record is final. No request and no timeout changes the decision, and a shard that
 //     was loaded calls Config.Prepared again. So every decided transaction is completed.
 //   - A transactional id has one transaction at a time. While markers are being written, requests of the
-//     producer get CONCURRENT_TRANSACTIONS. Service repeats them for a moment before it tells the client.
+//     producer get CONCURRENT_TRANSACTIONS. Service lets them wait for a moment before it tells the client.
 //   - Only the producer with the newest epoch can change anything. InitProducerID increases the epoch,
 //     which fences an earlier producer that is still running.
 //   - An abort that the producer did not ask for also increases the epoch. Its markers carry the new epoch to the

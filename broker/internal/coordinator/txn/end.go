@@ -95,9 +95,11 @@ func (s *Shard) decide(t *transaction, r *kmsg.EndTxnRequest, fresh int64, now t
 		state = PrepareCommit
 	}
 	next := t.with(state, now)
-	next.nextID = -1
+	next.nextID, next.partitions = -1, t.members()
 	if t.state != Ongoing {
 		next.started, next.partitions = now.UnixMilli(), nil
+	} else if t.version == V2 {
+		t.keepUsual(next.partitions, now)
 	}
 	a := Answer{ProducerID: t.producerID, Epoch: t.epoch}
 	if r.Version >= endV2Since {

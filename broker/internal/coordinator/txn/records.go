@@ -34,7 +34,7 @@ func (t *transaction) record() coordinator.Record {
 	v.TimeoutMillis = int32(t.timeout.Milliseconds())
 	v.State, v.ClientTransactionVersion = kmsg.TransactionState(t.state), t.version
 	v.LastUpdateTimestamp, v.StartTimestamp = t.updated, t.started
-	for _, p := range t.sorted() {
+	for _, p := range sorted(t.partitions) {
 		if n := len(v.Topics); n == 0 || v.Topics[n-1].Topic != p.Topic {
 			v.Topics = append(v.Topics, kmsg.TxnMetadataValueTopic{Topic: p.Topic})
 		}
@@ -77,17 +77,20 @@ func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 		return err
 	}
 	if t.client = r.Charge.Client; old != nil {
-		t.lastEpoch = old.lastEpoch
+		t.lastEpoch, t.listing = old.lastEpoch, old.listing
 	}
 	s.shares.Add(t.client, weight(t.id))
 	s.ids[t.id] = t
-	if t.state == Ongoing {
-		at = at.Add(t.timeout)
-		if old != nil && old.state == Ongoing {
-			at = old.due.At
+	t.due.Value = t
+	switch {
+	case t.state != Ongoing:
+		if t.joined = nil; t.usual != nil {
+			s.deadlines.Set(&t.due, t.usualUntil)
 		}
-		t.due.Value = t
-		s.deadlines.Set(&t.due, at)
+	case old != nil && old.state == Ongoing:
+		s.deadlines.Set(&t.due, old.due.At)
+	default:
+		s.deadlines.Set(&t.due, at.Add(t.timeout))
 	}
 	return nil
 }
@@ -95,7 +98,7 @@ func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 func transactionOf(id string, v *kmsg.TxnMetadataValue) (*transaction, error) {
 	t := &transaction{id: id, producerID: v.ProducerID, epoch: v.ProducerEpoch, previousID: v.PreviousProducerID, nextID: v.NextProducerID,
 		timeout: time.Duration(v.TimeoutMillis) * time.Millisecond, state: State(v.State), version: v.ClientTransactionVersion,
-		started: v.StartTimestamp, updated: v.LastUpdateTimestamp, partitions: map[metadata.TopicPartition]struct{}{}, lastEpoch: -1}
+		started: v.StartTimestamp, updated: v.LastUpdateTimestamp, partitions: partitionSet{}, lastEpoch: -1}
 	if t.state < Empty || t.state > CompleteAbort {
 		return nil, fmt.Errorf("%w: transactional id %q in state %d", ErrBadRecord, id, t.state)
 	}

@@ -21,6 +21,7 @@ type Service struct {
 
 	mu       sync.Mutex
 	starting map[string]*starter // the last request for a producer id, by transactional id
+	waiting  map[string]*waiters // by transactional id
 }
 
 // ServiceConfig configures a [Service]. All fields are required.
@@ -36,7 +37,7 @@ type ServiceConfig struct {
 }
 
 func NewService(runtime *coordinator.Runtime, cfg ServiceConfig) *Service {
-	return &Service{runtime: runtime, cfg: cfg, starting: map[string]*starter{}}
+	return &Service{runtime: runtime, cfg: cfg, starting: map[string]*starter{}, waiting: map[string]*waiters{}}
 }
 
 // on runs an event on the shard of a partition, or returns why it cannot.
@@ -57,9 +58,42 @@ const (
 	// patience is how long a request waits for the end of the previous transaction. Kafka's clients
 	// pause longer than that before they retry.
 	patience = 200 * time.Millisecond
-	// patiencePoll is the time between two attempts.
-	patiencePoll = 2 * time.Millisecond
+	// patiencePoll is the longest time between two attempts. Usually Complete ends the wait. But the shard can also be
+	// dropped, or the answer can have been delayed until after the end.
+	patiencePoll = 20 * time.Millisecond
 )
+
+// waiters are the requests that wait for the end of a transaction.
+type waiters struct{ retries []func() }
+
+// await calls retry when the transaction of the id is complete, or after patiencePoll.
+func (s *Service) await(id string, retry func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w := s.waiting[id]
+	if w == nil {
+		w = &waiters{}
+		s.waiting[id] = w
+		s.cfg.AfterFunc(patiencePoll, func() { s.wake(id, w) })
+	}
+	w.retries = append(w.retries, retry)
+}
+
+// wake repeats the requests that wait for an id. If only is set and they have been woken before, it does nothing. The caller
+// must not hold the lock of a shard.
+func (s *Service) wake(id string, only *waiters) {
+	s.mu.Lock()
+	w := s.waiting[id]
+	if w == nil || only != nil && only != w {
+		s.mu.Unlock()
+		return
+	}
+	delete(s.waiting, id)
+	s.mu.Unlock()
+	for _, retry := range w.retries {
+		retry()
+	}
+}
 
 // again runs an event on the shard of a transactional id, and repeats it for a while if the answer is
 // CONCURRENT_TRANSACTIONS. It allocates a producer id if the event needs one.
@@ -82,7 +116,7 @@ func (s *Service) again(id string, event func(shard *Shard, now time.Time, fresh
 				})
 			case a.Err == kerr.ConcurrentTransactions && tries > 0:
 				tries--
-				s.cfg.AfterFunc(patiencePoll, func() { try(fresh) })
+				s.await(id, func() { try(fresh) })
 			default:
 				give(a)
 			}
@@ -186,13 +220,15 @@ func (s *Service) EndTxn(r *kmsg.EndTxnRequest, respond func(*kmsg.EndTxnRespons
 }
 
 // Complete is called after the markers of a prepared transaction were written. done gets nil when
-// that is stored, also if it was before, or the error.
+// that is stored, also if it was before, or the error. Requests for the next transaction continue at once, so that
+// their record can share the sync and the replication.
 func (s *Service) Complete(partition int32, p *Prepared, done func(*kerr.Error)) {
 	if err := s.on(partition, func(shard *Shard, now time.Time) coordinator.Result {
 		return shard.Complete(p, now, done)
 	}); err != nil {
 		done(err)
 	}
+	s.wake(p.TransactionalID, nil)
 }
 
 func (s *Service) DescribeTransactions(r *kmsg.DescribeTransactionsRequest, respond func(*kmsg.DescribeTransactionsResponse)) {

@@ -25,12 +25,14 @@ type Config struct {
 	ExpirationCheck time.Duration
 	// Room is max.transactional.ids.
 	Room Room
+	// PartitionsOf returns the number of partitions of a topic, or 0 if it is unknown. The lock of the shard is held.
+	PartitionsOf func(topic string) int32
 	// Prepared is called for each transaction whose end is decided and durable. The lock of the
 	// shard is held, so Prepared must not block.
 	Prepared func(partition int32, p Prepared)
 }
 
-// DefaultConfig returns Kafka's defaults. The caller must set Prepared.
+// DefaultConfig returns Kafka's defaults. The caller must set PartitionsOf and Prepared.
 func DefaultConfig() Config {
 	return Config{MaxTimeout: 15 * time.Minute, Expiration: 7 * 24 * time.Hour, ExpirationCheck: time.Hour}
 }
@@ -86,8 +88,12 @@ func (s *Shard) NextDeadline() (time.Time, bool) {
 // Expire implements coordinator.Shard. Each call aborts one transaction that is open for too long
 // and fences its producer, or removes expired transactional ids.
 func (s *Shard) Expire(now time.Time) coordinator.Result {
-	if first := s.deadlines.First(); first != nil && !first.At.After(now) {
-		return s.fence(first.Value, now, func(*kerr.Error) {})
+	for first := s.deadlines.First(); first != nil && !first.At.After(now); first = s.deadlines.First() {
+		if first.Value.state == Ongoing {
+			return s.fence(first.Value, now, func(*kerr.Error) {})
+		}
+		first.Value.listing = listing{}
+		s.deadlines.Remove(first)
 	}
 	if s.expireAt.After(now) {
 		return coordinator.Result{}
@@ -137,6 +143,7 @@ func (s *Shard) prepare(t transaction, answer func(*kerr.Error)) coordinator.Res
 // more.
 func (s *Shard) fence(t *transaction, now time.Time, answer func(*kerr.Error)) coordinator.Result {
 	next := t.with(PrepareAbort, now)
+	next.partitions = t.members()
 	next.epoch, next.raised = next.epoch+1, true // lastUsableEpoch leaves one epoch for this
 	t.lastEpoch = -1
 	return s.prepare(next, answer)

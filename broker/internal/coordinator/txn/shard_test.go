@@ -20,12 +20,13 @@ import (
 
 // bench drives a shard as the runtime does, with a log that a test can load anew.
 type bench struct {
-	t        *testing.T
-	shard    *Shard
-	log      []coordinator.Record
-	now      time.Time
-	prepared []Prepared
-	fresh    int64
+	t          *testing.T
+	shard      *Shard
+	log        []coordinator.Record
+	now        time.Time
+	prepared   []Prepared
+	fresh      int64
+	partitions int32 // of each topic
 }
 
 func newBench(t *testing.T) *bench {
@@ -38,6 +39,7 @@ func newBench(t *testing.T) *bench {
 func (b *bench) load() {
 	cfg := DefaultConfig()
 	cfg.Prepared = func(_ int32, p Prepared) { b.prepared = append(b.prepared, p) }
+	cfg.PartitionsOf = func(string) int32 { return b.partitions }
 	b.shard = NewShard(0, cfg)
 	for _, r := range b.log {
 		if err := b.shard.Replay(r, b.now); err != nil {
@@ -389,13 +391,13 @@ func TestLoadedShardGoesOn(t *testing.T) {
 				b.now = b.now.Add(time.Duration(random.IntN(40)) * time.Second)
 				b.take(b.shard.Expire(b.now))
 			}
-			before, deadline := b.shard.List(), b.shard.deadlines.Len()
+			before := b.shard.List()
 			pending := map[preparedKey]bool{}
 			for _, p := range b.prepared {
 				pending[key(p)] = true
 			}
 			b.load()
-			if after := b.shard.List(); fmt.Sprint(before) != fmt.Sprint(after) || deadline != b.shard.deadlines.Len() {
+			if after := b.shard.List(); fmt.Sprint(before) != fmt.Sprint(after) || (b.state() == "Ongoing") != (b.shard.deadlines.Len() == 1) {
 				t.Fatalf("seed %d: %v became %v", seed, before, after)
 			}
 			for _, p := range b.prepared {

@@ -58,10 +58,10 @@ type transaction struct {
 	nextID     int64 // the producer id after this transaction, or -1 if it does not change
 	timeout    time.Duration
 	state      State
-	version    int16 // of the client's protocol
-	partitions map[metadata.TopicPartition]struct{}
-	started    int64 // ms, or -1 without a transaction
-	updated    int64 // ms
+	version    int16        // of the client's protocol
+	partitions partitionSet // while it is Ongoing, they can be more than have joined, see listing.go
+	started    int64        // ms, or -1 without a transaction
+	updated    int64        // ms
 
 	// lastEpoch is the previous epoch, or -1 if the producer did not ask for the new one. It is not
 	// durable, and is used to answer retries.
@@ -72,7 +72,9 @@ type transaction struct {
 	// client has created the id. The id counts against its share, see makeRoom.
 	client wire.Client
 
-	due timerqueue.Item[*transaction] // when it is aborted, by a monotonic clock
+	listing
+
+	due timerqueue.Item[*transaction] // when it is aborted or forgets listing.usual, by a monotonic clock
 }
 
 // with returns a copy with a new state, to be changed and written.
@@ -86,8 +88,9 @@ func (t *transaction) with(state State, now time.Time) transaction {
 
 // includes reports whether a partition is part of the open transaction.
 func (t *transaction) includes(topic string, partition int32) bool {
-	_, ok := t.partitions[metadata.TopicPartition{Topic: topic, Partition: partition}]
-	return ok && t.state == Ongoing
+	p := metadata.TopicPartition{Topic: topic, Partition: partition}
+	_, joined := t.joined[p]
+	return t.lists(p) && (joined || t.joined == nil)
 }
 
 // exhausted reports whether the producer id has no epoch left.
@@ -99,9 +102,8 @@ func (t *transaction) movesTo(producerID int64) bool {
 	return t != nil && t.state.preparing() && t.nextID >= 0 && t.nextID == producerID
 }
 
-// sorted returns the partitions, sorted.
-func (t *transaction) sorted() []metadata.TopicPartition {
-	return slices.SortedFunc(maps.Keys(t.partitions), metadata.TopicPartition.Compare)
+func sorted(partitions partitionSet) []metadata.TopicPartition {
+	return slices.SortedFunc(maps.Keys(partitions), metadata.TopicPartition.Compare)
 }
 
 // Prepared is a transaction whose end is decided and durable. Write its markers, and then call
@@ -121,5 +123,5 @@ type Prepared struct {
 }
 
 func (t *transaction) prepared() Prepared {
-	return Prepared{TransactionalID: t.id, ProducerID: t.producerID, Epoch: t.epoch, Commit: t.state == PrepareCommit, Decided: t.updated, Raised: t.raised, Partitions: t.sorted()}
+	return Prepared{TransactionalID: t.id, ProducerID: t.producerID, Epoch: t.epoch, Commit: t.state == PrepareCommit, Decided: t.updated, Raised: t.raised, Partitions: sorted(t.partitions)}
 }

@@ -77,13 +77,18 @@ func NewClient(cfg Config) *Client {
 	return c
 }
 
-// laneOf separates fetches, which wait long, and heartbeats, which must not wait, from other requests.
+// laneOf separates fetches, which wait long, and heartbeats, which must not wait, from other requests. A request to join
+// a transaction can wait for the markers of the previous one, so those must never be behind it.
 func laneOf(request kmsg.Request) string {
 	switch request.(type) {
 	case *kmsg.FetchRequest:
 		return "fetch"
 	case *kmsg.BrokerHeartbeatRequest:
 		return "liveness"
+	case *kmsg.AddPartitionsToTxnRequest:
+		return "transactions"
+	case *kmsg.WriteTxnMarkersRequest:
+		return "markers"
 	}
 	return "requests"
 }

@@ -60,6 +60,8 @@ var brokerBugs = []bug{
 	{mutant.MetadataNotSynced, 30},
 	{mutant.ZombieProducerAccepted, 30},
 	{mutant.LateBatchBeginsTransaction, 30},
+	{mutant.ListedPartitionNotJoined, 30},
+	{mutant.EarlierJoinsForgotten, 100},
 	{mutant.ReadBeyondLastStable, 30},
 	{mutant.AbortedNotListed, 30},
 	{mutant.CoordinatorLoadsNothing, 30},
