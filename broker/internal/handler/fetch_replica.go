@@ -28,7 +28,13 @@ import (
 // Idle partitions cost nothing. The partitions notify the session when they have something, and a
 // fetch reads only these and the ones that it mentions. New records end the wait of a fetch as soon
 // as they are written, so that leader and followers sync at the same time. A new high watermark is
-// sent with the next response, unless the fetch itself advanced it.
+// sent with the next response.
+
+// highWatermarkDelay is how long a fetch waits for records if it could only report high watermarks. After a response, the
+// leader cannot send anything until the next fetch arrives. And a write often follows the acknowledgement of another one,
+// as in the steps of a transaction. So an immediate response would delay that write by a round trip. There is no delay
+// if consumers read from followers, because they wait for the high watermark.
+const highWatermarkDelay = 50 * time.Millisecond
 
 // maxFollowerSessions bounds the number of sessions. Each follower needs one.
 const maxFollowerSessions = 1000
@@ -63,7 +69,6 @@ type followerSession struct {
 
 	mu     sync.Mutex
 	dirty  []*followerItem // items to read
-	urgent bool            // one of them has new records
 	parked *followerFetch
 }
 
@@ -103,11 +108,7 @@ func (w *highWaiter) Interrupted()   {} // tailWaiter does this
 func (i *followerItem) mark(urgent bool) {
 	s := i.session
 	s.mu.Lock()
-	if !i.dirty {
-		i.dirty = true
-		s.dirty = append(s.dirty, i)
-	}
-	s.urgent = s.urgent || urgent
+	i.markLocked()
 	var parked *followerFetch
 	if urgent {
 		parked, s.parked = s.parked, nil
@@ -115,6 +116,14 @@ func (i *followerItem) mark(urgent bool) {
 	s.mu.Unlock()
 	if parked != nil {
 		s.h.workers.submit(parked.respond, parked.finish)
+	}
+}
+
+// markLocked marks the item for reading. The caller holds mu.
+func (i *followerItem) markLocked() {
+	if !i.dirty {
+		i.dirty = true
+		i.session.dirty = append(i.session.dirty, i)
 	}
 }
 
@@ -249,12 +258,19 @@ func (i *followerItem) unregister() {
 func (f *followerFetch) serve(wait bool, deadline time.Time) {
 	s := f.session
 	var items []fetchItem
+	var quiet []*followerItem // those of items that have only a high watermark
 	left, first := f.body.MaxBytes, true
 	for {
 		s.mu.Lock()
 		if len(s.dirty) == 0 || left <= 0 {
-			if len(items) == 0 && wait && !s.closed {
-				s.urgent = false
+			if len(items) == len(quiet) && wait && !s.closed {
+				for _, item := range quiet {
+					item.told = -1
+					item.markLocked()
+				}
+				if soon := s.h.Now().Add(highWatermarkDelay); len(quiet) > 0 && soon.Before(deadline) {
+					deadline = soon
+				}
 				s.parked = f
 				f.cancel = s.h.Partitions.Schedule(deadline, f.expire)
 				s.mu.Unlock()
@@ -280,6 +296,9 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 		}
 		if size := int32(item.fetch.result.Slice.Size); size > 0 {
 			left, first = left-min(size, left), false
+		}
+		if !item.awaiting && !s.h.Config.RackAware {
+			quiet = append(quiet, item)
 		}
 		items = append(items, item.fetch)
 		item.fetch.result.Slice = storage.Slice{} // the response owns it now
