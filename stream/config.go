@@ -114,10 +114,11 @@ type Config struct {
 	// CommitInterval plus the duration of a commit. If a process stops answering, its tasks may wait that
 	// long before they continue elsewhere. It has no effect with AtLeastOnce. Default: 10 seconds.
 	TransactionTimeout time.Duration
-	// CommitInterval is the longest time between two commits. Results become visible, and tables emit their
+	// CommitInterval is the time between two commits of a busy app. Results become visible, and tables emit their
 	// updates, at each commit. A worker that has processed all of its input commits earlier, but at most 20
 	// times in an interval, and less often if its commits are slow or write to many partitions. So a longer
-	// interval means fewer commits and updates in a quiet app, too. Default: 100 ms.
+	// interval means fewer commits and updates in a quiet app, too. A worker with a backlog and a slow cluster can
+	// take up to ten intervals, so that it does not spend its time waiting for commits. Default: 100 ms.
 	CommitInterval time.Duration
 	// CheckpointInterval is the time between two checkpoints of the stores on disk. After a crash, the
 	// app restores the changes since the last one. Default: 30 seconds.

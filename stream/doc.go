@@ -15,7 +15,7 @@
 //
 // # Commits
 //
-// A worker commits when it has processed all of its input, and at least at every CommitInterval.
+// A worker commits when it has processed all of its input, or else at every CommitInterval. With a backlog it can take longer.
 // It flushes the caches of its tasks and waits until all in-sync replicas have the output
 // and the changelog records. Then it commits the offsets, and then it applies the changes to the stores. With
 // [ExactlyOnce], the default, all of this is one transaction: after a crash the app continues at the last commit, and

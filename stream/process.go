@@ -248,9 +248,10 @@ func (a *App) workerConfig(p *process) *worker.Config {
 		App: cfg.AppID, Plan: a.plan, ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
 		Now: cfg.tuning.Now, Pause: pause.For, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry, FromReset: p.resets.Has,
-		Disk:       &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning.DiskTimeout},
-		CacheBytes: func() int { return p.budget.Cache(a.plan, m.Owned()) },
-		SortBytes:  func() int { return p.budget.Sorter(a.plan, m.Owned()) },
+		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning.DiskTimeout},
+		UncommittedBytes: p.budget.Uncommitted(cfg.Workers),
+		CacheBytes:       func() int { return p.budget.Cache(a.plan, m.Owned()) },
+		SortBytes:        func() int { return p.budget.Sorter(a.plan, m.Owned()) },
 		Backend: func(spec state.Spec) state.Backend {
 			if spec.InMemory {
 				return p.memory

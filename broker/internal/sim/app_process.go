@@ -68,6 +68,7 @@ func (h *appHost) start() *appProcess {
 		},
 		CommitInterval: a.commitInterval, TransactionTimeout: transactionTimeout,
 		CheckpointInterval: s.between(time.Second, 20*time.Second),
+		UncommittedBytes:   1024 << s.random.IntN(10),
 		RestartTask:        func(report.TaskFailure) bool { return true },
 		Backend:            func(state.Spec) state.Backend { return p.stores },
 		CacheBytes:         func() int { return 256 << s.random.IntN(8) },  // small caches also overflow

@@ -60,10 +60,12 @@ func (w *Worker) commit(ctx context.Context) error {
 			}
 		}
 	}
+	flushed := w.cfg.Now()
 	offsets, err := w.publish(ctx, dirty)
 	if err != nil {
 		return err
 	}
+	w.waited = w.cfg.Now().Sub(flushed)
 	w.failpoint("before store apply")
 	if err := w.apply(dirty); err != nil {
 		return err

@@ -47,6 +47,8 @@ type Config struct {
 	FromReset func(state.LogID) bool
 	// SortBytes returns task.Config.SortBytes for a task that opens now.
 	SortBytes func() int
+	// UncommittedBytes is the memory for the uncommitted writes of a worker. Until they have used it, a backlog can postpone commits.
+	UncommittedBytes int
 	// Hurry is called while records wait for Topics.Progress.
 	Hurry func()
 	// Failpoint is called with the name of each step of a commit, so that tests can crash there.

@@ -36,7 +36,7 @@
 // # Commits
 //
 // All tasks of a worker share one producer and one transaction. The worker commits when its tasks have nothing more to do, or
-// else after the commit interval, see pace.go. A commit has five steps:
+// else after the commit interval, or later during a backlog, see pace.go. A commit has five steps:
 //
 //  1. Each task flushes its caches, which appends output and changelog records to the producer.
 //  2. The producer waits until all in-sync replicas have these records.

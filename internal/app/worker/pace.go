@@ -26,9 +26,24 @@ import (
 //
 // None of these applies to the commands of an event-sourced entity, because their senders wait for the commit. That wait is also what
 // limits the rate: commands that arrive during one commit share the next.
+//
+// A backlog needs the opposite. A worker processes nothing while it waits for the cluster, and three brokers with a round trip of 2 ms
+// can take half of the interval for a commit. Results that are minutes late gain nothing from that. So a busy worker with a backlog
+// postpones a commit until it has worked fifteen times as long as the last one has waited. It decides again after each interval, and
+// commits if one of these holds:
+//
+//   - Ten intervals have passed, or a quarter of the transaction timeout.
+//   - The uncommitted writes of its stores have used up their memory.
+//   - It has not processed anything for a moment. Its backlog may be waiting for this commit.
+//   - The sender of a command waits, or a task is recovering from a failure.
+//
+// The rejected design is to process the next records during a commit. Each store would need two sets of uncommitted writes, and a
+// failed commit would have to undo both.
 const (
 	earlyCommitsPerInterval = 20
 	pausePerPartition       = 500 * time.Microsecond
+	workPerWait             = 15
+	longestIntervals        = 10
 )
 
 // schedule sets the times of the next commit, after one that has begun at w.now. dirty reports whether that had anything to commit.
@@ -38,7 +53,28 @@ func (w *Worker) schedule(dirty bool) {
 	if dirty {
 		w.earliestCommit = w.now.Add(max(interval/earlyCommitsPerInterval, end.Sub(w.now)*3/2, time.Duration(w.written.count)*pausePerPartition))
 	}
+	w.latestCommit = end.Add(min(workPerWait*w.waited, longestIntervals*interval, w.cfg.TransactionTimeout/4))
 	w.written.reset()
+}
+
+// postpone moves a commit that is due to a later time, if the worker has a backlog.
+func (w *Worker) postpone() {
+	interval := w.cfg.CommitInterval
+	if w.now.Before(w.nextCommit) || !w.now.Before(w.latestCommit) || w.now.Sub(w.lastWorked) > interval/4 ||
+		w.cfg.UncommittedBytes == 0 || !w.cfg.ExactlyOnce || w.state != Normal || len(w.recoveries) > 0 ||
+		!slices.ContainsFunc(w.tasks, (*Task).awaitsRecords) || slices.ContainsFunc(w.tasks, (*Task).owesReplies) {
+		return
+	}
+	uncommitted := 0
+	w.eachRunning(func(t *Task) {
+		for _, s := range t.Stores {
+			uncommitted += s.UncommittedBytes()
+		}
+	})
+	if uncommitted < w.cfg.UncommittedBytes {
+		w.nextCommit = w.now.Add(min(interval, w.latestCommit.Sub(w.now)))
+		w.turnsEnd = w.nextCommit
+	}
 }
 
 // idleCommit returns the time of the next commit if no task has anything to do until then.

@@ -47,6 +47,7 @@ type world struct {
 	now     time.Time
 	cluster *memcluster.Cluster
 	host    *memcluster.Host
+	cfg     *worker.Config
 	faults  map[string][]error   // the next errors of each request
 	failing map[plan.TaskID]bool // the tasks that health would show as failed
 	latency time.Duration        // of each commit
@@ -102,14 +103,16 @@ func (w *world) start(t *testing.T, exactlyOnce, acceptLoss bool) {
 	}
 	*w = world{now: time.Unix(1e9, 0), cluster: memcluster.New(p, "app", layout, layout.Partitions), faults: map[string][]error{}, failing: map[plan.TaskID]bool{}}
 	backend := memory.New()
-	w.host = w.cluster.NewHost(&worker.Config{
+	w.cfg = &worker.Config{
 		App: "app", Plan: p, ExactlyOnce: exactlyOnce, Now: func() time.Time { return w.now }, Topics: staleTopics{w.cluster, w}, Observer: w,
 		AcceptLostRecords: acceptLoss,
 		CommitInterval:    100 * time.Millisecond, TransactionTimeout: 10 * time.Second, CheckpointInterval: time.Minute,
-		RestartTask: func(f report.TaskFailure) bool { return f.Count <= 2 },
-		Backend:     func(state.Spec) state.Backend { return backend },
-		CacheBytes:  func() int { return 1 << 20 },
-	})
+		RestartTask:      func(f report.TaskFailure) bool { return f.Count <= 2 },
+		Backend:          func(state.Spec) state.Backend { return backend },
+		UncommittedBytes: 1 << 20,
+		CacheBytes:       func() int { return 1 << 20 },
+	}
+	w.host = w.cluster.NewHost(w.cfg)
 	w.host.Fault = func(request string) (err error) {
 		if request == "flush" {
 			w.now = w.now.Add(w.latency)
@@ -173,6 +176,8 @@ func (w *world) Recovered(id plan.TaskID) { delete(w.failing, id) }
 //
 //	start [at-least-once|accept-loss] starts a new worker on an empty cluster
 //	send partition=N words=(a,b)      appends input
+//	busy for=D                        appends a word and steps the worker every 10 ms
+//	memory bytes=N                    sets the memory for uncommitted writes
 //	fault request=R errors=(a,b)      makes the next requests of a kind fail
 //	advance by=D                      moves the clock
 //	latency of=D                      makes each commit take that long
@@ -209,6 +214,17 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		w.now = w.now.Add(by)
 	case "latency":
 		d.ScanArgs(t, "of", &w.latency)
+	case "busy":
+		var rest time.Duration
+		for d.ScanArgs(t, "for", &rest); rest > 0; rest -= 10 * time.Millisecond {
+			w.now = w.now.Add(10 * time.Millisecond)
+			w.cluster.Append(client.Partition{Topic: "in"}, plan.Record{Key: []byte("busy"), Value: []byte{}})
+			if err := w.host.Run(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	case "memory":
+		d.ScanArgs(t, "bytes", &w.cfg.UncommittedBytes)
 	case "stale":
 		d.ScanArgs(t, "times", &w.stale)
 	case "backlog":

@@ -56,6 +56,10 @@ type Worker struct {
 	// earliestCommit is the time from which a worker without work commits, see pace.go.
 	earliestCommit time.Time
 	written        written
+	// latestCommit is the time until which a backlog can postpone the commit. waited is how long the last commit has waited for
+	// the cluster, and lastWorked is the end of the last step in which a task had something to do.
+	latestCommit, lastWorked time.Time
+	waited                   time.Duration
 
 	yield, paused atomic.Bool
 	turnOf        atomic.Pointer[Task]
@@ -190,7 +194,9 @@ func (w *Worker) Step(ctx context.Context) (worked bool, err error) {
 		if err != nil {
 			return err
 		}
-		w.now = w.cfg.Now()
+		if w.now = w.cfg.Now(); turned {
+			w.lastWorked = w.now
+		}
 		resumed, err := w.runDue(!turned)
 		worked = turned || resumed || err != nil || slices.ContainsFunc(w.tasks, func(t *Task) bool { return w.runs(t) && (t.hasCalls() || t.timersDue()) })
 		return err
@@ -330,6 +336,7 @@ func (w *Worker) runDue(idle bool) (resumed bool, err error) {
 		}
 		resumed = resumed || isolated != nil || r.canEndBackOff(w.now) || t.phase == running && t.Operators.Full()
 	}
+	w.postpone()
 	early := idle && w.dirty() && !w.now.Before(w.idleCommit())
 	if w.now.Before(w.nextCommit) && !early && !resumed {
 		return false, nil

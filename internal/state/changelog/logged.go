@@ -171,6 +171,9 @@ func (l *logged) log(key, value []byte, timestamp int64) error {
 // Dirty reports whether there are writes since the last Commit or Abort.
 func (l *logged) Dirty() bool { return l.overlay.rows.Len() > 0 || l.overlay.floor != nil }
 
+// UncommittedBytes returns the memory of these writes.
+func (l *logged) UncommittedBytes() int { return l.overlay.rows.Bytes() }
+
 // Commit applies the writes since the last Commit to the engine. Call it after the changelog
 // records are committed. After an error, restart the task: the store is then restored from the
 // changelog.

@@ -8,7 +8,8 @@
 //	10 %   records that wait for their turn in ordered operators
 //	 5 %   fetched records, at most 64 MiB; standbys and global tables get a quarter as much each
 //	 7.5 % records that are being produced
-//	the rest for uncommitted writes, the program itself, and garbage that waits for the collector
+//	 5 % uncommitted writes, and their copy during a commit; beyond that, a backlog postpones no commit
+//	the rest for the program itself, and garbage that waits for the collector
 //
 // Each part divides its share among its tasks or partitions, so it needs no more memory if there are more of them.
 //
@@ -67,3 +68,6 @@ func (b Budget) FetchCopies() int { return b.Fetch() / 4 }
 func (b Budget) Produce(workers int) int {
 	return int(min(max(b/40/Budget(workers), 1<<20), 32<<20))
 }
+
+// Uncommitted returns worker.Config.UncommittedBytes.
+func (b Budget) Uncommitted(workers int) int { return int(b / 40 / Budget(workers)) }
