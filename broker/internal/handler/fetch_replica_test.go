@@ -2,6 +2,7 @@ package handler
 
 import (
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -44,5 +45,53 @@ func TestOvertakenFollowerFetchTakesNoRecords(t *testing.T) {
 	finish()
 	if early, next := hasOrders(overtaken), hasOrders(fetch(0)); early || !next {
 		t.Errorf("the overtaken fetch has the record: %v, the next one: %v", early, next)
+	}
+}
+
+// scheduled lets a test decide when deadlines pass.
+type scheduled struct {
+	Partitions
+	at     time.Time
+	expire func()
+}
+
+func (s *scheduled) Schedule(at time.Time, f func()) func() {
+	s.at, s.expire = at, f
+	return func() {}
+}
+
+func TestHighWatermarkAloneDoesNotEndAFollowerFetchAtOnce(t *testing.T) {
+	b := startBroker(t, vfs.NewMem(), nil)
+	defer b.stop()
+	deadlines := &scheduled{Partitions: b.manager}
+	b.handler.InterNode, b.handler.Partitions = b.conn.Listener, deadlines
+	b.create("orders", 1)
+	var session, epoch int32
+	fetch := func(offset int64) *pendingCall {
+		r := fetchRequest(wanted{"orders", 0, offset})
+		r.ReplicaState.ID, r.ReplicaState.Epoch = 2, 1
+		r.SessionID, r.SessionEpoch, r.MaxWaitMillis = session, epoch, 600_000
+		epoch++
+		return b.send(r, 17)
+	}
+	answer := func(c *pendingCall) kmsg.FetchResponseTopicPartition {
+		return c.result().(*kmsg.FetchResponse).Topics[0].Partitions[0]
+	}
+	b.produce("orders", 1, 0, produced("first"))
+	session = fetch(0).result().(*kmsg.FetchResponse).SessionID
+
+	waiting := fetch(1)
+	if !waiting.pending() || time.Until(deadlines.at) > highWatermarkDelay {
+		t.Fatalf("the fetch waits: %v, until %v", waiting.pending(), deadlines.at)
+	}
+	if deadlines.expire(); answer(waiting).HighWatermark != 1 {
+		t.Errorf("after the delay: %+v", answer(waiting))
+	}
+	waiting = fetch(1)
+	if b.produce("orders", 1, 0, produced("second")); len(answer(waiting).RecordBatches) == 0 {
+		t.Error("the waiting fetch has not got the next record")
+	}
+	if b.handler.Config.RackAware = true; fetch(2).pending() {
+		t.Error("consumers that read from the follower have to wait")
 	}
 }

@@ -281,3 +281,11 @@ type readWriter struct {
 	io.Reader
 	io.Writer
 }
+
+// A request to join a transaction can wait for markers. Two nodes would wait for each other if these were behind it.
+func TestMarkersDoNotWaitBehindOtherRequests(t *testing.T) {
+	markers, join := laneOf(kmsg.NewPtrWriteTxnMarkersRequest()), laneOf(kmsg.NewPtrAddPartitionsToTxnRequest())
+	if other := laneOf(kmsg.NewPtrAlterPartitionRequest()); markers == join || markers == other || join == other {
+		t.Errorf("the lanes are %q, %q and %q", markers, join, other)
+	}
+}

@@ -1,0 +1,65 @@
+package handler
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// slowCoordinator keeps its questions until the test answers them.
+type slowCoordinator struct {
+	Transactions
+	partitions []int // of each question
+	answers    []func([]*kerr.Error)
+}
+
+func (c *slowCoordinator) Enlist(r *kmsg.AddPartitionsToTxnRequestTransaction, done func([]*kerr.Error)) {
+	c.partitions, c.answers = append(c.partitions, len(r.Topics[0].Partitions)), append(c.answers, done)
+}
+
+func TestPartitionsOfARequestJoinTogether(t *testing.T) {
+	for _, n := range []int{4, 100} {
+		b := startBroker(t, vfs.NewMem(), nil)
+		defer b.stop()
+		coordinator := &slowCoordinator{}
+		b.handler.Transactions = coordinator
+		b.create("wide", int32(n))
+		send := func(sequence int32) *pendingCall {
+			r := kmsg.NewPtrProduceRequest()
+			r.TransactionID, r.Acks, r.Topics = new("app"), 1, []kmsg.ProduceRequestTopic{{Topic: "wide"}}
+			for p := range int32(n) {
+				batch := record.NewBuilder(record.CodecNone)
+				batch.SetProducer(7, 0, sequence)
+				batch.SetTransactional()
+				batch.Append(time.Now().UnixMilli(), nil, []byte("x"), nil)
+				r.Topics[0].Partitions = append(r.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: p, Records: batch.Build(nil)})
+			}
+			return b.send(r, implicitAddVersion)
+		}
+		check := func(c *pendingCall, offset int64, first ...*kerr.Error) {
+			t.Helper()
+			for i, p := range c.result().(*kmsg.ProduceResponse).Topics[0].Partitions {
+				if i < len(first) && p.ErrorCode != first[i].Code || i >= len(first) && (p.ErrorCode != 0 || p.BaseOffset != offset) {
+					t.Errorf("partition %d of %d: offset %d, %v", i, n, p.BaseOffset, kerr.ErrorForCode(p.ErrorCode))
+				}
+			}
+		}
+		first, second := send(0), send(1)
+		each := make([]*kerr.Error, n)
+		each[0], each[1] = kerr.UnknownTopicOrPartition, kerr.OperationNotAttempted
+		coordinator.answers[0](each)
+		check(first, 0, kerr.UnknownTopicOrPartition, kerr.NotEnoughReplicas)
+		// The second request has to ask only about the partitions that were refused.
+		if !slices.Equal(coordinator.partitions, []int{n, 2}) {
+			t.Fatalf("the questions about %d partitions have %v", n, coordinator.partitions)
+		}
+		coordinator.answers[1]([]*kerr.Error{kerr.ProducerFenced, kerr.ProducerFenced})
+		check(second, 1, kerr.InvalidProducerEpoch, kerr.InvalidProducerEpoch)
+	}
+}
