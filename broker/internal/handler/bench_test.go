@@ -154,3 +154,30 @@ func TestProduceAndFetchAllocateNothingPerRecord(t *testing.T) {
 		t.Errorf("allocations grow with the records")
 	}
 }
+
+// BenchmarkSession measures a fetch that waits for one record, in a session whose other partitions are idle.
+func BenchmarkSession(b *testing.B) {
+	for _, partitions := range []int32{4, 1024} {
+		b.Run(fmt.Sprint("partitions=", partitions), func(b *testing.B) {
+			broker := startBroker(b, vfs.NewMem(), nil)
+			defer broker.stop()
+			broker.create("orders", partitions)
+			var all []wanted
+			for p := range partitions {
+				all = append(all, wanted{"orders", p, 0})
+			}
+			body := fetchRequest(all...)
+			body.SessionEpoch = initialEpoch
+			session, batch := broker.fetch(body, 16).SessionID, benchmarkBatch(1)
+			for n := int64(0); b.Loop(); n++ {
+				body = fetchRequest(wanted{"orders", 0, n})
+				body.SessionID, body.SessionEpoch, body.MaxWaitMillis = session, int32(n+1), 60_000
+				waiting := broker.send(body, 16)
+				broker.produce("orders", 1, 0, batch)
+				record.Batch(batch).SetBaseOffset(0)
+				<-waiting.answered
+				waiting.response.Release()
+			}
+		})
+	}
+}

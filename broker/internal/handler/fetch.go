@@ -25,7 +25,7 @@ import (
 //
 // If there are fewer than min.bytes, the fetch waits. The partitions report how many bytes become
 // readable. When there are enough, or at the deadline, a worker reads all partitions again and
-// responds.
+// responds. A session leaves its idle partitions out of all this (fetch_idle.go).
 //
 // Records are sent from the file of the log to the socket, or through a pooled buffer if they are
 // few.
@@ -68,7 +68,8 @@ func fetch(h *Handler, ctx context.Context, request *wire.Request, respond wire.
 	op := &fetchOp{h: h, request: request, respond: respond, body: body, maxBytes: min(max(body.MaxBytes, 0), limit)}
 	now := h.Now()
 	op.pooled = itemsPool.Get().(*[]fetchItem)
-	op.session, op.items = h.sessions.open(body, request.Conn.Principal, now, (*op.pooled)[:0])
+	op.near = h.near(body)
+	op.session, op.items = h.sessions.open(body, request.Conn.Principal, op.view(), now, (*op.pooled)[:0])
 	if op.session.err != nil {
 		op.answer()
 		return
@@ -77,9 +78,8 @@ func fetch(h *Handler, ctx context.Context, request *wire.Request, respond wire.
 		op.refuseReplica()
 		return
 	}
-	op.near = h.near(body)
 	bytes, ready := op.read()
-	if ready || bytes >= op.minBytes() || body.MaxWaitMillis <= 0 || len(op.items) == 0 {
+	if ready || bytes >= op.minBytes() || body.MaxWaitMillis <= 0 || len(op.items) == 0 && !op.session.incremental {
 		op.answer()
 		return
 	}
@@ -103,6 +103,10 @@ func (h *Handler) near(body *kmsg.FetchRequest) (ids []int32) {
 		}
 	}
 	return ids
+}
+
+func (op *fetchOp) view() fetchView {
+	return fetchView{image: op.h.Image(), committed: op.body.IsolationLevel == 1, all: op.minBytes() > 1 || len(op.near) > 0}
 }
 
 func (op *fetchOp) minBytes() int64 { return int64(min(op.body.MinBytes, op.maxBytes)) }
@@ -181,6 +185,7 @@ func (op *fetchOp) wait(ctx context.Context, missing int64, deadline time.Time) 
 	defer w.mu.Unlock()
 	w.cancel = op.h.Partitions.Schedule(deadline, w.wake)
 	w.detach = context.AfterFunc(ctx, w.wake)
+	op.session.await(w.wake)
 	for i := range op.items {
 		item := &op.items[i]
 		w.tokens[i] = item.partition.Wait(w, item.result.Position, item.result.LeaderEpoch)
@@ -212,6 +217,7 @@ func (w *fetchWait) finish() {
 	for i, token := range w.tokens {
 		w.op.items[i].partition.Unwait(token)
 	}
+	w.op.items = w.op.session.again(w.op.items, w.op.view(), w.op.h.Now())
 	w.op.read()
 	w.op.answer()
 }

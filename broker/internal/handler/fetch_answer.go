@@ -96,6 +96,7 @@ func (op *fetchOp) answer() {
 		b.readSmall(items, &op.h.copied)
 		items = op.h.sessions.close(&op.session, items, op.body.Version >= 13, op.h.Now())
 	}
+	op.h.sessions.tidy(&op.session)
 	if head.err = op.session.err; head.err != nil {
 		items = nil
 	} else {

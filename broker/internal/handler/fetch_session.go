@@ -65,7 +65,10 @@ type cachedPartition struct {
 	fetchItem     // only the fields of the request are set
 	highWatermark int64
 	logStart      int64
-	prev, next    *cachedPartition
+	prev, next    *cachedPartition // nil after it was removed
+	session       *fetchSession
+	idle          bool              // see fetch_idle.go
+	watched       partition.Watched // the partition that will call Changed, or nil
 }
 
 // answer reports whether an incremental response must contain the partition, and stores the result
@@ -81,7 +84,8 @@ func (c *cachedPartition) answer(r *partition.ReadResult) bool {
 }
 
 // fetchSession is the session of a client (KIP-227). Its partitions form a ring around root. Those
-// that returned records move to the end, so that all get their turn if the responses are full.
+// that returned records move to the end, so that all get their turn if the responses are full. Idle
+// partitions are in a ring of their own (fetch_idle.go).
 type fetchSession struct {
 	id       int32
 	owner    string // principal; others could guess the id, and would learn the topics
@@ -90,28 +94,35 @@ type fetchSession struct {
 	lastUsed time.Time    // guarded by fetchSessions.mu
 	size     atomic.Int32 // number of partitions; both locks are held to change it
 
-	mu         sync.Mutex
+	mu         sync.Mutex // take the lock of a partition before
 	epoch      int32
-	root       cachedPartition
+	root, idle cachedPartition
 	partitions map[fetchKey]*cachedPartition
+	view       fetchView
+	viewed     time.Time // when all partitions were last read
+	missed     bool      // an idle partition has changed since the last call of items
+	wake       func()    // ends the wait of the present fetch, or nil
+	removed    []watch   // of partitions that have left
 }
 
 func (s *fetchSession) add(item *fetchItem) *cachedPartition {
 	c := s.partitions[item.fetchKey]
 	if c == nil {
-		c = &cachedPartition{highWatermark: -1, logStart: -1}
+		c = &cachedPartition{highWatermark: -1, logStart: -1, session: s}
 		s.partitions[item.fetchKey] = c
-		s.link(c)
+		link(&s.root, c)
+	} else if c.idle {
+		s.activate(c)
 	}
 	c.fetchItem = fetchItem{fetchKey: item.fetchKey, offset: item.offset, maxBytes: item.maxBytes,
 		currentLeaderEpoch: item.currentLeaderEpoch, lastFetchedEpoch: item.lastFetchedEpoch}
 	return c
 }
 
-// link appends c to the ring.
-func (s *fetchSession) link(c *cachedPartition) {
-	c.prev, c.next = s.root.prev, &s.root
-	c.prev.next, s.root.prev = c, c
+// link appends c to a ring.
+func link(root, c *cachedPartition) {
+	c.prev, c.next = root.prev, root
+	c.prev.next, root.prev = c, c
 }
 
 func unlink(c *cachedPartition) {
@@ -123,16 +134,10 @@ func (s *fetchSession) remove(key fetchKey) {
 	if c := s.partitions[key]; c != nil {
 		delete(s.partitions, key)
 		unlink(c)
+		if c.idle = false; c.watched != nil {
+			s.removed = append(s.removed, watch{c.watched, c})
+		}
 	}
-}
-
-// items appends the partitions of the session in the order of the ring.
-func (s *fetchSession) items(dst []fetchItem) []fetchItem {
-	for c := s.root.next; c != &s.root; c = c.next {
-		dst = append(dst, c.fetchItem)
-		dst[len(dst)-1].cached = c
-	}
-	return dst
 }
 
 // fetchSessions is the bounded set of sessions. It is safe for concurrent use. Lock order:
@@ -145,6 +150,7 @@ type fetchSessions struct {
 	sessions   map[int32]*fetchSession
 	partitions int
 	counter    uint32
+	ended      []*fetchSession // removed, and waiting for tidy
 }
 
 func newFetchSessions(limit, partitionLimit int) *fetchSessions {
@@ -162,8 +168,8 @@ type fetchContext struct {
 	err         *kerr.Error   // of the whole response
 }
 
-// open finds the session of a fetch and appends its partitions to items.
-func (s *fetchSessions) open(r *kmsg.FetchRequest, principal string, now time.Time, items []fetchItem) (fetchContext, []fetchItem) {
+// open finds the session of a fetch and appends the partitions that it has to read to items.
+func (s *fetchSessions) open(r *kmsg.FetchRequest, principal string, view fetchView, now time.Time, items []fetchItem) (fetchContext, []fetchItem) {
 	if r.Version < 7 {
 		return fetchContext{}, appendFetchItems(items, r)
 	}
@@ -194,8 +200,8 @@ func (s *fetchSessions) open(r *kmsg.FetchRequest, principal string, now time.Ti
 	if !s.resized(session) {
 		return fetchContext{err: kerr.FetchSessionIDNotFound}, items
 	}
-	items = session.items(items)
-	if len(items) == 0 {
+	items = session.items(items, view, now)
+	if len(session.partitions) == 0 {
 		s.drop(session.id, principal)
 		return fetchContext{}, items
 	}
@@ -252,6 +258,8 @@ func (s *fetchSessions) close(c *fetchContext, items []fetchItem, byID bool, now
 		return items
 	}
 	session := c.session
+	var unwatched []fetchItem
+	defer func() { session.watchAll(unwatched) }()
 	session.mu.Lock()
 	defer session.mu.Unlock()
 	if session.epoch != c.epoch { // the client has sent the next fetch already
@@ -259,15 +267,18 @@ func (s *fetchSessions) close(c *fetchContext, items []fetchItem, byID bool, now
 		releaseItems(items)
 		return nil
 	}
+	session.wake = nil
 	kept := items[:0]
 	for i := range items {
 		item := items[i]
+		if session.rest(&item) {
+			unwatched = append(unwatched, item)
+		}
 		if !item.cached.answer(&item.result) {
 			continue
 		}
 		if item.result.Slice.Size > 0 && item.cached.next != nil {
-			unlink(item.cached)
-			session.link(item.cached)
+			session.activate(item.cached)
 		}
 		kept = append(kept, item)
 	}
@@ -302,6 +313,7 @@ func (s *fetchSessions) drop(id int32, principal string) {
 // remove removes a session. The caller holds s.mu.
 func (s *fetchSessions) remove(session *fetchSession) {
 	delete(s.sessions, session.id)
+	s.ended = append(s.ended, session)
 	s.partitions -= int(session.size.Load())
 }
 
@@ -316,6 +328,7 @@ func (s *fetchSessions) create(items []fetchItem, owner string, byID bool, now t
 	session := &fetchSession{id: s.newID(now), owner: owner, byID: byID, created: now, lastUsed: now, epoch: nextFetchEpoch(initialEpoch),
 		partitions: make(map[fetchKey]*cachedPartition, len(items))}
 	session.root.prev, session.root.next = &session.root, &session.root
+	session.idle.prev, session.idle.next = &session.idle, &session.idle
 	for i := range items {
 		session.add(&items[i]).answer(&items[i].result)
 	}

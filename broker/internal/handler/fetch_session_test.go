@@ -56,7 +56,7 @@ func shown(items []fetchItem) string {
 
 func (s *fetchSessions) mustOpen(t *testing.T, r *kmsg.FetchRequest, want string) (fetchContext, []fetchItem) {
 	t.Helper()
-	c, items := s.open(r, "User:a", sessionTime, nil)
+	c, items := s.open(r, "User:a", fetchView{}, sessionTime, nil)
 	if c.err != nil || shown(items) != want {
 		t.Fatalf("open: %v, %q, want %q", c.err, shown(items), want)
 	}
@@ -118,9 +118,12 @@ func TestFetchSessionLifecycle(t *testing.T) {
 
 func TestFetchSessionErrors(t *testing.T) {
 	s := newFetchSessions(10, 5)
-	open := func(r *kmsg.FetchRequest) *kerr.Error { c, _ := s.open(r, "User:a", sessionTime, nil); return c.err }
+	open := func(r *kmsg.FetchRequest) *kerr.Error {
+		c, _ := s.open(r, "User:a", fetchView{}, sessionTime, nil)
+		return c.err
+	}
 	make := func(partitions ...string) int32 {
-		c, items := s.open(asked(0, 0, partitions...), "User:a", sessionTime, nil)
+		c, items := s.open(asked(0, 0, partitions...), "User:a", fetchView{}, sessionTime, nil)
 		found(items)
 		s.close(&c, items, false, sessionTime)
 		return c.sessionID
@@ -162,7 +165,7 @@ func TestFetchSessionErrors(t *testing.T) {
 func TestFetchSessionEviction(t *testing.T) {
 	s := newFetchSessions(2, 100)
 	at := func(now time.Time, partitions ...string) int32 {
-		c, items := s.open(asked(0, 0, partitions...), "User:a", now, nil)
+		c, items := s.open(asked(0, 0, partitions...), "User:a", fetchView{}, now, nil)
 		found(items)
 		s.close(&c, items, false, now)
 		return c.sessionID

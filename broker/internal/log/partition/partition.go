@@ -84,6 +84,21 @@ type Waiter interface {
 	Interrupted()
 }
 
+// Watched is a [Partition] that reports its next change, so that a reader need not look at it until then.
+type Watched interface {
+	// Watch calls w once, as soon as the high watermark or the leader epoch is not the given one, or the partition cannot be
+	// read. That can be before Watch returns.
+	Watch(w Watcher, highWatermark int64, leaderEpoch int32)
+	// Unwatch ends that, if w is still registered.
+	Unwatch(w Watcher)
+}
+
+// Watcher is told about a change before anybody else can see it. So the lock of the partition is held, and Changed must
+// neither block nor use a partition.
+type Watcher interface {
+	Changed()
+}
+
 // ReadRequest describes a read.
 type ReadRequest struct {
 	Offset   int64

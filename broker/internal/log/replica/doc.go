@@ -115,7 +115,7 @@
 //     is taken while one of them is held.
 //
 // No lock is held during calls of sinks and waiters. They must not block, because they run on the
-// goroutine of the group commit.
+// goroutine of the group commit. Only a partition.Watcher is called with Replica.mu.
 //
 // A parked append or fetch has no timer and no goroutine. [Deadlines] has one queue and one timer
 // for all of them. A replica is in the queue at most once, with the earliest deadline of its parked

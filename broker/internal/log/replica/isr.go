@@ -328,6 +328,7 @@ func (p *Partition) FollowerAppended(end, bytes int64) {
 // Truncated is called when the log was truncated to end. All of it is synced.
 func (p *Partition) Truncated(end int64, fx *Effects) {
 	p.end, p.synced, p.high = end, end, min(p.high, end)
+	p.changed()
 	for n := len(p.pending); n > p.head && p.pending[n-1].End > end; n-- {
 		p.answer(&p.pending[n-1], kerr.NotLeaderForPartition, fx)
 		p.pending[n-1] = pending{}

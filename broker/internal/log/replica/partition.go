@@ -125,6 +125,7 @@ type Partition struct {
 	waiters   []waiting
 	removed   int // number of removed elements of waiters
 	tails     []waiting
+	watchers  []partition.Watcher
 	lastToken uint64
 }
 
@@ -326,6 +327,7 @@ func (p *Partition) raise(high int64, fx *Effects) {
 		return
 	}
 	p.high = high
+	p.changed()
 	for p.head < len(p.pending) && p.pending[p.head].End <= high {
 		e := &p.pending[p.head]
 		p.readable += e.bytes
@@ -375,6 +377,7 @@ func (p *Partition) wakeTails(fx *Effects) {
 }
 
 func (p *Partition) interrupt(fx *Effects) {
+	p.changed()
 	for _, list := range [][]waiting{p.waiters, p.tails} {
 		for _, w := range list {
 			if w.waiter != nil {
@@ -449,6 +452,31 @@ func (p *Partition) Unwait(token uint64) {
 		p.waiters = slices.DeleteFunc(p.waiters, func(w waiting) bool { return w.waiter == nil })
 		p.removed = 0
 	}
+}
+
+// Watch implements [partition.Watched]. A watcher is the only effect that cannot wait until the step has ended.
+func (p *Partition) Watch(w partition.Watcher, high int64, epoch int32) {
+	if p.role == Offline || high != p.high || epoch != p.leaderEpoch {
+		w.Changed()
+		return
+	}
+	p.watchers = append(p.watchers, w)
+}
+
+// Unwatch implements [partition.Watched].
+func (p *Partition) Unwatch(w partition.Watcher) {
+	if i := slices.Index(p.watchers, w); i >= 0 {
+		p.watchers = slices.Delete(p.watchers, i, i+1)
+	}
+}
+
+// changed calls the watchers, and removes them.
+func (p *Partition) changed() {
+	for _, w := range p.watchers {
+		w.Changed()
+	}
+	clear(p.watchers)
+	p.watchers = p.watchers[:0]
 }
 
 // Waiters returns the number of registered waiters.

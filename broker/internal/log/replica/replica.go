@@ -466,3 +466,17 @@ func (r *Replica) Unwait(token uint64) {
 	defer r.mu.Unlock()
 	r.core.Unwait(token)
 }
+
+// Watch implements [partition.Watched].
+func (r *Replica) Watch(w partition.Watcher, highWatermark int64, leaderEpoch int32) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.core.Watch(w, highWatermark, leaderEpoch)
+}
+
+// Unwatch implements [partition.Watched].
+func (r *Replica) Unwatch(w partition.Watcher) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.core.Unwatch(w)
+}
