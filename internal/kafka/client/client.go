@@ -169,11 +169,7 @@ func (c *Client) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, 
 // Broker returns a requestor that sends requests to one broker.
 func (c *Client) Broker(id int32) kmsg.Requestor { return c.kgo.Broker(int(id)) }
 
-// request sends a request to a broker once.
-func (c *Client) request(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error) {
-	return c.requestWith(ctx, c.kgo, broker, req)
-}
-
+// requestWith sends a request to a broker once.
 func (c *Client) requestWith(ctx context.Context, k *kgo.Client, broker int32, req kmsg.Request) (kmsg.Response, error) {
 	resp, err := k.Broker(int(broker)).Request(ctx, req)
 	if err != nil {

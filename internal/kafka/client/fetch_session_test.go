@@ -243,7 +243,8 @@ func TestFullBufferIsNotPolledFor(t *testing.T) {
 	t.Parallel()
 	w, writes := new(tap), connect(t, nil)
 	const maxWait = 30
-	r := newReaders(t, writes, w.connect(t, nil), newTopic(t, writes, 2, nil), 2, client.FetcherConfig{BufferBytes: 1, MaxWait: maxWait * time.Millisecond})
+	cfg := client.FetcherConfig{BufferBytes: 1, MaxWait: maxWait * time.Millisecond}
+	r := newReaders(t, writes, w.connect(t, nil), newTopic(t, writes, 2, nil), 2, cfg)
 	r.write(10, 0)
 	holder := r.open[r.add(0, 0)]
 	holder.holds = true
