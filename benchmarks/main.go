@@ -3,10 +3,13 @@
 //	go run ./benchmarks
 //	go run ./benchmarks peers [FLAGS]
 //	go run ./benchmarks peers report RESULTS.json...
+//	go run ./benchmarks scale [FLAGS]
+//	go run ./benchmarks scale report RESULTS.json...
 //	go run ./benchmarks nexmark [EVENTS]
 //
-// The first form prints the cost of operators and of the start of a broker. The second compares Leat with its
-// competitors, and the third puts the results into docs/benchmarks.md. The fourth runs the queries of Nexmark in memory.
+// Without arguments it prints the cost of operators and of the start of a broker. peers compares Leat with its competitors, and scale
+// measures what partitions, processes and a network cost. With report, both put their results into docs/benchmarks.md. nexmark runs the
+// queries of Nexmark in memory.
 package main
 
 import (
@@ -41,10 +44,12 @@ func run(args []string) error {
 		return idleBroker()
 	case len(args) > 0 && args[0] == "peers":
 		return peers.Main(args[1:])
+	case len(args) > 0 && args[0] == "scale":
+		return peers.Scale(args[1:])
 	case len(args) > 0 && len(args) <= 2 && args[0] == "nexmark":
 		return printNexmark(args[1:])
 	case len(args) > 0:
-		return errors.New("usage: go run ./benchmarks [peers [FLAGS] | nexmark [EVENTS]]")
+		return errors.New("usage: go run ./benchmarks [peers [FLAGS] | scale [FLAGS] | nexmark [EVENTS]]")
 	}
 	fmt.Printf("%s %s/%s, %d processors\n", runtime.Version(), runtime.GOOS, runtime.GOARCH, runtime.NumCPU())
 	if err := printEngine(); err != nil {

@@ -76,6 +76,10 @@ public class Jobs {
                 .toStream().to("out", Produced.with(WindowedSerdes.sessionWindowedSerdeFrom(String.class), Serdes.Long()));
             case "totals" -> events.mapValues(e -> e.amount).groupByKey(numbers).reduce(Long::sum, Materialized.as("totals"))
                 .toStream().to("out", Produced.with(TEXT, Serdes.Long()));
+            case "prices" -> events.selectKey((user, e) -> e.page).repartition(Repartitioned.with(TEXT, EVENTS).withName("by-page"))
+                .leftJoin(builder.table("prices", Consumed.with(TEXT, Serdes.Long())),
+                    (e, price) -> new Event.Summary(e.id, e.page, price == null ? 0 : price).toJson())
+                .to("out", summaries);
             case "hops", "hops-10ms" -> events.selectKey((user, e) -> e.page).repartition(Repartitioned.with(TEXT, EVENTS).withName("by-page"))
                 .selectKey((page, e) -> e.user).repartition(Repartitioned.with(TEXT, EVENTS).withName("by-user"))
                 .to("out", Produced.with(TEXT, EVENTS));

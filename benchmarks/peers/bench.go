@@ -21,9 +21,12 @@ type bench struct {
 	child   []string // the command that starts a child, see [runChild]
 	setup   setup
 	results results
+	failed  []string
+	apps    int                                 // that were started
+	report  func(dir string, all results) error // saves the results
 
 	// JVMs serve several workloads, because they need long to warm up.
-	engines     map[string]*process // by family
+	engineJVMs  map[string]*process // by family and number
 	engineScope scope
 	kafka       *broker
 	kafkaScope  scope
@@ -41,7 +44,7 @@ func newBench(o options, log io.Writer) (*bench, error) {
 		return nil, err
 	}
 	return &bench{
-		options: o, log: log, dir: dir, child: []string{program, "peers", childArgument}, engines: map[string]*process{},
+		options: o, log: log, report: saveReport, dir: dir, child: []string{program, "peers", childArgument}, engineJVMs: map[string]*process{},
 		engineScope: scope{dir: filepath.Join(dir, "engines")}, kafkaScope: scope{dir: filepath.Join(dir, "kafka")},
 		setup: setup{Date: time.Now().UTC().Format(time.DateOnly), Machine: describeMachine(dir), Time: o.time, WarmUp: o.warmUp, Keys: o.keys},
 	}, nil
@@ -54,35 +57,52 @@ func (b *bench) close() {
 	}
 }
 
-// compare measures one system after the other. A system that fails does not stop the others.
+// attempt is a trial that has yet to run.
+type attempt struct {
+	workload
+	system string
+	point  point
+}
+
+// compare measures the workloads with each of their systems.
 func (b *bench) compare(ctx context.Context, selected []workload) error {
-	start := time.Now()
-	var failed []string
+	var attempts []attempt
 	for _, w := range selected {
-		b.data = nil
-		if !slices.Contains(w.systems, kafka) { // even an idle broker needs some CPU time
+		for _, system := range w.systems {
+			attempts = append(attempts, attempt{workload: w, system: system})
+		}
+	}
+	return b.tryAll(ctx, attempts)
+}
+
+// tryAll runs one trial after the other. One that fails does not stop the others.
+func (b *bench) tryAll(ctx context.Context, attempts []attempt) error {
+	start, last := time.Now(), ""
+	for _, a := range attempts {
+		if !slices.Contains(b.wanted, family(a.system)) {
+			continue
+		}
+		if a.name != last {
+			b.data, last = nil, a.name
+		}
+		if !slices.Contains(a.systems, kafka) && a.point.Broker != kafkaBroker { // even an idle broker needs some CPU time
 			if err := b.kafkaScope.reset(); err != nil {
 				return err
 			}
 		}
-		for _, system := range w.systems {
-			if !slices.Contains(b.wanted, family(system)) {
-				continue
-			}
-			fmt.Fprintf(b.log, "%7v  %s, %s\n", time.Since(start).Round(time.Second), w.name, system)
-			err := b.try(ctx, w, system)
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			if err != nil {
-				fmt.Fprintln(b.log, "         failed:", err)
-				failed = append(failed, fmt.Sprintf("%s (%s)", w.name, system))
-			}
+		fmt.Fprintf(b.log, "%7v  %s\n", time.Since(start).Round(time.Second), list(a.name, a.system, a.point.String()))
+		err := b.try(ctx, a)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			fmt.Fprintln(b.log, "         failed:", err)
+			b.failed = append(b.failed, fmt.Sprintf("%s (%s)", a.name, list(a.system, a.point.String())))
 		}
 	}
 	fmt.Fprintf(b.log, "%7v  The results are in %s.\n", time.Since(start).Round(time.Second), b.out)
-	if len(failed) > 0 {
-		return fmt.Errorf("failed: %s", strings.Join(failed, ", "))
+	if len(b.failed) > 0 {
+		return fmt.Errorf("failed: %s", strings.Join(b.failed, ", "))
 	}
 	return nil
 }
@@ -92,17 +112,18 @@ type trial struct {
 	*bench
 	scope  scope
 	system string
+	point  point
 	row    string     // that is being measured
 	jvms   []*process // that take part
 	cold   bool       // one of them has just started
 }
 
-func (b *bench) try(ctx context.Context, w workload, system string) error {
+func (b *bench) try(ctx context.Context, a attempt) error {
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
-	t := &trial{bench: b, scope: scope{dir: filepath.Join(b.dir, "trial")}, system: system, row: w.name}
+	t := &trial{bench: b, scope: scope{dir: filepath.Join(b.dir, "trial")}, system: a.system, point: a.point, row: a.name}
 	b.syncDisks()
-	err := w.run(ctx, t)
+	err := a.run(ctx, t)
 	if err != nil {
 		for _, p := range t.jvms {
 			p.kill() // it may hang, so the next trial starts another one
@@ -114,21 +135,25 @@ func (b *bench) try(ctx context.Context, w workload, system string) error {
 
 // save adds the result of the current row, and writes all results.
 func (t *trial) save(r result) error {
-	r.Row, r.System, r.Setup = t.row, t.system, t.setup
+	r.Row, r.System, r.point, r.Setup = t.row, t.system, t.point, t.setup
 	t.results.add(r)
-	return saveReport(t.out, t.results)
+	return t.report(t.out, t.results)
 }
 
 // measure takes a sample of about the given duration.
 type measure func(context.Context, time.Duration) (sample, error)
 
-// warmJIT is the largest percentage of its CPU time that a warm JVM spends on compiling.
-const warmJIT = 10
+// warmJIT is the largest percentage of its time that a warm JVM spends on compiling. With 14 %, Kafka Streams has been less than half as
+// fast as later on.
+const warmJIT = 3
+
+// warmTries limits the samples of a JVM that is not warm after its warm-up.
+const warmTries = 3
 
 // warm takes short samples until one has had nearly the planned duration and the JIT compilers are done, or until the
 // time is over.
 func (t *trial) warm(ctx context.Context, m measure) error {
-	limit, d := t.warmUp, t.warmUp/4
+	limit, d := t.warmUp, min(t.warmUp/4, 5*time.Second)
 	if t.cold {
 		limit *= 3
 	}
@@ -147,18 +172,33 @@ func (t *trial) warm(ctx context.Context, m measure) error {
 	return nil
 }
 
-// record takes the sample that counts. It profiles p, which may be nil, if that was requested.
+// record takes the sample that counts, and refuses it if a JVM was still compiling. It profiles p, which may be nil, if that was requested.
 func (t *trial) record(ctx context.Context, p *process, m measure) error {
-	if p != nil && t.profiles != "" && family(t.system) == family(leat) {
-		if _, err := p.ask(ctx, "profile", filepath.Join(t.profiles, t.row+", "+t.system+".pprof")); err != nil {
-			return err
-		}
-		defer func() { _, _ = p.ask(ctx, "end-profile") }()
-	}
-	s, err := m(ctx, t.time)
+	s, err := t.profiled(ctx, p, m)
 	if err != nil {
 		return err
 	}
+	if s.JIT > warmJIT {
+		refusal := fmt.Sprintf("a JVM was still compiling (%.0f %% of its time): raise --warm-up", s.JIT)
+		fmt.Fprintf(t.log, "         %s: refused: %s\n", t.row, refusal)
+		t.failed = append(t.failed, fmt.Sprintf("%s (%s)", t.row, list(t.system, t.point.String())))
+		return t.save(result{Error: refusal}) // the further rows of the workload can still be measured
+	}
+	return t.keep(s)
+}
+
+func (t *trial) profiled(ctx context.Context, p *process, m measure) (sample, error) {
+	if p != nil && t.profiles != "" && family(t.system) == family(leat) {
+		if _, err := p.ask(ctx, "profile", filepath.Join(t.profiles, list(t.row, t.system, t.point.String())+".pprof")); err != nil {
+			return sample{}, err
+		}
+		defer func() { _, _ = p.ask(ctx, "end-profile") }()
+	}
+	return m(ctx, t.time)
+}
+
+// keep prints and saves a sample.
+func (t *trial) keep(s sample) error {
 	fmt.Fprintf(t.log, "         %s: %s\n", t.row, s.summary(rowNamed(t.row).unit))
 	return t.save(result{sample: s})
 }
@@ -167,5 +207,12 @@ func (t *trial) warmAndRecord(ctx context.Context, p *process, m measure) error 
 	if err := t.warm(ctx, m); err != nil {
 		return err
 	}
-	return t.record(ctx, p, m)
+	return t.record(ctx, p, func(ctx context.Context, d time.Duration) (s sample, err error) {
+		for range warmTries {
+			if s, err = m(ctx, d); err != nil || s.JIT <= warmJIT {
+				break
+			}
+		}
+		return s, err
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"log"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -70,7 +71,7 @@ func TestFailingSystemDoesNotStopOthers(t *testing.T) {
 }
 
 func TestDuplicateOutputIsDetected(t *testing.T) {
-	err := smallBench(t).try(t.Context(), workload{name: "stream-filter", run: func(ctx context.Context, trial *trial) error {
+	err := smallBench(t).try(t.Context(), attempt{system: leat, workload: workload{name: "stream-filter", run: func(ctx context.Context, trial *trial) error {
 		j, err := trial.startJob(ctx, filterJob)
 		must(t, err)
 		inputs := j.inputs(j.next(1))
@@ -84,6 +85,25 @@ func TestDuplicateOutputIsDetected(t *testing.T) {
 			}
 			return nil
 		}, j.engine)
-	}}, leat)
+	}}})
 	must(t, err)
+}
+
+func TestSampleOfACompilingJVMIsRefused(t *testing.T) {
+	b := smallBench(t)
+	b.wanted = []string{"kafka"}
+	compiling := func(row string, percents ...float64) workload {
+		return workload{row, func(ctx context.Context, t *trial) error {
+			return t.warmAndRecord(ctx, nil, func(context.Context, time.Duration) (s sample, _ error) {
+				s, percents = sample{Value: 100 - percents[0], JIT: percents[0]}, percents[1:]
+				return s, nil
+			})
+		}, []string{kafkaStreams}}
+	}
+	if err := b.compare(t.Context(), []workload{compiling("stream-filter", 30, 20, 14), compiling("stream-join", 14, 1)}); err == nil {
+		t.Error("the run has succeeded")
+	}
+	if r := b.results; len(r) != 2 || r[0].Value != 0 || !strings.Contains(r[0].Error, "still compiling") || r[1].Value != 99 {
+		t.Errorf("got %+v, want a refusal, and the second sample of the JVM that has become warm", r)
+	}
 }

@@ -7,18 +7,23 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// broker is a cluster with one node.
+// broker is a cluster. The process and the address, which has no proxy, are those of its first node.
 type broker struct {
 	*process
 	address     string
 	client      *client.Client
 	topicConfig map[string]string
+	nodes       []*process
+	network     *network // nil without proxies
 }
 
 // startBroker returns a broker of the system of the trial. fsync applies to Leat.
@@ -29,7 +34,7 @@ func (t *trial) startBroker(ctx context.Context, fsync bool) (_ *broker, err err
 	case t.system == leat:
 		return t.startLeat(ctx, "flush=os")
 	case t.kafka == nil || t.kafka.err() != nil:
-		if t.kafka, err = t.startKafka(ctx); err != nil {
+		if t.kafka, err = t.startKafka(ctx, 1, nil); err != nil {
 			return nil, err
 		}
 		t.cold = true
@@ -42,32 +47,84 @@ func (t *trial) startBroker(ctx context.Context, fsync bool) (_ *broker, err err
 	return &b, nil
 }
 
+// startLeat starts one node without a proxy.
 func (t *trial) startLeat(ctx context.Context, settings ...string) (*broker, error) {
-	args := []string{"broker", "--listen", "127.0.0.1:0", "--admin=", "--data-dir", filepath.Join(t.scope.dir, "broker")}
-	for _, setting := range settings {
-		args = append(args, "--set", setting)
-	}
-	p, err := t.scope.start(slices.Concat(t.child, args)...)
+	return t.startLeatCluster(ctx, 1, nil, settings...)
+}
+
+// startLeatCluster starts nodes that clients and other nodes reach through a network, which one node can do without.
+func (t *trial) startLeatCluster(ctx context.Context, nodes int, n *network, settings ...string) (*broker, error) {
+	ports, err := reserve(nodes, n)
 	if err != nil {
 		return nil, err
 	}
-	defer context.AfterFunc(ctx, p.kill)()
-	ready, err := bufio.NewReader(p.out).ReadString('\n')
-	if err != nil {
-		p.kill()
-		return nil, p.err()
+	b := &broker{address: ports[0].listen, network: n}
+	for i, port := range ports {
+		data := filepath.Join(t.scope.dir, fmt.Sprint("broker-", i))
+		args := []string{"broker", "--listen", port.listen, "--advertise", port.advertise, "--admin=", "--data-dir", data}
+		all := settings
+		if nodes > 1 {
+			all = append([]string{
+				"gossip.listener=" + port.control, "gossip.join=" + ports[(i+1)%nodes].control, fmt.Sprint("bootstrap.expect=", nodes),
+				"inter.node.listener=" + port.internal, "inter.node.advertised.listener=" + port.advertiseInternal,
+				fmt.Sprint("default.replication.factor=", nodes), "min.insync.replicas=2",
+			}, settings...)
+		}
+		for _, setting := range all {
+			args = append(args, "--set", setting)
+		}
+		p, err := t.scope.start(slices.Concat(t.child, args)...)
+		if err != nil {
+			return nil, err
+		}
+		b.nodes = append(b.nodes, p)
 	}
-	return connect(ctx, &t.scope, p, regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(ready))
+	for _, p := range b.nodes {
+		stop := context.AfterFunc(ctx, p.kill)
+		_, err := bufio.NewReader(p.out).ReadString('\n') // it is ready
+		if stop(); err != nil {
+			p.kill()
+			return nil, p.err()
+		}
+	}
+	return b, b.connect(ctx, &t.scope)
 }
 
-// kafkaProperties are Kafka's defaults, except that the kernel sizes the socket buffers, as it does for Leat, and that
-// deleted topics disappear at once.
+// nodePorts are the addresses of a node. Clients are told advertise, which leads to listen, and other nodes advertiseInternal.
+// control is for gossip, or for the controllers of Kafka.
+type nodePorts struct{ listen, advertise, internal, advertiseInternal, control string }
+
+func reserve(nodes int, n *network) (ports []nodePorts, err error) {
+	free, err := freeAddresses(3 * nodes)
+	for a := range slices.Chunk(free, 3) {
+		port := nodePorts{a[0], a[0], a[1], a[1], a[2]}
+		if n != nil && err == nil {
+			port.advertise, err = n.proxy(port.listen, true)
+		}
+		if nodes > 1 && err == nil {
+			port.advertiseInternal, err = n.proxy(port.internal, false)
+		}
+		ports = append(ports, port)
+	}
+	return ports, err
+}
+
+// kafkaProperties are Kafka's defaults, except that the kernel sizes the socket buffers, as it does for Leat, that
+// deleted topics disappear at once, and that each node has a replica of each partition.
 const kafkaProperties = `process.roles=broker,controller
-node.id=1
-listeners=PLAINTEXT://%[1]s,CONTROLLER://%[2]s
+node.id=%[1]d
+listeners=PLAINTEXT://%[2]s,CONTROLLER://%[4]s,INTERNAL://%[9]s
+advertised.listeners=PLAINTEXT://%[3]s,INTERNAL://%[10]s
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,INTERNAL:PLAINTEXT
+inter.broker.listener.name=INTERNAL
 controller.listener.names=CONTROLLER
-controller.quorum.voters=1@%[2]s
-log.dirs=%[3]s
+controller.quorum.voters=%[5]s
+log.dirs=%[6]s
+default.replication.factor=%[7]d
+offsets.topic.replication.factor=%[7]d
+transaction.state.log.replication.factor=%[7]d
+min.insync.replicas=%[8]d
+transaction.state.log.min.isr=%[8]d
 socket.send.buffer.bytes=-1
 socket.receive.buffer.bytes=-1
 log.initial.task.delay.ms=0
@@ -78,39 +135,77 @@ log.segment.delete.delay.ms=50
 const kafkaOptions = "-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 " +
 	"-XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15"
 
-func (b *bench) startKafka(ctx context.Context) (*broker, error) {
-	addresses, err := freeAddresses(2)
-	if err != nil {
-		return nil, err
-	}
+// startKafka starts nodes that clients and other nodes reach through a network, which one node can do without.
+// They stay for later trials.
+func (b *bench) startKafka(ctx context.Context, nodes int, n *network) (*broker, error) {
 	s := &b.kafkaScope
-	file := s.dir + ".properties"
-	properties := fmt.Appendf(nil, kafkaProperties, addresses[0], addresses[1], filepath.Join(s.dir, "data"))
-	if err := errors.Join(s.reset(), os.WriteFile(file, properties, 0o600)); err != nil {
+	if err := errors.Join(s.reset(), os.MkdirAll(s.dir, 0o700)); err != nil {
 		return nil, err
 	}
-	if _, err := output(ctx, "", b.java(".", quickJVM, "kafka.tools.StorageTool", "format", "-t", "cGVlcnMtcGVlcnMtcGVlcg", "-c", file)...); err != nil {
-		return nil, err
+	if n != nil {
+		s.onReset(n.close)
 	}
-	p, err := s.start(b.java(".", kafkaOptions, "kafka.Kafka", file)...)
+	ports, err := reserve(nodes, n)
 	if err != nil {
 		return nil, err
 	}
-	return connect(ctx, s, p, addresses[0])
+	var voters []string
+	for i, port := range ports {
+		voters = append(voters, fmt.Sprintf("%d@%s", i+1, port.control))
+	}
+	cluster := &broker{address: ports[0].listen, network: n}
+	for i, port := range ports {
+		data := filepath.Join(s.dir, fmt.Sprint("data-", i))
+		file := data + ".properties"
+		properties := fmt.Appendf(nil, kafkaProperties, i+1, port.listen, port.advertise, port.control, strings.Join(voters, ","), data,
+			nodes, min(nodes, 2), port.internal, port.advertiseInternal)
+		if err := os.WriteFile(file, properties, 0o600); err != nil {
+			return nil, err
+		}
+		format := b.java(".", quickJVM, "kafka.tools.StorageTool", "format", "-t", "cGVlcnMtcGVlcnMtcGVlcg", "-c", file)
+		if _, err := output(ctx, "", format...); err != nil {
+			return nil, err
+		}
+		p, err := s.start(b.java(".", kafkaOptions, "kafka.Kafka", file)...)
+		if err != nil {
+			return nil, err
+		}
+		cluster.nodes = append(cluster.nodes, p)
+	}
+	return cluster, cluster.connect(ctx, s)
 }
 
-// connect waits until a broker serves clients.
-func connect(ctx context.Context, s *scope, p *process, address string) (*broker, error) {
-	c, err := client.New(client.Config{Bootstrap: []string{address}})
+// connect waits until all nodes serve clients.
+func (b *broker) connect(ctx context.Context, s *scope) (err error) {
+	if b.client, err = client.New(client.Config{Bootstrap: []string{b.address}, ClientID: generatorID}); err != nil {
+		return err
+	}
+	b.process = b.nodes[0]
+	s.onReset(b.client.Close)
+	return retry(ctx, func() error {
+		brokers, err := b.client.Brokers(ctx)
+		if err == nil && (len(brokers) < len(b.nodes) || slices.ContainsFunc(brokers, func(b client.BrokerInfo) bool { return b.Fenced })) {
+			err = errors.New("a broker has not registered")
+		}
+		return err
+	}, b.nodes...)
+}
+
+// leaders returns the partitions of a topic by the advertised address of their leader.
+func (b *broker) leaders(ctx context.Context, topic string) (map[string][]int32, error) {
+	request := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}
+	response, err := request.RequestWith(ctx, b.client)
 	if err != nil {
 		return nil, err
 	}
-	s.onReset(c.Close)
-	return &broker{process: p, address: address, client: c}, retry(ctx, func() error {
-		brokers, err := c.Brokers(ctx)
-		if err == nil && len(brokers) == 0 {
-			err = errors.New("the broker has not registered")
+	leaders := map[string][]int32{}
+	for _, p := range response.Topics[0].Partitions {
+		i := slices.IndexFunc(response.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == p.Leader })
+		if i < 0 {
+			return nil, fmt.Errorf("partition %d of topic %q has no leader", p.Partition, topic)
 		}
-		return err
-	}, p)
+		address := fmt.Sprintf("%s:%d", response.Brokers[i].Host, response.Brokers[i].Port)
+		leaders[address] = append(leaders[address], p.Partition)
+	}
+	return leaders, kerr.ErrorForCode(response.Topics[0].ErrorCode)
 }

@@ -100,9 +100,11 @@ func (b *bench) buildJava(ctx context.Context, project, prefix, program string) 
 const quickJVM = "-XX:TieredStopAtLevel=1"
 
 // java returns a command. Its temporary files are removed with the data, because a killed JVM leaves them behind.
+// Its compiler threads stay, so that their time can be measured.
 func (b *bench) java(project, options string, args ...string) []string {
 	classes := b.competitors(project, "target") + string(filepath.ListSeparator) + b.competitors(project, "target", "dependency", "*")
-	return slices.Concat([]string{"java", "-cp", classes, "-Djava.io.tmpdir=" + b.dir}, strings.Fields(options), args)
+	java := []string{"java", "-cp", classes, "-Djava.io.tmpdir=" + b.dir, "-XX:-UseDynamicNumberOfCompilerThreads"}
+	return slices.Concat(java, strings.Fields(options), args)
 }
 
 // output runs a command and returns the first line that it prints.

@@ -37,6 +37,7 @@ func runChild(args []string) error {
 //	start JOB APP BROKER DIR     start a stream job
 //	stop                         stop the job or the producer
 //	tasks                        print the number of tasks that run
+//	adds                         print how often the job with hopping windows has added a record
 //	records                      print the number of records that Flink has read
 //	profile FILE                 start a CPU profile
 //	end-profile                  complete the profile, and write one of the heap to FILE.heap
@@ -55,6 +56,8 @@ func serveCommands() (err error) {
 			app.stop()
 		case "tasks":
 			reply = app.runningTasks()
+		case "adds":
+			reply = int(hoppingAdds.Load())
 		case "profile":
 			if profile, err = os.Create(words[1]); err == nil {
 				err = pprof.StartCPUProfile(profile)

@@ -64,6 +64,14 @@ func (w commands) run(ctx context.Context, t *trial) error {
 		return err
 	}
 	var all []call
+	if err := w.record(ctx, t, store, profiled, &all); err != nil {
+		return err
+	}
+	return checkEvents(ctx, store, all)
+}
+
+// record measures a store, and adds the calls to all.
+func (w commands) record(ctx context.Context, t *trial, store eventStore, profiled *process, all *[]call) error {
 	m := func(ctx context.Context, d time.Duration) (sample, error) {
 		ctx, cancel := context.WithTimeout(ctx, d+t.patience)
 		defer cancel()
@@ -72,17 +80,14 @@ func (w commands) run(ctx context.Context, t *trial) error {
 			if err != nil {
 				return sample{}, 0, err
 			}
-			all = append(all, calls...)
-			return w.summarize(calls), float64(len(calls)), nil
+			*all = append(*all, calls...)
+			return summarize(calls, rowNamed(t.row).unit == replyTime), float64(len(calls)), nil
 		})
 	}
 	if _, err := m(ctx, 0); err != nil { // starting is not a part of the warm-up
 		return err
 	}
-	if err := t.warmAndRecord(ctx, profiled, m); err != nil {
-		return err
-	}
-	return checkEvents(ctx, store, all)
+	return t.warmAndRecord(ctx, profiled, m)
 }
 
 // send lets each caller send commands for a time, but at least one.
@@ -104,8 +109,8 @@ func (w commands) send(ctx context.Context, store eventStore, d time.Duration) (
 	return slices.Concat(calls...), err
 }
 
-// summarize returns the median latency of a single caller, or the commands per second of several.
-func (w commands) summarize(calls []call) sample {
+// summarize returns the median latency, or the commands per second.
+func summarize(calls []call, latency bool) sample {
 	var took time.Duration
 	for _, c := range calls {
 		took = max(took, c.ended)
@@ -122,7 +127,7 @@ func (w commands) summarize(calls []call) sample {
 		}
 	}
 	latencies := slices.Concat(quarters[:]...)
-	if w.callers == 1 {
+	if latency {
 		s := spread(quantile(latencies, 0.5), medians, took)
 		s.P99 = quantile(latencies, 0.99)
 		return s

@@ -2,7 +2,7 @@ package peers
 
 import (
 	"context"
-	"path/filepath"
+	"fmt"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -10,19 +10,22 @@ import (
 	"github.com/leatlog/leat/stream/eventsource"
 )
 
-var accounts = eventsource.New[account]("accounts", eventsource.Partitions(partitions)).
-	Command(func(a account, d *eventsource.Decision, c deposit) error {
-		e, err := a.decide(c)
-		if err != nil {
-			return err
-		}
-		return d.Record(e)
-	}).
-	Event(account.evolve)
+func accountsWith(partitions int32) *eventsource.Entity[account] {
+	return eventsource.New[account]("accounts", eventsource.Partitions(partitions)).
+		Command(func(a account, d *eventsource.Decision, c deposit) error {
+			e, err := a.decide(c)
+			if err != nil {
+				return err
+			}
+			return d.Record(e)
+		}).
+		Event(account.evolve)
+}
 
 // leatAccounts is an [eventStore] with a broker and an app, each in its own process.
 type leatAccounts struct {
-	broker *broker
+	*job
+	entity *eventsource.Entity[account]
 	client *eventsource.Client[account]
 }
 
@@ -32,19 +35,31 @@ func (t *trial) startAccounts(ctx context.Context) (eventStore, *process, error)
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, name := range []string{"accounts-commands", "accounts-replies"} {
-		if _, err := b.createTopic(ctx, name, partitions); err != nil {
-			return nil, nil, err
-		}
+	s, err := t.newAccounts(ctx, b, partitions)
+	if err == nil {
+		s.engine, err = t.startEngine(t.system, 0)
 	}
-	engine, err := t.startEngine(t.system)
 	if err != nil {
 		return nil, nil, err
 	}
-	s := leatAccounts{b, accounts.Client(stream.Config{Bootstrap: []string{b.address}}, nil)}
-	t.scope.onReset(s.client.Close)
-	_, err = engine.ask(ctx, "start", accountsJob, app, b.address, filepath.Join(t.scope.dir, "state"))
-	return s, engine, err
+	return s, s.engine, s.start(ctx, s.engine, 0)
+}
+
+// newAccounts creates the topics that a client needs.
+func (t *trial) newAccounts(ctx context.Context, b *broker, partitions int32) (s leatAccounts, err error) {
+	s = leatAccounts{job: &job{trial: t, name: fmt.Sprint(accountsJob, " ", partitions), app: app, broker: b}, entity: accountsWith(partitions)}
+	commands, err := b.createTopic(ctx, "accounts-commands", partitions)
+	if err == nil {
+		s.in = []*topic{commands}
+		s.out, err = b.createTopic(ctx, "accounts-replies", partitions)
+	}
+	return s.withNewClient(), err
+}
+
+func (s leatAccounts) withNewClient() leatAccounts {
+	s.client = s.entity.Client(stream.Config{Bootstrap: []string{s.broker.address}}, nil)
+	s.scope.onReset(s.client.Close)
+	return s
 }
 
 func (s leatAccounts) deposit(ctx context.Context, key, id string, c deposit) (int64, error) {
@@ -58,8 +73,8 @@ func (s leatAccounts) balance(ctx context.Context, key string) (int64, error) {
 }
 
 func (s leatAccounts) events(ctx context.Context, each func(storedDeposit)) error {
-	topic := accounts.Events()
-	for n := range int32(partitions) {
+	topic := s.entity.Events()
+	for _, n := range s.out.partitions {
 		p := client.Partition{Topic: topic.Name, Partition: n}
 		end, err := s.broker.client.ListOffset(ctx, p, client.LatestOffset)
 		if err != nil {

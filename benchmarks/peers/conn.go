@@ -40,7 +40,10 @@ func dial(ctx context.Context, address string) (*conn, error) {
 	return &conn{Conn: c, reader: bufio.NewReaderSize(c, 32<<10)}, nil
 }
 
-var formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID("peers"))
+// generatorID is the client id of the load generator, whose traffic is not counted.
+const generatorID = "peers"
+
+var formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID(generatorID))
 
 func encode(r kmsg.Request) []byte { return formatter.AppendRequest(nil, r, 0) }
 
@@ -103,9 +106,11 @@ func (c *conn) readAck() error {
 	if err := c.receive(&response); err != nil {
 		return err
 	}
-	for _, p := range response.Topics[0].Partitions {
-		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-			return err
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -59,7 +59,7 @@ func (c *crashingJob) revive(ctx context.Context) (err error) {
 			return err
 		}
 		c.running[i] = c.engine
-		if err := c.start(ctx, i); err != nil {
+		if err := c.start(ctx, c.engine, i); err != nil {
 			return err
 		}
 	}

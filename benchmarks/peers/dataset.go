@@ -76,8 +76,11 @@ func newDataset(job string, batchRecords, keys int) *dataset {
 }
 
 func inputTopics(job string) []string {
-	if job == joinJob {
+	switch job {
+	case joinJob:
 		return []string{"events", "payments"}
+	case pricesJob:
+		return []string{"events", "prices"}
 	}
 	return []string{"events"}
 }

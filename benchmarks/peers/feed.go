@@ -8,25 +8,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // transaction hides input from a job until all of it is written, so that the load generator is idle while the job
 // is measured.
 type transaction struct {
-	conn     *conn
+	client   *client.Client
 	id       string
 	producer int64
 	epoch    int16
-	sequence int32 // of the next batch, which is the same in all partitions
 }
 
 func (j *job) begin(ctx context.Context) (*transaction, error) {
-	c, err := dial(ctx, j.broker.address)
-	if err != nil {
-		return nil, err
-	}
-	tx := &transaction{conn: c, id: "input"}
+	tx := &transaction{client: j.broker.client, id: "input"}
 	return tx, retry(ctx, func() error {
 		init := kmsg.InitProducerIDRequest{TransactionalID: &tx.id, TransactionTimeoutMillis: 900_000, ProducerID: -1, ProducerEpoch: -1}
 		id, err := init.RequestWith(ctx, j.broker.client)
@@ -37,11 +33,11 @@ func (j *job) begin(ctx context.Context) (*transaction, error) {
 			return err
 		}
 		tx.producer, tx.epoch = id.ProducerID, id.ProducerEpoch
-		add := kmsg.AddPartitionsToTxnRequest{Version: 3, TransactionalID: tx.id, ProducerID: tx.producer, ProducerEpoch: tx.epoch}
+		add := kmsg.AddPartitionsToTxnRequest{TransactionalID: tx.id, ProducerID: tx.producer, ProducerEpoch: tx.epoch}
 		for _, in := range j.in {
 			add.Topics = append(add.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: in.name, Partitions: in.partitions})
 		}
-		added, err := add.RequestWith(ctx, c)
+		added, err := add.RequestWith(ctx, tx.client)
 		if err != nil {
 			return err
 		}
@@ -50,8 +46,8 @@ func (j *job) begin(ctx context.Context) (*transaction, error) {
 }
 
 func (tx *transaction) commit(ctx context.Context) error {
-	end := kmsg.EndTxnRequest{Version: 3, TransactionalID: tx.id, ProducerID: tx.producer, ProducerEpoch: tx.epoch, Commit: true}
-	response, err := end.RequestWith(ctx, tx.conn)
+	end := kmsg.EndTxnRequest{TransactionalID: tx.id, ProducerID: tx.producer, ProducerEpoch: tx.epoch, Commit: true}
+	response, err := end.RequestWith(ctx, tx.client)
 	if err != nil {
 		return err
 	}
@@ -80,39 +76,53 @@ func (j *job) feed(ctx context.Context, tx *transaction, inputs []input) error {
 	return nil
 }
 
-// write does not wait for one response before it sends the next request.
+// write appends inputs to topics. A transaction can be used for one call.
 func (b *broker) write(ctx context.Context, tx *transaction, topics []*topic, inputs []input) error {
 	group, ctx := errgroup.WithContext(ctx)
-	c, err := dial(ctx, b.address)
+	for i, to := range topics {
+		leaders, err := b.leaders(ctx, to.name)
+		if err != nil {
+			return err
+		}
+		for address, led := range leaders {
+			var frame []byte
+			var sequence int32
+			batches := make([][]byte, len(led))
+			group.Go(func() error {
+				return pipeline(ctx, address, len(inputs), func(n int) []byte {
+					request := produceRequest(to.name, 0, batches...)
+					for k, p := range led {
+						batches[k] = append(batches[k][:0], inputs[n].batches[i][p]...)
+						stamp(batches[k], inputs[n].timestamp, tx, sequence)
+						request.Topics[0].Partitions[k] = kmsg.ProduceRequestTopicPartition{Partition: p, Records: batches[k]}
+					}
+					if sequence += record.Batch(batches[0]).Count(); tx != nil {
+						request.TransactionID = &tx.id
+					}
+					frame = formatter.AppendRequest(frame[:0], request, 0)
+					return frame
+				})
+			})
+		}
+	}
+	return group.Wait()
+}
+
+// pipeline sends n produce requests over a new connection. It does not wait for one response before it sends the next request.
+func pipeline(ctx context.Context, address string, n int, request func(i int) []byte) error {
+	group, ctx := errgroup.WithContext(ctx)
+	c, err := dial(ctx, address)
 	if err != nil {
 		return err
 	}
-	group.Go(func() error {
-		var batches [partitions][]byte
-		var frame []byte
-		for _, in := range inputs {
-			for i, to := range topics {
-				for p, batch := range in.batches[i] {
-					batches[p] = append(batches[p][:0], batch...)
-					stamp(batches[p], in.timestamp, tx)
-				}
-				request := produceRequest(to.name, 0, batches[:]...)
-				if tx != nil {
-					request.TransactionID = &tx.id
-				}
-				frame = formatter.AppendRequest(frame[:0], request, 0)
-				if err := c.send(frame); err != nil {
-					return err
-				}
-			}
-			if tx != nil {
-				tx.sequence += record.Batch(batches[0]).Count()
-			}
+	group.Go(func() (err error) {
+		for i := 0; i < n && err == nil; i++ {
+			err = c.send(request(i))
 		}
-		return nil
+		return err
 	})
 	group.Go(func() (err error) {
-		for i := 0; i < len(inputs)*len(topics) && err == nil; i++ {
+		for i := 0; i < n && err == nil; i++ {
 			err = c.readAck()
 		}
 		return err
@@ -121,14 +131,14 @@ func (b *broker) write(ctx context.Context, tx *transaction, topics []*topic, in
 }
 
 // stamp changes the header of a batch, whose layout package record describes.
-func stamp(batch record.Batch, timestamp int64, tx *transaction) {
+func stamp(batch record.Batch, timestamp int64, tx *transaction, sequence int32) {
 	binary.BigEndian.PutUint64(batch[27:], uint64(timestamp))
 	binary.BigEndian.PutUint64(batch[35:], uint64(timestamp))
 	if tx != nil {
 		batch[22] |= 1 << 4
 		binary.BigEndian.PutUint64(batch[43:], uint64(tx.producer))
 		binary.BigEndian.PutUint16(batch[51:], uint16(tx.epoch))
-		binary.BigEndian.PutUint32(batch[53:], uint32(tx.sequence))
+		binary.BigEndian.PutUint32(batch[53:], uint32(sequence))
 	}
 	batch.SetCRC()
 }

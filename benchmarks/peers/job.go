@@ -7,21 +7,24 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// app is the name of every job, and of its consumer group. Each job has a broker of its own.
+// app is the name of a job that has a broker of its own, and of its consumer group.
 const app = "shop"
 
 // job is a stream job of one system, as the load generator sees it.
 type job struct {
 	*trial
 	name   string
+	app    string
 	broker *broker
 	in     []*topic
 	out    *topic
 	engine *process
-	check  *checker
+	// engines are all processes of a job of the command scale.
+	engines []*process
+	check   *checker
 
 	position int                // in the blocks of the dataset
 	now      int64              // event time in Unix milliseconds
@@ -31,23 +34,30 @@ type job struct {
 }
 
 // newJob starts a Leat broker with the topics of a job.
-func (t *trial) newJob(ctx context.Context, name string, batchRecords int, settings ...string) (_ *job, err error) {
+func (t *trial) newJob(ctx context.Context, name string, batchRecords int, settings ...string) (*job, error) {
 	if t.data == nil && name != hopsJob {
 		t.data = newDataset(name, batchRecords, t.keys)
 	}
-	// Event time runs much faster than the clock, and must not overtake it.
-	j := &job{trial: t, name: name, check: newChecker(name), ends: map[string][]int64{}, now: time.Now().Add(-100 * time.Hour).UnixMilli()}
-	if j.broker, err = t.startLeat(ctx, settings...); err != nil {
+	b, err := t.startLeat(ctx, settings...)
+	if err != nil {
 		return nil, err
 	}
+	return t.newJobOn(ctx, b, name, partitions)
+}
+
+// newJobOn creates the topics of a job.
+func (t *trial) newJobOn(ctx context.Context, b *broker, name string, partitions int32) (_ *job, err error) {
+	// Event time runs much faster than the clock, and must not overtake it.
+	now := time.Now().Add(-100 * time.Hour).UnixMilli()
+	j := &job{trial: t, name: name, app: app, broker: b, check: newChecker(name), ends: map[string][]int64{}, now: now}
 	for _, name := range inputTopics(name) {
-		in, err := j.broker.createTopic(ctx, name, partitions)
+		in, err := b.createTopic(ctx, name, partitions)
 		if err != nil {
 			return nil, err
 		}
 		j.in = append(j.in, in)
 	}
-	j.out, err = j.broker.createTopic(ctx, "out", partitions)
+	j.out, err = b.createTopic(ctx, "out", partitions)
 	return j, err
 }
 
@@ -58,10 +68,10 @@ func (t *trial) startJob(ctx context.Context, name string) (*job, error) {
 	if err != nil {
 		return nil, err
 	}
-	if j.engine, err = t.startEngine(t.system); err != nil {
+	if j.engine, err = t.startEngine(t.system, 0); err != nil {
 		return nil, err
 	}
-	return j, j.start(ctx, 0)
+	return j, j.start(ctx, j.engine, 0)
 }
 
 // engineCommand returns the program that runs the jobs of a system.
@@ -77,18 +87,19 @@ func (b *bench) engineCommand(system string) []string {
 	return b.child
 }
 
-// startEngine returns a process that can run a job. A JVM stays for later trials.
-func (t *trial) startEngine(system string) (_ *process, err error) {
+// startEngine returns a process that can run a job. A JVM stays for later trials, which get it by its number.
+func (t *trial) startEngine(system string, number int) (_ *process, err error) {
 	command := t.engineCommand(system)
 	if command[0] != "java" {
 		return t.scope.start(command...)
 	}
-	p := t.engines[family(system)]
+	key := fmt.Sprint(family(system), number)
+	p := t.engineJVMs[key]
 	if p == nil || p.err() != nil {
 		if p, err = t.engineScope.start(command...); err != nil {
 			return nil, err
 		}
-		t.engines[family(system)], t.cold = p, true
+		t.engineJVMs[key], t.cold = p, true
 	}
 	t.jvms = append(t.jvms, p)
 	t.scope.onReset(func() {
@@ -103,7 +114,7 @@ func (j *job) stateDir(instance int) string {
 	return filepath.Join(j.scope.dir, fmt.Sprint("state-", instance))
 }
 
-func (j *job) start(ctx context.Context, instance int) error {
+func (j *job) start(ctx context.Context, engine *process, instance int) error {
 	name := j.name
 	switch j.system {
 	case quickStreams:
@@ -111,7 +122,7 @@ func (j *job) start(ctx context.Context, instance int) error {
 	case fastLeat:
 		name += fastSuffix
 	}
-	_, err := j.engine.ask(ctx, "start", name, app, j.broker.address, j.stateDir(instance))
+	_, err := engine.ask(ctx, "start", name, j.app, j.broker.address, j.stateDir(instance))
 	return err
 }
 
@@ -129,21 +140,15 @@ func (j *job) commitInterval() time.Duration {
 // The offsets do not tell when the job is done, because records may still be in a repartition topic. Only the output
 // does, but reading it would take CPU time from the job. So await reads it when the job has committed nothing for a moment.
 func (j *job) await(ctx context.Context, patience time.Duration, progress func(offsets int64)) (time.Time, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	c, err := dial(ctx, j.broker.address)
-	if err != nil {
-		return time.Time{}, err
-	}
 	quiet := min(j.time/10, j.commitInterval()+300*time.Millisecond)
 	var offsets int64
 	var output []int64
 	for changed := time.Now(); ; time.Sleep(min(quiet, 50*time.Millisecond)) {
-		newOffsets, consumed, err := j.committedInput(ctx, c)
+		newOffsets, consumed, err := j.committedInput(ctx)
 		if err != nil {
 			return changed, err
 		}
-		newOutput, err := j.out.endsVia(ctx, c, committed)
+		newOutput, err := j.out.ends(ctx, committed)
 		if err != nil {
 			return changed, err
 		}
@@ -171,23 +176,21 @@ func (j *job) await(ctx context.Context, patience time.Duration, progress func(o
 
 // committedInput returns the sum of the committed offsets of the job, and reports whether they include all input.
 // Offsets beyond the input, such as that of a transaction marker, do not count.
-func (j *job) committedInput(ctx context.Context, c *conn) (offsets int64, all bool, err error) {
+func (j *job) committedInput(ctx context.Context) (offsets int64, all bool, err error) {
 	if j.system == flink { // it commits its last offsets up to ten seconds late, when its poll of the consumer ends
 		read, err := j.engine.ask(ctx, "records")
 		return j.fed - j.records + read, read == j.records, err
 	}
-	request := kmsg.OffsetFetchRequest{Version: 6, Group: app}
+	var inputs []client.Partition
 	for _, in := range j.in {
-		request.Topics = append(request.Topics, kmsg.OffsetFetchRequestTopic{Topic: in.name, Partitions: in.partitions})
+		inputs = append(inputs, in.all()...)
 	}
-	response, err := request.RequestWith(ctx, c)
+	found, err := j.broker.client.CommittedSoFar(ctx, j.app, inputs)
 	if err != nil {
 		return 0, false, err
 	}
-	for _, t := range response.Topics {
-		for _, p := range t.Partitions {
-			offsets += min(max(p.Offset, 0), j.ends[t.Topic][p.Partition])
-		}
+	for p, o := range found {
+		offsets += min(max(o.Offset, 0), j.ends[p.Topic][p.Partition])
 	}
 	return offsets, offsets == j.fed, nil
 }

@@ -26,20 +26,13 @@ func latency(ctx context.Context, t *trial) error {
 	m := func(ctx context.Context, d time.Duration) (sample, error) {
 		first := g.events
 		requests := j.singleEvents(g, int(d.Milliseconds())+1)
-		ctx, cancel := context.WithTimeout(ctx, d+t.patience)
-		defer cancel()
 		return t.metered(j.engine, func() (sample, float64, error) {
-			latencies, err := j.latencies(ctx, first, requests)
-			if err != nil {
-				return sample{}, 0, fmt.Errorf("%w\n%s", err, j.engine.endOfLog())
-			}
-			var medians []float64
-			for quarter := range slices.Chunk(latencies, len(latencies)/4+1) {
-				medians = append(medians, quantile(quarter, 0.5))
-			}
-			s := spread(quantile(latencies, 0.5), medians, d)
-			s.P99 = quantile(latencies, 0.99)
-			return s, float64(len(requests)), nil
+			s, err := j.latencies(ctx, requests, time.Millisecond, func(r *record.Record) ([]int64, bool) {
+				var e event
+				err := json.Unmarshal(r.Value, &e)
+				return []int64{e.ID - first}, err == nil && e.User == string(r.Key)
+			})
+			return s, float64(len(requests)), err
 		})
 	}
 	if _, err := m(ctx, 0); err != nil { // starting is not a part of the warm-up
@@ -60,36 +53,27 @@ func (j *job) singleEvents(g *generator, n int) (requests [][]byte) {
 	return requests
 }
 
-// latencies sends a request each millisecond, without waiting for responses. It returns the milliseconds until a consumer
-// of committed records has each event, and checks that each arrives once. first is the id of the first event.
-func (j *job) latencies(ctx context.Context, first int64, requests [][]byte) ([]float64, error) {
-	ends, err := j.out.ends(ctx, committed)
+// matcher returns the numbers of the requests that a result includes for the first time, or false if the result is wrong.
+type matcher func(*record.Record) (requests []int64, ok bool)
+
+// latencies sends a request at each interval, without waiting for responses. It returns the median of the milliseconds until a consumer
+// of committed records has the result of a request, and checks that each arrives once.
+func (j *job) latencies(ctx context.Context, requests [][]byte, interval time.Duration, match matcher) (sample, error) {
+	d := time.Duration(len(requests)) * interval
+	ctx, cancel := context.WithTimeout(ctx, d+j.patience)
+	defer cancel()
+	from, err := j.broker.client.ListOffsets(ctx, j.out.all(), client.LatestOffset, committed)
 	if err != nil {
-		return nil, err
-	}
-	from := map[client.Partition]int64{}
-	for p, end := range ends {
-		from[client.Partition{Topic: j.out.name, Partition: int32(p)}] = end
+		return sample{}, err
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	producer, err := dial(ctx, j.broker.address)
-	if err != nil {
-		return nil, err
-	}
 	start, sent := time.Now(), make([]atomic.Int64, len(requests))
-	group.Go(func() (err error) {
-		for i := 0; i < len(requests) && err == nil; i++ {
-			time.Sleep(time.Duration(i)*time.Millisecond - time.Since(start))
+	group.Go(func() error {
+		return pipeline(ctx, j.broker.address, len(requests), func(i int) []byte {
+			time.Sleep(time.Duration(i)*interval - time.Since(start))
 			sent[i].Store(int64(time.Since(start)))
-			err = producer.send(requests[i])
-		}
-		return err
-	})
-	group.Go(func() (err error) {
-		for i := 0; i < len(requests) && err == nil; i++ {
-			err = producer.readAck()
-		}
-		return err
+			return requests[i]
+		})
 	})
 	latencies, missing := make([]float64, len(requests)), len(requests)
 	group.Go(func() error {
@@ -97,14 +81,14 @@ func (j *job) latencies(ctx context.Context, first int64, requests [][]byte) ([]
 		return j.broker.client.Read(ctx, config, client.ResetEarliest, from, func(_ client.Partition, records *client.Records) error {
 			now := time.Since(start)
 			for _, r := range records.Records {
-				var e event
-				err := json.Unmarshal(r.Value, &e)
-				i := e.ID - first
-				if err != nil || i < 0 || i >= int64(len(requests)) || latencies[i] != 0 || e.User != string(r.Key) {
-					return fmt.Errorf("%w: unexpected record %q", errWrongOutput, r.Value)
+				answered, ok := match(&r)
+				if !ok || slices.ContainsFunc(answered, func(i int64) bool { return i < 0 || i >= int64(len(requests)) || latencies[i] != 0 }) {
+					return fmt.Errorf("%w: unexpected record %q: %q", errWrongOutput, r.Key, r.Value)
 				}
-				latencies[i] = float64(int64(now)-sent[i].Load()) / 1e6
-				missing--
+				for _, i := range answered {
+					latencies[i] = float64(int64(now)-sent[i].Load()) / 1e6
+					missing--
+				}
 			}
 			if missing == 0 {
 				return io.EOF
@@ -112,5 +96,14 @@ func (j *job) latencies(ctx context.Context, first int64, requests [][]byte) ([]
 			return nil
 		})
 	})
-	return latencies, group.Wait()
+	if err := group.Wait(); err != nil {
+		return sample{}, fmt.Errorf("%d of %d results are missing: %w\n%s", missing, len(requests), err, j.engine.endOfLog())
+	}
+	var medians []float64
+	for quarter := range slices.Chunk(latencies, len(latencies)/4+1) {
+		medians = append(medians, quantile(quarter, 0.5))
+	}
+	s := spread(quantile(latencies, 0.5), medians, d)
+	s.P99 = quantile(latencies, 0.99)
+	return s, nil
 }

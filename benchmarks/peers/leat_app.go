@@ -6,7 +6,9 @@ import (
 	"encoding/binary"
 	"log"
 	"os"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -27,8 +29,16 @@ const (
 	totalsJob   = "totals"
 	profilesJob = "profiles"
 	hopsJob     = "hops"
-	accountsJob = "accounts"
+	pricesJob   = "prices"
+	orderedJob  = "ordered"
+	// These can have a number behind a space.
+	accountsJob = "accounts" // of partitions
+	hoppingJob  = "hopping"  // of windows that a record is in
+	standbysJob = "standbys" // of standby replicas; otherwise it is windowsJob
 )
+
+// hoppingAdds counts the calls of the function of hoppingJob in this process.
+var hoppingAdds atomic.Int64
 
 // fastSuffix, behind the name of a job, makes Leat decode with package fastjson.
 const fastSuffix = "-fastjson"
@@ -57,14 +67,31 @@ type summary struct {
 	Amount int64  `json:"amount"`
 }
 
-func leatTopology(job string) *topology.Topology {
+func leatTopology(job string, number int) *topology.Topology {
 	t, decoder := topology.New(), serde.JSON[event]()
 	job, fast := strings.CutSuffix(job, fastSuffix)
 	if fast {
 		decoder = fastjson.Serde[event]()
 	}
 	if job == accountsJob {
-		eventsource.Add(t, accounts)
+		eventsource.Add(t, accountsWith(int32(number)))
+		return t
+	}
+	texts := func(name string) topology.Topic[string, string] {
+		return topology.NewTopic(name, serde.String, serde.String)
+	}
+	add := func(a, b int64) int64 { return a + b }
+	if job == orderedJob {
+		t.From(texts("events")).SelectKey(func(v string) string { return v[:6] }).Repartition("again").InOrder().
+			Filter(func(v string) bool { return v != "" }).To(texts("out"))
+		return t
+	}
+	if job == hoppingJob {
+		size := time.Duration(number) * time.Second
+		count := func(n int64, _ string) int64 { hoppingAdds.Add(1); return n + 1 }
+		t.From(texts("events")).GroupByKey().Window(topology.Hopping(size, time.Second)).
+			Aggregate("counts", count, topology.Merger(add), topology.OnWindowClose()).
+			To(topology.NewTopic("out", serde.Windowed(serde.String, size), serde.Int64))
 		return t
 	}
 	if job == profilesJob {
@@ -78,12 +105,11 @@ func leatTopology(job string) *topology.Topology {
 	}
 	events, summaries := t.From(eventsIn("events")), topology.NewTopic("out", serde.String, serde.JSON[summary]())
 	page, amount := func(e event) string { return e.Page }, func(e event) int64 { return e.Amount }
-	add := func(a, b int64) int64 { return a + b }
 	switch job {
 	case filterJob:
 		events.Filter(func(e event) bool { return e.Type != "view" }).
 			MapValues(func(e event) summary { return summary{e.ID, e.Page, e.Amount} }).To(summaries)
-	case windowsJob:
+	case windowsJob, standbysJob:
 		events.GroupBy("by-page", page).Window(topology.Tumbling(time.Minute)).Count("views").
 			To(topology.NewTopic("out", serde.Windowed(serde.String, time.Minute), serde.Int64))
 	case joinJob:
@@ -94,6 +120,10 @@ func leatTopology(job string) *topology.Topology {
 			To(topology.NewTopic("out", serde.Session(serde.String), serde.Int64))
 	case totalsJob:
 		events.MapValues(amount).GroupByKey().Reduce("totals", add).To(topology.NewTopic("out", serde.String, serde.Int64))
+	case pricesJob:
+		prices := t.From(topology.NewTopic("prices", serde.String, serde.Int64)).ToTable("price-table")
+		events.SelectKey(page).Repartition("by-page").
+			LeftJoinTable(prices, func(e event, price int64, _ bool) summary { return summary{e.ID, e.Page, price} }).To(summaries)
 	case hopsJob:
 		events.SelectKey(page).Repartition("by-page").
 			SelectKey(func(e event) string { return e.User }).Repartition("by-user").To(eventsIn("out"))
@@ -117,15 +147,21 @@ type leatApp struct {
 }
 
 func startLeatApp(job, app, broker, dir string) (*leatApp, error) {
-	plan, err := leatTopology(job).Build()
+	job, argument, _ := strings.Cut(job, " ")
+	number, _ := strconv.Atoi(argument)
+	plan, err := leatTopology(job, number).Build()
 	if err != nil {
 		return nil, err
 	}
+	config := stream.Config{AppID: app, Bootstrap: []string{broker}, StateDir: dir, Logger: zerolog.New(os.Stderr).Level(zerolog.WarnLevel)}
+	switch job {
+	case standbysJob:
+		config.StandbyReplicas = number
+	case orderedJob:
+		config.MemoryBytes = 64 << 20
+	}
 	a := &leatApp{}
-	a.App, err = stream.New(plan, stream.Config{
-		AppID: app, Bootstrap: []string{broker}, StateDir: dir,
-		Logger: zerolog.New(os.Stderr).Level(zerolog.WarnLevel),
-	})
+	a.App, err = stream.New(plan, config)
 	if err != nil {
 		return nil, err
 	}

@@ -71,28 +71,39 @@ func (t *trial) metered(p *process, work func() (sample, float64, error)) (sampl
 		}
 		peak <- highest
 	}()
-	before := map[*process]usage{p: p.pid().usage()}
+	from, jit := p.pid().usage(), t.watchJIT()
+	s, amount, err := work()
+	stop()
+	s.Memory, s.JIT = <-peak, jit()
+	if to := p.pid().usage(); amount > 0 {
+		s.CPU, s.Written = (to.cpu-from.cpu)*1e6/amount, (to.written-from.written)/amount
+	}
+	return s, err
+}
+
+// watchJIT returns a function that tells the percentage of its CPU time that the coldest JVM of the trial has spent on compiling since
+// the call. The time that has passed counts if that is longer, because a JVM with little to do goes on compiling a method now and then.
+func (t *trial) watchJIT() func() float64 {
+	start, before := time.Now(), map[*process]usage{}
 	for _, jvm := range t.jvms {
 		before[jvm] = jvm.pid().usage()
 	}
-	s, amount, err := work()
-	stop()
-	s.Memory = <-peak
-	for q, from := range before {
-		to := q.pid().usage()
-		s.JIT = max(s.JIT, 100*(to.compiling-from.compiling)/max(0.01, to.cpu-from.cpu))
-		if q == p && amount > 0 {
-			s.CPU, s.Written = (to.cpu-from.cpu)*1e6/amount, (to.written-from.written)/amount
+	return func() (percent float64) {
+		for jvm, from := range before {
+			to := jvm.pid().usage()
+			percent = max(percent, 100*(to.compiling-from.compiling)/max(to.cpu-from.cpu, time.Since(start).Seconds()))
 		}
+		return percent
 	}
-	return s, err
 }
 
 // meteredTogether is [trial.metered] for the callers in this process, all processes of the trial, and their children. The memory
 // is that at the end, and leaves out this process. The written bytes are those of the whole machine.
 func (t *trial) meteredTogether(work func() (sample, float64, error)) (sample, error) {
 	before, _ := t.totalUsage()
+	jit := t.watchJIT()
 	s, amount, err := work()
+	s.JIT = jit()
 	after, memory := t.totalUsage()
 	s.CPU, s.Written, s.Memory = (after.cpu-before.cpu)*1e6/max(1, amount), (after.written-before.written)/max(1, amount), memory
 	return s, err

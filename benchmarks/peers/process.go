@@ -2,8 +2,10 @@ package peers
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -127,16 +129,17 @@ func retry(ctx context.Context, f func() error, needed ...*process) error {
 	return nil
 }
 
-// freeAddresses returns n unused loopback addresses.
-func freeAddresses(n int) ([]string, error) {
-	var addresses []string
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+// freeAddresses returns n unused loopback addresses. Their ports are below those that the system chooses, for example for a proxy,
+// and below those of package brokertest.
+func freeAddresses(n int) (addresses []string, err error) {
+	for _, port := range rand.Perm(2000) {
+		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 10_000+port))
 		if err != nil {
-			return nil, err
+			continue
 		}
-		defer l.Close()
-		addresses = append(addresses, l.Addr().String())
+		if addresses = append(addresses, l.Addr().String()); l.Close() == nil && len(addresses) == n {
+			return addresses, nil
+		}
 	}
-	return addresses, nil
+	return nil, errors.New("too few ports from 10000 to 11999 are free")
 }

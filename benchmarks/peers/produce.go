@@ -133,7 +133,7 @@ func javaProducer(ctx context.Context, t *trial) error {
 		return err
 	}
 	defer to.delete()
-	producer, err := t.startEngine(kafkaStreams)
+	producer, err := t.startEngine(kafkaStreams, 0)
 	if err != nil {
 		return err
 	}

@@ -13,25 +13,39 @@ import (
 
 // saveReport writes results as JSON, SVG and Markdown.
 func saveReport(dir string, all results) error {
+	text := strings.Join([]string{"![Results](results.svg)\n", describeSetups(all), weakPoints(all), table(all)}, "\n")
+	return saveFiles(filepath.Join(dir, "results"), all, chart(all), text)
+}
+
+func saveFiles(name string, all results, svg, markdown string) error {
 	data, err := json.MarshalIndent(all, "", " ")
 	if err != nil {
 		return err
 	}
-	text := strings.Join([]string{"![Results](results.svg)\n", describeSetups(all), weakPoints(all), table(all)}, "\n")
 	return errors.Join(
-		os.WriteFile(filepath.Join(dir, "results.json"), append(data, '\n'), 0o644),
-		os.WriteFile(filepath.Join(dir, "results.svg"), []byte(chart(all)), 0o644),
-		os.WriteFile(filepath.Join(dir, "results.md"), []byte(text), 0o644),
+		os.WriteFile(name+".json", append(data, '\n'), 0o644),
+		os.WriteFile(name+".svg", []byte(svg), 0o644),
+		os.WriteFile(name+".md", []byte(markdown), 0o644),
 	)
 }
 
-// updateDocument replaces the text between <!-- begin NAME --> and <!-- end NAME -->, and writes the chart next to
-// the document. If several files have a result for the same row and system, the last one counts.
+// updateDocument puts the results of files into a document, and writes the chart next to it.
 func updateDocument(document string, files []string) error {
-	if len(files) == 0 {
-		return errors.New("usage: go run ./benchmarks peers report RESULTS.json")
+	all, err := readResults(files)
+	if err != nil {
+		return err
 	}
-	var all results
+	if err := replaceParts(document, map[string]string{"machine": describeSetups(all), "slower": weakPoints(all), "table": table(all)}); err != nil {
+		return err
+	}
+	return os.WriteFile(strings.TrimSuffix(document, ".md")+".svg", []byte(chart(all)), 0o644)
+}
+
+// readResults combines runs. If several have a result for the same row, system and point, the last one counts.
+func readResults(files []string) (all results, err error) {
+	if len(files) == 0 {
+		return nil, errors.New("name the JSON files with the results behind \"report\"")
+	}
 	for _, file := range files {
 		var run results
 		data, err := os.ReadFile(file)
@@ -39,18 +53,23 @@ func updateDocument(document string, files []string) error {
 			err = json.Unmarshal(data, &run)
 		}
 		if err != nil {
-			return fmt.Errorf("%s: %w", file, err)
+			return nil, fmt.Errorf("%s: %w", file, err)
 		}
 		for _, r := range run {
 			all.add(r)
 		}
 	}
+	return all, nil
+}
+
+// replaceParts replaces the text between <!-- begin NAME --> and <!-- end NAME --> for each name.
+func replaceParts(document string, parts map[string]string) error {
 	old, err := os.ReadFile(document)
 	if err != nil {
 		return err
 	}
 	text := string(old)
-	for name, content := range map[string]string{"machine": describeSetups(all), "slower": weakPoints(all), "table": table(all)} {
+	for name, content := range parts {
 		begin, end := "<!-- begin "+name+" -->", "<!-- end "+name+" -->"
 		before, rest, _ := strings.Cut(text, begin)
 		_, after, ok := strings.Cut(rest, end)
@@ -59,8 +78,7 @@ func updateDocument(document string, files []string) error {
 		}
 		text = before + begin + "\n\n" + content + "\n" + end + after
 	}
-	image := strings.TrimSuffix(document, ".md") + ".svg"
-	return errors.Join(os.WriteFile(image, []byte(chart(all)), 0o644), os.WriteFile(document, []byte(text), 0o644))
+	return os.WriteFile(document, []byte(text), 0o644)
 }
 
 func describeSetups(all results) string {
@@ -125,9 +143,6 @@ func table(all results) string {
 			if r.Error == "" {
 				cells[2] = r.value(row.unit)
 				cells[4], cells[5], cells[6] = r.costs(row.unit)
-			}
-			if r.JIT > warmJIT {
-				cells[2] += fmt.Sprintf(", JIT %.0f %%", r.JIT)
 			}
 			for _, own := range found {
 				if ratio := lead(own, r, row.unit); ratio > 0 {

@@ -9,7 +9,7 @@ import (
 )
 
 var exampleResults = results{
-	{Row: "state-restore", System: kafkaStreams, sample: sample{Value: 40, CPU: 3, Memory: 100, Written: 90, JIT: 20}},
+	{Row: "state-restore", System: kafkaStreams, sample: sample{Value: 40, CPU: 3, Memory: 100, Written: 90}},
 	{Row: "state-restore", System: leat, sample: sample{Value: 10, CPU: 1, Memory: 200, Written: 100}, Setup: setup{Keys: 20e6}},
 	{Row: "stream-filter", System: leat, sample: sample{Value: 1000, Low: 900, High: 1234}},
 	{Row: "stream-filter", System: kafkaStreams, Error: "wrong output"},
@@ -23,7 +23,7 @@ func TestTableAndWeakPoints(t *testing.T) {
 |  | Kafka Streams | failed: wrong output |  |  |  |  |
 |  | Flink | 2,000 records/s | 0.50x | 0 µs/record | 0 MiB | 0 B/record |
 | Restoring 20 million keys | Leat | 10 seconds |  | 1 µs/key | 200 MiB | 100 B/key |
-|  | Kafka Streams | 40 seconds, JIT 20 % | 4.00x | 3 µs/key | 100 MiB | 90 B/key |
+|  | Kafka Streams | 40 seconds | 4.00x | 3 µs/key | 100 MiB | 90 B/key |
 - **Parse, filter and map.** Compared with Flink, Leat is slower (1,000 against 2,000 records/s).
 - **Restoring 20 million keys.** Compared with Kafka Streams, Leat needs more memory (200 against 100 MiB).
 `

@@ -18,9 +18,33 @@ type results []result
 type result struct {
 	Row    string `json:"row"`
 	System string `json:"system"`
+	point
 	sample
 	Error string `json:"error,omitempty"`
 	Setup setup  `json:"setup"`
+}
+
+// point is the cluster and the size of an app in a result of the command scale. It is zero in the others.
+type point struct {
+	Broker     string        `json:"broker,omitempty"` // leatBroker or kafkaBroker
+	Nodes      int           `json:"nodes,omitempty"`
+	RoundTrip  time.Duration `json:"round_trip_ns,omitempty"` // that the proxies add
+	Partitions int           `json:"partitions,omitempty"`
+	Processes  int           `json:"processes,omitempty"`
+}
+
+func (p point) String() string {
+	if p.Broker == "" {
+		return ""
+	}
+	text := fmt.Sprintf("on %s, %d partitions, %d processes", p.Broker, p.Partitions, p.Processes)
+	if p.Nodes > 1 {
+		text += fmt.Sprintf(", %d brokers", p.Nodes)
+	}
+	if p.RoundTrip > 0 {
+		text += fmt.Sprint(", ", p.RoundTrip)
+	}
+	return text
 }
 
 // setup describes a run. Each result has it, because a report can combine several runs.
@@ -46,6 +70,7 @@ type sample struct {
 	Memory  float64 `json:"peak_mib"`
 	JIT     float64 `json:"jit_percent,omitempty"`
 	Note    string  `json:"note,omitempty"`
+	Cost    *cost   `json:"cost,omitempty"`
 }
 
 // spread returns a sample whose slices have had the values of parts.
@@ -57,9 +82,9 @@ func spread(value float64, parts []float64, took time.Duration) sample {
 	return s
 }
 
-// add replaces an earlier result of the same row and system.
+// add replaces an earlier result of the same row, system and point.
 func (all *results) add(r result) {
-	if i := slices.IndexFunc(*all, func(old result) bool { return old.Row == r.Row && old.System == r.System }); i >= 0 {
+	if i := slices.IndexFunc(*all, func(old result) bool { return old.Row == r.Row && old.System == r.System && old.point == r.point }); i >= 0 {
 		(*all)[i] = r
 	} else {
 		*all = append(*all, r)
@@ -82,7 +107,8 @@ func (all results) of(row string) results {
 }
 
 func rowNamed(name string) row {
-	return rows[slices.IndexFunc(rows, func(r row) bool { return r.name == name })]
+	all := slices.Concat(rows, scaleRows)
+	return all[slices.IndexFunc(all, func(r row) bool { return r.name == name })]
 }
 
 // fillIn completes a title.
@@ -118,6 +144,9 @@ func (s sample) costs(u unit) (cpu, memory, written string) {
 }
 
 func (s sample) summary(u unit) string {
+	if s.Cost != nil {
+		return list(s.value(u), s.Cost.String(), fmt.Sprintf("%.1f s, JIT %.0f %%", s.Seconds, s.JIT))
+	}
 	cpu, memory, written := s.costs(u)
 	return list(s.value(u), cpu, memory, written, fmt.Sprintf("%.1f s, JIT %.0f %%", s.Seconds, s.JIT))
 }

@@ -104,7 +104,7 @@ func (j *largeJob) restore(ctx context.Context) error {
 	return j.record(ctx, j.engine, func(ctx context.Context, _ time.Duration) (sample, error) {
 		return j.metered(j.engine, func() (sample, float64, error) {
 			start := time.Now()
-			if err := j.start(ctx, 0); err != nil {
+			if err := j.start(ctx, j.engine, 0); err != nil {
 				return sample{}, 0, err
 			}
 			end, err := j.await(ctx, j.timeout, func(int64) {}) // a restore commits nothing
@@ -117,7 +117,7 @@ func (j *largeJob) restore(ctx context.Context) error {
 func (j *job) loseState(ctx context.Context) (err error) {
 	if j.system == leat {
 		j.engine.kill()
-		j.engine, err = j.startEngine(leat)
+		j.engine, err = j.startEngine(leat, 0)
 	} else { // the JVM stays warm
 		_, err = j.engine.ask(ctx, "stop")
 	}

@@ -26,7 +26,7 @@ func (b *broker) createTopic(ctx context.Context, name string, partitions int32)
 	for p := range partitions {
 		t.partitions = append(t.partitions, p)
 	}
-	create := kmsg.CreateTopicsRequestTopic{Topic: t.name, NumPartitions: partitions, ReplicationFactor: 1}
+	create := kmsg.CreateTopicsRequestTopic{Topic: t.name, NumPartitions: partitions, ReplicationFactor: int16(len(b.nodes))}
 	for name, value := range b.topicConfig {
 		create.Configs = append(create.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
@@ -41,38 +41,24 @@ func (b *broker) createTopic(ctx context.Context, name string, partitions int32)
 	return t, retry(ctx, func() error { _, err := t.ends(ctx, written); return err }, b.process)
 }
 
-// The isolation levels of Kafka.
-const (
-	written int8 = iota
-	committed
-)
+// The records that count for [topic.ends].
+const written, committed = false, true
 
 // ends returns the offset after the last written or committed record of each partition.
-func (t *topic) ends(ctx context.Context, isolation int8) ([]int64, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	c, err := dial(ctx, t.address)
-	if err != nil {
-		return nil, err
-	}
-	return t.endsVia(ctx, c, isolation)
-}
-
-func (t *topic) endsVia(ctx context.Context, c *conn, isolation int8) ([]int64, error) {
-	asked := kmsg.ListOffsetsRequestTopic{Topic: t.name}
-	for _, p := range t.partitions {
-		asked.Partitions = append(asked.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, CurrentLeaderEpoch: -1, Timestamp: -1})
-	}
-	request := kmsg.ListOffsetsRequest{Version: 6, ReplicaID: -1, IsolationLevel: isolation, Topics: []kmsg.ListOffsetsRequestTopic{asked}}
-	response, err := request.RequestWith(ctx, c)
-	if err != nil {
-		return nil, err
-	}
+func (t *topic) ends(ctx context.Context, onlyCommitted bool) ([]int64, error) {
+	offsets, err := t.client.ListOffsets(ctx, t.all(), client.LatestOffset, onlyCommitted)
 	ends := make([]int64, len(t.partitions))
-	for _, p := range response.Topics[0].Partitions {
-		ends[p.Partition], err = p.Offset, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+	for p, end := range offsets {
+		ends[p.Partition] = end
 	}
 	return ends, err
+}
+
+func (t *topic) all() (all []client.Partition) {
+	for _, p := range t.partitions {
+		all = append(all, client.Partition{Topic: t.name, Partition: p})
+	}
+	return all
 }
 
 // read visits the committed records of a partition between two offsets.
