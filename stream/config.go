@@ -87,7 +87,8 @@ type Config struct {
 
 	// StateDir is the directory of the stores. Only one process can use it at a time. A process that
 	// restarts with it after a crash does not wait for SessionTimeout. Default: stores are in memory, and
-	// every start restores them from their changelogs.
+	// every start restores them from their changelogs. Records that wait for their turn and do not fit into memory are in
+	// temporary files there, or by default in the directory of the system.
 	//
 	// While less than 256 MiB or a tenth of its disk is free, tasks with state wait. After 10 minutes, Run fails so that
 	// they move to other processes.

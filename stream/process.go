@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
@@ -24,6 +25,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/runner"
 	"github.com/leatlog/leat/stream/internal/sinks"
+	"github.com/leatlog/leat/stream/internal/spill"
 	"github.com/leatlog/leat/stream/internal/standby"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
@@ -33,6 +35,8 @@ const (
 	watchInterval = 5 * time.Second
 	// tidyInterval is the time between two deletions of records that the app no longer needs.
 	tidyInterval = 30 * time.Second
+	// alignmentLead is [worker.Alignment.Lead].
+	alignmentLead = 200_000
 	// formerTimeout is the time that the last user of the state directory has to show that it is alive.
 	formerTimeout = 200 * time.Millisecond
 )
@@ -252,6 +256,9 @@ func (a *App) workerConfig(p *process) *worker.Config {
 		UncommittedBytes: p.budget.Uncommitted(cfg.Workers),
 		CacheBytes:       func() int { return p.budget.Cache(a.plan, m.Owned()) },
 		SortBytes:        func() int { return p.budget.Sorter(a.plan, m.Owned()) },
+		Spill:            func() task.Spill { return &spill.Files{Dir: cfg.StateDir, Count: m.Metrics.Spilled.Add} },
+		Alignment:        &worker.Alignment{Lead: alignmentLead},
+		Sparing:          task.DefaultSparing,
 		Backend: func(spec state.Spec) state.Backend {
 			if spec.InMemory {
 				return p.memory

@@ -180,9 +180,14 @@ const (
 	WatermarkPassesSorter Name = "watermark-passes-sorter"
 	// ReleasedPathForgotten: after a restart, the sorter has only a part of the turn of the last record that it has released.
 	ReleasedPathForgotten Name = "released-path-forgotten"
-	// SorterForgetsOneMore: a full sorter reads the topic again from its first forgotten turn, and not from the oldest forgotten
-	// offset.
-	SorterForgetsOneMore Name = "sorter-forgets-one-more"
+	// BlockHidesOldest: a spilled block counts as being as old as its first record, and not as its oldest one.
+	BlockHidesOldest Name = "block-hides-oldest"
+	// WatermarkBeforeRecords: a task applies the watermark of its writers although it has not read their records yet.
+	WatermarkBeforeRecords Name = "watermark-before-records"
+	// EarlierWindowsOverlooked: a proof of order looks only at the last repartition for results that are held.
+	EarlierWindowsOverlooked Name = "earlier-windows-overlooked"
+	// IdleBeforeWatermark: a writer counts as idle although it has yet to pass on the watermark of its own input.
+	IdleBeforeWatermark Name = "idle-before-watermark"
 	// BranchesByArrival: two results of one record are sorted by their arrival, and not by their ways through the graph.
 	BranchesByArrival Name = "branches-by-arrival"
 )

@@ -87,7 +87,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	if r.manifest == nil && !plantopic.HasCommitMetadata(committed) {
 		return stream.ErrNoApp
 	}
-	own := map[string]bool{plan.ManifestTopicName(r.cfg.AppID): true}
+	own := map[string]bool{plan.ManifestTopicName(r.cfg.AppID): true, plan.ProgressTopic(r.cfg.AppID): true}
 	inputs := make(map[string]bool)
 	if r.manifest != nil {
 		for _, name := range r.manifest.OwnTopics() {

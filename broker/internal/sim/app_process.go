@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	apptask "github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/app/worker"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
@@ -73,6 +74,9 @@ func (h *appHost) start() *appProcess {
 		Backend:            func(state.Spec) state.Backend { return p.stores },
 		CacheBytes:         func() int { return 256 << s.random.IntN(8) },  // small caches also overflow
 		SortBytes:          func() int { return 2048 << s.random.IntN(8) }, // and so do small sorters
+		Spill:              func() apptask.Spill { return &faultySpill{p: p} },
+		Sparing:            apptask.Sparing{PausePerTask: apptask.DefaultSparing.PausePerTask, RecordsPerMark: 1 << s.random.IntN(8)},
+		Alignment:          &worker.Alignment{Lead: 16 << s.random.IntN(8)},
 		Standby:            p.promote,
 		Failpoint: func(step string) {
 			if p.atFailpoint != nil {
@@ -274,4 +278,18 @@ func (p *appProcess) assigned(userData []byte) {
 		}
 		p.rejoin, p.applying = told.GivesUp || change.GivesUp, false
 	})
+}
+
+// faultySpill sometimes finds that a block is damaged. The task must then read its records from the topic again.
+type faultySpill struct {
+	apptask.MemorySpill
+	p *appProcess
+}
+
+func (f *faultySpill) Take(at int64) ([]byte, error) {
+	if c := f.p.app.c; !c.healed && f.p.life.s.chance(5) {
+		c.say("process %s finds a damaged block of waiting records", f.p.name)
+		return nil, state.ErrDamaged
+	}
+	return f.MemorySpill.Take(at)
 }

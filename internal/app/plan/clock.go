@@ -41,15 +41,17 @@ type Progress struct {
 	Complete int64
 	// Available is the time from which the input topics were available, at least until Complete.
 	Available int64
-	// Snapshots is the number of offset snapshots so far. The next one may have begun already.
+	// Snapshots is the number of offset snapshots so far. Each has begun after the end of the one before it.
 	Snapshots int64
+	// PauseMS is the longest time until the next one, if all goes well.
+	PauseMS int64
 	// Draining is set if the app reads no input. No partition becomes idle then, and no window closes by the clock.
 	Draining bool
 	// Ended is set if the input has ended. No partition waits for the idle time then.
 	Ended bool
 	// Inputs has an element for each source, or none before the first snapshot.
 	Inputs []InputProgress
-	// Outputs has an element for each sink, or none if no sink hands over or nothing is known.
+	// Outputs has an element for each sink, or none if nothing is known.
 	Outputs []OutputProgress
 }
 
@@ -58,17 +60,29 @@ type InputProgress struct {
 	// Due and Needed are the latest proof of order, or nil. The records below Due have waited long enough. Once a task has
 	// read all ordered sources up to Needed, it has all records that they have to wait for.
 	Due, Needed []int64
+	// Withheld says what that proof leaves out: the results that operators before a repartition topic were holding. Its Time means nothing.
+	Withheld Watermark
 	// Ends are the ends at the last snapshot, and Idle is set for the partitions that were idle then.
 	Ends []int64
 	Idle []bool
-	// IdleWriters is set for the tasks that write a repartition topic and were idle. All their records are below Ends.
-	IdleWriters []bool
+	// Writers describes the tasks that write a repartition topic. It holds for a task that has read its partition up to Ends.
+	Writers Writers
 	// Reached is the watermark of the whole topic of a source with [Source.Follows]: the least that the tasks of its active
 	// partitions have committed, or the greatest of all if none is active. In that case it is at least Lead.
 	Reached int64
 	// Lead is the greatest time that tasks have seen in the topics of [Source.Leaders]. Rising is set if these have unread records.
 	Lead   int64
 	Rising bool
+}
+
+// Writers combines the watermarks that the writers of a topic have committed.
+type Writers struct {
+	// Watermark has the least time of those that are not idle.
+	Watermark
+	// Greatest is the greatest time of all. The watermark moves there when the others are idle.
+	Greatest int64
+	// Slowest is the partition of the writer for which the watermark waits, or -1.
+	Slowest int32
 }
 
 // NeedsProgress reports whether the tasks of the sub-topology depend on [Progress]: an operator follows the clock, or a source has a

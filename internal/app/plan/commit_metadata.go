@@ -37,8 +37,12 @@ type CommitMetadata struct {
 	Split Split
 	// Read is the offset up to which the task has read an input partition whose records wait to be sorted, or 0.
 	Read int64
-	// Promises are the watermarks of its output topics.
+	// Promises are the watermarks of the topics that it writes.
 	Promises Promises
+	// Applied is the [Watermark.Text] of the watermark that the task has taken over from the writers of a repartition topic. Due is
+	// [Holder.Due] of the task. Both are set only for such a topic.
+	Applied string
+	Due     int64
 	// Input is how far event time has got in the partition, as the task encodes it. It has no colon.
 	Input string
 	// Changelogs is set for one of the offsets of each commit, if the task has state.
@@ -47,7 +51,8 @@ type CommitMetadata struct {
 
 // As text, the metadata is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
 // missing on brokers without topic ids. ":lag=<time>", ":tie=<numbers>.<path>", ":calling=<time>", ":marks=<times>", ":reached=<time>",
-// ":seen=<time>", ":holding=<text>", ":split=<numbers>", ":read=<offset>", ":promises=<numbers>", ":input=<text>" and ":changelogs=<base64url>" can follow.
+// ":seen=<time>", ":holding=<text>", ":split=<numbers>", ":read=<offset>", ":promises=<text>", ":applied=<text>", ":due=<time>",
+// ":input=<text>" and ":changelogs=<base64url>" can follow.
 const (
 	metadataPrefix  = "leat2:"
 	lagField        = ":lag="
@@ -60,6 +65,8 @@ const (
 	splitField      = ":split="
 	readField       = ":read="
 	promisesField   = ":promises="
+	appliedField    = ":applied="
+	dueField        = ":due="
 	inputField      = ":input="
 	changelogsField = ":changelogs="
 )
@@ -104,6 +111,12 @@ func (n CommitMetadata) String() string {
 	if n.Promises != "" {
 		text += promisesField + string(n.Promises)
 	}
+	if n.Applied != "" {
+		text += appliedField + n.Applied
+	}
+	if n.Due != 0 {
+		text += dueField + strconv.FormatInt(n.Due, 10)
+	}
 	if n.Input != "" {
 		text += inputField + n.Input
 	}
@@ -121,6 +134,9 @@ func ParseCommitMetadata(s string) CommitMetadata {
 	s, changelogs, _ := strings.Cut(s, changelogsField)
 	n.Changelogs = parseChangelogEnds(changelogs)
 	s, n.Input, _ = strings.Cut(s, inputField)
+	s, due, _ := strings.Cut(s, dueField)
+	n.Due, _ = strconv.ParseInt(due, 10, 64)
+	s, n.Applied, _ = strings.Cut(s, appliedField)
 	s, promises, _ := strings.Cut(s, promisesField)
 	n.Promises = Promises(promises)
 	s, read, _ := strings.Cut(s, readField)

@@ -126,35 +126,13 @@ type HandoverContext interface {
 	Promise(sink int) (watermark int64, quiet bool)
 }
 
-// OutputProgress is what is proven about all tasks that write the topic of a sink with [Sink.HandsOver].
+// OutputProgress is what is proven about all tasks that write the topic of a sink with [Sink.Feeds].
 type OutputProgress struct {
-	// Watermark is the least one that they have committed, without those that are idle.
+	// Watermark is the least one that they have committed, without those that are idle. All records that it covers are in the topic
+	// already, so it holds for any record that is appended from now on.
 	Watermark int64
-	// Complete is [Progress.Complete] for all of them.
+	// Complete is [Progress.Complete] for all of them. It is known only for a sink with [Sink.HandsOver].
 	Complete int64
-}
-
-// Promises has the watermarks of the sinks of a task with [Sink.HandsOver], in the order of these. Each is written as twice its
-// time, plus 1 if it is busy.
-type Promises Marks
-
-// PromisesOf returns the text for watermarks.
-func PromisesOf(watermarks []Watermark) Promises {
-	numbers := make([]int64, len(watermarks))
-	for i, w := range watermarks {
-		if numbers[i] = 2 * w.Time; w.Busy {
-			numbers[i]++
-		}
-	}
-	return Promises(MarksOf(numbers))
-}
-
-// At returns one of the watermarks. One that is missing promises nothing.
-func (p Promises) At(i int) Watermark {
-	if numbers := Marks(p).Raise(nil); i < len(numbers) {
-		return Watermark{Time: numbers[i] >> 1, Busy: numbers[i]&1 != 0}
-	}
-	return Watermark{Time: NoTime}
 }
 
 // DisorderError is the warning for a record whose place in its partition has changed results. Apps count these.

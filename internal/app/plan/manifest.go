@@ -392,3 +392,6 @@ func (w *Windows) String() string {
 	}
 	return fmt.Sprintf("%s %v", w.Kind, duration(w.SizeMS))
 }
+
+// ProgressTopic returns the name of the topic in which the processes of an app tell each other how far it is.
+func ProgressTopic(app string) string { return ManifestTopicName(app) + "-progress" }

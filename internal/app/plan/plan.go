@@ -234,7 +234,7 @@ type Sink struct {
 	DeadLetter bool
 	// HandsOver is set for an output topic whose records have a [Handover].
 	HandsOver bool
-	// Feeds is set for such a topic, and for a repartition topic that needs watermark records. It has the sources whose records reach the
+	// Feeds is set for such a topic, and for a repartition topic that needs watermarks. It has the sources whose records reach the
 	// sink, as indexes into SubTopology.Sources.
 	Feeds []int
 	// SkipsUpdates is set if it gets the updates of a table, and only the last one of each key is the same in all runs.

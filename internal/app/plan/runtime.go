@@ -164,7 +164,7 @@ type Processor interface {
 	// EventTime returns what Process will pass to Context.Advance for a record of an input topic, or [NoTime] if the record
 	// is invalid. If the record is the next one that Process gets of the source, it is decoded only once.
 	EventTime(source int, r *Record) int64
-	// Watermark returns the watermark of a sink with Feeds after the last Flush.
+	// Watermark returns the watermark of a sink with Feeds after the last Flush or Punctuate.
 	Watermark(sink int) Watermark
 	// SkipIdle moves the watermarks of operators past their idle sources, and reports whether any has moved. idle must
 	// describe a moment after the previous call.

@@ -52,34 +52,24 @@ func EarlierDue(a, b int64) int64 {
 	return min(a, b)
 }
 
-// WatermarkRecord passes the watermark of a task to the readers of a repartition topic. The task writes it to all partitions,
-// behind the records that it covers.
-type WatermarkRecord struct {
-	Watermark
-	// Writer is the partition of the task, and Writers the number of tasks that write the topic.
-	Writer, Writers int32
+// Merge returns the watermark of the records behind both.
+func (w Watermark) Merge(other Watermark) Watermark {
+	return Watermark{min(w.Time, other.Time), w.Busy || other.Busy, w.Expects || other.Expects, EarlierDue(w.Due, other.Due)}
 }
 
 // HeaderTime is the key of the last header of watermark records, and of records in repartition topics that carry a stamp or are
 // partial aggregates. A watermark record has neither key nor value. The value of the header is a kind and three varints. A stamp
 // continues with a varint for its rank, and with its path:
 //
-//	stamp     | its Origin, 0 to 2 | Time minus the timestamp of the record | partition | offset  | rank | path |
-//	watermark | 3, 4 or 6          | Time                                   | writer    | writers |
-//	partial   | 5                  | 0                                      | records   | 0       |
-//
-// A watermark of kind 4 is busy, and one of kind 6 also expects records. It ends with another varint if it has a Due.
+//	stamp     | its Origin, 0 to 2 | Time minus the timestamp of the record | partition | offset | rank | path |
+//	watermark | 3                  | Time                                   | 0         | 0      |
+//	partial   | 4                  | 0                                      | records   | 0      |
 const HeaderTime = "leat.time"
 
 const (
 	kindWatermark = byte(Exempt) + 1 + iota
-	kindBusyWatermark
 	kindPartial
-	kindExpectingWatermark
 )
-
-// maxWriters limits the memory that a damaged watermark record can cost.
-const maxWriters = 1 << 20
 
 // AppendStamp appends the value of the header for a record with this timestamp. It ends with the path, so the caller can append steps.
 func AppendStamp(dst []byte, s *Stamp, timestamp int64) []byte {
@@ -115,32 +105,19 @@ func PartialOf(r *Record) int64 {
 	return 0
 }
 
-// Headers returns the headers that encode the watermark record.
-func (m WatermarkRecord) Headers() []Header {
-	kind := kindWatermark
-	if m.Expects {
-		kind = kindExpectingWatermark
-	} else if m.Busy {
-		kind = kindBusyWatermark
-	}
-	value := appendTimeHeader(nil, kind, m.Time, int64(m.Writer), int64(m.Writers))
-	if m.Due != 0 {
-		value = binary.AppendVarint(value, m.Due)
-	}
-	return []Header{{Key: HeaderTime, Value: value}}
+// WatermarkHeaders returns the headers of a watermark record. That tells the reader of a repartition topic that all further records of
+// the partition have stamps of at least this time, whichever task writes them.
+func WatermarkHeaders(time int64) []Header {
+	return []Header{{Key: HeaderTime, Value: appendTimeHeader(nil, kindWatermark, time, 0, 0)}}
 }
 
-// WatermarkRecordOf decodes a record of a repartition topic, and reports whether it is a watermark record.
-func WatermarkRecordOf(r *Record) (WatermarkRecord, bool) {
+// WatermarkRecordOf returns the time of a watermark record, and false for any other record of a repartition topic.
+func WatermarkRecordOf(r *Record) (time int64, ok bool) {
 	if r.Key != nil || r.Value != nil {
-		return WatermarkRecord{}, false
+		return 0, false
 	}
-	kind, n, rest, ok := parseTimeHeader(r)
-	if !ok || kind != kindWatermark && kind != kindBusyWatermark && kind != kindExpectingWatermark || n[1] < 0 || n[1] >= n[2] || n[2] > maxWriters {
-		return WatermarkRecord{}, false
-	}
-	due, _ := binary.Varint(rest)
-	return WatermarkRecord{Watermark{n[0], kind != kindWatermark, kind == kindExpectingWatermark, max(0, due)}, int32(n[1]), int32(n[2])}, true
+	kind, n, _, ok := parseTimeHeader(r)
+	return n[0], ok && kind == kindWatermark
 }
 
 // HasTimeHeader reports whether the last header is [HeaderTime].

@@ -16,6 +16,8 @@ import (
 type Holder interface {
 	// Holding returns the names of the stores with records, timers or windows whose results are still to come. It follows a flush.
 	Holding() ([]string, error)
+	// Due returns the first watermark that makes one of its operators emit such a result, or 0. It follows a flush or a punctuation.
+	Due() int64
 }
 
 // HoldingText returns [CommitMetadata.Holding] for the names of stores. It has a checksum of each, because commit metadata must be short.

@@ -119,3 +119,11 @@ func sameSetting(name, a, b string) bool {
 func Describe(app string, replication int16) client.NewTopic {
 	return client.NewTopic{Name: plan.ManifestTopicName(app), Partitions: 1, Replication: replication, Config: Config("compact")}
 }
+
+// DescribeProgress describes [plan.ProgressTopic]. Its records are of use only for seconds, and their timestamps do not matter.
+func DescribeProgress(app string, replication int16) client.NewTopic {
+	const tenMinutes = "600000"
+	config := Config("delete")
+	config["retention.ms"], config["message.timestamp.type"] = tenMinutes, "LogAppendTime"
+	return client.NewTopic{Name: plan.ProgressTopic(app), Partitions: 1, Replication: replication, Config: config}
+}

@@ -77,6 +77,26 @@ func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, no
 	return s, nil
 }
 
+// Probe reads only the ends of some topics. If they are those of an earlier snapshot, it returns that with the present time. Otherwise
+// it returns nil.
+func Probe(ctx context.Context, c *client.Client, earlier *progress.Snapshot, topics []string, now func() time.Time) (*progress.Snapshot, error) {
+	s := *earlier
+	s.Began = now().UnixMilli()
+	var partitions []client.Partition
+	for topic := range s.IDs {
+		for i := 0; i < len(s.Topics[topic]) && slices.Contains(topics, topic); i++ {
+			partitions = append(partitions, client.Partition{Topic: topic, Partition: int32(i)})
+		}
+	}
+	ends, err := c.EndOffsets(ctx, partitions)
+	moved := func(p client.Partition) bool { return offsetOrUnknown(ends, p) != s.Topics[p.Topic][p.Partition].End }
+	if err != nil || slices.ContainsFunc(partitions, moved) {
+		return nil, err
+	}
+	s.Ended = now().UnixMilli()
+	return &s, nil
+}
+
 func offsetOrUnknown(offsets map[client.Partition]int64, p client.Partition) int64 {
 	if offset, known := offsets[p]; known {
 		return offset
@@ -102,15 +122,10 @@ func Inspect(ctx context.Context, c *client.Client, s *progress.Snapshot, topics
 		if err != nil || !p.Behind(p.End) {
 			return
 		}
-		at, content := client.Partition{Topic: topic, Partition: int32(i)}, progress.OnlyMarkers
+		at := client.Partition{Topic: topic, Partition: int32(i)}
 		p.Start = starts[at]
-		if err = c.ReadRange(ctx, at, max(p.Start, p.Committed), p.End, true, func(r *plan.Record) error {
-			if content = content.With(r); content == progress.Records {
-				return errFound
-			}
-			return nil
-		}); err == nil {
-			p.Unread = content
+		if err = c.ReadRange(ctx, at, max(p.Start, p.Committed), p.End, true, func(*plan.Record) error { return errFound }); err == nil {
+			p.Unread = progress.OnlyMarkers
 		}
 	})
 	if errors.Is(err, errFound) {

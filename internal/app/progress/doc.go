@@ -5,26 +5,20 @@
 // records may wait in a repartition topic or in another process. But the cluster knows which offsets the app has committed, and
 // where each partition ends. A [Snapshot] holds both, and each answer is a function of one or more snapshots:
 //
-//	[Tracker]            which partitions are idle, and which records have waited long enough (see package watermark)
+//	[Tracker]            watermarks, idle partitions, and which records have waited long enough (see package watermark)
 //	[Wait]               whether the results include the records before a position
 //	[EndOfInput]         whether the app has processed all of its input
 //	[Snapshot.Waiting]   in which topics and stores records still wait
 //	[Partition.Lag]      how many offsets are left
 //	[Freshness]          up to which time a task has all input
 //
-// plantopic.ReadSnapshot reads a snapshot from a cluster. In a running app, all readers share the one of package poller.
+// plantopic.ReadSnapshot reads a snapshot from a cluster. In a running app, all readers share the one of package poller. [Pace] decides
+// when the tasks get one, and one process passes its conclusions to the others as a [Report].
 //
 // # Offsets that are no records
 //
-// Not every offset between the committed one and the end is a record to process. One rule holds for all functions here,
-// see [Partition.Behind] and [Partition.HasRecords]:
-//
-//	                                         is work for a running app   is lost if the topic is dropped
-//	record                                   yes                         yes
-//	watermark record                         yes: it can close windows   no
-//	transaction marker, or aborted record    no                          no
-//
-// A running app commits its offsets past all three. So it is enough to compare offsets and wait. A stopped app leaves the
-// marker of its last transaction behind, and often a watermark record. Only reading the offsets tells these from records, which is
-// what plantopic.Inspect does. Offsets that were not inspected count as records.
+// Not every offset between the committed one and the end is a record to process. It can be the marker of a transaction, or a record
+// that was aborted. A running app commits its offsets past these, so it is enough to compare offsets and wait. A stopped app
+// leaves the marker of its last transaction behind. Only reading the offsets tells that from a record, which is what plantopic.Inspect does.
+// Offsets that were not inspected count as records. A watermark record is always followed by a record, so it needs no rule.
 package progress

@@ -32,10 +32,8 @@ func (s *Snapshot) HasRecords(topic string) bool {
 // and a task that a rescale has made inherits nothing from it. But such an input never becomes idle: a window that closed now
 // would miss the unread records when the next program reads them.
 func (t *Tracker) ObserveDraining(s *Snapshot, inputs []string) plan.Progress {
+	t.draining = true
 	p := t.Observe(s.Edit(inputs, func(_ string, _ int, p *Partition) { p.End, p.Calling = p.Committed, p.Metadata.Calling }))
-	p.Draining, p.Complete, p.Inputs, p.Outputs = true, 0, slices.Clone(p.Inputs), nil
-	for i := range p.Inputs {
-		p.Inputs[i].Idle, p.Inputs[i].IdleWriters = nil, nil
-	}
+	p.Draining, p.Complete = true, 0
 	return p
 }

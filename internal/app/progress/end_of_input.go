@@ -14,7 +14,7 @@ import (
 // pass each sub-topology twice, as in a cycle, and a sink.
 //
 // Watermarks still move after the last record, when they pass idle partitions. That closes windows, whose results can be input
-// of later tasks. So the tasks must also be at rest, and the ends must not have moved meanwhile.
+// of later tasks. So the tasks must also be at rest, and neither the ends nor the committed watermarks may have moved meanwhile.
 type EndOfInput struct {
 	// Topics are those that tasks and sinks read. Each snapshot must have their ends.
 	Topics []string
@@ -69,11 +69,15 @@ func (e *EndOfInput) Observe(s *Snapshot, atRest bool, inspect func(*Snapshot) (
 			return false, err
 		}
 		moved := func(topic string) bool { return !slices.Equal(goal.Ends(topic), s.Ends(topic)) }
+		samePromises := func(a, b Partition) bool { return a.Metadata.Promises == b.Metadata.Promises }
+		changed := func(topic string) bool {
+			return moved(topic) || !slices.EqualFunc(goal.Topics[topic], s.Topics[topic], samePromises)
+		}
 		rested, newInput := atRest && e.committed, slices.ContainsFunc(e.Inputs, moved)
 		switch e.committed = true; {
 		case e.roundsLeft == 0:
 			return true, nil
-		case !slices.ContainsFunc(e.Topics, moved):
+		case !slices.ContainsFunc(e.Topics, changed):
 			return rested, nil
 		case newInput && !atRest && s.Began < goal.Began+restMS:
 			return false, nil

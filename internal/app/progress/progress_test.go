@@ -31,17 +31,12 @@ const between = "app-r-repartition"
 
 // Each kind of offset is the last one in a repartition topic, and the app has committed all before it.
 func TestAnswersAgreeAboutUnreadOffsets(t *testing.T) {
-	watermark := &plan.Record{Headers: plan.WatermarkRecord{Writers: 1}.Headers()}
-	record := &plan.Record{Value: []byte("v")}
 	for name, c := range map[string]struct {
 		unread      Content
 		work, waits bool
 	}{
-		"not inspected":               {Partition{}.Unread, true, true},
-		"a transaction marker":        {OnlyMarkers, false, false},
-		"a watermark record":          {OnlyMarkers.With(watermark), true, false},
-		"a record":                    {OnlyMarkers.With(record), true, true},
-		"a record and then watermark": {OnlyMarkers.With(record).With(watermark), true, true},
+		"not inspected":        {Partition{}.Unread, true, true},
+		"a transaction marker": {OnlyMarkers, false, false},
 	} {
 		s := snapshotOf(1000, offsets{topic: "in", committed: 1, end: 1}, offsets{topic: between, committed: 4, end: 5, unread: c.unread})
 		e := NewEndOfInput(chain().plan, "app")
@@ -124,7 +119,7 @@ func TestDrainIgnoresUnreadInputButIsNotIdle(t *testing.T) {
 			t.Fatal("the snapshot, which others share, has changed")
 		}
 	}
-	if in := p.Inputs[0]; !slices.Equal(in.Due, []int64{4}) || in.Idle != nil || in.IdleWriters != nil || p.Complete != 0 || !p.Draining {
+	if in := p.Inputs[0]; !slices.Equal(in.Due, []int64{4}) || slices.Contains(in.Idle, true) || p.Complete != 0 || !p.Draining {
 		t.Errorf("progress %+v", p)
 	}
 }
@@ -242,5 +237,20 @@ func TestFreshness(t *testing.T) {
 		if got := f.Observe(Partition{Committed: step.committed, Stable: step.stable}, at(step.seen)); !got.Equal(at(step.want)) {
 			t.Errorf("%+v: as of %v", step, got)
 		}
+	}
+}
+
+// The record has moved the watermark to 70. Only the second task behind the repartition has a window that this closes.
+func TestWaitIncludesTheWindowsThatARecordCloses(t *testing.T) {
+	w := NewWait(plan.Flow{"in": {between}, between: nil}, Position{Topic: "in", Offset: 1}, nil)
+	at := func(applied, due int64) offsets {
+		return offsets{topic: between, metadata: plan.CommitMetadata{Applied: plan.Watermark{Time: applied}.Text(), Due: due}}
+	}
+	writer := offsets{topic: "in", committed: 1, end: 1, metadata: plan.CommitMetadata{Commits: 1, Promises: plan.Promises("").With(between, plan.Watermark{Time: 70})}}
+	if lacking, done := w.Observe(snapshotOf(1, writer, at(10, 120), at(10, 60), at(10, 0))); done || lacking.Partition != 1 {
+		t.Errorf("done: %t, lacking: %v", done, lacking)
+	}
+	if lacking, done := w.Observe(snapshotOf(2, writer, at(10, 120), at(70, 0), at(10, 0))); !done {
+		t.Errorf("lacking: %v", lacking)
 	}
 }

@@ -49,19 +49,9 @@ type Content uint8
 const (
 	// Records means that there are records to process, or that the range was not inspected.
 	Records Content = iota
-	// OnlyWatermarks means that there are watermark records, but no other committed records.
-	OnlyWatermarks
 	// OnlyMarkers means that there are at most transaction markers and aborted records.
 	OnlyMarkers
 )
-
-// With returns the content of a range that also has a committed record.
-func (c Content) With(r *plan.Record) Content {
-	if _, isWatermark := plan.WatermarkRecordOf(r); isWatermark {
-		return min(c, OnlyWatermarks)
-	}
-	return Records
-}
 
 // Behind reports whether a running app has work left before an offset, which must not be after End.
 func (p *Partition) Behind(offset int64) bool { return p.Committed < offset && p.Unread != OnlyMarkers }
@@ -94,6 +84,22 @@ func (s *Snapshot) Add(topic string, committed int64, metadata string, end int64
 		Committed: committed, Metadata: m, Processed: committed, Calling: m.UnfinishedSince(n), End: end, Stable: Unknown,
 	})
 	return &s.Topics[topic][n]
+}
+
+// Promised returns the watermarks that the writers of a topic have committed for it. Each task has committed them with an offset of one of
+// the sources. A commit has only the offsets that have changed, so the newest one counts.
+func (s *Snapshot) Promised(topic string, sources []string, writers int) []plan.Watermark {
+	promised, commits := slices.Repeat([]plan.Watermark{{Time: plan.NoTime}}, writers), make([]int64, writers)
+	for _, source := range sources {
+		for i := range min(writers, len(s.Topics[source])) {
+			if m := &s.Topics[source][i].Metadata; m.Commits > commits[i] {
+				if w, found := m.Promises.For(topic); found {
+					promised[i], commits[i] = w, m.Commits
+				}
+			}
+		}
+	}
+	return promised
 }
 
 // Ends returns the ends of the partitions of a topic.

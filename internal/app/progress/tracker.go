@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Limits are the times for which tasks wait for input without records.
@@ -22,7 +23,7 @@ var DefaultLimits = Limits{Order: 100 * time.Millisecond, Idle: 30 * time.Second
 
 // maxRounds limits the proofs of order that are in progress. They overlap, so that a record does not wait for the end of a
 // proof that began just before it arrived.
-const maxRounds = 8
+const maxRounds = 16
 
 // Tracker turns snapshots into the [plan.Progress] of one sub-topology. Package watermark explains its proofs. It is not
 // safe for concurrent use.
@@ -40,7 +41,9 @@ type Tracker struct {
 	complete *round
 	rounds   []*round
 	quiet    map[string][]quiet
-	outputs  []*output
+	// written has the repartition topics in front of the sub-topology and the topics that it writes, by their full names.
+	written  map[string]*written
+	draining bool
 	// available is Progress.Available for the next proof, or 0 during an outage.
 	available int64
 	last      int64 // the end of the last snapshot
@@ -65,6 +68,8 @@ type round struct {
 	targets *Snapshot
 	// reached is the wall time at which it had committed them, or 0.
 	reached int64
+	// withheld has the watermarks of the repartition topics at all snapshots that were targets, merged. Only a proof of order has it.
+	withheld map[string]plan.Watermark
 }
 
 // NewTracker returns the tracker of a sub-topology.
@@ -73,7 +78,17 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 	t.all = p.Upstream(app, sub, func(plan.Source) bool { return true })
 	t.ordered = p.Upstream(app, sub, func(s plan.Source) bool { return s.Ordered })
 	t.ordered = t.ordered[:len(t.ordered)-1] // the task cannot commit the records that wait for the proof
-	t.outputs = outputsOf(p, app, t.sub)
+	t.written = map[string]*written{}
+	for _, s := range t.sub.Sources {
+		if s.Internal && s.Timed {
+			t.follow(s.FullName(app))
+		}
+	}
+	for _, s := range t.sub.Sinks {
+		if len(s.Feeds) > 0 {
+			t.follow(s.FullName(app))
+		}
+	}
 	return t
 }
 
@@ -83,10 +98,8 @@ func (t *Tracker) Topics() []string {
 	for _, s := range t.sub.Sources {
 		topics = append(topics, s.Leaders...)
 	}
-	for _, o := range t.outputs {
-		if o != nil {
-			topics = append(topics, slices.Concat(o.stages...)...)
-		}
+	for _, w := range t.written {
+		topics = append(topics, slices.Concat(w.stages...)...)
 	}
 	slices.Sort(topics)
 	return slices.Compact(topics)
@@ -116,25 +129,38 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 	}
 	inputs := make([]plan.InputProgress, len(t.sub.Sources))
 	copy(inputs, t.progress.Inputs)
+	idle := idleness{t, snapshot, map[string]bool{}}
+	for i, s := range t.sub.Sources {
+		if !s.Timed {
+			continue
+		}
+		in, topic := &inputs[i], s.FullName(t.app)
+		idle.update(s)
+		in.Ends, in.Idle, in.Reached = nil, nil, idle.reached(s)
+		for n, p := range snapshot.Topics[topic] { // a log that has lost offsets ends before the committed one
+			in.Ends, in.Idle = append(in.Ends, max(p.End, p.Committed)), append(in.Idle, t.quiet[topic][n].idle)
+		}
+		if in.Lead, in.Rising = snapshot.lead(s.Leaders); s.Follows && !slices.Contains(in.Idle, false) {
+			in.Reached = max(in.Reached, in.Lead)
+		}
+		if s.Internal {
+			in.Writers = t.written[topic].Writers
+		}
+	}
 	if proven := t.proveOrder(snapshot); proven != nil {
 		for i, s := range t.sub.Sources {
-			inputs[i].Due, inputs[i].Needed = proven.Ends(s.FullName(t.app)), snapshot.Ends(s.FullName(t.app))
-		}
-	}
-	idle := idleness{t, snapshot, map[string][]bool{}}
-	for i, s := range t.sub.Sources {
-		if s.Timed {
-			inputs[i].Ends, inputs[i].IdleWriters, inputs[i].Idle = snapshot.Ends(s.FullName(t.app)), idle.writers(s), nil
-			for _, q := range t.quiet[s.FullName(t.app)] {
-				inputs[i].Idle = append(inputs[i].Idle, q.idle)
-			}
-			inputs[i].Reached = idle.reached(s)
-			if inputs[i].Lead, inputs[i].Rising = snapshot.lead(s.Leaders); s.Follows && !slices.Contains(inputs[i].Idle, false) {
-				inputs[i].Reached = max(inputs[i].Reached, inputs[i].Lead)
+			if topic := s.FullName(t.app); s.Ordered {
+				inputs[i].Due, inputs[i].Needed, inputs[i].Withheld = proven.first.Ends(topic), snapshot.Ends(topic), t.withheld(proven, s)
 			}
 		}
 	}
-	t.progress.Outputs = idle.observeOutputs()
+	t.progress.Outputs = make([]plan.OutputProgress, len(t.sub.Sinks))
+	for i, s := range t.sub.Sinks {
+		if len(s.Feeds) > 0 {
+			w := idle.writers(s.FullName(t.app))
+			t.progress.Outputs[i] = plan.OutputProgress{Watermark: w.Time, Complete: w.complete}
+		}
+	}
 	t.progress.Snapshots++
 	t.progress.Inputs, t.progress.Ended = inputs, t.Ended
 	return t.progress
@@ -146,24 +172,50 @@ func (t *Tracker) proveComplete(snapshot *Snapshot) {
 	}
 }
 
-// proveOrder advances the proofs of order and starts another one. It returns the first snapshot of the latest proof that is
-// complete now, or nil.
-func (t *Tracker) proveOrder(snapshot *Snapshot) (proven *Snapshot) {
+// proveOrder advances the proofs of order and starts another one. It returns the latest proof that is complete now, or nil.
+func (t *Tracker) proveOrder(snapshot *Snapshot) (proven *round) {
 	done := func(r *round) bool {
 		if r.targets == nil && snapshot.Began >= r.first.Ended+t.limits.Order.Milliseconds() {
 			r.targets = snapshot
 		}
-		if r.targets == nil || !r.advance(snapshot) {
+		if r.targets == nil {
 			return false
 		}
-		proven = r.first
-		return true
+		passed := r.advance(snapshot)
+		if r.targets == snapshot && !passed {
+			for topic, w := range t.written {
+				r.withheld[topic] = r.withheld[topic].Merge(w.underWay())
+			}
+		}
+		if passed {
+			proven = r
+		}
+		return passed
 	}
 	t.rounds = slices.DeleteFunc(t.rounds, done)
-	if r := (&round{first: snapshot, stages: t.ordered}); len(t.rounds) < maxRounds && !done(r) {
+	if r := (&round{first: snapshot, stages: t.ordered, withheld: map[string]plan.Watermark{}}); len(t.rounds) < maxRounds && !done(r) {
 		t.rounds = append(t.rounds, r)
 	}
 	return proven
+}
+
+// withheld returns [plan.InputProgress.Withheld] for a proof that the last snapshot has completed.
+//
+// The proof has followed the records that were in the topics. But an open window two repartitions earlier is in no topic, and the tasks in
+// between may not have passed on the news of it yet. So this looks at the writers of all earlier topics, too.
+func (t *Tracker) withheld(r *round, source plan.Source) (w plan.Watermark) {
+	if !source.Internal {
+		return w
+	}
+	own := t.written[source.FullName(t.app)]
+	w = own.Watermark
+	for next := slices.Clone(own.feeds); len(next) > 0 && !mutant.Is(mutant.EarlierWindowsOverlooked); next = next[1:] {
+		if topic := next[0].FullName(t.app); next[0].Internal {
+			w, next = w.Merge(r.withheld[topic]).Merge(t.written[topic].underWay()), append(next, t.written[topic].feeds...)
+		}
+	}
+	w.Time = 0
+	return w
 }
 
 // advance reports whether the records have passed all stages.
@@ -193,29 +245,27 @@ func (r *round) advance(snapshot *Snapshot) bool {
 type idleness struct {
 	*Tracker
 	snapshot *Snapshot
-	// done has the result of writers for the topics that are up to date.
-	done map[string][]bool
+	// done has the topics whose partitions are up to date.
+	done map[string]bool
 }
 
-// writers updates the partitions of a source and of all sources that feed it. For a repartition topic it returns which of
-// the tasks that write it are idle.
+// update updates the partitions of a source and of all sources that feed it.
 //
 // A partition of an input topic is idle if it has been drained for the idle time. A partition of a repartition topic is idle
 // if it is drained and all writers are idle.
-func (d idleness) writers(s plan.Source) []bool {
+func (d idleness) update(s plan.Source) {
 	topic := s.FullName(d.app)
-	if idle, done := d.done[topic]; done {
-		return idle
+	if d.done[topic] {
+		return
 	}
-	var idle []bool
+	d.done[topic] = true
+	now, fed := d.snapshot.Began, d.draining
 	wait := cmp.Or(s.IdleTimeout.Milliseconds(), max(d.limits.Idle.Milliseconds(), s.DisorderMS))
 	if s.Internal {
-		idle, wait = d.writersOf(topic), 0
+		fed, wait = !d.writers(topic).idle, 0
 	} else if d.Ended {
 		wait = min(wait, d.limits.Order.Milliseconds())
 	}
-	d.done[topic] = idle
-	now, fed := d.snapshot.Began, slices.Contains(idle, false)
 	partitions := make([]quiet, len(d.snapshot.Topics[topic]))
 	copy(partitions, d.quiet[topic])
 	for i, p := range d.snapshot.Topics[topic] {
@@ -227,7 +277,6 @@ func (d idleness) writers(s plan.Source) []bool {
 		q.idle = drained && !fed && now-q.since >= wait
 	}
 	d.quiet[topic] = partitions
-	return idle
 }
 
 // lead returns [plan.InputProgress.Lead] and Rising.
@@ -250,30 +299,4 @@ func (d idleness) reached(s plan.Source) int64 {
 		}
 	}
 	return min(leastActive, greatest)
-}
-
-// writersOf returns which writers of a repartition topic are idle: those whose partitions of all feeding sources are. A task that
-// has yet to follow the time of other partitions is not, because that can close its windows and fire its timers.
-func (d idleness) writersOf(topic string) (idle []bool) {
-	for i := range d.plan.SubTopologies {
-		sub := &d.plan.SubTopologies[i]
-		var feeds []int
-		for _, sink := range sub.Sinks {
-			if sink.FullName(d.app) == topic {
-				feeds = append(feeds, sink.Feeds...)
-			}
-		}
-		for _, feed := range feeds {
-			source := sub.Sources[feed]
-			d.writers(source)
-			partitions, reached := d.snapshot.Topics[source.FullName(d.app)], d.reached(source)
-			for writer, q := range d.quiet[source.FullName(d.app)] {
-				if writer == len(idle) {
-					idle = append(idle, true)
-				}
-				idle[writer] = idle[writer] && q.idle && partitions[writer].Metadata.Reached >= reached
-			}
-		}
-	}
-	return idle
 }

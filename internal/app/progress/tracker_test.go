@@ -49,7 +49,7 @@ func TestIdleTimeBeginsAgain(t *testing.T) {
 	tracker := chain()
 	expect := func(now int64, in Partition, want bool) {
 		t.Helper()
-		if got := tracker.Observe(snapshotAt(now, in, Partition{})).Inputs[0]; got.IdleWriters[0] != want || got.Idle[0] != want {
+		if got := tracker.Observe(snapshotAt(now, in, Partition{})).Inputs[0]; got.Idle[0] != want {
 			t.Errorf("at %d: %+v, want idle: %v", now, got, want)
 		}
 	}

@@ -2,6 +2,7 @@ package progress
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -32,6 +33,9 @@ func (s *Snapshot) Lacks(at Position) bool { return s.Processed(at) < at.Offset 
 //	3                           95 of 90             ->   ends at 30, 28 are done
 //	4                                                     31 of 30: included
 //
+// The records also move the watermark of the next topic, and that can close windows in partitions which they never reach. So a stage also
+// waits for the tasks that have such windows, see [Wait.owed].
+//
 // Each stage waits for fixed offsets, so records that arrive later do not prolong it. In an idle app, one snapshot proves all
 // stages. Committed offsets survive crashes and rebalances, so it does not matter which process has a task.
 type Wait struct {
@@ -40,15 +44,17 @@ type Wait struct {
 	// Ends are the ends of the later stages. The results lie before them.
 	Ends []Position
 
-	stages  [][]string
-	needed  []Position // in stages[0]
-	skipped int        // the number of stages at the end that are not waited for
+	flow       plan.Flow
+	stages     [][]string
+	needed     []Position       // in stages[0]
+	watermarks map[string]int64 // of the topics in stages[0]
+	skipped    int              // the number of stages at the end that are not waited for
 }
 
 // NewWait begins to wait until the app has committed all results. If to is not nil, it waits only until they have arrived in
 // these topics.
 func NewWait(flow plan.Flow, at Position, to []string) *Wait {
-	w := &Wait{stages: flow.Stages(at.Topic, to), needed: []Position{at}}
+	w := &Wait{flow: flow, stages: flow.Stages(at.Topic, to), needed: []Position{at}}
 	if to != nil {
 		w.skipped = 1
 	}
@@ -62,11 +68,15 @@ func (w *Wait) Observe(s *Snapshot) (lacking Position, done bool) {
 		if i := slices.IndexFunc(w.needed, s.Lacks); i >= 0 {
 			return w.needed[i], false
 		}
-		w.First, w.stages, w.needed = cmp.Or(w.First, s), w.stages[1:], nil
+		if i := slices.IndexFunc(w.needed, w.owed(s)); i >= 0 {
+			return w.needed[i], false
+		}
+		w.First, w.stages, w.needed, w.watermarks = cmp.Or(w.First, s), w.stages[1:], nil, map[string]int64{}
 		if len(w.stages) == 0 {
 			break
 		}
 		for _, topic := range w.stages[0] {
+			w.watermarks[topic] = w.watermarkOf(s, topic)
 			for i, end := range s.Ends(topic) {
 				w.needed = append(w.needed, Position{topic, int32(i), end})
 			}
@@ -75,4 +85,36 @@ func (w *Wait) Observe(s *Snapshot) (lacking Position, done bool) {
 	}
 	w.First = cmp.Or(w.First, s)
 	return Position{}, true
+}
+
+// watermarkOf returns the least watermark that the writers of a topic have committed.
+func (w *Wait) watermarkOf(s *Snapshot, topic string) int64 {
+	writers := 1
+	for source, results := range w.flow {
+		if slices.Contains(results, topic) {
+			writers = max(writers, len(s.Topics[source]))
+		}
+	}
+	promised := s.Promised(topic, slices.Sorted(maps.Keys(w.flow)), writers)
+	return slices.MinFunc(promised, func(a, b plan.Watermark) int { return cmp.Compare(a.Time, b.Time) }).Time
+}
+
+// owed returns a function that reports whether the task of a partition in the present stage has yet to commit the watermark of its
+// topic. That matters only if it makes a result due, in that task or in a later stage.
+func (w *Wait) owed(s *Snapshot) func(Position) bool {
+	later, due := slices.Concat(w.stages[1:]...), int64(0)
+	for _, topic := range later {
+		for i := range s.Topics[topic] {
+			due = plan.EarlierDue(due, s.Topics[topic][i].Metadata.Due)
+		}
+	}
+	return func(at Position) bool {
+		m, watermark := &s.Topics[at.Topic][at.Partition].Metadata, w.watermarks[at.Topic]
+		passesOn := func(topic string) bool {
+			_, promises := m.Promises.For(topic)
+			return promises && slices.Contains(w.flow[at.Topic], topic) && s.Topics[topic][0].Metadata.Applied != ""
+		}
+		matters := m.Due != 0 && m.Due <= watermark || due != 0 && due <= watermark && slices.ContainsFunc(later, passesOn)
+		return matters && plan.ParseWatermark(m.Applied).Time < watermark
+	}
 }

@@ -28,9 +28,13 @@ type process struct {
 	app     *app
 	workers []*Worker
 	globals *memcluster.Globals
-	// known is the progress that the tasks have got, by sub-topology. stale is set if the last snapshot is not in it yet.
-	known []plan.Progress
-	stale bool
+	// known is the progress that the tasks have got, by sub-topology. inbox has the reports that are on their way to them.
+	known    []plan.Progress
+	inbox    []*progress.Report
+	receiver progress.Receiver
+	identity uint64
+	// follows is set while the process takes the reports of the first one of its app, instead of reading snapshots.
+	follows bool
 }
 
 // Worker is a worker of a [World].
@@ -52,6 +56,7 @@ func (w *World) startApp(a *app, processes, workers int, order []int) {
 	for range processes {
 		w.processes = append(w.processes, &process{world: w, app: a})
 	}
+	a.leader = w.processes[first]
 	for i := range workers {
 		p := w.processes[first+i%processes]
 		k := &Worker{process: p, observer: observer{world: w, tasks: tasks[i]}, slowness: pick(w.random, 1, 1, 2, 6)}
@@ -65,7 +70,9 @@ func (w *World) startApp(a *app, processes, workers int, order []int) {
 // start starts the process with empty disks.
 func (p *process) start() {
 	w, backend := p.world, memory.New()
-	p.Cluster, p.known, p.stale = p.app.cluster.View(progress.DefaultLimits), make([]plan.Progress, len(p.app.plan.SubTopologies)), false
+	p.Cluster, p.known = p.app.cluster.View(progress.DefaultLimits), make([]plan.Progress, len(p.app.plan.SubTopologies))
+	p.inbox, p.receiver, p.identity, p.follows = nil, progress.Receiver{}, w.random.Uint64(), p != p.app.leader && !w.oneIn(3)
+	alignment := &worker.Alignment{Lead: pick(w.random, 0, 20, math.MaxInt32)}
 	var err error
 	p.globals, err = p.OpenGlobals(p.app.plan, backend)
 	w.fail(err)
@@ -74,6 +81,7 @@ func (p *process) start() {
 		k.Host = p.NewHost(&worker.Config{
 			App: p.app.id, Plan: p.app.plan, ExactlyOnce: true, Topics: p, Observer: &k.observer, Globals: p.globals.Readers,
 			CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never,
+			Sparing: w.sparing, Alignment: alignment,
 			Now:         func() time.Time { return w.now },
 			RestartTask: func(report.TaskFailure) bool { return false },
 			Backend:     func(state.Spec) state.Backend { return backend },
@@ -95,19 +103,36 @@ func (p *process) stop() {
 // Progress implements worker.Topics.
 func (p *process) Progress(sub int) plan.Progress { return p.known[sub] }
 
-// poll takes a snapshot. If it is late, the tasks get it only at the next poll, which then takes none.
+// poll takes a snapshot, unless the process follows another one. If it is late, the tasks get at most the oldest report that is on its way.
 func (p *process) poll(late bool) {
-	if !p.stale {
-		p.Poll(p.world.now)
-		p.world.fail(p.globals.Follow())
+	w := p.world
+	if p.follows && !w.settling && w.oneIn(100) { // as if the reports had stopped
+		p.follows, p.inbox = false, nil
 	}
-	if p.stale = late && !p.stale; !p.stale {
+	if w.fail(p.globals.Follow()); !p.follows && p.Poll(w.now) {
+		r := &progress.Report{From: p.identity, Progress: map[int]plan.Progress{}}
 		for sub := range p.known {
-			if p.known[sub] = p.Cluster.Progress(sub); p.world.opts.NoClock {
-				p.known[sub].Complete = 0
+			if measured := p.Cluster.Progress(sub); measured.Snapshots > 0 {
+				if w.opts.NoClock {
+					measured.Complete = 0
+				}
+				r.Progress[sub] = measured
+			}
+		}
+		for _, to := range w.processes {
+			if to == p || to.follows && to.app.leader == p {
+				to.inbox = append(to.inbox, r)
 			}
 		}
 	}
+	n := len(p.inbox)
+	if late {
+		n = min(n, w.random.IntN(2))
+	}
+	for _, r := range p.inbox[:n] {
+		p.receiver.Take(r, func(sub int, progress plan.Progress) { p.known[sub] = progress })
+	}
+	p.inbox = p.inbox[n:]
 }
 
 // Crash discards all that the process of the worker has not committed, and starts it again.

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/app/memcluster"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/progress"
+	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -45,6 +46,8 @@ type World struct {
 	// slowness says in one of how many fetches a partition returns something.
 	slowness map[client.Partition]int
 
+	sparing task.Sparing
+
 	commits, crashes, moves int
 }
 
@@ -54,6 +57,8 @@ type app struct {
 	plan    *plan.Physical
 	cluster *memcluster.Cluster
 	sources []plan.Source
+	// leader is the process that sends reports to others.
+	leader *process
 	// idleTime is the longest of its sources.
 	idleTime time.Duration
 }
@@ -69,6 +74,7 @@ func NewWorld(p *plan.Physical, partitions map[string]int32, seed uint64, opts O
 		crashOdds: pick(random, 6, 20, math.MaxInt32), commitOdds: pick(random, 1, 2, 5), yieldOdds: pick(random, 2, 10, math.MaxInt32),
 		chunk: pick(random, 1, 4, 30, 1000),
 	}
+	w.sparing = task.Sparing{PausePerTask: pick(random, 0, 10*time.Millisecond, 30*time.Millisecond), RecordsPerMark: pick(random, 0, 1, 5)}
 	if opts.Calm {
 		w.CacheBytes, w.SortBytes = 1<<20, 0
 	}
@@ -189,7 +195,7 @@ func (w *World) Round() {
 }
 
 // quietRounds is the number of rounds without a commit after which nothing happens any more without more time. A proof of order
-// takes two snapshots. A task lets its watermarks pass idle partitions after two, which can happen twice in a row.
+// takes two snapshots. A watermark passes idle partitions after two, which can happen twice in a row.
 const quietRounds = 5
 
 // maxRounds ends a run whose tasks keep committing.

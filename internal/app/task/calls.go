@@ -42,7 +42,7 @@ func (t *Task) WakesAt() (int64, bool) { return t.wake, t.wake != math.MaxInt64 
 
 // punctuate punctuates the operators, which then say when they need that again.
 func (t *Task) punctuate() error {
-	t.wake = math.MaxInt64
+	t.wake, t.punctuated = math.MaxInt64, true
 	return t.processor.Punctuate()
 }
 

@@ -8,13 +8,8 @@ import (
 // queueAt returns the queue of a source as a task would begin with it after a commit with this metadata.
 func queueAt(source *plan.Source, metadata string) *queue {
 	q := &queue{source: source, committedInput: plan.ParseCommitMetadata(metadata).Input}
-	q.restore(0)
+	q.restore()
 	return q
-}
-
-// CommittedWatermark returns the watermark that a partition of a repartition topic had at the commit with this metadata.
-func CommittedWatermark(source *plan.Source, metadata string) int64 {
-	return queueAt(source, metadata).writers.Value().Time
 }
 
 // FirstMetadata returns the commit metadata for a task that reads a partition of an input topic again, and is to load the same

@@ -20,7 +20,7 @@ func (c taskContext) Task() plan.TaskID { return c.t.cfg.ID }
 func (c taskContext) App() string { return c.t.cfg.App }
 
 // Tasks implements plan.Context.
-func (c taskContext) Tasks() int32 { return slices.Max(c.t.cfg.Partitions) }
+func (c taskContext) Tasks() int32 { return c.t.Tasks() }
 
 // TopicName implements plan.Context.
 func (c taskContext) TopicName(source int) string { return c.t.queues[source].topic }
@@ -56,7 +56,11 @@ func (c taskContext) Emit(i int, r *plan.Record) error {
 	if s.letters {
 		headers = append(headers[:len(headers):len(headers)], plan.Header{Key: plan.HeaderApp, Value: []byte(t.cfg.App)})
 	}
-	if err := s.out.Append(partition, r.Timestamp, r.Key, r.Value, headers); err != nil {
+	err := t.mark(i, partition)
+	if err == nil {
+		err = s.out.Append(partition, r.Timestamp, r.Key, r.Value, headers)
+	}
+	if err != nil {
 		return fmt.Errorf("sink %q, topic %q: %w", t.cfg.Sub.Sinks[i].Operator, t.cfg.Sub.Sinks[i].FullName(t.cfg.App), err)
 	}
 	return nil

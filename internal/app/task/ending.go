@@ -50,5 +50,5 @@ func (t *Task) readOffsets() (sum int64) {
 // AtRest reports whether the task has committed all that is due at the end of its input: no watermark moves without a further
 // record. See [plan.Progress.Ended].
 func (t *Task) AtRest() bool {
-	return !t.follows || t.ending.quiet >= 2 && t.ending.read == t.readOffsets()
+	return !t.follows || t.ending.quiet >= 2 && t.ending.read == t.readOffsets() && t.followed == t.cfg.Progress().Snapshots
 }

@@ -2,8 +2,8 @@ package task
 
 import "github.com/leatlog/leat/internal/app/plan"
 
-// A task is quiet if the app had processed all input quietMS ago, and the task has read and written at most quietRecords since the proof
-// before that. The second condition ends the quiet as soon as a backlog arrives, and before any snapshot has shown it.
+// A task is quiet if the app had processed all input quietMS and two snapshots ago, and the task has read and written at most quietRecords
+// since the proof before that. The second condition ends the quiet as soon as a backlog arrives, and before any snapshot has shown it.
 const (
 	quietMS      = 3000
 	quietRecords = 200
@@ -20,6 +20,7 @@ var _ plan.HandoverContext = taskContext{}
 
 // followOutputs takes the latest proofs about the topics that the task writes.
 func (t *Task) followOutputs(p *plan.Progress) {
+	t.pauseMS = p.PauseMS
 	for i, proven := range p.Outputs {
 		o := &t.sinks[i].output
 		if proven.Complete != o.Complete {
@@ -32,16 +33,5 @@ func (t *Task) followOutputs(p *plan.Progress) {
 // Promise implements plan.HandoverContext.
 func (c taskContext) Promise(sink int) (watermark int64, quiet bool) {
 	t, o := c.t, &c.t.sinks[sink].output
-	return o.Watermark, t.records+t.emitted-o.records[0] <= quietRecords && o.Complete > 0 && t.cfg.WallTime()-o.Complete <= quietMS
-}
-
-// promises returns [plan.CommitMetadata.Promises]. It follows a flush.
-func (t *Task) promises() plan.Promises {
-	var watermarks []plan.Watermark
-	for i := range t.cfg.Sub.Sinks {
-		if t.cfg.Sub.Sinks[i].HandsOver && t.processor != nil {
-			watermarks = append(watermarks, t.processor.Watermark(i))
-		}
-	}
-	return plan.PromisesOf(watermarks)
+	return o.Watermark, t.records+t.emitted-o.records[0] <= quietRecords && o.Complete > 0 && t.cfg.WallTime()-o.Complete <= quietMS+2*t.pauseMS
 }

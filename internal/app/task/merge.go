@@ -20,15 +20,16 @@ type merge struct {
 	// inputs are the sources that the task reads, by rank. ordered has the indexes of those that
 	// are ordered.
 	inputs, ordered []int
-	// proof is the proof of order in use, and idleness the snapshot whose idle partitions are skipped next. The task keeps each
-	// until it has read far enough for it, because newer ones can always be further ahead.
-	proof, idleness plan.Progress
-	// skipped is Progress.Snapshots at the last time that idle partitions were skipped.
-	skipped int64
-	// passingIdle is set while the operators do what that has made due.
+	// followed and pauseMS are Snapshots and PauseMS of the last progress.
+	followed, pauseMS int64
+	// covered is set if that had all records which the task had at its last step past idle partitions.
+	covered bool
+	// passingIdle is set while the operators do what a watermark from the progress has made due.
 	passingIdle bool
-	ending      ending
-	follows     bool // the sub-topology needs progress
+	// punctuated is set once the operators have computed their watermarks.
+	punctuated bool
+	ending     ending
+	follows    bool // the sub-topology needs progress
 	// awaited is the source for which the next ordered record has waited since a wall time, or -1.
 	awaited      int
 	awaitedSince int64
@@ -40,7 +41,7 @@ type merge struct {
 }
 
 func (t *Task) startMerge() {
-	t.merge = merge{skipped: -1, awaited: -1, follows: t.cfg.Sub.NeedsProgress() && t.cfg.Progress != nil}
+	t.merge = merge{awaited: -1, follows: t.cfg.Sub.NeedsProgress() && t.cfg.Progress != nil}
 	for i := range t.queues {
 		if q := &t.queues[i]; q.reads {
 			t.inputs, q.emptySince = append(t.inputs, i), t.cfg.WallTime()
@@ -90,7 +91,7 @@ func (t *Task) choose() int {
 		}
 	}
 	best := -1
-	if t.isolated.reached = false; t.refusal != nil {
+	if t.isolated.reached = false; t.refusal != nil || t.room.err != nil {
 		return -1
 	}
 	if !t.comparesTurns() {
@@ -204,14 +205,14 @@ func (t *Task) hasTurn(source int) bool {
 		q := &t.queues[i]
 		promise := q.time.Time
 		switch {
-		case q.rereads() && (q.source.Internal || !t.proof.Draining):
+		case q.rereads() && (q.source.Internal || !q.proof.Draining):
 			return t.await(i)
 		case q.unsorted != nil:
 			if promise = q.unsorted.promise(); i == source && turn.Partition != plan.HandedOver {
 				promise++ // further records with the same time have greater offsets
 			}
 		case q.sorter != nil:
-			promise = q.writers.Value().Time
+			promise = q.writers.Time
 		case len(q.head()) > 0:
 			promise = math.MaxInt64
 		}
@@ -231,18 +232,27 @@ func (t *Task) hasTurn(source int) bool {
 // the task would wait for ever. It then treats these windows like the unread input, and continues without them.
 func (t *Task) isProvenEmpty(source int) bool {
 	q := &t.queues[source]
-	expects := q.source.Held && q.writers.Value().Busy || q.writers.Value().Expects || q.expects()
-	return t.isDue(&t.proof) && t.hasNeeded(&t.proof, source) && (!expects || t.proof.Draining)
+	if !t.isDue(&q.proof) || !t.hasNeeded(&q.proof, source) {
+		return false
+	}
+	w := t.withheld(source)
+	return q.proof.Draining || !(q.source.Held && w.Busy || w.Expects || q.expects())
+}
+
+// withheld describes the results that operators before a source hold, or held during the proof of order.
+func (t *Task) withheld(source int) plan.Watermark {
+	q := &t.queues[source]
+	return q.writers.Merge(q.proof.Inputs[source].Withheld)
 }
 
 // awaitsHeld reports whether an earlier operator holds a result for a source that can come before a turn. That operator will emit it even if its
 // own input is quiet, provided that one of its leaders has got far enough. So the task commits how far it has seen its inputs.
 func (t *Task) awaitsHeld(source int, time int64) bool {
-	due := t.queues[source].writers.Value().Due
-	if due == 0 || due-1 > time || t.proof.Draining {
+	due, proof := t.withheld(source).Due, &t.queues[source].proof
+	if due == 0 || due-1 > time || proof.Draining {
 		return false
 	}
-	lead := t.proof.Inputs[source].Lead
+	lead := proof.Inputs[source].Lead
 	for _, i := range t.ordered {
 		q := &t.queues[i]
 		if head := q.head(); q.source.Leads && q.sorter == nil && len(head) > 1 && q.committedSeen < due {
@@ -307,17 +317,16 @@ func ofPartition[T any](t *Task, list []T, otherwise T) T {
 func (t *Task) absorb(q *queue) {
 	s := q.sorter
 	if s != nil {
-		t.resumeSorter(q)
+		q.resumeSorter()
 	}
 	for q.at < len(q.records) {
 		r := &q.records[q.at]
-		if s != nil && (s.overdue || r.Offset >= s.reread && s.earliest() < q.writers.Value().Time) {
+		if s != nil && (s.overdue || r.Offset >= s.reread && s.earliest() < q.writers.Time) {
 			return
 		}
-		if m, ok := plan.WatermarkRecordOf(r); ok {
-			q.writers.Grow(int(m.Writers))
-			q.writers.Set(int(m.Writer), m.Watermark)
-		} else if s == nil || !s.take(r, turnOf(r), place{}) {
+		if time, ok := plan.WatermarkRecordOf(r); ok {
+			q.writers.Time = max(q.writers.Time, time)
+		} else if s == nil || !s.take(r, turnOf(r), plan.Read, watermark.Input{}) {
 			return
 		}
 		t.dirty = true
@@ -325,21 +334,11 @@ func (t *Task) absorb(q *queue) {
 	}
 }
 
-// resumeSorter prepares a sorter without records for further ones. It reports whether the task has to read again those that are forgotten.
-func (t *Task) resumeSorter(q *queue) (rereads bool) {
-	s := q.sorter
-	if len(s.heap) > 0 || s.overdue || q.rereads() {
-		return false
+// resumeSorter prepares a sorter without records for further ones, so that one record from the future does not end the sorting of all others.
+func (q *queue) resumeSorter() {
+	if s := q.sorter; len(s.heap) == 0 && !s.overdue && !q.rereads() {
+		s.released = first
 	}
-	if s.ceiling == last {
-		s.released = first // so that one record from the future does not end the sorting of all others
-		return false
-	}
-	s.reread, q.next, q.epoch = q.read(), s.forgotten, -1
-	s.ceiling, s.forgotten, s.seeks = last, math.MaxInt64, true
-	q.empty(t.cfg.WallTime())
-	t.taken, t.emptied = t.taken+1, true
-	return true
 }
 
 // nextRecords returns up to limit records of the chosen source that can run without another choice.

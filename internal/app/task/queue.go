@@ -29,16 +29,28 @@ type queue struct {
 	split, committedSplit plan.Split
 	inherits, seeks       bool
 
-	// time is the time of an input topic. writers has the watermarks of the writers of a repartition topic, and sorter is set if that
+	// time is the time of an input topic. writers has the watermark of the writers of a repartition topic, and sorter is set if that
 	// is ordered.
 	time    watermark.PartitionTime
-	writers watermark.Minimum
+	writers plan.Writers
 	sorter  *sorter
+	room    *room
+	// ahead is a newer value for writers, which holds from the offset aheadAt on. That is -1 if there is none.
+	ahead   plan.Writers
+	aheadAt int64
+	// committedApplied and committedDue are Applied and Due in the last commit metadata.
+	committedApplied plan.Watermark
+	committedDue     int64
 	// followed is the time to which the other partitions have moved the watermark while this one was idle, see plan.Source.Follows.
 	// committedReached is Reached in the last commit metadata.
 	followed, committedReached int64
 	// seen is the greatest time of the records that the task has looked at before their turn. committedSeen is Seen in the last commit metadata.
 	seen, committedSeen int64
+	// proof is the proof of order in use. The task keeps it until it has read the source far enough for a newer one, because newer ones can
+	// always be further ahead.
+	proof plan.Progress
+	// remembered is what next was at the last step past idle partitions.
+	remembered int64
 	// loaded is the offset below which records are loaded first, or -1 until that is known. See plan.Source.LoadFirst.
 	loaded int64
 	// unsorted replaces time if it is set.
@@ -86,7 +98,7 @@ func (q *queue) empty(now int64) { q.records, q.at, q.emptySince = nil, 0, now }
 // Needs reports whether the queue of a source is empty. Only then Add may be called.
 func (t *Task) Needs(source int) bool {
 	q := &t.queues[source]
-	return q.reads && q.at == len(q.records) && q.loaded >= 0 && (q.sorter == nil || !q.sorter.seeks) && !q.seeks && !q.hasInherited()
+	return q.reads && q.at == len(q.records) && q.loaded >= 0 && !q.seeks && !q.hasInherited()
 }
 
 // Add adds the next records of a source. next is the offset after them, and epoch the leader epoch of the last one. The
@@ -112,19 +124,13 @@ func (t *Task) Add(source int, records []plan.Record, next int64, epoch int32) {
 // CaughtUp tells the task that all records of a source were added. Sources that are not ordered then do not wait for it.
 func (t *Task) CaughtUp(source int) { t.queues[source].caughtUp = true }
 
-// Reread reports whether the task needs the records of a source again, because they did not fit into Config.SortBytes, or
-// those of another partition. The owner then discards what it has fetched, and adds the records from [Task.Reading] on.
+// Reread reports whether the task needs the records of a source from another partition, see [plan.Split]. The owner then discards what it
+// has fetched, and adds the records from [Task.Reading] on.
 func (t *Task) Reread(source int) bool {
-	if q := &t.queues[source]; q.seeks {
-		q.seeks = false
-		return true
-	}
-	s := t.queues[source].sorter
-	if s == nil || !s.seeks {
-		return false
-	}
-	s.seeks = false
-	return true
+	q := &t.queues[source]
+	seeks := q.seeks
+	q.seeks = false
+	return seeks
 }
 
 // Offset is an offset to commit.
@@ -149,6 +155,9 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 			Calling: t.calling, Marks: plan.MarksOf(t.marks), Reached: q.reached(), Holding: t.holding, Split: q.presentSplit(), Input: q.inputText(),
 			Seen: q.greatestSeen(), Read: q.sortedUntil(), Promises: promises,
 		}
+		if q.hasWriters() {
+			metadata.Applied, metadata.Due = q.applied().Text(), t.due()
+		}
 		dst = append(dst, Offset{Topic: q.topic, Offset: q.ownPosition(), LeaderEpoch: q.epoch, Metadata: metadata.String()})
 	}
 	before := len(dst)
@@ -156,7 +165,7 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 		q := &t.queues[i]
 		if q.reads && q.position() >= 0 && (q.ownPosition() != q.committed || q.calling != t.calling || q.holding != t.holding ||
 			q.committedSplit != q.presentSplit() || q.committedReached != q.reached() || q.committedSeen != q.greatestSeen() ||
-			q.committedInput != q.inputText()) {
+			q.committedInput != q.inputText() || q.hasWriters() && (q.committedApplied != q.applied() || q.committedDue != t.due())) {
 			add(q)
 		}
 	}

@@ -30,11 +30,8 @@ func (p *turn) compare(q *turn) int {
 	return cmp.Compare(p.offset, q.offset)
 }
 
-// first is before the turn of every record, and last after it.
-var (
-	first = turn{Turn: plan.Turn{Time: math.MinInt64}}
-	last  = turn{Turn: plan.Turn{Time: math.MaxInt64}}
-)
+// first is before the turn of every record.
+var first = turn{Turn: plan.Turn{Time: math.MinInt64}}
 
 // sorter has the records of a repartition topic, or of an [unsorted] input, that are read but wait for their turn.
 //
@@ -49,108 +46,102 @@ var (
 // A record that arrives with an earlier turn would break that rule. It is overdue: it never enters the sorter, and runs
 // before anything else is read.
 //
-// The same rule bounds the memory. If one writer is far ahead, the sorter forgets the later half of its records. When it has
-// released the rest, the task reads the topic again from the oldest record that it forgot.
+// If one writer is far ahead, more records wait than fit into memory. The sorter then spills the later half, see spill.go.
 type sorter struct {
-	heap waitingHeap
-	// ring links the waiting records in the order of their offsets.
-	ring         waiting
-	bytes, limit int
+	// heap has the entries by their turns, and its first one is always a record. ages has the same entries by their oldest offsets.
+	heap  byTurn
+	ages  byAge
+	bytes int
+	room  *room
 	// released is the turn of the last released record, or first if no record waits.
 	released turn
-	// reread is the offset up to which the records were read before. The watermarks are known that far, so nothing can be
+	// reread is the offset up to which an earlier run has read. The watermarks are known that far, so nothing can be
 	// released until the task is there again.
 	reread int64
 	// overdue is set if the next record of the queue is overdue.
 	overdue bool
-	// The records from the turn ceiling on are forgotten, or ceiling is last. forgotten is the oldest of their offsets.
-	ceiling   turn
-	forgotten int64
-	// beforeForgotten is place.before of that record.
-	beforeForgotten watermark.Input
-	// seeks is set until the owner has learned that it must read again, see [Task.Reread].
-	seeks bool
 }
 
-// place has what a record of an input topic does not carry itself: the origin of its stamp, and the time of its partition in front of it.
-type place struct {
-	origin plan.Origin
-	before watermark.Input
-}
-
-// waiting is a copy of a record.
+// waiting is an entry of a sorter: the copy of a record, or a block of spilled entries. A block has the turn of its first record.
 type waiting struct {
 	turn
-	place
-	record       [1]plan.Record
-	size         int
-	older, newer *waiting
+	// origin is that of the stamp of a record in an input topic, which does not carry it.
+	origin plan.Origin
+	// block is where the block is in the spill, or noBlock.
+	block  int64
+	record [1]plan.Record
+	oldest age
+	size   int
+	index  int // in sorter.ages
 }
 
-// waitingOverhead is roughly the memory of a waiting record without its bytes.
+const noBlock = -1
+
+// age describes the record of an entry that has the least offset: the time of its turn, and that of its input partition in front of it.
+type age struct {
+	offset, time int64
+	before       watermark.Input
+}
+
+// waitingOverhead is roughly the memory of an entry without its bytes.
 const waitingOverhead = 304
 
-func newSorter(limit int, released turn, reread int64) *sorter {
-	s := &sorter{limit: limit, released: released, reread: reread, ceiling: last, forgotten: math.MaxInt64}
-	s.ring.older, s.ring.newer, s.ring.offset = &s.ring, &s.ring, math.MaxInt64
-	return s
+func newSorter(r *room, released turn, reread int64) *sorter {
+	return &sorter{room: r, released: released, reread: reread}
 }
 
-// oldest returns the offset of the oldest record that waits or is forgotten, or the greatest number.
-func (s *sorter) oldest() int64 { return min(s.ring.newer.offset, s.forgotten) }
+// oldest returns the offset of the oldest record that waits, or the greatest number.
+func (s *sorter) oldest() int64 {
+	if len(s.ages) > 0 {
+		return s.ages[0].oldest.offset
+	}
+	return math.MaxInt64
+}
 
-// earliest returns the least time of the records that wait or are forgotten, or the greatest number.
+// earliest returns the least time of the records that wait, or the greatest number.
 func (s *sorter) earliest() int64 {
 	if len(s.heap) > 0 {
 		return s.heap[0].Time
 	}
-	return s.ceiling.Time
+	return math.MaxInt64
 }
 
 // passed reports whether it is too late for a turn to wait. A table that is loaded first can be large, and has no turn to wait for.
 func (s *sorter) passed(p turn) bool { return p.Time == plan.NoTime || p.compare(&s.released) <= 0 }
 
-// take reads a record. It returns false if the record is overdue.
-func (s *sorter) take(r *plan.Record, p turn, at place) bool {
-	switch {
-	case s.passed(p):
+// take reads a record. It returns false if the record is overdue. The last two arguments matter only for an input topic.
+func (s *sorter) take(r *plan.Record, p turn, origin plan.Origin, before watermark.Input) bool {
+	if s.passed(p) {
 		s.overdue = r.Offset >= s.reread // otherwise it is processed
-	case p.compare(&s.ceiling) >= 0: // it is newer than those that are forgotten already
-	default:
-		w := copyOf(r, p)
-		w.place, w.older, w.newer = at, s.ring.older, &s.ring
-		w.older.newer, s.ring.older = w, w
-		heap.Push(&s.heap, w)
-		if s.bytes += w.size; s.limit > 0 && s.bytes > s.limit && len(s.heap) > 1 {
-			s.forgetHalf()
-		}
+		return !s.overdue
 	}
-	return !s.overdue
+	w := copyOf(r, p)
+	w.origin, w.oldest = origin, age{r.Offset, p.Time, before}
+	s.push(w)
+	s.makeRoom()
+	return true
 }
 
 // release removes the first record.
 func (s *sorter) release() {
-	w := heap.Pop(&s.heap).(*waiting)
-	s.unlink(w)
-	s.released = w.turn
-}
-
-func (s *sorter) unlink(w *waiting) {
-	w.older.newer, w.newer.older = w.newer, w.older
-	s.bytes -= w.size
-}
-
-func (s *sorter) forgetHalf() {
-	slices.SortFunc(s.heap, func(a, b *waiting) int { return a.compare(&b.turn) }) // a sorted list is a heap
-	half := len(s.heap) / 2
-	s.ceiling = s.heap[half].turn
-	for _, w := range s.heap[half:] {
-		if w.offset < s.forgotten && (!mutant.Is(mutant.SorterForgetsOneMore) || w == s.heap[half]) {
-			s.forgotten, s.beforeForgotten = w.offset, w.before
-		}
-		s.unlink(w)
+	s.released = s.pop().turn
+	for len(s.heap) > 0 && s.heap[0].block != noBlock && s.room.err == nil {
+		s.load(s.pop())
+		s.makeRoom()
 	}
-	s.heap = slices.Delete(s.heap, half, len(s.heap))
+}
+
+func (s *sorter) push(w *waiting) {
+	heap.Push(&s.heap, w)
+	heap.Push(&s.ages, w)
+	s.bytes += w.size
+}
+
+func (s *sorter) pop() *waiting {
+	w := heap.Pop(&s.heap).(*waiting)
+	heap.Remove(&s.ages, w.index)
+	s.bytes -= w.size
+	return w
 }
 
 func copyOf(r *plan.Record, p turn) *waiting {
@@ -166,7 +157,7 @@ func copyOf(r *plan.Record, p turn) *waiting {
 		bytes = append(bytes, b...)
 		return slices.Clip(bytes[len(bytes)-len(b):])
 	}
-	w := &waiting{turn: p, size: size + len(p.Path) + waitingOverhead, record: [1]plan.Record{*r}}
+	w := &waiting{turn: p, block: noBlock, size: size + len(p.Path) + waitingOverhead, record: [1]plan.Record{*r}}
 	c := &w.record[0]
 	c.Key, c.Value, c.Headers = own(r.Key), own(r.Value), slices.Clone(r.Headers)
 	for i := range c.Headers {
@@ -175,17 +166,34 @@ func copyOf(r *plan.Record, p turn) *waiting {
 	return w
 }
 
-// waitingHeap implements heap.Interface.
-type waitingHeap []*waiting
+// byTurn and byAge implement heap.Interface.
+type (
+	byTurn []*waiting
+	byAge  []*waiting
+)
 
-func (h waitingHeap) Len() int           { return len(h) }
-func (h waitingHeap) Less(i, j int) bool { return h[i].compare(&h[j].turn) < 0 }
-func (h waitingHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *waitingHeap) Push(w any)        { *h = append(*h, w.(*waiting)) }
+func (h byTurn) Len() int           { return len(h) }
+func (h byTurn) Less(i, j int) bool { return h[i].compare(&h[j].turn) < 0 }
+func (h byTurn) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *byTurn) Push(w any)        { *h = append(*h, w.(*waiting)) }
 
-func (h *waitingHeap) Pop() any {
+func (h *byTurn) Pop() any {
 	end := len(*h) - 1
 	w := (*h)[end]
 	(*h)[end], *h = nil, (*h)[:end]
 	return w
+}
+
+func (h byAge) Len() int           { return len(h) }
+func (h byAge) Less(i, j int) bool { return h[i].oldest.offset < h[j].oldest.offset }
+func (h *byAge) Pop() any          { return (*byTurn)(h).Pop() }
+
+func (h byAge) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].index, h[j].index = i, j
+}
+
+func (h *byAge) Push(w any) {
+	w.(*waiting).index = len(*h)
+	*h = append(*h, w.(*waiting))
 }

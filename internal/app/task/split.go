@@ -134,7 +134,7 @@ type Bequest struct{ q queue }
 // NewBequest reads the Input of commit metadata. internal is set for a repartition topic.
 func NewBequest(input string, internal bool) *Bequest {
 	b := &Bequest{queue{source: &plan.Source{Topic: plan.Topic{Internal: internal}, Timed: internal}, committedInput: input}}
-	b.q.restore(0)
+	b.q.restore()
 	return b
 }
 
@@ -166,10 +166,7 @@ func (b *Bequest) Processed(r *plan.Record) bool {
 // ForCopy returns the Input for a copy of the records that are not processed. It begins at an offset, and read is the end of the
 // copies of those before [Bequest.Read]. The watermark is ahead of these, so the task must see them all before it runs one.
 func (b *Bequest) ForCopy(begin, read int64) string {
-	if b.q.committedInput == "" {
-		return ""
-	}
 	q := b.q
-	q.next, q.sorter = begin, newSorter(0, first, read)
+	q.next, q.sorter = begin, newSorter(nil, first, read)
 	return q.inputText()
 }

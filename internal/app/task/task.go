@@ -23,6 +23,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -62,12 +63,15 @@ type Config struct {
 	WallTime func() int64
 	// Progress returns the progress of the sub-topology. If it is nil, no partition becomes idle and no proof ends a wait.
 	Progress func() plan.Progress
+	// Sparing limits what watermarks cost the cluster.
+	Sparing Sparing
 	// Hurry is called while records wait for a proof of order, see [plan.InputProgress]. The owner then reads a snapshot
 	// more often. It can be nil.
 	Hurry func()
-	// SortBytes limits the records of one repartition topic that wait for their turn in memory, or is 0. The owner of a task
-	// with a limit must call Reread.
+	// SortBytes limits the records of one source that wait for their turn in memory, or is 0. Spill gets the others. If it is nil, the
+	// task uses a [MemorySpill].
 	SortBytes int
+	Spill     Spill
 	// OutOfOrder is called for each record of a topic that an ordered task gets after its turn. It can be nil.
 	OutOfOrder func(topic string)
 	// CacheBytes is the size of the write-back caches of all operators together.
@@ -129,6 +133,10 @@ type Task struct {
 	calling    int64                   // CommitMetadata.Calling at the last flush
 	holding    string                  // CommitMetadata.Holding at the last flush
 	streaks    map[string]*plan.Streak // by operator, see plan.StreakContext
+	// promised is CommitMetadata.Promises of the last commit, and committedAt the wall time of that.
+	promised    plan.Promises
+	committedAt int64
+	room        room
 	merge
 }
 
@@ -140,9 +148,13 @@ type sink struct {
 	out        Output
 	partitions int32
 	sticky     int32
-	letters    bool           // it is a dead-letter topic
-	announced  plan.Watermark // in the last watermark records
-	output     output
+	letters    bool // it is a dead-letter topic
+	topic      string
+	// promises is set if the task commits a watermark for the topic with this sink. Of several sinks with one topic, that is the first.
+	promises bool
+	// unmarked counts the records since the last watermark record.
+	unmarked int
+	output   output
 }
 
 // New returns a task that has not started.
@@ -153,6 +165,9 @@ func New(cfg Config) (*Task, error) {
 	t := &Task{cfg: cfg, streamTime: -1, settled: -1, last: Record{Offset: -1}, stores: make(map[string]Store, len(cfg.Stores))}
 	t.latest.Time, t.settledLatest.Time = plan.NoTime, plan.NoTime
 	t.streaks = map[string]*plan.Streak{}
+	if t.room = (room{limit: cfg.SortBytes, spill: cfg.Spill}); cfg.Spill == nil {
+		t.room.spill = &MemorySpill{}
+	}
 	if len(cfg.Partitions) != len(cfg.Sub.Sources) || len(cfg.Outputs) != len(cfg.Sub.Sinks) || len(cfg.Stores) != len(cfg.Sub.Stores) {
 		return nil, fmt.Errorf("task %s: Partitions, Outputs and Stores must match the sub-topology", cfg.ID)
 	}
@@ -163,9 +178,10 @@ func New(cfg Config) (*Task, error) {
 		source := &cfg.Sub.Sources[i]
 		t.queues = append(t.queues, queue{
 			source: source, topic: source.FullName(cfg.App), partition: cfg.ID.Partition,
-			reads: cfg.ID.Partition < cfg.Partitions[i], next: -1,
+			reads: cfg.ID.Partition < cfg.Partitions[i], next: -1, room: &t.room,
 		})
-		t.queues[i].restore(cfg.SortBytes)
+		t.queues[i].committedApplied.Time = plan.NoTime
+		t.queues[i].restore()
 	}
 	for i, id := range cfg.TopicIDs {
 		t.queues[i].topicID = id
@@ -178,16 +194,19 @@ func New(cfg Config) (*Task, error) {
 func (t *Task) WriteTo(outputs []Output) {
 	t.sinks = t.sinks[:0]
 	for i, out := range outputs {
-		n := out.Partitions()
-		t.sinks = append(t.sinks, sink{
-			out: out, partitions: n, sticky: t.cfg.ID.Partition % n, letters: t.cfg.Sub.Sinks[i].DeadLetter, announced: plan.Watermark{Time: plan.NoTime},
-			output: output{OutputProgress: plan.OutputProgress{Watermark: plan.NoTime}},
-		})
+		n, spec := out.Partitions(), &t.cfg.Sub.Sinks[i]
+		s := sink{out: out, partitions: n, sticky: t.cfg.ID.Partition % n, letters: spec.DeadLetter, topic: spec.FullName(t.cfg.App)}
+		s.promises = t.isWriter(i) && !slices.ContainsFunc(t.sinks, func(other sink) bool { return other.promises && other.topic == s.topic })
+		s.output.Watermark = plan.NoTime
+		t.sinks = append(t.sinks, s)
 	}
 }
 
 // ID returns the id of the task.
 func (t *Task) ID() plan.TaskID { return t.cfg.ID }
+
+// Tasks returns the number of tasks of the sub-topology.
+func (t *Task) Tasks() int32 { return slices.Max(t.cfg.Partitions) }
 
 // Reads reports whether the topic of a source has the partition of the task.
 func (t *Task) Reads(source int) bool { return t.queues[source].reads }
@@ -205,7 +224,11 @@ func (t *Task) Begin(source int, offset int64, committed bool, metadata string) 
 	q.calling, t.dirty = n.Calling, t.dirty || n.Calling != 0 // a changed topology may have no calls that clear Calling
 	q.committedInput, q.holding, t.holding = n.Input, n.Holding, cmp.Or(t.holding, n.Holding)
 	q.committedSplit, q.committedReached, q.committedSeen = n.Split, n.Reached, n.Seen
-	q.restore(t.cfg.SortBytes)
+	q.committedApplied, q.committedDue = plan.ParseWatermark(n.Applied), n.Due
+	q.restore()
+	if n.Commits > t.commits {
+		t.promised = n.Promises
+	}
 	t.dirty = t.dirty || q.reached() != n.Reached || q.greatestSeen() != n.Seen
 	t.streamTime, t.commits = max(t.streamTime, n.StreamTime), max(t.commits, n.Commits)
 	t.reach(&plan.Turn{Time: n.StreamTime - n.OrderLag, Rank: int32(n.Tie[0]), Partition: int32(n.Tie[1]), Offset: n.Tie[2], Path: n.TiePath})
@@ -217,9 +240,6 @@ func (t *Task) Start(isolating bool) (err error) {
 	defer t.recoverTo(&err)
 	t.isolating, t.wake, t.marks = isolating, math.MaxInt64, nil
 	t.startMerge()
-	for i := 0; i < len(t.sinks) && t.commits > 0; i++ {
-		t.sinks[i].announced.Time = math.MinInt64 // it is not known, and may have been busy although it had no time
-	}
 	p, err := t.cfg.Sub.New(taskContext{t})
 	if err != nil {
 		return t.wrap(err)
@@ -271,11 +291,8 @@ func (t *Task) Dirty() bool { return t.dirty }
 // set, if an operator blocks the input, and before the record of Isolate.
 func (t *Task) Process(budget int) (int, error) {
 	t.taken, t.emptied = 0, false
-	if t.passingIdle = t.followProgress(); t.passingIdle {
-		if err := t.Punctuate(); err != nil {
-			return 0, err
-		}
-		t.passingIdle = false
+	if err := t.followProgress(); err != nil {
+		return 0, err
 	}
 	for t.taken < budget && t.blocked == 0 {
 		q := t.choose()
@@ -289,8 +306,8 @@ func (t *Task) Process(budget int) (int, error) {
 			break
 		}
 	}
-	if t.refusal != nil {
-		return t.taken, t.wrap(t.refusal)
+	if err := cmp.Or(t.refusal, t.room.err); err != nil {
+		return t.taken, t.wrap(err)
 	}
 	return t.taken, nil
 }
@@ -320,6 +337,9 @@ func (t *Task) run(source, limit int) (err error) {
 		}
 		limit -= n
 	}
+	if t.room.err != nil {
+		return t.wrap(t.room.err)
+	}
 	if err := t.punctuate(); err != nil {
 		return t.wrap(err)
 	}
@@ -345,7 +365,7 @@ func (t *Task) Punctuate() (err error) {
 	if err := t.punctuate(); err != nil {
 		return t.wrap(err)
 	}
-	t.dirty = t.dirty || t.emitted != before
+	t.dirty = t.dirty || t.emitted != before || t.owesWatermarks()
 	return nil
 }
 
@@ -366,7 +386,7 @@ func (t *Task) Prepare() (err error) {
 		}
 		t.holding = plan.HoldingText(stores)
 	}
-	return t.announce()
+	return nil
 }
 
 // Committed applies the changes to the stores. Outputs, changelogs and offsets must be committed.
@@ -381,13 +401,14 @@ func (t *Task) Committed() error {
 		q := &t.queues[i]
 		q.committed, q.committedSplit, q.committedReached, q.committedSeen = q.ownPosition(), q.presentSplit(), q.reached(), q.greatestSeen()
 		q.begin, q.calling, q.holding, q.committedInput = q.committed, t.calling, t.holding, q.inputText()
+		q.committedApplied, q.committedDue = q.applied(), t.due()
 		if q.hasInherited() {
 			q.inherits, q.seeks, q.split, q.next, q.caughtUp = false, true, q.committedSplit, q.begin, false
 			t.wake = 0 // the owner has to fetch the other partition now
 		}
 	}
 	t.settled, t.settledLatest, t.settledMarks = t.streamTime, t.orderTurn(), append(t.settledMarks[:0], t.marks...)
-	t.again = 0
+	t.again, t.promised, t.committedAt = 0, t.promises(), t.cfg.WallTime()
 	for i := range t.sinks {
 		s := &t.sinks[i]
 		s.partitions = s.out.Partitions() // the topic may have new partitions
@@ -412,13 +433,15 @@ func (t *Task) Rewind(outputs []Output, isolating bool) error {
 	for _, s := range t.cfg.Stores {
 		s.Abort()
 	}
+	t.room.spill.Clear()
+	t.room.err = nil
 	t.dirty, t.streamTime, t.isolated, t.again = false, t.settled, isolated{}, 0
 	t.latest, t.last.Offset, t.blocked, t.calls = t.settledLatest, -1, 0, 0
 	for i := range t.queues {
 		q := &t.queues[i]
 		q.empty(t.cfg.WallTime())
 		q.next, q.epoch, q.caughtUp = q.begin, -1, false
-		q.restore(t.cfg.SortBytes)
+		q.restore()
 		t.dirty = t.dirty || q.reads && q.committed < 0
 	}
 	t.WriteTo(outputs)
@@ -437,6 +460,7 @@ func (t *Task) Full() bool { return t.flushLimit > 0 && t.processor.Pending() >=
 
 // Close closes the operators and stores. It discards uncommitted changes.
 func (t *Task) Close() error {
+	t.room.spill.Clear()
 	var failed []error
 	if t.processor != nil {
 		failed = append(failed, t.processor.Close())

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -65,7 +66,7 @@ func (q *queue) watermark() plan.Watermark {
 	case !q.source.Internal:
 		return plan.Watermark{Time: max(q.time.Time, q.followed)}
 	}
-	w := q.writers.Skipping()
+	w := q.applied()
 	if q.rereads() {
 		w.Time = plan.NoTime
 	} else if q.sorter != nil && !mutant.Is(mutant.WatermarkPassesSorter) {
@@ -109,100 +110,83 @@ func (q *queue) follow(time int64) bool {
 	return true
 }
 
-// announce writes watermark records to the repartition topics whose watermark has changed. It follows a flush.
-func (t *Task) announce() error {
-	for i := range t.sinks {
-		s, feeds := &t.sinks[i], t.cfg.Sub.Sinks[i].Feeds
-		if len(feeds) == 0 || t.cfg.Sub.Sinks[i].HandsOver || t.processor.Watermark(i) == s.announced {
-			continue
-		}
-		s.announced = t.processor.Watermark(i)
-		m := plan.WatermarkRecord{Watermark: s.announced, Writer: t.cfg.ID.Partition}
-		for _, source := range feeds {
-			m.Writers = max(m.Writers, t.cfg.Partitions[source])
-		}
-		if m.Writer >= m.Writers { // only other sources have this partition
-			continue
-		}
-		headers := m.Headers()
-		for partition := range s.partitions {
-			if err := s.out.Append(partition, max(0, m.Time), nil, nil, headers); err != nil {
-				return t.wrap(fmt.Errorf("write a watermark to topic %q: %w", t.cfg.Sub.Sinks[i].FullName(t.cfg.App), err))
-			}
-		}
-	}
-	return nil
-}
-
-// followProgress takes newer proofs, and lets watermarks pass idle partitions. It reports whether one has moved.
-func (t *Task) followProgress() (moved bool) {
+// followProgress takes newer proofs and watermarks, and lets watermarks pass idle partitions. The operators then do what has become due.
+func (t *Task) followProgress() error {
 	if !t.follows {
-		return false
+		return nil
 	}
 	p := t.cfg.Progress()
+	isNew := p.Snapshots != t.followed
+	t.followed = p.Snapshots
 	t.followOutputs(&p)
 	t.restIdle(&p)
+	moved := false
 	for _, i := range t.inputs {
-		if q := &t.queues[i]; q.loaded < 0 && p.Snapshots > 0 {
+		q := &t.queues[i]
+		if q.loaded < 0 && p.Snapshots > 0 {
 			if q.loaded = ofPartition(t, p.Inputs[i].Ends, -1); q.loaded >= 0 {
 				t.dirty, t.taken = true, t.taken+1
 			}
 		}
+		if q.hasWriters() && p.Snapshots > 0 && q.followWriters(p.Inputs[i].Writers, ofPartition(t, p.Inputs[i].Ends, -1)) {
+			moved, t.ending = true, ending{}
+		}
 	}
-	if !t.isDue(&t.proof) || !slices.ContainsFunc(t.ordered, func(i int) bool { return !t.hasNeeded(&p, i) }) {
-		t.proof = p
+	for _, i := range t.ordered {
+		if q := &t.queues[i]; q.proof.Snapshots != p.Snapshots && (t.hasNeeded(&p, i) || !t.isDue(&q.proof)) {
+			q.proof = p
+		}
 	}
-	if p.Snapshots < t.skipped+2 { // the snapshot after skipped may have begun before the watermarks were remembered
-		return false
+	if err := t.punctuateIf(moved); err != nil || !isNew {
+		return err
 	}
-	if t.idleness.Snapshots == 0 || t.hasIdleWriters(&p) {
-		t.idleness = p
+	t.dirty = t.dirty || t.owesWatermarks()
+	return t.punctuateIf(t.skipIdle(&p))
+}
+
+func (t *Task) punctuateIf(moved bool) error {
+	if t.passingIdle = moved; moved {
+		if err := t.Punctuate(); err != nil {
+			return err
+		}
 	}
-	if t.hasIdleWriters(&t.idleness) {
-		moved = t.skipIdle(t.idleness.Inputs)
+	t.passingIdle = false
+	return nil
+}
+
+// skipIdle takes a step past the partitions that are idle at a new snapshot, and reports whether a watermark has moved.
+//
+// The operators use the watermarks that they had at the step before, and the snapshot must describe a later moment. Its age is not
+// known, because another process may have read it. But it is later if an earlier snapshot already had all records that the task had then.
+func (t *Task) skipIdle(p *plan.Progress) (moved bool) {
+	covers := func() bool {
+		return !slices.ContainsFunc(t.inputs, func(i int) bool { return t.queues[i].remembered > ofPartition(t, p.Inputs[i].Ends, math.MaxInt64) })
+	}
+	if t.covered && covers() {
+		for _, i := range t.inputs {
+			q := &t.queues[i]
+			if q.source.Follows && ofPartition(t, p.Inputs[i].Idle, false) && q.follow(p.Inputs[i].Reached) {
+				moved = true
+			}
+			if q.remembered = 0; !q.inherits {
+				q.remembered = q.next
+			}
+		}
+		moved = t.processor.SkipIdle(func(source int) bool { return ofPartition(t, p.Inputs[source].Idle, false) }) || moved
 		t.dirty = t.dirty || moved
-		t.noteSkip(&t.idleness, moved)
-		t.idleness, t.skipped = plan.Progress{}, p.Snapshots
+		t.noteSkip(p, moved)
 	}
+	t.covered = covers()
 	return moved
 }
-
-// hasIdleWriters reports whether the task has read all records of the writers that were idle at a snapshot.
-func (t *Task) hasIdleWriters(p *plan.Progress) bool {
-	return !slices.ContainsFunc(t.inputs, func(i int) bool {
-		return slices.Contains(p.Inputs[i].IdleWriters, true) && t.queues[i].read() < ofPartition(t, p.Inputs[i].Ends, 0)
-	})
-}
-
-// skipIdle reports whether a watermark has moved.
-func (t *Task) skipIdle(inputs []plan.InputProgress) (moved bool) {
-	for _, i := range t.inputs {
-		q, idle := &t.queues[i], inputs[i].IdleWriters
-		q.writers.Grow(len(idle))
-		// Writers beyond the end are those of an input topic that was created again with fewer partitions.
-		if q.writers.SkipIdle(func(writer int) bool { return len(idle) > 0 && (writer >= len(idle) || idle[writer]) }) {
-			moved = true
-		}
-		if q.source.Follows && ofPartition(t, inputs[i].Idle, false) && q.follow(inputs[i].Reached) {
-			moved = true
-		}
-	}
-	return t.processor.SkipIdle(func(source int) bool { return ofPartition(t, inputs[source].Idle, false) }) || moved
-}
-
-// maxInputBytes keeps the commit metadata below the 4096 bytes that brokers accept by default. It has room for about 500 writers.
-const maxInputBytes = 2400
 
 // inputText returns [plan.CommitMetadata.Input]: varints in base64.
 //
 //	input topic        | partition time | jump | end of the records that are loaded first |
 //	unsorted input     | see saveUnsorted |
-//	repartition topic  | watermark | offset to read again | turn of the last released record (5) | writer | ... |
+//	repartition topic  | offset to read again | turn of the last released record (5) |, if records wait for their turn
 //
 // The path of that turn follows behind a dot, also in base64.
-// A writer is eight times the distance of its time from the watermark, plus 1 if it is busy, 2 if it expects records, and 4 if the
-// distance of its Due follows. If there are too many writers, the
-// text has none. After a restart the watermark then waits until each has written another watermark record or is idle.
 func (q *queue) inputText() string {
 	var b []byte
 	path := ""
@@ -219,36 +203,18 @@ func (q *queue) inputText() string {
 		}
 	case !q.source.Internal && q.loaded >= 0 && (q.time != watermark.NoRecords || q.source.LoadFirst):
 		add(q.time.Time, q.time.Jump, q.loaded)
-	case q.source.Internal && q.source.Timed, q.sorter != nil:
-		least, reread, released := q.writers.Value().Time, int64(0), turn{}
-		if s := q.sorter; s != nil && q.position() < max(s.reread, q.read()) {
-			reread, released = max(s.reread, q.read()), s.released
-		}
-		add(least, reread, released.Time, int64(released.Rank), int64(released.Partition), released.Offset, released.offset)
+	case q.sorter != nil && q.position() < q.furthest():
+		released := q.sorter.released
+		add(q.furthest(), released.Time, int64(released.Rank), int64(released.Partition), released.Offset, released.offset)
 		if released.Path != "" && !mutant.Is(mutant.ReleasedPathForgotten) {
 			path = "." + base64.RawURLEncoding.EncodeToString([]byte(released.Path))
-		}
-		fixed := len(b)
-		for _, w := range q.writers.Parts() {
-			n := 8 * (w.Time - least)
-			for bit, set := range [...]bool{w.Busy, w.Expects, w.Due != 0} {
-				if set {
-					n |= 1 << bit
-				}
-			}
-			if add(n); w.Due != 0 {
-				add(w.Due - least)
-			}
-		}
-		if len(b)+len(released.Path) > maxInputBytes {
-			b = b[:fixed]
 		}
 	}
 	return base64.RawURLEncoding.EncodeToString(b) + path
 }
 
 // restore returns the time of a queue to that of its last commit.
-func (q *queue) restore(sortBytes int) {
+func (q *queue) restore() {
 	var n []int64
 	numbers, encodedPath, _ := strings.Cut(q.committedInput, ".")
 	path, _ := base64.RawURLEncoding.DecodeString(encodedPath)
@@ -256,7 +222,8 @@ func (q *queue) restore(sortBytes int) {
 	for number, size := binary.Varint(b); size > 0; number, size = binary.Varint(b) {
 		n, b = append(n, number), b[size:]
 	}
-	q.time, q.writers, q.sorter, q.peeked, q.loaded = watermark.NoRecords, watermark.NewMinimum(plan.NoTime, 0), nil, false, 0
+	q.time, q.sorter, q.peeked, q.loaded, q.remembered = watermark.NoRecords, nil, false, 0, 0
+	q.writers, q.aheadAt, q.proof = plan.Writers{Watermark: q.committedApplied, Greatest: plan.NoTime, Slowest: -1}, -1, plan.Progress{}
 	if q.split, q.inherits, q.seeks = q.committedSplit, q.committedSplit.Inherits(q.partition), false; q.inherits {
 		q.next = q.split.Next
 	}
@@ -267,29 +234,15 @@ func (q *queue) restore(sortBytes int) {
 	released, reread := first, int64(0)
 	switch q.unsorted = nil; {
 	case !q.source.Internal && len(n) == unsortedNumbers:
-		q.restoreUnsorted(n, string(path), sortBytes)
+		q.restoreUnsorted(n, string(path))
 	case !q.source.Internal && len(n) == 3:
 		q.time, q.loaded = watermark.PartitionTime{Time: n[0], Jump: n[1]}, n[2]
 	case q.source.LoadFirst:
 		q.loaded = -1
-	case q.source.Internal && len(n) >= 7:
-		if reread = n[1]; reread > 0 {
-			released = turn{plan.Turn{Time: n[2], Rank: int32(n[3]), Partition: int32(n[4]), Offset: n[5], Path: string(path)}, n[6]}
-		}
-		var writers []plan.Watermark
-		for rest := n[7:]; len(rest) > 0; rest = rest[1:] {
-			w := plan.Watermark{Time: n[0] + rest[0]>>3, Busy: rest[0]&1 != 0, Expects: rest[0]&2 != 0}
-			if rest[0]&4 != 0 && len(rest) > 1 {
-				w.Due, rest = n[0]+rest[1], rest[1:]
-			}
-			writers = append(writers, w)
-		}
-		q.writers = watermark.NewMinimum(n[0], len(writers))
-		for writer, w := range writers {
-			q.writers.Set(writer, w)
-		}
+	case q.source.Internal && len(n) == 6:
+		reread, released = n[0], turn{plan.Turn{Time: n[1], Rank: int32(n[2]), Partition: int32(n[3]), Offset: n[4], Path: string(path)}, n[5]}
 	}
 	if q.source.Internal && q.source.Ordered || reread > 0 { // a changed topology must skip the processed records, too
-		q.sorter = newSorter(sortBytes, released, reread)
+		q.sorter = newSorter(q.room, released, reread)
 	}
 }

@@ -207,7 +207,7 @@ func TestHeadersPassARepartition(t *testing.T) {
 	top := topology.New()
 	top.From(topic("events")).Repartition("plain").Repartition("sorted").Distinct("seen", ms).Repartition("last").To(topic("out"))
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
-	headers := plan.WatermarkRecord{Watermark: plan.Watermark{Time: 5}, Writers: 1}.Headers()
+	headers := plan.WatermarkHeaders(5)
 	w.write(partition{"events", 0}, plan.Record{Timestamp: 1, Headers: headers})
 	w.write(partition{"events", 0}, plan.Record{Timestamp: 1})
 	w.settle(time.Second)
@@ -244,5 +244,30 @@ func TestOutOfOrderAfterARestartWithUnorderedInput(t *testing.T) {
 		if w.settle(time.Second); w.surprises != step.surprises {
 			t.Errorf("after a record of %d ms, %d records were out of order, want %d", step.at, w.surprises, step.surprises)
 		}
+	}
+}
+
+// A task that starts with a long backlog in its repartition topic closes windows as it goes, and not only at the end.
+func TestWatermarksAreInTheBacklogOfARepartition(t *testing.T) {
+	top := topology.New()
+	describe(top.From(topic("events")).Repartition("again").GroupByKey().Window(topology.Tumbling(100*ms)).Count("n", topology.OnWindowClose())).To(topic("out"))
+	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
+	readers := w.tasks[partitions:]
+	for at := int64(0); at < 3000; at += 5 {
+		for n := range int32(partitions) {
+			w.send(event{Topic: "events", Partition: n, At: at})
+		}
+		if at%100 == 0 {
+			w.settle(0, readers...)
+		}
+	}
+	for _, p := range readers {
+		w.fetch(p, 0, 1000) // about half of it
+		for w.run(p, 1000) > 0 {
+		}
+		w.commit(p)
+	}
+	if n := len(w.values("out")); n < 10 || n > 20 {
+		t.Errorf("%d of 29 windows have closed, want about half", n)
 	}
 }

@@ -123,6 +123,7 @@ func TestUnfinishedBurstIsInTheCommitMetadata(t *testing.T) {
 		return found
 	}
 	for round, fired := 0, 0; fired < 60 || busy(); round++ {
+		w.poll()
 		for _, p := range w.tasks {
 			w.fetch(p, 0, 10)
 			w.run(p, 1000)

@@ -2,7 +2,6 @@ package task
 
 import (
 	"fmt"
-	"math"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/watermark"
@@ -32,12 +31,12 @@ type unsorted struct {
 }
 
 // beginUnsorted gives a queue that state, behind the records that it has processed.
-func (q *queue) beginUnsorted(sortBytes int) {
+func (q *queue) beginUnsorted() {
 	d := q.source.DisorderMS
 	q.unsorted = &unsorted{Input: watermark.Input{PartitionTime: q.time, Promise: q.time.Time, Disorder: d}, floor: q.followed, disorder: d}
 	q.unsorted.sample.time = plan.NoTime
 	if q.peeked = false; q.source.Ordered {
-		q.sorter = newSorter(sortBytes, first, 0)
+		q.sorter = newSorter(q.room, first, 0)
 	}
 }
 
@@ -60,7 +59,7 @@ func (t *Task) lookAhead(source int) {
 		if !q.beginsUnsorted(next) {
 			return
 		}
-		q.beginUnsorted(t.cfg.SortBytes)
+		q.beginUnsorted()
 	}
 	u, s := q.unsorted, q.sorter
 	if u.disorder != q.source.DisorderMS && q.timeAtPosition().Disorder == u.disorder {
@@ -69,9 +68,7 @@ func (t *Task) lookAhead(source int) {
 	if s == nil {
 		return
 	}
-	if t.resumeSorter(q) {
-		u.Input = s.beforeForgotten
-	}
+	q.resumeSorter()
 	for q.at < len(q.records) && !s.overdue && (q.rereads() || s.earliest() >= u.promise()) {
 		r, after := &q.records[q.at], u.Input
 		t.moved = *r // see skipMoved
@@ -82,7 +79,7 @@ func (t *Task) lookAhead(source int) {
 				q.topic, q.partition, r.Offset, plan.TimeText(stamp.Time), plan.TimeText(u.sample.time))
 			return
 		}
-		if t.moved, t.dirty = (plan.Record{}), true; !s.take(r, turn{stamp.Turn, r.Offset}, place{stamp.Origin, u.Input}) {
+		if t.moved, t.dirty = (plan.Record{}), true; !s.take(r, turn{stamp.Turn, r.Offset}, stamp.Origin, u.Input) {
 			u.overdue, u.afterOverdue = stamp, after
 			return
 		}
@@ -219,14 +216,10 @@ func (q *queue) sortedUntil() int64 {
 
 // timeAtPosition returns the time in front of the oldest record that is not processed.
 func (q *queue) timeAtPosition() watermark.Input {
-	switch s := q.sorter; {
-	case s == nil || s.oldest() == math.MaxInt64:
-		return q.unsorted.Input
-	case s.oldest() == s.forgotten:
-		return s.beforeForgotten
-	default:
-		return s.ring.newer.before
+	if s := q.sorter; s != nil && len(s.ages) > 0 {
+		return s.ages[0].oldest.before
 	}
+	return q.unsorted.Input
 }
 
 // unsortedNumbers is the length of the result of [queue.saveUnsorted].
@@ -244,8 +237,8 @@ func (q *queue) saveUnsorted() ([]int64, string) {
 	sample := int64(plan.NoTime)
 	if q.sortedUntil() > 0 {
 		released = q.sorter.released
-		if oldest := q.sorter.ring.newer; oldest.offset == q.position() {
-			sample = oldest.Time
+		if q.sorter.oldest() == q.position() {
+			sample = q.sorter.ages[0].oldest.time
 		} else if u.sample.offset == q.position() {
 			sample = u.sample.time
 		}
@@ -257,7 +250,7 @@ func (q *queue) saveUnsorted() ([]int64, string) {
 }
 
 // restoreUnsorted is the reverse of saveUnsorted.
-func (q *queue) restoreUnsorted(n []int64, path string, sortBytes int) {
+func (q *queue) restoreUnsorted(n []int64, path string) {
 	q.time, q.loaded = watermark.PartitionTime{Time: n[0], Jump: n[1]}, n[2]
 	q.unsorted = &unsorted{
 		Input: watermark.Input{PartitionTime: q.time, Promise: n[3], Disorder: n[4], Behind: n[5]&1 != 0},
@@ -265,8 +258,8 @@ func (q *queue) restoreUnsorted(n []int64, path string, sortBytes int) {
 	}
 	q.unsorted.sample.offset, q.unsorted.sample.time = q.next, n[15]
 	if reread := n[9]; reread > 0 { // a changed topology must skip the processed records, too
-		q.sorter = newSorter(sortBytes, turn{plan.Turn{Time: n[10], Rank: int32(n[11]), Partition: int32(n[12]), Offset: n[13], Path: path}, n[14]}, reread)
+		q.sorter = newSorter(q.room, turn{plan.Turn{Time: n[10], Rank: int32(n[11]), Partition: int32(n[12]), Offset: n[13], Path: path}, n[14]}, reread)
 	} else if q.source.Ordered {
-		q.sorter = newSorter(sortBytes, first, 0)
+		q.sorter = newSorter(q.room, first, 0)
 	}
 }

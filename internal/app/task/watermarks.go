@@ -15,21 +15,9 @@ func (t *Task) Watermarks(tell func(plan.OperatorWatermark)) {
 		}
 		for i, s := range t.cfg.Sub.Sources {
 			if s.Internal && s.Operator == w.Operator {
-				w.Writer = t.queues[i].slowestWriter()
+				w.Writer = t.queues[i].writers.Slowest
 			}
 		}
 		tell(w)
 	})
-}
-
-// slowestWriter returns the writer of a repartition topic for which the watermark waits, or -1. The watermark has passed the
-// writers that are idle.
-func (q *queue) slowestWriter() int32 {
-	slowest, writers := -1, q.writers.Parts()
-	for i, w := range writers {
-		if w.Time >= q.writers.Value().Time && (slowest < 0 || w.Time < writers[slowest].Time) {
-			slowest = i
-		}
-	}
-	return int32(slowest)
 }

@@ -104,7 +104,7 @@ func (w *world) start(p *process) {
 		App: app, Sub: p.sub, ID: p.id, PartitionOf: client.PartitionOf, CacheBytes: w.cacheBytes, SortBytes: w.sortBytes,
 		WallTime: func() int64 { return w.now }, Progress: func() plan.Progress { return w.progress[p.sub.ID] },
 		Interrupt: &w.interrupt, Call: func(c plan.Call) { p.calls = append(p.calls, c) }, OutOfOrder: func(string) { w.surprises++ },
-		Warn: w.warn,
+		Warn: w.warn, Sparing: task.Sparing{RecordsPerMark: 10},
 		Dropped: func(_ string, reason plan.DropReason, _ error) {
 			if reason == plan.DropClosed {
 				w.surprises++
@@ -207,9 +207,6 @@ func (w *world) step() {
 }
 
 func (w *world) fetch(p *process, source, limit int) {
-	if p.Reread(source) {
-		p.next[source] = p.Position(source)
-	}
 	if !p.Needs(source) {
 		return
 	}

@@ -34,19 +34,26 @@
 //  1. The watermark of an input partition is its partition time.
 //  2. The watermark of an operator is the [Minimum] over its inputs. What it passes on is held back by what it can
 //     still emit: cached updates, open windows, waiting records and calls.
-//  3. At each commit, behind its records, a task writes the watermark of a repartition to all partitions of the topic,
-//     as a [plan.WatermarkRecord]. The reader takes the minimum over all writers. A writer is a task, and not a process, so nothing
-//     changes when a task moves.
+//  3. With its offsets, a task commits the watermark of each repartition topic that it writes, see [plan.Promises]. The watermark of the
+//     topic is the minimum over its writers. A writer is a task, and not a process, so nothing changes when a task moves.
 //
-// A task commits partition times and the watermarks of its writers in the metadata of its offsets. So they always match its state.
+// A reader must not see a watermark before the records that it covers. A snapshot of package progress has the committed offsets, and then the
+// ends of the partitions. The records of those commits are before these ends. So the reader applies the minimum when it has read its
+// partition up to its end. That costs one number for each task, and one snapshot for all.
+//
+// A reader with a long backlog would get there only after hours. So writers also put the latest minimum into the topic, as a watermark
+// record in front of each thousandth record. An old minimum is safe in any later place.
+//
+// A task commits partition times and the watermark of its writers in the metadata of its offsets. So they always match its state. It does
+// not commit each time that the watermark moves, though, see task.Sparing.
 //
 // # Order
 //
 // An operator is ordered if its results can depend on the order of its input. Its task merges the topics that lead to it, in front
 // of the operators and on encoded records. It runs a record only if no input can still bring an
 // earlier one. An input topic is already sorted by turn. A repartition topic is not, so the task reads ahead and sorts
-// what the watermark has not passed yet. Those records need no store, because the topic has them: the task commits the
-// offset of the oldest one. Timers fire between the records, each in its turn.
+// what the watermark has not passed yet. Those records need no changelog, because the topic has them: the task commits the
+// offset of the oldest one. What does not fit into memory waits in temporary files. Timers fire between the records, each in its turn.
 //
 // That works only if no operator in the task delays records on their way to an ordered one, and if the task does not feed its own input.
 // The compiler makes sure of both. It begins a later stage behind a call or a window, and gives that a copy of the tables that it looks
@@ -71,8 +78,7 @@
 // Both are safe only if the partition really has no records. A backlog, a restore, a slow leader or an open transaction
 // look just the same to the task.
 //
-// So the app asks the cluster. A snapshot of package progress has the committed offsets and then the ends of all partitions that
-// lead to a sub-topology. From a series of snapshots, progress.Tracker proves statements about one moment, see [plan.Progress]:
+// So the app asks the cluster. From a series of snapshots, progress.Tracker proves statements about one moment, see [plan.Progress]:
 //
 //   - "Everything that could precede the records below these offsets is below those offsets." When a task has read that
 //     far, it runs the records without waiting for watermarks.
@@ -81,8 +87,8 @@
 //     the first task to commit therefore cannot close the windows of the other three.
 //
 // A task whose input is idle is not idle yet itself. It may still have to move its own watermark past an idle partition, and
-// that closes windows. It may do so much later than its readers, for example if its process has just started. So its watermark records
-// say that it is busy until its watermark has reached the greatest time of its inputs, and readers wait for a busy writer.
+// that closes windows. It may do so much later than its readers, for example if its process has just started. So the watermark that it
+// commits says that it is busy until it has reached the greatest time of its inputs, and readers wait for a busy writer.
 // An ordered task does so only if results can be waiting in windows or timers, see [plan.Source.Held]. Otherwise each
 // quiet partition would delay a join by the idle time.
 //
@@ -101,6 +107,9 @@
 // A writer could announce that it is idle, as in Flink. That is cheaper than asking the cluster, but the flag is wrong
 // after an outage, and whenever the task that wrote it is stuck. The first task to return would close the windows of all
 // others, which is the fault that we started with.
+//
+// Each task could write its watermark to all partitions of the topic, at each commit. That needs no snapshot, and was the first design. But
+// with 256 partitions it made 139,000 records a second out of 1,000, and each partition joined each transaction.
 //
 // Each ordered operator could sort its own input, in a store. Then a count would not wait for a join in the same task.
 // But every such operator would need serdes and a changelog for its input, and would write each record once more.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
@@ -49,6 +50,12 @@ type Config struct {
 	SortBytes func() int
 	// UncommittedBytes is the memory for the uncommitted writes of a worker. Until they have used it, a backlog can postpone commits.
 	UncommittedBytes int
+	// Spill returns task.Config.Spill for it.
+	Spill func() task.Spill
+	// Alignment keeps the tasks of the process near each other in event time.
+	Alignment *Alignment
+	// Sparing is that of all tasks.
+	Sparing task.Sparing
 	// Hurry is called while records wait for Topics.Progress.
 	Hurry func()
 	// Failpoint is called with the name of each step of a commit, so that tests can crash there.

@@ -187,7 +187,10 @@ func (t *Task) create() (err error) {
 	if w.cfg.SortBytes != nil {
 		cfg.SortBytes = w.cfg.SortBytes()
 	}
-	cfg.Hurry = w.cfg.Hurry
+	if w.cfg.Spill != nil {
+		cfg.Spill = w.cfg.Spill()
+	}
+	cfg.Hurry, cfg.Sparing = w.cfg.Hurry, w.cfg.Sparing
 	for _, p := range t.Sources {
 		cfg.Partitions = append(cfg.Partitions, t.layout.Partitions[p.Topic])
 		cfg.TopicIDs = append(cfg.TopicIDs, t.found.positions[p].Topic)

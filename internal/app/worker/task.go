@@ -60,6 +60,7 @@ type Task struct {
 	calls      *calls   // nil before the first call of an operator
 	// withheld has the changelog records since the last commit if there are no transactions, by store. See the package comment.
 	withheld map[int][]plan.Record
+	aligned
 }
 
 func newTask(w *Worker, id plan.TaskID) *Task {
@@ -67,6 +68,7 @@ func newTask(w *Worker, id plan.TaskID) *Task {
 	for _, s := range t.Sub.Sources {
 		t.Sources = append(t.Sources, client.Partition{Topic: s.FullName(w.cfg.App), Partition: id.Partition})
 	}
+	t.aligns = w.cfg.Alignment != nil && feedsSorter(w.cfg.Plan, t.Sub)
 	t.feeds, t.behind = make([]Feed, len(t.Sources)), make([]bool, len(t.Sources))
 	return t
 }
@@ -114,7 +116,7 @@ func (t *Task) process() (worked bool, err error) {
 			return true, err
 		}
 	}
-	for done := 0; done < taskBudget; {
+	for done := 0; done < taskBudget && !t.pauses; {
 		for i := range t.feeds {
 			if err := t.fill(i); err != nil {
 				return worked, err
@@ -130,7 +132,7 @@ func (t *Task) process() (worked bool, err error) {
 		}
 		done += n
 		worked = true
-		if t.worker.yield.Load() {
+		if t.noteWork(); t.worker.yield.Load() {
 			t.worker.noteSlow(t)
 			break
 		}

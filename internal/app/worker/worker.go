@@ -270,6 +270,7 @@ func (w *Worker) takeTurns() (worked bool, err error) {
 	if err := w.checkSpace(); err != nil {
 		return false, err
 	}
+	w.align()
 	for range w.tasks {
 		w.turns++
 		t := w.tasks[w.turns%len(w.tasks)]
@@ -400,6 +401,9 @@ func (w *Worker) Idle() time.Time {
 					before(resume)
 				}
 			}
+		}
+		if t.pauses {
+			before(w.now.Add(alignPause))
 		}
 		if w.runs(t) {
 			if ms, waits := t.Operators.WaitsUntil(); waits {

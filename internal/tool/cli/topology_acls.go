@@ -142,6 +142,7 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 		{"write dead letters, and count those that wait", with("Write Read DescribeConfigs", ""), topic, literal, letters},
 		{"process dead letters again after a redrive", with("Read Delete", "Create Write Alter DescribeConfigs"), topic, literal, redriven},
 		{"keep the plan and the state", with(own, "Delete Alter"), topic, literal, kept},
+		{"share how far the app is between processes", with("Create Read Write", "Delete"), topic, literal, []string{plan.ProgressTopic(m.App)}},
 		{"keep events and other permanent state, which a reset does not delete", with(own, ""), topic, literal, permanent},
 		{"keep repartition topics, sinks and windows, and delete processed and expired records", with(own+" Delete", "Alter"), topic, literal, purged},
 		{"look for the state of earlier plans", with("Describe", "Delete"), topic, literal, retired},

@@ -43,6 +43,7 @@ type Metrics struct {
 	StandbyLag  *prometheus.GaugeVec
 	resets      *prometheus.CounterVec
 	OutOfSpace  prometheus.Gauge
+	Spilled     prometheus.Gauge
 	Watched     prometheus.Gauge
 	Removed     *prometheus.CounterVec
 	SinkRecords *prometheus.CounterVec
@@ -109,6 +110,7 @@ func newMetrics(r prometheus.Registerer, app string, health func() Health) (*Met
 		StandbyLag: gauge("standby_lag_records", "Number of changelog offsets that the copy of a store lacks.", "task", "store"),
 		resets:     counter("resets_total", "Number of source partitions and stores that began again, because their topic was deleted and created again.", "topic"),
 		OutOfSpace: gauge("out_of_space", "1 while tasks wait for free space on the disk of their stores.").WithLabelValues(),
+		Spilled:    gauge("spilled_bytes", "Size of the records that wait for their turn on disk, because they do not fit into memory.").WithLabelValues(),
 		Watched:    gauge("watched_processes", "Number of other processes whose liveness port this process has reached.").WithLabelValues(),
 		Removed:    counter("removed_processes_total", "Number of processes that this process removed from the group before their session timeout.", "reason"),
 	}

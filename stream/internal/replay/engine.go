@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/intake"
 	"github.com/leatlog/leat/stream/internal/outage"
+	"github.com/leatlog/leat/stream/internal/spill"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -95,6 +96,7 @@ func (r *replay) process(ctx context.Context) error {
 		RestartTask: func(report.TaskFailure) bool { return false }, // the policies of the operators still retry
 		CacheBytes:  func() int { return r.budget.Cache(r.Plan, r.layout.Tasks) },
 		SortBytes:   func() int { return r.budget.Sorter(r.Plan, r.layout.Tasks) },
+		Spill:       func() task.Spill { return &spill.Files{Dir: r.Dir} },
 		Backend: func(spec state.Spec) state.Backend {
 			if spec.InMemory {
 				return inMemory

@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
-	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -23,7 +22,7 @@ type deployed struct {
 	ends map[client.Partition]int64
 	// horizon is the earliest event time of the records that it has not processed.
 	horizon int64
-	// watermark is the least one of the repartition topics with watermark records that it has not read.
+	// watermark is the time up to which its tasks behind repartition topics have emitted all results.
 	watermark int64
 	// unseen is set if records can be under way although horizon does not show them.
 	unseen bool
@@ -186,11 +185,12 @@ func (r *replay) findUnderWay(ctx context.Context, source *plan.Source) error {
 		if !known || err != nil {
 			continue
 		}
+		if due := plan.ParseCommitMetadata(o.Metadata).Due; due != 0 {
+			d.watermark = min(d.watermark, due-1)
+		}
 		// An open transaction can hide committed records, so this includes all.
 		err = r.readRange(ctx, p, o.Offset, end, false, func(record *plan.Record) error {
-			if _, isWatermark := plan.WatermarkRecordOf(record); isWatermark {
-				d.watermark = min(d.watermark, task.CommittedWatermark(source, o.Metadata))
-			} else {
+			if _, isWatermark := plan.WatermarkRecordOf(record); !isWatermark {
 				d.horizon = min(d.horizon, record.Timestamp)
 			}
 			return nil

@@ -20,13 +20,12 @@
 //
 //  1. Each row of a key is in exactly one task of the family, the one that gets the key from now on. Rows that belong to no key, such
 //     as the row of an event clock or the next sequence number, are in all of them. So no window is emitted twice, and no number repeats.
-//  2. Each task of the family continues with the metadata of the parent's last commit: its event time, the watermark records of its
+//  2. Each task of the family continues with the metadata of the parent's last commit: its event time, the watermark of its
 //     writers, and its number of commits, by which operators recognize the rows of an incomplete commit. The keys of partial
 //     aggregates are in the repartition topics, and no task keeps any beyond a commit.
 //  3. Each record that the parent had not processed is processed by exactly one task of the family, with the stamp that it would have had,
 //     and before the later records of its key.
-//  4. The last watermark record of a parent is also true of its family. Readers learn of the new writers from the first watermark
-//     record after the rescale, and then wait for them. New tasks commit at once, so that they report.
+//  4. The watermarks that a parent has committed are also true of its family, whose tasks begin with the same ones.
 //  5. All sources of a sub-topology with stores are split together, or none is. So joined topics stay co-partitioned. The two sides of a
 //     foreign-key join are independent, because each has its stores by the key of its own topics.
 //

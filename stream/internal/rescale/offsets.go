@@ -152,14 +152,23 @@ func (r *rescale) moveRecords(ctx context.Context, s *source) error {
 }
 
 func (r *rescale) copyRecords(ctx context.Context, s *source, parent int32, from, to int64, left *task.Bequest) error {
-	family := r.family(s.From, parent)
+	var marker *plan.Record // the last watermark record, which each heir gets in front of its next record
+	marked := map[int32]*plan.Record{}
 	return r.eachRecord(ctx, client.Partition{Topic: s.Topic, Partition: parent}, from, to, func(record *plan.Record) error {
 		if _, isWatermark := plan.WatermarkRecordOf(record); isWatermark {
-			return r.out.write(ctx, s.Topic, record, record.Value, family...)
+			marker = &plan.Record{Timestamp: record.Timestamp, Headers: plan.CloneHeaders(record.Headers)}
+			return nil
 		}
 		if left.Processed(record) {
 			return nil
 		}
-		return r.out.write(ctx, s.Topic, record, record.Value, r.heir(s.From, parent, record.Key))
+		heir := r.heir(s.From, parent, record.Key)
+		if marker != marked[heir] {
+			if err := r.out.write(ctx, s.Topic, marker, nil, heir); err != nil {
+				return err
+			}
+			marked[heir] = marker
+		}
+		return r.out.write(ctx, s.Topic, record, record.Value, heir)
 	})
 }

@@ -15,29 +15,32 @@ import (
 type lagMeter struct {
 	*Manager
 	// reported has the partitions that the metric lag_records has a value for.
-	reported map[client.Partition]*progress.Partition
+	reported map[client.Partition]lag
 	// stable has the last stable offsets, and recent the number of records that each partition has got. Older records count less.
 	stable map[client.Partition]int64
 	recent map[client.Partition]float64
 }
 
-// observe takes a snapshot with the lag of all topics that tasks read.
-func (m *lagMeter) observe(s *progress.Snapshot, layout *assign.Layout, owned []plan.TaskID) {
-	if own, ok := withLag(s, m.Reads(layout, owned...)); ok {
+// lag has the last stable offset of a partition, and the number of offsets before it that are not processed.
+type lag struct{ stable, offsets int64 }
+
+// observe takes a report with the lag of all topics that tasks read.
+func (m *lagMeter) observe(r *progress.Report, layout *assign.Layout, owned []plan.TaskID) {
+	if own, ok := withLag(r, m.Reads(layout, owned...)); ok {
 		m.reportLag(own)
 	}
-	if all, ok := withLag(s, m.Reads(layout, layout.Tasks...)); ok && len(owned) > 0 {
+	if all, ok := withLag(r, m.Reads(layout, layout.Tasks...)); ok && len(owned) > 0 {
 		m.countRecent(all)
 	}
 	m.reportShares(layout, owned)
 }
 
 // withLag returns those of the partitions that exist. It reports false if one has no leader, because a sum without it would be too low.
-func withLag(s *progress.Snapshot, partitions []client.Partition) (map[client.Partition]*progress.Partition, bool) {
-	found := make(map[client.Partition]*progress.Partition, len(partitions))
+func withLag(r *progress.Report, partitions []client.Partition) (map[client.Partition]lag, bool) {
+	found := make(map[client.Partition]lag, len(partitions))
 	for _, p := range partitions {
-		if all := s.Topics[p.Topic]; s.Exists(p.Topic) && int(p.Partition) < len(all) {
-			if found[p] = &all[p.Partition]; found[p].Stable == progress.Unknown {
+		if stable := r.Stable[p.Topic]; int(p.Partition) < len(stable) {
+			if found[p] = (lag{stable[p.Partition], r.Lag[p.Topic][p.Partition]}); found[p].stable == progress.Unknown {
 				return nil, false
 			}
 		}
@@ -45,14 +48,14 @@ func withLag(s *progress.Snapshot, partitions []client.Partition) (map[client.Pa
 	return found, true
 }
 
-func (m *lagMeter) reportLag(own map[client.Partition]*progress.Partition) {
+func (m *lagMeter) reportLag(own map[client.Partition]lag) {
 	var sum int64
-	for p, offsets := range own {
-		sum += offsets.Lag()
-		m.monitor.Metrics.Lag.WithLabelValues(p.Topic, strconv.Itoa(int(p.Partition))).Set(float64(offsets.Lag()))
+	for p, lag := range own {
+		sum += lag.offsets
+		m.monitor.Metrics.Lag.WithLabelValues(p.Topic, strconv.Itoa(int(p.Partition))).Set(float64(lag.offsets))
 	}
 	for p := range m.reported {
-		if own[p] == nil {
+		if _, still := own[p]; !still {
 			m.monitor.Metrics.Lag.DeleteLabelValues(p.Topic, strconv.Itoa(int(p.Partition)))
 		}
 	}
@@ -61,11 +64,11 @@ func (m *lagMeter) reportLag(own map[client.Partition]*progress.Partition) {
 }
 
 // countRecent counts the new records of each partition. At first all records are new, which also suits a replay.
-func (m *lagMeter) countRecent(all map[client.Partition]*progress.Partition) {
+func (m *lagMeter) countRecent(all map[client.Partition]lag) {
 	const decay = 0.75
 	stable, recent := make(map[client.Partition]int64, len(all)), make(map[client.Partition]float64, len(all))
-	for p, offsets := range all {
-		stable[p], recent[p] = offsets.Stable, decay*m.recent[p]+float64(max(0, offsets.Stable-m.stable[p]))
+	for p, lag := range all {
+		stable[p], recent[p] = lag.stable, decay*m.recent[p]+float64(max(0, lag.stable-m.stable[p]))
 	}
 	m.stable, m.recent = stable, recent
 }

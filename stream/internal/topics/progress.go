@@ -2,24 +2,60 @@ package topics
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/app/progress"
-	"github.com/leatlog/leat/stream/internal/pause"
 )
 
+// This file finds out how far the app is, for the tasks and for the metric of the lag.
+//
+// It asks the cluster, because a task cannot see why it gets no records. They may wait in front of a repartition topic, in a task
+// of another process. Nor can a task answer while it restores stores or waits for a user function, which is when the lag matters most.
+//
+// The process with the first task asks for all, and sends the others a [progress.Report], see reports.go. Nothing depends on there being
+// exactly one such process. A process that gets no reports asks the cluster itself until they come again. That also covers a missing
+// permission, and a deploy in which two programs run.
+
 const (
-	// trackInterval is the pause between two snapshots for the tasks. hurriedInterval is the pause while records wait for one.
-	trackInterval   = 500 * time.Millisecond
-	hurriedInterval = 50 * time.Millisecond
-	// lagInterval is the time between two measurements of the lag.
-	lagInterval = 2 * time.Second
 	// outageAfter is the time after which a snapshot that has not arrived counts as an outage.
 	outageAfter = 5 * time.Second
+	// reportsLateAfter is how long a process waits for a report beyond the time at which that is due.
+	reportsLateAfter = 2 * time.Second
+	// probesFor is the longest time without a complete snapshot. The commit of another process goes unnoticed if it cannot ring.
+	probesFor = time.Minute
+	// roleInterval is the time after which a process notices that it has got or lost the first task.
+	roleInterval = 100 * time.Millisecond
 )
+
+// signs collects [progress.Signs] from the workers.
+type signs struct {
+	committed, hurried atomic.Bool
+	given              chan struct{}
+}
+
+func (s *signs) give(sign *atomic.Bool) {
+	if !sign.Load() && !sign.Swap(true) {
+		select {
+		case s.given <- struct{}{}:
+		default:
+		}
+	}
+}
+
+func (s *signs) peek() progress.Signs {
+	return progress.Signs{Committed: s.committed.Load(), Hurried: s.hurried.Load()}
+}
+
+func (s *signs) clear() {
+	s.committed.Store(false)
+	s.hurried.Store(false)
+}
 
 // Progress returns the last measured progress of a sub-topology.
 func (m *Manager) Progress(sub int) plan.Progress {
@@ -30,12 +66,7 @@ func (m *Manager) Progress(sub int) plan.Progress {
 }
 
 // Hurry brings the next snapshot forward.
-func (m *Manager) Hurry() {
-	select {
-	case m.hurry <- struct{}{}:
-	default:
-	}
-}
+func (m *Manager) Hurry() { m.signs.give(&m.signs.hurried) }
 
 // EndInput makes partitions idle as soon as they have no unread records, until resume is called.
 func (m *Manager) EndInput() (resume func()) {
@@ -44,60 +75,203 @@ func (m *Manager) EndInput() (resume func()) {
 	return func() { m.ending.Add(-1) }
 }
 
+// meter is the state of [Manager.MeasureProgress].
+type meter struct {
+	*Manager
+	changed           func()
+	program, identity uint64
+	receiver          progress.Receiver
+	lag               lagMeter
+	lagAt             time.Time
+
+	// These are for the snapshots of this process. last is the last one, which ended at measuredAt. The last complete one began at readAt.
+	trackers           map[int]*progress.Tracker
+	pace               *progress.Pace
+	last               *progress.Snapshot
+	measuredAt, readAt time.Time
+
+	// reports is nil until the app has run in several processes. The next report is overdue at lateAt. heeds has the signs of which
+	// its sender wants to know, and aloneSince is the time since which this process has had to do without reports, or zero.
+	reports            *reports
+	lateAt, aloneSince time.Time
+	heeds              progress.Signs
+}
+
 // MeasureProgress measures the lag, and the progress of the sub-topologies that need it, until ctx ends. It calls changed when
 // there is a new [Manager.Progress].
-//
-// It asks the cluster, because a task cannot see why it gets no records. They may wait in front of a repartition topic, in a task
-// of another process. Nor can a task answer while it restores stores or waits for a user function, which is when the lag matters most.
 func (m *Manager) MeasureProgress(ctx context.Context, limits progress.Limits, changed func()) {
-	trackers, interval := map[int]*progress.Tracker{}, lagInterval
-	var tracked []string
+	t := &meter{
+		Manager: m, changed: changed, program: progress.Fingerprint(m.plan, limits), identity: rand.Uint64(), lag: lagMeter{Manager: m},
+		trackers: map[int]*progress.Tracker{}, pace: progress.NewPace(m.plan, m.app, limits),
+	}
 	for _, sub := range m.plan.SubTopologies {
 		if sub.NeedsProgress() {
-			trackers[sub.ID], interval = progress.NewTracker(m.plan, m.app, sub.ID, limits), trackInterval
-			tracked = append(tracked, trackers[sub.ID].Topics()...)
+			t.trackers[sub.ID] = progress.NewTracker(m.plan, m.app, sub.ID, limits)
 		}
 	}
-	lag := lagMeter{Manager: m}
-	for lagAt := (time.Time{}); pause.For(ctx, hurriedInterval); {
-		layout, owned, ended := m.Layout(), m.monitor.Owned(), m.ending.Load() > 0
-		if ended {
-			m.Hurry()
-		}
-		q, lagIsDue := plantopic.Query{Ends: tracked}, time.Since(lagAt) >= lagInterval
-		if lagIsDue && len(owned) > 0 {
-			q.Lag = topicNames(m.Reads(layout, layout.Tasks...))
-		}
-		if lagIsDue {
-			lagAt = time.Now()
-		}
-		reading, cancel := context.WithTimeout(ctx, outageAfter)
-		s, err := m.cfg.Poller.Try(reading, q)
-		if cancel(); ctx.Err() != nil {
-			return
-		}
-		for sub, tracker := range trackers {
-			tracker.Ended = ended
-			m.track(sub, tracker, s, err)
-		}
-		if err == nil && len(trackers) > 0 {
-			changed()
-		}
-		if err != nil {
-			m.log.Debug().Err(err).Msg("reading the offsets of the app failed; trying again")
-		} else if lagIsDue {
-			lag.observe(s, layout, owned)
-		}
+	defer func() { t.reports.close() }()
+	for sleep := time.NewTimer(0); ; {
 		select {
-		case <-m.hurry:
 		case <-ctx.Done():
-		case <-time.After(interval - hurriedInterval):
+			return
+		case <-sleep.C:
+		case <-m.signs.given:
+		case r := <-t.reports.arrived():
+			t.receive(r)
+		}
+		sleep.Reset(min(t.step(ctx), roleInterval))
+	}
+}
+
+// role says whether other processes have tasks too, and whether this one reads the snapshots for them. A process that drains, or whose
+// input has ended, draws other conclusions than they do, and keeps to itself.
+func (t *meter) role() (shares, leads bool) {
+	owned, all := t.monitor.Owned(), t.Layout().Tasks
+	shares = len(owned) > 0 && len(owned) < len(all) && !t.cfg.Drain && t.ending.Load() == 0
+	return shares, shares && slices.Contains(owned, all[0])
+}
+
+// step does what is due, and returns the time until something else is.
+func (t *meter) step(ctx context.Context) time.Duration {
+	shares, leads := t.role()
+	if shares && t.reports == nil {
+		t.reports = t.openReports(t.program, t.identity)
+	}
+	if t.pace.Ended = t.ending.Load() > 0; t.reports != nil {
+		t.reports.leads.Store(leads)
+	}
+	switch {
+	case len(t.monitor.Owned()) == 0:
+		if t.forget(); time.Since(t.lagAt) >= progress.LagInterval {
+			t.observeLag(&progress.Report{})
+		}
+		return roleInterval
+	case !shares || leads:
+		t.aloneSince = time.Time{}
+	case time.Now().Before(t.lateAt):
+		t.forget()
+		t.ring()
+		return time.Until(t.lateAt)
+	case t.aloneSince.IsZero():
+		t.aloneSince = time.Now()
+	case time.Since(t.aloneSince) > time.Minute:
+		t.aloneSince = time.Now().Add(time.Hour) // the next reminder
+		t.log.Info().Str("topic", plan.ProgressTopic(t.app)).Msg("no other process reports the progress of the app, so this one asks the cluster itself, " +
+			"which costs more requests; that is normal while processes with different topologies or idle times run")
+	}
+	next := t.pace.Next(t.signs.peek())
+	if wait := next.Pause - time.Since(t.measuredAt); wait > 0 {
+		return wait
+	}
+	if r := t.measure(ctx, next.Probe); r != nil {
+		if t.take(r); leads {
+			t.reports.send(r)
+		}
+	}
+	return 0
+}
+
+// forget prepares for a time in which this process reads no snapshots.
+func (t *meter) forget() {
+	if t.last != nil {
+		t.last = nil
+		t.pace.Forget()
+		for _, tracker := range t.trackers {
+			tracker.Fail()
 		}
 	}
 }
 
+// ring passes on the signs that would bring the next report forward.
+func (t *meter) ring() {
+	if signs := t.signs.peek(); signs.Committed && t.heeds.Committed || signs.Hurried && t.heeds.Hurried {
+		t.signs.clear()
+		t.reports.ring(signs)
+		t.heeds.Committed, t.heeds.Hurried = false, t.heeds.Hurried && !signs.Hurried
+		if due := time.Now().Add(progress.LagInterval + reportsLateAfter); due.Before(t.lateAt) {
+			t.lateAt = due
+		}
+	}
+}
+
+// receive takes the report of another process.
+func (t *meter) receive(r *progress.Report) {
+	if shares, leads := t.role(); shares && !leads {
+		t.lateAt, t.aloneSince, t.heeds = time.Now().Add(r.Next.Pause+reportsLateAfter), time.Time{}, r.Next.Heeds
+		t.signs.hurried.Store(false) // tasks that still wait say so again
+		t.take(r)
+	}
+}
+
+// take passes a report on to the tasks and the monitor.
+func (t *meter) take(r *progress.Report) {
+	t.receiver.Take(r, func(sub int, p plan.Progress) { t.progress[sub].Store(&p) })
+	if len(r.Progress) > 0 {
+		t.changed()
+	}
+	if r.Lag != nil {
+		t.observeLag(r)
+	}
+}
+
+func (t *meter) observeLag(r *progress.Report) {
+	t.lagAt = time.Now()
+	t.lag.observe(r, t.Layout(), t.monitor.Owned())
+}
+
+// measure reads a snapshot. It returns nil if that fails.
+func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
+	layout, ended := t.Layout(), t.ending.Load() > 0
+	t.signs.clear()
+	s, withLag, err := t.read(ctx, layout, probe)
+	if t.measuredAt = time.Now(); ctx.Err() != nil {
+		return nil
+	}
+	r := &progress.Report{Program: t.program, From: t.identity, Progress: map[int]plan.Progress{}}
+	for sub, tracker := range t.trackers {
+		tracker.Ended = ended
+		if p, ok := t.track(tracker, s, err); ok {
+			r.Progress[sub] = p
+		}
+	}
+	if t.last = s; err != nil {
+		t.log.Debug().Err(err).Msg("reading the offsets of the app failed; trying again")
+		t.pace.Fail()
+		return nil
+	}
+	t.pace.Observe(s)
+	if r.Next = t.pace.Next(progress.Signs{}); r.Next.Probe { // all is processed, so the lag needs no request
+		r.SetLag(s.Edit(topicNames(t.Reads(layout, layout.Tasks...)), func(_ string, _ int, p *progress.Partition) { p.Stable = p.End }))
+	} else if withLag {
+		r.SetLag(s)
+	}
+	return r
+}
+
+// read returns the next snapshot, and whether that has the lag.
+func (t *meter) read(ctx context.Context, layout *assign.Layout, probe bool) (s *progress.Snapshot, withLag bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, outageAfter)
+	defer cancel()
+	if probe && time.Since(t.readAt) < probesFor {
+		if s, err = plantopic.Probe(ctx, t.client, t.last, t.pace.Inputs, t.cfg.Now); s != nil {
+			return s, false, nil
+		} else if err != nil && ctx.Err() != nil {
+			return nil, false, err
+		}
+	}
+	q := plantopic.Query{Ends: topicNames(t.Reads(layout, layout.Tasks...))}
+	for _, tracker := range t.trackers {
+		q.Ends = append(q.Ends, tracker.Topics()...)
+	}
+	if t.readAt, withLag = time.Now(), time.Since(t.lagAt) >= progress.LagInterval; withLag {
+		q.Lag = q.Ends
+	}
+	s, err = t.cfg.Poller.Try(ctx, q)
+	return s, withLag, err
+}
+
 // track passes a snapshot, or the failure to read it, to the tracker of a sub-topology.
-func (m *Manager) track(sub int, tracker *progress.Tracker, s *progress.Snapshot, err error) {
+func (m *Manager) track(tracker *progress.Tracker, s *progress.Snapshot, err error) (p plan.Progress, ok bool) {
 	if err == nil {
 		s, err = s.Select(tracker.Topics(), m.Layout().Partitions)
 	}
@@ -105,11 +279,11 @@ func (m *Manager) track(sub int, tracker *progress.Tracker, s *progress.Snapshot
 	case err != nil:
 		tracker.Fail()
 		m.monitor.Seldom("progress", func(int) {
-			m.log.Warn().Err(err).Msg("looking for unprocessed input failed; joins and windows that wait for a partition without records wait until it succeeds")
+			m.log.Warn().Err(err).Msg("reading the offsets of the app failed; windows and ordered operators wait until it succeeds")
 		})
+		return p, false
 	case m.cfg.Drain:
-		m.progress[sub].Store(new(tracker.ObserveDraining(s, slices.DeleteFunc(tracker.Topics(), m.Fetches))))
-	default:
-		m.progress[sub].Store(new(tracker.Observe(s)))
+		return tracker.ObserveDraining(s, slices.DeleteFunc(tracker.Topics(), m.Fetches)), true
 	}
+	return tracker.Observe(s), true
 }

@@ -64,7 +64,7 @@ type Manager struct {
 
 	layout   atomic.Pointer[assign.Layout]
 	progress []atomic.Pointer[plan.Progress] // by sub-topology
-	hurry    chan struct{}
+	signs    signs
 	ending   atomic.Int32 // counts the calls of EndInput that have not resumed
 	// Each of these has a lock. That of watched is taken first, and the others are never held together.
 	watched watched
@@ -78,7 +78,7 @@ var _ worker.Topics = (*Manager)(nil)
 func New(cfg Config) *Manager {
 	return &Manager{
 		cfg: cfg, app: cfg.App, plan: cfg.Plan, client: cfg.Client, monitor: cfg.Monitor, log: cfg.Monitor.Log,
-		progress: make([]atomic.Pointer[plan.Progress], len(cfg.Plan.SubTopologies)), hurry: make(chan struct{}, 1),
+		progress: make([]atomic.Pointer[plan.Progress], len(cfg.Plan.SubTopologies)), signs: signs{given: make(chan struct{}, 1)},
 		repartition: make(map[string]bool), tombstones: make(map[string]int64), watched: watched{missing: make(map[string]int)},
 		purge: purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
 	}

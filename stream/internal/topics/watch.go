@@ -42,8 +42,8 @@ func (m *Manager) Watch(ctx context.Context, interval time.Duration, static bool
 	// A static member that comes back gets its former assignment, without a new one for the group. No process may have noticed
 	// changes of the topics in the meantime.
 	mayLack := static
-	for pause.For(ctx, interval) {
-		changed, err := m.Refresh(ctx)
+	for checks := 1; pause.For(ctx, interval); checks++ {
+		changed, err := m.refresh(ctx, m.watchedTopics(checks))
 		if mayLack && err == nil && !changed {
 			changed, mayLack = m.lacksReader(ctx), false
 		}
@@ -55,6 +55,17 @@ func (m *Manager) Watch(ctx context.Context, interval time.Duration, static bool
 			reassign()
 		}
 	}
+}
+
+// watchedTopics returns the topics for the nth check. The answer lists each partition, and half of them or more belong to the app itself,
+// where nobody is expected to change them. So with many partitions, only each sixth check includes those.
+func (m *Manager) watchedTopics(n int) []string {
+	const few, seldom = 256, 6
+	if n%seldom == 0 || len(m.Layout().Tasks) <= few || len(m.Missing()) > 0 {
+		return m.usedTopics()
+	}
+	own := m.Manifest().OwnTopics()
+	return slices.DeleteFunc(m.usedTopics(), func(name string) bool { return slices.Contains(own, name) })
 }
 
 // lacksReader reports whether a partition has no task. The first commit of a task covers all partitions that it reads.
@@ -74,7 +85,10 @@ func (m *Manager) lacksReader(ctx context.Context) bool {
 // Processes may notice a change at different times. The first one asks for a new assignment. The leader of the group calls
 // it before it assigns tasks, and so does a process that gets an unknown task.
 func (m *Manager) Refresh(ctx context.Context) (changed bool, err error) {
-	used := m.usedTopics()
+	return m.refresh(ctx, m.usedTopics())
+}
+
+func (m *Manager) refresh(ctx context.Context, used []string) (changed bool, err error) {
 	topics, err := m.client.Topics(ctx, slices.Concat(used, m.plan.Globals)...)
 	if err != nil {
 		if ctx.Err() == nil {

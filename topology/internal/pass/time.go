@@ -160,7 +160,7 @@ func feeds(sink, source *graph.Node) bool {
 }
 
 // trackTime sets Held, Awaited, BeforeIdleWindows and the ranks of repartitions. It also sets Timed and Stamped, so that only the
-// repartition topics that need them get watermark records and stamps.
+// repartition topics that need them get watermarks and stamps.
 func trackTime(g *graph.Graph) []Problem {
 	leastRank := map[int]int32{}
 	for _, id := range g.Order() {

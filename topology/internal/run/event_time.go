@@ -44,6 +44,8 @@ type EventTime struct {
 	written map[int]*stage
 	// lags has the lags of the latter.
 	lags map[int]*Lag
+	// due is plan.Holder.Due.
+	due int64
 	// unordered numbers the results of Unordered.
 	unordered int64
 	partition int32
@@ -115,6 +117,7 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 // advance passes the watermarks through all stages. It calls fire with the watermark for timers, and then step for each
 // operator, when all before it are done.
 func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful) error) error {
+	e.due = 0
 	for _, s := range e.stages {
 		if s.source >= 0 {
 			s.out = e.ctx.Watermark(s.source)
@@ -148,8 +151,9 @@ func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful
 		}
 		expects, due := w.Expects, w.Due
 		for _, t := range s.timed {
+			w.Due = 0
 			if w = t.Hold(w); s.addsDue {
-				due = plan.EarlierDue(due, w.Due)
+				due, e.due = plan.EarlierDue(due, w.Due), plan.EarlierDue(e.due, w.Due)
 			}
 		}
 		s.out = plan.Watermark{Time: max(s.out.Time, w.Time), Busy: w.Busy || expects, Expects: expects, Due: due}

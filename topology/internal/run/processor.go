@@ -96,3 +96,6 @@ func (i *Instance) Holding() (stores []string, err error) {
 	}
 	return stores, nil
 }
+
+// Due implements plan.Holder.
+func (i *Instance) Due() int64 { return i.Time.due }

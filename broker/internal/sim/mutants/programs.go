@@ -36,8 +36,11 @@ var programBugs = []mutant.Name{
 	mutant.TieNotAwaited,
 	mutant.WatermarkPassesSorter,
 	mutant.ReleasedPathForgotten,
-	mutant.SorterForgetsOneMore,
+	mutant.BlockHidesOldest,
 	mutant.BranchesByArrival,
+	mutant.WatermarkBeforeRecords,
+	mutant.EarlierWindowsOverlooked,
+	mutant.IdleBeforeWatermark,
 }
 
 // mostPrograms is the number of programs within which each must be caught.

@@ -106,6 +106,7 @@ func newSpans(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) *spa
 	}
 	s.spilledSpans, s.watermark = newSpilledSpans(i.Ctx.Store(n.IndexStore().Name), s.Limit), plan.NoTime
 	s.clock = stores.NewEventClock(i, n, s.Store, slices.Clone(s.rowKey(run.Window{Start: stores.ClockRowStart, End: stores.ClockRowStart}, "")))
+	s.clock.Retention = w.Retention
 	i.Register(s)
 	return s
 }

@@ -35,6 +35,8 @@ type EventClock struct {
 	Key []byte
 	// Time is -1 before the first record. Stored is the time in the row.
 	Time, Stored int64
+	// Rows expire when the time has passed them by Retention, a Step at a time. See SkipTo.
+	Retention, Step int64
 	// BehindClock is that of [aggregate.Windows].
 	BehindClock bool
 	// active is set if a record has arrived since the wall time quietSince, see IdleLimit.
@@ -79,10 +81,15 @@ func (c *EventClock) DeleteRestored(before int64) error {
 // Observe moves the time for a record that reaches the operator.
 func (c *EventClock) Observe(time int64) { c.Time = max(c.Time, time) }
 
-// SkipTo moves the time without a record.
+// SkipTo moves the time without a record. The watermark does that in all tasks at once, however few records there are. So it is worth a
+// commit only if it lets rows expire. Closing a window needs none by itself: either a result is emitted, or a new run closes it again.
 func (c *EventClock) SkipTo(time int64) {
-	if time > c.Time {
-		c.Time = time
+	if time <= c.Time {
+		return
+	}
+	step := max(1, c.Step, c.Retention/16)
+	kept := func(time int64) int64 { return max(0, time-c.Retention+step) / step }
+	if c.Time = time; kept(time) > kept(c.Stored) && c.Stored-c.Retention-step <= c.i.Ctx.StreamTime() {
 		c.i.Ctx.Changed()
 	}
 }

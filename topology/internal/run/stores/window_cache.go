@@ -30,6 +30,7 @@ const AllListed = math.MaxInt64
 func NewWindowCache(i *run.Instance, n *graph.Node, cells *CellType, retention, advance int64) WindowCache {
 	c := WindowCache{cache: newCache(i, n, cells, true), Retention: retention, Advance: advance, expired: -1, Unlisted: AllListed}
 	c.Clock = NewEventClock(i, n, c.Store, statekey.WindowKey(nil, ClockRowStart, nil))
+	c.Clock.Retention, c.Clock.Step = retention, advance
 	return c
 }
 

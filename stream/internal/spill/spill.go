@@ -1,0 +1,135 @@
+// Package spill keeps the records on disk that wait for their turn and do not fit into memory, see task.Spill.
+//
+// Its files have no name, so the operating system removes them when the process ends, however that happens. They are never
+// synced. Blocks are appended, and a file is closed when its last block was taken:
+//
+//	| length (4) | CRC-32C of the bytes (4) | bytes | ...
+package spill
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"slices"
+	"syscall"
+
+	"github.com/leatlog/leat/state"
+)
+
+const (
+	headerSize = 8
+	// A file grows to an eighth of what is in the spill, within these bounds. Blocks are taken roughly in the order in which they were
+	// put, so little space is wasted, and a large spill needs few files.
+	smallestFile, largestFile = 4 << 20, 1 << 30
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Files is the spill of one task. It creates no file before the first Put.
+type Files struct {
+	// Dir is the directory, or "" for that of temporary files.
+	Dir string
+	// Count, if set, is called with each change of the number of bytes in the blocks.
+	Count func(bytes float64)
+
+	files  map[int64]*file // by number. The place of a block is that number times 2³², plus its position.
+	last   int64
+	bytes  int64
+	buffer []byte
+}
+
+type file struct {
+	*os.File
+	size   int64
+	blocks int
+	named  bool // the system does not remove open files
+}
+
+// Put implements task.Spill, as do the two methods after it.
+func (s *Files) Put(block []byte) (at int64, err error) {
+	f := s.files[s.last]
+	if f == nil || f.size >= min(max(s.bytes/8, smallestFile), largestFile) {
+		if f, err = s.create(); err != nil {
+			return 0, s.explain(err)
+		}
+	}
+	s.buffer = binary.BigEndian.AppendUint32(s.buffer[:0], uint32(len(block)))
+	s.buffer = append(binary.BigEndian.AppendUint32(s.buffer, crc32.Checksum(block, castagnoli)), block...)
+	if _, err := f.WriteAt(s.buffer, f.size); err != nil {
+		return 0, s.explain(err)
+	}
+	at = s.last<<32 + f.size
+	f.size, f.blocks = f.size+int64(len(s.buffer)), f.blocks+1
+	s.count(int64(len(block)))
+	return at, nil
+}
+
+func (s *Files) Take(at int64) ([]byte, error) {
+	f, position := s.files[at>>32], at&(1<<32-1)
+	var header [headerSize]byte
+	_, err := f.ReadAt(header[:], position)
+	length := int(min(int64(binary.BigEndian.Uint32(header[:])), f.size-position))
+	block := slices.Grow(s.buffer[:0], length)[:length]
+	if s.buffer = block; err == nil {
+		_, err = f.ReadAt(block, position+headerSize)
+	}
+	if err == nil && (length == 0 || crc32.Checksum(block, castagnoli) != binary.BigEndian.Uint32(header[4:])) {
+		err = errors.New("wrong checksum")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: temporary file %s: %w", state.ErrDamaged, f.Name(), err)
+	}
+	if f.blocks--; f.blocks == 0 {
+		s.close(at >> 32)
+	}
+	s.count(-int64(length))
+	return block, nil
+}
+
+func (s *Files) Clear() {
+	for number := range s.files {
+		s.close(number)
+	}
+	s.count(-s.bytes)
+}
+
+func (s *Files) count(bytes int64) {
+	if s.bytes += bytes; s.Count != nil {
+		s.Count(float64(bytes))
+	}
+}
+
+func (s *Files) create() (*file, error) {
+	created, err := os.CreateTemp(s.Dir, "leat-waiting-*")
+	if err != nil {
+		return nil, err
+	}
+	if s.last++; s.files == nil {
+		s.files = map[int64]*file{}
+	}
+	s.files[s.last] = &file{File: created, named: os.Remove(created.Name()) != nil}
+	return s.files[s.last], nil
+}
+
+// close ignores errors, because nothing in the file is needed any more.
+func (s *Files) close(number int64) {
+	f := s.files[number]
+	if _ = f.Close(); f.named {
+		_ = os.Remove(f.Name())
+	}
+	if delete(s.files, number); len(s.files) == 0 {
+		s.buffer = nil
+	}
+}
+
+func (s *Files) explain(err error) error {
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		err = fmt.Errorf("%w: %w", state.ErrNoSpace, err)
+	}
+	if s.Dir == "" {
+		return fmt.Errorf("%w: set Config.StateDir to a writable directory with enough space, or raise Config.MemoryBytes", err)
+	}
+	return fmt.Errorf("%w: make room in the state directory, or raise Config.MemoryBytes", err)
+}

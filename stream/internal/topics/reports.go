@@ -1,0 +1,175 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/progress"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/tail"
+)
+
+// The keys of the records in [plan.ProgressTopic]. A report has a [progress.Report] as its value. The two others have none: with
+// these, a process rings for the next report, see [progress.Signs].
+const (
+	reportKey    = "report"
+	committedKey = "committed"
+	hurriedKey   = "hurried"
+)
+
+// reports connects a process with that topic, and creates it. Only the latest report matters, so nothing queues up, nothing blocks the
+// caller, and nothing is sent again after a failure.
+type reports struct {
+	*Manager
+	program, identity uint64
+	in, out           chan *progress.Report
+	rings             signs
+	// leads is set while this process sends the reports.
+	leads atomic.Bool
+	stop  func()
+}
+
+func (m *Manager) openReports(program, identity uint64) *reports {
+	r := &reports{Manager: m, program: program, identity: identity, in: make(chan *progress.Report, 1), out: make(chan *progress.Report, 1)}
+	r.rings.given = make(chan struct{}, 1)
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { r.run(ctx) })
+	r.stop = func() { cancel(); running.Wait() }
+	return r
+}
+
+// close and arrived also accept nil.
+func (r *reports) close() {
+	if r != nil {
+		r.stop()
+	}
+}
+
+func (r *reports) arrived() <-chan *progress.Report {
+	if r == nil {
+		return nil
+	}
+	return r.in
+}
+
+func (r *reports) send(report *progress.Report) { replace(r.out, report) }
+
+func (r *reports) ring(signs progress.Signs) {
+	if signs.Committed {
+		r.rings.give(&r.rings.committed)
+	}
+	if signs.Hurried {
+		r.rings.give(&r.rings.hurried)
+	}
+}
+
+// replace puts a report into a channel with one sender, in place of one that is still there. It keeps the lag of that.
+func replace(to chan *progress.Report, report *progress.Report) {
+	select {
+	case older := <-to:
+		if report.Lag == nil {
+			report = new(*report)
+			report.Stable, report.Lag = older.Stable, older.Lag
+		}
+	default:
+	}
+	to <- report
+}
+
+// run connects again after each failure.
+func (r *reports) run(ctx context.Context) {
+	for wait := time.Duration(0); pause.For(ctx, wait); {
+		err := r.connect(ctx)
+		if wait = time.Second; ctx.Err() != nil {
+			return
+		}
+		if !errors.Is(err, client.ErrNotAuthorized) {
+			r.log.Debug().Err(err).Str("topic", plan.ProgressTopic(r.app)).Msg("sharing the progress of the app failed; trying again")
+			continue
+		}
+		wait = 5 * time.Minute // each denial is a line in the audit log of the cluster
+		r.log.Warn().Err(err).Str("topic", plan.ProgressTopic(r.app)).Msg("the processes of the app cannot share its progress, so each asks the " +
+			"cluster for all offsets, which costs more requests: allow Create, Read and Write on the topic")
+	}
+}
+
+// connect reads and writes the topic until one of the two fails.
+func (r *reports) connect(ctx context.Context) error {
+	topic := plantopic.DescribeProgress(r.app, r.cfg.ReplicationFactor)
+	reader, err := tail.Open(ctx, r.client, topic.Name, client.LatestOffset)
+	if errors.Is(err, client.ErrUnknownTopic) {
+		if err = plantopic.Create(ctx, r.client, topic); err == nil || errors.Is(err, client.ErrTopicExists) {
+			reader, err = tail.Open(ctx, r.client, topic.Name, client.LatestOffset)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	reader.Take = r.take
+	ctx, fail := context.WithCancelCause(ctx)
+	var writing sync.WaitGroup
+	writing.Go(func() { fail(r.write(ctx, topic.Name)) })
+	for err == nil {
+		err = reader.Next(ctx, false)
+	}
+	fail(err)
+	writing.Wait()
+	return context.Cause(ctx)
+}
+
+// take ignores records that cannot be read. The next report replaces them.
+func (r *reports) take(_ int32, records []plan.Record, _ error) error {
+	for _, record := range records {
+		switch key := string(record.Key); {
+		case key == committedKey && r.leads.Load():
+			r.signs.give(&r.signs.committed)
+		case key == hurriedKey && r.leads.Load():
+			r.signs.give(&r.signs.hurried)
+		case key == reportKey && !r.leads.Load():
+			if report := progress.DecodeReport(record.Value, r.plan, r.program); report != nil && report.From != r.identity {
+				replace(r.in, report)
+			}
+		}
+	}
+	return nil
+}
+
+func (r *reports) write(ctx context.Context, name string) error {
+	producer, err := r.client.NewProducer(ctx, client.ProducerConfig{Codec: record.CodecZstd, DeliveryTimeout: outageAfter})
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	topic, err := producer.Topic(ctx, name)
+	for err == nil {
+		add := func(key string, value []byte) {
+			err = errors.Join(err, topic.Append(0, r.cfg.Now().UnixMilli(), []byte(key), value, nil))
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case report := <-r.out:
+			add(reportKey, report.Encode())
+		case <-r.rings.given:
+			if r.rings.committed.Swap(false) {
+				add(committedKey, nil)
+			}
+			if r.rings.hurried.Swap(false) {
+				add(hurriedKey, nil)
+			}
+		}
+		if err == nil {
+			err = producer.Flush(ctx)
+		}
+	}
+	return err
+}
