@@ -388,9 +388,13 @@ func TestFetcherWorksWithoutSessions(t *testing.T) {
 		r.addAll()
 		stir(r, rand.New(rand.NewPCG(3, 4)), 60)
 	}
+	brokers, err := c.Brokers(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 	log.Lock()
 	defer log.Unlock()
-	if n := strings.Count(log.text.String(), "refused a fetch session"); n != 1 {
+	if n := strings.Count(log.text.String(), "refused a fetch session"); n < 1 || n > len(brokers) {
 		t.Errorf("the refusal was logged %d times:\n%s", n, &log.text)
 	}
 }

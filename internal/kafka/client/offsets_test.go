@@ -2,12 +2,14 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"net"
 	"sync/atomic"
 	"syscall"
 	"testing"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // A leader that has just died refuses connections until there is a new one. In the past this ended apps that
@@ -31,5 +33,32 @@ func TestOffsetsAreListedThoughTheLeaderRefusesConnections(t *testing.T) {
 	}
 	if refused.Load() != 3 {
 		t.Errorf("%d connections were refused, not 3: the test shows nothing", refused.Load())
+	}
+}
+
+func TestOffsetsOfADeletedTopicNeedFewLookups(t *testing.T) {
+	t.Parallel()
+	const partitions = 32
+	w := new(tap)
+	c := w.connect(t, nil)
+	all, err := c.Partitions(t.Context(), newTopic(t, c, partitions, nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+	// kgo remembers the leaders, so that the next request reaches a broker, which refuses each partition.
+	if _, err := c.ListOffsets(t.Context(), all, client.LatestOffset, false); err != nil {
+		t.Fatal(err)
+	}
+	if err := connect(t, nil).DeleteTopics(t.Context(), all[0].Topic); err != nil {
+		t.Fatal(err)
+	}
+	var lookups int64
+	await.True(t, "the topic is gone", func() bool {
+		lookups = w.lookups.Load()
+		_, err := c.ListOffsets(t.Context(), all, client.LatestOffset, false)
+		return errors.Is(err, client.ErrUnknownTopic)
+	})
+	if n := w.lookups.Load() - lookups; n >= partitions {
+		t.Errorf("%d requests for metadata", n)
 	}
 }

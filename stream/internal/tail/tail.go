@@ -35,8 +35,11 @@ type Tail struct {
 	offsets, ends []int64
 }
 
-// refreshInterval is the interval of the look-ups of new partitions.
-const refreshInterval = 2 * time.Second
+// refreshInterval returns the interval of the look-ups of new partitions. The answer lists all partitions, with about 40 bytes each. So a
+// large topic is looked up less often, and an idle reader never needs much more than 1 kB/s for that.
+func refreshInterval(partitions int) time.Duration {
+	return max(2*time.Second, time.Duration(partitions)*time.Second/32)
+}
 
 // Open begins to read at a timestamp of client.ListOffsets.
 func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail, error) {
@@ -60,7 +63,8 @@ func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail,
 		}
 	}
 	c.Outlast() // the addresses are right, so brokers that do not answer will come back
-	t := &Tail{client: c, topic: topic, id: found.ID, inbox: client.NewInbox(), refresh: time.NewTicker(refreshInterval), opened: time.Now()}
+	t := &Tail{client: c, topic: topic, id: found.ID, inbox: client.NewInbox(), opened: time.Now()}
+	t.refresh = time.NewTicker(refreshInterval(len(partitions)))
 	t.fetcher = c.NewFetcher(client.FetcherConfig{ReadCommitted: true})
 	for _, p := range partitions {
 		start := starts[p]
