@@ -76,6 +76,7 @@ type Client struct {
 	log zerolog.Logger
 
 	metadata metadataCache
+	lookups  sharedLookups
 	outlasts atomic.Bool // set by Outlast
 	expects  atomic.Bool // set by ExpectTopics
 	outage   *outage

@@ -168,7 +168,7 @@ func (c *Client) committedOnce(ctx context.Context, req *kmsg.OffsetFetchRequest
 		names[i] = topics[i].Topic
 	}
 	if len(names) > 0 {
-		found, err := c.topics(ctx, false, names)
+		found, err := c.sharedTopics(ctx, names)
 		if err != nil {
 			return nil, err
 		}

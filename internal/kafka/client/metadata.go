@@ -7,6 +7,7 @@ import (
 	"net"
 	"sort"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -58,7 +59,7 @@ type metadataCache struct {
 // Topics returns the metadata of topics, or of all topics if no names are given. Unknown topics are missing.
 func (c *Client) Topics(ctx context.Context, names ...string) (topics map[string]*Topic, err error) {
 	err = c.patience().retry(ctx, func() error {
-		topics, err = c.topics(ctx, false, names)
+		topics, err = c.sharedTopics(ctx, names)
 		return err
 	})
 	return topics, err
@@ -118,6 +119,12 @@ func (c *Client) AutoCreateTopic(ctx context.Context, name string) (*Topic, erro
 			return nil, fmt.Errorf("client: topic %q: %w, and the cluster did not create it: create it first or set auto.create.topics.enable", name, ErrUnknownTopic)
 		}
 	}
+}
+
+// sharedTopics is topics for the lookups that many tasks make at the same time. Producers and fetchers do not use it, so that
+// their search for a new leader never waits for another request, which may have gone to a broker that hangs.
+func (c *Client) sharedTopics(ctx context.Context, names []string) (map[string]*Topic, error) {
+	return c.lookups.fresh(ctx, strings.Join(names, ","), func() (map[string]*Topic, error) { return c.topics(ctx, false, names) })
 }
 
 func (c *Client) topics(ctx context.Context, create bool, names []string) (map[string]*Topic, error) {
