@@ -11,10 +11,10 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Ten keys have two records a second each, for two hours, with a commit after each 100 records. Without a Merger, a record is added
+// Ten keys have two records a second each, with a commit after each 100 records. Without a Merger, a record is added
 // to each of its windows. The figures are for one record.
 func BenchmarkLongWindows(b *testing.B) {
-	const records, perCommit = 2 * 3600 * 20, 100
+	const perMinute, perCommit = 1200, 100
 	cpu := func() float64 {
 		var usage syscall.Rusage
 		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
@@ -24,13 +24,22 @@ func BenchmarkLongWindows(b *testing.B) {
 	}
 	var calls int
 	add, plus := func(n int64, _ string) int64 { calls++; return n + 1 }, func(a, b int64) int64 { calls++; return a + b }
-	for _, w := range []topology.Windows{
-		topology.Hopping(10*time.Second, time.Second), topology.Hopping(time.Hour, time.Second), topology.Sliding(time.Second), topology.Sliding(10 * time.Minute),
+	for _, c := range []struct {
+		windows topology.Windows
+		// minutes is the length of the input without a Merger.
+		minutes int
+	}{
+		{topology.Hopping(10*time.Second, time.Second), 120}, {topology.Hopping(time.Hour, time.Second), 2},
+		{topology.Sliding(time.Second), 120}, {topology.Sliding(10 * time.Minute), 20},
 	} {
-		for _, opts := range [][]topology.WindowOption{{topology.OnWindowClose()}, {topology.OnWindowClose(), topology.Merger(plus)}} {
-			b.Run(fmt.Sprintf("%v/merger=%v", w, len(opts) > 1), func(b *testing.B) {
+		for _, merger := range []bool{false, true} {
+			b.Run(fmt.Sprintf("%v/merger=%v", c.windows, merger), func(b *testing.B) {
+				records, opts := c.minutes*perMinute, []topology.WindowOption{topology.OnWindowClose()}
+				if merger {
+					records, opts = 120*perMinute, append(opts, topology.Merger(plus))
+				}
 				top := topology.New()
-				top.From(topology.NewTopic("in", serde.String, serde.String)).GroupByKey().Window(w).Aggregate("a", add, opts...)
+				top.From(topology.NewTopic("in", serde.String, serde.String)).GroupByKey().Window(c.windows).Aggregate("a", add, opts...)
 				for b.Loop() {
 					r, err := NewRun(top, 64<<20, nil)
 					began, batch := cpu(), make([]plan.Record, perCommit)
@@ -47,10 +56,10 @@ func BenchmarkLongWindows(b *testing.B) {
 					if err != nil {
 						b.Fatal(err)
 					}
-					b.ReportMetric((cpu()-began)/records, "cpu-µs")
-					b.ReportMetric(float64(calls)/records, "calls")
-					b.ReportMetric(float64(r.Changes)/records, "changes")
-					b.ReportMetric(float64(r.ChangedBytes)/records, "changed-bytes")
+					b.ReportMetric((cpu()-began)/float64(records), "cpu-µs")
+					b.ReportMetric(float64(calls)/float64(records), "calls")
+					b.ReportMetric(float64(r.Changes)/float64(records), "changes")
+					b.ReportMetric(float64(r.ChangedBytes)/float64(records), "changed-bytes")
 				}
 			})
 		}

@@ -42,7 +42,7 @@ func TestAppThatMostlyDecodes(t *testing.T) {
 	f.produce("clicks", 100_000, func(int) (int, record.Record) { return 0, record.Record{Key: []byte("k"), Value: []byte("{}")} })
 	top.From(topology.NewTopic("clicks", serde.String, serde.JSON[heavy]())).ToTable("last-click")
 	f.run("clicking", top)
-	if page := f.until("/apps/clicking", "Decoding JSON takes"); !strings.Contains(page, "fastjson.Serde") || !strings.Contains(page, "first for clicks") {
+	if page := f.until("/apps/clicking", "Decoding JSON takes"); !strings.Contains(page, "fastjson.Serde") || !strings.Contains(page, "records of clicks") {
 		t.Errorf("the advice lacks the remedy or the topic: %s", page)
 	}
 }

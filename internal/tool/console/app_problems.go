@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -63,7 +62,7 @@ func (a *app) advice() []problem {
 	}
 	return []problem{{
 		Severity: info, Title: fmt.Sprintf("Decoding JSON takes %.0f %% of the time of the operators", 100*min(1, decoding/busy)),
-		Action: "Use `fastjson.Serde` in place of `serde.JSON`, first for " + quoted(cmp.Or(most.Topic, most.Name)) +
+		Action: "Use `fastjson.Serde` in place of `serde.JSON`, first for the records of " + quoted(most.Name) +
 			". It decodes more than twice as fast and writes the same bytes, so the app needs no reset.",
 		Link: link("apps", a.App, "operators", most.Name), LinkText: "Show the operator",
 	}}
