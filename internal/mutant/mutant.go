@@ -142,8 +142,8 @@ const (
 	SliceTakesLateRecord Name = "slice-takes-late-record"
 	// PiecesOverlap: what is merged of three or more slices counts from one window too early.
 	PiecesOverlap Name = "pieces-overlap"
-	// PieceRepeatsWindow: after a restart, a key whose slices have not changed gets its latest result again.
-	PieceRepeatsWindow Name = "piece-repeats-window"
+	// PieceForgottenAtStart: after a restart, the open windows of a key lack a piece that has moved on without a write.
+	PieceForgottenAtStart Name = "piece-forgotten-at-start"
 	// DistinctForgetsAtStart: after a restart, Distinct reads only the later of its two windows.
 	DistinctForgetsAtStart Name = "distinct-forgets-at-start"
 	// RowLivesTooLong: a row expires a millisecond after its time-to-live.

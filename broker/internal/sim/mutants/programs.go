@@ -17,7 +17,7 @@ var programBugs = []mutant.Name{
 	mutant.SlidingWindowMissing,
 	mutant.SliceTakesLateRecord,
 	mutant.PiecesOverlap,
-	mutant.PieceRepeatsWindow,
+	mutant.PieceForgottenAtStart,
 	mutant.DistinctForgetsAtStart,
 	mutant.RowLivesTooLong,
 	mutant.JoinWindowExclusive,

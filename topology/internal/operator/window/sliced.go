@@ -150,7 +150,7 @@ func (a *slicedAggregation) openPieces() error {
 	behind := &piece{first: a.latest.first, key: a.latest.key, last: math.MaxInt64}
 	var moved []*piece
 	err := a.pieces.scan([]byte{pieceRow}, a.pieces.rowKey(behind, behind.first), func(p *piece) bool {
-		if p.first = a.latest.first; p.key <= a.latest.key && !mutant.Is(mutant.PieceRepeatsWindow) {
+		if p.first = a.latest.first; p.key <= a.latest.key {
 			p.first += a.advance
 		}
 		moved = append(moved, p)
@@ -160,7 +160,7 @@ func (a *slicedAggregation) openPieces() error {
 		err = a.pieces.load(behind)
 	}
 	for _, p := range moved {
-		if err == nil {
+		if err == nil && !mutant.Is(mutant.PieceForgottenAtStart) {
 			err = a.pieces.push(p)
 		}
 	}
