@@ -112,6 +112,9 @@ func (c *Cluster) startApp() {
 		return
 	}
 	a.commitInterval = s.between(300*time.Millisecond, 1500*time.Millisecond)
+	if s.chance(250) {
+		a.commitInterval /= 10 // a commit takes a large part of that, so a backlog postpones the next one
+	}
 	a.goal = assign.Goal{Tasks: a.layout.Tasks, Standbys: s.random.IntN(2), WarmUps: 2, AcceptableLag: 20 << s.random.IntN(8)}
 	a.watchedGroup = c.watchGroup(appName, 0, a.sources()...)
 	a.classic = true

@@ -168,12 +168,17 @@ type appFeed struct {
 func (p *appProcess) fetch(tp topicPartition, from int64, arrived *bell) *appFeed {
 	s := p.life.s
 	f := &appFeed{taken: bell{s: s}, next: from, epoch: -1}
+	slow := s.chance(200) // it gets a backlog in small parts, during which its worker postpones commits
 	p.life.Go(func() {
 		for wait := time.Duration(0); !f.closed; {
 			got := p.client.read(tp, f.next, readCommitted, wait)
 			if got == nil {
 				s.sleep(s.between(20*time.Millisecond, time.Second))
 				continue
+			}
+			if slow && len(got.batches) > 1 && !p.app.c.healed {
+				got.batches = got.batches[:1]
+				s.sleep(s.between(time.Millisecond, 20*time.Millisecond))
 			}
 			f.add(got)
 			arrived.Ring()
