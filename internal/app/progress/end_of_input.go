@@ -24,6 +24,8 @@ type EndOfInput struct {
 	round      *round
 	committed  bool // an earlier snapshot has finished the round
 	roundsLeft int  // with new input
+	// left is the number of offsets that the round lacked at the last snapshot, or -1. inspectAt is the wall time of the next inspection.
+	left, inspectAt int64
 }
 
 // restMS is how long a round waits for tasks to come to rest while new input arrives. They never do then, but their watermarks
@@ -60,7 +62,7 @@ func (e *EndOfInput) Observe(s *Snapshot, atRest bool, inspect func(*Snapshot) (
 	}
 	for {
 		goal := e.round.first
-		inspected, err := inspect(s.Edit(e.Topics, func(topic string, i int, p *Partition) {
+		inspected, err := e.inspectSometimes(inspect, s.Edit(e.Topics, func(topic string, i int, p *Partition) {
 			if then := goal.Topics[topic]; i < len(then) {
 				p.End = min(p.End, then[i].End)
 			}
@@ -86,8 +88,30 @@ func (e *EndOfInput) Observe(s *Snapshot, atRest bool, inspect func(*Snapshot) (
 	}
 }
 
+// inspectSometimes inspects a snapshot if only a marker can be left in each partition, or if the app has stood still for a second. An
+// inspection fetches a whole batch, so one for each snapshot would read a backlog several times.
+func (e *EndOfInput) inspectSometimes(inspect func(*Snapshot) (*Snapshot, error), s *Snapshot) (*Snapshot, error) {
+	const pauseMS = 1000
+	left, most := int64(0), int64(0)
+	for _, topic := range e.Topics {
+		for _, p := range s.Topics[topic] {
+			left, most = left+max(0, p.End-p.Committed), max(most, p.End-p.Committed)
+		}
+	}
+	if left != e.left {
+		if e.left, e.inspectAt = left, s.Began+pauseMS; most <= 1 {
+			e.inspectAt = s.Began
+		}
+	}
+	if s.Began < e.inspectAt && s.Began >= e.inspectAt-pauseMS { // otherwise the clock was set back
+		return s, nil
+	}
+	e.inspectAt = s.Began + pauseMS
+	return inspect(s)
+}
+
 func (e *EndOfInput) begin(s *Snapshot, newInput bool) {
-	e.round, e.committed = &round{first: s, stages: [][]string{e.Topics}, targets: s}, false
+	e.round, e.committed, e.left = &round{first: s, stages: [][]string{e.Topics}, targets: s}, false, -1
 	if newInput {
 		e.roundsLeft--
 	}

@@ -254,3 +254,17 @@ func TestWaitIncludesTheWindowsThatARecordCloses(t *testing.T) {
 		t.Errorf("lacking: %v", lacking)
 	}
 }
+
+func TestEndOfInputDoesNotFetchTheBacklog(t *testing.T) {
+	e, inspections := NewEndOfInput(chain().plan, "app"), 0
+	count := func(s *Snapshot) (*Snapshot, error) { inspections++; return s, nil }
+	for now := int64(0); now < 10_000; now += 25 { // the app commits twice a second, and is stuck after seven seconds
+		s := snapshotOf(now, offsets{topic: "in", committed: min(now/500, 14), end: 100}, offsets{topic: between})
+		if done, err := e.Observe(s, true, count); done || err != nil || now < 8000 && inspections > 0 {
+			t.Fatalf("at %d: done: %t, %v, %d inspections", now, done, err, inspections)
+		}
+	}
+	if inspections != 2 {
+		t.Errorf("%d inspections, want 2", inspections)
+	}
+}
