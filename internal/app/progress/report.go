@@ -16,6 +16,8 @@ import (
 type Report struct {
 	// Program is the [Fingerprint] of the sender, and From a number that is different for each of its runs.
 	Program, From uint64
+	// Topics is a checksum of the ids and sizes of the topics as the sender has last seen them, or 0.
+	Topics uint64
 	// Progress is by sub-topology. It lacks those for which the snapshot was incomplete.
 	Progress map[int]plan.Progress
 	// Stable and Lag have a value for each partition of the topics that tasks read, or are nil if the lag was not measured.

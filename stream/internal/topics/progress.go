@@ -140,6 +140,9 @@ func (t *meter) step(ctx context.Context) time.Duration {
 	if t.pace.Ended = t.ending.Load() > 0; t.reports != nil {
 		t.reports.leads.Store(leads)
 	}
+	if !shares || leads || !time.Now().Before(t.lateAt) {
+		t.watched.follow(0)
+	}
 	switch {
 	case len(t.monitor.Owned()) == 0:
 		if t.forget(); time.Since(t.lagAt) >= progress.LagInterval {
@@ -199,6 +202,7 @@ func (t *meter) receive(r *progress.Report) {
 	if shares, leads := t.role(); shares && !leads {
 		t.lateAt, t.aloneSince, t.heeds = time.Now().Add(r.Next.Pause+reportsLateAfter), time.Time{}, r.Next.Heeds
 		t.signs.hurried.Store(false) // tasks that still wait say so again
+		t.watched.follow(r.Topics)
 		t.take(r)
 	}
 }
@@ -227,7 +231,7 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 	if t.measuredAt = time.Now(); ctx.Err() != nil {
 		return nil
 	}
-	r := &progress.Report{Program: t.program, From: t.identity, Progress: map[int]plan.Progress{}}
+	r := &progress.Report{Program: t.program, From: t.identity, Topics: t.watched.sum.Load(), Progress: map[int]plan.Progress{}}
 	for sub, tracker := range t.trackers {
 		tracker.Ended = ended
 		if p, ok := t.track(tracker, s, err); ok {

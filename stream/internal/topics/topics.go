@@ -79,8 +79,9 @@ func New(cfg Config) *Manager {
 	return &Manager{
 		cfg: cfg, app: cfg.App, plan: cfg.Plan, client: cfg.Client, monitor: cfg.Monitor, log: cfg.Monitor.Log,
 		progress: make([]atomic.Pointer[plan.Progress], len(cfg.Plan.SubTopologies)), signs: signs{given: make(chan struct{}, 1)},
-		repartition: make(map[string]bool), tombstones: make(map[string]int64), watched: watched{missing: make(map[string]int)},
-		purge: purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
+		repartition: make(map[string]bool), tombstones: make(map[string]int64),
+		watched: watched{missing: make(map[string]int), sums: make(map[string]uint64), differs: make(chan struct{}, 1)},
+		purge:   purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
 	}
 }
 

@@ -4,15 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/fnv"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/pause"
 )
 
 var (
@@ -30,6 +31,37 @@ type watched struct {
 	// ids are those of the last check. Manager.ids can be newer, because a task looks up its topics when it opens. The other
 	// tasks do not learn of a change from that.
 	ids map[string]state.LogID
+	// sums has a checksum of the id and the size of each topic at its last check, and sum combines them. reported is the sum of the process
+	// whose reports this one follows, or 0. differs gets a value when that has changed.
+	sums          map[string]uint64
+	sum, reported atomic.Uint64
+	differs       chan struct{}
+}
+
+// note updates the checksums after a check of some topics, and reports whether one has changed.
+func (w *watched) note(names []string, found map[string]*client.Topic) bool {
+	for _, name := range names {
+		h := fnv.New64a()
+		if t := found[name]; t != nil {
+			fmt.Fprint(h, name, t.ID, len(t.Partitions))
+		}
+		w.sums[name] = h.Sum64()
+	}
+	sum := uint64(0)
+	for _, s := range w.sums {
+		sum += s
+	}
+	return w.sum.Swap(sum) != sum
+}
+
+// follow takes the sum of the process that sends reports, or 0 if this one follows none.
+func (w *watched) follow(sum uint64) {
+	if w.reported.Swap(sum) != sum && sum != 0 && sum != w.sum.Load() {
+		select {
+		case w.differs <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // deletedAfter is the number of consecutive checks after which a missing topic counts as deleted. A broker that has just
@@ -42,8 +74,18 @@ func (m *Manager) Watch(ctx context.Context, interval time.Duration, static bool
 	// A static member that comes back gets its former assignment, without a new one for the group. No process may have noticed
 	// changes of the topics in the meantime.
 	mayLack := static
-	for checks := 1; pause.For(ctx, interval); checks++ {
-		changed, err := m.refresh(ctx, m.watchedTopics(checks))
+	for checks := 0; ; checks++ {
+		select {
+		case <-ctx.Done():
+			return
+		case <-m.watched.differs:
+		case <-time.After(interval):
+		}
+		names := m.watchedTopics(checks)
+		if names == nil {
+			continue
+		}
+		changed, err := m.refresh(ctx, names)
 		if mayLack && err == nil && !changed {
 			changed, mayLack = m.lacksReader(ctx), false
 		}
@@ -57,15 +99,28 @@ func (m *Manager) Watch(ctx context.Context, interval time.Duration, static bool
 	}
 }
 
-// watchedTopics returns the topics for the nth check. The answer lists each partition, and half of them or more belong to the app itself,
-// where nobody is expected to change them. So with many partitions, only each sixth check includes those.
+// watchedTopics returns the topics for the nth check, or nil. The answer lists each partition, so two rules save most of them. A process
+// asks nothing while the one whose reports it follows sees the same topics. And with many partitions, only each sixth check
+// includes the topics of the app itself, which nobody is expected to change.
 func (m *Manager) watchedTopics(n int) []string {
 	const few, seldom = 256, 6
-	if n%seldom == 0 || len(m.Layout().Tasks) <= few || len(m.Missing()) > 0 {
+	switch reported := m.watched.reported.Load(); {
+	case n == 0, m.misses():
+		return m.usedTopics()
+	case reported == m.watched.sum.Load():
+		return nil
+	case reported != 0, n%seldom == 0, len(m.Layout().Tasks) <= few:
 		return m.usedTopics()
 	}
 	own := m.Manifest().OwnTopics()
 	return slices.DeleteFunc(m.usedTopics(), func(name string) bool { return slices.Contains(own, name) })
+}
+
+// misses reports whether a topic was not there at the last check.
+func (m *Manager) misses() bool {
+	m.watched.mu.Lock()
+	defer m.watched.mu.Unlock()
+	return len(m.watched.missing) > 0
 }
 
 // lacksReader reports whether a partition has no task. The first commit of a task covers all partitions that it reads.
@@ -99,6 +154,9 @@ func (m *Manager) refresh(ctx context.Context, used []string) (changed bool, err
 	w := &m.watched
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.note(slices.Concat(used, m.plan.Globals), topics) {
+		m.signs.give(&m.signs.committed) // so that the next report comes soon
+	}
 	before := m.Layout()
 	for _, name := range used {
 		if n, known := before.Partitions[name]; n > 0 || !known { // it was there
