@@ -94,7 +94,7 @@ var ProblemKinds = []ProblemKind{
 		"If their partition had been idle, increase `IdleTimeout`."},
 	{OutOfOrder, Warning, "Topic {subject} has delivered {count} out of order", "record",
 		"Such records are processed after their turn, so a replay can differ. If their producer is slow, increase `Config.OrderDelay`. " +
-			"If a table is newer than its stream, use `LoadFirst`."},
+			"If a table is newer than its stream, use `LoadFirst`. If another app writes the topic, look for a process of that app which was stuck."},
 	{Disorder, Warning, "Operator {subject} has got {count} behind later ones", "record",
 		"Give the source the option `Disorder`, or a longer one. If other apps write its topic, give each its own."},
 	{RecordsLackKey, Warning, "Operator {subject} has dropped {count} without a key", "record",

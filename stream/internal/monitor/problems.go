@@ -38,7 +38,8 @@ var summaries = map[string]struct{ subject, message string }{
 	status.ClosedWindows: {"operator", "records are missing from the results, because their windows had closed"},
 	status.Disorder:      {"operator", "records were too far behind later ones of their partition; sort them with topology.Disorder at their source"},
 	status.OutOfOrder: {"topic", "records arrived after later ones of other partitions, so a replay can have other results; " +
-		"if their producer is slow, increase Config.OrderDelay, and if a table is newer than its stream, use topology.LoadFirst"},
+		"if their producer is slow, increase Config.OrderDelay, and if a table is newer than its stream, use topology.LoadFirst; " +
+		"if another app writes the topic, look for a process of that app which was stuck"},
 }
 
 // incidents remembers the problems that consist of single records. It is safe for concurrent use.
