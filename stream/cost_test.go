@@ -179,3 +179,15 @@ func TestOneProcessReadsTheOffsetsForAll(t *testing.T) {
 	apps, asked = apps[1:], asked[1:]
 	readers(2)
 }
+
+// Each task of a new app wants to know whether the cluster has only forgotten its offsets, and that concerns all partitions.
+func TestTasksOfANewAppShareTheirCheck(t *testing.T) {
+	t.Parallel()
+	const tasks = 256
+	v, asked := newPageViews(t, tasks/2, false), &requests{}
+	app := v.start(v.plan, func(cfg *stream.Config) { cfg.Dialer = asked.dial })
+	await.True(t, "all tasks", func() bool { return len(ranTasks(app)) == tasks })
+	if n := asked[kmsg.OffsetFetch].Load(); n >= 2*tasks {
+		t.Errorf("%d tasks have asked %d times for committed offsets, want little more than once each", tasks, n)
+	}
+}

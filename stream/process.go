@@ -106,6 +106,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.poller = poller.New(p.client, a.cfg.AppID, a.cfg.tuning.Now)
 	p.atEnd(p.poller.Close)
 	p.topics = a.newTopics(p.client, p.poller)
+	p.atEnd(p.topics.Close)
 	if err := p.client.Reach(ctx); err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -54,8 +55,26 @@ func (m *Manager) firstBeginning(ctx context.Context, topic string) (offsets []i
 	return offsets, err
 }
 
+// lookupsAtOnce is the number of tasks that may ask for the offsets of a partition at the same time.
+const lookupsAtOnce = 32
+
+// admit waits until a task that opens may send its next lookup, and returns a function to call after that. Thousands of tasks can open
+// together, and the heartbeats of the process must not queue behind all their requests. A lookup keeps its place for a second at most, so
+// those that wait for a leader do not stop the others.
+func (m *Manager) admit(ctx context.Context) (done func()) {
+	select {
+	case <-ctx.Done():
+		return func() {}
+	case m.lookups <- struct{}{}:
+	}
+	leave := sync.OnceFunc(func() { <-m.lookups })
+	late := time.AfterFunc(time.Second, leave)
+	return func() { late.Stop(); leave() }
+}
+
 // beginAt returns where a source without a committed offset begins.
 func (m *Manager) beginAt(ctx context.Context, p client.Partition, start plan.Offset) (int64, error) {
+	defer m.admit(ctx)()
 	offset, err := m.client.ListOffset(ctx, p, client.EarliestOffset)
 	for errors.Is(err, client.ErrUnknownTopic) && pause.For(ctx, time.Second) { // a broker may not know the topic yet
 		offset, err = m.client.ListOffset(ctx, p, client.EarliestOffset)
@@ -65,8 +84,9 @@ func (m *Manager) beginAt(ctx context.Context, p client.Partition, start plan.Of
 
 // Positions implements worker.Topics.
 func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (at map[client.Partition]worker.Position, err error) {
+	done := m.admit(ctx)
 	committed, err := m.client.CommittedOffsets(ctx, m.app, partitions)
-	if err != nil {
+	if done(); err != nil {
 		return nil, err
 	}
 	names := topicNames(slices.SortedFunc(slices.Values(partitions), client.Partition.Compare))
@@ -75,7 +95,7 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 		ids, err = m.lookUp(ctx, names...)
 	}
 	if err == nil && len(committed) == 0 {
-		err = m.checkOffsets(ctx)
+		_, err = m.offsetChecks.Fresh(ctx)
 	}
 	at = make(map[client.Partition]worker.Position)
 	for _, s := range m.plan.Of(id).Sources {
@@ -104,10 +124,11 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 // Bounds implements worker.Topics.
 func (m *Manager) Bounds(ctx context.Context, p client.Partition) (b changelog.Bounds, err error) {
 	b.TombstoneRetention = m.tombstones[p.Topic]
-	if b.Start, err = m.client.ListOffset(ctx, p, client.EarliestOffset); err != nil {
-		return b, err
+	done := m.admit(ctx)
+	if b.Start, err = m.client.ListOffset(ctx, p, client.EarliestOffset); err == nil {
+		b.End, err = m.client.ListOffset(ctx, p, client.LatestOffset)
 	}
-	if b.End, err = m.client.ListOffset(ctx, p, client.LatestOffset); err != nil {
+	if done(); err != nil {
 		return b, err
 	}
 	// Look up the id last. If the topic was deleted and created again in the meantime, the store has the new id and the

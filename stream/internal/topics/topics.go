@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/internal/poller"
@@ -65,7 +66,10 @@ type Manager struct {
 	layout   atomic.Pointer[assign.Layout]
 	progress []atomic.Pointer[plan.Progress] // by sub-topology
 	signs    signs
-	ending   atomic.Int32 // counts the calls of EndInput that have not resumed
+	// offsetChecks runs checkOffsets once for all tasks that wait for it. lookups has a value for each task that admit has let in.
+	offsetChecks *coalesce.Requests[struct{}]
+	lookups      chan struct{}
+	ending       atomic.Int32 // counts the calls of EndInput that have not resumed
 	// Each of these has a lock. That of watched is taken first, and the others are never held together.
 	watched watched
 	ids     topicIDs
@@ -76,14 +80,20 @@ var _ worker.Topics = (*Manager)(nil)
 
 // New returns a manager. It does not ask the cluster yet.
 func New(cfg Config) *Manager {
-	return &Manager{
+	m := &Manager{
 		cfg: cfg, app: cfg.App, plan: cfg.Plan, client: cfg.Client, monitor: cfg.Monitor, log: cfg.Monitor.Log,
 		progress: make([]atomic.Pointer[plan.Progress], len(cfg.Plan.SubTopologies)), signs: signs{given: make(chan struct{}, 1)},
 		repartition: make(map[string]bool), tombstones: make(map[string]int64),
 		watched: watched{missing: make(map[string]int), sums: make(map[string]uint64), differs: make(chan struct{}, 1)},
 		purge:   purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
+		lookups: make(chan struct{}, lookupsAtOnce),
 	}
+	m.offsetChecks = coalesce.New(10*time.Millisecond, func(ctx context.Context) (struct{}, error) { return struct{}{}, m.checkOffsets(ctx) })
+	return m
 }
+
+// Close interrupts the requests that tasks have shared. It is needed only after [Manager.Positions].
+func (m *Manager) Close() { m.offsetChecks.Close() }
 
 // Layout combines the plan with the topics of the cluster. The layout is replaced when topics get more partitions, so call
 // Layout once if all parts of a decision must see the same one.
