@@ -93,14 +93,15 @@ func (p *appProcess) track(sub int) {
 	}
 }
 
-// readSnapshot reads the committed offsets of partitions, and then their ends.
+// readSnapshot reads the committed offsets of partitions, and then their ends, in the way of kafka.Client.Standing.
 func (p *appProcess) readSnapshot(partitions []topicPartition) (*progress.Snapshot, error) {
 	ctx, cancel := p.timeout(context.Background(), 5*time.Second)
 	defer cancel()
 	snapshot := progress.NewSnapshot(p.cfg.Now().UnixMilli())
 	return snapshot, p.client.insist(ctx, func() error {
 		committed := p.client.fetchOffsets(p.member.checks, kmsg.NewOffsetFetchRequestGroup(), partitions)
-		if committed == nil {
+		coordinator, known := p.client.coordinators[coordinated{groupKey, p.member.checks.group}]
+		if committed == nil || !known || !p.client.refreshFrom(coordinator) {
 			return errUnreachable
 		}
 		clear(snapshot.Topics)

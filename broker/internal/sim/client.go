@@ -67,12 +67,15 @@ func (n clientSide) alive() *life {
 func (x *client) anyNode() int32 { return x.c.anyNode().id }
 
 // refresh asks a node for the leaders of all partitions.
-func (x *client) refresh() {
+func (x *client) refresh() { x.refreshFrom(x.anyNode()) }
+
+// refreshFrom is refresh with a certain node. It reports whether that has answered.
+func (x *client) refreshFrom(node int32) bool {
 	r := kmsg.NewPtrMetadataRequest()
 	r.SetVersion(12)
-	response, err := x.ask(x.anyNode(), r)
+	response, err := x.ask(node, r)
 	if err != nil {
-		return
+		return false
 	}
 	clear(x.leaders)
 	for _, t := range response.(*kmsg.MetadataResponse).Topics {
@@ -88,6 +91,7 @@ func (x *client) refresh() {
 			}
 		}
 	}
+	return true
 }
 
 // leader returns the leader of a partition as far as the client knows.

@@ -26,14 +26,13 @@ func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, no
 	if len(names) == 0 {
 		return s, nil
 	}
-	topics, err := c.Topics(ctx, names...)
+	standing, err := c.Standing(ctx, app, names, func(topic string, p client.PartitionState) bool {
+		return slices.Contains(q.Ends, topic) && (p.Leader >= 0 || !q.SkipOffline)
+	})
 	if err != nil {
 		return nil, err
 	}
-	committed, err := c.CommittedSoFar(ctx, app, nil)
-	if err != nil {
-		return nil, err
-	}
+	topics, committed, ends := standing.Topics, standing.Committed, standing.Ends
 	partitionsOf := func(wanted []string) (partitions []client.Partition) {
 		for name, t := range topics {
 			if slices.Contains(wanted, name) {
@@ -43,10 +42,6 @@ func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, no
 		return slices.DeleteFunc(partitions, func(p client.Partition) bool {
 			return q.SkipOffline && topics[p.Topic].Partitions[p.Partition].Leader < 0
 		})
-	}
-	ends, err := c.ListOffsets(ctx, partitionsOf(q.Ends), client.LatestOffset, false)
-	if err != nil {
-		return nil, err
 	}
 	starts, err := BeginsAt(ctx, c, app, slices.DeleteFunc(partitionsOf(q.Lag), func(p client.Partition) bool {
 		_, known := committed[p]

@@ -12,7 +12,8 @@ import (
 // share it.
 //
 // The committed offsets must be read before the ends. Then the results of all committed records lie before the ends of
-// the next topics, and a record that is still under way lies between a committed offset and an end.
+// the next topics, and a record that is still under way lies between a committed offset and an end. The ends must not come from
+// a leader that was replaced before those commits, see client.Client.Standing.
 type Snapshot struct {
 	// Began is the wall time before the first request and Ended that after the last response, in milliseconds since the Unix epoch.
 	Began, Ended int64

@@ -128,7 +128,11 @@ func (c *Client) sharedTopics(ctx context.Context, names []string) (map[string]*
 }
 
 func (c *Client) topics(ctx context.Context, create bool, names []string) (map[string]*Topic, error) {
-	topics, brokers, err := metadataOf(ctx, c.kgo, create, names)
+	return c.topicsFrom(ctx, c.kgo, create, names)
+}
+
+func (c *Client) topicsFrom(ctx context.Context, asked kmsg.Requestor, create bool, names []string) (map[string]*Topic, error) {
+	topics, brokers, err := metadataOf(ctx, asked, create, names)
 	if err != nil {
 		return nil, c.closedOr(err)
 	}

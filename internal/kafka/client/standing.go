@@ -1,0 +1,107 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+)
+
+// Standing is how far a group is in some topics.
+type Standing struct {
+	// Committed has all offsets of the group, as for [Client.CommittedSoFar].
+	Committed map[Partition]Offset
+	// Topics are those that exist, and Ends the high watermarks of their wanted partitions.
+	Topics map[string]*Topic
+	Ends   map[Partition]int64
+}
+
+// Standing reads the committed offsets of a group, and then the ends of partitions. Whatever was written together with these offsets is
+// before these ends.
+//
+// Asking in that order is not enough. A broker that was suspended or cut off can still take itself for a leader, and report an end from
+// before the commit. The caller would conclude that it has read all records. So the leaders and their epochs come from the broker that has
+// just returned the offsets, which is therefore part of the working cluster. A replaced leader refuses a request with a later epoch.
+func (c *Client) Standing(ctx context.Context, group string, topics []string, wanted func(topic string, p PartitionState) bool) (s Standing, err error) {
+	if err := c.patience().retry(ctx, func() error {
+		s, err = c.standingOnce(ctx, group, topics, wanted)
+		return known(c.closedOr(err))
+	}); err != nil {
+		return Standing{}, fmt.Errorf("client: offsets of group %q and the ends of its topics: %w", group, err)
+	}
+	return s, nil
+}
+
+func (c *Client) standingOnce(ctx context.Context, group string, names []string, wanted func(string, PartitionState) bool) (s Standing, err error) {
+	req, asked := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
+	asked.Group = group
+	req.Groups = append(req.Groups, asked)
+	answer := c.kgo.RequestSharded(ctx, req)[0] // there is one for each coordinator
+	if answer.Err != nil {
+		return s, answer.Err
+	}
+	if s.Topics, err = c.topicsFrom(ctx, c.Broker(answer.Meta.NodeID), false, names); err != nil {
+		return s, err
+	}
+	if s.Committed, err = c.committed(answer.Resp.(*kmsg.OffsetFetchResponse)); err != nil {
+		return s, err
+	}
+	requests := map[int32]*kmsg.ListOffsetsRequest{} // by leader
+	for _, name := range slices.Sorted(maps.Keys(s.Topics)) {
+		for i, p := range s.Topics[name].Partitions {
+			if !wanted(name, p) {
+				continue
+			} else if p.Leader < 0 {
+				return s, fmt.Errorf("partition %s-%d: %w", name, i, kerr.LeaderNotAvailable)
+			}
+			if requests[p.Leader] == nil {
+				requests[p.Leader] = kmsg.NewPtrListOffsetsRequest()
+			}
+			r, partition := requests[p.Leader], kmsg.NewListOffsetsRequestTopicPartition()
+			if len(r.Topics) == 0 || r.Topics[len(r.Topics)-1].Topic != name {
+				r.Topics = append(r.Topics, kmsg.ListOffsetsRequestTopic{Topic: name})
+			}
+			partition.Partition, partition.Timestamp, partition.CurrentLeaderEpoch = int32(i), LatestOffset, p.LeaderEpoch
+			r.Topics[len(r.Topics)-1].Partitions = append(r.Topics[len(r.Topics)-1].Partitions, partition)
+		}
+	}
+	s.Ends, err = c.askLeaders(ctx, requests)
+	return s, err
+}
+
+// askLeaders sends each request to its broker, all at once.
+func (c *Client) askLeaders(ctx context.Context, requests map[int32]*kmsg.ListOffsetsRequest) (map[Partition]int64, error) {
+	var (
+		offsets = map[Partition]int64{}
+		mu      sync.Mutex
+		asking  errgroup.Group
+	)
+	for leader, req := range requests {
+		asking.Go(func() error {
+			resp, err := req.RequestWith(ctx, c.Broker(leader))
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, topic := range resp.Topics {
+				for _, p := range topic.Partitions {
+					at, err := Partition{topic.Topic, p.Partition}, codeError(p.ErrorCode)
+					if staleMetadata(p.ErrorCode) { // if the topic is gone, the next attempt leaves it out
+						err = kerr.LeaderNotAvailable
+					}
+					if offsets[at] = p.Offset; err != nil {
+						return fmt.Errorf("partition %s: %w", at, err)
+					}
+				}
+			}
+			return nil
+		})
+	}
+	return offsets, asking.Wait()
+}
