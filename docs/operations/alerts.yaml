@@ -140,7 +140,7 @@ groups:
           severity: warning
         annotations:
           summary: "App {{ $labels.app }}: Topic {{ $labels.subject }} has delivered records out of order"
-          description: "Such records are processed after their turn, so a replay can differ. If their producer is slow, increase `Config.OrderDelay`. If a table is newer than its stream, use `LoadFirst`."
+          description: "Such records are processed after their turn, so a replay can differ. If their producer is slow, increase `Config.OrderDelay`. If a table is newer than its stream, use `LoadFirst`. If another app writes the topic, look for a process of that app which was stuck."
       - alert: LeatDisorder
         expr: max by (app, subject) (leat_stream_problem{kind="disorder"})
         for: 2m
