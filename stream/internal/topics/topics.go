@@ -67,9 +67,12 @@ type Manager struct {
 	progress []atomic.Pointer[plan.Progress] // by sub-topology
 	signs    signs
 	// offsetChecks runs checkOffsets once for all tasks that wait for it. lookups has a value for each task that admit has let in.
-	offsetChecks *coalesce.Requests[struct{}]
-	lookups      chan struct{}
-	ending       atomic.Int32 // counts the calls of EndInput that have not resumed
+	offsetChecks interface { // with the generic type, each program would compile its methods again
+		Fresh(context.Context) (struct{}, error)
+		Close()
+	}
+	lookups chan struct{}
+	ending  atomic.Int32 // counts the calls of EndInput that have not resumed
 	// Each of these has a lock. That of watched is taken first, and the others are never held together.
 	watched watched
 	ids     topicIDs
