@@ -184,10 +184,6 @@ const (
 	BlockHidesOldest Name = "block-hides-oldest"
 	// WatermarkBeforeRecords: a task applies the watermark of its writers although it has not read their records yet.
 	WatermarkBeforeRecords Name = "watermark-before-records"
-	// EarlierWindowsOverlooked: a proof of order looks only at the last repartition for results that are held.
-	EarlierWindowsOverlooked Name = "earlier-windows-overlooked"
-	// IdleBeforeWatermark: a writer counts as idle although it has yet to pass on the watermark of its own input.
-	IdleBeforeWatermark Name = "idle-before-watermark"
 	// BranchesByArrival: two results of one record are sorted by their arrival, and not by their ways through the graph.
 	BranchesByArrival Name = "branches-by-arrival"
 )

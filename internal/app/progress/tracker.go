@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Limits are the times for which tasks wait for input without records.
@@ -209,7 +208,7 @@ func (t *Tracker) withheld(r *round, source plan.Source) (w plan.Watermark) {
 	}
 	own := t.written[source.FullName(t.app)]
 	w = own.Watermark
-	for next := slices.Clone(own.feeds); len(next) > 0 && !mutant.Is(mutant.EarlierWindowsOverlooked); next = next[1:] {
+	for next := slices.Clone(own.feeds); len(next) > 0; next = next[1:] {
 		if topic := next[0].FullName(t.app); next[0].Internal {
 			w, next = w.Merge(r.withheld[topic]).Merge(t.written[topic].underWay()), append(next, t.written[topic].feeds...)
 		}

@@ -63,3 +63,52 @@ func TestIdleTimeBeginsAgain(t *testing.T) {
 	expect(9999, Partition{Committed: 2, End: 2}, false)
 	expect(10000, Partition{Committed: 2, End: 2}, true)
 }
+
+// twoRepartitions is chain with a further repartition, and the tracker of the sub-topology behind that.
+func twoRepartitions() *Tracker {
+	p, second := chain().plan, plan.Topic{Name: "s", Internal: true}
+	p.SubTopologies[1].Sinks = []plan.Sink{{Topic: second, Feeds: []int{0}}}
+	p.SubTopologies = append(p.SubTopologies, plan.SubTopology{ID: 2, Sources: []plan.Source{{Topic: second, Timed: true, Ordered: true, Held: true}}})
+	return NewTracker(p, "app", 2, Limits{Idle: time.Second})
+}
+
+const last = "app-s-repartition"
+
+// writer returns a partition without unread records, whose task has applied one watermark and promised another for a topic.
+func writer(topic string, applied, promised plan.Watermark) Partition {
+	return Partition{Metadata: plan.CommitMetadata{Commits: 1, Applied: applied.Text(), Promises: plan.Promises("").With(topic, promised)}}
+}
+
+// The first task holds a window. It emits that while the second one still works on earlier records, and has never heard of it.
+func TestProofOfOrderNamesResultsThatAnEarlierStageHeld(t *testing.T) {
+	tracker, at10 := twoRepartitions(), plan.Watermark{Time: 10}
+	observe := func(now int64, first plan.Watermark, committed, end int64) plan.InputProgress {
+		second := writer(last, at10, at10)
+		second.Committed, second.End = committed, end
+		s := snapshotAt(now, writer(between, plan.Watermark{}, first), second)
+		s.Topics[last] = []Partition{{}}
+		return tracker.Observe(s).Inputs[0]
+	}
+	observe(1000, plan.Watermark{Time: 10, Due: 20}, 0, 1)
+	if in := observe(1050, at10, 1, 2); in.Needed == nil || in.Withheld.Due != 20 {
+		t.Errorf("the first proof is %+v, want one without the result that was due at 20", in)
+	}
+	if in := observe(1100, at10, 2, 2); in.Withheld != (plan.Watermark{}) {
+		t.Errorf("a later proof leaves out %+v", in.Withheld)
+	}
+}
+
+func TestWriterIsNotIdleBeforeItHasCommittedItsOwnWatermark(t *testing.T) {
+	promised := plan.Watermark{Time: 50, Due: 60}
+	for applied, want := range map[plan.Watermark]bool{{Time: 10, Due: 60}: false, {Time: 50}: false, promised: true} {
+		tracker, idle := twoRepartitions(), false
+		for now := int64(1000); now < 5000; now += 1000 {
+			s := snapshotAt(now, writer(between, plan.Watermark{}, promised), writer(last, applied, applied))
+			s.Topics[last] = []Partition{{}}
+			idle = tracker.Observe(s).Inputs[0].Idle[0]
+		}
+		if idle != want {
+			t.Errorf("with %+v applied, the last topic is idle: %t", applied, idle)
+		}
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // written follows the tasks that write a repartition topic, or a topic for other apps. Each of them commits one watermark for the topic, so
@@ -100,7 +99,7 @@ func (d idleness) idleWriters(w *written, writers int) []bool {
 		for i, q := range d.quiet[topic] {
 			m := &d.snapshot.Topics[topic][i].Metadata
 			idle[i] = idle[i] && q.idle && m.Reached >= reached &&
-				(!source.Internal || d.written[topic].isIn(plan.ParseWatermark(m.Applied)) || mutant.Is(mutant.IdleBeforeWatermark))
+				(!source.Internal || d.written[topic].isIn(plan.ParseWatermark(m.Applied)))
 		}
 	}
 	return idle

@@ -39,8 +39,6 @@ var programBugs = []mutant.Name{
 	mutant.BlockHidesOldest,
 	mutant.BranchesByArrival,
 	mutant.WatermarkBeforeRecords,
-	mutant.EarlierWindowsOverlooked,
-	mutant.IdleBeforeWatermark,
 }
 
 // mostPrograms is the number of programs within which each must be caught.
