@@ -174,7 +174,7 @@ type Source struct {
 	Meets bool
 	// LoadFirst is set if the records that the topic has at the first start come before all others.
 	LoadFirst bool
-	// Timed is set if an operator depends on its watermark, in this sub-topology or a later one.
+	// Timed is set if an operator depends on its watermark or on the turns of its records, in this sub-topology or a later one.
 	Timed bool
 	// Ordered is set if the task merges it with its other ordered sources, and waits for it.
 	Ordered bool

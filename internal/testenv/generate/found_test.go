@@ -211,3 +211,18 @@ func TestOrderCrossesAppsAtTheBeginningOfTime(t *testing.T) {
 		Input: []model.Event{{Key: "e", Value: "v4"}},
 	})
 }
+
+// Last needs no watermark, but it decides a tie by the turns of its records. These must be the ones that the first app has handed over.
+func TestLastInASecondAppKeepsTheOrderOfTies(t *testing.T) {
+	check(t, Case{
+		Partitions: 3,
+		Program: model.Program{
+			0: {Op: "From", Salt: 994},
+			1: {Op: "Cut", In: []int{0}},
+			2: {Op: "GroupBy", In: []int{1}, Salt: 74},
+			3: {Op: "Aggregate", In: []int{2}, Salt: 148, Fold: "Last"},
+			4: {Op: "To", In: []int{3}, Salt: 830},
+		},
+		Input: []model.Event{{Partition: 2, Key: "ab", Value: "v79", Time: 1487}},
+	})
+}
