@@ -15,6 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/topology/sink"
+	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
 // All processes of an app that was reset begin with empty state, also those that were offline
@@ -143,5 +145,31 @@ func TestForgottenOffsetsEndTheApp(t *testing.T) {
 	// An offset of the task without state would hide the loss from other processes, and from the next start.
 	if committed, err := c.client.CommittedOffsets(t.Context(), c.prefix+"app", nil); err != nil || len(committed) > 0 {
 		t.Errorf("the app has committed %v, %v", committed, err)
+	}
+}
+
+// A reset deletes the plan and the waiting records, from which it has learned that an input must be read from its start. It is
+// repeated after each of its steps, also after the last one.
+func TestRepeatedResetStillReadsWhatFedTheState(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	counted, stored, target := c.topic("counted", 1), c.topic("stored", 1), &sinktest.Target[string, string]{
+		Fail: func(sink.Batch[string, string]) error { return errors.New("the database is down") },
+	}
+	c.produce(counted, keyed(0, 3)...)
+	c.produce(stored, keyed(0, 3)...)
+	app := c.start(planOf(t, func(from func(string) texts) {
+		from(counted).GroupByKey().Count("count")
+		from(stored).ToSink("database", target)
+	}), nil)
+	c.awaitOffset(counted, 3)
+	c.awaitOffset(stored, 3)
+	app.stopped()
+	options := admin.ResetOptions{Offset: 2}
+	for steps := 1; steps <= 6; steps++ {
+		interruptReset(t, c.appConfig(), options, steps)
+	}
+	if a, b := c.committedOffset(counted), c.committedOffset(stored); a != 0 || b != 0 {
+		t.Errorf("the app continues at the offsets %d and %d, want 0", a, b)
 	}
 }

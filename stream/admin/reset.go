@@ -129,7 +129,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 			return fmt.Errorf("topic %q cannot be read partially, because it is not an input of the app: check its name", name)
 		}
 	}
-	state, err := r.findState(ctx)
+	state, err := r.findState(ctx, committed)
 	if err != nil {
 		return err
 	}
@@ -163,9 +163,20 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 }
 
 // findState returns the operators whose state each input feeds. It also reports the topics of sinks in which records wait.
-func (r *reset) findState(ctx context.Context) (map[string][]string, error) {
+//
+// A reset deletes what this is found out from. So it leaves the answer for a repetition: in the plan until that is deleted, and in the offsets.
+func (r *reset) findState(ctx context.Context, committed map[client.Partition]client.Offset) (map[string][]string, error) {
 	if r.manifest == nil {
-		return nil, nil
+		state := map[string][]string{}
+		for p, o := range committed {
+			if plan.ParseCommitMetadata(o.Metadata).FedState {
+				state[p.Topic] = []string{"the operators that the last reset has emptied"}
+			}
+		}
+		return state, nil
+	}
+	if r.manifest.Resetting {
+		return r.manifest.ResetFeeds, nil
 	}
 	places := r.manifest.Places()
 	sinks := map[string]bool{}
@@ -181,7 +192,22 @@ func (r *reset) findState(ctx context.Context) (map[string][]string, error) {
 			r.report.Unwritten = append(r.report.Unwritten, p.Topic)
 		}
 	}
-	return r.manifest.StateByInput(waiting), err
+	r.manifest.ResetFeeds = r.manifest.StateByInput(waiting)
+	return r.manifest.ResetFeeds, err
+}
+
+// commit commits the new offsets.
+func (r *reset) commit(ctx context.Context) error {
+	for _, in := range r.report.Inputs {
+		p := client.Partition{Topic: in.Topic, Partition: in.Partition}
+		if o := r.offsets[p]; len(in.Feeds) > 0 {
+			metadata := plan.ParseCommitMetadata(o.Metadata)
+			metadata.FedState = true
+			o.Metadata = metadata.String()
+			r.offsets[p] = o
+		}
+	}
+	return r.client.CommitOffsets(ctx, r.cfg.AppID, r.offsets)
 }
 
 // checkStopped returns an error if an app has members.
@@ -260,7 +286,7 @@ func (r *reset) run(ctx context.Context) error {
 // steps returns the steps of a reset. Offsets and state cannot change together, so the first step marks the plan, which
 // prevents a start of the app, and the last one deletes it. After an interruption, all steps can run again.
 func (r *reset) steps() []func(context.Context) error {
-	commit := func(ctx context.Context) error { return r.client.CommitOffsets(ctx, r.cfg.AppID, r.offsets) }
+	commit := r.commit
 	if r.manifest == nil { // there is no state, and all offsets are replaced
 		return []func(context.Context) error{commit, func(ctx context.Context) error { return r.delete(ctx, r.report.Deleted...) }}
 	}
@@ -293,7 +319,9 @@ func (r *reset) steps() []func(context.Context) error {
 
 // setResetting records in the plan whether a reset is in progress.
 func (r *reset) setResetting(ctx context.Context, resetting bool) error {
-	r.manifest.Resetting = resetting
+	if r.manifest.Resetting = resetting; !resetting {
+		r.manifest.ResetFeeds = nil
+	}
 	r.manifest.Format = plan.ManifestFormat
 	encoded, err := r.manifest.Encode()
 	if err != nil {

@@ -25,6 +25,8 @@ type CommitMetadata struct {
 	// Calling is the wall time since which the oldest record before the offset waits for an asynchronous
 	// call, or since which the task has worked off timers that are due. It is 0 if neither is the case.
 	Calling int64
+	// FedState is set by a reset for an input that it does not skip, because the deleted state came from it. The first commit removes it.
+	FedState bool
 	// Marks are those of [Context.Marks].
 	Marks Marks
 	// Reached is the watermark of the partition of a source with [Source.Follows], or 0.
@@ -57,6 +59,7 @@ const (
 	metadataPrefix  = "leat2:"
 	lagField        = ":lag="
 	tieField        = ":tie="
+	fedStateField   = ":fed-state"
 	callingField    = ":calling="
 	marksField      = ":marks="
 	reachedField    = ":reached="
@@ -86,6 +89,9 @@ func (n CommitMetadata) String() string {
 	}
 	if n.TiePath != "" {
 		text += "." + base64.RawURLEncoding.EncodeToString([]byte(n.TiePath))
+	}
+	if n.FedState {
+		text += fedStateField
 	}
 	if n.Calling != 0 {
 		text += callingField + strconv.FormatInt(n.Calling, 10)
@@ -152,6 +158,7 @@ func ParseCommitMetadata(s string) CommitMetadata {
 	n.Marks = Marks(marks)
 	s, calling, _ := strings.Cut(s[len(metadataPrefix):], callingField)
 	n.Calling, _ = strconv.ParseInt(calling, 10, 64)
+	s, n.FedState = strings.CutSuffix(s, fedStateField)
 	s, tie, _ := strings.Cut(s, tieField)
 	tie, encodedPath, _ := strings.Cut(tie, ".")
 	path, _ := base64.RawURLEncoding.DecodeString(encodedPath)

@@ -54,6 +54,8 @@ type Manifest struct {
 	// Resetting is set while the app is being reset. Parts of its state may be deleted already, so the
 	// app must not start.
 	Resetting bool `json:"resetting,omitempty"`
+	// ResetFeeds is the result of [Manifest.StateByInput] at the beginning of that reset, which then deletes the evidence.
+	ResetFeeds map[string][]string `json:"reset_feeds,omitempty"`
 	// Rescaling is the number of partitions of a rescale that is not complete, or 0. The app must not start then either.
 	Rescaling int32 `json:"rescaling,omitempty"`
 }
