@@ -220,6 +220,13 @@ func (o *output) comesFromEntity() bool {
 	return slices.ContainsFunc(upstream(o.writers...), func(n *node) bool { return n.spec.Kind == state.Events })
 }
 
+// mixesKeys reports whether records with the same key can reach the output on different ways.
+func (o *output) mixesKeys() bool {
+	return len(o.writers) > 1 || slices.ContainsFunc(upstream(o.writers...), func(n *node) bool {
+		return n.ChangesKey() || len(n.flows) > 1 || n.input != nil && n.input.Partitioner != plan.KafkaHash
+	})
+}
+
 // doubts returns the reasons why the results of the same program can differ for an output.
 func (o *output) doubts() (doubts []string) {
 	add := func(format string, arguments ...any) { doubts = append(doubts, fmt.Sprintf(format, arguments...)) }
@@ -229,6 +236,9 @@ func (o *output) doubts() (doubts []string) {
 			n = n.flows[0]
 		}
 		direct = append(direct, n)
+	}
+	if o.table && !all(o.writers, func(n *node) bool { return n.hasRows(o.codec.Windowed) }) && o.mixesKeys() {
+		add("the topic is compacted, so only the last record of a key counts, but the records of a key come from several places in no fixed order")
 	}
 	for _, n := range upstream(o.writers...) {
 		switch in := n.input; {

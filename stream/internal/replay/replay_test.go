@@ -13,6 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state/memory"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 func must(t *testing.T, err error) {
@@ -152,6 +154,21 @@ func TestOnlyResultsOfTimersWaitForTheWatermark(t *testing.T) {
 		n.stores, n.Past, n.Time = []*node{{}}, prop.AllPast, time
 		if s := n.widen(span{first: 7, last: 7}); s.first != earliest || s.closes != closes {
 			t.Errorf("with time %q the span is %+v, want it to close at %d", time, s, closes)
+		}
+	}
+}
+
+// Two tasks write the same new key to a compacted topic. Which of them is the last depends on timing.
+func TestLastRecordOfANewKeyIsInDoubt(t *testing.T) {
+	top := topology.New()
+	in := top.From(topology.NewTopic("in", serde.String, serde.String))
+	in.To(topology.NewTopic("same-keys", serde.String, serde.String, topology.Compacted()))
+	in.SelectKey(strings.ToUpper).To(topology.NewTopic("new-keys", serde.String, serde.String, topology.Compacted()))
+	built, err := top.Build()
+	must(t, err)
+	for _, o := range newGraph(plan.Open(built), "app").outputs {
+		if doubts := o.doubts(); (len(doubts) > 0) != (o.name == "new-keys") {
+			t.Errorf("the doubts about %s are %q", o.name, doubts)
 		}
 	}
 }
