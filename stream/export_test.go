@@ -2,14 +2,10 @@ package stream
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 )
-
-// errKilled ends an App that a test has killed.
-var errKilled = errors.New("killed by the test")
 
 // SetWatchInterval sets the time between two checks of the topics. Call it before Run.
 func (a *App) SetWatchInterval(d time.Duration) { a.watchInterval = d }
@@ -28,22 +24,8 @@ func Tune(cfg *Config) *tuning {
 // Failpoint calls at at each step of each commit. Before Run.
 func (a *App) Failpoint(at func(step string)) { a.failpoint = at }
 
-// Kill ends the App as kill -9 would: without a commit, and without a word to
-// the group. cut is called in between and must cut its connections.
-func (a *App) Kill(cut func()) {
-	p := a.process.Load() // nil while it connects
-	if p != nil {
-		for _, r := range p.runners {
-			r.Kill()
-		}
-	}
-	cut()
-	a.RefusePeers()
-	a.monitor.Fail(errKilled)
-	if p != nil {
-		p.client.Close() // otherwise Run tries for seconds to leave the group
-	}
-}
+// Kill ends the App as kill -9 would, see package testhook.
+func (a *App) Kill(cut func()) { a.kill(cut) }
 
 // RefusePeers closes the liveness port, so that other processes take this one for dead.
 func (a *App) RefusePeers() {

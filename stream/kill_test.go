@@ -25,7 +25,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/badger"
@@ -44,8 +43,6 @@ type victim struct {
 	Dynamic bool // it has no InstanceID, and neither its session nor its transactions time out
 
 	Stops bool // it is stopped there, and not killed: it goes on when it is woken
-
-	Generated *generate.Case // the topology, or nil for copyAndCount
 }
 
 const victimVariable = "LEAT_TEST_VICTIM"
@@ -65,17 +62,6 @@ func copyAndCount(t *testing.T, in, copied, counts string) *topology.Plan {
 	return p
 }
 
-func (v victim) plan(t *testing.T) *topology.Plan {
-	if v.Generated == nil {
-		return copyAndCount(t, v.In, v.Copy, v.Counts)
-	}
-	p, err := v.Generated.Build(v.Prefix).Build()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return p
-}
-
 // TestVictim is a process of the app under test. Tests that kill or suspend processes run the test
 // binary again for it. It ends when its standard input does.
 func TestVictim(t *testing.T) {
@@ -88,9 +74,6 @@ func TestVictim(t *testing.T) {
 		Workers: 2, CommitInterval: 25 * time.Millisecond, CheckpointInterval: 150 * time.Millisecond,
 		SessionTimeout: 6 * time.Second, TransactionTimeout: 5 * time.Second,
 		Logger: zerolog.New(os.Stderr).Level(zerolog.DebugLevel),
-	}
-	if v.Generated != nil {
-		cfg.IdleTimeout = 500 * time.Millisecond // some of its partitions are empty
 	}
 	if v.Dynamic {
 		cfg.InstanceID = ""
@@ -110,7 +93,7 @@ func TestVictim(t *testing.T) {
 		}
 		return disk
 	})
-	app, err := stream.New(v.plan(t), cfg)
+	app, err := stream.New(copyAndCount(t, v.In, v.Copy, v.Counts), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink"
-	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
 // This file and build_tables.go write a program in the DSL.
@@ -98,7 +97,7 @@ func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option),
 ) {
 	switch name := s.topic().Name; {
 	case s.How.Sink:
-		toSink(name, &sinktest.Target[K, V]{}, topology.ValueSerde(value))
+		toSink(name, targetOf(s, key, value), topology.ValueSerde(value))
 	case s.choose(4) == 1:
 		to(topology.NewTopic(name, key, value, topology.Compacted(), topology.Retention(topology.Unlimited)))
 	case s.choose(4) == 1:
@@ -164,6 +163,11 @@ func storeOptions[O any](s *step, more ...any) (list []O) {
 	if s.Fails {
 		more = append(more, s.policy())
 	}
+	for _, m := range s.migrations(2) {
+		if s.Op != model.ToTable { // it can have one already
+			more = append(more, m)
+		}
+	}
 	for _, option := range more {
 		list = append(list, option.(O))
 	}
@@ -177,13 +181,18 @@ func (s *step) repartitionOptions() (list []topology.RepartitionOption) {
 	if s.choose(4) == 1 {
 		list = append(list, topology.KeySerde(serde.String), topology.ValueSerde(serde.String))
 	}
+	for _, m := range s.migrations(2) {
+		list = append(list, m)
+	}
 	return list
 }
 
 func (s *step) build() {
 	switch {
 	case s.Op == model.From:
-		s.stream = s.top.From(s.topic(), s.sourceOptions()...)
+		if s.stream = s.top.From(s.topic(), s.sourceOptions()...); s.Spread {
+			s.stream = s.stream.Repartition(s.name)
+		}
 	case s.Op == model.Global:
 		s.global = s.top.Global(s.topic())
 	case s.Op == model.Side:
@@ -282,12 +291,17 @@ func (s *step) onStream(in *stream) *stream {
 	case model.GroupByKey:
 		s.group = in.GroupByKey()
 	case model.ToTable:
-		opts := storeOptions[topology.TableOption](s)
+		opts, next := storeOptions[topology.TableOption](s), 3
 		switch same := func(v string) string { return v }; s.choose(10) {
 		case 1:
 			opts = append(opts, topology.Migrate(2, same))
 		case 2:
 			opts = append(opts, topology.MigrateFrom(2, serde.String, same))
+		default:
+			next = 2
+		}
+		for _, m := range s.migrations(next) {
+			opts = append(opts, m)
 		}
 		s.rows = in.ToTable(s.name, opts...)
 	case model.ToVersionedTable:

@@ -23,6 +23,9 @@ func (c Case) PartitionsOf(step int) int32 {
 // Events returns the input as it is written. An operator follows only the time of the sources that feed it, so each source that
 // is not quiet gets a last record with the same time.
 func (c Case) Events() []model.Event {
+	if c.events != nil {
+		return c.events
+	}
 	events, end := slices.Clone(c.Input), int64(0)
 	for _, e := range events {
 		end = max(end, e.Time)
@@ -199,6 +202,7 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 			continue
 		}
 		from := shapes[s.In[0]]
+		from.inOrder = from.inOrder && !c.Overtakes
 		var written []model.Record
 		for _, raw := range read(id) {
 			r := model.Record{Key: string(raw.Key), Value: string(raw.Value), Time: raw.Timestamp}

@@ -29,6 +29,7 @@ type Case struct {
 	Pace schedule.Pace
 	// Schedule is the seed of the schedule, or 0 for a calm one.
 	Schedule uint64
+	Life
 
 	// forgotten is a Repartition that Build leaves out, or 0.
 	forgotten int

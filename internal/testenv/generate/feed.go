@@ -1,0 +1,162 @@
+package generate
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// Feed is the input of a case while a producer writes it. Meanwhile its topics can get more partitions or lose records, and the app
+// can skip some. The model gets what the app has really been given.
+//
+// The records come in the order of [Case.Writes], so none is written after its turn.
+type Feed struct {
+	c Case
+	// written has the records in the topics, and rest those to come. The app leaves out the first records of the partitions in skipped.
+	written, rest []model.Event
+	skipped       map[Place]int
+	partitions    map[int]int32
+	// reached is the greatest time of a partition so far, and end that of the records which end the input.
+	reached, end int64
+}
+
+// Place is a partition of the topic of a source.
+type Place struct {
+	Step      int
+	Partition int32
+}
+
+// NewFeed returns the feed of a case from [ForLife].
+func NewFeed(c Case) *Feed {
+	f := &Feed{c: c, rest: c.Events(), partitions: map[int]int32{}, reached: -1}
+	for _, e := range c.Input {
+		f.end = max(f.end, e.Time+c.Tail)
+	}
+	for id, s := range c.Program {
+		if s.Op == model.From {
+			f.partitions[id] = c.PartitionsOf(id)
+		}
+	}
+	f.sort()
+	return f
+}
+
+// events returns the input of the model: first what was written, and then the rest.
+func (f *Feed) events() (events []model.Event) {
+	seen := map[Place]int{}
+	for _, e := range f.written {
+		at := Place{e.Source, e.Partition}
+		if seen[at]++; seen[at] > f.skipped[at] {
+			events = append(events, e)
+		}
+	}
+	return append(events, f.rest...)
+}
+
+func (f *Feed) sort() {
+	turns := model.Turns(f.c.Program, f.events())
+	for i, t := range turns[len(turns)-len(f.rest):] {
+		f.rest[i] = t.Event
+	}
+}
+
+// Into returns a case with the input of the feed.
+func (f *Feed) Into(c Case) Case {
+	c.events = f.events()
+	return c
+}
+
+// Written returns the number of records in the topics, and Left the number of those to come.
+func (f *Feed) Written() int { return len(f.written) }
+func (f *Feed) Left() int    { return len(f.rest) }
+
+// take returns the next records while more accepts them. They then count as written.
+func (f *Feed) take(more func(n int, w Write) bool) []Write {
+	writes := f.Into(f.c).Writes()
+	writes = writes[len(writes)-len(f.rest):]
+	n := 0
+	for ; n < len(writes) && more(n, writes[n]); n++ {
+		f.reached = max(f.reached, writes[n].Reached)
+	}
+	f.written, f.rest = append(f.written, f.rest[:n]...), f.rest[n:]
+	return writes[:n]
+}
+
+// Next returns up to n records to write, and all that must be there before the app starts. It keeps those with the last time.
+func (f *Feed) Next(n int) []Write {
+	return f.take(func(i int, w Write) bool { return w.AtStart || i < n && w.Reached < f.end })
+}
+
+// Ties returns the remaining records with the time of the last one.
+func (f *Feed) Ties() []Write {
+	return f.take(func(_ int, w Write) bool { return w.Reached <= f.reached })
+}
+
+// Rest returns all remaining records.
+func (f *Feed) Rest() []Write { return f.take(func(int, Write) bool { return true }) }
+
+// Partitions returns the number of partitions of a source.
+func (f *Feed) Partitions(step int) int32 { return f.partitions[step] }
+
+// Grow multiplies the partitions of a source. Like the methods below, it needs the result of Ties to be written first.
+func (f *Feed) Grow(step int, to int32) {
+	from := f.partitions[step]
+	f.partitions[step] = to
+	for i := range len(f.rest) {
+		switch e := &f.rest[i]; {
+		case e.Source != step:
+		case strings.HasPrefix(e.Value, "end"):
+			for last := *e; last.Partition+from < to && !f.c.Uneven; {
+				last.Partition += from
+				f.rest = append(f.rest, last)
+			}
+		case e.Key == "" || f.c.Program[step].How.Scattered:
+			e.Partition += from * (int32(i) % (to / from))
+		default:
+			e.Partition = client.PartitionOf([]byte(e.Key), to)
+		}
+	}
+	f.Align(step)
+}
+
+// Skip makes the app read only the last records of some partitions, and the whole of the others.
+func (f *Feed) Skip(last map[Place]int) {
+	before := f.skipped
+	f.skipped = map[Place]int{}
+	for _, e := range f.written {
+		at := Place{e.Source, e.Partition}
+		if _, found := last[at]; found {
+			f.skipped[at]++
+		}
+	}
+	var changed []int
+	for at := range f.skipped {
+		if f.skipped[at] -= last[at]; f.skipped[at] != before[at] {
+			changed = append(changed, at.Step)
+		}
+	}
+	slices.Sort(changed)
+	f.Align(slices.Compact(changed)...)
+}
+
+// Align lets each partition of some sources continue with a record whose time is later than all so far. A partition that is new or has
+// lost records is behind, and a record that is out of order would otherwise get a turn there that has passed.
+func (f *Feed) Align(steps ...int) {
+	var ticks []model.Event
+	for _, id := range steps {
+		s, tick := &f.c.Program[id], model.Event{Source: id, Value: "tick", Time: f.reached + 1}
+		if s.LoadFirst {
+			continue
+		}
+		for s.MovesTime && !s.Accepts(f.c.written(tick).Value) {
+			tick.Value += "."
+		}
+		for tick = f.c.written(tick); tick.Partition < f.partitions[id]; tick.Partition++ {
+			ticks = append(ticks, tick)
+		}
+	}
+	f.rest = append(ticks, f.rest...)
+	f.sort()
+}

@@ -1,0 +1,196 @@
+package generate
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/sink/sinktest"
+)
+
+// This file and feed.go have what an app needs that lives longer than one run, see stream/internal/lives.
+
+// Life has the parts of a [Case] that only such an app has. None of them changes the results of the model.
+type Life struct {
+	// Sinks keeps the targets of the sinks from one build to the next. Without it, each build has new ones.
+	Sinks Sinks
+	// Migrations is the number of migrations of each store and repartition whose values are strings.
+	Migrations int
+	// Spread puts a Repartition behind each source.
+	Spread bool
+	// Overtakes is set if the records of a key are in two partitions of an input, so that a stream can have them in another order.
+	Overtakes bool
+
+	// events replaces the result of Case.Events.
+	events []model.Event
+}
+
+// Needs is a set of things that the steps of a life need of its case.
+type Needs uint8
+
+const (
+	// Growth asks for topics that all have the same small number of partitions, and that can get a Repartition.
+	Growth Needs = 1 << iota
+	// Grace asks for a result of [Case.OtherGraces].
+	Grace
+)
+
+// ForLife is [ForCluster] for an app with sinks. Most such cases have state.
+func ForLife(seed uint64, needs Needs) Case {
+	adapt := func(c Case) Case {
+		c.Program, c.Partitions, c.Sinks = slices.Clone(c.Program), min(c.Partitions, 3), Sinks{}
+		if needs&Growth != 0 {
+			c.Partitions = min(c.Partitions, 2)
+		}
+		for id := range c.Program {
+			s := &c.Program[id]
+			s.How.Sink = s.Op == model.To && s.Salt%3 == 0
+			s.Jump = 0 // it would hold back the records of Feed.Align
+			if needs&Growth != 0 {
+				s.How.Partitions = min(s.How.Partitions, 1)
+			}
+		}
+		return c
+	}
+	return adapt(ForCluster(seed, func(c Case) bool {
+		c = adapt(c)
+		switch {
+		case len(c.Input) < 15,
+			needs&Growth != 0 && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.LoadFirst }),
+			needs&Grace != 0 && c.OtherGraces() == nil:
+			return false
+		}
+		built, err := c.Build("").Build()
+		hasState := func(sub plan.SubTopology) bool { return len(sub.Stores) > 0 }
+		return err == nil && (seed%10 == 0 || slices.ContainsFunc(plan.Open(built).SubTopologies, hasState))
+	}))
+}
+
+// OtherGraces returns the programs in which one step has another grace, and which have the same results. The model has no deploys, but
+// it then also describes a run that changes from one of them to the other.
+func (c Case) OtherGraces() (programs []model.Program) {
+	emitted := model.Run(c.Program, c.Events())
+	for id, s := range c.Program {
+		if s.Windows.Kind == "" && s.Op != model.JoinStreams || c.turnsMatterBehind(id) {
+			continue
+		}
+		for _, grace := range []int64{0, s.Grace / 2, s.Grace + 3, 2*s.Grace + 20} {
+			p := slices.Clone(c.Program)
+			if p[id].Grace = grace; grace != s.Grace && reflect.DeepEqual(model.Run(p, c.Events()), emitted) {
+				programs = append(programs, p)
+			}
+		}
+	}
+	return programs
+}
+
+// turnsMatterBehind reports whether a later step can notice when a step emits its results.
+func (c Case) turnsMatterBehind(first int) bool {
+	behind := map[int]bool{first: true}
+	for id, s := range c.Program {
+		if !slices.ContainsFunc(s.In, func(in int) bool { return behind[in] }) {
+			continue
+		}
+		behind[id] = true
+		if len(s.In) > 1 || s.TTL > 0 || s.Op == model.Process || s.Span > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// Listing returns the program and its input for people, with the options of [Life].
+func (c Case) Listing() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "the program, with %d partitions and %d migrations, spread: %t\n", c.Partitions, c.Migrations, c.Spread)
+	for id, s := range c.Program {
+		fmt.Fprintf(&b, "\t%d: %s\n", id, literal(reflect.ValueOf(s)))
+	}
+	b.WriteString("its input:\n")
+	for _, t := range model.Turns(c.Program, c.Events()) {
+		fmt.Fprintf(&b, "\tturn %d: %s-%d %q %q at %d\n", t.At, c.Topic(t.Source), t.Partition, t.Key, t.Value, t.Time)
+	}
+	return b.String()
+}
+
+// Sinks has the targets of the sinks by their steps.
+type Sinks map[int]interface{ Records() ([]plan.Record, error) }
+
+// target is the target of a sink, with the serdes that turn its records into those of a topic.
+type target[K, V any] struct {
+	*sinktest.Target[K, V]
+	key   topology.Serde[K]
+	value topology.Serde[V]
+}
+
+func (t *target[K, V]) Records() (records []plan.Record, err error) {
+	for _, r := range t.Target.Records() {
+		raw := plan.Record{Timestamp: r.Time.UnixMilli()}
+		if raw.Key, err = t.key.Append(nil, r.Key); err == nil && !r.Null {
+			raw.Value, err = t.value.Append(nil, r.Value)
+		}
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, raw)
+	}
+	return records, nil
+}
+
+func targetOf[K, V any](s *step, key topology.Serde[K], value topology.Serde[V]) *sinktest.Target[K, V] {
+	if windowed, ok := keysOf(s.shapes[s.id].windows, true).(topology.Serde[K]); ok {
+		key = windowed
+	}
+	t, found := s.Sinks[s.id].(*target[K, V])
+	if !found {
+		t = &target[K, V]{&sinktest.Target[K, V]{}, key, value}
+	}
+	if s.Sinks != nil {
+		s.Sinks[s.id] = t
+	}
+	return t.Target
+}
+
+// migrations returns the options for [Life.Migrations], from a version on. They keep each value, so only its tag changes.
+func (s *step) migrations(first int) (list []topology.SerdeOption) {
+	switch s.Op {
+	case model.Distinct, model.Regroup, model.Top, model.TopBy, model.JoinForeign:
+		return nil
+	case model.Aggregate:
+		if s.inPlace || s.Fold != model.Reduce && s.Fold != model.Chain && s.Fold != model.Total {
+			return nil
+		}
+	}
+	for i := range s.Migrations {
+		list = append(list, topology.Migrate(first+i, func(v string) string { return v }))
+	}
+	return list
+}
+
+// CompareSoFar is [Case.Compare] for a run that has not finished. It returns an error if a stream has a record that the model lacks, or
+// has it too often. The intermediate updates of tables are not defined.
+func (c Case) CompareSoFar(read func(step int) []plan.Record) error {
+	emitted, shapes := model.Run(c.Program, c.Events()), shapes(c.Program)
+	for id, s := range c.Program {
+		if s.Op != model.To || shapes[s.In[0]].kind != aStream {
+			continue
+		}
+		left := map[model.Record]int{}
+		for _, r := range emitted[id] {
+			left[r]++
+		}
+		all := maps.Clone(left)
+		for _, raw := range read(id) {
+			r := model.Record{Key: string(raw.Key), Value: string(raw.Value), Time: raw.Timestamp}
+			if left[r]--; left[r] < 0 {
+				return fmt.Errorf("step %d, key %q: the model has %s %d times, and the engine more often", id, r.Key, list([]model.Record{r}), all[r])
+			}
+		}
+	}
+	return nil
+}

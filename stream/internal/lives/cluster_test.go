@@ -1,0 +1,191 @@
+package lives
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/generate"
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// cluster is where the app runs now.
+type cluster struct {
+	address string
+	client  *client.Client
+	// broker is nil for Apache Kafka, which all lives share.
+	broker *brokertest.Broker
+}
+
+// hostile has defaults that would break an app if they applied to its internal topics.
+var hostile = []brokertest.Option{
+	brokertest.Set("log.message.timestamp.type", "LogAppendTime"), brokertest.Set("log.retention.ms", "100"),
+	brokertest.Set("log.retention.bytes", "1024"), brokertest.Set("log.roll.ms", "100"), brokertest.Set("log.retention.check.interval.ms", "500"),
+	brokertest.Set("auto.create.topics.enable", "false"),
+}
+
+// keepsAll has the settings of the topics of the user.
+var keepsAll = map[string]string{"message.timestamp.type": "CreateTime", "retention.ms": "-1", "retention.bytes": "-1", "segment.ms": "604800000"}
+
+// newCluster starts a broker, unless kafka has an address.
+func (l *life) newCluster(kafka string, options ...brokertest.Option) cluster {
+	c := cluster{address: kafka}
+	if kafka == "" {
+		c.broker = brokertest.Start(l.t, append(options, hostile...)...)
+		c.address = c.broker.Addr()
+	}
+	var err error
+	c.client, err = client.New(client.Config{Bootstrap: []string{c.address}})
+	l.must(err)
+	c.client.ExpectTopics()
+	l.t.Cleanup(c.client.Close)
+	return c
+}
+
+func (l *life) topic(step int) string { return l.prefix + l.whole.Topic(step) }
+
+func (l *life) createTopics() {
+	var topics []client.NewTopic
+	for id, s := range l.whole.Program {
+		if s.Op == model.From || s.Op == model.Global || s.Op == model.To && !s.How.Sink || s.Fails {
+			topics = append(topics, client.NewTopic{Name: l.topic(id), Partitions: l.whole.PartitionsOf(id), Replication: -1, Config: keepsAll})
+		}
+	}
+	l.must(l.client.CreateTopics(l.t.Context(), topics...))
+}
+
+// produce writes each record after the one before it is acknowledged. The pauses spread the records over several commits.
+func (l *life) produce(writes []generate.Write) {
+	if len(writes) == 0 {
+		return
+	}
+	l.say("%d records are written, up to the time %d", len(writes), writes[len(writes)-1].Reached)
+	producer, err := l.client.NewProducer(l.t.Context(), client.ProducerConfig{})
+	l.must(err)
+	defer producer.Close()
+	for i, w := range writes {
+		to, err := producer.Topic(l.t.Context(), l.topic(w.Step))
+		l.must(err)
+		l.must(to.Append(w.Partition, w.Timestamp, w.Key, w.Value, nil))
+		l.must(producer.Flush(l.t.Context()))
+		if len(l.processes) > 0 && i%3 == 0 {
+			time.Sleep(5 * time.Millisecond)
+		}
+	}
+}
+
+// ends returns the ends of the partitions of some topics, or of all topics of the life.
+func (l *life) ends(names ...string) map[client.Partition]int64 {
+	topics, err := l.client.Topics(l.t.Context(), names...)
+	l.must(err)
+	var partitions []client.Partition
+	for name, t := range topics {
+		if strings.HasPrefix(name, l.prefix) {
+			partitions = append(partitions, t.All()...)
+		}
+	}
+	ends, err := l.client.ListOffsets(l.t.Context(), partitions, client.LatestOffset, false)
+	l.must(err)
+	return ends
+}
+
+// read returns the committed records of a topic from some offsets on.
+func (l *life) read(topic string, from map[client.Partition]int64) (records []plan.Record) {
+	partitions, err := l.client.Partitions(l.t.Context(), topic)
+	l.must(err)
+	ends, err := l.client.ListOffsets(l.t.Context(), partitions, client.LatestOffset, true)
+	l.must(err)
+	for _, p := range partitions {
+		l.must(l.client.ReadRange(l.t.Context(), p, from[p], ends[p], true, func(r *plan.Record) error {
+			records = append(records, plan.Record{Key: slices.Clone(r.Key), Value: slices.Clone(r.Value), Timestamp: r.Timestamp})
+			return nil
+		}))
+	}
+	return records
+}
+
+func (l *life) committed() map[client.Partition]client.Offset {
+	committed, err := l.client.CommittedSoFar(l.t.Context(), l.app, nil)
+	l.must(err)
+	return committed
+}
+
+// hasCommitted reports whether a task has committed since the first start or the last reset.
+func (l *life) hasCommitted() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(l.committed())), func(o client.Offset) bool {
+		return plan.ParseCommitMetadata(o.Metadata).Commits > 0
+	})
+}
+
+// recordedPlan returns the plan that the app ran last, or "".
+func (l *life) recordedPlan() string {
+	if _, exists := l.ends()[client.Partition{Topic: plan.ManifestTopicName(l.app)}]; !exists {
+		return ""
+	}
+	plans, _, err := plantopic.Values(l.t.Context(), l.client, l.app, l.app, 0)
+	if l.must(err); len(plans) == 0 {
+		return ""
+	}
+	return string(plans[len(plans)-1])
+}
+
+// expire does at once what the cluster would do after some seconds: it ends the sessions and the transactions of killed processes. No
+// process may run.
+func (l *life) expire() {
+	ctx := l.t.Context()
+	l.await("the cluster has no member and no transaction of the app", func() bool {
+		done := true
+		if group, err := l.client.DescribeGroup(ctx, l.app); err == nil {
+			done = group.State != "PreparingRebalance" // it waits for a process that was killed while it joined
+			for _, m := range group.Members {
+				_, err := l.client.RemoveMember(ctx, l.app, m.ID, "its session has ended")
+				l.must(err)
+				done = false
+			}
+		}
+		open, err := l.client.Admin().ListTransactions(ctx, nil, []string{"Ongoing", "PrepareCommit", "PrepareAbort"})
+		l.must(err)
+		for id, txn := range open {
+			if strings.HasPrefix(id, l.prefix) {
+				if done = false; txn.State == "Ongoing" {
+					l.must(l.client.Fence(ctx, id, timeout))
+				}
+			}
+		}
+		return done
+	})
+}
+
+// unchanged returns a function which checks that the topics, their records and the offsets of the stopped app are still as now.
+func (l *life) unchanged() (check func()) {
+	describe := func() map[string]string {
+		all := map[string]string{}
+		for p, end := range l.ends() {
+			if p.Topic != plan.ProgressTopic(l.app) { // it has only hints, which a killed process may still have under way
+				all["the end of "+p.String()] = fmt.Sprint(end)
+			}
+		}
+		for p, o := range l.committed() {
+			all["the offset in "+p.String()] = fmt.Sprint(o.Offset, " ", o.Metadata)
+		}
+		return all
+	}
+	l.expire()
+	before := describe()
+	return func() {
+		l.t.Helper()
+		l.expire()
+		after := describe()
+		for _, what := range slices.Concat(slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(after))) {
+			if before[what] != after[what] {
+				l.t.Fatalf("nothing should have changed, but %s was %q and is %q", what, before[what], after[what])
+			}
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package lives
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"text/tabwriter"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/internal/testenv/thirdparty"
+)
+
+func TestMain(m *testing.M) {
+	await.Together()
+	m.Run()
+}
+
+// LEAT_TEST_LIVES is the number of lives, LEAT_SEED the seed of the first one, and LEAT_TEST_STEPS limits the steps to a list of names.
+func TestLives(t *testing.T) { runLives(t, slow.Size(4, 24), "") }
+
+func TestLivesOnKafka(t *testing.T) {
+	address := brokertest.FreeAddress(t)
+	thirdparty.StartKafka(t, address, brokertest.FreeAddress(t), "group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false")
+	runLives(t, 30, address)
+}
+
+func number(t *testing.T, variable string, standard int) uint64 {
+	n, err := strconv.ParseUint(cmp.Or(os.Getenv(variable), strconv.Itoa(standard)), 10, 64)
+	if err != nil {
+		t.Fatalf("%s: %v", variable, err)
+	}
+	return n
+}
+
+// runLives runs lives on a cluster, or each on a broker of its own if kafka is "".
+func runLives(t *testing.T, lives int, kafka string) {
+	allowed, counts := steps, &counts{of: map[string]*count{}}
+	if names := os.Getenv("LEAT_TEST_STEPS"); names != "" {
+		allowed = nil
+		for name := range strings.SplitSeq(names, ",") {
+			i := slices.IndexFunc(steps, func(s step) bool { return s.name == name })
+			if i < 0 {
+				t.Fatalf("LEAT_TEST_STEPS: there is no step %q", name)
+			}
+			allowed = append(allowed, steps[i])
+		}
+	}
+	t.Cleanup(func() { t.Logf("the steps of these lives:\n%v", counts) })
+	first := number(t, "LEAT_SEED", 0)
+	for i := range number(t, "LEAT_TEST_LIVES", lives) {
+		seed := first + i
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			// The seed also names one step directly, so that a few consecutive lives have all of them.
+			random, chosen := rand.New(rand.NewPCG(seed, 2)), []step{allowed[seed%uint64(len(allowed))]}
+			for range 1 + random.IntN(4) {
+				chosen = slices.Insert(chosen, random.IntN(len(chosen)+1), allowed[random.IntN(len(allowed))])
+			}
+			l := newLife(t, seed, kafka, chosen)
+			l.begin()
+			for n, s := range chosen {
+				// Timing decides how many numbers a step draws. That must not change the next one.
+				l.Rand, l.step = rand.New(rand.NewPCG(seed, uint64(10+n))), count{}
+				l.say("== %s", s.name)
+				l.write()
+				s.run(l)
+				counts.add(s.name, l.step)
+			}
+			l.end()
+		})
+	}
+}
+
+// count says how often a step was chosen, and in how many of these cases something happened to it.
+type count struct{ chosen, leftOut, killed, refused int }
+
+type counts struct {
+	mu sync.Mutex
+	of map[string]*count
+}
+
+func (c *counts) add(name string, one count) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	sum := cmp.Or(c.of[name], &count{})
+	c.of[name] = &count{sum.chosen + 1, sum.leftOut + one.leftOut, sum.killed + min(1, one.killed), sum.refused + min(1, one.refused)}
+}
+
+func (c *counts) String() string {
+	var b strings.Builder
+	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "STEP\tRAN\tWITH A KILL\tREFUSED\tDID NOT APPLY")
+	for _, s := range steps {
+		if n := c.of[s.name]; n != nil {
+			fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\n", s.name, n.chosen-n.leftOut, n.killed, n.refused, n.leftOut)
+		}
+	}
+	_ = table.Flush() // it writes to memory
+	return b.String()
+}

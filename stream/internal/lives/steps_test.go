@@ -1,0 +1,337 @@
+package lives
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/generate"
+	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/replay"
+)
+
+// step is something that happens to an app. It finds the app running, and leaves it so. It need not kill anything or write input, because
+// the methods that start and stop processes and run commands do that.
+type step struct {
+	name  string
+	run   func(*life)
+	needs generate.Needs
+}
+
+var steps = []step{
+	{name: "restart", run: restart},
+	{name: "restart-without-state", run: restartWithoutState},
+	{name: "more-or-fewer-processes", run: moreOrFewerProcesses},
+	{name: "rolling-deploy", run: func(l *life) { l.must(l.roll(l.program)) }},
+	{name: "migration", run: migrate},
+	{name: "rescale", run: rescale, needs: generate.Growth},
+	{name: "added-partitions", run: addPartitions, needs: generate.Growth},
+	{name: "reset", run: reset},
+	{name: "replay", run: replayAndDiff},
+}
+
+func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }
+
+func restart(l *life) {
+	l.stopAll()
+	if slices.Contains(l.dirs, "") { // otherwise a process finds its former session and transactions by itself
+		l.expire()
+	}
+	for _, dir := range l.dirs {
+		l.start(dir)
+	}
+}
+
+func restartWithoutState(l *life) {
+	l.stopAll()
+	for i := range l.dirs {
+		l.dirs[i] = l.newDir()
+	}
+	l.startAll()
+}
+
+func moreOrFewerProcesses(l *life) {
+	if n := len(l.processes); n == 1 || n == 2 && l.oneIn(2) {
+		l.start(l.newDir())
+	} else {
+		l.stop(l.processes[l.IntN(n)])
+	}
+}
+
+// roll replaces one process after the other. The error is the refusal of the first new one.
+func (l *life) roll(next generate.Case) error {
+	for i, old := range slices.Clone(l.processes) {
+		before := l.recordedPlan()
+		if _, err := l.tryStart(next, l.newDir()); err != nil && i == 0 {
+			if l.refused(err); l.recordedPlan() != before {
+				l.t.Fatal("a process that was refused has changed the plan")
+			}
+			return err
+		} else if err != nil {
+			l.t.Fatal(err)
+		}
+		l.write()
+		l.stop(old)
+	}
+	l.program = next
+	l.await("the new processes run", func() bool {
+		return !slices.ContainsFunc(l.processes, func(p *process) bool { return p.State() != stream.Running })
+	})
+	return nil
+}
+
+// deploy replaces the program in a rolling deploy or after a stop. If that is refused, the former program continues.
+func (l *life) deploy(next generate.Case) (err error) {
+	if l.oneIn(2) {
+		if err = l.roll(next); !says(err, "--drain") {
+			return err
+		}
+	}
+	l.stopAll()
+	if err = l.tryStartAll(next); err != nil {
+		l.startAll()
+	}
+	return err
+}
+
+func migrate(l *life) {
+	next := l.program
+	next.Migrations++
+	l.must(l.deploy(next))
+}
+
+// mostPartitions keeps a life cheap.
+const mostPartitions = 8
+
+// morePartitions returns a multiple of the present number. If there is none, it leaves the step out and returns 0.
+func (l *life) morePartitions() int32 {
+	for factor := 2 + l.Int32N(3)/2; factor >= 2; factor-- {
+		if factor*l.partitions <= mostPartitions {
+			return factor * l.partitions
+		}
+	}
+	l.leaveOut("the app has enough partitions")
+	return 0
+}
+
+// followInputs makes the producer use the partitions that the inputs have now. It must have written the result of Feed.Ties before.
+func (l *life) followInputs() {
+	topics, err := l.client.Topics(l.t.Context(), l.inputs()...)
+	l.must(err)
+	for _, id := range l.sources() {
+		if n := int32(len(topics[l.topic(id)].Partitions)); n > l.feed.Partitions(id) {
+			l.say("topic %s has %d partitions now", l.topic(id), n)
+			l.feed.Grow(id, n)
+		}
+	}
+}
+
+// tryRescale rescales the stopped app, and follows the advice for dead letters.
+func (l *life) tryRescale(next generate.Case, options admin.RescaleOptions) error {
+	unchanged := l.unchanged()
+	var report *admin.RescaleReport
+	err := l.command(fmt.Sprintf("rescale %+v", options), 40, nil, func(ctx context.Context, cfg stream.Config) (err error) {
+		report, err = admin.Rescale(ctx, l.build(next), cfg, options)
+		return err
+	})
+	if err == nil {
+		l.say("rescaled: %+v", *report)
+		l.program, l.partitions = next, options.Partitions
+		return nil
+	}
+	l.refused(err)
+	if unchanged(); !says(err, "nothing was changed") && !errors.Is(err, stream.ErrNoApp) {
+		l.t.Fatal(err)
+	}
+	if !says(err, "redrive or discard them") {
+		return err
+	}
+	for id, s := range l.program.Program {
+		if s.Fails {
+			_, err := admin.Redrive(l.t.Context(), l.config("discard", newLine(0)), l.topic(id), admin.RedriveOptions{Discard: true})
+			l.must(err)
+		}
+	}
+	if err = l.tryRescale(next, options); says(err, "redrive or discard them") {
+		l.t.Fatal(err)
+	}
+	return err
+}
+
+func rescale(l *life) {
+	to := l.morePartitions()
+	if to == 0 {
+		return
+	}
+	l.stopAll()
+	l.produce(l.feed.Ties())
+	next, options := l.program, admin.RescaleOptions{Partitions: to, AddToInputs: !l.oneIn(4)}
+	if options.AddToInputs {
+		next.Partitions = options.Partitions // for the repartitions with the option Partitions
+	}
+	if l.tryRescale(next, options) == nil {
+		l.followInputs()
+		l.write()
+	}
+	l.startAll()
+}
+
+// addPartitions adds partitions to all inputs, while the app runs or is stopped.
+func addPartitions(l *life) {
+	to := l.morePartitions()
+	if to == 0 {
+		return
+	}
+	running := l.oneIn(2)
+	if !running {
+		l.stopAll()
+	}
+	l.produce(l.feed.Ties())
+	l.must(l.client.AddPartitions(l.t.Context(), int(to), l.inputs()...))
+	l.await("the cluster has the partitions", func() bool { return len(l.ends(l.inputs()...)) == int(to)*len(l.inputs()) })
+	l.partitions = to
+	l.followInputs()
+	if running && l.awaitDiscovery() {
+		l.program.Overtakes = true
+		return
+	}
+	l.write()
+	err := l.tryStartAll(l.program)
+	if err == nil {
+		l.program.Overtakes = true
+		return
+	}
+	next := l.program
+	next.Partitions = to
+	if l.tryRescale(next, admin.RescaleOptions{Partitions: to}) == nil {
+		l.startAll()
+		return
+	}
+	l.say("the sources get a Repartition")
+	if l.program.Spread, l.program.Overtakes = true, true; l.tryStartAll(l.program) != nil {
+		l.startOver(0) // the compiler had put repartitions of its own there
+	}
+}
+
+// awaitDiscovery waits until the running app reads all partitions of its inputs, or else has stopped for them.
+func (l *life) awaitDiscovery() (continues bool) {
+	processes, partitions := l.processes, l.ends(l.inputs()...)
+	l.processes = nil // they may end
+	l.await("the app has found the partitions", func() bool {
+		committed := l.committed()
+		for p := range partitions {
+			if _, found := committed[p]; !found {
+				return !slices.ContainsFunc(processes, func(p *process) bool { return !p.ended() })
+			}
+		}
+		l.processes = processes
+		return true
+	})
+	if l.processes != nil {
+		return true
+	}
+	l.dirs = nil
+	for _, p := range processes {
+		l.say("%s has ended: %v", p.name, p.err)
+		l.dirs = append(l.dirs, p.dir)
+	}
+	return false
+}
+
+func reset(l *life) {
+	l.stopAll()
+	l.startOver(int64(l.IntN(2) * l.IntN(6)))
+}
+
+// startOver resets the stopped app to an offset, and starts it. The results from then on are those of the model over the input that it reads.
+func (l *life) startOver(offset int64) {
+	l.produce(l.feed.Ties())
+	l.expire()
+	l.checkSoFar()
+	options := admin.ResetOptions{Offset: offset, DryRun: true}
+	unchanged := l.unchanged()
+	announced, err := admin.Reset(l.t.Context(), l.config("dry-run", newLine(0)), options)
+	l.must(err)
+	unchanged()
+	l.say("announced: %+v", *announced)
+	l.checkAnnounced(announced.Outputs, announced.ReadsAgain())
+
+	options.DryRun = false
+	l.must(l.command("reset", 8, nil, func(ctx context.Context, cfg stream.Config) error {
+		_, err := admin.Reset(ctx, cfg, options)
+		return err
+	}))
+	l.since, l.mixed = l.now(), true
+	last := map[generate.Place]int{}
+	for _, in := range announced.Inputs {
+		p := client.Partition{Topic: in.Topic, Partition: in.Partition}
+		if id := slices.Index(l.inputs(), in.Topic); id >= 0 {
+			last[generate.Place{Step: l.sources()[id], Partition: in.Partition}] = int(l.since.offsets[p] - in.To)
+		}
+	}
+	l.feed.Skip(last)
+	if l.inputsHaveGrown() { // a key can then be in two partitions, see "Reading the input again" in docs/guides/rescale.md
+		l.program.Spread, l.program.Overtakes = true, true
+	}
+	l.write()
+	l.startAll()
+	l.await("the app has committed", l.hasCommitted)
+}
+
+func (l *life) inputsHaveGrown() bool {
+	return slices.ContainsFunc(l.sources(), func(id int) bool { return l.feed.Partitions(id) > l.whole.PartitionsOf(id) })
+}
+
+// checkAnnounced checks that a command has named each output that gets results again.
+func (l *life) checkAnnounced(announced []string, readsAgain bool) {
+	for id, s := range l.program.Program {
+		if s.Op != model.To || !readsAgain || len(l.results(id)) == 0 {
+			continue
+		}
+		if !slices.ContainsFunc(announced, func(o string) bool { return strings.HasSuffix(o, " "+l.topic(id)) || o == "all of its outputs" }) {
+			l.t.Fatalf("%s gets results again, but only these outputs are announced: %q", l.topic(id), announced)
+		}
+	}
+}
+
+// replayAndDiff compares the results of the app with those of the same program, which must change nothing and find no difference.
+func replayAndDiff(l *life) {
+	if l.mixed {
+		l.leaveOut("the outputs have results of other runs")
+		return
+	}
+	if !l.oneIn(3) { // otherwise many results are not processed yet
+		l.settle()
+	}
+	stopped, unchanged := l.oneIn(3), func() {}
+	if stopped {
+		l.stopAll()
+		unchanged = l.unchanged()
+	}
+	all, err := replay.ParseRange("start..end", time.Now())
+	l.must(err)
+	report, err := replay.Run(l.t.Context(), replay.Config{
+		App: l.app, Plan: plan.Open(l.build(l.program)), Client: l.client, Range: all,
+		Diff: true, Examples: 3, Tolerance: 1e-9, Dir: l.dir, MemoryBytes: 64 << 20, Timeout: await.Timeout, Log: l.log,
+	})
+	l.must(err)
+	unchanged()
+	differs, unknown := report.Verdict()
+	if differs && !strings.Contains(report.String(), "The same program can give other results") {
+		l.t.Fatalf("the same program differs:\n%v", report)
+	}
+	if differs || unknown != "" {
+		l.refused(fmt.Errorf("the replay could not tell:\n%v", report))
+	}
+	if stopped {
+		l.startAll()
+	}
+}

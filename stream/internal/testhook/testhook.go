@@ -1,0 +1,13 @@
+// Package testhook lets the tests of other packages do to an App what no program may do.
+package testhook
+
+import "time"
+
+// Package stream sets these. Each takes a *stream.App.
+var (
+	// Kill ends an App as kill -9 would: without a commit, and without a word to the group. cut is called in between and must cut
+	// its connections.
+	Kill func(app any, cut func())
+	// SetWatchInterval sets the time between two checks of the topics. Call it before Run.
+	SetWatchInterval func(app any, d time.Duration)
+)

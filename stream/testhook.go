@@ -1,0 +1,31 @@
+package stream
+
+import (
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/stream/internal/testhook"
+)
+
+func init() {
+	testhook.Kill = func(app any, cut func()) { app.(*App).kill(cut) }
+	testhook.SetWatchInterval = func(app any, d time.Duration) { app.(*App).watchInterval = d }
+}
+
+// kill implements [testhook.Kill].
+func (a *App) kill(cut func()) {
+	p := a.process.Load() // nil while it connects
+	if p != nil {
+		for _, r := range p.runners {
+			r.Kill()
+		}
+	}
+	cut()
+	if p != nil && p.member.Liveness != nil {
+		p.member.Liveness.Close()
+	}
+	a.monitor.Fail(errors.New("killed by the test"))
+	if p != nil {
+		p.client.Close() // otherwise Run tries for seconds to leave the group
+	}
+}
