@@ -137,19 +137,19 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, stopWorkers()) }()
 	defer start(p.tidy)()
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
-	defer start(func(ctx context.Context) {
+	defer start(p.whenSettled(func(ctx context.Context) {
 		p.topics.MeasureProgress(ctx, progress.Limits{Order: a.cfg.OrderDelay, Idle: a.cfg.IdleTimeout}, p.wakeWorkers)
-	})()
-	defer start(func(ctx context.Context) {
+	}))()
+	defer start(p.whenSettled(func(ctx context.Context) {
 		p.topics.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign)
-	})()
+	}))()
 
 	drained := make(chan struct{})
-	defer start(func(ctx context.Context) {
-		if a.cfg.Drain && p.topics.AwaitDrained(ctx) {
+	defer start(p.whenSettled(func(ctx context.Context) {
+		if a.cfg.Drain && p.topics.AwaitDrained(ctx, p.restWorkers, a.applyPause) {
 			close(drained)
 		}
-	})()
+	}))()
 
 	select {
 	case <-ctx.Done():

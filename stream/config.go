@@ -150,9 +150,14 @@ type Config struct {
 	// starts if an internal topic has the wrong number of partitions.
 	AcceptIncompatiblePlan bool
 
-	// Drain prepares the deploy of a topology that removes an operator in which records wait. The app reads no input, finishes the
-	// records in its repartition topics, asynchronous calls and sinks, and then Run returns nil. It does not wait for timers and
-	// windows. Stop all other processes of the app first.
+	// DropFields names fields of stored values that this program lacks, and whose contents may be lost, such as "Cups" or
+	// "address.city". That is needed to roll back a deploy which has added them. The error of the refused start names them.
+	DropFields []string
+
+	// Drain prepares the deploy of a topology that removes an operator in which records wait. The app finishes the records in its
+	// repartition topics, asynchronous calls and sinks, and then Run returns nil. It reads only as much input as these need for their
+	// order, so the results are the same as without a drain. It does not wait for timers and windows. Stop all other processes of
+	// the app first.
 	Drain bool
 
 	// AcceptLostRecords lets the app continue after records of its internal topics were lost. Results

@@ -168,29 +168,27 @@ func TestDeployFindsRecordsThatWaitForATime(t *testing.T) {
 	}
 }
 
-// A join behind a repartition waits while its inputs may have earlier records, and a drain leaves such records unread.
-func TestDrainDoesNotWaitForUnreadInput(t *testing.T) {
+// An order waits behind a repartition for a price that is still unread. The drain reads that, but nothing that comes after the order.
+func TestDrainReadsOnlyTheInputThatRecordsNeed(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	in, rows, out := c.topic("in", 1), c.topic("rows", 1), c.topic("out", 1)
+	orders, prices, out := c.topic("orders", 1), c.topic("prices", 1), c.topic("out", 1)
 	p := planOf(t, func(from func(string) texts) {
-		from(in).Repartition("spread").JoinTable(from(rows).ToTable("rows"), func(a, _ string) string { return a }).To(textTopic(out))
+		from(orders).Repartition("spread").JoinTable(from(prices).ToTable("prices"), func(_, price string) string { return price }).To(textTopic(out))
 	})
-	c.produce(rows, keyed(0, 3)...)
-	c.produce(in, plan.Record{Timestamp: 1000, Key: []byte("1"), Value: []byte("joined")})
+	c.produce(orders, row("tea", "order", 5))
 	app := c.start(p, func(cfg *stream.Config) { cfg.OrderDelay = time.Hour })
-	c.awaitOffset(in, 1)
-	c.awaitOffset(rows, 3)
+	c.awaitOffset(orders, 1)
 	app.stopped()
-	if got := c.losses(planOf(t, func(from func(string) texts) { from(in) }), "unfinished records wait"); !slices.Equal(got, []string{"spread"}) {
-		t.Fatalf("records wait in %q", got)
-	}
-	c.produce(in, keyed(2000, 1)...)
-	c.produce(rows, keyed(3, 1)...)
+	c.produce(orders, row("tea", "order", 6))
+	c.produce(prices, row("tea", "3", 4), row("tea", "4", 6))
 	c.drain(p)
-	c.reader(out).until("the result", func(r plan.Record) bool { return string(r.Value) == "joined" })
-	if c.committedOffset(in) != 1 || c.committedOffset(rows) != 3 {
-		t.Error("the drain has read input")
+	c.awaitRows(out, map[string]string{"tea": "3"})
+	if orders, prices := c.committedOffset(orders), c.committedOffset(prices); orders != 1 || prices != 1 {
+		t.Errorf("the drain has read %d orders and %d prices", orders, prices)
+	}
+	if got := c.losses(planOf(t, func(from func(string) texts) { from(orders) }), "unfinished records wait"); got != nil {
+		t.Errorf("records wait in %q", got)
 	}
 }
 

@@ -279,8 +279,7 @@ func TestRollingUpgrade(t *testing.T) {
 	other.stopped()
 }
 
-// meddling calls meddle when the App looks at the clock, which it does first for the time
-// of its manifest.
+// meddling calls meddle when the App first looks at the clock. It has compared its plan by then, but not joined the group.
 type meddling struct {
 	once   *sync.Once
 	meddle func()

@@ -37,19 +37,20 @@ func TestRollingMigration(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	before := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
-	after, third := before, before
+	after := before
 	after.storeOption = []topology.AggregateOption{topology.Migrate(2, func(n int64) int64 { return 100 * n })}
-	third.more = c.topic("more", 1)
 	r, got := c.reader(before.out), newCounts()
 
-	old := c.start(before.plan(t), func(cfg *stream.Config) { cfg.SessionTimeout = await.Timeout }) // it must not become absent itself
+	old := c.start(before.plan(t), nil)
 	old.reach(stream.Running)
-	absent := c.startWaiting(third.plan(t)) // like a process of the former program that has lost its session
-	c.startWaiting(after.plan(t)).stopped()
+	next := c.startWaiting(after.plan(t))
 	c.produce(before.in, words(2)...)
 	got.reach(r, 2, tenWords...)
-	old.stopped()
-	if err := absent.wait(); err == nil || !strings.Contains(err.Error(), `a later program has migrated the values of store "counts"`) {
+	old.cutOff() // it loses its session, and returns when the next program has run
+	next.reach(stream.Running)
+	next.stopped()
+	old.cut.Store(false)
+	if err := old.wait(); err == nil || !strings.Contains(err.Error(), "has taken over the app") {
 		t.Errorf("the absent process ended with %v", err)
 	}
 

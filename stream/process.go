@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -70,7 +71,6 @@ type process struct {
 	disk, memory state.Backend // they are the same without a state directory
 	poller       *poller.Poller
 	topics       *topics.Manager
-	resets       topics.ResetTopics
 	runners      []*runner.Runner
 	standbys     *standby.Set
 	member       *member.Member
@@ -95,7 +95,7 @@ func (p *process) close() error {
 	return errors.Join(failed...)
 }
 
-// connect connects to the cluster, prepares the topics and creates the parts.
+// connect connects to the cluster, compares the plan and creates the parts. It changes nothing there, see [topics.Manager.Settle].
 func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.budget = budget.Budget(a.cfg.MemoryBytes)
 	p.atEnd(p.budget.Enforce(a.monitor.Log))
@@ -107,26 +107,22 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.atEnd(p.poller.Close)
 	p.topics = a.newTopics(p.client, p.poller)
 	p.atEnd(p.topics.Close)
+	p.poller.Complete = func(s *progress.Snapshot) *progress.Snapshot {
+		return s.Backfilling(a.plan, a.cfg.AppID, p.topics.Deployment())
+	}
 	if err := p.client.Reach(ctx); err != nil {
 		return err
 	}
 	if err := a.checkTransactions(ctx, p.client); err != nil {
 		return err
 	}
-	// A program that cannot start must neither record its plan nor register a schema.
 	if err := a.prepareSchemas(ctx, true); err != nil {
 		return err
 	}
 	if err := p.topics.Prepare(ctx); err != nil {
 		return err
 	}
-	if err := a.prepareSchemas(ctx, false); err != nil {
-		return err
-	}
 	if err := a.openBackends(p); err != nil {
-		return err
-	}
-	if p.resets, err = p.topics.FindReset(ctx, a.cfg.StateDir); err != nil {
 		return err
 	}
 	if err := a.createParts(ctx, p); err != nil {
@@ -140,6 +136,7 @@ func (a *App) newTopics(c *client.Client, snapshots *poller.Poller) *topics.Mana
 	return topics.New(topics.Config{
 		App: a.cfg.AppID, Plan: a.plan, Client: c, Poller: snapshots, Monitor: a.monitor, ExactlyOnce: a.cfg.Guarantee == ExactlyOnce,
 		Now: a.cfg.tuning.Now, ReplicationFactor: a.cfg.ReplicationFactor, AcceptIncompatiblePlan: a.cfg.AcceptIncompatiblePlan, Drain: a.cfg.Drain,
+		DropFields: a.cfg.DropFields, StateDir: a.cfg.StateDir,
 	})
 }
 
@@ -252,7 +249,8 @@ func (a *App) workerConfig(p *process) *worker.Config {
 	return &worker.Config{
 		App: cfg.AppID, Plan: a.plan, ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
-		Now: cfg.tuning.Now, Pause: pause.For, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry, FromReset: p.resets.Has,
+		Now: cfg.tuning.Now, Pause: pause.For, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry, FromReset: p.topics.FromReset,
+		Drain: cfg.Drain, Deployment: p.topics.Deployment,
 		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning.DiskTimeout},
 		UncommittedBytes: p.budget.Uncommitted(cfg.Workers),
 		CacheBytes:       func() int { return p.budget.Cache(a.plan, m.Owned()) },
@@ -276,6 +274,23 @@ func (a *App) memberConfig(p *process) member.Config {
 		Goal:       assign.Goal{Standbys: cfg.StandbyReplicas, AcceptableLag: uint64(cfg.tuning.AcceptableLag), WarmUps: cfg.tuning.WarmUps},
 		InstanceID: cfg.InstanceID, StateDir: cfg.StateDir, LivenessListen: cfg.LivenessListen, Workers: cfg.Workers,
 		SessionTimeout: cfg.SessionTimeout, TransactionTimeout: cfg.TransactionTimeout, ExactlyOnce: cfg.Guarantee == ExactlyOnce,
+		BeforeTasks: func(ctx context.Context) error { return a.prepareSchemas(ctx, false) },
+	}
+}
+
+// whenSettled returns a function that calls run once the topics of the app exist.
+func (p *process) whenSettled(run func(context.Context)) func(context.Context) {
+	return func(ctx context.Context) {
+		if p.topics.AwaitSettled(ctx) {
+			run(ctx)
+		}
+	}
+}
+
+// restWorkers pauses the workers and waits for their commits.
+func (p *process) restWorkers() {
+	for _, r := range p.runners {
+		defer r.Rest()()
 	}
 }
 

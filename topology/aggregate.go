@@ -180,6 +180,9 @@ func (s flow) aggregation(name string, a traits, aggregates run.Format, o *optio
 			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.AnyGuarantee,
 		},
 	}, o, state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
+	if a.ready {
+		op.node.Fold = string(kind)
+	}
 	if a.failsByOrder && op.policy.Skip {
 		op.node.Order = prop.TimeOrder
 	}

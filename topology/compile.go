@@ -166,6 +166,7 @@ func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator
 	}
 	if n.Store != nil {
 		o.Store, o.StoreSuffix, o.Layout = n.Store.Name, n.StoreSuffix, cmp.Or(n.Layout, string(n.Kind))
+		o.Fold, o.CopyOf = n.Fold, n.CopyOf
 	}
 	if n.Role == prop.Repartition {
 		if o.Detail = "write"; n.Combined {

@@ -21,6 +21,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: A function that does not return blocks tasks"
           description: "Set timeouts for the calls that your functions make, and restart the process."
+      - alert: LeatOwnerlessTasks
+        expr: max by (app, subject) (leat_stream_problem{kind="ownerless-tasks"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: No process can run tasks, because a later program has added fields to their stores"
+          description: "Start a process of that program again. To roll back without these fields, start the former one with `--drop-fields`; `--plan` names them."
       - alert: LeatStuckSink
         expr: max by (app, subject) (leat_stream_problem{kind="stuck-sink"})
         for: 2m

@@ -174,6 +174,10 @@ const (
 	MergeHidesNewKeys Name = "merge-hides-new-keys"
 	// UpdatesCombined: records are combined before a repartition, although an operator sees each update of the aggregate.
 	UpdatesCombined Name = "updates-combined"
+	// BackfillEndsEarly: a backfill that is interrupted by a commit does not continue.
+	BackfillEndsEarly Name = "backfill-ends-early"
+	// DrainSkipsInput: a drain takes the input for processed, although its records are before the horizon.
+	DrainSkipsInput Name = "drain-skips-input"
 	// TieNotAwaited: a record does not wait for a source with a lower rank that has reached the same time.
 	TieNotAwaited Name = "tie-not-awaited"
 	// WatermarkPassesSorter: the watermark is not held back for the records that wait in the sorter.

@@ -27,6 +27,7 @@ type options struct {
 	reset, createTopics, untilEnd     bool
 	finished                          bool // the program has reached the end of its input
 	yes, drain, acceptPlan            bool
+	dropFields                        []string
 	replay                            replayOptions
 	rescale                           int32 // the number of partitions, or 0
 
@@ -117,8 +118,12 @@ func (o *options) register(f *flag.FlagSet, console string) {
 		}
 		return nil
 	})
-	f.BoolVar(&o.drain, "drain", false, "read no input, finish the records that wait in the app, and end; a topology that removes their operators can then start")
+	f.BoolVar(&o.drain, "drain", false, "finish the records that wait in the app, with only the input that they need, and end; a topology that removes their operators can then start")
 	f.BoolVar(&o.acceptPlan, "accept-incompatible-plan", false, "start even if the topology misreads or loses what the app has left in the cluster (Config.AcceptIncompatiblePlan)")
+	f.Func("drop-fields", "give up the contents of the stored `FIELD,...` that this program lacks, as in a rollback (Config.DropFields)", func(value string) error {
+		o.dropFields = append(o.dropFields, strings.Split(value, ",")...)
+		return nil
+	})
 	f.BoolVar(&o.untilEnd, "until-end", false, "process what is in the topics now, emit the windows that are still open, wait for the sinks, and end")
 	o.replay.register(f)
 	f.BoolFunc("plan", "compare the topology with the one that ran last, and end with status 2 if the program could not use its state; "+
@@ -145,7 +150,7 @@ func (o *options) settle(p *Program) error {
 		return errors.New("the program reads its standard input and ends with it: leave out --until-end")
 	}
 	if o.drain && (o.reset || o.untilEnd) {
-		return errors.New("--drain reads no input: leave out --reset and --until-end")
+		return errors.New("--drain leaves the input unread: leave out --reset and --until-end")
 	}
 	if o.rescale > 0 && (o.reset || o.plan != "") {
 		return errors.New("--rescale moves the state of the app: leave out --reset and --plan")

@@ -281,6 +281,7 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 			return err
 		}
 	}
+	r.Config.DropFields = slices.Concat(r.Config.DropFields, o.dropFields)
 	if o.plan != "" {
 		return showPlan(ctx, o.plan, built, r.Config, p.Stdout)
 	}

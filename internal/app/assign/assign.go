@@ -30,6 +30,8 @@ type Member struct {
 	Process string
 	// Liveness is where other processes can watch it. It is zero if they cannot.
 	Liveness Endpoint
+	// Generation is that of its program, see Goal.Fields.
+	Generation int64
 }
 
 // Copies returns the members, by ID, that have the Process of another member and must take a

@@ -5,6 +5,7 @@ package memcluster
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/assign"
@@ -26,6 +27,9 @@ type Cluster struct {
 	Backlog bool
 	// Ended is set while the input counts as ended, see [progress.Tracker].
 	Ended bool
+	// Drain and Deployment are what the workers must get as their own.
+	Drain      bool
+	Deployment *plan.Deployment
 
 	plan      *plan.Physical
 	app       string
@@ -78,18 +82,52 @@ func (c *Cluster) end(p client.Partition) int64 { return int64(len(c.Log[p.Topic
 
 // Poll measures the progress of all sub-topologies. It returns false if none needs that.
 func (c *Cluster) Poll(now time.Time) bool {
-	for sub, tracker := range c.trackers {
-		snapshot := progress.NewSnapshot(now.UnixMilli())
-		for _, topic := range tracker.Topics() {
-			for p, records := range c.Log[topic] {
-				o := c.committed[client.Partition{Topic: topic, Partition: int32(p)}]
-				snapshot.Add(topic, o.Offset, o.Metadata, int64(len(records)))
-			}
-		}
-		tracker.Ended = c.Ended
-		c.progress[sub] = tracker.Observe(snapshot)
+	if len(c.trackers) == 0 {
+		return false
 	}
-	return len(c.trackers) > 0
+	snapshot, horizon := c.Snapshot(now), int64(0)
+	if c.Drain {
+		snapshot, horizon = snapshot.Draining(c.plan, c.app)
+	}
+	for sub, tracker := range c.trackers {
+		if tracker.Ended = c.Ended; c.Drain {
+			c.progress[sub] = tracker.ObserveDraining(snapshot, horizon)
+		} else {
+			c.progress[sub] = tracker.Observe(snapshot)
+		}
+	}
+	return true
+}
+
+// Snapshot returns the offsets of the topics that the app reads.
+func (c *Cluster) Snapshot(now time.Time) *progress.Snapshot {
+	s := progress.NewSnapshot(now.UnixMilli())
+	read, _, changelogs := c.plan.Topics(c.app)
+	for _, topic := range changelogs {
+		s.IDs[topic] = [16]byte{}
+	}
+	for _, topic := range slices.Compact(slices.Sorted(slices.Values(read))) {
+		s.IDs[topic] = [16]byte{}
+		for p, records := range c.Log[topic] {
+			o := c.committed[client.Partition{Topic: topic, Partition: int32(p)}]
+			s.Add(topic, o.Offset, o.Metadata, int64(len(records)))
+		}
+	}
+	return s.Backfilling(c.plan, c.app, c.Deployment)
+}
+
+// Offsets returns all committed offsets.
+func (c *Cluster) Offsets() plan.Commits {
+	commits := plan.Commits{}
+	for p, o := range c.committed {
+		commits.Add(p.Topic, p.Partition, o.Offset, o.Metadata)
+	}
+	return commits
+}
+
+// Succeed makes the cluster continue with the offsets of the former plan of its app.
+func (c *Cluster) Succeed(former *Cluster, d *plan.Deployment) {
+	c.committed, c.Deployment = former.committed, d
 }
 
 // Positions implements worker.Topics, as do the methods after it.

@@ -45,8 +45,12 @@ type Progress struct {
 	Snapshots int64
 	// PauseMS is the longest time until the next one, if all goes well.
 	PauseMS int64
-	// Draining is set if the app reads no input. No partition becomes idle then, and no window closes by the clock.
+	// Draining is set at the end of a replay. No partition becomes idle then, and no window closes by the clock, so ordered tasks do not
+	// wait for that.
 	Draining bool
+	// Horizon is the time of the first turn that an app which drains does not process, or 0 if it processes no input. See
+	// progress.Snapshot.Horizon.
+	Horizon int64
 	// Ended is set if the input has ended. No partition waits for the idle time then.
 	Ended bool
 	// Inputs has an element for each source, or none before the first snapshot.

@@ -45,6 +45,11 @@ type CommitMetadata struct {
 	// [Holder.Due] of the task. Both are set only for such a topic.
 	Applied string
 	Due     int64
+	// Deployed says how far the task has followed the deploys of its app.
+	Deployed Deployed
+	// Postponed and Wants are set only while the app drains, see progress.Snapshot.Horizon. The partition of an input has no unprocessed
+	// record with a turn before Postponed. The task has a record that can run only when the inputs are processed up to Wants.
+	Postponed, Wants int64
 	// Input is how far event time has got in the partition, as the task encodes it. It has no colon.
 	Input string
 	// Changelogs is set for one of the offsets of each commit, if the task has state.
@@ -54,7 +59,7 @@ type CommitMetadata struct {
 // As text, the metadata is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
 // missing on brokers without topic ids. ":lag=<time>", ":tie=<numbers>.<path>", ":calling=<time>", ":marks=<times>", ":reached=<time>",
 // ":seen=<time>", ":holding=<text>", ":split=<numbers>", ":read=<offset>", ":promises=<text>", ":applied=<text>", ":due=<time>",
-// ":input=<text>" and ":changelogs=<base64url>" can follow.
+// ":deployed=<text>", ":drain=<times>", ":input=<text>" and ":changelogs=<base64url>" can follow.
 const (
 	metadataPrefix  = "leat2:"
 	lagField        = ":lag="
@@ -70,6 +75,8 @@ const (
 	promisesField   = ":promises="
 	appliedField    = ":applied="
 	dueField        = ":due="
+	deployedField   = ":deployed="
+	drainField      = ":drain="
 	inputField      = ":input="
 	changelogsField = ":changelogs="
 )
@@ -123,6 +130,12 @@ func (n CommitMetadata) String() string {
 	if n.Due != 0 {
 		text += dueField + strconv.FormatInt(n.Due, 10)
 	}
+	if n.Deployed != (Deployed{}) {
+		text += deployedField + n.Deployed.text()
+	}
+	if n.Postponed != 0 || n.Wants != 0 {
+		text += fmt.Sprintf("%s%d,%d", drainField, n.Postponed, n.Wants)
+	}
 	if n.Input != "" {
 		text += inputField + n.Input
 	}
@@ -140,6 +153,15 @@ func ParseCommitMetadata(s string) CommitMetadata {
 	s, changelogs, _ := strings.Cut(s, changelogsField)
 	n.Changelogs = parseChangelogEnds(changelogs)
 	s, n.Input, _ = strings.Cut(s, inputField)
+	s, drain, _ := strings.Cut(s, drainField)
+	if postponed, wants, found := strings.Cut(drain, ","); found {
+		n.Postponed, _ = strconv.ParseInt(postponed, 10, 64)
+		n.Wants, _ = strconv.ParseInt(wants, 10, 64)
+	}
+	s, deployed, found := strings.Cut(s, deployedField)
+	if found {
+		n.Deployed = parseDeployed(deployed)
+	}
 	s, due, _ := strings.Cut(s, dueField)
 	n.Due, _ = strconv.ParseInt(due, 10, 64)
 	s, n.Applied, _ = strings.Cut(s, appliedField)

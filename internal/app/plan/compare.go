@@ -43,6 +43,10 @@ type Difference struct {
 	instead string
 	// movesWaiting is set if the way out keeps what waits, although the difference is incompatible.
 	movesWaiting bool
+	// fields has the fields that the program adds to a type or lacks, unless it would misread the type in another way.
+	fields []fieldChange
+	// retired is set for a store that is back.
+	retired *Retirement
 }
 
 // String returns the difference on one line.
@@ -59,6 +63,7 @@ func (d Difference) String() string {
 // partitions are compared only if both manifests have them.
 func Compare(old, new *Manifest) []Difference {
 	c := &comparison{old: old, new: new}
+	c.findBackfills()
 	c.stores()
 	c.partitioners()
 	c.repartitions()
@@ -78,9 +83,10 @@ func ClassOf(differences []Difference) Class {
 }
 
 type comparison struct {
-	old, new *Manifest
-	found    []Difference
-	told     []string // operators whose differences are complete
+	old, new  *Manifest
+	found     []Difference
+	told      []string   // operators whose differences are complete
+	backfills []Backfill // of the new plan
 }
 
 // add adds a difference. topic is the internal topic that it concerns, or "".
@@ -117,16 +123,13 @@ func (c *comparison) stores() {
 			continue
 		}
 		if was == nil {
-			c.add(New, now.Operator, now.Changelog,
-				fmt.Sprintf("store %q is new: it begins empty and gets only records that the app has not processed yet", now.Name), "")
+			c.added(now)
 			continue
 		}
 		before := len(c.found)
 		if c.store(was, now); !now.Permanent && ClassOf(c.found[before:]) != Incompatible {
 			c.found = c.found[:before]
-			c.add(New, now.Operator, now.Changelog,
-				fmt.Sprintf("store %q is back: it continues with the state that an earlier plan left, without the records since then", now.Name),
-				fmt.Sprintf("to begin empty, delete topic %s before the start", now.Changelog))
+			c.returned(was, now)
 		}
 	}
 	for _, was := range c.old.Stores {
@@ -168,6 +171,7 @@ func (c *comparison) store(was, now *ManifestStore) {
 	}
 	changed(Safe, "the operator's name", was.Operator, now.Operator, "")
 	switch {
+	case was.Layout == now.Layout && was.Fold != now.Fold: // see meaning
 	case was.Layout == now.Layout:
 		changed(Safe, "the kind of its operator", was.KindLabel, now.KindLabel, "")
 	case was.Windows != nil && now.Windows != nil && was.Windows.Sliced != now.Windows.Sliced:
@@ -178,6 +182,7 @@ func (c *comparison) store(was, now *ManifestStore) {
 		c.add(Incompatible, now.Operator, was.Changelog,
 			fmt.Sprintf("store %q: the kind of its operator changed from %s to %s", now.Name, was.KindLabel, now.KindLabel), reset)
 	}
+	c.meaning(was, now, reset)
 	changed(Incompatible, "its kind", was.Kind, now.Kind, reset)
 	typeComparison{comparison: c, operator: now.Operator, topic: was.Changelog, name: fmt.Sprintf("store %q", now.Name), startOver: reset}.
 		compare(contents{was.Key, was.Value, was.Types}, contents{now.Key, now.Value, now.Types})
@@ -280,7 +285,7 @@ func (c *comparison) repartitions() {
 		c.told = append(c.told, was.Operator)
 		name := now.internalName()
 		c.changed(Safe, now.Operator, now.Topic, name+": the operator's name", was.Operator, now.Operator, "")
-		startOver := fmt.Sprintf("give the new topic another name, or stop the app and delete topic %s with the records in it", now.Topic)
+		startOver := fmt.Sprintf("stop the app and delete topic %s with the records in it", now.Topic)
 		typeComparison{comparison: c, operator: now.Operator, topic: now.Topic, name: name, startOver: startOver, drains: true}.
 			compare(was.contents(&now), contents{now.Key, now.Value, now.Types})
 		c.partitions(Incompatible, name, now.Topic, was, &now,
@@ -330,7 +335,11 @@ func (c *comparison) topics() {
 			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its values", was.Value, now.Value, "")
 			c.partitions(Safe, "topic "+now.Topic, "", was, &now, "")
 		} else {
-			c.add(New, now.Operator, "", fmt.Sprintf("topic %s is now %s", now.Topic, verb[now.Role]), "")
+			what := fmt.Sprintf("topic %s is now %s", now.Topic, verb[now.Role])
+			if tables := c.backfilledFrom(now.Operator); tables != nil && find(c.new.Operators, now.Operator).Role == prop.Sink {
+				what += ", beginning with the rows of " + listOf("store", tables)
+			}
+			c.add(New, now.Operator, "", what, "")
 		}
 	}
 	for _, was := range c.old.Topics {

@@ -188,10 +188,10 @@ func TestClassOf(t *testing.T) {
 func TestSucceedAndForget(t *testing.T) {
 	first, second := running(), running()
 	second.Stores, second.Repartitions = second.Stores[:2], nil
-	second.Succeed(first)
+	second.Succeed(first, nil)
 	third := running()
 	third.Stores, third.Repartitions = third.Stores[1:2], nil
-	third.Succeed(second)
+	third.Succeed(second, nil)
 	names := func(m *plan.Manifest) (names []string) {
 		for _, s := range m.RetiredStores {
 			names = append(names, s.Name)
@@ -249,7 +249,7 @@ func FuzzDecodeManifest(f *testing.F) {
 		if worst := plan.ClassOf(plan.Compare(other, m)); worst == "" {
 			t.Error("no class")
 		}
-		m.Succeed(other)
+		m.Succeed(other, nil)
 		if _, err := json.Marshal(m); err != nil {
 			t.Error(err)
 		}

@@ -48,6 +48,14 @@ type Manifest struct {
 	// Their topics still exist, so a later plan that uses the same name gets their contents.
 	RetiredStores       []ManifestStore `json:"retired_stores,omitempty"`
 	RetiredRepartitions []ManifestTopic `json:"retired_repartitions,omitempty"`
+	// Generation counts the deploys that have added a store, an output or a field. Starts has the points at which these stores and
+	// outputs have begun, and Backfilled is the generation up to which all tasks have got the rows for them. See deploy.go.
+	Generation int64   `json:"generation,omitempty"`
+	Starts     []Start `json:"starts,omitempty"`
+	Backfilled int64   `json:"backfilled,omitempty"`
+	// Fields has the generations in which fields were added to stored values. Its keys have the topic, the role of the type and the
+	// field, with spaces in between. See fields.go.
+	Fields map[string]int64 `json:"fields,omitempty"`
 	// EndsAtRecreation is set if the committed offsets of the app were deleted together with an input. It has the ends that the
 	// partitions of each changelog had then. The state before them does not come from the present input. Compare ignores it.
 	EndsAtRecreation map[string][]int64 `json:"ends_at_recreation,omitempty"`
@@ -95,6 +103,9 @@ type ManifestOperator struct {
 	Formerly        string   `json:"formerly,omitempty"`
 	Windows         *Windows `json:"windows,omitempty"`
 	Detail          string   `json:"detail,omitempty"`
+	// Lookups and CopyOf are those of [Operator].
+	Lookups int    `json:"lookups,omitempty"`
+	CopyOf  string `json:"copy_of,omitempty"`
 }
 
 // ManifestStore is a store. Its name is unique in the app.
@@ -123,6 +134,10 @@ type ManifestStore struct {
 	Sources []string `json:"sources,omitempty"`
 	// Types are the user's types in its rows. It is empty if a library lays out the rows itself.
 	Types []StoredType `json:"types,omitempty"`
+	// Fold is that of its [Operator].
+	Fold string `json:"fold,omitempty"`
+	// Retired is set for a store that a deploy has removed.
+	Retired *Retirement `json:"retired,omitempty"`
 }
 
 // Windows are the windows of an operator. Times are in milliseconds. Fields that a kind of windows does not need
@@ -224,13 +239,13 @@ func (m *Manifest) addOperators(s *SubTopology) {
 	for _, o := range s.Operators {
 		if known := find(m.Operators, o.Name); known != nil { // a repartition belongs to the two sub-topologies that write and read it
 			if len(o.Inputs) > 0 {
-				known.Inputs = o.Inputs
+				known.Inputs, known.Lookups = o.Inputs, o.Lookups
 			}
 			continue
 		}
 		m.Operators = append(m.Operators, ManifestOperator{
 			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
-			Windows: o.Windows, Detail: o.Detail,
+			Windows: o.Windows, Detail: o.Detail, Lookups: o.Lookups, CopyOf: o.CopyOf,
 		})
 	}
 }
@@ -257,7 +272,7 @@ func (m *Manifest) addStores(s *SubTopology, partitions map[string]int32) {
 		for _, o := range s.Operators {
 			if o.Store == spec.Name {
 				store.Operator, store.KindLabel, store.Windows, store.TTL = o.Name, o.KindLabel, o.Windows, o.TTL
-				store.Layout, store.Holds, store.Suffix = o.Layout, o.Holds, o.StoreSuffix
+				store.Layout, store.Holds, store.Suffix, store.Fold = o.Layout, o.Holds, o.StoreSuffix, o.Fold
 			} else if spec.KeyFormat == IndexFormat && o.Store+IndexSuffix == spec.Name {
 				store.Operator, store.KindLabel, store.Layout, store.Holds = o.Name, IndexFormat, IndexFormat, prop.HoldsNothing
 			}
@@ -277,21 +292,6 @@ func (m *Manifest) sortOwn() {
 
 // Durable reports whether the app has state that a later plan could misread.
 func (m *Manifest) Durable() bool { return len(m.Stores) > 0 || len(m.Repartitions) > 0 }
-
-// Succeed adds the stores and repartition topics of an earlier manifest that m does not use, as retired.
-func (m *Manifest) Succeed(old *Manifest) {
-	for _, s := range slices.Concat(old.Stores, old.RetiredStores) {
-		if find(m.Stores, s.Name) == nil && find(m.RetiredStores, s.Name) == nil {
-			m.RetiredStores = append(m.RetiredStores, s)
-		}
-	}
-	for _, t := range slices.Concat(old.Repartitions, old.RetiredRepartitions) {
-		if find(m.Repartitions, t.Topic) == nil && find(m.RetiredRepartitions, t.Topic) == nil {
-			m.RetiredRepartitions = append(m.RetiredRepartitions, t)
-		}
-	}
-	m.sortOwn()
-}
 
 // Forget removes the stores and repartitions whose topics do not exist any more. Users delete these topics
 // to start with empty state.

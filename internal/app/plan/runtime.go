@@ -131,6 +131,8 @@ const (
 	DropUnmatched DropReason = "unmatched"
 	// DropProvisional: the record is a provisional result, which operators with state do not get. See [HeaderProvisional].
 	DropProvisional DropReason = "provisional"
+	// DropPartial: the result would lack records, because its window had begun before a deploy added the operator. See [Start].
+	DropPartial DropReason = "partial-window"
 
 	// A metrics rollup counts samples, and not records. DropDuplicate is for those that are not newer than the last one of their
 	// series.

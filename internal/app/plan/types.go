@@ -179,7 +179,9 @@ func (c typeComparison) values(was, now StoredType) {
 // writes.
 func (c typeComparison) version(role string, was, now TypeVersion, current int) {
 	migrated := now.Number < current
-	text, misreads := describeChanges(shape.Compare(was.Shape, now.Shape, migrated))
+	changes := shape.Compare(was.Shape, now.Shape, migrated)
+	text, misreads := describeChanges(changes)
+	fields := c.fieldChanges(role, changes)
 	switch otherSerde := encoding(was.Serde) != encoding(now.Serde); {
 	case otherSerde && migrated:
 		c.misreads(fmt.Sprintf("version %d of its %s was written as %s, but the migration reads it as %s", now.Number, role, was.Serde, now.Serde),
@@ -191,11 +193,28 @@ func (c typeComparison) version(role string, was, now TypeVersion, current int) 
 		c.misreads(fmt.Sprintf("the old type in Migrate(%d, ...) is not the one that has written version %d of its %s: %s", now.Number+1, now.Number, role, text),
 			"give that type the fields that it had then")
 	case misreads:
-		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
-			fmt.Sprintf("keep a copy of the former type, and give the operator the option topology.Migrate(%d, func(old Former) Current {...})", current+1))
+		do := fmt.Sprintf("keep a copy of the former type, and give the operator the option topology.Migrate(%d, func(old Former) Current {...})", current+1)
+		if lacks := (&Difference{fields: fields}).dropped(); lacks != nil {
+			do += fmt.Sprintf("; or give up the contents with --drop-fields %s (Config.DropFields)", strings.Join(lacks, ","))
+		}
+		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text), do)
+		c.found[len(c.found)-1].fields = fields
 	case text != "" && !migrated:
 		c.add(Safe, c.operator, "", fmt.Sprintf("%s: the type of its %s has changed, but can read what is stored: %s", c.name, role, text), "")
+		c.found[len(c.found)-1].fields = fields
 	}
+}
+
+// fieldChanges returns [Difference.fields].
+func (c typeComparison) fieldChanges(role string, changes []shape.Change) (fields []fieldChange) {
+	for _, change := range changes {
+		if change.Field != "" {
+			fields = append(fields, fieldChange{fieldPrefix(c.topic) + role + " " + change.Field, change.Field, change.Misreads})
+		} else if change.Misreads {
+			return nil
+		}
+	}
+	return fields
 }
 
 // describeChanges returns the changes as text, and reports whether one of them would misread values.

@@ -115,11 +115,11 @@ func TestDrainIgnoresUnreadInputButIsNotIdle(t *testing.T) {
 	var p plan.Progress
 	for _, now := range []int64{1000, 5000, 9000} {
 		s := snapshotOf(now, offsets{topic: "in", committed: 2, end: 50}, offsets{topic: between, committed: 4, end: 4})
-		if p = tracker.ObserveDraining(s, []string{"in"}); s.Topics["in"][0].End != 50 {
+		if p = tracker.ObserveDraining(s.Draining(tracker.plan, tracker.app)); s.Topics["in"][0].Unread != Records {
 			t.Fatal("the snapshot, which others share, has changed")
 		}
 	}
-	if in := p.Inputs[0]; !slices.Equal(in.Due, []int64{4}) || slices.Contains(in.Idle, true) || p.Complete != 0 || !p.Draining {
+	if in := p.Inputs[0]; !slices.Equal(in.Due, []int64{4}) || slices.Contains(in.Idle, true) || p.Complete != 0 || p.Horizon != 0 {
 		t.Errorf("progress %+v", p)
 	}
 }

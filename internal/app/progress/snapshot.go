@@ -52,10 +52,12 @@ const (
 	Records Content = iota
 	// OnlyMarkers means that there are at most transaction markers and aborted records.
 	OnlyMarkers
+	// Postponed means that there are records, which an app that drains leaves for its next run.
+	Postponed
 )
 
 // Behind reports whether a running app has work left before an offset, which must not be after End.
-func (p *Partition) Behind(offset int64) bool { return p.Committed < offset && p.Unread != OnlyMarkers }
+func (p *Partition) Behind(offset int64) bool { return p.Committed < offset && p.Unread == Records }
 
 // HasRecords reports whether the partition may have records that the app has not processed.
 func (p *Partition) HasRecords() bool {

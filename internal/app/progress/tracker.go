@@ -41,8 +41,7 @@ type Tracker struct {
 	rounds   []*round
 	quiet    map[string][]quiet
 	// written has the repartition topics in front of the sub-topology and the topics that it writes, by their full names.
-	written  map[string]*written
-	draining bool
+	written map[string]*written
 	// available is Progress.Available for the next proof, or 0 during an outage.
 	available int64
 	last      int64 // the end of the last snapshot
@@ -258,7 +257,7 @@ func (d idleness) update(s plan.Source) {
 		return
 	}
 	d.done[topic] = true
-	now, fed := d.snapshot.Began, d.draining
+	now, fed := d.snapshot.Began, false
 	wait := cmp.Or(s.IdleTimeout.Milliseconds(), max(d.limits.Idle.Milliseconds(), s.DisorderMS))
 	if s.Internal {
 		fed, wait = !d.writers(topic).idle, 0
@@ -269,7 +268,7 @@ func (d idleness) update(s plan.Source) {
 	copy(partitions, d.quiet[topic])
 	for i, p := range d.snapshot.Topics[topic] {
 		sorted := p.Metadata.Read > p.Committed && p.Metadata.Read == p.End // the remaining records wait for this idleness
-		q, drained := &partitions[i], (sorted || !p.Behind(p.End)) && p.Calling == 0
+		q, drained := &partitions[i], (sorted || !p.Behind(p.End) && p.Unread != Postponed) && p.Calling == 0
 		if !drained || !q.drained || q.end != p.End {
 			*q = quiet{end: p.End, drained: drained, since: now}
 		}

@@ -71,7 +71,7 @@ func (w *World) startApp(a *app, processes, workers int, order []int) {
 func (p *process) start() {
 	w, backend := p.world, memory.New()
 	p.Cluster, p.known = p.app.cluster.View(progress.DefaultLimits), make([]plan.Progress, len(p.app.plan.SubTopologies))
-	p.inbox, p.receiver, p.identity, p.follows = nil, progress.Receiver{}, w.random.Uint64(), p != p.app.leader && !w.oneIn(3)
+	p.inbox, p.receiver, p.identity, p.follows = nil, progress.Receiver{}, w.random.Uint64(), p != p.app.leader && !w.oneIn(3) && !p.Drain
 	alignment := &worker.Alignment{Lead: pick(w.random, 0, 20, math.MaxInt32)}
 	var err error
 	p.globals, err = p.OpenGlobals(p.app.plan, backend)
@@ -81,7 +81,8 @@ func (p *process) start() {
 		k.Host = p.NewHost(&worker.Config{
 			App: p.app.id, Plan: p.app.plan, ExactlyOnce: true, Topics: p, Observer: &k.observer, Globals: p.globals.Readers,
 			CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never,
-			Sparing: w.sparing, Alignment: alignment,
+			Sparing: w.sparing, Alignment: alignment, Drain: p.Drain,
+			Deployment:  func() *plan.Deployment { return p.Deployment },
 			Now:         func() time.Time { return w.now },
 			RestartTask: func(report.TaskFailure) bool { return false },
 			Backend:     func(state.Spec) state.Backend { return backend },

@@ -8,6 +8,7 @@
 //   - how fast each worker and each partition is, and which of them stand still for a long time
 //   - how many records a fetch returns, after which record a task yields, and when a worker commits
 //   - how much memory caches and sorters have
+//   - when an app drains or is deployed, if the options ask for that
 //   - in which order asynchronous calls return
 //   - when a process looks at the progress of the app, and how old that is when its tasks get it
 //
@@ -68,6 +69,10 @@ type Options struct {
 	Start time.Time
 	// Stores asks for Outcome.Stores.
 	Stores bool
+	// Former, unless it is nil, runs first. At some moment, a deploy replaces it by the plan of [Run].
+	Former *plan.Physical
+	// Drain lets the first app drain at some moment, and then start again.
+	Drain bool
 }
 
 // AppID returns the id of an app: 0 is the plan of [Run], and 1 the first of Options.Chain.
@@ -94,6 +99,8 @@ type Outcome struct {
 	Warnings []string
 	// Stores has the encoded rows of the key-value stores of tables, by store and key, if Options.Stores is set.
 	Stores map[string]map[string][]byte
+	// Deployment is that after the deploy of Options.Former, or nil.
+	Deployment *plan.Deployment
 	// Schedule describes the run in a sentence.
 	Schedule string
 }
@@ -112,19 +119,25 @@ func Run(p *plan.Physical, in Input, seed uint64, opts Options) (*Outcome, error
 		partitions[topic] = int32(len(records))
 	}
 	maps.Copy(partitions, in.Partitions)
-	w, err := NewWorld(p, partitions, seed, opts)
+	w, err := NewWorld(cmp.Or(opts.Former, p), partitions, seed, opts)
 	if err != nil {
 		return nil, err
 	}
 	defer w.Close()
-	producers := w.newProducers(in.Records)
+	producers := w.newProducers(p, in.Records)
 	w.Start()
 	for w.produce(producers) && w.err == nil {
 		w.Round()
+		w.live(p, 12)
 	}
 	for rounds := w.random.IntN(60); rounds > 0 && !opts.Calm && w.err == nil && w.behind() != nil; rounds-- {
 		w.Round()
+		w.live(p, 20)
 	}
+	if opts.Calm {
+		w.Settle(0)
+	}
+	w.live(p, 1)
 	w.Finish()
 	if opts.Stores && w.err == nil {
 		w.readStores()
@@ -181,7 +194,7 @@ type producer struct {
 }
 
 // newProducers writes the records that are there at the start, and returns the producers of the others.
-func (w *World) newProducers(records map[string][][]plan.Record) (list []*producer) {
+func (w *World) newProducers(last *plan.Physical, records map[string][][]plan.Record) (list []*producer) {
 	for _, topic := range slices.Sorted(maps.Keys(records)) {
 		for n, rest := range records[topic] {
 			p := &producer{topic: topic, partition: int32(n), records: rest}
@@ -194,7 +207,7 @@ func (w *World) newProducers(records map[string][][]plan.Record) (list []*produc
 				reached = max(reached, at)
 				p.times = append(p.times, reached)
 			}
-			if w.opts.Pace == Backlog || w.loadsFirst(topic) {
+			if w.opts.Pace == Backlog || loadsFirst(append([]*plan.Physical{last}, w.opts.Chain...), topic) {
 				w.writeUntil(p, reached)
 			}
 			list = append(list, p)
@@ -208,9 +221,11 @@ func (w *World) newProducers(records map[string][][]plan.Record) (list []*produc
 	return list
 }
 
-func (w *World) loadsFirst(topic string) bool {
-	return slices.ContainsFunc(w.apps, func(a *app) bool {
-		return slices.Contains(a.plan.Globals, topic) || slices.ContainsFunc(a.sources, func(s plan.Source) bool { return s.LoadFirst && s.FullName(a.id) == topic })
+func loadsFirst(plans []*plan.Physical, topic string) bool {
+	return slices.ContainsFunc(plans, func(p *plan.Physical) bool {
+		return slices.Contains(p.Globals, topic) || slices.ContainsFunc(p.SubTopologies, func(sub plan.SubTopology) bool {
+			return slices.ContainsFunc(sub.Sources, func(s plan.Source) bool { return s.LoadFirst && s.Name == topic })
+		})
 	})
 }
 

@@ -56,7 +56,9 @@ type app struct {
 	id      string
 	plan    *plan.Physical
 	cluster *memcluster.Cluster
-	sources []plan.Source
+	// manifest is the one that the app would have recorded.
+	manifest *plan.Manifest
+	sources  []plan.Source
 	// leader is the process that sends reports to others.
 	leader *process
 	// idleTime is the longest of its sources.
@@ -82,22 +84,25 @@ func NewWorld(p *plan.Physical, partitions map[string]int32, seed uint64, opts O
 		w.Topics[topic] = make([][]plan.Record, max(1, n))
 	}
 	for n, p := range slices.Concat([]*plan.Physical{p}, opts.Chain) {
-		if err := w.addApp(AppID(n), p, partitions); err != nil {
+		a, err := w.newApp(AppID(n), p)
+		if err != nil {
 			return nil, err
 		}
+		w.apps = append(w.apps, a)
+		w.addTopics(a)
 	}
 	return w, nil
 }
 
-func (w *World) addApp(id string, p *plan.Physical, partitions map[string]int32) error {
+func (w *World) newApp(id string, p *plan.Physical) (*app, error) {
 	if p.Registry == nil {
 		p = p.Using(plan.Offline)
 	}
 	a := &app{id: id, plan: p, idleTime: progress.DefaultLimits.Idle}
 	sizes := map[string]int32{}
 	add := func(t plan.Topic) {
-		if !t.Internal {
-			sizes[t.Name] = max(1, partitions[t.Name])
+		if name := t.FullName(id); !t.Internal || len(w.Topics[name]) > 0 {
+			sizes[name] = max(1, int32(len(w.Topics[name])))
 		}
 	}
 	for _, sub := range p.SubTopologies {
@@ -114,26 +119,37 @@ func (w *World) addApp(id string, p *plan.Physical, partitions map[string]int32)
 	}
 	layout, err := assign.NewLayout(p, id, sizes)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	maps.Copy(sizes, layout.Partitions)
-	a.cluster = memcluster.New(p, id, layout, sizes)
-	maps.Copy(w.Topics, a.cluster.Log)
-	a.cluster.Log = w.Topics
-	w.apps, w.idleTime = append(w.apps, a), max(w.idleTime, a.idleTime)
-	return nil
+	a.cluster, a.manifest = memcluster.New(p, id, layout, sizes), p.Manifest(id, layout.Partitions)
+	return a, nil
+}
+
+// addTopics creates the topics of an app that are missing.
+func (w *World) addTopics(a *app) {
+	for topic, partitions := range a.cluster.Log {
+		if w.Topics[topic] == nil {
+			w.Topics[topic] = partitions
+		}
+	}
+	a.cluster.Log, w.idleTime = w.Topics, max(w.idleTime, a.idleTime)
 }
 
 // Start starts the apps, with random numbers of processes and workers.
 func (w *World) Start() {
 	for _, a := range w.apps {
-		tasks := len(a.cluster.Layout().Tasks)
-		workers := min(tasks, pick(w.random, 1, 2, 3, 5, tasks))
-		if w.opts.Calm {
-			workers = 1
-		}
-		w.startApp(a, min(workers, pick(w.random, 1, 1, 2, 3)), workers, w.random.Perm(tasks))
+		w.startWithRandomWorkers(a)
 	}
+}
+
+func (w *World) startWithRandomWorkers(a *app) {
+	tasks := len(a.cluster.Layout().Tasks)
+	workers := min(tasks, pick(w.random, 1, 2, 3, 5, tasks))
+	if w.opts.Calm {
+		workers = 1
+	}
+	w.startApp(a, min(workers, pick(w.random, 1, 1, 2, 3)), workers, w.random.Perm(tasks))
 }
 
 // Err returns the first error.

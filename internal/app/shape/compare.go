@@ -12,6 +12,8 @@ type Change struct {
 	Text string
 	// Misreads is set if the new type would lose or misread a part of what the old one has written.
 	Misreads bool
+	// Field is the path of the field, such as "stops.city", if only one of the types has it.
+	Field string
 }
 
 // Compare returns the changes from the shape that has written values to the one that is to read them. A struct that several fields
@@ -39,7 +41,7 @@ func (c *comparison) add(misreads bool, path, format string, arguments ...any) {
 	if path != "" {
 		subject = fmt.Sprintf("field %q", path)
 	}
-	c.found = append(c.found, Change{subject + " " + fmt.Sprintf(format, arguments...), misreads})
+	c.found = append(c.found, Change{Text: subject + " " + fmt.Sprintf(format, arguments...), Misreads: misreads})
 }
 
 func (c *comparison) types(path, was, now string) {
@@ -81,6 +83,7 @@ func (c *comparison) fields(parent string, was, now []Field) {
 		}
 		if i < 0 {
 			c.add(true, path(old), "was removed or renamed")
+			c.found[len(c.found)-1].Field = path(old)
 			continue
 		}
 		kept = append(kept, i)
@@ -95,6 +98,7 @@ func (c *comparison) fields(parent string, was, now []Field) {
 	for i, f := range now {
 		if !slices.Contains(kept, i) {
 			c.add(false, path(f), "is new")
+			c.found[len(c.found)-1].Field = path(f)
 		}
 	}
 	if !slices.IsSorted(kept) {

@@ -24,6 +24,7 @@ const (
 const (
 	FailingTasks         = "failing-tasks"
 	StuckTasks           = "stuck-tasks"
+	OwnerlessTasks       = "ownerless-tasks"
 	StuckSink            = "stuck-sink"
 	PausedAfterFailures  = "paused-after-failures"
 	FailingRecords       = "failing-records"
@@ -64,6 +65,8 @@ var ProblemKinds = []ProblemKind{
 		"Fix the cause of the error, or give the operator a policy with `OnError`."},
 	{StuckTasks, Critical, "A function that does not return blocks {count}", "task",
 		"Set timeouts for the calls that your functions make, and restart the process."},
+	{OwnerlessTasks, Critical, "No process can run {count}, because a later program has added fields to their stores", "task",
+		"Start a process of that program again. To roll back without these fields, start the former one with `--drop-fields`; `--plan` names them."},
 	{StuckSink, Critical, "Sink {subject} cannot write", "",
 		"Check the target of the sink. Its records wait, and it tries again by itself."},
 	{PausedAfterFailures, Critical, "Operator {subject} has paused {count} after too many failures in a row", "partition",

@@ -116,7 +116,16 @@ func (c taskContext) Latest() int64 {
 }
 
 // Watermark implements plan.Context.
-func (c taskContext) Watermark(source int) plan.Watermark { return c.t.queues[source].watermark() }
+func (c taskContext) Watermark(source int) plan.Watermark {
+	switch t, q := c.t, &c.t.queues[source]; {
+	case len(t.backfills) > 0:
+		return plan.Watermark{Time: plan.NoTime, Busy: true}
+	case t.cfg.Drain:
+		return t.atHorizon(q, q.watermark())
+	default:
+		return q.watermark()
+	}
+}
 
 // StreamTime implements plan.Context.
 func (c taskContext) StreamTime() int64 { return c.t.streamTime }

@@ -33,6 +33,8 @@ type merge struct {
 	// awaited is the source for which the next ordered record has waited since a wall time, or -1.
 	awaited      int
 	awaitedSince int64
+	// horizon is [plan.Progress.Horizon] while the app drains, and otherwise noHorizon.
+	horizon int64
 	// refusal is the reason why the task cannot continue with this program, or nil.
 	refusal error
 	// taken counts the records of one Process, and emptied is set if it has finished a chunk.
@@ -42,6 +44,9 @@ type merge struct {
 
 func (t *Task) startMerge() {
 	t.merge = merge{awaited: -1, follows: t.cfg.Sub.NeedsProgress() && t.cfg.Progress != nil}
+	if !t.cfg.Drain {
+		t.horizon = noHorizon
+	}
 	for i := range t.queues {
 		if q := &t.queues[i]; q.reads {
 			t.inputs, q.emptySince = append(t.inputs, i), t.cfg.WallTime()
@@ -110,7 +115,7 @@ func (t *Task) choose() int {
 // comparesTurns reports whether the task needs the turn of each record before it runs it: to merge or sort, or because timers may have
 // fired while its only partition was idle, so that the record is out of order.
 func (t *Task) comparesTurns() bool {
-	if len(t.inputs) != 1 {
+	if len(t.inputs) != 1 || t.cfg.Drain {
 		return true
 	}
 	q := &t.queues[t.inputs[0]]
@@ -119,7 +124,7 @@ func (t *Task) comparesTurns() bool {
 
 // earliest is choose for a task that compares turns.
 func (t *Task) earliest() int {
-	ordered, other := -1, -1
+	ordered, other, orderedWaits := -1, -1, false
 	earlier := func(i, than int) bool { return than < 0 || t.queues[i].turn.Compare(&t.queues[than].turn.Turn) < 0 }
 	for _, i := range t.inputs {
 		switch q := &t.queues[i]; {
@@ -129,13 +134,16 @@ func (t *Task) earliest() int {
 			}
 		case q.sorter != nil && q.sorter.overdue:
 			return i
-		case q.source.Ordered && earlier(i, ordered):
-			ordered = i
-		case !q.source.Ordered && earlier(i, other):
-			other = i
+		default:
+			postponed := t.cfg.Drain && t.postpones(q)
+			if q.source.Ordered && earlier(i, ordered) {
+				ordered, orderedWaits = i, postponed
+			} else if !q.source.Ordered && !postponed && earlier(i, other) {
+				other = i
+			}
 		}
 	}
-	if ordered < 0 || other >= 0 && earlier(other, ordered) || !t.hasTurn(ordered) {
+	if ordered < 0 || orderedWaits || other >= 0 && earlier(other, ordered) || !t.hasTurn(ordered) {
 		return other
 	}
 	return ordered
@@ -205,7 +213,7 @@ func (t *Task) hasTurn(source int) bool {
 		q := &t.queues[i]
 		promise := q.time.Time
 		switch {
-		case q.rereads() && (q.source.Internal || !q.proof.Draining):
+		case q.rereads():
 			return t.await(i)
 		case q.unsorted != nil:
 			if promise = q.unsorted.promise(); i == source && turn.Partition != plan.HandedOver {
@@ -228,8 +236,8 @@ func (t *Task) hasTurn(source int) bool {
 
 // isProvenEmpty reports whether no record that could precede the next one is on its way to a source.
 //
-// A busy writer can still close windows, when a partition becomes idle or by the clock. Neither happens while the app drains, so
-// the task would wait for ever. It then treats these windows like the unread input, and continues without them.
+// A busy writer can still close windows, when a partition becomes idle or by the clock. Neither happens at the end of a replay, so
+// the task would wait for ever. It then continues without them.
 func (t *Task) isProvenEmpty(source int) bool {
 	q := &t.queues[source]
 	if !t.isDue(&q.proof) || !t.hasNeeded(&q.proof, source) {
@@ -288,7 +296,7 @@ func (t *Task) isDue(p *plan.Progress) bool {
 	for _, i := range t.ordered {
 		switch q := &t.queues[i]; {
 		case i >= len(p.Inputs):
-		case q.inherits && !p.Draining && len(p.Inputs[i].Due) > 0, !q.inherits && q.position() < ofPartition(t, p.Inputs[i].Due, 0):
+		case q.inherits && len(p.Inputs[i].Due) > 0, !q.inherits && q.position() < ofPartition(t, p.Inputs[i].Due, 0):
 			return true // inherited records are older than every proof
 		}
 	}
@@ -298,10 +306,7 @@ func (t *Task) isDue(p *plan.Progress) bool {
 // hasNeeded reports whether the task has all records of a source that the due records wait for.
 func (t *Task) hasNeeded(p *plan.Progress, source int) bool {
 	q := &t.queues[source]
-	if q.inherits {
-		return p.Draining // a drain reads no input, inherited or not
-	}
-	return source < len(p.Inputs) && q.read() >= ofPartition(t, p.Inputs[source].Needed, math.MaxInt64)
+	return !q.inherits && source < len(p.Inputs) && q.read() >= ofPartition(t, p.Inputs[source].Needed, math.MaxInt64)
 }
 
 // ofPartition returns the element for the partition of a task.

@@ -46,6 +46,9 @@ type queue struct {
 	followed, committedReached int64
 	// seen is the greatest time of the records that the task has looked at before their turn. committedSeen is Seen in the last commit metadata.
 	seen, committedSeen int64
+	// postponed is CommitMetadata.Postponed. The others are fields of the last commit metadata.
+	postponed, committedPostponed, committedWants int64
+	committedDeployed                             plan.Deployed
 	// proof is the proof of order in use. The task keeps it until it has read the source far enough for a newer one, because newer ones can
 	// always be further ahead.
 	proof plan.Progress
@@ -153,7 +156,7 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 			StreamTime: t.streamTime, OrderLag: t.streamTime - latest.Time,
 			Tie: [3]int64{int64(latest.Rank), int64(latest.Partition), latest.Offset}, TiePath: latest.Path, Commits: t.commits + 1, Topic: q.topicID,
 			Calling: t.calling, Marks: plan.MarksOf(t.marks), Reached: q.reached(), Holding: t.holding, Split: q.presentSplit(), Input: q.inputText(),
-			Seen: q.greatestSeen(), Read: q.sortedUntil(), Promises: promises,
+			Seen: q.greatestSeen(), Read: q.sortedUntil(), Promises: promises, Deployed: t.deployed, Postponed: q.postponed, Wants: t.wants,
 		}
 		if q.hasWriters() {
 			metadata.Applied, metadata.Due = q.applied().Text(), t.due()
@@ -165,6 +168,7 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 		q := &t.queues[i]
 		if q.reads && q.position() >= 0 && (q.ownPosition() != q.committed || q.calling != t.calling || q.holding != t.holding ||
 			q.committedSplit != q.presentSplit() || q.committedReached != q.reached() || q.committedSeen != q.greatestSeen() ||
+			q.committedDeployed != t.deployed || q.committedPostponed != q.postponed || q.committedWants != t.wants ||
 			q.committedInput != q.inputText() || q.hasWriters() && (q.committedApplied != q.applied() || q.committedDue != t.due())) {
 			add(q)
 		}

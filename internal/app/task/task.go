@@ -55,6 +55,10 @@ type Config struct {
 	Stores []Store
 	// AtLeastOnce is set if the owner commits without transactions.
 	AtLeastOnce bool
+	// Deployment describes the deploys of the app. It can be nil.
+	Deployment *plan.Deployment
+	// Drain is set if the app drains. The task then processes its inputs only up to [plan.Progress.Horizon].
+	Drain bool
 	// Globals are the global tables by topic.
 	Globals map[string]state.Reader
 	// PartitionOf returns the partition of a key among n.
@@ -137,7 +141,10 @@ type Task struct {
 	promised    plan.Promises
 	committedAt int64
 	room        room
+	// wants is CommitMetadata.Wants.
+	wants int64
 	merge
+	deploys
 }
 
 // maxRun is the maximum number of records between two punctuations.
@@ -225,7 +232,12 @@ func (t *Task) Begin(source int, offset int64, committed bool, metadata string) 
 	q.committedInput, q.holding, t.holding = n.Input, n.Holding, cmp.Or(t.holding, n.Holding)
 	q.committedSplit, q.committedReached, q.committedSeen = n.Split, n.Reached, n.Seen
 	q.committedApplied, q.committedDue = plan.ParseWatermark(n.Applied), n.Due
+	q.committedPostponed, q.committedWants = n.Postponed, n.Wants
+	if t.cfg.Drain {
+		q.postponed, t.wants = n.Postponed, max(t.wants, n.Wants)
+	}
 	q.restore()
+	t.beginDeployed(q, &n)
 	if n.Commits > t.commits {
 		t.promised = n.Promises
 	}
@@ -240,6 +252,9 @@ func (t *Task) Start(isolating bool) (err error) {
 	defer t.recoverTo(&err)
 	t.isolating, t.wake, t.marks = isolating, math.MaxInt64, nil
 	t.startMerge()
+	if err := t.startDeployed(); err != nil {
+		return t.wrap(err)
+	}
 	p, err := t.cfg.Sub.New(taskContext{t})
 	if err != nil {
 		return t.wrap(err)
@@ -290,6 +305,9 @@ func (t *Task) Dirty() bool { return t.dirty }
 // so 0 means that the task waits. It returns early if a queue is empty and the owner has to fill it, if Config.Interrupt is
 // set, if an operator blocks the input, and before the record of Isolate.
 func (t *Task) Process(budget int) (int, error) {
+	if len(t.backfills) > 0 {
+		return t.backfill(budget)
+	}
 	t.taken, t.emptied = 0, false
 	if err := t.followProgress(); err != nil {
 		return 0, err
@@ -402,13 +420,14 @@ func (t *Task) Committed() error {
 		q.committed, q.committedSplit, q.committedReached, q.committedSeen = q.ownPosition(), q.presentSplit(), q.reached(), q.greatestSeen()
 		q.begin, q.calling, q.holding, q.committedInput = q.committed, t.calling, t.holding, q.inputText()
 		q.committedApplied, q.committedDue = q.applied(), t.due()
+		q.committedDeployed, q.committedPostponed, q.committedWants = t.deployed, q.postponed, t.wants
 		if q.hasInherited() {
 			q.inherits, q.seeks, q.split, q.next, q.caughtUp = false, true, q.committedSplit, q.begin, false
 			t.wake = 0 // the owner has to fetch the other partition now
 		}
 	}
 	t.settled, t.settledLatest, t.settledMarks = t.streamTime, t.orderTurn(), append(t.settledMarks[:0], t.marks...)
-	t.again, t.promised, t.committedAt = 0, t.promises(), t.cfg.WallTime()
+	t.again, t.promised, t.committedAt, t.settledDeployed = 0, t.promises(), t.cfg.WallTime(), t.deployed
 	for i := range t.sinks {
 		s := &t.sinks[i]
 		s.partitions = s.out.Partitions() // the topic may have new partitions
@@ -442,7 +461,8 @@ func (t *Task) Rewind(outputs []Output, isolating bool) error {
 		q.empty(t.cfg.WallTime())
 		q.next, q.epoch, q.caughtUp = q.begin, -1, false
 		q.restore()
-		t.dirty = t.dirty || q.reads && q.committed < 0
+		t.dirty = t.dirty || q.reads && (q.committed < 0 || t.cfg.Drain)
+		q.postponed = 0
 	}
 	t.WriteTo(outputs)
 	return t.Start(isolating)

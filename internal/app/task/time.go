@@ -118,6 +118,7 @@ func (t *Task) followProgress() error {
 	p := t.cfg.Progress()
 	isNew := p.Snapshots != t.followed
 	t.followed = p.Snapshots
+	t.followHorizon(p.Horizon)
 	t.followOutputs(&p)
 	t.restIdle(&p)
 	moved := false
@@ -165,7 +166,7 @@ func (t *Task) skipIdle(p *plan.Progress) (moved bool) {
 	if t.covered && covers() {
 		for _, i := range t.inputs {
 			q := &t.queues[i]
-			if q.source.Follows && ofPartition(t, p.Inputs[i].Idle, false) && q.follow(p.Inputs[i].Reached) {
+			if q.source.Follows && ofPartition(t, p.Inputs[i].Idle, false) && q.follow(min(p.Inputs[i].Reached, t.horizon)) {
 				moved = true
 			}
 			if q.remembered = 0; !q.inherits {

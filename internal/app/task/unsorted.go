@@ -61,6 +61,9 @@ func (t *Task) lookAhead(source int) {
 		}
 		q.beginUnsorted()
 	}
+	if q.sorter == nil && t.cfg.Drain && t.horizon > 0 && q.source.Timed { // the records before the horizon are among later ones
+		q.sorter = newSorter(q.room, first, 0)
+	}
 	u, s := q.unsorted, q.sorter
 	if u.disorder != q.source.DisorderMS && q.timeAtPosition().Disorder == u.disorder {
 		u.changeAt, u.disorder = q.furthest(), q.source.DisorderMS
@@ -258,7 +261,11 @@ func (q *queue) restoreUnsorted(n []int64, path string) {
 	}
 	q.unsorted.sample.offset, q.unsorted.sample.time = q.next, n[15]
 	if reread := n[9]; reread > 0 { // a changed topology must skip the processed records, too
-		q.sorter = newSorter(q.room, turn{plan.Turn{Time: n[10], Rank: int32(n[11]), Partition: int32(n[12]), Offset: n[13], Path: path}, n[14]}, reread)
+		released := turn{plan.Turn{Time: n[10], Rank: int32(n[11]), Partition: int32(n[12]), Offset: n[13], Path: path}, n[14]}
+		if released != first {
+			released.Rank = q.source.Rank // a deploy can change that, and the records get it when they are read again
+		}
+		q.sorter = newSorter(q.room, released, reread)
 	} else if q.source.Ordered {
 		q.sorter = newSorter(q.room, first, 0)
 	}

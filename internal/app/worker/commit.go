@@ -106,6 +106,9 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 	w.failpoint("after produce")
 	offsets := make(map[client.Partition]client.Offset)
 	for _, t := range tasks {
+		if t.logged {
+			t.Operators.Wrote()
+		}
 		for i, o := range t.Operators.Offsets(nil) {
 			if i == 0 {
 				o.Metadata = t.changelogEnds().AddTo(o.Metadata)

@@ -22,7 +22,7 @@ type Config struct {
 	ExactlyOnce bool
 	// These have the meaning of the fields of stream.Config with the same names, but no defaults.
 	CommitInterval, TransactionTimeout, CheckpointInterval time.Duration
-	AcceptLostRecords                                      bool
+	AcceptLostRecords, Drain                               bool
 	RestartTask                                            func(report.TaskFailure) bool
 
 	// Now returns the wall time.
@@ -46,6 +46,8 @@ type Config struct {
 	Standby func(plan.TaskID) []*changelog.Store
 	// FromReset reports whether a topic has replaced an older one because the app was reset. Stores of the older one are then no loss.
 	FromReset func(state.LogID) bool
+	// Deployment returns task.Config.Deployment for a task that opens now.
+	Deployment func() *plan.Deployment
 	// SortBytes returns task.Config.SortBytes for a task that opens now.
 	SortBytes func() int
 	// UncommittedBytes is the memory for the uncommitted writes of a worker. Until they have used it, a backlog can postpone commits.

@@ -190,7 +190,10 @@ func (t *Task) create() (err error) {
 	if w.cfg.Spill != nil {
 		cfg.Spill = w.cfg.Spill()
 	}
-	cfg.Hurry, cfg.Sparing = w.cfg.Hurry, w.cfg.Sparing
+	if w.cfg.Deployment != nil {
+		cfg.Deployment = w.cfg.Deployment()
+	}
+	cfg.Hurry, cfg.Sparing, cfg.Drain = w.cfg.Hurry, w.cfg.Sparing, w.cfg.Drain
 	for _, p := range t.Sources {
 		cfg.Partitions = append(cfg.Partitions, t.layout.Partitions[p.Topic])
 		cfg.TopicIDs = append(cfg.TopicIDs, t.found.positions[p].Topic)

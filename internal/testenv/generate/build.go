@@ -30,8 +30,12 @@ func (c Case) Build(prefix string) *topology.Topology { return c.BuildAll(prefix
 // BuildAll is Build for a program that may have a Cut, and so two topologies.
 func (c Case) BuildAll(prefix string) []*topology.Topology {
 	b := &builder{Case: c, top: topology.New(), prefix: prefix, shapes: shapes(c.Program), built: make([]result, len(c.Program))}
+	added := c.added()
 	for id := range c.Program {
-		s := &step{builder: b, Step: &c.Program[id], id: id, name: fmt.Sprint("s", id), form: c.Program[id].How.Form, result: &b.built[id]}
+		if c.former && added[id] {
+			continue
+		}
+		s := &step{builder: b, Step: &c.Program[id], id: id, name: stepName(id), form: c.Program[id].How.Form, result: &b.built[id]}
 		s.build()
 	}
 	if b.second != nil {
@@ -39,6 +43,8 @@ func (c Case) BuildAll(prefix string) []*topology.Topology {
 	}
 	return []*topology.Topology{b.top}
 }
+
+func stepName(id int) string { return fmt.Sprint("s", id) }
 
 type builder struct {
 	Case

@@ -136,12 +136,25 @@ func (c Case) Check() (err error) {
 		partitions[w.Partition] = append(partitions[w.Partition], w.Record)
 	}
 	writes = c.addCut(in, writes)
+	var former *plan.Physical
+	if c.former = c.added() != nil; c.former {
+		plans, err := c.plans()
+		if err != nil {
+			return fmt.Errorf("%w: the former program: %w", ErrRefused, err)
+		}
+		former = plans[0]
+	}
 	out, err := schedule.Run(plans[0], in, c.Schedule, schedule.Options{
-		Chain: plans[1:], NoClock: true,
+		Chain: plans[1:], NoClock: true, Former: former, Drain: c.Drains,
 		Pace: c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
 	})
-	if err != nil {
+	if errors.Is(err, schedule.ErrDeployRefused) {
+		return fmt.Errorf("%w: %w", ErrRefused, err)
+	} else if err != nil {
 		return err
+	}
+	if former != nil && !keepsRanks(former, plans[0]) {
+		return nil
 	}
 	counted := out.OutOfOrder+out.Closed+out.BehindPromise > 0
 	if counted && len(plans) > 1 && c.Pace == schedule.Live { // a writer that has been quiet can get stuck
@@ -150,14 +163,14 @@ func (c Case) Check() (err error) {
 	if counted && c.mayCount() {
 		return ErrCounted
 	}
-	err = c.Compare(func(step int) []plan.Record {
+	err = c.compare(out.Deployment, func(step int) []plan.Record {
 		topic := c.Topic(step)
 		if c.Program[step].How.Sink {
 			topic = plan.SinkTopic(c.appOf(step), topic)
 		}
 		return slices.Concat(out.Topics[topic]...)
 	})
-	if counted {
+	if counted && former == nil { // an added operator can find its inputs at different times
 		err = errors.Join(fmt.Errorf("%d records count as out of order and %d as behind a closed window, but no producer has paused", out.OutOfOrder, out.Closed), err)
 	}
 	if err != nil {
@@ -195,11 +208,20 @@ func (c Case) mayCount() bool {
 //
 // Streams must have the same keys, values and times. The order within a key counts if the DSL promises it. Of a table only the
 // final rows count.
-func (c Case) Compare(read func(step int) []plan.Record) error {
-	emitted, shapes := model.Run(c.Program, c.Events()), shapes(c.Program)
+func (c Case) Compare(read func(step int) []plan.Record) error { return c.compare(nil, read) }
+
+// compare is Compare for a run that may have had a deploy, see deploy.go.
+func (c Case) compare(d *plan.Deployment, read func(step int) []plan.Record) error {
+	emitted, shapes, certain := model.Run(c.Program, c.Events()), shapes(c.Program), slices.Repeat([]certainty{whole}, len(c.Program))
+	if d != nil {
+		certain = c.certainties()
+	}
 	for id, s := range c.Program {
-		if s.Op != model.To {
+		if s.Op != model.To || certain[id] == unknown {
 			continue
+		}
+		if d != nil {
+			emitted[id] = c.expected(id, emitted[id], certain[id], d)
 		}
 		from := shapes[s.In[0]]
 		from.inOrder = from.inOrder && !c.Overtakes
@@ -219,7 +241,7 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 		keys := maps.Clone(got)
 		maps.Copy(keys, want)
 		for _, key := range slices.Sorted(maps.Keys(keys)) {
-			if !slices.Equal(got[key], want[key]) {
+			if !slices.Equal(got[key], want[key]) && (certain[id] != finalGroups || got[key] != nil || want[key][0].Value != "0") {
 				return fmt.Errorf("step %d, key %q:\n  engine %s\n  model  %s", id, key, list(got[key]), list(want[key]))
 			}
 		}

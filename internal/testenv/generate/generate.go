@@ -30,7 +30,11 @@ type Case struct {
 	// Schedule is the seed of the schedule, or 0 for a calm one.
 	Schedule uint64
 	Life
+	// Drains is set if the app drains once in that run.
+	Drains bool
 
+	// former makes Build leave out the steps that a deploy adds.
+	former bool
 	// forgotten is a Repartition that Build leaves out, or 0.
 	forgotten int
 }
@@ -54,6 +58,7 @@ func New(seed uint64) Case {
 	for n := 10; len(c.Input) < len(input) && c.volume() < 350; n += n / 2 {
 		c.Input = input[:min(n, len(input))]
 	}
+	c.addLife(seed)
 	return c
 }
 

@@ -72,6 +72,7 @@ func (c Case) calmer() iter.Seq[Case] {
 			func(c *Case) { c.Pace = schedule.Backlog },
 			func(c *Case) { c.Schedule = 0 },
 			func(c *Case) { c.Uneven = false },
+			func(c *Case) { c.Drains = false },
 			func(c *Case) { c.Partitions = 1 },
 			func(c *Case) { c.Partitions = min(2, c.Partitions) })
 	}
@@ -173,6 +174,7 @@ func (c Case) fewerOptions() iter.Seq[Case] {
 		func(s *model.Step) { s.How.Scattered = false },
 		func(s *model.Step) { s.How.EventTime, s.Ahead = false, 0 },
 		func(s *model.Step) { s.How.AnyOrder = false },
+		func(s *model.Step) { s.How.Added = false },
 		func(s *model.Step) { s.How.Quiet, s.How.Sink = false, false },
 		func(s *model.Step) { s.Fails = false },
 		func(s *model.Step) { s.TTL = 0 },
@@ -237,8 +239,8 @@ func (c Case) Operators() string {
 // GoTest returns the case as a test for this package.
 func (c Case) GoTest(name string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "func Test%s(t *testing.T) {\n\tcheck(t, Case{\n\t\tPartitions: %d, Tail: %d, Uneven: %v, Pace: %d, Schedule: %d,\n\t\tProgram: model.Program{\n",
-		name, c.Partitions, c.Tail, c.Uneven, c.Pace, c.Schedule)
+	fmt.Fprintf(&b, "func Test%s(t *testing.T) {\n\tcheck(t, Case{\n\t\tPartitions: %d, Tail: %d, Uneven: %v, Pace: %d, Schedule: %d, Drains: %v,\n\t\tProgram: model.Program{\n",
+		name, c.Partitions, c.Tail, c.Uneven, c.Pace, c.Schedule, c.Drains)
 	for id, s := range c.Program {
 		fmt.Fprintf(&b, "\t\t\t%d: %s,\n", id, literal(reflect.ValueOf(s)))
 	}

@@ -121,6 +121,8 @@ type How struct {
 	Quiet bool
 	// AnyOrder is set for an aggregation that opts out of order.
 	AnyOrder bool
+	// Added is set for a step that a deploy adds while the app runs, together with those that need it.
+	Added bool
 }
 
 // Fold is the kind of an aggregation.

@@ -96,6 +96,7 @@ var dropReasons = map[plan.DropReason]dropReason{
 	plan.DropNullKey:     {Name: "No key", Severity: warning, Advice: "The operator needs a key. Set one in the producer, or use `GroupBy`."},
 	plan.DropNullValue:   {Name: "No value", Advice: "The operator needs a value, so it leaves out tombstones."},
 	plan.DropProvisional: {Name: "Provisional", Advice: "The result of a window that was still open. Operators with state wait for the final one."},
+	plan.DropPartial:     {Name: "Partial window", Advice: "Their window had begun before a deploy added the operator, so they would lack records."},
 	plan.DropDuplicate:   {Name: "Duplicate", Advice: "A record with the same key had passed shortly before."},
 	plan.DropUnmatched:   {Name: "Unmatched", Severity: warning, Advice: "The table had no row in time. Wait longer, or read the second stream of the join."},
 }

@@ -42,6 +42,8 @@ type Config struct {
 	Goal assign.Goal
 	// FormerTimeout limits the wait for an answer of the last user of StateDir. Its address may no longer exist.
 	FormerTimeout time.Duration
+	// BeforeTasks is called once, before the process runs its first task.
+	BeforeTasks func(context.Context) error
 	// These are those of stream.Config.
 	InstanceID, StateDir, LivenessListen string
 	SessionTimeout, TransactionTimeout   time.Duration
@@ -75,7 +77,10 @@ type Member struct {
 	close     context.CancelFunc
 	watching  sync.WaitGroup
 
-	// Only the goroutine of the group uses these. assignedBy is the layout of the last assignment.
+	// Only the goroutine of the group uses these. assignedBy is the layout of the last assignment. running is the context of Run, and
+	// prepared is set after Config.BeforeTasks.
+	running    context.Context
+	prepared   bool
 	assignedBy *assign.Layout
 	watched    map[assign.Peer]context.CancelFunc
 
@@ -110,7 +115,7 @@ func New(cfg Config) (m *Member, err error) {
 // Run joins the group and applies its assignments until ctx ends. Then it leaves the group, so that other processes get
 // the tasks without a delay. It passes an error that ends the membership to the monitor.
 func (m *Member) Run(ctx context.Context, parts Parts) {
-	m.parts = parts
+	m.parts, m.running = parts, ctx
 	if err := m.Group.Run(ctx); ctx.Err() == nil {
 		m.cfg.Monitor.Fail(err)
 		<-ctx.Done()

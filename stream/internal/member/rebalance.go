@@ -18,7 +18,7 @@ import (
 
 // protocol returns the name of the group protocol with a hash of the tasks: the sub-topologies and the topics that each
 // of them reads. A group has members of one protocol at a time, so programs with different tasks never share them.
-// The hash also has the versions of migrated types, because the program before a migration cannot read the values after it.
+// The same holds for programs with another [plan.Manifest.Structure].
 func (m *Member) protocol() string {
 	h := fnv.New64a()
 	for i := range m.cfg.Plan.SubTopologies {
@@ -31,16 +31,14 @@ func (m *Member) protocol() string {
 		slices.Sort(topics)
 		fmt.Fprintln(h, i, topics)
 	}
-	versions := m.cfg.Plan.Manifest(m.cfg.App, nil).TypeVersions()
-	maps.DeleteFunc(versions, func(_ string, version int) bool { return version == 1 }) // so that programs can differ by a store
-	fmt.Fprint(h, versions)                                                             // in the order of the keys
+	fmt.Fprint(h, m.cfg.Plan.Manifest(m.cfg.App, nil).Structure())
 	return fmt.Sprintf("%s-%016x", assign.Protocol, h.Sum64())
 }
 
 // awaitOthers reports that the group does not admit this process yet.
 func (m *Member) awaitOthers(err error) {
 	m.wasAway.Store(true)
-	err = fmt.Errorf("the group has processes with another topology, whose tasks or migrations differ: this process waits until they have left: %w", err)
+	err = fmt.Errorf("the group has processes with another topology, whose stores, outputs or migrations differ: this process waits until they have left: %w", err)
 	m.log.Warn().Err(err).Msg("waiting for processes with another topology")
 	m.cfg.Monitor.Report(err)
 }
@@ -155,7 +153,7 @@ func (m *Member) userData() []byte {
 		m.lost(client.ErrFenced)
 	}
 	m.cfg.Monitor.SetAssigned(false)
-	self := assign.Member{Capacity: m.cfg.Workers, Address: m.parts.Address, Liveness: m.endpoint()}
+	self := assign.Member{Capacity: m.cfg.Workers, Address: m.parts.Address, Liveness: m.endpoint(), Generation: m.cfg.Topics.Deployment().Generation}
 	m.mu.Lock()
 	self.Process, self.Asked, self.Owned = m.process, m.asked, m.placement.Tasks()
 	m.mu.Unlock()
@@ -173,6 +171,9 @@ func (m *Member) lead(ctx context.Context, joined []client.Member) ([]client.Ass
 		}
 		members[i].ID = j.ID
 	}
+	if err := m.settle(ctx, !slices.ContainsFunc(members, func(other assign.Member) bool { return len(other.Owned) > 0 })); err != nil {
+		return nil, err
+	}
 	soon, cancel := context.WithTimeout(ctx, endsTimeout) // all members wait for the leader
 	defer cancel()
 	if _, err := m.cfg.Topics.Refresh(soon); err != nil {
@@ -180,6 +181,10 @@ func (m *Member) lead(ctx context.Context, joined []client.Member) ([]client.Ass
 	}
 	layout, goal := m.cfg.Topics.Layout(), m.cfg.Goal
 	goal.Tasks, goal.Ends = layout.Tasks, m.changelogEnds(ctx, members)
+	fields, err := m.cfg.Topics.Fields(ctx)
+	if goal.Fields = fields; err != nil {
+		return nil, err
+	}
 	told, moving := assign.Lead(goal, members)
 	out := make([]client.Assignment, len(joined))
 	standbys := 0
@@ -206,9 +211,10 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if err := m.checkAfterAbsence(); err != nil {
+	if err := m.settle(m.running, len(told.Tasks) > 0); err != nil {
 		return false, err
 	}
+	m.cfg.Monitor.SetOwnerless(told.Ownerless)
 	renamed, err := m.stopSharing(told.CopyOf)
 	if err != nil {
 		return false, err
@@ -246,17 +252,14 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	return rejoin, nil
 }
 
-// checkAfterAbsence stops the app if a program with later migrations may have had the tasks while this process was not a member.
-// After any error, the process must take no tasks. It joins again if the cluster did not answer.
-func (m *Member) checkAfterAbsence() error {
-	if !m.wasAway.Load() {
-		return nil
+// settle records the plan if that is due, see [topics.Manager.Settle]. An error ends the app.
+func (m *Member) settle(ctx context.Context, hasTasks bool) error {
+	err := m.cfg.Topics.Settle(ctx, hasTasks, m.wasAway.Load())
+	if err == nil && hasTasks && !m.prepared {
+		err = m.cfg.BeforeTasks(ctx)
+		m.prepared = err == nil
 	}
-	ctx, cancel := context.WithTimeout(m.open, learnTimeout)
-	defer cancel()
-	migrated, err := m.cfg.Topics.MigratedLater(ctx)
-	if migrated != "" {
-		err = fmt.Errorf("a later program has migrated %s, so this process cannot read them: replace it by that program", migrated)
+	if err != nil && ctx.Err() == nil {
 		m.cfg.Monitor.Fail(err)
 	}
 	m.wasAway.Store(err != nil)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -43,6 +44,7 @@ type Monitor struct {
 	flow      flow
 	incidents incidents
 	fatal     chan error
+	ownerless atomic.Int64 // see SetOwnerless
 
 	// listen is held during the calls of the user's listeners, so that they come one at a time and in order. It is taken
 	// before mu, which is not held during the calls. So a listener can ask for the state or the health.

@@ -27,6 +27,9 @@ const (
 
 // Poller is safe for concurrent use. After Close, its methods return [coalesce.ErrClosed].
 type Poller struct {
+	// Complete, unless it is nil, adds to each snapshot what the offsets do not say. Set it before the first read.
+	Complete func(*progress.Snapshot) *progress.Snapshot
+
 	reads *coalesce.Requests[*progress.Snapshot]
 
 	mu      sync.Mutex
@@ -45,7 +48,11 @@ func New(c *client.Client, app string, now func() time.Time) *Poller {
 		p.mu.Unlock()
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		return plantopic.ReadSnapshot(ctx, c, app, all, now)
+		s, err := plantopic.ReadSnapshot(ctx, c, app, all, now)
+		if err == nil && p.Complete != nil {
+			s = p.Complete(s)
+		}
+		return s, err
 	})
 	return p
 }

@@ -4,13 +4,42 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/slicing"
 	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/state"
 )
 
 // Rows yields the rows of a request to some partitions, in order. An error ends them.
 func (q *Service) Rows(ctx context.Context, req Request, partitions []int32) iter.Seq2[Row, error] {
+	rows := q.allRows(ctx, req, partitions)
+	began, added := q.cfg.Topics.Deployment().Began[req.Store]
+	if !added {
+		return rows
+	}
+	// A deploy has added the store, so its first windows lack records. See plan.Start.
+	operators := q.cfg.Plan.SubTopologies[req.Task.SubTopology].Operators
+	windows := operators[slices.IndexFunc(operators, func(o plan.Operator) bool { return o.Store == req.Store })].Windows
+	return func(yield func(Row, error) bool) {
+		for r, err := range rows {
+			start, _, _ := statekey.SplitWindowKey(r.Key)
+			if q.isSessionStore(req) {
+				start, _, _, _ = statekey.SplitSessionKey(r.Key)
+			}
+			if (err != nil || start > windows.PartialUntil(began)) && !yield(r, err) {
+				return
+			}
+		}
+	}
+}
+
+func (q *Service) isSessionStore(req Request) bool {
+	return slices.ContainsFunc(q.cfg.Plan.SubTopologies[req.Task.SubTopology].Stores, func(s state.Spec) bool { return s.Name == req.Store && s.Kind == state.Session })
+}
+
+func (q *Service) allRows(ctx context.Context, req Request, partitions []int32) iter.Seq2[Row, error] {
 	if s := slicing.Of(&q.cfg.Plan.SubTopologies[req.Task.SubTopology], req.Store); s != nil {
 		return q.windows(ctx, s, req, partitions)
 	}

@@ -34,9 +34,6 @@ func (c *cluster) FetchChangelog(p client.Partition, topic [16]byte, from int64)
 }
 
 func (c *cluster) FetchSource(s plan.Source, p client.Partition, topic [16]byte, from int64) worker.Feed {
-	if !c.cfg.Topics.Fetches(p.Topic) {
-		return emptyFeed{}
-	}
 	reset := client.ResetNearest // the retention of an input topic may delete records before the app reads them
 	if c.cfg.Topics.Internal(p.Topic) && !c.cfg.Worker.AcceptLostRecords {
 		reset = client.ResetFail
@@ -50,17 +47,8 @@ func (c *cluster) FetchSource(s plan.Source, p client.Partition, topic [16]byte,
 
 // FetchInherited implements [worker.RescaledCluster].
 func (c *cluster) FetchInherited(p client.Partition, topic [16]byte, from int64) worker.Feed {
-	if !c.cfg.Topics.Fetches(p.Topic) {
-		return emptyFeed{}
-	}
 	return c.intake.Add(p, topic, from, client.ResetNearest)
 }
-
-// emptyFeed replaces an input while the app drains.
-type emptyFeed struct{}
-
-func (emptyFeed) Next() (*worker.Chunk, error) { return nil, nil }
-func (emptyFeed) Close()                       {}
 
 // sourceFeed explains lost records, and shows the keys to their watch.
 type sourceFeed struct {
@@ -96,13 +84,21 @@ func (c *cluster) ReplaceProducer(ctx context.Context) (worker.Producer, error) 
 	if err != nil {
 		return nil, err
 	}
-	_, written, changelogs := w.Plan.Topics(w.App)
-	if err := p.Topics(ctx, slices.Concat(written, changelogs)...); err != nil {
+	if err := c.lookUpTopics(ctx, p); err != nil {
 		p.Close()
 		return nil, err
 	}
 	c.producer.Store(p)
 	return producer{p, c.cfg}, nil
+}
+
+// lookUpTopics prepares a producer for all topics that the app writes. It does nothing while those may not exist.
+func (c *cluster) lookUpTopics(ctx context.Context, p *client.Producer) error {
+	if !c.cfg.Topics.IsSettled() {
+		return nil
+	}
+	_, written, changelogs := c.cfg.Worker.Plan.Topics(c.cfg.Worker.App)
+	return p.Topics(ctx, slices.Concat(written, changelogs)...)
 }
 
 // abort unblocks a task that waits for room in the buffer of the producer. It is safe for concurrent use.

@@ -176,7 +176,24 @@ func (r *Runner) interrupt() {
 }
 
 // Open adds tasks to the worker.
-func (r *Runner) Open(ids []plan.TaskID) { r.do(func() { r.worker.Open(ids) }) }
+func (r *Runner) Open(ids []plan.TaskID) {
+	r.do(func() {
+		if len(ids) > 0 && r.cluster.lookUpTopics(r.context(), r.cluster.producer.Load()) != nil {
+			r.worker.Reopen() // the next producer tries again, and the worker handles its error
+		}
+		r.worker.Open(ids)
+	})
+}
+
+// Rest pauses the worker, see [Runner.Pause], and commits.
+func (r *Runner) Rest() (wait func()) {
+	return r.do(func() {
+		r.worker.Pause(true)
+		if err := r.worker.Commit(r.context()); err != nil {
+			r.cfg.Monitor.Fail(err)
+		}
+	})
+}
 
 // Revoke commits and closes tasks.
 func (r *Runner) Revoke(ids []plan.TaskID) (wait func()) {

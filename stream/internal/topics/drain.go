@@ -3,7 +3,6 @@ package topics
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -14,24 +13,28 @@ import (
 // drainInterval is the pause between two searches for waiting records.
 const drainInterval = 200 * time.Millisecond
 
-// Fetches reports whether the tasks read a source. An app that drains reads only its repartition topics.
-func (m *Manager) Fetches(source string) bool { return !m.cfg.Drain || m.Internal(source) }
-
-// AwaitDrained waits until the app has finished all records that need no further input, and reports whether that happened
-// before ctx ended.
-func (m *Manager) AwaitDrained(ctx context.Context) bool {
-	places := m.Manifest().Places()
+// AwaitDrained waits until the app has finished all records that wait for no time, and reports whether that happened before ctx ended.
+//
+// A watermark can close a window just after a look at the app, and its results would be under way again. So the last look follows a call of
+// rest, which returns when the tasks have committed and stand still. AwaitDrained calls resume unless it reports true.
+func (m *Manager) AwaitDrained(ctx context.Context, rest, resume func()) bool {
 	for pause.For(ctx, drainInterval) {
-		var waiting []plan.Place
-		s, err := m.cfg.Poller.Try(ctx, plantopic.Query{Ends: plantopic.TopicsOf(places)})
-		if err == nil {
-			waiting, err = plantopic.WaitingIn(ctx, m.client, s, places)
+		waiting, horizon, drained, err := m.lookAtDrain(ctx)
+		if drained {
+			rest()
+			if waiting, horizon, drained, err = m.lookAtDrain(ctx); !drained {
+				resume()
+			}
 		}
 		switch {
 		case ctx.Err() != nil:
-		case err != nil || slices.ContainsFunc(waiting, plan.Place.Drains):
+		case !drained:
 			m.monitor.Seldom("drain", func(int) {
-				m.log.Info().Err(err).Str("waiting", fmt.Sprint(waiting)).Msg("the app reads no input and finishes the records that wait in it")
+				line := m.log.Info().Err(err).Str("waiting", fmt.Sprint(waiting))
+				if horizon > 0 {
+					line.Str("input_before", plan.TimeText(horizon))
+				}
+				line.Msg("the app finishes the records that wait in it, and reads only the input that they need")
 			})
 		case len(waiting) > 0:
 			m.log.Warn().Str("waiting", fmt.Sprint(waiting)).Msg("the app is drained, except for records that wait for a time; the next program must keep their operators")
@@ -42,4 +45,16 @@ func (m *Manager) AwaitDrained(ctx context.Context) bool {
 		}
 	}
 	return false
+}
+
+func (m *Manager) lookAtDrain(ctx context.Context) (waiting []plan.Place, horizon int64, drained bool, err error) {
+	manifest := m.Manifest()
+	read, _, _ := m.plan.Topics(m.app)
+	s, err := m.cfg.Poller.Try(ctx, plantopic.Query{Ends: append(plantopic.TopicsOf(manifest.Places()), read...)})
+	if err != nil {
+		return nil, 0, false, err
+	}
+	s, horizon = plantopic.InspectPlaces(ctx, m.client, s, manifest.Places()).Draining(m.plan, m.app)
+	waiting, drained = s.Drained(manifest)
+	return waiting, horizon, drained && ctx.Err() == nil, nil
 }

@@ -26,8 +26,12 @@ func (m *Manager) lookUpIDs(ctx context.Context) (err error) {
 	if m.ids.cluster, err = m.client.ClusterID(ctx); err != nil {
 		return err
 	}
-	m.watched.ids, err = m.lookUp(ctx, append(m.usedTopics(), plan.ManifestTopicName(m.app))...)
+	m.watched.ids, err = m.lookUpAll(ctx)
 	return err
+}
+
+func (m *Manager) lookUpAll(ctx context.Context) (map[string]state.LogID, error) {
+	return m.lookUp(ctx, append(m.usedTopics(), plan.ManifestTopicName(m.app))...)
 }
 
 // lookUp returns the current ids of topics. Topics that do not exist are missing.

@@ -5,7 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
+	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -21,7 +24,7 @@ func (m *Manager) Compare(ctx context.Context) (*plan.Comparison, error) {
 	if err != nil {
 		return nil, err
 	}
-	return plantopic.Compare(ctx, m.client, running, m.Manifest())
+	return plantopic.Compare(ctx, m.client, running, m.Manifest(), plantopic.CompareOptions{DropFields: m.cfg.DropFields})
 }
 
 // Check returns an error if the topics that the plan reads and writes do not fit it. It changes nothing.
@@ -35,176 +38,213 @@ func (m *Manager) Manifest() *plan.Manifest {
 	return m.plan.Manifest(m.app, m.Layout().Partitions)
 }
 
-// MigratedLater names a type of which the program that started last writes a later version than this one. It returns "" if there
-// is none.
-func (m *Manager) MigratedLater(ctx context.Context) (string, error) {
-	mine := m.Manifest().TypeVersions()
-	if len(mine) == 0 {
-		return "", nil
-	}
-	latest, err := plantopic.ReadManifest(ctx, m.client, m.app)
-	if err != nil || latest == nil {
-		return "", err
-	}
-	for name, version := range latest.TypeVersions() {
-		if own, stored := mine[name]; stored && own < version {
-			return name, nil
-		}
-	}
-	return "", nil
-}
-
 // maxPlanTries bounds how often a start compares its plan again because another process has written
 // one in the meantime.
 const maxPlanTries = 20
 
-// settlePlan compares the plan with the one that the app ran last, refuses to start if it would misread
-// something, and writes it to the plan topic unless it is the same. topicExists reports whether there
-// is a plan topic.
+// verdict is the result of comparing the plan with the recorded one.
+type verdict struct {
+	// recorded is the manifest that was found, or nil. encoded is the one to record, which has the same bytes if nothing differs.
+	recorded []byte
+	encoded  []byte
+	// restructures is set if no task can run before that is recorded, see [plan.Manifest.Structure].
+	restructures bool
+	differences  []plan.Difference
+	manifest     *plan.Manifest
+	deployment   *plan.Deployment
+}
+
+// lastManifests returns the manifests in the plan topic, the oldest first, and the end of that.
+func (m *Manager) lastManifests(ctx context.Context, topicExists bool) (found [][]byte, end int64, err error) {
+	if !topicExists {
+		return nil, 0, nil
+	}
+	return plantopic.Values(ctx, m.client, m.app, m.app, 0)
+}
+
+// settlePlan compares the plan with the recorded one again, and records it unless it is the same. If the process has no tasks, it does
+// that only if no task could run otherwise. topicExists reports whether there is a plan topic.
 //
 // The order in the topic decides between programs that start at the same time: each looks at what
 // came before its own manifest, and compares again if it had not known that.
-func (m *Manager) settlePlan(ctx context.Context, topicExists bool) error {
-	var found [][]byte // manifests, the oldest first
-	var end int64
-	var err error
-	if topicExists {
-		if found, end, err = plantopic.Values(ctx, m.client, m.app, m.app, 0); err != nil {
-			return err
-		}
-	} else if !m.Manifest().Durable() {
-		return nil
-	} else if err := m.createInternal(ctx, []client.NewTopic{m.planTopic()}); err != nil {
-		return err
+func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v verdict, err error) {
+	commits, err := plantopic.ReadCommits(ctx, m.client, m.app, false) // first, so that they are not of a later plan than the one found
+	if err != nil {
+		return v, err
+	}
+	found, end, err := m.lastManifests(ctx, topicExists)
+	if err != nil {
+		return v, err
 	}
 	write := func(manifest []byte) error {
 		return plantopic.Write(ctx, m.client, m.app, m.app, manifest, m.cfg.Now())
 	}
 	written := false
 	for range maxPlanTries {
-		var latest []byte
-		if len(found) > 0 {
-			latest = found[len(found)-1]
-		}
-		mine, err := m.judge(ctx, found)
-		if err != nil {
+		if v, err = m.judge(ctx, found, commits, true); err != nil {
 			if written { // the other program was first, so its manifest has to be the last one
-				err = errors.Join(err, write(latest))
+				err = errors.Join(err, write(found[len(found)-1]))
 			}
-			return err
+			return v, err
 		}
-		if bytes.Equal(mine, latest) {
-			return nil
+		if !written && (bytes.Equal(v.encoded, v.recorded) || !hasTasks && !v.restructures || !topicExists && !v.manifest.Durable()) {
+			return v, nil
 		}
-		if err := write(mine); err != nil {
-			return err
+		if !topicExists {
+			if err := m.createInternal(ctx, []client.NewTopic{m.planTopic()}); err != nil {
+				return v, err
+			}
 		}
-		written = true
+		if err := write(v.encoded); err != nil {
+			return v, err
+		}
+		written, topicExists = true, true
 		since, newEnd, err := plantopic.Values(ctx, m.client, m.app, m.app, end)
 		if err != nil {
-			return err
+			return v, err
 		}
 		before := 0
-		for before < len(since) && !bytes.Equal(since[before], mine) {
+		for before < len(since) && !bytes.Equal(since[before], v.encoded) {
 			before++
 		}
 		if before == 0 {
-			return nil
+			m.logStarts(v.manifest)
+			return v, nil
 		}
 		found, end = since[:before], newEnd
 	}
-	return fmt.Errorf("the plan of the app was replaced %d times during the start, because other programs start with this AppID: start one of them first", maxPlanTries)
+	return v, fmt.Errorf("the plan of the app was replaced %d times during the start, because other programs start with this AppID: start one of them first", maxPlanTries)
 }
 
-// judge compares the plan with the latest manifest found. It returns the manifest to write, which has
-// the same bytes if nothing differs.
-func (m *Manager) judge(ctx context.Context, found [][]byte) ([]byte, error) {
+// logStarts says where the stores with windows begin that this deploy has added.
+func (m *Manager) logStarts(recorded *plan.Manifest) {
+	began := recorded.Deployment().Began
+	for _, s := range recorded.Stores {
+		isLatest := func(start plan.Start) bool {
+			return start.Place == "store "+s.Name && start.Generation > recorded.Backfilled
+		}
+		if time, found := began[s.Name]; found && slices.ContainsFunc(recorded.Starts, isLatest) {
+			m.log.Info().Str("operator", s.Operator).Str("until", plan.TimeText(s.Windows.PartialUntil(time))).
+				Msg("a new operator leaves out the windows that begin until this time, because it has missed some of their records")
+		}
+	}
+}
+
+// judge compares the plan with the latest manifest found, and returns an error if the program must not run. It changes nothing.
+// admitted is set if the process is a member of the group.
+func (m *Manager) judge(ctx context.Context, found [][]byte, commits plan.Commits, admitted bool) (v verdict, err error) {
 	mine := m.Manifest()
 	if err := m.noteSources(ctx, mine); err != nil {
-		return nil, err
+		return v, err
+	}
+	if v.manifest = mine; len(found) > 0 {
+		v.recorded = found[len(found)-1]
 	}
 	old, err := plantopic.Latest(found)
 	if err != nil {
 		if !m.cfg.AcceptIncompatiblePlan {
-			return nil, fmt.Errorf("the plan in topic %q: %w: set Config.AcceptIncompatiblePlan to start anyway", m.planTopic().Name, err)
+			return v, fmt.Errorf("the plan in topic %q: %w: set Config.AcceptIncompatiblePlan to start anyway", m.planTopic().Name, err)
 		}
 		m.log.Warn().Err(err).Msg("starting without a comparison: the plan that the app ran last cannot be read")
 	}
 	if old == nil {
-		return mine.Encode()
+		old, err = m.withoutPlan(ctx)
+		v.restructures = true
+	} else {
+		err = m.judgeChange(ctx, old, commits, admitted, &v)
 	}
-	if old.Resetting {
-		return nil, fmt.Errorf("a reset of the app is not complete: run `leat app reset %s` again before you start the app", m.app)
+	if err != nil || v.deployment != nil {
+		return v, err
 	}
-	if old.Rescaling != 0 {
-		return nil, errRescaling(old)
-	}
-	m.ids.ranWith(old)
-	differences := plan.Compare(old, mine)
-	if len(differences) > 0 { // topics that were deleted on purpose cannot be misread
-		exists, err := m.existing(ctx, old, differences)
-		if err != nil {
-			return nil, err
+	if v.restructures && admitted && mine.Durable() {
+		if commits, err = plantopic.ReadCommits(ctx, m.client, m.app, true); err != nil {
+			return v, err
 		}
-		old.Forget(exists)
-		differences = plan.Compare(old, mine)
 	}
-	if err := plantopic.FindLosses(ctx, m.client, old, differences); err != nil {
-		return nil, err
-	}
-	for _, d := range differences {
-		log := m.log.Info()
-		if d.Class == plan.Orphaned || d.Class == plan.Incompatible {
-			log = m.log.Warn()
-		}
-		log.Str("class", string(d.Class)).Str("operator", d.Operator).Strs("topics", d.Topics).Str("do", d.Do).
-			Msg("the plan has changed: " + d.What)
-	}
-	if plan.ClassOf(differences) == plan.Incompatible && !m.cfg.AcceptIncompatiblePlan {
-		return nil, refusal(differences)
-	}
-	mine.Succeed(old)
+	mine.Succeed(old, commits)
 	if err := m.noteRecreation(ctx, old, mine); err != nil {
-		return nil, err
+		return v, err
 	}
-	m.endsAtRecreation = mine.EndsAtRecreation
-	return mine.Encode()
+	v.deployment = mine.Deployment()
+	v.encoded, err = mine.Encode()
+	return v, err
 }
 
-// existing returns a function that reports whether a topic of the app exists. A broker may not know yet
-// about a new topic. If the absence of a topic would turn a refusal into a start, existing makes
-// sure by trying to create the topic.
-func (m *Manager) existing(ctx context.Context, old *plan.Manifest, differences []plan.Difference) (func(string) bool, error) {
-	names := old.OwnTopics()
-	if len(names) == 0 {
-		return func(string) bool { return false }, nil
+// withoutPlan returns the manifest that stands for an app which has recorded none. That app had no state, unless its plan is lost.
+func (m *Manager) withoutPlan(ctx context.Context) (*plan.Manifest, error) {
+	if own := m.Manifest().OwnTopics(); len(own) > 0 {
+		if found, err := m.client.Topics(ctx, own...); err != nil || len(found) > 0 {
+			return m.Manifest(), err
+		}
 	}
-	topics, err := m.client.Topics(ctx, names...)
+	return &plan.Manifest{App: m.app}, nil
+}
+
+// judgeChange is judge for an app with a plan. It sets the deployment only for a program that runs without recording its own.
+func (m *Manager) judgeChange(ctx context.Context, old *plan.Manifest, commits plan.Commits, admitted bool, v *verdict) error {
+	mine, structure, stores := v.manifest, old.Structure(), len(old.Stores)+len(old.Repartitions)
+	switch {
+	case old.Resetting:
+		return fmt.Errorf("a reset of the app is not complete: run `leat app reset %s` again before you start the app", m.app)
+	case old.Rescaling != 0:
+		return errRescaling(old)
+	case !admitted:
+		m.structureAtStart = structure
+	case m.hasRun && structure != mine.Structure():
+		return errors.New("a program with other stores, outputs or migrations has taken over the app while this process was not in the group: " +
+			"replace the process by that program")
+	}
+	m.ids.ranWith(old)
+	// The user has accepted what the start has found, and not what others deploy later.
+	accepts, options := !m.hasRun && structure == m.structureAtStart, plantopic.CompareOptions{Admitted: admitted}
+	if accepts {
+		options.DropFields = m.cfg.DropFields
+	}
+	compared, err := plantopic.Compare(ctx, m.client, old, mine, options)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	there := make(map[string]bool, len(topics))
-	for name := range topics {
-		there[name] = true
+	v.differences, v.restructures = compared.Differences, structure != mine.Structure() || len(old.Stores)+len(old.Repartitions) < stores
+	if compared.Class != plan.Incompatible || accepts && m.cfg.AcceptIncompatiblePlan {
+		return nil
 	}
-	doubtful := make(map[string]bool)
-	for _, d := range differences {
-		for _, name := range d.Topics {
-			doubtful[name] = doubtful[name] || d.Class == plan.Incompatible && !there[name]
+	if generation, is := plan.Former(old, mine, v.differences); is && (admitted || m.hasTasksLeft(ctx, commits, generation)) {
+		v.encoded, v.differences, v.deployment = v.recorded, nil, old.AsFormer(mine, generation)
+		return nil
+	}
+	return refusal(v.differences)
+}
+
+// hasTasksLeft reports whether a former program may still start: its successor has not written to any store, or is still being rolled out. Otherwise
+// this is a rollback, and the process would replace one that can run the tasks by one that cannot.
+func (m *Manager) hasTasksLeft(ctx context.Context, commits plan.Commits, generation int64) bool {
+	if !slices.ContainsFunc(slices.Collect(maps.Values(m.fieldsIn(commits))), func(fields int64) bool { return fields > generation }) {
+		return true
+	}
+	group, err := m.client.DescribeGroup(ctx, m.app)
+	return err == nil && slices.ContainsFunc(group.Members, func(other client.GroupMember) bool {
+		described, err := assign.DecodeMember(other.Joined)
+		return err == nil && described.Generation <= generation
+	})
+}
+
+// Fields returns [assign.Goal.Fields].
+func (m *Manager) Fields(ctx context.Context) (map[plan.TaskID]int64, error) {
+	if len(m.Manifest().Stores) == 0 {
+		return nil, nil
+	}
+	commits, err := plantopic.ReadCommits(ctx, m.client, m.app, false)
+	return m.fieldsIn(commits), err
+}
+
+func (m *Manager) fieldsIn(commits plan.Commits) map[plan.TaskID]int64 {
+	fields, layout := map[plan.TaskID]int64{}, m.Layout()
+	for _, id := range layout.Tasks {
+		if generation := commits.Fields(layout.Reads(m.plan, m.app, id), id.Partition); generation > 0 {
+			fields[id] = generation
 		}
 	}
-	for _, t := range m.internalTopics() {
-		if !doubtful[t.Name] {
-			continue
-		}
-		switch err := plantopic.Create(ctx, m.client, t); {
-		case errors.Is(err, client.ErrTopicExists):
-			there[t.Name] = true
-		case err != nil:
-			return nil, err
-		}
-	}
-	return func(topic string) bool { return there[topic] }, nil
+	return fields
 }
 
 // refusal returns the error for a start with these differences.

@@ -18,7 +18,7 @@ import (
 )
 
 // settleBeginnings determines where the sources with plan.Latest begin. That depends on the first start of the app.
-func (m *Manager) settleBeginnings(ctx context.Context) (err error) {
+func (m *Manager) settleBeginnings(ctx context.Context) (plantopic.Beginnings, error) {
 	ids := make(map[string]string)
 	for i := range m.plan.SubTopologies {
 		for _, s := range m.plan.SubTopologies[i].Sources {
@@ -28,13 +28,12 @@ func (m *Manager) settleBeginnings(ctx context.Context) (err error) {
 		}
 	}
 	if len(ids) == 0 {
-		return nil
+		return nil, nil
 	}
 	if err := m.createInternal(ctx, []client.NewTopic{m.planTopic()}); err != nil {
-		return err
+		return nil, err
 	}
-	m.beginnings, err = plantopic.Settle(ctx, m.client, m.app, ids, func(topic string) ([]int64, error) { return m.firstBeginning(ctx, topic) }, m.cfg.Now)
-	return err
+	return plantopic.Settle(ctx, m.client, m.app, ids, func(topic string) ([]int64, error) { return m.firstBeginning(ctx, topic) }, m.cfg.Now)
 }
 
 // firstBeginning returns the ends of a topic's partitions. It returns nothing if the app has read the topic before, without

@@ -232,9 +232,13 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 		return nil
 	}
 	r := &progress.Report{Program: t.program, From: t.identity, Topics: t.watched.sum.Load(), Progress: map[int]plan.Progress{}}
+	seen, horizon := s, int64(0)
+	if t.cfg.Drain && err == nil {
+		seen, horizon = s.Draining(t.plan, t.app)
+	}
 	for sub, tracker := range t.trackers {
 		tracker.Ended = ended
-		if p, ok := t.track(tracker, s, err); ok {
+		if p, ok := t.track(tracker, seen, horizon, err); ok {
 			r.Progress[sub] = p
 		}
 	}
@@ -275,7 +279,7 @@ func (t *meter) read(ctx context.Context, layout *assign.Layout, probe bool) (s 
 }
 
 // track passes a snapshot, or the failure to read it, to the tracker of a sub-topology.
-func (m *Manager) track(tracker *progress.Tracker, s *progress.Snapshot, err error) (p plan.Progress, ok bool) {
+func (m *Manager) track(tracker *progress.Tracker, s *progress.Snapshot, horizon int64, err error) (p plan.Progress, ok bool) {
 	if err == nil {
 		s, err = s.Select(tracker.Topics(), m.Layout().Partitions)
 	}
@@ -287,7 +291,7 @@ func (m *Manager) track(tracker *progress.Tracker, s *progress.Snapshot, err err
 		})
 		return p, false
 	case m.cfg.Drain:
-		return tracker.ObserveDraining(s, slices.DeleteFunc(tracker.Topics(), m.Fetches)), true
+		return tracker.ObserveDraining(s, horizon), true
 	}
 	return tracker.Observe(s), true
 }

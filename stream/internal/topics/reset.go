@@ -33,12 +33,13 @@ func (r ResetTopics) Has(topic state.LogID) bool {
 	return slices.Contains(r, plantopic.TopicID(topic.Topic))
 }
 
-// FindReset finds out whether the app was reset since a state directory was used. Call it after Prepare, with the directory locked.
+// findReset finds out whether the app was reset since the state directory was used. ran reports whether the plan topic was there at the start.
 //
 // A store whose changelog was replaced is normally alarming, because the app has lost state. After a reset it is expected, in
 // every store of every process. The two differ in the plan topic, which a reset replaces too. The result only chooses between
 // one line in the log and a warning for each store: the stores are rebuilt in both cases.
-func (m *Manager) FindReset(ctx context.Context, dir string) (ResetTopics, error) {
+func (m *Manager) findReset(ctx context.Context, ran bool) (ResetTopics, error) {
+	dir := m.cfg.StateDir
 	if dir == "" || m.PlanID().Topic == [16]byte{} {
 		return nil, nil
 	}
@@ -52,7 +53,7 @@ func (m *Manager) FindReset(ctx context.Context, dir string) (ResetTopics, error
 		if last.Plan == now.Plan {
 			return last.Reset, nil
 		}
-		byHand, err := m.deletedByHand(ctx)
+		byHand, err := m.deletedByHand(ctx, ran)
 		if err != nil {
 			return nil, err
 		}
@@ -77,8 +78,8 @@ func (m *Manager) FindReset(ctx context.Context, dir string) (ResetTopics, error
 
 // deletedByHand reports whether the plan topic was missing at the start although the group still has offsets that tasks have
 // committed. A reset replaces those. Without one, the app continues behind the input from which its lost state was computed.
-func (m *Manager) deletedByHand(ctx context.Context) (bool, error) {
-	if m.foundPlan {
+func (m *Manager) deletedByHand(ctx context.Context, ran bool) (bool, error) {
+	if ran {
 		return false, nil
 	}
 	committed, err := m.client.CommittedSoFar(ctx, m.app, nil)

@@ -39,9 +39,11 @@ type Config struct {
 	Now                           func() time.Time
 	ReplicationFactor             int16
 	AcceptIncompatiblePlan, Drain bool
+	DropFields                    []string
+	StateDir                      string
 }
 
-// Manager knows the topics of an app. After Prepare it is safe for concurrent use.
+// Manager knows the topics of an app. After Prepare it is safe for concurrent use. Its methods for tasks need Settle too.
 type Manager struct {
 	// Checked gets the topics after each check, and those that were deleted and created again since the last one. Set it
 	// before Watch and Refresh. It must not block.
@@ -54,14 +56,17 @@ type Manager struct {
 	monitor *monitor.Monitor
 	log     zerolog.Logger
 
-	// Prepare sets these. repartition contains the internal topics whose processed records are deleted. tombstones is
-	// the time in milliseconds for which each changelog keeps the deletion of a key.
+	// repartition contains the internal topics whose processed records are deleted. tombstones is the time in milliseconds for
+	// which each changelog keeps the deletion of a key. The first Settle sets that.
 	repartition map[string]bool
 	tombstones  map[string]int64
-	beginnings  plantopic.Beginnings
-	foundPlan   bool // the plan topic existed before this start
-	// endsAtRecreation is that of the manifest of this start.
-	endsAtRecreation map[string][]int64
+	// ready is closed when settled is set.
+	ready      chan struct{}
+	settled    atomic.Pointer[settled]
+	deployment atomic.Pointer[plan.Deployment]
+	// Only Prepare and Settle use these. structureAtStart is that of the recorded plan. hasRun is set once the process has got tasks.
+	structureAtStart uint64
+	hasRun           bool
 
 	layout   atomic.Pointer[assign.Layout]
 	progress []atomic.Pointer[plan.Progress] // by sub-topology
@@ -89,7 +94,15 @@ func New(cfg Config) *Manager {
 		repartition: make(map[string]bool), tombstones: make(map[string]int64),
 		watched: watched{missing: make(map[string]int), sums: make(map[string]uint64), differs: make(chan struct{}, 1)},
 		purge:   purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
-		lookups: make(chan struct{}, lookupsAtOnce),
+		lookups: make(chan struct{}, lookupsAtOnce), ready: make(chan struct{}),
+	}
+	for _, s := range cfg.Plan.SubTopologies {
+		for _, source := range s.Sources {
+			m.repartition[source.FullName(m.app)] = source.Internal || source.Redrive
+		}
+		for _, sink := range s.Sinks {
+			m.repartition[sink.FullName(m.app)] = sink.Internal
+		}
 	}
 	m.offsetChecks = coalesce.New(10*time.Millisecond, func(ctx context.Context) (struct{}, error) { return struct{}{}, m.checkOffsets(ctx) })
 	return m
@@ -104,31 +117,6 @@ func (m *Manager) Layout() *assign.Layout { return m.layout.Load() }
 
 // Internal reports whether a source is a topic of the app itself, which must not lose records.
 func (m *Manager) Internal(source string) bool { return m.repartition[source] }
-
-// Prepare combines the plan with the topics of the cluster, compares it with the plan of the last run and creates
-// missing internal topics. It writes the plan first, so that no internal topic exists without one.
-func (m *Manager) Prepare(ctx context.Context) error {
-	ran, err := m.layOut(ctx)
-	if err != nil {
-		return m.explainLayout(ctx, err)
-	}
-	m.foundPlan = ran
-	m.client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
-	if err := m.settlePlan(ctx, ran); err != nil {
-		return err
-	}
-	if err := m.settleBeginnings(ctx); err != nil {
-		return err
-	}
-	wanted := m.internalTopics()
-	if ran || len(wanted) > 0 {
-		wanted = append(wanted, m.planTopic())
-	}
-	if err := m.createInternal(ctx, wanted); err != nil {
-		return err
-	}
-	return m.lookUpIDs(ctx)
-}
 
 // planTopic describes the topic that contains the plan of the app.
 func (m *Manager) planTopic() client.NewTopic {
@@ -183,16 +171,12 @@ func (m *Manager) internalTopics() []client.NewTopic {
 	repartition := func(t plan.Topic) {
 		if name := t.FullName(m.app); t.Internal {
 			// Records are never deleted by age, because a late reader needs all of them. See Purge.
-			m.repartition[name] = true
 			add(name, m.Layout().Partitions[name], plantopic.Config("delete"))
 		}
 	}
 	for i := range m.plan.SubTopologies {
 		s := &m.plan.SubTopologies[i]
 		for _, source := range s.Sources {
-			if source.Redrive {
-				m.repartition[source.Name] = true
-			}
 			repartition(source.Topic)
 		}
 		for _, sink := range s.Sinks {

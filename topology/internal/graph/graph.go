@@ -134,8 +134,8 @@ type Node struct {
 	Store *state.Spec
 	// Layout names the layout of its rows if other kinds of operators can continue with them. By default no other kind can.
 	Layout string
-	// StoreSuffix is that of plan.Operator.
-	StoreSuffix string
+	// StoreSuffix, Fold and CopyOf are those of plan.Operator.
+	StoreSuffix, Fold, CopyOf string
 	// Types are the user's types in its store, or in the internal topic that it writes or that a pass may insert behind it.
 	Types []plan.StoredType
 	// Routing tells a rescale how to redistribute the store. A node with a store must have one.

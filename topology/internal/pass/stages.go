@@ -322,7 +322,7 @@ func (s *stager) copy(reader *graph.Node, id int, reason string) int {
 	}
 	if n.Store != nil {
 		n.Store = new(*n.Store)
-		n.Store.Name, n.Store.Topic, n.StoreSuffix = n.Name, "", ""
+		n.Store.Name, n.Store.Topic, n.StoreSuffix, n.CopyOf = n.Name, "", "", table.Store.Name
 	}
 	added := s.g.Nodes[s.g.Add(n)]
 	added.Origin, s.copies[copyOf{id, reason}] = table.Origin, added.ID

@@ -21,6 +21,8 @@ type current struct {
 	Partial Partial
 	// provisional is set while the source record is a provisional result, see provisional.go.
 	provisional bool
+	// backfill is set while a table passes its rows to new operators. It has the route of each node.
+	backfill []route
 }
 
 // NextStep returns the step that the current record would get if it left the task now.

@@ -33,6 +33,8 @@ var programBugs = []mutant.Name{
 	mutant.CopyUpdatedLast,
 	mutant.MergeHidesNewKeys,
 	mutant.UpdatesCombined,
+	mutant.BackfillEndsEarly,
+	mutant.DrainSkipsInput,
 	mutant.TieNotAwaited,
 	mutant.WatermarkPassesSorter,
 	mutant.ReleasedPathForgotten,

@@ -58,6 +58,7 @@ func (spec *StreamJoin[K, A, B, R]) Bucket() int64 {
 // a record, all further partners are late.
 type streamJoiner[K, A, B, R any] struct {
 	cache stores.WindowCache
+	node  *graph.Node
 	// spare passes the key of the current record to the cache, and takes rows that are not cached.
 	spare stores.Cell[K, *joinRows[A, B]]
 	spec  StreamJoin[K, A, B, R]
@@ -101,7 +102,7 @@ type joinSide[K, A, B, X, Y, R any] struct {
 func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any {
 	cells := stores.NewCellType[K, *joinRows[A, B]](spec.Key, joinRowsSerde[A, B]{spec.A, spec.B})
 	j := &streamJoiner[K, A, B, R]{
-		cache: stores.NewWindowCache(i, n, cells, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec,
+		cache: stores.NewWindowCache(i, n, cells, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec, node: n,
 		bucket: spec.Bucket(), span: spec.span(), next: run.Next[K, R](i, n), overflow: map[fullKey]int64{},
 		first: joinSide[K, A, B, A, B, R]{
 			Inlet: run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.A}), before: spec.Before, after: spec.After,
@@ -377,6 +378,10 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 	}
 	for _, r := range between(*s.mine(rows), d.timestamp, d.timestamp) {
 		if r.joined {
+			continue
+		}
+		if until, some := j.cache.I.PartialUntil(j.node); some && r.timestamp <= until { // its partner may have come before the join was added
+			j.cache.I.Ctx.Dropped(j.node.Name, plan.DropPartial, nil)
 			continue
 		}
 		j.cache.I.Stamp = j.cache.Clock.Closing(d.deadline+1, d.raw, d.timestamp, side)

@@ -67,7 +67,7 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 	var r *run.Record[K, V]
 	var key stores.Cell[K, A]
 	emit, lag := stores.NewEmitter(run.Next[R, A](i, n), spec.ResultKey), i.LagOf(n)
-	if !spec.OnClose {
+	if emit = stores.WithoutPartial(i, n, emit); !spec.OnClose {
 		emit = stores.Stamping(i, n, emit)
 	}
 	clock, process := newWindowAggregation(i, n, spec.Windows, &fold{

@@ -108,7 +108,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 		}
 		var raw []byte
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
-			if s.Limit == 0 {
+			if s.Limit == 0 || i.PassesRows(n) {
 				return updates.Emit(r.Key, r.Time.UnixMilli(), r.Value, !in.NoValue(r), true)
 			}
 			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {

@@ -13,8 +13,9 @@ import (
 // KeyValueCache caches a key-value store and emits the changed values at each flush.
 type KeyValueCache struct {
 	cache
-	emit Emitter
-	page *Page
+	// emit stamps the updates, and emitRow does not.
+	emit, emitRow Emitter
+	page          *Page
 	// expiry is nil unless the rows have a time-to-live.
 	expiry *expiry
 	// eager is set if each change is flushed at once, see graph.Node.Eager.
@@ -31,7 +32,7 @@ type KeyValueCache struct {
 
 func newKeyValueCache(i *run.Instance, n *graph.Node, cells *CellType, emit Emitter) *KeyValueCache {
 	return &KeyValueCache{
-		cache: newCache(i, n, cells, false), emit: Stamping(i, n, emit), page: NewPage(0, false),
+		cache: newCache(i, n, cells, false), emit: Stamping(i, n, emit), emitRow: emit, page: NewPage(0, false),
 		eager: n.Eager, hasReceivers: n.Emits == prop.Rows && len(i.Graph.Receivers(n.ID)) > 0,
 	}
 }

@@ -1,0 +1,150 @@
+package generate
+
+import (
+	"math/rand/v2"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/schedule"
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// This file lets an app begin with a part of its program, and deploys the whole in the middle of the input. The model runs the
+// whole program over the whole input. That is what the earlier steps must give, and what some of the added ones must.
+
+// addLife lets some cases drain, and adds some steps of others by a deploy.
+func (c *Case) addLife(seed uint64) {
+	random := rand.New(rand.NewPCG(seed, 49))
+	if slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Op == model.Cut }) {
+		return
+	}
+	// Both can take the idle time, after which the next record of a source with a disorder may be out of order.
+	if c.Pace != schedule.Backlog && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Disorder > 0 }) {
+		return
+	}
+	if c.Drains = random.IntN(4) == 0; random.IntN(4) > 0 {
+		return
+	}
+	for id, s := range c.Program {
+		c.Program[id].How.Added = len(s.In) > 0 && random.IntN(2*len(c.Program)) < 3+id/2
+	}
+}
+
+// added reports for each step whether the former program lacks it. It returns nil if that would be all steps or none.
+func (c Case) added() []bool {
+	added := make([]bool, len(c.Program))
+	for changed := true; changed; {
+		changed = false
+		for id, s := range c.Program {
+			lacks := s.How.Added || slices.ContainsFunc(s.In, func(in int) bool { return added[in] })
+			isRead := s.Op == model.To || s.Op == model.ToTable || s.Op == model.Aggregate || s.Op == model.JoinForeign
+			for other, o := range c.Program {
+				lacks = lacks || added[other] && (o.Shares == id && id > 0 || s.Shares == other && other > 0)
+				isRead = isRead || !added[other] && slices.Contains(o.In, id)
+			}
+			if !added[id] && (lacks || !isRead) {
+				added[id], changed = true, true
+			}
+		}
+	}
+	if !slices.Contains(added, false) || !slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.How.Added }) {
+		return nil
+	}
+	return added
+}
+
+// certainty says what is known about the results of a step after a deploy.
+type certainty uint8
+
+const (
+	unknown certainty = iota
+	// whole results are those of the model.
+	whole
+	// finalRows is for a table whose rows end as those of the model, or for its updates.
+	finalRows
+	// finalGroups is the same, except that groups can be missing which had lost all their rows before the deploy.
+	finalGroups
+	// laterRecords is for a stream that has all records with event times after the deploy.
+	laterRecords
+	// laterWindows is for a table with exactly the windows of the model that begin after the deploy.
+	laterWindows
+)
+
+// certainties returns the certainty of each step.
+func (c Case) certainties() []certainty {
+	added, shapes, all := c.added(), shapes(c.Program), make([]certainty, len(c.Program))
+	// These give records a later time than the app has reached.
+	ahead := slices.ContainsFunc(c.Program, func(s model.Step) bool {
+		return s.Op == model.Retime || s.Ahead > 0 || s.Jump > 0 || s.MovesTime || s.How.EventTime || s.LoadFirst
+	})
+	var isNew func(id int) bool
+	isNew = func(id int) bool {
+		return added[id] && c.Program[id].Shares == 0 && !slices.ContainsFunc(c.Program[id].In, func(in int) bool { return !isNew(in) })
+	}
+	for id, s := range c.Program {
+		inputs := func(k kind, certain certainty) bool {
+			return !slices.ContainsFunc(s.In, func(in int) bool {
+				return shapes[in].kind != k || shapes[in].suppressed || all[in] != whole && all[in] != certain
+			})
+		}
+		switch {
+		case added == nil, !added[id], isNew(id):
+			all[id] = whole
+		case len(s.In) == 0:
+		case s.Op == model.To && all[s.In[0]] != whole:
+			all[id] = all[s.In[0]]
+			if shapes[s.In[0]].kind == aStream {
+				all[id] = unknown
+			}
+		case slices.Contains([]model.Op{model.To, model.FilterTable, model.MapTable, model.MapRows, model.JoinTables, model.JoinForeign, model.Updates}, s.Op):
+			if inputs(aTable, finalRows) && !s.Fails {
+				all[id] = finalRows
+			}
+		case s.Op == model.ToTable && c.Program[s.In[0]].Op == model.Updates && added[s.In[0]] && s.TTL == 0 && all[s.In[0]] == finalRows:
+			all[id] = finalRows
+		case s.Op == model.Regroup && inputs(aTable, finalRows) && !s.Fails:
+			all[id] = finalGroups
+		case ahead:
+		case s.Op == model.Aggregate && s.Windows.Kind != "" && inputs(aGroup, laterRecords):
+			all[id] = laterWindows
+		case slices.Contains([]model.Op{model.Filter, model.Peek, model.Merge, model.MapValues, model.FlatMapValues, model.SelectKey, model.Map, model.FlatMap,
+			model.Repartition, model.GroupBy, model.GroupByKey}, s.Op) && inputs(aStream, laterRecords):
+			all[id] = laterRecords
+		}
+	}
+	return all
+}
+
+// expected returns the records of the model that an output must have with a certainty.
+func (c Case) expected(to int, emitted []model.Record, certain certainty, d *plan.Deployment) []model.Record {
+	from := c.Program[to].In[0]
+	began, some := d.Began[stepName(from)]
+	if !some {
+		began, some = d.Began[stepName(from)+"-before"] // with Formerly
+	}
+	if certain != laterWindows || !some {
+		return emitted
+	}
+	if w := c.Program[from].Windows; w.Kind == model.Session {
+		began += w.Size
+	}
+	return slices.DeleteFunc(slices.Clone(emitted), func(r model.Record) bool { return r.Window.Start <= began })
+}
+
+// keepsRanks reports whether two plans take records with the same time in the same order. A source comes earlier once it feeds a lookup, and
+// then the model of neither program describes the whole run.
+func keepsRanks(former, next *plan.Physical) bool {
+	byRank := func(p *plan.Physical) (topics []string) {
+		var inputs []plan.Source
+		for _, sub := range p.SubTopologies {
+			inputs = append(inputs, slices.DeleteFunc(slices.Clone(sub.Sources), func(s plan.Source) bool { return s.Internal })...)
+		}
+		slices.SortFunc(inputs, func(a, b plan.Source) int { return int(a.Rank - b.Rank) })
+		for _, s := range inputs {
+			topics = append(topics, s.Name)
+		}
+		return topics
+	}
+	before := byRank(former)
+	return slices.Equal(before, slices.DeleteFunc(byRank(next), func(topic string) bool { return !slices.Contains(before, topic) }))
+}

@@ -1,0 +1,216 @@
+package stream_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// awaitRows waits until the last values of the keys in a topic are the wanted ones.
+func (c *cluster) awaitRows(topic string, want map[string]string) {
+	c.t.Helper()
+	got := map[string]string{}
+	c.reader(topic).until(fmt.Sprint("the rows ", want), func(r plan.Record) bool {
+		got[string(r.Key)] = string(r.Value)
+		return maps.Equal(got, want)
+	})
+}
+
+func row(key, value string, second int64) plan.Record {
+	return plan.Record{Timestamp: 1000 * second, Key: []byte(key), Value: []byte(value)}
+}
+
+// One app goes through a canary, a rolling deploy that adds operators, a rollback, and the same deploy again.
+func TestAddOperatorsToARunningApp(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	customers, copies, cities, minutes := c.topic("customers", 2), c.topic("copies", 1), c.topic("cities", 1), c.topic("minutes", 1)
+	text := func(n int64) string { return fmt.Sprint(n) }
+	var moves *topology.WindowedTable[string, int64]
+	version := func(second bool) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			s := from(customers)
+			table := s.ToTable("customers")
+			if table.To(textTopic(copies)); second {
+				table.GroupBy("by-city", func(name, city string) (string, string) { return city, name }).Count("cities").MapValues(text).To(textTopic(cities))
+				moves = s.GroupByKey().Window(topology.Tumbling(time.Minute)).Count("moves")
+				moves.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
+					return fmt.Sprint(k.Key, k.Start/1000), text(n)
+				}).To(textTopic(minutes))
+			}
+		})
+	}
+	c.produce(customers, row("ann", "oslo", 1), row("bob", "oslo", 2), row("cy", "oslo", 3))
+	old := c.start(version(false), nil)
+	c.awaitRows(copies, map[string]string{"ann": "oslo", "bob": "oslo", "cy": "oslo"})
+
+	c.startWaiting(version(true)).stopped()
+	topics, err := c.client.Topics(t.Context(), c.prefix+"app-cities-changelog", c.prefix+"app-by-city-repartition")
+	if recorded := c.manifests(); err != nil || len(topics) > 0 || len(recorded) != 1 {
+		t.Fatalf("the canary has left %d topics and %d plans, error %v", len(topics), len(recorded)-1, err)
+	}
+	second := c.start(version(false), nil)
+	second.reach(stream.Running)
+
+	app := c.startWaiting(version(true))
+	old.stopped()
+	second.stopped()
+	c.awaitRows(cities, map[string]string{"oslo": "3"})
+	c.produce(customers, row("ann", "rome", 30), row("bob", "rome", 70))
+	c.awaitRows(cities, map[string]string{"oslo": "1", "rome": "2"})
+	c.awaitRows(minutes, map[string]string{"bob60": "1"}) // the first minute had begun
+	app.reach(stream.Running)
+	lists(t, app.WindowedTable(moves).FetchAll(t.Context(), time.UnixMilli(0), time.UnixMilli(100_000)),
+		func(e stream.Entry[topology.WindowedKey[string], int64]) string { return e.Key.Key }, "bob")
+	app.stopped()
+	c.drain(version(true))
+
+	for _, second := range []bool{false, true, false} { // the stores miss nothing, so they continue
+		app = c.start(version(second), nil)
+		app.reach(stream.Running)
+		if app.stopped(); second {
+			c.drain(version(true))
+		}
+	}
+	app = c.start(version(false), nil)
+	c.produce(customers, row("cy", "pisa", 80))
+	c.awaitRows(copies, map[string]string{"ann": "rome", "bob": "rome", "cy": "pisa"})
+	app.stopped()
+	refusal := fmt.Sprint(c.start(version(true), nil).wait())
+	for _, store := range []string{"by-city", "cities", "moves"} {
+		topic := c.prefix + "app-" + store + "-changelog"
+		if !strings.Contains(refusal, "delete topic "+topic) {
+			t.Fatalf("the refusal does not name %s: %s", topic, refusal)
+		}
+		c.deleted(topic)
+	}
+	c.start(version(true), nil)
+	got := map[string]string{}
+	c.reader(cities).until("the counts of the present rows", func(r plan.Record) bool {
+		got[string(r.Key)] = string(r.Value)
+		return got["pisa"] == "1" && got["rome"] == "2"
+	})
+}
+
+// A program that adds a field shares the tasks with the former one, which never gets back a task that would lose that field.
+func TestAddedFieldIsNeverErased(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	in, out := c.topic("in", 2), c.topic("out", 1)
+	type (
+		former  struct{ Sales int }
+		current struct{ Sales, Cups int }
+	)
+	v1 := totalsPlan(t, in, out, func(v former, _ string) former { return former{v.Sales + 1} })
+	v2 := totalsPlan(t, in, out, func(v current, _ string) current { return current{v.Sales + 1, v.Cups + 1} })
+	owned := func(app *running, n int) {
+		t.Helper()
+		await.True(t, fmt.Sprint("the process runs ", n, " tasks"), func() bool { return app.State() == stream.Running && len(app.Health().Tasks) == n })
+	}
+	sell := func(want int) {
+		t.Helper()
+		c.produce(in, keyed(0, 8)...)
+		got := map[string]bool{}
+		c.reader(out).until("the totals", func(r plan.Record) bool {
+			if strings.HasPrefix(string(r.Value), fmt.Sprint("{", want)) {
+				got[string(r.Key)] = true
+			}
+			return len(got) == 8
+		})
+	}
+	old := c.start(v1, nil)
+	sell(1)
+	canary := c.start(v2, nil)
+	owned(canary, 1)
+	canary.stopped()
+	owned(old, 2) // the canary has written nothing
+
+	canary = c.start(v2, nil)
+	owned(canary, 1)
+	sell(2)
+	canary.stopped()
+	await.True(t, "the app reports the task of the canary", func() bool {
+		return slices.ContainsFunc(old.Health().Problems, func(p stream.Problem) bool { return p.Kind == status.OwnerlessTasks && p.Count == 1 })
+	})
+	owned(old, 1)
+	restarted := c.start(v1, nil) // it is still needed for the other task
+	restarted.reach(stream.Running)
+	old.stopped()
+	owned(restarted, 1)
+	restarted.stopped()
+
+	err := c.start(v1, nil).wait()
+	if _, refused := errors.AsType[*stream.PlanError](err); !refused || !strings.Contains(err.Error(), "--drop-fields Cups") {
+		t.Fatalf("the rollback ended with %v", err)
+	}
+	owned(c.start(v1, func(cfg *stream.Config) { cfg.DropFields = []string{"Cups"} }), 2)
+	sell(3)
+}
+
+func totalsPlan[V any](t *testing.T, in, out string, add func(V, string) V) *topology.Plan {
+	return planOf(t, func(from func(string) texts) {
+		from(in).GroupByKey().Aggregate("totals", add, topology.ValueSerde(serde.JSON[V]())).MapValues(func(v V) string { return fmt.Sprint(v) }).To(textTopic(out))
+	})
+}
+
+// A store keeps its name and its types, but would stand for something else.
+func TestStoreWithAnotherMeaning(t *testing.T) {
+	t.Parallel()
+	type program = func(from func(string) texts)
+	same, length := func(v string) string { return v }, func(v string) int64 { return int64(len(v)) }
+	join := func(first, second string) program {
+		return func(from func(string) texts) {
+			from(first).Join("pairs", from(second), topology.Within(time.Minute), func(a, _ string) string { return a })
+		}
+	}
+	count := func(group string, topics ...string) program {
+		return func(from func(string) texts) {
+			s := from(topics[0])
+			for _, topic := range topics[1:] {
+				s = s.Merge(from(topic))
+			}
+			s.GroupBy(group, same).Count("n")
+		}
+	}
+	regroup := func(table int) program {
+		return func(from func(string) texts) {
+			tables := []*topology.Table[string, string]{from("a").ToTable("a"), from("b").ToTable("b")}
+			tables[table].GroupBy("by-value", func(k, v string) (string, string) { return v, k }).Count("n")
+		}
+	}
+	for _, test := range []struct {
+		before, after program
+		refusal       string
+	}{
+		{join("orders", "payments"), join("payments", "orders"), "keep the order of the inputs"},
+		{count("by-city", "a"), count("by-city", "b"), "came from topic a, and now comes from topic b"},
+		{count("by-city", "a"), count("by-city", "a", "b"), ""},
+		{count("by-city", "a", "b"), count("by-city", "b"), ""},
+		{count("by-city", "a"), count("by-country", "a"), `has the keys of "by-city", and would get the keys of "by-country"`},
+		{count("by-city", "a"), func(from func(string) texts) {
+			from("a").GroupBy("by-town", same, topology.Formerly("by-city")).Count("n")
+		}, ""},
+		{count("by-city", "a"), func(from func(string) texts) { from("a").GroupBy("by-city", same).Sum("n", length) }, "has the results of count"},
+		{count("by-city", "a"), func(from func(string) texts) {
+			from("a").GroupBy("by-city", same).Sum("n", length, topology.Migrate(2, func(n int64) int64 { return n }))
+		}, ""},
+		{regroup(0), regroup(1), "had the rows of store a, and now has those of store b"},
+	} {
+		manifest := func(p program) *plan.Manifest { return plan.Open(planOf(t, p)).Manifest("app", nil) }
+		compared := plan.NewComparison(manifest(test.before), manifest(test.after))
+		if refused := compared.Class == plan.Incompatible; refused != (test.refusal != "") || !strings.Contains(compared.String(), test.refusal) {
+			t.Errorf("want the refusal %q, but %v", test.refusal, compared)
+		}
+	}
+}

@@ -1,0 +1,161 @@
+package topics
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/report"
+)
+
+// A process starts in two steps, because one that never gets a task must change nothing. Suppose that a canary of a new version had
+// recorded its plan, and was removed while it waited for the old processes to leave. None of these could start again.
+//
+// So Prepare only compares, and refuses early. Settle compares again and writes, once the group has admitted the process. The
+// group has one structure at a time, so the former program can commit nothing by then, and its offsets are where new operators begin.
+
+// settled is what [Manager.Settle] has found. It is immutable.
+type settled struct {
+	beginnings plantopic.Beginnings
+	// endsAtRecreation is that of the manifest.
+	endsAtRecreation map[string][]int64
+	resets           ResetTopics
+}
+
+const (
+	// rebalanceWait limits how long a refusal waits for the end of a rebalance, and rebalancePoll is how often it looks.
+	rebalanceWait = 15 * time.Second
+	rebalancePoll = 100 * time.Millisecond
+)
+
+// Prepare combines the plan with the topics of the cluster, and compares it with the plan of the last run. It changes nothing.
+func (m *Manager) Prepare(ctx context.Context) error {
+	for began := time.Now(); ; {
+		v, err := m.compareAtStart(ctx)
+		// Another process of this program may be recording its plan just now, and is then the one for which the app counts as running.
+		if _, refused := errors.AsType[*report.PlanError](err); refused && time.Since(began) < rebalanceWait && m.isChanging(ctx, v.recorded) &&
+			pause.For(ctx, rebalancePoll) {
+			continue
+		}
+		for _, d := range v.differences {
+			log := m.log.Info()
+			if d.Class == plan.Orphaned || d.Class == plan.Incompatible {
+				log = m.log.Warn()
+			}
+			log.Str("class", string(d.Class)).Str("operator", d.Operator).Strs("topics", d.Topics).Str("do", d.Do).Msg("the plan has changed: " + d.What)
+		}
+		if err != nil {
+			return err
+		}
+		m.deployment.Store(v.deployment)
+		return m.lookUpIDs(ctx)
+	}
+}
+
+func (m *Manager) compareAtStart(ctx context.Context) (v verdict, err error) {
+	ran, err := m.layOut(ctx)
+	if err != nil {
+		return v, m.explainLayout(ctx, err)
+	}
+	m.client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
+	commits, err := plantopic.ReadCommits(ctx, m.client, m.app, false)
+	if err != nil {
+		return v, err
+	}
+	found, _, err := m.lastManifests(ctx, ran)
+	if err != nil {
+		return v, err
+	}
+	return m.judge(ctx, found, commits, false)
+}
+
+// isChanging reports whether the group of the app rebalances, or the recorded manifest is another one by now.
+func (m *Manager) isChanging(ctx context.Context, recorded []byte) bool {
+	if group, err := m.client.DescribeGroup(ctx, m.app); err == nil && len(group.Members) > 0 && group.State != "Stable" {
+		return true
+	}
+	found, _, err := m.lastManifests(ctx, true)
+	return err == nil && len(found) > 0 && !bytes.Equal(found[len(found)-1], recorded)
+}
+
+// Settle records the plan and creates missing internal topics. It writes the plan first, so that no internal topic exists without
+// one. Call it on one goroutine, while the process is a member of the group: before it assigns tasks, and before it opens any.
+//
+// hasTasks reports whether some process of the program is going to run tasks. wasAway reports whether the group has removed or refused
+// the process since the last call, so that another program may have run.
+func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error) {
+	before := m.settled.Load()
+	if before != nil && !wasAway && (m.hasRun || !hasTasks) {
+		return nil
+	}
+	ran := m.PlanID().Topic != [16]byte{}
+	if before == nil { // the process may have waited for a long time
+		if ran, err = m.layOut(ctx); err != nil {
+			return m.explainLayout(ctx, err)
+		}
+	} else if !ran { // or the brokers have no ids
+		found, err := m.client.Topics(ctx, plan.ManifestTopicName(m.app))
+		if ran = len(found) > 0; err != nil {
+			return err
+		}
+	}
+	v, err := m.settlePlan(ctx, ran, hasTasks)
+	if err != nil {
+		return err
+	}
+	m.deployment.Store(v.deployment)
+	now := settled{endsAtRecreation: v.manifest.EndsAtRecreation}
+	if before != nil {
+		now.beginnings, now.resets = before.beginnings, before.resets
+	} else if err := m.settleTopics(ctx, ran, &now); err != nil {
+		return err
+	}
+	m.hasRun = m.hasRun || hasTasks
+	if m.settled.Store(&now); before == nil {
+		close(m.ready)
+	}
+	return nil
+}
+
+// settleTopics is the part of Settle that runs once. ran reports whether the plan topic was there before.
+func (m *Manager) settleTopics(ctx context.Context, ran bool, now *settled) (err error) {
+	if now.beginnings, err = m.settleBeginnings(ctx); err != nil {
+		return err
+	}
+	wanted := m.internalTopics()
+	if ran || len(wanted) > 0 {
+		wanted = append(wanted, m.planTopic())
+	}
+	if err := m.createInternal(ctx, wanted); err != nil {
+		return err
+	}
+	if m.watched.ids, err = m.lookUpAll(ctx); err != nil {
+		return err
+	}
+	now.resets, err = m.findReset(ctx, ran)
+	return err
+}
+
+// AwaitSettled waits until the topics of the app exist, and reports whether that happened before ctx ended.
+func (m *Manager) AwaitSettled(ctx context.Context) bool {
+	select {
+	case <-m.ready:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// IsSettled reports whether they do.
+func (m *Manager) IsSettled() bool { return m.settled.Load() != nil }
+
+// Deployment returns what tasks have to know about deploys. Before Settle, it is what that would find if nothing changed.
+func (m *Manager) Deployment() *plan.Deployment { return m.deployment.Load() }
+
+// FromReset reports whether a topic has replaced that of a store in the state directory, because the app was reset.
+func (m *Manager) FromReset(topic state.LogID) bool { return m.settled.Load().resets.Has(topic) }

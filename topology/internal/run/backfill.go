@@ -1,0 +1,91 @@
+package run
+
+import (
+	"fmt"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// This file has what operators need when a deploy adds them to an app that has already processed records. See deploy.go in package plan.
+
+// RowSource is the [Stateful] part of a table that can pass its rows on once more.
+type RowSource interface {
+	// EmitRows emits the rows whose encoded keys are not before from, in order. Before each, it calls stop with the key, and
+	// returns if that reports true.
+	EmitRows(from []byte, stop func(key []byte) bool) error
+}
+
+// longestCursor limits the part of a key that a task commits with its offsets.
+const longestCursor = 200
+
+// Backfill implements plan.Backfiller.
+func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int, next []byte, err error) {
+	var table RowSource
+	i.backfill = make([]route, len(i.nodes.byID))
+	defer func() { i.backfill = nil }()
+	for _, n := range i.nodes.ordered {
+		if isNew, gets := b.Receivers[n.Name]; isNew {
+			i.backfill[n.ID] = takesRows
+		} else if gets {
+			i.backfill[n.ID] = passesRows
+		}
+		for _, s := range n.stateful {
+			if source, ok := s.(RowSource); ok && n.Store != nil && n.Store.Name == b.Store {
+				table = source
+			}
+		}
+	}
+	if table == nil {
+		return 0, nil, fmt.Errorf("store %q cannot pass its rows to new operators, which is a bug in Leat: please report it", b.Store)
+	}
+	var last []byte
+	i.record, i.steps = nil, 0
+	err = table.EmitRows(from, func(key []byte) bool {
+		if rows > 0 && (rows >= limit || i.Ctx.Interrupted()) {
+			if cursor := shortestAfter(last, key); len(cursor) <= longestCursor {
+				next = cursor
+				return true
+			}
+		}
+		// The rows come before all records, as those of a table that is loaded first do.
+		i.Stamp = plan.Stamp{Turn: plan.Turn{Time: plan.NoTime, Partition: i.Time.partition}, Origin: plan.Exempt}
+		rows, last = rows+1, append(last[:0], key...)
+		return false
+	})
+	return rows, next, err
+}
+
+// shortestAfter returns the shortest beginning of a key that comes after an earlier key.
+func shortestAfter(earlier, key []byte) []byte {
+	n := 0
+	for n < len(earlier) && earlier[n] == key[n] {
+		n++
+	}
+	return append([]byte(nil), key[:n+1]...)
+}
+
+// route says what a node does with the rows of a backfill.
+type route uint8
+
+const (
+	getsNoRows route = iota
+	passesRows       // it was there before, and leads to a new operator
+	takesRows
+)
+
+// PassesRows reports whether the current record is a row for a new operator behind a node. It must not change the state of that node.
+func (c *current) PassesRows(n *graph.Node) bool {
+	return c.backfill != nil && c.backfill[n.ID] == passesRows
+}
+
+// PartialUntil returns the last start of the windows of a node that lack records, because a deploy has added it later. It reports false if
+// there are none.
+func (i *Instance) PartialUntil(n *graph.Node) (int64, bool) {
+	if ctx, ok := i.Ctx.(plan.DeployedContext); ok && ctx.Deployment() != nil {
+		if began, found := ctx.Deployment().Began[n.Store.Name]; found {
+			return n.Windows.PartialUntil(began), true
+		}
+	}
+	return 0, false
+}

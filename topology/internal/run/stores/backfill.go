@@ -1,0 +1,71 @@
+package stores
+
+import (
+	"cmp"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// EmitRows implements [run.RowSource].
+func (c *KeyValueCache) EmitRows(from []byte, stop func(key []byte) bool) error {
+	return c.emitRows(from, stop, func(to AnyCell, key, row []byte) (raw []byte, timestamp int64, err error) {
+		timestamp, err = c.Decode(to, row)
+		return run.NotNil(key), timestamp, err
+	})
+}
+
+// EmitRows implements [run.RowSource]. It emits the latest version of each key.
+func (v *versions) EmitRows(from []byte, stop func(key []byte) bool) error {
+	return v.emitRows(from, stop, func(to AnyCell, key, row []byte) (raw []byte, timestamp int64, err error) {
+		raw, timestamp, isVersion := statekey.SplitVersionKey([]byte{}, key)
+		if !isVersion {
+			return nil, 0, nil
+		}
+		if _, replaced, err := statekey.VersionAfter(v.Store, raw, timestamp); err != nil || replaced {
+			return nil, 0, err
+		}
+		if present, err := v.decodeVersion(to, row); err != nil || !present {
+			return nil, 0, err
+		}
+		return raw, timestamp, nil
+	})
+}
+
+// emitRows emits what decode puts into a cell. decode returns the bytes of the key in the table, or nil for a row that is left out.
+func (c *KeyValueCache) emitRows(from []byte, stop func([]byte) bool, decode func(to AnyCell, key, row []byte) ([]byte, int64, error)) error {
+	var failed error // of a later operator
+	cell := c.Cells.NewEntry().Cell
+	err := c.scan(from, nil, false, func([]byte) bool { return false }, func(key, row []byte) (bool, error) {
+		if stop(key) {
+			return false, nil
+		}
+		raw, timestamp, err := decode(cell, key, row)
+		if err != nil || raw == nil {
+			return true, err
+		}
+		if err := c.Cells.DecodeKey(cell, raw); err != nil {
+			return false, run.Wrap("stored key", err)
+		}
+		failed = c.emitRow(cell, run.Window{}, true, timestamp)
+		return failed == nil, nil
+	})
+	return cmp.Or(failed, err)
+}
+
+// WithoutPartial returns an emitter that leaves out the windows which had begun before a deploy added their operator.
+func WithoutPartial(i *run.Instance, n *graph.Node, emit Emitter) Emitter {
+	until, some := i.PartialUntil(n)
+	if !some {
+		return emit
+	}
+	return func(c AnyCell, w run.Window, present bool, timestamp int64) error {
+		if w.Start > until {
+			return emit(c, w, present, timestamp)
+		}
+		i.Ctx.Dropped(n.Name, plan.DropPartial, nil)
+		return nil
+	}
+}
