@@ -160,6 +160,7 @@ func TestRepeatedResetStillReadsWhatFedTheState(t *testing.T) {
 	c.produce(stored, keyed(0, 3)...)
 	app := c.start(planOf(t, func(from func(string) texts) {
 		from(counted).GroupByKey().Count("count")
+		from(c.topic("wide", 2)).GroupByKey().Count("other") // a reset looks at the keys of such an input
 		from(stored).ToSink("database", target)
 	}), nil)
 	c.awaitOffset(counted, 3)

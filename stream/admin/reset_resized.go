@@ -15,7 +15,7 @@ func (r *reset) findResized(ctx context.Context, found map[string]*client.Topic)
 	resized := map[string]bool{}
 	for _, in := range r.report.Inputs {
 		partitions := int32(len(found[in.Topic].Partitions))
-		if in.Partition > 0 || partitions == 1 || len(in.Feeds) == 0 ||
+		if in.Partition > 0 || partitions == 1 || len(in.Feeds) == 0 || r.manifest == nil ||
 			!slices.ContainsFunc(r.manifest.Stores, func(s plan.ManifestStore) bool { return slices.Contains(s.Sources, in.Topic) }) {
 			continue
 		}
