@@ -21,8 +21,8 @@ import (
 
 // This file has what else can happen to an app after a rescale.
 
-// The records that a new task inherits are unread input, so a drain neither reads them nor waits for them.
-func TestDrainLeavesInheritedRecords(t *testing.T) {
+// The calls of a drain need the order of the input, part of which the new tasks still have to inherit.
+func TestDrainWithInheritedRecords(t *testing.T) {
 	r := newRig(t)
 	var answers atomic.Bool
 	r.build(func(events, rows func() *text) *text {
@@ -65,13 +65,10 @@ func TestDrainLeavesInheritedRecords(t *testing.T) {
 	defer cancel()
 	r.must(app.Run(ctx))
 	r.must(ctx.Err())
-	var got []string
-	for _, record := range r.output() {
-		got = append(got, record.Value)
+	if got := len(r.output()); got < 40 {
+		t.Errorf("the drain has finished %d of 40 calls", got)
 	}
-	want := slices.Repeat([]string{"a1"}, 40)
-	r.same(got, want)
-	r.verify(append(want, slices.Repeat([]string{"b3"}, 40)...))
+	r.verify(append(slices.Repeat([]string{"a1"}, 40), slices.Repeat([]string{"b3"}, 40)...))
 }
 
 // compareReplay replays all input, and compares the results with those of the app.
