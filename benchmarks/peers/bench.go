@@ -172,14 +172,13 @@ func (t *trial) warm(ctx context.Context, m measure) error {
 	return nil
 }
 
-// record takes the sample that counts, and refuses it if a JVM was still compiling. It profiles p, which may be nil, if that was requested.
+// record takes the sample that counts, unless it has to be refused. It profiles p, which may be nil, if that was requested.
 func (t *trial) record(ctx context.Context, p *process, m measure) error {
 	s, err := t.profiled(ctx, p, m)
 	if err != nil {
 		return err
 	}
-	if s.JIT > warmJIT {
-		refusal := fmt.Sprintf("a JVM was still compiling (%.0f %% of its time): raise --warm-up", s.JIT)
+	if refusal := s.refusal(t.longestQueue); refusal != "" {
 		fmt.Fprintf(t.log, "         %s: refused: %s\n", t.row, refusal)
 		t.failed = append(t.failed, fmt.Sprintf("%s (%s)", t.row, list(t.system, t.point.String())))
 		return t.save(result{Error: refusal}) // the further rows of the workload can still be measured

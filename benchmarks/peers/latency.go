@@ -68,7 +68,9 @@ func (j *job) latencies(ctx context.Context, requests [][]byte, interval time.Du
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	start, sent := time.Now(), make([]atomic.Int64, len(requests))
+	var queued time.Duration
 	group.Go(func() error {
+		defer func() { queued = time.Since(start) - d }()
 		return pipeline(ctx, j.broker.address, len(requests), func(i int) []byte {
 			time.Sleep(time.Duration(i)*interval - time.Since(start))
 			sent[i].Store(int64(time.Since(start)))
@@ -104,6 +106,6 @@ func (j *job) latencies(ctx context.Context, requests [][]byte, interval time.Du
 		medians = append(medians, quantile(quarter, 0.5))
 	}
 	s := spread(quantile(latencies, 0.5), medians, d)
-	s.P99 = quantile(latencies, 0.99)
+	s.P99, s.queued = quantile(latencies, 0.99), queued
 	return s, nil
 }

@@ -33,12 +33,13 @@ type options struct {
 
 	batchRecords int
 	patience     time.Duration // for which a job may make no progress
+	longestQueue time.Duration // the longest sample.queued that leaves a latency a figure of the job, or 0 for any
 	syncDisks    func()
 }
 
 // define adds the flags that all commands have.
 func (o *options) define(flags *flag.FlagSet, workloads []workload, sample time.Duration) {
-	*o = options{batchRecords: 500, patience: time.Minute, syncDisks: syncDisks}
+	*o = options{batchRecords: 500, patience: time.Minute, longestQueue: 500 * time.Millisecond, syncDisks: syncDisks}
 	var names []string
 	for _, w := range workloads {
 		names = append(names, w.name)

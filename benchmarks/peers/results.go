@@ -71,6 +71,19 @@ type sample struct {
 	JIT     float64 `json:"jit_percent,omitempty"`
 	Note    string  `json:"note,omitempty"`
 	Cost    *cost   `json:"cost,omitempty"`
+	// queued is for how long the last record of a measurement of latency has waited for the broker to accept it.
+	queued time.Duration
+}
+
+// refusal returns the reason why the sample must not be reported, or "".
+func (s *sample) refusal(longestQueue time.Duration) string {
+	switch {
+	case longestQueue > 0 && s.queued > longestQueue:
+		return fmt.Sprintf("the broker accepted the input %.1f s late: use a machine with more cores", s.queued.Seconds())
+	case s.JIT > warmJIT:
+		return fmt.Sprintf("a JVM was still compiling (%.0f %% of its time): raise --warm-up", s.JIT)
+	}
+	return ""
 }
 
 // spread returns a sample whose slices have had the values of parts.
