@@ -77,7 +77,7 @@ var onlyIn = map[string][]string{
 	"github.com/aws/aws-sdk-go-v2":            {"stream/awslogin"},
 	"github.com/dgraph-io/badger/v4":          {"state/badger"},
 	"github.com/hashicorp/memberlist":         {"broker/internal/net/gossip"},
-	"github.com/jackc/pgx/v5":                 {"topology/sink/postgres", "benchmarks/peers"},
+	"github.com/jackc/pgx/v5":                 {"topology/sink/postgres", "benchmarks/peers", "internal/testenv/pgtest"},
 	"github.com/prometheus/client_golang/exp": {"stream/metrics"},
 	"go.opentelemetry.io/proto":               {"stream/metrics"},
 	"go.etcd.io/raft/v3":                      {"broker/internal/cluster/quorum"},

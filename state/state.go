@@ -33,6 +33,15 @@ type Position struct {
 	// AsOf is a time, in ms since the epoch, at which the log ended at Offset. It is 0 if no such time is known. All later
 	// records, deletions included, were written after it.
 	AsOf int64
+	// Last is the last record applied, or zero. A log that was restored from a backup has the same id, but can have another record there.
+	Last RecordID
+}
+
+// RecordID identifies a record of a changelog partition.
+type RecordID struct {
+	Offset int64
+	// Fingerprint is a checksum of the record. It is never 0.
+	Fingerprint uint64
 }
 
 // Errors callers branch on.

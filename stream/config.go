@@ -160,7 +160,8 @@ type Config struct {
 	// the app first.
 	Drain bool
 
-	// AcceptLostRecords lets the app continue after records of its internal topics were lost. Results
+	// AcceptLostRecords lets the app continue after records of its internal topics were lost, or records
+	// that it had processed or written to a sink, as after the restore of a broker from a backup. Results
 	// may be wrong from then on. Otherwise Run fails with a [LostRecordsError]. It does not apply to
 	// a batch that cannot be read, see [UnreadableError].
 	AcceptLostRecords bool

@@ -18,6 +18,8 @@ type (
 	UnreadableError = report.UnreadableError
 	// LostRecordsError means that the cluster has lost records that the App needed. See [report.LostRecordsError].
 	LostRecordsError = report.LostRecordsError
+	// HistoryError means that the state and the positions of the App may not belong together. See [report.HistoryError].
+	HistoryError = report.HistoryError
 	// PartitionerError means that the keys of a topic are in other partitions than an operator expects. See [report.PartitionerError].
 	PartitionerError = report.PartitionerError
 	// PlanError means that the plan would misread what earlier plans have left in the cluster. See [report.PlanError].

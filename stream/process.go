@@ -136,7 +136,7 @@ func (a *App) newTopics(c *client.Client, snapshots *poller.Poller) *topics.Mana
 	return topics.New(topics.Config{
 		App: a.cfg.AppID, Plan: a.plan, Client: c, Poller: snapshots, Monitor: a.monitor, ExactlyOnce: a.cfg.Guarantee == ExactlyOnce,
 		Now: a.cfg.tuning.Now, ReplicationFactor: a.cfg.ReplicationFactor, AcceptIncompatiblePlan: a.cfg.AcceptIncompatiblePlan, Drain: a.cfg.Drain,
-		DropFields: a.cfg.DropFields, StateDir: a.cfg.StateDir,
+		DropFields: a.cfg.DropFields, StateDir: a.cfg.StateDir, AcceptLostRecords: a.cfg.AcceptLostRecords,
 	})
 }
 
@@ -196,7 +196,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.atEnd(p.member.Close)
 	p.standbys = standby.New(standby.Config{
 		Worker: engine, Fetcher: p.client.NewFetcher(committed), Damages: damages, Monitor: m,
-		Rejoin: p.member.Group.Rejoin, AcceptableLag: cfg.tuning.AcceptableLag,
+		Rejoin: p.member.Group.Rejoin, Connections: p.client.Connections, AcceptableLag: cfg.tuning.AcceptableLag,
 	})
 	p.atEnd(p.standbys.Close)
 	engine.Globals, engine.Standby = globals.Readers(), p.standbys.Claim
@@ -258,6 +258,7 @@ func (a *App) workerConfig(p *process) *worker.Config {
 		Spill:            func() task.Spill { return &spill.Files{Dir: cfg.StateDir, Count: m.Metrics.Spilled.Add} },
 		Alignment:        &worker.Alignment{Lead: alignmentLead},
 		Sparing:          task.DefaultSparing,
+		Holds:            p.topics.Holds,
 		Backend: func(spec state.Spec) state.Backend {
 			if spec.InMemory {
 				return p.memory

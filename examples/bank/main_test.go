@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
 )
 
 func TestWithdraw(t *testing.T) {
@@ -43,47 +45,62 @@ func TestTransferIsPaidBack(t *testing.T) {
 	}
 }
 
-// start runs the program, and returns its address.
-func start(t *testing.T) string {
-	p := program.New("bank", bank(), program.Go(serve))
+// running is the program while it runs.
+type running struct {
+	t    *testing.T
+	url  string
+	stop func()
+}
+
+func start(t *testing.T, top *topology.Topology, arguments ...string) *running {
+	p := program.New("bank", top, program.Go(serve))
 	output, stdout := io.Pipe()
-	p.Args, p.Stdout, p.Stderr = []string{"--data-dir", t.TempDir(), "--http", "127.0.0.1:0"}, stdout, t.Output()
-	ctx, stop := context.WithCancel(t.Context())
+	p.Args, p.Stdout, p.Stderr = append([]string{"--data-dir", t.TempDir(), "--http", "127.0.0.1:0"}, arguments...), stdout, t.Output()
+	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() {
 		ended <- p.Run(ctx)
 		_ = stdout.Close()
 	}()
-	t.Cleanup(func() {
-		if stop(); <-ended != nil {
-			t.Error("the program has failed")
+	stop := sync.OnceFunc(func() {
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
 		}
 	})
+	t.Cleanup(stop)
 	line, _ := bufio.NewReader(output).ReadString('\n')
-	return strings.TrimSpace(strings.TrimPrefix(line, "The bank is open at "))
+	return &running{t, strings.TrimSpace(strings.TrimPrefix(line, "The bank is open at ")), stop}
+}
+
+// call sends a request such as "POST /accounts/1001/deposit", which can end with the id of its command.
+func (b *running) call(request, body string) string {
+	words := strings.Fields(request)
+	r, _ := http.NewRequestWithContext(b.t.Context(), words[0], b.url+words[1], strings.NewReader(body))
+	if len(words) > 2 {
+		r.Header.Set("Idempotency-Key", words[2])
+	}
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer response.Body.Close()
+	answer, _ := io.ReadAll(response.Body)
+	return string(answer)
+}
+
+func (b *running) expect(request, body, want string) string {
+	b.t.Helper()
+	answer := b.call(request, body)
+	if !strings.Contains(answer, want) {
+		b.t.Fatalf("%s: the answer lacks %s: %s", request, want, answer)
+	}
+	return answer
 }
 
 func TestAPI(t *testing.T) {
-	url := start(t)
-	call := func(request, body string) string {
-		method, path, _ := strings.Cut(request, " ")
-		r, _ := http.NewRequestWithContext(t.Context(), method, url+path, strings.NewReader(body))
-		response, err := http.DefaultClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer response.Body.Close()
-		answer, _ := io.ReadAll(response.Body)
-		return string(answer)
-	}
-	expect := func(request, body, want string) string {
-		t.Helper()
-		answer := call(request, body)
-		if !strings.Contains(answer, want) {
-			t.Fatalf("%s: the answer lacks %s: %s", request, want, answer)
-		}
-		return answer
-	}
+	b := start(t, bank())
+	call, expect := b.call, b.expect
 	expect("PUT /accounts/1001", `{"owner":"Ada"}`, `"version":1`)
 	expect("PUT /accounts/1002", `{"owner":"Alan"}`, `"version":1`)
 	var reply struct{ Position string }

@@ -15,7 +15,7 @@ import (
 // checkpoint describes which part of the changelog a store contains, and its files at that time.
 // On disk, integers are big-endian:
 //
-//	| magic (8) | kind (1) | offset (8) | leader epoch (4) | as of (8) | topic id (16) | cluster id |
+//	| magic (8) | kind (1) | offset (8) | leader epoch (4) | as of (8) | last record (16) | topic id (16) | cluster id |
 //	| first segment (8) | next segment (8) | files of the buffer |
 //	| number of runs (4) | run | run | ... | CRC-32C of all before (4) |
 //
@@ -51,7 +51,7 @@ func (want fileSum) compare(got fileSum) error {
 }
 
 // checkpointMagic ends with the version of the format. A store with another version is restored from its changelog.
-const checkpointMagic = "LEATCKP\x05"
+const checkpointMagic = "LEATCKP\x06"
 
 const (
 	checkpointName = "checkpoint"
@@ -72,6 +72,8 @@ func (c *checkpoint) encode(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(c.position.Offset))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(c.position.LeaderEpoch))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(c.position.AsOf))
+	dst = binary.BigEndian.AppendUint64(dst, uint64(c.position.Last.Offset))
+	dst = binary.BigEndian.AppendUint64(dst, c.position.Last.Fingerprint)
 	dst = append(dst, c.position.Log.Topic[:]...)
 	dst = appendSized(dst, []byte(c.position.Log.Cluster))
 	dst = binary.BigEndian.AppendUint64(dst, c.buffer.first)
@@ -119,6 +121,7 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	d := &decoder{rest: body[len(checkpointMagic):]}
 	c := &checkpoint{kind: state.Kind(d.number(1))}
 	c.position = state.Position{Offset: d.count(), LeaderEpoch: int32(d.number(4)), AsOf: int64(d.number(8))}
+	c.position.Last = state.RecordID{Offset: int64(d.number(8)), Fingerprint: d.number(8)}
 	copy(c.position.Log.Topic[:], d.bytes(16))
 	c.position.Log.Cluster = string(d.sized())
 	c.buffer = savedBuffer{first: d.number(8), next: d.number(8), files: d.sums()}

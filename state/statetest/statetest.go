@@ -304,7 +304,7 @@ func keepsPosition(t *testing.T, b state.Backend) {
 	e := storetest.Open(t, b)
 	for i := range int64(3) {
 		mustApply(t, e, storetest.Model{}, storetest.Build(fmt.Sprintf("k=%d", i)))
-		want := state.Position{Offset: i * 10, LeaderEpoch: int32(i) - 1}
+		want := state.Position{Offset: i * 10, LeaderEpoch: int32(i) - 1, Last: state.RecordID{Offset: i, Fingerprint: ^uint64(i)}}
 		if err := e.Checkpoint(want); err != nil {
 			t.Fatal(err)
 		}

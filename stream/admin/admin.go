@@ -4,6 +4,7 @@
 //   - [ComparePlan] says whether a new version can continue with the state of the last one.
 //   - [Reset] deletes the state of a stopped app, and sets the offsets at which it continues.
 //   - [Rescale] gives a stopped app more partitions.
+//   - [Save] writes a savepoint of a stopped app, and [Restore] starts the app from it, also on another cluster.
 //   - [Redrive] makes an app process its dead letters again.
 //
 // Each function takes the [stream.Config] of the app, and makes a connection of its own. The option DryRun returns the

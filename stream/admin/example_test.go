@@ -39,3 +39,30 @@ func ExampleRedrive() {
 	}
 	fmt.Println(done.Redriven, "dead letters are processed again")
 }
+
+// Move a stopped app to another cluster.
+func ExampleSave() {
+	ctx := context.Background()
+	config := stream.Config{AppID: "orders", Bootstrap: []string{"old:9092"}}
+	if _, err := admin.Save(ctx, config, "moving", admin.SaveOptions{Retire: true, WholeTopics: true}); err != nil {
+		log.Fatal(err)
+	}
+	config.Bootstrap = []string{"new:9092"}
+	if _, err := admin.Restore(ctx, config, "moving", admin.RestoreOptions{}); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// Undo a deploy, after a look at the outputs that will get results again.
+func ExampleRestore() {
+	ctx := context.Background()
+	config := stream.Config{Bootstrap: []string{"127.0.0.1:9092"}}
+	planned, err := admin.Restore(ctx, config, "before-deploy", admin.RestoreOptions{DryRun: true})
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(planned.Outputs)
+	if _, err := admin.Restore(ctx, config, "before-deploy", admin.RestoreOptions{}); err != nil {
+		log.Fatal(err)
+	}
+}

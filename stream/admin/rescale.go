@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/stream/internal/offline"
 	"github.com/leatlog/leat/stream/internal/rescale"
 	"github.com/leatlog/leat/topology"
 )
@@ -62,7 +63,7 @@ func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options R
 		App: cfg.AppID, Plan: plan.Open(p), Client: c, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(),
 		Partitions: options.Partitions, AddToInputs: options.AddToInputs, DryRun: options.DryRun,
 		ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg), Now: time.Now,
-		SaveInterval: rescaleSaveInterval, Stopped: func(ctx context.Context) error { return checkStopped(ctx, c, cfg.AppID) },
+		SaveInterval: rescaleSaveInterval, Stopped: func(ctx context.Context) error { return offline.CheckStopped(ctx, c, cfg.AppID) },
 	})
 	if errors.Is(err, rescale.ErrNoPlan) {
 		err = stream.ErrNoApp

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -14,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/member"
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/offline"
 )
 
 // ResetOptions choose where an app begins after a [Reset]. By default, it begins at the start of its inputs.
@@ -74,7 +73,7 @@ type reset struct {
 
 // prepare finds out what to do.
 func (r *reset) prepare(ctx context.Context) (err error) {
-	if err := checkStopped(ctx, r.client, r.cfg.AppID); err != nil {
+	if err := offline.CheckStopped(ctx, r.client, r.cfg.AppID); err != nil {
 		return err
 	}
 	if r.manifest, err = plantopic.ReadManifest(ctx, r.client, r.cfg.AppID); err != nil {
@@ -141,16 +140,18 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	for _, p := range partitions {
 		from := int64(-1)
 		if o, ok := committed[p]; ok {
-			if from = o.Offset; r.manifest != nil && r.manifest.Continues(p.Topic) {
+			if from = o.Offset; r.manifest != nil && r.manifest.Continues(p.Topic) && !isOfAnother(o, topics[p.Topic]) {
 				r.report.Inputs, r.offsets[p] = append(r.report.Inputs, ResetInput{Topic: p.Topic, Partition: p.Partition, From: from, To: from}), o
 				continue
 			}
 		}
+		before := plan.ParseCommitMetadata(committed[p].Metadata)
+		metadata := plan.CommitMetadata{StreamTime: -1, Topic: topics[p.Topic].ID, Provenance: plan.Provenance{Cut: before.Provenance.Cut}}
 		r.report.Inputs = append(r.report.Inputs, ResetInput{
 			Topic: p.Topic, Partition: p.Partition, From: from, To: targets[p], Feeds: state[p.Topic],
-			Resized: plan.ParseCommitMetadata(committed[p].Metadata).Split.From > 0,
+			Resized: before.Split.From > 0, Cut: before.Provenance.Cut,
 		})
-		r.offsets[p] = client.Offset{Offset: targets[p], LeaderEpoch: -1, Metadata: plan.CommitMetadata{StreamTime: -1, Topic: topics[p.Topic].ID}.String()}
+		r.offsets[p] = client.Offset{Offset: targets[p], LeaderEpoch: -1, Metadata: metadata.String()}
 	}
 	switch {
 	case !r.report.ReadsAgain():
@@ -160,6 +161,12 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 		r.report.Outputs = r.manifest.Outputs()
 	}
 	return r.findResized(ctx, topics)
+}
+
+// isOfAnother reports whether an offset was committed for another topic with the same name.
+func isOfAnother(o client.Offset, t *client.Topic) bool {
+	id := plan.ParseCommitMetadata(o.Metadata).Topic
+	return id != [16]byte{} && id != t.ID
 }
 
 // findState returns the operators whose state each input feeds. It also reports the topics of sinks in which records wait.
@@ -208,27 +215,6 @@ func (r *reset) commit(ctx context.Context) error {
 		}
 	}
 	return r.client.CommitOffsets(ctx, r.cfg.AppID, r.offsets)
-}
-
-// checkStopped returns an error if an app has members.
-func checkStopped(ctx context.Context, c *client.Client, app string) error {
-	group, err := c.DescribeGroup(ctx, app)
-	if errors.Is(err, client.ErrUnknownGroup) {
-		return nil
-	}
-	if err != nil || len(group.Members) == 0 {
-		return err
-	}
-	var members []string
-	for _, m := range group.Members {
-		name := m.ID
-		if m.InstanceID != "" {
-			name = "instance " + m.InstanceID
-		}
-		members = append(members, fmt.Sprintf("%s at %s", name, strings.TrimPrefix(m.Host, "/")))
-	}
-	return fmt.Errorf("%w: the app is running: stop its processes first (one that was killed, or has a Config.InstanceID, counts until its session ends): %s",
-		client.ErrGroupNotEmpty, strings.Join(members, ", "))
 }
 
 // targets returns the offsets at which the app begins. state is the result of findState.
@@ -288,7 +274,7 @@ func (r *reset) run(ctx context.Context) error {
 func (r *reset) steps() []func(context.Context) error {
 	commit := r.commit
 	if r.manifest == nil { // there is no state, and all offsets are replaced
-		return []func(context.Context) error{commit, func(ctx context.Context) error { return r.delete(ctx, r.report.Deleted...) }}
+		return []func(context.Context) error{commit, func(ctx context.Context) error { return offline.DeleteTopics(ctx, r.client, r.report.Deleted...) }}
 	}
 	planTopic := plan.ManifestTopicName(r.cfg.AppID)
 	return []func(context.Context) error{
@@ -296,14 +282,14 @@ func (r *reset) steps() []func(context.Context) error {
 			if err := r.setResetting(ctx, true); err != nil {
 				return err
 			}
-			err := checkStopped(ctx, r.client, r.cfg.AppID)
+			err := offline.CheckStopped(ctx, r.client, r.cfg.AppID)
 			if err != nil { // it has started since, and not seen the flag
 				err = errors.Join(err, r.setResetting(ctx, false))
 			}
 			return err
 		},
 		func(ctx context.Context) error {
-			return r.delete(ctx, slices.DeleteFunc(slices.Clone(r.report.Deleted), func(name string) bool { return name == planTopic })...)
+			return offline.DeleteTopics(ctx, r.client, slices.DeleteFunc(slices.Clone(r.report.Deleted), func(name string) bool { return name == planTopic })...)
 		},
 		func(ctx context.Context) error { // with the offsets of the topics that are gone
 			err := r.client.DeleteGroups(ctx, r.cfg.AppID)
@@ -313,7 +299,7 @@ func (r *reset) steps() []func(context.Context) error {
 			return err
 		},
 		commit,
-		func(ctx context.Context) error { return r.delete(ctx, planTopic) },
+		func(ctx context.Context) error { return offline.DeleteTopics(ctx, r.client, planTopic) },
 	}
 }
 
@@ -328,24 +314,4 @@ func (r *reset) setResetting(ctx context.Context, resetting bool) error {
 		return err
 	}
 	return plantopic.Write(ctx, r.client, r.cfg.AppID, r.cfg.AppID, encoded, time.Now())
-}
-
-// deletePoll is how often delete looks whether topics are gone.
-const deletePoll = 50 * time.Millisecond
-
-// delete deletes topics and waits until they are gone, so that the app does not find them at its next start.
-func (r *reset) delete(ctx context.Context, names ...string) error {
-	if len(names) == 0 {
-		return nil
-	}
-	if err := r.client.DeleteTopics(ctx, names...); err != nil {
-		return err
-	}
-	for pause.For(ctx, deletePoll) {
-		topics, err := r.client.Topics(ctx, names...)
-		if err != nil || len(topics) == 0 {
-			return err
-		}
-	}
-	return ctx.Err()
 }

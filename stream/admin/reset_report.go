@@ -32,6 +32,8 @@ type ResetInput struct {
 	Feeds []string `json:"feeds,omitempty"`
 	// Resized is set if the topic is known to have got more partitions. Its older records are still in the former ones.
 	Resized bool `json:"resized,omitempty"`
+	// Cut is set if a [Restore] has brought only the unread records of the partition to this cluster.
+	Cut bool `json:"cut,omitempty"`
 }
 
 // ReadsAgain reports whether the app will read records that it has processed before.
@@ -45,7 +47,7 @@ func (r *ResetReport) Warnings() (warnings []string) {
 		warnings = append(warnings, "the app will write results again that it has written before, to "+strings.Join(r.Outputs, ", "))
 	}
 	for _, in := range r.Inputs {
-		if len(in.Feeds) > 0 && in.To > 0 {
+		if len(in.Feeds) > 0 && (in.To > 0 || in.Cut) {
 			warnings = append(warnings, fmt.Sprintf("the state of %s will lack the first records of topic %s, which are deleted or left out",
 				strings.Join(in.Feeds, ", "), in.Topic))
 		}

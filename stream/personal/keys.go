@@ -15,7 +15,7 @@ import (
 //	key of the record         value
 //	key/<random id>/<person>  the secret, and later a tombstone
 //	erased/<person>           true
-//	heartbeat                 true
+//	heartbeat/<app>           true
 //
 // Two processes can create a key for a person at the same time, and Kafka has no conditional write. So both write one, read the
 // topic up to its end, and use the first. The random id keeps compaction from replacing that with the second, which nobody uses.
@@ -29,7 +29,6 @@ import (
 const (
 	keyPrefix    = "key/"
 	erasedPrefix = "erased/"
-	heartbeatKey = "heartbeat"
 )
 
 func newKeyRecord(person string) plan.Record {
@@ -79,7 +78,7 @@ func (k *keys) apply(r *plan.Record) error {
 		delete(k.leftovers, name)
 		return nil
 	}
-	if name == heartbeatKey {
+	if strings.HasPrefix(name, plan.VaultHeartbeat) {
 		return nil
 	}
 	rest, isKey := strings.CutPrefix(name, keyPrefix)

@@ -26,6 +26,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/coalesce"
@@ -64,12 +65,12 @@ func EraseWithin(d time.Duration) Option { return func(v *Vault) { v.schedule = 
 //
 // While the cluster does not answer, the methods wait until their context ends.
 type Vault struct {
-	name     string
-	schedule schedule
-	lease    time.Duration
-	log      zerolog.Logger
-	keys     *keys
-	topic    *follow.Topic
+	name, app string
+	schedule  schedule
+	lease     time.Duration
+	log       zerolog.Logger
+	keys      *keys
+	topic     *follow.Topic
 	// heartbeats renew the lease, which begins at renewed.
 	heartbeats *coalesce.Requests[struct{}]
 	renewed    atomic.Pointer[time.Time]
@@ -81,9 +82,10 @@ type Vault struct {
 // could lose keys, or keep erased ones for too long. It reads all keys before it returns, and afterwards ctx has no effect. Open one vault
 // in each process, and close it at the end.
 //
-// It uses only the settings of the connection, StartTimeout, ReplicationFactor and Logger of config.
+// It uses only the settings of the connection, StartTimeout, ReplicationFactor and Logger of config. If that has an AppID, the
+// savepoints of this app include the vault.
 func OpenVault(ctx context.Context, config stream.Config, topic string, options ...Option) (*Vault, error) {
-	v := &Vault{name: topic, schedule: defaultSchedule, lease: leaseTime, log: config.Logger.With().Str("vault", topic).Logger(), keys: newKeys()}
+	v := &Vault{name: topic, app: config.AppID, schedule: defaultSchedule, lease: leaseTime, log: config.Logger.With().Str("vault", topic).Logger(), keys: newKeys()}
 	for _, option := range options {
 		option(v)
 	}
@@ -220,7 +222,7 @@ func (v *Vault) secretOf(ctx context.Context, person string) (secret, error) {
 // heartbeat renews the lease. It writes a record, because a broker that is cut off together with this process would still answer a read.
 func (v *Vault) heartbeat(ctx context.Context) (struct{}, error) {
 	began := time.Now()
-	err := v.topic.Append(ctx, flagRecord(heartbeatKey))
+	err := v.topic.Append(ctx, flagRecord(plan.VaultHeartbeat+v.app))
 	if err == nil {
 		v.renewed.Store(&began)
 	}

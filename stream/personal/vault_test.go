@@ -283,7 +283,7 @@ func keepBusy(t *testing.T, address string) (stop func()) {
 		must(t, err)
 		busy.Go(func() {
 			defer v.Close()
-			for v.topic.Append(ctx, flagRecord(heartbeatKey)) == nil {
+			for v.topic.Append(ctx, flagRecord("heartbeat/")) == nil {
 			}
 		})
 	}

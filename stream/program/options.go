@@ -28,6 +28,8 @@ type options struct {
 	finished                          bool // the program has reached the end of its input
 	yes, drain, acceptPlan            bool
 	dropFields                        []string
+	acceptLost, retire                bool
+	save, restore                     string // directories of savepoints
 	replay                            replayOptions
 	rescale                           int32 // the number of partitions, or 0
 
@@ -110,7 +112,10 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.StringVar(&o.consoleExclude, "console-exclude-topics", "", "keep the topics that match `PATTERN,...` out of the web console")
 	f.BoolVar(&o.createTopics, "create-topics", true, "create missing topics; with --create-topics=false the program shows the commands that create them, and ends")
 	f.BoolVar(&o.reset, "reset", false, "delete the state of the program first, and process all input again")
-	f.BoolVar(&o.yes, "yes", false, "do not ask before --reset on a terminal")
+	f.BoolVar(&o.yes, "yes", false, "do not ask before --reset or --restore on a terminal")
+	f.StringVar(&o.save, "save", "", "write a savepoint of the stopped app to the new directory `DIR`, and end; on its own broker, with all topics")
+	f.BoolVar(&o.retire, "retire", false, "with --save: keep the app from starting on this cluster again, because it moves")
+	f.StringVar(&o.restore, "restore", "", "make the stopped app continue from the savepoint in `DIR`, which can come from another cluster, and end")
 	f.Func("rescale", "move the state of the stopped app to `N` partitions first, a multiple of the present number", func(value string) error {
 		n, err := strconv.ParseInt(value, 10, 32)
 		if o.rescale = int32(n); err != nil || n < 1 {
@@ -124,6 +129,7 @@ func (o *options) register(f *flag.FlagSet, console string) {
 		o.dropFields = append(o.dropFields, strings.Split(value, ",")...)
 		return nil
 	})
+	f.BoolVar(&o.acceptLost, "accept-lost-records", false, "continue although the cluster has lost records that the app needs or has processed (Config.AcceptLostRecords)")
 	f.BoolVar(&o.untilEnd, "until-end", false, "process what is in the topics now, emit the windows that are still open, wait for the sinks, and end")
 	o.replay.register(f)
 	f.BoolFunc("plan", "compare the topology with the one that ran last, and end with status 2 if the program could not use its state; "+
@@ -141,6 +147,9 @@ func (o *options) register(f *flag.FlagSet, console string) {
 
 // settle checks the options against the parts of a program, and derives how it runs.
 func (o *options) settle(p *Program) error {
+	if err := o.checkSavepoint(); err != nil || o.usesSavepoint() {
+		return err
+	}
 	if err := o.checkReplay(); err != nil || o.given["replay"] {
 		return err // a replay runs no parts
 	}

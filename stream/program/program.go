@@ -15,7 +15,8 @@
 // pipe, it has all messages as JSON. [Logger] sends it elsewhere.
 //
 // With --replay, the program processes recorded input and changes nothing on the cluster. With --diff, it compares the results with
-// those of the deployed app. See docs/guides/replay.md.
+// those of the deployed app. See docs/guides/replay.md. With --save and --restore, it moves to another cluster or returns to an earlier
+// state. See docs/guides/savepoints.md.
 //
 // # Production builds
 //
@@ -256,11 +257,15 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 			part.configure(&c.config)
 		}
 	}
+	c.config.AcceptLostRecords = c.config.AcceptLostRecords || o.acceptLost
 	if o.given["replay"] {
 		return o.replay.run(ctx, built, c, p.Stdout, p.Stderr)
 	}
 	r := &Running{Config: c.config, DataDir: c.dir, Stdout: terminal.above(p.Stdout), Mux: http.NewServeMux(), stdin: p.Stdin, stderr: stderr, screen: terminal,
 		batch: o.batch, plan: plan.Open(built), client: c.client, log: c.log, ready: make(chan struct{})}
+	if o.usesSavepoint() {
+		return o.runSavepoint(ctx, c, r, p.Stdout)
+	}
 	var once sync.Once
 	onState := r.Config.OnState
 	r.Config.OnState = func(from, to stream.State) {

@@ -23,9 +23,7 @@ func (r *Running) rescale(ctx context.Context, built *topology.Plan, partitions 
 	if err != nil {
 		return err
 	}
-	for _, warning := range report.Warnings {
-		r.log.Warn().Msg(warning)
-	}
+	r.warn(report.Warnings)
 	if len(report.Topics) == 0 {
 		r.log.Info().Int32("partitions", partitions).Msg("there is nothing to rescale")
 	} else {

@@ -24,9 +24,7 @@ func (r *Running) prepareReset(ctx context.Context, yes bool) error {
 		report.Outputs = r.plan.Manifest(r.Config.AppID, nil).Outputs() // of this program, and not of the last one
 	}
 	warnings := report.Warnings()
-	for _, warning := range warnings {
-		r.log.Warn().Msg(warning)
-	}
+	r.warn(warnings)
 	if len(warnings) > 0 && !yes && terminal.Is(r.stdin) && !terminal.Confirm(ctx, r.stdin, r.stderr, "Reset the app?") {
 		return errors.New("nothing was changed: use --yes to reset without this question")
 	}

@@ -89,9 +89,9 @@ func (e *UnreadableError) Unwrap() error { return e.Err }
 
 // LostRecordsError means that the cluster has lost records that the app needed.
 //
-// If they were in an input topic, the app reports the error to Config.OnError and continues, because the retention of a topic
-// may delete records before the app reads them. Internal topics never delete records that were not processed. If they have
-// lost some, the app fails, unless Config.AcceptLostRecords is set.
+// If they were unread records of an input topic, the app reports the error to Config.OnError and continues, because the retention of
+// a topic may delete records before the app reads them. If an internal topic has lost records, or an input has lost some that the app
+// has processed, the app fails, unless Config.AcceptLostRecords is set.
 type LostRecordsError struct {
 	Topic     string
 	Partition int32
@@ -110,6 +110,22 @@ func (e *LostRecordsError) Error() string {
 	return fmt.Sprintf("topic %q, partition %d: the records from offset %d to before %d were deleted before the app had read them",
 		e.Topic, e.Partition, e.From, e.To)
 }
+
+// HistoryError means that the state of an app, its positions in its inputs and the positions of its sinks may not belong together.
+// The app was copied from another cluster or has moved to one, or a broker, a topic or a target was restored from a backup. The app
+// stops, because it would process records twice or not at all. See docs/guides/savepoints.md.
+type HistoryError struct {
+	// What says what has happened, and Do how to continue.
+	What, Do string
+	// Err is a [LostRecordsError] or nil.
+	Err error
+}
+
+// Error implements error.
+func (e *HistoryError) Error() string { return e.What + ": " + e.Do }
+
+// Unwrap returns Err.
+func (e *HistoryError) Unwrap() error { return e.Err }
 
 // PartitionerError means that the producers of a topic use another partitioner than Kafka's clients, but an operator of
 // the app relies on the partitions of the keys. The app continues, and reports the error once for each topic to Config.OnError.

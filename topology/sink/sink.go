@@ -56,7 +56,8 @@ type FinalOnly interface {
 // Partition identifies a partition of the topic that a sink reads.
 type Partition struct {
 	Topic string
-	// TopicID changes when the topic is deleted and created again, which invalidates its positions.
+	// TopicID changes when the topic is deleted and created again, or has lost records, which invalidates its positions. Keep the
+	// positions of former ids: the app asks for them after the restore of a savepoint.
 	TopicID string
 	Number  int32
 }

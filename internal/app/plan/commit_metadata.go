@@ -37,6 +37,9 @@ type CommitMetadata struct {
 	Holding string
 	// Split is set for an input that got more partitions in a rescale.
 	Split Split
+	// Shift is added to the offsets of an input in its turns. After a move to another cluster, records have other offsets, but must
+	// still come after those whose turns are in stores and repartition topics.
+	Shift int64
 	// Read is the offset up to which the task has read an input partition whose records wait to be sorted, or 0.
 	Read int64
 	// Promises are the watermarks of the topics that it writes.
@@ -54,12 +57,14 @@ type CommitMetadata struct {
 	Input string
 	// Changelogs is set for one of the offsets of each commit, if the task has state.
 	Changelogs ChangelogEnds
+	// Provenance is added by the process that commits.
+	Provenance Provenance
 }
 
 // As text, the metadata is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
 // missing on brokers without topic ids. ":lag=<time>", ":tie=<numbers>.<path>", ":calling=<time>", ":marks=<times>", ":reached=<time>",
-// ":seen=<time>", ":holding=<text>", ":split=<numbers>", ":read=<offset>", ":promises=<text>", ":applied=<text>", ":due=<time>",
-// ":deployed=<text>", ":drain=<times>", ":input=<text>" and ":changelogs=<base64url>" can follow.
+// ":seen=<time>", ":holding=<text>", ":split=<numbers>", ":shift=<number>", ":read=<offset>", ":promises=<text>", ":applied=<text>", ":due=<time>",
+// ":deployed=<text>", ":drain=<times>", ":input=<text>", ":changelogs=<base64url>" and ":from=<numbers>" can follow.
 const (
 	metadataPrefix  = "leat2:"
 	lagField        = ":lag="
@@ -71,6 +76,7 @@ const (
 	seenField       = ":seen="
 	holdingField    = ":holding="
 	splitField      = ":split="
+	shiftField      = ":shift="
 	readField       = ":read="
 	promisesField   = ":promises="
 	appliedField    = ":applied="
@@ -118,6 +124,9 @@ func (n CommitMetadata) String() string {
 	if n.Split != (Split{}) {
 		text += splitField + n.Split.text()
 	}
+	if n.Shift != 0 {
+		text += shiftField + strconv.FormatInt(n.Shift, 10)
+	}
 	if n.Read != 0 {
 		text += readField + strconv.FormatInt(n.Read, 10)
 	}
@@ -139,7 +148,7 @@ func (n CommitMetadata) String() string {
 	if n.Input != "" {
 		text += inputField + n.Input
 	}
-	return n.Changelogs.AddTo(text)
+	return n.Provenance.AddTo(n.Changelogs.AddTo(text))
 }
 
 // ParseCommitMetadata reads the metadata of a committed offset. If another program has committed it, only
@@ -150,6 +159,8 @@ func ParseCommitMetadata(s string) CommitMetadata {
 		return unknown
 	}
 	var n CommitMetadata
+	s, provenance, _ := strings.Cut(s, provenanceField)
+	n.Provenance = parseProvenance(provenance)
 	s, changelogs, _ := strings.Cut(s, changelogsField)
 	n.Changelogs = parseChangelogEnds(changelogs)
 	s, n.Input, _ = strings.Cut(s, inputField)
@@ -169,6 +180,8 @@ func ParseCommitMetadata(s string) CommitMetadata {
 	n.Promises = Promises(promises)
 	s, read, _ := strings.Cut(s, readField)
 	n.Read, _ = strconv.ParseInt(read, 10, 64)
+	s, shift, _ := strings.Cut(s, shiftField)
+	n.Shift, _ = strconv.ParseInt(shift, 10, 64)
 	s, split, _ := strings.Cut(s, splitField)
 	n.Split = parseSplit(split)
 	s, n.Holding, _ = strings.Cut(s, holdingField)

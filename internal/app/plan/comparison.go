@@ -13,6 +13,8 @@ type Comparison struct {
 	Class Class `json:"class"`
 	// Differences are the result of [Compare]. There are none if the app has not run yet.
 	Differences []Difference `json:"differences"`
+	// Refusal says why no program can continue with what the cluster has of the app, and what to do. It is usually "".
+	Refusal string `json:"refusal,omitempty"`
 	// Running is nil if the app has not run yet or has no durable state.
 	Running *Manifest `json:"running"`
 	// Program has no RetiredStores and RetiredRepartitions.
@@ -28,6 +30,9 @@ func NewComparison(running, program *Manifest) *Comparison {
 	}
 	return c
 }
+
+// Refuse sets the Refusal.
+func (c *Comparison) Refuse(why string) { c.Class, c.Refusal = Incompatible, why }
 
 // String returns the differences as text, and whether the program can start.
 func (c *Comparison) String() string {
@@ -49,6 +54,9 @@ func (c *Comparison) String() string {
 				fmt.Fprintf(&b, "  %-*s  -> %s\n", width, "", d.Do)
 			}
 		}
+	}
+	if c.Refusal != "" {
+		b.WriteString(c.Refusal + "\n")
 	}
 	if c.Class == Incompatible {
 		b.WriteString("incompatible: the program refuses to start\n")

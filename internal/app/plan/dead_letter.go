@@ -93,3 +93,7 @@ func RedriveTopic(app, source string) string {
 
 // HeaderSecret marks a record whose value is a key for encryption. The console does not show such a value.
 const HeaderSecret = "leat.secret"
+
+// VaultHeartbeat begins the keys of the heartbeats in the topic of a vault. The id of the app that has opened the vault follows, so that
+// a savepoint finds the vaults of an app.
+const VaultHeartbeat = "heartbeat/"

@@ -91,6 +91,16 @@ type Retirement struct {
 	Sum    uint32   `json:"sum"`
 }
 
+// Translate replaces each [Retirement] by one that says the same about other offsets for the same records.
+func (m *Manifest) Translate(before, after Commits) {
+	m.RetiredStores = slices.Clone(m.RetiredStores)
+	for i, s := range m.RetiredStores {
+		if r := s.Retired; r != nil { // the sums differ by as much as before
+			m.RetiredStores[i].Retired = &Retirement{r.Topics, r.Sum ^ before.sum(r.Topics) ^ after.sum(r.Topics)}
+		}
+	}
+}
+
 // place returns the [Start.Place] of an operator, or "" if it has neither a store nor an output.
 func (m *Manifest) place(o *ManifestOperator) string {
 	switch {

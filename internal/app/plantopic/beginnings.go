@@ -29,8 +29,8 @@ type Beginning struct {
 	Offsets []int64 `json:"offsets"`
 }
 
-// beginningsKey is the key of the record.
-func beginningsKey(app string) string { return app + "/beginnings" }
+// BeginningsKey is the key of the record.
+func BeginningsKey(app string) string { return app + "/beginnings" }
 
 // Of returns the offset at which a partition began, 0 if it is not known.
 func (b Beginnings) Of(p client.Partition, topicID string) int64 {
@@ -80,7 +80,7 @@ func Settle(ctx context.Context, c *client.Client, app string, ids map[string]st
 		if err != nil || string(value) == last {
 			return found, err
 		}
-		if err := Write(ctx, c, app, beginningsKey(app), value, now()); err != nil {
+		if err := Write(ctx, c, app, BeginningsKey(app), value, now()); err != nil {
 			return nil, err
 		}
 		var others Beginnings
@@ -94,14 +94,14 @@ func Settle(ctx context.Context, c *client.Client, app string, ids map[string]st
 // readBeginnings merges the records from an offset on. It returns the last of them as it was written.
 func readBeginnings(ctx context.Context, c *client.Client, app string, from int64) (merged Beginnings, last string, end int64, err error) {
 	merged = make(Beginnings)
-	values, end, err := Values(ctx, c, app, beginningsKey(app), from)
+	values, end, err := Values(ctx, c, app, BeginningsKey(app), from)
 	for _, value := range values {
 		if value == nil {
 			continue
 		}
 		var b Beginnings
 		if err := json.Unmarshal(value, &b); err != nil {
-			return nil, "", 0, fmt.Errorf("topic %q: invalid record with the key %q: %w", plan.ManifestTopicName(app), beginningsKey(app), err)
+			return nil, "", 0, fmt.Errorf("topic %q: invalid record with the key %q: %w", plan.ManifestTopicName(app), BeginningsKey(app), err)
 		}
 		merged.merge(b)
 		last = string(value)

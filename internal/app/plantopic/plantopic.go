@@ -42,7 +42,8 @@ func Write(ctx context.Context, c *client.Client, app, key string, value []byte,
 	if err != nil {
 		return err
 	}
-	if err := topic.Append(0, now.UnixMilli(), []byte(key), value, nil); err != nil {
+	home := []plan.Header{{Key: headerHome, Value: []byte(TopicID(topic.ID()))}}
+	if err := topic.Append(0, now.UnixMilli(), []byte(key), value, home); err != nil {
 		return err
 	}
 	if err := producer.Flush(ctx); err != nil {

@@ -21,6 +21,7 @@ type EndOfInput struct {
 	// Inputs are those that only other programs write.
 	Inputs []string
 
+	redrives   []string // the topics that exist only after a redrive
 	round      *round
 	committed  bool // an earlier snapshot has finished the round
 	roundsLeft int  // with new input
@@ -38,7 +39,9 @@ func NewEndOfInput(p *plan.Physical, app string) *EndOfInput {
 	var written []string
 	for _, sub := range p.SubTopologies {
 		for _, source := range sub.Sources {
-			e.Topics = append(e.Topics, source.FullName(app))
+			if e.Topics = append(e.Topics, source.FullName(app)); source.Redrive {
+				e.redrives = append(e.redrives, source.Name)
+			}
 		}
 		for _, sink := range sub.Sinks {
 			if written = append(written, sink.FullName(app)); sink.Target != nil {
@@ -54,7 +57,10 @@ func NewEndOfInput(p *plan.Physical, app string) *EndOfInput {
 // previous snapshot and this one. inspect returns its argument with [Partition.Unread] set.
 // That saves waiting for a commit that would only pass transaction markers.
 func (e *EndOfInput) Observe(s *Snapshot, atRest bool, inspect func(*Snapshot) (*Snapshot, error)) (bool, error) {
-	if slices.ContainsFunc(e.Topics, func(topic string) bool { return !s.Exists(topic) || s.Offline(topic) }) {
+	unknown := func(topic string) bool {
+		return !s.Exists(topic) && !slices.Contains(e.redrives, topic) || s.Offline(topic)
+	}
+	if slices.ContainsFunc(e.Topics, unknown) {
 		return false, nil // a broker may not know a new topic yet
 	}
 	if e.round == nil {

@@ -23,6 +23,7 @@ type queue struct {
 	holding        string        // Holding in the last commit metadata
 	emptySince     int64         // wall time at which the queue became empty
 	committedInput string        // Input in the last commit metadata
+	shift          int64         // Shift in the commit metadata
 
 	// split is the present one, and committedSplit that of the last commit. While inherits is set, the queue has records of
 	// the parent partition, and next is an offset in that one. seeks is set when that has ended, see [Task.Reread].
@@ -156,7 +157,7 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 			StreamTime: t.streamTime, OrderLag: t.streamTime - latest.Time,
 			Tie: [3]int64{int64(latest.Rank), int64(latest.Partition), latest.Offset}, TiePath: latest.Path, Commits: t.commits + 1, Topic: q.topicID,
 			Calling: t.calling, Marks: plan.MarksOf(t.marks), Reached: q.reached(), Holding: t.holding, Split: q.presentSplit(), Input: q.inputText(),
-			Seen: q.greatestSeen(), Read: q.sortedUntil(), Promises: promises, Deployed: t.deployed, Postponed: q.postponed, Wants: t.wants,
+			Seen: q.greatestSeen(), Read: q.sortedUntil(), Promises: promises, Shift: q.shift, Deployed: t.deployed, Postponed: q.postponed, Wants: t.wants,
 		}
 		if q.hasWriters() {
 			metadata.Applied, metadata.Due = q.applied().Text(), t.due()

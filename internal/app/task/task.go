@@ -231,6 +231,7 @@ func (t *Task) Begin(source int, offset int64, committed bool, metadata string) 
 	q.calling, t.dirty = n.Calling, t.dirty || n.Calling != 0 // a changed topology may have no calls that clear Calling
 	q.committedInput, q.holding, t.holding = n.Input, n.Holding, cmp.Or(t.holding, n.Holding)
 	q.committedSplit, q.committedReached, q.committedSeen = n.Split, n.Reached, n.Seen
+	q.shift = n.Shift
 	q.committedApplied, q.committedDue = plan.ParseWatermark(n.Applied), n.Due
 	q.committedPostponed, q.committedWants = n.Postponed, n.Wants
 	if t.cfg.Drain {

@@ -43,7 +43,7 @@ func (q *queue) turnAt(time int64, r *plan.Record) plan.Turn {
 	if r.Offset >= q.loaded {
 		time = max(0, time)
 	}
-	return plan.Turn{Time: time, Rank: q.source.Rank, Partition: q.readPartition(), Offset: r.Offset}
+	return plan.Turn{Time: time, Rank: q.source.Rank, Partition: q.readPartition(), Offset: r.Offset + q.shift}
 }
 
 func (t *Task) warnOfClock(q *queue, r *plan.Record, eventTime int64, doubt watermark.Doubt) {
@@ -187,7 +187,7 @@ func (t *Task) skipIdle(p *plan.Progress) (moved bool) {
 //	unsorted input     | see saveUnsorted |
 //	repartition topic  | offset to read again | turn of the last released record (5) |, if records wait for their turn
 //
-// The path of that turn follows behind a dot, also in base64.
+// The path of that turn follows behind a dot, also in base64. [Translate] knows which of the numbers are offsets.
 func (q *queue) inputText() string {
 	var b []byte
 	path := ""
@@ -214,15 +214,20 @@ func (q *queue) inputText() string {
 	return base64.RawURLEncoding.EncodeToString(b) + path
 }
 
-// restore returns the time of a queue to that of its last commit.
-func (q *queue) restore() {
-	var n []int64
-	numbers, encodedPath, _ := strings.Cut(q.committedInput, ".")
-	path, _ := base64.RawURLEncoding.DecodeString(encodedPath)
+// parseInput returns the numbers and the path of a result of [queue.inputText].
+func parseInput(text string) (n []int64, path []byte) {
+	numbers, encodedPath, _ := strings.Cut(text, ".")
+	path, _ = base64.RawURLEncoding.DecodeString(encodedPath)
 	b, _ := base64.RawURLEncoding.DecodeString(numbers) // metadata of another program counts as none
 	for number, size := binary.Varint(b); size > 0; number, size = binary.Varint(b) {
 		n, b = append(n, number), b[size:]
 	}
+	return n, path
+}
+
+// restore returns the time of a queue to that of its last commit.
+func (q *queue) restore() {
+	n, path := parseInput(q.committedInput)
 	q.time, q.sorter, q.peeked, q.loaded, q.remembered = watermark.NoRecords, nil, false, 0, 0
 	q.writers, q.aheadAt, q.proof = plan.Writers{Watermark: q.committedApplied, Greatest: plan.NoTime, Slowest: -1}, -1, plan.Progress{}
 	if q.split, q.inherits, q.seeks = q.committedSplit, q.committedSplit.Inherits(q.partition), false; q.inherits {

@@ -44,6 +44,8 @@ type Config struct {
 	Disk Disk
 	// Standby takes over the stores that a standby has left for a task: one for each of the plan's Logged, or none.
 	Standby func(plan.TaskID) []*changelog.Store
+	// Holds reports whether a changelog still has a record. A store is rebuilt if it does not have the last one of the store.
+	Holds func(ctx context.Context, p client.Partition, r state.RecordID) (bool, error)
 	// FromReset reports whether a topic has replaced an older one because the app was reset. Stores of the older one are then no loss.
 	FromReset func(state.LogID) bool
 	// Deployment returns task.Config.Deployment for a task that opens now.

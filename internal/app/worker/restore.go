@@ -55,7 +55,8 @@ func (t *Task) beginRestore(store int) {
 // would hide the ones that matter: a restore that takes noticeable time, or one that has to discard a checkpoint.
 func restoreLevel(offsets int64, reason changelog.Reason) zerolog.Level {
 	const noticeable = 100_000
-	if offsets >= noticeable || reason == changelog.BeforeStart || reason == changelog.TooOld || reason == changelog.AfterEnd {
+	if offsets >= noticeable || reason == changelog.BeforeStart || reason == changelog.TooOld || reason == changelog.AfterEnd ||
+		reason == changelog.Diverged {
 		return zerolog.InfoLevel
 	}
 	return zerolog.DebugLevel

@@ -169,8 +169,8 @@ func whatIsBroken(err error) string {
 		return "the disk is full"
 	case errors.Is(err, client.ErrUnknownTopic):
 		return "a topic was deleted"
-	case errors.Is(err, client.ErrOffsetOutOfRange): // sources have a reset policy
-		return "the changelog has lost records that a restore needs"
+	case errors.Is(err, client.ErrOffsetOutOfRange):
+		return "the changelog has lost records that a restore needs, or an input some that a task has read"
 	}
 	return ""
 }

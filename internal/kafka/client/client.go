@@ -82,6 +82,8 @@ type Client struct {
 	outage   *outage
 	local    localAddress
 
+	connections connectionCount
+
 	firstMu sync.Mutex
 	first   *kgo.Client // for the first transaction protocol, nil until it is needed
 
@@ -122,7 +124,7 @@ func (c *Client) options() []kgo.Opt {
 		kgo.RetryTimeout(c.cfg.RetryTimeout),
 		kgo.AlwaysRetryEOF(), // otherwise kgo assumes that a broker which dies after accepting a connection requires SASL
 		kgo.WithLogger(logAdapter{c.cfg.Logger}),
-		kgo.WithHooks(c.outage, &c.local),
+		kgo.WithHooks(c.outage, &c.local, &c.connections),
 		kgo.SoftwareNameAndVersion("leat", "1"),
 	}
 	if c.cfg.Dialer != nil || c.cfg.TLS != nil {

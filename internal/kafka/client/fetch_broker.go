@@ -472,7 +472,7 @@ func (b *brokerFetcher) resetOffsets(partitions []*Cursor) {
 			f.client.log.Warn().Err(err).Stringer("partition", p.name).Msg("fetch: cannot find an offset to continue at, trying again")
 		case p.offset >= start && p.offset <= end && p.tries < 3:
 			p.tries++ // the broker was not the leader
-		case p.reset == ResetFail:
+		case p.reset == ResetFail, p.reset == ResetForward && p.offset > end && p.id != [16]byte{}:
 			p.failLocked(&OffsetError{Partition: p.name, Offset: p.offset, Start: start, End: end})
 		default:
 			to = p.resetTo(start, end)

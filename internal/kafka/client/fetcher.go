@@ -25,6 +25,8 @@ const (
 	// ResetNearest continues at the oldest record if the log starts later, and at the end if it ends earlier. So
 	// the reader does not get records twice.
 	ResetNearest
+	// ResetForward continues at the oldest record if the log starts later, and returns an [OffsetError] if it ends earlier.
+	ResetForward
 )
 
 // FetcherConfig configures a [Fetcher].

@@ -136,6 +136,21 @@ func (c *Client) CommitOffsets(ctx context.Context, group string, offsets map[Pa
 	return nil
 }
 
+// DeleteOffsets deletes some committed offsets of a group without members.
+func (c *Client) DeleteOffsets(ctx context.Context, group string, partitions []Partition) error {
+	if len(partitions) == 0 {
+		return nil
+	}
+	responses, err := c.adm.DeleteOffsets(ctx, group, byTopic(slices.Values(partitions)).IntoSet())
+	if err == nil {
+		err = responses.Error()
+	}
+	if err != nil {
+		return fmt.Errorf("client: delete offsets of group %q: %w", group, known(c.closedOr(err)))
+	}
+	return nil
+}
+
 // RemoveInstance removes a static member from a group before its session ends. The member need not exist.
 func (c *Client) RemoveInstance(ctx context.Context, group, instance, reason string) error {
 	removed, err := c.adm.LeaveGroup(ctx, kadm.LeaveGroup(group).InstanceIDs(instance).Reason(reason))

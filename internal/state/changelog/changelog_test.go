@@ -185,7 +185,7 @@ func TestRestoreSkipsExpiredWindows(t *testing.T) {
 	if len(e.Model) != 12 { // the clock row, and starts 89 s to 99 s
 		t.Errorf("%d windows are left", len(e.Model))
 	}
-	if got, _ := e.Position(); got != (state.Position{Offset: 205, LeaderEpoch: 4}) {
+	if got, _ := e.Position(); got.Offset != 205 || got.LeaderEpoch != 4 || got.Last.Offset != 201 {
 		t.Errorf("position %v", got)
 	}
 	// A standby goes on.

@@ -27,7 +27,8 @@
 // the checkpoint if that is safe. Otherwise Open clears the engine and the replay begins at the first record. Each
 // [Reason] names one way in which a checkpoint can be misleading. For example, a process that was away for longer than
 // delete.retention.ms may have missed a tombstone that compaction has removed since. Continuing at its checkpoint would
-// bring a deleted key back.
+// bring a deleted key back. The caller also looks whether the changelog still has the record of [Store.Last], because a broker
+// that was restored from a backup gives the same offsets to other records.
 //
 // The caller then fetches committed records, passes them to [Store.Restore] until the end, and calls [Store.Restored].
 // The end must be the high watermark, looked up after the committed offsets of the task. The last stable offset is not

@@ -47,6 +47,9 @@ const (
 	// AfterEnd: the changelog has lost records, or was created again by brokers without topic ids.
 	// The engine was cleared.
 	AfterEnd Reason = "from the beginning: the checkpoint is past the end of the changelog"
+	// Diverged: the changelog lacks the last record of the store. Compaction has removed it, or the broker was restored
+	// from a backup and has given its offset to another record. The engine was cleared.
+	Diverged Reason = "from the beginning: the changelog no longer has the last record of the checkpoint"
 )
 
 // loadBytes is the size of the writes that are passed to the engine at once.
@@ -64,6 +67,7 @@ type restorer struct {
 	next, end int64
 	epoch     int32
 	records   int64
+	last      state.RecordID
 
 	newest int64 // highest timestamp of a metadata row
 	batch  state.Batch
@@ -91,7 +95,7 @@ func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer
 		bounds.Time-position.AsOf >= bounds.TombstoneRetention:
 		r.reason = TooOld
 	default:
-		r.reason, r.next, r.epoch = FromCheckpoint, position.Offset, position.LeaderEpoch
+		r.reason, r.next, r.epoch, r.last = FromCheckpoint, position.Offset, position.LeaderEpoch, position.Last
 	}
 	if r.reason != FromCheckpoint {
 		r.next = bounds.Start
@@ -119,6 +123,7 @@ func (r *restorer) Done() bool { return r.next >= r.end }
 // epoch, or -1 if it is unknown. The last record alone does not determine next, because transaction
 // markers or compacted records may follow it.
 func (r *restorer) Add(records []Record, next int64, epoch int32) error {
+	var last *Record
 	for i := range records {
 		record := &records[i]
 		if record.Offset < r.next || record.Offset >= r.end {
@@ -127,7 +132,10 @@ func (r *restorer) Add(records []Record, next int64, epoch int32) error {
 		if err := r.add(record); err != nil {
 			return err
 		}
-		r.next = record.Offset + 1
+		r.next, last = record.Offset+1, record
+	}
+	if last != nil {
+		r.last = state.RecordID{Offset: last.Offset, Fingerprint: last.Fingerprint()}
 	}
 	r.next = max(r.next, min(next, r.end))
 	r.epoch = max(r.epoch, epoch)
@@ -202,7 +210,7 @@ func (r *restorer) Finish(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.engine.Checkpoint(state.Position{Log: r.log, Offset: r.next, LeaderEpoch: r.epoch, AsOf: r.asOf}); err != nil {
+	if err := r.engine.Checkpoint(state.Position{Log: r.log, Offset: r.next, LeaderEpoch: r.epoch, AsOf: r.asOf, Last: r.last}); err != nil {
 		return fmt.Errorf("changelog: restore store %q: checkpoint at offset %d: %w", r.spec.Name, r.next, err)
 	}
 	return nil

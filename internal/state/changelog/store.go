@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
 )
@@ -26,6 +27,7 @@ type Store struct {
 	reason   Reason
 	kept     int64 // position of restorer at the last Keep, or -1
 	position state.Position
+	written  uint64 // fingerprint of the last record since the last Commit or Abort, or 0
 }
 
 // Open opens a store of a task. bounds are the present ends of its changelog partition, and checkpointInterval is the
@@ -40,7 +42,10 @@ func Open(ctx context.Context, backend state.Backend, task string, spec state.Sp
 	s := &Store{reason: FromCheckpoint, kept: -1, position: state.Position{Log: bounds.Log, LeaderEpoch: -1}}
 	cfg := loggedConfig{Spec: spec, Engine: engine, CheckpointInterval: checkpointInterval}
 	if !spec.NoChangelog {
-		cfg.Append = func(key, value []byte, timestamp int64) error { return s.writer.Append(timestamp, key, value) }
+		cfg.Append = func(key, value []byte, timestamp int64) error {
+			s.written = record.Fingerprint(timestamp, key, value)
+			return s.writer.Append(timestamp, key, value)
+		}
 		if s.restorer, err = newRestorer(spec, engine, bounds); err == nil {
 			s.reason = s.restorer.Reason()
 		}
@@ -69,6 +74,32 @@ func (s *Store) RestoreFrom() (next, end int64, reason Reason) {
 	return s.restorer.next, s.restorer.end, s.reason
 }
 
+// Last returns the last changelog record that a store has while it is being restored, or zero.
+func (s *Store) Last() state.RecordID {
+	if s.restorer == nil {
+		return state.RecordID{}
+	}
+	return s.restorer.last
+}
+
+// StartOver clears a store that was just opened, because its changelog lacks the record of [Store.Last].
+func (s *Store) StartOver(bounds Bounds) error {
+	if err := s.Engine().Clear(); err != nil {
+		return err
+	}
+	r, err := newRestorer(s.cfg.Spec, s.Engine(), bounds)
+	if err == nil {
+		s.restorer, s.reason = r, Diverged
+	}
+	return err
+}
+
+// Abort drops the writes since the last Commit.
+func (s *Store) Abort() {
+	s.written = 0
+	s.logged.Abort()
+}
+
 // LogID returns the id of the changelog for which the store was opened.
 func (s *Store) LogID() state.LogID { return s.position.Log }
 
@@ -92,7 +123,7 @@ func (s *Store) Restored(ctx context.Context) error {
 			return err
 		}
 	}
-	s.position.Offset = s.restorer.next
+	s.position.Offset, s.position.Last = s.restorer.next, s.restorer.last
 	s.restorer = nil
 	return s.begin(s.position.Offset)
 }
@@ -113,7 +144,9 @@ func (s *Store) Commit() error {
 		return err
 	}
 	if s.writer != nil {
-		s.position.Offset = s.End()
+		if s.position.Offset = s.End(); s.written != 0 {
+			s.position.Last, s.written = state.RecordID{Offset: s.position.Offset - 1, Fingerprint: s.written}, 0
+		}
 		if mutant.Is(mutant.StoreCheckpointAhead) {
 			s.position.Offset++
 		}

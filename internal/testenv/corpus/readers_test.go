@@ -20,6 +20,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -273,8 +274,10 @@ func TestGlobalTableAndRestore(t *testing.T) {
 	must(t, c.client.CreateTopics(t.Context(), client.NewTopic{Name: "in", Partitions: int32(len(c.logs)), Replication: 1},
 		client.NewTopic{Name: "keys", Partitions: 1, Replication: 1}, client.NewTopic{Name: "joined", Partitions: 1, Replication: 1}))
 	offsets := map[client.Partition]client.Offset{} // an app refuses a changelog that has no offsets
+	topics, err := c.client.Topics(t.Context(), "in")
+	must(t, err)
 	for _, p := range c.partitions("in") {
-		offsets[p] = client.Offset{}
+		offsets[p] = client.Offset{Metadata: plan.CommitMetadata{StreamTime: -1, Commits: 1, Topic: topics["in"].ID}.String()}
 	}
 	must(t, c.client.CommitOffsets(t.Context(), "app", offsets))
 	top := topology.New()

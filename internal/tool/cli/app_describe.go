@@ -27,7 +27,7 @@ import (
 // appJSON is a described app in JSON output.
 type appJSON struct {
 	App string `json:"app"`
-	// State is running, failing, rebalancing, restoring, stopped, or resetting or rescaling if that is incomplete.
+	// State is running, failing, rebalancing, restoring, stopped, retired, or resetting, rescaling or half-restored if that is incomplete.
 	State string `json:"state"`
 	Lag   int64  `json:"lag"`
 	// Problems are those of all processes that answer.
@@ -188,7 +188,15 @@ func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error
 	for _, stall := range stalls {
 		app.Problems = append(app.Problems, status.Problem{Kind: status.UnreadableBatch, Subject: stall.Topic, Count: 1, Detail: stall.Detail})
 	}
+	history, err := plantopic.ReadHistory(ctx, s.Client, name)
+	if err != nil {
+		return nil, err
+	}
 	switch app.Problems = status.Explain(app.Problems); {
+	case history.Mark.State == plantopic.Retired:
+		app.State = "retired"
+	case history.Mark.State == plantopic.Restoring:
+		app.State = "half-restored"
 	case manifest != nil && manifest.Resetting:
 		app.State = "resetting"
 	case manifest != nil && manifest.Rescaling != 0:
@@ -257,6 +265,9 @@ func printApp(w io.Writer, app *appJSON) {
 	fmt.Fprintf(w, "app %s, %s, lag %d\n", printable.String(app.App), app.State, app.Lag)
 	if app.State == "resetting" {
 		fmt.Fprintf(w, "a reset is incomplete: run `leat app reset %s` again\n", app.App)
+	}
+	if app.State == "half-restored" {
+		fmt.Fprintln(w, "the restore of a savepoint is incomplete: if it is not running, run `leat app restore` again")
 	}
 	if app.State == "rescaling" {
 		fmt.Fprintln(w, "a rescale is incomplete: if it is not running, start the program with the same --rescale again")

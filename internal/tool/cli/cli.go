@@ -42,7 +42,8 @@ func Commands() []*cobra.Command {
 		group("user", "Create, list and delete users with passwords", userSet, userList, userDelete),
 		group("txn", "List, describe and abort transactions", txnList, txnDescribe, txnAbort),
 		group("topology", "Inspect the topologies of stream apps, and the permissions that they need", topologyPlan, topologyACLs),
-		group("app", "List, describe and reset stream apps, and redrive their dead letters", appList, appDescribe, appReset, appRedrive, appSkip),
+		group("app", "List, describe, reset, save and restore stream apps, and redrive their dead letters",
+			appList, appDescribe, appReset, appSave, appRestore, appRedrive, appSkip),
 	})
 }
 

@@ -89,6 +89,9 @@ func (s *session) plan(ctx context.Context, app string, program *plan.Manifest) 
 		return s.print(running, func(w io.Writer) { fmt.Fprint(w, running) })
 	}
 	compared, err := plantopic.Compare(ctx, s.Client, running, program, plantopic.CompareOptions{})
+	if err == nil {
+		err = plantopic.CompareHistory(ctx, s.Client, compared)
+	}
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/app/redrive"
 	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/offline"
 )
 
 // This file checks the contents of the topics before anything is changed.
@@ -109,7 +110,7 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed map[clie
 			return refusal{fmt.Sprintf("the app is still loading the table of %s", p), r.resetAdvice()}
 		}
 		sorted := plan.ParseCommitMetadata(o.Metadata).Read
-		err := r.eachRecord(ctx, p, o.Offset, toEnd, func(record *plan.Record) error {
+		err := r.eachRecord(ctx, p, o.Offset, offline.ToEnd, func(record *plan.Record) error {
 			if source.Sorts(record) || record.Offset < sorted {
 				return refusal{
 					fmt.Sprintf("the record at %s@%d has yet to be sorted, which several tasks cannot share", p, record.Offset),
@@ -155,7 +156,7 @@ func (r *rescale) checkRows(ctx context.Context, s *store, committed map[client.
 	}
 	for _, p := range partitionsOf(s.Topic, 0, s.From) {
 		suspects := map[string]int64{}
-		err := r.eachRecord(ctx, p, 0, toEnd, func(record *plan.Record) error {
+		err := r.eachRecord(ctx, p, 0, offline.ToEnd, func(record *plan.Record) error {
 			owner, err := rows.ownerOf(p, record)
 			if record.Value == nil {
 				delete(suspects, string(record.Key))

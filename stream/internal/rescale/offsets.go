@@ -107,6 +107,7 @@ func (r *rescale) shareInput(ctx context.Context, s *source, parent int32) error
 			left := task.NewBequest(metadata.Input, false)
 			metadata.Split.Next, metadata.Split.Time, metadata.Split.Jump = before.Offset, left.Time().Time, left.Time().Jump
 			o, metadata.Calling, metadata.Input = client.Offset{LeaderEpoch: -1}, plan.LongAgo, left.ForAddedPartition()
+			metadata.Provenance.Last = plan.Witness{}
 		}
 		o.Metadata = metadata.String()
 		s.After[p] = o
@@ -129,7 +130,7 @@ func (r *rescale) moveRecords(ctx context.Context, s *source) error {
 			return err
 		}
 	}
-	if err := r.out.commit(ctx); err != nil {
+	if err := r.out.Commit(ctx); err != nil {
 		return err
 	}
 	read, err := r.ends(ctx, all)
@@ -164,11 +165,11 @@ func (r *rescale) copyRecords(ctx context.Context, s *source, parent int32, from
 		}
 		heir := r.heir(s.From, parent, record.Key)
 		if marker != marked[heir] {
-			if err := r.out.write(ctx, s.Topic, marker, nil, heir); err != nil {
+			if err := r.out.Write(ctx, s.Topic, marker, nil, heir); err != nil {
 				return err
 			}
 			marked[heir] = marker
 		}
-		return r.out.write(ctx, s.Topic, record, record.Value, heir)
+		return r.out.Write(ctx, s.Topic, record, record.Value, heir)
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/stream/internal/offline"
 )
 
 // Config describes a rescale.
@@ -105,7 +106,7 @@ type rescale struct {
 	manifest *plan.Manifest
 	work     work
 	warnings []string
-	out      *writer
+	out      *offline.Writer
 	saved    time.Time // of the progress
 }
 
@@ -124,10 +125,10 @@ func (r *rescale) run(ctx context.Context) (err error) {
 		return err
 	}
 	if !r.DryRun {
-		if r.out, err = newWriter(ctx, &r.Config); err != nil {
+		if r.out, err = r.newWriter(ctx); err != nil {
 			return err
 		}
-		defer r.out.close()
+		defer r.out.Close()
 		// Another rescale may have continued until now. It is fenced, so what the cluster says from here on is final.
 		if err := r.prepare(ctx); err != nil || len(r.work.Sources) == 0 {
 			return err
@@ -160,6 +161,9 @@ func (r *rescale) prepare(ctx context.Context) (err error) {
 	case r.manifest.Resetting:
 		return fmt.Errorf("a reset of the app is not complete: run `leat app reset %s` again", r.App)
 	case r.manifest.Rescaling == 0:
+		if err := plantopic.CheckHistory(ctx, r.Client, r.manifest); err != nil {
+			return err
+		}
 		if err = r.survey(ctx); err == nil && len(r.work.Sources) == 0 {
 			return nil
 		}
@@ -220,7 +224,7 @@ func (r *rescale) runSteps(ctx context.Context) error {
 // save commits what was written, and then records the progress, and the manifest unless that is nil. These are two transactions, because
 // readers of the plan topic also see aborted records.
 func (r *rescale) save(ctx context.Context, manifest []byte) error {
-	if err := r.out.commit(ctx); err != nil {
+	if err := r.out.Commit(ctx); err != nil {
 		return err
 	}
 	progress, err := json.Marshal(r.work)
@@ -229,7 +233,7 @@ func (r *rescale) save(ctx context.Context, manifest []byte) error {
 	}
 	r.saved = r.Now()
 	write := func(key string, value []byte) error {
-		return r.out.write(ctx, plan.ManifestTopicName(r.App), &plan.Record{Timestamp: r.saved.UnixMilli(), Key: []byte(key)}, value, 0)
+		return r.out.Write(ctx, plan.ManifestTopicName(r.App), &plan.Record{Timestamp: r.saved.UnixMilli(), Key: []byte(key)}, value, 0)
 	}
 	if err = write(r.workKey(), progress); err == nil && manifest != nil {
 		err = write(r.App, manifest)
@@ -237,13 +241,13 @@ func (r *rescale) save(ctx context.Context, manifest []byte) error {
 	if err != nil {
 		return err
 	}
-	return r.out.commit(ctx)
+	return r.out.Commit(ctx)
 }
 
 // endTransaction commits in the middle of a step.
 func (r *rescale) endTransaction(ctx context.Context) error {
 	if r.Now().Sub(r.saved) < r.SaveInterval {
-		return r.out.commit(ctx)
+		return r.out.Commit(ctx)
 	}
 	return r.save(ctx, nil)
 }

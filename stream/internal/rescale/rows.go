@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/offline"
 )
 
 // rows finds the owners of the records of a changelog.
@@ -84,9 +85,9 @@ func (r *rescale) copyRows(ctx context.Context, s *store) error {
 	return r.eachRow(ctx, s, func(parent int32, record *plan.Record, owner plan.Owner) error {
 		switch heir := r.heir(s.From, parent, owner.Key); {
 		case owner.All:
-			return r.out.write(ctx, s.Topic, record, record.Value, r.family(s.From, parent)[1:]...)
+			return r.out.Write(ctx, s.Topic, record, record.Value, r.family(s.From, parent)[1:]...)
 		case heir != parent:
-			return r.out.write(ctx, s.Topic, record, record.Value, heir)
+			return r.out.Write(ctx, s.Topic, record, record.Value, heir)
 		}
 		return nil
 	})
@@ -95,11 +96,11 @@ func (r *rescale) copyRows(ctx context.Context, s *store) error {
 // deleteCopies writes a tombstone for each row of the new partitions.
 func (r *rescale) deleteCopies(ctx context.Context, s *store) error {
 	for _, p := range partitionsOf(s.Topic, s.From, r.work.To) {
-		err := r.eachRecord(ctx, p, 0, toEnd, func(record *plan.Record) error {
+		err := r.eachRecord(ctx, p, 0, offline.ToEnd, func(record *plan.Record) error {
 			if record.Value == nil {
 				return nil
 			}
-			return r.out.write(ctx, s.Topic, record, nil, p.Partition)
+			return r.out.Write(ctx, s.Topic, record, nil, p.Partition)
 		})
 		if err != nil {
 			return err
@@ -114,6 +115,6 @@ func (r *rescale) deleteMoved(ctx context.Context, s *store) error {
 		if record.Value == nil || r.heir(s.From, parent, owner.Key) == parent {
 			return nil
 		}
-		return r.out.write(ctx, s.Topic, record, nil, parent)
+		return r.out.Write(ctx, s.Topic, record, nil, parent)
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/intake"
 	"github.com/leatlog/leat/stream/internal/keys"
+	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -34,11 +35,13 @@ func (c *cluster) FetchChangelog(p client.Partition, topic [16]byte, from int64)
 }
 
 func (c *cluster) FetchSource(s plan.Source, p client.Partition, topic [16]byte, from int64) worker.Feed {
-	reset := client.ResetNearest // the retention of an input topic may delete records before the app reads them
-	if c.cfg.Topics.Internal(p.Topic) && !c.cfg.Worker.AcceptLostRecords {
+	reset := client.ResetForward // the retention of an input topic may delete records before the app reads them
+	if c.cfg.Worker.AcceptLostRecords {
+		reset = client.ResetNearest
+	} else if c.cfg.Topics.Internal(p.Topic) {
 		reset = client.ResetFail
 	}
-	f := &sourceFeed{Feed: c.intake.Add(p, topic, from, reset), cfg: c.cfg.Worker, partitions: c.cfg.Topics.Layout().Partitions[p.Topic]}
+	f := &sourceFeed{Feed: c.intake.Add(p, topic, from, reset), cfg: c.cfg.Worker, topics: c.cfg.Topics, partitions: c.cfg.Topics.Layout().Partitions[p.Topic]}
 	if s.Keyed && f.partitions > 1 {
 		f.keys = c.cfg.Keys[p.Topic]
 	}
@@ -50,22 +53,27 @@ func (c *cluster) FetchInherited(p client.Partition, topic [16]byte, from int64)
 	return c.intake.Add(p, topic, from, client.ResetNearest)
 }
 
-// sourceFeed explains lost records, and shows the keys to their watch.
+// sourceFeed explains lost records, and shows the records to the manager of topics and the keys to their watch.
 type sourceFeed struct {
 	*intake.Feed
 	cfg        *worker.Config
+	topics     *topics.Manager
 	keys       *keys.Watch // nil if the partitions of the keys do not matter
 	partitions int32
 }
 
 func (f *sourceFeed) Next() (*worker.Chunk, error) {
 	chunk, err := f.Feed.Next()
-	if outside, ok := errors.AsType[*client.OffsetError](err); ok {
+	// After that error of an input, the worker opens its tasks again. Then it shows whether their offsets have gone back, too.
+	if outside, ok := errors.AsType[*client.OffsetError](err); ok && f.topics.Internal(f.Partition.Topic) {
 		lost := &report.LostRecordsError{Topic: f.Partition.Topic, Partition: f.Partition.Partition, From: outside.Offset, To: outside.Start}
 		if outside.Offset > outside.End {
 			lost.To = outside.End
 		}
 		return nil, worker.RefuseLoss(f.cfg.App, lost)
+	}
+	if chunk != nil {
+		f.topics.Fetched(f.Partition, chunk.Records)
 	}
 	if chunk != nil && f.keys != nil {
 		f.keys.Sample(f.cfg.Now(), f.Partition.Partition, f.partitions, chunk.Records)
@@ -136,7 +144,7 @@ func (p producer) Send()                             { _ = p.Producer.Send() } /
 func (p producer) CommitTransaction(ctx context.Context) error { return p.EndTransaction(ctx, true) }
 
 func (p producer) CommitOffsets(ctx context.Context, offsets map[client.Partition]client.Offset) error {
-	if !p.cfg.Worker.ExactlyOnce {
+	if p.cfg.Topics.Sign(offsets); !p.cfg.Worker.ExactlyOnce {
 		return p.cfg.Group.Commit(ctx, offsets)
 	}
 	return p.SendOffsets(ctx, p.cfg.Group, offsets)

@@ -89,7 +89,7 @@ func (w *writer) writeFetched(ctx context.Context, fetched []*client.Fetched) er
 				continue
 			}
 			memory.hold(batch.Bytes)
-			if err := cmp.Or(w.write(ctx, batch.Records, batch.Next), err); err != nil {
+			if err := cmp.Or(w.writeDecoded(ctx, &batch, f.HighWatermark), err); err != nil {
 				return err
 			}
 			batch.Reset()
@@ -99,6 +99,21 @@ func (w *writer) writeFetched(ctx context.Context, fetched []*client.Fetched) er
 		}
 	}
 	return nil
+}
+
+// writeDecoded writes decoded records. end is that of the partition when they were fetched, so a backlog is announced only once.
+func (w *writer) writeDecoded(ctx context.Context, batch *client.Records, end int64) error {
+	if batch.Next <= w.position.Load() {
+		return nil
+	}
+	if err := w.announce(ctx, max(end, batch.Next)); err != nil {
+		return err
+	}
+	records, err := w.dropWritten(ctx, batch.Records)
+	if err != nil {
+		return err
+	}
+	return w.write(ctx, records, batch.Next)
 }
 
 // write advances the position to an offset. It halves batches that are too large or contain a rejected record.
@@ -203,9 +218,16 @@ func (w *writer) via() string {
 
 // store passes one batch to the target.
 func (w *writer) store(ctx context.Context, records []plan.Record, to int64) error {
+	if err := w.announce(ctx, to); err != nil {
+		return err
+	}
+	from := w.position.Load()
+	if from == w.metadata.Begin {
+		from = 0
+	}
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
-	if err := w.Target.Write(ctx, w.id, w.position.Load(), to, records); err != nil {
+	if err := w.Target.Write(ctx, w.id, from, to, records); err != nil {
 		if !isRejection(err) && !errors.Is(err, sink.ErrFenced) {
 			w.size.failed(len(records))
 		}
@@ -213,6 +235,7 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 	}
 	if w.size.stored(len(records)); len(records) > 0 {
 		w.endStreak()
+		w.metadata.Last = plan.WitnessOf(&records[len(records)-1])
 	}
 	w.position.Store(to)
 	w.cfg.Damages.Passed(w)

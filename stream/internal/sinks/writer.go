@@ -2,7 +2,6 @@ package sinks
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -36,7 +35,6 @@ const (
 type writer struct {
 	*sinkTopic
 	cfg       *Config
-	owned     func() map[client.Partition]*sinkTopic // see Sinks.owned
 	partition client.Partition
 	log       zerolog.Logger
 	stop      func()
@@ -45,11 +43,19 @@ type writer struct {
 	failure       atomic.Pointer[report.FailureHealth]
 
 	// Only the goroutine of the writer uses the rest, until it has stopped.
+	topic     [16]byte
+	tasks     int32 // of the sub-topology
 	id        sink.Partition
+	metadata  plan.SinkMetadata
 	committed int64
 	inGroup   bool // the target stores no position
 	size      batchSize
 	streak    plan.Streak
+	// connections is that of the client when the writer last compared its position with the group. beyondEnd is set if the fetcher has
+	// found that position behind the end of the topic. formers has the positions of the target under other ids.
+	connections int64
+	beyondEnd   bool
+	formers     map[string]int64
 	// The records before purgeTo are deleted at purgeAt.
 	purgeTo int64
 	purgeAt time.Time
@@ -59,7 +65,7 @@ func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wait sync.WaitGroup
 	w := &writer{
-		sinkTopic: t, cfg: s.cfg, owned: s.owned, partition: p, size: batchSize{limit: maxBatch}, stop: func() { cancel(); wait.Wait() },
+		sinkTopic: t, cfg: s.cfg, partition: p, size: batchSize{limit: maxBatch}, stop: func() { cancel(); wait.Wait() },
 		log: s.cfg.Monitor.Log.With().Str("sink", t.Operator).Int32("partition", p.Partition).Logger(),
 	}
 	w.position.Store(-1)
@@ -68,7 +74,11 @@ func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
 		defer w.endStreak()
 		defer w.cfg.Damages.Passed(w)
 		for ctx.Err() == nil {
-			w.backOff(ctx, w.follow(ctx), 100*time.Millisecond, 10*time.Second)
+			if err := w.follow(ctx); errors.Is(err, errMoved) {
+				pause.For(ctx, assignInterval) // until the writer is stopped
+			} else {
+				w.backOff(ctx, err, 100*time.Millisecond, 10*time.Second)
+			}
 		}
 	})
 	return w
@@ -144,26 +154,20 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 	if topic = current.Topic; topic == [16]byte{} {
 		return topic, fmt.Errorf("topic %q has no id: it was deleted, or the cluster is older than Kafka 2.8", name)
 	}
-	id := sink.Partition{Topic: name, TopicID: base64.RawURLEncoding.EncodeToString(topic[:]), Number: w.partition.Partition}
-	if w.id.TopicID != "" && w.id != id {
+	if w.topic != [16]byte{} && w.topic != topic {
 		w.cfg.Monitor.Reset(name, w.explain(fmt.Errorf("%w: records that were waiting in it are lost", client.ErrTopicRecreated)))
-		w.purgeTo = 0
 	}
-	w.id = id
-	position, err := w.stored(ctx)
+	if w.topic != topic {
+		w.topic, w.purgeTo = topic, 0
+	}
+	w.tasks = w.cfg.Topics.TaskCount(w.sub)
+	position, err := w.findPosition(ctx)
 	if err != nil {
 		return topic, err
 	}
 	w.position.Store(position)
-	// A process that was suspended must not continue at the position of its successor. The commit fails if the group has
-	// removed the process, and a process that has joined again knows its tasks.
-	if err := w.commit(ctx); err != nil {
-		return topic, err
-	}
-	if w.owned()[w.partition] == nil {
-		return topic, errors.New("the partition has moved to another process")
-	}
-	return topic, nil
+	w.beyondEnd = false
+	return topic, w.commit(ctx)
 }
 
 // stored returns the position that the target has.
@@ -171,22 +175,37 @@ func (w *writer) stored(ctx context.Context) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	position, err := w.Target.Position(ctx, w.id)
-	if w.inGroup = errors.Is(err, sink.ErrNoPosition); !w.inGroup {
-		return position, err
+	if w.inGroup = errors.Is(err, sink.ErrNoPosition); w.inGroup {
+		position, _, err = w.readCommitted(ctx, w.topic)
 	}
-	offsets, err := w.cfg.Client.CommittedOffsets(ctx, w.cfg.App, []client.Partition{w.partition})
-	return max(0, offsets[w.partition].Offset), err
+	return max(position, w.metadata.Begin), err
 }
 
 // commit copies the position to the group, where tools and readers that wait for a position can see it. The writer reads this copy
 // only if the target has none.
+//
+// A process that was suspended must neither replace the commit of its successor nor continue at its position. The commit fails if the
+// group has removed the process, and a process that has joined again knows its tasks.
 func (w *writer) commit(ctx context.Context) error {
-	position := w.position.Load()
-	err := w.cfg.Group.Commit(ctx, map[client.Partition]client.Offset{w.partition: {Offset: position, LeaderEpoch: -1}})
-	if err == nil {
-		w.committed = position
+	if !w.isOwner() {
+		return errMoved
 	}
-	return err
+	position := w.position.Load()
+	err := w.cfg.Group.Commit(ctx, map[client.Partition]client.Offset{w.partition: {Offset: position, LeaderEpoch: -1, Metadata: w.metadata.String()}})
+	if err != nil {
+		return err
+	}
+	if w.committed = position; !w.isOwner() {
+		return errMoved
+	}
+	return nil
+}
+
+var errMoved = errors.New("the partition has moved to another process")
+
+func (w *writer) isOwner() bool {
+	_, ours := w.cfg.Tasks()[plan.TaskID{SubTopology: w.sub, Partition: w.partition.Partition % w.tasks}]
+	return ours
 }
 
 // check detects a target that has lost its last batches, even if no record follows them. It also deletes old records.
@@ -211,7 +230,7 @@ func (w *writer) purge(ctx context.Context, before int64) {
 		return
 	}
 	current, err := w.cfg.Topics.ID(ctx, w.id.Topic)
-	if err == nil && base64.RawURLEncoding.EncodeToString(current.Topic[:]) == w.id.TopicID {
+	if err == nil && current.Topic == w.topic {
 		err = w.cfg.Client.DeleteRecords(ctx, map[client.Partition]int64{w.partition: before})
 	}
 	if err != nil && ctx.Err() == nil {
@@ -224,6 +243,9 @@ func (w *writer) purge(ctx context.Context, before int64) {
 func (w *writer) handleLoss(ctx context.Context, err error) error {
 	lost := &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition, From: w.position.Load()}
 	if outside, ok := errors.AsType[*client.OffsetError](err); ok {
+		if w.beyondEnd = outside.Offset > outside.End && !w.inGroup; w.beyondEnd {
+			return err // findPosition deals with it
+		}
 		lost.To = min(max(outside.Offset, outside.Start), outside.End)
 	} else if damaged, ok := errors.AsType[*client.UnreadableError](err); ok {
 		if skip, _ := w.cfg.Damages.Unreadable(w, damaged); skip {

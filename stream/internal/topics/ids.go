@@ -114,8 +114,14 @@ func (m *Manager) LastID(name string) state.LogID {
 	return m.ids.latest[name]
 }
 
-// PlanID implements worker.Topics.
-func (m *Manager) PlanID() state.LogID { return m.LastID(plan.ManifestTopicName(m.app)) }
+// PlanID implements worker.Topics. The restore of a savepoint keeps the plan topic, but changes this id as a reset does.
+func (m *Manager) PlanID() state.LogID {
+	id := m.LastID(plan.ManifestTopicName(m.app))
+	for i, b := range m.restore {
+		id.Topic[i] ^= b
+	}
+	return id
+}
 
 // changed reports whether a topic was deleted and created again since the last run, or since this process started.
 func (t *topicIDs) changed(name string) bool {

@@ -24,7 +24,11 @@ func (m *Manager) Compare(ctx context.Context) (*plan.Comparison, error) {
 	if err != nil {
 		return nil, err
 	}
-	return plantopic.Compare(ctx, m.client, running, m.Manifest(), plantopic.CompareOptions{DropFields: m.cfg.DropFields})
+	compared, err := plantopic.Compare(ctx, m.client, running, m.Manifest(), plantopic.CompareOptions{DropFields: m.cfg.DropFields})
+	if err != nil {
+		return nil, err
+	}
+	return compared, m.compareHistory(ctx, compared)
 }
 
 // Check returns an error if the topics that the plan reads and writes do not fit it. It changes nothing.

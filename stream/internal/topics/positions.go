@@ -116,6 +116,9 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 			m.checkResized(ctx, s)
 		}
 		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Metadata: o.Metadata}
+		if err == nil && !m.Internal(p.Topic) {
+			at[p], err = m.continueInput(ctx, p, at[p])
+		}
 	}
 	return at, err
 }

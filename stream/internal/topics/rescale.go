@@ -15,6 +15,9 @@ func errRescaling(m *plan.Manifest) error {
 
 // explainLayout adds the cause and the way out to an error about topics that do not fit the plan, if they did so at the last run.
 func (m *Manager) explainLayout(ctx context.Context, wrong error) error {
+	if h, err := plantopic.ReadHistory(ctx, m.client, m.app); err == nil && !h.Copied && h.Mark.Refusal(m.app) != nil {
+		return h.Mark.Refusal(m.app)
+	}
 	old, err := plantopic.ReadManifest(ctx, m.client, m.app)
 	if err != nil || old == nil {
 		return wrong

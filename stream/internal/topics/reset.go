@@ -63,7 +63,7 @@ func (m *Manager) findReset(ctx context.Context, ran bool) (ResetTopics, error) 
 			for _, name := range changelogs {
 				now.Reset = append(now.Reset, plantopic.TopicID(m.LastID(name).Topic))
 			}
-			m.log.Info().Str("directory", dir).Msg("the app was reset, so its stores in the state directory start over")
+			m.log.Info().Str("directory", dir).Msg("the app was reset or restored, so its stores in the state directory start over")
 		}
 	}
 	content, err := json.Marshal(now)

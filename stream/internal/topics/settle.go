@@ -62,6 +62,9 @@ func (m *Manager) compareAtStart(ctx context.Context) (v verdict, err error) {
 	if err != nil {
 		return v, m.explainLayout(ctx, err)
 	}
+	if err := plantopic.CheckHistory(ctx, m.client, m.Manifest()); err != nil {
+		return v, err
+	}
 	m.client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
 	commits, err := plantopic.ReadCommits(ctx, m.client, m.app, false)
 	if err != nil {
@@ -92,6 +95,9 @@ func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error
 	before := m.settled.Load()
 	if before != nil && !wasAway && (m.hasRun || !hasTasks) {
 		return nil
+	}
+	if err := m.checkMark(ctx); err != nil {
+		return err
 	}
 	ran := m.PlanID().Topic != [16]byte{}
 	if before == nil { // the process may have waited for a long time

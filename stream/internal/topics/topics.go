@@ -41,6 +41,7 @@ type Config struct {
 	AcceptIncompatiblePlan, Drain bool
 	DropFields                    []string
 	StateDir                      string
+	AcceptLostRecords             bool
 }
 
 // Manager knows the topics of an app. After Prepare it is safe for concurrent use. Its methods for tasks need Settle too.
@@ -67,6 +68,8 @@ type Manager struct {
 	// Only Prepare and Settle use these. structureAtStart is that of the recorded plan. hasRun is set once the process has got tasks.
 	structureAtStart uint64
 	hasRun           bool
+	// restore is that of the plantopic.Mark. It does not change after the first Settle.
+	restore [16]byte
 
 	layout   atomic.Pointer[assign.Layout]
 	progress []atomic.Pointer[plan.Progress] // by sub-topology
@@ -82,6 +85,7 @@ type Manager struct {
 	watched watched
 	ids     topicIDs
 	purge   purge
+	inputs  inputs
 }
 
 var _ worker.Topics = (*Manager)(nil)

@@ -22,6 +22,6 @@ func TestReaderWaitsForAPosition(t *testing.T) {
 	for range 5 {
 		must(t, w.send())
 		must(t, waiter.Await(ctx, stream.Position{Topic: numbers.Name, Offset: w.sent.Load()}))
-		w.db.expect(t, "SELECT count(*) FROM numbers", fmt.Sprintf("[[%d]]", w.sent.Load()))
+		w.db.Expect(t, "SELECT count(*) FROM numbers", fmt.Sprintf("[[%d]]", w.sent.Load()))
 	}
 }

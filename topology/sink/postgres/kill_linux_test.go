@@ -79,7 +79,7 @@ type world struct {
 
 func newWorld(t *testing.T, partitions int32) *world {
 	w := &world{t: t, db: database(t), broker: brokertest.Start(t, brokertest.InMemoryDisk())}
-	w.db.query(t, "CREATE TABLE numbers (n bigint, writer text)")
+	w.db.Query(t, "CREATE TABLE numbers (n bigint, writer text)")
 	var err error
 	w.client, err = client.New(client.Config{Bootstrap: []string{w.broker.Addr()}})
 	must(t, err)
@@ -93,7 +93,7 @@ func newWorld(t *testing.T, partitions int32) *world {
 
 func (w *world) start(name string) *procs.Process {
 	p := &procs.Process{Name: name, Log: filepath.Join(w.t.TempDir(), "log"), Command: func() *exec.Cmd {
-		cmd := exec.Command(os.Args[0], w.broker.Addr(), w.db.url)
+		cmd := exec.Command(os.Args[0], w.broker.Addr(), w.db.URL)
 		cmd.Env = append(os.Environ(), "LEAT_TEST_WRITER="+name)
 		return cmd
 	}}
@@ -126,14 +126,14 @@ func (w *world) awaitRows(condition string) {
 	w.t.Helper()
 	await.True(w.t, condition, func() bool {
 		time.Sleep(100 * time.Millisecond) // each query reads the whole table
-		return w.db.query(w.t, "SELECT "+condition+" FROM numbers") == "[[t]]"
+		return w.db.Query(w.t, "SELECT "+condition+" FROM numbers") == "[[t]]"
 	})
 }
 
 func (w *world) expectEachNumberOnce() {
 	w.t.Helper()
 	w.awaitRows(fmt.Sprint("count(DISTINCT n) = ", w.sent.Load()))
-	w.db.expect(w.t, "SELECT count(*), min(n), max(n) FROM numbers", fmt.Sprintf("[[%d 1 %[1]d]]", w.sent.Load()))
+	w.db.Expect(w.t, "SELECT count(*), min(n), max(n) FROM numbers", fmt.Sprintf("[[%d 1 %[1]d]]", w.sent.Load()))
 }
 
 // The first process is suspended while it holds the lock of the partition and has passed the check of the position.
@@ -159,7 +159,7 @@ func TestSuspendedProcessWritesNothing(t *testing.T) {
 	})
 	must(t, w.send())
 	w.expectEachNumberOnce()
-	w.db.expect(t, "SELECT DISTINCT writer FROM numbers", "[[successor]]")
+	w.db.Expect(t, "SELECT DISTINCT writer FROM numbers", "[[successor]]")
 }
 
 // TestEachRowOnceAfterKills kills the app, the broker and the database LEAT_KILLS times in all, at moments that LEAT_SEED chooses.
@@ -184,7 +184,7 @@ func TestEachRowOnceAfterKills(t *testing.T) {
 	faults := []func(){
 		func() { app.Kill(); must(t, app.Start()) },
 		func() { w.broker.PowerCut(random.Uint64()); w.broker.Restart() },
-		func() { w.db.kill(t); w.db.start(t) },
+		func() { w.db.Kill(t); w.db.Start(t) },
 	}
 	for i, fault := range random.Perm(kills) {
 		if i == 0 || random.IntN(4) > 0 { // the other kills hit the recovery

@@ -36,20 +36,20 @@ func retry(t *testing.T, target sink.Target[string, int], from int64, r record) 
 
 func TestDroppedTableIsCreatedAgain(t *testing.T) {
 	db := database(t)
-	target := postgres.Insert(db.url, "counts", newCount, postgres.CreateTable())
+	target := postgres.Insert(db.URL, "counts", newCount, postgres.CreateTable())
 	must(t, write(t, target, 0, record{Key: "a"}))
-	db.query(t, "DROP TABLE counts")
+	db.Query(t, "DROP TABLE counts")
 	retry(t, target, 1, record{Key: "b"})
-	db.expect(t, "SELECT word FROM counts", "[[b]]")
+	db.Expect(t, "SELECT word FROM counts", "[[b]]")
 }
 
 func TestPositionFollowsTheTable(t *testing.T) {
 	db := database(t)
-	db.query(t, `CREATE SCHEMA "First"`)
-	first := postgres.Insert(db.url, "First.counts", newCount, postgres.CreateTable())
+	db.Query(t, `CREATE SCHEMA "First"`)
+	first := postgres.Insert(db.URL, "First.counts", newCount, postgres.CreateTable())
 	must(t, write(t, first, 0, record{Key: "a"}))
-	db.query(t, `ALTER TABLE "First".counts SET SCHEMA public`)
-	second := postgres.Insert(db.url, "counts", newCount)
+	db.Query(t, `ALTER TABLE "First".counts SET SCHEMA public`)
+	second := postgres.Insert(db.URL, "counts", newCount)
 	retry(t, second, 1, record{Key: "b"})
 	if err := write(t, first, 1, record{Key: "stale"}); !errors.Is(err, sink.ErrFenced) {
 		t.Errorf("a process with the former name of the table: got %v", err)
@@ -57,45 +57,45 @@ func TestPositionFollowsTheTable(t *testing.T) {
 	if position, err := first.Position(t.Context(), partition); position != 2 {
 		t.Errorf("the position in the former schema is %d, %v", position, err)
 	}
-	db.query(t, `DROP TABLE leat_positions; ALTER TABLE counts SET SCHEMA "First"`) // Position has copied it
+	db.Query(t, `DROP TABLE leat_positions; ALTER TABLE counts SET SCHEMA "First"`) // Position has copied it
 	retry(t, first, 2, record{Key: "c"})
-	db.expect(t, `SELECT word FROM "First".counts ORDER BY word`, "[[a] [b] [c]]")
-	db.query(t, `DROP SCHEMA "First" CASCADE`)
+	db.Expect(t, `SELECT word FROM "First".counts ORDER BY word`, "[[a] [b] [c]]")
+	db.Query(t, `DROP SCHEMA "First" CASCADE`)
 }
 
 // The former primary stays up and only refuses writes, so its connections do not break.
 func TestPromotedReplicaGetsTheRows(t *testing.T) {
 	slow.Test(t)
-	old := database(t).replica(t)
-	old.query(t, "SELECT pg_promote()") // a server of its own, which the test can make read-only
-	promoted := old.replica(t)
-	target := postgres.Insert(old.url+","+promoted.dir, "counts", newCount, postgres.CreateTable())
+	old := database(t).Replica(t)
+	old.Query(t, "SELECT pg_promote()") // a server of its own, which the test can make read-only
+	promoted := old.Replica(t)
+	target := postgres.Insert(old.URL+","+promoted.Dir, "counts", newCount, postgres.CreateTable())
 	must(t, write(t, target, 0, record{Key: "a"}))
 	await.True(t, "the replica has the row", func() bool {
-		return promoted.query(t, "SELECT to_regclass('counts') IS NOT NULL") == "[[t]]" && promoted.query(t, "SELECT word FROM counts") == "[[a]]"
+		return promoted.Query(t, "SELECT to_regclass('counts') IS NOT NULL") == "[[t]]" && promoted.Query(t, "SELECT word FROM counts") == "[[a]]"
 	})
-	promoted.query(t, "SELECT pg_promote()")
+	promoted.Query(t, "SELECT pg_promote()")
 	must(t, write(t, target, 1, record{Key: "lost"}))
-	old.query(t, "ALTER SYSTEM SET default_transaction_read_only = on")
-	old.query(t, "SELECT pg_reload_conf()")
-	await.True(t, "the former primary is read-only", func() bool { return old.query(t, "SHOW transaction_read_only") == "[[on]]" })
+	old.Query(t, "ALTER SYSTEM SET default_transaction_read_only = on")
+	old.Query(t, "SELECT pg_reload_conf()")
+	await.True(t, "the former primary is read-only", func() bool { return old.Query(t, "SHOW transaction_read_only") == "[[on]]" })
 	if err := write(t, target, 2, record{Key: "c"}); err == nil || errors.Is(err, sink.ErrRejected) {
 		t.Fatalf("a write to the former primary: got %v", err)
 	}
 	retry(t, target, 1, record{Key: "b"})
-	promoted.expect(t, "SELECT word FROM counts ORDER BY word", "[[a] [b]]")
+	promoted.Expect(t, "SELECT word FROM counts ORDER BY word", "[[a] [b]]")
 }
 
 // pooler starts PgBouncer with transaction pooling, and returns its connection string.
-func (s *server) pooler(t *testing.T) string {
+func pooler(t *testing.T, s *server) string {
 	const program = "/usr/sbin/pgbouncer"
 	if _, err := os.Stat(program); err != nil {
 		t.Skip("PgBouncer is not installed: apt-get install pgbouncer")
 	}
-	config, url := filepath.Join(s.dir, "pgbouncer.ini"), s.url+" port=6432"
+	config, url := filepath.Join(s.Dir, "pgbouncer.ini"), s.URL+" port=6432"
 	must(t, os.WriteFile(config, fmt.Appendf(nil, "[databases]\npostgres = host=%[1]s user=postgres\n[pgbouncer]\nunix_socket_dir = %[1]s\n"+
-		"listen_port = 6432\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 3\nserver_round_robin = 1\n", s.dir), 0o644))
-	cmd := s.command("postgres", config)
+		"listen_port = 6432\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 3\nserver_round_robin = 1\n", s.Dir), 0o644))
+	cmd := s.Command("postgres", config)
 	cmd.Path, cmd.Args[0] = program, program
 	must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
@@ -108,7 +108,7 @@ func (s *server) pooler(t *testing.T) string {
 
 func TestBehindPgBouncer(t *testing.T) {
 	db := database(t)
-	url := db.pooler(t)
+	url := pooler(t, db)
 	targets := []sink.Target[string, int]{
 		postgres.Insert(url, "inserted", newCount, postgres.CreateTable()), postgres.Upsert(url, "upserted", newCount, postgres.CreateTable()),
 	}
@@ -127,5 +127,5 @@ func TestBehindPgBouncer(t *testing.T) {
 		})
 	}
 	wait.Wait()
-	db.expect(t, "SELECT (SELECT count(*) FROM inserted), (SELECT count(*) FROM upserted)", "[[60 30]]")
+	db.Expect(t, "SELECT (SELECT count(*) FROM inserted), (SELECT count(*) FROM upserted)", "[[60 30]]")
 }

@@ -36,11 +36,11 @@ func write(t *testing.T, target sink.Target[string, int], from int64, records ..
 
 func TestUpsertReplacesAndDeletes(t *testing.T) {
 	db := database(t)
-	target := postgres.Upsert(db.url, "public.counts", newCount, postgres.CreateTable())
+	target := postgres.Upsert(db.URL, "public.counts", newCount, postgres.CreateTable())
 	must(t, write(t, target, 0, record{Key: "a", Value: 1}, record{Key: "b", Value: 1}, record{Key: "a", Value: 2}))
 	must(t, write(t, target, 1))
 	must(t, write(t, target, 2, record{Key: "b", Null: true}, record{Key: "c", Null: true}, record{Key: "c", Value: 3}))
-	db.expect(t, "SELECT * FROM counts ORDER BY word", "[[a 2] [c 3]]")
+	db.Expect(t, "SELECT * FROM counts ORDER BY word", "[[a 2] [c 3]]")
 }
 
 func TestInsertMarksProvisionalResults(t *testing.T) {
@@ -49,19 +49,19 @@ func TestInsertMarksProvisionalResults(t *testing.T) {
 		Open bool `db:",provisional"`
 	}
 	db := database(t)
-	target := postgres.Insert(db.url, "marked", func(word string, n int) row { return row{count: count{word, n}} }, postgres.CreateTable())
-	if target.(sink.FinalOnly).FinalOnly() || !postgres.Insert(db.url, "plain", newCount).(sink.FinalOnly).FinalOnly() {
+	target := postgres.Insert(db.URL, "marked", func(word string, n int) row { return row{count: count{word, n}} }, postgres.CreateTable())
+	if target.(sink.FinalOnly).FinalOnly() || !postgres.Insert(db.URL, "plain", newCount).(sink.FinalOnly).FinalOnly() {
 		t.Error("only a table that can mark provisional results must get them")
 	}
 	must(t, write(t, target, 0, record{Key: "a", Value: 1, Provisional: true}, record{Key: "b", Value: 2}))
-	db.expect(t, "SELECT * FROM marked ORDER BY word", "[[a 1 t] [b 2 f]]")
+	db.Expect(t, "SELECT * FROM marked ORDER BY word", "[[a 1 t] [b 2 f]]")
 }
 
 func TestOneWriterOfABatchSucceeds(t *testing.T) {
 	db := database(t)
 	type row struct{ N int }
 	open := func() sink.Target[string, int] {
-		return postgres.Insert(db.url, "numbers", func(_ string, n int) row { return row{n} }, postgres.CreateTable())
+		return postgres.Insert(db.URL, "numbers", func(_ string, n int) row { return row{n} }, postgres.CreateTable())
 	}
 	var wait sync.WaitGroup
 	for range 4 {
@@ -76,7 +76,7 @@ func TestOneWriterOfABatchSucceeds(t *testing.T) {
 		})
 	}
 	wait.Wait()
-	db.expect(t, "SELECT * FROM numbers", "[[7]]")
+	db.Expect(t, "SELECT * FROM numbers", "[[7]]")
 	target := open()
 	must(t, write(t, target, 1))
 	for p, want := range map[sink.Partition]int64{partition: 2, {Topic: partition.Topic, TopicID: "second"}: 0} {
@@ -88,11 +88,11 @@ func TestOneWriterOfABatchSucceeds(t *testing.T) {
 
 func TestOnlyInvalidRowsAreRejected(t *testing.T) {
 	db := database(t)
-	insert, upsert := postgres.Insert(db.url, "counts", newCount), postgres.Upsert(db.url, "counts", newCount)
+	insert, upsert := postgres.Insert(db.URL, "counts", newCount), postgres.Upsert(db.URL, "counts", newCount)
 	if err := write(t, insert, 0, record{}); err == nil || errors.Is(err, sink.ErrRejected) {
 		t.Errorf("missing table: got %v", err)
 	}
-	db.query(t, `CREATE TABLE counts (word text PRIMARY KEY, "order" smallint CHECK ("order" >= 0))`)
+	db.Query(t, `CREATE TABLE counts (word text PRIMARY KEY, "order" smallint CHECK ("order" >= 0))`)
 	long := "" // too long for the index, also after compression
 	for len(long) < 10_000 {
 		long += rand.Text()
@@ -107,9 +107,9 @@ func TestOnlyInvalidRowsAreRejected(t *testing.T) {
 	if err := write(t, insert, 0, record{Null: true}); !errors.Is(err, sink.ErrRejected) {
 		t.Errorf("null: got %v", err)
 	}
-	db.query(t, `ALTER TABLE counts ALTER "order" TYPE bigint`)
+	db.Query(t, `ALTER TABLE counts ALTER "order" TYPE bigint`)
 	must(t, write(t, insert, 0, record{Key: "large", Value: 1 << 20}))
-	db.expect(t, "SELECT * FROM counts", "[[large 1048576]]")
+	db.Expect(t, "SELECT * FROM counts", "[[large 1048576]]")
 }
 
 func TestColumnsFollowTheStruct(t *testing.T) {
@@ -129,8 +129,8 @@ func TestColumnsFollowTheStruct(t *testing.T) {
 		return row{count{word, n}, 200, []int{1}, time.Second, time.Unix(0, 0), 0.5, true, []byte{1}, nil, 1}
 	}
 	db := database(t)
-	must(t, write(t, postgres.Insert(db.url, "wide", newRow, postgres.CreateTable()), 0, record{Key: "a"}))
-	must(t, write(t, postgres.Upsert(db.url, "wide", newRow), 1, record{Key: "b"}))
-	db.expect(t, "SELECT DISTINCT http_status, user_ids, p99, at, share, ok, raw, note IS NULL FROM wide",
+	must(t, write(t, postgres.Insert(db.URL, "wide", newRow, postgres.CreateTable()), 0, record{Key: "a"}))
+	must(t, write(t, postgres.Upsert(db.URL, "wide", newRow), 1, record{Key: "b"}))
+	db.Expect(t, "SELECT DISTINCT http_status, user_ids, p99, at, share, ok, raw, note IS NULL FROM wide",
 		`[[200 [1] 00:00:01 1970-01-01 00:00:00+00 0.5 t \x01 t]]`)
 }

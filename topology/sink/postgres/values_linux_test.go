@@ -112,8 +112,8 @@ var chosen = map[string][]value{
 
 func TestValuesAreThoseOfAPlainStatement(t *testing.T) {
 	db := database(t)
-	db.query(t, "CREATE EXTENSION ltree; CREATE TYPE mood AS ENUM ('good'); CREATE DOMAIN positive AS numeric(12,1) CHECK (VALUE > 0)")
-	conn, err := pgx.Connect(t.Context(), db.url)
+	db.Query(t, "CREATE EXTENSION ltree; CREATE TYPE mood AS ENUM ('good'); CREATE DOMAIN positive AS numeric(12,1) CHECK (VALUE > 0)")
+	conn, err := pgx.Connect(t.Context(), db.URL)
 	must(t, err)
 	defer conn.Close(t.Context())
 	all := map[string][]value{}
@@ -130,7 +130,7 @@ func TestValuesAreThoseOfAPlainStatement(t *testing.T) {
 		V any
 	}
 	newRow := func(k string, v any) row { return row{k, v} }
-	targets := map[string]sink.Target[string, any]{"Insert": postgres.Insert(db.url, "v", newRow), "Upsert": postgres.Upsert(db.url, "v", newRow)}
+	targets := map[string]sink.Target[string, any]{"Insert": postgres.Insert(db.URL, "v", newRow), "Upsert": postgres.Upsert(db.URL, "v", newRow)}
 	for _, target := range targets {
 		defer target.(io.Closer).Close()
 	}
@@ -162,11 +162,11 @@ func TestValuesAreThoseOfAPlainStatement(t *testing.T) {
 
 func TestTextInADatabaseWithAnotherEncoding(t *testing.T) {
 	db := *database(t)
-	db.query(t, "DROP DATABASE IF EXISTS latin")
-	db.query(t, "CREATE DATABASE latin ENCODING 'LATIN1' TEMPLATE template0")
-	db.url += " dbname=latin"
-	must(t, write(t, postgres.Insert(db.url, "counts", newCount, postgres.CreateTable()), 0, record{Key: "ü"}))
-	db.expect(t, "SELECT length(word) FROM counts", "[[1]]")
+	db.Query(t, "DROP DATABASE IF EXISTS latin")
+	db.Query(t, "CREATE DATABASE latin ENCODING 'LATIN1' TEMPLATE template0")
+	db.URL += " dbname=latin"
+	must(t, write(t, postgres.Insert(db.URL, "counts", newCount, postgres.CreateTable()), 0, record{Key: "ü"}))
+	db.Expect(t, "SELECT length(word) FROM counts", "[[1]]")
 }
 
 func TestDeletesFindTheirRows(t *testing.T) {
@@ -178,29 +178,29 @@ func TestDeletesFindTheirRows(t *testing.T) {
 		}
 	)
 	db := database(t)
-	db.query(t, "CREATE TABLE averages (id numeric(5,1) PRIMARY KEY, mean int)") // it rounds the keys
-	target := postgres.Upsert(db.url, "averages", func(k float64, s *sum) average { return average{k, s.Total / s.Count} })
+	db.Query(t, "CREATE TABLE averages (id numeric(5,1) PRIMARY KEY, mean int)") // it rounds the keys
+	target := postgres.Upsert(db.URL, "averages", func(k float64, s *sum) average { return average{k, s.Total / s.Count} })
 	defer target.(io.Closer).Close()
 	must(t, target.Write(t.Context(), sink.Batch[float64, *sum]{Partition: partition, To: 1, Records: []sink.Record[float64, *sum]{
 		{Key: 1.25, Value: &sum{6, 2}}, {Key: 2, Value: &sum{8, 2}}, {Key: 1.25, Null: true},
 	}}))
-	db.expect(t, "SELECT * FROM averages", "[[2.0 4]]")
+	db.Expect(t, "SELECT * FROM averages", "[[2.0 4]]")
 }
 
 func TestKeyColumnsFromTheValue(t *testing.T) {
 	db := database(t)
 	always := func(_ string, n int) count { return count{fmt.Sprint(n), n} }
-	if err := postgres.Upsert(db.url, "counts", always).(interface{ Validate() error }).Validate(); !strings.Contains(fmt.Sprint(err), "NoDeletes") {
+	if err := postgres.Upsert(db.URL, "counts", always).(interface{ Validate() error }).Validate(); !strings.Contains(fmt.Sprint(err), "NoDeletes") {
 		t.Errorf("Validate: got %v", err)
 	}
 	seldom := func(word string, n int) count { return count{word + strings.Repeat("!", n/100), n} }
-	if err := write(t, postgres.Upsert(db.url, "counts", seldom, postgres.CreateTable()), 0, record{Value: 100}); !strings.Contains(fmt.Sprint(err), "NoDeletes") || errors.Is(err, sink.ErrRejected) {
+	if err := write(t, postgres.Upsert(db.URL, "counts", seldom, postgres.CreateTable()), 0, record{Value: 100}); !strings.Contains(fmt.Sprint(err), "NoDeletes") || errors.Is(err, sink.ErrRejected) {
 		t.Errorf("a key that only a real value changes: got %v", err)
 	}
-	target := postgres.Upsert(db.url, "counts", always, postgres.NoDeletes())
+	target := postgres.Upsert(db.URL, "counts", always, postgres.NoDeletes())
 	must(t, write(t, target, 0, record{Value: 0}, record{Value: 7}))
 	if err := write(t, target, 1, record{Null: true}); !errors.Is(err, sink.ErrRejected) {
 		t.Errorf("null: got %v", err)
 	}
-	db.expect(t, "SELECT word FROM counts ORDER BY word", "[[0] [7]]")
+	db.Expect(t, "SELECT word FROM counts ORDER BY word", "[[0] [7]]")
 }

@@ -1,0 +1,67 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// A broker that is restored from a backup keeps the ids of its topics, and gives the offsets of the lost records to new ones. So a
+// reader that continues at a stored offset has to look at the records to know that they are those which it has read.
+
+// FingerprintAt returns the [record.Fingerprint] of the record at an offset, committed or not. It returns 0 if no record can be read
+// there, for example because compaction has removed it. The reader that follows reports a damaged batch or a missing permission.
+func (c *Client) FingerprintAt(ctx context.Context, p Partition, offset int64) (fingerprint uint64, err error) {
+	topic := c.metadata.cached(p.Topic)
+	err = c.patience().retry(ctx, func() error {
+		if topic == nil || int(p.Partition) >= len(topic.Partitions) {
+			topics, err := c.Topics(ctx, p.Topic)
+			if topic = topics[p.Topic]; err != nil || topic == nil || int(p.Partition) >= len(topic.Partitions) {
+				return err
+			}
+		}
+		_, err := c.Peek(ctx, Peek{Topic: topic, Partition: p.Partition, From: offset, To: offset + 1, Uncommitted: true}, func(r *record.Record) bool {
+			fingerprint = r.Fingerprint()
+			return false
+		})
+		topic = nil // the leader may have changed
+		if _, damaged := errors.AsType[*UnreadableError](err); damaged || errors.Is(err, ErrOffsetOutOfRange) || err != nil && !passes(err) {
+			return nil
+		}
+		return err
+	})
+	return fingerprint, err
+}
+
+// cached returns the last known metadata of a topic, or nil.
+func (m *metadataCache) cached(name string) *Topic {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.topics[name]
+}
+
+// Connections returns the number of connections that the client has opened. While it stays the same, no broker was replaced.
+func (c *Client) Connections() int64 { return c.connections.Load() }
+
+// connectionCount is a hook of kgo that counts connections.
+type connectionCount struct{ atomic.Int64 }
+
+// OnBrokerConnect implements kgo.HookBrokerConnect.
+func (n *connectionCount) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
+	if err == nil {
+		n.Add(1)
+	}
+}
+
+// ID returns the id of the topic, or zero if the brokers have no topic ids.
+func (t *ProducerTopic) ID() [16]byte {
+	t.producer.mu.Lock()
+	defer t.producer.mu.Unlock()
+	return t.partitions[0].id
+}

@@ -1,0 +1,2 @@
+// Package pgtest runs PostgreSQL in tests, on Linux.
+package pgtest

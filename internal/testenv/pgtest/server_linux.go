@@ -1,0 +1,154 @@
+package pgtest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/shirou/gopsutil/v4/process"
+
+	"github.com/leatlog/leat/internal/testenv/await"
+)
+
+// Server is a PostgreSQL that listens on a socket in its directory.
+type Server struct {
+	Dir, URL string
+	bin      string
+	user     *syscall.Credential // PostgreSQL refuses to run as root
+	process  *os.Process
+	ended    chan struct{}
+}
+
+// New starts a server that runs until the test ends, or skips the test.
+func New(t *testing.T) *Server {
+	s := new(Server)
+	t.Cleanup(s.Remove)
+	s.Create(t)
+	s.Start(t)
+	return s
+}
+
+// Remove stops the server and deletes its files.
+func (s *Server) Remove() {
+	if s.process != nil {
+		_ = s.process.Signal(syscall.SIGQUIT)
+		<-s.ended
+	}
+	_ = os.RemoveAll(s.Dir)
+}
+
+// Create creates the files of a server, or skips the test.
+func (s *Server) Create(t *testing.T) {
+	s.prepare(t)
+	s.run(t, "initdb", "-D", s.Dir, "-U", "postgres", "-E", "UTF8", "--no-locale", "--no-sync")
+}
+
+// Replica starts a server that follows s until the test ends.
+func (s *Server) Replica(t *testing.T) *Server {
+	r := new(Server)
+	r.prepare(t)
+	t.Cleanup(r.Remove)
+	r.run(t, "pg_basebackup", "-D", r.Dir, "-d", s.URL, "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
+	must(t, os.Remove(filepath.Join(r.Dir, ".s.PGSQL.5432.lock"))) // a copy of that of s
+	r.Start(t)
+	return r
+}
+
+// prepare creates the empty directory of a server.
+func (s *Server) prepare(t *testing.T) {
+	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
+	if err != nil || len(found) == 0 {
+		t.Skip("PostgreSQL is not installed: apt-get install postgresql")
+	}
+	s.Dir, err = os.MkdirTemp("/tmp", "leat-postgres-") // another user must reach it
+	must(t, err)
+	s.bin, s.URL = filepath.Dir(found[0]), "user=postgres dbname=postgres port=5432 host="+s.Dir
+	if os.Getuid() == 0 {
+		u, err := user.Lookup("postgres")
+		must(t, err)
+		uid, _ := strconv.Atoi(u.Uid)
+		gid, _ := strconv.Atoi(u.Gid)
+		s.user = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+		must(t, os.Chown(s.Dir, uid, gid))
+	}
+}
+
+func (s *Server) run(t *testing.T, name string, arguments ...string) {
+	if out, err := s.Command(name, arguments...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", name, err, out)
+	}
+}
+
+// Command returns a command for a program of PostgreSQL.
+func (s *Server) Command(name string, arguments ...string) *exec.Cmd {
+	cmd := exec.Command(filepath.Join(s.bin, name), arguments...)
+	cmd.Dir, cmd.Env = s.Dir, []string{"TZ=UTC"}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.user, Pdeathsig: syscall.SIGQUIT}
+	return cmd
+}
+
+// Start waits until the server answers. Without synchronous_commit, a kill loses transactions that were acknowledged, as
+// a failover does.
+func (s *Server) Start(t *testing.T) {
+	launch := func() {
+		cmd := s.Command("postgres", "-D", s.Dir, "-k", s.Dir, "-h", "", "--fsync=off", "--synchronous_commit=off", "--dynamic_shared_memory_type=mmap")
+		must(t, cmd.Start())
+		ended := make(chan struct{})
+		s.process, s.ended = cmd.Process, ended
+		go func() { _ = cmd.Wait(); close(ended) }()
+	}
+	launch()
+	await.True(t, "PostgreSQL answers", func() bool {
+		select {
+		case <-s.ended: // it refuses to start while killed processes are still ending
+			launch()
+		default:
+		}
+		conn, err := pgx.Connect(t.Context(), s.URL)
+		return err == nil && conn.Close(t.Context()) == nil
+	})
+}
+
+// Kill ends all processes of the server like kill -9.
+func (s *Server) Kill(t *testing.T) {
+	must(t, s.process.Signal(syscall.SIGSTOP)) // so that it neither starts nor reaps children
+	children, err := (&process.Process{Pid: int32(s.process.Pid)}).Children()
+	for _, child := range children {
+		_ = child.Kill() // it may have ended
+	}
+	must(t, s.process.Kill())
+	must(t, err)
+	<-s.ended
+}
+
+// Query runs statements and returns the rows of the last one, like "[[a 1] [b 2]]".
+func (s *Server) Query(t *testing.T, sql string) string {
+	t.Helper()
+	conn, err := pgx.Connect(t.Context(), s.URL)
+	must(t, err)
+	defer conn.Close(t.Context())
+	results, err := conn.PgConn().Exec(t.Context(), sql).ReadAll()
+	must(t, err)
+	return fmt.Sprintf("%s", results[len(results)-1].Rows)
+}
+
+// Expect fails the test unless Query returns want.
+func (s *Server) Expect(t *testing.T, sql, want string) {
+	t.Helper()
+	if got := s.Query(t, sql); got != want {
+		t.Fatalf("%s: got %s, want %s", sql, got, want)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

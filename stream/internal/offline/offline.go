@@ -1,0 +1,96 @@
+// Package offline has what a reset, a rescale and savepoints need to work on the topics of an app that is stopped.
+package offline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/pause"
+)
+
+// CheckStopped returns an error if an app has members.
+func CheckStopped(ctx context.Context, c *client.Client, app string) error {
+	if _, err := c.CommittedSoFar(ctx, app, nil); err != nil { // it waits for the coordinator, which a new Kafka has only on demand
+		return err
+	}
+	group, err := c.DescribeGroup(ctx, app)
+	if errors.Is(err, client.ErrUnknownGroup) {
+		return nil
+	}
+	if err != nil || len(group.Members) == 0 {
+		return err
+	}
+	var members []string
+	for _, m := range group.Members {
+		name := m.ID
+		if m.InstanceID != "" {
+			name = "instance " + m.InstanceID
+		}
+		members = append(members, fmt.Sprintf("%s at %s", name, strings.TrimPrefix(m.Host, "/")))
+	}
+	return fmt.Errorf("%w: the app is running: stop its processes first (one that was killed, or has a Config.InstanceID, counts until its session ends): %s",
+		client.ErrGroupNotEmpty, strings.Join(members, ", "))
+}
+
+// poll is how often the functions here look whether topics have come or gone.
+const poll = 50 * time.Millisecond
+
+// DeleteTopics deletes topics and waits until they are gone, so that the app does not find them at its next start.
+func DeleteTopics(ctx context.Context, c *client.Client, names ...string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	if err := c.DeleteTopics(ctx, names...); err != nil {
+		return err
+	}
+	for pause.For(ctx, poll) {
+		topics, err := c.Topics(ctx, names...)
+		if err != nil || len(topics) == 0 {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// CreateTopic creates a topic as an app would, unless it exists, and waits until the cluster lists it.
+func CreateTopic(ctx context.Context, c *client.Client, t client.NewTopic) (*client.Topic, error) {
+	for err := client.ErrTopicExists; ; {
+		if err != nil { // Kafka also says that of a topic which it is still deleting
+			if err = plantopic.Create(ctx, c, t); err != nil && !errors.Is(err, client.ErrTopicExists) {
+				return nil, err
+			}
+		}
+		if topics, err := c.Topics(ctx, t.Name); err != nil || topics[t.Name] != nil {
+			return topics[t.Name], err
+		}
+		if !pause.For(ctx, poll) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// ToEnd makes [EachRecord] read up to the present end.
+const ToEnd = -1
+
+// EachRecord calls each with the committed records of a partition between two offsets. It waits for open transactions.
+func EachRecord(ctx context.Context, c *client.Client, p client.Partition, from, to int64, each func(*plan.Record) error) (err error) {
+	if to == ToEnd {
+		if to, err = c.ListOffset(ctx, p, client.LatestOffset); err != nil {
+			return err
+		}
+	}
+	if from >= to {
+		return nil
+	}
+	start, err := c.ListOffset(ctx, p, client.EarliestOffset)
+	if err != nil {
+		return err
+	}
+	return c.ReadRange(ctx, p, max(from, start), to, true, each)
+}

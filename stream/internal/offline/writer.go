@@ -1,0 +1,112 @@
+package offline
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+const (
+	defaultTransactionBytes = 16 << 20
+	transactionTimeout      = time.Minute
+	abortTimeout            = 2 * time.Second
+)
+
+// WriterConfig configures a [Writer].
+type WriterConfig struct {
+	Codec record.Codec
+	// TransactionalID fences an earlier writer with the same id. If it is "", there are no transactions.
+	TransactionalID string
+	// TransactionBytes is roughly the number of bytes that are read for one transaction. The default is 16 MiB.
+	TransactionBytes int
+	// Failpoint is called before and after each transaction, unless it is nil. Commit returns its error.
+	Failpoint func() error
+}
+
+// Writer copies records. Its transactions only serve to fence it, so they can end after any record.
+type Writer struct {
+	cfg      WriterConfig
+	producer *client.Producer
+	// written is set if there are records to commit. bytes counts what was read since the first of them.
+	written bool
+	bytes   int
+}
+
+// NewWriter returns a writer, and fences the last one.
+func NewWriter(ctx context.Context, c *client.Client, cfg WriterConfig) (*Writer, error) {
+	producer, err := c.NewProducer(ctx, client.ProducerConfig{Codec: cfg.Codec, TransactionalID: cfg.TransactionalID, TransactionTimeout: transactionTimeout})
+	return &Writer{cfg: cfg, producer: producer}, err
+}
+
+// Write writes a record with a value, which is nil for a tombstone, to some partitions.
+func (w *Writer) Write(ctx context.Context, topic string, r *plan.Record, value []byte, partitions ...int32) (err error) {
+	to := w.producer.Known(topic)
+	if to == nil {
+		if to, err = w.producer.Topic(ctx, topic); err != nil {
+			return err
+		}
+	}
+	w.written = true
+	for _, p := range partitions {
+		if err := to.Append(p, r.Timestamp, r.Key, value, r.Headers); err != nil {
+			return fmt.Errorf("write to topic %q: %w", topic, err)
+		}
+	}
+	return nil
+}
+
+// IsFullAfter counts a record that was read, and reports whether the transaction should end.
+func (w *Writer) IsFullAfter(r *plan.Record) bool {
+	const overhead = 32
+	if w.written {
+		w.bytes += overhead + len(r.Key) + len(r.Value)
+	}
+	return w.bytes >= cmp.Or(w.cfg.TransactionBytes, defaultTransactionBytes)
+}
+
+// NextOffset waits until the cluster has all records, and returns the offset after the last one that was written to a partition.
+func (w *Writer) NextOffset(ctx context.Context, p client.Partition) (int64, error) {
+	err := w.producer.Flush(ctx)
+	return w.producer.Known(p.Topic).NextOffset(p.Partition), err
+}
+
+// Commit commits what was written.
+func (w *Writer) Commit(ctx context.Context) error {
+	if !w.written {
+		return nil
+	}
+	w.written, w.bytes = false, 0
+	err := w.producer.Flush(ctx)
+	if err == nil {
+		err = w.failpoint()
+	}
+	if err != nil || !w.producer.InTransaction() {
+		return err
+	}
+	if err := w.producer.EndTransaction(ctx, true); err != nil {
+		return err
+	}
+	return w.failpoint()
+}
+
+func (w *Writer) failpoint() error {
+	if w.cfg.Failpoint == nil {
+		return nil
+	}
+	return w.cfg.Failpoint()
+}
+
+// Close aborts the open transaction, so that readers need not wait for its timeout.
+func (w *Writer) Close() {
+	defer w.producer.Close()
+	if w.producer.InTransaction() {
+		ctx, cancel := context.WithTimeout(context.Background(), abortTimeout)
+		defer cancel()
+		_ = w.producer.EndTransaction(ctx, false) // otherwise the next writer or the cluster does it
+	}
+}

@@ -1,0 +1,361 @@
+package savepoint
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/offline"
+)
+
+// places translates the offsets that the apps have stored of a partition, while its records pass by in their order.
+type places struct {
+	open []int64 // in order
+	now  map[int64]int64
+}
+
+// before reports whether a place that is not translated yet lies before the record with this former offset.
+func (p *places) before(offset int64) bool { return p != nil && len(p.open) > 0 && p.open[0] <= offset }
+
+// pass translates those places. next is the offset after the copy of the previous record.
+func (p *places) pass(offset, next int64) {
+	for ; p.before(offset); p.open = p.open[1:] {
+		p.now[p.open[0]] = next
+	}
+}
+
+// findPlaces asks which offsets have to be translated.
+func (r *restore) findPlaces() error {
+	all := r.copies(func(p client.Partition, offset int64) int64 {
+		if r.places[p] == nil {
+			r.places[p] = &places{now: map[int64]int64{}}
+		}
+		r.places[p].open = append(r.places[p].open, offset)
+		return 0
+	})
+	all.ids = map[string][16]byte{}
+	for _, t := range r.Topics {
+		all.ids[t.Name] = t.id()
+	}
+	for _, a := range r.apps {
+		if _, err := r.translate(a, all); err != nil {
+			return err
+		}
+	}
+	for _, p := range r.places {
+		slices.Sort(p.open)
+	}
+	return nil
+}
+
+var errEnough = errors.New("enough records")
+
+// follow compares the records of a partition from an offset on with the next saved ones, until either end. It returns the offset after
+// the last of them.
+func (r *restore) follow(ctx context.Context, p client.Partition, from int64, saved *partReader) (next int64, err error) {
+	next = from
+	err = offline.EachRecord(ctx, r.Client, p, from, offline.ToEnd, func(found *plan.Record) error {
+		record, err := saved.next()
+		switch {
+		case err != nil:
+			return err
+		case record == nil:
+			return errEnough
+		case record.Fingerprint() != found.Fingerprint():
+			return fmt.Errorf("its record at offset %d is not the one that the savepoint has there", found.Offset)
+		}
+		r.places[p].pass(record.Offset, next)
+		next = found.Offset + 1
+		return nil
+	})
+	if errors.Is(err, errEnough) {
+		err = nil
+	}
+	return next, err
+}
+
+// fill writes the records of a partition, behind those of an earlier attempt.
+func (r *restore) fill(ctx context.Context, t *topic, partition int) (err error) {
+	p := t.partition(partition)
+	saved, err := openPart(r.Dir, t, partition)
+	if err != nil {
+		return err
+	}
+	defer saved.close()
+	next, written := int64(0), false
+	if !t.Kind.isOwn() && r.found[t.Name] != nil {
+		if next, err = r.Client.ListOffset(ctx, p, client.EarliestOffset); err != nil {
+			return err
+		}
+		if next, err = r.follow(ctx, p, next, saved); err != nil {
+			return fmt.Errorf("partition %d: %w: stop the producers of the topic, and delete it with `leat topic delete %s`", partition, err, t.Name)
+		}
+	}
+	pass := func(offset int64) (err error) {
+		if written && r.places[p].before(offset) {
+			next, err = r.out.NextOffset(ctx, p)
+		}
+		r.places[p].pass(offset, next)
+		return err
+	}
+	former := r.formerOf(t, p)
+	err = saved.each(func(record *plan.Record) error {
+		if err := pass(record.Offset); err != nil {
+			return err
+		}
+		if record.Offset < former.Limit {
+			record.Headers = plan.WithFormer(record.Headers, plan.SinkPosition{ID: former.ID(), Offset: record.Offset})
+		}
+		written = true
+		return r.write(ctx, p, record)
+	})
+	if err != nil {
+		return err
+	}
+	return pass(math.MaxInt64)
+}
+
+func (r *restore) write(ctx context.Context, p client.Partition, record *plan.Record) error {
+	if err := r.out.Write(ctx, p.Topic, record, record.Value, p.Partition); err != nil || !r.out.IsFullAfter(record) {
+		return err
+	}
+	return r.out.Commit(ctx)
+}
+
+// formerOf says which records of a partition the target of its sink can have. It returns the zero value for other topics.
+func (r *restore) formerOf(t *topic, p client.Partition) (former plan.SinkMetadata) {
+	if t.Kind != sink {
+		return former
+	}
+	for _, o := range r.readers(t) {
+		if o.Partition == p.Partition {
+			former, _ = plan.ParseSinkMetadata(o.Metadata, t.id())
+		}
+	}
+	// On the same cluster, the sink may have continued since the save.
+	if now, valid := plan.ParseSinkMetadata(r.present[t.App].offsets[p].Metadata, t.id()); valid && (former.Topic == "" || now.ID() == former.ID()) {
+		now.Limit = max(now.Limit, former.Limit)
+		return now
+	}
+	return former
+}
+
+// findInMirror translates the places of a partition that another program has copied.
+func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) error {
+	p, at := t.partition(partition), t.Parts[partition]
+	var tail []uint64 // the fingerprints of the last records
+	for b := at.Before; len(b) >= 8; b = b[8:] {
+		tail = append(tail, binary.BigEndian.Uint64(b))
+	}
+	processed, unread, since := 0, 0, at.Since
+	if err := eachSaved(r.Dir, t, partition, func(record *plan.Record) error {
+		if record.Offset < at.Unread {
+			processed++
+			return nil
+		}
+		if len(tail) == 0 {
+			since = record.Timestamp
+		}
+		tail, unread = append(tail[max(0, len(tail)+1-contextRecords):], record.Fingerprint()), unread+1
+		return nil
+	}); err != nil {
+		return err
+	}
+	start, err := r.Client.ListOffset(ctx, p, client.EarliestOffset)
+	if err != nil {
+		return err
+	}
+	if len(tail) == 0 {
+		r.places[p].pass(math.MaxInt64, start)
+		if at.Start == 0 { // it never had a record
+			return nil
+		}
+		return offline.EachRecord(ctx, r.Client, p, start, offline.ToEnd, func(*plan.Record) error {
+			return errors.New("it had no records left at the save, so nothing tells whether the app has processed those that it has here")
+		})
+	}
+	from, err := r.Client.ListOffset(ctx, p, max(0, since))
+	if err != nil {
+		return err
+	}
+	var found search
+	if from >= 0 {
+		found = search{tail: tail, partial: from == start && start > 0}
+		if err := offline.EachRecord(ctx, r.Client, p, from, offline.ToEnd, func(record *plan.Record) error {
+			found.add(record.Fingerprint())
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	skip, err := found.end()
+	if err != nil {
+		return err
+	}
+	if skip -= unread; skip < 0 {
+		return errors.New("it lacks records that the app has not read")
+	}
+	next := from
+	if err := offline.EachRecord(ctx, r.Client, p, from, offline.ToEnd, func(record *plan.Record) error {
+		if skip--; skip < 0 {
+			return errEnough
+		}
+		next = record.Offset + 1
+		return nil
+	}); err != nil && !errors.Is(err, errEnough) {
+		return err
+	}
+	saved, err := openPart(r.Dir, t, partition)
+	if err != nil {
+		return err
+	}
+	defer saved.close()
+	for ; processed > 0 && err == nil; processed-- {
+		_, err = saved.next()
+	}
+	if err == nil {
+		next, err = r.follow(ctx, p, next, saved)
+	}
+	r.places[p].pass(math.MaxInt64, next)
+	return err
+}
+
+// search looks for the last records of a savepoint among those of a mirror.
+type search struct {
+	tail []uint64
+	// partial is set if the retention of the mirror may have deleted the first of them.
+	partial bool
+
+	recent []uint64
+	// read counts the records. matches has that number for the first matches, and last for the last copy of the last record.
+	read, last int
+	matches    []int
+}
+
+func (s *search) add(fingerprint uint64) {
+	s.recent, s.read = append(s.recent[max(0, len(s.recent)+1-len(s.tail)):], fingerprint), s.read+1
+	if fingerprint != s.tail[len(s.tail)-1] {
+		return
+	}
+	s.last = s.read
+	if len(s.matches) < 2 && (s.partial || len(s.recent) == len(s.tail)) && slices.Equal(s.recent, s.tail[len(s.tail)-len(s.recent):]) {
+		s.matches = append(s.matches, s.read)
+	}
+}
+
+// end returns the number of records up to the end of the saved ones.
+func (s *search) end() (int, error) {
+	switch {
+	case s.last == 0:
+		return 0, errors.New("it lacks the last record that it had at the save")
+	case len(s.matches) == 0:
+		return 0, errors.New("it has other records than at the save, so it is not an exact copy")
+	case s.matches[0] != s.last:
+		return 0, errors.New("it has the last record of the save more than once, so a mirror may have repeated records")
+	}
+	return s.last, nil
+}
+
+// missingKeys returns the keys of the saved records that a vault lacks. A person must not get a second key, so it returns an error if the
+// vault also has keys that the savepoint lacks.
+func (r *restore) missingKeys(ctx context.Context, t *topic) (map[string]bool, error) {
+	missing, foreign := map[string]bool{}, false
+	if err := eachSaved(r.Dir, t, 0, func(record *plan.Record) error {
+		missing[string(record.Key)] = true
+		return nil
+	}); err != nil || r.found[t.Name] == nil {
+		return missing, err
+	}
+	err := offline.EachRecord(ctx, r.Client, t.partition(0), 0, offline.ToEnd, func(record *plan.Record) error {
+		_, saved := missing[string(record.Key)]
+		foreign = foreign || !saved && slices.ContainsFunc(record.Headers, func(h plan.Header) bool { return h.Key == plan.HeaderSecret })
+		missing[string(record.Key)] = false
+		return nil
+	})
+	for key, lacks := range missing {
+		if err == nil && lacks && foreign && !isHeartbeat(&plan.Record{Key: []byte(key)}) {
+			err = fmt.Errorf("vault %s has other keys here than in the savepoint: if nothing needs them, delete it with `leat topic delete %[1]s`", t.Name)
+		}
+	}
+	return missing, err
+}
+
+// fillVault adds the records that a vault lacks. It never removes one, so whoever was erased there stays erased.
+func (r *restore) fillVault(ctx context.Context, t *topic) error {
+	missing, err := r.missingKeys(ctx, t)
+	if err != nil {
+		return err
+	}
+	if err := eachSaved(r.Dir, t, 0, func(record *plan.Record) error {
+		if !missing[string(record.Key)] {
+			return nil
+		}
+		return r.write(ctx, t.partition(0), record)
+	}); err != nil {
+		return err
+	}
+	return r.out.Commit(ctx)
+}
+
+// rewindLetters makes those dead letters wait that waited at the save. Later ones come from records that the app will process again, so
+// a redrive would count them twice. The progress of redrives is only an offset, so it moves to the end, and the letters are appended.
+func (r *restore) rewindLetters(ctx context.Context, t *topic) error {
+	ends, err := r.Client.ListOffsets(ctx, r.found[t.Name].All(), client.LatestOffset, false)
+	if err != nil {
+		return err
+	}
+	for _, a := range r.apps {
+		notes, err := readNotes(ctx, r.Client, a.ID)
+		if err != nil {
+			return err
+		}
+		key, unchanged := redrivenKey(a.ID, t.Name), len(ends) == len(t.Parts)
+		before, now := redriven(a.Notes[key], t.id(), len(ends)), redriven(notes[key], t.id(), len(ends))
+		for i, p := range t.Parts {
+			unchanged = unchanged && p.End == ends[t.partition(i)] && before[i] == now[i]
+		}
+		if unchanged {
+			continue
+		}
+		progress := plantopic.Beginning{ID: plantopic.TopicID(t.id())}
+		for i := range len(ends) {
+			p := t.partition(i)
+			appendIf := func(kept bool, from int64) func(*plan.Record) error {
+				return func(letter *plan.Record) error {
+					_, about := plan.SplitDeadLetter(letter.Headers)
+					if source, _, _ := plan.RouteOf(about); letter.Offset < from || string(about[plan.HeaderApp]) != a.ID || r.kept[source] != kept {
+						return nil
+					}
+					again := *letter // with its id, a redrive would take it for a copy of one that is done
+					again.Headers = slices.DeleteFunc(slices.Clone(letter.Headers), func(h plan.Header) bool { return h.Key == plan.HeaderID })
+					return r.out.Write(ctx, t.Name, &again, again.Value, p.Partition)
+				}
+			}
+			if i < len(t.Parts) {
+				err = eachSaved(r.Dir, t, i, appendIf(false, before[i]))
+			}
+			if err == nil && len(r.kept) > 0 {
+				err = offline.EachRecord(ctx, r.Client, p, now[i], ends[p], appendIf(true, 0))
+			}
+			if err != nil {
+				return err
+			}
+			progress.Offsets = append(progress.Offsets, ends[p])
+		}
+		note, err := json.Marshal(progress)
+		if err == nil {
+			err = r.out.Write(ctx, plan.ManifestTopicName(a.ID), &plan.Record{Timestamp: r.Now().UnixMilli(), Key: []byte(key)}, note, 0)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return r.out.Commit(ctx)
+}

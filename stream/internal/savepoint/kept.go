@@ -1,0 +1,139 @@
+package savepoint
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
+)
+
+// kept is the part of an app that a restore on the same cluster does not rewind. Its keys are the names of topics, and the results of
+// operatorKey and storeKey.
+type kept map[string]bool
+
+// Operators without a name of their own are numbered, so two plans can give the same name to different ones.
+func operatorKey(m *plan.Manifest, name string) string { return fmt.Sprintf("operator %p %s", m, name) }
+func storeKey(name string) string                      { return "store " + name }
+
+// findKept returns everything that is connected with a permanent store in one of the plans, with an operator that writes to the input of such
+// a store, or with calls that react to the topic of one. Only reading that topic is no connection, so projections are rewound.
+func findKept(plans ...*plan.Manifest) kept {
+	links := map[string][]string{}
+	link := func(a, b string) { links[a], links[b] = append(links[a], b), append(links[b], a) }
+	var facts, commands, events, calls []string
+	for _, m := range plans {
+		for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
+			if s.Permanent {
+				facts, commands, events = append(facts, storeKey(s.Name)), append(commands, s.Sources...), append(events, s.Changelog)
+			} else if s.Changelog != "" {
+				link(storeKey(s.Name), s.Changelog)
+			}
+		}
+		for _, s := range m.Stores {
+			link(storeKey(s.Name), operatorKey(m, s.Operator))
+			for _, source := range s.Sources {
+				link(storeKey(s.Name), source)
+			}
+			if s.Holds == prop.HoldsCalls {
+				calls = append(calls, storeKey(s.Name))
+			}
+		}
+	}
+	for _, m := range plans {
+		for _, o := range m.Operators {
+			for _, from := range o.Inputs {
+				link(operatorKey(m, o.Name), operatorKey(m, from))
+			}
+		}
+		for _, t := range m.Repartitions {
+			link(operatorKey(m, t.Operator), t.Topic)
+			link(t.Topic, plan.RedriveTopic(m.App, t.Topic))
+		}
+		for _, t := range m.Topics {
+			if t.Role == "source" || slices.Contains(commands, t.Topic) {
+				link(operatorKey(m, t.Operator), t.Topic)
+				link(t.Topic, plan.RedriveTopic(m.App, t.Topic))
+			}
+		}
+	}
+	reach := func(from ...string) kept {
+		reached := kept{}
+		for next := slices.Clone(from); len(next) > 0; next = next[1:] {
+			if !reached[next[0]] {
+				reached[next[0]], next = true, append(next, links[next[0]]...)
+			}
+		}
+		return reached
+	}
+	readers := reach(events...)
+	return reach(slices.Concat(facts, commands, slices.DeleteFunc(calls, func(store string) bool { return !readers[store] }))...)
+}
+
+// merge returns the manifest of an app whose kept parts are those of the present plan, and whose other parts are those of the saved one.
+func (k kept) merge(saved, present *plan.Manifest) *plan.Manifest {
+	m := *saved
+	m.Topics, m.Stores, m.RetiredStores = slices.Clone(m.Topics), slices.Clone(m.Stores), slices.Clone(m.RetiredStores)
+	m.Repartitions, m.RetiredRepartitions = slices.Clone(m.Repartitions), slices.Clone(m.RetiredRepartitions)
+	if len(k) > 0 {
+		m.Generation, m.Fields = max(m.Generation, present.Generation), maps.Clone(m.Fields)
+	}
+	for field, generation := range present.Fields {
+		if topic, _, _ := strings.Cut(field, " "); k[topic] && m.Fields == nil {
+			m.Fields = map[string]int64{field: generation}
+		} else if k[topic] {
+			m.Fields[field] = generation
+		}
+	}
+	for _, start := range present.Starts { // the place of a store is its storeKey
+		if k[start.Place] && !slices.ContainsFunc(m.Starts, func(s plan.Start) bool { return s.Place == start.Place }) {
+			m.Starts = append(slices.Clip(m.Starts), start)
+		}
+	}
+	for _, now := range slices.Concat(present.Stores, present.RetiredStores) {
+		if !k[storeKey(now.Name)] {
+			continue
+		}
+		found := false
+		for _, list := range [][]plan.ManifestStore{m.Stores, m.RetiredStores} {
+			if i := slices.IndexFunc(list, func(s plan.ManifestStore) bool { return s.Name == now.Name }); i >= 0 {
+				list[i], found = now, true
+			}
+		}
+		if !found {
+			m.RetiredStores = append(m.RetiredStores, now)
+		}
+	}
+	for i, now := range slices.Concat(present.Topics, present.Repartitions, present.RetiredRepartitions) {
+		if !k[now.Topic] {
+			continue
+		}
+		found := i < len(present.Topics)
+		for _, list := range [][]plan.ManifestTopic{m.Topics, m.Repartitions, m.RetiredRepartitions} {
+			if i := slices.IndexFunc(list, func(t plan.ManifestTopic) bool { return t.Topic == now.Topic && t.Role == now.Role }); i >= 0 {
+				now.Operator = list[i].Operator
+				list[i], found = now, true
+			}
+		}
+		if !found {
+			m.RetiredRepartitions = append(m.RetiredRepartitions, now)
+		}
+	}
+	return &m
+}
+
+// outputs describes what the parts of a plan that are not kept write for others, as [plan.Manifest.Outputs] does.
+func (k kept) outputs(m *plan.Manifest) (outputs []string) {
+	for i, t := range slices.Concat(m.Topics, m.Repartitions) {
+		switch {
+		case t.Role != "sink" || k[operatorKey(m, t.Operator)]:
+		case i < len(m.Topics):
+			outputs = append(outputs, "topic "+t.Topic)
+		default:
+			outputs = append(outputs, "sink "+t.Operator)
+		}
+	}
+	return outputs
+}

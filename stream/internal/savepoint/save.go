@@ -1,0 +1,327 @@
+package savepoint
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/stream/internal/offline"
+)
+
+// Config has what both a save and a restore need.
+type Config struct {
+	// App can be "" for a restore.
+	App, Dir string
+	Client   *client.Client
+	Log      zerolog.Logger
+	DryRun   bool
+	// These come from stream.Config.
+	AcceptLostRecords bool
+	Codec             record.Codec
+	ReplicationFactor int16
+	Now               func() time.Time
+}
+
+// Scope says what a savepoint has. Its fields are documented at admin.SaveOptions.
+type Scope struct {
+	Retire, WholeTopics, WholeCluster bool
+	Apps, Topics                      []string
+}
+
+// TopicReport is documented at admin.SavedTopic.
+type TopicReport struct {
+	Topic   string `json:"topic"`
+	Kind    string `json:"kind"`
+	Records int64  `json:"records"`
+	Bytes   int64  `json:"bytes"`
+}
+
+func (t *topic) report() TopicReport {
+	records, bytes := t.size()
+	return TopicReport{t.Name, string(t.Kind), records, bytes}
+}
+
+// SaveReport is documented at admin.SaveReport.
+type SaveReport struct {
+	Apps     []string
+	Topics   []TopicReport
+	Warnings []string
+}
+
+// ErrNoApp means that the cluster has no data of the app.
+var ErrNoApp = errors.New("the cluster has no data of the app")
+
+// save is a Save in progress.
+type save struct {
+	Config
+	Scope
+	index
+	// found has all topics of the cluster. marks has the present mark of each app, and skips its permissions to skip damaged batches.
+	found    map[string]*client.Topic
+	marks    map[string]plantopic.Mark
+	skips    plantopic.Skips
+	whole    map[string]bool // the topics of which all records are saved
+	warnings []string
+}
+
+// Save writes a savepoint.
+func Save(ctx context.Context, cfg Config, scope Scope) (report SaveReport, err error) {
+	s := &save{Config: cfg, Scope: scope, marks: map[string]plantopic.Mark{}, whole: map[string]bool{}}
+	s.index = index{Format: format, ID: rand.Text(), Time: cfg.Now().UTC(), Retired: scope.Retire}
+	if err := s.run(ctx); err != nil {
+		return report, err
+	}
+	for _, a := range s.index.Apps {
+		report.Apps = append(report.Apps, a.ID)
+	}
+	for _, t := range s.index.Topics {
+		report.Topics = append(report.Topics, t.report())
+	}
+	report.Warnings = s.warnings
+	return report, nil
+}
+
+func (s *save) warn(format string, arguments ...any) {
+	s.warnings = append(s.warnings, fmt.Sprintf(format, arguments...))
+}
+
+func (s *save) run(ctx context.Context) error {
+	if err := s.survey(ctx); err != nil {
+		return err
+	}
+	complete, leftovers, err := s.inspectDir()
+	if err != nil || s.DryRun {
+		return err
+	}
+	if complete != nil {
+		s.index = *complete
+		return s.retire(ctx)
+	}
+	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
+		return err
+	}
+	for _, name := range leftovers {
+		if err := os.Remove(filepath.Join(s.Dir, name)); err != nil {
+			return err
+		}
+	}
+	w, err := newPartWriter()
+	for i := 0; i < len(s.index.Topics) && err == nil; i++ {
+		err = s.copyTopic(ctx, w, i)
+	}
+	if err == nil {
+		err = s.retire(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if s.Log.Info().Msg("save: writing the index"); ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return s.index.write(s.Dir)
+}
+
+// inspectDir returns the savepoint in the directory if this one would be the same, or else the files of an interrupted one.
+func (s *save) inspectDir() (complete *index, leftovers []string, err error) {
+	entries, err := os.ReadDir(s.Dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, nil, err
+	}
+	for _, e := range entries {
+		if leftovers = append(leftovers, e.Name()); strings.HasSuffix(e.Name(), partSuffix) || e.Name() == indexFile+".new" {
+			continue
+		}
+		if complete, err = readIndex(s.Dir); err == nil && s.isSameAs(complete) {
+			return complete, nil, complete.verify(context.Background(), s.Dir)
+		}
+		return nil, nil, fmt.Errorf("directory %s has another savepoint or other files, such as %s: name a new one", s.Dir, e.Name())
+	}
+	return nil, leftovers, nil
+}
+
+func (x *index) isSameAs(y *index) bool {
+	sameRange := func(a, b *part) bool { return a.From == b.From && a.End == b.End }
+	return x.Retired == y.Retired && slices.EqualFunc(x.Apps, y.Apps, (*app).isSameAs) && slices.EqualFunc(x.Topics, y.Topics, func(a, b *topic) bool {
+		return a.Name == b.Name && a.id() == b.id() && slices.EqualFunc(a.Parts, b.Parts, sameRange)
+	})
+}
+
+func (a *app) isSameAs(b *app) bool {
+	first, _ := a.plan().Encode() // they were decoded
+	second, _ := b.plan().Encode()
+	return string(first) == string(second) && slices.Equal(a.Offsets, b.Offsets) && (len(a.Notes)+len(b.Notes) == 0 || reflect.DeepEqual(a.Notes, b.Notes))
+}
+
+// copyTopic writes the file of a topic.
+func (s *save) copyTopic(ctx context.Context, w *partWriter, number int) (err error) {
+	t := s.index.Topics[number]
+	s.Log.Info().Str("topic", t.Name).Msg("save: copying a topic")
+	if slices.ContainsFunc(t.Parts, func(p *part) bool { return p.From < p.End }) {
+		t.File = fmt.Sprintf("%03d-%.200s%s", number, t.Name, partSuffix)
+		if w.file, err = createFile(filepath.Join(s.Dir, t.File)); err != nil {
+			return err
+		}
+		w.written = 0
+		defer func() { err = errors.Join(err, w.file.Sync(), w.file.Close()) }()
+	}
+	for i, p := range t.Parts {
+		if err := s.copyPart(ctx, w, t, i, p); err != nil {
+			return fmt.Errorf("copy %s: %w", t.partition(i), err)
+		}
+	}
+	return ctx.Err()
+}
+
+func (s *save) copyPart(ctx context.Context, w *partWriter, t *topic, i int, p *part) (err error) {
+	erased := map[string]bool{}
+	switch t.Kind {
+	case input, letters:
+		err = s.noteBefore(ctx, t, i)
+	case vault: // compaction may not have removed the keys of erased people yet
+		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error {
+			if r.Value == nil {
+				erased[string(r.Key)] = true
+			}
+			return nil
+		})
+	}
+	if err == nil {
+		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error {
+			if erased[string(r.Key)] {
+				return nil
+			}
+			return w.add(p, r)
+		})
+	}
+	if err != nil || p.From >= p.End {
+		return errors.Join(err, w.end(p))
+	}
+	start, err := s.Client.ListOffset(ctx, t.partition(i), client.EarliestOffset)
+	if err == nil && start > max(p.From, p.Unread) && !t.Kind.isOwn() && p.Unread < p.End && !s.AcceptLostRecords {
+		err = errors.New("its retention has deleted unread records during the save: raise the retention, and save again")
+	}
+	return errors.Join(err, w.end(p))
+}
+
+// read reads the records of a partition, without the damaged batches that an app may skip.
+func (s *save) read(ctx context.Context, t *topic, partition int, from, to int64, each func(*plan.Record) error) error {
+	for {
+		err := offline.EachRecord(ctx, s.Client, t.partition(partition), from, to, each)
+		damage, damaged := errors.AsType[*client.UnreadableError](err)
+		if !damaged {
+			return err
+		}
+		if !s.skips.Allow(damage) {
+			return plantopic.ExplainDamage(s.App, damage)
+		}
+		from = damage.Last + 1
+	}
+}
+
+// contextRecords is the number of fingerprints by which a restore recognizes a position in a mirror.
+const contextRecords = 128
+
+// noteBefore sets Before and Since. Of a compacted topic it takes only the last record, because a mirror is compacted at other times.
+func (s *save) noteBefore(ctx context.Context, t *topic, partition int) error {
+	p, wanted := t.Parts[partition], contextRecords
+	if strings.Contains(t.Settings["cleanup.policy"], "compact") {
+		wanted = 1
+	}
+	var last []plan.Witness
+	for span, from := int64(4*contextRecords), p.Unread; len(last) == 0 && from > p.Start; span *= 16 {
+		from = p.Unread - span
+		if err := s.read(ctx, t, partition, max(0, from), p.Unread, func(r *plan.Record) error {
+			last = append(last[max(0, len(last)+1-wanted):], plan.WitnessOf(r))
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	for i, w := range last {
+		if p.Before = binary.BigEndian.AppendUint64(p.Before, w.Fingerprint); i == 0 {
+			p.Since = w.Timestamp
+		}
+	}
+	return nil
+}
+
+// retire marks the apps if the user has asked for that, and makes sure that none has run during the save.
+func (s *save) retire(ctx context.Context) error {
+	mark := func(of func(app string) plantopic.Mark) error {
+		for _, a := range s.index.Apps {
+			if _, err := offline.CreateTopic(ctx, s.Client, plantopic.Describe(a.ID, s.ReplicationFactor)); err != nil {
+				return err
+			}
+			if err := plantopic.WriteMark(ctx, s.Client, a.ID, of(a.ID), s.Now()); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if !s.Retire {
+		return s.checkUnchanged(ctx)
+	}
+	if err := mark(func(string) plantopic.Mark {
+		return plantopic.Mark{State: plantopic.Retired, Savepoint: s.ID, Dir: s.Dir}
+	}); err != nil {
+		return err
+	}
+	if err := s.checkUnchanged(ctx); err != nil {
+		return errors.Join(err, mark(func(app string) plantopic.Mark { return s.marks[app] }))
+	}
+	return s.findLateRecords(ctx)
+}
+
+func (s *save) checkUnchanged(ctx context.Context) error {
+	for _, before := range s.index.Apps {
+		now, _, err := s.readApp(ctx, before.ID)
+		if err != nil {
+			return err
+		}
+		if !now.isSameAs(before) {
+			return fmt.Errorf("app %q has run or was changed during the save: stop it, and save again", before.ID)
+		}
+	}
+	return nil
+}
+
+// findLateRecords warns of inputs whose producers have not stopped for a move.
+func (s *save) findLateRecords(ctx context.Context) error {
+	for _, t := range s.index.Topics {
+		if t.Kind != input && t.Kind != vault {
+			continue
+		}
+		ends, err := s.Client.ListOffsets(ctx, s.found[t.Name].All(), client.LatestOffset, false)
+		if err != nil {
+			return err
+		}
+		late := false
+		for i := 0; i < len(t.Parts) && !late; i++ {
+			err := s.read(ctx, t, i, t.Parts[i].End, ends[t.partition(i)], func(r *plan.Record) error {
+				late = late || t.Kind == input || !isHeartbeat(r)
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+		if late {
+			s.warn("topic %s has got records during the save, which the savepoint lacks: unless a mirror copies them, stop its producers and save again", t.Name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,159 @@
+package savepoint
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/task"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// This file has all places in which an app stores an offset or the id of a topic.
+
+// copies tells where the records of a savepoint are now.
+type copies struct {
+	cluster string
+	// ids has the ids of the topics whose records have other offsets than at the save. cut has those that lack the records before them.
+	ids map[string][16]byte
+	cut map[string]bool
+	// to returns the offset that follows the copies of all records before an offset.
+	to func(p client.Partition, offset int64) int64
+}
+
+// translate returns an app as it continues with copies of its topics. It does not change the app.
+func (x *index) translate(a *app, c copies) (*app, error) {
+	out := &app{ID: a.ID, Notes: maps.Clone(a.Notes)}
+	shifts := x.shifts(a, c)
+	for _, o := range a.Offsets {
+		if id, copied := c.ids[o.Topic]; copied {
+			o = x.translateOffset(o, id, shifts[o.Topic], c)
+		}
+		out.Offsets = append(out.Offsets, o)
+	}
+	if err := x.translateNotes(out, c); err != nil || a.Manifest == nil {
+		return out, err
+	}
+	m := *a.Manifest
+	out.Manifest, m.Topics, m.EndsAtRecreation = &m, slices.Clone(m.Topics), maps.Clone(m.EndsAtRecreation)
+	for i := range m.Topics {
+		t := &m.Topics[i]
+		if id, copied := c.ids[t.Topic]; copied && t.ID == base64.RawURLEncoding.EncodeToString(x.topic(t.Topic).ID) {
+			t.ID = base64.RawURLEncoding.EncodeToString(id[:])
+		}
+	}
+	for name, ends := range m.EndsAtRecreation {
+		if _, copied := c.ids[name]; copied {
+			m.EndsAtRecreation[name] = c.all(name, ends)
+		}
+	}
+	m.Translate(a.commits(), out.commits())
+	return out, nil
+}
+
+func (a *app) commits() plan.Commits {
+	commits := plan.Commits{}
+	for _, o := range a.Offsets {
+		commits.Add(o.Topic, o.Partition, o.Offset, o.Metadata)
+	}
+	return commits
+}
+
+// all translates an offset for each partition.
+func (c copies) all(topic string, offsets []int64) (translated []int64) {
+	for i, offset := range offsets {
+		translated = append(translated, c.to(client.Partition{Topic: topic, Partition: int32(i)}, offset))
+	}
+	return translated
+}
+
+// shifts returns [plan.CommitMetadata.Shift] for each copied input. All of its partitions get the same, because after a rescale
+// a task also reads that of another one.
+func (x *index) shifts(a *app, c copies) map[string]int64 {
+	shifts := map[string]int64{}
+	for _, o := range a.Offsets {
+		if t := x.topic(o.Topic); !t.Kind.isOwn() {
+			if _, copied := c.ids[o.Topic]; copied {
+				p := t.Parts[o.Partition]
+				shifts[o.Topic] = max(shifts[o.Topic], plan.ParseCommitMetadata(o.Metadata).Shift+p.End-c.to(o.partition(), p.Unread))
+			}
+		}
+	}
+	return shifts
+}
+
+func (x *index) translateOffset(o offset, id [16]byte, shift int64, c copies) offset {
+	t := x.topic(o.Topic)
+	if t.Kind == sink {
+		next := plan.SinkMetadata{Topic: plan.SinkTopicID(id)}
+		if before, valid := plan.ParseSinkMetadata(o.Metadata, t.id()); valid {
+			next.Former = before.Reached(o.Offset)
+		}
+		o.Offset, o.Metadata = 0, next.String()
+		return o
+	}
+	n := task.Translate(plan.ParseCommitMetadata(o.Metadata), o.Partition, t.Kind == queue, shift, func(partition int32, offset int64) int64 {
+		return c.to(client.Partition{Topic: o.Topic, Partition: partition}, offset)
+	})
+	n.Topic, n.Changelogs = id, ""
+	n.Provenance = plan.Provenance{Cluster: plan.ClusterSum(c.cluster), Last: n.Provenance.Last, Cut: n.Provenance.Cut || c.cut[o.Topic]}
+	n.Provenance.Last.Offset = -1 // only its fingerprint is known, which still tells a copy of the topic from a new one
+	o.Offset, o.Metadata = c.to(o.partition(), o.Offset), n.String()
+	return o
+}
+
+// translateNotes translates where the sources began, and how far dead letters were redriven.
+func (x *index) translateNotes(a *app, c copies) error {
+	// Both are objects with the id of a topic and offsets.
+	translate := func(name string, note json.RawMessage) (json.RawMessage, error) {
+		var fields map[string]json.RawMessage
+		var b plantopic.Beginning
+		id, copied := c.ids[name]
+		if !copied || json.Unmarshal(note, &fields) != nil || json.Unmarshal(note, &b) != nil || b.ID != plantopic.TopicID(x.topic(name).id()) {
+			return note, nil
+		}
+		fields["id"], _ = json.Marshal(plantopic.TopicID(id))
+		fields["offsets"], _ = json.Marshal(c.all(name, b.Offsets))
+		return json.Marshal(fields)
+	}
+	for key, note := range a.Notes {
+		var err error
+		translated := json.RawMessage(note)
+		if name, ok := strings.CutPrefix(key, redrivenKey(a.ID, "")); ok {
+			translated, err = translate(name, translated)
+		} else if key == plantopic.BeginningsKey(a.ID) {
+			var byTopic map[string]json.RawMessage
+			err = json.Unmarshal(translated, &byTopic)
+			for name, beginning := range byTopic {
+				if err == nil {
+					byTopic[name], err = translate(name, beginning)
+				}
+			}
+			if err == nil {
+				translated, err = json.Marshal(byTopic)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		a.Notes[key] = string(translated)
+	}
+	return nil
+}
+
+// redrivenKey returns the key of the note in which package redrive keeps its progress.
+func redrivenKey(app, topic string) string { return app + "/redriven/" + topic }
+
+// redriven returns the offsets of the first dead letters that wait, according to such a note.
+func redriven(note string, topic [16]byte, partitions int) []int64 {
+	offsets := make([]int64, partitions)
+	var progress plantopic.Beginning
+	if json.Unmarshal([]byte(note), &progress) == nil && progress.ID == plantopic.TopicID(topic) {
+		copy(offsets, progress.Offsets)
+	}
+	return offsets
+}

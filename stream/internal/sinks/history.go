@@ -1,0 +1,164 @@
+package sinks
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/report"
+	"github.com/leatlog/leat/topology/sink"
+)
+
+// This file makes sure that the position in a target counts the records that the topic has now. [plan.SinkMetadata] explains how.
+
+// readCommitted returns the offset and the metadata that the group has for the partition in the topic with this id.
+func (w *writer) readCommitted(ctx context.Context, topic [16]byte) (int64, plan.SinkMetadata, error) {
+	offsets, err := w.cfg.Client.CommittedOffsets(ctx, w.cfg.App, []client.Partition{w.partition})
+	metadata, valid := plan.ParseSinkMetadata(offsets[w.partition].Metadata, topic)
+	if !valid {
+		return 0, metadata, err
+	}
+	return offsets[w.partition].Offset, metadata, err
+}
+
+// findPosition returns the offset at which the writer continues. It fails the app if it cannot tell which records the target has.
+func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
+	w.connections, w.formers = w.cfg.Client.Connections(), map[string]int64{}
+	if _, w.metadata, err = w.readCommitted(ctx, w.topic); err != nil {
+		return 0, err
+	}
+	w.id = sink.Partition{Topic: w.partition.Topic, TopicID: w.metadata.ID(), Number: w.partition.Partition}
+	if position, err = w.stored(ctx); err != nil || w.inGroup {
+		return position, err
+	}
+	if _, now, err := w.readCommitted(ctx, w.topic); err != nil {
+		return 0, err
+	} else if now != w.metadata {
+		return w.findPosition(ctx) // the last owner of the partition has still been writing
+	}
+	if position == w.metadata.Begin && w.metadata.Former.ID != "" {
+		return position, w.checkFormer(ctx)
+	}
+	shared, err := w.sharedUntil(ctx, position)
+	if err != nil || shared == position {
+		return position, err
+	}
+	lost := &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition, From: position, To: shared}
+	if err := w.accept(lost, fmt.Sprintf("the target has the records up to offset %d, but the cluster knows of them only up to offset %d: it was restored "+
+		"from a backup, or has lost records or the offsets of the app, so the sink would skip the records that take their place", position, shared),
+		"to keep what the target has and write all records from there on, which can repeat some results"); err != nil {
+		return 0, err
+	}
+	m := &w.metadata
+	*m = plan.SinkMetadata{Topic: m.Topic, Limit: shared, Branch: "-" + rand.Text()[:8], Begin: shared, Former: m.Reached(position)}
+	w.id.TopicID, w.purgeTo = m.ID(), 0
+	return shared, nil
+}
+
+// sharedUntil returns the offset up to which a target with this position is known to have the records of the topic.
+func (w *writer) sharedUntil(ctx context.Context, position int64) (int64, error) {
+	if position == w.metadata.Begin {
+		return position, nil
+	}
+	last, found := w.metadata.Last, uint64(0)
+	end, err := w.cfg.Client.ListOffset(ctx, w.partition, client.LatestOffset)
+	if err == nil && last != (plan.Witness{}) && last.Offset < position {
+		found, err = w.cfg.Client.FingerprintAt(ctx, w.partition, last.Offset)
+	}
+	switch shared := min(position, w.metadata.Limit); {
+	case err != nil:
+		return 0, err
+	case found != 0 && found != last.Fingerprint: // only the topic has gone back, and nothing tells how far
+		return w.cfg.Client.ListOffset(ctx, w.partition, client.EarliestOffset)
+	case end < shared && w.beyondEnd: // otherwise the answer can come from a broker that has just lost the lead
+		return end, nil
+	default:
+		return shared, nil
+	}
+}
+
+// checkFormer fails the app if the target lacks records that it had got before the present id, and that the topic does not have.
+func (w *writer) checkFormer(ctx context.Context) error {
+	former := w.metadata.Former
+	position, err := w.formerPosition(ctx, former.ID)
+	if err != nil || position >= former.Offset {
+		return err
+	}
+	lost := &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition, From: position, To: former.Offset}
+	if err := w.accept(lost, fmt.Sprintf("the target had the records up to offset %d before the app or its cluster was restored, but now has them only up to "+
+		"offset %d: it is another database, or was restored from a backup", former.Offset, position), "to continue without these records"); err != nil {
+		return err
+	}
+	w.metadata.Former = plan.SinkPosition{}
+	return nil
+}
+
+// accept reports a loss if Config.AcceptLostRecords is set. Otherwise it fails the app.
+func (w *writer) accept(lost *report.LostRecordsError, what, purpose string) error {
+	if w.cfg.AcceptLostRecords {
+		w.cfg.Monitor.Lost(w.partition, lost.From, lost.To)
+		return nil
+	}
+	err := &report.HistoryError{What: what, Err: lost, Do: fmt.Sprintf("%s, start once with --accept-lost-records (Config.AcceptLostRecords); "+
+		"or empty the target and start the app over with `leat app reset %s`", purpose, w.cfg.App)}
+	w.cfg.Monitor.Fail(w.explain(err))
+	return err
+}
+
+// announce commits that the target is about to get the records before an offset. After a new connection it first looks whether the
+// cluster still knows of the earlier ones, because a broker can be restored while the app runs.
+func (w *writer) announce(ctx context.Context, limit int64) error {
+	if n := w.cfg.Client.Connections(); n != w.connections {
+		_, now, err := w.readCommitted(ctx, w.topic)
+		if err != nil {
+			return err
+		}
+		if now.ID() != w.id.TopicID || now.Limit < w.position.Load() {
+			return errors.New("the group has lost the position of the sink")
+		}
+		w.connections = n
+	}
+	if limit <= w.metadata.Limit {
+		return nil
+	}
+	if w.metadata.Limit = limit; w.inGroup {
+		return nil
+	}
+	return w.commit(ctx)
+}
+
+// formerPosition returns the position that the target has under another id.
+func (w *writer) formerPosition(ctx context.Context, id string) (int64, error) {
+	if position, known := w.formers[id]; known || w.inGroup {
+		return position, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
+	defer cancel()
+	position, err := w.Target.Position(ctx, sink.Partition{Topic: w.id.Topic, TopicID: id, Number: w.id.Number})
+	if err == nil {
+		w.formers[id] = position
+	}
+	return position, err
+}
+
+// dropWritten removes the records that the target had got before a savepoint copied them to this topic.
+func (w *writer) dropWritten(ctx context.Context, records []plan.Record) ([]plan.Record, error) {
+	rest := records[:0]
+	for _, r := range records {
+		written := false
+		for headers, at, ok := plan.CutFormer(r.Headers); ok; headers, at, ok = plan.CutFormer(headers) {
+			position, err := w.formerPosition(ctx, at.ID)
+			if err != nil {
+				return nil, err
+			}
+			r.Headers, written = headers, written || at.Offset < position
+		}
+		if !written {
+			rest = append(rest, r)
+		}
+	}
+	return rest, nil
+}

@@ -1,0 +1,131 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/worker"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/pause"
+)
+
+// checkMark returns an error if the app has moved away or is being restored since the process has started.
+func (m *Manager) checkMark(ctx context.Context) error {
+	h, err := plantopic.ReadHistory(ctx, m.client, m.app)
+	if err != nil {
+		return err
+	}
+	if !m.IsSettled() {
+		m.restore = h.Mark.Restore
+	}
+	return h.Mark.Refusal(m.app)
+}
+
+// compareHistory adds to a comparison why no program can continue with what the cluster has of the app.
+func (m *Manager) compareHistory(ctx context.Context, compared *plan.Comparison) error {
+	if err := plantopic.CompareHistory(ctx, m.client, compared); err != nil || compared.Running == nil || compared.Refusal != "" {
+		return err
+	}
+	m.ids.ranWith(compared.Running)
+	m.settled.Store(&settled{endsAtRecreation: compared.Running.EndsAtRecreation})
+	err := m.checkOffsets(ctx)
+	if errors.Is(err, ErrOffsetsForgotten) {
+		compared.Refuse(err.Error())
+		return nil
+	}
+	return err
+}
+
+// inputTries is how often a task asks before it believes that an input has lost records. A broker that has just lost the lead of a
+// partition can report an earlier end.
+const inputTries = 5
+
+// continueInput checks the position of a task in an input topic, and notes it for [Manager.Sign].
+func (m *Manager) continueInput(ctx context.Context, p client.Partition, at worker.Position) (worker.Position, error) {
+	from := plan.ParseCommitMetadata(at.Metadata).Provenance
+	for try := 1; at.Committed; try++ {
+		done := m.admit(ctx)
+		lost, err := plantopic.CheckInput(ctx, m.client, p, client.Offset{Offset: at.Offset, Metadata: at.Metadata})
+		if done(); err != nil && !errors.Is(err, client.ErrUnknownTopic) { // the task waits for a deleted topic
+			return at, err
+		}
+		if lost == nil {
+			break
+		}
+		if try < inputTries && pause.For(ctx, 100*time.Millisecond<<try) {
+			continue
+		}
+		if !m.cfg.AcceptLostRecords || ctx.Err() != nil {
+			return at, errors.Join(ctx.Err(), plantopic.RefuseInput(m.Manifest(), lost))
+		}
+		m.monitor.Lost(p, lost.From, lost.To)
+		at.Offset, at.Committed, from.Last = lost.To, false, plan.Witness{} // the task commits it even without new records
+	}
+	m.inputs.mu.Lock()
+	defer m.inputs.mu.Unlock()
+	if m.inputs.of == nil {
+		m.inputs.of = map[client.Partition]*input{}
+	}
+	m.inputs.of[p] = &input{provenance: from}
+	return at, nil
+}
+
+// inputs has the records that prove the offsets of the tasks.
+type inputs struct {
+	mu sync.Mutex
+	of map[client.Partition]*input
+}
+
+// input has the provenance of the last commit in a partition, and some of the records that were fetched since, in their order.
+type input struct {
+	provenance plan.Provenance
+	fetched    []plan.Witness
+}
+
+// Fetched notes records that a task is about to process.
+func (m *Manager) Fetched(p client.Partition, records []plan.Record) {
+	if len(records) == 0 || m.Internal(p.Topic) {
+		return
+	}
+	const most = 64
+	seen := [...]plan.Witness{plan.WitnessOf(&records[0]), plan.WitnessOf(&records[len(records)-1])}
+	m.inputs.mu.Lock()
+	defer m.inputs.mu.Unlock()
+	if in := m.inputs.of[p]; in != nil {
+		again, _ := slices.BinarySearchFunc(in.fetched, seen[0].Offset, func(w plan.Witness, offset int64) int { return int(w.Offset - offset) })
+		in.fetched = append(in.fetched[:min(again, most)], seen[:]...)
+	}
+}
+
+// Sign adds their [plan.Provenance] to offsets that are about to be committed.
+func (m *Manager) Sign(offsets map[client.Partition]client.Offset) {
+	cluster := plan.ClusterSum(m.ids.cluster)
+	m.inputs.mu.Lock()
+	defer m.inputs.mu.Unlock()
+	for p, o := range offsets {
+		var from plan.Provenance
+		if in := m.inputs.of[p]; in != nil {
+			n := 0
+			for ; n < len(in.fetched) && in.fetched[n].Offset < o.Offset; n++ {
+				in.provenance.Last = in.fetched[n]
+			}
+			from, in.fetched = in.provenance, slices.Delete(in.fetched, 0, n)
+		}
+		from.Cluster = cluster
+		o.Metadata = from.AddTo(o.Metadata)
+		offsets[p] = o
+	}
+}
+
+// Holds implements worker.Config.Holds.
+func (m *Manager) Holds(ctx context.Context, p client.Partition, r state.RecordID) (bool, error) {
+	defer m.admit(ctx)()
+	found, err := m.client.FingerprintAt(ctx, p, r.Offset)
+	return found == r.Fingerprint, err
+}

@@ -1,0 +1,87 @@
+package program
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/terminal"
+	"github.com/leatlog/leat/stream/admin"
+)
+
+// checkSavepoint checks --save and --restore against the other options.
+func (o *options) checkSavepoint() error {
+	actions := []string{"save", "restore", "reset", "rescale", "drain", "plan", "replay", "until-end"}
+	actions = slices.DeleteFunc(actions, func(name string) bool { return !o.given[name] })
+	switch {
+	case o.retire && !o.given["save"]:
+		return errors.New("--retire belongs to a move: add --save DIR")
+	case o.usesSavepoint() && len(actions) > 1:
+		return fmt.Errorf("the program ends after --%s: leave out --%s", actions[0], actions[1])
+	}
+	return nil
+}
+
+func (o *options) usesSavepoint() bool { return o.given["save"] || o.given["restore"] }
+
+// runSavepoint saves or restores the app. It does not start it, because a restart with the same options would then go back again.
+func (o *options) runSavepoint(ctx context.Context, c *cluster, r *Running, out io.Writer) (err error) {
+	defer func() {
+		if err != nil && ctx.Err() != nil { // an interruption is otherwise a normal end
+			err = errors.New("the program was interrupted: run it again with the same options")
+		}
+	}()
+	if c.broker != nil { // the sessions of the last run have not ended yet, also those of its projections
+		groups, err := c.client.Groups(ctx)
+		for i := 0; i < len(groups) && err == nil; i++ {
+			err = c.client.RemoveInstance(ctx, groups[i].Group, r.Config.InstanceID, "the program has stopped")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if o.given["restore"] {
+		return r.restore(ctx, o.restore, o.yes, out)
+	}
+	// Nothing else could bring the topics of the program's own broker to another cluster.
+	options := admin.SaveOptions{Retire: o.retire, WholeCluster: c.broker != nil}
+	report, err := admin.Save(ctx, r.Config, o.save, options)
+	if err != nil {
+		return err
+	}
+	r.warn(report.Warnings)
+	_, err = fmt.Fprintf(out, "saved %s to %s\n", strings.Join(report.Apps, ", "), o.save)
+	return err
+}
+
+// restore tells the user about the consequences first. On a terminal it asks.
+func (r *Running) restore(ctx context.Context, dir string, yes bool, out io.Writer) error {
+	planned, err := admin.Restore(ctx, r.Config, dir, admin.RestoreOptions{DryRun: true})
+	if err != nil {
+		return err
+	}
+	r.warn(planned.Warnings)
+	if len(planned.Warnings) > 0 && !yes && terminal.Is(r.stdin) && !terminal.Confirm(ctx, r.stdin, r.stderr, "Restore the app?") {
+		return errors.New("nothing was changed: use --yes to restore without this question")
+	}
+	report, err := admin.Restore(ctx, r.Config, dir, admin.RestoreOptions{})
+	if err != nil {
+		return err
+	}
+	r.warn(slices.DeleteFunc(report.Warnings, func(warning string) bool { return slices.Contains(planned.Warnings, warning) }))
+	if report.Repeated {
+		_, err = fmt.Fprintln(out, "nothing was changed: this savepoint has been restored here before")
+	} else {
+		_, err = fmt.Fprintf(out, "restored %s: start the program without --restore\n", strings.Join(report.Apps, ", "))
+	}
+	return err
+}
+
+func (r *Running) warn(warnings []string) {
+	for _, warning := range warnings {
+		r.log.Warn().Msg(warning)
+	}
+}
