@@ -125,11 +125,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	if err := a.openBackends(p); err != nil {
 		return err
 	}
-	if err := a.createParts(ctx, p); err != nil {
-		return err
-	}
-	p.client.Outlast() // The addresses are right, so any broker that does not answer from now on will return.
-	return nil
+	return a.createParts(ctx, p)
 }
 
 func (a *App) newTopics(c *client.Client, snapshots *poller.Poller) *topics.Manager {

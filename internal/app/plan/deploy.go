@@ -264,7 +264,7 @@ func (m *Manifest) Deployment() *Deployment {
 		})...)
 	}
 	for _, s := range m.Stores {
-		if start := find(m.Starts, "store "+s.Name); start != nil && s.Windows != nil && start.Time != NoTime {
+		if start := find(m.Starts, "store "+s.Name); start != nil && m.hasWindows(&s) && start.Time != NoTime {
 			d.Began[s.Name] = start.Time
 		}
 		for field, generation := range m.Fields {
@@ -276,11 +276,17 @@ func (m *Manifest) Deployment() *Deployment {
 	return d
 }
 
+// hasWindows reports whether each result of the operator of a store needs all records of a window. Pairs of a join need only their own.
+func (m *Manifest) hasWindows(s *ManifestStore) bool {
+	o := find(m.Operators, s.Operator)
+	return o != nil && s.Windows != nil && o.Past == prop.InWindows && (o.Emits == prop.Rows || s.Windows.OnClose)
+}
+
 // backfills returns those of one generation. added returns the generation of an operator with a store or an output.
 func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int64) (list []Backfill) {
 	for _, s := range m.Stores {
 		table := find(m.Operators, s.Operator)
-		if table == nil || table.Store != s.Name || !table.hasRows() || table.Windows != nil || added(table) >= generation {
+		if table == nil || table.Store != s.Name || !table.hasRows() || table.Final() || added(table) >= generation {
 			continue
 		}
 		b := Backfill{Generation: generation, Store: s.Name, Receivers: map[string]bool{}}
@@ -291,7 +297,7 @@ func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int
 				isNew, isOld, behind := false, false, m.behind(o.Name)
 				for _, later := range behind {
 					if m.place(later) != "" {
-						isNew, isOld = isNew || added(later) == generation && later.Windows == nil, isOld || added(later) < generation
+						isNew, isOld = isNew || added(later) == generation && later.Past != prop.InWindows, isOld || added(later) < generation
 					}
 				}
 				switch {
@@ -383,7 +389,7 @@ func (c *comparison) added(now *ManifestStore) {
 	what := "it begins empty and gets only records that the app has not processed yet"
 	if tables := c.backfilledFrom(now.Operator); tables != nil {
 		what = "it begins with the rows of " + listOf("store", tables)
-	} else if now.Windows != nil {
+	} else if c.new.hasWindows(now) {
 		what += ", and leaves out the windows that have already begun"
 	}
 	if o != nil && o.CopyOf != "" && now.Kind == "versioned" && find(c.old.Stores, o.CopyOf) != nil {

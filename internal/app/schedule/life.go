@@ -85,7 +85,7 @@ func (w *World) Deploy(p *plan.Physical) {
 		}
 		next.manifest.Succeed(old.manifest, old.cluster.Offsets())
 		next.cluster.Succeed(old.cluster, next.manifest.Deployment())
-		w.apps[0], w.Deployment = next, next.manifest.Deployment()
+		w.apps[0], w.Deployed = next, next.manifest
 		w.addTopics(next)
 	})
 }

@@ -99,8 +99,8 @@ type Outcome struct {
 	Warnings []string
 	// Stores has the encoded rows of the key-value stores of tables, by store and key, if Options.Stores is set.
 	Stores map[string]map[string][]byte
-	// Deployment is that after the deploy of Options.Former, or nil.
-	Deployment *plan.Deployment
+	// Deployed is the manifest after the deploy of Options.Former, or nil.
+	Deployed *plan.Manifest
 	// Schedule describes the run in a sentence.
 	Schedule string
 }

@@ -126,7 +126,11 @@ func (t *Task) process() (worked bool, err error) {
 		if slices.ContainsFunc(t.feeds, isLarge) {
 			budget = math.MaxInt32
 		}
+		table := t.Operators.Backfilling()
 		n, err := t.Operators.Process(budget)
+		if table != "" && t.Operators.Backfilling() == "" {
+			t.worker.log.Info().Stringer("task", t.ID).Msg("the new operators have the rows of their tables; the task reads its input")
+		}
 		if err != nil || n == 0 {
 			return worked, err
 		}
@@ -191,6 +195,9 @@ func (t *Task) run() {
 		if t.Operators.Reads(i) {
 			t.fetch(i)
 		}
+	}
+	if table := t.Operators.Backfilling(); table != "" {
+		w.log.Info().Stringer("task", t.ID).Str("store", table).Msg("the task passes the rows of its tables to new operators; its input waits meanwhile")
 	}
 	w.cfg.Observer.Started(t)
 }

@@ -163,7 +163,7 @@ func (c Case) Check() (err error) {
 	if counted && c.mayCount() {
 		return ErrCounted
 	}
-	err = c.compare(out.Deployment, func(step int) []plan.Record {
+	err = c.compare(out.Deployed, func(step int) []plan.Record {
 		topic := c.Topic(step)
 		if c.Program[step].How.Sink {
 			topic = plan.SinkTopic(c.appOf(step), topic)
@@ -211,17 +211,18 @@ func (c Case) mayCount() bool {
 func (c Case) Compare(read func(step int) []plan.Record) error { return c.compare(nil, read) }
 
 // compare is Compare for a run that may have had a deploy, see deploy.go.
-func (c Case) compare(d *plan.Deployment, read func(step int) []plan.Record) error {
+func (c Case) compare(deployed *plan.Manifest, read func(step int) []plan.Record) error {
 	emitted, shapes, certain := model.Run(c.Program, c.Events()), shapes(c.Program), slices.Repeat([]certainty{whole}, len(c.Program))
-	if d != nil {
+	if deployed != nil {
 		certain = c.certainties()
 	}
 	for id, s := range c.Program {
 		if s.Op != model.To || certain[id] == unknown {
 			continue
 		}
-		if d != nil {
-			emitted[id] = c.expected(id, emitted[id], certain[id], d)
+		var optional map[string]bool
+		if deployed != nil {
+			emitted[id], optional = c.expected(id, emitted[id], certain[id], deployed)
 		}
 		from := shapes[s.In[0]]
 		from.inOrder = from.inOrder && !c.Overtakes
@@ -241,7 +242,7 @@ func (c Case) compare(d *plan.Deployment, read func(step int) []plan.Record) err
 		keys := maps.Clone(got)
 		maps.Copy(keys, want)
 		for _, key := range slices.Sorted(maps.Keys(keys)) {
-			if !slices.Equal(got[key], want[key]) && (certain[id] != finalGroups || got[key] != nil || want[key][0].Value != "0") {
+			if !slices.Equal(got[key], want[key]) && (got[key] != nil || !optional[key]) {
 				return fmt.Errorf("step %d, key %q:\n  engine %s\n  model  %s", id, key, list(got[key]), list(want[key]))
 			}
 		}

@@ -64,6 +64,8 @@ const (
 	finalRows
 	// finalGroups is the same, except that groups can be missing which had lost all their rows before the deploy.
 	finalGroups
+	// retainedRows is the same for a table with windows, which lacks those that had expired.
+	retainedRows
 	// laterRecords is for a stream that has all records with event times after the deploy.
 	laterRecords
 	// laterWindows is for a table with exactly the windows of the model that begin after the deploy.
@@ -91,6 +93,8 @@ func (c Case) certainties() []certainty {
 		case added == nil, !added[id], isNew(id):
 			all[id] = whole
 		case len(s.In) == 0:
+		case (s.Op == model.To || s.Op == model.MapTable && !s.Fails) && !shapes[s.In[0]].windows.OnClose && inputs(aWindowedTable, retainedRows) && !ahead:
+			all[id] = retainedRows
 		case s.Op == model.To && all[s.In[0]] != whole:
 			all[id] = all[s.In[0]]
 			if shapes[s.In[0]].kind == aStream {
@@ -115,20 +119,26 @@ func (c Case) certainties() []certainty {
 	return all
 }
 
-// expected returns the records of the model that an output must have with a certainty.
-func (c Case) expected(to int, emitted []model.Record, certain certainty, d *plan.Deployment) []model.Record {
-	from := c.Program[to].In[0]
-	began, some := d.Began[stepName(from)]
-	if !some {
-		began, some = d.Began[stepName(from)+"-before"] // with Formerly
+// expected returns the records of the model that an output must have with a certainty, and the keys that it may lack.
+func (c Case) expected(to int, emitted []model.Record, certain certainty, deployed *plan.Manifest) (_ []model.Record, optional map[string]bool) {
+	from, reached := c.Program[to].In[0], int64(plan.NoTime)
+	for _, s := range deployed.Starts {
+		reached = max(reached, s.Time)
 	}
-	if certain != laterWindows || !some {
-		return emitted
+	optional = map[string]bool{}
+	for _, r := range emitted {
+		optional[model.Name(r.Key, r.Window)] = certain == finalGroups && r.Value == "0" || certain == retainedRows && r.Window.End <= reached
 	}
-	if w := c.Program[from].Windows; w.Kind == model.Session {
-		began += w.Size
+	for _, s := range deployed.Stores {
+		began, added := deployed.Deployment().Began[s.Name]
+		if w := c.Program[from].Windows; w.Kind == model.Session {
+			began += w.Size
+		}
+		if added && certain == laterWindows && s.Operator == stepName(from) && s.Windows != nil {
+			return slices.DeleteFunc(slices.Clone(emitted), func(r model.Record) bool { return r.Window.Start <= began }), nil
+		}
 	}
-	return slices.DeleteFunc(slices.Clone(emitted), func(r model.Record) bool { return r.Window.Start <= began })
+	return emitted, optional
 }
 
 // keepsRanks reports whether two plans take records with the same time in the same order. A source comes earlier once it feeds a lookup, and

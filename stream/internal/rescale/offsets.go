@@ -68,7 +68,7 @@ func (r *rescale) offsetsOf(ctx context.Context, s *source, committed map[client
 				metadata.StreamTime, metadata.Commits, ordered = max(metadata.StreamTime, n.StreamTime), max(metadata.Commits, n.Commits), max(ordered, n.StreamTime-n.OrderLag)
 			}
 		}
-		metadata.OrderLag = metadata.StreamTime - ordered
+		metadata.OrderLag, metadata.Postponed = metadata.StreamTime-ordered, 0 // that is not true of the added partitions
 		o.Metadata = metadata.String()
 		offsets = append(offsets, o)
 	}

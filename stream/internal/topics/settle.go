@@ -123,6 +123,7 @@ func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error
 	}
 	m.hasRun = m.hasRun || hasTasks
 	if m.settled.Store(&now); before == nil {
+		m.client.Outlast() // The addresses are right, so any broker that does not answer from now on will return.
 		close(m.ready)
 	}
 	return nil

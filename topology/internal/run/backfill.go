@@ -9,12 +9,15 @@ import (
 
 // This file has what operators need when a deploy adds them to an app that has already processed records. See deploy.go in package plan.
 
-// RowSource is the [Stateful] part of a table that can pass its rows on once more.
+// RowSource is a table that can pass its rows on once more.
 type RowSource interface {
 	// EmitRows emits the rows whose encoded keys are not before from, in order. Before each, it calls stop with the key, and
 	// returns if that reports true.
 	EmitRows(from []byte, stop func(key []byte) bool) error
 }
+
+// AddRowSource tells the instance how the table of a node passes on its rows, while that is compiled.
+func (i *Instance) AddRowSource(n *graph.Node, table RowSource) { i.nodes.byID[n.ID].rows = table }
 
 // longestCursor limits the part of a key that a task commits with its offsets.
 const longestCursor = 200
@@ -30,10 +33,8 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 		} else if gets {
 			i.backfill[n.ID] = passesRows
 		}
-		for _, s := range n.stateful {
-			if source, ok := s.(RowSource); ok && n.Store != nil && n.Store.Name == b.Store {
-				table = source
-			}
+		if n.Store != nil && n.Store.Name == b.Store {
+			table = n.rows
 		}
 	}
 	if table == nil {

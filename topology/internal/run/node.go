@@ -20,6 +20,8 @@ type node struct {
 	forwards bool
 	// stateful has its parts with a store or timers, in the order of records.
 	stateful []Stateful
+	// rows is nil unless its store has the rows of a table.
+	rows RowSource
 	// stages are the nearest stages at or before it.
 	stages []*stage
 	// element is nil unless it makes several records of one. Then it points to the index of the current one.

@@ -67,11 +67,13 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 	var r *run.Record[K, V]
 	var key stores.Cell[K, A]
 	emit, lag := stores.NewEmitter(run.Next[R, A](i, n), spec.ResultKey), i.LagOf(n)
-	if emit = stores.WithoutPartial(i, n, emit); !spec.OnClose {
+	emit, cells := stores.WithoutPartial(i, n, emit), stores.NewCellType(spec.Key, spec.Aggregate)
+	if !spec.OnClose {
+		registerStoredWindows(i, n, spec.Windows, cells, emit)
 		emit = stores.Stamping(i, n, emit)
 	}
 	clock, process := newWindowAggregation(i, n, spec.Windows, &fold{
-		cells: stores.NewCellType(spec.Key, spec.Aggregate), emit: emit, eager: n.Eager,
+		cells: cells, emit: emit, eager: n.Eager,
 		onClose: spec.OnClose, skips: spec.Policy.Skip,
 		newSpan: func() *span {
 			both := new(spanWithCell[K, A])

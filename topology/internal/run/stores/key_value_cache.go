@@ -52,6 +52,7 @@ func (c *KeyValueCache) register(n *graph.Node) {
 		}
 	}
 	c.I.Register(c)
+	c.I.AddRowSource(n, c)
 }
 
 // beforeLookup makes room for a key that is only read. Such keys fill the cache, too.

@@ -50,6 +50,7 @@ func newVersions(n *graph.Node, latest *KeyValueCache) *versions {
 	v.clock = NewEventClock(v.I, n, v.Store, statekey.VersionClockKey())
 	v.sweeper.store, v.lookups = v.Store, newLookups(v.I, n)
 	v.I.Register(v)
+	v.I.AddRowSource(n, v)
 	return v
 }
 

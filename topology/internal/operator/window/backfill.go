@@ -1,0 +1,58 @@
+package window
+
+import (
+	"cmp"
+
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/aggregate"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+)
+
+// storedWindows is the [run.RowSource] of an aggregation that emits its updates. Its rows are the windows that the store still has. It
+// reads past the caches, which are empty during a backfill.
+type storedWindows struct {
+	stores.Rows
+	windows  aggregate.Windows
+	sessions bool
+	emit     stores.Emitter
+}
+
+func registerStoredWindows(i *run.Instance, n *graph.Node, w aggregate.Windows, cells *stores.CellType, emit stores.Emitter) {
+	i.AddRowSource(n, &storedWindows{stores.NewRows(i, n, cells, 0), w, n.Store.Kind == state.Session, emit})
+}
+
+// EmitRows implements [run.RowSource].
+func (s *storedWindows) EmitRows(from []byte, stop func(key []byte) bool) error {
+	var failed error // of a later operator
+	cell := s.Cells.NewEntry().Cell
+	err := s.Store.Scan(from, nil, false, func(key, row []byte) bool {
+		w, raw, isWindow := s.split(key)
+		if !isWindow || stop(key) {
+			return !isWindow
+		}
+		timestamp, err := s.Decode(cell, row)
+		if failed = s.Broken(cmp.Or(err, s.Cells.DecodeKey(cell, raw))); failed == nil {
+			failed = s.emit(cell, w, true, timestamp)
+		}
+		return failed == nil
+	})
+	return cmp.Or(failed, s.Broken(err))
+}
+
+// split returns the window and the key of a row. It reports false for that of the clock.
+func (s *storedWindows) split(key []byte) (w run.Window, raw []byte, isWindow bool) {
+	if s.sessions {
+		w.Start, w.End, raw, isWindow = statekey.SplitSessionKey(key)
+		return w, raw, isWindow && w.Start >= 0 && w.End >= 0
+	}
+	if w.Start, raw, isWindow = statekey.SplitWindowKey(key); !isWindow || w.Start < 0 {
+		return w, nil, false
+	}
+	if w.End = w.Start + s.windows.Size; s.windows.Calendar != nil {
+		w.End = s.windows.Calendar.Window(w.Start).End
+	}
+	return w, raw, true
+}
