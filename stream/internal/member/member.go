@@ -104,6 +104,9 @@ func New(cfg Config) (m *Member, err error) {
 	}
 	m.open, m.close = context.WithCancel(context.Background())
 	read, _, _ := cfg.Plan.Topics(cfg.App)
+	for _, t := range cfg.Topics.Manifest().Repartitions { // a group forgets old offsets of other topics, and sinks need theirs
+		read = append(read, t.Topic)
+	}
 	m.Group = cfg.Client.NewGroup(client.GroupConfig{
 		Group: cfg.App, InstanceID: cfg.InstanceID, Protocol: m.protocol(), Topics: slices.Compact(slices.Sorted(slices.Values(read))),
 		SessionTimeout: cfg.SessionTimeout,

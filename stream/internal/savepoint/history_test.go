@@ -128,8 +128,11 @@ func (s *switchable) topology() *topology.Topology {
 
 // hasRead reports whether the app has committed all of its input.
 func (c *cluster) hasRead(*process) bool {
-	p := client.Partition{Topic: in.Name}
-	return c.committed()[p].Offset >= get(c.client.ListOffset(c.Context(), p, client.LatestOffset))(c)
+	return c.committed()[client.Partition{Topic: in.Name}].Offset >= c.endOfInput()
+}
+
+func (c *cluster) endOfInput() int64 {
+	return get(c.client.ListOffset(c.Context(), client.Partition{Topic: in.Name}, client.LatestOffset))(c)
 }
 
 func TestSinkIsAheadOfARestoredBroker(t *testing.T) {
@@ -248,4 +251,41 @@ func TestPlanFindsForgottenOffsets(t *testing.T) {
 	c.send("b")
 	c.run(joined())
 	c.expect(c.values(out.Name), "a ab")
+}
+
+func TestOffsetsOfAnotherProgram(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	set := func(offset int64) {
+		c.must(c.client.CommitOffsets(t.Context(), "shop", map[client.Partition]client.Offset{{Topic: in.Name}: {Offset: offset, LeaderEpoch: -1}}))
+	}
+	c.send("a")
+	set(c.endOfInput())
+	c.send("b")
+	c.run(joined())
+	set(0)
+	c.planRefuses(joined(), "another program has set the offsets")
+	c.refuses(joined(), "another program has set the offsets of topic in", "`leat app reset shop`", "--accept-lost-records")
+	c.reset()
+	c.run(joined())
+	c.expect(c.values(out.Name), "b a ab")
+
+	c.send("c")
+	set(c.endOfInput())
+	c.config.AcceptLostRecords = true
+	c.until(joined(), "the task has committed", func(*process) bool { return c.committed()[client.Partition{Topic: in.Name}].Metadata != "" })
+	c.config.AcceptLostRecords = false
+	c.send("d")
+	c.run(joined())
+	c.expect(c.values(out.Name), "b a ab abd")
+}
+
+// A group forgets the offsets of a topic that has been quiet for a week, unless its members have subscribed to that.
+func TestGroupKeepsThePositionOfASink(t *testing.T) {
+	t.Parallel()
+	c, to := newCluster(t).create(1, in.Name), &target{}
+	c.send("a")
+	c.start(copied(to))
+	await.True(t, "the target has the record", func() bool { return len(to.Records()) > 0 })
+	c.wantError(c.client.DeleteOffsets(t.Context(), "shop", []client.Partition{{Topic: "shop-rows-sink"}}), "GROUP_SUBSCRIBED_TO_TOPIC")
 }

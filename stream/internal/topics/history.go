@@ -3,6 +3,8 @@ package topics
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -13,7 +15,63 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/report"
 )
+
+// checkHistory returns an error unless the state and the offsets of the app belong together.
+func (m *Manager) checkHistory(ctx context.Context) error {
+	if err := plantopic.CheckHistory(ctx, m.client, m.Manifest()); err != nil {
+		return err
+	}
+	return m.checkSetByOthers(ctx)
+}
+
+// checkSetByOthers returns an error if another program, such as kafka-consumer-groups.sh, has replaced the offsets from which an operator has
+// got its state. It may set them before there is any: a task then commits its own ones before that state, or together with it.
+func (m *Manager) checkSetByOthers(ctx context.Context) error {
+	mine := m.Manifest()
+	feeds := mine.StateByInput(nil)
+	if len(feeds) == 0 || m.cfg.AcceptLostRecords {
+		return nil
+	}
+	// replaced returns an input for each operator that has only foreign offsets.
+	replaced := func() (map[string]string, error) {
+		committed, err := m.client.CommittedSoFar(ctx, m.app, nil)
+		foreign, own := map[string]string{}, map[string]bool{}
+		for p, o := range committed {
+			for _, operator := range feeds[p.Topic] {
+				foreign[operator], own[operator] = max(foreign[operator], p.Topic), own[operator] || plan.IsCommitMetadata(o.Metadata)
+			}
+		}
+		maps.DeleteFunc(foreign, func(operator, _ string) bool { return own[operator] })
+		return foreign, err
+	}
+	suspects, err := replaced()
+	for _, o := range mine.Operators {
+		if suspects[o.Name] == "" || err != nil {
+			continue
+		}
+		var changelogs []string
+		for _, s := range mine.Stores { // the stores of a processor are among its inputs
+			if s.Changelog != "" && !s.Permanent && (s.Operator == o.Name || o.Store == "" && slices.Contains(o.Inputs, s.Operator)) {
+				changelogs = append(changelogs, s.Changelog)
+			}
+		}
+		var written string
+		if written, err = plantopic.FirstWritten(ctx, m.client, m.app, changelogs, nil); err == nil && written != "" {
+			suspects, err = replaced() // another process may have made the first commit since
+		}
+		if err == nil && written != "" && suspects[o.Name] != "" {
+			return &report.HistoryError{
+				What: fmt.Sprintf("another program has set the offsets of topic %s, from which operator %q has got its state, "+
+					"so records could count twice or not at all", suspects[o.Name], o.Name),
+				Do: fmt.Sprintf("start the app over with `leat app reset %s`; to continue there with the present state, start once with "+
+					"--accept-lost-records (Config.AcceptLostRecords)", m.app),
+			}
+		}
+	}
+	return err
+}
 
 // checkMark returns an error if the app has moved away or is being restored since the process has started.
 func (m *Manager) checkMark(ctx context.Context) error {
@@ -34,8 +92,11 @@ func (m *Manager) compareHistory(ctx context.Context, compared *plan.Comparison)
 	}
 	m.ids.ranWith(compared.Running)
 	m.settled.Store(&settled{endsAtRecreation: compared.Running.EndsAtRecreation})
-	err := m.checkOffsets(ctx)
-	if errors.Is(err, ErrOffsetsForgotten) {
+	err := m.checkSetByOthers(ctx)
+	if err == nil {
+		err = m.checkOffsets(ctx)
+	}
+	if _, refused := errors.AsType[*report.HistoryError](err); refused || errors.Is(err, ErrOffsetsForgotten) {
 		compared.Refuse(err.Error())
 		return nil
 	}
@@ -67,6 +128,7 @@ func (m *Manager) continueInput(ctx context.Context, p client.Partition, at work
 		m.monitor.Lost(p, lost.From, lost.To)
 		at.Offset, at.Committed, from.Last = lost.To, false, plan.Witness{} // the task commits it even without new records
 	}
+	at.Committed = at.Committed && plan.IsCommitMetadata(at.Metadata) // the task replaces the offset of another program by its own
 	m.inputs.mu.Lock()
 	defer m.inputs.mu.Unlock()
 	if m.inputs.of == nil {

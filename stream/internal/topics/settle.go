@@ -62,7 +62,7 @@ func (m *Manager) compareAtStart(ctx context.Context) (v verdict, err error) {
 	if err != nil {
 		return v, m.explainLayout(ctx, err)
 	}
-	if err := plantopic.CheckHistory(ctx, m.client, m.Manifest()); err != nil {
+	if err := m.checkHistory(ctx); err != nil {
 		return v, err
 	}
 	m.client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
