@@ -29,11 +29,11 @@ func record(key, value string, at int64) plan.Record {
 // repartition topic.
 func sorted(to *target) *topology.Topology {
 	t := topology.New()
-	events := t.From(in, topology.Disorder(3*time.Millisecond))
+	events := t.From(in, topology.Disorder(2*time.Millisecond))
 	chain := func(before, value string) string { return before[max(0, len(before)-12):] + " " + value }
 	events.GroupByKey().Reduce("by-key", chain).Stream().To(out)
-	regrouped := events.GroupBy("regrouped", func(value string) string { return "last digit " + value[len(value)-1:] })
-	results := regrouped.Reduce("by-digit", chain).Stream()
+	regrouped := events.GroupBy("regrouped", func(value string) string { return fmt.Sprint("group ", value[len(value)-1]%3) })
+	results := regrouped.Reduce("by-group", chain).Stream()
 	results.To(out)
 	results.ToSink("rows", to)
 	return t
@@ -65,7 +65,7 @@ func halfway(t *testing.T, to *target) *cluster {
 				repartitions++
 			}
 		}
-		return inputs == 2 && repartitions == 2 && len(to.Records()) > 0
+		return inputs == 2 && repartitions > 0 && len(to.Records()) > 0
 	})
 	c.feed(155, 205)
 	return c

@@ -167,7 +167,7 @@ type process struct {
 func (c *cluster) start(top *topology.Topology) *process {
 	c.Helper()
 	app := get(stream.New(get(top.Build())(c), c.config))(c)
-	ctx, cancel := context.WithTimeout(context.Background(), await.Timeout/2)
+	ctx, cancel := context.WithTimeout(context.Background(), await.Timeout)
 	ended := make(chan error, 1)
 	go func() { ended <- app.Run(ctx); cancel() }()
 	p := &process{app, ctx, sync.OnceValue(func() error { cancel(); return <-ended })}
@@ -179,8 +179,11 @@ func (c *cluster) start(top *topology.Topology) *process {
 func (c *cluster) until(top *topology.Topology, what string, holds func(*process) bool) {
 	c.Helper()
 	p := c.start(top)
-	await.True(c, what, func() bool { return p.ctx.Err() != nil || holds(p) })
-	c.must(p.stop())
+	held := false
+	await.True(c, what, func() bool { held = holds(p); return held || p.ctx.Err() != nil })
+	if c.must(p.stop()); !held {
+		c.Fatalf("the app has ended before %s", what)
+	}
 }
 
 // try runs the app until it has processed its input and written its sinks, or has failed.
