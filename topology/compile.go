@@ -22,6 +22,10 @@ func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 	for id := range g.SubTopologies {
 		p.SubTopologies = append(p.SubTopologies, t.subTopology(g, id))
 	}
+	graces := plan.GracesOf(p.SubTopologies)
+	for id := range p.SubTopologies {
+		p.SubTopologies[id].Graces = graces
+	}
 	return p
 }
 

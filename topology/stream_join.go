@@ -33,7 +33,7 @@ func (w JoinWindows) After(d time.Duration) JoinWindows {
 }
 
 // Grace sets how far the event time of a record may be behind the greatest one of its input partition.
-// The default is 0. Later records are dropped and counted.
+// The default is 0. Later records are dropped and counted. A deploy can raise or lower the grace, but what was late before stays late.
 func (w JoinWindows) Grace(grace time.Duration) JoinWindows {
 	w.grace = grace
 	return w

@@ -57,6 +57,8 @@ func Sliding(difference time.Duration) Windows {
 // that are out of order. The default is 0. Later records are dropped and counted, and [WindowedGroup.Late] returns them.
 // Sessions and sliding windows accept records that are at most grace behind the greatest event time of
 // their input partition.
+//
+// A deploy can raise or lower the grace. That applies to the windows that are still open, and never opens a closed one again.
 func (w Windows) Grace(grace time.Duration) Windows {
 	w.grace = grace
 	return w

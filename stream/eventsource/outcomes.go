@@ -109,7 +109,7 @@ func openOutcomes(d *definition, c *topology.ProcessorContext, store state.Store
 // writeMetadata writes the metadata row. Its timestamp tells a restore which windows have expired.
 func (o *outcomes) writeMetadata() error {
 	row := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(o.previous)), uint64(o.current))
-	return o.store.Put(metadataKey, append(row, o.app...), o.previous+1)
+	return o.store.Put(metadataKey, append(row, o.app...), o.previous)
 }
 
 // expired reports whether the outcome of a command that was sent at this time may be forgotten.

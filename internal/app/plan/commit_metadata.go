@@ -53,6 +53,8 @@ type CommitMetadata struct {
 	// Postponed and Wants are set only while the app drains, see progress.Snapshot.Horizon. The partition of an input has no unprocessed
 	// record with a turn before Postponed. The task has a record that can run only when the inputs are processed up to Wants.
 	Postponed, Wants int64
+	// Graces is [SubTopology.Graces]. Promises, Applied and Due hold only for a program with the same one.
+	Graces uint32
 	// Input is how far event time has got in the partition, as the task encodes it. It has no colon.
 	Input string
 	// Changelogs is set for one of the offsets of each commit, if the task has state.
@@ -64,7 +66,7 @@ type CommitMetadata struct {
 // As text, the metadata is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
 // missing on brokers without topic ids. ":lag=<time>", ":tie=<numbers>.<path>", ":calling=<time>", ":marks=<times>", ":reached=<time>",
 // ":seen=<time>", ":holding=<text>", ":split=<numbers>", ":shift=<number>", ":read=<offset>", ":promises=<text>", ":applied=<text>", ":due=<time>",
-// ":deployed=<text>", ":drain=<times>", ":input=<text>", ":changelogs=<base64url>" and ":from=<numbers>" can follow.
+// ":deployed=<text>", ":drain=<times>", ":graces=<number, base 36>", ":input=<text>", ":changelogs=<base64url>" and ":from=<numbers>" can follow.
 const (
 	metadataPrefix  = "leat2:"
 	lagField        = ":lag="
@@ -83,6 +85,7 @@ const (
 	dueField        = ":due="
 	deployedField   = ":deployed="
 	drainField      = ":drain="
+	gracesField     = ":graces="
 	inputField      = ":input="
 	changelogsField = ":changelogs="
 )
@@ -145,6 +148,9 @@ func (n CommitMetadata) String() string {
 	if n.Postponed != 0 || n.Wants != 0 {
 		text += fmt.Sprintf("%s%d,%d", drainField, n.Postponed, n.Wants)
 	}
+	if n.Graces != 0 {
+		text += gracesField + strconv.FormatUint(uint64(n.Graces), 36)
+	}
 	if n.Input != "" {
 		text += inputField + n.Input
 	}
@@ -164,6 +170,9 @@ func ParseCommitMetadata(s string) CommitMetadata {
 	s, changelogs, _ := strings.Cut(s, changelogsField)
 	n.Changelogs = parseChangelogEnds(changelogs)
 	s, n.Input, _ = strings.Cut(s, inputField)
+	s, graces, _ := strings.Cut(s, gracesField)
+	sum, _ := strconv.ParseUint(graces, 36, 32)
+	n.Graces = uint32(sum)
 	s, drain, _ := strings.Cut(s, drainField)
 	if postponed, wants, found := strings.Cut(drain, ","); found {
 		n.Postponed, _ = strconv.ParseInt(postponed, 10, 64)

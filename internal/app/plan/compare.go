@@ -67,6 +67,7 @@ func Compare(old, new *Manifest) []Difference {
 	c.stores()
 	c.partitioners()
 	c.repartitions()
+	c.shorterGraces()
 	c.topics()
 	c.operators()
 	return c.found
@@ -225,7 +226,6 @@ func storeWindows(was, now *ManifestStore, reset string, changed func(class Clas
 	}
 	onClose := a.OnClose && b.OnClose
 	if a.Kind == JoinWindows && b.Kind == JoinWindows && !onClose {
-		changed(Incompatible, "the time span of its rows", duration(was.WindowSizeMS), duration(now.WindowSizeMS), reset)
 		changed(Safe, "its windows", a.String(), b.String(), "")
 	} else {
 		changed(Incompatible, "its windows", a.String(), b.String(), reset)
@@ -234,12 +234,7 @@ func storeWindows(was, now *ManifestStore, reset string, changed func(class Clas
 		changed(Safe, "emission on close", a.OnClose, b.OnClose, "")
 	}
 	changed(Safe, "the idle time", duration(a.IdleMS), duration(b.IdleMS), "")
-	if onClose {
-		changed(Incompatible, "the grace", duration(a.GraceMS), duration(b.GraceMS),
-			"results that wait for the close of their window would be lost or emitted twice: keep the grace, or "+reset)
-	} else {
-		changed(Safe, "the grace", duration(a.GraceMS), duration(b.GraceMS), "")
-	}
+	changed(Safe, "the grace", duration(a.GraceMS), duration(b.GraceMS), "it applies to the windows that are still open")
 	if a.Sliced == b.Sliced { // slices are kept longer than windows
 		changed(Safe, "the retention", duration(was.RetentionMS), duration(now.RetentionMS), "")
 	}

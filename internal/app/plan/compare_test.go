@@ -88,7 +88,7 @@ func TestCompare(t *testing.T) {
 			new.Stores[rate].Windows = &plan.Windows{Kind: "session", GapMS: 2000}
 		}, []string{`incompatible: operator "rate": store "rate": its windows changed from session gap 1s to session gap 2s`}},
 		{"no windows any more", store(rate, func(s *plan.ManifestStore) { s.Windows = nil }), []string{"incompatible: "}},
-		{"grace on close", store(rate, func(s *plan.ManifestStore) { s.Windows.GraceMS = 0 }), []string{`incompatible: operator "rate": store "rate": the grace changed from 5s to 0s`}},
+		{"grace on close", store(rate, func(s *plan.ManifestStore) { s.Windows.GraceMS = 0 }), []string{`safe: operator "rate": store "rate": the grace changed from 5s to 0s`}},
 		{"grace on update", func(old, new *plan.Manifest) {
 			old.Stores[rate].Windows.OnClose, new.Stores[rate].Windows.OnClose, new.Stores[rate].Windows.GraceMS = false, false, 0
 		}, []string{`safe: operator "rate": store "rate": the grace`}},
@@ -96,7 +96,7 @@ func TestCompare(t *testing.T) {
 		{"longer retention", store(rate, func(s *plan.ManifestStore) { s.RetentionMS++ }), []string{`safe: operator "rate": store "rate": the retention changed from 1m5s to 1m5.001s`}},
 		{"shorter retention", store(rate, func(s *plan.ManifestStore) { s.RetentionMS-- }), []string{`safe: operator "rate": store "rate": the retention`}},
 		{"join windows", store(joined, func(s *plan.ManifestStore) { s.Windows.AfterMS = 2000 }), []string{`safe: operator "joined": store "joined": its windows changed from join within 1s before and 1s after to join within 1s before and 2s after`}},
-		{"join windows with other rows", store(joined, func(s *plan.ManifestStore) { s.WindowSizeMS = 750 }), []string{`incompatible: operator "joined": store "joined": the time span of its rows`}},
+		{"join windows with other rows", store(joined, func(s *plan.ManifestStore) { s.WindowSizeMS = 750 }), nil},
 		{"left join windows", func(old, new *plan.Manifest) {
 			old.Stores[joined].Windows.OnClose, new.Stores[joined].Windows.OnClose, new.Stores[joined].Windows.AfterMS = true, true, 2000
 		}, []string{`incompatible: operator "joined": store "joined": its windows`}},

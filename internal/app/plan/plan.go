@@ -71,6 +71,8 @@ type SubTopology struct {
 	Routings map[string]Routing
 	// Operators describes its operators in the order of the records.
 	Operators []Operator
+	// Graces is a checksum of the graces in the whole plan, or 0 if it has none. See grace.go.
+	Graces uint32
 	// New creates the processor of a task. It is safe for concurrent use.
 	New func(Context) (Processor, error)
 	// NewUsing is New with a registry, for [Physical.Using].

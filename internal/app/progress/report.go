@@ -32,7 +32,7 @@ func Fingerprint(p *plan.Physical, limits Limits) uint64 {
 	h := fnv.New64a()
 	fmt.Fprintln(h, limits)
 	for _, sub := range p.SubTopologies {
-		fmt.Fprintln(h, sub.ID, sub.NeedsProgress())
+		fmt.Fprintln(h, sub.ID, sub.NeedsProgress(), sub.Graces)
 		for _, s := range sub.Sources {
 			fmt.Fprintln(h, s.Name, s.Internal, s.Redrive, s.Timed, s.Ordered, s.Follows, s.Leaders, s.IdleTimeout, s.DisorderMS)
 		}

@@ -76,6 +76,7 @@ func (d idleness) writers(topic string) *written {
 			tasks = max(tasks, len(d.snapshot.Topics[feed]))
 		}
 		own := d.snapshot.Promised(topic, sub.sources, tasks)
+		d.revoke(own, sub)
 		for i := range min(len(own), len(promised)) {
 			promised[i] = promised[i].Merge(own[i])
 		}
@@ -87,6 +88,21 @@ func (d idleness) writers(topic string) *written {
 	}
 	w.unapplied = slices.ContainsFunc(d.snapshot.Topics[topic], func(p Partition) bool { return plan.ParseWatermark(p.Metadata.Applied).Time < w.Time })
 	return w
+}
+
+// revoke takes back the promises of the tasks of a sub-topology that no longer hold.
+func (d idleness) revoke(promised []plan.Watermark, sub writingSub) {
+	for i := range promised {
+		latest := &plan.CommitMetadata{}
+		for _, source := range sub.sources {
+			if partitions := d.snapshot.Topics[source]; i < len(partitions) && partitions[i].Metadata.Commits > latest.Commits {
+				latest = &partitions[i].Metadata
+			}
+		}
+		if latest.Promises != "" && latest.Graces != d.sub.Graces { // the task may have windows to close, see plan.GracesOf
+			promised[i] = plan.Watermark{Time: plan.NoTime, Busy: true}
+		}
+	}
 }
 
 // idleWriters returns which writers of a topic are idle: those whose partitions of all feeding sources are. A task that has yet to

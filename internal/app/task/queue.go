@@ -162,6 +162,9 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 		if q.hasWriters() {
 			metadata.Applied, metadata.Due = q.applied().Text(), t.due()
 		}
+		if promises != "" || q.hasWriters() {
+			metadata.Graces = t.cfg.Sub.Graces
+		}
 		dst = append(dst, Offset{Topic: q.topic, Offset: q.ownPosition(), LeaderEpoch: q.epoch, Metadata: metadata.String()})
 	}
 	before := len(dst)

@@ -228,6 +228,9 @@ func (t *Task) Begin(source int, offset int64, committed bool, metadata string) 
 		q.committed, t.dirty = -1, true
 	}
 	n := plan.ParseCommitMetadata(metadata)
+	if n.Graces != t.cfg.Sub.Graces && (n.Promises != "" || n.Applied != "") {
+		n.Promises, n.Applied, n.Due, t.dirty = "", "", 0, true
+	}
 	q.calling, t.dirty = n.Calling, t.dirty || n.Calling != 0 // a changed topology may have no calls that clear Calling
 	q.committedInput, q.holding, t.holding = n.Input, n.Holding, cmp.Or(t.holding, n.Holding)
 	q.committedSplit, q.committedReached, q.committedSeen = n.Split, n.Reached, n.Seen

@@ -171,7 +171,7 @@ func TestRestoreSkipsExpiredWindows(t *testing.T) {
 	}
 	late, _ := statekey.ChangelogKey(nil, state.Window, statekey.WindowKey(nil, 1000, []byte("late")))
 	clock, _ := statekey.ChangelogKey(nil, state.Window, statekey.WindowKey(nil, -1, nil))
-	records = append(records, record.Record{Offset: 200, Timestamp: 99_000, Key: clock, Value: []byte("v")},
+	records = append(records, record.Record{Offset: 200, Timestamp: 89_000, Key: clock, Value: []byte("v")},
 		record.Record{Offset: 201, Timestamp: 500_000, Key: late, Value: []byte("v")}) // only metadata rows move the time
 	must(t, r.Add(records[:50], 150, 4))
 	if r.Next() != 150 || r.Done() {
@@ -190,7 +190,7 @@ func TestRestoreSkipsExpiredWindows(t *testing.T) {
 	}
 	// A standby goes on.
 	r.end = 206
-	must(t, r.Add([]record.Record{{Offset: 205, Timestamp: 100_000, Key: clock, Value: []byte("v")}}, 206, 5))
+	must(t, r.Add([]record.Record{{Offset: 205, Timestamp: 90_000, Key: clock, Value: []byte("v")}}, 206, 5))
 	must(t, r.Finish(context.Background()))
 	if got, _ := e.Position(); got.Offset != 206 || len(e.Model) != 11 {
 		t.Errorf("position %v, %d windows", got, len(e.Model))

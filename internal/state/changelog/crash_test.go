@@ -184,7 +184,7 @@ func (m *machine) drawKey(t *rapid.T) []byte {
 func (m *machine) put(t *rapid.T) {
 	m.now += rapid.Int64Range(0, 5).Draw(t, "step")
 	key, value := m.drawKey(t), []byte(rapid.StringMatching(`[0-9]{0,3}`).Draw(t, "value"))
-	if err := m.store.Put(key, value, m.now); err != nil {
+	if err := m.store.Put(key, value, max(0, m.now-retention)); err != nil {
 		t.Fatal(err)
 	}
 	m.seen[string(key)], m.pending = string(value), m.now
@@ -192,7 +192,7 @@ func (m *machine) put(t *rapid.T) {
 
 func (m *machine) remove(t *rapid.T) {
 	key := m.drawKey(t)
-	if err := m.store.Put(key, nil, m.now); err != nil {
+	if err := m.store.Put(key, nil, max(0, m.now-retention)); err != nil {
 		t.Fatal(err)
 	}
 	delete(m.seen, string(key))
@@ -205,7 +205,7 @@ func (m *machine) expire(t *rapid.T) {
 		return
 	}
 	clockRow := statekey.SessionKey(nil, -1, -1, []byte("clock")) // a metadata row in both kinds of stores
-	if err := m.store.Put(clockRow, []byte("time"), m.pending); err != nil {
+	if err := m.store.Put(clockRow, []byte("time"), m.pending-retention); err != nil {
 		t.Fatal(err)
 	}
 	m.seen[string(clockRow)] = "time"

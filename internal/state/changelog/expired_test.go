@@ -22,7 +22,7 @@ func TestExpiredBeginningOfAChangelogCanBeDeleted(t *testing.T) {
 		for range 1000 { // one window and one offset each second, and the clock row
 			now += 1000
 			must(t, l.Put(statekey.WindowKey(nil, now, []byte("k")), []byte("v"), now))
-			must(t, l.Put(clockRow, []byte("m"), now))
+			must(t, l.Put(clockRow, []byte("m"), max(0, now-60_000)))
 			must(t, l.DeleteBefore(statekey.WindowKey(nil, max(0, now-60_000), nil)))
 			log.commit(false)
 			must(t, l.Commit())

@@ -177,12 +177,10 @@ func (r *restorer) add(record *Record) error {
 	return nil
 }
 
-// expiry returns the time before which windows and sessions have expired. It goes by the rows before
-// time zero, whose timestamp is the event time of the operator. The timestamps of windows prove nothing: in a
-// backlog, one input partition can be hours ahead while the windows of the others are still open.
-func (r *restorer) expiry() int64 {
-	return max(0, r.newest-r.spec.Retention.Milliseconds())
-}
+// expiry returns the time before which windows and sessions have expired. Operators put it into the timestamps of their rows
+// before time zero. It cannot be computed from the retention, because the program that wrote the rows may have had a longer grace, so that
+// its windows are still open. The timestamps of windows prove nothing either: in a backlog, one input partition can be hours ahead.
+func (r *restorer) expiry() int64 { return max(0, r.newest) }
 
 func (r *restorer) load() error {
 	if r.batch.Len() == 0 {

@@ -62,10 +62,9 @@ type streamJoiner[K, A, B, R any] struct {
 	// spare passes the key of the current record to the cache, and takes rows that are not cached.
 	spare stores.Cell[K, *joinRows[A, B]]
 	spec  StreamJoin[K, A, B, R]
-	// bucket and span are those of spec.
-	bucket, span int64
-	first        joinSide[K, A, B, A, B, R]
-	second       joinSide[K, A, B, B, A, R]
+	buckets
+	first  joinSide[K, A, B, A, B, R]
+	second joinSide[K, A, B, B, A, R]
 	// overflow has, for keys with several rows in a bucket, how many milliseconds after the first row the
 	// last one is.
 	overflow map[fullKey]int64
@@ -103,7 +102,7 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 	cells := stores.NewCellType[K, *joinRows[A, B]](spec.Key, joinRowsSerde[A, B]{spec.A, spec.B})
 	j := &streamJoiner[K, A, B, R]{
 		cache: stores.NewWindowCache(i, n, cells, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec, node: n,
-		bucket: spec.Bucket(), span: spec.span(), next: run.Next[K, R](i, n), overflow: map[fullKey]int64{},
+		buckets: buckets{bucket: spec.Bucket(), span: spec.span()}, next: run.Next[K, R](i, n), overflow: map[fullKey]int64{},
 		first: joinSide[K, A, B, A, B, R]{
 			Inlet: run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.A}), before: spec.Before, after: spec.After,
 			encode: run.ValueEncoder(i, n.Inputs[0], spec.A), both: spec.Both, only: spec.OnlyA, partnersWait: spec.OnlyB != nil,
@@ -134,7 +133,7 @@ func (s *joinSide[K, A, B, X, Y, R]) deadline(timestamp, grace int64) int64 {
 
 func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) error {
 	i, closes := j.cache.I, r.Time.UnixMilli()+j.spec.Grace+1
-	switch late := j.cache.Clock.Reached(closes); {
+	switch {
 	case s.NoValue(r):
 		return s.Drop(plan.DropNullValue)
 	case s.NoKey(r) && s.only == nil:
@@ -142,8 +141,8 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	case s.NoKey(r):
 		j.out = *run.WithValue(r, s.only(r.Value))
 		return j.next.Send(&j.out)
-	case late, s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time:
-		i.DropLate(s.Operator, late, r.Time.UnixMilli(), closes)
+	case j.cache.Clock.Reached(closes), s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time:
+		j.cache.Clock.DropLate(r.Time.UnixMilli(), closes)
 		return nil
 	case j.cache.Clock.Missed(closes):
 		j.cache.Clock.CountMissed(r.Time.UnixMilli())
@@ -292,7 +291,7 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 
 // Open reads the clock row, the buckets and the records that wait for a partner.
 func (j *streamJoiner[K, A, B, R]) Open() error {
-	if err := j.cache.OpenClock(); err != nil {
+	if err := j.openBuckets(&j.cache); err != nil {
 		return err
 	}
 	return stores.EachRow(j.cache.I, j.cache.Operator, j.cache.Store, nil, j.cache.Clock.Key, func(key, stored []byte) error {
@@ -402,7 +401,7 @@ func (j *streamJoiner[K, A, B, R]) Flush() error {
 	if err := j.cache.FlushEntries(nil); err != nil {
 		return err
 	}
-	return run.InOrder(j.cache.Clock.Flush, j.cache.Expire)
+	return j.flushBuckets(&j.cache)
 }
 
 // relieve makes room in a full cache. It flushes early and evicts entries, the oldest ones first.

@@ -66,8 +66,9 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 	step, merge, copyOf, null := spec.Step, spec.Merge, aggregate.Copier(spec.Aggregate, spec.Mutable), run.NullCheck[A]()
 	var r *run.Record[K, V]
 	var key stores.Cell[K, A]
-	emit, lag := stores.NewEmitter(run.Next[R, A](i, n), spec.ResultKey), i.LagOf(n)
-	emit, cells := stores.WithoutPartial(i, n, emit), stores.NewCellType(spec.Key, spec.Aggregate)
+	var clock *stores.EventClock
+	emit := stores.WithoutPartial(i, n, stores.NewEmitter(run.Next[R, A](i, n), spec.ResultKey))
+	cells := stores.NewCellType(spec.Key, spec.Aggregate)
 	if !spec.OnClose {
 		registerStoredWindows(i, n, spec.Windows, cells, emit)
 		emit = stores.Stamping(i, n, emit)
@@ -111,7 +112,7 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 		},
 		handle: func(err error) error { return in.Handle(err, r) },
 		dropLate: func(closed int64) error {
-			i.DropLate(n.Name, lag.Reached(closed), r.Time.UnixMilli(), closed)
+			clock.DropLate(r.Time.UnixMilli(), closed)
 			return late(r)
 		},
 	})

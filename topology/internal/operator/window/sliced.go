@@ -510,11 +510,10 @@ func (a *slicedAggregation) flushPieces() error {
 }
 
 func (a *slicedAggregation) flushRetained() error {
-	now := a.cache.Clock.Time
-	first := aggregate.FirstWindow(now, a.retention, a.advance)
+	first := aggregate.FirstWindow(a.cache.Clock.Actual, a.retention, a.advance)
 	if first <= a.retained {
 		return nil
 	}
 	a.retained = first
-	return a.cache.Broken(a.cache.Store.Put(slicing.RetainedKey(), timers.AppendNumber(nil, first), now))
+	return a.cache.Broken(a.cache.Store.Put(slicing.RetainedKey(), timers.AppendNumber(nil, first), max(0, a.cache.Clock.Cutoff())))
 }

@@ -459,7 +459,7 @@ func (s *spans) remove(p *span, w run.Window) error {
 
 // firstKept returns the time before which rows are deleted. It moves a sixteenth of the retention at a time.
 func (s *spans) firstKept() int64 {
-	first := s.clock.Time - s.retention
+	first := s.clock.Cutoff()
 	return first - first%max(1, s.retention/16)
 }
 

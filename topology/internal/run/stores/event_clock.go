@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -19,12 +20,17 @@ const ClockRowStart = -1
 // EventClock is the event time of one operator. For windows and joins of streams it follows the watermark, see
 // [EventClock.SkipTo]. It can be ahead of the watermark after a restart, and if windows close by the clock.
 //
-// The time continues after a restart, because the result of a closed window must not be emitted again. So the store of the
-// operator has a row with the time, in milliseconds:
+// The time continues after a restart, because the result of a closed window must not be emitted again. That must also hold if
+// the next program has another grace. Say that at 12:10, with a grace of one minute, all windows until 12:09 have closed. With five
+// minutes, they would be open again, and with none, the last one would count as emitted. So the store has a row with what
+// was done, and not with the time at which it was done. All numbers are milliseconds:
 //
-//	| time (8) |
+//	| event time (8) | event time minus the grace, up to which windows are closed (8) | cutoff, before which rows have expired (8) |
 //
-// The changelog record of that row has the same time as its timestamp. A restore learns from it which windows have expired.
+// The next program begins at the time that means the same with its own grace. With five minutes that is 12:14, where the clock
+// stands still until the watermark gets there. With none it is 12:09, so the watermark closes the last window as usual.
+//
+// The changelog record of the row has the cutoff as its timestamp. A restore learns from it which windows have expired.
 type EventClock struct {
 	// Lag translates watermarks and turns into the time of the clock.
 	run.Lag
@@ -33,9 +39,12 @@ type EventClock struct {
 	store state.Store
 	// Key is the key of the row.
 	Key []byte
-	// Time is -1 before the first record. Stored is the time in the row.
+	// Time is the time by which windows close, or -1 before the first record. Stored is that of the row.
 	Time, Stored int64
-	// Rows expire when the time has passed them by Retention, a Step at a time. See SkipTo.
+	// Actual is the event time. It is behind Time only after the grace was raised. storedActual and cutoff are those of the row.
+	Actual, storedActual, cutoff int64
+	grace                        int64
+	// Rows expire when the event time has passed them by Retention, a Step at a time. See SkipTo.
 	Retention, Step int64
 	// BehindClock is that of [aggregate.Windows].
 	BehindClock bool
@@ -44,23 +53,57 @@ type EventClock struct {
 	quietSince int64
 }
 
+const clockRowSize = 3 * TimestampSize
+
 // NewEventClock returns a clock that keeps its time under a key of a store. The operator must call Open and Flush.
 func NewEventClock(i *run.Instance, n *graph.Node, store state.Store, key []byte) EventClock {
-	return EventClock{Lag: i.LagOf(n), i: i, node: n, store: store, Key: key, Time: -1, Stored: -1, quietSince: i.Ctx.WallTime()}
+	c := EventClock{Lag: i.LagOf(n), i: i, node: n, store: store, Key: key, quietSince: i.Ctx.WallTime()}
+	c.Time, c.Stored, c.Actual, c.storedActual, c.cutoff = -1, -1, -1, -1, -1
+	if n.Windows != nil {
+		c.grace = n.Windows.GraceMS
+	}
+	return c
 }
 
 // Open reads the row.
 func (c *EventClock) Open() error {
 	row, found, err := c.store.Get(nil, c.Key)
-	if found && err == nil && len(row) != TimestampSize {
-		err = fmt.Errorf("the clock row of a store has %d bytes, want %d", len(row), TimestampSize)
+	if found && err == nil && len(row) != clockRowSize {
+		err = fmt.Errorf("the clock row of a store has %d bytes, want %d", len(row), clockRowSize)
 	}
 	if err != nil || !found {
 		return run.Broken(c.i, c.node.Name, err)
 	}
-	c.Time = int64(binary.BigEndian.Uint64(row))
-	c.Stored = c.Time
+	number := func(n int) int64 { return int64(binary.BigEndian.Uint64(row[n*TimestampSize:])) }
+	c.Time, c.cutoff = max(0, number(1)+c.grace), number(2)
+	c.Actual = min(number(0), c.Time)
+	c.Stored, c.storedActual = c.Time, c.Actual
 	return nil
+}
+
+// Cutoff returns the time before which rows have expired. It can be negative. A longer retention does not move it back.
+func (c *EventClock) Cutoff() int64 { return max(c.cutoff, c.Actual-c.Retention) }
+
+// formerlyClosed returns the time up to which a former, shorter grace has closed windows that would still be open, or -1.
+func (c *EventClock) formerlyClosed() int64 {
+	if c.Time > c.Actual {
+		return c.Time
+	}
+	return -1
+}
+
+// Reached is [run.Lag.Reached], except that what was late under a former grace stays late. Passed is the same for [run.Lag.Passed].
+func (c *EventClock) Reached(time int64) bool { return c.Lag.Reached(time) || time <= c.formerlyClosed() }
+func (c *EventClock) Passed() int64           { return max(c.Lag.Passed(), c.formerlyClosed()) }
+
+// DropLate counts the current record, for which the operator has closed at a time.
+func (c *EventClock) DropLate(timestamp, closed int64) {
+	if late := c.Lag.Reached(closed); late || closed > c.formerlyClosed() {
+		c.i.DropLate(c.node.Name, late, timestamp, closed)
+		return
+	}
+	c.i.Drop(c.node.Name, plan.DropClosed, fmt.Errorf("the window for a record of %s had closed before the grace was raised, and is not opened again: "+
+		"the present grace applies in full from the event time %s on", plan.TimeText(timestamp), plan.TimeText(c.Time)))
 }
 
 // DeleteRestored deletes the expired rows that a restore has brought back, which are those before a time. If there are any,
@@ -79,17 +122,17 @@ func (c *EventClock) DeleteRestored(before int64) error {
 }
 
 // Observe moves the time for a record that reaches the operator.
-func (c *EventClock) Observe(time int64) { c.Time = max(c.Time, time) }
+func (c *EventClock) Observe(time int64) { c.Time, c.Actual = max(c.Time, time), max(c.Actual, time) }
 
 // SkipTo moves the time without a record. The watermark does that in all tasks at once, however few records there are. So it is worth a
 // commit only if it lets rows expire. Closing a window needs none by itself: either a result is emitted, or a new run closes it again.
 func (c *EventClock) SkipTo(time int64) {
-	if time <= c.Time {
+	if time <= c.Actual {
 		return
 	}
 	step := max(1, c.Step, c.Retention/16)
 	kept := func(time int64) int64 { return max(0, time-c.Retention+step) / step }
-	if c.Time = time; kept(time) > kept(c.Stored) && c.Stored-c.Retention-step <= c.i.Ctx.StreamTime() {
+	if c.Observe(time); kept(time) > kept(c.storedActual) && c.storedActual-c.Retention-step <= c.i.Ctx.StreamTime() {
 		c.i.Ctx.Changed()
 	}
 }
@@ -115,23 +158,27 @@ func (c *EventClock) Hold(w int64) int64 {
 	switch reached := c.At(w); {
 	case c.Time < reached: // it has yielded to a commit
 		return c.When(c.Time+1) - 1
-	case c.Time > reached:
-		return c.When(c.Time)
+	case c.Actual > reached && c.node.Clock == prop.ClockWhenIdle:
+		return c.When(c.Actual)
 	}
 	return w
 }
 
 // Flush writes the row. It warns if the time is more than an hour ahead of the clock.
 func (c *EventClock) Flush() error {
-	if c.Time == c.Stored {
+	if c.Actual == c.storedActual {
 		return nil
 	}
-	if limit := c.i.Ctx.WallTime() + time.Hour.Milliseconds(); c.Time > limit && c.Stored <= limit {
+	if limit := c.i.Ctx.WallTime() + time.Hour.Milliseconds(); c.Actual > limit && c.storedActual <= limit {
 		c.i.Ctx.Warn(c.node.Name, fmt.Errorf("a record moved the event time to %s, which is ahead of the clock: earlier records are late now; if the clock of a producer is wrong, use MaxAhead at the source",
-			time.UnixMilli(c.Time).UTC().Format(time.RFC3339)))
+			time.UnixMilli(c.Actual).UTC().Format(time.RFC3339)))
 	}
-	c.Stored = c.Time
-	return run.Broken(c.i, c.node.Name, c.store.Put(c.Key, binary.BigEndian.AppendUint64(nil, uint64(c.Time)), c.Time))
+	c.Stored, c.storedActual, c.cutoff = c.Time, c.Actual, c.Cutoff()
+	row := make([]byte, 0, clockRowSize)
+	for _, number := range [...]int64{c.Actual, c.Time - c.grace, c.cutoff} {
+		row = binary.BigEndian.AppendUint64(row, uint64(number))
+	}
+	return run.Broken(c.i, c.node.Name, c.store.Put(c.Key, row, max(0, c.cutoff)))
 }
 
 // Arrived records that a record has reached the operator, so that it is not idle.

@@ -28,10 +28,15 @@ const AllListed = math.MaxInt64
 
 // NewWindowCache returns the cache for the store of a node. retention and advance are in milliseconds.
 func NewWindowCache(i *run.Instance, n *graph.Node, cells *CellType, retention, advance int64) WindowCache {
-	c := WindowCache{cache: newCache(i, n, cells, true), Retention: retention, Advance: advance, expired: -1, Unlisted: AllListed}
+	c := WindowCache{cache: newCache(i, n, cells, true), expired: -1, Unlisted: AllListed}
 	c.Clock = NewEventClock(i, n, c.Store, statekey.WindowKey(nil, ClockRowStart, nil))
-	c.Clock.Retention, c.Clock.Step = retention, advance
+	c.Keep(retention, advance)
 	return c
+}
+
+// Keep sets Retention and Advance. Call it before OpenClock.
+func (c *WindowCache) Keep(retention, advance int64) {
+	c.Retention, c.Advance, c.Clock.Retention, c.Clock.Step = retention, advance, retention, advance
 }
 
 // PageOrder compares a page with the start of a window, for a binary search.
@@ -131,10 +136,10 @@ func (c *WindowCache) OpenClock() error {
 
 // lastExpired returns the start of the last window whose retention has passed, or -1.
 func (c *WindowCache) lastExpired() int64 {
-	if c.Clock.Time < c.Retention {
-		return -1
+	if cutoff := c.Clock.Cutoff(); cutoff >= 0 {
+		return cutoff / c.Advance * c.Advance
 	}
-	return (c.Clock.Time - c.Retention) / c.Advance * c.Advance
+	return -1
 }
 
 // Expire deletes the windows whose retention has passed.
