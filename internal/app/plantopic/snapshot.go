@@ -65,7 +65,8 @@ func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, no
 		for n := range count {
 			p := client.Partition{Topic: name, Partition: n}
 			added := s.Add(name, committed[p].Offset, committed[p].Metadata, offsetOrUnknown(ends, p))
-			added.Start, added.Stable = starts[p], offsetOrUnknown(stable, p)
+			_, claimed := committed[p]
+			added.Start, added.Stable, added.Unclaimed = starts[p], offsetOrUnknown(stable, p), !claimed
 		}
 	}
 	s.Ended = now().UnixMilli()

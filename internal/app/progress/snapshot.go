@@ -31,6 +31,8 @@ type Partition struct {
 	// Committed is the offset that the app has committed, or 0. Metadata was committed with it.
 	Committed int64
 	Metadata  plan.CommitMetadata
+	// Unclaimed is set if the app has committed no offset at all, so that no task has begun to read the partition.
+	Unclaimed bool
 	// Processed is lower than Committed after a rescale, while new tasks still read their keys from this partition. See [plan.Split].
 	Processed int64
 	// Calling is [plan.CommitMetadata.UnfinishedSince].
@@ -125,12 +127,15 @@ func (s *Snapshot) Offline(topic string) bool {
 	return s.Exists(topic) && slices.ContainsFunc(s.Topics[topic], func(p Partition) bool { return p.End == Unknown })
 }
 
-// Select returns the part of the snapshot with some topics, each with the given number of partitions. It returns an error if it
-// lacks the end of one, because a proof that overlooks a partition is wrong.
+// Select returns the part of the snapshot with some topics, each with at least the given number of partitions. It keeps partitions of which
+// the caller does not know yet, and returns an error if it lacks the end of one, because a proof that overlooks a partition is wrong.
 func (s *Snapshot) Select(topics []string, partitions map[string]int32) (*Snapshot, error) {
 	part := &Snapshot{Began: s.Began, Ended: s.Ended, Topics: make(map[string][]Partition, len(topics)), IDs: s.IDs}
 	for _, topic := range topics {
 		all, n := s.Topics[topic], int(partitions[topic])
+		if s.Exists(topic) {
+			n = max(n, len(all))
+		}
 		for i := range n {
 			if i == len(all) || all[i].End == Unknown {
 				return nil, fmt.Errorf("partition %d of topic %q does not exist or has no leader", i, topic)

@@ -46,6 +46,8 @@ type Tracker struct {
 	available int64
 	last      int64 // the end of the last snapshot
 	progress  plan.Progress
+	// idleAt is the wall time at which the next input partition becomes idle if nothing changes, or 0.
+	idleAt int64
 }
 
 // quiet is what the tracker remembers of a partition.
@@ -109,13 +111,17 @@ func (t *Tracker) Fail() {
 	t.complete, t.rounds, t.available = nil, nil, 0
 }
 
+// FindsIdle reports whether a snapshot in which nothing has changed would make a further partition idle. That moves watermarks, so it
+// must be a complete one. A probe would overlook the records in added partitions.
+func (t *Tracker) FindsIdle(s *Snapshot) bool { return t.idleAt != 0 && s.Began >= t.idleAt }
+
 // Observe takes the next snapshot, which it keeps, and returns the progress. The result never changes, so other goroutines can
 // read it.
 func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 	if snapshot.Began < t.last { // the clock was set back, and proofs must not wait until it has caught up
 		t.Fail()
 	}
-	if t.last = snapshot.Ended; t.available == 0 {
+	if t.last, t.idleAt = snapshot.Ended, 0; t.available == 0 {
 		t.available = snapshot.Ended // not Began, which may be during the outage
 	}
 	if t.complete != nil {
@@ -272,7 +278,9 @@ func (d idleness) update(s plan.Source) {
 		if !drained || !q.drained || q.end != p.End {
 			*q = quiet{end: p.End, drained: drained, since: now}
 		}
-		q.idle = drained && !fed && now-q.since >= wait
+		if q.idle = drained && !fed && now-q.since >= wait; drained && !fed && !q.idle {
+			d.idleAt = plan.EarlierDue(d.idleAt, q.since+wait)
+		}
 	}
 	d.quiet[topic] = partitions
 }

@@ -102,6 +102,11 @@ func (d idleness) revoke(promised []plan.Watermark, sub writingSub) {
 		if latest.Promises != "" && latest.Graces != d.sub.Graces { // the task may have windows to close, see plan.GracesOf
 			promised[i] = plan.Watermark{Time: plan.NoTime, Busy: true}
 		}
+		for _, feed := range sub.feeds { // a task that reads several topics has made its promise without an added partition
+			if partitions := d.snapshot.Topics[feed]; i < len(partitions) && partitions[i].Unclaimed {
+				promised[i].Time = plan.NoTime
+			}
+		}
 	}
 }
 

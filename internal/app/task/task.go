@@ -255,6 +255,11 @@ func (t *Task) Begin(source int, offset int64, committed bool, metadata string) 
 func (t *Task) Start(isolating bool) (err error) {
 	defer t.recoverTo(&err)
 	t.isolating, t.wake, t.marks = isolating, math.MaxInt64, nil
+	for i := range t.queues {
+		if q := &t.queues[i]; q.reads && q.committed < 0 && !q.source.Redrive {
+			t.promised = "" // it was made without this partition
+		}
+	}
 	t.startMerge()
 	if err := t.startDeployed(); err != nil {
 		return t.wrap(err)

@@ -102,6 +102,12 @@
 // These are the only places where the clock has a say. A record that proves one of them wrong is counted: as out of order,
 // or with the reason [plan.DropClosed].
 //
+// # Added partitions
+//
+// A partition that nobody knows cannot hold back a watermark. But a snapshot lists the partitions after it has read the committed offsets.
+// So a partition that it lacks was added after all records were written from which its watermarks come. One that it has counts at once,
+// as a writer that has promised nothing, although no task reads it yet. So producers that write in the order of time lose nothing.
+//
 // # Rejected designs
 //
 // A writer could announce that it is idle, as in Flink. That is cheaper than asking the cluster, but the flag is wrong

@@ -46,6 +46,9 @@ var summaries = map[string]struct{ subject, message string }{
 type incidents struct {
 	mu sync.Mutex
 	of map[incidentKey]*incident
+	// grown is the input that last got more partitions, at the time grownAt.
+	grown   string
+	grownAt time.Time
 }
 
 type incidentKey struct{ kind, subject string }
@@ -122,12 +125,23 @@ func (m *Monitor) logSummaries(now time.Time, all bool) {
 		if t.missing > 0 {
 			line.Ints32("partitions", t.partitions).Stringer("missing_grace", t.missing)
 		}
+		if in := &m.incidents; key.kind == status.ClosedWindows && now.Sub(in.grownAt) < lossLasts {
+			line.Str("cause", fmt.Sprintf("partitions were added to topic %s at %s, and they cannot hold back windows that had closed by then",
+				in.grown, in.grownAt.UTC().Format(time.RFC3339)))
+		}
 		if t.example != "" {
 			line.Str("example", t.example)
 		}
 		line.Msg(summary.message)
 		i.unlogged, i.logged = tally{}, now
 	}
+}
+
+// PartitionsAdded notes that an input has got more partitions, which explains records for closed windows.
+func (m *Monitor) PartitionsAdded(topic string) {
+	m.incidents.mu.Lock()
+	defer m.incidents.mu.Unlock()
+	m.incidents.grown, m.incidents.grownAt = topic, time.Now()
 }
 
 // SetDeadLetters sets the problem of a dead-letter topic, or removes it if p is nil.

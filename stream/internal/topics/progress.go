@@ -248,6 +248,7 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 		return nil
 	}
 	t.pace.Observe(s)
+	t.noticeAdded(s, layout)
 	if r.Next = t.pace.Next(progress.Signs{}); r.Next.Probe { // all is processed, so the lag needs no request
 		r.SetLag(s.Edit(topicNames(t.Reads(layout, layout.Tasks...)), func(_ string, _ int, p *progress.Partition) { p.Stable = p.End }))
 	} else if withLag {
@@ -261,7 +262,7 @@ func (t *meter) read(ctx context.Context, layout *assign.Layout, probe bool) (s 
 	ctx, cancel := context.WithTimeout(ctx, outageAfter)
 	defer cancel()
 	if probe && time.Since(t.readAt) < probesFor {
-		if s, err = plantopic.Probe(ctx, t.client, t.last, t.pace.Inputs, t.cfg.Now); s != nil {
+		if s, err = plantopic.Probe(ctx, t.client, t.last, t.pace.Inputs, t.cfg.Now); s != nil && !t.findsIdle(s) {
 			return s, false, nil
 		} else if err != nil && ctx.Err() != nil {
 			return nil, false, err
@@ -276,6 +277,24 @@ func (t *meter) read(ctx context.Context, layout *assign.Layout, probe bool) (s 
 	}
 	s, err = t.cfg.Poller.Try(ctx, q)
 	return s, withLag, err
+}
+
+func (t *meter) findsIdle(s *progress.Snapshot) bool {
+	for _, tracker := range t.trackers {
+		if tracker.FindsIdle(s) {
+			return true
+		}
+	}
+	return false
+}
+
+// noticeAdded asks for a check of the topics if a snapshot has partitions that no task reads yet. Watermarks wait for them.
+func (t *meter) noticeAdded(s *progress.Snapshot, layout *assign.Layout) {
+	for topic := range s.IDs {
+		if known, used := layout.Partitions[topic]; used && len(s.Topics[topic]) > int(known) {
+			t.watched.checkNow()
+		}
+	}
 }
 
 // track passes a snapshot, or the failure to read it, to the tracker of a sub-topology.

@@ -57,10 +57,15 @@ func (w *watched) note(names []string, found map[string]*client.Topic) bool {
 // follow takes the sum of the process that sends reports, or 0 if this one follows none.
 func (w *watched) follow(sum uint64) {
 	if w.reported.Swap(sum) != sum && sum != 0 && sum != w.sum.Load() {
-		select {
-		case w.differs <- struct{}{}:
-		default:
-		}
+		w.checkNow()
+	}
+}
+
+// checkNow brings the next check forward.
+func (w *watched) checkNow() {
+	select {
+	case w.differs <- struct{}{}:
+	default:
 	}
 }
 
@@ -217,6 +222,11 @@ func (m *Manager) resize(before *assign.Layout, now map[string]int32) (bool, err
 		}
 	}
 	read, _, _ := m.plan.Topics(m.app)
+	for _, name := range read {
+		if !m.repartition[name] && now[name] > before.Partitions[name] {
+			m.monitor.PartitionsAdded(name)
+		}
+	}
 	return slices.ContainsFunc(read, func(name string) bool { return before.Partitions[name] != now[name] }), nil
 }
 

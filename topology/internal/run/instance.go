@@ -173,7 +173,7 @@ type closedError int64
 
 func (e closedError) Error() string {
 	return "the window for a record of " + plan.TimeText(int64(e)) + " had closed before the record arrived: " +
-		"its partition was idle, so increase the idle time or the grace"
+		"its partition was idle or was added later, so increase the idle time or the grace"
 }
 
 // MarkOf returns the time that the task commits for a node that Punctuates. It is plan.NoTime at first, and may only grow.

@@ -144,7 +144,7 @@ func (c *EventClock) Missed(closes int64) bool { return closes <= c.Time && !c.R
 // CountMissed counts the current record, which the operator has processed although it had [EventClock.Missed] some of its results.
 func (c *EventClock) CountMissed(timestamp int64) {
 	c.i.Drop(c.node.Name, plan.DropClosed, fmt.Errorf("a record of %s may be missing in results that were final before it arrived, and counts only in the others: "+
-		"its partition was idle, so increase the idle time or the grace", plan.TimeText(timestamp)))
+		"its partition was idle or was added later, so increase the idle time or the grace", plan.TimeText(timestamp)))
 }
 
 // Closing returns the stamp of a result that the operator emits because the clock has reached a time. The results of one time are in the
