@@ -260,7 +260,7 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 	timing := w.run(retention)
 	sliced := n.Mergeable && o.onClose && w.kind != sessionWindows && w.advance < w.size
 	n.Mergeable = n.Mergeable && w.kind == timeWindows // the bounds of other windows depend on each record
-	n.Behind = timing.Behind
+	n.Behind, n.Expires = timing.Behind, timing.Expires
 	n.Past, n.Time, n.Needs = prop.InWindows, prop.Watermark, prop.Transactions
 	n.Windows, n.Detail = w.plan(o.onClose), w.String()+", emits on update"
 	if o.onClose {

@@ -125,6 +125,8 @@ const (
 	HeaderRedrives = plan.HeaderRedrives
 	// HeaderElement identifies the failed one among the records that a FlatMap made, from 0.
 	HeaderElement = plan.HeaderElement
+	// HeaderExpired is set if the record was redriven, but came too late for the operator, for example because its window had closed.
+	HeaderExpired = plan.HeaderExpired
 	// HeaderApp is the id of the app.
 	HeaderApp = plan.HeaderApp
 )

@@ -44,6 +44,11 @@ func (w JoinWindows) String() string {
 	return fmt.Sprintf("from %v before to %v after, grace %v", w.before, w.after, w.grace)
 }
 
+// expires is graph.Node.Expires: the time at which the partners of a record begin to expire.
+func (w JoinWindows) expires(timestamp int64, input int) int64 {
+	return timestamp + (max([]time.Duration{w.after, w.before}[input], 0) + w.grace).Milliseconds() + 1
+}
+
 // complaint returns what is wrong with the windows, or "".
 func (w JoinWindows) complaint() string {
 	whole := func(d time.Duration) bool { return d%time.Millisecond == 0 }
@@ -121,6 +126,7 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	a.also(b, &op.node)
 	encodable[K, A](a)
 	encodable[K, B](b)
+	op.node.Expires = within.expires
 	if behind := spec.Behind(); behind > 0 {
 		op.node.Behind = func(eventTime int64) int64 { return eventTime - behind }
 	}

@@ -116,6 +116,8 @@ func (t *Topology) setHistory(n *graph.Node) {
 	if n.Store.Kind == state.Versioned {
 		t.complain(n.Name, millisecondsComplaint("history", n.Store.Retention))
 		n.Layout, n.Detail = "", fmt.Sprintf("history %v", n.Store.Retention)
+		history := n.Store.Retention.Milliseconds()
+		n.Expires = func(timestamp int64, _ int) int64 { return timestamp + history + 1 }
 	}
 }
 

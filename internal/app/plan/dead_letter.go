@@ -28,6 +28,10 @@ const (
 	HeaderVia = "leat.via"
 	// HeaderOverwrites lists the places in which a redrive can replace a newer value: "table prices,topic totals,sink orders".
 	HeaderOverwrites = "leat.overwrites"
+	// HeaderExpires says from which watermark on the record comes too late for some operators, as JSON: {"counts":1700000060000}.
+	HeaderExpires = "leat.expires"
+	// HeaderExpired is set if a redrive has come too late for the operator of the letter. It cannot be redriven again.
+	HeaderExpired = "leat.expired"
 	// HeaderID is set for the letters of sinks, which are not written in a transaction. Letters with the same id are copies.
 	HeaderID = "leat.id"
 )
@@ -43,7 +47,7 @@ func RouteOf(added map[string][]byte) (topic string, partition int32, ok bool) {
 		topic, number, _ = strings.Cut(string(via), ":")
 	}
 	n, err := strconv.ParseUint(number, 10, 31)
-	return topic, int32(n), err == nil && added[HeaderRedrives] != nil
+	return topic, int32(n), err == nil && added[HeaderRedrives] != nil && added[HeaderExpired] == nil
 }
 
 // WithRedrives adds to the headers of a record how often it was redriven, unless that is 0. The record can then wait in a store

@@ -44,6 +44,8 @@ type Manifest struct {
 	Stores    []ManifestStore    `json:"stores"`
 	// Repartitions are the topics between sub-topologies, and those in which records wait for a [Target].
 	Repartitions []ManifestTopic `json:"repartitions"`
+	// Redrives are the topics whose tasks also process redriven dead letters. Compare ignores them.
+	Redrives []string `json:"redrives,omitempty"`
 	// RetiredStores and RetiredRepartitions are those of earlier plans that this plan does not use.
 	// Their topics still exist, so a later plan that uses the same name gets their contents.
 	RetiredStores       []ManifestStore `json:"retired_stores,omitempty"`
@@ -190,6 +192,9 @@ func (p *Physical) Manifest(app string, partitions map[string]int32) *Manifest {
 		for _, source := range s.Sources {
 			if source.Redrive {
 				continue // only operators of this plan read it
+			}
+			if slices.ContainsFunc(s.Sinks, func(sink Sink) bool { return sink.DeadLetter }) {
+				m.Redrives = append(m.Redrives, source.FullName(app))
 			}
 			m.addTopic(source.Topic, source.Operator, "source", partitions)
 			if !source.Internal { // a topology reads each topic once, so addTopic has added it

@@ -14,6 +14,8 @@ const NoTime = -1
 type Stamp struct {
 	Turn
 	Origin Origin
+	// Redriven is set for a dead letter that is processed again, and for its results. They must not be dropped for their age.
+	Redriven bool
 }
 
 // Origin says by which time a record can be late.
@@ -59,7 +61,7 @@ func (w Watermark) Merge(other Watermark) Watermark {
 
 // HeaderTime is the key of the last header of watermark records, and of records in repartition topics that carry a stamp or are
 // partial aggregates. A watermark record has neither key nor value. The value of the header is a kind and three varints. A stamp
-// continues with a varint for its rank, and with its path:
+// continues with a varint for its rank, and with its path. If it is redriven, its kind has 8 added:
 //
 //	stamp     | its Origin, 0 to 2 | Time minus the timestamp of the record | partition | offset | rank | path |
 //	watermark | 3                  | Time                                   | 0         | 0      |
@@ -69,11 +71,16 @@ const HeaderTime = "leat.time"
 const (
 	kindWatermark = byte(Exempt) + 1 + iota
 	kindPartial
+	kindRedriven = 8
 )
 
 // AppendStamp appends the value of the header for a record with this timestamp. It ends with the path, so the caller can append steps.
 func AppendStamp(dst []byte, s *Stamp, timestamp int64) []byte {
-	dst = appendTimeHeader(dst, byte(s.Origin), s.Time-timestamp, int64(s.Partition), s.Offset)
+	kind := byte(s.Origin)
+	if s.Redriven {
+		kind |= kindRedriven
+	}
+	dst = appendTimeHeader(dst, kind, s.Time-timestamp, int64(s.Partition), s.Offset)
 	return append(binary.AppendVarint(dst, int64(s.Rank)), s.Path...)
 }
 
@@ -83,12 +90,12 @@ func StampOf(r *Record) Stamp {
 	kind, n, rest, ok := parseTimeHeader(r)
 	switch {
 	case ok && kind == kindPartial:
-		return Stamp{Turn{Time: r.Timestamp}, Exempt}
-	case !ok || kind > byte(Exempt):
+		return Stamp{Turn: Turn{Time: r.Timestamp}, Origin: Exempt}
+	case !ok || kind&^kindRedriven > byte(Exempt):
 		return Stamp{Turn: Turn{Time: r.Timestamp}}
 	}
 	rank, size := binary.Varint(rest)
-	return Stamp{Turn{r.Timestamp + n[0], int32(rank), int32(n[1]), n[2], string(rest[max(0, size):])}, Origin(kind)}
+	return Stamp{Turn{r.Timestamp + n[0], int32(rank), int32(n[1]), n[2], string(rest[max(0, size):])}, Origin(kind &^ kindRedriven), kind&kindRedriven != 0}
 }
 
 // AppendPartial appends the value of the header for a record whose value is the aggregate of a number of records. They were all

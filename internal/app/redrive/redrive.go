@@ -30,7 +30,8 @@ type Options struct {
 	// Replication is that of new topics, or -1 for the default of the cluster.
 	Replication int16
 	Now         func() time.Time
-	// Each gets each waiting dead letter of the app, which is valid during the call. Its error ends the redrive. It can be nil.
+	// Each gets each waiting dead letter of the app, which is valid during the call. A letter is incomplete if it cannot be processed
+	// again, also if that is because it has expired. An error ends the redrive. Each can be nil.
 	Each func(partition int32, letter *plan.Record, incomplete bool) error
 	// CheckWrite is called before the redrive creates or writes a topic. Its error ends the redrive. It can be nil.
 	CheckWrite func(topic string) error
@@ -41,13 +42,27 @@ type Report struct {
 	App        string           `json:"app"`
 	Topic      string           `json:"topic"`
 	Redriven   int64            `json:"redriven"`
+	Expired    int64            `json:"expired"`
 	Incomplete int64            `json:"incomplete"`
 	Others     int64            `json:"others"`
 	Overwrites map[string]int64 `json:"overwrites,omitempty"`
+	ExpiredAt  map[string]int64 `json:"expired_at,omitempty"`
 }
 
 // Warnings is documented at admin.RedriveReport.
-func (r Report) Warnings() (warnings []string) {
+func (r Report) Warnings() []string { return append(r.OverwriteWarnings(), r.ExpiryWarnings()...) }
+
+// ExpiryWarnings describes ExpiredAt.
+func (r Report) ExpiryWarnings() (warnings []string) {
+	for _, operator := range slices.Sorted(maps.Keys(r.ExpiredAt)) {
+		warnings = append(warnings, fmt.Sprintf("%d of the dead letters come too late for operator %s, because its windows have closed or its history has passed, "+
+			"and stay dead letters until you discard them", r.ExpiredAt[operator], printable.String(operator)))
+	}
+	return warnings
+}
+
+// OverwriteWarnings describes Overwrites.
+func (r Report) OverwriteWarnings() (warnings []string) {
 	for _, place := range slices.Sorted(maps.Keys(r.Overwrites)) {
 		warnings = append(warnings, fmt.Sprintf("%d of the dead letters would reach %s, where a letter replaces the value of its key even if that is newer",
 			r.Overwrites[place], printable.String(place)))
@@ -134,6 +149,7 @@ type redrive struct {
 	targets  map[string]*client.ProducerTopic // by source topic
 	open     int                              // number of dead letters in the open transaction
 	handled  map[string]bool                  // see isCopy; nil until it is needed
+	forecast *forecast                        // nil until it is needed
 	report   Report
 }
 
@@ -242,13 +258,14 @@ func (r *redrive) take(ctx context.Context, from int32, letter *plan.Record) err
 			return err
 		}
 	}
-	if !complete {
-		r.report.Incomplete++
-		return nil
+	if err := r.count(ctx, about, partition, complete); err != nil {
+		return err
 	}
-	r.count(about)
 	if r.options.DryRun || r.options.Discard {
 		return nil
+	}
+	if !complete {
+		return r.keep(ctx, from, letter)
 	}
 	if copied, err := r.isCopy(ctx, about); copied || err != nil {
 		return err
@@ -265,20 +282,58 @@ func (r *redrive) take(ctx context.Context, from int32, letter *plan.Record) err
 	return to.Append(partition, letter.Timestamp, letter.Key, letter.Value, letter.Headers)
 }
 
-// count adds a letter that can be redriven to the report.
-func (r *redrive) count(about map[string][]byte) {
-	const mostPlaces = 100 // anybody who may write the topic chooses the headers
-	r.report.Redriven++
-	if about[plan.HeaderOverwrites] == nil || r.options.Discard {
-		return
+// keep writes a letter that cannot be processed to the end of its partition, so that it continues to wait.
+func (r *redrive) keep(ctx context.Context, partition int32, letter *plan.Record) error {
+	if err := r.options.CheckWrite(r.report.Topic); err != nil {
+		return err
 	}
-	if r.report.Overwrites == nil {
-		r.report.Overwrites = map[string]int64{}
+	to, err := r.producer.Topic(ctx, r.report.Topic)
+	if err != nil {
+		return err
 	}
-	for place := range strings.SplitSeq(string(about[plan.HeaderOverwrites]), ",") {
-		if place = fmt.Sprintf("%.300s", place); r.report.Overwrites[place] > 0 || len(r.report.Overwrites) < mostPlaces {
-			r.report.Overwrites[place]++
+	r.open++
+	return to.Append(partition, letter.Timestamp, letter.Key, letter.Value, letter.Headers)
+}
+
+// count adds a letter of the app to the report. partition is that of its task.
+func (r *redrive) count(ctx context.Context, about map[string][]byte, partition int32, complete bool) error {
+	switch {
+	case !complete && about[plan.HeaderExpired] == nil:
+		r.report.Incomplete++
+		return nil
+	case r.options.Discard:
+		r.report.Redriven++
+		return nil
+	case !complete:
+		r.report.Expired++
+		countIn(&r.report.ExpiredAt, string(about[plan.HeaderOperator]))
+		return nil
+	}
+	operators, err := r.tooLateFor(ctx, about[plan.HeaderExpires], partition)
+	if len(operators) > 0 {
+		r.report.Expired++
+	} else {
+		r.report.Redriven++
+	}
+	for _, operator := range operators {
+		countIn(&r.report.ExpiredAt, operator)
+	}
+	if places := about[plan.HeaderOverwrites]; places != nil {
+		for place := range strings.SplitSeq(string(places), ",") {
+			countIn(&r.report.Overwrites, place)
 		}
+	}
+	return err
+}
+
+// countIn counts a name from the headers of a letter. It limits their size and number, because anybody who may write the topic chooses them.
+func countIn(counts *map[string]int64, name string) {
+	const mostNames = 100
+	if *counts == nil {
+		*counts = map[string]int64{}
+	}
+	if name = fmt.Sprintf("%.300s", name); (*counts)[name] > 0 || len(*counts) < mostNames {
+		(*counts)[name]++
 	}
 }
 
@@ -340,14 +395,18 @@ func (r *redrive) target(ctx context.Context, source string) (*client.ProducerTo
 	return r.targets[source], err
 }
 
-// checkReads returns an error if a deploy has removed a source. Nobody would read its redrive topic.
+// checkReads returns an error if a deploy has removed a source, or the error policies behind it. Nobody would read its redrive topic.
 func (r *redrive) checkReads(ctx context.Context, source string) error {
 	m, err := plantopic.ReadManifest(ctx, r.client, r.report.App)
 	if err != nil || m == nil {
 		return err
 	}
-	if slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t plan.ManifestTopic) bool { return t.Topic == source && t.Role != "sink" }) {
+	if slices.Contains(m.Redrives, source) {
 		return nil
+	}
+	if slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t plan.ManifestTopic) bool { return t.Topic == source && t.Role != "sink" }) {
+		return fmt.Errorf("the app would not read the dead letters, because no operator behind topic %q has the policy DeadLetter any more: "+
+			"deploy the program with that policy first, or discard them", source)
 	}
 	return fmt.Errorf("the dead letters come from topic %q, which the app does not read any more: "+
 		"redrive them with the earlier version of the program, or discard them", source)

@@ -86,7 +86,7 @@ var ProblemKinds = []ProblemKind{
 	{ResizedInput, Warning, "Topic {subject} has records from before it got more partitions", "",
 		"The state of a key can be split over two tasks. Put a `Repartition` behind the source, and run `leat app reset`."},
 	{DeadLetters, Warning, "Topic {subject} has {count}", "waiting dead letter",
-		"Fix the cause, and process them again in the console or with `leat app redrive`."},
+		"Fix the cause, and process them again in the console or with `leat app redrive`. Its option `--discard` removes those that come too late."},
 	{UncountedDeadLetters, Warning, "The app may not read its dead letters in topic {subject}", "",
 		"Allow it to read the topic, so that it can report them. `leat topology acls` prints the permissions."},
 	{SkippedRecords, Warning, "Operator {subject} has skipped {count} after errors", "record",

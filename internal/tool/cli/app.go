@@ -164,6 +164,9 @@ dead-letter topic with the number of attempts in its header leat.redrives.
 A letter is older than the records that the app has processed since. If it leads to a table, a compacted
 topic or a sink that upserts, it can replace a newer value of its key. The command then warns and asks.
 
+A letter can also come too late for an operator, for example if its window has closed. It then stays a dead
+letter for that operator, until you discard it. --dry-run says how many do.
+
 The command skips letters that were redriven before. The app may be running or start later.`,
 		Example: "  leat app redrive orders-dead-letters --dry-run\n  leat app redrive orders-dead-letters",
 		Args:    cobra.ExactArgs(1),
@@ -190,7 +193,7 @@ The command skips letters that were redriven before. The app may be running or s
 // confirmRedrive asks before dead letters are redriven that can replace newer values.
 func (s *session) confirmRedrive(ctx context.Context, app, topic string) error {
 	report, err := admin.Redrive(ctx, s.app(app), topic, admin.RedriveOptions{DryRun: true})
-	if err != nil || len(report.Warnings()) == 0 {
+	if err != nil || len(report.Overwrites) == 0 {
 		return err
 	}
 	out := s.cmd.ErrOrStderr()
@@ -216,8 +219,14 @@ func printRedrive(w io.Writer, report *admin.RedriveReport, options admin.Redriv
 		done = "discarded for app %s"
 	}
 	fmt.Fprintf(w, "%d dead letters "+done+"\n", report.Redriven, report.App)
-	if report.Incomplete > 0 {
-		fmt.Fprintf(w, "%d cannot be processed again, because no serde could store their record; the log of the app names the operators\n", report.Incomplete)
+	if report.Expired > 0 {
+		fmt.Fprintf(w, "%d can no longer take full effect\n", report.Expired)
+	}
+	if report.Incomplete > 0 && options.Discard {
+		fmt.Fprintf(w, "%d more were discarded that lack their record\n", report.Incomplete)
+	} else if report.Incomplete > 0 {
+		fmt.Fprintf(w, "%d cannot be processed again, because no serde could store their record, and stay until you discard them; "+
+			"the log of the app names the operators\n", report.Incomplete)
 	}
 	if report.Others > 0 {
 		fmt.Fprintf(w, "%d records are not dead letters of this app\n", report.Others)

@@ -45,6 +45,8 @@ type letterTopic struct {
 	Incomplete int `json:"incomplete"`
 	// Warnings say where reprocessing them can replace newer values.
 	Warnings []string `json:"warnings,omitempty"`
+	// Expiries say for which operators they come too late.
+	Expiries []string `json:"expiries,omitempty"`
 	// More reports that there are more than were counted.
 	More bool `json:"more"`
 	// Groups are ordered by their size. Ungrouped counts the letters with further causes.
@@ -96,7 +98,7 @@ func lettersPage(ctx context.Context, r *request) (any, error) {
 			return nil, err
 		}
 		t.sortGroups()
-		t.Warnings = report.Warnings()
+		t.Warnings, t.Expiries = report.OverwriteWarnings(), report.ExpiryWarnings()
 		d.Topics = append(d.Topics, t)
 	}
 	return d, nil

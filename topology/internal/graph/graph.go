@@ -107,6 +107,9 @@ type Node struct {
 	// Behind returns the event time before which it has emitted all results, for the event time of its input. It is nil if that is
 	// the same time. See [Graph.EventTime].
 	Behind func(eventTime int64) int64
+	// Expires returns the event time of the operator from which a record at one of its inputs can no longer have its full effect, because
+	// a window has closed or the history has passed. It is nil if records of any age have that.
+	Expires func(timestamp int64, input int) int64
 	// OutsideOfModel names its options whose effect the input does not determine, as far as no other attribute shows them.
 	OutsideOfModel []string
 	// HasMerger is set for an aggregation whose Merger the program has written.

@@ -56,6 +56,7 @@ func (f *failure) deadLetter() *plan.Record {
 	if overwrites := Overwrites(i.Graph, i.code, f.node); overwrites != "" {
 		l.add(plan.HeaderOverwrites, overwrites)
 	}
+	f.addExpiry(l)
 	l.addNumber(plan.HeaderTimestamp, l.record.Timestamp)
 	l.record.Headers, l.record.Timestamp = append(slices.Clip(l.record.Headers), l.added...), i.Ctx.WallTime()
 	return &l.record

@@ -38,6 +38,8 @@ type failure struct {
 	encode func() encodedInput
 	key    any
 	hasKey bool
+	// time is the event time of the record if encode is set.
+	time int64
 }
 
 // handle applies the policy. It returns nil if the record is dropped, or the error that stops the task. Errors of a
@@ -46,6 +48,9 @@ func (f *failure) handle() error {
 	err := f.err
 	if errors.Is(err, state.ErrDamaged) || errors.Is(err, state.ErrNoSpace) || errors.Is(err, state.ErrClosed) || errors.Is(err, state.ErrRestoring) {
 		return f.failed(err)
+	}
+	if _, expired := err.(expiredError); expired {
+		return f.keep()
 	}
 	ctx := f.I.Ctx
 	f.countFailure()
@@ -64,13 +69,18 @@ func (f *failure) handle() error {
 		f.I.Drop(f.Operator, plan.DropError, err)
 		return nil
 	}
-	rejected := ctx.Emit(f.sink, f.deadLetter())
+	return f.putAside(f.sink)
+}
+
+// putAside writes the dead letter to a sink.
+func (f *failure) putAside(sink int) error {
+	rejected := f.I.Ctx.Emit(sink, f.deadLetter())
 	if errors.Is(rejected, plan.ErrRejected) {
-		return f.failed(fmt.Errorf("the dead letter for this error was rejected: %w: %w", rejected, err))
+		return f.failed(fmt.Errorf("the dead letter for this error was rejected: %w: %w", rejected, f.err))
 	} else if rejected != nil {
 		return rejected
 	}
-	f.I.Drop(f.Operator, plan.DropDeadLetter, err)
+	f.I.Drop(f.Operator, plan.DropDeadLetter, f.err)
 	return nil
 }
 

@@ -107,7 +107,7 @@ func (in *Inlet[K, V]) Settle(err error, r *Record[K, V]) error {
 func (in *Inlet[K, V]) Handle(err error, r *Record[K, V]) error {
 	f := failure{site: in.site, err: err}
 	if r != nil {
-		f.key, f.hasKey = r.Key, !r.NullKey
+		f.key, f.hasKey, f.time = r.Key, !r.NullKey, r.Time.UnixMilli()
 		if f.encode = in.I.standIns[r]; f.encode == nil {
 			f.encode = func() encodedInput { return in.encode(r) }
 		}

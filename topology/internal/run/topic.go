@@ -20,6 +20,8 @@ type Topic struct {
 	Ahead *Ahead
 	// MovesTime is nil, or a func(V) bool that selects the values whose event time moves the time of their partition.
 	MovesTime any
+	// timeInValue is set if the event time of a record is not its timestamp.
+	timeInValue bool
 	// NewCodec returns the codec that decodes the records of a topic outside of a task.
 	NewCodec func(registry *serde.Registry, topic string) *plan.Codec
 
@@ -41,7 +43,7 @@ type Ahead struct {
 //go:noinline
 func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 	t := NewWrittenTopic(spec)
-	t.NewCodec = sourceCodecs(t, t.NewCodec, eventTime)
+	t.NewCodec, t.timeInValue = sourceCodecs(t, t.NewCodec, eventTime), eventTime != nil
 	t.read = func(s *source, n *graph.Node) sourceFuncs {
 		eventTime := eventTime
 		if s.internal { // the repartition of a source: its records have their event time as the timestamp

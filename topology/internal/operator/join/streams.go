@@ -142,9 +142,12 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 		j.out = *run.WithValue(r, s.only(r.Value))
 		return j.next.Send(&j.out)
 	case j.cache.Clock.Reached(closes), s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time:
+		if i.KeepsExpired() {
+			return s.Handle(run.Expired(r.Time.UnixMilli(), "its partners had expired"), r)
+		}
 		j.cache.Clock.DropLate(r.Time.UnixMilli(), closes)
 		return nil
-	case j.cache.Clock.Missed(closes):
+	case j.cache.Clock.Missed(closes) && !i.KeepsExpired():
 		j.cache.Clock.CountMissed(r.Time.UnixMilli())
 	}
 	var err error
@@ -160,8 +163,10 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	if stamp.Origin == plan.Read {
 		i.Stamp.Origin = plan.Created
 	}
-	joined, err := joinPartners(j, s, r)
-	i.Stamp = stamp
+	joined, missed, err := joinPartners(j, s, r)
+	if i.Stamp = stamp; err == nil && missed && i.KeepsExpired() {
+		err = s.Handle(run.Expired(r.Time.UnixMilli(), "a partner had been emitted without it"), r)
+	}
 	if err != nil {
 		return err
 	}
@@ -246,8 +251,8 @@ func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*stores.En
 	}
 }
 
-// joinPartners emits the results of a record with its partners. It reports whether there are any.
-func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) (joined bool, err error) {
+// joinPartners emits the results of a record with its partners. It reports whether there are any, and whether it has come too late for one.
+func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) (joined, missed bool, err error) {
 	from, to, now := max(0, r.Time.UnixMilli()-s.before), r.Time.UnixMilli()+s.after, j.cache.Clock.Time
 	if mutant.Is(mutant.JoinWindowExclusive) {
 		from++
@@ -260,7 +265,7 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 			continue
 		}
 		if e, err = j.cache.Find(p, j.raw, &j.spare); err != nil {
-			return false, err
+			return false, false, err
 		}
 		rows := j.cell(e).Value
 		if rows == nil {
@@ -272,21 +277,22 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 			partner := &partners[k]
 			if s.partnersWait && !partner.joined {
 				if partner.timestamp+max(s.before, 0)+j.spec.Grace < now {
-					continue // it is emitted without a partner
+					missed = true // it is emitted without a partner
+					continue
 				}
 				partner.joined, changed = true, true
 			}
 			joined = true
 			j.out = run.Record[K, R]{Key: r.Key, Value: s.both(r.Value, partner.value), Time: run.At(max(r.Time.UnixMilli(), partner.timestamp)), Headers: r.Headers}
 			if err := j.next.Send(&j.out); err != nil {
-				return false, err
+				return false, false, err
 			}
 		}
 		if changed && !mutant.Is(mutant.PartnerNotStored) {
 			j.cache.Changed(e, true, r.Time.UnixMilli())
 		}
 	}
-	return joined, nil
+	return joined, missed, nil
 }
 
 // Open reads the clock row, the buckets and the records that wait for a partner.

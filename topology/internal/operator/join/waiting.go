@@ -135,6 +135,7 @@ func (j *waitingJoiner[K, V, T, R]) emitQueue(w *backlog.Queued, giveUp bool) (w
 		if err := j.read(w, &j.waiting); err != nil {
 			return false, err
 		}
+		i.Stamp.Redriven = w.Stamp.Redriven
 		done, err := j.joinWaiting(&j.waiting)
 		if !done && giveUp {
 			done, err = true, j.unmatched.Send(&j.waiting)

@@ -47,6 +47,8 @@ func Versioned[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) a
 		switch {
 		case err != nil:
 			return in.Settle(err, r)
+		case !stored && i.KeepsExpired():
+			return in.Handle(run.Expired(r.Time.UnixMilli(), "it is older than the history of the table"), r)
 		case !stored:
 			return in.Drop(plan.DropLate)
 		}

@@ -119,14 +119,15 @@ func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
 	for n, e := range a.staged {
 		a.cache.Changed(e, a.move(e.Cell, a.spare(n)), timestamp)
 	}
+	var err error
 	if late {
-		if err := a.dropLate(closes); err != nil {
-			return err
-		}
+		err = a.drop(timestamp, closes)
 	} else if missed {
-		a.cache.Clock.CountMissed(timestamp)
+		err = a.missed(&a.cache.Clock, timestamp)
 	}
 	switch {
+	case err != nil:
+		return err
 	case a.cache.Full():
 		return a.relieve()
 	case a.eager:

@@ -35,7 +35,25 @@ type fold struct {
 	// dropLate counts a record that is late from the time closed on, and passes it to the readers of late records.
 	dropLate func(closed int64) error
 
+	i      *run.Instance
 	spares []stores.AnyCell
+}
+
+// drop handles a record whose windows have all closed, the last one at a time.
+func (f *fold) drop(timestamp, closed int64) error {
+	if f.i.KeepsExpired() {
+		return f.handle(run.Expired(timestamp, "its window had closed"))
+	}
+	return f.dropLate(closed)
+}
+
+// missed handles a record that has counted only in some of its windows, see [stores.EventClock.Missed].
+func (f *fold) missed(clock *stores.EventClock, timestamp int64) error {
+	if f.i.KeepsExpired() {
+		return f.handle(run.Expired(timestamp, "it counts in the windows that were still open, but others had closed"))
+	}
+	clock.CountMissed(timestamp)
+	return nil
 }
 
 type spanWithCell[K, A any] struct {
@@ -74,7 +92,7 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 		emit = stores.Stamping(i, n, emit)
 	}
 	clock, process := newWindowAggregation(i, n, spec.Windows, &fold{
-		cells: cells, emit: emit, eager: n.Eager,
+		i: i, cells: cells, emit: emit, eager: n.Eager,
 		onClose: spec.OnClose, skips: spec.Policy.Skip,
 		newSpan: func() *span {
 			both := new(spanWithCell[K, A])

@@ -22,14 +22,14 @@ type sessionAggregation struct {
 func (a *sessionAggregation) process(raw []byte, timestamp int64) error {
 	late := a.spans.lateAt(timestamp)
 	if a.spans.clock.Reached(late) {
-		return a.dropLate(late)
+		return a.drop(timestamp, late)
 	}
 	if err := a.spans.prepare(raw, timestamp-a.gap, timestamp+a.gap); err != nil {
 		return err
 	}
 	w := a.join(raw, timestamp)
 	if len(a.joined) == 0 && a.spans.closed(w, a.spans.clock.Time) {
-		return a.dropLate(late)
+		return a.drop(timestamp, late)
 	}
 	if a.spans.clock.Missed(late) {
 		a.spans.clock.CountMissed(timestamp)

@@ -183,9 +183,9 @@ func (a *slicedAggregation) process(raw []byte, timestamp int64) error {
 		late = timestamp + a.grace + 1
 	}
 	if clock.Reached(late) || a.closes(last) <= clock.Time {
-		return a.dropLate(late)
+		return a.drop(timestamp, late)
 	}
-	if clock.Reached(a.closes(own)) && !mutant.Is(mutant.SliceTakesLateRecord) {
+	if clock.Reached(a.closes(own)) && !a.i.Stamp.Redriven && !mutant.Is(mutant.SliceTakesLateRecord) {
 		own = a.firstOpen(clock.Passed())
 	}
 	first := own
@@ -205,15 +205,14 @@ func (a *slicedAggregation) process(raw []byte, timestamp int64) error {
 	if e.Present {
 		from = e.Cell
 	}
-	if present, err := a.step(e.Cell, from); err == nil {
-		if a.cache.Changed(e, present, timestamp); first > own {
-			clock.CountMissed(timestamp)
-		}
-	} else if err := a.fail(err); err != nil {
-		return err
+	present, err := a.step(e.Cell, from)
+	if err != nil {
+		err = a.fail(err)
+	} else if a.cache.Changed(e, present, timestamp); first > own {
+		err = a.missed(clock, timestamp)
 	}
-	if !a.cache.Full() {
-		return nil
+	if err != nil || !a.cache.Full() {
+		return err
 	}
 	if err := run.InOrder(a.Punctuate, a.flushSlices); err != nil {
 		return err

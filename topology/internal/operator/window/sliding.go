@@ -54,10 +54,7 @@ func (a *slidingAggregation) window(start int64) run.Window {
 func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
 	late := a.spans.lateAt(timestamp)
 	if a.spans.clock.Reached(late) || a.spans.closed(a.window(timestamp), a.spans.clock.Time) { // then all its windows are closed
-		return a.dropLate(late)
-	}
-	if a.spans.clock.Missed(late) {
-		a.spans.clock.CountMissed(timestamp)
+		return a.drop(timestamp, late)
 	}
 	if err := a.spans.prepare(raw, timestamp-a.spans.difference, timestamp+1); err != nil {
 		return err
@@ -93,10 +90,14 @@ func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
 		}
 		a.spans.set(p, target.to, timestamp)
 	}
+	var err error
 	if len(a.targets) == 0 {
-		if err := a.dropLate(late); err != nil {
-			return err
-		}
+		err = a.drop(timestamp, late)
+	} else if a.spans.clock.Missed(late) {
+		err = a.missed(&a.spans.clock, timestamp)
+	}
+	if err != nil {
+		return err
 	}
 	return a.spans.relieve()
 }

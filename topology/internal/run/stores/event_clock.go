@@ -138,8 +138,8 @@ func (c *EventClock) SkipTo(time int64) {
 }
 
 // Missed reports whether the operator has closed something at a time although the current record is not late for it. That happens
-// only if the watermark has passed the partition of the record while it was idle, or by the clock.
-func (c *EventClock) Missed(closes int64) bool { return closes <= c.Time && !c.Reached(closes) }
+// only if the watermark has passed the partition of the record while it was idle, by the clock, or if the record is redriven.
+func (c *EventClock) Missed(closes int64) bool { return closes <= c.Time && (!c.Reached(closes) || c.i.Stamp.Redriven) }
 
 // CountMissed counts the current record, which the operator has processed although it had [EventClock.Missed] some of its results.
 func (c *EventClock) CountMissed(timestamp int64) {

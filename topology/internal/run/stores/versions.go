@@ -88,10 +88,14 @@ func (v *versions) horizon() int64 {
 	return max(v.clock.Time, v.clock.Current()) - v.history
 }
 
-// warnOfHistory reports a lookup that finds nothing because it is before the horizon.
-func (v *versions) warnOfHistory(at int64) {
+// missHistory reports a lookup that finds nothing because it is before the horizon. It returns a [run.RecordError] for a redriven record.
+func (v *versions) missHistory(at int64) error {
+	if v.I.KeepsExpired() && !v.ownTimes {
+		return run.RecordError{Err: run.Expired(at, fmt.Sprintf("table %q no longer has the row of that time", v.clock.node.Name))}
+	}
 	v.I.Ctx.Warn(v.clock.node.Name, fmt.Errorf("a lookup at %s finds no version, because the history begins at %s: keep a history that is %v longer",
 		plan.TimeText(at), plan.TimeText(v.horizon()), time.Duration(v.horizon()-at)*time.Millisecond))
+	return nil
 }
 
 // putVersion stores the value of a cell as a version of the key of an entry, whose bytes are raw. It stores a removal if
@@ -278,8 +282,7 @@ func (v *VersionedTable[K, V]) findAsOf(key K, at int64) (from int64, value V, f
 		t.Cache.lookedUp(e)
 		return e.Timestamp, t.Cell(e).Value, e.Present, nil
 	case at < v.versions.horizon():
-		v.versions.warnOfHistory(at)
-		return 0, value, false, nil
+		return 0, value, false, v.versions.missHistory(at)
 	}
 	if from, found, err = v.versions.findStored(t.raw, at, &t.spare); found {
 		value = t.spare.Value

@@ -1,0 +1,128 @@
+package stream_test
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/topology"
+)
+
+// Records of the seconds 1 and 101 fail, and are redriven at 103. The first one comes too late for the operator "old", and must stay a dead
+// letter. Another output must get both once. With slow, the command runs at 103, but the app gets the letters only at 200.
+func TestRedriveOfExpiredRecords(t *testing.T) {
+	t.Parallel()
+	const ten = 10 * time.Second
+	same := func(v string) string { return v[:1] }
+	pair := func(a, b string) string { return a + b }
+	count := func(w topology.Windows, opts ...topology.WindowOption) func(checked, all texts) {
+		return func(checked, _ texts) { checked.GroupByKey().Window(w).Count("old", opts...) }
+	}
+	for name, c := range map[string]struct {
+		add func(checked, all texts)
+		// partly is set if the second record also misses a window. by is the operator that decides, if that is not "old".
+		partly, slow bool
+		by           string
+	}{
+		"tumbling": {add: count(topology.Tumbling(ten), topology.OnWindowClose())},
+		"hopping":  {add: count(topology.Hopping(ten, time.Second)), partly: true},
+		"slices":   {add: count(topology.Hopping(ten, time.Second), topology.OnWindowClose()), partly: true},
+		"sliding":  {add: count(topology.Sliding(ten)), partly: true},
+		"sessions": {add: count(topology.Session(ten))},
+		"behind a repartition": {add: func(checked, _ texts) {
+			checked.GroupBy("by-letter", same).Window(topology.Tumbling(ten)).Count("old", topology.OnWindowClose())
+		}},
+		"closed on the way": {slow: true, add: func(checked, _ texts) {
+			checked.GroupBy("by-letter", same).Window(topology.Tumbling(ten)).Count("old", topology.OnWindowClose())
+		}},
+		"join": {add: func(checked, all texts) { checked.Join("old", all, topology.Within(ten), pair) }},
+		"versioned table": {add: func(checked, _ texts) { checked.ToVersionedTable("old", ten) }},
+		"lookup": {by: "rows", add: func(checked, all texts) {
+			checked.JoinTable(all.ToVersionedTable("rows", ten), pair, topology.Named("old"))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cl := newWatchedCluster(t)
+			in, out, dead := cl.topic("in", 1), cl.topic("out", 1), cl.topic("dead", 1)
+			var mended atomic.Bool
+			top := topology.New()
+			all := top.From(textTopic(in))
+			checked := all.MapValuesRecord(func(r *topology.Record[string, string]) (string, error) {
+				if strings.HasPrefix(r.Value, "bad") && !mended.Load() {
+					return "", errors.New("broken")
+				}
+				return r.Value, nil
+			}, topology.Named("check"), topology.OnError(topology.DeadLetter(dead)))
+			checked.To(textTopic(out))
+			c.add(checked, all)
+			p, results, letters := build(t, top), cl.reader(out), cl.reader(dead)
+			cl.produce(in, valueFrom(0, "k", "a"), valueFrom(1, "k", "bad 1"), valueFrom(100, "k", "b"), valueFrom(101, "k", "bad 101"), valueFrom(103, "k", "c"))
+			app := cl.start(p, nil)
+			results.values("a", "b", "c")
+			letters.values("bad 1", "bad 101")
+			mended.Store(true)
+
+			redrive := func(options admin.RedriveOptions) *admin.RedriveReport {
+				return must(admin.Redrive(t.Context(), cl.appConfig(), dead, options))(t)
+			}
+			expired := []string{"bad 1"}
+			if c.partly {
+				expired = append(expired, "bad 101")
+			}
+			forecast := map[string]int64{cmp.Or(c.by, "old"): int64(len(expired))}
+			eventually(t, func() error {
+				if r := redrive(admin.RedriveOptions{DryRun: true}); !maps.Equal(r.ExpiredAt, forecast) || r.Redriven+r.Expired != 2 || len(r.Warnings()) != 1 {
+					return fmt.Errorf("the forecast is %+v", r)
+				}
+				return nil
+			})
+			if c.slow {
+				app.stopped()
+				redrive(admin.RedriveOptions{})
+				cl.produce(in, valueFrom(200, "k", "d"))
+				expired = append(expired, "bad 101")
+				withoutRedrives := topology.New()
+				c.add(withoutRedrives.From(textTopic(in)), nil)
+				app = cl.start(build(t, withoutRedrives), nil)
+				await.True(t, "the window has closed", func() bool {
+					committed, _ := cl.client.CommittedSoFar(t.Context(), cl.prefix+"app", nil)
+					return slices.ContainsFunc(slices.Collect(maps.Values(committed)), func(o client.Offset) bool {
+						return plan.ParseWatermark(plan.ParseCommitMetadata(o.Metadata).Applied).Time == 200_000
+					})
+				})
+				app.stopped()
+				app = cl.start(p, nil)
+			} else {
+				redrive(admin.RedriveOptions{})
+			}
+			results.values("bad 1", "bad 101")
+			for range 2 { // they stay after a further redrive, too
+				letters.values(expired...)
+				if r := redrive(admin.RedriveOptions{}); r.Redriven != 0 || r.Expired != int64(len(expired)) || r.ExpiredAt["old"] != r.Expired {
+					t.Fatalf("the next redrive finds %+v", r)
+				}
+			}
+			await.True(t, "the app reports them", func() bool {
+				problems := app.Health().Problems
+				return len(problems) > 0 && problems[0].Kind == "dead-letters" && problems[0].Count == int64(len(expired))
+			})
+			redrive(admin.RedriveOptions{Discard: true})
+			if r := redrive(admin.RedriveOptions{DryRun: true}); r.Redriven+r.Expired != 0 {
+				t.Errorf("after they were discarded, a redrive finds %+v", r)
+			}
+			cl.produce(in, valueFrom(300, "k", "end"))
+			results.values("end")
+		})
+	}
+}

@@ -1,0 +1,122 @@
+package run
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// An order fails at 12:00, and is redriven at 15:00. It still reaches the database, but the window in which it should count has closed.
+// If that operator dropped it, the redrive would have destroyed the last trace of the gap. So the operator writes a dead letter
+// again, which says that it is for this operator alone, and can never be processed. It waits until somebody discards it.
+//
+// Only the operator can decide that, because the window may close while the record is on its way, and in another task. The stamp
+// tells it that a record was redriven. For the forecast of the command, each dead letter has the watermarks at which it expires.
+
+// expiredError is the reason why a redriven record has come too late.
+type expiredError string
+
+func (e expiredError) Error() string { return string(e) }
+
+// Expired returns the error with which an operator puts the current record back among the dead letters, whatever its policy is.
+// It must pass it to [Inlet.Handle], and may do so only if [Instance.KeepsExpired] is true.
+func Expired(timestamp int64, why string) error {
+	return expiredError("the record of " + plan.TimeText(timestamp) + " was redriven too late: " + why)
+}
+
+// KeepsExpired reports whether the current record must stay a dead letter if it comes too late.
+func (i *Instance) KeepsExpired() bool { return i.Stamp.Redriven && len(i.deadLetters) > 0 }
+
+// KeepsExpiredIn returns the dead-letter topic that a node needs for such records, if any: that of the nearest operator before it.
+func KeepsExpiredIn(g *graph.Graph, n *graph.Node) []string {
+	if len(expiring(g, n)) == 0 {
+		return nil
+	}
+	for next, j := []int{n.ID}, 0; j < len(next); j++ {
+		if topics := g.Nodes[next[j]].DeadLetters(); len(topics) > 0 {
+			return topics[:1]
+		}
+		for _, sender := range g.Nodes[next[j]].Senders() {
+			if !slices.Contains(next, sender) {
+				next = append(next, sender)
+			}
+		}
+	}
+	return nil
+}
+
+// expiring returns the nodes with graph.Node.Expires that decide about the records of a node: itself, or the tables that it looks up.
+func expiring(g *graph.Graph, n *graph.Node) (found []*graph.Node) {
+	if n.Expires != nil && n.Role != prop.Store {
+		return []*graph.Node{n}
+	}
+	for next := slices.Clone(n.Tables); len(next) > 0 && n.Enriches; next = next[1:] {
+		if table := g.Nodes[next[0]]; table.Expires != nil {
+			found = append(found, table)
+		} else if table.Store == nil {
+			next = append(next, table.Tables...)
+		}
+	}
+	return found
+}
+
+// keep writes the dead letter of an expired record, to the topic from which it came if the task knows that.
+func (f *failure) keep() error {
+	i, g := f.I, f.I.Graph
+	topics := append(KeepsExpiredIn(g, g.Nodes[f.node]), slices.Sorted(maps.Keys(i.deadLetters))...)
+	if r := i.Redrive; r != nil && r.deadLetter != nil {
+		topics = append(g.Nodes[r.operator].DeadLetters(), topics...)
+	}
+	first := slices.IndexFunc(topics, func(topic string) bool { _, writes := i.deadLetters[topic]; return writes })
+	return f.putAside(i.deadLetters[topics[first]])
+}
+
+// addExpiry adds plan.HeaderExpired or plan.HeaderExpires to a dead letter.
+func (f *failure) addExpiry(l *deadLetter) {
+	if _, expired := f.err.(expiredError); expired {
+		l.add(plan.HeaderExpired, "true")
+		return
+	}
+	g, timestamp, expires := f.I.Graph, f.eventTime(), map[string]int64{}
+	if timestamp < 0 || timestamp > maxTimestamp {
+		return
+	}
+	type edge struct{ node, input int }
+	for next, j := []edge{{f.node, 0}}, 0; j < len(next); j++ {
+		n := g.Nodes[next[j].node]
+		for _, by := range expiring(g, n) {
+			lag := f.I.LagOf(by)
+			expires[by.Name] = lag.When(by.Expires(timestamp, next[j].input))
+		}
+		if n.Expires != nil || n.Emits == prop.Rows || n.Holds == prop.HoldsRecords {
+			continue // their results have times of their own
+		}
+		for _, reader := range g.Receivers(n.ID) {
+			if e := (edge{reader.ID, slices.Index(reader.Inputs, n.ID)}); !slices.Contains(next, e) {
+				next = append(next, e)
+			}
+		}
+	}
+	if len(expires) > 0 {
+		text, _ := json.Marshal(expires) // it has only strings and numbers
+		l.add(plan.HeaderExpires, string(text))
+	}
+}
+
+// eventTime returns that of the record, or plan.NoTime. If it is in a value that cannot be decoded, that of the records before it stands in.
+func (f *failure) eventTime() int64 {
+	i, n := f.I, f.I.Graph.Nodes[f.node]
+	switch {
+	case f.encode != nil:
+		return f.time
+	case i.record == nil:
+		return plan.NoTime
+	case n.Role == prop.Source && i.code[n.Origin].Topic.timeInValue && i.Ctx.StreamTime() >= 0:
+		return i.Ctx.StreamTime()
+	}
+	return i.record.Timestamp
+}
