@@ -37,7 +37,9 @@ func newGrowing(t *testing.T, merged bool) *growing {
 		records = records.Merge(top.From(textTopic(g.other)))
 	}
 	seconds := records.GroupBy("all", func(v string) string { return v }).Window(topology.Tumbling(time.Second)).Count("seconds", topology.OnWindowClose())
-	seconds.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) { return fmt.Sprint(k.Start / 1000), fmt.Sprint(n) }).To(textTopic(out))
+	seconds.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
+		return fmt.Sprint(k.Start / 1000), fmt.Sprint(n)
+	}).To(textTopic(out))
 	g.plan = build(t, top)
 	return g
 }

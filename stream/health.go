@@ -1,6 +1,9 @@
 package stream
 
 import (
+	"errors"
+	"fmt"
+
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -38,6 +41,8 @@ type Health struct {
 	Problems []Problem `json:"problems"`
 	// CatchUp is the progress with a backlog that has lasted for some seconds, or nil.
 	CatchUp *report.CatchUp `json:"catch_up,omitempty"`
+	// WaitsForOthers reports whether the process gets no tasks until the processes of another version of the program have left.
+	WaitsForOthers bool `json:"waits_for_others,omitempty"`
 	// Paused reports whether [App.Pause] stops the tasks.
 	Paused bool `json:"paused"`
 	// MissingTopics are deleted topics that the App reads or writes.
@@ -63,6 +68,26 @@ func (a *App) State() State { return a.monitor.State() }
 
 // Health returns the current health of the App in this process.
 func (a *App) Health() Health { return Health(a.monitor.Health()) }
+
+// Live returns an error if only a restart of the process can help, which is when Run has failed. Use it for a liveness probe. Lag, problems
+// and an outage of the cluster are no reason: the App recovers from these by itself, and a restart would only add a restore.
+func (a *App) Live() error {
+	if a.State() == Failed {
+		return errors.New("stream: the app has failed")
+	}
+	return nil
+}
+
+// Ready returns nil once the process has started, so that a rolling deploy can replace the next one. Use it for a readiness probe.
+//
+// A process has started when all of its tasks run, or when it waits for the processes of another version to leave. These leave only if
+// the deploy continues. It then stays ready until it stops, also during rebalances, which concern all processes at once.
+func (a *App) Ready() error {
+	if state := a.State(); !a.monitor.Started() || state == Stopping || state == Stopped || state == Failed {
+		return fmt.Errorf("stream: the app is not ready: its state is %s", state)
+	}
+	return nil
+}
 
 // addHealth adds what the monitor does not know.
 func (a *App) addHealth(h *monitor.Health) {

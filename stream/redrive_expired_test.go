@@ -45,7 +45,7 @@ func TestRedriveOfExpiredRecords(t *testing.T) {
 		"closed on the way": {slow: true, add: func(checked, _ texts) {
 			checked.GroupBy("by-letter", same).Window(topology.Tumbling(ten)).Count("old", topology.OnWindowClose())
 		}},
-		"join": {add: func(checked, all texts) { checked.Join("old", all, topology.Within(ten), pair) }},
+		"join":            {add: func(checked, all texts) { checked.Join("old", all, topology.Within(ten), pair) }},
 		"versioned table": {add: func(checked, _ texts) { checked.ToVersionedTable("old", ten) }},
 		"lookup": {by: "rows", add: func(checked, all texts) {
 			checked.JoinTable(all.ToVersionedTable("rows", ten), pair, topology.Named("old"))

@@ -100,7 +100,7 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.StringVar(&o.profile, "profile", "", "connect to the cluster of the profile `NAME`")
 	f.StringVar(&o.dataDir, "data-dir", "", "`DIR` for the state of the program, and for the data of its own broker (default: a directory in the user's cache)")
 	f.StringVar(&o.listen, "listen", "127.0.0.1:9092", "`HOST:PORT` of the program's own broker; if the default is in use, it takes a free port")
-	f.StringVar(&o.http, "http", "127.0.0.1:8080", "`HOST:PORT` of /health, /metrics and the program's pages; if the default is in use, they get a free port")
+	f.StringVar(&o.http, "http", "127.0.0.1:8080", "`HOST:PORT` of /health, /livez, /readyz, /metrics and the program's pages; if the default is in use, they get a free port")
 	access := status.CredentialsFrom(os.Getenv)
 	o.query.Token = access.Token // it has no flag, because other users can see the command line
 	f.StringVar(&o.query.Listen, "query-listen", os.Getenv("LEAT_QUERY_LISTEN"), "`HOST:PORT` for queries of other processes and of the console, or \"off\" "+

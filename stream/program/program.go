@@ -91,7 +91,7 @@ type Running struct {
 	App *stream.App
 	// Config is the configuration of the app. Pass it to [stream.Read] and [stream.OpenTopicView].
 	Config stream.Config
-	// Mux serves /health and /metrics on the address of --http. A program can add its own pages.
+	// Mux serves /health, /livez, /readyz and /metrics on the address of --http. A program can add its own pages.
 	Mux *http.ServeMux
 	// URL is the address of Mux, or "" if it is not served.
 	URL string
@@ -247,6 +247,11 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	terminal := newScreen(p.Stdout)
 	stderr := terminal.above(p.Stderr)
 	log, appLog := p.loggers(o, stderr)
+	w, err := o.serve(ctx, log)
+	if err != nil {
+		return err
+	}
+	defer w.close()
 	c, err := o.connect(ctx, p.name, log, appLog)
 	if err != nil {
 		return err
@@ -300,7 +305,7 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 			return err
 		}
 	}
-	return p.runParts(ctx, o, r, c)
+	return p.runParts(ctx, o, r, c, w)
 }
 
 // prepare starts the parts and resets the app. A reset cannot be undone, so it is the last step that can fail.
@@ -324,21 +329,17 @@ func (p *Program) prepare(ctx context.Context, o *options, r *Running) error {
 }
 
 // runParts runs the app, the servers and the parts until the program ends.
-func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *cluster) error {
+func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *cluster, w *web) error {
 	stopConsole, err := o.serveConsole(ctx, r)
 	if err != nil {
 		return err
 	}
 	defer stopConsole()
-	w, err := o.serve(r, c)
-	if err != nil {
-		return err
-	}
-	defer w.close()
+	w.addPages(r, c)
 	if r.Config.Drain { // without the parts, which would only add input
 		draining, drained := context.WithCancel(ctx)
 		var serving errgroup.Group
-		serving.Go(func() error { return w.run(draining) })
+		serving.Go(func() error { return w.run(draining, r) })
 		err := r.App.Run(ctx)
 		drained()
 		return errors.Join(err, serving.Wait())
@@ -350,7 +351,7 @@ func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *clust
 	var appErr error
 	running.Go(func() error { appErr = r.App.Run(runCtx); return appErr })
 	running.Go(func() error { r.showProgress(runCtx); return nil })
-	running.Go(func() error { return w.run(runCtx) })
+	running.Go(func() error { return w.run(runCtx, r) })
 	for _, part := range p.parts {
 		if part.run != nil {
 			running.Go(func() error {

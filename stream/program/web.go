@@ -7,21 +7,77 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/stream"
 )
 
-// web is the HTTP server of a program. Its zero value does nothing.
+// web is the HTTP server of a program.
+//
+// It answers probes from the start of the program on. A rescale, a reset or a cluster that does not answer can delay the app for
+// long, and Kubernetes would end a process that is silent meanwhile.
 type web struct {
-	listener net.Listener
-	handler  http.Handler
+	url    string
+	server *http.Server // nil if the program has no port
+	failed chan error
+	// running is set when the app and the pages of the program exist. endRequests ends the contexts of all requests.
+	running     atomic.Pointer[Running]
+	endRequests context.CancelFunc
 }
 
-// serve opens the address of --http, and sets the Mux of the program. A batch has no server unless the user asks for one.
-func (o *options) serve(r *Running, c *cluster) (*web, error) {
+// serve opens the address of --http. A batch has no server unless the user asks for one.
+func (o *options) serve(ctx context.Context, log zerolog.Logger) (*web, error) {
+	w := &web{failed: make(chan error, 1)}
+	if o.batch && !o.given["http"] || o.http == "" || o.plan != "" || o.given["replay"] {
+		return w, nil
+	}
+	l, err := listen(o.http, o.given["http"])
+	if err != nil {
+		return nil, fmt.Errorf("--http %s: %w: choose another address, or \"\" for none", o.http, err)
+	}
+	w.url = "http://" + l.Addr().String()
+	log.Info().Str("url", w.url).Msg("serving /health and /metrics")
+	var handler http.Handler = w
+	if address, ok := l.Addr().(*net.TCPAddr); ok && address.IP.IsLoopback() {
+		handler = localOnly(w)
+	}
+	ctx, w.endRequests = context.WithCancel(ctx)
+	w.server = &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx }}
+	go func() {
+		defer close(w.failed)
+		w.failed <- w.server.Serve(l)
+	}()
+	return w, nil
+}
+
+// ServeHTTP implements http.Handler.
+func (w *web) ServeHTTP(out http.ResponseWriter, request *http.Request) {
+	if r := w.running.Load(); r != nil {
+		r.Mux.ServeHTTP(out, request)
+	} else if request.URL.Path == "/livez" {
+		answerProbe(out, nil)
+	} else {
+		answerProbe(out, errors.New("the program is starting"))
+	}
+}
+
+func answerProbe(w http.ResponseWriter, err error) {
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	fmt.Fprintln(w, "ok")
+}
+
+// addPages adds the pages that every program has.
+func (w *web) addPages(r *Running, c *cluster) {
+	r.URL = w.url
+	r.Mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { answerProbe(w, r.App.Live()) })
+	r.Mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { answerProbe(w, r.App.Ready()) })
 	r.Mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
 		health := r.App.Health()
 		w.Header().Set("Content-Type", "application/json")
@@ -31,51 +87,36 @@ func (o *options) serve(r *Running, c *cluster) (*web, error) {
 		_ = json.NewEncoder(w).Encode(health) // the client has left
 	})
 	r.Mux.Handle("GET /metrics", promhttp.HandlerFor(c.metrics, promhttp.HandlerOpts{}))
-	if o.batch && !o.given["http"] || o.http == "" {
-		return &web{}, nil
+}
+
+// run serves the pages of a program until ctx ends, which also ends open requests.
+func (w *web) run(ctx context.Context, r *Running) error {
+	if w.server == nil {
+		return nil
 	}
-	l, err := listen(o.http, o.given["http"])
-	if err != nil {
-		return nil, fmt.Errorf("--http %s: %w: choose another address, or \"\" for none", o.http, err)
+	w.running.Store(r)
+	defer w.close()
+	select {
+	case <-ctx.Done():
+		return nil
+	case err := <-w.failed:
+		return err
 	}
-	r.URL = "http://" + l.Addr().String()
-	r.log.Info().Str("url", r.URL).Msg("serving /health and /metrics")
-	w := &web{listener: l, handler: r.Mux}
-	if address, ok := l.Addr().(*net.TCPAddr); ok && address.IP.IsLoopback() {
-		w.handler = localOnly(r.Mux)
-	}
-	return w, nil
 }
 
 // close closes the port, also if run was not called.
 func (w *web) close() {
-	if w.listener != nil {
-		_ = w.listener.Close() // run may have closed it
+	if w.server == nil {
+		return
 	}
-}
-
-// run serves until ctx ends, which also ends open requests.
-func (w *web) run(ctx context.Context) error {
-	if w.listener == nil {
-		return nil
+	w.endRequests()
+	last, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	if w.server.Shutdown(last) != nil {
+		_ = w.server.Close()
 	}
-	server := &http.Server{Handler: w.handler, ReadHeaderTimeout: 5 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx }}
-	stopped := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
-		defer close(stopped)
-		last, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-		defer cancel()
-		if server.Shutdown(last) != nil {
-			_ = server.Close()
-		}
-	})
-	err := server.Serve(w.listener)
-	if !errors.Is(err, http.ErrServerClosed) {
-		stop()
-		return err
+	for range w.failed { // until Serve has returned
 	}
-	<-stopped
-	return nil
 }
 
 // localOnly rejects requests for other host names, so that other sites cannot read a page of this machine (DNS rebinding).

@@ -57,7 +57,9 @@ func graceCases() map[string]graceCase {
 			}
 			cases[name+how] = c
 		}
-		variant("", false, func(g *topology.WindowedGroup[string, string]) *topology.WindowedTable[string, int64] { return g.Count("counts") })
+		variant("", false, func(g *topology.WindowedGroup[string, string]) *topology.WindowedTable[string, int64] {
+			return g.Count("counts")
+		})
 		variant(" on close", true, func(g *topology.WindowedGroup[string, string]) *topology.WindowedTable[string, int64] {
 			return g.Count("counts", topology.OnWindowClose()) // hopping and sliding windows have slices
 		})
@@ -210,7 +212,9 @@ func TestALongerGraceKeepsTheRetention(t *testing.T) {
 	for second := 0; second <= 150; second += 10 {
 		d.Input(lines).Send("a", "", at(second))
 	}
-	store := func() []streamtest.Entry[string, int64] { return d.WindowStore("counts", serde.String, serde.Int64).All() }
+	store := func() []streamtest.Entry[string, int64] {
+		return d.WindowStore("counts", serde.String, serde.Int64).All()
+	}
 	before := store()
 	for _, retention := range []time.Duration{100 * time.Second, time.Hour} {
 		if err := d.Deploy(counts(80*time.Second, retention)); err != nil {

@@ -32,6 +32,22 @@ type Member struct {
 	Liveness Endpoint
 	// Generation is that of its program, see Goal.Fields.
 	Generation int64
+	// Version is only for people.
+	Version Version
+}
+
+// Version identifies the program of a process: the version of its build, and a short hash of its plan.
+type Version struct {
+	Build string `json:"build"`
+	Plan  string `json:"plan"`
+}
+
+// String returns a text such as "v1.4.0, plan 3f2a9c1e". A member does not tell its version during a rebalance.
+func (v Version) String() string {
+	if v == (Version{}) {
+		return "unknown"
+	}
+	return v.Build + ", plan " + v.Plan
 }
 
 // Copies returns the members, by ID, that have the Process of another member and must take a

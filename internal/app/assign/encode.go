@@ -32,6 +32,7 @@ func AppendMember(dst []byte, m Member) []byte {
 		dst = appendTask(dst, r.Task)
 		dst = binary.AppendUvarint(dst, r.Offset)
 	}
+	dst = appendAddress(appendAddress(dst, m.Version.Build), m.Version.Plan)
 	return appendEndpoint(appendAddress(appendAddress(dst, m.Address), m.Process), m.Liveness)
 }
 
@@ -50,6 +51,7 @@ func DecodeMember(b []byte) (Member, error) {
 		t := d.task()
 		m.Restored = append(m.Restored, Restored{Task: t, Offset: d.uvarint(math.MaxUint64)})
 	}
+	m.Version = Version{d.address(), d.address()}
 	m.Address = d.address()
 	m.Process = d.address()
 	m.Liveness = d.endpoint()

@@ -32,6 +32,7 @@ const (
 	MissingTopic         = "missing-topic"
 	OutOfSpace           = "out-of-space"
 	PausedTasks          = "paused-tasks"
+	OtherVersion         = "other-version"
 	LostRecords          = "lost-records"
 	ResizedInput         = "resized-input"
 	DeadLetters          = "dead-letters"
@@ -81,6 +82,8 @@ var ProblemKinds = []ProblemKind{
 		"Free some space in the state directory. The tasks then continue by themselves."},
 	{PausedTasks, Warning, "The program has paused {count}", "task",
 		"Call `App.Resume`, or restart the process."},
+	{OtherVersion, Warning, "A process waits until those of another version have left", "",
+		"This is normal during a deploy. Otherwise stop the processes of one version. `leat app describe` shows those that have the tasks."},
 	{LostRecords, Warning, "The app could not read {count} of topic {subject}", "offset",
 		"Check the retention of the topic and the logs of the brokers. Write the records again if you still have them."},
 	{ResizedInput, Warning, "Topic {subject} has records from before it got more partitions", "",

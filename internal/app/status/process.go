@@ -13,10 +13,11 @@ type Process struct {
 	ID   string `json:"id"`
 	Host string `json:"host"`
 	// Address is HOST:PORT of its query port, after [TLSPrefix] if that uses TLS. It is "" if there is none.
-	Address  string   `json:"address,omitempty"`
-	Workers  int      `json:"workers"`
-	Tasks    []string `json:"tasks"`
-	Standbys []string `json:"standbys"`
+	Address  string         `json:"address,omitempty"`
+	Version  assign.Version `json:"version"`
+	Workers  int            `json:"workers"`
+	Tasks    []string       `json:"tasks"`
+	Standbys []string       `json:"standbys"`
 }
 
 // ProcessOf reads the metadata of a member. There is none during a rebalance, and other releases may use another format. Then
@@ -24,7 +25,7 @@ type Process struct {
 func ProcessOf(app string, m client.GroupMember) Process {
 	p := Process{App: app, ID: m.ID, Host: strings.TrimPrefix(m.Host, "/"), Tasks: []string{}, Standbys: []string{}}
 	if joined, err := assign.DecodeMember(m.Joined); err == nil {
-		p.ID, p.Address, p.Workers = joined.Process, joined.Address, joined.Capacity
+		p.ID, p.Address, p.Workers, p.Version = joined.Process, joined.Address, joined.Capacity, joined.Version
 	}
 	if told, err := assign.DecodeTold(m.Assigned); err == nil {
 		for _, id := range told.Tasks {

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/app/status"
@@ -41,6 +42,7 @@ type processJSON struct {
 	ID         string         `json:"id"`
 	InstanceID string         `json:"instance_id,omitempty"`
 	Host       string         `json:"host"`
+	Version    assign.Version `json:"version"`
 	Address    string         `json:"query_address,omitempty"`
 	Tasks      []string       `json:"tasks"`
 	Standbys   []string       `json:"standbys"`
@@ -133,8 +135,8 @@ func (s *session) isApp(ctx context.Context, name string) (bool, error) {
 func appDescribe(c *connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "describe APP",
-		Short: "Show an app's problems, processes, tasks, lag and restores",
-		Long: `Show an app's problems, processes, tasks, lag and restores. Problems and restores come from the
+		Short: "Show an app's problems, processes, versions, tasks, lag and restores",
+		Long: `Show an app's problems, processes, versions, tasks, lag and restores. Problems and restores come from the
 query ports of the processes. If these are secured, set LEAT_QUERY_TOKEN, or LEAT_QUERY_KEYSTORE and
 LEAT_QUERY_TRUSTSTORE.`,
 		Args: cobra.ExactArgs(1),
@@ -246,7 +248,7 @@ func (a *appJSON) addSources(ctx context.Context, s *session) error {
 // describeProcess returns what the group and the process itself report about a process.
 func describeProcess(ctx context.Context, ports *status.Client, app string, m client.GroupMember) processJSON {
 	found := status.ProcessOf(app, m)
-	p := processJSON{ID: m.ID, InstanceID: m.InstanceID, Host: found.Host, Address: found.Address, Tasks: found.Tasks, Standbys: found.Standbys}
+	p := processJSON{ID: m.ID, InstanceID: m.InstanceID, Host: found.Host, Version: found.Version, Address: found.Address, Tasks: found.Tasks, Standbys: found.Standbys}
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
 	health := &stream.Health{}
@@ -302,6 +304,7 @@ func printProcess(w io.Writer, p *processJSON) {
 		}
 	}
 	fmt.Fprintln(w)
+	row(w, "  version:", p.Version.String())
 	row(w, "  tasks:", cmp.Or(strings.Join(p.Tasks, " "), "none"))
 	if len(p.Standbys) > 0 {
 		row(w, "  standbys:", strings.Join(p.Standbys, " "))

@@ -37,6 +37,7 @@ func (m *Member) protocol() string {
 
 // awaitOthers reports that the group does not admit this process yet.
 func (m *Member) awaitOthers(err error) {
+	m.cfg.Monitor.SetWaitsForOthers(true)
 	m.wasAway.Store(true)
 	err = fmt.Errorf("the group has processes with another topology, whose stores, outputs or migrations differ: this process waits until they have left: %w", err)
 	m.log.Warn().Err(err).Msg("waiting for processes with another topology")
@@ -153,7 +154,9 @@ func (m *Member) userData() []byte {
 		m.lost(client.ErrFenced)
 	}
 	m.cfg.Monitor.SetAssigned(false)
-	self := assign.Member{Capacity: m.cfg.Workers, Address: m.parts.Address, Liveness: m.endpoint(), Generation: m.cfg.Topics.Deployment().Generation}
+	self := assign.Member{
+		Capacity: m.cfg.Workers, Address: m.parts.Address, Liveness: m.endpoint(), Generation: m.cfg.Topics.Deployment().Generation, Version: m.version(),
+	}
 	m.mu.Lock()
 	self.Process, self.Asked, self.Owned = m.process, m.asked, m.placement.Tasks()
 	m.mu.Unlock()
@@ -207,6 +210,7 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	if m.stopping.Load() {
 		return false, nil
 	}
+	m.cfg.Monitor.SetWaitsForOthers(false)
 	told, err := assign.DecodeTold(userData)
 	if err != nil {
 		return false, err

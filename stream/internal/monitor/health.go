@@ -12,22 +12,23 @@ import (
 
 // Health has the fields of stream.Health, which documents them.
 type Health struct {
-	App           string                 `json:"app"`
-	State         report.State           `json:"state"`
-	Problems      []status.Problem       `json:"problems"`
-	CatchUp       *report.CatchUp        `json:"catch_up,omitempty"`
-	Paused        bool                   `json:"paused"`
-	MissingTopics []string               `json:"missing_topics,omitempty"`
-	Tasks         []report.TaskHealth    `json:"tasks"`
-	Standbys      []report.StandbyHealth `json:"standbys,omitempty"`
-	Sinks         []report.SinkHealth    `json:"sinks,omitempty"`
-	LastError     *report.HealthError    `json:"last_error,omitempty"`
+	App            string                 `json:"app"`
+	State          report.State           `json:"state"`
+	Problems       []status.Problem       `json:"problems"`
+	CatchUp        *report.CatchUp        `json:"catch_up,omitempty"`
+	WaitsForOthers bool                   `json:"waits_for_others,omitempty"`
+	Paused         bool                   `json:"paused"`
+	MissingTopics  []string               `json:"missing_topics,omitempty"`
+	Tasks          []report.TaskHealth    `json:"tasks"`
+	Standbys       []report.StandbyHealth `json:"standbys,omitempty"`
+	Sinks          []report.SinkHealth    `json:"sinks,omitempty"`
+	LastError      *report.HealthError    `json:"last_error,omitempty"`
 }
 
 // Health returns the present health.
 func (m *Monitor) Health() Health {
 	m.mu.RLock()
-	h := Health{App: m.cfg.App, State: m.state, CatchUp: m.catchUp.current(), LastError: m.lastError, Tasks: []report.TaskHealth{}}
+	h := Health{App: m.cfg.App, State: m.state, CatchUp: m.catchUp.current(), WaitsForOthers: m.waits, LastError: m.lastError, Tasks: []report.TaskHealth{}}
 	m.mu.RUnlock()
 	for _, id := range m.Owned() {
 		h.Tasks = append(h.Tasks, m.taskHealth(id))

@@ -53,6 +53,8 @@ type Monitor struct {
 	mu         sync.RWMutex
 	state      report.State
 	assigned   bool // the group has settled
+	waits      bool // for the processes of another version
+	started    bool // the process has been running or waiting
 	full       bool // tasks wait for space on the disk
 	owned      []plan.TaskID
 	running    map[plan.TaskID]*RunningTask

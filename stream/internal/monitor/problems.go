@@ -244,6 +244,9 @@ func (h *Health) standstills() (problems []status.Problem) {
 	for _, topic := range h.MissingTopics {
 		add(status.MissingTopic, topic, 0, "")
 	}
+	if h.WaitsForOthers {
+		add(status.OtherVersion, "", 0, "")
+	}
 	if h.State == report.OutOfSpace {
 		add(status.OutOfSpace, "", 0, "")
 	}

@@ -34,6 +34,7 @@ func (m *Monitor) update(change func()) {
 		}
 	}
 	to := m.state
+	m.started = m.started || m.waits || to == report.Running
 	m.mu.Unlock()
 	if from != to && m.cfg.OnState != nil {
 		m.cfg.OnState(from, to)
@@ -45,6 +46,16 @@ func (m *Monitor) SetState(to report.State) { m.update(func() { m.state = to }) 
 
 // SetAssigned sets whether the group has settled.
 func (m *Monitor) SetAssigned(assigned bool) { m.update(func() { m.assigned = assigned }) }
+
+// SetWaitsForOthers sets whether the group keeps this process out, because it has processes of another version.
+func (m *Monitor) SetWaitsForOthers(waits bool) { m.update(func() { m.waits = waits }) }
+
+// Started reports whether all tasks of the process have run, or it has waited for others.
+func (m *Monitor) Started() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.started
+}
 
 // SetOutOfSpace sets whether tasks wait for space on the disk.
 func (m *Monitor) SetOutOfSpace(full bool) { m.update(func() { m.full = full }) }

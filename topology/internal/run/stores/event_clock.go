@@ -93,8 +93,10 @@ func (c *EventClock) formerlyClosed() int64 {
 }
 
 // Reached is [run.Lag.Reached], except that what was late under a former grace stays late. Passed is the same for [run.Lag.Passed].
-func (c *EventClock) Reached(time int64) bool { return c.Lag.Reached(time) || time <= c.formerlyClosed() }
-func (c *EventClock) Passed() int64           { return max(c.Lag.Passed(), c.formerlyClosed()) }
+func (c *EventClock) Reached(time int64) bool {
+	return c.Lag.Reached(time) || time <= c.formerlyClosed()
+}
+func (c *EventClock) Passed() int64 { return max(c.Lag.Passed(), c.formerlyClosed()) }
 
 // DropLate counts the current record, for which the operator has closed at a time.
 func (c *EventClock) DropLate(timestamp, closed int64) {
@@ -139,7 +141,9 @@ func (c *EventClock) SkipTo(time int64) {
 
 // Missed reports whether the operator has closed something at a time although the current record is not late for it. That happens
 // only if the watermark has passed the partition of the record while it was idle, by the clock, or if the record is redriven.
-func (c *EventClock) Missed(closes int64) bool { return closes <= c.Time && (!c.Reached(closes) || c.i.Stamp.Redriven) }
+func (c *EventClock) Missed(closes int64) bool {
+	return closes <= c.Time && (!c.Reached(closes) || c.i.Stamp.Redriven)
+}
 
 // CountMissed counts the current record, which the operator has processed although it had [EventClock.Missed] some of its results.
 func (c *EventClock) CountMissed(timestamp int64) {

@@ -1,0 +1,111 @@
+package program_test
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// probed is a program that runs until stop is called.
+type probed struct {
+	t    *testing.T
+	log  lockedLog
+	stop func()
+}
+
+func startProbed(t *testing.T, top *topology.Topology, bootstrap string) *probed {
+	running, p := &probed{t: t}, program.New("words", top)
+	p.Args, p.Stdout, p.Stderr = []string{"--bootstrap", bootstrap, "--http", "127.0.0.1:0", "--data-dir", t.TempDir()}, io.Discard, &running.log
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error, 1)
+	go func() { done <- p.Run(ctx); close(done) }()
+	running.stop = func() { cancel(); <-done }
+	t.Cleanup(running.stop)
+	return running
+}
+
+// get returns the status and the body of a page.
+func (p *probed) get(path string) (int, string) {
+	var url string
+	await.True(p.t, "the program has a port", func() (found bool) {
+		_, url, found = strings.Cut(p.log.String(), `"url":"`)
+		return found
+	})
+	url, _, _ = strings.Cut(url, `"`)
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	response, err := client.Get(url + path)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	defer response.Body.Close()
+	body, _ := io.ReadAll(response.Body)
+	return response.StatusCode, string(body)
+}
+
+func (p *probed) is(path string) bool {
+	status, _ := p.get(path)
+	return status == http.StatusOK
+}
+
+// Kubernetes stops the old process only when the new one is ready, and the new one gets tasks only when the old one has stopped.
+func TestAWaitingProcessIsReady(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.InMemoryDisk())
+	old := startProbed(t, countWords(), b.Addr())
+	await.True(t, "the old process is ready", func() bool { return old.is("/readyz") })
+
+	other := countWords()
+	other.From(topology.NewTopic("more", serde.String, serde.String)).GroupByKey().Count("more")
+	next := startProbed(t, other, b.Addr())
+	await.True(t, "the new process is ready", func() bool { return next.is("/readyz") })
+	if _, health := next.get("/health"); !strings.Contains(health, `"waits_for_others":true`) || !strings.Contains(health, `"other-version"`) || !next.is("/livez") {
+		t.Errorf("the health of the waiting process is %s", health)
+	}
+	old.stop()
+	await.True(t, "the new process runs", func() bool {
+		_, health := next.get("/health")
+		if !next.is("/readyz") {
+			t.Fatalf("the process is not ready any more: %s", health)
+		}
+		return strings.Contains(health, `"state":"running","problems":[],"paused"`)
+	})
+}
+
+func TestAProgramIsLiveWithoutItsCluster(t *testing.T) {
+	t.Parallel()
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	if p := startProbed(t, countWords(), silent.Addr().String()); !p.is("/livez") || p.is("/readyz") {
+		t.Error("a program that waits for its cluster must be live, and not ready")
+	}
+}
+
+type lockedLog struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *lockedLog) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *lockedLog) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
+}
