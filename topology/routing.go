@@ -54,7 +54,7 @@ func (t *Topology) routing(g *graph.Graph, n *graph.Node, owner plan.RowOwner) p
 			if by := g.Nodes[input].KeyChangedBy; by != graph.None {
 				why := fmt.Sprintf("operator %q changes the keys before it, so its rows are not in the partitions of their keys", g.Nodes[by].Name)
 				if n.State == prop.Queue {
-					return plan.Routing{Refusal: why + ": rescale when no record waits in it, for example after --drain", IfWaiting: true}
+					return plan.Routing{Refusal: why, IfWaiting: true}
 				}
 				return plan.Routing{Refusal: why + ": " + repartition}
 			}

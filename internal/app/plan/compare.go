@@ -205,14 +205,8 @@ func (c *comparison) store(was, now *ManifestStore) {
 	}
 	changed(Safe, "the time-to-live", was.TTL, now.TTL, "this also applies to the rows that it has")
 	changed(Incompatible, "its changelog", cmp.Or(was.Changelog, "none"), cmp.Or(now.Changelog, "none"), reset)
-	if was.Partitions != 0 && now.Partitions != 0 && was.Permanent {
-		changed(Incompatible, "the number of its partitions", was.Partitions, now.Partitions, fmt.Sprintf(
-			"a reset does not move the records of topic %s to other partitions: create the input again with %d partitions", was.Changelog, was.Partitions))
-	} else if was.Partitions != 0 && now.Partitions != 0 && was.Partitions != now.Partitions {
-		changed(Incompatible, "the number of its partitions", was.Partitions, now.Partitions,
-			fmt.Sprintf("the number of partitions of an input has changed, so keys and their state are in different partitions: "+
-				"run the program with --rescale %d, which moves the state, or put a Repartition before the operator, which keeps the %d partitions. "+
-				"Add that also if you start the app over with `leat app reset %s`, because the older records of a key are in another partition", now.Partitions, was.Partitions, c.new.App))
+	if was.Partitions != 0 && now.Partitions != 0 && was.Partitions != now.Partitions {
+		changed(Incompatible, "the number of its partitions", was.Partitions, now.Partitions, c.grownInput(was, now))
 		c.found[len(c.found)-1].movesWaiting = true
 	}
 }
@@ -283,8 +277,10 @@ func (c *comparison) repartitions() {
 		startOver := fmt.Sprintf("stop the app and delete topic %s with the records in it", now.Topic)
 		typeComparison{comparison: c, operator: now.Operator, topic: now.Topic, name: name, startOver: startOver, drains: true}.
 			compare(was.contents(&now), contents{now.Key, now.Value, now.Types})
-		c.partitions(Incompatible, name, now.Topic, was, &now,
-			"run the program with --rescale and the new number, set the former number with Partitions, run the new plan with another AppID, or start the app over from its inputs")
+		if was.Partitions != 0 && now.Partitions != 0 && was.Partitions != now.Partitions {
+			c.partitions(Incompatible, name, now.Topic, was, &now, c.resizedRepartition(now.Topic, was.Partitions, now.Partitions))
+			c.found[len(c.found)-1].movesWaiting = true
+		}
 		if was.Partials != now.Partials && (was.Combined || now.Combined) {
 			c.add(Safe, now.Operator, now.Topic,
 				fmt.Sprintf("%s: the aggregation that merges its partial aggregates changed from %s to %s", name, cmp.Or(was.Partials, "none"), cmp.Or(now.Partials, "none")),

@@ -131,6 +131,8 @@ type ManifestStore struct {
 	// Permanent is set if the changelog does not belong to the app, see state.Spec.Topic.
 	Permanent  bool  `json:"permanent,omitempty"`
 	Partitions int32 `json:"partitions,omitempty"`
+	// Immovable is set if a rescale refuses the store, see [Routing].
+	Immovable bool `json:"immovable,omitempty"`
 	// Sources are the topics that the tasks of the store read, including repartition topics. Partition n
 	// of the store belongs to partition n of each of them.
 	Sources []string `json:"sources,omitempty"`
@@ -271,6 +273,7 @@ func (m *Manifest) addStores(s *SubTopology, partitions map[string]int32) {
 			WindowSizeMS: spec.WindowSize.Milliseconds(), RetentionMS: spec.Retention.Milliseconds(), Partitions: tasks, Sources: sources,
 			Permanent: spec.Topic != "", Types: s.Types[spec.Name],
 		}
+		store.Immovable = s.RoutingOf(spec).Refuses()
 		if !spec.NoChangelog {
 			store.Changelog = ChangelogTopic(m.App, spec)
 		}

@@ -35,6 +35,9 @@ type Routing struct {
 	IfWaiting bool
 }
 
+// Refuses reports whether a rescale refuses the store, whatever is in it.
+func (r Routing) Refuses() bool { return r.Owner == nil && !r.IfWaiting }
+
 // NoOwner is the [Routing.Refusal] of a store whose rows belong to no known key.
 const NoOwner = "its operator does not tell to which key a row belongs: start the app over with a reset instead"
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/terminal"
 )
 
@@ -69,7 +70,7 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 		return nil
 	}
 	out := s.cmd.ErrOrStderr()
-	readers, err := s.appsThatRead(ctx, names)
+	readers, err := s.appsThatRead(ctx, topics, names, total)
 	if err != nil { // a user who may not read the plans of apps may still add partitions
 		fmt.Fprintf(out, "warning: some stream apps could not be checked: %v\n", err)
 	}
@@ -80,7 +81,7 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 			continue
 		}
 		split = true
-		if r.permanent {
+		if r.more.Permanent {
 			fmt.Fprintf(out, `warning: app %s keeps events or other permanent state in the partitions of topic %s: %s.
   With %d partitions, many keys would lose theirs. A reset does not repair that, and partitions cannot be removed.
 `, r.app, r.topic, strings.Join(r.stores, ", "), total)
@@ -88,10 +89,8 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 		}
 		fmt.Fprintf(out, `warning: the state of app %s is partitioned by topic %s, which has %d partitions: %s.
   With %d partitions, the state of many keys would be in the wrong partition, so the app stops with an error.
-  To move the state, %s.
-  To keep it where it is, put a Repartition before these stores and start the new program before you add partitions.
-  After "leat app reset %s" the app needs that Repartition too, because the older records of a key stay in their partition.
-`, r.app, r.topic, len(topics[r.topic].Partitions), strings.Join(r.stores, ", "), total, rescaleAdvice(len(topics[r.topic].Partitions), total), r.app)
+`, r.app, r.topic, len(topics[r.topic].Partitions), strings.Join(r.stores, ", "), total)
+		printWaysOut(out, r, len(topics[r.topic].Partitions), total)
 	}
 	if !split || yes || terminal.Confirm(ctx, s.cmd.InOrStdin(), out, "Add partitions anyway?") {
 		return nil
@@ -99,24 +98,36 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 	return errors.New("nothing was changed, because a stream app would lose access to its state: use --yes to add partitions anyway")
 }
 
-// rescaleAdvice says how an app moves its state from one number of partitions to another.
-func rescaleAdvice(from, to int) string {
-	if to%from != 0 {
-		return fmt.Sprintf("choose a multiple of %d, such as %d, because only then its program can do so with --rescale", from, (to/from+1)*from)
+// printWaysOut says how an app continues if its input gets more partitions.
+func printWaysOut(out io.Writer, r appReader, from, to int) {
+	switch multiple := (to/from + 1) * from; {
+	case r.more.NoRescale == "":
+		fmt.Fprintf(out, "  To move the state, add the partitions, %s.\n", r.more.Rescale())
+	case r.rescales:
+		fmt.Fprintf(out, "  To move the state, choose a multiple of %d, such as %d, because only then its program can do so with --rescale.\n", from, multiple)
+	default:
+		fmt.Fprintf(out, "  A rescale cannot move the state, because %s.\n", r.more.NoRescale)
 	}
-	return fmt.Sprintf("stop the app, add partitions, and run its program with --rescale %d", to)
+	if !r.more.Repartition {
+		fmt.Fprintf(out, "  The app can only start over, with \"leat app reset %s\".\n", r.app)
+		return
+	}
+	fmt.Fprintf(out, `  To keep it where it is, put a Repartition before these stores and start the new program before you add partitions.
+  After "leat app reset %s" the app needs that Repartition too, because the older records of a key stay in their partition.
+`, r.app)
 }
 
 // appReader is a stream app that reads a topic.
 type appReader struct {
 	app, topic string
 	stores     []string // that are partitioned like the topic
-	permanent  bool     // whether one of them is
+	more       plan.MorePartitions
+	rescales   bool // whether a rescale would work with a multiple of its partitions
 }
 
 // appsThatRead finds the stream apps that read some of these topics, running or not. It returns the
 // apps that it has found together with an error.
-func (s *session) appsThatRead(ctx context.Context, names []string) ([]appReader, error) {
+func (s *session) appsThatRead(ctx context.Context, topics map[string]*client.Topic, names []string, total int) ([]appReader, error) {
 	apps, err := s.findApps(ctx)
 	failed := []error{err}
 	var readers []appReader
@@ -134,9 +145,9 @@ func (s *session) appsThatRead(ctx context.Context, names []string) ([]appReader
 				reads = reads || p.Topic == name
 			}
 			if reads {
-				readers = append(readers, appReader{app, name, stores, slices.ContainsFunc(manifest.Stores, func(s plan.ManifestStore) bool {
-					return s.Permanent && slices.Contains(stores, s.Name)
-				})})
+				from := int32(len(topics[name].Partitions))
+				more := manifest.MorePartitions(name, from, int32(total))
+				readers = append(readers, appReader{app, name, stores, more, manifest.MorePartitions(name, from, 2*from).NoRescale == ""})
 			}
 		}
 	}

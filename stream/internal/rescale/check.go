@@ -26,6 +26,14 @@ func (r *rescale) resetAdvice() string {
 	return fmt.Sprintf("start the app over with `leat app reset %s`", r.App)
 }
 
+// runFirst returns advice for which the app has to run, unless it cannot.
+func (r *rescale) runFirst(do string) string {
+	if r.stuck {
+		return "put a Repartition behind the source whose topic has more partitions, so that the app can run again. Then " + do + ", and rescale that program"
+	}
+	return do
+}
+
 func (r *rescale) check(ctx context.Context) error {
 	r.Log.Info().Strs("topics", r.work.topics()).Msg("rescale: checking the state and the unread records")
 	if err := r.checkPermission(ctx); err != nil {
@@ -114,7 +122,7 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed map[clie
 			if source.Sorts(record) || record.Offset < sorted {
 				return refusal{
 					fmt.Sprintf("the record at %s@%d has yet to be sorted, which several tasks cannot share", p, record.Offset),
-					"stop its producers and run the app with --until-end first, put a Repartition behind its source, or " + r.resetAdvice(),
+					r.runFirst("stop its producers and run the app with --until-end") + ", or " + r.resetAdvice(),
 				}
 			}
 			if record.Key == nil {
@@ -144,7 +152,8 @@ func (r *rescale) checkRows(ctx context.Context, s *store, committed map[client.
 	if rows.routing.Owner == nil {
 		for p, o := range committed {
 			if plan.ParseCommitMetadata(o.Metadata).Holds(s.Name) {
-				return fmt.Errorf("records wait in store %q of partition %d, and %s", s.Name, p.Partition, rows.routing.Refusal)
+				return fmt.Errorf("records wait in store %q of partition %d, and %s: %s", s.Name, p.Partition, rows.routing.Refusal,
+					r.runFirst("let it process them, for example with --drain"))
 			}
 		}
 		return nil
@@ -202,7 +211,8 @@ func (r *rescale) checkDeadLetters(ctx context.Context) error {
 			if source, _, _ := plan.RouteOf(about); incomplete || !slices.Contains(sources, source) {
 				return nil
 			}
-			return fmt.Errorf("dead letters wait in topic %s, and would return to tasks that no longer have the state of their keys: redrive or discard them first", topic)
+			return fmt.Errorf("dead letters wait in topic %s, and would return to tasks that no longer have the state of their keys: discard them, or %s",
+				topic, r.runFirst("redrive them"))
 		}})
 		if err != nil {
 			return err
@@ -210,7 +220,7 @@ func (r *rescale) checkDeadLetters(ctx context.Context) error {
 	}
 	waiting, err := plantopic.Waiting(ctx, r.Client, r.App, redriven)
 	if len(waiting) > 0 {
-		return fmt.Errorf("redriven dead letters wait in %s: run the app with --drain until it has processed them, or delete that topic", waiting[0])
+		return fmt.Errorf("redriven dead letters wait in %s: %s", waiting[0], r.runFirst("run the app until it has processed them"))
 	}
 	return err
 }

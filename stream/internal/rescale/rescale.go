@@ -106,8 +106,10 @@ type rescale struct {
 	manifest *plan.Manifest
 	work     work
 	warnings []string
-	out      *offline.Writer
-	saved    time.Time // of the progress
+	// stuck is set if the app cannot run before the rescale, because an input of its state already has more partitions.
+	stuck bool
+	out   *offline.Writer
+	saved time.Time // of the progress
 }
 
 // Run rescales an app, or completes a rescale that was interrupted. If there is nothing to do, the app may be running.

@@ -45,6 +45,9 @@ func (r *rescale) survey(ctx context.Context) error {
 	for name, t := range topics {
 		n.now[name] = int32(len(t.Partitions))
 	}
+	r.stuck = slices.ContainsFunc(r.manifest.Stores, func(s plan.ManifestStore) bool {
+		return slices.ContainsFunc(s.Sources, func(topic string) bool { return n.ran[topic] > 0 && n.now[topic] > n.ran[topic] })
+	})
 	var refusals []error
 	for i := range r.Plan.SubTopologies {
 		sub := &r.Plan.SubTopologies[i]
@@ -78,8 +81,13 @@ func (r *rescale) surveyTogether(sub *plan.SubTopology, sources []plan.Source, n
 	if !grown && !slices.ContainsFunc(sources, func(s plan.Source) bool { return n.ran[s.FullName(r.App)] != to }) {
 		return nil
 	}
+	immovable := immovableIn(sub)
 	for _, s := range sources {
-		switch why := r.keeps(s, n); {
+		why := r.keeps(s, n)
+		if why != "" && immovable != nil { // more partitions would only stop the app
+			why = immovable.Error()
+		}
+		switch {
 		case why != "" && !grown:
 			r.warn("the tasks that read topic %s are not rescaled, because %s", sources[0].FullName(r.App), why)
 			return nil
@@ -87,19 +95,28 @@ func (r *rescale) surveyTogether(sub *plan.SubTopology, sources []plan.Source, n
 			return errors.New(why)
 		}
 	}
-	var refusals []error
+	refusals := []error{immovable}
 	for _, s := range sources {
 		refusals = append(refusals, r.checkSource(s, from, n))
 		r.work.Sources = append(r.work.Sources, &source{Topic: s.FullName(r.App), From: from, Internal: s.Internal})
 	}
 	for _, spec := range sub.Stores {
 		topic := plan.ChangelogTopic(r.App, spec)
-		if routing := sub.RoutingOf(spec); routing.Owner == nil && !routing.IfWaiting {
-			refusals = append(refusals, fmt.Errorf("store %q cannot be redistributed, because %s", spec.Name, routing.Refusal))
-		} else if n.now[topic] != from {
+		if !sub.RoutingOf(spec).Refuses() && n.now[topic] != from {
 			refusals = append(refusals, fmt.Errorf("changelog %s has %d partitions instead of %d: start the app over with `leat app reset %s`", topic, n.now[topic], from, r.App))
 		}
 		r.work.Stores = append(r.work.Stores, &store{Name: spec.Name, Topic: topic, From: from})
+	}
+	return errors.Join(refusals...)
+}
+
+// immovableIn returns an error if a sub-topology has stores that cannot be redistributed.
+func immovableIn(sub *plan.SubTopology) error {
+	var refusals []error
+	for _, spec := range sub.Stores {
+		if routing := sub.RoutingOf(spec); routing.Refuses() {
+			refusals = append(refusals, fmt.Errorf("store %q cannot be redistributed, because %s", spec.Name, routing.Refusal))
+		}
 	}
 	return errors.Join(refusals...)
 }
@@ -123,6 +140,9 @@ func (r *rescale) checkSource(s plan.Source, from int32, n sizes) error {
 	case n.ran[name] != from, s.Internal && n.now[name] != from:
 		return fmt.Errorf("topic %s does not have the %d partitions of the tasks that read it, so they cannot be split: start the app over with `leat app reset %s`",
 			name, from, r.App)
+	case to%from != 0 && !s.Internal && n.now[name] == to:
+		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly, but it already has %d partitions: put a Repartition behind its source, "+
+			"start the app, and then rescale to a multiple of %[1]d, such as %[4]d", from, name, to, (to/from+1)*from)
 	case to%from != 0:
 		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly: rescale to a multiple of %[1]d, such as %[3]d", from, name, (to/from+1)*from)
 	case !s.Internal && s.Partitioner != plan.KafkaHash:

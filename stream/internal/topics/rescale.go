@@ -31,9 +31,9 @@ func (m *Manager) explainLayout(ctx context.Context, wrong error) error {
 	}
 	for _, t := range old.Topics {
 		hasState := slices.ContainsFunc(old.Stores, func(s plan.ManifestStore) bool { return slices.Contains(s.Sources, t.Topic) })
-		if now := topics[t.Topic]; hasState && now != nil && int32(len(now.Partitions)) > t.Partitions {
-			return fmt.Errorf("%w; topic %q had %d partitions and has %d: %w: run the program with --rescale %[4]d",
-				wrong, t.Topic, t.Partitions, len(now.Partitions), ErrPartitionsAdded)
+		if now := topics[t.Topic]; hasState && now != nil && t.Partitions > 0 && int32(len(now.Partitions)) > t.Partitions {
+			return fmt.Errorf("%w; topic %q had %d partitions and has %d: %w: %s", wrong, t.Topic, t.Partitions, len(now.Partitions),
+				ErrPartitionsAdded, old.MorePartitions(t.Topic, t.Partitions, int32(len(now.Partitions))).Afterwards())
 		}
 	}
 	return wrong

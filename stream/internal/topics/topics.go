@@ -236,7 +236,7 @@ func (m *Manager) createInternal(ctx context.Context, wanted []client.NewTopic) 
 						"create the input again with %[2]d partitions", w.Name, n, spec.Name, w.Partitions)
 				}
 				return fmt.Errorf("internal topic %q has %d partitions, but the topology needs %d, because its input has changed: "+
-					"run the program with --rescale %[3]d, start the app over with `leat app reset %s`, or run it under another AppID", w.Name, n, w.Partitions, m.app)
+					"start the app over with `leat app reset %s`, or run it under another AppID", w.Name, n, w.Partitions, m.app)
 			}
 		}
 		if len(missing) == 0 {

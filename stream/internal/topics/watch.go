@@ -200,16 +200,9 @@ func (m *Manager) refresh(ctx context.Context, used []string) (changed bool, err
 // resize replaces the layout after the numbers of partitions have changed. It reports whether tasks read other partitions now.
 func (m *Manager) resize(before *assign.Layout, now map[string]int32) (bool, error) {
 	if store, topic, moved := before.Moved(m.plan, m.app, now); moved {
-		if m.Manifest().Continues(topic) {
-			return false, fmt.Errorf("topic %q had %d partitions and has %d: %w: it feeds a permanent store, which a reset does not move to other partitions: "+
-				"create it again with %[2]d partitions", topic, before.Partitions[topic], now[topic], ErrPartitionsAdded)
-		}
-		return false, fmt.Errorf("topic %q had %d partitions and has %d: %w: tasks of store %q would get keys whose state is in other tasks: "+
-			"stop all processes and run the program with --rescale %[3]d, which moves the state if %[3]d is a multiple of %[2]d. "+
-			"Or add a Repartition before the store and start again. That keeps the %[2]d partitions of the store and its state, "+
-			"but records that were processed since the change may have been counted in the wrong partition. "+
-			"Add it also if you start the app over with `leat app reset %[6]s`, because the older records of a key are in another partition",
-			topic, before.Partitions[topic], now[topic], ErrPartitionsAdded, store, m.app)
+		from, to := before.Partitions[topic], now[topic]
+		return false, fmt.Errorf("topic %q had %d partitions and has %d: %w: tasks of store %q would get keys whose state is in other tasks: %s",
+			topic, from, to, ErrPartitionsAdded, store, m.Manifest().MorePartitions(topic, from, to).Afterwards())
 	}
 	layout, err := assign.NewLayout(m.plan, m.app, now)
 	if err != nil {

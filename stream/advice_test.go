@@ -1,0 +1,298 @@
+package stream_test
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/rollup"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// advised is an app that gets into trouble, and follows the advice of the message to the letter. Most of its programs count the
+// records of ten keys.
+type advised struct {
+	*cluster
+	in, out string
+	results *reader
+	counts  *counts
+}
+
+// says fails the test unless a message has some advice. A text that begins with ! must not be in it.
+func (a *advised) says(message any, advice ...string) {
+	a.t.Helper()
+	for _, text := range advice {
+		if text, not := strings.CutPrefix(text, "!"); strings.Contains(fmt.Sprint(message), text) == not {
+			a.t.Fatalf("the message has %q: %t, want %t:\n%v", text, not, !not, message)
+		}
+	}
+}
+
+// counting returns a program that counts the keys of the input behind some operators.
+func (a *advised) counting(before func(in texts, from func(string) texts) texts) *topology.Plan {
+	return planOf(a.t, func(from func(string) texts) {
+		before(from(a.in), from).GroupByKey().Count("n").To(topology.NewTopic(a.out, serde.String, serde.Int64))
+	})
+}
+
+func directly(in texts, _ func(string) texts) texts { return in }
+func spread(in texts, _ func(string) texts) texts   { return in.Repartition("spread") }
+
+// round starts a program, writes a record of each key, and expects a count.
+func (a *advised) round(p *topology.Plan, count int64) *running {
+	a.t.Helper()
+	app := a.start(p, nil)
+	app.reach(stream.Running)
+	a.produce(a.in, lines("N", 10)...)
+	a.counts.reach(a.results, count, strings.Fields("k0 k1 k2 k3 k4 k5 k6 k7 k8 k9")...)
+	return app
+}
+
+// outgrow adds partitions to the input of a running app. It expects the same advice from the app and from its next start.
+func (a *advised) outgrow(app *running, p *topology.Plan, partitions int, advice ...string) {
+	a.t.Helper()
+	a.grow(a.in, partitions)
+	a.says(app.wait(), advice...)
+	a.says(a.start(p, nil).wait(), advice...)
+}
+
+func (a *advised) rescale(p *topology.Plan, partitions int32) (*admin.RescaleReport, error) {
+	return admin.Rescale(a.t.Context(), p, a.appConfig(), admin.RescaleOptions{Partitions: partitions})
+}
+
+func (a *advised) reset() { must(admin.Reset(a.t.Context(), a.appConfig(), admin.ResetOptions{}))(a.t) }
+
+// failing puts aside the records of one key while broken is set.
+func (a *advised) failing(in texts, dead string, broken *atomic.Bool) texts {
+	return in.FilterRecord(func(r *topology.Record[string, string]) (bool, error) {
+		return true, map[bool]error{true: errors.New("broken")}[broken.Load() && r.Key == "k0"]
+	}, topology.Named("check"), topology.OnError(topology.DeadLetter(dead)))
+}
+
+func (a *advised) seconds(w topology.Windows, name string) *topology.Plan {
+	return planOf(a.t, func(from func(string) texts) {
+		from(a.in).GroupByKey().Window(w).Count(name, topology.OnWindowClose()).DropWindow().To(topology.NewTopic(a.out, serde.String, serde.Int64))
+	})
+}
+
+type (
+	purse     struct{ Coins int }
+	addCoin   struct{}
+	coinAdded struct{}
+)
+
+var remedies = map[string]func(a *advised){
+	"more grace": func(a *advised) {
+		app := a.start(a.seconds(topology.Tumbling(10*time.Second), "n"), nil)
+		a.produce(a.in, valueFrom(5, "k", ""), valueFrom(14, "k", ""), valueFrom(6, "k", ""))
+		a.counts.reach(a.results, 1, "k")
+		await.True(a.t, "the app reports the record", func() bool { return len(app.Health().Problems) > 0 })
+		problem := app.Health().Problems[0]
+		a.says(problem.Next, "Increase `Grace`")
+		more := must(time.ParseDuration(regexp.MustCompile(`(\S+) more grace would have kept it`).FindStringSubmatch(problem.Detail)[1]))(a.t)
+		app.stopped()
+		a.start(a.seconds(topology.Tumbling(10*time.Second).Grace(more), "n"), nil)
+		a.produce(a.in, valueFrom(24, "k", ""), valueFrom(16, "k", ""), valueFrom(25, "k", ""))
+		a.counts.reach(a.results, 2, "k")
+	},
+	"a drain for a shorter grace": func(a *advised) {
+		program := func(grace time.Duration) *topology.Plan {
+			return planOf(a.t, func(from func(string) texts) {
+				short := from(a.in).GroupByKey().Window(topology.Tumbling(10*time.Second).Grace(grace)).Count("short", topology.OnWindowClose())
+				long := short.DropWindow().GroupBy("all", func(int64) string { return "all" }).Window(topology.Tumbling(time.Minute))
+				long.Count("long", topology.OnWindowClose()).DropWindow().To(topology.NewTopic(a.out, serde.String, serde.Int64))
+			})
+		}
+		idle := func(cfg *stream.Config) { cfg.IdleTimeout = 200 * time.Millisecond }
+		app := a.start(program(time.Minute), idle)
+		a.produce(a.in, valueFrom(5, "k", ""), valueFrom(15, "k", ""), valueFrom(55, "k", ""), valueFrom(85, "k", ""))
+		await.True(a.t, "the later windows have the watermark", func() bool {
+			for _, o := range must(a.client.CommittedSoFar(a.t.Context(), a.prefix+"app", nil))(a.t) {
+				if plan.ParseWatermark(plan.ParseCommitMetadata(o.Metadata).Applied).Time == 85_000 {
+					return true
+				}
+			}
+			return false
+		})
+		a.says(a.start(program(0), nil).wait(), "whose grace has become shorter", "stop the app, and run the former program with --drain")
+		app.stopped()
+		a.drain(program(time.Minute))
+		a.start(program(0), idle)
+		a.counts.reach(a.results, 3, "all")
+	},
+	"another name for other windows": func(a *advised) {
+		hopping := func(size time.Duration, name string) *topology.Plan {
+			return planOf(a.t, func(from func(string) texts) {
+				from(a.in).GroupByKey().Window(topology.Tumbling(size)).Count(name).DropWindow().To(topology.NewTopic(a.out, serde.String, serde.Int64))
+			})
+		}
+		a.round(hopping(time.Minute, "n"), 1).stopped()
+		a.says(a.start(hopping(time.Hour, "n"), nil).wait(), "give the new store another name, or stop the app and delete topic "+a.prefix+"app-n-changelog")
+		a.counts = newCounts()
+		a.round(hopping(time.Hour, "other"), 1).stopped()
+		a.deleted(a.prefix + "app-n-changelog")
+		a.counts = newCounts()
+		a.round(hopping(time.Hour, "n"), 1)
+	},
+	"a rescale for added partitions": func(a *advised) {
+		p := a.counting(directly)
+		a.outgrow(a.round(p, 1), p, 4, "--rescale 4")
+		must(a.rescale(p, 4))(a.t)
+		a.round(p, 2)
+	},
+	"a repartition if they are no multiple": func(a *advised) {
+		p := a.counting(directly)
+		a.outgrow(a.round(p, 1), p, 3, "put a Repartition behind the source", "!--rescale")
+		_, err := a.rescale(p, 3)
+		a.says(err, "put a Repartition behind its source, start the app, and then rescale to a multiple of 2, such as 4")
+		p = a.counting(spread)
+		a.round(p, 2).stopped()
+		must(a.rescale(p, 4))(a.t)
+		a.round(p, 3)
+	},
+	"a repartition for the store of a processor": func(a *advised) {
+		program := func(before func(texts, func(string) texts) texts) *topology.Plan {
+			return a.counting(func(in texts, from func(string) texts) texts {
+				return before(in, from).ProcessValues(topology.ValuesProcessor[string, string, string]{
+					Stores: []topology.ProcessorStore{topology.NewKeyValueStore("own", serde.String, serde.String)},
+					Process: func(_ *topology.ProcessorContext, r *topology.Record[string, string], emit func(string) error) error {
+						return emit(r.Value)
+					},
+				})
+			})
+		}
+		a.outgrow(a.round(program(directly), 1), program(directly), 4, "put a Repartition behind the source", "!--rescale")
+		a.round(program(spread), 2)
+	},
+	"partitions for the other input of a join": func(a *advised) {
+		rows := a.topic("rows", 2)
+		p := a.counting(func(in texts, from func(string) texts) texts {
+			return in.LeftJoinTable(from(rows).ToTable("rows"), func(v, _ string, _ bool) string { return v })
+		})
+		a.outgrow(a.round(p, 1), p, 4, rows+" also has 4 partitions", "--rescale 4")
+		a.grow(rows, 4)
+		must(a.rescale(p, 4))(a.t)
+		a.round(p, 2)
+	},
+	"the option Partitions": func(a *advised) {
+		program := func(n int32) *topology.Plan {
+			return a.counting(func(in texts, _ func(string) texts) texts { return in.Repartition("spread", topology.Partitions(n)) })
+		}
+		a.round(program(2), 1).stopped()
+		a.says(a.start(program(3), nil).wait(), "give the repartition the option Partitions(2)", "!--rescale")
+		a.says(a.start(program(4), nil).wait(), "--rescale 4", "leat app reset")
+		must(a.rescale(program(4), 4))(a.t)
+		a.round(program(4), 2).stopped()
+		a.reset()
+		a.round(program(3), 3)
+	},
+	"a reset for another partitioner": func(a *advised) {
+		a.round(a.counting(directly), 1).stopped()
+		top := topology.New()
+		top.From(textTopic(a.in), topology.PartitionedBy(topology.OtherHash)).GroupByKey().Count("n").To(topology.NewTopic(a.out, serde.String, serde.Int64))
+		p := build(a.t, top)
+		a.says(a.start(p, nil).wait(), "start the app over with `leat app reset")
+		a.reset()
+		a.round(p, 2)
+	},
+	"a reset for a rollup": func(a *advised) {
+		top := topology.New()
+		rules := rollup.Config{Rules: []rollup.Rule{{Match: "up", Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Max}}}}
+		rollup.Aggregate(top.From(rollup.NewTopic(a.in)), "r", rules).To(topology.NewTopic(a.out, serde.String, serde.JSON[rollup.Sample]()))
+		p := build(a.t, top)
+		app := a.start(p, nil)
+		app.reach(stream.Running)
+		a.outgrow(app, p, 4, "start the app over with `leat app reset", "!--rescale", "!Repartition")
+		a.reset()
+		a.start(p, nil).reach(stream.Running)
+	},
+	"no partitions for an entity": func(a *advised) {
+		purses := eventsource.New[purse](a.prefix + "purses").
+			Command(func(_ purse, d *eventsource.Decision, _ addCoin) error { return d.Record(coinAdded{}) }).
+			Event(func(p purse, _ coinAdded) purse { return purse{p.Coins + 1} })
+		top := topology.New()
+		eventsource.Add(top, purses)
+		p := build(a.t, top)
+		a.in = a.topic("purses-commands", 2)
+		run := func(version int64) *running {
+			app := a.start(p, nil)
+			app.reach(stream.Running)
+			commands := purses.Client(a.appConfig(), app.App)
+			defer commands.Close()
+			if reply := must(commands.Send(a.t.Context(), "k", addCoin{}))(a.t); reply.Version != version {
+				a.t.Fatalf("the entity has version %d, want %d", reply.Version, version)
+			}
+			return app
+		}
+		run(1).stopped()
+		a.says(must(a.rescale(p, 4))(a.t).Warnings, "leave the number of partitions of its input as it is", "!add-partitions")
+		a.outgrow(run(2), p, 4, "create it again with 2 partitions", "!--rescale")
+		a.deleted(a.in)
+		a.topic("purses-commands", 2)
+		run(3)
+	},
+	"a redrive before a rescale": func(a *advised) {
+		var broken atomic.Bool
+		dead := a.topic("dead", 1)
+		program := func(before func(texts, func(string) texts) texts) *topology.Plan {
+			return a.counting(func(in texts, from func(string) texts) texts { return before(a.failing(in, dead, &broken), from) })
+		}
+		app := a.round(program(directly), 1)
+		broken.Store(true)
+		a.produce(a.in, lines("N", 10)...)
+		a.reader(dead).values("0")
+		broken.Store(false)
+		app.stopped()
+		a.grow(a.in, 4)
+		_, err := a.rescale(program(directly), 4)
+		a.says(err, "put a Repartition behind the source whose topic has more partitions, so that the app can run again. Then redrive them, and rescale that program")
+		app = a.start(program(spread), nil)
+		a.redrive(dead, 1)
+		a.counts.reach(a.results, 2, "k0")
+		app.stopped()
+		must(a.rescale(program(spread), 4))(a.t)
+		a.round(program(spread), 3)
+	},
+	"the policy for a redrive": func(a *advised) {
+		var broken atomic.Bool
+		dead := a.topic("dead", 1)
+		withPolicy := a.counting(func(in texts, _ func(string) texts) texts { return a.failing(in, dead, &broken) })
+		broken.Store(true)
+		app := a.start(withPolicy, nil)
+		a.produce(a.in, lines("N", 1)...)
+		a.reader(dead).values("0")
+		app.stopped()
+		broken.Store(false)
+		a.round(a.counting(directly), 1).stopped()
+		_, err := admin.Redrive(a.t.Context(), a.appConfig(), dead, admin.RedriveOptions{})
+		a.says(err, "deploy the program with that policy first")
+		a.start(withPolicy, nil).reach(stream.Running)
+		a.redrive(dead, 1)
+		a.counts.reach(a.results, 2, "k0")
+	},
+}
+
+// The tests of deploys, resets and recreated topics follow further advice: Formerly, Migrate, --drain, AcceptIncompatiblePlan, and
+// repeating an interrupted reset or rescale.
+func TestAdviceWorks(t *testing.T) {
+	t.Parallel()
+	for name, follow := range remedies {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := &advised{cluster: newWatchedCluster(t), counts: newCounts()}
+			a.in, a.out = a.topic("in", 2), a.topic("out", 1)
+			a.results = a.reader(a.out)
+			follow(a)
+		})
+	}
+}
