@@ -44,11 +44,11 @@ func newGrowing(t *testing.T, merged bool) *growing {
 	return g
 }
 
-func (g *growing) run(processes int, idle time.Duration) {
+func (g *growing) run(processes int) {
 	g.apps = nil
 	for range processes {
 		g.apps = append(g.apps, g.start(g.plan, func(cfg *stream.Config) {
-			cfg.IdleTimeout, cfg.Logger = idle, zerolog.New(&g.log).Level(zerolog.WarnLevel)
+			cfg.IdleTimeout, cfg.Logger = time.Hour, zerolog.New(&g.log).Level(zerolog.WarnLevel)
 		}))
 	}
 	for _, app := range g.apps {
@@ -112,7 +112,7 @@ func TestAddedPartitionsHoldBackTheWatermark(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			g := newGrowing(t, c.merged)
-			g.run(c.processes, time.Hour)
+			g.run(c.processes)
 			g.seconds(0, 10, 0, 1)
 			g.closed(8)
 			now := 10 + c.backlog
@@ -132,31 +132,18 @@ func TestAddedPartitionsHoldBackTheWatermark(t *testing.T) {
 				g.seconds(now, now+1, 0, 1, 2, 3)
 			}
 			if c.stopped {
-				g.run(1, time.Hour)
+				g.run(1)
 			}
 			g.closed(now - 2)
 		})
 	}
 }
 
-// An app at rest reads only the ends of the partitions that it knows. That must not let it pass an idle one while another is new.
-func TestAddedPartitionsOfARestingApp(t *testing.T) {
-	t.Parallel()
-	g := newGrowing(t, false)
-	g.run(1, 2*time.Second)
-	g.seconds(0, 50, 0)
-	g.seconds(0, 10, 1)
-	g.closed(8)
-	g.grow(g.in, 3)
-	g.seconds(20, 50, 2)
-	g.closed(48)
-}
-
 func TestRecordsOfAddedPartitionsForClosedWindows(t *testing.T) {
 	t.Parallel()
 	g := newGrowing(t, false)
 	g.watched = true
-	g.run(1, time.Hour)
+	g.run(1)
 	g.seconds(0, 10, 0, 1)
 	g.closed(8)
 	g.grow(g.in, 3)

@@ -207,7 +207,7 @@ var remedies = map[string]func(a *advised){
 	},
 	"a reset for a rollup": func(a *advised) {
 		top := topology.New()
-		rules := rollup.Config{Rules: []rollup.Rule{{Match: "up", Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Max}}}}
+		rules := rollup.Config{Rules: []rollup.Rule{{Name: "r", Match: "up", Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Max}}}}
 		rollup.Aggregate(top.From(rollup.NewTopic(a.in)), "r", rules).To(topology.NewTopic(a.out, serde.String, serde.JSON[rollup.Sample]()))
 		p := build(a.t, top)
 		app := a.start(p, nil)
@@ -224,6 +224,7 @@ var remedies = map[string]func(a *advised){
 		eventsource.Add(top, purses)
 		p := build(a.t, top)
 		a.in = a.topic("purses-commands", 2)
+		a.topic("purses-replies", 2)
 		run := func(version int64) *running {
 			app := a.start(p, nil)
 			app.reach(stream.Running)

@@ -83,7 +83,7 @@ func (a *App) Live() error {
 // A process has started when all of its tasks run, or when it waits for the processes of another version to leave. These leave only if
 // the deploy continues. It then stays ready until it stops, also during rebalances, which concern all processes at once.
 func (a *App) Ready() error {
-	if state := a.State(); !a.monitor.Started() || state == Stopping || state == Stopped || state == Failed {
+	if state := a.State(); !a.monitor.WasReady() || state == Stopping || state == Stopped || state == Failed {
 		return fmt.Errorf("stream: the app is not ready: its state is %s", state)
 	}
 	return nil

@@ -48,7 +48,7 @@ func TestRedriveOfExpiredRecords(t *testing.T) {
 		"join":            {add: func(checked, all texts) { checked.Join("old", all, topology.Within(ten), pair) }},
 		"versioned table": {add: func(checked, _ texts) { checked.ToVersionedTable("old", ten) }},
 		"lookup": {by: "rows", add: func(checked, all texts) {
-			checked.JoinTable(all.ToVersionedTable("rows", ten), pair, topology.Named("old"))
+			checked.JoinTable(all.ToVersionedTable("rows", ten), pair, topology.Named("old")).GroupByKey().Count("joined")
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

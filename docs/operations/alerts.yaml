@@ -85,6 +85,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: The program has paused tasks"
           description: "Call `App.Resume`, or restart the process."
+      - alert: LeatOtherVersion
+        expr: max by (app, subject) (leat_stream_problem{kind="other-version"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: A process waits until those of another version have left"
+          description: "This is normal during a deploy. Otherwise stop the processes of one version. `leat app describe` shows those that have the tasks."
       - alert: LeatLostRecords
         expr: max by (app, subject) (leat_stream_problem{kind="lost-records"})
         for: 2m
@@ -108,7 +116,7 @@ groups:
           severity: warning
         annotations:
           summary: "App {{ $labels.app }}: Topic {{ $labels.subject }} has waiting dead letters"
-          description: "Fix the cause, and process them again in the console or with `leat app redrive`."
+          description: "Fix the cause, and process them again in the console or with `leat app redrive`. Its option `--discard` removes those that come too late."
       - alert: LeatUncountedDeadLetters
         expr: max by (app, subject) (leat_stream_problem{kind="uncounted-dead-letters"})
         for: 2m

@@ -27,6 +27,7 @@ func (d *Driver) Deploy(top *topology.Topology) error {
 	}
 	readBack(next)
 	d.plan = next
+	d.cluster.Deploy(next)
 	d.Crash()
 	return nil
 }

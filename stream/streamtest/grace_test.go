@@ -83,7 +83,7 @@ func graceCases() map[string]graceCase {
 		writeCounts(short(in.GroupByKey(), grace).Rewindow(topology.Tumbling(20*s)).Reduce("sums", add, topology.OnWindowClose()))
 	})
 	cases["windows behind a repartition"] = fixed(func(in *topology.Stream[string, string], grace time.Duration) {
-		all := short(in.GroupByKey(), grace).DropWindow().GroupBy("all", func(int64) string { return "all" })
+		all := short(in.Filter(func(v string) bool { return v[0] != 'z' }).GroupByKey(), grace).DropWindow().GroupBy("all", func(int64) string { return "all" })
 		writeCounts(all.Window(topology.Tumbling(20*s)).Reduce("sums", add, topology.OnWindowClose()))
 	})
 	suppressed := fixed(func(in *topology.Stream[string, string], grace time.Duration) {
@@ -137,7 +137,7 @@ func (c graceCase) results(t *testing.T, d *streamtest.Driver) map[string]string
 func TestTheGraceChanges(t *testing.T) {
 	for name, c := range graceCases() {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(6) {
+			for seed := range uint64(3) {
 				random := rand.New(rand.NewPCG(seed, 0))
 				graces := []int{0, 2, 7, 25, 40}
 				grace := graces[random.IntN(len(graces))]

@@ -35,6 +35,7 @@ type Cluster struct {
 	app       string
 	layout    *assign.Layout
 	committed map[client.Partition]client.Offset
+	limits    progress.Limits
 	// trackers and progress are by sub-topology.
 	trackers map[int]*progress.Tracker
 	progress map[int]plan.Progress
@@ -60,6 +61,7 @@ func New(p *plan.Physical, app string, layout *assign.Layout, partitions map[str
 // yet, and counts its own commits.
 func (c *Cluster) View(limits progress.Limits) *Cluster {
 	view := *c
+	view.limits = limits
 	view.Commits, view.trackers, view.progress = 0, make(map[int]*progress.Tracker), make(map[int]plan.Progress)
 	for _, s := range c.plan.SubTopologies {
 		if s.NeedsProgress() {
@@ -67,6 +69,12 @@ func (c *Cluster) View(limits progress.Limits) *Cluster {
 		}
 	}
 	return &view
+}
+
+// Deploy continues with another plan that has the same topics and stores.
+func (c *Cluster) Deploy(p *plan.Physical) {
+	c.plan = p
+	*c = *c.View(c.limits)
 }
 
 // Committed returns the last commit for a partition, or a zero value.

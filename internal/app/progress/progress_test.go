@@ -80,7 +80,7 @@ func TestSelectOverlooksNoPartition(t *testing.T) {
 		fails bool
 	}{{"a", 2, false}, {"a", 1, false}, {"a", 3, true}, {"b", 1, true}, {"deleted", 1, true}} {
 		part, err := s.Select([]string{c.topic}, map[string]int32{c.topic: c.count})
-		if (err != nil) != c.fails || err == nil && len(part.Topics[c.topic]) != int(c.count) {
+		if (err != nil) != c.fails || err == nil && len(part.Topics[c.topic]) != 2 { // also if the caller knows only one
 			t.Errorf("%+v: %v, %v", c, part, err)
 		}
 	}

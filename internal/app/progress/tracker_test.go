@@ -112,3 +112,35 @@ func TestWriterIsNotIdleBeforeItHasCommittedItsOwnWatermark(t *testing.T) {
 		}
 	}
 }
+
+// An app at rest reads only the ends of the partitions that it knows. That must not let it pass an idle one while another is new.
+func TestOnlyACompleteSnapshotFindsIdlePartitions(t *testing.T) {
+	tracker := chain()
+	for _, step := range []struct {
+		now  int64
+		want bool
+	}{{1000, false}, {1999, false}, {2000, true}, {2500, false}, {60_000, false}} {
+		s := snapshotAt(step.now, Partition{Committed: 1, End: 1}, Partition{})
+		if tracker.FindsIdle(s) != step.want {
+			t.Errorf("at %d, FindsIdle is not %t", step.now, step.want)
+		}
+		tracker.Observe(s)
+	}
+}
+
+func TestPromisesThatNoLongerHold(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Partition)
+		want   plan.Watermark
+	}{
+		"they hold":          {func(*Partition) {}, plan.Watermark{Time: 50}},
+		"other graces":       {func(p *Partition) { p.Metadata.Graces = 7 }, plan.Watermark{Time: plan.NoTime, Busy: true}},
+		"an added partition": {func(p *Partition) { p.Unclaimed = true }, plan.Watermark{Time: plan.NoTime}},
+	} {
+		in := writer(between, plan.Watermark{}, plan.Watermark{Time: 50})
+		c.change(&in)
+		if got := chain().Observe(snapshotAt(1000, in, Partition{})).Inputs[0].Writers.Watermark; got != c.want {
+			t.Errorf("%s: the watermark is %+v, want %+v", name, got, c.want)
+		}
+	}
+}

@@ -91,7 +91,7 @@ func TestApp(t *testing.T) {
 	if os.Getenv("LEAT_TEST_LOG") != "" {
 		t.Log(text)
 	}
-	for _, want := range []string{"app " + id + ", running, lag 0", "0_0 0_1 1_0 1_1", in} {
+	for _, want := range []string{"app " + id + ", running, lag 0", "0_0 0_1 1_0 1_1", in, "version:", "(devel), plan "} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
 		}

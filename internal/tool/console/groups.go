@@ -42,6 +42,8 @@ type groupData struct {
 	Written  *float64    `json:"written_per_second"`
 	Consumed *float64    `json:"consumed_per_second"`
 	History  []point     `json:"lag_history"`
+	// isApp is set if the group belongs to a stream app.
+	isApp bool
 }
 
 type offsetRow struct {
@@ -85,6 +87,7 @@ func groupPage(ctx context.Context, r *request) (any, error) {
 		readers[m.ID] = cmp.Or(m.InstanceID, m.ClientID) + " on " + m.Host
 	}
 	d := &groupData{Group: g, History: r.history.lagOf(g.Group)}
+	d.isApp = slices.ContainsFunc(s.groups, func(row groupRow) bool { return row.Name == g.Group && row.App })
 	var led []client.Partition
 	for _, o := range g.Offsets {
 		if r.console.excludes(o.Topic) {

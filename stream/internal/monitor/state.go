@@ -50,8 +50,8 @@ func (m *Monitor) SetAssigned(assigned bool) { m.update(func() { m.assigned = as
 // SetWaitsForOthers sets whether the group keeps this process out, because it has processes of another version.
 func (m *Monitor) SetWaitsForOthers(waits bool) { m.update(func() { m.waits = waits }) }
 
-// Started reports whether all tasks of the process have run, or it has waited for others.
-func (m *Monitor) Started() bool {
+// WasReady reports whether all tasks of the process have run, or it has waited for others.
+func (m *Monitor) WasReady() bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.started

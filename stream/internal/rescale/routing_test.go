@@ -42,7 +42,7 @@ func TestWhatStoresDeclare(t *testing.T) {
 		}, "", "changes the keys before it"},
 		{func(s *text) {
 			s.SelectKey(strings.ToUpper).Delay("s", func(r *record) time.Time { return r.Time })
-		}, "", "rescale when no record waits in it"},
+		}, "", "changes the keys before it"},
 		{func(s *text) {
 			s.GroupByKey().Window(topology.Session(time.Hour)).Count("n").Stream().ToTable("s")
 		}, "ann" + "end     " + "start   ", "owner ann."},
