@@ -146,7 +146,8 @@ var remedies = map[string]func(a *advised){
 	},
 	"a rescale for added partitions": func(a *advised) {
 		p := a.counting(directly)
-		a.outgrow(a.round(p, 1), p, 4, "--rescale 4")
+		a.outgrow(a.round(p, 1), p, 4, "--rescale 4", "!AcceptIncompatiblePlan")
+		a.says(a.start(p, func(cfg *stream.Config) { cfg.AcceptIncompatiblePlan = true }).wait(), "--rescale 4")
 		must(a.rescale(p, 4))(a.t)
 		a.round(p, 2)
 	},

@@ -209,7 +209,7 @@ func (m *Manager) judgeChange(ctx context.Context, old *plan.Manifest, commits p
 		return err
 	}
 	v.differences, v.restructures = compared.Differences, structure != mine.Structure() || len(old.Stores)+len(old.Repartitions) < stores
-	if compared.Class != plan.Incompatible || accepts && m.cfg.AcceptIncompatiblePlan {
+	if compared.Class != plan.Incompatible || accepts && m.cfg.AcceptIncompatiblePlan && !plan.Resizes(v.differences) {
 		return nil
 	}
 	if generation, is := plan.Former(old, mine, v.differences); is && (admitted || m.hasTasksLeft(ctx, commits, generation)) {
@@ -253,7 +253,7 @@ func (m *Manager) fieldsIn(commits plan.Commits) map[plan.TaskID]int64 {
 
 // refusal returns the error for a start with these differences.
 func refusal(differences []plan.Difference) error {
-	e := &report.PlanError{}
+	e := &report.PlanError{Final: plan.Resizes(differences)}
 	for _, incompatible := range []bool{true, false} {
 		for _, d := range differences {
 			if (d.Class == plan.Incompatible) == incompatible {
