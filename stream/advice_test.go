@@ -26,6 +26,8 @@ type advised struct {
 	in, out string
 	results *reader
 	counts  *counts
+	// hour is the event time of the next round.
+	hour int64
 }
 
 // says fails the test unless a message has some advice. A text that begins with ! must not be in it.
@@ -53,7 +55,11 @@ func (a *advised) round(p *topology.Plan, count int64) *running {
 	a.t.Helper()
 	app := a.start(p, nil)
 	app.reach(stream.Running)
-	a.produce(a.in, lines("N", 10)...)
+	records := lines("N", 10)
+	for i := range records {
+		records[i].Timestamp += a.hour * time.Hour.Milliseconds()
+	}
+	a.produce(a.in, records...)
 	a.counts.reach(a.results, count, strings.Fields("k0 k1 k2 k3 k4 k5 k6 k7 k8 k9")...)
 	return app
 }
@@ -131,18 +137,18 @@ var remedies = map[string]func(a *advised){
 		a.counts.reach(a.results, 3, "all")
 	},
 	"another name for other windows": func(a *advised) {
-		hopping := func(size time.Duration, name string) *topology.Plan {
+		tumbling := func(size time.Duration, name string) *topology.Plan {
 			return planOf(a.t, func(from func(string) texts) {
 				from(a.in).GroupByKey().Window(topology.Tumbling(size)).Count(name).DropWindow().To(topology.NewTopic(a.out, serde.String, serde.Int64))
 			})
 		}
-		a.round(hopping(time.Minute, "n"), 1).stopped()
-		a.says(a.start(hopping(time.Hour, "n"), nil).wait(), "give the new store another name, or stop the app and delete topic "+a.prefix+"app-n-changelog")
-		a.counts = newCounts()
-		a.round(hopping(time.Hour, "other"), 1).stopped()
+		a.round(tumbling(time.Minute, "n"), 1).stopped()
+		a.says(a.start(tumbling(time.Hour, "n"), nil).wait(), "give the new store another name, or stop the app and delete topic "+a.prefix+"app-n-changelog")
+		a.counts, a.hour = newCounts(), 1 // a new operator leaves out the window that has begun before it
+		a.round(tumbling(time.Hour, "other"), 1).stopped()
 		a.deleted(a.prefix + "app-n-changelog")
-		a.counts = newCounts()
-		a.round(hopping(time.Hour, "n"), 1)
+		a.counts, a.hour = newCounts(), 2
+		a.round(tumbling(time.Hour, "n"), 1)
 	},
 	"a rescale for added partitions": func(a *advised) {
 		p := a.counting(directly)
