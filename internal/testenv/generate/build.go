@@ -32,7 +32,7 @@ func (c Case) BuildAll(prefix string) []*topology.Topology {
 	b := &builder{Case: c, top: topology.New(), prefix: prefix, shapes: shapes(c.Program), built: make([]result, len(c.Program))}
 	added := c.added()
 	for id := range c.Program {
-		if c.former && added[id] {
+		if c.Former && added[id] {
 			continue
 		}
 		s := &step{builder: b, Step: &c.Program[id], id: id, name: stepName(id), form: c.Program[id].How.Form, result: &b.built[id]}

@@ -137,8 +137,9 @@ func (c Case) Check() (err error) {
 	}
 	writes = c.addCut(in, writes)
 	var former *plan.Physical
-	if c.former = c.added() != nil; c.former {
-		plans, err := c.plans()
+	if before := c; c.added() != nil {
+		before.Former = true
+		plans, err := before.plans()
 		if err != nil {
 			return fmt.Errorf("%w: the former program: %w", ErrRefused, err)
 		}
@@ -163,7 +164,8 @@ func (c Case) Check() (err error) {
 	if counted && c.mayCount() {
 		return ErrCounted
 	}
-	err = c.compare(out.Deployed, func(step int) []plan.Record {
+	c.Deployed = out.Deployed
+	err = c.Compare(func(step int) []plan.Record {
 		topic := c.Topic(step)
 		if c.Program[step].How.Sink {
 			topic = plan.SinkTopic(c.appOf(step), topic)
@@ -208,21 +210,15 @@ func (c Case) mayCount() bool {
 //
 // Streams must have the same keys, values and times. The order within a key counts if the DSL promises it. Of a table only the
 // final rows count.
-func (c Case) Compare(read func(step int) []plan.Record) error { return c.compare(nil, read) }
-
-// compare is Compare for a run that may have had a deploy, see deploy.go.
-func (c Case) compare(deployed *plan.Manifest, read func(step int) []plan.Record) error {
-	emitted, shapes, certain := model.Run(c.Program, c.Events()), shapes(c.Program), slices.Repeat([]certainty{whole}, len(c.Program))
-	if deployed != nil {
-		certain = c.certainties()
-	}
+func (c Case) Compare(read func(step int) []plan.Record) error {
+	emitted, shapes, certain := model.Run(c.Program, c.Events()), shapes(c.Program), c.known()
 	for id, s := range c.Program {
 		if s.Op != model.To || certain[id] == unknown {
 			continue
 		}
 		var optional map[string]bool
-		if deployed != nil {
-			emitted[id], optional = c.expected(id, emitted[id], certain[id], deployed)
+		if c.Deployed != nil {
+			emitted[id], optional = c.expected(id, emitted[id], certain[id], c.Deployed)
 		}
 		from := shapes[s.In[0]]
 		from.inOrder = from.inOrder && !c.Overtakes

@@ -1,6 +1,7 @@
 package generate
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -68,9 +69,8 @@ func (f *Feed) Into(c Case) Case {
 	return c
 }
 
-// Written returns the number of records in the topics, and Left the number of those to come.
-func (f *Feed) Written() int { return len(f.written) }
-func (f *Feed) Left() int    { return len(f.rest) }
+// Left returns the number of records to come.
+func (f *Feed) Left() int { return len(f.rest) }
 
 // take returns the next records while more accepts them. They then count as written.
 func (f *Feed) take(more func(n int, w Write) bool) []Write {
@@ -118,7 +118,7 @@ func (f *Feed) Grow(step int, to int32) {
 			e.Partition = client.PartitionOf([]byte(e.Key), to)
 		}
 	}
-	f.Align(step)
+	f.align(step)
 }
 
 // Skip makes the app read only the last records of some partitions, and the whole of the others.
@@ -138,12 +138,33 @@ func (f *Feed) Skip(last map[Place]int) {
 		}
 	}
 	slices.Sort(changed)
-	f.Align(slices.Compact(changed)...)
+	f.align(slices.Compact(changed)...)
 }
 
-// Align lets each partition of some sources continue with a record whose time is later than all so far. A partition that is new or has
+// Mark is a moment of a [Feed].
+type Mark struct {
+	written int
+	skipped map[Place]int
+}
+
+// Mark returns the present moment.
+func (f *Feed) Mark() Mark { return Mark{len(f.written), f.skipped} }
+
+// Return makes the app leave out the same records as at a moment. With lose, the topics also lose those that were written since. They must
+// have the same partitions as then.
+func (f *Feed) Return(m Mark, lose bool) {
+	if !lose && maps.Equal(f.skipped, m.skipped) {
+		return
+	}
+	if f.skipped = m.skipped; lose {
+		f.written = f.written[:m.written]
+	}
+	f.align(slices.Sorted(maps.Keys(f.partitions))...)
+}
+
+// align lets each partition of some sources continue with a record whose time is later than all so far. A partition that is new or has
 // lost records is behind, and a record that is out of order would otherwise get a turn there that has passed.
-func (f *Feed) Align(steps ...int) {
+func (f *Feed) align(steps ...int) {
 	var ticks []model.Event
 	for _, id := range steps {
 		s, tick := &f.c.Program[id], model.Event{Source: id, Value: "tick", Time: f.reached + 1}

@@ -33,8 +33,6 @@ type Case struct {
 	// Drains is set if the app drains once in that run.
 	Drains bool
 
-	// former makes Build leave out the steps that a deploy adds.
-	former bool
 	// forgotten is a Repartition that Build leaves out, or 0.
 	forgotten int
 }

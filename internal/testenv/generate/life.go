@@ -1,21 +1,24 @@
 package generate
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/sink"
 	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
 // This file and feed.go have what an app needs that lives longer than one run, see stream/internal/lives.
 
-// Life has the parts of a [Case] that only such an app has. None of them changes the results of the model.
+// Life has the parts of a [Case] that only such an app has. None of them changes the program of the model.
 type Life struct {
 	// Sinks keeps the targets of the sinks from one build to the next. Without it, each build has new ones.
 	Sinks Sinks
@@ -25,6 +28,10 @@ type Life struct {
 	Spread bool
 	// Overtakes is set if the records of a key are in two partitions of an input, so that a stream can have them in another order.
 	Overtakes bool
+	// Former makes Build leave out the steps that a deploy adds, see deploy.go. Deployed is the plan that has added them. Returned is set
+	// once a rollback has removed them again, after which nothing is known about their results.
+	Former, Returned bool
+	Deployed         *plan.Manifest
 
 	// events replaces the result of Case.Events.
 	events []model.Event
@@ -38,19 +45,22 @@ const (
 	Growth Needs = 1 << iota
 	// Grace asks for a result of [Case.OtherGraces].
 	Grace
+	// Added asks for a program that begins without some of its steps, but with all sources.
+	Added
 )
 
 // ForLife is [ForCluster] for an app with sinks. Most such cases have state.
 func ForLife(seed uint64, needs Needs) Case {
 	adapt := func(c Case) Case {
 		c.Program, c.Partitions, c.Sinks = slices.Clone(c.Program), min(c.Partitions, 3), Sinks{}
-		if needs&Growth != 0 {
+		if c.Former = needs&Added != 0; needs&Growth != 0 {
 			c.Partitions = min(c.Partitions, 2)
 		}
 		for id := range c.Program {
 			s := &c.Program[id]
 			s.How.Sink = s.Op == model.To && s.Salt%3 == 0
-			s.Jump = 0 // it would hold back the records of Feed.Align
+			s.How.Added = s.How.Added && c.Former
+			s.Jump = 0 // it would hold back the records of Feed.align
 			if needs&Growth != 0 {
 				s.How.Partitions = min(s.How.Partitions, 1)
 			}
@@ -62,13 +72,47 @@ func ForLife(seed uint64, needs Needs) Case {
 		switch {
 		case len(c.Input) < 15,
 			needs&Growth != 0 && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.LoadFirst }),
+			c.Former && !c.addsOnlyOperators(seed%4 > 0),
 			needs&Grace != 0 && c.OtherGraces() == nil:
 			return false
 		}
-		built, err := c.Build("").Build()
+		first, err := c.plans()
+		if c.Former = false; err != nil {
+			return false
+		}
+		all, err := c.plans()
 		hasState := func(sub plan.SubTopology) bool { return len(sub.Stores) > 0 }
-		return err == nil && (seed%10 == 0 || slices.ContainsFunc(plan.Open(built).SubTopologies, hasState))
+		return err == nil && keepsRanks(first[0], all[0]) && (seed%10 == 0 || slices.ContainsFunc(all[0].SubTopologies, hasState))
 	}))
+}
+
+// addsOnlyOperators reports whether a deploy adds steps, but no source. With known, the model must describe an added output.
+func (c Case) addsOnlyOperators(known bool) (found bool) {
+	certain := c.certainties()
+	for id, added := range c.added() {
+		if added && len(c.Program[id].In) == 0 {
+			return false
+		}
+		found = found || added && c.Program[id].Op == model.To && (!known || certain[id] != unknown)
+	}
+	return found
+}
+
+// Has reports whether Build includes a step.
+func (c Case) Has(step int) bool { return !c.Former || !c.added()[step] }
+
+// known returns what is known about the results of each step.
+func (c Case) known() []certainty {
+	certain := slices.Repeat([]certainty{whole}, len(c.Program))
+	if c.Deployed != nil {
+		certain = c.certainties()
+	}
+	for id, added := range c.added() {
+		if added && (c.Former || c.Returned) {
+			certain[id] = unknown
+		}
+	}
+	return certain
 }
 
 // OtherGraces returns the programs in which one step has another grace, and which have the same results. The model has no deploys, but
@@ -107,7 +151,8 @@ func (c Case) turnsMatterBehind(first int) bool {
 // Listing returns the program and its input for people, with the options of [Life].
 func (c Case) Listing() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "the program, with %d partitions and %d migrations, spread: %t\n", c.Partitions, c.Migrations, c.Spread)
+	fmt.Fprintf(&b, "the program, with %d partitions and %d migrations, spread: %t, former: %t, added: %v\n",
+		c.Partitions, c.Migrations, c.Spread, c.Former, c.added())
 	for id, s := range c.Program {
 		fmt.Fprintf(&b, "\t%d: %s\n", id, literal(reflect.ValueOf(s)))
 	}
@@ -119,41 +164,63 @@ func (c Case) Listing() string {
 }
 
 // Sinks has the targets of the sinks by their steps.
-type Sinks map[int]interface{ Records() ([]plan.Record, error) }
+type Sinks map[int]interface{ Stored() []Stored }
 
-// target is the target of a sink, with the serdes that turn its records into those of a topic.
-type target[K, V any] struct {
-	*sinktest.Target[K, V]
-	key   topology.Serde[K]
-	value topology.Serde[V]
+// Stored is a record of an output, with the place that it had in the topic of that output or sink.
+type Stored struct {
+	plan.Record
+	Partition int32
 }
 
-func (t *target[K, V]) Records() (records []plan.Record, err error) {
-	for _, r := range t.Target.Records() {
-		raw := plan.Record{Timestamp: r.Time.UnixMilli()}
+// target is the target of a sink. It also keeps its records as they would be in a topic.
+type target[K, V any] struct {
+	sinktest.Target[K, V]
+	key   topology.Serde[K]
+	value topology.Serde[V]
+
+	mu     sync.Mutex
+	stored []Stored
+}
+
+// Write implements sink.Target.
+func (t *target[K, V]) Write(ctx context.Context, b sink.Batch[K, V]) (err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	stored := t.stored
+	for _, r := range b.Records {
+		raw := plan.Record{Timestamp: r.Time.UnixMilli(), Offset: r.Offset}
 		if raw.Key, err = t.key.Append(nil, r.Key); err == nil && !r.Null {
 			raw.Value, err = t.value.Append(nil, r.Value)
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
-		records = append(records, raw)
+		stored = append(stored, Stored{raw, b.Partition.Number})
 	}
-	return records, nil
+	if err = t.Target.Write(ctx, b); err == nil {
+		t.stored = stored
+	}
+	return err
 }
 
-func targetOf[K, V any](s *step, key topology.Serde[K], value topology.Serde[V]) *sinktest.Target[K, V] {
+func (t *target[K, V]) Stored() []Stored {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Clone(t.stored)
+}
+
+func targetOf[K, V any](s *step, key topology.Serde[K], value topology.Serde[V]) sink.Target[K, V] {
 	if windowed, ok := keysOf(s.shapes[s.id].windows, true).(topology.Serde[K]); ok {
 		key = windowed
 	}
 	t, found := s.Sinks[s.id].(*target[K, V])
 	if !found {
-		t = &target[K, V]{&sinktest.Target[K, V]{}, key, value}
+		t = &target[K, V]{key: key, value: value}
 	}
-	if s.Sinks != nil {
+	if !found && s.Sinks != nil {
 		s.Sinks[s.id] = t
 	}
-	return t.Target
+	return t
 }
 
 // migrations returns the options for [Life.Migrations], from a version on. They keep each value, so only its tag changes.
@@ -175,9 +242,9 @@ func (s *step) migrations(first int) (list []topology.SerdeOption) {
 // CompareSoFar is [Case.Compare] for a run that has not finished. It returns an error if a stream has a record that the model lacks, or
 // has it too often. The intermediate updates of tables are not defined.
 func (c Case) CompareSoFar(read func(step int) []plan.Record) error {
-	emitted, shapes := model.Run(c.Program, c.Events()), shapes(c.Program)
+	emitted, shapes, certain := model.Run(c.Program, c.Events()), shapes(c.Program), c.known()
 	for id, s := range c.Program {
-		if s.Op != model.To || shapes[s.In[0]].kind != aStream {
+		if s.Op != model.To || certain[id] != whole || shapes[s.In[0]].kind != aStream {
 			continue
 		}
 		left := map[model.Record]int{}

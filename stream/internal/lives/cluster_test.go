@@ -9,7 +9,6 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/internal/testenv/model"
@@ -19,14 +18,15 @@ import (
 type cluster struct {
 	address string
 	client  *client.Client
-	// broker is nil for Apache Kafka, which all lives share.
+	// broker is nil for Apache Kafka, which all lives share. data is its directory, or "" if it is in memory.
 	broker *brokertest.Broker
+	data   string
 }
 
 // hostile has defaults that would break an app if they applied to its internal topics.
 var hostile = []brokertest.Option{
 	brokertest.Set("log.message.timestamp.type", "LogAppendTime"), brokertest.Set("log.retention.ms", "100"),
-	brokertest.Set("log.retention.bytes", "1024"), brokertest.Set("log.roll.ms", "100"), brokertest.Set("log.retention.check.interval.ms", "500"),
+	brokertest.Set("log.retention.bytes", "1024"), brokertest.Set("log.retention.check.interval.ms", "500"),
 	brokertest.Set("auto.create.topics.enable", "false"),
 }
 
@@ -34,10 +34,14 @@ var hostile = []brokertest.Option{
 var keepsAll = map[string]string{"message.timestamp.type": "CreateTime", "retention.ms": "-1", "retention.bytes": "-1", "segment.ms": "604800000"}
 
 // newCluster starts a broker, unless kafka has an address.
-func (l *life) newCluster(kafka string, options ...brokertest.Option) cluster {
-	c := cluster{address: kafka}
+func (l *life) newCluster(kafka string) cluster {
+	c, disk := cluster{address: kafka}, brokertest.InMemoryDisk()
 	if kafka == "" {
-		c.broker = brokertest.Start(l.t, append(options, hostile...)...)
+		if l.onDisk {
+			c.data = l.newPath("broker")
+			disk = brokertest.Dir(c.data)
+		}
+		c.broker = brokertest.Start(l.t, append([]brokertest.Option{disk, brokertest.Set("flush", "os")}, hostile...)...)
 		c.address = c.broker.Addr()
 	}
 	var err error
@@ -50,14 +54,24 @@ func (l *life) newCluster(kafka string, options ...brokertest.Option) cluster {
 
 func (l *life) topic(step int) string { return l.prefix + l.whole.Topic(step) }
 
+// createTopics creates the topics of the user that do not exist.
 func (l *life) createTopics() {
-	var topics []client.NewTopic
+	existing := l.ends()
 	for id, s := range l.whole.Program {
-		if s.Op == model.From || s.Op == model.Global || s.Op == model.To && !s.How.Sink || s.Fails {
-			topics = append(topics, client.NewTopic{Name: l.topic(id), Partitions: l.whole.PartitionsOf(id), Replication: -1, Config: keepsAll})
+		_, exists := existing[client.Partition{Topic: l.topic(id)}]
+		if !exists && (s.Op == model.From || s.Op == model.Global || s.Op == model.To && !s.How.Sink || s.Fails) {
+			l.must(l.client.CreateTopics(l.t.Context(), client.NewTopic{Name: l.topic(id), Partitions: l.whole.PartitionsOf(id), Replication: -1, Config: keepsAll}))
 		}
 	}
-	l.must(l.client.CreateTopics(l.t.Context(), topics...))
+}
+
+func (l *life) deleteTopics(names ...string) {
+	l.say("the topics %v are deleted", names)
+	l.must(l.client.DeleteTopics(l.t.Context(), names...))
+	l.await("the topics are gone", func() bool {
+		topics, err := l.client.Topics(l.t.Context())
+		return err == nil && !slices.ContainsFunc(names, func(name string) bool { return topics[name] != nil })
+	})
 }
 
 // produce writes each record after the one before it is acknowledged. The pauses spread the records over several commits.
@@ -96,14 +110,15 @@ func (l *life) ends(names ...string) map[client.Partition]int64 {
 }
 
 // read returns the committed records of a topic from some offsets on.
-func (l *life) read(topic string, from map[client.Partition]int64) (records []plan.Record) {
+func (l *life) read(topic string, from map[client.Partition]int64) (records []generate.Stored) {
 	partitions, err := l.client.Partitions(l.t.Context(), topic)
 	l.must(err)
 	ends, err := l.client.ListOffsets(l.t.Context(), partitions, client.LatestOffset, true)
 	l.must(err)
 	for _, p := range partitions {
 		l.must(l.client.ReadRange(l.t.Context(), p, from[p], ends[p], true, func(r *plan.Record) error {
-			records = append(records, plan.Record{Key: slices.Clone(r.Key), Value: slices.Clone(r.Value), Timestamp: r.Timestamp})
+			kept := plan.Record{Key: slices.Clone(r.Key), Value: slices.Clone(r.Value), Timestamp: r.Timestamp, Offset: r.Offset}
+			records = append(records, generate.Stored{Record: kept, Partition: p.Partition})
 			return nil
 		}))
 	}
@@ -114,25 +129,6 @@ func (l *life) committed() map[client.Partition]client.Offset {
 	committed, err := l.client.CommittedSoFar(l.t.Context(), l.app, nil)
 	l.must(err)
 	return committed
-}
-
-// hasCommitted reports whether a task has committed since the first start or the last reset.
-func (l *life) hasCommitted() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(l.committed())), func(o client.Offset) bool {
-		return plan.ParseCommitMetadata(o.Metadata).Commits > 0
-	})
-}
-
-// recordedPlan returns the plan that the app ran last, or "".
-func (l *life) recordedPlan() string {
-	if _, exists := l.ends()[client.Partition{Topic: plan.ManifestTopicName(l.app)}]; !exists {
-		return ""
-	}
-	plans, _, err := plantopic.Values(l.t.Context(), l.client, l.app, l.app, 0)
-	if l.must(err); len(plans) == 0 {
-		return ""
-	}
-	return string(plans[len(plans)-1])
 }
 
 // expire does at once what the cluster would do after some seconds: it ends the sessions and the transactions of killed processes. No
@@ -149,17 +145,26 @@ func (l *life) expire() {
 				done = false
 			}
 		}
-		open, err := l.client.Admin().ListTransactions(ctx, nil, []string{"Ongoing", "PrepareCommit", "PrepareAbort"})
-		l.must(err)
-		for id, txn := range open {
-			if strings.HasPrefix(id, l.prefix) {
-				if done = false; txn.State == "Ongoing" {
-					l.must(l.client.Fence(ctx, id, timeout))
-				}
+		for id, state := range l.openTransactions() {
+			if done = false; state == "Ongoing" {
+				l.must(l.client.Fence(ctx, id, timeout))
 			}
 		}
 		return done
 	})
+}
+
+// openTransactions returns the states of the transactions that are not complete, by their ids.
+func (l *life) openTransactions() map[string]string {
+	listed, err := l.client.Admin().ListTransactions(l.t.Context(), nil, []string{"Ongoing", "PrepareCommit", "PrepareAbort"})
+	l.must(err)
+	states := map[string]string{}
+	for id, txn := range listed {
+		if strings.Contains(id, l.prefix) {
+			states[id] = txn.State
+		}
+	}
+	return states
 }
 
 // unchanged returns a function which checks that the topics, their records and the offsets of the stopped app are still as now.

@@ -6,13 +6,13 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -28,6 +28,9 @@ type life struct {
 	cluster
 	prefix, app, dir string
 	settings         stream.Config
+	// kafka is the address of an Apache Kafka to which the app can move, or "". onDisk is set if brokers need a directory.
+	kafka  string
+	onDisk bool
 
 	// whole is the generated case, and program the version of it that is deployed.
 	whole, program generate.Case
@@ -40,8 +43,11 @@ type life struct {
 	dirs  []string
 	names int
 
-	// since says where the results begin that the model describes. A reset moves it.
+	// The results that the model describes are those in past, and those in the outputs from since on. See [life.countFromNow].
+	past  map[int][]generate.Stored
 	since outputs
+	// resets counts the resets.
+	resets int
 	// partitions is the greatest number that a step has given to a topic.
 	partitions int32
 	// mixed is set once the outputs have results that a run of the present program over the whole input would not write.
@@ -65,6 +71,9 @@ func newLife(t *testing.T, seed uint64, kafka string, chosen []step) *life {
 	var needs generate.Needs
 	for _, s := range chosen {
 		needs |= s.needs
+		if l.onDisk = l.onDisk || s.name == "broker-from-backup"; s.name == "move" && kafka != "" {
+			l.kafka, kafka = kafka, ""
+		}
 	}
 	l.whole = generate.ForLife(seed, needs)
 	l.app, l.program, l.feed, l.partitions = l.prefix+"app", l.whole, generate.NewFeed(l.whole), l.whole.Partitions
@@ -90,7 +99,7 @@ func newLife(t *testing.T, seed uint64, kafka string, chosen []step) *life {
 				l.feed.Into(l.program).Listing(), text[max(0, len(text)-30_000):])
 		}
 	})
-	l.cluster = l.newCluster(kafka, brokertest.InMemoryDisk())
+	l.cluster = l.newCluster(kafka)
 	return l
 }
 
@@ -169,30 +178,45 @@ func (l *life) begin() {
 	for range 1 + l.IntN(3)/2 {
 		l.start(l.newDir())
 	}
-	l.await("the app has committed", l.hasCommitted)
+	l.await("the app has committed", func() bool { return len(l.committed()) > 0 })
 }
 
-// now returns the ends of the outputs of the stopped app.
-func (l *life) now() outputs {
+// countFromNow replaces the results so far by past. The app must be stopped.
+func (l *life) countFromNow(past map[int][]generate.Stored) {
 	l.expire()
-	at := outputs{l.ends(), map[int]int{}}
+	l.past, l.since = past, outputs{l.ends(), map[int]int{}}
 	for id, target := range l.whole.Sinks {
-		records, err := target.Records()
-		l.must(err)
-		at.stored[id] = len(records)
+		l.since.stored[id] = len(target.Stored())
 	}
-	return at
 }
 
-// results returns what a To has written.
-func (l *life) results(step int) []plan.Record {
-	target := l.whole.Sinks[step]
-	if target == nil {
-		return l.read(l.topic(step), l.since.offsets)
+// stored returns the results of a To that count.
+func (l *life) stored(step int) []generate.Stored {
+	if !l.whole.Program[step].How.Sink {
+		return slices.Concat(l.past[step], l.read(l.topic(step), l.since.offsets))
+	} else if target := l.whole.Sinks[step]; target != nil {
+		return slices.Concat(l.past[step], target.Stored()[l.since.stored[step]:])
 	}
-	records, err := target.Records()
-	l.must(err)
-	return records[l.since.stored[step]:]
+	return nil // no program has had it yet
+}
+
+// allStored returns stored for each To.
+func (l *life) allStored() map[int][]generate.Stored {
+	all := map[int][]generate.Stored{}
+	for id, s := range l.whole.Program {
+		if s.Op == model.To {
+			all[id] = l.stored(id)
+		}
+	}
+	return all
+}
+
+// results is stored for a comparison.
+func (l *life) results(step int) (records []plan.Record) {
+	for _, r := range l.stored(step) {
+		records = append(records, r.Record)
+	}
+	return records
 }
 
 // checkSoFar checks the results of an app that has not finished its input.
@@ -209,16 +233,18 @@ func (l *life) settle() {
 		l.stopAll()
 		l.startAll()
 	}
+	l.await("the app has processed its input", func() bool { return l.hasProcessed(l.processes[0]) })
+}
+
+func (l *life) hasProcessed(p *process) bool {
 	var positions []stream.Position
 	for p, end := range l.ends(l.inputs()...) {
 		positions = append(positions, stream.Position{Topic: p.Topic, Partition: p.Partition, Offset: end})
 	}
-	l.await("the app has processed its input", func() bool {
-		ctx, cancel := context.WithTimeout(l.t.Context(), timeout)
-		defer cancel()
-		l.differs = l.processes[0].Await(ctx, positions...)
-		return l.differs == nil
-	})
+	ctx, cancel := context.WithTimeout(l.t.Context(), timeout)
+	defer cancel()
+	l.differs = p.Await(ctx, positions...)
+	return l.differs == nil
 }
 
 // end writes the rest of the input, and waits for the results of the model. Then it stops the app, and compares all that it has written.

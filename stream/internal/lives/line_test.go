@@ -20,6 +20,8 @@ type line struct {
 	dead context.Context
 	cut  context.CancelFunc
 	fuse atomic.Int64
+	// countsAll makes the fuse count requests that only read, too.
+	countsAll bool
 	// joined is set when the group has answered the process.
 	joined atomic.Bool
 
@@ -76,7 +78,7 @@ type conn struct {
 func (c *conn) Write(request []byte) (int, error) {
 	if len(request) >= 6 && int(binary.BigEndian.Uint32(request)) == len(request)-4 {
 		key := kmsg.Key(binary.BigEndian.Uint16(request[4:]))
-		if slices.Contains(changing, key) && c.line.fuse.Add(-1) == 0 {
+		if (c.line.countsAll || slices.Contains(changing, key)) && c.line.fuse.Add(-1) == 0 {
 			c.last.Store(true)
 		}
 		if key == kmsg.JoinGroup {

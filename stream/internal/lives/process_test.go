@@ -54,10 +54,15 @@ func (l *life) build(c generate.Case) *topology.Plan {
 
 // newDir returns a state directory, or none in most cases, because stores in memory are cheaper.
 func (l *life) newDir() string {
-	if l.names++; !l.oneIn(3) {
+	if !l.oneIn(3) {
 		return ""
 	}
-	return filepath.Join(l.dir, fmt.Sprint("state-", l.names))
+	return l.newPath("state")
+}
+
+func (l *life) newPath(kind string) string {
+	l.names++
+	return filepath.Join(l.dir, fmt.Sprint(kind, "-", l.names))
 }
 
 // launch starts a process, and does not wait for it. It is killed after fuse requests, unless that is 0.
@@ -208,20 +213,20 @@ func (l *life) startAll() {
 	}
 }
 
-// command runs a command of an operator. It is often killed, up to three times, and then repeated. between is called after each kill.
-func (l *life) command(name string, requests int, between func(), run func(context.Context, stream.Config) error) error {
+// command runs a command of an operator. It is often killed, up to three times, and then repeated. requests is about the number
+// of requests that count for its fuse.
+func (l *life) command(name string, requests int, run func(context.Context, stream.Config) error) error {
 	for kills := l.IntN(2) * (1 + l.IntN(3)); ; kills-- {
 		fuse := min(kills, 1) * (1 + l.IntN(requests))
 		l.say("the command %s runs with a fuse of %d", name, fuse)
 		n := newLine(fuse)
+		n.countsAll = name == "save" // it changes a directory, and hardly the cluster
 		err := run(n.dead, l.config(name, n))
 		killed := n.isCut()
 		if n.cut(); !killed {
 			return err
 		}
 		l.say("it is killed")
-		if l.step.killed++; between != nil {
-			between()
-		}
+		l.step.killed++
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/generate"
-	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/replay"
@@ -36,6 +35,14 @@ var steps = []step{
 	{name: "added-partitions", run: addPartitions, needs: generate.Growth},
 	{name: "reset", run: reset},
 	{name: "replay", run: replayAndDiff},
+	{name: "drain", run: func(l *life) { l.stopAll(); l.drain(); l.startAll() }},
+	{name: "changed-grace", run: changeGrace, needs: generate.Grace},
+	{name: "changed-graph", run: changeGraph, needs: generate.Added},
+	{name: "rollback", run: rollBack, needs: generate.Added},
+	{name: "canary", run: canary, needs: generate.Added},
+	{name: "savepoint", run: undoWithSavepoint, needs: generate.Growth},
+	{name: "move", run: move},
+	{name: "broker-from-backup", run: restoreBroker},
 }
 
 func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }
@@ -64,48 +71,6 @@ func moreOrFewerProcesses(l *life) {
 	} else {
 		l.stop(l.processes[l.IntN(n)])
 	}
-}
-
-// roll replaces one process after the other. The error is the refusal of the first new one.
-func (l *life) roll(next generate.Case) error {
-	for i, old := range slices.Clone(l.processes) {
-		before := l.recordedPlan()
-		if _, err := l.tryStart(next, l.newDir()); err != nil && i == 0 {
-			if l.refused(err); l.recordedPlan() != before {
-				l.t.Fatal("a process that was refused has changed the plan")
-			}
-			return err
-		} else if err != nil {
-			l.t.Fatal(err)
-		}
-		l.write()
-		l.stop(old)
-	}
-	l.program = next
-	l.await("the new processes run", func() bool {
-		return !slices.ContainsFunc(l.processes, func(p *process) bool { return p.State() != stream.Running })
-	})
-	return nil
-}
-
-// deploy replaces the program in a rolling deploy or after a stop. If that is refused, the former program continues.
-func (l *life) deploy(next generate.Case) (err error) {
-	if l.oneIn(2) {
-		if err = l.roll(next); !says(err, "--drain") {
-			return err
-		}
-	}
-	l.stopAll()
-	if err = l.tryStartAll(next); err != nil {
-		l.startAll()
-	}
-	return err
-}
-
-func migrate(l *life) {
-	next := l.program
-	next.Migrations++
-	l.must(l.deploy(next))
 }
 
 // mostPartitions keeps a life cheap.
@@ -138,7 +103,7 @@ func (l *life) followInputs() {
 func (l *life) tryRescale(next generate.Case, options admin.RescaleOptions) error {
 	unchanged := l.unchanged()
 	var report *admin.RescaleReport
-	err := l.command(fmt.Sprintf("rescale %+v", options), 40, nil, func(ctx context.Context, cfg stream.Config) (err error) {
+	err := l.command(fmt.Sprintf("rescale %+v", options), 40, func(ctx context.Context, cfg stream.Config) (err error) {
 		report, err = admin.Rescale(ctx, l.build(next), cfg, options)
 		return err
 	})
@@ -204,8 +169,12 @@ func addPartitions(l *life) {
 		return
 	}
 	l.write()
-	err := l.tryStartAll(l.program)
-	if err == nil {
+	l.startWithPartitions(to)
+}
+
+// startWithPartitions starts an app whose inputs have got more partitions. If that is refused, it follows the advice.
+func (l *life) startWithPartitions(to int32) {
+	if l.tryStartAll(l.program) == nil {
 		l.program.Overtakes = true
 		return
 	}
@@ -262,19 +231,27 @@ func (l *life) startOver(offset int64) {
 	l.must(err)
 	unchanged()
 	l.say("announced: %+v", *announced)
-	l.checkAnnounced(announced.Outputs, announced.ReadsAgain())
+	if announced.ReadsAgain() {
+		l.checkAnnounced(announced.Outputs, nil)
+	}
 
 	options.DryRun = false
-	l.must(l.command("reset", 8, nil, func(ctx context.Context, cfg stream.Config) error {
+	l.must(l.command("reset", 8, func(ctx context.Context, cfg stream.Config) error {
 		_, err := admin.Reset(ctx, cfg, options)
 		return err
 	}))
-	l.since, l.mixed = l.now(), true
-	last := map[generate.Place]int{}
+	l.countFromNow(nil)
+	l.resets, l.mixed, l.program.Deployed, l.program.Returned = l.resets+1, true, nil, false
+	last, from := map[generate.Place]int{}, map[client.Partition]int64{}
 	for _, in := range announced.Inputs {
-		p := client.Partition{Topic: in.Topic, Partition: in.Partition}
-		if id := slices.Index(l.inputs(), in.Topic); id >= 0 {
-			last[generate.Place{Step: l.sources()[id], Partition: in.Partition}] = int(l.since.offsets[p] - in.To)
+		from[client.Partition{Topic: in.Topic, Partition: in.Partition}] = in.To
+	}
+	for _, id := range l.sources() {
+		for p := range l.feed.Partitions(id) {
+			last[generate.Place{Step: id, Partition: p}] = 0
+		}
+		for _, r := range l.read(l.topic(id), from) {
+			last[generate.Place{Step: id, Partition: r.Partition}]++
 		}
 	}
 	l.feed.Skip(last)
@@ -283,20 +260,19 @@ func (l *life) startOver(offset int64) {
 	}
 	l.write()
 	l.startAll()
-	l.await("the app has committed", l.hasCommitted)
 }
 
 func (l *life) inputsHaveGrown() bool {
 	return slices.ContainsFunc(l.sources(), func(id int) bool { return l.feed.Partitions(id) > l.whole.PartitionsOf(id) })
 }
 
-// checkAnnounced checks that a command has named each output that gets results again.
-func (l *life) checkAnnounced(announced []string, readsAgain bool) {
-	for id, s := range l.program.Program {
-		if s.Op != model.To || !readsAgain || len(l.results(id)) == 0 {
+// checkAnnounced checks that a command has named each output that gets results again. Those in kept do not come again.
+func (l *life) checkAnnounced(announced []string, kept map[int][]generate.Stored) {
+	for id, results := range l.allStored() {
+		if len(results) <= len(kept[id]) || !l.program.Has(id) {
 			continue
 		}
-		if !slices.ContainsFunc(announced, func(o string) bool { return strings.HasSuffix(o, " "+l.topic(id)) || o == "all of its outputs" }) {
+		if !slices.ContainsFunc(announced, func(o string) bool { return strings.HasSuffix(o, " "+l.topic(id)) || strings.HasPrefix(o, "all ") }) {
 			l.t.Fatalf("%s gets results again, but only these outputs are announced: %q", l.topic(id), announced)
 		}
 	}

@@ -1,0 +1,181 @@
+package lives
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/generate"
+	"github.com/leatlog/leat/stream"
+)
+
+// This file has the steps that change the program.
+
+// planUnchanged is [life.unchanged] for an app that runs. It checks the program in the plan, and the list of partitions.
+func (l *life) planUnchanged() (check func()) {
+	describe := func() string {
+		partitions := slices.DeleteFunc(slices.SortedFunc(maps.Keys(l.ends()), client.Partition.Compare), func(p client.Partition) bool {
+			return p.Topic == plan.ProgressTopic(l.app) // the running processes create it when they need it
+		})
+		if m := l.manifest(); m != nil {
+			return fmt.Sprint("structure ", m.Structure(), " of generation ", m.Generation, " with ", partitions)
+		}
+		return fmt.Sprint("no plan with ", partitions)
+	}
+	before := describe()
+	return func() {
+		l.t.Helper()
+		if now := describe(); now != before {
+			l.t.Fatalf("a process without tasks has changed %s to %s", before, now)
+		}
+	}
+}
+
+// roll replaces one process after the other. The error is the refusal of the first new one.
+func (l *life) roll(next generate.Case) error {
+	former, unchanged := slices.Clone(l.processes), l.planUnchanged()
+	for i, old := range former {
+		if _, err := l.tryStart(next, l.newDir()); err != nil && i == 0 {
+			l.refused(err)
+			unchanged()
+			return err
+		} else if err != nil {
+			l.t.Fatal(err)
+		}
+		l.write()
+		l.stop(old)
+	}
+	l.program = next
+	l.await("the new processes run", func() bool {
+		return !slices.ContainsFunc(l.processes, func(p *process) bool { return p.State() != stream.Running })
+	})
+	return nil
+}
+
+var changelogToDelete = regexp.MustCompile(`delete topics? ([^,]+), so that it begins like a new store`)
+
+// deploy replaces the program in a rolling deploy or after a stop, and follows the advice of a refusal. If that does not help, the former
+// program continues.
+func (l *life) deploy(next generate.Case) error {
+	if l.oneIn(2) && l.roll(next) == nil {
+		return nil
+	}
+	l.stopAll()
+	err := l.tryStartAll(next)
+	if says(err, "--drain") {
+		l.drain()
+		err = l.tryStartAll(next)
+	}
+	if says(err, "begins like a new store") {
+		for _, advice := range changelogToDelete.FindAllStringSubmatch(err.Error(), -1) {
+			l.deleteTopics(strings.Split(advice[1], " and ")...)
+		}
+		err = l.tryStartAll(next)
+	}
+	if err != nil {
+		l.startAll()
+	}
+	return err
+}
+
+// drain drains the stopped app, and checks that nothing waits in its topics afterwards.
+func (l *life) drain() {
+	drains := func(cfg *stream.Config) { cfg.Drain, cfg.IdleTimeout = true, shortIdleTime } // it can wait for a quiet partition
+	if l.expire(); l.oneIn(2) {
+		p := l.launch(l.program, l.dirs[0], 1+l.IntN(20), drains)
+		l.await(p.name+" has drained or is dead", p.ended)
+		l.kill(p)
+		l.expire()
+	}
+	p := l.launch(l.program, l.dirs[0], 0, drains)
+	l.await(p.name+" has drained", p.ended)
+	l.must(p.err)
+	l.expire()
+	if manifest := l.manifest(); manifest != nil {
+		waiting, err := plantopic.Waiting(l.t.Context(), l.client, l.app, manifest.Places())
+		if l.must(err); slices.ContainsFunc(waiting, plan.Place.Drains) {
+			l.t.Fatalf("after a drain, records wait in %v", waiting)
+		}
+	}
+}
+
+// manifest returns the plan that the app ran last, or nil.
+func (l *life) manifest() *plan.Manifest {
+	manifest, err := plantopic.ReadManifest(l.t.Context(), l.client, l.app)
+	l.must(err)
+	return manifest
+}
+
+func migrate(l *life) {
+	next := l.program
+	next.Migrations++
+	l.must(l.deploy(next))
+}
+
+func changeGrace(l *life) {
+	programs := l.feed.Into(l.program).OtherGraces()
+	if programs == nil {
+		l.leaveOut("each other grace has other results")
+		return
+	}
+	next := l.program
+	next.Program = programs[l.IntN(len(programs))]
+	l.must(l.deploy(next))
+}
+
+// changeGraph deploys the whole program. The app has begun without some of its steps.
+func changeGraph(l *life) {
+	if !l.program.Former {
+		l.leaveOut("the app has all steps")
+		return
+	}
+	next := l.program
+	if next.Former = false; l.deploy(next) != nil {
+		return
+	}
+	l.mixed, l.program.Deployed = true, cmp.Or(l.manifest(), &plan.Manifest{}) // an app without state has no plan
+}
+
+// rollBack deploys the program without the added steps. It is refused if records wait for a time in one of them.
+func rollBack(l *life) {
+	if l.program.Former {
+		changeGraph(l)
+		l.write()
+	}
+	if l.program.Former {
+		return
+	}
+	next := l.program
+	next.Former, next.Returned, l.mixed = true, true, true
+	if err := l.deploy(next); says(err, "--drain") {
+		l.t.Fatal(err)
+	}
+}
+
+// canary starts one process of a program that cannot share the tasks, and removes it again. The running program must be able to restart.
+func canary(l *life) {
+	next := l.program
+	if next.Former = !next.Former; l.oneIn(2) {
+		next.Migrations++
+	}
+	unchanged := l.planUnchanged()
+	if p, err := l.tryStart(next, l.newDir()); err != nil {
+		l.refused(err)
+	} else {
+		l.write()
+		l.stop(p)
+	}
+	unchanged()
+	if l.oneIn(2) {
+		restart(l)
+	} else {
+		l.start(l.newDir())
+		l.stop(l.processes[0])
+	}
+}
