@@ -92,7 +92,11 @@ func (l *leat) writePlan(app string, m *plan.Manifest) {
 	}
 	defer c.Close()
 	topic := client.NewTopic{Name: plan.ManifestTopicName(app), Partitions: 1, Replication: 1, Config: map[string]string{"cleanup.policy": "compact"}}
-	if err := c.CreateTopics(l.t.Context(), topic); err != nil {
+	topics := []client.NewTopic{topic}
+	for _, name := range m.OwnTopics() {
+		topics = append(topics, client.NewTopic{Name: name, Partitions: 4, Replication: 1})
+	}
+	if err := c.CreateTopics(l.t.Context(), topics...); err != nil {
 		l.t.Fatal(err)
 	}
 	p, err := c.NewProducer(l.t.Context(), client.ProducerConfig{})

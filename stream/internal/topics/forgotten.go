@@ -28,7 +28,7 @@ func (m *Manager) checkOffsets(ctx context.Context) error {
 	if none, err := m.hasNoOffsets(ctx, m.client.CommittedSoFar); err != nil || !none {
 		return err
 	}
-	written, err := plantopic.FirstWritten(ctx, m.client, m.app, changelogs, m.settled.Load().endsAtRecreation)
+	written, err := plantopic.FirstWritten(ctx, m.client, m.app, changelogs, m.lastSettled().endsAtRecreation)
 	if err != nil || written == "" {
 		return err
 	}

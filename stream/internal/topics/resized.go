@@ -66,5 +66,5 @@ func (m *Manager) firstOffset(p client.Partition, start plan.Offset) int64 {
 	if start != plan.Latest {
 		return 0
 	}
-	return m.settled.Load().beginnings.Of(p, plantopic.TopicID(m.LastID(p.Topic).Topic))
+	return m.lastSettled().beginnings.Of(p, plantopic.TopicID(m.LastID(p.Topic).Topic))
 }

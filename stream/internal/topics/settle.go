@@ -92,7 +92,7 @@ func (m *Manager) isChanging(ctx context.Context, recorded []byte) bool {
 // hasTasks reports whether some process of the program is going to run tasks. wasAway reports whether the group has removed or refused
 // the process since the last call, so that another program may have run.
 func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error) {
-	before := m.settled.Load()
+	before := m.lastSettled()
 	if before != nil && !wasAway && (m.hasRun || !hasTasks) {
 		return nil
 	}
@@ -159,10 +159,19 @@ func (m *Manager) AwaitSettled(ctx context.Context) bool {
 }
 
 // IsSettled reports whether they do.
-func (m *Manager) IsSettled() bool { return m.settled.Load() != nil }
+func (m *Manager) IsSettled() bool { return m.lastSettled() != nil }
 
 // Deployment returns what tasks have to know about deploys. Before Settle, it is what that would find if nothing changed.
-func (m *Manager) Deployment() *plan.Deployment { return m.deployment.Load() }
+func (m *Manager) Deployment() *plan.Deployment {
+	d, _ := m.deployment.Load().(*plan.Deployment)
+	return d
+}
+
+// lastSettled returns nil before the first Settle.
+func (m *Manager) lastSettled() *settled {
+	s, _ := m.settled.Load().(*settled)
+	return s
+}
 
 // FromReset reports whether a topic has replaced that of a store in the state directory, because the app was reset.
-func (m *Manager) FromReset(topic state.LogID) bool { return m.settled.Load().resets.Has(topic) }
+func (m *Manager) FromReset(topic state.LogID) bool { return m.lastSettled().resets.Has(topic) }

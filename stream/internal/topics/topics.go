@@ -61,10 +61,10 @@ type Manager struct {
 	// which each changelog keeps the deletion of a key. The first Settle sets that.
 	repartition map[string]bool
 	tombstones  map[string]int64
-	// ready is closed when settled is set.
-	ready      chan struct{}
-	settled    atomic.Pointer[settled]
-	deployment atomic.Pointer[plan.Deployment]
+	// ready is closed when settled is set. That has a *settled, and deployment a *plan.Deployment. With atomic.Pointer, each program would
+	// compile its methods again.
+	ready               chan struct{}
+	settled, deployment atomic.Value
 	// Only Prepare and Settle use these. structureAtStart is that of the recorded plan. hasRun is set once the process has got tasks.
 	structureAtStart uint64
 	hasRun           bool
