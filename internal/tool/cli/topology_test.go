@@ -52,6 +52,9 @@ func TestTopologyPlan(t *testing.T) {
 	}
 
 	l.writePlan(app, manifest("int64"))
+	for _, topic := range manifest("int64").OwnTopics() {
+		l.run("", "topic", "create", topic)
+	}
 	out := l.run("", "topology", "plan", "--app", app)
 	for _, want := range []string{`app "` + app + `"`, "source", "orders: string -> string; 4 partitions",
 		"counts: key-value, string -> int64; count counts; " + app + "-counts-changelog; 4 partitions", "operator by-user"} {
@@ -92,11 +95,7 @@ func (l *leat) writePlan(app string, m *plan.Manifest) {
 	}
 	defer c.Close()
 	topic := client.NewTopic{Name: plan.ManifestTopicName(app), Partitions: 1, Replication: 1, Config: map[string]string{"cleanup.policy": "compact"}}
-	topics := []client.NewTopic{topic}
-	for _, name := range m.OwnTopics() {
-		topics = append(topics, client.NewTopic{Name: name, Partitions: 4, Replication: 1})
-	}
-	if err := c.CreateTopics(l.t.Context(), topics...); err != nil {
+	if err := c.CreateTopics(l.t.Context(), topic); err != nil {
 		l.t.Fatal(err)
 	}
 	p, err := c.NewProducer(l.t.Context(), client.ProducerConfig{})

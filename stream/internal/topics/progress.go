@@ -59,7 +59,7 @@ func (s *signs) clear() {
 
 // Progress returns the last measured progress of a sub-topology.
 func (m *Manager) Progress(sub int) plan.Progress {
-	if p := m.progress[sub].Load(); p != nil {
+	if p, measured := m.progress[sub].Load().(*plan.Progress); measured {
 		return *p
 	}
 	return plan.Progress{}

@@ -72,7 +72,7 @@ type Manager struct {
 	restore [16]byte
 
 	layout   atomic.Pointer[assign.Layout]
-	progress []atomic.Pointer[plan.Progress] // by sub-topology
+	progress []atomic.Value // a *plan.Progress for each sub-topology
 	signs    signs
 	// offsetChecks runs checkOffsets once for all tasks that wait for it. lookups has a value for each task that admit has let in.
 	offsetChecks interface { // with the generic type, each program would compile its methods again
@@ -94,7 +94,7 @@ var _ worker.Topics = (*Manager)(nil)
 func New(cfg Config) *Manager {
 	m := &Manager{
 		cfg: cfg, app: cfg.App, plan: cfg.Plan, client: cfg.Client, monitor: cfg.Monitor, log: cfg.Monitor.Log,
-		progress: make([]atomic.Pointer[plan.Progress], len(cfg.Plan.SubTopologies)), signs: signs{given: make(chan struct{}, 1)},
+		progress: make([]atomic.Value, len(cfg.Plan.SubTopologies)), signs: signs{given: make(chan struct{}, 1)},
 		repartition: make(map[string]bool), tombstones: make(map[string]int64),
 		watched: watched{missing: make(map[string]int), sums: make(map[string]uint64), differs: make(chan struct{}, 1)},
 		purge:   purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
