@@ -245,7 +245,14 @@ func (m *Manager) createInternal(ctx context.Context, wanted []client.NewTopic) 
 		if try > 100 {
 			return fmt.Errorf("internal topic %q was created, but the brokers do not list it: check that Config.Bootstrap names brokers of one cluster", missing[0].Name)
 		}
+		// If a crash left only some changelogs, the next start would take the other stores for ones that a deploy adds. So one request
+		// creates all. If that fails, the single requests find out why, and adapt to an older cluster.
 		var created []string
+		if len(missing) > 1 && m.client.CreateTopics(ctx, missing...) == nil {
+			for ; len(missing) > 0; missing = missing[1:] {
+				created = append(created, missing[0].Name)
+			}
+		}
 		for _, t := range missing {
 			err := plantopic.Create(ctx, m.client, t)
 			if errors.Is(err, client.ErrTopicExists) && pause.For(ctx, 20*time.Millisecond) {
