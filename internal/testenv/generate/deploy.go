@@ -135,7 +135,10 @@ func (c Case) expected(to int, emitted []model.Record, certain certainty, deploy
 			began += w.Size
 		}
 		if added && certain == laterWindows && s.Operator == stepName(from) && s.Windows != nil {
-			return slices.DeleteFunc(slices.Clone(emitted), func(r model.Record) bool { return r.Window.Start <= began }), nil
+			for _, r := range emitted { // such a window exists because of a record just before it, which the operator may not have got
+				optional[model.Name(r.Key, r.Window)] = c.Program[from].Windows.Kind == model.Sliding && r.Window.Start == began+1
+			}
+			return slices.DeleteFunc(slices.Clone(emitted), func(r model.Record) bool { return r.Window.Start <= began }), optional
 		}
 	}
 	return emitted, optional

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 }
 
 // LEAT_TEST_LIVES is the number of lives, LEAT_SEED the seed of the first one, and LEAT_TEST_STEPS limits the steps to a list of names.
-func TestLives(t *testing.T) { runLives(t, slow.Size(4, 24), "") }
+func TestLives(t *testing.T) { runLives(t, slow.Size(4, len(steps)), "") }
 
 func TestLivesOnKafka(t *testing.T) {
 	address := brokertest.FreeAddress(t)

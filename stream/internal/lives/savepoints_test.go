@@ -127,7 +127,8 @@ func move(l *life) {
 	l.startAll()
 }
 
-// restoreBroker replaces the broker by a backup, while the app runs or is stopped. The input since the backup is lost, and the results are
+// restoreBroker replaces the broker by a backup, while the app is stopped, as docs/operations/brokers.md demands.
+// The input since the backup is lost, and the results are
 // those of the model without it. Only the targets of sinks keep later results. The app then stops, and continues if it is told to.
 func restoreBroker(l *life) {
 	if l.broker == nil {
@@ -140,15 +141,10 @@ func restoreBroker(l *life) {
 	mark := l.feed.Mark()
 	l.write()
 	if l.oneIn(2) {
-		l.stopAll()
-	}
-	// A real restore takes longer than a transaction may last. This one does not, so none may be open. It could commit without its first records.
-	if l.produce(l.feed.Ties()); len(l.processes) > 0 {
-		l.settle() // it can restart the app, and write more
-		l.produce(l.feed.Ties())
 		l.settle()
-		l.awaitRest()
 	}
+	l.stopAll()
+	l.produce(l.feed.Ties())
 	l.broker.Kill()
 	l.extract(&backup)
 	atLoss := map[int]int{}
@@ -161,41 +157,19 @@ func restoreBroker(l *life) {
 	l.continueAfterLoss(atLoss)
 }
 
-// awaitRest pauses the processes until the broker is replaced, and waits until their transactions have ended.
-func (l *life) awaitRest() {
-	for _, p := range l.processes {
-		p.Pause()
-	}
-	l.await("no transaction is open", func() bool { return len(l.openTransactions()) == 0 })
-}
-
 // continueAfterLoss lets the app meet the restored broker. atLoss has the number of records that each target had before.
 func (l *life) continueAfterLoss(atLoss map[int]int) {
-	processes := l.processes
-	if l.processes = nil; len(processes) == 0 { // they may end
-		l.expire()
-		processes = append(processes, l.launch(l.program, l.dirs[0], 0, func(cfg *stream.Config) { cfg.IdleTimeout = shortIdleTime }))
-	}
+	l.expire()
 	l.write()
-	l.dirs = nil
-	for _, p := range processes {
-		p.Resume()
-	}
-	for _, p := range processes {
-		l.await(p.name+" has ended or continues", func() bool {
-			return p.ended() || l.hasProcessed(p)
-		})
-		if l.dirs = append(l.dirs, p.dir); !p.ended() {
-			continue
-		}
+	l.settings.IdleTimeout = shortIdleTime
+	p := l.launch(l.program, l.dirs[0], 0)
+	if l.await(p.name+" has ended or continues", func() bool { return p.ended() || l.hasProcessed(p) }); p.ended() {
 		if l.refused(p.err); !says(p.err, "--accept-lost-records") {
 			l.t.Fatal(p.err)
 		}
 	}
-	for _, p := range processes {
-		l.kill(p)
-	}
-	l.settings.AcceptLostRecords, l.settings.IdleTimeout = l.step.refused > 0 || len(l.whole.Sinks) > 0, shortIdleTime
+	l.kill(p)
+	l.settings.AcceptLostRecords = l.step.refused > 0 || len(l.whole.Sinks) > 0 // a sink can notice the loss later
 	l.startAll()
 	l.settle()
 	l.stopAll()
