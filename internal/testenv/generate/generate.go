@@ -70,6 +70,7 @@ func ForCluster(seed uint64, suits func(Case) bool) Case {
 			if s.How.Sink = false; s.Op == model.From {
 				s.How.Form = 0 // it keeps the idle time of the app
 			}
+			s.Jump = 0 // see Case.mayCount: if a fetch ends with a jump, the task cannot see that the next record refutes it
 			// JoinTableWithin also gives up by the clock, and a declared disorder is waited for only until the input is idle.
 			suitable = suitable && (s.Op != model.JoinTableWithin || s.Span >= time.Hour.Milliseconds()) && s.Disorder == 0
 			suitable = suitable && s.Op != model.Cut // such a run has one app
