@@ -60,7 +60,6 @@ func ForLife(seed uint64, needs Needs) Case {
 			s := &c.Program[id]
 			s.How.Sink = s.Op == model.To && s.Salt%3 == 0
 			s.How.Added = s.How.Added && c.Former
-			s.Jump = 0 // it would hold back the records of Feed.align
 			if needs&Growth != 0 {
 				s.How.Partitions = min(s.How.Partitions, 1)
 			}
