@@ -279,7 +279,8 @@ func (c *comparison) repartitions() {
 			compare(was.contents(&now), contents{now.Key, now.Value, now.Types})
 		if was.Partitions != 0 && now.Partitions != 0 && was.Partitions != now.Partitions {
 			c.partitions(Incompatible, name, now.Topic, was, &now, c.resizedRepartition(now.Topic, was.Partitions, now.Partitions))
-			c.found[len(c.found)-1].movesWaiting = true
+			// No state lies behind the topic of a sink, so it can get other partitions once its records are written.
+			c.found[len(c.found)-1].movesWaiting = now.Role != "sink"
 		}
 		if was.Partials != now.Partials && (was.Combined || now.Combined) {
 			c.add(Safe, now.Operator, now.Topic,
