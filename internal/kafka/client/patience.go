@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -82,6 +83,10 @@ func (p patience) retry(ctx context.Context, request func() error) error {
 func (p *patience) pause(ctx context.Context, err error) error {
 	p.tries++
 	p.client.log.Debug().Err(err).Int("try", p.tries).Msg("request failed, trying again")
+	if failed := (*net.OpError)(nil); errors.As(err, &failed) && failed.Op == "dial" {
+		// For some requests, such as OffsetFetch, kgo keeps asking a dead coordinator for as long as that is in its list of brokers.
+		p.client.kgo.ForceMetadataRefresh()
+	}
 	wait := backoff(p.tries)
 	if errors.Is(err, kerr.ConcurrentTransactions) {
 		wait = min(concurrentWait*time.Duration(1+p.tries/16), 200*time.Millisecond)

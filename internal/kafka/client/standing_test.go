@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // rewritten lets a test see and change each request. It relies on kgo, which writes one whole request at a time.
@@ -85,5 +86,28 @@ func TestStandingTakesNoEndFromAReplacedLeader(t *testing.T) {
 			t.Errorf("%d attempts, without an epoch: %t, metadata from %v, offsets from %s", attempts, withoutEpoch, toldBy, coordinator)
 		}
 		mu.Unlock()
+	}
+}
+
+// One of the three brokers is the coordinator. The client sends no other requests, from which it could learn that a broker is gone.
+func TestStandingFindsTheNextCoordinator(t *testing.T) {
+	slow.Test(t)
+	cluster := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
+	c, err := client.New(client.Config{Bootstrap: cluster.Addrs()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	read := func() {
+		t.Helper()
+		if _, err := c.Standing(t.Context(), "g", []string{"missing"}, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i := range cluster.Size() {
+		read()
+		cluster.Node(i).Stop()
+		read()
+		cluster.Restart(i)
 	}
 }
