@@ -32,7 +32,7 @@ func (e *Entity[S]) Client(config stream.Config, app *stream.App) *Client[S] {
 // Close closes the connections. Calls that still wait end with an error, which is an [ErrUnknownOutcome] for commands.
 func (c *Client[S]) Close() { c.conn.close() }
 
-// SendOption is an option of [Client.Send]: [ID], [Expect] or [Cause].
+// SendOption is an option of [Client.Send]: [ID], [Expect], [Cause] or [Meta].
 type SendOption func(*Command)
 
 // ID sets the id of a command, which is random by default. If the key gets the same command with the same id again, within the time of
@@ -67,7 +67,7 @@ func (c *Client[S]) Send(ctx context.Context, key string, command any, options .
 }
 
 func (c *connection) send(ctx context.Context, key string, data any, options []SendOption) (Reply, error) {
-	command := Command{ID: rand.Text(), Data: data}
+	command := Command{ID: rand.Text(), Metadata: MetadataOf(ctx), Data: data}
 	for _, option := range options {
 		option(&command)
 	}

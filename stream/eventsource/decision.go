@@ -35,6 +35,9 @@ type Decision struct {
 	size    int
 	mistake error
 	refusal *refusal // set after a rejection
+
+	metadata Metadata
+	refused  error // the outcome of a command of Entity.Sends, to be reported
 }
 
 // effect is a call of a method of [Decision].
@@ -74,6 +77,7 @@ func (d *Decision) Record(events ...any) error {
 		d.version++
 		raw, err := marshal(data)
 		e := Event{Version: d.version, Key: d.Key, Type: t.name, Time: d.Time, Command: d.CommandID, Cause: d.cause, Data: json.RawMessage(raw)}
+		e.Metadata = d.metadata
 		encoded, encodeErr := json.Marshal((*eventFields)(&e))
 		// The state gets the event as it will be read later, so that a rebuild cannot come to another result.
 		var decodeErr error
@@ -83,13 +87,13 @@ func (d *Decision) Record(events ...any) error {
 	return d.mistake
 }
 
-// Send sends a command to a key of the entity that [Entity.Outcome] names for its type. Commands for the same key arrive in order.
+// Send sends a command to a key of the entity that [Entity.Outcome] or [Entity.Sends] names for its type. Commands for the same key arrive in order.
 //
 // If the key is not valid or the command is too large, the outcome is an [ErrInvalid]. Keys often come from callers, who must not be able to stop a saga.
 func (d *Decision) Send(key string, command any) {
 	target := d.def.targets[reflect.TypeOf(command)]
 	if target == nil {
-		d.add(effect{}, fmt.Errorf("%s sends a %T, but has no function for its outcome: add one with Outcome", d.def.name, command))
+		d.add(effect{}, fmt.Errorf("%s sends a %T, but has no function for its outcome: add one with Outcome, or use Sends", d.def.name, command))
 		return
 	}
 	m, err := target.commandMessage(Command{ID: d.nextID(), Cause: d.CommandID, Data: command})
@@ -129,7 +133,10 @@ func (d *Decision) nextID() string {
 }
 
 func (d *Decision) add(e effect, err error) {
-	if d.size += len(e.encoded) + len(e.message.Data); err == nil && d.size > maxDecisionBytes {
+	if e.encoded == nil {
+		e.message.Metadata = d.metadata
+	}
+	if d.size += len(e.encoded) + len(e.message.Data) + e.message.Metadata.size(); err == nil && d.size > maxDecisionBytes {
 		err = fmt.Errorf("the decision has more than %d bytes: keep large data elsewhere, and record its address", maxDecisionBytes)
 	}
 	if d.mistake = cmp.Or(d.mistake, err); d.mistake == nil {

@@ -25,6 +25,8 @@ type Event struct {
 	Command string `json:"command"`
 	// Cause is the [Cause] of that command. If a saga has sent it, this is the id of the command to which the saga has responded.
 	Cause string `json:"cause,omitempty"`
+	// Metadata is that of the command of a caller with which it all began.
+	Metadata Metadata `json:"metadata,omitempty"`
 	// Data is a value of one of the types that were added with [Entity.Event], after any upgrades. If a newer program has recorded
 	// a type that this one does not know, it is a [json.RawMessage].
 	Data any `json:"data"`

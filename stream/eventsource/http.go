@@ -57,7 +57,7 @@ func ReadBody(w http.ResponseWriter, r *http.Request, value any) bool {
 // waits for up to 30 seconds.
 //
 // The header Idempotency-Key is the [ID] of the command, and the response always has it. The ETag of the response is the new version. If-Match
-// with such an ETag is [Expect], and "If-None-Match: *" is Expect(0).
+// with such an ETag is [Expect], and "If-None-Match: *" is Expect(0). The headers traceparent, tracestate and X-Correlation-Id become [Metadata].
 func (c *Client[S]) Serve(w http.ResponseWriter, r *http.Request, command any) {
 	c.conn.serve(w, r, command)
 }
@@ -68,7 +68,7 @@ func (c *connection) serve(w http.ResponseWriter, r *http.Request, command any) 
 		WriteError(w, err)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	ctx, cancel := context.WithTimeout(requestContext(r), requestTimeout)
 	defer cancel()
 	reply, err := c.send(ctx, r.PathValue("key"), command, options)
 	w.Header().Set("Idempotency-Key", reply.ID)

@@ -37,6 +37,8 @@ type message struct {
 	Kind  kind   `json:"kind,omitempty"`
 	ID    string `json:"id,omitempty"`
 	Cause string `json:"cause,omitempty"`
+	// Metadata is shared between messages, and never changed in place.
+	Metadata Metadata `json:"metadata,omitempty"`
 	// Type and Data are a command, an event or a timeout. In an outcome, they are the command.
 	Type   string          `json:"type,omitempty"`
 	Data   json.RawMessage `json:"data,omitempty"`
@@ -93,7 +95,7 @@ func (m *message) check(key string) error {
 			return err
 		}
 	}
-	return cmp.Or(checkName("key", key), checkName("id", m.ID), checkName("cause", cmp.Or(m.Cause, "none")))
+	return cmp.Or(checkName("key", key), checkName("id", m.ID), checkName("cause", cmp.Or(m.Cause, "none")), m.Metadata.check())
 }
 
 // ownIDPrefix begins the ids of timeouts and of the messages between entities. These can be computed from events. A caller who used one
@@ -126,6 +128,8 @@ type Command struct {
 	// ID, Cause and Expect are those of the options with these names. ID is required.
 	ID, Cause string
 	Expect    *int64
+	// Metadata is optional. To continue the correlation of an event, pass that of the event.
+	Metadata Metadata
 	// Data is a value of one of the types that were added with [Entity.Command].
 	Data any
 }
@@ -152,7 +156,7 @@ func (s commandSerde) Append(dst []byte, c Command) ([]byte, error) {
 func (s commandSerde) Decode(src []byte) (c Command, err error) {
 	var m message
 	err = json.Unmarshal(src, &m)
-	c = Command{ID: m.ID, Cause: m.Cause, Expect: m.Expect}
+	c = Command{ID: m.ID, Cause: m.Cause, Expect: m.Expect, Metadata: m.Metadata}
 	if h := s.def.handlers[route{name: m.Type}]; err == nil && h != nil && m.Kind == kindCommand {
 		c.Data, err = h.decode(m.Data)
 	}
@@ -173,7 +177,7 @@ func (d *definition) commandMessage(c Command) (m message, err error) {
 	if h == nil {
 		return m, fmt.Errorf("%T is not a command of %s: add it with Command", c.Data, d.name)
 	}
-	m = message{ID: c.ID, Cause: c.Cause, Expect: c.Expect, Type: h.name}
+	m = message{ID: c.ID, Cause: c.Cause, Expect: c.Expect, Metadata: c.Metadata, Type: h.name}
 	m.Data, err = marshal(c.Data)
 	return m, err
 }

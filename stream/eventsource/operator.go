@@ -35,6 +35,7 @@ type turn struct {
 }
 
 func (op *operator) begin(c *topology.ProcessorContext, key string, m *message) (t *turn, err error) {
+	m.correlate(op.def.name, key)
 	t = &turn{operator: op, c: c, key: key, message: m, now: c.WallTime()}
 	if t.history, err = op.def.history.In(c); err != nil {
 		return nil, err
@@ -162,7 +163,7 @@ func (t *turn) decideOnce(sent time.Time) error {
 		return t.answerCaller(r)
 	}
 	return t.send(m.Entity, m.Key, message{
-		Kind: kindOutcome, ID: ownID(m.ID), Cause: m.ID, Type: m.Type, Data: m.Data, Entity: t.def.name, Key: t.key, Outcome: &r,
+		Kind: kindOutcome, ID: ownID(m.ID), Cause: m.ID, Type: m.Type, Data: m.Data, Entity: t.def.name, Key: t.key, Outcome: &r, Metadata: m.Metadata,
 	})
 }
 
@@ -182,7 +183,7 @@ func (t *turn) decide() (r reply, effects []effect, err error) {
 		r.Error = refuse(codeConflict, "the command expects version %d, but key %q has version %d", *m.Expect, t.key, s.Version)
 		return r, nil, nil
 	}
-	d := &Decision{Key: t.key, Time: t.now, CommandID: m.ID, Sender: m.Key, def: t.def, cause: m.Cause}
+	d := &Decision{Key: t.key, Time: t.now, CommandID: m.ID, Sender: m.Key, def: t.def, cause: m.Cause, metadata: m.Metadata}
 	rejection, err := d.decide(h, input, s)
 	if err == nil && rejection != nil && m.Kind == kindCommand {
 		r.Error = d.refusal
@@ -196,6 +197,9 @@ func (t *turn) decide() (r reply, effects []effect, err error) {
 	}
 	if err != nil { // a function may have changed the state in place
 		return r, nil, errors.Join(err, t.snapshots.Delete(t.c, t.key))
+	}
+	if d.refused != nil {
+		t.report(d.refused)
 	}
 	r.Version = s.Version
 	return r, d.effects, nil
@@ -222,6 +226,7 @@ func (t *turn) addReactions(d *Decision) (err error) {
 					continue
 				}
 				m := message{Kind: kindEvent, ID: ownID(t.def.name, e.Key, strconv.FormatInt(e.Version, 10)), Cause: e.Command, Type: e.Type, Entity: t.def.name, Key: e.Key}
+				m.Metadata = d.metadata
 				m.Data, err = marshal(e.Data)
 				if err = cmp.Or(err, m.check(key)); err != nil {
 					return fmt.Errorf("the reaction of %s: %w", saga.def.name, err)
