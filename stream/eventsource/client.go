@@ -3,7 +3,6 @@ package eventsource
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
 	"iter"
 	"math"
@@ -84,19 +83,17 @@ func (c *connection) send(ctx context.Context, key string, data any, options []S
 		return result, a.Error.err()
 	}
 	result.Position = stream.Position{Topic: c.def.name + "-events", Partition: a.Partition, Offset: a.end}
-	if result.Events, err = c.def.decodeEvents(a.Events); err != nil {
+	if result.Events, err = c.def.eventsOfReply(a.Events); err != nil {
 		return result, fmt.Errorf("%w: this program cannot read its reply: %w", ErrUnknownOutcome, err)
 	}
 	return result, nil
 }
 
-// State returns the state of a key and its version. A key without events has the zero value and version 0.
+// State returns the state of a key and its version. A key without events has the zero value and version 0. If the program that owns the key
+// has a state with other fields, as during a deploy, the client computes the state from the events.
 func (c *Client[S]) State(ctx context.Context, key string) (state S, version int64, err error) {
-	r, err := c.conn.read(ctx, key, message{State: true})
-	if err == nil && r.State != nil {
-		err = json.Unmarshal(r.State, &state)
-	}
-	return state, r.Version, err
+	s, version, err := c.conn.stateOf(ctx, key)
+	return as[S](s), version, err
 }
 
 // StateAt returns the state that a key had at a version, and that version. If the key has not reached it, the result is the latest

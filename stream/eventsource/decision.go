@@ -146,6 +146,9 @@ func (d *Decision) add(e effect, err error) {
 
 // input returns the handler of a message and its argument.
 func (d *definition) input(m *message) (h *handler, input any, err error) {
+	if err := m.checkEnvelope(); err != nil {
+		return nil, nil, err
+	}
 	r := route{kind: m.Kind, name: m.Type}
 	if m.Kind == kindEvent || m.Kind == kindOutcome {
 		r.other = m.Entity
@@ -160,7 +163,7 @@ func (d *definition) input(m *message) (h *handler, input any, err error) {
 	}
 	switch h = d.handlers[r]; {
 	case h == nil:
-		return nil, nil, fmt.Errorf("%s has no function for the %s %q", d.name, cmp.Or(m.Kind, "command"), shorten(m.Type))
+		return nil, nil, unclear("%s has no function for the %s %q", d.name, cmp.Or(m.Kind, "command"), shorten(m.Type))
 	case m.Kind == kindEvent:
 		return h, input, nil
 	}

@@ -47,6 +47,9 @@ type definition struct {
 	reactions []reaction
 	history   *topology.EncodedStore
 	mistakes  []string
+
+	stateShape uint32 // see shapeOf
+	strictness map[reflect.Type]*strictness
 }
 
 // eventType is a type of events. It has one of the two functions.
@@ -113,6 +116,7 @@ func newDefinition(name string, stateType reflect.Type, options []Option) *defin
 			Name: name + "-history", Kind: state.Events, Topic: name + "-events", KeyFormat: "string", ValueFormat: eventFormat,
 		}),
 	}
+	d.stateShape = shapeOf(stateType)
 	for _, option := range options {
 		option(d)
 	}

@@ -92,6 +92,7 @@ const (
 
 var errorOfCode = map[string]error{
 	codeConflict: ErrConflict, codeReused: ErrIDReused, codeExpired: ErrExpired, codeFailed: ErrFailed, codeInvalid: ErrInvalid,
+	codeNotUnderstood: ErrNotUnderstood,
 }
 
 // maxReasonBytes limits the text and the data of an error, so that a reply always fits into its topic.

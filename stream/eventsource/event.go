@@ -2,6 +2,7 @@ package eventsource
 
 import (
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"time"
 
@@ -28,7 +29,8 @@ type Event struct {
 	// Metadata is that of the command of a caller with which it all began.
 	Metadata Metadata `json:"metadata,omitempty"`
 	// Data is a value of one of the types that were added with [Entity.Event], after any upgrades. If a newer program has recorded
-	// a type that this one does not know, it is a [json.RawMessage].
+	// a type that this one does not know, it is a [json.RawMessage]. An event with an unknown field is an [ErrNotUnderstood], except
+	// in the [Reply] to a command, where it is a json.RawMessage too.
 	Data any `json:"data"`
 }
 
@@ -73,7 +75,10 @@ func appendJSON(dst []byte, value any) ([]byte, error) {
 func (d *definition) decodeEvent(src []byte) (e Event, err error) {
 	var data json.RawMessage
 	e.Data = &data
-	if err = json.Unmarshal(src, &e); err == nil {
+	if err = jsonv2.Unmarshal(src, &e, strictly); err != nil {
+		_ = json.Unmarshal(src, &e) // for the version and the key
+		err = unclearError{err}
+	} else {
 		e.Type, e.Data, err = d.decodeData(e.Type, data)
 	}
 	if err != nil {
@@ -111,7 +116,7 @@ func (d *definition) evolve(state any, e Event) (_ any, err error) {
 	defer recoverTo(&err)
 	t := d.events[e.Type]
 	if t == nil {
-		return nil, fmt.Errorf("event %d of key %q has the type %q, which this program does not know: add it with Event or Upgrade", e.Version, e.Key, e.Type)
+		return nil, unclear("event %d of key %q has the type %q, which this program does not know: add it with Event or Upgrade", e.Version, e.Key, e.Type)
 	}
 	return t.evolve(state, e.Data), nil
 }

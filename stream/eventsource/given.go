@@ -1,6 +1,7 @@
 package eventsource
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -65,7 +66,8 @@ func (s *Scenario[S]) At(at time.Time) *Scenario[S] {
 	return s
 }
 
-// When decides about a command, a timeout, an [Outcome], or an event to which the entity reacts.
+// When decides about a command, a timeout, an [Outcome], or an event to which the entity reacts. The test fails if the function for it
+// changes the state.
 func (s *Scenario[S]) When(input any) *Scenario[S] {
 	s.t.Helper()
 	h := s.def.handlerOf(input)
@@ -74,7 +76,7 @@ func (s *Scenario[S]) When(input any) *Scenario[S] {
 		return s
 	}
 	d := &Decision{Key: s.key, Time: s.time, CommandID: "command", def: s.def}
-	rejection, failure := d.decide(h, input, &s.snapshot)
+	rejection, failure := d.decide(h.watched(), input, &s.snapshot)
 	if failure != nil {
 		s.t.Fatalf("when %s: %v", describe(input), failure)
 	}
@@ -89,6 +91,21 @@ func (s *Scenario[S]) When(input any) *Scenario[S] {
 		s.effects = append(s.effects, effect.value)
 	}
 	return s
+}
+
+// watched returns a handler for which it is a mistake to change the state. An app does not check that, because it would have to encode the
+// state twice for each command. It would use the changed state until it next computes it from the events.
+func (h handler) watched() *handler {
+	run := h.run
+	h.run = func(state any, d *Decision, input any) error {
+		before, _ := marshal(state) // a state that cannot be encoded is equal to itself
+		err := run(state, d, input)
+		if after, _ := marshal(state); d.mistake == nil && !bytes.Equal(before, after) {
+			d.mistake = fmt.Errorf("the function has changed the state from %s to %s: record an event, and change the state in the function for that", before, after)
+		}
+		return err
+	}
+	return &h
 }
 
 // handlerOf returns the handler that takes a value as its argument, or nil. A command comes before other uses of the same type.

@@ -178,7 +178,7 @@ func TestReadOfAHugeImportedEventFailsAlone(t *testing.T) {
 	c.config.Compression = "none"
 	c.createTopic("accounts-events", forEver)
 	c.importRaw("ann", `{"version":1,"key":"ann","type":"Deposited","data":{"Amount":1,"Page":"`+strings.Repeat("<", 200<<10)+`"}}`, false)
-	entity := newAccounts(Account.Deposited)
+	entity := newAccounts(Account.Deposited).Removed[Deposited]("Page")
 	local, _ := c.start(entity)
 	if _, _, err := c.client(entity, nil).StateAt(c.ctx, "ann", 1); !errors.Is(err, eventsource.ErrFailed) {
 		t.Errorf("the error is %v", err)

@@ -110,6 +110,7 @@ func optionsOf(h http.Header) (options []SendOption, err error) {
 //	412  conflict         ErrConflict
 //	422  rejected         a Rejection
 //	500  failed           ErrFailed and ErrExpired; the reason is only in the log of the app
+//	503  not-understood   ErrNotUnderstood; repeat the request after the deploy
 //	503  unavailable      any other error; nothing has changed
 //	504  unknown-outcome  ErrUnknownOutcome; repeat the request with the Idempotency-Key of the response
 func WriteError(w http.ResponseWriter, err error) {
@@ -123,6 +124,8 @@ func WriteError(w http.ResponseWriter, err error) {
 		code, body.Code = http.StatusConflict, codeReused
 	case errors.Is(err, ErrConflict):
 		code, body.Code = http.StatusPreconditionFailed, codeConflict
+	case errors.Is(err, ErrNotUnderstood):
+		body.Code = codeNotUnderstood
 	case errors.Is(err, ErrFailed), errors.Is(err, ErrExpired):
 		code, body.Code, body.Reason = http.StatusInternalServerError, codeFailed, "the request has failed: see the log of the app"
 	case errors.Is(err, ErrUnknownOutcome):

@@ -51,6 +51,8 @@ type message struct {
 	// A read asks for the state if State is set, and for a page of events if From, the first version, is.
 	State bool  `json:"state,omitempty"`
 	From  int64 `json:"from,omitempty"`
+	// Unknown has the fields that this program does not know.
+	Unknown map[string]json.RawMessage `json:",embed"`
 }
 
 // reply is a record of the topic of replies.
@@ -62,6 +64,8 @@ type reply struct {
 	Events    []json.RawMessage `json:"events,omitempty"`
 	State     json.RawMessage   `json:"state,omitempty"`
 	Error     *refusal          `json:"error,omitempty"`
+	// Shape is the result of shapeOf for the type of State.
+	Shape uint32 `json:"shape,omitempty"`
 }
 
 // callHeader is the header of a command that its reply repeats. A client finds its replies by it, without decoding those of others.
@@ -104,7 +108,7 @@ const ownIDPrefix = "leat:"
 
 func ownID(parts ...string) string { return ownIDPrefix + digest(parts...) }
 
-// fingerprint is equal for a command and its retries.
+// fingerprint is equal for messages that ask for the same with the same bytes.
 func (m *message) fingerprint() string {
 	expect := "any"
 	if m.Expect != nil {

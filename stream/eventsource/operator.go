@@ -127,11 +127,16 @@ func (t *turn) send(entity, key string, m message) error {
 
 // decideOnce decides about the message, or repeats its first outcome. sent is the timestamp of its record.
 func (t *turn) decideOnce(sent time.Time) error {
-	m, fingerprint := t.message, t.message.fingerprint()
+	m := t.message
+	fingerprint, notUnderstood := t.def.fingerprint(m)
 	first, err := t.remember.find(t.key, m.ID, sent, t.now)
+	notUnderstood = cmp.Or(notUnderstood, t.wasUnclear(first, sent))
 	switch {
 	case err != nil:
 		return err
+	case notUnderstood != nil && t.retriedByCaller() && t.tooEarly == nil:
+		return t.answerUnclear(notUnderstood, first, sent)
+	case first != nil && first.Unclear != nil: // it has no outcome yet
 	case first != nil && first.Fingerprint != fingerprint:
 		return t.answerCaller(reply{Error: refuse(codeReused, "key %q has had another command with the id %q: give each command its own id", t.key, m.ID)})
 	case first != nil:
@@ -145,7 +150,9 @@ func (t *turn) decideOnce(sent time.Time) error {
 	}
 
 	r, effects, err := t.decide()
-	if err != nil && (m.Kind != kindCommand || errors.Is(err, topology.ErrTemporary)) {
+	if errors.Is(err, ErrNotUnderstood) && t.retriedByCaller() && t.tooEarly == nil {
+		return t.answerUnclear(err, first, sent)
+	} else if err != nil && (m.Kind != kindCommand || errors.Is(err, ErrNotUnderstood) && !t.retriedByCaller() || errors.Is(err, topology.ErrTemporary)) {
 		return fmt.Errorf("%s %s for key %q: %w", cmp.Or(m.Kind, "command"), m.Type, t.key, err)
 	} else if err != nil {
 		t.report(err)
@@ -156,7 +163,7 @@ func (t *turn) decideOnce(sent time.Time) error {
 			return err
 		}
 	}
-	if err := t.remember.add(t.key, m.ID, outcome{fingerprint, r.Version, int64(len(r.Events)), r.Error}, t.now); err != nil {
+	if err := t.remember.add(t.key, m.ID, outcome{fingerprint, r.Version, int64(len(r.Events)), r.Error, nil}, t.now); err != nil {
 		return err
 	}
 	if m.Kind != kindCommand || m.Entity == "" {
@@ -283,12 +290,13 @@ const pageBytes = 128 << 10
 // read answers with the version of the key, and with its state or some events.
 func (t *turn) read() error {
 	s, err := t.load()
-	if err != nil {
-		return t.turnAway(codeFailed, err)
+	if err = cmp.Or(t.message.checkEnvelope(), err); err != nil {
+		return t.turnAway(codeOf(err), err)
 	}
 	r := reply{Version: s.Version}
 	switch m := t.message; {
 	case m.State && s.Version > 0:
+		r.Shape = t.def.stateShape
 		if r.State, err = marshal(s.State); len(r.State) > maxDecisionBytes {
 			err = fmt.Errorf("the state has %d bytes, but a reply can have %d: use StateAt or a projection", len(r.State), maxDecisionBytes)
 		}

@@ -54,6 +54,8 @@ type outcome struct {
 	Version     int64    `json:"version"`
 	Events      int64    `json:"events,omitempty"`
 	Error       *refusal `json:"error,omitempty"`
+	// Unclear is set in place of the other fields if the command was not understood, and so has no outcome yet.
+	Unclear *unclearRecord `json:"unclear,omitempty"`
 }
 
 // outcomesStore returns the store. Its windows have no real size, because the period may change with a deploy.

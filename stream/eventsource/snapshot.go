@@ -31,7 +31,7 @@ type snapshotSerde struct {
 }
 
 func newSnapshotSerde(d *definition) snapshotSerde {
-	return snapshotSerde{d, fmt.Sprintf("%d/%08x", d.version, shapeOf(d.state))}
+	return snapshotSerde{d, fmt.Sprintf("%d/%08x", d.version, d.stateShape)}
 }
 
 // Name is the same for all models, so that a deploy accepts the change.
@@ -49,7 +49,7 @@ func (s snapshotSerde) Decode(src []byte) (v *snapshot, err error) {
 	var data json.RawMessage
 	v = &snapshot{State: &data}
 	if err = json.Unmarshal(src, v); err == nil && v.Model == s.model {
-		v.State, err = dataType{"the state", s.def.state}.decode(data)
+		v.State, err = s.def.decodeState(data)
 	}
 	if err != nil || v.Model != s.model {
 		return &snapshot{}, nil

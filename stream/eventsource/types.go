@@ -14,6 +14,7 @@ import (
 type dataType struct {
 	name   string
 	goType reflect.Type
+	*strictness
 }
 
 // typeOf describes a type, and notes a mistake if its values cannot be stored.
@@ -24,7 +25,7 @@ func (d *definition) typeOf(t reflect.Type) dataType {
 	} else if err := serde.CheckJSON(t); err != nil {
 		d.mistake("JSON cannot keep %s: %v", name, err)
 	}
-	return dataType{name, t}
+	return dataType{name, t, d.strictnessOf(t)}
 }
 
 type named interface{ StoredName() string }
@@ -40,13 +41,13 @@ func storedName(t reflect.Type) string {
 	return t.Name()
 }
 
-// decode decodes a value of the type. Missing data is the zero value.
+// decode decodes a value of the type. Missing data is the zero value. Data that does not fit completely is an [ErrNotUnderstood].
 func (t dataType) decode(data []byte) (_ any, err error) {
 	defer recoverTo(&err)
 	value := reflect.New(t.goType)
 	if len(data) > 0 {
-		if err := json.Unmarshal(data, value.Interface()); err != nil {
-			return nil, fmt.Errorf("decode %s: %w", t.name, err)
+		if err := t.unmarshal(data, value); err != nil {
+			return nil, unclear("decode %s: %w", t.name, err)
 		}
 	}
 	return value.Elem().Interface(), nil

@@ -1,0 +1,264 @@
+package eventsource
+
+import (
+	"bytes"
+	"encoding"
+	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+)
+
+// encoding/json ignores fields that it does not know. After Amount was renamed to Cents, it would read every old deposit as one of 0, and
+// an old process would record a command without the field that a new one has added. So a value is accepted only if all of it has
+// arrived in the Go value, apart from the fields in [Entity.Removed].
+//
+// The decoder can check that itself for most types. The code in this file names the field, and covers the types that decode themselves.
+
+// strictly are the rules of encoding/json, except that an unknown or repeated field is an error.
+var strictly = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true), jsontext.AllowDuplicateNames(false))
+
+// strictness is what the decoder of a type knows besides the type.
+type strictness struct {
+	// plain is set if decoding with the options strictly notices every loss.
+	plain bool
+	// removed are the paths of the fields that may be left out.
+	removed []string
+}
+
+// Removed declares that the command, event, timeout or call T had fields which it no longer needs. Their contents are left out when
+// a T is read. Any other field that T lacks is an error, because it may have been renamed, or added by a newer program.
+//
+// A field has its name in JSON. The path of a nested one has dots, and leaves out indexes and the keys of maps:
+//
+//	accounts.Removed[Opened]("Fax", "Addresses.Floor")
+func (e *Entity[S]) Removed[T any](fields ...string) *Entity[S] {
+	t := e.def.typeOf(reflect.TypeFor[T]())
+	t.removed = append(t.removed, fields...)
+	return e
+}
+
+// strictnessOf returns the strictness that all uses of a type in the entity share.
+func (d *definition) strictnessOf(t reflect.Type) *strictness {
+	if d.strictness == nil {
+		d.strictness = map[reflect.Type]*strictness{}
+	}
+	if d.strictness[t] == nil {
+		d.strictness[t] = &strictness{plain: isPlain(t, map[reflect.Type]bool{})}
+	}
+	return d.strictness[t]
+}
+
+// unmarshal decodes data into the zero value that pointer points to. It returns an error if a part of the data is lost.
+func (s *strictness) unmarshal(data []byte, pointer reflect.Value) error {
+	if s.plain && jsonv2.Unmarshal(data, pointer.Interface(), strictly) == nil {
+		return nil
+	}
+	pointer.Elem().SetZero()
+	if err := json.Unmarshal(data, pointer.Interface()); err != nil {
+		return err
+	}
+	if !s.plain {
+		if again, err := json.Marshal(pointer.Interface()); err == nil && bytes.Equal(again, data) {
+			return nil
+		}
+	}
+	if !jsontext.Value(data).IsValid(jsontext.AllowInvalidUTF8(true)) {
+		return errors.New("it has a field twice")
+	}
+	return s.check(pointer.Type().Elem(), parse(data), "")
+}
+
+// parse returns valid JSON as maps, slices and so on.
+func parse(data []byte) (tree any) {
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.UseNumber()
+	_ = d.Decode(&tree)
+	return tree
+}
+
+// isCustom reports whether a type has methods that can use other fields than its own.
+func isCustom(t reflect.Type) bool {
+	switch reflect.Zero(reflect.PointerTo(t)).Interface().(type) {
+	case *time.Time, *json.RawMessage:
+		return false
+	case json.Unmarshaler, json.Marshaler, jsonv2.UnmarshalerFrom, jsonv2.MarshalerTo:
+		return true
+	}
+	return false
+}
+
+// isPlain reports whether a type contains neither custom types nor arrays, which drop the elements that do not fit.
+func isPlain(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if seen[t] {
+		return true
+	}
+	seen[t] = true
+	switch kind := t.Kind(); {
+	case isCustom(t):
+		return false
+	case reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextUnmarshaler]()):
+		return true
+	case kind == reflect.Pointer, kind == reflect.Slice, kind == reflect.Map:
+		return isPlain(t.Elem(), seen)
+	case kind == reflect.Struct:
+		return !slices.ContainsFunc(fieldsOf(t, nil), func(f field) bool { return !isPlain(f.goType, seen) })
+	}
+	return t.Kind() != reflect.Array
+}
+
+// field is a field of a struct, with its name in JSON.
+type field struct {
+	name   string
+	goType reflect.Type
+}
+
+// fieldsOf returns the fields of a struct, and then those of the structs that it embeds. outer has the structs that embed it.
+func fieldsOf(t reflect.Type, outer []reflect.Type) (fields []field) {
+	var embedded []field
+	for f := range t.Fields() {
+		tag, inner := f.Tag.Get("json"), f.Type
+		if inner.Kind() == reflect.Pointer {
+			inner = inner.Elem()
+		}
+		name, _, _ := strings.Cut(tag, ",")
+		switch embeds := f.Anonymous && inner.Kind() == reflect.Struct; {
+		case tag == "-" || !f.IsExported() && !embeds:
+		case name != "":
+			fields = append(fields, field{name, f.Type})
+		case !embeds:
+			fields = append(fields, field{f.Name, f.Type})
+		case inner != t && !slices.Contains(outer, inner):
+			embedded = append(embedded, fieldsOf(inner, append(slices.Clip(outer), t))...)
+		}
+	}
+	return append(fields, embedded...)
+}
+
+// check returns an error if a type, which has decoded some JSON without an error, has no place for a part of it. path leads to that JSON.
+func (s *strictness) check(t reflect.Type, tree any, path string) error {
+	object, _ := tree.(map[string]any)
+	list, _ := tree.([]any)
+	switch kind := t.Kind(); {
+	case len(object) == 0 && len(list) == 0:
+	case isCustom(t):
+		return s.checkCustom(t, tree, path)
+	case kind == reflect.Pointer:
+		return s.check(t.Elem(), tree, path)
+	case kind == reflect.Array && len(list) > t.Len():
+		return fmt.Errorf("%q has %d elements, but there is room for %d", path, len(list), t.Len())
+	case kind == reflect.Array, kind == reflect.Slice, kind == reflect.Map:
+		for _, name := range slices.Sorted(maps.Keys(object)) {
+			list = append(list, object[name])
+		}
+		for _, element := range list {
+			if err := s.check(t.Elem(), element, path); err != nil {
+				return err
+			}
+		}
+	case kind == reflect.Struct:
+		return s.checkFields(fieldsOf(t, nil), object, path)
+	}
+	return nil
+}
+
+func (s *strictness) checkFields(fields []field, object map[string]any, path string) (err error) {
+	filled := make([]bool, len(fields))
+	for _, name := range slices.Sorted(maps.Keys(object)) {
+		i := slices.IndexFunc(fields, func(f field) bool { return f.name == name })
+		if i < 0 {
+			i = slices.IndexFunc(fields, func(f field) bool { return strings.EqualFold(f.name, name) })
+		}
+		switch {
+		case i < 0:
+			err = s.unknown(join(path, name))
+		case filled[i]:
+			err = fmt.Errorf("it has the field %q twice", join(path, fields[i].name))
+		default:
+			filled[i], err = true, s.check(fields[i].goType, object[name], join(path, name))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func join(path, name string) string { return strings.TrimPrefix(path+"."+name, ".") }
+
+// unknown returns the error for a field that the type does not read, or nil if it was removed on purpose.
+func (s *strictness) unknown(path string) error {
+	if slices.ContainsFunc(s.removed, func(removed string) bool { return strings.EqualFold(removed, path) }) {
+		return nil
+	}
+	return fmt.Errorf("it has the unknown field %.100q", path)
+}
+
+// maxProbes limits how often checkCustom decodes a value again, so that a caller cannot make that take quadratic time.
+const maxProbes = 32
+
+// checkCustom is check for a type that encodes or decodes itself. Its fields are not known, so this tries them out: a field is lost if it
+// is not empty, the type does not write it again, and the value would be the same without it.
+func (s *strictness) checkCustom(t reflect.Type, whole any, path string) error {
+	decode := func() any {
+		data, _ := json.Marshal(whole) // it came from JSON
+		value := reflect.New(t).Interface()
+		if json.Unmarshal(data, value) != nil {
+			return nil
+		}
+		return value
+	}
+	value, probes := decode(), 0
+	again, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	var compare func(read, written any, path string) error
+	compare = func(read, written any, path string) (err error) {
+		if list, ok := read.([]any); ok {
+			others, _ := written.([]any)
+			for i := 0; i < len(list) && len(list) == len(others) && err == nil; i++ {
+				err = compare(list[i], others[i], path)
+			}
+			return err
+		}
+		object, _ := read.(map[string]any)
+		others, _ := written.(map[string]any)
+		for _, name := range slices.Sorted(maps.Keys(object)) {
+			member := object[name]
+			if other, found := others[name]; found {
+				err = compare(member, other, join(path, name))
+			} else if lost := s.unknown(join(path, name)); lost != nil && !isEmpty(member) {
+				delete(object, name)
+				if probes++; probes > maxProbes || reflect.DeepEqual(decode(), value) {
+					err = lost
+				}
+				object[name] = member
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return compare(whole, parse(again), path)
+}
+
+// isEmpty reports whether JSON is a value that an encoder may leave out.
+func isEmpty(tree any) bool {
+	switch v := tree.(type) {
+	case []any:
+		return len(v) == 0
+	case map[string]any:
+		return !slices.ContainsFunc(slices.Collect(maps.Values(v)), func(member any) bool { return !isEmpty(member) })
+	case json.Number:
+		return strings.Trim(string(v), "-0.") == ""
+	}
+	return tree == nil || tree == "" || tree == false
+}

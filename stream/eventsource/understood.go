@@ -1,0 +1,162 @@
+package eventsource
+
+import (
+	"context"
+	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+)
+
+// In a rolling deploy, a new process can send a command to a key that an old one still owns. If the owner does not know its type or one
+// of its fields, or cannot read the events of the key, it decides nothing. That is not the outcome of the command: the caller sends it
+// again with the same id, and a newer owner decides it.
+//
+// The refused record itself must never be decided, although a newer owner would understand it if the topic were read again. Its caller
+// was told that nothing has happened. So the id gets a row among the outcomes that refuses only the records up to this one.
+
+// ErrNotUnderstood means that a command, an event or a state has a type or a field that the program which reads it does not know, as
+// happens during a deploy. Nothing has changed, and the command can be sent again with the same [ID]. It is also an [ErrFailed].
+var ErrNotUnderstood error = notUnderstoodError{}
+
+type notUnderstoodError struct{}
+
+func (notUnderstoodError) Error() string        { return "not understood" }
+func (notUnderstoodError) Is(target error) bool { return target == ErrFailed }
+
+const codeNotUnderstood = "not-understood"
+
+// unclearError is an [ErrNotUnderstood] with the text of its cause.
+type unclearError struct{ error }
+
+func (e unclearError) Unwrap() []error { return []error{ErrNotUnderstood, e.error} }
+
+func unclear(format string, arguments ...any) error {
+	return unclearError{fmt.Errorf(format, arguments...)}
+}
+
+// unclearRecord identifies the latest record of a command that was not understood.
+type unclearRecord struct {
+	Sent   int64  `json:"sent"`
+	Digest string `json:"digest"`
+}
+
+// checkEnvelope returns an error if a message has fields that this program does not know, such as a misspelled "expect".
+func (m *message) checkEnvelope() error {
+	if len(m.Unknown) == 0 {
+		return nil
+	}
+	return unclear("the message has the unknown field %.100q", slices.Min(slices.Collect(maps.Keys(m.Unknown))))
+}
+
+// withoutZeros are the options with which a command is encoded for its fingerprint.
+var withoutZeros = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.OmitZeroStructFields(true))
+
+// fingerprint returns a text that is equal for a message and its retries. For a command, it depends neither on the order of the fields nor
+// on those that are zero, so that a retry can cross a deploy which adds one. The error is that of a command which is not understood.
+func (d *definition) fingerprint(m *message) (string, error) {
+	if m.Kind != kindCommand {
+		return m.fingerprint(), nil
+	}
+	_, command, err := d.input(m)
+	if errors.Is(err, ErrNotUnderstood) {
+		return m.fingerprint(), err
+	}
+	same := *m
+	if data, failure := canonical(command); err == nil && failure == nil {
+		same.Data = data
+	}
+	return same.fingerprint(), nil
+}
+
+func canonical(value any) (data jsontext.Value, err error) {
+	defer recoverTo(&err)
+	if value == nil {
+		return nil, nil
+	}
+	pointer := reflect.New(reflect.TypeOf(value)) // see marshal
+	pointer.Elem().Set(reflect.ValueOf(value))
+	if data, err = jsonv2.Marshal(pointer.Interface(), withoutZeros); err == nil {
+		err = data.Format(jsontext.ReorderRawObjects(true))
+	}
+	return data, err
+}
+
+// retriedByCaller reports whether the sender of the message learns that it was not understood, and can send it again.
+func (t *turn) retriedByCaller() bool { return t.message.Kind == kindCommand && t.message.Entity == "" }
+
+func (t *turn) asUnclear(sent time.Time) *unclearRecord {
+	encoded, _ := json.Marshal(t.message) // it came from JSON
+	return &unclearRecord{sent.UnixMilli(), digest(string(t.call), string(encoded))}
+}
+
+// wasUnclear returns an error if the record may be one that was not understood earlier. row is what is remembered of its id, or nil.
+func (t *turn) wasUnclear(row *outcome, sent time.Time) error {
+	if row == nil || row.Unclear == nil || sent.UnixMilli() >= row.Unclear.Sent && *t.asUnclear(sent) != *row.Unclear {
+		return nil
+	}
+	return unclear("it is not later than an attempt that was not understood: send it again with the current time")
+}
+
+// answerUnclear tells a caller that its command was not understood. row is what is remembered of its id, or nil.
+func (t *turn) answerUnclear(cause error, row *outcome, sent time.Time) error {
+	if row == nil || row.Unclear != nil && row.Unclear.Sent <= sent.UnixMilli() {
+		if err := t.remember.add(t.key, t.message.ID, outcome{Unclear: t.asUnclear(sent)}, t.now); err != nil {
+			return err
+		}
+	}
+	return t.turnAway(codeNotUnderstood, cause)
+}
+
+// codeOf returns the code of the reply for a failure.
+func codeOf(err error) string {
+	if errors.Is(err, ErrNotUnderstood) {
+		return codeNotUnderstood
+	}
+	return codeFailed
+}
+
+// eventsOfReply decodes the events of a command that has succeeded. Those that this program does not understand keep their JSON.
+func (d *definition) eventsOfReply(encoded []json.RawMessage) (events []Event, err error) {
+	for _, src := range encoded {
+		e, err := d.decodeEvent(src)
+		if errors.Is(err, ErrNotUnderstood) {
+			var data json.RawMessage
+			e = Event{Data: &data}
+			err = json.Unmarshal(src, &e)
+			e.Data = data
+		}
+		if err != nil {
+			return nil, err
+		}
+		events = append(events, e)
+	}
+	return events, nil
+}
+
+// stateOf returns the state of a key. If its owner has a state with other fields, the client computes its own from the events.
+func (c *connection) stateOf(ctx context.Context, key string) (state any, version int64, err error) {
+	r, err := c.read(ctx, key, message{State: true})
+	switch {
+	case err != nil || r.State == nil:
+	case r.Shape == c.def.stateShape:
+		state, err = c.def.decodeState(r.State)
+	default:
+		s, err := c.fold(ctx, key, func(Event) bool { return true })
+		return s.State, s.Version, err
+	}
+	return state, r.Version, err
+}
+
+// decodeState decodes a state that a program with the same type has encoded.
+func (d *definition) decodeState(data []byte) (_ any, err error) {
+	defer recoverTo(&err)
+	value := reflect.New(d.state)
+	err = json.Unmarshal(data, value.Interface())
+	return value.Elem().Interface(), err
+}

@@ -1,0 +1,164 @@
+package eventsource_test
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/eventsource"
+)
+
+// Price decodes itself. It also reads its former field Euros.
+type Price struct{ Cents int }
+
+func (p *Price) UnmarshalJSON(data []byte) error {
+	var both struct{ Cents, Euros int }
+	err := json.Unmarshal(data, &both)
+	p.Cents = both.Cents + 100*both.Euros
+	return err
+}
+
+// Square writes a field that it does not read.
+type Square struct{ Side int }
+
+func (s Square) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]int{"Side": s.Side, "Area": s.Side * s.Side})
+}
+
+func TestEventsAreReadCompletelyOrNotAtAll(t *testing.T) {
+	type Place struct{ City string }
+	type Plain struct {
+		Place
+		Stops  []Place
+		ByName map[string]*Place
+		At     time.Time
+		Free   any
+		Secret string `json:"-"`
+	}
+	type Odd struct {
+		Prices []Price
+		Square Square
+		Pair   [2]int
+	}
+	events := eventsource.New[int]("trips").Removed[Plain]("Fax", "ByName.zip").Removed[Odd]("Prices.Tax").
+		Event(func(int, Plain) int { return 0 }).Event(func(int, Odd) int { return 0 }).Events()
+	for rest, want := range map[string]string{
+		`"Plain","data":{"city":"a","Stops":[{"CITY":"b"}],"Free":{"x":[{"y":1}]},"At":"2026-01-01T00:00:00Z"}`: "",
+		`"Plain","data":{"Fax":{"n":1},"ByName":{"a":{"City":"b","Zip":1},"c":null},"Free":{"x":1}}`:            "",
+		`"Plain","data":{"Town":""}`:                                          `"Town"`,
+		`"Plain","data":{"Secret":"a"}`:                                       `"Secret"`,
+		`"Plain","data":{"Stops":[{},{"Zip":1}]}`:                             `"Stops.Zip"`,
+		`"Plain","data":{"ByName":{"a":{"Fax":1}}}`:                           `"ByName.Fax"`,
+		`"Plain","data":{"City":"a","city":"b"}`:                              "twice",
+		`"Plain","data":{"City":"a","City":"b"}`:                              "duplicate",
+		`"Plain","data":{"City":1}`:                                           "City",
+		`"Plain","date":{"City":"a"}`:                                         "date",
+		`"Odd","data":{"Prices":[{"cents":1},{"Euros":2,"Tax":3}]}`:           "",
+		`"Odd","data":{"Square":{"Side":2,"Area":4},"Pair":[1,2]}`:            "",
+		`"Odd","data":{"Prices":[{"Cents":1},{"Cents":1,"Currency":"CHF"}]}`:  `"Prices.Currency"`,
+		`"Odd","data":{"Square":{"Side":2,"Area":4,"Color":{"Name":"blue"}}}`: `"Square.Color"`,
+		`"Odd","data":{"Pair":[1,2,3]}`:                                       "3 elements",
+	} {
+		_, err := events.Value.Decode([]byte(`{"version":1,"key":"k","type":` + rest + `}`))
+		if errors.Is(err, eventsource.ErrNotUnderstood) != (want != "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: the error is %v, want %s", rest, err, want)
+		}
+	}
+}
+
+func TestCommandThatIsNotUnderstoodCanBeCorrected(t *testing.T) {
+	s := newScript(t)
+	for _, rest := range []string{
+		`"type":"Deposit","data":{"Amount":1},"expct":0`, `"type":"Deposit","data":{"Amount":1,"Currency":"CHF"}`, `"type":"Donate"`,
+		`"kind":"read","stat":true`,
+	} {
+		s.sendRaw("ann", `{"id":"1",`+rest+`}`)
+		s.expectReplies("0 0 not-understood")
+	}
+	s.expectEvents("accounts")
+	s.sendRaw("ann", `{"id":"1","type":"Deposit","data":{"Amount":1},"expect":0}`)
+	s.sendRaw("ann", `{"id":"1","type":"Deposit","data":{ "amount": 1 },"expect":0}`)
+	s.expectReplies("1 1", "1 1")
+	s.expectEvents("accounts", "ann 1 Deposited{1}")
+}
+
+// oldTrips and newTrips are two versions of an entity. Each returns a function that makes its command.
+func oldTrips() (*eventsource.Entity[struct{ Seats int }], func(seats int) any) {
+	type Book struct{ Seats int }
+	type Booked Book
+	type trip = struct{ Seats int }
+	return eventsource.New[trip]("accounts").
+		Command(func(_ trip, d *eventsource.Decision, c Book) error { return d.Record(Booked(c)) }).
+		Event(func(s trip, e Booked) trip { return trip{s.Seats + e.Seats} }), func(seats int) any { return Book{seats} }
+}
+
+type Trip struct{ Taken, Bookings int }
+
+func newTrips() (*eventsource.Entity[Trip], func(seats int, insured bool) any) {
+	type Book struct {
+		Insured bool
+		Seats   int
+	}
+	type Booked Book
+	return eventsource.New[Trip]("accounts").
+			Command(func(_ Trip, d *eventsource.Decision, c Book) error { return d.Record(Booked(c)) }).
+			Event(func(s Trip, e Booked) Trip { return Trip{s.Taken + e.Seats, s.Bookings + 1} }),
+		func(seats int, insured bool) any { return Book{insured, seats} }
+}
+
+func TestRollingDeployLosesNoField(t *testing.T) {
+	c := newCluster(t)
+	older, oldBook := oldTrips()
+	newer, newBook := newTrips()
+	oldClient, stop := c.start(older)
+	newClient := c.client(newer, nil)
+	expect := func(want Trip) {
+		t.Helper()
+		if got, version, err := newClient.State(c.ctx, "a"); err != nil || got != want || version != int64(want.Bookings) {
+			t.Fatalf("the state is %+v at version %d, want %+v (%v)", got, version, want, err)
+		}
+	}
+	_, err := oldClient.Send(c.ctx, "a", oldBook(3), eventsource.ID("plain"))
+	c.must(err)
+	for _, id := range []string{"retried", "given up"} {
+		if _, err := newClient.Send(c.ctx, "a", newBook(2, true), eventsource.ID(id)); !errors.Is(err, eventsource.ErrNotUnderstood) {
+			t.Fatalf("the error is %v", err)
+		}
+	}
+	expect(Trip{3, 1})
+
+	stop()
+	c.must(c.admin.DeleteGroups(c.ctx, "bank")) // so that the new program reads all commands again
+	_, err = admin.Reset(c.ctx, c.config, admin.ResetOptions{})
+	c.must(err)
+	c.start(newer)
+	_, err = newClient.Send(c.ctx, "a", newBook(3, false), eventsource.ID("plain"))
+	c.must(err)
+	expect(Trip{3, 1})
+	_, err = newClient.Send(c.ctx, "a", newBook(2, true), eventsource.ID("retried"))
+	c.must(err)
+	expect(Trip{5, 2})
+
+	if reply, err := oldClient.Send(c.ctx, "a", oldBook(1)); err != nil || fmt.Sprintf("%s", reply.Events[0].Data) != `{"Insured":false,"Seats":1}` {
+		t.Errorf("the old client has got %+v (%v)", reply, err)
+	}
+	if state, _, err := oldClient.State(c.ctx, "a"); !errors.Is(err, eventsource.ErrNotUnderstood) {
+		t.Errorf("the old client has read %+v (%v)", state, err)
+	}
+}
+
+func TestGivenNoticesAChangedState(t *testing.T) {
+	accounts := newAccounts(Account.Deposited).Command(func(a Account, _ *eventsource.Decision, _ Approve) error {
+		a.Notes["approved"]++
+		return errAmount
+	})
+	var got failures
+	eventsource.Given(&got, accounts, Noted{"a"}).When(Misbehave{"fine"}).When(Approve{})
+	if text := got.String(); strings.Count(text, "changed the state") != 1 || !strings.Contains(text, `"approved":1`) {
+		t.Errorf("the failures are %q", text)
+	}
+}
