@@ -99,7 +99,9 @@ func (p *process) close() error {
 func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.budget = budget.Budget(a.cfg.MemoryBytes)
 	p.atEnd(p.budget.Enforce(a.monitor.Log))
-	if p.client, err = newClient(a.cfg); err != nil {
+	connection := a.cfg.client()
+	connection.Continuity = &client.Continuity{Group: a.cfg.AppID, Broken: a.clusterWentBack}
+	if p.client, err = client.New(connection); err != nil {
 		return err
 	}
 	p.atEnd(p.client.Close)
@@ -126,6 +128,16 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 		return err
 	}
 	return a.createParts(ctx, p)
+}
+
+// clusterWentBack ends the process. What it has in memory, from stores to watermarks, can stem from records that no longer exist.
+func (a *App) clusterWentBack(p client.Partition, seen, end int64) {
+	a.monitor.Fail(&HistoryError{
+		What: fmt.Sprintf("the cluster has gone back while the process was running, for example by a restore from a backup: "+
+			"%s had records up to offset %d, and now ends at %d", p, seen, end),
+		Do:  "start the process again; it continues with what the cluster has, or says what is missing",
+		Err: &LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: seen, To: end},
+	})
 }
 
 func (a *App) newTopics(c *client.Client, snapshots *poller.Poller) *topics.Manager {
@@ -192,7 +204,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.atEnd(p.member.Close)
 	p.standbys = standby.New(standby.Config{
 		Worker: engine, Fetcher: p.client.NewFetcher(committed), Damages: damages, Monitor: m,
-		Rejoin: p.member.Group.Rejoin, Connections: p.client.Connections, AcceptableLag: cfg.tuning.AcceptableLag,
+		Rejoin: p.member.Group.Rejoin, AcceptableLag: cfg.tuning.AcceptableLag,
 	})
 	p.atEnd(p.standbys.Close)
 	engine.Globals, engine.Standby = globals.Readers(), p.standbys.Claim

@@ -112,7 +112,7 @@ func (t *Task) takeOver(ctx context.Context, spec state.Spec, copied *changelog.
 	bounds, err := t.boundsOfCommit(ctx, spec, committed)
 	if copied != nil {
 		if err == nil && copied.Promote(bounds) {
-			if err = t.worker.cfg.CheckCopy(ctx, t.ID, spec, copied, bounds.Start); err == nil {
+			if err = t.worker.cfg.checkCopy(ctx, t.ID, spec, copied, bounds.Start); err == nil {
 				return copied, nil
 			} else if errors.Is(err, errDiverged) {
 				err = nil
@@ -151,7 +151,7 @@ func (c *Config) openStore(ctx context.Context, id plan.TaskID, spec state.Spec,
 	if s, err = changelog.Open(ctx, c.Backend(spec), id.String(), spec, bounds, c.CheckpointIntervalOf(id)); err != nil {
 		return nil, err
 	}
-	if err = c.CheckCopy(ctx, id, spec, s, bounds.Start); errors.Is(err, errDiverged) {
+	if err = c.checkCopy(ctx, id, spec, s, bounds.Start); errors.Is(err, errDiverged) {
 		err = s.StartOver(bounds)
 	}
 	if err != nil {
@@ -176,9 +176,9 @@ func (c *Config) openStore(ctx context.Context, id plan.TaskID, spec state.Spec,
 
 var errDiverged = errors.New("the changelog no longer has the last record of the store: it was compacted, or restored from a backup")
 
-// CheckCopy returns an error unless a store that is being restored is a copy of the beginning of its changelog. After the restore of a
+// checkCopy returns an error unless a store that is being restored is a copy of the beginning of its changelog. After the restore of a
 // broker, another process can have written other records up to its offset. start is the first offset of the changelog, or 0.
-func (c *Config) CheckCopy(ctx context.Context, id plan.TaskID, spec state.Spec, s *changelog.Store, start int64) error {
+func (c *Config) checkCopy(ctx context.Context, id plan.TaskID, spec state.Spec, s *changelog.Store, start int64) error {
 	last := s.Last()
 	if c.Holds == nil || last.Fingerprint == 0 || last.Offset < start && !spec.Kind.Expires() { // a restore could not bring its rows back
 		return nil

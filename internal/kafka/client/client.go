@@ -43,6 +43,8 @@ type Config struct {
 	Logger zerolog.Logger
 	// Unreadable, if set, makes [Client.Read] skip batches that cannot be read, and is called for each.
 	Unreadable func(*UnreadableError)
+	// Continuity, if set, closes the client if its cluster is restored from a backup.
+	Continuity *Continuity
 }
 
 // Partition identifies a partition of a topic.
@@ -81,8 +83,9 @@ type Client struct {
 	expects  atomic.Bool // set by ExpectTopics
 	outage   *outage
 	local    localAddress
-
-	connections connectionCount
+	// continuity is nil without Config.Continuity. endChecks ends its goroutine.
+	continuity *continuity
+	endChecks  context.CancelFunc
 
 	firstMu sync.Mutex
 	first   *kgo.Client // for the first transaction protocol, nil until it is needed
@@ -108,12 +111,19 @@ func New(cfg Config) (*Client, error) {
 		cfg.RetryTimeout = 30 * time.Second
 	}
 	c := &Client{cfg: cfg, log: cfg.Logger, closed: make(chan struct{}), outage: &outage{log: cfg.Logger, bootstrap: cfg.Bootstrap}}
+	if cfg.Continuity != nil {
+		c.continuity = &continuity{client: c, opened: make(chan opening), seen: map[Partition]reach{}}
+	}
 	k, err := kgo.NewClient(c.options()...)
 	if err != nil {
 		return nil, fmt.Errorf("client: %w", err)
 	}
 	c.kgo, c.adm = k, kadm.NewClient(k)
 	c.metadata.topics, c.metadata.addresses = make(map[string]*Topic), make(map[int32]string)
+	var checks context.Context
+	if checks, c.endChecks = context.WithCancel(context.Background()); c.continuity != nil {
+		go c.continuity.run(checks)
+	}
 	return c, nil
 }
 
@@ -124,10 +134,12 @@ func (c *Client) options() []kgo.Opt {
 		kgo.RetryTimeout(c.cfg.RetryTimeout),
 		kgo.AlwaysRetryEOF(), // otherwise kgo assumes that a broker which dies after accepting a connection requires SASL
 		kgo.WithLogger(logAdapter{c.cfg.Logger}),
-		kgo.WithHooks(c.outage, &c.local, &c.connections),
+		kgo.WithHooks(c.outage, &c.local),
 		kgo.SoftwareNameAndVersion("leat", "1"),
 	}
-	if c.cfg.Dialer != nil || c.cfg.TLS != nil {
+	if c.continuity != nil {
+		options = append(options, kgo.Dialer(c.continuity.dial))
+	} else if c.cfg.Dialer != nil || c.cfg.TLS != nil {
 		options = append(options, kgo.Dialer(c.cfg.dial))
 	}
 	if c.cfg.SASL != nil {
@@ -141,6 +153,7 @@ func (c *Client) options() []kgo.Opt {
 func (c *Client) Close() {
 	c.closeOnce.Do(func() {
 		close(c.closed)
+		c.endChecks()
 		c.closeFirst()
 		c.kgo.Close()
 	})

@@ -315,6 +315,7 @@ func (b *brokerFetcher) repeatAnswersLocked() {
 // acceptLocked passes an answer without an error to a cursor.
 func (b *brokerFetcher) acceptLocked(p *Cursor, rp *kmsg.FetchResponseTopicPartition, sent time.Time) {
 	p.tries, p.refusedSince, p.refusalTold, p.watcher = 0, time.Time{}, false, b
+	b.fetcher.client.continuity.note(p.name, p.id, rp.HighWatermark)
 	p.acceptLocked(rp, b.fetcher.cfg.ReadCommitted, sent)
 }
 

@@ -3,11 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"net"
-	"sync/atomic"
-	"time"
-
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/kafka/record"
 )
@@ -44,19 +39,6 @@ func (m *metadataCache) cached(name string) *Topic {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.topics[name]
-}
-
-// Connections returns the number of connections that the client has opened. While it stays the same, no broker was replaced.
-func (c *Client) Connections() int64 { return c.connections.Load() }
-
-// connectionCount is a hook of kgo that counts connections.
-type connectionCount struct{ atomic.Int64 }
-
-// OnBrokerConnect implements kgo.HookBrokerConnect.
-func (n *connectionCount) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
-	if err == nil {
-		n.Add(1)
-	}
 }
 
 // ID returns the id of the topic, or zero if the brokers have no topic ids.

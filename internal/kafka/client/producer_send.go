@@ -156,6 +156,7 @@ func (p *Producer) answerLocked(pp *producerPartition, rp *kmsg.ProduceResponseT
 	case err == nil, errors.Is(err, kerr.DuplicateSequenceNumber):
 		if rp.BaseOffset >= 0 {
 			pp.next = rp.BaseOffset + int64(batch.records)
+			p.client.continuity.note(Partition{pp.topic.name, pp.partition}, pp.id, pp.next)
 		}
 		pp.sent = false
 		p.acked += int64(batch.records)

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"os"
@@ -58,7 +59,7 @@ func undoWithSavepoint(l *life) {
 	dir := l.save(admin.SaveOptions{WholeTopics: l.oneIn(4)})
 	kept, ends, program, mark, resets, partitions := l.allStored(), l.ends(), l.program, l.feed.Mark(), l.resets, l.partitions
 	l.countFromNow(kept)
-	atSave := l.since
+	atSave, offsets := l.since, l.committed()
 
 	l.startAll()
 	l.write()
@@ -71,14 +72,21 @@ func undoWithSavepoint(l *life) {
 	l.expire()
 	l.checkSoFar()
 
-	// A target that was behind at the save has caught up since, and must not get those records again.
+	// A target that was behind at the save has caught up since, and must not get those records again. But a reset deletes the proof that
+	// the position of the target counts these very records. Then only those count that its writer had announced at the save.
 	for id, target := range l.whole.Sinks {
 		stored := target.Stored()
 		if l.resets > resets {
 			stored = stored[:l.since.stored[id]]
 		}
 		for _, r := range stored[atSave.stored[id]:] {
-			if r.Offset < ends[client.Partition{Topic: plan.SinkTopic(l.app, l.topic(id)), Partition: r.Partition}] {
+			p := client.Partition{Topic: plan.SinkTopic(l.app, l.topic(id)), Partition: r.Partition}
+			known := plan.SinkMetadata{Limit: ends[p]}
+			if l.resets > resets {
+				known.Limit = 0
+				_ = json.Unmarshal([]byte(offsets[p].Metadata), &known) // a writer that has not begun has none
+			}
+			if r.Offset < known.Limit {
 				kept[id] = append(kept[id], r)
 			}
 		}
@@ -127,13 +135,16 @@ func move(l *life) {
 	l.startAll()
 }
 
-// restoreBroker replaces the broker by a backup, while the app is stopped, as docs/operations/brokers.md demands.
-// The input since the backup is lost, and the results are
+// restoreBroker replaces the broker by a backup, while the app runs or is stopped. The input since the backup is lost, and the results are
 // those of the model without it. Only the targets of sinks keep later results. The app then stops, and continues if it is told to.
 func restoreBroker(l *life) {
 	if l.broker == nil {
 		l.leaveOut("the cluster is not Leat")
 		return
+	}
+	keepsRunning := l.oneIn(2)
+	if keepsRunning {
+		l.settle() // a process that continues must be able to finish its input
 	}
 	var backup bytes.Buffer
 	l.must(l.broker.Running().Backup(&backup))
@@ -143,22 +154,47 @@ func restoreBroker(l *life) {
 	if l.oneIn(2) {
 		l.settle()
 	}
-	l.stopAll()
+	if !keepsRunning {
+		l.stopAll()
+	}
 	l.produce(l.feed.Ties())
 	l.broker.Kill()
 	l.extract(&backup)
+	running := l.processes
+	l.processes = nil // they may end
+	l.broker.Restart()
+	l.say("the broker is back at the backup")
+	l.feed.Return(mark, true)
+	l.meetRestoredBroker(running)
+	l.continueAfterLoss()
+}
+
+// meetRestoredBroker waits until each process that was running during the restore has ended, or has processed further input. Then it kills them.
+func (l *life) meetRestoredBroker(running []*process) {
+	if len(running) == 0 {
+		return
+	}
+	l.write()
+	l.dirs = nil
+	for _, p := range running {
+		if l.await(p.name+" has ended or continues", func() bool { return p.ended() || l.hasProcessed(p) }); p.ended() {
+			if l.refused(p.err); !errors.As(p.err, new(*stream.HistoryError)) {
+				l.t.Fatal(p.err)
+			}
+		}
+		l.dirs = append(l.dirs, p.dir)
+	}
+	for _, p := range running {
+		l.kill(p)
+	}
+}
+
+// continueAfterLoss starts the stopped app on the restored broker.
+func (l *life) continueAfterLoss() {
 	atLoss := map[int]int{}
 	for id, target := range l.whole.Sinks {
 		atLoss[id] = len(target.Stored())
 	}
-	l.broker.Restart()
-	l.say("the broker is back at the backup")
-	l.feed.Return(mark, true)
-	l.continueAfterLoss(atLoss)
-}
-
-// continueAfterLoss lets the app meet the restored broker. atLoss has the number of records that each target had before.
-func (l *life) continueAfterLoss(atLoss map[int]int) {
 	l.expire()
 	l.write()
 	l.settings.IdleTimeout = shortIdleTime

@@ -160,7 +160,7 @@ func TestSinkIsAheadOfARestoredBroker(t *testing.T) {
 			switch name {
 			case "while the app runs":
 				<-p.ctx.Done()
-				c.wantError(p.stop(), "--accept-lost-records")
+				c.wantError(p.stop(), "the cluster has gone back while the process was running")
 			case "after a run without the target":
 				to.down.Store(true)
 				c.until(to.topology(), "the input is read", c.hasRead)

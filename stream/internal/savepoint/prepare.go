@@ -150,7 +150,7 @@ func (r *restore) announce() {
 		r.warn("the savepoint was made without --retire, so the app can still run on its former cluster: stop it there for good. "+
 			"What it has decided and written there since %s happens again here: %s", plan.TimeText(r.Time.UnixMilli()), outputs)
 	case outputs != "":
-		r.warn("the app will write the results since %s again, to %s", plan.TimeText(r.Time.UnixMilli()), outputs)
+		r.warn("the app will write again what it has written since %s, to %s", plan.TimeText(r.Time.UnixMilli()), outputs)
 	}
 	if len(r.report.Kept) > 0 {
 		r.warn("entities and what is connected with them are not rewound, so these stores stay as they are: %s", strings.Join(r.report.Kept, ", "))

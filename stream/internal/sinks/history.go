@@ -3,7 +3,6 @@ package sinks
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -26,7 +25,7 @@ func (w *writer) readCommitted(ctx context.Context, topic [16]byte) (int64, plan
 
 // findPosition returns the offset at which the writer continues. It fails the app if it cannot tell which records the target has.
 func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
-	w.connections, w.formers = w.cfg.Client.Connections(), map[string]int64{}
+	w.formers = map[string]int64{}
 	if _, w.metadata, err = w.readCommitted(ctx, w.topic); err != nil {
 		return 0, err
 	}
@@ -108,19 +107,8 @@ func (w *writer) accept(lost *report.LostRecordsError, what, purpose string) err
 	return err
 }
 
-// announce commits that the target is about to get the records before an offset. After a new connection it first looks whether the
-// cluster still knows of the earlier ones, because a broker can be restored while the app runs.
+// announce commits that the target is about to get the records before an offset.
 func (w *writer) announce(ctx context.Context, limit int64) error {
-	if n := w.cfg.Client.Connections(); n != w.connections {
-		_, now, err := w.readCommitted(ctx, w.topic)
-		if err != nil {
-			return err
-		}
-		if now.ID() != w.id.TopicID || now.Limit < w.position.Load() {
-			return errors.New("the group has lost the position of the sink")
-		}
-		w.connections = n
-	}
 	if limit <= w.metadata.Limit {
 		return nil
 	}

@@ -51,11 +51,9 @@ type writer struct {
 	inGroup   bool // the target stores no position
 	size      batchSize
 	streak    plan.Streak
-	// connections is that of the client when the writer last compared its position with the group. beyondEnd is set if the fetcher has
-	// found that position behind the end of the topic. formers has the positions of the target under other ids.
-	connections int64
-	beyondEnd   bool
-	formers     map[string]int64
+	// beyondEnd is set if the fetcher has found the position behind the end of the topic. formers has the positions of the target under other ids.
+	beyondEnd bool
+	formers   map[string]int64
 	// The records before purgeTo are deleted at purgeAt.
 	purgeTo int64
 	purgeAt time.Time

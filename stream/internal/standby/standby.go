@@ -48,8 +48,6 @@ type Config struct {
 	// Rejoin requests another assignment. It is called when a warm-up lacks at most AcceptableLag offsets.
 	Rejoin        func()
 	AcceptableLag int64
-	// Connections is that of the client of the fetcher.
-	Connections func() int64
 }
 
 // Set has the standbys of a process. One goroutine calls Settle, Follow and Close. The other methods are safe for
@@ -80,8 +78,6 @@ type standby struct {
 	whole   bool        // all stores are open and valid
 	asked   time.Time
 	attempt int
-	// connections is the result of Config.Connections before the stores were last compared with their changelogs.
-	connections int64
 
 	mu     sync.Mutex
 	health report.StandbyHealth
@@ -258,7 +254,6 @@ func (b *standby) followOnce(ctx context.Context) error {
 // open opens the stores that have a changelog.
 func (b *standby) open(ctx context.Context) error {
 	cfg := b.set.cfg.Worker
-	b.connections = b.set.cfg.Connections()
 	for _, spec := range cfg.Plan.Of(b.id).Logged() {
 		store, err := cfg.OpenStore(ctx, b.id, spec)
 		if err != nil {
@@ -283,14 +278,6 @@ func (b *standby) apply(ctx context.Context) error {
 		return ctx.Err()
 	}
 	b.intake.Take()
-	if n, cfg := b.set.cfg.Connections(), b.set.cfg.Worker; n != b.connections { // the records can come from a broker that was restored
-		for i, spec := range cfg.Plan.Of(b.id).Logged() {
-			if err := cfg.CheckCopy(ctx, b.id, spec, b.stores[i].store, 0); err != nil {
-				return fmt.Errorf("store %q: %w", spec.Name, err)
-			}
-		}
-		b.connections = n
-	}
 	for _, f := range b.stores {
 		for ctx.Err() == nil {
 			chunk, err := f.feed.Next()

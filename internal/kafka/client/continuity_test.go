@@ -1,0 +1,111 @@
+package client_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
+)
+
+func must(t *testing.T, err error) {
+	if t.Helper(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// watchful returns a client that passes the arguments of Continuity.Broken to a channel.
+func watchful(t *testing.T, addresses ...string) (*client.Client, chan string) {
+	broken := make(chan string, 1)
+	c, err := client.New(client.Config{Bootstrap: addresses, Continuity: &client.Continuity{
+		Group: "g", Broken: func(p client.Partition, seen, end int64) { broken <- fmt.Sprint(p.Partition, seen, end) },
+	}})
+	must(t, err)
+	t.Cleanup(c.Close)
+	return c, broken
+}
+
+func writeOne(t *testing.T, c *client.Client, p client.Partition) error {
+	producer, err := c.NewProducer(t.Context(), client.ProducerConfig{})
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	to, err := producer.Topic(t.Context(), p.Topic)
+	if err != nil {
+		return err
+	}
+	return errors.Join(to.Append(p.Partition, 1, nil, []byte("x"), nil), producer.Flush(t.Context()))
+}
+
+func TestClientNoticesARestoredBroker(t *testing.T) {
+	t.Parallel()
+	dir, backup := t.TempDir(), t.TempDir()
+	b := brokertest.Start(t, brokertest.Dir(dir))
+	writer, writerBroken := watchful(t, b.Addr())
+	reader, readerBroken := watchful(t, b.Addr())
+	early, _ := watchful(t, b.Addr())
+	p := client.Partition{Topic: newTopic(t, writer, 1, nil)}
+	readAll := func(c *client.Client) error {
+		_, err := c.ReadToEnd(t.Context(), p, 0, func(*plan.Record) error { return nil })
+		return err
+	}
+	must(t, writeOne(t, writer, p))
+	must(t, readAll(early))
+	b.Stop()
+	must(t, os.CopyFS(backup, os.DirFS(dir)))
+	b.Restart()
+	must(t, writeOne(t, writer, p)) // a restart is no loss
+	must(t, readAll(reader))
+
+	b.Stop()
+	must(t, errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(backup))))
+	b.Restart()
+	if err := writeOne(t, writer, p); !errors.Is(err, client.ErrClosed) || <-writerBroken != "0 2 1" {
+		t.Errorf("the writer has got %v", err)
+	}
+	if err := readAll(reader); !errors.Is(err, client.ErrClosed) || <-readerBroken != "0 2 1" {
+		t.Errorf("the reader has got %v", err)
+	}
+	if end, err := early.ListOffset(t.Context(), p, client.LatestOffset); end != 1 || err != nil {
+		t.Errorf("the client that has seen nothing later gets the end %d and the error %v", end, err)
+	}
+}
+
+// Each broker has the only replica of a partition. Whichever has the sentinel stays away at some point.
+func TestOfflinePartitionDoesNotBlockNewConnections(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	cluster := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
+	c, _ := watchful(t, cluster.Addrs()...)
+	c.Outlast()
+	must(t, c.CreateTopics(t.Context(), client.NewTopic{Name: "single", Partitions: 3, Replication: 1}))
+	for i := range int32(3) {
+		must(t, writeOne(t, c, client.Partition{Topic: "single", Partition: i}))
+	}
+	for i := range cluster.Size() {
+		cluster.Node(i).Stop()
+		var online []client.Partition
+		await.True(t, "a partition has no leader", func() bool {
+			topics, err := c.Topics(t.Context(), "single")
+			if online = nil; err != nil || topics["single"] == nil {
+				return false
+			}
+			for n, p := range topics["single"].Partitions {
+				if p.Leader >= 0 {
+					online = append(online, client.Partition{Topic: "single", Partition: int32(n)})
+				}
+			}
+			return len(online) == 2
+		})
+		for _, p := range online {
+			read(t, c, p, 0, 1, client.FetcherConfig{}) // a fetcher has its own connections
+		}
+		cluster.Restart(i)
+	}
+}
