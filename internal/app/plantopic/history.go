@@ -37,6 +37,9 @@ type Mark struct {
 	// Created are the topics that the restore creates although they do not belong to the app, and Filled those to which it writes.
 	Created []string `json:"created,omitempty"`
 	Filled  []string `json:"filled,omitempty"`
+	// Sinks has the [plan.SinkMetadata] of the partitions of sinks whose topics the restore has replaced. Their offsets are deleted with
+	// them, but the next attempt must still know what the targets have got since the save.
+	Sinks map[string]string `json:"sinks,omitempty"`
 }
 
 // MarkState is the [Mark.State].

@@ -129,7 +129,23 @@ func (r *restore) write(ctx context.Context, p client.Partition, record *plan.Re
 	return r.out.Commit(ctx)
 }
 
-// formerOf says which records of a partition the target of its sink can have. It returns the zero value for other topics.
+// noteSinks sets Mark.Sinks, from the offsets or else from the marks of an earlier restore.
+func (r *restore) noteSinks() {
+	r.mark.Sinks = map[string]string{}
+	for _, t := range r.Topics {
+		now := r.present[t.App]
+		for i := 0; i < len(t.Parts) && t.Kind == sink && now != nil; i++ {
+			p := t.partition(i)
+			for _, text := range []string{now.Mark.Sinks[p.String()], now.offsets[p].Metadata} {
+				if _, valid := plan.ParseSinkMetadata(text, t.id()); valid {
+					r.mark.Sinks[p.String()] = text
+				}
+			}
+		}
+	}
+}
+
+// formerOf returns the metadata whose Limit bounds the records of a partition that the target of its sink can have. It returns the zero value for other topics.
 func (r *restore) formerOf(t *topic, p client.Partition) (former plan.SinkMetadata) {
 	if t.Kind != sink {
 		return former
@@ -140,7 +156,7 @@ func (r *restore) formerOf(t *topic, p client.Partition) (former plan.SinkMetada
 		}
 	}
 	// On the same cluster, the sink may have continued since the save.
-	if now, valid := plan.ParseSinkMetadata(r.present[t.App].offsets[p].Metadata, t.id()); valid && (former.Topic == "" || now.ID() == former.ID()) {
+	if now, valid := plan.ParseSinkMetadata(r.mark.Sinks[p.String()], t.id()); valid && (former.Topic == "" || now.ID() == former.ID()) {
 		now.Limit = max(now.Limit, former.Limit)
 		return now
 	}

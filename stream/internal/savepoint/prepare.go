@@ -49,7 +49,7 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 	if last := r.present[r.apps[0].ID].Mark; last.State == plantopic.Restoring && last.Savepoint == r.ID {
 		r.mark.Created, r.mark.Filled = last.Created, last.Filled
 	}
-	if !r.report.Moved {
+	if r.noteSinks(); !r.report.Moved {
 		var plans []*plan.Manifest
 		for _, a := range r.apps {
 			a.Manifest = a.plan() // findKept knows plans by their addresses
@@ -286,6 +286,10 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 		return nil
 	}
 	remove := fmt.Sprintf("delete it with `leat topic delete %s`, so that the restore writes it", t.Name)
+	if t.Kind == input {
+		remove += ". That loses the records which it has got since the save. If there can be any, stop its producers and its mirror, " +
+			"save the app again on its former cluster, and restore that savepoint"
+	}
 	switch {
 	case now == nil:
 		return fill()

@@ -213,3 +213,20 @@ func TestEntitiesAreNotRewound(t *testing.T) {
 		})
 	}
 }
+
+// The target gets the waiting records after the save. The first restore deletes the offset that shows this.
+func TestRepeatedRestoreKnowsWhatTheTargetHas(t *testing.T) {
+	t.Parallel()
+	c, to := newCluster(t).create(1, in.Name), &switchable{}
+	to.down.Store(true)
+	c.send("ab")
+	c.until(to.topology(), "the input is read", c.hasRead)
+	dir := c.save(admin.SaveOptions{})
+	to.down.Store(false)
+	c.run(to.topology())
+	c.restore(dir)
+	c.restore(dir)
+	c.send("c")
+	c.run(to.topology())
+	c.expect(valuesIn(&to.target), "a b c")
+}
