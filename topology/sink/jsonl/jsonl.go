@@ -7,6 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -74,8 +78,43 @@ func (d *dir) Validate() error {
 }
 
 // Position implements [sink.Target].
-func (d *dir) Position(_ context.Context, id sink.Partition) (int64, error) {
+func (d *dir) Position(ctx context.Context, id sink.Partition) (int64, error) {
+	if err := d.completeFormer(ctx, id); err != nil {
+		return 0, err
+	}
 	return d.partition(id).position(time.Now())
+}
+
+// completeFormer completes the files that a partition has under other ids, once. If a process was killed before a reset or a move, no
+// other one continues its file.
+func (d *dir) completeFormer(ctx context.Context, id sink.Partition) error {
+	p := d.partition(id)
+	if p.followsFormer.Load() {
+		return nil
+	}
+	ids, err := d.TopicIDs(ctx, id)
+	for _, other := range ids {
+		if former := (sink.Partition{Topic: id.Topic, TopicID: other, Number: id.Number}); other != id.TopicID && err == nil {
+			err = d.partition(former).complete()
+		}
+	}
+	p.followsFormer.Store(err == nil)
+	return err
+}
+
+// TopicIDs implements [sink.Lister].
+func (d *dir) TopicIDs(_ context.Context, p sink.Partition) (ids []string, err error) {
+	entries, err := os.ReadDir(filepath.Join(d.path, privateDir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		rest, isTopic := strings.CutPrefix(e.Name(), p.Topic+".")
+		if id, isNumber := strings.CutSuffix(rest, fmt.Sprint(".", p.Number)); isTopic && isNumber && !strings.Contains(id, ".") {
+			ids = append(ids, id)
+		}
+	}
+	return ids, err
 }
 
 // Close completes the files. The target can be used again afterwards.

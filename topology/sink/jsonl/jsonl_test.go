@@ -44,6 +44,26 @@ func TestProvisionalResultsAreMarked(t *testing.T) {
 	}
 }
 
+// A process is killed, and the next one finds a topic with another id, as after a move or a reset.
+func TestFileOfAFormerTopicIsCompleted(t *testing.T) {
+	dir, second := t.TempDir(), sink.Partition{Topic: first.Topic, TopicID: "other"}
+	for _, p := range []sink.Partition{first, {Topic: "t.x", TopicID: "third"}, {Topic: "t", TopicID: "fourth", Number: 10}} {
+		if err := Dir[string, int](dir).Write(t.Context(), sink.Batch[string, int]{Partition: p, To: 1, Records: []sink.Record[string, int]{{Key: "a"}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	next := Dir[string, int](dir)
+	if ids, err := next.(sink.Lister).TopicIDs(t.Context(), second); !slices.Equal(ids, []string{first.TopicID}) || err != nil {
+		t.Errorf("the ids are %q, %v", ids, err)
+	}
+	if position, err := next.Position(t.Context(), second); position != 0 || err != nil {
+		t.Errorf("the position is %d, %v", position, err)
+	}
+	if files := take(t, dir); len(files) != 1 || !strings.Contains(files[0], first.String()) {
+		t.Errorf("the complete files are %q", files)
+	}
+}
+
 func TestFilesRollBySizeAndAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type record = sink.Record[string, float64]

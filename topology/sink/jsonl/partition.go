@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/topology/sink"
@@ -35,6 +36,8 @@ type partition struct {
 	limits          limits
 	// failpoint is called between the steps of a change, so that tests can crash or suspend a process there.
 	failpoint func()
+	// followsFormer is set once the files of the partition under other ids are complete.
+	followsFormer atomic.Bool
 
 	mu         sync.Mutex
 	checkpoint checkpoint // as last seen
@@ -53,6 +56,7 @@ type checkpoint struct {
 }
 
 const (
+	privateDir       = ".open"
 	checkpointPrefix = "position="
 	checkpointFormat = checkpointPrefix + "%d,from=%d,size=%d,began=%d,complete=%t,file=%s"
 	noFile           = "none"
@@ -71,7 +75,7 @@ type lineEnd struct {
 }
 
 func newPartition(dir, name string, l limits) *partition {
-	return &partition{public: dir, private: filepath.Join(dir, ".open", name), name: name, limits: l, failpoint: func() {}, checkpoint: checkpoint{file: noFile}}
+	return &partition{public: dir, private: filepath.Join(dir, privateDir, name), name: name, limits: l, failpoint: func() {}, checkpoint: checkpoint{file: noFile}}
 }
 
 // position returns the position. It also completes a file that is too old, because the app calls it regularly.
@@ -139,6 +143,17 @@ func (p *partition) close() error {
 		return err
 	}
 	return nil
+}
+
+// complete completes the file, whichever process has written it.
+func (p *partition) complete() error {
+	p.mu.Lock()
+	err := p.load()
+	p.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	return p.close()
 }
 
 func (p *partition) tooOld(m checkpoint, now time.Time) bool {
