@@ -87,20 +87,10 @@ func TestAddOperatorsToARunningApp(t *testing.T) {
 	c.produce(customers, row("cy", "pisa", 80))
 	c.awaitRows(copies, map[string]string{"ann": "rome", "bob": "rome", "cy": "pisa"})
 	app.stopped()
-	refusal := fmt.Sprint(c.start(version(true), nil).wait())
-	for _, store := range []string{"by-city", "cities", "moves"} {
-		topic := c.prefix + "app-" + store + "-changelog"
-		if !strings.Contains(refusal, "delete topic "+topic) {
-			t.Fatalf("the refusal does not name %s: %s", topic, refusal)
-		}
-		c.deleted(topic)
-	}
+	c.deleteAdvised(c.refusal(version(true), "has missed the records"))
+	c.recreate(cities)
 	c.start(version(true), nil)
-	got := map[string]string{}
-	c.reader(cities).until("the counts of the present rows", func(r plan.Record) bool {
-		got[string(r.Key)] = string(r.Value)
-		return got["pisa"] == "1" && got["rome"] == "2"
-	})
+	c.awaitRows(cities, map[string]string{"pisa": "1", "rome": "2"})
 }
 
 // A program that adds a field shares the tasks with the former one, which never gets back a task that would lose that field.
@@ -189,6 +179,12 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 			tables[table].GroupBy("by-value", func(k, v string) (string, string) { return v, k }).Count("n")
 		}
 	}
+	filtered := func(group, count string) program {
+		return func(from func(string) texts) {
+			from("b").ToTable("b")
+			from("a").ToTable("a").Filter(func(v string) bool { return v != "" }).GroupBy(group, func(k, v string) (string, string) { return v, k }).Count(count)
+		}
+	}
 	for _, test := range []struct {
 		before, after program
 		refusal       string
@@ -206,6 +202,9 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 			from("a").GroupBy("by-city", same).Sum("n", length, topology.Migrate(2, func(n int64) int64 { return n }))
 		}, ""},
 		{regroup(0), regroup(1), "had the rows of store a, and now has those of store b"},
+		{regroup(0), filtered("by-value", "n"), "delete topics app-by-value-changelog and app-n-changelog and app-by-value-repartition"},
+		{filtered("by-value", "n"), regroup(0), "a Filter or a mapping was added or removed"},
+		{regroup(0), filtered("by-value-2", "n-2"), ""},
 	} {
 		manifest := func(p program) *plan.Manifest { return plan.Open(planOf(t, p)).Manifest("app", nil) }
 		compared := plan.NewComparison(manifest(test.before), manifest(test.after))

@@ -43,7 +43,8 @@ var (
 	// ErrTopicDeleted means that a topic of the App was deleted. The App continues with it after it is created again.
 	ErrTopicDeleted = topics.ErrTopicDeleted
 	// ErrPartitionsAdded means that a topic by which the state of the App is partitioned has more partitions than before. The App
-	// fails, because keys are now in other partitions than their state. admin.Rescale moves the state there.
+	// fails, because keys are now in other partitions than their state. admin.Rescale moves the state there. It also fails if
+	// the topic of a sink has more partitions, and continues at its next start.
 	ErrPartitionsAdded = topics.ErrPartitionsAdded
 	// ErrOffsetsForgotten means that the cluster has deleted the committed offsets of an app, but not its state. Clusters do so if no
 	// process has run for some time (offsets.retention.minutes, by default a week). The app would read its inputs from the beginning

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 )
@@ -94,7 +95,7 @@ func TestRedriveOfExpiredRecords(t *testing.T) {
 				expired = append(expired, "bad 101")
 				withoutRedrives := topology.New()
 				c.add(withoutRedrives.From(textTopic(in)), nil)
-				app = cl.start(build(t, withoutRedrives), nil)
+				app = cl.start(build(t, withoutRedrives), func(cfg *stream.Config) { cfg.AcceptIncompatiblePlan = true })
 				await.True(t, "the window has closed", func() bool {
 					committed, _ := cl.client.CommittedSoFar(t.Context(), cl.prefix+"app", nil)
 					return slices.ContainsFunc(slices.Collect(maps.Values(committed)), func(o client.Offset) bool {

@@ -81,7 +81,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	}
 	deadLetters := map[string]int{}
 	letters := func(n *graph.Node) {
-		for _, topic := range append(n.DeadLetters(), run.KeepsExpiredIn(g, n)...) {
+		for _, topic := range slices.Concat(n.DeadLetters(), run.KeepsExpiredIn(g, n), run.RedrivesThrough(g, n)) {
 			if _, known := deadLetters[topic]; !known {
 				deadLetters[topic] = len(s.Sinks)
 				s.Sinks = append(s.Sinks, plan.Sink{Topic: plan.Topic{Name: topic}, Operator: n.Name, DeadLetter: true})

@@ -67,6 +67,9 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Sink
 		Position: target.Position, Write: typed.write, Close: typed.close, Serdes: typed.topic,
 		Skip: policy.Skip, Attempts: policy.Attempts, Backoff: policy.Backoff, PauseAfter: policy.PauseAfter, DeadLetter: policy.DeadLetter,
 	}
+	if l, ok := target.(sink.Lister); ok {
+		s.t.targets[node].TopicIDs = l.TopicIDs
+	}
 }
 
 // typedTarget decodes the records for a target.

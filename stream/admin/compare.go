@@ -19,7 +19,7 @@ import (
 type PlanComparison struct{ compared *plan.Comparison }
 
 // ComparePlan compares a plan with the plan that the app of cfg ran last, as a start would do it. It
-// changes nothing. The topics that the plan reads and writes must exist.
+// changes nothing. The topics that the plan reads must exist. The result names the missing outputs.
 func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*PlanComparison, error) {
 	cfg.Metrics = nil
 	if _, err := stream.New(p, cfg); err != nil { // the mistakes that a start would report

@@ -281,9 +281,10 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 			onState(from, to)
 		}
 	}
-	// --plan does not change a cluster that others use.
-	if err := r.prepareTopics(ctx, o.createTopics && (o.plan == "" || c.broker != nil)); err != nil {
-		return err
+	if o.plan == "" || c.broker != nil { // --plan does not change a cluster that others use
+		if err := r.prepareTopics(ctx, o.createTopics); err != nil {
+			return err
+		}
 	}
 	if c.broker != nil {
 		// The session of the last run may not have ended yet. Its member would keep out another topology, and prevent a reset.

@@ -172,7 +172,7 @@ func (e *NotOwnerError) Is(target error) bool { return target == ErrNotOwner }
 type PlanError struct {
 	// Differences has a text for each difference, which says what to do about it. Incompatible ones come first.
 	Differences []string
-	// Final is set if Config.AcceptIncompatiblePlan does not help, because state would have to be in other partitions.
+	// Final is set if Config.AcceptIncompatiblePlan does not help, because state would have to be in other partitions, or would not fit other state.
 	Final bool
 }
 

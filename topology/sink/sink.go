@@ -46,6 +46,13 @@ type Upserter interface {
 	Upserts() bool
 }
 
+// Lister is an optional interface of a [Target]. It lets an app notice that its cluster has forgotten the sink, for example because it was
+// restored from a backup from before the sink began. The app then stops, and does not write the results a second time.
+type Lister interface {
+	// TopicIDs returns each Partition.TopicID under which the target has a position for the topic and the number of p.
+	TopicIDs(ctx context.Context, p Partition) ([]string, error)
+}
+
 // FinalOnly is an optional interface of a [Target].
 type FinalOnly interface {
 	// FinalOnly reports whether the target can neither replace nor mark a provisional record. It then gets none, and the app logs

@@ -41,12 +41,21 @@ type Difference struct {
 	forgetsWaiting bool
 	// instead says how the new plan could continue with it, or is "".
 	instead string
+	// noDrain replaces the advice to drain the app if the former program has the same difference.
+	noDrain string
 	// movesWaiting is set if the way out keeps what waits, although the difference is incompatible.
 	movesWaiting bool
+	// final is set if no option can accept the difference.
+	final bool
 	// fields has the fields that the program adds to a type or lacks, unless it would misread the type in another way.
 	fields []fieldChange
-	// retired is set for a store that is back.
+	// retired is set for a store or an output that is back.
 	retired *Retirement
+	// leftovers is the result of Leftovers.
+	leftovers []Place
+	// input is set for a topic that is now read, and fills has the new stores that need all of its records.
+	input string
+	fills []string
 }
 
 // String returns the difference on one line.
@@ -65,6 +74,8 @@ func Compare(old, new *Manifest) []Difference {
 	c := &comparison{old: old, new: new}
 	c.findBackfills()
 	c.stores()
+	c.mixedStores()
+	c.staleOutputs()
 	c.partitioners()
 	c.repartitions()
 	c.shorterGraces()
@@ -81,6 +92,11 @@ func ClassOf(differences []Difference) Class {
 		worst = max(worst, slices.Index(order, d.Class))
 	}
 	return order[worst]
+}
+
+// IsFinal reports whether no option can accept one of the differences: state would be in the wrong partitions, or would not fit other state.
+func IsFinal(differences []Difference) bool {
+	return slices.ContainsFunc(differences, func(d Difference) bool { return d.final || d.movesWaiting })
 }
 
 type comparison struct {
@@ -159,7 +175,7 @@ func (m *Manifest) hasOtherStore(s *ManifestStore) bool {
 
 // store compares a store with its former state.
 func (c *comparison) store(was, now *ManifestStore) {
-	reset := fmt.Sprintf("give the new store another name, or stop the app and delete topic %s, so that the store begins empty", was.Changelog)
+	reset := fmt.Sprintf("give the new store another name, or stop the app and delete %s, so that the store begins empty", listOf("topic", c.toDelete(was, now)))
 	if was.Permanent {
 		reset = fmt.Sprintf("undo the change, because topic %s has facts that cannot be computed again", was.Changelog)
 	}
@@ -277,10 +293,17 @@ func (c *comparison) repartitions() {
 		startOver := fmt.Sprintf("stop the app and delete topic %s with the records in it", now.Topic)
 		typeComparison{comparison: c, operator: now.Operator, topic: now.Topic, name: name, startOver: startOver, drains: true}.
 			compare(was.contents(&now), contents{now.Key, now.Value, now.Types})
-		if was.Partitions != 0 && now.Partitions != 0 && was.Partitions != now.Partitions {
+		switch {
+		case was.Partitions == 0 || now.Partitions == 0 || was.Partitions == now.Partitions:
+		case now.Role == "sink": // no state lies behind it, but a later record of a key can be in another partition than one that waits
+			c.partitions(Safe, name, now.Topic, was, &now, "")
+			d := &c.found[len(c.found)-1]
+			d.forgetsWaiting, d.noDrain = true, "later records of their keys could reach the target first: stop all processes. "+
+				"If records wait then, accept that order with --accept-incompatible-plan (Config.AcceptIncompatiblePlan), "+
+				fmt.Sprintf("or start the app over with `leat app reset %s`", c.new.App)
+		default:
 			c.partitions(Incompatible, name, now.Topic, was, &now, c.resizedRepartition(now.Topic, was.Partitions, now.Partitions))
-			// No state lies behind the topic of a sink, so it can get other partitions once its records are written.
-			c.found[len(c.found)-1].movesWaiting = now.Role != "sink"
+			c.found[len(c.found)-1].movesWaiting = true
 		}
 		if was.Partials != now.Partials && (was.Combined || now.Combined) {
 			c.add(Safe, now.Operator, now.Topic,
@@ -332,6 +355,9 @@ func (c *comparison) topics() {
 				what += ", beginning with the rows of " + listOf("store", tables)
 			}
 			c.add(New, now.Operator, "", what, "")
+			if d := &c.found[len(c.found)-1]; now.Role == "source" {
+				d.input, d.fills = now.Topic, c.needAllOf(now.Operator)
+			}
 		}
 	}
 	for _, was := range c.old.Topics {

@@ -15,6 +15,8 @@ type Comparison struct {
 	Differences []Difference `json:"differences"`
 	// Refusal says why no program can continue with what the cluster has of the app, and what to do. It is usually "".
 	Refusal string `json:"refusal,omitempty"`
+	// Missing has the commands that create the outputs of the program which do not exist yet.
+	Missing []string `json:"missing,omitempty"`
 	// Running is nil if the app has not run yet or has no durable state.
 	Running *Manifest `json:"running"`
 	// Program has no RetiredStores and RetiredRepartitions.
@@ -44,16 +46,19 @@ func (c *Comparison) String() string {
 		fmt.Fprintf(&b, "app %q: the program's plan is the one that ran last\n", c.App)
 	default:
 		fmt.Fprintf(&b, "app %q: the program's plan differs from the one that ran last:\n", c.App)
-		width := 0
-		for _, d := range c.Differences {
-			width = max(width, len(d.Class))
+	}
+	width := 0
+	for _, d := range c.Differences {
+		width = max(width, len(d.Class))
+	}
+	for _, d := range c.Differences {
+		fmt.Fprintf(&b, "  %-*s  operator %q: %s\n", width, d.Class, d.Operator, d.What)
+		if d.Do != "" {
+			fmt.Fprintf(&b, "  %-*s  -> %s\n", width, "", d.Do)
 		}
-		for _, d := range c.Differences {
-			fmt.Fprintf(&b, "  %-*s  operator %q: %s\n", width, d.Class, d.Operator, d.What)
-			if d.Do != "" {
-				fmt.Fprintf(&b, "  %-*s  -> %s\n", width, "", d.Do)
-			}
-		}
+	}
+	if len(c.Missing) > 0 {
+		fmt.Fprintf(&b, "outputs are missing; unless the program creates them at its start, run:\n  %s\n", strings.Join(c.Missing, "\n  "))
 	}
 	if c.Refusal != "" {
 		b.WriteString(c.Refusal + "\n")

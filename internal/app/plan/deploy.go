@@ -58,6 +58,16 @@ func (c Commits) Add(topic string, partition int32, offset int64, metadata strin
 	c[topic][partition] = Commit{offset, ParseCommitMetadata(metadata)}
 }
 
+// FollowReset reports whether a reset has committed some of the offsets, and no task has replaced them yet.
+func (c Commits) FollowReset() bool {
+	for _, partitions := range c {
+		if slices.ContainsFunc(partitions, func(one Commit) bool { return one.Metadata.Commits == 0 && one.Metadata.Topic != [16]byte{} }) {
+			return true
+		}
+	}
+	return false
+}
+
 // reached returns the greatest event time that the readers of some topics have reached, or NoTime.
 func (c Commits) reached(topics []string) int64 {
 	time := int64(NoTime)
@@ -91,13 +101,19 @@ type Retirement struct {
 	Sum    uint32   `json:"sum"`
 }
 
-// Translate replaces each [Retirement] by one that says the same about other offsets for the same records.
+// Translate replaces each [Retirement] by an equivalent one for other offsets of the same records.
 func (m *Manifest) Translate(before, after Commits) {
-	m.RetiredStores = slices.Clone(m.RetiredStores)
+	translate := func(r Retirement) *Retirement { // the sums differ by as much as before
+		return &Retirement{r.Topics, r.Sum ^ before.sum(r.Topics) ^ after.sum(r.Topics)}
+	}
+	m.RetiredStores, m.RetiredOutputs = slices.Clone(m.RetiredStores), slices.Clone(m.RetiredOutputs)
 	for i, s := range m.RetiredStores {
-		if r := s.Retired; r != nil { // the sums differ by as much as before
-			m.RetiredStores[i].Retired = &Retirement{r.Topics, r.Sum ^ before.sum(r.Topics) ^ after.sum(r.Topics)}
+		if s.Retired != nil {
+			m.RetiredStores[i].Retired = translate(*s.Retired)
 		}
+	}
+	for i, o := range m.RetiredOutputs {
+		m.RetiredOutputs[i].Retirement = *translate(o.Retirement)
 	}
 }
 
@@ -136,6 +152,8 @@ func (m *Manifest) isAdded(o *ManifestOperator, old *Manifest) bool {
 // It is empty for an app that had no state. If the structure differs, commits must be the last ones of the former program.
 func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	m.retire(old, commits)
+	m.retireOutputs(old, commits)
+	m.Renewed = slices.Clone(old.Renewed)
 	m.Generation, m.Backfilled = old.Generation, old.backfilled(commits)
 	for _, partitions := range commits { // they can outlast the manifest, in a reset or a restore
 		for _, c := range partitions {
@@ -293,16 +311,17 @@ func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int
 		var follow func(from string) bool
 		follow = func(from string) (wanted bool) {
 			for _, o := range m.receivers(from) {
-				// The operators of a stream cannot tell a row from a record. So they get one only if nothing behind them has had it.
-				isNew, isOld, behind := false, false, m.behind(o.Name)
-				for _, later := range behind {
+				// The operators of a stream cannot tell a row from a record. So they get one only if nothing behind them has had it. What
+				// lies behind a new store gets the results of that, which are new in any case.
+				isNew, isOld := false, false
+				for _, later := range m.reached(o.Name, func(o *ManifestOperator) bool { return o.Store != "" && added(o) >= generation }) {
 					if m.place(later) != "" {
 						isNew, isOld = isNew || added(later) == generation && later.Past != prop.InWindows, isOld || added(later) < generation
 					}
 				}
 				switch {
 				case isNew && !isOld:
-					for _, later := range behind {
+					for _, later := range m.behind(o.Name) {
 						b.Receivers[later.Name], wanted = true, true
 					}
 				case isNew && o.passesRows() && follow(o.Name):
@@ -433,12 +452,9 @@ func (c *comparison) returned(was, now *ManifestStore) {
 		c.add(New, now.Operator, now.Changelog, what, "")
 		return
 	}
-	topics := []string{was.Changelog}
-	if index := find(c.old.RetiredStores, was.Name+IndexSuffix); index != nil {
-		topics = append(topics, index.Changelog)
-	}
+	topics := c.toDelete(was, now)
 	c.found = append(c.found, Difference{
-		Class: Incompatible, Operator: now.Operator, Topics: topics, retired: was.Retired,
+		Class: Incompatible, Operator: now.Operator, Topics: topics[:1], retired: was.Retired,
 		What: what + missedRecords,
 		Do: fmt.Sprintf("delete %s, so that it begins like a new store; or set Config.AcceptIncompatiblePlan to continue without these records",
 			listOf("topic", topics)),
@@ -447,9 +463,9 @@ func (c *comparison) returned(was, now *ManifestStore) {
 
 const missedRecords = ", but has missed the records since then"
 
-// Resumes accepts a store that is back, if the app has processed no record for it since it was removed. The app must not be running.
+// Resumes accepts a store or an output that is back, if the app has processed no record for it since it was removed. The app must not be running.
 func (d *Difference) Resumes(commits Commits) {
 	if d.retired != nil && commits.sum(d.retired.Topics) == d.retired.Sum {
-		d.Class, d.What, d.Do = New, strings.TrimSuffix(d.What, missedRecords), ""
+		d.Class, d.What, d.Do, d.leftovers = New, strings.TrimSuffix(d.What, missedRecords), "", nil
 	}
 }

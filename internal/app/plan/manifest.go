@@ -50,6 +50,10 @@ type Manifest struct {
 	// Their topics still exist, so a later plan that uses the same name gets their contents.
 	RetiredStores       []ManifestStore `json:"retired_stores,omitempty"`
 	RetiredRepartitions []ManifestTopic `json:"retired_repartitions,omitempty"`
+	// RetiredOutputs are the outputs of earlier plans that this plan lacks.
+	RetiredOutputs []RetiredOutput `json:"retired_outputs,omitempty"`
+	// Renewed has the topics of sinks that were deleted on purpose, as in a reset. So their targets can have records from earlier ones.
+	Renewed []string `json:"renewed,omitempty"`
 	// Generation counts the deploys that have added a store, an output or a field. Starts has the points at which these stores and
 	// outputs have begun, and Backfilled is the generation up to which all tasks have got the rows for them. See deploy.go.
 	Generation int64   `json:"generation,omitempty"`
@@ -306,10 +310,31 @@ func (m *Manifest) Durable() bool { return len(m.Stores) > 0 || len(m.Repartitio
 func (m *Manifest) Forget(exists func(topic string) bool) {
 	gone := func(s ManifestStore) bool { return s.Changelog != "" && !s.Permanent && !exists(s.Changelog) }
 	goneTopic := func(t ManifestTopic) bool { return !exists(t.Topic) }
+	for _, t := range slices.Concat(m.Repartitions, m.RetiredRepartitions) {
+		if t.Role == "sink" && goneTopic(t) {
+			m.Renew(t.Topic)
+			m.RetiredOutputs = slices.DeleteFunc(m.RetiredOutputs, func(o RetiredOutput) bool { return o.Place == "topic "+t.Topic })
+		}
+	}
 	m.Stores = slices.DeleteFunc(m.Stores, gone)
 	m.RetiredStores = slices.DeleteFunc(m.RetiredStores, gone)
 	m.Repartitions = slices.DeleteFunc(m.Repartitions, goneTopic)
 	m.RetiredRepartitions = slices.DeleteFunc(m.RetiredRepartitions, goneTopic)
+}
+
+// Renew adds topics to Renewed.
+func (m *Manifest) Renew(topics ...string) {
+	m.Renewed = slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.Renewed, topics))))
+}
+
+// SinkTopics returns the topics of the sinks, including the retired ones.
+func (m *Manifest) SinkTopics() (names []string) {
+	for _, t := range slices.Concat(m.Repartitions, m.RetiredRepartitions) {
+		if t.Role == "sink" {
+			names = append(names, t.Topic)
+		}
+	}
+	return names
 }
 
 // OwnTopics returns the names of the internal topics, including the retired ones, in order. Those of permanent stores are not among them.

@@ -21,6 +21,8 @@ type feed struct {
 	topics []string
 	// tables are the stores from whose rows they are computed, or nil for a stream.
 	tables []string
+	// views is the number of operators that filter or map these rows on their way.
+	views int
 	// keys is the name of the GroupBy that has chosen their keys, or inputKeys. It is "" if another operator has.
 	keys string
 }
@@ -57,7 +59,15 @@ func (m *Manifest) walk(first []string, next func(*ManifestOperator) []string) (
 
 // behind returns an operator and all that its records reach.
 func (m *Manifest) behind(name string) []*ManifestOperator {
+	return m.reached(name, func(*ManifestOperator) bool { return false })
+}
+
+// reached is behind, without what lies behind the operators for which isLast is true.
+func (m *Manifest) reached(name string, isLast func(*ManifestOperator) bool) []*ManifestOperator {
 	return m.walk([]string{name}, func(o *ManifestOperator) (names []string) {
+		if isLast(o) {
+			return nil
+		}
 		for _, r := range m.receivers(o.Name) {
 			names = append(names, r.Name)
 		}
@@ -90,6 +100,8 @@ func (m *Manifest) feedOf(names ...string) (f feed) {
 	}) {
 		if o.hasRows() {
 			f.tables = append(f.tables, o.Store)
+		} else if o.Emits == prop.MappedRows {
+			f.views++
 		}
 	}
 	var keys []string
@@ -174,6 +186,9 @@ func (c *comparison) meaning(was, now *ManifestStore, startOver string) {
 		case a.tables != nil && b.tables != nil && !slices.Equal(a.tables, b.tables):
 			add(Incompatible, fmt.Sprintf("%s had the rows of %s, and now has those of %s", part, listOf("store", a.tables), listOf("store", b.tables)),
 				"if a table was renamed, give it Formerly; otherwise "+startOver)
+		case a.tables != nil && b.tables != nil && a.views != b.views:
+			add(Incompatible, fmt.Sprintf("a Filter or a mapping was added or removed between %s and %s, so it has rows that the program would not compute",
+				listOf("store", b.tables), part), startOver+" and gets all rows; to change only the rows that get an update, set Config.AcceptIncompatiblePlan")
 		case a.tables != nil && b.tables != nil: // the stores of those tables have differences of their own
 			continue
 		case slices.ContainsFunc(b.topics, moved):

@@ -101,8 +101,3 @@ func (c *comparison) resizedRepartition(topic string, from, to int32) string {
 	}
 	return do
 }
-
-// Resizes reports whether one of the differences is another number of partitions for state. No option can accept that.
-func Resizes(differences []Difference) bool {
-	return slices.ContainsFunc(differences, func(d Difference) bool { return d.movesWaiting })
-}

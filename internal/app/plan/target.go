@@ -12,6 +12,8 @@ type Target struct {
 	Position func(ctx context.Context, p sink.Partition) (int64, error)
 	Write    func(ctx context.Context, p sink.Partition, from, to int64, records []Record) error
 	Close    func() error
+	// TopicIDs is nil unless the target is a sink.Lister.
+	TopicIDs func(ctx context.Context, p sink.Partition) ([]string, error)
 	// Serdes is a topology.Topic with the serdes of the records.
 	Serdes any
 

@@ -43,6 +43,16 @@ type Place struct {
 	Store *ManifestStore
 }
 
+// TopicsOf returns the topics of those places that have one.
+func TopicsOf(places []Place) (topics []string) {
+	for _, p := range places {
+		if p.Topic != "" {
+			topics = append(topics, p.Topic)
+		}
+	}
+	return topics
+}
+
 // String returns a description such as `store "calls"`.
 func (p Place) String() string {
 	if p.Store != nil {
@@ -84,7 +94,9 @@ func (d *Difference) Loses(p Place, why string) {
 	} else if d.Class == Orphaned {
 		do = "if the operator was renamed, keep the name of its topic (see Formerly); otherwise " + do
 	}
-	if d.instead != "" {
+	if d.noDrain != "" {
+		do = d.noDrain
+	} else if d.instead != "" {
 		do = d.instead + "; or " + do
 	} else if d.Class == Incompatible {
 		do += "; then " + d.Do

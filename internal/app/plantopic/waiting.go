@@ -12,21 +12,11 @@ import (
 // Waiting returns those of the places in which records wait. If it returns none of all places, the app has finished the
 // records whose offsets it had committed when the call began.
 func Waiting(ctx context.Context, c *client.Client, app string, places []plan.Place) ([]plan.Place, error) {
-	s, err := ReadSnapshot(ctx, c, app, Query{Ends: TopicsOf(places)}, time.Now)
+	s, err := ReadSnapshot(ctx, c, app, Query{Ends: plan.TopicsOf(places)}, time.Now)
 	if err != nil {
 		return nil, err
 	}
 	return InspectPlaces(ctx, c, s, places).Waiting(places), ctx.Err()
-}
-
-// TopicsOf returns the topics that a snapshot for [InspectPlaces] must have.
-func TopicsOf(places []plan.Place) (topics []string) {
-	for _, p := range places {
-		if p.Topic != "" {
-			topics = append(topics, p.Topic)
-		}
-	}
-	return topics
 }
 
 // InspectPlaces is [Inspect] for the topics among some places. Offsets that cannot be read count as records.

@@ -82,6 +82,7 @@ const (
 	Subset        Emits = "subset"         // the records that a function accepts
 	Rows          Emits = "rows"           // the updates of a table
 	MappedRows    Emits = "mapped-rows"    // the updates of a table, one for each update of its input
+	Changes       Emits = "changes"        // what has changed in a table since its last result, so a reader needs all of them
 	Updates       Emits = "updates"        // the updates of its input table as a stream, with their windows in the keys
 	WindowUpdates Emits = "window-updates" // the same without the windows, so several rows share a key
 )

@@ -217,8 +217,8 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 			continue
 		}
 		var optional map[string]bool
-		if c.Deployed != nil {
-			emitted[id], optional = c.expected(id, emitted[id], certain[id], c.Deployed)
+		if c.Deployed != nil || c.Rebuilt != nil {
+			emitted[id], optional = c.expected(id, emitted[id], certain[id], cmp.Or(c.Deployed, &plan.Manifest{}))
 		}
 		from := shapes[s.In[0]]
 		from.inOrder = from.inOrder && !c.Overtakes

@@ -32,6 +32,8 @@ type Life struct {
 	// once a rollback has removed them again, after which nothing is known about their results.
 	Former, Returned bool
 	Deployed         *plan.Manifest
+	// Rebuilt has the steps of [Case.Derived] whose stores have begun anew.
+	Rebuilt []int
 
 	// events replaces the result of Case.Events.
 	events []model.Event
@@ -47,6 +49,8 @@ const (
 	Grace
 	// Added asks for a program that begins without some of its steps, but with all sources.
 	Added
+	// Derived asks for a result of [Case.Derived].
+	Derived
 )
 
 // ForLife is [ForCluster] for an app with sinks. Most such cases have state.
@@ -72,6 +76,7 @@ func ForLife(seed uint64, needs Needs) Case {
 		case len(c.Input) < 15,
 			needs&Growth != 0 && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.LoadFirst }),
 			c.Former && !c.addsOnlyOperators(seed%4 > 0),
+			needs&Derived != 0 && c.Derived() == nil,
 			needs&Grace != 0 && c.OtherGraces() == nil:
 			return false
 		}
@@ -111,7 +116,44 @@ func (c Case) known() []certainty {
 			certain[id] = unknown
 		}
 	}
+	behind, shapes := map[int]bool{}, shapes(c.Program)
+	for id, s := range c.Program { // what lies behind a rebuilt table gets its rows once more, which only tables can take
+		if behind[id] = slices.Contains(c.Rebuilt, id) || slices.ContainsFunc(s.In, func(in int) bool { return behind[in] }); !behind[id] {
+			continue
+		}
+		lacksGroups := slices.ContainsFunc(s.In, func(in int) bool { return certain[in] == finalGroups })
+		switch {
+		case !takesRowsAgain(s, shapes), lacksGroups && s.Op != model.To, slices.ContainsFunc(s.In, func(in int) bool { return certain[in] == unknown }):
+			certain[id] = unknown
+		case certain[id] != unknown && (lacksGroups || s.Op == model.Regroup):
+			certain[id] = finalGroups
+		}
+	}
 	return certain
+}
+
+// takesRowsAgain reports whether the final rows of a step stay the same if it gets the rows of its tables once more.
+func takesRowsAgain(s model.Step, shapes []shape) bool {
+	ops := []model.Op{model.To, model.FilterTable, model.MapTable, model.MapRows, model.JoinTables, model.JoinForeign, model.Regroup}
+	return slices.Contains(ops, s.Op) && !s.Fails && s.TTL == 0 &&
+		!slices.ContainsFunc(s.In, func(in int) bool { return shapes[in].kind != aTable || shapes[in].suppressed })
+}
+
+// Derived returns the steps whose stores are computed from the rows of tables.
+func (c Case) Derived() (steps []int) {
+	shapes := shapes(c.Program)
+	for id, s := range c.Program {
+		if (s.Op == model.Regroup || s.Op == model.JoinForeign) && takesRowsAgain(s, shapes) && c.Has(id) {
+			steps = append(steps, id)
+		}
+	}
+	return steps
+}
+
+// BelongsTo reports whether a step has created the store with this name.
+func BelongsTo(store string, step int) bool {
+	rest, found := strings.CutPrefix(store, stepName(step))
+	return found && (rest == "" || rest[0] == '-' && !strings.HasPrefix(rest, "-for-"))
 }
 
 // OtherGraces returns the programs in which one step has another grace, and which have the same results. The model has no deploys, but

@@ -58,7 +58,38 @@ func (l *life) roll(next generate.Case) error {
 	return nil
 }
 
-var changelogToDelete = regexp.MustCompile(`delete topics? ([^,]+), so that it begins like a new store`)
+var (
+	topicsToDelete = regexp.MustCompile(`delete topics? ([^,;]+), so that`)
+	outputsToEmpty = regexp.MustCompile(`the table lacks now: (?:empty the target and )?delete topic ([^ ;]+)`)
+)
+
+// beginAnew deletes the stores and empties the outputs that a refusal names, and starts a program. Outputs are named once the stores are gone.
+func (l *life) beginAnew(next generate.Case, refusal error) error {
+	for range 2 {
+		var topics []string
+		for _, advice := range topicsToDelete.FindAllStringSubmatch(fmt.Sprint(refusal), -1) {
+			topics = append(topics, strings.Split(advice[1], " and ")...)
+		}
+		for _, advice := range outputsToEmpty.FindAllStringSubmatch(fmt.Sprint(refusal), -1) {
+			topics = append(topics, advice[1])
+		}
+		if slices.Sort(topics); topics == nil {
+			break
+		}
+		l.deleteTopics(slices.Compact(topics)...)
+		l.createTopics()
+		for id := range l.whole.Program {
+			if slices.Contains(topics, plan.SinkTopic(l.app, l.topic(id))) {
+				l.past[id], l.since.stored[id] = nil, len(l.whole.Sinks[id].Stored())
+			} else if slices.Contains(topics, l.topic(id)) {
+				l.past[id] = nil
+				maps.DeleteFunc(l.since.offsets, func(p client.Partition, _ int64) bool { return p.Topic == l.topic(id) })
+			}
+		}
+		refusal = l.tryStartAll(next)
+	}
+	return refusal
+}
 
 // deploy replaces the program in a rolling deploy or after a stop, and follows the advice of a refusal. If that does not help, the former
 // program continues.
@@ -72,11 +103,8 @@ func (l *life) deploy(next generate.Case) error {
 		l.drain()
 		err = l.tryStartAll(next)
 	}
-	if says(err, "begins like a new store") {
-		for _, advice := range changelogToDelete.FindAllStringSubmatch(err.Error(), -1) {
-			l.deleteTopics(strings.Split(advice[1], " and ")...)
-		}
-		err = l.tryStartAll(next)
+	if says(err, "begins like a new store") || says(err, "the table lacks now") {
+		err = l.beginAnew(next, err)
 	}
 	if err != nil {
 		l.startAll()
@@ -178,4 +206,20 @@ func canary(l *life) {
 		l.start(l.newDir())
 		l.stop(l.processes[0])
 	}
+}
+
+// rebuildTable deletes the changelog of a store that is derived from tables, and follows the advice. The rows then are those of the model again.
+func rebuildTable(l *life) {
+	steps := l.program.Derived()
+	if steps == nil {
+		l.leaveOut("no store is derived from tables")
+		return
+	}
+	l.stopAll()
+	l.expire()
+	step := steps[l.IntN(len(steps))]
+	stores := slices.DeleteFunc(l.manifest().Stores, func(s plan.ManifestStore) bool { return !generate.BelongsTo(s.Name, step) })
+	l.deleteTopics(stores[l.IntN(len(stores))].Changelog)
+	l.program.Rebuilt, l.mixed = append(slices.Clip(l.program.Rebuilt), step), true
+	l.must(l.beginAnew(l.program, l.tryStartAll(l.program)))
 }

@@ -68,6 +68,7 @@ type outputs struct {
 
 func newLife(t *testing.T, seed uint64, kafka string, chosen []step) *life {
 	l := &life{t: t, Rand: rand.New(rand.NewPCG(seed, 3)), prefix: fmt.Sprintf("life%d-", seed), dir: t.TempDir(), began: time.Now()}
+	l.past, l.since.stored = map[int][]generate.Stored{}, map[int]int{}
 	var needs generate.Needs
 	for _, s := range chosen {
 		needs |= s.needs

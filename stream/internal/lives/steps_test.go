@@ -40,6 +40,7 @@ var steps = []step{
 	{name: "changed-graph", run: changeGraph, needs: generate.Added},
 	{name: "rollback", run: rollBack, needs: generate.Added},
 	{name: "canary", run: canary, needs: generate.Added},
+	{name: "rebuilt-table", run: rebuildTable, needs: generate.Derived},
 	{name: "savepoint", run: undoWithSavepoint, needs: generate.Growth},
 	{name: "move", run: move},
 	{name: "broker-from-backup", run: restoreBroker},
@@ -240,8 +241,8 @@ func (l *life) startOver(offset int64) {
 		_, err := admin.Reset(ctx, cfg, options)
 		return err
 	}))
-	l.countFromNow(nil)
-	l.resets, l.mixed, l.program.Deployed, l.program.Returned = l.resets+1, true, nil, false
+	l.countFromNow(map[int][]generate.Stored{})
+	l.resets, l.mixed, l.program.Deployed, l.program.Returned, l.program.Rebuilt = l.resets+1, true, nil, false, nil
 	last, from := map[generate.Place]int{}, map[client.Partition]int64{}
 	for _, in := range announced.Inputs {
 		from[client.Partition{Topic: in.Topic, Partition: in.Partition}] = in.To

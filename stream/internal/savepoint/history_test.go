@@ -137,14 +137,14 @@ func (c *cluster) endOfInput() int64 {
 
 func TestSinkIsAheadOfARestoredBroker(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"at once", "after a run without the target", "before the first start", "while the app runs", "with a reset"} {
+	for _, name := range []string{"at once", "after a run without the target", "before the first write", "before the first start", "while the app runs", "with a reset"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c, to := newBackedUp(t), &switchable{}
 			c.send("ab")
-			if to.down.Store(name == "before the first start"); to.down.Load() {
+			if to.down.Store(name == "before the first write"); to.down.Load() {
 				c.until(to.topology(), "the input is read", c.hasRead)
-			} else {
+			} else if name != "before the first start" {
 				c.run(to.topology())
 			}
 			c.backUp()
@@ -173,7 +173,7 @@ func TestSinkIsAheadOfARestoredBroker(t *testing.T) {
 			case "with a reset":
 				c.reset()
 				to, want = &switchable{}, "a b e f g h i j k l m n o"
-			case "before the first start":
+			case "before the first write", "before the first start":
 				want = "a b c d a b e f g h i j k l m n o"
 				fallthrough
 			default:

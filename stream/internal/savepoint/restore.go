@@ -237,6 +237,7 @@ func (r *restore) commit(ctx context.Context) error {
 		var manifest []byte
 		if m := r.kept.merge(a.plan(), r.present[a.ID].manifest); len(m.Operators) > 0 || len(m.RetiredStores) > 0 {
 			m.Format = plan.ManifestFormat
+			m.Renew(slices.Concat(m.SinkTopics(), r.present[a.ID].manifest.SinkTopics(), r.present[a.ID].manifest.Renewed)...)
 			if manifest, err = m.Encode(); err != nil {
 				return err
 			}
@@ -278,7 +279,7 @@ func (r *restore) commitOffsets(ctx context.Context, a *app) error {
 
 // finish clears the marks. That of the first app says whether the restore is complete, so it is the last one.
 func (r *restore) finish(ctx context.Context) error {
-	mark := plantopic.Mark{State: plantopic.Restored, Savepoint: r.ID, Dir: r.Dir}
+	mark := plantopic.Mark{State: plantopic.Restored, Savepoint: r.ID, Dir: r.Dir, Sinks: r.mark.Sinks}
 	rand.Read(mark.Restore[:])
 	for _, a := range slices.Backward(r.apps) {
 		if err := plantopic.WriteMark(ctx, r.Client, a.ID, mark, r.Now()); err != nil {

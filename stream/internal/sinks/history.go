@@ -41,6 +41,9 @@ func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 	if position == w.metadata.Begin && w.metadata.Former.ID != "" {
 		return position, w.checkFormer(ctx)
 	}
+	if position == 0 && w.metadata.Limit == 0 {
+		return 0, w.checkFirst(ctx)
+	}
 	shared, err := w.sharedUntil(ctx, position)
 	if err != nil || shared == position {
 		return position, err
@@ -92,6 +95,35 @@ func (w *writer) checkFormer(ctx context.Context) error {
 		return err
 	}
 	w.metadata.Former = plan.SinkPosition{}
+	return nil
+}
+
+// checkFirst fails the app if the sink is new for the cluster, but not for its target.
+func (w *writer) checkFirst(ctx context.Context) error {
+	if w.Target.TopicIDs == nil || w.cfg.Topics.IsRenewed(w.partition.Topic) {
+		return nil
+	}
+	limited, cancel := context.WithTimeout(ctx, targetTimeout)
+	defer cancel()
+	ids, err := w.Target.TopicIDs(limited, w.id)
+	if err != nil {
+		return err
+	}
+	for _, id := range ids {
+		position, err := w.formerPosition(ctx, id)
+		if err == nil && position > 0 && !w.replaced {
+			err = w.accept(&report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition, From: position},
+				"the target has got records from this sink, but the cluster knows nothing of them: it is another cluster, or was restored "+
+					"from a backup from before the sink began, so the target could get results twice", "to write all results, whatever the target still has")
+		}
+		if err != nil {
+			return err
+		}
+		if position > 0 {
+			w.metadata.Former = plan.SinkPosition{ID: id} // so the next start does not ask again
+			return nil
+		}
+	}
 	return nil
 }
 

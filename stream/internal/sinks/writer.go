@@ -49,6 +49,7 @@ type writer struct {
 	metadata  plan.SinkMetadata
 	committed int64
 	inGroup   bool // the target stores no position
+	replaced  bool // the topic was deleted and created again while the writer ran
 	size      batchSize
 	streak    plan.Streak
 	// beyondEnd is set if the fetcher has found the position behind the end of the topic. formers has the positions of the target under other ids.
@@ -153,6 +154,7 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 		return topic, fmt.Errorf("topic %q has no id: it was deleted, or the cluster is older than Kafka 2.8", name)
 	}
 	if w.topic != [16]byte{} && w.topic != topic {
+		w.replaced = true
 		w.cfg.Monitor.Reset(name, w.explain(fmt.Errorf("%w: records that were waiting in it are lost", client.ErrTopicRecreated)))
 	}
 	if w.topic != topic {

@@ -50,7 +50,7 @@ func (m *Manager) AwaitDrained(ctx context.Context, rest, resume func()) bool {
 func (m *Manager) lookAtDrain(ctx context.Context) (waiting []plan.Place, horizon int64, drained bool, err error) {
 	manifest := m.Manifest()
 	read, _, _ := m.plan.Topics(m.app)
-	s, err := m.cfg.Poller.Try(ctx, plantopic.Query{Ends: append(plantopic.TopicsOf(manifest.Places()), read...)})
+	s, err := m.cfg.Poller.Try(ctx, plantopic.Query{Ends: append(plan.TopicsOf(manifest.Places()), read...)})
 	if err != nil {
 		return nil, 0, false, err
 	}

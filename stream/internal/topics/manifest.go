@@ -17,7 +17,11 @@ import (
 
 // Compare compares the plan with the one that the app ran last, as Prepare would. It changes nothing.
 func (m *Manager) Compare(ctx context.Context) (*plan.Comparison, error) {
-	if _, err := m.layOut(ctx); err != nil {
+	missing, err := m.missingOutputs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := m.layOut(ctx, missing...); err != nil {
 		return nil, m.explainLayout(ctx, err)
 	}
 	running, err := plantopic.ReadManifest(ctx, m.client, m.app)
@@ -28,7 +32,21 @@ func (m *Manager) Compare(ctx context.Context) (*plan.Comparison, error) {
 	if err != nil {
 		return nil, err
 	}
+	for _, t := range missing {
+		compared.Missing = append(compared.Missing, m.plan.SettingsOf(t, m.Layout().Partitions).CreateCommand(t))
+	}
 	return compared, m.compareHistory(ctx, compared)
+}
+
+// missingOutputs returns the topics that the plan only writes, and that do not exist. A comparison does not need them.
+func (m *Manager) missingOutputs(ctx context.Context) ([]string, error) {
+	read, written, _ := m.plan.Topics(m.app)
+	outputs := slices.DeleteFunc(m.plan.ExternalTopics(), func(name string) bool { return slices.Contains(read, name) || !slices.Contains(written, name) })
+	if len(outputs) == 0 {
+		return nil, nil
+	}
+	found, err := m.client.Topics(ctx, outputs...)
+	return slices.DeleteFunc(outputs, func(name string) bool { return found[name] != nil }), err
 }
 
 // Check returns an error if the topics that the plan reads and writes do not fit it. It changes nothing.
@@ -152,8 +170,10 @@ func (m *Manager) judge(ctx context.Context, found [][]byte, commits plan.Commit
 		m.log.Warn().Err(err).Msg("starting without a comparison: the plan that the app ran last cannot be read")
 	}
 	if old == nil {
-		old, err = m.withoutPlan(ctx)
-		v.restructures = true
+		old, err = m.withoutPlan(ctx, &v)
+		if v.restructures = true; err == nil && (len(found) > 0 || commits.FollowReset()) { // a restore or a reset has removed the manifest
+			old.Renew(mine.SinkTopics()...)
+		}
 	} else {
 		err = m.judgeChange(ctx, old, commits, admitted, &v)
 	}
@@ -175,7 +195,14 @@ func (m *Manager) judge(ctx context.Context, found [][]byte, commits plan.Commit
 }
 
 // withoutPlan returns the manifest that stands for an app which has recorded none. That app had no state, unless its plan is lost.
-func (m *Manager) withoutPlan(ctx context.Context) (*plan.Manifest, error) {
+func (m *Manager) withoutPlan(ctx context.Context, v *verdict) (*plan.Manifest, error) {
+	compared, err := plantopic.Compare(ctx, m.client, nil, v.manifest, plantopic.CompareOptions{})
+	if err != nil {
+		return nil, err
+	}
+	if v.differences = compared.Differences; compared.Class == plan.Incompatible && !m.cfg.AcceptIncompatiblePlan {
+		return nil, refusal(v.differences)
+	}
 	if own := m.Manifest().OwnTopics(); len(own) > 0 {
 		if found, err := m.client.Topics(ctx, own...); err != nil || len(found) > 0 {
 			return m.Manifest(), err
@@ -209,7 +236,7 @@ func (m *Manager) judgeChange(ctx context.Context, old *plan.Manifest, commits p
 		return err
 	}
 	v.differences, v.restructures = compared.Differences, structure != mine.Structure() || len(old.Stores)+len(old.Repartitions) < stores
-	if compared.Class != plan.Incompatible || accepts && m.cfg.AcceptIncompatiblePlan && !plan.Resizes(v.differences) {
+	if compared.Class != plan.Incompatible || accepts && m.cfg.AcceptIncompatiblePlan && !plan.IsFinal(v.differences) {
 		return nil
 	}
 	if generation, is := plan.Former(old, mine, v.differences); is && (admitted || m.hasTasksLeft(ctx, commits, generation)) {
@@ -253,7 +280,7 @@ func (m *Manager) fieldsIn(commits plan.Commits) map[plan.TaskID]int64 {
 
 // refusal returns the error for a start with these differences.
 func refusal(differences []plan.Difference) error {
-	e := &report.PlanError{Final: plan.Resizes(differences)}
+	e := &report.PlanError{Final: plan.IsFinal(differences)}
 	for _, incompatible := range []bool{true, false} {
 		for _, d := range differences {
 			if (d.Class == plan.Incompatible) == incompatible {

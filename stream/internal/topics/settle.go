@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -25,6 +26,7 @@ type settled struct {
 	// endsAtRecreation is that of the manifest.
 	endsAtRecreation map[string][]int64
 	resets           ResetTopics
+	renewed          []string // that of the manifest
 }
 
 const (
@@ -115,7 +117,7 @@ func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error
 		return err
 	}
 	m.deployment.Store(v.deployment)
-	now := settled{endsAtRecreation: v.manifest.EndsAtRecreation}
+	now := settled{endsAtRecreation: v.manifest.EndsAtRecreation, renewed: v.manifest.Renewed}
 	if before != nil {
 		now.beginnings, now.resets = before.beginnings, before.resets
 	} else if err := m.settleTopics(ctx, ran, &now); err != nil {
@@ -175,3 +177,8 @@ func (m *Manager) lastSettled() *settled {
 
 // FromReset reports whether a topic has replaced that of a store in the state directory, because the app was reset.
 func (m *Manager) FromReset(topic state.LogID) bool { return m.lastSettled().resets.Has(topic) }
+
+// IsRenewed reports whether the topic of a sink has replaced an earlier one on purpose, see plan.Manifest.Renewed.
+func (m *Manager) IsRenewed(topic string) bool {
+	return slices.Contains(m.lastSettled().renewed, topic)
+}

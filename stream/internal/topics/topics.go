@@ -127,8 +127,9 @@ func (m *Manager) planTopic() client.NewTopic {
 	return plantopic.Describe(m.app, m.cfg.ReplicationFactor)
 }
 
-// layOut combines the plan with the topics of the cluster. ran reports whether the cluster has a plan of the app.
-func (m *Manager) layOut(ctx context.Context) (ran bool, err error) {
+// layOut combines the plan with the topics of the cluster. ran reports whether the cluster has a plan of the app. The outputs
+// in assumed count as existing.
+func (m *Manager) layOut(ctx context.Context, assumed ...string) (ran bool, err error) {
 	manifest := plan.ManifestTopicName(m.app)
 	names := m.usedTopics()
 	if slices.Contains(names, manifest) {
@@ -142,6 +143,9 @@ func (m *Manager) layOut(ctx context.Context) (ran bool, err error) {
 	counts := make(map[string]int32)
 	for name, t := range topics {
 		counts[name] = int32(len(t.Partitions))
+	}
+	for _, name := range assumed {
+		counts[name] = max(1, m.plan.SettingsOf(name, counts).Partitions)
 	}
 	m.ids.note(topics)
 	layout, err := assign.NewLayout(m.plan, m.app, counts)

@@ -204,6 +204,12 @@ func (m *Manager) resize(before *assign.Layout, now map[string]int32) (bool, err
 		return false, fmt.Errorf("topic %q had %d partitions and has %d: %w: tasks of store %q would get keys whose state is in other tasks: %s",
 			topic, from, to, ErrPartitionsAdded, store, m.Manifest().MorePartitions(topic, from, to).Afterwards())
 	}
+	for _, t := range m.Manifest().Repartitions {
+		if from, to := t.Partitions, now[t.Topic]; t.Role == "sink" && from != to {
+			return false, fmt.Errorf("topic %q had %d partitions and has %d: %w: later records of a key could reach the target of sink %q before "+
+				"those that wait: start the app again when all of its processes have written theirs and ended", t.Topic, from, to, ErrPartitionsAdded, t.Operator)
+		}
+	}
 	layout, err := assign.NewLayout(m.plan, m.app, now)
 	if err != nil {
 		return false, fmt.Errorf("the numbers of partitions of topics have changed: %w", err)

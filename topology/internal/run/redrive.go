@@ -32,6 +32,23 @@ import (
 // The alternative is to always begin at the source, and to let operators with state pass a redriven record on unchanged. That
 // cannot work for a result that many records have led to, or for a call whose result is gone.
 
+// RedrivesThrough returns the dead-letter topics of the operators behind an explicit Repartition of a source. A deploy can have put that
+// between them, as the advice for added partitions says. Their earlier letters still enter at the source, whose task therefore needs a way
+// to give them back.
+func RedrivesThrough(g *graph.Graph, n *graph.Node) (topics []string) {
+	if n.Role != prop.Repartition || !slices.ContainsFunc(n.Senders(), func(id int) bool { return g.Nodes[id].Role == prop.Source }) {
+		return nil
+	}
+	for next, j := []*graph.Node{n}, 0; j < len(next); j++ {
+		for _, reader := range g.Receivers(next[j].ID) {
+			if topics = append(topics, reader.DeadLetters()...); reader.State == prop.Stateless && !slices.Contains(next, reader) {
+				next = append(next, reader)
+			}
+		}
+	}
+	return topics[:min(1, len(topics))]
+}
+
 // redriver processes dead letters again.
 type redriver struct{ *Instance }
 

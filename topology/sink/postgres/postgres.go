@@ -174,6 +174,16 @@ func (t *target[K, V, R]) Position(ctx context.Context, p sink.Partition) (posit
 	return position, err
 }
 
+// TopicIDs implements [sink.Lister].
+func (t *target[K, V, R]) TopicIDs(ctx context.Context, p sink.Partition) (ids []string, err error) {
+	err = t.inTransaction(ctx, func(tx pgx.Tx) error {
+		rows, _ := tx.Query(ctx, `SELECT topic_id FROM `+t.table.positions+` WHERE (topic, partition) = ($1, $2)`, p.Topic, p.Number) // CollectRows returns the error
+		ids, err = pgx.CollectRows(rows, pgx.RowTo[string])
+		return err
+	})
+	return ids, err
+}
+
 func (t *target[K, V, R]) Write(ctx context.Context, b sink.Batch[K, V]) error {
 	return t.inTransaction(ctx, func(tx pgx.Tx) error {
 		if err := t.table.advance(ctx, tx, b.Partition, b.From, b.To); err != nil {

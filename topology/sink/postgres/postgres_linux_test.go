@@ -41,6 +41,9 @@ func TestUpsertReplacesAndDeletes(t *testing.T) {
 	must(t, write(t, target, 1))
 	must(t, write(t, target, 2, record{Key: "b", Null: true}, record{Key: "c", Null: true}, record{Key: "c", Value: 3}))
 	db.Expect(t, "SELECT * FROM counts ORDER BY word", "[[a 2] [c 3]]")
+	if ids, err := target.(sink.Lister).TopicIDs(t.Context(), sink.Partition{Topic: partition.Topic}); len(ids) != 1 || ids[0] != partition.TopicID {
+		t.Errorf("the target knows the topic under the ids %q, error %v", ids, err)
+	}
 }
 
 func TestInsertMarksProvisionalResults(t *testing.T) {

@@ -3,6 +3,7 @@ package sinktest_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -244,13 +245,33 @@ func TestSinkWritesAddedPartitions(t *testing.T) {
 	r.send(many)
 	r.start(to)
 	r.expect(to, many)
-	r.must(r.stop())
 	r.must(r.client.AddPartitions(t.Context(), 2, input.Name))
 	r.must(r.client.AddPartitions(t.Context(), 3, waiting.Topic))
-	r.config.AcceptIncompatiblePlan = true
+	await.True(t, "the app fails", func() bool { return r.app.State() == stream.Failed })
+	if err := r.stop(); !errors.Is(err, stream.ErrPartitionsAdded) {
+		t.Fatalf("the app has ended with %v", err)
+	}
 	r.start(to)
 	r.send("abcdefghij")
 	await.True(t, "the target has all records", func() bool { return len(to.Records()) == len(many)+10 })
+}
+
+func TestAddedPartitionsDoNotOvertakeWaitingRecords(t *testing.T) {
+	r, to := newRig(t), &target{Fail: down}
+	r.start(to)
+	r.send("a")
+	r.awaitFailure(errDown.Error())
+	r.must(r.stop())
+	r.must(r.client.AddPartitions(t.Context(), 3, waiting.Topic))
+	to.Fail = nil
+	r.start(to)
+	await.True(t, "the app fails", func() bool { return r.app.State() == stream.Failed })
+	if err := r.stop(); !strings.Contains(fmt.Sprint(err), "could reach the target first") {
+		t.Fatalf("the app has ended with %v", err)
+	}
+	r.config.AcceptIncompatiblePlan = true
+	r.start(to)
+	r.expect(to, "a")
 }
 
 func TestPositionsDoNotHideForgottenOffsets(t *testing.T) {

@@ -27,6 +27,18 @@ func (t *Target[K, V]) Position(_ context.Context, p sink.Partition) (int64, err
 	return t.positions[p], nil
 }
 
+// TopicIDs implements [sink.Lister].
+func (t *Target[K, V]) TopicIDs(_ context.Context, p sink.Partition) (ids []string, _ error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for known := range t.positions {
+		if known.Topic == p.Topic && known.Number == p.Number {
+			ids = append(ids, known.TopicID)
+		}
+	}
+	return ids, nil
+}
+
 // Write implements [sink.Target].
 func (t *Target[K, V]) Write(_ context.Context, b sink.Batch[K, V]) error {
 	if t.Fail != nil {

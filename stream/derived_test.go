@@ -1,0 +1,216 @@
+package stream_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+)
+
+// refusal returns the text with which a program refuses to start.
+func (c *cluster) refusal(p *topology.Plan, want string) string {
+	c.t.Helper()
+	err := c.start(p, nil).wait()
+	if _, refused := errors.AsType[*stream.PlanError](err); !refused || !strings.Contains(err.Error(), want) {
+		c.t.Fatalf("the start has ended with %v, want a refusal with %q", err, want)
+	}
+	return err.Error()
+}
+
+var topicsToDelete = regexp.MustCompile(`delete topics? ([^,;]+), so that`)
+
+// deleteAdvised deletes the topics that a refusal names.
+func (c *cluster) deleteAdvised(refusal string) {
+	done := map[string]bool{}
+	for _, advice := range topicsToDelete.FindAllStringSubmatch(refusal, -1) {
+		for topic := range strings.SplitSeq(advice[1], " and ") {
+			if !done[topic] {
+				c.deleted(topic)
+			}
+			done[topic] = true
+		}
+	}
+}
+
+// cities is an app with a table of customers and one of cities, to which each version adds something.
+type cities struct {
+	*cluster
+	customers, regions, out, second string
+}
+
+type textTable = *topology.Table[string, string]
+
+func newCities(t *testing.T) *cities {
+	c := newCluster(t)
+	s := &cities{c, c.topic("customers", 2), c.topic("regions", 2), c.topic("out", 1), c.topic("second", 1)}
+	c.produce(s.regions, row("oslo", "north", 1), row("rome", "south", 1))
+	c.produce(s.customers, row("ann", "oslo", 1), row("bob", "oslo", 2), row("cy", "rome", 3))
+	return s
+}
+
+func (s *cities) version(add func(customers, regions textTable)) *topology.Plan {
+	return planOf(s.t, func(from func(string) texts) {
+		add(from(s.customers).ToTable("customers"), from(s.regions).ToTable("regions"))
+	})
+}
+
+// runUntil runs a program until a topic has some rows, and then drains it.
+func (s *cities) runUntil(p *topology.Plan, topic string, want map[string]string) {
+	s.t.Helper()
+	app, got := s.start(p, nil), map[string]string{}
+	reader := s.reader(topic)
+	reader.until(fmt.Sprint("the rows ", want), func(r plan.Record) bool {
+		if got[string(r.Key)] = string(r.Value); r.Value == nil || string(r.Value) == "0" {
+			delete(got, string(r.Key))
+		}
+		return maps.Equal(got, want)
+	})
+	app.stopped()
+	s.drain(p)
+}
+
+func byValue(t textTable, name string) *topology.GroupedTable[string, string] {
+	return t.GroupBy(name, func(k, v string) (string, string) { return v, k })
+}
+
+func countTo(g *topology.GroupedTable[string, string], name, topic string) {
+	g.Count(name).MapValues(func(n int64) string { return fmt.Sprint(n) }).To(textTopic(topic))
+}
+
+func inRegions(customers, regions textTable, name string) textTable {
+	return customers.JoinForeign(name, regions, func(city string) string { return city }, func(_, region string) string { return region })
+}
+
+// Each of these deploys has to give the second topic the counts of all customers, if need be by following the advice of its refusal.
+func TestDerivedStoresBeginTogether(t *testing.T) {
+	t.Parallel()
+	byCity, byRegion := map[string]string{"oslo": "2", "rome": "1"}, map[string]string{"north": "2", "south": "1"}
+	for name, test := range map[string]struct {
+		after           func(s *cities, customers, regions textTable)
+		delete, refusal string
+		want            map[string]string
+	}{
+		"second aggregation of a group": {refusal: "a GroupBy of its own", want: byCity, after: func(s *cities, customers, _ textTable) {
+			group := byValue(customers, "group")
+			countTo(group, "n", s.out)
+			countTo(group, "m", s.second)
+		}},
+		"group of its own": {want: byCity, after: func(s *cities, customers, _ textTable) {
+			countTo(byValue(customers, "group"), "n", s.out)
+			countTo(byValue(customers, "other"), "m", s.second)
+		}},
+		"new names and the same output": {refusal: "a table that begins anew", want: byCity, after: func(s *cities, customers, _ textTable) {
+			counts := byValue(customers, "other").Count("m").MapValues(func(n int64) string { return fmt.Sprint(n) })
+			counts.To(textTopic(s.out))
+			counts.To(textTopic(s.second))
+		}},
+		"deleted counts": {delete: "n", refusal: "would not fit together", want: byCity, after: func(s *cities, customers, _ textTable) {
+			countTo(byValue(customers, "group"), "n", s.second)
+		}},
+		"deleted group": {delete: "group", refusal: "would not fit together", want: byCity, after: func(s *cities, customers, _ textTable) {
+			countTo(byValue(customers, "group"), "n", s.second)
+		}},
+		"join in front": {refusal: "had the rows of store customers", want: byRegion, after: func(s *cities, customers, regions textTable) {
+			countTo(byValue(inRegions(customers, regions, "join"), "group"), "n", s.second)
+		}},
+		"filter in front": {refusal: "a Filter or a mapping", want: map[string]string{"rome": "1"}, after: func(s *cities, customers, _ textTable) {
+			countTo(byValue(customers.Filter(func(city string) bool { return city == "rome" }), "group"), "n", s.second)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newCities(t)
+			s.runUntil(s.version(func(customers, _ textTable) { countTo(byValue(customers, "group"), "n", s.out) }), s.out, byCity)
+			if test.delete != "" {
+				s.deleted(s.prefix + "app-" + test.delete + "-changelog")
+			}
+			next := s.version(func(customers, regions textTable) { test.after(s, customers, regions) })
+			if test.refusal != "" {
+				s.deleteAdvised(s.refusal(next, test.refusal))
+				s.recreate(s.out)
+			}
+			s.runUntil(next, s.second, test.want)
+		})
+	}
+}
+
+// A rollback removes a join with its left input and its output, and the next deploy brings them back.
+func TestJoinInputAndOutputComeBack(t *testing.T) {
+	t.Parallel()
+	s := newCities(t)
+	joined := s.version(func(customers, regions textTable) {
+		regions.To(textTopic(s.second))
+		inRegions(customers, regions, "join").To(textTopic(s.out))
+	})
+	without := planOf(t, func(from func(string) texts) { from(s.regions).ToTable("regions").To(textTopic(s.second)) })
+	s.runUntil(joined, s.out, map[string]string{"ann": "north", "bob": "north", "cy": "south"})
+	s.produce(s.regions, row("oslo", "far", 5), plan.Record{Timestamp: 6000, Key: []byte("rome")})
+	s.runUntil(without, s.second, map[string]string{"oslo": "far"})
+
+	s.deleteAdvised(s.refusal(joined, "has missed the records"))
+	s.refusal(joined, "it can have rows that the table lacks now: delete topic "+s.out+" and create it again")
+	s.recreate(s.out)
+	s.runUntil(joined, s.out, map[string]string{"ann": "far", "bob": "far"})
+
+	s.runUntil(without, s.second, map[string]string{"oslo": "far"})
+	s.deleted(s.prefix + "app-customers-changelog")
+	s.deleteAdvised(s.refusal(joined, "`leat group reset-offsets "+s.prefix+"app --topic "+s.customers+" --to start`"))
+	start := client.Offset{LeaderEpoch: -1}
+	if err := s.client.CommitOffsets(t.Context(), s.prefix+"app", map[client.Partition]client.Offset{{Topic: s.customers}: start, {Topic: s.customers, Partition: 1}: start}); err != nil {
+		t.Fatal(err)
+	}
+	s.recreate(s.out)
+	s.runUntil(joined, s.out, map[string]string{"ann": "far", "bob": "far"})
+}
+
+// Redriven letters wait while a deploy removes the policy, or puts a Repartition in front of the operator.
+func TestDeployKeepsRedrivenLetters(t *testing.T) {
+	t.Parallel()
+	for _, withState := range []bool{false, true} {
+		t.Run(fmt.Sprint("state ", withState), func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t)
+			in, out, dead := c.topic("in", 1), c.topic("out", 1), c.topic("dead", 1)
+			var mended atomic.Bool
+			version := func(spread bool, opts ...topology.Option) *topology.Plan {
+				return planOf(t, func(from func(string) texts) {
+					s := from(in)
+					if spread {
+						s = s.Repartition("spread")
+					}
+					s = s.MapValuesRecord(func(r *topology.Record[string, string]) (string, error) {
+						if !mended.Load() {
+							return "", errors.New("broken")
+						}
+						return r.Value, nil
+					}, append(opts, topology.Named("check"))...)
+					if s.To(textTopic(out)); withState {
+						s.GroupByKey().Count("n")
+					}
+				})
+			}
+			policy := topology.OnError(topology.DeadLetter(dead))
+			c.produce(in, row("k", "a", 1))
+			app := c.start(version(false, policy), nil)
+			c.reader(dead).values("a")
+			app.stopped()
+			mended.Store(true)
+			c.redrive(dead, 1)
+			c.refusal(version(false), "redriven dead letters wait")
+
+			app = c.start(version(true, policy), nil)
+			c.reader(out).values("a")
+			app.stopped()
+			c.drain(version(true, policy))
+			c.start(version(false), nil).reach(stream.Running)
+		})
+	}
+}
