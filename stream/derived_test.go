@@ -107,7 +107,7 @@ func TestDerivedStoresBeginTogether(t *testing.T) {
 			countTo(byValue(customers, "group"), "n", s.out)
 			countTo(byValue(customers, "other"), "m", s.second)
 		}},
-		"new names and the same output": {refusal: "a table that begins anew", want: byCity, after: func(s *cities, customers, _ textTable) {
+		"new names and the same output": {refusal: "a table that starts over", want: byCity, after: func(s *cities, customers, _ textTable) {
 			counts := byValue(customers, "other").Count("m").MapValues(func(n int64) string { return fmt.Sprint(n) })
 			counts.To(textTopic(s.out))
 			counts.To(textTopic(s.second))

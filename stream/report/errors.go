@@ -115,7 +115,7 @@ func (e *LostRecordsError) Error() string {
 // The app was copied from another cluster or has moved to one, or a broker, a topic or a target was restored from a backup. The app
 // stops, because it would process records twice or not at all. See docs/guides/savepoints.md.
 type HistoryError struct {
-	// What says what has happened, and Do how to continue.
+	// What describes the situation, and Do the way out.
 	What, Do string
 	// Err is a [LostRecordsError] or nil.
 	Err error

@@ -71,7 +71,7 @@ type Told struct {
 	Owners []Owner
 	// Peers are the members that can be watched, which may include this one.
 	Peers []Peer
-	// Ownerless is the number of tasks that no member may run, see Goal.Fields. Only one member is told.
+	// Ownerless is the number of tasks that no member may run, see Goal.Fields. Only one member gets this number.
 	Ownerless int
 }
 

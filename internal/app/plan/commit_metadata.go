@@ -48,7 +48,7 @@ type CommitMetadata struct {
 	// [Holder.Due] of the task. Both are set only for such a topic.
 	Applied string
 	Due     int64
-	// Deployed says how far the task has followed the deploys of its app.
+	// Deployed records how far the task has followed the deploys of its app.
 	Deployed Deployed
 	// Postponed and Wants are set only while the app drains, see progress.Snapshot.Horizon. The partition of an input has no unprocessed
 	// record with a turn before Postponed. The task has a record that can run only when the inputs are processed up to Wants.

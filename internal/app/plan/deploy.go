@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 )
 
-// This file says how an operator begins that a deploy has added to an app which has already processed records.
+// This file defines the start of an operator that is added to an app which has already processed records.
 //
 // Suppose that the app has a table of customers, and the deploy adds a count by city. If the count got only further updates, a customer
 // who never changes again would be missing for ever. So each task first passes the rows of its table on once more, only to the new
@@ -94,7 +94,7 @@ func (c Commits) sum(topics []string) uint32 {
 	return h.Sum32()
 }
 
-// Retirement says how far the app was when a deploy removed a store.
+// Retirement records how far the app was when a deploy removed a store.
 type Retirement struct {
 	// Topics are those in front of the store, and Sum is a checksum of their committed offsets.
 	Topics []string `json:"topics"`

@@ -13,7 +13,7 @@ import (
 // for which each customer has been counted, and the counts. They are right only together.
 //
 // If the table begins empty and the counts stay, these include customers that no longer exist. If the counts begin empty and the cities stay,
-// the counts get only the moves, and become negative. So a store that begins anew takes two kinds of others with it: those that are derived
+// the counts get only the moves, and become negative. So a store that starts over takes two kinds of others with it: those that are derived
 // from it, and those in front of it that emit only changes. A plain table in front of it can stay, because a backfill passes its rows on again.
 
 // keepsRows reports whether the store of an operator has something for each row of a table.
@@ -47,7 +47,7 @@ func (m *Manifest) derivedFrom(o *ManifestOperator) (from map[*ManifestOperator]
 	return from
 }
 
-// beginTogether returns an operator and those whose stores must begin anew with its own, and the repartition topics between them.
+// beginTogether returns an operator and those whose stores must start over with its own, and the repartition topics between them.
 func (m *Manifest) beginTogether(first *ManifestOperator) (together []*ManifestOperator, topics []string) {
 	together = []*ManifestOperator{first}
 	for grown := true; grown; {
@@ -90,7 +90,7 @@ func (c *comparison) leftovers(operator string) (places []Place) {
 	return places
 }
 
-// toDelete returns the topics to delete so that a store begins anew.
+// toDelete returns the topics to delete so that a store starts over.
 func (c *comparison) toDelete(was, now *ManifestStore) []string {
 	topics := []string{was.Changelog}
 	for _, p := range c.leftovers(now.Operator) {
@@ -171,7 +171,7 @@ func (m *Manifest) retireOutputs(old *Manifest, commits Commits) {
 }
 
 // staleOutputs refuses an output that is to get all rows of a table, although it has some from an earlier plan. Either the output is back
-// and has missed updates, or its table begins anew. A backfill brings the rows that the table has now, but nothing would delete the others.
+// and has missed updates, or its table starts over. A backfill brings the rows that the table has now, but nothing would delete the others.
 func (c *comparison) staleOutputs() {
 	for i := range c.new.Operators {
 		o := &c.new.Operators[i]
@@ -182,13 +182,13 @@ func (c *comparison) staleOutputs() {
 		isSink := find(c.new.Repartitions, topic) != nil
 		switch was := find(c.old.RetiredOutputs, c.new.place(o)); {
 		case was != nil && c.isBehindNewStore(o):
-			d.What = "its output is back, and gets all rows of a table that begins anew"
+			d.What = "its output is back, and gets all rows of a table that starts over"
 		case was != nil:
 			d.What, d.retired = "its output is back, and gets all rows of its table again"+missedRecords, &was.Retirement
 		case c.new.isAdded(o, c.old), isSink && find(c.old.Repartitions, topic) == nil:
 			continue
 		default:
-			d.What = "its output gets all rows of a table that begins anew"
+			d.What = "its output gets all rows of a table that starts over"
 		}
 		if d.Do = "empty the target and delete topic " + topic; !isSink {
 			d.Do = fmt.Sprintf("delete topic %s and create it again", topic)

@@ -10,7 +10,7 @@ import (
 // file is for the operators behind it in other tasks.
 //
 // Say that minutes with a grace of 30 minutes pass a repartition topic, and are added up to hours. At the watermark 13:10, the
-// minutes until 12:40 have been written, and the hour from 12:00 is open. To a program without grace, the same watermark says that
+// minutes until 12:40 have been written, and the hour from 12:00 is open. To a program without grace, the same watermark means that
 // this hour is complete. So a watermark holds only for the graces with which it was computed, and two rules keep it from others:
 //
 //   - A task commits the checksum of the graces, and a program ignores watermarks that were committed with another one. Its readers wait

@@ -156,7 +156,7 @@ func (m *Manifest) feedsOf(store *ManifestStore) (feeds []feed) {
 	return feeds
 }
 
-// meaning compares what a store that both plans have stands for. startOver says how to continue without its contents.
+// meaning compares what a store that both plans have stands for. startOver is the advice for continuing without its contents.
 func (c *comparison) meaning(was, now *ManifestStore, startOver string) {
 	add := func(class Class, what, do string) {
 		topic := ""

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 )
 
-// MorePartitions says what works for the state that is partitioned by a topic, if the topic gets another number of partitions. Several
+// MorePartitions has the ways out for the state that is partitioned by a topic, if the topic gets another number of partitions. Several
 // messages give that advice, and none may name a step that is then refused.
 type MorePartitions struct {
 	app      string

@@ -262,7 +262,7 @@ type Operator struct {
 	Store string `json:"store,omitempty"`
 	// Layout names the layout of the rows in its store. Operators with the same layout can continue with each other's rows.
 	Layout string `json:"-"`
-	// Fold names what the rows of its store are if the DSL says that, such as "count" or "max". It is "" if a function of the user does.
+	// Fold names what the rows of its store are if the DSL defines them, such as "count" or "max". It is "" if a function of the user does.
 	Fold string `json:"-"`
 	// CopyOf is the store of the table of which the operator is a copy in a later stage, or "".
 	CopyOf string `json:"-"`

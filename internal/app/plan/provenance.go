@@ -8,7 +8,7 @@ import (
 )
 
 // Witness is a record that a reader has seen. An offset alone proves nothing, because a log that has lost its end gives the same
-// offsets to other records. The zero value means that there is none.
+// offsets to other records. The zero value stands for no record.
 type Witness struct {
 	Offset, Timestamp int64
 	Fingerprint       uint64

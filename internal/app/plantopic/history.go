@@ -26,7 +26,7 @@ import (
 // headerHome is the header with the id of the plan topic.
 const headerHome = "leat.topic"
 
-// Mark is a record of the plan topic that says what a savepoint has done to the app. The zero value means nothing.
+// Mark is the record in the plan topic about the last move or restore of the app. It is the zero value if there was neither.
 type Mark struct {
 	State MarkState `json:"state"`
 	// Savepoint is the id of the savepoint, and Dir its directory.

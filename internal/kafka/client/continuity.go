@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// To a client, a broker that is restored from a backup looks like one that has restarted. The client would go on with what it remembers of
+// To a client, a broker that is restored from a backup looks like one that has restarted. The client would continue with what it remembers of
 // records that no longer exist. A stream app, for example, would close windows by their event time, or commit the second half of a
 // transaction whose first half is lost.
 //

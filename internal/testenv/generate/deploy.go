@@ -53,7 +53,7 @@ func (c Case) added() []bool {
 	return added
 }
 
-// certainty says what is known about the results of a step after a deploy.
+// certainty is what is known about the results of a step after a deploy.
 type certainty uint8
 
 const (

@@ -32,7 +32,7 @@ type Life struct {
 	// once a rollback has removed them again, after which nothing is known about their results.
 	Former, Returned bool
 	Deployed         *plan.Manifest
-	// Rebuilt has the steps of [Case.Derived] whose stores have begun anew.
+	// Rebuilt has the steps of [Case.Derived] whose stores have started over.
 	Rebuilt []int
 
 	// events replaces the result of Case.Events.

@@ -98,7 +98,7 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 	return errors.New("nothing was changed, because a stream app would lose access to its state: use --yes to add partitions anyway")
 }
 
-// printWaysOut says how an app continues if its input gets more partitions.
+// printWaysOut prints how an app can continue if its input gets more partitions.
 func printWaysOut(out io.Writer, r appReader, from, to int) {
 	switch multiple := (to/from + 1) * from; {
 	case r.more.NoRescale == "":

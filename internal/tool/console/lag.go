@@ -52,7 +52,7 @@ func (d *groupData) explainLag(observed time.Duration) []problem {
 		p.Title, p.Link = "The consumers are too slow to catch up", ""
 		p.Action = "Each partition has its own member, so make the consumers faster or add partitions."
 		if d.isApp { // added partitions can stop an app, and for an entity they cannot be undone
-			p.Action = "Make the operators faster, or give the app more workers. For more tasks, run its program with `--rescale`, which says what that needs."
+			p.Action = "Make the operators faster, or give the app more workers. For more tasks, run its program with `--rescale`, which lists the necessary steps."
 		} else if len(d.Members) < len(d.Offsets) {
 			p.Action = fmt.Sprintf("Add consumers: the group has %s for %s.", count(len(d.Members), "member"), count(len(d.Offsets), "partition"))
 		}

@@ -63,8 +63,8 @@ var (
 	outputsToEmpty = regexp.MustCompile(`the table lacks now: (?:empty the target and )?delete topic ([^ ;]+)`)
 )
 
-// beginAnew deletes the stores and empties the outputs that a refusal names, and starts a program. Outputs are named once the stores are gone.
-func (l *life) beginAnew(next generate.Case, refusal error) error {
+// followAdvice deletes the stores and empties the outputs that a refusal names, and starts a program. Outputs are named once the stores are gone.
+func (l *life) followAdvice(next generate.Case, refusal error) error {
 	for range 2 {
 		var topics []string
 		for _, advice := range topicsToDelete.FindAllStringSubmatch(fmt.Sprint(refusal), -1) {
@@ -104,7 +104,7 @@ func (l *life) deploy(next generate.Case) error {
 		err = l.tryStartAll(next)
 	}
 	if says(err, "begins like a new store") || says(err, "the table lacks now") {
-		err = l.beginAnew(next, err)
+		err = l.followAdvice(next, err)
 	}
 	if err != nil {
 		l.startAll()
@@ -221,5 +221,5 @@ func rebuildTable(l *life) {
 	stores := slices.DeleteFunc(l.manifest().Stores, func(s plan.ManifestStore) bool { return !generate.BelongsTo(s.Name, step) })
 	l.deleteTopics(stores[l.IntN(len(stores))].Changelog)
 	l.program.Rebuilt, l.mixed = append(slices.Clip(l.program.Rebuilt), step), true
-	l.must(l.beginAnew(l.program, l.tryStartAll(l.program)))
+	l.must(l.followAdvice(l.program, l.tryStartAll(l.program)))
 }

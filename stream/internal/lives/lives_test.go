@@ -79,7 +79,7 @@ func runLives(t *testing.T, lives int, kafka string) {
 	}
 }
 
-// count says how often a step was chosen, and in how many of these cases something happened to it.
+// count records how often a step was chosen, and in how many of these cases something happened to it.
 type count struct{ chosen, leftOut, killed, refused int }
 
 type counts struct {

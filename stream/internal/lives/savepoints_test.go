@@ -136,7 +136,7 @@ func move(l *life) {
 }
 
 // restoreBroker replaces the broker by a backup, while the app runs or is stopped. The input since the backup is lost, and the results are
-// those of the model without it. Only the targets of sinks keep later results. The app then stops, and continues if it is told to.
+// those of the model without it. Only the targets of sinks keep later results. The app then stops, and continues with AcceptLostRecords.
 func restoreBroker(l *life) {
 	if l.broker == nil {
 		l.leaveOut("the cluster is not Leat")

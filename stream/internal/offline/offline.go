@@ -61,7 +61,7 @@ func DeleteTopics(ctx context.Context, c *client.Client, names ...string) error 
 // CreateTopic creates a topic as an app would, unless it exists, and waits until the cluster lists it.
 func CreateTopic(ctx context.Context, c *client.Client, t client.NewTopic) (*client.Topic, error) {
 	for err := client.ErrTopicExists; ; {
-		if err != nil { // Kafka also says that of a topic which it is still deleting
+		if err != nil { // Kafka also returns this for a topic that it is still deleting
 			if err = plantopic.Create(ctx, c, t); err != nil && !errors.Is(err, client.ErrTopicExists) {
 				return nil, err
 			}

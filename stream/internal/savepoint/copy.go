@@ -194,7 +194,7 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 			return nil
 		}
 		return offline.EachRecord(ctx, r.Client, p, start, offline.ToEnd, func(*plan.Record) error {
-			return errors.New("it had no records left at the save, so nothing tells whether the app has processed those that it has here")
+			return errors.New("it had no records left at the save, so it is unknown whether the app has processed those that it has here")
 		})
 	}
 	from, err := r.Client.ListOffset(ctx, p, max(0, since))
@@ -303,7 +303,7 @@ func (r *restore) missingKeys(ctx context.Context, t *topic) (map[string]bool, e
 	return missing, err
 }
 
-// fillVault adds the records that a vault lacks. It never removes one, so whoever was erased there stays erased.
+// fillVault adds the records that a vault lacks. It never removes one, so an erasure there stays in effect.
 func (r *restore) fillVault(ctx context.Context, t *topic) error {
 	missing, err := r.missingKeys(ctx, t)
 	if err != nil {

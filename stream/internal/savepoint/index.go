@@ -63,7 +63,7 @@ func (a *app) plan() *plan.Manifest {
 	return a.Manifest
 }
 
-// kind says what a topic is for the apps. If it is several things, the first of these counts.
+// kind is the role of a topic for the apps. If it is several things, the first of these counts.
 type kind string
 
 const (

@@ -19,7 +19,7 @@ func operatorKey(m *plan.Manifest, name string) string { return fmt.Sprintf("ope
 func storeKey(name string) string                      { return "store " + name }
 
 // findKept returns everything that is connected with a permanent store in one of the plans, with an operator that writes to the input of such
-// a store, or with calls that react to the topic of one. Only reading that topic is no connection, so projections are rewound.
+// a store, or with calls that react to the topic of one. Merely reading that topic does not count, so projections are rewound.
 func findKept(plans ...*plan.Manifest) kept {
 	links := map[string][]string{}
 	link := func(a, b string) { links[a], links[b] = append(links[a], b), append(links[b], a) }

@@ -69,7 +69,7 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 	return errors.Join(refusals...)
 }
 
-// isSameCluster reports whether the cluster is the one of the save. Its id is no proof, but that of a topic is.
+// isSameCluster reports whether the cluster is the one of the save. Two clusters can have the same id, so the id of a topic must match too.
 func (r *restore) isSameCluster() bool {
 	same := func(name string, id []byte) bool {
 		return r.found[name] != nil && string(r.found[name].ID[:]) == string(id)

@@ -277,7 +277,7 @@ func (r *restore) commitOffsets(ctx context.Context, a *app) error {
 	return r.Client.CommitOffsets(ctx, a.ID, offsets)
 }
 
-// finish clears the marks. That of the first app says whether the restore is complete, so it is the last one.
+// finish clears the marks. That of the first app decides whether the restore is complete, so it is the last one.
 func (r *restore) finish(ctx context.Context) error {
 	mark := plantopic.Mark{State: plantopic.Restored, Savepoint: r.ID, Dir: r.Dir, Sinks: r.mark.Sinks}
 	rand.Read(mark.Restore[:])

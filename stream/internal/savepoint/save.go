@@ -36,7 +36,7 @@ type Config struct {
 	Now               func() time.Time
 }
 
-// Scope says what a savepoint has. Its fields are documented at admin.SaveOptions.
+// Scope selects the contents of a savepoint. Its fields are documented at admin.SaveOptions.
 type Scope struct {
 	Retire, WholeTopics, WholeCluster bool
 	Apps, Topics                      []string

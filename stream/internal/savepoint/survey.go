@@ -275,7 +275,7 @@ func (s *save) findVaults(ctx context.Context, apps []string) error {
 		case len(users) > 0 && (t != nil || slices.ContainsFunc(users, func(user string) bool { return slices.Contains(apps, user) })):
 			s.add(name, vault, s.App, true)
 			s.warn("the savepoint has the keys of vault %s, and erasure cannot reach them there: "+
-				"keep it only as long as you may, and after a restore on another cluster erase again whoever was erased since", name)
+				"keep it only as long as you may, and after a restore on another cluster repeat the erasures since the save", name)
 		case slices.Contains(users, ""):
 			s.warn("vault %s is left out, because it was opened without the id of this app: if the app needs it, add --topic %[1]s", name)
 		}

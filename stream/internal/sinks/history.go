@@ -73,7 +73,7 @@ func (w *writer) sharedUntil(ctx context.Context, position int64) (int64, error)
 	switch shared := min(position, w.metadata.Limit); {
 	case err != nil:
 		return 0, err
-	case found != 0 && found != last.Fingerprint: // only the topic has gone back, and nothing tells how far
+	case found != 0 && found != last.Fingerprint: // only the topic has gone back, by an unknown distance
 		return w.cfg.Client.ListOffset(ctx, w.partition, client.EarliestOffset)
 	case end < shared && w.beyondEnd: // otherwise the answer can come from a broker that has just lost the lead
 		return end, nil

@@ -66,7 +66,7 @@ func shortestAfter(earlier, key []byte) []byte {
 	return append([]byte(nil), key[:n+1]...)
 }
 
-// route says what a node does with the rows of a backfill.
+// route is what a node does with the rows of a backfill.
 type route uint8
 
 const (

@@ -12,7 +12,7 @@ import (
 
 // An order fails at 12:00, and is redriven at 15:00. It still reaches the database, but the window in which it should count has closed.
 // If that operator dropped it, the redrive would have destroyed the last trace of the gap. So the operator writes a dead letter
-// again, which says that it is for this operator alone, and can never be processed. It waits until somebody discards it.
+// again, marked as one that is for this operator alone and can never be processed. It waits until it is discarded.
 //
 // Only the operator can decide that, because the window may close while the record is on its way, and in another task. The stamp
 // tells it that a record was redriven. For the forecast of the command, each dead letter has the watermarks at which it expires.

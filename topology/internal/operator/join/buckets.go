@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// buckets says how a join of streams divides time into rows.
+// buckets describes how a join of streams divides time into rows.
 //
 // The best length of a bucket depends on the windows and the grace, which a deploy can change. But a record is found only if its row
 // begins in its own bucket. That stays true if several buckets become one. So the store has a row with the length that it uses, and a
