@@ -4,7 +4,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 
@@ -46,19 +45,10 @@ func serve(ctx context.Context, p *program.Running) error {
 	p.Mux.Handle("PUT /transfers/{key}", transfer.Handler[Start]())
 	p.Mux.Handle("POST /transfers/{key}/approve", transfer.Handler[Approve]())
 
-	p.Mux.HandleFunc("PUT /accounts/{key}", func(w http.ResponseWriter, r *http.Request) {
-		var body struct{ Owner string }
-		if !eventsource.ReadBody(w, r, &body) {
-			return
-		}
-		if owner, err := vault.Seal(r.Context(), r.PathValue("key"), body.Owner); errors.Is(err, personal.ErrErased) {
-			http.Error(w, err.Error(), http.StatusGone)
-		} else if err != nil {
-			eventsource.WriteError(w, err)
-		} else {
-			account.Serve(w, r, Open{owner})
-		}
-	})
+	p.Mux.Handle("PUT /accounts/{key}", account.HandlerFor(func(ctx context.Context, key string, body struct{ Owner string }) (any, error) {
+		owner, err := vault.Seal(ctx, key, body.Owner)
+		return Open{owner}, err
+	}))
 	p.Mux.Handle("DELETE /accounts/{key}/owner", answer(func(r *http.Request) (any, error) {
 		return "erased", vault.Erase(r.Context(), r.PathValue("key"))
 	}))

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -28,10 +29,18 @@ const (
 //
 // None of the handlers checks who asks. Wrap them in your own authorization.
 func (c *Client[S]) Handler[C any]() http.Handler {
+	return c.HandlerFor(func(_ context.Context, _ string, command C) (any, error) { return command, nil })
+}
+
+// HandlerFor is [Client.Handler] for a command that is not simply the body of the request. f gets the key and the body, and returns the command.
+// This is the place to seal personal data. An error of f is answered as [WriteError] does, so wrap [ErrInvalid] if the request is at fault.
+//
+// For a retry to be recognized, f must return the same command for the same request.
+func (c *Client[S]) HandlerFor[Body any](f func(ctx context.Context, key string, body Body) (command any, err error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var command C
-		if ReadBody(w, r, &command) {
-			c.conn.serve(w, r, command)
+		var body Body
+		if ReadBody(w, r, &body) {
+			c.conn.serve(w, r, func(ctx context.Context, key string) (any, error) { return f(ctx, key, body) })
 		}
 	})
 }
@@ -59,18 +68,26 @@ func ReadBody(w http.ResponseWriter, r *http.Request, value any) bool {
 // The header Idempotency-Key is the [ID] of the command, and the response always has it. The ETag of the response is the new version. If-Match
 // with such an ETag is [Expect], and "If-None-Match: *" is Expect(0). The headers traceparent, tracestate and X-Correlation-Id become [Metadata].
 func (c *Client[S]) Serve(w http.ResponseWriter, r *http.Request, command any) {
-	c.conn.serve(w, r, command)
+	c.conn.serve(w, r, func(context.Context, string) (any, error) { return command, nil })
 }
 
-func (c *connection) serve(w http.ResponseWriter, r *http.Request, command any) {
+func (c *connection) serve(w http.ResponseWriter, r *http.Request, commandFor func(ctx context.Context, key string) (any, error)) {
+	ctx, cancel := context.WithTimeout(requestContext(r), requestTimeout)
+	defer cancel()
+	var command any
+	key := r.PathValue("key")
 	options, err := optionsOf(r.Header)
+	if invalid := checkName("key", key); invalid != nil {
+		err = fmt.Errorf("%w: %w", ErrInvalid, invalid)
+	}
+	if err == nil {
+		command, err = commandFor(ctx, key)
+	}
 	if err != nil {
 		WriteError(w, err)
 		return
 	}
-	ctx, cancel := context.WithTimeout(requestContext(r), requestTimeout)
-	defer cancel()
-	reply, err := c.send(ctx, r.PathValue("key"), command, options)
+	reply, err := c.send(ctx, key, command, options)
 	w.Header().Set("Idempotency-Key", reply.ID)
 	if err == nil || errors.Is(err, ErrConflict) {
 		w.Header().Set("ETag", etag(reply.Version))
@@ -107,6 +124,7 @@ func optionsOf(h http.Header) (options []SendOption, err error) {
 //
 //	400  invalid          ErrInvalid and stream.ErrInvalidPosition
 //	409  id-reused        ErrIDReused
+//	410  erased           personal.ErrErased
 //	412  conflict         ErrConflict
 //	422  rejected         a Rejection
 //	500  failed           ErrFailed and ErrExpired; the reason is only in the log of the app
@@ -122,6 +140,8 @@ func WriteError(w http.ResponseWriter, err error) {
 		code, body.Code = http.StatusBadRequest, codeInvalid
 	case errors.Is(err, ErrIDReused):
 		code, body.Code = http.StatusConflict, codeReused
+	case errors.Is(err, plan.ErrErased):
+		code, body.Code = http.StatusGone, "erased"
 	case errors.Is(err, ErrConflict):
 		code, body.Code = http.StatusPreconditionFailed, codeConflict
 	case errors.Is(err, ErrNotUnderstood):
@@ -148,17 +168,39 @@ func writeJSON(w http.ResponseWriter, code int, value any) {
 // StateHandler returns a handler that answers with the state of the key in the path value "key", as JSON. The ETag is its version. The status is 404
 // for a key without events. The parameter version=3 or time=2026-05-04T09:30:00Z asks for an earlier state.
 func (c *Client[S]) StateHandler() http.Handler {
+	return c.ViewHandler(func(_ context.Context, state S) (any, error) { return state, nil })
+}
+
+// ViewHandler is a [Client.StateHandler] that answers with what view makes of the state. This is the place to leave fields out, and to open
+// personal data. An error of view is answered as [WriteError] does.
+func (c *Client[S]) ViewHandler(view func(context.Context, S) (any, error)) http.Handler {
+	return stateHandler(func(ctx context.Context, r *http.Request) (any, int64, error) {
+		state, version, err := c.stateFor(ctx, r)
+		if err != nil || version == 0 {
+			return nil, 0, err
+		}
+		answer, err := view(ctx, state)
+		return answer, version, err
+	})
+}
+
+func stateHandler(read func(context.Context, *http.Request) (answer any, version int64, err error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
-		switch state, version, err := c.stateFor(ctx, r); {
+		answer, version, err := read(ctx, r)
+		code := http.StatusOK
+		if errors.Is(err, errNotReached) {
+			code, err = http.StatusAccepted, nil
+		}
+		switch {
 		case err != nil:
 			WriteError(w, err)
 		case version == 0:
 			writeJSON(w, http.StatusNotFound, refusal{Code: "not-found", Reason: "the key has no events"})
 		default:
 			w.Header().Set("ETag", etag(version))
-			writeJSON(w, http.StatusOK, state)
+			writeJSON(w, code, answer)
 		}
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 )
 
-// The topic of a vault has three kinds of records:
+// The topic of a vault has three kinds of records, besides those that unique.go describes:
 //
 //	key of the record         value
 //	key/<random id>/<person>  the secret, and later a tombstone
@@ -49,6 +49,9 @@ type keys struct {
 	people map[string]*person
 	// leftovers are the keys of the records of erased people that have no tombstone yet.
 	leftovers map[string]bool
+	// uses has the records for unique values by their person, and values those that count by their hash, in the order of the topic.
+	uses   map[string][]*use
+	values map[valueHash][]*use
 }
 
 type person struct {
@@ -58,7 +61,10 @@ type person struct {
 }
 
 func newKeys() *keys {
-	return &keys{found: make(chan struct{}, 1), people: map[string]*person{}, leftovers: map[string]bool{}}
+	return &keys{
+		found: make(chan struct{}, 1), people: map[string]*person{}, leftovers: map[string]bool{},
+		uses: map[string][]*use{}, values: map[valueHash][]*use{},
+	}
 }
 
 var errForeign = errors.New("the record is not one of a vault: give the vault a topic of its own")
@@ -71,6 +77,7 @@ func (k *keys) apply(r *plan.Record) error {
 	if id, ok := strings.CutPrefix(name, erasedPrefix); ok && r.Value != nil {
 		p := k.person(id)
 		k.discard(p.records...)
+		k.eraseUses(id)
 		*p = person{erased: true}
 		return nil
 	}
@@ -80,6 +87,9 @@ func (k *keys) apply(r *plan.Record) error {
 	}
 	if strings.HasPrefix(name, plan.VaultHeartbeat) {
 		return nil
+	}
+	if strings.HasPrefix(name, uniquePrefix) {
+		return k.applyUse(name, r.Value)
 	}
 	rest, isKey := strings.CutPrefix(name, keyPrefix)
 	_, id, _ := strings.Cut(rest, "/")
@@ -147,4 +157,6 @@ func (k *keys) forget() {
 		*p = person{}
 	}
 	clear(k.people)
+	clear(k.uses)
+	clear(k.values)
 }

@@ -36,7 +36,7 @@ import (
 
 var (
 	// ErrErased means that the person has been erased.
-	ErrErased = errors.New("personal: the person has been erased")
+	ErrErased = plan.ErrErased
 	// ErrNoKey means that the person has not been erased, but the vault has no key that fits a value. The value comes from another
 	// vault or was changed, or the topic of the vault has lost records.
 	ErrNoKey = errors.New("personal: the vault has no key for the value")

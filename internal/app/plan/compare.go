@@ -129,6 +129,9 @@ func (c *comparison) stores() {
 		if now.Layout == IndexFormat && !c.old.hasOtherStore(now) {
 			continue // it follows the first store of its operator
 		}
+		if c.statesTable(now) {
+			continue
+		}
 		if was := find(c.old.Stores, now.Name); was != nil {
 			c.told = append(c.told, was.Operator)
 			c.store(was, now)

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -101,3 +102,6 @@ const HeaderSecret = "leat.secret"
 // VaultHeartbeat begins the keys of the heartbeats in the topic of a vault. The id of the app that has opened the vault follows, so that
 // a savepoint finds the vaults of an app.
 const VaultHeartbeat = "heartbeat/"
+
+// ErrErased is personal.ErrErased. It is here so that the HTTP handlers of entities recognize it.
+var ErrErased = errors.New("personal: the person has been erased")

@@ -1,0 +1,70 @@
+package eventsource
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// States returns a table with the state of each key that has events. Join it, aggregate it, query it, or write it to a database:
+//
+//	orders.States("all-orders", t.From(orders.Events())).ToSink("rows", postgres.Upsert(url, "orders", toRow))
+//
+// The table is computed from events with the functions of the entity, so it works in any app, whether or not that runs the entity. events must be
+// all of [Entity.Events], from their start. A missing event stops the task under every error policy. name is the name of the store.
+//
+// The rows, and all that was computed from them, fit only the functions that have computed them. So an app that has the table refuses to start
+// after a change of [Version] or of the fields of the state, until it is reset. In a projection, add a version instead.
+func (e *Entity[S]) States(name string, events *topology.Stream[string, Event]) *topology.Table[string, S] {
+	return e.def.states(name, events).MapValues(func(row stateRow) S {
+		state, err := e.def.decodeState(row.State)
+		if err != nil { // advance has decoded the same bytes
+			panic(err)
+		}
+		return as[S](state)
+	}, topology.Named(name+"-decoded"), topology.OnError(topology.Fail()))
+}
+
+// stateRow is a row of the table of states. The state is encoded, because a function for events may change it in place, while a join or an
+// aggregation still needs the one before.
+type stateRow struct {
+	Version int64           `json:"version"`
+	State   json.RawMessage `json:"state"`
+}
+
+func (d *definition) states(name string, events *topology.Stream[string, Event]) *topology.Table[string, stateRow] {
+	format := plan.StatesFormat(d.name, newSnapshotSerde(d).model)
+	return events.GroupByKey().AggregateRecord(name, d.advance,
+		topology.ValueSerde(serde.WithName(format, serde.JSON[stateRow]())), topology.OnError(topology.Fail()))
+}
+
+// advance returns a row after an event. An event that the row includes already comes again if the offsets of the app were moved back.
+func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (_ stateRow, err error) {
+	switch e := r.Value; {
+	case e.Key != r.Key:
+		return row, fmt.Errorf("an event of key %q has the key %q here: pass the events to States as they are", e.Key, r.Key)
+	case e.Version <= row.Version:
+		return row, nil
+	case e.Version > row.Version+1:
+		return row, fmt.Errorf("event %d of key %q has not reached the table: pass all events of %s to States, from their start and without a filter, "+
+			"and reset the app", row.Version+1, e.Key, d.name)
+	}
+	var state any
+	if row.Version > 0 {
+		state, err = d.decodeState(row.State)
+	}
+	if err == nil {
+		state, err = d.evolve(state, r.Value)
+	}
+	next := stateRow{Version: r.Value.Version}
+	if err == nil {
+		next.State, err = marshal(state)
+	}
+	if err == nil {
+		_, err = d.decodeState(next.State)
+	}
+	return next, err
+}

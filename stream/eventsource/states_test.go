@@ -1,0 +1,106 @@
+package eventsource_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// The function for Noted changes a map in place. The count must still take each account out of its former group.
+func TestStatesCanBeAggregated(t *testing.T) {
+	accounts, top := newAccounts(Account.Deposited), topology.New()
+	eventsource.Add(top, accounts)
+	accounts.States("all", top.From(accounts.Events())).
+		GroupBy("by-notes", func(key string, a Account) (int64, string) { return int64(a.Notes["x"]), key }).Count("counts")
+	d := streamtest.New(t, top, streamtest.Partitions(2))
+	for i, key := range []string{"ann", "bob", "ann", "ann"} {
+		d.Input(accounts.Commands()).Send(key, eventsource.Command{ID: string(rune('a' + i)), Data: Misbehave{"x"}}, d.Now())
+		d.Crash()
+	}
+	for notes, want := range []int64{0, 1, 0, 1} {
+		if got, _ := d.Store("counts", serde.Int64, serde.Int64).Get(int64(notes)); got != want {
+			t.Errorf("%d accounts have %d notes, want %d", got, notes, want)
+		}
+	}
+}
+
+// runReport runs an app that only reads the events, until f has returned. It returns the error of the app.
+func (c *cluster) runReport(build func(*topology.Topology), f func(context.Context, *stream.App)) error {
+	top, config := topology.New(topology.OnError(topology.Skip())), c.config
+	build(top)
+	plan, err := top.Build()
+	c.must(err)
+	config.AppID, config.StateDir, config.RestartTask = "report", "", func(stream.TaskFailure) bool { return false }
+	app, err := stream.New(plan, config)
+	c.must(err)
+	ctx, stop := context.WithCancel(c.ctx)
+	var running sync.WaitGroup
+	running.Go(func() {
+		defer stop()
+		err = app.Run(ctx)
+	})
+	await.True(c.t, "the app runs or has ended", func() bool { return app.State() == stream.Running || ctx.Err() != nil })
+	f(ctx, app)
+	stop()
+	running.Wait()
+	return err
+}
+
+func TestStatesAreRightOrRefused(t *testing.T) {
+	c := newCluster(t)
+	first := newAccounts(Account.Deposited)
+	accounts, _ := c.start(first)
+	c.send(accounts, "ann", Deposit{5})
+	position := c.send(accounts, "ann", Withdraw{1}).Position
+	balanceWith := func(entity *eventsource.Entity[Account], name string) (balance int64, err error) {
+		var table *topology.Table[string, Account]
+		err = c.runReport(func(t *topology.Topology) { table = entity.States(name, t.From(entity.Events())) }, func(ctx context.Context, app *stream.App) {
+			a, _, _ := app.Table(table).Get(ctx, "ann", stream.After(position))
+			balance = a.Balance
+		})
+		return balance, err
+	}
+	if balance, err := balanceWith(first, "all"); balance != 4 || err != nil {
+		t.Fatalf("the balance is %d: %v", balance, err)
+	}
+
+	doubled := newAccounts(func(a Account, e Deposited) Account { a.Balance += 2 * e.Amount; return a }, eventsource.Version(2))
+	_, raised := balanceWith(doubled, "all")
+	_, renamed := balanceWith(doubled, "other")
+	type wider struct{ Balance, Limit int64 }
+	reshaped := c.runReport(func(t *topology.Topology) {
+		entity := eventsource.New[wider]("accounts")
+		entity.States("all", t.From(entity.Events()))
+	}, func(ctx context.Context, _ *stream.App) { <-ctx.Done() })
+	for _, err := range []error{raised, renamed, reshaped} {
+		if err == nil || !strings.Contains(err.Error(), "compute it from all events with `leat app reset report`") {
+			t.Errorf("the start has ended with %v", err)
+		}
+	}
+	config := c.config
+	config.AppID = "report"
+	_, err := admin.Reset(c.ctx, config, admin.ResetOptions{})
+	c.must(err)
+	if balance, err := balanceWith(doubled, "all"); balance != 9 || err != nil {
+		t.Errorf("after the reset, the balance is %d: %v", balance, err)
+	}
+
+	_, err = admin.Reset(c.ctx, config, admin.ResetOptions{})
+	c.must(err)
+	err = c.runReport(func(t *topology.Topology) {
+		first.States("all", t.From(first.Events()).Filter(func(e eventsource.Event) bool { return e.Type != "Deposited" }))
+	}, func(ctx context.Context, _ *stream.App) { <-ctx.Done() })
+	if err == nil || errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), `event 1 of key "ann" has not reached the table`) {
+		t.Errorf("without the first event, the app has ended with %v", err)
+	}
+}
