@@ -59,7 +59,8 @@ func TestUsersCanNameExportedTypes(t *testing.T) {
 	}
 	for _, message := range slices.Sorted(maps.Keys(a.hidden)) {
 		// The argument of topology.Extend has the types of the runtime, so only the packages below topology may create it.
-		if !strings.HasSuffix(message, "topology.extension") {
+		// The same goes for the agent of a store, which only package eventsource has.
+		if !strings.HasSuffix(message, "topology.extension") && !strings.Contains(message, "topology.agent") {
 			t.Error(message)
 		}
 	}

@@ -38,10 +38,13 @@ type App struct {
 
 // New returns an App for a plan from topology.Topology.Build. It reports all mistakes in cfg and does not connect yet.
 func New(compiled *topology.Plan, cfg Config) (*App, error) {
+	p := plan.Open(compiled)
+	if cfg.RestartTask == nil {
+		cfg.RestartTask = defaultRestart(p)
+	}
 	if err := cfg.complete(); err != nil {
 		return nil, err
 	}
-	p := plan.Open(compiled)
 	if len(p.SubTopologies) == 0 {
 		return nil, errors.New("stream: the plan is empty: the topology reads no topic")
 	}

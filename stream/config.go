@@ -169,7 +169,8 @@ type Config struct {
 	// RestartTask reports whether a failed task starts again from its last commit, after a pause that
 	// grows from 100 ms to 10 s. Other tasks continue meanwhile. If it returns false, Run fails with the
 	// error. The error policies of operators come first (see topology.OnError). It must return quickly.
-	// Default: RestartFor(time.Minute).
+	// Default: RestartFor(time.Minute). But an app that runs entities of package eventsource restarts its
+	// other tasks for ever, so that a failing stream does not stop commands.
 	RestartTask func(TaskFailure) bool
 
 	// Guests run as long as the app, with its addresses, dialer and stores.
@@ -259,9 +260,6 @@ func (c *Config) completeOthers() error {
 	c.Compression = cmp.Or(c.Compression, record.CodecSnappy.String())
 	if _, ok := record.ParseCodec(c.Compression); !ok {
 		wrong.add("Compression is %q: use none, gzip, snappy, lz4 or zstd", c.Compression)
-	}
-	if c.RestartTask == nil {
-		c.RestartTask = RestartFor(time.Minute)
 	}
 	if c.tuning.Now == nil {
 		c.tuning = defaultTuning

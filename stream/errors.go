@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/report"
@@ -33,6 +34,15 @@ type TaskFailure = report.TaskFailure
 // App ends at the first failure.
 func RestartFor(d time.Duration) func(TaskFailure) bool {
 	return func(f TaskFailure) bool { return f.For < d }
+}
+
+// defaultRestart returns the default of Config.RestartTask.
+func defaultRestart(p *plan.Physical) func(TaskFailure) bool {
+	hasEntities := false
+	for i := range p.SubTopologies {
+		hasEntities = hasEntities || p.SubTopologies[i].Answers()
+	}
+	return func(f TaskFailure) bool { return f.For < time.Minute || hasEntities && !p.Of(f.Task).Answers() }
 }
 
 var (

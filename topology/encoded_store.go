@@ -2,6 +2,7 @@ package topology
 
 import (
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -17,6 +18,7 @@ type EncodedStore struct {
 	spec    state.Spec
 	run     processor.EncodedStore
 	routing graph.Routing
+	waits   bool
 }
 
 // NewEncodedStore returns a store of any kind. Its keys must have the layout of that kind.
@@ -24,9 +26,29 @@ func NewEncodedStore(spec state.Spec) *EncodedStore {
 	return &EncodedStore{spec: spec, run: processor.EncodedStore{Name: spec.Name}, routing: graph.Routing{Refusal: plan.NoOwner}}
 }
 
+// Only the packages of Leat can name these types.
+type (
+	agent        = plan.Agent
+	agentContext = plan.AgentContext
+)
+
+// WithAgent gives the processor of the store a part that acts without records, and returns the store. It is for package eventsource. Programs
+// cannot create its argument, and use [Timers] or [Stream.MapValuesAsync]. waits reports whether work waits in the store in normal operation.
+func (s *EncodedStore) WithAgent(waits bool, start func(*ProcessorContext, agentContext) (agent, error)) *EncodedStore {
+	s.waits = waits
+	s.run.Start = func(c any, ctx agentContext) (agent, error) { return start(c.(*ProcessorContext), ctx) }
+	return s
+}
+
+// Agent returns what the function of [EncodedStore.WithAgent] has returned for the task of c.
+func (s *EncodedStore) Agent(c *ProcessorContext) agent { return s.run.Agent(&c.run) }
+
 func (s *EncodedStore) declare(t *Topology) int {
 	if _, known := t.stores[s]; !known {
 		n := graph.Node{Name: s.spec.Name, Kind: "store", Properties: processorStoreProperties, Routing: s.routing}
+		if s.waits {
+			n.Holds, n.Clock = prop.HoldsTimers, prop.WallTimers
+		}
 		n = t.withStore(n, &options{inMemory: s.spec.InMemory, permanent: s.spec.Topic}, s.spec)
 		t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords})
 	}

@@ -13,7 +13,7 @@ import (
 // Each family of operators takes its own type of options, so an option that does not fit an operator does not compile.
 // An option that fits several families has a type that embeds theirs.
 type (
-	// TopicOption is an option of [NewTopic]: [Partitions], [Retention], [Compacted], [WithoutTimeHeader].
+	// TopicOption is an option of [NewTopic]: [Partitions], [Retention], [Compacted], [AppendTime], [WithoutTimeHeader].
 	TopicOption interface{ ofTopic() }
 	// SourceOption is an option of [Topology.From]: [EventTime], [StartLatest], [MaxAhead], [MovesTime], [TimeGuards],
 	// [Disorder], [LoadFirst], [IdleTimeout], [PartitionedBy], and every [Option].
@@ -88,6 +88,7 @@ type options struct {
 	ttl         *timeToLive
 	retention   time.Duration
 	compacted   bool
+	appendTime  bool
 	inMemory    bool
 	sameKeys    bool
 	permanent   string
@@ -138,6 +139,10 @@ func Partitions(count int32) PartitionsOption {
 // Compacted makes a topic keep the latest record of each key, like a table. With [Retention] it also deletes
 // old records.
 func Compacted() TopicOption { return option(func(o *options) { o.compacted = true }) }
+
+// AppendTime makes the cluster replace the timestamp of each record by the time at which it stores the record. Results depend on that, so an
+// app that uses the topic also changes the setting of an existing one, and does not start if it may not. Package streamtest uses its clock.
+func AppendTime() TopicOption { return option(func(o *options) { o.appendTime = true }) }
 
 // RetentionOption is the result of [Retention].
 type RetentionOption interface {

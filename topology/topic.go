@@ -33,7 +33,7 @@ func NewTopic[K, V any](name string, key Serde[K], value Serde[V], opts ...Topic
 
 func topicSettings(opts []TopicOption) plan.TopicSettings {
 	o := collect(opts)
-	return plan.TopicSettings{Partitions: o.partitions, Retention: o.retention, Compacted: o.compacted}
+	return plan.TopicSettings{Partitions: o.partitions, Retention: o.retention, Compacted: o.compacted, AppendTime: o.appendTime}
 }
 
 // Declare makes package program create a topic that t knows only by its name, such as the topic of [DeadLetter], or that only

@@ -109,6 +109,22 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Topic {{ $labels.subject }} has records from before it got more partitions"
           description: "The state of a key can be split over two tasks. Put a `Repartition` behind the source, and run `leat app reset`."
+      - alert: LeatParkedMessages
+        expr: max by (app, subject) (leat_stream_problem{kind="parked-messages"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Entity {{ $labels.subject }} has parked messages"
+          description: "Their keys take no commands. Deploy a fix, and they continue. `leat entity parked` lists them, and `leat entity discard` gives one up."
+      - alert: LeatFailingCalls
+        expr: max by (app, subject) (leat_stream_problem{kind="failing-calls"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Entity {{ $labels.subject }} has failing calls"
+          description: "Check the system that it calls. `leat entity parked` lists the calls, and `leat entity discard` gives one up."
       - alert: LeatDeadLetters
         expr: max by (app, subject) (leat_stream_problem{kind="dead-letters"})
         for: 2m

@@ -123,8 +123,6 @@ const (
 	PreviousOutcomesIgnored Name = "previous-outcomes-ignored"
 	// ExpiredCommandDecided: an entity decides about a command whose outcome it may have forgotten.
 	ExpiredCommandDecided Name = "expired-command-decided"
-	// FutureCommandForgotten: an entity forgets that it has refused a command from the future before that has expired.
-	FutureCommandForgotten Name = "future-command-forgotten"
 	// ComparisonDropped: the checker itself leaves out every tenth comparison. The
 	// simulation cannot see that; the checker's own test does.
 	ComparisonDropped Name = "comparison-dropped"

@@ -38,9 +38,10 @@ type operator struct {
 	def       *definition
 	snapshots *topology.KeyValueStore[string, *snapshot]
 	outcomes  *topology.EncodedStore
-	// timers is nil if the entity has no timeouts. Their keys are those of timerKey.
-	timers  *topology.Timers[string, message]
-	replies *topology.Output[string, reply]
+	// pending is the store of the [agent].
+	pending       *topology.EncodedStore
+	snapshotSerde snapshotSerde
+	replies       *topology.Output[string, reply]
 	// peers are the entities to which this one sends messages.
 	peers []peer
 }
@@ -53,17 +54,12 @@ type peer struct {
 func newOperator(d *definition, all []*definition) *operator {
 	op := &operator{
 		def: d, outcomes: outcomesStore(d.name), replies: topology.NewOutput[string, reply]("replies", nil, nil),
-		snapshots: topology.NewKeyValueStore[string, *snapshot](d.name+"-states", serde.String, newSnapshotSerde(d)),
+		snapshotSerde: newSnapshotSerde(d),
 	}
-	for r := range d.handlers {
-		if r.kind == kindTimeout && op.timers == nil {
-			name := d.name + "-timers"
-			op.timers = topology.NewWallTimers(name, serde.String, d.messagesTopic().Value, op.fire, topology.Permanent(name))
-		}
-	}
+	op.snapshots, op.pending = topology.NewKeyValueStore[string, *snapshot](d.name+"-states", serde.String, op.snapshotSerde), op.pendingStore()
 	for _, other := range all {
 		if other.hasHandlerFor(d, kindEvent) || other.hasHandlerFor(d, kindOutcome) || d.hasHandlerFor(other, kindOutcome) ||
-			other == d && len(d.targets) > 0 { // for the outcomes of commands that cannot be sent
+			other == d { // for ticks, the results of calls, and the outcomes of commands that cannot be sent
 			op.peers = append(op.peers, peer{other, topology.NewOutput[string, message]("to-"+other.name, nil, nil)})
 		}
 	}
@@ -83,11 +79,8 @@ func (op *operator) addTo(t *topology.Topology) {
 	d := op.def
 	p := topology.Processor[string, message]{
 		Process: op.process,
-		Stores:  []topology.ProcessorStore{d.history, op.snapshots, op.outcomes},
+		Stores:  []topology.ProcessorStore{d.history, op.snapshots, op.outcomes, op.pending},
 		Outputs: []topology.ProcessorOutput{op.replies},
-	}
-	if op.timers != nil {
-		p.Stores = append(p.Stores, op.timers)
 	}
 	for _, to := range op.peers {
 		p.Outputs = append(p.Outputs, to.output)

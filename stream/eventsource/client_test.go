@@ -30,6 +30,7 @@ type cluster struct {
 	config stream.Config
 	admin  *client.Client
 	policy topology.ErrorPolicy
+	app    *stream.App // the one that start has started last
 }
 
 func newCluster(t *testing.T) *cluster {
@@ -74,6 +75,7 @@ func (c *cluster) newApp(accounts eventsource.AnyEntity) *stream.App {
 // start runs the accounts until stop is called, and returns a client that uses the app.
 func (c *cluster) start[S any](accounts *eventsource.Entity[S]) (_ *eventsource.Client[S], stop func()) {
 	app := c.newApp(accounts)
+	c.app = app
 	ctx, cancel := context.WithCancel(c.ctx)
 	var running sync.WaitGroup
 	running.Go(func() {

@@ -21,7 +21,8 @@ type Decision struct {
 	// Key is the key of the entity, and Version the number of its events before this decision.
 	Key     string
 	Version int64
-	// Time is the time of the decision, which its events get.
+	// Time is the time of the decision, which its events get: when the cluster has stored the command, or the deadline of a timeout. So
+	// an outage of the app does not change it. For a parked message it is the time of this attempt.
 	Time time.Time
 	// CommandID is the id of the command.
 	CommandID string
@@ -42,7 +43,7 @@ type Decision struct {
 
 // effect is a call of a method of [Decision].
 type effect struct {
-	// value is an [Event], a [Sent], a [Timer] or a [Cancelled].
+	// value is an [Event], or what stands for the call in a test, such as a [Sent].
 	value any
 	// encoded is set for an event, and message for the others.
 	encoded []byte
@@ -104,14 +105,15 @@ func (d *Decision) Send(key string, command any) {
 	d.add(effect{value: Sent{key, command}, message: m}, err)
 }
 
-// After sets a timeout: when the time has passed on the clock, the function of [Entity.Timeout] gets the value. A key has at most one
-// timeout of each type, so this replaces an earlier one. Timeouts survive restarts.
+// After sets a timeout: when the time has passed, the function of [Entity.Timeout] gets the value. That happens after all commands which the
+// cluster has stored before the deadline, and before all others, even if the app was stopped meanwhile. The timeout has the name of its type,
+// and replaces an earlier one with that name. See also [Decision.AfterNamed].
 func (d *Decision) After(wait time.Duration, timeout any) {
 	m, err := d.timeout(timeout)
 	d.add(effect{value: Timer{max(0, wait), timeout}, message: m}, err)
 }
 
-// Cancel removes the timeout of type T, if the key has one.
+// Cancel removes the timeout that [Decision.After] has set for the type T, if the key has one.
 func (d *Decision) Cancel[T any]() {
 	var timeout T
 	m, err := d.timeout(timeout)
@@ -124,7 +126,7 @@ func (d *Decision) timeout(value any) (message, error) {
 		return message{}, fmt.Errorf("%T is not a timeout of %s: add it with Timeout", value, d.def.name)
 	}
 	data, err := marshal(value)
-	return message{Kind: kindTimeout, ID: d.nextID(), Cause: d.CommandID, Type: h.name, Data: data}, err
+	return message{Kind: kindTimeout, ID: d.nextID(), Cause: d.CommandID, Type: h.name, Name: h.name, Data: data}, err
 }
 
 // nextID returns the id for the next effect. It contains the time, because the id of this command can be used again after it is forgotten.
@@ -167,7 +169,10 @@ func (d *definition) input(m *message) (h *handler, input any, err error) {
 	case m.Kind == kindEvent:
 		return h, input, nil
 	}
-	if input, err = h.decode(m.Data); err != nil || m.Kind != kindOutcome {
+	if input, err = h.decode(m.Data); err == nil && m.Kind == kindResult {
+		input, err = h.call.resultOf(m, input)
+	}
+	if err != nil || m.Kind != kindOutcome {
 		return h, input, err
 	}
 	events, err := h.other.decodeEvents(m.Outcome.Events)

@@ -32,7 +32,7 @@
 //	accounts-events     the events, for ever
 //	accounts-replies    the outcomes for callers who wait, for an hour
 //	accounts-outcomes   the outcomes by the ids of the commands, see [Remember]
-//	accounts-timers     the timeouts that are set, if the entity has any
+//	accounts-pending    timeouts, calls and parked messages
 //
 // The topic of the events is also the changelog of a store that is ordered by key and version. That store is the index which
 // Kafka lacks, and since it is restored from the events themselves, the two cannot disagree. The rejected alternative is a

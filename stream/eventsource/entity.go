@@ -38,6 +38,7 @@ type definition struct {
 	version    int
 	remember   time.Duration
 	partitions int32
+	maxParked  int
 	formerApp  string
 
 	events   map[string]*eventType // by stored name
@@ -74,6 +75,8 @@ type handler struct {
 	run   func(state any, d *Decision, input any) error
 	// outcome converts the argument of a handler of outcomes.
 	outcome func(Outcome[any]) any
+	// call is set in a handler of results, whose dataType is that of the call.
+	call *callType
 }
 
 // reaction selects events of an entity for a saga.
@@ -110,7 +113,7 @@ func New[S any](name string, options ...Option) *Entity[S] {
 
 func newDefinition(name string, stateType reflect.Type, options []Option) *definition {
 	d := &definition{
-		name: name, state: stateType, version: 1, remember: 24 * time.Hour, partitions: 8,
+		name: name, state: stateType, version: 1, remember: 24 * time.Hour, partitions: 8, maxParked: 100_000,
 		events: map[string]*eventType{}, handlers: map[route]*handler{}, targets: map[reflect.Type]*definition{},
 		history: topology.NewEncodedStore(state.Spec{
 			Name: name + "-history", Kind: state.Events, Topic: name + "-events", KeyFormat: "string", ValueFormat: eventFormat,
@@ -164,8 +167,8 @@ func (e *Entity[S]) Upgrade[Old, New any](f func(Old) New) *Entity[S] {
 
 // Timeout adds the function that runs when a timeout of type T is due, see [Decision.After]. Callers cannot send a T.
 //
-// Nobody waits for this function, nor for those of [Entity.Outcome] and [Entity.React]. So their errors are not rejections. They follow
-// the error policy of the topology, which by default stops the task and tries again. To do nothing, return nil.
+// No caller waits for this function, nor for those of [Entity.Outcome], [Entity.React] and [Entity.Call]. So their errors are not rejections.
+// After an error or a panic the key is parked, see [ErrParked]. To do nothing, return nil.
 func (e *Entity[S]) Timeout[T any](decide func(S, *Decision, T) error) *Entity[S] {
 	e.def.handle(kindTimeout, nil, reflect.TypeFor[T](), decide != nil, untyped(decide))
 	return e

@@ -14,7 +14,7 @@ import (
 var (
 	// ErrUnknownOutcome means that the call has ended before the reply arrived, for example at the deadline of its context. The
 	// command may have been decided, or may be decided later. To find out, send it again with the same [ID].
-	ErrUnknownOutcome = errors.New("the outcome of the command is unknown")
+	ErrUnknownOutcome = errors.New("the outcome is unknown")
 	// ErrConflict means that the key has another version than the one in [Expect].
 	ErrConflict = errors.New("the key has another version")
 	// ErrIDReused means that the key has had another command with the same [ID].
@@ -26,6 +26,11 @@ var (
 	// ErrFailed means that the entity could not decide, for example because a function has panicked. The app reports the cause in its
 	// log and its console.
 	ErrFailed = errors.New("the entity has failed")
+	// ErrParked means that the key takes no commands for now, because a message has failed for which no caller waits: a timeout, an outcome,
+	// the result of a call, or a command of a saga or stream. That message and later ones are parked in order, and tried again at each start
+	// of the app and after pauses of up to a minute. Other keys continue. Send the command again later, with the same [ID].
+	// See [Client.Parked] and [Client.Discard].
+	ErrParked = errors.New("the key is parked")
 )
 
 // Rejection is the error with which an entity has rejected a command. It has crossed the network, but errors.Is and errors.As still find
@@ -88,10 +93,13 @@ const (
 	codeExpired  = "expired"
 	codeFailed   = "failed"
 	codeInvalid  = "invalid"
+	codeParked   = "parked"
+	codeUnknown  = "unknown-outcome" // only in the result of a call
 )
 
 var errorOfCode = map[string]error{
 	codeConflict: ErrConflict, codeReused: ErrIDReused, codeExpired: ErrExpired, codeFailed: ErrFailed, codeInvalid: ErrInvalid,
+	codeParked: ErrParked, codeUnknown: ErrUnknownOutcome,
 	codeNotUnderstood: ErrNotUnderstood,
 }
 

@@ -66,7 +66,7 @@ func (s *Scenario[S]) At(at time.Time) *Scenario[S] {
 	return s
 }
 
-// When decides about a command, a timeout, an [Outcome], or an event to which the entity reacts. The test fails if the function for it
+// When decides about a command, a timeout, an [Outcome], a [Result], or an event to which the entity reacts. The test fails if the function for it
 // changes the state.
 func (s *Scenario[S]) When(input any) *Scenario[S] {
 	s.t.Helper()
@@ -114,6 +114,8 @@ func (d *definition) handlerOf(input any) (found *handler) {
 		takes := h.goType
 		if r.kind == kindOutcome {
 			takes = reflect.TypeOf(h.outcome(Outcome[any]{Command: reflect.Zero(h.goType).Interface()}))
+		} else if r.kind == kindResult {
+			takes = reflect.TypeOf(h.call.result(Result[any, any]{}))
 		}
 		if takes == reflect.TypeOf(input) && (found == nil || r.kind == kindCommand) {
 			found = h
@@ -122,8 +124,8 @@ func (d *definition) handlerOf(input any) (found *handler) {
 	return found
 }
 
-// Then checks that the decision has exactly these effects, in this order: events, and for sagas also [Sent], [Timer] and [Cancelled]. Values are
-// equal if they have the same type and the same JSON.
+// Then checks that the decision has exactly these effects, in this order: events, and for sagas also [Sent], [Called], [Timer],
+// [Cancelled], [NamedTimer] and [NamedCancelled]. Values are equal if they have the same type and the same JSON.
 func (s *Scenario[S]) Then(effects ...any) *Scenario[S] {
 	s.t.Helper()
 	if s.rejection != nil {
@@ -160,6 +162,12 @@ func describe(values ...any) string {
 			texts = append(texts, fmt.Sprintf("send %s to %q", describe(v.Command), v.Key))
 		case Timer:
 			texts = append(texts, fmt.Sprintf("%s after %v", describe(v.Timeout), v.After))
+		case NamedTimer:
+			texts = append(texts, fmt.Sprintf("%s after %v as %q", describe(v.Timeout), v.After, v.Name))
+		case NamedCancelled:
+			texts = append(texts, fmt.Sprintf("cancel %q", v.Name))
+		case Called:
+			texts = append(texts, "call "+describe(v.Call))
 		case Cancelled:
 			texts = append(texts, fmt.Sprintf("cancel %T", v.Timeout))
 		default:

@@ -28,10 +28,10 @@ func scriptOf(t *testing.T, entities ...eventsource.AnyEntity) *script {
 	return &script{Driver: d, t: t, replies: d.Output(topology.NewTopic("accounts-replies", serde.String, serde.String))}
 }
 
-// sendRaw sends JSON to a key of the accounts.
+// sendRaw sends JSON to a key of the accounts, as a caller.
 func (s *script) sendRaw(key, value string) {
 	s.t.Helper()
-	if err := s.Input(topology.NewTopic("accounts-commands", serde.String, serde.String)).SendRaw([]byte(key), []byte(value), s.Now()); err != nil {
+	if err := s.Input(topology.NewTopic("accounts-commands", serde.String, serde.String)).TrySend(key, value, s.Now(), asCaller); err != nil {
 		s.t.Fatalf("%s: %v", value, err)
 	}
 }
@@ -79,10 +79,8 @@ func TestSagaLearnsOfAnInvalidKey(t *testing.T) {
 
 func TestUnknownCommandOfASagaWaits(t *testing.T) {
 	s := newScript(t)
-	err := s.Input(s.accounts.Commands()).SendRaw([]byte("ann"), []byte(`{"id":"1","type":"Freeze","entity":"transfers","key":"k"}`), s.Now())
-	if !strings.Contains(fmt.Sprint(err), `Freeze`) || !strings.Contains(fmt.Sprint(err), "deploy") {
-		t.Errorf("the error is %v", err)
-	}
+	s.sendRaw("ann", `{"id":"1","type":"Freeze","entity":"transfers","key":"k"}`)
+	s.expectParked("accounts", 1, "Freeze")
 }
 
 // Code is a type whose decoder trusts its input.

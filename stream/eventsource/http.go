@@ -129,6 +129,7 @@ func optionsOf(h http.Header) (options []SendOption, err error) {
 //	422  rejected         a Rejection
 //	500  failed           ErrFailed and ErrExpired; the reason is only in the log of the app
 //	503  not-understood   ErrNotUnderstood; repeat the request after the deploy
+//	503  parked           ErrParked; repeat the request later
 //	503  unavailable      any other error; nothing has changed
 //	504  unknown-outcome  ErrUnknownOutcome; repeat the request with the Idempotency-Key of the response
 func WriteError(w http.ResponseWriter, err error) {
@@ -144,12 +145,14 @@ func WriteError(w http.ResponseWriter, err error) {
 		code, body.Code = http.StatusGone, "erased"
 	case errors.Is(err, ErrConflict):
 		code, body.Code = http.StatusPreconditionFailed, codeConflict
+	case errors.Is(err, ErrParked):
+		body.Code, body.Reason = codeParked, "the key takes no commands for now: see the log of the app"
 	case errors.Is(err, ErrNotUnderstood):
 		body.Code = codeNotUnderstood
 	case errors.Is(err, ErrFailed), errors.Is(err, ErrExpired):
 		code, body.Code, body.Reason = http.StatusInternalServerError, codeFailed, "the request has failed: see the log of the app"
 	case errors.Is(err, ErrUnknownOutcome):
-		code, body.Code = http.StatusGatewayTimeout, "unknown-outcome"
+		code, body.Code = http.StatusGatewayTimeout, codeUnknown
 	}
 	writeJSON(w, code, body)
 }

@@ -28,7 +28,12 @@ const (
 	kindRead    kind = "read"
 	kindEvent   kind = "event"
 	kindOutcome kind = "outcome"
-	kindTimeout kind = "timeout" // these are never in the topic
+	kindResult  kind = "result"  // of a call
+	kindTick    kind = "tick"    // see [agent]
+	kindDiscard kind = "discard" // its id is that of a parked message or a call
+	// These are only in the store of the agent.
+	kindTimeout kind = "timeout"
+	kindCall    kind = "call"
 )
 
 // message is a record of the topic of commands. Programs in other languages write and read this format, so docs/reference/event-sourcing.md
@@ -39,14 +44,16 @@ type message struct {
 	Cause string `json:"cause,omitempty"`
 	// Metadata is shared between messages, and never changed in place.
 	Metadata Metadata `json:"metadata,omitempty"`
-	// Type and Data are a command, an event or a timeout. In an outcome, they are the command.
+	// Type and Data are a command, an event, a timeout or a call. In an outcome they are the command, and in a result the call.
 	Type   string          `json:"type,omitempty"`
 	Data   json.RawMessage `json:"data,omitempty"`
 	Expect *int64          `json:"expect,omitempty"`
 	// Entity and Key name the sender if it is an entity.
 	Entity string `json:"entity,omitempty"`
 	Key    string `json:"key,omitempty"`
-	// Outcome is set in an outcome.
+	// Name is that of a timeout.
+	Name string `json:"name,omitempty"`
+	// Outcome is set in an outcome and a result.
 	Outcome *reply `json:"outcome,omitempty"`
 	// A read asks for the state if State is set, and for a page of events if From, the first version, is.
 	State bool  `json:"state,omitempty"`
@@ -64,6 +71,8 @@ type reply struct {
 	Events    []json.RawMessage `json:"events,omitempty"`
 	State     json.RawMessage   `json:"state,omitempty"`
 	Error     *refusal          `json:"error,omitempty"`
+	// Value is the result of a call.
+	Value json.RawMessage `json:"value,omitempty"`
 	// Shape is the result of shapeOf for the type of State.
 	Shape uint32 `json:"shape,omitempty"`
 }
@@ -73,7 +82,11 @@ const callHeader = "leat.call"
 
 func (d *definition) messagesTopic() topology.Topic[string, message] {
 	return topology.NewTopic(d.name+"-commands", serde.String, serde.WithName(commandFormat, serde.JSON[message]()),
-		topology.Partitions(d.partitions), topology.WithoutTimeHeader())
+		d.commandsOptions()...)
+}
+
+func (d *definition) commandsOptions() []topology.TopicOption {
+	return []topology.TopicOption{topology.Partitions(d.partitions), topology.AppendTime(), topology.WithoutTimeHeader()}
 }
 
 func (d *definition) repliesTopic() topology.Topic[string, reply] {
@@ -88,7 +101,9 @@ func (m *message) check(key string) error {
 	switch {
 	case m.Kind == kindRead:
 		return checkName("key", key)
-	case m.Kind != kindCommand && (m.Entity == "" || m.Kind != kindEvent && (m.Kind != kindOutcome || m.Outcome == nil)):
+	case m.Kind == kindDiscard:
+		return cmp.Or(checkName("key", key), checkName("id", m.ID), m.checkEnvelope())
+	case m.Kind != kindCommand && (m.Entity == "" || m.Kind != kindEvent && (m.Kind != kindOutcome && m.Kind != kindResult || m.Outcome == nil)):
 		return fmt.Errorf("a caller cannot send a message of the kind %.100q", m.Kind)
 	case len(m.Data) > maxCommandBytes && m.Kind == kindCommand:
 		return fmt.Errorf("the command has %d bytes: use at most %d", len(m.Data), maxCommandBytes)
@@ -139,10 +154,10 @@ type Command struct {
 }
 
 // Commands returns the topic of the commands, for writing to it without waiting for replies: from a stream, or in a test with package
-// streamtest. The timestamp of a record must be the time of sending, because a command that is much older than the others is refused,
-// see [Remember]. Records that do not come from callers are read with a nil Data.
+// streamtest. The cluster replaces the timestamps of the records, so their age does not matter. If such a command fails, its key is parked,
+// and if it is refused, [Client.Refused] lists it. Records that are not commands are read with a nil Data.
 func (e *Entity[S]) Commands() topology.Topic[string, Command] {
-	return topology.NewTopic[string, Command](e.def.name+"-commands", serde.String, commandSerde{e.def}, topology.Partitions(e.def.partitions))
+	return topology.NewTopic[string, Command](e.def.name+"-commands", serde.String, commandSerde{e.def}, e.def.commandsOptions()...)
 }
 
 type commandSerde struct{ def *definition }

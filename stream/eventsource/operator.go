@@ -16,40 +16,47 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// turn is the work on one message.
-//
-// An error policy may skip a message after its function has returned an error, and keeps what was written before. So a turn first does
-// everything that can fail because of the message, and only then writes. Errors of the writes stop the task.
+// turn is the work on one message. It first does everything that can fail because of the message, and only then writes. Errors of the
+// writes stop the task.
 type turn struct {
-	*operator
-	c       *topology.ProcessorContext
+	*agent
 	key     string
 	message *message
 	// call is the value of callHeader, or nil.
-	call     []byte
+	call []byte
+	// now is the time at which the cluster has appended the message, the deadline of a timeout, or the time at which a parked message is tried.
 	now      time.Time
 	history  state.Store
 	remember outcomes
-	// tooEarly is set if the command fails because of its timestamp, unless it already has an outcome.
-	tooEarly error
+
+	// repeat sets these. first is what is remembered of the id, or nil.
+	fingerprint string
+	first       *outcome
+	// version is that of the key after attempt.
+	version int64
 }
 
-func (op *operator) begin(c *topology.ProcessorContext, key string, m *message) (t *turn, err error) {
-	m.correlate(op.def.name, key)
-	t = &turn{operator: op, c: c, key: key, message: m, now: c.WallTime()}
-	if t.history, err = op.def.history.In(c); err != nil {
+func (a *agent) begin(key string, m *message, now time.Time) (t *turn, err error) {
+	m.correlate(a.def.name, key)
+	t = &turn{agent: a, key: key, message: m, now: now}
+	if t.history, err = a.def.history.In(a.c); err != nil {
 		return nil, err
 	}
-	store, err := op.outcomes.In(c)
+	store, err := a.outcomes.In(a.c)
 	if err == nil {
-		t.remember, err = openOutcomes(op.def, c, store, t.history)
+		t.remember, err = openOutcomes(a.def, a.c, store, t.history)
 	}
-	return t, c.Fail(err) // it is not the fault of the message, so no policy may skip it
+	return t, a.c.Fail(err) // it is not the fault of the message, so no policy may skip it
 }
 
-// process handles a record of the topic of commands.
+// process handles a record of the topic of commands. The agent has done what comes before it.
 func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[string, message]) error {
-	t, err := op.begin(c, r.Key, &r.Value)
+	a := op.pending.Agent(c).(*agent)
+	if r.Value.Kind == kindTick {
+		a.ticked(r.Value.ID, r.Time)
+		return nil
+	}
+	t, err := a.begin(r.Key, &r.Value, r.Time)
 	if err != nil {
 		return err
 	}
@@ -62,49 +69,39 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 	if p := client.PartitionOf([]byte(t.key), c.Tasks()); p != c.Task().Partition { // two tasks must never decide for the same key
 		return t.turnAway(codeFailed, fmt.Errorf("it is in partition %d, but its key belongs in %d: use the partitioner murmur2", c.Task().Partition, p))
 	}
-	switch ahead := r.Time.Sub(t.now); {
+	switch {
 	case t.message.Kind == kindRead:
 		return t.read()
-	case ahead > maxSkew && t.message.Entity != "": // a saga cannot send it again
-		return fmt.Errorf("%w: a message of %s is %v ahead of the clock: check the clocks of the app", topology.ErrTemporary, t.message.Entity, ahead)
-	case ahead > maxSkew:
-		t.tooEarly = fmt.Errorf("its timestamp is %v ahead of the clock of the app: check both clocks, and send it with a new id", ahead.Round(time.Second))
-		if err := t.decideOnce(r.Time); err != nil {
-			return err
-		}
-		return t.remember.keepUntil(r.Time, t.key, t.message.ID, t.now)
 	case t.remember.expired(r.Time) && !mutant.Is(mutant.ExpiredCommandDecided):
-		return t.turnAway(codeExpired, fmt.Errorf("it was sent at %s, and the outcomes of that time are forgotten: unless old commands are being read again, "+
-			"check the clock of its sender", r.Time.Format(time.RFC3339)))
+		return t.turnAway(codeExpired, fmt.Errorf("it was stored at %s, and the outcomes of that time are forgotten: unless old commands are being read again, "+
+			"check the clocks of the brokers", r.Time.Format(time.RFC3339)))
+	case t.message.Kind == kindDiscard:
+		return t.discard()
 	}
 	if err := t.remember.advance(r.Time, op.def.remember); err != nil {
 		return err
 	}
-	return t.decideOnce(r.Time)
+	return t.take()
 }
 
-// timerKey returns the key of the timer for a type of timeouts.
-func timerKey(key, timeout string) string { return key + "\t" + timeout }
-
-// fire handles a timeout.
-func (op *operator) fire(c *topology.ProcessorContext, r *topology.Record[string, message]) error {
-	key, _, _ := strings.Cut(r.Key, "\t")
-	t, err := op.begin(c, key, &r.Value)
-	if err != nil {
-		return err
-	}
-	return t.decideOnce(t.now)
+// explain adds the message and its key to an error.
+func (t *turn) explain(err error) error {
+	m := t.message
+	return fmt.Errorf("%s %q for key %.100q: %w", strings.TrimSpace(fmt.Sprintf("%s %.100s", cmp.Or(m.Kind, "command"), m.Type)), shorten(m.ID), t.key, err)
 }
 
 // report shows that the message could not be handled, in the log, a metric and the console.
-func (t *turn) report(err error) {
-	t.c.Drop(fmt.Errorf("%s %q for key %.100q: %w", cmp.Or(t.message.Kind, "command"), shorten(t.message.ID), t.key, err))
-}
+func (t *turn) report(err error) { t.c.Drop(t.explain(err)) }
 
 // turnAway answers a message without looking at it any further.
 func (t *turn) turnAway(code string, err error) error {
 	t.report(err)
 	return t.answerCaller(reply{Error: refuse(code, "%s", err)})
+}
+
+// fromStream reports whether the message is a command that no one waits for: neither a caller nor a saga.
+func (t *turn) fromStream() bool {
+	return t.message.Kind == kindCommand && t.message.Entity == "" && t.call == nil
 }
 
 // answerCaller writes a reply, unless the message comes from an entity.
@@ -113,60 +110,99 @@ func (t *turn) answerCaller(r reply) error {
 		return nil
 	}
 	r.ID, r.Partition = shorten(t.message.ID), t.c.Task().Partition
-	record := &topology.Record[string, reply]{Key: shorten(t.key), Value: r, Time: t.now}
+	record := &topology.Record[string, reply]{Key: shorten(t.key), Value: r, Time: t.c.WallTime()}
 	if t.call != nil {
 		record.Headers = []topology.Header{{Key: callHeader, Value: t.call}}
 	}
 	return t.replies.ForwardRecord(t.c, record)
 }
 
-// send sends a message to an entity.
-func (t *turn) send(entity, key string, m message) error {
-	return t.peer(entity).ForwardRecord(t.c, &topology.Record[string, message]{Key: key, Value: m, Time: t.now})
+// take handles a message when it arrives: it repeats its first outcome, decides about it, or parks it.
+func (t *turn) take() error {
+	if done, err := t.repeat(); done || err != nil {
+		return err
+	}
+	switch k := t.parked[t.key]; {
+	case k != nil && t.retriedByCaller():
+		return t.refuseForNow(refuse(codeParked, "key %q continues when the app is fixed: %s", t.key, k.reason))
+	case k != nil:
+		return t.park(nil)
+	}
+	switch failure, err := t.attempt(); {
+	case failure == nil || err != nil:
+		return err
+	case !t.retriedByCaller():
+		return t.park(failure)
+	case errors.Is(failure, ErrNotUnderstood), errors.Is(failure, topology.ErrTemporary):
+		t.report(failure)
+		return t.refuseForNow(refuse(codeOf(failure), "%s", failure))
+	default:
+		t.report(failure)
+		return t.conclude(reply{Version: t.version, Error: refuse(codeFailed, "%s", failure)}, nil)
+	}
 }
 
-// decideOnce decides about the message, or repeats its first outcome. sent is the timestamp of its record.
-func (t *turn) decideOnce(sent time.Time) error {
+// repeat answers a message whose id the key has had before, and reports whether it has done so.
+func (t *turn) repeat() (done bool, err error) {
 	m := t.message
 	fingerprint, notUnderstood := t.def.fingerprint(m)
-	first, err := t.remember.find(t.key, m.ID, sent, t.now)
-	notUnderstood = cmp.Or(notUnderstood, t.wasUnclear(first, sent))
-	switch {
-	case err != nil:
-		return err
-	case notUnderstood != nil && t.retriedByCaller() && t.tooEarly == nil:
-		return t.answerUnclear(notUnderstood, first, sent)
-	case first != nil && first.Unclear != nil: // it has no outcome yet
-	case first != nil && first.Fingerprint != fingerprint:
-		return t.answerCaller(reply{Error: refuse(codeReused, "key %q has had another command with the id %q: give each command its own id", t.key, m.ID)})
-	case first != nil:
-		r := reply{Version: first.Version, Error: first.Error}
-		if r.Events, err = t.events(first.Version-first.Events+1, first.Version, 2*maxDecisionBytes); err != nil {
-			return t.turnAway(codeFailed, err)
-		}
-		return t.answerCaller(r)
-	case m.Kind == kindCommand && m.Entity != "" && (t.peer(m.Entity) == nil || t.def.handlers[route{name: m.Type}] == nil):
-		return fmt.Errorf("the command %.100q for key %q comes from %.100q, and this program lacks one of them: deploy one that has both", m.Type, t.key, m.Entity)
+	t.fingerprint = fingerprint
+	if t.first, err = t.remember.find(t.key, m.ID); err != nil {
+		return false, err
 	}
+	switch first, notUnderstood := t.first, cmp.Or(notUnderstood, t.wasRefused()); {
+	case notUnderstood != nil && t.retriedByCaller():
+		t.report(notUnderstood)
+		return true, t.refuseForNow(refuse(codeNotUnderstood, "%s", notUnderstood))
+	case first == nil || first.Unclear != nil: // it has no outcome yet
+		return false, nil
+	case first.Fingerprint != fingerprint && notUnderstood != nil: // only a program that understands it can tell whether it is a retry
+		return false, nil
+	case first.Fingerprint != fingerprint:
+		r := reply{Error: refuse(codeReused, "key %q has had another command with the id %q: give each command its own id", t.key, m.ID)}
+		if t.fromStream() { // its trace needs a row of its own
+			err = t.rememberOutcome(ownID(m.ID, fingerprint), r)
+		}
+		return true, cmp.Or(err, t.answerCaller(r))
+	}
+	r := reply{Version: t.first.Version, Error: t.first.Error}
+	if r.Events, err = t.events(r.Version-t.first.Events+1, r.Version, 2*maxDecisionBytes); err != nil {
+		return true, t.turnAway(codeFailed, err)
+	}
+	return true, t.answerCaller(r)
+}
 
-	r, effects, err := t.decide()
-	if errors.Is(err, ErrNotUnderstood) && t.retriedByCaller() && t.tooEarly == nil {
-		return t.answerUnclear(err, first, sent)
-	} else if err != nil && (m.Kind != kindCommand || errors.Is(err, ErrNotUnderstood) && !t.retriedByCaller() || errors.Is(err, topology.ErrTemporary)) {
-		return fmt.Errorf("%s %s for key %q: %w", cmp.Or(m.Kind, "command"), m.Type, t.key, err)
-	} else if err != nil {
-		t.report(err)
-		r.Error = refuse(codeFailed, "%s", err)
+// attempt decides about the message and writes the results. After a failure nothing has changed.
+func (t *turn) attempt() (failure, err error) {
+	if m := t.message; m.Kind == kindCommand && m.Entity != "" && t.peer(m.Entity) == nil {
+		return unclear("it comes from %.100q, and this program cannot answer that entity: deploy one that has both", m.Entity), nil
+	}
+	r, effects, failure := t.decide()
+	if t.version = r.Version; failure != nil {
+		return failure, nil
+	}
+	return nil, t.conclude(r, effects)
+}
+
+// conclude writes the effects of a decision, remembers its outcome, and passes that to the sender of the message.
+func (t *turn) conclude(r reply, effects []effect) error {
+	m := t.message
+	if m.Kind == kindTimeout {
+		if err := t.delete(timeoutKey(t.key, m.Name)); err != nil {
+			return err
+		}
 	}
 	for _, e := range effects {
 		if err := t.write(e, &r); err != nil {
 			return err
 		}
 	}
-	if err := t.remember.add(t.key, m.ID, outcome{fingerprint, r.Version, int64(len(r.Events)), r.Error, nil}, t.now); err != nil {
-		return err
+	if t.first == nil || t.first.Unclear != nil { // otherwise an operator has discarded another command with the same id
+		if err := t.rememberOutcome(m.ID, r); err != nil {
+			return err
+		}
 	}
-	if m.Kind != kindCommand || m.Entity == "" {
+	if m.Kind != kindCommand || t.peer(m.Entity) == nil {
 		return t.answerCaller(r)
 	}
 	return t.send(m.Entity, m.Key, message{
@@ -174,22 +210,33 @@ func (t *turn) decideOnce(sent time.Time) error {
 	})
 }
 
+// rememberOutcome remembers an outcome under an id. No one reads the reply for a stream, so its refused commands are reported and kept.
+func (t *turn) rememberOutcome(id string, r reply) error {
+	first := outcome{Fingerprint: t.fingerprint, Version: r.Version, Events: int64(len(r.Events)), Error: r.Error}
+	if r.Error != nil && t.fromStream() {
+		first.Refused = &refusedCommand{t.key, t.now, *t.message}
+		t.report(fmt.Errorf("no caller waits for this refusal, see `leat entity refused %s`: %w", t.def.name, r.Error.err()))
+	}
+	return t.remember.add(t.key, id, first)
+}
+
 // decide runs the user's functions and updates the snapshot. The reply lacks its events.
 func (t *turn) decide() (r reply, effects []effect, err error) {
 	m := t.message
-	s, err := t.load()
+	s, err := t.loadOnce()
 	if err != nil {
 		return r, nil, err
 	}
 	r.Version = s.Version
 	h, input, err := t.def.input(m)
-	if err = cmp.Or(t.tooEarly, err); err != nil {
+	if err != nil {
 		return r, nil, err
 	}
 	if m.Expect != nil && *m.Expect != s.Version {
 		r.Error = refuse(codeConflict, "the command expects version %d, but key %q has version %d", *m.Expect, t.key, s.Version)
 		return r, nil, nil
 	}
+	t.backUp(s)
 	d := &Decision{Key: t.key, Time: t.now, CommandID: m.ID, Sender: m.Key, def: t.def, cause: m.Cause, metadata: m.Metadata}
 	rejection, err := d.decide(h, input, s)
 	if err == nil && rejection != nil && m.Kind == kindCommand {
@@ -203,7 +250,7 @@ func (t *turn) decide() (r reply, effects []effect, err error) {
 		err = t.snapshots.Put(t.c, t.key, s)
 	}
 	if err != nil { // a function may have changed the state in place
-		return r, nil, errors.Join(err, t.snapshots.Delete(t.c, t.key))
+		return r, nil, errors.Join(err, t.restore(s))
 	}
 	if d.refused != nil {
 		t.report(d.refused)
@@ -259,9 +306,13 @@ func (t *turn) write(e effect, r *reply) error {
 	case delivery:
 		return t.send(v.entity, v.key, e.message)
 	case Timer:
-		return t.timers.Set(t.c, timerKey(t.key, e.message.Type), t.now.Add(v.After), e.message)
+		return t.setTimeout(v.After, e.message)
+	case NamedTimer:
+		return t.setTimeout(v.After, e.message)
+	case Called:
+		return t.askForCall(e.message)
 	}
-	return t.timers.Cancel(t.c, timerKey(t.key, e.message.Type))
+	return t.cancelTimeout(e.message.Name)
 }
 
 // load returns the state of the key after all its events.
@@ -289,7 +340,7 @@ const pageBytes = 128 << 10
 
 // read answers with the version of the key, and with its state or some events.
 func (t *turn) read() error {
-	s, err := t.load()
+	s, err := t.loadOnce()
 	if err = cmp.Or(t.message.checkEnvelope(), err); err != nil {
 		return t.turnAway(codeOf(err), err)
 	}

@@ -32,10 +32,19 @@ func newScript(t *testing.T, options ...streamtest.Option) *script {
 	}}
 }
 
-func (s *script) send(key, id string, command any) { s.sendAt(s.Now(), key, id, command) }
+// asCaller is the header of a command whose sender waits for the reply.
+var asCaller = topology.Header{Key: "leat.call", Value: []byte("test")}
 
+func (s *script) send(key, id string, command any) {
+	s.Input(s.accounts.Commands()).Send(key, eventsource.Command{ID: id, Data: command}, s.Now(), asCaller)
+}
+
+// sendAt sends a record that the cluster has stored at another time, as if the topic were read again.
 func (s *script) sendAt(at time.Time, key, id string, command any) {
-	s.Input(s.accounts.Commands()).Send(key, eventsource.Command{ID: id, Data: command}, at)
+	now := s.Now()
+	s.Advance(at.Sub(now))
+	s.send(key, id, command)
+	s.Advance(now.Sub(at))
 }
 
 func (s *script) transfer(key string, command any) {
@@ -117,35 +126,12 @@ func TestNoRecordIsDecidedTwice(t *testing.T) {
 	}
 }
 
-func TestBacklogIsDecidedHoweverOld(t *testing.T) {
+func TestTimestampsOfSendersDoNotMatter(t *testing.T) {
 	s := newScript(t)
-	begin := s.Now()
-	s.Advance(100 * time.Hour)
-	for n := range 3 {
-		s.sendAt(begin.Add(time.Duration(n)*24*time.Hour), "ann", fmt.Sprint(n), Deposit{1})
+	for n, off := range []time.Duration{0, 900 * time.Hour, 1800 * time.Hour, -900 * time.Hour} {
+		s.Input(s.accounts.Commands()).Send("ann", eventsource.Command{ID: fmt.Sprint(n), Data: Deposit{1}}, s.Now().Add(off))
 	}
-	s.sendAt(s.Now().Add(time.Hour), "ann", "future", Deposit{1})
-	s.expectReplies("1 1", "2 1", "3 1", "3 0 failed")
-}
-
-// A caller who was told that a command has failed must not find it booked after the topic was read again. And a retry with a wrong clock must
-// not be told that a booked command has failed.
-func TestCommandFromTheFutureKeepsItsOutcome(t *testing.T) {
-	s := newScript(t)
-	future := s.Now().Add(5 * time.Hour)
-	s.send("ann", "booked", Deposit{1})
-	s.expectReplies("1 1")
-	for step := range 12 { // the clock reaches the timestamp after some generations
-		if step == 0 || step >= 10 {
-			s.sendAt(future, "ann", "booked", Deposit{1})
-			s.sendAt(future, "ann", "early", Deposit{1})
-			s.expectReplies("1 1", "1 0 failed")
-		}
-		s.Advance(30 * time.Minute)
-		s.send("ann", fmt.Sprint(step), Withdraw{5})
-		s.expectReplies("1 0 rejected")
-		s.Crash()
-	}
+	s.expectReplies("1 1", "2 1", "3 1", "4 1")
 }
 
 func TestFailedDecisionsLeaveNoTrace(t *testing.T) {
@@ -172,11 +158,10 @@ func TestBadRecordsDoNotStopTheEntity(t *testing.T) {
 	in := s.Input(s.accounts.Commands())
 	for _, value := range []string{
 		`no JSON`, `{}`, `{"id":"1"}`, `{"id":"2","type":"Deposit","data":"ten"}`, `{"id":"3","kind":"timeout"}`, `{"id":"4","kind":"outcome"}`,
-		`{"id":"5","kind":"other"}`, `{"id":"6","kind":"event"}`,
+		`{"id":"5","kind":"other"}`, `{"id":"6","kind":"event"}`, `{"id":"7","kind":"result"}`, `{"id":"8","kind":"call"}`,
+		`{"kind":"tick"}`, `{"kind":"discard"}`,
 	} {
-		if err := in.SendRaw([]byte("ann"), []byte(value), s.Now()); err != nil {
-			t.Fatalf("%s: %v", value, err)
-		}
+		s.sendRaw("ann", value)
 	}
 	if err := in.SendRaw(nil, nil, s.Now()); err != nil {
 		t.Fatal(err)
@@ -191,10 +176,8 @@ func TestBadRecordsDoNotStopTheEntity(t *testing.T) {
 // During a rolling deploy, an old process can get the command of a new saga. It must leave it to a process that can answer.
 func TestCommandOfAnUnknownSagaWaits(t *testing.T) {
 	s := newScript(t)
-	err := s.Input(s.accounts.Commands()).SendRaw([]byte("ann"), []byte(`{"id":"1","type":"Deposit","data":{"Amount":1},"entity":"refunds","key":"k"}`), s.Now())
-	if !strings.Contains(fmt.Sprint(err), `"refunds"`) {
-		t.Errorf("the error is %v", err)
-	}
+	s.sendRaw("ann", `{"id":"1","type":"Deposit","data":{"Amount":1},"entity":"refunds","key":"k"}`)
+	s.expectParked("accounts", 1, `"refunds"`)
 	s.expectEvents("accounts")
 }
 

@@ -33,20 +33,17 @@ import (
 // previous generation, and such commands are refused as expired. A retry has a later timestamp than its original, so it moves the outcome
 // to the current generation.
 //
-// Generations follow the timestamps and not the clock, so that a backlog is decided however long the app was stopped. A command from the
-// future could make the entity forget too early. Those that are more than maxSkew ahead of the clock are refused, and the period is longer
-// by as much. Such a refusal is an outcome too, because the command is no longer early when it is read again. It can outlive its generation,
-// so it is also kept in a window of its own.
+// The timestamps are those that the cluster has given the records. So a backlog is decided however long the app was stopped, and the clocks
+// of senders do not matter.
 //
 // The rejected alternative is a table with a time-to-live. It would need an index row and two tombstones for each command.
 type outcomes struct {
 	store             state.Store
 	app               string
 	previous, current int64
+	// now is the wall time in milliseconds.
+	now int64
 }
-
-// maxSkew is by how much the clocks of callers and apps may differ.
-const maxSkew = 5 * time.Minute
 
 // outcome is a row of the store. The events are in the history.
 type outcome struct {
@@ -56,6 +53,14 @@ type outcome struct {
 	Error       *refusal `json:"error,omitempty"`
 	// Unclear is set in place of the other fields if the command was not understood, and so has no outcome yet.
 	Unclear *unclearRecord `json:"unclear,omitempty"`
+	// Refused is set with Error if the command came from a stream.
+	Refused *refusedCommand `json:"refused,omitempty"`
+}
+
+type refusedCommand struct {
+	Key     string    `json:"key"`
+	Since   time.Time `json:"since"`
+	Message message   `json:"message"`
 }
 
 // outcomesStore returns the store. Its windows have no real size, because the period may change with a deploy.
@@ -73,7 +78,7 @@ var metadataKey = statekey.WindowKey(nil, -1, nil)
 // wrong partition.
 func openOutcomes(d *definition, c *topology.ProcessorContext, store state.Store, history state.Reader) (o outcomes, err error) {
 	app := c.AppID()
-	o = outcomes{store: store, app: app}
+	o = outcomes{store: store, app: app, now: c.WallTime().UnixMilli()}
 	row, found, err := store.Get(nil, metadataKey)
 	if err != nil {
 		return o, err
@@ -114,12 +119,12 @@ func (o *outcomes) writeMetadata() error {
 	return o.store.Put(metadataKey, append(row, o.app...), o.previous)
 }
 
-// expired reports whether the outcome of a command that was sent at this time may be forgotten.
+// expired reports whether the outcome of a command that was stored at this time may be forgotten.
 func (o *outcomes) expired(sent time.Time) bool { return sent.UnixMilli() < o.previous }
 
 // advance begins a new generation if a command is late enough.
 func (o *outcomes) advance(sent time.Time, remember time.Duration) error {
-	if sent.UnixMilli()-o.current < remember.Milliseconds()+maxSkew.Milliseconds() {
+	if sent.UnixMilli()-o.current < remember.Milliseconds() {
 		return nil
 	}
 	o.previous, o.current = o.current, sent.UnixMilli()
@@ -133,15 +138,15 @@ func outcomeKey(generation int64, key, id string) []byte {
 	return append(append(append(statekey.WindowKey(make([]byte, 0, 9+len(key)+len(id)), generation, nil), key...), '\t'), id...)
 }
 
-// find returns the outcome of a command, or nil. It looks in both generations, and where keepUntil puts it.
-func (o *outcomes) find(key, id string, sent, now time.Time) (*outcome, error) {
-	for i, window := range []int64{o.current, o.previous, sent.UnixMilli()} {
+// find returns the outcome of a command, or nil. It looks in both generations.
+func (o *outcomes) find(key, id string) (*outcome, error) {
+	for i, window := range []int64{o.current, o.previous} {
 		row, found, err := o.store.Get(nil, outcomeKey(window, key, id))
 		if err == nil && (!found || i == 1 && mutant.Is(mutant.PreviousOutcomesIgnored)) {
 			continue
 		}
 		if err == nil && window != o.current {
-			err = o.store.Put(outcomeKey(o.current, key, id), row, now.UnixMilli())
+			err = o.store.Put(outcomeKey(o.current, key, id), row, o.now)
 		}
 		if err != nil {
 			return nil, err
@@ -152,19 +157,10 @@ func (o *outcomes) find(key, id string, sent, now time.Time) (*outcome, error) {
 	return nil, nil
 }
 
-// keepUntil copies the outcome of a command from the future to the window of its timestamp. That is dropped exactly when the command expires.
-func (o *outcomes) keepUntil(sent time.Time, key, id string, now time.Time) error {
-	row, found, err := o.store.Get(nil, outcomeKey(o.current, key, id))
-	if err != nil || !found || mutant.Is(mutant.FutureCommandForgotten) {
-		return err
-	}
-	return o.store.Put(outcomeKey(sent.UnixMilli(), key, id), row, now.UnixMilli())
-}
-
-func (o *outcomes) add(key, id string, first outcome, now time.Time) error {
+func (o *outcomes) add(key, id string, first outcome) error {
 	row, err := json.Marshal(&first)
 	if err != nil {
 		return err
 	}
-	return o.store.Put(outcomeKey(o.current, key, id), row, now.UnixMilli())
+	return o.store.Put(outcomeKey(o.current, key, id), row, o.now)
 }

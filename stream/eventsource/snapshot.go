@@ -22,6 +22,9 @@ type snapshot struct {
 
 	// current is set if the key is known to have exactly these events. It is lost when the snapshot leaves the cache.
 	current bool
+	// backup is the encoded snapshot as of backupVersion, or nil. See [backupEvents].
+	backup        []byte
+	backupVersion int64
 }
 
 // snapshotSerde stores snapshots. It reads those of another model as the empty snapshot, from which the state is computed again.

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"time"
 )
 
 // In a rolling deploy, a new process can send a command to a key that an old one still owns. If the owner does not know its type or one
@@ -40,7 +39,7 @@ func unclear(format string, arguments ...any) error {
 	return unclearError{fmt.Errorf(format, arguments...)}
 }
 
-// unclearRecord identifies the latest record of a command that was not understood.
+// unclearRecord identifies the latest record of a command that was not understood, or whose key was parked.
 type unclearRecord struct {
 	Sent   int64  `json:"sent"`
 	Digest string `json:"digest"`
@@ -87,30 +86,32 @@ func canonical(value any) (data jsontext.Value, err error) {
 	return data, err
 }
 
-// retriedByCaller reports whether the sender of the message learns that it was not understood, and can send it again.
-func (t *turn) retriedByCaller() bool { return t.message.Kind == kindCommand && t.message.Entity == "" }
-
-func (t *turn) asUnclear(sent time.Time) *unclearRecord {
-	encoded, _ := json.Marshal(t.message) // it came from JSON
-	return &unclearRecord{sent.UnixMilli(), digest(string(t.call), string(encoded))}
+// retriedByCaller reports whether the sender of the message waits for the reply, and can send the message again.
+func (t *turn) retriedByCaller() bool {
+	return t.message.Kind == kindCommand && t.message.Entity == "" && t.call != nil
 }
 
-// wasUnclear returns an error if the record may be one that was not understood earlier. row is what is remembered of its id, or nil.
-func (t *turn) wasUnclear(row *outcome, sent time.Time) error {
-	if row == nil || row.Unclear == nil || sent.UnixMilli() >= row.Unclear.Sent && *t.asUnclear(sent) != *row.Unclear {
+func (t *turn) asUnclear() *unclearRecord {
+	encoded, _ := json.Marshal(t.message) // it came from JSON
+	return &unclearRecord{t.now.UnixMilli(), digest(string(t.call), string(encoded))}
+}
+
+// wasRefused returns an error if the record may be one that refuseForNow has answered before.
+func (t *turn) wasRefused() error {
+	if row := t.first; row == nil || row.Unclear == nil || t.now.UnixMilli() >= row.Unclear.Sent && *t.asUnclear() != *row.Unclear {
 		return nil
 	}
-	return unclear("it is not later than an attempt that was not understood: send it again with the current time")
+	return unclear("it is not later than an attempt that was refused: send it again")
 }
 
-// answerUnclear tells a caller that its command was not understood. row is what is remembered of its id, or nil.
-func (t *turn) answerUnclear(cause error, row *outcome, sent time.Time) error {
-	if row == nil || row.Unclear != nil && row.Unclear.Sent <= sent.UnixMilli() {
-		if err := t.remember.add(t.key, t.message.ID, outcome{Unclear: t.asUnclear(sent)}, t.now); err != nil {
+// refuseForNow answers a caller with an error that is not the outcome of its command.
+func (t *turn) refuseForNow(why *refusal) error {
+	if row := t.first; row == nil || row.Unclear != nil && row.Unclear.Sent <= t.now.UnixMilli() {
+		if err := t.remember.add(t.key, t.message.ID, outcome{Unclear: t.asUnclear()}); err != nil {
 			return err
 		}
 	}
-	return t.turnAway(codeNotUnderstood, cause)
+	return t.answerCaller(reply{Error: why})
 }
 
 // codeOf returns the code of the reply for a failure.

@@ -62,6 +62,7 @@ func (r *Running) logOtherSettings(ctx context.Context, topic string, partitions
 	if declared.Partitions > 0 && declared.Partitions != partitions {
 		differences = append(differences, fmt.Sprintf("%d partitions instead of %d", partitions, declared.Partitions))
 	}
+	declared.AppendTime = false // the app changes that
 	if want := declared.Config(); len(want) > 0 {
 		found, _ := r.client.TopicConfigs(ctx, topic) // a program needs no permission for that
 		for _, name := range slices.Sorted(maps.Keys(want)) {

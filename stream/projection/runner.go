@@ -70,6 +70,9 @@ func newInstance(name string, d definition, t *topology.Topology, config stream.
 	if i.config, err = d.config(name, config); err != nil {
 		return nil, err
 	}
+	if i.config.RestartTask == nil { // the end of a projection usually ends its program, which may also take commands
+		i.config.RestartTask = func(stream.TaskFailure) bool { return true }
+	}
 	ready, onState := sync.OnceFunc(func() { close(i.ready) }), i.config.OnState
 	i.config.OnState = func(from, to stream.State) {
 		if to == stream.Running {

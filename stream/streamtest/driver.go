@@ -21,7 +21,7 @@
 //
 // [Driver.CheckSchedules] repeats a test with slow tasks, crashes and commits at random points, and compares the results.
 //
-// The calls of topology.MapValuesAsync run one after the other within Send. A retry runs when the test has moved the clock.
+// The calls of topology.MapValuesAsync and of entities run one after the other within Send. A retry runs when the test has moved the clock.
 package streamtest
 
 import (
@@ -140,6 +140,7 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 	d.cluster.Poll(d.now) // the idle time of empty partitions begins
 	d.start()
 	t.Cleanup(d.close)
+	t.Cleanup(d.logParked)
 	return d
 }
 
@@ -284,6 +285,36 @@ func (d *Driver) CrashInCommit() {
 // Dropped returns the number of records that an operator has dropped for a reason. The reasons are "late", "window-closed", "error", "dead-letter",
 // "null-key", "null-value", "duplicate", "unmatched" and "provisional", and those of package rollup, as in the metric leat_stream_dropped_records_total.
 func (d *Driver) Dropped(operator, reason string) int { return d.observer.dropped[operator+" "+reason] }
+
+// Parked returns the number of messages that an entity of package eventsource has parked, and the error of one of them.
+func (d *Driver) Parked(entity string) (messages int, reason string) {
+	for _, f := range d.agents() {
+		if f.Operator == entity && f.Parked > 0 {
+			messages, reason = messages+f.Parked, f.WhyParked
+		}
+	}
+	return messages, reason
+}
+
+// logParked explains why a test has not got the results of some keys.
+func (d *Driver) logParked() {
+	for _, f := range d.agents() {
+		if f.Parked > 0 {
+			d.t.Logf("streamtest: %s has parked messages: %s", f.Operator, f.WhyParked)
+		}
+	}
+}
+
+func (d *Driver) agents() (all []plan.AgentFigures) {
+	for _, h := range d.hosts {
+		for _, t := range h.Tasks() {
+			if t.Running() {
+				all = append(all, t.Operators.Agents()...)
+			}
+		}
+	}
+	return all
+}
 
 func (d *Driver) must(err error) {
 	if err != nil {

@@ -44,7 +44,7 @@ func (d *Driver) check(topic string) {
 }
 
 // Send writes a record with a timestamp and processes it. The partition is that of its key, which depends on topology.PartitionedBy. A
-// nil key or value is null.
+// nil key or value is null. In a topic with topology.AppendTime, such as the commands of an entity, the timestamp is [Driver.Now].
 func (in *Input[K, V]) Send(key K, value V, at time.Time, headers ...topology.Header) {
 	in.driver.t.Helper()
 	in.driver.must(in.TrySend(key, value, at, headers...))
@@ -81,6 +81,9 @@ func (in *Input[K, V]) send(r plan.Record) error {
 		to.Partition = client.PartitionBy(d.partitionerOf(to.Topic), r.Key, n)
 	default:
 		in.turn = (in.turn + 1) % n
+	}
+	if d.plan.Declared[to.Topic].AppendTime {
+		r.Timestamp = d.now.UnixMilli()
 	}
 	if d.sent[to.Topic] == nil {
 		d.sent[to.Topic] = make([][]plan.Record, n)

@@ -74,14 +74,10 @@ func (a *bank) needsOrder() bool { return false }
 
 // mayDrop allows an entity to refuse a record for its timestamp. If that was a message of a saga that it had not seen, the saga never ends.
 func (a *bank) mayDrop(_ string, _ plan.DropReason, err error) bool {
-	switch text := fmt.Sprint(err); {
-	case strings.Contains(text, "are forgotten"):
-		a.c.stats.RecordsExpired++
-	case strings.Contains(text, "ahead of the clock"):
-		a.c.stats.CommandsFromTheFuture++
-	default:
+	if !strings.Contains(fmt.Sprint(err), "are forgotten") {
 		return false
 	}
+	a.c.stats.RecordsExpired++
 	return true
 }
 
@@ -164,7 +160,6 @@ func (a *bank) readReplies(x *client, tp topicPartition) {
 type bankCaller struct {
 	*producer
 	bank  *bank
-	clock func() time.Time
 	tries int
 	// lastID is the id of its latest command, and firstSent the correct time of the first try.
 	lastID    string
@@ -172,7 +167,7 @@ type bankCaller struct {
 }
 
 func (a *bank) newCaller() *bankCaller {
-	return &bankCaller{producer: &producer{client: a.c.newClient(), sequences: map[topicPartition]int32{}}, bank: a, clock: a.newClock()}
+	return &bankCaller{producer: &producer{client: a.c.newClient(), sequences: map[topicPartition]int32{}}, bank: a}
 }
 
 func (x *bankCaller) run(caller *bankcase.Caller) {
@@ -216,7 +211,7 @@ func (x *bankCaller) call(c bankcase.Call) bankcase.Call {
 // try sends a call once, and waits a while for its reply.
 func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
 	a, s := x.bank, x.bank.c.s
-	value, at := []byte(`{"kind":"read","state":true}`), x.clock()
+	value, at := []byte(`{"kind":"read","state":true}`), a.now()
 	if c.Command != nil {
 		var err error
 		if value, err = a.entities[c.Entity].Commands().Value.Append(nil, eventsource.Command{ID: c.ID, Expect: c.Expect, Data: c.Command}); err != nil {
@@ -224,11 +219,6 @@ func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
 		}
 	}
 	patience := s.between(10*time.Millisecond, 4*time.Second)
-	if s.chance(30) { // its clock is wrong for a moment. An entity can only notice that before the time has come.
-		at, patience = at.Add(s.between(10*time.Minute, 3*a.remember)), time.Hour
-		a.holds++
-		defer func() { a.holds-- }()
-	}
 	x.tries++
 	name := fmt.Sprint(x.client.address, "-", x.tries)
 	a.replies[name] = nil

@@ -10,13 +10,13 @@ import (
 )
 
 // An entity remembers outcomes for much longer than a simulation runs. So the bank has a calendar that skips time, for its callers and
-// processes together. The faults stay within two limits that package eventsource documents: the clocks of processes differ by less than five
-// minutes, and a retry or a message of a saga reaches its topic within the time of Remember.
+// processes together. Brokers do not follow that calendar, so the senders set the timestamps of commands in their place. The faults stay within a
+// limit that package eventsource documents: a retry or a message of a saga reaches its topic within the time of Remember.
 const (
 	// clockError is by how much a clock may be ahead of the calendar, or behind it.
 	clockError = 2 * time.Minute
-	// inTransit is more than the faults of a run can delay a record.
-	inTransit = 5 * time.Minute
+	// inTransit is more than the faults of a run can delay a record, by the clock of any process.
+	inTransit = 5*time.Minute + clockError
 )
 
 // now returns the time of the calendar.
@@ -86,10 +86,8 @@ func (x *bankCaller) repeatOldRecords() {
 		x.bank.busy++
 		for range min(len(old), 10) {
 			r := old[len(old)-1-s.random.IntN(1+s.random.IntN(len(old)))]
-			if r.Timestamp <= x.bank.now().Add(clockError).UnixMilli() {
-				x.write(tp.topic, record.Record{Timestamp: r.Timestamp, Key: r.Key, Value: r.Value})
-				c.stats.RecordsRepeated++
-			}
+			x.write(tp.topic, record.Record{Timestamp: r.Timestamp, Key: r.Key, Value: r.Value, Headers: r.Headers})
+			c.stats.RecordsRepeated++
 		}
 		x.bank.busy--
 	}

@@ -29,7 +29,7 @@ type Stats struct {
 	StreamCommits, ProducersReplaced, WorkersFenced, TasksStarted, TasksFailed, TasksRevoked                                          int
 	RestoresFromZero, RestoresContinued, StandbysPromoted, ResultsCompared                                                            int
 	// The bank and its faults.
-	CallsChecked, CommandsRetried, CommandsFromTheFuture, RecordsRepeated, RecordsExpired, CalendarSkips, LongAbsences int
+	CallsChecked, CommandsRetried, RecordsRepeated, RecordsExpired, CalendarSkips, LongAbsences int
 	// Checks.
 	ComparedBatches, MetadataEntries, AckedOffsets int
 }

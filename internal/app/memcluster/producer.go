@@ -57,6 +57,9 @@ func (p *producer) CommitTransaction(context.Context) error {
 // write writes the records to their topics.
 func (p *producer) write() {
 	for _, r := range p.records {
+		if p.host.cluster.plan.Declared[r.to.Topic].AppendTime {
+			r.record.Timestamp = p.host.now().UnixMilli()
+		}
 		p.host.cluster.Append(r.to, r.record)
 	}
 	p.records = nil

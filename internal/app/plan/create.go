@@ -15,6 +15,8 @@ type TopicSettings struct {
 	Partitions int32
 	Retention  time.Duration // math.MaxInt64 keeps records forever
 	Compacted  bool
+	// AppendTime is set if the cluster must set the timestamps. An app enforces that for a topic that exists, too.
+	AppendTime bool
 }
 
 // Config returns the settings, apart from the partitions, with the names that Kafka has for them.
@@ -31,6 +33,9 @@ func (s TopicSettings) Config() map[string]string {
 		config["retention.ms"] = "-1"
 	case s.Retention > 0:
 		config["retention.ms"] = strconv.FormatInt(s.Retention.Milliseconds(), 10)
+	}
+	if s.AppendTime {
+		config["message.timestamp.type"] = "LogAppendTime"
 	}
 	return config
 }

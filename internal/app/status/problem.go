@@ -28,6 +28,8 @@ const (
 	StuckSink            = "stuck-sink"
 	PausedAfterFailures  = "paused-after-failures"
 	FailingRecords       = "failing-records"
+	ParkedMessages       = "parked-messages"
+	FailingCalls         = "failing-calls"
 	UnreadableBatch      = "unreadable-batch"
 	MissingTopic         = "missing-topic"
 	OutOfSpace           = "out-of-space"
@@ -88,6 +90,10 @@ var ProblemKinds = []ProblemKind{
 		"Check the retention of the topic and the logs of the brokers. Write the records again if you still have them."},
 	{ResizedInput, Warning, "Topic {subject} has records from before it got more partitions", "",
 		"The state of a key can be split over two tasks. Put a `Repartition` behind the source, and run `leat app reset`."},
+	{ParkedMessages, Warning, "Entity {subject} has {count}", "parked message",
+		"Their keys take no commands. Deploy a fix, and they continue. `leat entity parked` lists them, and `leat entity discard` gives one up."},
+	{FailingCalls, Warning, "Entity {subject} has {count}", "failing call",
+		"Check the system that it calls. `leat entity parked` lists the calls, and `leat entity discard` gives one up."},
 	{DeadLetters, Warning, "Topic {subject} has {count}", "waiting dead letter",
 		"Fix the cause, and process them again in the console or with `leat app redrive`. Its option `--discard` removes those that come too late."},
 	{UncountedDeadLetters, Warning, "The app may not read its dead letters in topic {subject}", "",

@@ -6,7 +6,18 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 )
 
-var _ plan.CallContext = taskContext{}
+var _ plan.AgentContext = taskContext{}
+
+// Replaying implements plan.AgentContext.
+func (c taskContext) Replaying() bool { return c.t.cfg.Replay }
+
+// Agents returns the figures of each [plan.Agent] of the task.
+func (t *Task) Agents() (all []plan.AgentFigures) {
+	if p, ok := t.processor.(interface{ Agents(func(plan.AgentFigures)) }); ok {
+		p.Agents(func(f plan.AgentFigures) { all = append(all, f) })
+	}
+	return all
+}
 
 // Calling implements plan.CallContext.
 func (c taskContext) Calling(since int64) {

@@ -59,6 +59,8 @@ type Config struct {
 	Deployment *plan.Deployment
 	// Drain is set if the app drains. The task then processes its inputs only up to [plan.Progress.Horizon].
 	Drain bool
+	// Replay is set if the input is recorded, see [plan.AgentContext].
+	Replay bool
 	// Globals are the global tables by topic.
 	Globals map[string]state.Reader
 	// PartitionOf returns the partition of a key among n.

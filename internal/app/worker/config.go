@@ -38,6 +38,8 @@ type Config struct {
 
 	// The rest is optional.
 
+	// Replay is that of all tasks.
+	Replay bool
 	// Pause waits in a job. It returns false if ctx has ended first.
 	Pause func(ctx context.Context, d time.Duration) bool
 	// Disk is the disk of all stores that are not in memory.

@@ -27,6 +27,7 @@ type Metrics struct {
 	streamTime  *prometheus.GaugeVec
 	watermark   *prometheus.GaugeVec
 	calls       *prometheus.GaugeVec
+	parked      *prometheus.GaugeVec
 	Denied      prometheus.Counter
 	restoreLeft *prometheus.GaugeVec
 	behind      *prometheus.GaugeVec
@@ -88,7 +89,8 @@ func newMetrics(r prometheus.Registerer, app string, health func() Health) (*Met
 		Lag:         gauge("lag_records", "Number of offsets between the last commit and the end of a source partition.", "topic", "partition"),
 		streamTime:  gauge("stream_time_seconds", "Event time of a task in seconds since the epoch.", "task"),
 		watermark:   gauge("watermark_seconds", "Watermark of a topic in a task, in seconds since the epoch.", "task", "topic"),
-		calls:       gauge("pending_calls", "Number of calls of asynchronous operators that run or wait for their next attempt.", "task"),
+		calls:       gauge("pending_calls", "Number of calls of asynchronous operators and entities that run or wait for their next attempt.", "task"),
+		parked:      gauge("parked_messages", "Number of messages of an entity that wait because their key has failed.", "task", "entity"),
 		Denied:      counter("query_denied_total", "Number of requests without the token and of failed TLS handshakes at the query port.").WithLabelValues(),
 		restoreLeft: gauge("restore_left_records", "Number of changelog offsets that a store still has to restore.", "task", "store"),
 		behind:      gauge("behind_seconds", "Age of the oldest input that a task may not have committed, which is the latency of the task and the staleness of queries.", "task"),
@@ -125,7 +127,7 @@ func newMetrics(r prometheus.Registerer, app string, health func() Health) (*Met
 
 // forget removes the metrics of a task that has left.
 func (m *Metrics) forget(id plan.TaskID) {
-	for _, gauge := range []*prometheus.GaugeVec{m.streamTime, m.watermark, m.calls, m.behind, m.cacheBytes, m.storeBytes, m.restoreLeft} {
+	for _, gauge := range []*prometheus.GaugeVec{m.streamTime, m.watermark, m.calls, m.parked, m.behind, m.cacheBytes, m.storeBytes, m.restoreLeft} {
 		gauge.DeletePartialMatch(prometheus.Labels{"task": id.String()})
 	}
 }

@@ -190,6 +190,27 @@ func (m *Monitor) SetStreaks(owner string, streaks ...plan.Streak) {
 	}
 }
 
+// noteAgents replaces the problems of the entities in a task, and returns the number of their calls that wait.
+func (m *Monitor) noteAgents(task string, agents []plan.AgentFigures) (waiting int) {
+	var problems []status.Problem
+	for _, f := range agents {
+		waiting += f.Waiting
+		m.Metrics.parked.WithLabelValues(task, f.Operator).Set(float64(f.Parked))
+		if f.Parked > 0 {
+			problems = append(problems, status.Problem{Kind: status.ParkedMessages, Subject: f.Operator, Count: int64(f.Parked), Detail: f.WhyParked})
+		}
+		if f.Failing > 0 {
+			problems = append(problems, status.Problem{Kind: status.FailingCalls, Subject: f.Operator, Count: int64(f.Failing), Detail: f.WhyFailing})
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if delete(m.streaks, "agents of "+task); problems != nil {
+		m.streaks["agents of "+task] = problems
+	}
+	return waiting
+}
+
 // problems returns all problems of the process. h is its health without them.
 func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	recent := slices.DeleteFunc(m.incidents.problems(now), func(p status.Problem) bool {

@@ -105,7 +105,7 @@ func (m *Monitor) Measure(t *worker.Task) {
 	m.SetStreaks(name, ops.Streaks()...)
 	m.logSummaries(time.Now(), false)
 	r.noteWatermarks(t)
-	x.calls.WithLabelValues(name).Set(float64(ops.PendingCalls()))
+	x.calls.WithLabelValues(name).Set(float64(ops.PendingCalls() + m.noteAgents(name, ops.Agents())))
 	for i, p := range t.Sources {
 		if at := ops.Watermark(i); at >= 0 {
 			x.watermark.WithLabelValues(name, p.Topic).Set(float64(at) / 1000)
@@ -161,4 +161,5 @@ func (m *Monitor) Closed(id plan.TaskID) {
 	m.Metrics.forget(id)
 	m.flow.forget(id)
 	m.SetStreaks(id.String())
+	m.noteAgents(id.String(), nil)
 }

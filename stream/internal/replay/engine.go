@@ -91,7 +91,7 @@ func (r *replay) process(ctx context.Context) error {
 	e.intake = intake.New(fetcher, r)
 	defer e.intake.Close()
 	e.worker = worker.New(&worker.Config{
-		App: r.App, Plan: r.Plan, ExactlyOnce: true, Now: time.Now, Topics: e, Observer: e, Globals: globals,
+		App: r.App, Plan: r.Plan, ExactlyOnce: true, Now: time.Now, Topics: e, Observer: e, Globals: globals, Replay: true,
 		CommitInterval: commitInterval, TransactionTimeout: never, CheckpointInterval: never,
 		RestartTask: func(report.TaskFailure) bool { return false }, // the policies of the operators still retry
 		CacheBytes:  func() int { return r.budget.Cache(r.Plan, r.layout.Tasks) },

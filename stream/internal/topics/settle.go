@@ -143,6 +143,9 @@ func (m *Manager) settleTopics(ctx context.Context, ran bool, now *settled) (err
 	if err := m.createInternal(ctx, wanted); err != nil {
 		return err
 	}
+	if err := m.settleAppendTime(ctx); err != nil {
+		return err
+	}
 	if m.watched.ids, err = m.lookUpAll(ctx); err != nil {
 		return err
 	}

@@ -44,6 +44,8 @@ type Instance struct {
 	// standIns encode the records that cannot be stored in a dead letter, by their *Record[K, V]. See [StandIn].
 	standIns   map[any]func() encodedInput
 	afterFlush []func() error
+	// before has the functions of BeforeRecords, by source.
+	before map[int]func(timestamp int64) (bool, error)
 }
 
 // sourceFuncs has the functions for Process and EventTime of a source.
@@ -107,6 +109,15 @@ func (i *Instance) Register(s Stateful) {
 
 // AfterFlush adds a function that runs at the end of each flush, when all operators have emitted their results.
 func (i *Instance) AfterFlush(f func() error) { i.afterFlush = append(i.afterFlush, f) }
+
+// BeforeRecords sets a function that runs before each record of a source node, with the timestamp of the record. If it reports that it is
+// not done, the task offers the record again, perhaps after a commit.
+func (i *Instance) BeforeRecords(source int, f func(timestamp int64) (done bool, err error)) {
+	if i.before == nil {
+		i.before = map[int]func(int64) (bool, error){}
+	}
+	i.before[source] = f
+}
 
 // SinkOf returns the index in plan.SubTopology.Sinks of the topic that a node writes.
 func (i *Instance) SinkOf(n *graph.Node) int { return i.sinks[n.ID] }

@@ -74,6 +74,17 @@ func (i *Instance) Caches(tell func(plan.CacheFigures)) {
 	}
 }
 
+// Agents calls tell for each [plan.Agent].
+func (i *Instance) Agents(tell func(plan.AgentFigures)) {
+	for _, n := range i.nodes.ordered {
+		for _, s := range n.stateful {
+			if a, ok := s.(interface{ AgentFigures() plan.AgentFigures }); ok {
+				tell(a.AgentFigures())
+			}
+		}
+	}
+}
+
 // ReadBack implements plan.Cached.
 func (i *Instance) ReadBack() { i.ReadsBack = true }
 

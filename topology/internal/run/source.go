@@ -31,10 +31,13 @@ type source struct {
 	ids *plan.SchemaIDs
 	// keyOnly is the result of forSerdes for a partial aggregate.
 	keyOnly plan.Record
+	// before is the function of [Instance.BeforeRecords], or nil.
+	before func(timestamp int64) (bool, error)
 }
 
 func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
 	s := &source{site: newSite(i, n, t.policy), index: index, blockSize: statelessBlock, internal: n.Role == prop.Repartition}
+	s.before = i.before[n.ID]
 	s.lags = false // the records of a topic are source records
 	if len(i.part.Stores) > 0 {
 		s.blockSize = statefulBlock
@@ -47,6 +50,16 @@ func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
 		s.ahead.lags = false
 	}
 	return s
+}
+
+// fireBefore does what comes before a record, and reports whether all of it is done.
+func (s *source) fireBefore(r *plan.Record, eventTime int64) (done bool, err error) {
+	if s.before != nil {
+		if done, err := s.before(r.Timestamp); !done || s.I.Timers.next == Never {
+			return done, err
+		}
+	}
+	return s.I.Timers.fireBefore(r, eventTime)
 }
 
 // latest returns the latest event time that is currently allowed.
@@ -146,8 +159,8 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 			case r.Time.UnixMilli() > allowed && r.Time.UnixMilli() > s.latest(): // the clock may have advanced
 				err = s.tooFarAhead(r.Time.UnixMilli())
 			default:
-				if i.Timers.next != Never {
-					if done, err := i.Timers.fireBefore(i.record, eventTime); !done {
+				if s.before != nil || i.Timers.next != Never {
+					if done, err := s.fireBefore(i.record, eventTime); !done {
 						i.record = nil
 						return j, err
 					}

@@ -79,11 +79,14 @@ func (s *TimerService) earliest() (first *rankedQueue, err error) {
 }
 
 // Fire fires the first timer of a queue.
-func (s *TimerService) Fire(q TimerQueue) error {
+func (s *TimerService) Fire(q TimerQueue) error { return s.Aside(q.Fire) }
+
+// Aside runs work that does not belong to the current record.
+func (s *TimerService) Aside(work func() error) error {
 	at := s.at
 	stamp, record, redrive := at.Stamp, at.record, at.Redrive
 	at.record, at.Redrive = nil, nil // neither errors nor results belong to the current record
-	err := q.Fire()
+	err := work()
 	at.Stamp, at.record, at.Redrive = stamp, record, redrive
 	return err
 }

@@ -83,7 +83,6 @@ var engineBugs = []bug{
 var bankBugs = []bug{
 	{mutant.PreviousOutcomesIgnored, 30},
 	{mutant.ExpiredCommandDecided, 30},
-	{mutant.FutureCommandForgotten, 100},
 }
 
 func main() {

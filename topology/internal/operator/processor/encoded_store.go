@@ -1,13 +1,27 @@
 package processor
 
 import (
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
 // EncodedStore implements topology.EncodedStore.
-type EncodedStore struct{ Name string }
+type EncodedStore struct {
+	Name string
+	// Start creates the agent of a task, or is nil. Its first argument is a *topology.ProcessorContext.
+	Start func(any, plan.AgentContext) (plan.Agent, error)
+}
+
+// Agent returns the agent of a task, or nil if the processor does not declare the store.
+func (s *EncodedStore) Agent(c *Context) plan.Agent {
+	t, err := tableOf[*encodedTable](c, s, s.Name)
+	if err != nil {
+		return nil
+	}
+	return t.runner.agent
+}
 
 func (s *EncodedStore) open(i *run.Instance, n *graph.Node) any {
 	return &encodedTable{store: i.Ctx.Store(n.Store.Name)}
@@ -26,8 +40,9 @@ func (s *EncodedStore) In(c *Context) (state.Store, error) {
 // encodedTable passes calls on to a store, and makes its errors stop the task. An error policy must not skip a record of which only
 // some writes have succeeded.
 type encodedTable struct {
-	store state.Store
-	c     *Context
+	store  state.Store
+	c      *Context
+	runner *agentRunner // nil if the store has no agent
 }
 
 func (t *encodedTable) check(err error) error { return t.c.Fail(err) }

@@ -151,6 +151,9 @@ func (spec *Processor[C, K, V]) start(i *run.Instance, n *graph.Node) *processin
 			t.attach(p.context, p.c, n, spec.Policy)
 			t.Start(n, int64(j))
 		}
+		if s, ok := store.(*EncodedStore); ok && s.Start != nil {
+			table.(*encodedTable).runner = runAgent(p.c, n, s.Name, func() (plan.Agent, error) { return s.Start(p.context, i.Ctx.(plan.AgentContext)) })
+		}
 		p.c.tables = append(p.c.tables, table)
 	}
 	for _, node := range *spec.OutputNodes {

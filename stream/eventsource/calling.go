@@ -1,0 +1,261 @@
+package eventsource
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// calling is the part of an [agent] that makes calls.
+//
+// A decision only writes a row for its call. The call begins when that row is committed, so it never happens for a decision that a crash
+// undoes, and whichever task has the row repeats it. One transaction deletes the row and writes the result to the topic of the commands. So
+// there is one result, it has its place among commands and timeouts, and a replay finds it there.
+type calling struct {
+	lanes []*lane
+	// uncommitted has the calls that are hidden until the task has more commits than askedAt.
+	uncommitted []queuedCall
+	askedAt     int64
+	returned    []*attempt
+
+	calls, failingCalls int
+	whyFailing          string
+}
+
+// lane has the calls of one type, so that a system which hangs does not delay the calls to others.
+type lane struct {
+	index
+	name    string
+	handler *handler // nil if this program has no such call
+	running int
+	// abandoned counts the functions that still run although their context has ended.
+	abandoned atomic.Int64
+}
+
+type queuedCall struct {
+	lane  *lane
+	entry entry
+}
+
+const (
+	firstCallPause, longestCallPause = 250 * time.Millisecond, 30 * time.Second
+	// failingAttempts is the number of failed attempts from which a call is a problem.
+	failingAttempts = 3
+	// maxAbandoned limits the goroutines of a lane whose function ignores its context.
+	maxAbandoned = 1000
+)
+
+func callKey(key, id string) string { return rowKey("call", key, id) }
+
+func (a *agent) openCalls() error {
+	return a.each("call", func(_ []string, row *pendingRow) {
+		a.lane(row.Message.Type)
+		a.countCall(row, 1)
+	})
+}
+
+func (a *agent) lane(name string) *lane {
+	at := slices.IndexFunc(a.lanes, func(l *lane) bool { return l.name == name })
+	if at < 0 {
+		at = len(a.lanes)
+		a.lanes = append(a.lanes, &lane{index: newIndex(rowKey("attempt", name)), name: name, handler: a.def.handlers[route{kind: kindResult, name: name}]})
+	}
+	return a.lanes[at]
+}
+
+// limits returns the settings of the calls. Those without a function fail until a program has one, or an operator discards them.
+func (l *lane) limits() *callType {
+	if l.handler == nil {
+		return &callType{attemptTimeout: time.Second, giveUpAfter: never, concurrency: 1}
+	}
+	return l.handler.call
+}
+
+func (a *agent) countCall(row *pendingRow, n int) {
+	if a.calls += n; row.Attempts >= failingAttempts {
+		a.failingCalls, a.whyFailing = a.failingCalls+n, row.Error
+	}
+}
+
+// addCall stores a call, and removeCall deletes it.
+func (a *agent) addCall(key string, row *pendingRow) error {
+	a.countCall(row, 1)
+	return cmp.Or(a.put(callKey(key, row.Message.ID), row), a.lane(row.Message.Type).add(a, row.entry(key)))
+}
+
+func (a *agent) removeCall(key string, row *pendingRow) error {
+	a.countCall(row, -1)
+	return cmp.Or(a.delete(callKey(key, row.Message.ID)), a.lane(row.Message.Type).remove(a, row.entry(key)))
+}
+
+// entry returns the entry of a call in its lane.
+func (row *pendingRow) entry(key string) entry {
+	return entry{row.Due.UnixMilli(), key, row.Message.ID}
+}
+
+// askForCall stores the call of a decision.
+func (t *turn) askForCall(m message) error {
+	t.showCommitted()
+	row, l := &pendingRow{Message: m, Due: t.c.WallTime()}, t.lane(m.Type)
+	err := t.addCall(t.key, row)
+	l.hide(row.entry(t.key))
+	t.uncommitted, t.askedAt = append(t.uncommitted, queuedCall{l, row.entry(t.key)}), t.ctx.Commits()
+	return err
+}
+
+func (a *agent) showCommitted() {
+	if a.ctx.Commits() > a.askedAt {
+		for _, call := range a.uncommitted {
+			if call.lane.hidden[call.lane.keyOf(call.entry)] { // otherwise it has been discarded
+				call.lane.show(call.entry)
+			}
+		}
+		a.uncommitted = nil
+	}
+}
+
+// advanceCalls ends or begins one attempt, and reports whether there was one.
+func (a *agent) advanceCalls() (worked bool, err error) {
+	if len(a.returned) > 0 {
+		done := a.returned[0]
+		a.returned = a.returned[1:]
+		return true, a.endAttempt(done)
+	}
+	a.showCommitted()
+	for _, l := range a.lanes {
+		switch next, err := l.first(a); {
+		case err != nil:
+			return false, err
+		case next.due == never, l.running >= l.limits().concurrency:
+		case next.due > a.ctx.WallTime() && next.due <= a.ctx.WallTime()+2*longestCallPause.Milliseconds(): // later ones are from a wrong clock
+			a.ctx.WakeAt(next.due)
+		default:
+			return true, a.beginAttempt(l, next)
+		}
+	}
+	return false, nil
+}
+
+// attempt is one attempt of a call. It implements [plan.Work].
+type attempt struct {
+	agent *agent
+	lane  *lane
+	key   string
+	row   *pendingRow
+	began time.Time
+	// answer is nil after a failure. understood is set if the function has been called.
+	answer     *reply
+	failure    error
+	understood bool
+}
+
+func (a *agent) beginAttempt(l *lane, e entry) error {
+	row, err := a.get(callKey(e.key, e.name))
+	if err != nil || row == nil {
+		return cmp.Or(err, l.remove(a, e))
+	}
+	now, limits := a.c.WallTime(), l.limits()
+	timeout := min(limits.attemptTimeout, limits.giveUpAfter)
+	if left := limits.giveUpAfter - max(0, now.Sub(cmp.Or(row.Since, now))); left > 0 { // otherwise the app was stopped, and tries once more
+		timeout = min(timeout, left)
+	}
+	l.hide(e)
+	l.running++
+	a.ctx.Start(plan.Call{Work: &attempt{agent: a, lane: l, key: e.key, row: row, began: now}, Operator: a.def.name, Timeout: timeout})
+	return nil
+}
+
+// Run implements [plan.Work]. It returns at the time limit, also if the function of the user does not.
+func (x *attempt) Run(ctx context.Context) error {
+	l, m := x.lane, &x.row.Message
+	if l.handler == nil {
+		return fmt.Errorf("this program has no function for the call %q: deploy one that has", m.Type)
+	}
+	data, err := l.handler.decode(m.Data)
+	if err != nil {
+		return err
+	}
+	if x.understood = true; l.abandoned.Load() >= maxAbandoned {
+		return fmt.Errorf("%d earlier attempts still run: make the function return when its context ends", maxAbandoned)
+	}
+	var answer *reply
+	var ended atomic.Bool // by whichever is first, the function or the context
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		answer, err = l.handler.call.invoke(contextWith(ctx, m.Metadata), Request[any]{m.ID, x.key, x.row.Attempts + 1, data})
+		if done <- err; ended.Swap(true) {
+			l.abandoned.Add(-1)
+		}
+	}()
+	select {
+	case err = <-done:
+	case <-ctx.Done():
+		if !ended.Swap(true) {
+			l.abandoned.Add(1)
+			return fmt.Errorf("it has not returned in time: %w", ctx.Err())
+		}
+		err = <-done
+	}
+	x.answer = answer
+	return err
+}
+
+// Finish implements [plan.Work].
+func (x *attempt) Finish(err error) error {
+	x.failure, x.agent.returned = err, append(x.agent.returned, x)
+	x.agent.ctx.WakeAt(0)
+	return nil
+}
+
+// endAttempt sends the result of a call, or schedules its next attempt.
+func (a *agent) endAttempt(x *attempt) error {
+	x.lane.running--
+	row, err := a.get(callKey(x.key, x.row.Message.ID))
+	switch {
+	case err != nil || row == nil: // it has been discarded
+		return err
+	case x.answer != nil:
+		return a.endCall(x.key, row, x.answer)
+	}
+	m, now, next := &row.Message, a.c.WallTime(), *row
+	next.Attempts++
+	next.Error = shorten(fmt.Sprintf("call %s %q for key %q: attempt %d: %v", m.Type, m.ID, x.key, next.Attempts, x.failure))
+	pause := min(firstCallPause<<min(row.Attempts, 10), longestCallPause)
+	pause -= pause / 1024 * time.Duration(crc32.ChecksumIEEE([]byte(m.ID))%256) // calls that have failed together are not repeated together
+	if x.understood {
+		next.Since = cmp.Or(row.Since, x.began)
+		left := x.lane.limits().giveUpAfter - max(0, now.Sub(next.Since))
+		if left <= time.Millisecond {
+			a.ctx.Warn(a.def.name, fmt.Errorf("a call is given up: %s", next.Error))
+			return a.endCall(x.key, row, &reply{Error: refuse(codeUnknown, "it was given up after attempt %d: %v", next.Attempts, x.failure)})
+		}
+		pause = min(pause, max(left/2, firstCallPause), left)
+	}
+	a.ctx.Warn(a.def.name, fmt.Errorf("a call has failed and is repeated in %v: %s", pause.Round(time.Millisecond), next.Error))
+	next.Due = now.Add(pause).Truncate(time.Millisecond)
+	return cmp.Or(a.removeCall(x.key, row), a.addCall(x.key, &next))
+}
+
+// endCall replaces a call by its result.
+func (a *agent) endCall(key string, row *pendingRow, answer *reply) error {
+	m := row.Message
+	m.Kind, m.ID, m.Cause, m.Entity, m.Outcome = kindResult, ownID(m.ID), m.ID, a.def.name, answer
+	return cmp.Or(a.removeCall(key, row), a.send(a.def.name, key, m))
+}
+
+// discardCall gives up the call that the message names, and reports whether the key has it.
+func (t *turn) discardCall() (found bool, err error) {
+	row, err := t.get(callKey(t.key, t.message.ID))
+	if err != nil || row == nil {
+		return false, err
+	}
+	t.report(fmt.Errorf("an operator has given up the call %s", row.Message.Type))
+	return true, t.endCall(t.key, row, &reply{Error: refuse(codeUnknown, "an operator has given it up")})
+}

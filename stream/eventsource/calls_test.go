@@ -1,0 +1,181 @@
+package eventsource_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+type (
+	Pay     struct{ Card string }
+	Charge  struct{ Card string }
+	Receipt struct{ Number int }
+)
+
+// payments is another system. The card decides how it answers.
+type payments struct {
+	mu       sync.Mutex
+	requests []eventsource.Request[Charge]
+	hang     chan struct{}
+}
+
+func (p *payments) charge(ctx context.Context, r eventsource.Request[Charge]) (Receipt, error) {
+	p.mu.Lock()
+	p.requests = append(p.requests, r)
+	p.mu.Unlock()
+	switch card := r.Data.Card; {
+	case eventsource.MetadataOf(ctx)[eventsource.Correlation] == "":
+		return Receipt{}, eventsource.Reject(errors.New("no metadata"))
+	case card == "declined":
+		return Receipt{}, fmt.Errorf("charge: %w", eventsource.Reject(InsufficientFunds{7}))
+	case card == "down", card == "flaky" && r.Attempt == 1:
+		return Receipt{}, errors.New("status 503")
+	case card == "flaky" && r.Attempt == 2:
+		panic("a bug")
+	case card == "hangs":
+		<-p.hang // it ignores the context
+	}
+	return Receipt{r.Attempt}, nil
+}
+
+// count returns the number of requests with a card, and that of their ids.
+func (p *payments) count(card string) (requests, ids int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	seen := map[string]bool{}
+	for _, r := range p.requests {
+		if r.Data.Card == card {
+			requests, seen[r.ID] = requests+1, true
+		}
+	}
+	return requests, len(seen)
+}
+
+func (p *payments) entity(options ...eventsource.CallOption) *eventsource.Entity[[]string] {
+	return newDiary(nil).
+		Command(func(_ []string, d *eventsource.Decision, c Pay) error { d.Call(Charge(c)); return nil }).
+		Call(p.charge, func(_ []string, d *eventsource.Decision, r eventsource.Result[Charge, Receipt]) error {
+			short, _ := errors.AsType[InsufficientFunds](r.Err)
+			return d.Record(Noted{fmt.Sprint(r.Call.Card, " ", r.Value.Number, short.Balance, errors.Is(r.Err, eventsource.ErrUnknownOutcome))})
+		}, options...)
+}
+
+func (d diary) pay(key, card string) {
+	d.Input(d.entity.Commands()).Send(key, eventsource.Command{ID: card, Data: Pay{card}}, d.Now())
+}
+
+func TestCallsAreRepeatedUntilTheyHaveAResult(t *testing.T) {
+	var p payments
+	d := runDiary(t, p.entity(eventsource.GiveUpAfter(time.Minute)))
+	for _, card := range []string{"down", "flaky", "good", "declined"} {
+		d.pay("a", card)
+	}
+	d.expect("a:good 1 0 false", "a:declined 0 7 false")
+	for range 59 {
+		d.Advance(time.Second)
+		d.Crash()
+	}
+	d.expect("a:flaky 3 0 false")
+	d.Advance(time.Second)
+	d.expect("a:down 0 0 true")
+	d.Advance(time.Hour)
+	d.expect()
+	for card, most := range map[string]int{"good": 1, "declined": 1, "flaky": 3, "down": 15} {
+		if requests, ids := p.count(card); requests > most || ids != 1 {
+			t.Errorf("%s had %d requests with %d ids", card, requests, ids)
+		}
+	}
+
+	before := len(p.requests)
+	eventsource.Given(t, d.entity).When(Pay{"good"}).Then(eventsource.Called{Call: Charge{"good"}}).
+		When(eventsource.Result[Charge, Receipt]{Call: Charge{"good"}, Value: Receipt{5}}).Then(Noted{"good 5 0 false"})
+	if len(p.requests) != before {
+		t.Error("Given has made a call")
+	}
+}
+
+// The task is busy with further commands for some turns before it commits.
+func TestCallFollowsTheCommit(t *testing.T) {
+	var d *streamtest.Driver
+	var committed []int
+	entity := newDiary(nil).Command(func(_ []string, d *eventsource.Decision, c Pay) error {
+		if c.Card == "" {
+			return nil
+		}
+		d.Call(Charge(c))
+		return d.Record(Noted{"asked"})
+	})
+	entity.Call(func(context.Context, eventsource.Request[Charge]) (struct{}, error) {
+		committed = append(committed, len(d.Output(entity.Events()).Read()))
+		return struct{}{}, nil
+	}, func([]string, *eventsource.Decision, eventsource.Result[Charge, struct{}]) error { return nil })
+	top, cards := topology.New(), topology.NewTopic("cards", serde.String, serde.String)
+	eventsource.Add(top, entity)
+	top.From(cards).FlatMapValues(func(card string) []eventsource.Command {
+		return append([]eventsource.Command{{ID: "1", Data: Pay{card}}}, slices.Repeat([]eventsource.Command{{ID: "2", Data: Pay{}}}, 13_000)...)
+	}).To(entity.Commands())
+	d = streamtest.New(t, top)
+	if d.Input(cards).Send("a", "good", d.Now()); fmt.Sprint(committed) != "[1]" {
+		t.Errorf("the calls have seen %v committed events", committed)
+	}
+}
+
+func TestHangingCallsHoldUpNothing(t *testing.T) {
+	c := newCluster(t)
+	p := payments{hang: make(chan struct{})}
+	defer close(p.hang)
+	client, stop := c.start(p.entity(eventsource.AttemptTimeout(time.Hour), eventsource.ConcurrentCalls(2)))
+	send := func(key string, command any) {
+		t.Helper()
+		_, err := client.Send(c.ctx, key, command)
+		c.must(err)
+	}
+	awaitNotes := func(want ...string) {
+		t.Helper()
+		await.True(t, fmt.Sprint("the notes ", want), func() bool {
+			notes, _, err := client.State(c.ctx, "a")
+			c.must(err)
+			return slices.Equal(notes, want)
+		})
+	}
+	send("a", Pay{"hangs"})
+	send("a", Pay{"good"})
+	awaitNotes("good 1 0 false")
+	send("a", Pay{"hangs"})
+	send("a", Pay{"hangs"})
+	send("a", Do{Text: "next"})
+	await.True(t, "two calls", func() bool { requests, _ := p.count("hangs"); return requests >= 2 })
+	awaitNotes("good 1 0 false", "next")
+	stop()
+	if requests, _ := p.count("hangs"); requests != 2 {
+		t.Errorf("%d calls ran at the same time", requests)
+	}
+
+	c.must(c.admin.DeleteGroups(c.ctx, "bank")) // so that all commands are read again
+	_, err := admin.Reset(c.ctx, c.config, admin.ResetOptions{})
+	c.must(err)
+	client, _ = c.start(p.entity(eventsource.AttemptTimeout(20*time.Millisecond), eventsource.GiveUpAfter(topology.Unlimited)))
+	await.True(t, "the problem", func() bool { return strings.Contains(fmt.Sprint(c.app.Health().Problems), "3 failing calls") })
+	calls, err := client.FailingCalls(c.ctx)
+	c.must(err)
+	for _, call := range calls {
+		c.must(client.Discard(c.ctx, call.Key, call.ID))
+	}
+	awaitNotes("good 1 0 false", "next", "hangs 0 0 true", "hangs 0 0 true", "hangs 0 0 true")
+	good, _ := p.count("good")
+	if _, ids := p.count("hangs"); good != 1 || ids != 3 {
+		t.Errorf("the good card was charged %d times, and the other one with %d ids", good, ids)
+	}
+}

@@ -1,0 +1,92 @@
+package eventsource
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// never is the time of the next entry if there is none.
+const never = math.MaxInt64
+
+// index orders timeouts or calls by their times. There can be more than fit into memory, so its entries are rows of the store of the agent,
+// and memory has only the first few.
+type index struct {
+	prefix string
+	// head has the keys of all rows before bound, in order, except those that are hidden.
+	head   []string
+	bound  string
+	hidden map[string]bool
+}
+
+// entry is an entry of an index: the time in milliseconds, the key of the entity, and the name of a timeout or the id of a call.
+type entry struct {
+	due       int64
+	key, name string
+}
+
+const headEntries = 256
+
+func newIndex(prefix string) index {
+	return index{prefix: prefix, bound: prefix + "\t", hidden: map[string]bool{}}
+}
+
+func (x *index) keyOf(e entry) string { return rowKey(x.prefix, sortable(e.due), e.key, e.name) }
+
+// first returns the earliest entry that is not hidden. Its time is [never] if there is none.
+func (x *index) first(a *agent) (entry, error) {
+	if len(x.head) == 0 && x.bound != "" {
+		from := x.bound
+		x.bound = "" // the head has all rows
+		err := a.store.Scan([]byte(from), []byte(x.prefix+"\n"), false, func(key, _ []byte) bool {
+			if len(x.head) == headEntries {
+				x.bound = string(key)
+			} else if !x.hidden[string(key)] {
+				x.head = append(x.head, string(key))
+			}
+			return x.bound == ""
+		})
+		if err != nil {
+			return entry{due: never}, err
+		}
+	}
+	if len(x.head) == 0 {
+		return entry{due: never}, nil
+	}
+	due, rest, _ := strings.Cut(x.head[0][len(x.prefix)+1:], "\t")
+	key, name, _ := strings.Cut(rest, "\t")
+	ms, err := strconv.ParseInt(due, 10, 64)
+	return entry{ms, key, name}, err
+}
+
+func (x *index) add(a *agent, e entry) error {
+	x.show(e)
+	return a.store.Put([]byte(x.keyOf(e)), []byte("{}"), a.ctx.WallTime())
+}
+
+func (x *index) remove(a *agent, e entry) error {
+	x.hide(e)
+	delete(x.hidden, x.keyOf(e))
+	return a.delete(x.keyOf(e))
+}
+
+// hide makes first skip an entry until show is called or the task starts again.
+func (x *index) hide(e entry) {
+	key := x.keyOf(e)
+	if at, found := slices.BinarySearch(x.head, key); found {
+		x.head = slices.Delete(x.head, at, at+1)
+	}
+	x.hidden[key] = true
+}
+
+func (x *index) show(e entry) {
+	key := x.keyOf(e)
+	delete(x.hidden, key)
+	if at, found := slices.BinarySearch(x.head, key); !found && (x.bound == "" || key < x.bound) {
+		x.head = slices.Insert(x.head, at, key)
+	}
+	if len(x.head) > 2*headEntries {
+		x.bound, x.head = x.head[headEntries], x.head[:headEntries]
+	}
+}

@@ -1,0 +1,208 @@
+package eventsource
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/topology"
+)
+
+// MaxParked sets how many messages each partition of the entity may park, 100,000 by default. When a partition has that many, it stops at the
+// next message that it would have to park, and loses nothing. It continues after a deploy that fixes the cause or raises the limit.
+func MaxParked(messages int) Option {
+	return func(d *definition) {
+		if d.maxParked = messages; messages < 1 {
+			d.mistake("MaxParked has %d: use at least 1", messages)
+		}
+	}
+}
+
+// parking is the part of an [agent] that knows the parked keys.
+//
+// If the function for the outcome of a payment fails, skipping the message would lose money, and stopping the task would stop all other keys.
+// So the message is parked: it moves to the store, and later messages of its key queue behind it. A caller can retry, and gets an error instead.
+//
+// The functions are pure, so it usually takes another program to get further. A new task therefore tries all keys before its first
+// message. Pauses are kept only in memory, and count by the timestamps of the messages.
+type parking struct {
+	parked         map[string]*parkedKey
+	parkedMessages int
+	// retryAt is the earliest time at which a key is tried again, and retryKey is a parked key. round has the keys that are being tried.
+	retryAt  int64
+	retryKey string
+	round    []string
+}
+
+type parkedKey struct {
+	// The numbers of its rows are from first to before next. Discarded messages leave gaps.
+	first, next int64
+	messages    int
+	retryAt     int64
+	pause       time.Duration
+	reason      string
+}
+
+const firstParkedPause, longestParkedPause = time.Second, time.Minute
+
+func parkedRowKey(key string, number int64) string { return rowKey("parked", key, sortable(number)) }
+
+func (a *agent) openParking() error {
+	a.parked, a.retryAt = map[string]*parkedKey{}, never
+	return a.each("parked", func(parts []string, row *pendingRow) {
+		key := parts[1]
+		number, _ := strconv.ParseInt(parts[2], 10, 64)
+		if a.parked[key] == nil {
+			a.parked[key] = &parkedKey{first: number, reason: row.Error}
+			a.retryBy(key, 0)
+		}
+		a.parked[key].next = number + 1
+		a.parked[key].messages++
+		a.parkedMessages++
+	})
+}
+
+// retryBy sets the time at which a key is tried again.
+func (a *agent) retryBy(key string, at int64) {
+	if a.parked[key].retryAt = at; at < a.retryAt {
+		a.retryAt, a.retryKey = at, key
+	}
+}
+
+// park parks the message. failure is nil if its key is parked already.
+func (t *turn) park(failure error) error {
+	if t.parkedMessages >= t.def.maxParked && t.message.Kind != kindTimeout { // a timeout has been in the store before
+		return fmt.Errorf("%w: the partition has %d parked messages and cannot park another one for key %q: "+
+			"deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked", topology.ErrTemporary, t.parkedMessages, t.key, t.def.name)
+	}
+	k, row := t.parked[t.key], &pendingRow{Message: *t.message, Since: t.now}
+	if k == nil {
+		k = &parkedKey{}
+		t.parked[t.key] = k
+		row.Error = t.postpone(k, failure)
+	}
+	k.next++
+	k.messages++
+	t.parkedMessages++
+	return t.put(parkedRowKey(t.key, k.next-1), row)
+}
+
+// postpone reports the failure of the first message of a parked key, and returns its text. Keys that are due in the same second share a tick.
+func (t *turn) postpone(k *parkedKey, failure error) string {
+	k.reason, k.pause = shorten(t.explain(failure).Error()), min(max(2*k.pause, firstParkedPause), longestParkedPause)
+	t.retryBy(t.key, t.now.Add(k.pause).Truncate(time.Second).UnixMilli())
+	t.ctx.Warn(t.def.name, fmt.Errorf("a key is parked, and continues after a deploy with a fix: %s", k.reason))
+	return k.reason
+}
+
+// unpark removes a parked message.
+func (a *agent) unpark(key string, number int64) error {
+	k := a.parked[key]
+	a.parkedMessages--
+	if k.messages--; k.messages == 0 {
+		delete(a.parked, key)
+	}
+	return a.delete(parkedRowKey(key, number))
+}
+
+// retryParked tries one parked message again, and reports whether it has found something to do.
+func (a *agent) retryParked(now int64) (worked bool, err error) {
+	if len(a.round) == 0 && a.retryAt <= now {
+		a.retryAt = never
+		for key, k := range a.parked {
+			if k.retryAt <= now {
+				a.round = append(a.round, key)
+			} else {
+				a.retryBy(key, k.retryAt)
+			}
+		}
+		slices.Sort(a.round)
+	}
+	if len(a.round) == 0 {
+		return false, nil
+	}
+	key := a.round[0]
+	k := a.parked[key]
+	if k == nil || k.retryAt > now {
+		a.round = a.round[1:]
+		return true, nil
+	}
+	row, err := a.get(parkedRowKey(key, k.first))
+	if err != nil || row == nil {
+		k.first++
+		return true, err
+	}
+	t, err := a.begin(key, &row.Message, time.UnixMilli(max(now, row.Since.UnixMilli())).UTC())
+	if err != nil {
+		return true, err
+	}
+	return true, t.resume(k, row)
+}
+
+// resume decides about the first parked message of the key.
+func (t *turn) resume(k *parkedKey, row *pendingRow) error {
+	done, err := t.isCancelled()
+	if err == nil && !done {
+		done, err = t.repeat()
+	}
+	var failure error
+	if err == nil && !done {
+		failure, err = t.attempt()
+	}
+	switch {
+	case err != nil:
+		return err
+	case failure == nil:
+		k.pause = 0
+		return t.unpark(t.key, k.first)
+	case t.postpone(k, failure) == row.Error:
+		return nil
+	}
+	row.Error = k.reason
+	return t.put(parkedRowKey(t.key, k.first), row)
+}
+
+// discard handles the request of an operator to give up a parked message or a call.
+func (t *turn) discard() error {
+	found, err := t.discardCall()
+	rows := map[int64]*pendingRow{} // a stream can have sent a command twice
+	err = cmp.Or(err, t.each(rowKey("parked", t.key), func(parts []string, row *pendingRow) {
+		if number, _ := strconv.ParseInt(parts[2], 10, 64); row.Message.ID == t.message.ID {
+			rows[number] = row
+		}
+	}))
+	for _, number := range slices.Sorted(maps.Keys(rows)) {
+		found, err = true, cmp.Or(err, t.discardParked(number, &rows[number].Message))
+	}
+	switch {
+	case err != nil:
+		return err
+	case !found:
+		return t.answerCaller(reply{Error: refuse(codeInvalid, "key %q has no parked message and no call with the id %q", t.key, t.message.ID)})
+	case t.parked[t.key] != nil:
+		t.retryBy(t.key, 0)
+	}
+	return t.answerCaller(reply{})
+}
+
+// discardParked makes a parked message fail for good. That is its outcome, so a saga learns of it, and it does not return if it is read again.
+func (t *turn) discardParked(number int64, m *message) error {
+	other, err := t.begin(t.key, m, t.now)
+	if err = cmp.Or(err, t.unpark(t.key, number)); err != nil {
+		return err
+	}
+	if done, err := other.isCancelled(); done || err != nil {
+		return err
+	}
+	if done, err := other.repeat(); done || err != nil {
+		return err
+	}
+	r := reply{Error: refuse(codeFailed, "an operator has discarded it")}
+	if !other.fromStream() { // conclude reports those
+		other.report(r.Error.err())
+	}
+	return other.conclude(r, nil)
+}

@@ -1,0 +1,157 @@
+package eventsource_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+)
+
+// Do is a command that does what a test needs, and records its text.
+type Do struct {
+	Text string
+	// Set sets timeouts by their names, and Cancel cancels one.
+	Set    map[string]time.Duration
+	Cancel string
+}
+
+type Ring struct{ Name string }
+
+// newDiary returns an entity whose state is the list of its notes. It fails for the texts and names for which broken reports true.
+func newDiary(broken func(string) bool, options ...eventsource.Option) *eventsource.Entity[[]string] {
+	note := func(d *eventsource.Decision, text string) error {
+		if broken != nil && broken(text) {
+			panic("a bug in " + text)
+		}
+		return d.Record(Noted{text})
+	}
+	return eventsource.New[[]string]("accounts", options...).
+		Command(func(_ []string, d *eventsource.Decision, c Do) error {
+			for name, wait := range c.Set {
+				d.AfterNamed(name, wait, Ring{name})
+			}
+			if c.Cancel != "" {
+				d.CancelNamed(c.Cancel)
+			}
+			return note(d, c.Text)
+		}).
+		Command(func([]string, *eventsource.Decision, Withdraw) error { return errAmount }).
+		Timeout(func(_ []string, d *eventsource.Decision, r Ring) error { return note(d, r.Name) }).
+		Event(func(notes []string, e Noted) []string { return append(notes, e.Text) })
+}
+
+// diary runs the entity of newDiary without a broker.
+type diary struct {
+	*script
+	entity *eventsource.Entity[[]string]
+	notes  *streamtest.Output[string, eventsource.Event]
+}
+
+func runDiary(t *testing.T, entity *eventsource.Entity[[]string], others ...eventsource.AnyEntity) diary {
+	s := scriptOf(t, append(others, entity)...)
+	return diary{s, entity, s.Output(entity.Events())}
+}
+
+// do sends a command as a stream does, unless it gets a header.
+func (d diary) do(key string, c Do, headers ...topology.Header) {
+	d.Input(d.entity.Commands()).Send(key, eventsource.Command{ID: c.Text, Data: c}, d.Now(), headers...)
+}
+
+// expect checks the new events in their order, each as "key:text".
+func (d diary) expect(want ...string) {
+	d.t.Helper()
+	var got []string
+	for _, r := range d.notes.Read() {
+		got = append(got, r.Key+":"+r.Value.Data.(Noted).Text)
+	}
+	if !slices.Equal(got, want) {
+		d.t.Fatalf("events\n got: %q\nwant: %q", got, want)
+	}
+}
+
+type waits = map[string]time.Duration
+
+func TestNamedTimeouts(t *testing.T) {
+	d := runDiary(t, newDiary(nil))
+	d.do("a", Do{Text: "set", Set: waits{"x": 3 * time.Minute, "y": time.Minute, "z": 2 * time.Minute, "w": time.Minute}})
+	d.do("b", Do{Text: "set", Set: waits{"z": 2 * time.Minute}})
+	d.do("a", Do{Text: "change", Set: waits{"w": 4 * time.Minute}, Cancel: "z"})
+	d.expect("a:set", "b:set", "a:change")
+	d.Advance(time.Minute - time.Millisecond)
+	d.expect()
+	d.Advance(time.Millisecond)
+	d.expect("a:y")
+	d.Crash()
+	d.Advance(time.Hour)
+	d.expect("b:z", "a:x", "a:w")
+
+	eventsource.Given(t, d.entity).When(Do{Text: "a", Set: waits{"x": time.Second}, Cancel: "y"}).
+		Then(eventsource.NamedTimer{Name: "x", After: time.Second, Timeout: Ring{"x"}}, eventsource.NamedCancelled{Name: "y"}, Noted{"a"})
+}
+
+// Memory has only the first timeouts.
+func TestManyTimeoutsFireInOrder(t *testing.T) {
+	d := runDiary(t, newDiary(nil))
+	set, want := waits{}, []string{"a:set"}
+	for n := range 1500 {
+		set[fmt.Sprint(n)], want = time.Duration(n+1)*time.Second, append(want, fmt.Sprint("a:", n))
+	}
+	d.do("a", Do{Text: "set", Set: set})
+	d.Advance(700 * time.Second)
+	d.Crash()
+	d.Advance(time.Hour)
+	d.expect(want...)
+}
+
+func TestTimeoutThatSetsItselfLetsTimePass(t *testing.T) {
+	again := func(_ int, d *eventsource.Decision, _ Expire) error { d.After(0, Expire{}); return d.Record(Noted{}) }
+	s := scriptOf(t, eventsource.New[int]("accounts").Timeout(again).Event(func(n int, _ Noted) int { return n + 1 }).
+		Command(func(_ int, d *eventsource.Decision, _ Approve) error { d.After(0, Expire{}); return nil }))
+	s.sendRaw("a", `{"id":"1","type":"Approve"}`)
+	s.expectReplies("0 0")
+	s.Advance(5 * time.Millisecond)
+	s.expectState("a", "6")
+}
+
+// The topic of the commands exists with the default settings, and the commands have wrong timestamps.
+func TestTimeoutsKeepTheirPlaceInAnOutage(t *testing.T) {
+	c := newCluster(t)
+	entity := newDiary(nil)
+	_, stop := c.start(entity)
+	client := c.client(entity, nil)
+	_, err := client.Send(c.ctx, "a", Do{Text: "set", Set: waits{"never": time.Hour}})
+	c.must(err)
+	stop()
+
+	w, err := stream.NewWriter(c.config, entity.Commands())
+	c.must(err)
+	defer w.Close()
+	write := func(off time.Duration, commands ...Do) (stored time.Time) {
+		var records []*topology.Record[string, eventsource.Command]
+		for _, do := range commands {
+			records = append(records, &topology.Record[string, eventsource.Command]{Key: "a", Value: eventsource.Command{ID: do.Text, Data: do}, Time: time.Now().Add(off)})
+		}
+		c.must(w.WriteRecords(c.ctx, records...)) // one batch, which has one time
+		return time.Now()
+	}
+	stored := write(100*time.Hour, Do{Text: "hold", Set: waits{"cancelled": time.Second / 2, "expired": time.Second / 2}}, Do{Text: "in time", Cancel: "cancelled"})
+	await.True(t, "the deadline", func() bool { return time.Since(stored) > time.Second/2 })
+	write(-100*time.Hour, Do{Text: "late", Set: waits{"by a tick": time.Second / 2}})
+
+	c.start(entity)
+	var notes []string
+	await.True(t, "the last timeout", func() bool {
+		notes, _, err = client.State(c.ctx, "a")
+		return err != nil || slices.Contains(notes, "by a tick")
+	})
+	if got := strings.Join(notes, ", "); got != "set, hold, in time, expired, late, by a tick" {
+		t.Errorf("the notes are %s (%v)", got, err)
+	}
+}

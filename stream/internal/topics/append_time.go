@@ -1,0 +1,38 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// settleAppendTime makes the cluster set the timestamps in the topics for which the program has declared that. Unlike the other declared
+// settings, results depend on it.
+func (m *Manager) settleAppendTime(ctx context.Context) error {
+	const setting, wanted = "message.timestamp.type", "LogAppendTime"
+	names := slices.DeleteFunc(m.usedTopics(), func(name string) bool { return !m.plan.Declared[name].AppendTime })
+	if len(names) == 0 {
+		return nil
+	}
+	found, err := m.client.TopicConfigs(ctx, names...)
+	if errors.Is(err, client.ErrNotAuthorized) {
+		return fmt.Errorf("the app must check that the topics %v have %s=%s: allow it DESCRIBE_CONFIGS for them: %w", names, setting, wanted, err)
+	} else if err != nil {
+		return err
+	}
+	change := map[string]string{setting: wanted}
+	for _, name := range names {
+		if found[name][setting].Value == wanted {
+			continue
+		}
+		if err := m.client.AlterConfigs(ctx, client.TopicResource(name), change); err != nil {
+			return fmt.Errorf("the records of topic %q need the time at which the cluster has stored them, and the app may not change that: run\n\t%s\n%w",
+				name, alterCommand(name, change), err)
+		}
+		m.log.Info().Str("topic", name).Any("settings", change).Msg("changed a setting of the topic; from now on the cluster sets its timestamps")
+	}
+	return nil
+}

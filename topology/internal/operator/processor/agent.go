@@ -1,0 +1,72 @@
+package processor
+
+import (
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// agentRunner connects a [plan.Agent] with its task.
+type agentRunner struct {
+	c     *Context
+	store string
+	start func() (plan.Agent, error)
+	agent plan.Agent
+	holds bool
+}
+
+// runAgent lets the task run the agent of a store for the processor n.
+func runAgent(c *Context, n *graph.Node, store string, start func() (plan.Agent, error)) *agentRunner {
+	a := &agentRunner{c: c, store: store, start: start}
+	c.i.Register(a)
+	for _, source := range c.i.Graph.SourcesOf(n.ID) {
+		c.i.BeforeRecords(source, a.approach)
+	}
+	return a
+}
+
+// Open implements [run.Stateful], as do Punctuate and Flush.
+func (a *agentRunner) Open() (err error) {
+	a.c.i.Ctx.(plan.CallContext).WakeAt(0)
+	a.agent, err = a.start()
+	return a.c.Fail(err)
+}
+
+func (a *agentRunner) Punctuate() error {
+	return a.c.i.Timers.WorkOff(func() (bool, error) { return a.step(a.agent.Punctuate) })
+}
+
+func (a *agentRunner) Flush() (err error) {
+	a.holds, err = a.agent.Flush()
+	return a.c.Fail(err)
+}
+
+// Holding implements [run.Holder].
+func (a *agentRunner) Holding() (string, bool, error) { return a.store, a.holds, nil }
+
+// AgentFigures is for [run.Instance.Agents].
+func (a *agentRunner) AgentFigures() plan.AgentFigures { return a.agent.Figures() }
+
+// approach is the function for [run.Instance.BeforeRecords].
+func (a *agentRunner) approach(timestamp int64) (done bool, err error) {
+	for {
+		worked, err := a.step(func() (bool, error) { return a.agent.Approach(timestamp) })
+		if err != nil || !worked || a.c.i.Ctx.Interrupted() {
+			return err == nil && !worked, err
+		}
+	}
+}
+
+// step runs a step of the agent like a timer by the clock.
+func (a *agentRunner) step(f func() (bool, error)) (worked bool, err error) {
+	c := a.c
+	err = c.i.Timers.Aside(func() (err error) {
+		c.i.Stamp = c.i.Time.Unordered()
+		c.key, c.now, c.headers, c.changed = nil, c.WallTime(), nil, false
+		if worked, err = f(); c.changed {
+			c.i.Ctx.Changed()
+		}
+		_ = c.Fail(err) // it sets c.failed, unless an earlier error has
+		return c.failed
+	})
+	return worked, err
+}
