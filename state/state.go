@@ -104,7 +104,7 @@ type Engine interface {
 	Clear() error
 	// Size estimates the size of the store in bytes.
 	Size() int64
-	// Close releases the engine; it does not checkpoint.
+	// Close releases the engine. It does not checkpoint, and an engine on disk should open again with exactly the rows of its last checkpoint.
 	Close() error
 }
 

@@ -217,7 +217,7 @@ func TestManySpillsKeepEverything(t *testing.T) {
 		}
 		must(t, e.Apply(batch))
 		m.Apply(batch)
-		if round%7 == 3 {
+		if round%7 == 3 || round%10 == 9 {
 			must(t, e.Checkpoint(state.Position{Offset: int64(round)}))
 		}
 		if round%10 == 9 {

@@ -258,7 +258,7 @@ func crashAndDamage(t *testing.T, random *rand.Rand) {
 			durable = maps.Clone(m)
 		case 3:
 			must(t, e.Close())
-			e, durable = openStore(t, b), maps.Clone(m)
+			e, m = openStore(t, b), maps.Clone(durable) // the later writes may stem from records that a restored broker has lost
 		case 4, 5:
 			i := imageOf(t, e, durable)
 			if rebuilt, log := i.reopen(t, "crashed", func(string) {}); rebuilt {

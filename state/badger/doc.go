@@ -84,9 +84,9 @@
 // one while the store is open is found when it is read or merged. The checkpoint is then removed, and the next open starts with an
 // empty store.
 //
-// Close writes the checkpoint again with the later writes, at the same position. That does no harm: they were committed to the
-// changelog before, and replaying them gives the same result. A store without a changelog does this after each Apply, because
-// nothing else would bring the writes back after a crash.
+// Close does not keep the later writes either. They are in the changelog, unless the broker is restored from a backup, and then nothing would
+// show that the store has rows from the lost records. A store without a changelog writes its checkpoint again after each Apply, at the same
+// position, because nothing else would bring the writes back after a crash.
 //
 // # Full disks
 //

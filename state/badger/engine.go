@@ -342,28 +342,18 @@ func (e *engine) Close() error {
 	e.mu.Unlock()
 	e.writing.Lock()
 	defer e.writing.Unlock()
-	var err error
 	if !e.ended { // the store was not suspended
-		err = e.end()
+		e.end()
 	}
 	e.release()
-	if err != nil {
-		return fmt.Errorf("badger: close: %w", err)
-	}
 	return nil
 }
 
-// end closes the store. It keeps the writes since the last checkpoint if it can. Otherwise the next start restores them,
-// as after a crash.
-func (e *engine) end() (err error) {
+// end closes the store. The writes since the last checkpoint are dropped, as in a crash.
+func (e *engine) end() {
 	e.ended = true
-	if e.pollMerge(); e.failed == nil && e.full == nil {
-		err = e.recordAgain()
-	}
-	if e.unload(); errors.Is(err, state.ErrNoSpace) {
-		return nil
-	}
-	return err
+	e.pollMerge()
+	e.unload()
 }
 
 // suspend closes the store because the disk is full. All methods except Close return the reason
@@ -377,8 +367,6 @@ func (e *engine) suspend(full error) {
 	e.mu.Lock()
 	e.full = full
 	e.mu.Unlock()
-	if err := e.end(); err != nil {
-		e.log.Error().Err(err).Msg("cannot close a store")
-	}
+	e.end()
 	e.failed = full
 }

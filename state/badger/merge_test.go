@@ -134,8 +134,8 @@ func TestCloseAbandonsAMerge(t *testing.T) {
 	b, _ := open(t, t.TempDir())
 	e := openStore(t, b)
 	pauseMerges(b)
-	must(t, e.Checkpoint(state.Position{}))
 	writeAndDelete(t, e)
+	must(t, e.Checkpoint(state.Position{}))
 	if must(t, e.Close()); b.databases.Load() != 0 || countRunsOnDisk(t, e) != scanFanIn {
 		t.Errorf("%d bytes still count, and %d runs are on disk", b.databases.Load(), countRunsOnDisk(t, e))
 	}

@@ -3,6 +3,7 @@ package storetest
 import (
 	"context"
 	"flag"
+	"maps"
 	"slices"
 	"strconv"
 	"testing"
@@ -19,8 +20,7 @@ type Durability int
 const (
 	// Volatile engines are empty when reopened.
 	Volatile Durability = iota
-	// Durable engines are what they were when closed, and their position is that of
-	// the last checkpoint.
+	// Durable engines have the rows and the position of their last checkpoint when reopened.
 	Durable
 )
 
@@ -61,6 +61,7 @@ type machine struct {
 	backend    state.Backend
 	engine     state.Engine
 	model      Model
+	recorded   Model // at the last checkpoint
 	durability Durability
 	position   *state.Position
 	offset     int64
@@ -119,7 +120,7 @@ func (m *machine) load(t *rapid.T) {
 }
 
 func (m *machine) checkpoint(*rapid.T) {
-	m.offset++
+	m.offset, m.recorded = m.offset+1, maps.Clone(m.model)
 	m.position = &state.Position{Log: state.LogID{Cluster: "c", Topic: [16]byte{byte(m.offset)}}, Offset: m.offset, LeaderEpoch: int32(m.offset % 3)}
 	m.check(m.engine.Checkpoint(*m.position))
 }
@@ -152,8 +153,9 @@ func (m *machine) reopen(t *rapid.T) {
 	m.check(m.engine.Close())
 	m.open()
 	if m.durability == Volatile || m.position == nil {
-		m.model, m.position = Model{}, nil
+		m.recorded, m.position = Model{}, nil
 	}
+	m.model = maps.Clone(m.recorded)
 	position, ok := m.engine.Position()
 	if ok != (m.position != nil) || ok && position != *m.position {
 		t.Fatalf("position after reopening = %v %v, want %v", position, ok, m.position)
