@@ -226,3 +226,27 @@ func TestALongerGraceKeepsTheRetention(t *testing.T) {
 		}
 	}
 }
+
+// The limit 0 is the way to empty a suppression. An update that still waits must not come after a later one of its key.
+func TestSuppressionGetsTheLimitZero(t *testing.T) {
+	in, out := topology.NewTopic("in", serde.String, serde.String), topology.NewTopic("out", serde.String, serde.String)
+	version := func(limit time.Duration) *topology.Topology {
+		top := topology.New()
+		top.From(in).ToTable("rows").Suppress("calm", topology.UntilTimeLimit(limit)).To(out)
+		return top
+	}
+	d := streamtest.New(t, version(time.Minute))
+	d.Input(in).Send("a", "old", time.UnixMilli(1000))
+	if err := d.Deploy(version(0)); err != nil {
+		t.Fatal(err)
+	}
+	d.Input(in).Send("a", "new", time.UnixMilli(2000))
+	d.Input(in).Send("b", "other", time.UnixMilli(100_000))
+	var got []string
+	for _, r := range d.Output(out).Read() {
+		got = append(got, r.Value)
+	}
+	if slices.Sort(got); !slices.Equal(got, []string{"new", "other"}) {
+		t.Errorf("the updates are %q", got)
+	}
+}

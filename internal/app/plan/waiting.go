@@ -86,7 +86,9 @@ func (d Difference) Abandons(p Place) bool {
 // Loses turns a difference that abandons a place into a refusal. why is the reason: records wait there, or soon may.
 func (d *Difference) Loses(p Place, why string) {
 	do := "stop the app, and run the former program with --drain (Config.Drain) until it ends"
-	if !p.Drains() {
+	if p.Store != nil && p.Store.Holds == prop.HoldsUpdates {
+		do = "they wait for a time, so first deploy a program that keeps the operator with UntilTimeLimit(0)"
+	} else if !p.Drains() {
 		do = "they wait for a time, so first deploy a program that keeps the operator but passes it no new records"
 	}
 	if d.Class == Orphaned && p.Store != nil {

@@ -108,7 +108,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 		}
 		var raw []byte
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
-			if s.Limit == 0 || i.PassesRows(n) {
+			if s.Limit == 0 && s.count == 0 || i.PassesRows(n) {
 				return updates.Emit(r.Key, r.Time.UnixMilli(), r.Value, !in.NoValue(r), true)
 			}
 			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
@@ -119,6 +119,9 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 				return err
 			}
 			null := in.NoValue(r)
+			if h == nil && s.Limit == 0 { // an update that a program with a longer limit has left must not come after a later one
+				return updates.Emit(r.Key, r.Time.UnixMilli(), r.Value, !null, true)
+			}
 			var encoded []byte
 			if !null {
 				if encoded, err = in.Value.Append([]byte{}, r.Value); err != nil {
