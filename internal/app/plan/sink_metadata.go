@@ -23,6 +23,8 @@ type SinkMetadata struct {
 	// target keeps the position under a new id. Position 0 of that id stands for the offset Begin.
 	Branch string `json:"branch,omitempty"`
 	Begin  int64  `json:"begin,omitempty"`
+	// Others is the number of other ids under which the target had positions when the writer last asked, see sink.Lister.
+	Others int `json:"others,omitempty"`
 	// Former is what the target had under its last id, before a branch or the restore of a savepoint.
 	Former SinkPosition `json:"former,omitzero"`
 }

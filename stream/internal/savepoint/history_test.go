@@ -186,6 +186,23 @@ func TestSinkIsAheadOfARestoredBroker(t *testing.T) {
 	}
 }
 
+func TestBackupIsOlderThanAReset(t *testing.T) {
+	t.Parallel()
+	c, to := newBackedUp(t), &switchable{}
+	c.send("a")
+	c.run(to.topology())
+	c.backUp()
+	c.reset()
+	c.run(to.topology())
+	c.goBack()
+	c.send("b")
+	c.refuses(to.topology(), "older than the sink or than a reset", "--accept-lost-records")
+	c.accepting(to.topology())
+	c.send("c")
+	c.run(to.topology())
+	c.expect(valuesIn(&to.target), "a a b c")
+}
+
 // After the restore, another process writes the changelog beyond the checkpoint of the first one.
 func TestStateDirectoryIsAheadOfARestoredBroker(t *testing.T) {
 	t.Parallel()

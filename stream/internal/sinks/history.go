@@ -38,11 +38,11 @@ func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 	} else if now != w.metadata {
 		return w.findPosition(ctx) // the last owner of the partition has still been writing
 	}
+	if err := w.checkOthers(ctx); err != nil {
+		return 0, err
+	}
 	if position == w.metadata.Begin && w.metadata.Former.ID != "" {
 		return position, w.checkFormer(ctx)
-	}
-	if position == 0 && w.metadata.Limit == 0 {
-		return 0, w.checkFirst(ctx)
 	}
 	shared, err := w.sharedUntil(ctx, position)
 	if err != nil || shared == position {
@@ -55,7 +55,7 @@ func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 		return 0, err
 	}
 	m := &w.metadata
-	*m = plan.SinkMetadata{Topic: m.Topic, Limit: shared, Branch: "-" + rand.Text()[:8], Begin: shared, Former: m.Reached(position)}
+	*m = plan.SinkMetadata{Topic: m.Topic, Limit: shared, Branch: "-" + rand.Text()[:8], Begin: shared, Others: m.Others + 1, Former: m.Reached(position)}
 	w.id.TopicID, w.purgeTo = m.ID(), 0
 	return shared, nil
 }
@@ -98,33 +98,34 @@ func (w *writer) checkFormer(ctx context.Context) error {
 	return nil
 }
 
-// checkFirst fails the app if the sink is new for the cluster, but not for its target.
-func (w *writer) checkFirst(ctx context.Context) error {
-	if w.Target.TopicIDs == nil || w.cfg.Topics.IsRenewed(w.partition.Topic) {
+// checkOthers fails the app if the target has got records from a topic of this sink that the cluster knows nothing of. The cluster was then
+// restored from a backup that is older than the sink or than a reset, or it is another cluster.
+func (w *writer) checkOthers(ctx context.Context) error {
+	if w.Target.TopicIDs == nil {
 		return nil
 	}
 	limited, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	ids, err := w.Target.TopicIDs(limited, w.id)
-	if err != nil {
-		return err
-	}
-	for _, id := range ids {
-		position, err := w.formerPosition(ctx, id)
-		if err == nil && position > 0 && !w.replaced {
-			err = w.accept(&report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition, From: position},
-				"the target has got records from this sink, but the cluster knows nothing of them: it is another cluster, or was restored "+
-					"from a backup from before the sink began, so the target could get results twice", "to write all results, whatever the target still has")
+	others, lost := 0, &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition}
+	for i := 0; i < len(ids) && err == nil; i++ {
+		if ids[i] == w.id.TopicID {
+			continue
 		}
-		if err != nil {
-			return err
-		}
-		if position > 0 {
-			w.metadata.Former = plan.SinkPosition{ID: id} // so the next start does not ask again
-			return nil
+		var position int64
+		if position, err = w.formerPosition(ctx, ids[i]); position > 0 {
+			others, lost.From = others+1, position
 		}
 	}
-	return nil
+	isSuccessor := w.metadata.Limit == 0 && (w.replaced || w.cfg.Topics.IsRenewed(w.partition.Topic))
+	if err == nil && others > w.metadata.Others && !isSuccessor {
+		err = w.accept(lost, "the target has got records from this sink of which the cluster knows nothing: it is another cluster, or was restored "+
+			"from a backup that is older than the sink or than a reset, so the target could get results twice", "to write the results, whatever the target has")
+	}
+	if err == nil {
+		w.metadata.Others = others
+	}
+	return err
 }
 
 // accept reports a loss if Config.AcceptLostRecords is set. Otherwise it fails the app.
