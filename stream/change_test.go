@@ -185,6 +185,20 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 			from("a").ToTable("a").Filter(func(v string) bool { return v != "" }).GroupBy(group, func(k, v string) (string, string) { return v, k }).Count(count)
 		}
 	}
+	foreign := func(left bool) program {
+		return func(from func(string) texts) {
+			if a, b := from("a").ToTable("a"), from("b").ToTable("b"); left {
+				a.LeftJoinForeign("join", b, same, func(v, _ string, _ bool) string { return v })
+			} else {
+				a.JoinForeign("join", b, same, func(v, _ string) string { return v })
+			}
+		}
+	}
+	delayed := func(from func(string) texts) {
+		s := from("a")
+		s.GroupBy("by-city", same).Count("n")
+		s.Delay("later", func(r *topology.Record[string, string]) time.Time { return r.Time }).GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hours")
+	}
 	for _, test := range []struct {
 		before, after program
 		refusal       string
@@ -201,9 +215,11 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 		{count("by-city", "a"), func(from func(string) texts) {
 			from("a").GroupBy("by-city", same).Sum("n", length, topology.Migrate(2, func(n int64) int64 { return n }))
 		}, ""},
+		{foreign(false), foreign(true), "changed from join-foreign to left-join-foreign"},
+		{count("by-city", "a"), delayed, "which would have delayed earlier records"},
 		{regroup(0), regroup(1), "had the rows of store a, and now has those of store b"},
 		{regroup(0), filtered("by-value", "n"), "delete topics app-by-value-changelog and app-n-changelog and app-by-value-repartition"},
-		{filtered("by-value", "n"), regroup(0), "a Filter or a mapping was added or removed"},
+		{filtered("by-value", "n"), regroup(0), "had the rows of filter-table(a), and now has those of a"},
 		{regroup(0), filtered("by-value-2", "n-2"), ""},
 	} {
 		manifest := func(p program) *plan.Manifest { return plan.Open(planOf(t, p)).Manifest("app", nil) }
@@ -211,5 +227,23 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 		if refused := compared.Class == plan.Incompatible; refused != (test.refusal != "") || !strings.Contains(compared.String(), test.refusal) {
 			t.Errorf("want the refusal %q, but %v", test.refusal, compared)
 		}
+	}
+}
+
+// The join misses the first record of the pairs until a minute after the deploy, so the windows behind it begin that much later.
+func TestWindowsBehindANewJoin(t *testing.T) {
+	t.Parallel()
+	manifest := func(joins bool) *plan.Manifest {
+		return plan.Open(planOf(t, func(from func(string) texts) {
+			a, b := from("a"), from("b")
+			if a.Merge(b).GroupByKey().Count("n"); joins {
+				a.Join("pairs", b, topology.Within(time.Minute), func(v, _ string) string { return v }).GroupByKey().Window(topology.Tumbling(time.Second)).Count("seconds")
+			}
+		})).Manifest("app", nil)
+	}
+	next := manifest(true)
+	next.Succeed(manifest(false), plan.Commits{"a": {{Offset: 1, Metadata: plan.CommitMetadata{Commits: 1, StreamTime: 5000}}}})
+	if began := next.Deployment().Began["seconds"]; began != 65_000 {
+		t.Errorf("the windows begin after %d", began)
 	}
 }

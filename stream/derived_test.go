@@ -1,6 +1,7 @@
 package stream_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 )
@@ -107,7 +108,7 @@ func TestDerivedStoresBeginTogether(t *testing.T) {
 			countTo(byValue(customers, "group"), "n", s.out)
 			countTo(byValue(customers, "other"), "m", s.second)
 		}},
-		"new names and the same output": {refusal: "a table that starts over", want: byCity, after: func(s *cities, customers, _ textTable) {
+		"new names and the same output": {refusal: "its output had the rows of map-table(n)", want: byCity, after: func(s *cities, customers, _ textTable) {
 			counts := byValue(customers, "other").Count("m").MapValues(func(n int64) string { return fmt.Sprint(n) })
 			counts.To(textTopic(s.out))
 			counts.To(textTopic(s.second))
@@ -121,7 +122,7 @@ func TestDerivedStoresBeginTogether(t *testing.T) {
 		"join in front": {refusal: "had the rows of store customers", want: byRegion, after: func(s *cities, customers, regions textTable) {
 			countTo(byValue(inRegions(customers, regions, "join"), "group"), "n", s.second)
 		}},
-		"filter in front": {refusal: "a Filter or a mapping", want: map[string]string{"rome": "1"}, after: func(s *cities, customers, _ textTable) {
+		"filter in front": {refusal: "now has those of filter-table(customers)", want: map[string]string{"rome": "1"}, after: func(s *cities, customers, _ textTable) {
 			countTo(byValue(customers.Filter(func(city string) bool { return city == "rome" }), "group"), "n", s.second)
 		}},
 	} {
@@ -139,6 +140,32 @@ func TestDerivedStoresBeginTogether(t *testing.T) {
 			}
 			s.runUntil(next, s.second, test.want)
 		})
+	}
+}
+
+// An output keeps its name, and gets another table.
+func TestOutputGetsAnotherTable(t *testing.T) {
+	t.Parallel()
+	s := newCities(t)
+	s.produce(s.regions, row("ann", "west", 4))
+	same := func(a, _ string) string { return a }
+	left := func(a, _ string, _ bool) string { return a }
+	all := map[string]string{"ann": "oslo", "bob": "oslo", "cy": "rome"}
+	for i, step := range []struct {
+		table func(customers, regions textTable) textTable
+		want  map[string]string
+	}{
+		{func(c, _ textTable) textTable { return c }, all},
+		{func(c, r textTable) textTable { return c.Join(r, same) }, map[string]string{"ann": "oslo"}},
+		{func(c, r textTable) textTable { return c.LeftJoin(r, left) }, all},
+		{func(c, r textTable) textTable { return r.LeftJoin(c, left) }, map[string]string{"ann": "west", "oslo": "north", "rome": "south"}},
+	} {
+		next := s.version(func(customers, regions textTable) { step.table(customers, regions).To(textTopic(s.out)) })
+		if i > 0 {
+			s.refusal(next, "its output had the rows of")
+			s.recreate(s.out)
+		}
+		s.runUntil(next, s.out, step.want)
 	}
 }
 
@@ -163,8 +190,11 @@ func TestJoinInputAndOutputComeBack(t *testing.T) {
 	s.runUntil(without, s.second, map[string]string{"oslo": "far"})
 	s.deleted(s.prefix + "app-customers-changelog")
 	s.deleteAdvised(s.refusal(joined, "`leat group reset-offsets "+s.prefix+"app --topic "+s.customers+" --to start`"))
-	start := client.Offset{LeaderEpoch: -1}
-	if err := s.client.CommitOffsets(t.Context(), s.prefix+"app", map[client.Partition]client.Offset{{Topic: s.customers}: start, {Topic: s.customers, Partition: 1}: start}); err != nil {
+	if inspect.RefuseMove(t.Context(), s.client, s.prefix+"app", s.customers, s.regions) == nil {
+		t.Error("the offsets of a topic that the app reads can be moved")
+	}
+	err := inspect.RefuseMove(t.Context(), s.client, s.prefix+"app", s.customers)
+	if err := cmp.Or(err, inspect.Reset(t.Context(), s.client, s.prefix+"app", []inspect.Move{{Topic: s.customers}, {Topic: s.customers, Partition: 1}})); err != nil {
 		t.Fatal(err)
 	}
 	s.recreate(s.out)

@@ -32,7 +32,8 @@ type Start struct {
 	// Place is `store NAME` or `topic NAME`.
 	Place      string `json:"place"`
 	Generation int64  `json:"generation"`
-	// Time is the greatest event time that the app had reached in front of it, or NoTime.
+	// Time is the greatest event time that the app had reached in front of it, or NoTime. Behind new joins of streams and
+	// sessions it is later, by the time for which their results are incomplete.
 	Time int64 `json:"time"`
 	// Offsets has the committed offsets of the inputs that feed it, by topic and partition. They are only for people and tests, and
 	// the next such deploy removes them.
@@ -139,13 +140,25 @@ func (m *Manifest) topicsBefore(o *ManifestOperator) (topics []string) {
 	return topics
 }
 
-// isAdded reports whether an operator has a store or an output that an earlier plan has left nothing of.
+// isAdded reports whether an operator has a store or an output that an earlier plan has left nothing of. An output also counts if it
+// gets another table than before.
 func (m *Manifest) isAdded(o *ManifestOperator, old *Manifest) bool {
 	if o.Store != "" {
 		return find(old.Stores, o.Store) == nil && find(old.RetiredStores, o.Store) == nil
 	}
 	place := m.place(o)
-	return place != "" && !slices.ContainsFunc(old.Operators, func(was ManifestOperator) bool { return old.place(&was) == place })
+	return place != "" && (!old.hasPlace(place) || lacks(old.tablesIn(place), m.tablesIn(place)))
+}
+
+func (m *Manifest) hasPlace(place string) bool {
+	return slices.ContainsFunc(m.Operators, func(o ManifestOperator) bool { return m.place(&o) == place })
+}
+
+// addedBefore returns the operators in front of one whose stores are new.
+func (m *Manifest) addedBefore(o *ManifestOperator, old *Manifest) []*ManifestOperator {
+	return slices.DeleteFunc(m.walk(o.senders(), (*ManifestOperator).senders), func(before *ManifestOperator) bool {
+		return before.Store == "" || !m.isAdded(before, old)
+	})
 }
 
 // Succeed makes the manifest of a program the next one of its app. old is the last one, without the stores whose changelogs are gone.
@@ -166,7 +179,7 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 		switch place, was := m.place(o), find(old.Starts, m.place(o)); {
 		case find(added, place) != nil, find(m.Starts, place) != nil:
 		case m.isAdded(o, old):
-			added = append(added, m.startOf(o, commits))
+			added = append(added, m.startOf(o, old, commits))
 		case was != nil:
 			m.Starts = append(m.Starts, *was)
 		}
@@ -189,9 +202,14 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	}
 }
 
-func (m *Manifest) startOf(o *ManifestOperator, commits Commits) Start {
+func (m *Manifest) startOf(o *ManifestOperator, old *Manifest, commits Commits) Start {
 	before := m.topicsBefore(o)
 	s := Start{Place: m.place(o), Generation: m.Generation + 1, Time: commits.reached(before), Offsets: map[string][]int64{}}
+	for _, first := range m.addedBefore(o, old) { // a new join lacks the pairs whose first record it has missed
+		if first.Windows != nil && s.Time != NoTime {
+			s.Time = first.Windows.PartialUntil(s.Time)
+		}
+	}
 	for _, topic := range before {
 		for i := 0; i < len(commits[topic]) && find(m.Repartitions, topic) == nil; i++ {
 			s.Offsets[topic] = append(s.Offsets[topic], commits[topic][i].Offset)
@@ -416,7 +434,35 @@ func (c *comparison) added(now *ManifestStore) {
 			fmt.Sprintf("start the app over with `leat app reset %s`", c.new.App))
 		return
 	}
-	c.add(New, now.Operator, now.Changelog, fmt.Sprintf("store %q is new: %s", now.Name, what), "")
+	if first := c.newDelay(o); first != nil && c.new.hasWindows(now) {
+		c.add(Incompatible, now.Operator, "", fmt.Sprintf("store %q is new, and so is %q, which would have delayed earlier records into its first windows", now.Name, first.Name),
+			fmt.Sprintf("add the windows in a later deploy, when %q has run for longer than its delays; or set Config.AcceptIncompatiblePlan "+
+				"if these windows may be incomplete", first.Name))
+		return
+	}
+	do := ""
+	if o != nil && o.Past == prop.LatestRow && c.backfilledFrom(o.Name) == nil && c.readsOldInput(o) {
+		do = fmt.Sprintf("if it needs the rows in earlier records, start the app over with `leat app reset %s`", c.new.App)
+	}
+	c.add(New, now.Operator, now.Changelog, fmt.Sprintf("store %q is new: %s", now.Name, what), do)
+}
+
+// newDelay returns a new operator in front of another one that passes records on at times which only its function knows, or nil.
+func (c *comparison) newDelay(o *ManifestOperator) *ManifestOperator {
+	if o == nil {
+		return nil
+	}
+	for _, first := range c.new.addedBefore(o, c.old) {
+		if (first.Holds == prop.HoldsRecords || first.Holds == prop.HoldsTimers) && c.readsOldInput(first) {
+			return first
+		}
+	}
+	return nil
+}
+
+// readsOldInput reports whether an operator gets the records of a topic that the old plan has read too.
+func (c *comparison) readsOldInput(o *ManifestOperator) bool {
+	return slices.ContainsFunc(c.new.topicsBefore(o), func(topic string) bool { return c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) != nil })
 }
 
 // backfilledFrom returns the tables whose rows a new operator gets.

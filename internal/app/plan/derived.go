@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/leatlog/leat/internal/app/prop"
 )
@@ -165,13 +166,40 @@ func (m *Manifest) retireOutputs(old *Manifest, commits Commits) {
 			all = append(all, RetiredOutput{old.place(o), Retirement{before, commits.sum(before)}})
 		}
 	}
-	m.RetiredOutputs = slices.DeleteFunc(all, func(retired RetiredOutput) bool {
-		return slices.ContainsFunc(m.Operators, func(o ManifestOperator) bool { return m.place(&o) == retired.Place })
-	})
+	m.RetiredOutputs = slices.DeleteFunc(all, func(retired RetiredOutput) bool { return m.hasPlace(retired.Place) })
 }
 
-// staleOutputs refuses an output that is to get all rows of a table, although it has some from an earlier plan. Either the output is back
-// and has missed updates, or its table starts over. A backfill brings the rows that the table has now, but nothing would delete the others.
+// Replace notes the outputs of a later plan in the manifest of a savepoint that takes its place. They keep what they have got meanwhile.
+func (m *Manifest) Replace(later *Manifest) {
+	m.Renew(slices.Concat(m.SinkTopics(), later.SinkTopics(), later.Renewed)...)
+	saved := m.RetiredOutputs
+	m.retireOutputs(later, nil)
+	for i := range m.RetiredOutputs {
+		m.RetiredOutputs[i].Retirement = Retirement{Sum: 1} // no offsets have this sum
+	}
+	for _, o := range saved {
+		if find(m.RetiredOutputs, o.Place) == nil {
+			m.RetiredOutputs = append(m.RetiredOutputs, o)
+		}
+	}
+}
+
+// TableOutputs returns those results of [Manifest.Outputs] that get the rows of a table.
+func (m *Manifest) TableOutputs() (outputs []string) {
+	for i := range m.Operators {
+		switch o := &m.Operators[i]; {
+		case o.Role != prop.Sink || m.tablesIn(m.place(o)) == nil:
+		case find(m.Repartitions, m.topicOf(*o)) != nil:
+			outputs = append(outputs, "sink "+o.Name)
+		default:
+			outputs = append(outputs, m.place(o))
+		}
+	}
+	return outputs
+}
+
+// staleOutputs refuses an output that is to get all rows of a table, although it has some from an earlier plan. The output is back and
+// has missed updates, or had another table, or its table starts over. A backfill brings the rows that the table has now, but nothing would delete the others.
 func (c *comparison) staleOutputs() {
 	for i := range c.new.Operators {
 		o := &c.new.Operators[i]
@@ -179,30 +207,35 @@ func (c *comparison) staleOutputs() {
 			continue
 		}
 		topic, d := c.new.topicOf(*o), Difference{Class: Incompatible, Operator: o.Name}
-		isSink := find(c.new.Repartitions, topic) != nil
-		switch was := find(c.old.RetiredOutputs, c.new.place(o)); {
-		case was != nil && c.isBehindNewStore(o):
+		place, isSink := c.new.place(o), find(c.new.Repartitions, topic) != nil
+		hasTopic := cmp.Or(find(c.old.Repartitions, topic), find(c.old.RetiredRepartitions, topic)) != nil
+		switch was := find(c.old.RetiredOutputs, place); {
+		case was != nil && len(c.new.addedBefore(o, c.old)) > 0:
 			d.What = "its output is back, and gets all rows of a table that starts over"
 		case was != nil:
 			d.What, d.retired = "its output is back, and gets all rows of its table again"+missedRecords, &was.Retirement
-		case c.new.isAdded(o, c.old), isSink && find(c.old.Repartitions, topic) == nil:
+		case !c.old.hasPlace(place), isSink && !hasTopic:
+			continue
+		case lacks(c.new.tablesIn(place), c.old.tablesIn(place)):
+			d.What = fmt.Sprintf("its output had the rows of %s, and now gets all of %s",
+				strings.Join(c.old.tablesIn(place), " and "), cmp.Or(strings.Join(c.new.tablesIn(place), " and "), "another table"))
+		case len(c.new.addedBefore(o, c.old)) == 0: // it gets a further table
 			continue
 		default:
 			d.What = "its output gets all rows of a table that starts over"
 		}
-		if d.Do = "empty the target and delete topic " + topic; !isSink {
-			d.Do = fmt.Sprintf("delete topic %s and create it again", topic)
+		const orKeep = "; or set Config.AcceptIncompatiblePlan to keep these rows"
+		switch d.Do = "it can have rows that the table lacks now: "; {
+		case !isSink:
+			d.Do += fmt.Sprintf("delete topic %s and create it again", topic) + orKeep
 			d.leftovers = []Place{{o.Name, topic, &ManifestStore{}}} // as in a changelog, all of its records count
+		case hasTopic:
+			d.Do += "empty the target and delete topic " + topic + orKeep
+		default: // a restore has deleted it
+			d.Do += "empty the target, and start once with Config.AcceptIncompatiblePlan"
 		}
-		d.Do = fmt.Sprintf("it can have rows that the table lacks now: %s; or set Config.AcceptIncompatiblePlan to keep these rows", d.Do)
 		c.found = append(c.found, d)
 	}
-}
-
-func (c *comparison) isBehindNewStore(o *ManifestOperator) bool {
-	return slices.ContainsFunc(c.new.walk(o.senders(), (*ManifestOperator).senders), func(before *ManifestOperator) bool {
-		return before.Store != "" && c.new.isAdded(before, c.old)
-	})
 }
 
 // needAllOf returns the new stores behind a source whose rows depend on records of any age.

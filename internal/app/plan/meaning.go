@@ -21,8 +21,8 @@ type feed struct {
 	topics []string
 	// tables are the stores from whose rows they are computed, or nil for a stream.
 	tables []string
-	// views is the number of operators that filter or map these rows on their way.
-	views int
+	// rows describes how these rows are filtered, mapped and joined on their way, see rowsOf.
+	rows string
 	// keys is the name of the GroupBy that has chosen their keys, or inputKeys. It is "" if another operator has.
 	keys string
 }
@@ -100,8 +100,6 @@ func (m *Manifest) feedOf(names ...string) (f feed) {
 	}) {
 		if o.hasRows() {
 			f.tables = append(f.tables, o.Store)
-		} else if o.Emits == prop.MappedRows {
-			f.views++
 		}
 	}
 	var keys []string
@@ -125,7 +123,45 @@ func (m *Manifest) feedOf(names ...string) (f feed) {
 	}
 	slices.Sort(f.topics)
 	slices.Sort(f.tables)
+	if f.tables != nil {
+		f.rows = m.rowsOf(names)
+	}
 	return f
+}
+
+// rowsOf describes the tables that some operators emit, as in "left-join-tables(customers, filter-table(cities))". It leaves out the
+// operators that do not change rows, and has "" for a stream and for windows.
+func (m *Manifest) rowsOf(names []string) string {
+	var parts []string
+	for _, name := range names {
+		switch o := find(m.Operators, name); {
+		case o == nil:
+		case o.hasRows() && o.Past != prop.InWindows:
+			parts = append(parts, cmp.Or(o.CopyOf, o.Store))
+		case o.Role == prop.Repartition, o.Holds == prop.HoldsUpdates:
+			parts = append(parts, m.rowsOf(o.senders()))
+		case o.passesRows() && o.Emits != prop.Updates && m.rowsOf(o.senders()) != "":
+			parts = append(parts, o.KindLabel+"("+m.rowsOf(o.senders())+")")
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// tablesIn returns the result of rowsOf for each table that the plan writes to an output.
+func (m *Manifest) tablesIn(place string) (tables []string) {
+	for i := range m.Operators {
+		if o := &m.Operators[i]; o.Role == prop.Sink && m.place(o) == place && len(o.Inputs) > 0 {
+			if updates := find(m.Operators, o.Inputs[0]); updates != nil && updates.Emits == prop.Updates && m.rowsOf(updates.senders()) != "" {
+				tables = append(tables, m.rowsOf(updates.senders()))
+			}
+		}
+	}
+	return tables
+}
+
+// lacks reports whether a list lacks an item of another one.
+func lacks(list, other []string) bool {
+	return slices.ContainsFunc(other, func(item string) bool { return !slices.Contains(list, item) })
 }
 
 // writersOf returns the operators whose records change the store of one, for each part of the store. The store of processors has one
@@ -170,6 +206,9 @@ func (c *comparison) meaning(was, now *ManifestStore, startOver string) {
 			"if they mean the same, give the operator the option Migrate, from their type to itself; otherwise "+startOver)
 		return
 	}
+	o := find(c.new.Operators, now.Operator)
+	isDerived := o != nil && o.Store == now.Name && len(c.new.derivedFrom(o)) > 0
+	recompute := startOver + " and gets all rows; to change only the rows that get an update, set Config.AcceptIncompatiblePlan"
 	before, after := c.old.feedsOf(was), c.new.feedsOf(now)
 	for i := range min(len(before), len(after)) {
 		a, b, part := before[i], after[i], "its input"
@@ -186,9 +225,8 @@ func (c *comparison) meaning(was, now *ManifestStore, startOver string) {
 		case a.tables != nil && b.tables != nil && !slices.Equal(a.tables, b.tables):
 			add(Incompatible, fmt.Sprintf("%s had the rows of %s, and now has those of %s", part, listOf("store", a.tables), listOf("store", b.tables)),
 				"if a table was renamed, give it Formerly; otherwise "+startOver)
-		case a.tables != nil && b.tables != nil && a.views != b.views:
-			add(Incompatible, fmt.Sprintf("a Filter or a mapping was added or removed between %s and %s, so it has rows that the program would not compute",
-				listOf("store", b.tables), part), startOver+" and gets all rows; to change only the rows that get an update, set Config.AcceptIncompatiblePlan")
+		case a.tables != nil && b.tables != nil && a.rows != b.rows && isDerived:
+			add(Incompatible, fmt.Sprintf("%s had the rows of %s, and now has those of %s", part, a.rows, b.rows), recompute)
 		case a.tables != nil && b.tables != nil: // the stores of those tables have differences of their own
 			continue
 		case slices.ContainsFunc(b.topics, moved):
@@ -237,7 +275,7 @@ func (m *Manifest) Structure() uint64 {
 	}
 	for _, o := range m.Operators {
 		if o.Role == prop.Source || o.Role == prop.Sink {
-			lines = append(lines, fmt.Sprint(o.Role, " ", o.Topic))
+			lines = append(lines, fmt.Sprint(o.Role, " ", o.Topic, m.tablesIn(m.place(&o))))
 		}
 	}
 	for name, version := range m.TypeVersions() { // the program before a migration cannot read the values after it

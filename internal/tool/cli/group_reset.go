@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,7 +41,12 @@ Offsets outside of a partition become its start or end.`,
 				return err
 			}
 			return c.run(cmd, func(ctx context.Context, s *session) error {
-				if err := inspect.RefuseMove(ctx, s.Client, args[0]); err != nil {
+				var names []string
+				for _, topic := range topics {
+					name, _, _ := strings.Cut(topic, ":")
+					names = append(names, name)
+				}
+				if err := inspect.RefuseMove(ctx, s.Client, args[0], names...); err != nil {
 					return err
 				}
 				moves, err := s.planOffsets(ctx, args[0], topics, target)

@@ -136,6 +136,10 @@ func (r *restore) announce() {
 			r.report.Outputs = append(r.report.Outputs, "all outputs of app "+a.ID)
 		} else if advanced {
 			r.report.Outputs = append(r.report.Outputs, outputs...)
+			if tables := slices.DeleteFunc(a.plan().TableOutputs(), func(o string) bool { return !slices.Contains(outputs, o) }); len(tables) > 0 {
+				r.warn("a row that the app has changed or deleted since the save stays so in %s until its key gets an update: "+
+					"if the changes were wrong, deploy the program with a new topic or sink for the table, which gets all of its rows", strings.Join(tables, ", "))
+			}
 		}
 		for _, m := range []*plan.Manifest{a.plan(), now.manifest} {
 			for _, s := range m.Stores {

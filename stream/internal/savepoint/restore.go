@@ -237,7 +237,7 @@ func (r *restore) commit(ctx context.Context) error {
 		var manifest []byte
 		if m := r.kept.merge(a.plan(), r.present[a.ID].manifest); len(m.Operators) > 0 || len(m.RetiredStores) > 0 {
 			m.Format = plan.ManifestFormat
-			m.Renew(slices.Concat(m.SinkTopics(), r.present[a.ID].manifest.SinkTopics(), r.present[a.ID].manifest.Renewed)...)
+			m.Replace(r.present[a.ID].manifest)
 			if manifest, err = m.Encode(); err != nil {
 				return err
 			}
