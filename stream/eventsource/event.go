@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -48,7 +49,7 @@ func (e Event) MarshalJSON() ([]byte, error) {
 }
 
 // eventFormat is the name of the serde of events.
-const eventFormat = "json(event)"
+const eventFormat = plan.EventFormat
 
 // Events returns the topic with the events of all keys. Read it like any other topic, in the same app or in another one. Nothing else
 // may write to it.

@@ -74,6 +74,18 @@ func TestStatesAreRightOrRefused(t *testing.T) {
 		t.Fatalf("the balance is %d: %v", balance, err)
 	}
 
+	// More partitions for the table would be more partitions for the entity.
+	config := c.config
+	config.AppID = "report"
+	top := topology.New()
+	first.States("all", top.From(first.Events()))
+	plan, err := top.Build()
+	c.must(err)
+	rescaled, err := admin.Rescale(c.ctx, plan, config, admin.RescaleOptions{Partitions: 4, AddToInputs: true})
+	if c.must(err); len(rescaled.Topics) > 0 || !strings.Contains(strings.Join(rescaled.Warnings, ""), "has the events of an entity") {
+		t.Fatalf("the rescale reports %+v", *rescaled)
+	}
+
 	doubled := newAccounts(func(a Account, e Deposited) Account { a.Balance += 2 * e.Amount; return a }, eventsource.Version(2))
 	_, raised := balanceWith(doubled, "all")
 	_, renamed := balanceWith(doubled, "other")
@@ -87,9 +99,7 @@ func TestStatesAreRightOrRefused(t *testing.T) {
 			t.Errorf("the start has ended with %v", err)
 		}
 	}
-	config := c.config
-	config.AppID = "report"
-	_, err := admin.Reset(c.ctx, config, admin.ResetOptions{})
+	_, err = admin.Reset(c.ctx, config, admin.ResetOptions{})
 	c.must(err)
 	if balance, err := balanceWith(doubled, "all"); balance != 9 || err != nil {
 		t.Errorf("after the reset, the balance is %d: %v", balance, err)

@@ -12,6 +12,9 @@ import (
 
 const statesFormatPrefix = "json(states of "
 
+// EventFormat is the name of the serde of the events of entities.
+const EventFormat = "json(event)"
+
 // StatesFormat returns the name of the serde of a table with the states of an entity. model identifies the functions and the type of the state.
 func StatesFormat(entity, model string) string {
 	return statesFormatPrefix + entity + " " + model + ")"

@@ -128,6 +128,8 @@ func (r *rescale) keeps(s plan.Source, n sizes) string {
 		return fmt.Sprintf("topic %s already has %d partitions, and their number cannot shrink: rescale to at least as many", name, n.now[name])
 	case s.Internal && s.Partitions != 0 && s.Partitions != to:
 		return fmt.Sprintf("operator %q has the option Partitions(%d): change or remove it", s.Operator, s.Partitions)
+	case !s.Internal && n.now[name] < to && s.ValueFormat == plan.EventFormat: // the entity would no longer start
+		return fmt.Sprintf("topic %s has the events of an entity, so its number of partitions never changes", name)
 	case !s.Internal && n.now[name] < to && !r.AddToInputs:
 		return fmt.Sprintf("input topic %s has only %d partitions: run %s, and rescale again", name, n.now[name], addCommand(name, to))
 	}
