@@ -25,7 +25,7 @@ type Unique[T any] struct {
 // can test a guess, as is possible with a hash. If the value is sealed again later, it gets another key.
 func (v *Vault) SealUnique[T any](ctx context.Context, person string, value T) (u Unique[T], err error) {
 	if u.Data, err = v.Seal(ctx, person, value); err == nil {
-		u.Key, err = v.useKey(ctx, person, value)
+		u.Key, err = v.useKey(ctx, person, &value)
 	}
 	if err != nil {
 		return Unique[T]{}, err
@@ -34,8 +34,8 @@ func (v *Vault) SealUnique[T any](ctx context.Context, person string, value T) (
 }
 
 // KeyOf returns the [Unique.Key] of a value, or "" if it has none. It stores nothing. Use it to look a value up, as for a login.
-func (v *Vault) KeyOf(ctx context.Context, value any) (string, error) {
-	hash, err := v.hashAndSync(ctx, value)
+func (v *Vault) KeyOf[T any](ctx context.Context, value T) (string, error) {
+	hash, err := v.hashAndSync(ctx, &value)
 	if err != nil {
 		return "", err
 	}
@@ -69,6 +69,7 @@ type use struct {
 	lost, returned bool
 }
 
+// hashAndSync gets a pointer to the value, because JSON otherwise ignores methods with a pointer receiver.
 func (v *Vault) hashAndSync(ctx context.Context, value any) (valueHash, error) {
 	plain, err := json.Marshal(value)
 	if err == nil {
