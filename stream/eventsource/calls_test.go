@@ -4,15 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -177,5 +181,65 @@ func TestHangingCallsHoldUpNothing(t *testing.T) {
 	good, _ := p.count("good")
 	if _, ids := p.count("hangs"); good != 1 || ids != 3 {
 		t.Errorf("the good card was charged %d times, and the other one with %d ids", good, ids)
+	}
+}
+
+// One call is done and one is pending, while the app is replayed, restored and moved to another cluster.
+func TestCallsSurviveSavepointsAndAreNotReplayed(t *testing.T) {
+	c := newCluster(t)
+	p := payments{hang: make(chan struct{})}
+	entity := p.entity(eventsource.AttemptTimeout(time.Hour))
+	client, stop := c.start(entity)
+	send := func(command any) {
+		t.Helper()
+		_, err := client.Send(c.ctx, "a", command)
+		c.must(err)
+	}
+	awaitNotes := func(n int) []string {
+		t.Helper()
+		notes, _, err := client.Await(c.ctx, "a", func(notes []string) bool { return len(notes) >= n })
+		c.must(err)
+		return notes
+	}
+	_, _, err := client.State(c.ctx, "a")
+	c.must(err)
+	stop()
+	early, late := filepath.Join(t.TempDir(), "early"), filepath.Join(t.TempDir(), "late")
+	_, err = admin.Save(c.ctx, c.config, early, admin.SaveOptions{})
+	c.must(err)
+
+	client, stop = c.start(entity)
+	send(Pay{"good"})
+	awaitNotes(1)
+	send(Pay{"hangs"})
+	await.True(t, "the call", func() bool { requests, _ := p.count("hangs"); return requests == 1 })
+	send(Do{Text: "set", Set: waits{"ring": 50 * time.Millisecond}})
+	stop()
+	close(p.hang)
+
+	top := topology.New()
+	eventsource.Add(top, entity)
+	replay := program.New("bank", top)
+	replay.Args = []string{"--bootstrap", c.config.Bootstrap[0], "--data-dir", t.TempDir(), "--replay", "start..end"}
+	replay.Stdout, replay.Stderr = io.Discard, io.Discard
+	c.must(replay.Run(c.ctx))
+	if requests, _ := p.count("hangs"); requests != 1 {
+		t.Fatal("the replay has made a call")
+	}
+
+	_, err = admin.Restore(c.ctx, c.config, early, admin.RestoreOptions{})
+	c.must(err)
+	_, err = admin.Save(c.ctx, c.config, late, admin.SaveOptions{Retire: true})
+	c.must(err)
+	c.config.Bootstrap, c.config.StateDir = []string{brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}, t.TempDir()
+	_, err = admin.Restore(c.ctx, c.config, late, admin.RestoreOptions{})
+	c.must(err)
+	client, _ = c.start(entity)
+	if notes := slices.Sorted(slices.Values(awaitNotes(4))); fmt.Sprintf("%q", notes) != `["good 1 0 false" "hangs 1 0 false" "ring" "set"]` {
+		t.Errorf("the notes are %q", notes)
+	}
+	good, _ := p.count("good")
+	if requests, ids := p.count("hangs"); good != 1 || requests != 2 || ids != 1 {
+		t.Errorf("the good card was charged %d times, and the other one %d times with %d ids", good, requests, ids)
 	}
 }

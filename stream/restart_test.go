@@ -1,0 +1,23 @@
+package stream
+
+import (
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/state"
+)
+
+func TestFailingStreamDoesNotEndEntities(t *testing.T) {
+	entity := plan.SubTopology{ID: 1, Stores: []state.Spec{{Kind: state.Events}}}
+	alone, both := &plan.Physical{SubTopologies: []plan.SubTopology{{}}}, &plan.Physical{SubTopologies: []plan.SubTopology{{}, entity}}
+	restarts := func(p *plan.Physical, sub int, after time.Duration) bool {
+		return defaultRestart(p)(TaskFailure{Task: plan.TaskID{SubTopology: sub}, For: after})
+	}
+	if !restarts(both, 0, time.Hour) {
+		t.Error("a stream ends the app of an entity")
+	}
+	if !restarts(alone, 0, time.Second) || restarts(alone, 0, time.Minute) || restarts(both, 1, time.Minute) {
+		t.Error("other tasks do not get one minute")
+	}
+}
