@@ -47,6 +47,9 @@ func findKept(plans ...*plan.Manifest) kept {
 			for _, from := range o.Inputs {
 				link(operatorKey(m, o.Name), operatorKey(m, from))
 			}
+			if o.Role == prop.Sink && slices.Contains(commands, o.Topic) { // m.Topics names only one of the writers of a topic
+				link(operatorKey(m, o.Name), o.Topic)
+			}
 		}
 		for _, t := range m.Repartitions {
 			link(operatorKey(m, t.Operator), t.Topic)

@@ -208,7 +208,7 @@ func TestEntitiesAreNotRewound(t *testing.T) {
 			run("c", len(strings.Fields(want)))
 			c.expect(c.values(out.Name), want)
 			if commands := c.values("counters-commands")["k"]; len(commands) != 3 || calls && seen.Load() != 3 {
-				t.Errorf("there were %d commands and %d calls", len(commands), seen.Load())
+				t.Errorf("there were %d calls, and the commands %q", seen.Load(), commands)
 			}
 		})
 	}
