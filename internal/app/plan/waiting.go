@@ -141,7 +141,10 @@ func (m *Manifest) inputsReadAgain(operator string) (topics []string) {
 // Outputs describes what the app writes for others again after a reset, such as "topic totals" and "sink orders".
 func (m *Manifest) Outputs() (outputs []string) {
 	for _, t := range m.Topics {
-		if t.Role == "sink" && len(m.inputsReadAgain(t.Operator)) > 0 {
+		writesAgain := func(o ManifestOperator) bool { // t names only one of its writers
+			return (o.Name == t.Operator || o.Role == prop.Sink && o.Topic == t.Topic) && len(m.inputsReadAgain(o.Name)) > 0
+		}
+		if t.Role == "sink" && slices.ContainsFunc(m.Operators, writesAgain) {
 			outputs = append(outputs, "topic "+t.Topic)
 		}
 	}
