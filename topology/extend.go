@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -25,3 +26,9 @@ func Extend[K, V, R any](s *Stream[K, V], e extension[K, V, R]) *Stream[K, R] {
 	in.t.graph.Nodes[out].Optional = true // like the results of all operators with a store
 	return &Stream[K, R]{flow{in.t, out, e.Key, e.Value}}
 }
+
+// entity can be created only by the packages of Leat.
+type entity = plan.Entity
+
+// DeclareEntity adds an event-sourced entity to the plan. Programs cannot create its argument, and call eventsource.Add.
+func DeclareEntity(t *Topology, e entity) { t.entities = append(t.entities, e) }

@@ -30,6 +30,7 @@ func Add(t *topology.Topology, entities ...AnyEntity) {
 			t.Mistake(d.name, mistake)
 		}
 		newOperator(d, all).addTo(t)
+		topology.DeclareEntity(t, d.planned())
 	}
 }
 

@@ -30,6 +30,7 @@
 //
 //	accounts-commands   what callers and sagas ask for
 //	accounts-events     the events, for ever
+//	accounts-catalog    the app that may write the events, and the types that they can have
 //	accounts-replies    the outcomes for callers who wait, for an hour
 //	accounts-outcomes   the outcomes by the ids of the commands, see [Remember]
 //	accounts-pending    timeouts, calls and parked messages

@@ -102,8 +102,8 @@ func Remember(period time.Duration) Option { return func(d *definition) { d.reme
 // share the keys, and cannot be changed later.
 func Partitions(n int32) Option { return func(d *definition) { d.partitions = n } }
 
-// FormerApp lets this app take the entity over from the app with that id. Stop that app first. Without this option, an app refuses
-// the commands of an entity that another app has run, because both would record events with the same versions.
+// FormerApp lets this app take the entity over from the app with that id. The app does not start while that one runs. Without this
+// option, it does not start at all with an entity that another app has run, because both would record events with the same versions.
 func FormerApp(id string) Option { return func(d *definition) { d.formerApp = id } }
 
 // New returns an entity without commands and events. The names of its topics begin with name.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -65,7 +66,12 @@ func (eventSerde) Name() string { return eventFormat }
 
 func (eventSerde) Append(dst []byte, e Event) ([]byte, error) { return appendJSON(dst, &e) }
 
-func (s eventSerde) Decode(src []byte) (Event, error) { return s.def.decodeEvent(src) }
+func (s eventSerde) Decode(src []byte) (Event, error) {
+	if _, isEvent := statekey.EventVersion(src); !isEvent {
+		return Event{}, fmt.Errorf("%w: it is not an event with a version: check that only the app writes to the topic", plan.ErrStray)
+	}
+	return s.def.decodeEvent(src)
+}
 
 func appendJSON(dst []byte, value any) ([]byte, error) {
 	encoded, err := json.Marshal(value)

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
-	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -91,7 +91,7 @@ func (d *definition) commandsOptions() []topology.TopicOption {
 
 func (d *definition) repliesTopic() topology.Topic[string, reply] {
 	return topology.NewTopic(d.name+"-replies", serde.String, serde.WithName("json(reply)", serde.JSON[reply]()),
-		topology.Partitions(d.partitions), topology.Retention(time.Hour), topology.WithoutTimeHeader())
+		topology.Partitions(d.partitions), topology.Retention(plan.ReplyRetention), topology.WithoutTimeHeader())
 }
 
 const commandFormat = "json(command)"

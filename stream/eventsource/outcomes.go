@@ -39,7 +39,6 @@ import (
 // The rejected alternative is a table with a time-to-live. It would need an index row and two tombstones for each command.
 type outcomes struct {
 	store             state.Store
-	app               string
 	previous, current int64
 	// now is the wall time in milliseconds.
 	now int64
@@ -71,14 +70,12 @@ func outcomesStore(entity string) *topology.EncodedStore {
 	})
 }
 
-// metadataKey is the key of the row with the two generations, 8 bytes each, and the id of the app that runs the entity.
+// metadataKey is the key of the row with the two generations, 8 bytes each.
 var metadataKey = statekey.WindowKey(nil, -1, nil)
 
-// openOutcomes reads the metadata row. It returns an error if the entity belongs to another app, or if imported events are in the
-// wrong partition.
+// openOutcomes reads the metadata row. It returns an error if imported events are in the wrong partition.
 func openOutcomes(d *definition, c *topology.ProcessorContext, store state.Store, history state.Reader) (o outcomes, err error) {
-	app := c.AppID()
-	o = outcomes{store: store, app: app, now: c.WallTime().UnixMilli()}
+	o = outcomes{store: store, now: c.WallTime().UnixMilli()}
 	row, found, err := store.Get(nil, metadataKey)
 	if err != nil {
 		return o, err
@@ -89,7 +86,7 @@ func openOutcomes(d *definition, c *topology.ProcessorContext, store state.Store
 		err := history.Scan(nil, nil, false, func(row, encoded []byte) bool {
 			if key, _, _ := statekey.SplitVersionKey(nil, row); client.PartitionOf(key, c.Tasks()) != c.Task().Partition {
 				misplaced = fmt.Errorf("partition %d of topic %s-events has events of key %.100q, whose task would not find them: "+
-					"import them again into a new topic, with the partitioner murmur2", c.Task().Partition, d.name, key)
+					"export them, delete the topic, and import them with --import-events, which uses the partitioner murmur2", c.Task().Partition, d.name, key)
 			}
 			var e struct{ Time time.Time }
 			_ = json.Unmarshal(encoded, &e) // the key of a bad event reports it
@@ -102,21 +99,13 @@ func openOutcomes(d *definition, c *topology.ProcessorContext, store state.Store
 		return o, o.writeMetadata()
 	}
 	o.previous, o.current = int64(binary.BigEndian.Uint64(row)), int64(binary.BigEndian.Uint64(row[8:]))
-	switch owner := row[16:]; string(owner) {
-	case app:
-		return o, nil
-	case d.formerApp:
-		return o, o.writeMetadata()
-	default:
-		return o, fmt.Errorf("the entity %s belongs to the app %q, and two apps would record different events with the same versions: "+
-			"use that AppID, or stop that app and give the entity the option FormerApp(%[2]q)", d.name, owner)
-	}
+	return o, nil
 }
 
 // writeMetadata writes the metadata row. Its timestamp tells a restore which windows have expired.
 func (o *outcomes) writeMetadata() error {
 	row := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(o.previous)), uint64(o.current))
-	return o.store.Put(metadataKey, append(row, o.app...), o.previous)
+	return o.store.Put(metadataKey, row, o.previous)
 }
 
 // expired reports whether the outcome of a command that was stored at this time may be forgotten.

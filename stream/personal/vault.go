@@ -113,19 +113,20 @@ func OpenVault(ctx context.Context, config stream.Config, topic string, options 
 // Seal encrypts the JSON of a value with the key of a person. The first call for a person creates the key, and returns when all
 // in-sync replicas have it. The same person and value always give the same result, in every process, so a request can be repeated.
 //
-// It returns [ErrErased] if the person has been erased. A person who comes back needs a new id.
+// It returns [ErrErased] if the person has been erased. A person who comes back needs a new id. It refuses a value that would not come
+// back from JSON, such as a struct with unexported fields.
 func (v *Vault) Seal[T any](ctx context.Context, person string, value T) (Data[T], error) {
-	text, err := v.seal(ctx, person, value)
+	text, err := v.seal(ctx, person, &value)
 	return Data[T]{text}, err
 }
 
-func (v *Vault) seal(ctx context.Context, person string, value any) (string, error) {
+func (v *Vault) seal(ctx context.Context, person string, pointer any) (string, error) {
 	if err := checkPerson(person); err != nil {
 		return "", err
 	}
-	plain, err := json.Marshal(value)
+	plain, err := encode(pointer)
 	if err != nil {
-		return "", fmt.Errorf("personal: seal a value: %w", err)
+		return "", err
 	}
 	s, err := v.secretOf(ctx, person)
 	if errors.Is(err, ErrNoKey) {

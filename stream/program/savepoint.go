@@ -14,7 +14,7 @@ import (
 
 // checkSavepoint checks --save and --restore against the other options.
 func (o *options) checkSavepoint() error {
-	actions := []string{"save", "restore", "reset", "rescale", "drain", "plan", "replay", "until-end"}
+	actions := []string{"save", "restore", "export-events", "import-events", "reset", "rescale", "drain", "plan", "replay", "until-end"}
 	actions = slices.DeleteFunc(actions, func(name string) bool { return !o.given[name] })
 	switch {
 	case o.retire && !o.given["save"]:
@@ -25,7 +25,10 @@ func (o *options) checkSavepoint() error {
 	return nil
 }
 
-func (o *options) usesSavepoint() bool { return o.given["save"] || o.given["restore"] }
+// usesSavepoint reports whether the program copies data from or to files, and then ends.
+func (o *options) usesSavepoint() bool {
+	return o.given["save"] || o.given["restore"] || o.events.entity != ""
+}
 
 // runSavepoint saves or restores the app. It does not start it, because a restart with the same options would then go back again.
 func (o *options) runSavepoint(ctx context.Context, c *cluster, r *Running, out io.Writer) (err error) {
@@ -42,6 +45,9 @@ func (o *options) runSavepoint(ctx context.Context, c *cluster, r *Running, out 
 		if err != nil {
 			return err
 		}
+	}
+	if o.events.entity != "" {
+		return r.copyEvents(ctx, o.events, o.given["import-events"])
 	}
 	if o.given["restore"] {
 		return r.restore(ctx, o.restore, o.yes, out)

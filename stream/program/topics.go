@@ -37,7 +37,13 @@ func (r *Running) prepareTopics(ctx context.Context, create bool) error {
 			continue
 		}
 		topic := client.NewTopic{Name: name, Partitions: cmp.Or(settings.Partitions, -1), Replication: -1, Config: settings.Config()}
-		switch err := r.client.CreateTopics(ctx, topic); {
+		err := r.client.CreateTopics(ctx, topic)
+		if segment := topic.Config["segment.ms"]; segment != "" && errors.Is(err, client.ErrInvalidConfig) {
+			r.log.Warn().Err(err).Str("topic", name).Msg("the cluster does not allow short segments, so records stay longer than their retention time")
+			delete(topic.Config, "segment.ms")
+			err = r.client.CreateTopics(ctx, topic)
+		}
+		switch {
 		case errors.Is(err, client.ErrTopicExists): // another process of the program was faster
 		case err != nil:
 			return fmt.Errorf("create topic %q: %w: create it with: %s", name, err, command)

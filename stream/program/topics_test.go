@@ -37,7 +37,8 @@ func TestTopicsOfHandlers(t *testing.T) {
 		}
 		return failed
 	}
-	want := "leat topic create audit --bootstrap " + b.Addr() + " --partitions 3 --config cleanup.policy=compact,delete --config retention.ms=3600000"
+	want := "leat topic create audit --bootstrap " + b.Addr() + " --partitions 3 --config cleanup.policy=compact,delete --config retention.ms=3600000" +
+		" --config segment.ms=900000"
 	for _, err := range use(t.Context(), audit) {
 		if err == nil || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("the error is %v, and lacks %q", err, want)

@@ -19,6 +19,7 @@ func (d *Driver) Deploy(top *topology.Topology) error {
 	d.must(err)
 	next := plan.Open(built).Using(d.registry)
 	compared := plan.NewComparison(d.plan.Manifest(appID, nil), next.Manifest(appID, nil))
+	compared.Amend(d.misreadEvents(next))
 	if compared.Class == plan.Incompatible {
 		return errors.New(compared.String())
 	}
@@ -30,4 +31,17 @@ func (d *Driver) Deploy(top *topology.Topology) error {
 	d.cluster.Deploy(next)
 	d.Crash()
 	return nil
+}
+
+// misreadEvents returns a difference for each entity of which another version would misread a recorded event.
+func (d *Driver) misreadEvents(next *plan.Physical) (found []plan.Difference) {
+	for _, e := range next.Entities {
+		for _, r := range slices.Concat(d.cluster.Log[e.Name+plan.EventsSuffix]...) {
+			if err := e.Code.CheckEvent(r.Value); err != nil {
+				found = append(found, plan.Difference{Class: plan.Incompatible, Operator: e.Name, What: err.Error(), Do: "use Upgrade, StoredName or Removed"})
+				break
+			}
+		}
+	}
+	return found
 }

@@ -74,6 +74,7 @@ func Compare(old, new *Manifest) []Difference {
 	c := &comparison{old: old, new: new}
 	c.findBackfills()
 	c.stores()
+	c.entities()
 	c.mixedStores()
 	c.staleOutputs()
 	c.partitioners()

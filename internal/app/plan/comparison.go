@@ -108,5 +108,12 @@ func (m *Manifest) String() string {
 			line(list.what, s.Name, detail+"; "+cmp.Or(s.Changelog, "none"), s.Partitions)
 		}
 	}
+	for _, e := range m.Entities {
+		var types []string
+		for _, t := range e.Types {
+			types = append(types, t.String())
+		}
+		line("entity", e.Name, strings.Join(types, ", "), 0)
+	}
 	return b.String()
 }

@@ -19,6 +19,9 @@ type TopicSettings struct {
 	AppendTime bool
 }
 
+// minSegment is the shortest segment.ms that is common on managed clusters.
+const minSegment = 10 * time.Minute
+
 // Config returns the settings, apart from the partitions, with the names that Kafka has for them.
 func (s TopicSettings) Config() map[string]string {
 	config := map[string]string{}
@@ -36,6 +39,10 @@ func (s TopicSettings) Config() map[string]string {
 	}
 	if s.AppendTime {
 		config["message.timestamp.type"] = "LogAppendTime"
+	}
+	// A broker deletes a segment only when its newest record has expired, and by default it fills a segment for a week.
+	if s.Retention > 0 && s.Retention < 24*time.Hour {
+		config["segment.ms"] = strconv.FormatInt(max(s.Retention/4, minSegment).Milliseconds(), 10)
 	}
 	return config
 }

@@ -23,7 +23,7 @@ func TestCommandForAMissingTopic(t *testing.T) {
 		want     string
 	}{
 		{"unknown", nil, ""},
-		{"alone", nil, " --config cleanup.policy=compact,delete --config retention.ms=1000"},
+		{"alone", nil, " --config cleanup.policy=compact,delete --config retention.ms=1000 --config segment.ms=600000"},
 		{"c", nil, " --partitions 8 --config cleanup.policy=compact"},
 		{"b", nil, " --partitions 8 --config retention.ms=-1"},
 		{"a", nil, " --partitions 8"},

@@ -44,6 +44,8 @@ type Manifest struct {
 	Stores    []ManifestStore    `json:"stores"`
 	// Repartitions are the topics between sub-topologies, and those in which records wait for a [Target].
 	Repartitions []ManifestTopic `json:"repartitions"`
+	// Entities are the event-sourced entities that the app runs.
+	Entities []Entity `json:"entities,omitempty"`
 	// Redrives are the topics whose tasks also process redriven dead letters. Compare ignores them.
 	Redrives []string `json:"redrives,omitempty"`
 	// RetiredStores and RetiredRepartitions are those of earlier plans that this plan does not use.
@@ -191,7 +193,7 @@ func ManifestTopicName(app string) string { return app + "-plan" }
 func (p *Physical) Manifest(app string, partitions map[string]int32) *Manifest {
 	m := &Manifest{
 		Format: ManifestFormat, App: app, Topics: []ManifestTopic{}, Operators: []ManifestOperator{},
-		Stores: []ManifestStore{}, Repartitions: []ManifestTopic{}, Globals: p.Globals,
+		Stores: []ManifestStore{}, Repartitions: []ManifestTopic{}, Globals: p.Globals, Entities: p.Entities,
 	}
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]

@@ -26,6 +26,8 @@ type Physical struct {
 	// Schemas are the serdes that need a Schema Registry, and Registry is the one of [Physical.Using].
 	Schemas  []TopicSchema
 	Registry *serde.Registry
+	// Entities are the event-sourced entities that it runs.
+	Entities []Entity
 	// Exceptions describes the ways in which two runs over the same input can differ.
 	Exceptions []string
 	// Recoders has the functions behind [Physical.Recoder], by topic.

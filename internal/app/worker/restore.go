@@ -8,6 +8,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/state/changelog"
 )
 
@@ -91,6 +92,12 @@ func (t *Task) restore() (worked bool, err error) {
 	}
 	if t.found.err != nil {
 		return true, fmt.Errorf("task %s: %w", t.ID, t.found.err)
+	}
+	for i, s := range t.Stores {
+		strays := s.TakeStrays()
+		for range strays.Count {
+			t.worker.cfg.Observer.Dropped(t.Sub.Stores[i].Name, plan.DropError, fmt.Errorf("partition %d: %w", t.ID.Partition, strays.First))
+		}
 	}
 	if err := t.Operators.Start(t.worker.state >= Searching); err != nil {
 		return true, err

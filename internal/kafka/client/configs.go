@@ -21,6 +21,14 @@ type Resource struct {
 // TopicResource returns the resource of a topic.
 func TopicResource(name string) Resource { return Resource{kmsg.ConfigResourceTypeTopic, name} }
 
+// Topic returns the name of the topic, or "" if the resource is something else.
+func (r Resource) Topic() string {
+	if r.kind != kmsg.ConfigResourceTypeTopic {
+		return ""
+	}
+	return r.name
+}
+
 // GroupResource returns the resource of a consumer group.
 func GroupResource(id string) Resource { return Resource{kmsg.ConfigResourceTypeGroupConfig, id} }
 

@@ -105,7 +105,11 @@ func (f *Fetched) decodeBatch(r *Records, b record.Batch, room int) error {
 		}
 		f.openPiece(room)
 	}
+	first := len(r.Records)
 	err := r.add(f.partial, f.from, min(room, partBytes))
+	for i, transactional := first, b.IsTransactional(); i < len(r.Records); i++ {
+		r.Records[i].Transactional = transactional
+	}
 	if !f.partial.More() {
 		r.open, f.partial = append(r.open, f.partial), nil
 	}

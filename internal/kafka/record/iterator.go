@@ -25,6 +25,8 @@ type Record struct {
 	Timestamp  int64
 	Key, Value []byte
 	Headers    []Header
+	// Transactional is set if a fetcher has found the record in a transaction. Producers ignore it.
+	Transactional bool
 }
 
 // Header is a name and a value that belong to a record. It is the same type as topology.Header.
@@ -86,7 +88,7 @@ func (it *Iterator) Check() error {
 
 // The memory of a decoded [Record] and [Header], without the bytes that they refer to.
 const (
-	RecordMemory = 88
+	RecordMemory = 96
 	HeaderMemory = 40
 )
 

@@ -72,6 +72,7 @@ type restorer struct {
 	newest int64 // highest timestamp of a metadata row
 	batch  state.Batch
 	key    []byte
+	strays Strays
 }
 
 // newRestorer decides where to begin. It clears the engine if the changelog does not contain its
@@ -146,15 +147,11 @@ func (r *restorer) Add(records []Record, next int64, epoch int32) error {
 }
 
 func (r *restorer) add(record *Record) error {
-	var ok bool
 	if r.spec.Kind == state.Events {
-		version, ok := statekey.EventVersion(record.Value)
-		if !ok {
-			return fmt.Errorf("%w: store %q, offset %d: the record is not an event with a version: check that nothing else writes to the topic",
-				errForeignRecord, r.spec.Name, record.Offset)
-		}
-		r.key = statekey.VersionKey(r.key[:0], record.Key, version)
-	} else if r.key, ok = statekey.StoreKey(r.key[:0], r.spec.Kind, record.Key); !ok {
+		return r.addEvent(record)
+	}
+	var ok bool
+	if r.key, ok = statekey.StoreKey(r.key[:0], r.spec.Kind, record.Key); !ok {
 		return fmt.Errorf("%w: store %q, offset %d: key %x is too short for a %v store: check that nothing else writes to the topic",
 			errForeignRecord, r.spec.Name, record.Offset, record.Key, r.spec.Kind)
 	}

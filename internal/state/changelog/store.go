@@ -27,6 +27,7 @@ type Store struct {
 	reason   Reason
 	kept     int64 // position of restorer at the last Keep, or -1
 	position state.Position
+	strays   Strays // of the restore, when that has ended
 	written  uint64 // fingerprint of the last record since the last Commit or Abort, or 0
 }
 
@@ -124,7 +125,7 @@ func (s *Store) Restored(ctx context.Context) error {
 		}
 	}
 	s.position.Offset, s.position.Last = s.restorer.next, s.restorer.last
-	s.restorer = nil
+	s.restorer, s.strays = nil, s.restorer.strays
 	return s.begin(s.position.Offset)
 }
 

@@ -133,10 +133,11 @@ func (c *connection) alter(cmd *cobra.Command, resource client.Resource, pairs, 
 		return fmt.Errorf("%s: nothing to change: give name=value or --unset name", resource)
 	}
 	return c.run(cmd, func(ctx context.Context, s *session) error {
-		if mayDeleteRecords(set, remove) {
-			affected := func(topic string) bool { return resource == client.TopicResource(topic) }
-			if err := s.protectEvents(ctx, affected, "leave its retention and its cleanup policy as they are"); err != nil {
-				return err
+		if topic := resource.Topic(); topic != "" {
+			for _, d := range s.findDatabases(ctx, topic) {
+				if d.isEndangeredBy(set, remove) {
+					return d.refusal("leave its retention, its cleanup policy and its type of timestamps as they are")
+				}
 			}
 		}
 		if err := s.AlterConfigs(ctx, resource, set, remove...); err != nil {

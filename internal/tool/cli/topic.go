@@ -199,9 +199,8 @@ func topicDelete(c *connection) *cobra.Command {
 		Args:  cobra.MinimumNArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, names []string) error {
 			if !yes {
-				affected := func(topic string) bool { return slices.Contains(names, topic) }
-				if err := s.protectEvents(ctx, affected, "use --yes to delete it anyway"); err != nil {
-					return err
+				if found := s.findDatabases(ctx, names...); len(found) > 0 {
+					return found[0].refusal("use --yes to delete it anyway")
 				}
 			}
 			if err := s.DeleteTopics(ctx, names...); err != nil {
@@ -210,6 +209,6 @@ func topicDelete(c *connection) *cobra.Command {
 			return s.reportEach("deleted", "topic", names)
 		}),
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "also delete topics with the events of stream apps")
+	cmd.Flags().BoolVar(&yes, "yes", false, "also delete topics with the events of stream apps or the keys of a vault")
 	return cmd
 }

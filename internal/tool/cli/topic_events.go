@@ -2,37 +2,99 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 )
 
-// protectEvents returns an error that ends with advice if a stream app keeps its events in an affected topic. The app checks such a topic only
-// when it starts, which would be too late. Apps whose plans the user may not read are not found.
-func (s *session) protectEvents(ctx context.Context, affected func(topic string) bool, advice string) error {
-	apps, _ := s.findApps(ctx)
-	for _, app := range apps {
-		manifest, _ := plantopic.ReadManifest(ctx, s.Client, app)
-		if manifest == nil {
-			continue
-		}
-		for _, store := range slices.Concat(manifest.Stores, manifest.RetiredStores) {
-			if store.Kind == state.Events.String() && affected(store.Changelog) {
-				return fmt.Errorf("nothing was changed, because topic %s has the events of app %s, which cannot be computed again: %s", store.Changelog, app, advice)
-			}
-		}
-	}
-	return nil
+// database describes a topic whose records cannot be computed again.
+type database struct {
+	topic, contents string
+	// keeping are the settings with which the cluster deletes no record that is needed.
+	keeping map[string]string
 }
 
-// mayDeleteRecords reports whether a change of settings can make a topic that keeps all records delete some.
-func mayDeleteRecords(set map[string]string, remove []string) bool {
-	for name, keeping := range map[string]string{"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete"} {
+var (
+	keepingEvents = map[string]string{"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete"}
+	keepingVault  = map[string]string{"cleanup.policy": "compact", "message.timestamp.type": "LogAppendTime"}
+)
+
+// refusal returns the error for a command that would damage the topic.
+func (d database) refusal(advice string) error {
+	return fmt.Errorf("nothing was changed, because topic %s has %s, which cannot be computed again: %s", d.topic, d.contents, advice)
+}
+
+// isEndangeredBy reports whether a change of settings can make the cluster delete its records.
+func (d database) isEndangeredBy(set map[string]string, remove []string) bool {
+	for name, keeping := range d.keeping {
 		if value, changed := set[name]; changed && value != keeping || slices.Contains(remove, name) {
 			return true
 		}
 	}
 	return false
+}
+
+// findDatabases returns those of some topics that have the events of an entity, their catalog, or the keys of a vault. Programs check such
+// a topic only when they start, which would be too late. What the user may not read is not found.
+func (s *session) findDatabases(ctx context.Context, names ...string) (found []database) {
+	topics, _ := s.Topics(ctx)
+	apps, _ := s.findApps(ctx)
+	owners := map[string]string{}
+	for _, app := range apps {
+		if manifest, _ := plantopic.ReadManifest(ctx, s.Client, app); manifest != nil {
+			for _, store := range slices.Concat(manifest.Stores, manifest.RetiredStores) {
+				if store.Kind == state.Events.String() {
+					owners[store.Changelog] = app
+				}
+			}
+		}
+	}
+	for _, name := range names {
+		entity := strings.TrimSuffix(strings.TrimSuffix(name, plan.CatalogSuffix), plan.EventsSuffix)
+		isEntity := func() bool { // a reset deletes the plan of its app
+			if entity == name || topics[entity+plan.EventsSuffix] == nil || topics[entity+plan.CatalogSuffix] == nil {
+				return false
+			}
+			return s.hasRecord(ctx, entity+plan.CatalogSuffix, func(key string) bool { return key == entity })
+		}
+		switch {
+		case topics[name] == nil:
+		case owners[name] != "":
+			found = append(found, database{name, "the events of app " + owners[name], keepingEvents})
+		case isEntity():
+			found = append(found, database{name, "the events of the entity " + entity + " or their catalog", keepingEvents})
+		case len(topics[name].Partitions) == 1 && s.isVault(ctx, name):
+			found = append(found, database{name, "the keys of a vault for personal data", keepingVault})
+		}
+	}
+	return found
+}
+
+// isVault reports whether a topic with one partition belongs to a vault. That is in no plan, but writes a heartbeat when it is opened.
+func (s *session) isVault(ctx context.Context, topic string) bool {
+	settings, _ := s.TopicConfigs(ctx, topic)
+	for name, value := range keepingVault {
+		if settings[topic][name].Value != value {
+			return false
+		}
+	}
+	return s.hasRecord(ctx, topic, func(key string) bool { return strings.HasPrefix(key, plan.VaultHeartbeat) })
+}
+
+// hasRecord reports whether the first partition of a topic has a record with a wanted key.
+func (s *session) hasRecord(ctx context.Context, topic string, wanted func(key string) bool) bool {
+	errFound := errors.New("found")
+	_, err := s.ReadToEnd(ctx, client.Partition{Topic: topic}, 0, func(r *plan.Record) error {
+		if wanted(string(r.Key)) {
+			return errFound
+		}
+		return nil
+	})
+	return errors.Is(err, errFound)
 }

@@ -36,3 +36,23 @@ func TestCommandsProtectEvents(t *testing.T) {
 		}
 	}
 }
+
+// Neither is in the plan of an app: a vault never, and an entity not after a reset.
+func TestCommandsProtectVaultsAndEntitiesWithoutAPlan(t *testing.T) {
+	l := newLeat(t)
+	vault, entity, table := name("people"), name("accounts"), name("table")
+	l.run("", "topic", "create", vault, table, "--partitions", "1", "--replication-factor", "1",
+		"--config", "cleanup.policy=compact", "--config", "message.timestamp.type=LogAppendTime")
+	l.run("", "topic", "create", entity+"-events", entity+"-catalog", "--partitions", "1", "--replication-factor", "1")
+	for topic, key := range map[string]string{vault: plan.VaultHeartbeat + "bank", table: "key", entity + "-catalog": entity} {
+		l.run(key+"=true\n", "produce", topic, "--key-separator", "=")
+	}
+	for _, topic := range []string{vault, entity + "-events", entity + "-catalog"} {
+		l.refused("cannot be computed again", "topic", "delete", topic)
+		l.refused("cannot be computed again", "topic", "alter", topic, "--config", "cleanup.policy=compact,delete")
+		l.refused("cannot be computed again", "topic", "add-partitions", topic, "--total", "2")
+	}
+	l.run("", "topic", "alter", vault, "--config", "segment.ms=600000")
+	l.run("", "topic", "delete", table)
+	l.run("", "topic", "delete", vault, "--yes")
+}

@@ -37,6 +37,9 @@ command warns about such apps and asks for confirmation before it changes anythi
 				return fmt.Errorf("invalid --total %d: give the number of partitions that the topic will have", total)
 			}
 			return c.run(cmd, func(ctx context.Context, s *session) error {
+				if found := s.findDatabases(ctx, names...); len(found) > 0 && !yes {
+					return found[0].refusal("its programs would not start with other partitions; use --yes to add them anyway")
+				}
 				if err := s.warnOfApps(ctx, names, total, yes); err != nil {
 					return err
 				}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/app/catalog"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 )
@@ -91,6 +92,9 @@ func (s *session) plan(ctx context.Context, app string, program *plan.Manifest) 
 	compared, err := plantopic.Compare(ctx, s.Client, running, program, plantopic.CompareOptions{})
 	if err == nil {
 		err = plantopic.CompareHistory(ctx, s.Client, compared)
+	}
+	if err == nil {
+		err = catalog.Compare(ctx, s.Client, compared)
 	}
 	if err != nil {
 		return err

@@ -71,7 +71,7 @@ Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 	cmd.Flags().StringVar(&file, "file", "", "use the plan of a program in `FILE`")
 	cmd.Flags().StringVar(&principal, "principal", "", "`USER` of the app, such as User:orders")
 	cmd.Flags().BoolVar(&apply, "apply", false, "add the permissions to the cluster instead of printing commands")
-	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow the commands \"leat app reset\" and \"leat app redrive\", and the option --rescale of the program")
+	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow the commands \"leat app reset\" and \"leat app redrive\", and the options --rescale and --import-events of the program")
 	cmd.Flags().StringSliceVar(&also.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
 	cmd.Flags().StringSliceVar(&also.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
 	return cmd
@@ -127,6 +127,13 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 			kept = append(kept, s.Changelog)
 		}
 	}
+	var formerApps, imports []string
+	for _, e := range m.Entities {
+		permanent, formerApps = append(permanent, e.Name+plan.CatalogSuffix), append(formerApps, e.FormerApp)
+		if also.admin {
+			imports = append(imports, e.Name+"-import")
+		}
+	}
 	retired := (&plan.Manifest{RetiredStores: m.RetiredStores, RetiredRepartitions: m.RetiredRepartitions}).OwnTopics()
 
 	with := func(operations string, forAdmin string) []string {
@@ -148,6 +155,8 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 		{"look for the state of earlier plans", with("Describe", "Delete"), topic, literal, retired},
 		{"share the work between processes", with("Read", "Delete"), "group", literal, []string{m.App}},
 		{"write in transactions", with("Write", ""), "transactional-id", "prefixed", []string{m.App + "-"}},
+		{"check that the former app of an entity has stopped", with("Describe", ""), "group", literal, formerApps},
+		{"import events", with("Write", ""), "transactional-id", literal, imports},
 		{"write topics outside the topology", with("Write DescribeConfigs", ""), topic, literal, also.write},
 		{"read topics outside the topology", with("Read", ""), topic, literal, also.read},
 	}

@@ -84,9 +84,6 @@ func (c *comparison) readSettings(ctx context.Context) error {
 	if timestamps == "LogAppendTime" {
 		c.summary.obstacle = "the cluster replaces the event times of its records (message.timestamp.type is LogAppendTime)"
 	}
-	if c.comesFromEntity() {
-		c.summary.obstacle = "an entity writes it, whose decisions have the time at which it made them"
-	}
 	if c.topics[c.topic] == nil {
 		c.note("Topic %q does not exist, so all of its results are new.", c.topic)
 	}

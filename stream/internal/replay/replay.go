@@ -114,8 +114,17 @@ func Run(ctx context.Context, cfg Config) (_ *Report, err error) {
 		report: &Report{app: cfg.App, times: cfg.Range, diff: cfg.Diff}, logged: time.Now(),
 	}
 	defer r.budget.Enforce(cfg.Log)()
-	if err := r.graph.keep(cfg.Topics); err != nil {
+	entities, outputs := r.chooseEntities()
+	if err := r.graph.keep(outputs); err != nil {
 		return nil, err
+	}
+	for _, e := range entities {
+		if err := r.compareStates(ctx, e); err != nil {
+			return nil, fmt.Errorf("entity %q: %w", e.Name, err)
+		}
+	}
+	if len(entities) > 0 && len(r.graph.outputs) == 0 {
+		return r.report, nil
 	}
 	if err := r.survey(ctx); err != nil {
 		return nil, err

@@ -26,6 +26,7 @@ const (
 	unwritten
 	expired
 	foreign
+	uncomputed
 	numOutcomes
 )
 
@@ -41,6 +42,7 @@ var outcomes = [numOutcomes]struct{ name, meaning string }{
 	unwritten:   {"perhaps not written yet", "the deployed app lacks them, but may just not have got that far"},
 	expired:     {"deleted", "retention has deleted that part of the topic"},
 	foreign:     {"perhaps of other producers", "the replay lacks them, but the topic is also an input that others write"},
+	uncomputed:  {"without a deployed state", "the deployed app has not used these keys since an import, a reset or a change of the state"},
 }
 
 func (o outcome) isDifference() bool { return o > equal && o < cutAtStart }

@@ -85,7 +85,10 @@ func (r *replay) findTopics(ctx context.Context) (err error) {
 		}
 	}
 	for _, in := range slices.Clone(r.graph.inputs) {
-		if slices.Contains(written, in.Name) || slices.Contains(changelogs, in.Name) && r.topics[in.Name] != nil {
+		if r.Diff && r.takesCommands(in) { // see entities.go
+			r.own[in.Name] = true
+			r.graph.feed(in)
+		} else if slices.Contains(written, in.Name) || slices.Contains(changelogs, in.Name) && r.topics[in.Name] != nil {
 			if err := r.chooseRecords(ctx, in); err != nil {
 				return err
 			}
@@ -98,7 +101,7 @@ func (r *replay) findTopics(ctx context.Context) (err error) {
 	}
 	for _, s := range r.Plan.SubTopologies {
 		for _, store := range s.Stores {
-			if store.Topic != "" && r.Diff {
+			if store.Topic != "" && r.Diff && !s.Answers() {
 				r.note("Topic %q is not compared, because it belongs to the permanent store %q.", store.Topic, store.Name)
 			}
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/app/catalog"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -75,12 +76,13 @@ type save struct {
 	marks    map[string]plantopic.Mark
 	skips    plantopic.Skips
 	whole    map[string]bool // the topics of which all records are saved
+	events   map[string]bool // the topics with the events of entities
 	warnings []string
 }
 
 // Save writes a savepoint.
 func Save(ctx context.Context, cfg Config, scope Scope) (report SaveReport, err error) {
-	s := &save{Config: cfg, Scope: scope, marks: map[string]plantopic.Mark{}, whole: map[string]bool{}}
+	s := &save{Config: cfg, Scope: scope, marks: map[string]plantopic.Mark{}, whole: map[string]bool{}, events: map[string]bool{}}
 	s.index = index{Format: format, ID: rand.Text(), Time: cfg.Now().UTC(), Retired: scope.Retire}
 	if err := s.run(ctx); err != nil {
 		return report, err
@@ -199,9 +201,13 @@ func (s *save) copyPart(ctx context.Context, w *partWriter, t *topic, i int, p *
 			return nil
 		})
 	}
+	var events catalog.Index // a restore writes all records in transactions, which would make stray ones count
+	if err == nil && s.events[t.Name] {
+		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error { events.Add(r); return nil })
+	}
 	if err == nil {
 		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error {
-			if erased[string(r.Key)] {
+			if erased[string(r.Key)] || s.events[t.Name] && !events.Counts(r) {
 				return nil
 			}
 			return w.add(p, r)

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/offline"
 )
 
@@ -189,6 +190,10 @@ func (s *save) addApp(ctx context.Context, id string) error {
 			s.warn("store %q has no changelog, so it is empty after a restore", store.Name)
 		} else if store.Permanent {
 			s.add(store.Changelog, permanent, id, true)
+			if store.Kind == state.Events.String() {
+				s.add(strings.TrimSuffix(store.Changelog, plan.EventsSuffix)+plan.CatalogSuffix, permanent, id, true)
+				s.events[store.Changelog] = true
+			}
 		} else {
 			s.add(store.Changelog, changelog, id, true)
 		}

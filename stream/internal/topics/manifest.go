@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/catalog"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -29,6 +30,9 @@ func (m *Manager) Compare(ctx context.Context) (*plan.Comparison, error) {
 		return nil, err
 	}
 	compared, err := plantopic.Compare(ctx, m.client, running, m.Manifest(), plantopic.CompareOptions{DropFields: m.cfg.DropFields})
+	if err == nil {
+		err = catalog.Compare(ctx, m.client, compared)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -51,6 +51,9 @@ func (m *Manager) Prepare(ctx context.Context) error {
 			}
 			log.Str("class", string(d.Class)).Str("operator", d.Operator).Strs("topics", d.Topics).Str("do", d.Do).Msg("the plan has changed: " + d.What)
 		}
+		if err == nil {
+			err = m.checkEntities(ctx)
+		}
 		if err != nil {
 			return err
 		}
@@ -109,6 +112,11 @@ func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error
 	} else if !ran { // or the brokers have no ids
 		found, err := m.client.Topics(ctx, plan.ManifestTopicName(m.app))
 		if ran = len(found) > 0; err != nil {
+			return err
+		}
+	}
+	if hasTasks {
+		if err := m.claimEntities(ctx); err != nil {
 			return err
 		}
 	}

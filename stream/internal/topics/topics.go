@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/catalog"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/app/worker"
@@ -68,6 +69,7 @@ type Manager struct {
 	// Only Prepare and Settle use these. structureAtStart is that of the recorded plan. hasRun is set once the process has got tasks.
 	structureAtStart uint64
 	hasRun           bool
+	guards           []*catalog.Guard
 	// restore is that of the plantopic.Mark. It does not change after the first Settle.
 	restore [16]byte
 

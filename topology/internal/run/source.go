@@ -86,7 +86,13 @@ func (s *source) forSerdes(r *plan.Record) (_ *plan.Record, combined int64) {
 }
 
 // undecodable applies the policy to a record that cannot be decoded.
-func (s *source) undecodable(err error) error { return (&failure{site: s.site, err: err}).handle() }
+func (s *source) undecodable(err error) error {
+	if errors.Is(err, plan.ErrStray) {
+		s.I.Drop(s.site.Operator, plan.DropError, err)
+		return nil
+	}
+	return (&failure{site: s.site, err: err}).handle()
+}
 
 // tooFarAhead applies the policy to a record whose event time is not allowed.
 func (s *source) tooFarAhead(timestamp int64) error {

@@ -1,0 +1,96 @@
+package eventsource
+
+import (
+	"encoding/json"
+	jsonv2 "encoding/json/v2"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/shape"
+)
+
+// planned describes the entity for the plan of an app. Package catalog compares that with what is stored.
+func (d *definition) planned() plan.Entity {
+	e := plan.Entity{Name: d.name, FormerApp: d.formerApp, Model: newSnapshotSerde(d).model, Code: code{d}}
+	add := func(kind, from string, t dataType) {
+		removed := slices.Compact(slices.Sorted(slices.Values(t.removed)))
+		e.Types = append(e.Types, plan.EntityType{Kind: kind, Name: t.name, From: from, Shape: shape.Of(t.goType, "json()"), Removed: removed})
+	}
+	for _, t := range d.events {
+		add(plan.EventKind, "", t.dataType)
+	}
+	for r, h := range d.handlers {
+		switch r.kind {
+		case kindCommand:
+			add("command", "", h.dataType)
+		case kindEvent:
+			add("reaction to", r.other, h.dataType)
+		case kindResult:
+			add("call", "", h.dataType)
+			add("result of", "", dataType{h.name, h.call.value.goType, h.call.value.strictness})
+		default:
+			add(string(r.kind), r.other, h.dataType)
+		}
+	}
+	slices.SortFunc(e.Types, func(a, b plan.EntityType) int { return strings.Compare(a.String(), b.String()) })
+	return e
+}
+
+// code implements plan.EntityCode.
+type code struct{ def *definition }
+
+func (c code) CheckEvent(event []byte) error {
+	e, err := c.def.decodeEvent(event)
+	if err == nil && c.def.events[e.Type] == nil {
+		err = fmt.Errorf("event %d of key %.100q has the unknown type %.100q", e.Version, e.Key, e.Type)
+	}
+	return err
+}
+
+func (c code) CheckMessage(encoded []byte) error {
+	var m message
+	if json.Unmarshal(encoded, &m) != nil || (m.Kind == kindOutcome || m.Kind == kindResult) && m.Outcome == nil {
+		return nil // no program understands it, and the entity skips it
+	}
+	if h := c.def.handlers[route{kind: kindResult, name: m.Type}]; h != nil && m.Kind == kindCall {
+		_, err := h.decode(m.Data)
+		return err
+	}
+	_, _, err := c.def.input(&m)
+	return err
+}
+
+func (c code) Normalize(event []byte) (n plan.EncodedEvent, err error) {
+	var data json.RawMessage
+	e := Event{Data: &data}
+	if err := jsonv2.Unmarshal(event, &e, strictly); err != nil {
+		return n, err
+	}
+	if err := checkName("key", e.Key); err != nil {
+		return n, err
+	}
+	if e.Version < 1 || e.Time.UnixMilli() <= 0 {
+		return n, errors.New("the event needs a version from 1 on, and a time after 1970")
+	}
+	if e.Time, e.Data = e.Time.UTC(), data; len(data) == 0 {
+		e.Data = nil
+	}
+	n = plan.EncodedEvent{Key: e.Key, Version: e.Version, Time: e.Time}
+	if n.JSON, err = json.Marshal((*eventFields)(&e)); len(n.JSON) > maxDecisionBytes {
+		err = fmt.Errorf("the event has %d bytes: use at most %d", len(n.JSON), maxDecisionBytes)
+	}
+	return n, err
+}
+
+func (c code) Evolve(state any, event []byte) (any, error) {
+	e, err := c.def.decodeEvent(event)
+	if err != nil {
+		return nil, err
+	}
+	return c.def.evolve(state, e)
+}
+
+func (code) EncodeState(state any) ([]byte, error) { return marshal(state) }

@@ -1,0 +1,279 @@
+// Package eventlog exports and imports the events of an entity as JSON lines.
+package eventlog
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"io"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/app/catalog"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/stream/internal/offline"
+)
+
+// Log is the topic with the events of an entity.
+type Log struct {
+	Client *client.Client
+	Entity *plan.Entity
+	// Partitions and Replication are for topics that do not exist yet.
+	Partitions  int32
+	Replication int16
+	Logger      zerolog.Logger
+}
+
+func (l *Log) topic() string { return l.Entity.Name + plan.EventsSuffix }
+
+// Each passes the events of a partition to a function, without the stray records.
+func (l *Log) Each(ctx context.Context, p client.Partition, each func(*plan.Record) error) error {
+	var index catalog.Index
+	end, err := catalog.ReadCommitted(ctx, l.Client, p, 0, func(r *plan.Record) error { index.Add(r); return nil })
+	if err != nil {
+		return err
+	}
+	if n := index.Records - index.Events; n > 0 {
+		l.Logger.Warn().Stringer("partition", p).Int64("records", n).Msg("leaving out records that are not events, or repeat the version of one")
+	}
+	return offline.EachRecord(ctx, l.Client, p, 0, end, func(r *plan.Record) error {
+		if !index.Counts(r) {
+			return nil
+		}
+		return each(r)
+	})
+}
+
+// Export writes all events, and returns their number.
+func (l *Log) Export(ctx context.Context, to io.Writer) (events int64, err error) {
+	partitions, err := l.Client.Partitions(ctx, l.topic())
+	if err != nil {
+		return 0, fmt.Errorf("look for topic %q: %w", l.topic(), err)
+	}
+	w := bufio.NewWriter(to)
+	var line bytes.Buffer
+	for _, p := range partitions {
+		if err := l.Each(ctx, p, func(r *plan.Record) error {
+			if line.Reset(); json.Compact(&line, r.Value) != nil { // it only begins like an event, and an import will name it
+				line.Write(bytes.ReplaceAll(r.Value, []byte("\n"), []byte(" ")))
+			}
+			events++
+			_, err := w.Write(append(line.Bytes(), '\n'))
+			return err
+		}); err != nil {
+			return events, err
+		}
+	}
+	return events, w.Flush()
+}
+
+// history is what an import knows about the events of a key.
+type history struct {
+	// sums are the checksums of the events, by version. The first of them are stored, and the others are in the file.
+	sums   []uint64
+	stored int64
+	// time is that of the last event.
+	time time.Time
+	// problem is why no event can be added to the stored ones, or nil.
+	problem error
+}
+
+// importing is an import in progress.
+type importing struct {
+	*Log
+	seed maphash.Seed
+	keys map[string]*history
+}
+
+// Import adds the events that are not stored yet, and returns their number.
+func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err error) {
+	name := l.Entity.Name
+	last, err := catalog.Read(ctx, l.Client, name)
+	if err != nil {
+		return 0, err
+	}
+	if last.App != "" {
+		if err := offline.CheckStopped(ctx, l.Client, last.App); err != nil {
+			return 0, fmt.Errorf("nothing was imported, because app %q records the events: %w", last.App, err)
+		}
+	}
+	// This ends an earlier import, so that the topic does not change while it is read.
+	w, err := offline.NewWriter(ctx, l.Client, offline.WriterConfig{Codec: record.CodecSnappy, TransactionalID: name + "-import"})
+	if err != nil {
+		return 0, err
+	}
+	defer w.Close()
+	im := &importing{Log: l, seed: maphash.MakeSeed(), keys: map[string]*history{}}
+	program, err := im.check(ctx, last, lines)
+	if err != nil {
+		return 0, fmt.Errorf("nothing was imported: %w", err)
+	}
+	partitions, err := l.createTopics(ctx)
+	if err != nil {
+		return 0, err
+	}
+	begun, err := catalog.Replace(ctx, l.Client, name, last, catalog.Entry{App: last.App, Importing: true, Program: program})
+	if errors.Is(err, catalog.ErrChanged) {
+		return 0, fmt.Errorf("nothing was imported, because %w: stop it, and run the import again", err)
+	}
+	if err == nil {
+		added, err = im.write(ctx, w, lines, partitions)
+	}
+	if err == nil {
+		_, err = catalog.Replace(ctx, l.Client, name, begun, catalog.Entry{App: last.App, Program: program})
+	}
+	if err != nil {
+		return 0, fmt.Errorf("the import is not complete, and the app does not start before that: run it again: %w", err)
+	}
+	return added, nil
+}
+
+// check reads the stored events and the lines. It returns what the catalog is to have of the program.
+func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.ReadSeeker) (*catalog.Program, error) {
+	program, misread, err := (&catalog.Guard{Client: im.Client, Entity: im.Entity}).Succeed(ctx, last, true)
+	if err != nil {
+		return nil, err
+	} else if len(misread) > 0 {
+		return nil, fmt.Errorf("this program would misread what is stored: %s: %s", misread[0].What, misread[0].Do)
+	}
+	if last.Program != nil {
+		program.Model = last.Program.Model // of the states, which an import leaves as they are
+	}
+	partitions, err := im.Client.Partitions(ctx, im.topic())
+	if err != nil && !errors.Is(err, client.ErrUnknownTopic) {
+		return nil, err
+	}
+	for _, p := range partitions {
+		if err := im.Each(ctx, p, func(r *plan.Record) error {
+			h := im.history(string(r.Key))
+			e, err := im.Entity.Code.Normalize(r.Value)
+			if err == nil && (e.Version != h.stored+1 || client.PartitionOf(r.Key, int32(len(partitions))) != p.Partition) {
+				err = errors.New("it does not follow an event of its key, or is in the wrong partition")
+			}
+			if err != nil && h.problem == nil {
+				h.problem = fmt.Errorf("its event at offset %d of %v is damaged: %w: export the events, correct them, and import them into a new topic", r.Offset, p, err)
+			}
+			h.sums, h.stored, h.time = append(h.sums, maphash.Bytes(im.seed, e.JSON)), h.stored+1, e.Time
+			return nil
+		}); err != nil {
+			return nil, err
+		}
+	}
+	now := time.Now()
+	return program, im.eachLine(ctx, lines, func(e plan.EncodedEvent) error {
+		h, sum := im.history(e.Key), maphash.Bytes(im.seed, e.JSON)
+		switch known := int64(len(h.sums)); {
+		case h.problem != nil:
+			return fmt.Errorf("key %q: %w", e.Key, h.problem)
+		case e.Version <= known && h.sums[e.Version-1] != sum:
+			return fmt.Errorf("key %q has another event with version %d already: remove the line, or correct its version", e.Key, e.Version)
+		case e.Version <= known:
+			return nil
+		case e.Version > known+1:
+			return fmt.Errorf("key %q has version %d here, but its next one is %d: sort the events of each key, and number them without gaps", e.Key, e.Version, known+1)
+		case e.Time.Before(h.time) || e.Time.After(now):
+			return fmt.Errorf("event %d of key %q is earlier than the one before, or in the future: correct its time", e.Version, e.Key)
+		}
+		h.sums, h.time = append(h.sums, sum), e.Time
+		return im.Entity.Code.CheckEvent(e.JSON)
+	})
+}
+
+func (im *importing) history(key string) *history {
+	if im.keys[key] == nil {
+		im.keys[key] = &history{}
+	}
+	return im.keys[key]
+}
+
+// maxLineBytes leaves room for spaces and escapes in the largest event.
+const maxLineBytes = 8 << 20
+
+// eachLine passes the event of each line that is not empty to a function.
+func (im *importing) eachLine(ctx context.Context, lines io.ReadSeeker, each func(plan.EncodedEvent) error) error {
+	if _, err := lines.Seek(0, io.SeekStart); err != nil {
+		return fmt.Errorf("the lines are read twice, so they must be in a file: %w", err)
+	}
+	s, number := bufio.NewScanner(lines), 1
+	for s.Buffer(nil, maxLineBytes); s.Scan(); number++ {
+		if len(bytes.TrimSpace(s.Bytes())) == 0 {
+			continue
+		}
+		e, err := im.Entity.Code.Normalize(s.Bytes())
+		if err = cmp.Or(ctx.Err(), s.Err(), err); err == nil {
+			err = each(e)
+		}
+		if err != nil {
+			return fmt.Errorf("line %d: %w", number, err)
+		}
+	}
+	if s.Err() != nil {
+		return fmt.Errorf("line %d: %w", number, s.Err())
+	}
+	return nil
+}
+
+// createTopics creates the topics of the events and the catalog unless they exist, and returns the partitions of the events.
+func (l *Log) createTopics(ctx context.Context) (int32, error) {
+	commands := l.Entity.Name + "-commands"
+	found, err := l.Client.Topics(ctx, commands, l.topic())
+	if err != nil {
+		return 0, err
+	}
+	t := client.NewTopic{Name: l.topic(), Partitions: l.Partitions, Replication: cmp.Or(l.Replication, -1), Config: plantopic.Config("delete")}
+	if found[commands] != nil {
+		t.Partitions = int32(len(found[commands].Partitions))
+	}
+	events, err := offline.CreateTopic(ctx, l.Client, t)
+	if err != nil {
+		return 0, err
+	}
+	l.Client.ExpectTopics()
+	settings, err := l.Client.TopicConfigs(ctx, t.Name)
+	if err != nil {
+		return 0, err
+	}
+	for _, name := range []string{"cleanup.policy", "retention.ms", "retention.bytes"} {
+		if has, shown := settings[t.Name][name]; shown && has.Value != t.Config[name] {
+			return 0, fmt.Errorf("nothing was imported, because topic %q would delete events: run `leat topic alter %[1]s --config %s=%s`", t.Name, name, t.Config[name])
+		}
+	}
+	_, err = offline.CreateTopic(ctx, l.Client, catalog.Topic(l.Entity.Name, t.Replication))
+	return int32(len(events.Partitions)), err
+}
+
+// write writes the new events that check has seen.
+func (im *importing) write(ctx context.Context, w *offline.Writer, lines io.ReadSeeker, partitions int32) (added int64, err error) {
+	errChanged := errors.New("the file has changed during the import")
+	if err := im.eachLine(ctx, lines, func(e plan.EncodedEvent) error {
+		h := im.history(e.Key)
+		if e.Version > min(h.stored+1, int64(len(h.sums))) || h.sums[e.Version-1] != maphash.Bytes(im.seed, e.JSON) {
+			return errChanged
+		} else if e.Version <= h.stored {
+			return nil
+		}
+		r := &plan.Record{Key: []byte(e.Key), Value: e.JSON, Timestamp: e.Time.UnixMilli()}
+		h.stored, added = e.Version, added+1
+		if err := w.Write(ctx, im.topic(), r, r.Value, client.PartitionOf(r.Key, partitions)); err != nil || !w.IsFullAfter(r) {
+			return err
+		}
+		return w.Commit(ctx)
+	}); err != nil {
+		return 0, err
+	}
+	for _, h := range im.keys {
+		if h.stored < int64(len(h.sums)) {
+			return 0, errChanged
+		}
+	}
+	return added, w.Commit(ctx)
+}

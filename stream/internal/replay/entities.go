@@ -1,0 +1,161 @@
+package replay
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/catalog"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/security/printable"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/eventlog"
+)
+
+// The decisions of an entity cannot be compared, because they depend on the moment at which they were made. But no deploy decides old commands
+// again. What it does is to compute the states from the stored events, so a comparison does the same. It always takes all events of a key, up to
+// the version of the deployed state.
+
+// statesOf returns the name of the store with the states of an entity, which is also that of their comparison.
+func statesOf(e *plan.Entity) string { return e.Name + "-states" }
+
+// chooseEntities returns the entities whose states are to be compared, and the other names among Config.Topics. It removes what entities
+// write from the outputs.
+func (r *replay) chooseEntities() (entities []*plan.Entity, others []string) {
+	others = slices.Clone(r.Topics)
+	if !r.Diff {
+		return nil, others
+	}
+	r.graph.outputs = slices.DeleteFunc(r.graph.outputs, (*output).comesFromEntity)
+	for i := range r.Plan.Entities {
+		if e := &r.Plan.Entities[i]; len(r.Topics) == 0 || slices.Contains(r.Topics, statesOf(e)) {
+			entities, others = append(entities, e), slices.DeleteFunc(others, func(name string) bool { return name == statesOf(e) })
+		}
+	}
+	if len(r.Topics) > 0 && len(others) == 0 {
+		r.graph.outputs = nil
+	}
+	return entities, others
+}
+
+// takesCommands reports whether an input has the commands of an entity.
+func (r *replay) takesCommands(in *input) bool {
+	return slices.ContainsFunc(r.Plan.Entities, func(e plan.Entity) bool { return in.Name == e.Name+"-commands" })
+}
+
+// folding is the comparison for one key.
+type folding struct {
+	// These are the fields of the deployed state, if there is one.
+	Model   string
+	Version int64
+	State   json.RawMessage
+
+	// state is the result of the first folded events, and replayed its JSON at Version.
+	state    any
+	folded   int64
+	replayed []byte
+	err      error
+}
+
+// compareStates compares the states of an entity. It has those of one partition in memory.
+func (r *replay) compareStates(ctx context.Context, e *plan.Entity) error {
+	s := &summary{name: statesOf(e), table: true}
+	r.report.outputs = append(r.report.outputs, s)
+	r.note("The states of entities are computed from all of their events, whatever the range is. No command is decided again.")
+	deployed, err := catalog.Read(ctx, r.Client, e.Name)
+	if err != nil {
+		return err
+	}
+	events, states := e.Name+plan.EventsSuffix, plan.ChangelogTopic(r.App, state.Spec{Name: s.name})
+	if deployed.App != "" {
+		states = plan.ChangelogTopic(deployed.App, state.Spec{Name: s.name})
+	}
+	topics, err := r.Client.Topics(ctx, events, states)
+	if err != nil || topics[events] == nil || deployed.Program == nil {
+		s.obstacle = "no app has run the entity on this cluster"
+		return err
+	}
+	log := eventlog.Log{Client: r.Client, Entity: e, Logger: r.Log}
+	for _, p := range topics[events].All() {
+		keys := map[string]*folding{}
+		if topics[states] != nil { // first, so that no state is ahead of the events
+			_, err = catalog.ReadCommitted(ctx, r.Client, client.Partition{Topic: states, Partition: p.Partition}, 0, func(row *plan.Record) error {
+				f := &folding{}
+				delete(keys, string(row.Key))
+				// The deployed app would not use a state of another model either.
+				if json.Unmarshal(row.Value[min(len(row.Value), statekey.TimestampSize):], f) == nil && f.Model == deployed.Program.Model {
+					keys[string(row.Key)] = f
+				}
+				return nil
+			})
+		}
+		if err != nil {
+			return explainAccess(states, err)
+		}
+		if err := log.Each(ctx, p, func(event *plan.Record) error {
+			if keys[string(event.Key)] == nil {
+				keys[string(event.Key)] = &folding{}
+			}
+			if r.report.records++; r.report.records%4096 == 0 {
+				r.progress().Stringer("partition", p).Int64("offset", event.Offset).Msg("the replay computes states")
+			}
+			keys[string(event.Key)].add(e.Code, event.Value)
+			return nil
+		}); err != nil {
+			return explainAccess(events, err)
+		}
+		for _, key := range slices.Sorted(maps.Keys(keys)) {
+			r.countState(s, key, keys[key])
+		}
+	}
+	return nil
+}
+
+// add applies the next event. Those after the deployed state can only show that the program fails.
+func (f *folding) add(code plan.EntityCode, event []byte) {
+	if version, _ := statekey.EventVersion(event); f.err == nil && version != f.folded+1 {
+		f.err = fmt.Errorf("event %d is missing", f.folded+1)
+	}
+	if f.err != nil {
+		return
+	}
+	f.state, f.err = code.Evolve(f.state, event)
+	if f.folded++; f.err == nil && f.folded == f.Version {
+		f.replayed, f.err = code.EncodeState(f.state)
+	}
+}
+
+func (r *replay) countState(s *summary, key string, f *folding) {
+	if f.err == nil && f.folded < f.Version {
+		f.err = errors.New("its last events are missing")
+	}
+	result, deployed, replayed := different, plan.Text([]byte(f.State)), plan.Text(f.replayed)
+	switch {
+	case f.err != nil:
+		replayed = "fails: " + f.err.Error()
+	case f.Version == 0:
+		result = uncomputed
+	case tolerance(r.Tolerance).equal(parseJSON(f.State), parseJSON(f.replayed), 0):
+		result = equal
+	}
+	if s.counts[result]++; result == different && s.counts[result] <= int64(r.Examples) {
+		s.examples = append(s.examples, example{
+			result, printable.String(fmt.Sprintf("%s at version %d", key, f.Version)), printable.String(deployed), printable.String(replayed),
+		})
+	}
+}
+
+func parseJSON(data []byte) reflect.Value {
+	var tree any
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.UseNumber()
+	_ = d.Decode(&tree) // an encoder has written it
+	return reflect.ValueOf(tree)
+}

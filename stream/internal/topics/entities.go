@@ -1,0 +1,65 @@
+package topics
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/app/catalog"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// checkEntities returns an error unless the program may run its entities. It changes nothing.
+func (m *Manager) checkEntities(ctx context.Context) error {
+	var found []plan.Difference
+	m.guards = nil
+	for i := range m.plan.Entities {
+		g := &catalog.Guard{Client: m.client, Entity: &m.plan.Entities[i], App: m.app}
+		differences, err := g.Check(ctx)
+		if err != nil {
+			return err
+		}
+		m.guards, found = append(m.guards, g), append(found, differences...)
+	}
+	if len(found) > 0 && !m.cfg.AcceptIncompatiblePlan {
+		return refusal(found)
+	}
+	for _, d := range found {
+		m.log.Warn().Str("operator", d.Operator).Str("do", d.Do).Msg("starting although some keys will not work: " + d.What)
+	}
+	return nil
+}
+
+// claimEntities makes the app the writer of its entities. The process must be a member of the group.
+func (m *Manager) claimEntities(ctx context.Context) error {
+	var catalogs []client.NewTopic
+	for _, e := range m.plan.Entities {
+		catalogs = append(catalogs, catalog.Topic(e.Name, m.cfg.ReplicationFactor))
+	}
+	if err := m.createInternal(ctx, catalogs); err != nil {
+		return err
+	}
+	for _, g := range m.guards {
+		found, err := g.Claim(ctx, m.cfg.AcceptIncompatiblePlan && !m.hasRun)
+		if err != nil {
+			return err
+		} else if len(found) > 0 {
+			return refusal(found)
+		}
+		m.expireReplies(ctx, g.Entity.Name+"-replies")
+	}
+	return nil
+}
+
+// expireReplies shortens the segments of a topic of replies that was created with only a retention time. Replies have copies of events
+// and states, and the default would keep them for a week.
+func (m *Manager) expireReplies(ctx context.Context, topic string) {
+	found, err := m.client.TopicConfigs(ctx, topic)
+	if segment := found[topic]["segment.ms"]; err != nil || !segment.Default {
+		return
+	}
+	set := map[string]string{"segment.ms": plan.TopicSettings{Retention: plan.ReplyRetention}.Config()["segment.ms"]}
+	if err := m.client.AlterConfigs(ctx, client.TopicResource(topic), set); err != nil {
+		m.log.Warn().Err(err).Str("topic", topic).Str("do", alterCommand(topic, set)).
+			Msg("replies can stay much longer than the retention time of their topic, because the cluster deletes only whole segments")
+	}
+}

@@ -1,0 +1,54 @@
+package personal
+
+import (
+	"bytes"
+	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
+	"fmt"
+	"reflect"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/shape"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// encode returns the JSON of the value that pointer points to, or an error if [Vault.Open] would not return that value. A sealed value is
+// often the only copy, and the loss would show only when it is needed. No error quotes the value.
+func encode(pointer any) ([]byte, error) {
+	t := reflect.TypeOf(pointer).Elem()
+	if err := serde.CheckJSON(t); err != nil {
+		return nil, fmt.Errorf("personal: a %v would not come back as it is: %w", t, err)
+	}
+	if field := shape.Omitted(t, "json()"); field != "" {
+		return nil, fmt.Errorf(`personal: a %v would come back without its field %s: remove the tag json:"-", or seal another type`, t, field)
+	}
+	plain, err := jsonv2.Marshal(pointer, json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false)) // a big.Int needs the pointer
+	if err != nil {
+		return nil, fmt.Errorf("personal: JSON cannot encode this %v: use valid UTF-8 and finite numbers, and check its marshal methods", t)
+	}
+	back := reflect.New(t).Interface()
+	same := json.Unmarshal(plain, back) == nil
+	if again, _ := json.Marshal(back); !same || !bytes.Equal(again, plain) || hasAny(t) && !reflect.DeepEqual(back, pointer) {
+		return nil, fmt.Errorf("personal: this %v would not come back from JSON as it is: use concrete types in place of any, "+
+			"and marshal methods that fit each other", t)
+	}
+	return plain, nil
+}
+
+// hasAny reports whether a type contains an interface, whose values JSON turns into maps and floating-point numbers.
+func hasAny(t reflect.Type) bool {
+	s := shape.Of(t, "json()")
+	types := []string{s.Type}
+	for _, fields := range s.Structs {
+		for _, f := range fields {
+			types = append(types, f.Type)
+		}
+	}
+	for _, name := range types {
+		if name[strings.LastIndexAny(name, "*] ")+1:] == "any" {
+			return true
+		}
+	}
+	return false
+}
