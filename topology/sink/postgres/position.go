@@ -11,7 +11,8 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-const positionColumns = `topic text, topic_id text, partition integer, next_offset bigint NOT NULL, PRIMARY KEY (topic, topic_id, partition)`
+const positionColumns = `topic text, topic_id text, partition integer, next_offset bigint NOT NULL, last_table text,
+	PRIMARY KEY (topic, topic_id, partition)`
 
 // otherPositions lists the tables of positions in other schemas that the role may read.
 const otherPositions = `SELECT oid::regclass::text FROM pg_class WHERE relname = 'leat_positions' AND relkind = 'r' AND relpersistence <> 't'
@@ -44,8 +45,9 @@ func (t table) position(ctx context.Context, tx pgx.Tx, p sink.Partition) (int64
 
 // setPosition changes the position in the schema of the table, if it is missing there or still from.
 func (t table) setPosition(ctx context.Context, tx pgx.Tx, p sink.Partition, from, to int64) error {
-	_, err := tx.Exec(ctx, `INSERT INTO `+t.positions+` AS p VALUES ($1, $2, $3, $5)
-		ON CONFLICT (topic, topic_id, partition) DO UPDATE SET next_offset = $5 WHERE p.next_offset = $4`, p.Topic, p.TopicID, p.Number, from, to)
+	_, err := tx.Exec(ctx, `INSERT INTO `+t.positions+` AS p VALUES ($1, $2, $3, $5, $6)
+		ON CONFLICT (topic, topic_id, partition) DO UPDATE SET next_offset = $5, last_table = $6 WHERE p.next_offset = $4`,
+		p.Topic, p.TopicID, p.Number, from, to, t.name[len(t.name)-1])
 	return err
 }
 

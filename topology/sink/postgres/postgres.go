@@ -174,10 +174,11 @@ func (t *target[K, V, R]) Position(ctx context.Context, p sink.Partition) (posit
 	return position, err
 }
 
-// TopicIDs implements [sink.Lister].
+// TopicIDs implements [sink.Lister]. It leaves out those that have written to another table, as the same app on another cluster may.
 func (t *target[K, V, R]) TopicIDs(ctx context.Context, p sink.Partition) (ids []string, err error) {
 	err = t.inTransaction(ctx, func(tx pgx.Tx) error {
-		rows, _ := tx.Query(ctx, `SELECT topic_id FROM `+t.table.positions+` WHERE (topic, partition) = ($1, $2)`, p.Topic, p.Number) // CollectRows returns the error
+		rows, _ := tx.Query(ctx, `SELECT topic_id FROM `+t.table.positions+` WHERE (topic, partition, last_table) = ($1, $2, $3)`,
+			p.Topic, p.Number, t.table.name[len(t.table.name)-1]) // CollectRows returns the error
 		ids, err = pgx.CollectRows(rows, pgx.RowTo[string])
 		return err
 	})
