@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/app/plan"
@@ -107,5 +108,32 @@ func TestOfflinePartitionDoesNotBlockNewConnections(t *testing.T) {
 			read(t, c, p, 0, 1, client.FetcherConfig{}) // a fetcher has its own connections
 		}
 		cluster.Restart(i)
+	}
+}
+
+func TestFingerprintOfACommittedRecord(t *testing.T) {
+	t.Parallel()
+	c := connect(t, nil)
+	p := client.Partition{Topic: newTopic(t, c, 1, nil)}
+	producer, err := c.NewProducer(t.Context(), client.ProducerConfig{TransactionalID: uniqueName("writer"), TransactionTimeout: time.Minute})
+	must(t, err)
+	defer producer.Close()
+	to, err := producer.Topic(t.Context(), p.Topic)
+	must(t, err)
+	for _, commit := range []bool{false, true} {
+		must(t, errors.Join(to.Append(0, 1, nil, []byte("x"), nil), producer.Flush(t.Context())))
+		offset, found := to.NextOffset(0)-1, make(chan uint64)
+		go func() {
+			fingerprint, err := c.CommittedFingerprintAt(t.Context(), p, offset)
+			if err != nil {
+				t.Error(err)
+			}
+			found <- fingerprint
+		}()
+		open, err := c.FingerprintAt(t.Context(), p, offset)
+		must(t, errors.Join(err, producer.EndTransaction(t.Context(), commit)))
+		if got := <-found; open == 0 || commit && got != open || !commit && got != 0 {
+			t.Errorf("commit %t: the fingerprint is %d, and was %d during the transaction", commit, got, open)
+		}
 	}
 }

@@ -12,7 +12,33 @@ import (
 
 // FingerprintAt returns the [record.Fingerprint] of the record at an offset, committed or not. It returns 0 if no record can be read
 // there, for example because compaction has removed it. The reader that follows reports a damaged batch or a missing permission.
-func (c *Client) FingerprintAt(ctx context.Context, p Partition, offset int64) (fingerprint uint64, err error) {
+func (c *Client) FingerprintAt(ctx context.Context, p Partition, offset int64) (uint64, error) {
+	return c.fingerprintAt(ctx, p, offset, true)
+}
+
+// CommittedFingerprintAt is [Client.FingerprintAt], but returns 0 for an aborted record. A backup can have a record whose transaction was
+// open, and committed only later. After the restore it is aborted. So if a transaction may be open there, the method waits for its end.
+func (c *Client) CommittedFingerprintAt(ctx context.Context, p Partition, offset int64) (uint64, error) {
+	for decided, wait := false, c.endlessPatience(); ; {
+		fingerprint, err := c.fingerprintAt(ctx, p, offset, false)
+		if err != nil || fingerprint != 0 || decided {
+			return fingerprint, err
+		}
+		stable, err := c.ListOffsets(ctx, []Partition{p}, LatestOffset, true)
+		if err != nil {
+			return 0, err
+		}
+		end, err := c.ListOffset(ctx, p, LatestOffset)
+		if decided = offset < stable[p] || offset >= end; err == nil && !decided {
+			err = wait.pause(ctx, errors.New("a transaction is open"))
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+}
+
+func (c *Client) fingerprintAt(ctx context.Context, p Partition, offset int64, uncommitted bool) (fingerprint uint64, err error) {
 	topic := c.metadata.cached(p.Topic)
 	err = c.patience().retry(ctx, func() error {
 		if topic == nil || int(p.Partition) >= len(topic.Partitions) {
@@ -21,7 +47,7 @@ func (c *Client) FingerprintAt(ctx context.Context, p Partition, offset int64) (
 				return err
 			}
 		}
-		_, err := c.Peek(ctx, Peek{Topic: topic, Partition: p.Partition, From: offset, To: offset + 1, Uncommitted: true}, func(r *record.Record) bool {
+		_, err := c.Peek(ctx, Peek{Topic: topic, Partition: p.Partition, From: offset, To: offset + 1, Uncommitted: uncommitted}, func(r *record.Record) bool {
 			fingerprint = r.Fingerprint()
 			return false
 		})

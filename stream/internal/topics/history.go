@@ -188,6 +188,6 @@ func (m *Manager) Sign(offsets map[client.Partition]client.Offset) {
 // Holds implements worker.Config.Holds.
 func (m *Manager) Holds(ctx context.Context, p client.Partition, r state.RecordID) (bool, error) {
 	defer m.admit(ctx)()
-	found, err := m.client.FingerprintAt(ctx, p, r.Offset)
+	found, err := m.client.CommittedFingerprintAt(ctx, p, r.Offset)
 	return found == r.Fingerprint, err
 }
