@@ -46,6 +46,7 @@ type agent struct {
 	calling
 	// unloadable has the errors of keys whose state cannot be computed. Only another program can change that.
 	unloadable map[string]error
+	decisions  plan.Decisions
 }
 
 // pendingRow is a timeout, a parked message or a call.

@@ -20,12 +20,12 @@ func (t *turn) backUp(s *snapshot) {
 	}
 }
 
-// restore replaces a snapshot that a failed decision may have changed.
+// restore replaces a snapshot that a failed decision may have changed. The key keeps one, so that the console can show its state.
 func (t *turn) restore(spoiled *snapshot) error {
 	s, err := t.snapshotSerde.Decode(spoiled.backup) // without a copy it is the empty one
-	if err == nil && s.Version > 0 {
+	if err == nil {
 		s.backup, s.backupVersion = spoiled.backup, spoiled.backupVersion
-		if err = s.catchUp(t.def, t.history, t.key); err == nil {
+		if err = s.catchUp(t.def, t.history, t.key); err == nil && s.Version > 0 {
 			s.current = true
 			return t.snapshots.Put(t.c, t.key, s)
 		}

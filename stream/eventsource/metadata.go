@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/leatlog/leat/internal/app/plan"
 )
 
 // Metadata describes where a command comes from, such as its user and its trace context. Every event that the command causes keeps it, also
@@ -98,7 +100,7 @@ func (m Metadata) check() error {
 // correlate gives a message its default correlation. Ids belong to their key, so the id alone would connect unrelated commands.
 func (m *message) correlate(entity, key string) {
 	if m.Kind != kindRead && m.Metadata[Correlation] == "" {
-		m.Metadata = m.Metadata.with(Correlation, digest(entity, key, m.ID))
+		m.Metadata = m.Metadata.with(Correlation, plan.DefaultCorrelation(entity, key, m.ID))
 	}
 }
 

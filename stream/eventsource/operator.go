@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
@@ -95,8 +96,10 @@ func (t *turn) report(err error) { t.c.Drop(t.explain(err)) }
 
 // turnAway answers a message without looking at it any further.
 func (t *turn) turnAway(code string, err error) error {
+	why := refuse(code, "%s", err)
 	t.report(err)
-	return t.answerCaller(reply{Error: refuse(code, "%s", err)})
+	t.count(why)
+	return t.answerCaller(reply{Error: why})
 }
 
 // fromStream reports whether the message is a command that no one waits for: neither a caller nor a saga.
@@ -160,7 +163,7 @@ func (t *turn) repeat() (done bool, err error) {
 		return false, nil
 	case first.Fingerprint != fingerprint:
 		r := reply{Error: refuse(codeReused, "key %q has had another command with the id %q: give each command its own id", t.key, m.ID)}
-		if t.fromStream() { // its trace needs a row of its own
+		if t.count(r.Error); t.fromStream() { // its trace needs a row of its own
 			err = t.rememberOutcome(ownID(m.ID, fingerprint), r)
 		}
 		return true, cmp.Or(err, t.answerCaller(r))
@@ -169,6 +172,7 @@ func (t *turn) repeat() (done bool, err error) {
 	if r.Events, err = t.events(r.Version-t.first.Events+1, r.Version, 2*maxDecisionBytes); err != nil {
 		return true, t.turnAway(codeFailed, err)
 	}
+	t.count(&refusal{Code: plan.Repeated})
 	return true, t.answerCaller(r)
 }
 
@@ -187,7 +191,7 @@ func (t *turn) attempt() (failure, err error) {
 // conclude writes the effects of a decision, remembers its outcome, and passes that to the sender of the message.
 func (t *turn) conclude(r reply, effects []effect) error {
 	m := t.message
-	if m.Kind == kindTimeout {
+	if t.count(r.Error); m.Kind == kindTimeout {
 		if err := t.delete(timeoutKey(t.key, m.Name)); err != nil {
 			return err
 		}

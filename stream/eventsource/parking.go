@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -84,6 +85,7 @@ func (t *turn) park(failure error) error {
 		t.parked[t.key] = k
 		row.Error = t.postpone(k, failure)
 	}
+	t.count(&refusal{Code: plan.Parked, Reason: k.reason})
 	k.next++
 	k.messages++
 	t.parkedMessages++

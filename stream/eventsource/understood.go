@@ -111,6 +111,7 @@ func (t *turn) refuseForNow(why *refusal) error {
 			return err
 		}
 	}
+	t.count(why)
 	return t.answerCaller(reply{Error: why})
 }
 

@@ -14,6 +14,8 @@ type Agent interface {
 	Flush() (holds bool, err error)
 	// Figures describes that work.
 	Figures() AgentFigures
+	// TakeDecisions returns what the processor has decided since the last call, or nil.
+	TakeDecisions() Decisions
 }
 
 // AgentContext is the [Context] of an [Agent].

@@ -53,6 +53,8 @@ type OperatorFigures struct {
 	Samples []Sample
 	// Rollup is the present state of a metrics rollup, or nil for other operators. It never changes.
 	Rollup *RollupFigures
+	// Decisions are those of an event-sourced entity.
+	Decisions Decisions
 }
 
 // Sample is a record as [Text].

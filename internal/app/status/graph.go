@@ -115,6 +115,10 @@ func (o *Operator) Add(other Operator) {
 	for reason, n := range other.Dropped {
 		o.Drop(reason, n)
 	}
+	for _, d := range other.Decisions {
+		sum := findOrAdd(&o.Decisions, DecisionRate{Decision: d.Decision}, func(d *DecisionRate) plan.Decision { return d.Decision })
+		sum.Messages, sum.Rate, sum.Reason = sum.Messages+d.Messages, sum.Rate+d.Rate, cmp.Or(sum.Reason, d.Reason)
+	}
 	if other.Rollup != nil {
 		o.Rollup = cmp.Or(o.Rollup, &plan.RollupFigures{})
 		o.Rollup.Add(other.Rollup)

@@ -16,6 +16,7 @@ const (
 	StatusPath  = "/status"
 	SamplesPath = "/samples"
 	StorePath   = "/store"
+	EntityPath  = "/entity"
 )
 
 // PortHeader is a header of all JSON responses. It distinguishes query ports from other servers.
@@ -76,6 +77,8 @@ type Operator struct {
 	Watermark *Watermark `json:"watermark,omitempty"`
 	// Rollup describes the series of a metrics rollup, and is nil for other operators.
 	Rollup *plan.RollupFigures `json:"rollup,omitempty"`
+	// Decisions count the messages of an event-sourced entity.
+	Decisions []DecisionRate `json:"decisions,omitempty"`
 }
 
 // HotKey is a key with its estimated share, from 0 to 1, of the recent input of an operator.
@@ -155,6 +158,9 @@ func (s *Status) Withhold() {
 	}
 	for i := range s.Operators {
 		s.Operators[i].HotKeys = nil
+		for j := range s.Operators[i].Decisions {
+			hide(&s.Operators[i].Decisions[j].Reason)
+		}
 		if r := s.Operators[i].Rollup; r != nil {
 			hide(&r.HeldBy)
 			for j := range r.Rules {

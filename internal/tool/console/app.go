@@ -43,6 +43,8 @@ type appHead struct {
 	Access       string `json:"access"`
 	ProblemCount int    `json:"-"`
 	HasRollups   bool   `json:"-"`
+	// EntityNames are those of its event-sourced entities, in order.
+	EntityNames []string `json:"-"`
 }
 
 // app is a stream app as a visitor may see it.
@@ -136,6 +138,7 @@ func (s *session) loadApp(ctx context.Context, ports *status.Lease, g groupRow) 
 	a.graph.Add(topics)
 	a.combine()
 	a.graph.FindHolders()
+	a.EntityNames = a.findEntities()
 	a.addUpProblems()
 	a.State, a.HasRollups = a.stateIn(group.State), hasRollups(&a.graph)
 	return a, nil
@@ -178,6 +181,9 @@ func plausible(g *status.Graph) bool {
 	parts := len(g.Operators) + len(g.Edges) + len(g.Sources) + len(g.Stores) + len(g.Topics) + len(g.DeadLetters)
 	for _, o := range g.Operators {
 		if parts += len(o.HotKeys) + len(o.Dropped); min(o.InRate, o.OutRate, o.Busy, o.DecodingJSON) < 0 || max(o.InRate, o.OutRate, o.Busy, o.DecodingJSON) > 1e15 {
+			return false
+		}
+		if parts += len(o.Decisions); slices.ContainsFunc(o.Decisions, func(d status.DecisionRate) bool { return d.Rate < 0 || d.Rate > 1e15 }) {
 			return false
 		}
 		if o.Rollup == nil {

@@ -19,7 +19,7 @@ type drawing struct {
 	*layered.Layout
 	Boxes  []box
 	Arrows []arrow
-	// Folded is the number of operators that are a part of an arrow.
+	// Folded is the number of operators that are a part of an arrow or of an entity.
 	Folded int
 }
 
@@ -30,6 +30,8 @@ type box struct {
 	Height, StoreY int
 	Title          string
 	Stored         *storeRow
+	// Entity is set if the box stands for all operators of an entity.
+	Entity *entityRow
 }
 
 type arrow struct {
@@ -39,6 +41,9 @@ type arrow struct {
 	Rate, Link string
 	// steps are the kinds of the operators that are folded into it.
 	steps []string
+	// Topic is set if it stands for the topic through which an entity gets or passes on records. Up is set if it has a tip at From, and
+	// OnlyUp if it has none at To.
+	Topic, Up, OnlyUp bool
 }
 
 // Steps returns the folded operators for the label, or "".
@@ -109,7 +114,7 @@ func (d topologyData) Drawing() *drawing {
 	}
 	operators := d.Operators
 	if !d.Unfolded {
-		operators, out.Arrows = fold(operators, out.Arrows)
+		operators, out.Arrows = fold(d.joinEntities(byName, out.Arrows))
 	}
 	out.Folded = len(d.Operators) - len(operators)
 	var heights []int
@@ -149,6 +154,8 @@ func (d topologyData) boxOf(o operatorRow) box {
 	}
 	if at := slices.IndexFunc(d.Stores, func(s storeRow) bool { return s.Name == o.Store }); at >= 0 {
 		b.Stored, b.StoreY, b.Height = &d.Stores[at], b.Height, b.Height+stripHeight
+	} else if at := slices.IndexFunc(d.Entities, func(e entityRow) bool { return e.Link == o.Link }); at >= 0 {
+		b.Entity, b.StoreY, b.Height = &d.Entities[at], b.Height, b.Height+stripHeight
 	}
 	return b
 }
@@ -156,6 +163,8 @@ func (d topologyData) boxOf(o operatorRow) box {
 // Icon returns an SVG path in a square of 16 units.
 func (b box) Icon() string {
 	switch {
+	case b.Entity != nil:
+		return "M8 1.5l5.5 3.2v6.6L8 14.5l-5.5-3.2V4.7zM2.5 4.7L8 8l5.5-3.3M8 8v6.5"
 	case b.Role == prop.Repartition:
 		return "M2 4h2c4 0 3 8 7 8h3M2 12h2c4 0 3-8 7-8h3M12 2l2 2-2 2M12 10l2 2-2 2"
 	case b.Topic != "":

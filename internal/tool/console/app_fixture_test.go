@@ -97,7 +97,8 @@ func (f *fixture) run(id string, t *topology.Topology) (stop func()) {
 func (f *fixture) runApp(id string, t *topology.Topology) (app *stream.App, stop func()) {
 	p, err := t.Build()
 	must(f.t, err)
-	app, err = stream.New(p, stream.Config{AppID: id, Bootstrap: f.bootstrap, Query: stream.QueryPort{Token: appToken}, Workers: 1, StandbyReplicas: 1, RestartTask: stream.RestartFor(time.Hour)})
+	app, err = stream.New(p, stream.Config{AppID: id, Bootstrap: f.bootstrap, Query: stream.QueryPort{Token: appToken}, Metrics: f.metrics,
+		Workers: 1, StandbyReplicas: 1, RestartTask: stream.RestartFor(time.Hour)})
 	must(f.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup

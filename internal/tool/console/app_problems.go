@@ -75,6 +75,8 @@ func (a *app) pageOf(p status.Problem) (path, text string) {
 		return link("apps", a.App, "tasks"), "Show tasks"
 	case p.Kind == status.DeadLetters && a.Access == seeRecords:
 		return link("apps", a.App, "dead-letters"), "Show dead letters"
+	case slices.Contains(a.EntityNames, p.Subject):
+		return link("apps", a.App, "entities", p.Subject), "Show the entity"
 	case p.Kind == status.StuckSink:
 		return link("apps", a.App, "operators", p.Subject), "Show the sink"
 	case slices.Contains([]string{status.DeadLetters, status.UncountedDeadLetters, status.MissingTopic, status.LostRecords, status.OutOfOrder}, p.Kind):

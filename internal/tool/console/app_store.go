@@ -2,9 +2,7 @@ package console
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"time"
 
@@ -60,11 +58,6 @@ func (r *request) browse(ctx context.Context, p status.Process, store string) (r
 			query.Set(name, fmt.Sprint(at.N))
 		}
 	}
-	err = r.ports.Get(ctx, p, status.StorePath, query, &rows)
-	if refused, ok := errors.AsType[*status.Error](err); ok && refused.Reason == "invalid" {
-		err = invalid("%v", err)
-	} else if ok && refused.Reason == "withheld" {
-		err = statusError{http.StatusForbidden, refused.Message}
-	}
+	err = portError(r.ports.Get(ctx, p, status.StorePath, query, &rows))
 	return rows, err
 }

@@ -16,6 +16,7 @@ type topologyData struct {
 	Edges     []status.Edge `json:"edges"`
 	Sources   []sourceRow   `json:"sources"`
 	Stores    []storeRow    `json:"stores"`
+	Entities  []entityRow   `json:"entities"`
 	// Unfolded reports whether the picture has a box for every operator.
 	Unfolded bool `json:"-"`
 }
@@ -54,7 +55,7 @@ func topologyPage(ctx context.Context, r *request) (any, error) {
 	}
 	d := topologyData{
 		appRow: a.row(), Operators: a.operators(), Edges: append([]status.Edge{}, a.graph.Edges...), Sources: []sourceRow{}, Stores: []storeRow{},
-		Unfolded: r.FormValue("operators") == "all",
+		Entities: a.entityRows(), Unfolded: r.FormValue("operators") == "all",
 	}
 	d.appHistory, d.Problems = r.history.addApp(time.Now(), d.appRow), a.problemsAt(link("apps", a.App), true)
 	for _, s := range a.graph.Sources {
@@ -68,6 +69,11 @@ func topologyPage(ctx context.Context, r *request) (any, error) {
 		"dropped": func(o operatorRow) float64 { return float64(o.AllDropped()) },
 	})
 	return d, nil
+}
+
+// ListedStores returns the stores without those of entities, whose pages show their contents, unless the picture is unfolded.
+func (d topologyData) ListedStores() []storeRow {
+	return slices.DeleteFunc(slices.Clone(d.Stores), func(s storeRow) bool { return !d.Unfolded && entityOfStore(d.EntityNames, s.Name) != "" })
 }
 
 // Dropping returns the operators that leave records out. Those that only filter come last.

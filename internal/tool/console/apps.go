@@ -48,8 +48,11 @@ func (a *app) row() appRow {
 			add(&row.Out, &o.OutRate)
 		}
 	}
+	for _, name := range a.EntityNames {
+		row.parts = append(row.parts, searchResult{"entity", name, a.App, link("apps", a.App, "entities", name)})
+	}
 	for _, s := range a.graph.Stores {
-		if len(row.parts) < searchedStores && len(s.Name) <= maxStoreName {
+		if len(row.parts) < searchedStores && len(s.Name) <= maxStoreName && entityOfStore(a.EntityNames, s.Name) == "" {
 			row.parts = append(row.parts, searchResult{"store", s.Name, a.App, link("apps", a.App, "stores", s.Name)})
 		}
 	}
@@ -134,7 +137,7 @@ func (s *session) surveyApps(now *snapshot) []appRow {
 	return rows
 }
 
-// appResults returns the apps and their stores for the search.
+// appResults returns the apps, their entities and their stores for the search.
 func (s *session) appResults(ctx context.Context, now *snapshot) (all []searchResult) {
 	for _, g := range now.groups {
 		if g.App {

@@ -72,7 +72,8 @@ type Console struct {
 	// pageScan is how long a browser waits for records. A longer search runs behind the page, and shows its progress.
 	pageScan time.Duration
 	// partTimeout limits the wait for a part of a page, so that a broker or a process that hangs does not hide the others.
-	partTimeout time.Duration
+	partTimeout  time.Duration
+	searchLimits searchLimits
 
 	mu       sync.Mutex
 	sessions map[sessionKey]*session
@@ -90,7 +91,7 @@ func New(cfg Config) (*Console, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Console{cfg: cfg, ports: ports, secret: rand.Text(), sessions: map[sessionKey]*session{},
+	c := &Console{cfg: cfg, ports: ports, secret: rand.Text(), sessions: map[sessionKey]*session{}, searchLimits: defaultSearchLimits,
 		partTimeout: defaultPartTimeout, pageScan: 250 * time.Millisecond, refresh: 2 * time.Second, linger: 15 * time.Minute}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.mux = sync.OnceValue(c.routes)

@@ -105,6 +105,7 @@ func TestDesign(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) { checkDesign(t, newShowcase, axe, all, docs) })
 	t.Run("apps", func(t *testing.T) { checkDesign(t, newAppShowcase, axe, all, docs) })
 	t.Run("problems", func(t *testing.T) { checkDesign(t, newProblemShowcase, axe, all, docs) })
+	t.Run("entities", func(t *testing.T) { checkDesign(t, newEntityShowcase, axe, all, docs) })
 }
 
 func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), axe, all, docs string) {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/broker/brokertest"
@@ -29,6 +30,8 @@ type fixture struct {
 	client    *client.Client
 	console   *Console
 	url       string
+	// metrics gets those of the apps, and can be nil.
+	metrics prometheus.Registerer
 }
 
 func must(t testing.TB, err error) {
@@ -56,7 +59,7 @@ func fixtureWith(t *testing.T, bootstrap []string, configure func(*Console)) *fi
 	c, err := New(Config{Visitor: Anonymous(cfg), ExcludeTopics: []string{"secret-*"}, Apps: status.Credentials{Token: appToken}})
 	must(t, err)
 	c.refresh = 400 * time.Millisecond
-	c.partTimeout = loadTimeout // a slow machine must not cause gaps in pages
+	c.partTimeout, c.searchLimits.time = loadTimeout, loadTimeout // a slow machine must not cause gaps in pages
 	configure(c)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
@@ -67,7 +70,7 @@ func fixtureWith(t *testing.T, bootstrap []string, configure func(*Console)) *fi
 		cancel()
 		must(t, <-served)
 	})
-	return &fixture{t, bootstrap, cl, c, "http://" + l.Addr().String()}
+	return &fixture{t, bootstrap, cl, c, "http://" + l.Addr().String(), nil}
 }
 
 // topic creates a topic. Settings have the form name=value.

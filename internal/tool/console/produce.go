@@ -47,23 +47,29 @@ func produce(ctx context.Context, r *request) (result any, next string, err erro
 	if err != nil {
 		return nil, "", err
 	}
-	producer, err := r.client.NewProducer(ctx, client.ProducerConfig{DeliveryTimeout: loadTimeout})
+	offset, err := r.write(ctx, t, partition, entered)
 	if err != nil {
 		return nil, "", err
+	}
+	return map[string]any{"partition": partition, "offset": offset}, link("topics", t.Name, "records", partition, offset), nil
+}
+
+// write writes a record, and returns its offset.
+func (s *session) write(ctx context.Context, t *client.Topic, partition int32, r record.Record) (int64, error) {
+	producer, err := s.client.NewProducer(ctx, client.ProducerConfig{DeliveryTimeout: loadTimeout})
+	if err != nil {
+		return 0, err
 	}
 	defer producer.Close()
 	to, err := producer.Topic(ctx, t.Name)
 	if err != nil {
-		return nil, "", err
+		return 0, err
 	}
-	if err := to.Append(partition, time.Now().UnixMilli(), entered.Key, entered.Value, entered.Headers); err != nil {
-		return nil, "", err
+	if err := to.Append(partition, time.Now().UnixMilli(), r.Key, r.Value, r.Headers); err != nil {
+		return 0, err
 	}
-	if err := producer.Flush(ctx); err != nil {
-		return nil, "", err
-	}
-	offset := to.NextOffset(partition) - 1
-	return map[string]any{"partition": partition, "offset": offset}, link("topics", t.Name, "records", partition, offset), nil
+	err = producer.Flush(ctx)
+	return to.NextOffset(partition) - 1, err
 }
 
 // enteredRecord returns the record of the form. An empty key is null.

@@ -26,7 +26,8 @@ func templateOf(name string) (*template.Template, error) {
 		"link": link, "number": number, "bytes": size, "rate": rate, "duration": duration, "time": timeText, "count": count,
 		"percent": percent, "list": list, "prose": prose, "chart": newChart, "durationChart": newDurationChart,
 		"highlight": highlight, "sections": func() any { return sections },
-	}).ParseFS(files, "templates/layout.html", "templates/app-parts.html", "templates/"+name+".html")
+		"fields": fields, "relative": relative, "keyLink": keyLink, "sagaLink": sagaLink, "messageTitle": messageTitle, "resultBadge": resultBadge,
+	}).ParseFS(files, "templates/layout.html", "templates/app-parts.html", "templates/entity-parts.html", "templates/"+name+".html")
 	if err == nil {
 		templates.Store(name, t)
 	}

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
 )
@@ -31,6 +33,7 @@ type flow struct {
 	asked     time.Time            // last request
 	sampled   map[string]*sampling // by operator
 	shares    map[int]float64      // see SetInputShares
+	decided   *prometheus.CounterVec
 }
 
 // operatorID distinguishes the two halves of a repartition.
@@ -53,6 +56,8 @@ type operatorFlow struct {
 	hotAt time.Time
 	// rollups has the latest figures of a metrics rollup, by the partition of the task.
 	rollups map[int32]*plan.RollupFigures
+	// decisions are those of an event-sourced entity.
+	decisions map[plan.Decision]*decisionFlow
 }
 
 type sampling struct {
@@ -98,12 +103,13 @@ func (f *flow) collect(now time.Time, task plan.TaskID, operators plan.Observabl
 	operators.Operators(func(figures plan.OperatorFigures) {
 		id := operatorID{sub, figures.Operator}
 		if f.operators[id] == nil {
-			f.operators[id] = &operatorFlow{keys: map[string]float64{}, rollups: map[int32]*plan.RollupFigures{}}
+			f.operators[id] = &operatorFlow{keys: map[string]float64{}, rollups: map[int32]*plan.RollupFigures{}, decisions: map[plan.Decision]*decisionFlow{}}
 		}
 		o := f.operators[id]
 		if figures.Rollup != nil {
 			o.rollups[task.Partition] = figures.Rollup
 		}
+		f.addDecisions(now, id.name, o, figures.Decisions)
 		if o.add(now, figures); due {
 			if hot := o.findHotKey(now, f.shares[sub]); hot != "" {
 				o.hot, o.hotAt = hot, now
@@ -168,7 +174,7 @@ func (f *flow) addTo(now time.Time, g *status.Graph) {
 	defer f.mu.Unlock()
 	f.asked = now
 	for id, o := range f.operators {
-		part := status.Operator{In: o.in.total, Out: o.out.total, InRate: o.in.rate(now), OutRate: o.out.rate(now)}
+		part := status.Operator{In: o.in.total, Out: o.out.total, InRate: o.in.rate(now), OutRate: o.out.rate(now), Decisions: o.decisionRates(now)}
 		rate := part.InRate
 		if part.In == 0 { // it reads a repartition topic
 			rate = part.OutRate

@@ -20,6 +20,7 @@ type Metrics struct {
 	records     *prometheus.CounterVec
 	emitted     *prometheus.CounterVec
 	dropped     *prometheus.CounterVec
+	decided     *prometheus.CounterVec
 	outOfOrder  *prometheus.CounterVec
 	disordered  *prometheus.CounterVec
 	lost        *prometheus.CounterVec
@@ -83,6 +84,7 @@ func newMetrics(r prometheus.Registerer, app string, health func() Health) (*Met
 		records:     counter("records_total", "Number of processed records.", "task"),
 		emitted:     counter("emitted_records_total", "Number of records written to topics.", "task"),
 		dropped:     counter("dropped_records_total", "Number of records that operators dropped.", "operator", "reason"),
+		decided:     counter("entity_messages_total", "Number of commands and other messages of an event-sourced entity, by what has become of them.", "entity", "kind", "type", "result", "error"),
 		outOfOrder:  counter("out_of_order_records_total", "Number of records that reached a task with an ordered operator after their turn.", "topic"),
 		disordered:  counter("disordered_records_total", "Number of records that were further out of order than their source has declared.", "operator"),
 		lost:        counter("lost_records_total", "Number of offsets that were not processed, because the cluster lost the records or they cannot be read.", "topic", "partition"),

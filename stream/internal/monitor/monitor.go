@@ -81,6 +81,7 @@ func New(cfg Config) (*Monitor, error) {
 	if m.Metrics, err = newMetrics(cfg.Metrics, cfg.App, m.Health); err != nil {
 		return nil, err
 	}
+	m.flow.decided = m.Metrics.decided
 	return m, nil
 }
 

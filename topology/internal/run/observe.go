@@ -178,6 +178,9 @@ func (o *observer) Operators(tell func(plan.OperatorFigures)) {
 			if r, ok := s.(interface{ Rollup() *plan.RollupFigures }); ok {
 				n.figures.Rollup = r.Rollup()
 			}
+			if a, ok := s.(interface{ TakeDecisions() plan.Decisions }); ok {
+				n.figures.Decisions = a.TakeDecisions()
+			}
 		}
 		tell(n.figures)
 		n.figures = plan.OperatorFigures{}

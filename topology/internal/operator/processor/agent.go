@@ -46,6 +46,14 @@ func (a *agentRunner) Holding() (string, bool, error) { return a.store, a.holds,
 // AgentFigures is for [run.Instance.Agents].
 func (a *agentRunner) AgentFigures() plan.AgentFigures { return a.agent.Figures() }
 
+// TakeDecisions is for [plan.Observable].
+func (a *agentRunner) TakeDecisions() plan.Decisions {
+	if a.agent == nil { // Open has failed
+		return nil
+	}
+	return a.agent.TakeDecisions()
+}
+
 // approach is the function for [run.Instance.BeforeRecords].
 func (a *agentRunner) approach(timestamp int64) (done bool, err error) {
 	for {

@@ -1,0 +1,266 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/state"
+)
+
+const (
+	// maxEntities limits the work for an app, whose members can report anything.
+	maxEntities = 100
+	// latestEvents is the number of events on the page of an entity. They come from the last latestOffsets of each partition.
+	latestEvents, latestOffsets = 10, 64
+)
+
+// entityRow is an event-sourced entity in a table. Its rates count commands.
+type entityRow struct {
+	Entity   string  `json:"entity"`
+	Commands float64 `json:"command_rate"`
+	Rejected float64 `json:"rejection_rate"`
+	Parked   int64   `json:"parked"`
+	Bytes    int64   `json:"bytes"`
+	Link     string  `json:"-"`
+}
+
+// findEntities returns the names of the entities of the app. If no process answers, they come from its plan.
+func (a *app) findEntities() (names []string) {
+	add := func(store, kind string) {
+		if name, ok := strings.CutSuffix(store, status.HistorySuffix); ok && kind == state.Events.String() && len(name) <= maxStoreName {
+			names = append(names, name)
+		}
+	}
+	for _, s := range a.graph.Stores {
+		add(s.Name, s.Kind)
+	}
+	for _, s := range orZero(a.plan).Stores {
+		add(s.Name, s.Kind)
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
+	return names[:min(len(names), maxEntities)]
+}
+
+// entityOfStore returns the entity to which a store belongs, or "".
+func entityOfStore(entities []string, store string) string {
+	for _, suffix := range []string{status.HistorySuffix, status.StatesSuffix, status.OutcomesSuffix, status.PendingSuffix} {
+		if name, ok := strings.CutSuffix(store, suffix); ok && slices.Contains(entities, name) {
+			return name
+		}
+	}
+	return ""
+}
+
+func (a *app) entityRow(name string) entityRow {
+	row := entityRow{Entity: name, Link: link("apps", a.App, "entities", name)}
+	for _, d := range orZero(a.graph.Operator(name)).Decisions {
+		if d.Kind != "command" {
+			continue
+		}
+		if row.Commands += d.Rate; d.Result == plan.Rejected {
+			row.Rejected += d.Rate
+		}
+	}
+	for _, p := range a.reported {
+		if p.Kind == status.ParkedMessages && p.Subject == name {
+			row.Parked += p.Count
+		}
+	}
+	for _, s := range a.graph.Stores {
+		if entityOfStore([]string{name}, s.Name) != "" {
+			row.Bytes += s.Bytes
+		}
+	}
+	return row
+}
+
+func (a *app) entityRows() []entityRow {
+	rows := []entityRow{}
+	for _, name := range a.EntityNames {
+		rows = append(rows, a.entityRow(name))
+	}
+	return rows
+}
+
+type entitiesData struct {
+	appHead
+	Problems []problem   `json:"problems"`
+	Entities []entityRow `json:"entities"`
+}
+
+func entitiesPage(ctx context.Context, r *request) (any, error) {
+	a, err := r.app(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return entitiesData{a.appHead, a.problemsAt(link("apps", a.App, "entities"), true), a.entityRows()}, nil
+}
+
+type entityData struct {
+	appHead
+	entityRow
+	Problems []problem `json:"problems"`
+	Types    []typeRow `json:"types"`
+	// Refusals are the results other than acceptance, the most frequent first.
+	Refusals []status.DecisionRate `json:"refusals"`
+	// ParkedKeys and CallingKeys have the first parked message or call of some keys.
+	ParkedKeys  status.PendingList `json:"parked_keys"`
+	CallingKeys status.PendingList `json:"calling_keys"`
+	Latest      []status.Event     `json:"latest_events"`
+}
+
+// typeRow counts the messages of one type. Other is the number of those that were neither accepted nor rejected.
+type typeRow struct {
+	Kind         string  `json:"kind"`
+	Type         string  `json:"type"`
+	Rate         float64 `json:"rate"`
+	RejectedRate float64 `json:"rejection_rate"`
+	Accepted     uint64  `json:"accepted"`
+	Rejected     uint64  `json:"rejected"`
+	Other        uint64  `json:"other"`
+}
+
+// entity returns the app and the entity that the path names.
+func (r *request) entity(ctx context.Context, load func(context.Context) (*app, error)) (a *app, name string, err error) {
+	if a, err = load(ctx); err == nil && !slices.Contains(a.EntityNames, r.name("entity")) {
+		err = a.lacks("entity", r.name("entity"))
+	}
+	return a, r.name("entity"), err
+}
+
+func entityPage(ctx context.Context, r *request) (any, error) {
+	a, name, err := r.entity(ctx, r.app)
+	if err != nil {
+		return nil, err
+	}
+	d := entityData{appHead: a.appHead, entityRow: a.entityRow(name), Latest: []status.Event{}}
+	d.Problems = a.problemsAt(d.Link, false)
+	d.Types, d.Refusals = byType(orZero(a.graph.Operator(name)).Decisions)
+	if a.Access != seeRecords {
+		return d, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
+	defer cancel()
+	if d.Latest, err = r.latestEvents(ctx, name); err != nil {
+		d.Problems = append(d.Problems, problem{Severity: warning, Title: "Some of the latest events are missing", Action: quoted(errorText(err)) + "."})
+	}
+	keys, err := r.askEntity(ctx, a, name, url.Values{})
+	if d.ParkedKeys, d.CallingKeys = keys.Parked, keys.Calls; err != nil {
+		d.Problems = append(d.Problems, problem{Severity: warning, Title: "Rates, parked messages and calls can be missing", Action: quoted(errorText(err)) + "."})
+	}
+	return d, nil
+}
+
+// byType adds up the decisions for each type, with commands first, and returns those that were refusals.
+func byType(decisions []status.DecisionRate) (types []typeRow, refusals []status.DecisionRate) {
+	types, refusals = []typeRow{}, []status.DecisionRate{}
+	decisions = slices.SortedFunc(slices.Values(decisions), func(a, b status.DecisionRate) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Type, b.Type), cmp.Compare(a.Result, b.Result), cmp.Compare(a.Error, b.Error))
+	})
+	for i, d := range decisions {
+		if i == 0 || d.Kind != decisions[i-1].Kind || d.Type != decisions[i-1].Type {
+			types = append(types, typeRow{Kind: d.Kind, Type: d.Type})
+		}
+		row := &types[len(types)-1]
+		switch row.Rate += d.Rate; d.Result {
+		case plan.Accepted:
+			row.Accepted += d.Messages
+		case plan.Rejected:
+			row.Rejected, row.RejectedRate = row.Rejected+d.Messages, row.RejectedRate+d.Rate
+		default:
+			row.Other += d.Messages
+		}
+		if d.Result != plan.Accepted {
+			refusals = append(refusals, d)
+		}
+	}
+	slices.SortStableFunc(refusals, func(a, b status.DecisionRate) int { return cmp.Compare(b.Messages, a.Messages) })
+	return types, refusals
+}
+
+// latestEvents returns the newest events of all keys, also after an error.
+func (r *request) latestEvents(ctx context.Context, entity string) ([]status.Event, error) {
+	events := []status.Event{}
+	t, ranges, err := r.rangesOf(ctx, entity+status.EventsSuffix)
+	for _, p := range ranges {
+		p.From = max(p.From, p.To-latestOffsets)
+		for p.From < p.To && err == nil {
+			p.From, err = r.peek(ctx, p, func(record *record.Record) bool {
+				events = slices.Insert(events, 0, status.ParseEvent(string(record.Key), record.Value))
+				return true
+			})
+		}
+		slices.SortStableFunc(events, func(a, b status.Event) int { return cmp.Compare(b.Time, a.Time) })
+		events = events[:min(len(events), latestEvents)]
+	}
+	if err == nil && len(ranges) < len(t.Partitions) {
+		err = errors.New("a partition has no leader")
+	}
+	return events, err
+}
+
+// askEntity asks a process about an entity. That process asks the others.
+func (r *request) askEntity(ctx context.Context, a *app, name string, parameters url.Values) (answer status.EntityKey, err error) {
+	at := slices.IndexFunc(a.processes, func(p processRow) bool { return p.status != nil && p.status.Store(name+status.HistorySuffix) != nil })
+	if at < 0 {
+		return answer, errNoProcess
+	}
+	parameters.Set("name", name)
+	err = portError(r.ports.Get(ctx, a.processes[at].Process, status.EntityPath, parameters, &answer))
+	answer.Events = answer.Events[:min(len(answer.Events), status.EventsPerPage)]
+	for _, list := range []*status.PendingList{&answer.Timeouts, &answer.Calls, &answer.Parked} {
+		list.First = list.First[:min(len(list.First), status.ListedPending)]
+	}
+	return answer, err
+}
+
+type keyData struct {
+	App    string `json:"app"`
+	Entity string `json:"entity"`
+	Key    string `json:"key"`
+	status.EntityKey
+	// Older is the parameter "before" for the next page of events, or 0.
+	Older int64 `json:"older,omitempty"`
+	// Stopped is set in place of the fields of EntityKey if no process answers.
+	Stopped bool `json:"-"`
+}
+
+func keyPage(ctx context.Context, r *request) (any, error) {
+	a, name, err := r.entity(ctx, r.appWithRecords)
+	if err != nil {
+		return nil, err
+	}
+	d := keyData{App: a.App, Entity: name, Key: r.FormValue("key")}
+	if d.Key == "" {
+		return nil, invalid("the key is missing: enter one on the page of the entity")
+	}
+	d.EntityKey, err = r.askEntity(ctx, a, name, url.Values{"key": {d.Key}, "before": {r.FormValue("before")}})
+	if d.Stopped = errors.Is(err, errNoProcess) && !wantsJSON(r.Request); d.Stopped {
+		return d, nil
+	}
+	slices.SortStableFunc(d.Timeouts.First, func(a, b status.Pending) int { return cmp.Compare(a.Due, b.Due) })
+	if n := len(d.Events); n == status.EventsPerPage && d.Events[n-1].Version > 1 {
+		d.Older = d.Events[n-1].Version
+	}
+	return d, err
+}
+
+// portError gives the refusal of a query port its status.
+func portError(err error) error {
+	switch refused, _ := errors.AsType[*status.Error](err); orZero(refused).Reason {
+	case "invalid":
+		return invalid("%v", err)
+	case "withheld":
+		return statusError{http.StatusForbidden, refused.Message}
+	}
+	return err
+}

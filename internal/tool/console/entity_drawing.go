@@ -1,0 +1,119 @@
+package console
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/app/status"
+)
+
+// An entity consists of a source, a processor, four stores, and an output and a sink for its replies and for each entity to which it sends.
+// The picture has one box for all of them, and arrows for the topics that connect it with other entities and with streams.
+
+// entityParts returns the entity of each operator that is a part of one.
+func (d topologyData) entityParts(byName map[string]operatorRow) map[string]string {
+	parts := map[string]string{}
+	for _, name := range d.EntityNames {
+		if _, ok := byName[name]; ok {
+			parts[name] = name
+		}
+	}
+	for _, e := range d.Edges {
+		if parts[e.To] == e.To {
+			parts[e.From] = cmp.Or(parts[e.From], e.To)
+		} else if parts[e.From] == e.From {
+			parts[e.To] = e.From
+		}
+	}
+	for _, e := range d.Edges {
+		if entity := parts[e.From]; entity != "" && byName[e.From].Role == prop.SideOutput && byName[e.To].Role == prop.Sink {
+			parts[e.To] = entity
+		}
+	}
+	return parts
+}
+
+// joinEntities replaces the parts of each entity by one operator.
+func (d topologyData) joinEntities(byName map[string]operatorRow, arrows []arrow) (operators []operatorRow, _ []arrow) {
+	parts := d.entityParts(byName)
+	if len(parts) == 0 {
+		return d.Operators, arrows
+	}
+	entityWith := func(topic, suffix string) string {
+		if name, ok := strings.CutSuffix(topic, suffix); ok && parts[name] == name {
+			return name
+		}
+		return ""
+	}
+	dropped, rates := map[string]*status.Operator{}, map[[2]string]float64{}
+	for _, o := range d.Operators {
+		entity := parts[o.Name]
+		if to := entityWith(o.Topic, status.CommandsSuffix); to != "" && o.Role == prop.Sink && to != entity {
+			rates[[2]string{cmp.Or(entity, o.Name), to}] += o.OutRate
+		} else if from := entityWith(o.Topic, status.EventsSuffix); from != "" && o.Role == prop.Source && entity == "" {
+			rates[[2]string{from, o.Name}] += o.OutRate
+		}
+		if entity == "" {
+			operators = append(operators, o)
+			continue
+		}
+		dropped[entity] = cmp.Or(dropped[entity], &status.Operator{})
+		dropped[entity].Add(status.Operator{Dropped: o.Dropped})
+	}
+	for _, e := range d.Entities {
+		if o, ok := byName[e.Entity]; ok {
+			o.KindLabel, o.Detail, o.Link, o.Dropped = "entity", "", e.Link, orZero(dropped[e.Entity]).Dropped
+			operators = append(operators, o)
+		}
+	}
+	var kept []arrow
+	for _, a := range arrows {
+		if a.From, a.To = cmp.Or(parts[a.From], a.From), cmp.Or(parts[a.To], a.To); a.From != a.To {
+			kept = append(kept, a)
+		}
+	}
+	return operators, d.connect(kept, rates, parts)
+}
+
+// connect adds an arrow for each pair with a rate. Both directions between two entities share one, because each command has an outcome.
+// The layout needs a graph without circles, so an arrow that would close one points upwards.
+func (d topologyData) connect(arrows []arrow, rates map[[2]string]float64, parts map[string]string) []arrow {
+	below, peers := map[string][]string{}, map[string]int{}
+	for _, a := range arrows {
+		below[a.From] = append(below[a.From], a.To)
+	}
+	for ends := range rates {
+		if parts[ends[1]] != "" {
+			peers[ends[0]]++
+		}
+	}
+	pairs := slices.SortedFunc(maps.Keys(rates), func(a, b [2]string) int { // a saga has the most peers, and comes above them
+		return cmp.Or(peers[b[0]]-peers[a[0]], slices.Compare(a[:], b[:]))
+	})
+	for _, ends := range pairs[:min(len(pairs), 5*maxEntities)] {
+		perSecond, open := rates[ends]
+		if !open {
+			continue
+		}
+		from, to := ends[0], ends[1]
+		back, both := rates[[2]string{to, from}]
+		delete(rates, [2]string{to, from})
+		a := arrow{Rate: shortRate(perSecond + back), Up: both, Topic: true, Link: link("apps", d.App, "entities", cmp.Or(parts[to], from))}
+		if a.From, a.To = from, to; reaches(below, to, from, map[string]bool{}) {
+			a.From, a.To, a.Up, a.OnlyUp = to, from, true, !both
+		}
+		arrows, below[a.From] = append(arrows, a), append(below[a.From], a.To)
+	}
+	return arrows
+}
+
+func reaches(below map[string][]string, from, to string, seen map[string]bool) bool {
+	if seen[from] {
+		return false
+	}
+	seen[from] = true
+	return from == to || slices.ContainsFunc(below[from], func(next string) bool { return reaches(below, next, to, seen) })
+}

@@ -1,0 +1,204 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+// searchLimits bound the cost of a search for a correlation id.
+type searchLimits struct {
+	records, bytes, found int
+	time                  time.Duration
+}
+
+var defaultSearchLimits = searchLimits{records: 200_000, bytes: 128 << 20, found: 1000, time: 5 * time.Second}
+
+// sagaSearch finds the messages and events with a correlation id.
+//
+// There is no index, because every command would pay for it. But the steps of a saga are close to each other in time. So the search reads all
+// partitions outwards from one time, and always continues in the one that has come least far. When it reaches a limit, it has seen all
+// records of one span of time, which the page names.
+type sagaSearch struct {
+	*session
+	correlation string
+	around      int64
+	fronts      []*front
+
+	records, bytes int
+	messages       []foundMessage
+	events         []foundEvent
+	// gaps are the reasons for which records within the span are missing.
+	gaps []string
+	// deleted is set if the cluster has deleted the oldest commands of a partition.
+	deleted bool
+}
+
+type foundMessage struct {
+	place
+	time int64
+	status.Message
+}
+
+type foundEvent struct {
+	place
+	status.Event
+}
+
+// place is a key of an entity.
+type place struct{ entity, key string }
+
+// front reads one partition in one direction. Its range has the offsets that it has not read yet.
+type front struct {
+	client.Peek
+	entity          string
+	events, forward bool
+	step            int64
+	// distance is how many milliseconds around the start it has covered, or -1 before its first record.
+	distance int64
+}
+
+// rangesOf returns the committed offsets of the partitions of a topic that have a leader.
+func (s *session) rangesOf(ctx context.Context, name string) (t *client.Topic, ranges []client.Peek, err error) {
+	if t, err = s.topic(ctx, name); err != nil {
+		return nil, nil, err
+	}
+	led := ledPartitions(t)
+	starts, ends, err := inspect.Bounds(ctx, s.client, led, true)
+	for _, p := range led {
+		ranges = append(ranges, client.Peek{Topic: t, Partition: p.Partition, From: starts[p], To: max(starts[p], ends[p])})
+	}
+	return t, ranges, err
+}
+
+// open adds the fronts for a topic of an entity.
+func (s *sagaSearch) open(ctx context.Context, entity, suffix string) error {
+	t, ranges, err := s.rangesOf(ctx, entity+suffix)
+	if err != nil {
+		return err
+	}
+	if len(ranges) < len(t.Partitions) {
+		s.gap(fmt.Sprintf("topic %s has a partition without a leader", t.Name))
+	}
+	offsets, err := s.client.ListOffsets(ctx, ledPartitions(t), s.around, true)
+	for _, p := range ranges {
+		middle, found := offsets[client.Partition{Topic: t.Name, Partition: p.Partition}]
+		if !found || middle < 0 { // all records are older
+			middle = p.To
+		}
+		earlier := front{Peek: p, entity: entity, events: suffix == status.EventsSuffix, step: firstStep, distance: -1}
+		later := earlier
+		earlier.To = min(max(middle, p.From), p.To)
+		later.From, later.forward = earlier.To, true
+		s.fronts, s.deleted = append(s.fronts, &earlier, &later), s.deleted || p.From > 0 && !earlier.events
+	}
+	return err
+}
+
+func (s *sagaSearch) gap(reason string) {
+	if len(s.gaps) < 5 && !slices.Contains(s.gaps, reason) {
+		s.gaps = append(s.gaps, reason)
+	}
+}
+
+// run reads until all fronts have ended or a limit is reached. ctx has the limit for the time.
+func (s *sagaSearch) run(ctx context.Context) error {
+	for {
+		s.fronts = slices.DeleteFunc(s.fronts, func(f *front) bool { return f.From >= f.To })
+		if len(s.fronts) == 0 || s.exhausted() {
+			return nil
+		}
+		nearest := s.fronts[0]
+		for _, f := range s.fronts {
+			if f.distance < nearest.distance {
+				nearest = f
+			}
+		}
+		if err := s.advance(ctx, nearest); ctx.Err() != nil {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+func (s *sagaSearch) exhausted() bool {
+	limits := s.console.searchLimits
+	return s.records >= limits.records || s.bytes >= limits.bytes || len(s.messages)+len(s.events) >= limits.found
+}
+
+// advance reads one step of a front. The front moves only if it has read all of it.
+func (s *sagaSearch) advance(ctx context.Context, f *front) (err error) {
+	p, step := f.Peek, min(f.step, f.To-f.From)
+	if f.forward {
+		p.To = p.From + step
+	} else {
+		p.From = p.To - step
+	}
+	seen, furthest := 0, int64(0)
+	for p.From < p.To {
+		if s.exhausted() {
+			return nil
+		}
+		p.From, err = s.peek(ctx, p, func(r *record.Record) bool {
+			if seen++; f.forward || seen == 1 {
+				furthest = r.Timestamp
+			}
+			s.examine(f, r)
+			return !s.exhausted()
+		})
+		if _, damaged := errors.AsType[*client.UnreadableError](err); damaged {
+			s.gap(errorText(err))
+		} else if err != nil {
+			return err
+		}
+	}
+	distance := s.around - furthest
+	if f.forward {
+		f.From, distance = f.From+step, -distance
+	} else {
+		f.To -= step
+	}
+	if seen > 0 {
+		f.distance = max(f.distance, distance, 0)
+	}
+	// Steps grow, but one front must not use up the records of all others.
+	if 8*seen*len(s.fronts) < s.console.searchLimits.records {
+		f.step = 2 * min(step, math.MaxInt32)
+	}
+	return nil
+}
+
+func (s *sagaSearch) examine(f *front, r *record.Record) {
+	s.records, s.bytes = s.records+1, s.bytes+len(r.Key)+len(r.Value)
+	at := place{f.entity, fmt.Sprintf("%.512s", r.Key)}
+	if !f.events {
+		if m, ok := status.ParseMessage(at.entity, at.key, r.Value, s.correlation); ok {
+			s.messages = append(s.messages, foundMessage{at, r.Timestamp, m})
+		}
+	} else if e := status.ParseEvent(at.key, r.Value); e.Correlation() == s.correlation {
+		s.events = append(s.events, foundEvent{at, e})
+	}
+}
+
+// span returns the times between which the search has seen all records. Each is 0 if it has read to that end of all partitions.
+func (s *sagaSearch) span() (from, to int64) {
+	for _, f := range s.fronts {
+		switch distance := max(0, f.distance); {
+		case f.From >= f.To:
+		case !f.forward:
+			from = max(from, s.around-distance, 1)
+		case to == 0 || s.around+distance < to:
+			to = s.around + distance
+		}
+	}
+	return from, to
+}

@@ -1,0 +1,40 @@
+package eventsource
+
+import (
+	"cmp"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// count counts the message for the metrics and the console. why is nil if it was accepted.
+//
+// Callers choose the type of a command, and must not be able to create any number of series. So a type without a function counts as "unknown".
+func (t *turn) count(why *refusal) {
+	m := t.message
+	r := route{kind: m.Kind, name: m.Type}
+	switch m.Kind {
+	case kindCommand, kindTimeout, kindResult:
+	case kindEvent, kindOutcome:
+		r.other = m.Entity
+	default:
+		return
+	}
+	d, reason := plan.Decision{Kind: string(cmp.Or(m.Kind, "command")), Type: "unknown", Result: plan.Accepted}, ""
+	if t.def.handlers[r] != nil {
+		d.Type = m.Type
+	}
+	if why != nil {
+		d.Result, d.Error, reason = why.Code, why.Type, why.Reason
+	}
+	if t.decisions == nil {
+		t.decisions = plan.Decisions{}
+	}
+	t.decisions[d] = plan.DecisionCount{Messages: t.decisions[d].Messages + 1, Reason: reason}
+}
+
+// TakeDecisions implements [plan.Agent].
+func (a *agent) TakeDecisions() plan.Decisions {
+	taken := a.decisions
+	a.decisions = nil
+	return taken
+}

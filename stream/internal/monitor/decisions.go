@@ -1,0 +1,39 @@
+package monitor
+
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+)
+
+// maxDecisionLabels limits the series of an entity. The name of an error can come from a record, if a function passes a rejection on.
+const maxDecisionLabels = 256
+
+// decisionFlow counts the messages of an entity with the same type and result.
+type decisionFlow struct {
+	meter
+	reason string
+}
+
+// addDecisions counts the decisions of an entity, for the console and the metric.
+func (f *flow) addDecisions(now time.Time, entity string, o *operatorFlow, decisions plan.Decisions) {
+	for d, count := range decisions {
+		if o.decisions[d] == nil && len(o.decisions) >= maxDecisionLabels {
+			d.Error = ""
+		}
+		if o.decisions[d] == nil {
+			o.decisions[d] = &decisionFlow{}
+		}
+		o.decisions[d].add(now, count.Messages)
+		o.decisions[d].reason = count.Reason
+		f.decided.WithLabelValues(entity, d.Kind, d.Type, d.Result, d.Error).Add(float64(count.Messages))
+	}
+}
+
+func (o *operatorFlow) decisionRates(now time.Time) (rates []status.DecisionRate) {
+	for d, counted := range o.decisions {
+		rates = append(rates, status.DecisionRate{Decision: d, Messages: counted.total, Rate: counted.rate(now), Reason: status.ShortReason(counted.reason)})
+	}
+	return rates
+}

@@ -1,0 +1,162 @@
+package query
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+)
+
+// entityReader reads the stores of an event-sourced entity, in whichever processes have them.
+type entityReader struct {
+	*Service
+	name string
+	sub  *plan.SubTopology
+}
+
+// entity answers with a status.EntityKey.
+func (q *Service) entity(w http.ResponseWriter, r *http.Request) {
+	out, err := q.readEntity(r.Context(), r.URL.Query())
+	if err != nil {
+		q.fail(w, err)
+		return
+	}
+	q.answer(w, http.StatusOK, out)
+}
+
+func (q *Service) readEntity(ctx context.Context, parameters url.Values) (out status.EntityKey, err error) {
+	e, key := entityReader{Service: q, name: parameters.Get("name")}, parameters.Get("key")
+	for i := range q.cfg.Plan.SubTopologies {
+		sub := &q.cfg.Plan.SubTopologies[i]
+		if slices.ContainsFunc(sub.Stores, func(s state.Spec) bool { return s.Name == e.name+status.HistorySuffix && s.Kind == state.Events }) {
+			e.sub = sub
+		}
+	}
+	before, err := strconv.ParseInt(cmp.Or(parameters.Get("before"), strconv.FormatInt(math.MaxInt64, 10)), 10, 64)
+	switch {
+	case e.sub == nil:
+		return out, fmt.Errorf("%w: the app has no entity %q", ErrNoStore, e.name)
+	case err != nil || before < 1:
+		return out, fmt.Errorf("%w: before is %q: use a version", errParameter, parameters.Get("before"))
+	case strings.Contains(key, "\t"): // it separates the parts of the keys of rows
+		return out, fmt.Errorf("%w: the key of an entity cannot contain a tab", errParameter)
+	case len(parameters["id"]) > status.ListedOutcomes:
+		return out, fmt.Errorf("%w: ask for at most %d ids", errParameter, status.ListedOutcomes)
+	case key == "":
+		if out.Parked, err = e.keysWith(ctx, "parked"); err == nil {
+			out.Calls, err = e.keysWith(ctx, "call")
+		}
+		return out, err
+	}
+	partition := client.PartitionOf([]byte(key), q.counts[e.sub.ID])
+	return out, cmp.Or(
+		e.readEvents(ctx, partition, key, before, &out), e.readState(ctx, partition, key, &out),
+		e.readPending(ctx, partition, key, &out), e.readOutcomes(ctx, partition, key, parameters["id"], &out),
+	)
+}
+
+// rows returns the first req.Limit rows of the store with a suffix.
+func (e entityReader) rows(ctx context.Context, suffix string, partition int32, req Request) (rows []Row, err error) {
+	req.Store, req.Task = e.name+suffix, plan.TaskID{SubTopology: e.sub.ID, Partition: partition}
+	for readers := []*Reader{e.Reader(req)}; len(rows) < req.Limit; {
+		row, found, err := NextRow(ctx, readers, req.Reverse)
+		if err != nil || !found {
+			return rows, err
+		}
+		rows = append(rows, row)
+	}
+	return rows, nil
+}
+
+func (e entityReader) readEvents(ctx context.Context, partition int32, key string, before int64, out *status.EntityKey) error {
+	read := func(before int64, limit int) (events []status.Event, err error) {
+		from, to := statekey.VersionKey(nil, []byte(key), 0), statekey.VersionKey(nil, []byte(key), before)
+		rows, err := e.rows(ctx, status.HistorySuffix, partition, Request{From: from, To: to, Reverse: true, Limit: limit})
+		for _, row := range rows {
+			event := status.ParseEvent(key, row.Value)
+			_, event.Version, _ = statekey.SplitVersionKey(nil, row.Key)
+			events = append(events, event)
+		}
+		return events, err
+	}
+	last, err := read(math.MaxInt64, 1)
+	if len(last) > 0 {
+		out.Version = last[0].Version
+		out.Events, err = read(min(before-1, out.Version)+1, status.EventsPerPage)
+	}
+	return err
+}
+
+func (e entityReader) readState(ctx context.Context, partition int32, key string, out *status.EntityKey) error {
+	rows, err := e.rows(ctx, status.StatesSuffix, partition, Request{From: []byte(key), To: []byte(key + "\x00"), Limit: 1})
+	if len(rows) == 0 || len(rows[0].Value) < statekey.TimestampSize {
+		return err
+	}
+	value, format := rows[0].Value[statekey.TimestampSize:], e.sub.RowFormat(e.name+status.StatesSuffix)
+	// The serde reads the state of another program as the empty one, because the entity has to compute it again.
+	if text, version, model := status.ParseState(value); format.Value != nil && strings.Contains(format.Value(value), strconv.Quote(model)) {
+		out.State, out.StateVersion = text, version
+	}
+	return nil
+}
+
+func (e entityReader) readPending(ctx context.Context, partition int32, key string, out *status.EntityKey) error {
+	for kind, list := range map[string]*status.PendingList{"timeout": &out.Timeouts, "call": &out.Calls, "parked": &out.Parked} {
+		prefix := kind + "\t" + key
+		rows, err := e.rows(ctx, status.PendingSuffix, partition, Request{From: []byte(prefix + "\t"), To: []byte(prefix + "\n"), Limit: status.ListedPending + 1})
+		if err != nil {
+			return err
+		}
+		for _, row := range rows[:min(len(rows), status.ListedPending)] {
+			list.First = append(list.First, status.ParsePending(key, row.Value))
+		}
+		list.More = len(rows) > status.ListedPending
+	}
+	return nil
+}
+
+func (e entityReader) readOutcomes(ctx context.Context, partition int32, key string, ids []string, out *status.EntityKey) error {
+	out.Outcomes = map[string]status.Outcome{}
+	for _, id := range ids {
+		rows, err := e.rows(ctx, status.OutcomesSuffix, partition, Request{
+			From: statekey.WindowKey(nil, 0, nil), To: statekey.WindowKey(nil, math.MaxInt64, nil), Reverse: true, OneKey: true, Key: []byte(key + "\t" + id), Limit: 1,
+		})
+		if err != nil {
+			return err
+		}
+		for _, row := range rows {
+			if o := status.ParseOutcome(row.Value); o != nil {
+				out.Outcomes[id] = *o
+			}
+		}
+	}
+	return nil
+}
+
+// keysWith returns the first pending row of a kind for some keys. It skips their other rows, of which one key can have thousands.
+func (e entityReader) keysWith(ctx context.Context, kind string) (list status.PendingList, err error) {
+	for partition := range e.counts[e.sub.ID] {
+		for from := kind + "\t"; ; {
+			rows, err := e.rows(ctx, status.PendingSuffix, partition, Request{From: []byte(from), To: []byte(kind + "\n"), Limit: 1})
+			if list.More = len(rows) > 0 && len(list.First) == status.ListedPending; err != nil || list.More {
+				return list, err
+			} else if len(rows) == 0 {
+				break
+			}
+			key, _, _ := strings.Cut(strings.TrimPrefix(string(rows[0].Key), kind+"\t"), "\t")
+			list.First, from = append(list.First, status.ParsePending(key, rows[0].Value)), max(kind+"\t"+key+"\n", string(rows[0].Key)+"\x00")
+		}
+	}
+	return list, nil
+}
