@@ -34,8 +34,8 @@ type Target[K, V any] interface {
 	// not b.From. If all of this is one transaction, each record is stored exactly once. A target without transactions
 	// stores the records first, and can get them again after a failure.
 	//
-	// After [ErrRejected], the position must be unchanged. After any other error, the batch may be stored or not. The app
-	// then waits, reads the position and continues there with smaller batches.
+	// After [ErrRejected], the position must be unchanged. After any other error, the batch may be stored or not. The app then waits, reads the
+	// position and continues there with smaller batches. An error with a method RetryAfter() time.Duration prolongs the wait, up to an hour.
 	Write(ctx context.Context, b Batch[K, V]) error
 }
 

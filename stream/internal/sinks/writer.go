@@ -23,6 +23,8 @@ import (
 const (
 	// targetTimeout limits each call of a target.
 	targetTimeout = time.Minute
+	// longestRetryAfter limits the pause for which a target can ask, so that a wrong date does not stop a sink for ever.
+	longestRetryAfter = time.Hour
 	// checkInterval is how often positions are checked, and the lag is measured.
 	checkInterval = time.Second
 	// retention is the least time for which written records stay in their topic. A target can lose its last
@@ -89,6 +91,12 @@ func (w *writer) health() report.SinkHealth {
 	return h
 }
 
+// retryAfter is an error of a target that asks for a pause.
+type retryAfter interface {
+	error
+	RetryAfter() time.Duration
+}
+
 // backOff reports a failure and waits. The pause doubles with each consecutive failure.
 func (w *writer) backOff(ctx context.Context, err error, first, longest time.Duration) {
 	if ctx.Err() != nil {
@@ -100,6 +108,9 @@ func (w *writer) backOff(ctx context.Context, err error, first, longest time.Dur
 	}
 	wait := min(min(first, longest)<<min(attempts-1, 16), longest)
 	wait -= rand.N(wait / 4)
+	if asked, ok := errors.AsType[retryAfter](err); ok {
+		wait = max(wait, min(asked.RetryAfter(), longestRetryAfter))
+	}
 	failure := &report.FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: time.Now().Add(wait)}
 	if errors.Is(err, plan.ErrPaused) {
 		failure.PausedBy = w.Operator
