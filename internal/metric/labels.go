@@ -12,6 +12,9 @@ import (
 // NameLabel is the label that has the name of the metric.
 const NameLabel = "__name__"
 
+// TenantLabel is the label that has the tenant of a series, if its sender has named one. Only a receiver sets it.
+const TenantLabel = "__tenant__"
+
 // MaxLabelBytes limits the encoded labels of one series.
 const MaxLabelBytes = 8 << 10
 

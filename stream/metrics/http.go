@@ -52,12 +52,14 @@ func (r *Receiver) RemoteWrite() http.Handler { return r.handler(remoteWriteOf, 
 // explicit bounds becomes a classic histogram. Two senders must not have the same attributes, because their series would be the same.
 func (r *Receiver) OTLP() http.Handler { return r.handler(otlpOf, "identity") }
 
-// Handler returns a handler with [Receiver.RemoteWrite] at /api/v1/write and [Receiver.OTLP] at /v1/metrics. A program can add
-// routes, which need the token only if it passes them through [Receiver.Guard].
+// Handler returns a handler with [Receiver.RemoteWrite] at /api/v1/write, [Receiver.OTLP] at /v1/metrics, and OTLP over gRPC, which
+// needs a server for HTTP/2 such as [Receiver.Serve]. A program can add routes, which need the token only if it passes them through
+// [Receiver.Guard].
 func (r *Receiver) Handler() *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.Handle("/api/v1/write", r.RemoteWrite())
 	mux.Handle("/v1/metrics", r.OTLP())
+	mux.Handle(grpcPath, r.handler(grpcOf, "identity"))
 	mux.HandleFunc("/", func(w http.ResponseWriter, request *http.Request) {
 		if request.Method == http.MethodPost {
 			r.seldom("path").Str("sender", request.RemoteAddr).Str("path", fmt.Sprintf("%.200s", request.URL.Path)).Msg("a sender uses an unknown path, so its samples are lost")
@@ -78,7 +80,8 @@ func (r *Receiver) Guard(h http.Handler) http.Handler {
 	})
 }
 
-// Serve serves a handler such as [Receiver.Handler] until ctx ends, with TLS if Config.KeyStore is set. It closes the listener.
+// Serve serves a handler such as [Receiver.Handler] until ctx ends, by HTTP/1 and HTTP/2, with TLS if Config.KeyStore is set. It closes
+// the listener.
 func (r *Receiver) Serve(ctx context.Context, l net.Listener, h http.Handler) error {
 	defer l.Close()
 	if r.config.KeyStore != "" {
@@ -86,9 +89,15 @@ func (r *Receiver) Serve(ctx context.Context, l net.Listener, h http.Handler) er
 		if err != nil {
 			return fmt.Errorf("metrics: %w", err)
 		}
-		l = tls.NewListener(l, store.Server(tls.NoClientCert))
+		config := store.Server(tls.NoClientCert)
+		config.NextProtos = []string{"h2", "http/1.1"}
+		l = tls.NewListener(l, config)
 	}
 	server := &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 6 * time.Minute, ErrorLog: log.New(serverLog{r}, "", 0)}
+	server.Protocols = new(http.Protocols)
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetHTTP2(true)
+	server.Protocols.SetUnencryptedHTTP2(true)
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })() // senders repeat the requests that this interrupts
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		return err
@@ -157,6 +166,10 @@ const pooledBodyBytes = 1 << 20
 // receive reads, decodes and writes a request, and answers it unless it returns an error.
 func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p protocol, encoding string) error {
 	unavailable := func(err error) error { return statusError{http.StatusServiceUnavailable, err} }
+	tenant, err := tenantOf(request)
+	if err != nil {
+		return err
+	}
 	host, _, _ := net.SplitHostPort(request.RemoteAddr) // senders without an address count as one
 	held := 0
 	defer func() { r.buffered.release(host, held) }()
@@ -191,7 +204,12 @@ func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p proto
 	}
 	q := r.newRequest()
 	defer q.release()
-	q.sender = request.RemoteAddr
+	q.sender, q.tenant = request.RemoteAddr, tenant
+	if _, framed := p.(grpc); framed {
+		if body, encoding, err = grpcMessage(body, request.Header); err != nil {
+			return err
+		}
+	}
 	if err := r.decode(request.Context(), p, body, encoding, q); err != nil {
 		return err
 	}

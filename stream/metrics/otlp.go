@@ -35,12 +35,18 @@ func otlpOf(contentType string) (protocol, error) {
 	if media, _, _ := mime.ParseMediaType(contentType); media == protobufType || media == jsonType {
 		return otlp{media}, nil
 	}
-	return otlp{jsonType}, fmt.Errorf("the Content-Type is %.100q: use %s or %s; OTLP over gRPC is not supported", contentType, protobufType, jsonType)
+	return otlp{jsonType}, fmt.Errorf("the Content-Type is %.100q: use %s or %s, or give an exporter for gRPC the address without a path", contentType, protobufType, jsonType)
 }
 
 func (otlp) name() string { return "otlp" }
 
 func (p otlp) written(w http.ResponseWriter, q *request) int {
+	p.answer(w, http.StatusOK, p.response(q))
+	return http.StatusOK
+}
+
+// response returns the encoded answer to a request whose samples are written or refused.
+func (p otlp) response(q *request) []byte {
 	var response collectorpb.ExportMetricsServiceResponse
 	if err := q.refusal(); err != nil {
 		response.PartialSuccess = &collectorpb.ExportMetricsPartialSuccess{RejectedDataPoints: int64(q.refusedSamples()), ErrorMessage: err.Error()}
@@ -50,8 +56,7 @@ func (p otlp) written(w http.ResponseWriter, q *request) int {
 		marshal = protojson.Marshal
 	}
 	body, _ := marshal(&response) // it fails only for text that is not UTF-8
-	p.answer(w, http.StatusOK, body)
-	return http.StatusOK
+	return body
 }
 
 // failed answers with a google.rpc.Status that has only a message.
@@ -116,6 +121,10 @@ func (p otlp) decode(body []byte, q *request) (err error) {
 				t.addMetric(m)
 			}
 		}
+	}
+	// OTLP prescribes no order, and a collector that combines requests can put later points of a series first.
+	if byTime := func(a, b point) int { return cmp.Compare(a.Time, b.Time) }; !slices.IsSortedFunc(q.points, byTime) {
+		slices.SortStableFunc(q.points, byTime)
 	}
 	return q.full()
 }

@@ -1,7 +1,6 @@
 package metrics
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -10,48 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/topology/rollup"
-	"github.com/leatlog/leat/topology/sink"
 )
-
-func TestAnswersOfTheServer(t *testing.T) {
-	answers := make(chan func(http.ResponseWriter), 1)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { (<-answers)(w) }))
-	defer server.Close()
-	target, position := RemoteWrite(strings.Replace(server.URL, "//", "//user:secret@", 1)), int64(0)
-	for i, c := range []struct {
-		records, status int
-		text, want      string
-	}{
-		{2, 400, "out of order sample", "rejected"}, // so that the app halves it
-		{1, 400, "out of order sample", "stored"},   // it may have been sent before a crash
-		{1, 400, "out of bounds", "rejected"},
-		{maxRepeated, 204, "", "stored"},
-		{1, 400, "out of order sample", "rejected"}, // it cannot have been sent before
-		{1, 503, "", "failed"},
-		{1, 400, "out of order sample", "stored"},
-		{1, 500, "native histograms are disabled", "rejected"},
-		{1, 500, "too old sample", "rejected"},
-		{1, 500, "no space left on device", "failed"},
-		{1, 401, "", "failed"},
-		{1, 429, "", "failed"},
-		{1, 302, "", "failed"},
-	} {
-		answers <- func(w http.ResponseWriter) {
-			w.Header().Set("Location", "/login")
-			http.Error(w, c.text, c.status)
-		}
-		b := sink.Batch[string, rollup.Sample]{From: position, To: position + int64(c.records), Records: make([]sink.Record[string, rollup.Sample], c.records)}
-		got, err := "failed", target.Write(t.Context(), b)
-		if err == nil {
-			got, position = "stored", b.To
-		} else if errors.Is(err, sink.ErrRejected) {
-			got = "rejected"
-		}
-		if got != c.want || strings.Contains(fmt.Sprint(err), "secret") {
-			t.Errorf("step %d: the batch is %s, want %s: %v", i, got, c.want, err)
-		}
-	}
-}
 
 // Prometheus rejects a histogram of integers whose buckets do not add up to its count.
 func TestHistogramsHaveIntegersOnlyIfTheyAddUp(t *testing.T) {

@@ -1,6 +1,6 @@
 // Package metrics connects the rollups of package topology/rollup with Prometheus and OpenTelemetry.
 //
-// A [Receiver] takes samples by Prometheus remote write and by OTLP/HTTP, and writes them to a topic. [RemoteWrite] is a sink that
+// A [Receiver] takes samples by Prometheus remote write and by OTLP, and writes them to a topic. [RemoteWrite] is a sink that
 // sends the results to Prometheus, VictoriaMetrics or Mimir, and a [Page] shows them to a Prometheus that scrapes.
 // docs/guides/metrics.md has a complete program.
 package metrics
@@ -62,6 +62,8 @@ type Config struct {
 // That can write a sample twice, which a rollup counts once. It refuses samples that are invalid, more than ten minutes ahead of its
 // clock, or beyond Config.MaxSeries. It then writes the others, and tells the sender not to try again. Exemplars and metadata are
 // ignored.
+//
+// The header X-Scope-OrgID of a request becomes the label __tenant__ of its series. Only [Receiver.Write] accepts that label itself.
 type Receiver struct {
 	config Config
 	writer Writer
@@ -142,6 +144,7 @@ var ErrRefused = errors.New("samples were refused")
 func (r *Receiver) Write(ctx context.Context, samples ...rollup.Sample) error {
 	q := r.newRequest()
 	defer q.release()
+	q.trusted = true
 	for _, s := range samples {
 		for name, value := range s.Labels.All() {
 			q.pairs = append(q.pairs, pair{name, value})

@@ -136,7 +136,9 @@ func recordsOf(samples ...rollup.Sample) (records []sink.Record[string, rollup.S
 	return records
 }
 
-func v1(samples ...rollup.Sample) []byte { return snappy.Encode(nil, encodeV1(recordsOf(samples...))) }
+func v1(samples ...rollup.Sample) []byte {
+	return snappy.Encode(nil, encodeV1(outgoingOf(recordsOf(samples...))))
+}
 
 // post sends a request with pairs of header and value.
 func post(r *Receiver, path string, body []byte, headers ...string) *httptest.ResponseRecorder {
@@ -424,7 +426,7 @@ func fuzz(f *testing.F, path, contentType string, seed []byte) {
 func FuzzRemoteWrite1(f *testing.F) {
 	h := sample("h", 1, 0)
 	h.Histogram = &rollup.Histogram{Count: 1, Positive: []rollup.Bucket{{Index: 2, Count: 1}}}
-	fuzz(f, writePath, protobufType, encodeV1(recordsOf(sample("x", 1, 2, "a", "b"), h)))
+	fuzz(f, writePath, protobufType, encodeV1(outgoingOf(recordsOf(sample("x", 1, 2, "a", "b"), h))))
 }
 
 func FuzzRemoteWrite2(f *testing.F) {

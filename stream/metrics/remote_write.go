@@ -92,7 +92,7 @@ func (p remoteWrite) decode(body []byte, q *request) error {
 	if p.version == 2 {
 		return decodeV2(body, q)
 	}
-	var pending v1Pending
+	pending := v1Pending{tenant: keyOfBytes([]byte(q.tenant))}
 	err := eachMessage(body, v1Series, v2Series, func(number uint32, series []byte) error {
 		if number == v2Series {
 			return errors.New("it is a request of version 2.0: add proto=io.prometheus.write.v2.Request to its Content-Type")
@@ -108,6 +108,8 @@ func (p remoteWrite) decode(body []byte, q *request) error {
 // v1Pending has messages of the type TimeSeries whose labels are not decoded yet. They are looked up in the seriesTable together,
 // because that has a lock.
 type v1Pending struct {
+	// tenant is a hash of the tenant, because the same bytes are another series for each.
+	tenant  uint64
 	count   int
 	series  [v1Lookups]v1TimeSeries
 	entries [v1Lookups]seriesEntry
@@ -136,7 +138,7 @@ func (p *v1Pending) add(message []byte, q *request) (err error) {
 		}
 	}
 	if p.series[p.count], p.entries[p.count] = s, (seriesEntry{}); labelsFirst {
-		p.entries[p.count].key = keyOfBytes(message[:labelBytes])
+		p.entries[p.count].key = (keyOfBytes(message[:labelBytes]) ^ p.tenant) | 1
 	}
 	if p.count++; p.count < v1Lookups {
 		return nil

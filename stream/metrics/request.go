@@ -24,6 +24,9 @@ type request struct {
 	series *seriesTable
 	now    time.Time
 	sender string
+	// tenant is that of the sender, or "". trusted is set if the samples can name their own.
+	tenant  string
+	trusted bool
 	// latest is the greatest time that a sample may have.
 	latest int64
 
@@ -105,6 +108,11 @@ func (q *request) full() error {
 
 // beginSeries makes the labels in pairs those of the next samples.
 func (q *request) beginSeries() {
+	forged := !q.trusted && slices.ContainsFunc(q.pairs, func(p pair) bool { return p.name == metric.TenantLabel })
+	if q.tenant != "" && !forged {
+		at, _ := slices.BinarySearchFunc(q.pairs, metric.TenantLabel, func(p pair, name string) int { return strings.Compare(p.name, name) })
+		q.pairs = slices.Insert(q.pairs, at, pair{metric.TenantLabel, q.tenant})
+	}
 	pairs, size := q.pairs, 0
 	q.pairs, q.current, q.invalid = q.pairs[:0], point{}, nil
 	ascending, longest := true, 0
@@ -139,6 +147,9 @@ func (q *request) beginSeries() {
 	// Short lengths are encoded as ASCII, so one check is enough for all labels.
 	if (longest >= utf8.RuneSelf || !utf8.Valid(encoded)) && slices.ContainsFunc(pairs, func(p pair) bool { return !utf8.ValidString(p.name) || !utf8.ValidString(p.value) }) {
 		problem = "a label that is not UTF-8"
+	}
+	if forged {
+		problem = "the label " + metric.TenantLabel + ": name the tenant in the header " + tenantHeader
 	}
 	if !named {
 		problem = "no name"

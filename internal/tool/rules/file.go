@@ -33,12 +33,6 @@ type File struct {
 	files       string
 }
 
-// remote is a server that gets the results by remote write.
-type remote struct {
-	name, url string
-	headers   map[string]string
-}
-
 // Load reads a file. Its error has a line for each mistake. getenv returns the values for ${NAME}.
 func Load(path string, getenv func(string) string) (*File, error) {
 	text, err := os.ReadFile(path)
@@ -163,39 +157,6 @@ func (f *File) readSend(r *reader, n node) {
 	if !s.faulty && len(f.remotes) == 0 && !f.page && !f.topic && f.files == "" {
 		r.complain(n, "the results go nowhere: add remote_write, page, topic or files")
 	}
-}
-
-func (f *File) readRemote(r *reader, n node) {
-	to := remote{name: "remote-write", headers: map[string]string{}}
-	header := func(at node, name, value string) {
-		to.headers[name] = value
-		if err := validateRemote("http://localhost", metrics.Header(name, value)); err != nil {
-			r.complain(at, "%v", err)
-		}
-	}
-	s := r.section(n, fields{
-		"name":  func(n node) { to.name = r.name(n) },
-		"url":   func(n node) { to.url = r.expanded(n) },
-		"token": func(n node) { header(n, "Authorization", "Bearer "+r.expanded(n)) },
-		"headers": func(n node) {
-			for name, value := range r.pairs(n) {
-				header(name, name.Value, r.expanded(value))
-			}
-		},
-	})
-	err := validateRemote(to.url)
-	switch {
-	case s.faulty:
-	case err != nil:
-		r.complain(cmp.Or(s.values["url"], n), "%v", err)
-	case slices.ContainsFunc(f.remotes, func(other remote) bool { return other.name == to.name }):
-		r.complain(n, "an earlier server is called %q too: give each a name, which identifies the results that wait for it", to.name)
-	}
-	f.remotes = append(f.remotes, to)
-}
-
-func validateRemote(url string, options ...metrics.RemoteWriteOption) error {
-	return metrics.RemoteWrite(url, options...).(interface{ Validate() error }).Validate()
 }
 
 // name reads a name that becomes a part of the names of topics.

@@ -3,8 +3,10 @@ package rules
 import (
 	"encoding/json"
 	"math"
+	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -69,4 +71,22 @@ rules: [{name: r, match: '{job="shop"}', by: [], every: 1s, outputs: increase}]`
 		}
 	}
 	compare(t, got, want)
+}
+
+func TestOpenTelemetrySDKsNeedOnlyTheirEndpoint(t *testing.T) {
+	python := thirdparty.Python(t)
+	r := start(t, "receive: {listen: ADDRESS}\nwait: {grace: 100ms, silence: 1s}\nrules: {name: r, match: '{__name__=~\".+\"}', by: [], every: 1s, outputs: increase}")
+	for _, sdk := range []*exec.Cmd{exec.Command("go", "run", "-C", "testdata/otel", "."), exec.Command(python, "testdata/otel_defaults.py")} {
+		sdk.Env = append(os.Environ(), "OTEL_EXPORTER_OTLP_ENDPOINT=http://"+r.address)
+		if out, err := sdk.CombinedOutput(); err != nil || strings.Contains(string(out), "ailed") {
+			t.Fatalf("%v: %v\n%s", sdk, err, out)
+		}
+	}
+	await.True(t, "all counters have a result", func() bool {
+		_ = r.send(rollup.Sample{Labels: rollup.NewLabels("clock", nil), Time: time.Now()}) // it closes the windows
+		results := resultsOf(t, r.bootstrap)
+		return !slices.ContainsFunc([]string{"go_grpc", "go_http", "python_grpc", "python_http"}, func(name string) bool {
+			return !slices.ContainsFunc(results["r:"+name+"_total:increase1s{}"], func(s rollup.Sample) bool { return s.Value == 7 })
+		})
+	})
 }

@@ -30,11 +30,7 @@ func (f *File) topology(app string, rules []rollup.Rule) *topology.Topology {
 	config.Rules = rules
 	results := rollup.Aggregate(t.From(f.samples()), "rules", config)
 	for _, to := range f.remotes {
-		var options []metrics.RemoteWriteOption
-		for name, value := range to.headers {
-			options = append(options, metrics.Header(name, value))
-		}
-		results.ToSink(to.name, metrics.RemoteWrite(to.url, options...), topology.OnError(topology.Skip()))
+		results.ToSink(to.name, metrics.RemoteWrite(to.url, to.options...), topology.OnError(topology.Skip()))
 	}
 	if f.page || f.topic {
 		results.To(f.results())
@@ -83,7 +79,7 @@ func (f *File) receive(ctx context.Context, r *program.Running, page *metrics.Pa
 	if config.KeyStore != "" {
 		url = "https://" + l.Addr().String()
 	}
-	fmt.Fprintf(r.Stdout, "Send Prometheus remote write to %s/api/v1/write\nSend OTLP/HTTP to %[1]s/v1/metrics\n", url)
+	fmt.Fprintf(r.Stdout, "Send Prometheus remote write to %s/api/v1/write\nSend OTLP/HTTP to %[1]s/v1/metrics\nSend OTLP over gRPC to %[1]s\n", url)
 	if f.page {
 		mux.Handle("GET /rollups", receiver.Guard(page))
 		fmt.Fprintf(r.Stdout, "Scrape the results at %s/rollups\n", url)

@@ -1,0 +1,136 @@
+package rules
+
+import (
+	"cmp"
+	"net/http"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/common/config"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/leatlog/leat/stream/metrics"
+)
+
+// remote is a server that gets the results by remote write.
+type remote struct {
+	name, url string
+	options   []metrics.RemoteWriteOption
+}
+
+func (f *File) readRemote(r *reader, n node) {
+	to, client, logins := remote{name: "remote-write"}, config.DefaultHTTPClientConfig, 0
+	option := func(at node, o metrics.RemoteWriteOption) {
+		to.options = append(to.options, o)
+		if err := validateRemote("http://localhost", o); err != nil {
+			r.complain(at, "%v", err)
+		}
+	}
+	header := func(at node, name, value string) {
+		if option(at, metrics.Header(name, value)); http.CanonicalHeaderKey(name) == "Authorization" {
+			logins++
+		}
+	}
+	login := func(target any) func(node) {
+		return func(n node) { logins++; r.into(n, reflect.ValueOf(target).Elem()) }
+	}
+	known := fields{
+		"name":  func(n node) { to.name = r.name(n) },
+		"url":   func(n node) { to.url = r.expanded(n) },
+		"token": func(n node) { header(n, "Authorization", "Bearer "+r.expanded(n)) },
+		"headers": func(n node) {
+			for name, value := range r.pairs(n) {
+				header(name, name.Value, r.expanded(value))
+			}
+		},
+		"tenant_label": func(n node) { option(n, metrics.TenantLabel(r.text(n))) },
+		"multi_tenant": func(n node) {
+			if r.flag(n) {
+				option(n, metrics.MultiTenant())
+			}
+		},
+		"basic_auth":    login(&client.BasicAuth),
+		"authorization": login(&client.Authorization),
+		"oauth2":        login(&client.OAuth2),
+		"tls_config":    func(n node) { r.into(n, reflect.ValueOf(&client.TLSConfig).Elem()) },
+	}
+	r.addFields(known, reflect.ValueOf(&client.ProxyConfig).Elem())
+	s := r.section(n, known)
+	err := validateRemote(to.url)
+	switch {
+	case s.faulty:
+	case err != nil:
+		r.complain(cmp.Or(s.values["url"], n), "%v", err)
+	case logins > 1:
+		r.complain(n, "the server has several ways to log in: keep one of token, basic_auth, authorization, oauth2 and the header Authorization")
+	case slices.ContainsFunc(f.remotes, func(other remote) bool { return other.name == to.name }):
+		r.complain(n, "an earlier server is called %q too: give each a name, which identifies the results that wait for it", to.name)
+	default:
+		if err := to.connect(client); err != nil {
+			r.complain(n, "%v", err)
+		}
+	}
+	f.remotes = append(f.remotes, to)
+}
+
+// connect gives the server its HTTP client, which reads the files with passwords and certificates again when they change.
+func (to *remote) connect(c config.HTTPClientConfig) error {
+	if err := c.Validate(); err != nil {
+		return err
+	}
+	if c.ProxyURL.URL == nil && c.NoProxy == "" {
+		c.ProxyFromEnvironment = true
+	}
+	client, err := config.NewClientFromConfig(c, to.name)
+	to.options = append(to.options, metrics.HTTPClient(client))
+	return err
+}
+
+func validateRemote(url string, options ...metrics.RemoteWriteOption) error {
+	return metrics.RemoteWrite(url, options...).(interface{ Validate() error }).Validate()
+}
+
+// into reads a value in the configuration of Prometheus. Unlike the decoder of YAML, it replaces environment variables, finds all
+// unknown keys, and never quotes a value.
+func (r *reader) into(n node, v reflect.Value) {
+	if v.Kind() == reflect.Pointer {
+		v.Set(reflect.New(v.Type().Elem()))
+		v = v.Elem()
+	}
+	if v.Kind() == reflect.Struct && v.Type() != reflect.TypeFor[config.URL]() {
+		known := fields{}
+		r.addFields(known, v)
+		r.section(n, known)
+	} else if r.withVariables(n).Decode(v.Addr().Interface()) != nil && !r.failed[n] {
+		r.complain(n, "the value does not fit this key: write it as in the configuration of Prometheus")
+	}
+}
+
+// addFields adds the keys of a struct. Those that end with _ref need a manager of secrets.
+func (r *reader) addFields(known fields, v reflect.Value) {
+	for field, value := range v.Fields() {
+		switch key, options, _ := strings.Cut(field.Tag.Get("yaml"), ","); {
+		case options == "inline":
+			r.addFields(known, value)
+		case key != "" && !strings.HasSuffix(key, "_ref"):
+			known[key] = func(n node) { r.into(n, value) }
+		}
+	}
+}
+
+// withVariables returns a copy of a node with the values of environment variables.
+func (r *reader) withVariables(n node) node {
+	out := *n
+	if out.Content = nil; n.Kind == yaml.ScalarNode {
+		out.Value = r.expanded(n)
+	}
+	for _, inner := range n.Content {
+		if inner.Kind == yaml.AliasNode && inner.Alias.Kind != yaml.ScalarNode { // it could contain itself
+			r.complain(inner, "only a single value can be an alias here: write it out")
+			continue
+		}
+		out.Content = append(out.Content, r.withVariables(resolved(inner)))
+	}
+	return &out
+}

@@ -1,0 +1,249 @@
+package metrics
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/klauspost/compress/snappy"
+	"github.com/rs/zerolog"
+	"golang.org/x/net/http/httpguts"
+
+	"github.com/leatlog/leat/topology/rollup"
+	"github.com/leatlog/leat/topology/sink"
+)
+
+// outgoing is a sample for a server.
+type outgoing struct {
+	rollup.Sample
+	place place
+}
+
+// place identifies a sample by the offset of its record, and its index in that record.
+type place struct {
+	offset int64
+	index  int
+}
+
+// span describes a batch of a sink.
+type span struct {
+	partition sink.Partition
+	from, to  int64
+	records   int
+}
+
+// progress is how far this process has sent a partition.
+type progress struct {
+	position int64
+	// The server may have got the records before the offset repeatedUntil from an attempt that ended at repeatedAt or earlier.
+	repeatedUntil int64
+	repeatedAt    time.Time
+	toldOfRepeats bool
+	// stored has the samples behind the position that the server has accepted, in a batch of several requests that has then failed.
+	stored map[place]bool
+	// searchedUntil grows by searchPause each time that a rejected request is halved.
+	searchedUntil time.Time
+}
+
+const (
+	// maxRepeated is the number of offsets in the largest batch of a sink, with the marker of a transaction behind each record. Only
+	// one batch is under way at a time.
+	maxRepeated       = 20_000
+	maxRequestSamples = 10_000
+	// A record with many samples is halved to find the rejected ones. If a sender has only such samples, that would take two requests
+	// for each, and delay all other senders for ever. So a partition can save up searchCredit, and pays searchPause for each halving.
+	searchPause, searchCredit = 200 * time.Millisecond, 2 * time.Minute
+)
+
+// alreadyStored matches the answers of Prometheus, Thanos and Mimir to a sample that is older than the last one of its series.
+var alreadyStored = regexp.MustCompile(`out.of.order|duplicate sample`)
+
+// badSample matches the reasons for which Prometheus answers 500 although only one sample is at fault: native histograms are turned
+// off, a histogram is invalid, or a sample is older than out_of_order_time_window. Waiting would stop all other series for ever.
+var badSample = regexp.MustCompile(`(?i)histogram|too old sample`)
+
+// delivery sends one batch.
+type delivery struct {
+	*remoteTarget
+	span
+	progress
+	accepted [][]outgoing
+	// rejected is the number of samples that the server has rejected if the batch has one record. reason is the last answer.
+	rejected int
+	reason   error
+}
+
+// write sends the samples of a batch. Prometheus rejects a whole request because of one sample. The app then halves the batch until
+// the record with that sample is alone.
+func (t *remoteTarget) write(ctx context.Context, b span, samples []outgoing) (err error) {
+	t.mu.Lock()
+	p, known := t.partitions[b.partition]
+	t.mu.Unlock()
+	if !known || p.position != b.from {
+		p = progress{position: b.from, repeatedUntil: b.from + maxRepeated, repeatedAt: time.Now()}
+	}
+	d, all := delivery{remoteTarget: t, span: b, progress: p}, len(samples)
+	if len(d.stored) > 0 {
+		samples = slices.DeleteFunc(samples, func(s outgoing) bool { return d.stored[s.place] })
+	}
+	for tenant, rest := range t.tenants.split(ctx, samples) {
+		for len(rest) > 0 && err == nil {
+			n := fitIntoRequest(rest)
+			err, rest = d.send(ctx, tenant, rest[:n]), rest[n:]
+		}
+	}
+	switch {
+	case err != nil:
+	case d.rejected > 0 && all > 1:
+		err = fmt.Errorf("%w: %d of its %d samples are missing, such as %w", sink.ErrRejected, d.rejected, all, d.reason)
+	case d.rejected > 0:
+		err = fmt.Errorf("%w: %w", sink.ErrRejected, d.reason)
+	}
+	d.finish(err)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.partitions[b.partition] = d.progress
+	return err
+}
+
+// finish updates the progress with the result of the batch.
+func (d *delivery) finish(err error) {
+	if err == nil {
+		d.position = d.to
+		maps.DeleteFunc(d.stored, func(p place, _ bool) bool { return p.offset < d.to })
+		return
+	}
+	if !errors.Is(err, sink.ErrRejected) {
+		d.repeatedUntil, d.repeatedAt = max(d.repeatedUntil, d.to), time.Now()
+	}
+	for _, s := range slices.Concat(d.accepted...) {
+		if d.stored == nil {
+			d.stored = map[place]bool{}
+		}
+		if s.place.offset < d.to { // a batch that is not from an app can lack offsets
+			d.stored[s.place] = true
+		}
+	}
+}
+
+// fitIntoRequest returns how many of the samples can be in one request. A histogram must not follow the stale marker of its series
+// there. Prometheus 3 would store the histogram first, and then drop the marker without an error.
+func fitIntoRequest(samples []outgoing) int {
+	samples, ended := samples[:min(len(samples), maxRequestSamples)], map[rollup.Labels]bool{}
+	for i := range samples {
+		if s := &samples[i]; s.Stale {
+			ended[s.Labels] = true
+		} else if s.Histogram != nil && ended[s.Labels] {
+			return i
+		}
+	}
+	return len(samples)
+}
+
+// send sends samples in one request, or in several if the server does not take them together.
+func (d *delivery) send(ctx context.Context, tenant string, samples []outgoing) error {
+	err := d.post(ctx, tenant, samples)
+	answer, answered := errors.AsType[*answerError](err)
+	switch {
+	case err == nil:
+		d.accepted = append(d.accepted, samples)
+	case !answered || !answer.blamesSamples():
+		return err
+	case len(samples) > 1 && (answer.status == http.StatusRequestEntityTooLarge || d.records == 1 && d.maySearch()):
+		if err := d.send(ctx, tenant, samples[:len(samples)/2]); err != nil {
+			return err
+		}
+		return d.send(ctx, tenant, samples[len(samples)/2:])
+	case d.records > 1:
+		return fmt.Errorf("%w: %w", sink.ErrRejected, err)
+	case !alreadyStored.MatchString(answer.text) || !d.mayBeRepeated(samples):
+		d.rejected, d.reason = d.rejected+len(samples), fmt.Errorf("%.300s: %w", samples[0].Labels.String(), err)
+	case !d.toldOfRepeats:
+		d.toldOfRepeats = true
+		zerolog.Ctx(ctx).Info().Err(err).Msg("the target has later samples than some that may have been sent before a restart or a failure; they count as stored")
+	}
+	return nil
+}
+
+func (p *progress) mayBeRepeated(samples []outgoing) bool {
+	return !slices.ContainsFunc(samples, func(s outgoing) bool { return s.place.offset >= p.repeatedUntil || s.Time.After(p.repeatedAt) })
+}
+
+// maySearch reports whether a rejected request can be halved, and pays for that.
+func (p *progress) maySearch() bool {
+	used := max(0, time.Until(p.searchedUntil))
+	if used >= searchCredit {
+		return false
+	}
+	p.searchedUntil = time.Now().Add(used + searchPause)
+	return true
+}
+
+// answerError is an answer of a server other than success.
+type answerError struct {
+	server, text string
+	status       int
+	wait         time.Duration
+}
+
+func (e *answerError) Error() string {
+	return fmt.Sprintf("%s answers %d %s: %q", e.server, e.status, http.StatusText(e.status), e.text)
+}
+
+// RetryAfter tells the app how long to wait, see sink.Target.
+func (e *answerError) RetryAfter() time.Duration { return e.wait }
+
+// blamesSamples reports whether the same request would never be accepted.
+func (e *answerError) blamesSamples() bool {
+	switch e.status {
+	case http.StatusBadRequest, http.StatusConflict, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
+		return true
+	}
+	return e.status == http.StatusInternalServerError && badSample.MatchString(e.text)
+}
+
+// post sends one request.
+func (t *remoteTarget) post(ctx context.Context, tenant string, samples []outgoing) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, t.url, bytes.NewReader(snappy.Encode(nil, encodeV1(samples))))
+	if err != nil {
+		return err
+	}
+	if !httpguts.ValidHeaderFieldValue(tenant) {
+		return fmt.Errorf("%w: the tenant %.200q cannot be sent in a header", sink.ErrRejected, tenant)
+	}
+	if request.Header = t.header.Clone(); tenant != "" {
+		request.Header.Set(tenantHeader, tenant)
+	}
+	response, err := t.client.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	body, _ := io.ReadAll(io.LimitReader(response.Body, 1000)) // the status is what counts
+	if response.StatusCode/100 == 2 {
+		return nil
+	}
+	server := request.URL.Redacted()
+	if tenant != "" {
+		server += " for tenant " + tenant
+	}
+	return &answerError{server, strings.TrimSpace(string(body)), response.StatusCode, retryAfter(response.Header)}
+}
+
+// retryAfter returns the time in the header Retry-After, which has seconds or a date. It is not positive if there is none.
+func retryAfter(h http.Header) time.Duration {
+	if date, err := http.ParseTime(h.Get("Retry-After")); err == nil {
+		return time.Until(date)
+	}
+	seconds, _ := strconv.ParseInt(h.Get("Retry-After"), 10, 32)
+	return time.Duration(seconds) * time.Second
+}

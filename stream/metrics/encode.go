@@ -1,0 +1,99 @@
+package metrics
+
+import (
+	"math"
+	"slices"
+
+	"github.com/VictoriaMetrics/easyproto"
+	writev2 "github.com/prometheus/client_golang/exp/api/remote/genproto/v2"
+
+	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/topology/rollup"
+)
+
+var marshalers easyproto.MarshalerPool
+
+// encodeV1 returns a WriteRequest.
+func encodeV1(samples []outgoing) []byte {
+	m := marshalers.Get()
+	defer marshalers.Put(m)
+	request := m.MessageMarshaler()
+	for i := range samples {
+		s, series := &samples[i].Sample, request.AppendMessage(v1Series)
+		for name, value := range s.Labels.All() {
+			label := series.AppendMessage(v1Label)
+			label.AppendString(v1Name, name)
+			label.AppendString(v1Text, value)
+		}
+		if s.Histogram != nil && !s.Stale {
+			encoded, _ := nativeHistogram(s).MarshalVT() // it cannot fail
+			series.AppendBytes(v1Histogram, encoded)
+			continue
+		}
+		sample, value := series.AppendMessage(v1Sample), s.Value
+		if s.Stale {
+			value = metric.StaleMarker()
+		}
+		sample.AppendDouble(v1Value, value)
+		sample.AppendInt64(v1Timestamp, s.Time.UnixMilli())
+	}
+	return m.Marshal(nil)
+}
+
+func nativeHistogram(s *rollup.Sample) *writev2.Histogram {
+	h := s.Histogram
+	out := &writev2.Histogram{Timestamp: s.Time.UnixMilli(), Schema: h.Schema, CustomValues: h.Bounds, Sum: h.Sum, ZeroThreshold: h.ZeroThreshold,
+		ZeroCount: &writev2.Histogram_ZeroCountFloat{ZeroCountFloat: h.ZeroCount}}
+	out.PositiveSpans, out.PositiveCounts = spansOf(h.Positive)
+	out.NegativeSpans, out.NegativeCounts = spansOf(h.Negative)
+	if h.Gauge {
+		out.ResetHint = writev2.Histogram_RESET_HINT_GAUGE
+	} else if addUpTo(slices.Concat(out.PositiveCounts, out.NegativeCounts, []float64{h.ZeroCount}), h.Count) {
+		// Servers store whole numbers in much less space. But they reject them unless they add up, and one observation of NaN, which
+		// is in no bucket, would stay in a running total for ever.
+		out.Count, out.ZeroCount = &writev2.Histogram_CountInt{CountInt: uint64(h.Count)}, &writev2.Histogram_ZeroCountInt{ZeroCountInt: uint64(h.ZeroCount)}
+		out.PositiveDeltas, out.NegativeDeltas, out.PositiveCounts, out.NegativeCounts = deltasOf(out.PositiveCounts), deltasOf(out.NegativeCounts), nil, nil
+		return out
+	}
+	// Prometheus 2 rejects a histogram whose buckets add up to more than its count, even by a rounding error. This is its order of adding.
+	out.Count = &writev2.Histogram_CountFloat{CountFloat: max(h.Count, sumOf(out.NegativeCounts)+sumOf(out.PositiveCounts)+h.ZeroCount)}
+	return out
+}
+
+func sumOf(counts []float64) (sum float64) {
+	for _, count := range counts {
+		sum += count
+	}
+	return sum
+}
+
+// addUpTo reports whether counts are whole numbers with a given sum.
+func addUpTo(counts []float64, sum float64) bool {
+	for _, count := range counts {
+		if sum -= count; count != math.Trunc(count) || count >= 1<<53 {
+			return false
+		}
+	}
+	return sum == 0
+}
+
+func deltasOf(counts []float64) (deltas []int64) {
+	last := 0.0
+	for _, count := range counts {
+		deltas, last = append(deltas, int64(count)-int64(last)), count
+	}
+	return deltas
+}
+
+// spansOf returns the runs of adjacent buckets, and their counts.
+func spansOf(buckets []rollup.Bucket) (spans []*writev2.BucketSpan, counts []float64) {
+	next := int32(0)
+	for i, b := range buckets {
+		if i == 0 || b.Index != next {
+			spans = append(spans, &writev2.BucketSpan{Offset: b.Index - next})
+		}
+		spans[len(spans)-1].Length++
+		counts, next = append(counts, b.Count), b.Index+1
+	}
+	return spans, counts
+}

@@ -1,0 +1,67 @@
+package metrics
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+)
+
+// grpc is OTLP over gRPC, see https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
+//
+// Its only call is a POST with one message in each direction, and a status in the trailers. The library for gRPC would need a port and
+// limits of its own, and every program with a receiver would have to compile it.
+type grpc struct{ otlp }
+
+const (
+	grpcPath = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export"
+	grpcType = "application/grpc"
+	// grpcPrefix is the number of bytes before a message: one that is 1 if it is compressed, and four for its length.
+	grpcPrefix = 5
+)
+
+func grpcOf(contentType string) (protocol, error) {
+	if contentType != grpcType && contentType != grpcType+"+proto" {
+		return otlp{jsonType}, fmt.Errorf("the Content-Type is %.100q: use %s, or send OTLP/HTTP to /v1/metrics", contentType, grpcType)
+	}
+	return grpc{otlp{protobufType}}, nil
+}
+
+func (grpc) name() string { return "otlp-grpc" }
+
+// grpcMessage returns the message in a body, and its compression.
+func grpcMessage(body []byte, h http.Header) (message []byte, encoding string, err error) {
+	if len(body) < grpcPrefix || body[0] > 1 || int64(binary.BigEndian.Uint32(body[1:])) != int64(len(body)-grpcPrefix) {
+		return nil, "", errors.New("the body is not one message of gRPC")
+	}
+	if encoding = "identity"; body[0] == 1 {
+		encoding = h.Get("Grpc-Encoding")
+	}
+	if body[0] == 1 && encoding != "gzip" {
+		return nil, "", statusError{http.StatusUnsupportedMediaType, fmt.Errorf("the compression is %.50q: use gzip or none", encoding)}
+	}
+	return body[grpcPrefix:], encoding, nil
+}
+
+func (p grpc) written(w http.ResponseWriter, q *request) int {
+	message := p.response(q)
+	w.Header().Set("Content-Type", grpcType)
+	w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+	_, _ = w.Write(append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)) // the sender has left
+	return http.StatusOK
+}
+
+// grpcCodes has the codes of gRPC for the statuses of HTTP. Senders try again only after that for 503.
+var grpcCodes = map[int]int{http.StatusRequestEntityTooLarge: 8, http.StatusUnsupportedMediaType: 12, http.StatusServiceUnavailable: 14, http.StatusUnauthorized: 16}
+
+// failed answers with headers only, which then count as the trailers.
+func (grpc) failed(w http.ResponseWriter, status int, err error) {
+	const invalidArgument = 3
+	w.Header().Set("Content-Type", grpcType)
+	w.Header().Set("Grpc-Accept-Encoding", "gzip")
+	w.Header().Set("Grpc-Status", strconv.Itoa(cmp.Or(grpcCodes[status], invalidArgument)))
+	w.Header().Set("Grpc-Message", url.PathEscape(err.Error()))
+}
