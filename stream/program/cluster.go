@@ -26,6 +26,7 @@ import (
 // cluster is the connection of a program to its cluster, and its own broker if it has one.
 type cluster struct {
 	config  stream.Config
+	lasting stream.Config  // without the options that are only for the first app
 	log     zerolog.Logger // for messages of the program itself
 	metrics *prometheus.Registry
 	dir     string
@@ -61,6 +62,15 @@ func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.
 		return nil, errors.Join(err, c.close())
 	}
 	return c, nil
+}
+
+// endLastSession removes the last app from its group if the program has its own broker. The session of that app may not have ended
+// yet. Its member would keep out another topology, and prevent a reset.
+func (c *cluster) endLastSession(ctx context.Context) error {
+	if c.broker == nil {
+		return nil
+	}
+	return c.client.RemoveInstance(ctx, c.config.AppID, c.config.InstanceID, "the program starts again")
 }
 
 // close closes the connections, and stops the broker of the program.

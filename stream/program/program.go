@@ -67,7 +67,7 @@ type Program struct {
 	parts    []Part
 }
 
-// Part is something that a program does beside its topology: [Go], [Configure], [Logger], [ReadLines], [Print], [PrintFunc].
+// Part is something that a program does beside its topology: [Go], [Configure], [Logger], [ReadLines], [Print], [PrintFunc], [Reload].
 type Part struct {
 	configure func(*stream.Config)
 	logger    *slog.Logger
@@ -83,6 +83,9 @@ type Part struct {
 	file *string
 	// isInput is set if the program ends with the input of the part.
 	isInput bool
+	// reload is set by Reload, and lasting by GoAcrossReloads.
+	reload  *reloader
+	lasting func(context.Context, *Running) error
 }
 
 // Running is a program that runs. Its fields are for the parts of the program.
@@ -231,16 +234,34 @@ func (p *Program) result(ctx context.Context, err error) error {
 	return fmt.Errorf("%s: %w", p.name, err)
 }
 
-func (p *Program) run(ctx context.Context, o *options) (err error) {
-	if err := o.settle(p); err != nil {
-		return err
-	}
+func (p *Program) build() (*topology.Plan, error) {
 	for _, part := range p.parts {
 		if part.declare != nil {
 			part.declare(p.topology)
 		}
 	}
-	built, err := p.topology.Build()
+	return p.topology.Build()
+}
+
+// watchState makes the app close ready, and call onState unless that is nil.
+func (r *Running) watchState(onState func(from, to stream.State)) {
+	r.ready = make(chan struct{})
+	ready := sync.OnceFunc(func() { close(r.ready) })
+	r.Config.OnState = func(from, to stream.State) {
+		if to == stream.Running {
+			ready()
+		}
+		if onState != nil {
+			onState(from, to)
+		}
+	}
+}
+
+func (p *Program) run(ctx context.Context, o *options) (err error) {
+	if err := o.settle(p); err != nil {
+		return err
+	}
+	built, err := p.build()
 	if err != nil {
 		return err
 	}
@@ -262,35 +283,24 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 			part.configure(&c.config)
 		}
 	}
+	c.lasting = c.config
 	c.config.AcceptLostRecords = c.config.AcceptLostRecords || o.acceptLost
 	if o.given["replay"] {
 		return o.replay.run(ctx, built, c, p.Stdout, p.Stderr)
 	}
 	r := &Running{Config: c.config, DataDir: c.dir, Stdout: terminal.above(p.Stdout), Mux: http.NewServeMux(), stdin: p.Stdin, stderr: stderr, screen: terminal,
-		batch: o.batch, plan: plan.Open(built), client: c.client, log: c.log, ready: make(chan struct{})}
+		batch: o.batch, plan: plan.Open(built), client: c.client, log: c.log}
 	if o.usesSavepoint() {
 		return o.runSavepoint(ctx, c, r, p.Stdout)
 	}
-	var once sync.Once
-	onState := r.Config.OnState
-	r.Config.OnState = func(from, to stream.State) {
-		if to == stream.Running {
-			once.Do(func() { close(r.ready) })
-		}
-		if onState != nil {
-			onState(from, to)
-		}
-	}
+	r.watchState(c.config.OnState)
 	if o.plan == "" || c.broker != nil { // --plan does not change a cluster that others use
 		if err := r.prepareTopics(ctx, o.createTopics); err != nil {
 			return err
 		}
 	}
-	if c.broker != nil {
-		// The session of the last run may not have ended yet. Its member would keep out another topology, and prevent a reset.
-		if err := r.client.RemoveInstance(ctx, r.Config.AppID, r.Config.InstanceID, "the program starts again"); err != nil {
-			return err
-		}
+	if err := c.endLastSession(ctx); err != nil {
+		return err
 	}
 	r.Config.DropFields = slices.Concat(r.Config.DropFields, o.dropFields)
 	if o.plan != "" {
@@ -306,7 +316,7 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 			return err
 		}
 	}
-	return p.runParts(ctx, o, r, c, w)
+	return p.runParts(ctx, o, version{p, built}, r, c, w)
 }
 
 // prepare starts the parts and resets the app. A reset cannot be undone, so it is the last step that can fail.
@@ -330,7 +340,7 @@ func (p *Program) prepare(ctx context.Context, o *options, r *Running) error {
 }
 
 // runParts runs the app, the servers and the parts until the program ends.
-func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *cluster, w *web) error {
+func (p *Program) runParts(ctx context.Context, o *options, first version, r *Running, c *cluster, w *web) error {
 	stopConsole, err := o.serveConsole(ctx, r)
 	if err != nil {
 		return err
@@ -349,28 +359,17 @@ func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *clust
 		return err
 	}
 	running, runCtx := errgroup.WithContext(ctx)
-	var appErr error
-	running.Go(func() error { appErr = r.App.Run(runCtx); return appErr })
-	running.Go(func() error { r.showProgress(runCtx); return nil })
 	running.Go(func() error { return w.run(runCtx, r) })
+	runApp := func() error { return p.runApp(runCtx, o, r) }
 	for _, part := range p.parts {
-		if part.run != nil {
-			running.Go(func() error {
-				err := part.run(runCtx, r)
-				if runCtx.Err() != nil && (errors.Is(err, context.Canceled) || isEndOfApp(err)) {
-					return nil // the part was interrupted, for example in a write
-				}
-				return err
-			})
+		if part.lasting != nil {
+			running.Go(func() error { return unlessInterrupted(runCtx, part.lasting(runCtx, r)) })
+		} else if part.reload != nil && !o.untilEnd {
+			runApp = func() error { return part.reload.run(runCtx, o, first, r, c, w) }
 		}
 	}
-	if o.untilEnd {
-		running.Go(func() error { return cmp.Or(r.finish(runCtx), errProcessed) })
-	}
-	switch err := running.Wait(); {
-	case appErr != nil && isEndOfApp(err):
-		return appErr // a part has noticed the end of the app before Run returned
-	case !errors.Is(err, errProcessed):
+	running.Go(runApp)
+	if err := running.Wait(); !errors.Is(err, errProcessed) {
 		return err
 	}
 	for _, part := range p.parts {
@@ -382,6 +381,35 @@ func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *clust
 	}
 	o.finished = true
 	return nil
+}
+
+// runApp runs the app and the parts that end with it.
+func (p *Program) runApp(ctx context.Context, o *options, r *Running) error {
+	running, ctx := errgroup.WithContext(ctx)
+	var appErr error
+	running.Go(func() error { appErr = r.App.Run(ctx); return appErr })
+	running.Go(func() error { r.showProgress(ctx); return nil })
+	for _, part := range p.parts {
+		if part.run != nil {
+			running.Go(func() error { return unlessInterrupted(ctx, part.run(ctx, r)) })
+		}
+	}
+	if o.untilEnd {
+		running.Go(func() error { return cmp.Or(r.finish(ctx), errProcessed) })
+	}
+	err := running.Wait()
+	if appErr != nil && isEndOfApp(err) {
+		return appErr // a part has noticed the end of the app before Run returned
+	}
+	return err
+}
+
+// unlessInterrupted returns the error of a part, or nil if the end of ctx has caused it, for example in a write.
+func unlessInterrupted(ctx context.Context, err error) error {
+	if ctx.Err() != nil && (errors.Is(err, context.Canceled) || isEndOfApp(err)) {
+		return nil
+	}
+	return err
 }
 
 // isEndOfApp reports whether err is what writers and queries return when their app ends.

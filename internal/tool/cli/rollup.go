@@ -39,8 +39,8 @@ until Ctrl-C. This is a complete file:
       - url: http://localhost:9090/api/v1/write
 
 The command starts a broker of its own. With --bootstrap it uses a cluster, on which any number of processes share the
-work. --check only checks the file and the options. "leat rollup FILE --help" lists all options, and
-docs/guides/metrics.md all keys.`,
+work. --check only checks the file and the options, and SIGHUP reloads the file. "leat rollup FILE --help" lists all
+options, and docs/reference/rollup-file.md all keys.`,
 		Example:            "  leat rollup rules.yaml\n  leat rollup rules.yaml --check\n  leat rollup rules.yaml --bootstrap kafka:9092",
 		DisableFlagParsing: true, // package program parses the options
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -56,7 +56,10 @@ docs/guides/metrics.md all keys.`,
 			if err != nil {
 				return err
 			}
-			p := file.Program()
+			hangups := make(chan os.Signal, 1)
+			signal.Notify(hangups, syscall.SIGHUP)
+			defer signal.Stop(hangups)
+			p := file.Reloading(hangups)
 			p.Args, p.Stderr = args[1:], cmd.ErrOrStderr()
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()

@@ -18,6 +18,8 @@ import (
 
 // File is a valid file of rules.
 type File struct {
+	path   string
+	getenv func(string) string
 	// name is that of the app, and begins the names of its topics.
 	name       string
 	listen     string
@@ -48,7 +50,7 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	f := &File{name: "rollup", listen: "127.0.0.1:9201", partitions: 4, retention: 24 * time.Hour}
+	f := &File{path: path, getenv: getenv, name: "rollup", listen: "127.0.0.1:9201", partitions: 4, retention: 24 * time.Hour}
 	var rules []section
 	var wait section
 	top := r.section(root, fields{

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/leatlog/leat/broker/brokertest"
@@ -22,7 +24,9 @@ func TestMain(m *testing.M) {
 	}
 	f, err := Load(path, os.Getenv)
 	if err == nil {
-		err = f.Program().Run(context.Background())
+		hangups := make(chan os.Signal, 1)
+		signal.Notify(hangups, syscall.SIGHUP)
+		err = f.Reloading(hangups).Run(context.Background())
 	}
 	fmt.Fprintln(os.Stderr, err)
 	os.Exit(1)

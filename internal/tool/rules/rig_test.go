@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/klauspost/compress/snappy"
@@ -24,16 +25,17 @@ import (
 type running struct {
 	t                            *testing.T
 	dir, address, web, bootstrap string
+	hangups                      chan os.Signal
 }
 
 // start runs a file, in which ADDRESS stands for a free port, until the test ends.
 func start(t *testing.T, file string) *running {
-	r := &running{t: t, dir: t.TempDir(), address: brokertest.FreeAddress(t), web: brokertest.FreeAddress(t), bootstrap: brokertest.FreeAddress(t)}
+	r := &running{t: t, hangups: make(chan os.Signal), dir: t.TempDir(), address: brokertest.FreeAddress(t), web: brokertest.FreeAddress(t), bootstrap: brokertest.FreeAddress(t)}
 	f, err := Load(r.write(file), nil)
 	must(t, err)
 	log, err := os.Create(filepath.Join(r.dir, "log"))
 	must(t, err)
-	p := f.Program()
+	p := f.Reloading(r.hangups)
 	p.Args, p.Stdout, p.Stderr = []string{"--listen", r.bootstrap, "--data-dir", r.dir, "--http", r.web, "--console="}, io.Discard, log
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -53,6 +55,15 @@ func (r *running) write(file string) (path string) {
 	path = filepath.Join(r.dir, "rules.yaml")
 	must(r.t, os.WriteFile(path, []byte(strings.ReplaceAll(file, "ADDRESS", `"`+r.address+`"`)), 0o600))
 	return path
+}
+
+// reload replaces the file, and waits until the log has a text once more.
+func (r *running) reload(file, want string) {
+	r.t.Helper()
+	before := strings.Count(r.log(), want)
+	r.write(file)
+	r.hangups <- syscall.SIGHUP
+	await.True(r.t, "the log has "+want, func() bool { return strings.Count(r.log(), want) > before })
 }
 
 func (r *running) log() string {

@@ -2,8 +2,9 @@ package rules
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"net"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -46,12 +47,32 @@ func (f *File) topology(app string, rules []rollup.Rule) *topology.Topology {
 // The rules share one app, which reads each sample once. A rule that is added to it has missed the samples before the offsets of the
 // app. So a rule with backfill gets an app of its own, which starts at the oldest sample, and then simply keeps running. A temporary
 // app would have to hand its running totals and the order of its results over to the other one.
-func (f *File) Program() *program.Program {
+func (f *File) Program() *program.Program { return f.program(newPort()) }
+
+// Reloading is like Program, but reads the file again at each signal.
+func (f *File) Reloading(signals <-chan os.Signal) *program.Program {
+	port := newPort()
+	return f.program(port, program.Reload(signals, func() (*program.Program, error) {
+		next, err := Load(f.path, f.getenv)
+		if err != nil {
+			return nil, err
+		}
+		if next.name != f.name || next.listen != f.listen || next.receiver.KeyStore != f.receiver.KeyStore {
+			return nil, errors.New("name, receive.listen and receive.keystore cannot change in a reload: undo that change, or restart the command")
+		}
+		return next.program(port), nil
+	}))
+}
+
+func (f *File) program(port *port, parts ...program.Part) *program.Program {
 	shared := slices.DeleteFunc(slices.Clone(f.rollup.Rules), func(r rollup.Rule) bool { return slices.Contains(f.backfill, r.Name) })
-	var page metrics.Page
-	parts := []program.Part{program.Go(func(ctx context.Context, r *program.Running) error { return f.receive(ctx, r, &page) })}
+	s := &setup{File: f}
+	parts = append(parts, program.GoAcrossReloads(func(ctx context.Context, r *program.Running) error { return port.serve(ctx, r, s) }),
+		program.Go(func(ctx context.Context, r *program.Running) error { return port.changeWhenReady(ctx, r, s) }))
 	if f.page {
-		parts = append(parts, program.Go(func(ctx context.Context, r *program.Running) error { return page.Follow(ctx, r.Config, f.results()) }))
+		parts = append(parts, program.Go(func(ctx context.Context, r *program.Running) error {
+			return s.latest.Follow(ctx, r.Config, f.results())
+		}))
 	}
 	for _, rule := range f.rollup.Rules {
 		if slices.Contains(f.backfill, rule.Name) {
@@ -61,33 +82,6 @@ func (f *File) Program() *program.Program {
 	p := program.New(f.name, f.topology(f.name, shared), parts...)
 	p.Console = true
 	return p
-}
-
-// receive serves the port for senders.
-func (f *File) receive(ctx context.Context, r *program.Running, page *metrics.Page) error {
-	config := f.receiver
-	config.Logger, config.Metrics = r.Config.Logger, r.Config.Metrics
-	receiver, err := metrics.NewReceiver(r.App.Writer(f.samples()), config)
-	if err != nil {
-		return err
-	}
-	l, err := net.Listen("tcp", f.listen)
-	if err != nil {
-		return fmt.Errorf("%w: choose another address for receive.listen", err)
-	}
-	url, mux := "http://"+l.Addr().String(), receiver.Handler()
-	if config.KeyStore != "" {
-		url = "https://" + l.Addr().String()
-	}
-	fmt.Fprintf(r.Stdout, "Send Prometheus remote write to %s/api/v1/write\nSend OTLP/HTTP to %[1]s/v1/metrics\nSend OTLP over gRPC to %[1]s\n", url)
-	if f.page {
-		mux.Handle("GET /rollups", receiver.Guard(page))
-		fmt.Fprintf(r.Stdout, "Scrape the results at %s/rollups\n", url)
-	}
-	if address, ok := l.Addr().(*net.TCPAddr); ok && !address.IP.IsLoopback() && config.Token == "" {
-		config.Logger.Warn().Str("address", address.String()).Msg("every host that reaches this port can send samples: set receive.token")
-	}
-	return receiver.Serve(ctx, l, mux)
 }
 
 // backfillMemory is the budget for the buffers of each further app. The budgets of the apps in a process add up.

@@ -1,0 +1,116 @@
+package rules
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/metrics"
+	"github.com/leatlog/leat/stream/program"
+)
+
+// port serves the senders. It has connections to the cluster of its own, so a reload interrupts no request.
+type port struct {
+	changes chan *setup
+	handler atomic.Pointer[http.ServeMux]
+}
+
+// setup is a file with the page of its results.
+type setup struct {
+	*File
+	latest metrics.Page
+}
+
+func newPort() *port { return &port{changes: make(chan *setup)} }
+
+// changeWhenReady makes the port follow a file as soon as its rules run. If they are refused, the senders notice nothing of it.
+func (p *port) changeWhenReady(ctx context.Context, r *program.Running, s *setup) error {
+	if err := r.AwaitReady(ctx); err != nil {
+		return err
+	}
+	select {
+	case p.changes <- s:
+	case <-ctx.Done():
+	}
+	return nil
+}
+
+// serve serves the port until ctx ends. current is the file at the start.
+func (p *port) serve(ctx context.Context, r *program.Running, current *setup) error {
+	samples, err := stream.NewWriter(r.Config, current.samples())
+	if err != nil {
+		return err
+	}
+	defer samples.Close()
+	// This receiver only has the connections. The first one would keep its series in memory for ever.
+	server, err := metrics.NewReceiver(samples, metrics.Config{KeyStore: current.receiver.KeyStore, Logger: r.Config.Logger})
+	if err != nil {
+		return err
+	}
+	l, err := net.Listen("tcp", current.listen)
+	if err != nil {
+		return fmt.Errorf("%w: choose another address for receive.listen", err)
+	}
+	defer l.Close()
+	if err := p.follow(r, current, l.Addr(), samples); err != nil {
+		return err
+	}
+	ended := make(chan error, 1)
+	go func() {
+		ended <- server.Serve(ctx, l, http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) { p.handler.Load().ServeHTTP(w, request) }))
+	}()
+	for {
+		select {
+		case err := <-ended:
+			return err
+		case next := <-p.changes:
+			if next == current {
+				continue
+			}
+			current = next
+			if err := p.follow(r, current, l.Addr(), samples); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// follow passes the next requests to a new receiver for a file.
+func (p *port) follow(r *program.Running, s *setup, address net.Addr, samples metrics.Writer) error {
+	config := s.receiver
+	config.Logger, config.Metrics = r.Config.Logger, replacing{r.Config.Metrics}
+	receiver, err := metrics.NewReceiver(samples, config)
+	if err != nil {
+		return err
+	}
+	url, mux := "http://"+address.String(), receiver.Handler()
+	if config.KeyStore != "" {
+		url = "https://" + address.String()
+	}
+	if s.page {
+		mux.Handle("GET /rollups", receiver.Guard(&s.latest))
+	}
+	if p.handler.Swap(mux) == nil {
+		fmt.Fprintf(r.Stdout, "Send Prometheus remote write to %s/api/v1/write\nSend OTLP/HTTP to %[1]s/v1/metrics\nSend OTLP over gRPC to %[1]s\n", url)
+		if s.page {
+			fmt.Fprintf(r.Stdout, "Scrape the results at %s/rollups\n", url)
+		}
+	}
+	if tcp, ok := address.(*net.TCPAddr); ok && !tcp.IP.IsLoopback() && config.Token == "" {
+		config.Logger.Warn().Stringer("address", address).Msg("every host that reaches this port can send samples: set receive.token")
+	}
+	return nil
+}
+
+// replacing registers metrics in the place of those with the same names.
+type replacing struct{ prometheus.Registerer }
+
+func (r replacing) Register(c prometheus.Collector) error {
+	r.Unregister(c)
+	return r.Registerer.Register(c)
+}
