@@ -26,6 +26,7 @@ type File struct {
 	receiver   metrics.Config
 	partitions int
 	retention  time.Duration
+	maxBytes   int64
 	rollup     rollup.Config
 	// backfill has the names of the rules that run in an app of their own.
 	backfill []string
@@ -52,12 +53,13 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 	}
 	f := &File{path: path, getenv: getenv, name: "rollup", listen: "127.0.0.1:9201", partitions: 4, retention: 24 * time.Hour}
 	var rules []section
-	var wait section
+	var samples, wait section
 	top := r.section(root, fields{
 		"name":    func(n node) { f.name = r.name(n) },
 		"receive": func(n node) { f.readReceive(r, n) },
 		"samples": func(n node) {
-			r.section(n, fields{
+			samples = r.section(n, fields{
+				"max_bytes":  func(n node) { f.maxBytes = r.bytes(n, 1<<50) },
 				"partitions": func(n node) { f.partitions = r.count(n, 1000) },
 				"retention":  func(n node) { f.retention = r.duration(n) },
 			})
@@ -78,6 +80,11 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 	})
 	if top.values["send"] == nil {
 		f.page = true
+	}
+	if least := f.leastMaxBytes(); f.maxBytes == 0 {
+		f.maxBytes = max(defaultMaxBytes, least)
+	} else if f.maxBytes < least && !samples.faulty {
+		r.complain(samples.values["max_bytes"], "the limit is too low for so many partitions and targets: use at least %dMiB", least>>20)
 	}
 	if len(rules) == 0 && !top.faulty {
 		r.complain(root, "the file has no rules: `leat rollup --help` shows an example")
@@ -108,7 +115,7 @@ func (f *File) readReceive(r *reader, n node) {
 		"keystore":          func(n node) { c.KeyStore = r.expanded(n) },
 		"replica_label":     func(n node) { c.ReplicaLabel = r.text(n) },
 		"max_series":        func(n node) { c.MaxSeries = r.count(n, 1<<30) },
-		"max_request_bytes": func(n node) { c.MaxRequestBytes = r.bytes(n) },
+		"max_request_bytes": func(n node) { c.MaxRequestBytes = int(r.bytes(n, 1<<30)) },
 	})
 }
 

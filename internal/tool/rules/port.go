@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -42,11 +43,21 @@ func (p *port) changeWhenReady(ctx context.Context, r *program.Running, s *setup
 
 // serve serves the port until ctx ends. current is the file at the start.
 func (p *port) serve(ctx context.Context, r *program.Running, current *setup) error {
-	samples, err := stream.NewWriter(r.Config, current.samples())
+	writer, err := stream.NewWriter(r.Config, current.samples())
 	if err != nil {
 		return err
 	}
-	defer samples.Close()
+	defer writer.Close()
+	disk, err := newDisk(r.Config, current.File)
+	if err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer stop()
+	watching.Go(func() { disk.run(ctx) })
+	samples := limited{writer, disk}
 	// This receiver only has the connections. The first one would keep its series in memory for ever.
 	server, err := metrics.NewReceiver(samples, metrics.Config{KeyStore: current.receiver.KeyStore, Logger: r.Config.Logger})
 	if err != nil {
@@ -73,6 +84,7 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 				continue
 			}
 			current = next
+			disk.file.Store(current.File)
 			if err := p.follow(r, current, l.Addr(), samples); err != nil {
 				return err
 			}

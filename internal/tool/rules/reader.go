@@ -179,10 +179,10 @@ func (r *reader) count(n node, most int) int {
 	})
 }
 
-func (r *reader) bytes(n node) int {
-	return scalar(r, n, "a size from 1KiB to 1GiB, such as 16MiB", func(text string) (int, bool) {
+func (r *reader) bytes(n node, most uint64) int64 {
+	return scalar(r, n, "a size from 1 KiB to "+humanize.IBytes(most)+", such as 64MiB", func(text string) (int64, bool) {
 		size, err := humanize.ParseBytes(text)
-		return int(size), err == nil && size >= 1<<10 && size <= 1<<30
+		return int64(size), err == nil && size >= 1<<10 && size <= most
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,7 +19,7 @@ import (
 )
 
 func (f *File) samples() topology.Topic[string, rollup.Batch] {
-	return rollup.NewTopic(f.name+"-samples", topology.Partitions(int32(f.partitions)), topology.Retention(f.retention))
+	return rollup.NewTopic(f.name+"-samples", topology.Partitions(int32(f.partitions)), topology.Retention(math.MaxInt64)) // disk deletes them
 }
 
 func (f *File) results() topology.Topic[string, rollup.Sample] {

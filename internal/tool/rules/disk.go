@@ -1,0 +1,299 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/inspect"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/metrics"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/rollup"
+)
+
+const (
+	defaultMaxBytes = 10 << 30
+	// A broker frees only whole segments, and never the last one of a partition. smallestSegment has room for any batch.
+	smallestSegment, largestSegment = 2 << 20, 64 << 20
+	measureInterval                 = time.Second
+)
+
+// queue is a topic in which samples or results wait.
+type queue struct {
+	// readers are the apps that have to read it.
+	readers []string
+	// keep is how long the records stay that all of them have read.
+	keep time.Duration
+	// ofSink is set if an app creates the topic and sets its retention.
+	ofSink bool
+}
+
+// queues returns the queues by their topics.
+func (f *File) queues() map[string]queue {
+	apps := []string{f.name}
+	for _, rule := range f.backfill {
+		apps = append(apps, f.name+"."+rule)
+	}
+	queues := map[string]queue{f.samples().Name: {readers: apps, keep: f.retention}}
+	for _, app := range apps {
+		for _, to := range f.remotes {
+			queues[plan.SinkTopic(app, to.name)] = queue{[]string{app}, f.retention, true}
+		}
+		if f.files != "" {
+			queues[plan.SinkTopic(app, "files")] = queue{[]string{app}, f.retention, true}
+		}
+	}
+	return queues
+}
+
+// leastMaxBytes is the limit of which the last segments of all partitions take half.
+func (f *File) leastMaxBytes() int64 {
+	return 2 * smallestSegment * int64(f.partitions*len(f.queues()))
+}
+
+// disk deletes the old records of the queues, and stops the senders when the queues are full. The retention of the brokers cannot do
+// that, because it also deletes records that are still waiting. All processes do the same, and need not know of each other.
+type disk struct {
+	file   atomic.Pointer[File]
+	client *client.Client
+	log    zerolog.Logger
+	// full has the answer for senders while there is no room, and is nil otherwise.
+	full        atomic.Pointer[error]
+	used, limit prometheus.Gauge
+
+	// settings has what the topics have been given. expired is when old records were last deleted, and logged when a message was.
+	settings map[string]map[string]string
+	expired  time.Time
+	logged   map[string]time.Time
+}
+
+func newDisk(config stream.Config, f *File) (d *disk, err error) {
+	d = &disk{log: config.Logger, settings: map[string]map[string]string{}, logged: map[string]time.Time{},
+		used:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_rollup_disk_bytes", Help: "Size of the topics in which samples and results wait, without replicas."}),
+		limit: prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_rollup_disk_limit_bytes", Help: "Size of these topics at which senders get the status 503."})}
+	d.file.Store(f)
+	if err := errors.Join(config.Metrics.Register(d.used), config.Metrics.Register(d.limit)); err != nil {
+		return nil, err
+	}
+	d.client, err = client.New(client.Config{Bootstrap: config.Bootstrap, Dialer: config.Dialer, TLS: config.TLS, SASL: config.SASL, ClientID: config.AppID})
+	return d, err
+}
+
+// run watches the queues until ctx ends.
+func (d *disk) run(ctx context.Context) {
+	defer d.client.Close()
+	for tick := time.Tick(measureInterval); ; {
+		limited, cancel := context.WithTimeout(ctx, time.Minute)
+		if err := d.tidy(limited, d.file.Load()); err != nil && ctx.Err() == nil {
+			d.seldom(d.log.Warn().Err(err), "old samples may not be deleted, and the topics can grow beyond samples.max_bytes")
+		}
+		cancel()
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+	}
+}
+
+// seldom logs a message at most every ten minutes.
+func (d *disk) seldom(e *zerolog.Event, message string) {
+	if time.Since(d.logged[message]) >= 10*time.Minute {
+		d.logged[message] = time.Now()
+		e.Msg(message)
+	}
+}
+
+// extent has the offsets of a partition. All readers have read the records before read.
+type extent struct{ start, read, end int64 }
+
+// tidy deletes what it may, and decides whether there is room for more samples.
+func (d *disk) tidy(ctx context.Context, f *File) error {
+	queues := f.queues()
+	topics, err := d.client.Topics(ctx, slices.Collect(maps.Keys(queues))...) // an app may not have created its topics yet
+	if err != nil {
+		return err
+	}
+	var partitions []client.Partition
+	for name, topic := range topics {
+		for number := range topic.Partitions {
+			partitions = append(partitions, client.Partition{Topic: name, Partition: int32(number)})
+		}
+	}
+	if len(partitions) == 0 {
+		return nil
+	}
+	var failed []error
+	for name := range topics {
+		failed = append(failed, d.configure(ctx, name, queues[name], f.maxBytes/int64(8*len(partitions))))
+	}
+	if time.Since(d.expired) >= min(f.retention/10, time.Minute) {
+		d.expired, failed = time.Now(), append(failed, d.expire(ctx, queues, partitions))
+	}
+	return errors.Join(append(failed, d.makeRoom(ctx, f.maxBytes, queues, partitions))...)
+}
+
+// configure turns off the retention of the brokers for a topic, and gives it segments that can be deleted in time.
+func (d *disk) configure(ctx context.Context, topic string, q queue, segmentBytes int64) error {
+	set := map[string]string{"segment.bytes": strconv.FormatInt(min(max(segmentBytes, smallestSegment), largestSegment), 10)}
+	if !q.ofSink {
+		set["retention.ms"], set["retention.bytes"] = "-1", "-1"
+		set["segment.ms"] = strconv.FormatInt(max(q.keep/4, time.Second).Milliseconds(), 10)
+	}
+	if maps.Equal(set, d.settings[topic]) {
+		return nil
+	}
+	err := d.client.AlterConfigs(ctx, client.TopicResource(topic), set)
+	if errors.Is(err, client.ErrInvalidConfig) { // managed clusters have lower bounds for segments
+		d.log.Warn().Err(err).Str("topic", topic).Msg("the cluster does not allow small segments, so deleted samples stay longer on its disks")
+		err = d.client.AlterConfigs(ctx, client.TopicResource(topic), map[string]string{"retention.ms": "-1", "retention.bytes": "-1"})
+	}
+	if err != nil {
+		return fmt.Errorf("change the settings of topic %s: %w", topic, err)
+	}
+	d.settings[topic] = set
+	return nil
+}
+
+func (d *disk) extents(ctx context.Context, queues map[string]queue, partitions []client.Partition) (map[client.Partition]extent, error) {
+	starts, startErr := d.client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
+	ends, endErr := d.client.ListOffsets(ctx, partitions, client.LatestOffset, false)
+	if err := errors.Join(startErr, endErr); err != nil {
+		return nil, err
+	}
+	extents, committed := map[client.Partition]extent{}, map[string]map[client.Partition]client.Offset{}
+	for _, p := range partitions {
+		e := extent{starts[p], ends[p], ends[p]}
+		for _, app := range queues[p.Topic].readers {
+			if _, known := committed[app]; !known {
+				offsets, err := d.client.CommittedSoFar(ctx, app, partitions)
+				if committed[app] = offsets; err != nil {
+					return nil, err
+				}
+			}
+			e.read = max(e.start, min(e.read, committed[app][p].Offset)) // 0 for an app that has not begun
+		}
+		extents[p] = e
+	}
+	return extents, nil
+}
+
+// expire deletes the records that are read and old enough.
+func (d *disk) expire(ctx context.Context, queues map[string]queue, partitions []client.Partition) error {
+	extents, err := d.extents(ctx, queues, partitions)
+	if err != nil {
+		return err
+	}
+	byKeep, before := map[time.Duration][]client.Partition{}, map[client.Partition]int64{}
+	for p, e := range extents {
+		if keep := queues[p.Topic].keep; e.read > e.start {
+			byKeep[keep] = append(byKeep[keep], p)
+		}
+	}
+	for keep, partitions := range byKeep {
+		young, err := d.client.ListOffsets(ctx, partitions, max(0, time.Now().Add(-keep).UnixMilli()), false)
+		if err != nil {
+			return err
+		}
+		for p, offset := range young {
+			if e := extents[p]; offset < 0 || offset > e.read {
+				before[p] = e.read
+			} else if offset > e.start {
+				before[p] = offset
+			}
+		}
+	}
+	return d.client.DeleteRecords(ctx, before)
+}
+
+// makeRoom deletes records that are read, the oldest first, while the queues have more than three quarters of their limit.
+func (d *disk) makeRoom(ctx context.Context, limit int64, queues map[string]queue, partitions []client.Partition) error {
+	var extents map[client.Partition]extent
+	var failed error
+	for part := int64(4); ; part /= 2 { // a quarter, half of the rest, and then all
+		sizes, used := d.sizes(ctx, partitions)
+		if len(sizes) == 0 {
+			return errors.New("the brokers do not tell the sizes of the topics: allow the operation Describe on the cluster")
+		}
+		d.used.Set(float64(used))
+		d.limit.Set(float64(limit))
+		if used < limit/4*3 || part == 0 || failed != nil {
+			d.decide(used, limit, sizes, extents)
+			return failed
+		}
+		if extents, failed = d.extents(ctx, queues, partitions); failed != nil {
+			return failed
+		}
+		before := map[client.Partition]int64{}
+		for p, e := range extents {
+			if n := (e.read - e.start) / part; n > 0 {
+				before[p] = e.start + n
+			}
+		}
+		if failed = d.client.DeleteRecords(ctx, before); len(before) > 0 {
+			d.seldom(d.log.Info(), "the topics are near samples.max_bytes, so processed samples are deleted before their retention ends")
+		}
+	}
+}
+
+// sizes returns the bytes of the largest replica of each partition, and their sum.
+func (d *disk) sizes(ctx context.Context, partitions []client.Partition) (sizes map[client.Partition]int64, sum int64) {
+	sizes = map[client.Partition]int64{}
+	for _, dir := range inspect.LogDirs(ctx, d.client, partitions) {
+		for _, replica := range dir.Topics.Sorted() {
+			p := client.Partition{Topic: replica.Topic, Partition: replica.Partition}
+			sum, sizes[p] = sum+max(0, replica.Size-sizes[p]), max(sizes[p], replica.Size)
+		}
+	}
+	return sizes, sum
+}
+
+// decide sets full. Only a backlog stops the senders, because it can shrink. The last segment of a partition, which can be large if it is
+// from before the limit, is freed only after further records have come.
+func (d *disk) decide(used, limit int64, sizes map[client.Partition]int64, extents map[client.Partition]extent) {
+	waiting, byTopic, largest := int64(0), map[string]int64{}, ""
+	for p, e := range extents {
+		if e.read < e.end {
+			waiting += sizes[p]
+			if byTopic[p.Topic] += sizes[p]; byTopic[p.Topic] > byTopic[largest] {
+				largest = p.Topic
+			}
+		}
+	}
+	if used < limit || waiting < limit/2 {
+		if d.full.Swap(nil) != nil {
+			d.log.Info().Msg("there is room for samples again")
+		}
+		return
+	}
+	err := fmt.Errorf("the topics have reached their limit of %s, mostly with records that wait in %s: check the targets and the rules, or raise samples.max_bytes",
+		humanize.IBytes(uint64(limit)), largest)
+	if d.full.Swap(&err) == nil {
+		d.log.Error().Err(err).Msg("senders get the status 503 and have to keep their samples")
+	}
+}
+
+// limited is a writer that fails while the disk is full.
+type limited struct {
+	metrics.Writer
+	disk *disk
+}
+
+func (l limited) WriteRecords(ctx context.Context, records ...*topology.Record[string, rollup.Batch]) error {
+	if err := l.disk.full.Load(); err != nil {
+		return *err
+	}
+	return l.Writer.WriteRecords(ctx, records...)
+}
