@@ -1,11 +1,9 @@
 package metrics
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math"
 	"mime"
@@ -21,7 +19,6 @@ import (
 	metricspb "go.opentelemetry.io/proto/slim/otlp/metrics/v1"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/leatlog/leat/internal/metric"
 )
@@ -77,50 +74,15 @@ func (p otlp) answer(w http.ResponseWriter, status int, body []byte) {
 	_, _ = w.Write(body) // the sender has left
 }
 
-// messageBytes is roughly the memory of a decoded message, which can have two bytes in the request. maxDepth limits nested attributes.
-const messageBytes, maxDepth = 128, 32
-
-// reserveMessages takes the memory for the messages in an encoded one from the room of a request.
-func reserveMessages(data []byte, of protoreflect.MessageDescriptor, depth int, q *request) (err error) {
-	if q.room -= messageBytes; depth > maxDepth {
-		return errors.New("its attributes are nested too deeply")
-	}
-	var field easyproto.FieldContext
-	for len(data) > 0 && err == nil && q.room >= 0 {
-		if data, err = field.NextField(data); err != nil {
-			break
-		}
-		described := of.Fields().ByNumber(protoreflect.FieldNumber(field.FieldNum))
-		if inner, ok := field.MessageData(); ok && described != nil && described.Message() != nil {
-			err = reserveMessages(inner, described.Message(), depth+1, q)
-		}
-	}
-	return cmp.Or(err, q.full())
-}
-
 func (p otlp) decode(body []byte, q *request) (err error) {
-	var export collectorpb.ExportMetricsServiceRequest
-	room := q.room
 	if p.contentType == jsonType {
-		if q.room -= messageBytes * bytes.Count(body, []byte("{")); q.room >= 0 {
-			err = protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: maxDepth}.Unmarshal(body, &export)
+		if body, err = protobufOfJSON(body, q.room); err != nil {
+			return err
 		}
-	} else if err = reserveMessages(body, export.ProtoReflect().Descriptor(), 0, q); err == nil {
-		err = proto.Unmarshal(body, &export)
 	}
-	if err := cmp.Or(err, q.full()); err != nil {
+	t := translator{q: q, names: map[string]string{}, messages: q.room / messageBytes}
+	if err := t.each(body, otlpResources, t.addResource); err != nil {
 		return err
-	}
-	q.room = room // the messages are garbage by the time that the samples wait for the cluster
-	t := translator{q: q, names: map[string]string{}}
-	for _, resource := range export.ResourceMetrics {
-		t.beginResource(resource.GetResource().GetAttributes())
-		for _, scope := range resource.ScopeMetrics {
-			t.scope = scope.GetScope().GetName()
-			for _, m := range scope.Metrics {
-				t.addMetric(m)
-			}
-		}
 	}
 	// OTLP prescribes no order, and a collector that combines requests can put later points of a series first.
 	if byTime := func(a, b point) int { return cmp.Compare(a.Time, b.Time) }; !slices.IsSortedFunc(q.points, byTime) {
@@ -140,6 +102,9 @@ type translator struct {
 	names    map[string]string
 	resource []pair
 	scope    string
+	// messages is how many more the request can have. rest has the fields of the current data point without attributes and exemplars.
+	messages int
+	rest     []byte
 
 	// name and delta belong to the current metric, and the other fields to its current data point.
 	name        string
@@ -162,9 +127,9 @@ func appendMerged(dst, first []pair, second ...pair) []pair {
 	return append(dst, first...)
 }
 
-// beginResource makes a resource the current one.
-func (t *translator) beginResource(attributes []*commonpb.KeyValue) {
-	labels := t.labelsOf(attributes)
+// beginResource makes the resource with the attributes in own the current one.
+func (t *translator) beginResource() {
+	labels := t.ownLabels()
 	take := func(name string) (value string) {
 		if i := slices.IndexFunc(labels, func(p pair) bool { return p.name == name }); i >= 0 {
 			value = labels[i].value
@@ -180,18 +145,16 @@ func (t *translator) beginResource(attributes []*commonpb.KeyValue) {
 	t.resource = appendMerged(t.resource[:0], labels, pair{"instance", instance}, pair{"job", job})
 }
 
-// labelsOf returns the labels for attributes, which are valid until the next call. The values of attributes that get the same name are
-// joined in the order of their keys.
-func (t *translator) labelsOf(attributes []*commonpb.KeyValue) []pair {
-	slices.SortStableFunc(attributes, func(a, b *commonpb.KeyValue) int { return strings.Compare(a.Key, b.Key) })
-	t.own = t.own[:0]
-	for _, a := range attributes {
-		name, known := t.names[a.Key]
+// ownLabels turns the attributes in own into labels. The values of attributes that get the same name are joined in the order of their keys.
+func (t *translator) ownLabels() []pair {
+	slices.SortStableFunc(t.own, func(a, b pair) int { return strings.Compare(a.name, b.name) })
+	for i, a := range t.own {
+		name, known := t.names[a.name]
 		if !known {
-			name, _ = (&otlptranslator.LabelNamer{}).Build(a.Key) // without a name, the series is refused
-			t.names[a.Key] = name
+			name, _ = (&otlptranslator.LabelNamer{}).Build(a.name) // without a name, the series is refused
+			t.names[a.name] = name
 		}
-		t.own = append(t.own, pair{name, textOf(a.Value)})
+		t.own[i].name = name
 	}
 	slices.SortStableFunc(t.own, func(a, b pair) int { return strings.Compare(a.name, b.name) })
 	labels := t.own[:0]
@@ -207,9 +170,6 @@ func (t *translator) labelsOf(attributes []*commonpb.KeyValue) []pair {
 
 // textOf returns the value of a label for that of an attribute.
 func textOf(v *commonpb.AnyValue) string {
-	if text, isText := v.GetValue().(*commonpb.AnyValue_StringValue); isText {
-		return text.StringValue
-	}
 	switch value := plainValue(v).(type) {
 	case nil:
 		return ""
@@ -252,62 +212,17 @@ func plainValue(v *commonpb.AnyValue) any {
 	return nil
 }
 
-func (t *translator) addMetric(m *metricspb.Metric) {
-	begin := func(kind otlptranslator.MetricType, temporality metricspb.AggregationTemporality) {
-		namer := otlptranslator.MetricNamer{WithMetricSuffixes: true}
-		t.name, _ = namer.Build(otlptranslator.Metric{Name: m.Name, Unit: m.Unit, Type: kind}) // without a name, the series is refused
-		t.delta = temporality == metricspb.AggregationTemporality_AGGREGATION_TEMPORALITY_DELTA
-	}
-	switch {
-	case m.GetGauge() != nil:
-		begin(otlptranslator.MetricTypeGauge, 0)
-		t.addNumbers(m.GetGauge().DataPoints)
-	case m.GetSum().GetIsMonotonic():
-		begin(otlptranslator.MetricTypeMonotonicCounter, m.GetSum().AggregationTemporality)
-		t.addNumbers(m.GetSum().DataPoints)
-	case m.GetSum() != nil:
-		begin(otlptranslator.MetricTypeNonMonotonicCounter, m.GetSum().AggregationTemporality)
-		t.addNumbers(m.GetSum().DataPoints)
-	case m.GetHistogram() != nil:
-		begin(otlptranslator.MetricTypeHistogram, m.GetHistogram().AggregationTemporality)
-		for _, p := range m.GetHistogram().DataPoints {
-			t.addClassicHistogram(p)
-		}
-	case m.GetExponentialHistogram() != nil:
-		begin(otlptranslator.MetricTypeExponentialHistogram, m.GetExponentialHistogram().AggregationTemporality)
-		for _, p := range m.GetExponentialHistogram().DataPoints {
-			t.addExponentialHistogram(p)
-		}
-	case m.GetSummary() != nil:
-		begin(otlptranslator.MetricTypeSummary, 0)
-		for _, p := range m.GetSummary().DataPoints {
-			t.addSummary(p)
-		}
-	}
-}
-
-// dataPoint is a data point of any type.
-type dataPoint interface {
-	GetAttributes() []*commonpb.KeyValue
-	GetStartTimeUnixNano() uint64
-	GetTimeUnixNano() uint64
-	GetFlags() uint32
-}
-
-// beginPoint makes a data point the current one. It reports whether the request has room for it.
-func (t *translator) beginPoint(p dataPoint) bool {
-	if t.q.room -= 4 * len(t.resource); t.q.room < 0 {
-		return false
-	}
+// beginPoint makes a data point with the attributes in own the current one. Its times are in nanoseconds.
+func (t *translator) beginPoint(start, time uint64, flags uint32) {
+	t.q.room -= 4 * len(t.resource)
 	var buffer [16]pair
 	shared := appendMerged(buffer[:0], t.resource, pair{"otel_scope_name", t.scope})
-	t.labels = appendMerged(t.labels[:0], shared, t.labelsOf(p.GetAttributes())...)
-	t.reading = metric.Reading{Time: int64(p.GetTimeUnixNano() / 1e6), Start: int64(p.GetStartTimeUnixNano() / 1e6), Delta: t.delta}
-	if t.reading.Start == t.reading.Time && p.GetStartTimeUnixNano() < p.GetTimeUnixNano() {
+	t.labels = appendMerged(t.labels[:0], shared, t.ownLabels()...)
+	t.reading = metric.Reading{Time: int64(time / 1e6), Start: int64(start / 1e6), Delta: t.delta}
+	if t.reading.Start == t.reading.Time && start < time {
 		t.reading.Start-- // equal times would mean that the start is not known, and the first value would not count
 	}
-	t.stale = p.GetFlags()&uint32(metricspb.DataPointFlags_DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK) != 0
-	return true
+	t.stale = flags&uint32(metricspb.DataPointFlags_DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK) != 0
 }
 
 // add adds a sample of the current data point. It can have one more label, whose name sorts after that of metric.NameLabel.
@@ -333,18 +248,7 @@ func (t *translator) refuse(problem string) {
 	t.q.refuseLazily(invalidSample, func() error { return invalidSeries{metric.Labels("").With(metric.NameLabel, t.name), problem} })
 }
 
-func (t *translator) addNumbers(points []*metricspb.NumberDataPoint) {
-	for _, p := range points {
-		if t.beginPoint(p) {
-			t.add("", p.GetAsDouble()+float64(p.GetAsInt()), nil)
-		}
-	}
-}
-
 func (t *translator) addSummary(p *metricspb.SummaryDataPoint) {
-	if !t.beginPoint(p) {
-		return
-	}
 	t.add("_count", float64(p.Count), nil)
 	t.add("_sum", p.Sum, nil)
 	for _, q := range p.QuantileValues {
@@ -355,9 +259,6 @@ func (t *translator) addSummary(p *metricspb.SummaryDataPoint) {
 func (t *translator) addClassicHistogram(p *metricspb.HistogramDataPoint) {
 	if len(p.BucketCounts) > 0 && len(p.BucketCounts) != len(p.ExplicitBounds)+1 {
 		t.refuse("a histogram whose bounds do not fit its buckets")
-		return
-	}
-	if !t.beginPoint(p) {
 		return
 	}
 	if t.add("_count", float64(p.Count), nil); p.Sum != nil {
@@ -375,9 +276,6 @@ func (t *translator) addExponentialHistogram(p *metricspb.ExponentialHistogramDa
 	// Empty buckets do not count for metric.MaxBuckets, and a scale above metric.MaxSchema is reduced. So there can be some more.
 	if len(p.Positive.GetBucketCounts())+len(p.Negative.GetBucketCounts()) > 16*metric.MaxBuckets {
 		t.refuse("a histogram with too many buckets: lower its resolution")
-		return
-	}
-	if !t.beginPoint(p) {
 		return
 	}
 	buckets := func(side *metricspb.ExponentialHistogramDataPoint_Buckets) (out []metric.Bucket) {

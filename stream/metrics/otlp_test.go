@@ -10,6 +10,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	metricspb "go.opentelemetry.io/proto/slim/otlp/metrics/v1"
+	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
 func TestPointsOfARequestCountInAnyOrder(t *testing.T) {
@@ -17,6 +20,18 @@ func TestPointsOfARequestCountInAnyOrder(t *testing.T) {
 	post(r, otlpPath, []byte(`{"resourceMetrics": [{"scopeMetrics": [{"metrics": [{"name": "x", "gauge": {"dataPoints": [
 		{"timeUnixNano": 3e6, "asInt": 3}, {"timeUnixNano": 1e6, "asInt": 1}, {"timeUnixNano": 2e6, "asInt": 2}]}}]}]}]}`), "Content-Type", jsonType)
 	to.want(t, "x{} 1 1", "{} 2 2", "{} 3 3") // the first sample in the topic has the labels
+}
+
+func TestNumbersOfTheFieldsOfDataPoints(t *testing.T) {
+	for number, kind := range otlpKinds {
+		of := new(metricspb.Metric).ProtoReflect().Descriptor().Fields().ByNumber(protoreflect.FieldNumber(number)).Message().Fields().ByNumber(otlpPoints).Message()
+		for name, got := range map[protoreflect.Name]uint32{"attributes": kind.attributes, "exemplars": kind.exemplars, "flags": kind.flags,
+			"start_time_unix_nano": otlpStart, "time_unix_nano": otlpTime} {
+			if field := of.Fields().ByName(name); field == nil && got != 0 || field != nil && got != uint32(field.Number()) {
+				t.Errorf("%s of %s does not have the number %d", name, of.Name(), got)
+			}
+		}
+	}
 }
 
 func TestGRPC(t *testing.T) {

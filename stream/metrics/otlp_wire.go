@@ -1,0 +1,232 @@
+package metrics
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"strconv"
+
+	"github.com/VictoriaMetrics/easyproto"
+	"github.com/prometheus/otlptranslator"
+	collectorpb "go.opentelemetry.io/proto/slim/otlp/collector/metrics/v1"
+	commonpb "go.opentelemetry.io/proto/slim/otlp/common/v1"
+	metricspb "go.opentelemetry.io/proto/slim/otlp/metrics/v1"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
+
+// This file reads the messages of OTLP. The generated code needs five allocations for each attribute, which took two thirds of the
+// time of a request. So easyproto reads the outer messages, numbers and simple attributes, and the generated code only the rest.
+
+// The numbers of the fields that easyproto reads.
+const (
+	otlpResources              = 1    // of ExportMetricsServiceRequest
+	otlpResource, otlpScopes   = 1, 2 // of ResourceMetrics
+	otlpResourceAttributes     = 1    // of Resource
+	otlpScope, otlpMetrics     = 1, 2 // of ScopeMetrics
+	otlpName, otlpUnit         = 1, 3 // of Metric; the name also of InstrumentationScope
+	otlpPoints                 = 1    // of Sum and the other kinds of metrics
+	otlpTemporality, otlpGrows = 2, 3
+	otlpStart, otlpTime        = 2, 3 // of all data points
+	otlpDouble, otlpInt        = 4, 6 // of NumberDataPoint
+	otlpKey, otlpValue         = 1, 2 // of KeyValue
+	otlpAnyText, otlpAnyInt    = 1, 3 // of AnyValue
+)
+
+// otlpKind describes a kind of metric, with the numbers of the fields of its data points.
+type otlpKind struct {
+	kind                         otlptranslator.MetricType
+	attributes, exemplars, flags uint32
+	add                          func(t *translator, point []byte) error
+}
+
+// otlpKinds has the kinds by their fields in Metric.
+var otlpKinds = map[uint32]otlpKind{
+	5:  {otlptranslator.MetricTypeGauge, 7, 5, 8, (*translator).addNumber},
+	7:  {otlptranslator.MetricTypeNonMonotonicCounter, 7, 5, 8, (*translator).addNumber},
+	9:  {otlptranslator.MetricTypeHistogram, 9, 8, 10, decoded((*translator).addClassicHistogram)},
+	10: {otlptranslator.MetricTypeExponentialHistogram, 1, 11, 10, decoded((*translator).addExponentialHistogram)},
+	11: {otlptranslator.MetricTypeSummary, 7, 0, 8, decoded((*translator).addSummary)},
+}
+
+// messageBytes is roughly the memory of a decoded message, which can have two bytes in the request. maxDepth limits nested attributes.
+const messageBytes, maxDepth = 128, 32
+
+// protobufOfJSON converts a request that can take room bytes of memory.
+func protobufOfJSON(body []byte, room int) ([]byte, error) {
+	if messageBytes*bytes.Count(body, []byte("{")) > room {
+		return nil, errTooLarge
+	}
+	var export collectorpb.ExportMetricsServiceRequest
+	if err := (protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: maxDepth}).Unmarshal(body, &export); err != nil {
+		return nil, err
+	}
+	return proto.Marshal(&export)
+}
+
+// count counts a message. It fails if the request is too large.
+func (t *translator) count() error {
+	if t.messages--; t.messages < 0 {
+		return errTooLarge
+	}
+	return t.q.full()
+}
+
+// each calls f for the messages in a field.
+func (t *translator) each(data []byte, number uint32, f func([]byte) error) error {
+	return eachMessage(data, number, number, func(_ uint32, inner []byte) error {
+		if err := t.count(); err != nil {
+			return err
+		}
+		return f(inner)
+	})
+}
+
+// unmarshal decodes a message with the generated code, if the request has room for it.
+func (t *translator) unmarshal(data []byte, into proto.Message) error {
+	if err := t.countAll(data, into.ProtoReflect().Descriptor(), 0); err != nil {
+		return err
+	}
+	return proto.Unmarshal(data, into)
+}
+
+func (t *translator) countAll(data []byte, of protoreflect.MessageDescriptor, depth int) (err error) {
+	if depth > maxDepth {
+		return errors.New("its attributes are nested too deeply")
+	}
+	var field easyproto.FieldContext
+	for err = t.count(); len(data) > 0 && err == nil; {
+		if data, err = field.NextField(data); err != nil {
+			break
+		}
+		if inner, ok := field.MessageData(); ok {
+			if described := of.Fields().ByNumber(protoreflect.FieldNumber(field.FieldNum)); described != nil && described.Message() != nil {
+				err = t.countAll(inner, described.Message(), depth+1)
+			}
+		}
+	}
+	return err
+}
+
+// decoded returns a function that decodes a data point for add.
+func decoded[T any, P interface {
+	*T
+	proto.Message
+}](add func(*translator, P)) func(*translator, []byte) error {
+	return func(t *translator, data []byte) error {
+		point := P(new(T))
+		err := t.unmarshal(data, point)
+		if err == nil {
+			add(t, point)
+		}
+		return err
+	}
+}
+
+func (t *translator) addResource(data []byte) error {
+	t.own = t.own[:0]
+	if err := t.each(data, otlpResource, func(resource []byte) error { return t.each(resource, otlpResourceAttributes, t.addAttribute) }); err != nil {
+		return err
+	}
+	t.beginResource()
+	return t.each(data, otlpScopes, func(data []byte) error {
+		scope, _, scopeErr := easyproto.GetMessageData(data, otlpScope)
+		name, _, nameErr := easyproto.GetString(scope, otlpName)
+		t.scope = name
+		return cmp.Or(scopeErr, nameErr, t.each(data, otlpMetrics, t.addMetric))
+	})
+}
+
+// addAttribute appends a KeyValue to own. Its texts can be parts of the request.
+func (t *translator) addAttribute(data []byte) error {
+	key, _, keyErr := easyproto.GetString(data, otlpKey)
+	value, _, err := easyproto.GetMessageData(data, otlpValue)
+	var field easyproto.FieldContext
+	text, simple := "", false
+	if rest, err := field.NextField(value); err == nil && len(rest) == 0 {
+		if field.FieldNum == otlpAnyText {
+			text, simple = field.String()
+		} else if n, ok := field.Int64(); ok && field.FieldNum == otlpAnyInt {
+			text, simple = strconv.FormatInt(n, 10), true
+		}
+	}
+	if !simple && err == nil {
+		var other commonpb.AnyValue
+		err = t.unmarshal(value, &other)
+		text = textOf(&other)
+	}
+	t.own = append(t.own, pair{key, text})
+	return cmp.Or(keyErr, err)
+}
+
+func (t *translator) addMetric(data []byte) (err error) {
+	var m otlptranslator.Metric
+	var kind otlpKind
+	var points []byte
+	var field easyproto.FieldContext
+	for ok := true; len(data) > 0; {
+		if data, err = field.NextField(data); err != nil {
+			return err
+		}
+		if found, isKind := otlpKinds[field.FieldNum]; isKind {
+			kind = found
+			points, ok = field.MessageData()
+		} else if field.FieldNum == otlpName {
+			m.Name, ok = field.String()
+		} else if field.FieldNum == otlpUnit {
+			m.Unit, ok = field.String()
+		}
+		if !ok {
+			return errWireType
+		}
+	}
+	temporality, _, temporalityErr := easyproto.GetInt64(points, otlpTemporality)
+	grows, _, growsErr := easyproto.GetBool(points, otlpGrows)
+	if m.Type = kind.kind; grows && m.Type == otlptranslator.MetricTypeNonMonotonicCounter {
+		m.Type = otlptranslator.MetricTypeMonotonicCounter
+	}
+	t.name, _ = (&otlptranslator.MetricNamer{WithMetricSuffixes: true}).Build(m) // without a name, the series is refused
+	t.delta = temporality == int64(metricspb.AggregationTemporality_AGGREGATION_TEMPORALITY_DELTA)
+	return cmp.Or(temporalityErr, growsErr, t.each(points, otlpPoints, func(point []byte) error { return t.addPoint(point, &kind) }))
+}
+
+func (t *translator) addPoint(data []byte, kind *otlpKind) (err error) {
+	t.own, t.rest = t.own[:0], t.rest[:0]
+	var start, time uint64
+	var flags uint32
+	var field easyproto.FieldContext
+	for ok := true; len(data) > 0; {
+		before := data
+		if data, err = field.NextField(data); err != nil {
+			return err
+		}
+		switch field.FieldNum {
+		case kind.attributes:
+			var attribute []byte
+			attribute, ok = field.MessageData()
+			err = cmp.Or(t.count(), t.addAttribute(attribute))
+		case otlpStart:
+			start, ok = field.Fixed64()
+		case otlpTime:
+			time, ok = field.Fixed64()
+		case kind.flags:
+			flags, ok = field.Uint32()
+		case kind.exemplars:
+		default:
+			t.rest = append(t.rest, before[:len(before)-len(data)]...)
+		}
+		if !ok || err != nil {
+			return cmp.Or(err, errWireType)
+		}
+	}
+	t.beginPoint(start, time, flags)
+	return kind.add(t, t.rest)
+}
+
+func (t *translator) addNumber(point []byte) error {
+	fraction, _, fractionErr := easyproto.GetDouble(point, otlpDouble)
+	whole, _, wholeErr := easyproto.GetSfixed64(point, otlpInt)
+	t.add("", fraction+float64(whole), nil)
+	return cmp.Or(fractionErr, wholeErr)
+}
