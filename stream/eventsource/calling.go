@@ -142,7 +142,7 @@ func (a *agent) advanceCalls() (worked bool, err error) {
 	return false, nil
 }
 
-// attempt is one attempt of a call. It implements [plan.Work].
+// attempt is one attempt of a call. It implements [plan.LastingWork].
 type attempt struct {
 	agent *agent
 	lane  *lane
@@ -205,6 +205,15 @@ func (x *attempt) Run(ctx context.Context) error {
 	}
 	x.answer = answer
 	return err
+}
+
+// ID implements [plan.LastingWork].
+func (x *attempt) ID() string { return x.row.Message.ID }
+
+// Inherit implements [plan.LastingWork].
+func (x *attempt) Inherit(earlier plan.LastingWork) {
+	ran := earlier.(*attempt)
+	x.began, x.answer, x.understood = ran.began, ran.answer, ran.understood
 }
 
 // Finish implements [plan.Work].

@@ -9,11 +9,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/program"
@@ -181,6 +183,46 @@ func TestHangingCallsHoldUpNothing(t *testing.T) {
 	good, _ := p.count("good")
 	if _, ids := p.count("hangs"); good != 1 || ids != 3 {
 		t.Errorf("the good card was charged %d times, and the other one with %d ids", good, ids)
+	}
+}
+
+// Each failure returns all tasks of the worker to their last commits.
+func TestCallOutlastsTheFailuresOfAnotherTask(t *testing.T) {
+	c := newCluster(t)
+	var failures, requests atomic.Int64
+	entity := newDiary(nil).Command(func(_ []string, d *eventsource.Decision, c Pay) error {
+		d.Call(Charge(c))
+		return d.Record(Noted{"asked"})
+	})
+	entity.Call(func(ctx context.Context, _ eventsource.Request[Charge]) (Receipt, error) {
+		requests.Add(1)
+		for until := failures.Load() + 3; failures.Load() < until && ctx.Err() == nil; {
+			time.Sleep(time.Millisecond)
+		}
+		return Receipt{7}, ctx.Err()
+	}, func(_ []string, d *eventsource.Decision, r eventsource.Result[Charge, Receipt]) error {
+		return d.Record(Noted{fmt.Sprint(r.Value.Number, r.Err)})
+	})
+	top := topology.New()
+	eventsource.Add(top, entity)
+	top.From(entity.Events()).MapValues(func(eventsource.Event) string {
+		failures.Add(1)
+		panic("a bug")
+	}).To(topology.NewTopic("projected", serde.String, serde.String))
+	built, err := top.Build()
+	c.must(err)
+	c.createTopic("accounts-events", map[string]string{"retention.ms": "-1"})
+	c.createTopic("projected", nil)
+	app, err := stream.New(built, c.config)
+	c.must(err)
+	client, _ := c.startApp(entity, app)
+
+	_, err = client.Send(c.ctx, "a", Pay{})
+	c.must(err)
+	ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
+	defer cancel()
+	if notes, _, err := client.Await(ctx, "a", func(notes []string) bool { return len(notes) == 2 }); err != nil || notes[1] != "7 <nil>" {
+		t.Errorf("after %d requests, the notes are %q: %v", requests.Load(), notes, err)
 	}
 }
 

@@ -74,7 +74,11 @@ func (c *cluster) newApp(accounts eventsource.AnyEntity) *stream.App {
 
 // start runs the accounts until stop is called, and returns a client that uses the app.
 func (c *cluster) start[S any](accounts *eventsource.Entity[S]) (_ *eventsource.Client[S], stop func()) {
-	app := c.newApp(accounts)
+	return c.startApp(accounts, c.newApp(accounts))
+}
+
+// startApp is start for an app that has more than the accounts.
+func (c *cluster) startApp[S any](accounts *eventsource.Entity[S], app *stream.App) (_ *eventsource.Client[S], stop func()) {
 	c.app = app
 	ctx, cancel := context.WithCancel(c.ctx)
 	var running sync.WaitGroup

@@ -38,3 +38,13 @@ type Work interface {
 	// it can use the task, and its error stops the task.
 	Finish(error) error
 }
+
+// LastingWork is the [Work] of a call whose cause is committed, so that the operators start it again after the task has returned to its
+// last commit. It continues meanwhile. Otherwise a task that fails every ten seconds would keep all longer calls of its worker from ending.
+type LastingWork interface {
+	Work
+	// ID tells the call from the others of its task.
+	ID() string
+	// Inherit is called in place of Run if earlier operators have started a call with the same id. It gets their work, whose Run has returned.
+	Inherit(earlier LastingWork)
+}

@@ -58,13 +58,14 @@ type Task struct {
 	changelogs []Output // of the stores, nil for those without one
 	logged     bool     // a changelog was written since the last commit
 	calls      *calls   // nil before the first call of an operator
+	lasting    map[string]*lastingCall
 	// withheld has the changelog records since the last commit if there are no transactions, by store. See the package comment.
 	withheld map[int][]plan.Record
 	aligned
 }
 
 func newTask(w *Worker, id plan.TaskID) *Task {
-	t := &Task{ID: id, Sub: w.cfg.Plan.Of(id), worker: w, layout: w.cfg.Topics.Layout(), withheld: map[int][]plan.Record{}}
+	t := &Task{ID: id, Sub: w.cfg.Plan.Of(id), worker: w, layout: w.cfg.Topics.Layout(), withheld: map[int][]plan.Record{}, lasting: map[string]*lastingCall{}}
 	for _, s := range t.Sub.Sources {
 		t.Sources = append(t.Sources, client.Partition{Topic: s.FullName(w.cfg.App), Partition: id.Partition})
 	}
@@ -359,6 +360,7 @@ func (t *Task) usesPredecessor(topic string, id [16]byte) bool {
 func (t *Task) close(committed bool) {
 	w := t.worker
 	t.halt()
+	t.cancelLasting()
 	w.cfg.Observer.Closed(t.ID)
 	if t.job != nil {
 		t.cancel()
