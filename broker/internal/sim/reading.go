@@ -92,7 +92,8 @@ func (p *portion) committed() (records []plan.Record) {
 			continue
 		}
 		_ = b.Iterate(func(r *record.Record) error {
-			records = append(records, plan.Record{Offset: r.Offset, Timestamp: r.Timestamp, Key: r.Key, Value: r.Value, Headers: slices.Clone(r.Headers)})
+			records = append(records, plan.Record{Offset: r.Offset, Timestamp: r.Timestamp, Key: r.Key, Value: r.Value, Headers: slices.Clone(r.Headers),
+				Transactional: b.IsTransactional()})
 			return nil
 		})
 	}

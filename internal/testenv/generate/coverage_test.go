@@ -19,11 +19,11 @@ import (
 
 // exempt has what the generator does not use, by the reason. A type stands for all its methods.
 var exempt = map[string]string{
-	"it asks for the clock by name":                   "EveryWallTime NewWallTimers OnWindowCloseOrIdle Stream.WallDelay WallTTL",
+	"it asks for the clock by name":                   "AppendTime EveryWallTime NewWallTimers OnWindowCloseOrIdle Stream.WallDelay WallTTL",
 	"it asks for a cycle, which has no order":         "Feedback",
 	"its results depend on when the app starts":       "StartLatest",
 	"it sees or follows all keys of a task":           "EveryStreamTime KeyValueStore.Range KeyValueStore.Scan ProcessorContext",
-	"it is for libraries, which have their own tests": "EncodedStore Extend NewEncodedStore Topology.Mistake",
+	"it is for libraries, which have their own tests": "DeclareEntity EncodedStore Extend NewEncodedStore Topology.Mistake",
 	"it is about state that outlives a run":           "Permanent",
 	"it repeats without end":                          "Temporary",
 	"the processors use only the latest version":      "VersionedStore.GetAsOf VersionedStore.Versions",
