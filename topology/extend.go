@@ -18,7 +18,7 @@ func Extend[K, V, R any](s *Stream[K, V], e extension[K, V, R]) *Stream[K, R] {
 	for _, mistake := range e.Mistakes {
 		in.t.mistake(e.Name, "%v", mistake)
 	}
-	n := graph.Node{Name: e.Name, Kind: e.Kind, Properties: e.Properties, Routing: e.Routing, Detail: e.Detail}
+	n := graph.Node{Name: e.Name, Kind: e.Kind, Properties: e.Properties, Routing: e.Routing, Detail: e.Detail, Rules: e.Rules}
 	op := in.stateful(n, &options{}, state.Spec{KeyFormat: e.Format, ValueFormat: e.Format})
 	id := op.add(func(i *run.Instance, n *graph.Node) any { return e.Compile(i, n) })
 	// The compiler takes the results of an operator by key to be in the partitions of their keys. These have new keys.

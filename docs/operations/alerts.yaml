@@ -203,7 +203,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "App {{ $labels.app }}: Rollup {{ $labels.subject }} has dropped late samples"
+          summary: "App {{ $labels.app }}: Rollup {{ $labels.subject }} has got late samples"
           description: "Increase `grace` for new series, `silence` for senders that pause, or `max_delay` for senders that are far behind."
       - alert: LeatUnorderedSamples
         expr: max by (app, subject) (leat_stream_problem{kind="unordered-samples"})
@@ -213,6 +213,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Rollup {{ $labels.subject }} has dropped samples that a later one had overtaken"
           description: "Let the sender send one request at a time. If two senders have the same labels, tell them apart or set `replica_label`."
+      - alert: LeatCollidingSamples
+        expr: max by (app, subject) (leat_stream_problem{kind="colliding-samples"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Rollup {{ $labels.subject }} has left out samples of series that seem to have two senders"
+          description: "Give each sender a label of its own, such as `instance`. For replicas set `replica_label`, and check their clocks. If the series is no counter, use other outputs."
       - alert: LeatRefusedSamples
         expr: max by (app, subject) (leat_stream_problem{kind="refused-samples"})
         for: 2m
@@ -237,6 +245,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: The results of rollup {{ $labels.subject }} wait for a sender that is more than five minutes behind"
           description: "This is normal while a sender catches up. Otherwise correct its clock, or lower `max_delay`."
+      - alert: LeatDoubtfulRule
+        expr: max by (app, subject) (leat_stream_problem{kind="doubtful-rule"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Rule {{ $labels.subject }} of a rollup does not fit its series"
+          description: "Correct the rule or the sender. `/health` and the console say what does not fit."
       - alert: LeatHotKey
         expr: max by (app, subject) (leat_stream_problem{kind="hot-key"})
         for: 15m
@@ -245,3 +261,11 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has a hot key"
           description: "More processes do not help with one key. Choose a finer key, or aggregate in two steps."
+      - alert: LeatOldRollupResults
+        expr: max by (app, rule) (leat_stream_rollup_result_age_seconds - leat_stream_rollup_window_seconds) > 300
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: The results of rule {{ $labels.rule }} are more than five minutes late"
+          description: "Check that samples arrive. The console shows for which series the windows wait."

@@ -14,21 +14,23 @@ import (
 
 var samples = rollup.NewTopic("samples", topology.Partitions(4), topology.Retention(24*time.Hour))
 
+var rules = rollup.Config{Rules: []rollup.Rule{{
+	Name:    "job",
+	Match:   `http_requests_total{env="prod"}`,
+	By:      []string{"job", "status"},
+	Every:   []time.Duration{time.Minute, time.Hour},
+	Outputs: []rollup.Output{rollup.Rate, rollup.Total},
+}}}
+
 func rollUpMetrics(url string) *topology.Topology {
 	t := topology.New()
-	results := rollup.Aggregate(t.From(samples), "rules", rollup.Config{Rules: []rollup.Rule{{
-		Name:    "job",
-		Match:   `http_requests_total{env="prod"}`,
-		By:      []string{"job", "status"},
-		Every:   []time.Duration{time.Minute, time.Hour},
-		Outputs: []rollup.Output{rollup.Rate, rollup.Total},
-	}}})
+	results := rollup.Aggregate(t.From(samples), "rules", rules)
 	results.ToSink("prometheus", metrics.RemoteWrite(url), topology.OnError(topology.Skip()))
 	return t
 }
 
 func receive(ctx context.Context, r *program.Running) error {
-	receiver, err := metrics.NewReceiver(r.App.Writer(samples), metrics.Config{Logger: r.Config.Logger, Metrics: r.Config.Metrics})
+	receiver, err := metrics.NewReceiver(r.App.Writer(samples), metrics.Config{Rollup: rules, Logger: r.Config.Logger, Metrics: r.Config.Metrics})
 	if err != nil {
 		return err
 	}

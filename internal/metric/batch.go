@@ -22,6 +22,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 )
 
 // LabelPeriod is the event time in milliseconds after which a receiver repeats the labels of a series.
@@ -48,7 +50,7 @@ func IsStale(value float64) bool { return math.Float64bits(value) == staleBits }
 // Reading is a sample without its series. Times are in milliseconds since the Unix epoch.
 type Reading struct {
 	Time int64
-	// Start is the time at which a counter began at zero, or 0 if that is not known.
+	// Start is the time at which a counter began at zero or a delta began, or 0 if that is not known.
 	Start int64
 	// Value is unused if Histogram is set.
 	Value     float64
@@ -158,6 +160,10 @@ type Contents struct {
 	Partitions int
 	// Newest is the greatest time of a sample in the request, in any partition. A batch without points only passes it on.
 	Newest int64
+	// Rules has the [RuleID] of each rule that selects a series of the request. The others do not wait for its sender.
+	Rules []uint32
+	// Idle is set in a batch that belongs to no request. It says that the receiver was ready for one until its timestamp.
+	Idle bool
 	// Failing is set if the last write of the receiver had failed. The cluster may then have an outage, although this partition works.
 	Failing bool
 	// Refused is the number of samples that the receiver has refused, and Refusal the reason for one of them.
@@ -166,8 +172,17 @@ type Contents struct {
 	Points  []Point
 }
 
+// RuleID returns the number by which batches name a rule. It is never [EveryRule].
+func RuleID(name string) uint32 { return uint32(xxhash.Sum64String(name)) | 1 }
+
+// EveryRule stands for all rules in the batches of a receiver that does not know them.
+const EveryRule = 0
+
+// ClosingDelay is the longest time for which a rule that could close a window waits for the other rules to do the same.
+const ClosingDelay = 5 * time.Second
+
 // batchFormat is the first number of an encoded batch.
-const batchFormat = 1
+const batchFormat = 2
 
 // The sizes of an encoded point without labels: the least one, and one with a time of its own and a fraction.
 const smallestPoint, usualPoint = 10, 20
@@ -181,8 +196,12 @@ func AppendBatch(dst []byte, b *Contents) []byte {
 	for i := range b.Points {
 		size += usualPoint + len(b.Points[i].Labels)
 	}
-	dst = AppendInts(slices.Grow(dst, size), batchFormat, int64(b.Partitions), b.Newest, flagIf(b.Failing, 1), int64(min(b.Refused, maxRefused)))
-	dst = AppendInts(AppendText(dst, b.Refusal), int64(len(b.Points)))
+	dst = AppendInts(slices.Grow(dst, size), batchFormat, int64(b.Partitions), b.Newest, flagIf(b.Idle, 1), flagIf(b.Failing, 1))
+	dst = AppendInts(AppendText(AppendInts(dst, int64(min(b.Refused, maxRefused))), b.Refusal), int64(len(b.Rules)))
+	for _, id := range b.Rules {
+		dst = AppendInts(dst, int64(id))
+	}
+	dst = AppendInts(dst, int64(len(b.Points)))
 	earlier := Reading{Time: b.Newest}
 	for i := range b.Points {
 		p := &b.Points[i]
@@ -198,7 +217,10 @@ func DecodeBatch(data []byte) (Contents, error) {
 	if d.Int() != batchFormat {
 		return Contents{}, fmt.Errorf("%w: only a receiver of package stream/metrics may write to this topic", ErrEncoding)
 	}
-	b := Contents{Partitions: int(d.Int()), Newest: d.Int(), Failing: d.Int() != 0, Refused: int(d.Int()), Refusal: string(d.Text())}
+	b := Contents{Partitions: int(d.Int()), Newest: d.Int(), Idle: d.Int() != 0, Failing: d.Int() != 0, Refused: int(d.Int()), Refusal: string(d.Text())}
+	for range d.Count() {
+		b.Rules = append(b.Rules, uint32(d.Int()))
+	}
 	count := d.Count()
 	if count > len(data)/smallestPoint || b.Partitions < 1 || b.Newest < 0 || b.Newest > MaxTime || b.Refused < 0 || b.Refused > maxRefused {
 		return Contents{}, ErrEncoding

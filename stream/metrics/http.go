@@ -99,6 +99,11 @@ func (r *Receiver) Serve(ctx context.Context, l net.Listener, h http.Handler) er
 	server.Protocols.SetHTTP2(true)
 	server.Protocols.SetUnencryptedHTTP2(true)
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })() // senders repeat the requests that this interrupts
+	idle, stop := context.WithCancel(ctx)
+	var reporting sync.WaitGroup
+	defer reporting.Wait()
+	defer stop()
+	reporting.Go(func() { r.ReportIdle(idle) })
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}

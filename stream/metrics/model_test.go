@@ -17,7 +17,7 @@ import (
 // modelLength is long enough for receivers and collectors to forget series, and for those to return.
 const modelLength = time.Hour
 
-var modelRules = []rollup.Rule{{Name: "r", Match: `{__name__=~"x|replicated|late"}`, By: []string{"job"}, Every: []time.Duration{time.Minute},
+var modelRules = []rollup.Rule{{Name: "r", Match: `{__name__=~"x|up|replicated|late"}`, By: []string{"job"}, Every: []time.Duration{time.Minute},
 	Outputs: []rollup.Output{rollup.Count, rollup.Sum, rollup.Increase, rollup.Last}}}
 
 // scrapes returns the samples of a counter between two times after noon.
@@ -65,7 +65,7 @@ func define(want map[string]float64, series []rollup.Sample) {
 			continue
 		}
 		end, growth := s.Time.Add(time.Minute-1).Truncate(time.Minute), s.Value-before.Value
-		if s.Time.Sub(before.Time) > 15*time.Minute {
+		if before.Time.IsZero() {
 			growth = 0
 		} else if growth < 0 {
 			growth = s.Value

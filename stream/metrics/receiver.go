@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
 )
@@ -35,6 +37,9 @@ type Writer interface {
 
 // Config configures a [Receiver]. A field that is zero has the default.
 type Config struct {
+	// Rollup is the configuration of the rollup that reads the topic. With it, a sender that is behind delays only the rules that select
+	// its series, and other series do not count for MaxSeries. Default: every series counts as selected by every rule.
+	Rollup rollup.Config
 	// Token is a secret that senders must present as a bearer token. Default: none.
 	Token string
 	// KeyStore is a PEM file with the private key and the certificate for [Receiver.Serve]. It turns on TLS. Changes of the file
@@ -48,6 +53,9 @@ type Config struct {
 	// MaxSeries limits the series for which this receiver has taken samples in the last quarter of an hour. A series counts once for
 	// each replica. The receiver refuses the samples of further series. But it has room for a quarter more, for the values of the label
 	// job that have less than half as many series as the largest. So one job cannot lock out the others. Default: 5 million.
+	//
+	// Series that no rule selects have the same limit for themselves. The topic gets them for the sake of later rules. Beyond the
+	// limit, their samples are accepted and left out.
 	MaxSeries int
 	// Logger gets a line for refused requests and samples, at most every ten seconds for each reason. Default: none.
 	Logger zerolog.Logger
@@ -73,7 +81,7 @@ type Receiver struct {
 	buffered *budget
 	decoding *semaphore.Weighted
 
-	// failing is set from a failed write until one has reached all partitions, see topology/rollup/progress.go.
+	// failing is set from a failed write until one has reached all partitions, see topology/rollup/event_time.go.
 	failing atomic.Bool
 
 	series            seriesTable
@@ -85,24 +93,29 @@ type Receiver struct {
 	keys    []string
 	written []lastRecord
 	logged  map[string]time.Time // by reason
+	// requested is the time at which the last request was written, and writing the number of those that are being written.
+	requested time.Time
+	writing   int
 }
 
-// lastRecord has the timestamp and the field Newest of a record.
+// lastRecord has the timestamp and the fields Newest and Rules of a record.
 type lastRecord struct {
 	time   time.Time
 	newest int64
+	rules  []uint32
 }
 
 // needsUpdate reports whether the partition of the record must learn of a request that has no samples for it: because time has
 // passed, or because the sender is behind and windows have to wait for it.
-func (l lastRecord) needsUpdate(q *request) bool {
-	return q.now.Sub(l.time).Abs() >= heartbeat || q.newest < l.newest-heartbeat.Milliseconds()
+func (l lastRecord) needsUpdate(q *request, rules []uint32) bool {
+	return q.now.Sub(l.time).Abs() >= heartbeat || q.newest < l.newest-heartbeat.Milliseconds() ||
+		q.newest < q.now.Add(-time.Second).UnixMilli() && !slices.Equal(rules, l.rules)
 }
 
 const (
 	// maxAhead is how far a sample can be ahead of the clock. Until that time has come, its series would lose all other samples.
 	maxAhead = 10 * time.Minute
-	// heartbeat is the longest time for which a partition gets no record while others do, see topology/rollup/progress.go.
+	// heartbeat is the longest time for which a partition gets no record while others do, see topology/rollup/event_time.go.
 	heartbeat = 250 * time.Millisecond
 	// batchBytes is well below the size of records that topics accept by default.
 	batchBytes = 700 << 10
@@ -116,8 +129,12 @@ func NewReceiver(w Writer, config Config) (*Receiver, error) {
 		return nil, errors.New("metrics: MaxRequestBytes and MaxSeries must not be negative: use 0 for the default")
 	}
 	config.MaxRequestBytes, config.MaxSeries = cmp.Or(config.MaxRequestBytes, 16<<20), cmp.Or(config.MaxSeries, 5_000_000)
+	classes, err := newClasses(config.Rollup.Rules)
+	if err != nil {
+		return nil, err
+	}
 	r := &Receiver{
-		config: config, writer: w, now: time.Now, series: seriesTable{limit: config.MaxSeries}, logged: map[string]time.Time{},
+		config: config, writer: w, now: time.Now, series: seriesTable{limit: config.MaxSeries, classes: classes}, logged: map[string]time.Time{},
 		buffered: &budget{limit: 16 * config.MaxRequestBytes, byHost: map[string]int{}},
 		decoding: semaphore.NewWeighted(int64(runtime.GOMAXPROCS(0)) + 1),
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "leat_receiver_requests_total", Help: "Number of requests with samples."}, []string{"protocol", "code"}),
@@ -172,10 +189,12 @@ func (r *Receiver) write(ctx context.Context, q *request) error {
 	if err := r.findPartitions(ctx); err != nil {
 		return err
 	}
-	r.series.admit(q)
+	rules := r.series.admit(q)
 	q.count()
 	failing := r.failing.Load()
-	if err := r.writer.WriteRecords(ctx, r.pack(q, failing)...); err != nil {
+	r.noteWriting(1)
+	defer r.noteWriting(-1)
+	if err := r.writer.WriteRecords(ctx, r.pack(q, rules, failing)...); err != nil {
 		if !errors.Is(ctx.Err(), context.Canceled) { // a sender that hangs up says nothing about the cluster
 			r.failing.Store(true)
 		}
@@ -185,13 +204,59 @@ func (r *Receiver) write(ctx context.Context, q *request) error {
 		r.failing.Store(false)
 	}
 	r.series.written(q)
-	r.samples.WithLabelValues("written").Add(float64(q.floats + q.histograms))
+	r.samples.WithLabelValues("written").Add(float64(q.floats + q.histograms - q.leftOut))
+	if q.leftOut > 0 {
+		r.samples.WithLabelValues(unselected).Add(float64(q.leftOut))
+		r.seldom(unselected).Str("sender", q.sender).Int("samples", q.leftOut).
+			Msg("there are more than max_series series that no rule selects; the topic lacks the further ones, which only matters for a rule with backfill")
+	}
 	for reason, refused := range q.refused {
 		r.samples.WithLabelValues(reason).Add(float64(refused.samples))
 		r.seldom(reason).Err(refused.example).Str("sender", q.sender).Int("samples", refused.samples).
 			Msg("refused samples are missing from the rollups; leat_receiver_samples_total counts all")
 	}
 	return nil
+}
+
+func (r *Receiver) noteWriting(change int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.writing, r.requested = r.writing+change, r.now()
+}
+
+// ReportIdle tells the rollup when no requests come, until ctx ends. Without that, the results of a single sender wait for its next
+// requests. [Receiver.Serve] calls it, so only a program with a server of its own has to.
+func (r *Receiver) ReportIdle(ctx context.Context) {
+	for pause.For(ctx, r.idlePeriod()) {
+		r.reportIdle(ctx)
+	}
+}
+
+// idlePeriod returns the time between two calls of reportIdle.
+func (r *Receiver) idlePeriod() time.Duration {
+	return max(heartbeat, cmp.Or(r.config.Rollup.Grace, rollup.DefaultGrace)/8)
+}
+
+// reportIdle tells all partitions that no request has come for a while, so that their grace passes. It does that only for as long as a
+// window can be waiting for the last request.
+func (r *Receiver) reportIdle(ctx context.Context) {
+	r.mu.Lock()
+	now, keys := r.now(), r.keys
+	idle, writing := now.Sub(r.requested), r.writing
+	r.mu.Unlock()
+	useful := cmp.Or(r.config.Rollup.Grace, rollup.DefaultGrace) + metric.ClosingDelay + 4*r.idlePeriod()
+	if writing > 0 || r.failing.Load() || idle < r.idlePeriod() || idle > useful {
+		return
+	}
+	var batch rollup.Batch
+	*metric.ContentsOf(&batch) = metric.Contents{Partitions: len(keys), Idle: true}
+	var records []*topology.Record[string, rollup.Batch]
+	for _, key := range keys {
+		records = append(records, &topology.Record[string, rollup.Batch]{Key: key, Time: now, Value: batch})
+	}
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	_ = r.writer.WriteRecords(ctx, records...) // without them, the windows close with the next requests
 }
 
 // findPartitions finds a key for each partition, once. A rollup stops if partitions are added later, because series would move.
@@ -225,18 +290,18 @@ func (r *Receiver) findPartitions(ctx context.Context) error {
 }
 
 // pack returns the records for a request. They are valid until it is released.
-func (r *Receiver) pack(q *request, failing bool) (records []*topology.Record[string, rollup.Batch]) {
+func (r *Receiver) pack(q *request, rules []uint32, failing bool) (records []*topology.Record[string, rollup.Batch]) {
 	byPartition := q.split(len(r.keys))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	add := func(partition int, points []metric.Point) {
 		var batch rollup.Batch
-		*metric.ContentsOf(&batch) = metric.Contents{Partitions: len(r.keys), Newest: q.newest, Failing: failing, Points: points}
+		*metric.ContentsOf(&batch) = metric.Contents{Partitions: len(r.keys), Newest: q.newest, Rules: rules, Failing: failing, Points: points}
 		records = append(records, &topology.Record[string, rollup.Batch]{Key: r.keys[partition], Time: q.now, Value: batch})
-		r.written[partition] = lastRecord{q.now, q.newest}
+		r.written[partition] = lastRecord{q.now, q.newest, rules}
 	}
 	for partition, points := range byPartition {
-		if len(points) == 0 && (failing || r.written[partition].needsUpdate(q) || partition == 0 && len(q.points) == 0) {
+		if len(points) == 0 && (failing || r.written[partition].needsUpdate(q, rules) || partition == 0 && len(q.points) == q.leftOut) {
 			add(partition, nil)
 		}
 		for len(points) > 0 {

@@ -112,7 +112,7 @@ type v1Pending struct {
 	tenant  uint64
 	count   int
 	series  [v1Lookups]v1TimeSeries
-	entries [v1Lookups]seriesEntry
+	entries [v1Lookups]knownSeries
 }
 
 const v1Lookups = 128
@@ -137,7 +137,7 @@ func (p *v1Pending) add(message []byte, q *request) (err error) {
 			s.sample, _ = field.MessageData() // decodeV1Series reports a wrong type
 		}
 	}
-	if p.series[p.count], p.entries[p.count] = s, (seriesEntry{}); labelsFirst {
+	if p.series[p.count], p.entries[p.count] = s, (knownSeries{}); labelsFirst {
 		p.entries[p.count].key = (keyOfBytes(message[:labelBytes]) ^ p.tenant) | 1
 	}
 	if p.count++; p.count < v1Lookups {

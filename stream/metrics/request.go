@@ -47,6 +47,7 @@ type request struct {
 	refused            map[string]*refused // by reason
 	floats, histograms int                 // numbers of admitted samples
 	staleHistograms    int                 // stale markers that have come as histograms, and have become floats
+	leftOut            int                 // admitted samples that the topic does not get
 	newest             int64
 }
 
@@ -54,6 +55,9 @@ type request struct {
 type point struct {
 	metric.Point
 	key uint64
+	// class says which rules select the series. isLeftOut is set if the topic does not get the sample, although it is not refused.
+	class     class
+	isLeftOut bool
 }
 
 type pair struct{ name, value string }
@@ -70,6 +74,9 @@ const (
 	tooFarAhead   = "too-far-ahead"
 	tooManySeries = "too-many-series"
 )
+
+// unselected is the result of the samples that are left out.
+const unselected = "unselected"
 
 // expansion is how many times Config.MaxRequestBytes the decoded samples can take.
 const expansion = 8
@@ -187,7 +194,7 @@ func (q *request) add(r metric.Reading) {
 	case r.Histogram != nil && metric.Check(r.Histogram) != nil:
 		about(invalidSample, func() error { return metric.Check(r.Histogram) })
 	case q.room >= 0:
-		if r.Start < r.Time-2*metric.LabelPeriod || r.Start > r.Time || r.Delta { // then it has no effect on a rollup
+		if r.Start < 0 || r.Start > r.Time {
 			r.Start = 0
 		}
 		p := q.current
@@ -202,11 +209,11 @@ func (q *request) add(r metric.Reading) {
 
 // addKnown adds a number to a series from seriesTable.recall, and reports whether it could. It cannot if the labels are needed, for the
 // topic or for an error.
-func (q *request) addKnown(e *seriesEntry, time int64, value float64) bool {
+func (q *request) addKnown(e *knownSeries, time int64, value float64) bool {
 	if time <= 0 || time > q.latest || e.period != periodOf(e.series, time) {
 		return false
 	}
-	p := point{metric.Point{Series: e.series, Reading: metric.Reading{Time: time, Value: value, Replica: e.replica}}, e.key}
+	p := point{Point: metric.Point{Series: e.series, Reading: metric.Reading{Time: time, Value: value, Replica: e.replica}}, key: e.key, class: e.class}
 	q.points, q.room = append(q.points, p), q.room-2*p.Size()
 	return true
 }
@@ -234,8 +241,9 @@ func (q *request) split(partitions int) [][]metric.Point {
 		parts[partition], start = q.sorted[start:start], start+count
 	}
 	for i := range q.points {
-		part := &parts[partitionOf(i)]
-		*part = append(*part, q.points[i].Point)
+		if part := &parts[partitionOf(i)]; !q.points[i].isLeftOut {
+			*part = append(*part, q.points[i].Point)
+		}
 	}
 	return parts
 }

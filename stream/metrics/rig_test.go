@@ -28,6 +28,7 @@ type rig struct {
 	t          *testing.T
 	random     *rand.Rand
 	now        time.Time
+	rollup     rollup.Config
 	partitions int
 	receivers  []*Receiver
 	senders    []*sender
@@ -63,7 +64,7 @@ type rawRecord struct {
 func newRig(t *testing.T, random *rand.Rand, partitions, receivers int, rules []rollup.Rule) *rig {
 	top := topology.New()
 	rollup.Aggregate(top.From(samplesTopic), "r", rollup.Config{Rules: rules}).To(resultsTopic)
-	r := &rig{t: t, random: random, now: noon, partitions: partitions, receivers: make([]*Receiver, receivers), isDown: func(int) bool { return false },
+	r := &rig{t: t, random: random, now: noon, rollup: rollup.Config{Rules: rules}, partitions: partitions, receivers: make([]*Receiver, receivers), isDown: func(int) bool { return false },
 		Driver: streamtest.New(t, top, streamtest.ManualCommit(), streamtest.Partitions(int32(partitions)))}
 	for i := range r.receivers {
 		r.startReceiver(i)
@@ -73,7 +74,7 @@ func newRig(t *testing.T, random *rand.Rand, partitions, receivers int, rules []
 
 // startReceiver replaces a receiver by a new one, whose clock is a little wrong.
 func (r *rig) startReceiver(i int) {
-	receiver, err := NewReceiver(r, Config{ReplicaLabel: "replica"})
+	receiver, err := NewReceiver(r, Config{ReplicaLabel: "replica", Rollup: r.rollup})
 	must(r.t, err)
 	skew := time.Duration(r.random.IntN(2000)-1000) * time.Millisecond
 	r.receivers[i], receiver.now = receiver, func() time.Time { return r.now.Add(skew) }
@@ -119,6 +120,10 @@ func (r *rig) tick() {
 	}
 	for _, record := range delayed {
 		r.append(record)
+	}
+	for _, receiver := range r.receivers {
+		r.mayFail = false
+		receiver.reportIdle(r.t.Context())
 	}
 }
 

@@ -29,14 +29,16 @@ type seriesTable struct {
 	limit int
 
 	mu      sync.Mutex
+	classes *classes
 	entries []seriesEntry
-	// uses has an element for each entry. As a part of the entry, its two bytes would take eight.
+	// uses has an element for each entry. As a part of the entry, its four bytes would take eight.
 	uses  []seriesUse
 	index metric.Index
 	// free has the slots of entries that are not in use, the lowest one last.
 	free []int32
-	// byJob has the number of entries for each value of seriesUse.job.
-	byJob [256]int
+	// byJob has the number of selected entries for each value of seriesUse.job. others is the number of the other entries.
+	byJob  [256]int
+	others int
 	// swept is the minute at which old entries were last removed, since the Unix epoch.
 	swept int64
 }
@@ -49,8 +51,17 @@ type seriesEntry struct {
 	period uint32
 }
 
-// seriesUse has a hash of the label job, and the number of minutes since the last sample.
-type seriesUse struct{ job, idle uint8 }
+// knownSeries is a result of recall.
+type knownSeries struct {
+	seriesEntry
+	class class
+}
+
+// seriesUse has a hash of the label job, the number of minutes since the last sample, and the rules that select the series.
+type seriesUse struct {
+	job, idle uint8
+	class     class
+}
 
 // keySeed keeps senders from choosing two series with the same key. The topic would get the labels of only one of them, and a rollup
 // has no results for a window with a sample whose labels it lacks.
@@ -73,18 +84,18 @@ func (t *seriesTable) len() int {
 	return t.index.Len()
 }
 
-// find returns the entry with a key, or nil. It counts as a use. The caller holds mu.
-func (t *seriesTable) find(key uint64) *seriesEntry {
+// find returns the entry with a key and its class, or nil. It counts as a use. The caller holds mu.
+func (t *seriesTable) find(key uint64) (*seriesEntry, class) {
 	slot, found := t.index.Find(key, func(slot int32) bool { return int(slot) < len(t.entries) && t.entries[slot].key == key })
 	if !found {
-		return nil
+		return nil, noRule
 	}
 	t.uses[slot].idle = 0
-	return &t.entries[slot]
+	return &t.entries[slot], t.uses[slot].class
 }
 
 // recall completes entries that have only their keys, as far as it knows them. It skips those whose key is 0.
-func (t *seriesTable) recall(entries []seriesEntry, now time.Time) {
+func (t *seriesTable) recall(entries []knownSeries, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.sweep(now)
@@ -92,33 +103,46 @@ func (t *seriesTable) recall(entries []seriesEntry, now time.Time) {
 		if entries[i].key == 0 {
 			continue
 		}
-		if known := t.find(entries[i].key); known != nil {
-			entries[i] = *known
+		if known, class := t.find(entries[i].key); known != nil {
+			entries[i] = knownSeries{*known, class}
 		}
 	}
 }
 
-// admit removes the samples of series beyond the limit from a request, and the labels that the topic has already.
-func (t *seriesTable) admit(q *request) {
+// admit removes the samples of series beyond the limit from a request, and the labels that the topic has already. It returns the rules
+// that select any of the others.
+func (t *seriesTable) admit(q *request) (rules []uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.sweep(q.now)
 	var lastKey, refusedKey uint64
 	var lastPeriod uint32
+	var refusedClass class
 	for i := range q.points {
 		p := &q.points[i]
 		if p.Labels == "" { // it was recalled
 			continue
 		}
-		e := t.find(p.key)
-		if e == nil && p.key != refusedKey { // a series can have a million samples, and add reads its labels
+		e, class := t.find(p.key)
+		switch {
+		case e != nil:
+			p.class = class
+		case p.key == refusedKey: // a series can have a million samples, and the next case reads its labels
+			p.class = refusedClass
+		default:
+			p.class = t.classes.of(p.Labels)
 			e = t.add(p)
+		}
+		if e == nil && p.class == noRule {
+			refusedKey, refusedClass, p.isLeftOut = p.key, p.class, true
+			q.leftOut++
+			continue
 		}
 		if e == nil {
 			q.refuseLazily(tooManySeries, func() error {
 				return fmt.Errorf("series %.300s is beyond the limit of %d series: send fewer, or raise max_series", p.Labels.String(), t.limit)
 			})
-			refusedKey, p.key = p.key, 0
+			refusedKey, refusedClass, p.key = p.key, p.class, 0
 			continue
 		}
 		period := periodOf(p.Series, p.Time)
@@ -130,6 +154,7 @@ func (t *seriesTable) admit(q *request) {
 	if q.refused[tooManySeries] != nil {
 		q.points = slices.DeleteFunc(q.points, func(p point) bool { return p.key == 0 })
 	}
+	return t.classes.rulesOf(q.points)
 }
 
 // add adds the entry for a point, or returns nil if there is no room for it.
@@ -139,7 +164,10 @@ func (t *seriesTable) admit(q *request) {
 // than half as many series as the largest. It counts by job, because behind a load balancer all senders have one address.
 func (t *seriesTable) add(p *point) *seriesEntry {
 	job := uint8(xxhash.Sum64String(p.Labels.Get("job")))
-	if over := t.index.Len() - t.limit; over >= t.limit/4 || over >= 0 && t.byJob[job] >= slices.Max(t.byJob[:])/2 {
+	switch over := t.index.Len() - t.others - t.limit; {
+	case p.class == noRule && t.others >= t.limit:
+		return nil
+	case p.class != noRule && (over >= t.limit/4 || over >= 0 && t.byJob[job] >= slices.Max(t.byJob[:])/2):
 		return nil
 	}
 	slot := int32(len(t.entries))
@@ -148,10 +176,19 @@ func (t *seriesTable) add(p *point) *seriesEntry {
 	} else {
 		t.entries, t.uses = append(t.entries, seriesEntry{}), append(t.uses, seriesUse{})
 	}
-	t.entries[slot], t.uses[slot] = seriesEntry{key: p.key, series: p.Series, replica: p.Replica}, seriesUse{job: job}
+	t.entries[slot], t.uses[slot] = seriesEntry{key: p.key, series: p.Series, replica: p.Replica}, seriesUse{job: job, class: p.class}
 	t.index.Add(p.key, slot)
-	t.byJob[job]++
+	t.count(int(slot), 1)
 	return &t.entries[slot]
+}
+
+// count adds an entry to the numbers of series, or removes it.
+func (t *seriesTable) count(slot, change int) {
+	if t.uses[slot].class == noRule {
+		t.others += change
+	} else {
+		t.byJob[t.uses[slot].job] += change
+	}
 }
 
 // written notes that the labels in a request are durable.
@@ -160,7 +197,7 @@ func (t *seriesTable) written(q *request) {
 	defer t.mu.Unlock()
 	for i := range q.points {
 		if p := &q.points[i]; p.Labels != "" {
-			if e := t.find(p.key); e != nil {
+			if e, _ := t.find(p.key); e != nil {
 				e.period = periodOf(p.Series, p.Time)
 			}
 		}
@@ -178,7 +215,7 @@ func (t *seriesTable) sweep(now time.Time) {
 		e, use := &t.entries[slot], &t.uses[slot]
 		if use.idle += uint8(min(max(elapsed, 0), seriesMinutes+1)); e.key != 0 && use.idle > seriesMinutes {
 			t.index.Remove(e.key)
-			t.byJob[use.job]--
+			t.count(slot, -1)
 			e.key = 0
 		}
 		if e.key == 0 {

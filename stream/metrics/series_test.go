@@ -3,6 +3,7 @@ package metrics
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
@@ -85,5 +86,34 @@ func TestOneJobCannotLockOutTheOthers(t *testing.T) {
 	}
 	if taken := send("new", 1000); taken != 80 || len(r.series.entries) != 125 {
 		t.Errorf("after the other series have ended, it takes %d new ones, and has %d slots", taken, len(r.series.entries))
+	}
+}
+
+func TestUnselectedSeriesHaveTheirOwnLimit(t *testing.T) {
+	r, to := newReceiver(t, Config{MaxSeries: 4, Rollup: rollup.Config{Rules: []rollup.Rule{{Name: "r", Match: "x"}}}})
+	for _, name := range []string{"flood", "x"} {
+		var samples []rollup.Sample
+		for i := range map[string]int{"flood": 100, "x": 4}[name] {
+			samples = append(samples, sample(name, 1, 1, "user", fmt.Sprint(i)))
+		}
+		answer := post(r, writePath, v1(samples...))
+		if taken := strings.Count(to.takeWithoutLabels(), "\n"); answer.Code != http.StatusNoContent || taken != 4 {
+			t.Errorf("the topic has got %d samples of %s, with the answer %d %s", taken, name, answer.Code, answer.Body)
+		}
+	}
+}
+
+// An SDK of OpenTelemetry sends once a minute by default.
+func TestResultsOfASingleSenderFollowTheGrace(t *testing.T) {
+	rule := rollup.Rule{Name: "r", Match: "x", Every: []time.Duration{2 * time.Minute}, Outputs: []rollup.Output{rollup.Count}}
+	r := newRig(t, rand.New(rand.NewPCG(1, 2)), 2, 1, []rollup.Rule{rule})
+	for r.now.Sub(noon) < 2*time.Minute+30*time.Second {
+		if r.tick(); r.now.Second() == 5 {
+			must(t, r.receivers[0].Write(t.Context(), sample("x", r.now.UnixMilli(), 1)))
+		}
+	}
+	r.Commit()
+	if results := r.Output(resultsTopic).Read(); len(results) != 1 || results[0].Value.Value != 2 {
+		t.Errorf("25 seconds after the next sample, the results are %v", results)
 	}
 }

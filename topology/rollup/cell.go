@@ -10,7 +10,8 @@ import (
 
 // cell is the aggregate of one group in one window.
 type cell struct {
-	end int64
+	// end is that of the window. due is the end of the window with which the cell is sent, which is a later one for late samples.
+	end, due int64
 	// count, sum, min, max and quantiles are about the samples that are numbers.
 	count         int64
 	sum, min, max float64
@@ -21,6 +22,19 @@ type cell struct {
 	// increase is that of the counters. histogram is that of the histograms, or nil if the group has none.
 	increase  float64
 	histogram *metric.Histogram
+	// bounds says how its series spell the label le. regrouped is set if an edit has added series to the group or removed some.
+	bounds    kind
+	regrouped bool
+}
+
+// hasSeries reports whether the window has had a sample, or has a series at its end.
+func (c *cell) hasSeries() bool { return c.count > 0 || c.series > 0 || c.histogram != nil }
+
+// takeBack removes growth that was added.
+func (c *cell) takeBack(g *growth) {
+	if c.increase = max(0, c.increase-g.value); c.histogram != nil && g.histogram != nil && g.histogram.Count > 0 {
+		c.histogram = metric.Increase(g.histogram, c.histogram)
+	}
 }
 
 // noObservations is the increase of a histogram that has not changed.
@@ -39,6 +53,7 @@ func (c *cell) addValue(value float64, quantiles bool) {
 
 // addSeries adds a series that exists at the end of the window.
 func (c *cell) addSeries(s *series) {
+	c.bounds |= s.kind & bounds
 	if c.series++; s.kind&isHistogram != 0 {
 		c.histogram = cmp.Or(c.histogram, noObservations)
 	} else {
@@ -46,18 +61,17 @@ func (c *cell) addSeries(s *series) {
 	}
 }
 
-// merge adds the samples of another cell. If that is the next part of a longer window, its series replace those of this cell.
-// Otherwise it has other series of the same window.
-func (c *cell) merge(other *cell, next bool) {
+// merge adds the samples of another cell, and its series if both windows have the same end.
+func (c *cell) merge(other *cell) {
 	if c.count == 0 {
 		c.min, c.max = other.min, other.max
 	} else if other.count > 0 {
 		c.min, c.max = min(c.min, other.min), max(c.max, other.max)
 	}
-	if next {
-		c.series, c.last = 0, 0
+	if c.end == other.end {
+		c.series, c.last = c.series+other.series, c.last+other.last
 	}
-	c.count, c.sum, c.series, c.last = c.count+other.count, c.sum+other.sum, c.series+other.series, c.last+other.last
+	c.count, c.sum, c.bounds, c.regrouped = c.count+other.count, c.sum+other.sum, c.bounds|other.bounds, c.regrouped || other.regrouped
 	c.increase, c.histogram = c.increase+other.increase, metric.Add(c.histogram, other.histogram)
 	if other.quantiles.Count() > 0 {
 		c.quantiles = c.quantiles.Merged(other.quantiles)
@@ -65,7 +79,7 @@ func (c *cell) merge(other *cell, next bool) {
 }
 
 func (c *cell) append(dst []byte) []byte {
-	dst = metric.AppendInts(dst, c.end, c.count, c.series)
+	dst = metric.AppendInts(dst, c.end, c.due-c.end, c.count, c.series, int64(c.bounds), flag(c.regrouped))
 	for _, f := range [...]float64{c.sum, c.min, c.max, c.last, c.increase} {
 		dst = metric.AppendFloat(dst, f, 0)
 	}
@@ -73,45 +87,63 @@ func (c *cell) append(dst []byte) []byte {
 	if c.quantiles.Count() > 0 {
 		quantiles, _ = c.quantiles.MarshalText() // it never fails
 	}
-	if dst = metric.AppendText(dst, quantiles); c.histogram == nil {
-		return metric.AppendInts(dst, 0)
-	}
-	return metric.AppendHistogram(metric.AppendInts(dst, 1), c.histogram)
+	return appendOptional(metric.AppendText(dst, quantiles), c.histogram)
 }
 
 func readCell(d *metric.Decoder) cell {
-	c := cell{end: d.Int(), count: d.Int(), series: d.Int(), sum: d.Float(0), min: d.Float(0), max: d.Float(0), last: d.Float(0), increase: d.Float(0)}
+	c := cell{end: d.Int(), due: d.Int(), count: d.Int(), series: d.Int(), bounds: kind(d.Int()), regrouped: d.Int() != 0,
+		sum: d.Float(0), min: d.Float(0), max: d.Float(0), last: d.Float(0), increase: d.Float(0)}
 	if text := d.Text(); len(text) > 0 && c.quantiles.UnmarshalText(text) != nil {
 		d.Fail()
 	}
-	if d.Int() != 0 {
-		c.histogram = d.Histogram()
-	}
+	c.due, c.histogram = c.due+c.end, readOptional(d)
 	return c
 }
 
-// cells are those of one group, in the order of their windows.
+func flag(set bool) int64 {
+	if set {
+		return 1
+	}
+	return 0
+}
+
+// appendOptional appends a histogram that can be nil.
+func appendOptional(dst []byte, h *metric.Histogram) []byte {
+	if dst = metric.AppendInts(dst, flag(h != nil)); h == nil {
+		return dst
+	}
+	return metric.AppendHistogram(dst, h)
+}
+
+func readOptional(d *metric.Decoder) *metric.Histogram {
+	if d.Int() == 0 {
+		return nil
+	}
+	return d.Histogram()
+}
+
+// cells are those of one group, in the order in which they are due, and then in that of their windows.
 type cells []cell
 
-// at returns the cell of the window with an end, and adds it if it is missing. The result is valid until the next call.
-func (cs *cells) at(end int64) *cell {
+// at returns a cell, and adds it if it is missing. The result is valid until the next call.
+func (cs *cells) at(due, end int64) *cell {
 	i := len(*cs)
-	for i > 0 && (*cs)[i-1].end > end { // most samples belong to one of the last windows
+	for i > 0 && ((*cs)[i-1].due > due || (*cs)[i-1].due == due && (*cs)[i-1].end > end) { // most samples belong to one of the last windows
 		i--
 	}
-	if i > 0 && (*cs)[i-1].end == end {
+	if i > 0 && (*cs)[i-1].due == due && (*cs)[i-1].end == end {
 		return &(*cs)[i-1]
 	}
-	*cs = slices.Insert(*cs, i, cell{end: end})
+	*cs = slices.Insert(*cs, i, cell{end: end, due: due})
 	return &(*cs)[i]
 }
 
-// first returns the end of the first window, or never.
+// first returns when the first cell is due, or never.
 func (cs cells) first() int64 {
 	if len(cs) == 0 {
 		return never
 	}
-	return cs[0].end
+	return cs[0].due
 }
 
 // take removes and returns the first cell.

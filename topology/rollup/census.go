@@ -1,8 +1,11 @@
 package rollup
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -14,12 +17,10 @@ import (
 type census struct {
 	// figures is nil if they have to be computed again.
 	figures *plan.RollupFigures
-	// slowest is the series with the least promise, and slowestAt is that time. If a request has made the promise, slowest is one of
-	// its series, or 0 if it has none in this partition.
-	slowest   uint64
-	slowestAt int64
-	// behind is a series of the request that eventTime.Behind comes from, or 0.
-	behind uint64
+	// held is the rule that is furthest behind, or nil. heldAt is its least promise within the grace.
+	held   *collectedRule
+	heldAt int64
+	resets int64
 	// removed is the number of removed series whose labels are still counted.
 	removed int
 }
@@ -52,23 +53,104 @@ func (c *collector) recount(removed int) error {
 	}
 	return c.eachLabels(func(slot int32, labels metric.Labels) {
 		for g := range c.at(slot).groups.all {
-			g.rule.countLabels(labels)
+			g.rule.countLabels(g.rule.input(labels))
 		}
 	})
 }
 
-// isDelayed reports whether the slowest series or sender is so far behind that queries no longer find the last results.
-func (c *collector) isDelayed() bool { return c.census.slowestAt < c.head.Newest-lookback }
+// takeCensus notes what the rules wait for, after each has got a new promise.
+func (c *collector) takeCensus() {
+	c.census.figures, c.census.held, c.census.heldAt = nil, nil, never
+	for _, r := range c.rules {
+		if at := slices.Min(r.Promises); at < c.census.heldAt && at > 0 {
+			c.census.held, c.census.heldAt = r, at
+		}
+		// The last value and the total do not depend on how many samples a window has. Intervals vary a little.
+		if 9*r.step > 5*r.every[0] && (len(r.Quantiles) > 0 || r.has(Sum, Count, Min, Max, Avg, Increase, Rate)) {
+			r.Sparse = cmp.Or(r.Sparse, c.head.Clock+1)
+		} else {
+			r.Sparse = 0
+		}
+	}
+	if c.isDelayed() && c.census.held.slowest != 0 {
+		c.i.Ctx.Warn(c.operator, fmt.Errorf("%s: if its sender is not catching up, correct its clock or lower max_delay", c.Rollup().Wait()))
+	}
+}
+
+// isDelayed reports whether a rule is so far behind that queries no longer find its last results.
+func (c *collector) isDelayed() bool {
+	return c.census.held != nil && c.census.heldAt < c.head.Newest-lookback
+}
+
+// findings are what a collector has noticed about a rule. A merger adds up those of all collectors, because a rule can have all its
+// series in one partition.
+type findings struct {
+	// Settled is set if the rule has had time to meet its series. Series is their number.
+	Settled bool
+	Series  int64
+	// Labels has a bit for each label of By or Without that a series has, in the order of their names.
+	Labels uint64
+	// Step is the interval of a series that has had too few samples for the windows for some time, or 0.
+	Step int64
+}
+
+// groupLabels returns the labels that findings has bits for.
+func (r *rule) groupLabels() []string {
+	names := slices.Sorted(slices.Values(slices.Concat(r.By, r.Without)))
+	return names[:min(len(names), 64)]
+}
+
+func (c *collector) findings(r *collectedRule) findings {
+	f := findings{Settled: c.head.Clock-r.Edited >= c.limits.silence, Series: r.members}
+	for i, name := range r.groupLabels() {
+		if r.labels[name] != nil || len(r.labels) == maxCountedLabels {
+			f.Labels |= 1 << i
+		}
+	}
+	if r.Sparse != 0 && c.head.Clock-r.Sparse >= 3*r.step { // one missed scrape is not an interval
+		f.Step = r.step
+	}
+	return f
+}
+
+// doubt returns why a rule may not do what its author wants, or "".
+func (m *merger) doubt(r *mergedRule) string {
+	all := findings{Settled: len(m.reports) > 0}
+	for _, report := range m.reports {
+		own := report.rules[r.id]
+		if own == nil || own.Version != r.version {
+			return ""
+		}
+		all = findings{all.Settled && own.Settled, all.Series + own.Series, all.Labels | own.Labels, max(all.Step, own.Step)}
+	}
+	var missing []string
+	for i, name := range r.groupLabels() {
+		if all.Labels&(1<<i) == 0 {
+			missing = append(missing, name)
+		}
+	}
+	switch {
+	case all.Step > 0:
+		return fmt.Sprintf("a sender has a sample only every %v, so windows of %s have one, two or none, and their results jump: "+
+			"use windows of at least two intervals, or the output total", (time.Duration(all.Step) * time.Millisecond).Round(time.Second), intervalText(r.Every[0]))
+	case !all.Settled:
+	case all.Series == 0:
+		return fmt.Sprintf("no series matches %s: check the name of the metric and the labels", r.Match)
+	case r.By != nil && len(missing) > 0, len(missing) > 0 && all.Labels == 0:
+		return fmt.Sprintf("none of its series has the label %s: check the spelling", strings.Join(missing, " or "))
+	}
+	return ""
+}
 
 // Rollup returns the figures for the console.
 func (c *collector) Rollup() *plan.RollupFigures {
 	if c.census.figures != nil {
 		return c.census.figures
 	}
-	f := &plan.RollupFigures{Series: int64(c.slots.Len())}
-	if at := c.census.slowestAt; at != 0 && at != never {
-		if f.HeldAt, f.Delayed = at, c.isDelayed(); c.census.slowest != 0 {
-			f.HeldBy = c.nameOf(c.census.slowest)
+	f := &plan.RollupFigures{Series: int64(c.slots.Len()), Resets: c.census.resets}
+	if r := c.census.held; r != nil {
+		if f.HeldRule, f.HeldAt, f.Delayed = r.Name, c.census.heldAt, c.isDelayed(); r.slowest != 0 && r.slowestAt < f.HeldAt+lookback {
+			f.HeldBy = c.nameOf(r.slowest)
 		}
 	}
 	for _, r := range c.rules {
@@ -86,8 +168,8 @@ func (c *collector) Rollup() *plan.RollupFigures {
 func (m *merger) Rollup() *plan.RollupFigures {
 	f := &plan.RollupFigures{}
 	for _, r := range m.rules {
-		rule := plan.RuleFigures{Name: r.Name, Text: r.text(), Written: r.written}
-		for _, n := range r.results {
+		rule := plan.RuleFigures{Name: r.Name, Text: r.text(), Written: r.written, Closed: r.limit, Every: r.every[0], Doubt: r.doubt}
+		for _, n := range r.emitted {
 			rule.Out += n
 		}
 		f.Rules = append(f.Rules, rule)

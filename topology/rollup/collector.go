@@ -1,12 +1,13 @@
 package rollup
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"iter"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -22,10 +23,13 @@ type collector struct {
 	i        *run.Instance
 	operator string
 	limits   limits
-	rules    []*collectedRule
-	out      outbox
-	journal  journal
-	head     collectorHead
+	// configured has the rules of the program. While the state is restored, rules has those with which it was saved.
+	configured []*rule
+	rules      []*collectedRule
+	byID       map[uint32]*collectedRule
+	out        outbox
+	journal    journal
+	head       collectorHead
 
 	// A series has a slot in one of the pages, which it keeps until it is forgotten. slots finds it by the id. free has the slots
 	// without a series, the lowest one last.
@@ -37,10 +41,10 @@ type collector struct {
 	// lastSlot is that of the last sample of the current record.
 	lastSlot int32
 
-	// announced is set while the mergers know since when each rule has all samples.
-	announced bool
-	groupKey  []byte
-	census    census
+	// reported is the minute of the watermark at the last report to the mergers, or 0 if they need another one.
+	reported int64
+	groupKey []byte
+	census   census
 }
 
 // collectorHead is the state that a collector writes at each commit.
@@ -51,34 +55,49 @@ type collectorHead struct {
 	Latest     int64
 	// Swept is the watermark at which old series were last removed.
 	Swept int64
-	// Rules has the rules by their ids.
-	Rules map[uint64]*ruleTimes
 }
 
+// ruleTimes is the state of a rule that a collector writes whenever it has changed.
 type ruleTimes struct {
-	// Closed is the end of the last closed window. The collector has added all samples after Since.
-	Closed, Since int64
+	progress
+	coverage
+	// Began is the time after which the rule has taken samples.
+	Began int64
+	// Edited is eventTime.Clock at the last edit of the groups. Sparse is eventTime.Clock since which a series has had too few
+	// samples for the windows, plus one, or 0.
+	Edited, Sparse int64
 }
 
 // collectedRule is a rule in a collector.
 type collectedRule struct {
 	*rule
-	*ruleTimes
+	ruleTimes
 	groups map[metric.Labels]*group
-	// next is the end of the first window that can have a cell, or never.
-	next int64
-	// closing is set while that window is being closed.
+	// next is the end of the first window that can have a cell, or never. due is that of the first open one.
+	next, due int64
+	// closing is set while the window next is being closed.
 	closing bool
-	// series is the number of series at the end of the last window. labels has the values of their labels.
-	series int64
+	// slowest is the series with the least promise, which is slowestAt.
+	slowest   uint64
+	slowestAt int64
+	// members is the number of its series, and series counts those at the end of the last window.
+	members, series int64
+	// step is the longest interval of a series for which the rule waits.
+	step int64
+	// labels has the values of their labels.
 	labels map[string]*plan.LabelFigures
 }
+
+// close notes that the windows up to an end are closed.
+func (r *collectedRule) close(end int64) { r.Closed, r.due = end, r.windowEnd(end+1) }
 
 // group is the series of a partition that a rule aggregates together.
 type group struct {
 	rule    *collectedRule
 	cells   cells
 	members int
+	// bound is another spelling of the label le that a series has, or "".
+	bound string
 	// alone is the list with only this group.
 	alone groupList
 }
@@ -104,12 +123,10 @@ func (l *groupList) all(yield func(*group) bool) {
 	}
 }
 
-func newCollector(i *run.Instance, n *graph.Node, rules []*rule, l limits) *collector {
-	c := &collector{i: i, operator: n.Name, limits: l, relabeled: map[int32]map[int32]metric.Labels{}}
-	c.out.i, c.out.next, c.journal.store = i, run.Next[string, []byte](i, n), i.Ctx.Store(n.Store.Name)
-	for _, r := range rules {
-		c.rules = append(c.rules, &collectedRule{rule: r, groups: map[metric.Labels]*group{}, labels: map[string]*plan.LabelFigures{}})
-	}
+// newCollector returns a collector that sends its cells through the repartition with a name.
+func newCollector(i *run.Instance, n *graph.Node, repartition string, rules []*rule, l limits) *collector {
+	c := &collector{i: i, operator: n.Name, limits: l, configured: rules, relabeled: map[int32]map[int32]metric.Labels{}}
+	c.out, c.journal.store = outbox{i: i, next: run.Next[string, []byte](i, n), repartition: repartition}, i.Ctx.Store(n.Store.Name)
 	i.Register(c)
 	return c
 }
@@ -141,50 +158,56 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 		h.First = r.Time.UnixMilli() + metric.LabelPeriod
 	}
 	if b.Partitions > h.Partitions {
-		h.Partitions, c.announced = b.Partitions, false
+		h.Partitions, c.reported = b.Partitions, 0
 	}
 	h.receive(r.Time.UnixMilli(), b, c.limits)
-	if b.Newest == h.Behind {
-		if c.census.behind = 0; len(b.Points) > 0 {
-			c.census.behind = b.Points[0].Series
-		}
-	}
+	c.noteRequest(b)
 	if b.Refused > 0 {
 		c.drop(plan.DropRefusedSample, b.Refused, errors.New(b.Refusal))
 	}
 	c.logRecord()
-	var late, unordered droppedSamples
+	var dropped []droppedSamples
 	for i := range b.Points {
-		c.take(&b.Points[i], &late, &unordered)
+		if reason := c.take(&b.Points[i]); reason != "" {
+			at := slices.IndexFunc(dropped, func(d droppedSamples) bool { return d.reason == reason })
+			if at < 0 {
+				at, dropped = len(dropped), append(dropped, droppedSamples{reason: reason, example: &b.Points[i]})
+			}
+			dropped[at].count++
+		}
 	}
-	if late.count > 0 {
-		c.drop(plan.DropLateSample, late.count, fmt.Errorf("a sample of %s has the time %s, but windows were closed until %s",
-			c.nameOf(late.series), plan.TimeText(late.time), plan.TimeText(h.Watermark)))
+	for _, d := range dropped {
+		var cause error
+		if text := dropCauses[d.reason]; text != "" {
+			cause = fmt.Errorf("the sample of %s for %s %s", c.nameOf(d.example.Series), plan.TimeText(d.example.Time), text)
+		}
+		c.drop(d.reason, d.count, cause)
 	}
-	if unordered.count > 0 {
-		c.drop(plan.DropUnorderedSample, unordered.count, fmt.Errorf("the sample of %s for %s has arrived after a later one",
-			c.nameOf(unordered.series), plan.TimeText(unordered.time)))
-	}
-	h.advance(c.limits, c.leastPromise)
+	c.advance()
 	return c.closeWindows()
 }
 
-// droppedSamples counts the samples of a record that are dropped for one reason, and has one of them as an example.
+// droppedSamples counts the samples of a record that are dropped for one reason.
 type droppedSamples struct {
-	count  int
-	series uint64
-	time   int64
+	reason  plan.DropReason
+	count   int
+	example *metric.Point
 }
 
-func (l *droppedSamples) add(p *metric.Point) { *l = droppedSamples{l.count + 1, p.Series, p.Time} }
+// dropCauses explains the reasons that are a problem.
+var dropCauses = map[plan.DropReason]string{
+	plan.DropLateSample:      "has arrived after its window had closed, so it counts only for totals and for longer windows",
+	plan.DropOldSample:       "does not count, because it is too old to be told from a repeated one",
+	plan.DropUnorderedSample: "has arrived after a later one",
+	plan.DropCollision:       "does not fit the others, so the series probably has two senders, and only the growth of one counts",
+	plan.DropUnknownSeries:   "has its labels in a part of the topic that the rollup has not read, so the windows until then have no results",
+}
 
 func (c *collector) drop(reason plan.DropReason, samples int, cause error) {
 	for range samples {
 		c.i.Ctx.Dropped(c.operator, reason, cause)
 	}
 }
-
-var errUnknownSeries = errors.New("the labels of a series are not in the part of the topic that the rollup has read, so the windows until then have no results")
 
 // find returns the slot of a series.
 func (c *collector) find(id uint64) (slot int32, known bool) {
@@ -193,90 +216,105 @@ func (c *collector) find(id uint64) (slot int32, known bool) {
 	})
 }
 
-// take adds a sample, unless it is dropped.
-func (c *collector) take(p *metric.Point, late, unordered *droppedSamples) {
+// take adds a sample. It returns why the sample does not count for all windows, or "".
+func (c *collector) take(p *metric.Point) plan.DropReason {
 	slot, known := c.find(p.Series)
 	switch {
 	case known:
 	case p.Labels != "":
 		slot = c.allocate(p.Labels)
 		c.register(slot, p.Labels)
-	case p.Time <= c.head.Watermark: // the series is forgotten
-		late.add(p)
-		return
+	case p.Time <= c.head.Watermark:
+		return plan.DropOldSample
 	default:
 		c.missUntil(p.Time)
-		c.drop(plan.DropUnknownSeries, 1, errUnknownSeries)
-		return
+		return plan.DropUnknownSeries
 	}
 	s := c.at(slot)
-	switch reason := s.refuses(&p.Reading, &c.head.eventTime, c.limits); reason {
-	case "":
-	case plan.DropLateSample:
-		late.add(p)
-		return
-	case plan.DropUnorderedSample:
-		unordered.add(p)
-		return
-	default:
-		c.drop(reason, 1, nil)
-		return
+	reason := s.refuses(&p.Reading, &c.head.eventTime, c.limits)
+	if reason == "" {
+		c.logSample(slot, s, &p.Reading)
+		c.pages[slot/pageSize].changed = true
+		reason = c.apply(s, &p.Reading, &c.head.eventTime)
 	}
-	c.logSample(slot, s, &p.Reading)
-	c.pages[slot/pageSize].changed = true
-	if c.apply(s, &p.Reading, &c.head.eventTime) {
-		late.add(p)
-	} else if hasNoValue(&p.Reading) && !metric.IsStale(p.Value) && s.groups != nil {
-		c.drop(plan.DropNaN, 1, nil)
+	if s.groups == nil && reason != plan.DropDuplicate && reason != plan.DropReplica { // no result is affected
+		return ""
 	}
+	return reason
 }
 
 // missUntil notes that samples are missing up to a time.
 func (c *collector) missUntil(time int64) {
 	for _, r := range c.rules {
-		if end := r.windowEnd(time); end > r.Since {
-			r.Since, c.announced = end, false
-		}
+		r.Since = max(r.Since, r.windowEnd(time))
 	}
 }
 
-// apply adds a sample to the open windows of its series, and reports whether it is late for a rule. A late sample still becomes the
-// last one of its series, so that its increase does not show as a spike in a later window. p is the event time at its arrival.
-func (c *collector) apply(s *series, r *metric.Reading, p *eventTime) (late bool) {
-	value, histogram, first := s.increase(r)
-	// A counter that returns after a long gap is not new, unless it has fallen.
-	isNew := r.Time > p.First+lookback && (s.valueTime == 0 || r.Value < s.value)
+// apply adds a sample to the windows of its series, and returns the result of take. p is the event time at its arrival.
+func (c *collector) apply(s *series, r *metric.Reading, p *eventTime) (reason plan.DropReason) {
+	if r.Time > p.Forgotten {
+		s.kind &^= mayRepeat
+	} else if s.time == 0 || s.kind&mayRepeat != 0 {
+		s.kind |= mayRepeat
+		s.remember(r, p.Clock, p.Watermark)
+		return plan.DropOldSample
+	}
+	var v verdict
+	if !hasNoValue(r) {
+		v = s.grow(r, p)
+	} else if !metric.IsStale(r.Value) {
+		reason = plan.DropNaN
+	}
 	for g := range s.groups.all {
-		rule := g.rule
-		// The series has had its former value at the ends of the windows since then.
-		for end := max(rule.windowEnd(s.time), rule.Closed+rule.every[0]); end < r.Time && s.existsAt(end); end += rule.every[0] {
-			g.cells.at(end).addSeries(s)
+		if g.add(s, r, &v, r.Time > p.First+lookback && s.valueTime == 0) {
+			reason = plan.DropLateSample
 		}
-		end := rule.windowEnd(r.Time)
-		rule.next = min(rule.next, max(end, rule.Closed+rule.every[0]))
-		if hasNoValue(r) {
-			continue
-		}
-		if end <= rule.Closed {
-			late = late || end > rule.Since
-			continue
-		}
-		cell, counts := g.cells.at(end), !first || rule.FromZero && isNew
-		switch {
-		case histogram != nil && counts:
-			cell.histogram = metric.Add(cell.histogram, histogram)
-		case histogram != nil:
-			cell.histogram = metric.Add(cell.histogram, noObservations)
-		case counts:
-			cell.increase += value
-			fallthrough
-		default:
-			cell.addValue(r.Value, len(rule.Quantiles) > 0)
-		}
+	}
+	if v.colliding {
+		reason = plan.DropCollision
+	} else if v.reset && s.kind&isCounter != 0 {
+		c.census.resets++
 	}
 	s.remember(r, p.Clock, p.Watermark)
 	c.head.Latest = max(c.head.Latest, r.Time)
-	return late
+	return reason
+}
+
+// add adds a sample to the cells of a group, and reports whether it is late. isNew says whether Rule.FromZero applies to it.
+//
+// A late sample gets a cell for its own window, which is sent with the first open one. The merger adds it to what it can still change.
+func (g *group) add(s *series, r *metric.Reading, v *verdict, isNew bool) (late bool) {
+	rule := g.rule
+	// The series has had its former value at the ends of the windows since then.
+	for end := max(rule.windowEnd(s.time), rule.due); end < r.Time && s.existsAt(end); end += rule.every[0] {
+		if end > rule.Closed {
+			g.cells.at(end, end).addSeries(s)
+		}
+	}
+	for i := range v.mistaken {
+		if end := rule.windowEnd(v.mistaken[i].time); end > rule.Closed {
+			g.cells.at(end, end).takeBack(&v.mistaken[i])
+		}
+	}
+	end := rule.windowEnd(r.Time)
+	due := max(end, rule.due)
+	rule.next = min(rule.next, due)
+	if hasNoValue(r) || r.Time <= rule.Began || due <= rule.Closed { // the last happens while the journal is applied
+		return false
+	}
+	cell, counts := g.cells.at(due, end), !v.first || rule.FromZero && isNew
+	switch cell.bounds |= s.kind & bounds; {
+	case v.histogram != nil && counts:
+		cell.histogram = metric.Add(cell.histogram, v.histogram)
+	case v.histogram != nil:
+		cell.histogram = metric.Add(cell.histogram, noObservations)
+	case counts:
+		cell.increase += v.value
+		fallthrough
+	default:
+		cell.addValue(r.Value, len(rule.Quantiles) > 0)
+	}
+	return end < due && end > rule.Since
 }
 
 // allocate returns a free slot for a new series.
@@ -293,19 +331,46 @@ func (c *collector) allocate(labels metric.Labels) int32 {
 	return slot
 }
 
-// register puts a series into a slot, and into its group in each rule that selects it.
+// register puts a series into a slot and into its groups.
 func (c *collector) register(slot int32, labels metric.Labels) {
 	s := c.at(slot)
 	s.id = xxhash.Sum64String(string(labels))
 	c.slots.Add(s.id, slot)
+	c.join(s, labels)
+}
+
+// join puts a series without groups into its group in each rule that selects it.
+func (c *collector) join(s *series, labels metric.Labels) {
 	for _, r := range c.rules {
-		if r.selector.matches(labels) {
-			c.groupKey = r.appendGroup(c.groupKey[:0], labels)
-			g := r.group(c.groupKey)
-			g.members, s.groups = g.members+1, s.groups.with(g)
-			r.countLabels(labels)
+		input := r.input(labels)
+		if input == "" {
+			continue
 		}
+		var bound string
+		c.groupKey, bound = r.appendGroup(c.groupKey[:0], input)
+		g := r.group(c.groupKey)
+		r.members, g.members, s.groups = r.members+1, g.members+1, s.groups.with(g)
+		if bound != "" {
+			s.kind = s.kind&^bounds | hasOtherBound
+			if g.bound == "" || bound < g.bound {
+				g.bound = strings.Clone(bound)
+			}
+		} else if s.kind&bounds == 0 {
+			s.kind |= hasUsualBound
+		}
+		if r.has(Increase, Rate, Total) {
+			s.kind |= isCounter
+		}
+		r.countLabels(input)
 	}
+}
+
+// leave takes a series out of its groups.
+func (s *series) leave() {
+	for g := range s.groups.all {
+		g.members, g.rule.members = g.members-1, g.rule.members-1
+	}
+	s.groups, s.kind = nil, s.kind&^fromLabels
 }
 
 // group returns the group with these encoded labels, and adds it if it is missing.
@@ -319,43 +384,34 @@ func (r *collectedRule) group(labels []byte) *group {
 	return g
 }
 
-// leastPromise returns the least time of the series and requests that windows wait for, or never.
-func (c *collector) leastPromise() int64 {
-	least := cmp.Or(c.head.Behind, never)
-	c.census.slowest, c.census.behind = c.census.behind, 0
-	for i := range c.pages {
-		if s := c.pages[i].slowestSeries(&c.head.eventTime, c.limits); s != nil && s.time <= least {
-			least, c.census.slowest = s.time, s.id
-		}
-	}
-	if c.census.slowestAt, c.census.figures = least, nil; c.isDelayed() && c.census.slowest != 0 {
-		c.i.Ctx.Warn(c.operator, fmt.Errorf("%s: if its sender is not catching up, correct its clock or lower max_delay", c.Rollup().Wait()))
-	}
-	return least
-}
-
-// closeWindows sends the cells of all windows that the watermark has reached, the earliest first.
+// closeWindows sends the cells of the windows that are to be closed, the earliest first, and then reports that.
 func (c *collector) closeWindows() error {
-	if !c.announced {
-		c.announced = true
-		if err := c.out.announce(c.i.Ctx.Task().Partition, &c.head, c.rules); err != nil {
-			return err
+	if c.isTimeToClose() {
+		for {
+			end := int64(never)
+			for _, r := range c.rules {
+				if r.next <= r.Watermark {
+					end = min(end, r.next)
+				}
+			}
+			if end == never {
+				break
+			}
+			if err := c.closeAt(end); err != nil {
+				return err
+			}
 		}
-	}
-	for {
-		end := int64(never)
 		for _, r := range c.rules {
-			end = min(end, r.next)
+			r.close(max(r.Closed, r.lastEnd(r.Watermark)))
 		}
-		if end > c.head.Watermark {
-			break
-		}
-		if err := c.closeAt(end); err != nil {
+		c.logClosing()
+		c.reported, c.census.figures = 0, nil
+	}
+	if minute := max(1, c.head.Watermark/time.Minute.Milliseconds()); minute != c.reported {
+		c.reported = minute
+		if err := c.out.report(c.report()); err != nil {
 			return err
 		}
-	}
-	for _, r := range c.rules {
-		r.Closed = max(r.Closed, c.head.Watermark/r.every[0]*r.every[0])
 	}
 	if c.head.Watermark-c.head.Swept >= lookback {
 		return run.Broken(c.i, c.operator, c.sweep())
@@ -366,7 +422,7 @@ func (c *collector) closeWindows() error {
 // closeAt closes the windows with one end.
 func (c *collector) closeAt(end int64) error {
 	for _, r := range c.rules {
-		r.closing = r.next == end
+		r.closing = r.next == end && end <= r.Watermark
 	}
 	for _, s := range c.all() {
 		if !s.existsAt(end) {
@@ -374,44 +430,59 @@ func (c *collector) closeAt(end int64) error {
 		}
 		for g := range s.groups.all {
 			if g.rule.closing {
-				g.cells.at(end).addSeries(s)
+				g.cells.at(end, end).addSeries(s)
 			}
 		}
 	}
 	for _, r := range c.rules {
-		if !r.closing {
-			continue
-		}
-		r.Closed, r.next, r.series = end, never, 0
-		for labels, g := range r.groups {
-			if g.cells.first() == end {
-				cell := g.cells.take()
-				r.next, r.series = end+r.every[0], r.series+cell.series
-				if err := c.out.add(r.id, labels, &cell); err != nil {
-					return err
-				}
+		if r.closing {
+			if err := c.sendCells(r, end); err != nil {
+				return err
 			}
-			r.next = min(r.next, g.cells.first())
-		}
-		if err := c.out.flush(end); err != nil {
-			return err
 		}
 	}
-	c.census.figures = nil
 	return nil
 }
 
+// sendCells sends the cells of a rule that are due at the end of a window.
+func (c *collector) sendCells(r *collectedRule, end int64) error {
+	r.next, r.series = never, 0
+	for labels, g := range r.groups {
+		for g.cells.first() <= end {
+			cell := g.cells.take()
+			if r.next = end + r.every[0]; cell.end == end {
+				r.series += cell.series
+			}
+			if err := c.out.add(r.id, labels, g.bound, &cell); err != nil {
+				return err
+			}
+		}
+		if len(g.cells) > 0 {
+			r.next = min(r.next, r.windowEnd(g.cells.first()))
+		}
+	}
+	return c.out.flush(end)
+}
+
+// silentAfter is the silence after which every receiver has forgotten a series, and sends its labels again.
+const silentAfter = int64(17 * time.Minute / time.Millisecond)
+
 // sweep removes the series that have ended long ago. Their slots get other labels, so the journal cannot be applied any more.
 func (c *collector) sweep() error {
-	c.head.Swept = c.head.Watermark
+	h := &c.head
+	h.Swept = h.Watermark
 	before := c.slots.Len()
 	for slot, s := range c.all() {
-		if s.time >= c.head.Watermark-forgetAfter {
+		if s.time >= h.Watermark-forgetAfter || s.silence(&h.eventTime) <= silentAfter {
 			continue
 		}
-		for g := range s.groups.all {
-			g.members--
+		if s.groups != nil {
+			if s.time >= h.Watermark-c.limits.maxDelay {
+				continue
+			}
+			h.Forgotten = max(h.Forgotten, s.time)
 		}
+		s.leave()
 		c.slots.Remove(s.id)
 		*s, c.free, c.journal.outdated = series{}, append(c.free, slot), true
 		c.pages[slot/pageSize].changed = true

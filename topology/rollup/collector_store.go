@@ -1,6 +1,7 @@
 package rollup
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"maps"
@@ -21,26 +22,46 @@ const pageSize = 63
 // a row costs memory of its own. Labels rarely change, so they are not in the snapshot.
 type page struct {
 	series *[pageSize]series
-	// slowest is the last result of slowestSeries. changed is set if a series has changed since then.
-	slowest *series
+	// held is the last result of holders. changed is set if a series has changed since then.
+	held    []holder
 	changed bool
+}
+
+// holder is the series of a page that has the least promise for a rule. step is the longest interval of those that the rule waits for.
+type holder struct {
+	rule   *collectedRule
+	series *series
+	step   int32
 }
 
 func newPage() page { return page{series: new([pageSize]series), changed: true} }
 
-// slowestSeries returns the series with the least time among those that windows wait for, or nil. Without a new sample, a series can
-// only leave that set.
-func (p *page) slowestSeries(now *eventTime, l limits) *series {
-	if !p.changed && (p.slowest == nil || now.waitsFor(p.slowest, l)) {
-		return p.slowest
+// holders returns a holder for each rule that waits for a series of the page. Without a new sample, a series can only cease to be one.
+func (p *page) holders(now *eventTime, l limits) []holder {
+	if !p.changed && !slices.ContainsFunc(p.held, func(h holder) bool { return !now.isAlive(h.series, l) || !h.rule.waitsFor(h.series.time) }) {
+		return p.held
 	}
-	p.slowest, p.changed = nil, false
+	p.held, p.changed = p.held[:0], false
 	for i := range p.series {
-		if s := &p.series[i]; (p.slowest == nil || s.time < p.slowest.time) && now.waitsFor(s, l) {
-			p.slowest = s
+		s := &p.series[i]
+		if s.groups == nil || !now.isAlive(s, l) {
+			continue
+		}
+		for g := range s.groups.all {
+			if !g.rule.waitsFor(s.time) {
+				continue
+			}
+			at := slices.IndexFunc(p.held, func(h holder) bool { return h.rule == g.rule })
+			if at < 0 {
+				at, p.held = len(p.held), append(p.held, holder{rule: g.rule, series: s})
+			}
+			h := &p.held[at]
+			if h.step = max(h.step, s.step); s.promise() < h.series.promise() {
+				h.series = s
+			}
 		}
 	}
-	return p.slowest
+	return p.held
 }
 
 // relabel sets the labels of a slot.
@@ -94,12 +115,31 @@ func (c *collector) nameOf(id uint64) string {
 			return fmt.Sprintf("%.500s", page[slot%pageSize].String())
 		}
 	}
-	return "a series that had ended"
+	return "an unknown series"
 }
 
 // An entry in the journal of a collector begins with a number. If that is recordEntry, the clock and the watermark at a record
-// follow. Otherwise it is twice the distance from the slot of the last entry, and a sample follows.
-const recordEntry = 1
+// follow, and after closingEntry the end of the last closed window of each rule. Otherwise it is twice the distance from the slot of the
+// last entry, and a sample follows.
+const recordEntry, closingEntry = 1, 3
+
+func (c *collector) logClosing() {
+	c.journal.changes = c.appendClosed(metric.AppendInts(c.journal.changes, closingEntry))
+}
+
+func (c *collector) appendClosed(dst []byte) []byte {
+	for _, r := range c.rules {
+		dst = metric.AppendInts(dst, r.Closed)
+	}
+	return dst
+}
+
+// readClosed lets the samples that follow be due as they were when appendClosed was called.
+func (c *collector) readClosed(d *metric.Decoder) {
+	for _, r := range c.rules {
+		r.due = r.windowEnd(d.Int() + 1)
+	}
+}
 
 func (c *collector) logRecord() {
 	c.journal.changes, c.lastSlot = metric.AppendInts(c.journal.changes, recordEntry, c.head.Clock, c.head.Watermark), 0
@@ -132,11 +172,16 @@ func (c *collector) Flush() error {
 		}
 	}
 	clear(c.relabeled)
-	return run.Broken(c.i, c.operator, c.journal.flush(&c.head, c.appendSnapshot, now))
+	var rules []Rule
+	var times []*ruleTimes
+	for _, r := range c.rules {
+		rules, times = append(rules, r.Rule), append(times, &r.ruleTimes)
+	}
+	return run.Broken(c.i, c.operator, cmp.Or(c.journal.save(timesRow, times, now), c.journal.flush(&c.head, rules, c.appendSnapshot, now)))
 }
 
 func (c *collector) appendSnapshot(dst []byte) []byte {
-	dst = metric.AppendInts(dst, c.head.Newest, c.head.Clock, int64(c.slots.Len()))
+	dst = metric.AppendInts(c.appendClosed(dst), c.head.Newest, c.head.Clock, int64(c.slots.Len()))
 	last := int32(0)
 	for slot, s := range c.all() {
 		dst, last = s.append(metric.AppendInts(dst, int64(slot-last)), &c.head.eventTime), slot
@@ -144,7 +189,7 @@ func (c *collector) appendSnapshot(dst []byte) []byte {
 	for _, r := range c.rules {
 		for labels, g := range r.groups {
 			if len(g.cells) > 0 {
-				dst = g.cells.append(metric.AppendText(binary.LittleEndian.AppendUint64(dst, r.id), labels))
+				dst = g.cells.append(metric.AppendText(metric.AppendInts(dst, int64(r.id)), labels))
 			}
 		}
 	}
@@ -154,14 +199,19 @@ func (c *collector) appendSnapshot(dst []byte) []byte {
 // Open implements run.Stateful.
 func (c *collector) Open() error { return run.Broken(c.i, c.operator, damaged(c.restore())) }
 
-// restore loads the state. The head says which windows are closed by now, so the journal adds samples only to the others.
+// restore loads the state with the rules that it was saved with, and then changes to those of the program. It is known which windows are
+// closed by now, so the journal adds samples only to the others.
 func (c *collector) restore() error {
 	c.head.Watermark = plan.NoTime
-	snapshot, changes, err := c.journal.load(&c.head)
-	if err != nil {
-		return err
+	former, snapshot, changes, err := c.journal.load(&c.head)
+	var times []ruleTimes
+	if err = cmp.Or(err, c.journal.read(timesRow, &times)); err != nil || len(times) != len(former) {
+		return cmp.Or(err, metric.ErrEncoding)
 	}
-	c.adoptRules()
+	c.byID = map[uint32]*collectedRule{}
+	for i, r := range former {
+		c.addRule(r, times[i])
+	}
 	err = c.journal.store.Scan([]byte{labelsRow}, []byte{labelsRow + 1}, false, func(_, _ []byte) bool {
 		c.pages = append(c.pages, newPage())
 		return true
@@ -180,23 +230,23 @@ func (c *collector) restore() error {
 	if err == nil && snapshot != nil {
 		err = c.loadSnapshot(metric.NewDecoder(snapshot))
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = c.replay(metric.NewDecoder(changes))
 	}
-	return c.replay(metric.NewDecoder(changes))
+	if err == nil && !sameRules(former, c.configured) {
+		err = c.edit()
+	}
+	for _, r := range c.rules {
+		r.close(r.Closed)
+		r.next = r.due
+	}
+	c.census.resets = 0
+	return err
 }
 
-// adoptRules finds the times of the rules. A new rule begins after the samples that it has missed.
-func (c *collector) adoptRules() {
-	former := c.head.Rules
-	c.head.Rules = map[uint64]*ruleTimes{}
-	for _, r := range c.rules {
-		if r.ruleTimes = former[r.id]; r.ruleTimes == nil {
-			start := r.windowEnd(max(c.head.Latest, c.head.Watermark))
-			r.ruleTimes = &ruleTimes{Closed: start, Since: start}
-		}
-		c.head.Rules[r.id], r.next = r.ruleTimes, r.Closed+r.every[0]
-	}
+func (c *collector) addRule(r *rule, times ruleTimes) {
+	c.byID[r.id] = &collectedRule{rule: r, ruleTimes: times, groups: map[metric.Labels]*group{}, labels: map[string]*plan.LabelFigures{}}
+	c.rules = append(c.rules, c.byID[r.id])
 }
 
 // slot reads the distance to the next slot. It returns nil if there is no such slot.
@@ -209,6 +259,7 @@ func (c *collector) slot(d *metric.Decoder, slot *int64, distance int64) *series
 }
 
 func (c *collector) loadSnapshot(d *metric.Decoder) error {
+	c.readClosed(d)
 	then, slot := eventTime{Newest: d.Int(), Clock: d.Int()}, int64(0)
 	for range d.Count() {
 		if s := c.slot(d, &slot, d.Int()); s != nil {
@@ -216,10 +267,8 @@ func (c *collector) loadSnapshot(d *metric.Decoder) error {
 		}
 	}
 	for d.More() {
-		id, labels, cells := d.Uint64(), d.Text(), readCells(d)
-		if i := slices.IndexFunc(c.rules, func(r *collectedRule) bool { return r.id == id }); i >= 0 {
-			r := c.rules[i]
-			r.group(labels).cells = slices.DeleteFunc(cells, func(c cell) bool { return c.end <= r.Closed })
+		if r, labels, cells := c.byID[uint32(d.Int())], d.Text(), readCells(d); r != nil {
+			r.group(labels).cells = slices.DeleteFunc(cells, func(c cell) bool { return c.due <= r.Closed })
 		}
 	}
 	return d.End()
@@ -230,6 +279,8 @@ func (c *collector) replay(d *metric.Decoder) error {
 	for d.More() {
 		if entry := d.Int(); entry == recordEntry {
 			then.Clock, then.Watermark, slot = d.Int(), d.Int(), 0
+		} else if entry == closingEntry {
+			c.readClosed(d)
 		} else if s := c.slot(d, &slot, entry/2); s != nil {
 			expected := s.expected()
 			r, _ := d.Reading(&expected)

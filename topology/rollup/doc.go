@@ -20,9 +20,10 @@
 //
 // A collector has all samples of its series. It drops repeated samples, turns counters into increases, and adds the samples to a
 // cell for each rule, group and window. When a window closes, it sends its cells on. So the repartition topic has one small value for
-// each group, window and partition, however many samples there are. A merger adds up the cells of a group, computes the longer
-// windows from the shorter ones, and emits the results.
+// each group, window and partition, however many samples there are. A merger adds the cells of a group to its windows of all lengths,
+// and emits the results when all collectors have reported that they have closed a window.
 //
 // The results depend only on what is in the topic of samples, apart from the rounding of sums. event_time.go explains when windows
-// close, and journal.go how the state is saved. A rollup needs the default guarantee, stream.ExactlyOnce.
+// close, counter.go what counts as growth, edit.go what a change of the rules does, and journal.go how the state is saved. A rollup
+// needs the default guarantee, stream.ExactlyOnce.
 package rollup

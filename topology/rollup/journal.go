@@ -28,12 +28,15 @@ import (
 // The rejected alternative is to take snapshots only, and to read the input again from the last one. That writes less. But the
 // state would depend on the retention of the input, and a standby could not follow it.
 
-// The first byte of a key in the store. A number follows. All rows but the head are compressed, because the store keeps them in memory.
+// The first byte of a key in the store. A number follows. The rows are compressed, because the store keeps them in memory.
 const (
 	headRow     = 'h' // JSON with the small part of the state, which is always up to date
+	timesRow    = 't' // the same for a part that changes less often
+	rulesRow    = 'r' // JSON with the rules of the snapshot and the journal
 	snapshotRow = 's'
 	journalRow  = 'j'
 	labelsRow   = 'l' // see page
+	reportRow   = 'c' // the last report of a collector
 )
 
 const (
@@ -54,7 +57,8 @@ type journal struct {
 	// outdated is set after a change that has no entry. The next flush then takes a snapshot.
 	outdated bool
 
-	head             []byte
+	// saved has the JSON in the rows of save.
+	saved            map[byte][]byte
 	snapshot, logged extent
 }
 
@@ -74,8 +78,30 @@ func decompress(buffer, row []byte) ([]byte, error) {
 	return plain, nil
 }
 
-// load decodes the head, and returns the snapshot and the entries since then. Both are empty in a new store.
-func (j *journal) load(head any) (snapshot, changes []byte, err error) {
+// read decodes a row of save. It leaves the value as it is if there is none.
+func (j *journal) read(kind byte, value any) error {
+	row, found, err := j.store.Get(nil, rowKey(kind, 0))
+	if err != nil || !found {
+		return err
+	}
+	if j.saved[kind], err = decompress(nil, row); err != nil {
+		return err
+	}
+	return json.Unmarshal(j.saved[kind], value)
+}
+
+// save writes a value as JSON, unless the row has it already.
+func (j *journal) save(kind byte, value any, now int64) error {
+	encoded, err := json.Marshal(value)
+	if err != nil || bytes.Equal(encoded, j.saved[kind]) {
+		return err
+	}
+	j.saved[kind] = encoded
+	return j.store.Put(rowKey(kind, 0), snappy.Encode(nil, encoded), now)
+}
+
+// load decodes the head, and returns the rules, the snapshot and the entries since then. All are empty in a new store.
+func (j *journal) load(head any) (rules []*rule, snapshot, changes []byte, err error) {
 	read := func(kind byte, size *extent) (data []byte, err error) {
 		var plain []byte
 		var invalid error
@@ -86,24 +112,25 @@ func (j *journal) load(head any) (snapshot, changes []byte, err error) {
 		})
 		return data, cmp.Or(err, invalid)
 	}
-	var found bool
-	if j.head, found, err = j.store.Get(nil, rowKey(headRow, 0)); err != nil || !found {
-		return nil, nil, err
-	}
-	if err = json.Unmarshal(j.head, head); err == nil {
+	var saved []Rule
+	j.saved = map[byte][]byte{}
+	if err = cmp.Or(j.read(headRow, head), j.read(rulesRow, &saved)); err == nil {
 		snapshot, err = read(snapshotRow, &j.snapshot)
 	}
 	if err == nil {
 		changes, err = read(journalRow, &j.logged)
 	}
-	return snapshot, changes, err
+	for _, r := range saved {
+		rules = append(rules, newRule(r))
+	}
+	return rules, snapshot, changes, err
 }
 
-// flush writes the head, and the changes or a new snapshot. now is the timestamp of the rows.
-func (j *journal) flush(head any, snapshot func([]byte) []byte, now int64) error {
-	encoded, err := json.Marshal(head)
-	if err == nil && !bytes.Equal(encoded, j.head) {
-		j.head, err = encoded, j.store.Put(rowKey(headRow, 0), encoded, now)
+// flush writes the head, and the changes or a new snapshot. Other rules need a snapshot. now is the timestamp of the rows.
+func (j *journal) flush(head any, rules []Rule, snapshot func([]byte) []byte, now int64) error {
+	err := j.save(headRow, head, now)
+	if err == nil && j.outdated {
+		err = j.save(rulesRow, rules, now)
 	}
 	if err != nil {
 		return err

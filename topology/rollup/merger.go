@@ -1,7 +1,6 @@
 package rollup
 
 import (
-	"encoding/binary"
 	"fmt"
 	"math"
 	"slices"
@@ -12,28 +11,40 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// merger adds up the cells of all collectors for some of the groups, and emits the results when the watermark reaches them.
+// merger adds up the cells of all collectors for some of the groups, and emits the results when all have closed a window.
 type merger struct {
-	i         *run.Instance
-	operator  string
-	next      *run.Outlet[string, Sample]
-	rules     []*mergedRule
-	journal   journal
-	head      mergerHead
-	watermark int64
+	i        *run.Instance
+	operator string
+	next     *run.Outlet[string, Sample]
+	// configured has the rules of the program. While the state is restored, rules has those with which it was saved.
+	configured []*rule
+	rules      []*mergedRule
+	journal    journal
+	head       mergerHead
+	// reports has the last report of each collector, and unsaved the collectors whose rows are older.
+	reports map[int64]*report
+	unsaved map[int64]bool
+	// ended has the series that still need a stale marker because they have got other labels or were removed.
+	ended []ending
+	// relabeled has the series of the current window if its rule relabels them.
+	relabeled map[metric.Labels]bool
 	// replaying is set while the journal is applied, whose results were emitted before.
 	replaying bool
 }
 
+type ending struct {
+	labels metric.Labels
+	time   int64
+}
+
 // mergerHead is the state that a merger writes at each commit.
 type mergerHead struct {
-	// Latest is the greatest end of a cell so far, of any rule.
+	// Latest is the greatest end of a closed window that a collector has reported, of any rule.
 	Latest int64
-	// Since has the time after which the merger has kept all cells of a rule, by its id.
-	Since map[uint64]int64
-	// Collectors has the same for each of the Partitions.
+	// Partitions is the number of collectors.
 	Partitions int64
-	Collectors map[int64]map[uint64]int64
+	// Since has the time from which the windows of each length have got all cells, by the id of their rule.
+	Since map[uint32]map[int64]int64
 }
 
 // mergedRule is a rule in a merger.
@@ -42,42 +53,55 @@ type mergedRule struct {
 	groups map[metric.Labels]*mergedGroup
 	// closed is the end of the last closed window. next is that of the first one that needs closing, or never.
 	closed, next int64
-	// written is the end of the last window with results. results has their number in the last window of each level.
+	// limit is the time up to which all collectors have closed their windows.
+	limit int64
+	// written is the end of the last window with results. emitted has their number in the last window of each level.
 	written int64
-	results [maxLevels]int64
+	emitted [maxLevels]int64
+	// doubt is the last result of merger.doubt.
+	doubt string
 }
 
 // mergedGroup is a group in a merger.
 type mergedGroup struct {
-	// cells are those of the open windows of the shortest interval.
+	// cells are those that are not due yet.
 	cells cells
 	// levels has an element for each interval.
 	levels []level
-	// total has the increases of all closed windows. Its end is that of the last one with a cell.
-	total cell
+	// total has the increases of all cells. Its time is the end of the last window that has had one.
+	total growth
 	// needed is the end of the last window whose histogram was as coarse as that of the total.
 	needed int64
+	// bound is the spelling of the label le in the results, or "" for that of the group. otherBound is the one that cells can have.
+	bound, otherBound string
+	// regrouped is set from an edit that has changed the series of the group until its longest window begins after that.
+	regrouped bool
 }
 
+// level is the current window of one length.
 type level struct {
-	// cell has the closed parts of the current window. Its end is 0 if there are none.
 	cell cell
+	// before is the total at its start. grown is set if late samples have been added to the total since then.
+	before growth
+	grown  bool
 	// shown has the outputs that the last window had. Those that the next one lacks get a stale marker.
 	shown outputSet
 }
 
 func newMerger(i *run.Instance, n *graph.Node, rules []*rule) *merger {
-	m := &merger{i: i, operator: n.Name, next: run.Next[string, Sample](i, n), watermark: plan.NoTime}
-	m.journal.store, m.head.Collectors = i.Ctx.Store(n.Store.Name), map[int64]map[uint64]int64{}
-	for _, r := range rules {
-		m.rules = append(m.rules, &mergedRule{rule: r, groups: map[metric.Labels]*mergedGroup{}, next: never})
-	}
+	m := &merger{i: i, operator: n.Name, next: run.Next[string, Sample](i, n), configured: rules,
+		reports: map[int64]*report{}, unsaved: map[int64]bool{}, relabeled: map[metric.Labels]bool{}}
+	m.journal.store, m.head.Since = i.Ctx.Store(n.Store.Name), map[uint32]map[int64]int64{}
 	i.Register(m)
 	return m
 }
 
+func newMergedRule(r *rule) *mergedRule {
+	return &mergedRule{rule: r, groups: map[metric.Labels]*mergedGroup{}, next: never}
+}
+
 // rule returns the rule with an id, or nil.
-func (m *merger) rule(id uint64) *mergedRule {
+func (m *merger) rule(id uint32) *mergedRule {
 	if i := slices.IndexFunc(m.rules, func(r *mergedRule) bool { return r.id == id }); i >= 0 {
 		return m.rules[i]
 	}
@@ -96,22 +120,19 @@ func (r *mergedRule) group(labels []byte) *mergedGroup {
 // process takes a record of a collector.
 func (m *merger) process(record *run.Record[string, []byte]) error {
 	d := metric.NewDecoder(record.Value)
-	if d.Int() == coverageMessage {
-		partition, since := d.Int(), map[uint64]int64{}
-		m.head.Partitions = max(m.head.Partitions, d.Int())
-		for d.More() {
-			id := d.Uint64()
-			since[id] = d.Int()
+	if d.Int() == reportMessage {
+		report, err := readReport(d)
+		if err != nil {
+			return run.Broken(m.i, m.operator, err)
 		}
-		m.head.Collectors[partition] = since
-		return run.Broken(m.i, m.operator, d.End())
+		m.reports[report.partition], m.unsaved[report.partition] = report, true
+		m.head.Partitions = max(m.head.Partitions, report.partitions)
+		m.follow(report)
+		m.sumUpReports()
+		return m.Punctuate()
 	}
-	end, r := record.Time.UnixMilli(), m.rule(d.Uint64())
-	switch m.head.Latest = max(m.head.Latest, end); {
-	case r == nil: // it was removed, or a later version of the program has added it
-		return nil
-	case end <= r.closed: // only the first records of a partition can come after the others have stopped waiting for it
-		m.i.DropLate(m.operator, false, end, end)
+	r := m.rule(uint32(d.Int()))
+	if m.head.Latest = max(m.head.Latest, record.Time.UnixMilli()); r == nil { // it was removed, or a later version of the program has added it
 		return nil
 	}
 	m.journal.changes = metric.AppendText(metric.AppendInts(m.journal.changes, cellsEntry), record.Value)
@@ -120,124 +141,165 @@ func (m *merger) process(record *run.Record[string, []byte]) error {
 
 func (r *mergedRule) addCells(d *metric.Decoder) error {
 	for d.More() {
-		labels, c := d.Text(), readCell(d)
-		r.group(labels).cells.at(c.end).merge(&c, false)
-		r.next = min(r.next, c.end)
+		g, bound, c := r.group(d.Text()), d.Text(), readCell(d)
+		if len(bound) > 0 && string(bound) != g.otherBound {
+			g.otherBound = string(bound)
+		}
+		g.cells.at(c.due, c.end).merge(&c)
+		r.next = min(r.next, r.windowEnd(max(c.due, r.closed+1)))
 	}
 	return d.End()
 }
 
-// due returns the first window to close and its rule, or never.
-func (m *merger) due() (end int64, of *mergedRule) {
-	end = never
+// sumUpReports updates what the rules know from the reports of all collectors.
+func (m *merger) sumUpReports() {
+	if int64(len(m.reports)) < max(1, m.head.Partitions) {
+		return
+	}
 	for _, r := range m.rules {
-		if r.next < end {
-			end, of = r.next, r
+		r.limit = never
+		for _, report := range m.reports {
+			if own := report.rules[r.id]; own != nil {
+				r.limit = min(r.limit, own.closed)
+			} else {
+				r.limit = min(r.limit, report.watermark)
+			}
+		}
+		if doubt := m.doubt(r); doubt != r.doubt {
+			if r.doubt = doubt; doubt != "" {
+				m.i.Ctx.Warn(m.operator, fmt.Errorf("rule %s: %s", r.Name, doubt))
+			}
 		}
 	}
-	return end, of
 }
 
-// Follow implements run.Timed.
-func (m *merger) Follow(watermark int64) { m.watermark = watermark }
+// Follow implements run.Timed. Only the reports of the collectors close windows.
+func (m *merger) Follow(int64) {}
 
 // Hold implements run.Timed.
 func (m *merger) Hold(input plan.Watermark) plan.Watermark {
-	end, _ := m.due()
-	return plan.Watermark{Time: min(input.Time, end), Busy: input.Busy}
+	for _, r := range m.rules {
+		input.Time = min(input.Time, r.next)
+	}
+	return input
 }
 
 // Punctuate implements run.Stateful.
 func (m *merger) Punctuate() error {
 	return m.i.Timers.WorkOff(func() (bool, error) {
-		end, r := m.due()
-		if end > m.watermark {
+		if err := m.sendEnded(); err != nil {
+			return false, err
+		}
+		var r *mergedRule
+		for _, other := range m.rules {
+			if other.next <= other.limit && (r == nil || other.next < r.next) {
+				r = other
+			}
+		}
+		if r == nil {
 			return false, nil
 		}
-		since := m.completeSince(r)
+		end, since := r.next, m.completeness(r)
 		m.i.Ctx.Changed()
-		m.journal.changes = metric.AppendInts(binary.LittleEndian.AppendUint64(metric.AppendInts(m.journal.changes, closeEntry), r.id), end, since)
-		return true, m.closeAt(r, end, since)
+		m.journal.changes = since.append(metric.AppendInts(m.journal.changes, closeEntry, int64(r.id), end))
+		if err := m.closeAt(r, end, since); err != nil {
+			return true, err
+		}
+		m.explainGap(r, since.levels[0])
+		return true, m.sendEnded()
 	})
 }
 
-// completeSince returns the time after which the cells of a rule have all samples, or never.
-func (m *merger) completeSince(r *mergedRule) int64 {
-	since := m.head.Since[r.id]
-	for partition := range m.head.Partitions {
-		time, has := m.head.Collectors[partition][r.id]
-		if !has {
-			return never
+// sendEnded emits the stale markers of ended.
+func (m *merger) sendEnded() error {
+	for _, e := range m.ended {
+		m.i.Ctx.Changed()
+		if err := m.send(e.labels, Sample{Stale: true}, e.time, e.time); err != nil {
+			return err
 		}
-		since = max(since, time)
 	}
-	return since
+	m.ended = nil
+	return nil
 }
 
-// closeAt closes the windows of a rule with one end. Those that begin before since have no results.
-func (m *merger) closeAt(r *mergedRule, end, since int64) error {
+// explainGap says why the window that has just closed, or the one before, has no results.
+func (m *merger) explainGap(r *mergedRule, since int64) {
+	switch start := r.closed - r.every[0]; {
+	case since == never:
+		m.i.Ctx.Warn(m.operator, fmt.Errorf("rule %s has no results for %s, because not all processes had it then: give all the same rules", r.Name, plan.TimeText(r.closed)))
+	case since > r.every[0] && start == r.windowEnd(since):
+		m.i.Ctx.Warn(m.operator, fmt.Errorf("the results of rule %s every %s begin at %s, because they are new or the topic lacks earlier samples",
+			r.Name, intervalText(r.Every[0]), plan.TimeText(r.closed)))
+	}
+}
+
+// closeAt closes the windows of a rule with one end.
+func (m *merger) closeAt(r *mergedRule, end int64, since *completeness) error {
 	r.closed, r.next = end, never
+	clear(m.relabeled)
 	for i, every := range r.every {
 		if end%every == 0 {
-			r.results[i] = 0
+			r.emitted[i] = 0
 		}
 	}
+	longest := r.every[len(r.every)-1]
 	for labels, g := range r.groups {
-		var part cell // the window that has just closed, at one level after the other
-		if g.cells.first() == end {
-			part = g.cells.take()
-			g.addToTotal(&part, r.every[0])
-		}
-		for i := range g.levels {
-			l := &g.levels[i]
-			if l.cell.merge(&part, true); part.end != 0 {
-				l.cell.end = end
-			}
-			if end%r.every[i] != 0 {
-				break
-			}
-			part, l.cell = l.cell, cell{}
-			if err := m.emitWindow(r, i, labels, g, &part, end-r.every[i] >= since); err != nil {
+		m.respell(r, labels, g, g.takeCells(r.every, end))
+		for i := 0; i < len(g.levels) && end%r.every[i] == 0; i++ {
+			if err := m.emitWindow(r, i, labels, g, since); err != nil {
 				return err
 			}
+			g.levels[i] = level{before: g.total, shown: g.levels[i].shown}
 		}
-		if slices.ContainsFunc(g.levels, func(l level) bool { return l.shown != 0 || l.cell.end != 0 }) {
+		g.regrouped = g.regrouped && end/longest*longest < since.version
+		switch {
+		case slices.ContainsFunc(g.levels, func(l level) bool { return l.shown != 0 || l.cell.end != 0 || l.grown }):
 			r.next = end + r.every[0]
-		} else if r.next = min(r.next, g.cells.first()); len(g.cells) == 0 && end-g.total.end > forgetAfter {
+		case len(g.cells) > 0:
+			r.next = min(r.next, r.windowEnd(g.cells.first()))
+		case end-g.total.time > forgetAfter && !g.regrouped:
 			delete(r.groups, labels)
 		}
-	}
-	switch {
-	case m.replaying:
-	case since == never:
-		m.i.Ctx.Warn(m.operator, fmt.Errorf("rule %s has no results for %s, because not all processes had it then: give all the same rules", r.Name, plan.TimeText(end)))
-	case since > 0 && end == since+r.every[0]:
-		m.i.Ctx.Warn(m.operator, fmt.Errorf("the results of rule %s begin at %s, because it is new or the topic lacks earlier samples", r.Name, plan.TimeText(end)))
 	}
 	return nil
 }
 
-// addToTotal adds the increase of a window to the running total.
-func (g *mergedGroup) addToTotal(c *cell, interval int64) {
-	total := &g.total
-	if c.end-interval-total.end > forgetAfter {
-		*total = cell{}
+// takeCells adds the cells that are due at an end to the total, and to the windows that contain theirs. It returns how they spell the bound.
+func (g *mergedGroup) takeCells(every []int64, end int64) (used kind) {
+	for g.cells.first() <= end {
+		c := g.cells.take()
+		g.addToTotal(&c, end)
+		used, g.regrouped = used|c.bounds, g.regrouped || c.regrouped
+		for i, length := range every {
+			if l, windowEnd := &g.levels[i], (end+length-1)/length*length; c.end > windowEnd-length {
+				l.cell.end = windowEnd
+				l.cell.merge(&c)
+			} else if c.increase > 0 || c.histogram != nil && c.histogram.Count > 0 {
+				l.grown = true
+			}
+		}
 	}
+	return used
+}
+
+// addToTotal adds the increase of a cell to the running total, in the window with an end.
+func (g *mergedGroup) addToTotal(c *cell, end int64) {
+	total := &g.total
 	if h := c.histogram; h != nil && total.histogram != nil && h.Count > 0 && !metric.SameBounds(h, total.histogram) {
 		total.histogram = nil // a reset, because the total would otherwise keep only the shared bounds for ever
 	}
 	if h := c.histogram; h != nil && total.histogram != nil && (swallows(total.histogram.Count, h.Count) || swallows(total.histogram.Sum, h.Sum)) {
 		total.histogram = nil
 	}
-	if swallows(total.increase, c.increase) {
-		total.increase = 0
+	if swallows(total.value, c.increase) {
+		total.value = 0
 	}
-	if g.regainsResolution(c) {
+	if total.time < end && g.regainsResolution(c) {
 		total.histogram = nil
 	}
-	total.end, total.increase, total.histogram = c.end, total.increase+c.increase, metric.Add(total.histogram, c.histogram)
+	*total = growth{end, total.value + c.increase, metric.Add(total.histogram, c.histogram)}
 	if h := c.histogram; h != nil && h.Count > 0 && !isFiner(h, total.histogram) {
-		g.needed = c.end
+		g.needed = end
 	}
 }
 
@@ -245,8 +307,9 @@ func (g *mergedGroup) addToTotal(c *cell, interval int64) {
 // lower its resolution for ever. PromQL takes a finer layout for a reset. That loses the observations since the last result, so it
 // waits until the longest window has shown all of them.
 func (g *mergedGroup) regainsResolution(c *cell) bool {
-	h, total, unshown := c.histogram, g.total.histogram, g.levels[len(g.levels)-1].cell.histogram
-	return h != nil && total != nil && h.Count > 0 && isFiner(h, total) && c.end-g.needed > forgetAfter && (unshown == nil || unshown.Count == 0)
+	h, total, longest := c.histogram, g.total.histogram, &g.levels[len(g.levels)-1]
+	isShown := !longest.grown && (longest.cell.histogram == nil || longest.cell.histogram.Count == 0)
+	return h != nil && total != nil && h.Count > 0 && isFiner(h, total) && c.due-g.needed > forgetAfter && isShown
 }
 
 // isFiner reports whether a histogram has a higher resolution or a narrower zero bucket than another one.

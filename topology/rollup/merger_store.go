@@ -1,7 +1,11 @@
 package rollup
 
 import (
-	"encoding/binary"
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/golang/snappy"
 
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -10,7 +14,7 @@ import (
 // An entry in the journal of a merger begins with its kind:
 //
 //	cellsEntry | a cellsMessage |
-//	closeEntry | id of the rule | end of the window | time since which the windows were complete |
+//	closeEntry | id of the rule | end of the window | its completeness |
 const (
 	cellsEntry = iota
 	closeEntry
@@ -18,19 +22,32 @@ const (
 
 // Flush implements run.Stateful.
 func (m *merger) Flush() error {
-	if err := m.Punctuate(); err != nil || m.head.Partitions == 0 { // a watermark can arrive without a record
+	if err := m.Punctuate(); err != nil || m.head.Partitions == 0 && len(m.journal.changes) == 0 { // a watermark can arrive without a record
 		return err
 	}
-	return run.Broken(m.i, m.operator, m.journal.flush(&m.head, m.appendSnapshot, m.i.Ctx.WallTime()))
+	now := m.i.Ctx.WallTime()
+	for _, partition := range slices.Sorted(maps.Keys(m.unsaved)) {
+		if err := m.journal.store.Put(rowKey(reportRow, int(partition)), snappy.Encode(nil, m.reports[partition].append(nil)), now); err != nil {
+			return run.Broken(m.i, m.operator, err)
+		}
+	}
+	clear(m.unsaved)
+	var rules []Rule
+	for _, r := range m.rules {
+		rules = append(rules, r.Rule)
+	}
+	return run.Broken(m.i, m.operator, m.journal.flush(&m.head, rules, m.appendSnapshot, now))
 }
 
 func (m *merger) appendSnapshot(dst []byte) []byte {
 	for _, r := range m.rules {
-		dst = metric.AppendInts(binary.LittleEndian.AppendUint64(dst, r.id), r.closed, r.next, r.written, int64(len(r.every)), int64(len(r.groups)))
+		dst = metric.AppendInts(dst, r.closed, r.next, r.written, int64(len(r.groups)))
 		for labels, g := range r.groups {
-			dst = metric.AppendInts(g.total.append(g.cells.append(metric.AppendText(dst, labels))), g.needed)
+			dst = metric.AppendText(metric.AppendText(metric.AppendText(dst, labels), g.bound), g.otherBound)
+			dst = metric.AppendInts(g.total.append(g.cells.append(dst)), g.needed, flag(g.regrouped))
 			for i := range g.levels {
-				dst = metric.AppendInts(g.levels[i].cell.append(dst), int64(g.levels[i].shown))
+				l := &g.levels[i]
+				dst = metric.AppendInts(l.before.append(l.cell.append(dst)), flag(l.grown), int64(l.shown))
 			}
 		}
 	}
@@ -38,45 +55,52 @@ func (m *merger) appendSnapshot(dst []byte) []byte {
 }
 
 // Open implements run.Stateful.
-func (m *merger) Open() error {
-	snapshot, changes, err := m.journal.load(&m.head)
+func (m *merger) Open() error { return run.Broken(m.i, m.operator, damaged(m.restore())) }
+
+// restore loads the state with the rules that it was saved with, and then changes to those of the program.
+func (m *merger) restore() error {
+	former, snapshot, changes, err := m.journal.load(&m.head)
+	for _, r := range former {
+		m.rules = append(m.rules, newMergedRule(r))
+	}
+	if err == nil {
+		err = m.loadReports()
+	}
 	if err == nil {
 		err = m.loadSnapshot(metric.NewDecoder(snapshot))
 	}
 	if err == nil {
 		err = m.replay(metric.NewDecoder(changes))
 	}
-	former := m.head.Since
-	m.head.Since = map[uint64]int64{}
-	for _, r := range m.rules {
-		since, known := former[r.id]
-		if !known { // the merger may have ignored cells of the rule, if a collector has had it first
-			since = r.windowEnd(m.head.Latest)
+	if err == nil && !sameRules(former, m.configured) {
+		m.edit()
+	}
+	m.sumUpReports()
+	return err
+}
+
+func (m *merger) loadReports() error {
+	var invalid error
+	err := m.journal.store.Scan([]byte{reportRow}, []byte{reportRow + 1}, false, func(_, row []byte) bool {
+		var r *report
+		if row, invalid = decompress(nil, row); invalid == nil {
+			r, invalid = readReport(metric.NewDecoder(row))
+			m.reports[r.partition] = r
 		}
-		m.head.Since[r.id] = since
-	}
-	// The snapshot must not keep a removed rule, because the journal will lack its further changes.
-	for id := range former {
-		m.journal.outdated = m.journal.outdated || m.rule(id) == nil
-	}
-	return run.Broken(m.i, m.operator, damaged(err))
+		return invalid == nil
+	})
+	return cmp.Or(err, invalid)
 }
 
 func (m *merger) loadSnapshot(d *metric.Decoder) error {
-	for d.More() {
-		r := m.rule(d.Uint64())
-		if r == nil {
-			r = &mergedRule{groups: map[metric.Labels]*mergedGroup{}} // it is read and forgotten
-		}
+	for _, r := range m.rules {
 		r.closed, r.next, r.written = d.Int(), d.Int(), d.Int()
-		levels := min(max(d.Int(), 0), maxLevels)
 		for range d.Count() {
-			labels := metric.Labels(d.Text())
-			g := &mergedGroup{cells: readCells(d), total: readCell(d), needed: d.Int(), levels: make([]level, levels)}
+			g := r.group(d.Text())
+			g.bound, g.otherBound, g.cells, g.total, g.needed, g.regrouped = string(d.Text()), string(d.Text()), readCells(d), readGrowth(d), d.Int(), d.Int() != 0
 			for i := range g.levels {
-				g.levels[i] = level{readCell(d), outputSet(d.Int())}
+				g.levels[i] = level{readCell(d), readGrowth(d), d.Int() != 0, outputSet(d.Int())}
 			}
-			r.groups[labels] = g
 		}
 	}
 	return d.End()
@@ -86,20 +110,19 @@ func (m *merger) replay(d *metric.Decoder) (err error) {
 	m.replaying = true
 	defer func() { m.replaying = false }()
 	for d.More() && err == nil {
-		if d.Int() == closeEntry {
-			if r, end, since := m.rule(d.Uint64()), d.Int(), d.Int(); r != nil {
-				err = m.closeAt(r, end, since)
-			}
-			continue
+		entry, kind := d, d.Int()
+		if kind == cellsEntry {
+			entry = metric.NewDecoder(d.Text())
+			entry.Int()
 		}
-		message := metric.NewDecoder(d.Text())
-		message.Int()
-		if r := m.rule(message.Uint64()); r != nil {
-			err = r.addCells(message)
+		switch r := m.rule(uint32(entry.Int())); {
+		case r == nil:
+			return metric.ErrEncoding
+		case kind == cellsEntry:
+			err = r.addCells(entry)
+		default:
+			err = m.closeAt(r, d.Int(), readCompleteness(d, len(r.every)))
 		}
 	}
-	if err != nil {
-		return err
-	}
-	return d.End()
+	return cmp.Or(err, d.End())
 }

@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"os"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -22,12 +25,33 @@ const (
 	modelLength = 50 * minute
 )
 
-var modelRules = []rollup.Rule{
-	{Name: "job", Match: `{__name__=~"c|g"}`, By: []string{"job"}, Every: []time.Duration{10 * time.Second, time.Minute, 5 * time.Minute},
-		Outputs: []rollup.Output{rollup.Sum, rollup.Count, rollup.Min, rollup.Max, rollup.Avg, rollup.Last, rollup.Series, rollup.Increase, rollup.Rate}},
-	{Name: "all", Match: `c{job!="1"}`, By: []string{}, Every: []time.Duration{30 * time.Second, time.Minute}, Outputs: []rollup.Output{rollup.Total}},
-	{Name: "each", Match: `g`, Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Last}},
+var gaugeOutputs = []rollup.Output{rollup.Sum, rollup.Count, rollup.Min, rollup.Max, rollup.Avg, rollup.Last, rollup.Series}
+
+func seconds(lengths ...time.Duration) []time.Duration {
+	for i := range lengths {
+		lengths[i] *= time.Second
+	}
+	return lengths
 }
+
+// All results of modelRules must be there, whichever of editedRules is deployed. The others must be right or missing.
+var (
+	modelRules = []rollup.Rule{
+		{Name: "job", Match: `{__name__=~"c|g",job!="2"}`, By: []string{"job"}, Every: seconds(60, 300), Outputs: gaugeOutputs},
+		{Name: "growth", Match: `c{job!="2"}`, By: []string{"job"}, Every: seconds(60, 300), Outputs: []rollup.Output{rollup.Increase}},
+		{Name: "all", Match: `c{job!="1"}`, By: []string{}, Every: seconds(60), Outputs: []rollup.Output{rollup.Total}},
+	}
+	editedRules = [][]rollup.Rule{modelRules, {
+		{Name: "job", Match: `{__name__=~"c|g"}`, By: []string{"job"}, Every: seconds(10, 60, 300), Outputs: gaugeOutputs},
+		{Name: "growth", Match: `c`, By: []string{"job"}, Every: seconds(20, 60, 300, 600), Outputs: []rollup.Output{rollup.Rate, rollup.Increase}},
+		{Name: "all", Match: `c{job!="1"}`, By: []string{}, Every: seconds(30, 60), Outputs: []rollup.Output{rollup.Total}},
+	}, {
+		{Name: "each", Match: `g`, Every: seconds(60), Outputs: []rollup.Output{rollup.Last}},
+		{Name: "all", Match: `c{job=~"0|2"}`, Without: []string{"job", "instance"}, Every: seconds(60), Outputs: []rollup.Output{rollup.Total}},
+		{Name: "growth", Match: `c`, By: []string{"job"}, Every: seconds(30, 60, 300), Outputs: []rollup.Output{rollup.Increase}},
+		{Name: "job", Match: `{__name__=~"c|g"}`, Without: []string{"instance"}, Every: seconds(15, 60, 300, 600), Outputs: gaugeOutputs},
+	}}
+)
 
 // modelSeries returns the samples of series that appear, restart, fail to be scraped, and vanish with or without a stale marker.
 func modelSeries(random *rand.Rand) (all [][]metric.Point) {
@@ -148,20 +172,26 @@ type modelKey struct {
 	time   int64
 }
 
-func modelResults(series [][]metric.Point) map[modelKey]float64 {
-	groups := map[string]map[rollup.Labels][][]metric.Point{"job": {}, "all": {}, "each": {}}
-	for _, points := range slices.DeleteFunc(series, func(points []metric.Point) bool { return len(points) == 0 }) {
+func modelResults(series [][]metric.Point, rules []rollup.Rule) map[modelKey]float64 {
+	groups := map[string]map[rollup.Labels][][]metric.Point{"job": {}, "growth": {}, "all": {}, "each": {}}
+	for _, points := range series {
+		if len(points) == 0 {
+			continue
+		}
 		join := func(rule string, group rollup.Labels) { groups[rule][group] = append(groups[rule][group], points) }
 		labels := rollup.Labels(points[0].Labels)
 		if join("job", labels.With("instance", "")); labels.Name() == "g" {
 			join("each", labels)
-		} else if labels.Get("job") != "1" {
+		} else if join("growth", labels.With("instance", "")); labels.Get("job") != "1" {
 			join("all", rollup.NewLabels("c", nil))
 		}
 	}
-	want, units := map[modelKey]float64{}, map[int64]string{10 * second: "10s", 30 * second: "30s", minute: "1m", 5 * minute: "5m"}
-	for _, rule := range modelRules {
+	want := map[modelKey]float64{}
+	for _, rule := range rules {
 		for group, members := range groups[rule.Name] {
+			if strings.Contains(rule.Match, `job!="2"`) && group.Get("job") == "2" {
+				continue
+			}
 			for _, every := range rule.Every {
 				for end := noon + every.Milliseconds(); end <= noon+modelLength; end += every.Milliseconds() {
 					var w modelWindow
@@ -170,7 +200,7 @@ func modelResults(series [][]metric.Point) map[modelKey]float64 {
 					}
 					for output, value := range w.outputs(every.Seconds()) {
 						if slices.Contains(rule.Outputs, output) {
-							name := fmt.Sprintf("%s:%s:%s%s", rule.Name, group.Name(), output, units[every.Milliseconds()])
+							name := fmt.Sprintf("%s:%s:%s%s", rule.Name, group.Name(), output, strings.Replace(every.String(), "m0s", "m", 1))
 							want[modelKey{group.With("__name__", name).String(), end}] = value
 						}
 					}
@@ -181,14 +211,14 @@ func modelResults(series [][]metric.Point) map[modelKey]float64 {
 	return want
 }
 
-// TestEqualsTheDefinition runs the same log live, with crashes, and as a backlog.
+// TestEqualsTheDefinition runs the same log live, with crashes and edits of the rules, and as a backlog.
 func TestEqualsTheDefinition(t *testing.T) {
-	for seed := range uint64(slow.Size(1, 3)) {
+	for seed := range uint64(seeds(t, 3)) {
 		random := rand.New(rand.NewPCG(seed, 38))
 		series := modelSeries(random)
-		requests, want := modelRequests(random, series), modelResults(series)
+		requests := modelRequests(random, series)
 		commitEvery := []int{5, 100, len(requests)}[seed%3]
-		r := newRig(t, 1+random.IntN(4), rollup.Config{Rules: modelRules}, streamtest.ManualCommit())
+		r := newRig(t, 1+random.IntN(4), rollup.Config{Rules: editedRules[1], MaxDelay: 20 * time.Minute}, streamtest.ManualCommit())
 		for _, request := range requests {
 			if r.send(request.received, request.points...); random.IntN(commitEvery) == 0 {
 				r.Commit()
@@ -196,33 +226,47 @@ func TestEqualsTheDefinition(t *testing.T) {
 			if random.IntN(150) == 0 && commitEvery < len(requests) {
 				r.Crash()
 			}
+			if random.IntN(200) == 0 && commitEvery < len(requests) {
+				r.deploy(editedRules[random.IntN(len(editedRules))]...)
+			}
 		}
 		r.pass(float64(modelLength/second), float64(modelLength/second)+200)
 		r.Commit()
-		compareWithModel(t, seed, r, want)
+		compareWithModel(t, seed, r, modelResults(series, modelRules), modelResults(series, slices.Concat(editedRules...)))
 	}
 }
 
-func compareWithModel(t *testing.T, seed uint64, r *rig, want map[modelKey]float64) {
+func compareWithModel(t *testing.T, seed uint64, r *rig, want, allowed map[modelKey]float64) {
 	last, compared := map[string]rollup.Sample{}, 0
 	for _, record := range r.Output(results).Read() {
 		s, before := record.Value, last[record.Key]
 		key := modelKey{record.Key, s.Time.UnixMilli()}
-		value, exists := want[key]
+		value, isAllowed := allowed[key]
+		_, exists := want[key]
 		switch last[record.Key] = s; {
 		case !s.Time.After(before.Time) || s.Stale && (before.Stale || before.Time.IsZero()):
 			t.Fatalf("seed %d: %+v follows %+v", seed, s, before)
 		case key.time > noon+modelLength:
-		case exists == s.Stale || math.Abs(s.Value-value) > 1e-9*value:
+		case key.time%second != 0: // the start of a total, or the end of a result that was removed
+		case s.Stale && exists, !s.Stale && (!isAllowed || math.Abs(s.Value-value) > 1e-9*value):
 			t.Fatalf("seed %d: got %+v, want %v (exists: %t)", seed, s, value, exists)
 		case exists:
 			compared++
 		}
 	}
-	if compared != len(want) || compared < 10_000 {
+	if compared != len(want) || compared < 1000 {
 		t.Errorf("seed %d: got %d of %d results", seed, compared, len(want))
 	}
 	if r.wantDropped(t, "late-sample", 0); r.Dropped("r-series", "duplicate") == 0 {
 		t.Errorf("seed %d: no sample was repeated", seed)
 	}
+}
+
+// seeds returns the number of scenarios, which LEAT_SEEDS can set.
+func seeds(t *testing.T, ifSlow int) int {
+	t.Parallel()
+	if n, err := strconv.Atoi(os.Getenv("LEAT_SEEDS")); err == nil {
+		return n
+	}
+	return slow.Size(1, ifSlow)
 }

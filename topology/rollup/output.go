@@ -3,24 +3,18 @@ package rollup
 import (
 	"cmp"
 	"fmt"
-	"slices"
-	"strconv"
 
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// outputSet has a bit for each index into allOutputs, and one more for the quantiles.
-type outputSet uint16
-
-var quantileBit = outputSet(1) << len(allOutputs)
-
-const quantileLabel = "quantile"
-
-// result returns an output of a window that has a cell. It returns false if there is none, such as the average of no samples. If a
+// of returns a result of a window, other than the total. It returns false if there is none, such as the average of no samples. If a
 // group has both numbers and histograms, the histograms count.
-func (o Output) result(c, total *cell, seconds float64) (s Sample, exists bool) {
+func (r *result) of(c *cell) (s Sample, exists bool) {
+	o, seconds := r.output, r.every.Seconds()
 	switch o {
+	case "":
+		return c.quantile(r.quantile)
 	case Sum:
 		return Sample{Value: c.sum}, c.count > 0
 	case Count:
@@ -37,10 +31,6 @@ func (o Output) result(c, total *cell, seconds float64) (s Sample, exists bool) 
 		return Sample{Value: float64(c.series)}, c.series > 0
 	}
 	switch {
-	case o == Total && c.histogram != nil:
-		s.Histogram = (*Histogram)(cmp.Or(total.histogram, noObservations))
-	case o == Total:
-		s.Value = total.increase
 	case o == Rate && c.histogram != nil:
 		s.Histogram = (*Histogram)(metric.Gauge(c.histogram, 1/seconds))
 	case o == Rate:
@@ -50,7 +40,7 @@ func (o Output) result(c, total *cell, seconds float64) (s Sample, exists bool) 
 	default:
 		s.Value = c.increase
 	}
-	return s, true
+	return s, c.hasSeries()
 }
 
 // quantile returns a quantile of a cell, or false if it has no observations.
@@ -61,40 +51,129 @@ func (c *cell) quantile(q float64) (Sample, bool) {
 	return Sample{Value: c.quantiles.Quantile(q)}, c.quantiles.Count() > 0
 }
 
-// emitWindow emits the results of a group for the window of a level that has just closed. There are none if the window is not
-// complete, or if the end of its cell is 0.
-func (m *merger) emitWindow(r *mergedRule, level int, labels metric.Labels, g *mergedGroup, c *cell, complete bool) (err error) {
-	former, shown := g.levels[level].shown, &g.levels[level].shown
-	*shown, complete = 0, complete && c.end != 0
-	if former == 0 && !complete {
+// A series has one sample for each time. Besides the ends of windows, these times after an end are used, in milliseconds.
+const (
+	// endOffset is for the stale marker of a result that has got other labels or was removed.
+	endOffset = 1
+	// startOffset is for the value with which a total begins.
+	startOffset = 2
+)
+
+// emitWindow emits the results of a group for the window of a level that has just closed.
+func (m *merger) emitWindow(r *mergedRule, level int, group metric.Labels, g *mergedGroup, since *completeness) error {
+	l, start := &g.levels[level], r.closed-r.every[level]
+	c, former, isComplete := &l.cell, l.shown, start >= since.levels[level]
+	if l.shown = 0; former == 0 && !(isComplete && (c.hasSeries() || l.grown)) {
 		return nil
 	}
 	if c.histogram != nil && c.count > 0 && !m.replaying {
 		m.i.Ctx.Warn(m.operator, fmt.Errorf("rule %s has both numbers and histograms in group %v, and leaves the numbers out of its increase: "+
-			"select one kind, or group by a label that tells them apart", r.Name, labels))
+			"select one kind, or group by a label that tells them apart", r.Name, group))
 	}
-	prefix, suffix := r.Name+":"+labels.Name()+":", intervalText(r.Every[level])
-	send := func(bit outputSet, output string, labels metric.Labels, s Sample, exists bool) {
-		if exists && complete {
-			*shown, r.results[level], r.written = *shown|bit, r.results[level]+1, r.closed
-		} else if s = (Sample{Stale: true}); former&bit == 0 {
-			return
+	for i := range r.results[level] {
+		result := &r.results[level][i]
+		var s, first Sample
+		var exists bool
+		if result.output == Total {
+			s, first, exists = g.totalOf(l)
+		} else {
+			s, exists = result.of(c)
+			exists = exists && (!g.regrouped || start >= since.version) && (result.output != "" || c.histogram != nil || start >= since.quantiles)
 		}
-		if err == nil && !m.replaying {
-			s.Labels, s.Time = Labels(labels.With(metric.NameLabel, prefix+output+suffix)), run.At(r.closed)
-			err = emit(m.i, m.next, s.Labels.String(), s, r.closed)
+		wasShown := former&result.bit() != 0
+		if exists = exists && isComplete; exists {
+			l.shown, r.emitted[level], r.written = l.shown|result.bit(), r.emitted[level]+1, r.closed
+		} else if s = (Sample{Stale: true}); !wasShown {
+			continue
+		}
+		if m.replaying {
+			continue
+		}
+		labels := r.labelsOf(result, g.spelled(group))
+		m.noteSeries(r, labels)
+		// PromQL sees only the differences between samples, so it would miss the growth in the first one. A server may refuse an old sample.
+		if result.output == Total && !wasShown {
+			if err := m.send(labels, first, max(start, r.closed-lookback)+startOffset, r.closed); err != nil {
+				return err
+			}
+		}
+		if err := m.send(labels, s, r.closed, r.closed); err != nil {
+			return err
 		}
 	}
-	for _, o := range r.Outputs {
-		s, exists := o.result(c, &g.total, r.Every[level].Seconds())
-		send(1<<slices.Index(allOutputs, o), string(o), labels, s, exists)
+	return nil
+}
+
+// totalOf returns the total at the end and at the start of the window of a level.
+func (g *mergedGroup) totalOf(l *level) (now, before Sample, exists bool) {
+	exists = l.cell.hasSeries() || l.grown
+	if l.cell.histogram == nil && (l.cell.hasSeries() || g.total.histogram == nil) {
+		return Sample{Value: g.total.value}, Sample{Value: l.before.value}, exists
 	}
-	if own := labels.Get(quantileLabel); own != "" { // of a summary. Prometheus resolves such a conflict in the same way.
-		labels = labels.With("exported_"+quantileLabel, own)
+	h := cmp.Or(g.total.histogram, noObservations)
+	earlier := l.before.histogram
+	if earlier == nil || earlier.Count == 0 { // PromQL compares only histograms of the same layout
+		earlier = &metric.Histogram{Schema: h.Schema, Bounds: h.Bounds, ZeroThreshold: h.ZeroThreshold}
 	}
-	for _, q := range r.Quantiles {
-		s, exists := c.quantile(q)
-		send(quantileBit, quantileLabel, labels.With(quantileLabel, strconv.FormatFloat(q, 'g', -1, 64)), s, exists)
+	return Sample{Histogram: (*Histogram)(h)}, Sample{Histogram: (*Histogram)(earlier)}, exists
+}
+
+// noteSeries warns if the relabeling has made two results of a window the same series.
+func (m *merger) noteSeries(r *mergedRule, labels metric.Labels) {
+	if len(r.renaming) == 0 || labels == "" {
+		return
 	}
-	return err
+	if m.relabeled[labels] {
+		m.i.Ctx.Warn(m.operator, fmt.Errorf("the relabeling of rule %s turns several results into the series %v, of which a server keeps one: "+
+			"to add them up, remove the label with by or without", r.Name, labels))
+	}
+	m.relabeled[labels] = true
+}
+
+// send emits a sample, unless the relabeling has dropped it. The record has the time at.
+func (m *merger) send(labels metric.Labels, s Sample, time, at int64) error {
+	if labels == "" {
+		return nil
+	}
+	s.Labels, s.Time = Labels(labels), run.At(time)
+	return emit(m.i, m.next, labels.String(), s, at)
+}
+
+// shownSeries yields the series of a group whose last sample is not a stale marker, with their levels and results.
+func (r *mergedRule) shownSeries(group metric.Labels, g *mergedGroup, yield func(level int, result *result, labels metric.Labels)) {
+	for level, results := range r.results {
+		for i := range results {
+			if g.levels[level].shown&results[i].bit() != 0 {
+				yield(level, &results[i], r.labelsOf(&results[i], g.spelled(group)))
+			}
+		}
+	}
+}
+
+// spelled returns the labels of a group with the bound as its results spell it.
+func (g *mergedGroup) spelled(group metric.Labels) metric.Labels {
+	if g.bound == "" {
+		return group
+	}
+	return group.With(bucketLabel, g.bound)
+}
+
+// respell changes the spelling of the bound if no series of a window has the present one. Existing queries then find the results.
+func (m *merger) respell(r *mergedRule, group metric.Labels, g *mergedGroup, used kind) {
+	bound := g.bound
+	if used == hasUsualBound {
+		bound = ""
+	} else if used == hasOtherBound {
+		bound = g.otherBound
+	}
+	if bound == g.bound {
+		return
+	}
+	if !m.replaying {
+		r.shownSeries(group, g, func(_ int, _ *result, labels metric.Labels) { m.ended = append(m.ended, ending{labels, r.closed}) })
+	}
+	g.bound = bound
+	for i := range g.levels {
+		g.levels[i].shown = 0
+	}
 }

@@ -27,19 +27,42 @@ var (
 // rig runs a rollup, and writes its input as a receiver does. Its times are in milliseconds.
 type rig struct {
 	*streamtest.Driver
+	t          *testing.T
+	config     rollup.Config
 	partitions int
 	periods    map[uint64]uint32
 }
 
 func newRig(t *testing.T, partitions int, config rollup.Config, options ...streamtest.Option) *rig {
+	return &rig{streamtest.New(t, topologyOf(config), append(options, streamtest.Partitions(int32(partitions)))...), t, config, partitions, map[uint64]uint32{}}
+}
+
+func topologyOf(config rollup.Config) *topology.Topology {
 	top := topology.New()
 	rollup.Aggregate(top.From(samples), "r", config).To(results)
-	return &rig{streamtest.New(t, top, append(options, streamtest.Partitions(int32(partitions)))...), partitions, map[uint64]uint32{}}
+	return top
+}
+
+// deploy continues with other rules.
+func (r *rig) deploy(rules ...rollup.Rule) {
+	r.t.Helper()
+	r.Commit()
+	r.config.Rules = rules
+	if err := r.Deploy(topologyOf(r.config)); err != nil {
+		r.t.Fatal(err)
+	}
 }
 
 // send writes a request that was received at a time.
 func (r *rig) send(received int64, points ...metric.Point) {
 	batches, newest := make([]metric.Contents, r.partitions), int64(0)
+	var rules []uint32
+	for _, rule := range r.config.Rules {
+		selector, _ := metric.ParseSelector(rule.Match)
+		if slices.ContainsFunc(points, func(p metric.Point) bool { return selector.Matches(p.Labels) }) {
+			rules = append(rules, metric.RuleID(rule.Name))
+		}
+	}
 	for _, p := range points {
 		p.Series, newest = xxhash.Sum64String(string(p.Labels)), max(newest, p.Time)
 		if period := metric.PeriodOf(p.Series, p.Time); r.periods[p.Series] == period {
@@ -51,7 +74,7 @@ func (r *rig) send(received int64, points ...metric.Point) {
 		b.Points = append(b.Points, p)
 	}
 	for i, b := range batches {
-		b.Partitions, b.Newest = r.partitions, newest
+		b.Partitions, b.Newest, b.Rules = r.partitions, newest, rules
 		var batch rollup.Batch
 		*metric.ContentsOf(&batch) = b
 		r.Input(samples).Partition(int32(i)).Send("", batch, time.UnixMilli(received))

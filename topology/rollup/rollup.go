@@ -31,14 +31,16 @@ func NewTopic(name string, opts ...topology.TopicOption) topology.Topic[string, 
 // like dropped records.
 func Aggregate(samples *topology.Stream[string, Batch], name string, config Config) *topology.Stream[string, Sample] {
 	var rules []*rule
-	for _, r := range config.Rules {
+	var planned []plan.RollupRule
+	for i, r := range config.Rules {
 		rules = append(rules, newRule(r))
+		planned = append(planned, rules[i].planned())
 	}
 	var mistakes []error
 	for _, m := range config.Check() {
 		mistakes = append(mistakes, m)
 	}
-	const format = "rollup-1"
+	const format = "rollup-2"
 	stage, routing := prop.Properties{
 		Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.FromInputs, Past: prop.AllPast,
 		Holds: prop.HoldsSamples, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
@@ -47,11 +49,11 @@ func Aggregate(samples *topology.Stream[string, Batch], name string, config Conf
 		Name: name + "-series", Detail: "aggregates within the partition", Format: format,
 		Kind: "rollup", Properties: stage, Routing: routing, Key: serde.String, Value: serde.WithName(format, serde.Bytes),
 		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, Batch] {
-			return newCollector(i, n, rules, config.limits()).process
+			return newCollector(i, n, name+"-cells", rules, config.limits()).process
 		},
 	})
 	return topology.Extend(cells.Repartition(name+"-cells"), run.Extension[string, []byte, Sample]{
-		Name: name, Detail: "merges the partitions", Format: format, Mistakes: mistakes,
+		Name: name, Detail: "merges the partitions", Format: format, Mistakes: mistakes, Rules: planned,
 		Kind: "rollup", Properties: stage, Routing: routing, Key: serde.String, Value: sampleSerde{},
 		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, []byte] { return newMerger(i, n, rules).process },
 	})
@@ -138,7 +140,7 @@ func (sampleSerde) Decode(data []byte) (Sample, error) {
 const (
 	// lookback is how long the last value of a series stays valid. It is the default of Prometheus.
 	lookback = int64(5 * time.Minute / time.Millisecond)
-	// forgetAfter is the pause after which a series is a new one. A collector that removed it earlier could miss its labels: they
+	// forgetAfter is the least pause after which a series is a new one. A collector that removed it earlier could miss its labels: they
 	// can be one period old, and can have come with a sample that was dropped up to lookback after the last one of the series.
 	forgetAfter = metric.LabelPeriod + lookback
 	never       = math.MaxInt64

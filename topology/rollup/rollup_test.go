@@ -57,7 +57,7 @@ func TestTotalGrowsAgainAfterAnAbsurdValue(t *testing.T) {
 		r := newRig(t, 1, oneRule(rollup.Total))
 		r.live(point("x", 10, 0), point("x", 20, underflow), point("x", 30, 0), point("x", 70, 3), point("x", 125, 7), point("x", 130, stale))
 		r.pass(135, 220)
-		r.want(t, "r:x:total1m{} 60:1.8446744073709552e+19 120:3 180:7")
+		r.want(t, "r:x:total1m{} 0:0 60:1.8446744073709552e+19 120:3 180:7")
 	})
 	t.Run("sum of a histogram", func(t *testing.T) {
 		r := newRig(t, 1, oneRule(rollup.Total))
@@ -68,7 +68,7 @@ func TestTotalGrowsAgainAfterAnAbsurdValue(t *testing.T) {
 		}
 		r.live(point("x", 135, stale))
 		r.pass(140, 220)
-		if all := r.Output(results).Read(); len(all) != 3 || all[2].Value.Histogram.Sum != 7 {
+		if all := r.Output(results).Read(); len(all) != 4 || all[3].Value.Histogram.Sum != 7 {
 			t.Errorf("the last of these must have the sum 7: %+v", all)
 		}
 	})
@@ -82,7 +82,7 @@ func TestFromZeroSparesTheFirstMinutes(t *testing.T) {
 	r.pass(15, 400)
 	r.live(point("x,i=new", 400, 2))
 	r.pass(405, 650)
-	r.want(t, "r:x:total5m{} 300:0 600:2")
+	r.want(t, "r:x:total5m{} 0:0 300:0 600:2")
 }
 
 func TestFromZeroSparesOldCounters(t *testing.T) {
@@ -123,7 +123,7 @@ func TestDeltasCountOnceInAnyOrder(t *testing.T) {
 	r.wantDropped(t, "duplicate", 3)
 }
 
-func TestDeltasBeyondTheMemoryAreLate(t *testing.T) {
+func TestDeltasBeyondTheMemoryAreTooOld(t *testing.T) {
 	r := newRig(t, 1, oneRule(rollup.Increase))
 	var points []metric.Point
 	for i := range int64(2000) {
@@ -135,7 +135,7 @@ func TestDeltasBeyondTheMemoryAreLate(t *testing.T) {
 	r.send(noon+4*second, points...)
 	r.pass(5, 150)
 	r.want(t, "r:x:increase1m{} 60:2000 120:0")
-	r.wantDropped(t, "late-sample", 2000-1024)
+	r.wantDropped(t, "too-old-sample", 2000-1024)
 }
 
 func TestReplicasCountOnce(t *testing.T) {
@@ -190,13 +190,13 @@ func TestWaitingEnds(t *testing.T) {
 	})
 }
 
-// No partition knows a series of the slow sender, so only its requests can keep the windows open.
+// No series of the slow sender is waited for, so only its requests can keep the windows open.
 func TestWindowsWaitForNewSeriesOfASlowSender(t *testing.T) {
 	t.Run("that is catching up", func(t *testing.T) {
 		r := newRig(t, 3, oneRule(rollup.Count))
 		for at := 5.0; at <= 400; at += 5 {
 			r.live(point("clock", at, 0))
-			if r.send(noon+int64(at)*second, point("unselected", at/4, 0)); at == 200 {
+			if r.send(noon+int64(at)*second, point("x,i=ended", at/4, stale)); at == 200 {
 				r.send(noon+int64(at)*second, point("x", 50, 1), point("x", 51, stale))
 			}
 		}
@@ -364,7 +364,7 @@ func TestHistograms(t *testing.T) {
 	r.pass(125, 170)
 	r.want(t, "r:x:increase1m{} 60:(schema 1, [{1 1} {4 3}]) 120:(schema 0, [{1 1} {3 200}])",
 		`r:x:quantile1m{quantile="0.5"} 60:3.175 120:5.647`,
-		"r:x:total1m{} 60:(schema 1, [{1 1} {4 3}]) 120:(schema 0, [{1 2} {2 3} {3 200}])")
+		"r:x:total1m{} 0:(schema 1, []) 60:(schema 1, [{1 1} {4 3}]) 120:(schema 0, [{1 2} {2 3} {3 200}])")
 }
 
 func TestTotalRegainsItsResolution(t *testing.T) {
@@ -458,6 +458,85 @@ func TestSampleAsJSON(t *testing.T) {
 		}
 		if again, err := json.Marshal(s); string(again) != text {
 			t.Errorf("%s becomes %s, %v", text, again, err)
+		}
+	}
+}
+
+func TestBoundsKeepTheirSpelling(t *testing.T) {
+	r := newRig(t, 2, oneRule(rollup.Total))
+	for at := 10.0; at < 300; at += 20 {
+		if at < 150 {
+			r.live(point("x,i=old,le=1", at, at))
+		} else if at < 170 {
+			r.live(point("x,i=old,le=1", at, stale))
+			r.Restart()
+		}
+		if at > 100 {
+			r.live(point("x,i=new,le=1.0", at, at))
+		}
+	}
+	r.want(t, `r:x:total1m{le="1"} 0:0 60:40 120:100 180:180 240:stale`, `r:x:total1m{le="1.0"} 180:180 240:240`)
+}
+
+func TestRulesWaitOnlyForTheirOwnSeries(t *testing.T) {
+	config := oneRule(rollup.Count)
+	config.Rules = append(config.Rules, rollup.Rule{Name: "other", Match: "y", Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Count}})
+	r := newRig(t, 3, config)
+	for at := 10.0; at <= 270; at += 10 {
+		r.live(point("x", at, 1))
+		r.send(noon+int64(at)*second, point("y", at-1800, 1)) // it has been behind from the start, so its own rule waits for it
+		if at > 100 {
+			r.send(noon+int64(at)*second, point("x,i=slow", at-1800, 1)) // it can change no open window
+		}
+	}
+	r.want(t, "other:y:count1m{} -1740:6 -1680:6 -1620:6 -1560:6", "r:x:count1m{} 60:6 120:6 180:6 240:6")
+	r.wantDropped(t, "late-sample", 17)
+}
+
+func TestNamesAndRelabeling(t *testing.T) {
+	config := oneRule(rollup.Last)
+	rule := &config.Rules[0]
+	rule.Match, rule.By, rule.As = `{__name__=~"x|y"}`, []string{"app", "shard"}, "{metric}"
+	rule.RelabelInput = []rollup.Relabel{
+		{Action: "drop", SourceLabels: []string{"pod", "env"}, Regex: ".*;test"},
+		{SourceLabels: []string{"pod"}, Regex: "(?P<app>.+)-[0-9]+", TargetLabel: "app", Replacement: new("${app}")},
+		{Action: "lowercase", SourceLabels: []string{"app"}, TargetLabel: "app"},
+		{Action: "hashmod", SourceLabels: []string{"app"}, TargetLabel: "shard", Modulus: 1000},
+		{Action: "labeldrop", Regex: "__t.*"},
+	}
+	rule.RelabelResults = []rollup.Relabel{
+		{Action: "labelmap", Regex: "app", Replacement: new("service")},
+		{TargetLabel: "app", Replacement: new("")},
+		{Action: "dropequal", SourceLabels: []string{"service"}, TargetLabel: "__name__"},
+	}
+	r := newRig(t, 2, config)
+	r.live(point("x,pod=baz-1", 1, 1), point("x,pod=BAZ-2", 2, 2), point("x,pod=baz-3,env=test", 3, 4), point("x,pod=baz-1,__tenant__=a", 4, 8), point("y,pod=y-1", 5, 16))
+	r.pass(10, 170)
+	// Prometheus has the hash 976 for "baz".
+	r.want(t, `x{__tenant__="a",service="baz",shard="976"} 60:8 120:8`, `x{service="baz",shard="976"} 60:3 120:3`)
+}
+
+func TestResultsMustHaveDifferentNames(t *testing.T) {
+	for want, change := range map[string]func(*rollup.Config){
+		"add {output}":        func(c *rollup.Config) { c.Rules[0].Outputs = []rollup.Output{rollup.Min, rollup.Max} },
+		"add {interval}":      func(c *rollup.Config) { c.Rules[0].Every = []time.Duration{time.Minute, time.Hour} },
+		"add {metric}":        func(c *rollup.Config) { c.Rules[0].Match, c.Rules[0].As = `{job="a"}`, "all" },
+		"unknown placeholder": func(c *rollup.Config) { c.Rules[0].As = "{name}" },
+		"no target label":     func(c *rollup.Config) { c.Rules[0].RelabelInput = []rollup.Relabel{{}} },
+		"rule r has results with the name x": func(c *rollup.Config) {
+			c.Rules = append(c.Rules, c.Rules[0])
+			c.Rules[1].Name, c.Rules[1].Match = "second", `x{job="a"}`
+		},
+		"[]": func(c *rollup.Config) { // the label tells their results apart
+			c.Rules[0].Match, c.Rules[0].By = `x{job="a"}`, []string{"job"}
+			c.Rules = append(c.Rules, c.Rules[0])
+			c.Rules[1].Name, c.Rules[1].Match = "second", `x{job!="a"}`
+		},
+	} {
+		config := oneRule(rollup.Total)
+		config.Rules[0].As = "{metric}"
+		if change(&config); !strings.Contains(fmt.Sprint(config.Check()), want) {
+			t.Errorf("the mistakes lack %q: %v", want, config.Check())
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/metric"
 )
 
@@ -39,23 +40,28 @@ const (
 	Increase Output = "increase"
 	// Rate is Increase for each second.
 	Rate Output = "rate"
-	// Total is the sum of all increases so far. It is a counter that does not fall when a series restarts or ends. It starts again
-	// at zero if its group has had no series for a quarter of an hour, or if it has become too large to show further increases.
+	// Total is the sum of all increases so far, including those that came too late for their windows. It is a counter that does not
+	// fall when a series restarts or ends. Its first result follows an extra sample with the value before the window, so that PromQL
+	// sees the first growth too. It starts again at zero if its group has had no series for a quarter of an hour, or if it has become
+	// too large to show further increases.
 	Total Output = "total"
 )
 
 var allOutputs = []Output{Sum, Count, Min, Max, Avg, Last, Series, Increase, Rate, Total}
 
-// Rule says which series are aggregated, and how. Its results are named <rule>:<metric>:<output><interval>, such as
-// job:http_requests_total:rate1m. The time of a result is the end of its window. A window includes its end, but not its start.
+// Rule says which series are aggregated, and how. The time of a result is the end of its window. A window includes its end, but not
+// its start.
 //
-// A rule keeps its state as long as only Outputs and the values in Quantiles change. After other changes it is a new rule. A new
-// rule of a running rollup begins with the next window, and does not affect the others.
+// A rule keeps its state as long as it has its name. After an edit, results whose meaning is the same continue without a gap. Those
+// that are new, or whose group has gained or lost series, begin with their next complete window, and a [Total] of such a group
+// continues. Results that the rule no longer has get a stale marker.
 type Rule struct {
 	// Name is unique in the rollup, and has letters, digits and underscores.
 	Name string
 	// Match selects series as in PromQL, such as `http_requests_total{status=~"5.."}` or `{__name__=~"node_.+"}`.
 	Match string
+	// RelabelInput changes the labels of the selected series before they are grouped. A series that it drops does not count.
+	RelabelInput []Relabel `json:",omitempty"`
 	// By has the labels that the results keep, or Without those that they lose. If both are nil, each series is a group of its own.
 	// An empty By that is not nil keeps no label. The name of the metric always stays. So does the label le, which merges classic
 	// histograms bucket by bucket, unless Without has it.
@@ -67,17 +73,22 @@ type Rule struct {
 	// Quantiles, such as 0.99, are estimated from all samples of gauges, within 1 % of their value, and from the Increase of native
 	// and exponential histograms. Their output is called quantile, and has a label with that name.
 	Quantiles []float64
+	// As is the name of the results, in which {rule}, {metric}, {output} and {interval} are replaced. "{metric}" keeps the name of
+	// the metric. The default, "{rule}:{metric}:{output}{interval}", gives names such as job:http_requests_total:rate1m.
+	As string
+	// RelabelResults changes the labels of the results, including their names. It must not make two results the same series.
+	RelabelResults []Relabel `json:",omitempty"`
 	// FromZero counts the first value of a new counter as an increase. That is right for a counter that appears with its first
 	// event, but causes a spike if an old counter gets other labels, comes from a new sender, or returns after the rollup has forgotten
-	// it. By default the first value counts only if the sender says that the counter has started within five minutes. FromZero does
-	// not apply in the first five minutes of the topic, or in the first fifteen if its oldest records are deleted.
+	// it. By default the first value counts only if the sender says when the counter has started, and the rollup would have seen an
+	// earlier sample. FromZero does not apply in the first five minutes of the topic, or in the first fifteen if its oldest records are deleted.
 	FromZero bool
 }
 
 // Config configures a rollup. A duration of zero has the default.
 //
-// A window closes when every series that a rule selects has a sample at or after its end, and Grace later. Grace and Silence count
-// only time in which samples were received, so an outage of the receivers or of the cluster does not use them up.
+// A window of a rule closes when every series that the rule selects has a sample at or after its end, and Grace later. An outage of
+// the receivers or of the cluster does not use up Grace or Silence.
 type Config struct {
 	Rules []Rule
 	// Grace is how long windows wait for series that are not known yet. Default: 15 seconds.
@@ -85,9 +96,13 @@ type Config struct {
 	// Silence is how long windows wait for a series that sends nothing, not even a stale marker. It must be longer than the
 	// intervals of the senders. Default: 2 minutes.
 	Silence time.Duration
-	// MaxDelay is how far a series can be behind the newest sample and still keep windows open. Default: 1 hour.
+	// MaxDelay is how far a series can be behind the newest sample and still keep windows open. It is also how long a series without
+	// samples is remembered, if that is more than 15 minutes, so that its growth counts when it returns. Default: 1 hour.
 	MaxDelay time.Duration
 }
+
+// DefaultGrace is the default of Config.Grace.
+const DefaultGrace = 15 * time.Second
 
 // Mistake is a mistake in a [Config].
 type Mistake struct {
@@ -116,6 +131,7 @@ func (c Config) Check() (mistakes []Mistake) {
 	if l := c.limits(); len(mistakes) == 0 && l.maxDelay < l.grace {
 		mistakes = append(mistakes, Mistake{-1, "MaxDelay", "the greatest delay is shorter than the grace, and would cut it short: raise it, or lower the grace"})
 	}
+	var valid []*rule
 	for i, r := range c.Rules {
 		complain := func(field, format string, arguments ...any) {
 			mistakes = append(mistakes, Mistake{i, field, fmt.Sprintf(format, arguments...)})
@@ -123,7 +139,11 @@ func (c Config) Check() (mistakes []Mistake) {
 		if r.Name != "" && slices.ContainsFunc(c.Rules[:i], func(earlier Rule) bool { return earlier.Name == r.Name }) {
 			complain("Name", "an earlier rule is called %q too: give each its own name", r.Name)
 		}
-		r.check(complain)
+		before := len(mistakes)
+		if r.check(complain); len(mistakes) == before {
+			valid = append(valid, newRule(r))
+			valid[len(valid)-1].checkNames(valid[:len(valid)-1], complain)
+		}
 	}
 	return mistakes
 }
@@ -135,18 +155,24 @@ const maxLevels = 8
 
 func (r *Rule) check(complain func(field, format string, arguments ...any)) {
 	if r.Name == "" {
-		complain("Name", "the rule has no name: give it one, which begins the names of its results")
+		complain("Name", "the rule has no name: give it one, such as by_job")
 	} else if !validName.MatchString(r.Name) {
 		complain("Name", "%q cannot begin the name of a metric: give the rule a name of letters, digits and underscores, such as by_job", r.Name)
 	}
-	if _, err := parseSelector(r.Match); err != nil {
+	if _, err := metric.ParseSelector(r.Match); err != nil {
 		complain("Match", "%v", err)
+	}
+	if _, err := newRelabeler(r.RelabelInput); err != nil {
+		complain("RelabelInput", "%v", err)
+	}
+	if _, err := newRelabeler(r.RelabelResults); err != nil {
+		complain("RelabelResults", "%v", err)
 	}
 	if r.By != nil && r.Without != nil {
 		complain("Without", "the rule has both by and without: remove one of them")
 	}
 	if slices.Contains(r.Without, metric.NameLabel) {
-		complain("Without", "results always keep the name of their metric: remove %s", metric.NameLabel)
+		complain("Without", "a group always has one metric: remove %s", metric.NameLabel)
 	}
 	if len(r.Every) == 0 || len(r.Every) > maxLevels {
 		complain("Every", "the rule has %d intervals: give it 1 to %d, such as 1m", len(r.Every), maxLevels)
@@ -190,53 +216,76 @@ func intervalText(d time.Duration) string {
 // rule is a valid Rule, prepared for use. All tasks share it.
 type rule struct {
 	Rule
-	// id is a hash of everything that the state depends on.
-	id       uint64
-	selector selector
+	id uint32
+	// version is a hash of what decides about the group of a series.
+	version          uint64
+	selector         metric.Selector
+	inputs, renaming relabeler
 	// every is Rule.Every in milliseconds.
 	every []int64
+	// results has what a window of each of these lengths can emit.
+	results [][]result
 }
 
 func newRule(r Rule) *rule {
-	c := &rule{Rule: r}
-	c.selector, _ = parseSelector(r.Match) // Check reports the error
+	c := &rule{Rule: r, id: metric.RuleID(r.Name)}
+	c.selector, _ = metric.ParseSelector(r.Match) // Check reports these errors
+	c.inputs, _ = newRelabeler(r.RelabelInput)
+	c.renaming, _ = newRelabeler(r.RelabelResults)
 	for _, d := range r.Every {
-		c.every = append(c.every, d.Milliseconds())
+		c.every, c.results = append(c.every, d.Milliseconds()), append(c.results, r.resultsOf(d))
 	}
 	sorted := func(names []string) []string { return slices.Sorted(slices.Values(names)) }
-	c.id = xxhash.Sum64(fmt.Appendf(nil, "%q %q %t %q %q %d %t %t",
-		r.Name, c.selector.String(), r.By == nil, sorted(r.By), sorted(r.Without), c.every, len(r.Quantiles) > 0, r.FromZero))
+	c.version = xxhash.Sum64(fmt.Appendf(nil, "%q %q %t %q %q", c.selector, c.inputs, r.By == nil, sorted(r.By), sorted(r.Without)))
 	return c
 }
 
-// windowEnd returns the end of the shortest window that contains a time.
-func (r *rule) windowEnd(time int64) int64 { return (time + r.every[0] - 1) / r.every[0] * r.every[0] }
+// windowEnd returns the end of the shortest window that contains a time, and lastEnd the greatest such end up to a time.
+func (r *rule) windowEnd(time int64) int64 { return r.lastEnd(time + r.every[0] - 1) }
+func (r *rule) lastEnd(time int64) int64   { return time / r.every[0] * r.every[0] }
+
+// has reports whether the rule has any of some outputs.
+func (r *Rule) has(outputs ...Output) bool {
+	return slices.ContainsFunc(r.Outputs, func(o Output) bool { return slices.Contains(outputs, o) })
+}
 
 // bucketLabel has the upper bound of a bucket of a classic histogram.
 const bucketLabel = "le"
 
-// keeps reports whether the results have a label.
+// keeps reports whether the groups have a label.
 func (r *rule) keeps(name string) bool {
-	if r.By == nil {
+	switch {
+	case name == metric.NameLabel || name == metric.TenantLabel:
+		return true
+	case r.By == nil:
 		return !slices.Contains(r.Without, name)
 	}
-	return name == metric.NameLabel || name == bucketLabel || slices.Contains(r.By, name)
+	return name == bucketLabel || slices.Contains(r.By, name)
 }
 
-// appendGroup appends the labels of the group of a series.
-func (r *rule) appendGroup(dst []byte, labels metric.Labels) []byte {
+// input returns the labels with which the rule groups a series, or "" if the series does not count.
+func (r *rule) input(labels metric.Labels) metric.Labels {
+	if !r.selector.Matches(labels) {
+		return ""
+	}
+	return r.inputs.apply(labels)
+}
+
+// appendGroup appends the labels of the group for a result of input. Senders disagree on whether a bound is "1" or "1.0", so a group
+// always has the latter. bound is the spelling of the series if that is another one.
+func (r *rule) appendGroup(dst []byte, labels metric.Labels) (group []byte, bound string) {
 	for name, value := range labels.All() {
 		if !r.keeps(name) {
 			continue
 		}
-		if name == bucketLabel { // senders disagree on whether a bound is "1" or "1.0"
-			if bound, err := strconv.ParseFloat(value, 64); err == nil {
-				value = boundText(bound)
+		if name == bucketLabel {
+			if number, err := strconv.ParseFloat(value, 64); err == nil && boundText(number) != value {
+				bound, value = value, boundText(number)
 			}
 		}
 		dst = metric.AppendLabel(dst, name, value)
 	}
-	return dst
+	return dst, bound
 }
 
 // boundText returns the bound of a bucket as Prometheus 3 stores it.
@@ -260,18 +309,32 @@ func (r *rule) text() string {
 	for _, d := range r.Every {
 		every = append(every, intervalText(d))
 	}
-	grouping := ""
-	if r.By != nil {
-		grouping = " by (" + strings.Join(r.By, ", ") + ")"
-	} else if r.Without != nil {
-		grouping = " without (" + strings.Join(r.Without, ", ") + ")"
+	return strings.Join(outputs, ", ") + " of " + r.seriesText() + " every " + strings.Join(every, ", ")
+}
+
+// seriesText describes the groups of the rule.
+func (r *rule) seriesText() string {
+	switch {
+	case r.By != nil:
+		return r.Match + " by (" + strings.Join(r.By, ", ") + ")"
+	case r.Without != nil:
+		return r.Match + " without (" + strings.Join(r.Without, ", ") + ")"
 	}
-	return strings.Join(outputs, ", ") + " of " + r.Match + grouping + " every " + strings.Join(every, ", ")
+	return r.Match
+}
+
+// planned describes the rule for the plan of an app.
+func (r *rule) planned() plan.RollupRule {
+	p := plan.RollupRule{Name: r.Name, Series: r.seriesText(), Version: strconv.FormatUint(r.version, 36), Relabeling: r.renaming.String(), FromZero: r.FromZero}
+	for _, result := range slices.Concat(r.results...) {
+		p.Results = append(p.Results, plan.RollupResult{Name: r.nameOf(result), Meaning: result.meaning()})
+	}
+	return p
 }
 
 // limits are the durations of a Config in milliseconds.
 type limits struct{ grace, silence, maxDelay int64 }
 
 func (c Config) limits() limits {
-	return limits{cmp.Or(c.Grace, 15*time.Second).Milliseconds(), cmp.Or(c.Silence, 2*time.Minute).Milliseconds(), cmp.Or(c.MaxDelay, time.Hour).Milliseconds()}
+	return limits{cmp.Or(c.Grace, DefaultGrace).Milliseconds(), cmp.Or(c.Silence, 2*time.Minute).Milliseconds(), cmp.Or(c.MaxDelay, time.Hour).Milliseconds()}
 }

@@ -14,7 +14,7 @@ type series struct {
 	id uint64
 	// time is that of the last sample, which can be a stale marker. It is 0 in a free slot.
 	time int64
-	// value is the last value, and valueTime its time, or 0 if there is none.
+	// value is the last value or count of a histogram, and valueTime its time, or 0 if there is none.
 	valueTime int64
 	value     float64
 	// heard has the lower half of eventTime.Clock at the arrival of the last sample, which is enough for a silence of 49 days.
@@ -23,17 +23,28 @@ type series struct {
 	replica uint32
 	step    int32
 	kind    kind
+	// The growth of the last sample was less than 2^grew. start is its startCode.
+	grew  uint8
+	start uint16
 	// groups has the group of the series in each rule that selects it.
 	groups *groupList
-	// more is nil unless the series is a histogram or has deltas.
+	// more is nil unless the series is a histogram, has deltas, or has fallen.
 	more *seriesMore
 }
 
 type seriesMore struct {
 	histogram *metric.Histogram
-	// deltas has the times of the last deltas after the watermark, in order. Exporters send several requests at once, so deltas
+	// deltas has the last deltas and those after the watermark, in order. Exporters send several requests at once, so deltas
 	// can overtake each other. Dropping one would lose its increase, whereas the next sample of a counter makes up for a dropped one.
-	deltas []int64
+	deltas []delta
+	doubt  *doubt
+}
+
+// delta identifies a delta. Several processes with the same labels can send deltas with the same end.
+type delta struct{ end, start int64 }
+
+func compareDeltas(a, b delta) int {
+	return cmp.Or(cmp.Compare(a.end, b.end), cmp.Compare(a.start, b.start))
 }
 
 // maxDeltas limits the time that a sample takes, however close together the samples of its series are.
@@ -44,6 +55,17 @@ type kind uint8
 const (
 	isStale kind = 1 << iota
 	isHistogram
+	isInDoubt
+	// mayRepeat is set while the samples are so old that they could have counted before the series was forgotten.
+	mayRepeat
+	// These follow from the labels and the rules. isCounter is set if a rule uses the growth of the series. The other two say whether
+	// its label le is spelled like that of its group.
+	isCounter
+	hasUsualBound
+	hasOtherBound
+
+	bounds     = hasUsualBound | hasOtherBound
+	fromLabels = isCounter | bounds
 )
 
 // refuses returns the reason why a sample does not count, or "".
@@ -66,17 +88,32 @@ func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropRea
 		if elapsed < due {
 			return plan.DropReplica
 		}
+	case r.Start != 0 && elapsed >= 0 && s.kind&isStale == 0 && s.isForeign(r) && elapsed < cmp.Or(int64(s.step)*3/2, lookback/2):
+		return plan.DropCollision
 	case elapsed > 0:
-	case !r.Delta && elapsed < 0 && -elapsed < int64(s.step) && s.replica == 0 && s.kind&isStale == 0:
+	case r.Delta && s.more != nil:
+		return s.more.refusesDelta(r, elapsed == 0 || r.Time > p.Watermark)
+	case elapsed == 0 && s.valueTime == s.time && !hasNoValue(r) && amountOf(r) != s.value:
+		return plan.DropCollision
+	case elapsed < 0 && -elapsed < int64(s.step) && s.replica == 0 && s.kind&isStale == 0:
 		// It lies between the last two samples, so it is not a repeated one. Older samples could be either.
 		return plan.DropUnorderedSample
-	case !r.Delta && r.Time <= p.Received+l.grace && s.time > p.Received+l.grace:
+	case r.Time <= p.Received+l.grace && s.time > p.Received+l.grace:
 		// The last sample was from the future, and blocks the series until its time has come.
 		return plan.DropUnorderedSample
-	case !r.Delta || s.more == nil || elapsed == 0 || slices.Contains(s.more.deltas, r.Time):
+	default:
 		return plan.DropDuplicate
-	case r.Time <= p.Watermark || len(s.more.deltas) == maxDeltas && r.Time < s.more.deltas[0]:
-		return plan.DropLateSample // or a duplicate, which is not known any more
+	}
+	return ""
+}
+
+// refusesDelta is refuses for a delta that is not the newest one. isKept says whether the deltas of its time are remembered.
+func (m *seriesMore) refusesDelta(r *metric.Reading, isKept bool) plan.DropReason {
+	switch at, found := slices.BinarySearchFunc(m.deltas, delta{r.Time, r.Start}, compareDeltas); {
+	case found:
+		return plan.DropDuplicate
+	case !isKept || at == 0 && len(m.deltas) == maxDeltas:
+		return plan.DropOldSample
 	}
 	return ""
 }
@@ -85,44 +122,18 @@ func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropRea
 // for ever.
 func hasNoValue(r *metric.Reading) bool { return r.Histogram == nil && math.IsNaN(r.Value) }
 
-// increase returns how much a sample adds to its counter or histogram. first is set if that is all of a counter whose start is
-// not known.
-func (s *series) increase(r *metric.Reading) (value float64, histogram *metric.Histogram, first bool) {
-	value, histogram = r.Value, r.Histogram
-	switch {
-	case r.Delta:
-	case s.valueTime == 0 || r.Time-s.valueTime > forgetAfter || (histogram != nil) != (s.kind&isHistogram != 0):
-		first = r.Start == 0 || r.Start >= r.Time || r.Time-r.Start > lookback
-	case r.Start > s.valueTime && r.Start < r.Time: // it has restarted, and may have passed its former value already
-	case histogram != nil:
-		histogram = metric.Increase(s.more.histogram, histogram)
-	case value >= s.value:
-		value -= s.value
-	}
-	// One absurd value must not make a running total infinite for ever.
-	isSane := func(f float64) bool { return math.Abs(f) < 1e200 }
-	if !isSane(value) || !r.Delta && !isSane(s.value) {
-		value = 0
-	}
-	if histogram != nil && !isSane(histogram.Sum) {
-		histogram = new(*histogram)
-		histogram.Sum = 0
-	}
-	return value, histogram, first
-}
-
 // remember makes a sample the last one of the series.
 func (s *series) remember(r *metric.Reading, clock, watermark int64) {
 	if s.more == nil && (r.Delta || r.Histogram != nil) {
 		s.more = &seriesMore{}
 	}
 	if s.heard = uint32(clock); r.Delta {
-		at, _ := slices.BinarySearch(s.more.deltas, r.Time)
-		deltas := slices.Insert(s.more.deltas, at, r.Time)
-		old, _ := slices.BinarySearch(deltas, watermark+1)
+		at, _ := slices.BinarySearchFunc(s.more.deltas, delta{r.Time, r.Start}, compareDeltas)
+		deltas := slices.Insert(s.more.deltas, at, delta{r.Time, r.Start})
+		old, _ := slices.BinarySearchFunc(deltas, delta{end: min(watermark+1, max(s.time, r.Time))}, compareDeltas)
 		s.more.deltas = slices.Delete(deltas, 0, max(old, len(deltas)-maxDeltas))
 	}
-	if r.Time < s.time {
+	if r.Time <= s.time {
 		return
 	}
 	switch {
@@ -134,20 +145,21 @@ func (s *series) remember(r *metric.Reading, clock, watermark int64) {
 		// turns for ever. The next sample of the new replica corrects the step.
 		s.step = int32(min(2*int64(s.step), lookback))
 	}
-	s.time, s.replica = r.Time, r.Replica
-	switch {
-	case hasNoValue(r):
-		s.kind |= isStale // the value stays, because a counter continues after a failed scrape
-	case r.Histogram != nil:
-		s.valueTime, s.value, s.kind, s.more.histogram = r.Time, 0, isHistogram, r.Histogram
-	default:
-		s.valueTime, s.value, s.kind = r.Time, r.Value, 0
+	if s.time, s.replica = r.Time, r.Replica; hasNoValue(r) {
+		if s.kind |= isStale; s.kind&isInDoubt != 0 && !s.more.doubt.colliding { // the target was down, which explains its resets
+			s.endDoubt()
+		}
+		return // the value stays, because a counter continues after a failed scrape
+	}
+	s.valueTime, s.value, s.start, s.kind = r.Time, amountOf(r), startCode(r.Start), s.kind&^(isStale|isHistogram)
+	if r.Histogram != nil {
+		s.kind, s.more.histogram = s.kind|isHistogram, r.Histogram
 	}
 }
 
 // existsAt reports whether the last sample is still valid at a later time.
 func (s *series) existsAt(time int64) bool {
-	return s.kind&isStale == 0 && s.time != 0 && s.time <= time && time-s.time < lookback
+	return s.kind&(isStale|mayRepeat) == 0 && s.time != 0 && s.time <= time && time-s.time < lookback
 }
 
 // silence returns for how long no sample has arrived.
@@ -160,23 +172,34 @@ func (s *series) expected() metric.Reading {
 
 // append appends the series for a snapshot. The id and the groups follow from the labels.
 func (s *series) append(dst []byte, p *eventTime) []byte {
-	dst = metric.AppendInts(dst, p.Newest-s.time, s.silence(p), s.time-s.valueTime, int64(s.replica), int64(s.step), int64(s.kind))
-	if dst = metric.AppendFloat(dst, s.value, 0); s.more == nil {
-		return metric.AppendInts(dst, 0)
+	dst = metric.AppendInts(dst, p.Newest-s.time, s.silence(p), s.time-s.valueTime, int64(s.replica), int64(s.step), int64(s.kind&^fromLabels), int64(s.grew), int64(s.start))
+	if dst = metric.AppendInts(metric.AppendFloat(dst, s.value, 0), flag(s.more != nil)); s.more == nil {
+		return dst
 	}
-	dst = metric.AppendInts(metric.AppendInts(dst, 1, int64(len(s.more.deltas))), s.more.deltas...)
-	return metric.AppendHistogram(dst, cmp.Or(s.more.histogram, noObservations))
+	dst = metric.AppendInts(appendOptional(dst, s.more.histogram), int64(len(s.more.deltas)))
+	for _, d := range s.more.deltas {
+		dst = metric.AppendInts(dst, s.time-d.end, d.end-d.start)
+	}
+	if s.kind&isInDoubt != 0 {
+		dst = s.more.doubt.append(dst)
+	}
+	return dst
 }
 
 func (s *series) read(d *metric.Decoder, p *eventTime) {
 	s.time, s.heard = p.Newest-d.Int(), uint32(p.Clock-d.Int())
-	s.valueTime, s.replica, s.step, s.kind, s.value = s.time-d.Int(), uint32(d.Int()), int32(d.Int()), kind(d.Int()), d.Float(0)
-	if d.Int() == 0 {
-		return
+	s.valueTime, s.replica, s.step, s.kind = s.time-d.Int(), uint32(d.Int()), int32(d.Int()), s.kind&fromLabels|kind(d.Int())
+	if s.grew, s.start, s.value = uint8(d.Int()), uint16(d.Int()), d.Float(0); d.Int() != 0 {
+		s.more = &seriesMore{histogram: readOptional(d)}
+		for range d.Count() {
+			end := s.time - d.Int()
+			s.more.deltas = append(s.more.deltas, delta{end, end - d.Int()})
+		}
+		if s.kind&isInDoubt != 0 {
+			s.more.doubt = readDoubt(d)
+		}
 	}
-	s.more = &seriesMore{}
-	for range d.Count() {
-		s.more.deltas = append(s.more.deltas, d.Int())
+	if s.kind&(isHistogram|isInDoubt) != 0 && s.more == nil || s.kind&isHistogram != 0 && s.more.histogram == nil {
+		d.Fail()
 	}
-	s.more.histogram = d.Histogram()
 }

@@ -82,6 +82,7 @@ func Compare(old, new *Manifest) []Difference {
 	c.shorterGraces()
 	c.topics()
 	c.operators()
+	c.rollupRules()
 	return c.found
 }
 

@@ -111,9 +111,10 @@ type ManifestOperator struct {
 	Formerly        string   `json:"formerly,omitempty"`
 	Windows         *Windows `json:"windows,omitempty"`
 	Detail          string   `json:"detail,omitempty"`
-	// Lookups and CopyOf are those of [Operator].
-	Lookups int    `json:"lookups,omitempty"`
-	CopyOf  string `json:"copy_of,omitempty"`
+	// Rules, Lookups and CopyOf are those of [Operator].
+	Rules   []RollupRule `json:"rules,omitempty"`
+	Lookups int          `json:"lookups,omitempty"`
+	CopyOf  string       `json:"copy_of,omitempty"`
 }
 
 // ManifestStore is a store. Its name is unique in the app.
@@ -258,7 +259,7 @@ func (m *Manifest) addOperators(s *SubTopology) {
 		}
 		m.Operators = append(m.Operators, ManifestOperator{
 			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
-			Windows: o.Windows, Detail: o.Detail, Lookups: o.Lookups, CopyOf: o.CopyOf,
+			Windows: o.Windows, Detail: o.Detail, Rules: o.Rules, Lookups: o.Lookups, CopyOf: o.CopyOf,
 		})
 	}
 }

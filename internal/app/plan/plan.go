@@ -272,6 +272,8 @@ type Operator struct {
 	StoreSuffix string `json:"-"`
 	// Detail is a description of its settings, such as the windows, or "".
 	Detail string `json:"detail,omitempty"`
+	// Rules are those of a metrics rollup.
+	Rules []RollupRule `json:"-"`
 	// Windows are its windows, or nil.
 	Windows *Windows `json:"-"`
 	// WaitMS is how long it can keep a record or an update that is in no window, in event time.

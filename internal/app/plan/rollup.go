@@ -10,12 +10,15 @@ import (
 type RollupFigures struct {
 	// Series is the number of series in memory, including those that no rule selects.
 	Series int64 `json:"series"`
-	// HeldBy is the series that is furthest behind among those for which windows wait, and HeldAt the time of its last sample.
+	// Resets is the number of resets of counters since the operator was opened.
+	Resets int64 `json:"resets,omitempty"`
+	// HeldRule is the rule whose windows are furthest behind. They wait for the series HeldBy, whose last sample has the time HeldAt.
 	// HeldBy is empty if the task knows only that some sender is behind. Delayed is set if HeldAt is far behind the newest sample.
-	HeldBy  string        `json:"held_by,omitempty"`
-	HeldAt  int64         `json:"held_at_ms,omitempty"`
-	Delayed bool          `json:"delayed,omitempty"`
-	Rules   []RuleFigures `json:"rules"`
+	HeldRule string        `json:"held_rule,omitempty"`
+	HeldBy   string        `json:"held_by,omitempty"`
+	HeldAt   int64         `json:"held_at_ms,omitempty"`
+	Delayed  bool          `json:"delayed,omitempty"`
+	Rules    []RuleFigures `json:"rules"`
 }
 
 // RuleFigures describe one rule of a rollup. Times are in milliseconds since the Unix epoch.
@@ -27,9 +30,14 @@ type RuleFigures struct {
 	In  int64 `json:"in"`
 	Out int64 `json:"out"`
 	// Written is the end of the last window with results, or 0. Windows that begin before Since lack samples and have no results.
-	Written int64          `json:"written_ms"`
-	Since   int64          `json:"since_ms"`
-	Labels  []LabelFigures `json:"labels,omitempty"`
+	Written int64 `json:"written_ms"`
+	Since   int64 `json:"since_ms"`
+	// Closed is the end of the last closed window, with or without results, or 0. Every is the length of the shortest windows.
+	Closed int64 `json:"closed_ms,omitempty"`
+	Every  int64 `json:"every_ms,omitempty"`
+	// Doubt says why the rule may not do what its author wants, or is "".
+	Doubt  string         `json:"doubt,omitempty"`
+	Labels []LabelFigures `json:"labels,omitempty"`
 }
 
 // LabelFigures estimate the number of values that a label has in the input of a rule, from the smallest hashes of the values
@@ -66,14 +74,14 @@ func (l *LabelFigures) Values() int64 {
 
 // Wait describes for whom the windows wait.
 func (f *RollupFigures) Wait() string {
-	return "windows wait for " + cmp.Or(f.HeldBy, "a sender") + ", whose samples have only reached " + TimeText(f.HeldAt)
+	return "the windows of rule " + f.HeldRule + " wait for " + cmp.Or(f.HeldBy, "a sender") + ", whose samples have only reached " + TimeText(f.HeldAt)
 }
 
 // Add adds the figures of another task. The result shares no memory with them.
 func (f *RollupFigures) Add(other *RollupFigures) {
-	f.Series += other.Series
+	f.Series, f.Resets = f.Series+other.Series, f.Resets+other.Resets
 	if other.HeldAt != 0 && (f.HeldAt == 0 || other.HeldAt < f.HeldAt || other.HeldAt == f.HeldAt && f.HeldBy == "") {
-		f.HeldBy, f.HeldAt, f.Delayed = other.HeldBy, other.HeldAt, other.Delayed
+		f.HeldRule, f.HeldBy, f.HeldAt, f.Delayed = other.HeldRule, other.HeldBy, other.HeldAt, other.Delayed
 	}
 	for _, rule := range other.Rules {
 		i := slices.IndexFunc(f.Rules, func(r RuleFigures) bool { return r.Name == rule.Name })
@@ -86,6 +94,7 @@ func (f *RollupFigures) Add(other *RollupFigures) {
 
 func (r *RuleFigures) add(other *RuleFigures) {
 	r.In, r.Out, r.Written, r.Since = r.In+other.In, r.Out+other.Out, max(r.Written, other.Written), max(r.Since, other.Since)
+	r.Closed, r.Every, r.Doubt = max(r.Closed, other.Closed), max(r.Every, other.Every), cmp.Or(r.Doubt, other.Doubt)
 	for _, label := range other.Labels {
 		i := slices.IndexFunc(r.Labels, func(l LabelFigures) bool { return l.Name == label.Name })
 		if i < 0 {

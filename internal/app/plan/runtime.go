@@ -137,8 +137,12 @@ const (
 	// A metrics rollup counts samples, and not records. DropDuplicate is for those that are not newer than the last one of their
 	// series.
 
-	// DropLateSample: the window of the sample had closed.
+	// DropLateSample: the shortest window of the sample had closed. It counts for totals, and for the longer windows that were open.
 	DropLateSample DropReason = "late-sample"
+	// DropOldSample: the sample is so old that the rollup cannot tell whether it has had it before.
+	DropOldSample DropReason = "too-old-sample"
+	// DropCollision: the sample comes from another sender with the same labels.
+	DropCollision DropReason = "colliding-sample"
 	// DropUnorderedSample: a later sample of the series has overtaken this one.
 	DropUnorderedSample DropReason = "unordered-sample"
 	// DropRefusedSample: the receiver has refused the sample.
@@ -150,6 +154,12 @@ const (
 	// DropNaN: the value is not a number.
 	DropNaN DropReason = "not-a-number"
 )
+
+// PartitionContext is a [Context] that knows where its records go.
+type PartitionContext interface {
+	// PartitionOf returns the partition to which the sink or repartition with a name writes a key. It returns false if the task has none.
+	PartitionOf(operator string, key []byte) (int32, bool)
+}
 
 // Processor runs the operators of a sub-topology in one task. It starts no goroutine and uses no clock except
 // that of [Context]. Only the goroutine of the task uses it. After an error the task calls only Close, and

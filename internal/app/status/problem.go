@@ -48,6 +48,8 @@ const (
 	UnmatchedRecords     = "unmatched-records"
 	LateSamples          = "late-samples"
 	UnorderedSamples     = "unordered-samples"
+	CollidingSamples     = "colliding-samples"
+	DoubtfulRule         = "doubtful-rule"
 	RefusedSamples       = "refused-samples"
 	UnknownSeries        = "unknown-series"
 	DelayedRollup        = "delayed-rollup"
@@ -113,16 +115,20 @@ var ProblemKinds = []ProblemKind{
 		"Set a key in the producer, or use `GroupBy`."},
 	{UnmatchedRecords, Warning, "Operator {subject} has dropped {count} without a matching row", "record",
 		"Let the join wait longer, or read its second stream."},
-	{LateSamples, Warning, "Rollup {subject} has dropped {count}", "late sample",
+	{LateSamples, Warning, "Rollup {subject} has got {count}", "late sample",
 		"Increase `grace` for new series, `silence` for senders that pause, or `max_delay` for senders that are far behind."},
 	{UnorderedSamples, Warning, "Rollup {subject} has dropped {count} that a later one had overtaken", "sample",
 		"Let the sender send one request at a time. If two senders have the same labels, tell them apart or set `replica_label`."},
+	{CollidingSamples, Warning, "Rollup {subject} has left out {count} of series that seem to have two senders", "sample",
+		"Give each sender a label of its own, such as `instance`. For replicas set `replica_label`, and check their clocks. If the series is no counter, use other outputs."},
 	{RefusedSamples, Warning, "The receivers of rollup {subject} have refused {count}", "sample",
 		"Correct the sender, or raise the limit that the example names."},
 	{UnknownSeries, Warning, "Rollup {subject} has no labels for {count}", "sample",
 		"This is normal for the first ten minutes of a topic whose oldest records are deleted. The windows of that time have no results."},
 	{DelayedRollup, Warning, "The results of rollup {subject} wait for a sender that is more than five minutes behind", "",
 		"This is normal while a sender catches up. Otherwise correct its clock, or lower `max_delay`."},
+	{DoubtfulRule, Warning, "Rule {subject} of a rollup does not fit its series", "",
+		"Correct the rule or the sender. `/health` and the console say what does not fit."},
 	{HotKeyProblem, Warning, "Operator {subject} has a hot key", "",
 		"More processes do not help with one key. Choose a finer key, or aggregate in two steps."},
 }

@@ -33,6 +33,17 @@ groups:
     rules:
 `
 
+// oldResultsAlert fires whatever has stopped the results, also if no problem explains it.
+const oldResultsAlert = `      - alert: LeatOldRollupResults
+        expr: max by (app, rule) (leat_stream_rollup_result_age_seconds - leat_stream_rollup_window_seconds) > 300
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: The results of rule {{ $labels.rule }} are more than five minutes late"
+          description: "Check that samples arrive. The console shows for which series the windows wait."
+`
+
 // alertOf returns the name of the alert for a kind of problem, and its summary.
 func alertOf(k ProblemKind, app, subject string) (name, summary string) {
 	for word := range strings.SplitSeq(k.Kind, "-") {
@@ -59,7 +70,7 @@ func TestAlertRulesAreUpToDate(t *testing.T) {
           description: %q
 `, name, k.Kind, wait, k.Severity, summary, k.Next)
 	}
-	if os.Getenv("LEAT_UPDATE_DOCS") != "" {
+	if want += oldResultsAlert; os.Getenv("LEAT_UPDATE_DOCS") != "" {
 		if err := os.WriteFile(alertsFile, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}

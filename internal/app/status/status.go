@@ -165,6 +165,7 @@ func (s *Status) Withhold() {
 			hide(&r.HeldBy)
 			for j := range r.Rules {
 				r.Rules[j].Labels = nil
+				hide(&r.Rules[j].Doubt)
 			}
 		}
 	}

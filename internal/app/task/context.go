@@ -193,3 +193,13 @@ func (c taskContext) CacheBytes() int { return c.t.cfg.CacheBytes }
 
 // Changed implements plan.Context.
 func (c taskContext) Changed() { c.t.dirty = true }
+
+// PartitionOf implements plan.PartitionContext.
+func (c taskContext) PartitionOf(operator string, key []byte) (int32, bool) {
+	for i, s := range c.t.cfg.Sub.Sinks {
+		if s.Operator == operator {
+			return c.t.cfg.PartitionOf(key, c.t.sinks[i].partitions), true
+		}
+	}
+	return 0, false
+}

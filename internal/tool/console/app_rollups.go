@@ -58,7 +58,9 @@ func (rollupsData) Age(ms int64) string {
 
 // dropExplanations has the reasons for which a rollup drops samples, in the order of the page.
 var dropExplanations = []struct{ Reason, Title, Text string }{
-	{string(plan.DropLateSample), "Late", "Their windows had closed."},
+	{string(plan.DropLateSample), "Late", "Their shortest windows had closed. They count for totals and for longer windows."},
+	{string(plan.DropOldSample), "Too old", "They could not be told from repeated ones, and do not count."},
+	{string(plan.DropCollision), "Colliding", "Their series seems to have two senders. Only the growth of one counts."},
 	{string(plan.DropUnorderedSample), "Out of order", "A later sample of their series had overtaken them."},
 	{string(plan.DropRefusedSample), "Refused", "They were invalid or beyond a limit. The sender has got an error."},
 	{string(plan.DropUnknownSeries), "Without labels", "The labels were in a part of the topic that is deleted."},

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/stream/metrics"
 	"github.com/leatlog/leat/topology/rollup"
@@ -90,7 +92,7 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 		r.complain(root, "the file has no rules: `leat rollup --help` shows an example")
 	}
 	for _, m := range f.rollup.Check() {
-		in, key := wait, strings.ToLower(strings.ReplaceAll(m.Field, "MaxDelay", "max_delay"))
+		in, key := wait, strings.ToLower(keyOfField.Replace(m.Field))
 		if m.Rule >= 0 {
 			in = rules[m.Rule]
 		}
@@ -143,15 +145,41 @@ func (f *File) readRule(r *reader, n node) section {
 		"outputs": r.each(func(n node) {
 			rule.Outputs = append(rule.Outputs, rollup.Output(r.choice(n, "output", outputs)))
 		}),
-		"quantiles": r.each(func(n node) { rule.Quantiles = append(rule.Quantiles, r.number(n)) }),
-		"from_zero": func(n node) { rule.FromZero = r.flag(n) },
-		"backfill":  func(n node) { backfill = r.flag(n) },
+		"quantiles":       r.each(func(n node) { rule.Quantiles = append(rule.Quantiles, r.number(n)) }),
+		"as":              func(n node) { rule.As = r.text(n) },
+		"relabel_input":   r.each(func(n node) { rule.RelabelInput = append(rule.RelabelInput, readRelabel(r, n)) }),
+		"relabel_results": r.each(func(n node) { rule.RelabelResults = append(rule.RelabelResults, readRelabel(r, n)) }),
+		"from_zero":       func(n node) { rule.FromZero = r.flag(n) },
+		"backfill":        func(n node) { backfill = r.flag(n) },
 	})
 	if f.rollup.Rules = append(f.rollup.Rules, rule); backfill {
 		f.backfill = append(f.backfill, rule.Name)
 	}
 	return s
 }
+
+// readRelabel reads a relabel_config of Prometheus, in which a text can be empty.
+func readRelabel(r *reader, n node) (step rollup.Relabel) {
+	text := func(n node) string {
+		if n.Kind == yaml.ScalarNode && n.Value == "" {
+			return ""
+		}
+		return r.text(n)
+	}
+	r.section(n, fields{
+		"action":        func(n node) { step.Action = r.text(n) },
+		"source_labels": r.each(func(n node) { step.SourceLabels = append(step.SourceLabels, r.text(n)) }),
+		"separator":     func(n node) { step.Separator = new(text(n)) },
+		"regex":         func(n node) { step.Regex = cmp.Or(text(n), "()") },
+		"target_label":  func(n node) { step.TargetLabel = r.text(n) },
+		"replacement":   func(n node) { step.Replacement = new(text(n)) },
+		"modulus":       func(n node) { step.Modulus = uint64(r.count(n, 1<<30)) },
+	})
+	return step
+}
+
+// keyOfField turns the name of a field of rollup.Config or rollup.Rule into its key.
+var keyOfField = strings.NewReplacer("MaxDelay", "max_delay", "Relabel", "relabel_")
 
 var outputs = []string{string(rollup.Sum), string(rollup.Count), string(rollup.Min), string(rollup.Max), string(rollup.Avg), string(rollup.Last),
 	string(rollup.Series), string(rollup.Increase), string(rollup.Rate), string(rollup.Total)}

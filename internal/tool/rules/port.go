@@ -19,6 +19,8 @@ import (
 type port struct {
 	changes chan *setup
 	handler atomic.Pointer[http.ServeMux]
+	// retire ends the work of the present receiver in the background.
+	retire func()
 }
 
 // setup is a file with the page of its results.
@@ -27,7 +29,7 @@ type setup struct {
 	latest metrics.Page
 }
 
-func newPort() *port { return &port{changes: make(chan *setup)} }
+func newPort() *port { return &port{changes: make(chan *setup), retire: func() {}} }
 
 // changeWhenReady makes the port follow a file as soon as its rules run. If they are refused, the senders notice nothing of it.
 func (p *port) changeWhenReady(ctx context.Context, r *program.Running, s *setup) error {
@@ -68,7 +70,8 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 		return fmt.Errorf("%w: choose another address for receive.listen", err)
 	}
 	defer l.Close()
-	if err := p.follow(r, current, l.Addr(), samples); err != nil {
+	defer func() { p.retire() }()
+	if err := p.follow(ctx, r, current, l.Addr(), samples); err != nil {
 		return err
 	}
 	ended := make(chan error, 1)
@@ -85,7 +88,7 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 			}
 			current = next
 			disk.file.Store(current.File)
-			if err := p.follow(r, current, l.Addr(), samples); err != nil {
+			if err := p.follow(ctx, r, current, l.Addr(), samples); err != nil {
 				return err
 			}
 		}
@@ -93,13 +96,18 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 }
 
 // follow passes the next requests to a new receiver for a file.
-func (p *port) follow(r *program.Running, s *setup, address net.Addr, samples metrics.Writer) error {
+func (p *port) follow(ctx context.Context, r *program.Running, s *setup, address net.Addr, samples metrics.Writer) error {
 	config := s.receiver
-	config.Logger, config.Metrics = r.Config.Logger, replacing{r.Config.Metrics}
+	config.Rollup, config.Logger, config.Metrics = s.rollup, r.Config.Logger, replacing{r.Config.Metrics}
 	receiver, err := metrics.NewReceiver(samples, config)
 	if err != nil {
 		return err
 	}
+	p.retire()
+	ctx, stop := context.WithCancel(ctx)
+	var reporting sync.WaitGroup
+	reporting.Go(func() { receiver.ReportIdle(ctx) })
+	p.retire = func() { stop(); reporting.Wait() }
 	url, mux := "http://"+address.String(), receiver.Handler()
 	if config.KeyStore != "" {
 		url = "https://" + address.String()

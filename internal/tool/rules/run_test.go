@@ -108,18 +108,18 @@ func TestChangedFile(t *testing.T) {
 	run(kept+"- {name: changed, match: x, by: [], every: 1m, outputs: total}\n"+
 		"- {name: added, match: x, by: [], every: [1m, 2m], outputs: count}\n"+
 		"- {name: history, match: x, by: [], every: 1m, outputs: total, backfill: true}\n",
-		160, 310, "kept:x:total1m 2900 ", "history:x:total1m 2900 ", "changed:x:total1m 1200 ",
+		160, 310, "kept:x:total1m 2900 ", "history:x:total1m 2900 ", "changed:x:total1m 1500 ",
 		fmt.Sprint("added:x:count1m 60 ", start.Add(5*time.Minute).UnixMilli()))
 	results := resultsOf(t, b.Addr())
 	for series, want := range map[string]string{
-		"kept:x:total1m{}":    "1:500 2:1100 3:1700 4:2300 5:2900 ",
-		"history:x:total1m{}": "1:500 2:1100 3:1700 4:2300 5:2900 ",
-		"changed:x:total1m{}": "4:600 5:1200 ", // minute 3 had begun
+		"kept:x:total1m{}":    "0:0 1:500 2:1100 3:1700 4:2300 5:2900 ",
+		"history:x:total1m{}": "0:0 1:500 2:1100 3:1700 4:2300 5:2900 ",
+		"changed:x:total1m{}": "2:0 3:300 4:900 5:1500 ", // the growth until the edit is in the former groups
 		"added:x:count1m{}":   "4:60 5:60 ",
 	} {
 		got := ""
 		for _, s := range results[series] {
-			got += fmt.Sprintf("%v:%v ", s.Time.Sub(start).Minutes(), s.Value)
+			got += fmt.Sprintf("%v:%v ", s.Time.Sub(start).Round(time.Second).Minutes(), s.Value)
 		}
 		if got != want {
 			t.Errorf("%s has %s, want %s", series, got, want)
@@ -130,10 +130,17 @@ func TestChangedFile(t *testing.T) {
 	}
 }
 
-func TestSenderThatDelaysAllResultsIsNamed(t *testing.T) {
+func TestSlowSenderAndDoubtfulRulesAreNamed(t *testing.T) {
 	t.Parallel()
 	b, address, health := brokertest.Start(t), brokertest.FreeAddress(t), brokertest.FreeAddress(t)
-	f, err := parse("rules.yaml", fmt.Appendf(nil, "receive: {listen: %q}\nwait: {grace: 100ms}\nrules: {name: r, match: x, every: 1m, outputs: last}", address), nil)
+	f, err := parse("rules.yaml", fmt.Appendf(nil, `
+receive: {listen: %q}
+wait: {grace: 100ms, silence: 2s}
+rules:
+- {name: r, match: x, every: 1m, outputs: last}
+- {name: misspelled, match: xx, every: 1s, outputs: last}
+- {name: grouped, match: 'x{i="fast"}', by: [i, pdo], every: 1s, outputs: last}
+`, address), nil)
 	must(t, err)
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	must(t, err)
@@ -146,12 +153,17 @@ func TestSenderThatDelaysAllResultsIsNamed(t *testing.T) {
 	defer func() { cancel(); must(t, <-ended) }()
 	sender := metrics.RemoteWrite("http://" + address + "/api/v1/write")
 	await.True(t, "the log and the health name the series", func() bool {
-		for name, behind := range map[string]time.Duration{"x": 0, "unselected": 30 * time.Minute} {
-			s := rollup.Sample{Labels: rollup.NewLabels(name, nil), Time: time.Now().Add(-behind)}
-			_ = sender.Write(ctx, sink.Batch[string, rollup.Sample]{Records: []sink.Record[string, rollup.Sample]{{Value: s}}}) // it fails until the port is open
+		var batch sink.Batch[string, rollup.Sample]
+		for name, behind := range map[string]time.Duration{"fast": 0, "slow": 30 * time.Minute} {
+			s := rollup.Sample{Labels: rollup.NewLabels("x", map[string]string{"i": name}), Time: time.Now().Add(-behind)}
+			batch.Records = append(batch.Records, sink.Record[string, rollup.Sample]{Value: s})
 		}
-		const want = "windows wait for unselected{}"
+		_ = sender.Write(ctx, batch) // it fails until the port is open
 		lines, _ := os.ReadFile(log.Name())
-		return strings.Contains(string(lines), want) && strings.Contains(get("http://"+health+"/health"), want)
+		problems := get("http://" + health + "/health")
+		lacks := func(want string) bool { return !strings.Contains(problems, want) }
+		const slow = `the windows of rule r wait for x{i=\"slow\"}`
+		return strings.Contains(string(lines), slow) && !slices.ContainsFunc([]string{slow, "no series matches xx", "has the label pdo"}, lacks) &&
+			strings.Contains(get("http://"+health+"/metrics"), `leat_stream_rollup_result_age_seconds{app="rollup",operator="rules",rule="r",task="1_0"} 18`)
 	})
 }

@@ -68,10 +68,10 @@ func (health problemMetric) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
-func newMetrics(r prometheus.Registerer, app string, health func() Health) (*Metrics, error) {
+func newMetrics(r prometheus.Registerer, app string, health func() Health, flow *flow) (*Metrics, error) {
 	registry := prometheus.NewRegistry()
 	own := prometheus.WrapRegistererWith(prometheus.Labels{"app": app}, prometheus.WrapRegistererWithPrefix(metricPrefix, registry))
-	own.MustRegister(problemMetric(health))
+	own.MustRegister(problemMetric(health), rollupMetrics{flow})
 	f := promauto.With(own)
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
 		return f.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)

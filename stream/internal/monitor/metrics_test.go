@@ -10,7 +10,7 @@ import (
 
 // TestMetricsOfDocsAreRegistered: what the docs tell operators to look at has to be there.
 func TestMetricsOfDocsAreRegistered(t *testing.T) {
-	m, err := newMetrics(nil, "app", nil)
+	m, err := newMetrics(nil, "app", nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -78,7 +78,7 @@ func New(cfg Config) (*Monitor, error) {
 		flow:    flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
 	}
 	var err error
-	if m.Metrics, err = newMetrics(cfg.Metrics, cfg.App, m.Health); err != nil {
+	if m.Metrics, err = newMetrics(cfg.Metrics, cfg.App, m.Health, &m.flow); err != nil {
 		return nil, err
 	}
 	m.flow.decided = m.Metrics.decided

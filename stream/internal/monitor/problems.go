@@ -29,7 +29,7 @@ var problemOfDrop = map[plan.DropReason]string{
 	plan.DropLate: status.LateRecords, plan.DropClosed: status.ClosedWindows, plan.DropError: status.SkippedRecords,
 	plan.DropNullKey: status.RecordsLackKey, plan.DropUnmatched: status.UnmatchedRecords,
 	plan.DropLateSample: status.LateSamples, plan.DropRefusedSample: status.RefusedSamples, plan.DropUnknownSeries: status.UnknownSeries,
-	plan.DropUnorderedSample: status.UnorderedSamples,
+	plan.DropUnorderedSample: status.UnorderedSamples, plan.DropOldSample: status.LateSamples, plan.DropCollision: status.CollidingSamples,
 }
 
 // summaries has the kinds of problems that the log sums up, with the field for their subject and the message.
@@ -224,7 +224,7 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	if tasks := m.ownerless.Load(); tasks > 0 {
 		recent = append(recent, status.Problem{Kind: status.OwnerlessTasks, Count: tasks})
 	}
-	problems := status.Explain(slices.Concat(h.standstills(), unreadable, streaks, letters, recent, m.flow.hotKeys(now), m.flow.delayedRollups()))
+	problems := status.Explain(slices.Concat(h.standstills(), unreadable, streaks, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
 	for i := range problems {
 		problems[i].Detail = fmt.Sprintf("%.1000s", problems[i].Detail) // an error can quote a large record
 	}
@@ -310,24 +310,6 @@ func (f *flow) hotKeys(now time.Time) (problems []status.Problem) {
 	for id, o := range f.operators {
 		if now.Sub(o.hotAt) < hotLasts {
 			problems = append(problems, status.Problem{Kind: status.HotKeyProblem, Subject: id.name, Detail: o.hot})
-		}
-	}
-	return problems
-}
-
-// delayedRollups returns a problem for each metrics rollup whose windows wait for a sender that is far behind.
-func (f *flow) delayedRollups() (problems []status.Problem) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for id, o := range f.operators {
-		var all plan.RollupFigures
-		for _, figures := range o.rollups {
-			if figures.Delayed {
-				all.Add(figures)
-			}
-		}
-		if all.Delayed {
-			problems = append(problems, status.Problem{Kind: status.DelayedRollup, Subject: id.name, Detail: all.Wait()})
 		}
 	}
 	return problems

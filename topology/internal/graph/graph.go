@@ -157,6 +157,8 @@ type Node struct {
 	Site string
 	// Detail is a description for people.
 	Detail string
+	// Rules are those of a metrics rollup.
+	Rules []plan.RollupRule
 	// Origin is the node whose code runs this one. That is the node itself, unless a pass inserted
 	// it for another one.
 	Origin int

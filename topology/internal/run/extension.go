@@ -1,6 +1,7 @@
 package run
 
 import (
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/serde"
@@ -21,6 +22,8 @@ type Extension[K, V, R any] struct {
 	Value serde.Serde[R]
 	// Compile creates the operator. It must add a [Stateful] that is [Timed] to the instance, which sets the watermark of the results.
 	Compile func(*Instance, *graph.Node) Sink[K, V]
+	// Rules are those of a metrics rollup.
+	Rules []plan.RollupRule
 	// Mistakes make Build fail.
 	Mistakes []error
 }

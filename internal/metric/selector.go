@@ -1,4 +1,4 @@
-package rollup
+package metric
 
 import (
 	"errors"
@@ -7,12 +7,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/leatlog/leat/internal/metric"
 )
 
-// selector selects the series whose labels satisfy all of its matchers. The parser of Prometheus would link most of Prometheus.
-type selector []matcher
+// Selector selects the series whose labels satisfy all of its matchers. The parser of Prometheus would link most of Prometheus.
+type Selector []matcher
 
 type matcher struct {
 	name, operator, value string
@@ -28,18 +26,19 @@ var (
 	quotedName = regexp.MustCompile(`^(?:` + quotedText + `)\s*(?:,|$)`)
 )
 
-func parseSelector(text string) (s selector, err error) {
+// ParseSelector reads a selector of PromQL.
+func ParseSelector(text string) (s Selector, err error) {
 	const example = `http_requests_total{job="api", status=~"5.."}`
 	parts := selectorSyntax.FindStringSubmatch(text)
 	if parts == nil {
 		return nil, fmt.Errorf("%q is not a selector: write it like %s", text, example)
 	}
 	if parts[1] != "" {
-		s = selector{{name: metric.NameLabel, operator: "=", value: parts[1]}}
+		s = Selector{{name: NameLabel, operator: "=", value: parts[1]}}
 	}
 	for rest := strings.TrimSpace(parts[2]); rest != ""; {
 		if quotedName.MatchString(rest) {
-			rest = metric.NameLabel + "=" + rest
+			rest = NameLabel + "=" + rest
 		}
 		found := matcherSyntax.FindStringSubmatch(rest)
 		if found == nil {
@@ -87,8 +86,8 @@ func unquote(text string) (string, error) {
 	return out.String(), nil
 }
 
-// matches reports whether a series is selected. A missing label has the empty value.
-func (s selector) matches(labels metric.Labels) bool {
+// Matches reports whether a series is selected. A missing label has the empty value.
+func (s Selector) Matches(labels Labels) bool {
 	for _, m := range s {
 		value := labels.Get(m.name)
 		equal := value == m.value
@@ -103,11 +102,24 @@ func (s selector) matches(labels metric.Labels) bool {
 }
 
 // String returns a text that does not depend on spaces, quotes and the order of the matchers.
-func (s selector) String() string {
+func (s Selector) String() string {
 	var texts []string
 	for _, m := range s {
 		texts = append(texts, strconv.Quote(m.name)+m.operator+strconv.Quote(m.value))
 	}
 	slices.Sort(texts)
 	return strings.Join(texts, ",")
+}
+
+// Name returns the name of the only metric that the selector can select, or "" if there can be several.
+func (s Selector) Name() string {
+	if i := slices.IndexFunc(s, func(m matcher) bool { return m.name == NameLabel && m.operator == "=" }); i >= 0 {
+		return s[i].value
+	}
+	return ""
+}
+
+// On returns the matchers for some labels.
+func (s Selector) On(label func(name string) bool) Selector {
+	return slices.DeleteFunc(slices.Clone(s), func(m matcher) bool { return !label(m.name) })
 }

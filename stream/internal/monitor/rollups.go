@@ -1,0 +1,70 @@
+package monitor
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+)
+
+// rollupProblems returns a problem for each metrics rollup whose windows wait for a sender that is far behind, and for each doubtful rule.
+func (f *flow) rollupProblems() (problems []status.Problem) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for id, o := range f.operators {
+		var delayed plan.RollupFigures
+		for _, figures := range o.rollups {
+			if figures.Delayed {
+				delayed.Add(figures)
+			}
+			for _, rule := range figures.Rules {
+				if rule.Doubt != "" {
+					problems = append(problems, status.Problem{Kind: status.DoubtfulRule, Subject: rule.Name, Detail: rule.Doubt})
+				}
+			}
+		}
+		if delayed.Delayed {
+			problems = append(problems, status.Problem{Kind: status.DelayedRollup, Subject: id.name, Detail: delayed.Wait()})
+		}
+	}
+	return problems
+}
+
+// rollupMetrics has the metrics of rollups. It computes the ages at each scrape, so they also grow while a task is stuck.
+type rollupMetrics struct{ flow *flow }
+
+var (
+	resultAgeDesc = prometheus.NewDesc("rollup_result_age_seconds", "Time since the end of the last window that a rule of a rollup has closed.",
+		[]string{"operator", "rule", "task"}, nil)
+	windowDesc = prometheus.NewDesc("rollup_window_seconds", "Length of the shortest windows of a rule of a rollup.", []string{"operator", "rule", "task"}, nil)
+	resetsDesc = prometheus.NewDesc("rollup_counter_resets_total", "Number of resets of the counters in the input of a rollup.", []string{"operator", "task"}, nil)
+)
+
+// Describe implements prometheus.Collector.
+func (rollupMetrics) Describe(to chan<- *prometheus.Desc) {
+	to <- resultAgeDesc
+	to <- windowDesc
+	to <- resetsDesc
+}
+
+// Collect implements prometheus.Collector.
+func (m rollupMetrics) Collect(to chan<- prometheus.Metric) {
+	m.flow.mu.Lock()
+	defer m.flow.mu.Unlock()
+	for id, o := range m.flow.operators {
+		for partition, figures := range o.rollups {
+			task := plan.TaskID{SubTopology: id.sub, Partition: partition}.String()
+			if figures.Series > 0 {
+				to <- prometheus.MustNewConstMetric(resetsDesc, prometheus.CounterValue, float64(figures.Resets), id.name, task)
+			}
+			for _, rule := range figures.Rules {
+				if rule.Closed > 0 {
+					to <- prometheus.MustNewConstMetric(resultAgeDesc, prometheus.GaugeValue, time.Since(time.UnixMilli(rule.Closed)).Seconds(), id.name, rule.Name, task)
+					to <- prometheus.MustNewConstMetric(windowDesc, prometheus.GaugeValue, float64(rule.Every)/1000, id.name, rule.Name, task)
+				}
+			}
+		}
+	}
+}

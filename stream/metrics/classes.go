@@ -1,0 +1,74 @@
+package metrics
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/topology/rollup"
+)
+
+// class stands for the set of rules that select a series. There are few such sets, so a series needs only two bytes for it.
+type class uint16
+
+const (
+	noRule class = iota
+	// everyRule is the class of all series if the rules are not known, and of further ones if the numbers are used up.
+	everyRule
+)
+
+// classes numbers the sets of rules. It is not safe for concurrent use.
+type classes struct {
+	selectors []metric.Selector
+	ids       []uint32
+	// rules has the ids for each class, and byKey the class for the encoded ids.
+	rules [][]uint32
+	byKey map[string]class
+	// seen is used by rulesOf, and has an element for each class.
+	seen []bool
+}
+
+func newClasses(rules []rollup.Rule) (*classes, error) {
+	c := &classes{rules: [][]uint32{noRule: nil, everyRule: {metric.EveryRule}}, byKey: map[string]class{"": noRule}}
+	for _, r := range rules {
+		selector, err := metric.ParseSelector(r.Match)
+		if err != nil {
+			return nil, fmt.Errorf("metrics: rule %s: %w", r.Name, err)
+		}
+		c.selectors, c.ids = append(c.selectors, selector), append(c.ids, metric.RuleID(r.Name))
+	}
+	return c, nil
+}
+
+// of returns the class of a series.
+func (c *classes) of(labels metric.Labels) class {
+	var ids []uint32
+	var key []byte
+	for i, s := range c.selectors {
+		if s.Matches(labels) {
+			ids, key = append(ids, c.ids[i]), metric.AppendInts(key, int64(i))
+		}
+	}
+	known, found := c.byKey[string(key)]
+	switch {
+	case len(c.selectors) == 0, !found && len(c.rules) > math.MaxUint16:
+		return everyRule
+	case !found:
+		known, c.rules = class(len(c.rules)), append(c.rules, ids)
+		c.byKey[string(key)] = known
+	}
+	return known
+}
+
+// rulesOf returns the sorted ids of the rules that select any of some points.
+func (c *classes) rulesOf(points []point) (ids []uint32) {
+	c.seen = append(c.seen[:0], make([]bool, len(c.rules))...)
+	for i := range points {
+		if class := points[i].class; !c.seen[class] {
+			c.seen[class], ids = true, append(ids, c.rules[class]...)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}

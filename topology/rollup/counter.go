@@ -1,0 +1,253 @@
+package rollup
+
+import (
+	"cmp"
+	"math"
+
+	"github.com/leatlog/leat/internal/metric"
+)
+
+// This file decides how much a counter has grown.
+//
+// A counter that falls has been reset, so all of its new value is growth. But suppose that two processes send the same labels, and their
+// counters stand at 1,000,000 and at 50. The series then falls and rises with every sample, and seems to grow by a million each time.
+// The same happens if two servers with different clocks scrape one counter, which then seems to fall a little.
+//
+// Start times tell most such senders apart. The series then stays with one of them, as it does with a replica. Without start times,
+// only the values remain. A fall counts at once, but begins a doubt. The doubt ends after a few samples, or it is confirmed:
+//
+//   - The counter returns to just above its former peak. A large counter that was reset does that only by a rare accident.
+//   - It returns to its peak for the third time. Small counters can do that once.
+//
+// The collector then takes back what it has counted since the fall, and follows only the highest values until the collision has ended.
+// That leaves out the growth of the other sender, so each of its samples is reported. Growth can be taken back only from an open
+// window, which is why the window of a large fall waits for one more sample.
+
+const (
+	// doubtSamples is the number of samples without a fall after which a doubt or a collision has ended.
+	doubtSamples = 8
+	// largeCounter is the value from which one return to the peak proves a collision.
+	largeCounter = 100
+	// startTolerance is how far two start times of the same counter can differ, in milliseconds. Some senders compute them from the uptime.
+	startTolerance = 4096
+)
+
+// growth is what a counter or a histogram has gained with the sample of a time.
+type growth struct {
+	time      int64
+	value     float64
+	histogram *metric.Histogram
+}
+
+// verdict is the result of series.grow.
+type verdict struct {
+	growth
+	// first is set if the growth is all of a counter whose start is not known.
+	first bool
+	// mistaken is earlier growth that has not happened.
+	mistaken []growth
+	// reset and colliding say why the sample is lower than an earlier one.
+	reset, colliding bool
+}
+
+// doubt is what a series remembers after it has fallen.
+type doubt struct {
+	// peak is the highest sample, with its whole value.
+	peak growth
+	// counted has the growth since the fall. jump is the distance of the fall if the series may just have risen by as much.
+	counted []growth
+	jump    growth
+	// calm is the number of samples since the last fall, and returns is how often the series has reached the peak again.
+	calm, returns int64
+	colliding     bool
+}
+
+// amountOf returns the number that grows with a counter or a histogram.
+func amountOf(r *metric.Reading) float64 {
+	if r.Histogram != nil {
+		return r.Histogram.Count
+	}
+	return r.Value
+}
+
+// startCode returns a short form of a start time. It is 0 if there is none.
+func startCode(start int64) uint16 {
+	if start == 0 {
+		return 0
+	}
+	return uint16(start/startTolerance%math.MaxUint16) + 1
+}
+
+// hasOtherStart reports whether a sample belongs to another run of a counter than the last one.
+func (s *series) hasOtherStart(r *metric.Reading) bool {
+	distance := (int(startCode(r.Start)) - int(s.start) + math.MaxUint16) % math.MaxUint16
+	return s.start != 0 && r.Start != 0 && r.Start < r.Time && distance > 1 && distance < math.MaxUint16-1
+}
+
+// isForeign reports whether a sample is of another counter, which was already running at the last sample of the series.
+func (s *series) isForeign(r *metric.Reading) bool {
+	return s.kind&isCounter != 0 && !r.Delta && r.Replica == s.replica && s.hasOtherStart(r) && r.Start < s.valueTime-startTolerance
+}
+
+// grow returns what a sample with a value adds to its series.
+func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
+	v := verdict{growth: growth{r.Time, r.Value, r.Histogram}}
+	isRecent := r.Start != 0 && r.Start < r.Time && r.Time-r.Start <= lookback
+	switch {
+	case r.Delta:
+	case s.valueTime == 0 || (r.Histogram != nil) != (s.kind&isHistogram != 0):
+		// If the counter has started while the collector was watching, none of its value can have counted before.
+		v.first = r.Start <= p.Forgotten || !isRecent && (r.Start <= p.First || r.Start >= r.Time)
+		s.endDoubt()
+	case s.isForeign(r):
+		if s.endDoubt(); !isRecent { // the series may have followed this sender before
+			v.growth = nothingOf(r)
+		}
+	case r.Start > s.valueTime && r.Start < r.Time, s.hasOtherStart(r) && amountOf(r) < s.value:
+		v.reset = true // it may have passed its former value already
+		s.endDoubt()
+	default:
+		if v.growth, v.reset = since(s.last(), r); s.kind&isCounter != 0 && (v.reset || s.kind&isInDoubt != 0) {
+			s.examine(r, &v)
+		}
+	}
+	// One absurd value must not make a running total infinite for ever.
+	isSane := func(f float64) bool { return math.Abs(f) < 1e200 }
+	if !isSane(v.value) || !r.Delta && !isSane(s.value) {
+		v.value = 0
+		s.endDoubt()
+	}
+	if v.histogram != nil && !isSane(v.histogram.Sum) {
+		v.histogram = new(*v.histogram)
+		v.histogram.Sum = 0
+	}
+	_, exponent := math.Frexp(v.amount())
+	if s.grew = uint8(min(max(exponent, 0), 255)); v.first {
+		s.grew = 0
+	}
+	return v
+}
+
+func (g *growth) amount() float64 {
+	if g.histogram != nil {
+		return g.histogram.Count
+	}
+	return g.value
+}
+
+// last returns the last sample with a value.
+func (s *series) last() growth {
+	if s.kind&isHistogram != 0 {
+		return growth{time: s.valueTime, histogram: s.more.histogram}
+	}
+	return growth{time: s.valueTime, value: s.value}
+}
+
+// since returns the growth from an earlier sample to a reading, which is all of the reading if it has fallen.
+func since(earlier growth, r *metric.Reading) (g growth, fallen bool) {
+	switch {
+	case r.Histogram != nil:
+		h := metric.Increase(earlier.histogram, r.Histogram)
+		return growth{time: r.Time, histogram: h}, h == r.Histogram && earlier.histogram.Count > 0
+	case r.Value >= earlier.value:
+		return growth{time: r.Time, value: r.Value - earlier.value}, false
+	}
+	return growth{time: r.Time, value: r.Value}, true
+}
+
+// nothingOf returns no growth, of the kind of a reading.
+func nothingOf(r *metric.Reading) growth {
+	if r.Histogram != nil {
+		return growth{time: r.Time, histogram: noObservations}
+	}
+	return growth{time: r.Time}
+}
+
+// examine corrects the verdict about a sample that has fallen or follows a fall.
+func (s *series) examine(r *metric.Reading, v *verdict) {
+	now := amountOf(r)
+	if s.kind&isInDoubt == 0 {
+		s.beginDoubt(r)
+	}
+	d := s.more.doubt
+	peak := d.peak.amount()
+	beyond, isBelow := since(d.peak, r)
+	wasBelow := s.valueTime != d.peak.time
+	if !d.colliding && !isBelow && wasBelow {
+		d.returns++
+		isClose := d.calm == 0 && 4*(now-peak) <= peak || 10*(now-peak) <= now-s.value
+		if d.colliding = peak >= largeCounter && isClose || d.returns == 3; d.colliding {
+			if v.mistaken, d.counted = d.counted, nil; 10*(now-peak) < d.jump.value {
+				v.mistaken = append(v.mistaken, d.jump)
+			}
+			v.colliding = true
+		}
+	}
+	if d.calm++; v.reset || d.colliding && isBelow != wasBelow {
+		d.calm = 0
+	}
+	switch {
+	case !d.colliding:
+		d.counted = append(d.counted, v.growth)
+	case isBelow:
+		v.growth, v.reset, v.colliding = nothingOf(r), false, true
+	default:
+		v.growth, v.reset = beyond, false
+	}
+	if !isBelow {
+		d.peak = growth{r.Time, r.Value, r.Histogram}
+	}
+	if d.calm == doubtSamples || len(d.counted) == 4*doubtSamples {
+		s.endDoubt()
+	}
+}
+
+func (s *series) beginDoubt(r *metric.Reading) {
+	// Replicas scrape the same counter. So if the series changes to one that has a little less, the clocks differ.
+	d := &doubt{peak: s.last(), colliding: r.Replica != s.replica && 2*amountOf(r) >= s.value}
+	if fall := s.value - r.Value; r.Histogram == nil && fall >= largeCounter && math.Ldexp(1, int(s.grew)) >= fall {
+		d.jump = growth{time: s.valueTime, value: fall}
+	}
+	s.more = cmp.Or(s.more, &seriesMore{})
+	s.kind, s.more.doubt = s.kind|isInDoubt, d
+}
+
+func (s *series) endDoubt() {
+	if s.kind&isInDoubt != 0 {
+		s.kind, s.more.doubt = s.kind&^isInDoubt, nil
+	}
+}
+
+// promise returns the time up to which the series will not change any window.
+func (s *series) promise() int64 {
+	if s.kind&isInDoubt == 0 || len(s.more.doubt.counted) == 0 {
+		return s.time
+	}
+	d := s.more.doubt
+	if fall := &d.counted[0]; fall.amount() >= largeCounter && (len(d.counted) == 1 || 2*fall.amount() >= d.peak.amount()) {
+		return fall.time - 1
+	}
+	return s.time
+}
+
+func (g *growth) append(dst []byte) []byte {
+	return appendOptional(metric.AppendFloat(metric.AppendInts(dst, g.time), g.value, 0), g.histogram)
+}
+
+func readGrowth(d *metric.Decoder) growth { return growth{d.Int(), d.Float(0), readOptional(d)} }
+
+func (d *doubt) append(dst []byte) []byte {
+	dst = metric.AppendInts(d.jump.append(d.peak.append(dst)), d.calm, d.returns, flag(d.colliding), int64(len(d.counted)))
+	for i := range d.counted {
+		dst = d.counted[i].append(dst)
+	}
+	return dst
+}
+
+func readDoubt(from *metric.Decoder) *doubt {
+	d := &doubt{peak: readGrowth(from), jump: readGrowth(from), calm: from.Int(), returns: from.Int(), colliding: from.Int() != 0}
+	for range from.Count() {
+		d.counted = append(d.counted, readGrowth(from))
+	}
+	return d
+}

@@ -1,0 +1,224 @@
+package rollup
+
+import (
+	"reflect"
+	"slices"
+
+	"github.com/leatlog/leat/internal/metric"
+)
+
+// This file changes the rules of a running rollup.
+//
+// Suppose that a rule with windows of a minute and a day gets one more metric, and windows of an hour. The day of the former metrics must
+// go on, and so must their totals. But the first hour, and the first day of the new metric, lack the samples before the edit, and must not
+// look complete.
+//
+// The store of a task has the rules that its state was made with. The task restores the state with those, and then changes it to fit the
+// rules of the program. In a rolling deploy each task does that at another time, and can go back. So no task assumes anything about the
+// others. Collectors report since when their cells are good for what, and a merger emits a result only if all cells of its window are:
+//
+//   - A window can be computed from cells whose length divides its own.
+//   - Quantiles need cells with sketches.
+//   - A collector knows the labels of all its series, so it finds the groups that have gained or lost one, and marks them. Only these
+//     wait for a window that begins after all collectors have changed. Their totals go on, as they do when any series appears or ends.
+
+// coverage says what the cells of a rule in a collector are good for. All times are the starts of the first windows that are.
+type coverage struct {
+	// Since is the time after which the collector has added all samples.
+	Since int64
+	// Length is that of the cells. Before LengthSince, it could be any divisor of FormerLength.
+	Length, FormerLength, LengthSince int64
+	// QuantilesSince is never if the cells have no sketches.
+	QuantilesSince int64
+	// Version is that of the rule.
+	Version      uint64
+	VersionSince int64
+}
+
+func sameRules(a, b []*rule) bool {
+	return slices.EqualFunc(a, b, func(a, b *rule) bool { return reflect.DeepEqual(a.Rule, b.Rule) })
+}
+
+// edit changes to the rules of the program.
+func (c *collector) edit() error {
+	former, regrouping := c.byID, map[*collectedRule]bool{}
+	c.rules, c.byID, c.journal.outdated = nil, map[uint32]*collectedRule{}, true
+	latest := max(c.head.Latest, c.head.Watermark, 0)
+	for _, r := range c.configured {
+		kept := former[r.id]
+		if kept == nil { // it begins after the samples that it has missed
+			start := r.windowEnd(latest)
+			c.addRule(r, ruleTimes{
+				progress: progress{Closed: start, Watermark: c.head.Watermark}, Began: start, Edited: c.head.Clock,
+				coverage: coverage{Since: start, Length: r.every[0], FormerLength: r.every[0], QuantilesSince: never, Version: r.version},
+			})
+			c.byID[r.id].change(r, start)
+			continue
+		}
+		if regrouping[kept] = kept.version != r.version; regrouping[kept] {
+			kept.Edited = c.head.Clock
+		}
+		kept.change(r, max(latest, kept.Closed))
+		clear(kept.labels)
+		c.rules, c.byID[r.id] = append(c.rules, kept), kept
+	}
+	return c.eachLabels(func(slot int32, labels metric.Labels) {
+		if labels == "" {
+			return
+		}
+		s := c.at(slot)
+		before := slices.Collect(s.groups.all)
+		s.leave()
+		c.join(s, labels)
+		after := slices.Collect(s.groups.all)
+		for _, g := range slices.Concat(before, after) {
+			r := g.rule
+			if regrouping[r] && slices.Contains(before, g) != slices.Contains(after, g) && s.time > r.Closed-max(lookback, r.every[len(r.every)-1]) {
+				g.cells.at(r.due, r.due).regrouped = true
+			}
+		}
+	})
+}
+
+// change replaces the definition of a rule, whose cells have no sample after the time latest.
+func (r *collectedRule) change(to *rule, latest int64) {
+	r.rule = to
+	r.close(r.Closed)
+	if r.Length != to.every[0] {
+		former := r.Length
+		if r.LengthSince > r.Closed { // cells from before an earlier edit are still open
+			former = former / greatestDivisor(former, r.FormerLength) * r.FormerLength
+		}
+		r.Length, r.FormerLength, r.LengthSince = to.every[0], former, (latest+r.Length-1)/r.Length*r.Length
+	}
+	if len(to.Quantiles) == 0 {
+		r.QuantilesSince = never
+	} else {
+		r.QuantilesSince = min(r.QuantilesSince, latest)
+	}
+	if r.Version != to.version {
+		r.Version, r.VersionSince = to.version, max(latest, r.Closed+1)
+	}
+}
+
+func greatestDivisor(a, b int64) int64 {
+	for b != 0 {
+		a, b = b, a%b
+	}
+	return a
+}
+
+// edit changes to the rules of the program.
+func (m *merger) edit() {
+	former, since := m.rules, m.head.Since
+	m.rules, m.head.Since, m.journal.outdated = nil, map[uint32]map[int64]int64{}, true
+	for _, to := range m.configured {
+		r := newMergedRule(to)
+		// The merger has ignored the cells of a new rule if a collector has had it first. A removed rule can have had the same series.
+		begins := m.head.Latest + min(m.head.Latest, 1)
+		if i := slices.IndexFunc(former, func(was *mergedRule) bool { return was.id == to.id }); i >= 0 {
+			m.carryOver(former[i], r)
+			former, begins = slices.Delete(former, i, i+1), r.closed
+			for _, earlier := range since[to.id] {
+				begins = max(begins, earlier)
+			}
+		}
+		m.rules, m.head.Since[to.id] = append(m.rules, r), map[int64]int64{}
+		for _, every := range to.every {
+			if time, known := since[to.id][every]; known {
+				m.head.Since[to.id][every] = time
+			} else {
+				m.head.Since[to.id][every] = begins
+			}
+		}
+	}
+	for _, removed := range former {
+		m.carryOver(removed, newMergedRule(&rule{}))
+	}
+	for _, report := range m.reports {
+		m.follow(report)
+	}
+}
+
+// carryOver moves the groups of a rule to its new definition, and ends the series that this does not have.
+func (m *merger) carryOver(was, r *mergedRule) {
+	r.closed, r.written, r.groups = was.closed, was.written, was.groups
+	if len(r.every) > 0 && was.next != never {
+		r.next = r.windowEnd(r.closed + 1)
+	}
+	for group, g := range r.groups {
+		levels := make([]level, len(r.every))
+		for i, every := range r.every {
+			if levels[i].before = g.total; slices.Contains(was.every, every) {
+				levels[i] = g.levels[slices.Index(was.every, every)]
+				levels[i].shown = 0
+			}
+		}
+		was.shownSeries(group, g, func(level int, former *result, labels metric.Labels) {
+			if i := slices.Index(r.every, was.every[level]); i >= 0 {
+				for _, now := range r.results[i] {
+					if now.output == former.output && r.labelsOf(&now, g.spelled(group)) == labels {
+						levels[i].shown |= now.bit()
+						return
+					}
+				}
+			}
+			m.ended = append(m.ended, ending{labels, was.closed + endOffset})
+		})
+		g.levels = levels
+	}
+}
+
+// follow notes which windows cannot be computed from the cells of a collector.
+func (m *merger) follow(from *report) {
+	for id, own := range from.rules {
+		m.head.Latest = max(m.head.Latest, own.closed)
+		for every, since := range m.head.Since[id] {
+			if every%own.Length != 0 {
+				since = max(since, own.closed)
+			}
+			if every%own.FormerLength != 0 {
+				since = max(since, own.LengthSince)
+			}
+			m.head.Since[id][every] = since
+		}
+	}
+}
+
+// completeness has the earliest starts of the windows of a rule that have results, or never.
+type completeness struct {
+	levels []int64
+	// quantiles is for those of gauges, and version for the groups that an edit has changed.
+	quantiles, version int64
+}
+
+func (m *merger) completeness(r *mergedRule) *completeness {
+	c, since := &completeness{}, int64(0)
+	for _, report := range m.reports {
+		own := report.rules[r.id]
+		if own == nil {
+			since = never
+			break
+		}
+		since, c.quantiles, c.version = max(since, own.Since), max(c.quantiles, own.QuantilesSince), max(c.version, own.VersionSince)
+		if first := m.reports[0].rules[r.id]; first != nil && first.Version != own.Version {
+			c.version = never
+		}
+	}
+	for _, every := range r.every {
+		c.levels = append(c.levels, max(since, m.head.Since[r.id][every]))
+	}
+	return c
+}
+
+func (c *completeness) append(dst []byte) []byte {
+	return metric.AppendInts(metric.AppendInts(dst, c.quantiles, c.version), c.levels...)
+}
+
+func readCompleteness(d *metric.Decoder, levels int) *completeness {
+	c := &completeness{quantiles: d.Int(), version: d.Int()}
+	for range levels {
+		c.levels = append(c.levels, d.Int())
+	}
+	return c
+}

@@ -1,0 +1,72 @@
+package rollup_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/rollup"
+)
+
+// scrape sends counters that grow by one each second.
+func (r *rig) scrape(from, to float64, series ...string) {
+	for at := from; at <= to; at += 10 {
+		for _, s := range series {
+			r.live(point(s, at, at))
+		}
+	}
+}
+
+func TestEdits(t *testing.T) {
+	before := rollup.Rule{Name: "r", Match: `x{job!="b"}`, By: []string{"env"}, Every: seconds(60), Outputs: []rollup.Output{rollup.Increase, rollup.Total}, As: "{output}{interval}"}
+	const (
+		increase, total = `increase1m{env="p"} 60:50 120:60 180:60 240:60 300:60 360:60`, `total1m{env="p"} 0:0 60:50 120:110 180:170 240:230 300:290 360:350`
+		endedIncrease   = `increase1m{env="p"} 60:50 120:60 120:stale`
+		endedTotal      = `total1m{env="p"} 0:0 60:50 120:110 120:stale`
+	)
+	for name, c := range map[string]struct {
+		edit func(*rollup.Rule)
+		plan string
+		want []string
+	}{
+		"a longer window": {func(r *rollup.Rule) { r.Every = seconds(60, 180) }, "adds increase3m (increase every 3m), total3m",
+			[]string{increase, `increase3m{env="p"} 360:180`, total, `total3m{env="p"} 180:170 360:350`}},
+		"only a longer window": {func(r *rollup.Rule) { r.Every = seconds(120) }, "no longer has increase1m",
+			[]string{endedIncrease, `increase2m{env="p"} 240:120 360:120`, endedTotal, `total2m{env="p"} 120:110 240:230 360:350`}},
+		"other outputs": {func(r *rollup.Rule) {
+			r.Outputs, r.Quantiles = []rollup.Output{rollup.Count, rollup.Total}, []float64{1}
+		}, "adds count1m",
+			[]string{`count1m{env="p"} 180:6 240:6 300:6 360:6`, endedIncrease, `quantile1m{env="p",quantile="1"} 240:242.289 300:301.913 360:361.458`, total}},
+		"other names": {func(r *rollup.Rule) { r.As = "{metric}_{output}" }, "adds x_increase",
+			[]string{endedIncrease, endedTotal, `x_increase{env="p"} 180:60 240:60 300:60 360:60`, `x_total{env="p"} 120:110 180:170 240:230 300:290 360:350`}},
+		"a new group": {func(r *rollup.Rule) { r.Match = `x{env=~"p|q",i!="3"}` }, `had x{job!="b"} by (env) and has`,
+			[]string{increase, `increase1m{env="q"} 240:60 300:60 360:60`, total, `total1m{env="q"} 120:0 180:30 240:90 300:150 360:210`}},
+		"more series in a group": {func(r *rollup.Rule) { r.Match = `x{env="p"}` }, "keeps its total",
+			[]string{`increase1m{env="p"} 60:50 120:60 180:stale 240:120 300:120 360:120`, `total1m{env="p"} 0:0 60:50 120:110 180:200 240:320 300:440 360:560`}},
+		"another rule with the same results": {func(r *rollup.Rule) { r.Name = "renamed" }, "rule r was removed",
+			[]string{endedIncrease + " 240:60 300:60 360:60", endedTotal + " 180:0 240:60 300:120 360:180"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			after, series := before, []string{"x,env=p,job=a,i=1", "x,env=q,job=b,i=2", "x,env=p,job=b,i=3"}
+			c.edit(&after)
+			r := newRig(t, 3, rollup.Config{Rules: []rollup.Rule{before}})
+			r.scrape(10, 150, series...)
+			r.deploy(after)
+			r.scrape(160, 200, series...)
+			r.Restart()
+			r.scrape(210, 400, series...)
+			r.want(t, c.want...)
+
+			manifest := func(rule rollup.Rule) *plan.Manifest {
+				built, err := topologyOf(rollup.Config{Rules: []rollup.Rule{rule}}).Build()
+				if err != nil {
+					t.Fatal(err)
+				}
+				return plan.Open(built).Using(nil).Manifest("app", nil)
+			}
+			if got := plan.NewComparison(manifest(before), manifest(after)).String(); !strings.Contains(got, c.plan) {
+				t.Errorf("the plan does not say %q:\n%s", c.plan, got)
+			}
+		})
+	}
+}

@@ -1,0 +1,229 @@
+package rollup_test
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology/rollup"
+)
+
+// visibleGrowth returns what PromQL sees in each series of the results: the differences between samples, and all of a value after a fall.
+func (r *rig) visibleGrowth() map[string]float64 {
+	growth, last := map[string]float64{}, map[string]float64{}
+	for _, record := range r.Output(results).Read() {
+		s := record.Value
+		if s.Histogram != nil {
+			s.Value = s.Histogram.Count
+		}
+		if s.Stale {
+			continue
+		}
+		if before, seen := last[record.Key]; seen && s.Value >= before {
+			growth[record.Key] += s.Value - before
+		} else if seen {
+			growth[record.Key] += s.Value
+		}
+		last[record.Key] = s.Value
+	}
+	return growth
+}
+
+func TestTotalShowsItsStart(t *testing.T) {
+	r := newRig(t, 2, oneRule(rollup.Total))
+	for run := range 3 { // each job runs for ten minutes, and reports once
+		at := float64(1800*run + 630)
+		r.pass(at-625, at)
+		p := point(fmt.Sprint("x,run=", run), at, 100)
+		p.Start = p.Time - 10*minute
+		r.live(p)
+		r.pass(at+5, at+1170)
+	}
+	if got := r.visibleGrowth()["r:x:total1m{}"]; got != 300 {
+		t.Errorf("PromQL sees a growth of %v", got)
+	}
+}
+
+func TestLateGrowthGoesIntoOpenWindows(t *testing.T) {
+	config := oneRule(rollup.Increase, rollup.Total)
+	config.Rules[0].Every = seconds(120, 600)
+	r := newRig(t, 2, config)
+	r.live(point("x", 1, 1), point("x", 60, 60))
+	r.pass(65, 400)
+	for at := 90.0; at <= 390; at += 30 {
+		r.send(noon+400*second, point("x", at, at))
+	}
+	r.Restart()
+	r.live(point("x", 420, 420), point("x", 421, stale))
+	r.pass(425, 650)
+	r.want(t, "r:x:increase10m{} 600:419", "r:x:increase2m{} 120:59 240:0 360:stale 480:60 600:stale",
+		"r:x:total10m{} 300:0 600:419", "r:x:total2m{} 0:0 120:59 240:59 360:stale 360:59 480:419 600:stale")
+	r.wantDropped(t, "late-sample", 10)
+}
+
+func TestCollidingSendersInventNothing(t *testing.T) {
+	// A counter grows by one each second. It is scraped at an offset, by a server whose clock can be ahead.
+	type sender struct {
+		value, offset, every, ahead float64
+		started                     int64
+		replica                     uint32
+	}
+	for name, senders := range map[string][]sender{
+		"far apart":                {{value: 1e6}, {value: 50, offset: 7}},
+		"the lower one first":      {{value: 50}, {value: 1e6, offset: 7}},
+		"close together":           {{value: 1e6}, {value: 9e5, offset: 7}},
+		"with different intervals": {{value: 1e6, every: 60}, {value: 9e5, offset: 7}},
+		"three":                    {{value: 1e6}, {value: 5e3, offset: 4}, {value: 7e5, offset: 9}},
+		"at the same times":        {{value: 50}, {value: 1e6}},
+		"with start times":         {{value: 50, started: -50}, {value: 1e6, offset: 7, started: -1e6}},
+		"started together":         {{value: 1e6, started: -1e5}, {value: 7e5, offset: 7, started: -1e5}},
+		"one counter, two clocks":  {{value: 1e6}, {value: 1e6, offset: 3, ahead: 14}},
+		"replicas with two clocks": {{value: 1e6, replica: 1}, {value: 1e6, offset: 3, ahead: 40, replica: 2}},
+	} {
+		for _, asHistogram := range []bool{false, true} {
+			if asHistogram && name == "the lower one first" { // the first rise of a histogram is not taken back
+				continue
+			}
+			t.Run(fmt.Sprint(name, " ", asHistogram), func(t *testing.T) {
+				var points []metric.Point
+				for _, s := range senders {
+					for at := 1 + s.offset; at < 300; at += cmp.Or(s.every, 15) {
+						p := point("x", at+s.ahead, s.value+at)
+						if p.Replica = s.replica; s.started != 0 {
+							p.Start = noon + s.started*second
+						}
+						if asHistogram {
+							p.Histogram = &metric.Histogram{Count: p.Value, ZeroCount: p.Value}
+						}
+						points = append(points, p)
+					}
+				}
+				slices.SortStableFunc(points, func(a, b metric.Point) int { return cmp.Compare(a.Time, b.Time) })
+				r := newRig(t, 1, oneRule(rollup.Total))
+				for i, p := range points {
+					if r.live(p); i < 6 {
+						r.Restart()
+					}
+				}
+				r.pass(345, 520)
+				if got := r.visibleGrowth()["r:x:total1m{}"]; got < 200 || got > 350 {
+					t.Errorf("the total has grown by %v, and each counter by about 290", got)
+				}
+				if r.Dropped("r-series", "colliding-sample")+r.Dropped("r-series", "other-replica") == 0 {
+					t.Error("nothing was reported")
+				}
+			})
+		}
+	}
+}
+
+func TestChangeOfReplicaIsNoReset(t *testing.T) {
+	r := newRig(t, 1, oneRule(rollup.Total))
+	for at := 1.0; at < 200; at += 5 {
+		p := point("x", at, 1e6+at)
+		if p.Replica = 1; at > 100 { // the clock of the second replica is 20 seconds ahead
+			p.Replica, p.Value = 2, p.Value-20
+		}
+		r.live(p)
+	}
+	r.pass(200, 400)
+	if got := r.visibleGrowth()["r:x:total1m{}"]; got != 175 {
+		t.Errorf("the total has grown by %v", got)
+	}
+}
+
+// generatedSender is a process with one counter, which its sender reads every 30 seconds.
+type generatedSender struct {
+	requests []modelRequest
+	// growth is that from its first sample to its last one. mayLose is set if it is away for longer than the rollup remembers.
+	growth  float64
+	mayLose bool
+}
+
+const growthLength, growthMemory = 90 * minute, 25 * minute
+
+func generateSender(random *rand.Rand, name string) (s generatedSender) {
+	var clock, started int64
+	if random.IntN(3) == 0 {
+		clock = (random.Int64N(45) - 40) * minute
+	}
+	outage, length := random.Int64N(growthLength/2), random.Int64N(1+random.Int64N(growthLength/2))
+	keeps, tellsStart, isDelta := random.IntN(2) == 0, random.IntN(2) == 0, random.IntN(4) == 0
+	s.mayLose = length-clock > growthMemory-5*minute
+	var queue []metric.Point
+	var value, unsent float64
+	for now, reset := random.Int64N(10*minute)+1, int64(0); now < growthLength-20*minute; now += 30 * second {
+		isAway, gain := now > outage && now < outage+length, float64(random.IntN(500))
+		isDropped := random.IntN(20) == 0 || isAway && !keeps
+		if started == 0 {
+			started, value, gain = noon-24*60*minute, 1e6, 0
+		} else if !isDropped && unsent == 0 && now-reset > 10*minute && random.IntN(30) == 0 { // what was not scraped before a reset is lost anywhere
+			started, value, reset = noon+now+clock-second, 0, now
+		}
+		if value, unsent = value+gain, unsent+gain; !isDropped {
+			p := point(name, float64(now+clock)/1000, value)
+			if isDelta {
+				p.Delta, p.Value = true, unsent
+			} else if tellsStart {
+				p.Start = started
+			}
+			if len(s.requests)+len(queue) > 0 || isDelta {
+				s.growth += unsent
+			}
+			queue, unsent = append(queue, p), 0
+		}
+		// The answer to the last request before an outage is lost, and so is one now and then.
+		if !isAway && len(queue) > 0 {
+			if s.requests = append(s.requests, modelRequest{noon + now, queue}); random.IntN(10) > 0 && (now > outage || now+30*second <= outage) {
+				queue = nil
+			}
+		}
+	}
+	if len(queue) > 0 {
+		s.requests = append(s.requests, modelRequest{noon + max(outage+length, growthLength-20*minute), queue})
+	}
+	return s
+}
+
+func TestTotalsGrowLikeTheirCounters(t *testing.T) {
+	for seed := range uint64(seeds(t, 4)) {
+		random := rand.New(rand.NewPCG(seed, 51))
+		rule := rollup.Rule{Name: "r", Match: "x", Every: seconds(60, 300), Outputs: []rollup.Output{rollup.Total}}
+		r := newRig(t, 1+random.IntN(3), rollup.Config{Rules: []rollup.Rule{rule}, MaxDelay: time.Duration(growthMemory) * time.Millisecond}, streamtest.ManualCommit())
+		var requests []modelRequest
+		for now := -10 * minute; now < growthLength+10*minute; now += 10 * second {
+			requests = append(requests, modelRequest{noon + now, []metric.Point{point("clock", float64(now)/1000, 0)}})
+		}
+		senders := map[string]generatedSender{}
+		for i := range 12 {
+			senders[fmt.Sprint(i)] = generateSender(random, fmt.Sprint("x,i=", i))
+			requests = append(requests, senders[fmt.Sprint(i)].requests...)
+		}
+		slices.SortStableFunc(requests, func(a, b modelRequest) int { return cmp.Compare(a.received, b.received) })
+		for _, request := range requests {
+			if r.send(request.received, request.points...); random.IntN(20) == 0 {
+				r.Commit()
+			}
+			if random.IntN(200) == 0 {
+				r.Crash()
+			}
+		}
+		r.Commit()
+		visible := r.visibleGrowth()
+		for name, s := range senders {
+			for every := range strings.FieldsSeq("1m 5m") {
+				if got := visible[fmt.Sprintf(`r:x:total%s{i=%q}`, every, name)]; got > s.growth || got < s.growth && !s.mayLose {
+					t.Errorf("seed %d: the total%s of sender %s has grown by %v, and its counter by %v", seed, every, name, got, s.growth)
+				}
+			}
+		}
+		r.wantDropped(t, "unknown-series", 0)
+		r.wantDropped(t, "colliding-sample", 0)
+	}
+}

@@ -1,0 +1,110 @@
+package rollup
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/metric"
+)
+
+// result is a series that each group of a rule can have.
+type result struct {
+	// output is "" for a quantile.
+	output   Output
+	quantile float64
+	every    time.Duration
+	// name can still contain metricPlaceholder.
+	name string
+}
+
+const (
+	metricPlaceholder = "{metric}"
+	defaultName       = "{rule}:{metric}:{output}{interval}"
+	quantileLabel     = "quantile"
+)
+
+// outputSet has a bit for each index into allOutputs, and one for the quantiles.
+type outputSet uint16
+
+func (r *result) bit() outputSet { return 1 << (slices.Index(allOutputs, r.output) + 1) }
+
+func (r *result) meaning() string {
+	return cmp.Or(string(r.output), fmt.Sprint("quantile ", r.quantile)) + " every " + intervalText(r.every)
+}
+
+// resultsOf returns the results of the windows with a length.
+func (r *Rule) resultsOf(every time.Duration) (results []result) {
+	name := func(output string) string {
+		return strings.NewReplacer("{rule}", r.Name, "{output}", output, "{interval}", intervalText(every)).Replace(cmp.Or(r.As, defaultName))
+	}
+	for _, o := range r.Outputs {
+		results = append(results, result{output: o, every: every, name: name(string(o))})
+	}
+	for _, q := range r.Quantiles {
+		results = append(results, result{quantile: q, every: every, name: name(quantileLabel)})
+	}
+	return results
+}
+
+// nameOf returns the name of a result as far as the rule alone decides it.
+func (r *rule) nameOf(result result) string {
+	if name := r.selector.Name(); name != "" && len(r.inputs) == 0 {
+		return strings.ReplaceAll(result.name, metricPlaceholder, name)
+	}
+	return result.name
+}
+
+// labelsOf returns the labels of a result of a group, or "" if the relabeling drops it.
+func (r *rule) labelsOf(result *result, group metric.Labels) metric.Labels {
+	if result.output == "" {
+		if own := group.Get(quantileLabel); own != "" { // of a summary. Prometheus resolves such a conflict in the same way.
+			group = group.With("exported_"+quantileLabel, own)
+		}
+		group = group.With(quantileLabel, strconv.FormatFloat(result.quantile, 'g', -1, 64))
+	}
+	return r.renaming.apply(group.With(metric.NameLabel, strings.ReplaceAll(result.name, metricPlaceholder, group.Name())))
+}
+
+// checkNames complains if two results would be the same series.
+func (r *rule) checkNames(earlier []*rule, complain func(field, format string, arguments ...any)) {
+	has := func(placeholder string) bool { return strings.Contains(cmp.Or(r.As, defaultName), placeholder) }
+	switch rest := strings.ReplaceAll(r.results[0][0].name, metricPlaceholder, ""); {
+	case strings.ContainsAny(rest, "{}"):
+		complain("As", "the name %q has an unknown placeholder: use {rule}, {metric}, {output} and {interval}", r.As)
+	case len(r.Outputs) > 1 && !has("{output}"):
+		complain("As", "all outputs would have the same name: add {output} to it, or write a rule for each output")
+	case len(r.Every) > 1 && !has("{interval}"):
+		complain("As", "the results of all intervals would have the same name: add {interval} to it, or write a rule for each interval")
+	case r.selector.Name() == "" && !has(metricPlaceholder):
+		complain("As", "the rule can select several metrics, whose results would have the same name: add {metric} to it")
+	}
+	for _, other := range earlier {
+		if name := r.sharedName(other); name != "" {
+			complain("As", "rule %s has results with the name %s and the same labels: give them another name, or add a label by relabeling", other.Name, name)
+		}
+	}
+}
+
+// sharedName returns the name of a series that both rules are certain to have if both have input, or "".
+func (r *rule) sharedName(other *rule) string {
+	outline := func(r *rule) string {
+		kept := r.selector.On(func(name string) bool { return r.keeps(name) && (name != metric.NameLabel || r.selector.Name() == "") })
+		return fmt.Sprint(kept, r.inputs, r.renaming, r.By == nil, slices.Sorted(slices.Values(r.By)), slices.Sorted(slices.Values(r.Without)))
+	}
+	if outline(r) != outline(other) {
+		return ""
+	}
+	for _, mine := range slices.Concat(r.results...) {
+		for _, theirs := range slices.Concat(other.results...) {
+			if r.nameOf(mine) == other.nameOf(theirs) && (mine.output == "") == (theirs.output == "") && mine.quantile == theirs.quantile &&
+				(r.selector.Name() == other.selector.Name() || !strings.Contains(r.nameOf(mine), metricPlaceholder)) {
+				return r.nameOf(mine)
+			}
+		}
+	}
+	return ""
+}
