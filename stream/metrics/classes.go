@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -16,6 +17,8 @@ const (
 	noRule class = iota
 	// everyRule is the class of all series if the rules are not known, and of further ones if the numbers are used up.
 	everyRule
+	// everyRulePassing is everyRule for series that pass through.
+	everyRulePassing
 )
 
 // classes numbers the sets of rules. It is not safe for concurrent use.
@@ -25,13 +28,25 @@ type classes struct {
 	// rules has the ids for each class, and byKey the class for the encoded ids.
 	rules [][]uint32
 	byKey map[string]class
+	// keepsInput reports for each rule, and passes for each class, whether its series pass through.
+	keepsInput, passes []bool
 	// seen is used by rulesOf, and has an element for each class.
 	seen []bool
 }
 
-func newClasses(rules []rollup.Rule) (*classes, error) {
-	c := &classes{rules: [][]uint32{noRule: nil, everyRule: {metric.EveryRule}}, byKey: map[string]class{"": noRule}}
+func newClasses(rules []rollup.Rule, pass PassThrough) (*classes, error) {
+	c := &classes{rules: [][]uint32{noRule: nil, everyRule: {metric.EveryRule}, everyRulePassing: {metric.EveryRule}}, byKey: map[string]class{"": noRule},
+		passes: []bool{noRule: pass.Unselected, everyRule: pass.Unselected && len(rules) == 0, everyRulePassing: true}}
+	if pass.Writer == nil && (pass.Unselected || len(pass.Rules) > 0) {
+		return nil, errors.New("metrics: Pass selects series, but has no Writer: give it one")
+	}
+	for _, name := range pass.Rules {
+		if !slices.ContainsFunc(rules, func(r rollup.Rule) bool { return r.Name == name }) {
+			return nil, fmt.Errorf("metrics: Pass.Rules has %q, which is not a rule: use the names in Config.Rollup", name)
+		}
+	}
 	for _, r := range rules {
+		c.keepsInput = append(c.keepsInput, slices.Contains(pass.Rules, r.Name))
 		selector, err := metric.ParseSelector(r.Match)
 		if err != nil {
 			return nil, fmt.Errorf("metrics: rule %s: %w", r.Name, err)
@@ -45,17 +60,20 @@ func newClasses(rules []rollup.Rule) (*classes, error) {
 func (c *classes) of(labels metric.Labels) class {
 	var ids []uint32
 	var key []byte
+	passes := false
 	for i, s := range c.selectors {
 		if s.Matches(labels) {
-			ids, key = append(ids, c.ids[i]), metric.AppendInts(key, int64(i))
+			ids, key, passes = append(ids, c.ids[i]), metric.AppendInts(key, int64(i)), passes || c.keepsInput[i]
 		}
 	}
 	known, found := c.byKey[string(key)]
 	switch {
+	case !found && len(c.rules) > math.MaxUint16 && passes:
+		return everyRulePassing
 	case len(c.selectors) == 0, !found && len(c.rules) > math.MaxUint16:
 		return everyRule
 	case !found:
-		known, c.rules = class(len(c.rules)), append(c.rules, ids)
+		known, c.rules, c.passes = class(len(c.rules)), append(c.rules, ids), append(c.passes, passes)
 		c.byKey[string(key)] = known
 	}
 	return known

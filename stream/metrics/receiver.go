@@ -19,6 +19,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -40,6 +41,8 @@ type Config struct {
 	// Rollup is the configuration of the rollup that reads the topic. With it, a sender that is behind delays only the rules that select
 	// its series, and other series do not count for MaxSeries. Default: every series counts as selected by every rule.
 	Rollup rollup.Config
+	// Pass says which samples pass through. Default: none.
+	Pass PassThrough
 	// Token is a secret that senders must present as a bearer token. Default: none.
 	Token string
 	// KeyStore is a PEM file with the private key and the certificate for [Receiver.Serve]. It turns on TLS. Changes of the file
@@ -83,6 +86,9 @@ type Receiver struct {
 
 	// failing is set from a failed write until one has reached all partitions, see topology/rollup/event_time.go.
 	failing atomic.Bool
+
+	// passKeys has a key for each partition of the topic of Config.Pass. It is set once.
+	passKeys atomic.Pointer[[]string]
 
 	series            seriesTable
 	requests, samples *prometheus.CounterVec
@@ -129,7 +135,7 @@ func NewReceiver(w Writer, config Config) (*Receiver, error) {
 		return nil, errors.New("metrics: MaxRequestBytes and MaxSeries must not be negative: use 0 for the default")
 	}
 	config.MaxRequestBytes, config.MaxSeries = cmp.Or(config.MaxRequestBytes, 16<<20), cmp.Or(config.MaxSeries, 5_000_000)
-	classes, err := newClasses(config.Rollup.Rules)
+	classes, err := newClasses(config.Rollup.Rules, config.Pass)
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +145,7 @@ func NewReceiver(w Writer, config Config) (*Receiver, error) {
 		decoding: semaphore.NewWeighted(int64(runtime.GOMAXPROCS(0)) + 1),
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "leat_receiver_requests_total", Help: "Number of requests with samples."}, []string{"protocol", "code"}),
 		samples: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "leat_receiver_samples_total",
-			Help: "Number of samples that were written, or were refused for a reason."}, []string{"result"}),
+			Help: "Number of samples that were written, have passed through, or were refused for a reason."}, []string{"result"}),
 	}
 	if config.Metrics == nil {
 		return r, nil
@@ -194,7 +200,11 @@ func (r *Receiver) write(ctx context.Context, q *request) error {
 	failing := r.failing.Load()
 	r.noteWriting(1)
 	defer r.noteWriting(-1)
-	if err := r.writer.WriteRecords(ctx, r.pack(q, rules, failing)...); err != nil {
+	var passing errgroup.Group
+	if len(q.passing) > 0 {
+		passing.Go(func() error { return r.writePassing(ctx, q) })
+	}
+	if err := cmp.Or(r.writer.WriteRecords(ctx, r.pack(q, rules, failing)...), passing.Wait()); err != nil {
 		if !errors.Is(ctx.Err(), context.Canceled) { // a sender that hangs up says nothing about the cluster
 			r.failing.Store(true)
 		}
@@ -205,6 +215,9 @@ func (r *Receiver) write(ctx context.Context, q *request) error {
 	}
 	r.series.written(q)
 	r.samples.WithLabelValues("written").Add(float64(q.floats + q.histograms - q.leftOut))
+	if len(q.passing) > 0 {
+		r.samples.WithLabelValues("passed").Add(float64(len(q.passing)))
+	}
 	if q.leftOut > 0 {
 		r.samples.WithLabelValues(unselected).Add(float64(q.leftOut))
 		r.seldom(unselected).Str("sender", q.sender).Int("samples", q.leftOut).
@@ -213,7 +226,7 @@ func (r *Receiver) write(ctx context.Context, q *request) error {
 	for reason, refused := range q.refused {
 		r.samples.WithLabelValues(reason).Add(float64(refused.samples))
 		r.seldom(reason).Err(refused.example).Str("sender", q.sender).Int("samples", refused.samples).
-			Msg("refused samples are missing from the rollups; leat_receiver_samples_total counts all")
+			Msg("refused samples are missing from the rollups or do not pass through; leat_receiver_samples_total counts all")
 	}
 	return nil
 }
@@ -267,12 +280,26 @@ func (r *Receiver) findPartitions(ctx context.Context) error {
 	if found {
 		return nil
 	}
-	n, err := r.writer.Partitions(ctx)
+	keys, err := partitionKeys(ctx, r.writer)
 	if err != nil {
 		return err
 	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.keys == nil {
+		r.keys, r.written = keys, make([]lastRecord, len(keys))
+	}
+	return nil
+}
+
+// partitionKeys returns a key for each partition of a topic.
+func partitionKeys(ctx context.Context, w Writer) ([]string, error) {
+	n, err := w.Partitions(ctx)
+	if err != nil {
+		return nil, err
+	}
 	if n == 0 {
-		return errors.New("the topic of samples has no partitions yet")
+		return nil, errors.New("the topic of samples has no partitions yet")
 	}
 	keys := make([]string, n)
 	for number, missing := 0, n; missing > 0; number++ {
@@ -281,12 +308,7 @@ func (r *Receiver) findPartitions(ctx context.Context) error {
 			keys[p], missing = key, missing-1
 		}
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.keys == nil {
-		r.keys, r.written = keys, make([]lastRecord, n)
-	}
-	return nil
+	return keys, nil
 }
 
 // pack returns the records for a request. They are valid until it is released.

@@ -37,6 +37,9 @@ type request struct {
 	points  []point
 	// sorted has the points in the order of their partitions.
 	sorted []metric.Point
+	// passing has the points that pass through, and replicas the values of the label of the replica for them, by their hashes.
+	passing  []metric.Point
+	replicas map[uint32]string
 	// labels has the bytes of the labels of all points. They stay as they are until the request is released.
 	labels []byte
 	// plain has the body after decompression.
@@ -73,6 +76,7 @@ const (
 	invalidSample = "invalid-sample"
 	tooFarAhead   = "too-far-ahead"
 	tooManySeries = "too-many-series"
+	deltaPassing  = "delta"
 )
 
 // unselected is the result of the samples that are left out.
@@ -90,14 +94,14 @@ var requests = sync.Pool{New: func() any { return new(request) }}
 func (r *Receiver) newRequest() *request {
 	q := requests.Get().(*request)
 	*q = request{config: &r.config, series: &r.series, now: r.now(), room: expansion * r.config.MaxRequestBytes,
-		points: q.points[:0], sorted: q.sorted[:0], labels: q.labels[:0], plain: q.plain[:0]}
+		points: q.points[:0], sorted: q.sorted[:0], passing: q.passing[:0], labels: q.labels[:0], plain: q.plain[:0]}
 	q.latest = q.now.Add(maxAhead).UnixMilli()
 	return q
 }
 
 // release keeps the memory of a request for the next one, unless it is unusually large.
 func (q *request) release() {
-	if cap(q.plain)+cap(q.labels)+(cap(q.points)+cap(q.sorted))*int(unsafe.Sizeof(q.current)) < 16<<20 {
+	if cap(q.plain)+cap(q.labels)+(cap(q.points)+cap(q.sorted)+cap(q.passing))*int(unsafe.Sizeof(q.current)) < 16<<20 {
 		requests.Put(q)
 	}
 }
@@ -143,7 +147,7 @@ func (q *request) beginSeries() {
 		case p.name == "" || !ascending && i > 0 && p.name == pairs[i-1].name:
 			problem = "a label without a name, or two labels with the same name"
 		case p.name == q.config.ReplicaLabel:
-			q.current.Replica = uint32(xxhash.Sum64String(p.value))
+			q.setReplica(p.value)
 			continue
 		}
 		q.labels, named = metric.AppendLabel(q.labels, p.name, p.value), named || p.name == metric.NameLabel && p.value != ""
@@ -152,7 +156,7 @@ func (q *request) beginSeries() {
 	q.current.Series, q.current.Labels = xxhash.Sum64(encoded), metric.Labels(unsafe.String(unsafe.SliceData(encoded), len(encoded)))
 	q.current.key = keyOf(q.current.Series, q.current.Replica)
 	// Short lengths are encoded as ASCII, so one check is enough for all labels.
-	if (longest >= utf8.RuneSelf || !utf8.Valid(encoded)) && slices.ContainsFunc(pairs, func(p pair) bool { return !utf8.ValidString(p.name) || !utf8.ValidString(p.value) }) {
+	if (longest >= utf8.RuneSelf || !utf8.Valid(encoded) || !utf8.ValidString(q.replicas[q.current.Replica])) && slices.ContainsFunc(pairs, func(p pair) bool { return !utf8.ValidString(p.name) || !utf8.ValidString(p.value) }) {
 		problem = "a label that is not UTF-8"
 	}
 	if forged {
@@ -164,6 +168,16 @@ func (q *request) beginSeries() {
 	if problem != "" {
 		q.invalid = invalidSeries{q.current.Labels, problem}
 	}
+}
+
+func (q *request) setReplica(value string) {
+	if q.current.Replica = uint32(xxhash.Sum64String(value)); q.config.Pass.Writer == nil {
+		return
+	}
+	if q.replicas == nil {
+		q.replicas = map[uint32]string{}
+	}
+	q.replicas[q.current.Replica] = value
 }
 
 // invalidSeries is an error that costs little until it is shown.
@@ -202,6 +216,9 @@ func (q *request) add(r metric.Reading) {
 		p.Reading = r
 		if n := len(q.points); n > 0 && q.points[n-1].key == p.key && periodOf(p.Series, q.points[n-1].Time) != periodOf(p.Series, p.Time) {
 			q.room -= len(p.Labels) // the topic gets them again
+		}
+		if q.config.Pass.Writer != nil { // the other topic can get the labels with each sample
+			q.room -= p.Size() + len(q.replicas[p.Replica])
 		}
 		q.points, q.room = append(q.points, p), q.room-2*(p.Size()-len(p.Labels))
 	}
@@ -278,6 +295,9 @@ func (q *request) refusal() error {
 		return nil
 	}
 	reason := slices.MaxFunc(slices.Sorted(maps.Keys(q.refused)), func(a, b string) int { return cmp.Compare(q.refused[a].samples, q.refused[b].samples) })
-	n := q.refusedSamples()
-	return fmt.Errorf("%w (%d of %d): %w", ErrRefused, n, n+q.floats+q.histograms, q.refused[reason].example)
+	n, admitted := q.refusedSamples(), q.floats+q.histograms
+	if deltas := q.refused[deltaPassing]; deltas != nil { // the rules get them
+		admitted = max(0, admitted-deltas.samples)
+	}
+	return fmt.Errorf("%w (%d of %d): %w", ErrRefused, n, n+admitted, q.refused[reason].example)
 }

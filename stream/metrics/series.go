@@ -94,7 +94,8 @@ func (t *seriesTable) find(key uint64) (*seriesEntry, class) {
 	return &t.entries[slot], t.uses[slot].class
 }
 
-// recall completes entries that have only their keys, as far as it knows them. It skips those whose key is 0.
+// recall completes entries that have only their keys, as far as it knows them. It skips those whose key is 0, and those that pass
+// through, whose labels are always needed.
 func (t *seriesTable) recall(entries []knownSeries, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -103,7 +104,7 @@ func (t *seriesTable) recall(entries []knownSeries, now time.Time) {
 		if entries[i].key == 0 {
 			continue
 		}
-		if known, class := t.find(entries[i].key); known != nil {
+		if known, class := t.find(entries[i].key); known != nil && !t.classes.passes[class] {
 			entries[i] = knownSeries{*known, class}
 		}
 	}
@@ -132,6 +133,9 @@ func (t *seriesTable) admit(q *request) (rules []uint32) {
 		default:
 			p.class = t.classes.of(p.Labels)
 			e = t.add(p)
+		}
+		if t.classes.passes[p.class] {
+			q.pass(p)
 		}
 		if e == nil && p.class == noRule {
 			refusedKey, refusedClass, p.isLeftOut = p.key, p.class, true

@@ -9,14 +9,16 @@ import (
 	"net/url"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology/rollup"
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// RemoteWriteOption is an option of [RemoteWrite].
+// RemoteWriteOption is an option of [RemoteWrite] and [Forward].
 type RemoteWriteOption func(*remoteTarget)
 
 // Header adds a header to each request, such as Authorization. With X-Scope-OrgID, all samples go to that tenant, and those of other
@@ -60,6 +62,38 @@ func outgoingOf(records []sink.Record[string, rollup.Sample]) []outgoing {
 		}
 	}
 	return samples
+}
+
+// Forward is [RemoteWrite] for the topic of Config.Pass, whose records have many samples:
+//
+//	t.From(passed).ToSink("forward", metrics.Forward(url), topology.OnError(topology.Skip()))
+//
+// If the server rejects samples of a record, the sink finds them and sends the others. The error policy then applies to the record, and
+// the error has their number. If the search would take more than about ten requests a second for a partition, it gives up all samples
+// of a rejected request, as their sender would. These are all from one request of one sender.
+func Forward(address string, opts ...RemoteWriteOption) sink.Target[string, rollup.Batch] {
+	return batchTarget{newRemoteTarget(address, opts)}
+}
+
+type batchTarget struct{ *remoteTarget }
+
+// Write implements sink.Target.
+func (t batchTarget) Write(ctx context.Context, b sink.Batch[string, rollup.Batch]) error {
+	count := 0
+	for i := range b.Records {
+		count += len(metric.ContentsOf(&b.Records[i].Value).Points)
+	}
+	samples := make([]outgoing, 0, count)
+	for _, r := range b.Records {
+		for i, p := range metric.ContentsOf(&r.Value).Points {
+			if p.Labels == "" {
+				return errors.New("a sample has no labels: give Forward the topic of Config.Pass, and not that of the rules")
+			}
+			s := rollup.Sample{Labels: rollup.Labels(p.Labels), Time: time.UnixMilli(p.Time), Value: p.Value, Histogram: (*rollup.Histogram)(p.Histogram), Stale: metric.IsStale(p.Value)}
+			samples = append(samples, outgoing{s, place{r.Offset, i}})
+		}
+	}
+	return t.write(ctx, span{b.Partition, b.From, b.To, len(b.Records)}, samples)
 }
 
 // remoteTarget is a server that takes remote write.

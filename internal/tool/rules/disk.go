@@ -47,6 +47,11 @@ func (f *File) queues() map[string]queue {
 		apps = append(apps, f.name+"."+rule)
 	}
 	queues := map[string]queue{f.samples().Name: {readers: apps, keep: f.retention}}
+	for _, to := range f.remotes { // nothing reads these samples again
+		keep := min(f.retention, time.Minute)
+		queues[f.passing().Name] = queue{readers: apps[:1], keep: keep}
+		queues[plan.SinkTopic(f.name, to.passName())] = queue{apps[:1], keep, true}
+	}
 	for _, app := range apps {
 		for _, to := range f.remotes {
 			queues[plan.SinkTopic(app, to.name)] = queue{[]string{app}, f.retention, true}

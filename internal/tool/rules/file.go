@@ -83,6 +83,9 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 	if top.values["send"] == nil {
 		f.page = true
 	}
+	if f.passes() && len(f.remotes) == 0 {
+		r.complain(cmp.Or(top.values["send"], root), "samples can pass through only to servers: add remote_write to send, or remove pass_through and keep_input")
+	}
 	if least := f.leastMaxBytes(); f.maxBytes == 0 {
 		f.maxBytes = max(defaultMaxBytes, least)
 	} else if f.maxBytes < least && !samples.faulty {
@@ -104,6 +107,9 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 	return f, r.err(path)
 }
 
+// passes reports whether any samples pass through.
+func (f *File) passes() bool { return f.receiver.Pass.Unselected || len(f.receiver.Pass.Rules) > 0 }
+
 func (f *File) readReceive(r *reader, n node) {
 	c := &f.receiver
 	r.section(n, fields{
@@ -123,7 +129,7 @@ func (f *File) readReceive(r *reader, n node) {
 
 func (f *File) readRule(r *reader, n node) section {
 	var rule rollup.Rule
-	var backfill bool
+	var backfill, keepInput bool
 	labels := func(n node) []string {
 		names := []string{}
 		for _, item := range r.list(n) {
@@ -150,10 +156,14 @@ func (f *File) readRule(r *reader, n node) section {
 		"relabel_input":   r.each(func(n node) { rule.RelabelInput = append(rule.RelabelInput, readRelabel(r, n)) }),
 		"relabel_results": r.each(func(n node) { rule.RelabelResults = append(rule.RelabelResults, readRelabel(r, n)) }),
 		"from_zero":       func(n node) { rule.FromZero = r.flag(n) },
+		"keep_input":      func(n node) { keepInput = r.flag(n) },
 		"backfill":        func(n node) { backfill = r.flag(n) },
 	})
 	if f.rollup.Rules = append(f.rollup.Rules, rule); backfill {
 		f.backfill = append(f.backfill, rule.Name)
+	}
+	if keepInput {
+		f.receiver.Pass.Rules = append(f.receiver.Pass.Rules, rule.Name)
 	}
 	return s
 }
@@ -187,6 +197,7 @@ var outputs = []string{string(rollup.Sum), string(rollup.Count), string(rollup.M
 func (f *File) readSend(r *reader, n node) {
 	s := r.section(n, fields{
 		"remote_write": r.each(func(n node) { f.readRemote(r, n) }),
+		"pass_through": func(n node) { f.receiver.Pass.Unselected = r.flag(n) },
 		"page":         func(n node) { f.page = r.flag(n) },
 		"topic":        func(n node) { f.topic = r.flag(n) },
 		"files":        func(n node) { f.files = r.expanded(n) },

@@ -17,8 +17,9 @@ import (
 
 // port serves the senders. It has connections to the cluster of its own, so a reload interrupts no request.
 type port struct {
-	changes chan *setup
-	handler atomic.Pointer[http.ServeMux]
+	changes          chan *setup
+	handler          atomic.Pointer[http.ServeMux]
+	samples, passing metrics.Writer
 	// retire ends the work of the present receiver in the background.
 	retire func()
 }
@@ -50,6 +51,11 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 		return err
 	}
 	defer writer.Close()
+	passing, err := stream.NewWriter(r.Config, current.passing())
+	if err != nil {
+		return err
+	}
+	defer passing.Close()
 	disk, err := newDisk(r.Config, current.File)
 	if err != nil {
 		return err
@@ -59,9 +65,9 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 	defer watching.Wait()
 	defer stop()
 	watching.Go(func() { disk.run(ctx) })
-	samples := limited{writer, disk}
+	p.samples, p.passing = limited{writer, disk}, limited{passing, disk}
 	// This receiver only has the connections. The first one would keep its series in memory for ever.
-	server, err := metrics.NewReceiver(samples, metrics.Config{KeyStore: current.receiver.KeyStore, Logger: r.Config.Logger})
+	server, err := metrics.NewReceiver(p.samples, metrics.Config{KeyStore: current.receiver.KeyStore, Logger: r.Config.Logger})
 	if err != nil {
 		return err
 	}
@@ -71,7 +77,7 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 	}
 	defer l.Close()
 	defer func() { p.retire() }()
-	if err := p.follow(ctx, r, current, l.Addr(), samples); err != nil {
+	if err := p.follow(ctx, r, current, l.Addr()); err != nil {
 		return err
 	}
 	ended := make(chan error, 1)
@@ -88,7 +94,7 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 			}
 			current = next
 			disk.file.Store(current.File)
-			if err := p.follow(ctx, r, current, l.Addr(), samples); err != nil {
+			if err := p.follow(ctx, r, current, l.Addr()); err != nil {
 				return err
 			}
 		}
@@ -96,10 +102,13 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 }
 
 // follow passes the next requests to a new receiver for a file.
-func (p *port) follow(ctx context.Context, r *program.Running, s *setup, address net.Addr, samples metrics.Writer) error {
+func (p *port) follow(ctx context.Context, r *program.Running, s *setup, address net.Addr) error {
 	config := s.receiver
 	config.Rollup, config.Logger, config.Metrics = s.rollup, r.Config.Logger, replacing{r.Config.Metrics}
-	receiver, err := metrics.NewReceiver(samples, config)
+	if s.passes() {
+		config.Pass.Writer = p.passing
+	}
+	receiver, err := metrics.NewReceiver(p.samples, config)
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,9 @@ type remote struct {
 	options   []metrics.RemoteWriteOption
 }
 
+// passName returns the name of the sink for the samples that pass through.
+func (to remote) passName() string { return to.name + "-pass" }
+
 func (f *File) readRemote(r *reader, n node) {
 	to, client, logins := remote{name: "remote-write"}, config.DefaultHTTPClientConfig, 0
 	option := func(at node, o metrics.RemoteWriteOption) {
@@ -64,7 +67,9 @@ func (f *File) readRemote(r *reader, n node) {
 		r.complain(cmp.Or(s.values["url"], n), "%v", err)
 	case logins > 1:
 		r.complain(n, "the server has several ways to log in: keep one of token, basic_auth, authorization, oauth2 and the header Authorization")
-	case slices.ContainsFunc(f.remotes, func(other remote) bool { return other.name == to.name }):
+	case slices.ContainsFunc(f.remotes, func(other remote) bool {
+		return other.name == to.name || other.passName() == to.name || other.name == to.passName()
+	}):
 		r.complain(n, "an earlier server is called %q too: give each a name, which identifies the results that wait for it", to.name)
 	default:
 		if err := to.connect(client); err != nil {

@@ -22,6 +22,11 @@ func (f *File) samples() topology.Topic[string, rollup.Batch] {
 	return rollup.NewTopic(f.name+"-samples", topology.Partitions(int32(f.partitions)), topology.Retention(math.MaxInt64)) // disk deletes them
 }
 
+// passing is the topic of the samples that pass through.
+func (f *File) passing() topology.Topic[string, rollup.Batch] {
+	return rollup.NewTopic(f.name+"-pass", topology.Partitions(int32(f.partitions)), topology.Retention(math.MaxInt64))
+}
+
 func (f *File) results() topology.Topic[string, rollup.Sample] {
 	return topology.NewTopic(f.name+"-results", serde.String, serde.JSON[rollup.Sample](), topology.Retention(f.retention))
 }
@@ -33,6 +38,12 @@ func (f *File) topology(app string, rules []rollup.Rule) *topology.Topology {
 	results := rollup.Aggregate(t.From(f.samples()), "rules", config)
 	for _, to := range f.remotes {
 		results.ToSink(to.name, metrics.RemoteWrite(to.url, to.options...), topology.OnError(topology.Skip()))
+	}
+	if app == f.name && len(f.remotes) > 0 { // also if nothing passes now, because samples can be waiting from an earlier file
+		passing := t.From(f.passing())
+		for _, to := range f.remotes {
+			passing.ToSink(to.passName(), metrics.Forward(to.url, to.options...), topology.OnError(topology.Skip()))
+		}
 	}
 	if f.page || f.topic {
 		results.To(f.results())

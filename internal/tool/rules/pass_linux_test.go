@@ -1,0 +1,100 @@
+package rules
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/topology/rollup"
+)
+
+func TestPassThroughEndsWithoutLoss(t *testing.T) {
+	t.Parallel()
+	var up atomic.Bool
+	to := startTarget(t, func(w http.ResponseWriter, _ string) bool {
+		refuse := !up.Load()
+		if refuse {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		return refuse
+	})
+	const file = "receive: {listen: ADDRESS}\nsamples: {partitions: 2}\nrules:\n- {name: a, match: consumed, every: 1h, outputs: last}\n" +
+		"- {name: b, match: kept, every: 1h, outputs: last, keep_input: %v}\nsend: {pass_through: %[1]v, remote_write: {url: %s}}"
+	r := start(t, fmt.Sprintf(file, true, to.url))
+	send := func() {
+		for _, name := range []string{"consumed", "kept", "other"} {
+			must(t, r.send(rollup.Sample{Labels: rollup.NewLabels(name, nil), Time: time.Now()}))
+		}
+	}
+	send()
+	r.reload(fmt.Sprintf(file, false, to.url), "reloaded")
+	up.Store(true)
+	await.True(t, "the samples have passed", func() bool { return to.count("\x04kept") == 1 && to.count("other") == 1 })
+	if to.count("\x08consumed") > 0 {
+		t.Error("the input of a rule has passed")
+	}
+}
+
+// The process is killed after Prometheus has stored a request, but before the answer arrives. So Prometheus gets old samples again.
+func TestPassThroughToPrometheus(t *testing.T) {
+	needPrometheus(t)
+	t.Parallel()
+	store := newPrometheus(t, "Prometheus", "{}").start()
+	var up, holding atomic.Bool
+	held := make(chan struct{}, 1)
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: store.address})
+	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	proxy.ModifyResponse = func(r *http.Response) error {
+		if holding.CompareAndSwap(true, false) {
+			held <- struct{}{}
+			<-r.Request.Context().Done()
+		}
+		return nil
+	}
+	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		if !up.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		proxy.ServeHTTP(w, request)
+	}))
+	t.Cleanup(web.Close)
+	process := startRollup(t, "the process", brokertest.Start(t).Addr(),
+		"rules: {name: r, match: consumed, every: 1m, outputs: last}\nsend: {pass_through: true, remote_write: {url: "+web.URL+"/api/v1/write}}")
+	const series, rounds = 30, 20
+	start := time.Now().Add(-10 * time.Minute)
+	send := func(round int) {
+		var samples []rollup.Sample
+		for i := range series {
+			samples = append(samples, rollup.Sample{Labels: rollup.NewLabels("x", map[string]string{"i": fmt.Sprint(i)}), Time: start.Add(time.Duration(round) * time.Second), Value: 1})
+		}
+		if round == rounds-1 {
+			samples = append(samples, rollup.Sample{Labels: rollup.NewLabels("ancient", nil), Time: start.Add(-5 * time.Hour)})
+		}
+		await.True(t, "the receiver takes the samples", func() bool { return process.send(samples...) == nil })
+	}
+	for round := range rounds {
+		if send(round); round == rounds/2 {
+			holding.Store(true)
+			up.Store(true)
+			<-held
+			process.Kill()
+			process.start()
+		}
+	}
+	await.True(t, "Prometheus has all samples but the one that it rejects", func() bool {
+		sums := store.ask("query_range", url.Values{"query": {"sum(sum_over_time(x[1h]))"}, "step": {"60"},
+			"start": {fmt.Sprint(start.Unix() + 60)}, "end": {fmt.Sprint(start.Unix() + 60)}})
+		log, _ := os.ReadFile(process.Log)
+		return len(sums) == 1 && sums[0].Values[0].value[""] == series*rounds && strings.Contains(string(log), "such as ancient{}")
+	})
+}

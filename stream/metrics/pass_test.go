@@ -1,0 +1,79 @@
+package metrics
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/topology/rollup"
+	"github.com/leatlog/leat/topology/sink"
+)
+
+func TestWhatPassesThrough(t *testing.T) {
+	passed := &topic{}
+	r, _ := newReceiver(t, Config{ReplicaLabel: "replica", MaxSeries: 3, Pass: PassThrough{Writer: passed, Unselected: true, Rules: []string{"keeps"}},
+		Rollup: rollup.Config{Rules: []rollup.Rule{{Name: "consumes", Match: `{__name__=~"both|consumed"}`}, {Name: "keeps", Match: "both"}}}})
+	for ms := range int64(3) { // the receiver knows the series from the second request on
+		samples, want := []rollup.Sample{sample("both", 1+ms, 1, "replica", "a"), sample("consumed", 1+ms, 1)}, []string{fmt.Sprint(`both{__tenant__="red",replica="a"} `, 1+ms, " 1")}
+		for i := range 5 { // more than MaxSeries
+			samples, want = append(samples, sample(fmt.Sprint("other", i), 1+ms, 2)), append(want, fmt.Sprint("other", i, `{__tenant__="red"} `, 1+ms, " 2"))
+		}
+		if answer := post(r, writePath, v1(samples...), tenantHeader, "red"); answer.Code != http.StatusNoContent {
+			t.Errorf("got %d %s", answer.Code, answer.Body)
+		}
+		passed.want(t, want...)
+	}
+	answer := post(r, otlpPath, []byte(exampleOTLP), "Content-Type", jsonType)
+	if lines := passed.take(); !strings.Contains(answer.Body.String(), "(6 of 13): series sent_bytes_total") || strings.Contains(lines, "delta") || !strings.Contains(lines, "stale") {
+		t.Errorf("the answer is %s, and these have passed:\n%s", answer.Body, lines)
+	}
+	passed.failure = errors.New("no leader")
+	if answer := post(r, writePath, v1(sample("other", 9, 1))); answer.Code != http.StatusServiceUnavailable {
+		t.Errorf("a sample that could not pass is answered with %d", answer.Code)
+	}
+}
+
+// recordOf returns a record of the topic of Config.Pass with a series for each name.
+func recordOf(names ...string) (b rollup.Batch) {
+	for _, name := range names {
+		c := metric.ContentsOf(&b)
+		c.Points = append(c.Points, metric.Point{Labels: metric.Labels(rollup.NewLabels(name, nil)), Reading: metric.Reading{Time: 1, Value: 1}})
+	}
+	return b
+}
+
+func rejectBad(lines []string) int {
+	if slices.Contains(lines, "- bad{} 1") {
+		return http.StatusBadRequest
+	}
+	return 0
+}
+
+func TestForwardLosesOnlyRejectedSamples(t *testing.T) {
+	s := newStore(t, rejectBad)
+	target, first, second := Forward(s.url), recordOf("a", "b"), recordOf("c", "bad", "d", "e", "bad")
+	if err := target.Write(t.Context(), batchOf(0, first, second)); !errors.Is(err, sink.ErrRejected) {
+		t.Fatalf("got %v", err)
+	}
+	must(t, target.Write(t.Context(), batchOf(0, first)))
+	for range 2 { // an error policy can retry
+		if err := target.Write(t.Context(), batchOf(1, second)); !errors.Is(err, sink.ErrRejected) || !strings.Contains(err.Error(), "2 of its 5 samples are missing, such as bad{}") {
+			t.Errorf("got %v", err)
+		}
+	}
+	s.want(t, "- a{} 1", "- b{} 1", "- c{} 1", "- d{} 1", "- e{} 1")
+}
+
+func TestSearchForRejectedSamplesIsLimited(t *testing.T) {
+	const samples = 5000
+	s, began := newStore(t, rejectBad), time.Now()
+	err := Forward(s.url).Write(t.Context(), batchOf(0, recordOf(slices.Repeat([]string{"bad"}, samples)...)))
+	if s.want(t); !strings.Contains(fmt.Sprint(err), "5000 of") || s.requests > 2*int((searchCredit+time.Since(began))/searchPause)+20 {
+		t.Errorf("after %d requests: %v", s.requests, err)
+	}
+}
