@@ -39,6 +39,8 @@ type operator struct {
 	def       *definition
 	snapshots *topology.KeyValueStore[string, *snapshot]
 	outcomes  *topology.EncodedStore
+	// decided has the outcomes of the commands of streams, for ever.
+	decided *topology.EncodedStore
 	// pending is the store of the [agent].
 	pending       *topology.EncodedStore
 	snapshotSerde snapshotSerde
@@ -54,7 +56,7 @@ type peer struct {
 
 func newOperator(d *definition, all []*definition) *operator {
 	op := &operator{
-		def: d, outcomes: outcomesStore(d.name), replies: topology.NewOutput[string, reply]("replies", nil, nil),
+		def: d, outcomes: outcomesStore(d.name), decided: decidedStore(d.name), replies: topology.NewOutput[string, reply]("replies", nil, nil),
 		snapshotSerde: newSnapshotSerde(d),
 	}
 	op.snapshots, op.pending = topology.NewKeyValueStore[string, *snapshot](d.name+"-states", serde.String, op.snapshotSerde), op.pendingStore()
@@ -80,7 +82,7 @@ func (op *operator) addTo(t *topology.Topology) {
 	d := op.def
 	p := topology.Processor[string, message]{
 		Process: op.process,
-		Stores:  []topology.ProcessorStore{d.history, op.snapshots, op.outcomes, op.pending},
+		Stores:  []topology.ProcessorStore{d.history, op.snapshots, op.outcomes, op.decided, op.pending},
 		Outputs: []topology.ProcessorOutput{op.replies},
 	}
 	for _, to := range op.peers {

@@ -38,7 +38,7 @@ type Decision struct {
 	refusal *refusal // set after a rejection
 
 	metadata Metadata
-	refused  error // the outcome of a command of Entity.Sends, to be reported
+	refused  error // what is to be reported, such as the outcome of a command of Entity.Sends
 }
 
 // effect is a call of a method of [Decision].

@@ -33,6 +33,7 @@
 //	accounts-catalog    the app that may write the events, and the types that they can have
 //	accounts-replies    the outcomes for callers who wait, for an hour
 //	accounts-outcomes   the outcomes by the ids of the commands, see [Remember]
+//	accounts-decided    the same for the commands of streams, for ever
 //	accounts-pending    timeouts, calls and parked messages
 //
 // The topic of the events is also the changelog of a store that is ordered by key and version. That store is the index which

@@ -95,7 +95,8 @@ type Option func(*definition)
 func Version(n int) Option { return func(d *definition) { d.version = n } }
 
 // Remember sets for how long a command that is sent again with the same id returns its first outcome, 24 hours by default. Later
-// it may count as a new command. An outcome takes about 150 bytes of state, for up to twice this time.
+// it may count as a new command. An outcome takes about 150 bytes of state, for up to twice this time. Those of commands that were written
+// to [Entity.Commands] are kept for ever, like the events.
 func Remember(period time.Duration) Option { return func(d *definition) { d.remember = period } }
 
 // Partitions sets the number of partitions with which the topics of the entity are created, 8 by default. It limits how many workers
@@ -200,6 +201,8 @@ func (e *Entity[S]) Outcome[C any](target AnyEntity, decide func(S, *Decision, O
 
 // React makes the entity decide about each event of type E that the entity source records from now on, exactly once. keyOf gets the key of
 // the event, and returns the key of this entity that reacts, or "" for none. Both entities must be passed to the same call of [Add].
+//
+// If keyOf returns an invalid key, the command of a waiting caller fails. After any other cause, the reaction is left out and reported.
 func (e *Entity[S]) React[E any](source AnyEntity, keyOf func(key string, event E) string, decide func(S, *Decision, E) error) *Entity[S] {
 	h := e.def.handle(kindEvent, source.definition(), reflect.TypeFor[E](), keyOf != nil && decide != nil, untyped(decide))
 	e.def.reactions = append(e.def.reactions, reaction{h.other, h.name, func(key string, event any) string { return keyOf(key, event.(E)) }})

@@ -5,6 +5,8 @@ import (
 	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
+	"maps"
+	"math/big"
 	"slices"
 	"strings"
 
@@ -27,7 +29,7 @@ func (d *definition) planned() plan.Entity {
 		case kindCommand:
 			add("command", "", h.dataType)
 		case kindEvent:
-			add("reaction to", r.other, h.dataType)
+			add(plan.ReactionKind, r.other, h.dataType)
 		case kindResult:
 			add("call", "", h.dataType)
 			add("result of", "", dataType{h.name, h.call.value.goType, h.call.value.strictness})
@@ -48,6 +50,64 @@ func (c code) CheckEvent(event []byte) error {
 		err = fmt.Errorf("event %d of key %.100q has the unknown type %.100q", e.Version, e.Key, e.Type)
 	}
 	return err
+}
+
+func (c code) CheckValues(event []byte) error {
+	var e struct {
+		Type string
+		Data json.RawMessage
+	}
+	if err := json.Unmarshal(event, &e); err != nil {
+		return err
+	}
+	value, err := c.def.events[e.Type].decode(e.Data)
+	if err != nil {
+		return err
+	}
+	again, err := marshal(value)
+	if err != nil {
+		return err
+	}
+	return compareValues(parse(e.Data), parse(again), "")
+}
+
+// compareValues returns an error if a value in stored JSON is another one after it was read. A field that is left out then is empty or was
+// removed on purpose, which is a difference only for a null.
+func compareValues(stored, read any, path string) error {
+	switch stored := stored.(type) {
+	case map[string]any:
+		fields, _ := read.(map[string]any)
+		for _, name := range slices.Sorted(maps.Keys(stored)) {
+			value, found := fields[name]
+			if !found && stored[name] != nil {
+				continue
+			} else if !found {
+				value = "a zero"
+			}
+			if err := compareValues(stored[name], value, path+"."+name); err != nil {
+				return err
+			}
+		}
+		return nil
+	case []any:
+		elements, _ := read.([]any)
+		for i := range min(len(stored), len(elements)) {
+			if err := compareValues(stored[i], elements[i], path); err != nil {
+				return err
+			}
+		}
+		return nil
+	case json.Number:
+		a, _ := new(big.Rat).SetString(stored.String())
+		if b, _ := new(big.Rat).SetString(fmt.Sprint(read)); a != nil && b != nil && a.Cmp(b) == 0 {
+			return nil
+		}
+	default:
+		if stored == read {
+			return nil
+		}
+	}
+	return fmt.Errorf("the value of %q would change", strings.TrimPrefix(path, "."))
 }
 
 func (c code) CheckMessage(encoded []byte) error {

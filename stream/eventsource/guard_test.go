@@ -10,11 +10,13 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/app/catalog"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/personal"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -310,5 +312,59 @@ func TestAppShortensTheSegmentsOfReplies(t *testing.T) {
 	c.use(plainWallets(), 0)
 	if found, err := c.admin.TopicConfigs(c.ctx, "accounts-replies"); err != nil || found["accounts-replies"]["segment.ms"].Value != "900000" {
 		t.Errorf("segment.ms is %v (%v)", found["accounts-replies"]["segment.ms"], err)
+	}
+}
+
+type (
+	limitV1  struct{ Limit *int64 }
+	limitV2  struct{ Limit int64 }
+	limitV3  struct{ Limit *float32 }
+	levelV1  struct{ Level string }
+	levelV2  struct{ Level []byte }
+	sealedV1 struct {
+		Contact personal.Data[struct{ Mail string }]
+	}
+	sealedV2 struct {
+		Contact personal.Data[struct{ Email string }]
+	}
+)
+
+func (limitV1) StoredName() string  { return "Changed" }
+func (limitV2) StoredName() string  { return "Changed" }
+func (limitV3) StoredName() string  { return "Changed" }
+func (levelV1) StoredName() string  { return "Changed" }
+func (levelV2) StoredName() string  { return "Changed" }
+func (sealedV1) StoredName() string { return "Changed" }
+func (sealedV2) StoredName() string { return "Changed" }
+
+func plannedWith[E any](t *testing.T) *plan.Entity {
+	top := topology.New()
+	eventsource.Add(top, eventsource.New[int]("e").Event(func(n int, _ E) int { return n }))
+	built, err := top.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &plan.Open(built).Using(nil).Entities[0]
+}
+
+// A decoder would accept all of these.
+func TestChangedTypeMustKeepEachValue(t *testing.T) {
+	for _, c := range []struct {
+		was, now *plan.Entity
+		data     string
+		misread  bool
+	}{
+		{plannedWith[limitV1](t), plannedWith[limitV2](t), `{"Limit":5}`, false},
+		{plannedWith[limitV1](t), plannedWith[limitV2](t), `{"Limit":null}`, true},
+		{plannedWith[limitV1](t), plannedWith[limitV3](t), `{"Limit":1024}`, false},
+		{plannedWith[limitV1](t), plannedWith[limitV3](t), `{"Limit":123456789}`, true},
+		{plannedWith[levelV1](t), plannedWith[levelV2](t), `{"Level":"gold"}`, true},
+		{plannedWith[sealedV1](t), plannedWith[sealedV2](t), `{"Contact":""}`, true},
+	} {
+		event := `{"version":1,"key":"k","type":"Changed","time":"2026-01-01T00:00:00Z","command":"c","data":` + c.data + "}"
+		change, suspected := c.now.Change(c.was.Types[0])
+		if err := c.now.CheckStored(c.was.Types[0], []byte(event)); !suspected || (err != nil) != c.misread {
+			t.Errorf("%s, with %s: %v", change, c.data, err)
+		}
 	}
 }

@@ -47,7 +47,7 @@ func (s *script) expectState(key, want string) {
 // The ids of messages between entities can be computed from events, and a header of a request chooses the id of a command.
 func TestCallerCannotTakeTheIDOfAReaction(t *testing.T) {
 	s := newScript(t)
-	sum := sha256.Sum256([]byte("accounts\x00ann\x001\x00"))
+	sum := sha256.Sum256([]byte("accounts\x00ann\x001\x00a\x00"))
 	command := fmt.Sprintf(`{"id":"leat:%s","type":"Any"}`, base64.RawURLEncoding.EncodeToString(sum[:15]))
 	if err := s.Input(s.audit.Commands()).SendRaw([]byte("large"), []byte(command), s.Now()); err != nil {
 		t.Fatal(err)

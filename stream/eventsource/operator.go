@@ -67,15 +67,13 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 	if err := t.message.check(t.key); err != nil {
 		return t.turnAway(codeFailed, err)
 	}
-	if p := client.PartitionOf([]byte(t.key), c.Tasks()); p != c.Task().Partition { // two tasks must never decide for the same key
-		return t.turnAway(codeFailed, fmt.Errorf("it is in partition %d, but its key belongs in %d: use the partitioner murmur2", c.Task().Partition, p))
-	}
-	switch {
+	switch p := client.PartitionOf([]byte(t.key), c.Tasks()); {
+	case p != c.Task().Partition: // two tasks must never decide for the same key
+		return t.passOn(p)
 	case t.message.Kind == kindRead:
 		return t.read()
 	case t.remember.expired(r.Time) && !mutant.Is(mutant.ExpiredCommandDecided):
-		return t.turnAway(codeExpired, fmt.Errorf("it was stored at %s, and the outcomes of that time are forgotten: unless old commands are being read again, "+
-			"check the clocks of the brokers", r.Time.Format(time.RFC3339)))
+		return t.expire()
 	case t.message.Kind == kindDiscard:
 		return t.discard()
 	}
@@ -83,6 +81,36 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 		return err
 	}
 	return t.take()
+}
+
+// passOn sends a command to the partition of its key. Producers that use librdkafka choose another one by default.
+//
+// The copy gets a new timestamp. So the command of a caller must be young enough for its outcome to be remembered if it was read before.
+func (t *turn) passOn(partition int32) error {
+	m := t.message
+	isYoung := t.c.WallTime().Sub(t.now) < t.def.remember/2
+	if m.Entity != "" || m.Kind == kindDiscard || m.checkEnvelope() != nil || len(m.Data) > maxCommandBytes || !t.fromStream() && !isYoung {
+		return t.turnAway(codeFailed, fmt.Errorf("it is in partition %d, but its key belongs in %d: use the partitioner murmur2", t.c.Task().Partition, partition))
+	}
+	record := &topology.Record[string, message]{Key: t.key, Value: *m, Time: t.c.WallTime()}
+	if t.call != nil {
+		record.Headers = []topology.Header{{Key: callHeader, Value: t.call}}
+	}
+	return t.peer(t.def.name).ForwardRecord(t.c, record)
+}
+
+// expire handles a message that is older than the outcomes that are remembered.
+func (t *turn) expire() error {
+	if t.ctx.Replaying() {
+		return nil
+	}
+	if t.fromStream() {
+		if first, err := t.findOutcome(); err != nil || first != nil {
+			return err
+		}
+	}
+	return t.turnAway(codeExpired, fmt.Errorf("it was stored at %s, and is not decided, because the outcomes of that time are not known: that is normal if "+
+		"commands are read again, as by a new app, or if they are older than an import; otherwise check the clocks of the brokers", t.now.Format(time.RFC3339)))
 }
 
 // explain adds the message and its key to an error.
@@ -94,11 +122,20 @@ func (t *turn) explain(err error) error {
 // report shows that the message could not be handled, in the log, a metric and the console.
 func (t *turn) report(err error) { t.c.Drop(t.explain(err)) }
 
-// turnAway answers a message without looking at it any further.
+// turnAway answers a message without looking at it any further. [Client.Refused] lists it if it comes from a stream.
 func (t *turn) turnAway(code string, err error) error {
 	why := refuse(code, "%s", err)
 	t.report(err)
-	t.count(why)
+	if t.count(why); t.fromStream() { // its key and its id can be anything, so its trace has others
+		m := message{ID: shorten(t.message.ID), Type: shorten(t.message.Type)}
+		if len(t.message.Data) <= maxCommandBytes {
+			m.Data = t.message.Data
+		}
+		id := ownID(t.key, t.message.ID, t.message.fingerprint())
+		if err := t.remember.add("", id, outcome{Fingerprint: id, Error: why, Refused: &refusedCommand{shorten(t.key), t.now, m}}); err != nil {
+			return err
+		}
+	}
 	return t.answerCaller(reply{Error: why})
 }
 
@@ -150,7 +187,7 @@ func (t *turn) repeat() (done bool, err error) {
 	m := t.message
 	fingerprint, notUnderstood := t.def.fingerprint(m)
 	t.fingerprint = fingerprint
-	if t.first, err = t.remember.find(t.key, m.ID); err != nil {
+	if t.first, err = t.findOutcome(); err != nil {
 		return false, err
 	}
 	switch first, notUnderstood := t.first, cmp.Or(notUnderstood, t.wasRefused()); {
@@ -217,6 +254,11 @@ func (t *turn) conclude(r reply, effects []effect) error {
 // rememberOutcome remembers an outcome under an id. No one reads the reply for a stream, so its refused commands are reported and kept.
 func (t *turn) rememberOutcome(id string, r reply) error {
 	first := outcome{Fingerprint: t.fingerprint, Version: r.Version, Events: int64(len(r.Events)), Error: r.Error}
+	if t.fromStream() && id == t.message.ID {
+		if err := t.keepOutcome(first); err != nil {
+			return err
+		}
+	}
 	if r.Error != nil && t.fromStream() {
 		first.Refused = &refusedCommand{t.key, t.now, *t.message}
 		t.report(fmt.Errorf("no caller waits for this refusal, see `leat entity refused %s`: %w", t.def.name, r.Error.err()))
@@ -283,10 +325,16 @@ func (t *turn) addReactions(d *Decision) (err error) {
 				if key == "" {
 					continue
 				}
-				m := message{Kind: kindEvent, ID: ownID(t.def.name, e.Key, strconv.FormatInt(e.Version, 10)), Cause: e.Command, Type: e.Type, Entity: t.def.name, Key: e.Key}
+				// After a repair of the events, another one can have the same version.
+				id := ownID(t.def.name, e.Key, strconv.FormatInt(e.Version, 10), e.Command)
+				m := message{Kind: kindEvent, ID: id, Cause: e.Command, Type: e.Type, Entity: t.def.name, Key: e.Key}
 				m.Metadata = d.metadata
 				m.Data, err = marshal(e.Data)
-				if err = cmp.Or(err, m.check(key)); err != nil {
+				// Keys often come from callers, who must not be able to stop a saga. If one is waiting, its command fails.
+				if invalid := m.check(key); err == nil && invalid != nil && !t.retriedByCaller() {
+					d.refused = errors.Join(d.refused, fmt.Errorf("%s does not get the event %s: %w", saga.def.name, e.Type, invalid))
+					continue
+				} else if err = cmp.Or(err, invalid); err != nil {
 					return fmt.Errorf("the reaction of %s: %w", saga.def.name, err)
 				}
 				d.effects = append(d.effects, effect{value: delivery{saga.def.name, key}, message: m})

@@ -70,6 +70,41 @@ func outcomesStore(entity string) *topology.EncodedStore {
 	})
 }
 
+// decidedStore returns the store with the outcomes of the commands of streams. A stream sends all its commands again when its app is reset
+// or gets another id, which can be years later. So these are never forgotten. They are in the outcomes too.
+func decidedStore(entity string) *topology.EncodedStore {
+	name := entity + "-decided"
+	return topology.NewEncodedStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(outcome)"})
+}
+
+// findOutcome returns what is remembered of the id of the message, or nil.
+func (t *turn) findOutcome() (*outcome, error) {
+	first, err := t.remember.find(t.key, t.message.ID)
+	if err != nil || first != nil && first.Unclear == nil || !t.fromStream() {
+		return first, err
+	}
+	store, err := t.decided.In(t.c)
+	if err != nil {
+		return nil, err
+	}
+	row, found, err := store.Get(nil, []byte(rowKey(t.key, t.message.ID)))
+	if err != nil || !found {
+		return first, err
+	}
+	first = &outcome{}
+	return first, json.Unmarshal(row, first)
+}
+
+// keepOutcome remembers the outcome of the command of a stream for ever.
+func (t *turn) keepOutcome(first outcome) error {
+	store, err := t.decided.In(t.c)
+	if err != nil {
+		return err
+	}
+	row, err := json.Marshal(&first)
+	return cmp.Or(err, store.Put([]byte(rowKey(t.key, t.message.ID)), row, t.remember.now))
+}
+
 // metadataKey is the key of the row with the two generations, 8 bytes each.
 var metadataKey = statekey.WindowKey(nil, -1, nil)
 

@@ -77,7 +77,7 @@ func (a *agent) retryBy(key string, at int64) {
 func (t *turn) park(failure error) error {
 	if t.parkedMessages >= t.def.maxParked && t.message.Kind != kindTimeout { // a timeout has been in the store before
 		return fmt.Errorf("%w: the partition has %d parked messages and cannot park another one for key %q: "+
-			"deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked", topology.ErrTemporary, t.parkedMessages, t.key, t.def.name)
+			"deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked; it cannot read a request to discard before that", topology.ErrTemporary, t.parkedMessages, t.key, t.def.name)
 	}
 	k, row := t.parked[t.key], &pendingRow{Message: *t.message, Since: t.now}
 	if k == nil {

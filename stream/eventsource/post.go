@@ -8,12 +8,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"reflect"
 	"strings"
 	"unicode"
 )
 
 // Post returns a function for [Entity.Call] that posts the value of the call to a URL as JSON, and decodes the JSON of the response. A response
-// without a body is the zero R. client can be nil; pass one whose transport adds your credentials.
+// without a body is the zero R, and for struct{} any body is ignored. client can be nil; pass one whose transport adds your credentials.
 //
 // The header Idempotency-Key has the ID of the [Request]. The headers traceparent, tracestate and X-Correlation-Id have its [Metadata].
 //
@@ -68,6 +69,8 @@ func post(ctx context.Context, client *http.Client, url, id string, data, result
 		return Reject(failure)
 	case status/100 != 2:
 		return failure
+	case reflect.TypeOf(result) == reflect.TypeFor[*struct{}]():
+		return nil
 	case err != nil || len(body) == 0:
 		return err
 	}

@@ -3,6 +3,9 @@ package eventsource
 import (
 	"encoding/json"
 	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology"
@@ -33,6 +36,11 @@ func (e *Entity[S]) States(name string, events *topology.Stream[string, Event]) 
 type stateRow struct {
 	Version int64           `json:"version"`
 	State   json.RawMessage `json:"state"`
+	// Later has the events that State lacks, because JSON cannot keep the states after them, such as a mean of no values. The entity
+	// encodes a state only now and then, so it can pass through such a one.
+	Later []json.RawMessage `json:"later,omitempty"`
+	// Last tells the last event from another record with its version.
+	Last string `json:"last"`
 }
 
 func (d *definition) states(name string, events *topology.Stream[string, Event]) *topology.Table[string, stateRow] {
@@ -42,29 +50,58 @@ func (d *definition) states(name string, events *topology.Stream[string, Event])
 }
 
 // advance returns a row after an event. An event that the row includes already comes again if the offsets of the app were moved back.
-func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (_ stateRow, err error) {
-	switch e := r.Value; {
+func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (stateRow, error) {
+	e := r.Value
+	last := digest(e.Command, strconv.FormatInt(e.Time.UnixMilli(), 10))[:8]
+	switch {
 	case e.Key != r.Key:
 		return row, fmt.Errorf("an event of key %q has the key %q here: pass the events to States as they are", e.Key, r.Key)
+	case e.Version == row.Version && last != row.Last:
+		return row, fmt.Errorf("topic %s-events has two events with version %d of key %q, and only the entity knows which is its own: "+
+			"export the events, delete the topic, import them, and reset the app", d.name, e.Version, e.Key)
 	case e.Version <= row.Version:
 		return row, nil
 	case e.Version > row.Version+1:
 		return row, fmt.Errorf("event %d of key %q has not reached the table: pass all events of %s to States, from their start and without a filter, "+
 			"and reset the app", row.Version+1, e.Key, d.name)
 	}
-	var state any
-	if row.Version > 0 {
-		state, err = d.decodeState(row.State)
+	var err error
+	if row.Version == 0 {
+		if row.State, err = marshal(reflect.Zero(d.state).Interface()); err != nil {
+			return row, err
+		}
 	}
-	if err == nil {
-		state, err = d.evolve(state, r.Value)
+	encoded, err := json.Marshal(e) // first, because the function for the event can change its data
+	if err != nil {
+		return row, err
 	}
-	next := stateRow{Version: r.Value.Version}
-	if err == nil {
-		next.State, err = marshal(state)
+	state, err := d.stateAfter(row, e)
+	if err != nil {
+		return row, err
 	}
-	if err == nil {
+	next := stateRow{Version: e.Version, Last: last}
+	if next.State, err = marshal(state); err == nil {
 		_, err = d.decodeState(next.State)
 	}
+	if err != nil && len(row.Later) < maxLater {
+		next.State, next.Later, err = row.State, append(slices.Clip(row.Later), encoded), nil
+	}
 	return next, err
+}
+
+// maxLater limits stateRow.Later.
+const maxLater = 1000
+
+// stateAfter returns the state of a row after one more event.
+func (d *definition) stateAfter(row stateRow, e Event) (state any, err error) {
+	events, err := d.decodeEvents(row.Later)
+	if err == nil && row.Version > int64(len(row.Later)) {
+		state, err = d.decodeState(row.State)
+	}
+	for _, e := range append(events, e) {
+		if err == nil {
+			state, err = d.evolve(state, e)
+		}
+	}
+	return state, err
 }

@@ -19,7 +19,11 @@ import (
 //
 // Data can be compared with ==. Two of them are equal if they have the same person and their values have the same JSON.
 // As text, also in JSON, it looks like "sealed1.<ciphertext>.<person>", and the zero value is "".
-type Data[T any] struct{ text string }
+type Data[T any] struct {
+	// This lets the plan of an app notice a change of T.
+	_    [0]*T `leat:"sealed"`
+	text string
+}
 
 // Person returns the id of the person, which is not encrypted. It returns "" for the zero value.
 func (d Data[T]) Person() string {

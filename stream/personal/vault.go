@@ -117,7 +117,7 @@ func OpenVault(ctx context.Context, config stream.Config, topic string, options 
 // back from JSON, such as a struct with unexported fields.
 func (v *Vault) Seal[T any](ctx context.Context, person string, value T) (Data[T], error) {
 	text, err := v.seal(ctx, person, &value)
-	return Data[T]{text}, err
+	return Data[T]{text: text}, err
 }
 
 func (v *Vault) seal(ctx context.Context, person string, pointer any) (string, error) {

@@ -80,8 +80,8 @@ func TestSealOpenErase(t *testing.T) {
 	}
 	expect(t, other, ada, "Ada", nil)
 	expect(t, other, Data[string]{}, "", nil)
-	expect(t, other, Data[string]{strings.TrimSuffix(bob.text, "c2") + "c.1/ü"}, "", ErrNoKey)
-	expect(t, other, Data[string]{bob.text + "-unknown"}, "", ErrNoKey)
+	expect(t, other, Data[string]{text: strings.TrimSuffix(bob.text, "c2") + "c.1/ü"}, "", ErrNoKey)
+	expect(t, other, Data[string]{text: bob.text + "-unknown"}, "", ErrNoKey)
 
 	must(t, v.Erase(t.Context(), "c.1/ü"))
 	expect(t, v, ada, "", ErrErased)

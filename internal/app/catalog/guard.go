@@ -183,13 +183,14 @@ func (g *Guard) checkEvents(ctx context.Context, types []plan.EntityType, since 
 				return nil
 			}
 			what, misread := fmt.Sprintf("it does not understand the events of the type %.100q", h.Type), error(nil)
-			if i >= 0 {
-				what, _ = g.Entity.Change(types[i])
-			}
-			if g.Entity.Code != nil {
+			if i < 0 && g.Entity.Code != nil {
 				misread = g.Entity.Code.CheckEvent(r.Value)
-			} else if i >= 0 {
-				misread = errors.New("only the program itself can tell whether it understands it, with --plan")
+			}
+			for _, t := range types { // a type can be there in several earlier forms
+				if t.Name == h.Type && misread == nil {
+					what, _ = g.Entity.Change(t)
+					misread = g.Entity.CheckStored(t, r.Value)
+				}
 			}
 			if misread == nil {
 				return nil
@@ -247,10 +248,7 @@ func (g *Guard) checkMessages(ctx context.Context, types []plan.EntityType, app 
 		if delete(misread, place); i < 0 {
 			return
 		}
-		err := errors.New("only the program itself can tell whether it understands it, with --plan")
-		if g.Entity.Code != nil {
-			err = g.Entity.Code.CheckMessage(message)
-		}
+		err := g.Entity.CheckStored(types[i], message)
 		if what, _ := g.Entity.Change(types[i]); err != nil {
 			misread[place] = plan.Difference{Class: plan.Incompatible, Operator: g.Entity.Name, What: what, Do: fmt.Sprintf(
 				"one is waiting in %s (%v): keep the type and its function until none is left, or declare a field that is no longer needed with Removed", place, err)}

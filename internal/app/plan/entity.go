@@ -36,14 +36,16 @@ type EntityType struct {
 	Removed []string `json:"removed,omitempty"`
 }
 
-// EventKind is the [EntityType.Kind] of events.
-const EventKind = "event"
+// EventKind is the [EntityType.Kind] of events, and ReactionKind that of the events of another entity.
+const EventKind, ReactionKind = "event", "reaction to"
 
 // EntityCode has the functions of an entity that tools need. They neither decide nor call anything.
 type EntityCode interface {
 	// CheckEvent and CheckMessage return an error unless the program understands all of an encoded event or message.
 	CheckEvent(event []byte) error
 	CheckMessage(message []byte) error
+	// CheckValues returns an error unless each value in an event that the program understands is the same when it is encoded again.
+	CheckValues(event []byte) error
 	// Normalize returns an event in the form in which the entity records it. It returns an error if the entity could not have done so.
 	Normalize(event []byte) (EncodedEvent, error)
 	// Evolve returns a state after an event. nil is the state before the first one.
@@ -65,6 +67,9 @@ const (
 	CatalogSuffix = "-catalog"
 )
 
+// MemorySuffixes are those of the other topics of an entity that cannot be computed again.
+var MemorySuffixes = []string{"-outcomes", "-decided", "-pending"}
+
 // ErrStray is the error of a serde for a record that is known not to belong in its topic. A source drops it under every error policy.
 var ErrStray = errors.New("the record does not belong in this topic")
 
@@ -82,15 +87,48 @@ func (t EntityType) String() string {
 // Change describes how the entity differs from a program that had a type, or is "". misreads reports whether it could lose a part of a
 // value of that type.
 func (e *Entity) Change(was EntityType) (text string, misreads bool) {
+	changes, exists := e.changes(was)
+	if !exists {
+		return fmt.Sprintf("the %v was removed or renamed", was), true
+	}
+	if text, misreads = describeChanges(changes); text != "" {
+		text = fmt.Sprintf("the %v has changed: %s", was, text)
+	}
+	return text, misreads
+}
+
+// CheckStored returns an error if the entity would misread an event or a message that a program with another type has encoded.
+func (e *Entity) CheckStored(was EntityType, encoded []byte) error {
+	check := shape.ByDecoding
+	changes, _ := e.changes(was)
+	for _, c := range changes {
+		check = max(check, c.Check)
+	}
+	switch {
+	case e.Code == nil:
+		return errors.New("only the program itself can tell whether it understands it, with --plan")
+	case check == shape.Never, check == shape.ByEncoding && was.Kind != EventKind:
+		return errors.New("the program could decode it, but with another meaning")
+	case was.Kind != EventKind:
+		return e.Code.CheckMessage(encoded)
+	}
+	if err := e.Code.CheckEvent(encoded); err != nil || check == shape.ByDecoding {
+		return err
+	}
+	return e.Code.CheckValues(encoded)
+}
+
+// changes compares a type with the one that the entity has in its place.
+func (e *Entity) changes(was EntityType) (changes []shape.Change, exists bool) {
 	i := slices.IndexFunc(e.Types, func(t EntityType) bool { return t.Kind == was.Kind && t.Name == was.Name && t.From == was.From })
 	if i < 0 {
-		return fmt.Sprintf("the %v was removed or renamed", was), true
+		return nil, false
 	}
 	now := e.Types[i]
 	declared := func(path string) bool {
 		return slices.ContainsFunc(now.Removed, func(removed string) bool { return strings.EqualFold(removed, path) })
 	}
-	changes := shape.Compare(was.Shape, now.Shape, false)
+	changes = shape.Compare(was.Shape, now.Shape, false)
 	for i, c := range changes {
 		if c.Misreads && c.Field != "" && declared(c.Field) {
 			changes[i] = shape.Change{Text: fmt.Sprintf("field %q was removed on purpose", c.Field)}
@@ -101,10 +139,7 @@ func (e *Entity) Change(was EntityType) (text string, misreads bool) {
 			changes = append(changes, shape.Change{Text: fmt.Sprintf("field %q is no longer declared as removed", path), Misreads: true})
 		}
 	}
-	if text, misreads = describeChanges(changes); text != "" {
-		text = fmt.Sprintf("the %v has changed: %s", was, text)
-	}
-	return text, misreads
+	return changes, true
 }
 
 // entities compares the types of the entities. Only what is stored can tell whether a change is incompatible.
@@ -123,7 +158,11 @@ func (c *comparison) entities() {
 			}
 			for _, t := range now.Types {
 				if !slices.ContainsFunc(was.Types, func(old EntityType) bool { return old.String() == t.String() }) {
-					c.add(Safe, now.Name, "", fmt.Sprintf("the %v is new", t), "")
+					note := ""
+					if t.Kind == ReactionKind {
+						note = "it gets the events that this program records, so in a rolling deploy it misses those of the former one"
+					}
+					c.add(Safe, now.Name, "", fmt.Sprintf("the %v is new", t), note)
 				}
 			}
 		}

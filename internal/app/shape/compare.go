@@ -14,7 +14,21 @@ type Change struct {
 	Misreads bool
 	// Field is the path of the field, such as "stops.city", if only one of the types has it.
 	Field string
+	// Check says how one can tell whether a certain value is misread.
+	Check Check
 }
+
+// Check is a way to tell whether a value is misread, from the cheapest to none.
+type Check int
+
+const (
+	// ByDecoding: a decoder that refuses unknown fields fails.
+	ByDecoding Check = iota
+	// ByEncoding: the value is different when it is decoded and encoded again, like a null without its pointer, or a rounded number.
+	ByEncoding
+	// Never: the same bytes mean something else, or they are encrypted.
+	Never
+)
 
 // Compare returns the changes from the shape that has written values to the one that is to read them. A struct that several fields
 // have is reported at the first of them.
@@ -34,6 +48,8 @@ type comparison struct {
 	renamed  bool
 	seen     map[[2]string]bool // pairs of structs
 	found    []Change
+	// sealed is set within an encrypted value.
+	sealed bool
 }
 
 func (c *comparison) add(misreads bool, path, format string, arguments ...any) {
@@ -42,6 +58,9 @@ func (c *comparison) add(misreads bool, path, format string, arguments ...any) {
 		subject = fmt.Sprintf("field %q", path)
 	}
 	c.found = append(c.found, Change{Text: subject + " " + fmt.Sprintf(format, arguments...), Misreads: misreads})
+	if misreads && c.sealed {
+		c.found[len(c.found)-1].Check = Never
+	}
 }
 
 func (c *comparison) types(path, was, now string) {
@@ -51,13 +70,26 @@ func (c *comparison) types(path, was, now string) {
 	nowFields, nowStruct := c.new.Structs[nowBase]
 	opaque := strings.HasSuffix(wasPrefix, custom) && len(wasFields) == 0
 	nameCounts := !wasStruct || opaque && !c.renamed
+	if outer := c.sealed; strings.Contains(wasPrefix, sealed) {
+		c.sealed = true
+		defer func() { c.sealed = outer }()
+	}
 	switch pair := [2]string{wasBase, nowBase}; {
 	case !addsPointers(wasPrefix, nowPrefix), wasStruct != nowStruct, nameCounts && wasBase != nowBase:
 		c.add(true, path, "changed from %s to %s", was, now)
+		change := &c.found[len(c.found)-1]
+		if strings.ReplaceAll(wasPrefix, "*", "") != strings.ReplaceAll(nowPrefix, "*", "") || wasBase != nowBase && !(isNumber(wasBase) && isNumber(nowBase)) {
+			change.Check = Never
+		}
+		change.Check = max(change.Check, ByEncoding)
 	case wasStruct && !c.seen[pair]:
 		c.seen[pair] = true
 		c.fields(path, wasFields, nowFields)
 	}
+}
+
+func isNumber(t string) bool {
+	return slices.Contains([]string{"int", "uint", "float"}, strings.TrimRight(t, "0123456789"))
 }
 
 // addsPointers reports whether two prefixes are equal, except that the new one may have more pointers. Without a pointer that it

@@ -24,7 +24,7 @@ import (
 // Shape is the structure of a type. The zero value means that the name of the serde says all that is known.
 //
 // A type is written like one of Go: any number of prefixes, and then a basic type or the name of a struct. The prefixes are "*",
-// "[]", "[3]", "map[string]", "quoted " for the option `json:",string"`, and "custom " for a type that encodes itself. Each struct is
+// "[]", "[3]", "map[string]", "quoted " for the option `json:",string"`, "custom " for a type that encodes itself, and "sealed " for an encrypted one. Each struct is
 // described once, so a type can refer to itself.
 type Shape struct {
 	Type    string             `json:"type,omitempty"`
@@ -44,7 +44,7 @@ type Field struct {
 	Omit string `json:"omit,omitempty"`
 }
 
-const custom = "custom "
+const custom, sealed = "custom ", "sealed "
 
 // innermostFormat matches the format in the name of a serde, such as json in "pointer(json(main.Order))".
 var innermostFormat = regexp.MustCompile(`^(?:\w+\()*(\w+)\(`)
@@ -90,6 +90,12 @@ func implements[I any](t reflect.Type) bool {
 func (d *describer) describe(t reflect.Type) string {
 	if strings.HasPrefix(d.format, "proto") && !strings.Contains(d.format, "json") && implements[proto.Message](t) {
 		return d.message(reflect.New(t).Interface().(proto.Message).ProtoReflect().Descriptor())
+	}
+	if t.Kind() == reflect.Struct && t.NumField() > 0 && t.Field(0).Tag.Get("leat") == "sealed" { // a [0]*T, see personal.Data
+		outer := d.format
+		defer func() { d.format = outer }()
+		d.format = "json"
+		return sealed + d.describe(t.Field(0).Type.Elem().Elem())
 	}
 	if d.encodesItself(t) {
 		return custom + d.structure(t) // most such methods encode the exported fields in some way
@@ -227,7 +233,7 @@ func (d *describer) message(m protoreflect.MessageDescriptor) string {
 	})
 }
 
-var prefixes = regexp.MustCompile(`^(?:\*|quoted |custom |(?:map)?\[[^\]]*\])*`)
+var prefixes = regexp.MustCompile(`^(?:\*|quoted |custom |sealed |(?:map)?\[[^\]]*\])*`)
 
 // split returns the prefixes of a type, and the basic type or struct that follows them.
 func split(t string) (prefix, base string) {

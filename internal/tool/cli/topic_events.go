@@ -40,7 +40,7 @@ func (d database) isEndangeredBy(set map[string]string, remove []string) bool {
 	return false
 }
 
-// findDatabases returns those of some topics that have the events of an entity, their catalog, or the keys of a vault. Programs check such
+// findDatabases returns those of some topics that have the events or the memory of an entity, or the keys of a vault. Programs check such
 // a topic only when they start, which would be too late. What the user may not read is not found.
 func (s *session) findDatabases(ctx context.Context, names ...string) (found []database) {
 	topics, _ := s.Topics(ctx)
@@ -56,9 +56,12 @@ func (s *session) findDatabases(ctx context.Context, names ...string) (found []d
 		}
 	}
 	for _, name := range names {
-		entity := strings.TrimSuffix(strings.TrimSuffix(name, plan.CatalogSuffix), plan.EventsSuffix)
+		entity, suffix := name, ""
+		if at := strings.LastIndex(name, "-"); at > 0 {
+			entity, suffix = name[:at], name[at:]
+		}
 		isEntity := func() bool { // a reset deletes the plan of its app
-			if entity == name || topics[entity+plan.EventsSuffix] == nil || topics[entity+plan.CatalogSuffix] == nil {
+			if topics[entity+plan.EventsSuffix] == nil || topics[entity+plan.CatalogSuffix] == nil {
 				return false
 			}
 			return s.hasRecord(ctx, entity+plan.CatalogSuffix, func(key string) bool { return key == entity })
@@ -67,7 +70,9 @@ func (s *session) findDatabases(ctx context.Context, names ...string) (found []d
 		case topics[name] == nil:
 		case owners[name] != "":
 			found = append(found, database{name, "the events of app " + owners[name], keepingEvents})
-		case isEntity():
+		case slices.Contains(plan.MemorySuffixes, suffix) && isEntity():
+			found = append(found, database{name, "timeouts, calls or the ids of commands of the entity " + entity, nil})
+		case (suffix == plan.EventsSuffix || suffix == plan.CatalogSuffix) && isEntity():
 			found = append(found, database{name, "the events of the entity " + entity + " or their catalog", keepingEvents})
 		case len(topics[name].Partitions) == 1 && s.isVault(ctx, name):
 			found = append(found, database{name, "the keys of a vault for personal data", keepingVault})

@@ -95,10 +95,10 @@ func (s *summary) sum(first, end outcome) (n int64) {
 
 // Verdict reports whether any result differs. If none does, unknown is the reason why the results need not be equal, or "".
 func (r *Report) Verdict() (differs bool, unknown string) {
-	var compared int64
+	var compared, missing int64
 	var reasons []string
 	for _, s := range r.outputs {
-		differs, compared = differs || s.sum(different, cutAtStart) > 0, compared+s.counts[equal]
+		differs, compared, missing = differs || s.sum(different, cutAtStart) > 0, compared+s.counts[equal], missing+s.counts[uncomputed]
 		switch {
 		case s.obstacle != "" || s.counts[equal] == 0 && s.sum(cutAtStart, numOutcomes) > 0:
 			reasons = append(reasons, fmt.Sprintf("no result of %q is comparable", s.name))
@@ -109,6 +109,8 @@ func (r *Report) Verdict() (differs bool, unknown string) {
 	switch {
 	case differs:
 		return true, ""
+	case missing > 0:
+		return false, fmt.Sprintf("the deployed app has no state to compare for %s: it computes one when a key is read or gets a command", counted(missing, "key"))
 	case len(reasons) > 0:
 		return false, strings.Join(reasons, ", and ") + ": choose another range, or other outputs with --replay-topics"
 	case compared == 0:
