@@ -16,8 +16,8 @@ import (
 // Start times tell most such senders apart. The series then stays with one of them, as it does with a replica. Without start times,
 // only the values remain. A fall counts at once, but begins a doubt. The doubt ends after a few samples, or it is confirmed:
 //
-//   - The counter returns to just above its former peak. A large counter that was reset does that only by a rare accident.
-//   - It returns to its peak for the third time. Small counters can do that once.
+//   - The counter jumps back to just above its former peak. A large counter that was reset does that only by a rare accident.
+//   - It jumps back to its peak for the third time. Small counters can do that once or twice.
 //
 // The collector then takes back what it has counted since the fall, and follows only the highest values until the collision has ended.
 // That leaves out the growth of the other sender, so each of its samples is reported. Growth can be taken back only from an open
@@ -54,10 +54,12 @@ type verdict struct {
 type doubt struct {
 	// peak is the highest sample, with its whole value.
 	peak growth
+	// low is the amount after the last fall.
+	low float64
 	// counted has the growth since the fall. jump is the distance of the fall if the series may just have risen by as much.
 	counted []growth
 	jump    growth
-	// calm is the number of samples since the last fall, and returns is how often the series has reached the peak again.
+	// calm is the number of samples since the last fall, and returns is how often the series has reached the peak again. A jump counts twice.
 	calm, returns int64
 	colliding     bool
 }
@@ -173,10 +175,18 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 	peak := d.peak.amount()
 	beyond, isBelow := since(d.peak, r)
 	wasBelow := s.valueTime != d.peak.time
+	if v.reset {
+		d.low = now
+	}
 	if !d.colliding && !isBelow && wasBelow {
-		d.returns++
-		isClose := d.calm == 0 && 4*(now-peak) <= peak || 10*(now-peak) <= now-s.value
-		if d.colliding = peak >= largeCounter && isClose || d.returns == 3; d.colliding {
+		// A young counter can also climb to its peak. But with three senders, the last step is not the whole way either.
+		step, over := now-s.value, now-peak
+		isClose := step >= 100*max(over, 1)
+		if d.returns++; 4*(peak-s.value) >= 3*(peak-d.low) {
+			d.returns++
+			isClose = d.calm == 0 && 4*over <= peak || step >= 10*over
+		}
+		if d.colliding = peak >= largeCounter && isClose || d.returns >= 6; d.colliding {
 			if v.mistaken, d.counted = d.counted, nil; 10*(now-peak) < d.jump.value {
 				v.mistaken = append(v.mistaken, d.jump)
 			}
@@ -237,7 +247,7 @@ func (g *growth) append(dst []byte) []byte {
 func readGrowth(d *metric.Decoder) growth { return growth{d.Int(), d.Float(0), readOptional(d)} }
 
 func (d *doubt) append(dst []byte) []byte {
-	dst = metric.AppendInts(d.jump.append(d.peak.append(dst)), d.calm, d.returns, flag(d.colliding), int64(len(d.counted)))
+	dst = metric.AppendInts(d.jump.append(metric.AppendFloat(d.peak.append(dst), d.low, 0)), d.calm, d.returns, flag(d.colliding), int64(len(d.counted)))
 	for i := range d.counted {
 		dst = d.counted[i].append(dst)
 	}
@@ -245,7 +255,7 @@ func (d *doubt) append(dst []byte) []byte {
 }
 
 func readDoubt(from *metric.Decoder) *doubt {
-	d := &doubt{peak: readGrowth(from), jump: readGrowth(from), calm: from.Int(), returns: from.Int(), colliding: from.Int() != 0}
+	d := &doubt{peak: readGrowth(from), low: from.Float(0), jump: readGrowth(from), calm: from.Int(), returns: from.Int(), colliding: from.Int() != 0}
 	for range from.Count() {
 		d.counted = append(d.counted, readGrowth(from))
 	}

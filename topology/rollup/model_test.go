@@ -237,6 +237,7 @@ func TestEqualsTheDefinition(t *testing.T) {
 }
 
 func compareWithModel(t *testing.T, seed uint64, r *rig, want, allowed map[modelKey]float64) {
+	r.wantDropped(t, "colliding-sample", 0)
 	last, compared := map[string]rollup.Sample{}, 0
 	for _, record := range r.Output(results).Read() {
 		s, before := record.Value, last[record.Key]

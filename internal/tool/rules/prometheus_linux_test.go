@@ -139,15 +139,17 @@ func (s *server) mustHaveSentAll() {
 	}
 }
 
-// awaitEqual compares the results when there are enough of them.
+// awaitEqual compares the results when there are enough of them. It leaves out the samples with which totals begin, which are between the ends of windows.
 func awaitEqual(t *testing.T, want map[result]value, read func() map[result]value) {
 	t.Helper()
+	isStart := func(key result, _ value) bool { return key.time%1000 != 0 }
+	maps.DeleteFunc(want, isStart)
 	var got map[result]value
 	for deadline := time.Now().Add(await.Timeout); len(got) < len(want) && time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
 		// A series can exist in a window without a sample, for example on a slow machine. want lacks its increase, which is 0.
 		got = read()
 		maps.DeleteFunc(got, func(key result, v value) bool {
-			return want[key] == nil && strings.Contains(key.series, ":increase") && v[""] == 0 && v["count"] == 0
+			return isStart(key, v) || want[key] == nil && strings.Contains(key.series, ":increase") && v[""] == 0 && v["count"] == 0
 		})
 	}
 	compare(t, got, want)
