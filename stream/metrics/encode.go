@@ -4,40 +4,49 @@ import (
 	"math"
 	"slices"
 
-	"github.com/VictoriaMetrics/easyproto"
 	writev2 "github.com/prometheus/client_golang/exp/api/remote/genproto/v2"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology/rollup"
 )
 
-var marshalers easyproto.MarshalerPool
-
-// encodeV1 returns a WriteRequest.
+// encodeV1 returns a WriteRequest. The marshaler of easyproto would first build a tree of all fields, which takes longer than
+// receiving the samples.
 func encodeV1(samples []outgoing) []byte {
-	m := marshalers.Get()
-	defer marshalers.Put(m)
-	request := m.MessageMarshaler()
+	size := 0
 	for i := range samples {
-		s, series := &samples[i].Sample, request.AppendMessage(v1Series)
+		size += len(samples[i].Labels)*5/4 + 32
+	}
+	request := make([]byte, 0, size)
+	var series, inner []byte
+	for i := range samples {
+		s := &samples[i].Sample
+		series = series[:0]
 		for name, value := range s.Labels.All() {
-			label := series.AppendMessage(v1Label)
-			label.AppendString(v1Name, name)
-			label.AppendString(v1Text, value)
+			inner = appendField(appendField(inner[:0], v1Name, name), v1Text, value)
+			series = appendField(series, v1Label, inner)
 		}
 		if s.Histogram != nil && !s.Stale {
 			encoded, _ := nativeHistogram(s).MarshalVT() // it cannot fail
-			series.AppendBytes(v1Histogram, encoded)
-			continue
+			series = appendField(series, v1Histogram, encoded)
+		} else {
+			value := s.Value
+			if s.Stale {
+				value = metric.StaleMarker()
+			}
+			inner = protowire.AppendFixed64(protowire.AppendTag(inner[:0], v1Value, protowire.Fixed64Type), math.Float64bits(value))
+			inner = protowire.AppendVarint(protowire.AppendTag(inner, v1Timestamp, protowire.VarintType), uint64(s.Time.UnixMilli()))
+			series = appendField(series, v1Sample, inner)
 		}
-		sample, value := series.AppendMessage(v1Sample), s.Value
-		if s.Stale {
-			value = metric.StaleMarker()
-		}
-		sample.AppendDouble(v1Value, value)
-		sample.AppendInt64(v1Timestamp, s.Time.UnixMilli())
+		request = appendField(request, v1Series, series)
 	}
-	return m.Marshal(nil)
+	return request
+}
+
+// appendField appends a string or a message whose number is below 16.
+func appendField[T string | []byte](dst []byte, number byte, value T) []byte {
+	return metric.AppendText(append(dst, number<<3|byte(protowire.BytesType)), value)
 }
 
 func nativeHistogram(s *rollup.Sample) *writev2.Histogram {

@@ -22,7 +22,7 @@ import (
 // both. The tests compare with what real servers send.
 type remoteWrite struct{ version int }
 
-// The numbers of the fields that easyproto reads and writes.
+// The numbers of the fields that easyproto reads, and encodeV1 writes.
 const (
 	v1Series    = 1 // of WriteRequest
 	v1Label     = 1 // of TimeSeries
