@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -61,7 +62,7 @@ type Manager struct {
 	// repartition contains the internal topics whose processed records are deleted. tombstones is the time in milliseconds for
 	// which each changelog keeps the deletion of a key. The first Settle sets that.
 	repartition map[string]bool
-	tombstones  map[string]int64
+	tombstones  sync.Map
 	// ready is closed when settled is set. That has a *settled, and deployment a *plan.Deployment. With atomic.Pointer, each program would
 	// compile its methods again.
 	ready               chan struct{}
@@ -97,10 +98,10 @@ func New(cfg Config) *Manager {
 	m := &Manager{
 		cfg: cfg, app: cfg.App, plan: cfg.Plan, client: cfg.Client, monitor: cfg.Monitor, log: cfg.Monitor.Log,
 		progress: make([]atomic.Value, len(cfg.Plan.SubTopologies)), signs: signs{given: make(chan struct{}, 1)},
-		repartition: make(map[string]bool), tombstones: make(map[string]int64),
-		watched: watched{missing: make(map[string]int), sums: make(map[string]uint64), differs: make(chan struct{}, 1)},
-		purge:   purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
-		lookups: make(chan struct{}, lookupsAtOnce), ready: make(chan struct{}),
+		repartition: make(map[string]bool),
+		watched:     watched{missing: make(map[string]int), sums: make(map[string]uint64), differs: make(chan struct{}, 1)},
+		purge:       purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
+		lookups:     make(chan struct{}, lookupsAtOnce), ready: make(chan struct{}),
 	}
 	for _, s := range cfg.Plan.SubTopologies {
 		for _, source := range s.Sources {
