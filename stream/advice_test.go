@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/topology"
-	"github.com/leatlog/leat/topology/rollup"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -211,17 +210,6 @@ var remedies = map[string]func(a *advised){
 		a.says(a.start(p, nil).wait(), "start the app over with `leat app reset")
 		a.reset()
 		a.round(p, 2)
-	},
-	"a reset for a rollup": func(a *advised) {
-		top := topology.New()
-		rules := rollup.Config{Rules: []rollup.Rule{{Name: "r", Match: "up", Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Max}}}}
-		rollup.Aggregate(top.From(rollup.NewTopic(a.in)), "r", rules).To(topology.NewTopic(a.out, serde.String, serde.JSON[rollup.Sample]()))
-		p := build(a.t, top)
-		app := a.start(p, nil)
-		app.reach(stream.Running)
-		a.outgrow(app, p, 4, "start the app over with `leat app reset", "!--rescale", "!Repartition")
-		a.reset()
-		a.start(p, nil).reach(stream.Running)
 	},
 	"no partitions for an entity": func(a *advised) {
 		purses := eventsource.New[purse](a.prefix + "purses").

@@ -43,6 +43,12 @@ func (t *Topology) routing(g *graph.Graph, n *graph.Node, owner plan.RowOwner) p
 	if n.Routing.Refusal != "" {
 		return plan.Routing{Refusal: n.Routing.Refusal}
 	}
+	if n.Routing.SharesInput && (g.Nodes[n.Inputs[0]].Role != prop.Source || len(g.Readers(n.Inputs[0])) > 1) {
+		return plan.Routing{Refusal: "other operators get the records of its topic too, and would get some of them twice: let it read the topic directly and alone"}
+	}
+	if n.Routing.Whole {
+		return plan.Routing{Owner: func(_, _ []byte) (plan.Owner, error) { return plan.Owner{All: true}, nil }, SharesInput: n.Routing.SharesInput}
+	}
 	users := []int{n.ID}
 	if n.State == prop.FromProcessors {
 		users = g.Readers(n.ID)

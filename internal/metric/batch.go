@@ -35,6 +35,9 @@ func PeriodOf(series uint64, time int64) uint32 {
 	return uint32((time + int64(series>>32)%LabelPeriod) / LabelPeriod)
 }
 
+// PartitionOf returns the partition of a series. With a multiple of the partitions, each has a part of the series of one former partition.
+func PartitionOf(series uint64, partitions int) int { return int(uint32(series) % uint32(partitions)) }
+
 // MaxTime is the greatest time of a sample, the end of the year 9999.
 const MaxTime = 253_402_300_799_999
 

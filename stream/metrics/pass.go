@@ -3,6 +3,7 @@ package metrics
 import (
 	"context"
 	"fmt"
+	"strconv"
 
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology"
@@ -34,34 +35,28 @@ func (q *request) pass(p *point) {
 	})
 }
 
-// writePassing writes the samples that pass through. Each series stays in one partition, and so in order.
+// passKeys is the number of keys of the records that pass through. It does not depend on the partitions, so a rescale keeps each series in order.
+const passKeys = 16
+
+// writePassing writes the samples that pass through. Each series always has the same key.
 func (r *Receiver) writePassing(ctx context.Context, q *request) error {
-	keys := r.passKeys.Load()
-	if keys == nil {
-		found, err := partitionKeys(ctx, r.config.Pass.Writer)
-		if err != nil {
-			return err
-		}
-		r.passKeys.CompareAndSwap(nil, &found)
-		keys = r.passKeys.Load()
-	}
-	byPartition := make([][]metric.Point, len(*keys))
+	var byKey [passKeys][]metric.Point
 	for _, p := range q.passing {
 		if replica, found := q.replicas[p.Replica]; found {
 			p.Labels = p.Labels.With(r.config.ReplicaLabel, replica)
 		}
-		part := &byPartition[p.Series%uint64(len(byPartition))]
+		part := &byKey[p.Series%passKeys]
 		if *part == nil {
-			*part = make([]metric.Point, 0, len(q.passing)/len(byPartition)*5/4)
+			*part = make([]metric.Point, 0, len(q.passing)/passKeys*5/4)
 		}
 		p.Series, p.Start, p.Replica = 0, 0, 0 // they are not sent, and zeros take less space
 		*part = append(*part, p)
 	}
 	var records []*topology.Record[string, rollup.Batch]
-	for partition, points := range byPartition {
+	for key, points := range byKey {
 		for len(points) > 0 {
-			n, record := fitting(points), &topology.Record[string, rollup.Batch]{Key: (*keys)[partition], Time: q.now}
-			*metric.ContentsOf(&record.Value) = metric.Contents{Partitions: len(*keys), Newest: q.newest, Points: points[:n]}
+			n, record := fitting(points), &topology.Record[string, rollup.Batch]{Key: strconv.Itoa(key), Time: q.now}
+			*metric.ContentsOf(&record.Value) = metric.Contents{Partitions: passKeys, Newest: q.newest, Points: points[:n]}
 			records, points = append(records, record), points[n:]
 		}
 	}

@@ -24,6 +24,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/metric"
+	budgets "github.com/leatlog/leat/stream/internal/budget"
 	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
@@ -55,11 +56,14 @@ type Config struct {
 	MaxRequestBytes int
 	// MaxSeries limits the series for which this receiver has taken samples in the last quarter of an hour. A series counts once for
 	// each replica. The receiver refuses the samples of further series. But it has room for a quarter more, for the values of the label
-	// job that have less than half as many series as the largest. So one job cannot lock out the others. Default: 5 million.
+	// job that have less than half as many series as the largest. So one job cannot lock out the others. Default: one for each
+	// 1,000 bytes of MemoryBytes.
 	//
 	// Series that no rule selects have the same limit for themselves. The topic gets them for the sake of later rules. Beyond the
 	// limit, their samples are accepted and left out.
 	MaxSeries int
+	// MemoryBytes is stream.Config.MemoryBytes of the app in this process, and has the same default.
+	MemoryBytes int64
 	// Logger gets a line for refused requests and samples, at most every ten seconds for each reason. Default: none.
 	Logger zerolog.Logger
 	// Metrics registers the metrics leat_receiver_*. Default: none.
@@ -86,9 +90,6 @@ type Receiver struct {
 
 	// failing is set from a failed write until one has reached all partitions, see topology/rollup/event_time.go.
 	failing atomic.Bool
-
-	// passKeys has a key for each partition of the topic of Config.Pass. It is set once.
-	passKeys atomic.Pointer[[]string]
 
 	series            seriesTable
 	requests, samples *prometheus.CounterVec
@@ -125,6 +126,9 @@ const (
 	heartbeat = 250 * time.Millisecond
 	// batchBytes is well below the size of records that topics accept by default.
 	batchBytes = 700 << 10
+	// bytesPerSeries is the memory for each series of Config.MaxSeries. A counter takes about 400 bytes in a receiver and a rollup together,
+	// and with the reserve and the unselected series there can be more than twice as many.
+	bytesPerSeries = 1000
 	// writeTimeout is less than the time for which senders wait by default.
 	writeTimeout = 9 * time.Second
 )
@@ -134,7 +138,7 @@ func NewReceiver(w Writer, config Config) (*Receiver, error) {
 	if config.MaxRequestBytes < 0 || config.MaxSeries < 0 {
 		return nil, errors.New("metrics: MaxRequestBytes and MaxSeries must not be negative: use 0 for the default")
 	}
-	config.MaxRequestBytes, config.MaxSeries = cmp.Or(config.MaxRequestBytes, 16<<20), cmp.Or(config.MaxSeries, 5_000_000)
+	config.MaxRequestBytes, config.MaxSeries = cmp.Or(config.MaxRequestBytes, 16<<20), cmp.Or(config.MaxSeries, int(max(1, cmp.Or(config.MemoryBytes, budgets.Default())/bytesPerSeries)))
 	classes, err := newClasses(config.Rollup.Rules, config.Pass)
 	if err != nil {
 		return nil, err

@@ -247,7 +247,7 @@ func (q *request) count() {
 
 // split returns the points of each partition, in their order.
 func (q *request) split(partitions int) [][]metric.Point {
-	partitionOf := func(i int) uint32 { return uint32(q.points[i].Series) % uint32(partitions) }
+	partitionOf := func(i int) int { return metric.PartitionOf(q.points[i].Series, partitions) }
 	counts, parts := make([]int, partitions), make([][]metric.Point, partitions)
 	for i := range q.points {
 		counts[partitionOf(i)]++

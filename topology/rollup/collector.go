@@ -55,6 +55,7 @@ type collectorHead struct {
 	Latest     int64
 	// Swept is the watermark at which old series were last removed.
 	Swept int64
+	place
 }
 
 // ruleTimes is the state of a rule that a collector writes whenever it has changed.
@@ -162,12 +163,17 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 	}
 	h.receive(r.Time.UnixMilli(), b, c.limits)
 	c.noteRequest(b)
-	if b.Refused > 0 {
+	if b.Refused > 0 && int(h.Task) < b.Partitions { // the others have it from their parent
 		c.drop(plan.DropRefusedSample, b.Refused, errors.New(b.Refusal))
 	}
 	c.logRecord()
 	var dropped []droppedSamples
+	ctx, _ := c.i.Ctx.(plan.PartitionContext)
+	isShared := ctx != nil && ctx.IsShared(c.i.Stamp.Offset)
 	for i := range b.Points {
+		if isShared && !h.owns(b.Points[i].Series) {
+			continue
+		}
 		if reason := c.take(&b.Points[i]); reason != "" {
 			at := slices.IndexFunc(dropped, func(d droppedSamples) bool { return d.reason == reason })
 			if at < 0 {
@@ -482,12 +488,23 @@ func (c *collector) sweep() error {
 			}
 			h.Forgotten = max(h.Forgotten, s.time)
 		}
-		s.leave()
-		c.slots.Remove(s.id)
-		*s, c.free, c.journal.outdated = series{}, append(c.free, slot), true
-		c.pages[slot/pageSize].changed = true
-		c.relabel(slot, "")
+		c.forget(slot)
 	}
+	return c.tidy(before)
+}
+
+// forget removes a series. Call tidy afterwards.
+func (c *collector) forget(slot int32) {
+	s := c.at(slot)
+	s.leave()
+	c.slots.Remove(s.id)
+	*s, c.free, c.journal.outdated = series{}, append(c.free, slot), true
+	c.pages[slot/pageSize].changed = true
+	c.relabel(slot, "")
+}
+
+// tidy removes what only forgotten series have needed. before is the number of series before that.
+func (c *collector) tidy(before int) error {
 	slices.SortFunc(c.free, func(a, b int32) int { return int(b - a) }) // so that new series fill few pages
 	for _, r := range c.rules {
 		maps.DeleteFunc(r.groups, func(_ metric.Labels, g *group) bool { return g.members == 0 && len(g.cells) == 0 })

@@ -233,6 +233,9 @@ func (c *collector) restore() error {
 	if err == nil {
 		err = c.replay(metric.NewDecoder(changes))
 	}
+	if err == nil {
+		err = c.split()
+	}
 	if err == nil && !sameRules(former, c.configured) {
 		err = c.edit()
 	}

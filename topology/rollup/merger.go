@@ -45,6 +45,7 @@ type mergerHead struct {
 	Partitions int64
 	// Since has the time from which the windows of each length have got all cells, by the id of their rule.
 	Since map[uint32]map[int64]int64
+	place
 }
 
 // mergedRule is a rule in a merger.

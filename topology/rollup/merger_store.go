@@ -72,7 +72,7 @@ func (m *merger) restore() error {
 	if err == nil {
 		err = m.replay(metric.NewDecoder(changes))
 	}
-	if err == nil && !sameRules(former, m.configured) {
+	if m.split(); err == nil && !sameRules(former, m.configured) {
 		m.edit()
 	}
 	m.sumUpReports()

@@ -25,6 +25,8 @@ const (
 	messageKeys = 128
 )
 
+func messageKey(group metric.Labels) int { return int(xxhash.Sum64String(string(group)) % messageKeys) }
+
 // outbox collects the cells of one rule and window into records.
 type outbox struct {
 	i           *run.Instance
@@ -36,7 +38,7 @@ type outbox struct {
 }
 
 func (o *outbox) add(rule uint32, labels metric.Labels, bound string, c *cell) error {
-	key := xxhash.Sum64String(string(labels)) % messageKeys
+	key := messageKey(labels)
 	m := o.messages[key]
 	if len(m) == 0 {
 		m = metric.AppendInts(m, cellsMessage, int64(rule))
@@ -46,7 +48,7 @@ func (o *outbox) add(rule uint32, labels metric.Labels, bound string, c *cell) e
 		return nil
 	}
 	o.messages[key] = nil
-	return o.send(int(key), m, c.due)
+	return o.send(key, m, c.due)
 }
 
 // flush sends the remaining cells of the window with an end.

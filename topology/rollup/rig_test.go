@@ -70,7 +70,7 @@ func (r *rig) send(received int64, points ...metric.Point) {
 		} else {
 			r.periods[p.Series] = period
 		}
-		b := &batches[p.Series%uint64(r.partitions)]
+		b := &batches[metric.PartitionOf(p.Series, r.partitions)]
 		b.Points = append(b.Points, p)
 	}
 	for i, b := range batches {

@@ -17,7 +17,7 @@ import (
 )
 
 // NewTopic returns a topic of samples, which a receiver writes and [Aggregate] reads. Its number of partitions limits the
-// parallelism of a rollup, and cannot change later.
+// parallelism of a rollup. A rescale can multiply it, while the receivers are stopped.
 func NewTopic(name string, opts ...topology.TopicOption) topology.Topic[string, Batch] {
 	return topology.NewTopic(name, serde.String, topology.Serde[Batch](batchSerde{}), opts...)
 }
@@ -27,7 +27,7 @@ func NewTopic(name string, opts ...topology.TopicOption) topology.Topic[string, 
 // marker.
 //
 // The operator has the stores <name>-series and <name>, and the internal topic <app>-<name>-cells-repartition. It keeps its
-// series and open windows in memory, outside of the budget of stream.Config.MemoryBytes. The samples that it drops are counted
+// series and open windows in memory, so a receiver limits the series by the budget of stream.Config.MemoryBytes. The samples that it drops are counted
 // like dropped records.
 func Aggregate(samples *topology.Stream[string, Batch], name string, config Config) *topology.Stream[string, Sample] {
 	var rules []*rule
@@ -41,20 +41,20 @@ func Aggregate(samples *topology.Stream[string, Batch], name string, config Conf
 		mistakes = append(mistakes, m)
 	}
 	const format = "rollup-2"
-	stage, routing := prop.Properties{
+	stage := prop.Properties{
 		Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.FromInputs, Past: prop.AllPast,
 		Holds: prop.HoldsSamples, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
-	}, graph.Routing{Refusal: plan.NoOwner}
+	}
 	cells := topology.Extend(samples, run.Extension[string, Batch, []byte]{
 		Name: name + "-series", Detail: "aggregates within the partition", Format: format,
-		Kind: "rollup", Properties: stage, Routing: routing, Key: serde.String, Value: serde.WithName(format, serde.Bytes),
+		Kind: "rollup", Properties: stage, Routing: graph.Routing{Whole: true, SharesInput: true}, Key: serde.String, Value: serde.WithName(format, serde.Bytes),
 		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, Batch] {
 			return newCollector(i, n, name+"-cells", rules, config.limits()).process
 		},
 	})
 	return topology.Extend(cells.Repartition(name+"-cells"), run.Extension[string, []byte, Sample]{
 		Name: name, Detail: "merges the partitions", Format: format, Mistakes: mistakes, Rules: planned,
-		Kind: "rollup", Properties: stage, Routing: routing, Key: serde.String, Value: sampleSerde{},
+		Kind: "rollup", Properties: stage, Routing: graph.Routing{Whole: true}, Key: serde.String, Value: sampleSerde{},
 		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, []byte] { return newMerger(i, n, rules).process },
 	})
 }

@@ -159,6 +159,10 @@ const (
 type PartitionContext interface {
 	// PartitionOf returns the partition to which the sink or repartition with a name writes a key. It returns false if the task has none.
 	PartitionOf(operator string, key []byte) (int32, bool)
+	// TaskOf returns the partition of the task that gets the records with a key.
+	TaskOf(key []byte) int32
+	// IsShared reports whether other tasks also get the record at an offset, see [Routing.SharesInput].
+	IsShared(offset int64) bool
 }
 
 // Processor runs the operators of a sub-topology in one task. It starts no goroutine and uses no clock except

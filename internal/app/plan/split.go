@@ -33,6 +33,9 @@ type Routing struct {
 	Refusal string
 	// IfWaiting is set if Refusal applies only while records wait in the store. Otherwise it has nothing to move.
 	IfWaiting bool
+	// SharesInput is set if a record of the input has parts for several tasks. Each of the new tasks then gets all unread records of
+	// its parent, and the operator takes its own parts.
+	SharesInput bool
 }
 
 // Refuses reports whether a rescale refuses the store, whatever is in it.
@@ -54,6 +57,16 @@ func (s *SubTopology) RoutingOf(spec state.Spec) Routing {
 	default:
 		return r
 	}
+}
+
+// SharesInput reports whether a store has [Routing.SharesInput]. Its operator is then the only reader of the only source.
+func (s *SubTopology) SharesInput() bool {
+	for _, r := range s.Routings {
+		if r.SharesInput {
+			return true
+		}
+	}
+	return false
 }
 
 // Split describes the records of an input partition that were written for fewer partitions, and were unread at a rescale. Some of

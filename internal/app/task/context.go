@@ -203,3 +203,9 @@ func (c taskContext) PartitionOf(operator string, key []byte) (int32, bool) {
 	}
 	return 0, false
 }
+
+// TaskOf implements plan.PartitionContext.
+func (c taskContext) TaskOf(key []byte) int32 { return c.t.cfg.PartitionOf(key, c.Tasks()) }
+
+// IsShared implements plan.PartitionContext.
+func (c taskContext) IsShared(offset int64) bool { return c.t.queues[0].shares(offset) }

@@ -93,7 +93,7 @@ func recordsBefore(records []plan.Record, end int64) []plan.Record {
 // ownRecords returns the next records of a source as far as they belong to this task. If the first one does not, it skips that.
 func (t *Task) ownRecords(source int, records []plan.Record) []plan.Record {
 	q := &t.queues[source]
-	if !q.inherits && q.partition >= q.split.From {
+	if !q.inherits && q.partition >= q.split.From || t.cfg.Sub.SharesInput() {
 		return records
 	}
 	parent := q.readPartition()

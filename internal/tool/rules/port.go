@@ -105,7 +105,7 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 func (p *port) follow(ctx context.Context, r *program.Running, s *setup, address net.Addr) error {
 	config := s.receiver
 	config.Rollup, config.Logger, config.Metrics = s.rollup, r.Config.Logger, replacing{r.Config.Metrics}
-	if s.passes() {
+	if config.MemoryBytes = r.Config.MemoryBytes; s.passes() {
 		config.Pass.Writer = p.passing
 	}
 	receiver, err := metrics.NewReceiver(p.samples, config)

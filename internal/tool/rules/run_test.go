@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/metrics"
@@ -166,4 +167,84 @@ rules:
 		return strings.Contains(string(lines), slow) && !slices.ContainsFunc([]string{slow, "no series matches xx", "has the label pdo"}, lacks) &&
 			strings.Contains(get("http://"+health+"/metrics"), `leat_stream_rollup_result_age_seconds{app="rollup",operator="rules",rule="r",task="1_0"} 18`)
 	})
+}
+
+// Forty counters in ten groups grow by one each second. Samples for the former partitions are unread at the rescale.
+func TestRescaleAndMove(t *testing.T) {
+	t.Parallel()
+	cluster, address, dir := brokertest.Start(t, brokertest.InMemoryDisk()).Addr(), brokertest.FreeAddress(t), t.TempDir()
+	f, err := parse("rules.yaml", fmt.Appendf(nil, `
+receive: {listen: %q}
+samples: {partitions: 2}
+wait: {grace: 100ms}
+rules: {name: r, match: x, by: [group], every: [1m, 2m], outputs: [total, count, series]}
+`, address), nil)
+	must(t, err)
+	start := time.Now().Add(-30 * time.Minute).Truncate(2 * time.Minute)
+	samples := func(from, to int) (all []rollup.Sample) {
+		for at := from; at <= to; at += 10 {
+			for i := range 40 {
+				labels := rollup.NewLabels("x", map[string]string{"group": fmt.Sprint(i % 10), "i": fmt.Sprint(i)})
+				all = append(all, rollup.Sample{Labels: labels, Time: start.Add(time.Duration(at) * time.Second), Value: float64(at)})
+			}
+		}
+		return all
+	}
+	command := func(ctx context.Context, arguments ...string) error {
+		p := f.Program()
+		p.Args, p.Stdout, p.Stderr = append([]string{"--bootstrap", cluster, "--data-dir", dir, "--http=", "--console="}, arguments...), io.Discard, t.Output()
+		return p.Run(ctx)
+	}
+	run := func(from, to int, arguments ...string) {
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- command(ctx, arguments...) }()
+		defer func() { cancel(); must(t, <-ended) }()
+		var batch sink.Batch[string, rollup.Sample]
+		for _, s := range samples(from, to) {
+			batch.Records = append(batch.Records, sink.Record[string, rollup.Sample]{Value: s})
+		}
+		await.True(t, "all groups have the last window", func() bool {
+			_ = metrics.RemoteWrite("http://"+address+"/api/v1/write").Write(ctx, batch) // it fails until the port is open
+			return len(ended) > 0 || strings.Count(get("http://"+address+"/rollups"), fmt.Sprintf("} %d ", 4*(to/60*60-10))) >= 10
+		})
+	}
+	run(10, 90)
+
+	config := stream.Config{Bootstrap: []string{cluster}}
+	writer, err := stream.NewWriter(config, f.samples())
+	must(t, err)
+	receiver, err := metrics.NewReceiver(writer, metrics.Config{})
+	must(t, err)
+	must(t, receiver.Write(t.Context(), samples(100, 150)...))
+	writer.Close()
+	c, err := client.New(client.Config{Bootstrap: config.Bootstrap})
+	must(t, err)
+	defer c.Close()
+	_, err = c.Admin().UpdatePartitions(t.Context(), 6, "rollup-samples")
+	must(t, err)
+	run(160, 270, "--rescale", "6")
+	results := resultsOf(t, cluster)
+
+	savepoint := filepath.Join(t.TempDir(), "savepoint")
+	must(t, command(t.Context(), "--save", savepoint, "--retire"))
+	cluster, dir = brokertest.Start(t, brokertest.InMemoryDisk()).Addr(), t.TempDir()
+	must(t, command(t.Context(), "--restore", savepoint, "--yes"))
+	run(280, 370)
+	for series, later := range resultsOf(t, cluster) {
+		results[series] = append(results[series], later...)
+	}
+	for name, want := range map[string]string{
+		"total1m": "0 200 440 680 920 1160 1400 ", "count1m": "24 24 24 24 24 24 ", "series1m": "4 4 4 4 4 4 ", "count2m": "48 48 48 ",
+	} {
+		for group := range 10 {
+			got := ""
+			for _, s := range results[fmt.Sprintf(`r:x:%s{group="%d"}`, name, group)] {
+				got += fmt.Sprint(s.Value, " ")
+			}
+			if got != want {
+				t.Errorf("%s of group %d is %s, want %s", name, group, got, want)
+			}
+		}
+	}
 }

@@ -52,6 +52,9 @@
 // The new partition can be behind the inherited records in time. So the new task raises its stamps to theirs, or a sorted repartition
 // would swap the records of a key. A later rescale passes that bound on to the whole family ([plan.Split.LeastStamp]).
 //
+// A record of a metrics rollup has the samples of many series, and its rows have the state of many. So each task of the family gets all rows
+// and all unread records, and the operator forgets what is not its own ([plan.Routing.SharesInput]).
+//
 // The topics of sinks stay as they are, so the positions in their targets stay valid. Dead letters name their task by its number, so
 // the rescale refuses while any wait for a task with stores.
 //

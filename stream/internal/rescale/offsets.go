@@ -94,7 +94,14 @@ func (r *rescale) heir(from, parent int32, key []byte) int32 {
 // shareInput sets the offsets at which the family of a parent continues in an input topic.
 func (r *rescale) shareInput(ctx context.Context, s *source, parent int32) error {
 	before, ends := s.Before[parent], map[int32]int64{}
+	var sharing []int32
+	if r.reader(s.Topic).SharesInput() {
+		sharing = r.family(s.From, parent)
+	}
 	err := r.eachRecord(ctx, client.Partition{Topic: s.Topic, Partition: parent}, before.Offset, s.Ends[parent], func(record *plan.Record) error {
+		for _, p := range sharing {
+			ends[p] = record.Offset + 1
+		}
 		if heir := r.heir(s.From, parent, record.Key); heir != parent {
 			ends[heir], ends[parent] = record.Offset+1, record.Offset+1
 		}

@@ -217,6 +217,8 @@ type Routing struct {
 	// Owner finds the key in a row, and KeyFormat is the name of its serde.
 	Owner     plan.RowOwner
 	KeyFormat string
+	// Whole replaces Owner if each new task gets all rows, and forgets what belongs to the others. SharesInput is that of plan.Routing.
+	Whole, SharesInput bool
 	// Refusal explains why there is no Owner, and what the user can do.
 	Refusal string
 }
@@ -224,7 +226,7 @@ type Routing struct {
 // Missing returns the names of what the node has to declare, but does not.
 func (n *Node) Missing() []string {
 	missing := n.Properties.Missing()
-	if n.Store != nil && n.Routing.Owner == nil && n.Routing.Refusal == "" {
+	if n.Store != nil && n.Routing.Owner == nil && !n.Routing.Whole && n.Routing.Refusal == "" {
 		missing = append(missing, "Routing")
 	}
 	return missing
