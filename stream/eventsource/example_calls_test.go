@@ -34,7 +34,7 @@ func ExampleEntity_Call() {
 
 	orders := eventsource.New[Order]("orders").
 		Command(func(_ Order, d *eventsource.Decision, c Pay) error {
-			d.Call(Charge{c.Card})
+			d.Call(Charge(c))
 			return d.Record(Became{"paying"})
 		}).
 		Call(charge, func(_ Order, d *eventsource.Decision, r eventsource.Result[Charge, Receipt]) error {
