@@ -188,11 +188,23 @@ func (d *disk) extents(ctx context.Context, queues map[string]queue, partitions 
 					return nil, err
 				}
 			}
-			e.read = max(e.start, min(e.read, committed[app][p].Offset)) // 0 for an app that has not begun
+			e.read = max(e.start, min(e.read, readUntil(committed[app], p)))
 		}
 		extents[p] = e
 	}
 	return extents, nil
+}
+
+// readUntil returns the offset before which an app needs no record of a partition, which is 0 if it has not begun. After a rescale, the
+// tasks of added partitions read the former ones first.
+func readUntil(committed map[client.Partition]client.Offset, p client.Partition) int64 {
+	offset, own := committed[p].Offset, plan.ParseCommitMetadata(committed[p].Metadata).Split
+	for heir := p.Partition + own.From; p.Partition < own.From && heir < own.To; heir += own.From {
+		if split := plan.ParseCommitMetadata(committed[client.Partition{Topic: p.Topic, Partition: heir}].Metadata).Split; split.Inherits(heir) {
+			offset = min(offset, split.Next)
+		}
+	}
+	return offset
 }
 
 // expire deletes the records that are read and old enough.
