@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/security/certs"
@@ -30,9 +31,10 @@ func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), er
 		return func() {}, nil
 	}
 	pages, err := console.New(console.Config{ExcludeTopics: strings.Fields(strings.ReplaceAll(o.consoleExclude, ",", " ")), Logger: r.log,
-		Schemas: r.plan.SchemaDecoder(r.Config.SchemaRegistry),
-		Apps:    status.Credentials{Token: r.Config.Query.Token, Files: certs.Files{KeyStore: r.Config.Query.KeyStore, TrustStore: r.Config.Query.TrustStore}},
-		Visitor: console.Anonymous(client.Config{Bootstrap: r.Config.Bootstrap, Dialer: r.Config.Dialer, TLS: r.Config.TLS, SASL: r.Config.SASL})})
+		RollupApp: rollupApp(r),
+		Schemas:   r.plan.SchemaDecoder(r.Config.SchemaRegistry),
+		Apps:      status.Credentials{Token: r.Config.Query.Token, Files: certs.Files{KeyStore: r.Config.Query.KeyStore, TrustStore: r.Config.Query.TrustStore}},
+		Visitor:   console.Anonymous(client.Config{Bootstrap: r.Config.Bootstrap, Dialer: r.Config.Dialer, TLS: r.Config.TLS, SASL: r.Config.SASL})})
 	if err = cmp.Or(err, console.CheckAddress(o.console)); err != nil {
 		return nil, err
 	}
@@ -52,4 +54,16 @@ func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), er
 		cancel()
 		serving.Wait()
 	}, nil
+}
+
+// rollupApp returns the id of the app if it rolls up metrics, or "".
+func rollupApp(r *Running) string {
+	for _, s := range r.plan.SubTopologies {
+		for _, o := range s.Operators {
+			if o.Holds == prop.HoldsSamples {
+				return r.Config.AppID
+			}
+		}
+	}
+	return ""
 }

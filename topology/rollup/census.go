@@ -23,6 +23,9 @@ type census struct {
 	resets int64
 	// removed is the number of removed series whose labels are still counted.
 	removed int
+	// survey is the one in progress, or nil.
+	survey   *survey
+	surveyor surveyor
 }
 
 // maxCountedLabels limits the memory that a sender can use up with ever new names of labels.
@@ -37,7 +40,7 @@ func (r *collectedRule) countLabels(labels metric.Labels) {
 			r.labels[l.Name] = l
 		}
 		if l != nil {
-			l.Add(uint32(xxhash.Sum64String(value)))
+			l.Hashes.Add(uint32(xxhash.Sum64String(value)))
 		}
 	}
 }
@@ -142,19 +145,22 @@ func (m *merger) doubt(r *mergedRule) string {
 	return ""
 }
 
-// Rollup returns the figures for the console.
+// Rollup returns the figures for the console, and continues a survey that it has asked for.
 func (c *collector) Rollup() *plan.RollupFigures {
-	if c.census.figures != nil {
+	if c.continueSurvey(); c.census.figures != nil {
 		return c.census.figures
 	}
-	f := &plan.RollupFigures{Series: int64(c.slots.Len()), Resets: c.census.resets}
-	if r := c.census.held; r != nil {
-		if f.HeldRule, f.HeldAt, f.Delayed = r.Name, c.census.heldAt, c.isDelayed(); r.slowest != 0 && r.slowestAt < f.HeldAt+lookback {
-			f.HeldBy = c.nameOf(r.slowest)
-		}
-	}
+	f := &plan.RollupFigures{Series: int64(c.slots.Len()), Resets: c.census.resets, Survey: c.census.surveyor.ask}
 	for _, r := range c.rules {
 		rule := plan.RuleFigures{Name: r.Name, Text: r.text(), In: r.series, Since: r.Since}
+		if len(r.Promises) > 0 {
+			if rule.HeldAt = slices.Min(r.Promises); r.slowest != 0 && r.slowestAt < rule.HeldAt+lookback {
+				rule.HeldBy = c.nameOf(r.slowest)
+			}
+		}
+		if r == c.census.held {
+			f.HeldRule, f.HeldBy, f.HeldAt, f.Delayed = r.Name, rule.HeldBy, c.census.heldAt, c.isDelayed()
+		}
 		for _, l := range r.labels {
 			rule.Labels = append(rule.Labels, plan.LabelFigures{Name: l.Name, Kept: l.Kept, Hashes: slices.Clone(l.Hashes)})
 		}
@@ -166,7 +172,7 @@ func (c *collector) Rollup() *plan.RollupFigures {
 
 // Rollup returns the figures for the console.
 func (m *merger) Rollup() *plan.RollupFigures {
-	f := &plan.RollupFigures{}
+	f := &plan.RollupFigures{Results: m.recent.find}
 	for _, r := range m.rules {
 		rule := plan.RuleFigures{Name: r.Name, Text: r.text(), Written: r.written, Closed: r.limit, Every: r.every[0], Doubt: r.doubt}
 		for _, n := range r.emitted {

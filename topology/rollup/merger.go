@@ -30,6 +30,7 @@ type merger struct {
 	relabeled map[metric.Labels]bool
 	// replaying is set while the journal is applied, whose results were emitted before.
 	replaying bool
+	recent    recent
 }
 
 type ending struct {

@@ -136,7 +136,9 @@ func (m *merger) send(labels metric.Labels, s Sample, time, at int64) error {
 		return nil
 	}
 	s.Labels, s.Time = Labels(labels), run.At(time)
-	return emit(m.i, m.next, labels.String(), s, at)
+	key := labels.String()
+	m.recent.note(key, &s)
+	return emit(m.i, m.next, key, s, at)
 }
 
 // shownSeries yields the series of a group whose last sample is not a stale marker, with their levels and results.

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"math"
 	"slices"
 )
 
@@ -19,6 +18,13 @@ type RollupFigures struct {
 	HeldAt   int64         `json:"held_at_ms,omitempty"`
 	Delayed  bool          `json:"delayed,omitempty"`
 	Rules    []RuleFigures `json:"rules"`
+
+	// These reach into one task, and are safe for concurrent use. Each is nil in a sum, and in the stage that cannot answer it.
+	//
+	// Survey returns the last survey of the task or nil, and asks it for another one. Results returns the recent results that match a selector,
+	// or any if that is empty. Times are in milliseconds since the Unix epoch.
+	Survey  func(now int64) *Survey                         `json:"-"`
+	Results func(now int64, match string) (*Results, error) `json:"-"`
 }
 
 // RuleFigures describe one rule of a rollup. Times are in milliseconds since the Unix epoch.
@@ -35,42 +41,24 @@ type RuleFigures struct {
 	// Closed is the end of the last closed window, with or without results, or 0. Every is the length of the shortest windows.
 	Closed int64 `json:"closed_ms,omitempty"`
 	Every  int64 `json:"every_ms,omitempty"`
+	// HeldBy and HeldAt are like those of RollupFigures, for this rule.
+	HeldBy string `json:"held_by,omitempty"`
+	HeldAt int64  `json:"held_at_ms,omitempty"`
 	// Doubt says why the rule may not do what its author wants, or is "".
 	Doubt  string         `json:"doubt,omitempty"`
 	Labels []LabelFigures `json:"labels,omitempty"`
 }
 
-// LabelFigures estimate the number of values that a label has in the input of a rule, from the smallest hashes of the values
-// (Bar-Yossef et al., 2002). That is exact up to 127 values, and has a standard error of 9 % beyond.
+// LabelFigures estimate the number of values that a label has in the input of a rule.
 type LabelFigures struct {
 	Name string `json:"name"`
 	// Kept is set if the results have the label.
-	Kept   bool     `json:"kept"`
-	Hashes []uint32 `json:"hashes"`
+	Kept   bool   `json:"kept"`
+	Hashes Sketch `json:"hashes"`
 }
-
-const keptHashes = 128
 
 // KeptLabels is the number of labels that remain in a sum of figures: those with the most values.
 const KeptLabels = 16
-
-// Add adds the hash of a value.
-func (l *LabelFigures) Add(hash uint32) {
-	if len(l.Hashes) >= keptHashes && hash >= l.Hashes[keptHashes-1] {
-		return
-	}
-	if i, found := slices.BinarySearch(l.Hashes, hash); !found {
-		l.Hashes = slices.Insert(l.Hashes[:min(len(l.Hashes), keptHashes-1)], i, hash)
-	}
-}
-
-// Values returns the estimated number of values.
-func (l *LabelFigures) Values() int64 {
-	if len(l.Hashes) < keptHashes {
-		return int64(len(l.Hashes))
-	}
-	return (keptHashes - 1) * math.MaxUint32 / max(1, int64(l.Hashes[keptHashes-1]))
-}
 
 // Wait describes for whom the windows wait.
 func (f *RollupFigures) Wait() string {
@@ -95,17 +83,18 @@ func (f *RollupFigures) Add(other *RollupFigures) {
 func (r *RuleFigures) add(other *RuleFigures) {
 	r.In, r.Out, r.Written, r.Since = r.In+other.In, r.Out+other.Out, max(r.Written, other.Written), max(r.Since, other.Since)
 	r.Closed, r.Every, r.Doubt = max(r.Closed, other.Closed), max(r.Every, other.Every), cmp.Or(r.Doubt, other.Doubt)
+	if other.HeldAt != 0 && (r.HeldAt == 0 || other.HeldAt < r.HeldAt || other.HeldAt == r.HeldAt && r.HeldBy == "") {
+		r.HeldBy, r.HeldAt = other.HeldBy, other.HeldAt
+	}
 	for _, label := range other.Labels {
 		i := slices.IndexFunc(r.Labels, func(l LabelFigures) bool { return l.Name == label.Name })
 		if i < 0 {
 			i, r.Labels = len(r.Labels), append(r.Labels, LabelFigures{Name: label.Name, Kept: label.Kept})
 		}
-		for _, hash := range label.Hashes {
-			r.Labels[i].Add(hash)
-		}
+		r.Labels[i].Hashes = r.Labels[i].Hashes.With(label.Hashes)
 	}
 	slices.SortFunc(r.Labels, func(a, b LabelFigures) int {
-		return cmp.Or(cmp.Compare(b.Values(), a.Values()), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(b.Hashes.Count(), a.Hashes.Count()), cmp.Compare(a.Name, b.Name))
 	})
 	r.Labels = r.Labels[:min(len(r.Labels), KeptLabels)]
 }

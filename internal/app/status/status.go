@@ -17,6 +17,8 @@ const (
 	SamplesPath = "/samples"
 	StorePath   = "/store"
 	EntityPath  = "/entity"
+	SurveyPath  = "/survey"
+	ResultsPath = "/results"
 )
 
 // PortHeader is a header of all JSON responses. It distinguishes query ports from other servers.
@@ -166,6 +168,7 @@ func (s *Status) Withhold() {
 			for j := range r.Rules {
 				r.Rules[j].Labels = nil
 				hide(&r.Rules[j].Doubt)
+				hide(&r.Rules[j].HeldBy)
 			}
 		}
 	}

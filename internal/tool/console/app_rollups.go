@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
@@ -21,6 +22,7 @@ type rollupsData struct {
 	// Dropped counts samples by plan.DropReason.
 	Dropped map[string]uint64 `json:"dropped"`
 	Rules   []ruleRow         `json:"rules"`
+	surveyData
 }
 
 type ruleRow struct {
@@ -93,12 +95,26 @@ func rollupsPage(ctx context.Context, r *request) (any, error) {
 		}
 	}
 	d.Series, d.HeldBy, d.HeldAt = all.Series, all.HeldBy, all.HeldAt
+	taken := map[string]bool{}
 	for _, rule := range all.Rules {
+		taken[rule.Name] = true
 		row := ruleRow{rule, []labelRow{}}
 		for _, l := range rule.Labels { // the one with the most values comes first
-			row.Labels = append(row.Labels, labelRow{l.Name, l.Values(), l.Kept, float64(l.Values()) / float64(max(1, rule.Labels[0].Values()))})
+			row.Labels = append(row.Labels, labelRow{l.Name, l.Hashes.Count(), l.Kept, float64(l.Hashes.Count()) / float64(max(1, rule.Labels[0].Hashes.Count()))})
 		}
 		d.Rules = append(d.Rules, row)
+	}
+	d.Metrics, d.Senders = []metricRow{}, []senderRow{}
+	for _, o := range a.graph.Operators {
+		if a.Access != seeRecords || o.Rollup == nil || o.Rollup.Series == 0 {
+			continue
+		}
+		survey, complete, err := r.survey(ctx, a, o.Name)
+		if err != nil && statusOf(err) != http.StatusForbidden { // the problems of the app explain that
+			d.Problems = append(d.Problems, problem{Severity: warning, Title: "The metrics and senders are incomplete", Action: quoted(errorText(err)) + "."})
+		}
+		d.add(survey, taken)
+		d.Counting = d.Counting || !complete && err == nil
 	}
 	return d, nil
 }

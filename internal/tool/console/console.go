@@ -35,6 +35,8 @@ type Config struct {
 	Apps status.Credentials
 	// Schemas decodes keys and values that have a schema id. Default: they are shown as bytes.
 	Schemas plan.SchemaDecoder
+	// RollupApp is an app on whose metrics rollups the console opens. Default: it opens on the overview.
+	RollupApp string
 	// Logger logs the changes that visitors make.
 	Logger zerolog.Logger
 }
@@ -127,6 +129,10 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// Another site cannot read a response, but it could start searches and learn something from their duration.
 	if strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site") && r.Header.Get("Sec-Fetch-Dest") != "document" {
 		http.Error(w, "other sites cannot embed the console: use a link", http.StatusForbidden)
+		return
+	}
+	if r.URL.Path == "/" && c.cfg.RollupApp != "" {
+		http.Redirect(w, r, c.sections()[0].Path, http.StatusFound)
 		return
 	}
 	ctx, cancel := context.WithCancel(r.Context())

@@ -106,6 +106,7 @@ func TestDesign(t *testing.T) {
 	t.Run("apps", func(t *testing.T) { checkDesign(t, newAppShowcase, axe, all, docs) })
 	t.Run("problems", func(t *testing.T) { checkDesign(t, newProblemShowcase, axe, all, docs) })
 	t.Run("entities", func(t *testing.T) { checkDesign(t, newEntityShowcase, axe, all, docs) })
+	t.Run("rollups", func(t *testing.T) { checkDesign(t, newRollupShowcase, axe, all, docs) })
 }
 
 func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), axe, all, docs string) {
@@ -120,6 +121,11 @@ func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), ax
 			switch page.name {
 			case "error":
 				b.takeErrors() // the browser logs the status
+			case "app-rollups":
+				b.click("#metrics summary", "Cut")
+				b.call("Runtime.evaluate", params{"expression": `document.querySelector("[data-copy]").click()`, "userGesture": true}, nil)
+				b.see("#metrics button", "Copied")
+				b.see("#metrics details[open] button", "Copy the rule")
 			case "search":
 				b.press("Control+k")
 				b.see("dialog", "Topics")
@@ -152,7 +158,7 @@ func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), ax
 
 func (b *tab) display(width int, scheme string) {
 	height := 800
-	if b.eval(`!!document.querySelector(".graph")`) == true {
+	if b.eval(`!!document.querySelector(".graph, .cut")`) == true {
 		height = 1080
 	}
 	b.resize(width, height)

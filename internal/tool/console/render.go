@@ -25,8 +25,8 @@ func templateOf(name string) (*template.Template, error) {
 	t, err := template.New(name).Funcs(template.FuncMap{
 		"link": link, "number": number, "bytes": size, "rate": rate, "duration": duration, "time": timeText, "count": count,
 		"percent": percent, "list": list, "prose": prose, "chart": newChart, "durationChart": newDurationChart,
-		"highlight": highlight, "sections": func() any { return sections },
-		"fields": fields, "relative": relative, "keyLink": keyLink, "sagaLink": sagaLink, "messageTitle": messageTitle, "resultBadge": resultBadge,
+		"highlight": highlight,
+		"fields":    fields, "relative": relative, "keyLink": keyLink, "sagaLink": sagaLink, "messageTitle": messageTitle, "resultBadge": resultBadge,
 	}).ParseFS(files, "templates/layout.html", "templates/app-parts.html", "templates/entity-parts.html", "templates/"+name+".html")
 	if err == nil {
 		templates.Store(name, t)
@@ -41,11 +41,17 @@ type view struct {
 	Path        string // escaped, without /events
 	Query       url.Values
 	User, Token string
+	Sections    []section
 }
 
-// In reports whether the page belongs to the section with this path.
-func (v view) In(section string) bool {
-	return v.Path == section || strings.HasPrefix(v.Path, section+"/")
+// Section returns the path of the first section to which the page belongs, or "".
+func (v view) Section() string {
+	for _, s := range v.Sections {
+		if v.Path == s.Path || strings.HasPrefix(v.Path, s.Path+"/") {
+			return s.Path
+		}
+	}
+	return ""
 }
 
 // With returns the query of the page, with "?", in which some pairs of name and value are replaced. It leaves out empty
@@ -73,7 +79,7 @@ func (c *Console) render(r *http.Request, name, part string, data any) (string, 
 	}
 	user := c.cfg.Visitor(r).User
 	var html strings.Builder
-	err = t.ExecuteTemplate(&html, part, view{data, name, strings.TrimPrefix(r.URL.EscapedPath(), "/events"), r.URL.Query(), user, c.token(user)})
+	err = t.ExecuteTemplate(&html, part, view{data, name, strings.TrimPrefix(r.URL.EscapedPath(), "/events"), r.URL.Query(), user, c.token(user), c.sections()})
 	return decode.Visible(html.String()), err
 }
 

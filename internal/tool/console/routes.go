@@ -2,8 +2,10 @@ package console
 
 import "net/http"
 
-// sections are the entries of the navigation. Icon is an SVG path in a square of 16 units.
-var sections = []struct{ Name, Path, Icon string }{
+// section is an entry of the navigation. Icon is an SVG path in a square of 16 units.
+type section struct{ Name, Path, Icon string }
+
+var usualSections = []section{
 	{"Overview", "/", "M1.5 8h3l2-5 3 10 2-5h3"},
 	{"Topics", "/topics", "M2 4h12M2 8h12M2 12h7"},
 	{"Groups", "/groups", "M6 7.5a2.5 2.5 0 1 0 0-5 2.5 2.5 0 0 0 0 5M1.5 13.5c.5-4.5 8.5-4.5 9 0M11 3c2 .7 2 3.3 0 4M12.5 10c1.2.7 1.8 1.8 2 3.5"},
@@ -11,10 +13,21 @@ var sections = []struct{ Name, Path, Icon string }{
 	{"Cluster", "/cluster", "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h.5M4.5 11.25h.5"},
 }
 
+// sections returns the entries of the navigation. The console opens on the first.
+func (c *Console) sections() []section {
+	if c.cfg.RollupApp == "" {
+		return usualSections
+	}
+	all := append([]section{{"Rollups", link("apps", c.cfg.RollupApp, "rollups"), "M2 2.5h12L9.5 8v4.5l-3 1.5V8z"}}, usualSections...)
+	all[1].Path = "/overview"
+	return all
+}
+
 // routes returns all pages. docs/operations/console.md lists their JSON.
 func (c *Console) routes() *http.ServeMux {
 	m := router{c, http.NewServeMux()}
 	m.page("/{$}", "overview", overviewPage)
+	m.page("/overview", "overview", overviewPage)
 
 	m.page("/topics", "topics", topicsPage)
 	m.page("/topics/{topic}", "records", recordsPage)
@@ -42,6 +55,7 @@ func (c *Console) routes() *http.ServeMux {
 	m.change("/apps/{app}/entities/{entity}/discard/{key}/{id}", discard)
 	m.page("/apps/{app}/saga", "saga", sagaPage)
 	m.page("/apps/{app}/rollups", "app-rollups", rollupsPage)
+	m.page("/apps/{app}/results", "app-results", resultsPage)
 	m.page("/apps/{app}/tasks", "app-tasks", tasksPage)
 	m.page("/apps/{app}/topics", "app-topics", appTopicsPage)
 	m.page("/apps/{app}/dead-letters", "app-letters", lettersPage)

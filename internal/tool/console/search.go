@@ -25,7 +25,7 @@ type searchResult struct {
 
 func searchPage(ctx context.Context, r *request) (any, error) {
 	var all []searchResult
-	for _, section := range sections {
+	for _, section := range r.console.sections() {
 		all = append(all, searchResult{"page", section.Name, "", section.Path})
 	}
 	query := strings.ToLower(strings.TrimSpace(r.FormValue("q")))

@@ -69,7 +69,13 @@ func awaitConsole(t *testing.T, address string) {
 		return len(page.Rules) > 0 && json.Unmarshal(page.Rules[0], &first) == nil &&
 			strings.HasPrefix(fmt.Sprint(first), "{kept 10 1 [map[kept:false name:i values:10] ")
 	})
-	if page := get("http://" + address + "/apps/rollup/rollups"); !strings.Contains(page, "Labels of kept") || !strings.Contains(page, "</html>") {
+	var survey struct{ Metrics []struct{ Rule string } }
+	await.True(t, "the console shows the metric", func() bool {
+		return json.Unmarshal([]byte(get("http://"+address+"/api/apps/rollup/rollups")), &survey) == nil && len(survey.Metrics) > 0
+	})
+	_, err := parse("copied.yaml", []byte("rules:\n"+survey.Metrics[0].Rule), nil)
+	must(t, err)
+	if page := get("http://" + address); !strings.Contains(page, "Labels of kept") || !strings.Contains(page, "</html>") {
 		t.Errorf("the page is %s", page)
 	}
 }

@@ -1,6 +1,8 @@
 package monitor
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -8,6 +10,19 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
 )
+
+// Rollups returns the latest figures of the tasks of metrics rollups, by operator and in the order of their partitions.
+func (m *Monitor) Rollups() map[string][]*plan.RollupFigures {
+	m.flow.mu.Lock()
+	defer m.flow.mu.Unlock()
+	all := map[string][]*plan.RollupFigures{}
+	for id, o := range m.flow.operators {
+		for _, partition := range slices.Sorted(maps.Keys(o.rollups)) {
+			all[id.name] = append(all[id.name], o.rollups[partition])
+		}
+	}
+	return all
+}
 
 // rollupProblems returns a problem for each metrics rollup whose windows wait for a sender that is far behind, and for each doubtful rule.
 func (f *flow) rollupProblems() (problems []status.Problem) {

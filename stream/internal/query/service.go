@@ -112,6 +112,8 @@ func (q *Service) serve(listener net.Listener) {
 	mux.HandleFunc("GET "+status.StatusPath, q.status)
 	mux.HandleFunc("GET "+status.SamplesPath, q.samples)
 	mux.HandleFunc("GET "+status.StorePath, q.store)
+	mux.HandleFunc("GET "+status.SurveyPath, q.survey)
+	mux.HandleFunc("GET "+status.ResultsPath, q.results)
 	mux.HandleFunc("GET "+status.EntityPath, q.entity)
 	q.http = http.Server{
 		Handler: q.guard(mux), ErrorLog: log.New(serverLog{q}, "", 0), MaxHeaderBytes: 16 << 10,

@@ -95,6 +95,19 @@ document.addEventListener("click", ({target}) => {
   if (!target.closest("a, button, input, .pick") && getSelection().isCollapsed) target.closest(".records tr")?.querySelector("a")?.click();
 });
 
+// A button copies the text before it. If the browser does not allow that, it selects the text.
+document.addEventListener("click", async ({target}) => {
+  if (!target.matches("[data-copy]")) return;
+  const text = target.closest(".stack").querySelector("pre");
+  try {
+    await navigator.clipboard.writeText(text.textContent);
+    target.textContent = "Copied";
+  } catch {
+    getSelection().selectAllChildren(text);
+    target.textContent = "Press Ctrl+C";
+  }
+});
+
 // Search.
 const palette = byId("palette"), query = palette.querySelector("input"), results = palette.querySelector("div");
 let searching;

@@ -1,0 +1,48 @@
+package query
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// maxMatch limits a selector, which tasks apply to their results.
+const maxMatch = 2000
+
+// survey answers with the plan.Survey of the tasks that have one, and asks them for the next.
+func (q *Service) survey(w http.ResponseWriter, r *http.Request) {
+	sum, now := &plan.Survey{}, time.Now().UnixMilli()
+	for _, task := range q.cfg.Monitor.Rollups()[r.FormValue("operator")] {
+		if task.Survey == nil {
+			continue
+		}
+		if part := task.Survey(now); part != nil {
+			sum.Add(part)
+		}
+	}
+	q.answer(w, http.StatusOK, sum)
+}
+
+// results answers with the plan.Results of all rollups.
+func (q *Service) results(w http.ResponseWriter, r *http.Request) {
+	sum, now, match := &plan.Results{}, time.Now().UnixMilli(), r.FormValue("match")
+	if len(match) > maxMatch {
+		q.refuse(w, http.StatusBadRequest, "invalid", "the selector is too long: leave out some labels")
+		return
+	}
+	for _, tasks := range q.cfg.Monitor.Rollups() {
+		for _, task := range tasks {
+			if task.Results == nil {
+				continue
+			}
+			part, err := task.Results(now, match)
+			if err != nil {
+				q.refuse(w, http.StatusBadRequest, "invalid", err.Error())
+				return
+			}
+			sum.Add(part)
+		}
+	}
+	q.answer(w, http.StatusOK, sum)
+}

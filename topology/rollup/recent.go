@@ -1,0 +1,132 @@
+package rollup
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/metric"
+)
+
+// recent keeps the latest results of a merger for the charts of the console. It is safe for concurrent use.
+//
+// A rollup can have a million series of results, whose past would need more memory than the rollup. So it keeps the first series, a few
+// of each further name, and those that the console has asked for. The chart of any other series begins with its next window.
+type recent struct {
+	mu     sync.Mutex
+	series map[metric.Labels]*plan.ResultSeries
+	// names has the number of series with each name.
+	names map[string]int
+	// wishes are the last requests that have not found enough series. granted has the series that are kept for those, the oldest first.
+	wishes  []wish
+	granted []metric.Labels
+}
+
+// wish asks for some more series that match, until a time.
+type wish struct {
+	match    string
+	selector metric.Selector
+	series   int
+	until    int64
+}
+
+const (
+	// Up to firstSeries all series are kept, and up to twice that seriesPerName of each name.
+	firstSeries, seriesPerName = 400, 3
+	maxWishes, maxGranted      = 8, 200
+	// wishLifetime is longer than most windows.
+	wishLifetime = 25 * time.Hour
+)
+
+// note takes a result, and the text of its labels.
+func (r *recent) note(text string, s *Sample) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	labels, point := metric.Labels(s.Labels), plan.ResultPoint{Time: s.Time.UnixMilli(), Value: s.Value}
+	if s.Stale {
+		r.forget(labels)
+		return
+	}
+	kept := r.series[labels]
+	if kept == nil {
+		if !r.admits(labels, point.Time) {
+			return
+		}
+		if r.series == nil {
+			r.series, r.names = map[metric.Labels]*plan.ResultSeries{}, map[string]int{}
+		}
+		kept = &plan.ResultSeries{Labels: clip(text, 2000)}
+		r.series[labels] = kept
+		r.names[labels.Name()]++
+	}
+	if kept.Histogram = s.Histogram != nil; kept.Histogram {
+		point.Value = s.Histogram.Count
+	}
+	if metric.IsFinite(point.Value) {
+		kept.Points = append(slices.Delete(kept.Points, 0, max(0, len(kept.Points)+1-plan.ShownPoints)), point)
+	}
+}
+
+// admits reports whether a further series is kept.
+func (r *recent) admits(labels metric.Labels, time int64) bool {
+	if len(r.series) < firstSeries || len(r.series) < 2*firstSeries && r.names[labels.Name()] < seriesPerName {
+		return true
+	}
+	r.wishes = slices.DeleteFunc(r.wishes, func(w wish) bool { return w.series <= 0 || w.until < time })
+	i := slices.IndexFunc(r.wishes, func(w wish) bool { return w.selector.Matches(labels) })
+	if i < 0 {
+		return false
+	}
+	r.wishes[i].series--
+	if r.granted = append(r.granted, labels); len(r.granted) > maxGranted {
+		r.forget(r.granted[0])
+		r.granted = slices.Delete(r.granted, 0, 1)
+	}
+	return true
+}
+
+func (r *recent) forget(labels metric.Labels) {
+	if r.series[labels] == nil {
+		return
+	}
+	delete(r.series, labels)
+	if r.names[labels.Name()]--; r.names[labels.Name()] == 0 {
+		delete(r.names, labels.Name())
+	}
+}
+
+// find implements plan.RollupFigures.Results.
+func (r *recent) find(now int64, match string) (*plan.Results, error) {
+	var selector metric.Selector
+	if strings.TrimSpace(match) != "" {
+		var err error
+		if selector, err = metric.ParseSelector(match); err != nil {
+			return nil, err
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var all, first plan.Results
+	for name := range maps.Keys(r.names) {
+		if len(name) <= plan.MaxMetricName {
+			all.Names = append(all.Names, name)
+		}
+	}
+	for labels, s := range r.series {
+		if selector.Matches(labels) {
+			all.Series = append(all.Series, *s)
+		}
+	}
+	first.Add(&all)
+	for i := range first.Series {
+		first.Series[i].Points = slices.Clone(first.Series[i].Points)
+	}
+	if !first.More { // one more than is shown, to learn whether there are more
+		r.wishes = slices.DeleteFunc(r.wishes, func(w wish) bool { return w.match == match })
+		r.wishes = append(r.wishes[max(0, len(r.wishes)+1-maxWishes):], wish{match, selector, plan.ShownResults + 1 - len(first.Series), now + wishLifetime.Milliseconds()})
+	}
+	return &first, nil
+}

@@ -1,0 +1,255 @@
+package rollup
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/metric"
+)
+
+// This file finds out for the console which metrics have the most series, and who sends them.
+//
+// Counting when a series appears would cost time whether or not anybody looks, would need sketches for each of thousands of metrics, and
+// could not forget a series. So a collector reads the labels in its store when the console asks, a few pages at a time. The first pass finds the
+// largest metrics, and the second one examines only these.
+
+const (
+	// surveyStep is the number of pages that all tasks together read in one call each of collector.Rollup, which takes about 60 ms.
+	// A busy worker makes that call five times a second.
+	surveyStep = 2048
+	// seriesPerMillisecond decides about the pause between two surveys, so that they take a few percent of a core.
+	seriesPerMillisecond = 40
+	// surveyLifetime is how long a survey is still shown when the next one is due, in milliseconds.
+	surveyLifetime = 300_000
+	// maxSurveyedNames and maxSurveyedLabels limit the memory for the names of metrics, and for the labels of one.
+	maxSurveyedNames, maxSurveyedLabels = 10_000, 64
+)
+
+// surveyor passes requests to a collector, and its surveys back. It is safe for concurrent use.
+type surveyor struct {
+	mu   sync.Mutex
+	last *plan.Survey
+	// wanted is the time of the request that has not been answered yet, or 0.
+	wanted int64
+}
+
+// ask implements plan.RollupFigures.Survey.
+func (s *surveyor) ask(now int64) *plan.Survey {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var due int64
+	if s.last != nil {
+		due = s.last.Time + 1000 + s.last.Series*int64(s.last.Partitions)/seriesPerMillisecond
+	}
+	if now >= due {
+		s.wanted = cmp.Or(s.wanted, now)
+	}
+	if now >= due+surveyLifetime {
+		return nil
+	}
+	return s.last
+}
+
+// continueSurvey does a step of the survey, if one is wanted.
+func (c *collector) continueSurvey() {
+	s := &c.census.surveyor
+	s.mu.Lock()
+	wanted := s.wanted
+	s.mu.Unlock()
+	if wanted == 0 {
+		return
+	}
+	if c.census.survey == nil {
+		c.census.survey = newSurvey(wanted)
+	}
+	done, err := c.census.survey.step(c)
+	if !done && err == nil {
+		return
+	}
+	result := c.census.survey.result(c.head.Partitions)
+	if c.census.survey = nil; err != nil {
+		result = &plan.Survey{Time: wanted, Error: err.Error()}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.last, s.wanted = result, 0
+}
+
+// survey is a plan.Survey in progress.
+type survey struct {
+	plan.Survey
+	// page is the next one to read.
+	page int32
+	// names has the numbers of series in the first pass. metrics is nil until the second one.
+	names   map[string]*int64
+	metrics map[string]*metricTally
+	senders map[senderKey]*plan.Sender
+}
+
+type senderKey struct {
+	tenant, job string
+	others      bool
+}
+
+func newSurvey(now int64) *survey {
+	return &survey{Survey: plan.Survey{Tasks: 1, Time: now}, names: map[string]*int64{}, senders: map[senderKey]*plan.Sender{}}
+}
+
+func (v *survey) step(c *collector) (done bool, err error) {
+	for range max(16, surveyStep/max(4, c.head.Partitions)) {
+		if int(v.page) == len(c.pages) {
+			if v.metrics != nil || v.Series == 0 {
+				return true, nil
+			}
+			v.chooseMetrics()
+		}
+		page, err := c.labelsOf(v.page)
+		if err != nil {
+			return false, err
+		}
+		for i, labels := range page {
+			s := &c.pages[v.page].series[i]
+			switch silence := s.silence(&c.head.eventTime); {
+			case s.time == 0 || s.kind&isStale != 0 || silence > max(lookback, c.limits.silence):
+			case v.metrics == nil:
+				v.count(labels, c.head.Received-silence-s.time, v.Time-s.time)
+			default:
+				v.examine(labels, s)
+			}
+		}
+		v.page++
+	}
+	return false, nil
+}
+
+// clip cuts a text that is longer than some bytes.
+func clip(text string, bytes int) string {
+	if len(text) <= bytes {
+		return text
+	}
+	return strings.ToValidUTF8(text[:bytes], "") + "…"
+}
+
+// count is the first pass for a series.
+func (v *survey) count(labels metric.Labels, delay, age int64) {
+	var name, instance string
+	var key senderKey
+	for label, value := range labels.All() {
+		switch label {
+		case metric.NameLabel:
+			name = clip(value, plan.MaxMetricName)
+		case metric.TenantLabel:
+			key.tenant = clip(value, plan.MaxSurveyedText)
+		case "job":
+			key.job = clip(value, plan.MaxSurveyedText)
+		case "instance":
+			instance = value
+		}
+	}
+	if v.Series++; v.names[name] != nil {
+		*v.names[name]++
+	} else if len(v.names) < maxSurveyedNames {
+		v.names[strings.Clone(name)] = new(int64(1))
+	} else { // Misra and Gries, 1982: a metric stays if it has more than one of maxSurveyedNames series
+		v.More = true
+		maps.DeleteFunc(v.names, func(_ string, series *int64) bool { *series--; return *series == 0 })
+	}
+	if v.senders[key] == nil && len(v.senders) >= plan.SurveyedSenders {
+		key = senderKey{others: true}
+	}
+	sender := v.senders[key]
+	if sender == nil {
+		sender = &plan.Sender{Tenant: key.tenant, Job: key.job, Others: key.others}
+		v.senders[key] = sender
+	}
+	sender.Note(&plan.Sender{Series: 1, Delay: delay, Slowest: clip(instance, plan.MaxSurveyedText), Age: max(0, age)})
+	if instance != "" {
+		sender.Instances.Add(uint32(xxhash.Sum64String(instance)))
+	}
+}
+
+// chooseMetrics begins the second pass.
+func (v *survey) chooseMetrics() {
+	names := slices.SortedFunc(maps.Keys(v.names), func(a, b string) int { return cmp.Or(cmp.Compare(*v.names[b], *v.names[a]), cmp.Compare(a, b)) })
+	v.page, v.names, v.metrics, v.More = 0, nil, map[string]*metricTally{}, v.More || len(names) > plan.SurveyedMetrics
+	for _, name := range names[:min(len(names), plan.SurveyedMetrics)] {
+		v.metrics[name] = &metricTally{SurveyedMetric: plan.SurveyedMetric{Name: name, Tasks: 1}, index: map[string]int{}}
+	}
+}
+
+// metricTally is a plan.SurveyedMetric in progress. index has the positions in Labels.
+type metricTally struct {
+	plan.SurveyedMetric
+	index map[string]int
+}
+
+// examine is the second pass for a series. The hash of a set of labels is the sum of theirs, so leaving one out is a subtraction.
+func (v *survey) examine(labels metric.Labels, s *series) {
+	m := v.metrics[clip(labels.Name(), plan.MaxMetricName)]
+	if m == nil {
+		return
+	}
+	var whole, pooled uint64
+	var parts [maxSurveyedLabels]struct{ whole, pooled uint64 }
+	for name, value := range labels.All() {
+		ofValue := xxhash.Sum64String(value)
+		hash, ofPooled := mix(ofValue+3*xxhash.Sum64String(name)), uint64(0)
+		if !plan.NamesProcess(name) {
+			ofPooled = hash
+		}
+		whole, pooled = whole+hash, pooled+ofPooled
+		i, known := m.index[name]
+		if !known {
+			if name == metric.NameLabel || len(name) > plan.MaxSurveyedText || len(m.Labels) == maxSurveyedLabels {
+				continue
+			}
+			// The series so far have lacked the label.
+			i, m.Labels = len(m.Labels), append(m.Labels, plan.SurveyedLabel{Name: strings.Clone(name), Without: m.All.With(plan.LabelSets{})})
+			m.index[m.Labels[i].Name] = i
+		}
+		m.Labels[i].Values.Add(uint32(ofValue))
+		parts[i].whole, parts[i].pooled = hash, ofPooled
+	}
+	add := func(to *plan.LabelSets, whole, pooled uint64) {
+		to.Whole.Add(uint32(mix(whole)))
+		to.Pooled.Add(uint32(mix(pooled)))
+	}
+	add(&m.All, whole, pooled)
+	for i := range m.Labels {
+		add(&m.Labels[i].Without, whole-parts[i].whole, pooled-parts[i].pooled)
+	}
+	m.Series, m.Selected = m.Series+1, m.Selected+flag(s.groups != nil)
+	m.Grows = m.Grows || s.kind&isHistogram != 0 || s.more != nil && len(s.more.deltas) > 0
+	for g := range s.groups.all {
+		m.AddRule(g.rule.Name)
+	}
+}
+
+// mix lets each bit of a number affect all bits of the result.
+func mix(n uint64) uint64 {
+	const odd = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
+	n = (n ^ n>>32) * odd
+	n = (n ^ n>>29) * odd
+	return n ^ n>>32
+}
+
+func (v *survey) result(partitions int) *plan.Survey {
+	for _, m := range v.metrics {
+		if m.Series > 0 { // its series can end between the passes
+			v.Metrics = append(v.Metrics, m.SurveyedMetric)
+		}
+	}
+	// The order decides which senders keep their names in a sum of surveys.
+	for _, s := range slices.SortedFunc(maps.Values(v.senders), func(a, b *plan.Sender) int { return cmp.Compare(b.Series, a.Series) }) {
+		v.Senders = append(v.Senders, *s)
+	}
+	sorted := &plan.Survey{Partitions: partitions}
+	sorted.Add(&v.Survey)
+	return sorted
+}

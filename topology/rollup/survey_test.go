@@ -1,0 +1,163 @@
+package rollup
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/metric"
+)
+
+// labelsFor returns the labels of a series from pairs of name and value.
+func labelsFor(name string, pairs ...any) metric.Labels {
+	labels := map[string]string{metric.NameLabel: name}
+	for pair := range slices.Chunk(pairs, 2) {
+		labels[fmt.Sprint(pair[0])] = fmt.Sprint(pair[1])
+	}
+	return metric.FromMap(labels)
+}
+
+// surveyOf returns the sum of the surveys of the first tasks.
+func surveyOf(all []metric.Labels, tasks, partitions int) *plan.Survey {
+	sum := &plan.Survey{}
+	for task := range tasks {
+		own := slices.DeleteFunc(slices.Clone(all), func(l metric.Labels) bool { return xxhash.Sum64String(string(l))%uint64(partitions) != uint64(task) })
+		v := newSurvey(1)
+		for _, labels := range own {
+			v.count(labels, 0, 0)
+		}
+		v.chooseMetrics()
+		for _, labels := range own {
+			v.examine(labels, &series{})
+		}
+		sum.Add(v.result(partitions))
+	}
+	return sum
+}
+
+func TestSurveyEstimatesWhatRemains(t *testing.T) {
+	var all []metric.Labels
+	for i := range 12_000 {
+		pod := i % 40
+		labels := labelsFor("x", "pod", pod, "instance", 1000+pod, "path", i/40%100, "status", i/4000)
+		if i > 11_000 { // only the last series have this label
+			labels = labels.With("user", fmt.Sprint(i))
+		}
+		all = append(all, labels)
+	}
+	for _, tasks := range []int{4, 1} {
+		s := surveyOf(all, tasks, 4)
+		m := &s.Metrics[0]
+		for _, c := range []struct {
+			without string
+			sets    plan.Sketch
+		}{
+			{"", m.All.Whole}, {"pod", m.Label("pod").Without.Whole}, {"path", m.Label("path").Without.Whole}, {"user", m.Label("user").Without.Whole},
+			{"pod instance user", m.Label("user").Without.Pooled}, {"pod instance", m.All.Pooled},
+		} {
+			if tasks == 1 && (c.without == "path" || c.without == "pod instance") { // their groups differ in size
+				continue
+			}
+			groups := map[metric.Labels]bool{}
+			for _, labels := range all {
+				for name := range strings.FieldsSeq(c.without) {
+					labels = labels.With(name, "")
+				}
+				groups[labels] = true
+			}
+			series, remaining := s.Estimate(m, c.sets)
+			t.Logf("%d tasks, without %q: %d of %d remain, estimated %d of %d", tasks, c.without, len(groups), len(all), remaining, series)
+			// A part of the tasks cannot tell groups of one series from groups of two.
+			if tolerance := 0.25 + 0.25*float64(flag(tasks == 1 && len(groups) > 6000)); math.Abs(float64(remaining)/float64(len(groups))-1) > tolerance ||
+				math.Abs(float64(series-12_000)) > float64(200*(4-tasks)) {
+				t.Error("the estimate is too far off")
+			}
+		}
+	}
+}
+
+func TestSurveyIsBounded(t *testing.T) {
+	long := strings.Repeat("\x01", 95) // JSON needs six bytes for each
+	var all []metric.Labels
+	for m := range 30 {
+		var labels []any
+		for l := range 18 {
+			labels = append(labels, fmt.Sprint(long, "-", l), nil)
+		}
+		for i := range 130 {
+			for l := range 18 {
+				labels[2*l+1] = i
+			}
+			all = append(all, labelsFor(fmt.Sprint(m, long, long, long), append(labels, "job", fmt.Sprint(i, long, long), metric.TenantLabel, long+long, "instance", fmt.Sprint(m, long, long))...))
+		}
+	}
+	for i := range 3 * maxSurveyedNames {
+		all = slices.Insert(all, len(all)-i%2, labelsFor(fmt.Sprint("unique", i)))
+	}
+	s := surveyOf(all, 1, 1)
+	text, err := json.Marshal(s)
+	if t.Logf("%d bytes", len(text)); err != nil || len(text) > 2<<20 {
+		t.Errorf("the survey has %d bytes, which a console refuses: %v", len(text), err)
+	}
+	var read plan.Survey
+	if err := json.Unmarshal(text, &read); err != nil || !read.IsPlausible() || !read.More || read.Metrics[plan.SurveyedMetrics-1].Series != 130 {
+		t.Errorf("got %.300s: %v", text, err)
+	}
+	var series int64
+	for _, sender := range read.Senders {
+		series += sender.Series
+	}
+	if series != int64(len(all)) {
+		t.Errorf("the senders have %d series, want %d", series, len(all))
+	}
+}
+
+func TestChartOfAnyResult(t *testing.T) {
+	var r recent
+	window := func(at int64, stale bool) {
+		for i := range 2000 {
+			labels := labelsFor("x", "i", i)
+			r.note(labels.String(), &Sample{Labels: Labels(labels), Time: time.UnixMilli(at), Value: float64(i), Stale: stale})
+		}
+	}
+	find := func(match, want string) {
+		t.Helper()
+		if found, err := r.find(0, match); err != nil || fmt.Sprint(found.Series) != want {
+			t.Errorf("%s: got %v and %v, want %s", match, found, err, want)
+		}
+	}
+	window(1, false)
+	find(`x{i="7"}`, `[{x{i="7"} false [{1 7}]}]`)
+	find(`x{i="1999"}`, `[]`)
+	window(2, false)
+	find(`x{i="1999"}`, `[{x{i="1999"} false [{2 1999}]}]`)
+	for i := range 40 {
+		_, _ = r.find(0, fmt.Sprintf(`x{i=~"1%02d."}`, i))
+		window(int64(3+i), false)
+	}
+	if len(r.series) != firstSeries+maxGranted {
+		t.Errorf("it keeps %d series", len(r.series))
+	}
+	if window(100, true); len(r.series)+len(r.names) > 0 {
+		t.Error("it keeps series that have ended")
+	}
+}
+
+func BenchmarkSurvey(b *testing.B) {
+	var all []metric.Labels
+	for i := range 100_000 {
+		all = append(all, labelsFor("http_requests_total", "cluster", "eu-west-1", "instance", fmt.Sprint("10.0.3.", i/500), "job", "shop",
+			"pod", fmt.Sprint("shop-7d9f8b6c5-", i/500), "method", i%2, "path", fmt.Sprint("/api/v1/resource", i/10%50), "status", 200+i/2%5))
+	}
+	for b.Loop() {
+		surveyOf(all, 1, 1)
+	}
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(all)), "ns/series")
+}
