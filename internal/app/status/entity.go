@@ -21,6 +21,7 @@ const (
 	HistorySuffix  = "-history"
 	StatesSuffix   = "-states"
 	OutcomesSuffix = "-outcomes"
+	DecidedSuffix  = "-decided"
 	PendingSuffix  = "-pending"
 	CommandsSuffix = "-commands"
 	EventsSuffix   = "-events"

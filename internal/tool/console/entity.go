@@ -52,7 +52,7 @@ func (a *app) findEntities() (names []string) {
 
 // entityOfStore returns the entity to which a store belongs, or "".
 func entityOfStore(entities []string, store string) string {
-	for _, suffix := range []string{status.HistorySuffix, status.StatesSuffix, status.OutcomesSuffix, status.PendingSuffix} {
+	for _, suffix := range []string{status.HistorySuffix, status.StatesSuffix, status.OutcomesSuffix, status.DecidedSuffix, status.PendingSuffix} {
 		if name, ok := strings.CutSuffix(store, suffix); ok && slices.Contains(entities, name) {
 			return name
 		}
