@@ -269,3 +269,19 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: The results of rule {{ $labels.rule }} are more than five minutes late"
           description: "Check that samples arrive. The console shows for which series the windows wait."
+      - alert: LeatFullRollupDisk
+        expr: max by (job) (leat_rollup_disk_bytes / leat_rollup_disk_limit_bytes) > 0.9
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Job {{ $labels.job }}: The topics of a rollup are nearly full, and at their limit it refuses all samples"
+          description: "Check that the rules run and that their servers take the results, or raise samples.max_bytes."
+      - alert: LeatFailedReload
+        expr: leat_program_last_reload_successful == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Process {{ $labels.instance }}: The reload has failed, and the former rules still run"
+          description: "The log has the reason. Correct the file and reload it, because a restart may fail too."

@@ -33,8 +33,8 @@ groups:
     rules:
 `
 
-// oldResultsAlert fires whatever has stopped the results, also if no problem explains it.
-const oldResultsAlert = `      - alert: LeatOldRollupResults
+// otherAlerts are those without a kind of problem. The first fires whatever has stopped the results, also if no problem explains it.
+const otherAlerts = `      - alert: LeatOldRollupResults
         expr: max by (app, rule) (leat_stream_rollup_result_age_seconds - leat_stream_rollup_window_seconds) > 300
         for: 2m
         labels:
@@ -42,6 +42,22 @@ const oldResultsAlert = `      - alert: LeatOldRollupResults
         annotations:
           summary: "App {{ $labels.app }}: The results of rule {{ $labels.rule }} are more than five minutes late"
           description: "Check that samples arrive. The console shows for which series the windows wait."
+      - alert: LeatFullRollupDisk
+        expr: max by (job) (leat_rollup_disk_bytes / leat_rollup_disk_limit_bytes) > 0.9
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Job {{ $labels.job }}: The topics of a rollup are nearly full, and at their limit it refuses all samples"
+          description: "Check that the rules run and that their servers take the results, or raise samples.max_bytes."
+      - alert: LeatFailedReload
+        expr: leat_program_last_reload_successful == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Process {{ $labels.instance }}: The reload has failed, and the former rules still run"
+          description: "The log has the reason. Correct the file and reload it, because a restart may fail too."
 `
 
 // alertOf returns the name of the alert for a kind of problem, and its summary.
@@ -70,7 +86,7 @@ func TestAlertRulesAreUpToDate(t *testing.T) {
           description: %q
 `, name, k.Kind, wait, k.Severity, summary, k.Next)
 	}
-	if want += oldResultsAlert; os.Getenv("LEAT_UPDATE_DOCS") != "" {
+	if want += otherAlerts; os.Getenv("LEAT_UPDATE_DOCS") != "" {
 		if err := os.WriteFile(alertsFile, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -110,6 +126,18 @@ func TestAlertRulesWithPromtool(t *testing.T) {
       - {alertname: %[2]s, eval_time: 22m}
 `, k.Kind, name, k.Severity, summary, k.Next)
 	}
+	tests += `  - interval: 1m
+    input_series:
+      - {series: 'leat_rollup_disk_bytes{job="j",instance="a"}', values: 80+0x4 95+0x4 70}
+      - {series: 'leat_rollup_disk_limit_bytes{job="j",instance="a"}', values: 100+0x10}
+      - {series: 'leat_program_last_reload_successful{job="j",instance="a"}', values: 1+0x4 0+0x4 1}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 4m}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: '{alertname="LeatFullRollupDisk"}', value: 1}, {labels: '{alertname="LeatFailedReload"}', value: 1}]
+      - {expr: ALERTS, eval_time: 10m}
+`
 	file := filepath.Join(t.TempDir(), "tests.yaml")
 	if err := os.WriteFile(file, []byte(tests), 0o600); err != nil {
 		t.Fatal(err)
