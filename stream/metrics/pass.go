@@ -3,7 +3,9 @@ package metrics
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
+	"time"
 
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology"
@@ -21,6 +23,45 @@ type PassThrough struct {
 	Unselected bool
 	// Rules has the names of the rules whose series pass too.
 	Rules []string
+}
+
+// lookback is how long PromQL shows the last sample of a series that has no stale marker.
+const lookback = 5 * time.Minute
+
+// formerPass says which series have passed through before a change of the rules. A server shows them until a time.
+type formerPass struct {
+	*classes
+	until time.Time
+}
+
+// TakeOver makes r the successor of a receiver with other rules. Call it before r gets samples. If a series has passed through and no
+// longer does, r passes a stale marker for its next sample. A query would otherwise add it to the results that replace it for five minutes.
+func (r *Receiver) TakeOver(from *Receiver) {
+	now, was := r.now(), from.config
+	former := slices.DeleteFunc(slices.Clone(from.series.former), func(f formerPass) bool { return now.After(f.until) })
+	if was.Pass.Unselected || len(was.Pass.Rules) > 0 {
+		classes, _ := newClasses(was.Rollup.Rules, was.Pass) // it has worked before, and from may still use its own
+		former = append(former, formerPass{classes, now.Add(lookback)})
+	}
+	if r.series.former = former; len(former) > 0 && r.config.Pass.Writer == nil {
+		r.config.Pass.Writer = was.Pass.Writer
+	}
+}
+
+// endPassing passes a stale marker for a point that does not pass, if its series did so lately.
+func (q *request) endPassing(p *point, former []formerPass) {
+	hasPassed := func(f formerPass) bool {
+		if q.now.After(f.until) {
+			return false
+		}
+		class := f.of(p.Labels)
+		return f.passes[class]
+	}
+	if !p.Delta && slices.ContainsFunc(former, hasPassed) {
+		marker := p.Point
+		marker.Value, marker.Histogram = metric.StaleMarker(), nil
+		q.passing = append(q.passing, marker)
+	}
 }
 
 // pass notes a point that passes through. It still has its labels.

@@ -38,6 +38,46 @@ func TestWhatPassesThrough(t *testing.T) {
 	}
 }
 
+func TestSeriesThatStopPassingEnd(t *testing.T) {
+	passed := &topic{}
+	var r *Receiver
+	edit := func(match string, passes bool) {
+		config := Config{ReplicaLabel: "replica", Rollup: rollup.Config{Rules: []rollup.Rule{{Name: "r", Match: match}}}}
+		if passes {
+			config.Pass = PassThrough{Writer: passed, Unselected: true}
+		}
+		next, _ := newReceiver(t, config)
+		if r != nil {
+			next.TakeOver(r)
+		}
+		r = next
+	}
+	send := func(ms int64) int {
+		return post(r, writePath, v1(sample("a", ms, 1), sample("b", ms, 1, "replica", "x"), sample("c", ms, 1))).Code
+	}
+	edit("a", true)
+	edit(`{__name__=~"a|b"}`, true)
+	edit(`{__name__=~"b|a"}`, true) // before the next sample
+	if passed.failure = errors.New("no leader"); send(1) != http.StatusServiceUnavailable {
+		t.Fatal("the request has not failed")
+	}
+	passed.failure = nil
+	passed.take()
+	send(1)
+	send(2)
+	passed.want(t, `b{replica="x"} 1 NaN stale`, "c{} 1 1", "c{} 2 1")
+
+	r.now = func() time.Time { return time.Now().Add(lookback) }
+	post(r, writePath, v1(sample("b", 3, 1, "pod", "new")))
+	passed.want(t)
+
+	edit("a", false)
+	send(4)
+	if lines := passed.take(); !strings.HasSuffix(lines, "c{} 4 NaN stale") {
+		t.Errorf("when nothing passes any more, the topic gets:\n%s", lines)
+	}
+}
+
 // recordOf returns a record of the topic of Config.Pass with a series for each name.
 func recordOf(names ...string) (b rollup.Batch) {
 	for _, name := range names {

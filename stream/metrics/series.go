@@ -27,6 +27,8 @@ const seriesMinutes = 15
 // restart it is empty, and the receiver writes all labels again. It is safe for concurrent use.
 type seriesTable struct {
 	limit int
+	// former does not change after the first sample, but its classes need mu.
+	former []formerPass
 
 	mu      sync.Mutex
 	classes *classes
@@ -136,6 +138,8 @@ func (t *seriesTable) admit(q *request) (rules []uint32) {
 		}
 		if t.classes.passes[p.class] {
 			q.pass(p)
+		} else if e != nil && e.period == 0 && p.key != lastKey { // no sample of the series has been written yet
+			q.endPassing(p, t.former)
 		}
 		if e == nil && p.class == noRule {
 			refusedKey, refusedClass, p.isLeftOut = p.key, p.class, true

@@ -42,6 +42,10 @@ func TestPassThroughEndsWithoutLoss(t *testing.T) {
 	if to.count("\x08consumed") > 0 {
 		t.Error("the input of a rule has passed")
 	}
+	await.True(t, "the series that have passed get stale markers", func() bool {
+		send()
+		return to.count("\x02\x00\x00\x00\x00\x00\xf0\x7f") == 2
+	})
 }
 
 // The process is killed after Prometheus has stored a request, but before the answer arrives. So Prometheus gets old samples again.

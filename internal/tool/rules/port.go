@@ -20,6 +20,7 @@ type port struct {
 	changes          chan *setup
 	handler          atomic.Pointer[http.ServeMux]
 	samples, passing metrics.Writer
+	receiver         *metrics.Receiver
 	// retire ends the work of the present receiver in the background.
 	retire func()
 }
@@ -112,6 +113,10 @@ func (p *port) follow(ctx context.Context, r *program.Running, s *setup, address
 	if err != nil {
 		return err
 	}
+	if p.receiver != nil && len(s.remotes) > 0 {
+		receiver.TakeOver(p.receiver)
+	}
+	p.receiver = receiver
 	p.retire()
 	ctx, stop := context.WithCancel(ctx)
 	var reporting sync.WaitGroup
