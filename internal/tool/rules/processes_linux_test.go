@@ -26,7 +26,9 @@ func TestMain(m *testing.M) {
 	if err == nil {
 		hangups := make(chan os.Signal, 1)
 		signal.Notify(hangups, syscall.SIGHUP)
-		err = f.Reloading(hangups).Run(context.Background())
+		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+		err = f.Reloading(hangups).Run(ctx)
+		stop()
 	}
 	fmt.Fprintln(os.Stderr, err)
 	os.Exit(1)
@@ -69,7 +71,7 @@ func (s *server) start() *server {
 // startRollup starts `leat rollup` with the token "secret" and the replica label "replica".
 func startRollup(t *testing.T, name, bootstrap, rules string) *server {
 	s := newServer(t, name)
-	path := s.write("rules.yaml", fmt.Sprintf("receive: {listen: %q, token: secret, replica_label: replica}\nsamples: {partitions: 3}\n%s", s.address, rules))
+	path := s.writeRules(rules)
 	s.ready = [2]string{"/", "/api/v1/write"}
 	s.Command = func() *exec.Cmd {
 		cmd := exec.Command(os.Args[0], "--bootstrap", bootstrap, "--data-dir", s.dir, "--http=", "--console=")
@@ -77,4 +79,8 @@ func startRollup(t *testing.T, name, bootstrap, rules string) *server {
 		return cmd
 	}
 	return s.start()
+}
+
+func (s *server) writeRules(rules string) (path string) {
+	return s.write("rules.yaml", fmt.Sprintf("receive: {listen: %q, token: secret, replica_label: replica}\nsamples: {partitions: 3}\n%s", s.address, rules))
 }
