@@ -46,7 +46,14 @@ func DeleteTopics(ctx context.Context, c *client.Client, names ...string) error 
 	if len(names) == 0 {
 		return nil
 	}
-	if err := c.DeleteTopics(ctx, names...); err != nil {
+	// The request of a command that was interrupted can still be under way. Other errors can hide behind that one, so the rest is deleted singly.
+	if err := c.DeleteTopics(ctx, names...); errors.Is(err, client.ErrUnknownTopic) {
+		for _, name := range names {
+			if err := c.DeleteTopics(ctx, name); err != nil && !errors.Is(err, client.ErrUnknownTopic) {
+				return err
+			}
+		}
+	} else if err != nil {
 		return err
 	}
 	for pause.For(ctx, poll) {
