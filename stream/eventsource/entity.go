@@ -91,7 +91,7 @@ type Option func(*definition)
 
 // Version sets the version of the functions that compute the state, 1 by default. Raise it when you change what an event does to
 // the state. Each state is then computed again from its events, when it is next used. No command is decided again, and no event
-// is written. A change to the fields of the state has the same effect without a new version.
+// is written. A change to the fields of the state, a new upgrade and a removed field of an event have the same effect without a new version.
 func Version(n int) Option { return func(d *definition) { d.version = n } }
 
 // Remember sets for how long a command that is sent again with the same id returns its first outcome, 24 hours by default. Later
@@ -191,6 +191,7 @@ type Outcome[C any] struct {
 // them, exactly once. Both entities must be passed to the same call of [Add].
 func (e *Entity[S]) Outcome[C any](target AnyEntity, decide func(S, *Decision, Outcome[C]) error) *Entity[S] {
 	h := e.def.handle(kindOutcome, target.definition(), reflect.TypeFor[C](), decide != nil, untyped(decide))
+	h.strictness = h.other.strictnessOf(h.goType) // the outcome repeats the command, whose removed fields the target declares
 	h.outcome = func(o Outcome[any]) any { return Outcome[C]{o.Key, o.Command.(C), o.Version, o.Events, o.Err} }
 	if other := e.def.targets[h.goType]; other != nil && other != h.other {
 		e.def.mistake("it sends %s to both %s and %s: use two types of commands", h.name, other.name, h.other.name)

@@ -68,8 +68,9 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 		return t.turnAway(codeFailed, err)
 	}
 	switch p := client.PartitionOf([]byte(t.key), c.Tasks()); {
-	case p != c.Task().Partition: // two tasks must never decide for the same key
-		return t.passOn(p)
+	case p != c.Task().Partition: // two tasks must never decide for the same key, and a copy would lose its place among the timeouts
+		return t.turnAway(codeFailed, fmt.Errorf("it is in partition %d, but its key belongs in %d: use the partitioner murmur2, "+
+			"which is partitioner=murmur2_random in librdkafka", c.Task().Partition, p))
 	case t.message.Kind == kindRead:
 		return t.read()
 	case t.remember.expired(r.Time) && !mutant.Is(mutant.ExpiredCommandDecided):
@@ -81,22 +82,6 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 		return err
 	}
 	return t.take()
-}
-
-// passOn sends a command to the partition of its key. Producers that use librdkafka choose another one by default.
-//
-// The copy gets a new timestamp. So the command of a caller must be young enough for its outcome to be remembered if it was read before.
-func (t *turn) passOn(partition int32) error {
-	m := t.message
-	isYoung := t.c.WallTime().Sub(t.now) < t.def.remember/2
-	if m.Entity != "" || m.Kind == kindDiscard || m.checkEnvelope() != nil || len(m.Data) > maxCommandBytes || !t.fromStream() && !isYoung {
-		return t.turnAway(codeFailed, fmt.Errorf("it is in partition %d, but its key belongs in %d: use the partitioner murmur2", t.c.Task().Partition, partition))
-	}
-	record := &topology.Record[string, message]{Key: t.key, Value: *m, Time: t.c.WallTime()}
-	if t.call != nil {
-		record.Headers = []topology.Header{{Key: callHeader, Value: t.call}}
-	}
-	return t.peer(t.def.name).ForwardRecord(t.c, record)
 }
 
 // expire handles a message that is older than the outcomes that are remembered.

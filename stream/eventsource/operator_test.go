@@ -168,9 +168,9 @@ func TestBadRecordsDoNotStopTheEntity(t *testing.T) {
 	}
 	s.replies.Read()
 	in.Partition((client.PartitionOf([]byte("ann"), 3)+1)%3).Send("ann", eventsource.Command{ID: "elsewhere", Data: Deposit{1}}, s.Now())
-	s.expectReplies("1 1")
+	s.expectReplies("0 0 failed")
 	s.send("ann", "good", Deposit{1})
-	s.expectEvents("accounts", "ann 1 Deposited{1}", "ann 2 Deposited{1}")
+	s.expectEvents("accounts", "ann 1 Deposited{1}")
 }
 
 // During a rolling deploy, an old process can get the command of a new saga. It must leave it to a process that can answer.

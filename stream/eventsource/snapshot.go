@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/statekey"
@@ -13,7 +14,7 @@ import (
 
 // snapshot is the state of a key after its first Version events.
 type snapshot struct {
-	// Model identifies the program that has computed the state: its version, and the shape of the type.
+	// Model identifies the program that has computed the state: its version, the shape of the type, and how it converts old events.
 	Model   string `json:"model"`
 	Version int64  `json:"version"`
 	// Time is that of the last event.
@@ -34,7 +35,16 @@ type snapshotSerde struct {
 }
 
 func newSnapshotSerde(d *definition) snapshotSerde {
-	return snapshotSerde{d, fmt.Sprintf("%d/%08x", d.version, d.stateShape)}
+	model, conversions := fmt.Sprintf("%d/%08x", d.version, d.stateShape), []string{}
+	for name, e := range d.events {
+		if e.upgrade != nil || len(e.removed) > 0 {
+			conversions = append(conversions, fmt.Sprint(name, " ", e.newer.name, slices.Sorted(slices.Values(e.removed))))
+		}
+	}
+	if len(conversions) > 0 {
+		model += "/" + digest(slices.Sorted(slices.Values(conversions))...)[:8]
+	}
+	return snapshotSerde{d, model}
 }
 
 // Name is the same for all models, so that a deploy accepts the change.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
@@ -34,10 +35,9 @@ func newRatings() *eventsource.Entity[rating] {
 func TestCommandOfAStreamIsDecidedOnceForEver(t *testing.T) {
 	top, ratings := topology.New(), newRatings()
 	eventsource.Add(top, ratings)
-	d := streamtest.New(t, top, streamtest.Partitions(8))
+	d := streamtest.New(t, top)
 	for hour := range 8 {
-		// A producer with another partitioner can choose any partition.
-		d.Input(ratings.Commands()).Partition(int32(hour)).Send("book", eventsource.Command{ID: fmt.Sprint("first ", hour%4), Data: Rate{Stars: 5, Count: 1}}, d.Now())
+		d.Input(ratings.Commands()).Send("book", eventsource.Command{ID: fmt.Sprint("first ", hour%4), Data: Rate{Stars: 5, Count: 1}}, d.Now())
 		d.Advance(2 * time.Hour)
 		d.Crash()
 	}
@@ -83,5 +83,64 @@ func TestStatesPassThroughOneThatJSONCannotKeep(t *testing.T) {
 	d.Input(ratings.Commands()).Send("book", eventsource.Command{ID: "2", Data: Do{}}, d.Now()) // in between, the mean is 0/0
 	if all := d.Output(rows).Read(); len(all) == 0 || all[len(all)-1].Value.Mean != 2 {
 		t.Errorf("the rows are %v", all)
+	}
+}
+
+type (
+	Bid struct {
+		Bidder string `json:"-"`
+	}
+	Annotate struct{ Notes map[string]any }
+)
+
+func TestCommandArrivesCompletelyOrIsRefused(t *testing.T) {
+	top := topology.New()
+	eventsource.Add(top, newRatings().Command(func(rating, *eventsource.Decision, Bid) error { return nil }))
+	if _, err := top.Build(); !strings.Contains(fmt.Sprint(err), "would arrive empty") {
+		t.Errorf("the error is %v", err)
+	}
+	commands := newRatings().Command(func(rating, *eventsource.Decision, Annotate) error { return nil }).Commands()
+	for number, rounded := range map[string]bool{"9007199254740992": false, "0.1": false, "9007199254740993": true} {
+		if _, err := commands.Value.Decode([]byte(`{"id":"1","type":"Annotate","data":{"Notes":{"n":[` + number + `]}}}`)); (err != nil) != rounded {
+			t.Errorf("%s: %v", number, err)
+		}
+	}
+}
+
+func TestUpgradeComputesTheStatesAgain(t *testing.T) {
+	type Credited struct{ Euros int }
+	type Added struct{ Cents int }
+	build := func(entity *eventsource.Entity[int]) *topology.Topology {
+		top := topology.New()
+		eventsource.Add(top, entity.Event(func(n int, e Added) int { return n + e.Cents }))
+		return top
+	}
+	before := eventsource.New[int]("wallets").Command(func(_ int, d *eventsource.Decision, _ Do) error { return d.Record(Credited{5}) }).
+		Event(func(n int, e Credited) int { return n + e.Euros })
+	after := eventsource.New[int]("wallets").Command(func(n int, d *eventsource.Decision, _ Do) error { return d.Record(Added{n}) }).
+		Upgrade(func(e Credited) Added { return Added{100 * e.Euros} })
+	d := streamtest.New(t, build(before))
+	d.Input(before.Commands()).Send("ann", eventsource.Command{ID: "1", Data: Do{}}, d.Now())
+	if err := d.Deploy(build(after)); err != nil {
+		t.Fatal(err)
+	}
+	d.Input(after.Commands()).Send("ann", eventsource.Command{ID: "2", Data: Do{}}, d.Now())
+	if events := d.Output(after.Events()).Read(); len(events) != 2 || events[1].Value.Data != (Added{500}) {
+		t.Errorf("the events are %v", events)
+	}
+}
+
+func TestResetDoesNotHideAddedPartitions(t *testing.T) {
+	c := newCluster(t)
+	entity := newDiary(nil)
+	client, stop := c.start(entity)
+	_, err := client.Send(c.ctx, "a", Do{Text: "first"})
+	c.must(err)
+	stop()
+	c.must(c.admin.AddPartitions(c.ctx, 4, "accounts-commands", "accounts-events", "accounts-outcomes", "accounts-decided", "accounts-pending"))
+	_, err = admin.Reset(c.ctx, c.config, admin.ResetOptions{})
+	c.must(err)
+	if err := c.newApp(entity).Run(c.ctx); !strings.Contains(fmt.Sprint(err), "had 2 partitions and has 4") {
+		t.Errorf("the error is %v", err)
 	}
 }

@@ -9,8 +9,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/big"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -94,7 +96,8 @@ func isCustom(t reflect.Type) bool {
 	return false
 }
 
-// isPlain reports whether a type contains neither custom types nor arrays, which drop the elements that do not fit.
+// isPlain reports whether a type contains neither custom types, nor arrays, which drop the elements that do not fit, nor interfaces,
+// which round numbers.
 func isPlain(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if seen[t] {
 		return true
@@ -110,7 +113,7 @@ func isPlain(t reflect.Type, seen map[reflect.Type]bool) bool {
 	case kind == reflect.Struct:
 		return !slices.ContainsFunc(fieldsOf(t, nil), func(f field) bool { return !isPlain(f.goType, seen) })
 	}
-	return t.Kind() != reflect.Array
+	return t.Kind() != reflect.Array && t.Kind() != reflect.Interface
 }
 
 // field is a field of a struct, with its name in JSON.
@@ -146,6 +149,8 @@ func (s *strictness) check(t reflect.Type, tree any, path string) error {
 	object, _ := tree.(map[string]any)
 	list, _ := tree.([]any)
 	switch kind := t.Kind(); {
+	case kind == reflect.Interface:
+		return checkNumbers(tree, path)
 	case len(object) == 0 && len(list) == 0:
 	case isCustom(t):
 		return s.checkCustom(t, tree, path)
@@ -261,4 +266,28 @@ func isEmpty(tree any) bool {
 		return strings.Trim(string(v), "-0.") == ""
 	}
 	return tree == nil || tree == "" || tree == false
+}
+
+// checkNumbers returns an error if JSON has a whole number that a float64 would round, as the decoder does for an interface.
+func checkNumbers(tree any, path string) error {
+	switch tree := tree.(type) {
+	case json.Number:
+		whole, isWhole := new(big.Int).SetString(tree.String(), 10)
+		if f, _ := tree.Float64(); isWhole && strconv.FormatFloat(f, 'f', -1, 64) != whole.String() && f != 0 {
+			return fmt.Errorf("%q has the number %.50s, which the type any would round: give it an integer type", path, tree)
+		}
+	case map[string]any:
+		for _, name := range slices.Sorted(maps.Keys(tree)) {
+			if err := checkNumbers(tree[name], path); err != nil {
+				return err
+			}
+		}
+	case []any:
+		for _, element := range tree {
+			if err := checkNumbers(element, path); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

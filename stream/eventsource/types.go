@@ -24,6 +24,8 @@ func (d *definition) typeOf(t reflect.Type) dataType {
 		d.mistake("%v cannot be a command or an event: use a named type, such as a struct, and not a pointer to it", t)
 	} else if err := serde.CheckJSON(t); err != nil {
 		d.mistake("JSON cannot keep %s: %v", name, err)
+	} else if field := shape.Omitted(t, "json()"); field != "" {
+		d.mistake(`the field %s of %s has the tag json:"-", so it would arrive empty: remove the tag, and fill the field with HandlerFor`, field, name)
 	}
 	return dataType{name, t, d.strictnessOf(t)}
 }

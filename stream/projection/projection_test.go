@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/projection"
 	"github.com/leatlog/leat/topology"
@@ -239,4 +240,43 @@ func TestInAProgram(t *testing.T) {
 	runProgram(t, dir, "200", `leat_projection_version{projection="cities"} 2`, counting, summing)
 	_, err := os.Stat(filepath.Join(dir, "state", "projections", "cities-v2"))
 	must(t, err)
+}
+
+type (
+	pay  struct{}
+	paid struct{}
+)
+
+// The projection starts before the app of its entity. Later, the entity gets a version with which the rows of the projection are out of date.
+func TestStatesOfAnEntityThatChanges(t *testing.T) {
+	w := newWorld(t)
+	for version := 1; version <= 2; version++ {
+		purses := eventsource.New[int64]("purses", eventsource.Partitions(1), eventsource.Version(version)).
+			Command(func(_ int64, d *eventsource.Decision, _ pay) error { return d.Record(paid{}) }).
+			Event(func(n int64, _ paid) int64 { return n + int64(version) })
+		var versions []projection.Version[string, int64]
+		for number := 1; number <= version; number++ {
+			versions = append(versions, projection.Table(number, func(t *topology.Topology) *topology.Table[string, int64] {
+				return purses.States("all", t.From(purses.Events())).Stream().ToTable("shown")
+			}))
+		}
+		p, stop := w.run(versions...)
+		top := topology.New()
+		eventsource.Add(top, purses)
+		app := program.New("purses", top)
+		app.Args, app.Stdout, app.Stderr = []string{"--bootstrap", w.config.Bootstrap[0], "--data-dir", t.TempDir(), "--create-topics"}, io.Discard, io.Discard
+		ctx, cancel := context.WithCancel(w.ctx)
+		ended := make(chan error, 1)
+		go func() { ended <- app.Run(ctx) }()
+		client := purses.Client(w.config, nil)
+		await.True(t, "the projection has the payment", func() bool {
+			_, _ = client.Send(w.ctx, "ada", pay{}, eventsource.ID("first")) // it fails until the topics exist
+			n, _, _ := p.Get(w.ctx, "ada")
+			return n == int64(version)
+		})
+		client.Close()
+		stop()
+		cancel()
+		must(t, <-ended)
+	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/follow"
+	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -49,7 +50,8 @@ type instance struct {
 	definition
 	app    *stream.App
 	config stream.Config
-	inputs []string
+	// inputs are the topics that it reads, and events those of them that belong to entities.
+	inputs, events []string
 	// ctx ends when the version stops.
 	ctx  context.Context
 	stop context.CancelFunc
@@ -67,6 +69,13 @@ func newInstance(name string, d definition, t *topology.Topology, config stream.
 		return nil, err
 	}
 	i := &instance{definition: d, inputs: inputsOf(built), ready: make(chan struct{})}
+	for _, sub := range plan.Open(built).SubTopologies {
+		for _, source := range sub.Sources {
+			if !source.Internal && source.ValueFormat == plan.EventFormat {
+				i.events = append(i.events, source.Name)
+			}
+		}
+	}
 	if i.config, err = d.config(name, config); err != nil {
 		return nil, err
 	}
@@ -190,6 +199,7 @@ func (r *runner) runVersions(ctx context.Context, numbers []int, create func(num
 
 // runVersion runs the app of a version until it is stopped. It returns an error if the projection cannot continue without it.
 func (r *runner) runVersion(i *instance) error {
+	r.awaitEvents(i)
 	var catchingUp sync.WaitGroup
 	if i.number > r.current() {
 		catchingUp.Go(func() { r.takeOverWhenReady(i) })
@@ -197,17 +207,40 @@ func (r *runner) runVersion(i *instance) error {
 	err := i.app.Run(i.ctx)
 	i.stop()
 	catchingUp.Wait()
+	_, isRefused := errors.AsType[*stream.PlanError](err)
 	switch current := r.current(); {
 	case current > i.number:
 		r.log.Info().Int("version", i.number).Str("directory", i.config.StateDir).Msgf(
 			"the old version has stopped; when it has stopped in all processes, delete its data with `leat app reset %s` and `leat group delete %[1]s`, "+
 				"and remove its directory", i.config.AppID)
-	case err != nil && current < i.number && r.instance(current) != nil:
+	case isRefused && r.isReplaced(i):
+		r.log.Error().Err(err).Int("version", i.number).Msg("the current version cannot use its state in this program, so queries fail here until the new one has caught up")
+	case err != nil && current < i.number && r.instance(current) != nil && r.instance(current).ctx.Err() == nil:
 		r.log.Error().Err(err).Int("version", i.number).Msgf("the new version has failed in this process; version %d continues to answer", current)
 	default:
 		return err
 	}
 	return nil
+}
+
+// isReplaced reports whether a higher version runs in this process.
+func (r *runner) isReplaced(i *instance) bool {
+	last := r.instances[len(r.instances)-1]
+	return last.number > i.number && last.ctx.Err() == nil
+}
+
+// awaitEvents waits until the events of entities exist that a version reads. The app of an entity creates them at its first start, and
+// often runs in the same program.
+func (r *runner) awaitEvents(i *instance) {
+	for waited := 0; len(i.events) > 0; waited++ {
+		topics, err := r.topic.Client.Topics(i.ctx, i.events...)
+		if err != nil || len(topics) == len(i.events) || !pause.For(i.ctx, 100*time.Millisecond) { // the app reports the error
+			return
+		}
+		if waited%600 == 50 {
+			r.log.Warn().Strs("topics", i.events).Msg("the projection waits for the topics of events: start the app that runs their entities")
+		}
+	}
 }
 
 // supervise logs each takeover and stops the older versions, until ctx ends.
@@ -227,6 +260,7 @@ func (r *runner) supervise(ctx context.Context, fail func(error)) {
 			case i == nil:
 				r.log.Warn().Int("version", current).Msg("the current version does not run in this process, so its queries fail; " +
 					"deploy a program with this version, or wait until a higher one has caught up")
+			case i.ctx.Err() != nil && r.isReplaced(i):
 			case i.ctx.Err() != nil && ctx.Err() == nil:
 				fail(fmt.Errorf("version %d has taken over in other processes, but has failed in this one: see the log", current))
 			default:

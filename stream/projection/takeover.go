@@ -64,7 +64,7 @@ func (r *runner) obstacle(ctx context.Context, i *instance) (string, error) {
 	if old == nil || old == i {
 		return "", nil
 	}
-	if !isClosed(old.ready) { // its group may not count this process yet
+	if !isClosed(old.ready) && old.ctx.Err() == nil { // its group may not count this process yet
 		return fmt.Sprintf("version %d is still starting", old.number), nil
 	}
 	needed, oldErr := r.processes(ctx, old)

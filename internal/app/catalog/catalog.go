@@ -58,6 +58,9 @@ type Program struct {
 	Earlier   []plan.EntityType `json:"earlier,omitempty"`
 	Checked   []int64           `json:"checked,omitempty"`
 	CheckedIn string            `json:"checked_in,omitempty"`
+	// Partitions is the number of partitions that the topic of commands with the id CommandsID had. Both are empty if there was none.
+	Partitions int    `json:"partitions,omitempty"`
+	CommandsID string `json:"commands_id,omitempty"`
 }
 
 // Read returns the entry that is in effect.

@@ -118,6 +118,9 @@ func (g *Guard) checkWriter(ctx context.Context, last Entry) error {
 // alone is set if no other process can be writing.
 func (g *Guard) Succeed(ctx context.Context, last Entry, alone bool) (next *Program, found []plan.Difference, err error) {
 	next = &Program{Model: g.Entity.Model, Types: g.Entity.Types}
+	if err := g.checkPartitions(ctx, last.Program, next); err != nil {
+		return nil, nil, err
+	}
 	if last.Program == nil { // another program may have written events
 		_, _, found, err = g.checkEvents(ctx, nil, &Program{})
 		return next, found, err
@@ -147,6 +150,21 @@ func (g *Guard) Succeed(ctx context.Context, last Entry, alone bool) (next *Prog
 	}
 	waiting, err := g.checkMessages(ctx, messages, last.App)
 	return next, append(found, waiting...), err
+}
+
+// checkPartitions returns a [refusal] if partitions were added to the commands, and otherwise notes their number. last can be nil.
+func (g *Guard) checkPartitions(ctx context.Context, last, next *Program) error {
+	name := g.Entity.Name + "-commands"
+	topics, err := g.Client.Topics(ctx, name)
+	if err != nil || topics[name] == nil {
+		return err
+	}
+	next.Partitions, next.CommandsID = len(topics[name].Partitions), plantopic.TopicID(topics[name].ID)
+	if last != nil && last.Partitions != 0 && last.CommandsID == next.CommandsID && last.Partitions != next.Partitions {
+		return refusal(fmt.Sprintf("topic %s had %d partitions and has %d, so keys would not find their events: export the events, delete the topics "+
+			"of the entity, and import the events", name, last.Partitions, next.Partitions))
+	}
+	return nil
 }
 
 func sameTypes(a, b plan.EntityType) bool {

@@ -28,7 +28,7 @@ func (c *comparison) statesTable(now *ManifestStore) bool {
 	was, what := find(c.old.Stores, now.Name), ""
 	switch retired := find(c.old.RetiredStores, now.Name); {
 	case was != nil && was.Value != now.Value, retired != nil && retired.Value != now.Value:
-		what = "has rows from another Version of the entity, or from a state with other fields"
+		what = "has rows from another Version of the entity, from other upgrades of its events, or from a state with other fields"
 	case was == nil && retired == nil && slices.ContainsFunc(c.old.Topics, func(t ManifestTopic) bool {
 		return t.Role == "source" && slices.Contains(now.Sources, t.Topic) && slices.Contains(c.new.feedOf(now.Operator).topics, t.Topic)
 	}):
