@@ -118,6 +118,9 @@ func (c *collector) findings(r *collectedRule) findings {
 
 // doubt returns why a rule may not do what its author wants, or "".
 func (m *merger) doubt(r *mergedRule) string {
+	if r.conflict != "" {
+		return r.conflict
+	}
 	all := findings{Settled: len(m.reports) > 0}
 	for _, report := range m.reports {
 		own := report.rules[r.id]

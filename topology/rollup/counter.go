@@ -14,19 +14,23 @@ import (
 // The same happens if two servers with different clocks scrape one counter, which then seems to fall a little.
 //
 // Start times tell most such senders apart. The series then stays with one of them, as it does with a replica. Without start times,
-// only the values remain. A fall counts at once, but begins a doubt. The doubt ends after a few samples, or it is confirmed:
+// the values alone cannot tell: a job that counts to 100 in each run also falls and returns. But one sender has a steady interval,
+// and the sample of a second one comes early. So a fall or a large jump next to an early sample counts at once, but begins a doubt.
+// The doubt ends after a while, or it is confirmed:
 //
-//   - The counter jumps back to just above its former peak. A large counter that was reset does that only by a rare accident.
-//   - It jumps back to its peak for the third time. Small counters can do that once or twice.
+//   - After a jump, the counter falls back to just above where it was.
+//   - After a fall, it jumps back to just above its peak. Small counters have to do that three times.
 //
-// The collector then takes back what it has counted since the fall, and follows only the highest values until the collision has ended.
+// The collector then takes back what it has counted during the doubt, and follows only the highest values until the collision has ended.
 // That leaves out the growth of the other sender, so each of its samples is reported. Growth can be taken back only from an open
-// window, which is why the window of a large fall waits for one more sample.
+// window, which is why the window of a large step waits for one more sample.
 
 const (
-	// doubtSamples is the number of samples without a fall after which a doubt or a collision has ended.
-	doubtSamples = 8
-	// largeCounter is the value from which one return to the peak proves a collision.
+	// doubtTime is the time without a sign of a second sender after which a doubt or a collision has ended, in milliseconds.
+	doubtTime = lookback / 2
+	// maxCounted limits doubt.counted.
+	maxCounted = 64
+	// largeCounter is the size from which a step is large, and from which one return to the peak proves a collision.
 	largeCounter = 100
 	// startTolerance is how far two start times of the same counter can differ, in milliseconds. Some senders compute them from the uptime.
 	startTolerance = 4096
@@ -50,18 +54,18 @@ type verdict struct {
 	reset, colliding bool
 }
 
-// doubt is what a series remembers after it has fallen.
+// doubt is what a series remembers after a suspect sample.
 type doubt struct {
-	// peak is the highest sample, with its whole value.
-	peak growth
-	// low is the amount after the last fall.
-	low float64
-	// counted has the growth since the fall. jump is the distance of the fall if the series may just have risen by as much.
+	// peak is the highest sample, with its whole value. counted has the growth since the doubt has begun.
+	peak    growth
 	counted []growth
-	jump    growth
-	// calm is the number of samples since the last fall, and returns is how often the series has reached the peak again. A jump counts twice.
-	calm, returns int64
-	colliding     bool
+	// base is the amount before the doubt, and jump the growth that has begun it, or 0 for a fall. low is the amount after the last fall.
+	base, jump, low float64
+	// since is the time of the last sign of a second sender. The window of the first step waits until the series has passed holdUntil.
+	since, holdUntil int64
+	// returns is how often the series has reached the peak again. A jump counts twice.
+	returns   int64
+	colliding bool
 }
 
 // amountOf returns the number that grows with a counter or a histogram.
@@ -109,7 +113,7 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 		v.reset = true // it may have passed its former value already
 		s.endDoubt()
 	default:
-		if v.growth, v.reset = since(s.last(), r); s.kind&isCounter != 0 && (v.reset || s.kind&isInDoubt != 0) {
+		if v.growth, v.reset = since(s.last(), r); s.kind&isCounter != 0 && (s.kind&isInDoubt != 0 || s.isSuspect(r, &v)) {
 			s.examine(r, &v)
 		}
 	}
@@ -165,36 +169,55 @@ func nothingOf(r *metric.Reading) growth {
 	return growth{time: r.Time}
 }
 
-// examine corrects the verdict about a sample that has fallen or follows a fall.
+// isEarly reports whether a sample comes before it is due, or whether that is not known.
+func (s *series) isEarly(r *metric.Reading) bool {
+	return s.step == 0 || 20*(r.Time-s.time) < 19*int64(s.step)
+}
+
+// isOffBeat reports whether a sample or the one before it can be from another sender. After a stale marker the target was down.
+func (s *series) isOffBeat(r *metric.Reading) bool {
+	return s.kind&isStale == 0 && (s.kind&wasEarly != 0 || s.isEarly(r) || r.Replica != s.replica)
+}
+
+// isSuspect reports whether a sample begins a doubt.
+func (s *series) isSuspect(r *metric.Reading, v *verdict) bool {
+	if gain := v.amount(); !v.reset && (gain < largeCounter || gain < math.Ldexp(16, int(s.grew)) || s.step == 0 && 16*gain < s.value) {
+		return false
+	}
+	return s.isOffBeat(r)
+}
+
+// examine corrects the verdict about a suspect sample, or one that follows it.
 func (s *series) examine(r *metric.Reading, v *verdict) {
-	now := amountOf(r)
 	if s.kind&isInDoubt == 0 {
-		s.beginDoubt(r)
+		s.beginDoubt(r, v)
 	}
-	d := s.more.doubt
-	peak := d.peak.amount()
+	d, now := s.more.doubt, amountOf(r)
+	peak, wasBelow := d.peak.amount(), s.valueTime != d.peak.time
 	beyond, isBelow := since(d.peak, r)
-	wasBelow := s.valueTime != d.peak.time
-	if v.reset {
-		d.low = now
-	}
-	if !d.colliding && !isBelow && wasBelow {
+	isConfirmed := false
+	switch {
+	case d.colliding:
+	case v.reset && d.returns == 0 && !wasBelow && !s.isOffBeat(r):
+		s.endDoubt()
+		return
+	case v.reset:
+		d.low, isConfirmed = now, now >= d.base && 4*(now-d.base) < d.jump
+	case wasBelow && !isBelow:
 		// A young counter can also climb to its peak. But with three senders, the last step is not the whole way either.
 		step, over := now-s.value, now-peak
 		isClose := step >= 100*max(over, 1)
 		if d.returns++; 4*(peak-s.value) >= 3*(peak-d.low) {
 			d.returns++
-			isClose = d.calm == 0 && 4*over <= peak || step >= 10*over
+			isClose = s.value == d.low && 4*over <= peak || step >= 10*over
 		}
-		if d.colliding = peak >= largeCounter && isClose || d.returns >= 6; d.colliding {
-			if v.mistaken, d.counted = d.counted, nil; 10*(now-peak) < d.jump.value {
-				v.mistaken = append(v.mistaken, d.jump)
-			}
-			v.colliding = true
-		}
+		isConfirmed = peak >= largeCounter && isClose || d.returns >= 6
 	}
-	if d.calm++; v.reset || d.colliding && isBelow != wasBelow {
-		d.calm = 0
+	if isConfirmed {
+		v.mistaken, v.colliding, d.counted, d.colliding = d.counted, true, nil, true
+	}
+	if v.reset || d.colliding && isBelow != wasBelow {
+		d.since = r.Time
 	}
 	switch {
 	case !d.colliding:
@@ -207,35 +230,41 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 	if !isBelow {
 		d.peak = growth{r.Time, r.Value, r.Histogram}
 	}
-	if d.calm == doubtSamples || len(d.counted) == 4*doubtSamples {
+	if r.Time-d.since > doubtTime || len(d.counted) == maxCounted {
 		s.endDoubt()
 	}
 }
 
-func (s *series) beginDoubt(r *metric.Reading) {
+func (s *series) beginDoubt(r *metric.Reading, v *verdict) {
+	d, isNear := &doubt{peak: s.last(), base: s.value, since: r.Time}, v.reset && 2*amountOf(r) >= s.value
 	// Replicas scrape the same counter. So if the series changes to one that has a little less, the clocks differ.
-	d := &doubt{peak: s.last(), colliding: r.Replica != s.replica && 2*amountOf(r) >= s.value}
-	if fall := s.value - r.Value; r.Histogram == nil && fall >= largeCounter && math.Ldexp(1, int(s.grew)) >= fall {
-		d.jump = growth{time: s.valueTime, value: fall}
+	if d.colliding = isNear && r.Replica != s.replica; !v.reset {
+		d.jump = v.amount()
+	}
+	switch {
+	case v.amount() < largeCounter, !v.reset && s.step == 0: // each new series that is busy would delay the results
+	case isNear: // a real reset hardly ever looks like that
+		d.holdUntil = r.Time + doubtTime
+	default:
+		d.holdUntil = r.Time
 	}
 	s.more = cmp.Or(s.more, &seriesMore{})
 	s.kind, s.more.doubt = s.kind|isInDoubt, d
 }
 
 func (s *series) endDoubt() {
-	if s.kind&isInDoubt != 0 {
-		s.kind, s.more.doubt = s.kind&^isInDoubt, nil
+	if s.kind&isInDoubt == 0 {
+		return
+	}
+	if s.kind, s.more.doubt = s.kind&^isInDoubt, nil; s.more.histogram == nil && s.more.deltas == nil {
+		s.more = nil
 	}
 }
 
 // promise returns the time up to which the series will not change any window.
 func (s *series) promise() int64 {
-	if s.kind&isInDoubt == 0 || len(s.more.doubt.counted) == 0 {
-		return s.time
-	}
-	d := s.more.doubt
-	if fall := &d.counted[0]; fall.amount() >= largeCounter && (len(d.counted) == 1 || 2*fall.amount() >= d.peak.amount()) {
-		return fall.time - 1
+	if s.kind&isInDoubt != 0 && len(s.more.doubt.counted) > 0 && s.time <= s.more.doubt.holdUntil {
+		return s.more.doubt.counted[0].time - 1
 	}
 	return s.time
 }
@@ -247,7 +276,11 @@ func (g *growth) append(dst []byte) []byte {
 func readGrowth(d *metric.Decoder) growth { return growth{d.Int(), d.Float(0), readOptional(d)} }
 
 func (d *doubt) append(dst []byte) []byte {
-	dst = metric.AppendInts(d.jump.append(metric.AppendFloat(d.peak.append(dst), d.low, 0)), d.calm, d.returns, flag(d.colliding), int64(len(d.counted)))
+	dst = d.peak.append(dst)
+	for _, f := range [...]float64{d.base, d.jump, d.low} {
+		dst = metric.AppendFloat(dst, f, 0)
+	}
+	dst = metric.AppendInts(dst, d.since, d.holdUntil, d.returns, flag(d.colliding), int64(len(d.counted)))
 	for i := range d.counted {
 		dst = d.counted[i].append(dst)
 	}
@@ -255,7 +288,8 @@ func (d *doubt) append(dst []byte) []byte {
 }
 
 func readDoubt(from *metric.Decoder) *doubt {
-	d := &doubt{peak: readGrowth(from), low: from.Float(0), jump: readGrowth(from), calm: from.Int(), returns: from.Int(), colliding: from.Int() != 0}
+	d := &doubt{peak: readGrowth(from), base: from.Float(0), jump: from.Float(0), low: from.Float(0),
+		since: from.Int(), holdUntil: from.Int(), returns: from.Int(), colliding: from.Int() != 0}
 	for range from.Count() {
 		d.counted = append(d.counted, readGrowth(from))
 	}

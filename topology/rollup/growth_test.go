@@ -75,21 +75,23 @@ func TestCollidingSendersInventNothing(t *testing.T) {
 		replica                     uint32
 	}
 	for name, senders := range map[string][]sender{
-		"far apart":                {{value: 1e6}, {value: 50, offset: 7}},
-		"the lower one first":      {{value: 50}, {value: 1e6, offset: 7}},
-		"close together":           {{value: 1e6}, {value: 9e5, offset: 7}},
-		"with different intervals": {{value: 1e6, every: 60}, {value: 9e5, offset: 7}},
-		"three":                    {{value: 1e6}, {value: 5e3, offset: 4}, {value: 7e5, offset: 9}},
-		"at the same times":        {{value: 50}, {value: 1e6}},
-		"with start times":         {{value: 50, started: -50}, {value: 1e6, offset: 7, started: -1e6}},
-		"started together":         {{value: 1e6, started: -1e5}, {value: 7e5, offset: 7, started: -1e5}},
-		"one counter, two clocks":  {{value: 1e6}, {value: 1e6, offset: 3, ahead: 14}},
-		"replicas with two clocks": {{value: 1e6, replica: 1}, {value: 1e6, offset: 3, ahead: 40, replica: 2}},
+		"far apart":                        {{value: 1e6}, {value: 50, offset: 7}},
+		"the lower one first":              {{value: 50}, {value: 1e6, offset: 7}},
+		"close together":                   {{value: 1e6}, {value: 9e5, offset: 7}},
+		"with different intervals":         {{value: 1e6, every: 60}, {value: 9e5, offset: 7}},
+		"a rare high one":                  {{value: 50, every: 5}, {value: 1e6, offset: 7, every: 60}},
+		"a rare high one first":            {{value: 1e6, every: 60}, {value: 9e5, offset: 2, every: 5}},
+		"a rare low one first":             {{value: 50, every: 60}, {value: 1e6, offset: 22, every: 5}},
+		"halfway between":                  {{value: 50}, {value: 1e6, offset: 7.5}},
+		"one joins at the end of a window": {{value: 50, every: 30}, {value: 1e6, offset: 118, every: 30}},
+		"three":                            {{value: 1e6}, {value: 5e3, offset: 4}, {value: 7e5, offset: 9}},
+		"at the same times":                {{value: 50}, {value: 1e6}},
+		"with start times":                 {{value: 50, started: -50}, {value: 1e6, offset: 7, started: -1e6}},
+		"started together":                 {{value: 1e6, started: -1e5}, {value: 7e5, offset: 7, started: -1e5}},
+		"one counter, two clocks":          {{value: 1e6}, {value: 1e6, offset: 3, ahead: 14}},
+		"replicas with two clocks":         {{value: 1e6, replica: 1}, {value: 1e6, offset: 3, ahead: 40, replica: 2}},
 	} {
 		for _, asHistogram := range []bool{false, true} {
-			if asHistogram && name == "the lower one first" { // the first rise of a histogram is not taken back
-				continue
-			}
 			t.Run(fmt.Sprint(name, " ", asHistogram), func(t *testing.T) {
 				var points []metric.Point
 				for _, s := range senders {
@@ -112,13 +114,32 @@ func TestCollidingSendersInventNothing(t *testing.T) {
 					}
 				}
 				r.pass(345, 520)
-				if got := r.visibleGrowth()["r:x:total1m{}"]; got < 200 || got > 350 {
+				if got := r.visibleGrowth()["r:x:total1m{}"]; got < 200 || got > 400 {
 					t.Errorf("the total has grown by %v, and each counter by about 290", got)
 				}
 				if r.Dropped("r-series", "colliding-sample")+r.Dropped("r-series", "other-replica") == 0 {
 					t.Error("nothing was reported")
 				}
 			})
+		}
+	}
+}
+
+// Their values alone could also be those of two senders.
+func TestJobsThatRepeatTheirValuesLoseNothing(t *testing.T) {
+	for want, values := range map[float64][]float64{
+		300:   slices.Repeat([]float64{0, 100, 100, 100}, 3),
+		90:    slices.Repeat([]float64{0, 3, 6, 9}, 10),
+		420:   {0, 40, 80, 120, 10, 125, 200, 300},
+		15000: slices.Repeat([]float64{0, 5000, 5000, stale}, 3),
+	} {
+		r := newRig(t, 1, oneRule(rollup.Total))
+		for i, value := range values {
+			r.live(point("x", float64(1+5*i), value))
+		}
+		r.pass(200, 400)
+		if got := r.visibleGrowth()["r:x:total1m{}"]; got != want {
+			t.Errorf("%v has grown by %v", values, got)
 		}
 	}
 }

@@ -60,8 +60,8 @@ type mergedRule struct {
 	// written is the end of the last window with results. emitted has their number in the last window of each level.
 	written int64
 	emitted [maxLevels]int64
-	// doubt is the last result of merger.doubt.
-	doubt string
+	// doubt is the last result of merger.doubt. conflict describes a group of the last window that has had a rival, or is "".
+	doubt, conflict string
 }
 
 // mergedGroup is a group in a merger.
@@ -207,7 +207,10 @@ func (m *merger) Punctuate() error {
 		if err := m.closeAt(r, end, since); err != nil {
 			return true, err
 		}
-		m.explainGap(r, since.levels[0])
+		if m.explainGap(r, since.levels[0]); since.version == never && since.levels[0] != never {
+			m.i.Ctx.Warn(m.operator, fmt.Errorf("the processes have different series for rule %s, so its totals can count too much or too little: "+
+				"give all the same rules", r.Name))
+		}
 		return true, m.sendEnded()
 	})
 }
@@ -237,7 +240,7 @@ func (m *merger) explainGap(r *mergedRule, since int64) {
 
 // closeAt closes the windows of a rule with one end.
 func (m *merger) closeAt(r *mergedRule, end int64, since *completeness) error {
-	r.closed, r.next = end, never
+	r.closed, r.next, r.conflict = end, never, ""
 	clear(m.relabeled)
 	for i, every := range r.every {
 		if end%every == 0 {
@@ -247,8 +250,15 @@ func (m *merger) closeAt(r *mergedRule, end int64, since *completeness) error {
 	longest := r.every[len(r.every)-1]
 	for labels, g := range r.groups {
 		m.respell(r, labels, g, g.takeCells(r.every, end))
+		rival := m.rival(r, labels)
+		if rival != nil {
+			r.conflict = fmt.Sprintf("its results for %.300s are left out, because rule %s has the same series: "+
+				"give them another name, or select each series in only one rule", labels.String(), rival.Name)
+		}
 		for i := 0; i < len(g.levels) && end%r.every[i] == 0; i++ {
-			if err := m.emitWindow(r, i, labels, g, since); err != nil {
+			if rival != nil {
+				g.levels[i].shown = 0 // a stale marker would end the series of the other rule
+			} else if err := m.emitWindow(r, i, labels, g, since); err != nil {
 				return err
 			}
 			g.levels[i] = level{before: g.total, shown: g.levels[i].shown}

@@ -82,6 +82,9 @@ func (r *rule) checkNames(earlier []*rule, complain func(field, format string, a
 	case r.selector.Name() == "" && !has(metricPlaceholder):
 		complain("As", "the rule can select several metrics, whose results would have the same name: add {metric} to it")
 	}
+	if slices.ContainsFunc(r.renaming, func(s relabelStep) bool { return s.Action == "labeldrop" || s.Action == "labelkeep" }) {
+		complain("RelabelResults", "results that lose a label would be the same series, and not be added up: remove the label with by or without")
+	}
 	for _, other := range earlier {
 		if name := r.sharedName(other); name != "" {
 			complain("As", "rule %s has results with the name %s and the same labels: give them another name, or add a label by relabeling", other.Name, name)
@@ -107,4 +110,28 @@ func (r *rule) sharedName(other *rule) string {
 		}
 	}
 	return ""
+}
+
+// rival returns a rule that has results for a group with the same labels as those of a rule, or nil. Which series two selectors have
+// in common shows only when they arrive. The rule with the shorter windows has its results first and keeps them, or else the earlier one.
+func (m *merger) rival(r *mergedRule, group metric.Labels) *mergedRule {
+	if r.As == "" {
+		return nil
+	}
+	isEarlier := true
+	for _, other := range m.rules {
+		if isEarlier = isEarlier && other != r; other.every[0] > r.every[0] || other.every[0] == r.every[0] && !isEarlier {
+			continue
+		}
+		if g := other.groups[group]; g == nil || other.As == "" || len(g.cells) == 0 && g.levels[0].shown == 0 {
+			continue
+		}
+		for _, mine := range slices.Concat(r.results...) {
+			labels := r.labelsOf(&mine, group)
+			if labels != "" && slices.ContainsFunc(slices.Concat(other.results...), func(theirs result) bool { return other.labelsOf(&theirs, group) == labels }) {
+				return other
+			}
+		}
+	}
+	return nil
 }

@@ -55,7 +55,7 @@ func TestTotalGrowsAgainAfterAnAbsurdValue(t *testing.T) {
 	const underflow = 1 << 64
 	t.Run("counter", func(t *testing.T) {
 		r := newRig(t, 1, oneRule(rollup.Total))
-		r.live(point("x", 10, 0), point("x", 20, underflow), point("x", 30, 0), point("x", 70, 3), point("x", 125, 7), point("x", 130, stale))
+		r.live(point("x", 2, 0), point("x", 6, 0), point("x", 10, 0), point("x", 20, underflow), point("x", 30, 0), point("x", 70, 3), point("x", 125, 7), point("x", 130, stale))
 		r.pass(135, 220)
 		r.want(t, "r:x:total1m{} 0:0 60:1.8446744073709552e+19 120:3 180:7")
 	})
@@ -522,7 +522,10 @@ func TestResultsMustHaveDifferentNames(t *testing.T) {
 		"add {interval}":      func(c *rollup.Config) { c.Rules[0].Every = []time.Duration{time.Minute, time.Hour} },
 		"add {metric}":        func(c *rollup.Config) { c.Rules[0].Match, c.Rules[0].As = `{job="a"}`, "all" },
 		"unknown placeholder": func(c *rollup.Config) { c.Rules[0].As = "{name}" },
-		"no target label":     func(c *rollup.Config) { c.Rules[0].RelabelInput = []rollup.Relabel{{}} },
+		"would be the same series": func(c *rollup.Config) {
+			c.Rules[0].RelabelResults = []rollup.Relabel{{Action: "labeldrop", Regex: "pod"}}
+		},
+		"no target label": func(c *rollup.Config) { c.Rules[0].RelabelInput = []rollup.Relabel{{}} },
 		"rule r has results with the name x": func(c *rollup.Config) {
 			c.Rules = append(c.Rules, c.Rules[0])
 			c.Rules[1].Name, c.Rules[1].Match = "second", `x{job="a"}`
@@ -539,4 +542,13 @@ func TestResultsMustHaveDifferentNames(t *testing.T) {
 			t.Errorf("the mistakes lack %q: %v", want, config.Check())
 		}
 	}
+}
+
+func TestOverlappingRulesDoNotMixTheirResults(t *testing.T) {
+	rule := rollup.Rule{Name: "all", Match: `{__name__=~"x|y"}`, Without: []string{"pod"}, Every: seconds(120), Outputs: []rollup.Output{rollup.Total}, As: "{metric}"}
+	part := rule
+	part.Name, part.Match, part.Every = "part", `x{pod="eu"}`, seconds(60)
+	r := newRig(t, 2, rollup.Config{Rules: []rollup.Rule{rule, part}})
+	r.scrape(10, 280, "x,pod=eu", "x,pod=us")
+	r.want(t, "x{} 0:0 60:50 120:110 180:170 240:230")
 }

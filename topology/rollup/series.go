@@ -28,7 +28,7 @@ type series struct {
 	start uint16
 	// groups has the group of the series in each rule that selects it.
 	groups *groupList
-	// more is nil unless the series is a histogram, has deltas, or has fallen.
+	// more is nil unless the series is a histogram, has deltas, or is in doubt.
 	more *seriesMore
 }
 
@@ -56,6 +56,8 @@ const (
 	isStale kind = 1 << iota
 	isHistogram
 	isInDoubt
+	// wasEarly is the result of isEarly for the last sample.
+	wasEarly
 	// mayRepeat is set while the samples are so old that they could have counted before the series was forgotten.
 	mayRepeat
 	// These follow from the labels and the rules. isCounter is set if a rule uses the growth of the series. The other two say whether
@@ -135,6 +137,9 @@ func (s *series) remember(r *metric.Reading, clock, watermark int64) {
 	}
 	if r.Time <= s.time {
 		return
+	}
+	if s.kind &^= wasEarly; s.time != 0 && s.isEarly(r) {
+		s.kind |= wasEarly
 	}
 	switch {
 	case s.time == 0 || hasNoValue(r):

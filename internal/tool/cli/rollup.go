@@ -53,6 +53,9 @@ options, and docs/reference/rollup-file.md all keys.`,
 				return errors.New("the first argument must be the file of rules: `leat rollup --help` shows an example")
 			}
 			file, err := rules.Load(args[0], os.Getenv)
+			if err == nil {
+				err = file.CheckOptions(args[1:])
+			}
 			if err != nil {
 				return err
 			}

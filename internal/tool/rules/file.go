@@ -162,6 +162,9 @@ func (f *File) readRule(r *reader, n node) section {
 	if f.rollup.Rules = append(f.rollup.Rules, rule); backfill {
 		f.backfill = append(f.backfill, rule.Name)
 	}
+	if keepInput && rule.As == "{metric}" && len(rule.RelabelResults) == 0 {
+		r.complain(s.values["keep_input"], "the input and the results would have the same name, so each sum would be twice as high: remove keep_input, or choose another name")
+	}
 	if keepInput {
 		f.receiver.Pass.Rules = append(f.receiver.Pass.Rules, rule.Name)
 	}

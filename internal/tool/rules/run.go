@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/metrics"
@@ -113,6 +114,18 @@ func (f *File) runAlone(ctx context.Context, config stream.Config, rule rollup.R
 	}
 	if err != nil {
 		return fmt.Errorf("app %s: %w", config.AppID, err)
+	}
+	return nil
+}
+
+// CheckOptions returns an error for the options of the command that would leave out the apps of the rules with backfill.
+func (f *File) CheckOptions(arguments []string) error {
+	for _, argument := range arguments {
+		option, _, _ := strings.Cut(strings.TrimLeft(argument, "-"), "=")
+		if len(f.backfill) > 0 && strings.HasPrefix(argument, "-") && slices.Contains([]string{"rescale", "save", "restore"}, option) {
+			return fmt.Errorf("--%s does not reach rule %s, which has an app of its own: first run the file without the key backfill, "+
+				"which makes it a new rule of the main app", option, f.backfill[0])
+		}
 	}
 	return nil
 }

@@ -254,3 +254,16 @@ rules: {name: r, match: x, by: [group], every: [1m, 2m], outputs: [total, count,
 		}
 	}
 }
+
+func TestWhatWouldGiveWrongResultsIsRefused(t *testing.T) {
+	const rule = "send: {remote_write: {url: 'http://localhost/'}}\nrules: {name: r, match: x, by: [], every: 1m, outputs: total, "
+	if _, err := parse("rules.yaml", []byte(rule+"as: '{metric}', keep_input: true}"), nil); !strings.Contains(fmt.Sprint(err), "twice as high") {
+		t.Errorf("the error is %v", err)
+	}
+	f, err := parse("rules.yaml", []byte(rule+"backfill: true}"), nil)
+	must(t, err)
+	must(t, f.CheckOptions([]string{"--data-dir", "save"}))
+	if err := f.CheckOptions([]string{"--rescale=8"}); !strings.Contains(fmt.Sprint(err), "without the key backfill") {
+		t.Errorf("the error is %v", err)
+	}
+}
