@@ -24,8 +24,8 @@ type web struct {
 	url    string
 	server *http.Server // nil if the program has no port
 	failed chan error
-	// running is set when the app and the pages of the program exist. endRequests ends the contexts of all requests.
-	running     atomic.Pointer[Running]
+	// running has a *Running when the app and the pages of the program exist. endRequests ends the contexts of all requests.
+	running     atomic.Value
 	endRequests context.CancelFunc
 }
 
@@ -56,7 +56,7 @@ func (o *options) serve(ctx context.Context, log zerolog.Logger) (*web, error) {
 
 // ServeHTTP implements http.Handler.
 func (w *web) ServeHTTP(out http.ResponseWriter, request *http.Request) {
-	if r := w.running.Load(); r != nil {
+	if r, exists := w.running.Load().(*Running); exists {
 		r.Mux.ServeHTTP(out, request)
 	} else if request.URL.Path == "/livez" {
 		answerProbe(out, nil)

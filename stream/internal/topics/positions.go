@@ -125,9 +125,9 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 
 // Bounds implements worker.Topics.
 func (m *Manager) Bounds(ctx context.Context, p client.Partition) (b changelog.Bounds, err error) {
-	if ms, known := m.tombstones.Load(p.Topic); known {
-		b.TombstoneRetention = ms.(int64)
-	}
+	m.tombstonesMu.Lock()
+	b.TombstoneRetention = m.tombstones[p.Topic]
+	m.tombstonesMu.Unlock()
 	done := m.admit(ctx)
 	if b.Start, err = m.client.ListOffset(ctx, p, client.EarliestOffset); err == nil {
 		b.End, err = m.client.ListOffset(ctx, p, client.LatestOffset)

@@ -95,7 +95,9 @@ func (m *Manager) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 		}
 		// The former value counts even if it was raised now, because compaction may already have removed deletions.
 		if ms, err := strconv.ParseInt(found[t.Name]["delete.retention.ms"].Value, 10, 64); err == nil {
-			m.tombstones.Store(t.Name, ms)
+			m.tombstonesMu.Lock()
+			m.tombstones[t.Name] = ms
+			m.tombstonesMu.Unlock()
 		}
 	}
 	return nil

@@ -60,9 +60,10 @@ type Manager struct {
 	log     zerolog.Logger
 
 	// repartition contains the internal topics whose processed records are deleted. tombstones is the time in milliseconds for
-	// which each changelog keeps the deletion of a key. The first Settle sets that.
-	repartition map[string]bool
-	tombstones  sync.Map
+	// which each changelog keeps the deletion of a key. Settle sets that while standbys run.
+	repartition  map[string]bool
+	tombstones   map[string]int64
+	tombstonesMu sync.Mutex
 	// ready is closed when settled is set. That has a *settled, and deployment a *plan.Deployment. With atomic.Pointer, each program would
 	// compile its methods again.
 	ready               chan struct{}
@@ -98,10 +99,10 @@ func New(cfg Config) *Manager {
 	m := &Manager{
 		cfg: cfg, app: cfg.App, plan: cfg.Plan, client: cfg.Client, monitor: cfg.Monitor, log: cfg.Monitor.Log,
 		progress: make([]atomic.Value, len(cfg.Plan.SubTopologies)), signs: signs{given: make(chan struct{}, 1)},
-		repartition: make(map[string]bool),
-		watched:     watched{missing: make(map[string]int), sums: make(map[string]uint64), differs: make(chan struct{}, 1)},
-		purge:       purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
-		lookups:     make(chan struct{}, lookupsAtOnce), ready: make(chan struct{}),
+		repartition: make(map[string]bool), tombstones: make(map[string]int64),
+		watched: watched{missing: make(map[string]int), sums: make(map[string]uint64), differs: make(chan struct{}, 1)},
+		purge:   purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
+		lookups: make(chan struct{}, lookupsAtOnce), ready: make(chan struct{}),
 	}
 	for _, s := range cfg.Plan.SubTopologies {
 		for _, source := range s.Sources {
