@@ -8,10 +8,15 @@ import (
 	"github.com/leatlog/leat/topology/sketch"
 )
 
-// cell is the aggregate of one group in one window.
+// cell is the aggregate of one group in one window. The fields that each sample changes come first, and fit into a line of the cache.
 type cell struct {
 	// end is that of the window. due is the end of the window with which the cell is sent, which is a later one for late samples.
 	end, due int64
+	// bounds says how its series spell the label le. regrouped is set if an edit has added series to the group or removed some.
+	bounds    kind
+	regrouped bool
+	// increase is that of the counters.
+	increase float64
 	// count, sum, min, max and quantiles are about the samples that are numbers.
 	count         int64
 	sum, min, max float64
@@ -19,12 +24,8 @@ type cell struct {
 	// series is the number of series at the end of the window, and last the sum of their values.
 	series int64
 	last   float64
-	// increase is that of the counters. histogram is that of the histograms, or nil if the group has none.
-	increase  float64
+	// histogram is the increase of the histograms, or nil if the group has none.
 	histogram *metric.Histogram
-	// bounds says how its series spell the label le. regrouped is set if an edit has added series to the group or removed some.
-	bounds    kind
-	regrouped bool
 }
 
 // hasSeries reports whether the window has had a sample, or has a series at its end.

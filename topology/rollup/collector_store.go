@@ -27,24 +27,27 @@ type page struct {
 	changed bool
 }
 
-// holder is the series of a page that has the least promise for a rule. step is the longest interval of those that the rule waits for.
+// holder describes the series of a page that has the least promise for a rule. It has copies of its fields, so that checking a million series
+// touches little memory. step is the longest interval of those that the rule waits for.
 type holder struct {
-	rule   *collectedRule
-	series *series
-	step   int32
+	rule          *collectedRule
+	id            uint64
+	promise, time int64
+	heard         uint32
+	step          int32
 }
 
 func newPage() page { return page{series: new([pageSize]series), changed: true} }
 
 // holders returns a holder for each rule that waits for a series of the page. Without a new sample, a series can only cease to be one.
 func (p *page) holders(now *eventTime, l limits) []holder {
-	if !p.changed && !slices.ContainsFunc(p.held, func(h holder) bool { return !now.isAlive(h.series, l) || !h.rule.waitsFor(h.series.time) }) {
+	if !p.changed && !slices.ContainsFunc(p.held, func(h holder) bool { return !now.isAlive(h.time, h.heard, l) || !h.rule.waitsFor(h.time) }) {
 		return p.held
 	}
 	p.held, p.changed = p.held[:0], false
 	for i := range p.series {
 		s := &p.series[i]
-		if s.groups == nil || !now.isAlive(s, l) {
+		if s.groups == nil || s.kind&isStale != 0 || !now.isAlive(s.time, s.heard, l) {
 			continue
 		}
 		for g := range s.groups.all {
@@ -53,11 +56,11 @@ func (p *page) holders(now *eventTime, l limits) []holder {
 			}
 			at := slices.IndexFunc(p.held, func(h holder) bool { return h.rule == g.rule })
 			if at < 0 {
-				at, p.held = len(p.held), append(p.held, holder{rule: g.rule, series: s})
+				at, p.held = len(p.held), append(p.held, holder{rule: g.rule, promise: never})
 			}
 			h := &p.held[at]
-			if h.step = max(h.step, s.step); s.promise() < h.series.promise() {
-				h.series = s
+			if h.step = max(h.step, s.step); s.promise() < h.promise {
+				h.id, h.promise, h.time, h.heard = s.id, s.promise(), s.time, s.heard
 			}
 		}
 	}

@@ -121,9 +121,9 @@ func (p *eventTime) moveClock(timestamp int64, l limits) {
 	p.Received, p.Lagging, p.Lagged = timestamp, 0, 0
 }
 
-// isAlive reports whether windows can wait for a series.
-func (p *eventTime) isAlive(s *series, l limits) bool {
-	return s.kind&isStale == 0 && s.silence(p) <= l.silence && s.time >= p.Newest-l.maxDelay
+// isAlive reports whether windows can wait for a series, by its fields with these names.
+func (p *eventTime) isAlive(time int64, heard uint32, l limits) bool {
+	return int64(uint32(p.Clock)-heard) <= l.silence && time >= p.Newest-l.maxDelay
 }
 
 // noteRequest lets rules wait for the sender of a batch.
@@ -182,8 +182,8 @@ func (c *collector) findSlowest() {
 	for i := range c.pages {
 		for _, h := range c.pages[i].holders(&c.head.eventTime, c.limits) {
 			h.rule.step = max(h.rule.step, int64(h.step))
-			if at := h.series.promise(); at < h.rule.slowestAt {
-				h.rule.slowest, h.rule.slowestAt = h.series.id, at
+			if h.promise < h.rule.slowestAt {
+				h.rule.slowest, h.rule.slowestAt = h.id, h.promise
 			}
 		}
 	}
