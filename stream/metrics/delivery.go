@@ -52,6 +52,7 @@ type progress struct {
 	stored map[place]bool
 	// searchedUntil grows by searchPause each time that a rejected request is halved.
 	searchedUntil time.Time
+	suspects      suspects
 }
 
 const (
@@ -95,11 +96,9 @@ func (t *remoteTarget) write(ctx context.Context, b span, samples []outgoing) (e
 	if len(d.stored) > 0 {
 		samples = slices.DeleteFunc(samples, func(s outgoing) bool { return d.stored[s.place] })
 	}
-	for tenant, rest := range t.tenants.split(ctx, samples) {
-		for len(rest) > 0 && err == nil {
-			n := fitIntoRequest(rest)
-			err, rest = d.send(ctx, tenant, rest[:n]), rest[n:]
-		}
+	samples, aside := d.setAside(samples)
+	if err = d.sendAll(ctx, samples, d.send); err == nil {
+		err = d.sendAll(ctx, aside, d.sendSuspects)
 	}
 	switch {
 	case err != nil:
@@ -115,11 +114,23 @@ func (t *remoteTarget) write(ctx context.Context, b span, samples []outgoing) (e
 	return err
 }
 
+// sendAll divides samples into requests.
+func (d *delivery) sendAll(ctx context.Context, samples []outgoing, send func(context.Context, string, []outgoing) error) (err error) {
+	for tenant, rest := range d.tenants.split(ctx, samples) {
+		for len(rest) > 0 && err == nil {
+			n := fitIntoRequest(rest)
+			err, rest = send(ctx, tenant, rest[:n]), rest[n:]
+		}
+	}
+	return err
+}
+
 // finish updates the progress with the result of the batch.
 func (d *delivery) finish(err error) {
 	if err == nil {
 		d.position = d.to
 		maps.DeleteFunc(d.stored, func(p place, _ bool) bool { return p.offset < d.to })
+		maps.DeleteFunc(d.suspects.refused, func(p place, _ error) bool { return p.offset < d.to })
 		return
 	}
 	if !errors.Is(err, sink.ErrRejected) {
@@ -167,6 +178,7 @@ func (d *delivery) send(ctx context.Context, tenant string, samples []outgoing) 
 		return fmt.Errorf("%w: %w", sink.ErrRejected, err)
 	case !alreadyStored.MatchString(answer.text) || !d.mayBeRepeated(samples):
 		d.rejected, d.reason = d.rejected+len(samples), fmt.Errorf("%.300s: %w", samples[0].Labels.String(), err)
+		d.suspect(samples)
 	case !d.toldOfRepeats:
 		d.toldOfRepeats = true
 		zerolog.Ctx(ctx).Info().Err(err).Msg("the target has later samples than some that may have been sent before a restart or a failure; they count as stored")

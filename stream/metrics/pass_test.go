@@ -117,3 +117,32 @@ func TestSearchForRejectedSamplesIsLimited(t *testing.T) {
 		t.Errorf("after %d requests: %v", s.requests, err)
 	}
 }
+
+func TestSenderThatIsAlwaysRejectedCostsFewRequests(t *testing.T) {
+	s := newStore(t, rejectBad)
+	target, stored := Forward(s.url), []string{}
+	records := make([]rollup.Batch, 400)
+	for i := range records {
+		if records[i] = recordOf("bad"); i%2 == 0 {
+			records[i], stored = recordOf(fmt.Sprint("good", i)), append(stored, fmt.Sprintf("- good%d{} 1", i))
+		}
+	}
+	skipped := 0
+	var write func(from, to int) // as an app does
+	write = func(from, to int) {
+		switch err := target.Write(t.Context(), batchOf(int64(from), records[from:to]...)); {
+		case err == nil:
+		case to-from == 1:
+			empty := batchOf[rollup.Batch](int64(from))
+			empty.To, skipped = int64(to), skipped+1
+			must(t, target.Write(t.Context(), empty))
+		default:
+			write(from, (from+to)/2)
+			write((from+to)/2, to)
+		}
+	}
+	if write(0, len(records)); skipped != 200 || s.requests > 60 {
+		t.Errorf("%d records were skipped, after %d requests", skipped, s.requests)
+	}
+	s.want(t, stored...)
+}

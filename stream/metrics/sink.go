@@ -72,7 +72,9 @@ func outgoingOf(records []sink.Record[string, rollup.Sample]) []outgoing {
 // the error has their number. If the search would take more than about ten requests a second for a partition, it gives up all samples
 // of a rejected request, as their sender would. These are all from one request of one sender.
 func Forward(address string, opts ...RemoteWriteOption) sink.Target[string, rollup.Batch] {
-	return batchTarget{newRemoteTarget(address, opts)}
+	t := newRemoteTarget(address, opts)
+	t.hasSuspects = true
+	return batchTarget{t}
 }
 
 type batchTarget struct{ *remoteTarget }
@@ -102,6 +104,8 @@ type remoteTarget struct {
 	client  *http.Client
 	header  http.Header
 	tenants tenants
+	// hasSuspects is set if series that are rejected again and again are sent apart, see [suspects].
+	hasSuspects bool
 
 	mu         sync.Mutex
 	partitions map[sink.Partition]progress
