@@ -74,7 +74,7 @@ func (a *bank) needsOrder() bool { return false }
 
 // mayDrop allows an entity to refuse a record for its timestamp. If that was a message of a saga that it had not seen, the saga never ends.
 func (a *bank) mayDrop(_ string, _ plan.DropReason, err error) bool {
-	if !strings.Contains(fmt.Sprint(err), "are forgotten") {
+	if !strings.Contains(fmt.Sprint(err), "outcomes of that time are not known") {
 		return false
 	}
 	a.c.stats.RecordsExpired++
