@@ -165,7 +165,7 @@ type Contents struct {
 	Newest int64
 	// Rules has the [RuleID] of each rule that selects a series of the request. The others do not wait for its sender.
 	Rules []uint32
-	// Idle is set in a batch that belongs to no request. It says that the receiver was ready for one until its timestamp.
+	// Idle marks a batch that a receiver writes by itself, to report that no request has arrived up to its timestamp.
 	Idle bool
 	// Failing is set if the last write of the receiver had failed. The cluster may then have an outage, although this partition works.
 	Failing bool

@@ -8,7 +8,7 @@ import (
 
 // Survey describes the live series of a metrics rollup, whether or not a rule selects them. Those of several tasks add up.
 type Survey struct {
-	// Tasks is the number of tasks that it covers, of as many as there are Partitions.
+	// Tasks is the number of tasks that it covers. It is complete when that equals Partitions.
 	Tasks      int `json:"tasks"`
 	Partitions int `json:"partitions"`
 	// Time is when the oldest part was asked for, in milliseconds since the Unix epoch.
