@@ -144,3 +144,21 @@ func TestResetDoesNotHideAddedPartitions(t *testing.T) {
 		t.Errorf("the error is %v", err)
 	}
 }
+
+// The outcome repeats the command as it was sent, and only the entity that gets the command declares its removed fields.
+func TestSagaReadsItsCommandWithARemovedField(t *testing.T) {
+	ratings := newRatings().Removed[Rate]("Note")
+	critics := eventsource.New[int]("critics").
+		Outcome(ratings, func(_ int, d *eventsource.Decision, o eventsource.Outcome[Rate]) error { return d.Record(o.Command) }).
+		Event(func(n int, _ Rate) int { return n + 1 })
+	top := topology.New()
+	eventsource.Add(top, ratings, critics)
+	d := streamtest.New(t, top)
+	const sent = `{"id":"leat:1","entity":"critics","key":"ann","type":"Rate","data":{"Stars":5,"Count":1,"Note":"old"}}`
+	if err := d.Input(ratings.Commands()).SendRaw([]byte("book"), []byte(sent), d.Now()); err != nil {
+		t.Fatal(err)
+	}
+	if parked, reason := d.Parked("critics"); parked > 0 || len(d.Output(critics.Events()).Read()) != 1 {
+		t.Errorf("the saga has not got its outcome: %s", reason)
+	}
+}
