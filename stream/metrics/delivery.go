@@ -26,6 +26,8 @@ import (
 type outgoing struct {
 	rollup.Sample
 	place place
+	// series is a hash of the labels with their tenant, which a request leaves out. It is set only for a target with suspects.
+	series uint64
 }
 
 // place identifies a sample by the offset of its record, and its index in that record.

@@ -88,7 +88,7 @@ func recordOf(names ...string) (b rollup.Batch) {
 }
 
 func rejectBad(lines []string) int {
-	if slices.Contains(lines, "- bad{} 1") {
+	if slices.Contains(lines, "- bad{} 1") || slices.Contains(lines, "a bad{} 1") {
 		return http.StatusBadRequest
 	}
 	return 0
@@ -123,7 +123,9 @@ func TestSenderThatIsAlwaysRejectedCostsFewRequests(t *testing.T) {
 	target, stored := Forward(s.url), []string{}
 	records := make([]rollup.Batch, 400)
 	for i := range records {
-		if records[i] = recordOf("bad"); i%2 == 0 {
+		records[i] = recordOf("bad")
+		bad := &metric.ContentsOf(&records[i]).Points[0]
+		if bad.Labels = bad.Labels.With(metric.TenantLabel, "a"); i%2 == 0 {
 			records[i], stored = recordOf(fmt.Sprint("good", i)), append(stored, fmt.Sprintf("- good%d{} 1", i))
 		}
 	}

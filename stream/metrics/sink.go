@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/leatlog/leat/internal/metric"
@@ -58,7 +59,7 @@ func outgoingOf(records []sink.Record[string, rollup.Sample]) []outgoing {
 	samples := make([]outgoing, 0, len(records))
 	for i := range records {
 		if r := &records[i]; !r.Null {
-			samples = append(samples, outgoing{r.Value, place{offset: r.Offset}})
+			samples = append(samples, outgoing{Sample: r.Value, place: place{offset: r.Offset}})
 		}
 	}
 	return samples
@@ -92,7 +93,7 @@ func (t batchTarget) Write(ctx context.Context, b sink.Batch[string, rollup.Batc
 				return errors.New("a sample has no labels: give Forward the topic of Config.Pass, and not that of the rules")
 			}
 			s := rollup.Sample{Labels: rollup.Labels(p.Labels), Time: time.UnixMilli(p.Time), Value: p.Value, Histogram: (*rollup.Histogram)(p.Histogram), Stale: metric.IsStale(p.Value)}
-			samples = append(samples, outgoing{s, place{r.Offset, i}})
+			samples = append(samples, outgoing{s, place{r.Offset, i}, xxhash.Sum64String(string(p.Labels))})
 		}
 	}
 	return t.write(ctx, span{b.Partition, b.From, b.To, len(b.Records)}, samples)

@@ -7,8 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 )
 
 // suspects are the series of a partition that a server rejects again and again.
@@ -18,7 +16,7 @@ import (
 // twice are sent in a request of their own. If that is rejected too, all of them are, and halving the batch needs no further requests.
 // After a minute the suspicion ends, so that a series which is good again does not share the fate of the others.
 type suspects struct {
-	// rejections counts by the hash of the labels, from the time since on.
+	// rejections counts by outgoing.series, from the time since on.
 	rejections map[uint64]uint8
 	since      time.Time
 	// refused has the samples behind the position that were rejected in this way.
@@ -26,8 +24,6 @@ type suspects struct {
 }
 
 const suspicionLasts, maxSuspects = time.Minute, 1 << 20
-
-func hashOf(s *outgoing) uint64 { return xxhash.Sum64String(string(s.Labels)) }
 
 // suspect notes samples that the server has rejected.
 func (d *delivery) suspect(samples []outgoing) {
@@ -38,9 +34,8 @@ func (d *delivery) suspect(samples []outgoing) {
 	if s.rejections == nil {
 		s.rejections, s.since = map[uint64]uint8{}, time.Now()
 	}
-	for i := range samples {
-		hash := hashOf(&samples[i])
-		s.rejections[hash] = min(s.rejections[hash]+1, 2)
+	for _, sample := range samples {
+		s.rejections[sample.series] = min(s.rejections[sample.series]+1, 2)
 	}
 }
 
@@ -56,7 +51,7 @@ func (d *delivery) setAside(samples []outgoing) (others, aside []outgoing) {
 	others = slices.DeleteFunc(samples, func(sample outgoing) bool {
 		if reason := s.refused[sample.place]; reason != nil {
 			d.rejected, d.reason = d.rejected+1, reason
-		} else if s.rejections[hashOf(&sample)] == 2 {
+		} else if s.rejections[sample.series] == 2 {
 			aside = append(aside, sample)
 		} else {
 			return false
