@@ -48,8 +48,10 @@ func TestTxnOffsetCommitByTopicID(t *testing.T) {
 		t.Fatal(err)
 	}
 	producer := ask[*kmsg.InitProducerIDResponse](t, c, &kmsg.InitProducerIDRequest{TransactionalID: new("t"), TransactionTimeoutMillis: 600_000, ProducerID: -1, ProducerEpoch: -1})
-	ask[*kmsg.ConsumerGroupHeartbeatResponse](t, c, &kmsg.ConsumerGroupHeartbeatRequest{Group: "next", MemberID: "member", RebalanceTimeoutMillis: 60_000,
-		SubscribedTopicNames: []string{"in"}, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}})
+	await.True(t, "the member has joined", func() bool { // the coordinator can still be loading
+		return ask[*kmsg.ConsumerGroupHeartbeatResponse](t, c, &kmsg.ConsumerGroupHeartbeatRequest{Group: "next", MemberID: "member", RebalanceTimeoutMillis: 60_000,
+			SubscribedTopicNames: []string{"in"}, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}).ErrorCode == 0
+	})
 	raw := connectAs(t, b.Addr(), "")
 	for _, test := range []struct {
 		version       int16
