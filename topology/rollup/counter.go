@@ -19,7 +19,10 @@ import (
 // The doubt ends after a while, or it is confirmed:
 //
 //   - After a jump, the counter falls back to just above where it was.
-//   - After a fall, it jumps back to just above its peak. Small counters have to do that three times.
+//   - After a fall, it jumps back to just above its peak. Small counters have to do that three times in a row, and tiny ones eight times.
+//
+// A busy server also scrapes a little late now and then, which makes the next sample early. So such a swing confirms the doubt only if
+// it has the rhythm of two senders. Either they take turns, or the sample of the rarer one cuts an interval of the other in two.
 //
 // The collector then takes back what it has counted during the doubt, and follows only the highest values until the collision has ended.
 // That leaves out the growth of the other sender, so each of its samples is reported. Growth can be taken back only from an open
@@ -64,9 +67,14 @@ type doubt struct {
 	// since is the time of the last sign of a second sender. The window of the first step waits until the series has passed holdUntil.
 	since, holdUntil int64
 	// returns is how often the series has reached the peak again. A jump counts twice.
-	returns   int64
-	colliding bool
+	returns int64
+	// samples counts those since the last return. uneven is set if the interval before one of them was much longer or shorter than the last.
+	samples           int64
+	uneven, colliding bool
 }
+
+// hasTwoBeats reports whether the samples since the last return have come like those of several senders.
+func (d *doubt) hasTwoBeats() bool { return d.samples <= 3 || d.uneven }
 
 // amountOf returns the number that grows with a counter or a histogram.
 func amountOf(r *metric.Reading) float64 {
@@ -174,6 +182,12 @@ func (s *series) isEarly(r *metric.Reading) bool {
 	return s.step == 0 || 20*(r.Time-s.time) < 19*int64(s.step)
 }
 
+// isUneven reports whether one of the last two intervals is at most three fifths of the other.
+func (s *series) isUneven(r *metric.Reading) bool {
+	last, now := int64(s.step), r.Time-s.time
+	return last != 0 && 5*min(last, now) <= 3*max(last, now)
+}
+
 // isOffBeat reports whether a sample or the one before it can be from another sender. After a stale marker the target was down.
 func (s *series) isOffBeat(r *metric.Reading) bool {
 	return s.kind&isStale == 0 && (s.kind&wasEarly != 0 || s.isEarly(r) || r.Replica != s.replica)
@@ -195,15 +209,18 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 	d, now := s.more.doubt, amountOf(r)
 	peak, wasBelow := d.peak.amount(), s.valueTime != d.peak.time
 	beyond, isBelow := since(d.peak, r)
-	isConfirmed := false
+	isConfirmed, hasReturned := false, wasBelow && !isBelow
+	d.samples, d.uneven = d.samples+1, d.uneven || s.isUneven(r)
 	switch {
 	case d.colliding:
 	case v.reset && d.returns == 0 && !wasBelow && !s.isOffBeat(r):
 		s.endDoubt()
 		return
 	case v.reset:
-		d.low, isConfirmed = now, now >= d.base && 4*(now-d.base) < d.jump
-	case wasBelow && !isBelow:
+		d.low, isConfirmed = now, d.hasTwoBeats() && now >= d.base && 4*(now-d.base) < d.jump
+	case hasReturned && !d.hasTwoBeats():
+		d.returns = 0
+	case hasReturned:
 		// A young counter can also climb to its peak. But with three senders, the last step is not the whole way either.
 		step, over := now-s.value, now-peak
 		isClose := step >= 100*max(over, 1)
@@ -211,13 +228,16 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 			d.returns++
 			isClose = s.value == d.low && 4*over <= peak || step >= 10*over
 		}
-		isConfirmed = peak >= largeCounter && isClose || d.returns >= 6
+		isConfirmed = peak >= largeCounter && isClose || d.returns >= 6 && float64(d.returns)*peak >= 2*largeCounter || d.returns >= 16
 	}
 	if isConfirmed {
 		v.mistaken, v.colliding, d.counted, d.colliding = d.counted, true, nil, true
 	}
-	if v.reset || d.colliding && isBelow != wasBelow {
+	if isConfirmed || hasReturned && d.hasTwoBeats() {
 		d.since = r.Time
+	}
+	if hasReturned {
+		d.samples, d.uneven = 0, false
 	}
 	switch {
 	case !d.colliding:
@@ -280,7 +300,7 @@ func (d *doubt) append(dst []byte) []byte {
 	for _, f := range [...]float64{d.base, d.jump, d.low} {
 		dst = metric.AppendFloat(dst, f, 0)
 	}
-	dst = metric.AppendInts(dst, d.since, d.holdUntil, d.returns, flag(d.colliding), int64(len(d.counted)))
+	dst = metric.AppendInts(dst, d.since, d.holdUntil, d.returns, d.samples, flag(d.uneven), flag(d.colliding), int64(len(d.counted)))
 	for i := range d.counted {
 		dst = d.counted[i].append(dst)
 	}
@@ -289,7 +309,7 @@ func (d *doubt) append(dst []byte) []byte {
 
 func readDoubt(from *metric.Decoder) *doubt {
 	d := &doubt{peak: readGrowth(from), base: from.Float(0), jump: from.Float(0), low: from.Float(0),
-		since: from.Int(), holdUntil: from.Int(), returns: from.Int(), colliding: from.Int() != 0}
+		since: from.Int(), holdUntil: from.Int(), returns: from.Int(), samples: from.Int(), uneven: from.Int() != 0, colliding: from.Int() != 0}
 	for range from.Count() {
 		d.counted = append(d.counted, readGrowth(from))
 	}

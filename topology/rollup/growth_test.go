@@ -144,6 +144,64 @@ func TestJobsThatRepeatTheirValuesLoseNothing(t *testing.T) {
 	}
 }
 
+// A busy server scrapes late now and then, so the next sample comes early. That must not make one sender look like two.
+func TestUnpunctualSendersLoseNothing(t *testing.T) {
+	for name, sender := range map[string]struct {
+		// delay is the greatest one of a scrape, as a part of the interval. next returns the value of a scrape.
+		delay float64
+		next  func(random *rand.Rand, scrape int, last float64) float64
+	}{
+		"small counters that restart often": {0.6, func(random *rand.Rand, _ int, last float64) float64 {
+			if random.IntN(12) == 0 {
+				last = 0
+			}
+			return last + float64(random.IntN(8)/3)
+		}},
+		"jobs that count to one":  {0.15, func(_ *rand.Rand, scrape int, _ float64) float64 { return float64(min(scrape%4, 1)) }},
+		"jobs that count to 5000": {0.15, func(_ *rand.Rand, scrape int, _ float64) float64 { return float64(min(scrape%8/4, 1) * 5000) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			random := rand.New(rand.NewPCG(1, 2))
+			r, values, want := newRig(t, 1, oneRule(rollup.Total)), make([]float64, 500*seeds(t, 2)), 0.0
+			for scrape := range 60 {
+				var points []metric.Point
+				for i, last := range values {
+					if values[i] = sender.next(random, scrape, last); values[i] < last {
+						last = 0
+					}
+					if scrape > 0 {
+						want += values[i] - last
+					}
+					points = append(points, point(fmt.Sprint("x,i=", i), 1+5*(float64(scrape)+sender.delay*random.Float64()), values[i]))
+				}
+				r.send(noon+int64(5+5*scrape)*second, points...)
+			}
+			r.pass(305, 520)
+			r.wantDropped(t, "colliding-sample", 0)
+			got := 0.0
+			for _, growth := range r.visibleGrowth() {
+				got += growth
+			}
+			if got != want {
+				t.Errorf("the totals have grown by %v, and the counters by %v", got, want)
+			}
+		})
+	}
+}
+
+func TestSmallCountersCollideToo(t *testing.T) {
+	for _, offset := range []float64{2, 7.5} {
+		r := newRig(t, 1, oneRule(rollup.Total))
+		for at := 1.0; at < 900; at += 15 {
+			r.live(point("x", at, 9), point("x", at+offset, 2))
+		}
+		r.pass(905, 1100)
+		if got := r.visibleGrowth()["r:x:total1m{}"]; got > 100 || r.Dropped("r-series", "colliding-sample") < 50 {
+			t.Errorf("the total has grown by %v, and %d samples were reported", got, r.Dropped("r-series", "colliding-sample"))
+		}
+	}
+}
+
 func TestChangeOfReplicaIsNoReset(t *testing.T) {
 	r := newRig(t, 1, oneRule(rollup.Total))
 	for at := 1.0; at < 200; at += 5 {
