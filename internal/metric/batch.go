@@ -62,6 +62,8 @@ type Reading struct {
 	Replica uint32
 	// Delta is set if the value is the increase since the last sample, and not the state of a counter.
 	Delta bool
+	// Passed is set if the receiver has also passed the sample through to the servers.
+	Passed bool
 }
 
 // The flags of an encoded reading. Those of a plain sample fit into one byte.
@@ -72,6 +74,7 @@ const (
 	hasReplica
 	isDelta
 	hasLabels
+	hasPassed
 )
 
 func flagIf(set bool, flag int64) int64 {
@@ -84,7 +87,8 @@ func flagIf(set bool, flag int64) int64 {
 // Append appends a reading as its difference from an earlier one. labels can be empty.
 func (r *Reading) Append(dst []byte, labels Labels, earlier *Reading) []byte {
 	flags := flagIf(r.Time != earlier.Time, hasTime) | flagIf(r.Start != 0, hasStart) | flagIf(r.Histogram != nil, hasHistogram) |
-		flagIf(r.Replica != earlier.Replica, hasReplica) | flagIf(r.Delta, isDelta) | flagIf(labels != "", hasLabels)
+		flagIf(r.Replica != earlier.Replica, hasReplica) | flagIf(r.Delta, isDelta) | flagIf(labels != "", hasLabels) |
+		flagIf(r.Passed, hasPassed)
 	dst = binary.AppendVarint(dst, flags)
 	if flags&hasLabels != 0 {
 		dst = AppendText(dst, labels)
@@ -107,7 +111,7 @@ func (r *Reading) Append(dst []byte, labels Labels, earlier *Reading) []byte {
 // Reading reads the result of [Reading.Append].
 func (d *Decoder) Reading(earlier *Reading) (r Reading, labels Labels) {
 	flags := d.Int()
-	r = Reading{Time: earlier.Time, Replica: earlier.Replica, Delta: flags&isDelta != 0}
+	r = Reading{Time: earlier.Time, Replica: earlier.Replica, Delta: flags&isDelta != 0, Passed: flags&hasPassed != 0}
 	if flags&hasLabels != 0 {
 		labels = Labels(d.Text())
 	}

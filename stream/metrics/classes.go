@@ -19,6 +19,8 @@ const (
 	everyRule
 	// everyRulePassing is everyRule for series that pass through.
 	everyRulePassing
+	// inherited is the class of a series that a former receiver has admitted for its rules, until its next sample.
+	inherited
 )
 
 // classes numbers the sets of rules. It is not safe for concurrent use.
@@ -35,8 +37,8 @@ type classes struct {
 }
 
 func newClasses(rules []rollup.Rule, pass PassThrough) (*classes, error) {
-	c := &classes{rules: [][]uint32{noRule: nil, everyRule: {metric.EveryRule}, everyRulePassing: {metric.EveryRule}}, byKey: map[string]class{"": noRule},
-		passes: []bool{noRule: pass.Unselected, everyRule: pass.Unselected && len(rules) == 0, everyRulePassing: true}}
+	c := &classes{rules: [][]uint32{noRule: nil, everyRule: {metric.EveryRule}, everyRulePassing: {metric.EveryRule}, inherited: nil}, byKey: map[string]class{"": noRule},
+		passes: []bool{noRule: pass.Unselected, everyRule: pass.Unselected && len(rules) == 0, everyRulePassing: true, inherited: false}}
 	if pass.Writer == nil && (pass.Unselected || len(pass.Rules) > 0) {
 		return nil, errors.New("metrics: Pass selects series, but has no Writer: give it one")
 	}

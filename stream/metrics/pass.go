@@ -34,18 +34,23 @@ type formerPass struct {
 	until time.Time
 }
 
-// TakeOver makes r the successor of a receiver with other rules. Call it before r gets samples. If a series has passed through and no
-// longer does, r passes a stale marker for its next sample. A query would otherwise add it to the results that replace it for five minutes.
+// TakeOver makes r the successor of a receiver with other rules. Call it before r gets samples. The series that the former receiver
+// has admitted keep their places within Config.MaxSeries.
+//
+// If a series has passed through and no longer does, r passes a stale marker for its next sample, provided that it has a Pass.Writer. A query
+// would otherwise add the series to the results that replace it for five minutes.
 func (r *Receiver) TakeOver(from *Receiver) {
+	r.series.inherit(&from.series)
+	if r.config.Pass.Writer == nil {
+		return
+	}
 	now, was := r.now(), from.config
 	former := slices.DeleteFunc(slices.Clone(from.series.former), func(f formerPass) bool { return now.After(f.until) })
 	if was.Pass.Unselected || len(was.Pass.Rules) > 0 {
 		classes, _ := newClasses(was.Rollup.Rules, was.Pass) // it has worked before, and from may still use its own
 		former = append(former, formerPass{classes, now.Add(lookback)})
 	}
-	if r.series.former = former; len(former) > 0 && r.config.Pass.Writer == nil {
-		r.config.Pass.Writer = was.Pass.Writer
-	}
+	r.series.former = former
 }
 
 // endPassing passes a stale marker for a point that does not pass, if its series did so lately.
@@ -67,7 +72,7 @@ func (q *request) endPassing(p *point, former []formerPass) {
 // pass notes a point that passes through. It still has its labels.
 func (q *request) pass(p *point) {
 	if !p.Delta {
-		q.passing = append(q.passing, p.Point)
+		q.passing, p.Passed = append(q.passing, p.Point), true
 		return
 	}
 	q.refuseLazily(deltaPassing, func() error {

@@ -43,9 +43,7 @@ func TestSeriesThatStopPassingEnd(t *testing.T) {
 	var r *Receiver
 	edit := func(match string, passes bool) {
 		config := Config{ReplicaLabel: "replica", Rollup: rollup.Config{Rules: []rollup.Rule{{Name: "r", Match: match}}}}
-		if passes {
-			config.Pass = PassThrough{Writer: passed, Unselected: true}
-		}
+		config.Pass = PassThrough{Writer: passed, Unselected: passes}
 		next, _ := newReceiver(t, config)
 		if r != nil {
 			next.TakeOver(r)

@@ -86,9 +86,36 @@ func (t *seriesTable) len() int {
 	return t.index.Len()
 }
 
+// inherit keeps the places of the selected series of another table. After a reload, a job with too many series could otherwise take them.
+func (t *seriesTable) inherit(from *seriesTable) {
+	from.mu.Lock()
+	defer from.mu.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.swept = from.swept
+	for slot, e := range from.entries {
+		if use := from.uses[slot]; e.key != 0 && use.class != noRule {
+			e.period, use.class = 0, inherited // so its next sample has the labels
+			t.put(e, use)
+		}
+	}
+}
+
+func (t *seriesTable) slotOf(key uint64) (slot int32, found bool) {
+	return t.index.Find(key, func(slot int32) bool { return int(slot) < len(t.entries) && t.entries[slot].key == key })
+}
+
+// reclassify changes the class of an entry.
+func (t *seriesTable) reclassify(key uint64, to class) {
+	slot, _ := t.slotOf(key)
+	t.count(int(slot), -1)
+	t.uses[slot].class = to
+	t.count(int(slot), 1)
+}
+
 // find returns the entry with a key and its class, or nil. It counts as a use. The caller holds mu.
 func (t *seriesTable) find(key uint64) (*seriesEntry, class) {
-	slot, found := t.index.Find(key, func(slot int32) bool { return int(slot) < len(t.entries) && t.entries[slot].key == key })
+	slot, found := t.slotOf(key)
 	if !found {
 		return nil, noRule
 	}
@@ -106,7 +133,7 @@ func (t *seriesTable) recall(entries []knownSeries, now time.Time) {
 		if entries[i].key == 0 {
 			continue
 		}
-		if known, class := t.find(entries[i].key); known != nil && !t.classes.passes[class] {
+		if known, class := t.find(entries[i].key); known != nil && class != inherited && !t.classes.passes[class] {
 			entries[i] = knownSeries{*known, class}
 		}
 	}
@@ -128,6 +155,9 @@ func (t *seriesTable) admit(q *request) (rules []uint32) {
 		}
 		e, class := t.find(p.key)
 		switch {
+		case class == inherited:
+			p.class = t.classes.of(p.Labels)
+			t.reclassify(p.key, p.class)
 		case e != nil:
 			p.class = class
 		case p.key == refusedKey: // a series can have a million samples, and the next case reads its labels
@@ -178,14 +208,19 @@ func (t *seriesTable) add(p *point) *seriesEntry {
 	case p.class != noRule && (over >= t.limit/4 || over >= 0 && t.byJob[job] >= slices.Max(t.byJob[:])/2):
 		return nil
 	}
+	return t.put(seriesEntry{key: p.key, series: p.Series, replica: p.Replica}, seriesUse{job: job, class: p.class})
+}
+
+// put adds an entry, whatever the limit.
+func (t *seriesTable) put(e seriesEntry, use seriesUse) *seriesEntry {
 	slot := int32(len(t.entries))
 	if last := len(t.free) - 1; last >= 0 {
 		slot, t.free = t.free[last], t.free[:last]
 	} else {
 		t.entries, t.uses = append(t.entries, seriesEntry{}), append(t.uses, seriesUse{})
 	}
-	t.entries[slot], t.uses[slot] = seriesEntry{key: p.key, series: p.Series, replica: p.Replica}, seriesUse{job: job, class: p.class}
-	t.index.Add(p.key, slot)
+	t.entries[slot], t.uses[slot] = e, use
+	t.index.Add(e.key, slot)
 	t.count(int(slot), 1)
 	return &t.entries[slot]
 }

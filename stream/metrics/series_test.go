@@ -117,3 +117,22 @@ func TestResultsOfASingleSenderFollowTheGrace(t *testing.T) {
 		t.Errorf("25 seconds after the next sample, the results are %v", results)
 	}
 }
+
+func TestSeriesKeepTheirPlacesAfterAReload(t *testing.T) {
+	send := func(r *Receiver, job string, series int) int {
+		var samples []rollup.Sample
+		for i := range series {
+			samples = append(samples, sample("x", 1, 1, "job", job, "i", fmt.Sprint(i)))
+		}
+		return post(r, writePath, v1(samples...)).Code
+	}
+	before, _ := newReceiver(t, Config{MaxSeries: 100})
+	send(before, "healthy", 80)
+	after, to := newReceiver(t, Config{MaxSeries: 100})
+	after.TakeOver(before)
+	send(after, "flood", 500)
+	to.take()
+	if code := send(after, "healthy", 80); code != http.StatusNoContent || strings.Count(to.take(), "healthy") != 80 {
+		t.Errorf("the healthy job gets the status %d, or the topic lacks its labels", code)
+	}
+}

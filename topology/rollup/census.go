@@ -122,12 +122,17 @@ func (m *merger) doubt(r *mergedRule) string {
 		return r.conflict
 	}
 	all := findings{Settled: len(m.reports) > 0}
+	alike := 0
 	for _, report := range m.reports {
-		own := report.rules[r.id]
-		if own == nil || own.Version != r.version {
+		if own := report.rules[r.id]; own != nil && own.Version == r.version {
+			all, alike = findings{all.Settled && own.Settled, all.Series + own.Series, all.Labels | own.Labels, max(all.Step, own.Step)}, alike+1
+		}
+	}
+	if alike < len(m.reports) {
+		if alike == 0 || !all.Settled { // a deploy takes some time
 			return ""
 		}
-		all = findings{all.Settled && own.Settled, all.Series + own.Series, all.Labels | own.Labels, max(all.Step, own.Step)}
+		return "not all processes have this version of it, so its results are incomplete: give all the same rules"
 	}
 	var missing []string
 	for i, name := range r.groupLabels() {

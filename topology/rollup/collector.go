@@ -292,7 +292,7 @@ func (c *collector) apply(s *series, r *metric.Reading, p *eventTime) (reason pl
 func (g *group) add(s *series, r *metric.Reading, v *verdict, isNew bool) (late bool) {
 	rule := g.rule
 	// The series has had its former value at the ends of the windows since then.
-	for end := max(rule.windowEnd(s.time), rule.due); end < r.Time && s.existsAt(end); end += rule.every[0] {
+	for end := max(rule.windowEnd(s.time), rule.due); end < r.Time && s.existsAt(end) && !rule.leavesOut(s); end += rule.every[0] {
 		if end > rule.Closed {
 			g.cells.at(end, end).addSeries(s)
 		}
@@ -305,7 +305,11 @@ func (g *group) add(s *series, r *metric.Reading, v *verdict, isNew bool) (late 
 	end := rule.windowEnd(r.Time)
 	due := max(end, rule.due)
 	rule.next = min(rule.next, due)
-	if hasNoValue(r) || r.Time <= rule.Began || due <= rule.Closed { // the last happens while the journal is applied
+	isLeftOut := r.Time <= rule.Began
+	if rule.replacesInput { // the server gets either the sample or its growth, also before the first window
+		isLeftOut = r.Passed
+	}
+	if hasNoValue(r) || isLeftOut || due <= rule.Closed { // the last happens while the journal is applied
 		return false
 	}
 	cell, counts := g.cells.at(due, end), !v.first || rule.FromZero && isNew
@@ -435,7 +439,7 @@ func (c *collector) closeAt(end int64) error {
 			continue
 		}
 		for g := range s.groups.all {
-			if g.rule.closing {
+			if g.rule.closing && !g.rule.leavesOut(s) {
 				g.cells.at(end, end).addSeries(s)
 			}
 		}

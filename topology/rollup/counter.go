@@ -121,7 +121,7 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 		v.reset = true // it may have passed its former value already
 		s.endDoubt()
 	default:
-		if v.growth, v.reset = since(s.last(), r); s.kind&isCounter != 0 && (s.kind&isInDoubt != 0 || s.isSuspect(r, &v)) {
+		if v.growth, v.reset = since(s.last(), r); s.kind&isCounter != 0 && (s.isInDoubt() || s.isSuspect(r, &v)) {
 			s.examine(r, &v)
 		}
 	}
@@ -193,6 +193,8 @@ func (s *series) isOffBeat(r *metric.Reading) bool {
 	return s.kind&isStale == 0 && (s.kind&wasEarly != 0 || s.isEarly(r) || r.Replica != s.replica)
 }
 
+func (s *series) isInDoubt() bool { return s.more != nil && s.more.doubt != nil }
+
 // isSuspect reports whether a sample begins a doubt.
 func (s *series) isSuspect(r *metric.Reading, v *verdict) bool {
 	if gain := v.amount(); !v.reset && (gain < largeCounter || gain < math.Ldexp(16, int(s.grew)) || s.step == 0 && 16*gain < s.value) {
@@ -203,7 +205,7 @@ func (s *series) isSuspect(r *metric.Reading, v *verdict) bool {
 
 // examine corrects the verdict about a suspect sample, or one that follows it.
 func (s *series) examine(r *metric.Reading, v *verdict) {
-	if s.kind&isInDoubt == 0 {
+	if !s.isInDoubt() {
 		s.beginDoubt(r, v)
 	}
 	d, now := s.more.doubt, amountOf(r)
@@ -269,21 +271,21 @@ func (s *series) beginDoubt(r *metric.Reading, v *verdict) {
 		d.holdUntil = r.Time
 	}
 	s.more = cmp.Or(s.more, &seriesMore{})
-	s.kind, s.more.doubt = s.kind|isInDoubt, d
+	s.more.doubt = d
 }
 
 func (s *series) endDoubt() {
-	if s.kind&isInDoubt == 0 {
+	if !s.isInDoubt() {
 		return
 	}
-	if s.kind, s.more.doubt = s.kind&^isInDoubt, nil; s.more.histogram == nil && s.more.deltas == nil {
+	if s.more.doubt = nil; s.more.histogram == nil && s.more.deltas == nil {
 		s.more = nil
 	}
 }
 
 // promise returns the time up to which the series will not change any window.
 func (s *series) promise() int64 {
-	if s.kind&isInDoubt != 0 && len(s.more.doubt.counted) > 0 && s.time <= s.more.doubt.holdUntil {
+	if s.isInDoubt() && len(s.more.doubt.counted) > 0 && s.time <= s.more.doubt.holdUntil {
 		return s.more.doubt.counted[0].time - 1
 	}
 	return s.time

@@ -44,15 +44,12 @@ func (c *collector) edit() error {
 	former, regrouping := c.byID, map[*collectedRule]bool{}
 	c.rules, c.byID, c.journal.outdated = nil, map[uint32]*collectedRule{}, true
 	latest := max(c.head.Latest, c.head.Watermark, 0)
+	added := map[*collectedRule]int64{} // the newest sample that each new rule has missed
 	for _, r := range c.configured {
 		kept := former[r.id]
-		if kept == nil { // it begins after the samples that it has missed
-			start := r.windowEnd(latest)
-			c.addRule(r, ruleTimes{
-				progress: progress{Closed: start, Watermark: c.head.Watermark}, Began: start, Edited: c.head.Clock,
-				coverage: coverage{Since: start, Length: r.every[0], FormerLength: r.every[0], QuantilesSince: never, Version: r.version},
-			})
-			c.byID[r.id].change(r, start)
+		if kept == nil {
+			c.addRule(r, ruleTimes{})
+			added[c.byID[r.id]] = max(min(latest, c.head.Received), c.head.Watermark, 0) // a clock that is ahead counts only for its own rules
 			continue
 		}
 		if regrouping[kept] = kept.version != r.version; regrouping[kept] {
@@ -62,7 +59,7 @@ func (c *collector) edit() error {
 		clear(kept.labels)
 		c.rules, c.byID[r.id] = append(c.rules, kept), kept
 	}
-	return c.eachLabels(func(slot int32, labels metric.Labels) {
+	err := c.eachLabels(func(slot int32, labels metric.Labels) {
 		if labels == "" {
 			return
 		}
@@ -73,11 +70,23 @@ func (c *collector) edit() error {
 		after := slices.Collect(s.groups.all)
 		for _, g := range slices.Concat(before, after) {
 			r := g.rule
+			if missed, isNew := added[r]; isNew {
+				added[r] = max(missed, s.time)
+			}
 			if regrouping[r] && slices.Contains(before, g) != slices.Contains(after, g) && s.time > r.Closed-max(lookback, r.every[len(r.every)-1]) {
 				g.cells.at(r.due, r.due).regrouped = true
 			}
 		}
 	})
+	for r, missed := range added {
+		start := r.windowEnd(missed)
+		r.ruleTimes = ruleTimes{
+			progress: progress{Closed: start, Watermark: c.head.Watermark}, Began: start, Edited: c.head.Clock,
+			coverage: coverage{Since: start, Length: r.every[0], FormerLength: r.every[0], QuantilesSince: never, Version: r.version},
+		}
+		r.change(r.rule, start)
+	}
+	return err
 }
 
 // change replaces the definition of a rule, whose cells have no sample after the time latest.

@@ -70,3 +70,38 @@ func TestEdits(t *testing.T) {
 		})
 	}
 }
+
+// The receiver changes to the new rule later than the collector. Until then, the server gets the series itself.
+func TestResultsReplaceWhatNoLongerPasses(t *testing.T) {
+	other := rollup.Rule{Name: "other", Match: "y", Every: seconds(60), Outputs: []rollup.Output{rollup.Last}}
+	for output, want := range map[rollup.Output]map[float64]string{
+		rollup.Total: {150: "x{} 180:0 240:90 300:150 360:210", 270: "x{} 240:0 300:30 360:90"},
+		rollup.Last:  {150: "x{} 240:240 300:300 360:360", 270: "x{} 300:300 360:360"},
+	} {
+		for passesUntil, want := range want {
+			r := newRig(t, 2, rollup.Config{Rules: []rollup.Rule{other}})
+			for at := 10.0; at <= 400; at += 10 {
+				p := point("x,pod=1", at, at)
+				p.Passed = at <= passesUntil
+				switch r.live(p); at {
+				case 150:
+					r.deploy(other, rollup.Rule{Name: "r", Match: "x", Without: []string{"pod"}, Every: seconds(60), Outputs: []rollup.Output{output}, As: "{metric}"})
+				case 170, 240:
+					r.Restart()
+				}
+			}
+			r.want(t, want)
+			r.wantDropped(t, "late-sample", 0)
+		}
+	}
+}
+
+func TestNewRuleIgnoresClocksOfOtherSeries(t *testing.T) {
+	other := rollup.Rule{Name: "other", Match: "y", Every: seconds(60), Outputs: []rollup.Output{rollup.Last}}
+	r := newRig(t, 1, rollup.Config{Rules: []rollup.Rule{other}})
+	r.send(noon, point("ahead", 590, 1))
+	r.scrape(10, 150, "x")
+	r.deploy(other, oneRule(rollup.Increase).Rules[0])
+	r.scrape(160, 340, "x")
+	r.want(t, "r:x:increase1m{} 240:60 300:60")
+}

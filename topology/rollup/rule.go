@@ -225,10 +225,16 @@ type rule struct {
 	every []int64
 	// results has what a window of each of these lengths can emit.
 	results [][]result
+	// replacesInput is set if queries cannot tell the results from the selected series. The receivers change to new rules at other
+	// times than the collectors, so they can still pass such a series through. The rule leaves it out then, or sums would have it twice.
+	replacesInput bool
 }
 
+// leavesOut reports whether the last sample of a series does not count, because the server has it.
+func (r *rule) leavesOut(s *series) bool { return r.replacesInput && s.kind&hasPassed != 0 }
+
 func newRule(r Rule) *rule {
-	c := &rule{Rule: r, id: metric.RuleID(r.Name)}
+	c := &rule{Rule: r, id: metric.RuleID(r.Name), replacesInput: r.As == metricPlaceholder && len(r.RelabelResults) == 0}
 	c.selector, _ = metric.ParseSelector(r.Match) // Check reports these errors
 	c.inputs, _ = newRelabeler(r.RelabelInput)
 	c.renaming, _ = newRelabeler(r.RelabelResults)

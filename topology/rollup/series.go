@@ -55,7 +55,8 @@ type kind uint8
 const (
 	isStale kind = 1 << iota
 	isHistogram
-	isInDoubt
+	// hasPassed is Reading.Passed of the last sample.
+	hasPassed
 	// wasEarly is the result of isEarly for the last sample.
 	wasEarly
 	// mayRepeat is set while the samples are so old that they could have counted before the series was forgotten.
@@ -138,8 +139,11 @@ func (s *series) remember(r *metric.Reading, clock, watermark int64) {
 	if r.Time <= s.time {
 		return
 	}
-	if s.kind &^= wasEarly; s.time != 0 && s.isEarly(r) {
+	if s.kind &^= wasEarly | hasPassed; s.time != 0 && s.isEarly(r) {
 		s.kind |= wasEarly
+	}
+	if r.Passed {
+		s.kind |= hasPassed
 	}
 	switch {
 	case s.time == 0 || hasNoValue(r):
@@ -151,7 +155,7 @@ func (s *series) remember(r *metric.Reading, clock, watermark int64) {
 		s.step = int32(min(2*int64(s.step), lookback))
 	}
 	if s.time, s.replica = r.Time, r.Replica; hasNoValue(r) {
-		if s.kind |= isStale; s.kind&isInDoubt != 0 && !s.more.doubt.colliding { // the target was down, which explains its resets
+		if s.kind |= isStale; s.isInDoubt() && !s.more.doubt.colliding { // the target was down, which explains its resets
 			s.endDoubt()
 		}
 		return // the value stays, because a counter continues after a failed scrape
@@ -185,7 +189,7 @@ func (s *series) append(dst []byte, p *eventTime) []byte {
 	for _, d := range s.more.deltas {
 		dst = metric.AppendInts(dst, s.time-d.end, d.end-d.start)
 	}
-	if s.kind&isInDoubt != 0 {
+	if dst = metric.AppendInts(dst, flag(s.isInDoubt())); s.isInDoubt() {
 		dst = s.more.doubt.append(dst)
 	}
 	return dst
@@ -200,11 +204,11 @@ func (s *series) read(d *metric.Decoder, p *eventTime) {
 			end := s.time - d.Int()
 			s.more.deltas = append(s.more.deltas, delta{end, end - d.Int()})
 		}
-		if s.kind&isInDoubt != 0 {
+		if d.Int() != 0 {
 			s.more.doubt = readDoubt(d)
 		}
 	}
-	if s.kind&(isHistogram|isInDoubt) != 0 && s.more == nil || s.kind&isHistogram != 0 && s.more.histogram == nil {
+	if s.kind&isHistogram != 0 && (s.more == nil || s.more.histogram == nil) {
 		d.Fail()
 	}
 }

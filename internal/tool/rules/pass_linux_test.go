@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/topology/rollup"
 )
@@ -44,9 +45,35 @@ func TestPassThroughEndsWithoutLoss(t *testing.T) {
 	}
 	await.True(t, "the series that have passed get stale markers", func() bool {
 		send()
-		return to.count("\x02\x00\x00\x00\x00\x00\xf0\x7f") == 2
+		return to.count(staleMarker) == 2
 	})
 }
+
+func TestSeriesThatStopPassingEndAfterARestart(t *testing.T) {
+	t.Parallel()
+	to, broker := startTarget(t, func(http.ResponseWriter, string) bool { return false }), brokertest.Start(t)
+	run := func(match string) *server {
+		process := startRollup(t, "the process for "+match, broker.Addr(),
+			fmt.Sprintf("rules: {name: r, match: %s, every: 1h, outputs: last}\nsend: {pass_through: true, remote_write: {url: %s}}", match, to.url))
+		sample := rollup.Sample{Labels: rollup.NewLabels("memory", nil), Time: time.Now(), Value: 1}
+		await.True(t, "the receiver takes the sample", func() bool { return process.send(sample) == nil })
+		return process
+	}
+	first := run("other")
+	c, err := client.New(client.Config{Bootstrap: []string{broker.Addr()}})
+	must(t, err)
+	defer c.Close()
+	await.True(t, "the sample has passed, and the settings are noted", func() bool {
+		recent, _ := (&File{name: "rollup"}).recentPassing(t.Context(), c)
+		return to.count("memory") == 1 && len(recent) == 2
+	})
+	first.Kill()
+	run("memory")
+	await.True(t, "the series gets a stale marker", func() bool { return to.count(staleMarker) > 0 })
+}
+
+// staleMarker is in a request that ends a series.
+const staleMarker = "\x02\x00\x00\x00\x00\x00\xf0\x7f"
 
 // The process is killed after Prometheus has stored a request, but before the answer arrives. So Prometheus gets old samples again.
 func TestPassThroughToPrometheus(t *testing.T) {

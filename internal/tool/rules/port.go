@@ -21,6 +21,8 @@ type port struct {
 	handler          atomic.Pointer[http.ServeMux]
 	samples, passing metrics.Writer
 	receiver         *metrics.Receiver
+	// hasPassed is set if samples have passed through, also before the start.
+	hasPassed bool
 	// retire ends the work of the present receiver in the background.
 	retire func()
 }
@@ -72,6 +74,14 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 	if err != nil {
 		return err
 	}
+	warn := func(err error) {
+		if err != nil && ctx.Err() == nil {
+			r.Config.Logger.Warn().Err(err).Msg("series that stop passing through with a restart may get no stale markers, so queries can see them for five more minutes")
+		}
+	}
+	p.receiver, err = p.predecessor(ctx, disk.client, current.File)
+	p.hasPassed = p.receiver != nil
+	warn(err)
 	l, err := net.Listen("tcp", current.listen)
 	if err != nil {
 		return fmt.Errorf("%w: choose another address for receive.listen", err)
@@ -90,14 +100,14 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 		case err := <-ended:
 			return err
 		case next := <-p.changes:
-			if next == current {
-				continue
+			if next != current {
+				current = next
+				disk.file.Store(current.File)
+				if err := p.follow(ctx, r, current, l.Addr()); err != nil {
+					return err
+				}
 			}
-			current = next
-			disk.file.Store(current.File)
-			if err := p.follow(ctx, r, current, l.Addr()); err != nil {
-				return err
-			}
+			warn(current.notePassing(ctx, disk.client))
 		}
 	}
 }
@@ -106,14 +116,15 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 func (p *port) follow(ctx context.Context, r *program.Running, s *setup, address net.Addr) error {
 	config := s.receiver
 	config.Rollup, config.Logger, config.Metrics = s.rollup, r.Config.Logger, replacing{r.Config.Metrics}
-	if config.MemoryBytes = r.Config.MemoryBytes; s.passes() {
+	config.MemoryBytes, p.hasPassed = r.Config.MemoryBytes, p.hasPassed || s.passes()
+	if p.hasPassed && len(s.remotes) > 0 {
 		config.Pass.Writer = p.passing
 	}
 	receiver, err := metrics.NewReceiver(p.samples, config)
 	if err != nil {
 		return err
 	}
-	if p.receiver != nil && len(s.remotes) > 0 {
+	if p.receiver != nil {
 		receiver.TakeOver(p.receiver)
 	}
 	p.receiver = receiver
