@@ -9,13 +9,16 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/VictoriaMetrics/easyproto"
+	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
 	"golang.org/x/sync/errgroup"
 
@@ -33,47 +36,122 @@ const (
 	keysPerSeries              = 20 // the flag --keys has this many times the number of series
 )
 
+// rollupLoad is a variant of the workload. With otlp the samples arrive by OTLP/HTTP, and with passes no rule selects them, and they pass
+// through to a server that only counts them.
+type rollupLoad struct{ otlp, passes bool }
+
 const rollupRules = `receive: {listen: %q}
 wait: {grace: 500ms}
-rules: [{name: r, match: http_requests_total, by: [job, path, status], every: 1m, outputs: [total, count]}]
-send: {topic: true}`
+rules: [{name: r, match: %s, by: [job, path, status], every: 1m, outputs: [total, count]}]
+send: %s`
 
 // scrapes has the compressed requests of each shard for each round. They are encoded before the clock starts.
-type scrapes [shards][warmRounds + measuredRounds][][]byte
+type scrapes struct {
+	otlp     bool
+	requests [shards][warmRounds + measuredRounds][][]byte
+}
 
-// newScrapes returns the samples of counters with eight labels, of which each target has a thousand. The last round is at end.
-func newScrapes(series int, end time.Time) *scrapes {
-	var all scrapes
-	var m easyproto.Marshaler
-	values, random := make([]float64, series), rand.New(rand.NewPCG(1, 2))
-	var plain []byte
+// counter is a series of the load. Each target has a thousand.
+type counter struct {
+	number int
+	value  float64
+	// labels are encoded for remote write.
+	labels []byte
+}
+
+func (c *counter) target() (cluster, instance, job, pod string) {
+	n := c.number / 1000
+	return "eu-west-1", fmt.Sprintf("10.0.%d.%d:8080", n/250, n%250), fmt.Sprint("service-", n%10), fmt.Sprintf("service-%d-7d9f8b6c5-%05x", n%10, n*613)
+}
+
+func (c *counter) request() (method, path, status string) {
+	return []string{"GET", "POST"}[c.number/500%2], fmt.Sprint("/api/v1/resource", c.number/5%100), []string{"200", "204", "400", "404", "500"}[c.number%5]
+}
+
+// newScrapes returns the samples of counters with eight labels. The last round is at end.
+func newScrapes(series int, end time.Time, otlp bool) *scrapes {
+	all, random, encode := scrapes{otlp: otlp}, rand.New(rand.NewPCG(1, 2)), encodeRemoteWrite
+	if otlp {
+		encode = encodeOTLP
+	}
 	for shard := range shards {
-		var own [][]byte // the labels of its series
+		var own []counter
 		for i := shard; i < series; i += shards {
-			target := i / 1000
-			m.Reset()
-			for pair := range slices.Chunk([]string{"__name__", "http_requests_total", "cluster", "eu-west-1", "instance", fmt.Sprintf("10.0.%d.%d:8080", target/250, target%250),
-				"job", fmt.Sprint("service-", target%10), "method", []string{"GET", "POST"}[i/500%2], "path", fmt.Sprint("/api/v1/resource", i/5%100),
-				"pod", fmt.Sprintf("service-%d-7d9f8b6c5-%05x", target%10, target*613), "status", []string{"200", "204", "400", "404", "500"}[i%5]}, 2) {
-				label := m.MessageMarshaler().AppendMessage(1)
-				label.AppendString(1, pair[0])
-				label.AppendString(2, pair[1])
-			}
-			own, values[i] = append(own, m.Marshal(nil)), float64(random.IntN(1e6))
+			own = append(own, counter{number: i, value: float64(random.IntN(1e6))})
 		}
-		for round := range all[shard] {
-			at := end.Add(-time.Duration(len(all[shard])-1-round) * scrapeInterval)
-			for first := 0; first < len(own); first += requestSamples {
-				plain = plain[:0]
-				for j := first; j < min(first+requestSamples, len(own)); j++ {
-					values[shard+j*shards] += float64(random.IntN(100))
-					plain = appendSeries(plain, &m, own[j], at, values[shard+j*shards])
-				}
-				all[shard][round] = append(all[shard][round], slices.Clone(snappy.Encode(nil, plain)))
+		for round := range all.requests[shard] {
+			at := end.Add(-time.Duration(warmRounds+measuredRounds-1-round) * scrapeInterval)
+			for i := range own {
+				own[i].value += float64(random.IntN(100))
+			}
+			for counters := range slices.Chunk(own, requestSamples) {
+				all.requests[shard][round] = append(all.requests[shard][round], slices.Clone(encode(counters, at)))
 			}
 		}
 	}
 	return &all
+}
+
+func encodeRemoteWrite(counters []counter, at time.Time) []byte {
+	var m easyproto.Marshaler
+	var plain []byte
+	for i := range counters {
+		c := &counters[i]
+		if c.labels == nil {
+			cluster, instance, job, pod := c.target()
+			method, path, status := c.request()
+			c.labels = encodeLabels("__name__", "http_requests_total", "cluster", cluster, "instance", instance, "job", job, "method", method, "path", path, "pod", pod, "status", status)
+		}
+		plain = appendSeries(plain, &m, c.labels, at, c.value)
+	}
+	return snappy.Encode(nil, plain)
+}
+
+// encodeLabels returns the labels of a TimeSeries, from names and values.
+func encodeLabels(pairs ...string) []byte {
+	var m easyproto.Marshaler
+	for pair := range slices.Chunk(pairs, 2) {
+		label := m.MessageMarshaler().AppendMessage(1)
+		label.AppendString(1, pair[0])
+		label.AppendString(2, pair[1])
+	}
+	return m.Marshal(nil)
+}
+
+// encodeOTLP returns a request as the OpenTelemetry Collector sends it: with a resource for each target, and compressed with gzip.
+func encodeOTLP(counters []counter, at time.Time) []byte {
+	attributes := func(to *easyproto.MessageMarshaler, field uint32, pairs ...string) {
+		for pair := range slices.Chunk(pairs, 2) {
+			attribute := to.AppendMessage(field)
+			attribute.AppendString(1, pair[0])
+			attribute.AppendMessage(2).AppendString(1, pair[1])
+		}
+	}
+	var m easyproto.Marshaler
+	var sum *easyproto.MessageMarshaler
+	for i, c := range counters {
+		if i == 0 || c.number/1000 != counters[i-1].number/1000 {
+			cluster, instance, job, pod := c.target()
+			resource := m.MessageMarshaler().AppendMessage(1)
+			attributes(resource.AppendMessage(1), 1, "cluster", cluster, "pod", pod, "service.instance.id", instance, "service.name", job)
+			metric := resource.AppendMessage(2).AppendMessage(2)
+			metric.AppendString(1, "http.requests")
+			sum = metric.AppendMessage(7)
+			sum.AppendInt32(2, 2)   // cumulative
+			sum.AppendBool(3, true) // monotonic
+		}
+		method, path, status := c.request()
+		point := sum.AppendMessage(1)
+		point.AppendFixed64(2, uint64(time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano()))
+		point.AppendFixed64(3, uint64(at.UnixNano()))
+		point.AppendDouble(4, c.value)
+		attributes(point, 7, "method", method, "path", path, "status", status)
+	}
+	var compressed bytes.Buffer
+	w := gzip.NewWriter(&compressed)
+	_, _ = w.Write(m.Marshal(nil)) // a buffer takes everything
+	_ = w.Close()
+	return compressed.Bytes()
 }
 
 // appendSeries appends a TimeSeries with encoded labels and one sample to a WriteRequest.
@@ -92,10 +170,16 @@ func appendSeries(dst []byte, m *easyproto.Marshaler, labels []byte, at time.Tim
 var senders = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: shards}}
 
 func postSamples(ctx context.Context, address string, body []byte) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+address+"/api/v1/write", bytes.NewReader(body))
+	return post(ctx, "http://"+address+"/api/v1/write", "snappy", body)
+}
+
+func post(ctx context.Context, url, encoding string, body []byte) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
+	request.Header.Set("Content-Type", "application/x-protobuf")
+	request.Header.Set("Content-Encoding", encoding)
 	response, err := senders.Do(request)
 	if err != nil {
 		return err
@@ -110,10 +194,14 @@ func postSamples(ctx context.Context, address string, body []byte) error {
 // send sends some rounds. Each shard waits for each answer.
 func (s *scrapes) send(ctx context.Context, address string, from, to int) error {
 	var sending errgroup.Group
-	for shard := range s {
+	path, encoding := "/api/v1/write", "snappy"
+	if s.otlp {
+		path, encoding = "/v1/metrics", "gzip"
+	}
+	for shard := range shards {
 		sending.Go(func() error {
-			for _, body := range slices.Concat(s[shard][from:to]...) {
-				if err := postSamples(ctx, address, body); err != nil {
+			for _, body := range slices.Concat(s.requests[shard][from:to]...) {
+				if err := post(ctx, "http://"+address+path, encoding, body); err != nil {
 					return err
 				}
 			}
@@ -131,18 +219,28 @@ type aggregator struct {
 	await func(ctx context.Context, samples int, last bool) error
 }
 
-// rollupWorkload measures from the first request of the measured rounds until their results are complete.
-func rollupWorkload(ctx context.Context, t *trial) error {
+// run measures from the first request of the measured rounds until their results are complete.
+func (l rollupLoad) run(ctx context.Context, t *trial) error {
 	addresses, err := freeAddresses(2)
 	if err != nil {
 		return err
 	}
-	series, start := t.keys/keysPerSeries, t.startVictoria
-	load := newScrapes(series, time.Now().Truncate(time.Minute))
-	if t.system == leat {
-		start = t.startRollup
+	series := t.keys / keysPerSeries
+	load := newScrapes(series, time.Now().Truncate(time.Minute), l.otlp)
+	var a *aggregator
+	switch {
+	case t.system != leat:
+		a, err = t.startVictoria(addresses)
+	case l.passes:
+		var target sampleCounter
+		server := httptest.NewServer(&target)
+		defer server.Close()
+		if a, err = t.startRollup(addresses, "other", fmt.Sprintf("{pass_through: true, remote_write: {url: %q}}", server.URL)); err == nil {
+			a.await = target.await
+		}
+	default:
+		a, err = t.startRollup(addresses, "http_requests_total", "{topic: true}")
 	}
-	a, err := start(addresses)
 	if err == nil {
 		err = retry(ctx, func() error { return postSamples(ctx, a.address, snappy.Encode(nil, nil)) }, a.process)
 	}
@@ -205,9 +303,9 @@ func (t *trial) startVictoria(addresses []string) (*aggregator, error) {
 }
 
 // startRollup starts `leat rollup` with its own broker, so the costs include that.
-func (t *trial) startRollup(addresses []string) (*aggregator, error) {
+func (t *trial) startRollup(addresses []string, match, send string) (*aggregator, error) {
 	rules := filepath.Join(t.dir, "rules.yaml")
-	if err := os.WriteFile(rules, fmt.Appendf(nil, rollupRules, addresses[0]), 0o600); err != nil {
+	if err := os.WriteFile(rules, fmt.Appendf(nil, rollupRules, addresses[0], match, send), 0o600); err != nil {
 		return nil, err
 	}
 	p, err := t.scope.start(slices.Concat(t.child, []string{"rollup", rules, "--data-dir", filepath.Join(t.scope.dir, "rollup"),
@@ -217,11 +315,7 @@ func (t *trial) startRollup(addresses []string) (*aggregator, error) {
 	}
 	for lines := bufio.NewScanner(p.out); lines.Scan() && !strings.Contains(lines.Text(), "OTLP"); { // the last line of its start
 	}
-	var m easyproto.Marshaler
-	name := m.MessageMarshaler().AppendMessage(1)
-	name.AppendString(1, "__name__")
-	name.AppendString(2, "up")
-	up := m.Marshal(nil)
+	up := encodeLabels("__name__", "up")
 	return &aggregator{p, addresses[0], func(ctx context.Context, samples int, _ bool) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -253,6 +347,36 @@ func awaitCount(ctx context.Context, broker string, samples int) error {
 	}
 	if counted != samples {
 		return fmt.Errorf("the results count %d samples, want %d", counted, samples)
+	}
+	return nil
+}
+
+// sampleCounter is a server for remote write that counts the samples. Each series of a request has one.
+type sampleCounter struct{ samples atomic.Int64 }
+
+func (c *sampleCounter) ServeHTTP(w http.ResponseWriter, request *http.Request) {
+	body, err := io.ReadAll(request.Body)
+	if err == nil {
+		body, err = snappy.Decode(nil, body)
+	}
+	var series easyproto.FieldContext
+	var count int64
+	for ; err == nil && len(body) > 0; count++ {
+		body, err = series.NextField(body)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	c.samples.Add(count)
+}
+
+func (c *sampleCounter) await(ctx context.Context, samples int, _ bool) error {
+	for c.samples.Load() < int64(samples) && ctx.Err() == nil {
+		time.Sleep(10 * time.Millisecond)
+	}
+	if got := c.samples.Load(); got != int64(samples) {
+		return fmt.Errorf("the server has got %d samples, want %d", got, samples)
 	}
 	return nil
 }
