@@ -42,7 +42,7 @@ type printer[K, V any] struct {
 // start finds the ends of the topic, because the app has not written its results yet.
 func (p *printer[K, V]) start(ctx context.Context, r *Running) error {
 	p.topic = p.topic.Using(r.Config.SchemaRegistry)
-	topics, err := r.client.Topics(ctx, p.topic.Name)
+	topics, err := r.client.NeededTopics(ctx, p.topic.Name)
 	if err != nil {
 		return err
 	}

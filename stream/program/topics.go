@@ -16,7 +16,11 @@ import (
 // returns an error with the commands that create them.
 func (r *Running) prepareTopics(ctx context.Context, create bool) error {
 	names := r.plan.ExternalTopics()
-	existing, err := r.client.Topics(ctx, names...)
+	lookUp := r.client.Topics
+	if !create {
+		lookUp = r.client.NeededTopics
+	}
+	existing, err := lookUp(ctx, names...)
 	if err != nil {
 		return fmt.Errorf("look for topics: %w", err)
 	}
@@ -45,6 +49,9 @@ func (r *Running) prepareTopics(ctx context.Context, create bool) error {
 		}
 		switch {
 		case errors.Is(err, client.ErrTopicExists): // another process of the program was faster
+			if _, err := r.client.NeededTopics(ctx, name); err != nil {
+				return fmt.Errorf("look for topic %q: %w", name, err)
+			}
 		case err != nil:
 			return fmt.Errorf("create topic %q: %w: create it with: %s", name, err, command)
 		default:
@@ -54,6 +61,7 @@ func (r *Running) prepareTopics(ctx context.Context, create bool) error {
 	if len(commands) > 0 {
 		return fmt.Errorf("topics are missing: create them with:\n  %s", strings.Join(commands, "\n  "))
 	}
+	r.client.ExpectTopics()
 	if len(created) > 0 {
 		r.log.Info().Strs("topics", created).Msg("created topics")
 	}

@@ -56,36 +56,6 @@ func (c *Client) CreateTopics(ctx context.Context, topics ...NewTopic) error {
 	}
 }
 
-// TakenNames returns those of some names that a topic has. It asks the controller, which knows a new topic before the brokers do, by
-// pretending to create them. So it finds none that the client may not create.
-func (c *Client) TakenNames(ctx context.Context, names ...string) (taken []string, err error) {
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis, req.ValidateOnly = 15_000, true
-	for _, name := range names {
-		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.NumPartitions, t.ReplicationFactor = name, 1, 1
-		req.Topics = append(req.Topics, t)
-	}
-	if len(names) == 0 {
-		return nil, nil
-	}
-	err = c.patience().retry(ctx, func() error {
-		resp, err := req.RequestWith(ctx, c.kgo)
-		if taken = nil; err != nil {
-			return fmt.Errorf("client: look for topics: %w", c.closedOr(err))
-		}
-		for _, t := range resp.Topics {
-			if err := messageError(t.ErrorCode, t.ErrorMessage); errors.Is(err, ErrTopicExists) {
-				taken = append(taken, t.Topic)
-			} else if err != nil && passes(err) {
-				return fmt.Errorf("client: look for topic %q: %w", t.Topic, err)
-			}
-		}
-		return nil
-	})
-	return taken, err
-}
-
 // createOnce returns the created topics and the errors of the others.
 func (c *Client) createOnce(ctx context.Context, req *kmsg.CreateTopicsRequest) (created []string, err error) {
 	resp, err := req.RequestWith(ctx, c.kgo)

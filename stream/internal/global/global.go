@@ -103,7 +103,7 @@ func (g *Tables) restore(ctx context.Context) error {
 
 // read starts to read the partitions of a topic that are not read yet.
 func (g *Tables) read(ctx context.Context, name string) error {
-	topics, err := g.cfg.Client.Topics(ctx, name)
+	topics, err := g.cfg.Client.NeededTopics(ctx, name)
 	if err != nil {
 		return err
 	}

@@ -143,6 +143,14 @@ func (m *Manager) layOut(ctx context.Context, assumed ...string) (ran bool, err 
 	if err != nil {
 		return false, err
 	}
+	if missing := m.missingTopics(topics, assumed); len(missing) > 0 {
+		late, err := m.client.NeededTopics(ctx, missing...)
+		if err != nil {
+			return false, err
+		}
+		topics = maps.Collect(maps.All(topics)) // other callers may share the map
+		maps.Copy(topics, late)
+	}
 	_, ran = topics[manifest]
 	counts := make(map[string]int32)
 	for name, t := range topics {
@@ -155,6 +163,26 @@ func (m *Manager) layOut(ctx context.Context, assumed ...string) (ran bool, err 
 	layout, err := assign.NewLayout(m.plan, m.app, counts)
 	m.layout.Store(layout)
 	return ran, err
+}
+
+// missingTopics returns the inputs and outputs that the app cannot start without, and that are neither found nor assumed.
+func (m *Manager) missingTopics(found map[string]*client.Topic, assumed []string) (missing []string) {
+	need := func(t plan.Topic) {
+		if !t.Internal && found[t.Name] == nil && !slices.Contains(assumed, t.Name) && !slices.Contains(missing, t.Name) {
+			missing = append(missing, t.Name)
+		}
+	}
+	for _, s := range m.plan.SubTopologies {
+		for _, source := range s.Sources {
+			if !source.Redrive {
+				need(source.Topic)
+			}
+		}
+		for _, sink := range s.Sinks {
+			need(sink.Topic)
+		}
+	}
+	return missing
 }
 
 // usedTopics returns the topics that the plan reads and writes, with all internal topics, in order.
