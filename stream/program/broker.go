@@ -8,11 +8,12 @@ import (
 	"path/filepath"
 
 	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/internal/tool/backup"
 )
 
 // startBroker starts the broker of a program that has no cluster.
 func (c *cluster) startBroker(ctx context.Context, o *options) error {
-	config := broker.Config{DataDir: filepath.Join(c.dir, "broker")}
+	config := broker.Config{DataDir: filepath.Join(c.dir, backup.InProgram)}
 	// The log of the broker is for its operator. Users of the program see only its problems.
 	log := onlyProblems(c.log).With().Str("part", "broker").Logger()
 	config.Environment.Logger = &log
@@ -32,9 +33,26 @@ func (c *cluster) startBroker(ctx context.Context, o *options) error {
 	if err != nil {
 		return fmt.Errorf("start the broker in %s: %w", config.DataDir, err)
 	}
-	c.broker, c.config.Bootstrap = b, []string{b.Addr()}
+	stopBackups, err := backup.Serve(config.DataDir, b.Backup)
+	if err != nil {
+		log.Warn().Err(err).Msg(backup.Unavailable)
+		stopBackups = func() {}
+	}
+	c.broker, c.config.Bootstrap = ownBroker{b, stopBackups}, []string{b.Addr()}
 	// With a fixed instance a restart after a crash continues at once, and does not wait until the old session ends.
 	c.config.InstanceID = c.config.AppID
 	c.log.Info().Str("address", b.Addr()).Str("data", c.dir).Msg("started a broker for this program")
 	return nil
+}
+
+// ownBroker is the broker of a program.
+type ownBroker struct {
+	broker      *broker.Broker
+	stopBackups func()
+}
+
+// Close implements io.Closer.
+func (b ownBroker) Close() error {
+	b.stopBackups()
+	return b.broker.Close()
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/kafka/properties"
+	"github.com/leatlog/leat/internal/tool/backup"
 	"github.com/leatlog/leat/internal/tool/console"
 )
 
@@ -181,9 +182,9 @@ func run(ctx context.Context, out io.Writer, config broker.Config) error {
 		}
 		return err
 	}
-	stopBackups, err := serveBackups(b, config.DataDir)
+	stopBackups, err := backup.Serve(config.DataDir, b.Backup)
 	if err != nil {
-		config.Environment.Logger.Warn().Err(err).Msg("cannot create a socket in the data directory: `leat broker backup` will not work")
+		config.Environment.Logger.Warn().Err(err).Msg(backup.Unavailable)
 		stopBackups = func() {}
 	}
 	admin := b.AdminAddr()
