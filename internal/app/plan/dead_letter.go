@@ -90,8 +90,10 @@ func SplitDeadLetter(headers []Header) (own []Header, added map[string][]byte) {
 // RedriveTopic returns the name of the topic from which an app processes dead letters again. source is the full
 // name of the topic of their source records.
 func RedriveTopic(app, source string) string {
-	if len(source) > len(app) && source[:len(app)+1] == app+"-" {
-		return source + "-redrive" // a repartition topic already begins with the id of the app
+	// A repartition topic already begins with the id of the app. An input can do so too, but other apps may read it as well:
+	// "shop" and "shop-eu" must not share a topic because both read "shop-eu-orders".
+	if strings.HasPrefix(source, app+"-") && strings.HasSuffix(source, "-repartition") {
+		return source + "-redrive"
 	}
 	return app + "-" + source + "-redrive"
 }

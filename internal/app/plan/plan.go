@@ -292,6 +292,10 @@ func ValidName(s string) bool {
 	return strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") == ""
 }
 
+// TransactionalID returns a transactional id of an app. With an empty name, it is the prefix of all of them. The id of an app cannot
+// contain the colon, so a permission for the prefix of the app "shop" does not cover the app "shop-eu".
+func TransactionalID(app, name string) string { return app + ":" + name }
+
 // RepartitionTopic returns the name of an internal repartition topic.
 func RepartitionTopic(app, name string) string { return app + "-" + name + "-repartition" }
 

@@ -209,7 +209,7 @@ func (r *redrive) openProducer(ctx context.Context) error {
 		return err
 	}
 	c := r.client
-	cfg := client.ProducerConfig{Codec: r.options.Codec, TransactionalID: r.report.App + "-redrive", TransactionTimeout: time.Minute}
+	cfg := client.ProducerConfig{Codec: r.options.Codec, TransactionalID: plan.TransactionalID(r.report.App, "redrive"), TransactionTimeout: time.Minute}
 	if _, err := c.TransactionVersion(ctx); errors.Is(err, client.ErrNoTransactions) {
 		cfg.TransactionalID = "" // an interrupted Run may then process dead letters twice
 	} else if err != nil {

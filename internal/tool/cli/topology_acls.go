@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/state"
 )
@@ -23,7 +24,7 @@ func topologyACLs(c *connection) *cobra.Command {
 		Use:   "acls",
 		Short: "Print the permissions that an app needs",
 		Long: `Print the permissions (ACLs) that an app needs, as commands for kafka-acls.sh of Apache Kafka. They allow nothing
-else, except the transactional ids of other apps whose ids begin with the one of this app and "-".
+else. If the command connects to the cluster, it fails if another app there has an internal topic with the same name.
 
 The plan comes from the cluster, if the app has run, or from a file as for "leat topology plan". After a change of the
 topology, print them again: new stores, repartitions and sinks need new permissions.
@@ -62,6 +63,9 @@ Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 				}
 				if apply {
 					return s.grant(ctx, running, principal, also)
+				}
+				if err := s.checkOwnTopics(ctx, running); err != nil {
+					return err
 				}
 				return s.acls(running, principal, also)
 			})
@@ -106,12 +110,6 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 			outputs = append(outputs, t.Topic)
 		}
 	}
-	var redriven []string
-	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
-		if t.Role != "sink" && len(letters) > 0 {
-			redriven = append(redriven, plan.RedriveTopic(m.App, t.Topic))
-		}
-	}
 	kept, purged := []string{plan.ManifestTopicName(m.App)}, []string(nil)
 	for _, t := range m.Repartitions {
 		purged = append(purged, t.Topic)
@@ -147,14 +145,14 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 		{"read the inputs", with("Read", ""), topic, literal, inputs},
 		{"write the outputs", with("Write DescribeConfigs", ""), topic, literal, outputs},
 		{"write dead letters, and count those that wait", with("Write Read DescribeConfigs", ""), topic, literal, letters},
-		{"process dead letters again after a redrive", with("Read Delete", "Create Write Alter DescribeConfigs"), topic, literal, redriven},
+		{"process dead letters again after a redrive", with("Read Delete", "Create Write Alter DescribeConfigs"), topic, literal, redriveTopicsOf(m)},
 		{"keep the plan and the state", with(own, "Delete Alter"), topic, literal, kept},
 		{"share how far the app is between processes", with("Create Read Write", "Delete"), topic, literal, []string{plan.ProgressTopic(m.App)}},
 		{"keep events and other permanent state, which a reset does not delete", with(own, ""), topic, literal, permanent},
 		{"keep repartition topics, sinks and windows, and delete processed and expired records", with(own+" Delete", "Alter"), topic, literal, purged},
 		{"look for the state of earlier plans", with("Describe", "Delete"), topic, literal, retired},
 		{"share the work between processes", with("Read", "Delete"), "group", literal, []string{m.App}},
-		{"write in transactions", with("Write", ""), "transactional-id", "prefixed", []string{m.App + "-"}},
+		{"write in transactions", with("Write", ""), "transactional-id", "prefixed", []string{plan.TransactionalID(m.App, "")}},
 		{"check that the former app of an entity has stopped", with("Describe", ""), "group", literal, formerApps},
 		{"import events", with("Write", ""), "transactional-id", literal, imports},
 		{"write topics outside the topology", with("Write DescribeConfigs", ""), topic, literal, also.write},
@@ -167,8 +165,47 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 	return slices.DeleteFunc(all, func(p permission) bool { return len(p.Names) == 0 })
 }
 
+// checkOwnTopics returns an error if an app would get permissions for an internal topic of another one. The store "eu-totals" of the
+// app "shop" and the store "totals" of the app "shop-eu" have the same changelog.
+func (s *session) checkOwnTopics(ctx context.Context, m *plan.Manifest) error {
+	for _, topic := range internalTopicsOf(m) {
+		for end, c := range topic {
+			if c != '-' || end == 0 || topic[:end] == m.App {
+				continue
+			}
+			other, err := plantopic.ReadManifest(ctx, s.Client, topic[:end])
+			if err != nil && !errors.Is(err, client.ErrNotAuthorized) {
+				return fmt.Errorf("check that no other app has topic %q: %w", topic, err)
+			}
+			if other != nil && slices.Contains(internalTopicsOf(other), topic) {
+				return fmt.Errorf("the apps %q and %q would both use topic %q: rename the operator, or choose another id for the app", m.App, other.App, topic)
+			}
+		}
+	}
+	return nil
+}
+
+// internalTopicsOf returns the topics whose names are made of the id of an app and a name in its topology.
+func internalTopicsOf(m *plan.Manifest) []string {
+	return slices.Concat(m.OwnTopics(), redriveTopicsOf(m))
+}
+
+// redriveTopicsOf returns the topics to which the dead letters of an app can be redriven.
+func redriveTopicsOf(m *plan.Manifest) (topics []string) {
+	hasLetters := slices.ContainsFunc(m.Topics, func(t plan.ManifestTopic) bool { return t.Role != "source" && t.Value == "" })
+	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
+		if t.Role != "sink" && hasLetters {
+			topics = append(topics, plan.RedriveTopic(m.App, t.Topic))
+		}
+	}
+	return topics
+}
+
 // grant adds the permissions for a plan to the cluster.
 func (s *session) grant(ctx context.Context, m *plan.Manifest, principal string, also others) error {
+	if err := s.checkOwnTopics(ctx, m); err != nil {
+		return err
+	}
 	var all []metadata.ACL
 	for _, p := range permissionsOf(m, also) {
 		flags := aclFlags{principals: []string{principal}, operations: p.Operations, prefixed: p.Pattern == "prefixed", names: map[string]*[]string{p.Type: &p.Names}}

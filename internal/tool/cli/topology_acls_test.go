@@ -56,7 +56,7 @@ func TestTopologyACLs(t *testing.T) {
 	l := &leat{t: t, addr: "127.0.0.1:1"} // the command connects to no broker
 	text := l.run("", "topology", "acls", "--file", file, "--principal", "User:CN=the app", "--write", "words,more", "--read", "totals")
 	for _, want := range []string{"# read the inputs\nkafka-acls.sh --bootstrap-server 127.0.0.1:1 --add --allow-principal 'User:CN=the app' --operation Read --topic names --topic words\n",
-		" --operation Write --resource-pattern-type prefixed --transactional-id shop-\n",
+		" --operation Write --resource-pattern-type prefixed --transactional-id shop:\n",
 		" --operation Write --operation DescribeConfigs --topic more --topic words\n", " --operation Read --topic totals\n"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/stream/internal/runner"
 )
 
@@ -90,7 +91,7 @@ func (m *Member) TransactionalID(worker int) string {
 }
 
 func (m *Member) transactionalIDOf(process string, worker int) string {
-	return fmt.Sprintf("%s-%s-%d", m.cfg.App, process, worker)
+	return plan.TransactionalID(m.cfg.App, fmt.Sprintf("%s-%d", process, worker))
 }
 
 // NotInName reports whether a character is not allowed in the ids of apps and processes, which become parts of topic names.

@@ -38,7 +38,7 @@ func (r *rescale) eachRecord(ctx context.Context, p client.Partition, from, to i
 func (r *rescale) newWriter(ctx context.Context) (*offline.Writer, error) {
 	cfg := offline.WriterConfig{Codec: r.Codec, TransactionBytes: r.TransactionBytes, Failpoint: r.Failpoint}
 	if r.ExactlyOnce {
-		cfg.TransactionalID = r.App + "-rescale"
+		cfg.TransactionalID = plan.TransactionalID(r.App, "rescale")
 	}
 	return offline.NewWriter(ctx, r.Client, cfg)
 }

@@ -112,7 +112,7 @@ func (r *restore) run(ctx context.Context) error {
 
 // begin fences another restore, and keeps the apps from starting.
 func (r *restore) begin(ctx context.Context) (err error) {
-	cfg := offline.WriterConfig{Codec: r.Codec, TransactionalID: r.apps[0].ID + "-restore"}
+	cfg := offline.WriterConfig{Codec: r.Codec, TransactionalID: plan.TransactionalID(r.apps[0].ID, "restore")}
 	if _, err := r.Client.TransactionVersion(ctx); errors.Is(err, client.ErrNoTransactions) {
 		cfg.TransactionalID = ""
 	} else if err != nil {
