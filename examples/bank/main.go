@@ -21,7 +21,7 @@ func bank() *topology.Topology {
 	return t
 }
 
-func main() { program.Main("bank", bank(), program.Go(serve)) }
+func main() { program.Main("bank", bank(), program.Serve(serve)) }
 
 func serve(ctx context.Context, p *program.Running) error {
 	vault, err := personal.OpenVault(ctx, p.Config, "bank-keys")
@@ -63,6 +63,7 @@ func serve(ctx context.Context, p *program.Running) error {
 		total, _, err := turnover.Get(r.Context(), r.PathValue("key"), stream.After(position))
 		return total, err
 	}))
+	p.PagesAdded()
 
 	if err := p.AwaitReady(ctx); err != nil {
 		return err

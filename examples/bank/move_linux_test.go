@@ -55,7 +55,7 @@ func move(t *testing.T, cluster string) {
 	guide := moving.Read(t, dir, cluster)
 	var log strings.Builder
 	for _, arguments := range [][]string{guide.Save, guide.Restore} {
-		p := program.New("bank", withTable("moves"), program.Go(serve))
+		p := program.New("bank", withTable("moves"), program.Serve(serve))
 		p.Args, p.Stdout, p.Stderr = append([]string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0"}, arguments...), &log, &log
 		if err := p.Run(t.Context()); err != nil {
 			t.Fatal(err)

@@ -93,7 +93,7 @@ const buildVariable = "LEAT_TEST_BUILD"
 func init() {
 	if build := os.Getenv(buildVariable); build != "" {
 		holdTime = 4 * time.Second
-		program.Main("tickets", shopBuild(build, os.Getenv("DATABASE_URL")), program.Go(serve), program.Configure(func(c *stream.Config) {
+		program.Main("tickets", shopBuild(build, os.Getenv("DATABASE_URL")), program.Serve(serve), program.Configure(func(c *stream.Config) {
 			c.Workers, c.SessionTimeout, c.TransactionTimeout = 1, 6*time.Second, 6*time.Second
 		}))
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/topology/sink/postgres"
 )
 
-func main() { program.Main("tickets", shop(os.Getenv("DATABASE_URL")), program.Go(serve)) }
+func main() { program.Main("tickets", shop(os.Getenv("DATABASE_URL")), program.Serve(serve)) }
 
 func shop(database string) *topology.Topology {
 	t := topology.New()
@@ -56,6 +56,7 @@ func serve(ctx context.Context, p *program.Running) error {
 	p.Mux.Handle("GET /orders/{key}", order.AwaitHandler(Order.atRest))
 	p.Mux.Handle("GET /orders/{key}/events", order.EventsHandler())
 	p.Mux.Handle("GET /seats/{key}", seat.StateHandler())
+	p.PagesAdded()
 	<-ctx.Done()
 	return nil
 }

@@ -23,8 +23,8 @@ type probed struct {
 	stop func()
 }
 
-func startProbed(t *testing.T, top *topology.Topology, bootstrap string) *probed {
-	running, p := &probed{t: t}, program.New("words", top)
+func startProbed(t *testing.T, top *topology.Topology, bootstrap string, parts ...program.Part) *probed {
+	running, p := &probed{t: t}, program.New("words", top, parts...)
 	p.Args, p.Stdout, p.Stderr = []string{"--bootstrap", bootstrap, "--http", "127.0.0.1:0", "--data-dir", t.TempDir()}, io.Discard, &running.log
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -91,6 +91,60 @@ func TestAProgramIsLiveWithoutItsCluster(t *testing.T) {
 	if p := startProbed(t, countWords(), silent.Addr().String()); !p.is("/livez") || p.is("/readyz") {
 		t.Error("a program that waits for its cluster must be live, and not ready")
 	}
+}
+
+func TestNoPageIsMissingDuringTheStart(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.InMemoryDisk())
+	appRuns, connected := make(chan struct{}), make(chan struct{})
+	p := startProbed(t, countWords(), b.Addr(), program.Serve(func(ctx context.Context, r *program.Running) error {
+		err := r.AwaitReady(ctx)
+		close(appRuns)
+		select {
+		case <-connected:
+		case <-ctx.Done():
+		}
+		r.Mux.HandleFunc("GET /orders", func(http.ResponseWriter, *http.Request) {})
+		r.PagesAdded()
+		<-ctx.Done()
+		return err
+	}))
+	<-appRuns
+	await.True(t, "the program serves its own pages", func() bool { return p.is("/health") })
+	for _, path := range []string{"/orders", "/readyz"} {
+		if status, body := p.get(path); status != http.StatusServiceUnavailable {
+			t.Errorf("before the pages are added, %s answers %d %s", path, status, body)
+		}
+	}
+	close(connected)
+	await.True(t, "the program is ready", func() bool { return p.is("/readyz") })
+	if status, _ := p.get("/other"); status != http.StatusNotFound || !p.is("/orders") {
+		t.Errorf("the program lacks its page, or answers %d for another one", status)
+	}
+}
+
+// A part of Go does not say when it has added its pages.
+func TestAPartOfGoMayAddPages(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.InMemoryDisk())
+	old := startProbed(t, countWords(), b.Addr())
+	await.True(t, "the old process is ready", func() bool { return old.is("/readyz") })
+	other := countWords() // this process waits for the old one, so its start does not end by the clock
+	other.From(topology.NewTopic("more", serde.String, serde.String)).GroupByKey().Count("more")
+	part, endPart := context.WithCancel(t.Context())
+	p := startProbed(t, other, b.Addr(), program.Go(func(context.Context, *program.Running) error {
+		<-part.Done()
+		return nil
+	}))
+	await.True(t, "the program serves its own pages", func() bool { return p.is("/health") })
+	if status, body := p.get("/orders"); status != http.StatusServiceUnavailable {
+		t.Errorf("while the part runs, the answer is %d %s", status, body)
+	}
+	endPart()
+	await.True(t, "the page is missing", func() bool {
+		status, _ := p.get("/orders")
+		return status == http.StatusNotFound
+	})
 }
 
 type lockedLog struct {

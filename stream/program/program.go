@@ -42,6 +42,7 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
@@ -67,7 +68,7 @@ type Program struct {
 	parts    []Part
 }
 
-// Part is something that a program does beside its topology: [Go], [Configure], [Logger], [ReadLines], [Print], [PrintFunc], [Reload].
+// Part is something that a program does beside its topology: [Go], [Serve], [Configure], [Logger], [ReadLines], [Print], [PrintFunc], [Reload].
 type Part struct {
 	configure func(*stream.Config)
 	logger    *slog.Logger
@@ -77,6 +78,8 @@ type Part struct {
 	start func(context.Context, *Running) error
 	// run runs beside the app. If it returns errProcessed, all input is processed and the program ends.
 	run func(context.Context, *Running) error
+	// adds says whether run or lasting adds pages.
+	adds adding
 	// end is called after the app has processed all input and has stopped.
 	end func(context.Context, *Running) error
 	// file points to the name of the file that the part loads, or is nil.
@@ -94,7 +97,7 @@ type Running struct {
 	App *stream.App
 	// Config is the configuration of the app. Pass it to [stream.Read] and [stream.OpenTopicView].
 	Config stream.Config
-	// Mux serves /health, /livez, /readyz and /metrics on the address of --http. A program can add its own pages.
+	// Mux serves /health, /livez, /readyz and /metrics on the address of --http. A part of [Serve] can add its own pages.
 	Mux *http.ServeMux
 	// URL is the address of Mux, or "" if it is not served.
 	URL string
@@ -111,6 +114,9 @@ type Running struct {
 	client *client.Client
 	log    zerolog.Logger
 	ready  chan struct{} // closed when all tasks run for the first time
+
+	pending    *pending
+	pagesAdded func() // nil except for a part of Serve
 }
 
 // AwaitReady waits until the topology processes records and its tables can be queried. It returns the error of ctx if that
@@ -125,8 +131,8 @@ func (r *Running) AwaitReady(ctx context.Context) error {
 }
 
 // Go runs f beside the topology. Its context ends when the program stops. The program stops with an error if f returns
-// one. If f returns nil, the program continues.
-func Go(f func(ctx context.Context, r *Running) error) Part { return Part{run: f} }
+// one. If f returns nil, the program continues. To add pages, use [Serve].
+func Go(f func(ctx context.Context, r *Running) error) Part { return Part{run: f, adds: mayAddPages} }
 
 // Configure changes the configuration of the app. The program has already set the fields for its options.
 func Configure(f func(*stream.Config)) Part { return Part{configure: f} }
@@ -245,8 +251,11 @@ func (p *Program) build() (*topology.Plan, error) {
 
 // watchState makes the app close ready, and call onState unless that is nil.
 func (r *Running) watchState(onState func(from, to stream.State)) {
-	r.ready = make(chan struct{})
-	ready := sync.OnceFunc(func() { close(r.ready) })
+	r.ready, r.pending = make(chan struct{}), &pending{}
+	ready := sync.OnceFunc(func() {
+		r.pending.readySince.Store(time.Now().UnixNano())
+		close(r.ready)
+	})
 	r.Config.OnState = func(from, to stream.State) {
 		if to == stream.Running {
 			ready()
@@ -358,6 +367,7 @@ func (p *Program) runParts(ctx context.Context, o *options, first version, r *Ru
 	if err := p.prepare(ctx, o, r); err != nil {
 		return err
 	}
+	r.pending.expect(p.parts)
 	running, runCtx := errgroup.WithContext(ctx)
 	running.Go(func() error { return w.run(runCtx, r) })
 	runApp := func() error { return p.runApp(runCtx, o, r) }
@@ -391,7 +401,7 @@ func (p *Program) runApp(ctx context.Context, o *options, r *Running) error {
 	running.Go(func() error { r.showProgress(ctx); return nil })
 	for _, part := range p.parts {
 		if part.run != nil {
-			running.Go(func() error { return unlessInterrupted(ctx, part.run(ctx, r)) })
+			running.Go(func() error { return r.runPart(ctx, part) })
 		}
 	}
 	if o.untilEnd {

@@ -15,7 +15,7 @@ import (
 )
 
 // Reload lets a program change its topology without ending, for example after an edit of a file. At each signal it calls load. It then
-// stops the app and its parts, and starts the topology of the loaded program and its parts of [Go]. The name, the options, the
+// stops the app and its parts, and starts the topology of the loaded program and its parts of [Go] and [Serve]. The name, the options, the
 // configuration, the broker and the ports stay. Options that allow a loss, such as --accept-incompatible-plan, apply only to the first app.
 //
 // If load fails, or the new app fails before it has run or cannot use the state, the former topology continues. The log then has the
@@ -27,7 +27,9 @@ func Reload(signals <-chan os.Signal, load func() (*Program, error)) Part {
 
 // GoAcrossReloads is like [Go], but f keeps running during a [Reload], for example to serve a port. Running.App and Running.Mux
 // end with the first reload, so write with stream.NewWriter. Such a part of a loaded program is ignored.
-func GoAcrossReloads(f func(ctx context.Context, r *Running) error) Part { return Part{lasting: f} }
+func GoAcrossReloads(f func(ctx context.Context, r *Running) error) Part {
+	return Part{lasting: f, adds: mayAddPages}
+}
 
 type reloader struct {
 	signals    <-chan os.Signal
@@ -138,6 +140,7 @@ func (r *Running) newApp(ctx context.Context, v version, c *cluster, w *web) (er
 		return err
 	}
 	w.addPages(r, c)
+	r.pending.expect(v.parts)
 	w.running.Store(r)
 	return nil
 }

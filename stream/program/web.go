@@ -57,7 +57,7 @@ func (o *options) serve(ctx context.Context, log zerolog.Logger) (*web, error) {
 // ServeHTTP implements http.Handler.
 func (w *web) ServeHTTP(out http.ResponseWriter, request *http.Request) {
 	if r, exists := w.running.Load().(*Running); exists {
-		r.Mux.ServeHTTP(out, request)
+		r.servePage(out, request)
 	} else if request.URL.Path == "/livez" {
 		answerProbe(out, nil)
 	} else {
@@ -77,7 +77,7 @@ func answerProbe(w http.ResponseWriter, err error) {
 func (w *web) addPages(r *Running, c *cluster) {
 	r.URL = w.url
 	r.Mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { answerProbe(w, r.App.Live()) })
-	r.Mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { answerProbe(w, r.App.Ready()) })
+	r.Mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { answerProbe(w, r.checkReady()) })
 	r.Mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
 		health := r.App.Health()
 		w.Header().Set("Content-Type", "application/json")

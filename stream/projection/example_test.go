@@ -38,8 +38,9 @@ func sumPayments(t *topology.Topology) *topology.Table[string, int64] {
 
 func Example() {
 	cities := projection.New("cities", projection.Table(1, countPayments))
-	program.Main("shop", service, program.Go(func(ctx context.Context, r *program.Running) error {
+	program.Main("shop", service, program.Serve(func(ctx context.Context, r *program.Running) error {
 		r.Mux.Handle("GET /cities/{city}", showCity(cities))
+		r.PagesAdded()
 		return cities.Run(ctx, r.Config)
 	}))
 }

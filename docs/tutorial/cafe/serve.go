@@ -11,7 +11,7 @@ import (
 
 // serve adds a page with the revenue of a shop to the web server of the program.
 func serve(totals *topology.Table[string, int]) program.Part {
-	return program.Go(func(_ context.Context, r *program.Running) error {
+	return program.Serve(func(_ context.Context, r *program.Running) error {
 		r.Mux.HandleFunc("GET /revenue/{shop}", func(w http.ResponseWriter, req *http.Request) {
 			cents, found, err := r.App.Table(totals).Get(req.Context(), req.PathValue("shop"))
 			switch {
