@@ -45,7 +45,7 @@ func New[K, V any](name string, versions ...Version[K, V]) *Projection[K, V] {
 }
 
 // Run runs the current version, and the highest one if that is newer, until ctx ends. Then it returns nil. It returns an error if the
-// current version fails. If only the newer one fails, it logs that and continues.
+// current version fails. If only the newer one fails, it logs that and continues. It refuses to run two versions that write to the same topic.
 //
 // A version has caught up when it has processed what its inputs contained a moment ago: two seconds plus ten commit intervals.
 // If this program also has the old version, the new one then waits until it runs in as many processes as that. So the takeover does

@@ -24,6 +24,7 @@ import (
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/projection"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
@@ -186,6 +187,33 @@ func TestOldVersionOutlivesAFailedOne(t *testing.T) {
 	if err := projection.New("unordered", summing, counting).Run(w.ctx, w.config); err == nil {
 		t.Error("versions in the wrong order are accepted")
 	}
+}
+
+func TestVersionsCannotShareAnOutput(t *testing.T) {
+	w := newWorld(t)
+	c, err := client.New(client.Config{Bootstrap: w.config.Bootstrap})
+	must(t, err)
+	defer c.Close()
+	writing := func(number int, topic string) projection.Version[string, int64] {
+		if err := c.CreateTopics(w.ctx, client.NewTopic{Name: topic, Partitions: 1, Replication: -1}); !errors.Is(err, client.ErrTopicExists) {
+			must(t, err)
+		}
+		return projection.Table(number, func(t *topology.Topology) *topology.Table[string, int64] {
+			counts := countPayments(t)
+			counts.To(topology.NewTopic(topic, serde.String, serde.Int64))
+			return counts
+		})
+	}
+	old, stop := w.run(writing(1, "counts"))
+	w.version(old)
+	stop()
+
+	err = projection.New("cities", writing(1, "counts"), writing(2, "counts")).Run(w.ctx, w.config)
+	if err == nil || !strings.Contains(err.Error(), "a topic of its own") {
+		t.Fatalf("two versions with one output: got %v", err)
+	}
+	p, _ := w.run(writing(1, "counts"), writing(2, "counts-v2"))
+	await.True(t, "version 2 has taken over", func() bool { return p.Current() == 2 })
 }
 
 func TestSinkTakesOverWithAllRows(t *testing.T) {

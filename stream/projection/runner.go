@@ -52,6 +52,8 @@ type instance struct {
 	config stream.Config
 	// inputs are the topics that it reads, and events those of them that belong to entities.
 	inputs, events []string
+	// outputs are the topics to which it writes its results.
+	outputs []string
 	// ctx ends when the version stops.
 	ctx  context.Context
 	stop context.CancelFunc
@@ -73,6 +75,11 @@ func newInstance(name string, d definition, t *topology.Topology, config stream.
 		for _, source := range sub.Sources {
 			if !source.Internal && source.ValueFormat == plan.EventFormat {
 				i.events = append(i.events, source.Name)
+			}
+		}
+		for _, sink := range sub.Sinks {
+			if !sink.Internal && !sink.DeadLetter {
+				i.outputs = append(i.outputs, sink.Name)
 			}
 		}
 	}
@@ -174,6 +181,9 @@ func (r *runner) runVersions(ctx context.Context, numbers []int, create func(num
 			continue
 		}
 		i, err := create(number)
+		if err == nil {
+			err = r.checkOutputs(i)
+		}
 		if err != nil {
 			fail(fmt.Errorf("version %d: %w", number, err))
 			break
@@ -193,6 +203,19 @@ func (r *runner) runVersions(ctx context.Context, numbers []int, create func(num
 	running.Wait()
 	if err := failed.Load(); err != nil {
 		return *err
+	}
+	return nil
+}
+
+// checkOutputs returns an error if a new version would write to a topic of the current one. It begins with the first event, so its
+// old results would land between the present ones of the current version.
+func (r *runner) checkOutputs(next *instance) error {
+	for _, current := range r.instances {
+		for _, topic := range next.outputs {
+			if slices.Contains(current.outputs, topic) {
+				return fmt.Errorf("it writes to topic %q, as version %d does, so their results would be mixed: give the new version a topic of its own", topic, current.number)
+			}
+		}
 	}
 	return nil
 }
