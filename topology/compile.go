@@ -29,7 +29,7 @@ func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 	return p
 }
 
-// checkKeySerdes reports repartition topics whose keys have to meet those of another topic, but have another serde. The
+// checkKeySerdes reports inputs and repartition topics whose keys have to meet those of another topic, but have another serde. The
 // bytes of a key decide its partition, so a join would find its partners with one partition, and miss most with several.
 func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 	for _, part := range g.SubTopologies {
@@ -41,13 +41,20 @@ func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 					other := g.Nodes[part.Sources[k]]
 					return t.keyTypes[other.Origin] == keys && t.topicOf(g, other).KeyFormat != t.topicOf(g, own).KeyFormat
 				})
-				if own.Role != prop.Repartition || keys == nil || k < 0 {
+				if keys == nil || k < 0 {
 					continue
 				}
-				other := t.topicOf(g, g.Nodes[part.Sources[group[k]]])
+				partner, remedy := g.Nodes[part.Sources[group[k]]], "repartition with KeySerde and the key serde of that topic"
+				if own.Role != prop.Repartition {
+					if partner.Role == prop.Repartition || group[k] > j { // the partner reports it
+						continue
+					}
+					remedy += ", or use serde.WithName if both serdes write the same bytes"
+				}
+				other := t.topicOf(g, partner)
 				problems = append(problems, pass.At(g.Nodes[own.Origin], fmt.Sprintf(
-					"its keys have to meet those of topic %q, but are encoded as %s and not as %s, so they would be in other partitions: "+
-						"repartition with KeySerde and the key serde of that topic", other.Name, t.topicOf(g, own).KeyFormat, other.KeyFormat)))
+					"its keys have to meet those of topic %q, but are encoded as %s and not as %s, so they would be in other partitions: %s",
+					other.Name, t.topicOf(g, own).KeyFormat, other.KeyFormat, remedy)))
 			}
 		}
 	}

@@ -27,6 +27,29 @@ func TestKeysThatMeetNeedTheSameSerde(t *testing.T) {
 	}
 }
 
+func TestInputsThatMeetNeedTheSameKeySerde(t *testing.T) {
+	quoted := serde.JSON[string]()
+	build := func(key topology.Serde[string], repartition bool) error {
+		top := topology.New()
+		orders := top.From(in)
+		if repartition {
+			orders = orders.Repartition("by-customer", topology.KeySerde(key))
+		}
+		orders.JoinTable(top.From(topology.NewTopic("customers", key, serde.String)).ToTable("rows"), keepFirst).To(out)
+		_, err := top.Build()
+		return err
+	}
+	if err := build(quoted, false); err == nil || strings.Count(err.Error(), "so they would be in other partitions") != 1 {
+		t.Errorf("got %v, want one mistake about the partitions", err)
+	}
+	if err := build(quoted, true); err != nil {
+		t.Errorf("with a repartition: %v", err)
+	}
+	if err := build(serde.WithName(serde.String.Name(), quoted), false); err != nil {
+		t.Errorf("with the same name: %v", err)
+	}
+}
+
 // An output with SameKeys needs no repartition, so it must not let any other key through, not even by way of a timer.
 func TestOutputWithSameKeys(t *testing.T) {
 	out := topology.NewOutput("out", serde.String, serde.String).SameKeys()

@@ -109,7 +109,7 @@ func TestChangesOfWaitingOperators(t *testing.T) {
 	} {
 		manifest := func(d time.Duration, key, value topology.Serde[string]) *plan.Manifest {
 			top := topology.New()
-			c.declare(top.From(topology.NewTopic("left", key, value)), top.From(right).ToTable("rows"), d)
+			c.declare(top.From(topology.NewTopic("left", key, value)), top.From(topology.NewTopic("right", key, serde.String)).ToTable("rows"), d)
 			return content(t, top).Manifest("app", nil)
 		}
 		for changed, want := range map[*plan.Manifest]plan.Class{
@@ -117,7 +117,9 @@ func TestChangesOfWaitingOperators(t *testing.T) {
 			manifest(time.Hour, other, serde.String):          c.keys,
 			manifest(time.Hour, serde.String, other):          c.values,
 		} {
-			if found := plan.Compare(manifest(time.Hour, serde.String, serde.String), changed); plan.ClassOf(found) != want {
+			found := plan.Compare(manifest(time.Hour, serde.String, serde.String), changed)
+			found = slices.DeleteFunc(found, func(d plan.Difference) bool { return d.Operator == "rows" }) // its keys change with those of the stream
+			if plan.ClassOf(found) != want {
 				t.Errorf("%s: differences %v, want %v", name, found, want)
 			}
 		}
