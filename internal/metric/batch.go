@@ -64,7 +64,18 @@ type Reading struct {
 	Delta bool
 	// Passed is set if the receiver has also passed the sample through to the servers.
 	Passed bool
+	Origin Origin
 }
+
+// Origin is the guess of a receiver about a series that is new to it, although its counter has started some time ago.
+type Origin uint8
+
+const (
+	// Appeared says that the other series of its process were known, and go on.
+	Appeared Origin = iota + 1
+	// Relabeled says that the same counter had other labels before.
+	Relabeled
+)
 
 // The flags of an encoded reading. Those of a plain sample fit into one byte.
 const (
@@ -75,6 +86,8 @@ const (
 	isDelta
 	hasLabels
 	hasPassed
+	hasAppeared
+	isRelabeled
 )
 
 func flagIf(set bool, flag int64) int64 {
@@ -88,7 +101,7 @@ func flagIf(set bool, flag int64) int64 {
 func (r *Reading) Append(dst []byte, labels Labels, earlier *Reading) []byte {
 	flags := flagIf(r.Time != earlier.Time, hasTime) | flagIf(r.Start != 0, hasStart) | flagIf(r.Histogram != nil, hasHistogram) |
 		flagIf(r.Replica != earlier.Replica, hasReplica) | flagIf(r.Delta, isDelta) | flagIf(labels != "", hasLabels) |
-		flagIf(r.Passed, hasPassed)
+		flagIf(r.Passed, hasPassed) | flagIf(r.Origin == Appeared, hasAppeared) | flagIf(r.Origin == Relabeled, isRelabeled)
 	dst = binary.AppendVarint(dst, flags)
 	if flags&hasLabels != 0 {
 		dst = AppendText(dst, labels)
@@ -112,6 +125,11 @@ func (r *Reading) Append(dst []byte, labels Labels, earlier *Reading) []byte {
 func (d *Decoder) Reading(earlier *Reading) (r Reading, labels Labels) {
 	flags := d.Int()
 	r = Reading{Time: earlier.Time, Replica: earlier.Replica, Delta: flags&isDelta != 0, Passed: flags&hasPassed != 0}
+	if flags&hasAppeared != 0 {
+		r.Origin = Appeared
+	} else if flags&isRelabeled != 0 {
+		r.Origin = Relabeled
+	}
 	if flags&hasLabels != 0 {
 		labels = Labels(d.Text())
 	}

@@ -144,7 +144,7 @@ func NewReceiver(w Writer, config Config) (*Receiver, error) {
 		return nil, err
 	}
 	r := &Receiver{
-		config: config, writer: w, now: time.Now, series: seriesTable{limit: config.MaxSeries, classes: classes}, logged: map[string]time.Time{},
+		config: config, writer: w, now: time.Now, series: seriesTable{limit: config.MaxSeries, classes: classes, instruments: instruments{}}, logged: map[string]time.Time{},
 		buffered: &budget{limit: 16 * config.MaxRequestBytes, byHost: map[string]int{}},
 		decoding: semaphore.NewWeighted(int64(runtime.GOMAXPROCS(0)) + 1),
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "leat_receiver_requests_total", Help: "Number of requests with samples."}, []string{"protocol", "code"}),

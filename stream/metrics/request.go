@@ -61,6 +61,8 @@ type point struct {
 	// class says which rules select the series. isLeftOut is set if the topic does not get the sample, although it is not refused.
 	class     class
 	isLeftOut bool
+	// isNew is set if the receiver has not written a sample of the series yet, and needsLabels if the topic gets them with this one.
+	isNew, needsLabels bool
 }
 
 type pair struct{ name, value string }

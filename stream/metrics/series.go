@@ -42,7 +42,8 @@ type seriesTable struct {
 	byJob  [256]int
 	others int
 	// swept is the minute at which old entries were last removed, since the Unix epoch.
-	swept int64
+	swept       int64
+	instruments instruments
 }
 
 type seriesEntry struct {
@@ -184,13 +185,17 @@ func (t *seriesTable) admit(q *request) (rules []uint32) {
 			continue
 		}
 		period := periodOf(p.Series, p.Time)
-		if period == e.period || period == lastPeriod && p.key == lastKey {
-			p.Labels = ""
-		}
+		p.isNew, p.needsLabels = e.period == 0, period != e.period && (period != lastPeriod || p.key != lastKey)
 		lastKey, lastPeriod = p.key, period
 	}
 	if q.refused[tooManySeries] != nil {
 		q.points = slices.DeleteFunc(q.points, func(p point) bool { return p.key == 0 })
+	}
+	t.instruments.judge(q.points, q.now)
+	for i := range q.points {
+		if p := &q.points[i]; !p.needsLabels {
+			p.Labels = ""
+		}
 	}
 	return t.classes.rulesOf(q.points)
 }
@@ -254,6 +259,7 @@ func (t *seriesTable) sweep(now time.Time) {
 		return
 	}
 	t.swept, t.free = t.swept+elapsed, t.free[:0]
+	t.instruments.sweep(t.swept)
 	for slot := len(t.entries) - 1; slot >= 0; slot-- {
 		e, use := &t.entries[slot], &t.uses[slot]
 		if use.idle += uint8(min(max(elapsed, 0), seriesMinutes+1)); e.key != 0 && use.idle > seriesMinutes {

@@ -95,6 +95,8 @@ type findings struct {
 	Labels uint64
 	// Step is the interval of a series that has had too few samples for the windows for some time, or 0.
 	Step int64
+	// Twin is the result of findTwin.
+	Twin string
 }
 
 // groupLabels returns the labels that findings has bits for.
@@ -104,7 +106,7 @@ func (r *rule) groupLabels() []string {
 }
 
 func (c *collector) findings(r *collectedRule) findings {
-	f := findings{Settled: c.head.Clock-r.Edited >= c.limits.silence, Series: r.members}
+	f := findings{Settled: c.head.Clock-r.Edited >= c.limits.silence, Series: r.members, Twin: c.findTwin(r)}
 	for i, name := range r.groupLabels() {
 		if r.labels[name] != nil || len(r.labels) == maxCountedLabels {
 			f.Labels |= 1 << i
@@ -125,7 +127,7 @@ func (m *merger) doubt(r *mergedRule) string {
 	alike := 0
 	for _, report := range m.reports {
 		if own := report.rules[r.id]; own != nil && own.Version == r.version {
-			all, alike = findings{all.Settled && own.Settled, all.Series + own.Series, all.Labels | own.Labels, max(all.Step, own.Step)}, alike+1
+			all, alike = findings{all.Settled && own.Settled, all.Series + own.Series, all.Labels | own.Labels, max(all.Step, own.Step), max(all.Twin, own.Twin)}, alike+1
 		}
 	}
 	if alike < len(m.reports) {
@@ -141,6 +143,9 @@ func (m *merger) doubt(r *mergedRule) string {
 		}
 	}
 	switch {
+	case all.Twin != "":
+		return fmt.Sprintf("a sender has the series %s, which is also one of its results: if the results come back from their server, stop that; "+
+			"otherwise let the rule select that series too", all.Twin)
 	case all.Step > 0:
 		return fmt.Sprintf("a sender has a sample only every %v, so windows of %s have one, two or none, and their results jump: "+
 			"use windows of at least two intervals, or the output total", (time.Duration(all.Step) * time.Millisecond).Round(time.Second), intervalText(r.Every[0]))

@@ -99,6 +99,8 @@ type group struct {
 	members int
 	// bound is another spelling of the label le that a series has, or "".
 	bound string
+	// id is that of a series with the labels of the group.
+	id uint64
 	// alone is the list with only this group.
 	alone groupList
 }
@@ -239,6 +241,7 @@ func (c *collector) take(p *metric.Point) plan.DropReason {
 	s := c.at(slot)
 	reason := s.refuses(&p.Reading, &c.head.eventTime, c.limits)
 	if reason == "" {
+		p.Passed = p.Passed || s.isEcho(&p.Reading)
 		c.logSample(slot, s, &p.Reading)
 		c.pages[slot/pageSize].changed = true
 		reason = c.apply(s, &p.Reading, &c.head.eventTime)
@@ -387,7 +390,7 @@ func (s *series) leave() {
 func (r *collectedRule) group(labels []byte) *group {
 	g := r.groups[metric.Labels(labels)]
 	if g == nil {
-		g = &group{rule: r}
+		g = &group{rule: r, id: xxhash.Sum64(labels)}
 		g.alone.group = g
 		r.groups[metric.Labels(labels)] = g
 	}

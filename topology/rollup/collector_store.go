@@ -51,7 +51,7 @@ func (p *page) holders(now *eventTime, l limits) []holder {
 			continue
 		}
 		for g := range s.groups.all {
-			if !g.rule.waitsFor(s.time) {
+			if !g.rule.waitsFor(s.time) || g.rule.leavesOut(s) {
 				continue
 			}
 			at := slices.IndexFunc(p.held, func(h holder) bool { return h.rule == g.rule })

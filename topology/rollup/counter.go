@@ -76,6 +76,11 @@ type doubt struct {
 // hasTwoBeats reports whether the samples since the last return have come like those of several senders.
 func (d *doubt) hasTwoBeats() bool { return d.samples <= 3 || d.uneven }
 
+// isOnlyJump reports whether a series has not fallen since its doubt has begun. A greater jump then begins the doubt again.
+func (d *doubt) isOnlyJump(s *series) bool {
+	return !d.colliding && d.returns == 0 && s.valueTime == d.peak.time
+}
+
 // amountOf returns the number that grows with a counter or a histogram.
 func amountOf(r *metric.Reading) float64 {
 	if r.Histogram != nil {
@@ -110,8 +115,7 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 	switch {
 	case r.Delta:
 	case s.valueTime == 0 || (r.Histogram != nil) != (s.kind&isHistogram != 0):
-		// If the counter has started while the collector was watching, none of its value can have counted before.
-		v.first = r.Start <= p.Forgotten || !isRecent && (r.Start <= p.First || r.Start >= r.Time)
+		v.first = !isAllNew(r, p, isRecent)
 		s.endDoubt()
 	case s.isForeign(r):
 		if s.endDoubt(); !isRecent { // the series may have followed this sender before
@@ -140,6 +144,18 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 		s.grew = 0
 	}
 	return v
+}
+
+// isAllNew reports whether none of the first value of a series can have counted before.
+func isAllNew(r *metric.Reading, p *eventTime, isRecent bool) bool {
+	switch {
+	case r.Origin == metric.Relabeled:
+		return false
+	case r.Origin == metric.Appeared && amountOf(r) < largeCounter: // a large one may be an old metric that a filter now lets through
+		return true
+	}
+	// The counter has started while the collector was watching.
+	return r.Start > p.Forgotten && (isRecent || r.Start > p.First && r.Start < r.Time)
 }
 
 func (g *growth) amount() float64 {
@@ -197,25 +213,28 @@ func (s *series) isInDoubt() bool { return s.more != nil && s.more.doubt != nil 
 
 // isSuspect reports whether a sample begins a doubt.
 func (s *series) isSuspect(r *metric.Reading, v *verdict) bool {
-	if gain := v.amount(); !v.reset && (gain < largeCounter || gain < math.Ldexp(16, int(s.grew)) || s.step == 0 && 16*gain < s.value) {
+	gain := v.amount()
+	if !v.reset && (gain < largeCounter || gain < math.Ldexp(16, int(s.grew))) {
 		return false
 	}
-	return s.isOffBeat(r)
+	// A second sender can come just before the first one is due. Only the next sample is early then.
+	return s.isOffBeat(r) || gain >= largeCounter && s.kind&isStale == 0
 }
 
 // examine corrects the verdict about a suspect sample, or one that follows it.
 func (s *series) examine(r *metric.Reading, v *verdict) {
-	if !s.isInDoubt() {
+	if !s.isInDoubt() || !v.reset && s.more.doubt.isOnlyJump(s) && v.amount() > s.more.doubt.jump && s.isSuspect(r, v) {
 		s.beginDoubt(r, v)
 	}
 	d, now := s.more.doubt, amountOf(r)
 	peak, wasBelow := d.peak.amount(), s.valueTime != d.peak.time
 	beyond, isBelow := since(d.peak, r)
-	isConfirmed, hasReturned := false, wasBelow && !isBelow
+	isConfirmed, isFirstFall, hasReturned := false, v.reset && d.isOnlyJump(s), wasBelow && !isBelow
 	d.samples, d.uneven = d.samples+1, d.uneven || s.isUneven(r)
 	switch {
 	case d.colliding:
-	case v.reset && d.returns == 0 && !wasBelow && !s.isOffBeat(r):
+	case len(d.counted) == 1 && !v.reset && !wasBelow && 16*d.jump < d.base, // a busy counter that simply goes on
+		!s.isOffBeat(r) && (len(d.counted) == 1 || len(d.counted) > 1 && isFirstFall):
 		s.endDoubt()
 		return
 	case v.reset:
@@ -235,7 +254,7 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 	if isConfirmed {
 		v.mistaken, v.colliding, d.counted, d.colliding = d.counted, true, nil, true
 	}
-	if isConfirmed || hasReturned && d.hasTwoBeats() {
+	if isConfirmed || isFirstFall || hasReturned && d.hasTwoBeats() {
 		d.since = r.Time
 	}
 	if hasReturned {

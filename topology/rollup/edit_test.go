@@ -96,6 +96,22 @@ func TestResultsReplaceWhatNoLongerPasses(t *testing.T) {
 	}
 }
 
+func TestResultsThatComeBackDoNotCount(t *testing.T) {
+	rule := rollup.Rule{Name: "r", Match: "x", Without: []string{"pod"}, Every: seconds(60), Outputs: []rollup.Output{rollup.Total}, As: "{metric}"}
+	r, last := newRig(t, 2, rollup.Config{Rules: []rollup.Rule{rule}}), 0.0
+	output := r.Output(results)
+	for at := 10.0; at <= 630; at += 10 {
+		r.live(point("x,pod=1", at, at))
+		for _, result := range output.Read() {
+			last = result.Value.Value
+			r.send(noon+int64(at)*second, point("x", float64(result.Value.Time.UnixMilli()-noon)/1000, last))
+		}
+	}
+	if last != 590 {
+		t.Errorf("the last total is %v", last)
+	}
+}
+
 func TestNewRuleIgnoresClocksOfOtherSeries(t *testing.T) {
 	other := rollup.Rule{Name: "other", Match: "y", Every: seconds(60), Outputs: []rollup.Output{rollup.Last}}
 	r := newRig(t, 1, rollup.Config{Rules: []rollup.Rule{other}})

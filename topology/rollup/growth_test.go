@@ -78,10 +78,13 @@ func TestCollidingSendersInventNothing(t *testing.T) {
 		"far apart":                        {{value: 1e6}, {value: 50, offset: 7}},
 		"the lower one first":              {{value: 50}, {value: 1e6, offset: 7}},
 		"close together":                   {{value: 1e6}, {value: 9e5, offset: 7}},
+		"nearly equal":                     {{value: 1e6}, {value: 1e6 + 900, offset: 7}},
 		"with different intervals":         {{value: 1e6, every: 60}, {value: 9e5, offset: 7}},
 		"a rare high one":                  {{value: 50, every: 5}, {value: 1e6, offset: 7, every: 60}},
 		"a rare high one first":            {{value: 1e6, every: 60}, {value: 9e5, offset: 2, every: 5}},
 		"a rare low one first":             {{value: 50, every: 60}, {value: 1e6, offset: 22, every: 5}},
+		"just before the other is due":     {{value: 50}, {value: 1e6, offset: 44.5}},
+		"a lower one just before":          {{value: 1e6}, {value: 7e4, offset: 44.5}},
 		"halfway between":                  {{value: 50}, {value: 1e6, offset: 7.5}},
 		"one joins at the end of a window": {{value: 50, every: 30}, {value: 1e6, offset: 118, every: 30}},
 		"three":                            {{value: 1e6}, {value: 5e3, offset: 4}, {value: 7e5, offset: 9}},
@@ -186,6 +189,22 @@ func TestUnpunctualSendersLoseNothing(t *testing.T) {
 				t.Errorf("the totals have grown by %v, and the counters by %v", got, want)
 			}
 		})
+	}
+}
+
+// The first step of a busy young counter begins a doubt, which must not hide the arrival of a second sender.
+func TestCollisionDuringAnEarlierDoubt(t *testing.T) {
+	for joins := 60.0; joins < 240; joins += 30 {
+		r := newRig(t, 1, oneRule(rollup.Total))
+		for at := 1.0; at < 400; at += 30 {
+			if r.live(point("x", at, 50*at)); at > joins {
+				r.live(point("x", at+26, 1e6))
+			}
+		}
+		r.pass(430, 620)
+		if got := r.visibleGrowth()["r:x:total1m{}"]; got > 50*400 {
+			t.Errorf("with a second sender from %v on, the total has grown by %v", joins, got)
+		}
 	}
 }
 

@@ -135,3 +135,33 @@ func (m *merger) rival(r *mergedRule, group metric.Labels) *mergedRule {
 	}
 	return nil
 }
+
+// isEcho reports whether a sample is a result that has come back, because its server also writes to the rollup. A rule that keeps the name
+// would add it to itself for ever. It has the labels of its own group, and the time of a result that was emitted.
+func (s *series) isEcho(r *metric.Reading) bool {
+	for g := range s.groups.all {
+		if rule := g.rule; r.Time <= rule.Closed && rule.replacesInput && s.id == g.id && r.Time-rule.lastEnd(r.Time) <= startOffset {
+			return true
+		}
+	}
+	return false
+}
+
+// findTwin returns the labels of a result of a rule if the server has another series with them, or "".
+func (c *collector) findTwin(r *collectedRule) (twin string) {
+	if !r.replacesInput {
+		return ""
+	}
+	for labels, g := range r.groups {
+		slot, known := c.find(g.id)
+		if !known || !r.leavesOut(c.at(slot)) || !c.at(slot).existsAt(max(c.at(slot).time, r.Closed)) {
+			continue
+		}
+		// If the series is all that the group has, it has no results.
+		isAlone := g.members == 1 && slices.Contains(slices.Collect(c.at(slot).groups.all), g)
+		if text := clip(labels.String(), 300); !isAlone && (twin == "" || text < twin) {
+			twin = text
+		}
+	}
+	return twin
+}

@@ -54,7 +54,7 @@ options, and docs/reference/rollup-file.md all keys.`,
 			}
 			file, err := rules.Load(args[0], os.Getenv)
 			if err == nil {
-				err = file.CheckOptions(args[1:])
+				err = file.CheckOptions(args[1:], cmd.ErrOrStderr())
 			}
 			if err != nil {
 				return err

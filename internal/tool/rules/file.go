@@ -165,6 +165,9 @@ func (f *File) readRule(r *reader, n node) section {
 	if keepInput && rule.As == "{metric}" && len(rule.RelabelResults) == 0 {
 		r.complain(s.values["keep_input"], "the input and the results would have the same name, so each sum would be twice as high: remove keep_input, or choose another name")
 	}
+	if backfill && rule.As == "{metric}" && len(rule.RelabelResults) == 0 {
+		r.complain(s.values["backfill"], "a server already has this metric for the past, and the results would be mixed with it: remove backfill, or choose another name")
+	}
 	if keepInput {
 		f.receiver.Pass.Rules = append(f.receiver.Pass.Rules, rule.Name)
 	}

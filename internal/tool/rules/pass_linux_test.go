@@ -72,6 +72,17 @@ func TestSeriesThatStopPassingEndAfterARestart(t *testing.T) {
 	await.True(t, "the series gets a stale marker", func() bool { return to.count(staleMarker) > 0 })
 }
 
+func TestResultWithTheLabelsOfAPassingSeriesIsAProblem(t *testing.T) {
+	t.Parallel()
+	to := startTarget(t, func(http.ResponseWriter, string) bool { return false })
+	r := start(t, "receive: {listen: ADDRESS}\nsamples: {partitions: 1}\nwait: {grace: 100ms}\nsend: {pass_through: true, remote_write: {url: "+to.url+"}}\n"+
+		`rules: {name: r, match: 'x{pod!=""}', without: [pod], every: 1s, outputs: total, as: '{metric}'}`)
+	await.True(t, "the health names the series", func() bool {
+		_ = r.send(rollup.Sample{Labels: rollup.NewLabels("x", nil), Time: time.Now()}, rollup.Sample{Labels: rollup.NewLabels("x", map[string]string{"pod": "a"}), Time: time.Now()})
+		return strings.Contains(r.page("/health"), "a sender has the series x{}")
+	})
+}
+
 // staleMarker is in a request that ends a series.
 const staleMarker = "\x02\x00\x00\x00\x00\x00\xf0\x7f"
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -118,13 +119,25 @@ func (f *File) runAlone(ctx context.Context, config stream.Config, rule rollup.R
 	return nil
 }
 
-// CheckOptions returns an error for the options of the command that would leave out the apps of the rules with backfill.
-func (f *File) CheckOptions(arguments []string) error {
+// CheckOptions returns an error for the options of the command that would leave out the apps of the rules with backfill. It writes
+// to warnings what the user has to know about the others.
+func (f *File) CheckOptions(arguments []string, warnings io.Writer) error {
+	hasTotal := func(r rollup.Rule) bool { return slices.Contains(r.Outputs, rollup.Total) }
 	for _, argument := range arguments {
+		if !strings.HasPrefix(argument, "-") {
+			continue
+		}
 		option, _, _ := strings.Cut(strings.TrimLeft(argument, "-"), "=")
-		if len(f.backfill) > 0 && strings.HasPrefix(argument, "-") && slices.Contains([]string{"rescale", "save", "restore"}, option) {
+		if len(f.backfill) > 0 && slices.Contains([]string{"rescale", "save", "restore"}, option) {
 			return fmt.Errorf("--%s does not reach rule %s, which has an app of its own: first run the file without the key backfill, "+
 				"which makes it a new rule of the main app", option, f.backfill[0])
+		}
+		if len(f.backfill) > 0 && (option == "plan" || option == "reset") {
+			fmt.Fprintf(warnings, "--%s leaves out the rules with backfill, which have apps of their own: %s\n", option, strings.Join(f.backfill, ", "))
+		}
+		if len(f.remotes) > 0 && (option == "restore" || option == "reset") && slices.ContainsFunc(f.rollup.Rules, hasTotal) {
+			fmt.Fprintf(warnings, "After --%s, a total is lower than the last one in its server if the topic lacks samples that had counted. "+
+				"PromQL then shows one spike: silence the alerts on these totals until their ranges have passed it.\n", option)
 		}
 	}
 	return nil

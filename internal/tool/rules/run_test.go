@@ -262,8 +262,15 @@ func TestWhatWouldGiveWrongResultsIsRefused(t *testing.T) {
 	}
 	f, err := parse("rules.yaml", []byte(rule+"backfill: true}"), nil)
 	must(t, err)
-	must(t, f.CheckOptions([]string{"--data-dir", "save"}))
-	if err := f.CheckOptions([]string{"--rescale=8"}); !strings.Contains(fmt.Sprint(err), "without the key backfill") {
+	var warnings strings.Builder
+	must(t, f.CheckOptions([]string{"--data-dir", "save", "--reset"}, &warnings))
+	if !strings.Contains(warnings.String(), "leaves out the rules with backfill") || !strings.Contains(warnings.String(), "spike") {
+		t.Errorf("the warnings are %q", &warnings)
+	}
+	if err := f.CheckOptions([]string{"--rescale=8"}, &warnings); !strings.Contains(fmt.Sprint(err), "without the key backfill") {
+		t.Errorf("the error is %v", err)
+	}
+	if _, err := parse("rules.yaml", []byte(rule+"as: '{metric}', backfill: true}"), nil); !strings.Contains(fmt.Sprint(err), "mixed with it") {
 		t.Errorf("the error is %v", err)
 	}
 }

@@ -1,0 +1,86 @@
+package metrics
+
+import (
+	"hash/maphash"
+	"maps"
+	"time"
+
+	"github.com/leatlog/leat/internal/metric"
+)
+
+// This file guesses where a new counter with an old start time comes from.
+//
+// Many OpenTelemetry SDKs give each counter the start time of its process. Suppose that a process has run for a day, and a new series of
+// it arrives with the value 5. These may be its first five errors, for which an alert waits. Or somebody has added a label to a counter
+// whose growth has counted long ago. A rollup cannot tell, because it has only the series of one partition. A receiver sees the whole
+// request: in the first case the other series of the process go on, and in the second one those of that metric have all changed.
+//
+// The guess is written to the topic with the sample, so a replay decides the same.
+
+// startTolerance is how far the start times of the counters of one process usually differ, in milliseconds.
+const startTolerance = 4096
+
+// instrument identifies the series of one metric of one process.
+type instrument struct {
+	name, job, instance string
+	start               int64
+}
+
+func instrumentOf(p *point) uint64 {
+	return maphash.Comparable(keySeed, instrument{p.Labels.Name(), p.Labels.Get("job"), p.Labels.Get("instance"), p.Start})
+}
+
+// sighting has the time of the first sample of an instrument, and the minute since the Unix epoch in which it was last noted.
+type sighting struct{ first, noted int64 }
+
+// instruments has those that have had samples lately. There are at most as many as series have had their labels written in that time.
+type instruments map[uint64]sighting
+
+// judge sets the origin of the new series of a request, and notes its instruments. The points still have their labels.
+func (seen instruments) judge(points []point, now time.Time) {
+	var known *knownSenders
+	for i := range points {
+		p := &points[i]
+		if p.Start == 0 || p.Delta || !p.needsLabels || p.isLeftOut {
+			continue
+		}
+		id := instrumentOf(p)
+		was, found := seen[id]
+		if !found {
+			was.first = p.Time
+		}
+		if seen[id] = (sighting{was.first, now.Unix() / 60}); !p.isNew || p.Time-p.Start <= lookback.Milliseconds() {
+			continue
+		}
+		if known == nil {
+			known = findKnownSenders(points)
+		}
+		switch start := p.Start / startTolerance; {
+		case was.first < p.Time && !known.instruments[id]:
+			p.Origin = metric.Relabeled
+		case known.starts[start-1] || known.starts[start] || known.starts[start+1]:
+			p.Origin = metric.Appeared
+		}
+	}
+}
+
+// knownSenders describes the series of a request that the topic has had before. starts has their start times in units of startTolerance.
+type knownSenders struct {
+	instruments map[uint64]bool
+	starts      map[int64]bool
+}
+
+func findKnownSenders(points []point) *knownSenders {
+	known := &knownSenders{map[uint64]bool{}, map[int64]bool{}}
+	for i := range points {
+		if p := &points[i]; p.Start != 0 && !p.isNew && !p.isLeftOut {
+			known.instruments[instrumentOf(p)], known.starts[p.Start/startTolerance] = true, true
+		}
+	}
+	return known
+}
+
+// sweep removes the instruments whose series would have repeated their labels by a minute.
+func (seen instruments) sweep(minute int64) {
+	maps.DeleteFunc(seen, func(_ uint64, s sighting) bool { return minute-s.noted > 2*seriesMinutes })
+}
