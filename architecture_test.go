@@ -80,6 +80,8 @@ var onlyIn = map[string][]string{
 	"github.com/jackc/pgx/v5":                 {"topology/sink/postgres", "benchmarks/peers", "internal/testenv/pgtest"},
 	"github.com/prometheus/client_golang/exp": {"stream/metrics"},
 	"go.opentelemetry.io/proto":               {"stream/metrics"},
+	"go.opentelemetry.io/otel":                {"stream/tracing", "examples/tickets"},
+	"go.opentelemetry.io/contrib":             {"stream/tracing"},
 	"go.etcd.io/raft/v3":                      {"broker/internal/cluster/quorum"},
 }
 
@@ -87,7 +89,7 @@ var onlyIn = map[string][]string{
 var public = []string{
 	"broker", "broker/brokertest", "broker/filesystem", "state", "state/badger", "state/memory", "state/statetest",
 	"stream", "stream/awslogin", "stream/eventsource", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
-	"stream/admin", "stream/personal", "stream/projection", "stream/report",
+	"stream/admin", "stream/personal", "stream/projection", "stream/report", "stream/tracing",
 	"topology/serde/fastjson", "topology/serde/schema",
 	"topology/sketch",
 	"topology/rollup", "stream/metrics",

@@ -17,7 +17,8 @@ var appModules = []string{
 	// Badger, with what it imports.
 	"github.com/dgraph-io/badger/v4", "github.com/dgraph-io/ristretto/v2", "github.com/cespare/xxhash/v2", "github.com/dustin/go-humanize",
 	"github.com/google/flatbuffers", "google.golang.org/protobuf", "github.com/go-logr/logr", "github.com/go-logr/stdr",
-	"go.opentelemetry.io/auto/sdk", "go.opentelemetry.io/otel", "go.opentelemetry.io/otel/metric", "go.opentelemetry.io/otel/trace",
+	"go.opentelemetry.io/auto/sdk", "go.opentelemetry.io/otel", "go.opentelemetry.io/otel/log", "go.opentelemetry.io/otel/metric",
+	"go.opentelemetry.io/otel/trace",
 	// Stores in memory.
 	"github.com/google/btree",
 	// Metrics and logs.
@@ -30,7 +31,7 @@ var appModules = []string{
 // template makes the linker keep every exported method of the program.
 var optionalPackages = []string{
 	module + "/broker", module + "/internal/tool", module + "/internal/testenv", module + "/stream/awslogin", module + "/stream/gokastream",
-	module + "/stream/personal", module + "/stream/projection",
+	module + "/stream/personal", module + "/stream/projection", module + "/stream/tracing",
 	module + "/topology/serde/schema", module + "/internal/kafka/schemas",
 	module + "/topology/sketch", module + "/topology/serde/fastjson", module + "/topology/sink/postgres", "text/template", "testing",
 	module + "/topology/rollup", module + "/stream/metrics", module + "/internal/metric",

@@ -25,6 +25,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/budget"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -180,6 +181,9 @@ type Config struct {
 	Logger zerolog.Logger
 	// Metrics registers the metrics of the app. Default: none.
 	Metrics prometheus.Registerer
+	// Tracer continues traces through the app, and through the writers and the clients of entities that have this configuration.
+	// Get one from package tracing. Default: none, and the headers of traces are passed on like any others.
+	Tracer report.Tracer
 
 	// OnState is called when the state of the app changes, OnRestore while stores are restored, and
 	// OnError for each error, even if the app recovers from it. They are called one at a time and must

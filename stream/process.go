@@ -215,7 +215,8 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	m.Seen = fetcher.Seen
 	p.sinks, err = sinks.Open(sinks.Config{
 		App: cfg.AppID, Plan: a.plan, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m, Tasks: p.member.Tasks,
-		Codec: cfg.codec(), Now: cfg.tuning.Now, StopTimeout: cfg.tuning.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords, Damages: damages,
+		Tracer: cfg.Tracer,
+		Codec:  cfg.codec(), Now: cfg.tuning.Now, StopTimeout: cfg.tuning.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords, Damages: damages,
 	})
 	if p.closers = append(p.closers, p.sinks.Close); err != nil {
 		return err
@@ -258,7 +259,7 @@ func (a *App) workerConfig(p *process) *worker.Config {
 		App: cfg.AppID, Plan: a.plan, ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
 		Now: cfg.tuning.Now, Pause: pause.For, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry, FromReset: p.topics.FromReset,
-		Drain: cfg.Drain, Deployment: p.topics.Deployment,
+		Drain: cfg.Drain, Deployment: p.topics.Deployment, Tracer: cfg.Tracer,
 		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning.DiskTimeout},
 		UncommittedBytes: p.budget.Uncommitted(cfg.Workers),
 		CacheBytes:       func() int { return p.budget.Cache(a.plan, m.Owned()) },

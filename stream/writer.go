@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/outage"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -37,7 +38,8 @@ type Writer[K, V any] struct {
 type topicWriter struct {
 	client *client.Client
 	writer *client.Writer
-	create string // the command that creates the topic
+	tracer report.Tracer // can be nil
+	create string        // the command that creates the topic
 	// failure is set if it could not be created, or if its app has ended.
 	failure atomic.Pointer[error]
 }
@@ -94,7 +96,7 @@ func (s *sharedWriters) close() {
 }
 
 // NewWriter returns a writer for a program that has no App, or that writes after its App has ended. Create one writer, keep it,
-// and close it at the end. It uses only the settings of the connection, StartTimeout, Compression and Logger of config. It does
+// and close it at the end. It uses only the settings of the connection, StartTimeout, Compression, Logger and Tracer of config. It does
 // not connect yet.
 func NewWriter[K, V any](config Config, topic topology.Topic[K, V]) (*Writer[K, V], error) {
 	if err := cmp.Or(checkTopic(topic), config.completeOthers()); err != nil {
@@ -117,13 +119,29 @@ func newTopicWriter(config *Config, topic, create string) (*topicWriter, error) 
 		c.Close()
 		return nil, err
 	}
-	return &topicWriter{client: c, writer: w, create: create}, nil
+	return &topicWriter{client: c, writer: w, tracer: config.Tracer, create: create}, nil
 }
 
 func failedWriter(err error) *topicWriter {
 	w := &topicWriter{}
 	w.failure.Store(&err)
 	return w
+}
+
+// write writes records. If ctx has a trace, those that have none of their own continue it.
+func (w *topicWriter) write(ctx context.Context, topic string, records []plan.Record) error {
+	if w.tracer == nil {
+		return w.writer.Write(ctx, records...)
+	}
+	_, trace, end := w.tracer.Start(ctx, report.Step{Kind: report.SendStep, Topic: topic, Records: len(records)})
+	if trace.Parent != "" {
+		for i := range records {
+			records[i].Headers = plan.WithDefaultTrace(records[i].Headers, trace)
+		}
+	}
+	err := w.writer.Write(ctx, records...)
+	end(err)
+	return err
 }
 
 func (w *topicWriter) close() {
@@ -171,7 +189,7 @@ func (w *Writer[K, V]) WriteRecords(ctx context.Context, records ...*topology.Re
 			return w.explain(err)
 		}
 	}
-	return w.explain(w.to.writer.Write(ctx, raw...))
+	return w.explain(w.to.write(ctx, w.topic.Name, raw))
 }
 
 // WriteToAll writes the record to every partition, whatever its key is. It is for records that advance event time, so that

@@ -3,9 +3,6 @@ package main
 
 import (
 	"context"
-	"io"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"strings"
 
@@ -16,7 +13,9 @@ import (
 	"github.com/leatlog/leat/topology/sink/postgres"
 )
 
-func main() { program.Main("tickets", shop(os.Getenv("DATABASE_URL")), program.Serve(serve)) }
+func main() {
+	program.Main("tickets", shop(os.Getenv("DATABASE_URL")), program.Serve(serve), program.Trace(tracer))
+}
 
 func shop(database string) *topology.Topology {
 	t := topology.New()
@@ -59,18 +58,4 @@ func serve(ctx context.Context, p *program.Running) error {
 	p.PagesAdded()
 	<-ctx.Done()
 	return nil
-}
-
-var payments = paymentService()
-
-// paymentService returns PAYMENTS_URL, or else starts a stand-in that accepts every card except "declined".
-func paymentService() string {
-	if url := os.Getenv("PAYMENTS_URL"); url != "" {
-		return url
-	}
-	return httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), `"declined"`) {
-			http.Error(w, "the card was declined", http.StatusPaymentRequired)
-		}
-	})).URL
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -34,6 +35,8 @@ type agent struct {
 	c     *topology.ProcessorContext
 	ctx   plan.AgentContext
 	store state.Store
+	// tracer is nil unless the app continues traces.
+	tracer report.Tracer
 
 	due index
 	// tickID is the id of the tick that is on its way, or "". It was sent at the wall time tickedAt.
@@ -72,7 +75,7 @@ func (op *operator) pendingStore() *topology.EncodedStore {
 }
 
 func (op *operator) newAgent(c *topology.ProcessorContext, ctx plan.AgentContext) (_ plan.Agent, err error) {
-	a := &agent{operator: op, c: c, ctx: ctx, due: newIndex("due"), unloadable: map[string]error{}}
+	a := &agent{operator: op, c: c, ctx: ctx, tracer: plan.TracerOf(ctx), due: newIndex("due"), unloadable: map[string]error{}}
 	if a.store, err = op.pending.In(c); err != nil {
 		return nil, err
 	}

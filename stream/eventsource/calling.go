@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // calling is the part of an [agent] that makes calls.
@@ -153,6 +154,8 @@ type attempt struct {
 	answer     *reply
 	failure    error
 	understood bool
+	// metadata is that of the call, with the span of this attempt.
+	metadata Metadata
 }
 
 func (a *agent) beginAttempt(l *lane, e entry) error {
@@ -173,6 +176,14 @@ func (a *agent) beginAttempt(l *lane, e entry) error {
 
 // Run implements [plan.Work]. It returns at the time limit, also if the function of the user does not.
 func (x *attempt) Run(ctx context.Context) error {
+	ctx, metadata, end := x.agent.startSpan(ctx, report.CallStep, &x.row.Message)
+	x.metadata = metadata
+	err := x.run(contextWith(ctx, metadata))
+	end(err)
+	return err
+}
+
+func (x *attempt) run(ctx context.Context) error {
 	l, m := x.lane, &x.row.Message
 	if l.handler == nil {
 		return fmt.Errorf("this program has no function for the call %q: deploy one that has", m.Type)
@@ -189,7 +200,7 @@ func (x *attempt) Run(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		answer, err = l.handler.call.invoke(contextWith(ctx, m.Metadata), Request[any]{m.ID, x.key, x.row.Attempts + 1, data})
+		answer, err = l.handler.call.invoke(ctx, Request[any]{m.ID, x.key, x.row.Attempts + 1, data})
 		if done <- err; ended.Swap(true) {
 			l.abandoned.Add(-1)
 		}
@@ -213,7 +224,7 @@ func (x *attempt) ID() string { return x.row.Message.ID }
 // Inherit implements [plan.LastingWork].
 func (x *attempt) Inherit(earlier plan.LastingWork) {
 	ran := earlier.(*attempt)
-	x.began, x.answer, x.understood = ran.began, ran.answer, ran.understood
+	x.began, x.answer, x.understood, x.metadata = ran.began, ran.answer, ran.understood, ran.metadata
 }
 
 // Finish implements [plan.Work].
@@ -231,7 +242,9 @@ func (a *agent) endAttempt(x *attempt) error {
 	case err != nil || row == nil: // it has been discarded
 		return err
 	case x.answer != nil:
-		return a.endCall(x.key, row, x.answer)
+		answered := *row
+		answered.Message.Metadata = x.metadata
+		return a.endCall(x.key, &answered, x.answer)
 	}
 	m, now, next := &row.Message, a.c.WallTime(), *row
 	next.Attempts++

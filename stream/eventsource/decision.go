@@ -151,10 +151,7 @@ func (d *definition) input(m *message) (h *handler, input any, err error) {
 	if err := m.checkEnvelope(); err != nil {
 		return nil, nil, err
 	}
-	r := route{kind: m.Kind, name: m.Type}
-	if m.Kind == kindEvent || m.Kind == kindOutcome {
-		r.other = m.Entity
-	}
+	r := m.route()
 	for _, reaction := range d.reactions {
 		if m.Kind == kindEvent && reaction.source.name == m.Entity { // a deploy may have added an upgrade since it was sent
 			if r.name, input, err = reaction.source.decodeData(m.Type, m.Data); err != nil {

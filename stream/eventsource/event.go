@@ -28,7 +28,8 @@ type Event struct {
 	Command string `json:"command"`
 	// Cause is the [Cause] of that command. If a saga has sent it, this is the id of the command to which the saga has responded.
 	Cause string `json:"cause,omitempty"`
-	// Metadata is that of the command of a caller with which it all began.
+	// Metadata is that of the command of a caller with which it all began. In an app with a tracer, its trace context
+	// is that of the decision, see [Event.Trace].
 	Metadata Metadata `json:"metadata,omitempty"`
 	// Data is a value of one of the types that were added with [Entity.Event], after any upgrades. If a newer program has recorded
 	// a type that this one does not know, it is a [json.RawMessage]. An event with an unknown field is an [ErrNotUnderstood], except

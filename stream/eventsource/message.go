@@ -117,6 +117,15 @@ func (m *message) check(key string) error {
 	return cmp.Or(checkName("key", key), checkName("id", m.ID), checkName("cause", cmp.Or(m.Cause, "none")), m.Metadata.check())
 }
 
+// route returns the route of the function for a message.
+func (m *message) route() route {
+	r := route{kind: m.Kind, name: m.Type}
+	if m.Kind == kindEvent || m.Kind == kindOutcome {
+		r.other = m.Entity
+	}
+	return r
+}
+
 // ownIDPrefix begins the ids of timeouts and of the messages between entities. These can be computed from events. A caller who used one
 // first would make the entity take the real message for a duplicate.
 const ownIDPrefix = "leat:"

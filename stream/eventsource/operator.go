@@ -2,6 +2,7 @@ package eventsource
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -67,6 +69,7 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 	if err := t.message.check(t.key); err != nil {
 		return t.turnAway(codeFailed, err)
 	}
+	t.adoptTrace(r.Headers)
 	switch p := client.PartitionOf([]byte(t.key), c.Tasks()); {
 	case p != c.Task().Partition: // two tasks must never decide for the same key, and a copy would lose its place among the timeouts
 		return t.turnAway(codeFailed, fmt.Errorf("it is in partition %d, but its key belongs in %d: use the partitioner murmur2, "+
@@ -203,6 +206,13 @@ func (t *turn) attempt() (failure, err error) {
 	if m := t.message; m.Kind == kindCommand && m.Entity != "" && t.peer(m.Entity) == nil {
 		return unclear("it comes from %.100q, and this program cannot answer that entity: deploy one that has both", m.Entity), nil
 	}
+	arrived := t.message.Metadata
+	_, metadata, end := t.startSpan(context.Background(), report.DecideStep, t.message)
+	t.message.Metadata = metadata
+	defer func() {
+		t.message.Metadata = arrived // the message may be parked and tried again
+		end(cmp.Or(failure, err))
+	}()
 	r, effects, failure := t.decide()
 	if t.version = r.Version; failure != nil {
 		return failure, nil

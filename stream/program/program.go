@@ -68,10 +68,11 @@ type Program struct {
 	parts    []Part
 }
 
-// Part is something that a program does beside its topology: [Go], [Serve], [Configure], [Logger], [ReadLines], [Print], [PrintFunc], [Reload].
+// Part is something that a program does beside its topology: [Go], [Serve], [Configure], [Logger], [Trace], [ReadLines], [Print], [PrintFunc], [Reload].
 type Part struct {
 	configure func(*stream.Config)
 	logger    *slog.Logger
+	tracer    Tracer
 	// declare declares how the topic of the part is created.
 	declare func(*topology.Topology)
 	// start is called before the app starts.
@@ -277,7 +278,10 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	terminal := newScreen(p.Stdout)
 	stderr := terminal.above(p.Stderr)
 	log, appLog := p.loggers(o, stderr)
-	w, err := o.serve(ctx, log)
+	if t := p.tracer(); t != nil {
+		defer flushSpans(t, log)
+	}
+	w, err := o.serve(ctx, log, p.tracer())
 	if err != nil {
 		return err
 	}

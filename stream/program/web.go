@@ -29,8 +29,8 @@ type web struct {
 	endRequests context.CancelFunc
 }
 
-// serve opens the address of --http. A batch has no server unless the user asks for one.
-func (o *options) serve(ctx context.Context, log zerolog.Logger) (*web, error) {
+// serve opens the address of --http. A batch has no server unless the user asks for one. tracer can be nil.
+func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer Tracer) (*web, error) {
 	w := &web{failed: make(chan error, 1)}
 	if o.batch && !o.given["http"] || o.http == "" || o.plan != "" || o.given["replay"] {
 		return w, nil
@@ -42,8 +42,11 @@ func (o *options) serve(ctx context.Context, log zerolog.Logger) (*web, error) {
 	w.url = "http://" + l.Addr().String()
 	log.Info().Str("url", w.url).Msg("serving /health and /metrics")
 	var handler http.Handler = w
+	if tracer != nil {
+		handler = traced(tracer, handler)
+	}
 	if address, ok := l.Addr().(*net.TCPAddr); ok && address.IP.IsLoopback() {
-		handler = localOnly(w)
+		handler = localOnly(handler)
 	}
 	ctx, w.endRequests = context.WithCancel(ctx)
 	w.server = &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx }}

@@ -1,4 +1,4 @@
-// Package report declares what a running app reports about itself: its state, the parts of its health, and its errors.
+// Package report declares what a running app reports about itself: its state, the parts of its health, its errors, and the steps of traces.
 //
 // You get these values from package stream: from App.Health, App.Run, queries, and the listeners in its Config. Find an error
 // with [errors.As]:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // taskContext implements plan.Context for the operators of a task.
@@ -190,6 +191,9 @@ func (c taskContext) Warn(operator string, err error) {
 
 // CacheBytes implements plan.Context.
 func (c taskContext) CacheBytes() int { return c.t.cfg.CacheBytes }
+
+// Tracer is for plan.TracerOf.
+func (c taskContext) Tracer() report.Tracer { return c.t.cfg.Tracer }
 
 // Changed implements plan.Context.
 func (c taskContext) Changed() { c.t.dirty = true }

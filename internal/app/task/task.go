@@ -28,6 +28,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // Output writes to one topic.
@@ -86,6 +87,8 @@ type Config struct {
 	Dropped func(operator string, reason plan.DropReason, err error)
 	// Warn is called for problems that do not stop an operator. It can be nil.
 	Warn func(operator string, err error)
+	// Tracer is nil unless the app continues traces.
+	Tracer report.Tracer
 	// Interrupt makes Process return after the current record. If it is nil, nothing interrupts Process.
 	Interrupt *atomic.Bool
 	// RowSize returns the size of a row in a changelog, see [plan.Context]. If it is nil, there is no limit.

@@ -24,6 +24,7 @@ type Config struct {
 	CommitInterval, TransactionTimeout, CheckpointInterval time.Duration
 	AcceptLostRecords, Drain                               bool
 	RestartTask                                            func(report.TaskFailure) bool
+	Tracer                                                 report.Tracer
 
 	// Now returns the wall time.
 	Now      func() time.Time

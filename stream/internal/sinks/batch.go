@@ -227,7 +227,7 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 	}
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
-	if err := w.Target.Write(w.log.WithContext(ctx), w.id, from, to, records); err != nil {
+	if err := w.writeTraced(w.log.WithContext(ctx), from, to, records); err != nil {
 		if !isRejection(err) && !errors.Is(err, sink.ErrFenced) {
 			w.size.failed(len(records))
 		}

@@ -51,6 +51,7 @@ type Config struct {
 	Now               func() time.Time
 	StopTimeout       time.Duration
 	AcceptLostRecords bool
+	Tracer            report.Tracer
 }
 
 // Sinks runs the sinks of a process. Health is safe for concurrent use.

@@ -2,6 +2,7 @@ package run
 
 import (
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // current describes the record that the operators of a task are processing.
@@ -19,6 +20,10 @@ type current struct {
 	Redrive *Redrive
 	// Partial is set while an aggregation merges a partial aggregate.
 	Partial Partial
+	// Trace is the span of the current record if that belongs to a sampled trace, see trace.go. dropped is the error for which an
+	// operator has dropped it.
+	Trace   *report.TraceContext
+	dropped error
 	// provisional is set while the source record is a provisional result, see provisional.go.
 	provisional bool
 	// backfill is set while a table passes its rows to new operators. It has the route of each node.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -19,6 +20,8 @@ type Instance struct {
 	Graph *graph.Graph
 	// Registry is the Schema Registry of the app, or nil.
 	Registry *serde.Registry
+	// Tracer is nil unless the app continues traces.
+	Tracer report.Tracer
 	// Tables has what other operators look up, by node.
 	Tables map[int]any
 	// Unflushed is the number of cached entries that have changed since the last flush.
@@ -61,6 +64,9 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	i := &Instance{
 		Ctx: ctx, Graph: g, Registry: registry, Tables: map[int]any{}, part: part, code: code, nodes: newNodes(g, part),
 		sinks: sinks, deadLetters: deadLetters, entries: map[string]entry{}, standIns: map[any]func() encodedInput{},
+	}
+	if _, provisional := ctx.(plan.ProvisionalContext); !provisional {
+		i.Tracer = plan.TracerOf(ctx)
 	}
 	i.Time = newEventTime(ctx, &i.current)
 	i.Timers = newTimerService(ctx, &i.current, &i.Time)
@@ -159,6 +165,9 @@ func (i *Instance) CheckRowSize(store string, row []byte) error {
 
 // Drop counts the current record of an operator as dropped, or all records of its partial aggregate.
 func (i *Instance) Drop(operator string, reason plan.DropReason, err error) {
+	if i.Trace != nil && err != nil {
+		i.dropped = err
+	}
 	records := int64(1)
 	if i.Partial.isFor(operator) {
 		records = i.Partial.Records

@@ -26,6 +26,9 @@ func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 		if ids != nil {
 			out.Headers = ids.Without(r.Headers)
 		}
+		if in.I.Trace != nil {
+			out.Headers = in.I.Traced(out.Headers)
+		}
 		if in.I.provisional {
 			out.Headers = plan.MarkProvisional(out.Headers)
 		}

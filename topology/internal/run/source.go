@@ -21,7 +21,8 @@ type source struct {
 	aheadLimit time.Duration
 	// internal is set for a repartition topic.
 	internal  bool
-	movesTime any // see Topic
+	isolating bool // see plan.Context.Isolating
+	movesTime any  // see Topic
 	// decoded is the record that EventTime has decoded last, until Process has used the result.
 	decoded *plan.Record
 	// postponed is a temporary error of EventTime. The task has then chosen the next record without knowing a time. So Process must
@@ -37,7 +38,7 @@ type source struct {
 
 func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
 	s := &source{site: newSite(i, n, t.policy), index: index, blockSize: statelessBlock, internal: n.Role == prop.Repartition}
-	s.before = i.before[n.ID]
+	s.before, s.isolating = i.before[n.ID], i.Ctx.Isolating()
 	s.lags = false // the records of a topic are source records
 	if len(i.part.Stores) > 0 {
 		s.blockSize = statefulBlock
@@ -142,7 +143,6 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 		s.decoded = record
 		return eventTime
 	}
-	isolating := i.Ctx.Isolating()
 	process := func(records []plan.Record) (int, error) {
 		i.source = s.index
 		allowed := s.latest()
@@ -153,7 +153,7 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 			case s.postponed != nil:
 				err = s.postponed
 			case s.decoded == i.record:
-			case isolating:
+			case s.isolating:
 				err = guarded(i.record)
 			default:
 				err = read(i.record)
@@ -175,6 +175,8 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 					err = s.merge(combined, merge)
 				} else if provisional {
 					err = s.sendProvisional(send)
+				} else if i.Tracer != nil {
+					err = s.sendTraced(&r.Headers, &r.Value, send)
 				} else {
 					err = next.Send(r)
 				}

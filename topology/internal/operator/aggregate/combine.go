@@ -30,6 +30,7 @@ import (
 //     offsets of their records, and in front of the watermark that covers them.
 //   - Every record that needs a decision of its own passes the topic as it is. The aggregation then drops it as late, or retries
 //     it, or fails, as it always does. That covers records on which the function fails, redriven ones, and all records of an isolating task.
+//     So does a record of a sampled trace, which needs its headers.
 //   - The compiler uses a combiner only if nothing behind the topic needs the single records, see pass.combine.
 //
 // The rejected alternative is a topic with nothing but partial aggregates. The combiner would then need its own late records,
@@ -130,7 +131,7 @@ func (c *combiner) accepts(timestamp int64) bool {
 	if timestamp < c.pane.Start || timestamp >= c.pane.End {
 		c.pane, c.closes = c.windows.pane(timestamp)
 	}
-	return !c.lag.Reached(c.closes) && !c.i.Stamp.Redriven || mutant.Is(mutant.CombinerTakesLateRecord)
+	return !c.lag.Reached(c.closes) && !c.i.Stamp.Redriven && c.i.Trace == nil || mutant.Is(mutant.CombinerTakesLateRecord)
 }
 
 // pane returns the span of time around a timestamp in which no window begins or ends. closes is the time at which the first of

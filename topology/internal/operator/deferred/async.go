@@ -112,10 +112,18 @@ func (a *asyncCall[K, V, R]) start(delay time.Duration) {
 
 // Run implements plan.Work.
 func (a *asyncCall[K, V, R]) Run(ctx context.Context) (err error) {
-	defer run.RecoverTo(&err)
-	if !a.record.NullValue {
-		a.result, err = a.caller.spec.F(ctx, &a.record)
+	if a.record.NullValue {
+		return nil
 	}
+	ctx, end := a.caller.In.I.StartCall(ctx, a.caller.In.Operator, a.record.Headers)
+	err = a.call(ctx)
+	end(err)
+	return err
+}
+
+func (a *asyncCall[K, V, R]) call(ctx context.Context) (err error) {
+	defer run.RecoverTo(&err)
+	a.result, err = a.caller.spec.F(ctx, &a.record)
 	return err
 }
 
@@ -153,5 +161,8 @@ func (c *caller[K, V, R]) emit(r *run.Record[K, V], result R) error {
 	if r.NullValue {
 		c.out.NullValue = !run.NullCheck[R]().Possible()
 	}
-	return c.next.Send(&c.out)
+	former := c.In.I.Resume(r.Headers)
+	err := c.next.Send(&c.out)
+	c.In.I.Trace = former
+	return err
 }

@@ -32,7 +32,10 @@ func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, 
 			if !wall {
 				i.Stamp = i.Time.WithArrival(n, i.Stamp, &parsed.Stamp.Turn)
 			}
-			return next.Send(&r)
+			former := i.Resume(r.Headers)
+			err = next.Send(&r)
+			i.Trace = former
+			return err
 		}
 		var row []byte
 		var numbers timers.Sequence

@@ -136,11 +136,12 @@ func (j *waitingJoiner[K, V, T, R]) emitQueue(w *backlog.Queued, giveUp bool) (w
 			return false, err
 		}
 		i.Stamp.Redriven = w.Stamp.Redriven
+		former := i.Resume(j.waiting.Headers)
 		done, err := j.joinWaiting(&j.waiting)
 		if !done && giveUp {
 			done, err = true, j.unmatched.Send(&j.waiting)
 		}
-		if !done || err != nil {
+		if i.Trace = former; !done || err != nil {
 			return true, err
 		}
 		if more, err := j.Remove(w); !more || err != nil {

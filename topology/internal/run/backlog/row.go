@@ -43,7 +43,7 @@ func AppendRow[K, V any](row []byte, in *run.Inlet[K, V], r *run.Record[K, V], w
 	if row, err = AppendField(row, in.Value, r.Value, in.NoValue(r)); err != nil {
 		return nil, run.Wrap("value", err)
 	}
-	return appendHeaders(row, plan.WithRedrives(r.Headers, in.I.Redrive.Count()), in.I.Time.Branch(), r.Time.UnixMilli()), nil
+	return appendHeaders(row, plan.WithRedrives(in.I.Traced(r.Headers), in.I.Redrive.Count()), in.I.Time.Branch(), r.Time.UnixMilli()), nil
 }
 
 func appendHeaders(row []byte, headers []plan.Header, stamp plan.Stamp, timestamp int64) []byte {

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -68,6 +69,8 @@ type cache struct {
 	// load reads an entry of a store whose rows the cache does not know. Then the operator writes the
 	// rows itself. It is nil for other stores.
 	load func(*Entry) error
+	// traces has the sampled traces of the records that have changed dirty entries, see traces.go.
+	traces map[*Entry][]report.TraceContext
 }
 
 func newCache(i *run.Instance, n *graph.Node, cells *CellType, windowed bool) cache {
@@ -143,6 +146,9 @@ func (c *cache) newEntry(p *Page, raw []byte, key AnyCell) (e *Entry) {
 // recycle empties an evicted entry and keeps it for reuse.
 func (c *cache) recycle(e *Entry) {
 	c.Cells.reset(e.Cell)
+	if c.traces != nil {
+		delete(c.traces, e)
+	}
 	*e = Entry{Cell: e.Cell}
 	c.free = append(c.free, e)
 }
@@ -191,6 +197,9 @@ func (c *cache) resize(e *Entry, size int) {
 // timestamp of its inputs.
 func (c *cache) Changed(e *Entry, present bool, timestamp int64) {
 	e.Present, e.Timestamp = present, max(e.Timestamp, timestamp)
+	if c.I.Trace != nil {
+		c.noteTrace(e)
+	}
 	if !e.Dirty {
 		e.Dirty = true
 		c.I.Unflushed++
@@ -217,10 +226,16 @@ func (c *cache) FlushEntries(emit func(*Entry) error) error {
 		if !written || emit == nil {
 			continue
 		}
-		if err := emit(e); err != nil {
+		if c.I.Tracer == nil {
+			err = emit(e)
+		} else {
+			err = c.emitTraced(e, emit)
+		}
+		if err != nil {
 			return err
 		}
 	}
+	c.traces = nil
 	clear(c.Dirty)
 	c.Dirty = c.Dirty[:0]
 	return nil

@@ -1,0 +1,93 @@
+package plan
+
+import (
+	"strings"
+
+	"github.com/leatlog/leat/stream/report"
+)
+
+// A trace travels with a record in the headers of W3C Trace Context, as it does with other clients of Kafka. Headers pass through
+// operators, repartition topics and the stores of waiting records anyway, also in an app that has no tracer. An app with a tracer
+// replaces them by those of its own spans.
+const (
+	HeaderTraceParent = "traceparent"
+	HeaderTraceState  = "tracestate"
+)
+
+// maxTraceState is the length up to which a trace state is passed on. The standard asks for at least this.
+const maxTraceState = 512
+
+// TracerOf returns the tracer of the app of a task, or nil. task is a [Context] or one of its extensions.
+func TracerOf(task any) report.Tracer {
+	if t, ok := task.(interface{ Tracer() report.Tracer }); ok {
+		return t.Tracer()
+	}
+	return nil
+}
+
+// TraceCarrier is a value that has its trace in itself. The event of an entity is one, because it is a row of a store, and so has no headers.
+type TraceCarrier interface {
+	Trace() report.TraceContext
+}
+
+// IsSampled reports whether the value of a header traceparent says that its trace is being recorded.
+func IsSampled(parent string) bool {
+	return len(parent) > lastFlagDigit && isOdd(parent[lastFlagDigit])
+}
+
+// The value of traceparent is VERSION-TRACE-SPAN-FLAGS in hexadecimal digits. The lowest flag is set if the trace is sampled.
+const lastFlagDigit = 54
+
+func isOdd(digit byte) bool { return strings.IndexByte("13579bdf", digit) >= 0 }
+
+// TraceOf returns the trace context in headers, or the zero value.
+func TraceOf(headers []Header) (t report.TraceContext) {
+	for _, h := range headers {
+		switch {
+		case h.Key == HeaderTraceParent:
+			t.Parent = string(h.Value)
+		case h.Key == HeaderTraceState && len(h.Value) <= maxTraceState:
+			t.State = string(h.Value)
+		}
+	}
+	return t
+}
+
+// SampledTraceOf is [TraceOf] for traces that are being recorded. It allocates nothing for other records.
+func SampledTraceOf(headers []Header) (t report.TraceContext, sampled bool) {
+	for i := len(headers) - 1; i >= 0; i-- {
+		if h := &headers[i]; h.Key == HeaderTraceParent {
+			if len(h.Value) <= lastFlagDigit || !isOdd(h.Value[lastFlagDigit]) {
+				break
+			}
+			return TraceOf(headers), true
+		}
+	}
+	return t, false
+}
+
+// WithTrace returns a copy of headers that has a trace context in place of their own.
+func WithTrace(headers []Header, t report.TraceContext) []Header {
+	result := make([]Header, 0, len(headers)+2)
+	own, redrives := CutRedrives(headers) // that header must stay the last one
+	for _, h := range own {
+		if h.Key != HeaderTraceParent && h.Key != HeaderTraceState {
+			result = append(result, h)
+		}
+	}
+	result = append(result, Header{Key: HeaderTraceParent, Value: []byte(t.Parent)})
+	if t.State != "" {
+		result = append(result, Header{Key: HeaderTraceState, Value: []byte(t.State)})
+	}
+	return WithRedrives(result, redrives)
+}
+
+// WithDefaultTrace is [WithTrace] for headers that have no trace context. It returns others as they are.
+func WithDefaultTrace(headers []Header, t report.TraceContext) []Header {
+	for _, h := range headers {
+		if h.Key == HeaderTraceParent {
+			return headers
+		}
+	}
+	return WithTrace(headers, t)
+}

@@ -1,0 +1,45 @@
+package stores
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/stream/report"
+)
+
+// A cache emits one update for all records that have changed an entry since the last flush. The update continues the trace of the last
+// one that has a trace. If there are others, it gets a span with links to them, so that a viewer of traces can follow them, too.
+
+// maxLinks limits the earlier spans that an entry remembers. A hot key can have thousands.
+const maxLinks = 16
+
+// noteTrace records that the current record has changed an entry.
+func (c *cache) noteTrace(e *Entry) {
+	if c.traces == nil {
+		c.traces = map[*Entry][]report.TraceContext{}
+	}
+	traces := c.traces[e]
+	if n := len(traces); n > maxLinks || n > 0 && traces[n-1] == *c.I.Trace {
+		traces = traces[:n-1]
+	}
+	c.traces[e] = append(traces, *c.I.Trace)
+}
+
+// emitTraced calls emit with the trace of an entry as the current one. A full cache is flushed in the middle of a record, whose trace
+// has nothing to do with the other entries.
+func (c *cache) emitTraced(e *Entry, emit func(*Entry) error) (err error) {
+	i, traces := c.I, c.traces[e]
+	defer func(former *report.TraceContext) { i.Trace = former }(i.Trace)
+	switch last := len(traces) - 1; last {
+	case -1:
+		i.Trace = nil
+	case 0:
+		i.Trace = &traces[0]
+	default:
+		_, trace, end := i.Tracer.Start(context.Background(), report.Step{
+			Kind: report.UpdateStep, Parent: traces[last], Links: traces[:last], App: i.Ctx.App(), Operator: c.Operator,
+		})
+		i.Trace = &trace
+		defer func() { end(err) }()
+	}
+	return emit(e)
+}
