@@ -6,6 +6,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call: # before a release
 
 concurrency:
   group: ci-${{ github.ref }}

@@ -6,13 +6,19 @@ on:
     tags: ["v*"]
 
 permissions:
-  contents: write
-  packages: write
+  contents: read
 
 jobs:
+  check:
+    uses: ./.github/workflows/ci.yml
+
   release:
+    needs: check
     runs-on: ubuntu-latest
     timeout-minutes: 45
+    permissions:
+      contents: write
+      packages: write
     env:
       GH_TOKEN: ${{ github.token }}
       CHANGES: ${{ github.server_url }}/${{ github.repository }}/blob/${{ github.ref_name }}/CHANGELOG.md
@@ -26,7 +32,10 @@ jobs:
         with:
           go-version-file: .go-version
       - run: .ci/release
-      - run: docker login "${{ vars.REGISTRY }}" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-      - uses: docker/setup-buildx-action@v3 # builds images for several platforms
-      - run: docker buildx build --platform linux/amd64,linux/arm64 --tag "$IMAGE" --push .
-      - run: gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --notes "[Changes]($CHANGES)"
+      - run: sudo apt-get update -q && sudo apt-get install -y -q buildah
+      - run: sudo .ci/image
+      # The Dockerfile only copies files, so another platform needs no emulator.
+      - run: buildah build --format docker --platform linux/amd64,linux/arm64 --manifest leat .
+      - run: buildah login --username "$GITHUB_ACTOR" --password-stdin "${{ vars.REGISTRY }}" <<<"$GH_TOKEN"
+      - run: buildah manifest push --all --format v2s2 leat "docker://$IMAGE"
+      - run: gh release create "$GITHUB_REF_NAME" dist/leat-* dist/LICENSES.txt dist/SHA256SUMS --verify-tag --notes "[Changes]($CHANGES)"

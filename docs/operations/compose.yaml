@@ -1,4 +1,5 @@
 # A cluster of three brokers, which clients in its network reach at leat-1:9092. install.md explains it.
+# The image is built from the files of .ci/release, so run that first.
 name: leat
 
 x-broker: &broker
@@ -11,6 +12,8 @@ x-broker: &broker
     - broker
     - --data-dir=/data/leat
     - --listen=0.0.0.0:9092
+    - --admin=0.0.0.0:9644
+    - --console-open
     - --join=leat-1:7946,leat-2:7946,leat-3:7946
     - --bootstrap-expect=3
     - --set=gossip.encryption.key.file=/etc/leat/gossip.key
@@ -21,11 +24,13 @@ x-broker: &broker
 services:
   key: # creates the key of the cluster at the first start
     build: ../..
-    entrypoint: [sh, -c, "test -e /etc/leat/gossip.key || leat cert gossip-key create /etc/leat/gossip.key"]
+    command: cert gossip-key create --if-missing /etc/leat/gossip.key
+    healthcheck: {disable: true}
     volumes: ["key:/etc/leat"]
   leat-1:
     <<: *broker
     command: --node-id=1 --advertise=leat-1:9092 --gossip=leat-1:7946
+    ports: ["127.0.0.1:9644:9644"] # the console
     volumes: ["data-1:/data", "key:/etc/leat:ro"]
   leat-2:
     <<: *broker

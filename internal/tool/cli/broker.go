@@ -26,10 +26,10 @@ const shutdownTimeout = 30 * time.Second
 
 // flags holds the command line of `leat broker`.
 type flags struct {
-	config, logLevel string
-	set              []string
-	console          bool
-	consoleExclude   []string
+	config, logLevel     string
+	set                  []string
+	console, consoleOpen bool
+	consoleExclude       []string
 }
 
 // settingFlags are the flags for settings of the broker. A flag has the default of its setting
@@ -77,10 +77,13 @@ existing cluster, use only --join.`,
 			ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
 			if f.console && config.Admin != "" {
-				pages, err := console.New(console.Config{Visitor: console.AdminCaller, ExcludeTopics: f.consoleExclude, Logger: logger,
+				pages, err := console.New(console.Config{Visitor: console.AdminCaller, Open: f.consoleOpen, ExcludeTopics: f.consoleExclude, Logger: logger,
 					Schemas: schemaDecoder(properties.RegistryFrom(os.Getenv))})
 				if err != nil {
 					return err
+				}
+				if f.consoleOpen {
+					logger.Warn().Str("admin", config.Admin).Msg("--console-open: unless this port has a login, all who reach it can read and change the cluster")
 				}
 				defer pages.Close()
 				context.AfterFunc(ctx, pages.Close) // otherwise live pages would delay the shutdown
@@ -90,7 +93,7 @@ existing cluster, use only --join.`,
 		},
 	}
 	f.register(c)
-	c.AddCommand(brokerBackup())
+	c.AddCommand(brokerBackup(), brokerReady())
 	return c
 }
 
@@ -114,6 +117,7 @@ func (f *flags) register(c *cobra.Command) {
 	p.StringVar(&f.config, "config", "", "File with lines of name=value, like Kafka's server.properties.")
 	p.StringArrayVar(&f.set, "set", nil, "name=value of a setting in docs/reference/configuration.md. Repeatable.")
 	p.BoolVar(&f.console, "console", true, "Whether the address of --admin serves the web console.")
+	p.BoolVar(&f.consoleOpen, "console-open", false, "Serve the web console without a login on other addresses than loopback, as a container needs.")
 	p.StringSliceVar(&f.consoleExclude, "console-exclude-topics", nil, "Patterns of topics that the web console neither shows nor changes, such as payroll-*.")
 	p.StringVar(&f.logLevel, "log-level", "info", "Lowest level that is logged: debug, info, warn or error.")
 }

@@ -15,14 +15,19 @@ func gossipKeyCommand() *cobra.Command {
 
 To rotate the key, run add, switch and retire. After each step, copy the file to all nodes, and wait until
 each has logged "file reloaded".`}
-	c.AddCommand(
-		&cobra.Command{Use: "create FILE", Short: "Create a file with a new key", Args: cobra.ExactArgs(1),
-			RunE: func(c *cobra.Command, args []string) error {
-				if _, err := os.Lstat(args[0]); err == nil {
-					return fmt.Errorf("%s exists: use `leat cert gossip-key add` to begin a rotation", args[0])
-				}
+	var ifMissing bool
+	create := &cobra.Command{Use: "create FILE", Short: "Create a file with a new key", Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			if _, err := os.Lstat(args[0]); err != nil {
 				return writeGossipKeys(c, args[0], certs.GossipKeys{certs.NewGossipKey()})
-			}},
+			} else if !ifMissing {
+				return fmt.Errorf("%s exists: use `leat cert gossip-key add` to begin a rotation", args[0])
+			}
+			return nil
+		}}
+	create.Flags().BoolVar(&ifMissing, "if-missing", false, "do nothing if the file exists")
+	c.AddCommand(
+		create,
 		gossipKeyStep("add", "Accept a new key, too", 1, func(k certs.GossipKeys) certs.GossipKeys { return append(k, certs.NewGossipKey()) }),
 		gossipKeyStep("switch", "Send with the other key", 2, func(k certs.GossipKeys) certs.GossipKeys { return certs.GossipKeys{k[1], k[0]} }),
 		gossipKeyStep("retire", "Stop accepting the key that nodes do not send with", 2, func(k certs.GossipKeys) certs.GossipKeys { return k[:1] }),

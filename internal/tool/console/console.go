@@ -37,13 +37,15 @@ type Config struct {
 	Schemas plan.SchemaDecoder
 	// RollupApp is an app on whose metrics rollups the console opens. Default: it opens on the overview.
 	RollupApp string
+	// Open lets visitors without a login in from other addresses than loopback.
+	Open bool
 	// Logger logs the changes that visitors make.
 	Logger zerolog.Logger
 }
 
 // Visitor is the sender of a request.
 type Visitor struct {
-	// User is the authenticated principal. If it is "", the console answers only on loopback.
+	// User is the authenticated principal. If it is "", the console answers only on loopback, unless Config.Open is set.
 	User string
 	// Cluster connects with the permissions of the visitor. Requests of one user from one host share a client.
 	Cluster client.Config
@@ -122,8 +124,8 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")
 	local := fmt.Sprint(r.Context().Value(http.LocalAddrContextKey))
-	if c.cfg.Visitor(r).User == "" && !(httpguard.IsLoopback(r.RemoteAddr) && httpguard.IsLoopback(local)) {
-		http.Error(w, "without a login the console answers only on loopback: use a tunnel, or set up a login (docs/operations/console.md)", http.StatusForbidden)
+	if c.cfg.Visitor(r).User == "" && !c.cfg.Open && !(httpguard.IsLoopback(r.RemoteAddr) && httpguard.IsLoopback(local)) {
+		http.Error(w, "without a login the console answers only on loopback: use a tunnel, set up a login, or in a container use --console-open (docs/operations/console.md)", http.StatusForbidden)
 		return
 	}
 	// Another site cannot read a response, but it could start searches and learn something from their duration.
