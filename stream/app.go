@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/redrive"
+	"github.com/leatlog/leat/internal/app/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/monitor"
@@ -60,7 +61,7 @@ func New(compiled *topology.Plan, cfg Config) (*App, error) {
 	a := &App{plan: redrive.WithSources(p.Using(cfg.SchemaRegistry), cfg.AppID), cfg: cfg, formerTimeout: formerTimeout, watchInterval: watchInterval}
 	m, err := monitor.New(monitor.Config{
 		App: cfg.AppID, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(), Metrics: cfg.Metrics,
-		OnState: a.onState, OnRestore: cfg.OnRestore, OnError: cfg.OnError, Plan: p, AddHealth: a.addHealth,
+		OnState: a.onState, OnRestore: cfg.OnRestore, OnError: cfg.OnError, Plan: p, AddHealth: a.addHealth, AddWork: a.addWork,
 	})
 	if err != nil {
 		return nil, err
@@ -108,6 +109,9 @@ func (a *App) Run(ctx context.Context) error {
 
 func (a *App) run(ctx context.Context) (err error) {
 	a.monitor.SetState(Rebalancing)
+	defer start(func(ctx context.Context) {
+		a.monitor.Watch(ctx, symptom.Limits{Patience: a.cfg.tuning.Patience, Commit: a.cfg.CommitInterval, Session: a.cfg.SessionTimeout, Idle: a.cfg.IdleTimeout})
+	})()
 	p := &process{}
 	defer func() { err = errors.Join(err, p.close()) }()
 	if err := a.connect(ctx, p); err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/app/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -228,9 +229,13 @@ type tuning struct {
 	AcceptableLag int64
 	// WarmUps is the number of copies that all processes together restore at the same time for tasks that are going to move.
 	WarmUps int
+	// Patience is how long work may wait without progress before that is a problem.
+	Patience time.Duration
 }
 
-var defaultTuning = tuning{Now: time.Now, DiskTimeout: 10 * time.Minute, StopTimeout: 30 * time.Second, AcceptableLag: 10_000, WarmUps: 2}
+var defaultTuning = tuning{
+	Now: time.Now, DiskTimeout: 10 * time.Minute, StopTimeout: 30 * time.Second, AcceptableLag: 10_000, WarmUps: 2, Patience: symptom.DefaultPatience,
+}
 
 // LoadProperties reads how to connect from a client.properties file of Apache Kafka. It sets Bootstrap, TLS, SASL and SchemaRegistry.
 // It ignores other settings, but returns an error if a setting for TLS or SASL is not supported. The mechanism AWS_MSK_IAM needs an

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/app/symptom"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -98,10 +99,20 @@ func (a *App) addHealth(h *monitor.Health) {
 	}
 	h.MissingTopics, h.Sinks = p.topics.Missing(), p.sinks.Health()
 	h.Standbys, _ = p.standbys.Following()
+}
+
+// addWork adds the work that the monitor does not know.
+func (a *App) addWork(work *symptom.Process) {
+	work.Resting = work.Resting || a.Paused()
+	p := a.process.Load()
+	if p == nil {
+		return
+	}
+	work.Sinks = p.sinks.Health()
 	for _, r := range p.runners {
-		if id, stuck := r.Stuck(); stuck {
-			for i := range h.Tasks {
-				h.Tasks[i].Stuck = h.Tasks[i].Stuck || h.Tasks[i].Task == id.String()
+		if id, busy := r.Busy(); busy {
+			for i := range work.Tasks {
+				work.Tasks[i].Busy = work.Tasks[i].Busy || work.Tasks[i].ID == id
 			}
 		}
 	}

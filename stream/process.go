@@ -326,12 +326,9 @@ func (p *process) wakeWorkers() {
 	}
 }
 
-// tidy regularly deletes old records of internal topics and looks for workers that are stuck, until ctx ends.
+// tidy regularly deletes old records of internal topics, until ctx ends.
 func (p *process) tidy(ctx context.Context) {
 	for pause.For(ctx, tidyInterval) {
-		for _, r := range p.runners {
-			r.ReportStuck()
-		}
 		p.topics.Purge(ctx)
 	}
 }

@@ -72,10 +72,10 @@ func After(positions ...Position) QueryOption {
 	return func(o *queryOptions) { o.after = append(o.after, positions...) }
 }
 
-// MaxStaleness makes a query fail with [ErrStale] if the store lacks input that is older than d. The input is what the
-// task itself reads, for example a repartition topic. A task learns the end of its input with every fetch, which can
-// take half a second if there is no new record, so a smaller d refuses stores that are up to date. Without this option,
-// a query accepts any committed state.
+// MaxStaleness makes a query fail with [ErrStale] if the store lacks input that is older than d. That includes records
+// which wait behind an open transaction. A task learns the end of its input with every fetch, which can take half a second if there
+// is no new record, so a smaller d refuses stores that are up to date. Input that still waits in front of a repartition is measured
+// only every few seconds, so it can be that much older than d. Without this option, a query accepts any committed state.
 func MaxStaleness(d time.Duration) QueryOption {
 	return func(o *queryOptions) { o.staleness = max(d, time.Nanosecond) }
 }

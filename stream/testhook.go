@@ -10,6 +10,7 @@ import (
 func init() {
 	testhook.Kill = func(app any, cut func()) { app.(*App).kill(cut) }
 	testhook.SetWatchInterval = func(app any, d time.Duration) { app.(*App).watchInterval = d }
+	testhook.SetPatience = func(app any, d time.Duration) { app.(*App).cfg.tuning.Patience = d }
 }
 
 // kill implements [testhook.Kill].

@@ -248,6 +248,9 @@ func (f *fakeTask) Lost(source int, first, last int64, err error) {
 }
 
 func (f *fakeTask) Dropped(operator string, reason plan.DropReason, err error) {
+	if reason == plan.DropUnmatched && err == nil {
+		return // the results of an inner join show which records it has left out
+	}
 	line := fmt.Sprintf("dropped by %s: %s", operator, reason)
 	if err != nil && reason != plan.DropLate && reason != plan.DropClosed {
 		line += ": " + err.Error()

@@ -10,7 +10,8 @@ import (
 
 // JoinTable joins each record of the stream with the value that the table has for its key at that
 // moment. A versioned table is looked up at the event time of the record. Records whose key is not
-// in the table are left out.
+// in the table are left out, and counted as dropped with the reason "unmatched". If no record finds a
+// row any more, the app reports a problem.
 //
 //	priced := orders.JoinTable(prices, Order.WithPrice)
 //

@@ -1,7 +1,7 @@
 # Alert rules of Prometheus for stream apps. Add this file to rule_files.
 #
 # There is one rule for each kind of problem that /health, the console and "leat app describe" show. apps.md says when
-# each of them begins and ends. A process that does not run has no metrics, so also alert on "up" of its job.
+# each of them begins and ends. The rules after those are for what an app cannot report itself, such as that it is down.
 groups:
   - name: leat-apps
     rules:
@@ -13,14 +13,38 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Errors have stopped tasks"
           description: "Fix the cause of the error, or give the operator a policy with `OnError`."
+      - alert: LeatStuckProcess
+        expr: max by (app, subject) (leat_stream_problem{kind="stuck-process"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: A process waits for its cluster or its group"
+          description: "Check that it can reach all brokers, and look for another process that is stuck or keeps restarting. It continues by itself."
       - alert: LeatStuckTasks
         expr: max by (app, subject) (leat_stream_problem{kind="stuck-tasks"})
         for: 2m
         labels:
           severity: critical
         annotations:
-          summary: "App {{ $labels.app }}: A function that does not return blocks tasks"
-          description: "Set timeouts for the calls that your functions make, and restart the process."
+          summary: "App {{ $labels.app }}: Something blocks tasks"
+          description: "If a function does not return, set timeouts for its calls and restart the process. Otherwise check the brokers and the disk."
+      - alert: LeatStuckCalls
+        expr: max by (app, subject) (leat_stream_problem{kind="stuck-calls"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: A call of operator {{ $labels.subject }} gets no result in tasks"
+          description: "Check the system that it calls. The records wait, and the operator tries again by itself."
+      - alert: LeatStuckInput
+        expr: max by (app, subject) (leat_stream_problem{kind="stuck-input"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: Records wait in partitions of topic {{ $labels.subject }} and are not processed"
+          description: "`leat app describe` says for what they wait. If it is an open transaction, stop its producer or end it with `leat txn abort`."
       - alert: LeatOwnerlessTasks
         expr: max by (app, subject) (leat_stream_problem{kind="ownerless-tasks"})
         for: 2m
@@ -77,6 +101,46 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: The disk of the stores is full"
           description: "Free some space in the state directory. The tasks then continue by themselves."
+      - alert: LeatFallingBehind
+        expr: max by (app, subject) (leat_stream_problem{kind="falling-behind"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: The app falls further and further behind in partitions of {{ $labels.subject }}"
+          description: "The console shows which operator takes the time. Make it faster, or add workers or processes. For a sink, check its target."
+      - alert: LeatStoppedOperator
+        expr: max by (app, subject) (leat_stream_problem{kind="stopped-operator"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has passed on nothing of the last records"
+          description: "Check whether a producer has changed its fields or keys. If a join is meant to match rarely, use a left join and a `Filter`."
+      - alert: LeatMisplacedKeys
+        expr: max by (app, subject) (leat_stream_problem{kind="misplaced-keys"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: The keys of topic {{ $labels.subject }} are in other partitions than its join expects"
+          description: "Its producers use another partitioner, so the join misses matches. Add `PartitionedBy` to its `From`, and run `leat app reset`."
+      - alert: LeatImplausibleTime
+        expr: max by (app, subject) (leat_stream_problem{kind="implausible-time"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: The event times of source {{ $labels.subject }} cannot be right"
+          description: "Correct the function of `EventTime` or the producer. Windows and joins have used these times, so run `leat app reset` afterwards."
+      - alert: LeatStuckTime
+        expr: max by (app, subject) (leat_stream_problem{kind="stuck-time"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Event time stands still behind {{ $labels.subject }} in partitions"
+          description: "Records arrive, but no window closes. Check `EventTime` and the clock of the producer. If a partition gets no records, lower `IdleTimeout`."
       - alert: LeatPausedTasks
         expr: max by (app, subject) (leat_stream_problem{kind="paused-tasks"})
         for: 15m
@@ -261,6 +325,32 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has a hot key"
           description: "More processes do not help with one key. Choose a finer key, or aggregate in two steps."
+      - alert: LeatAppDown
+        expr: max by (app) (last_over_time(leat_stream_start_time_seconds[1d])) unless on (app) leat_stream_start_time_seconds
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: No process runs, or Prometheus reaches none"
+          description: "Start it. If it has failed, the end of its log has the reason. For an app that was stopped on purpose, this alert ends after a day."
+      - alert: LeatAppRestarts
+        expr: max by (app) (changes(leat_stream_start_time_seconds[30m])) >= 3
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: A process has restarted three times or more in half an hour"
+          description: "The end of its former log has the reason. If there is none, check whether it has run out of memory."
+      - alert: LeatLag
+        expr: >-
+          max by (app) (leat_stream_behind_seconds) > 300
+          and sum by (app) (leat_stream_lag_records) >= sum by (app) (leat_stream_lag_records offset 5m)
+          and sum by (app) (leat_stream_lag_records) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Its input is more than five minutes old, and its lag does not shrink"
+          description: "The console shows which operator takes the time. If the program lets records wait that long on purpose, raise the limit of this rule."
       - alert: LeatOldRollupResults
         expr: max by (app, rule) (leat_stream_rollup_result_age_seconds - leat_stream_rollup_window_seconds) > 300
         for: 2m

@@ -109,6 +109,8 @@ const (
 	StoresAppliedEarly Name = "stores-applied-early"
 	// NoRewindAfterAbort: after an abort, the tasks that have not failed continue where they are.
 	NoRewindAfterAbort Name = "no-rewind-after-abort"
+	// StallNeedsAnError: a process reports only the stalls of tasks that have failed.
+	StallNeedsAnError Name = "stall-needs-an-error"
 	// RevokedTaskCommits: a task that has moved to another process keeps running, and commits in the
 	// new generation.
 	RevokedTaskCommits Name = "revoked-task-commits"

@@ -68,6 +68,9 @@ type Problem struct {
 	// MissingGraceMS is how much more grace would have kept all late records, in milliseconds.
 	MissingGraceMS int64 `json:"missing_grace_ms,omitempty"`
 
+	// Ending is set if the cause has gone. Such a problem is listed for another 45 seconds, so that it does not come and go.
+	Ending bool `json:"ending,omitempty"`
+
 	// Severity is "critical" if a part of the app makes no progress, and otherwise "warning".
 	Severity string `json:"severity"`
 	// Title describes what is wrong, and Next what to do about it. Next has commands and names of the API between backquotes.
@@ -114,7 +117,7 @@ type TaskHealth struct {
 	Inputs []InputHealth `json:"inputs,omitempty"`
 	// WaitsFor is a topic that may still get earlier records, for which a join or another ordered operator waits, or "".
 	WaitsFor string `json:"waits_for,omitempty"`
-	// Stuck reports whether the task has been busy with one record for 30 seconds, which blocks its worker.
+	// Stuck reports whether the task does not start, or its worker is blocked, for example by a function that does not return.
 	Stuck bool `json:"stuck,omitempty"`
 	// Failure is the last failure of a task that has not recovered, or nil.
 	Failure *FailureHealth `json:"failure,omitempty"`
@@ -136,7 +139,7 @@ type FailureHealth struct {
 type InputHealth struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// Committed is the committed offset, End the end of the partition at the last fetch, and Lag the difference.
+	// Committed is the committed offset, End the end of the partition at the last fetch, with its open transactions, and Lag the difference.
 	Committed int64 `json:"committed"`
 	End       int64 `json:"end"`
 	Lag       int64 `json:"lag"`

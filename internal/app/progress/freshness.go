@@ -11,11 +11,11 @@ type Freshness struct {
 	goalAt, reached time.Time
 }
 
-// Observe takes the offsets of a partition whose last stable offset was seen at a time, which is zero if it never was. It returns the
+// Observe takes the offsets of a partition whose end was seen at a time, which is zero if it never was. It returns the
 // time up to which all records are committed, or zero.
 func (f *Freshness) Observe(p Partition, seen time.Time) time.Time {
 	if !p.Behind(f.goal) && seen.After(f.goalAt) {
-		f.reached, f.goal, f.goalAt = f.goalAt, p.Stable, seen
+		f.reached, f.goal, f.goalAt = f.goalAt, p.End, seen
 	}
 	if !p.Behind(f.goal) {
 		f.reached = f.goalAt

@@ -208,7 +208,7 @@ func TestLag(t *testing.T) {
 	}{
 		"committed":                {Partition{Committed: 3, Stable: 10, End: 10}, 7},
 		"without a commit":         {Partition{Start: 8, Stable: 10, End: 10}, 2},
-		"an open transaction":      {Partition{Committed: 3, Stable: 3, End: 10}, 0},
+		"an open transaction":      {Partition{Committed: 3, Stable: 3, End: 10}, 7},
 		"the log has lost offsets": {Partition{Committed: 12, Stable: 10, End: 10}, 0},
 	} {
 		if got := c.p.Lag(); got != c.want {
@@ -225,7 +225,7 @@ func TestFreshness(t *testing.T) {
 		return t
 	}
 	var f Freshness
-	for _, step := range []struct{ committed, stable, seen, want int64 }{
+	for _, step := range []struct{ committed, end, seen, want int64 }{
 		{5, 5, 0, 0}, // nothing was fetched yet
 		{5, 5, 1, 1},
 		{5, 8, 2, 1},
@@ -234,7 +234,7 @@ func TestFreshness(t *testing.T) {
 		{25, 30, 4, 3},
 		{30, 30, 4, 4},
 	} {
-		if got := f.Observe(Partition{Committed: step.committed, Stable: step.stable}, at(step.seen)); !got.Equal(at(step.want)) {
+		if got := f.Observe(Partition{Committed: step.committed, End: step.end}, at(step.seen)); !got.Equal(at(step.want)) {
 			t.Errorf("%+v: as of %v", step, got)
 		}
 	}

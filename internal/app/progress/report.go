@@ -20,8 +20,8 @@ type Report struct {
 	Topics uint64
 	// Progress is by sub-topology. It lacks those for which the snapshot was incomplete.
 	Progress map[int]plan.Progress
-	// Stable and Lag have a value for each partition of the topics that tasks read, or are nil if the lag was not measured.
-	Stable, Lag map[string][]int64 `json:",omitempty"`
+	// Ends, Stable and Lag have a value for each partition of the topics that tasks read, or are nil if the lag was not measured.
+	Ends, Stable, Lag map[string][]int64 `json:",omitempty"`
 	// Next describes the next snapshot.
 	Next Step
 }
@@ -45,9 +45,10 @@ func Fingerprint(p *plan.Physical, limits Limits) uint64 {
 
 // SetLag adds the lag of the topics in a snapshot.
 func (r *Report) SetLag(s *Snapshot) {
-	r.Stable, r.Lag = map[string][]int64{}, map[string][]int64{}
+	r.Ends, r.Stable, r.Lag = map[string][]int64{}, map[string][]int64{}, map[string][]int64{}
 	for topic := range s.IDs {
 		for _, p := range s.Topics[topic] {
+			r.Ends[topic] = append(r.Ends[topic], max(p.End, p.Stable))
 			r.Stable[topic], r.Lag[topic] = append(r.Stable[topic], p.Stable), append(r.Lag[topic], p.Lag())
 		}
 	}
@@ -71,7 +72,7 @@ func DecodeReport(text []byte, p *plan.Physical, fingerprint uint64) *Report {
 		}
 	}
 	for topic, stable := range r.Stable {
-		if len(stable) != len(r.Lag[topic]) {
+		if len(stable) != len(r.Lag[topic]) || len(stable) != len(r.Ends[topic]) {
 			return nil
 		}
 	}

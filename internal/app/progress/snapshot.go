@@ -66,8 +66,9 @@ func (p *Partition) HasRecords() bool {
 	return p.End == Unknown || p.Committed < p.End && p.Unread == Records
 }
 
-// Lag returns the number of offsets that the app can read and has not committed.
-func (p *Partition) Lag() int64 { return max(0, p.Stable-max(p.Committed, p.Start)) }
+// Lag returns the number of offsets that the app has not committed. It includes those behind an open transaction, which it cannot read
+// yet: their producers have been told that they are written.
+func (p *Partition) Lag() int64 { return max(0, max(p.End, p.Stable)-max(p.Committed, p.Start)) }
 
 // NewSnapshot returns a snapshot without partitions that begins and ends at a wall time.
 func NewSnapshot(now int64) *Snapshot {

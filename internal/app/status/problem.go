@@ -24,6 +24,14 @@ const (
 const (
 	FailingTasks         = "failing-tasks"
 	StuckTasks           = "stuck-tasks"
+	StuckProcess         = "stuck-process"
+	StuckInput           = "stuck-input"
+	StuckCalls           = "stuck-calls"
+	FallingBehind        = "falling-behind"
+	StoppedOperator      = "stopped-operator"
+	ImplausibleTime      = "implausible-time"
+	StuckTime            = "stuck-time"
+	MisplacedKeys        = "misplaced-keys"
 	OwnerlessTasks       = "ownerless-tasks"
 	StuckSink            = "stuck-sink"
 	PausedAfterFailures  = "paused-after-failures"
@@ -68,8 +76,14 @@ type ProblemKind struct {
 var ProblemKinds = []ProblemKind{
 	{FailingTasks, Critical, "Errors have stopped {count}", "task",
 		"Fix the cause of the error, or give the operator a policy with `OnError`."},
-	{StuckTasks, Critical, "A function that does not return blocks {count}", "task",
-		"Set timeouts for the calls that your functions make, and restart the process."},
+	{StuckProcess, Critical, "A process waits for its cluster or its group", "",
+		"Check that it can reach all brokers, and look for another process that is stuck or keeps restarting. It continues by itself."},
+	{StuckTasks, Critical, "Something blocks {count}", "task",
+		"If a function does not return, set timeouts for its calls and restart the process. Otherwise check the brokers and the disk."},
+	{StuckCalls, Critical, "A call of operator {subject} gets no result in {count}", "task",
+		"Check the system that it calls. The records wait, and the operator tries again by itself."},
+	{StuckInput, Critical, "Records wait in {count} of topic {subject} and are not processed", "partition",
+		"`leat app describe` says for what they wait. If it is an open transaction, stop its producer or end it with `leat txn abort`."},
 	{OwnerlessTasks, Critical, "No process can run {count}, because a later program has added fields to their stores", "task",
 		"Start a process of that program again. To roll back without these fields, start the former one with `--drop-fields`; `--plan` names them."},
 	{StuckSink, Critical, "Sink {subject} cannot write", "",
@@ -84,6 +98,16 @@ var ProblemKinds = []ProblemKind{
 		"Create the topic again. The app then continues by itself."},
 	{OutOfSpace, Critical, "The disk of the stores is full", "",
 		"Free some space in the state directory. The tasks then continue by themselves."},
+	{FallingBehind, Warning, "The app falls further and further behind in {count} of {subject}", "partition",
+		"The console shows which operator takes the time. Make it faster, or add workers or processes. For a sink, check its target."},
+	{StoppedOperator, Warning, "Operator {subject} has passed on nothing of the last {count}", "record",
+		"Check whether a producer has changed its fields or keys. If a join is meant to match rarely, use a left join and a `Filter`."},
+	{MisplacedKeys, Warning, "The keys of topic {subject} are in other partitions than its join expects", "",
+		"Its producers use another partitioner, so the join misses matches. Add `PartitionedBy` to its `From`, and run `leat app reset`."},
+	{ImplausibleTime, Warning, "The event times of source {subject} cannot be right", "",
+		"Correct the function of `EventTime` or the producer. Windows and joins have used these times, so run `leat app reset` afterwards."},
+	{StuckTime, Warning, "Event time stands still behind {subject} in {count}", "partition",
+		"Records arrive, but no window closes. Check `EventTime` and the clock of the producer. If a partition gets no records, lower `IdleTimeout`."},
 	{PausedTasks, Warning, "The program has paused {count}", "task",
 		"Call `App.Resume`, or restart the process."},
 	{OtherVersion, Warning, "A process waits until those of another version have left", "",
@@ -145,7 +169,7 @@ func Explain(problems []Problem) []Problem {
 	sums := []Problem{}
 	for _, p := range sorted {
 		if last := len(sums) - 1; last >= 0 && sums[last].Kind == p.Kind && sums[last].Subject == p.Subject {
-			sums[last].Count += p.Count
+			sums[last].Count, sums[last].Ending = sums[last].Count+p.Count, sums[last].Ending && p.Ending
 		} else {
 			sums = append(sums, p)
 		}

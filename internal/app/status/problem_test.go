@@ -27,14 +27,40 @@ const alertsFile = "../../../docs/operations/alerts.yaml"
 const alertsHeader = `# Alert rules of Prometheus for stream apps. Add this file to rule_files.
 #
 # There is one rule for each kind of problem that /health, the console and "leat app describe" show. apps.md says when
-# each of them begins and ends. A process that does not run has no metrics, so also alert on "up" of its job.
+# each of them begins and ends. The rules after those are for what an app cannot report itself, such as that it is down.
 groups:
   - name: leat-apps
     rules:
 `
 
-// otherAlerts are those without a kind of problem. The first fires whatever has stopped the results, also if no problem explains it.
-const otherAlerts = `      - alert: LeatOldRollupResults
+// otherAlerts are those without a kind of problem. A process that is down has no metrics, so the first looks for apps that have had some.
+const otherAlerts = `      - alert: LeatAppDown
+        expr: max by (app) (last_over_time(leat_stream_start_time_seconds[1d])) unless on (app) leat_stream_start_time_seconds
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: No process runs, or Prometheus reaches none"
+          description: "Start it. If it has failed, the end of its log has the reason. For an app that was stopped on purpose, this alert ends after a day."
+      - alert: LeatAppRestarts
+        expr: max by (app) (changes(leat_stream_start_time_seconds[30m])) >= 3
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: A process has restarted three times or more in half an hour"
+          description: "The end of its former log has the reason. If there is none, check whether it has run out of memory."
+      - alert: LeatLag
+        expr: >-
+          max by (app) (leat_stream_behind_seconds) > 300
+          and sum by (app) (leat_stream_lag_records) >= sum by (app) (leat_stream_lag_records offset 5m)
+          and sum by (app) (leat_stream_lag_records) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Its input is more than five minutes old, and its lag does not shrink"
+          description: "The console shows which operator takes the time. If the program lets records wait that long on purpose, raise the limit of this rule."
+      - alert: LeatOldRollupResults
         expr: max by (app, rule) (leat_stream_rollup_result_age_seconds - leat_stream_rollup_window_seconds) > 300
         for: 2m
         labels:
@@ -137,6 +163,30 @@ func TestAlertRulesWithPromtool(t *testing.T) {
         eval_time: 8m
         exp_samples: [{labels: '{alertname="LeatFullRollupDisk"}', value: 1}, {labels: '{alertname="LeatFailedReload"}', value: 1}]
       - {expr: ALERTS, eval_time: 10m}
+`
+	// Each app has a story of 40 minutes. The healthy ones must not fire at any time.
+	tests += "  - interval: 1m\n    input_series:\n"
+	for _, s := range [][4]string{
+		{"down", "a", "start_time_seconds", "1x9 stale _x19 2x10"},
+		{"crashes", "a", "start_time_seconds", "1 1 2 2 3 3 4x34"},
+		{"behind", "a", "behind_seconds", "0+40x29 0x10"}, {"behind", "a", "lag_records", "0+500x29 0x10"},
+		{"stays-behind", "a", "behind_seconds", "900x29 0x10"}, {"stays-behind", "a", "lag_records", "70x29 0x10"},
+		{"deployed", "a", "start_time_seconds", "1x9 stale"}, {"deployed", "b", "start_time_seconds", "_x11 2x30"},
+		{"scaled-down", "a", "start_time_seconds", "1x40"}, {"scaled-down", "b", "start_time_seconds", "1x9 stale"},
+		{"replays", "a", "behind_seconds", "0+60x40"}, {"replays", "a", "lag_records", "900000-1000x40"},
+		{"busy", "a", "behind_seconds", "1x40"}, {"busy", "a", "lag_records", "50000+100x40"},
+	} {
+		tests += fmt.Sprintf("      - {series: 'leat_stream_%s{app=%q,instance=%q}', values: %s}\n", s[2], s[0], s[1], s[3])
+	}
+	tests += `    promql_expr_test:
+      - expr: count by (alertname, app) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="LeatAppDown", app="down"}', value: 1}
+          - {labels: '{alertname="LeatAppRestarts", app="crashes"}', value: 1}
+          - {labels: '{alertname="LeatLag", app="behind"}', value: 1}
+          - {labels: '{alertname="LeatLag", app="stays-behind"}', value: 1}
+      - {expr: ALERTS, eval_time: 40m}
 `
 	file := filepath.Join(t.TempDir(), "tests.yaml")
 	if err := os.WriteFile(file, []byte(tests), 0o600); err != nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/watermark"
@@ -30,9 +29,8 @@ type merge struct {
 	punctuated bool
 	ending     ending
 	follows    bool // the sub-topology needs progress
-	// awaited is the source for which the next ordered record has waited since a wall time, or -1.
-	awaited      int
-	awaitedSince int64
+	// awaited is the source for which the next ordered record waits, or -1.
+	awaited int
 	// horizon is [plan.Progress.Horizon] while the app drains, and otherwise noHorizon.
 	horizon int64
 	// refusal is the reason why the task cannot continue with this program, or nil.
@@ -276,18 +274,10 @@ func (t *Task) awaitsHeld(source int, time int64) bool {
 
 // await notes that the task waits for a source, and returns false.
 func (t *Task) await(source int) bool {
-	if t.awaited < 0 {
-		t.awaitedSince = t.cfg.WallTime()
-	}
 	if t.awaited = source; t.cfg.Hurry != nil {
 		t.cfg.Hurry()
 	}
 	return false
-}
-
-// Awaits returns the source for which the next ordered record waits, or -1, and how long it has waited.
-func (t *Task) Awaits() (source int, waited time.Duration) {
-	return t.awaited, time.Duration(t.cfg.WallTime()-t.awaitedSince) * time.Millisecond
 }
 
 // isDue reports whether the task has a record that has waited long enough. Then so has its earliest record, because that

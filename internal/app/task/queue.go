@@ -2,6 +2,7 @@ package task
 
 import (
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/symptom"
 	"github.com/leatlog/leat/internal/app/watermark"
 )
 
@@ -63,6 +64,8 @@ type queue struct {
 	peeked  bool
 	turn    turn
 	promise int64
+	// times is only for people.
+	times symptom.Times
 }
 
 // read returns the offset of the first record that the task has neither processed nor sorted.

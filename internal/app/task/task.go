@@ -136,9 +136,9 @@ type Task struct {
 	moved               plan.Record // see skipMoved
 	// flushLimit is the maximum number of results that wait for a flush, or 0.
 	flushLimit int
-	wake       int64                   // see WakesAt
-	blocked    int                     // number of operators that accept no input
-	calls      int                     // number of calls that have started and not finished
+	wake       int64 // see WakesAt
+	blocked    int   // number of operators that accept no input
+	calls      calls
 	calling    int64                   // CommitMetadata.Calling at the last flush
 	holding    string                  // CommitMetadata.Holding at the last flush
 	streaks    map[string]*plan.Streak // by operator, see plan.StreakContext
@@ -193,6 +193,9 @@ func New(cfg Config) (*Task, error) {
 			reads: cfg.ID.Partition < cfg.Partitions[i], next: -1, room: &t.room,
 		})
 		t.queues[i].committedApplied.Time = plan.NoTime
+		if source.Timed {
+			t.queues[i].times.AheadMS = source.Guards.AheadMS
+		}
 		t.queues[i].restore()
 	}
 	for i, id := range cfg.TopicIDs {
@@ -469,7 +472,7 @@ func (t *Task) Rewind(outputs []Output, isolating bool) error {
 	t.room.spill.Clear()
 	t.room.err = nil
 	t.dirty, t.streamTime, t.isolated, t.again = false, t.settled, isolated{}, 0
-	t.latest, t.last.Offset, t.blocked, t.calls = t.settledLatest, -1, 0, 0
+	t.latest, t.last.Offset, t.blocked, t.calls.pending = t.settledLatest, -1, 0, nil
 	for i := range t.queues {
 		q := &t.queues[i]
 		q.empty(t.cfg.WallTime())

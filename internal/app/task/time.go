@@ -22,7 +22,10 @@ func (t *Task) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 		return plan.StampOf(r)
 	case q.source.Redrive: // a dead letter has had its turn, and counts wherever its windows are still open
 		return plan.Stamp{Turn: plan.Turn{Time: t.streamTime, Rank: plan.LastRank, Partition: t.cfg.ID.Partition}, Origin: plan.Exempt, Redriven: true}
-	case q.unsorted != nil:
+	case eventTime != plan.NoTime:
+		q.times.Add(eventTime, r.Timestamp)
+	}
+	if q.unsorted != nil {
 		return t.stampUnsorted(q, r, eventTime)
 	}
 	if r.Offset < q.loaded {

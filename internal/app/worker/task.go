@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/symptom"
 	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/mutant"
@@ -79,6 +80,13 @@ func (t *Task) Running() bool { return t.phase == running }
 
 // Dirty reports whether a commit would change something.
 func (t *Task) Dirty() bool { return t.phase == running && (t.logged || t.Operators.Dirty()) }
+
+// Standing says how far a running task is, and for what it waits.
+func (t *Task) Standing() *symptom.Standing {
+	s := t.Operators.Standing()
+	s.Ahead = t.pauses
+	return s
+}
 
 // turn runs the task for a while.
 func (t *Task) turn() (worked bool, err error) {

@@ -63,7 +63,6 @@ type Worker struct {
 
 	yield, paused atomic.Bool
 	turnOf        atomic.Pointer[Task]
-	turnSince     atomic.Int64 // in nanoseconds since the epoch; 0 between turns
 }
 
 // New returns a worker without tasks.
@@ -91,14 +90,8 @@ func (w *Worker) Yield() { w.yield.Store(true) }
 // Pause stops or continues the processing of records and timers. Restores and commits continue.
 func (w *Worker) Pause(paused bool) { w.paused.Store(paused) }
 
-// Turn returns the task that runs now, and since when, or nil. Only its ID and Sources may be read.
-func (w *Worker) Turn() (*Task, time.Time) {
-	since := w.turnSince.Load()
-	if since == 0 {
-		return nil, time.Time{}
-	}
-	return w.turnOf.Load(), time.Unix(0, since)
-}
+// Turn returns the task that runs now, or nil. Only its ID may be read.
+func (w *Worker) Turn() *Task { return w.turnOf.Load() }
 
 // Connect replaces the producer if the worker has no valid one. Step does that too. Call it at the start of a process, to
 // abort the transaction of its last run and to find problems early.
@@ -292,9 +285,8 @@ func (w *Worker) takeTurns() (worked bool, err error) {
 func (w *Worker) timed(t *Task, turn func() (bool, error)) (worked bool, err error) {
 	begin := w.cfg.Now()
 	w.turnOf.Store(t)
-	w.turnSince.Store(begin.UnixNano())
 	worked, err = turn()
-	w.turnSince.Store(0)
+	w.turnOf.Store(nil)
 	if worked {
 		t.Busy += w.cfg.Now().Sub(begin)
 	}

@@ -48,8 +48,8 @@ type brokerFetcher struct {
 
 	// Under Fetcher.mu.
 	touched map[Partition]struct{} // partitions whose cursors have changed since the last request
-	// answeredAt is when the last request was sent that had a response, and emptyAt the last one whose response had no records.
-	answeredAt, emptyAt time.Time
+	// answeredAt is when the last request was sent that had a response.
+	answeredAt time.Time
 }
 
 func newBrokerFetcher(f *Fetcher, id int32) *brokerFetcher {
@@ -246,7 +246,7 @@ func (b *brokerFetcher) answered(resp *kmsg.FetchResponse, sent time.Time) {
 		return // Kafka leaves out all partitions when a quota is exceeded, whatever has happened to them
 	}
 	unpin(resp)
-	retry, empty := false, true
+	retry := false
 	var outOfRange []*Cursor
 	f.mu.Lock()
 	for i := range resp.Topics {
@@ -256,7 +256,7 @@ func (b *brokerFetcher) answered(resp *kmsg.FetchResponse, sent time.Time) {
 			rp := &rt.Partitions[j]
 			name := Partition{topic, rp.Partition}
 			b.session.answered(name, rp, sent)
-			b.touched[name], empty = struct{}{}, empty && len(rp.RecordBatches) == 0
+			b.touched[name] = struct{}{}
 			delete(b.unanswered, name)
 			for _, p := range b.asked[name] {
 				p.unwatchLocked()
@@ -272,7 +272,7 @@ func (b *brokerFetcher) answered(resp *kmsg.FetchResponse, sent time.Time) {
 					p.leaveLocked(noLeader)
 					p.refusedLocked(rp.ErrorCode, sent)
 				case rp.ErrorCode == kerr.CorruptMessage.Code:
-					p.unreadableLocked(&UnreadableError{First: p.offset, Last: p.offset, Err: codeError(rp.ErrorCode)}, max(p.seen.end, p.offset+1))
+					p.unreadableLocked(&UnreadableError{First: p.offset, Last: p.offset, Err: codeError(rp.ErrorCode)}, max(p.seen.readable, p.offset+1))
 				default:
 					p.failLocked(codeError(rp.ErrorCode))
 				}
@@ -280,9 +280,7 @@ func (b *brokerFetcher) answered(resp *kmsg.FetchResponse, sent time.Time) {
 		}
 	}
 	b.repeatAnswersLocked()
-	if b.answeredAt = sent; empty {
-		b.emptyAt = sent
-	}
+	b.answeredAt = sent
 	f.mu.Unlock()
 	if len(outOfRange) > 0 {
 		b.resetOffsets(outOfRange)
@@ -375,7 +373,7 @@ func (p *Cursor) acceptLocked(rp *kmsg.FetchResponseTopicPartition, committed bo
 	if committed {
 		end = rp.LastStableOffset
 	}
-	p.seen = sighting{end: end, open: end < rp.HighWatermark, at: sent, heard: sent}
+	p.seen = sighting{readable: end, end: rp.HighWatermark, at: sent}
 	raw, next, err := wholeBatches(rp.RecordBatches, p.offset, rp.HighWatermark)
 	p.passedOver = len(raw) == 0 && p.offset < end
 	if len(raw) == 0 && len(rp.RecordBatches) > 0 {

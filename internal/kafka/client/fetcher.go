@@ -137,11 +137,10 @@ type Cursor struct {
 
 // sighting is the end of a partition in a response.
 type sighting struct {
-	end int64
-	// open is set if end is the start of an open transaction.
-	open bool
-	// at is when the last request was sent whose response proves end, and heard when the last one was sent that had a response.
-	at, heard time.Time
+	// readable is the end of the records that the cursor may read. end is the high watermark, which is later if a transaction is open.
+	readable, end int64
+	// at is when the last request was sent that had a response.
+	at time.Time
 }
 
 // NewFetcher returns a fetcher without partitions.
@@ -245,16 +244,11 @@ func (p *Cursor) leaveLocked(state int32) {
 // unwatchLocked notes that further responses say nothing about the cursor.
 func (p *Cursor) unwatchLocked() { p.seen, p.watcher = p.seenLocked(), nil }
 
-// seenLocked returns the last sighting. A response that leaves the partition out proves that its high watermark has not moved. It
-// proves that a transaction is still open only if it is empty: otherwise there may have been no room for the records.
+// seenLocked returns the last sighting. A response that leaves the partition out proves that its high watermark has not moved.
 func (p *Cursor) seenLocked() sighting {
 	s := p.seen
-	if b := p.watcher; b != nil {
-		if s.heard = b.answeredAt; !s.open {
-			s.at = b.answeredAt
-		} else if b.emptyAt.After(s.at) {
-			s.at = b.emptyAt
-		}
+	if p.watcher != nil {
+		s.at = p.watcher.answeredAt
 	}
 	return s
 }
@@ -300,26 +294,18 @@ func (f *Fetcher) allLocked() iter.Seq[*Cursor] {
 	}
 }
 
-// Seen returns the end of the readable records according to the last response, and the time when the request was
-// sent. All records that were readable at that time are before the end. Seen returns false before the first
+// Seen returns the high watermark according to the last response, and the time when the request was sent. All records that were
+// acknowledged at that time are before it, also those that wait behind an open transaction. Seen returns false before the first
 // response and for partitions that are not read.
 func (f *Fetcher) Seen(p Partition) (end int64, at time.Time, known bool) {
-	s := f.lastSighting(p)
-	return s.end, s.at, !s.at.IsZero()
-}
-
-// Heard returns when the last request for a partition was sent that its leader has answered without an error, or the zero time.
-func (f *Fetcher) Heard(p Partition) time.Time { return f.lastSighting(p).heard }
-
-func (f *Fetcher) lastSighting(p Partition) (last sighting) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.partitions[p] {
-		if s := c.seenLocked(); s.heard.After(last.heard) {
-			last = s
+		if s := c.seenLocked(); s.at.After(at) {
+			end, at = s.end, s.at
 		}
 	}
-	return last
+	return end, at, !at.IsZero()
 }
 
 // Close stops all fetches, closes their sessions and waits for the goroutines.

@@ -279,6 +279,9 @@ func printApp(w io.Writer, app *appJSON) {
 		if p.Detail != "" {
 			row(w, "  detail:", p.Detail)
 		}
+		if p.Ending {
+			p.Next = "The cause has gone. The problem ends unless it comes back."
+		}
 		row(w, "  next step:", p.Next)
 	}
 	fmt.Fprintln(w)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/symptom"
 	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
@@ -42,6 +43,7 @@ type Tables struct {
 	feeds  map[client.Partition]*feed
 	sizes  map[string]int // numbers of partitions at the last call of TopicsChecked
 	grown  chan struct{}  // signals that topics may have new partitions
+	tick   *time.Ticker
 	stop   context.CancelFunc
 	done   sync.WaitGroup
 }
@@ -59,6 +61,10 @@ func Open(ctx context.Context, cfg Config) (*Tables, error) {
 	g := &Tables{
 		cfg: cfg, tables: make(map[string]*task.Global), intake: intake.New(cfg.Fetcher, cfg.Damages),
 		feeds: make(map[client.Partition]*feed), sizes: make(map[string]int), grown: make(chan struct{}, 1), stop: stop,
+		tick: time.NewTicker(time.Second),
+	}
+	if len(cfg.Topics) == 0 {
+		g.tick.Stop()
 	}
 	if err := g.restore(ctx); err != nil {
 		return nil, errors.Join(err, g.Close())
@@ -152,8 +158,11 @@ func (g *Tables) incomplete(name string) bool {
 
 // await waits for fetched records.
 func (g *Tables) await(ctx context.Context) error {
+	g.reportProgress()
 	select {
 	case <-g.intake.Ready():
+		return nil
+	case <-g.tick.C: // records behind an open transaction do not arrive
 		return nil
 	case <-g.grown:
 		for _, name := range g.cfg.Topics {
@@ -165,6 +174,20 @@ func (g *Tables) await(ctx context.Context) error {
 		return ctx.Err()
 	case <-ctx.Done():
 		return ctx.Err()
+	}
+}
+
+// reportProgress tells the monitor how far the tables are.
+func (g *Tables) reportProgress() {
+	for _, name := range g.cfg.Topics {
+		var partitions []symptom.Partition
+		for p := (client.Partition{Topic: name}); g.feeds[p] != nil; p.Partition++ {
+			f := g.feeds[p]
+			end, _, _ := g.cfg.Fetcher.Seen(p)
+			end = max(end, f.next, f.target)
+			partitions = append(partitions, symptom.Partition{End: end, Stable: end, Lag: end - f.next})
+		}
+		g.cfg.Monitor.SetGlobal(name, partitions)
 	}
 }
 
@@ -212,8 +235,10 @@ func (g *Tables) applyTopic(ctx context.Context, name string) error {
 // recode prepares the records of a topic with schemas. It leaves out those with an invalid key, which no lookup could find.
 func (g *Tables) recode(ctx context.Context, topic string, records []plan.Record) error {
 	m := g.cfg.Monitor
-	return outage.Recode(ctx, g.cfg.Recoder(topic), records, func(err error) { m.Warn(topic, fmt.Errorf("the global table waits: %w", err)) },
-		func(err error) { m.Dropped(topic, plan.DropError, err) })
+	return outage.Recode(ctx, g.cfg.Recoder(topic), records, func(err error) {
+		m.Warn(topic, fmt.Errorf("the global table waits: %w", err))
+		g.reportProgress()
+	}, func(err error) { m.Dropped(topic, plan.DropError, err) })
 }
 
 // TopicsChecked makes the tables follow new partitions. Call it regularly with the present topics, from one goroutine at a time.
@@ -243,6 +268,7 @@ func (g *Tables) Readers() map[string]state.Reader {
 // Close ends the goroutine and closes the tables. The tasks have ended.
 func (g *Tables) Close() error {
 	g.stop()
+	g.tick.Stop()
 	g.done.Wait()
 	g.cfg.Fetcher.Close()
 	g.intake.Close()

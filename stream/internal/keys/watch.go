@@ -13,6 +13,9 @@ import (
 // at any time.
 const sampleInterval = 10 * time.Minute
 
+// confirmAfter is the time until the next sample if one has an unknown partitioner. By then the app knows of added partitions.
+const confirmAfter = 30 * time.Second
+
 // Watch checks samples of the keys of a topic, and reports if the producers use another partitioner than Kafka's
 // clients. A sample has keys of all partitions that this process reads. Watch is safe for concurrent use.
 type Watch struct {
@@ -52,6 +55,7 @@ func (w *Watch) conclude(now time.Time) {
 	w.next.Store(now.Add(sampleInterval).UnixNano())
 	if by == plan.OtherHash {
 		w.others++
+		w.next.Store(now.Add(confirmAfter).UnixNano())
 	} else {
 		w.others = 0
 	}

@@ -44,6 +44,8 @@ type operatorID struct {
 
 type operatorFlow struct {
 	in, out meter
+	// watchedIn and watchedOut are their totals when Watch last looked.
+	watchedIn, watchedOut uint64
 	// spent is the time in seconds for timed records, and decoding that for decoded ones.
 	spent, timed, decoding, decoded float64
 	// keys has the estimated number of records of the most frequent keys, among keyed records.

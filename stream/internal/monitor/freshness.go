@@ -94,7 +94,7 @@ func (f *freshness) offsets(s *freshSource) (progress.Partition, time.Time) {
 	if !known {
 		end = s.committed
 	}
-	return progress.Partition{Committed: s.committed, Stable: end}, at
+	return progress.Partition{Committed: s.committed, End: end}, at
 }
 
 // AsOf returns the time up to which the committed state contains all input, or the zero time if that is not known yet.
@@ -119,7 +119,7 @@ func (f *freshness) inputs() []report.InputHealth {
 	for i := range f.sources {
 		s := &f.sources[i]
 		p, _ := f.offsets(s)
-		out = append(out, report.InputHealth{Topic: s.partition.Topic, Partition: s.partition.Partition, Committed: p.Committed, End: p.Stable, Lag: p.Lag()})
+		out = append(out, report.InputHealth{Topic: s.partition.Topic, Partition: s.partition.Partition, Committed: p.Committed, End: p.End, Lag: p.Lag()})
 	}
 	return out
 }

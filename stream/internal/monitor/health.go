@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/app/symptom"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -43,13 +44,15 @@ func (m *Monitor) Health() Health {
 func (m *Monitor) taskHealth(id plan.TaskID) report.TaskHealth {
 	m.mu.RLock()
 	t, r := report.TaskHealth{Task: id.String(), Failure: m.failures[id]}, m.running[id]
+	t.Stuck = slices.ContainsFunc(m.stalls, func(s symptom.Stall) bool { return s.Task == id && s.Place == symptom.InTask })
 	for _, store := range slices.Sorted(maps.Keys(m.restores[id])) {
 		t.Restores = append(t.Restores, m.restores[id][store])
 	}
 	m.mu.RUnlock()
 	if r != nil {
 		t.Running, t.AsOf, t.Inputs = true, r.AsOf(), r.inputs()
-		t.WaitsFor, _ = r.waitsFor.Load().(string)
+		standing, _ := r.lastStanding()
+		t.WaitsFor = standing.Awaits
 	}
 	for _, in := range t.Inputs {
 		t.Lag += in.Lag

@@ -73,6 +73,7 @@ func newMetrics(r prometheus.Registerer, app string, health func() Health, flow 
 	own := prometheus.WrapRegistererWith(prometheus.Labels{"app": app}, prometheus.WrapRegistererWithPrefix(metricPrefix, registry))
 	own.MustRegister(problemMetric(health), rollupMetrics{flow})
 	f := promauto.With(own)
+	f.NewGauge(prometheus.GaugeOpts{Name: "start_time_seconds", Help: "Time at which the process has created the app, in seconds since the epoch."}).SetToCurrentTime()
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
 		return f.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
 	}
@@ -88,7 +89,7 @@ func newMetrics(r prometheus.Registerer, app string, health func() Health, flow 
 		outOfOrder:  counter("out_of_order_records_total", "Number of records that reached a task with an ordered operator after their turn.", "topic"),
 		disordered:  counter("disordered_records_total", "Number of records that were further out of order than their source has declared.", "operator"),
 		lost:        counter("lost_records_total", "Number of offsets that were not processed, because the cluster lost the records or they cannot be read.", "topic", "partition"),
-		Lag:         gauge("lag_records", "Number of offsets between the last commit and the end of a source partition.", "topic", "partition"),
+		Lag:         gauge("lag_records", "Number of offsets between the last commit and the end of a source partition, with those behind open transactions.", "topic", "partition"),
 		streamTime:  gauge("stream_time_seconds", "Event time of a task in seconds since the epoch.", "task"),
 		watermark:   gauge("watermark_seconds", "Watermark of a topic in a task, in seconds since the epoch.", "task", "topic"),
 		calls:       gauge("pending_calls", "Number of calls of asynchronous operators and entities that run or wait for their next attempt.", "task"),

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/app/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -31,6 +32,8 @@ type Config struct {
 	Plan *plan.Physical
 	// AddHealth adds what only other parts of the app know to a health. It can be nil.
 	AddHealth func(*Health)
+	// AddWork does the same for the work that can make no progress. It can be nil.
+	AddWork func(*symptom.Process)
 }
 
 // Monitor collects what a process reports about itself. It is safe for concurrent use.
@@ -43,6 +46,7 @@ type Monitor struct {
 	cfg       Config
 	flow      flow
 	incidents incidents
+	steady    steady
 	fatal     chan error
 	ownerless atomic.Int64 // see SetOwnerless
 
@@ -66,6 +70,12 @@ type Monitor struct {
 	streaks    map[string][]status.Problem // by task or partition of a sink
 	unreadable []status.Problem            // replaced, never changed
 	catchUp    catchUp
+	offsets    offsets
+	globals    map[string][]symptom.Partition
+	misplaced  map[string]plan.Partitioner // by topic
+	// symptoms and stalls are the last findings of Watch. They are replaced, never changed.
+	symptoms []status.Problem
+	stalls   []symptom.Stall
 }
 
 // New returns a monitor and registers its metrics.
@@ -74,8 +84,9 @@ func New(cfg Config) (*Monitor, error) {
 		Log: cfg.Log, letters: make(map[string]status.Problem), cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]*noted),
 		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]report.RestoreHealth),
 		failures: make(map[plan.TaskID]*report.FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident)},
-		streaks: make(map[string][]status.Problem),
-		flow:    flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
+		streaks: make(map[string][]status.Problem), globals: make(map[string][]symptom.Partition), misplaced: make(map[string]plan.Partitioner),
+		steady: steady{lasts: lasts(symptom.DefaultPatience), last: make(map[incidentKey]lastSeen)},
+		flow:   flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
 	}
 	var err error
 	if m.Metrics, err = newMetrics(cfg.Metrics, cfg.App, m.Health, &m.flow); err != nil {
@@ -120,6 +131,9 @@ func (m *Monitor) Report(err error) {
 // Dropped counts a record that an operator has dropped.
 func (m *Monitor) Dropped(operator string, reason plan.DropReason, err error) {
 	m.Metrics.dropped.WithLabelValues(operator, string(reason)).Inc()
+	if reason == plan.DropUnmatched && err == nil {
+		return // an inner join is meant to leave out some records, so only its share can be a problem
+	}
 	kind := problemOfDrop[reason]
 	if kind != "" {
 		m.incidents.note(time.Now(), kind, operator, 1, err)
@@ -201,6 +215,9 @@ func (m *Monitor) Reset(topic string, err error) {
 
 // FoundPartitioner reports that the producers of a topic use another partitioner than Kafka's clients.
 func (m *Monitor) FoundPartitioner(topic string, by plan.Partitioner) {
+	m.mu.Lock()
+	m.misplaced[topic] = by
+	m.mu.Unlock()
 	if by == plan.OtherHash {
 		m.Log.Info().Str("topic", topic).Msg("the producers of this topic use another partitioner than Kafka's clients; " +
 			"if you join it with topics of other producers, add topology.PartitionedBy(topology.OtherHash) to its From")

@@ -219,12 +219,13 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	m.mu.RLock()
 	letters := slices.Collect(maps.Values(m.letters))
 	streaks := slices.Concat(slices.Collect(maps.Values(m.streaks))...)
-	unreadable := m.unreadable
+	unreadable, symptoms := m.unreadable, m.symptoms
 	m.mu.RUnlock()
 	if tasks := m.ownerless.Load(); tasks > 0 {
 		recent = append(recent, status.Problem{Kind: status.OwnerlessTasks, Count: tasks})
 	}
-	problems := status.Explain(slices.Concat(h.standstills(), unreadable, streaks, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
+	present := status.Explain(slices.Concat(symptoms, h.standstills(), unreadable, streaks, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
+	problems := status.Explain(m.steady.hold(now, present))
 	for i := range problems {
 		problems[i].Detail = fmt.Sprintf("%.1000s", problems[i].Detail) // an error can quote a large record
 	}
@@ -238,29 +239,23 @@ func (m *Monitor) readsLate(operator string) bool {
 	})
 }
 
-// standstills returns the reasons why parts of the process make no progress.
+// standstills returns the states in which parts of the process are known to wait for a person.
 func (h *Health) standstills() (problems []status.Problem) {
 	add := func(kind, subject string, count int64, detail string) {
 		problems = append(problems, status.Problem{Kind: kind, Subject: subject, Count: count, Detail: detail})
 	}
-	addFailure := func(f *report.FailureHealth, kind, subject string, count int64) {
+	addPause := func(f *report.FailureHealth) {
 		if f != nil && f.PausedBy != "" {
 			add(status.PausedAfterFailures, f.PausedBy, 1, f.Error)
-		} else if f != nil {
-			add(kind, subject, count, f.Error)
 		}
 	}
 	for _, t := range h.Tasks {
-		addFailure(t.Failure, status.FailingTasks, "", 1)
-		if t.Stuck {
-			add(status.StuckTasks, "", 1, "task "+t.Task+" is still busy with one record")
-		}
-		if h.Paused {
+		if addPause(t.Failure); h.Paused {
 			add(status.PausedTasks, "", 1, "")
 		}
 	}
 	for _, s := range h.Sinks {
-		addFailure(s.Failure, status.StuckSink, s.Sink, 0)
+		addPause(s.Failure)
 	}
 	for _, topic := range h.MissingTopics {
 		add(status.MissingTopic, topic, 0, "")
@@ -277,11 +272,7 @@ func (h *Health) standstills() (problems []status.Problem) {
 // A key is hot if it has at least half of the input of an operator in all processes, and hotFactor times as many records as the next key. Equal
 // shares of a few keys are no skew, and neither is a single key, as in a total over all records. Below hotRate records per
 // second, or with fewer than hotSamples examined records, the skew does not matter or may be chance.
-const (
-	hotFactor, hotRate, hotSamples = 3, 100, 128
-	// hotLasts is how long a key remains a problem after it was last found hot.
-	hotLasts = time.Minute
-)
+const hotFactor, hotRate, hotSamples = 3, 100, 128
 
 // SetInputShares sets which part, from 0 to 1, of the input of each sub-topology goes to this process. Only sub-topologies
 // with a share can have hot keys. The monitor keeps the map.
@@ -308,7 +299,7 @@ func (f *flow) hotKeys(now time.Time) (problems []status.Problem) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, o := range f.operators {
-		if now.Sub(o.hotAt) < hotLasts {
+		if now.Sub(o.hotAt) < rateSeconds*time.Second {
 			problems = append(problems, status.Problem{Kind: status.HotKeyProblem, Subject: id.name, Detail: o.hot})
 		}
 	}

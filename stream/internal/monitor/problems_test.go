@@ -62,10 +62,10 @@ func TestLateRecordsAreSummedUp(t *testing.T) {
 
 func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 	m, _ := newMonitor(t, func(h *Health) {
-		down := &report.FailureHealth{Error: "down"}
+		paused := &report.FailureHealth{Error: "down", PausedBy: "db"}
 		h.Paused, h.MissingTopics, h.State = true, []string{"gone"}, report.OutOfSpace
-		h.Tasks = []report.TaskHealth{{Failure: down}, {Failure: down}, {Stuck: true}}
-		h.Sinks = []report.SinkHealth{{Sink: "db", Failure: down}, {Sink: "db", Failure: down}, {Sink: "files"}}
+		h.Tasks = []report.TaskHealth{{}, {}, {}}
+		h.Sinks = []report.SinkHealth{{Sink: "db", Failure: paused}, {Sink: "db", Failure: paused}, {Sink: "files"}}
 	})
 	for _, reason := range []plan.DropReason{plan.DropError, plan.DropDeadLetter, plan.DropDuplicate, plan.DropNullValue, plan.DropNullKey} {
 		m.Dropped("parse", reason, errors.New("bad"))
@@ -81,7 +81,7 @@ func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 		titles, listed = append(titles, p.Title), append(listed, fmt.Sprint("app", p.Kind, p.Severity, p.Subject))
 	}
 	want := []string{
-		"Errors have stopped 2 tasks", "A function that does not return blocks 1 task", "Sink db cannot write", "Topic gone was deleted",
+		"Operator db has paused 2 partitions after too many failures in a row", "Topic gone was deleted",
 		"The disk of the stores is full", "The program has paused 3 tasks", "The app could not read 3 offsets of topic in",
 		"Topic failed has 20,000 waiting dead letters", "Operator parse has skipped 1 record after errors",
 		"Operator minutes has dropped 2 late records", "Topic prices has delivered 1 record out of order",
@@ -117,6 +117,27 @@ func TestDroppedRecordsAreAProblemForAnHour(t *testing.T) {
 	in.note(minute(120), status.LateRecords, "n", 1, late(0, time.Second))
 	if got := in.problems(minute(120)); len(got) != 1 || got[0].Count != 1 || got[0].MissingGraceMS != 1000 {
 		t.Errorf("when it begins again: %+v", got)
+	}
+}
+
+func TestProblemsDoNotFlap(t *testing.T) {
+	s := steady{lasts: 45 * time.Second, last: map[incidentKey]lastSeen{}}
+	stuck, paused := status.Problem{Kind: status.StuckSink, Subject: "db"}, status.Problem{Kind: status.PausedTasks}
+	ending := stuck
+	ending.Ending = true
+	for _, step := range []struct {
+		second        int64
+		present, want []status.Problem
+	}{
+		{0, []status.Problem{stuck, paused}, []status.Problem{stuck, paused}},
+		{1, nil, []status.Problem{ending}},
+		{44, []status.Problem{stuck}, []status.Problem{stuck}},
+		{88, nil, []status.Problem{ending}},
+		{89, nil, nil},
+	} {
+		if got := s.hold(time.Unix(step.second, 0), step.present); !slices.Equal(got, step.want) {
+			t.Errorf("at second %d: %+v", step.second, got)
+		}
 	}
 }
 

@@ -3,10 +3,10 @@ package monitor
 import (
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/symptom"
 	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
@@ -24,9 +24,12 @@ type RunningTask struct {
 	Sub     *plan.SubTopology
 	Engines []state.Reader
 	freshness
-	waitsFor atomic.Value // string, see TaskHealth
+	since time.Time // when it began to run
 
-	marking    sync.Mutex
+	// telling protects what the worker tells other goroutines. standing is its last one, and standings counts them.
+	telling    sync.Mutex
+	standing   *symptom.Standing
+	standings  int64
 	watermarks []plan.OperatorWatermark
 
 	// These are the values at the last update of the metrics. Only the worker of the task uses them.
@@ -35,6 +38,18 @@ type RunningTask struct {
 	caches           map[string]plan.CacheFigures
 	sizedAt          time.Time
 	observedAt       time.Time
+}
+
+func (r *RunningTask) noteStanding(s *symptom.Standing) {
+	r.telling.Lock()
+	defer r.telling.Unlock()
+	r.standing, r.standings = s, r.standings+1
+}
+
+func (r *RunningTask) lastStanding() (s *symptom.Standing, count int64) {
+	r.telling.Lock()
+	defer r.telling.Unlock()
+	return r.standing, r.standings
 }
 
 // Task returns a task if it runs in this process, or nil.
@@ -65,7 +80,8 @@ func (m *Monitor) Started(t *worker.Task) {
 		clear(r.caches) // the new operators count from zero
 		return
 	}
-	r := &RunningTask{Sub: t.Sub, freshness: freshness{seen: m.Seen}, caches: make(map[string]plan.CacheFigures)}
+	r := &RunningTask{Sub: t.Sub, freshness: freshness{seen: m.Seen}, since: time.Now(), caches: make(map[string]plan.CacheFigures)}
+	r.noteStanding(t.Standing())
 	for _, s := range t.Stores {
 		r.Engines = append(r.Engines, s.Engine())
 	}
@@ -98,10 +114,7 @@ func (m *Monitor) Measure(t *worker.Task) {
 	x.emitted.WithLabelValues(name).Add(float64(ops.Emitted() - r.emitted))
 	x.busy.WithLabelValues(name).Add(max(0, t.Busy-r.busy).Seconds())
 	r.records, r.emitted, r.busy = ops.Records(), ops.Emitted(), t.Busy
-	if asOf := r.AsOf(); !asOf.IsZero() {
-		x.behind.WithLabelValues(name).Set(time.Since(asOf).Seconds())
-	}
-	m.noteWait(t, r)
+	r.noteStanding(t.Standing())
 	m.SetStreaks(name, ops.Streaks()...)
 	m.logSummaries(time.Now(), false)
 	r.noteWatermarks(t)

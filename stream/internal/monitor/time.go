@@ -8,12 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/app/worker"
 )
 
-const (
-	// longWait is the time after which the log mentions a task that waits for an input.
-	longWait = 30 * time.Second
-	// behindAfter is the age of uncommitted input from which a task does not keep up.
-	behindAfter = 5 * time.Second
-)
+// behindAfter is the age of uncommitted input from which a task does not keep up.
+const behindAfter = 5 * time.Second
 
 // OutOfOrder counts a record that an ordered task has got after its turn.
 func (m *Monitor) OutOfOrder(topic string) {
@@ -26,8 +22,8 @@ func (r *RunningTask) behind(now time.Time) bool { return r == nil || now.Sub(r.
 
 // noteWatermarks publishes the watermarks of the operators of a task.
 func (r *RunningTask) noteWatermarks(t *worker.Task) {
-	r.marking.Lock()
-	defer r.marking.Unlock()
+	r.telling.Lock()
+	defer r.telling.Unlock()
 	r.watermarks = r.watermarks[:0]
 	t.Operators.Watermarks(func(w plan.OperatorWatermark) { r.watermarks = append(r.watermarks, w) })
 }
@@ -43,11 +39,10 @@ func (m *Monitor) addWatermarks(now time.Time, g *status.Graph) {
 		r := m.Task(id)
 		behind := r.behind(now)
 		if r != nil {
-			r.marking.Lock()
+			r.telling.Lock()
 			watermarks = append(watermarks, r.watermarks...)
-			r.marking.Unlock()
-			awaited, _ := r.waitsFor.Load().(string)
-			behind = behind && awaited == "" // otherwise the cause is in front of the task
+			behind = behind && r.standing.Awaits == "" // otherwise the cause is in front of the task
+			r.telling.Unlock()
 		} else { // it holds back all tasks behind it
 			for _, s := range m.cfg.Plan.SubTopologies[id.SubTopology].Sources {
 				if s.Timed {
@@ -60,21 +55,5 @@ func (m *Monitor) addWatermarks(now time.Time, g *status.Graph) {
 			w.Behind = behind
 			operators[watermark.Operator].AddWatermark(w)
 		}
-	}
-}
-
-// noteWait publishes for which input a task waits.
-func (m *Monitor) noteWait(t *worker.Task, r *RunningTask) {
-	source, waited := t.Operators.Awaits()
-	if source < 0 {
-		r.waitsFor.Store("")
-		return
-	}
-	topic := t.Sources[source].Topic
-	if r.waitsFor.Store(topic); waited >= longWait {
-		m.Seldom("wait "+topic, func(int) {
-			m.Log.Warn().Stringer("task", t.ID).Str("topic", topic).Stringer("waited", waited).Msg("a task waits for earlier records of a topic; " +
-				"look for a backlog, a failing task or an open transaction in front of it")
-		})
 	}
 }

@@ -91,7 +91,7 @@ func (q *Service) local(ctx context.Context, req Request) (Page, error) {
 		if asOf.IsZero() {
 			return Page{}, fmt.Errorf("%w: task %s has not caught up since it was opened", ErrStale, req.Task)
 		}
-		if age := time.Since(asOf); age > req.MaxStaleness {
+		if age := max(time.Since(asOf), q.cfg.Monitor.WaitedUpstream(req.Task.SubTopology)); age > req.MaxStaleness {
 			return Page{}, fmt.Errorf("%w: task %s lacks input that is %v old, and MaxStaleness is %v", ErrStale, req.Task, age.Round(time.Millisecond), req.MaxStaleness)
 		}
 	}

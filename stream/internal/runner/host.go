@@ -2,9 +2,7 @@ package runner
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
-	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/worker"
@@ -46,12 +44,6 @@ func (h host) Call(ctx context.Context, call plan.Call, done func(error)) {
 		}
 		limited, cancel := context.WithTimeout(ctx, call.Timeout)
 		defer cancel()
-		stuck := time.AfterFunc(max(call.Timeout, call.Timeout+stuckAfter), func() { // the sum can overflow
-			if ctx.Err() == nil {
-				h.cfg.Monitor.Warn(call.Operator, fmt.Errorf("a call ignores its timeout of %v and blocks its key: return when the context ends", call.Timeout))
-			}
-		})
-		defer stuck.Stop()
 		err := call.Run(limited)
 		h.post(func() { done(err) })
 	}()

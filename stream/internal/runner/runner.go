@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -22,10 +21,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
-
-// stuckAfter is the duration of a turn or a call after which it is reported. A turn normally ends with the record that runs
-// when a commit is due.
-const stuckAfter = 30 * time.Second
 
 // Config is what the runners of a process share.
 type Config struct {
@@ -64,11 +59,10 @@ type Runner struct {
 	ended chan struct{} // closed when Run has returned
 
 	// mu is never held during a call of another package.
-	mu       sync.Mutex
-	posted   []func()
-	ctx      context.Context // of the worker's steps; it ends when the process loses its tasks
-	cancel   context.CancelFunc
-	reported time.Time // begin of the last turn that was reported as stuck
+	mu     sync.Mutex
+	posted []func()
+	ctx    context.Context // of the worker's steps; it ends when the process loses its tasks
+	cancel context.CancelFunc
 }
 
 // New returns a runner whose worker has a producer. That aborts the transaction of the last run of this process.
@@ -273,34 +267,10 @@ func (r *Runner) Kill() {
 // Close aborts the open transaction and closes the producer. Run must not be running.
 func (r *Runner) Close() { r.cluster.close(r.log) }
 
-// Stuck returns the task whose user function does not return, or false.
-func (r *Runner) Stuck() (plan.TaskID, bool) {
-	if t, since := r.worker.Turn(); t != nil && r.cfg.Worker.Now().Sub(since) >= stuckAfter {
+// Busy returns the task whose operators the worker is running, or false.
+func (r *Runner) Busy() (plan.TaskID, bool) {
+	if t := r.worker.Turn(); t != nil {
 		return t.ID, true
 	}
 	return plan.TaskID{}, false
-}
-
-// ReportStuck reports a user function that does not return, which blocks the worker. It reports each one once.
-func (r *Runner) ReportStuck() {
-	t, since := r.worker.Turn()
-	took := r.cfg.Worker.Now().Sub(since)
-	if t == nil || took < stuckAfter {
-		return
-	}
-	r.mu.Lock()
-	known := since.Equal(r.reported)
-	r.reported = since
-	r.mu.Unlock()
-	if known {
-		return
-	}
-	var inputs []string
-	for _, p := range t.Sources {
-		inputs = append(inputs, p.String())
-	}
-	err := fmt.Errorf("task %s has been busy with one record of %s for %v: a function does not return: set timeouts for the calls that it makes",
-		t.ID, strings.Join(inputs, " or "), took.Round(time.Second))
-	r.log.Error().Err(err).Msg("a worker is stuck")
-	r.cfg.Monitor.Report(err)
 }

@@ -91,7 +91,7 @@ func (t *Tail) Partitions() int32 { return t.partitions.Load() }
 // concurrent use.
 func (t *Tail) Silent(d time.Duration) (partition int32, since time.Time) {
 	for p := range t.partitions.Load() {
-		at := t.fetcher.Heard(client.Partition{Topic: t.topic, Partition: p})
+		_, at, _ := t.fetcher.Seen(client.Partition{Topic: t.topic, Partition: p})
 		if at.IsZero() {
 			at = t.opened
 		}

@@ -10,4 +10,6 @@ var (
 	Kill func(app any, cut func())
 	// SetWatchInterval sets the time between two checks of the topics. Call it before Run.
 	SetWatchInterval func(app any, d time.Duration)
+	// SetPatience sets how long work may wait without progress before that is a problem. Call it before Run.
+	SetPatience func(app any, d time.Duration)
 )

@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/progress"
+	"github.com/leatlog/leat/internal/app/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -21,11 +22,12 @@ type lagMeter struct {
 	recent map[client.Partition]float64
 }
 
-// lag has the last stable offset of a partition, and the number of offsets before it that are not processed.
+// lag has the last stable offset of a partition, and the number of offsets that are not processed.
 type lag struct{ stable, offsets int64 }
 
 // observe takes a report with the lag of all topics that tasks read.
 func (m *lagMeter) observe(r *progress.Report, layout *assign.Layout, owned []plan.TaskID) {
+	m.reportOffsets(r)
 	if own, ok := withLag(r, m.Reads(layout, owned...)); ok {
 		m.reportLag(own)
 	}
@@ -33,6 +35,16 @@ func (m *lagMeter) observe(r *progress.Report, layout *assign.Layout, owned []pl
 		m.countRecent(all)
 	}
 	m.reportShares(layout, owned)
+}
+
+func (m *lagMeter) reportOffsets(r *progress.Report) {
+	topics := make(map[string][]symptom.Partition, len(r.Stable))
+	for topic, stable := range r.Stable {
+		for i := range stable {
+			topics[topic] = append(topics[topic], symptom.Partition{End: r.Ends[topic][i], Stable: stable[i], Lag: r.Lag[topic][i]})
+		}
+	}
+	m.monitor.ObserveOffsets(time.Now(), topics)
 }
 
 // withLag returns those of the partitions that exist. It reports false if one has no leader, because a sum without it would be too low.

@@ -244,6 +244,7 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 	}
 	if t.last = s; err != nil {
 		t.log.Debug().Err(err).Msg("reading the offsets of the app failed; trying again")
+		t.monitor.OffsetsFailed(err)
 		t.pace.Fail()
 		return nil
 	}

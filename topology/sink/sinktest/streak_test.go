@@ -18,7 +18,7 @@ func (r *rig) awaitCritical(want ...string) {
 	await.True(r, fmt.Sprintf("the critical problems are %q", want), func() bool {
 		var got []string
 		for _, p := range r.app.Health().Problems {
-			if p.Severity == "critical" && p.Detail != "" {
+			if p.Severity == "critical" && p.Detail != "" && !p.Ending {
 				got = append(got, fmt.Sprint(p.Kind, " ", p.Subject, " ", p.Count))
 			}
 		}

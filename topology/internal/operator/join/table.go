@@ -43,7 +43,7 @@ func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 			case noKey && !left:
 				return in.Drop(plan.DropNullKey)
 			case !found && !left:
-				return nil
+				return in.Drop(plan.DropUnmatched)
 			}
 			*out = *run.WithValue(r, f(r.Value, value, found))
 			return next.Send(out)

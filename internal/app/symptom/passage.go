@@ -1,0 +1,84 @@
+package symptom
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
+)
+
+const (
+	// fewestPassed is the number of results from which the share of an operator is known.
+	fewestPassed = 20
+	// missedResults is how many results must be missing, by that share, before chance is ruled out.
+	missedResults = 50
+	// forgetAfter is the number of patiences after which an operator that passes nothing is taken to be meant that way: a day.
+	forgetAfter = 24 * 120
+)
+
+// Passage watches whether records get through an operator.
+//
+// If a producer renames a field, a filter on that field rejects every record, and nothing fails. But a filter for rare events also rejects
+// nearly everything. So an operator is only compared with its own past. It has stopped if it has passed nothing of so many records that
+// it would usually have passed 50, and that dry spell is more than twice as long as any before it. A join needs no past, because one that has never
+// found a match is nearly always a mistake.
+type Passage struct {
+	patience, delay time.Duration
+	joins           bool
+	// got and passed count the records up to the last result.
+	got, passed uint64
+	// dry counts the records since then, the first of which came at drySince. longestDry is the greatest such count before.
+	dry, longestDry uint64
+	drySince        time.Time
+}
+
+// NewPassage returns the Passage of an operator. It returns nil if silence says nothing
+// about the operator. One with state can pass only the first record of each key, or wait for the end of a window.
+func NewPassage(o *plan.Operator, patience time.Duration) *Passage {
+	p := &Passage{patience: patience}
+	switch {
+	case o.Role != prop.Step || o.Emits != prop.Records && o.Emits != prop.Subset && o.Emits != prop.OneEach:
+		return nil
+	case o.State == prop.Stateless:
+		p.joins = o.Lookups > 0 || o.Calls == prop.GlobalLookup
+	case o.Past == prop.InWindows && len(o.Inputs) == 2: // a record can meet its partner until the end of the window
+		p.joins, p.delay = true, reach(o)
+	default:
+		return nil
+	}
+	return p
+}
+
+// reach returns about the length of the windows of an operator, or 0.
+func reach(o *plan.Operator) time.Duration {
+	w := o.Windows
+	switch {
+	case w == nil:
+		return 0
+	case w.Calendar != nil:
+		return 31 * 24 * time.Hour
+	}
+	return time.Duration(min(max(w.SizeMS, w.GapMS, w.BeforeMS, w.AfterMS), year)) * time.Millisecond
+}
+
+// Observe takes the numbers of records that the operator has got and passed on since the last call. If it has stopped, Observe returns
+// the number of records that have ended there since then, and a description.
+func (p *Passage) Observe(now time.Time, in, out uint64) (ended uint64, why string) {
+	if out > 0 {
+		p.got, p.passed, p.dry, p.longestDry = p.got+p.dry+in, p.passed+out, 0, max(p.longestDry, p.dry)
+		return 0, ""
+	}
+	if p.dry == 0 {
+		p.drySince = now
+	}
+	p.dry += in
+	switch lasted := now.Sub(p.drySince) - p.delay; {
+	case lasted < p.patience || lasted > forgetAfter*p.patience || p.dry < missedResults:
+	case p.joins && p.passed == 0:
+		return p.dry, "no record has found a match: check that both sides have records, with keys of the same form"
+	case p.passed >= fewestPassed && p.dry > 2*p.longestDry && float64(p.dry)*float64(p.passed) >= missedResults*float64(p.got):
+		return p.dry, fmt.Sprintf("before that, it had %d results for %d records", p.passed, p.got)
+	}
+	return 0, ""
+}

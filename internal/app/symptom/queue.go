@@ -1,0 +1,109 @@
+package symptom
+
+import (
+	"slices"
+	"time"
+)
+
+// A queue is anything in which work can wait: a partition, the calls of an operator, a restore. There is one rule for all of them.
+// A queue is stuck if work has waited in it for some time, and nothing has moved. It falls behind if its backlog keeps growing.
+type queue struct {
+	Stall
+	// waits reports whether there is work. moves is any number that changes with progress.
+	waits    bool
+	moves    int64
+	patience time.Duration
+	// backlog is set for a partition. excused says that it may grow, because the records wait for their turn.
+	backlog *Partition
+	excused bool
+}
+
+// history is what is known about a queue since it was last empty.
+type history struct {
+	moves  int64
+	still  time.Duration // the time without a move
+	trend  trend
+	behind [len(scales)]bool
+}
+
+// observe takes the state of a queue after some more time, and reports whether it is stuck.
+func (h *history) observe(q *queue, elapsed time.Duration) bool {
+	if h.still += elapsed; q.moves != h.moves {
+		h.moves, h.still = q.moves, 0
+	}
+	return h.still >= q.patience
+}
+
+// fallsBehind reports whether the backlog has grown steadily, and has not begun to shrink since then.
+func (h *history) fallsBehind() bool {
+	for scale, period := range scales {
+		h.behind[scale] = h.trend.old() && (h.behind[scale] || h.trend.grows(scale)) && !h.trend.shrinks(max(period, periods*shortPeriod))
+	}
+	return slices.Contains(h.behind[:], true)
+}
+
+// A backlog grows if its smallest size has risen over four consecutive periods. The smallest, because input often comes in bursts, and an
+// app keeps up if it has worked off each burst before the next one. Periods of one patience notice an overload soon, and those of ten
+// notice it if the bursts are minutes apart.
+const (
+	periods = 4
+	// These are numbers of samples.
+	shortPeriod = 3
+	longPeriod  = 10 * shortPeriod
+)
+
+var scales = [...]int{shortPeriod, longPeriod}
+
+// trend has samples of a backlog, the oldest first.
+type trend []sample
+
+type sample struct {
+	end, lag int64
+	// excused says, for each scale, whether the backlog had a good reason to grow.
+	excused [len(scales)]bool
+}
+
+func (s sample) done() int64 { return s.end - s.lag }
+
+func (t *trend) add(s sample) {
+	*t = append(*t, s)
+	if len(*t) > periods*longPeriod {
+		*t = slices.Delete(*t, 0, 1)
+	}
+}
+
+// old reports whether the backlog has records that are older than the patience. The lag of a busy app also grows whenever its load
+// rises, but its records are never old.
+func (t trend) old() bool {
+	return len(t) > shortPeriod && t[len(t)-1].done() < t[len(t)-1-shortPeriod].end
+}
+
+// grows reports whether the backlog has grown although the reader has advanced in each period. A reader with rarer steps, such as a sink
+// with slow writes, needs several of them to reach its usual lag.
+func (t trend) grows(scale int) bool {
+	period := scales[scale]
+	if len(t) < periods*period {
+		return false
+	}
+	excused, before, done := 0, int64(-1), int64(-1)
+	for samples := range slices.Chunk(t[len(t)-periods*period:], period) {
+		least := samples[0].lag
+		for _, s := range samples {
+			if least = min(least, s.lag); s.excused[scale] {
+				excused++
+			}
+		}
+		last := samples[period-1]
+		if least <= before || last.done() <= done {
+			return false
+		}
+		before, done = least, last.done()
+	}
+	return 2*excused < periods*period
+}
+
+// shrinks reports whether the backlog is smaller than in all of some samples before.
+func (t trend) shrinks(samples int) bool {
+	now, earlier := t[len(t)-1], t[max(0, len(t)-1-samples):len(t)-1]
+	return !slices.ContainsFunc(earlier, func(s sample) bool { return s.lag <= now.lag })
+}

@@ -1,0 +1,67 @@
+package monitor
+
+import (
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/symptom"
+)
+
+// offsets has the measurements of all topics that the app reads, also those of other processes.
+type offsets struct {
+	symptom.Offsets
+	// waiting has an element for each partition, by topic.
+	waiting map[string][]waitingSince
+}
+
+// waitingSince says that a partition had this end at a time, and that the app has not reached it yet.
+type waitingSince struct {
+	end int64
+	at  time.Time
+}
+
+// ObserveOffsets takes a measurement of all topics that the app reads. The monitor keeps the map.
+func (m *Monitor) ObserveOffsets(now time.Time, topics map[string][]symptom.Partition) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	waiting := make(map[string][]waitingSince, len(topics))
+	for topic, partitions := range topics {
+		waiting[topic] = make([]waitingSince, len(partitions))
+		copy(waiting[topic], m.offsets.waiting[topic])
+		for i, p := range partitions {
+			if w := &waiting[topic][i]; p.End >= 0 && (p.Lag == 0 || p.Done() >= w.end) || w.at.IsZero() {
+				*w = waitingSince{p.End, now}
+			}
+		}
+	}
+	m.offsets = offsets{symptom.Offsets{At: now, Topics: topics}, waiting}
+}
+
+// OffsetsFailed reports that a measurement has failed.
+func (m *Monitor) OffsetsFailed(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.offsets.Err = err.Error()
+}
+
+// SetGlobal sets the progress of a global table in its partitions. The monitor keeps the slice.
+func (m *Monitor) SetGlobal(topic string, partitions []symptom.Partition) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.globals[topic] = partitions
+}
+
+// WaitedUpstream returns how long a record is known to have waited in front of the repartition topics of a sub-topology. Its tasks
+// cannot see that: to them, such a topic just has no new records.
+func (m *Monitor) WaitedUpstream(sub int) (longest time.Duration) {
+	stages := m.cfg.Plan.Upstream(m.cfg.App, sub, func(s plan.Source) bool { return s.Internal })
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, topic := range slices.Concat(stages[:len(stages)-1]...) {
+		for _, w := range m.offsets.waiting[topic] {
+			longest = max(longest, m.offsets.At.Sub(w.at))
+		}
+	}
+	return longest
+}

@@ -1,0 +1,54 @@
+package monitor
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/status"
+)
+
+// lasts returns how long a problem is listed after its cause has gone. That has to be longer than the patience: if a service answers once
+// in a while, the next stall begins at once, but is found only after that time.
+func lasts(patience time.Duration) time.Duration { return patience * 3 / 2 }
+
+// measured has the kinds of problems that can come and go by themselves. The others end when a person has acted, who wants to see that
+// at once, or are about single records and last for an hour.
+var measured = []string{
+	status.FailingTasks, status.StuckProcess, status.StuckTasks, status.StuckCalls, status.StuckInput, status.StuckSink, status.StuckTime,
+	status.FallingBehind, status.StoppedOperator, status.ImplausibleTime, status.FailingRecords, status.FailingCalls, status.OutOfSpace,
+	status.DelayedRollup, status.HotKeyProblem,
+}
+
+// steady keeps problems from flapping. An alert whose problem vanishes for a moment starts its delay again, and may never fire. It is safe for
+// concurrent use.
+type steady struct {
+	mu    sync.Mutex
+	lasts time.Duration
+	last  map[incidentKey]lastSeen
+}
+
+type lastSeen struct {
+	status.Problem
+	at time.Time
+}
+
+// hold takes the problems whose causes are there now, and adds those whose causes have gone a short time ago.
+func (s *steady) hold(now time.Time, present []status.Problem) []status.Problem {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.last, func(_ incidentKey, p lastSeen) bool { return now.Sub(p.at) >= s.lasts })
+	gone := maps.Clone(s.last)
+	for _, p := range present {
+		key := incidentKey{p.Kind, p.Subject}
+		if delete(gone, key); slices.Contains(measured, p.Kind) {
+			s.last[key] = lastSeen{p, now}
+		}
+	}
+	for _, p := range gone {
+		p.Ending = true
+		present = append(present, p.Problem)
+	}
+	return present
+}

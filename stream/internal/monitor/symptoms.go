@@ -1,0 +1,197 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/app/symptom"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/report"
+)
+
+var problemOfStall = map[symptom.Place]string{
+	symptom.InProcess: status.StuckProcess, symptom.InFailure: status.FailingTasks, symptom.InTask: status.StuckTasks,
+	symptom.InInput: status.StuckInput, symptom.InCalls: status.StuckCalls, symptom.InSink: status.StuckSink, symptom.InTime: status.StuckTime,
+}
+
+// watch is the state of [Monitor.Watch].
+type watch struct {
+	*Monitor
+	patience time.Duration
+	finder   *symptom.Stalls
+	// passages describe the records of these tasks. Other partitions can have other records, so a rebalance begins anew.
+	tasks    []plan.TaskID
+	passages map[operatorID]*symptom.Passage
+	// logged has the symptoms whose beginning is in the log.
+	logged map[incidentKey]string
+}
+
+// Watch looks for the symptoms of a broken app until ctx ends, see package symptom. It needs a goroutine of its own, because any
+// other one may be what is stuck.
+func (m *Monitor) Watch(ctx context.Context, limits symptom.Limits) {
+	m.steady.mu.Lock()
+	m.steady.lasts = lasts(limits.Patience)
+	m.steady.mu.Unlock()
+	w := &watch{Monitor: m, patience: limits.Patience, finder: symptom.NewStalls(m.cfg.Plan, limits), logged: map[incidentKey]string{}}
+	for pause.For(ctx, w.finder.Interval()) {
+		w.look(time.Now())
+	}
+}
+
+func (w *watch) look(now time.Time) {
+	work := w.work(now)
+	stalls := w.finder.Observe(now, work)
+	found := slices.Concat(w.problemsOf(stalls, work), w.stoppedOperators(now), implausibleTimes(work), w.misplacedKeys())
+	w.mu.Lock()
+	w.stalls, w.symptoms = stalls, found
+	w.mu.Unlock()
+	w.logChanges(found, w.Health().Problems) // which also lets steady see each problem, however rarely others ask
+}
+
+// work returns the state of the process, and updates the metric that a stuck worker could not.
+func (w *watch) work(now time.Time) *symptom.Process {
+	w.mu.RLock()
+	work := &symptom.Process{
+		Joining: w.state == report.Rebalancing && !w.waits, Resting: w.state == report.OutOfSpace || w.state == report.Stopping,
+		Globals: maps.Clone(w.globals), Offsets: w.offsets.Offsets,
+	}
+	for _, id := range w.owned {
+		t := symptom.Task{ID: id, Failure: w.failures[id]}
+		for _, store := range slices.Sorted(maps.Keys(w.restores[id])) {
+			t.Restores = append(t.Restores, w.restores[id][store])
+		}
+		for _, s := range w.cfg.Plan.Of(id).Sources {
+			t.Topics = append(t.Topics, s.FullName(w.cfg.App))
+		}
+		work.Tasks = append(work.Tasks, t)
+	}
+	w.mu.RUnlock()
+	for i := range work.Tasks {
+		t := &work.Tasks[i]
+		if r := w.Task(t.ID); r != nil {
+			t.Standing, t.Standings = r.lastStanding()
+			w.Metrics.behind.WithLabelValues(t.ID.String()).Set(max(0, now.Sub(cmp.Or(r.AsOf(), r.since)).Seconds()))
+			if w.Task(t.ID) == nil { // it has just left
+				w.Metrics.behind.DeleteLabelValues(t.ID.String())
+			}
+		}
+	}
+	if w.cfg.AddWork != nil {
+		w.cfg.AddWork(work)
+	}
+	return work
+}
+
+// problemsOf leaves out the stalls that a problem with a more exact remedy explains.
+func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (problems []status.Problem) {
+	w.mu.RLock()
+	unreadable := w.unreadable
+	w.mu.RUnlock()
+	paused := func(f *report.FailureHealth) bool { return f != nil && f.PausedBy != "" }
+	for _, s := range stalls {
+		p := status.Problem{Kind: problemOfStall[s.Place], Subject: s.Subject, Count: 1, Detail: s.Why}
+		switch {
+		case slices.ContainsFunc(work.Tasks, func(t symptom.Task) bool { return t.ID == s.Task && paused(t.Failure) }):
+			continue
+		case s.Place == symptom.InSink && slices.ContainsFunc(work.Sinks, func(h report.SinkHealth) bool { return h.Sink == s.Subject && paused(h.Failure) }):
+			continue
+		case s.Place == symptom.InInput && slices.ContainsFunc(unreadable, func(u status.Problem) bool { return u.Subject == s.Subject }):
+			continue
+		case s.Behind:
+			p.Kind = status.FallingBehind
+		}
+		problems = append(problems, p)
+	}
+	return problems
+}
+
+func (w *watch) stoppedOperators(now time.Time) (problems []status.Problem) {
+	owned := w.Owned()
+	w.flow.mu.Lock()
+	defer w.flow.mu.Unlock()
+	if w.passages == nil || !slices.Equal(owned, w.tasks) {
+		w.tasks, w.passages = owned, map[operatorID]*symptom.Passage{}
+		for _, sub := range w.cfg.Plan.SubTopologies {
+			for _, o := range sub.Operators {
+				if p := symptom.NewPassage(&o, w.patience); p != nil {
+					w.passages[operatorID{sub.ID, o.Name}] = p
+				}
+			}
+		}
+	}
+	for id, o := range w.flow.operators {
+		in, out := o.in.total-o.watchedIn, o.out.total-o.watchedOut
+		if o.watchedIn, o.watchedOut = o.in.total, o.out.total; w.passages[id] == nil {
+			continue
+		}
+		if ended, why := w.passages[id].Observe(now, in, out); ended > 0 {
+			problems = append(problems, status.Problem{Kind: status.StoppedOperator, Subject: id.name, Count: int64(ended), Detail: why})
+		}
+	}
+	return problems
+}
+
+func implausibleTimes(work *symptom.Process) (problems []status.Problem) {
+	for _, t := range work.Tasks {
+		for i := 0; t.Standing != nil && i < len(t.Standing.Inputs); i++ {
+			in := &t.Standing.Inputs[i]
+			if why := in.Times.Implausible(); why != "" {
+				problems = append(problems, status.Problem{Kind: status.ImplausibleTime, Subject: in.Operator, Detail: why})
+			}
+		}
+	}
+	return problems
+}
+
+// misplacedKeys returns the topics whose producers use another partitioner, if their tasks read another topic too. Alone, such a topic
+// still has all records of a key in one partition. If the other topic has the same partitioner, they fit.
+func (w *watch) misplacedKeys() (problems []status.Problem) {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	for _, sub := range w.cfg.Plan.SubTopologies {
+		for _, s := range sub.Sources {
+			by, found := w.misplaced[s.Name]
+			differs := func(other plan.Source) bool {
+				its, known := w.misplaced[other.Name]
+				return !other.Redrive && (other.Keyed || other.Internal) && (!known || its != by)
+			}
+			if !found || s.Internal || !slices.ContainsFunc(sub.Sources, differs) {
+				continue
+			}
+			p := status.Problem{Kind: status.MisplacedKeys, Subject: s.Name, Detail: "the partitioner is not a known one: use topology.PartitionedBy(topology.OtherHash)"}
+			if by != plan.OtherHash {
+				p.Detail = (&report.PartitionerError{Topic: s.Name, Partitioner: string(by)}).Error()
+			}
+			problems = append(problems, p)
+		}
+	}
+	return problems
+}
+
+// logChanges logs the symptoms that are new, and those that are no longer among the problems.
+func (w *watch) logChanges(found, problems []status.Problem) {
+	for _, p := range status.Explain(found) {
+		key := incidentKey{p.Kind, p.Subject}
+		if _, known := w.logged[key]; known {
+			continue
+		}
+		level := zerolog.WarnLevel
+		if w.logged[key] = p.Title; p.Severity == status.Critical {
+			level = zerolog.ErrorLevel
+		}
+		w.Log.WithLevel(level).Str("kind", p.Kind).Str("problem", p.Title).Str("detail", p.Detail).Str("do", p.Next).Msg("the app has a problem")
+	}
+	for key, title := range w.logged {
+		if !slices.ContainsFunc(problems, func(p status.Problem) bool { return p.Kind == key.kind && p.Subject == key.subject }) {
+			delete(w.logged, key)
+			w.Log.Info().Str("kind", key.kind).Str("problem", title).Msg("a problem has ended")
+		}
+	}
+}
