@@ -27,8 +27,11 @@ func (a *streamApp) waitsFor() string {
 				return fmt.Sprintf("worker %s is %v, and its task %v is not idle", w.name, w.State(), t.ID)
 			}
 		}
+		if len(w.p.stalls) > 0 {
+			return fmt.Sprintf("process %s reports a stall: %s", w.p.name, w.p.stalls[0].Why)
+		}
 		for _, id := range a.layout.Tasks {
-			if _, placed := w.p.placement[id]; w.p.failing[id] && !placed {
+			if _, placed := w.p.placement[id]; w.p.watch.of(id).Failure != nil && !placed {
 				return fmt.Sprintf("process %s reports a failure of task %v, which it does not have", w.p.name, id)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/symptom"
 	apptask "github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/app/worker"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
@@ -36,9 +37,10 @@ type appProcess struct {
 	workers   []*appWorker
 	placement assign.Placement
 	standbys  map[plan.TaskID]*appStandby
-	failing   map[plan.TaskID]bool  // the tasks that its health would show as failed
 	progress  map[int]plan.Progress // by sub-topology
-	asked     uint64                // number of rebalances that it has requested
+	watch     stallWatch
+	stalls    []symptom.Stall // those that its health would show
+	asked     uint64          // number of rebalances that it has requested
 
 	applying       bool // it applies an assignment. Heartbeats continue, but it does not join again.
 	fenced         bool // the group has refused the offsets of a worker
@@ -52,7 +54,7 @@ func (h *appHost) start() *appProcess {
 	a, s := h.app, h.app.c.s
 	p := &appProcess{
 		app: a, client: h.client, life: s.newLife(), name: h.disk.process,
-		standbys: map[plan.TaskID]*appStandby{}, failing: map[plan.TaskID]bool{}, progress: map[int]plan.Progress{},
+		standbys: map[plan.TaskID]*appStandby{}, watch: stallWatch{}, progress: map[int]plan.Progress{},
 	}
 	p.stores = h.disk.mount(a.c)
 	instance := ""
@@ -90,6 +92,7 @@ func (h *appHost) start() *appProcess {
 	a.c.say("process %s starts with %d workers", p.name, len(p.workers))
 	a.processes = append(a.processes, p)
 	p.life.Go(p.run)
+	p.life.Go(p.watchStalls)
 	for _, sub := range a.plan.SubTopologies {
 		if sub.NeedsProgress() {
 			p.life.Go(func() { p.track(sub.ID) })

@@ -2,11 +2,13 @@ package sim
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/worker"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // appWorker runs a worker of the engine on a task of the scheduler. It is the [worker.Host] and the
@@ -154,14 +156,34 @@ type appObserver struct {
 	p *appProcess
 }
 
-func (o appObserver) Started(*worker.Task) { o.p.app.c.stats.TasksStarted++ }
-
-func (o appObserver) Failed(id plan.TaskID, _ error, _ int, _ time.Time) {
-	o.p.app.c.stats.TasksFailed++
-	o.p.failing[id] = true
+func (o appObserver) Restoring(id plan.TaskID, store string, restored, total int64) {
+	t := o.p.watch.of(id)
+	t.Restores = slices.DeleteFunc(t.Restores, func(r report.RestoreHealth) bool { return r.Store == store })
+	t.Restores, t.still = append(t.Restores, report.RestoreHealth{Store: store, Restored: restored, Total: total}), 0
 }
 
-func (o appObserver) Recovered(id plan.TaskID) { delete(o.p.failing, id) }
+func (o appObserver) Started(t *worker.Task) {
+	o.p.app.c.stats.TasksStarted++
+	watched := o.p.watch.of(t.ID)
+	watched.Standing, watched.Restores = t.Standing(), nil
+}
+
+func (o appObserver) Measure(t *worker.Task) {
+	watched := o.p.watch.of(t.ID)
+	watched.Standing, watched.Standings = t.Standing(), watched.Standings+1
+}
+
+func (o appObserver) Closed(id plan.TaskID) {
+	t := o.p.watch.of(id)
+	t.Standing, t.Standings, t.Restores = nil, 0, nil
+}
+
+func (o appObserver) Failed(id plan.TaskID, err error, attempts int, retryAt time.Time) {
+	o.p.app.c.stats.TasksFailed++
+	o.p.watch.of(id).Failure = &report.FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: retryAt}
+}
+
+func (o appObserver) Recovered(id plan.TaskID) { o.p.watch.of(id).Failure = nil }
 
 func (o appObserver) Dropped(operator string, reason plan.DropReason, err error) {
 	if !o.p.app.program.mayDrop(operator, reason, err) {

@@ -53,7 +53,8 @@
 //     acknowledged, and none whose deletion was. An epoch of the quorum has one leader, and in each
 //     leader epoch at most one node acknowledges records.
 //   - I9: producers make progress while a minority of the nodes is away for good. A node whose disk
-//     hangs is fenced in time. After healing all replicas are in sync.
+//     hangs is fenced in time. After healing all replicas are in sync. A process of the app reports
+//     a stall if one of its tasks leaves its input waiting, and none once the app is at rest.
 //   - I10 and I11: no panic, no node that does not start, no log that cannot be read, and no fenced
 //     directory or failed compaction on a disk that works.
 //   - I12: each replica of a compacted topic has the last committed value of each key. No deleted key

@@ -26,7 +26,7 @@ type Stats struct {
 	// The app and its faults.
 	ProcessesAdded, ProcessesKilled, ProcessesPaused, ProcessesStopped, ProcessesGivenUp                                              int
 	FailpointsHit, StateWiped, StoresDamaged, ChangelogsBlocked, BatchesRefused, FunctionsFailed, FunctionsPanicked, FunctionsStalled int
-	StreamCommits, ProducersReplaced, WorkersFenced, TasksStarted, TasksFailed, TasksRevoked                                          int
+	StreamCommits, ProducersReplaced, WorkersFenced, TasksStarted, TasksFailed, StallsReported, TasksRevoked                          int
 	RestoresFromZero, RestoresContinued, StandbysPromoted, ResultsCompared                                                            int
 	// The bank and its faults.
 	CallsChecked, CommandsRetried, RecordsRepeated, RecordsExpired, CalendarSkips, LongAbsences int

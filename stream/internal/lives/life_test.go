@@ -260,6 +260,7 @@ func (l *life) end() {
 		}
 		return l.differs == nil
 	})
+	l.await("no process reports a stall", func() bool { return !l.reports(stalls...) })
 	l.stopAll()
 	l.expire()
 	l.must(final.Compare(l.results))

@@ -79,6 +79,7 @@ func (l *life) launch(c generate.Case, dir string, fuse int, changes ...func(*st
 	p.App, err = stream.New(l.build(c), cfg)
 	l.must(err)
 	testhook.SetWatchInterval(p.App, 250*time.Millisecond)
+	testhook.SetPatience(p.App, patience)
 	ctx, stop := context.WithCancel(p.dead)
 	go func() {
 		defer close(p.done)

@@ -44,6 +44,7 @@ var steps = []step{
 	{name: "savepoint", run: undoWithSavepoint, needs: generate.Growth},
 	{name: "move", run: move},
 	{name: "broker-from-backup", run: restoreBroker},
+	{name: "stall", run: stall},
 }
 
 func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }

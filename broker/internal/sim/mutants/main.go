@@ -73,6 +73,7 @@ var brokerBugs = []bug{
 var engineBugs = []bug{
 	{mutant.StoresAppliedEarly, 100},
 	{mutant.NoRewindAfterAbort, 30},
+	{mutant.StallNeedsAnError, 30},
 	{mutant.RevokedTaskCommits, 30},
 	{mutant.LeftTaskNotAborted, 100},
 	{mutant.RestoreTrustsEnd, 100},
