@@ -38,7 +38,7 @@ const (
 // appHead is the part of an app that all its pages show.
 type appHead struct {
 	App string `json:"app"`
-	// State is stopped, failing, paused, or the state of a process.
+	// State is stopped, failing, paused, unreachable, or the state of a process.
 	State        string `json:"state"`
 	Access       string `json:"access"`
 	ProblemCount int    `json:"-"`
@@ -51,6 +51,7 @@ type appHead struct {
 type app struct {
 	appHead
 	lag       *int64
+	lagging   bool // see groupRow
 	processes []processRow
 	graph     status.Graph
 	// reported has the problems of all processes.
@@ -111,7 +112,7 @@ func (s *session) loadApp(ctx context.Context, ports *status.Lease, g groupRow) 
 	if err != nil {
 		return nil, err
 	}
-	a := &app{appHead: appHead{App: g.Name}, lag: g.Lag, processes: []processRow{}}
+	a := &app{appHead: appHead{App: g.Name}, lag: g.Lag, lagging: g.Lagging, processes: []processRow{}}
 	for _, m := range group.Members {
 		a.processes = append(a.processes, processRow{Process: status.ProcessOf(g.Name, m)})
 	}
@@ -296,6 +297,8 @@ func (a *app) stateIn(groupState string) string {
 		return "failing"
 	case groupState != "Stable":
 		return "rebalancing"
+	case len(a.answering()) == 0: // it may as well be stuck
+		return "unreachable"
 	}
 	for _, p := range a.answering() {
 		if p.State != "running" {

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
@@ -34,10 +33,14 @@ func (a *app) addUpProblems() {
 func (a *app) problems() (problems []problem) {
 	if len(a.processes) == 0 && orZero(a.lag) > 0 {
 		return []problem{{Severity: warning, App: a.App, Title: "It is not running and is " + count(a.lag, "record") + " behind",
-			Action: "Start it. If it has failed, the end of its log has the reason.", Link: link("groups", a.App), LinkText: "Show lag"}}
+			Action: "Start it. If it has failed, the end of its log has the reason.", Link: link("apps", a.App), LinkText: "Show the app"}}
+	}
+	if silent := len(a.processes) - len(a.answering()); silent > 0 && a.lagging { // only a process can tell a replay from a stall
+		problems = append(problems, problem{Severity: warning, App: a.App, Title: "It is " + count(a.lag, "record") + " behind, and not all of its processes answer",
+			Action: "Read their logs. The console needs their query ports to find the reason.", Link: link("apps", a.App, "tasks"), LinkText: "Show tasks"})
 	}
 	for _, p := range a.reported {
-		shown := problem{Severity: p.Severity, App: a.App, Kind: p.Kind, Title: p.Title, Detail: fmt.Sprintf("%.500s", p.Detail), Action: p.Next}
+		shown := problem{Severity: p.Severity, App: a.App, Kind: p.Kind, Title: p.Title, Detail: fmt.Sprintf("%.500s", p.Detail), Ending: p.Ending, Action: p.Next}
 		shown.Link, shown.LinkText = a.pageOf(p)
 		problems = append(problems, shown)
 	}
@@ -68,6 +71,12 @@ func (a *app) advice() []problem {
 	}}
 }
 
+// aboutTopics has the kinds of problems whose subject is a topic, although its source can have the same name.
+var aboutTopics = []string{
+	status.DeadLetters, status.UncountedDeadLetters, status.MissingTopic, status.LostRecords, status.OutOfOrder, status.StuckInput,
+	status.FallingBehind, status.MisplacedKeys,
+}
+
 // pageOf returns the page that shows the most about a problem, and the text of its link.
 func (a *app) pageOf(p status.Problem) (path, text string) {
 	switch {
@@ -79,8 +88,8 @@ func (a *app) pageOf(p status.Problem) (path, text string) {
 		return link("apps", a.App, "entities", p.Subject), "Show the entity"
 	case p.Kind == status.StuckSink:
 		return link("apps", a.App, "operators", p.Subject), "Show the sink"
-	case slices.Contains([]string{status.DeadLetters, status.UncountedDeadLetters, status.MissingTopic, status.LostRecords, status.OutOfOrder}, p.Kind):
-		return link("apps", a.App), "Show the app" // the subject is a topic
+	case slices.Contains(aboutTopics, p.Kind), a.graph.Operator(p.Subject) == nil:
+		return link("apps", a.App), "Show the app"
 	}
 	return link("apps", a.App, "operators", p.Subject), "Show the operator"
 }
@@ -97,10 +106,8 @@ func (a *app) problemsAt(path string, others bool) []problem {
 }
 
 // appProblems returns the worst problems of all apps, and a link to the others.
-func (s *session) appProblems(ctx context.Context, now *snapshot, most int) (problems []problem) {
-	ctx, cancel := context.WithTimeout(ctx, appsPatience)
-	defer cancel()
-	for _, row := range s.apps(ctx, now) {
+func appProblems(apps []appRow, most int) (problems []problem) {
+	for _, row := range apps {
 		problems = append(problems, row.Problems...)
 	}
 	if problems = bySeverity(problems); len(problems) > most {

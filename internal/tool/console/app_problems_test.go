@@ -208,3 +208,19 @@ func TestDeadLettersPageWarnsOfOverwrites(t *testing.T) {
 	f.produce("prices", 1, func(int) (int, record.Record) { return 0, record.Record{Key: []byte("tea"), Value: []byte("10")} })
 	f.until("/apps/pricing/dead-letters", `role="alert">1 of the dead letters`)
 }
+
+func TestOverviewBeginsWithTheApps(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.topic("sales", 1)
+	f.pretend("archive", "p", fakePort(t, `{"state": "running"}`))
+	f.pretend("billing", "p", fakePort(t, `{"state": "running", "problems": [{"kind": "stuck-input", "subject": "sales", "count": 1}]}`))
+	await.True(t, "the stuck app comes first, and its problem leads to it", func() bool {
+		d := get[overviewData](f, "/")
+		return len(d.Apps) == 2 && d.Apps[0].App == "billing" && d.Apps[0].State == "failing" && d.Apps[1].State == "running" &&
+			len(d.Problems) == 1 && strings.HasPrefix(d.Problems[0].Link, "/apps/billing")
+	})
+	if body := f.until("/", "Records wait in 1 partition"); !strings.Contains(body[:strings.Index(body, "Records wait")], `href="/apps/archive"`) {
+		t.Errorf("the apps do not come before the problems: %s", body)
+	}
+}

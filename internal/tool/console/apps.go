@@ -104,8 +104,17 @@ func (s *session) apps(ctx context.Context, now *snapshot) []appRow {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return slices.Clone(v.rows)
+	rows := slices.Clone(v.rows)
+	for _, g := range now.groups {
+		if g.App && v.rows == nil { // the first survey has not ended
+			rows = append(rows, appRow{appHead: appHead{App: g.Name, State: loading, Access: seeTasks}, Lag: g.Lag})
+		}
+	}
+	return rows
 }
+
+// loading is the state of an app that the console is still asking.
+const loading = "loading"
 
 func (s *session) surveyApps(now *snapshot) []appRow {
 	ctx, cancel := context.WithTimeout(s.ctx, loadTimeout-defaultPartTimeout)
@@ -164,7 +173,8 @@ func appsPage(ctx context.Context, r *request) (any, error) {
 		return nil, err
 	}
 	var d appsData
-	d.Apps, d.listing = paginate(r, slices.DeleteFunc(r.apps(ctx, s), func(a appRow) bool { return !r.asksFor(a.App) }))
-	d.Problems = bySeverity(s.gaps, r.appProblems(ctx, s, listedProblems))
+	apps := r.apps(ctx, s)
+	d.Problems = bySeverity(s.gaps, appProblems(apps, listedProblems))
+	d.Apps, d.listing = paginate(r, slices.DeleteFunc(apps, func(a appRow) bool { return !r.asksFor(a.App) }))
 	return d, nil
 }

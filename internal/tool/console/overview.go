@@ -1,9 +1,19 @@
 package console
 
-import "context"
+import (
+	"cmp"
+	"context"
+	"slices"
+)
+
+// overviewApps is the number of apps on the overview.
+const overviewApps = 25
 
 type overviewData struct {
-	ClusterID       string      `json:"cluster_id"`
+	ClusterID string `json:"cluster_id"`
+	// Apps has those that need attention first. AllApps also counts those that it leaves out.
+	Apps            []appRow    `json:"apps"`
+	AllApps         int         `json:"all_apps"`
 	Problems        []problem   `json:"problems"`
 	Controller      *int32      `json:"controller"`
 	Brokers         []brokerRow `json:"brokers"`
@@ -23,7 +33,12 @@ func overviewPage(ctx context.Context, r *request) (any, error) {
 		return nil, err
 	}
 	d := overviewData{ClusterID: s.clusterID, Brokers: s.brokers, Topics: len(s.topics), Groups: len(s.groups), Written: s.written, Consumed: s.consumed}
-	d.Problems = bySeverity(s.nodeProblems(), s.partitionProblems(), s.gaps, r.appProblems(ctx, s, overviewProblems), s.lagProblems())
+	waiting, cancel := context.WithTimeout(ctx, appsPatience)
+	defer cancel()
+	apps := r.apps(waiting, s)
+	d.Problems = bySeverity(s.nodeProblems(), s.partitionProblems(), s.gaps, appProblems(apps, overviewProblems), s.lagProblems())
+	slices.SortStableFunc(apps, func(a, b appRow) int { return cmp.Compare(a.urgency(), b.urgency()) })
+	d.Apps, d.AllApps = apps[:min(len(apps), overviewApps)], len(apps)
 	d.WrittenHistory, d.ConsumedHistory = r.history.throughput()
 	if s.quorum != nil {
 		d.Controller = &s.quorum.Leader
@@ -35,4 +50,20 @@ func overviewPage(ctx context.Context, r *request) (any, error) {
 		add(&d.Data, b.Data)
 	}
 	return d, nil
+}
+
+// urgency is least for the apps that need attention most.
+func (a appRow) urgency() int {
+	switch {
+	case len(a.Problems) > 0:
+		return slices.Index(severities, a.Problems[0].Severity)
+	case a.State == "stopped":
+		return len(severities) + 1
+	}
+	return len(severities)
+}
+
+// Loading reports whether an app has not answered yet, so that its problems are not known.
+func (d overviewData) Loading() bool {
+	return slices.ContainsFunc(d.Apps, func(a appRow) bool { return a.State == loading })
 }

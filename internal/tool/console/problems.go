@@ -20,6 +20,8 @@ const (
 	info     = "info"
 )
 
+var severities = []string{critical, warning, info}
+
 // problem is something that is wrong, and what to do about it.
 type problem struct {
 	Severity string `json:"severity"`
@@ -29,6 +31,8 @@ type problem struct {
 	Title string `json:"title"`
 	// Detail is an example, such as the text of an error, or "".
 	Detail string `json:"detail,omitempty"`
+	// Ending is set if the cause has gone a moment ago.
+	Ending bool `json:"ending,omitempty"`
 	// Action can contain commands between backquotes.
 	Action   string `json:"action"`
 	Link     string `json:"link,omitempty"`
@@ -37,9 +41,10 @@ type problem struct {
 
 // bySeverity joins lists of problems, the worst first.
 func bySeverity(lists ...[]problem) []problem {
-	order := []string{critical, warning, info}
 	all := append([]problem{}, slices.Concat(lists...)...)
-	slices.SortStableFunc(all, func(a, b problem) int { return slices.Index(order, a.Severity) - slices.Index(order, b.Severity) })
+	slices.SortStableFunc(all, func(a, b problem) int {
+		return slices.Index(severities, a.Severity) - slices.Index(severities, b.Severity)
+	})
 	return all
 }
 
@@ -135,7 +140,7 @@ func lagging(lag *int64, written *float64) bool {
 }
 
 func (s *snapshot) lagProblems() (problems []problem) {
-	groups := slices.DeleteFunc(slices.Clone(s.groups), func(g groupRow) bool { return !g.Lagging || g.App && g.State == "Empty" }) // see app.problems
+	groups := slices.DeleteFunc(slices.Clone(s.groups), func(g groupRow) bool { return !g.Lagging || g.App }) // see app.problems
 	slices.SortStableFunc(groups, func(a, b groupRow) int { return cmp.Compare(*b.Lag, *a.Lag) })
 	for i, g := range groups {
 		if i == maxLagging {
