@@ -38,6 +38,8 @@ type jsonCheck struct {
 	seen map[jsonPlace]bool
 	// lost describes the first such part. garbled describes the first one whose JSON is wrong for every reader.
 	lost, garbled error
+	// dynamic is set if a part has the type any or json.RawMessage.
+	dynamic bool
 }
 
 // jsonPlace is a type in a value. encoding/json calls methods with a pointer receiver only if it can take the address, which
@@ -73,6 +75,7 @@ func (c *jsonCheck) value(path string, t reflect.Type, addressable bool) {
 		return
 	}
 	c.seen[jsonPlace{t, addressable}] = true
+	c.dynamic = c.dynamic || t == reflect.TypeFor[json.RawMessage]()
 	if c.methods(path, t, addressable) {
 		return
 	}
@@ -89,7 +92,7 @@ func (c *jsonCheck) value(path string, t reflect.Type, addressable bool) {
 	case reflect.Struct:
 		c.fields(path, t, addressable, map[string]string{}, map[reflect.Type]bool{})
 	case reflect.Interface:
-		if t.NumMethod() > 0 {
+		if c.dynamic = true; t.NumMethod() > 0 {
 			c.lose("%s is the interface %v, and JSON does not store which type it holds: use a struct with one field for each type", path, t)
 		}
 	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer:

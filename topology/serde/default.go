@@ -20,8 +20,11 @@ import (
 //
 // An exception is a type defined as []byte, which gets JSON.
 //
-// Keys are equal if their bytes are. So with JSON, the same time.Time in two zones is two keys: convert it to UTC. [JSON]
-// lists what else that encoding does not keep.
+// Unlike [JSON], it returns each value as it was, or fails to encode it. A string must be UTF-8. A field of type any keeps its type
+// if it holds what JSON decodes to, a number, a []byte, a time.Time, a time.Duration, a *big.Int, a *big.Rat, a json.Number, a
+// json.RawMessage, a []string, []int, []int64 or []float64, or a map[string]string. It stores these with the name of their type.
+//
+// Keys are equal if their bytes are. So with JSON, the same time.Time in two zones is two keys: convert it to UTC.
 func For[T any]() Serde[T] {
 	for _, basic := range []any{String, Bytes, Bool, Int32, Int64, Uint64, Float64} {
 		if s, ok := basic.(Serde[T]); ok {
@@ -35,7 +38,7 @@ func For[T any]() Serde[T] {
 	if null, ok := any(*new(T)).(proto.Message); ok && t.Kind() == reflect.Pointer {
 		return &defaultSerde[T]{name: "proto(" + t.Elem().String() + ")", kind: t.Kind(), null: null}
 	}
-	return JSON[T]()
+	return (*jsonSerde[T])(newJSON(t, true))
 }
 
 var basicNames = map[reflect.Kind]string{

@@ -3,6 +3,7 @@ package serde
 import (
 	"cmp"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"reflect"
 
@@ -15,20 +16,36 @@ import (
 //
 // State must survive the encoding, so [Check] rejects types of which JSON loses a part, such as structs with unexported
 // fields. Tag a field with `json:"-"` if it may be lost. Two losses depend on the value and are not found: a number in a
-// field of type any returns as a float64, and bytes of a string that are not UTF-8 are replaced.
-func JSON[T any]() Serde[T] {
-	return &jsonSerde[T]{name: "json(" + typeName[T]() + ")", garbled: checkJSON(reflect.TypeFor[T]()).garbled}
-}
+// field of type any returns as a float64, and bytes of a string that are not UTF-8 are replaced. The JSON of [For] has neither loss.
+func JSON[T any]() Serde[T] { return (*jsonSerde[T])(newJSON(reflect.TypeFor[T](), false)) }
 
-type jsonSerde[T any] struct {
+type jsonSerde[T any] jsonFormat
+
+// jsonFormat is the part of a jsonSerde that does not depend on its type.
+type jsonFormat struct {
 	name    string
 	garbled error // why encoding/json would write wrong values, or nil
+	options jsonv2.Options
+}
+
+// newJSON returns the format of [JSON], or if exact is set that of [For].
+//
+//go:noinline
+func newJSON(t reflect.Type, exact bool) *jsonFormat {
+	checked := checkJSON(t)
+	f := &jsonFormat{"json(" + t.String() + ")", checked.garbled, json.DefaultOptionsV1()}
+	if exact && checked.dynamic {
+		f.name, f.options = "typed("+f.name+")", withTypes
+	} else if exact {
+		f.options = onlyUTF8
+	}
+	return f
 }
 
 func (s *jsonSerde[T]) Name() string { return s.name }
 
 func (s *jsonSerde[T]) Append(dst []byte, v T) ([]byte, error) {
-	encoded, err := json.Marshal(&v) // without the pointer, it would not call the methods of a big.Int
+	encoded, err := jsonv2.Marshal(&v, s.options) // without the pointer, it would not call the methods of a big.Int
 	if err = cmp.Or(s.garbled, err); err != nil {
 		return dst, fmt.Errorf("serde: %s: %w", s.name, err)
 	}
@@ -37,7 +54,7 @@ func (s *jsonSerde[T]) Append(dst []byte, v T) ([]byte, error) {
 
 func (s *jsonSerde[T]) Decode(src []byte) (T, error) {
 	var v T
-	if err := json.Unmarshal(src, &v); err != nil {
+	if err := jsonv2.Unmarshal(src, &v, s.options); err != nil {
 		var zero T
 		return zero, fmt.Errorf("%w: %s: %w", ErrFormat, s.name, err)
 	}

@@ -306,7 +306,7 @@ func (c *comparison) decode(r *row) any {
 }
 
 func (c *comparison) isJSON(r *row) bool {
-	return strings.HasPrefix(c.ValueFormat, "json(") && json.Valid(r.Value)
+	return strings.HasPrefix(strings.TrimPrefix(c.ValueFormat, "typed("), "json(") && json.Valid(r.Value)
 }
 
 // keyText returns the key of a row for people, and the time of a record of a stream.

@@ -78,7 +78,7 @@ func as(format string, b []byte, limit int) (v Value, ok bool) {
 func wrapped(name, inner string, b []byte, limit int) (v Value, ok bool) {
 	n, note := len(b), ""
 	switch {
-	case name == "pointer":
+	case name == "pointer", name == "typed":
 	case name == "migrated":
 		version, value := statekey.CutTag(b)
 		if b, note = value, fmt.Sprint("version ", version, " of the type"); version == 1 {
