@@ -8,7 +8,7 @@
 // numeric(3,1), and is rejected by a bigint. The texts are:
 //
 //   - A string is passed as it is, so it can hold a value of any type. In a json or jsonb column it must be JSON.
-//   - Numbers fit columns for numbers and text, and a bool fits boolean and text.
+//   - Numbers fit columns for numbers and text, and a bool fits boolean and text. A *big.Rat is a decimal, so 1/3 is rejected.
 //   - A time.Time fits columns for dates and times. Those without a time zone get the time in the location of the value.
 //   - A time.Duration fits interval, or a column for numbers, which gets nanoseconds.
 //   - Bytes fit bytea and uuid, and slices fit arrays.
@@ -41,7 +41,7 @@ type Option struct{ create, noDeletes bool }
 func NoDeletes() Option { return Option{noDeletes: true} }
 
 // CreateTable creates the table from the type of the rows if it does not exist. It never changes a table. Columns have the types
-// boolean, bigint, double precision, text, bytea, timestamptz and interval, or jsonb for other structs, maps and slices.
+// boolean, bigint, double precision, numeric, text, bytea, timestamptz and interval, or jsonb for other structs, maps and slices.
 func CreateTable() Option { return Option{create: true} }
 
 // Insert returns a target that adds a row for each record, with COPY. The table needs no unique key. The target rejects
@@ -141,10 +141,10 @@ func (t *target[K, V, R]) connect(ctx context.Context) (_ *pgxpool.Pool, err err
 func (t *target[K, V, R]) inTransaction(ctx context.Context, f func(pgx.Tx) error) error {
 	pool, err := t.connect(ctx)
 	if err == nil {
-		err = pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, f)
-	}
-	if isInvalidRow(err) {
-		return fmt.Errorf("%w: %w", sink.ErrRejected, err)
+		// No record is at fault if creating a table violates a constraint of the catalog.
+		if err = pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, f); isInvalidRow(err) {
+			return fmt.Errorf("%w: %w", sink.ErrRejected, err)
+		}
 	}
 	if err != nil && pool != nil && !errors.Is(err, sink.ErrRejected) && !errors.Is(err, sink.ErrFenced) {
 		pool.Reset()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql/driver"
 	"fmt"
+	"math/big"
 	"reflect"
 	"regexp"
 	"slices"
@@ -95,6 +96,8 @@ func sqlType(t reflect.Type) string {
 		return "timestamptz"
 	case t == reflect.TypeFor[time.Duration]():
 		return "interval"
+	case t == reflect.TypeFor[big.Rat]():
+		return "numeric"
 	case t == reflect.TypeFor[[]byte]():
 		return "bytea"
 	case kind == reflect.Bool:
@@ -161,13 +164,13 @@ func (t table) delete(types columnTypes) string {
 }
 
 // create creates a missing table. IF NOT EXISTS alone needs the privilege to create tables even if the table exists, and
-// fails if two processes run it at the same time.
+// fails if two processes run it at the same time. All tables have one lock, because a table has names with and without its schema.
 func create(ctx context.Context, pool *pgxpool.Pool, name, definition string) error {
 	var exists bool
 	if err := pool.QueryRow(ctx, `SELECT to_regclass($1) IS NOT NULL`, name).Scan(&exists); err != nil || exists {
 		return err
 	}
-	_, err := pool.Exec(ctx, fmt.Sprintf("SELECT pg_advisory_xact_lock(%d); CREATE TABLE IF NOT EXISTS %s (%s)", lockKey(name), name, definition))
+	_, err := pool.Exec(ctx, fmt.Sprintf("SELECT pg_advisory_xact_lock(%d); CREATE TABLE IF NOT EXISTS %s (%s)", lockKey("create"), name, definition))
 	if err != nil {
 		return fmt.Errorf("create table %s: %w", name, err)
 	}

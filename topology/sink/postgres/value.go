@@ -8,6 +8,7 @@ import (
 	jsonv2 "encoding/json/v2"
 	"fmt"
 	"math"
+	"math/big"
 	"reflect"
 	"strconv"
 	"strings"
@@ -92,6 +93,12 @@ func (c columnType) scalarText(v reflect.Value, pointer any) ([]byte, error) {
 		} else if !toString {
 			return nil, c.mismatch(v)
 		}
+	case *big.Rat:
+		digits, exact := p.FloatPrec()
+		if !exact {
+			return nil, fmt.Errorf("%.100s has no end as a decimal: round it in the function for the rows", p.String())
+		}
+		return c.withLocale(p.FloatString(digits)), nil
 	case *time.Duration:
 		if c.category == categoryInterval || c.oid == pgtype.TimeOID {
 			return durationText(*p), nil
@@ -147,7 +154,11 @@ func (c columnType) numberText(v reflect.Value) []byte {
 	case math.IsInf(v.Float(), -1):
 		return []byte("-Infinity")
 	}
-	text := strconv.FormatFloat(v.Float(), 'f', -1, v.Type().Bits()) // integers and money accept no exponent
+	return c.withLocale(strconv.FormatFloat(v.Float(), 'f', -1, v.Type().Bits())) // integers and money accept no exponent
+}
+
+// withLocale returns a number with the decimal separator that the column expects.
+func (c columnType) withLocale(text string) []byte {
 	if c.decimalComma {
 		text = strings.Replace(text, ".", ",", 1)
 	}

@@ -55,6 +55,7 @@ func anyNumbers(r *rand.Rand) []value {
 	n, u, f := r.Int64()>>r.IntN(64)*int64(1-2*r.IntN(2)), r.Uint64(), r.NormFloat64()*math.Pow10(r.IntN(12)-3)
 	return []value{
 		{n, fmt.Sprint(n), false}, {&u, fmt.Sprint(u), false}, {big.NewInt(n), fmt.Sprint(n), false}, {f, fmt.Sprint(f), true},
+		{big.NewRat(n|1, 8), big.NewRat(n|1, 8).FloatString(3), true}, {big.NewRat(n, 1), fmt.Sprint(n), false},
 		{float64(int64(f)), fmt.Sprint(int64(f)), false}, literal(fmt.Sprintf("%.3f", f)),
 	}
 }
