@@ -52,8 +52,10 @@ func New(compiled *topology.Plan, cfg Config) (*App, error) {
 	if err := p.CheckAtLeastOnce(); err != nil && cfg.Guarantee == AtLeastOnce {
 		return nil, fmt.Errorf("stream: Config.Guarantee is AtLeastOnce, but %w: remove Config.Guarantee to use ExactlyOnce", err)
 	}
-	if len(p.Schemas) > 0 && (cfg.SchemaRegistry == nil || len(cfg.SchemaRegistry.URLs) == 0) {
-		return nil, fmt.Errorf("stream: topic %q has a schema: %w", p.Schemas[0].Topic, plan.ErrNoRegistry)
+	for _, s := range p.Schemas {
+		if s.NeedsRegistry() && (cfg.SchemaRegistry == nil || len(cfg.SchemaRegistry.URLs) == 0) {
+			return nil, fmt.Errorf("stream: topic %q has a schema: %w", s.Topic, plan.ErrNoRegistry)
+		}
 	}
 	if cfg.SchemaRegistry != nil && cfg.SchemaRegistry.Scratch {
 		return nil, errors.New("stream: Config.SchemaRegistry.Scratch is set, so no other program could read the output: remove it")

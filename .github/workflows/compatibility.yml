@@ -24,7 +24,7 @@ jobs:
           distribution: temurin
           java-version: 21
           cache: maven
-      - run: sudo apt-get update -q && sudo apt-get install -y -q kcat
+      - run: sudo apt-get update -q && sudo apt-get install -y -q kcat postgresql
       - run: .ci/compatibility
       - uses: actions/upload-artifact@v4
         if: always()

@@ -32,7 +32,7 @@ func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), er
 	}
 	pages, err := console.New(console.Config{ExcludeTopics: strings.Fields(strings.ReplaceAll(o.consoleExclude, ",", " ")), Logger: r.log,
 		RollupApp: rollupApp(r),
-		Schemas:   r.plan.SchemaDecoder(r.Config.SchemaRegistry),
+		Schemas:   r.plan.SchemaConverter(r.Config.SchemaRegistry),
 		Apps:      status.Credentials{Token: r.Config.Query.Token, Files: certs.Files{KeyStore: r.Config.Query.KeyStore, TrustStore: r.Config.Query.TrustStore}},
 		Visitor:   console.Anonymous(client.Config{Bootstrap: r.Config.Bootstrap, Dialer: r.Config.Dialer, TLS: r.Config.TLS, SASL: r.Config.SASL})})
 	if err = cmp.Or(err, console.CheckAddress(o.console)); err != nil {

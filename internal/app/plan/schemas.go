@@ -2,6 +2,7 @@ package plan
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -33,6 +34,13 @@ type TopicSchema struct {
 	// Written is set if the topology writes the topic.
 	Written bool
 	Schema  serde.Schema
+}
+
+// NeedsRegistry reports whether all records need the registry. A serde that also reads a format without schema ids has the method
+// RegistryIsOptional.
+func (s TopicSchema) NeedsRegistry() bool {
+	_, optional := s.Schema.(interface{ RegistryIsOptional() })
+	return !optional
 }
 
 // ErrNoRegistry is the error of a serde with a schema that has no registry.
@@ -128,6 +136,12 @@ func (s *SchemaIDs) Without(headers []Header) []Header {
 // concurrent use.
 type Recoder func(*Record) error
 
+// Deleter is a serde.Schema with values that stand for null, such as Debezium's event for a delete. A Recoder makes them null. If
+// Deletes fails for good, the value stays, and fails again when it is looked up.
+type Deleter interface {
+	Deletes(at serde.Place, value []byte) (bool, error)
+}
+
 // NewRecoder returns the Recoder for a topic with these serdes, or nil if it needs none.
 //
 //go:noinline
@@ -137,6 +151,7 @@ func NewRecoder[K any](registry *serde.Registry, topic string, keys serde.Serde[
 		return nil
 	}
 	from, to := serde.Bind(keys, PlaceOf(registry, topic, true)), serde.Bind(keys, serde.Place{})
+	deleter, _ := serde.SchemaOf(values).(Deleter)
 	return func(r *Record) error {
 		prefixed, key := ids.Prefixed(r), r.Key
 		if ids.Key && key != nil {
@@ -148,7 +163,16 @@ func NewRecoder[K any](registry *serde.Registry, topic string, keys serde.Serde[
 				return fmt.Errorf("the key at offset %d of topic %q: %w", r.Offset, topic, err)
 			}
 		}
-		if r.Key = key; prefixed != r {
+		deletes := false
+		if deleter != nil && prefixed.Value != nil {
+			var err error
+			if deletes, err = deleter.Deletes(PlaceOf(registry, topic, false), prefixed.Value); errors.Is(err, ErrTemporary) {
+				return fmt.Errorf("the value at offset %d of topic %q: %w", r.Offset, topic, err)
+			}
+		}
+		if r.Key = key; deletes {
+			r.Value = nil
+		} else if prefixed != r {
 			r.Value = bytes.Clone(prefixed.Value)
 		}
 		return nil
@@ -167,16 +191,23 @@ func (p *Physical) Recoder(topic string) Recoder {
 // id that the registry knows. Its error wraps [ErrTemporary] if the registry does not answer. It waits for at most a second.
 type SchemaDecoder func(data []byte) (json []byte, err error)
 
-// SchemaDecoder returns the decoder for a registry, or nil if the plan has no schemas. It comes from a serde, so that the console
+// SchemaConverter converts between records and JSON with a registry. Without one, its functions are nil.
+type SchemaConverter struct {
+	Decode SchemaDecoder
+	// Encode returns the key or value for JSON, with the first type in the latest schema of a subject.
+	Encode func(ctx context.Context, subject string, json []byte) ([]byte, error)
+}
+
+// SchemaConverter returns the converter for a registry if the plan has schemas. It comes from a serde, so that the console
 // links the libraries of the formats only in programs that use them anyway.
-func (p *Physical) SchemaDecoder(registry *serde.Registry) SchemaDecoder {
-	type decodes interface {
-		Decoder(*serde.Registry) SchemaDecoder
+func (p *Physical) SchemaConverter(registry *serde.Registry) SchemaConverter {
+	type converts interface {
+		Converter(*serde.Registry) SchemaConverter
 	}
 	for _, s := range p.Schemas {
-		if from, ok := s.Schema.(decodes); ok && registry != nil {
-			return from.Decoder(registry)
+		if from, ok := s.Schema.(converts); ok && registry != nil {
+			return from.Converter(registry)
 		}
 	}
-	return nil
+	return SchemaConverter{}
 }

@@ -19,7 +19,7 @@
 // # Untrusted input
 //
 // Whoever can register a schema controls what this package parses. The sizes of responses, of the references of a schema and of the
-// cache are limited. Schemas that would turn a few bytes of a record into unlimited work are refused. A JSON schema is applied only to
+// cache are limited. A few bytes of a record cannot cause unlimited work. A JSON schema validates only
 // what the process writes, so only those who may change the subject of its output can make that slow. No schema can make the process
 // read a file or contact another server.
 package schemas

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -19,7 +20,7 @@ import (
 // their number.
 const maxApplied = 10_000
 
-// parseJSON only reads the title. Readers need no more than that, because JSON can be decoded without its schema.
+// parseJSON only reads the title. Most readers need no more than that, because JSON can be decoded without its schema.
 func (s *Schema) parseJSON(sources []source) error {
 	var root any
 	if err := json.Unmarshal([]byte(sources[len(sources)-1].text), &root); err != nil {
@@ -28,7 +29,8 @@ func (s *Schema) parseJSON(sources []source) error {
 	keywords, _ := root.(map[string]any)
 	title, _ := keywords["title"].(string)
 	id, _ := keywords["$id"].(string)
-	s.Types = []*Type{{Format: sr.TypeJSON, Name: title, JSON: sync.OnceValues(func() (compiled *jsonschema.Schema, err error) {
+	defaults := slices.ContainsFunc(sources, func(s source) bool { return strings.Contains(s.text, `"default"`) })
+	s.Types = []*Type{{Format: sr.TypeJSON, Name: title, MayHaveDefaults: defaults, JSON: sync.OnceValues(func() (compiled *jsonschema.Schema, err error) {
 		defer refusePanic(&err)
 		if compiled, err = compileJSON(id, sources); err != nil {
 			return nil, invalid("%v", err)
@@ -43,6 +45,7 @@ func compileJSON(id string, sources []source) (*jsonschema.Schema, error) {
 	c := jsonschema.NewCompiler()
 	c.DefaultDraft(jsonschema.Draft7)         // as Confluent's registry
 	c.UseLoader(jsonschema.SchemeURLLoader{}) // the default would read files
+	c.UseRegexpEngine(compilePattern)
 	root := &url.URL{Scheme: "https", Host: "registry.invalid", Path: "/leat-schema.json"}
 	base, err := root.Parse(id)
 	if err != nil {
@@ -68,6 +71,15 @@ func compileJSON(id string, sources []source) (*jsonschema.Schema, error) {
 		return nil, err
 	}
 	return compiled, checkApplied(compiled)
+}
+
+// compilePattern lets a pattern match everything if Go cannot compile it, as with the lookahead of JavaScript. Otherwise nothing could
+// be written with its schema.
+func compilePattern(pattern string) (jsonschema.Regexp, error) {
+	if compiled, err := regexp.Compile(pattern); err == nil {
+		return compiled, nil
+	}
+	return regexp.MustCompile(""), nil
 }
 
 // checkApplied returns an error if the validation of some value would apply too many schemas to it.

@@ -33,8 +33,8 @@ import (
 // maxNesting limits the depth of messages, and maxBrackets that of the recursion in the parser.
 const maxNesting, maxBrackets = 100, 20_000
 
-// parseProtobuf links the files leniently. Registries have built-in files, such as confluent/meta.proto, that schemas import without
-// a reference. A field whose type is in such a file is unknown, and all others can be read.
+// parseProtobuf links the files leniently. Registries have built-in files that schemas import without a reference. If one is not among
+// builtInFiles, a field whose type is in it is unknown, and all others can be read.
 func (s *Schema) parseProtobuf(sources []source) error {
 	var (
 		known   files
@@ -50,6 +50,7 @@ func (s *Schema) parseProtobuf(sources []source) error {
 		if _, err := known.Files.FindFileByPath(described.GetName()); err == nil {
 			continue // two references to different versions of one file
 		}
+		known.repair(described)
 		if file, err = (protodesc.FileOptions{AllowUnresolvable: true}).New(described, &known); err == nil {
 			err = known.RegisterFile(file)
 		}
@@ -61,6 +62,9 @@ func (s *Schema) parseProtobuf(sources []source) error {
 	s.addMessages(file.Messages(), nil, implied, byMessage)
 	if len(s.Types) == 0 {
 		return errors.New("it has no message")
+	}
+	for _, t := range s.Types {
+		t.files = &known
 	}
 	s.choose = func(data []byte) (*Type, []byte, error) {
 		if len(data) > 0 && data[0] == 0 { // the short form for the first message
@@ -150,11 +154,14 @@ func hasMapEntry(messages []*descriptorpb.DescriptorProto) bool {
 	})
 }
 
-// files are the references of a schema, and behind them the files that the program links.
+// files are the references of a schema, and behind them the files that registries have built in.
 type files struct{ protoregistry.Files }
 
 func (f *files) FindFileByPath(path string) (protoreflect.FileDescriptor, error) {
 	if file, err := f.Files.FindFileByPath(path); err == nil {
+		return file, nil
+	}
+	if file, err := builtInFiles().FindFileByPath(path); err == nil {
 		return file, nil
 	}
 	return protoregistry.GlobalFiles.FindFileByPath(path)
@@ -162,6 +169,9 @@ func (f *files) FindFileByPath(path string) (protoreflect.FileDescriptor, error)
 
 func (f *files) FindDescriptorByName(name protoreflect.FullName) (protoreflect.Descriptor, error) {
 	if d, err := f.Files.FindDescriptorByName(name); err == nil {
+		return d, nil
+	}
+	if d, err := builtInFiles().FindDescriptorByName(name); err == nil {
 		return d, nil
 	}
 	if d, err := protoregistry.GlobalFiles.FindDescriptorByName(name); err == nil && BuiltIn(d.ParentFile().Path()) {

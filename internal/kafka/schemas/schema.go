@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
-	"github.com/twmb/avro"
 	"github.com/twmb/franz-go/pkg/sr"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/avro"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -57,14 +57,18 @@ type Type struct {
 	Several bool
 	// Index selects the type. In a record it is between the schema id and the data.
 	Index []byte
-	// The field for the format is set. The functions compile the schema when they are first called.
-	Avro  func() (*avro.Schema, error)
+	// The field for the format is set. JSON compiles the schema when it is first called.
+	Avro  *avro.Type
 	Proto protoreflect.MessageDescriptor
 	JSON  func() (*jsonschema.Schema, error)
+	// Text is the text of an Avro schema that is not a union.
+	Text string
+	// MayHaveDefaults is set for a JSON schema that contains the word.
+	MayHaveDefaults bool
 	// Derived is for what callers compute from the type. It lives as long as the schema is cached.
 	Derived sync.Map
 
-	density float64 // see avroCost
+	files *files // of a protobuf schema
 }
 
 // Is reports whether the type has this name. A name without a dot matches in any namespace.

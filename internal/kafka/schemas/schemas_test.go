@@ -106,9 +106,8 @@ func TestLoginFailoverAndCache(t *testing.T) {
 
 func TestHostileSchemas(t *testing.T) {
 	t.Parallel()
-	doubling, allOf := `{"type":"record","name":"R0","fields":[]}`, `"d0":{}`
+	allOf := `"d0":{}`
 	for i := range 60 {
-		doubling = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a","type":%s},{"name":"b","type":"R%d"}]}`, i+1, doubling, i)
 		allOf += fmt.Sprintf(`,"d%d":{"allOf":[{"$ref":"#/definitions/d%d"},{"$ref":"#/definitions/d%[2]d"}]}`, i+1, i)
 	}
 	file := filepath.Join(t.TempDir(), "schema.json")
@@ -123,8 +122,6 @@ func TestHostileSchemas(t *testing.T) {
 		schema sr.Schema
 		want   string
 	}{
-		{sr.Schema{Schema: doubling}, "could stand for more than"},
-		{sr.Schema{Schema: `{"type":"array","items":"null"}`}, "could stand for more than"},
 		{sr.Schema{Schema: `"long"`, References: many}, "more than 500 references"},
 		{sr.Schema{Schema: `"long"`, References: []sr.SchemaReference{{Subject: "..", Version: 1}}}, "refers to the subject"},
 		{sr.Schema{Type: sr.TypeProtobuf, Schema: "option (a) = " + strings.Repeat("{a:", 100_000)}, "brackets"},

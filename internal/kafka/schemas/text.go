@@ -9,21 +9,29 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/avro"
 	"github.com/twmb/franz-go/pkg/sr"
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/dynamicpb"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/serde"
 )
 
 // This file converts between records and JSON without a Go type, for the console and the leat command.
 
-// maxValues limits the values of one record, because each of them takes memory. Protobuf has at most one for each byte.
-const maxValues = 2 << 20
+// maxProtobuf limits the bytes of a message that is shown, because each of them can be a value that takes memory.
+const maxProtobuf = 2 << 20
 
-// Decode is a plan.SchemaDecoder. The JSON has the field names of the schema, and Avro unions have no wrapper.
+// Converter returns the functions with which the console uses the registry.
+func (c *Client) Converter() plan.SchemaConverter {
+	return plan.SchemaConverter{Decode: c.Decode, Encode: func(ctx context.Context, subject string, text []byte) ([]byte, error) {
+		encode, err := c.Encoder(ctx, subject, Latest, "")
+		if err != nil {
+			return nil, fmt.Errorf("subject %q: %w", subject, err)
+		}
+		return encode(text)
+	}}
+}
+
+// Decode is a plan.SchemaDecoder. The JSON has the field names of the schema, and decimals and times as people write them.
 func (c *Client) Decode(data []byte) (text []byte, err error) {
 	t, data, err := c.read(data, nil) // a person should not wait, and much data only looks as if it had an id
 	if errors.Is(err, ErrNoSchema) {
@@ -32,7 +40,7 @@ func (c *Client) Decode(data []byte) (text []byte, err error) {
 		return nil, err
 	}
 	defer refusePanic(&err)
-	if t.Format != sr.TypeJSON && float64(len(data))*max(t.density, 1) > maxValues {
+	if t.Format == sr.TypeProtobuf && len(data) > maxProtobuf {
 		return nil, fmt.Errorf("%w: %d bytes are too many to show as %.100q", serde.ErrFormat, len(data), t.Name)
 	}
 	var compact bytes.Buffer
@@ -48,32 +56,11 @@ func (c *Client) Decode(data []byte) (text []byte, err error) {
 func (t *Type) toJSON(data []byte) ([]byte, error) {
 	switch t.Format {
 	case sr.TypeAvro:
-		s, err := t.Avro()
-		if err != nil {
-			return nil, err
-		}
-		var value any
-		if err := DecodeAvro(s, data, &value, avro.TaggedUnions()); err != nil {
-			return nil, err
-		}
-		return s.EncodeJSON(value)
+		return t.Avro.ToJSON(data)
 	case sr.TypeProtobuf:
-		m := dynamicpb.NewMessage(t.Proto)
-		if err := (proto.UnmarshalOptions{RecursionLimit: maxNesting}).Unmarshal(data, m); err != nil {
-			return nil, err
-		}
-		return protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
+		return t.files.toJSON(t.Proto, data)
 	}
 	return data, nil
-}
-
-// DecodeAvro decodes data, which must have nothing after the value.
-func DecodeAvro(s *avro.Schema, data []byte, to any, options ...avro.Opt) error {
-	rest, err := s.Decode(data, to, options...)
-	if err == nil && len(rest) > 0 {
-		return fmt.Errorf("%d bytes follow the value", len(rest))
-	}
-	return err
 }
 
 // Encoder returns the function that turns JSON into a key or value with a version of a subject, which can be [Latest]. name selects
@@ -100,21 +87,9 @@ func (c *Client) Encoder(ctx context.Context, subject string, version int, name 
 func (t *Type) fromJSON(text []byte) ([]byte, error) {
 	switch t.Format {
 	case sr.TypeAvro:
-		s, err := t.Avro()
-		if err != nil {
-			return nil, err
-		}
-		var value any
-		if err := s.DecodeJSON(text, &value, avro.TaggedUnions()); err != nil {
-			return nil, err
-		}
-		return s.Encode(value)
+		return t.Avro.FromJSON(text)
 	case sr.TypeProtobuf:
-		m := dynamicpb.NewMessage(t.Proto)
-		if err := protojson.Unmarshal(text, m); err != nil {
-			return nil, err
-		}
-		return proto.MarshalOptions{Deterministic: true}.Marshal(m)
+		return t.files.fromJSON(t.Proto, text)
 	}
 	s, err := t.JSON()
 	if err != nil {

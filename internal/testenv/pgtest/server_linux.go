@@ -2,6 +2,7 @@ package pgtest
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"os/user"
@@ -20,6 +21,7 @@ import (
 type Server struct {
 	Dir, URL string
 	bin      string
+	settings []string            // further arguments of the server
 	user     *syscall.Credential // PostgreSQL refuses to run as root
 	process  *os.Process
 	ended    chan struct{}
@@ -30,6 +32,18 @@ func New(t *testing.T) *Server {
 	s := new(Server)
 	t.Cleanup(s.Remove)
 	s.Create(t)
+	s.Start(t)
+	return s
+}
+
+// NewPublisher is like [New] for a server whose changes other programs can follow at a free address.
+func NewPublisher(t *testing.T, address string) *Server {
+	host, port, err := net.SplitHostPort(address)
+	must(t, err)
+	s := &Server{settings: []string{"-h", host, "-p", port, "--wal_level=logical"}}
+	t.Cleanup(s.Remove)
+	s.Create(t)
+	s.URL += " port=" + port
 	s.Start(t)
 	return s
 }
@@ -98,6 +112,7 @@ func (s *Server) Command(name string, arguments ...string) *exec.Cmd {
 func (s *Server) Start(t *testing.T) {
 	launch := func() {
 		cmd := s.Command("postgres", "-D", s.Dir, "-k", s.Dir, "-h", "", "--fsync=off", "--synchronous_commit=off", "--dynamic_shared_memory_type=mmap")
+		cmd.Args = append(cmd.Args, s.settings...)
 		must(t, cmd.Start())
 		ended := make(chan struct{})
 		s.process, s.ended = cmd.Process, ended

@@ -78,7 +78,7 @@ existing cluster, use only --join.`,
 			defer stop()
 			if f.console && config.Admin != "" {
 				pages, err := console.New(console.Config{Visitor: console.AdminCaller, Open: f.consoleOpen, ExcludeTopics: f.consoleExclude, Logger: logger,
-					Schemas: schemaDecoder(properties.RegistryFrom(os.Getenv))})
+					Schemas: schemaConverter(properties.RegistryFrom(os.Getenv))})
 				if err != nil {
 					return err
 				}

@@ -32,7 +32,7 @@ listens only on loopback. All users of this machine can use it with your permiss
 			if err != nil {
 				return err
 			}
-			pages, err := console.New(console.Config{ExcludeTopics: exclude, Logger: logger, Schemas: schemaDecoder(s.cluster.Registry),
+			pages, err := console.New(console.Config{ExcludeTopics: exclude, Logger: logger, Schemas: schemaConverter(s.cluster.Registry),
 				Visitor: console.Anonymous(client.Config{Bootstrap: s.cluster.Bootstrap, TLS: s.cluster.TLS, SASL: s.cluster.SASL})})
 			if err != nil {
 				return err

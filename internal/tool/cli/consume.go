@@ -100,7 +100,7 @@ func (f *consumeFlags) consume(ctx context.Context, s *session, topic string, la
 	}
 	c := consumer{flags: f, topic: topic, format: layout, out: bufio.NewWriterSize(exact(s.out), 64<<10), ends: ends}
 	defer c.out.Flush()
-	if decode := schemaDecoder(s.cluster.Registry); decode != nil && !f.raw {
+	if decode := schemaConverter(s.cluster.Registry).Decode; decode != nil && !f.raw {
 		c.schemas = &recordDecoder{ctx: ctx, decode: decode, timeout: f.timeout, notes: notes, ids: plan.SchemaIDs{Key: true, Value: true}}
 	}
 	if f.untilEnd {

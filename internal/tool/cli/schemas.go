@@ -17,12 +17,12 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// schemaDecoder returns the decoder for a registry, or nil if there is none.
-func schemaDecoder(r *properties.Registry) plan.SchemaDecoder {
+// schemaConverter returns the converter for a registry, which can be nil.
+func schemaConverter(r *properties.Registry) plan.SchemaConverter {
 	if r == nil {
-		return nil
+		return plan.SchemaConverter{}
 	}
-	return schemas.Of((*serde.Registry)(r)).Decode
+	return schemas.Of((*serde.Registry)(r)).Converter()
 }
 
 // recordDecoder decodes records for `leat consume`.

@@ -51,7 +51,7 @@ func TestProduceAndConsumeWithSchemas(t *testing.T) {
 	}
 
 	registry.Intercept(func(w http.ResponseWriter, _ *http.Request) bool { w.WriteHeader(http.StatusBadGateway); return true })
-	d := recordDecoder{ctx: t.Context(), decode: schemaDecoder(registryOf(t, file))}
+	d := recordDecoder{ctx: t.Context(), decode: schemaConverter(registryOf(t, file)).Decode}
 	if _, err := d.part("key", 0, 0, []byte(raw)); err == nil || !strings.Contains(err.Error(), "--raw shows") {
 		t.Errorf("in an outage: %v", err)
 	}

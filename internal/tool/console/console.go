@@ -33,8 +33,8 @@ type Config struct {
 	ExcludeTopics []string
 	// Apps gives access to the query ports of apps. Default: [status.CredentialsFrom] the environment.
 	Apps status.Credentials
-	// Schemas decodes keys and values that have a schema id. Default: they are shown as bytes.
-	Schemas plan.SchemaDecoder
+	// Schemas decodes and encodes keys and values that have a schema id. Default: they are shown as bytes.
+	Schemas plan.SchemaConverter
 	// RollupApp is an app on whose metrics rollups the console opens. Default: it opens on the overview.
 	RollupApp string
 	// Open lets visitors without a login in from other addresses than loopback.

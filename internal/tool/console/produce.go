@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -24,12 +25,19 @@ type produceData struct {
 
 var produceFormats = []string{"string", "json", "int32", "int64", "float64", "hex", "null"}
 
+// schemaFormat encodes JSON with the latest schema of the subject TOPIC-key or TOPIC-value.
+const schemaFormat = "schema"
+
 func producePage(ctx context.Context, r *request) (any, error) {
 	t, err := r.topic(ctx, r.name("topic"))
 	if err != nil {
 		return nil, err
 	}
-	return produceData{t.Name, len(t.Partitions), produceFormats}, nil
+	formats := produceFormats
+	if r.console.cfg.Schemas.Encode != nil {
+		formats = append(slices.Clip(formats), schemaFormat)
+	}
+	return produceData{t.Name, len(t.Partitions), formats}, nil
 }
 
 func produce(ctx context.Context, r *request) (result any, next string, err error) {
@@ -37,7 +45,7 @@ func produce(ctx context.Context, r *request) (result any, next string, err erro
 	if err != nil {
 		return nil, "", err
 	}
-	entered, err := r.enteredRecord()
+	entered, err := r.enteredRecord(ctx, t.Name)
 	partition := rand.Int32N(int32(len(t.Partitions)))
 	if text := r.FormValue("partition"); err == nil && text != "" {
 		partition, err = parsePartition(t, text)
@@ -73,14 +81,21 @@ func (s *session) write(ctx context.Context, t *client.Topic, partition int32, r
 }
 
 // enteredRecord returns the record of the form. An empty key is null.
-func (r *request) enteredRecord() (entered record.Record, err error) {
+func (r *request) enteredRecord(ctx context.Context, topic string) (entered record.Record, err error) {
+	encodePart := func(part, text string) ([]byte, error) {
+		format := r.FormValue(part + "_format")
+		if format == schemaFormat && r.console.cfg.Schemas.Encode != nil {
+			return r.console.cfg.Schemas.Encode(ctx, topic+"-"+part, []byte(text))
+		}
+		return encode(format, text)
+	}
 	if text := r.FormValue("key"); text != "" {
-		if entered.Key, err = encode(r.FormValue("key_format"), text); err != nil {
+		if entered.Key, err = encodePart("key", text); err != nil {
 			return entered, invalid("invalid key: %v", err)
 		}
 	}
 	// Browsers send every line break as CR LF.
-	if entered.Value, err = encode(r.FormValue("value_format"), strings.ReplaceAll(r.FormValue("value"), "\r\n", "\n")); err != nil {
+	if entered.Value, err = encodePart("value", strings.ReplaceAll(r.FormValue("value"), "\r\n", "\n")); err != nil {
 		return entered, invalid("invalid value: %v", err)
 	}
 	for line := range strings.FieldsFuncSeq(r.FormValue("headers"), func(c rune) bool { return c == '\r' || c == '\n' }) {

@@ -12,13 +12,13 @@ import (
 	"github.com/leatlog/leat/internal/tool/console/decode"
 )
 
-// mayHaveSchema matches the formats of data that can begin with a schema id: unknown ones, and those of package schema.
-var mayHaveSchema = regexp.MustCompile(`^$|^bytes$|^(pointer\()?(avro|protobuf|jsonschema|oneof)\(`)
+// mayHaveSchema matches the formats of data that can begin with a schema id: unknown ones, and those of packages schema and debezium.
+var mayHaveSchema = regexp.MustCompile(`^$|^bytes$|^(pointer\()?(avro|protobuf|jsonschema|oneof|debezium)\(`)
 
-// schemas is Config.Schemas. It can be nil.
+// schemas is the decoder of Config.Schemas. It can be nil.
 type schemas plan.SchemaDecoder
 
-func (c *Console) schemas() schemas { return schemas(c.cfg.Schemas) }
+func (c *Console) schemas() schemas { return schemas(c.cfg.Schemas.Decode) }
 
 // plainRecord is a record whose key and value need no schema any more.
 type plainRecord struct {

@@ -10,9 +10,14 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/sr"
+	"github.com/twmb/franz-go/pkg/sr/srfake"
+
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/record"
+	registries "github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 func TestRecordsWithSchemasAreShownAndFound(t *testing.T) {
@@ -20,7 +25,7 @@ func TestRecordsWithSchemasAreShownAndFound(t *testing.T) {
 	var down atomic.Bool
 	id := []byte{0, 0, 0, 0, 1}
 	f := fixtureWith(t, []string{brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}, func(c *Console) {
-		c.cfg.Schemas = func(data []byte) ([]byte, error) { // a format that writes JSON in upper case
+		c.cfg.Schemas.Decode = func(data []byte) ([]byte, error) { // a format that writes JSON in upper case
 			if !bytes.HasPrefix(data, id) {
 				return nil, nil
 			} else if down.Load() {
@@ -53,5 +58,27 @@ func TestRecordsWithSchemasAreShownAndFound(t *testing.T) {
 	}
 	if status, body := f.send("/api/topics/t?key=ada", nil); status == http.StatusOK || !strings.Contains(body, "would miss records") {
 		t.Errorf("in an outage a search returns %d: %s", status, body)
+	}
+}
+
+func TestTheFormEncodesWithASchema(t *testing.T) {
+	t.Parallel()
+	registry := srfake.New()
+	defer registry.Close()
+	registry.SeedSchema("t-value", 1, 1, sr.Schema{Schema: `{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`})
+	f := fixtureWith(t, []string{brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}, func(c *Console) {
+		c.cfg.Schemas = registries.Of(&serde.Registry{URLs: []string{registry.URL()}}).Converter()
+	})
+	f.topic("t", 1)
+	if formats := get[produceData](f, "/topics/t/produce").Formats; !slices.Contains(formats, schemaFormat) {
+		t.Errorf("the form offers %v", formats)
+	}
+	for value, want := range map[string]string{"12.5": `"offset"`, "12.555": "round it"} {
+		if _, body := f.post("/topics/t/produce", "value", value, "value_format", schemaFormat); !strings.Contains(body, want) {
+			t.Errorf("the answer for %s is %s", value, body)
+		}
+	}
+	if got := f.values("/topics/t?value_format=hex"); !slices.Equal(got, []string{"00 00 00 00 01 04 04 e2"}) {
+		t.Errorf("the topic has %q", got)
 	}
 }

@@ -44,6 +44,9 @@ func sourceCodecs[V any](t *Topic, withoutTime newCodec, eventTime func(V) time.
 				return 0, false, err
 			}
 			value, _ := decoded.(V)
+			if NullCheck[V]().IsNull(value) {
+				return in.Timestamp, movesTime == nil, nil
+			}
 			if timestamp = in.Timestamp; eventTime != nil {
 				timestamp, err = TimestampOf(eventTime(value))
 			}

@@ -38,7 +38,7 @@ func recordDecoder[K, V any](key func([]byte) (K, error), value func([]byte) (V,
 			r.NullValue = !nullValue.Possible()
 		} else if r.Value, err = value(in.Value); err != nil {
 			return Wrap("value", err)
-		} else if eventTime != nil {
+		} else if eventTime != nil && !nullValue.IsNull(r.Value) { // a serde can decode a delete to nil
 			timestamp, err := TimestampOf(eventTime(r.Value))
 			if err != nil {
 				return Wrap("EventTime", err)

@@ -104,7 +104,7 @@ func (s *source) tooFarAhead(timestamp int64) error {
 
 //go:noinline
 func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) error, next *Outlet[K, V]) sourceFuncs {
-	i, r := s.I, new(Record[K, V])
+	i, r, null := s.I, new(Record[K, V]), NullCheck[V]()
 	movesTime, _ := s.movesTime.(func(V) bool)
 	var eventTime int64 // of r, for Advance
 	var combined int64  // the number of records of which r is the partial aggregate, or 0
@@ -123,7 +123,7 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 		switch {
 		case s.internal:
 			r.Headers = plan.WithoutStamp(r.Headers)
-		case provisional, movesTime != nil && (record.Value == nil || !movesTime(r.Value)):
+		case provisional, movesTime != nil && (record.Value == nil || null.IsNull(r.Value) || !movesTime(r.Value)):
 			eventTime = plan.NoTime
 		}
 		return nil

@@ -305,7 +305,7 @@ func TestMistakesOfTheProgram(t *testing.T) {
 		"field Cancelled is not an exported pointer": from(schema.OneOf[event](schema.Avro[placed]())),
 		"not from Avro, Protobuf or JSON":            from(schema.OneOf[event](serde.JSON[placed]())),
 		`two types have the name "x"`:                from(schema.OneOf[event](schema.Avro[placed](schema.Name("x")), schema.Avro[cancelled](schema.Name("x")))),
-		"correct the type, or its schema.Definition": from(schema.Avro[event](schema.Definition("{"))),
+		"invalid schema.Definition":                  from(schema.Avro[event](schema.Definition("{"))),
 		"works only as the key or value serde of a topic": func(t *topology.Topology) {
 			t.From(topology.NewTopic("in", serde.String, serde.JSON[placed]())).ToTable("t", topology.ValueSerde(schema.Avro[placed]()))
 		},
@@ -334,7 +334,7 @@ func TestResultsLoseTheSchemaHeadersOfTheirInput(t *testing.T) {
 	}
 	built, err := top.Build()
 	must(t, err)
-	text, err := patiently(t, func() ([]byte, error) { return plan.Open(built).SchemaDecoder(c.to)(r.Value) }) // as the console of a program
+	text, err := patiently(t, func() ([]byte, error) { return plan.Open(built).SchemaConverter(c.to).Decode(r.Value) }) // as the console of a program
 	if string(text) != `"value"` || err != nil {
 		t.Errorf("the value is %s, %v", text, err)
 	}

@@ -1,15 +1,19 @@
 package schema_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/sr"
 
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/serde/schema"
 )
@@ -181,9 +185,9 @@ func TestAvroKeysDoNotMerge(t *testing.T) {
 	key, defined := readsJSON(schema.Avro[customer](), true), readsJSON(schema.Avro[customer](schema.Definition(wide)), true)
 	with := func(field string) string { return avroRecord("C", nameField+`,{"name":"x",`+field+`}`) }
 	checkReads(t, sr.TypeAvro, []readCase{
-		{"below an alias", holding(wide), `{"v":{"name":"a","region":"us"}}`, readsJSON(schema.Avro[renamed](), true), "", `a value in field "who.region"`},
+		{"below an alias", holding(wide), `{"v":{"name":"a","region":"us"}}`, readsJSON(schema.Avro[renamed](), true), "", `a value in field "v.region"`},
 		{"deep in a recursive type", avroRecord("N", nameField+","+regionField+`,{"name":"next","type":["null","N"]}`),
-			`{"name":"a","region":"eu","next":{"name":"b","region":"us","next":null}}`, readsJSON(schema.Avro[chain](), true), "", `a value in field "region"`},
+			`{"name":"a","region":"eu","next":{"name":"b","region":"us","next":null}}`, readsJSON(schema.Avro[chain](), true), "", `a value in field "next.region"`},
 		{"only the Definition has the field", wide, `{"name":"a","region":"us"}`, defined, "", `a value in field "region"`},
 		{"the default of the Definition", wide, `{"name":"a","region":"eu"}`, defined, `{"name":"a"}`, ""},
 		{"null is not the default", with(`"type":["string","null"],"default":"eu"`), `{"name":"a","x":null}`, key, "", `a value in field "x"`},
@@ -205,11 +209,12 @@ func TestAvroUnitsOfTime(t *testing.T) {
 		{"a time", micros, `{"v":1000000}`, readsJSON(heldAs[time.Time](), false), `{"V":"1970-01-01T00:00:01Z"}`, ""},
 		{"a duration", logical("long", "time-micros"), `{"v":1}`, readsJSON(heldAs[time.Duration](), false), `{"V":1000}`, ""},
 		{"a duration without a unit", holding(`"long"`), `{"v":1}`, readsJSON(heldAs[time.Duration](), false), "", `field "v" is a time in Go and a plain long`},
-		{"a Definition with another unit", micros, `{"v":1000000}`, readsJSON(heldAs[time.Time](schema.Definition(millis)), false), "", "timestamp-millis in the Definition"},
+		{"a Definition with another unit", micros, `{"v":1000000}`, readsJSON(heldAs[time.Time](schema.Definition(millis)), false), `{"V":"1970-01-01T00:00:01Z"}`, ""},
+		{"a number with another unit", micros, `{"v":1000000}`, readsJSON(heldAs[int64](schema.Definition(millis)), false), "", "timestamp-millis in the program"},
 	})
 	checkWrites(t, sr.TypeAvro, []writeCase{
-		{"a time as a time of day", logical("int", "time-millis"), writes(heldAs[time.Time](), false, holder[time.Time]{}), "", `field "v" is a timestamp-millis in Go`},
-		{"a duration as a timestamp", millis, writes(heldAs[time.Duration](), false, holder[time.Duration]{}), "", `field "v" is a time-millis in Go`},
+		{"a time as a time of day", logical("int", "time-millis"), writes(heldAs[time.Time](), false, holder[time.Time]{}), "", `time.Time in Go and time-millis in the schema`},
+		{"a duration as a timestamp", millis, writes(heldAs[time.Duration](), false, holder[time.Duration]{}), "", `time.Duration in Go and timestamp-millis in the schema`},
 	})
 }
 
@@ -220,4 +225,30 @@ func TestADefinitionMustFitItsGoType(t *testing.T) {
 		{"it lacks a field", short, writes(schema.Avro[cancelled](schema.Definition(short)), false, cancelled{"1", "late"}), "", `field "reason" of the Go type is not in`},
 		{"the Go type lacks a field", long, writes(schema.Avro[placed](schema.Definition(long)), false, placed{"1"}), "", `start: schema_test.placed in subject "t-value"`},
 	})
+}
+
+func TestAvroValuesSurviveARepartition(t *testing.T) {
+	t.Parallel()
+	r := newRegistry(t)
+	encode := r.add("in-value", sr.TypeAvro, holding(`["long","bytes",{"type":"fixed","name":"D","size":2,"logicalType":"decimal","precision":4,"scale":2}]`))
+	var seen []string
+	in, top := topology.NewTopic("in", serde.String, heldAs[any]()), topology.New()
+	top.From(in).Repartition("again").Peek(func(h holder[any]) { seen = append(seen, fmt.Sprintf("%T %v", h.V, h.V)) })
+	d := streamtest.New(t, top, streamtest.SchemaRegistry(r.to))
+	for _, text := range []string{`9007199254740993`, `"\u00ff"`, `12.5`} {
+		data := encode(`{"v":` + text + `}`)
+		_, err := readsJSON(in.Value, false)(r, data) // it waits for the registry
+		must(t, cmp.Or(err, d.Input(in).SendRaw([]byte("k"), data, d.Now())))
+	}
+	if got, want := strings.Join(seen, ", "), "int64 9007199254740993, []uint8 [255], *big.Rat 25/2"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+
+	type login struct {
+		Token string `avro:"token" json:"-"`
+	}
+	top = topology.New()
+	top.From(topology.NewTopic("in", serde.String, schema.Avro[login]())).Repartition("again").Peek(func(login) {})
+	_, err := top.Build()
+	wantError(t, err, "field \"token\" has the tag `json:\"-\"`")
 }

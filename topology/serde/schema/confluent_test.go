@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sr"
 
+	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -159,10 +160,21 @@ func (c *cluster) output() (records []rawRecord) {
 
 // TestConfluentPython runs the real client. With LEAT_UPDATE_DOCS=1 it records the bytes for TestRecordedConfluentPython.
 func TestConfluentPython(t *testing.T) {
-	interpreter := thirdparty.Python(t)
+	thirdparty.Test(t)
+	exchangeWithPython(newCluster(t, shopPartitions, slices.Concat(shopInputs, shopOutputs)...), os.Getenv("LEAT_UPDATE_DOCS") != "")
+}
+
+func TestApicurioAndConfluentPython(t *testing.T) {
+	url := thirdparty.StartApicurio(t, brokertest.FreeAddress(t), brokertest.FreeAddress(t)) + thirdparty.Confluent
 	c := newCluster(t, shopPartitions, slices.Concat(shopInputs, shopOutputs)...)
+	c.to.URLs = []string{url}
+	exchangeWithPython(c, false)
+}
+
+func exchangeWithPython(c *cluster, record bool) {
+	t, interpreter := c.t, thirdparty.Python(c.t)
 	python := func(command string, more ...string) string {
-		cmd := exec.CommandContext(t.Context(), interpreter, append([]string{"-B", "testdata/confluent.py", command, c.config.Bootstrap[0], c.fake.URL()}, more...)...)
+		cmd := exec.CommandContext(t.Context(), interpreter, append([]string{"-B", "testdata/confluent.py", command, c.config.Bootstrap[0], c.to.URLs[0]}, more...)...)
 		cmd.Stderr = t.Output()
 		out, err := cmd.Output()
 		must(t, err)
@@ -191,7 +203,7 @@ func TestConfluentPython(t *testing.T) {
 	if got := python("read"); got != want {
 		t.Fatalf("Python has read\n%s\nwant\n%s", got, want)
 	}
-	if os.Getenv("LEAT_UPDATE_DOCS") != "" {
+	if record {
 		written.Output = c.output()
 		text, err := json.Marshal(written)
 		must(t, err)

@@ -6,6 +6,8 @@ import (
 	"context"
 	"encoding"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"maps"
 	"reflect"
@@ -18,12 +20,16 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/twmb/franz-go/pkg/sr"
 
+	"github.com/leatlog/leat/internal/kafka/exact"
 	"github.com/leatlog/leat/internal/kafka/schemas"
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// JSON returns the serde for JSON with a JSON Schema. It decodes with encoding/json, and does not validate what it reads. It validates
-// each value that it writes against the schema in the registry.
+// JSON returns the serde for JSON with a JSON Schema. It validates each value that it writes against the schema in the registry.
+//
+// It decodes with encoding/json, and does not validate what it reads. A missing field gets the default in the schema of the record, or
+// else stays zero. It is an error if a value would change: a null needs a pointer, slice or map, and an integer must fit exactly,
+// also into a float or a field of type any.
 //
 // In the schema that is derived from T, a field is required unless its tag has omitempty or omitzero, and other fields are not
 // allowed. A field whose type has a MarshalJSON method can be any JSON. A type that contains itself needs a [Definition] to be written.
@@ -111,12 +117,11 @@ func (c *jsonCodec) definition() (definition, error) {
 	return definition{text: text}, err
 }
 
-func (c *jsonCodec) decoder(_ *schemas.Type, key bool) (decoder, error) {
-	if !key {
-		return json.Unmarshal, nil
-	}
+func (c *jsonCodec) decoder(t *schemas.Type, key bool) (decoder, error) {
+	complete := defaultsOf(t)
 	return func(data []byte, to any) error {
-		if err := json.Unmarshal(data, to); err != nil {
+		err := exact.UnmarshalJSON(complete(data), to)
+		if err != nil || !key {
 			return err
 		}
 		return c.checkKey(data)
@@ -187,7 +192,7 @@ func (c *jsonCodec) compare(old *schemas.Type, _, _ bool) error {
 func (c *jsonCodec) encoder(t *schemas.Type) (encoder, error) {
 	other, err := c.match(t, true)
 	return func(dst []byte, from any) ([]byte, error) {
-		text, err := json.Marshal(from)
+		text, err := jsonv2.Marshal(from, json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false))
 		if err == nil {
 			err = schemas.Validate(other, text)
 		}
@@ -201,6 +206,8 @@ type jsonMatch struct {
 	writes bool
 	seen   map[[2]*jsonschema.Schema]bool
 }
+
+func fieldName(path []string) string { return fmt.Sprintf("%.200q", strings.Join(path, ".")) }
 
 func (m jsonMatch) types(path []string, own, other *jsonschema.Schema) error {
 	if own == nil || other == nil || m.seen[[2]*jsonschema.Schema{own, other}] {
@@ -225,11 +232,13 @@ func (m jsonMatch) types(path []string, own, other *jsonschema.Schema) error {
 			return fmt.Errorf("field %s has the type %s in Go and %s in the schema", fieldName(path), strings.Join(a, " or "), strings.Join(b, " or "))
 		}
 	}
-	items := func(s *jsonschema.Schema) *jsonschema.Schema {
-		one, _ := s.Items.(*jsonschema.Schema)
-		return cmp.Or(one, s.Items2020)
-	}
-	return cmp.Or(m.types(append(slices.Clip(path), "*"), items(own), items(other)), m.fields(path, own, other))
+	return cmp.Or(m.types(append(slices.Clip(path), "*"), itemsOf(own), itemsOf(other)), m.fields(path, own, other))
+}
+
+// itemsOf returns the schema for all items of an array, or nil.
+func itemsOf(s *jsonschema.Schema) *jsonschema.Schema {
+	one, _ := s.Items.(*jsonschema.Schema)
+	return cmp.Or(one, s.Items2020)
 }
 
 func (m jsonMatch) fields(parent []string, own, other *jsonschema.Schema) error {

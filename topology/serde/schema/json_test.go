@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/sr"
+
 	"github.com/leatlog/leat/topology/serde/schema"
 )
 
@@ -25,4 +27,21 @@ func TestValuesMatchTheJSONSchemaOfTheirType(t *testing.T) {
 			t.Errorf("got %s and %v, want %s", got, err, want)
 		}
 	}
+}
+
+func TestJSONValuesArriveUnchanged(t *testing.T) {
+	t.Parallel()
+	const defaults = `{"definitions":{"n":{"default":5}},"properties":{"V":{"oneOf":[{"type":"null"},{"items":{"properties":{"V":{"$ref":"#/definitions/n"}}}}]}}}`
+	checkReads(t, sr.TypeJSON, []readCase{
+		{"a null for a number", `{}`, `{"V":null}`, readsJSON(schema.JSON[holder[int]](), false), "", "make the field a pointer"},
+		{"a null for a time", `{}`, `{"V":null}`, readsJSON(schema.JSON[holder[time.Time]](), false), "", "make the field a pointer"},
+		{"a null for a pointer", `{}`, `{"V":null}`, readsJSON(schema.JSON[holder[*int]](), false), `{"V":null}`, ""},
+		{"an id for a float", `{}`, `{"V":9007199254740993}`, readsJSON(schema.JSON[holder[float64]](), false), "", "cannot hold 9007199254740993"},
+		{"an id for any", `{}`, `{"V":{"a":[9007199254740993]}}`, readsJSON(schema.JSON[holder[any]](), false), "", "cannot hold 9007199254740993"},
+		{"floats", `{}`, `{"V":[0.1,123456789012345680000,null]}`, readsJSON(schema.JSON[holder[any]](), false), `{"V":[0.1,123456789012345680000,null]}`, ""},
+		{"a longer array", `{}`, `{"V":[1,2,3]}`, readsJSON(schema.JSON[holder[[2]int]](), false), "", "too many"},
+		{"half a character", `{}`, `{"V":"\ud800"}`, readsJSON(schema.JSON[holder[string]](), false), "", "surrogate"},
+		{"a pattern that Go lacks", `{"properties":{"V":{"pattern":"^(?!x)","default":"a"}}}`, `{}`, readsJSON(schema.JSON[holder[string]](), false), `{"V":"a"}`, ""},
+		{"defaults", defaults, `{"V":[{},{"V":0}]}`, readsJSON(schema.JSON[holder[[]holder[int]]](), false), `{"V":[{"V":5},{"V":0}]}`, ""},
+	})
 }

@@ -22,7 +22,8 @@ import (
 // Protobuf returns the serde for the generated protobuf message T. For example, Protobuf[pb.Order]() is a Serde[*pb.Order].
 //
 // Fields are matched by their numbers. A record is an error if it is another message, or if a number has another type in its schema.
-// If the types are integers of different sizes, only a value that does not fit is an error.
+// Other differences are errors only if they would change a value: an integer that does not fit, a symbol of an enum that has another
+// number, a missing field with another default, and two fields that are alternatives in only one of the messages.
 //
 // With [Register], each imported file gets a subject that is named like its path, as with Confluent's clients.
 func Protobuf[T any, M serde.Message[T]](opts ...Option) serde.Serde[M] {
@@ -53,7 +54,7 @@ func (c *protoCodec) decoder(t *schemas.Type, key bool) (decoder, error) {
 		m := c.at(to, true)
 		err := proto.Unmarshal(data, m)
 		if err == nil && converts {
-			err = checkIntegers(c.own, t.Proto, data)
+			err = checkValues(c.own, t.Proto, data)
 		}
 		if err != nil || !key {
 			return err
@@ -73,7 +74,7 @@ func (c *protoCodec) encoder(t *schemas.Type) (encoder, error) {
 	return func(dst []byte, from any) ([]byte, error) {
 		extended, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, c.at(from, false))
 		if err == nil && converts {
-			err = checkIntegers(c.own, t.Proto, extended[len(dst):])
+			err = checkValues(c.own, t.Proto, extended[len(dst):])
 		}
 		return extended, err
 	}, err
@@ -115,9 +116,18 @@ func sameProtoClass(a, b protoreflect.Kind) bool {
 	return a == b || slices.ContainsFunc(protoClasses, func(class []protoreflect.Kind) bool { return slices.Contains(class, a) && slices.Contains(class, b) })
 }
 
+// otherCommonType reports whether two messages are different built-in types, such as Timestamp and Duration, whose fields are alike.
+// Wrappers such as Int32Value mean no more than their field.
+func otherCommonType(a, b protoreflect.MessageDescriptor) bool {
+	common := func(m protoreflect.MessageDescriptor) bool {
+		return !m.IsPlaceholder() && schemas.BuiltIn(m.ParentFile().Path()) && m.ParentFile().Path() != "google/protobuf/wrappers.proto"
+	}
+	return a.FullName() != b.FullName() && common(a) && common(b)
+}
+
 // matchProto returns an error for a field whose number has another type in a message from the registry. The library would
 // silently leave such a field empty. If the Go type is written, all of its fields must exist there. converts is set if
-// a field has different types that can be read as each other, see checkIntegers.
+// the messages differ in a way that changes only some values, see checkValues.
 func matchProto(own, other protoreflect.MessageDescriptor, writes bool) (converts bool, err error) {
 	type pair struct {
 		own, other protoreflect.MessageDescriptor
@@ -141,10 +151,15 @@ func matchProto(own, other protoreflect.MessageDescriptor, writes bool) (convert
 				return false, fmt.Errorf("field %q is repeated in Go, but not in the schema", f.FullName())
 			case !writes && g.Cardinality() == protoreflect.Repeated && f.Cardinality() != protoreflect.Repeated:
 				return false, fmt.Errorf("field %q is repeated in the schema, but not in Go", f.FullName())
-			case f.Message() != nil && g.Message() != nil:
-				next = append(next, pair{f.Message(), g.Message()})
-			case f.Kind() != g.Kind() && g.Kind() != 0:
-				converts = true
+			case f.Name() != g.Name() && p.other.Fields().ByName(f.Name()) != nil && p.own.Fields().ByName(g.Name()) != nil:
+				return false, fmt.Errorf("number %d is field %q in Go and %.100q in the schema, and both have both: generate the Go type from the schema",
+					f.Number(), f.FullName(), g.Name())
+			case f.Message() != nil && g.Message() != nil && otherCommonType(f.Message(), g.Message()):
+				return false, fmt.Errorf("field %q is a %s in Go and a %.100s in the schema", f.FullName(), f.Message().FullName(), g.Message().FullName())
+			default:
+				if converts = converts || mayChange(f, g); f.Message() != nil && g.Message() != nil {
+					next = append(next, pair{f.Message(), g.Message()})
+				}
 			}
 		}
 		for i := 0; writes && i < p.other.RequiredNumbers().Len(); i++ {

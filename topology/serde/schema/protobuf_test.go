@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sr"
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/typepb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/leatlog/leat/internal/kafka/schemas"
@@ -36,6 +38,26 @@ func TestProtobufFieldsThatWouldLoseData(t *testing.T) {
 		{"a small number", message(`int32 v = 1;`), writes(int64s, false, wrapperspb.Int64(-7)), `1 {"v":-7}`, ""},
 		{"a large number", message(`int32 v = 1;`), writes(int64s, false, wrapperspb.Int64(1<<32+1)), "", "1 in the schema and 4294967297 in Go"},
 		{"a list for one string", message(`string v = 1;`), writes(lists, false, &fieldmaskpb.FieldMask{Paths: []string{"a", "b"}}), "", "is repeated in Go"},
+	})
+}
+
+func TestProtobufValuesThatWouldChange(t *testing.T) {
+	t.Parallel()
+	name := schema.Name("shop.M")
+	message := func(fields string) string { return protoHead + `message M {` + fields + `}` }
+	values, fields := readsJSON(schema.Protobuf[structpb.Value](name), false), readsJSON(schema.Protobuf[typepb.Field](name), false)
+	notOneof, shifted := message(`string string_value = 3; bool bool_value = 4;`), message(`enum K { TYPE_UNKNOWN = 0; TYPE_FLOAT = 1; OTHER = 3; } K kind = 1;`)
+	otherDefault := `syntax = "proto2"; package shop; message M { optional int32 value = 1 [default = 5]; }`
+	checkReads(t, sr.TypeProtobuf, []readCase{
+		{"one field of a oneof", notOneof, `{"string_value":"a"}`, values, `"a"`, ""},
+		{"two fields of a oneof", notOneof, `{"string_value":"a","bool_value":true}`, values, "", "are both set"},
+		{"a symbol with another number", shifted, `{"kind":"TYPE_FLOAT"}`, fields, "", "is 1 in the schema and 2 in Go"},
+		{"a renamed symbol", shifted, `{"kind":"OTHER"}`, fields, `{"kind":3}`, ""},
+		{"swapped numbers", message(`string json_name = 4; string name = 10;`), `{}`, fields, "", `number 4 is field "google.protobuf.Field.name" in Go`},
+		{"another default", otherDefault, `{}`, readsJSON(schema.Protobuf[wrapperspb.Int32Value](name), false), "", `means "5" in the schema and "0" in Go`},
+		{"another default that is not needed", otherDefault, `{"value":0}`, readsJSON(schema.Protobuf[wrapperspb.Int32Value](name), false), `{}`, ""},
+		{"another common type", protoHead + `import "google/type/decimal.proto"; message M { google.type.Decimal v = 5; }`, `{}`,
+			readsJSON(schema.Protobuf[typepb.Type](name), false), "", "is a google.protobuf.SourceContext in Go and a google.type.Decimal"},
 	})
 }
 

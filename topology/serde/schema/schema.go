@@ -42,6 +42,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/avro"
 	"github.com/leatlog/leat/internal/kafka/schemas"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -148,8 +149,8 @@ func newSerde[T any](format sr.SchemaType, word string, opts []Option, create fu
 // Check implements serde.Schema.
 func (s *set) Check() error { return s.err }
 
-// Decoder is for plan.Physical.SchemaDecoder.
-func (s *set) Decoder(r *serde.Registry) plan.SchemaDecoder { return schemas.Of(r).Decode }
+// Converter is for plan.Physical.SchemaConverter.
+func (s *set) Converter(r *serde.Registry) plan.SchemaConverter { return schemas.Of(r).Converter() }
 
 // errUnbound is the error of a serde that does not know its topic.
 var errUnbound = errors.New("a serde of package schema works only as the key or value serde of a topic: " +
@@ -176,9 +177,19 @@ func (s *typed[T]) Check() error {
 
 func (s *typed[T]) Bind(at serde.Place) serde.Serde[T] {
 	if at.Topic == "" {
-		return serde.For[T]()
+		return s.inner()
 	}
 	return &typed[T]{set: s.set, at: at, client: schemas.Of(at.Registry)}
+}
+
+// inner returns the serde for stores and internal topics.
+func (s *typed[T]) inner() serde.Serde[T] {
+	for _, m := range s.set.members {
+		if err := (avro.Options{}).CheckJSONTags(m.goType); err != nil && m.format == sr.TypeAvro {
+			return schemas.Lossy[T]{Serde: serde.For[T](), Err: err}
+		}
+	}
+	return serde.For[T]()
 }
 
 func (s *typed[T]) Decode(src []byte) (v T, err error) {

@@ -127,7 +127,7 @@ func TestWriting(t *testing.T) {
 		{sr.TypeAvro, []string{avroRecord("C", regionField)}, value, "", `field "name" of the Go type is not in the schema`},
 		{sr.TypeAvro, []string{avroRecord("C", nameField+`,{"name":"age","type":"int"}`)}, value, "", `the schema requires field "age"`},
 		{sr.TypeAvro, visits(`{"type":"long","logicalType":"timestamp-micros"}`), writes(schema.Avro[visit](), false, visit{time.UnixMicro(7), "B"}),
-			`1 {"kind":"B","at":7,"region":"eu"}`, ""},
+			`1 {"kind":"B","at":"1970-01-01T00:00:00.000007Z","region":"eu"}`, ""},
 		{sr.TypeAvro, visits(`"long"`), writes(schema.Avro[visit](), false, visit{}), "", `field "at" is a time in Go`},
 		{sr.TypeAvro, []string{one}, writes(schema.Avro[nameless](), false, nameless{}), "", `field "name" can be nil`},
 		{sr.TypeAvro, []string{`[` + avroRecord("placed", `{"name":"id","type":"string"}`) + `,` + avroRecord("cancelled", `{"name":"id","type":"string"},{"name":"reason","type":"string"}`) + `]`},

@@ -28,6 +28,7 @@ from google.protobuf.json_format import MessageToDict, ParseDict
 from grpc_tools import protoc
 
 HERE = os.path.dirname(os.path.abspath(__file__))
+APICURIO = "ccompat" in sys.argv[3]
 BY_TOPIC = {"subject.name.strategy.type": "TOPIC"}
 PLACED = datetime.datetime(2026, 1, 2, 3, 4, 5, tzinfo=datetime.timezone.utc)
 
@@ -88,7 +89,8 @@ def write(bootstrap, registry, version):
         value = values(value, SerializationContext(topic, MessageField.VALUE, headers))
         producer.produce(topic, key=key, value=value, headers=headers, timestamp=int(PLACED.timestamp() * 1000) + cents)
 
-    for cents, where in [(1, prefix_schema_id_serializer)] if version == 1 else [(20, prefix_schema_id_serializer), (300, header_schema_id_serializer)]:
+    last = prefix_schema_id_serializer if APICURIO else header_schema_id_serializer  # headers need GUIDs, which Apicurio lacks
+    for cents, where in [(1, prefix_schema_id_serializer)] if version == 1 else [(20, prefix_schema_id_serializer), (300, last)]:
         conf = {**BY_TOPIC, "schema.id.serializer": where}
         if where is header_schema_id_serializer:  # srfake returns the GUID only when a client looks a schema up
             registry, conf["auto.register.schemas"] = SchemaRegistryClient({"url": sys.argv[3]}), False
@@ -116,7 +118,8 @@ def read(bootstrap, registry):
     avro, plain = AvroDeserializer(registry, conf=BY_TOPIC), JSONDeserializer(None, schema_registry_client=registry, conf=BY_TOPIC)
 
     def proto(message):
-        deserializer = ProtobufDeserializer(message, BY_TOPIC, registry)
+        # Apicurio cannot serve a file that was registered as a descriptor in the form that this client asks for, even to the client that did so.
+        deserializer = ProtobufDeserializer(message, BY_TOPIC, None if APICURIO else registry)
         return lambda data, context: MessageToDict(deserializer(data, context))
 
     formats = {"totals-avro": (avro, avro), "totals-json": (plain, plain), "totals-protobuf": (proto(shop.Customer), proto(shop.Total)), "events-copy": (avro, avro)}

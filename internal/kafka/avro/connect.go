@@ -1,0 +1,112 @@
+package avro
+
+import (
+	"encoding"
+	"encoding/json"
+	"fmt"
+	"reflect"
+)
+
+// Kafka Connect writes the same values with its converter for JSON as with that for Avro. This file turns the JSON into Avro data, so
+// that both get into Go types in the same way.
+
+var connectKinds = map[string]Kind{
+	"boolean": Boolean, "int8": Int, "int16": Int, "int32": Int, "int64": Long, "float": Float, "double": Double,
+	"bytes": Bytes, "string": String, "struct": Record, "array": Array, "map": Map,
+}
+
+var nullType = &Type{Kind: Null}
+
+// ParseConnect returns the type for the member "schema" of a record from Kafka Connect's JsonConverter.
+func ParseConnect(text []byte) (*Type, error) {
+	tree, err := decodeJSON(string(text))
+	if err != nil {
+		return nil, err
+	}
+	root := objectOf(tree)
+	delete(root, "optional") // a null is a null record
+	return parseConnect(root)
+}
+
+func parseConnect(o object) (t *Type, err error) {
+	kind, known := connectKinds[o.text("type")]
+	if !known {
+		return nil, fmt.Errorf("the type %.100q is not one of Kafka Connect", o.text("type"))
+	}
+	switch t = (&Type{Kind: kind}); kind {
+	case Array:
+		t.items, err = parseConnect(objectOf(o["items"]))
+	case Map:
+		t.items, err = parseConnect(objectOf(o["values"]))
+	case Record:
+		t.Name = o.text("name")
+		for _, tree := range o.list("fields") {
+			f := Field{Name: objectOf(tree).text("field")}
+			if f.Type, err = parseConnect(objectOf(tree)); err != nil {
+				return nil, err
+			}
+			t.Fields = append(t.Fields, f)
+		}
+	}
+	t.explain(object{"connect.name": o["name"], "connect.parameters": o["parameters"]})
+	if o["optional"] == true {
+		t = &Type{Kind: Union, Branches: []*Type{nullType, t}}
+	}
+	return t, err
+}
+
+// FromConnect returns the Avro data for JSON from Kafka Connect. It ignores members that the type lacks.
+func (t *Type) FromConnect(text []byte) ([]byte, error) { return t.fromJSON(text, connect) }
+
+// ConnectTypeFor returns the type for a JSON object from Kafka Connect that has no schema. names are those of its members. The Go type
+// tells what a string stands for. Nothing tells the unit of a number, so these cannot be read as times.
+func ConnectTypeFor(goType reflect.Type, names []string, o Options) *Type {
+	t := &Type{Kind: Record}
+	for _, name := range names {
+		t.Fields = append(t.Fields, Field{Name: name})
+	}
+	used := map[string]reflect.Type{}
+	if IsStruct(goType) {
+		for _, f := range o.fieldsOf(goType) {
+			if g := o.fieldFor(f, t); g != nil {
+				used[g.Name] = f.goType
+			}
+		}
+	}
+	t.Fields = nil
+	for _, name := range names {
+		if fieldType := used[name]; fieldType != nil {
+			t.Fields = append(t.Fields, Field{Name: name, Type: guess(fieldType, 0)})
+		} else if o.Key {
+			t.Fields = append(t.Fields, Field{Name: name, Type: guess(goType, 0)})
+		}
+	}
+	return t
+}
+
+// guess returns a union for what JSON can have in a field.
+func guess(goType reflect.Type, depth int) *Type {
+	goType = withoutPointers(goType)
+	text, number := &Type{Kind: String}, &Type{Kind: Double}
+	t := &Type{Kind: Union, Branches: []*Type{nullType, {Kind: Boolean}, {Kind: Long}, text, number, variableDecimal}}
+	parser, parses := reflect.New(goType).Interface().(encoding.TextUnmarshaler)
+	switch kind := goType.Kind(); {
+	case goType == durationType:
+		text.logical = logicals["io.debezium.time.IsoTime"]
+	case parses && parser.UnmarshalText([]byte("1.5")) == nil && kind != reflect.String, goType == numberType:
+		text.logical = logical{meaning: unsureDecimal, name: "string"}
+	case parses:
+	case kind == reflect.Float32:
+		number.Kind = Float
+		fallthrough
+	case kind == reflect.Float64:
+		t.Branches[3], t.Branches[4] = number, text // for "NaN"
+	case goType == reflect.TypeFor[json.RawMessage](), kind == reflect.Struct, kind == reflect.Map:
+		text.logical = logical{meaning: embeddedJSON, name: "string"}
+	case isByteSlice(goType):
+		text.Kind = Bytes
+	case kind == reflect.Slice && depth < 10:
+		t.Branches = append(t.Branches, &Type{Kind: Array, items: guess(goType.Elem(), depth+1)})
+	}
+	return t
+}

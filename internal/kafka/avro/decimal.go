@@ -1,0 +1,51 @@
+package avro
+
+import (
+	"encoding/binary"
+	"strings"
+
+	"github.com/leatlog/leat/internal/kafka/exact"
+)
+
+// decimal reads a decimal, and returns it with all digits of its scale, such as "12.50".
+func (r *reader) decimal(t *Type) string {
+	scale, data := t.scale, []byte(nil)
+	if t.Kind == Record {
+		scale = int(r.integer(t.Fields[0].Type))
+		data = r.bytes(t.Fields[1].Type)
+	} else {
+		data = r.bytes(t)
+	}
+	if !r.spend(min(max(scale, -scale), exact.MaxScale) / 4) { // the zeros of its text
+		return ""
+	}
+	text, ok := exact.DecimalText(data, scale)
+	if !ok {
+		r.fail(errField("is not a valid decimal: it has %d bytes and the scale %d", len(data), scale))
+	}
+	return text
+}
+
+var variableDecimal = &Type{
+	Kind: Record, Name: variableDecimalName, logical: logical{meaning: decimal, name: variableDecimalName},
+	Fields: []Field{{Name: "scale", Type: &Type{Kind: Int}}, {Name: "value", Type: &Type{Kind: Bytes}}},
+}
+
+// appendDecimal appends the number in a text. It never rounds.
+func (t *Type) appendDecimal(dst []byte, text string) ([]byte, error) {
+	n, scale, ok := exact.ParseDecimal(text)
+	if !ok {
+		return nil, errField("is a decimal, and %.100q is not a number such as 12.5", text)
+	}
+	if t.Kind == Record {
+		return appendBytes(binary.AppendVarint(dst, int64(scale)), exact.DecimalBytes(n, 0)), nil
+	}
+	if n, ok = exact.Unscaled(text, t.scale); !ok {
+		return nil, errField("has %d digits after the point, and %.100s needs more: round it", t.scale, text)
+	}
+	data := exact.DecimalBytes(n, t.size)
+	if t.precision > 0 && len(strings.TrimPrefix(n.String(), "-")) > t.precision || t.Kind == Fixed && len(data) > t.size {
+		return nil, errField("is a decimal with too few digits for %.100s", text)
+	}
+	return t.appendRaw(dst, data)
+}

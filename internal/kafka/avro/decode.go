@@ -1,0 +1,512 @@
+package avro
+
+import (
+	"bytes"
+	"cmp"
+	"encoding"
+	"encoding/binary"
+	"encoding/json"
+	"math/big"
+	"reflect"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/exact"
+)
+
+// Decoder fills the zero value behind a pointer from data. The value shares no memory with data. It is safe for concurrent use.
+type Decoder func(data []byte, to any) error
+
+// Decoder returns the Decoder for a Go type. A part of the schema that does not fit it is an error only for data that has this part.
+func (t *Type) Decoder(goType reflect.Type, o Options) Decoder {
+	read := (&decoders{Options: o, root: t, known: map[binding]*decode{}}).of(binding{t, o.Definition, goType})
+	return func(data []byte, to any) error {
+		r := newReader(data)
+		read(r, reflect.ValueOf(to).Elem())
+		return r.close()
+	}
+}
+
+// Lacks returns the name of a field within a Go type that the type has no field for, or "".
+func (t *Type) Lacks(goType reflect.Type) string {
+	d := &decoders{known: map[binding]*decode{}}
+	d.of(binding{t, nil, goType})
+	return d.lacked
+}
+
+// decode reads one value into v, which is zero.
+type decode func(r *reader, v reflect.Value)
+
+// decoders creates the functions for one Decoder.
+type decoders struct {
+	Options
+	root   *Type
+	known  map[binding]*decode
+	lacked string
+}
+
+func refusal(err error) decode { return func(r *reader, _ reflect.Value) { r.fail(err) } }
+
+func (d *decoders) of(b binding) decode {
+	b = b.narrowed()
+	known := d.known[b]
+	if known == nil {
+		known = new(decode)
+		d.known[b] = known
+		*known = d.create(b)
+	} else if *known == nil { // the type contains itself
+		return func(r *reader, v reflect.Value) { (*known)(r, v) }
+	}
+	return *known
+}
+
+func (d *decoders) create(b binding) decode {
+	t, kind := b.t, b.goType.Kind()
+	switch {
+	case t.Kind == Union:
+		return d.union(b)
+	case t.Kind == Null && (kind == reflect.Pointer || kind == reflect.Interface || kind == reflect.Slice || kind == reflect.Map):
+		return func(*reader, reflect.Value) {}
+	case t.Kind == Null && d.Key:
+		return refusal(errField("of the key is null, which would become the same key as a zero: make it a pointer"))
+	case t.Kind == Null:
+		return refusal(errField("is null, which a %v cannot hold: make it a pointer", b.goType))
+	case kind == reflect.Pointer:
+		read := d.of(binding{t, b.own, b.goType.Elem()})
+		return func(r *reader, v reflect.Value) {
+			v.Set(reflect.New(b.goType.Elem()))
+			read(r, v.Elem())
+		}
+	case kind == reflect.Interface && b.goType.NumMethod() == 0:
+		natural := t.natural()
+		read := d.of(binding{t, b.own, natural})
+		return func(r *reader, v reflect.Value) {
+			value := reflect.New(natural).Elem()
+			read(r, value)
+			v.Set(value)
+		}
+	case t.Kind == Record && IsStruct(b.goType):
+		return d.structure(b)
+	case t.Kind == Record && isStringMap(b.goType):
+		return d.recordAsMap(b)
+	case t.Kind == Array && (kind == reflect.Slice || kind == reflect.Array):
+		return d.array(b)
+	case t.Kind == Map && isStringMap(b.goType):
+		read := d.of(b.ofItems())
+		return func(r *reader, v reflect.Value) {
+			v.Set(reflect.MakeMap(b.goType))
+			r.items(func() { readEntry(r, v, string(r.bytes(stringType)), read) })
+		}
+	}
+	if read := scalar(b); read != nil {
+		return read
+	}
+	return refusal(b.mismatch())
+}
+
+func isStringMap(t reflect.Type) bool {
+	return t.Kind() == reflect.Map && t.Key().Kind() == reflect.String
+}
+
+// natural returns the Go type that a field of type any gets.
+func (t *Type) natural() reflect.Type {
+	var v any
+	switch {
+	case t.meaning == decimal:
+		v = new(big.Rat)
+	case t.isTime():
+		v = time.Time{}
+	case t.isDuration():
+		v = time.Duration(0)
+	case t.hasText():
+		v = ""
+	default:
+		v = naturals[t.Kind]
+	}
+	return reflect.TypeOf(v)
+}
+
+var naturals = [Union + 1]any{
+	Boolean: false, Int: int32(0), Long: int64(0), Float: float32(0), Double: 0.0, Bytes: []byte{}, Fixed: []byte{},
+	Record: map[string]any{}, Map: map[string]any{}, Array: []any{},
+}
+
+func (d *decoders) union(b binding) decode {
+	var (
+		record *Type
+		err    error
+	)
+	isStruct := IsStruct(b.goType)
+	if isStruct {
+		record, err = d.recordFor(b, false)
+	}
+	reads := make([]decode, len(b.t.Branches))
+	for i, branch := range b.t.Branches {
+		if isStruct && branch.Kind == Record && branch != record {
+			reads[i] = refusal(cmp.Or(err, errField("is a %.100q, and its Go type is for another record of the union", branch.Name)))
+		} else {
+			reads[i] = d.of(binding{branch, b.own, b.goType})
+		}
+	}
+	return func(r *reader, v reflect.Value) {
+		if i := r.index(len(reads)); i >= 0 {
+			reads[i](r, v)
+		}
+	}
+}
+
+func (d *decoders) array(b binding) decode {
+	read, zero := d.of(b.ofItems()), reflect.Zero(b.goType)
+	if b.goType.Kind() == reflect.Slice {
+		zero = reflect.MakeSlice(b.goType, 0, 0)
+	}
+	return func(r *reader, v reflect.Value) {
+		n := 0
+		v.Set(zero)
+		r.items(func() {
+			if n++; v.Kind() == reflect.Slice {
+				v.Grow(1)
+				v.SetLen(n)
+			}
+			if n <= v.Len() {
+				read(r, v.Index(n-1))
+			} else {
+				r.skip(b.t.items)
+			}
+		})
+		if n != v.Len() {
+			r.fail(errField("has %d items, and its Go type has %d", n, v.Len()))
+		}
+	}
+}
+
+func readEntry(r *reader, to reflect.Value, key string, read decode) {
+	value := reflect.New(to.Type().Elem()).Elem()
+	read(r, value)
+	to.SetMapIndex(reflect.ValueOf(key).Convert(to.Type().Key()), value)
+}
+
+func (d *decoders) recordAsMap(b binding) decode {
+	var reads []decode
+	for _, f := range b.t.Fields {
+		reads = append(reads, d.of(binding{f.Type, nil, b.goType.Elem()}))
+	}
+	return func(r *reader, v reflect.Value) {
+		v.Set(reflect.MakeMap(b.goType))
+		r.fields(b.t, func(i int) { readEntry(r, v, b.t.Fields[i].Name, reads[i]) })
+	}
+}
+
+// structure returns the function for a record and a struct. Its parts get the whole struct.
+func (d *decoders) structure(b binding) decode {
+	byField := map[*Field]decode{}
+	var missing []decode
+	for _, f := range d.fieldsOf(b.goType) {
+		defined := b.own.Field(f.name)
+		if defined != nil {
+			f.aliases = slices.Concat(f.aliases, defined.aliases)
+		}
+		g := d.fieldFor(f, b.t)
+		if g == nil || g.Name != f.name {
+			d.lacked = cmp.Or(d.lacked, f.name)
+		}
+		switch {
+		case g == nil:
+			missing = append(missing, d.missing(f, defined))
+		case byField[g] != nil:
+			return refusal(within(g.Name, errField("belongs to two fields of %v: rename one", b.goType)))
+		default:
+			byField[g] = d.field(b, f, g)
+		}
+	}
+	reads := make([]decode, len(b.t.Fields))
+	for i := range b.t.Fields {
+		if reads[i] = byField[&b.t.Fields[i]]; reads[i] == nil {
+			reads[i] = d.extra(&b.t.Fields[i])
+		}
+	}
+	return func(r *reader, v reflect.Value) {
+		for _, fill := range missing {
+			fill(r, v)
+		}
+		r.fields(b.t, func(i int) { reads[i](r, v) })
+	}
+}
+
+func (d *decoders) field(record binding, f goField, g *Field) decode {
+	read, check, null := d.of(record.ofField(f, g.Type)), d.Check, []byte(nil)
+	if i := g.Type.nullBranch(); i >= 0 && f.omitZero && !d.Key {
+		null = binary.AppendVarint(nil, int64(i))
+	}
+	if record.t != d.root {
+		check = nil
+	}
+	return func(r *reader, v reflect.Value) {
+		if check != nil {
+			before := r.data
+			if reason := check(r.raw(g.Type)); reason != "" {
+				r.fail(errField("%s", reason))
+			}
+			r.data = before
+		}
+		if null != nil && bytes.HasPrefix(r.data, null) {
+			r.long()
+		} else {
+			read(r, fieldOf(v, f.index))
+		}
+	}
+}
+
+// extra returns the function for a field that the struct lacks. A key may have its default or, without one, null.
+func (d *decoders) extra(g *Field) decode {
+	if !d.Key {
+		return func(r *reader, _ reflect.Value) { r.skip(g.Type) }
+	}
+	standard, allowed := g.encodedDefault()
+	if i := g.Type.nullBranch(); !allowed && i >= 0 {
+		standard, allowed = binary.AppendVarint(nil, int64(i)), true
+	}
+	return func(r *reader, _ reflect.Value) {
+		if data := r.raw(g.Type); !allowed || !bytes.Equal(data, standard) {
+			r.fail(&fieldError{before: "the key has a value in field ", after: ", which the Go type lacks, so different keys would become one: add the field"})
+		}
+	}
+}
+
+// missing returns the function for a field of the struct that the record lacks. defined is that field in the Definition, or nil.
+func (d *decoders) missing(f goField, defined *Field) decode {
+	if (defined == nil || !defined.hasDefault) && f.hasDefault {
+		defined = f.defaultField()
+	}
+	switch {
+	case defined != nil && defined.hasDefault:
+	case f.goType.Kind() == reflect.Pointer:
+		return func(*reader, reflect.Value) {}
+	default:
+		return refusal(&fieldError{[]string{f.name}, "its schema lacks field ", ": check the name, make the field a pointer, or give it a default"})
+	}
+	data, _ := defined.encodedDefault() // a Definition has been checked, and the type for a tag holds any JSON
+	read := d.of(binding{defined.Type, nil, f.goType})
+	return func(r *reader, v reflect.Value) {
+		standard := newReader(data)
+		read(standard, fieldOf(v, f.index))
+		if err := standard.close(); err != nil {
+			r.fail(within(f.name, errField("has a default that does not fit: %v", err)))
+		}
+	}
+}
+
+// defaultField returns a field with the default in the tag. That is JSON, but a string needs no quotes.
+func (f goField) defaultField() *Field {
+	goType := withoutPointers(f.goType)
+	g := &Field{Type: guess(goType, 0), hasDefault: true}
+	for _, branch := range g.Type.Branches {
+		switch {
+		case branch.meaning == unsureDecimal:
+			branch.logical = logical{}
+		case branch.Kind == Long && (goType == timeType || goType == durationType) && f.declared != nil:
+			branch.logical = f.declared.logical
+		case branch.Kind == Long && goType == timeType:
+			branch.logical = logicals["timestamp-millis"]
+		case branch.Kind == Long && goType == durationType:
+			branch.logical = logicals["time-millis"]
+		}
+	}
+	if isStringMap(goType) {
+		g.Type.Branches = []*Type{nullType, {Kind: Map, items: guess(goType.Elem(), 0)}}
+	}
+	g.standard, _ = decodeJSON(f.standard) // it is replaced if it is no JSON
+	_, quoted := g.standard.(string)
+	isNull := f.standard == "null" && goType != f.goType
+	if !json.Valid([]byte(f.standard)) || (goType.Kind() == reflect.String || isByteSlice(goType)) && !quoted && !isNull {
+		g.standard = f.standard
+	}
+	return g
+}
+
+// scalar returns the function for a Go type without parts, or nil if it does not fit.
+func scalar(b binding) decode {
+	t, zero := b.t, reflect.Zero(b.goType)
+	number := t.meaning == decimal || t.isInteger() || t.isFloat()
+	switch {
+	case b.goType == timeType:
+		return timeDecoder(t)
+	case b.goType == durationType:
+		return durationDecoder(t)
+	case t.isBytes() && (isByteArray(b.goType) || isByteSlice(b.goType)):
+		return bytesDecoder(b)
+	case implements[encoding.TextUnmarshaler](b.goType) && (t.Kind == String || t.Kind == Enum || zero.Kind() == reflect.Struct && (number || t.hasText())):
+		return textDecoder(b, func(text string, v reflect.Value) error {
+			return v.Addr().Interface().(encoding.TextUnmarshaler).UnmarshalText([]byte(text))
+		})
+	case zero.Kind() == reflect.String && (t.Kind == String || t.isBytes() && t.meaning == plain) && b.goType != numberType:
+		return func(r *reader, v reflect.Value) { v.SetString(string(r.bytes(t))) }
+	case b.goType == numberType && (number && t.unit == 0 || t.Kind == String):
+		return textDecoder(b, func(text string, v reflect.Value) error { return json.Unmarshal([]byte(text), v.Addr().Interface()) })
+	case zero.Kind() == reflect.String && t.hasText() && b.goType != numberType:
+		return textDecoder(b, func(text string, v reflect.Value) error { v.SetString(text); return nil })
+	case t.Kind == String && isByteSlice(b.goType):
+		return bytesDecoder(b)
+	case t.meaning == embeddedJSON:
+		return textDecoder(b, func(text string, v reflect.Value) error {
+			return exact.UnmarshalJSON([]byte(text), v.Addr().Interface())
+		})
+	case t.meaning == uuid && isByteArray(b.goType) && zero.Len() == 16:
+		return textDecoder(b, func(text string, v reflect.Value) error {
+			_, err := (&Type{Kind: Fixed, size: 16, logical: t.logical}).appendText(v.Bytes()[:0], text)
+			return err
+		})
+	case t.meaning == period && isPeriod(b.goType):
+		return func(r *reader, v reflect.Value) {
+			_, _ = binary.Decode(r.bytes(t), binary.LittleEndian, v.Addr().Interface()) // the reader has the only possible error
+		}
+	case t.Kind == Boolean && zero.Kind() == reflect.Bool:
+		return func(r *reader, v reflect.Value) { v.SetBool(r.boolean()) }
+	case number && (zero.CanInt() || zero.CanUint() || zero.CanFloat()):
+		return numberDecoder(b)
+	}
+	return nil
+}
+
+func textDecoder(b binding, set func(text string, v reflect.Value) error) decode {
+	return func(r *reader, v reflect.Value) {
+		text, usual := r.text(b.t)
+		if own := b.own; own != nil && own.Kind == Enum && !slices.Contains(own.symbols, text) {
+			if own.otherSymbol == "" {
+				r.fail(errField("is %.100q, which is not a symbol in the Definition", text))
+			}
+			text = own.otherSymbol
+		}
+		if !usual {
+			r.fail(errField("is the %v %s, which has no usual text: make the field an int64", b.t, text))
+		} else if r.err != nil {
+			return
+		} else if err := set(text, v); err != nil {
+			r.fail(errField("is %.100q, which does not fit a %v: %.200v", text, b.goType, err))
+		}
+	}
+}
+
+func bytesDecoder(b binding) decode {
+	if err := b.checkUnit(); err != nil {
+		return refusal(err)
+	}
+	return func(r *reader, v reflect.Value) {
+		switch data := r.bytes(b.t); {
+		case v.Kind() == reflect.Slice:
+			v.SetBytes(append([]byte{}, data...))
+		case v.Len() != len(data):
+			r.fail(errField("has %d bytes, and its Go type has %d", len(data), v.Len()))
+		default:
+			copy(v.Bytes(), data)
+		}
+	}
+}
+
+func timeDecoder(t *Type) decode {
+	if !t.isTime() && t.Kind != String {
+		return nil
+	}
+	return func(r *reader, v reflect.Value) {
+		to := v.Addr().Interface().(*time.Time)
+		if t.Kind == String {
+			var err error
+			*to, err = t.parseAnyTime(string(r.bytes(t)))
+			r.fail(err)
+		} else if n := r.integer(t); t.infinity(n) != "" {
+			r.fail(errInfinite(t.infinity(n)))
+		} else {
+			*to = t.timeOf(n)
+		}
+	}
+}
+
+func durationDecoder(t *Type) decode {
+	if !t.isDuration() {
+		return nil
+	}
+	return func(r *reader, v reflect.Value) {
+		var (
+			d    time.Duration
+			fits bool
+		)
+		if t.Kind == String {
+			d, fits = exact.ParseClock(string(r.bytes(t)))
+		} else {
+			d, fits = t.durationOf(r.integer(t))
+		}
+		if v.SetInt(int64(d)); !fits {
+			r.fail(errField("has a value that a time.Duration cannot hold"))
+		}
+	}
+}
+
+func numberDecoder(b binding) decode {
+	t := b.t
+	lost := func(value any) error {
+		return errField("is %.100v, which a %v cannot hold exactly: give the field another type", value, b.goType)
+	}
+	switch {
+	case t.meaning == decimal:
+		return func(r *reader, v reflect.Value) {
+			if text := r.decimal(t); r.err == nil && !setDecimal(v, text) {
+				r.fail(lost(text))
+			}
+		}
+	case t.isFloat():
+		return func(r *reader, v reflect.Value) {
+			if f := r.float(t); !setFloat(v, f) {
+				r.fail(lost(strconv.FormatFloat(f, 'g', -1, 64)))
+			}
+		}
+	case b.checkUnit() != nil:
+		return refusal(b.checkUnit())
+	}
+	return func(r *reader, v reflect.Value) {
+		if n := r.integer(t); !setInteger(v, n) {
+			r.fail(lost(strconv.FormatInt(n, 10)))
+		}
+	}
+}
+
+// setInteger, setFloat and setDecimal set a number of any type, and report whether it holds the value.
+func setInteger(v reflect.Value, n int64) bool {
+	switch {
+	case v.CanInt():
+		v.SetInt(n)
+		return v.Int() == n
+	case v.CanUint():
+		v.SetUint(uint64(n))
+		return n >= 0 && v.Uint() == uint64(n)
+	}
+	v.SetFloat(float64(n))
+	back, whole := wholeNumber(v.Float())
+	return whole && back == n
+}
+
+func setFloat(v reflect.Value, f float64) bool {
+	if v.CanFloat() {
+		v.SetFloat(f)
+		return v.Kind() == reflect.Float64 || fitsFloat32(f)
+	}
+	n, whole := wholeNumber(f)
+	return whole && setInteger(v, n)
+}
+
+// A float holds a decimal if it is printed as the same number. So it holds 0.1, but not one with 20 digits.
+func setDecimal(v reflect.Value, text string) bool {
+	if !v.CanFloat() {
+		n, whole := exact.Unscaled(text, 0)
+		if whole && v.CanUint() && n.IsUint64() {
+			v.SetUint(n.Uint64())
+			return v.Uint() == n.Uint64()
+		}
+		return whole && n.IsInt64() && setInteger(v, n.Int64())
+	}
+	f, err := strconv.ParseFloat(text, v.Type().Bits())
+	v.SetFloat(f)
+	want, scale, ok := exact.ParseDecimal(text)
+	printed, fits := exact.Unscaled(strconv.FormatFloat(f, 'f', -1, v.Type().Bits()), scale)
+	return err == nil && ok && fits && printed.Cmp(want) == 0
+}

@@ -1,0 +1,368 @@
+package avro
+
+import (
+	"cmp"
+	"encoding"
+	"encoding/binary"
+	"math/big"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Encoder appends the value behind a pointer. It is safe for concurrent use.
+type Encoder func(dst []byte, from any) ([]byte, error)
+
+// Encoder returns the Encoder for a Go type, or an error that names a field which does not fit. definition is as in [Options].
+//
+// A time.Time and a time.Duration are cut to the unit of the schema. Every other value that the schema cannot hold is an error.
+func (t *Type) Encoder(goType reflect.Type, definition *Type) (Encoder, error) {
+	write, err := encoders{}.of(binding{t, definition, goType})
+	return func(dst []byte, from any) ([]byte, error) { return write(dst, reflect.ValueOf(from).Elem(), 0) }, err
+}
+
+// encode appends v. depth ends a value that contains itself.
+type encode func(dst []byte, v reflect.Value, depth int) ([]byte, error)
+
+// encoders creates the functions for one Encoder.
+type encoders map[binding]*encoded
+
+type encoded struct {
+	write encode
+	err   error
+}
+
+func (e encoders) of(b binding) (encode, error) {
+	b = b.narrowed()
+	known := e[b]
+	if known == nil {
+		known = new(encoded)
+		e[b] = known
+		known.write, known.err = e.create(b)
+	} else if known.write == nil && known.err == nil { // the type contains itself
+		return func(dst []byte, v reflect.Value, depth int) ([]byte, error) {
+			if known.err != nil || depth > maxDepth {
+				return nil, cmp.Or(known.err, errTooDeep)
+			}
+			return known.write(dst, v, depth+1)
+		}, nil
+	}
+	return known.write, known.err
+}
+
+func (e encoders) create(b binding) (encode, error) {
+	t, kind := b.t, b.goType.Kind()
+	switch {
+	case kind == reflect.Pointer || kind == reflect.Interface:
+		return e.indirect(b)
+	case t.Kind == Union:
+		return e.union(b)
+	case t.Kind == Record && IsStruct(b.goType):
+		return e.structure(b)
+	case t.Kind == Record && isStringMap(b.goType):
+		return e.mapAsRecord(b)
+	case t.Kind == Array && (kind == reflect.Slice || kind == reflect.Array) && !isByteSlice(b.goType):
+		write, err := e.of(b.ofItems())
+		return func(dst []byte, v reflect.Value, depth int) ([]byte, error) {
+			return appendItems(dst, v.Len(), func(dst []byte, i int) ([]byte, error) { return write(dst, v.Index(i), depth) })
+		}, within("*", err)
+	case t.Kind == Map && isStringMap(b.goType):
+		write, err := e.of(b.ofItems())
+		return func(dst []byte, v reflect.Value, depth int) ([]byte, error) {
+			keys := v.MapKeys()
+			slices.SortFunc(keys, func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) }) // equal values need equal bytes
+			return appendItems(dst, len(keys), func(dst []byte, i int) (_ []byte, err error) {
+				if dst, err = stringType.appendText(dst, keys[i].String()); err != nil {
+					return nil, err
+				}
+				return write(dst, v.MapIndex(keys[i]), depth)
+			})
+		}, within("*", err)
+	}
+	write, err := scalarEncoder(b)
+	return func(dst []byte, v reflect.Value, _ int) ([]byte, error) { return write(dst, v) }, err
+}
+
+// appendNull returns an error if the type has no null.
+func (t *Type) appendNull(dst []byte) ([]byte, error) {
+	if i := t.nullBranch(); i >= 0 {
+		return binary.AppendVarint(dst, int64(i)), nil
+	} else if t.Kind != Null {
+		return nil, errField("can be nil in the Go type, but not null in the schema")
+	}
+	return dst, nil
+}
+
+func (e encoders) indirect(b binding) (encode, error) {
+	write, err := dynamicEncoder(b), error(nil)
+	if b.goType.Kind() == reflect.Pointer {
+		write, err = e.of(binding{b.t, b.own, b.goType.Elem()})
+		if err == nil && b.goType.Elem().PkgPath() != ratType.PkgPath() { // big numbers are always pointers
+			_, err = b.t.appendNull(nil)
+		}
+	}
+	return func(dst []byte, v reflect.Value, depth int) ([]byte, error) {
+		if v.IsNil() {
+			return b.t.appendNull(dst)
+		}
+		return write(dst, v.Elem(), depth)
+	}, err
+}
+
+// dynamicEncoder returns the function for the values in a field of type any.
+func dynamicEncoder(b binding) encode {
+	var byType sync.Map
+	return func(dst []byte, v reflect.Value, depth int) ([]byte, error) {
+		found, ok := byType.Load(v.Type())
+		if !ok {
+			write, err := encoders{}.of(binding{b.t, b.own, v.Type()})
+			found, _ = byType.LoadOrStore(v.Type(), encoded{write, err})
+		}
+		known := found.(encoded)
+		if known.err != nil || depth > maxDepth {
+			return nil, cmp.Or(known.err, errTooDeep)
+		}
+		return known.write(dst, v, depth+1)
+	}
+}
+
+// union returns the function for a Go type that is not a pointer. It takes the branch from which such a value is read, or else the first that holds it.
+func (e encoders) union(b binding) (encode, error) {
+	type choice struct {
+		index int
+		write encode
+	}
+	var (
+		record      *Type
+		choices     []choice
+		reason, err error
+	)
+	isStruct := IsStruct(b.goType)
+	if isStruct {
+		if record, err = (Options{}).recordFor(b, true); err != nil {
+			return nil, err
+		}
+	}
+	for i, branch := range b.t.Branches {
+		if branch.Kind == Null || isStruct && branch.Kind == Record && branch != record {
+			continue
+		}
+		switch write, err := e.of(binding{branch, b.own, b.goType}); {
+		case err != nil:
+			reason = cmp.Or(reason, err)
+		case withoutPointers(branch.natural()) == b.goType, branch.Kind == Long && b.goType == reflect.TypeFor[int]():
+			choices = slices.Insert(choices, 0, choice{i, write})
+		default:
+			choices = append(choices, choice{i, write})
+		}
+	}
+	if len(choices) == 0 {
+		return nil, cmp.Or(reason, b.mismatch())
+	}
+	isMap, nullable := b.goType.Kind() == reflect.Map, b.t.nullBranch() >= 0
+	return func(dst []byte, v reflect.Value, depth int) (result []byte, reason error) {
+		if nullable && (isMap || v.Kind() == reflect.Slice) && v.IsNil() {
+			return b.t.appendNull(dst)
+		}
+		for _, c := range choices {
+			switch extended, err := c.write(binary.AppendVarint(dst, int64(c.index)), v, depth); {
+			case err != nil:
+				reason = cmp.Or(reason, err)
+			case !isMap || len(choices) == 1:
+				return extended, nil
+			case result != nil:
+				return nil, errField("is a map that fits several branches of its union: use a struct with the name of one")
+			default:
+				result = slices.Clone(extended) // later attempts overwrite it
+			}
+		}
+		if result != nil {
+			return result, nil
+		}
+		return nil, reason
+	}, nil
+}
+
+func errLost(name string) error { return within(name, errField("of the Go type is not in the schema")) }
+
+// filler returns the data for a field that a value lacks.
+func (f *Field) filler() ([]byte, error) {
+	if data, ok := f.encodedDefault(); ok {
+		return data, nil
+	} else if f.hasDefault && f.Type.nullBranch() >= 0 { // the default is invalid
+		return f.Type.appendNull(nil)
+	}
+	return nil, &fieldError{before: "the schema requires field ", after: ", which the Go type lacks"}
+}
+
+func (e encoders) structure(b binding) (encode, error) {
+	writes := make([]encode, len(b.t.Fields))
+	for _, f := range (Options{}).fieldsOf(b.goType) {
+		i := slices.IndexFunc(b.t.Fields, func(g Field) bool { return g.Name == f.name })
+		if i < 0 {
+			return nil, errLost(f.name)
+		} else if writes[i] != nil {
+			return nil, within(f.name, errField("belongs to two fields of %v: rename one", b.goType))
+		}
+		fieldType := b.t.Fields[i].Type
+		write, err := e.of(b.ofField(f, fieldType))
+		if err != nil {
+			return nil, within(f.name, err)
+		}
+		omits := f.omitZero && fieldType.nullBranch() >= 0
+		writes[i] = func(dst []byte, v reflect.Value, depth int) ([]byte, error) {
+			v, err := v.FieldByIndexErr(f.index)
+			if err != nil { // an embedded pointer is nil
+				v = reflect.Zero(f.goType)
+			}
+			if omits && v.IsZero() {
+				return fieldType.appendNull(dst)
+			}
+			return write(dst, v, depth)
+		}
+	}
+	for i, g := range b.t.Fields {
+		if writes[i] == nil {
+			data, err := g.filler()
+			if err != nil {
+				return nil, within(g.Name, err)
+			}
+			writes[i] = func(dst []byte, _ reflect.Value, _ int) ([]byte, error) { return append(dst, data...), nil }
+		}
+	}
+	return func(dst []byte, v reflect.Value, depth int) (_ []byte, err error) {
+		for i, write := range writes {
+			if dst, err = write(dst, v, depth); err != nil {
+				return nil, within(b.t.Fields[i].Name, err)
+			}
+		}
+		return dst, nil
+	}, nil
+}
+
+func (e encoders) mapAsRecord(b binding) (encode, error) {
+	writes := make([]encode, len(b.t.Fields))
+	for i, g := range b.t.Fields {
+		var err error
+		if writes[i], err = e.of(binding{g.Type, nil, b.goType.Elem()}); err != nil {
+			return nil, within(g.Name, err)
+		}
+	}
+	return func(dst []byte, v reflect.Value, depth int) (_ []byte, err error) {
+		for _, key := range v.MapKeys() {
+			if b.t.Field(key.String()) == nil {
+				return nil, errLost(key.String())
+			}
+		}
+		for i, g := range b.t.Fields {
+			var filler []byte
+			if value := v.MapIndex(reflect.ValueOf(g.Name).Convert(b.goType.Key())); value.IsValid() {
+				dst, err = writes[i](dst, value, depth)
+			} else {
+				filler, err = g.filler()
+			}
+			if dst = append(dst, filler...); err != nil {
+				return nil, within(g.Name, err)
+			}
+		}
+		return dst, nil
+	}, nil
+}
+
+// pointerTo returns a pointer to v or to a copy of it, which has the methods of both kinds of receivers.
+func pointerTo(v reflect.Value) reflect.Value {
+	if v.CanAddr() {
+		return v.Addr()
+	}
+	copied := reflect.New(v.Type())
+	copied.Elem().Set(v)
+	return copied
+}
+
+// scalarEncoder is the opposite of scalar.
+func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error), error) {
+	t, zero := b.t, reflect.Zero(b.goType)
+	number := t.meaning == decimal || t.isInteger() || t.isFloat()
+	switch {
+	case b.goType == timeType && (t.isTime() || t.Kind == String):
+		return func(dst []byte, v reflect.Value) ([]byte, error) {
+			return b.appendTime(dst, *pointerTo(v).Interface().(*time.Time))
+		}, nil
+	case b.goType == durationType && t.isDuration() && t.isInteger():
+		return func(dst []byte, v reflect.Value) ([]byte, error) { return t.appendInteger(dst, v.Int()/int64(t.unit)) }, nil
+	case b.goType == timeType || b.goType == durationType:
+	case b.goType == ratType && (t.meaning == decimal || t.isInteger() && t.unit == 0 || t.Kind == String):
+		return func(dst []byte, v reflect.Value) ([]byte, error) {
+			rat := pointerTo(v).Interface().(*big.Rat)
+			digits, exact := rat.FloatPrec()
+			if !exact {
+				return nil, errField("is %.100s, which has no end as a decimal: round it", rat.String())
+			}
+			return t.appendText(dst, rat.FloatString(digits))
+		}, nil
+	case t.isBytes() && (isByteArray(b.goType) || isByteSlice(b.goType)):
+		return func(dst []byte, v reflect.Value) ([]byte, error) {
+			return t.appendRaw(dst, pointerTo(v).Elem().Bytes())
+		}, b.checkUnit()
+	case implements[encoding.TextMarshaler](b.goType) && (t.Kind == String || t.Kind == Enum || zero.Kind() == reflect.Struct && (t.isInteger() || t.hasText())):
+		return func(dst []byte, v reflect.Value) ([]byte, error) {
+			text, err := pointerTo(v).Interface().(encoding.TextMarshaler).MarshalText()
+			if err != nil {
+				return nil, errField("has no text: %v", err)
+			}
+			return t.appendText(dst, string(text))
+		}, nil
+	case b.goType == numberType && number:
+		return func(dst []byte, v reflect.Value) ([]byte, error) { return t.appendNumber(dst, v.String()) }, nil
+	case zero.Kind() == reflect.String && t.hasText():
+		return func(dst []byte, v reflect.Value) ([]byte, error) { return t.appendText(dst, v.String()) }, nil
+	case zero.Kind() == reflect.String && t.isBytes():
+		return func(dst []byte, v reflect.Value) ([]byte, error) { return t.appendRaw(dst, []byte(v.String())) }, nil
+	case t.Kind == String && isByteSlice(b.goType):
+		return func(dst []byte, v reflect.Value) ([]byte, error) { return t.appendRaw(dst, v.Bytes()) }, nil
+	case t.meaning == uuid && isByteArray(b.goType) && zero.Len() == 16:
+		return func(dst []byte, v reflect.Value) ([]byte, error) {
+			return appendBytes(dst, uuidText(pointerTo(v).Elem().Bytes())), nil
+		}, nil
+	case t.meaning == period && isPeriod(b.goType):
+		return func(dst []byte, v reflect.Value) ([]byte, error) {
+			return binary.Append(dst, binary.LittleEndian, v.Interface())
+		}, nil
+	case t.Kind == Boolean && zero.Kind() == reflect.Bool:
+		return func(dst []byte, v reflect.Value) ([]byte, error) { return appendBool(dst, v.Bool()), nil }, nil
+	case number && zero.CanInt():
+		return func(dst []byte, v reflect.Value) ([]byte, error) { return t.appendInteger(dst, v.Int()) }, b.checkUnit()
+	case number && zero.CanUint():
+		return func(dst []byte, v reflect.Value) ([]byte, error) {
+			return t.appendNumber(dst, strconv.FormatUint(v.Uint(), 10))
+		}, b.checkUnit()
+	case t.meaning == decimal && zero.CanFloat():
+		return func(dst []byte, v reflect.Value) ([]byte, error) {
+			return t.appendDecimal(dst, strconv.FormatFloat(v.Float(), 'f', -1, b.goType.Bits()))
+		}, nil
+	case t.isFloat() && zero.CanFloat():
+		return func(dst []byte, v reflect.Value) ([]byte, error) { return t.appendFloat(dst, v.Float()) }, nil
+	}
+	return nil, b.mismatch()
+}
+
+// appendTime appends a time. It drops the time of day only if the program has declared the field as a date.
+func (b binding) appendTime(dst []byte, at time.Time) ([]byte, error) {
+	t := b.t
+	if hour, minute, second := at.Clock(); t.meaning == date && hour+minute+second+at.Nanosecond() > 0 && (b.own == nil || b.own.meaning != date) {
+		return nil, errField("is a date in the schema, and %v has a time of day: add date to the tag of the field to drop it", at)
+	}
+	if t.Kind == String && t.meaning == date {
+		return appendBytes(dst, at.Format(time.DateOnly)+"Z"), nil
+	} else if t.Kind == String {
+		return appendBytes(dst, at.Format(time.RFC3339Nano)), nil
+	}
+	n, err := t.unitsOf(at)
+	if err != nil {
+		return nil, err
+	}
+	return t.appendInteger(dst, n)
+}

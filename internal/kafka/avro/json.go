@@ -1,0 +1,382 @@
+package avro
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"encoding/json"
+	"encoding/json/jsontext"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+)
+
+// maxJSON limits the JSON of one value, in bytes. Names of fields make it much larger than the data.
+const maxJSON = 64 << 20
+
+// ToJSON returns data as people write it: decimals are numbers, and times are texts such as "2026-01-31T09:30:00Z". As in Avro's own
+// JSON, bytes are a string with one character for each. A value of a union is wrapped, as in {"shop.Refund":{"id":1}}, only if it could be
+// taken for another branch.
+func (t *Type) ToJSON(data []byte) ([]byte, error) {
+	r := newReader(data)
+	out := jsonOutput{reader: r}
+	out.value(t)
+	return out.text, r.close()
+}
+
+type jsonOutput struct {
+	*reader
+	text []byte
+}
+
+func (o *jsonOutput) quote(s string) {
+	o.text, _ = jsontext.AppendQuote(o.text, s) // it replaces what is not UTF-8
+}
+
+// next begins an element of an array or an object.
+func (o *jsonOutput) next() {
+	if last := o.text[len(o.text)-1]; last != '[' && last != '{' {
+		o.text = append(o.text, ',')
+	}
+	if len(o.text) > maxJSON {
+		o.fail(fmt.Errorf("its JSON is larger than %d MiB", maxJSON>>20))
+	}
+}
+
+func (o *jsonOutput) member(name string, t *Type) {
+	o.next()
+	o.quote(name)
+	o.text = append(o.text, ':')
+	o.value(t)
+}
+
+func (o *jsonOutput) enclose(brackets string, write func()) {
+	o.text = append(o.text, brackets[0])
+	write()
+	o.text = append(o.text, brackets[1])
+}
+
+func (o *jsonOutput) value(t *Type) {
+	switch {
+	case t.hasText() || t.isInteger():
+		if text, usual := o.reader.text(t); usual && t.token() == '"' {
+			o.quote(text)
+		} else {
+			o.text = append(o.text, text...)
+		}
+	case t.Kind == Null:
+		o.text = append(o.text, "null"...)
+	case t.Kind == Boolean:
+		o.text = strconv.AppendBool(o.text, o.boolean())
+	case t.isFloat():
+		o.number(o.float(t), t.bits())
+	case t.isBytes():
+		o.text = append(o.text, '"')
+		for _, b := range o.bytes(t) {
+			if b < ' ' || b > '~' || b == '"' || b == '\\' {
+				o.text = fmt.Appendf(o.text, `\u%04x`, b)
+			} else {
+				o.text = append(o.text, b)
+			}
+		}
+		o.text = append(o.text, '"')
+	case t.Kind == Record:
+		o.enclose("{}", func() { o.fields(t, func(i int) { o.member(t.Fields[i].Name, t.Fields[i].Type) }) })
+	case t.Kind == Map:
+		o.enclose("{}", func() { o.items(func() { o.member(string(o.bytes(stringType)), t.items) }) })
+	case t.Kind == Array:
+		o.enclose("[]", func() { o.items(func() { o.next(); o.value(t.items) }) })
+	default:
+		i := o.index(len(t.Branches))
+		if i < 0 || !o.spend(len(t.Branches)/64) {
+			return
+		}
+		branch := t.Branches[i]
+		if slices.ContainsFunc(t.Branches, func(other *Type) bool { return other.token() == branch.token() && other.Label() != branch.Label() }) {
+			o.enclose("{}", func() { o.member(branch.Label(), branch) })
+		} else {
+			o.value(branch)
+		}
+	}
+}
+
+// nonFinite has the floats for which JSON has no number, with their texts in Java.
+var nonFinite = map[string]float64{"NaN": math.NaN(), "Infinity": math.Inf(1), "-Infinity": math.Inf(-1)}
+
+func (o *jsonOutput) number(f float64, bits int) {
+	switch {
+	case math.IsNaN(f):
+		o.quote("NaN")
+	case math.IsInf(f, 1):
+		o.quote("Infinity")
+	case math.IsInf(f, -1):
+		o.quote("-Infinity")
+	default:
+		o.text = jsontext.AppendFloat(o.text, f, bits)
+	}
+}
+
+// token returns how the usual JSON of a type begins, with '0' for all numbers and 't' for both booleans.
+func (t *Type) token() byte {
+	switch {
+	case t.meaning == decimal:
+		return '0'
+	case t.hasText() || t.isBytes():
+		return '"'
+	case t.Kind == Null:
+		return 'n'
+	case t.Kind == Boolean:
+		return 't'
+	case t.Kind == Array:
+		return '['
+	case t.Kind == Record || t.Kind == Map:
+		return '{'
+	}
+	return '0'
+}
+
+// mayHold is a quick test whether JSON that begins with a token can be a value of the type.
+func (t *Type) mayHold(token byte) bool {
+	return token == t.token() || token == '"' && t.isFloat() || t.meaning != plain
+}
+
+func tokenOf(v any) byte {
+	switch v.(type) {
+	case nil:
+		return 'n'
+	case bool:
+		return 't'
+	case string:
+		return '"'
+	case []any:
+		return '['
+	case map[string]any:
+		return '{'
+	}
+	return '0'
+}
+
+// FromJSON is the opposite of [Type.ToJSON]. It also accepts decimals in quotes, times as their numbers, and a wrapper around any value
+// of a union. A missing field gets its default, and an unknown one is an error.
+func (t *Type) FromJSON(text []byte) ([]byte, error) {
+	if err := new(jsontext.Value(slices.Clone(text))).Compact(jsontext.AllowDuplicateNames(false), jsontext.AllowInvalidUTF8(false)); err != nil {
+		return nil, err
+	}
+	return t.fromJSON(text, people)
+}
+
+func (t *Type) fromJSON(text []byte, d dialect) ([]byte, error) {
+	tree, err := decodeJSON(string(text))
+	if err != nil {
+		return nil, err
+	}
+	return (&jsonInput{dialect: d, work: -budgetPerByte * len(text)}).append(nil, t, tree)
+}
+
+// dialect is a way to write the values of a schema as JSON.
+type dialect uint8
+
+const (
+	// people write what ToJSON returns.
+	people dialect = iota
+	// The defaults in a schema have decimals as their bytes.
+	defaults
+	// Kafka Connect has bytes and decimals in base64.
+	connect
+)
+
+type jsonInput struct {
+	dialect dialect
+	// work limits the values. Defaults can contain each other, and each branch of a union is an attempt.
+	work, depth int
+}
+
+var errTooMuchWork = errors.New("the defaults and unions of the schema take too much work")
+
+func (in *jsonInput) append(dst []byte, t *Type, v any) ([]byte, error) {
+	in.depth++
+	defer func() { in.depth-- }()
+	if in.work++; in.work > baseBudget || in.depth > maxDepth {
+		return nil, errTooMuchWork
+	}
+	if t.Kind == Union {
+		return in.union(dst, t, v)
+	}
+	switch v := v.(type) {
+	case nil:
+		if t.Kind == Null {
+			return dst, nil
+		}
+	case bool:
+		if t.Kind == Boolean {
+			return appendBool(dst, v), nil
+		}
+	case json.Number:
+		if t.isInteger() || t.isFloat() || t.meaning == decimal {
+			return t.appendNumber(dst, string(v))
+		}
+	case string:
+		return in.text(dst, t, v)
+	case []any:
+		if t.Kind == Array {
+			return appendItems(dst, len(v), func(dst []byte, i int) ([]byte, error) { return in.append(dst, t.items, v[i]) })
+		}
+	case map[string]any:
+		if t.Kind == Record {
+			return in.record(dst, t, v)
+		} else if t.Kind == Map {
+			keys := slices.Sorted(maps.Keys(v))
+			return appendItems(dst, len(v), func(dst []byte, i int) ([]byte, error) {
+				return in.append(appendBytes(dst, keys[i]), t.items, v[keys[i]])
+			})
+		}
+	}
+	return nil, errNoFit(t, v)
+}
+
+func errNoFit(t *Type, v any) error {
+	text, _ := json.Marshal(v) // it was JSON before
+	return t.errCannotHold(string(text))
+}
+
+func appendItems(dst []byte, n int, item func(dst []byte, i int) ([]byte, error)) (_ []byte, err error) {
+	if n > 0 {
+		dst = binary.AppendVarint(dst, int64(n))
+	}
+	for i := range n {
+		if dst, err = item(dst, i); err != nil {
+			return nil, within("*", err)
+		}
+	}
+	return append(dst, 0), nil
+}
+
+func (in *jsonInput) text(dst []byte, t *Type, text string) ([]byte, error) {
+	if t.meaning == unsureDecimal {
+		if _, err := base64.StdEncoding.DecodeString(text); err == nil {
+			return nil, errField("is %.100q, which can be a decimal in base64 without its scale: "+
+				"set value.converter.schemas.enable=true for the connector", text)
+		}
+	}
+	switch f, special := nonFinite[text]; {
+	case t.isBytes() && in.dialect == connect:
+		if data, err := base64.StdEncoding.DecodeString(text); err == nil {
+			return t.appendRaw(dst, data)
+		}
+	case t.isBytes() && (in.dialect == defaults || t.meaning == plain):
+		var data []byte
+		for _, c := range text {
+			if c > 0xff {
+				return nil, errField("is bytes, which are written as the characters \\u0000 to \\u00ff, and %q is not one of them", c)
+			}
+			data = append(data, byte(c))
+		}
+		return t.appendRaw(dst, data)
+	case t.isFloat() && special:
+		return t.appendFloat(dst, f)
+	case t.hasText() && (in.dialect != connect || t.Kind == String):
+		return t.appendText(dst, text)
+	}
+	return nil, errNoFit(t, text)
+}
+
+func (in *jsonInput) record(dst []byte, t *Type, members map[string]any) (_ []byte, err error) {
+	found := 0
+	for _, f := range t.Fields {
+		switch v, given := members[f.Name]; {
+		case given:
+			found++
+			dst, err = in.append(dst, f.Type, v)
+		case f.hasDefault:
+			outer := in.dialect
+			in.dialect = defaults
+			dst, err = in.append(dst, f.Type, f.standard)
+			if in.dialect = outer; err != nil {
+				err = errField("is missing, and its default does not fit its type")
+			}
+		case f.Type.nullBranch() >= 0 && in.dialect != connect:
+			dst = binary.AppendVarint(dst, int64(f.Type.nullBranch()))
+		default:
+			err = errField("is missing")
+		}
+		if err != nil {
+			return nil, within(f.Name, err)
+		}
+	}
+	if found < len(members) && in.dialect == people {
+		for _, name := range slices.Sorted(maps.Keys(members)) {
+			if t.Field(name) == nil {
+				return nil, within(name, errField("is not in the schema"))
+			}
+		}
+	}
+	return dst, nil
+}
+
+// union appends the branch that holds v. Branches that are usually written like v come first.
+func (in *jsonInput) union(dst []byte, t *Type, v any) ([]byte, error) {
+	try := func(i int, v any) ([]byte, error) {
+		return in.append(binary.AppendVarint(dst, int64(i)), t.Branches[i], v)
+	}
+	if wrapper := objectOf(v); len(wrapper) == 1 && in.dialect == people {
+		for i, branch := range t.Branches {
+			if inner, named := wrapper[branch.Label()]; named {
+				if extended, err := try(i, inner); err == nil {
+					return extended, nil
+				}
+			}
+		}
+	}
+	rank := func(i int) int {
+		switch branch := t.Branches[i]; {
+		case in.dialect != people:
+			return 0
+		case branch.token() != tokenOf(v):
+			return 3
+		case branch.Kind == Float || branch.isBytes() && branch.meaning == plain: // these can change a value
+			return 2
+		case branch.Kind == Double:
+			return 1
+		}
+		return 0
+	}
+	if i := t.nullBranch(); i >= 0 && v == nil {
+		return try(i, v)
+	} else if i >= 0 && len(t.Branches) == 2 {
+		return try(1-i, v)
+	}
+	var reason error
+	chosen, order := -1, indexes(len(t.Branches))
+	slices.SortStableFunc(order, func(a, b int) int { return rank(a) - rank(b) })
+	for _, i := range order {
+		if !t.Branches[i].mayHold(tokenOf(v)) {
+			continue
+		}
+		switch extended, err := try(i, v); {
+		case err == nil && (in.dialect != people || tokenOf(v) != '{'):
+			return extended, nil
+		case err == nil && chosen >= 0:
+			return nil, errField("fits both %.100[1]q and %.100[2]q: choose one, as in {%.100[1]q: ...}", t.Branches[chosen].Label(), t.Branches[i].Label())
+		case err == nil:
+			chosen = i
+		case reason == nil && t.Branches[i].token() == tokenOf(v):
+			reason = err
+		}
+	}
+	if chosen >= 0 {
+		return try(chosen, v) // later attempts have overwritten it
+	} else if reason == nil {
+		reason = errNoFit(t, v)
+	}
+	return nil, reason
+}
+
+func indexes(n int) []int {
+	all := make([]int, n)
+	for i := range all {
+		all[i] = i
+	}
+	return all
+}

@@ -1,0 +1,270 @@
+package avro
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"sync"
+)
+
+// Nulls and records take no bytes. So a schema of 60 records, each with two fields of the one before, describes 2^60 values that are
+// all encoded as nothing. A reader therefore has a budget, which grows with its data. A field costs 1.
+const (
+	baseBudget, budgetPerByte = 1 << 16, 64
+	itemCost                  = 32
+	// maxDepth limits how deep records, arrays and maps are nested.
+	maxDepth = 1000
+)
+
+var (
+	errShort   = errors.New("the data ends too early")
+	errBudget  = errors.New("the data stands for far more values than it has bytes")
+	errTooDeep = fmt.Errorf("values are nested more than %d deep", maxDepth)
+)
+
+// reader reads data. After an error its methods return zero values.
+type reader struct {
+	data          []byte
+	budget, depth int
+	err           error
+}
+
+var readers = sync.Pool{New: func() any { return new(reader) }}
+
+func newReader(data []byte) *reader {
+	r := readers.Get().(*reader)
+	*r = reader{data: data, budget: baseBudget + budgetPerByte*len(data)}
+	return r
+}
+
+// close returns the first error, or one for data that has not been read.
+func (r *reader) close() error {
+	if len(r.data) > 0 {
+		r.fail(fmt.Errorf("%d bytes follow the value", len(r.data)))
+	}
+	err := r.err
+	*r = reader{}
+	readers.Put(r)
+	return err
+}
+
+// fail notes an error, which can be nil.
+func (r *reader) fail(err error) {
+	if r.err == nil {
+		r.err = err
+	}
+}
+
+// spend reports whether reading can continue.
+func (r *reader) spend(cost int) bool {
+	if r.budget -= cost; r.budget < 0 {
+		r.fail(errBudget)
+	} else if r.depth > maxDepth {
+		r.fail(errTooDeep)
+	}
+	return r.err == nil
+}
+
+func (r *reader) take(n int64) []byte {
+	if n < 0 || n > int64(len(r.data)) {
+		r.fail(errShort)
+	}
+	if r.err != nil {
+		return nil
+	}
+	taken := r.data[:n]
+	r.data = r.data[n:]
+	return taken
+}
+
+func (r *reader) long() int64 {
+	n, size := binary.Varint(r.data)
+	if size <= 0 {
+		r.fail(errShort)
+		return 0
+	}
+	r.data = r.data[size:]
+	return n
+}
+
+func (r *reader) integer(t *Type) int64 {
+	n := r.long()
+	if t.Kind == Int && int64(int32(n)) != n {
+		r.fail(errField("is an int with the value %d, which is too large", n))
+		return 0
+	}
+	return n
+}
+
+func (r *reader) boolean() bool {
+	b := r.take(1)
+	if len(b) == 1 && b[0] > 1 {
+		r.fail(errField("is a boolean with the value %d", b[0]))
+	}
+	return r.err == nil && b[0] == 1
+}
+
+func (r *reader) float(t *Type) float64 {
+	if t.Kind == Float {
+		if b := r.take(4); r.err == nil {
+			return float64(math.Float32frombits(binary.LittleEndian.Uint32(b)))
+		}
+	} else if b := r.take(8); r.err == nil {
+		return math.Float64frombits(binary.LittleEndian.Uint64(b))
+	}
+	return 0
+}
+
+// bytes reads bytes, a string or a fixed type. The result shares memory with the data.
+func (r *reader) bytes(t *Type) []byte {
+	if t.Kind == Fixed {
+		return r.take(int64(t.size))
+	}
+	return r.take(r.long())
+}
+
+// index reads the choice of one of n symbols or branches. It returns -1 after an error.
+func (r *reader) index(n int) int {
+	i := r.long()
+	if i < 0 || i >= int64(n) {
+		r.fail(errField("selects number %d of %d symbols or branches", i, n))
+	}
+	if r.err != nil {
+		return -1
+	}
+	return int(i)
+}
+
+// items calls read for each item of an array or a map.
+func (r *reader) items(read func()) {
+	r.depth++
+	for count := r.long(); count != 0 && r.err == nil; count = r.long() {
+		if count < 0 { // the size of the block follows
+			count = -max(count, -math.MaxInt64)
+			r.long()
+		}
+		for ; count > 0 && r.spend(itemCost); count-- {
+			read()
+		}
+	}
+	if r.depth--; r.err != nil {
+		r.err = within("*", r.err)
+	}
+}
+
+// fields calls read with the index of each field of a record.
+func (r *reader) fields(t *Type, read func(i int)) {
+	r.depth++
+	for i := 0; i < len(t.Fields) && r.spend(1); i++ {
+		if read(i); r.err != nil {
+			r.err = within(t.Fields[i].Name, r.err)
+		}
+	}
+	r.depth--
+}
+
+var stringType = &Type{Kind: String}
+
+// skip passes over a value.
+func (r *reader) skip(t *Type) {
+	switch t.Kind {
+	case Boolean:
+		r.take(1)
+	case Int, Long, Enum:
+		r.long()
+	case Float, Double:
+		r.float(t)
+	case Bytes, String, Fixed:
+		r.bytes(t)
+	case Record:
+		r.fields(t, func(i int) { r.skip(t.Fields[i].Type) })
+	case Array, Map:
+		r.items(func() {
+			if t.Kind == Map {
+				r.bytes(stringType)
+			}
+			r.skip(t.items)
+		})
+	case Union:
+		if i := r.index(len(t.Branches)); i >= 0 {
+			r.skip(t.Branches[i])
+		}
+	}
+}
+
+// raw passes over a value, and returns its data.
+func (r *reader) raw(t *Type) []byte {
+	before := r.data
+	r.skip(t)
+	return before[:len(before)-len(r.data)]
+}
+
+// Part returns the data of a field of a record, and its type. Of a union it returns the branch. The field must exist.
+func (t *Type) Part(data []byte, name string) (part *Type, value []byte, err error) {
+	r := newReader(data)
+	r.fields(t, func(i int) {
+		if t.Fields[i].Name != name {
+			r.skip(t.Fields[i].Type)
+			return
+		}
+		if part = t.Fields[i].Type; part.Kind == Union {
+			if branch := r.index(len(part.Branches)); branch >= 0 {
+				part = part.Branches[branch]
+			}
+		}
+		value = r.raw(part)
+	})
+	return part, value, r.close()
+}
+
+// hasText reports whether people write the values of a type as something else than a plain number, bytes or a structure.
+func (t *Type) hasText() bool { return t.Kind == String || t.Kind == Enum || t.meaning != plain }
+
+// text reads a number or a type that hasText. A time without a usual text is its number, and then usual is false.
+func (r *reader) text(t *Type) (text string, usual bool) {
+	switch {
+	case t.Kind == String:
+		return string(r.bytes(t)), true
+	case t.meaning == decimal:
+		return r.decimal(t), true
+	case t.Kind == Enum:
+		if i := r.index(len(t.symbols)); i >= 0 {
+			return t.symbols[i], true
+		}
+	case t.isFloat():
+		return strconv.FormatFloat(r.float(t), 'g', -1, t.bits()), true
+	case t.isInteger():
+		n := r.integer(t)
+		if t.meaning != plain {
+			if text, usual := t.timeText(n); usual {
+				return text, true
+			}
+		}
+		return strconv.FormatInt(n, 10), t.meaning == plain
+	default:
+		b := r.bytes(t)
+		if r.err == nil && t.meaning == uuid {
+			return uuidText(b), true
+		} else if r.err == nil {
+			millis := binary.LittleEndian.Uint32(b[8:])
+			return fmt.Sprintf(periodFormat, binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[4:]), millis/1000, millis%1000), true
+		}
+	}
+	return "", true
+}
+
+func uuidText(b []byte) string {
+	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+}
+
+// periodFormat is a period in ISO 8601.
+const periodFormat = "P%dM%dDT%d.%03dS"
+
+func (t *Type) bits() int {
+	if t.Kind == Float {
+		return 32
+	}
+	return 64
+}

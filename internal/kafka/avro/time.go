@@ -1,0 +1,136 @@
+package avro
+
+import (
+	"cmp"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/exact"
+)
+
+// This file converts between the numbers of times, Go's types, and texts.
+
+var layouts = map[meaning]string{instant: time.RFC3339Nano, localTime: "2006-01-02T15:04:05.999999999", date: time.DateOnly}
+
+var infinityTexts = [2]string{"-infinity", "infinity"}
+
+// infinity returns the text for a number that stands for an infinite time, or else "".
+func (l logical) infinity(n int64) string {
+	if l.infinities[0] == 0 {
+		return ""
+	}
+	for i, text := range infinityTexts {
+		if n == l.infinities[i] || n == infiniteMillis[i] {
+			return text
+		}
+	}
+	return ""
+}
+
+// timeOf returns the time for a number of units, in UTC.
+func (l logical) timeOf(n int64) time.Time {
+	if l.unit == day {
+		return time.Unix(n*86400, 0).UTC()
+	}
+	perSecond := int64(time.Second / l.unit)
+	return time.Unix(n/perSecond, n%perSecond*int64(l.unit)).UTC()
+}
+
+// unitsOf is the opposite of timeOf, and cuts off what is less than a unit. Types without a time zone get what the clock shows in
+// the location of the time.
+func (l logical) unitsOf(at time.Time) (int64, error) {
+	seconds := at.Unix()
+	if _, offset := at.Zone(); l.meaning != instant {
+		seconds += int64(offset)
+	}
+	if l.unit == day {
+		return int64(math.Floor(float64(seconds) / 86400)), nil
+	}
+	perSecond := int64(time.Second / l.unit)
+	n := seconds*perSecond + int64(at.Nanosecond())/int64(l.unit)
+	if l.timeOf(n).Unix() != seconds {
+		return 0, errField("is a %s, which cannot hold %v", l.name, at)
+	}
+	return n, nil
+}
+
+// durationOf returns false if a time.Duration cannot hold a number of units.
+func (l logical) durationOf(n int64) (time.Duration, bool) {
+	d := time.Duration(n) * l.unit
+	return d, int64(d/l.unit) == n
+}
+
+// timeText returns a number of units as people write it. It returns false if there is no usual text, as for the year 300,000.
+func (l logical) timeText(n int64) (string, bool) {
+	if text := l.infinity(n); text != "" {
+		return text, true
+	}
+	if l.isTime() {
+		at := l.timeOf(n)
+		return at.Format(layouts[l.meaning]), at.Year() >= 0 && at.Year() <= 9999
+	}
+	d, ok := l.durationOf(n)
+	if l.meaning == span {
+		return d.String(), ok
+	}
+	return exact.ClockText(d), ok && d >= 0
+}
+
+// parseTime returns the time in a text. Types without a time zone accept that of UTC, which Debezium adds.
+func (l logical) parseTime(text string) (time.Time, error) {
+	short := text
+	if l.meaning != instant {
+		short = strings.TrimSuffix(text, "Z")
+	}
+	at, err := time.Parse(layouts[l.meaning], short)
+	if text == infinityTexts[0] || text == infinityTexts[1] {
+		return at, errInfinite(text)
+	} else if err != nil {
+		example := time.Date(2026, 1, 31, 9, 30, 0, 0, time.UTC).Format(layouts[l.meaning])
+		return at, errField("is a %s, and %.100q is not a time such as %q", l.name, text, example)
+	}
+	return at, nil
+}
+
+// parseAnyTime is parseTime for a string, whose type need not say whether it has a date or an instant.
+func (l logical) parseAnyTime(text string) (time.Time, error) {
+	meaning := instant
+	if len(strings.TrimSuffix(text, "Z")) == len(time.DateOnly) {
+		meaning = date
+	}
+	return logical{meaning: meaning, name: cmp.Or(l.name, "string")}.parseTime(text)
+}
+
+func errInfinite(text string) error {
+	return errField("is %s, which a time.Time cannot hold: make the field a string", text)
+}
+
+// parseUnits is the opposite of timeText. It does not cut off anything.
+func (l logical) parseUnits(text string) (int64, error) {
+	for i, infinity := range infinityTexts {
+		if text == infinity && l.infinities[i] != 0 {
+			return l.infinities[i], nil
+		}
+	}
+	tooPrecise := errField("is a %s, which is not precise enough for %.100q", l.name, text)
+	if l.isTime() {
+		at, err := l.parseTime(text)
+		if err != nil {
+			return 0, err
+		} else if time.Duration(at.Nanosecond())%l.unit != 0 {
+			return 0, tooPrecise
+		}
+		return l.unitsOf(at)
+	}
+	d, ok := exact.ParseClock(text)
+	if other, err := time.ParseDuration(text); err == nil && l.meaning == span {
+		d, ok = other, true
+	}
+	if !ok {
+		return 0, errField("is a %s, and %.100q is not a time such as \"09:30:00\"", l.name, text)
+	} else if d%l.unit != 0 {
+		return 0, tooPrecise
+	}
+	return int64(d / l.unit), nil
+}

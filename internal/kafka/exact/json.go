@@ -1,0 +1,50 @@
+package exact
+
+import (
+	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
+	"errors"
+	"fmt"
+	"reflect"
+	"time"
+)
+
+// UnmarshalJSON is json.Unmarshal, except that it returns an error where that would change a value: for a null in a type that has none, an
+// integer that a float would round, an array of another length, and a text that is not UTF-8.
+func UnmarshalJSON(text []byte, to any) error { return jsonv2.Unmarshal(text, to, exactly) }
+
+var exactly = jsonv2.JoinOptions(json.DefaultOptionsV1(), json.UnmarshalArrayFromAnyLength(false), jsontext.AllowInvalidUTF8(false),
+	json.ReportErrorsWithLegacySemantics(false), jsonv2.WithUnmarshalers(jsonv2.UnmarshalFromFunc(unmarshalExactly)))
+
+func unmarshalExactly(d *jsontext.Decoder, to any) error {
+	token := d.PeekKind()
+	if token != 'n' && token != '0' {
+		return errors.ErrUnsupported // which means to decode it as usual
+	}
+	v := reflect.ValueOf(to).Elem()
+	_, own := to.(json.Unmarshaler)
+	if _, ownV2 := to.(jsonv2.UnmarshalerFrom); ownV2 || own && v.Type() != reflect.TypeFor[time.Time]() {
+		return errors.ErrUnsupported
+	}
+	switch kind := v.Kind(); {
+	case token == 'n' && kind != reflect.Pointer && kind != reflect.Interface && kind != reflect.Slice && kind != reflect.Map:
+		return errors.New("it has no null: make the field a pointer")
+	case token == '0' && (v.CanFloat() || kind == reflect.Interface && v.NumMethod() == 0):
+		text, err := d.ReadValue()
+		if err != nil {
+			return err
+		}
+		goType := reflect.TypeFor[float64]()
+		if v.CanFloat() {
+			goType = v.Type()
+		}
+		f, ok := ParseFloat(string(text), goType.Bits())
+		if !ok {
+			return fmt.Errorf("a %v cannot hold %.100s exactly: make the field an int64 or a json.Number", goType, text)
+		}
+		v.Set(reflect.ValueOf(f).Convert(goType))
+		return nil
+	}
+	return errors.ErrUnsupported
+}

@@ -1,0 +1,248 @@
+package debezium
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/avro"
+	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// format decodes the keys or the rows of a table. Whatever the converter was, it gets a record as Avro data, see package avro.
+type format struct {
+	name    string
+	goType  reflect.Type
+	options avro.Options
+
+	// types has the types for JSON by the text of their schema, or without one by the names of the members.
+	types    cache[string, *avro.Type]
+	decoders cache[*avro.Type, avro.Decoder]
+}
+
+func newFormat(goType reflect.Type, key bool) *format {
+	f := &format{name: fmt.Sprintf("debezium(%v)", goType), goType: goType, options: avro.Options{Columns: true, Key: key}}
+	if !key {
+		f.options.Check = checkAvailable
+	}
+	return f
+}
+
+// record is a key, an envelope or a row.
+type record struct {
+	*avro.Type
+	data []byte
+}
+
+func (r *record) part(name string) (part record, err error) {
+	part.Type, part.data, err = r.Part(r.data, name)
+	return part, err
+}
+
+// decode sets the key, or the pointer to a row, to which to points.
+func (f *format) decode(registry *serde.Registry, src []byte, to any) error {
+	read, goType := f.keyOf, f.goType
+	if !f.options.Key {
+		read, goType = f.rowOf, reflect.PointerTo(goType)
+	}
+	r, err := read(registry, src)
+	if err == nil && r != nil {
+		decode, _ := f.decoders.get(r.Type, func() (avro.Decoder, error) { return r.Decoder(goType, f.options), nil })
+		err = decode(r.data, to)
+	}
+	if err != nil && !errors.Is(err, plan.ErrTemporary) && !errors.Is(err, serde.ErrFormat) {
+		return fmt.Errorf("%w: %.500w", serde.ErrFormat, err)
+	}
+	return err
+}
+
+// keyOf returns the record of a key, or its only column if the Go type is not a struct.
+func (f *format) keyOf(registry *serde.Registry, src []byte) (*record, error) {
+	key, err := f.open(registry, src)
+	switch {
+	case err != nil:
+		return nil, err
+	case key == nil:
+		return nil, errors.New("the key is empty: give the table a primary key")
+	case avro.IsStruct(f.goType) || key.Kind != avro.Record:
+		return key, nil
+	case len(key.Fields) != 1:
+		return nil, fmt.Errorf("the primary key has %d columns: make its type a struct with a field for each", len(key.Fields))
+	}
+	column, err := key.part(key.Fields[0].Name)
+	return &column, err
+}
+
+// rowOf returns the row after a change, or nil for a delete.
+func (f *format) rowOf(registry *serde.Registry, src []byte) (*record, error) {
+	change, err := f.open(registry, src)
+	if err != nil || change == nil {
+		return nil, err
+	}
+	if !isEnvelope(func(name string) bool { return change.Field(name) != nil }) {
+		if change.Field(deletedField) == nil {
+			return change, nil
+		}
+		if deleted, err := change.text(deletedField); err != nil || deleted == "true" {
+			return nil, err
+		}
+		return change, nil
+	}
+	op, err := change.text("op")
+	if err != nil {
+		return nil, err
+	}
+	if hasRow, err := checkOperation(op); !hasRow {
+		return nil, err
+	}
+	after, err := change.part("after")
+	if err == nil && after.Kind != avro.Record {
+		return nil, errNoRow
+	}
+	return &after, err
+}
+
+// text returns a field that is a string or a boolean.
+func (r *record) text(name string) (string, error) {
+	part, err := r.part(name)
+	if err != nil {
+		return "", err
+	}
+	text, err := part.ToJSON(part.data)
+	return strings.Trim(string(text), `"`), err
+}
+
+// deletedField is how ExtractNewRecordState can mark a delete.
+const deletedField = "__deleted"
+
+var errNoRow = errors.New(`the change has no row in its field "after"`)
+
+func isEnvelope(has func(field string) bool) bool { return has("op") && has("after") && has("source") }
+
+// checkOperation reports whether a change leaves a row, and returns an error unless it is about one row.
+func checkOperation(op string) (hasRow bool, err error) {
+	switch op {
+	case "c", "u", "r":
+		return true, nil
+	case "d":
+		return false, nil
+	case "t":
+		return false, errors.New("the table was truncated, and Debezium does not say which rows it had: " +
+			"reset the app and let Debezium take a new snapshot into an empty topic, and use DELETE in the future")
+	}
+	return false, fmt.Errorf("the operation %.20q is not a change of a row", op)
+}
+
+// open returns the record in a key or value. It returns nil for JSON that stands for no row.
+func (f *format) open(registry *serde.Registry, src []byte) (*record, error) {
+	if len(src) > 0 && src[0] > 1 {
+		return f.openJSON(src)
+	}
+	t, data, err := schemas.Of(registry).Read(src)
+	if errors.Is(err, plan.ErrNoRegistry) { // the record is not at fault, so no policy may drop it
+		return nil, fmt.Errorf("%w: the record is Avro, and %w", plan.ErrTemporary, err)
+	} else if err != nil {
+		return nil, err
+	} else if t.Avro == nil {
+		return nil, fmt.Errorf("the record has a schema in %v: use Kafka Connect's JsonConverter or a converter for Avro", t.Format)
+	} else if t.Avro.Kind == avro.Null {
+		return nil, nil
+	}
+	return &record{t.Avro, data}, nil
+}
+
+type members = map[string]jsontext.Value
+
+func (f *format) openJSON(src []byte) (*record, error) {
+	var top members
+	if err := jsonv2.Unmarshal(src, &top); err != nil || top == nil {
+		return nil, err
+	}
+	schema, payload := top["schema"], top["payload"]
+	switch {
+	case len(top) != 2 || payload == nil || schema.Kind() != '{' && schema.Kind() != 'n':
+		return f.openWithoutSchema(src, top)
+	case payload.Kind() == 'n':
+		return nil, nil
+	}
+	t, err := f.types.get(string(schema), func() (*avro.Type, error) { return avro.ParseConnect(schema) })
+	if err != nil {
+		return nil, err
+	}
+	data, err := t.FromConnect(payload)
+	return &record{t, data}, err
+}
+
+// openWithoutSchema removes the envelope itself, because only the Go type of the row can stand in for the schema.
+func (f *format) openWithoutSchema(text []byte, top members) (*record, error) {
+	if !f.options.Key && isEnvelope(func(name string) bool { return top[name] != nil }) {
+		if hasRow, err := checkOperation(strings.Trim(string(top["op"]), `"`)); !hasRow {
+			return nil, err
+		}
+		if text, top = top["after"], nil; jsonv2.Unmarshal(text, &top) != nil || top == nil {
+			return nil, errNoRow
+		}
+	} else if strings.Trim(string(top[deletedField]), `"`) == "true" {
+		return nil, nil
+	}
+	names := slices.Sorted(maps.Keys(top))
+	t, _ := f.types.get(fmt.Sprintf("%q", names), func() (*avro.Type, error) { return avro.ConnectTypeFor(f.goType, names, f.options), nil })
+	data, err := t.FromConnect(text)
+	return &record{t, data}, err
+}
+
+// PostgreSQL stores large values outside of their row, and its log omits them if an update has not changed them. Debezium then writes a
+// placeholder. placeholders has its Avro data in a string or bytes, in an array of integers, and in an array of UUIDs.
+var placeholders = func() [][]byte {
+	const text = "__debezium_unavailable_value"
+	var integers []byte
+	for _, c := range text {
+		integers = binary.AppendVarint(append(integers, 2), int64(c)) // each item is the second branch of a union with null
+	}
+	return [][]byte{[]byte(text), integers, []byte("b68a35a7-17ad-35b3-af2a-ae46edb4545a")}
+}()
+
+func checkAvailable(column []byte) string {
+	const longest = 100 // a longer text only mentions the placeholder
+	if len(column) > longest || !slices.ContainsFunc(placeholders, func(p []byte) bool { return bytes.Contains(column, p) }) {
+		return ""
+	}
+	return "is a large value that PostgreSQL has left out of an update: run ALTER TABLE ... REPLICA IDENTITY FULL, skip this record, and update the row again"
+}
+
+// cache keeps what is derived from schemas. Producers decide how many there are, so it has a limit. It is safe for concurrent use.
+type cache[K comparable, V any] struct {
+	mu      sync.RWMutex
+	entries map[K]V
+}
+
+const maxEntries = 64
+
+func (c *cache[K, V]) get(key K, create func() (V, error)) (V, error) {
+	c.mu.RLock()
+	v, found := c.entries[key]
+	c.mu.RUnlock()
+	if found {
+		return v, nil
+	}
+	v, err := create()
+	if err == nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.entries == nil || len(c.entries) >= maxEntries {
+			c.entries = map[K]V{}
+		}
+		c.entries[key] = v
+	}
+	return v, err
+}
