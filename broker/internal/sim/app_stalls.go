@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/symptom"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // Each process looks for stalls with the code of a real one. The simulator checks that with a much simpler rule: if the input of a task waits
@@ -26,6 +27,10 @@ type watchedTask struct {
 	// still is the time for which its input has waited while progress has had this value.
 	progress int64
 	still    time.Duration
+	// opening is the time for which it has not run.
+	opening time.Duration
+	// reported is set if the process has reported a stall since the last progress. A real one lists that for a while.
+	reported bool
 }
 
 func (w stallWatch) of(id plan.TaskID) *watchedTask {
@@ -44,7 +49,7 @@ func (p *appProcess) watchStalls() {
 		for _, id := range a.layout.Tasks {
 			t := p.watch.of(id)
 			if _, placed := p.placement[id]; !placed || p.stopping {
-				t.still = 0
+				t.still, t.opening = 0, 0
 				continue
 			}
 			t.Topics = a.layout.Reads(a.plan, appName, id)
@@ -90,14 +95,24 @@ func (p *appProcess) checkStall(t *watchedTask, topics map[string][]symptom.Part
 			}
 		}
 	}
-	if t.still += watchEvery; moved != t.progress || lag == 0 {
-		t.progress, t.still = moved, 0
+	// A process has more patience with calls and with stores that are written to disk.
+	excused := t.Standing != nil && t.Standing.Blocked ||
+		len(t.Restores) > 0 && !slices.ContainsFunc(t.Restores, func(r report.RestoreHealth) bool { return r.Restored < r.Total })
+	if t.opening += watchEvery; t.Standing != nil {
+		t.opening = 0
 	}
-	if t.still < limit {
+	if t.opening == 0 || t.opening > 2*patience { // each attempt to open the task may take that long
+		t.still += watchEvery
+	}
+	if moved != t.progress || lag == 0 || excused {
+		t.progress, t.still, t.reported = moved, 0, false
+	}
+	if t.reported = t.reported || len(p.stalls) > 0; t.still < limit {
 		return
 	}
-	if t.still = 0; len(p.stalls) == 0 {
+	if t.still = 0; !t.reported {
 		a.c.fail("I9: task %v of process %s has committed none of %d waiting offsets for %v, and the process reports no stall: %+v", t.ID, p.name, lag, limit, t.Standing)
 	}
+	t.reported = false
 	a.c.stats.StallsReported++
 }

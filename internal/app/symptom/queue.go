@@ -13,6 +13,8 @@ type queue struct {
 	waits    bool
 	moves    int64
 	patience time.Duration
+	// others is such a number for the work that the queue lets go first, or 0.
+	others int64
 	// backlog is set for a partition. excused says that it may grow, because the records wait for their turn.
 	backlog *Partition
 	excused bool
@@ -20,16 +22,19 @@ type queue struct {
 
 // history is what is known about a queue since it was last empty.
 type history struct {
-	moves  int64
-	still  time.Duration // the time without a move
-	trend  trend
-	behind [len(scales)]bool
+	moves, others int64
+	still         time.Duration // the time without a move
+	trend         trend
+	behind        [len(scales)]bool
 }
 
 // observe takes the state of a queue after some more time, and reports whether it is stuck.
 func (h *history) observe(q *queue, elapsed time.Duration) bool {
 	if h.still += elapsed; q.moves != h.moves {
 		h.moves, h.still = q.moves, 0
+	}
+	if q.others != 0 && q.others != h.others {
+		h.others, h.still = q.others, 0
 	}
 	return h.still >= q.patience
 }

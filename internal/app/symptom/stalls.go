@@ -125,6 +125,16 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 			stalls = append(stalls, q.Stall)
 		}
 	}
+	// A task that is opened again and again, and never commits, must not begin with a clean record each time.
+	opening := map[plan.TaskID]bool{}
+	for _, t := range p.Tasks {
+		opening[t.ID] = t.Standing == nil && len(t.Restores) == 0 && !p.Resting
+	}
+	for id, h := range s.queues {
+		if id.Place == InInput && opening[id.Task] {
+			queues[id] = h
+		}
+	}
 	s.queues = queues
 	// A function that does not return blocks all tasks of its worker. The first stall is the one that is shown.
 	if i := slices.IndexFunc(stalls, func(stall Stall) bool {
@@ -287,18 +297,18 @@ func (s *Stalls) ofInput(t *Task, in Input, offsets Partition, done, everything 
 		q.backlog = nil
 	case starves && !standing.Ahead:
 		if q.excused = standing.Awaits != ""; q.excused { // what it reads then waits in its sorter
-			q.moves += in.Read
+			q.others = in.Read
 		}
 	case standing.Blocked, standing.Backfills:
-		q.moves, q.excused = t.Standings, standing.Backfills
+		q.others, q.excused = t.Standings, standing.Backfills
 	case standing.Awaits != "", standing.Ahead, in.Sorts:
 		// Records can wait for their turn as long as the app gets or processes others, and then for the idle time.
-		q.moves, q.patience, q.excused = everything, q.patience+s.limits.Idle, standing.Awaits != "" || standing.Ahead
+		q.others, q.patience, q.excused = everything, q.patience+s.limits.Idle, standing.Awaits != "" || standing.Ahead
 		if why = fmt.Sprintf("has records of partition %d that wait for their turn", t.ID.Partition); standing.Awaits != "" {
 			why += ", because topic " + standing.Awaits + " may get earlier ones"
 		}
 	default: // another input can have the earlier records
-		q.moves, why = done+in.Inherited, fmt.Sprintf("has the records of partition %d from offset %d on, and does not get past them", t.ID.Partition, offsets.Done())
+		q.others, why = done, fmt.Sprintf("has the records of partition %d from offset %d on, and does not get past them", t.ID.Partition, offsets.Done())
 	}
 	q.Why = t.explain(why)
 	return q
