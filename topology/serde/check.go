@@ -5,12 +5,11 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"reflect"
 	"strings"
-
-	"google.golang.org/protobuf/proto"
 )
 
 // Check returns an error if a serde is known to decode other values than it has encoded. It calls the method
@@ -27,19 +26,24 @@ func (s pointerSerde[T]) Check() error  { return Check(s.inner) }
 func (s namedSerde[T]) Check() error    { return Check(s.Serde) }
 func (s windowedSerde[K]) Check() error { return Check(s.inner) }
 func (s sessionSerde[K]) Check() error  { return Check(s.inner) }
-func (s *jsonSerde[T]) Check() error    { return CheckJSON(reflect.TypeFor[T]()) }
+func (s *jsonSerde[T]) Check() error    { return s.lost }
 
 // CheckJSON returns an error that names a part of a type which does not survive encoding/json, such as an unexported field. It
 // is the check of [JSON], for other serdes that use encoding/json.
-func CheckJSON(t reflect.Type) error { return checkJSON(t).lost }
+func CheckJSON(t reflect.Type) error { return checkJSON(t, false).lost }
 
 // jsonCheck finds the parts of a type that do not survive encoding/json.
 type jsonCheck struct {
 	seen map[jsonPlace]bool
 	// lost describes the first such part. garbled describes the first one whose JSON is wrong for every reader.
 	lost, garbled error
-	// dynamic is set if a part has the type any or json.RawMessage.
-	dynamic bool
+	// exact is set for the JSON of [For]. The other fields say what that has to do differently.
+	exact bool
+	// dynamic is set if a part has a type for which withTypes has functions.
+	dynamic     bool
+	substitutes substitutes
+	// ownForm is set if plain encoding/json would misread one of the substitutes.
+	ownForm bool
 }
 
 // jsonPlace is a type in a value. encoding/json calls methods with a pointer receiver only if it can take the address, which
@@ -49,8 +53,8 @@ type jsonPlace struct {
 	addressable bool
 }
 
-func checkJSON(t reflect.Type) *jsonCheck {
-	c := &jsonCheck{seen: map[jsonPlace]bool{}}
+func checkJSON(t reflect.Type, exact bool) *jsonCheck {
+	c := &jsonCheck{seen: map[jsonPlace]bool{}, exact: exact, substitutes: substitutes{}}
 	c.value(t.String(), t, true)
 	return c
 }
@@ -62,11 +66,11 @@ func (c *jsonCheck) lose(format string, arguments ...any) {
 func implements[I any](t reflect.Type) bool { return t.Implements(reflect.TypeFor[I]()) }
 
 func marshals(t reflect.Type) bool {
-	return implements[json.Marshaler](t) || implements[encoding.TextMarshaler](t)
+	return implements[json.Marshaler](t) || implements[jsonv2.MarshalerTo](t) || implements[encoding.TextMarshaler](t)
 }
 
 func unmarshals(t reflect.Type) bool {
-	return implements[json.Unmarshaler](t) || implements[encoding.TextUnmarshaler](t)
+	return implements[json.Unmarshaler](t) || implements[jsonv2.UnmarshalerFrom](t) || implements[encoding.TextUnmarshaler](t)
 }
 
 // value checks a type. path names its place for messages.
@@ -75,7 +79,11 @@ func (c *jsonCheck) value(path string, t reflect.Type, addressable bool) {
 		return
 	}
 	c.seen[jsonPlace{t, addressable}] = true
-	c.dynamic = c.dynamic || t == reflect.TypeFor[json.RawMessage]()
+	c.dynamic = c.dynamic || t == reflect.TypeFor[json.RawMessage]() || t == reflect.TypeFor[json.Number]()
+	if c.exact && isMessage(t) {
+		c.substitutes[t], c.ownForm = nil, true
+		return
+	}
 	if c.methods(path, t, addressable) {
 		return
 	}
@@ -88,15 +96,29 @@ func (c *jsonCheck) value(path string, t reflect.Type, addressable bool) {
 		if !isJSONKey(t.Key()) {
 			c.lose("%s has keys of type %v, which JSON cannot store: use strings, integers, or a type with MarshalText and UnmarshalText", path, t.Key())
 		}
+		c.key(path, t.Key())
 		c.value(path, t.Elem(), false)
 	case reflect.Struct:
-		c.fields(path, t, addressable, map[string]string{}, map[reflect.Type]bool{})
+		if c.fields(path, t, addressable, map[string]string{}, map[reflect.Type]bool{}) && c.exact {
+			c.substitutes[t] = plainType(t)
+		}
 	case reflect.Interface:
 		if c.dynamic = true; t.NumMethod() > 0 {
 			c.lose("%s is the interface %v, and JSON does not store which type it holds: use a struct with one field for each type", path, t)
 		}
 	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer:
 		c.lose("%s is a %v, which JSON cannot store: change its type, or tag it with `json:\"-\"`", path, t)
+	}
+}
+
+// key checks the keys of a map. If they are strings, encoding/json calls their UnmarshalText, but not their MarshalText.
+func (c *jsonCheck) key(path string, t reflect.Type) {
+	switch {
+	case t.Kind() != reflect.String || !implements[encoding.TextUnmarshaler](reflect.PointerTo(t)):
+	case c.exact:
+		c.substitutes[t], c.ownForm = plainType(t), true
+	default:
+		c.value(path, t, true)
 	}
 }
 
@@ -109,6 +131,10 @@ func isJSONKey(t reflect.Type) bool {
 // methods checks the methods with which a type encodes and decodes itself, and reports whether it has both.
 func (c *jsonCheck) methods(path string, t reflect.Type, addressable bool) bool {
 	writes, reads := marshals(reflect.PointerTo(t)), unmarshals(reflect.PointerTo(t))
+	if writes != reads && c.exact {
+		c.substitutes[t], c.ownForm = plainType(t), true
+		return false
+	}
 	if writes && !addressable && !marshals(t) {
 		err := fmt.Errorf("%s has a %v in the values of a map, where encoding/json does not call its marshal method: store pointers in the map", path, t)
 		c.lost, c.garbled = cmp.Or(c.lost, err), cmp.Or(c.garbled, err)
@@ -116,6 +142,8 @@ func (c *jsonCheck) methods(path string, t reflect.Type, addressable bool) bool 
 	if writes != reads {
 		if text, err := marshalZero(t); err == nil && unmarshalNew(t, text) != nil {
 			c.lose("%s is a %v, which cannot decode its own JSON %s: give it both a marshal and an unmarshal method", path, t, text)
+		} else if changesSample(t) {
+			c.lose("%s is a %v, whose values change in JSON: give it both a marshal and an unmarshal method, or store it with serde.For", path, t)
 		}
 	}
 	if writes && t.Kind() == reflect.Struct {
@@ -144,8 +172,9 @@ func (c *jsonCheck) promoted(path string, t reflect.Type) {
 	}
 }
 
-// fields checks the fields of a struct and of those that it embeds. names has their paths by their names in JSON.
-func (c *jsonCheck) fields(path string, t reflect.Type, addressable bool, names map[string]string, embedded map[reflect.Type]bool) {
+// fields checks the fields of a struct and of those that it embeds. names has their paths by their names in JSON. It reports whether
+// a field is stored exactly only by the plain type of the struct.
+func (c *jsonCheck) fields(path string, t reflect.Type, addressable bool, names map[string]string, embedded map[reflect.Type]bool) (needsPlain bool) {
 	embedded[t] = true
 	defer delete(embedded, t)
 	for f := range t.Fields() {
@@ -154,18 +183,20 @@ func (c *jsonCheck) fields(path string, t reflect.Type, addressable bool, names 
 		embeds, pointer := f.Anonymous && inner.Kind() == reflect.Struct, inner != f.Type
 		switch {
 		case isLeftOut(f):
-		case !f.IsExported() && implements[proto.Message](reflect.PointerTo(t)): // the caches of generated code
+		case !f.IsExported() && isMessage(t): // the caches of generated code
 		case !f.IsExported() && (!embeds || pointer):
 			c.lose("%s is not exported, so JSON leaves it out: export it, or tag it with `json:\"-\"` if it may be lost", place)
-		case embeds && tagged == "" && !embedded[inner]:
-			c.fields(place, inner, addressable || pointer, names, embedded)
+		case embeds && tagged == "" && !embedded[inner] && !(c.exact && isMessage(inner)):
+			needsPlain = c.fields(place, inner, addressable || pointer, names, embedded) || needsPlain
 		case names[name] != "":
 			c.lose("%s and %s are both called %q in JSON, which stores at most one of them: rename one with a tag", names[name], place, name)
 		default:
 			names[name] = place
+			needsPlain = needsPlain || omitsFloat(f) || embeds && isMessage(inner)
 			c.value(place, f.Type, addressable)
 		}
 	}
+	return needsPlain
 }
 
 // isLeftOut reports whether a field has nothing that should be stored.
@@ -208,4 +239,21 @@ func unmarshalNew(t reflect.Type, text []byte) error {
 		return err
 	}
 	return nil
+}
+
+// changesSample reports whether a string or a number that is not zero returns from JSON as another one. Like unmarshalNew, it ignores
+// the errors of the type's own methods.
+func changesSample(t reflect.Type) bool {
+	defer func() { _ = recover() }() // as in marshalZero
+	sample, back := reflect.New(t), reflect.New(t)
+	switch v := sample.Elem(); {
+	case v.Kind() == reflect.String:
+		v.SetString("1")
+	case v.CanInt() || v.CanUint() || v.CanFloat():
+		v.Set(reflect.ValueOf(1).Convert(t))
+	default:
+		return false
+	}
+	text, err := json.Marshal(sample.Interface())
+	return err == nil && json.Unmarshal(text, back.Interface()) == nil && !back.Elem().Equal(sample.Elem())
 }

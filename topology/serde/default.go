@@ -24,6 +24,10 @@ import (
 // if it holds what JSON decodes to, a number, a []byte, a time.Time, a time.Duration, a *big.Int, a *big.Rat, a json.Number, a
 // json.RawMessage, a []string, []int, []int64 or []float64, or a map[string]string. It stores these with the name of their type.
 //
+// It calls the marshal and unmarshal methods of a type only if that has both. A protobuf message within a value keeps its unknown
+// fields. A NaN, an infinity or a year after 9999 within a value is an error that names the field. An empty slice or map with the
+// tag omitempty returns as nil.
+//
 // Keys are equal if their bytes are. So with JSON, the same time.Time in two zones is two keys: convert it to UTC.
 func For[T any]() Serde[T] {
 	for _, basic := range []any{String, Bytes, Bool, Int32, Int64, Uint64, Float64} {

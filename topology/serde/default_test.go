@@ -6,8 +6,13 @@ import (
 	"math"
 	"math/big"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -82,5 +87,113 @@ func TestForRefusesWhatWouldChange(t *testing.T) {
 	}
 	if data, err := serde.For[struct{ S string }]().Append(nil, struct{ S string }{"\xff"}); err == nil {
 		t.Errorf("a string that is not UTF-8 is stored as %s", data)
+	}
+}
+
+// These types have a method for only one direction.
+type (
+	code   string
+	card   string
+	cards  []string
+	wallet struct {
+		base
+		*Limits
+		Number string
+		cache  int `json:"-"`
+	}
+	Limits struct {
+		Daily float64 `json:"daily,omitempty"`
+	}
+)
+
+func (c *code) UnmarshalText(text []byte) error {
+	if *c = "unknown"; string(text) == "P" {
+		*c = "paid"
+	}
+	return nil
+}
+
+func (card) MarshalJSON() ([]byte, error)    { return []byte(`"****"`), nil }
+func (cards) MarshalJSON() ([]byte, error)   { return []byte(`[]`), nil }
+func (*wallet) MarshalJSON() ([]byte, error) { return []byte(`{}`), nil }
+
+// stored returns a value as it comes back from its default serde, and its encoding.
+func stored[T any](t *testing.T, v T) (T, string) {
+	t.Helper()
+	s := serde.For[T]()
+	data, err := s.Append(nil, v)
+	back, decodeErr := s.Decode(data)
+	if err != nil || decodeErr != nil || serde.Check(s) != nil {
+		t.Fatalf("%+v is %s with %v, %v and %v", v, data, err, decodeErr, serde.Check(s))
+	}
+	return back, string(data)
+}
+
+func TestForIgnoresAMethodWithoutItsCounterpart(t *testing.T) {
+	type payment struct {
+		Code    code
+		Card    *card
+		Cards   cards
+		Level   level `json:",string"`
+		Wallets map[code]wallet
+		Other   any
+		Numbers []json.Number
+	}
+	want := payment{"paid", new(card("4111")), cards{"1"}, 3, map[code]wallet{"paid": {base{"a"}, &Limits{2}, "4111", 0}, "open": {}},
+		[]any{int64(1), "a", nil, json.Number("")}, []json.Number{"", "1.50"}}
+	if got, text := stored(t, want); !reflect.DeepEqual(got, want) || !strings.Contains(text, `{"ID":"a","daily":2,"Number":"4111"}`) {
+		t.Errorf("%s returns as %+v", text, got)
+	}
+	for _, s := range []interface{ Name() string }{serde.JSON[[]code](), serde.JSON[map[code]int](), serde.JSON[struct{ C card }]()} {
+		if serde.Check(s) == nil {
+			t.Errorf("%s calls the method, and is accepted for a store", s.Name())
+		}
+	}
+}
+
+func TestForKeepsTheSignOfZero(t *testing.T) {
+	type account struct{ Limits }
+	if got, text := stored(t, account{Limits{math.Copysign(0, -1)}}); !math.Signbit(got.Daily) || text != `{"daily":-0}` {
+		t.Errorf("%s returns as %v", text, got)
+	}
+}
+
+func TestForKeepsAllOfAMessageInAStruct(t *testing.T) {
+	type event struct {
+		*timestamppb.Timestamp
+		Values      []*structpb.Value
+		Empty, None *timestamppb.Timestamp
+	}
+	at := &timestamppb.Timestamp{Seconds: 5}
+	at.ProtoReflect().SetUnknown([]byte("\x3a\x02hi"))
+	got, text := stored(t, event{at, []*structpb.Value{structpb.NewStringValue("a")}, &timestamppb.Timestamp{}, nil})
+	if !proto.Equal(got.Timestamp, at) || got.Values[0].GetStringValue() != "a" || got.Empty == nil || got.None != nil {
+		t.Errorf("%s returns as %+v", text, got)
+	}
+}
+
+func TestTheErrorOfForNamesTheField(t *testing.T) {
+	type inner struct {
+		Score float64
+		At    time.Time
+		Text  string
+	}
+	for field, v := range map[string]inner{"Score": {Score: math.NaN()}, "At": {At: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)}, "Text": {Text: "\xff"}} {
+		_, err := serde.For[struct{ In inner }]().Append(nil, struct{ In inner }{v})
+		if err == nil || !strings.Contains(err.Error(), `field "In.`+field+`"`) {
+			t.Errorf("the error for %s is %v", field, err)
+		}
+	}
+}
+
+// prefixed has both methods, of which encoding/json calls only one for the key of a map.
+type prefixed string
+
+func (p prefixed) MarshalText() ([]byte, error)     { return []byte("#" + p), nil }
+func (p *prefixed) UnmarshalText(text []byte) error { *p = prefixed(text[1:]); return nil }
+
+func TestForKeepsTheKeysOfAMap(t *testing.T) {
+	if got, text := stored(t, map[prefixed]int{"ab": 1}); got["ab"] != 1 {
+		t.Errorf("%s returns as %v", text, got)
 	}
 }

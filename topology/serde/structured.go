@@ -3,9 +3,13 @@ package serde
 import (
 	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
+	"errors"
 	"fmt"
 	"reflect"
+	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 )
@@ -15,8 +19,9 @@ import (
 // if equal values give equal text.
 //
 // State must survive the encoding, so [Check] rejects types of which JSON loses a part, such as structs with unexported
-// fields. Tag a field with `json:"-"` if it may be lost. Two losses depend on the value and are not found: a number in a
-// field of type any returns as a float64, and bytes of a string that are not UTF-8 are replaced. The JSON of [For] has neither loss.
+// fields. Tag a field with `json:"-"` if it may be lost. Losses that depend on the value are not found: a number in a
+// field of type any returns as a float64, bytes of a string that are not UTF-8 are replaced, and a marshal or unmarshal method
+// without its counterpart can change a value. The JSON of [For] has none of these losses.
 func JSON[T any]() Serde[T] { return (*jsonSerde[T])(newJSON(reflect.TypeFor[T](), false)) }
 
 type jsonSerde[T any] jsonFormat
@@ -24,6 +29,7 @@ type jsonSerde[T any] jsonFormat
 // jsonFormat is the part of a jsonSerde that does not depend on its type.
 type jsonFormat struct {
 	name    string
+	lost    error // see Check
 	garbled error // why encoding/json would write wrong values, or nil
 	options jsonv2.Options
 }
@@ -32,14 +38,33 @@ type jsonFormat struct {
 //
 //go:noinline
 func newJSON(t reflect.Type, exact bool) *jsonFormat {
-	checked := checkJSON(t)
-	f := &jsonFormat{"json(" + t.String() + ")", checked.garbled, json.DefaultOptionsV1()}
-	if exact && checked.dynamic {
+	checked := checkJSON(t, exact)
+	f := &jsonFormat{"json(" + t.String() + ")", checked.lost, checked.garbled, json.DefaultOptionsV1()}
+	if exact && (checked.dynamic || checked.ownForm) {
 		f.name, f.options = "typed("+f.name+")", withTypes
 	} else if exact {
 		f.options = onlyUTF8
 	}
+	if len(checked.substitutes) > 0 {
+		f.options = checked.substitutes.addTo(f.options)
+	}
 	return f
+}
+
+// encodingError adds the field to the error for the value behind a pointer. The errors of encoding/json lack it, and those of its
+// version 2 have it.
+func (f *jsonFormat) encodingError(pointer any, err error) error {
+	_, detailed := jsonv2.Marshal(pointer, f.options, json.ReportErrorsWithLegacySemantics(false))
+	var at jsontext.Pointer
+	if e, ok := errors.AsType[*jsonv2.SemanticError](detailed); ok {
+		at = e.JSONPointer
+	} else if e, ok := errors.AsType[*jsontext.SyntacticError](detailed); ok {
+		at = e.JSONPointer
+	}
+	if at != "" {
+		err = fmt.Errorf("field %.200q: %w", strings.Join(slices.Collect(at.Tokens()), "."), err)
+	}
+	return fmt.Errorf("serde: %s: %w", f.name, err)
 }
 
 func (s *jsonSerde[T]) Name() string { return s.name }
@@ -47,7 +72,7 @@ func (s *jsonSerde[T]) Name() string { return s.name }
 func (s *jsonSerde[T]) Append(dst []byte, v T) ([]byte, error) {
 	encoded, err := jsonv2.Marshal(&v, s.options) // without the pointer, it would not call the methods of a big.Int
 	if err = cmp.Or(s.garbled, err); err != nil {
-		return dst, fmt.Errorf("serde: %s: %w", s.name, err)
+		return dst, (*jsonFormat)(s).encodingError(&v, err)
 	}
 	return append(dst, encoded...), nil
 }

@@ -14,13 +14,14 @@ import (
 
 // JSON forgets what a field of type any holds: an int64 returns as a rounded float64, and bytes return as a string. So [For] writes
 // such a value as {"$type":"int64","value":7}. And it writes a json.RawMessage as a string, because otherwise nil would return as
-// the text null, and other texts would lose their spaces.
+// the text null, and other texts would lose their spaces. An empty json.Number would return as 0, so it is an empty string.
 
 var (
 	onlyUTF8  = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false))
 	withTypes = jsonv2.JoinOptions(onlyUTF8,
-		jsonv2.WithMarshalers(jsonv2.JoinMarshalers(jsonv2.MarshalToFunc(marshalAny), jsonv2.MarshalToFunc(marshalRaw))),
-		jsonv2.WithUnmarshalers(jsonv2.JoinUnmarshalers(jsonv2.UnmarshalFromFunc(unmarshalAny), jsonv2.UnmarshalFromFunc(unmarshalRaw))))
+		jsonv2.WithMarshalers(jsonv2.JoinMarshalers(jsonv2.MarshalToFunc(marshalAny), jsonv2.MarshalToFunc(marshalRaw), jsonv2.MarshalToFunc(marshalNumber))),
+		jsonv2.WithUnmarshalers(jsonv2.JoinUnmarshalers(jsonv2.UnmarshalFromFunc(unmarshalAny), jsonv2.UnmarshalFromFunc(unmarshalRaw),
+			jsonv2.UnmarshalFromFunc(unmarshalNumber))))
 )
 
 type typedValue struct {
@@ -101,6 +102,24 @@ func unmarshalRaw(d *jsontext.Decoder, raw *json.RawMessage) error {
 	err := jsonv2.UnmarshalDecode(d, &text)
 	if text != nil {
 		*raw = json.RawMessage(*text)
+	}
+	return err
+}
+
+func marshalNumber(e *jsontext.Encoder, n *json.Number) error {
+	if *n != "" {
+		return errors.ErrUnsupported
+	}
+	return e.WriteToken(jsontext.String(""))
+}
+
+func unmarshalNumber(d *jsontext.Decoder, n *json.Number) error {
+	if d.PeekKind() != '"' {
+		return errors.ErrUnsupported
+	}
+	token, err := d.ReadToken()
+	if err == nil {
+		*n = json.Number(token.String())
 	}
 	return err
 }

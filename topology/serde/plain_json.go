@@ -1,0 +1,124 @@
+package serde
+
+import (
+	"cmp"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+)
+
+// Some types tell encoding/json to do what a store must not. An UnmarshalText that turns the "P" of a producer into "paid" would be
+// called again for "paid". A MarshalJSON that masks a number would lose it. And omitempty takes -0 for 0. So [For] stores such a value
+// as its plain type, which has the same layout in memory, but neither the methods nor that option.
+//
+// The JSON of a protobuf message lacks its unknown fields, so a message is stored as its own encoding in base64.
+
+// substitutes has the plain types by the types that they stand for. The entry of a protobuf message is nil.
+type substitutes map[reflect.Type]reflect.Type
+
+// addTo returns options that use the substitutes.
+func (s substitutes) addTo(options jsonv2.Options) jsonv2.Options {
+	marshalers, _ := jsonv2.GetOption(options, jsonv2.WithMarshalers)
+	unmarshalers, _ := jsonv2.GetOption(options, jsonv2.WithUnmarshalers)
+	return jsonv2.JoinOptions(options,
+		jsonv2.WithMarshalers(jsonv2.JoinMarshalers(marshalers, jsonv2.MarshalToFunc(s.marshal))),
+		jsonv2.WithUnmarshalers(jsonv2.JoinUnmarshalers(unmarshalers, jsonv2.UnmarshalFromFunc(s.unmarshal))))
+}
+
+// marshal and unmarshal get a pointer to each part of a value.
+func (s substitutes) marshal(e *jsontext.Encoder, pointer any) error {
+	plain, found := s[reflect.TypeOf(pointer).Elem()]
+	if !found {
+		return errors.ErrUnsupported // which means to encode it as usual
+	} else if plain != nil {
+		return jsonv2.MarshalEncode(e, reflect.NewAt(plain, reflect.ValueOf(pointer).UnsafePointer()).Interface())
+	}
+	data, err := proto.MarshalOptions{Deterministic: true, AllowPartial: true}.MarshalAppend([]byte{}, pointer.(proto.Message))
+	if err != nil {
+		return err
+	}
+	return jsonv2.MarshalEncode(e, data)
+}
+
+func (s substitutes) unmarshal(d *jsontext.Decoder, pointer any) error {
+	plain, found := s[reflect.TypeOf(pointer).Elem()]
+	if !found {
+		return errors.ErrUnsupported
+	} else if plain != nil {
+		return jsonv2.UnmarshalDecode(d, reflect.NewAt(plain, reflect.ValueOf(pointer).UnsafePointer()).Interface())
+	}
+	var data []byte
+	if err := jsonv2.UnmarshalDecode(d, &data); err != nil {
+		return err
+	}
+	return proto.UnmarshalOptions{AllowPartial: true}.Unmarshal(data, pointer.(proto.Message))
+}
+
+// isMessage reports whether a type is a generated protobuf message. A struct that embeds one has its methods, but is none.
+func isMessage(t reflect.Type) bool {
+	if t.Kind() != reflect.Struct || !implements[proto.Message](reflect.PointerTo(t)) {
+		return false
+	}
+	f, found := t.FieldByName("unknownFields")
+	return found && len(f.Index) == 1
+}
+
+// omitsFloat reports whether encoding/json would leave out a -0 in a field.
+func omitsFloat(f reflect.StructField) bool {
+	return strings.Contains(f.Tag.Get("json"), ",omit") && reflect.Zero(f.Type).CanFloat()
+}
+
+// plainType returns the plain type for a type. outer has the structs that embed it.
+func plainType(t reflect.Type, outer ...reflect.Type) reflect.Type {
+	switch t.Kind() {
+	case reflect.Slice:
+		return reflect.SliceOf(t.Elem())
+	case reflect.Array:
+		return reflect.ArrayOf(t.Len(), t.Elem())
+	case reflect.Map:
+		return reflect.MapOf(t.Key(), t.Elem())
+	case reflect.Struct:
+		var fields []reflect.StructField
+		for f := range t.Fields() {
+			fields = append(fields, plainField(f, append(slices.Clip(outer), t)))
+		}
+		return reflect.StructOf(fields)
+	}
+	for _, basic := range []any{
+		"", false, 0, int8(0), int16(0), int32(0), int64(0), uint(0), uint8(0), uint16(0), uint32(0), uint64(0), uintptr(0), float32(0), 0.0,
+	} {
+		if reflect.TypeOf(basic).Kind() == t.Kind() {
+			return reflect.TypeOf(basic)
+		}
+	}
+	return reflect.TypeFor[func()]() // JSON can store none of the other kinds, and refuses this one without reading it
+}
+
+// plainField returns a field that is exported and not embedded, because reflect.StructOf supports no others. Its tag makes up for that.
+func plainField(f reflect.StructField, outer []reflect.Type) reflect.StructField {
+	tag, inner := f.Tag.Get("json"), withoutPointer(f.Type)
+	name, _, _ := strings.Cut(tag, ",")
+	options, embeds := tag[len(name):], f.Anonymous && inner.Kind() == reflect.Struct
+	if omitsFloat(f) {
+		options = strings.NewReplacer(",omitempty", "", ",omitzero", "").Replace(options)
+	}
+	switch {
+	case tag == "-" || !f.IsExported() && !embeds:
+		tag = "-"
+	case embeds && name == "" && !isMessage(inner) && !slices.Contains(outer, inner):
+		plain := plainType(inner, outer...)
+		if inner != f.Type {
+			plain = reflect.PointerTo(plain)
+		}
+		f.Type, tag = plain, ",embed"
+	case !strings.Contains(options, ",embed"):
+		tag = cmp.Or(name, f.Name) + options
+	}
+	return reflect.StructField{Name: fmt.Sprint("F", f.Index[0]), Type: f.Type, Tag: reflect.StructTag(fmt.Sprintf("json:%q", tag))}
+}
