@@ -44,8 +44,8 @@ import (
 //	arrays                          slices
 //	NULL                            a pointer, slice or map
 //
-// Records can be JSON or, with the Schema Registry of the app, Avro. JSON needs its schemas for decimals and for times other than
-// timestamptz. The transformation ExtractNewRecordState may have removed the envelope.
+// Records can be JSON or, with the Schema Registry of the app, Avro. JSON needs its schemas for times other than timestamptz,
+// and for decimals unless they are written as numbers. The transformation ExtractNewRecordState may have removed the envelope.
 //
 // Two more changes are errors, because the table would become wrong: a TRUNCATE, and an update for which PostgreSQL has left out a
 // large column of Row.

@@ -216,6 +216,38 @@ func TestJSONWithoutSchemas(t *testing.T) {
 	}
 }
 
+func TestColumnsWithoutSchemas(t *testing.T) {
+	t.Parallel()
+	column := func(value string) rawRecord { return rawRecord{[]byte(`{"id":1}`), []byte(`{"v":` + value + `}`)} }
+	integers := strings.ReplaceAll(fmt.Sprint([]byte("__debezium_unavailable_value")), " ", ",")
+	for _, c := range [][2]string{
+		{read[int, struct{ V []int64 }](t, nil, column(integers)), "REPLICA IDENTITY FULL"},
+		{read[int, struct{ V string }](t, nil, column(`"X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ=="`)), "REPLICA IDENTITY FULL"},
+		{read[int, struct{ V struct{ ID int } }](t, nil, column(`"{\"ID\":1,\"id\":2}"`)), `{"ID":1}`},
+		// In base64, "1234" is the number -2658824. So the guide advises decimal.format=NUMERIC, which writes numbers.
+		{read[int, struct{ V *big.Rat }](t, nil, column(`"1234"`)), "decimal.format=NUMERIC"},
+		{read[int, struct{ V []*big.Rat }](t, nil, column(`[1234,1E+3,12.50,1.00000000000000000001]`)),
+			`["1234","1000","25/2","100000000000000000001/100000000000000000000"]`},
+	} {
+		if !strings.Contains(c[0], c[1]) {
+			t.Errorf("got %s, want %s", c[0], c[1])
+		}
+	}
+}
+
+func TestThePolicyOfATopologyHandlesWhatCannotBeStored(t *testing.T) {
+	t.Parallel()
+	type row struct{ Score float64 }
+	scores, top := debezium.Topic[int64, row]("scores"), topology.New(topology.OnError(topology.Skip()))
+	top.From(scores).ToTable("scores")
+	d := streamtest.New(t, top, streamtest.SchemaRegistry(nil))
+	must(t, d.Input(scores).SendRaw([]byte(`{"id":1}`), []byte(`{"score":"NaN"}`), d.Now()))
+	must(t, d.Input(scores).SendRaw([]byte(`{"id":2}`), []byte(`{"score":1}`), d.Now()))
+	if rows := d.Store("scores", serde.Int64, serde.For[*row]()).All(); len(rows) != 1 {
+		t.Errorf("the table has %v", rows)
+	}
+}
+
 // A delete has a value, and its tombstone can be turned off. No function of the program may take it for a row.
 func TestADeleteIsNull(t *testing.T) {
 	t.Parallel()

@@ -2,7 +2,9 @@ package debezium
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/binary"
+	"encoding/hex"
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
 	"errors"
@@ -202,15 +204,26 @@ func (f *format) openWithoutSchema(text []byte, top members) (*record, error) {
 }
 
 // PostgreSQL stores large values outside of their row, and its log omits them if an update has not changed them. Debezium then writes a
-// placeholder. placeholders has its Avro data in a string or bytes, in an array of integers, and in an array of UUIDs.
+// placeholder. placeholders has its Avro data in a string or bytes, in bytes that have become a text, in an array of UUIDs, and in an
+// array of integers.
 var placeholders = func() [][]byte {
-	const text = "__debezium_unavailable_value"
-	var integers []byte
-	for _, c := range text {
-		integers = binary.AppendVarint(append(integers, 2), int64(c)) // each item is the second branch of a union with null
+	text := []byte("__debezium_unavailable_value")
+	all := [][]byte{text, base64.RawStdEncoding.AppendEncode(nil, text), hex.AppendEncode(nil, text), []byte("b68a35a7-17ad-35b3-af2a-ae46edb4545a")}
+	for branch := int64(-1); branch < maxBranches; branch++ { // an item can be in any branch of a union, or in no union
+		var integers []byte
+		for _, c := range text {
+			if branch >= 0 {
+				integers = binary.AppendVarint(integers, branch)
+			}
+			integers = binary.AppendVarint(integers, int64(c))
+		}
+		all = append(all, integers)
 	}
-	return [][]byte{[]byte(text), integers, []byte("b68a35a7-17ad-35b3-af2a-ae46edb4545a")}
+	return all
 }()
+
+// maxBranches is more than the unions of a converter or of avro.ConnectTypeFor have.
+const maxBranches = 8
 
 func checkAvailable(column []byte) string {
 	const longest = 100 // a longer text only mentions the placeholder

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 )
 
 // Kafka Connect writes the same values with its converter for JSON as with that for Avro. This file turns the JSON into Avro data, so
@@ -95,6 +96,7 @@ func guess(goType reflect.Type, depth int) *Type {
 		text.logical = logicals["io.debezium.time.IsoTime"]
 	case parses && parser.UnmarshalText([]byte("1.5")) == nil && kind != reflect.String, goType == numberType:
 		text.logical = logical{meaning: unsureDecimal, name: "string"}
+		t.Branches = slices.Delete(t.Branches, 4, 5) // a double would round the number
 	case parses:
 	case kind == reflect.Float32:
 		number.Kind = Float

@@ -497,12 +497,7 @@ func setFloat(v reflect.Value, f float64) bool {
 // A float holds a decimal if it is printed as the same number. So it holds 0.1, but not one with 20 digits.
 func setDecimal(v reflect.Value, text string) bool {
 	if !v.CanFloat() {
-		n, whole := exact.Unscaled(text, 0)
-		if whole && v.CanUint() && n.IsUint64() {
-			v.SetUint(n.Uint64())
-			return v.Uint() == n.Uint64()
-		}
-		return whole && n.IsInt64() && setInteger(v, n.Int64())
+		return exact.SetInteger(v, text)
 	}
 	f, err := strconv.ParseFloat(text, v.Type().Bits())
 	v.SetFloat(f)

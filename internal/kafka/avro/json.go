@@ -1,6 +1,7 @@
 package avro
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/json"
@@ -93,13 +94,24 @@ func (o *jsonOutput) value(t *Type) {
 		if i < 0 || !o.spend(len(t.Branches)/64) {
 			return
 		}
-		branch := t.Branches[i]
-		if slices.ContainsFunc(t.Branches, func(other *Type) bool { return other.token() == branch.token() && other.Label() != branch.Label() }) {
-			o.enclose("{}", func() { o.member(branch.Label(), branch) })
-		} else {
-			o.value(branch)
+		start := len(o.text)
+		if o.value(t.Branches[i]); t.needsWrapper(t.Branches[i], o.text[start:]) {
+			name, _ := jsontext.AppendQuote([]byte{'{'}, t.Branches[i].Label())
+			o.text = append(slices.Insert(o.text, start, append(name, ':')...), '}')
 		}
 	}
+}
+
+// needsWrapper reports whether the JSON of a branch could be taken for another branch of a union, or for a wrapper.
+func (t *Type) needsWrapper(branch *Type, text []byte) bool {
+	token := byte(jsontext.Value(text).Kind()) // it is not the usual one for a NaN, or a time that has no text
+	var first []byte                           // the name of the first member, unless there must be more
+	if token == '{' && len(branch.Fields) < 2 {
+		first, _, _ = bytes.Cut(bytes.TrimPrefix(text, []byte(`{"`)), []byte(`":`))
+	}
+	return slices.ContainsFunc(t.Branches, func(other *Type) bool {
+		return string(first) == other.Label() || other.Label() != branch.Label() && (other.token() == branch.token() || other.token() == token)
+	})
 }
 
 // nonFinite has the floats for which JSON has no number, with their texts in Java.
@@ -257,7 +269,7 @@ func (in *jsonInput) text(dst []byte, t *Type, text string) ([]byte, error) {
 	if t.meaning == unsureDecimal {
 		if _, err := base64.StdEncoding.DecodeString(text); err == nil {
 			return nil, errField("is %.100q, which can be a decimal in base64 without its scale: "+
-				"set value.converter.schemas.enable=true for the connector", text)
+				"give the converter schemas.enable=true, or else decimal.format=NUMERIC and the connector decimal.handling.mode=precise", text)
 		}
 	}
 	switch f, special := nonFinite[text]; {

@@ -1,6 +1,7 @@
 package exact
 
 import (
+	"encoding"
 	"encoding/json"
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
@@ -12,10 +13,19 @@ import (
 
 // UnmarshalJSON is json.Unmarshal, except that it returns an error where that would change a value: for a null in a type that has none, an
 // integer that a float would round, an array of another length, and a text that is not UTF-8.
-func UnmarshalJSON(text []byte, to any) error { return jsonv2.Unmarshal(text, to, exactly) }
+// Two members for one field are an error too, unless only one has exactly its name. An integer can be written as 1.0 or 1e3.
+func UnmarshalJSON(text []byte, to any) error {
+	err := jsonv2.Unmarshal(text, to, exactly)
+	if errors.Is(err, jsontext.ErrDuplicateName) {
+		v := reflect.ValueOf(to).Elem()
+		v.SetZero()
+		return jsonv2.Unmarshal(WithoutOtherCases(text, v.Type(), nil, nil), to, exactly)
+	}
+	return err
+}
 
 var exactly = jsonv2.JoinOptions(json.DefaultOptionsV1(), json.UnmarshalArrayFromAnyLength(false), jsontext.AllowInvalidUTF8(false),
-	json.ReportErrorsWithLegacySemantics(false), jsonv2.WithUnmarshalers(jsonv2.UnmarshalFromFunc(unmarshalExactly)))
+	jsontext.AllowDuplicateNames(false), json.ReportErrorsWithLegacySemantics(false), jsonv2.WithUnmarshalers(jsonv2.UnmarshalFromFunc(unmarshalExactly)))
 
 func unmarshalExactly(d *jsontext.Decoder, to any) error {
 	token := d.PeekKind()
@@ -23,13 +33,19 @@ func unmarshalExactly(d *jsontext.Decoder, to any) error {
 		return errors.ErrUnsupported // which means to decode it as usual
 	}
 	v := reflect.ValueOf(to).Elem()
-	_, own := to.(json.Unmarshaler)
-	if _, ownV2 := to.(jsonv2.UnmarshalerFrom); ownV2 || own && v.Type() != reflect.TypeFor[time.Time]() {
+	_, fromText := to.(encoding.TextUnmarshaler)
+	if decodesItself(to) && v.Type() != reflect.TypeFor[time.Time]() {
 		return errors.ErrUnsupported
 	}
 	switch kind := v.Kind(); {
 	case token == 'n' && kind != reflect.Pointer && kind != reflect.Interface && kind != reflect.Slice && kind != reflect.Map:
 		return errors.New("it has no null: make the field a pointer")
+	case token == '0' && (v.CanInt() || v.CanUint()) && !fromText:
+		text, err := d.ReadValue()
+		if err == nil && !SetInteger(v, string(text)) {
+			err = fmt.Errorf("a %v cannot hold %.100s", v.Type(), text)
+		}
+		return err
 	case token == '0' && (v.CanFloat() || kind == reflect.Interface && v.NumMethod() == 0):
 		text, err := d.ReadValue()
 		if err != nil {
@@ -47,4 +63,12 @@ func unmarshalExactly(d *jsontext.Decoder, to any) error {
 		return nil
 	}
 	return errors.ErrUnsupported
+}
+
+func decodesItself(pointer any) bool {
+	switch pointer.(type) {
+	case json.Unmarshaler, jsonv2.UnmarshalerFrom:
+		return true
+	}
+	return false
 }

@@ -3,7 +3,9 @@
 package exact
 
 import (
+	"math"
 	"math/big"
+	"reflect"
 	"regexp"
 	"strconv"
 	"strings"
@@ -74,11 +76,44 @@ func DecimalText(data []byte, scale int) (string, bool) {
 	return sign + digits[:len(digits)-scale] + "." + digits[len(digits)-scale:], true
 }
 
-// ParseFloat returns the float with 32 or 64 bits that is nearest to a number. It returns false for a number that is too large, and
-// for an integer that would become another one.
+// SetInteger sets an integer of any type to the number in a text, and reports whether it holds that number.
+func SetInteger(v reflect.Value, text string) bool {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil && v.CanInt() {
+		v.SetInt(n)
+		return v.Int() == n
+	}
+	switch n, whole := Unscaled(text, 0); {
+	case whole && v.CanInt() && n.IsInt64():
+		v.SetInt(n.Int64())
+		return v.Int() == n.Int64()
+	case whole && v.CanUint() && n.IsUint64():
+		v.SetUint(n.Uint64())
+		return v.Uint() == n.Uint64()
+	}
+	return false
+}
+
+// ParseFloat returns the float with 32 or 64 bits that is nearest to a number, because there is none for a fraction such as 0.1. It
+// returns false for a number that is too large, that would become 0, or that would become another integer.
 func ParseFloat(text string, bits int) (float64, bool) {
 	f, err := strconv.ParseFloat(text, bits)
-	integer := len(text) > 7 && strings.Trim(text, "-0123456789") == ""
-	// A writer that has a float prints either its exact value, or the shortest digits that stand for it and then zeros.
-	return f, err == nil && (!integer || text == strconv.FormatFloat(f, 'f', 0, 64) || text == strconv.FormatFloat(f, 'f', -1, bits))
+	switch {
+	case err != nil:
+		return f, false
+	case f == 0:
+		digits, _, _ := strings.Cut(strings.ToLower(text), "e")
+		return f, !strings.ContainsAny(digits, "123456789")
+	case math.Abs(f) < 1<<24, bits == 64 && math.Abs(f) < 1<<53: // there is a float for each integer
+		return f, true
+	}
+	// A writer that has a float prints its exact value, the shortest digits that stand for it and then zeros, or its first digits
+	// and an exponent.
+	n, whole := Unscaled(text, 0)
+	if !whole {
+		return f, false
+	}
+	_, scale, _ := ParseDecimal(text)
+	lastDigit := new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(max(0, -scale))), nil)
+	value, _ := big.NewFloat(f).Int(nil)
+	return f, n.String() == strconv.FormatFloat(f, 'f', -1, bits) || value.Sub(value, n).CmpAbs(lastDigit) < 0
 }

@@ -21,6 +21,12 @@ func (s *Schema) parseAvro(sources []source) error {
 	}
 	if len(root.Branches) == 0 {
 		s.Types = []*Type{{Format: sr.TypeAvro, Name: root.Label(), Avro: root, Text: texts[len(texts)-1]}}
+		if root.Kind == avro.Bytes {
+			s.Types[0].bare = true
+			s.choose = func(data []byte) (*Type, []byte, error) {
+				return s.Types[0], append(binary.AppendVarint(nil, int64(len(data))), data...), nil
+			}
+		}
 		return nil
 	}
 	records := 0
@@ -43,4 +49,13 @@ func (s *Schema) parseAvro(sources []source) error {
 		return s.Types[i], data[n:], nil
 	}
 	return nil
+}
+
+// InRecord returns what a record has for Avro data of the type. It is a part of data.
+func (t *Type) InRecord(data []byte) []byte {
+	if !t.bare {
+		return data
+	}
+	_, n := binary.Varint(data)
+	return data[n:]
 }

@@ -20,17 +20,22 @@ import (
 // their number.
 const maxApplied = 10_000
 
-// parseJSON only reads the title. Most readers need no more than that, because JSON can be decoded without its schema.
+// parseJSON only reads the title and the names of properties. Most readers need no more than that, because JSON can be decoded without its schema.
 func (s *Schema) parseJSON(sources []source) error {
 	var root any
-	if err := json.Unmarshal([]byte(sources[len(sources)-1].text), &root); err != nil {
-		return err
+	caseMatters := map[string]bool{}
+	for i, source := range sources {
+		root = nil
+		if err := json.Unmarshal([]byte(source.text), &root); err != nil && i == len(sources)-1 {
+			return err
+		}
+		addCaseTwins(caseMatters, root)
 	}
 	keywords, _ := root.(map[string]any)
 	title, _ := keywords["title"].(string)
 	id, _ := keywords["$id"].(string)
 	defaults := slices.ContainsFunc(sources, func(s source) bool { return strings.Contains(s.text, `"default"`) })
-	s.Types = []*Type{{Format: sr.TypeJSON, Name: title, MayHaveDefaults: defaults, JSON: sync.OnceValues(func() (compiled *jsonschema.Schema, err error) {
+	s.Types = []*Type{{Format: sr.TypeJSON, Name: title, MayHaveDefaults: defaults, CaseMatters: caseMatters, JSON: sync.OnceValues(func() (compiled *jsonschema.Schema, err error) {
 		defer refusePanic(&err)
 		if compiled, err = compileJSON(id, sources); err != nil {
 			return nil, invalid("%v", err)
@@ -38,6 +43,28 @@ func (s *Schema) parseJSON(sources []source) error {
 		return compiled, nil
 	})}}
 	return nil
+}
+
+// addCaseTwins adds the names of the properties in a schema that differ from another one of their object only in case.
+func addCaseTwins(names map[string]bool, schema any) {
+	switch schema := schema.(type) {
+	case []any:
+		for _, part := range schema {
+			addCaseTwins(names, part)
+		}
+	case map[string]any:
+		properties, _ := schema["properties"].(map[string]any)
+		seen := map[string]string{}
+		for name := range properties {
+			if twin, found := seen[strings.ToLower(name)]; found {
+				names[name], names[twin] = true, true
+			}
+			seen[strings.ToLower(name)] = name
+		}
+		for _, part := range schema {
+			addCaseTwins(names, part)
+		}
+	}
 }
 
 // compileJSON compiles the last of the sources. The names of the others are relative to its $id.

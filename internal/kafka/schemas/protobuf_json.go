@@ -19,6 +19,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/leatlog/leat/internal/kafka/exact"
 )
 
 // This file converts between protobuf messages and JSON. It is the standard JSON of protobuf, except for the types in shortForms, and
@@ -193,7 +195,8 @@ func (f *files) fromJSON(of protoreflect.MessageDescriptor, text []byte) ([]byte
 	return proto.MarshalOptions{Deterministic: true}.Marshal(m)
 }
 
-// expand replaces the short forms in the JSON of a message by objects. It leaves all other mistakes to the library.
+// expand replaces the short forms in the JSON of a message by objects, and refuses numbers that a float would round. It leaves all
+// other mistakes to the library.
 func (f *files) expand(m protoreflect.MessageDescriptor, text []byte) ([]byte, error) {
 	if form := shortForms[m.FullName()]; form.parse != nil && jsontext.Value(text).Kind() != '{' && jsontext.Value(text).Kind() != 'n' {
 		short := string(text) // a decimal can be a number
@@ -212,20 +215,55 @@ func (f *files) expand(m protoreflect.MessageDescriptor, text []byte) ([]byte, e
 		}
 	}
 	if hasOwnJSON(m) {
+		switch m.Name() {
+		case "FloatValue":
+			return text, checkFloats(text, 32, true)
+		case "DoubleValue", "Value", "ListValue", "Struct":
+			return text, checkFloats(text, 64, m.Name() == "DoubleValue")
+		}
 		return text, nil
 	}
 	return rewrite(text, func(name string, value []byte) ([]byte, error) {
-		switch field := cmp.Or(m.Fields().ByTextName(name), m.Fields().ByJSONName(name)); {
-		case field == nil || field.Message() == nil || field.IsMap() && field.MapValue().Message() == nil:
+		field := cmp.Or(m.Fields().ByTextName(name), m.Fields().ByJSONName(name))
+		if field == nil {
 			return value, nil
-		case field.IsMap():
-			return rewrite(value, func(_ string, value []byte) ([]byte, error) { return f.expand(field.MapValue().Message(), value) })
-		case field.IsList():
-			return rewrite(value, func(_ string, value []byte) ([]byte, error) { return f.expand(field.Message(), value) })
-		default:
-			return f.expand(field.Message(), value)
 		}
+		several := field.IsMap() || field.IsList()
+		if field.IsMap() {
+			field = field.MapValue()
+		}
+		expand := func(_ string, value []byte) ([]byte, error) {
+			switch {
+			case field.Kind() == protoreflect.FloatKind:
+				return value, checkFloats(value, 32, true)
+			case field.Kind() == protoreflect.DoubleKind:
+				return value, checkFloats(value, 64, true)
+			case field.Message() != nil:
+				return f.expand(field.Message(), value)
+			}
+			return value, nil
+		}
+		if several {
+			return rewrite(value, expand)
+		}
+		return expand(name, value)
 	})
+}
+
+// checkFloats returns an error if a float cannot hold one of the numbers in JSON. If quoted is set, they can be in strings.
+func checkFloats(text []byte, bits int, quoted bool) error {
+	for d := jsontext.NewDecoder(bytes.NewReader(text)); ; {
+		token, err := d.ReadToken()
+		if err != nil {
+			return nil // it is the end, or a mistake that the library finds
+		}
+		number := token.String()
+		if token.Kind() == '0' || quoted && jsontext.Value(number).Kind() == '0' && jsontext.Value(number).IsValid() {
+			if _, ok := exact.ParseFloat(number, bits); !ok {
+				return fmt.Errorf("a float of %d bits cannot hold %.100s", bits, number)
+			}
+		}
+	}
 }
 
 // rewrite replaces each member of a JSON object, or each element of an array. It returns other JSON as it is.

@@ -88,3 +88,22 @@ func TestBuiltInFilesAreGoogles(t *testing.T) {
 		}
 	}
 }
+
+func TestProtobufFloatsAreNotRounded(t *testing.T) {
+	t.Parallel()
+	encode, err := withSchema(t, sr.Schema{Type: sr.TypeProtobuf, Schema: `syntax = "proto3";
+		import "google/protobuf/wrappers.proto"; import "google/protobuf/struct.proto";
+		message M { double d = 1; repeated float f = 2; map<string, float> m = 3; google.protobuf.FloatValue w = 4; google.protobuf.Struct s = 5; }`,
+	}).Encoder(t.Context(), "s", Latest, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, text := range []string{`{"d":9007199254740993}`, `{"f":[1,"16777217"]}`, `{"m":{"a":1e-60}}`, `{"w":16777217}`, `{"s":{"a":[9007199254740993]}}`} {
+		if _, err := encode([]byte(text)); err == nil {
+			t.Errorf("%s is accepted", text)
+		}
+	}
+	if _, err := encode([]byte(`{"d":16777217,"f":[0.1,"-Infinity","NaN",3e38],"m":{"16777217":1},"w":null,"s":{"a":"9007199254740993"}}`)); err != nil {
+		t.Error(err)
+	}
+}

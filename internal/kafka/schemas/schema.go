@@ -65,10 +65,14 @@ type Type struct {
 	Text string
 	// MayHaveDefaults is set for a JSON schema that contains the word.
 	MayHaveDefaults bool
+	// CaseMatters has the names of properties that a JSON schema also has in another case, such as "p" and "P".
+	CaseMatters map[string]bool
 	// Derived is for what callers compute from the type. It lives as long as the schema is cached.
 	Derived sync.Map
 
 	files *files // of a protobuf schema
+	// bare is set for an Avro schema that is only bytes. Confluent's serializers write them without the length that Avro has.
+	bare bool
 }
 
 // Is reports whether the type has this name. A name without a dot matches in any namespace.

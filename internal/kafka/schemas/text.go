@@ -87,7 +87,8 @@ func (c *Client) Encoder(ctx context.Context, subject string, version int, name 
 func (t *Type) fromJSON(text []byte) ([]byte, error) {
 	switch t.Format {
 	case sr.TypeAvro:
-		return t.Avro.FromJSON(text)
+		data, err := t.Avro.FromJSON(text)
+		return t.InRecord(data), err
 	case sr.TypeProtobuf:
 		return t.files.fromJSON(t.Proto, text)
 	}

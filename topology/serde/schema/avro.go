@@ -50,6 +50,8 @@ import (
 //	inline                     the fields of a struct belong to the struct around it
 //	decimal(PRECISION,SCALE)   the type that [Register] gives the field; also date, uuid, timestamp-micros and the like
 //
+// If the whole schema is bytes, a record has no length in front of them, as with Confluent's serializers.
+//
 // Writing cuts a time to the unit of the schema, and rounds nothing else.
 //
 // A [Definition] must have every field of T. Its defaults and aliases count like those of tags, and its enums limit the symbols.
@@ -141,5 +143,11 @@ func (c *avroCodec) decoder(t *schemas.Type, key bool) (decoder, error) {
 
 func (c *avroCodec) encoder(t *schemas.Type) (encoder, error) {
 	encode, err := t.Avro.Encoder(c.goType, c.defined)
-	return encoder(encode), err
+	return func(dst []byte, from any) ([]byte, error) {
+		extended, err := encode(dst, from)
+		if err != nil {
+			return nil, err
+		}
+		return append(extended[:len(dst)], t.InRecord(extended[len(dst):])...), nil
+	}, err
 }

@@ -252,3 +252,17 @@ func TestAvroValuesSurviveARepartition(t *testing.T) {
 	_, err := top.Build()
 	wantError(t, err, "field \"token\" has the tag `json:\"-\"`")
 }
+
+// Confluent's serializers write no length if the whole schema is bytes.
+func TestAvroBytesHaveNoLength(t *testing.T) {
+	t.Parallel()
+	r := newRegistry(t)
+	produced := r.add("t-value", sr.TypeAvro, `"bytes"`)(`"\u0004hi"`)
+	s := serde.Bind(schema.Avro[[]byte](), serde.Place{Topic: "t", Registry: r.to})
+	written, err := patiently(t, func() ([]byte, error) { return s.Append(nil, []byte("\x04hi")) })
+	must(t, err)
+	read, err := patiently(t, func() ([]byte, error) { return s.Decode(written) })
+	if want := "\x00\x00\x00\x00\x01\x04hi"; string(produced) != want || string(written) != want || string(read) != "\x04hi" {
+		t.Errorf("produced %q, wrote %q, and read %q with %v", produced, written, read, err)
+	}
+}

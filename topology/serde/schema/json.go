@@ -29,7 +29,8 @@ import (
 //
 // It decodes with encoding/json, and does not validate what it reads. A missing field gets the default in the schema of the record, or
 // else stays zero. It is an error if a value would change: a null needs a pointer, slice or map, and an integer must fit exactly,
-// also into a float or a field of type any.
+// also into a float or a field of type any. A field gets the member with exactly its name, or else the only one that differs from it in case,
+// unless the schema has both names.
 //
 // In the schema that is derived from T, a field is required unless its tag has omitempty or omitzero, and other fields are not
 // allowed. A field whose type has a MarshalJSON method can be any JSON. A type that contains itself needs a [Definition] to be written.
@@ -120,16 +121,29 @@ func (c *jsonCodec) definition() (definition, error) {
 func (c *jsonCodec) decoder(t *schemas.Type, key bool) (decoder, error) {
 	complete := defaultsOf(t)
 	return func(data []byte, to any) error {
-		err := exact.UnmarshalJSON(complete(data), to)
+		text := complete(data)
+		if len(t.CaseMatters) > 0 {
+			text = exact.WithoutOtherCases(text, c.goType, t.CaseMatters, nil)
+		}
+		err := exact.UnmarshalJSON(text, to)
 		if err != nil || !key {
 			return err
 		}
-		return c.checkKey(data)
+		return c.checkKey(t, data)
 	}, nil
 }
 
 // checkKey returns an error unless the fields that the Go type lacks are empty.
-func (c *jsonCodec) checkKey(data []byte) error {
+func (c *jsonCodec) checkKey(t *schemas.Type, data []byte) error {
+	var lacked string
+	data = exact.WithoutOtherCases(data, c.goType, t.CaseMatters, func(name string, value []byte) {
+		if !slices.Contains([]string{"null", "false", "0", `""`}, string(value)) {
+			lacked = name
+		}
+	})
+	if lacked != "" {
+		return errKeyField(fieldName([]string{lacked}))
+	}
 	strictly := func(data []byte) error {
 		d := json.NewDecoder(bytes.NewReader(data))
 		d.DisallowUnknownFields()

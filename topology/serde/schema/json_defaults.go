@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"encoding/json/jsontext"
+	"maps"
 	"slices"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
@@ -23,12 +24,11 @@ func defaultsOf(t *schemas.Type) func(data []byte) []byte {
 		return func(data []byte) []byte { return data }
 	}
 	return func(data []byte) []byte {
-		value, err := jsonschema.UnmarshalJSON(bytes.NewReader(data))
-		if err != nil || !addDefaults([]*jsonschema.Schema{s}, value) || !jsontext.Value(data).IsValid() {
+		c := completer{Decoder: jsontext.NewDecoder(bytes.NewReader(data)), data: data}
+		if c.value([]*jsonschema.Schema{s}) != nil || c.out == nil {
 			return data
 		}
-		completed, _ := json.Marshal(value) // it was JSON before
-		return completed
+		return append(c.out, data[c.copied:]...)
 	}
 }
 
@@ -52,8 +52,20 @@ func applying(next ...*jsonschema.Schema) (all []*jsonschema.Schema) {
 	return all
 }
 
-// addDefaults reports whether it has changed a decoded value.
-func addDefaults(of []*jsonschema.Schema, value any) (changed bool) {
+// completer inserts defaults into JSON. It keeps all other bytes, because a json.RawMessage shows them.
+type completer struct {
+	*jsontext.Decoder
+	// out has the first copied bytes of data with their defaults. It is nil until there is one.
+	data, out []byte
+	copied    int64
+}
+
+// value reads a value to which some schemas apply.
+func (c *completer) value(of []*jsonschema.Schema) error {
+	kind := c.PeekKind()
+	if kind != '{' && kind != '[' || len(of) == 0 {
+		return c.SkipValue()
+	}
 	var items []*jsonschema.Schema
 	properties := map[string][]*jsonschema.Schema{}
 	for _, s := range applying(of...) {
@@ -62,22 +74,40 @@ func addDefaults(of []*jsonschema.Schema, value any) (changed bool) {
 			properties[name] = append(properties[name], property)
 		}
 	}
-	switch value := value.(type) {
-	case []any:
-		for _, item := range value {
-			changed = addDefaults(items, item) || changed
+	_, err := c.ReadToken()
+	for err == nil && kind == '[' && c.PeekKind() != ']' {
+		err = c.value(items)
+	}
+	if err == nil && kind == '{' {
+		err = c.members(properties)
+	}
+	if err == nil {
+		_, err = c.ReadToken()
+	}
+	return err
+}
+
+// members reads the members of an object, and adds those that it lacks. It removes the others from missing.
+func (c *completer) members(missing map[string][]*jsonschema.Schema) error {
+	comma := ""
+	for ; c.PeekKind() != '}'; comma = "," {
+		token, err := c.ReadToken()
+		if err != nil {
+			return err
 		}
-	case map[string]any:
-		for name, property := range properties {
-			if member, given := value[name]; given {
-				changed = addDefaults(property, member) || changed
-				continue
-			}
-			all := applying(property...)
-			if i := slices.IndexFunc(all, func(s *jsonschema.Schema) bool { return s.Default != nil && *s.Default != nil }); i >= 0 {
-				value[name], changed = *all[i].Default, true
-			}
+		name := token.String()
+		if err := c.value(missing[name]); err != nil {
+			return err
+		}
+		delete(missing, name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(missing)) {
+		all := applying(missing[name]...)
+		if i := slices.IndexFunc(all, func(s *jsonschema.Schema) bool { return s.Default != nil && *s.Default != nil }); i >= 0 {
+			object, _ := json.Marshal(map[string]any{name: *all[i].Default}) // it was JSON before
+			c.out = append(append(c.out, c.data[c.copied:c.InputOffset()]...), comma...)
+			c.out, c.copied, comma = append(c.out, object[1:len(object)-1]...), c.InputOffset(), ","
 		}
 	}
-	return changed
+	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sr"
 
+	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/serde/schema"
 )
 
@@ -31,6 +32,9 @@ func TestValuesMatchTheJSONSchemaOfTheirType(t *testing.T) {
 
 func TestJSONValuesArriveUnchanged(t *testing.T) {
 	t.Parallel()
+	type trade struct {
+		Price string `json:"p"`
+	}
 	const defaults = `{"definitions":{"n":{"default":5}},"properties":{"V":{"oneOf":[{"type":"null"},{"items":{"properties":{"V":{"$ref":"#/definitions/n"}}}}]}}}`
 	checkReads(t, sr.TypeJSON, []readCase{
 		{"a null for a number", `{}`, `{"V":null}`, readsJSON(schema.JSON[holder[int]](), false), "", "make the field a pointer"},
@@ -42,6 +46,23 @@ func TestJSONValuesArriveUnchanged(t *testing.T) {
 		{"a longer array", `{}`, `{"V":[1,2,3]}`, readsJSON(schema.JSON[holder[[2]int]](), false), "", "too many"},
 		{"half a character", `{}`, `{"V":"\ud800"}`, readsJSON(schema.JSON[holder[string]](), false), "", "surrogate"},
 		{"a pattern that Go lacks", `{"properties":{"V":{"pattern":"^(?!x)","default":"a"}}}`, `{}`, readsJSON(schema.JSON[holder[string]](), false), `{"V":"a"}`, ""},
+		{"integers in other forms", `{}`, `{"V":[1.0,1e3,-0.0]}`, readsJSON(schema.JSON[holder[[]int64]](), false), `{"V":[1,1000,0]}`, ""},
+		{"a fraction for an integer", `{}`, `{"V":1.5}`, readsJSON(schema.JSON[holder[int64]](), false), "", "cannot hold 1.5"},
+		{"an integer that is too large", `{}`, `{"V":3e2}`, readsJSON(schema.JSON[holder[uint8]](), false), "", "cannot hold 3e2"},
+		{"an id with a point", `{}`, `{"V":9007199254740993.0}`, readsJSON(schema.JSON[holder[float64]](), false), "", "cannot hold"},
+		{"the exact name wins", `{}`, `{"v":[{"p":"a","P":"z"}, { "P":{"p":1} , "p":"b" },{"P":"c"}]}`, readsJSON(schema.JSON[holder[[]trade]](), false),
+			`{"V":[{"p":"a"},{"p":"b"},{"p":"c"}]}`, ""},
+		{"the exact name wins in a map", `{}`, `{"V":{"k":{"p":"a","P":"z"}}}`, readsJSON(schema.JSON[holder[map[string]*trade]](), false), `{"V":{"k":{"p":"a"}}}`, ""},
+		{"the schema has both names", `{"properties":{"p":{},"P":{}}}`, `{"P":"z"}`, readsJSON(schema.JSON[trade](), false), `{"p":""}`, ""},
+		{"no name is exact", `{}`, `{"id":1,"Id":2}`, readsJSON(schema.JSON[struct{ ID int }](), false), "", "duplicate"},
+		{"a key with a name in two cases", `{}`, `{"p":"a","P":"z"}`, readsJSON(schema.JSON[trade](), true), "", `a value in field "P"`},
+		{"a key with an empty one", `{}`, `{"p":"a","P": ""}`, readsJSON(schema.JSON[trade](), true), `{"p":"a"}`, ""},
+		{"raw JSON beside a default", `{"properties":{"a":{"default":1},"b":{"default":2}}}`, `{"V":{"b":1, "a":"<"}}`, func(r *registry, data []byte) (string, error) {
+			v, err := patiently(r.t, func() (holder[json.RawMessage], error) {
+				return serde.Bind(schema.JSON[holder[json.RawMessage]](), serde.Place{Topic: "t", Registry: r.to}).Decode(data)
+			})
+			return string(v.V), err
+		}, `{"b":1, "a":"<"}`, ""},
 		{"defaults", defaults, `{"V":[{},{"V":0}]}`, readsJSON(schema.JSON[holder[[]holder[int]]](), false), `{"V":[{"V":5},{"V":0}]}`, ""},
 	})
 }

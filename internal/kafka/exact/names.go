@@ -1,0 +1,125 @@
+package exact
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json/jsontext"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// WithoutOtherCases returns JSON without the members that would take the place of another one. encoding/json ignores the case of
+// names, so in {"p":1,"P":2} both go into a field with the name "p". Here "P" is removed, and passed to removed if that is not nil.
+// If caseMatters has both names, "P" is removed even where there is no "p".
+func WithoutOtherCases(text []byte, goType reflect.Type, caseMatters map[string]bool, removed func(name string, value []byte)) []byte {
+	f := caseFilter{jsontext.NewDecoder(bytes.NewReader(text)), text, slices.Clone(text), caseMatters, removed, map[reflect.Type]jsonFields{}}
+	if f.value(goType) != nil {
+		return text // decoding finds the error again
+	}
+	return f.out
+}
+
+// caseFilter reads text, and overwrites members in its copy out with spaces.
+type caseFilter struct {
+	*jsontext.Decoder
+	text, out   []byte
+	caseMatters map[string]bool
+	removed     func(name string, value []byte)
+	structs     map[reflect.Type]jsonFields
+}
+
+// value reads a value for a Go type, which is nil if there is none.
+func (f *caseFilter) value(t reflect.Type) error {
+	for t != nil && t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	switch token := f.PeekKind(); {
+	case t == nil || decodesItself(reflect.New(t).Interface()):
+	case token == '{' && t.Kind() == reflect.Struct:
+		return f.object(t)
+	case token == '{' && t.Kind() == reflect.Map, token == '[' && (t.Kind() == reflect.Slice || t.Kind() == reflect.Array):
+		return f.parts(func() error { return f.value(t.Elem()) }) // it skips the keys of a map, which are strings
+	}
+	return f.SkipValue()
+}
+
+// parts calls read until the array or object that follows has ended.
+func (f *caseFilter) parts(read func() error) error {
+	_, err := f.ReadToken()
+	for err == nil && f.PeekKind() != '}' && f.PeekKind() != ']' {
+		err = read()
+	}
+	if err == nil {
+		_, err = f.ReadToken()
+	}
+	return err
+}
+
+func (f *caseFilter) object(t reflect.Type) error {
+	if f.structs[t] == nil {
+		f.structs[t] = fieldsOf(t)
+	}
+	type member struct {
+		name, field       string
+		start, value, end int64 // start is in front of its comma
+	}
+	var members []member
+	fields, exact := f.structs[t], map[string]bool{}
+	err := f.parts(func() error {
+		m := member{start: f.InputOffset()}
+		name, err := f.ReadToken()
+		if err != nil {
+			return err
+		}
+		m.name, m.value = name.String(), f.InputOffset()
+		if m.field = fields.match(m.name); m.field == m.name {
+			exact[m.field] = true
+		}
+		err = f.value(fields[m.field])
+		m.end = f.InputOffset()
+		members = append(members, m)
+		return err
+	})
+	first := true
+	for i, m := range members {
+		distinct := exact[m.field] || f.caseMatters[m.field] && f.caseMatters[m.name]
+		if part := f.out[m.start:m.end]; m.field != "" && m.field != m.name && distinct {
+			copy(part, bytes.Repeat([]byte{' '}, len(part)))
+			if f.removed != nil {
+				f.removed(m.name, bytes.TrimLeft(f.text[m.value:m.end], ": \t\r\n"))
+			}
+		} else if first {
+			if first = false; i > 0 {
+				part[bytes.IndexByte(part, ',')] = ' '
+			}
+		}
+	}
+	return err
+}
+
+// jsonFields has the types of the fields of a struct by their names in JSON.
+type jsonFields map[string]reflect.Type
+
+func fieldsOf(t reflect.Type) jsonFields {
+	fields := jsonFields{}
+	for _, f := range reflect.VisibleFields(t) {
+		if tagged, _, _ := strings.Cut(f.Tag.Get("json"), ","); f.IsExported() && f.Tag.Get("json") != "-" {
+			fields[cmp.Or(tagged, f.Name)] = f.Type
+		}
+	}
+	return fields
+}
+
+// match returns the name of the field that gets a member, or "".
+func (fields jsonFields) match(member string) string {
+	if fields[member] != nil {
+		return member
+	}
+	for name := range fields {
+		if strings.EqualFold(name, member) {
+			return name
+		}
+	}
+	return ""
+}
