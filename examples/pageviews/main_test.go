@@ -54,8 +54,9 @@ func TestProgram(t *testing.T) {
 			defer resp.Body.Close()
 			return resp.StatusCode
 		}
-		for post(`{"visitor":"wren-1","kind":"view","page":"/leat"}`) == http.StatusNotFound {
-			// the other part of the program has not added its pages yet
+		// At first the program is not ready, or its other part has not added its pages yet.
+		for status := http.StatusNotFound; status == http.StatusNotFound || status == http.StatusServiceUnavailable; {
+			status = post(`{"visitor":"wren-1","kind":"view","page":"/leat"}`)
 		}
 		for _, activity := range []string{
 			`{"visitor":"wren-1","kind":"view","page":"/nowhere"}`,
