@@ -93,7 +93,7 @@ func tick(ctx context.Context, r *program.Running) error {
 func parts(t tables) []program.Part {
 	return []program.Part{
 		program.Go(tick),
-		program.Go(t.serve),
+		program.Serve(t.serve),
 		program.PrintFunc(ended, func(r *topology.Record[topology.WindowedKey[string], Session]) string {
 			start, end := r.Key.StartTime(), r.Key.EndTime()
 			return fmt.Sprintf("%s  %s clicked %d times in %v and saw %s", end.Local().Format(time.TimeOnly), r.Key.Key, r.Value.Clicks,

@@ -54,9 +54,8 @@ func TestProgram(t *testing.T) {
 			defer resp.Body.Close()
 			return resp.StatusCode
 		}
-		// At first the program is not ready, or its other part has not added its pages yet.
-		for status := http.StatusNotFound; status == http.StatusNotFound || status == http.StatusServiceUnavailable; {
-			status = post(`{"visitor":"wren-1","kind":"view","page":"/leat"}`)
+		for post(`{"visitor":"wren-1","kind":"view","page":"/leat"}`) == http.StatusServiceUnavailable {
+			// the program is not ready yet
 		}
 		for _, activity := range []string{
 			`{"visitor":"wren-1","kind":"view","page":"/nowhere"}`,

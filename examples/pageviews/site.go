@@ -42,6 +42,7 @@ func (t tables) serve(ctx context.Context, r *program.Running) error {
 		out.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(out).Encode(s)
 	})
+	r.PagesAdded()
 	r.Show("\nVisit " + r.URL + " and click around. Ctrl-C stops.")
 	<-ctx.Done()
 	return nil

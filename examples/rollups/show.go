@@ -60,6 +60,7 @@ func (h *history) show(ctx context.Context, r *program.Running) error {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(h.byText())
 	})
+	r.PagesAdded()
 	for tick := time.Tick(time.Second); ; {
 		r.Show(table(h.byText()) + "\nCharts: " + r.URL + "   Stop: Ctrl-C")
 		select {

@@ -42,11 +42,12 @@ func main() {
 	if url := os.Getenv("DATABASE_URL"); url != "" {
 		stats.ToSink("database", postgres.Upsert(url, "route_stats", newRow, postgres.CreateTable()))
 	}
-	program.Main("routes", t, program.Go(func(ctx context.Context, r *program.Running) error {
+	program.Main("routes", t, program.Serve(func(ctx context.Context, r *program.Running) error {
 		s := server{ctx, r, r.App.Writer(requests), r.App.WindowedTable(stats)}
 		s.handle("GET /{$}", s.page)
 		s.handle("GET /stats", s.json)
 		s.handle("GET /work", work)
+		r.PagesAdded()
 		if err := r.AwaitReady(ctx); err != nil {
 			return err
 		}
