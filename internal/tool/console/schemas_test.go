@@ -78,7 +78,7 @@ func TestTheFormEncodesWithASchema(t *testing.T) {
 			t.Errorf("the answer for %s is %s", value, body)
 		}
 	}
-	if got := f.values("/topics/t?value_format=hex"); !slices.Equal(got, []string{"00 00 00 00 01 04 04 e2"}) {
+	if got := f.values("/topics/t?value_format=hex"); !slices.Equal(got, []string{"00 00 00 00 01 04 e2"}) { // plain bytes have no length, as with Confluent's serializers
 		t.Errorf("the topic has %q", got)
 	}
 }
