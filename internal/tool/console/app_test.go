@@ -100,9 +100,8 @@ func TestReprocessingWritesNoExcludedTopic(t *testing.T) {
 	}
 }
 
-// pretend joins a group as a process with any id and address.
+// pretend joins a group as a process with any id and address. The app has neither offsets nor a plan topic.
 func (f *fixture) pretend(app, id, address string) {
-	f.topic(app+"-plan", 1)
 	g := f.client.NewGroup(client.GroupConfig{
 		Group: app, Protocol: assign.Protocol, Topics: []string{"sales"}, SessionTimeout: time.Minute,
 		UserData: func() []byte { return assign.AppendMember(nil, assign.Member{Process: id, Address: address}) },

@@ -6,11 +6,13 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -165,7 +167,23 @@ func (s *snapshot) loadGroups(ctx context.Context, c *client.Client) error {
 		s.groups = append(s.groups, groupRow{Name: g.Group, State: g.State, Topics: []string{}})
 	}
 	s.committed, err = c.OffsetsOfGroups(ctx, names)
+	s.findAppsWithoutOffsets(ctx, c)
 	return err
+}
+
+// maxDescribedGroups limits the requests of findAppsWithoutOffsets.
+const maxDescribedGroups = 20
+
+// findAppsWithoutOffsets asks for the protocol of running groups that have no other sign of an app. An app without state has no plan
+// topic, and loses its offsets if its input is deleted. It must not vanish from the console just when it is broken.
+func (s *snapshot) findAppsWithoutOffsets(ctx context.Context, c *client.Client) {
+	asked := 0
+	for i := range s.groups {
+		if g := &s.groups[i]; g.State != "Empty" && len(s.committed[g.Name]) == 0 && asked < maxDescribedGroups {
+			described, err := c.DescribeGroup(ctx, g.Name)
+			g.App, asked = err == nil && strings.HasPrefix(described.Protocol, assign.ProtocolPrefix), asked+1
+		}
+	}
 }
 
 func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client, withDirs bool) (err error) {
@@ -226,7 +244,7 @@ func (s *snapshot) summarize() {
 	}
 	for i := range s.groups {
 		g := &s.groups[i]
-		g.App = plantopic.HasCommitMetadata(s.committed[g.Name]) || s.topics[plan.ManifestTopicName(g.Name)] != nil
+		g.App = g.App || plantopic.HasCommitMetadata(s.committed[g.Name]) || s.topics[plan.ManifestTopicName(g.Name)] != nil
 		for p, o := range s.committed[g.Name] {
 			if end, ok := s.ends[p]; ok {
 				g.Topics = append(g.Topics, p.Topic)
