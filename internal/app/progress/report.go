@@ -20,10 +20,14 @@ type Report struct {
 	Topics uint64
 	// Progress is by sub-topology. It lacks those for which the snapshot was incomplete.
 	Progress map[int]plan.Progress
-	// Ends, Stable and Lag have a value for each partition of the topics that tasks read, or are nil if the lag was not measured.
-	Ends, Stable, Lag map[string][]int64 `json:",omitempty"`
+	Offsets
 	// Next describes the next snapshot.
 	Next Step
+}
+
+// Offsets has a value for each partition of the topics that tasks read. The fields are all nil if the lag was not measured.
+type Offsets struct {
+	Ends, Stable, Lag map[string][]int64 `json:",omitempty"`
 }
 
 // Fingerprint returns a number that is the same for two processes only if their trackers draw the same conclusions. During a deploy they

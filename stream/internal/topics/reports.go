@@ -77,7 +77,7 @@ func replace(to chan *progress.Report, report *progress.Report) {
 	case older := <-to:
 		if report.Lag == nil {
 			report = new(*report)
-			report.Stable, report.Lag = older.Stable, older.Lag
+			report.Offsets = older.Offsets
 		}
 	default:
 	}
