@@ -147,7 +147,7 @@ var remedies = map[string]func(a *advised){
 		a.round(tumbling(time.Hour, "other"), 1).stopped()
 		a.deleted(a.prefix + "app-n-changelog")
 		a.counts, a.hour = newCounts(), 2
-		a.round(tumbling(time.Hour, "n"), 1)
+		a.round(tumbling(time.Minute, "n"), 1)
 	},
 	"a rescale for added partitions": func(a *advised) {
 		p := a.counting(directly)

@@ -134,6 +134,38 @@ func TestRenamedOperatorsKeepTheirState(t *testing.T) {
 	}
 }
 
+// Without Formerly, a renamed operator starts only if there is no state to lose, or if the program gives it up.
+func TestRenamedOperatorWithoutFormerly(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	program := counting{in: c.topic("words", 2), out: c.topic("out", 2), store: "unused"}
+	app := c.start(program.plan(t), nil)
+	app.reach(stream.Running)
+	app.stopped()
+
+	program.store = "counts"
+	app, r := c.start(program.plan(t), nil), c.reader(program.out)
+	c.produce(program.in, words(10)...)
+	newCounts().reach(r, 10, tenWords...)
+	app.stopped()
+
+	program.store = "terms"
+	for _, dropped := range [][]string{nil, {"unused"}} {
+		err := c.start(program.plan(t), func(cfg *stream.Config) { cfg.DropStores = dropped }).wait()
+		if _, refused := errors.AsType[*stream.PlanError](err); !refused ||
+			!strings.Contains(err.Error(), `give it Formerly("counts"); otherwise start once with --drop-stores counts`) {
+			t.Fatalf("with DropStores %q: %v", dropped, err)
+		}
+	}
+	got := newCounts()
+	for round, dropped := range [][]string{{"counts"}, nil} {
+		app = c.start(program.plan(t), func(cfg *stream.Config) { cfg.DropStores = dropped })
+		c.produce(program.in, words(3)...)
+		got.reach(r, int64(3*(round+1)), tenWords...)
+		app.stopped()
+	}
+}
+
 // A start that would misread a store is refused with everything that differs; it goes
 // through when told so, and when what would be misread was deleted.
 func TestStartThatWouldMisreadState(t *testing.T) {

@@ -39,7 +39,8 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 	if err = c.Ping(ctx); err == nil {
 		compared, err = topics.New(topics.Config{
 			App: cfg.AppID, Plan: redrive.WithSources(physical, cfg.AppID), Client: c, Monitor: m, Now: time.Now,
-			ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1), DropFields: cfg.DropFields,
+			ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1),
+			DropFields: cfg.DropFields, DropStores: cfg.DropStores,
 			AcceptLostRecords: cfg.AcceptLostRecords,
 		}).Compare(ctx)
 	}

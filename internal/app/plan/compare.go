@@ -49,6 +49,8 @@ type Difference struct {
 	final bool
 	// fields has the fields that the program adds to a type or lacks, unless it would misread the type in another way.
 	fields []fieldChange
+	// leaves is the name of a store whose state the program may leave behind by mistake, see renamed.go.
+	leaves string
 	// retired is set for a store or an output that is back.
 	retired *Retirement
 	// leftovers is the result of Leftovers.
@@ -74,6 +76,7 @@ func Compare(old, new *Manifest) []Difference {
 	c := &comparison{old: old, new: new}
 	c.findBackfills()
 	c.stores()
+	c.renamedStores()
 	c.entities()
 	c.mixedStores()
 	c.staleOutputs()
@@ -166,7 +169,7 @@ func (c *comparison) stores() {
 			do = fmt.Sprintf("delete topic %s when no earlier program needs it", was.Changelog)
 		} else if was.Changelog != "" {
 			do = fmt.Sprintf("if the operator was renamed, give it Formerly(%q); otherwise delete topic %s when no earlier program needs it",
-				strings.TrimSuffix(was.Name, was.Suffix), was.Changelog)
+				was.durableName(), was.Changelog)
 		}
 		c.add(Orphaned, was.Operator, was.Changelog, fmt.Sprintf("store %q is not used any more", was.Name), do)
 	}
@@ -180,7 +183,7 @@ func (m *Manifest) hasOtherStore(s *ManifestStore) bool {
 
 // store compares a store with its former state.
 func (c *comparison) store(was, now *ManifestStore) {
-	reset := fmt.Sprintf("give the new store another name, or stop the app and delete %s, so that the store begins empty", listOf("topic", c.toDelete(was, now)))
+	reset := fmt.Sprintf("give the new store %s, or stop the app and delete %s, so that the store begins empty", c.anotherName(was, now), listOf("topic", c.toDelete(was, now)))
 	if was.Permanent {
 		reset = fmt.Sprintf("undo the change, because topic %s has facts that cannot be computed again", was.Changelog)
 	}
@@ -258,16 +261,16 @@ func storeWindows(was, now *ManifestStore, reset string, changed func(class Clas
 // partitioners finds stores whose rows are in the partitions that producers with another partitioner chose.
 // With the new plan, the keys are in the partitions that Kafka's partitioner chooses.
 func (c *comparison) partitioners() {
-	for _, now := range c.new.Topics {
-		was := c.old.topic(now)
-		if now.Role != "source" || now.Partitioner == KafkaHash || was == nil || was.Partitioner != KafkaHash {
+	for _, input := range c.new.Topics {
+		was := c.old.topic(input)
+		if input.Role != "source" || input.Partitioner == KafkaHash || was == nil || was.Partitioner != KafkaHash {
 			continue
 		}
 		for _, store := range c.old.Stores {
-			if find(c.new.Stores, store.Name) != nil && c.old.readsDirectly(store.Operator, was.Topic, map[string]bool{}) {
+			if now := find(c.new.Stores, store.Name); now != nil && c.old.readsDirectly(store.Operator, was.Topic, map[string]bool{}) {
 				c.add(Incompatible, store.Operator, store.Changelog,
-					fmt.Sprintf("store %q has its rows in the partitions that the producers of topic %s chose, and PartitionedBy moves the keys to others", store.Name, now.Topic),
-					fmt.Sprintf("start the app over with `leat app reset %s`, or give the store another name", c.new.App))
+					fmt.Sprintf("store %q has its rows in the partitions that the producers of topic %s chose, and PartitionedBy moves the keys to others", store.Name, input.Topic),
+					fmt.Sprintf("start the app over with `leat app reset %s`, or give the store %s", c.new.App, c.anotherName(&store, now)))
 			}
 		}
 	}

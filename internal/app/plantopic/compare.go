@@ -12,8 +12,8 @@ import (
 
 // CompareOptions are the options of [Compare].
 type CompareOptions struct {
-	// DropFields is that of stream.Config.
-	DropFields []string
+	// DropFields and DropStores are those of stream.Config.
+	DropFields, DropStores []string
 	// Admitted is set if the caller is a member of the group. The other members then do not count as a former program.
 	Admitted bool
 }
@@ -42,6 +42,7 @@ func settleDifferences(ctx context.Context, c *client.Client, compared *plan.Com
 		return nil
 	}
 	plan.DropFields(compared.Differences, o.DropFields)
+	plan.DropStores(compared.Differences, o.DropStores)
 	runs := false
 	if !o.Admitted {
 		group, err := c.DescribeGroup(ctx, running.App)

@@ -29,7 +29,7 @@ func (m *Manager) Compare(ctx context.Context) (*plan.Comparison, error) {
 	if err != nil {
 		return nil, err
 	}
-	compared, err := plantopic.Compare(ctx, m.client, running, m.Manifest(), plantopic.CompareOptions{DropFields: m.cfg.DropFields})
+	compared, err := plantopic.Compare(ctx, m.client, running, m.Manifest(), plantopic.CompareOptions{DropFields: m.cfg.DropFields, DropStores: m.cfg.DropStores})
 	if err == nil {
 		err = catalog.Compare(ctx, m.client, compared)
 	}
@@ -233,7 +233,7 @@ func (m *Manager) judgeChange(ctx context.Context, old *plan.Manifest, commits p
 	// The user has accepted what the start has found, and not what others deploy later.
 	accepts, options := !m.hasRun && structure == m.structureAtStart, plantopic.CompareOptions{Admitted: admitted}
 	if accepts {
-		options.DropFields = m.cfg.DropFields
+		options.DropFields, options.DropStores = m.cfg.DropFields, m.cfg.DropStores
 	}
 	compared, err := plantopic.Compare(ctx, m.client, old, mine, options)
 	if err != nil {

@@ -41,7 +41,7 @@ type Config struct {
 	Now                           func() time.Time
 	ReplicationFactor             int16
 	AcceptIncompatiblePlan, Drain bool
-	DropFields                    []string
+	DropFields, DropStores        []string
 	StateDir                      string
 	AcceptLostRecords             bool
 }
