@@ -27,6 +27,37 @@ func TestKeysThatMeetNeedTheSameSerde(t *testing.T) {
 	}
 }
 
+// Each task would have a part of the state of a new key. A processor without state can run anywhere.
+func TestProcessorWithStateWorksByKey(t *testing.T) {
+	store := topology.NewKeyValueStore("seen", serde.String, serde.Int64)
+	nothing := func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil }
+	build := func(before func(*topology.Topology) *topology.Stream[string, string], stores ...topology.ProcessorStore) (*topology.Plan, error) {
+		top := topology.New()
+		before(top).Process(topology.Processor[string, string]{Process: nothing, Stores: stores})
+		return top.Build()
+	}
+	lower := func(top *topology.Topology) *topology.Stream[string, string] {
+		return top.From(in).SelectKey(strings.ToLower)
+	}
+	for _, state := range []topology.ProcessorStore{store, topology.NewTimers("due", serde.String, serde.String, nothing)} {
+		if _, err := build(lower, state); err == nil || !strings.Contains(err.Error(), `"in.select-key" changed the keys, so a repartition topic is needed`) {
+			t.Errorf("%T: got %v", state, err)
+		}
+		if _, err := build(func(top *topology.Topology) *topology.Stream[string, string] { return lower(top).Repartition("lower") }, state); err != nil {
+			t.Error(err)
+		}
+	}
+	if _, err := build(lower); err != nil {
+		t.Error(err)
+	}
+	p, err := build(func(top *topology.Topology) *topology.Stream[string, string] {
+		return top.From(in, topology.PartitionedBy(topology.OtherHash))
+	}, store)
+	if err != nil || !strings.Contains(p.Describe(), "in.repartition") {
+		t.Errorf("PartitionedBy does not repartition: %v", err)
+	}
+}
+
 func TestInputsThatMeetNeedTheSameKeySerde(t *testing.T) {
 	quoted := serde.JSON[string]()
 	build := func(key topology.Serde[string], repartition bool) error {

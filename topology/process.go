@@ -47,8 +47,8 @@ type Processed struct {
 	nodes   []int
 }
 
-// Process runs a processor for each record of a stream. Records stay in their partitions. If an
-// operator before it changed the keys and the stores are by key, use [Stream.Repartition] first.
+// Process runs a processor for each record of a stream. A processor with stores or timers works by key, like an aggregation: all
+// records of a key reach the same task. If an operator before it can change the keys, Build asks for a [Stream.Repartition].
 func (s *Stream[K, V]) Process[_ onUse](p Processor[K, V], opts ...Option) *Processed {
 	return process(s.out, nil, pureStep("process", prop.SameKeys, prop.Records), p, opts, oneInput)
 }
@@ -101,7 +101,7 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 		}
 	}
 	for _, id := range parts.StoreNodes {
-		n.State = prop.FromInputs
+		n.State, n.Keys = prop.FromInputs, prop.ByKey
 		if store := s.t.graph.Nodes[id]; store.HasTimers() {
 			addTimers(&n, store.Clock == prop.WallTimers)
 		}

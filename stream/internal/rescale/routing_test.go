@@ -38,9 +38,6 @@ func TestWhatStoresDeclare(t *testing.T) {
 		}, "xann", "owner ann."},
 		{func(s *text) { using(s, topology.NewKeyValueStore("s", serde.Int64, serde.Int64).SameKeys()) }, "", "its keys are encoded as int64"},
 		{func(s *text) {
-			using(s.SelectKey(strings.ToUpper), topology.NewKeyValueStore("s", serde.String, serde.Int64).SameKeys())
-		}, "", "changes the keys before it"},
-		{func(s *text) {
 			s.SelectKey(strings.ToUpper).Delay("s", func(r *record) time.Time { return r.Time })
 		}, "", "changes the keys before it"},
 		{func(s *text) {
