@@ -171,7 +171,7 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 // of two sub-topologies: one writes its topic, the other one reads it.
 func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator {
 	o := plan.Operator{Name: n.Name, KindLabel: string(n.Kind), Topic: n.Topic, Detail: n.Detail, Windows: n.Windows, TTL: n.TTL, Formerly: n.Formerly, Chain: g.Nodes[n.Chain].Name}
-	o.Properties, o.Lookups, o.WaitMS, o.Rules = n.Properties, n.Lookups, n.Wait.Milliseconds(), n.Rules
+	o.Properties, o.Lookups, o.WaitMS, o.Rules, o.Rank = n.Properties, n.Lookups, n.Wait.Milliseconds(), n.Rules, n.Rank
 	for _, input := range n.Inputs {
 		o.Inputs = append(o.Inputs, g.Nodes[input].Name)
 	}

@@ -166,7 +166,7 @@ func (m *Manifest) addedBefore(o *ManifestOperator, old *Manifest) []*ManifestOp
 func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	m.retire(old, commits)
 	m.retireOutputs(old, commits)
-	m.Renewed = slices.Clone(old.Renewed)
+	m.Renewed, m.Ranks = slices.Clone(old.Renewed), keepRanks(m.Ranks, old.Ranks)
 	m.Generation, m.Backfilled = old.Generation, old.backfilled(commits)
 	for _, partitions := range commits { // they can outlast the manifest, in a reset or a restore
 		for _, c := range partitions {
@@ -269,6 +269,8 @@ type Deployment struct {
 	Began map[string]int64
 	// Fields has the last generation that has added a field to the values of a store, by its name.
 	Fields map[string]int64
+
+	ranks []Rank
 }
 
 // Backfill passes the rows of a table to the operators that one deploy has added behind it.
@@ -287,7 +289,7 @@ func (b *Backfill) ID() uint32 { return crc32.ChecksumIEEE(fmt.Append(nil, b.Gen
 
 // Deployment returns the deployment for a manifest after [Manifest.Succeed].
 func (m *Manifest) Deployment() *Deployment {
-	d := &Deployment{Generation: m.Generation, Began: map[string]int64{}, Fields: map[string]int64{}}
+	d := &Deployment{Generation: m.Generation, Began: map[string]int64{}, Fields: map[string]int64{}, ranks: m.Ranks}
 	generations := map[int64]bool{}
 	for _, s := range m.Starts {
 		if s.Generation > m.Backfilled {

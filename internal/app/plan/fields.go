@@ -83,6 +83,7 @@ func Former(recorded, program *Manifest, differences []Difference) (generation i
 func (m *Manifest) AsFormer(program *Manifest, generation int64) *Deployment {
 	own := *program
 	own.Generation, own.Starts, own.Backfilled, own.Fields = generation, m.Starts, m.Backfilled, map[string]int64{}
+	own.Ranks = keepRanks(program.Ranks, m.Ranks)
 	for key, added := range m.Fields {
 		if added <= generation {
 			own.Fields[key] = added

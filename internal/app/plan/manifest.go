@@ -61,6 +61,8 @@ type Manifest struct {
 	Generation int64   `json:"generation,omitempty"`
 	Starts     []Start `json:"starts,omitempty"`
 	Backfilled int64   `json:"backfilled,omitempty"`
+	// Ranks order records with the same time, see ranks.go. Compare ignores them.
+	Ranks []Rank `json:"ranks,omitempty"`
 	// Fields has the generations in which fields were added to stored values. Its keys have the topic, the role of the type and the
 	// field, with spaces in between. See fields.go.
 	Fields map[string]int64 `json:"fields,omitempty"`
@@ -194,7 +196,7 @@ func ManifestTopicName(app string) string { return app + "-plan" }
 func (p *Physical) Manifest(app string, partitions map[string]int32) *Manifest {
 	m := &Manifest{
 		Format: ManifestFormat, App: app, Topics: []ManifestTopic{}, Operators: []ManifestOperator{},
-		Stores: []ManifestStore{}, Repartitions: []ManifestTopic{}, Globals: p.Globals, Entities: p.Entities,
+		Stores: []ManifestStore{}, Repartitions: []ManifestTopic{}, Globals: p.Globals, Entities: p.Entities, Ranks: p.ranks(),
 	}
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]

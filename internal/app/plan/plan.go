@@ -193,7 +193,8 @@ type Source struct {
 	// Leads is set for such topics.
 	Leaders []string
 	Leads   bool
-	// Rank is the [Turn.Rank] of the records of an input topic. For a repartition topic it is the least one that its records can have.
+	// Rank is the number for the [Turn.Rank] of the records of an input topic, see [Deployment.Rank]. For a repartition topic it is the least one
+	// that its records can have.
 	Rank int32
 	// Partitioner is the partitioner of the producers.
 	Partitioner Partitioner
@@ -278,6 +279,8 @@ type Operator struct {
 	Windows *Windows `json:"-"`
 	// WaitMS is how long it can keep a record or an update that is in no window, in event time.
 	WaitMS int64 `json:"-"`
+	// Rank is that of its [Source], or the corresponding number for its timers.
+	Rank int32 `json:"-"`
 	// TTL is the time-to-live of the rows of its store.
 	TTL TTL `json:"ttl,omitzero"`
 	// Formerly is the name of its store or internal topic in the cluster, or "" if that is Name.

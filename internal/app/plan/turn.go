@@ -23,7 +23,7 @@ import (
 type Turn struct {
 	// Time is in milliseconds since the Unix epoch.
 	Time int64
-	// Rank puts tables before streams, sources before timers, and timers in the order of their operators.
+	// Rank puts tables before streams, sources before timers, and timers in the order of their operators. See ranks.go.
 	Rank      int32
 	Partition int32
 	Offset    int64

@@ -50,7 +50,7 @@ func (t *Task) startMerge() {
 			t.inputs, q.emptySince = append(t.inputs, i), t.cfg.WallTime()
 		}
 	}
-	slices.SortStableFunc(t.inputs, func(i, j int) int { return cmp.Compare(t.queues[i].source.Rank, t.queues[j].source.Rank) })
+	slices.SortStableFunc(t.inputs, func(i, j int) int { return cmp.Compare(t.queues[i].rank, t.queues[j].rank) })
 	t.ordered = slices.DeleteFunc(slices.Clone(t.inputs), func(i int) bool { return !t.queues[i].source.Ordered })
 }
 
@@ -225,7 +225,7 @@ func (t *Task) hasTurn(source int) bool {
 		if mutant.Is(mutant.TieNotAwaited) && promise == turn.Time {
 			continue
 		}
-		if safe := promise > turn.Time || promise == turn.Time && q.source.Rank > turn.Rank; !safe && (!t.isProvenEmpty(i) || t.awaitsHeld(i, turn.Time)) {
+		if safe := promise > turn.Time || promise == turn.Time && q.rank > turn.Rank; !safe && (!t.isProvenEmpty(i) || t.awaitsHeld(i, turn.Time)) {
 			return t.await(i)
 		}
 	}

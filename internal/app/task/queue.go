@@ -11,6 +11,7 @@ type queue struct {
 	source         *plan.Source
 	topic          string
 	partition      int32
+	rank           int32 // the plan.Turn.Rank for source.Rank
 	topicID        [16]byte // zero if it is not known
 	reads          bool
 	records        []plan.Record // belong to the owner, which does not change them until the queue is empty

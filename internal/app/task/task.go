@@ -189,7 +189,7 @@ func New(cfg Config) (*Task, error) {
 	for i := range cfg.Sub.Sources {
 		source := &cfg.Sub.Sources[i]
 		t.queues = append(t.queues, queue{
-			source: source, topic: source.FullName(cfg.App), partition: cfg.ID.Partition,
+			source: source, topic: source.FullName(cfg.App), partition: cfg.ID.Partition, rank: cfg.Deployment.Rank(source.Rank),
 			reads: cfg.ID.Partition < cfg.Partitions[i], next: -1, room: &t.room,
 		})
 		t.queues[i].committedApplied.Time = plan.NoTime

@@ -46,7 +46,7 @@ func (q *queue) turnAt(time int64, r *plan.Record) plan.Turn {
 	if r.Offset >= q.loaded {
 		time = max(0, time)
 	}
-	return plan.Turn{Time: time, Rank: q.source.Rank, Partition: q.readPartition(), Offset: r.Offset + q.shift}
+	return plan.Turn{Time: time, Rank: q.rank, Partition: q.readPartition(), Offset: r.Offset + q.shift}
 }
 
 func (t *Task) warnOfClock(q *queue, r *plan.Record, eventTime int64, doubt watermark.Doubt) {

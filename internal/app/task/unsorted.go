@@ -162,7 +162,7 @@ func (q *queue) unsortedTurn() plan.Turn {
 	if q.sorter != nil {
 		return q.sortedStamp().Turn
 	}
-	return plan.Turn{Time: q.unsorted.Time, Rank: q.source.Rank} // it only keeps the sources of a task near each other
+	return plan.Turn{Time: q.unsorted.Time, Rank: q.rank} // it only keeps the sources of a task near each other
 }
 
 // promise returns the least time that the task expects of further records.
@@ -263,7 +263,7 @@ func (q *queue) restoreUnsorted(n []int64, path string) {
 	if reread := n[9]; reread > 0 { // a changed topology must skip the processed records, too
 		released := turn{plan.Turn{Time: n[10], Rank: int32(n[11]), Partition: int32(n[12]), Offset: n[13], Path: path}, n[14]}
 		if released != first {
-			released.Rank = q.source.Rank // a deploy can change that, and the records get it when they are read again
+			released.Rank = q.rank // a deploy can change that, and the records get it when they are read again
 		}
 		q.sorter = newSorter(q.room, released, reread)
 	} else if q.source.Ordered {

@@ -226,3 +226,26 @@ func TestLastInASecondAppKeepsTheOrderOfTies(t *testing.T) {
 		Input: []model.Event{{Partition: 2, Key: "ab", Value: "v79", Time: 1487}},
 	})
 }
+
+// The deploy adds a source in front of the other one, while one of two records with the same time is under way. They changed places,
+// because the source of both got another rank.
+func TestAddedSourceKeepsTheOrderOfRecordsWithTheSameTime(t *testing.T) {
+	check(t, Case{
+		Partitions: 3, Tail: 0, Uneven: false, Pace: 0, Schedule: 337566, Drains: false,
+		Program: model.Program{
+			0: {Op: "From", Salt: 395},
+			1: {Op: "From", Salt: 704},
+			2: {Op: "ToVersionedTable", In: []int{1}, Salt: 304},
+			3: {Op: "Regroup", In: []int{2}, Salt: 730, Fold: "Count"},
+			4: {Op: "Regroup", In: []int{3}, Salt: 725, Fold: "Count"},
+			5: {Op: "Updates", In: []int{4}, Salt: 941},
+			6: {Op: "To", In: []int{0}, Salt: 801, How: model.How{Added: true}},
+			7: {Op: "To", In: []int{5}, Salt: 542},
+		},
+		Input: []model.Event{
+			{Source: 1, Partition: 2, Key: "e", Value: "v0"},
+			{Source: 1, Partition: 1, Key: "a", Value: "v13", Time: 27},
+			{Source: 1, Partition: 2, Key: "e", Value: "v16", Time: 27},
+		},
+	})
+}

@@ -193,7 +193,7 @@ type Node struct {
 	Awaited bool
 	// BeforeIdleWindows is set if its results reach windows that close by the clock.
 	BeforeIdleWindows bool
-	// Rank is the plan.Turn.Rank of its timers. For a Source or Repartition it is plan.Source.Rank.
+	// Rank is its plan.Operator.Rank. For a Source or Repartition that is plan.Source.Rank.
 	Rank int32
 	// Timed is set if the node or one behind it needs a watermark. Stamped is set if the node is, or leads to, a
 	// Repartition that is Merged, or an operator that reads the turns of its records.

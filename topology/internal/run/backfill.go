@@ -83,8 +83,8 @@ func (c *current) PassesRows(n *graph.Node) bool {
 // PartialUntil returns the last start of the windows of a node that lack records, because a deploy has added it later. It reports false if
 // there are none.
 func (i *Instance) PartialUntil(n *graph.Node) (int64, bool) {
-	if ctx, ok := i.Ctx.(plan.DeployedContext); ok && ctx.Deployment() != nil {
-		if began, found := ctx.Deployment().Began[n.Store.Name]; found {
+	if d := i.Time.deployment; d != nil {
+		if began, found := d.Began[n.Store.Name]; found {
 			return n.Windows.PartialUntil(began), true
 		}
 	}

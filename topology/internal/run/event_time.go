@@ -34,6 +34,8 @@ type stage struct {
 type EventTime struct {
 	ctx plan.Context
 	at  *current
+	// deployment is nil for an app that has never changed.
+	deployment *plan.Deployment
 	// InputBusy is Busy of the watermark in front of the operator that is being punctuated or flushed.
 	InputBusy bool
 	// stages are in the order of records. whole is the one by which timers fire: it follows the sources that the task merges, or all
@@ -53,9 +55,16 @@ type EventTime struct {
 
 func newEventTime(ctx plan.Context, at *current) EventTime {
 	const bitsForOneCommit = 24
-	return EventTime{ctx: ctx, at: at, written: map[int]*stage{}, lags: map[int]*Lag{},
+	e := EventTime{ctx: ctx, at: at, written: map[int]*stage{}, lags: map[int]*Lag{},
 		unordered: ctx.Commits() << bitsForOneCommit, partition: ctx.Task().Partition}
+	if deployed, ok := ctx.(plan.DeployedContext); ok {
+		e.deployment = deployed.Deployment()
+	}
+	return e
 }
+
+// Rank returns the [plan.Turn.Rank] of the timers of a node.
+func (e *EventTime) Rank(n *graph.Node) int32 { return e.deployment.Rank(n.Rank) }
 
 // connect creates the stages.
 func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]int) {
@@ -190,7 +199,7 @@ func (e *EventTime) Unordered() plan.Stamp {
 // Timer returns the stamp for the results of a timer of an operator. The timers with the same time fire by group, and then by the
 // path that the caller adds with [EventTime.WithKey] or [EventTime.WithArrival].
 func (e *EventTime) Timer(n *graph.Node, time, group int64) plan.Stamp {
-	return plan.Stamp{Turn: plan.Turn{Time: time, Rank: n.Rank, Offset: group}, Origin: plan.Created}
+	return plan.Stamp{Turn: plan.Turn{Time: time, Rank: e.Rank(n), Offset: group}, Origin: plan.Created}
 }
 
 // WithKey returns the stamp of a timer whose place in its group is given by some numbers and then by a key.

@@ -54,7 +54,7 @@ type rankedQueue struct {
 
 // Add adds a queue in event time while its operator is compiled.
 func (s *TimerService) Add(q TimerQueue, n *graph.Node, group int64) {
-	s.queues = append(s.queues, rankedQueue{q, n.Rank, group})
+	s.queues = append(s.queues, rankedQueue{q, s.time.Rank(n), group})
 	slices.SortStableFunc(s.queues, func(a, b rankedQueue) int { return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.group, b.group)) })
 	s.Announce(0) // its store may have timers
 }

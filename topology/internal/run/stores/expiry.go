@@ -48,7 +48,7 @@ func (x *expiry) expired(timestamp int64) bool {
 		return timestamp <= max(min(x.cache.I.Time.Now(), x.wall), x.complete)-x.ttl.MS
 	}
 	now, fires := &x.cache.I.Stamp, timestamp+x.ttl.MS-1
-	return fires < now.Time || fires == now.Time && x.node.Rank < now.Rank && now.Rank != plan.LastRank
+	return fires < now.Time || fires == now.Time && x.cache.I.Time.Rank(x.node) < now.Rank && now.Rank != plan.LastRank
 }
 
 func (x *expiry) readClock() {

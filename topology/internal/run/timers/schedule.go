@@ -43,7 +43,7 @@ func (s *Schedule) Arm(at int64) int64 {
 		s.i.Ctx.(plan.CallContext).WakeAt(at)
 		return at
 	}
-	if at = max(at, s.i.Stamp.Time); at == s.i.Stamp.Time && s.i.Stamp.Rank >= s.owner.Rank {
+	if at = max(at, s.i.Stamp.Time); at == s.i.Stamp.Time && s.i.Stamp.Rank >= s.i.Time.Rank(s.owner) {
 		at++ // the timers of this operator and time are firing already, so its turn could be over
 	}
 	s.i.Timers.Announce(at + 1)
