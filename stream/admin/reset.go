@@ -137,6 +137,11 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 		return err
 	}
 	r.offsets = make(map[client.Partition]client.Offset, len(partitions))
+	var rewound int64
+	if r.manifest != nil {
+		rewound = r.manifest.Rewound(plantopic.CommitsOf(committed))
+		r.manifest.ResetFrom = rewound
+	}
 	for _, p := range partitions {
 		from := int64(-1)
 		if o, ok := committed[p]; ok {
@@ -147,6 +152,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 		}
 		before := plan.ParseCommitMetadata(committed[p].Metadata)
 		metadata := plan.CommitMetadata{StreamTime: -1, Topic: topics[p.Topic].ID, Provenance: plan.Provenance{Cut: before.Provenance.Cut}}
+		metadata.Rewound = max(rewound, before.Rewound)
 		r.report.Inputs = append(r.report.Inputs, ResetInput{
 			Topic: p.Topic, Partition: p.Partition, From: from, To: targets[p], Feeds: state[p.Topic],
 			Resized: before.Split.From > 0, Cut: before.Provenance.Cut,
@@ -306,7 +312,7 @@ func (r *reset) steps() []func(context.Context) error {
 // setResetting records in the plan whether a reset is in progress.
 func (r *reset) setResetting(ctx context.Context, resetting bool) error {
 	if r.manifest.Resetting = resetting; !resetting {
-		r.manifest.ResetFeeds = nil
+		r.manifest.ResetFeeds, r.manifest.ResetFrom = nil, 0
 	}
 	r.manifest.Format = plan.ManifestFormat
 	encoded, err := r.manifest.Encode()

@@ -27,6 +27,7 @@ type collector struct {
 	configured []*rule
 	rules      []*collectedRule
 	byID       map[uint32]*collectedRule
+	retired    []*collectedRule // see sendRetired
 	out        outbox
 	journal    journal
 	head       collectorHead
@@ -40,6 +41,8 @@ type collector struct {
 	relabeled map[int32]map[int32]metric.Labels
 	// lastSlot is that of the last sample of the current record.
 	lastSlot int32
+	// hasRequests is set once rewind has seen a request.
+	hasRequests bool
 
 	// reported is the minute of the watermark at the last report to the mergers, or 0 if they need another one.
 	reported int64
@@ -62,8 +65,6 @@ type collectorHead struct {
 type ruleTimes struct {
 	progress
 	coverage
-	// Began is the time after which the rule has taken samples.
-	Began int64
 	// Edited is eventTime.Clock at the last edit of the groups. Sparse is eventTime.Clock since which a series has had too few
 	// samples for the windows, plus one, or 0.
 	Edited, Sparse int64
@@ -156,6 +157,13 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 		c.i.Ctx.Dropped(c.operator, plan.DropNullValue, nil)
 		return nil
 	}
+	if err := c.sendRetired(); err != nil {
+		return err
+	}
+	ctx, _ := c.i.Ctx.(plan.PartitionContext)
+	if ctx != nil && ctx.Rewound() > 0 {
+		c.rewind(ctx.Rewound(), min(b.Newest, r.Time.UnixMilli()))
+	}
 	if h.Received == 0 && c.i.Stamp.Offset > 0 { // the earlier records are deleted or were skipped
 		c.missUntil(b.Newest)
 		h.First = r.Time.UnixMilli() + metric.LabelPeriod
@@ -170,7 +178,6 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 	}
 	c.logRecord()
 	var dropped []droppedSamples
-	ctx, _ := c.i.Ctx.(plan.PartitionContext)
 	isShared := ctx != nil && ctx.IsShared(c.i.Stamp.Offset)
 	for i := range b.Points {
 		if isShared && !h.owns(b.Points[i].Series) {
@@ -308,10 +315,8 @@ func (g *group) add(s *series, r *metric.Reading, v *verdict, isNew bool) (late 
 	end := rule.windowEnd(r.Time)
 	due := max(end, rule.due)
 	rule.next = min(rule.next, due)
-	isLeftOut := r.Time <= rule.Began
-	if rule.replacesInput { // the server gets either the sample or its growth, also before the first window
-		isLeftOut = r.Passed
-	}
+	// The server gets either the sample or its growth.
+	isLeftOut := rule.replacesInput && r.Passed
 	if hasNoValue(r) || isLeftOut || due <= rule.Closed { // the last happens while the journal is applied
 		return false
 	}

@@ -158,6 +158,9 @@ func (c *collector) Flush() error {
 	if c.head.Received == 0 {
 		return nil
 	}
+	if err := c.sendRetired(); err != nil {
+		return err
+	}
 	now := c.i.Ctx.WallTime()
 	var row, compressed []byte
 	for _, number := range slices.Sorted(maps.Keys(c.relabeled)) {

@@ -24,6 +24,6 @@
 // and emits the results when all collectors have reported that they have closed a window.
 //
 // The results depend only on what is in the topic of samples, apart from the rounding of sums. event_time.go explains when windows
-// close, counter.go what counts as growth, edit.go what a change of the rules does, and journal.go how the state is saved. A rollup
-// needs the default guarantee, stream.ExactlyOnce.
+// close, counter.go what counts as growth, edit.go what a change of the rules does, rewind.go what a reset does, and journal.go how the
+// state is saved. A rollup needs the default guarantee, stream.ExactlyOnce.
 package rollup

@@ -1,6 +1,7 @@
 package rollup
 
 import (
+	"maps"
 	"reflect"
 	"slices"
 
@@ -21,6 +22,8 @@ import (
 //   - Quantiles need cells with sketches.
 //   - A collector knows the labels of all its series, so it finds the groups that have gained or lost one, and marks them. Only these
 //     wait for a window that begins after all collectors have changed. Their totals go on, as they do when any series appears or ends.
+//
+// The totals of a new rule have all growth from the edit on, and those of a removed one all growth up to it, see retire.go.
 
 // coverage says what the cells of a rule in a collector are good for. All times are the starts of the first windows that are.
 type coverage struct {
@@ -33,6 +36,8 @@ type coverage struct {
 	// Version is that of the rule.
 	Version      uint64
 	VersionSince int64
+	// TotalsSince is the time at which the totals start again, or 0. See rewind.go.
+	TotalsSince int64
 }
 
 func sameRules(a, b []*rule) bool {
@@ -59,6 +64,11 @@ func (c *collector) edit() error {
 		clear(kept.labels)
 		c.rules, c.byID[r.id] = append(c.rules, kept), kept
 	}
+	for _, id := range slices.Sorted(maps.Keys(former)) {
+		if c.byID[id] == nil && former[id].has(Total) {
+			c.retired = append(c.retired, former[id])
+		}
+	}
 	err := c.eachLabels(func(slot int32, labels metric.Labels) {
 		if labels == "" {
 			return
@@ -81,7 +91,7 @@ func (c *collector) edit() error {
 	for r, missed := range added {
 		start := r.windowEnd(missed)
 		r.ruleTimes = ruleTimes{
-			progress: progress{Closed: start, Watermark: c.head.Watermark}, Began: start, Edited: c.head.Clock,
+			progress: progress{Closed: start, Watermark: c.head.Watermark}, Edited: c.head.Clock,
 			coverage: coverage{Since: start, Length: r.every[0], FormerLength: r.every[0], QuantilesSince: never, Version: r.version},
 		}
 		r.change(r.rule, start)
@@ -142,7 +152,7 @@ func (m *merger) edit() {
 		}
 	}
 	for _, removed := range former {
-		m.carryOver(removed, newMergedRule(&rule{}))
+		m.retire(removed)
 	}
 	for _, report := range m.reports {
 		m.follow(report)
@@ -199,6 +209,8 @@ type completeness struct {
 	levels []int64
 	// quantiles is for those of gauges, and version for the groups that an edit has changed.
 	quantiles, version int64
+	// totals is the time at which the totals start again.
+	totals int64
 }
 
 func (m *merger) completeness(r *mergedRule) *completeness {
@@ -210,6 +222,7 @@ func (m *merger) completeness(r *mergedRule) *completeness {
 			break
 		}
 		since, c.quantiles, c.version = max(since, own.Since), max(c.quantiles, own.QuantilesSince), max(c.version, own.VersionSince)
+		c.totals = max(c.totals, own.TotalsSince)
 		if first := m.reports[0].rules[r.id]; first != nil && first.Version != own.Version {
 			c.version = never
 		}
@@ -221,11 +234,11 @@ func (m *merger) completeness(r *mergedRule) *completeness {
 }
 
 func (c *completeness) append(dst []byte) []byte {
-	return metric.AppendInts(metric.AppendInts(dst, c.quantiles, c.version), c.levels...)
+	return metric.AppendInts(metric.AppendInts(dst, c.quantiles, c.version, c.totals), c.levels...)
 }
 
 func readCompleteness(d *metric.Decoder, levels int) *completeness {
-	c := &completeness{quantiles: d.Int(), version: d.Int()}
+	c := &completeness{quantiles: d.Int(), version: d.Int(), totals: d.Int()}
 	for range levels {
 		c.levels = append(c.levels, d.Int())
 	}

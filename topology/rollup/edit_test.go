@@ -44,7 +44,7 @@ func TestEdits(t *testing.T) {
 		"more series in a group": {func(r *rollup.Rule) { r.Match = `x{env="p"}` }, "keeps its total",
 			[]string{`increase1m{env="p"} 60:50 120:60 180:stale 240:120 300:120 360:120`, `total1m{env="p"} 0:0 60:50 120:110 180:200 240:320 300:440 360:560`}},
 		"another rule with the same results": {func(r *rollup.Rule) { r.Name = "renamed" }, "rule r was removed",
-			[]string{endedIncrease + " 240:60 300:60 360:60", endedTotal + " 180:0 240:60 300:120 360:180"}},
+			[]string{endedIncrease + " 240:60 300:60 360:60", `total1m{env="p"} 0:0 60:50 120:110 120:140 120:stale 180:0 240:90 300:150 360:210`}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			after, series := before, []string{"x,env=p,job=a,i=1", "x,env=q,job=b,i=2", "x,env=p,job=b,i=3"}
@@ -67,6 +67,26 @@ func TestEdits(t *testing.T) {
 			if got := plan.NewComparison(manifest(before), manifest(after)).String(); !strings.Contains(got, c.plan) {
 				t.Errorf("the plan does not say %q:\n%s", c.plan, got)
 			}
+		})
+	}
+}
+
+// The series of job b begins in a window that never closes.
+func TestTotalsOfARemovedRuleGetAllGrowth(t *testing.T) {
+	removed := rollup.Rule{Name: "r", Match: "x", By: []string{"job"}, Every: seconds(60, 3600), Outputs: []rollup.Output{rollup.Total}, As: "total{interval}"}
+	other := rollup.Rule{Name: "other", Match: "y", Every: seconds(60), Outputs: []rollup.Output{rollup.Last}}
+	for name, then := range map[string]func(*rig){"at once": func(*rig) {}, "after a restart": (*rig).Restart, "after a crash": (*rig).Crash} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, 3, rollup.Config{Rules: []rollup.Rule{removed, other}})
+			r.scrape(10, 120, "x,job=a,i=1", "x,job=a,i=2")
+			r.scrape(130, 150, "x,job=a,i=1", "x,job=a,i=2", "x,job=b")
+			r.deploy(other)
+			then(r)
+			r.scrape(160, 170, "x,job=a,i=1")
+			r.Restart()
+			r.scrape(180, 300, "x,job=a,i=1")
+			r.want(t, `total1h{job="a"} 120:0 120:280 120:stale`, `total1h{job="b"} 120:0 120:20 120:stale`,
+				`total1m{job="a"} 0:0 60:100 120:220 120:280 120:stale`, `total1m{job="b"} 120:0 120:20 120:stale`)
 		})
 	}
 }

@@ -1,6 +1,7 @@
 package rollup
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -19,6 +20,7 @@ type merger struct {
 	// configured has the rules of the program. While the state is restored, rules has those with which it was saved.
 	configured []*rule
 	rules      []*mergedRule
+	retired    []*mergedRule // see retire.go
 	journal    journal
 	head       mergerHead
 	// reports has the last report of each collector, and unsaved the collectors whose rows are older.
@@ -102,10 +104,12 @@ func newMergedRule(r *rule) *mergedRule {
 	return &mergedRule{rule: r, groups: map[metric.Labels]*mergedGroup{}, next: never}
 }
 
-// rule returns the rule with an id, or nil.
+// rule returns the rule with an id, which can be retired, or nil.
 func (m *merger) rule(id uint32) *mergedRule {
-	if i := slices.IndexFunc(m.rules, func(r *mergedRule) bool { return r.id == id }); i >= 0 {
-		return m.rules[i]
+	for _, rules := range [...][]*mergedRule{m.rules, m.retired} {
+		if i := slices.IndexFunc(rules, func(r *mergedRule) bool { return r.id == id }); i >= 0 {
+			return rules[i]
+		}
 	}
 	return nil
 }
@@ -189,7 +193,7 @@ func (m *merger) Hold(input plan.Watermark) plan.Watermark {
 // Punctuate implements run.Stateful.
 func (m *merger) Punctuate() error {
 	return m.i.Timers.WorkOff(func() (bool, error) {
-		if err := m.sendEnded(); err != nil {
+		if err := cmp.Or(m.sendEnded(), m.endRetired()); err != nil {
 			return false, err
 		}
 		var r *mergedRule
@@ -249,7 +253,8 @@ func (m *merger) closeAt(r *mergedRule, end int64, since *completeness) error {
 	}
 	longest := r.every[len(r.every)-1]
 	for labels, g := range r.groups {
-		m.respell(r, labels, g, g.takeCells(r.every, end))
+		g.restartTotal(since.totals)
+		m.respell(r, labels, g, g.takeCells(r.every, end, since.totals))
 		rival := m.rival(r, labels)
 		if rival != nil {
 			r.conflict = fmt.Sprintf("its results for %.300s are left out, because rule %s has the same series: "+
@@ -277,10 +282,14 @@ func (m *merger) closeAt(r *mergedRule, end int64, since *completeness) error {
 }
 
 // takeCells adds the cells that are due at an end to the total, and to the windows that contain theirs. It returns how they spell the bound.
-func (g *mergedGroup) takeCells(every []int64, end int64) (used kind) {
+// The total has only the windows after totalsSince.
+func (g *mergedGroup) takeCells(every []int64, end, totalsSince int64) (used kind) {
 	for g.cells.first() <= end {
 		c := g.cells.take()
-		g.addToTotal(&c, end)
+		if c.end > totalsSince {
+			g.addToTotal(&c, end)
+		}
+		g.total.time = end
 		used, g.regrouped = used|c.bounds, g.regrouped || c.regrouped
 		for i, length := range every {
 			if l, windowEnd := &g.levels[i], (end+length-1)/length*length; c.end > windowEnd-length {

@@ -33,14 +33,14 @@ func (m *merger) Flush() error {
 	}
 	clear(m.unsaved)
 	var rules []Rule
-	for _, r := range m.rules {
+	for _, r := range slices.Concat(m.rules, m.retired) {
 		rules = append(rules, r.Rule)
 	}
 	return run.Broken(m.i, m.operator, m.journal.flush(&m.head, rules, m.appendSnapshot, now))
 }
 
 func (m *merger) appendSnapshot(dst []byte) []byte {
-	for _, r := range m.rules {
+	for _, r := range slices.Concat(m.rules, m.retired) {
 		dst = metric.AppendInts(dst, r.closed, r.next, r.written, int64(len(r.groups)))
 		for labels, g := range r.groups {
 			dst = metric.AppendText(metric.AppendText(metric.AppendText(dst, labels), g.bound), g.otherBound)

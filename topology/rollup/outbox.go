@@ -91,7 +91,7 @@ func (r *report) append(dst []byte) []byte {
 	for _, id := range slices.Sorted(maps.Keys(r.rules)) {
 		x := r.rules[id]
 		dst = metric.AppendInts(dst, int64(id), x.closed, x.Since, x.Length, x.FormerLength, x.LengthSince, x.QuantilesSince, int64(x.Version), x.VersionSince,
-			flag(x.Settled), x.Series, int64(x.Labels), x.Step)
+			x.TotalsSince, flag(x.Settled), x.Series, int64(x.Labels), x.Step)
 		dst = metric.AppendText(dst, x.Twin)
 	}
 	return dst
@@ -101,7 +101,7 @@ func readReport(d *metric.Decoder) (*report, error) {
 	r := &report{d.Int(), d.Int(), d.Int(), map[uint32]*ruleReport{}}
 	for d.More() {
 		id, x := uint32(d.Int()), &ruleReport{closed: d.Int()}
-		x.coverage = coverage{d.Int(), d.Int(), d.Int(), d.Int(), d.Int(), uint64(d.Int()), d.Int()}
+		x.coverage = coverage{d.Int(), d.Int(), d.Int(), d.Int(), d.Int(), uint64(d.Int()), d.Int(), d.Int()}
 		x.findings = findings{d.Int() != 0, d.Int(), uint64(d.Int()), d.Int(), string(d.Text())}
 		if r.rules[id] = x; x.Length <= 0 || x.FormerLength <= 0 {
 			d.Fail()

@@ -53,10 +53,10 @@ func (c *cell) quantile(q float64) (Sample, bool) {
 
 // A series has one sample for each time. Besides the ends of windows, these times after an end are used, in milliseconds.
 const (
-	// endOffset is for the stale marker of a result that has got other labels or was removed.
+	// endOffset is for the stale marker of a result that has got other labels or was removed. A total can need three times from then on.
 	endOffset = 1
 	// startOffset is for the value with which a total begins.
-	startOffset = 2
+	startOffset = 4
 )
 
 // emitWindow emits the results of a group for the window of a level that has just closed.
@@ -76,6 +76,7 @@ func (m *merger) emitWindow(r *mergedRule, level int, group metric.Labels, g *me
 		var exists bool
 		if result.output == Total {
 			s, first, exists = g.totalOf(l)
+			exists = exists && r.closed > since.totals
 		} else {
 			s, exists = result.of(c)
 			exists = exists && (!g.regrouped || start >= since.version) && (result.output != "" || c.histogram != nil || start >= since.quantiles)

@@ -43,7 +43,8 @@ const (
 	// Total is the sum of all increases so far, including those that came too late for their windows. It is a counter that does not
 	// fall when a series restarts or ends. Its first result follows an extra sample with the value before the window, so that PromQL
 	// sees the first growth too. It starts again at zero if its group has had no series for a quarter of an hour, or if it has become
-	// too large to show further increases.
+	// too large to show further increases. After a reset of the app or the restore of an earlier savepoint, it leaves out the windows that
+	// it has had before, and then starts again at zero.
 	Total Output = "total"
 )
 
@@ -54,7 +55,7 @@ var allOutputs = []Output{Sum, Count, Min, Max, Avg, Last, Series, Increase, Rat
 //
 // A rule keeps its state as long as it has its name. After an edit, results whose meaning is the same continue without a gap. Those
 // that are new, or whose group has gained or lost series, begin with their next complete window, and a [Total] of such a group
-// continues. Results that the rule no longer has get a stale marker.
+// continues. Results that the rule no longer has get a stale marker. The totals of a removed rule first get the growth of its open windows.
 type Rule struct {
 	// Name is unique in the rollup, and has letters, digits and underscores.
 	Name string

@@ -40,6 +40,9 @@ type CommitMetadata struct {
 	// Shift is added to the offsets of an input in its turns. After a move to another cluster, records have other offsets, but must
 	// still come after those whose turns are in stores and repartition topics.
 	Shift int64
+	// Rewound is set for an input by a reset or a restore, and stays until its task has processed a record of that time or later. It is the
+	// greatest event time for which the app has had results before, or 1 if that is not known. See [Manifest.Rewound].
+	Rewound int64
 	// Read is the offset up to which the task has read an input partition whose records wait to be sorted, or 0.
 	Read int64
 	// Promises are the watermarks of the topics that it writes.
@@ -65,8 +68,8 @@ type CommitMetadata struct {
 
 // As text, the metadata is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
 // missing on brokers without topic ids. ":lag=<time>", ":tie=<numbers>.<path>", ":calling=<time>", ":marks=<times>", ":reached=<time>",
-// ":seen=<time>", ":holding=<text>", ":split=<numbers>", ":shift=<number>", ":read=<offset>", ":promises=<text>", ":applied=<text>", ":due=<time>",
-// ":deployed=<text>", ":drain=<times>", ":graces=<number, base 36>", ":input=<text>", ":changelogs=<base64url>" and ":from=<numbers>" can follow.
+// ":seen=<time>", ":holding=<text>", ":split=<numbers>", ":shift=<number>", ":rewound=<time>", ":read=<offset>", ":promises=<text>", ":applied=<text>",
+// ":due=<time>", ":deployed=<text>", ":drain=<times>", ":graces=<number, base 36>", ":input=<text>", ":changelogs=<base64url>" and ":from=<numbers>" can follow.
 const (
 	metadataPrefix  = "leat2:"
 	lagField        = ":lag="
@@ -79,6 +82,7 @@ const (
 	holdingField    = ":holding="
 	splitField      = ":split="
 	shiftField      = ":shift="
+	rewoundField    = ":rewound="
 	readField       = ":read="
 	promisesField   = ":promises="
 	appliedField    = ":applied="
@@ -129,6 +133,9 @@ func (n CommitMetadata) String() string {
 	}
 	if n.Shift != 0 {
 		text += shiftField + strconv.FormatInt(n.Shift, 10)
+	}
+	if n.Rewound != 0 {
+		text += rewoundField + strconv.FormatInt(n.Rewound, 10)
 	}
 	if n.Read != 0 {
 		text += readField + strconv.FormatInt(n.Read, 10)
@@ -189,6 +196,8 @@ func ParseCommitMetadata(s string) CommitMetadata {
 	n.Promises = Promises(promises)
 	s, read, _ := strings.Cut(s, readField)
 	n.Read, _ = strconv.ParseInt(read, 10, 64)
+	s, rewound, _ := strings.Cut(s, rewoundField)
+	n.Rewound, _ = strconv.ParseInt(rewound, 10, 64)
 	s, shift, _ := strings.Cut(s, shiftField)
 	n.Shift, _ = strconv.ParseInt(shift, 10, 64)
 	s, split, _ := strings.Cut(s, splitField)

@@ -74,6 +74,8 @@ type Manifest struct {
 	Resetting bool `json:"resetting,omitempty"`
 	// ResetFeeds is the result of [Manifest.StateByInput] at the beginning of that reset, which then deletes the evidence.
 	ResetFeeds map[string][]string `json:"reset_feeds,omitempty"`
+	// ResetFrom is the result of [Manifest.Rewound] then.
+	ResetFrom int64 `json:"reset_from,omitempty"`
 	// Rescaling is the number of partitions of a rescale that is not complete, or 0. The app must not start then either.
 	Rescaling int32 `json:"rescaling,omitempty"`
 }

@@ -47,7 +47,7 @@ func (c *comparison) rollupRules() {
 		}
 		for _, rule := range was.Rules {
 			if find(now.Rules, rule.Name) == nil {
-				tell(Safe, rule.Name, "was removed: its results get stale markers, and its open windows are discarded")
+				tell(Safe, rule.Name, "was removed: its results get stale markers, and only its totals get a last sample for the open windows")
 			}
 		}
 	}
@@ -85,4 +85,19 @@ func (r *RollupRule) namesBeyond(other *RollupRule) string {
 		}
 	}
 	return strings.Join(names, ", ")
+}
+
+// Rewound returns [CommitMetadata.Rewound] for an app that is taken back from some commits. It is 0 unless the app has a rollup.
+func (m *Manifest) Rewound(from Commits) (time int64) {
+	if !slices.ContainsFunc(m.Operators, func(o ManifestOperator) bool { return len(o.Rules) > 0 }) {
+		return 0
+	}
+	for topic, partitions := range from {
+		for _, c := range partitions {
+			if time = max(time, c.Metadata.Rewound); find(m.Repartitions, topic) != nil { // inputs are further than the results
+				time = max(time, c.Metadata.StreamTime)
+			}
+		}
+	}
+	return max(time, m.ResetFrom, 1)
 }

@@ -163,6 +163,8 @@ type PartitionContext interface {
 	TaskOf(key []byte) int32
 	// IsShared reports whether other tasks also get the record at an offset, see [Routing.SharesInput].
 	IsShared(offset int64) bool
+	// Rewound returns [CommitMetadata.Rewound] of the last commit.
+	Rewound() int64
 }
 
 // Processor runs the operators of a sub-topology in one task. It starts no goroutine and uses no clock except

@@ -155,11 +155,16 @@ func ReadCommits(ctx context.Context, c *client.Client, app string, final bool) 
 		read = c.CommittedOffsets
 	}
 	offsets, err := read(ctx, app, nil)
+	return CommitsOf(offsets), err
+}
+
+// CommitsOf decodes committed offsets.
+func CommitsOf(offsets map[client.Partition]client.Offset) plan.Commits {
 	commits := plan.Commits{}
 	for p, o := range offsets {
 		commits.Add(p.Topic, p.Partition, o.Offset, o.Metadata)
 	}
-	return commits, err
+	return commits
 }
 
 // findLosses makes those differences incompatible that abandon a place of the old plan in which records wait. While the old

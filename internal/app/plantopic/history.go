@@ -40,6 +40,8 @@ type Mark struct {
 	// Sinks has the [plan.SinkMetadata] of the partitions of sinks whose topics the restore has replaced. Their offsets are deleted with
 	// them, but the next attempt must still know what the targets have got since the save.
 	Sinks map[string]string `json:"sinks,omitempty"`
+	// Rewound has [plan.CommitMetadata.Rewound] by app, for the same reason.
+	Rewound map[string]int64 `json:"rewound,omitempty"`
 }
 
 // MarkState is the [Mark.State].

@@ -213,3 +213,6 @@ func (c taskContext) TaskOf(key []byte) int32 { return c.t.cfg.PartitionOf(key, 
 
 // IsShared implements plan.PartitionContext.
 func (c taskContext) IsShared(offset int64) bool { return c.t.queues[0].shares(offset) }
+
+// Rewound implements plan.PartitionContext.
+func (c taskContext) Rewound() int64 { return c.t.rewound }

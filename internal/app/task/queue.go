@@ -11,7 +11,7 @@ type queue struct {
 	source         *plan.Source
 	topic          string
 	partition      int32
-	rank           int32 // the plan.Turn.Rank for source.Rank
+	rank           int32    // the plan.Turn.Rank for source.Rank
 	topicID        [16]byte // zero if it is not known
 	reads          bool
 	records        []plan.Record // belong to the owner, which does not change them until the queue is empty
@@ -162,6 +162,7 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 			Tie: [3]int64{int64(latest.Rank), int64(latest.Partition), latest.Offset}, TiePath: latest.Path, Commits: t.commits + 1, Topic: q.topicID,
 			Calling: t.calling, Marks: plan.MarksOf(t.marks), Reached: q.reached(), Holding: t.holding, Split: q.presentSplit(), Input: q.inputText(),
 			Seen: q.greatestSeen(), Read: q.sortedUntil(), Promises: promises, Shift: q.shift, Deployed: t.deployed, Postponed: q.postponed, Wants: t.wants,
+			Rewound: t.stillRewound(),
 		}
 		if q.hasWriters() {
 			metadata.Applied, metadata.Due = q.applied().Text(), t.due()
@@ -191,3 +192,11 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 
 // Position returns the offset of the oldest record of a source that is not processed, in the partition of the task.
 func (t *Task) Position(source int) int64 { return t.queues[source].ownPosition() }
+
+// stillRewound returns [plan.CommitMetadata.Rewound] for a commit.
+func (t *Task) stillRewound() int64 {
+	if t.records > 0 && t.streamTime >= t.rewound {
+		return 0
+	}
+	return t.rewound
+}

@@ -119,6 +119,7 @@ type Task struct {
 	sinks      []sink
 	stores     map[string]Store
 	streamTime int64
+	rewound    int64  // of the last commit
 	running    *queue // the one that is being processed
 	settled    int64  // streamTime at the last commit
 	// latest is the greatest turn of an ordered record, and settledLatest that at the last commit.
@@ -242,7 +243,7 @@ func (t *Task) Begin(source int, offset int64, committed bool, metadata string) 
 	q.calling, t.dirty = n.Calling, t.dirty || n.Calling != 0 // a changed topology may have no calls that clear Calling
 	q.committedInput, q.holding, t.holding = n.Input, n.Holding, cmp.Or(t.holding, n.Holding)
 	q.committedSplit, q.committedReached, q.committedSeen = n.Split, n.Reached, n.Seen
-	q.shift = n.Shift
+	q.shift, t.rewound = n.Shift, max(t.rewound, n.Rewound)
 	q.committedApplied, q.committedDue = plan.ParseWatermark(n.Applied), n.Due
 	q.committedPostponed, q.committedWants = n.Postponed, n.Wants
 	if t.cfg.Drain {
@@ -444,6 +445,7 @@ func (t *Task) Committed() error {
 		}
 	}
 	t.settled, t.settledLatest, t.settledMarks = t.streamTime, t.orderTurn(), append(t.settledMarks[:0], t.marks...)
+	t.rewound = t.stillRewound()
 	t.again, t.promised, t.committedAt, t.settledDeployed = 0, t.promises(), t.cfg.WallTime(), t.deployed
 	for i := range t.sinks {
 		s := &t.sinks[i]

@@ -122,7 +122,6 @@ func (f *File) runAlone(ctx context.Context, config stream.Config, rule rollup.R
 // CheckOptions returns an error for the options of the command that would leave out the apps of the rules with backfill. It writes
 // to warnings what the user has to know about the others.
 func (f *File) CheckOptions(arguments []string, warnings io.Writer) error {
-	hasTotal := func(r rollup.Rule) bool { return slices.Contains(r.Outputs, rollup.Total) }
 	for _, argument := range arguments {
 		if !strings.HasPrefix(argument, "-") {
 			continue
@@ -134,10 +133,6 @@ func (f *File) CheckOptions(arguments []string, warnings io.Writer) error {
 		}
 		if len(f.backfill) > 0 && (option == "plan" || option == "reset") {
 			fmt.Fprintf(warnings, "--%s leaves out the rules with backfill, which have apps of their own: %s\n", option, strings.Join(f.backfill, ", "))
-		}
-		if len(f.remotes) > 0 && (option == "restore" || option == "reset") && slices.ContainsFunc(f.rollup.Rules, hasTotal) {
-			fmt.Fprintf(warnings, "After --%s, a total is lower than the last one in its server if the topic lacks samples that had counted. "+
-				"PromQL then shows one spike: silence the alerts on these totals until their ranges have passed it.\n", option)
 		}
 	}
 	return nil

@@ -264,7 +264,7 @@ func TestWhatWouldGiveWrongResultsIsRefused(t *testing.T) {
 	must(t, err)
 	var warnings strings.Builder
 	must(t, f.CheckOptions([]string{"--data-dir", "save", "--reset"}, &warnings))
-	if !strings.Contains(warnings.String(), "leaves out the rules with backfill") || !strings.Contains(warnings.String(), "spike") {
+	if !strings.Contains(warnings.String(), "leaves out the rules with backfill") {
 		t.Errorf("the warnings are %q", &warnings)
 	}
 	if err := f.CheckOptions([]string{"--rescale=8"}, &warnings); !strings.Contains(fmt.Sprint(err), "without the key backfill") {
@@ -272,5 +272,78 @@ func TestWhatWouldGiveWrongResultsIsRefused(t *testing.T) {
 	}
 	if _, err := parse("rules.yaml", []byte(rule+"as: '{metric}', backfill: true}"), nil); !strings.Contains(fmt.Sprint(err), "mixed with it") {
 		t.Errorf("the error is %v", err)
+	}
+}
+
+// The server keeps what it has got. It takes a lower total for a reset, and all of that for growth.
+func TestRewoundTotalsInventNoGrowth(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name string
+		// resumes is the second at which the samples go on. want has the seconds and values that the server gets afterwards.
+		resumes int
+		want    string
+	}{
+		{"reset", 400, "360:0 420:60 480:120 540:180 600:240 660:300 "},
+		{"restore", 400, "360:0 420:60 480:120 540:180 600:240 660:300 "},
+		{"restore without the cluster", 400, "480:0 540:60 600:120 660:180 "},
+		{"move", 160, "180:170 240:230 300:290 360:350 420:410 480:470 540:530 600:590 660:650 "},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			cluster, address, dir := brokertest.Start(t, brokertest.InMemoryDisk()).Addr(), brokertest.FreeAddress(t), t.TempDir()
+			f, err := parse("rules.yaml", fmt.Appendf(nil, `
+receive: {listen: %q}
+samples: {partitions: 2}
+wait: {grace: 100ms}
+rules: {name: r, match: x, by: [], every: 1m, outputs: total}
+`, address), nil)
+			must(t, err)
+			start, savepoint := time.Now().Add(-30*time.Minute).Truncate(time.Minute), filepath.Join(t.TempDir(), "savepoint")
+			command := func(ctx context.Context, arguments ...string) error {
+				p := f.Program()
+				p.Args, p.Stdout, p.Stderr = append([]string{"--bootstrap", cluster, "--data-dir", dir, "--http=", "--console="}, arguments...), io.Discard, t.Output()
+				return p.Run(ctx)
+			}
+			// run sends a counter that grows by one each second, until its last complete window has a result.
+			run := func(from, to int, arguments ...string) {
+				ctx, cancel := context.WithCancel(t.Context())
+				ended := make(chan error, 1)
+				go func() { ended <- command(ctx, arguments...) }()
+				defer func() { cancel(); must(t, <-ended) }()
+				last := fmt.Sprintf(" %d\n", start.Add(time.Duration(to/60)*time.Minute).UnixMilli())
+				await.True(t, "the last window has a result", func() bool {
+					sample := rollup.Sample{Labels: rollup.NewLabels("x", nil), Time: start.Add(time.Duration(from) * time.Second), Value: float64(from)}
+					batch := sink.Batch[string, rollup.Sample]{Records: []sink.Record[string, rollup.Sample]{{Value: sample}}}
+					if metrics.RemoteWrite("http://"+address+"/api/v1/write").Write(ctx, batch) == nil && from < to {
+						from += 10
+						return false
+					}
+					return len(ended) > 0 || from == to && strings.Contains(get("http://"+address+"/rollups"), last)
+				})
+			}
+			run(10, 150)
+			must(t, command(t.Context(), "--save", savepoint))
+			if c.resumes > 160 {
+				run(160, c.resumes-10)
+			}
+			had := len(resultsOf(t, cluster)["r:x:total1m{}"])
+			if c.name != "reset" && c.name != "restore" {
+				cluster, dir, had = brokertest.Start(t, brokertest.InMemoryDisk()).Addr(), t.TempDir(), 0
+			}
+			if c.name == "reset" {
+				run(c.resumes, 670, "--reset", "--yes")
+			} else {
+				must(t, command(t.Context(), "--restore", savepoint, "--yes"))
+				run(c.resumes, 670)
+			}
+			got := ""
+			for _, s := range resultsOf(t, cluster)["r:x:total1m{}"][had:] {
+				got += fmt.Sprintf("%d:%v ", int(s.Time.Sub(start).Seconds()), s.Value)
+			}
+			if got != c.want {
+				t.Errorf("the server gets %s, want %s", got, c.want)
+			}
+		})
 	}
 }

@@ -45,7 +45,7 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	r.mark = plantopic.Mark{State: plantopic.Restoring, Savepoint: r.ID, Dir: r.Dir}
+	r.mark = plantopic.Mark{State: plantopic.Restoring, Savepoint: r.ID, Dir: r.Dir, Rewound: map[string]int64{}}
 	if last := r.present[r.apps[0].ID].Mark; last.State == plantopic.Restoring && last.Savepoint == r.ID {
 		r.mark.Created, r.mark.Filled = last.Created, last.Filled
 	}
@@ -131,6 +131,9 @@ func (r *restore) announce() {
 		for p, was := range saved {
 			o := now.offsets[p]
 			advanced = advanced || !r.report.Moved && !r.kept[p.Topic] && was != fmt.Sprint(o.Offset, o.Metadata)
+		}
+		if advanced {
+			r.mark.Rewound[a.ID] = max(now.Mark.Rewound[a.ID], a.plan().Rewound(plantopic.CommitsOf(now.offsets)))
 		}
 		if outputs := r.kept.outputs(a.plan()); advanced && len(a.plan().Operators) == 0 {
 			r.report.Outputs = append(r.report.Outputs, "all outputs of app "+a.ID)

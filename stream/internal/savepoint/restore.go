@@ -251,8 +251,13 @@ func (r *restore) commit(ctx context.Context) error {
 
 // commitOffsets replaces all offsets of an app that are not kept.
 func (r *restore) commitOffsets(ctx context.Context, a *app) error {
-	offsets := map[client.Partition]client.Offset{}
+	offsets, rewound := map[client.Partition]client.Offset{}, r.mark.Rewound[a.ID]
 	for _, o := range a.Offsets {
+		if t := r.topic(o.Topic); rewound > 0 && t != nil && !t.Kind.isOwn() {
+			metadata := plan.ParseCommitMetadata(o.Metadata)
+			metadata.Rewound = max(metadata.Rewound, rewound)
+			o.Metadata = metadata.String()
+		}
 		if !r.kept[o.Topic] {
 			offsets[o.partition()] = client.Offset{Offset: o.Offset, LeaderEpoch: -1, Metadata: o.Metadata}
 		}

@@ -1,0 +1,99 @@
+package rollup
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/metric"
+)
+
+// This file ends the totals of a rule that an edit has removed.
+//
+// Suppose that a rule is removed at 12:00:50, so that its counters pass through again, or because another rule takes them over. The last
+// result of its totals is from 12:00, and whatever follows counts from 12:00:50. The growth in between is in windows that will never
+// close. So a collector sends its open cells of such a rule at once. A merger keeps the rule until no collector has it any more,
+// and then gives each total a last sample with all growth, and a stale marker.
+//
+// These samples follow the last closed window at once, because another rule can continue the same series with its next window.
+
+// sendRetired sends the cells of the rules that edit has removed. They are not in the store, so it must precede the next flush.
+func (c *collector) sendRetired() error {
+	for _, r := range c.retired {
+		for labels, g := range r.groups {
+			for i := range g.cells {
+				if err := c.out.add(r.id, labels, g.bound, &g.cells[i]); err != nil {
+					return err
+				}
+			}
+		}
+		if err := c.out.flush(r.Closed); err != nil {
+			return err
+		}
+	}
+	c.retired = nil
+	return nil
+}
+
+// retire ends all results of a removed rule but its totals.
+func (m *merger) retire(was *mergedRule) {
+	if !was.has(Total) {
+		m.carryOver(was, newMergedRule(&rule{}))
+		return
+	}
+	totals := was.Rule
+	totals.Outputs, totals.Quantiles = []Output{Total}, nil
+	r := newMergedRule(newRule(totals))
+	m.carryOver(was, r)
+	if len(m.reports) > 0 { // a server may refuse an old sample, and windows can be long
+		least := int64(never)
+		for _, report := range m.reports {
+			least = min(least, report.watermark)
+		}
+		r.closed = max(r.closed, least)
+	}
+	m.retired = append(m.retired, r)
+}
+
+// endRetired emits the last samples of the removed rules that have got all cells. It does not wait for ever for a process that keeps a rule.
+func (m *merger) endRetired() error {
+	for i := len(m.retired) - 1; i >= 0; i-- {
+		r := m.retired[i]
+		hasRule := func(from *report) bool { return from.rules[r.id] != nil }
+		if m.head.Latest-r.closed <= forgetAfter && slices.ContainsFunc(slices.Collect(maps.Values(m.reports)), hasRule) {
+			continue
+		}
+		m.i.Ctx.Changed()
+		m.retired, m.journal.outdated = slices.Delete(m.retired, i, i+1), true
+		for labels, g := range r.groups {
+			if err := m.endTotals(r, labels, g); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// endTotals emits the last samples of the totals of a group.
+func (m *merger) endTotals(r *mergedRule, group metric.Labels, g *mergedGroup) error {
+	for len(g.cells) > 0 {
+		c := g.cells.take()
+		g.addToTotal(&c, r.closed)
+	}
+	for i := range g.levels {
+		l, labels := &g.levels[i], r.labelsOf(&r.results[i][0], g.spelled(group))
+		l.cell, l.grown = cell{}, true
+		now, before, _ := g.totalOf(l)
+		samples := []Sample{before, now, {Stale: true}}
+		if l.shown != 0 {
+			samples = samples[1:]
+		} else if g.total.amount() == l.before.amount() {
+			continue
+		}
+		for j, s := range samples {
+			if err := m.send(labels, s, r.closed+endOffset+int64(j), r.closed); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
