@@ -23,12 +23,15 @@ import (
 // rewind sets the time at which the totals start again, for a record whose newest sample has a time. until is the result of
 // [plan.PartitionContext.Rewound], so the call is repeated with the same effect until the task has passed that.
 func (c *collector) rewind(until, newest int64) {
-	if last := c.head.Newest; !c.hasRequests && last > 0 && newest > max(until, last+c.limits.silence) {
-		until = newest + c.limits.silence
-	}
+	last := c.head.Newest
+	hasGap := !c.hasRequests && last > 0 && newest > max(until, last+c.limits.silence)
 	c.hasRequests = c.hasRequests || newest > 0
 	for _, r := range c.rules {
-		if since := r.lastEnd(until); since > r.TotalsSince {
+		since := r.lastEnd(until)
+		if hasGap {
+			since = r.windowEnd(newest + c.limits.silence)
+		}
+		if since > r.TotalsSince {
 			r.TotalsSince, c.reported = since, 0
 			if r.has(Total) && c.head.Task == 0 {
 				c.i.Ctx.Warn(c.operator, fmt.Errorf("the totals of rule %s have no results until %s and then start again at zero, "+

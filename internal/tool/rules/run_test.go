@@ -286,7 +286,7 @@ func TestRewoundTotalsInventNoGrowth(t *testing.T) {
 	}{
 		{"reset", 400, "360:0 420:60 480:120 540:180 600:240 660:300 "},
 		{"restore", 400, "360:0 420:60 480:120 540:180 600:240 660:300 "},
-		{"restore without the cluster", 400, "480:0 540:60 600:120 660:180 "},
+		{"restore without the cluster", 400, "540:0 600:60 660:120 "},
 		{"move", 160, "180:170 240:230 300:290 360:350 420:410 480:470 540:530 600:590 660:650 "},
 	} {
 		t.Run(c.name, func(t *testing.T) {
