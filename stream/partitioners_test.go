@@ -3,6 +3,8 @@ package stream_test
 import (
 	"errors"
 	"fmt"
+	"hash/fnv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -59,7 +62,41 @@ func customers(n int) []plan.Record {
 	return out
 }
 
-// The keys of sarama and librdkafka are reported, once and with what to do about it; and with
+// A new app refuses to join topics whose keys show different partitioners. With the same one, the keys meet, whichever it is.
+func TestJoinOfOtherPartitionersDoesNotBegin(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	out, topics := c.topic("out", 1), map[string]string{}
+	for name, by := range map[string]sarama.PartitionerConstructor{
+		"kafka": sarama.NewMurmur2Partitioner, "sarama": sarama.NewHashPartitioner, "librdkafka": sarama.NewConsistentCRCHashPartitioner,
+		"own": sarama.NewCustomHashPartitioner(fnv.New32),
+	} {
+		for _, name := range []string{name, name + "-too"} {
+			topics[name] = c.topic(name, 3)
+			saramaOrders(t, c.addr, topics[name], by, 200)
+		}
+	}
+	topics["empty"] = c.topic("empty", 3)
+	for _, test := range []struct{ orders, customers, advice string }{
+		{"sarama", "kafka", "SaramaHash"}, {"kafka", "librdkafka", "LibrdkafkaHash"}, {"sarama", "librdkafka", "SaramaHash"}, {"own", "kafka", "OtherHash"},
+		{"kafka", "kafka-too", ""}, {"sarama", "sarama-too", ""}, {"own", "own-too", ""}, {"sarama", "empty", ""},
+	} {
+		compared, err := admin.ComparePlan(t.Context(), ordersOf(t, topics[test.orders], topics[test.customers], out), c.appConfig())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if refused := !compared.Compatible(); refused != (test.advice != "") || !strings.Contains(compared.String(), test.advice) {
+			t.Errorf("%s with %s: %v", test.orders, test.customers, compared)
+		}
+	}
+	err := c.start(ordersOf(t, topics["sarama"], topics["kafka"], out), nil).wait()
+	if _, refused := errors.AsType[*stream.PlanError](err); !refused || !strings.Contains(err.Error(), "PartitionedBy(topology.SaramaHash)") {
+		t.Errorf("the start returns %v", err)
+	}
+	c.start(ordersOf(t, topics["sarama"], topics["kafka"], out, topology.PartitionedBy(topology.SaramaHash)), nil).reach(stream.Running)
+}
+
+// The keys of sarama and librdkafka that come after the start are reported, once and with what to do about it; and with
 // that done every order finds its customer.
 func TestKeysOfOtherPartitioners(t *testing.T) {
 	slow.Test(t)
@@ -72,10 +109,11 @@ func TestKeysOfOtherPartitioners(t *testing.T) {
 			c := newCluster(t)
 			in, names, out := c.topic("orders", 4), c.topic("customers", 4), c.topic("out", 1)
 			c.produce(names, customers(200)...)
-			saramaOrders(t, c.addr, in, test.make, 200)
 
 			told := make(chan error, 100)
 			app := c.start(ordersOf(t, in, names, out), func(cfg *stream.Config) { cfg.OnError = func(err error) { told <- err } })
+			app.reach(stream.Running)
+			saramaOrders(t, c.addr, in, test.make, 200)
 			var wrong *stream.PartitionerError
 			select {
 			case err := <-told:

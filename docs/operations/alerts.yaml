@@ -165,14 +165,6 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: The app could not read offsets of topic {{ $labels.subject }}"
           description: "Check the retention of the topic and the logs of the brokers. Write the records again if you still have them."
-      - alert: LeatResizedInput
-        expr: max by (app, subject) (leat_stream_problem{kind="resized-input"})
-        for: 2m
-        labels:
-          severity: warning
-        annotations:
-          summary: "App {{ $labels.app }}: Topic {{ $labels.subject }} has records from before it got more partitions"
-          description: "The state of a key can be split over two tasks. Put a `Repartition` behind the source, and run `leat app reset`."
       - alert: LeatParkedMessages
         expr: max by (app, subject) (leat_stream_problem{kind="parked-messages"})
         for: 2m

@@ -168,7 +168,8 @@ func (e *NotOwnerError) Error() string {
 // Is reports whether target is [ErrNotOwner].
 func (e *NotOwnerError) Is(target error) bool { return target == ErrNotOwner }
 
-// PlanError is the error of App.Run if the plan would misread or lose what earlier plans of the app have left in the cluster.
+// PlanError is the error of App.Run if the plan would misread or lose what earlier plans of the app have left in the cluster, or
+// if the keys of an input that it would begin to read are in the wrong partitions.
 type PlanError struct {
 	// Differences has a text for each difference, which says what to do about it. Incompatible ones come first.
 	Differences []string
@@ -182,6 +183,6 @@ func (e *PlanError) Error() string {
 	if e.Final {
 		anyway = ""
 	}
-	return "the topology would misread or lose what the app has left in the cluster, so the start is refused. " +
+	return "the topology would misread or lose data in the cluster, so the start is refused. " +
 		"Follow the advice below" + anyway + ":\n\t" + strings.Join(e.Differences, "\n\t")
 }

@@ -44,7 +44,6 @@ const (
 	PausedTasks          = "paused-tasks"
 	OtherVersion         = "other-version"
 	LostRecords          = "lost-records"
-	ResizedInput         = "resized-input"
 	DeadLetters          = "dead-letters"
 	UncountedDeadLetters = "uncounted-dead-letters"
 	SkippedRecords       = "skipped-records"
@@ -114,8 +113,6 @@ var ProblemKinds = []ProblemKind{
 		"This is normal during a deploy. Otherwise stop the processes of one version. `leat app describe` shows those that have the tasks."},
 	{LostRecords, Warning, "The app could not read {count} of topic {subject}", "offset",
 		"Check the retention of the topic and the logs of the brokers. Write the records again if you still have them."},
-	{ResizedInput, Warning, "Topic {subject} has records from before it got more partitions", "",
-		"The state of a key can be split over two tasks. Put a `Repartition` behind the source, and run `leat app reset`."},
 	{ParkedMessages, Warning, "Entity {subject} has {count}", "parked message",
 		"Their keys take no commands. Deploy a fix, and they continue. `leat entity parked` lists them, and `leat entity discard` gives one up."},
 	{FailingCalls, Warning, "Entity {subject} has {count}", "failing call",

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -29,6 +30,7 @@ type Oldest struct {
 	partitions int32
 	hashes     [][]int32 // of the different keys of each partition, in their order
 	records    []int
+	all        Sample
 }
 
 // NewOldest returns an empty sample for a topic that has a number of partitions now.
@@ -39,10 +41,21 @@ func NewOldest(partitions int32) *Oldest {
 // Add adds the key of the next record of a partition, which can be nil. It reports whether the sample of that partition is complete.
 func (o *Oldest) Add(key []byte, partition int32) (complete bool) {
 	o.records[partition]++
+	o.all.Add(key, partition, o.partitions)
 	if hash := positiveHash(key); len(key) > 0 && !slices.Contains(o.hashes[partition], hash) {
 		o.hashes[partition] = append(o.hashes[partition], hash)
 	}
 	return len(o.hashes[partition]) >= oldestKeys || o.records[partition] >= oldestRecords
+}
+
+// Partitioner returns the partitioner of the producers, or plan.OtherHash for an unknown one. known is false if the keys are too few to
+// tell, or if added partitions could explain them.
+func (o *Oldest) Partitioner() (by plan.Partitioner, known bool) {
+	if by := o.all.Partitioner(); by != plan.KafkaHash {
+		return by, true
+	}
+	moved, strays := o.misplaced()
+	return plan.KafkaHash, moved+strays == 0 && float64(len(o.all.seen))*math.Log(float64(o.partitions)) >= -math.Log(falseName)
 }
 
 // MayBeResized reports whether some keys are misplaced, and added partitions would explain all of them.

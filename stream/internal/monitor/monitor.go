@@ -227,14 +227,3 @@ func (m *Monitor) FoundPartitioner(topic string, by plan.Partitioner) {
 	m.Log.Warn().Err(err).Str("topic", topic).Msg("the keys of a topic are in the wrong partitions")
 	m.Report(err)
 }
-
-// FoundResized reports that the app begins to read a topic with records from before it got more partitions, although an operator
-// relies on the partitions of its keys.
-func (m *Monitor) FoundResized(topic string) {
-	err := fmt.Errorf("topic %q has records from before it got more partitions, so two tasks can each have a part of the state of a key, "+
-		"and joins and queries can miss its older records: put a Repartition behind its source, and start the app over with `leat app reset %s`",
-		topic, m.cfg.App)
-	m.incidents.note(time.Now(), status.ResizedInput, topic, 0, nil)
-	m.Log.Warn().Err(err).Str("topic", topic).Msg("the older keys of a topic are in the wrong partitions")
-	m.Report(err)
-}

@@ -11,7 +11,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -134,33 +133,43 @@ func TestResetNoticesAddedPartitions(t *testing.T) {
 	}
 }
 
-// A new app gives a key two tasks if its input has records from before it got more partitions, and says so.
-func TestNewAppNoticesAddedPartitions(t *testing.T) {
-	for name, test := range map[string]struct {
-		operators func(*text) *text
-		warns     bool
-	}{
-		"state of the input":   {func(s *text) *text { return s }, true},
-		"behind a repartition": {func(s *text) *text { return s.Repartition("again") }, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			r := newRig(t)
-			r.build(func(events, _ func() *text) *text {
-				return test.operators(events()).GroupByKey().Reduce("all", join).Stream()
-			})
-			r.write(round("events", "a", 1, before)...)
-			r.grow(after, "events")
-			r.write(round("events", "b", 2, after)...)
-			app, stop := r.start()
-			await.True(t, "the first task has committed", func() bool { return r.committed()[client.Partition{Topic: r.prefix + "events"}].Offset > 0 })
-			listed := slices.ContainsFunc(app.Health().Problems, func(p stream.Problem) bool { return p.Kind == "resized-input" })
-			stop()
-			reported := slices.ContainsFunc(r.problems, func(p string) bool { return strings.Contains(p, "got more partitions") })
-			if listed != test.warns || reported != test.warns {
-				t.Errorf("listed as a problem: %v, errors: %q", listed, r.problems)
-			}
-		})
+// An app would give a key two tasks if its input has records from before it got more partitions.
+func TestAppDoesNotBeginWithAddedPartitions(t *testing.T) {
+	r := newRig(t)
+	directly := func(events, _ func() *text) *text { return events().GroupByKey().Reduce("all", join).Stream() }
+	refuses := func() {
+		t.Helper()
+		r.build(directly)
+		compared, err := admin.ComparePlan(t.Context(), r.plan, r.config)
+		if r.must(err); compared.Compatible() {
+			t.Errorf("the comparison is %v", compared)
+		}
+		app, err := stream.New(r.plan, r.config)
+		r.must(err)
+		if err := app.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "got more partitions") || !strings.Contains(err.Error(), "put a Repartition") {
+			t.Fatalf("the start returns %v", err)
+		}
 	}
+	reset := func() {
+		_, err := admin.Reset(t.Context(), r.config, admin.ResetOptions{})
+		r.must(err)
+	}
+	r.write(round("events", "a", 1, before)...)
+	r.grow(after, "events")
+	r.write(round("events", "b", 2, after)...)
+	refuses()
+
+	for _, r.config.AcceptIncompatiblePlan = range []bool{true, false} { // once it has begun, it continues
+		r.runInput(0)
+	}
+	reset()
+	refuses()
+
+	r.build(func(events, _ func() *text) *text {
+		return events().Repartition("again").InOrder().GroupByKey().Reduce("all", join).Stream()
+	})
+	r.start()
+	r.awaitRows(func(string) string { return "ab" })
 }
 
 // The standbys of two processes have the rows of all keys from before the rescale. One process returns only when the other one has

@@ -36,6 +36,11 @@ func (m *Manager) Compare(ctx context.Context) (*plan.Comparison, error) {
 	if err != nil {
 		return nil, err
 	}
+	commits, err := plantopic.ReadCommits(ctx, m.client, m.app, false)
+	if err != nil {
+		return nil, err
+	}
+	compared.Amend(m.misplacedKeys(ctx, commits))
 	for _, t := range missing {
 		compared.Missing = append(compared.Missing, m.plan.SettingsOf(t, m.Layout().Partitions).CreateCommand(t))
 	}

@@ -81,6 +81,14 @@ func (m *Manager) beginAt(ctx context.Context, p client.Partition, start plan.Of
 	return max(offset, m.firstOffset(p, start)), err
 }
 
+// firstOffset returns the offset before which a source without a committed offset reads nothing.
+func (m *Manager) firstOffset(p client.Partition, start plan.Offset) int64 {
+	if start != plan.Latest {
+		return 0
+	}
+	return m.lastSettled().beginnings.Of(p, plantopic.TopicID(m.LastID(p.Topic).Topic))
+}
+
 // Positions implements worker.Topics.
 func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (at map[client.Partition]worker.Position, err error) {
 	done := m.admit(ctx)
@@ -111,9 +119,6 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 		}
 		if !ok {
 			o.Offset, err = m.beginAt(ctx, p, s.Start)
-		}
-		if !ok && err == nil && id.Partition == 0 {
-			m.checkResized(ctx, s)
 		}
 		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Metadata: o.Metadata}
 		if err == nil && !m.Internal(p.Topic) {

@@ -79,7 +79,14 @@ func (m *Manager) compareAtStart(ctx context.Context) (v verdict, err error) {
 	if err != nil {
 		return v, err
 	}
-	return m.judge(ctx, found, commits, false)
+	if v, err = m.judge(ctx, found, commits, false); err != nil {
+		return v, err
+	}
+	misplaced := m.misplacedKeys(ctx, commits)
+	if v.differences = append(v.differences, misplaced...); misplaced != nil && !m.cfg.AcceptIncompatiblePlan {
+		return v, refusal(v.differences)
+	}
+	return v, nil
 }
 
 // isChanging reports whether the group of the app rebalances, or the recorded manifest is another one by now.

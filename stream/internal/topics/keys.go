@@ -1,0 +1,151 @@
+package topics
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/keys"
+)
+
+// An operator that works by key relies on the producers of its inputs to put all records of a key into one partition, and into the same
+// one of each input. If they have not, a count is split over two tasks, and a join misses its matches. Before an app begins to read an
+// input, it therefore looks at the first keys, and refuses to start if they show that. At this point a Repartition is all that it takes.
+//
+// An app that has already processed records of its inputs is never stopped for their keys. Its results are wrong by then, and only for
+// some records, so it reports a problem and leaves the decision to its operators. See [keys.Watch].
+
+const (
+	// sampledPartitions is the number of partitions that OldestKeys reads at each end of a topic. The first ones are the oldest, and
+	// the last ones show best whether the producers use another partitioner.
+	sampledPartitions = 8
+	// sampleTimeout limits how long the check of the keys can delay a start.
+	sampleTimeout = 15 * time.Second
+)
+
+// OldestKeys reads the first keys of a topic with a number of partitions. from returns the offset at which a partition begins. After
+// an error, the result has what was read before.
+func OldestKeys(ctx context.Context, c *client.Client, topic string, partitions int32, from func(client.Partition) int64) (*keys.Oldest, error) {
+	oldest := keys.NewOldest(partitions)
+	for n := range partitions {
+		if n >= sampledPartitions && n < partitions-sampledPartitions {
+			continue
+		}
+		p := client.Partition{Topic: topic, Partition: n}
+		_, err := c.ReadToEnd(ctx, p, from(p), func(r *plan.Record) error {
+			if oldest.Add(r.Key, n) {
+				return io.EOF
+			}
+			return nil
+		})
+		if err != nil {
+			return oldest, err
+		}
+	}
+	return oldest, nil
+}
+
+// misplacedKeys returns a difference for each input that the app would begin to read although its keys are in the wrong partitions.
+func (m *Manager) misplacedKeys(ctx context.Context, commits plan.Commits) (found []plan.Difference) {
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+	defer cancel()
+	begins := func(s plan.Source) bool { // a reset commits offsets too, but no task has done so
+		return !s.Internal && !slices.ContainsFunc(commits[s.Name], func(c plan.Commit) bool { return c.Metadata.Commits > 0 || c.Metadata.Split.From > 0 })
+	}
+	for i := range m.plan.SubTopologies {
+		for _, group := range keyedSources(&m.plan.SubTopologies[i]) {
+			if !slices.ContainsFunc(group, begins) {
+				continue
+			}
+			partitioners := map[string]plan.Partitioner{}
+			for _, s := range group {
+				if s.Internal {
+					partitioners[s.FullName(m.app)] = plan.KafkaHash
+					continue
+				}
+				next := m.nextKeys(ctx, s, commits[s.Name])
+				if begins(s) && next.IsResized() {
+					found = append(found, resizedInput(s))
+				} else if by, known := next.Partitioner(); known {
+					partitioners[s.Name] = by
+				}
+			}
+			found = append(found, m.otherPartitioners(group, partitioners)...)
+		}
+	}
+	return found
+}
+
+// keyedSources returns the sources of a sub-topology that an operator by key reads, grouped by those whose records meet.
+func keyedSources(sub *plan.SubTopology) (groups [][]plan.Source) {
+	for _, indexes := range sub.Copartitioned {
+		var group []plan.Source
+		for _, i := range indexes {
+			if !sub.Sources[i].Redrive {
+				group = append(group, sub.Sources[i])
+			}
+		}
+		groups = append(groups, group)
+	}
+	for i, s := range sub.Sources {
+		if s.Keyed && !s.Redrive && !slices.Contains(slices.Concat(sub.Copartitioned...), i) {
+			groups = append(groups, []plan.Source{s})
+		}
+	}
+	return groups
+}
+
+// nextKeys returns a sample of the keys that a source would read next.
+func (m *Manager) nextKeys(ctx context.Context, s plan.Source, commits []plan.Commit) *keys.Oldest {
+	partitions := m.Layout().Partitions[s.Name]
+	if partitions < 2 || s.Start == plan.Latest && commits == nil {
+		return keys.NewOldest(partitions)
+	}
+	next, err := OldestKeys(ctx, m.client, s.Name, partitions, func(p client.Partition) int64 {
+		if int(p.Partition) < len(commits) {
+			return commits[p.Partition].Offset
+		}
+		return 0
+	})
+	if err != nil {
+		m.log.Info().Err(err).Str("topic", s.Name).Msg("cannot check whether the keys of the topic are in the right partitions")
+	}
+	return next
+}
+
+func resizedInput(s plan.Source) plan.Difference {
+	return plan.Difference{
+		Class: plan.Incompatible, Operator: s.Operator,
+		What: fmt.Sprintf("topic %s has records from before it got more partitions, so two tasks would each have a part of the state of a key", s.Name),
+		Do:   "put a Repartition behind this source; if its older keys never come again, start once with --accept-incompatible-plan instead",
+	}
+}
+
+// partitionerNames has the names of the constants in package topology.
+var partitionerNames = map[plan.Partitioner]string{plan.SaramaHash: "SaramaHash", plan.LibrdkafkaHash: "LibrdkafkaHash", plan.OtherHash: "OtherHash"}
+
+// otherPartitioners returns a difference for each source whose producers use another partitioner than Kafka's, and than those of a
+// topic that it meets. Topics that all have the same one fit together, whichever it is. partitioners has those that are known, by topic.
+func (m *Manager) otherPartitioners(group []plan.Source, partitioners map[string]plan.Partitioner) (found []plan.Difference) {
+	for _, s := range group {
+		by, known := partitioners[s.Name]
+		at := slices.IndexFunc(group, func(other plan.Source) bool {
+			its, known := partitioners[other.FullName(m.app)]
+			return known && (its == plan.KafkaHash || its != by && its != plan.OtherHash && by != plan.OtherHash)
+		})
+		if s.Internal || !known || by == plan.KafkaHash || at < 0 {
+			continue
+		}
+		found = append(found, plan.Difference{
+			Class: plan.Incompatible, Operator: s.Operator,
+			What: fmt.Sprintf("the producers of topic %s use another partitioner than those of topic %s, so most records with the same key would not meet",
+				s.Name, group[at].FullName(m.app)),
+			Do: fmt.Sprintf("add topology.PartitionedBy(topology.%s) to this From", partitionerNames[by]),
+		})
+	}
+	return found
+}
