@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
+	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -34,6 +35,19 @@ func encode(pointer any) ([]byte, error) {
 			"and marshal methods that fit each other", t)
 	}
 	return plain, nil
+}
+
+// decode is the opposite of encode.
+func decode(person string, plain []byte, pointer any) error {
+	t := reflect.TypeOf(pointer).Elem()
+	err := jsonv2.Unmarshal(plain, pointer, json.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true), json.ReportErrorsWithLegacySemantics(false))
+	if e, ok := errors.AsType[*jsonv2.SemanticError](err); ok && errors.Is(err, jsonv2.ErrUnknownName) {
+		return fmt.Errorf("personal: a value of person %q has the field %q, which %v lacks: add that field, or keep all others "+
+			"in a field Rest jsontext.Value `json:\",embed\"`", person, e.JSONPointer.LastToken(), t)
+	} else if err != nil { // it can quote the value
+		return fmt.Errorf("personal: a value of person %q cannot be decoded into %v: use the type with which it was sealed", person, t)
+	}
+	return nil
 }
 
 // hasAny reports whether a type contains an interface, whose values JSON turns into maps and floating-point numbers.

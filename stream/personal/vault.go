@@ -17,7 +17,6 @@ package personal
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -143,11 +142,19 @@ func (v *Vault) seal(ctx context.Context, person string, pointer any) (string, e
 
 // Open decrypts a value. It returns [ErrErased] if its person has been erased, and the zero T for the zero Data. Do not call it in a
 // topology: the result would be stored where erasure does not reach it.
+//
+// It refuses a value with a field that T lacks, because sealing the result again would lose that field. A struct can accept any
+// further fields, and keep them, with a field such as
+//
+//	Rest jsontext.Value `json:",embed"`
 func (v *Vault) Open[T any](ctx context.Context, data Data[T]) (value T, err error) {
-	if data.text != "" {
-		err = v.open(ctx, data.text, &value)
+	if data.text == "" {
+		return value, nil
 	}
-	return value, err
+	if err := v.open(ctx, data.text, &value); err != nil {
+		return *new(T), err
+	}
+	return value, nil
 }
 
 func (v *Vault) open(ctx context.Context, text string, value any) error {
@@ -168,10 +175,7 @@ func (v *Vault) open(ctx context.Context, text string, value any) error {
 	if err != nil {
 		return v.noKey(person)
 	}
-	if json.Unmarshal(plain, value) != nil { // its error can quote the value
-		return fmt.Errorf("personal: a value of person %q cannot be decoded into %T: use the type with which it was sealed", person, value)
-	}
-	return nil
+	return decode(person, plain, value)
 }
 
 func (v *Vault) noKey(person string) error {

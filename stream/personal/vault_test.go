@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -56,6 +57,41 @@ func expect(t *testing.T, v *Vault, d Data[string], want string, wantErr error) 
 	t.Helper()
 	if got, err := v.Open(t.Context(), d); got != want || !errors.Is(err, wantErr) {
 		t.Fatalf("open %s: got %q, %v, want %q, %v", d, got, err, want, wantErr)
+	}
+}
+
+// A program that opens a value and seals it again must not lose the fields that another version has written.
+func TestOpenLosesNoField(t *testing.T) {
+	type address struct{ City, Street string }
+	type profile struct {
+		Name string
+		Home address
+		Tax  int64
+	}
+	type withoutStreet struct {
+		Name string
+		Home struct{ City string }
+		Tax  int64
+	}
+	type tolerant struct {
+		Name string
+		Rest jsontext.Value `json:",embed"`
+	}
+	v, ada := open(t, inMemory(t)), profile{"Ada", address{"London", "Piccadilly"}, 1<<60 + 1}
+	sealed, err := v.Seal(t.Context(), "c1", ada)
+	must(t, err)
+	got, err := v.Open(t.Context(), Data[withoutStreet]{text: sealed.text})
+	if err == nil || !strings.Contains(err.Error(), `the field "Street"`) || strings.Contains(err.Error(), "Piccadilly") || got != (withoutStreet{}) {
+		t.Errorf("got %v and %v", got, err)
+	}
+
+	opened, err := v.Open(t.Context(), Data[tolerant]{text: sealed.text})
+	must(t, err)
+	opened.Name, ada.Name = "Ada King", "Ada King"
+	again, err := v.Seal(t.Context(), "c1", opened)
+	must(t, err)
+	if back, err := v.Open(t.Context(), Data[profile]{text: again.text}); back != ada || err != nil {
+		t.Errorf("got %v and %v", back, err)
 	}
 }
 
