@@ -426,3 +426,42 @@ func (s *syncBuffer) String() string {
 	defer s.mu.Unlock()
 	return s.b.String()
 }
+
+// The store "eu-counts" of the app "app" and the store "counts" of the app "app-eu" would have the same changelog.
+func TestAppsCannotShareAnInternalTopic(t *testing.T) {
+	t.Parallel()
+	for name, together := range map[string]bool{"one after the other": false, "together": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t)
+			theirs := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
+			mine := theirs
+			mine.store = "eu-counts"
+			runs := func(p counting, id string) {
+				app := c.start(p.plan(t), func(cfg *stream.Config) { cfg.AppID = c.prefix + id })
+				app.reach(stream.Running)
+				app.stopped()
+			}
+			neighbour := meddling{new(sync.Once), func() { runs(theirs, "app-eu") }}
+			if !together {
+				neighbour.Now()
+			}
+			const refusal = `app-eu-counts-changelog": rename the operator`
+			for range 2 { // the first attempt must leave nothing that lets the second one pass
+				err := c.start(mine.plan(t), func(cfg *stream.Config) { stream.Tune(cfg).Now = neighbour.Now }).wait()
+				if err == nil || !strings.Contains(err.Error(), refusal) {
+					t.Fatalf("Run returned %v", err)
+				}
+			}
+			compared, err := admin.ComparePlan(t.Context(), mine.plan(t), stream.Config{AppID: c.prefix + "app", Bootstrap: []string{c.addr}})
+			if err != nil || compared.Compatible() || !strings.Contains(compared.String(), refusal) {
+				t.Errorf("the comparison is %v, %v", compared, err)
+			}
+			mine.store = "eu-totals"
+			runs(mine, "app")
+			theirs.group = "by-letter" // a changed plan is checked again
+			theirs.groupWas = []topology.RepartitionOption{topology.Formerly("by-word")}
+			runs(theirs, "app-eu")
+		})
+	}
+}

@@ -230,6 +230,9 @@ func (w *Writer[K, V]) explain(err error) error {
 	if err == nil {
 		return nil
 	}
+	if errors.Is(err, client.ErrNotAuthorized) {
+		err = fmt.Errorf("%w: an administrator can allow it with `leat topology acls --write %s`", err, w.topic.Name)
+	}
 	return fmt.Errorf("stream: write to topic %q: %w", w.topic.Name, howToCreate(err, w.to.create))
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -130,6 +131,32 @@ func TestMissingTopics(t *testing.T) {
 	}
 	if _, err := run(t, "", countWords(), append(arguments, "--create-topics=false")); err != nil {
 		t.Errorf("all topics exist, but the program fails: %v", err)
+	}
+}
+
+// An administrator creates the topics with the commands of --plan, so these must be all that a start needs, and each must come once.
+func TestThePlanNamesAllMissingTopics(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.InMemoryDisk())
+	top := countWords()
+	more := topology.NewTopic("more", serde.String, serde.String)
+	names := top.Global(topology.NewTopic("names", serde.String, serde.String, topology.Compacted()))
+	top.From(more).JoinGlobal(names, strings.ToLower, func(_, name string) string { return name }).To(lines)
+	arguments := []string{"--bootstrap", b.Addr(), "--data-dir", t.TempDir(), "--plan"}
+	_, err := run(t, "", top, arguments)
+	if err == nil || strings.Count(err.Error(), "leat topic create lines") != 1 || strings.Count(err.Error(), "leat topic create more") != 1 {
+		t.Errorf("without inputs, the error is %v", err)
+	}
+	c, err := client.New(client.Config{Bootstrap: []string{b.Addr()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := c.CreateTopics(t.Context(), client.NewTopic{Name: "lines", Partitions: 2, Replication: -1}, client.NewTopic{Name: "more", Partitions: 2, Replication: -1}); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := run(t, "", top, arguments); err != nil || !strings.Contains(out, "leat topic create counts") || !strings.Contains(out, "leat topic create names") {
+		t.Errorf("with inputs, it prints %q, %v", out, err)
 	}
 }
 

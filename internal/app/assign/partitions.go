@@ -52,10 +52,12 @@ func NewLayout(p *plan.Physical, app string, existing map[string]int32) (*Layout
 
 func (l *Layout) takeExternal(p *plan.Physical, app string, existing map[string]int32) error {
 	var missing []error
+	taken := make(map[string]bool)
 	take := func(t plan.Topic, role, operator string) {
-		if t.Internal {
+		if t.Internal || taken[t.Name] {
 			return
 		}
+		taken[t.Name] = true
 		n, ok := existing[t.Name]
 		if !ok || n < 1 {
 			missing = append(missing, fmt.Errorf("topic %q, which %s %q, does not exist: create it with: %s",

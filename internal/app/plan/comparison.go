@@ -15,7 +15,7 @@ type Comparison struct {
 	Differences []Difference `json:"differences"`
 	// Refusal says why no program can continue with what the cluster has of the app, and what to do. It is usually "".
 	Refusal string `json:"refusal,omitempty"`
-	// Missing has the commands that create the outputs of the program which do not exist yet.
+	// Missing has the commands that create the outputs and global tables of the program which do not exist yet.
 	Missing []string `json:"missing,omitempty"`
 	// Running is nil if the app has not run yet or has no durable state.
 	Running *Manifest `json:"running"`
@@ -58,7 +58,7 @@ func (c *Comparison) String() string {
 		}
 	}
 	if len(c.Missing) > 0 {
-		fmt.Fprintf(&b, "outputs are missing; unless the program creates them at its start, run:\n  %s\n", strings.Join(c.Missing, "\n  "))
+		fmt.Fprintf(&b, "topics are missing; unless the program creates them at its start, run:\n  %s\n", strings.Join(c.Missing, "\n  "))
 	}
 	if c.Refusal != "" {
 		b.WriteString(c.Refusal + "\n")

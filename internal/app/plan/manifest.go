@@ -359,6 +359,17 @@ func (m *Manifest) OwnTopics() []string {
 	return slices.Compact(names)
 }
 
+// RedriveTopics returns the topics to which the dead letters of the app can be redriven. They exist only after a redrive.
+func (m *Manifest) RedriveTopics() (topics []string) {
+	hasLetters := slices.ContainsFunc(m.Topics, func(t ManifestTopic) bool { return t.Role != "source" && t.Value == "" })
+	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
+		if t.Role != "sink" && hasLetters {
+			topics = append(topics, RedriveTopic(m.App, t.Topic))
+		}
+	}
+	return topics
+}
+
 // Continues reports whether a topic is the input of a permanent store, so that a reset leaves its offsets as they are.
 func (m *Manifest) Continues(topic string) bool {
 	return slices.ContainsFunc(m.Stores, func(s ManifestStore) bool { return s.Permanent && slices.Contains(s.Sources, topic) })

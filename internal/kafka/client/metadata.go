@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -63,6 +64,16 @@ func (c *Client) Topics(ctx context.Context, names ...string) (topics map[string
 		return err
 	})
 	return topics, err
+}
+
+// TopicNames returns the names of all topics that the client may describe, in order. Unlike [Client.Topics], it remembers nothing about them.
+func (c *Client) TopicNames(ctx context.Context) (names []string, err error) {
+	err = c.patience().retry(ctx, func() error {
+		topics, _, err := metadataOf(ctx, c.kgo, false, nil)
+		names = slices.Sorted(maps.Keys(topics))
+		return c.closedOr(err)
+	})
+	return names, err
 }
 
 // Partitions returns all partitions of some topics in order, or [ErrUnknownTopic].

@@ -11,7 +11,6 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/state"
 )
@@ -64,7 +63,7 @@ Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 				if apply {
 					return s.grant(ctx, running, principal, also)
 				}
-				if err := s.checkOwnTopics(ctx, running); err != nil {
+				if err := plantopic.CheckNeighbours(ctx, s.Client, running); err != nil {
 					return err
 				}
 				return s.acls(running, principal, also)
@@ -125,8 +124,9 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 			kept = append(kept, s.Changelog)
 		}
 	}
-	var formerApps, imports []string
+	var formerApps, imports, commands, replies []string
 	for _, e := range m.Entities {
+		commands, replies = append(commands, e.Name+"-commands"), append(replies, e.Name+"-replies")
 		permanent, formerApps = append(permanent, e.Name+plan.CatalogSuffix), append(formerApps, e.FormerApp)
 		if also.admin {
 			imports = append(imports, e.Name+"-import")
@@ -142,12 +142,14 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 	}
 	const topic, literal, own = "topic", "literal", "Create Read Write DescribeConfigs AlterConfigs"
 	all := []permission{
-		{"read the inputs", with("Read", ""), topic, literal, inputs},
+		{"read the inputs", with("Read DescribeConfigs", ""), topic, literal, inputs},
 		{"write the outputs", with("Write DescribeConfigs", ""), topic, literal, outputs},
+		{"send commands to the entities of the app", with("Write", ""), topic, literal, commands},
+		{"get the replies to these commands", with("Read", ""), topic, literal, replies},
 		{"write dead letters, and count those that wait", with("Write Read DescribeConfigs", ""), topic, literal, letters},
-		{"process dead letters again after a redrive", with("Read Delete", "Create Write Alter DescribeConfigs"), topic, literal, redriveTopicsOf(m)},
+		{"process dead letters again after a redrive", with("Read Delete", "Create Write Alter DescribeConfigs"), topic, literal, m.RedriveTopics()},
 		{"keep the plan and the state", with(own, "Delete Alter"), topic, literal, kept},
-		{"share how far the app is between processes", with("Create Read Write", "Delete"), topic, literal, []string{plan.ProgressTopic(m.App)}},
+		{"share how far the app is between processes", with("Create Read Write DescribeConfigs", "Delete"), topic, literal, []string{plan.ProgressTopic(m.App)}},
 		{"keep events and other permanent state, which a reset does not delete", with(own, ""), topic, literal, permanent},
 		{"keep repartition topics, sinks and windows, and delete processed and expired records", with(own+" Delete", "Alter"), topic, literal, purged},
 		{"look for the state of earlier plans", with("Describe", "Delete"), topic, literal, retired},
@@ -165,45 +167,9 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 	return slices.DeleteFunc(all, func(p permission) bool { return len(p.Names) == 0 })
 }
 
-// checkOwnTopics returns an error if an app would get permissions for an internal topic of another one. The store "eu-totals" of the
-// app "shop" and the store "totals" of the app "shop-eu" have the same changelog.
-func (s *session) checkOwnTopics(ctx context.Context, m *plan.Manifest) error {
-	for _, topic := range internalTopicsOf(m) {
-		for end, c := range topic {
-			if c != '-' || end == 0 || topic[:end] == m.App {
-				continue
-			}
-			other, err := plantopic.ReadManifest(ctx, s.Client, topic[:end])
-			if err != nil && !errors.Is(err, client.ErrNotAuthorized) {
-				return fmt.Errorf("check that no other app has topic %q: %w", topic, err)
-			}
-			if other != nil && slices.Contains(internalTopicsOf(other), topic) {
-				return fmt.Errorf("the apps %q and %q would both use topic %q: rename the operator, or choose another id for the app", m.App, other.App, topic)
-			}
-		}
-	}
-	return nil
-}
-
-// internalTopicsOf returns the topics whose names are made of the id of an app and a name in its topology.
-func internalTopicsOf(m *plan.Manifest) []string {
-	return slices.Concat(m.OwnTopics(), redriveTopicsOf(m))
-}
-
-// redriveTopicsOf returns the topics to which the dead letters of an app can be redriven.
-func redriveTopicsOf(m *plan.Manifest) (topics []string) {
-	hasLetters := slices.ContainsFunc(m.Topics, func(t plan.ManifestTopic) bool { return t.Role != "source" && t.Value == "" })
-	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
-		if t.Role != "sink" && hasLetters {
-			topics = append(topics, plan.RedriveTopic(m.App, t.Topic))
-		}
-	}
-	return topics
-}
-
 // grant adds the permissions for a plan to the cluster.
 func (s *session) grant(ctx context.Context, m *plan.Manifest, principal string, also others) error {
-	if err := s.checkOwnTopics(ctx, m); err != nil {
+	if err := plantopic.CheckNeighbours(ctx, s.Client, m); err != nil {
 		return err
 	}
 	var all []metadata.ACL

@@ -15,16 +15,26 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
+type (
+	door    struct{}
+	knock   struct{}
+	knocked struct{}
+)
+
+var doors = eventsource.New[door]("doors", eventsource.Partitions(2)).Event(func(d door, _ knocked) door { return d }).
+	Command(func(_ door, d *eventsource.Decision, _ knock) error { return d.Record(knocked{}) })
+
 // guarded is a topology that needs every kind of permission.
 func guarded(t *testing.T, target *sinktest.Target[string, int64]) *topology.Plan {
 	t.Helper()
 	top := topology.New(topology.OnError(topology.DeadLetter("letters")))
-	words := top.From(topology.NewTopic("words", serde.String, serde.String))
+	words := top.From(topology.NewTopic("words", serde.String, serde.String, topology.AppendTime()))
 	byWord := words.GroupBy("by-word", strings.ToUpper)
 	names := top.Global(topology.NewTopic("names", serde.String, serde.String))
 	counts := byWord.Count("counts").Stream()
@@ -32,6 +42,7 @@ func guarded(t *testing.T, target *sinktest.Target[string, int64]) *topology.Pla
 	named.To(topology.NewTopic("totals", serde.String, serde.Int64))
 	counts.ToSink("stored", target)
 	byWord.Window(topology.Tumbling(time.Hour)).Count("hourly")
+	eventsource.Add(top, doors)
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +66,7 @@ func TestTopologyACLs(t *testing.T) {
 	}
 	l := &leat{t: t, addr: "127.0.0.1:1"} // the command connects to no broker
 	text := l.run("", "topology", "acls", "--file", file, "--principal", "User:CN=the app", "--write", "words,more", "--read", "totals")
-	for _, want := range []string{"# read the inputs\nkafka-acls.sh --bootstrap-server 127.0.0.1:1 --add --allow-principal 'User:CN=the app' --operation Read --topic names --topic words\n",
+	for _, want := range []string{"# read the inputs\nkafka-acls.sh --bootstrap-server 127.0.0.1:1 --add --allow-principal 'User:CN=the app' --operation Read --operation DescribeConfigs --topic doors-commands --topic names --topic words\n",
 		" --operation Write --resource-pattern-type prefixed --transactional-id shop:\n",
 		" --operation Write --operation DescribeConfigs --topic more --topic words\n", " --operation Read --topic totals\n"} {
 		if !strings.Contains(text, want) {
@@ -79,7 +90,11 @@ func TestTopologyACLs(t *testing.T) {
 		}
 		return name
 	}
-	for _, topic := range []string{"words", "names", "totals", "letters"} {
+	for _, topic := range []string{"words", "doors-commands"} {
+		l.run("", "topic", "create", topic, "--partitions", "2", "--config", "message.timestamp.type=LogAppendTime", "--command-config", settings("admin"))
+	}
+	l.run("", "topic", "create", "doors-replies", "--config", "segment.ms=900000", "--command-config", settings("admin"))
+	for _, topic := range []string{"names", "totals", "letters"} {
 		l.run("", "topic", "create", topic, "--partitions", "2", "--command-config", settings("admin"))
 	}
 	var permissions []permission
@@ -126,11 +141,28 @@ func TestTopologyACLs(t *testing.T) {
 		t.Errorf("the app has written %q, error %v", out, err)
 	}
 	await.True(t, "the sink has written", func() bool { return len(target.Records()) == 2 })
+	config, err := stream.LoadProperties(settings("app"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	caller := doors.Client(config, nil)
+	defer caller.Close()
+	if _, err := caller.Send(ctx, "front", knock{}); err != nil {
+		t.Errorf("the user of the app cannot use its entity: %v", err)
+	}
 	stop()
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
 	if log, _ := os.ReadFile(audit); strings.Contains(string(log), `"denied","principal":"User:app"`) || !strings.Contains(string(log), `"denied","principal":"User:eve"`) {
 		t.Errorf("only eve should be denied:\n%s", log)
+	}
+	w, err := stream.NewWriter(config, topology.NewTopic("words", serde.String, serde.String))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	if err := w.Write(t.Context(), "", "c"); err == nil || !strings.Contains(err.Error(), "leat topology acls --write words") {
+		t.Errorf("a write to an input returns %v", err)
 	}
 }

@@ -33,6 +33,12 @@ func (m *Manager) Compare(ctx context.Context) (*plan.Comparison, error) {
 	if err == nil {
 		err = catalog.Compare(ctx, m.client, compared)
 	}
+	if err == nil {
+		if err = plantopic.CheckNeighbours(ctx, m.client, m.Manifest()); errors.Is(err, plantopic.ErrSharedTopic) {
+			compared.Refuse(err.Error())
+			err = nil
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -47,10 +53,13 @@ func (m *Manager) Compare(ctx context.Context) (*plan.Comparison, error) {
 	return compared, m.compareHistory(ctx, compared)
 }
 
-// missingOutputs returns the topics that the plan only writes, and that do not exist. A comparison does not need them.
+// missingOutputs returns the topics that do not exist, and that no task reads: outputs, and those of global tables. A comparison does not
+// need them.
 func (m *Manager) missingOutputs(ctx context.Context) ([]string, error) {
 	read, written, _ := m.plan.Topics(m.app)
-	outputs := slices.DeleteFunc(m.plan.ExternalTopics(), func(name string) bool { return slices.Contains(read, name) || !slices.Contains(written, name) })
+	outputs := slices.DeleteFunc(m.plan.ExternalTopics(), func(name string) bool {
+		return slices.Contains(read, name) || !slices.Contains(written, name) && !slices.Contains(m.plan.Globals, name)
+	})
 	if len(outputs) == 0 {
 		return nil, nil
 	}
@@ -139,8 +148,14 @@ func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v
 			before++
 		}
 		if before == 0 {
-			m.logStarts(v.manifest)
-			return v, nil
+			// Prepare has checked this too. But of two apps that start together, only now is one sure to see the plan of the other.
+			err := plantopic.CheckNeighbours(ctx, m.client, m.Manifest())
+			if errors.Is(err, plantopic.ErrSharedTopic) {
+				err = errors.Join(err, write(v.recorded))
+			} else if err == nil {
+				m.logStarts(v.manifest)
+			}
+			return v, err
 		}
 		found, end = since[:before], newEnd
 	}

@@ -54,6 +54,9 @@ func (m *Manager) Prepare(ctx context.Context) error {
 		if err == nil {
 			err = m.checkEntities(ctx)
 		}
+		if err == nil && !bytes.Equal(v.encoded, v.recorded) { // a recorded plan was checked when it was written
+			err = plantopic.CheckNeighbours(ctx, m.client, m.Manifest())
+		}
 		if err != nil {
 			return err
 		}
