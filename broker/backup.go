@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// The first and the last file of a backup. Together they show that it was extracted completely.
+// The first and the last file of a backup. Together they show that it was extracted completely. The first start removes them.
 const (
 	backupBegin = "backup.begin"
 	backupEnd   = "backup.end"
@@ -110,14 +110,24 @@ func (b *Broker) backup(archive storage.Archive) error {
 	return archive.Bytes(path.Join(b.cfg.DataDir, backupEnd), nil)
 }
 
-// checkRestored refuses a directory with only a part of a backup. Its missing partitions would look empty.
+// checkRestored refuses a directory with only a part of a backup, whose missing partitions would look empty. It also refuses a backup
+// that was extracted over the files of a broker, whose later segments, indexes and journal would mix with it.
 func (b *Broker) checkRestored() error {
-	if _, err := b.env.FS.Stat(path.Join(b.cfg.DataDir, backupBegin)); errors.Is(err, fs.ErrNotExist) {
+	disk, dir := b.env.FS, b.cfg.DataDir
+	if _, err := disk.Stat(path.Join(dir, backupBegin)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	_, err := b.env.FS.Stat(path.Join(b.cfg.DataDir, backupEnd))
-	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("data directory %s contains only a part of a backup: extract a complete one into an empty directory", b.cfg.DataDir)
+	if storage.WasOpened(disk, dir) {
+		return fmt.Errorf("data directory %s contains a backup, and files of a broker that has run there before: "+
+			"extract the backup into an empty directory, which has no hidden files either", dir)
 	}
-	return err
+	if _, err := disk.Stat(path.Join(dir, backupEnd)); errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("data directory %s contains only a part of a backup: extract a complete one into an empty directory", dir)
+	}
+	for _, name := range []string{backupBegin, backupEnd} {
+		if err := errors.Join(disk.Remove(path.Join(dir, name)), disk.SyncDir(dir)); err != nil {
+			return fmt.Errorf("begin to use the backup: %w", err)
+		}
+	}
+	return nil
 }

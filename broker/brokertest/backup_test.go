@@ -28,8 +28,12 @@ func backUp(t *testing.T, b *brokertest.Broker) string {
 	t.Helper()
 	var archive bytes.Buffer
 	noError(t, b.Running().Backup(&archive))
-	dir := t.TempDir()
-	for files := tar.NewReader(&archive); ; {
+	return extract(t, archive.Bytes(), t.TempDir())
+}
+
+func extract(t *testing.T, archive []byte, dir string) string {
+	t.Helper()
+	for files := tar.NewReader(bytes.NewReader(archive)); ; {
 		header, err := files.Next()
 		if err == io.EOF {
 			return dir
@@ -107,11 +111,37 @@ func TestBackupUnderLoadIsConsistent(t *testing.T) {
 			t.Fatalf("offset %d, at least %d was committed; output %q", offset, before, got)
 		}
 		restored.Stop()
-		noError(t, os.Remove(filepath.Join(dir, "backup.end")))
-		if err := restored.TryStart(); err == nil || !strings.Contains(err.Error(), "only a part of a backup") {
-			t.Fatalf("start from a part of a backup: %v", err)
+	}
+}
+
+func TestABackupMustBeCompleteAndAlone(t *testing.T) {
+	t.Parallel()
+	oneNodeOnly(t, "the backup of one node does not contain a cluster")
+	used := t.TempDir()
+	b := brokertest.Start(t, brokertest.Dir(used))
+	createTopic(t, b, "orders", 1, nil)
+	var archive bytes.Buffer
+	noError(t, b.Running().Backup(&archive))
+	b.Stop()
+	refuses := func(dir, why string) {
+		t.Helper()
+		b.Config().DataDir = dir
+		if err := b.TryStart(); err == nil || !strings.Contains(err.Error(), why) {
+			t.Fatalf("the start returns %v, want %q", err, why)
 		}
 	}
+	refuses(extract(t, archive.Bytes(), used), "has run there before")
+	part := extract(t, archive.Bytes(), t.TempDir())
+	noError(t, os.Remove(filepath.Join(part, "backup.end")))
+	refuses(part, "only a part of a backup")
+
+	restored := extract(t, archive.Bytes(), t.TempDir())
+	b.Config().DataDir = restored
+	for range 2 { // the second start finds the files of the first
+		noError(t, b.TryStart())
+		b.Stop()
+	}
+	refuses(extract(t, archive.Bytes(), restored), "has run there before")
 }
 
 func TestBackupsOfACluster(t *testing.T) {

@@ -5,6 +5,7 @@ package program
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/leatlog/leat/broker"
@@ -14,6 +15,10 @@ import (
 // startBroker starts the broker of a program that has no cluster.
 func (c *cluster) startBroker(ctx context.Context, o *options) error {
 	config := broker.Config{DataDir: filepath.Join(c.dir, backup.InProgram)}
+	if _, err := os.Stat(filepath.Join(c.dir, "meta.properties")); err == nil {
+		return fmt.Errorf("%s has the files of a broker, which the program would not use, because it keeps those of its broker in %s: "+
+			"move them there, or extract the backup into the directory %q of a new data directory", c.dir, config.DataDir, backup.InProgram)
+	}
 	// The log of the broker is for its operator. Users of the program see only its problems.
 	log := onlyProblems(c.log).With().Str("part", "broker").Logger()
 	config.Environment.Logger = &log

@@ -23,6 +23,12 @@ const (
 	cleanName = ".kafka_cleanshutdown"
 )
 
+// WasOpened reports whether a broker has ever used a data directory.
+func WasOpened(disk vfs.FS, root string) bool {
+	_, err := disk.Stat(path.Join(root, lockName))
+	return err == nil
+}
+
 // cleanFormat is the content of the marker of a clean shutdown.
 const cleanFormat = `{"version":0,"brokerEpoch":%d}`
 
