@@ -25,10 +25,8 @@ func (l *life) call(line, id, body string) (status int, answer string) {
 		attempt, cancel := context.WithTimeout(ctx, time.Duration(1+rand.IntN(5000))*time.Millisecond)
 		status, answer = request(attempt, l.anyAddress(), line, id, body)
 		cancel()
-		// A process answers before it has added all of its pages.
-		starting := status == http.StatusMethodNotAllowed || status == http.StatusNotFound && !strings.Contains(answer, "not-found")
 		switch {
-		case status == 0, starting, status == http.StatusAccepted, status == http.StatusServiceUnavailable, status == http.StatusGatewayTimeout:
+		case status == 0, status == http.StatusAccepted, status == http.StatusServiceUnavailable, status == http.StatusGatewayTimeout:
 			l.retries.Add(1)
 		case status == http.StatusOK, status == http.StatusUnprocessableEntity, status == http.StatusGone:
 			return status, answer

@@ -2,12 +2,14 @@ package program_test
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -145,6 +147,43 @@ func TestAPartOfGoMayAddPages(t *testing.T) {
 		status, _ := p.get("/orders")
 		return status == http.StatusNotFound
 	})
+}
+
+func TestAProgramThatStopsAnswersItsOpenRequests(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("group.initial.rebalance.delay.ms", "0"))
+	arrived, portClosed := make(chan string), make(chan struct{})
+	p := startProbed(t, countWords(), b.Addr(), program.Serve(func(ctx context.Context, r *program.Running) error {
+		r.Mux.HandleFunc("GET /order", func(w http.ResponseWriter, request *http.Request) {
+			arrived <- request.Host
+			<-portClosed
+			if err := errors.Join(r.App.Ready(), request.Context().Err(), ctx.Err()); err != nil {
+				http.Error(w, err.Error(), http.StatusInternalServerError)
+			}
+		})
+		r.PagesAdded()
+		<-ctx.Done()
+		return nil
+	}))
+	await.True(t, "the program is ready", func() bool { return p.is("/readyz") })
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
+	stopping.Go(func() {
+		address := <-arrived
+		stopping.Go(p.stop)
+		defer close(portClosed)
+		for t.Context().Err() == nil {
+			c, err := net.Dial("tcp", address)
+			if err != nil {
+				return
+			}
+			c.Close()
+			time.Sleep(10 * time.Millisecond)
+		}
+	})
+	if status, body := p.get("/order"); status != http.StatusOK {
+		t.Errorf("the answer is %d %s", status, body)
+	}
 }
 
 type lockedLog struct {

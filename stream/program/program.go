@@ -373,7 +373,9 @@ func (p *Program) runParts(ctx context.Context, o *options, first version, r *Ru
 		return err
 	}
 	r.pending.expect(p.parts)
-	running, runCtx := errgroup.WithContext(ctx)
+	serving, release := w.outlast(ctx)
+	defer release()
+	running, runCtx := errgroup.WithContext(serving)
 	running.Go(func() error { return w.run(runCtx, r) })
 	runApp := func() error { return p.runApp(runCtx, o, r) }
 	for _, part := range p.parts {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/pause"
 )
 
 // web is the HTTP server of a program.
@@ -27,7 +29,12 @@ type web struct {
 	// running has a *Running when the app and the pages of the program exist. endRequests ends the contexts of all requests.
 	running     atomic.Value
 	endRequests context.CancelFunc
+	// open counts the requests that are being answered, except for streams.
+	open atomic.Int32
 }
+
+// requestGrace limits how long a program that is told to stop waits for its open requests.
+const requestGrace = 5 * time.Second
 
 // serve opens the address of --http. A batch has no server unless the user asks for one. tracer can be nil.
 func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer Tracer) (*web, error) {
@@ -48,7 +55,7 @@ func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer Tracer) 
 	if address, ok := l.Addr().(*net.TCPAddr); ok && address.IP.IsLoopback() {
 		handler = localOnly(handler)
 	}
-	ctx, w.endRequests = context.WithCancel(ctx)
+	ctx, w.endRequests = context.WithCancel(context.WithoutCancel(ctx))
 	w.server = &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx }}
 	go func() {
 		defer close(w.failed)
@@ -59,6 +66,10 @@ func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer Tracer) 
 
 // ServeHTTP implements http.Handler.
 func (w *web) ServeHTTP(out http.ResponseWriter, request *http.Request) {
+	if !isStream(request) {
+		w.open.Add(1)
+		defer w.open.Add(-1)
+	}
 	if r, exists := w.running.Load().(*Running); exists {
 		r.servePage(out, request)
 	} else if request.URL.Path == "/livez" {
@@ -66,6 +77,11 @@ func (w *web) ServeHTTP(out http.ResponseWriter, request *http.Request) {
 	} else {
 		answerProbe(out, errors.New("the program is starting"))
 	}
+}
+
+// isStream reports whether a request is one that does not end by itself: for server-sent events, or for a WebSocket.
+func isStream(r *http.Request) bool {
+	return r.Header.Get("Accept") == "text/event-stream" || strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
 }
 
 func answerProbe(w http.ResponseWriter, err error) {
@@ -103,8 +119,34 @@ func (w *web) run(ctx context.Context, r *Running) error {
 	case <-ctx.Done():
 		return nil
 	case err := <-w.failed:
+		if errors.Is(err, http.ErrServerClosed) { // outlast has closed the port
+			<-ctx.Done()
+			return nil
+		}
 		return err
 	}
+}
+
+// outlast returns a context for the app and its parts, which open requests need. When ctx ends, the port closes, and the returned context
+// ends as soon as these requests have their answers. Call release when the program has ended.
+func (w *web) outlast(ctx context.Context) (_ context.Context, release func()) {
+	if w.server == nil || ctx.Err() != nil {
+		return ctx, func() {}
+	}
+	longer, end := context.WithCancel(context.WithoutCancel(ctx))
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer end()
+		select {
+		case <-longer.Done():
+		case <-ctx.Done():
+			_ = w.server.Shutdown(ctx) // returns at once, because it would also wait for streams
+			for began := time.Now(); w.open.Load() > 0 && time.Since(began) < requestGrace && pause.For(longer, 10*time.Millisecond); {
+			}
+		}
+	}()
+	return longer, func() { end(); <-done }
 }
 
 // close closes the port, also if run was not called.

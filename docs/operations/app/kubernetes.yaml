@@ -33,7 +33,7 @@ spec:
       labels: {app.kubernetes.io/name: orders}
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "8080"}
     spec:
-      terminationGracePeriodSeconds: 60 # the last commit can take 30 seconds
+      terminationGracePeriodSeconds: 60 # open requests can take 5 seconds, and the last commit 30
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
@@ -63,6 +63,8 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
+          lifecycle:
+            preStop: {sleep: {seconds: 5}} # until the service sends no more requests; needs Kubernetes 1.30
           resources:
             requests: {cpu: "1", memory: 1536Mi}
             limits: {memory: 1536Mi} # the app takes two thirds as its budget
