@@ -7,7 +7,7 @@
 //
 // An app continues traces and begins none: a record without a header traceparent has no spans, and neither has one whose trace is
 // not sampled. Spans follow the semantic conventions for messaging. They name topics, offsets, operators and types, and have no attributes
-// with keys or values. See docs/guides/tracing.md.
+// with the keys or values of records. See docs/guides/tracing.md.
 package tracing
 
 import (
@@ -109,8 +109,24 @@ func describe(s *report.Step) (name string, kind trace.SpanKind, attributes []at
 
 // Handler returns a handler that serves each request in a span, which continues the trace in the header traceparent or begins one.
 // program.Trace uses it for the pages of a program. The name of the span is the pattern of the [http.ServeMux] in next.
+//
+// It also reads the headers that the global propagator knows, such as baggage. These reach the context of the request, but not records.
 func (t *Tracer) Handler(next http.Handler) http.Handler {
-	return otelhttp.NewHandler(next, "", otelhttp.WithTracerProvider(t.provider), otelhttp.WithPropagators(w3c))
+	notingPanics := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		returned := false
+		defer func() {
+			if span := trace.SpanFromContext(r.Context()); !returned { // otelhttp describes only requests whose handlers return
+				span.SetStatus(codes.Error, "the handler has panicked")
+				if path := strings.IndexByte(r.Pattern, '/'); path >= 0 {
+					span.SetName(r.Method + " " + r.Pattern[path:])
+				}
+			}
+		}()
+		next.ServeHTTP(w, r)
+		returned = true
+	})
+	formats := propagation.NewCompositeTextMapPropagator(otel.GetTextMapPropagator(), w3c)
+	return otelhttp.NewHandler(notingPanics, "", otelhttp.WithTracerProvider(t.provider), otelhttp.WithPropagators(formats))
 }
 
 // Flush exports the spans that have ended. It does nothing unless the provider has a method ForceFlush, as that of the SDK has.

@@ -4,13 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/baggage"
 	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/propagation"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	"go.opentelemetry.io/otel/trace"
@@ -262,4 +267,34 @@ func TestFailuresAreInTheirSpans(t *testing.T) {
 	if s := path[3].Status(); s.Code != codes.Error || !strings.Contains(s.Description, "declined") || path[2].Status().Code != codes.Unset {
 		t.Errorf("the failed call has the status %v, and its record %v", s, path[2].Status())
 	}
+}
+
+func TestARecordThatCannotBeDecodedHasASpan(t *testing.T) {
+	top := topology.New(topology.OnError(topology.Skip()))
+	top.From(topology.NewTopic("orders", serde.String, serde.Int64)).To(totals)
+	r := newRig(t, top)
+	r.run()
+	if s := r.awaitPath(r.request("ann", "tea"), "request", "send orders", "process orders")[2].Status(); s.Code != codes.Error {
+		t.Errorf("the span has the status %v", s)
+	}
+}
+
+func TestARequestKeepsItsBaggageAndItsPanic(t *testing.T) {
+	otel.SetTextMapPropagator(propagation.Baggage{})
+	defer otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator())
+	spans, pages := tracetest.NewSpanRecorder(), http.NewServeMux()
+	pages.HandleFunc("GET /orders/{key}", func(_ http.ResponseWriter, r *http.Request) {
+		panic(baggage.FromContext(r.Context()).Member("tenant").Value())
+	})
+	defer func() {
+		if tenant := recover(); tenant != "7" {
+			t.Errorf("the handler has found the tenant %q", tenant)
+		}
+		if s := spans.Ended()[0]; s.Name() != "GET /orders/{key}" || s.Status().Code != codes.Error {
+			t.Errorf("the span %q has the status %v", s.Name(), s.Status())
+		}
+	}()
+	request := httptest.NewRequest(http.MethodGet, "/orders/1", nil)
+	request.Header.Set("Baggage", "tenant=7")
+	tracing.New(sdk.NewTracerProvider(sdk.WithSpanProcessor(spans))).Handler(pages).ServeHTTP(httptest.NewRecorder(), request)
 }

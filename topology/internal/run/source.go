@@ -92,14 +92,14 @@ func (s *source) undecodable(err error) error {
 		s.I.Drop(s.site.Operator, plan.DropError, err)
 		return nil
 	}
-	return (&failure{site: s.site, err: err}).handle()
+	return s.refuse(&failure{site: s.site, err: err})
 }
 
 // tooFarAhead applies the policy to a record whose event time is not allowed.
 func (s *source) tooFarAhead(timestamp int64) error {
 	err := fmt.Errorf("the event time %s is ahead of the clock by more than the limit of MaxAhead, %v",
 		time.UnixMilli(timestamp).UTC().Format(time.RFC3339), s.aheadLimit)
-	return (&failure{site: s.ahead, err: err}).handle()
+	return s.refuse(&failure{site: s.ahead, err: err})
 }
 
 //go:noinline

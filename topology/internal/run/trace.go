@@ -51,6 +51,16 @@ func (s *source) sendTraced(headers *[]plan.Header, value any, send func() error
 	return err
 }
 
+// refuse applies the policy to the current record, which reaches no operator. It has a span all the same, so that its trace shows where
+// it has ended.
+func (s *source) refuse(f *failure) error {
+	if s.I.Tracer == nil {
+		return f.handle()
+	}
+	headers := s.I.record.Headers
+	return s.sendTraced(&headers, nil, f.handle)
+}
+
 // Resume makes the trace of a record that has waited the current one. It returns the former one, which the caller must restore.
 func (i *Instance) Resume(headers []plan.Header) (former *report.TraceContext) {
 	if i.Tracer == nil {
