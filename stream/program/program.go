@@ -373,7 +373,7 @@ func (p *Program) runParts(ctx context.Context, o *options, first version, r *Ru
 		return err
 	}
 	r.pending.expect(p.parts)
-	serving, release := w.outlast(ctx)
+	serving, release := w.outlast(ctx, r.log)
 	defer release()
 	running, runCtx := errgroup.WithContext(serving)
 	running.Go(func() error { return w.run(runCtx, r) })

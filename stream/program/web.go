@@ -129,7 +129,7 @@ func (w *web) run(ctx context.Context, r *Running) error {
 
 // outlast returns a context for the app and its parts, which open requests need. When ctx ends, the port closes, and the returned context
 // ends as soon as these requests have their answers. Call release when the program has ended.
-func (w *web) outlast(ctx context.Context) (_ context.Context, release func()) {
+func (w *web) outlast(ctx context.Context, log zerolog.Logger) (_ context.Context, release func()) {
 	if w.server == nil || ctx.Err() != nil {
 		return ctx, func() {}
 	}
@@ -142,7 +142,11 @@ func (w *web) outlast(ctx context.Context) (_ context.Context, release func()) {
 		case <-longer.Done():
 		case <-ctx.Done():
 			_ = w.server.Shutdown(ctx) // returns at once, because it would also wait for streams
-			for began := time.Now(); w.open.Load() > 0 && time.Since(began) < requestGrace && pause.For(longer, 10*time.Millisecond); {
+			for began := time.Now(); w.open.Load() > 0 && pause.For(longer, 10*time.Millisecond); {
+				if time.Since(began) > requestGrace {
+					log.Warn().Int32("requests", w.open.Load()).Stringer("waited", requestGrace).Msg("the program stops, and cancels requests that have no answer yet")
+					return
+				}
 			}
 		}
 	}()
