@@ -20,11 +20,14 @@ import (
 // next sample of each counter has the growth in that gap, which the server has got already. So the totals wait until all senders have had
 // the silence to come back.
 
+// shortestGap is longer than the interval of any usual sender, in milliseconds.
+const shortestGap = 2 * 60 * 1000
+
 // rewind sets the time at which the totals start again, for a record whose newest sample has a time. until is the result of
 // [plan.PartitionContext.Rewound], so the call is repeated with the same effect until the task has passed that.
 func (c *collector) rewind(until, newest int64) {
 	last := c.head.Newest
-	hasGap := !c.hasRequests && last > 0 && newest > max(until, last+c.limits.silence)
+	hasGap := !c.hasRequests && last > 0 && newest > max(until, last+max(c.limits.silence, shortestGap))
 	c.hasRequests = c.hasRequests || newest > 0
 	for _, r := range c.rules {
 		since := r.lastEnd(until)
