@@ -57,6 +57,8 @@ type pendingRow struct {
 	Message message `json:"message"`
 	// Due is the deadline of a timeout, or the time of the next attempt of a call.
 	Due time.Time `json:"due,omitzero"`
+	// AtLeastMS is set while a timeout waits for its tick. It is the least time between that and the deadline, see timeouts.go.
+	AtLeastMS int64 `json:"at_least_ms,omitempty"`
 	// Since is when a parked message has arrived, or when the first failed attempt of a call began.
 	Since    time.Time `json:"since,omitzero"`
 	Attempts int       `json:"attempts,omitempty"`

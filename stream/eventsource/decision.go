@@ -108,6 +108,10 @@ func (d *Decision) Send(key string, command any) {
 // After sets a timeout: when the time has passed, the function of [Entity.Timeout] gets the value. That happens after all commands which the
 // cluster has stored before the deadline, and before all others, even if the app was stopped meanwhile. The timeout has the name of its type,
 // and replaces an earlier one with that name. See also [Decision.AfterNamed].
+//
+// The deadline is wait after [Decision.Time]. But if the decision also sends a command or asks for a call, the deadline is at least half of
+// wait after the app has done so. A saga that begins during an outage therefore has time for its first step. That does not apply to the
+// decision about a timeout, so that one which sets itself again keeps its schedule.
 func (d *Decision) After(wait time.Duration, timeout any) {
 	m, err := d.timeout(timeout)
 	d.add(effect{value: Timer{max(0, wait), timeout}, message: m}, err)

@@ -55,7 +55,9 @@ func (a *agent) begin(key string, m *message, now time.Time) (t *turn, err error
 // process handles a record of the topic of commands. The agent has done what comes before it.
 func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[string, message]) error {
 	a := op.pending.Agent(c).(*agent)
-	if r.Value.Kind == kindTick {
+	if r.Value.Kind == kindTick && r.Value.Name != "" {
+		return a.settleDeadline(r.Key, &r.Value, r.Time)
+	} else if r.Value.Kind == kindTick {
 		a.ticked(r.Value.ID, r.Time)
 		return nil
 	}
@@ -228,8 +230,9 @@ func (t *turn) conclude(r reply, effects []effect) error {
 			return err
 		}
 	}
+	awaits := awaitsAnswer(effects)
 	for _, e := range effects {
-		if err := t.write(e, &r); err != nil {
+		if err := t.write(e, awaits, &r); err != nil {
 			return err
 		}
 	}
@@ -339,8 +342,8 @@ func (t *turn) addReactions(d *Decision) (err error) {
 	return nil
 }
 
-// write writes an effect of a decision, and adds events to the reply.
-func (t *turn) write(e effect, r *reply) error {
+// write writes an effect of a decision, and adds events to the reply. awaits is that of setTimeout.
+func (t *turn) write(e effect, awaits bool, r *reply) error {
 	switch v := e.value.(type) {
 	case Event:
 		r.Events = append(r.Events, e.encoded)
@@ -353,9 +356,9 @@ func (t *turn) write(e effect, r *reply) error {
 	case delivery:
 		return t.send(v.entity, v.key, e.message)
 	case Timer:
-		return t.setTimeout(v.After, e.message)
+		return t.setTimeout(v.After, e.message, awaits)
 	case NamedTimer:
-		return t.setTimeout(v.After, e.message)
+		return t.setTimeout(v.After, e.message, awaits)
 	case Called:
 		return t.askForCall(e.message)
 	}

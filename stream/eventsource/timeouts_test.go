@@ -121,6 +121,61 @@ func TestTimeoutThatSetsItselfLetsTimePass(t *testing.T) {
 }
 
 // The topic of the commands exists with the default settings, and the commands have wrong timestamps.
+// newImpatient returns a saga that sends its commands to itself, and sets a timeout for that step. Its state has the times of the
+// command and of the timeout.
+func newImpatient(wait time.Duration) *eventsource.Entity[[]time.Time] {
+	type Happened struct{ At time.Time }
+	saga := eventsource.New[[]time.Time]("accounts")
+	return saga.
+		Command(func(_ []time.Time, d *eventsource.Decision, _ Do) error {
+			d.After(wait, Ring{})
+			d.Send("other", Approve{})
+			return d.Record(Happened{d.Time})
+		}).
+		Command(func([]time.Time, *eventsource.Decision, Approve) error { return nil }).
+		Outcome(saga, func([]time.Time, *eventsource.Decision, eventsource.Outcome[Approve]) error { return nil }).
+		Timeout(func(_ []time.Time, d *eventsource.Decision, _ Ring) error { return d.Record(Happened{d.Time}) }).
+		Event(func(times []time.Time, e Happened) []time.Time { return append(times, e.At) })
+}
+
+func TestSagaThatKeepsUpHasItsExactDeadline(t *testing.T) {
+	saga := newImpatient(time.Minute)
+	s := scriptOf(t, saga)
+	s.Input(saga.Commands()).Send("a", eventsource.Command{ID: "1", Data: Do{}}, s.Now())
+	s.Crash()
+	s.Advance(time.Hour)
+	if events := s.Output(saga.Events()).Read(); len(events) != 2 || events[1].Value.Time.Sub(events[0].Value.Time) != time.Minute {
+		t.Errorf("the events are %v", events)
+	}
+}
+
+func TestSagaThatBeginsInAnOutageHasTimeForItsFirstStep(t *testing.T) {
+	const wait = 400 * time.Millisecond
+	c, saga := newCluster(t), newImpatient(wait)
+	client, stop := c.start(saga)
+	_, _, err := client.State(c.ctx, "a") // the app has set up its topics
+	c.must(err)
+	stop()
+
+	w, err := stream.NewWriter(c.config, saga.Commands())
+	c.must(err)
+	defer w.Close()
+	c.must(w.Write(c.ctx, "a", eventsource.Command{ID: "1", Data: Do{}}))
+	stored := time.Now()
+	await.True(t, "the deadline", func() bool { return time.Since(stored) > wait })
+
+	back := time.Now().Truncate(time.Millisecond)
+	client, _ = c.start(saga)
+	var times []time.Time
+	await.True(t, "the timeout", func() bool {
+		times, _, err = client.State(c.ctx, "a")
+		return err != nil || len(times) == 2
+	})
+	if c.must(err); times[0].After(stored) || times[1].Sub(back) < wait/2 {
+		t.Errorf("the command was stored by %v, the app was back at %v, and it has decided at %v", stored, back, times)
+	}
+}
+
 func TestTimeoutsKeepTheirPlaceInAnOutage(t *testing.T) {
 	c := newCluster(t)
 	entity := newDiary(nil)
