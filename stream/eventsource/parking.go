@@ -12,12 +12,13 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// MaxParked sets how many messages each partition of the entity may park, 100,000 by default. When a partition has that many, it stops at the
-// next message that it would have to park, and loses nothing. It continues after a deploy that fixes the cause or raises the limit.
-func MaxParked(messages int) Option {
+// MaxParked sets how many keys each partition of the entity may park, 100,000 by default, because each needs some memory. When a partition has
+// that many, it stops at the next key that it would have to park, and loses nothing. It continues after a deploy that fixes the cause or raises
+// the limit. The messages of a parked key are only in the store, and do not count. So one busy key never stops the others.
+func MaxParked(keys int) Option {
 	return func(d *definition) {
-		if d.maxParked = messages; messages < 1 {
-			d.mistake("MaxParked has %d: use at least 1", messages)
+		if d.maxParked = keys; keys < 1 {
+			d.mistake("MaxParked has %d: use at least 1", keys)
 		}
 	}
 }
@@ -75,11 +76,11 @@ func (a *agent) retryBy(key string, at int64) {
 
 // park parks the message. failure is nil if its key is parked already.
 func (t *turn) park(failure error) error {
-	if t.parkedMessages >= t.def.maxParked && t.message.Kind != kindTimeout { // a timeout has been in the store before
-		return fmt.Errorf("%w: the partition has %d parked messages and cannot park another one for key %q: "+
-			"deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked; it cannot read a request to discard before that", topology.ErrTemporary, t.parkedMessages, t.key, t.def.name)
-	}
 	k, row := t.parked[t.key], &pendingRow{Message: *t.message, Since: t.now}
+	if k == nil && len(t.parked) >= t.def.maxParked && t.message.Kind != kindTimeout { // a timeout has been in the store before
+		return fmt.Errorf("%w: the partition has %d parked keys and cannot park key %q too: "+
+			"deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked; it cannot read a request to discard before that", topology.ErrTemporary, len(t.parked), t.key, t.def.name)
+	}
 	if k == nil {
 		k = &parkedKey{}
 		t.parked[t.key] = k

@@ -95,18 +95,30 @@ func TestSagaLearnsOfADiscardedCommand(t *testing.T) {
 
 func TestFullParkingLosesNothing(t *testing.T) {
 	bug := true
-	entity := newDiary(func(string) bool { return bug }, eventsource.MaxParked(2))
+	entity := newDiary(func(string) bool { return bug }, eventsource.MaxParked(2), eventsource.Partitions(1))
 	top := topology.New(topology.OnError(topology.Skip()))
 	eventsource.Add(top, entity)
 	driver := streamtest.New(t, top)
 	d := diary{&script{Driver: driver, t: t}, entity, driver.Output(entity.Events())}
 	for _, text := range []string{"1", "2", "3", "4"} {
-		_ = d.Input(entity.Commands()).TrySend("a", eventsource.Command{ID: text, Data: Do{Text: text}}, d.Now()) // the task stops
+		_ = d.Input(entity.Commands()).TrySend(text, eventsource.Command{ID: text, Data: Do{Text: text}}, d.Now()) // the task stops
 	}
 	d.expectParked("accounts", 2, "a bug in 1")
 	bug = false
 	d.Crash()
-	d.expect("a:1", "a:2", "a:3", "a:4")
+	d.expect("1:1", "2:2", "3:3", "4:4")
+}
+
+// However many messages wait behind a bad one, the other keys continue, and an operator can discard it.
+func TestBusyParkedKeyDoesNotStopItsPartition(t *testing.T) {
+	d := runDiary(t, newDiary(func(text string) bool { return text == "bad" }, eventsource.MaxParked(2), eventsource.Partitions(1)))
+	for _, text := range []string{"bad", "1", "2", "3"} {
+		d.do("a", Do{Text: text})
+	}
+	d.do("b", Do{Text: "other"})
+	d.sendRaw("a", `{"kind":"discard","id":"bad"}`)
+	d.Advance(time.Second)
+	d.expect("b:other", "a:1", "a:2", "a:3")
 }
 
 func TestFailuresCostNoRebuild(t *testing.T) {
