@@ -88,7 +88,7 @@ func (op *operator) addTo(t *topology.Topology) {
 	for _, to := range op.peers {
 		p.Outputs = append(p.Outputs, to.output)
 	}
-	// A caller must not be able to stop the entity with a record that is not JSON. But whatever the policy of the topology is, no part of
+	// A caller must not be able to stop the entity with a record that its source refuses. But whatever the policy of the topology is, no part of
 	// a decision may be skipped.
 	skip, fail := topology.OnError(topology.Skip()), topology.OnError(topology.Fail())
 	// Entities send messages to each other, and take them in the order of their offsets.

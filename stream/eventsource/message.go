@@ -60,6 +60,24 @@ type message struct {
 	From  int64 `json:"from,omitempty"`
 	// Unknown has the fields that this program does not know.
 	Unknown map[string]json.RawMessage `json:",embed"`
+	// Malformed is set if the record could not be decoded, see [messageSerde].
+	Malformed error `json:"-"`
+}
+
+// messageSerde decodes every record, so that the sender of one with a mistake such as "expect":"3" gets a reply that says so.
+type messageSerde struct{ topology.Serde[message] }
+
+func (s messageSerde) Decode(src []byte) (message, error) {
+	m, err := s.Serde.Decode(src)
+	if err == nil {
+		return m, nil
+	}
+	var legible struct {
+		ID, Type string
+		Data     json.RawMessage
+	}
+	_ = json.Unmarshal(src, &legible) // it sets the fields that it can
+	return message{ID: legible.ID, Type: legible.Type, Data: legible.Data, Malformed: fmt.Errorf("the record is not a command: %w", err)}, nil
 }
 
 // reply is a record of the topic of replies.
@@ -81,7 +99,7 @@ type reply struct {
 const callHeader = "leat.call"
 
 func (d *definition) messagesTopic() topology.Topic[string, message] {
-	return topology.NewTopic(d.name+"-commands", serde.String, serde.WithName(commandFormat, serde.JSON[message]()),
+	return topology.NewTopic(d.name+"-commands", serde.String, topology.Serde[message](messageSerde{serde.WithName(commandFormat, serde.JSON[message]())}),
 		d.commandsOptions()...)
 }
 
@@ -99,6 +117,8 @@ const commandFormat = "json(command)"
 // check returns an error if a message from the topic is not valid.
 func (m *message) check(key string) error {
 	switch {
+	case m.Malformed != nil:
+		return m.Malformed
 	case m.Kind == kindRead:
 		return checkName("key", key)
 	case m.Kind == kindDiscard:

@@ -173,6 +173,26 @@ func TestBadRecordsDoNotStopTheEntity(t *testing.T) {
 	s.expectEvents("accounts", "ann 1 Deposited{1}")
 }
 
+// A caller in another language would otherwise wait for ever, and never learn what is wrong.
+func TestMalformedCommandGetsAReply(t *testing.T) {
+	s := newScript(t)
+	for value, want := range map[string][]string{
+		`{"expect":"0","id":"a","type":"Deposit","data":{"Amount":1}}`:       {`"id":"a"`, "expect"},
+		`{"id":"b","type":"Deposit","data":{"Amount":1},"metadata":{"n":1}}`: {`"id":"b"`, "metadata"},
+		`{"id":7,"type":"Deposit","data":{"Amount":1}}`:                      {"number"},
+		`no JSON`: {"invalid character"},
+	} {
+		s.sendRaw("ann", value)
+		got := s.replies.ReadStrings()
+		for _, part := range append(want, `"code":"failed"`) {
+			if len(got) != 1 || !strings.Contains(got[0], part) {
+				t.Errorf("the replies to %s are %q, want one with %s", value, got, part)
+			}
+		}
+	}
+	s.expectEvents("accounts")
+}
+
 // During a rolling deploy, an old process can get the command of a new saga. It must leave it to a process that can answer.
 func TestCommandOfAnUnknownSagaWaits(t *testing.T) {
 	s := newScript(t)
