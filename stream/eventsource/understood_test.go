@@ -5,11 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/topology"
 )
 
 // Price decodes itself. It also reads its former field Euros.
@@ -149,6 +153,44 @@ func TestRollingDeployLosesNoField(t *testing.T) {
 	if state, _, err := oldClient.State(c.ctx, "a"); !errors.Is(err, eventsource.ErrNotUnderstood) {
 		t.Errorf("the old client has read %+v (%v)", state, err)
 	}
+}
+
+// If the two programs shared the tasks, the reaction would get the events of some keys, and miss later ones of others.
+func TestProgramWithANewReactionTakesOverAllKeysAtOnce(t *testing.T) {
+	c := newCluster(t)
+	c.createTopic("saga-commands", nil)
+	c.createTopic("saga-replies", nil)
+	var reactions atomic.Int32
+	var waits atomic.Bool
+	c.config.StateDir, c.config.OnError = "", func(err error) { waits.CompareAndSwap(false, strings.Contains(err.Error(), "another topology")) }
+	entity := newDiary(nil)
+	start := func(reacts bool) (*eventsource.Client[[]string], func()) {
+		saga := eventsource.New[int]("saga").Command(func(int, *eventsource.Decision, Approve) error { return nil })
+		if reacts {
+			saga.React(entity, func(key string, _ Noted) string { return key }, func(int, *eventsource.Decision, Noted) error { reactions.Add(1); return nil })
+		}
+		top := topology.New()
+		eventsource.Add(top, entity, saga)
+		built, err := top.Build()
+		c.must(err)
+		app, err := stream.New(built, c.config)
+		c.must(err)
+		return c.startApp(entity, app)
+	}
+	sendAll := func(client *eventsource.Client[[]string]) {
+		for key := range 16 {
+			_, err := client.Send(c.ctx, fmt.Sprint(key), Do{Text: "note"})
+			c.must(err)
+		}
+	}
+	former, stop := start(false)
+	sendAll(former)
+	next, _ := start(true)
+	await.True(t, "the new process waits", waits.Load)
+	sendAll(former)
+	stop()
+	sendAll(next)
+	await.True(t, "a reaction to each event after the deploy", func() bool { return reactions.Load() >= 16 })
 }
 
 func TestGivenNoticesAChangedState(t *testing.T) {

@@ -160,7 +160,7 @@ func (c *comparison) entities() {
 				if !slices.ContainsFunc(was.Types, func(old EntityType) bool { return old.String() == t.String() }) {
 					note := ""
 					if t.Kind == ReactionKind {
-						note = "it gets the events that this program records, so in a rolling deploy it misses those of the former one"
+						note = "it begins with the next event, and processes of this program wait until those of the former one have left"
 					}
 					c.add(Safe, now.Name, "", fmt.Sprintf("the %v is new", t), note)
 				}

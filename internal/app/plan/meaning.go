@@ -278,6 +278,13 @@ func (m *Manifest) Structure() uint64 {
 			lines = append(lines, fmt.Sprint(o.Role, " ", o.Topic, m.tablesIn(m.place(&o))))
 		}
 	}
+	for _, e := range m.Entities {
+		for _, t := range e.Types {
+			if t.Kind == ReactionKind { // the process that records an event passes it on, so a reaction is like an output
+				lines = append(lines, fmt.Sprint("entity ", e.Name, " ", t))
+			}
+		}
+	}
 	for name, version := range m.TypeVersions() { // the program before a migration cannot read the values after it
 		lines = append(lines, fmt.Sprint(name, version))
 	}
