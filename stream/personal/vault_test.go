@@ -334,15 +334,8 @@ func TestKeyLeavesTheDisk(t *testing.T) {
 	stop := keepBusy(t, b.Addr())
 	secrets := eraseFromDisk(t, b.Addr(), filepath.Join(dir, "people-0"), 2*time.Second, stop)
 	for _, s := range secrets {
-		t.Logf("files with the key while the broker runs: %v", filesWith(t, dir, s))
-		if files := slices.DeleteFunc(filesWith(t, dir, s), func(name string) bool { return strings.HasPrefix(name, "journal.") }); len(files) > 0 {
-			t.Errorf("the key is still in %v", files)
-		}
-	}
-	b.Stop()
-	for _, s := range secrets {
 		if files := filesWith(t, dir, s); len(files) > 0 {
-			t.Errorf("after a clean stop, the key is still in %v", files)
+			t.Errorf("the key is still in %v", files)
 		}
 	}
 }

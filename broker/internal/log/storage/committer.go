@@ -42,8 +42,8 @@ type CommitRequest struct {
 //  3. Copy the new batches of these logs to the [journal], sync it, and answer their requests.
 //  4. Sync the files of the remaining logs, and answer theirs. A log remains if the journal would not help: it is
 //     the only one and has little to write, it has so much that a second write costs more than a sync, its
-//     names are not durable yet, or the journal has no room. The logs with much to write are synced at the
-//     same time. One after the other, they would be slower than the journal.
+//     names are not durable yet, it has max.compaction.lag.ms, or the journal has no room. The logs with much to
+//     write are synced at the same time. One after the other, they would be slower than the journal.
 //
 // The size of a round therefore follows the load. A lone request is synced at once. Under load, the requests
 // that arrive during one sync share the next one.

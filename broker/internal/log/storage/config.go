@@ -35,6 +35,10 @@ type Config struct {
 	DeleteRetention   time.Duration // delete.retention.ms
 }
 
+// removesInTime reports whether the log promises that a replaced record leaves the disk within some time, as the erasure of personal data
+// needs. Its records must stay out of the [journal], where only later writes would overwrite them.
+func (c *Config) removesInTime() bool { return c.Compact && c.MaxCompactionLag < math.MaxInt64 }
+
 func DefaultConfig() Config {
 	return Config{
 		SegmentBytes:       1 << 30,
