@@ -69,7 +69,8 @@ func (w JoinWindows) complaint() string {
 //
 // name is the name of the store that keeps the records while they can find partners. Its changelog
 // is <app>-<name>-changelog. The topics of both streams must have the same number of partitions,
-// which the app checks at its start. Records without a key or a value are dropped and counted.
+// which the app checks at its start. Records without a key or a value are dropped and counted. So are
+// those without a partner, as "unmatched", when the store lets go of them.
 func (s *Stream[K, V]) Join[B, R any](name string, other *Stream[K, B], within JoinWindows, f func(V, B) R, opts ...StoreOption) *Stream[K, R] {
 	return joinStreams(name, "join-streams", s.out, other.out, within, f != nil, join.StreamJoin[K, V, B, R]{Both: f}, opts)
 }

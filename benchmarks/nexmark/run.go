@@ -195,25 +195,24 @@ func (t *task) arrivals() (some bool, err error) {
 	return some, nil
 }
 
-func (t *task) Task() plan.TaskID                      { return plan.TaskID{SubTopology: t.part.ID} }
-func (t *task) TopicName(source int) string            { return t.part.Sources[source].FullName("nexmark") }
-func (t *task) Store(name string) state.Store          { return t.stores[name] }
-func (t *task) App() string                            { return "app" }
-func (t *task) Tasks() int32                           { return 1 }
-func (t *task) StreamTime() int64                      { return t.streamTime }
-func (t *task) Commits() int64                         { return 0 }
-func (t *task) WallTime() int64                        { return 0 }
-func (t *task) Progress() plan.Progress                { return plan.Progress{} }
-func (t *task) Changed()                               {}
-func (t *task) CacheBytes() int                        { return t.run.cacheBytes }
-func (t *task) Dropped(string, plan.DropReason, error) { t.run.Dropped++ }
-func (t *task) Interrupted() bool                      { return false }
-func (t *task) AtLeastOnce() bool                      { return false }
-func (t *task) Isolating() bool                        { return false }
-func (t *task) Attempts(bool) int                      { return 0 }
-func (t *task) RowSize(string, []byte) (int, int)      { return 0, 0 }
-func (t *task) Warn(string, error)                     {}
-func (t *task) Lost(int, int64, int64, error)          {}
+func (t *task) Task() plan.TaskID                 { return plan.TaskID{SubTopology: t.part.ID} }
+func (t *task) TopicName(source int) string       { return t.part.Sources[source].FullName("nexmark") }
+func (t *task) Store(name string) state.Store     { return t.stores[name] }
+func (t *task) App() string                       { return "app" }
+func (t *task) Tasks() int32                      { return 1 }
+func (t *task) StreamTime() int64                 { return t.streamTime }
+func (t *task) Commits() int64                    { return 0 }
+func (t *task) WallTime() int64                   { return 0 }
+func (t *task) Progress() plan.Progress           { return plan.Progress{} }
+func (t *task) Changed()                          {}
+func (t *task) CacheBytes() int                   { return t.run.cacheBytes }
+func (t *task) Interrupted() bool                 { return false }
+func (t *task) AtLeastOnce() bool                 { return false }
+func (t *task) Isolating() bool                   { return false }
+func (t *task) Attempts(bool) int                 { return 0 }
+func (t *task) RowSize(string, []byte) (int, int) { return 0, 0 }
+func (t *task) Warn(string, error)                {}
+func (t *task) Lost(int, int64, int64, error)     {}
 
 func (t *task) Reads(int) bool               { return true }
 func (t *task) Watermark(int) plan.Watermark { return plan.Watermark{Time: t.streamTime} }
@@ -230,6 +229,12 @@ func (t *task) Approach(_ *plan.Record, eventTime int64) plan.Turn {
 
 func (t *task) Passed(int64)        {}
 func (t *task) Marks(n int) []int64 { return slices.Repeat([]int64{plan.NoTime}, n) }
+
+func (t *task) Dropped(_ string, reason plan.DropReason, _ error) {
+	if reason != plan.DropUnmatched { // a join is meant to leave out some records
+		t.run.Dropped++
+	}
+}
 
 func (t *task) Latest() int64 { return t.streamTime }
 

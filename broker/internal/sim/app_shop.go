@@ -146,8 +146,8 @@ func (a *shop) start() {
 	c.outside.Go((&customer{client: c.newClient()}).run)
 }
 
-func (a *shop) mayDrop(operator string, _ plan.DropReason, err error) bool {
-	return operator == "validate" || errors.Is(err, plan.ErrRejected)
+func (a *shop) mayDrop(operator string, reason plan.DropReason, err error) bool {
+	return operator == "validate" || operator == "pay" && reason == plan.DropUnmatched || errors.Is(err, plan.ErrRejected)
 }
 
 // The results of the shop do not depend on order, and its customer writes partitions independently.

@@ -127,7 +127,7 @@ const (
 	DropNullValue DropReason = "null-value"
 	// DropDuplicate: a record with the same key has passed recently.
 	DropDuplicate DropReason = "duplicate"
-	// DropUnmatched: an inner join has found no row of its table for the record, or the record has waited for one in vain.
+	// DropUnmatched: an inner join has found no row of its table for the record, or the record has waited in vain for one, or for a partner in another stream.
 	DropUnmatched DropReason = "unmatched"
 	// DropProvisional: the record is a provisional result, which operators with state do not get. See [HeaderProvisional].
 	DropProvisional DropReason = "provisional"

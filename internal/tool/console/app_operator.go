@@ -98,7 +98,7 @@ var dropReasons = map[plan.DropReason]dropReason{
 	plan.DropProvisional: {Name: "Provisional", Advice: "The result of a window that was still open. Operators with state wait for the final one."},
 	plan.DropPartial:     {Name: "Partial window", Advice: "Their window had begun before a deploy added the operator, so they would lack records."},
 	plan.DropDuplicate:   {Name: "Duplicate", Advice: "A record with the same key had passed shortly before."},
-	plan.DropUnmatched:   {Name: "Unmatched", Advice: "The table had no row for their key. To keep them, use a left join, or let them wait for their row."},
+	plan.DropUnmatched:   {Name: "Unmatched", Advice: "The other side had nothing for their key. To keep them, use a left or outer join, or let them wait longer."},
 }
 
 // Reasons returns why the operator has left out records.

@@ -139,6 +139,24 @@ func decodeJoinRecord[V any](list []joinRecord[V], src []byte, value run.Serde[V
 	return append(list, r), rest, nil
 }
 
+// withoutPartner counts the records of each stream in an encoded row that have found no partner. It does not decode their values, and
+// stops where a row is truncated.
+func withoutPartner(row []byte) (first, second int) {
+	if len(row) < 4 {
+		return 0, 0
+	}
+	ofFirst, rest := int(binary.BigEndian.Uint32(row)), row[4:]
+	for n, ok := 0, true; ok && len(rest) >= joinRecordHeader; n++ {
+		if alone := rest[8] == 0; alone && n < ofFirst {
+			first++
+		} else if alone {
+			second++
+		}
+		_, rest, ok = stores.CutSized(rest[9:])
+	}
+	return first, second
+}
+
 // dueRecord stands for the records of a key, a stream and a timestamp that are emitted without a partner
 // when the event time has passed the deadline.
 type dueRecord struct {

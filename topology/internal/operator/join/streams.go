@@ -69,10 +69,12 @@ type streamJoiner[K, A, B, R any] struct {
 	// last one is.
 	overflow map[fullKey]int64
 	// due has the records that are emitted without a partner if they do not find one.
-	due  timers.MinHeap[dueRecord]
-	next *run.Outlet[K, R]
-	out  run.Record[K, R]
-	raw  []byte
+	due timers.MinHeap[dueRecord]
+	// alone counts the other records that have not found one, by the start of their rows. They count as dropped when these expire.
+	alone map[int64]int
+	next  *run.Outlet[K, R]
+	out   run.Record[K, R]
+	raw   []byte
 }
 
 // fullKey is a key that has several rows in a bucket.
@@ -102,7 +104,7 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 	cells := stores.NewCellType[K, *joinRows[A, B]](spec.Key, joinRowsSerde[A, B]{spec.A, spec.B})
 	j := &streamJoiner[K, A, B, R]{
 		cache: stores.NewWindowCache(i, n, cells, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec, node: n,
-		buckets: buckets{bucket: spec.Bucket(), span: spec.span()}, next: run.Next[K, R](i, n), overflow: map[fullKey]int64{},
+		buckets: buckets{bucket: spec.Bucket(), span: spec.span()}, next: run.Next[K, R](i, n), overflow: map[fullKey]int64{}, alone: map[int64]int{},
 		first: joinSide[K, A, B, A, B, R]{
 			Inlet: run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.A}), before: spec.Before, after: spec.After,
 			encode: run.ValueEncoder(i, n.Inputs[0], spec.A), both: spec.Both, only: spec.OnlyA, partnersWait: spec.OnlyB != nil,
@@ -184,7 +186,9 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	rows.size += record.size()
 	j.cell(e).Value = rows
 	j.cache.Changed(e, true, r.Time.UnixMilli())
-	if !joined && s.only != nil {
+	if !joined && s.only == nil {
+		j.alone[e.Page.Start]++
+	} else if !joined {
 		deadline := s.deadline(r.Time.UnixMilli(), j.spec.Grace)
 		j.due.Push(dueRecord{deadline, r.Time.UnixMilli(), s.second, e.Page.Start, e.Raw})
 		if j.due[0].deadline == deadline {
@@ -275,8 +279,10 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 		partners := between(s.theirs(rows), from, to)
 		for k := range partners {
 			partner := &partners[k]
-			if s.partnersWait && !partner.joined {
-				if partner.timestamp+max(s.before, 0)+j.spec.Grace < now {
+			if !partner.joined {
+				if !s.partnersWait {
+					j.alone[p.Start]--
+				} else if partner.timestamp+max(s.before, 0)+j.spec.Grace < now {
 					missed = true // it is emitted without a partner
 					continue
 				}
@@ -304,6 +310,13 @@ func (j *streamJoiner[K, A, B, R]) Open() error {
 		start, raw, _ := statekey.SplitWindowKey(key)
 		if len(j.cache.Pages) == 0 || j.cache.Pages[len(j.cache.Pages)-1].Start != start {
 			j.cache.Pages = append(j.cache.Pages, stores.NewPage(start, false))
+		}
+		first, second := withoutPartner(stored[min(len(stored), stores.TimestampSize):])
+		if j.first.only == nil && !j.hasExpired(start) {
+			j.alone[start] += first
+		}
+		if j.second.only == nil && !j.hasExpired(start) {
+			j.alone[start] += second
 		}
 		if j.first.only == nil && j.second.only == nil {
 			return nil
@@ -398,9 +411,18 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 	return nil
 }
 
+// hasExpired reports whether the records in the rows with a start can find no more partners.
+func (j *streamJoiner[K, A, B, R]) hasExpired(start int64) bool {
+	return start+j.bucket-1+j.span < j.cache.Clock.Time
+}
+
 func (j *streamJoiner[K, A, B, R]) Flush() error {
-	for len(j.cache.Pages) > 0 && j.cache.Pages[0].Start+j.bucket-1+j.span < j.cache.Clock.Time {
+	for len(j.cache.Pages) > 0 && j.hasExpired(j.cache.Pages[0].Start) {
 		start := j.cache.Pages[0].Start
+		for range j.alone[start] {
+			j.cache.I.Ctx.Dropped(j.node.Name, plan.DropUnmatched, nil)
+		}
+		delete(j.alone, start)
 		j.cache.DropFirst()
 		maps.DeleteFunc(j.overflow, func(k fullKey, _ int64) bool { return k.start <= start-j.bucket })
 	}
