@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/redrive"
 	"github.com/leatlog/leat/internal/app/symptom"
@@ -28,6 +29,8 @@ type App struct {
 	ran     atomic.Bool
 	process atomic.Pointer[process] // nil unless the App is connected
 	writers sharedWriters
+	// rebalanced gets a value at the end of a rebalance.
+	rebalanced chan struct{}
 
 	pausing sync.Mutex // held while the workers get the value of paused
 	paused  atomic.Bool
@@ -64,11 +67,12 @@ func New(compiled *topology.Plan, cfg Config) (*App, error) {
 	m, err := monitor.New(monitor.Config{
 		App: cfg.AppID, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(), Metrics: cfg.Metrics,
 		OnState: a.onState, OnRestore: cfg.OnRestore, OnError: cfg.OnError, Plan: p, AddHealth: a.addHealth, AddWork: a.addWork,
+		ExpectedProblems: cfg.ExpectedProblems,
 	})
 	if err != nil {
 		return nil, err
 	}
-	a.monitor = m
+	a.monitor, a.rebalanced = m, make(chan struct{}, 1)
 	return a, nil
 }
 
@@ -76,6 +80,12 @@ func New(compiled *topology.Plan, cfg Config) (*App, error) {
 func (a *App) onState(from, to State) {
 	if to == Running {
 		a.monitor.Log.Info().Int("tasks", len(a.monitor.Owned())).Str("queries", cmp.Or(a.QueryAddress(), query.Off)).Msg("all tasks are running")
+	}
+	if from == Rebalancing {
+		select {
+		case a.rebalanced <- struct{}{}:
+		default:
+		}
 	}
 	if a.cfg.OnState != nil {
 		a.cfg.OnState(from, to)
@@ -88,6 +98,7 @@ func (a *App) Run(ctx context.Context) error {
 	if !a.ran.CompareAndSwap(false, true) {
 		return ErrRunAgain
 	}
+	stopped := a.markRunning()
 	err := a.run(ctx)
 	if err != nil && errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		err = nil // ctx has ended during the start
@@ -104,6 +115,7 @@ func (a *App) Run(ctx context.Context) error {
 		a.monitor.Log.Error().Err(err).Msg("the app has failed")
 		return err
 	}
+	stopped()
 	a.monitor.SetState(Stopped)
 	a.monitor.Log.Info().Msg("the app has stopped")
 	return nil
@@ -141,6 +153,12 @@ func (a *App) run(ctx context.Context) (err error) {
 			Runners: p.runners, Standbys: p.standbys, Address: a.cfg.queryPort().Published(p.queries.Address()), SetOwners: p.queries.SetOwners,
 		})
 	})()
+	defer func() {
+		if err == nil && p.topics.IsSettled() {
+			a.writeIntent(ctx, p, plantopic.Stopped)
+		}
+	}()
+	defer start(p.whenSettled(func(ctx context.Context) { a.keepIntent(ctx, p) }))()
 	defer p.sinks.Start()()
 	stopWorkers := p.startWorkers()
 	defer func() { err = errors.Join(err, stopWorkers()) }()

@@ -198,6 +198,10 @@ type Config struct {
 	OnRestore func(RestoreProgress)
 	OnError   func(error)
 
+	// ExpectedProblems has problems that are normal for this app, so that its health, its metrics and the console leave them out. An
+	// entry is a kind of [Problem] with its subject, such as "stopped-operator:alarms", or only a kind. Default: none.
+	ExpectedProblems []string
+
 	tuning tuning
 }
 
@@ -298,6 +302,11 @@ func (c *Config) completeOthers() error {
 	}
 	if c.Stores != nil && c.StateDir != "" {
 		wrong.add("StateDir is %q and Stores is set: set only one of them", c.StateDir)
+	}
+	for _, p := range c.ExpectedProblems {
+		if kind, _, _ := strings.Cut(p, ":"); !status.IsKind(kind) {
+			wrong.add("ExpectedProblems has %q, which is no kind of problem: use KIND or KIND:SUBJECT, as /health shows them", p)
+		}
 	}
 	c.checkQueries(&wrong)
 	c.checkLiveness(&wrong)

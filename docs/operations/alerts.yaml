@@ -5,6 +5,14 @@
 groups:
   - name: leat-apps
     rules:
+      - alert: LeatMissingTopic
+        expr: max by (app, subject) (leat_stream_problem{kind="missing-topic"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: Topic {{ $labels.subject }} was deleted"
+          description: "Create the topic again. The app then continues by itself."
       - alert: LeatFailingTasks
         expr: max by (app, subject) (leat_stream_problem{kind="failing-tasks"})
         for: 2m
@@ -77,6 +85,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has failed on records in a row"
           description: "The cause is probably a service or a format, and not the records. Fix it, and use `Temporary` or `PauseAfter` to keep such records."
+      - alert: LeatLosingOperator
+        expr: max by (app, subject) (leat_stream_problem{kind="losing-operator"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} loses nearly all of its input, records so far"
+          description: "A producer has probably changed its format, its keys or its times. The other problems of the operator have an example and a remedy."
       - alert: LeatUnreadableBatch
         expr: max by (app, subject) (leat_stream_problem{kind="unreadable-batch"})
         for: 2m
@@ -85,14 +101,6 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: The app waits at a batch that it cannot read in partitions of topic {{ $labels.subject }}"
           description: "Repair the batch with `leat partition verify`. If no replica has its records, continue without them with `leat app skip`."
-      - alert: LeatMissingTopic
-        expr: max by (app, subject) (leat_stream_problem{kind="missing-topic"})
-        for: 2m
-        labels:
-          severity: critical
-        annotations:
-          summary: "App {{ $labels.app }}: Topic {{ $labels.subject }} was deleted"
-          description: "Create the topic again. The app then continues by itself."
       - alert: LeatOutOfSpace
         expr: max by (app, subject) (leat_stream_problem{kind="out-of-space"})
         for: 2m
@@ -116,7 +124,23 @@ groups:
           severity: warning
         annotations:
           summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has passed on nothing of the last records"
-          description: "Check whether a producer has changed its fields or keys. If a join is meant to match rarely, use a left join and a `Filter`."
+          description: "Check whether a producer has changed its fields or keys. If the operator is meant to be quiet at times, add the problem to `Config.ExpectedProblems`."
+      - alert: LeatRecordsWithoutValue
+        expr: max by (app, subject) (leat_stream_problem{kind="records-without-value"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} gets nearly only null values, and has dropped records"
+          description: "Check the producer. If it is meant to send only tombstones at times, add the problem to `Config.ExpectedProblems`."
+      - alert: LeatExpiredResults
+        expr: max by (app, subject) (leat_stream_problem{kind="expired-results"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Topic {{ $labels.subject }} is about to delete results of the app"
+          description: "Results keep their event time, and the retention counts from that. Raise `retention.ms` of the topic with `leat topic alter`, or set `message.timestamp.type=LogAppendTime`. If they are already gone, process their input again."
       - alert: LeatMisplacedKeys
         expr: max by (app, subject) (leat_stream_problem{kind="misplaced-keys"})
         for: 2m
@@ -212,7 +236,7 @@ groups:
           severity: warning
         annotations:
           summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has dropped late records"
-          description: "Increase `Grace`, or read them with `Late`. For a versioned table, keep a longer history."
+          description: "Increase `Grace`, or read them with `Late`. For a versioned table, keep a longer history. If a record from the future has made them late, correct its producer, and keep such records out with `MaxAhead`."
       - alert: LeatClosedWindows
         expr: max by (app, subject) (leat_stream_problem{kind="closed-windows"})
         for: 2m
@@ -326,11 +350,11 @@ groups:
           summary: "App {{ $labels.app }}: No process runs, or Prometheus reaches none"
           description: "Start it. If it has failed, the end of its log has the reason. For an app that was stopped on purpose, this alert ends after a day."
       - alert: LeatAppRestarts
-        expr: max by (app) (changes(leat_stream_start_time_seconds[30m])) >= 3
+        expr: max by (app) (changes(leat_stream_start_after_crash_time_seconds[30m])) >= 2
         labels:
           severity: critical
         annotations:
-          summary: "App {{ $labels.app }}: A process has restarted three times or more in half an hour"
+          summary: "App {{ $labels.app }}: A process has crashed three times or more in half an hour"
           description: "The end of its former log has the reason. If there is none, check whether it has run out of memory."
       - alert: LeatLag
         expr: >-

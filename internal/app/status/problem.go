@@ -29,6 +29,9 @@ const (
 	StuckCalls           = "stuck-calls"
 	FallingBehind        = "falling-behind"
 	StoppedOperator      = "stopped-operator"
+	LosingOperator       = "losing-operator"
+	RecordsLackValue     = "records-without-value"
+	ExpiredResults       = "expired-results"
 	ImplausibleTime      = "implausible-time"
 	StuckTime            = "stuck-time"
 	MisplacedKeys        = "misplaced-keys"
@@ -73,6 +76,8 @@ type ProblemKind struct {
 
 // ProblemKinds has all kinds, the most urgent first. docs/operations/alerts.yaml is generated from it.
 var ProblemKinds = []ProblemKind{
+	{MissingTopic, Critical, "Topic {subject} was deleted", "",
+		"Create the topic again. The app then continues by itself."},
 	{FailingTasks, Critical, "Errors have stopped {count}", "task",
 		"Fix the cause of the error, or give the operator a policy with `OnError`."},
 	{StuckProcess, Critical, "A process waits for its cluster or its group", "",
@@ -91,16 +96,21 @@ var ProblemKinds = []ProblemKind{
 		"Fix the cause of the error. The operator then continues by itself. To drop further records instead, restart the process."},
 	{FailingRecords, Critical, "Operator {subject} has failed on {count} in a row", "record",
 		"The cause is probably a service or a format, and not the records. Fix it, and use `Temporary` or `PauseAfter` to keep such records."},
+	{LosingOperator, Critical, "Operator {subject} loses nearly all of its input, {count} so far", "record",
+		"A producer has probably changed its format, its keys or its times. The other problems of the operator have an example and a remedy."},
 	{UnreadableBatch, Critical, "The app waits at a batch that it cannot read in {count} of topic {subject}", "partition",
 		"Repair the batch with `leat partition verify`. If no replica has its records, continue without them with `leat app skip`."},
-	{MissingTopic, Critical, "Topic {subject} was deleted", "",
-		"Create the topic again. The app then continues by itself."},
 	{OutOfSpace, Critical, "The disk of the stores is full", "",
 		"Free some space in the state directory. The tasks then continue by themselves."},
 	{FallingBehind, Warning, "The app falls further and further behind in {count} of {subject}", "partition",
 		"The console shows which operator takes the time. Make it faster, or add workers or processes. For a sink, check its target."},
 	{StoppedOperator, Warning, "Operator {subject} has passed on nothing of the last {count}", "record",
-		"Check whether a producer has changed its fields or keys. If a join is meant to match rarely, use a left join and a `Filter`."},
+		"Check whether a producer has changed its fields or keys. If the operator is meant to be quiet at times, add the problem to `Config.ExpectedProblems`."},
+	{RecordsLackValue, Warning, "Operator {subject} gets nearly only null values, and has dropped {count}", "record",
+		"Check the producer. If it is meant to send only tombstones at times, add the problem to `Config.ExpectedProblems`."},
+	{ExpiredResults, Warning, "Topic {subject} is about to delete {count} of the app", "result",
+		"Results keep their event time, and the retention counts from that. Raise `retention.ms` of the topic with `leat topic alter`, " +
+			"or set `message.timestamp.type=LogAppendTime`. If they are already gone, process their input again."},
 	{MisplacedKeys, Warning, "The keys of topic {subject} are in other partitions than its join expects", "",
 		"Its producers use another partitioner, so the join misses matches. Add `PartitionedBy` to its `From`, and run `leat app reset`."},
 	{ImplausibleTime, Warning, "The event times of source {subject} cannot be right", "",
@@ -124,7 +134,8 @@ var ProblemKinds = []ProblemKind{
 	{SkippedRecords, Warning, "Operator {subject} has skipped {count} after errors", "record",
 		"Fix the cause of the error. Use `DeadLetter` to keep such records."},
 	{LateRecords, Warning, "Operator {subject} has dropped {count}", "late record",
-		"Increase `Grace`, or read them with `Late`. For a versioned table, keep a longer history."},
+		"Increase `Grace`, or read them with `Late`. For a versioned table, keep a longer history. " +
+			"If a record from the future has made them late, correct its producer, and keep such records out with `MaxAhead`."},
 	{ClosedWindows, Warning, "Operator {subject} has dropped {count} for closed windows", "record",
 		"If their partition had been idle, increase `IdleTimeout`."},
 	{OutOfOrder, Warning, "Topic {subject} has delivered {count} out of order", "record",
@@ -176,6 +187,9 @@ func Explain(problems []Problem) []Problem {
 	}
 	return sums
 }
+
+// IsKind reports whether there is such a kind of problem.
+func IsKind(kind string) bool { return rankOf(kind) < len(ProblemKinds) }
 
 // rankOf returns the index in ProblemKinds, or its length for a kind of another release.
 func rankOf(kind string) int {

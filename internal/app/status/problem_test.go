@@ -43,11 +43,11 @@ const otherAlerts = `      - alert: LeatAppDown
           summary: "App {{ $labels.app }}: No process runs, or Prometheus reaches none"
           description: "Start it. If it has failed, the end of its log has the reason. For an app that was stopped on purpose, this alert ends after a day."
       - alert: LeatAppRestarts
-        expr: max by (app) (changes(leat_stream_start_time_seconds[30m])) >= 3
+        expr: max by (app) (changes(leat_stream_start_after_crash_time_seconds[30m])) >= 2
         labels:
           severity: critical
         annotations:
-          summary: "App {{ $labels.app }}: A process has restarted three times or more in half an hour"
+          summary: "App {{ $labels.app }}: A process has crashed three times or more in half an hour"
           description: "The end of its former log has the reason. If there is none, check whether it has run out of memory."
       - alert: LeatLag
         expr: >-
@@ -168,7 +168,8 @@ func TestAlertRulesWithPromtool(t *testing.T) {
 	tests += "  - interval: 1m\n    input_series:\n"
 	for _, s := range [][4]string{
 		{"down", "a", "start_time_seconds", "1x9 stale _x19 2x10"},
-		{"crashes", "a", "start_time_seconds", "1 1 2 2 3 3 4x34"},
+		{"crashes", "a", "start_time_seconds", "1 1 2 2 3 3 4x34"}, {"crashes", "a", "start_after_crash_time_seconds", "_ _ 2 2 3 3 4x34"},
+		{"deployed-often", "a", "start_time_seconds", "1 1 2 2 3 3 4 4 5x32"}, {"deployed-often", "a", "start_after_crash_time_seconds", "_ _ 2 2 stale"},
 		{"behind", "a", "behind_seconds", "0+40x29 0x10"}, {"behind", "a", "lag_records", "0+500x29 0x10"},
 		{"stays-behind", "a", "behind_seconds", "900x29 0x10"}, {"stays-behind", "a", "lag_records", "70x29 0x10"},
 		{"deployed", "a", "start_time_seconds", "1x9 stale"}, {"deployed", "b", "start_time_seconds", "_x11 2x30"},

@@ -38,6 +38,8 @@ type Status struct {
 	LastErrorTime time.Time       `json:"last_error_time,omitzero"`
 	Problems      []Problem       `json:"problems"`
 	CatchUp       *report.CatchUp `json:"catch_up,omitempty"`
+	// SinkLag is the number of offsets that wait for the targets of sinks.
+	SinkLag int64 `json:"sink_lag,omitempty"`
 	Graph
 	Tasks []Task         `json:"tasks"`
 	Plan  *plan.Manifest `json:"plan"`

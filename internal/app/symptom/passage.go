@@ -13,16 +13,24 @@ const (
 	fewestPassed = 20
 	// missedResults is how many results must be missing, by that share, before chance is ruled out.
 	missedResults = 50
-	// forgetAfter is the number of patiences after which an operator that passes nothing is taken to be meant that way: a day.
-	forgetAfter = 24 * 120
+	// A join that matches rarely gets rareMatch records or firstMatch patiences for its first result.
+	rareMatch, firstMatch = 500, 10
+	// steadyPeriods is the number of periods with results from which an operator can count as steady. A period is one patience.
+	steadyPeriods = 6
+	// An operator that passes nothing is taken to be meant that way after forgetAfter periods, which is a day, or after trustedFor
+	// times as many as it had results in.
+	forgetAfter, trustedFor = 24 * 120, 12
 )
 
 // Passage watches whether records get through an operator.
 //
 // If a producer renames a field, a filter on that field rejects every record, and nothing fails. But a filter for rare events also rejects
 // nearly everything. So an operator is only compared with its own past. It has stopped if it has passed nothing of so many records that
-// it would usually have passed 50, and that dry spell is more than twice as long as any before it. A join needs no past, because one that has never
-// found a match is nearly always a mistake.
+// it would usually have passed 50, and that dry spell is more than twice as long as any before it.
+//
+// The numbers of a filter for alarms look just like that after an incident. So the past only counts if it was steady: there were results in
+// at least six periods of half a minute, and in most of those with input. A shorter past is enough if there is a reason for the silence,
+// such as a renamed field. A join needs no past, because one that has never found a match is nearly always a mistake.
 type Passage struct {
 	patience, delay time.Duration
 	joins           bool
@@ -31,6 +39,13 @@ type Passage struct {
 	// dry counts the records since then, the first of which came at drySince. longestDry is the greatest such count before.
 	dry, longestDry uint64
 	drySince        time.Time
+	// fed and fruitful count the periods with input and with results, the last of which began at these times. steady is set if they were
+	// enough at the last result.
+	fed, fruitful     int
+	fedAt, fruitfulAt time.Time
+	steady            bool
+	// reason is a change of the input at the beginning of the dry spell, or "".
+	reason string
 }
 
 // NewPassage returns the Passage of an operator. It returns nil if silence says nothing
@@ -63,21 +78,33 @@ func reach(o *plan.Operator) time.Duration {
 }
 
 // Observe takes the numbers of records that the operator has got and passed on since the last call. If it has stopped, Observe returns
-// the number of records that have ended there since then, and a description.
-func (p *Passage) Observe(now time.Time, in, out uint64) (ended uint64, why string) {
+// the number of records that have ended there since then, and a description. change is the last one in the input, and can be zero.
+func (p *Passage) Observe(now time.Time, in, out uint64, change Change) (ended uint64, why string) {
+	if in > 0 && now.Sub(p.fedAt) >= p.patience {
+		p.fed, p.fedAt = p.fed+1, now
+	}
 	if out > 0 {
+		if p.fruitfulAt != p.fedAt {
+			p.fruitful, p.fruitfulAt = p.fruitful+1, p.fedAt
+		}
+		p.steady = p.fruitful >= steadyPeriods && 2*p.fruitful > p.fed
 		p.got, p.passed, p.dry, p.longestDry = p.got+p.dry+in, p.passed+out, 0, max(p.longestDry, p.dry)
 		return 0, ""
 	}
 	if p.dry == 0 {
-		p.drySince = now
+		p.drySince, p.reason = now, ""
 	}
-	p.dry += in
+	if p.dry += in; change.What != "" && change.At.Sub(p.drySince).Abs() < p.patience {
+		p.reason = change.What
+	}
 	switch lasted := now.Sub(p.drySince) - p.delay; {
 	case lasted < p.patience || lasted > forgetAfter*p.patience || p.dry < missedResults:
-	case p.joins && p.passed == 0:
+	case p.joins && p.passed == 0 && (p.dry >= rareMatch || lasted >= firstMatch*p.patience):
 		return p.dry, "no record has found a match: check that both sides have records, with keys of the same form"
-	case p.passed >= fewestPassed && p.dry > 2*p.longestDry && float64(p.dry)*float64(p.passed) >= missedResults*float64(p.got):
+	case p.passed < fewestPassed || p.dry <= 2*p.longestDry || float64(p.dry)*float64(p.passed) < missedResults*float64(p.got):
+	case p.reason != "":
+		return p.dry, fmt.Sprintf("before that, it had %d results for %d records; now %s", p.passed, p.got, p.reason)
+	case p.steady && lasted <= time.Duration(min(forgetAfter, trustedFor*p.fruitful))*p.patience:
 		return p.dry, fmt.Sprintf("before that, it had %d results for %d records", p.passed, p.got)
 	}
 	return 0, ""

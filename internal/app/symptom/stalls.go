@@ -65,6 +65,11 @@ type Stalls struct {
 	// topics and sinks, and lets newer input wait.
 	catchesUp [len(scales)]bool
 	arrivals  map[Stall]arrival
+
+	// inputs has the topics that other programs write. forTransactions is how much longer work may wait because of their transactions.
+	inputs          []string
+	transactions    transactions
+	forTransactions time.Duration
 }
 
 // arrival is the offset up to which a source is read, and the time at which that was new.
@@ -75,10 +80,12 @@ type arrival struct {
 
 // NewStalls returns the Stalls of a process that runs a plan.
 func NewStalls(p *plan.Physical, limits Limits) *Stalls {
-	s := &Stalls{limits: limits, topics: map[string]*trend{}}
+	s := &Stalls{limits: limits, topics: map[string]*trend{}, transactions: transactions{patience: limits.Patience}}
 	for _, sub := range p.SubTopologies {
 		for _, source := range sub.Sources {
-			s.limits.Idle = max(s.limits.Idle, source.IdleTimeout)
+			if s.limits.Idle = max(s.limits.Idle, source.IdleTimeout); !source.Internal {
+				s.inputs = append(s.inputs, source.Name)
+			}
 		}
 		for _, o := range sub.Operators {
 			s.longestWindow = max(s.longestWindow, reach(&o))
@@ -100,6 +107,7 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 		s.sampled = now
 		s.sampleTopics(p.Offsets.Topics)
 	}
+	s.forTransactions = s.transactions.observe(now, elapsed, s.openTransactions(now, p))
 	queues, explained := map[Stall]*history{}, map[plan.TaskID]bool{}
 	for _, q := range s.queuesOf(now, p) {
 		if !q.waits {
@@ -145,6 +153,27 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 	return stalls
 }
 
+// openTransactions returns the offsets at which transactions of other programs are open. A global table does not know why it waits, so
+// that may always be the reason.
+func (s *Stalls) openTransactions(now time.Time, p *Process) map[inputPartition]int64 {
+	open := map[inputPartition]int64{}
+	for _, topic := range s.inputs {
+		for n, offsets := range p.Offsets.Topics[topic] {
+			if offsets.Stable >= 0 && offsets.Stable < offsets.End && now.Sub(p.Offsets.At) < offsetsLast {
+				open[inputPartition{topic, n}] = offsets.Stable
+			}
+		}
+	}
+	for topic, partitions := range p.Globals {
+		for n, offsets := range partitions {
+			if offsets.Lag > 0 {
+				open[inputPartition{topic, n}] = offsets.Done()
+			}
+		}
+	}
+	return open
+}
+
 func (s *Stalls) sampleTopics(topics map[string][]Partition) {
 	trends := map[string]*trend{}
 	clear(s.catchesUp[:])
@@ -176,7 +205,7 @@ func (s *Stalls) queuesOf(now time.Time, p *Process) []queue {
 	for _, topic := range slices.Sorted(maps.Keys(p.Globals)) {
 		for n, offsets := range p.Globals[topic] {
 			if loaded += offsets.Done(); offsets.Lag > 0 {
-				q := queue{waits: true, moves: offsets.Done(), patience: patience}
+				q := queue{waits: true, moves: offsets.Done(), patience: patience + s.forTransactions}
 				q.Stall = Stall{Place: InInput, Subject: topic, Task: NoTask, partition: int32(n), Why: "the global table " + waitsAt(int32(n), offsets, offsets.Done())}
 				q.Why += ": look for an open transaction with `leat txn list`, and for errors in the log"
 				queues = append(queues, q)
@@ -187,6 +216,9 @@ func (s *Stalls) queuesOf(now time.Time, p *Process) []queue {
 	own := queue{Stall: Stall{Place: InProcess, Task: NoTask}, waits: p.Joining || len(p.Tasks) > 0 && !current, moves: loaded, patience: patience + s.limits.Session}
 	if own.Why = withError("it cannot read the offsets of the app from the cluster", p.Offsets.Err); p.Joining {
 		own.Why = withError("it has not got its tasks from the group", p.Offsets.Err)
+	}
+	if p.Joining && len(queues) > 0 { // it loads its global tables first
+		own.patience += s.forTransactions
 	}
 	queues = append(queues, own)
 	for _, sink := range p.Sinks {
@@ -286,7 +318,9 @@ func (s *Stalls) ofCalls(t *Task) (queues []queue) {
 func (s *Stalls) ofInput(t *Task, in Input, offsets Partition, done, everything int64) queue {
 	q := queue{
 		Stall: Stall{Place: InInput, Subject: in.Topic, Task: t.ID, partition: t.ID.Partition},
-		waits: offsets.Lag > 0 || offsets.End < 0, moves: offsets.Done() + in.Inherited, patience: s.limits.Patience + 2*s.limits.Commit, backlog: &offsets,
+		waits: offsets.Lag > 0 || offsets.End < 0, moves: offsets.Done() + in.Inherited, patience: s.limits.Patience + 2*s.limits.Commit + s.forTransactions,
+		// The app is not too slow for records that it may not read yet.
+		backlog: &Partition{End: offsets.Stable, Lag: max(0, offsets.Stable-offsets.Done())},
 	}
 	if !q.waits {
 		return q
@@ -317,7 +351,7 @@ func (s *Stalls) ofInput(t *Task, in Input, offsets Partition, done, everything 
 // ofTime is the queue of the windows that wait for the watermark of a source, while its records keep coming.
 func (s *Stalls) ofTime(now time.Time, t *Task, in Input, arrivals map[Stall]arrival) queue {
 	id := Stall{Place: InTime, Subject: in.Operator, Task: t.ID}
-	q := queue{Stall: id, moves: in.Watermark, patience: 2*s.limits.Patience + s.longestWindow}
+	q := queue{Stall: id, moves: in.Watermark, patience: 2*s.limits.Patience + s.longestWindow + s.forTransactions}
 	if s.longestWindow == 0 || !in.Timed || s.catchesUp[0] {
 		return q
 	}
@@ -330,6 +364,9 @@ func (s *Stalls) ofTime(now time.Time, t *Task, in Input, arrivals map[Stall]arr
 	}
 	if q.Why = fmt.Sprintf("partition %d of topic %s gets records, but has no event time yet", t.ID.Partition, in.Topic); in.Watermark >= 0 {
 		q.Why = fmt.Sprintf("partition %d of topic %s gets records, but its event time stays at %s", t.ID.Partition, in.Topic, plan.TimeText(in.Watermark))
+	}
+	if time, offset := in.Times.Reached(); time == in.Watermark && time > now.UnixMilli() {
+		q.Why += fmt.Sprintf(", a time in the future from the record at offset %d", offset)
 	}
 	if in.Writer >= 0 {
 		q.Why += fmt.Sprintf("; it waits for partition %d of the input in front of it", in.Writer)

@@ -46,3 +46,29 @@ func TestTimeInWhichTheProcessIsSuspendedDoesNotCount(t *testing.T) {
 		t.Errorf("the stall is found at step %d", got)
 	}
 }
+
+func TestPatienceGrowsWithTheTransactionsOfAProducer(t *testing.T) {
+	s := NewStalls(&plan.Physical{SubTopologies: []plan.SubTopology{{Sources: []plan.Source{{Name: "a"}}}}}, Limits{Patience: DefaultPatience})
+	var now, committed int64
+	// wait keeps a transaction open, and returns the second at which that is a stall, or 0.
+	wait := func(seconds int) (first int) {
+		for step := 1; step <= seconds; step++ {
+			now++
+			standing := &Standing{Inputs: []Input{{Topic: "a", Read: committed}}}
+			p := &Process{
+				Tasks:   []Task{{Topics: []string{"a"}, Standing: standing, Standings: now}},
+				Offsets: Offsets{At: time.Unix(now, 0), Topics: map[string][]Partition{"a": {{End: committed + 10, Stable: committed, Lag: 10}}}},
+			}
+			if len(s.Observe(p.Offsets.At, p)) > 0 && first == 0 {
+				first = step
+			}
+		}
+		committed += 10
+		return first
+	}
+	for i, c := range []struct{ open, stall int }{{240, 151}, {240, 0}, {3600, 509}, {3600, 631}} {
+		if got := wait(c.open); got != c.stall {
+			t.Errorf("transaction %d is a stall after %d seconds", i, got)
+		}
+	}
+}

@@ -23,7 +23,14 @@ type Times struct {
 	records                int64
 	doubts                 int64
 	doubted, doubtedRecord int64 // the event time and the timestamp of the last implausible record
+	reached, reachedBy     int64 // see Reached
 }
+
+// Reach notes that the record at an offset has moved the time of the partition.
+func (t *Times) Reach(time, offset int64) { t.reached, t.reachedBy = time, offset }
+
+// Reached returns the arguments of the last call of Reach. If that record is from the future, it makes the next ones late.
+func (t *Times) Reached() (time, offset int64) { return t.reached, t.reachedBy }
 
 // Add adds a record.
 func (t *Times) Add(eventTime, timestamp int64) {

@@ -31,7 +31,11 @@ func (t *Task) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 	if r.Offset < q.loaded {
 		eventTime = plan.NoTime
 	}
-	time, doubt := q.readTime().After(eventTime, r.Timestamp, q.source.Guards)
+	before := q.readTime()
+	time, doubt := before.After(eventTime, r.Timestamp, q.source.Guards)
+	if time.Time > before.Time {
+		q.times.Reach(eventTime, r.Offset)
+	}
 	if q.setReadTime(time); doubt != watermark.NoDoubt && q.source.Timed {
 		t.warnOfClock(q, r, eventTime, doubt)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -22,6 +23,8 @@ type limits struct {
 	// before and after are the largest distances of a timestamp from the clock in milliseconds, or
 	// math.MaxInt64.
 	before, after int64
+	// retention is how many milliseconds after its timestamp the cluster deletes a record, or 0 if it does not.
+	retention int64
 	// seen is an earlier time of the clock in milliseconds. A timestamp that is valid for it is also valid now,
 	// which saves reading the clock.
 	seen int64
@@ -41,6 +44,9 @@ func limitsOf(config map[string]ConfigEntry) limits {
 	l.batchBytes = int(number("max.message.bytes", math.MaxInt))
 	if config["message.timestamp.type"].Value == "LogAppendTime" {
 		return l // the timestamps are replaced
+	}
+	if strings.Contains(config["cleanup.policy"].Value, "delete") {
+		l.retention = max(0, number("retention.ms", 0))
 	}
 	// Before Kafka 3.6 there was one setting for both (KIP-937).
 	both := number("message.timestamp.difference.max.ms", math.MaxInt64)
@@ -66,6 +72,44 @@ func (l *limits) checkTime(topic string, timestamp int64) error {
 func refusedTime(topic string, timestamp int64, where string, limit int64, setting string) error {
 	return fmt.Errorf("%w: its timestamp %s is more than %v %s the clock: correct the timestamp or increase %s of topic %q",
 		plan.ErrRejected, time.UnixMilli(timestamp).UTC().Format(time.RFC3339), time.Duration(limit)*time.Millisecond, where, setting, topic)
+}
+
+// hasExpired reports whether the retention of a record with this timestamp has passed.
+func (l *limits) hasExpired(timestamp int64) bool {
+	return l.retention > 0 && timestamp > 0 && time.Now().UnixMilli()-timestamp > l.retention
+}
+
+// countExpired notes the records of a batch if their retention has passed. A cluster deletes a log from its beginning, and a segment only
+// when its newest record is old enough. So old records among or behind new ones are safe.
+func (pp *producerPartition) countExpired(records int32) {
+	t, p := pp.topic, pp.topic.producer
+	if p.cfg.Expired == nil || !t.limits.hasExpired(pp.newest) {
+		return
+	}
+	if t.expired == 0 {
+		p.expiring = append(p.expiring, t)
+	}
+	t.expired, t.newestExpired = t.expired+int64(records), max(t.newestExpired, pp.newest)
+}
+
+// reportExpired calls ProducerConfig.Expired. Somebody may have raised the retention in answer to that, so it reads it again now and then.
+func (p *Producer) reportExpired(ctx context.Context) {
+	const checkInterval, checkTimeout = 10 * time.Second, time.Second
+	for _, t := range p.expiring {
+		if time.Since(t.checked) >= checkInterval {
+			soon, cancel := context.WithTimeout(ctx, checkTimeout)
+			if l := p.client.limitsOf(soon, t.name)[t.name]; l != unlimited {
+				t.limits.retention = l.retention
+			}
+			cancel()
+			t.checked = time.Now()
+		}
+		if t.limits.hasExpired(t.newestExpired) {
+			p.cfg.Expired(t.name, t.expired, t.newestExpired, time.Duration(t.limits.retention)*time.Millisecond)
+		}
+		t.expired, t.newestExpired = 0, 0
+	}
+	p.expiring = p.expiring[:0]
 }
 
 // learnLimits requests the limits of topics.

@@ -31,6 +31,9 @@ type ProducerConfig struct {
 	TransactionalID string
 	// TransactionTimeout is the time after which the cluster aborts a transaction. The default is 10 s.
 	TransactionTimeout time.Duration
+	// Expired can be nil. Flush calls it for records that are already older than the retention of their topic, so that the cluster will
+	// delete them at its next check. newest is the greatest of their timestamps.
+	Expired func(topic string, records, newest int64, retention time.Duration)
 }
 
 // Producer sends record batches in order and idempotently, with acks=all. If a response is lost, it sends the
@@ -54,6 +57,8 @@ type Producer struct {
 	// building is the size of the open batches, and kept the memory that the builders keep for their next ones. Only
 	// the goroutine that appends uses them.
 	building, kept int
+	// expiring has the topics with expired records since the last Flush. Only the goroutine that appends uses it.
+	expiring []*ProducerTopic
 
 	mu         sync.Mutex
 	id         int64
@@ -78,6 +83,9 @@ type ProducerTopic struct {
 	name       string
 	partitions []*producerPartition
 	limits     limits
+	// expired counts the records for ProducerConfig.Expired, and newestExpired is their greatest timestamp. The retention was last read at checked.
+	expired, newestExpired int64
+	checked                time.Time
 }
 
 type producerPartition struct {
@@ -86,6 +94,7 @@ type producerPartition struct {
 	builder        *record.Builder
 	building, kept int   // its parts of the fields of Producer
 	sequence       int32 // of the next batch built
+	newest         int64 // the greatest timestamp so far
 	open           bool  // in Producer.open
 	alone          bool  // AppendAlone waits for the batch. refused is the error of the cluster.
 	refused        error
@@ -266,6 +275,7 @@ func (t *ProducerTopic) Append(partition int32, timestamp int64, key, value []by
 		pp.open = true
 		t.producer.open = append(t.producer.open, pp)
 	}
+	pp.newest = max(pp.newest, timestamp)
 	if size := recordBound(key, value, headers); size > t.limits.batchBytes-pp.builder.Size() {
 		if size > t.limits.batchBytes-record.HeaderSize {
 			return t.appendLarge(pp, timestamp, key, value, headers)
@@ -318,6 +328,7 @@ func (p *Producer) enqueue(pp *producerPartition) {
 	if records == 0 {
 		return
 	}
+	pp.countExpired(records)
 	// Only this goroutine changes id, epoch and sequence while batches are built.
 	first := pp.sequence
 	pp.builder.SetProducer(p.id, p.epoch, first)
@@ -426,6 +437,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 	if err := p.sealOpen(true); err != nil {
 		return err
 	}
+	defer p.reportExpired(ctx)
 	stop := context.AfterFunc(ctx, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()

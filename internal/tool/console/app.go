@@ -38,7 +38,7 @@ const (
 // appHead is the part of an app that all its pages show.
 type appHead struct {
 	App string `json:"app"`
-	// State is stopped, failing, paused, unreachable, or the state of a process.
+	// State is stopped, down, failing, paused, unreachable, or the state of a process.
 	State        string `json:"state"`
 	Access       string `json:"access"`
 	ProblemCount int    `json:"-"`
@@ -52,6 +52,7 @@ type app struct {
 	appHead
 	lag       *int64
 	lagging   bool // see groupRow
+	absence   absence
 	processes []processRow
 	graph     status.Graph
 	// reported has the problems of all processes.
@@ -131,6 +132,11 @@ func (s *session) loadApp(ctx context.Context, ports *status.Lease, g groupRow) 
 		}
 		if topics = topicsOf(a.plan); hidden {
 			topics.Topics = []string{plan.ManifestTopicName(a.App)} // everyone may read an empty list of topics
+		}
+	}
+	if len(a.processes) == 0 {
+		if a.absence, err = s.absenceOf(ctx, g, a.plan != nil); err != nil {
+			return nil, err
 		}
 	}
 	if a.Access, err = s.accessTo(ctx, topics.Topics); err != nil {
@@ -281,6 +287,9 @@ func (a *app) combine() {
 		for _, s := range a.graph.Sources {
 			add(&a.lag, &s.Lag)
 		}
+		for _, p := range a.processes {
+			add(&a.lag, &p.status.SinkLag)
+		}
 	}
 	// Only Topics were checked, and any member can name a dead-letter topic.
 	a.graph.DeadLetters = slices.DeleteFunc(a.graph.DeadLetters, func(name string) bool { return !slices.Contains(a.graph.Topics, name) })
@@ -291,6 +300,8 @@ func (a *app) combine() {
 
 func (a *app) stateIn(groupState string) string {
 	switch {
+	case a.absence >= missed:
+		return "down"
 	case len(a.processes) == 0:
 		return "stopped"
 	case status.Failing(a.reported):

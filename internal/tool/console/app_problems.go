@@ -1,9 +1,12 @@
 package console
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/app/status"
 )
 
@@ -29,11 +32,51 @@ func (a *app) addUpProblems() {
 	a.ProblemCount = len(a.problems())
 }
 
-// problems returns what is wrong with the app. A process that has failed for good has left the group, like one that was stopped.
+// absence says how bad it is that an app has no process.
+type absence int
+
+const (
+	harmless absence = iota // it has one, or nothing has waited for long
+	awaited                 // records wait
+	missed                  // more and more records wait, and it is not known to have been stopped on purpose
+	crashed
+)
+
+// deployTime is how long an app may have no process after a regular stop.
+const deployTime = time.Minute
+
+// absenceOf judges an app without processes. One that has no plan cannot say how it has ended, so the age of its lag has to do.
+func (s *session) absenceOf(ctx context.Context, g groupRow, hasPlan bool) (absence, error) {
+	intent, since, err := plantopic.NoIntent, time.Time{}, error(nil)
+	if hasPlan {
+		intent, since, err = plantopic.ReadIntent(ctx, s.client, g.Name)
+	}
+	switch lag, written := float64(orZero(g.Lag)), orZero(g.Written); {
+	case intent == plantopic.Running:
+		return crashed, err
+	case lag == 0, time.Since(since) < deployTime:
+		return harmless, err
+	case intent == plantopic.Stopped, written == 0:
+		return awaited, err
+	case lag < written*deployTime.Seconds():
+		return harmless, err
+	}
+	return missed, err
+}
+
+// problems returns what is wrong with the app.
 func (a *app) problems() (problems []problem) {
-	if len(a.processes) == 0 && orZero(a.lag) > 0 {
-		return []problem{{Severity: warning, App: a.App, Title: "It is not running and is " + count(a.lag, "record") + " behind",
-			Action: "Start it. If it has failed, the end of its log has the reason.", Link: link("apps", a.App), LinkText: "Show the app"}}
+	if a.absence != harmless {
+		p := problem{Severity: warning, App: a.App, Title: "It is not running and is " + count(a.lag, "record") + " behind",
+			Action: "Start it. If it has failed, the end of its log has the reason.", Link: link("apps", a.App), LinkText: "Show the app"}
+		if a.absence >= missed {
+			p.Severity = critical
+		}
+		if a.absence == crashed {
+			p.Title = "Its last process has failed or was killed"
+			p.Action = "The end of its log has the reason. If there is none, check whether it has run out of memory. Then start it again."
+		}
+		return []problem{p}
 	}
 	if silent := len(a.processes) - len(a.answering()); silent > 0 && a.lagging { // only a process can tell a replay from a stall
 		problems = append(problems, problem{Severity: warning, App: a.App, Title: "It is " + count(a.lag, "record") + " behind, and not all of its processes answer",
@@ -74,7 +117,7 @@ func (a *app) advice() []problem {
 // aboutTopics has the kinds of problems whose subject is a topic, although its source can have the same name.
 var aboutTopics = []string{
 	status.DeadLetters, status.UncountedDeadLetters, status.MissingTopic, status.LostRecords, status.OutOfOrder, status.StuckInput,
-	status.FallingBehind, status.MisplacedKeys,
+	status.FallingBehind, status.MisplacedKeys, status.ExpiredResults,
 }
 
 // pageOf returns the page that shows the most about a problem, and the text of its link.

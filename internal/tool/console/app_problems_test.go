@@ -224,3 +224,33 @@ func TestOverviewBeginsWithTheApps(t *testing.T) {
 		t.Errorf("the apps do not come before the problems: %s", body)
 	}
 }
+
+func TestAppThatHasCrashedIsDown(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.topic("sales", 1)
+	f.produce("sales", 1, func(int) (int, record.Record) { return 0, record.Record{Key: []byte("k"), Value: []byte("v")} })
+	top := topology.New()
+	top.From(topology.NewTopic("sales", serde.String, serde.String)).PeekRecord(func(*topology.Record[string, string]) error { return errors.New("refused") }).ToTable("latest")
+	built, err := top.Build()
+	must(t, err)
+	app, err := stream.New(built, stream.Config{AppID: "billing", Bootstrap: f.bootstrap, RestartTask: func(stream.TaskFailure) bool { return false }})
+	must(t, err)
+	if err := app.Run(t.Context()); err == nil {
+		t.Fatal("the app has not failed")
+	}
+	await.True(t, "the overview shows the crash", func() bool {
+		d := get[overviewData](f, "/")
+		return len(d.Apps) == 1 && d.Apps[0].State == "down" && d.Problems[0].Severity == critical && strings.Contains(d.Problems[0].Title, "has failed or was killed")
+	})
+}
+
+func TestLagOfAnAppIncludesItsSinks(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.pretend("archive", "p", fakePort(t, `{"state": "running", "sources": [{"topic": "sales", "lag": 3}], "sink_lag": 40}`))
+	await.True(t, "the overview has the sum", func() bool {
+		d := get[overviewData](f, "/")
+		return len(d.Apps) == 1 && orZero(d.Apps[0].Lag) == 43
+	})
+}

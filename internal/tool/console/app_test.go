@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -175,6 +177,12 @@ func TestOverviewAndSearchShowApps(t *testing.T) {
 		}
 	}
 	stop()
+	await.True(t, "a deploy is no problem", func() bool {
+		return slices.ContainsFunc(get[overviewData](a.fixture, "/").Apps, func(row appRow) bool {
+			return row.App == "invoicing" && row.State == "stopped" && len(row.Problems) == 0
+		})
+	})
+	must(t, plantopic.WriteIntent(t.Context(), a.client, "invoicing", plantopic.Stopped, time.Now().Add(-deployTime)))
 	a.until("/", "App invoicing</a>: It is not running and is 1 record behind")
 	for _, page := range []string{"", "/operators", "/tasks", "/dead-letters", "/plan"} {
 		a.text("/apps/invoicing" + page)

@@ -32,6 +32,7 @@ type Metrics struct {
 	Denied      prometheus.Counter
 	restoreLeft *prometheus.GaugeVec
 	behind      *prometheus.GaugeVec
+	afterCrash  *prometheus.GaugeVec
 	busy        *prometheus.CounterVec
 	failures    *prometheus.CounterVec
 	hits        *prometheus.CounterVec
@@ -97,6 +98,7 @@ func newMetrics(r prometheus.Registerer, app string, health func() Health, flow 
 		Denied:      counter("query_denied_total", "Number of requests without the token and of failed TLS handshakes at the query port.").WithLabelValues(),
 		restoreLeft: gauge("restore_left_records", "Number of changelog offsets that a store still has to restore.", "task", "store"),
 		behind:      gauge("behind_seconds", "Age of the oldest input that a task may not have committed, which is the latency of the task and the staleness of queries.", "task"),
+		afterCrash:  gauge("start_after_crash_time_seconds", "Time at which the process has started, if the one before it was not stopped regularly."),
 		busy:        counter("busy_seconds_total", "Time that a worker spent on a task, without commits.", "task"),
 		failures:    counter("task_failures_total", "Number of failures after which a task continued at its last commit.", "task"),
 		hits:        counter("cache_hits_total", "Number of rows that an operator found in its cache.", "task", "store"),

@@ -28,6 +28,8 @@ type Config struct {
 	OnState   func(from, to report.State)
 	OnRestore func(report.RestoreProgress)
 	OnError   func(error)
+	// ExpectedProblems is that of stream.Config too.
+	ExpectedProblems []string
 
 	Plan *plan.Physical
 	// AddHealth adds what only other parts of the app know to a health. It can be nil.
@@ -45,6 +47,7 @@ type Monitor struct {
 
 	cfg       Config
 	flow      flow
+	fields    fields
 	incidents incidents
 	steady    steady
 	fatal     chan error
@@ -83,8 +86,9 @@ func New(cfg Config) (*Monitor, error) {
 	m := &Monitor{
 		Log: cfg.Log, letters: make(map[string]status.Problem), cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]*noted),
 		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]report.RestoreHealth),
-		failures: make(map[plan.TaskID]*report.FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident)},
+		failures: make(map[plan.TaskID]*report.FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident), drops: make(map[dropKey]uint64)},
 		streaks: make(map[string][]status.Problem), globals: make(map[string][]symptom.Partition), misplaced: make(map[string]plan.Partitioner),
+		fields: fields{topics: make(map[string]*topicFields)},
 		steady: steady{lasts: lasts(symptom.DefaultPatience), last: make(map[incidentKey]lastSeen)},
 		flow:   flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
 	}
@@ -134,6 +138,7 @@ func (m *Monitor) Dropped(operator string, reason plan.DropReason, err error) {
 	if reason == plan.DropUnmatched && err == nil {
 		return // an inner join is meant to leave out some records, so only its share can be a problem
 	}
+	m.incidents.countDrop(operator, reason)
 	kind := problemOfDrop[reason]
 	if kind != "" {
 		m.incidents.note(time.Now(), kind, operator, 1, err)
@@ -204,6 +209,12 @@ func (m *Monitor) Lost(p client.Partition, from, to int64) {
 	m.incidents.note(time.Now(), status.LostRecords, p.Topic, max(to-from, from-to), err)
 	m.Log.Warn().Err(err).Str("topic", p.Topic).Int32("partition", p.Partition).Int64("from", from).Int64("to", to).Msg("the cluster has lost records; continuing without them")
 	m.Report(err)
+}
+
+// Expired reports results that are already older than the retention of their topic. The newest of them has the timestamp newest.
+func (m *Monitor) Expired(topic string, records, newest int64, retention time.Duration) {
+	err := fmt.Errorf("a result has the time %s, and the topic keeps records for %v after their time", plan.TimeText(newest), retention)
+	m.incidents.note(time.Now(), status.ExpiredResults, topic, records, err)
 }
 
 // Reset reports that offsets or state are not used, because they belong to a deleted topic with the same name.

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/app/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -34,9 +35,10 @@ var problemOfDrop = map[plan.DropReason]string{
 
 // summaries has the kinds of problems that the log sums up, with the field for their subject and the message.
 var summaries = map[string]struct{ subject, message string }{
-	status.LateRecords:   {"operator", "late records are missing from the results; this one was furthest behind"},
-	status.ClosedWindows: {"operator", "records are missing from the results, because their windows had closed"},
-	status.Disorder:      {"operator", "records were too far behind later ones of their partition; sort them with topology.Disorder at their source"},
+	status.LateRecords:    {"operator", "late records are missing from the results; this one was furthest behind"},
+	status.ClosedWindows:  {"operator", "records are missing from the results, because their windows had closed"},
+	status.ExpiredResults: {"topic", "results are older than the retention of their topic, so the cluster is about to delete them: raise retention.ms of the topic"},
+	status.Disorder:       {"operator", "records were too far behind later ones of their partition; sort them with topology.Disorder at their source"},
 	status.OutOfOrder: {"topic", "records arrived after later ones of other partitions, so a replay can have other results; " +
 		"if their producer is slow, increase Config.OrderDelay, and if a table is newer than its stream, use topology.LoadFirst; " +
 		"if another app writes the topic, look for a process of that app which was stuck"},
@@ -46,12 +48,33 @@ var summaries = map[string]struct{ subject, message string }{
 type incidents struct {
 	mu sync.Mutex
 	of map[incidentKey]*incident
+	// drops counts the dropped records since Watch last looked.
+	drops map[dropKey]uint64
 	// grown is the input that last got more partitions, at the time grownAt.
 	grown   string
 	grownAt time.Time
 }
 
 type incidentKey struct{ kind, subject string }
+
+type dropKey struct {
+	operator string
+	reason   plan.DropReason
+}
+
+func (in *incidents) countDrop(operator string, reason plan.DropReason) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.drops[dropKey{operator, reason}]++
+}
+
+func (in *incidents) takeDrops() map[dropKey]uint64 {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	drops := maps.Clone(in.drops)
+	clear(in.drops)
+	return drops
+}
 
 type incident struct {
 	// all covers the records since the problem began, and unlogged those since the last log line.
@@ -66,6 +89,9 @@ type tally struct {
 	missing    time.Duration
 	example    string
 	exampleAt  time.Time
+	// reached is the turn of the example if that is a late record, and blamed describes the record that had moved its partition so far.
+	reached plan.Turn
+	blamed  string
 }
 
 func (t *tally) add(now time.Time, records int64, cause error) {
@@ -73,6 +99,9 @@ func (t *tally) add(now time.Time, records int64, cause error) {
 	replace := cause != nil && now.Sub(t.exampleAt) >= time.Second
 	if late, ok := errors.AsType[*plan.LateError](cause); ok {
 		replace, t.missing = late.Missing > t.missing, max(t.missing, late.Missing)
+		if replace && (late.Stamp.Time != t.reached.Time || late.Stamp.Partition != t.reached.Partition) {
+			t.reached, t.blamed = plan.Turn{Time: late.Stamp.Time, Partition: late.Stamp.Partition}, ""
+		}
 		if at, found := slices.BinarySearch(t.partitions, late.Stamp.Partition); !found && late.Stamp.Partition != plan.HandedOver {
 			t.partitions = slices.Insert(t.partitions, at, late.Stamp.Partition)
 		}
@@ -99,13 +128,33 @@ func (in *incidents) note(now time.Time, kind, subject string, records int64, ca
 	}
 }
 
+// blame looks for records from the future that have made others late. It finds those that tasks of this process have read.
+func (in *incidents) blame(now time.Time, tasks []symptom.Task) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, i := range in.of {
+		reached := i.all.reached
+		for _, t := range tasks {
+			if reached.Time <= now.UnixMilli() || t.Standing == nil || t.ID.Partition != reached.Partition {
+				continue
+			}
+			for _, input := range t.Standing.Inputs {
+				if time, offset := input.Times.Reached(); time == reached.Time {
+					i.all.blamed = fmt.Sprintf("the record at offset %d of partition %d of topic %s is from the future and has made the next ones late; ",
+						offset, reached.Partition, input.Topic)
+				}
+			}
+		}
+	}
+}
+
 func (in *incidents) problems(now time.Time) (problems []status.Problem) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for key, i := range in.of {
 		if now.Sub(i.last) < lossLasts {
 			problems = append(problems, status.Problem{
-				Kind: key.kind, Subject: key.subject, Count: i.all.records, Detail: i.all.example, MissingGraceMS: i.all.missing.Milliseconds(),
+				Kind: key.kind, Subject: key.subject, Count: i.all.records, Detail: i.all.blamed + i.all.example, MissingGraceMS: i.all.missing.Milliseconds(),
 			})
 		}
 	}
@@ -225,11 +274,16 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 		recent = append(recent, status.Problem{Kind: status.OwnerlessTasks, Count: tasks})
 	}
 	present := status.Explain(slices.Concat(symptoms, h.standstills(), unreadable, streaks, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
-	problems := status.Explain(m.steady.hold(now, present))
+	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.expects)))
 	for i := range problems {
 		problems[i].Detail = fmt.Sprintf("%.1000s", problems[i].Detail) // an error can quote a large record
 	}
 	return problems
+}
+
+// expects reports whether the program has said that a problem is none.
+func (m *Monitor) expects(p status.Problem) bool {
+	return slices.Contains(m.cfg.ExpectedProblems, p.Kind) || slices.Contains(m.cfg.ExpectedProblems, p.Kind+":"+p.Subject)
 }
 
 // readsLate reports whether the topology reads the late records of an operator, so that they are not lost.

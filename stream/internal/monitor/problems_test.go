@@ -81,7 +81,7 @@ func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 		titles, listed = append(titles, p.Title), append(listed, fmt.Sprint("app", p.Kind, p.Severity, p.Subject))
 	}
 	want := []string{
-		"Operator db has paused 2 partitions after too many failures in a row", "Topic gone was deleted",
+		"Topic gone was deleted", "Operator db has paused 2 partitions after too many failures in a row",
 		"The disk of the stores is full", "The program has paused 3 tasks", "The app could not read 3 offsets of topic in",
 		"Topic failed has 20,000 waiting dead letters", "Operator parse has skipped 1 record after errors",
 		"Operator minutes has dropped 2 late records", "Topic prices has delivered 1 record out of order",

@@ -111,6 +111,17 @@ func (r *rig) start() *stream.App {
 	return app
 }
 
+// runFor runs a process for some time, and stops it.
+func (r *rig) runFor(d time.Duration) error {
+	built, err := r.Build()
+	r.must(err)
+	app, err := stream.New(built, r.cfg)
+	r.must(err)
+	ctx, stop := context.WithTimeout(r.ctx, d)
+	defer stop()
+	return app.Run(ctx)
+}
+
 // after reports whether the test has run for some time.
 func (r *rig) after(d time.Duration) bool { return time.Since(r.began) >= d }
 
@@ -171,12 +182,18 @@ func inPartition(partition int32, r plan.Record) plan.Record {
 	return r
 }
 
-// openTransaction begins a transaction with a record in each partition of a topic.
-func (r *rig) openTransaction(topic string) (end func(commit bool)) {
+// transactional returns a producer of another program.
+func (r *rig) transactional() *kgo.Client {
 	other, err := kgo.NewClient(kgo.SeedBrokers(r.broker.Addr()), kgo.Dialer(r.broker.Dial), kgo.TransactionalID("importer"),
 		kgo.TransactionTimeout(15*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	r.must(err)
 	r.Cleanup(other.Close)
+	return other
+}
+
+// openTransaction begins a transaction with a record in each partition of a topic.
+func (r *rig) openTransaction(topic string) (end func(commit bool)) {
+	other := r.transactional()
 	r.must(other.BeginTransaction())
 	for partition := range int32(2) {
 		r.must(other.ProduceSync(r.ctx, &kgo.Record{Topic: topic, Partition: partition, Key: []byte("x"), Value: []byte("0")}).FirstErr())

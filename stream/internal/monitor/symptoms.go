@@ -29,6 +29,8 @@ type watch struct {
 	// passages describe the records of these tasks. Other partitions can have other records, so a rebalance begins anew.
 	tasks    []plan.TaskID
 	passages map[operatorID]*symptom.Passage
+	// losses has those of each operator, for each of the two kinds of problems that they can be.
+	losses map[incidentKey]*symptom.Losses
 	// logged has the symptoms whose beginning is in the log.
 	logged map[incidentKey]string
 }
@@ -40,6 +42,7 @@ func (m *Monitor) Watch(ctx context.Context, limits symptom.Limits) {
 	m.steady.lasts = lasts(limits.Patience)
 	m.steady.mu.Unlock()
 	w := &watch{Monitor: m, patience: limits.Patience, finder: symptom.NewStalls(m.cfg.Plan, limits), logged: map[incidentKey]string{}}
+	w.losses = map[incidentKey]*symptom.Losses{}
 	for pause.For(ctx, w.finder.Interval()) {
 		w.look(time.Now())
 	}
@@ -48,7 +51,10 @@ func (m *Monitor) Watch(ctx context.Context, limits symptom.Limits) {
 func (w *watch) look(now time.Time) {
 	work := w.work(now)
 	stalls := w.finder.Observe(now, work)
-	found := slices.Concat(w.problemsOf(stalls, work), w.stoppedOperators(now), implausibleTimes(work), w.misplacedKeys())
+	w.incidents.blame(now, work.Tasks)
+	stopped, got := w.stoppedOperators(now)
+	found := slices.Concat(w.problemsOf(stalls, work), stopped, w.losingOperators(now, got), implausibleTimes(work), w.misplacedKeys())
+	found = slices.DeleteFunc(found, w.expects)
 	w.mu.Lock()
 	w.stalls, w.symptoms = stalls, found
 	w.mu.Unlock()
@@ -94,6 +100,7 @@ func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (probl
 	w.mu.RLock()
 	unreadable := w.unreadable
 	w.mu.RUnlock()
+	lacksTopic := len(stalls) > 0 && len(w.Health().MissingTopics) > 0
 	paused := func(f *report.FailureHealth) bool { return f != nil && f.PausedBy != "" }
 	for _, s := range stalls {
 		p := status.Problem{Kind: problemOfStall[s.Place], Subject: s.Subject, Count: 1, Detail: s.Why}
@@ -104,6 +111,8 @@ func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (probl
 			continue
 		case s.Place == symptom.InInput && slices.ContainsFunc(unreadable, func(u status.Problem) bool { return u.Subject == s.Subject }):
 			continue
+		case lacksTopic && (s.Place == symptom.InTask || s.Place == symptom.InInput): // a worker cannot commit without its outputs
+			continue
 		case s.Behind:
 			p.Kind = status.FallingBehind
 		}
@@ -112,8 +121,9 @@ func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (probl
 	return problems
 }
 
-func (w *watch) stoppedOperators(now time.Time) (problems []status.Problem) {
-	owned := w.Owned()
+// stoppedOperators also returns the number of records that each operator has got since the last call.
+func (w *watch) stoppedOperators(now time.Time) (problems []status.Problem, got map[string]uint64) {
+	owned, change, got := w.Owned(), w.fields.lastChange(), map[string]uint64{}
 	w.flow.mu.Lock()
 	defer w.flow.mu.Unlock()
 	if w.passages == nil || !slices.Equal(owned, w.tasks) {
@@ -128,11 +138,38 @@ func (w *watch) stoppedOperators(now time.Time) (problems []status.Problem) {
 	}
 	for id, o := range w.flow.operators {
 		in, out := o.in.total-o.watchedIn, o.out.total-o.watchedOut
+		got[id.name] += in
 		if o.watchedIn, o.watchedOut = o.in.total, o.out.total; w.passages[id] == nil {
 			continue
 		}
-		if ended, why := w.passages[id].Observe(now, in, out); ended > 0 {
+		if ended, why := w.passages[id].Observe(now, in, out, change); ended > 0 {
 			problems = append(problems, status.Problem{Kind: status.StoppedOperator, Subject: id.name, Count: int64(ended), Detail: why})
+		}
+	}
+	return problems, got
+}
+
+// losingOperators returns the operators that drop nearly all of the records that they get, unless that is their purpose.
+func (w *watch) losingOperators(now time.Time, got map[string]uint64) (problems []status.Problem) {
+	lost := map[incidentKey]uint64{}
+	for drop, n := range w.incidents.takeDrops() {
+		key := incidentKey{status.LosingOperator, drop.operator}
+		switch reason := drop.reason; {
+		case w.expects(status.Problem{Kind: problemOfDrop[reason], Subject: drop.operator}):
+			continue
+		case reason == plan.DropNullValue: // a tombstone is no mistake, so this is only a warning
+			key.kind = status.RecordsLackValue
+		case reason == plan.DropError, reason == plan.DropDeadLetter, reason == plan.DropNullKey:
+		case reason != plan.DropLate && reason != plan.DropClosed, w.readsLate(drop.operator):
+			continue
+		}
+		if lost[key] += n; w.losses[key] == nil {
+			w.losses[key] = &symptom.Losses{}
+		}
+	}
+	for key, losses := range w.losses {
+		if n := losses.Observe(now, w.patience, got[key.subject], lost[key]); n > 0 {
+			problems = append(problems, status.Problem{Kind: key.kind, Subject: key.subject, Count: int64(n)})
 		}
 	}
 	return problems

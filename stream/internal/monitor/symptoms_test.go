@@ -9,7 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
@@ -60,13 +63,32 @@ func (r *rig) join() {
 }
 
 // changed makes the records of before for half a minute, and then those of after.
-func (r *rig) changed(before, after maker) maker {
-	return func(i int) plan.Record {
-		if r.after(30 * second) {
-			return after(i)
+func (r *rig) changed(before, after maker) maker { return r.changedAfter(30*second, before, after) }
+
+// changedAfter is changed for another time.
+func (r *rig) changedAfter(d time.Duration, before, after maker) maker {
+	return func(i int) plan.Record { return map[bool]maker{false: before, true: after}[r.after(d)](i) }
+}
+
+func always(value string) maker {
+	return func(i int) plan.Record { return record(fmt.Sprint("k", i%100), value) }
+}
+
+// commitEvery writes a record each second, in transactions of some length.
+func (r *rig) commitEvery(topic string, d time.Duration) {
+	other := r.transactional()
+	r.background.Go(func() {
+		for n := 0; r.ctx.Err() == nil; {
+			err := other.BeginTransaction()
+			for end := time.Now().Add(d); err == nil && time.Now().Before(end) && r.sleep(second); n++ {
+				err = other.ProduceSync(r.ctx, &kgo.Record{Topic: topic, Partition: int32(n % 2), Key: []byte{byte(n % 2)}, Value: []byte("0")}).FirstErr()
+			}
+			if err = errors.Join(err, other.EndTransaction(r.ctx, kgo.TryCommit)); err != nil && r.ctx.Err() == nil {
+				r.Error(err)
+				return
+			}
 		}
-		return before(i)
-	}
+	})
 }
 
 func unknownKeys(i int) plan.Record { return record(fmt.Sprint("K-", i%100), "v") }
@@ -83,12 +105,9 @@ func TestBrokenAppsHaveAProblem(t *testing.T) {
 			r.call(func(context.Context, *text) error { return errDown })
 			r.write("in", 100, plain)
 		}},
-		{"a field was renamed", "stopped-operator paid", "before that, it had", 80 * second, func(r *rig) {
-			r.From(in).Filter(func(v string) bool { return strings.HasPrefix(v, "status=") && !strings.HasSuffix(v, "0") }, topology.Named("paid")).To(out)
-			field := func(name string) maker {
-				return func(i int) plan.Record { return record("k", fmt.Sprint(name, "=", i)) }
-			}
-			r.feed("in", 10, 2*second, r.changed(field("status"), field("state")))
+		{"a field was renamed", "stopped-operator paid", `have the field "/order/state", and no longer "/order/status"`, 80 * second, func(r *rig) {
+			r.From(in).Filter(func(v string) bool { return strings.Contains(v, `"status":"paid"`) }, topology.Named("paid")).To(out)
+			r.feed("in", 10, 2*second, r.changed(always(`{"ids":[1],"order":{"status":"paid"}}`), always(`{"ids":[1],"order":{"state":"paid"}}`)))
 		}},
 		{"seconds are read as milliseconds", "implausible-time in", "looks like seconds", 10 * second, func(r *rig) {
 			r.count(topology.Tumbling(minute), timeInValue)
@@ -156,17 +175,17 @@ func TestBrokenAppsHaveAProblem(t *testing.T) {
 			r.From(in).ToSink("db", &database{Fail: func(batch) error { <-r.ctx.Done(); return nil }})
 			steady(r)
 		}},
-		{"a transaction blocks one input of a join", "stuck-input rows", "transaction that is open at offset", 40 * second, func(r *rig) {
+		{"a transaction blocks one input of a join", "stuck-input rows", "transaction that is open at offset", 165 * second, func(r *rig) {
 			r.join()
 			r.openTransaction("rows")
 			steady(r)
 		}},
-		{"a transaction blocks one input of a merge", "stuck-input rows", "transaction that is open at offset", 40 * second, func(r *rig) {
+		{"a transaction blocks one input of a merge", "stuck-input rows", "transaction that is open at offset", 165 * second, func(r *rig) {
 			r.From(in).Merge(r.From(rows)).To(out)
 			r.openTransaction("rows")
 			steady(r)
 		}},
-		{"a transaction blocks a global table", "stuck-input rows", "global table", 40 * second, func(r *rig) {
+		{"a transaction blocks a global table", "stuck-input rows", "global table", 165 * second, func(r *rig) {
 			r.From(in).LeftJoinGlobal(r.Global(rows), topology.Identity, func(v, _ string, _ bool) string { return v }).To(out)
 			r.openTransaction("rows")
 			r.write("rows", 100, plain)
@@ -174,13 +193,7 @@ func TestBrokenAppsHaveAProblem(t *testing.T) {
 		{"a transaction blocks a restore", "stuck-tasks", "changelog of store", 45 * second, func(r *rig) {
 			r.From(in).ToTable("table")
 			r.write("in", 100, plain)
-			built, err := r.Build()
-			r.must(err)
-			former, err := stream.New(built, r.cfg)
-			r.must(err)
-			ctx, stop := context.WithTimeout(r.ctx, 10*second)
-			defer stop()
-			r.must(former.Run(ctx))
+			r.must(r.runFor(10 * second))
 			r.openTransaction("app-table-changelog")
 		}},
 		{"the cluster cannot be reached", "stuck-process", "it ", 90 * second, func(r *rig) {
@@ -204,17 +217,38 @@ func TestBrokenAppsHaveAProblem(t *testing.T) {
 		}},
 		{"the table of a join is empty", "stopped-operator join", "no record has found a match", 40 * second, func(r *rig) {
 			r.join()
-			r.write("in", 100, plain)
+			r.write("in", 500, plain)
 		}},
-		{"the keys of a join have changed", "stopped-operator join", "before that, it had", 80 * second, func(r *rig) {
+		{"the keys of a join have changed", "stopped-operator join", "before that, it had", 4 * minute, func(r *rig) {
 			r.join()
 			r.write("rows", 100, plain)
-			r.feed("in", 10, 2*second, r.changed(plain, unknownKeys))
+			r.feed("in", 10, 2*second, r.changedAfter(3*minute, plain, unknownKeys))
 		}},
-		{"the keys of two streams never match", "stopped-operator pairs", "no record has found a match", 50 * second, func(r *rig) {
+		{"the keys of two streams never match", "stopped-operator pairs", "no record has found a match", 60 * second, func(r *rig) {
 			r.From(in).Join("pairs", r.From(rows), topology.Within(10*second), first).To(out)
 			r.feed("rows", 10, 2*second, unknownKeys)
 			steady(r)
+		}},
+		{"all records are skipped", "losing-operator check", "", 90 * second, func(r *rig) {
+			r.From(in).PeekRecord(func(t *text) error { return map[bool]error{true: errors.New("wrong")}[t.Value == "bad"] },
+				topology.Named("check"), topology.OnError(topology.Skip())).To(out)
+			r.feed("in", 10, 2*second, r.changed(plain, always("bad")))
+		}},
+		{"the keys are missing", "losing-operator in.group-by-key", "", 60 * second, func(r *rig) {
+			r.count(topology.Tumbling(minute))
+			r.feed("in", 10, 2*second, func(i int) plan.Record {
+				return inPartition(int32(i%2), plan.Record{Value: []byte("v"), Timestamp: time.Now().UnixMilli()})
+			})
+		}},
+		{"all values are null", "records-without-value", "", 90 * second, func(r *rig) {
+			r.From(in).GroupBy("by-value", topology.Identity).Count("counts")
+			r.feed("in", 10, 2*second, r.changed(plain, func(int) plan.Record { return plan.Record{Key: []byte("k"), Timestamp: time.Now().UnixMilli()} }))
+		}},
+		{"one record is from the future", "late-records counts", "offset 20 of partition 1 of topic in is from the future", 20 * second, func(r *rig) {
+			r.count(topology.Tumbling(10*second), timeInValue)
+			r.feed("in", 10, 2*second, func(i int) plan.Record {
+				return inPartition(1, record("k", fmt.Sprint(time.Now().Add(map[bool]time.Duration{true: 50 * minute}[i == 20]).UnixMilli())))
+			})
 		}},
 		{"the field with the time is missing", "implausible-time in", "may be missing", 45 * second, func(r *rig) {
 			r.From(in, timeInValue).To(out)
@@ -338,6 +372,11 @@ func TestUnusualAppsHaveNoProblem(t *testing.T) {
 			r.write("rows", 1, plain)
 			steady(r)
 		}},
+		{"an inner join whose first match comes after a minute", func(r *rig) {
+			r.join()
+			r.write("rows", 1, plain)
+			r.feed("in", 10, 2*second, func(i int) plan.Record { return map[bool]maker{true: plain, false: unknownKeys}[i%300 == 299](0) })
+		}},
 		{"calls that take 50 seconds", func(r *rig) {
 			r.call(func(context.Context, *text) error { r.sleep(50 * second); return nil }, topology.CallTimeout(minute), topology.Concurrency(1))
 			r.write("in", 100, plain)
@@ -393,6 +432,37 @@ func TestUnusualAppsHaveNoProblem(t *testing.T) {
 			end := r.openTransaction("in")
 			r.background.Go(func() { r.sleep(20 * second); end(false) })
 		}},
+		{"a producer that commits every 45 seconds", func(r *rig) {
+			r.From(in).To(out)
+			r.commitEvery("in", 45*second)
+		}},
+		{"a producer that commits every 38 seconds", func(r *rig) { // the lag at the times of the samples grows
+			r.From(in).To(out)
+			r.commitEvery("in", 38*second)
+		}},
+		{"windows behind a merge with a producer that commits every two minutes", func(r *rig) {
+			r.From(in).Merge(r.From(rows)).GroupBy("by-value", topology.Identity).Window(topology.Tumbling(second)).Count("counts", topology.OnWindowClose())
+			r.commitEvery("rows", 2*minute)
+			steady(r)
+		}},
+		{"a global table whose producer commits every 90 seconds", func(r *rig) {
+			r.From(in).LeftJoinGlobal(r.Global(rows), topology.Identity, func(v, _ string, _ bool) string { return v }).To(out)
+			r.commitEvery("rows", 90*second)
+			r.sleep(5 * second)
+		}},
+		{"an incident in the first two minutes, with a field of its own", func(r *rig) {
+			r.From(in).Filter(func(v string) bool { return strings.Contains(v, "alarm") }).To(out)
+			r.feed("in", 10, 2*second, r.changedAfter(2*minute, always(`{"id":1,"alarm":true}`), always(`{"id":1}`)))
+		}},
+		{"a join that is expected to match nothing", func(r *rig) {
+			r.cfg.ExpectedProblems = []string{"stopped-operator:join"}
+			r.join()
+			steady(r)
+		}},
+		{"only deletes for a table", func(r *rig) {
+			r.From(in).ToTable("table")
+			r.feed("in", 10, 2*second, r.changed(plain, func(i int) plan.Record { return plan.Record{Key: plain(i).Key, Timestamp: time.Now().UnixMilli()} }))
+		}},
 		{"a global table that was written in a transaction", func(r *rig) {
 			r.From(in).LeftJoinGlobal(r.Global(rows), topology.Identity, func(v, _ string, _ bool) string { return v }).To(out)
 			end := r.openTransaction("rows")
@@ -447,7 +517,7 @@ func TestRecordsBehindAnOpenTransaction(t *testing.T) {
 		if lag, behind := r.metric("lag_records"), r.metric("behind_seconds"); lag != 102 || behind < 2*19 {
 			r.Errorf("the lag is %v, and the tasks are %v seconds behind in sum", lag, behind)
 		}
-		r.within("the problem", 20*second, func() bool { return r.has("stuck-input in", "is open at offset 0") && r.metric("problem") == 1 })
+		r.within("the problem", 140*second, func() bool { return r.has("stuck-input in", "is open at offset 0") && r.metric("problem") == 1 })
 		end(false)
 		r.within("the problem is ending", 10*second, func() bool { return app.Health().Problems[0].Ending })
 		r.within("the queries have answers", 10*second, func() bool { return errors.Join(queries()) == nil })
@@ -462,5 +532,130 @@ func TestJoinCountsTheRecordsWithoutARow(t *testing.T) {
 		r.write("in", 100, plain)
 		r.start()
 		r.within("60 records are counted", minute, func() bool { return r.metric("dropped_records_total") == 60 })
+	})
+}
+
+func TestJoinOfStreamsCountsTheRecordsWithoutAPartner(t *testing.T) {
+	inVirtualTime(t, func(r *rig) {
+		r.From(in).Join("pairs", r.From(rows), topology.Within(10*second), first).To(out)
+		r.write("in", 100, plain)
+		r.write("rows", 5, unknownKeys)
+		r.sleep(6 * second) // so that the partners are in other rows
+		r.write("rows", 40, plain)
+		r.write("rows", 10, plain)
+		r.must(r.runFor(10 * second)) // the next process has to find in the store what has been matched
+		r.start()
+		r.sleep(minute)
+		r.write("in", 100, plain)
+		r.write("rows", 100, plain)
+		r.sleep(minute)
+		if n := r.metric("dropped_records_total"); n != 65 {
+			r.Errorf("%v records are counted", n)
+		}
+	})
+}
+
+// Partial aggregates stand for many records, so the few late ones must not seem to be most of the input.
+func TestSomeLateRecordsAreOnlyAWarning(t *testing.T) {
+	slow.Test(t)
+	inVirtualTime(t, func(r *rig) {
+		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute)).Count("counts", topology.OnWindowClose())
+		r.feed("in", 500, 2*second, func(i int) plan.Record {
+			next := plain(i)
+			next.Timestamp -= map[bool]int64{true: time.Hour.Milliseconds()}[i%10 == 9]
+			return next
+		})
+		r.start()
+		r.sleep(minute)
+		if !r.has("late-records", "") || len(r.problems()) > 1 {
+			r.Errorf("the problems are %q", r.problems())
+		}
+	})
+}
+
+func TestAppWaitsForADeletedOutput(t *testing.T) {
+	slow.Test(t)
+	inVirtualTime(t, func(r *rig) {
+		r.From(in).To(out)
+		r.feed("in", 10, 2*second, plain)
+		r.start()
+		r.sleep(10 * second)
+		r.must(r.client.DeleteTopics(r.ctx, "out"))
+		r.within("the problem", 20*second, func() bool { return r.has("missing-topic out", "") })
+		r.always("it is the only one", 5*minute, func() bool { return r.has("missing-topic out", "") && len(r.problems()) == 1 })
+		r.must(r.client.CreateTopics(r.ctx, client.NewTopic{Name: "out", Partitions: 2, Replication: 1}))
+		r.within("the app has caught up", minute, func() bool { return len(r.problems()) == 0 && r.metric("lag_records") < 20 })
+	})
+}
+
+func TestResultsThatAreOlderThanTheRetention(t *testing.T) {
+	for name, c := range map[string]struct {
+		setting, value string
+		newFirst       bool
+		expires        bool
+	}{
+		"they are reported":           {setting: "cleanup.policy", value: "compact,delete", expires: true},
+		"compaction keeps them":       {setting: "cleanup.policy", value: "compact"},
+		"the cluster sets their time": {setting: "message.timestamp.type", value: "LogAppendTime"},
+		"a new one protects them":     {setting: "cleanup.policy", value: "delete", newFirst: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(r *rig) {
+				config := map[string]string{"retention.ms": "3600000", c.setting: c.value}
+				r.must(r.client.CreateTopics(r.ctx, client.NewTopic{Name: "results", Partitions: 1, Replication: 1, Config: config}))
+				r.From(in, timeInValue).To(topic("results"))
+				r.write("in", 10, func(i int) plan.Record {
+					age := map[bool]time.Duration{false: 2 * time.Hour}[c.newFirst && i == 0]
+					return record("k", fmt.Sprint(time.Now().Add(-age).UnixMilli()))
+				})
+				r.start()
+				r.sleep(10 * second)
+				if r.has("expired-results results", "keeps records for 1h0m0s") != c.expires || r.metric("records_total") != 10 {
+					r.Errorf("the problems after %v records are %q", r.metric("records_total"), r.problems())
+				}
+			})
+		})
+	}
+}
+
+func TestStartAfterACrashIsToldFromADeploy(t *testing.T) {
+	for _, hasDir := range []bool{true, false} {
+		for _, crashes := range []bool{true, false} {
+			inVirtualTime(t, func(r *rig) {
+				if hasDir {
+					r.cfg.StateDir = t.TempDir()
+				}
+				r.cfg.RestartTask = func(stream.TaskFailure) bool { return false }
+				r.From(in).PeekRecord(func(*text) error {
+					return map[bool]error{true: errors.New("wrong")}[crashes && !r.after(10*second)]
+				}).ToTable("table", topology.InMemory())
+				r.write("in", 1, plain)
+				if err := r.runFor(10 * second); (err != nil) != crashes {
+					r.Fatalf("the first process returns %v", err)
+				}
+				r.sleep(10 * second)
+				r.start()
+				r.sleep(10 * second)
+				if at := r.metric("start_after_crash_time_seconds"); (at > 0) != crashes {
+					r.Errorf("state directory %v, crash %v: the metric is %v", hasDir, crashes, at)
+				}
+			})
+		}
+	}
+}
+
+func TestAppIsMeantToRunUntilItsLastProcessIsStopped(t *testing.T) {
+	inVirtualTime(t, func(r *rig) {
+		r.From(in).ToTable("table")
+		is := func(want plantopic.Intent) bool {
+			got, _, err := plantopic.ReadIntent(r.ctx, r.client, "app")
+			return err == nil && got == want
+		}
+		if r.must(r.runFor(10 * second)); !is(plantopic.Stopped) {
+			r.Error("the only process was stopped, but the app is meant to run")
+		}
+		r.start()
+		r.must(r.runFor(20 * second))
+		r.within("the process that remains has said so", 20*second, func() bool { return is(plantopic.Running) })
 	})
 }

@@ -16,6 +16,9 @@ func (q *Service) status(w http.ResponseWriter, _ *http.Request) {
 		App: h.App, Process: q.cfg.Process(), State: h.State.String(), Paused: h.Paused, Problems: h.Problems, CatchUp: h.CatchUp,
 		Graph: status.NewGraph(q.cfg.Plan, h.App), Tasks: taskStatus(&h), Plan: q.cfg.Topics.Manifest(),
 	}
+	for _, s := range h.Sinks {
+		out.SinkLag += s.Lag
+	}
 	if e := h.LastError; e != nil {
 		out.LastError, out.LastErrorTime = shortError(e.Message), e.Time
 	}

@@ -111,7 +111,7 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 	var provisional bool
 	send := func() error { return next.Send(r) }
 	merge := func(to any) error {
-		next.sent++
+		next.sent += uint64(combined)
 		return to.(Sink[K, V])(r)
 	}
 	read := func(record *plan.Record) error {

@@ -1,0 +1,81 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+)
+
+// Deploys and autoscalers stop processes all the time, and that must not look like a crash. So a process leaves two traces while it runs, and
+// removes them when it is stopped: a file in its state directory for its next start, and a [plantopic.Intent] for the console.
+
+const (
+	runningFile = "running"
+	// intentTimeout limits how long a stop waits for a cluster that does not answer.
+	intentTimeout = 2 * time.Second
+)
+
+// markRunning creates the file, and counts a crash if it is already there. stopped removes it.
+func (a *App) markRunning() (stopped func()) {
+	if a.cfg.StateDir == "" {
+		return func() {}
+	}
+	path := filepath.Join(a.cfg.StateDir, runningFile)
+	if _, err := os.Stat(path); err == nil {
+		a.monitor.StartedAfterCrash()
+	}
+	warn := func(err error) {
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			a.monitor.Log.Warn().Err(err).Msg("the next start will not know whether this process has crashed")
+		}
+	}
+	warn(errors.Join(os.MkdirAll(a.cfg.StateDir, 0o755), os.WriteFile(path, nil, 0o644)))
+	return func() { warn(os.Remove(path)) }
+}
+
+// keepIntent notes that the app runs, at once and after each rebalance, until ctx ends.
+func (a *App) keepIntent(ctx context.Context, p *process) {
+	if a.cfg.StateDir == "" && a.mayHaveCrashed(ctx, p) {
+		a.monitor.StartedAfterCrash()
+	}
+	a.writeIntent(ctx, p, plantopic.Running)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-a.rebalanced:
+		}
+		if slices.Contains(a.monitor.Owned(), plan.TaskID{}) { // one process is enough
+			a.writeIntent(ctx, p, plantopic.Running)
+		}
+	}
+}
+
+// mayHaveCrashed is for a process without a state directory. It reports whether it is the only one, and the app is not known to have been stopped.
+func (a *App) mayHaveCrashed(ctx context.Context, p *process) bool {
+	if group, err := p.client.DescribeGroup(ctx, a.cfg.AppID); err != nil || len(group.Members) > 1 {
+		return false
+	}
+	intent, _, err := plantopic.ReadIntent(ctx, p.client, a.cfg.AppID)
+	return err == nil && intent != plantopic.Stopped
+}
+
+// writeIntent does not give up when ctx ends, so that a write of Running cannot overtake that of Stopped.
+func (a *App) writeIntent(ctx context.Context, p *process, intent plantopic.Intent) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), intentTimeout)
+	defer cancel()
+	found, err := p.client.Topics(ctx, plan.ManifestTopicName(a.cfg.AppID))
+	if err == nil && len(found) > 0 {
+		err = plantopic.WriteIntent(ctx, p.client, a.cfg.AppID, intent, a.cfg.tuning.Now())
+	}
+	if err != nil {
+		a.monitor.Log.Info().Err(err).Str("intent", string(intent)).Msg("writing to the plan topic failed, so the console may confuse a stop with a crash")
+	}
+}
