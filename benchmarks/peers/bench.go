@@ -21,6 +21,7 @@ type bench struct {
 	child   []string // the command that starts a child, see [runChild]
 	setup   setup
 	results results
+	taken   results // all samples, of which results has the medians
 	failed  []string
 	apps    int                                 // that were started
 	report  func(dir string, all results) error // saves the results
@@ -46,7 +47,7 @@ func newBench(o options, log io.Writer) (*bench, error) {
 	return &bench{
 		options: o, log: log, report: saveReport, dir: dir, child: []string{program, "peers", childArgument}, engineJVMs: map[string]*process{},
 		engineScope: scope{dir: filepath.Join(dir, "engines")}, kafkaScope: scope{dir: filepath.Join(dir, "kafka")},
-		setup: setup{Date: time.Now().UTC().Format(time.DateOnly), Machine: describeMachine(dir), Time: o.time, WarmUp: o.warmUp, Keys: o.keys},
+		setup: setup{Date: time.Now().UTC().Format(time.DateOnly), Machine: describeMachine(dir), Time: o.time, WarmUp: o.warmUp, Keys: o.keys, Samples: o.samples},
 	}, nil
 }
 
@@ -64,11 +65,11 @@ type attempt struct {
 	point  point
 }
 
-// compare measures the workloads with each of their systems.
+// compare measures the workloads with each of their systems. The systems take turns, so that a slow phase of the machine hits them all.
 func (b *bench) compare(ctx context.Context, selected []workload) error {
 	var attempts []attempt
 	for _, w := range selected {
-		for _, system := range w.systems {
+		for _, system := range slices.Repeat(w.systems, max(1, b.samples)) {
 			attempts = append(attempts, attempt{workload: w, system: system})
 		}
 	}
@@ -133,9 +134,12 @@ func (b *bench) try(ctx context.Context, a attempt) error {
 	return errors.Join(err, t.scope.reset())
 }
 
-// save adds the result of the current row, and writes all results.
+// save adds a sample or an error of the current row, and writes all results.
 func (t *trial) save(r result) error {
 	r.Row, r.System, r.point, r.Setup = t.row, t.system, t.point, t.setup
+	if t.taken = append(t.taken, r); t.samples > 1 {
+		r = t.taken.median(r)
+	}
 	t.results.add(r)
 	return t.report(t.out, t.results)
 }

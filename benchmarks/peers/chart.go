@@ -81,6 +81,8 @@ func (p panel) draw(found results) string {
 		y, width, label := 56+i*lineHeight, barWidth*p.figure(r.sample)/highest, list(number(p.figure(r.sample)), r.Note)
 		if r.Error != "" {
 			label = "failed"
+		} else if r.Unsteady {
+			width, label = 0, "not comparable"
 		}
 		fmt.Fprintf(&svg, `<text y="%d">%s</text>`, y, html.EscapeString(r.System))
 		fmt.Fprintf(&svg, `<rect x="%d" y="%d" width="%.1f" height="16" rx="2" class="%s"/>`, labelWidth, y-13, width, family(r.System))

@@ -23,7 +23,7 @@ type options struct {
 	only                  regexp.Regexp
 	wanted                []string
 	time, warmUp, timeout time.Duration
-	keys                  int
+	keys, samples         int
 	loadTime              time.Duration
 	parent, out, profiles string
 	verbose               bool
@@ -109,7 +109,8 @@ func Main(args []string) error {
 	}
 	var o options
 	flags := flag.NewFlagSet("peers", flag.ExitOnError)
-	o.define(flags, workloads, 30*time.Second)
+	o.define(flags, workloads, 15*time.Second)
+	flags.IntVar(&o.samples, "samples", 3, "Measure each system this often, and report the median.")
 	choices(flags, &o.wanted, "systems", "leat,kafka,flink,goka,victoriametrics,postgresql", "Measure these `systems`. kafka includes Kafka Streams.")
 	flags.IntVar(&o.keys, "keys", 20_000_000, "Use this number of keys for large state, and a twentieth as many series for the rollup.")
 	flags.DurationVar(&o.loadTime, "load-time", 8*time.Minute, "Let Kafka Streams load keys for about this time at most, and restore the rest.")

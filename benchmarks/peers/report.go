@@ -85,7 +85,11 @@ func describeSetups(all results) string {
 	var lines []string
 	for _, r := range all {
 		s := r.Setup
-		line := fmt.Sprintf("Measured on %s with `--time %v --warm-up %v` on %s. Versions: %s.\n", s.Date, s.Time, s.WarmUp, s.Machine, s.Versions)
+		flags := fmt.Sprintf("--time %v --warm-up %v", s.Time, s.WarmUp)
+		if s.Samples > 0 {
+			flags += fmt.Sprint(" --samples ", s.Samples)
+		}
+		line := fmt.Sprintf("Measured on %s with `%s` on %s. Versions: %s.\n", s.Date, flags, s.Machine, s.Versions)
 		if !slices.Contains(lines, line) {
 			lines = append(lines, line)
 		}
@@ -96,7 +100,7 @@ func describeSetups(all results) string {
 // lead returns how many times better Leat is than another system, or 0 if one of them has no result.
 func lead(own, other result, u unit) float64 {
 	switch {
-	case family(own.System) != family(leat) || family(other.System) == family(leat) || own.Value == 0 || other.Value == 0:
+	case family(own.System) != family(leat) || family(other.System) == family(leat) || own.Value == 0 || other.Value == 0 || other.Unsteady:
 		return 0
 	case u.lowerIsBetter:
 		return other.Value / own.Value

@@ -32,6 +32,20 @@ func TestTableAndWeakPoints(t *testing.T) {
 	}
 }
 
+func TestMedianOfSamples(t *testing.T) {
+	var taken results
+	for _, step := range []struct {
+		value       float64
+		fault, want string
+	}{{0, "cold", "0 s"}, {30, "", "30 s, 1 of 3 samples"}, {10, "", "30 s (10–30), 2 of 3 samples"}, {20, "", "20 s (10–30)"}, {0, "cold", "20 s (10–30)"}} {
+		r := result{Row: "restart", System: leat, sample: sample{Value: step.value}, Error: step.fault, Setup: setup{Samples: 3}}
+		taken = append(taken, result{Row: "restart", System: flink, sample: sample{Value: 99}}, r)
+		if got := taken.median(r).value(pause); got != step.want {
+			t.Errorf("got %q, want %q", got, step.want)
+		}
+	}
+}
+
 func TestUpdateDocumentKeepsProseAndTakesTheLastResult(t *testing.T) {
 	first, second := t.TempDir(), t.TempDir()
 	document, text := filepath.Join(first, "page.md"), "prose\n"

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -55,12 +56,13 @@ type setup struct {
 	Time     time.Duration `json:"time_ns"`
 	WarmUp   time.Duration `json:"warm_up_ns"`
 	Keys     int           `json:"keys"`
+	Samples  int           `json:"samples,omitempty"`
 }
 
 // sample is one measurement, in the [unit] of its row. Fields that were not measured are 0.
 type sample struct {
 	Value float64 `json:"value"`
-	// Low and High are the extremes among the slices of the sample.
+	// Low and High are the extremes among the samples, or among the slices of a single one.
 	Low     float64 `json:"low,omitempty"`
 	High    float64 `json:"high,omitempty"`
 	P99     float64 `json:"p99,omitempty"`
@@ -70,7 +72,9 @@ type sample struct {
 	Memory  float64 `json:"peak_mib"`
 	JIT     float64 `json:"jit_percent,omitempty"`
 	Note    string  `json:"note,omitempty"`
-	Cost    *cost   `json:"cost,omitempty"`
+	// Unsteady is set if the system was busy with something else, so that a comparison would be unfair.
+	Unsteady bool  `json:"unsteady,omitempty"`
+	Cost     *cost `json:"cost,omitempty"`
 	// queued is for how long the last record of a measurement of latency has waited for the broker to accept it.
 	queued time.Duration
 }
@@ -95,9 +99,31 @@ func spread(value float64, parts []float64, took time.Duration) sample {
 	return s
 }
 
+func (r result) isOfSame(other result) bool {
+	return r.Row == other.Row && r.System == other.System && r.point == other.point
+}
+
+// median returns the middle one of the samples for the row, system and point of the last one, with the range of all. Errors count only if there
+// is no sample.
+func (all results) median(last result) result {
+	samples := slices.DeleteFunc(slices.Clone(all), func(r result) bool { return !r.isOfSame(last) || r.Error != "" })
+	if len(samples) == 0 {
+		return last
+	}
+	slices.SortFunc(samples, func(a, b result) int { return cmp.Compare(a.Value, b.Value) })
+	r := samples[len(samples)/2]
+	if r.Low, r.High = samples[0].Value, samples[len(samples)-1].Value; len(samples) == 1 {
+		r.Low, r.High = 0, 0
+	}
+	if len(samples) < last.Setup.Samples {
+		r.Note = list(r.Note, fmt.Sprintf("%d of %d samples", len(samples), last.Setup.Samples))
+	}
+	return r
+}
+
 // add replaces an earlier result of the same row, system and point.
 func (all *results) add(r result) {
-	if i := slices.IndexFunc(*all, func(old result) bool { return old.Row == r.Row && old.System == r.System && old.point == r.point }); i >= 0 {
+	if i := slices.IndexFunc(*all, r.isOfSame); i >= 0 {
 		(*all)[i] = r
 	} else {
 		*all = append(*all, r)

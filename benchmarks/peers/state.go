@@ -81,7 +81,7 @@ func (j *largeJob) update(ctx context.Context) error {
 	return j.warmAndRecord(ctx, j.engine, func(ctx context.Context, d time.Duration) (sample, error) {
 		s, err := backlogs(ctx, d)
 		if len(j.missing) > 0 { // RocksDB may still be compacting, so this is not its steady state
-			s.Note = "after restore"
+			s.Note, s.Unsteady = "right after a restore, so not comparable", true
 		}
 		return s, err
 	})
