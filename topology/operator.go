@@ -68,6 +68,9 @@ func (s flow) stored(operator string, o *options) flow {
 
 // settleSerdes applies [KeySerde], [ValueSerde] and [Migrate] to the serdes of what an operator stores, and checks the result.
 func (t *Topology) settleSerdes(operator string, o *options, key *run.Format, values ...*run.Format) {
+	for _, value := range values {
+		*value = forState(*value)
+	}
 	for _, chosen := range o.serdes {
 		option, what, places, used := "ValueSerde", "values", values, false
 		if chosen.ofKeys {
@@ -94,6 +97,15 @@ func (t *Topology) settleSerdes(operator string, o *options, key *run.Format, va
 		settled = append(settled, *value)
 	}
 	t.checkMigrations(operator, o, settled...)
+}
+
+// forState returns the serde for values that have come with another one, and are now stored. The JSON of a topic has to suit other
+// programs, but state must come back as it was. Keys keep their serde, because their bytes decide their partitions.
+func forState(value run.Format) run.Format {
+	if s, ok := value.(interface{ ForState() any }); ok {
+		return s.ForState().(run.Format)
+	}
+	return value
 }
 
 // checkSerde adds a mistake if a serde cannot keep state.

@@ -61,7 +61,7 @@ func encodable[K, V any](s flow) {
 
 // forTopic returns s with the serdes for a topic. It returns false if they would lose data, or if the node has a topic already.
 func (s flow) forTopic() (flow, bool) {
-	if s.value == nil || s.t.code[s.node].Topic != nil || serde.Check(s.key) != nil || serde.Check(s.value) != nil {
+	if s.value = forState(s.value); s.value == nil || s.t.code[s.node].Topic != nil || serde.Check(s.key) != nil || serde.Check(s.value) != nil {
 		return s, false
 	}
 	s.value = stores.Untagged(s.value)

@@ -40,8 +40,9 @@ type jsonCheck struct {
 	// exact is set for the JSON of [For]. The other fields say what that has to do differently.
 	exact bool
 	// dynamic is set if a part has a type for which withTypes has functions.
-	dynamic     bool
-	substitutes substitutes
+	// hasAny is set if that part is an interface.
+	dynamic, hasAny bool
+	substitutes     substitutes
 	// ownForm is set if plain encoding/json would misread one of the substitutes.
 	ownForm bool
 }
@@ -103,7 +104,7 @@ func (c *jsonCheck) value(path string, t reflect.Type, addressable bool) {
 			c.substitutes[t] = plainType(t)
 		}
 	case reflect.Interface:
-		if c.dynamic = true; t.NumMethod() > 0 {
+		if c.dynamic, c.hasAny = true, true; t.NumMethod() > 0 {
 			c.lose("%s is the interface %v, and JSON does not store which type it holds: use a struct with one field for each type", path, t)
 		}
 	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer:

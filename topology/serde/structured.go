@@ -21,7 +21,8 @@ import (
 // State must survive the encoding, so [Check] rejects types of which JSON loses a part, such as structs with unexported
 // fields. Tag a field with `json:"-"` if it may be lost. Losses that depend on the value are not found: a number in a
 // field of type any returns as a float64, bytes of a string that are not UTF-8 are replaced, and a marshal or unmarshal method
-// without its counterpart can change a value. The JSON of [For] has none of these losses.
+// without its counterpart can change a value. The JSON of [For] has none of these losses. So stores and internal topics use that
+// for such values, unless the program chooses this serde for them in particular.
 func JSON[T any]() Serde[T] { return (*jsonSerde[T])(newJSON(reflect.TypeFor[T](), false)) }
 
 type jsonSerde[T any] jsonFormat
@@ -32,6 +33,8 @@ type jsonFormat struct {
 	lost    error // see Check
 	garbled error // why encoding/json would write wrong values, or nil
 	options jsonv2.Options
+	// forState is the format of [For] if this one could change a value that it keeps. Otherwise it is this one.
+	forState *jsonFormat
 }
 
 // newJSON returns the format of [JSON], or if exact is set that of [For].
@@ -39,7 +42,12 @@ type jsonFormat struct {
 //go:noinline
 func newJSON(t reflect.Type, exact bool) *jsonFormat {
 	checked := checkJSON(t, exact)
-	f := &jsonFormat{"json(" + t.String() + ")", checked.lost, checked.garbled, json.DefaultOptionsV1()}
+	f := &jsonFormat{"json(" + t.String() + ")", checked.lost, checked.garbled, json.DefaultOptionsV1(), nil}
+	if f.forState = f; !exact {
+		if other := checkJSON(t, true); other.lost == nil && (other.hasAny || other.ownForm) {
+			f.forState = newJSON(t, true)
+		}
+	}
 	if exact && (checked.dynamic || checked.ownForm) {
 		f.name, f.options = "typed("+f.name+")", withTypes
 	} else if exact {
@@ -134,6 +142,17 @@ type namedSerde[T any] struct {
 func (s namedSerde[T]) Name() string { return s.name }
 
 func typeName[T any]() string { return reflect.TypeFor[T]().String() }
+
+// ForState returns the Serde[T] for a store or an internal topic that inherits its values from a topic with this serde.
+func (s *jsonSerde[T]) ForState() any { return (*jsonSerde[T])(s.forState) }
+
+// ForState passes the call on.
+func (s pointerSerde[T]) ForState() any {
+	if inner, ok := s.inner.(interface{ ForState() any }); ok {
+		s.inner = inner.ForState().(Serde[T])
+	}
+	return s
+}
 
 // StandardJSON tells a source to measure the decoding, because package fastjson would be faster.
 func (*jsonSerde[T]) StandardJSON() {}

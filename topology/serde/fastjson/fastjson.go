@@ -33,5 +33,13 @@ func (s fast[T]) Decode(src []byte) (T, error) {
 // Check implements the method that [serde.Check] calls.
 func (s fast[T]) Check() error { return serde.Check(s.Serde) }
 
+// ForState returns the serde for stores and internal topics. That is another one if [serde.JSON] could change a value.
+func (s fast[T]) ForState() any {
+	if other := s.Serde.(interface{ ForState() any }).ForState(); other != any(s.Serde) {
+		return other
+	}
+	return s
+}
+
 // decode reports whether the fast decoder has accepted src.
 func decode(src []byte, to any) bool { return goccy.Unmarshal(src, to) == nil }
