@@ -8,8 +8,10 @@ import (
 	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
+	"math/big"
 	"reflect"
 	"strings"
+	"time"
 )
 
 // Check returns an error if a serde is known to decode other values than it has encoded. It calls the method
@@ -42,6 +44,7 @@ type jsonCheck struct {
 	// dynamic is set if a part has a type for which withTypes has functions.
 	// hasAny is set if that part is an interface.
 	dynamic, hasAny bool
+	hasTime         bool
 	substitutes     substitutes
 	// ownForm is set if plain encoding/json would misread one of the substitutes.
 	ownForm bool
@@ -81,6 +84,10 @@ func (c *jsonCheck) value(path string, t reflect.Type, addressable bool) {
 	}
 	c.seen[jsonPlace{t, addressable}] = true
 	c.dynamic = c.dynamic || t == reflect.TypeFor[json.RawMessage]() || t == reflect.TypeFor[json.Number]()
+	c.hasTime = c.hasTime || t == reflect.TypeFor[time.Time]()
+	if t == reflect.TypeFor[big.Float]() {
+		c.lose("%s is a big.Float, which returns from JSON rounded to 64 bits: use a *big.Rat", path)
+	}
 	if c.exact && isMessage(t) {
 		c.substitutes[t], c.ownForm = nil, true
 		return

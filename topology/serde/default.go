@@ -26,7 +26,7 @@ import (
 //
 // It calls the marshal and unmarshal methods of a type only if that has both. A protobuf message within a value keeps its unknown
 // fields. A NaN, an infinity or a year after 9999 within a value is an error that names the field. An empty slice or map with the
-// tag omitempty returns as nil.
+// tag omitempty returns as nil. A time.Time keeps its instant and its offset, but returns in UTC if that offset has seconds.
 //
 // Keys are equal if their bytes are. So with JSON, the same time.Time in two zones is two keys: convert it to UTC.
 func For[T any]() Serde[T] {

@@ -158,6 +158,24 @@ func TestForKeepsTheSignOfZero(t *testing.T) {
 	}
 }
 
+// Before 1893, the offset of Berlin has seconds, for which the JSON of a time has no place.
+func TestForKeepsTheInstantOfATime(t *testing.T) {
+	never := time.Time{}.In(time.FixedZone("Berlin", 53*60+28))
+	summer := time.Date(2026, 7, 1, 0, 0, 0, 0, time.FixedZone("Berlin", 7200))
+	if got, text := stored(t, map[string]time.Time{"never": never, "summer": summer}); !got["never"].IsZero() || got["summer"].Hour() != 0 || !got["summer"].Equal(summer) {
+		t.Errorf("%s returns as %v", text, got)
+	}
+	if got, text := stored(t, []any{never}); !got[0].(time.Time).IsZero() {
+		t.Errorf("%s returns as %v", text, got)
+	}
+}
+
+func TestABigFloatIsNotForStores(t *testing.T) {
+	if err := serde.Check(serde.For[struct{ F *big.Float }]()); err == nil || !strings.Contains(err.Error(), "rounded") {
+		t.Errorf("the error is %v", err)
+	}
+}
+
 func TestForKeepsAllOfAMessageInAStruct(t *testing.T) {
 	type event struct {
 		*timestamppb.Timestamp

@@ -50,6 +50,8 @@ func newJSON(t reflect.Type, exact bool) *jsonFormat {
 	}
 	if exact && (checked.dynamic || checked.ownForm) {
 		f.name, f.options = "typed("+f.name+")", withTypes
+	} else if exact && checked.hasTime {
+		f.options = withTimes
 	} else if exact {
 		f.options = onlyUTF8
 	}

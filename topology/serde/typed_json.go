@@ -18,8 +18,10 @@ import (
 
 var (
 	onlyUTF8  = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false))
+	withTimes = jsonv2.JoinOptions(onlyUTF8, jsonv2.WithMarshalers(jsonv2.MarshalToFunc(marshalTime)))
 	withTypes = jsonv2.JoinOptions(onlyUTF8,
-		jsonv2.WithMarshalers(jsonv2.JoinMarshalers(jsonv2.MarshalToFunc(marshalAny), jsonv2.MarshalToFunc(marshalRaw), jsonv2.MarshalToFunc(marshalNumber))),
+		jsonv2.WithMarshalers(jsonv2.JoinMarshalers(jsonv2.MarshalToFunc(marshalAny), jsonv2.MarshalToFunc(marshalRaw), jsonv2.MarshalToFunc(marshalNumber),
+			jsonv2.MarshalToFunc(marshalTime))),
 		jsonv2.WithUnmarshalers(jsonv2.JoinUnmarshalers(jsonv2.UnmarshalFromFunc(unmarshalAny), jsonv2.UnmarshalFromFunc(unmarshalRaw),
 			jsonv2.UnmarshalFromFunc(unmarshalNumber))))
 )
@@ -88,6 +90,14 @@ func unmarshalAny(d *jsontext.Decoder, v *any) error {
 	err = jsonv2.Unmarshal(typed.Value, value.Interface(), d.Options())
 	*v = value.Elem().Interface()
 	return err
+}
+
+// marshalTime keeps the instant of a time whose offset has seconds, such as the zero time in Berlin. Its usual text would leave them out.
+func marshalTime(e *jsontext.Encoder, at *time.Time) error {
+	if _, offset := at.Zone(); offset%60 == 0 {
+		return errors.ErrUnsupported
+	}
+	return jsonv2.MarshalEncode(e, at.UTC())
 }
 
 func marshalRaw(e *jsontext.Encoder, raw *json.RawMessage) error {

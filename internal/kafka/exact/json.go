@@ -7,6 +7,7 @@ import (
 	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
+	"math/big"
 	"reflect"
 	"time"
 )
@@ -27,14 +28,25 @@ func UnmarshalJSON(text []byte, to any) error {
 var exactly = jsonv2.JoinOptions(json.DefaultOptionsV1(), json.UnmarshalArrayFromAnyLength(false), jsontext.AllowInvalidUTF8(false),
 	jsontext.AllowDuplicateNames(false), json.ReportErrorsWithLegacySemantics(false), jsonv2.WithUnmarshalers(jsonv2.UnmarshalFromFunc(unmarshalExactly)))
 
+// MarshalTime makes JSON keep the instant of every time, see [ForRFC3339].
+var MarshalTime = jsonv2.MarshalToFunc(func(e *jsontext.Encoder, at *time.Time) error {
+	if other := ForRFC3339(*at); other.Location() != at.Location() {
+		return jsonv2.MarshalEncode(e, other)
+	}
+	return errors.ErrUnsupported // which means to encode it as usual
+})
+
 func unmarshalExactly(d *jsontext.Decoder, to any) error {
+	if _, rounds := to.(*big.Float); rounds {
+		return errors.New("a big.Float would round the number: make the field a json.Number")
+	}
 	token := d.PeekKind()
 	if token != 'n' && token != '0' {
 		return errors.ErrUnsupported // which means to decode it as usual
 	}
 	v := reflect.ValueOf(to).Elem()
 	_, fromText := to.(encoding.TextUnmarshaler)
-	if decodesItself(to) && v.Type() != reflect.TypeFor[time.Time]() {
+	if decodesItself(to) && v.Type() != reflect.TypeFor[time.Time]() && v.Type() != reflect.TypeFor[json.Number]() {
 		return errors.ErrUnsupported
 	}
 	switch kind := v.Kind(); {

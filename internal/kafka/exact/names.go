@@ -9,11 +9,18 @@ import (
 	"strings"
 )
 
+// SimilarNames reports whether two names differ at most in case, underscores and hyphens, such as CustomerID and customer_id.
+func SimilarNames(a, b string) bool {
+	return strings.EqualFold(separators.Replace(a), separators.Replace(b))
+}
+
+var separators = strings.NewReplacer("_", "", "-", "")
+
 // WithoutOtherCases returns JSON without the members that would take the place of another one. encoding/json ignores the case of
 // names, so in {"p":1,"P":2} both go into a field with the name "p". Here "P" is removed, and passed to removed if that is not nil.
 // If caseMatters has both names, "P" is removed even where there is no "p".
 func WithoutOtherCases(text []byte, goType reflect.Type, caseMatters map[string]bool, removed func(name string, value []byte)) []byte {
-	f := caseFilter{jsontext.NewDecoder(bytes.NewReader(text)), text, slices.Clone(text), caseMatters, removed, map[reflect.Type]jsonFields{}}
+	f := caseFilter{jsontext.NewDecoder(bytes.NewReader(text)), text, slices.Clone(text), caseMatters, removed, map[reflect.Type]Fields{}}
 	if f.value(goType) != nil {
 		return text // decoding finds the error again
 	}
@@ -26,7 +33,7 @@ type caseFilter struct {
 	text, out   []byte
 	caseMatters map[string]bool
 	removed     func(name string, value []byte)
-	structs     map[reflect.Type]jsonFields
+	structs     map[reflect.Type]Fields
 }
 
 // value reads a value for a Go type, which is nil if there is none.
@@ -58,7 +65,7 @@ func (f *caseFilter) parts(read func() error) error {
 
 func (f *caseFilter) object(t reflect.Type) error {
 	if f.structs[t] == nil {
-		f.structs[t] = fieldsOf(t)
+		f.structs[t] = FieldsOf(t)
 	}
 	type member struct {
 		name, field       string
@@ -73,7 +80,7 @@ func (f *caseFilter) object(t reflect.Type) error {
 			return err
 		}
 		m.name, m.value = name.String(), f.InputOffset()
-		if m.field = fields.match(m.name); m.field == m.name {
+		if m.field = fields.Match(m.name); m.field == m.name {
 			exact[m.field] = true
 		}
 		err = f.value(fields[m.field])
@@ -98,11 +105,15 @@ func (f *caseFilter) object(t reflect.Type) error {
 	return err
 }
 
-// jsonFields has the types of the fields of a struct by their names in JSON.
-type jsonFields map[string]reflect.Type
+// Fields has the types of the fields of a struct by their names in JSON.
+type Fields map[string]reflect.Type
 
-func fieldsOf(t reflect.Type) jsonFields {
-	fields := jsonFields{}
+// FieldsOf returns the fields of a struct. One with an unmarshal method has none.
+func FieldsOf(t reflect.Type) Fields {
+	fields := Fields{}
+	if decodesItself(reflect.New(t).Interface()) {
+		return fields
+	}
 	for _, f := range reflect.VisibleFields(t) {
 		if tagged, _, _ := strings.Cut(f.Tag.Get("json"), ","); f.IsExported() && f.Tag.Get("json") != "-" {
 			fields[cmp.Or(tagged, f.Name)] = f.Type
@@ -111,8 +122,8 @@ func fieldsOf(t reflect.Type) jsonFields {
 	return fields
 }
 
-// match returns the name of the field that gets a member, or "".
-func (fields jsonFields) match(member string) string {
+// Match returns the name of the field that gets a member, or "".
+func (fields Fields) Match(member string) string {
 	if fields[member] != nil {
 		return member
 	}
