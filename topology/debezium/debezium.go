@@ -29,7 +29,13 @@ import (
 //
 // K is the type of the primary key, or a struct with its columns if it has several. Row is a struct with the columns that the program uses.
 // The field CustomerID gets the column customer_id, or any other that differs only in case and underscores. The tag `db:"name"` sets
-// the name, and `db:"-"` leaves the field out. A column that the table lacks is an error, unless its field is a pointer.
+// the name, and `db:"-"` leaves the field out.
+//
+// It is an error if a record lacks the column of a field, also for a pointer. Records from before a change of the table need an option in the tag:
+//
+//	`db:",default=null"`       the column was added, and is NULL in the rows that existed
+//	`db:",default=EUR"`        the column was added with this default; it must be the last option
+//	`db:"remark,alias=note"`   the column was renamed from note
 //
 // A value arrives unchanged, or its record is an error that names the column. The Go types are:
 //
@@ -92,7 +98,7 @@ func (f *format) Check() error {
 	if !f.options.Key && (f.goType.Kind() != reflect.Struct || !avro.IsStruct(f.goType)) {
 		return fmt.Errorf("%v has no columns: use a struct with exported fields", f.goType)
 	}
-	return nil
+	return f.options.CheckTags(f.goType)
 }
 
 // Prepare implements serde.Schema.

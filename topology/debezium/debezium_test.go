@@ -7,8 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math/big"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -170,7 +172,8 @@ func TestRecordedChangesThatCannotBeRead(t *testing.T) {
 			read[oddKey, struct{ J map[string]any }](t, registry, update):       large,
 			read[oddKey, struct{ I []int }](t, registry, update):                large,
 			read[oddKey, struct{ U []string }](t, registry, update):             large,
-			read[oddKey, struct{ Untill string }](t, registry, update):          `lacks field "Untill"`,
+			read[oddKey, struct{ Untill string }](t, registry, update):          `no column for field "Untill"`,
+			read[oddKey, struct{ Untill *string }](t, registry, update):         `no column for field "Untill"`,
 			read[int, struct{ Until string }](t, registry, update):              "the primary key has 2 columns",
 			read[struct{ ID int }, struct{ Until string }](t, registry, update): `the key has a value in field "shop"`,
 			read[oddKey, struct{ Until string }](t, registry, records[1]):       "truncated",
@@ -196,7 +199,7 @@ func TestJSONWithoutSchemas(t *testing.T) {
 		JSON  struct{ A int }
 		At    time.Time
 		List  []*int
-		New   *string
+		New   *string `db:",default=null"`
 	}
 	for got, want := range map[string]string{
 		read[int64, fitting](t, nil, r): `[1,{"N":9007199254740993,"Real":0.1,"NaN":"NaN","Any":"2469/200","Bytes":"AP+A","JSON":{"A":1},` +
@@ -204,7 +207,7 @@ func TestJSONWithoutSchemas(t *testing.T) {
 		read[int64, struct{ Money *big.Rat }](t, nil, r):                                              "schemas.enable=true",
 		read[int64, struct{ Day time.Time }](t, nil, r):                                               "without a unit",
 		read[int64, struct{ N float64 }](t, nil, r):                                                   "cannot hold",
-		read[int64, struct{ Other int }](t, nil, r):                                                   `lacks field "Other"`,
+		read[int64, struct{ Other int }](t, nil, r):                                                   `no column for field "Other"`,
 		read[struct{ ID int }, fitting](t, nil, rawRecord{[]byte(`{"id":1,"shop":"a"}`), nil}):        `the key has a value in field "shop"`,
 		read[int64, fitting](t, nil, rawRecord{r.Key, []byte(`{"id":1,"__deleted":"true"}`)}):         `[1,null]`,
 		read[int64, fitting](t, nil, rawRecord{r.Key, []byte(`{"after":null,"source":{},"op":"d"}`)}): `[1,null]`,
@@ -228,6 +231,61 @@ func TestColumnsWithoutSchemas(t *testing.T) {
 		{read[int, struct{ V *big.Rat }](t, nil, column(`"1234"`)), "decimal.format=NUMERIC"},
 		{read[int, struct{ V []*big.Rat }](t, nil, column(`[1234,1E+3,12.50,1.00000000000000000001]`)),
 			`["1234","1000","25/2","100000000000000000001/100000000000000000000"]`},
+	} {
+		if !strings.Contains(c[0], c[1]) {
+			t.Errorf("got %s, want %s", c[0], c[1])
+		}
+	}
+}
+
+func TestATableThatHasChanged(t *testing.T) {
+	t.Parallel()
+	type row struct {
+		Remark   *string         `db:",alias=note"`
+		Currency string          `db:",default=EUR"`
+		Total    *big.Rat        `db:",default=1.5"`
+		Photo    []byte          `db:",default=null"`
+		Details  json.RawMessage `db:",default=null"`
+	}
+	r := withSchema(map[string]string{"note": "a"})
+	decoded, err := debezium.Topic[int, row]("t").Decode(r.Key, r.Value, time.Now(), nil)
+	must(t, err)
+	if want := (&row{new("a"), "EUR", big.NewRat(3, 2), nil, nil}); !reflect.DeepEqual(decoded.Value, want) {
+		t.Errorf("an old row is %+v", decoded.Value)
+	}
+
+	top := topology.New()
+	top.From(debezium.Topic[int, struct {
+		Remark *string `db:",alias:note"`
+	}]("t")).ToTable("t")
+	if _, err := top.Build(); !strings.Contains(fmt.Sprint(err), "unknown option") {
+		t.Errorf("the error for a misspelled option is %v", err)
+	}
+}
+
+// withSchema returns a row of texts as JsonConverter writes it behind ExtractNewRecordState.
+func withSchema(columns map[string]string) rawRecord {
+	var fields []any
+	for _, name := range slices.Sorted(maps.Keys(columns)) {
+		fields = append(fields, map[string]any{"field": name, "type": "string", "optional": true})
+	}
+	value, _ := json.Marshal(map[string]any{"schema": map[string]any{"type": "struct", "fields": fields}, "payload": columns})
+	return rawRecord{[]byte(`{"id":1}`), value}
+}
+
+func TestColumnsThatCouldBeTakenForOthers(t *testing.T) {
+	t.Parallel()
+	type tagged struct {
+		ID string `db:"user_id"`
+	}
+	audit, twins := map[string]string{"op": "d", "after": "{}", "source": "shop"}, withSchema(map[string]string{"user_id": "a", "userid": "b"})
+	plain, _ := json.Marshal(audit)
+	for _, c := range [][2]string{
+		{read[int, struct{ Op string }](t, nil, withSchema(audit)), `[1,{"Op":"d"}]`},
+		{read[int, struct{ Op string }](t, nil, rawRecord{twins.Key, plain}), `[1,{"Op":"d"}]`},
+		{read[int, struct{ UserID string }](t, nil, twins), "put the right name into its tag"},
+		{read[int, tagged](t, nil, twins), `[1,{"ID":"a"}]`},
+		{read[int, struct{ V []byte }](t, nil, withSchema(map[string]string{"v": "00ff"})), "binary.handling.mode"},
 	} {
 		if !strings.Contains(c[0], c[1]) {
 			t.Errorf("got %s, want %s", c[0], c[1])

@@ -91,7 +91,7 @@ func (f *format) rowOf(registry *serde.Registry, src []byte) (*record, error) {
 	if err != nil || change == nil {
 		return nil, err
 	}
-	if !isEnvelope(func(name string) bool { return change.Field(name) != nil }) {
+	if !change.isEnvelope() {
 		if change.Field(deletedField) == nil {
 			return change, nil
 		}
@@ -129,7 +129,11 @@ const deletedField = "__deleted"
 
 var errNoRow = errors.New(`the change has no row in its field "after"`)
 
-func isEnvelope(has func(field string) bool) bool { return has("op") && has("after") && has("source") }
+// isEnvelope tells a change from a row without an envelope. The row of an audit table can have columns with the same names, but its source is no record.
+func (r *record) isEnvelope() bool {
+	source, isRecord := r.Field("source"), func(t *avro.Type) bool { return t.Kind == avro.Record }
+	return r.Field("op") != nil && r.Field("after") != nil && source != nil && (isRecord(source.Type) || slices.ContainsFunc(source.Type.Branches, isRecord))
+}
 
 // checkOperation reports whether a change leaves a row, and returns an error unless it is about one row.
 func checkOperation(op string) (hasRow bool, err error) {
@@ -187,7 +191,7 @@ func (f *format) openJSON(src []byte) (*record, error) {
 
 // openWithoutSchema removes the envelope itself, because only the Go type of the row can stand in for the schema.
 func (f *format) openWithoutSchema(text []byte, top members) (*record, error) {
-	if !f.options.Key && isEnvelope(func(name string) bool { return top[name] != nil }) {
+	if !f.options.Key && top["op"] != nil && top["after"] != nil && top["source"].Kind() == '{' { // see record.isEnvelope
 		if hasRow, err := checkOperation(strings.Trim(string(top["op"]), `"`)); !hasRow {
 			return nil, err
 		}

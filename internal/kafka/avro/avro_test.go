@@ -36,6 +36,7 @@ func debezium(kind, name string) string {
 const (
 	cents    = `{"type":"bytes","logicalType":"decimal","precision":24,"scale":2}`
 	variable = `{"type":"record","name":"io.debezium.data.VariableScaleDecimal","fields":[{"name":"scale","type":"int"},{"name":"value","type":"bytes"}]}`
+	anyScale = `{"type":"bytes","logicalType":"big-decimal"}`
 	suit     = `{"type":"enum","name":"Suit","symbols":["A","B"]}`
 	point    = `{"type":"record","name":"P","fields":[{"name":"x","type":"int"}]}`
 	optional = `["null","long"]`
@@ -98,6 +99,11 @@ func TestValuesArriveUnchanged(t *testing.T) {
 		{cents, `12.00`, 12},
 		{cents, `12.50`, refused[int64]("cannot hold")},
 		{cents, `12345678901234567890.12`, refused[float64]("cannot hold")},
+		{cents, `12345678901234567890.12`, refused[*big.Float]("would round")},
+		{`"string"`, `"null"`, refused[json.Number]("does not fit")},
+		{`"string"`, `"0x10"`, refused[*big.Int]("does not fit")},
+		{anyScale, `-12.50`, "-12.50"},
+		{anyScale, `0.001`, big.NewRat(1, 1000)},
 		{variable, `12.345`, big.NewRat(12345, 1000)},
 		{variable, `-0.0010`, "-0.0010"},
 		{with("long", "timestamp-micros"), `"1969-12-31T23:59:59.999Z"`, at},
@@ -182,7 +188,13 @@ func TestWritingRoundsOnlyTimes(t *testing.T) {
 		{with("int", "date"), time.Date(2026, 1, 2, 0, 0, 0, 0, berlin), `"2026-01-02"`},
 		{with("int", "date"), time.Unix(1, 0), "has a time of day"},
 		{record(with("int", "date")), dated{time.Unix(-1, 0).UTC()}, `{"x":"1969-12-31"}`},
-		{with("int", "time-millis"), 1000 * time.Hour, "cannot hold"},
+		{with("int", "time-millis"), 24 * time.Hour, "is a time of day"},
+		{with("long", "time-micros"), -time.Second, "is a time of day"},
+		{debezium("long", "MicroTime"), 24 * time.Hour, `"24:00:00"`},
+		{debezium("int", "Time"), 1000 * time.Hour, "cannot hold"},
+		{with("string", "uuid"), "", "other readers would fail"},
+		{`{"type":"record","name":"R","fields":[{"name":"x","type":` + with("string", "uuid") + `,"default":""}]}`, struct{}{}, `{"x":""}`},
+		{`"string"`, time.Unix(0, 0).In(time.FixedZone("Monrovia", -2670)), `"1970-01-01T00:00:00Z"`},
 		{record(`["null","int","long"]`), x[any]{int64(7)}, `{"x":{"long":7}}`},
 		{`[` + point + `,` + record(`"int"`) + `]`, map[string]any{"x": 1}, "fits several branches"},
 		{point, map[string]any{"x": 1, "y": 2}, `field "y" of the Go type is not in the schema`},
@@ -227,6 +239,9 @@ func TestJSONInput(t *testing.T) {
 		{with("long", "timestamp-millis"), `"2026-01-02T03:04:05.0001Z"`, "not precise enough"},
 		{with("long", "local-timestamp-millis"), `"2026-01-02T03:04:05+02:00"`, "is not a time such as"},
 		{with("int", "date"), `1`, `"1970-01-02"`},
+		{with("int", "date"), `20260131`, "would count the days"},
+		{with("int", "time-millis"), `"25:00"`, "is a time of day"},
+		{with("string", "uuid"), `"nope"`, "other readers would fail"},
 		{point, `{"x":1,"y":2}`, `field "y" is not in the schema`},
 		{point, `{"x":1,"x":2}`, "duplicate"},
 		{point, `{"x":1} 2`, "after top-level value"},
@@ -261,10 +276,73 @@ func TestTags(t *testing.T) {
 	}
 	schema := parse(t, `{"type":"record","name":"R","fields":[{"name":"x","type":["null","int"]},{"name":"old","type":"boolean"}]}`)
 	var got tagged
-	err := schema.Decoder(reflect.TypeOf(got), Options{})([]byte{0, 1}, &got)
+	err := cmp.Or(Options{}.CheckTags(reflect.TypeOf(got)), schema.Decoder(reflect.TypeOf(got), Options{})([]byte{0, 1}, &got))
 	want := tagged{inner{}, "a,b", "12", new(float32(0.1)), nil, big.NewRat(3, 2), time.Unix(1, 0).UTC(), []int{}, map[string]int{}, true, 0}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v and %v", got, err)
+	}
+}
+
+// The bytes are those of BigDecimalConversion in Apache Avro 1.12 for Java.
+func TestBigDecimalsOfJava(t *testing.T) {
+	schema := parse(t, anyScale)
+	for number, java := range map[string]string{"12.5": "027d02", "-0.001": "02ff06", "0": "020000", "1e3": "020105",
+		"123456789012345678901234567.890": "1a018ee90ff6c373e0ee4e3f0ad206"} {
+		data, err := schema.FromJSON([]byte(number))
+		var got big.Rat
+		err = cmp.Or(err, schema.Decoder(ratType, Options{})(data, &got))
+		if want, _ := new(big.Rat).SetString(number); err != nil || fmt.Sprintf("%x", data[1:]) != java || got.Cmp(want) != 0 {
+			t.Errorf("%s is %x, and returns as %v with %v", number, data, &got, err)
+		}
+	}
+	if text, err := schema.ToJSON(appendBytes(nil, "12.5")); err == nil {
+		t.Errorf("a text is shown as %s", text)
+	}
+}
+
+func TestLeadingZerosAreNotOctal(t *testing.T) {
+	var got big.Int
+	if err := stringType.Decoder(bigIntType, Options{})(appendBytes(nil, "010"), &got); err != nil || got.Int64() != 10 {
+		t.Errorf("got %v and %v", &got, err)
+	}
+}
+
+// A pointer or a default must not hide a value that the record has under another name.
+func TestFieldsWithOtherNames(t *testing.T) {
+	const renamed, snake = `{"name":"ccy","aliases":["currency"],"type":"string"}`, `{"name":"user_id","type":"string"}`
+	type defaulted struct {
+		Currency string `avro:"currency,default=EUR"`
+	}
+	type both struct {
+		Old *string `avro:"currency"`
+		New *string `avro:"ccy"`
+	}
+	type twins struct {
+		UserID *string
+		Old    string `avro:"user_id"`
+	}
+	for _, c := range []struct {
+		field string
+		to    any
+		want  string // the JSON, or a part of the error
+	}{
+		{renamed, new(defaulted), `{"Currency":"x"}`},
+		{renamed, new(both), `{"Old":null,"New":"x"}`},
+		{snake, new(struct{ UserID *string }), `field "UserID" is not in the schema, but "user_id" is`},
+		{snake, new(twins), `{"UserID":null,"Old":"x"}`},
+		{snake, new(struct{ Other *string }), `{"Other":null}`},
+	} {
+		schema := parse(t, `{"type":"record","name":"R","fields":[`+c.field+`]}`)
+		err := schema.Decoder(reflect.TypeOf(c.to).Elem(), Options{})(appendBytes(nil, "x"), c.to)
+		if text, _ := json.Marshal(c.to); err == nil && string(text) != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("a %T gets %s with %v, want %s", c.to, text, err, c.want)
+		}
+	}
+	type misspelled struct {
+		Note *string `avro:"memo,aliases=note"`
+	}
+	if err := (Options{}).CheckTags(reflect.TypeFor[x[[]misspelled]]()); !strings.Contains(fmt.Sprint(err), `"x.memo" has the unknown option "aliases=note"`) {
+		t.Errorf("the error for a misspelled option is %v", err)
 	}
 }
 

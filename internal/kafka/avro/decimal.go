@@ -13,8 +13,12 @@ func (r *reader) decimal(t *Type) string {
 	if t.Kind == Record {
 		scale = int(r.integer(t.Fields[0].Type))
 		data = r.bytes(t.Fields[1].Type)
-	} else {
-		data = r.bytes(t)
+	} else if data = r.bytes(t); t.name == bigDecimalName && r.err == nil { // the bytes contain the integer as bytes, and then the scale
+		inner := newReader(data)
+		data, scale = inner.take(inner.long()), int(inner.long())
+		if inner.close() != nil {
+			r.fail(errField("is not a valid big-decimal"))
+		}
 	}
 	if !r.spend(min(max(scale, -scale), exact.MaxScale) / 4) { // the zeros of its text
 		return ""
@@ -39,6 +43,9 @@ func (t *Type) appendDecimal(dst []byte, text string) ([]byte, error) {
 	}
 	if t.Kind == Record {
 		return appendBytes(binary.AppendVarint(dst, int64(scale)), exact.DecimalBytes(n, 0)), nil
+	}
+	if t.name == bigDecimalName {
+		return appendBytes(dst, binary.AppendVarint(appendBytes(nil, exact.DecimalBytes(n, 0)), int64(scale))), nil
 	}
 	if n, ok = exact.Unscaled(text, t.scale); !ok {
 		return nil, errField("has %d digits after the point, and %.100s needs more: round it", t.scale, text)

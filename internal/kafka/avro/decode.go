@@ -86,6 +86,8 @@ func (d *decoders) create(b binding) decode {
 			read(r, value)
 			v.Set(value)
 		}
+	case d.Columns && t.Kind == String && t.meaning == plain && b.goType == reflect.TypeFor[[]byte]():
+		return refusal(errField("is a text, which can also stand for bytes in base64 or hex: make the field a string, or remove binary.handling.mode from the connector"))
 	case t.Kind == Record && IsStruct(b.goType):
 		return d.structure(b)
 	case t.Kind == Record && isStringMap(b.goType):
@@ -202,18 +204,29 @@ func (d *decoders) recordAsMap(b binding) decode {
 func (d *decoders) structure(b binding) decode {
 	byField := map[*Field]decode{}
 	var missing []decode
-	for _, f := range d.fieldsOf(b.goType) {
-		defined := b.own.Field(f.name)
-		if defined != nil {
-			f.aliases = slices.Concat(f.aliases, defined.aliases)
+	fields, used := d.fieldsOf(b.goType), map[*Field]bool{}
+	for i, f := range fields {
+		if defined := b.own.Field(f.name); defined != nil {
+			fields[i].aliases = slices.Concat(f.aliases, defined.aliases)
 		}
+		used[d.fieldFor(fields[i], b.t)] = true
+	}
+	for _, f := range fields {
 		g := d.fieldFor(f, b.t)
+		if g == nil { // the producer may have renamed the field, and have kept the old name as an alias
+			g = b.t.findField(func(g *Field) bool { return !used[g] && slices.Contains(g.aliases, f.name) })
+		}
+		var similar *Field
 		if g == nil || g.Name != f.name {
 			d.lacked = cmp.Or(d.lacked, f.name)
+			similar = b.t.findField(func(other *Field) bool { return other != g && !used[other] && exact.SimilarNames(other.Name, f.name) })
 		}
 		switch {
+		case similar != nil:
+			missing = append(missing, refusal(within(f.name, errField("is not in the schema, but %.100q is: "+
+				"put the right name into its tag, or add a field for that one too", similar.Name))))
 		case g == nil:
-			missing = append(missing, d.missing(f, defined))
+			missing = append(missing, d.missing(f, b.own.Field(f.name)))
 		case byField[g] != nil:
 			return refusal(within(g.Name, errField("belongs to two fields of %v: rename one", b.goType)))
 		default:
@@ -277,10 +290,13 @@ func (d *decoders) extra(g *Field) decode {
 // missing returns the function for a field of the struct that the record lacks. defined is that field in the Definition, or nil.
 func (d *decoders) missing(f goField, defined *Field) decode {
 	if (defined == nil || !defined.hasDefault) && f.hasDefault {
-		defined = f.defaultField()
+		defined = d.defaultField(f)
 	}
 	switch {
 	case defined != nil && defined.hasDefault:
+	case d.Columns:
+		return refusal(&fieldError{[]string{f.name}, "the row has no column for field ", ": check the name. If the column was added later, " +
+			"give the field a tag such as `db:\",default=null\"`, and if it was renamed, one such as `db:\"new,alias=old\"`"})
 	case f.goType.Kind() == reflect.Pointer:
 		return func(*reader, reflect.Value) {}
 	default:
@@ -298,7 +314,7 @@ func (d *decoders) missing(f goField, defined *Field) decode {
 }
 
 // defaultField returns a field with the default in the tag. That is JSON, but a string needs no quotes.
-func (f goField) defaultField() *Field {
+func (o Options) defaultField(f goField) *Field {
 	goType := withoutPointers(f.goType)
 	g := &Field{Type: guess(goType, 0), hasDefault: true}
 	for _, branch := range g.Type.Branches {
@@ -318,7 +334,7 @@ func (f goField) defaultField() *Field {
 	}
 	g.standard, _ = decodeJSON(f.standard) // it is replaced if it is no JSON
 	_, quoted := g.standard.(string)
-	isNull := f.standard == "null" && goType != f.goType
+	isNull := f.standard == "null" && (goType != f.goType || o.Columns)
 	if !json.Valid([]byte(f.standard)) || (goType.Kind() == reflect.String || isByteSlice(goType)) && !quoted && !isNull {
 		g.standard = f.standard
 	}
@@ -334,6 +350,15 @@ func scalar(b binding) decode {
 		return timeDecoder(t)
 	case b.goType == durationType:
 		return durationDecoder(t)
+	case b.goType == bigFloatType:
+		return refusal(errField("is a big.Float, which would round the number: make it a *big.Rat"))
+	case b.goType == bigIntType && t.Kind == String: // its UnmarshalText takes "010" for an octal number
+		return textDecoder(b, func(text string, v reflect.Value) error {
+			if _, ok := v.Addr().Interface().(*big.Int).SetString(text, 10); !ok {
+				return strconv.ErrSyntax
+			}
+			return nil
+		})
 	case t.isBytes() && (isByteArray(b.goType) || isByteSlice(b.goType)):
 		return bytesDecoder(b)
 	case implements[encoding.TextUnmarshaler](b.goType) && (t.Kind == String || t.Kind == Enum || zero.Kind() == reflect.Struct && (number || t.hasText())):
@@ -343,7 +368,9 @@ func scalar(b binding) decode {
 	case zero.Kind() == reflect.String && (t.Kind == String || t.isBytes() && t.meaning == plain) && b.goType != numberType:
 		return func(r *reader, v reflect.Value) { v.SetString(string(r.bytes(t))) }
 	case b.goType == numberType && (number && t.unit == 0 || t.Kind == String):
-		return textDecoder(b, func(text string, v reflect.Value) error { return json.Unmarshal([]byte(text), v.Addr().Interface()) })
+		return textDecoder(b, func(text string, v reflect.Value) error {
+			return exact.UnmarshalJSON([]byte(text), v.Addr().Interface())
+		})
 	case zero.Kind() == reflect.String && t.hasText() && b.goType != numberType:
 		return textDecoder(b, func(text string, v reflect.Value) error { v.SetString(text); return nil })
 	case t.Kind == String && isByteSlice(b.goType):

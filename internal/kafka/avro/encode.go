@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/leatlog/leat/internal/kafka/exact"
 )
 
 // Encoder appends the value behind a pointer. It is safe for concurrent use.
@@ -292,13 +294,19 @@ func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error)
 			return b.appendTime(dst, *pointerTo(v).Interface().(*time.Time))
 		}, nil
 	case b.goType == durationType && t.isDuration() && t.isInteger():
-		return func(dst []byte, v reflect.Value) ([]byte, error) { return t.appendInteger(dst, v.Int()/int64(t.unit)) }, nil
+		return func(dst []byte, v reflect.Value) ([]byte, error) {
+			n, err := t.unitsOfDuration(time.Duration(v.Int()))
+			if err != nil {
+				return nil, err
+			}
+			return t.appendInteger(dst, n)
+		}, nil
 	case b.goType == timeType || b.goType == durationType:
 	case b.goType == ratType && (t.meaning == decimal || t.isInteger() && t.unit == 0 || t.Kind == String):
 		return func(dst []byte, v reflect.Value) ([]byte, error) {
 			rat := pointerTo(v).Interface().(*big.Rat)
-			digits, exact := rat.FloatPrec()
-			if !exact {
+			digits, ends := rat.FloatPrec()
+			if !ends {
 				return nil, errField("is %.100s, which has no end as a decimal: round it", rat.String())
 			}
 			return t.appendText(dst, rat.FloatString(digits))
@@ -358,7 +366,7 @@ func (b binding) appendTime(dst []byte, at time.Time) ([]byte, error) {
 	if t.Kind == String && t.meaning == date {
 		return appendBytes(dst, at.Format(time.DateOnly)+"Z"), nil
 	} else if t.Kind == String {
-		return appendBytes(dst, at.Format(time.RFC3339Nano)), nil
+		return appendBytes(dst, exact.ForRFC3339(at).Format(time.RFC3339Nano)), nil
 	}
 	n, err := t.unitsOf(at)
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/kafka/exact"
 )
 
 // Options say how data gets into a Go type.
@@ -19,7 +21,8 @@ type Options struct {
 	Key bool
 	// Definition is the schema of the Go type, or nil. It adds to the struct tags.
 	Definition *Type
-	// Columns takes the names of fields from the struct tag db and not avro. A field without that tag matches regardless of case and underscores.
+	// Columns takes the names of fields from the struct tag db and not avro. A field without a name in that tag matches regardless of case
+	// and underscores. A pointer only stands for NULL, so it also needs a default if its column can be missing.
 	Columns bool
 	// Check can refuse the data of each field of the outermost record that the Go type has. It returns a text such as "is not known",
 	// or else "". It can be nil.
@@ -31,6 +34,8 @@ var (
 	durationType = reflect.TypeFor[time.Duration]()
 	numberType   = reflect.TypeFor[json.Number]()
 	ratType      = reflect.TypeFor[big.Rat]()
+	bigIntType   = reflect.TypeFor[big.Int]()
+	bigFloatType = reflect.TypeFor[big.Float]()
 )
 
 func withoutPointers(t reflect.Type) reflect.Type {
@@ -84,6 +89,8 @@ type goField struct {
 	omitZero bool
 	// declared has the logical type and the aliases of the type that the tag gives, or is nil.
 	declared *Type
+	// unknown is an option that has no meaning, or "".
+	unknown string
 }
 
 // tagOptions matches the options of a tag. A default is the last one, and can contain commas.
@@ -115,7 +122,9 @@ func (o Options) collect(t reflect.Type, index []int, outer []reflect.Type) (fie
 			}
 		case sf.IsExported():
 			for _, option := range tagOptions.FindAllString(options, -1) {
-				f.apply(option)
+				if !o.Columns || option != "key" { // that is for a sink, which can get the same struct
+					f.apply(option)
+				}
 			}
 			fields = append(fields, f)
 		}
@@ -146,6 +155,8 @@ func (f *goField) apply(option string) {
 	case l.meaning != plain:
 		l.name = option
 		declare().logical = l
+	case option != "inline":
+		f.unknown = option
 	}
 }
 
@@ -154,13 +165,17 @@ func (o Options) fieldFor(f goField, record *Type) *Field {
 	if g := record.Field(append([]string{f.name}, f.aliases...)...); g != nil || !o.Columns || f.tagged {
 		return g
 	}
-	i := slices.IndexFunc(record.Fields, func(g Field) bool {
-		return strings.EqualFold(strings.ReplaceAll(g.Name, "_", ""), strings.ReplaceAll(f.name, "_", ""))
-	})
-	if i < 0 {
-		return nil
+	return record.findField(func(g *Field) bool { return exact.SimilarNames(g.Name, f.name) })
+}
+
+// findField returns the first field of a record that fits, or nil.
+func (t *Type) findField(fits func(*Field) bool) *Field {
+	for i := range t.Fields {
+		if fits(&t.Fields[i]) {
+			return &t.Fields[i]
+		}
 	}
-	return &record.Fields[i]
+	return nil
 }
 
 // binding is a type of a schema and a Go type. own is what the program declares about the Go type in a tag or a Definition, or nil.
@@ -265,27 +280,39 @@ func fieldOf(v reflect.Value, index []int) reflect.Value {
 	return v
 }
 
-// CheckJSONTags returns an error for a field of a Go type that gets data, but that encoding/json leaves out.
-func (o Options) CheckJSONTags(goType reflect.Type) error {
-	return o.checkJSONTags(goType, map[reflect.Type]bool{})
+// CheckTags returns an error for an option in a struct tag that has no meaning. With a misspelled alias, a pointer would stay nil.
+func (o Options) CheckTags(goType reflect.Type) error {
+	return o.checkFields(goType, map[reflect.Type]bool{}, func(_ reflect.Type, f goField) error {
+		if f.unknown != "" {
+			return errField("has the unknown option %q in its tag: remove it, or use one such as alias=NAME or default=VALUE", f.unknown)
+		}
+		return nil
+	})
 }
 
-func (o Options) checkJSONTags(t reflect.Type, seen map[reflect.Type]bool) error {
+// CheckJSONTags returns an error for a field of a Go type that gets data, but that encoding/json leaves out.
+func (o Options) CheckJSONTags(goType reflect.Type) error {
+	return o.checkFields(goType, map[reflect.Type]bool{}, func(t reflect.Type, f goField) error {
+		for i := range f.index {
+			if t.FieldByIndex(f.index[:i+1]).Tag.Get("json") == "-" {
+				return errField("has the tag `json:\"-\"`, so JSON leaves it out: remove that tag")
+			}
+		}
+		return nil
+	})
+}
+
+// checkFields calls check for each field of each struct within a Go type, until it returns an error.
+func (o Options) checkFields(t reflect.Type, seen map[reflect.Type]bool, check func(reflect.Type, goField) error) error {
 	if seen[t] {
 		return nil
 	}
 	switch seen[t] = true; t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
-		return o.checkJSONTags(t.Elem(), seen)
+		return o.checkFields(t.Elem(), seen, check)
 	case reflect.Struct:
 		for _, f := range o.fieldsOf(t) {
-			err := o.checkJSONTags(f.goType, seen)
-			for i := range f.index {
-				if t.FieldByIndex(f.index[:i+1]).Tag.Get("json") == "-" {
-					err = errField("has the tag `json:\"-\"`, so JSON leaves it out: remove that tag")
-				}
-			}
-			if err != nil {
+			if err := cmp.Or(check(t, f), o.checkFields(f.goType, seen, check)); err != nil {
 				return within(f.name, err)
 			}
 		}

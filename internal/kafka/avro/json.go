@@ -12,6 +12,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"time"
 )
 
 // maxJSON limits the JSON of one value, in bytes. Names of fields make it much larger than the data.
@@ -226,6 +227,9 @@ func (in *jsonInput) append(dst []byte, t *Type, v any) ([]byte, error) {
 			return appendBool(dst, v), nil
 		}
 	case json.Number:
+		if t.meaning == date && in.dialect == people && looksLikeDate(string(v)) {
+			return nil, errField("is a date, for which the number %s would count the days since 1970: write it as in \"2026-01-31\"", v)
+		}
 		if t.isInteger() || t.isFloat() || t.meaning == decimal {
 			return t.appendNumber(dst, string(v))
 		}
@@ -246,6 +250,12 @@ func (in *jsonInput) append(dst []byte, t *Type, v any) ([]byte, error) {
 		}
 	}
 	return nil, errNoFit(t, v)
+}
+
+// looksLikeDate reports whether a number is one such as 20260131.
+func looksLikeDate(number string) bool {
+	_, err := time.Parse("20060102", number)
+	return err == nil
 }
 
 func errNoFit(t *Type, v any) error {
@@ -277,6 +287,8 @@ func (in *jsonInput) text(dst []byte, t *Type, text string) ([]byte, error) {
 		if data, err := base64.StdEncoding.DecodeString(text); err == nil {
 			return t.appendRaw(dst, data)
 		}
+	case t.Kind == String && in.dialect == defaults: // it is what other readers get too, even if it is no uuid
+		return appendBytes(dst, text), nil
 	case t.isBytes() && (in.dialect == defaults || t.meaning == plain):
 		var data []byte
 		for _, c := range text {

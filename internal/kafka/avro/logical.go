@@ -2,6 +2,7 @@ package avro
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/exact"
@@ -12,7 +13,7 @@ type meaning uint8
 
 const (
 	plain meaning = iota
-	// decimal is an integer in bytes with the scale of its type, or Debezium's record of a scale and such an integer.
+	// decimal is an integer in bytes with the scale of its type. Debezium's record and Avro's big-decimal have a scale in each value.
 	decimal
 	// instant, localTime and date count units since 1970, or are a string. A localTime has no time zone.
 	instant
@@ -53,6 +54,7 @@ var (
 // logicals has the logical types by their logicalType in Avro, and by their name in Kafka Connect.
 var logicals = map[string]logical{
 	"decimal":                {meaning: decimal},
+	bigDecimalName:           {meaning: decimal},
 	"uuid":                   {meaning: uuid},
 	"duration":               {meaning: period},
 	"date":                   {meaning: date, unit: day},
@@ -88,7 +90,7 @@ var logicals = map[string]logical{
 	"io.debezium.time.IsoTime":        {meaning: timeOfDay},
 }
 
-const variableDecimalName = "io.debezium.data.VariableScaleDecimal"
+const variableDecimalName, bigDecimalName = "io.debezium.data.VariableScaleDecimal", "big-decimal"
 
 // explain gives a type the logical type in its attributes. As the specification demands, it ignores one that is unknown or does not fit.
 func (t *Type) explain(o object) {
@@ -120,6 +122,8 @@ func (t *Type) canMean(l logical) bool {
 	case l.name == variableDecimalName:
 		f := t.Fields
 		return len(f) == 2 && f[0].Name == "scale" && f[0].Type.Kind == Int && f[1].Name == "value" && f[1].Type.Kind == Bytes
+	case l.name == bigDecimalName:
+		return t.Kind == Bytes
 	case l.meaning == decimal:
 		return t.isBytes()
 	case l.meaning == period:
@@ -137,6 +141,9 @@ func (l logical) isTime() bool {
 }
 
 func (l logical) isDuration() bool { return l.meaning == timeOfDay || l.meaning == span }
+
+// isStandard reports whether the specification of Avro defines the type. Other readers then refuse values that it does not allow.
+func (l logical) isStandard() bool { return l.meaning != plain && !strings.Contains(l.name, ".") }
 
 // sameUnit reports whether a number or the bytes of a decimal stand for the same in both types, as far as they say so.
 func (l logical) sameUnit(other logical) bool {

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -98,11 +99,15 @@ func (t *Type) appendNumber(dst []byte, text string) ([]byte, error) {
 	return nil, t.errCannotHold(text)
 }
 
+var uuidSyntax = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
+
 // appendText is the opposite of reader.text.
 func (t *Type) appendText(dst []byte, text string) ([]byte, error) {
 	switch {
 	case t.Kind == String && !utf8.ValidString(text):
 		return nil, errNotUTF8
+	case t.Kind == String && t.meaning == uuid && t.isStandard() && !uuidSyntax.MatchString(text):
+		return nil, errField("is a uuid in the schema, and other readers would fail at %.100q", text)
 	case t.Kind == String:
 		return appendBytes(dst, text), nil
 	case t.Kind == Enum:

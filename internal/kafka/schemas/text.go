@@ -64,24 +64,29 @@ func (t *Type) toJSON(data []byte) ([]byte, error) {
 }
 
 // Encoder returns the function that turns JSON into a key or value with a version of a subject, which can be [Latest]. name selects
-// one of the types of the schema, and "" the first.
+// one of the types of the schema, and "" the first. The null of an Avro union is chosen only for a null.
 func (c *Client) Encoder(ctx context.Context, subject string, version int, name string) (func(text []byte) ([]byte, error), error) {
 	s, prefix, err := c.Version(ctx, subject, version)
 	if err != nil {
 		return nil, err
 	}
 	var names []string
+	var types []*Type
 	for _, t := range s.Types {
-		if names = append(names, t.Name); name != "" && !t.Is(name) {
-			continue
+		if names = append(names, t.Name); name == "" || t.Is(name) {
+			types = append(types, t)
 		}
-		return func(text []byte) (data []byte, err error) {
-			defer refusePanic(&err)
-			data, err = t.fromJSON(text)
-			return slices.Concat(prefix, t.Index, data), err
-		}, nil
 	}
-	return nil, fmt.Errorf("the schema has no type %q: use one of %.500s", name, strings.Join(names, ", "))
+	if len(types) == 0 {
+		return nil, fmt.Errorf("the schema has no type %q: use one of %.500s", name, strings.Join(names, ", "))
+	}
+	return func(text []byte) (data []byte, err error) {
+		defer refusePanic(&err)
+		isNull := string(bytes.TrimSpace(text)) == "null"
+		t := types[max(0, slices.IndexFunc(types, func(t *Type) bool { return (t.Name == "null") == isNull }))]
+		data, err = t.fromJSON(text)
+		return slices.Concat(prefix, t.Index, data), err
+	}, nil
 }
 
 func (t *Type) fromJSON(text []byte) ([]byte, error) {

@@ -29,7 +29,7 @@ import (
 // Kafka Connect and Debezium:
 //
 //	int, long, float, double   any type of number, as long as it holds the value exactly
-//	decimal                    *big.Rat, string, json.Number, a struct with UnmarshalText, or a number that holds it
+//	decimal, big-decimal       *big.Rat, string, json.Number, a struct with UnmarshalText, or a number that holds it
 //	timestamp, date            time.Time in UTC, string, or an integer for the number in the data
 //	time of day, interval      time.Duration, string, or an integer
 //	string, enum               string, or a type with UnmarshalText
@@ -39,8 +39,11 @@ import (
 //	any type                   any
 //
 // T needs only the fields that the program uses. A field that the schema of a record lacks gets its default, and a pointer is nil. For
-// any other field that is an error, so that a misspelled name does not read as zero. Of a union of several records, a
-// struct holds the one with the name of its Go type, or else the only one whose fields fit. The others are errors of their records.
+// any other field that is an error, so that a misspelled name does not read as zero. It is always an error if the schema has the name with
+// other case or underscores. A field that a producer has renamed is found by the aliases in its schema.
+//
+// Of a union of several records, a struct holds the one with the name of its Go type, or else the only one whose fields fit. The
+// others are errors of their records.
 //
 // A tag can have these options after the name:
 //
@@ -52,12 +55,16 @@ import (
 //
 // If the whole schema is bytes, a record has no length in front of them, as with Confluent's serializers.
 //
-// Writing cuts a time to the unit of the schema, and rounds nothing else.
+// Writing cuts a time to the unit of the schema, and rounds nothing else. It refuses a uuid that is none, and a time of day that is
+// negative or has 24 hours, because other readers would fail.
 //
 // A [Definition] must have every field of T. Its defaults and aliases count like those of tags, and its enums limit the symbols.
 func Avro[T any](opts ...Option) serde.Serde[T] {
 	return newSerde[T](sr.TypeAvro, "avro", opts, func(o *options) (codec, error) {
 		c := &avroCodec{goType: reflect.TypeFor[T]()}
+		if err := (avro.Options{}).CheckTags(c.goType); err != nil {
+			return nil, err
+		}
 		if o.definition != "" {
 			return c, c.define(o)
 		}

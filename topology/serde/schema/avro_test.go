@@ -197,6 +197,7 @@ func TestAvroKeysDoNotMerge(t *testing.T) {
 		{"the default of a record", with(`"type":` + avroRecord("R", idField) + `,"default":{"id":"1"}`), `{"name":"a","x":{"id":"1"}}`, key, `{"name":"a"}`, ""},
 		{"null is not the empty string", avroRecord("C", `{"name":"name","type":["null","string"]}`), `{"name":null}`, key, "", `field "name" of the key is null`},
 		{"null for a pointer", holding(`["null","string"]`), `{"v":null}`, readsJSON(heldAs[*string](), true), `{"V":null}`, ""},
+		{"a value beside null at the top", `["null","string"]`, `"a"`, readsJSON(schema.Avro[string](), true), `"a"`, ""},
 		{"null at the top", `["null","string"]`, `null`, readsJSON(schema.Avro[string](), true), "", "of the key is null"},
 	})
 }

@@ -30,7 +30,7 @@ import (
 // It decodes with encoding/json, and does not validate what it reads. A missing field gets the default in the schema of the record, or
 // else stays zero. It is an error if a value would change: a null needs a pointer, slice or map, and an integer must fit exactly,
 // also into a float or a field of type any. A field gets the member with exactly its name, or else the only one that differs from it in case,
-// unless the schema has both names.
+// unless the schema has both names. It is an error if the schema has the name only with other underscores or hyphens.
 //
 // In the schema that is derived from T, a field is required unless its tag has omitempty or omitzero, and other fields are not
 // allowed. A field whose type has a MarshalJSON method can be any JSON. A type that contains itself needs a [Definition] to be written.
@@ -119,6 +119,10 @@ func (c *jsonCodec) definition() (definition, error) {
 }
 
 func (c *jsonCodec) decoder(t *schemas.Type, key bool) (decoder, error) {
+	s, _ := t.JSON() // JSON can be read with an invalid schema
+	if err := (nameCheck{}).value(nil, c.goType, s); err != nil {
+		return nil, err
+	}
 	complete := defaultsOf(t)
 	return func(data []byte, to any) error {
 		text := complete(data)
@@ -206,7 +210,7 @@ func (c *jsonCodec) compare(old *schemas.Type, _, _ bool) error {
 func (c *jsonCodec) encoder(t *schemas.Type) (encoder, error) {
 	other, err := c.match(t, true)
 	return func(dst []byte, from any) ([]byte, error) {
-		text, err := jsonv2.Marshal(from, json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false))
+		text, err := jsonv2.Marshal(from, json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false), jsonv2.WithMarshalers(exact.MarshalTime))
 		if err == nil {
 			err = schemas.Validate(other, text)
 		}

@@ -2,6 +2,7 @@ package schema_test
 
 import (
 	"encoding/json"
+	"math/big"
 	"net/netip"
 	"testing"
 	"time"
@@ -23,6 +24,7 @@ func TestValuesMatchTheJSONSchemaOfTheirType(t *testing.T) {
 		`1 {"V":7}`:                      writes(schema.JSON[holder[json.Number]](register), false, holder[json.Number]{"7"}),
 		`1 {"V":"::1"}`:                  writes(schema.JSON[holder[netip.Addr]](register), false, holder[netip.Addr]{netip.IPv6Loopback()}),
 		`1 {"V":"0001-01-01T00:00:00Z"}`: writes(schema.JSON[holder[time.Time]](register), false, holder[time.Time]{}),
+		`1 {"V":"1970-01-01T00:00:00Z"}`: writes(schema.JSON[holder[time.Time]](register), false, holder[time.Time]{time.Unix(0, 0).In(time.FixedZone("", -2670))}),
 	} {
 		if got, err := write(newRegistry(t)); got != want || err != nil {
 			t.Errorf("got %s and %v, want %s", got, err, want)
@@ -35,10 +37,12 @@ func TestJSONValuesArriveUnchanged(t *testing.T) {
 	type trade struct {
 		Price string `json:"p"`
 	}
+	type user struct{ UserID int }
 	const defaults = `{"definitions":{"n":{"default":5}},"properties":{"V":{"oneOf":[{"type":"null"},{"items":{"properties":{"V":{"$ref":"#/definitions/n"}}}}]}}}`
 	checkReads(t, sr.TypeJSON, []readCase{
 		{"a null for a number", `{}`, `{"V":null}`, readsJSON(schema.JSON[holder[int]](), false), "", "make the field a pointer"},
 		{"a null for a time", `{}`, `{"V":null}`, readsJSON(schema.JSON[holder[time.Time]](), false), "", "make the field a pointer"},
+		{"a null for a json.Number", `{}`, `{"V":null}`, readsJSON(schema.JSON[holder[json.Number]](), false), "", "make the field a pointer"},
 		{"a null for a pointer", `{}`, `{"V":null}`, readsJSON(schema.JSON[holder[*int]](), false), `{"V":null}`, ""},
 		{"an id for a float", `{}`, `{"V":9007199254740993}`, readsJSON(schema.JSON[holder[float64]](), false), "", "cannot hold 9007199254740993"},
 		{"an id for any", `{}`, `{"V":{"a":[9007199254740993]}}`, readsJSON(schema.JSON[holder[any]](), false), "", "cannot hold 9007199254740993"},
@@ -63,6 +67,10 @@ func TestJSONValuesArriveUnchanged(t *testing.T) {
 			})
 			return string(v.V), err
 		}, `{"b":1, "a":"<"}`, ""},
+		{"a name with an underscore", `{"properties":{"V":{"items":{"properties":{"user_id":{}}}}}}`, `{"V":[{"user_id":1}]}`,
+			readsJSON(schema.JSON[holder[[]*user]](), false), "", `field "V.*.UserID" is not in the schema, but "user_id" is`},
+		{"names with and without one", `{"properties":{"user_id":{},"userId":{}}}`, `{"user_id":1,"userId":2}`, readsJSON(schema.JSON[user](), false), `{"UserID":2}`, ""},
+		{"a big.Float", `{}`, `{"V":"0.1"}`, readsJSON(schema.JSON[holder[*big.Float]](), false), "", "would round"},
 		{"defaults", defaults, `{"V":[{},{"V":0}]}`, readsJSON(schema.JSON[holder[[]holder[int]]](), false), `{"V":[{"V":5},{"V":0}]}`, ""},
 	})
 }

@@ -22,7 +22,7 @@ import (
 // Protobuf returns the serde for the generated protobuf message T. For example, Protobuf[pb.Order]() is a Serde[*pb.Order].
 //
 // Fields are matched by their numbers. A record is an error if it is another message, or if a number has another type in its schema.
-// Other differences are errors only if they would change a value: an integer that does not fit, a symbol of an enum that has another
+// Other differences are errors only if they would change a value: an integer that does not fit, a field or a symbol of an enum that has another
 // number, a missing field with another default, and two fields that are alternatives in only one of the messages.
 //
 // With [Register], each imported file gets a subject that is named like its path, as with Confluent's clients.
@@ -145,6 +145,7 @@ func matchProto(own, other protoreflect.MessageDescriptor, writes bool) (convert
 			case g == nil && writes:
 				return false, errLostField(fmt.Sprintf("%q", f.FullName()))
 			case g == nil:
+				converts = converts || hasMoved(f, p.other)
 			case !sameProtoClass(f.Kind(), g.Kind()):
 				return false, fmt.Errorf("field %q has the type %v in Go, but its number %d has %v in the schema", f.FullName(), f.Kind(), f.Number(), g.Kind())
 			case writes && f.Cardinality() == protoreflect.Repeated && g.Cardinality() != protoreflect.Repeated:

@@ -28,6 +28,12 @@ func mayChange(f, g protoreflect.FieldDescriptor) bool {
 	return f.Kind() != g.Kind() || differInDefault(f, g)
 }
 
+// hasMoved reports whether another message has the name of a field, but not its number. That is how producers change the type of a field,
+// which would then stay zero in Go.
+func hasMoved(f protoreflect.FieldDescriptor, other protoreflect.MessageDescriptor) bool {
+	return other.Fields().ByNumber(f.Number()) == nil && other.Fields().ByName(f.Name()) != nil
+}
+
 // differInOneof reports whether two fields exclude each other in only one of two messages.
 func differInOneof(own, other protoreflect.MessageDescriptor, a, b protoreflect.FieldNumber) bool {
 	exclusive := func(m protoreflect.MessageDescriptor) (exclusive, known bool) {
@@ -74,6 +80,11 @@ func checkValues(own, other protoreflect.MessageDescriptor, data []byte) error {
 			value, _ = protowire.ConsumeBytes(value)
 		}
 		f, g := own.Fields().ByNumber(number), other.Fields().ByNumber(number)
+		if f == nil && g != nil {
+			if old := own.Fields().ByName(g.Name()); old != nil && hasMoved(old, other) {
+				return fmt.Errorf("field %q has the number %d in the schema and %d in Go: generate the Go type from the schema", old.FullName(), number, old.Number())
+			}
+		}
 		if f == nil || g == nil || g.Kind() == 0 {
 			continue
 		}

@@ -2,7 +2,7 @@
 //
 // A function turns each record into a struct, whose exported fields are the columns. The field OrderID is the column
 // order_id. The tag `db:"name"` sets another name, `db:"-"` leaves the field out, and `db:"name,key"` or `db:",key"` makes
-// it part of the primary key.
+// it part of the primary key. The options alias and default of package debezium have no effect here.
 //
 // A column gets what INSERT would store for the text of the value in quotes, or the row is rejected. So 12.75 becomes 12.8 in a
 // numeric(3,1), and is rejected by a bigint. The texts are:

@@ -15,8 +15,8 @@ import (
 type record = sink.Record[string, int]
 
 type count struct {
-	Word string `db:",key"`
-	N    int    `db:"order"` // needs quotes
+	Word string `db:",alias=text,key,default=a,b"` // as a row from Debezium can have it
+	N    int    `db:"order,default=0"`             // needs quotes
 }
 
 func newCount(word string, n int) count {

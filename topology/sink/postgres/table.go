@@ -52,6 +52,7 @@ func newTable(name string, row reflect.Type, create bool) (table, error) {
 func (t *table) addFields(row reflect.Type, path []int, create bool) error {
 	for f := range row.Fields() {
 		name, option, _ := strings.Cut(f.Tag.Get("db"), ",")
+		option = strings.TrimPrefix(readingOptions.ReplaceAllString(","+option, ""), ",")
 		c := column{cmp.Or(name, snakeCase(f.Name)), sqlType(f.Type), slices.Concat(path, f.Index)}
 		switch {
 		case f.Anonymous && f.Tag.Get("db") == "" && f.Type.Kind() == reflect.Struct && c.sqlType == "jsonb":
@@ -78,6 +79,9 @@ func (t *table) addFields(row reflect.Type, path []int, create bool) error {
 	}
 	return nil
 }
+
+// readingOptions matches the options of a tag that are for package debezium, whose rows a program often passes on.
+var readingOptions = regexp.MustCompile(`,default=.*|,alias=[^,]*`)
 
 var wordBoundary = regexp.MustCompile(`([a-z0-9])([A-Z])|([A-Z])([A-Z][a-z]{2})`)
 
