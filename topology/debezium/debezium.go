@@ -37,6 +37,8 @@ import (
 //	`db:",default=EUR"`        the column was added with this default; it must be the last option
 //	`db:"remark,alias=note"`   the column was renamed from note
 //
+// An app that stores rows refuses to start if Row has a new field, because the stored rows lack its column. Reset the app then.
+//
 // A value arrives unchanged, or its record is an error that names the column. The Go types are:
 //
 //	smallint, integer, bigint       any type of integer that holds the value

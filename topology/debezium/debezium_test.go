@@ -263,6 +263,28 @@ func TestATableThatHasChanged(t *testing.T) {
 	}
 }
 
+// The stored rows lack a column that the program did not read, and Debezium does not publish them again.
+func TestReadingAnotherColumnNeedsAllRowsAgain(t *testing.T) {
+	t.Parallel()
+	type former struct{ Name string }
+	type current struct{ Name, City string }
+	first, second, migrated := topology.New(), topology.New(), topology.New()
+	first.From(debezium.Topic[int64, former]("customers")).ToTable("customers")
+	second.From(debezium.Topic[int64, current]("customers")).ToTable("customers")
+	migrated.From(debezium.Topic[int64, current]("customers")).ToTable("customers",
+		topology.Migrate(2, func(old *former) *current { return &current{old.Name, "Rome"} }))
+
+	d := streamtest.New(t, first)
+	d.Input(debezium.Topic[int64, former]("customers")).Send(7, &former{"Ada"}, d.Now())
+	if err := d.Deploy(second); !strings.Contains(fmt.Sprint(err), `field "City" is new`) || !strings.Contains(err.Error(), "leat app reset") {
+		t.Fatalf("the error is %v", err)
+	}
+	must(t, d.Deploy(migrated))
+	if row, _ := d.Store("customers", serde.Int64, serde.For[*current]()).Get(7); row == nil || *row != (current{"Ada", "Rome"}) {
+		t.Errorf("the row is %v", row)
+	}
+}
+
 // withSchema returns a row of texts as JsonConverter writes it behind ExtractNewRecordState.
 func withSchema(columns map[string]string) rawRecord {
 	var fields []any

@@ -192,6 +192,11 @@ func (c typeComparison) version(role string, was, now TypeVersion, current int) 
 	case misreads && migrated:
 		c.misreads(fmt.Sprintf("the old type in Migrate(%d, ...) is not the one that has written version %d of its %s: %s", now.Number+1, now.Number, role, text),
 			"give that type the fields that it had then")
+	case !migrated && !c.drains && c.new.readsRowsAs(now.Serde) && slices.ContainsFunc(changes, func(c shape.Change) bool { return c.Field != "" && !c.Misreads }):
+		c.add(Incompatible, c.operator, c.topic,
+			fmt.Sprintf("%s: its %s are rows of a database table, and the stored ones lack a column that the program now reads: %s", c.name, role, text),
+			fmt.Sprintf("stop the app and run `leat app reset %s`, so that it reads all rows again; or if the column has the same value in all of them, "+
+				"set it with the option topology.Migrate(%d, func(old *Former) *Current {...})", c.new.App, current+1))
 	case misreads:
 		do := fmt.Sprintf("keep a copy of the former type, and give the operator the option topology.Migrate(%d, func(old Former) Current {...})", current+1)
 		if lacks := (&Difference{fields: fields}).dropped(); lacks != nil {
@@ -203,6 +208,16 @@ func (c typeComparison) version(role string, was, now TypeVersion, current int) 
 		c.add(Safe, c.operator, "", fmt.Sprintf("%s: the type of its %s has changed, but can read what is stored: %s", c.name, role, text), "")
 		c.found[len(c.found)-1].fields = fields
 	}
+}
+
+// RowsFormat returns the name of the serde that reads the columns of a database table into a Go type. A new field of another stored type
+// starts as zero. But a column has a value in the database, and a row that never changes again would never get it.
+func RowsFormat(goType string) string { return "debezium(" + goType + ")" }
+
+// readsRowsAs reports whether a serde is for a Go type that a source reads in the [RowsFormat], or for a pointer to it.
+func (m *Manifest) readsRowsAs(serde string) bool {
+	goType := strings.TrimLeft(strings.TrimRight(serde[strings.LastIndexByte(serde, '(')+1:], ")"), "*")
+	return slices.ContainsFunc(m.Topics, func(t ManifestTopic) bool { return t.Value == RowsFormat(goType) })
 }
 
 // fieldChanges returns [Difference.fields].
