@@ -94,6 +94,9 @@ func TestDebezium(t *testing.T) {
 			database.port=%s`, name, address[strings.LastIndexByte(address, ':')+1:])+settings))
 	}
 	thirdparty.Start(t, thirdparty.Java(jars, arguments...)...)
+	for name := range variants(apicurio) {
+		thirdparty.AwaitAnswer(t, "http://"+connect+"/connectors/"+name+"/tasks/0/status")
+	}
 
 	const join = `SELECT o.id, o.customer_id, o.total, o.placed_at, c.name, c.city FROM orders o JOIN customers c ON c.id = o.customer_id ORDER BY 1`
 	compare := func(name string) {
