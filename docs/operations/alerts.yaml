@@ -92,7 +92,7 @@ groups:
           severity: critical
         annotations:
           summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} loses nearly all of its input, records so far"
-          description: "A producer has probably changed its format, its keys or its times. The other problems of the operator have an example and a remedy."
+          description: "The other problems of the app have an example and a remedy. Usually a service refuses its calls, or a producer has changed its format, its keys or its times."
       - alert: LeatUnreadableBatch
         expr: max by (app, subject) (leat_stream_problem{kind="unreadable-batch"})
         for: 2m
@@ -125,6 +125,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has passed on nothing of the last records"
           description: "Check whether a producer has changed its fields or keys. If the operator is meant to be quiet at times, add the problem to `Config.ExpectedProblems`."
+      - alert: LeatStoppedMatches
+        expr: max by (app, subject) (leat_stream_problem{kind="stopped-matches"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Join {{ $labels.subject }} has found no match for the last records"
+          description: "Its results lack the other side. Check whether a producer has stopped or has changed its keys. If this is normal at times, add the problem to `Config.ExpectedProblems`."
       - alert: LeatRecordsWithoutValue
         expr: max by (app, subject) (leat_stream_problem{kind="records-without-value"})
         for: 2m
@@ -236,7 +244,7 @@ groups:
           severity: warning
         annotations:
           summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has dropped late records"
-          description: "Increase `Grace`, or read them with `Late`. For a versioned table, keep a longer history. If a record from the future has made them late, correct its producer, and keep such records out with `MaxAhead`."
+          description: "Increase `Grace`, or read them with `Late`. For a versioned table, keep a longer history. If they are far behind, check the clocks of the producers. If a record from the future has made them late, correct its producer, and keep such records out with `MaxAhead`."
       - alert: LeatClosedWindows
         expr: max by (app, subject) (leat_stream_problem{kind="closed-windows"})
         for: 2m

@@ -40,6 +40,8 @@ type OperatorFigures struct {
 	Operator string
 	// In and Out are exact numbers of records. A repartition has In where it is written, and Out where it is read.
 	In, Out uint64
+	// Unmatched is the part of Out that a left or outer join has emitted without a match.
+	Unmatched uint64
 	// Spent is the time for the Timed records that were examined, without the time of the operators behind this one.
 	Timed int
 	Spent time.Duration

@@ -29,6 +29,7 @@ const (
 	StuckCalls           = "stuck-calls"
 	FallingBehind        = "falling-behind"
 	StoppedOperator      = "stopped-operator"
+	StoppedMatches       = "stopped-matches"
 	LosingOperator       = "losing-operator"
 	RecordsLackValue     = "records-without-value"
 	ExpiredResults       = "expired-results"
@@ -97,7 +98,7 @@ var ProblemKinds = []ProblemKind{
 	{FailingRecords, Critical, "Operator {subject} has failed on {count} in a row", "record",
 		"The cause is probably a service or a format, and not the records. Fix it, and use `Temporary` or `PauseAfter` to keep such records."},
 	{LosingOperator, Critical, "Operator {subject} loses nearly all of its input, {count} so far", "record",
-		"A producer has probably changed its format, its keys or its times. The other problems of the operator have an example and a remedy."},
+		"The other problems of the app have an example and a remedy. Usually a service refuses its calls, or a producer has changed its format, its keys or its times."},
 	{UnreadableBatch, Critical, "The app waits at a batch that it cannot read in {count} of topic {subject}", "partition",
 		"Repair the batch with `leat partition verify`. If no replica has its records, continue without them with `leat app skip`."},
 	{OutOfSpace, Critical, "The disk of the stores is full", "",
@@ -106,6 +107,8 @@ var ProblemKinds = []ProblemKind{
 		"The console shows which operator takes the time. Make it faster, or add workers or processes. For a sink, check its target."},
 	{StoppedOperator, Warning, "Operator {subject} has passed on nothing of the last {count}", "record",
 		"Check whether a producer has changed its fields or keys. If the operator is meant to be quiet at times, add the problem to `Config.ExpectedProblems`."},
+	{StoppedMatches, Warning, "Join {subject} has found no match for the last {count}", "record",
+		"Its results lack the other side. Check whether a producer has stopped or has changed its keys. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
 	{RecordsLackValue, Warning, "Operator {subject} gets nearly only null values, and has dropped {count}", "record",
 		"Check the producer. If it is meant to send only tombstones at times, add the problem to `Config.ExpectedProblems`."},
 	{ExpiredResults, Warning, "Topic {subject} is about to delete {count} of the app", "result",
@@ -134,7 +137,7 @@ var ProblemKinds = []ProblemKind{
 	{SkippedRecords, Warning, "Operator {subject} has skipped {count} after errors", "record",
 		"Fix the cause of the error. Use `DeadLetter` to keep such records."},
 	{LateRecords, Warning, "Operator {subject} has dropped {count}", "late record",
-		"Increase `Grace`, or read them with `Late`. For a versioned table, keep a longer history. " +
+		"Increase `Grace`, or read them with `Late`. For a versioned table, keep a longer history. If they are far behind, check the clocks of the producers. " +
 			"If a record from the future has made them late, correct its producer, and keep such records out with `MaxAhead`."},
 	{ClosedWindows, Warning, "Operator {subject} has dropped {count} for closed windows", "record",
 		"If their partition had been idle, increase `IdleTimeout`."},

@@ -21,10 +21,10 @@ func TestOnlyASteadyOperatorCanStop(t *testing.T) {
 		{"steady for ten minutes", 0, 10 * minute, 2 * time.Hour},
 		{"steady for half a day", 0, 12 * hour, 24 * time.Hour},
 	} {
-		p := NewPassage(&plan.Operator{Properties: prop.Properties{Role: prop.Step, Emits: prop.Subset, State: prop.Stateless}}, DefaultPatience)
+		p := NewPassage(&plan.Physical{}, &plan.Operator{Properties: prop.Properties{Role: prop.Step, Emits: prop.Subset, State: prop.Stateless}}, DefaultPatience)
 		var reported time.Duration
 		for s := range 72 * hour {
-			if ended, _ := p.Observe(time.Unix(int64(s), 0), 10, map[bool]uint64{true: 10}[s >= c.from && s < c.to], Change{}); ended > 0 {
+			if ended, _ := p.Observe(time.Unix(int64(s), 0), Flow{In: 10, Out: map[bool]uint64{true: 10}[s >= c.from && s < c.to]}, Change{}); ended > 0 {
 				reported += time.Second
 			}
 		}

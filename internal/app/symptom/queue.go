@@ -85,13 +85,19 @@ func (t trend) old() bool {
 
 // grows reports whether the backlog has grown although the reader has advanced in each period. A reader with rarer steps, such as a sink
 // with slow writes, needs several of them to reach its usual lag.
+//
+// The samples can miss the moment at which the backlog is smallest. If a sink writes every 25 seconds, the smallest sample of a period
+// rises and falls by what arrives between two samples, although the sink keeps up. So the growth must be more than that. It is measured from
+// the second period, because the first one can be the start, at which there was no backlog yet.
 func (t trend) grows(scale int) bool {
 	period := scales[scale]
 	if len(t) < periods*period {
 		return false
 	}
 	excused, before, done := 0, int64(-1), int64(-1)
-	for samples := range slices.Chunk(t[len(t)-periods*period:], period) {
+	recent := t[len(t)-periods*period:]
+	var leasts []int64
+	for samples := range slices.Chunk(recent, period) {
 		least := samples[0].lag
 		for _, s := range samples {
 			if least = min(least, s.lag); s.excused[scale] {
@@ -102,9 +108,10 @@ func (t trend) grows(scale int) bool {
 		if least <= before || last.done() <= done {
 			return false
 		}
-		before, done = least, last.done()
+		before, done, leasts = least, last.done(), append(leasts, least)
 	}
-	return 2*excused < periods*period
+	betweenSamples := (recent[len(recent)-1].end - recent[0].end) / int64(len(recent)-1)
+	return 2*excused < periods*period && leasts[periods-1]-leasts[1] > betweenSamples
 }
 
 // shrinks reports whether the backlog is smaller than in all of some samples before.

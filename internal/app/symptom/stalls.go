@@ -127,9 +127,10 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 			stalls = append(stalls, q.Stall)
 			explained[q.Task] = q.Place == InFailure || q.Place == InTask // the rest of the task waits for the same reason
 		case q.backlog != nil && h.fallsBehind():
-			earlier := h.trend[len(h.trend)-periods*shortPeriod]
+			samples := periods * scales[slices.Index(h.behind[:], true)] // over a shorter time, the backlog may not have grown
+			earlier := h.trend[len(h.trend)-samples]
 			q.Behind, q.Why = true, fmt.Sprintf("the lag of partition %d is %d offsets; in the last %v, %d have arrived and %d were processed", q.partition,
-				q.backlog.Lag, (periods*shortPeriod-1)*s.limits.Patience/shortPeriod, q.backlog.End-earlier.end, q.backlog.Done()-earlier.done())
+				q.backlog.Lag, time.Duration(samples-1)*s.limits.Patience/shortPeriod, q.backlog.End-earlier.end, q.backlog.Done()-earlier.done())
 			stalls = append(stalls, q.Stall)
 		}
 	}

@@ -73,8 +73,9 @@ func (a *app) problems() (problems []problem) {
 			p.Severity = critical
 		}
 		if a.absence == crashed {
-			p.Title = "Its last process has failed or was killed"
-			p.Action = "The end of its log has the reason. If there is none, check whether it has run out of memory. Then start it again."
+			p.Title = "Its last process has failed, was killed or has lost the cluster"
+			p.Action = "The end of its log has the reason. If there is none, check whether it has run out of memory. " +
+				"If it still runs, check that it reaches the brokers. Otherwise start it again."
 		}
 		return []problem{p}
 	}

@@ -241,7 +241,7 @@ func TestAppThatHasCrashedIsDown(t *testing.T) {
 	}
 	await.True(t, "the overview shows the crash", func() bool {
 		d := get[overviewData](f, "/")
-		return len(d.Apps) == 1 && d.Apps[0].State == "down" && d.Problems[0].Severity == critical && strings.Contains(d.Problems[0].Title, "has failed or was killed")
+		return len(d.Apps) == 1 && d.Apps[0].State == "down" && d.Problems[0].Severity == critical && strings.Contains(d.Problems[0].Title, "has failed, was killed")
 	})
 }
 

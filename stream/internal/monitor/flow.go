@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/app/symptom"
 )
 
 const (
@@ -44,8 +45,8 @@ type operatorID struct {
 
 type operatorFlow struct {
 	in, out meter
-	// watchedIn and watchedOut are their totals when Watch last looked.
-	watchedIn, watchedOut uint64
+	// unwatched counts the records since Watch last looked.
+	unwatched symptom.Flow
 	// spent is the time in seconds for timed records, and decoding that for decoded ones.
 	spent, timed, decoding, decoded float64
 	// keys has the estimated number of records of the most frequent keys, among keyed records.
@@ -143,6 +144,9 @@ func (f *flow) forget(task plan.TaskID) {
 func (o *operatorFlow) add(now time.Time, figures plan.OperatorFigures) {
 	o.in.add(now, figures.In)
 	o.out.add(now, figures.Out)
+	o.unwatched.In += figures.In
+	o.unwatched.Out += figures.Out
+	o.unwatched.Unmatched += figures.Unmatched
 	if o.timed >= recentRecords {
 		o.scale(0.5)
 	}

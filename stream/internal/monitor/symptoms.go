@@ -130,20 +130,28 @@ func (w *watch) stoppedOperators(now time.Time) (problems []status.Problem, got 
 		w.tasks, w.passages = owned, map[operatorID]*symptom.Passage{}
 		for _, sub := range w.cfg.Plan.SubTopologies {
 			for _, o := range sub.Operators {
-				if p := symptom.NewPassage(&o, w.patience); p != nil {
+				if p := symptom.NewPassage(w.cfg.Plan, &o, w.patience); p != nil {
 					w.passages[operatorID{sub.ID, o.Name}] = p
 				}
 			}
 		}
 	}
+	flows := map[operatorID]symptom.Flow{}
 	for id, o := range w.flow.operators {
-		in, out := o.in.total-o.watchedIn, o.out.total-o.watchedOut
-		got[id.name] += in
-		if o.watchedIn, o.watchedOut = o.in.total, o.out.total; w.passages[id] == nil {
-			continue
+		got[id.name] += o.unwatched.In
+		flows[id], o.unwatched = o.unwatched, symptom.Flow{}
+	}
+	for id, passage := range w.passages {
+		flow := flows[id]
+		for _, name := range passage.Loops {
+			flow.Returned += flows[operatorID{id.sub, name}].Out
 		}
-		if ended, why := w.passages[id].Observe(now, in, out, change); ended > 0 {
-			problems = append(problems, status.Problem{Kind: status.StoppedOperator, Subject: id.name, Count: int64(ended), Detail: why})
+		if ended, why := passage.Observe(now, flow, change); ended > 0 {
+			p := status.Problem{Kind: status.StoppedOperator, Subject: id.name, Count: int64(ended), Detail: why}
+			if passage.KeepsUnmatched() {
+				p.Kind = status.StoppedMatches
+			}
+			problems = append(problems, p)
 		}
 	}
 	return problems, got

@@ -33,6 +33,8 @@ var errDown = topology.Temporary(errors.New("the service is down"))
 
 func first(v, _ string) string { return v }
 
+func firstOfLeft(v, _ string, _ bool) string { return v }
+
 func number(v string) int64 {
 	n, _ := strconv.ParseInt(v, 10, 64)
 	return n
@@ -60,6 +62,14 @@ func (r *rig) count(windows topology.Windows, options ...topology.SourceOption) 
 
 func (r *rig) join() {
 	r.From(in).JoinTable(r.From(rows).ToTable("table"), first, topology.Named("join")).To(out)
+}
+
+// retryBad lets the app send the records with the value "bad" round a loop, which takes half a minute.
+func (r *rig) retryBad() {
+	again := r.From(topic("failed"), topology.Feedback()).WallDelay("pause", func(*text) time.Time { return time.Now().Add(30 * second) })
+	branches := r.From(in).Merge(again).Branch(func(v string) bool { return v == "bad" })
+	branches[0].To(topic("failed"))
+	branches[1].To(out)
 }
 
 // changed makes the records of before for half a minute, and then those of after.
@@ -151,7 +161,7 @@ func TestBrokenAppsHaveAProblem(t *testing.T) {
 			steady(r)
 		}},
 		{"a join is too slow", "falling-behind in", "have arrived", 3 * minute, func(r *rig) {
-			r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), func(v, _ string, _ bool) string { return v }).Peek(r.taking(400 * time.Millisecond)).To(out)
+			r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft).Peek(r.taking(400 * time.Millisecond)).To(out)
 			r.feed("rows", 1, 2*second, plain)
 			steady(r)
 		}},
@@ -163,7 +173,7 @@ func TestBrokenAppsHaveAProblem(t *testing.T) {
 			r.call(func(context.Context, *text) error { r.sleep(second); return nil }, topology.Concurrency(1))
 			steady(r)
 		}},
-		{"bursts come faster than they are processed", "falling-behind in", "have arrived", 21 * minute, func(r *rig) {
+		{"bursts come faster than they are processed", "falling-behind in", "in the last 19m50s", 21 * minute, func(r *rig) {
 			r.From(in).Peek(r.taking(2 * second)).To(out)
 			r.feed("in", 120, 3*minute, plain)
 		}},
@@ -186,7 +196,7 @@ func TestBrokenAppsHaveAProblem(t *testing.T) {
 			steady(r)
 		}},
 		{"a transaction blocks a global table", "stuck-input rows", "global table", 165 * second, func(r *rig) {
-			r.From(in).LeftJoinGlobal(r.Global(rows), topology.Identity, func(v, _ string, _ bool) string { return v }).To(out)
+			r.From(in).LeftJoinGlobal(r.Global(rows), topology.Identity, firstOfLeft).To(out)
 			r.openTransaction("rows")
 			r.write("rows", 100, plain)
 		}},
@@ -204,15 +214,20 @@ func TestBrokenAppsHaveAProblem(t *testing.T) {
 			r.From(in).ToSink("db", &database{Fail: func(b batch) error { r.sleep(time.Duration(len(b.Records)) * second / 4); return nil }})
 			r.feed("in", 20, 2*second, plain)
 		}},
-		{"a producer uses another partitioner", "misplaced-keys in", "sarama", 10 * second, func(r *rig) {
+		{"a producer uses another partitioner", "misplaced-keys in", "sarama", 40 * second, func(r *rig) {
 			r.join()
 			r.write("rows", 100, plain)
-			r.feed("in", 100, 5*second, func(i int) plan.Record {
+			write := r.writer("in", func(i int) plan.Record {
 				return inPartition(client.PartitionBy(plan.SaramaHash, plain(i).Key, 2), plain(i))
+			})
+			r.background.Go(func() {
+				for r.sleep(30 * second) { // the app would refuse to start if the first ones were there already
+					write(100)
+				}
 			})
 		}},
 		{"a producer chooses partitions itself", "misplaced-keys in", "OtherHash", 70 * second, func(r *rig) {
-			r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), func(v, _ string, _ bool) string { return v }).To(out)
+			r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft).To(out)
 			r.feed("in", 300, 5*second, func(i int) plan.Record { return inPartition(int32(i%2), record(fmt.Sprint("key-", i), "v")) })
 		}},
 		{"the table of a join is empty", "stopped-operator join", "no record has found a match", 40 * second, func(r *rig) {
@@ -223,6 +238,29 @@ func TestBrokenAppsHaveAProblem(t *testing.T) {
 			r.join()
 			r.write("rows", 100, plain)
 			r.feed("in", 10, 2*second, r.changedAfter(3*minute, plain, unknownKeys))
+		}},
+		{"the keys of a left join have changed", "stopped-matches join", "matches for", 4 * minute, func(r *rig) {
+			r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft, topology.Named("join")).To(out)
+			r.write("rows", 100, plain)
+			r.feed("in", 10, 2*second, r.changedAfter(3*minute, plain, unknownKeys))
+		}},
+		{"one side of a left join of streams has stopped", "stopped-matches pairs", "both sides have records", 5 * minute, func(r *rig) {
+			r.From(in).LeftJoin("pairs", r.From(rows), topology.Within(5*second), firstOfLeft).To(out)
+			write := r.writer("rows", plain)
+			r.background.Go(func() {
+				for write(10); r.sleep(2*second) && !r.after(3*minute); {
+					write(10)
+				}
+			})
+			steady(r)
+		}},
+		{"all records have got the same id", "stopped-operator once", "duplicates", 4 * minute, func(r *rig) {
+			r.From(in).Distinct("once", time.Hour).To(out)
+			r.feed("in", 10, 2*second, r.changedAfter(3*minute, func(i int) plan.Record { return record(fmt.Sprint(i), "v") }, func(int) plan.Record { return record("0", "v") }))
+		}},
+		{"all jobs fail and are tried again for ever", "stopped-operator", "in a loop", 4 * minute, func(r *rig) {
+			r.retryBad()
+			r.feed("in", 10, 2*second, r.changedAfter(3*minute, plain, always("bad")))
 		}},
 		{"the keys of two streams never match", "stopped-operator pairs", "no record has found a match", 60 * second, func(r *rig) {
 			r.From(in).Join("pairs", r.From(rows), topology.Within(10*second), first).To(out)
@@ -326,13 +364,13 @@ func TestUnusualAppsHaveNoProblem(t *testing.T) {
 			r.write("in", 1500, history(1500))
 		}},
 		{"a replay for which a table waits", func(r *rig) {
-			r.From(in).Peek(r.taking(160*time.Millisecond)).LeftJoinTable(r.From(rows).ToTable("table"), func(v, _ string, _ bool) string { return v }).To(out)
+			r.From(in).Peek(r.taking(160*time.Millisecond)).LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft).To(out)
 			r.write("in", 1500, history(1500))
 			r.feed("rows", 10, 2*second, plain)
 		}},
 		{"a replay in two processes for which a later task waits", func(r *rig) {
 			keyed := r.From(in).Peek(r.taking(240 * time.Millisecond)).SelectKey(topology.Identity)
-			keyed.Repartition("again").LeftJoinTable(r.From(rows).ToTable("table"), func(v, _ string, _ bool) string { return v }).To(out)
+			keyed.Repartition("again").LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft).To(out)
 			r.write("in", 1500, history(1500))
 			r.feed("rows", 10, 2*second, plain)
 			r.start()
@@ -343,6 +381,16 @@ func TestUnusualAppsHaveNoProblem(t *testing.T) {
 			r.background.Go(func() {
 				for i := 0; i < 10 && r.sleep(5*second); i++ {
 					write(200)
+				}
+			})
+		}},
+		{"a rush of one minute at three times the capacity", func(r *rig) {
+			r.call(func(context.Context, *text) error { r.sleep(200 * time.Millisecond); return nil }, topology.Concurrency(1))
+			r.feed("in", 4, second, plain)
+			write := r.writer("in", plain)
+			r.background.Go(func() {
+				for r.sleep(minute); !r.after(2*minute) && r.sleep(second); {
+					write(24)
 				}
 			})
 		}},
@@ -363,7 +411,7 @@ func TestUnusualAppsHaveNoProblem(t *testing.T) {
 			r.feed("in", 10, 2*second, withTime(func(int) int64 { return time.Now().AddDate(-20, 0, 0).UnixMilli() }))
 		}},
 		{"a left join that rarely matches", func(r *rig) {
-			r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), func(v, _ string, _ bool) string { return v }).To(out)
+			r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft).To(out)
 			r.write("rows", 1, plain)
 			steady(r)
 		}},
@@ -398,6 +446,20 @@ func TestUnusualAppsHaveNoProblem(t *testing.T) {
 		{"a slow sink", func(r *rig) {
 			r.From(in).ToSink("db", &database{Fail: func(batch) error { r.sleep(45 * second); return nil }})
 			steady(r)
+		}},
+		{"a left join with a table that stays empty", func(r *rig) {
+			r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft).To(out)
+			steady(r)
+		}},
+		{"a loop that half of the records never leave", func(r *rig) {
+			r.retryBad()
+			r.feed("in", 10, 2*second, func(i int) plan.Record { return map[bool]maker{true: always("bad"), false: plain}[i%2 == 0](i) })
+		}},
+		{"all records move to another branch", func(r *rig) {
+			branches := r.From(in).Branch(func(v string) bool { return v == "new" })
+			branches[0].To(rows)
+			branches[1].To(out)
+			r.feed("in", 10, 2*second, r.changedAfter(3*minute, plain, always("new")))
 		}},
 		{"a source that is sorted for ten minutes", func(r *rig) {
 			r.From(in, topology.Disorder(10*minute)).InOrder().To(out)
@@ -446,7 +508,7 @@ func TestUnusualAppsHaveNoProblem(t *testing.T) {
 			steady(r)
 		}},
 		{"a global table whose producer commits every 90 seconds", func(r *rig) {
-			r.From(in).LeftJoinGlobal(r.Global(rows), topology.Identity, func(v, _ string, _ bool) string { return v }).To(out)
+			r.From(in).LeftJoinGlobal(r.Global(rows), topology.Identity, firstOfLeft).To(out)
 			r.commitEvery("rows", 90*second)
 			r.sleep(5 * second)
 		}},
@@ -464,7 +526,7 @@ func TestUnusualAppsHaveNoProblem(t *testing.T) {
 			r.feed("in", 10, 2*second, r.changed(plain, func(i int) plan.Record { return plan.Record{Key: plain(i).Key, Timestamp: time.Now().UnixMilli()} }))
 		}},
 		{"a global table that was written in a transaction", func(r *rig) {
-			r.From(in).LeftJoinGlobal(r.Global(rows), topology.Identity, func(v, _ string, _ bool) string { return v }).To(out)
+			r.From(in).LeftJoinGlobal(r.Global(rows), topology.Identity, firstOfLeft).To(out)
 			end := r.openTransaction("rows")
 			r.background.Go(func() { r.sleep(10 * second); end(true) })
 		}},

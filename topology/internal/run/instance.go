@@ -128,6 +128,9 @@ func (i *Instance) BeforeRecords(source int, f func(timestamp int64) (done bool,
 // SinkOf returns the index in plan.SubTopology.Sinks of the topic that a node writes.
 func (i *Instance) SinkOf(n *graph.Node) int { return i.sinks[n.ID] }
 
+// Unmatched returns the counter of the results that a join emits without a match, see [plan.OperatorFigures].
+func (i *Instance) Unmatched(n *graph.Node) *uint64 { return &i.nodes.byID[n.ID].figures.Unmatched }
+
 // OutletOf returns the *Outlet[K, V] of a node that is already compiled.
 func (i *Instance) OutletOf(node int) any { return i.nodes.byID[node].outlet }
 

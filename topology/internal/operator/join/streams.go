@@ -141,6 +141,7 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	case s.NoKey(r) && s.only == nil:
 		return s.Drop(plan.DropNullKey)
 	case s.NoKey(r):
+		*i.Unmatched(j.node)++
 		j.out = *run.WithValue(r, s.only(r.Value))
 		return j.next.Send(&j.out)
 	case j.cache.Clock.Reached(closes), s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time:
@@ -403,6 +404,7 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 			continue
 		}
 		j.cache.I.Stamp = j.cache.Clock.Closing(d.deadline+1, d.raw, d.timestamp, side)
+		*j.cache.I.Unmatched(j.node)++
 		j.out = run.Record[K, R]{Key: key, Value: s.only(r.value), Time: run.At(r.timestamp)}
 		if err := j.next.Send(&j.out); err != nil {
 			return err

@@ -31,7 +31,7 @@ type finder[K, V, T any] func(r *run.Record[K, V]) (value T, found, noKey bool, 
 func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R, find func(*run.Instance, *graph.Node, *run.Inlet[K, V]) finder[K, V, T]) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next, in, out := run.Next[K, R](i, n), run.NewInlet(i, n, spec), new(run.Record[K, R])
-		find := find(i, n, in)
+		find, unmatched := find(i, n, in), i.Unmatched(n)
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			if in.NoValue(r) {
 				return in.Drop(plan.DropNullValue)
@@ -44,6 +44,8 @@ func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 				return in.Drop(plan.DropNullKey)
 			case !found && !left:
 				return in.Drop(plan.DropUnmatched)
+			case !found:
+				*unmatched++
 			}
 			*out = *run.WithValue(r, f(r.Value, value, found))
 			return next.Send(out)
