@@ -259,6 +259,9 @@ func (r *reset) targets(ctx context.Context, partitions []client.Partition, stat
 
 // run executes the steps in order.
 func (r *reset) run(ctx context.Context) error {
+	if err := offline.CheckDeletable(ctx, r.client, r.report.Deleted); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
 	for i, step := range r.steps() {
 		err := ctx.Err()
 		if err == nil {

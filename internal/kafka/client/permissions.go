@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -11,6 +12,38 @@ import (
 // TopicAccess reports whether the client may describe all of these topics, and whether it may read all of them (KIP-430). read is
 // false if the cluster does not tell, as for a topic that does not exist.
 func (c *Client) TopicAccess(ctx context.Context, names []string) (describe, read bool, err error) {
+	topics, err := c.topicPermissions(ctx, names)
+	if err != nil {
+		return false, false, err
+	}
+	describe, read = true, len(topics) == len(names)
+	for _, t := range topics {
+		describe = describe && t.ErrorCode != kerr.TopicAuthorizationFailed.Code
+		read = read && describe && t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) != 0
+	}
+	return describe, read, nil
+}
+
+// Undeletable returns those of some topics of which the cluster says that the client may not delete them (KIP-430), in order. It leaves
+// out topics of which the cluster does not tell.
+func (c *Client) Undeletable(ctx context.Context, names []string) (denied []string, err error) {
+	var topics []kmsg.MetadataResponseTopic
+	err = c.patience().retry(ctx, func() error {
+		topics, err = c.topicPermissions(ctx, names)
+		return err
+	})
+	for _, t := range topics {
+		// A cluster that does not report the operations sends a negative number. Otherwise it reports at least Describe.
+		if t.ErrorCode == 0 && t.AuthorizedOperations > 0 && t.AuthorizedOperations&(1<<kmsg.ACLOperationDelete) == 0 {
+			denied = append(denied, textOf(t.Topic))
+		}
+	}
+	slices.Sort(denied)
+	return denied, err
+}
+
+// topicPermissions returns the metadata of some topics with the operations that the client may do.
+func (c *Client) topicPermissions(ctx context.Context, names []string) ([]kmsg.MetadataResponseTopic, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.IncludeTopicAuthorizedOperations, req.Topics = true, []kmsg.MetadataRequestTopic{}
 	for _, name := range names {
@@ -18,14 +51,9 @@ func (c *Client) TopicAccess(ctx context.Context, names []string) (describe, rea
 	}
 	resp, err := req.RequestWith(ctx, c.kgo)
 	if err != nil {
-		return false, false, fmt.Errorf("client: permissions for topics: %w", c.closedOr(err))
+		return nil, fmt.Errorf("client: permissions for topics: %w", c.closedOr(err))
 	}
-	describe, read = true, len(resp.Topics) == len(names)
-	for _, t := range resp.Topics {
-		describe = describe && t.ErrorCode != kerr.TopicAuthorizationFailed.Code
-		read = read && describe && t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) != 0
-	}
-	return describe, read, nil
+	return resp.Topics, nil
 }
 
 // ClusterHidden reports whether the cluster says that the client may not describe it (KIP-430). Unlike a denied request, this

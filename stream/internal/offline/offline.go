@@ -38,6 +38,20 @@ func CheckStopped(ctx context.Context, c *client.Client, app string) error {
 		client.ErrGroupNotEmpty, strings.Join(members, ", "))
 }
 
+// CheckDeletable returns an error if the user may not delete some topics. The user of an app may delete only a part of its topics, so a
+// reset or a restore asks first. It would otherwise stop halfway, and leave an app that cannot start.
+func CheckDeletable(ctx context.Context, c *client.Client, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	denied, err := c.Undeletable(ctx, names)
+	if err != nil || len(denied) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w to delete the topics %s: use a user with the permissions of `leat topology acls --admin`",
+		client.ErrNotAuthorized, strings.Join(denied, ", "))
+}
+
 // poll is how often the functions here look whether topics have come or gone.
 const poll = 50 * time.Millisecond
 

@@ -65,6 +65,9 @@ func Restore(ctx context.Context, cfg Config) (RestoreReport, error) {
 	if r.DryRun || r.report.Repeated {
 		return r.report, nil
 	}
+	if err := offline.CheckDeletable(ctx, r.Client, r.report.Deleted); err != nil {
+		return r.report, fmt.Errorf("nothing was changed: %w", err)
+	}
 	if err := r.run(ctx); err != nil {
 		return r.report, fmt.Errorf("the restore is not complete, and the app does not start before that: run it again: %w", err)
 	}
