@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/redrive"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/topics"
@@ -43,6 +45,10 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 			DropFields: cfg.DropFields, DropStores: cfg.DropStores,
 			AcceptLostRecords: cfg.AcceptLostRecords,
 		}).Compare(ctx)
+	}
+	if errors.Is(err, client.ErrNotAuthorized) {
+		err = fmt.Errorf("%w: a new store, repartition, sink or topic needs new permissions, also for a comparison: "+
+			"let an administrator export the plan of this program, and pass it to `leat topology acls --file`", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("stream: app %q: %w", cfg.AppID, err)
