@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	stdlog "log"
 	"net"
 	"net/http"
 	"strings"
@@ -56,12 +57,22 @@ func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer Tracer) 
 		handler = localOnly(handler)
 	}
 	ctx, w.endRequests = context.WithCancel(context.WithoutCancel(ctx))
-	w.server = &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx }}
+	w.server = &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx },
+		ErrorLog: stdlog.New(serverLog{log}, "", 0)}
 	go func() {
 		defer close(w.failed)
 		w.failed <- w.server.Serve(l)
 	}()
 	return w, nil
+}
+
+// serverLog puts the errors of an HTTP server, such as the panic of a page, into the log of the program.
+type serverLog struct{ log zerolog.Logger }
+
+// Write implements io.Writer. Each call has one message.
+func (s serverLog) Write(message []byte) (int, error) {
+	s.log.Error().Msg(strings.TrimSpace(string(message)))
+	return len(message), nil
 }
 
 // ServeHTTP implements http.Handler.
