@@ -41,6 +41,22 @@ func Compare(ctx context.Context, c *client.Client, compared *plan.Comparison) e
 	return nil
 }
 
+// CheckOwners returns an error if an entity of a plan belongs to another app, and the plan does not name that one as its former app. It
+// sees only the catalogs that the client may read.
+func CheckOwners(ctx context.Context, c *client.Client, m *plan.Manifest) error {
+	for i, e := range m.Entities {
+		last, err := Read(ctx, c, e.Name)
+		if err == nil && last.App != e.FormerApp {
+			g := &Guard{Client: c, Entity: &m.Entities[i], App: m.App}
+			err = g.checkWriter(ctx, Entry{App: last.App})
+		}
+		if err != nil && !errors.Is(err, client.ErrNotAuthorized) {
+			return err
+		}
+	}
+	return nil
+}
+
 // refusal is the reason why an app must not write the events of an entity.
 type refusal string
 

@@ -9,9 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/app/catalog"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/tool/rules"
 	"github.com/leatlog/leat/state"
 )
 
@@ -23,7 +25,7 @@ func topologyACLs(c *connection) *cobra.Command {
 		Use:   "acls",
 		Short: "Print the permissions that an app needs",
 		Long: `Print the permissions (ACLs) that an app needs, as commands for kafka-acls.sh of Apache Kafka. They allow nothing
-else. If the command connects to the cluster, it fails if another app there has an internal topic with the same name.
+else. If the command connects to the cluster, it fails if another app there has an internal topic or an entity with the same name.
 
 The plan comes from the cluster, if the app has run, or from a file as for "leat topology plan". After a change of the
 topology, print them again: new stores, repartitions and sinks need new permissions.
@@ -63,7 +65,7 @@ Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 				if apply {
 					return s.grant(ctx, running, principal, also)
 				}
-				if err := plantopic.CheckNeighbours(ctx, s.Client, running); err != nil {
+				if err := s.checkOthers(ctx, running); err != nil {
 					return err
 				}
 				return s.acls(running, principal, also)
@@ -74,7 +76,7 @@ Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 	cmd.Flags().StringVar(&file, "file", "", "use the plan of a program in `FILE`")
 	cmd.Flags().StringVar(&principal, "principal", "", "`USER` of the app, such as User:orders")
 	cmd.Flags().BoolVar(&apply, "apply", false, "add the permissions to the cluster instead of printing commands")
-	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow the commands \"leat app reset\" and \"leat app redrive\", and the options --rescale and --import-events of the program")
+	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow the commands \"leat app reset\", \"leat app restore\" and \"leat app redrive\", and the options --rescale and --import-events of the program")
 	cmd.Flags().StringSliceVar(&also.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
 	cmd.Flags().StringSliceVar(&also.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
 	return cmd
@@ -90,7 +92,7 @@ type others struct {
 type permission struct {
 	Purpose    string   `json:"purpose"`
 	Operations []string `json:"operations"`
-	Type       string   `json:"type"`    // topic, group or transactional-id
+	Type       string   `json:"type"`    // topic, group, transactional-id or cluster
 	Pattern    string   `json:"pattern"` // literal or prefixed
 	Names      []string `json:"names"`
 }
@@ -133,6 +135,11 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 		}
 	}
 	retired := (&plan.Manifest{RetiredStores: m.RetiredStores, RetiredRepartitions: m.RetiredRepartitions}).OwnTopics()
+	queues, results := rules.TopicsOf(m)
+	var cluster []string
+	if len(queues) > 0 {
+		cluster = []string{metadata.ClusterResource}
+	}
 
 	with := func(operations string, forAdmin string) []string {
 		if also.admin {
@@ -157,6 +164,9 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 		{"write in transactions", with("Write", ""), "transactional-id", "prefixed", []string{plan.TransactionalID(m.App, "")}},
 		{"check that the former app of an entity has stopped", with("Describe", ""), "group", literal, formerApps},
 		{"import events", with("Write", ""), "transactional-id", literal, imports},
+		{"receive samples, and delete old ones", with("Write Delete AlterConfigs", ""), topic, literal, queues},
+		{"measure the size of the samples that wait", with("Describe", ""), "cluster", literal, cluster},
+		{"serve the results of the rules", with("Read", ""), topic, literal, results},
 		{"write topics outside the topology", with("Write DescribeConfigs", ""), topic, literal, also.write},
 		{"read topics outside the topology", with("Read", ""), topic, literal, also.read},
 	}
@@ -167,9 +177,17 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 	return slices.DeleteFunc(all, func(p permission) bool { return len(p.Names) == 0 })
 }
 
+// checkOthers returns an error if the permissions for a plan would cover topics of another app.
+func (s *session) checkOthers(ctx context.Context, m *plan.Manifest) error {
+	if err := plantopic.CheckNeighbours(ctx, s.Client, m); err != nil {
+		return err
+	}
+	return catalog.CheckOwners(ctx, s.Client, m)
+}
+
 // grant adds the permissions for a plan to the cluster.
 func (s *session) grant(ctx context.Context, m *plan.Manifest, principal string, also others) error {
-	if err := plantopic.CheckNeighbours(ctx, s.Client, m); err != nil {
+	if err := s.checkOthers(ctx, m); err != nil {
 		return err
 	}
 	var all []metadata.ACL
@@ -203,7 +221,9 @@ func (s *session) acls(m *plan.Manifest, principal string, also others) error {
 			fmt.Fprint(s.out, " --resource-pattern-type ", p.Pattern)
 		}
 		for _, name := range p.Names {
-			fmt.Fprintf(s.out, " --%s %s", p.Type, name)
+			if fmt.Fprint(s.out, " --", p.Type); p.Type != "cluster" { // there is only one cluster
+				fmt.Fprint(s.out, " ", name)
+			}
 		}
 		fmt.Fprintln(s.out)
 	}

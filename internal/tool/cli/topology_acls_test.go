@@ -1,9 +1,13 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,7 +18,9 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/tool/rules"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -50,6 +56,30 @@ func guarded(t *testing.T, target *sinktest.Target[string, int64]) *topology.Pla
 	return p
 }
 
+// startSecured starts a broker with the super user admin, and with the users app and eve, who have no permissions. It returns a
+// function that writes the client.properties of a user, and the file of the audit log.
+func (l *leat) startSecured() (settings func(user string) string, audit string) {
+	t := l.t
+	dir := t.TempDir()
+	users, audit := filepath.Join(dir, "users"), filepath.Join(dir, "audit")
+	if err := os.WriteFile(users, []byte("admin=secret\napp=secret\neve=secret\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	l.addr = brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"),
+		brokertest.Set("sasl.initial.users.file", users), brokertest.Set("transaction.state.log.num.partitions", "1"), brokertest.Configure(func(c *broker.Config) {
+			c.ACLs, c.AuditLog = broker.ACLSettings{Enable: true, SuperUsers: "User:admin"}, audit
+		})).Addr()
+	settings = func(user string) string {
+		name := filepath.Join(t.TempDir(), user+".properties")
+		text := fmt.Sprintf("bootstrap.servers=%s\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config=M required username=%s password=secret;", l.addr, user)
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return name
+	}
+	return settings, audit
+}
+
 // TestTopologyACLs runs an exactly-once app with the permissions that `leat topology acls` prints, on a
 // broker that allows nothing else.
 func TestTopologyACLs(t *testing.T) {
@@ -73,23 +103,7 @@ func TestTopologyACLs(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	dir := t.TempDir()
-	users, audit := filepath.Join(dir, "users"), filepath.Join(dir, "audit")
-	if err := os.WriteFile(users, []byte("admin=secret\napp=secret\neve=secret\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	l.addr = brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"),
-		brokertest.Set("sasl.initial.users.file", users), brokertest.Set("transaction.state.log.num.partitions", "1"), brokertest.Configure(func(c *broker.Config) {
-			c.ACLs, c.AuditLog = broker.ACLSettings{Enable: true, SuperUsers: "User:admin"}, audit
-		})).Addr()
-	settings := func(user string) string {
-		name := filepath.Join(t.TempDir(), user+".properties")
-		text := fmt.Sprintf("bootstrap.servers=%s\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config=M required username=%s password=secret;", l.addr, user)
-		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return name
-	}
+	settings, audit := l.startSecured()
 	for _, topic := range []string{"words", "doors-commands"} {
 		l.run("", "topic", "create", topic, "--partitions", "2", "--config", "message.timestamp.type=LogAppendTime", "--command-config", settings("admin"))
 	}
@@ -157,6 +171,7 @@ func TestTopologyACLs(t *testing.T) {
 	if log, _ := os.ReadFile(audit); strings.Contains(string(log), `"denied","principal":"User:app"`) || !strings.Contains(string(log), `"denied","principal":"User:eve"`) {
 		t.Errorf("only eve should be denied:\n%s", log)
 	}
+	checkWhatTheUserOfAnAppMayNotDo(l, p, settings)
 	w, err := stream.NewWriter(config, topology.NewTopic("words", serde.String, serde.String))
 	if err != nil {
 		t.Fatal(err)
@@ -165,4 +180,121 @@ func TestTopologyACLs(t *testing.T) {
 	if err := w.Write(t.Context(), "", "c"); err == nil || !strings.Contains(err.Error(), "leat topology acls --write words") {
 		t.Errorf("a write to an input returns %v", err)
 	}
+}
+
+// checkWhatTheUserOfAnAppMayNotDo needs the stopped app shop, which has run the plan p with the permissions of the user app.
+func checkWhatTheUserOfAnAppMayNotDo(l *leat, p *topology.Plan, settings func(user string) string) {
+	t := l.t
+	asApp, asAdmin := "--command-config="+settings("app"), "--command-config="+settings("admin")
+	config, err := stream.LoadProperties(settings("app"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	config.AppID = "shop"
+
+	// The user may delete only some of the topics. A reset or a restore that began would leave an app that cannot start.
+	savepoint, topics := filepath.Join(t.TempDir(), "savepoint"), l.run("", "topic", "list", "--json", asAdmin)
+	l.run("", "app", "save", "shop", savepoint, asApp)
+	const refusal = "nothing was changed: not authorized to delete the topics shop-counts-changelog"
+	l.refused(refusal, "app", "reset", "shop", "--yes", asApp)
+	l.refused(refusal, "app", "restore", savepoint, "--yes", asApp)
+	l.run("", "app", "reset", "shop", "--dry-run", asApp)
+	if now := l.run("", "topic", "list", "--json", asAdmin); strings.Count(now, `"shop-`) != strings.Count(topics, `"shop-`) {
+		t.Errorf("the topics were\n%s\nand are\n%s", topics, now)
+	}
+	if compared, err := admin.ComparePlan(t.Context(), p, config); err != nil || !compared.Compatible() {
+		t.Errorf("the app would not start: %v, %v", compared, err)
+	}
+
+	next := topology.New()
+	next.From(topology.NewTopic("words", serde.String, serde.String)).GroupByKey().Count("new")
+	built, err := next.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := admin.ComparePlan(t.Context(), built, config); err == nil || !strings.Contains(err.Error(), "leat topology acls --file") {
+		t.Errorf("the comparison of a plan with a new store returns %v", err)
+	}
+
+	// Another app gets no permissions for the events of shop, unless it takes them over.
+	other, file := plan.Open(p).Manifest("shop-eu", nil), filepath.Join(t.TempDir(), "plan.json")
+	grant := func() []string {
+		data, err := other.Encode()
+		if err = errors.Join(err, os.WriteFile(file, data, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		return []string{"topology", "acls", "--file", file, "--principal", "User:eve", "--apply", asAdmin}
+	}
+	l.refused(`the entity doors belongs to the app "shop"`, grant()...)
+	if all := l.run("", "acl", "list", asAdmin); strings.Contains(all, "User:eve") {
+		t.Errorf("the other app has got permissions:\n%s", all)
+	}
+	other.Entities[0].FormerApp = "shop"
+	l.run("", grant()...)
+
+	l.run("", "topology", "acls", "--app", "shop", "--principal", "User:app", "--admin", "--apply", asAdmin)
+	l.run("", "app", "restore", savepoint, "--yes", asApp)
+	l.run("", "app", "reset", "shop", "--yes", asApp)
+}
+
+// The command leat rollup also uses its topics outside its topology.
+func TestTopologyACLsOfARollup(t *testing.T) {
+	t.Parallel()
+	l, dir, address := &leat{t: t}, t.TempDir(), brokertest.FreeAddress(t)
+	settings, audit := l.startSecured()
+	asAdmin := "--command-config=" + settings("admin")
+	text := fmt.Sprintf("rules: [{name: r, match: up, by: [job], every: 30s, outputs: sum}]\nreceive: {listen: %q}\nsamples: {partitions: 1}\n"+
+		"send: {page: true, remote_write: [{url: 'http://127.0.0.1:1'}]}\n", address)
+	file, exported := filepath.Join(dir, "rules.yaml"), filepath.Join(dir, "plan.json")
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, topic := range []string{"rollup-samples", "rollup-pass", "rollup-results"} {
+		l.run("", "topic", "create", topic, "--partitions", "1", asAdmin)
+	}
+	rollup := func(ctx context.Context, out io.Writer, args ...string) error {
+		loaded, err := rules.Load(file, os.Getenv)
+		if err != nil {
+			return err
+		}
+		p := loaded.Program()
+		p.Args, p.Stdout, p.Stderr = append(args, "--data-dir", dir, "--http="), out, io.Discard
+		return p.Run(ctx)
+	}
+	var out bytes.Buffer
+	if err := rollup(t.Context(), &out, "--plan=export", asAdmin); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(exported, out.Bytes(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	printed := l.run("", "topology", "acls", "--file", exported, "--principal", "User:app")
+	for _, want := range []string{" --operation Describe --cluster\n", " --operation Read --topic rollup-results\n",
+		" --operation Write --operation Delete --operation AlterConfigs --topic rollup-pass --topic rollup-samples\n"} {
+		if !strings.Contains(printed, want) {
+			t.Errorf("no %q in\n%s", want, printed)
+		}
+	}
+	l.run("", "topology", "acls", "--file", exported, "--principal", "User:app", "--apply", asAdmin)
+
+	ctx, stop := context.WithCancel(t.Context())
+	ended, asApp := make(chan error, 1), "--command-config="+settings("app")
+	go func() { ended <- rollup(ctx, io.Discard, "--create-topics=false", asApp) }()
+	defer func() {
+		stop()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+		if log, _ := os.ReadFile(audit); strings.Contains(string(log), `"denied"`) {
+			t.Errorf("the command lacks a permission:\n%s", log)
+		}
+	}()
+	await.True(t, "the command takes a sample", func() bool {
+		sample := fmt.Sprintf(`{"resourceMetrics":[{"scopeMetrics":[{"metrics":[{"name":"up","gauge":{"dataPoints":[{"asDouble":1,"timeUnixNano":"%d"}]}}]}]}]}`, time.Now().UnixNano())
+		response, err := http.Post("http://"+address+"/v1/metrics", "application/json", strings.NewReader(sample))
+		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
+	})
+	await.True(t, "the command has changed the settings of its samples", func() bool {
+		return strings.Contains(l.run("", "config", "get", "topic", "rollup-samples", "--changed", asAdmin), "segment.bytes")
+	})
 }
