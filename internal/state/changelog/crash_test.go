@@ -209,6 +209,12 @@ func (m *machine) expire(t *rapid.T) {
 		t.Fatal(err)
 	}
 	m.seen[string(clockRow)] = "time"
+	if once := statekey.SessionKey(nil, -1, -1, []byte("once")); m.seen[string(once)] == "" {
+		if err := m.store.Put(once, []byte("setting"), 0); err != nil {
+			t.Fatal(err)
+		}
+		m.seen[string(once)] = "setting"
+	}
 	bound := statekey.WindowKey(nil, m.pending-retention, nil)
 	if err := m.store.DeleteBefore(bound); err != nil {
 		t.Fatal(err)

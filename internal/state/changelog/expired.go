@@ -1,7 +1,9 @@
 package changelog
 
 import (
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
@@ -108,6 +110,27 @@ func (e *expired) before() int64 {
 		dead = min(dead, at)
 	}
 	return dead
+}
+
+// renewMetadata writes the metadata rows again that keep expired records from being deleted. A row that never changes, such as the length of
+// the buckets of a join, would otherwise keep the whole changelog for ever.
+func (l *logged) renewMetadata() error {
+	e := l.expired
+	for _, key := range slices.Sorted(maps.Keys(e.metadata)) {
+		if _, isWritten := e.written[key]; isWritten || e.metadata[key] >= e.dead {
+			continue
+		}
+		value, found, err := l.Get(nil, []byte(key))
+		if found && err == nil {
+			err = l.log([]byte(key), value, 0) // a later timestamp would say that rows have expired, see restorer.expiry
+		} else if err == nil {
+			delete(e.metadata, key)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // begin sets the changelog offset of the store. Call it once after the restore.

@@ -9,7 +9,7 @@ import (
 )
 
 // A windowed store that goes on for long leaves little more than a retention in its changelog, also
-// after restarts, though its clock row is in each commit.
+// after restarts, though its clock row is in each commit, and another metadata row only in the first.
 func TestExpiredBeginningOfAChangelogCanBeDeleted(t *testing.T) {
 	spec := state.Spec{Name: "w", Kind: state.Window, WindowSize: time.Second, Retention: time.Minute}
 	e, log := newCrashEngine(), topic{}
@@ -19,6 +19,9 @@ func TestExpiredBeginningOfAChangelogCanBeDeleted(t *testing.T) {
 		l, err := newLogged(loggedConfig{Spec: spec, Engine: e, Append: log.append})
 		must(t, err)
 		must(t, l.begin(log.end))
+		if restart == 0 {
+			must(t, l.Put(statekey.WindowKey(nil, -1, []byte("once")), []byte("m"), 0))
+		}
 		for range 1000 { // one window and one offset each second, and the clock row
 			now += 1000
 			must(t, l.Put(statekey.WindowKey(nil, now, []byte("k")), []byte("v"), now))

@@ -139,6 +139,7 @@ func (l *logged) DeleteBefore(bound []byte) error {
 	if l.expired != nil {
 		time, _, _ := statekey.SplitWindowKey(bound)
 		l.expired.nextFloor = max(l.expired.nextFloor, time)
+		return l.renewMetadata()
 	}
 	return nil
 }
