@@ -120,7 +120,7 @@ func (l *logged) renewMetadata() error {
 		if _, isWritten := e.written[key]; isWritten || e.metadata[key] >= e.dead {
 			continue
 		}
-		value, found, err := l.Get(nil, []byte(key))
+		value, found, err := l.Get([]byte{}, []byte(key)) // an empty value must not become nil, which deletes
 		if found && err == nil {
 			err = l.log([]byte(key), value, 0) // a later timestamp would say that rows have expired, see restorer.expiry
 		} else if err == nil {
