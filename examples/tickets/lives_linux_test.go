@@ -95,6 +95,9 @@ func init() {
 		holdTime = 4 * time.Second
 		program.Main("tickets", shopBuild(build, os.Getenv("DATABASE_URL")), program.Serve(serve), program.Configure(func(c *stream.Config) {
 			c.Workers, c.SessionTimeout, c.TransactionTimeout = 1, 6*time.Second, 6*time.Second
+			for earlier := range 100 { // the new store is not meant to continue theirs
+				c.DropStores = append(c.DropStores, fmt.Sprint("events-", earlier))
+			}
 		}))
 	}
 }
