@@ -94,8 +94,11 @@ func checkLevels(t *testing.T, figures map[string][]float64) {
 			medians = append(medians, slices.Sorted(slices.Values(part))[len(part)/2])
 		}
 		t.Logf("%-56s %8.1f", name, medians)
-		n := len(medians)
-		if before, last := max(medians[n-4], medians[n-3]), medians[n-1]; last > 1.15*before+2 && !slices.Contains(growsWithEvents, name) {
+		n, slack := len(medians), 2.0
+		if strings.HasSuffix(name, "_fds") || strings.HasSuffix(name, "_goroutines") { // clients close idle connections, and open them again
+			slack = 10
+		}
+		if before, last := max(medians[n-4], medians[n-3]), medians[n-1]; last > 1.15*before+slack && !slices.Contains(growsWithEvents, name) {
 			t.Errorf("%s has grown from %.1f to %.1f", name, before, last)
 		} else if strings.HasSuffix(name, "resident_memory") && last > budget {
 			t.Errorf("%s is %.1f MiB, which is above the budget", name, last)
