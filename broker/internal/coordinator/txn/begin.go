@@ -129,8 +129,9 @@ func (s *Shard) AddPartitions(r *Partitions, byBroker bool, now time.Time, answe
 	if err != nil {
 		return say(answer, err)
 	}
+	isTakenOver := t.joined == nil // see listing.go
 	unlisted := t.join(r)
-	if t.state == Ongoing && len(unlisted) == 0 {
+	if t.state == Ongoing && len(unlisted) == 0 && !isTakenOver {
 		return say(answer, nil)
 	}
 	next := t.with(Ongoing, now)

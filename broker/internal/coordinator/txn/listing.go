@@ -25,6 +25,10 @@ import (
 // partitions that have joined. A coordinator that takes over an open transaction does not know them. It counts all listed
 // ones as joined, and writes markers to all of them.
 //
+// That coordinator also writes a record before it lets the first partition join. Its predecessor may not know yet that it was
+// replaced, and may append a Prepare record without that partition. If the new leader had written nothing, that log would be the longest
+// one after a crash, and the transaction would commit without the partition. A committed record of the new leader rules that out.
+//
 // This applies only to the second protocol. The first one keeps the epoch, so after such a takeover a listed partition
 // would accept a late batch of the previous transaction.
 const (

@@ -72,6 +72,20 @@ func TestListedPartitionsJoinOnlyWhenTheyAreAdded(t *testing.T) {
 	)
 }
 
+// The former coordinator may still append a Prepare record without the partition. Only a record of the new one keeps that out of the log.
+func TestNewCoordinatorWritesBeforeAPartitionJoins(t *testing.T) {
+	b := newBench(t)
+	b.init(-1, -1)
+	b.transact(0, 1, 2)
+	b.add(100, 1, V2, 0)
+	b.load()
+	before := len(b.log)
+	b.check(step{b.add(100, 1, V2, 1), "ok"}, step{b.add(100, 1, V2, 2), "ok"})
+	if written := len(b.log) - before; written != 1 {
+		t.Errorf("the new coordinator has written %d records, want 1", written)
+	}
+}
+
 func TestFirstProtocolListsNothingAhead(t *testing.T) {
 	b := newBench(t)
 	b.partitions = 3
