@@ -225,7 +225,8 @@ func (t *Task) hasTurn(source int) bool {
 		if mutant.Is(mutant.TieNotAwaited) && promise == turn.Time {
 			continue
 		}
-		if safe := promise > turn.Time || promise == turn.Time && q.rank > turn.Rank; !safe && (!t.isProvenEmpty(i) || t.awaitsHeld(i, turn.Time)) {
+		// The rows of a backfill have no rank, and can come through any source.
+		if safe := promise > turn.Time || promise == turn.Time && turn.Rank > 0 && q.rank > turn.Rank; !safe && (!t.isProvenEmpty(i) || t.awaitsHeld(i, turn.Time)) {
 			return t.await(i)
 		}
 	}

@@ -41,7 +41,7 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 		return 0, nil, fmt.Errorf("store %q cannot pass its rows to new operators, which is a bug in Leat: please report it", b.Store)
 	}
 	var last []byte
-	i.record, i.steps = nil, 0
+	i.record = nil
 	err = table.EmitRows(from, func(key []byte) bool {
 		if rows > 0 && (rows >= limit || i.Ctx.Interrupted()) {
 			if cursor := shortestAfter(last, key); len(cursor) <= longestCursor {
@@ -49,8 +49,9 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 				return true
 			}
 		}
-		// The rows come before all records, as those of a table that is loaded first do.
-		i.Stamp = plan.Stamp{Turn: plan.Turn{Time: plan.NoTime, Partition: i.Time.partition}, Origin: plan.Exempt}
+		// The rows come before all records, and one after the other.
+		i.Stamp, i.steps = i.Time.Unordered(), 0
+		i.Stamp.Time, i.Stamp.Rank = plan.NoTime, 0
 		rows, last = rows+1, append(last[:0], key...)
 		return false
 	})
