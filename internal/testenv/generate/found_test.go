@@ -249,3 +249,60 @@ func TestAddedSourceKeepsTheOrderOfRecordsWithTheSameTime(t *testing.T) {
 		},
 	})
 }
+
+// The rows of a backfill reach a join through several topics. It took each as it came, so a subscription could come between the update of its row and the copy.
+func TestBackfillWaitsForItsTurn(t *testing.T) {
+	check(t, Case{
+		Partitions: 2, Tail: 7, Uneven: false, Pace: 2, Schedule: 403473, Drains: false,
+		Program: model.Program{
+			0: {Op: "From", Salt: 794},
+			1: {Op: "From", Salt: 785},
+			2: {Op: "GroupBy", In: []int{1}, Salt: 282},
+			3: {Op: "Aggregate", In: []int{2}, Salt: 770, Fold: "First", Windows: model.Windows{Kind: "Hopping", Size: 20, Advance: 20}},
+			4: {Op: "Aggregate", In: []int{2}, Salt: 842, Fold: "Last"},
+			5: {Op: "JoinForeign", In: []int{4, 4}, Salt: 206, How: model.How{Added: true}},
+			6: {Op: "To", In: []int{0}, Salt: 84},
+			7: {Op: "To", In: []int{5}, Salt: 783},
+			8: {Op: "To", In: []int{3}, Salt: 576, How: model.How{Added: true}},
+		},
+		Input: []model.Event{
+			{Source: 1, Key: "a", Value: "v0", Time: 1001},
+			{Key: "e", Value: "v1", Time: 1001},
+			{Key: "b", Value: "v2", Time: 1002},
+			{Key: "ab", Value: "v3", Time: 1003},
+			{Source: 1, Key: "b", Value: "v4", Time: 1015, Ahead: 11},
+			{Key: "a", Value: "v5", Time: 1005},
+			{Key: "ab", Value: "v6", Time: 1005},
+			{Key: "e", Value: "v7", Time: 1006},
+			{Source: 1, Key: "a", Value: "v8", Time: 1016, Ahead: 10},
+			{Source: 1, Key: "b", Value: "v9", Time: 1007},
+			{Key: "a", Value: "v10", Time: 1008},
+			{Key: "e", Value: "v11", Time: 1008},
+			{Source: 1, Key: "ab", Value: "v12", Time: 1008},
+			{Key: "a", Value: "v13", Time: 1009},
+			{Key: "e", Value: "v14", Time: 1010},
+		},
+	})
+}
+
+// A record waited for the second of two calls. That had begun after the app had asked what is under way, so the join did not wait for it.
+func TestJoinWaitsForTwoCallsInARow(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 7, Uneven: false, Pace: 0, Schedule: 911582, Drains: false,
+		Program: model.Program{
+			0: {Op: "From", Salt: 930},
+			1: {Op: "ToTable", In: []int{0}, Salt: 632},
+			2: {Op: "Updates", In: []int{1}, Salt: 842},
+			3: {Op: "Async", In: []int{2}, Salt: 102, How: model.How{Form: 673528}},
+			4: {Op: "Async", In: []int{3}, Salt: 512},
+			5: {Op: "JoinStreams", In: []int{4, 2}, Salt: 821, Before: 10, After: 3},
+			6: {Op: "To", In: []int{1}, Salt: 958},
+			7: {Op: "To", In: []int{5}, Salt: 577},
+		},
+		Input: []model.Event{
+			{Key: "c", Value: "v3", Time: 1014},
+			{Key: "e", Value: "v7", Time: 1027},
+			{Key: "e", Value: "v14", Time: 1048},
+		},
+	})
+}

@@ -18,6 +18,9 @@ type current struct {
 	record *plan.Record
 	// Redrive is set while a dead letter is processed again.
 	Redrive *Redrive
+	// CallingSince is set while the result of a call is passed on. It is the wall time at which its record began to wait. A further call
+	// keeps that time, or the app would take it for that of a later record, and would let others overtake it.
+	CallingSince int64
 	// Partial is set while an aggregation merges a partial aggregate.
 	Partial Partial
 	// Trace is the span of the current record if that belongs to a sampled trace, see trace.go. dropped is the error for which an

@@ -62,8 +62,8 @@ func (c *caller[K, V, R]) Open() error {
 func (c *caller[K, V, R]) Punctuate() error { return nil }
 
 func (c *caller[K, V, R]) Flush() error {
-	if oldest := c.All.Front(); oldest != nil {
-		c.ctx.Calling(oldest.Value.(*backlog.Waiter).WallTime)
+	for e := c.All.Front(); e != nil; e = e.Next() { // results of an earlier call do not come in the order of their times
+		c.ctx.Calling(e.Value.(*backlog.Waiter).WallTime)
 	}
 	return c.Backlog.Flush()
 }
@@ -72,6 +72,9 @@ func (c *caller[K, V, R]) process(r *run.Record[K, V]) error {
 	w, err := c.Add(r)
 	if err != nil {
 		return c.In.Settle(err, r)
+	}
+	if since := c.In.I.CallingSince; since != 0 {
+		w.WallTime = since
 	}
 	if c.IsFirst(w) {
 		c.ready.Push(w)
@@ -133,7 +136,9 @@ func (a *asyncCall[K, V, R]) Finish(err error) error {
 	c.In.I.Stamp = a.waiter.Stamp
 	switch pause, retry := c.spec.Policy.Pause(a.attempts, err); {
 	case err == nil:
+		c.In.I.CallingSince = a.waiter.WallTime
 		err = c.emit(&a.record, a.result)
+		c.In.I.CallingSince = 0
 	case retry:
 		c.ctx.Warn(c.In.Operator, fmt.Errorf("the call for key %s failed and is repeated in %v: %w", run.KeyText(a.record.Key), pause, err))
 		a.start(pause)
