@@ -98,14 +98,14 @@ func (a *App) Run(ctx context.Context) error {
 	if !a.ran.CompareAndSwap(false, true) {
 		return ErrRunAgain
 	}
-	stopped := a.markRunning()
+	end := a.markRunning()
 	err := a.run(ctx)
 	if err != nil && errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		err = nil // ctx has ended during the start
 	}
 	a.writers.close()
 	a.monitor.Close()
-	if err != nil {
+	if end(err != nil); err != nil {
 		err = fmt.Errorf("stream: app %q: %w", a.cfg.AppID, err)
 		if errors.Is(err, client.ErrNotAuthorized) {
 			err = fmt.Errorf("%w: `leat topology acls` prints the permissions that the app needs", err)
@@ -115,7 +115,6 @@ func (a *App) Run(ctx context.Context) error {
 		a.monitor.Log.Error().Err(err).Msg("the app has failed")
 		return err
 	}
-	stopped()
 	a.monitor.SetState(Stopped)
 	a.monitor.Log.Info().Msg("the app has stopped")
 	return nil

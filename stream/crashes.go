@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/stream/internal/pause"
 )
 
 // Deploys and autoscalers stop processes all the time, and that must not look like a crash. So a process leaves two traces while it runs, and
@@ -18,32 +20,57 @@ import (
 
 const (
 	runningFile = "running"
+	// The file is written every lifeStep, until the process has run for longLife.
+	lifeStep, longLife = 10 * time.Second, 15 * time.Minute
 	// intentTimeout limits how long a stop waits for a cluster that does not answer.
 	intentTimeout = 2 * time.Second
 )
 
-// markRunning creates the file, and counts a crash if it is already there. stopped removes it.
-func (a *App) markRunning() (stopped func()) {
+// markRunning creates the file, and counts a crash if it is already there. Call end when the app has ended, which removes the file unless that
+// was a crash.
+//
+// The file has two numbers: the crashes in a row before this process, and the seconds for which it has run. A process that is killed
+// cannot say when that happened, so it updates the file until it has run for so long that its crash would not be one of a row.
+func (a *App) markRunning() (end func(crashed bool)) {
 	if a.cfg.StateDir == "" {
-		return func() {}
+		return func(bool) {}
 	}
 	path := filepath.Join(a.cfg.StateDir, runningFile)
-	if _, err := os.Stat(path); err == nil {
-		a.monitor.StartedAfterCrash()
+	var crashes, seconds int
+	if text, err := os.ReadFile(path); err == nil {
+		_, _ = fmt.Sscan(string(text), &crashes, &seconds) // a crash can leave the file empty
+		lived := time.Duration(seconds) * time.Second
+		if crashes++; lived >= longLife {
+			crashes = 1
+		}
+		a.monitor.StartedAfterCrash(crashes, lived)
 	}
-	warn := func(err error) {
+	succeeds := func(err error) bool {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			a.monitor.Log.Warn().Err(err).Msg("the next start will not know whether this process has crashed")
 		}
+		return err == nil
 	}
-	warn(errors.Join(os.MkdirAll(a.cfg.StateDir, 0o755), os.WriteFile(path, nil, 0o644)))
-	return func() { warn(os.Remove(path)) }
+	write := func(lived time.Duration) bool {
+		return succeeds(os.WriteFile(path, fmt.Appendln(nil, crashes, int(lived.Seconds())), 0o644))
+	}
+	works := succeeds(os.MkdirAll(a.cfg.StateDir, 0o755)) && write(0)
+	stop := start(func(ctx context.Context) {
+		for lived := lifeStep; works && lived <= longLife && pause.For(ctx, lifeStep); lived += lifeStep {
+			works = write(lived)
+		}
+	})
+	return func(crashed bool) {
+		if stop(); !crashed {
+			succeeds(os.Remove(path))
+		}
+	}
 }
 
 // keepIntent notes that the app runs, at once and after each rebalance, until ctx ends.
 func (a *App) keepIntent(ctx context.Context, p *process) {
 	if a.cfg.StateDir == "" && a.mayHaveCrashed(ctx, p) {
-		a.monitor.StartedAfterCrash()
+		a.monitor.StartedAfterCrash(1, 0)
 	}
 	a.writeIntent(ctx, p, plantopic.Running)
 	for {

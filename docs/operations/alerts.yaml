@@ -133,6 +133,22 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Join {{ $labels.subject }} has found no match for the last records"
           description: "Its results lack the other side. Check whether a producer has stopped or has changed its keys. If this is normal at times, add the problem to `Config.ExpectedProblems`."
+      - alert: LeatRejectedCommands
+        expr: max by (app, subject) (leat_stream_problem{kind="rejected-commands"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Entity {{ $labels.subject }} has accepted none of the last commands of one type"
+          description: "Check whether their sender or the rules of the entity have changed. If this is normal at times, as when a show is sold out, add the problem to `Config.ExpectedProblems`."
+      - alert: LeatExpiringTimeouts
+        expr: max by (app, subject) (leat_stream_problem{kind="expiring-timeouts"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Entity {{ $labels.subject }} has cancelled none of the last timeouts of one type"
+          description: "What its keys wait for no longer comes in time, so check the system that sends it. If this is normal at times, add the problem to `Config.ExpectedProblems`."
       - alert: LeatRecordsWithoutValue
         expr: max by (app, subject) (leat_stream_problem{kind="records-without-value"})
         for: 2m
@@ -212,7 +228,7 @@ groups:
           severity: warning
         annotations:
           summary: "App {{ $labels.app }}: Entity {{ $labels.subject }} has failing calls"
-          description: "Check the system that it calls. `leat entity parked` lists the calls, and `leat entity discard` gives one up."
+          description: "Check the system that it calls. `leat entity parked` lists the calls, and `leat entity discard` gives one up. To ask again and again until something is ready, return that as a result and set a timeout."
       - alert: LeatDeadLetters
         expr: max by (app, subject) (leat_stream_problem{kind="dead-letters"})
         for: 2m
@@ -350,7 +366,9 @@ groups:
           summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has a hot key"
           description: "More processes do not help with one key. Choose a finer key, or aggregate in two steps."
       - alert: LeatAppDown
-        expr: max by (app) (last_over_time(leat_stream_start_time_seconds[1d])) unless on (app) leat_stream_start_time_seconds
+        expr: >-
+          max by (app) (last_over_time(leat_stream_start_time_seconds[1d])) unless on (app) leat_stream_start_time_seconds
+          unless on (app) last_over_time(leat_projection_replaced[1d])
         for: 2m
         labels:
           severity: critical

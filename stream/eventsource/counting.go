@@ -6,11 +6,13 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 )
 
-// count counts the message for the metrics and the console. why is nil if it was accepted.
+// count counts the message of the turn for the metrics and the console. why is nil if it was accepted.
+func (t *turn) count(why *refusal) { t.countMessage(t.message, why) }
+
+// countMessage is count for any message.
 //
 // Callers choose the type of a command, and must not be able to create any number of series. So a type without a function counts as "unknown".
-func (t *turn) count(why *refusal) {
-	m := t.message
+func (t *turn) countMessage(m *message, why *refusal) {
 	r := route{kind: m.Kind, name: m.Type}
 	switch m.Kind {
 	case kindCommand, kindTimeout, kindResult:
@@ -19,7 +21,7 @@ func (t *turn) count(why *refusal) {
 	default:
 		return
 	}
-	d, reason := plan.Decision{Kind: string(cmp.Or(m.Kind, "command")), Type: "unknown", Result: plan.Accepted}, ""
+	d, reason := plan.Decision{Kind: string(cmp.Or(m.Kind, plan.CommandKind)), Type: "unknown", Result: plan.Accepted}, ""
 	if t.def.handlers[r] != nil {
 		d.Type = m.Type
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
 )
 
 // NamedTimer stands for a call of [Decision.AfterNamed] in a test.
@@ -54,7 +56,7 @@ func (t *turn) setTimeout(wait time.Duration, m message, awaits bool) error {
 		wait = max(wait, time.Millisecond)
 	}
 	due := t.now.Add(wait).Truncate(time.Millisecond)
-	if err := t.cancelTimeout(m.Name); err != nil {
+	if _, err := t.removeTimeout(m.Name); err != nil {
 		return err
 	}
 	row := &pendingRow{Message: m, Due: due}
@@ -90,11 +92,20 @@ func (a *agent) settleDeadline(key string, tick *message, appended time.Time) er
 }
 
 func (t *turn) cancelTimeout(name string) error {
+	row, err := t.removeTimeout(name)
+	if err == nil && row != nil {
+		t.countMessage(&row.Message, &refusal{Code: plan.Cancelled})
+	}
+	return err
+}
+
+// removeTimeout returns the timeout that it has removed, or nil.
+func (t *turn) removeTimeout(name string) (*pendingRow, error) {
 	row, err := t.get(timeoutKey(t.key, name))
 	if err != nil || row == nil {
-		return err
+		return nil, err
 	}
-	return cmp.Or(t.due.remove(t.agent, entry{row.Due.UnixMilli(), t.key, name}), t.delete(timeoutKey(t.key, name)))
+	return row, cmp.Or(t.due.remove(t.agent, entry{row.Due.UnixMilli(), t.key, name}), t.delete(timeoutKey(t.key, name)))
 }
 
 // fire handles a timeout that is due. Its row stays until it is decided, so that a message which is parked in front of it can still cancel it.

@@ -266,6 +266,7 @@ func TestInAProgram(t *testing.T) {
 	dir := t.TempDir()
 	runProgram(t, dir, "1", `leat_projection_version{projection="cities"} 1`, counting)
 	runProgram(t, dir, "200", `leat_projection_version{projection="cities"} 2`, counting, summing)
+	runProgram(t, dir, "300", `leat_projection_replaced{app="cities-v1",projection="cities"} 1`, summing)
 	_, err := os.Stat(filepath.Join(dir, "state", "projections", "cities-v2"))
 	must(t, err)
 }

@@ -36,6 +36,7 @@ type runner struct {
 	log       zerolog.Logger
 	topic     *follow.Topic
 	instances []*instance // by number
+	replaced  *prometheus.GaugeVec
 
 	mu      sync.Mutex
 	number  int       // of the current version, or 0
@@ -122,7 +123,12 @@ func (r *runner) apply(record *plan.Record) error {
 	if err != nil {
 		return errors.New("the record is not the takeover of a version: give the projection another name")
 	}
-	r.update(func() { r.number = max(r.number, number) })
+	r.update(func() {
+		if former := min(r.number, number); former > 0 && number != r.number {
+			r.replaced.WithLabelValues(appID(r.name, former)).Set(1)
+		}
+		r.number = max(r.number, number)
+	})
 	return nil
 }
 
@@ -145,15 +151,21 @@ func (r *runner) run(ctx context.Context, config stream.Config, numbers []int, c
 	if err := checkNumbers(numbers); err != nil {
 		return err
 	}
+	r.replaced = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		Name: "leat_projection_replaced", Help: "1 for the app of each version that a later one has replaced, so that it is not meant to run.",
+		ConstLabels: prometheus.Labels{"projection": r.name},
+	}, []string{"app"})
 	if config.Metrics != nil {
 		gauge := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "leat_projection_version", Help: "The version of the projection that has taken over last, or 0.",
 			ConstLabels: prometheus.Labels{"projection": r.name},
 		}, func() float64 { return float64(r.current()) })
-		if err := config.Metrics.Register(gauge); err != nil {
-			return fmt.Errorf("%w: give each projection of a process its own name", err)
+		for _, metric := range []prometheus.Collector{gauge, r.replaced} {
+			if err := config.Metrics.Register(metric); err != nil {
+				return fmt.Errorf("%w: give each projection of a process its own name", err)
+			}
+			defer config.Metrics.Unregister(metric)
 		}
-		defer config.Metrics.Unregister(gauge)
 	}
 	r.topic, err = follow.Open(ctx, follow.Config{Cluster: config, Name: r.name + "-versions", Settings: plantopic.Config("compact"), Apply: r.apply})
 	if err != nil && ctx.Err() != nil {

@@ -68,6 +68,7 @@ func (c *collector) takeCensus() {
 		if at := slices.Min(r.Promises); at < c.census.heldAt && at > 0 {
 			c.census.held, c.census.heldAt = r, at
 		}
+		r.presence.note(c.head.Clock, r.slowest != 0)
 		// The last value and the total do not depend on how many samples a window has. Intervals vary a little.
 		if 9*r.step > 5*r.every[0] && (len(r.Quantiles) > 0 || r.has(Sum, Count, Min, Max, Avg, Increase, Rate)) {
 			r.Sparse = cmp.Or(r.Sparse, c.head.Clock+1)
@@ -85,10 +86,39 @@ func (c *collector) isDelayed() bool {
 	return c.census.held != nil && c.census.heldAt < c.head.Newest-lookback
 }
 
+// presence tells whether the series of a rule have ended, as after their metric was renamed. A collector keeps such series for an hour or more, so
+// their number would show that much too late. But the series of a job that runs now and then end, too. So they must have been there for three minutes
+// on end, and be gone for five and for twice as long as ever before. Times are those of eventTime.Clock.
+type presence struct {
+	// The rule has had series from since to until, if seen is set.
+	seen, gone   bool
+	since, until int64
+	longestPause int64
+}
+
+const steadyPresence = int64(3 * time.Minute / time.Millisecond)
+
+func (p *presence) note(now int64, hasSeries bool) {
+	if hasSeries {
+		if p.seen && p.gone {
+			p.longestPause = max(p.longestPause, now-p.until)
+		}
+		if !p.seen || p.gone {
+			p.since = now
+		}
+		p.seen, p.until = true, now
+	}
+	p.gone = !hasSeries
+}
+
+func (p *presence) hasEnded(now int64) bool {
+	return p.gone && p.until-p.since >= steadyPresence && now-p.until > max(lookback, 2*p.longestPause)
+}
+
 // findings are what a collector has noticed about a rule. A merger adds up those of all collectors, because a rule can have all its
 // series in one partition.
 type findings struct {
-	// Settled is set if the rule has had time to meet its series. Series is their number.
+	// Settled is set if the rule has had time to meet its series. Series is their number, or 0 if they have ended.
 	Settled bool
 	Series  int64
 	// Labels has a bit for each label of By or Without that a series has, in the order of their names.
@@ -107,6 +137,9 @@ func (r *rule) groupLabels() []string {
 
 func (c *collector) findings(r *collectedRule) findings {
 	f := findings{Settled: c.head.Clock-r.Edited >= c.limits.silence, Series: r.members, Twin: c.findTwin(r)}
+	if r.presence.hasEnded(c.head.Clock) {
+		f.Series = 0
+	}
 	for i, name := range r.groupLabels() {
 		if r.labels[name] != nil || len(r.labels) == maxCountedLabels {
 			f.Labels |= 1 << i

@@ -85,7 +85,8 @@ type collectedRule struct {
 	// members is the number of its series, and series counts those at the end of the last window.
 	members, series int64
 	// step is the longest interval of a series for which the rule waits.
-	step int64
+	step     int64
+	presence presence
 	// labels has the values of their labels.
 	labels map[string]*plan.LabelFigures
 }

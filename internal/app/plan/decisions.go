@@ -17,12 +17,20 @@ type Decision struct {
 	Error string `json:"error,omitempty"`
 }
 
-// Some results of a [Decision]. A repeated message is a retry, which gets its first outcome again.
+// Two kinds of a [Decision].
 const (
-	Accepted = "accepted"
-	Rejected = "rejected"
-	Repeated = "repeated"
-	Parked   = "parked"
+	CommandKind = "command"
+	TimeoutKind = "timeout"
+)
+
+// Some results of a [Decision]. A repeated message is a retry, which gets its first outcome again. A cancelled one is a timeout that a decision
+// has removed before it fired.
+const (
+	Accepted  = "accepted"
+	Rejected  = "rejected"
+	Repeated  = "repeated"
+	Parked    = "parked"
+	Cancelled = "cancelled"
 )
 
 // Decisions counts the messages of an entity.

@@ -30,6 +30,9 @@ const (
 	FallingBehind        = "falling-behind"
 	StoppedOperator      = "stopped-operator"
 	StoppedMatches       = "stopped-matches"
+	RejectedCommands     = "rejected-commands"
+	ExpiringTimeouts     = "expiring-timeouts"
+	AppRestarts          = "app-restarts"
 	LosingOperator       = "losing-operator"
 	RecordsLackValue     = "records-without-value"
 	ExpiredResults       = "expired-results"
@@ -103,12 +106,18 @@ var ProblemKinds = []ProblemKind{
 		"Repair the batch with `leat partition verify`. If no replica has its records, continue without them with `leat app skip`."},
 	{OutOfSpace, Critical, "The disk of the stores is full", "",
 		"Free some space in the state directory. The tasks then continue by themselves."},
+	{AppRestarts, Warning, "A process has crashed {count} in a row, and has only just started again", "time",
+		"The end of its former log has the reason. If there is none, check whether it has run out of memory."},
 	{FallingBehind, Warning, "The app falls further and further behind in {count} of {subject}", "partition",
 		"The console shows which operator takes the time. Make it faster, or add workers or processes. For a sink, check its target."},
 	{StoppedOperator, Warning, "Operator {subject} has passed on nothing of the last {count}", "record",
 		"Check whether a producer has changed its fields or keys. If the operator is meant to be quiet at times, add the problem to `Config.ExpectedProblems`."},
 	{StoppedMatches, Warning, "Join {subject} has found no match for the last {count}", "record",
 		"Its results lack the other side. Check whether a producer has stopped or has changed its keys. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
+	{RejectedCommands, Warning, "Entity {subject} has accepted none of the last {count} of one type", "command",
+		"Check whether their sender or the rules of the entity have changed. If this is normal at times, as when a show is sold out, add the problem to `Config.ExpectedProblems`."},
+	{ExpiringTimeouts, Warning, "Entity {subject} has cancelled none of the last {count} of one type", "timeout",
+		"What its keys wait for no longer comes in time, so check the system that sends it. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
 	{RecordsLackValue, Warning, "Operator {subject} gets nearly only null values, and has dropped {count}", "record",
 		"Check the producer. If it is meant to send only tombstones at times, add the problem to `Config.ExpectedProblems`."},
 	{ExpiredResults, Warning, "Topic {subject} is about to delete {count} of the app", "result",
@@ -129,7 +138,8 @@ var ProblemKinds = []ProblemKind{
 	{ParkedMessages, Warning, "Entity {subject} has {count}", "parked message",
 		"Their keys take no commands. Deploy a fix, and they continue. `leat entity parked` lists them, and `leat entity discard` gives one up."},
 	{FailingCalls, Warning, "Entity {subject} has {count}", "failing call",
-		"Check the system that it calls. `leat entity parked` lists the calls, and `leat entity discard` gives one up."},
+		"Check the system that it calls. `leat entity parked` lists the calls, and `leat entity discard` gives one up. " +
+			"To ask again and again until something is ready, return that as a result and set a timeout."},
 	{DeadLetters, Warning, "Topic {subject} has {count}", "waiting dead letter",
 		"Fix the cause, and process them again in the console or with `leat app redrive`. Its option `--discard` removes those that come too late."},
 	{UncountedDeadLetters, Warning, "The app may not read its dead letters in topic {subject}", "",

@@ -110,7 +110,7 @@ type entityData struct {
 	entityRow
 	Problems []problem `json:"problems"`
 	Types    []typeRow `json:"types"`
-	// Refusals are the results other than acceptance, the most frequent first.
+	// Refusals are the results other than acceptance and the cancellation of a timeout, the most frequent first.
 	Refusals []status.DecisionRate `json:"refusals"`
 	// ParkedKeys and CallingKeys have the first parked message or call of some keys.
 	ParkedKeys  status.PendingList `json:"parked_keys"`
@@ -179,7 +179,7 @@ func byType(decisions []status.DecisionRate) (types []typeRow, refusals []status
 		default:
 			row.Other += d.Messages
 		}
-		if d.Result != plan.Accepted {
+		if d.Result != plan.Accepted && d.Result != plan.Cancelled {
 			refusals = append(refusals, d)
 		}
 	}

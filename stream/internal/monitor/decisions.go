@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/app/symptom"
 )
 
 // maxDecisionLabels limits the series of an entity. The name of an error can come from a record, if a function passes a rejection on.
@@ -14,6 +15,8 @@ const maxDecisionLabels = 256
 type decisionFlow struct {
 	meter
 	reason string
+	// watched is the total when Watch last looked.
+	watched uint64
 }
 
 // addDecisions counts the decisions of an entity, for the console and the metric.
@@ -36,4 +39,33 @@ func (o *operatorFlow) decisionRates(now time.Time) (rates []status.DecisionRate
 		rates = append(rates, status.DecisionRate{Decision: d, Messages: counted.total, Rate: counted.rate(now), Reason: status.ShortReason(counted.reason)})
 	}
 	return rates
+}
+
+// setbacks returns the entities whose commands or timeouts no longer end as they used to.
+func (w *watch) setbacks(now time.Time) (problems []status.Problem) {
+	w.flow.mu.Lock()
+	defer w.flow.mu.Unlock()
+	for id, o := range w.flow.operators {
+		if len(o.decisions) == 0 {
+			continue
+		}
+		recent := plan.Decisions{}
+		for d, counted := range o.decisions {
+			if counted.total > counted.watched {
+				recent[d] = plan.DecisionCount{Messages: counted.total - counted.watched, Reason: status.ShortReason(counted.reason)}
+				counted.watched = counted.total
+			}
+		}
+		if w.entities[id] == nil {
+			w.entities[id] = &symptom.Entity{}
+		}
+		for _, s := range w.entities[id].Observe(now, w.patience, recent) {
+			p := status.Problem{Kind: status.RejectedCommands, Subject: id.name, Count: int64(s.Messages), Detail: s.Why}
+			if s.Timeouts {
+				p.Kind = status.ExpiringTimeouts
+			}
+			problems = append(problems, p)
+		}
+	}
+	return problems
 }

@@ -73,6 +73,7 @@ type Monitor struct {
 	streaks    map[string][]status.Problem // by task or partition of a sink
 	unreadable []status.Problem            // replaced, never changed
 	catchUp    catchUp
+	crashes    crashes
 	offsets    offsets
 	globals    map[string][]symptom.Partition
 	misplaced  map[string]plan.Partitioner // by topic

@@ -20,6 +20,9 @@ import (
 const (
 	// lossLasts is how long records that were dropped, lost or out of order remain a problem after the last of them.
 	lossLasts = time.Hour
+	// fewestOutOfOrder is the number of records out of order from which they are a problem. They are processed all the same, and one
+	// slow request of a producer is enough for a few. Those are only logged and counted.
+	fewestOutOfOrder = 10
 	// summaryInterval is the least time between two log lines about the late records of an operator.
 	summaryInterval = time.Minute
 )
@@ -152,7 +155,7 @@ func (in *incidents) problems(now time.Time) (problems []status.Problem) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for key, i := range in.of {
-		if now.Sub(i.last) < lossLasts {
+		if now.Sub(i.last) < lossLasts && (key.kind != status.OutOfOrder || i.all.records >= fewestOutOfOrder) {
 			problems = append(problems, status.Problem{
 				Kind: key.kind, Subject: key.subject, Count: i.all.records, Detail: i.all.blamed + i.all.example, MissingGraceMS: i.all.missing.Milliseconds(),
 			})
@@ -268,11 +271,12 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	m.mu.RLock()
 	letters := slices.Collect(maps.Values(m.letters))
 	streaks := slices.Concat(slices.Collect(maps.Values(m.streaks))...)
-	unreadable, symptoms := m.unreadable, m.symptoms
+	unreadable, symptoms, crashes := m.unreadable, m.symptoms, m.crashes
 	m.mu.RUnlock()
 	if tasks := m.ownerless.Load(); tasks > 0 {
 		recent = append(recent, status.Problem{Kind: status.OwnerlessTasks, Count: tasks})
 	}
+	recent = append(recent, crashes.problems(now)...)
 	present := status.Explain(slices.Concat(symptoms, h.standstills(), unreadable, streaks, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
 	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.expects)))
 	for i := range problems {

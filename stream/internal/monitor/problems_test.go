@@ -74,7 +74,9 @@ func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 	m.Dropped("minutes", plan.DropLate, late(0, time.Second))
 	m.Dropped("minutes", plan.DropLate, late(0, time.Second))
 	m.Unreadable("in", 10, 12, errors.New("damaged"))
-	m.OutOfOrder("prices")
+	for range fewestOutOfOrder {
+		m.OutOfOrder("prices")
+	}
 	m.SetDeadLetters("failed", &status.Problem{Kind: status.DeadLetters, Subject: "failed", Count: 20_000})
 	var titles, listed, exported []string
 	for _, p := range m.Health().Problems {
@@ -84,7 +86,7 @@ func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 		"Topic gone was deleted", "Operator db has paused 2 partitions after too many failures in a row",
 		"The disk of the stores is full", "The program has paused 3 tasks", "The app could not read 3 offsets of topic in",
 		"Topic failed has 20,000 waiting dead letters", "Operator parse has skipped 1 record after errors",
-		"Operator minutes has dropped 2 late records", "Topic prices has delivered 1 record out of order",
+		"Operator minutes has dropped 2 late records", "Topic prices has delivered 10 records out of order",
 		"Operator parse has dropped 1 record without a key",
 	}
 	if !slices.Equal(titles, want) {
@@ -117,6 +119,20 @@ func TestDroppedRecordsAreAProblemForAnHour(t *testing.T) {
 	in.note(minute(120), status.LateRecords, "n", 1, late(0, time.Second))
 	if got := in.problems(minute(120)); len(got) != 1 || got[0].Count != 1 || got[0].MissingGraceMS != 1000 {
 		t.Errorf("when it begins again: %+v", got)
+	}
+}
+
+func TestAFewRecordsOutOfOrderAreOnlyLogged(t *testing.T) {
+	m, log := newMonitor(t, nil)
+	for range fewestOutOfOrder - 1 {
+		m.OutOfOrder("orders")
+	}
+	if m.logSummaries(time.Now(), false); len(m.Health().Problems) > 0 || !strings.Contains(log.String(), "records arrived after later ones") {
+		t.Errorf("the problems are %+v, and the log is %s", m.Health().Problems, log)
+	}
+	m.OutOfOrder("orders")
+	if got := m.Health().Problems; len(got) != 1 || got[0].Count != fewestOutOfOrder {
+		t.Errorf("after one more: %+v", got)
 	}
 }
 

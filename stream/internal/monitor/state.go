@@ -44,9 +44,6 @@ func (m *Monitor) update(change func()) {
 // SetState sets the state at the start and at the end of the app. In between, the monitor derives it.
 func (m *Monitor) SetState(to report.State) { m.update(func() { m.state = to }) }
 
-// StartedAfterCrash notes that the process before this one has failed or was killed.
-func (m *Monitor) StartedAfterCrash() { m.Metrics.afterCrash.WithLabelValues().SetToCurrentTime() }
-
 // SetAssigned sets whether the group has settled.
 func (m *Monitor) SetAssigned(assigned bool) { m.update(func() { m.assigned = assigned }) }
 

@@ -26,9 +26,10 @@ type watch struct {
 	*Monitor
 	patience time.Duration
 	finder   *symptom.Stalls
-	// passages describe the records of these tasks. Other partitions can have other records, so a rebalance begins anew.
+	// passages and entities describe the records of these tasks. Other partitions can have other records, so a rebalance begins anew.
 	tasks    []plan.TaskID
 	passages map[operatorID]*symptom.Passage
+	entities map[operatorID]*symptom.Entity
 	// losses has those of each operator, for each of the two kinds of problems that they can be.
 	losses map[incidentKey]*symptom.Losses
 	// logged has the symptoms whose beginning is in the log.
@@ -53,7 +54,7 @@ func (w *watch) look(now time.Time) {
 	stalls := w.finder.Observe(now, work)
 	w.incidents.blame(now, work.Tasks)
 	stopped, got := w.stoppedOperators(now)
-	found := slices.Concat(w.problemsOf(stalls, work), stopped, w.losingOperators(now, got), implausibleTimes(work), w.misplacedKeys())
+	found := slices.Concat(w.problemsOf(stalls, work), stopped, w.setbacks(now), w.losingOperators(now, got), implausibleTimes(work), w.misplacedKeys())
 	found = slices.DeleteFunc(found, w.expects)
 	w.mu.Lock()
 	w.stalls, w.symptoms = stalls, found
@@ -127,7 +128,7 @@ func (w *watch) stoppedOperators(now time.Time) (problems []status.Problem, got 
 	w.flow.mu.Lock()
 	defer w.flow.mu.Unlock()
 	if w.passages == nil || !slices.Equal(owned, w.tasks) {
-		w.tasks, w.passages = owned, map[operatorID]*symptom.Passage{}
+		w.tasks, w.passages, w.entities = owned, map[operatorID]*symptom.Passage{}, map[operatorID]*symptom.Entity{}
 		for _, sub := range w.cfg.Plan.SubTopologies {
 			for _, o := range sub.Operators {
 				if p := symptom.NewPassage(w.cfg.Plan, &o, w.patience); p != nil {

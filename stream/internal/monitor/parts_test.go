@@ -1,0 +1,98 @@
+package monitor_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/sink"
+	"github.com/leatlog/leat/topology/sink/sinktest"
+)
+
+const second, minute = time.Second, time.Minute
+
+type (
+	text     = topology.Record[string, string]
+	batch    = sink.Batch[string, string]
+	database = sinktest.Target[string, string]
+)
+
+var errDown = topology.Temporary(errors.New("the service is down"))
+
+func first(v, _ string) string { return v }
+
+func firstOfLeft(v, _ string, _ bool) string { return v }
+
+func number(v string) int64 {
+	n, _ := strconv.ParseInt(v, 10, 64)
+	return n
+}
+
+// timeInValue takes the value of a record for its time in milliseconds.
+var timeInValue = topology.EventTime(func(v string) time.Time { return time.UnixMilli(number(v)) })
+
+// withTime makes records whose values are times.
+func withTime(value func(i int) int64) maker {
+	return func(i int) plan.Record { return record(fmt.Sprint("k", i%100), fmt.Sprint(value(i))) }
+}
+
+// call lets the app make a call for each record.
+func (r *rig) call(f func(context.Context, *text) error, options ...topology.AsyncOption) {
+	r.From(in).MapValuesAsync("call", func(ctx context.Context, t *text) (string, error) { return t.Value, f(ctx, t) }, options...).To(out)
+}
+
+// taking returns a function that takes some time.
+func (r *rig) taking(d time.Duration) func(string) { return func(string) { r.sleep(d) } }
+
+func (r *rig) count(windows topology.Windows, options ...topology.SourceOption) {
+	r.From(in, options...).GroupByKey().Window(windows).Count("counts", topology.OnWindowClose())
+}
+
+func (r *rig) join() {
+	r.From(in).JoinTable(r.From(rows).ToTable("table"), first, topology.Named("join")).To(out)
+}
+
+// retryBad lets the app send the records with the value "bad" round a loop, which takes half a minute.
+func (r *rig) retryBad() {
+	again := r.From(topic("failed"), topology.Feedback()).WallDelay("pause", func(*text) time.Time { return time.Now().Add(30 * second) })
+	branches := r.From(in).Merge(again).Branch(func(v string) bool { return v == "bad" })
+	branches[0].To(topic("failed"))
+	branches[1].To(out)
+}
+
+// changed makes the records of before for half a minute, and then those of after.
+func (r *rig) changed(before, after maker) maker { return r.changedAfter(30*second, before, after) }
+
+// changedAfter is changed for another time.
+func (r *rig) changedAfter(d time.Duration, before, after maker) maker {
+	return func(i int) plan.Record { return map[bool]maker{false: before, true: after}[r.after(d)](i) }
+}
+
+func always(value string) maker {
+	return func(i int) plan.Record { return record(fmt.Sprint("k", i%100), value) }
+}
+
+// commitEvery writes a record each second, in transactions of some length.
+func (r *rig) commitEvery(topic string, d time.Duration) {
+	other := r.transactional()
+	r.background.Go(func() {
+		for n := 0; r.ctx.Err() == nil; {
+			err := other.BeginTransaction()
+			for end := time.Now().Add(d); err == nil && time.Now().Before(end) && r.sleep(second); n++ {
+				err = other.ProduceSync(r.ctx, &kgo.Record{Topic: topic, Partition: int32(n % 2), Key: []byte{byte(n % 2)}, Value: []byte("0")}).FirstErr()
+			}
+			if err = errors.Join(err, other.EndTransaction(r.ctx, kgo.TryCommit)); err != nil && r.ctx.Err() == nil {
+				r.Error(err)
+				return
+			}
+		}
+	})
+}
+
+func unknownKeys(i int) plan.Record { return record(fmt.Sprint("K-", i%100), "v") }
