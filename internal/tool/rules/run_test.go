@@ -212,7 +212,13 @@ rules: {name: r, match: x, by: [group], every: [1m, 2m], outputs: [total, count,
 		}
 		await.True(t, "all groups have the last window", func() bool {
 			_ = metrics.RemoteWrite("http://"+address+"/api/v1/write").Write(ctx, batch) // it fails until the port is open
-			return len(ended) > 0 || strings.Count(get("http://"+address+"/rollups"), fmt.Sprintf("} %d ", 4*(to/60*60-10))) >= 10
+			page := get("http://" + address + "/rollups")
+			for group := range 10 { // the longer window has the same total, so it is not enough to count the values
+				if !strings.Contains(page, fmt.Sprintf(`r:x:total1m{group="%d"} %d `, group, 4*(to/60*60-10))) {
+					return len(ended) > 0
+				}
+			}
+			return true
 		})
 	}
 	run(10, 90)
