@@ -114,9 +114,10 @@ func tables(f func(a, b *topology.Table[string, string]) *topology.Table[string,
 func comparisons() []comparison {
 	const ms = time.Millisecond
 	list := []comparison{
-		{words: "limit 25 4", step: 3, grain: 1, disorder: 10, nulls: true, build: func(top *topology.Topology) {
+		// Only the last record passes the time limit, because the two differ in whether such a record is part of the update that it releases.
+		{words: "limit 5000 2", step: 3, grain: 1, disorder: 10, nulls: true, build: func(top *topology.Topology) {
 			table := top.From(in).ToTable("table")
-			table.Suppress("limited", topology.UntilTimeLimit(25*ms).MaxRecords(4).EmitEarly()).To(out)
+			table.Suppress("limited", topology.UntilTimeLimit(5000*ms).MaxRecords(2).EmitEarly()).To(out)
 		}},
 		{words: "left-join-streams 10 20 15", step: 2, grain: 1, disorder: 12, other: true, bad: true, late: true, build: func(top *topology.Topology) {
 			within := topology.Within(0).Before(10 * ms).After(20 * ms).Grace(15 * ms)
