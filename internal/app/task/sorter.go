@@ -106,11 +106,9 @@ func (s *sorter) earliest() int64 {
 	return math.MaxInt64
 }
 
-// passed reports whether it is too late for a turn to wait. A table that is loaded first can be large, and has no turn to wait for.
-// The rows of a backfill have no time either, and no rank. They do wait, because one row can reach an operator through several topics.
-func (s *sorter) passed(p turn) bool {
-	return p.Time == plan.NoTime && p.Rank != 0 || p.compare(&s.released) <= 0
-}
+// passed reports whether it is too late for a turn to wait. The rows of a backfill and of a table that is loaded first have no time, but
+// they wait like all others: two updates of one row can reach an operator through different tasks or topics, as in a join by a foreign key.
+func (s *sorter) passed(p turn) bool { return p.compare(&s.released) <= 0 }
 
 // take reads a record. It returns false if the record is overdue. The last two arguments matter only for an input topic.
 func (s *sorter) take(r *plan.Record, p turn, origin plan.Origin, before watermark.Input) bool {
