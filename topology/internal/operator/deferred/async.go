@@ -73,9 +73,6 @@ func (c *caller[K, V, R]) process(r *run.Record[K, V]) error {
 	if err != nil {
 		return c.In.Settle(err, r)
 	}
-	if since := c.In.I.CallingSince; since != 0 {
-		w.WallTime = since
-	}
 	if c.IsFirst(w) {
 		c.ready.Push(w)
 	}

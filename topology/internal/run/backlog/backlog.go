@@ -36,7 +36,7 @@ type Backlog[K, V any] struct {
 // Waiter is a record in a backlog.
 type Waiter struct {
 	sequence uint64
-	// WallTime is the time of its arrival.
+	// WallTime is the time of its arrival, or of that at an earlier call which has just ended.
 	WallTime int64
 	// Stamp is the stamp for its result. watermark is that of the input at its arrival.
 	Stamp     plan.Stamp

@@ -1,6 +1,7 @@
 package backlog
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -32,9 +33,9 @@ type Row struct {
 	redrives int
 }
 
-// AppendRow appends the row of a record that arrives now.
+// AppendRow appends the row of a record that arrives now. The result of a call keeps the time at which it began to wait for that call.
 func AppendRow[K, V any](row []byte, in *run.Inlet[K, V], r *run.Record[K, V], watermark int64) (_ []byte, err error) {
-	for _, n := range [...]int64{in.I.Ctx.WallTime(), watermark, r.Time.UnixMilli()} {
+	for _, n := range [...]int64{cmp.Or(in.I.CallingSince, in.I.Ctx.WallTime()), watermark, r.Time.UnixMilli()} {
 		row = binary.BigEndian.AppendUint64(row, uint64(n))
 	}
 	if row, err = AppendField(row, in.Key, r.Key, in.NoKey(r)); err != nil {
