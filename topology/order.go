@@ -23,6 +23,8 @@ type OrderOption interface {
 // By default, a function with state gets its records in the order of time, also if they come from several partitions. So it
 // waits for the slowest of these. With AnyOrder it waits for none, but if its results depend on the order, they can differ from run
 // to run. If you can merge two aggregates, prefer a [Merger]: it promises that order does not matter, and also saves work.
+//
+// An aggregation keeps its order if an ordered operator looks it up or gets its updates, because that waits for the same records.
 func AnyOrder() OrderOption { return option(func(o *options) { o.anyOrder = true }) }
 
 // Feedback says that the topic of a source gets results of its own records, as a queue of jobs does whose failed jobs return to it.

@@ -1,6 +1,8 @@
 package streamtest_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -89,4 +91,29 @@ func TestPunctuationsDoNotDependOnTheSchedule(t *testing.T) {
 		t.Errorf("ticks: %v, want 14", got)
 	}
 	d.CheckSchedules(30)
+}
+
+// A processor with AnyOrder gets the results of calls after records with later turns. The table behind it sorts its input, and must
+// still end with what the processor has forwarded last.
+func TestResultsOfAnUnorderedProcessorKeepTheirOrder(t *testing.T) {
+	top, words := topology.New(), topology.NewTopic("words", serde.String, serde.String)
+	counts, rows := topology.NewKeyValueStore("counts", serde.String, serde.Int64), topology.NewTopic("rows", serde.String, serde.Int64)
+	count := topology.ValuesProcessor[string, string, int64]{
+		Stores: []topology.ProcessorStore{counts},
+		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string], forward func(int64) error) error {
+			n, _, err := counts.Get(c, r.Key)
+			return errors.Join(err, counts.Put(c, r.Key, n+1), forward(n+1))
+		},
+	}
+	in := top.From(words)
+	called := in.MapValuesAsync("call", func(_ context.Context, r *topology.Record[string, string]) (string, error) { return r.Value, nil })
+	called.Merge(in).ProcessValues(count, topology.AnyOrder()).Repartition("moved").ToTable("last").To(rows)
+	d := streamtest.New(t, top, streamtest.Partitions(2))
+	for n := range 20 {
+		d.Input(words).Send(fmt.Sprint(n%4), "word", time.UnixMilli(int64(n)))
+	}
+	if all := d.Output(rows).Read(); all[len(all)-1].Value != 10 {
+		t.Errorf("the last row is %v, want 10", all[len(all)-1])
+	}
+	d.CheckSchedules(300)
 }

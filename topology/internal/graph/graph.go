@@ -180,7 +180,8 @@ type Node struct {
 	// Merged is set for a Source or Repartition that its tasks read in order, see plan.Source.Ordered.
 	Merged bool
 	// InSequence is set for a Repartition whose records must stay in the order in which a task writes them, because they come from state.
-	InSequence bool
+	// AsArrived is set too if that state has taken its records as they arrived, so that their turns say nothing about that order.
+	InSequence, AsArrived bool
 	// ByTimestamp is set for a Sink with Handover whose readers may sort the records of a key by their timestamps.
 	ByTimestamp bool
 	// HoldsResults is set if the node keeps results until the watermark passes them. Held is also set if one before it does, see

@@ -24,7 +24,9 @@ func trackHandovers(g *graph.Graph) []Problem {
 		n := g.Nodes[id]
 		if n.Role == prop.Sink {
 			n.Handover = n.Handover && !without[n.Topic]
-			leads[id], n.InSequence = n.Handover, n.Handover && paces[n.Inputs[0]] == merged && followsState(g, n)
+			if leads[id] = n.Handover; n.Handover {
+				n.InSequence, n.AsArrived = followsState(g, n, paces)
+			}
 			n.ByTimestamp = n.Handover && sortsByTimestamp(g, n)
 		}
 		if leads[id] {

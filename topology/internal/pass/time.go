@@ -45,19 +45,24 @@ func rank(g *graph.Graph) []Problem {
 //
 // The final rows of a count do not depend on order. But its single updates do, and so does the row that a lookup finds. So order
 // spreads backwards from the operators that see one of these.
+//
+// That also holds for a table that has opted out of order, if its updates go to an ordered operator. This one sorts them by their turns.
+// If the table had taken them in another order, the sorted updates would end with a former row. It would wait for the same inputs anyway.
 func findOrdered(g *graph.Graph) {
 	seen, lookedUp := map[int]bool{}, map[int]bool{} // the tables whose single updates are seen, and those that an ordered operator looks up
+	sorted := map[int]bool{}                         // the nodes whose results reach an ordered operator
 	for _, id := range slices.Backward(g.Order()) {
 		n := g.Nodes[id]
 		updates := n.Emits == prop.Rows && seen[id] && !n.Final()
 		n.Eager = updates && n.Store != nil || n.Holds == prop.HoldsUpdates
-		n.Ordered = n.Ordered || n.Order == prop.TimeOrder || n.Emits == prop.Rows && lookedUp[id] || updates && n.Order == prop.AnyOrder
+		n.Ordered = n.Ordered || n.Order == prop.TimeOrder || n.Emits == prop.Rows && lookedUp[id] || updates && (n.Order == prop.AnyOrder || sorted[id])
 		sees := !n.SkipsUpdates
 		if n.Emits == prop.MappedRows || n.Emits == prop.Rows && n.Store == nil {
 			sees = seen[id] // it only passes on the updates of a table
 		}
 		for _, input := range n.Flows() {
 			seen[input] = seen[input] || sees && !(mutant.Is(mutant.ViewHidesUpdates) && n.Emits == prop.MappedRows)
+			sorted[input] = sorted[input] || n.Ordered || sorted[id]
 		}
 		for _, table := range n.Tables {
 			lookedUp[table] = lookedUp[table] || n.Ordered || lookedUp[id]
@@ -88,7 +93,9 @@ func trackOrder(g *graph.Graph) (problems []Problem) {
 	}
 	paces := pacesOf(g)
 	for _, n := range g.Nodes {
-		n.InSequence = n.Role == prop.Repartition && paces[n.Inputs[0]] == merged && followsState(g, n)
+		if n.Role == prop.Repartition {
+			n.InSequence, n.AsArrived = followsState(g, n, paces)
+		}
 	}
 	for i, s := range g.SubTopologies {
 		fed := fedBy(g, i)
@@ -103,20 +110,25 @@ func trackOrder(g *graph.Graph) (problems []Problem) {
 }
 
 // followsState reports whether the records of a repartition come from an operator with state, in an order that sorting must keep.
-func followsState(g *graph.Graph, repartition *graph.Node) bool {
-	inOrder := !slices.ContainsFunc(g.SourcesOf(repartition.ID), func(id int) bool { return !g.Nodes[id].Merged && !g.Nodes[id].Feedback })
+// The results of an ordered operator need that only while they are in step with the task: behind a call, sorting restores their order.
+// Those of an operator that takes records as they arrive always need it.
+func followsState(g *graph.Graph, repartition *graph.Node, paces map[int]pace) (inSequence, asArrived bool) {
+	inStep := paces[repartition.Inputs[0]] == merged
+	inOrder := inStep && !slices.ContainsFunc(g.SourcesOf(repartition.ID), func(id int) bool { return !g.Nodes[id].Merged && !g.Nodes[id].Feedback })
 	for next := slices.Clone(repartition.Inputs); len(next) > 0; next = next[1:] {
 		switch n := g.Nodes[next[0]]; {
-		case n.Role == prop.Repartition:
+		case n.Role == prop.Repartition, n.Final() && !inStep:
 		case n.Role == prop.LateOutput:
 			next = append(next, g.Nodes[n.Inputs[0]].Inputs...)
-		case n.State == prop.FromInputs && (n.Order == prop.ArrivalOrder || n.Ordered && inOrder):
-			return true
+		case n.State == prop.FromInputs && n.Order == prop.ArrivalOrder && !n.Ordered:
+			return true, true
+		case n.State == prop.FromInputs && n.Ordered && inOrder:
+			inSequence = true
 		default:
 			next = append(next, n.Senders()...)
 		}
 	}
-	return false
+	return inSequence, false
 }
 
 // sharedStoreProblem is the problem of a sub-topology that would wait for a topic that it feeds. insertStages has broken all such

@@ -48,7 +48,7 @@ type EventTime struct {
 	lags map[int]*Lag
 	// due is plan.Holder.Due.
 	due int64
-	// unordered numbers the results of Unordered.
+	// unordered numbers the results of lastTurnAt.
 	unordered int64
 	partition int32
 }
@@ -192,8 +192,13 @@ func (e *EventTime) Now() int64 { return max(e.ctx.StreamTime(), e.whole.out.Tim
 // Unordered returns the stamp for a result that has no turn in the model, because the clock or a commit causes it. These stamps
 // never go back, so sorting cannot swap two updates of a key.
 func (e *EventTime) Unordered() plan.Stamp {
+	return plan.Stamp{Turn: e.lastTurnAt(e.Now()), Origin: plan.Exempt}
+}
+
+// lastTurnAt returns a turn behind all that the task has used for a time, also before a restart.
+func (e *EventTime) lastTurnAt(time int64) plan.Turn {
 	e.unordered++
-	return plan.Stamp{Turn: plan.Turn{Time: e.Now(), Rank: plan.LastRank, Partition: e.partition, Offset: e.unordered}, Origin: plan.Exempt}
+	return plan.Turn{Time: time, Rank: plan.LastRank, Partition: e.partition, Offset: e.unordered}
 }
 
 // Timer returns the stamp for the results of a timer of an operator. The timers with the same time fire by group, and then by the

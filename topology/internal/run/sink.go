@@ -79,7 +79,11 @@ func newStamper(i *Instance, n *graph.Node) *stamper {
 	if n.Role != prop.Repartition && h == nil {
 		return nil
 	}
-	return &stamper{i: i, node: n, latest: plan.Turn{Time: plan.NoTime}, handover: h}
+	s := &stamper{i: i, node: n, latest: plan.Turn{Time: plan.NoTime}, handover: h}
+	if reached := i.Ctx.StreamTime(); n.AsArrived && reached != plan.NoTime { // an earlier run may have written any turn up to this time
+		s.latest = i.Time.lastTurnAt(reached)
+	}
+	return s
 }
 
 // add adds the header if a reader needs it. Sorting needs the whole stamp, but windows only need to know that a record was
@@ -105,9 +109,13 @@ func (s *stamper) add(r *plan.Record) {
 func (s *stamper) keepSequence(stamp *plan.Stamp, step uint64) uint64 {
 	// The task knows how far it was before a restart, too.
 	if reached := s.i.Ctx.Latest(); s.i.record != nil && stamp.Time < reached && s.latest.Time < reached {
-		s.latest, s.latestStep = plan.Turn{Time: reached, Rank: plan.LastRank, Partition: s.i.Time.partition}, 0
+		s.latest, s.latestStep = s.i.Time.lastTurnAt(reached), 0
 	}
-	if order := stamp.Compare(&s.latest); order < 0 {
+	last := s.latest
+	if stamp.Offset == last.Offset && len(stamp.Path) > len(last.Path) { // it may have branched off before that step, as for a call
+		last.Path = string(plan.AppendStep([]byte(last.Path), s.latestStep))
+	}
+	if order := stamp.Compare(&last); order < 0 {
 		stamp.Turn, stamp.Origin, step = s.latest, plan.Exempt, s.latestStep+1
 	} else if order == 0 {
 		step = max(step, s.latestStep+1)
