@@ -81,7 +81,8 @@ func (c Case) certainties() []certainty {
 	})
 	var isNew func(id int) bool
 	isNew = func(id int) bool {
-		return added[id] && c.Program[id].Shares == 0 && !slices.ContainsFunc(c.Program[id].In, func(in int) bool { return !isNew(in) })
+		shared := c.Program[id].Shares > 0 || id > 0 && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Shares == id })
+		return added[id] && !shared && !slices.ContainsFunc(c.Program[id].In, func(in int) bool { return !isNew(in) })
 	}
 	for id, s := range c.Program {
 		inputs := func(k kind, certain certainty) bool {

@@ -306,3 +306,38 @@ func TestJoinWaitsForTwoCallsInARow(t *testing.T) {
 		},
 	})
 }
+
+// A row of a table that is loaded first changed its foreign key. Two tasks answered, and the answers were not sorted, so the older one could stay.
+func TestLoadedRowsWaitForTheirTurn(t *testing.T) {
+	check(t, Case{
+		Partitions: 4, Tail: 500,
+		Program: model.Program{
+			0: {Op: "From", Salt: 391, LoadFirst: true},
+			1: {Op: "ToTable", In: []int{0}, Salt: 44},
+			2: {Op: "JoinForeign", In: []int{1, 1}, Salt: 789, Left: true},
+			3: {Op: "To", In: []int{2}, Salt: 478},
+		},
+		Input: []model.Event{
+			{Partition: 2, Key: "c", Value: "v23", Time: 1292},
+			{Partition: 2, Key: "c", Value: "v24", Time: 1292},
+		},
+	})
+}
+
+// A table with AnyOrder took the result of a call after a record with a later turn. The next operator sorted the two updates, so it
+// subtracted a row before it had added it.
+func TestUpdatesOfAnUnorderedTableKeepTheirOrder(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 30,
+		Program: model.Program{
+			0: {Op: "From", Salt: 88},
+			1: {Op: "Async", In: []int{0}, Salt: 708},
+			2: {Op: "Merge", In: []int{1, 0}, Salt: 968},
+			3: {Op: "GroupByKey", In: []int{2}, Salt: 238},
+			4: {Op: "Aggregate", In: []int{3}, Salt: 634, Fold: "Total", How: model.How{AnyOrder: true}},
+			5: {Op: "Regroup", In: []int{4}, Salt: 103, Fold: "Total"},
+			6: {Op: "To", In: []int{5}, Salt: 19},
+		},
+		Input: []model.Event{{Key: "c", Value: "v32", Time: 76}},
+	})
+}

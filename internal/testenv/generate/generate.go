@@ -234,7 +234,7 @@ func (g *generator) table(kinds ...kind) int {
 	if g.oneIn(3) {
 		return g.push(g.aggregate(false))
 	}
-	if g.oneIn(20) {
+	if g.oneIn(10) {
 		return g.push(model.Step{Op: model.ToTable, In: []int{g.push(model.Step{Op: model.From, LoadFirst: true})}})
 	}
 	return g.add(pick(g, model.ToTable, model.ToTable, model.ToVersionedTable))

@@ -98,12 +98,29 @@ func mayRead(p model.Program, s *model.Step, port int, from *model.Step) bool {
 	switch {
 	case from.LoadFirst:
 		return s.Op == model.ToTable && s.TTL == 0
-	case from.Op == model.ToTable && p[from.In[0]].LoadFirst:
-		return s.Op == model.To || port == 1 && (s.Op == model.JoinTable || s.Op == model.JoinTableWithin)
-	case from.How.AnyOrder && !from.Windows.OnClose:
-		return s.Op == model.To || s.Op == model.Side
+	case isOrDerives(p, from, hasAnyOrder):
+		return s.Op == model.To || derivesTable(s) || s.Op == model.Side && from.How.AnyOrder
+	case isOrDerives(p, from, isLoadedFirst):
+		return s.Op == model.To || derivesTable(s) || port == 1 && (s.Op == model.JoinTable || s.Op == model.JoinTableWithin)
 	}
 	return true
+}
+
+func isLoadedFirst(p model.Program, s *model.Step) bool {
+	return s.Op == model.ToTable && p[s.In[0]].LoadFirst
+}
+
+func hasAnyOrder(_ model.Program, s *model.Step) bool { return s.How.AnyOrder && !s.Windows.OnClose }
+
+// derivesTable reports whether the rows of a step depend only on the present rows of its tables. It must end with the right
+// ones in whatever order those got their updates.
+func derivesTable(s *model.Step) bool {
+	return slices.Contains([]model.Op{model.JoinTables, model.JoinForeign, model.Regroup, model.FilterTable, model.MapTable}, s.Op)
+}
+
+// isOrDerives reports whether a step is of a kind, or is a table that is derived from such a step.
+func isOrDerives(p model.Program, s *model.Step, kind func(model.Program, *model.Step) bool) bool {
+	return kind(p, s) || derivesTable(s) && slices.ContainsFunc(s.In, func(in int) bool { return isOrDerives(p, &p[in], kind) })
 }
 
 // hasTimers reports whether the results of a step depend on the time at which its input ends.
