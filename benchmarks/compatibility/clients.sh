@@ -8,4 +8,4 @@
 [ $# -ge 2 ] || { sed -n '2,7s/^# \{0,1\}//p' "$0" >&2; exit 2; }
 jars=$1
 shift
-exec java -XX:TieredStopAtLevel=1 -cp "$jars/*" -Dorg.slf4j.simpleLogger.defaultLogLevel=off -Xmx256m "$(dirname "$0")/Clients.java" "$@"
+exec java --enable-native-access=ALL-UNNAMED -XX:TieredStopAtLevel=1 -cp "$jars/*" -Dorg.slf4j.simpleLogger.defaultLogLevel=off -Xmx256m "$(dirname "$0")/Clients.java" "$@"

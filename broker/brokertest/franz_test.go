@@ -25,13 +25,15 @@ var testLine = regexp.MustCompile(`(?m)^ *\S+_test\.go:\d+: .*$`)
 
 // remarks are parts of lines that are no complaints: of what the tests took, of their
 // cleaning up and of what they skip.
-var remarks = []string{" completed in ", ": deleting ", ": unable to delete ", ": FAILED TESTING ", " does not support "}
+var remarks = []string{" completed in ", ": deleting ", ": unable to delete ", ": FAILED TESTING ", " does not support ", ", skipping ", ": writes "}
 
 // excuses are what tests complain about, and end, when a kill comes at a bad moment: kgo tells
 // its user of something that it goes on after, and the tests take any error for a failure.
 var excuses = []string{
 	// The connection of a consumer ended while it joined a group.
 	"poll got unexpected errs: [{ 0 unable to join group session: ",
+	// A test that asks the broker only once has done so between the kill and the restart.
+	"unable to request api versions: unable to dial: ",
 	// kgo's own answer, not a broker's: a commit was under way while the coordinator was dead,
 	// and meanwhile the member was told to give up partitions that are in it.
 	"unable to commit: REBALANCE_IN_PROGRESS: ",

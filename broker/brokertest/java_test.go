@@ -88,8 +88,8 @@ func TestKafkaTools(t *testing.T) {
 		{"next-generation-group", "", []string{groups, "--describe", "--group", next}, regexp.QuoteMeta(next) + `\s+` + topic + `\s+1\s+\d+\s+\d+\s+0\s`},
 		{"next-generation-state", "", []string{groups, "--describe", "--group", next, "--state"}, `uniform\s+Empty\s+0`},
 		{"next-generation-delete", "", []string{groups, "--delete", "--group", next, "--group", next + "-regex"}, "was successful"},
-		{"config-alter", "", []string{tools + "ConfigCommand", "--alter", "--entity-type", "topics", "--entity-name", topic, "--add-config", "retention.ms=100000"}, "Completed updating config"},
-		{"config-describe", "", []string{tools + "ConfigCommand", "--describe", "--entity-type", "topics", "--entity-name", topic}, "retention.ms=100000"},
+		{"config-alter", "", []string{tools + "ConfigCommand", "--alter", "--entity-type", "topics", "--entity-name", topic, "--add-config", "retention.ms=100000000"}, "Completed updating config"},
+		{"config-describe", "", []string{tools + "ConfigCommand", "--describe", "--entity-type", "topics", "--entity-name", topic}, "retention.ms=100000000"},
 		{"config-group-alter", "", []string{tools + "ConfigCommand", "--alter", "--entity-type", "groups", "--entity-name", next, "--add-config", "consumer.session.timeout.ms=50000"}, "Completed updating config"},
 		{"config-group", "", []string{tools + "ConfigCommand", "--describe", "--entity-type", "groups", "--entity-name", next}, "consumer.session.timeout.ms=50000"},
 		{"config-broker", "", []string{tools + "ConfigCommand", "--describe", "--entity-type", "brokers", "--entity-name", "1", "--all"}, "num.partitions=1"},
@@ -141,7 +141,7 @@ func TestKafkaTransactionsTool(t *testing.T) {
 	}
 	topic := fmt.Sprintf("txn-%d", time.Now().UnixNano())
 	id := topic + "-app"
-	open := transactional(t, []string{address}, id, kgo.AllowAutoTopicCreation())
+	open := transactional(t, []string{address}, id, kgo.AllowAutoTopicCreation(), kgo.TransactionTimeout(10*time.Minute)) // it must outlast the tools
 	if err := open.BeginTransaction(); err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ func TestKafkaTransactionsTool(t *testing.T) {
 		{"list", []string{"list"}, id + `\s+\d+\s+\d+\s+Ongoing`},
 		{"list by pattern", []string{"list", "--transactional-id-pattern", id[:8] + ".*"}, id + `\s+\d+\s+\d+\s+Ongoing`},
 		{"list those of an hour", []string{"list", "--duration-filter", "3600000", "--transactional-id-pattern", id}, `^TransactionalId\s+Coordinator\s+ProducerId\s+TransactionState$`},
-		{"describe", []string{"describe", "--transactional-id", id}, id + `\s+\d+\s+0\s+Ongoing\s+30000\s+\d+\s+\d+\s+` + topic + `-0`},
+		{"describe", []string{"describe", "--transactional-id", id}, id + `\s+\d+\s+0\s+Ongoing\s+600000\s+\d+\s+\d+\s+` + topic + `-0`},
 		{"describe the unknown", []string{"describe", "--transactional-id", id + "-absent"}, "the ID could not be found"},
 		{"describe-producers", append([]string{"describe-producers"}, in...), `(?m)^\d+\s+0\s+-1\s+0\s+\d+\s+0\s*$`},
 		{"find-hanging", append([]string{"find-hanging"}, in...), `^Topic\s.*Duration\(min\)$`},
