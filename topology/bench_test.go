@@ -64,7 +64,7 @@ func (c *benchContext) Approach(_ *plan.Record, eventTime int64) plan.Turn {
 func (c *benchContext) Passed(int64)        {}
 func (c *benchContext) Marks(n int) []int64 { return slices.Repeat([]int64{plan.NoTime}, n) }
 
-func (c *benchContext) Latest() int64 { return c.streamTime }
+func (c *benchContext) Latest() plan.Turn { return plan.Turn{Time: plan.NoTime} }
 
 // benchmark processes records in runs of 1000, with a flush after every 100 runs, and reports the
 // cost of a record.

@@ -234,8 +234,8 @@ func (f *fakeTask) Start(plan.Call) { panic("the driver runs no calls") }
 func (f *fakeTask) Block(bool)      {}
 func (f *fakeTask) WakeAt(int64)    {}
 
-func (f *fakeTask) Passed(int64)  {}
-func (f *fakeTask) Latest() int64 { return f.streamTime }
+func (f *fakeTask) Passed(int64)      {}
+func (f *fakeTask) Latest() plan.Turn { return plan.Turn{Time: plan.NoTime} }
 
 func (f *fakeTask) Marks(n int) []int64 { return slices.Repeat([]int64{f.streamTime}, n) }
 

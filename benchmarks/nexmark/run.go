@@ -236,7 +236,7 @@ func (t *task) Dropped(_ string, reason plan.DropReason, _ error) {
 	}
 }
 
-func (t *task) Latest() int64 { return t.streamTime }
+func (t *task) Latest() plan.Turn { return plan.Turn{Time: plan.NoTime} }
 
 func (t *task) Emit(sink int, r *plan.Record) error {
 	if q := t.sinks[sink]; q != nil {

@@ -54,9 +54,9 @@ type Context interface {
 	Approach(r *Record, eventTime int64) Turn
 	// Passed tells the task that the watermark has fired a timer of this time. A record up to that time is out of order from then on.
 	Passed(time int64)
-	// Latest returns the greatest time that the task has reached among the sources that it merges with the current one. It is
-	// after the time of the current record only if that is out of order.
-	Latest() int64
+	// Latest returns the latest turn that the task has reached among the sources that it merges with the current one, also before a restart.
+	// It is after that of the current record only if this is out of order. Its time is [NoTime] if the task does not merge that source.
+	Latest() Turn
 	// Watermark returns the watermark of a source. It is valid between records.
 	Watermark(source int) Watermark
 	// StreamTime returns the greatest time of the stamps so far, or [NoTime]. It continues after a restart.

@@ -109,11 +109,11 @@ func (c taskContext) Marks(n int) []int64 {
 }
 
 // Latest implements plan.Context.
-func (c taskContext) Latest() int64 {
+func (c taskContext) Latest() plan.Turn {
 	if q := c.t.running; q != nil && q.source.Ordered {
-		return c.t.latest.Time
+		return c.t.latest
 	}
-	return c.t.streamTime
+	return plan.Turn{Time: plan.NoTime}
 }
 
 // Watermark implements plan.Context.

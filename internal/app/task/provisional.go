@@ -105,7 +105,7 @@ func (provisionalContext) Approach(*plan.Record, int64) plan.Turn {
 	return plan.Turn{Time: plan.NoTime}
 }
 func (provisionalContext) Passed(int64)            {}
-func (provisionalContext) Latest() int64           { return plan.NoTime }
+func (provisionalContext) Latest() plan.Turn       { return plan.Turn{Time: plan.NoTime} }
 func (provisionalContext) Progress() plan.Progress { return plan.Progress{} }
 func (provisionalContext) Interrupted() bool       { return false }
 func (provisionalContext) Calling(int64)           {}

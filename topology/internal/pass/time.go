@@ -111,10 +111,10 @@ func trackOrder(g *graph.Graph) (problems []Problem) {
 
 // followsState reports whether the records of a repartition come from an operator with state, in an order that sorting must keep.
 // The results of an ordered operator need that only while they are in step with the task: behind a call, sorting restores their order.
-// Those of an operator that takes records as they arrive always need it.
+// Those of an operator that takes records as they arrive always need it. A join of tables counts as an operator with state.
 func followsState(g *graph.Graph, repartition *graph.Node, paces map[int]pace) (inSequence, asArrived bool) {
-	inStep := paces[repartition.Inputs[0]] == merged
-	inOrder := inStep && !slices.ContainsFunc(g.SourcesOf(repartition.ID), func(id int) bool { return !g.Nodes[id].Merged && !g.Nodes[id].Feedback })
+	inStep, sources := paces[repartition.Inputs[0]] == merged, g.SourcesOf(repartition.ID)
+	inOrder := inStep && !slices.ContainsFunc(sources, func(id int) bool { return !g.Nodes[id].Merged && !g.Nodes[id].Feedback })
 	for next := slices.Clone(repartition.Inputs); len(next) > 0; next = next[1:] {
 		switch n := g.Nodes[next[0]]; {
 		case n.Role == prop.Repartition, n.Final() && !inStep:
@@ -122,13 +122,13 @@ func followsState(g *graph.Graph, repartition *graph.Node, paces map[int]pace) (
 			next = append(next, g.Nodes[n.Inputs[0]].Inputs...)
 		case n.State == prop.FromInputs && n.Order == prop.ArrivalOrder && !n.Ordered:
 			return true, true
-		case n.State == prop.FromInputs && n.Ordered && inOrder:
+		case (n.State == prop.FromInputs || n.Emits == prop.Rows && len(n.Tables) > 1) && n.Ordered && inOrder:
 			inSequence = true
 		default:
 			next = append(next, n.Senders()...)
 		}
 	}
-	return inSequence, false
+	return inSequence, inSequence && slices.ContainsFunc(sources, func(id int) bool { return g.Nodes[id].Feedback })
 }
 
 // sharedStoreProblem is the problem of a sub-topology that would wait for a topic that it feeds. insertStages has broken all such

@@ -48,7 +48,7 @@ type EventTime struct {
 	lags map[int]*Lag
 	// due is plan.Holder.Due.
 	due int64
-	// unordered numbers the results of lastTurnAt.
+	// unordered numbers the results of lastTurnAt and BehindLatest.
 	unordered int64
 	partition int32
 }
@@ -199,6 +199,19 @@ func (e *EventTime) Unordered() plan.Stamp {
 func (e *EventTime) lastTurnAt(time int64) plan.Turn {
 	e.unordered++
 	return plan.Turn{Time: time, Rank: plan.LastRank, Partition: e.partition, Offset: e.unordered}
+}
+
+// BehindLatest reports whether the current record is out of order. It then returns a turn behind all results of records so far, and
+// before those of the next record that is in order.
+func (e *EventTime) BehindLatest() (_ plan.Turn, outOfOrder bool) {
+	const afterAllSteps = 1 << 62
+	latest := e.ctx.Latest()
+	if e.at.record == nil || latest.Time == plan.NoTime || e.at.Stamp.Compare(&latest) >= 0 {
+		return latest, false
+	}
+	e.unordered++
+	latest.Path = string(plan.AppendStep([]byte(latest.Path), afterAllSteps+uint64(e.unordered)))
+	return latest, true
 }
 
 // Timer returns the stamp for the results of a timer of an operator. The timers with the same time fire by group, and then by the

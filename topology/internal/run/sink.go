@@ -107,9 +107,8 @@ func (s *stamper) add(r *plan.Record) {
 // A record that is out of order changes the state after records with later turns have done so. If the next task sorted its results
 // in front of theirs, a table there would keep the wrong row for ever.
 func (s *stamper) keepSequence(stamp *plan.Stamp, step uint64) uint64 {
-	// The task knows how far it was before a restart, too.
-	if reached := s.i.Ctx.Latest(); s.i.record != nil && stamp.Time < reached && s.latest.Time < reached {
-		s.latest, s.latestStep = s.i.Time.lastTurnAt(reached), 0
+	if behind, late := s.i.Time.BehindLatest(); late && s.latest.Compare(&behind) < 0 { // unlike s.latest, this outlasts a restart
+		s.latest, s.latestStep = behind, 0
 	}
 	last := s.latest
 	if stamp.Offset == last.Offset && len(stamp.Path) > len(last.Path) { // it may have branched off before that step, as for a call
