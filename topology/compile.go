@@ -84,7 +84,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 		n := g.Nodes[sink]
 		sinks[sink], n.Compacted = len(s.Sinks), n.Role == prop.Sink && t.declared[n.Topic].Compacted
 		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(g, n), Operator: n.Name, Feeds: feedsOf(g, part, n), Overwrites: run.Overwrites(g, t.code, sink) != "",
-			SkipsUpdates: pass.SkipsUpdates(g, n), HandsOver: n.Handover})
+			SkipsUpdates: pass.SkipsUpdates(g, n), HandsOver: n.Handover, OrdersKeyless: g.Nodes[n.Origin].OrdersKeyless})
 	}
 	deadLetters := map[string]int{}
 	letters := func(n *graph.Node) {

@@ -18,8 +18,8 @@ import (
 //	named := orders.JoinForeign("order-names", customers, Order.CustomerID, Order.WithCustomer)
 //
 // The rows of t pass the internal topic <app>-<name>-subscriptions-repartition to the tasks of their foreign keys, and the results
-// return through <app>-<name>-responses-repartition. The store <name> has the results, <name>-subscriptions the rows of t, and
-// <name>-foreign-keys the foreign key of each row.
+// return through <app>-<name>-responses-repartition. The store <name> has the results, <name>-subscriptions the rows of t,
+// <name>-foreign-keys the foreign key of each row, and <name>-origins that of each result.
 func (t *Table[K, V]) JoinForeign[FK, B, R any](name string, other *Table[FK, B], foreignKey func(V) FK, f func(V, B) R, opts ...StoreOption) *Table[K, R] {
 	return joinForeign[K](name, "join-foreign", t.table, other.table, foreignKey, f != nil, func(v V, b B, _ bool) R { return f(v, b) }, opts)
 }
@@ -39,7 +39,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 	first.mustBeJoinable(t, name)
 	policy := t.policyOf(name, o)
 	spec := &join.ForeignJoin[K, A, FK, B, R]{
-		Policy: policy, Key: a.key.(Serde[K]), Foreign: b.key.(Serde[FK]), Value: a.value.(Serde[A]),
+		Policy: policy, Key: a.key.(Serde[K]), Foreign: b.key.(Serde[FK]), Value: a.value.(Serde[A]), Result: out.value.(Serde[R]),
 		ForeignKey: foreignKey, Left: kind == "left-join-foreign", F: f,
 	}
 	encodable[K, A](a)
@@ -65,8 +65,8 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 	rows := t.add(part("-foreign-keys", graph.Node{
 		Kind: "foreign-keys", Properties: step, Inputs: []int{a.node}, Types: []plan.StoredType{stores.KeyType("keys", a.key), foreignKeys},
 		Routing: routedBy(stores.TableOwner(state.KeyValue), a.key),
-	}, &state.Spec{KeyFormat: a.key.Name(), ValueFormat: b.key.Name()}), run.Code{Compile: spec.Rows})
-	requests := t.add(part("-subscriptions", graph.Node{Inputs: []int{rows}, Types: leftRows}, nil),
+	}, &state.Spec{KeyFormat: a.key.Name(), ValueFormat: "foreign-key(" + b.key.Name() + ")"}), run.Code{Compile: spec.Rows})
+	requests := t.add(part("-subscriptions", graph.Node{Inputs: []int{rows}, Types: leftRows, OrdersKeyless: true}, nil),
 		groupingCode(run.Input[FK, join.Subscription]{Policy: policy, Key: spec.Foreign, Value: join.SubscriptionSerde{Value: a.value}}))
 
 	subscribers := part("-subscriptions", graph.Node{
@@ -75,12 +75,16 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 	subscribers.Name = name // for the mistakes that joins reports
 	a.joins(second, &subscribers)
 	subscribers.Name, subscribers.Durable = t.defaultName(name+".subscribers"), false // the topic has the name of its store
-	joined := inputOf[K, R](out, policy)
-	responses := t.add(part("-responses", graph.Node{Inputs: []int{t.add(subscribers, run.Code{Compile: spec.Subscribers})}, Types: out.types()}, nil),
-		groupingCode(joined))
+	joined, resultRows := inputOf[K, R](out, policy), append(out.types(), foreignKeys)
+	responses := t.add(part("-responses", graph.Node{Inputs: []int{t.add(subscribers, run.Code{Compile: spec.Subscribers})}, Types: resultRows}, nil),
+		groupingCode(run.Input[K, join.Response[R]]{Policy: policy, Key: spec.Key, Value: join.ResponseSerde[R]{Result: spec.Result}}))
+	step.Keys = prop.ByKey
+	origins := t.add(part("-origins", graph.Node{
+		Kind: "origins", Properties: step, Inputs: []int{responses}, Types: resultRows, Routing: routedBy(stores.TableOwner(state.KeyValue), a.key),
+	}, &state.Spec{KeyFormat: a.key.Name(), ValueFormat: "origins(" + out.value.Name() + ")"}), run.Code{Compile: spec.Origins})
 
 	out.node = t.add(part("", graph.Node{
-		Kind: kind, Properties: graph.PlainTables, Inputs: []int{responses}, Types: out.types(), Routing: routedBy(stores.TableOwner(state.KeyValue), a.key),
+		Kind: kind, Properties: graph.PlainTables, Inputs: []int{origins}, Types: out.types(), Routing: routedBy(stores.TableOwner(state.KeyValue), a.key),
 	}, &state.Spec{KeyFormat: a.key.Name(), ValueFormat: out.value.Name(), Topic: o.permanent}), run.Code{
 		Compile: func(i *run.Instance, n *graph.Node) any { return tables.Table(joined, i, n) },
 		Rows:    plan.NewRowFormat(joined.Key, joined.Value),

@@ -246,6 +246,8 @@ type Sink struct {
 	SkipsUpdates bool
 	// Overwrites is set if a record that reaches the Target late can replace a newer one with the same key.
 	Overwrites bool
+	// OrdersKeyless is set if a task writes all records without a key to the same partition, so that they keep their order.
+	OrdersKeyless bool
 }
 
 // Operator describes an operator.

@@ -156,7 +156,8 @@ type Task struct {
 // maxRun is the maximum number of records between two punctuations.
 const maxRun = 1024
 
-// sink is an output. Records without a key go to the partition sticky, which changes with each commit.
+// sink is an output. Records without a key go to the partition sticky, which changes with each commit unless
+// they must keep their order.
 type sink struct {
 	out        Output
 	partitions int32
@@ -450,7 +451,9 @@ func (t *Task) Committed() error {
 	for i := range t.sinks {
 		s := &t.sinks[i]
 		s.partitions = s.out.Partitions() // the topic may have new partitions
-		s.sticky = (s.sticky + 1) % s.partitions
+		if !t.cfg.Sub.Sinks[i].OrdersKeyless {
+			s.sticky = (s.sticky + 1) % s.partitions
+		}
 	}
 	t.dirty = false
 	t.commits++

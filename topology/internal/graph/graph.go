@@ -151,6 +151,8 @@ type Node struct {
 	Windows *plan.Windows
 	// TTL is the time-to-live of the rows of its store.
 	TTL plan.TTL
+	// OrdersKeyless is plan.Sink.OrdersKeyless, for a Grouping.
+	OrdersKeyless bool
 	// Optional is set if a program may ignore its results, although it has no state and makes no calls. Build reports other such nodes.
 	Optional bool
 	// Site is the file and line of the user's call. Only errors have it: the plan must not change when code moves.

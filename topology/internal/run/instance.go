@@ -24,6 +24,8 @@ type Instance struct {
 	Tracer report.Tracer
 	// Tables has what other operators look up, by node.
 	Tables map[int]any
+	// LateCopies has the functions of stores.OnLateCopy, by the node of the copy.
+	LateCopies map[int][]any
 	// Unflushed is the number of cached entries that have changed since the last flush.
 	Unflushed int
 	// ReadsBack is set if the caches must decode each value again that they write, see plan.Cached.
@@ -62,7 +64,7 @@ type sourceFuncs struct {
 func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code, sinks map[int]int, deadLetters map[string]int,
 	registry *serde.Registry) (*Instance, error) {
 	i := &Instance{
-		Ctx: ctx, Graph: g, Registry: registry, Tables: map[int]any{}, part: part, code: code, nodes: newNodes(g, part),
+		Ctx: ctx, Graph: g, Registry: registry, Tables: map[int]any{}, LateCopies: map[int][]any{}, part: part, code: code, nodes: newNodes(g, part),
 		sinks: sinks, deadLetters: deadLetters, entries: map[string]entry{}, standIns: map[any]func() encodedInput{},
 	}
 	if _, provisional := ctx.(plan.ProvisionalContext); !provisional {

@@ -13,13 +13,13 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// ForeignJoin describes a join of table A with table B by a foreign key in the rows of A. It has three ordered operators in a row:
+// ForeignJoin describes a join of table A with table B by a foreign key in the rows of A. It has four ordered operators in a row:
 //
-//	A -> Rows -> [subscriptions] -> Subscribers -> [responses] -> an ordinary table
+//	A -> Rows -> [subscriptions] -> Subscribers -> [responses] -> Origins -> an ordinary table
 //	                           B ---^
 //
 // Rows sends each row of A to the task of its foreign key. Subscribers keeps it there, and joins it with the row of B, now and at
-// each change. The results return to the partitions of the keys of A.
+// each change. The results return to the partitions of the keys of A. There, Origins lets only those of the present foreign key remain.
 //
 // KIP-213 sends only the key there, and joins when the answer is back in the task of A. That saves space, but A has moved on by
 // then, so the updates of the result depend on timing.
@@ -28,6 +28,7 @@ type ForeignJoin[K, A, FK, B, R any] struct {
 	Key        run.Serde[K]
 	Foreign    run.Serde[FK]
 	Value      run.Serde[A]
+	Result     run.Serde[R]
 	ForeignKey func(A) FK
 	// Left keeps the rows of A without a row of B.
 	Left bool
@@ -46,9 +47,11 @@ type change byte
 
 const (
 	rowSet     change = iota // the row has this foreign key and value
-	rowMoved                 // it has another foreign key, whose task emits its next result
-	rowRemoved               // it has no result any more
+	rowRemoved               // it is deleted, or has another foreign key
 )
+
+// noForeignKey stands for the foreign key of a row without one. Others have their length in front, see [stores.AppendSized].
+var noForeignKey = []byte{0}
 
 var errSubscription = errors.New("a subscription of a foreign-key join is damaged")
 
@@ -80,9 +83,10 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 	rows := stores.NewKeyedTable(i, n, spec.Key, serde.Bytes, stores.Discard)
 	in := run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.Value})
 	send := func(foreignKey []byte, s Subscription, r *run.Record[K, A]) (err error) {
-		*out = run.Record[FK, Subscription]{Value: s, Time: r.Time, NullKey: foreignKey == nil && !null.Possible()}
-		if foreignKey != nil {
-			if out.Key, err = spec.Foreign.Decode(foreignKey); err != nil {
+		raw, _, has := stores.CutSized(foreignKey)
+		*out = run.Record[FK, Subscription]{Value: s, Time: r.Time, NullKey: !has && !null.Possible()}
+		if has {
+			if out.Key, err = spec.Foreign.Decode(raw); err != nil {
 				return run.Broken(i, n.Name, err)
 			}
 		}
@@ -103,19 +107,14 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 			}
 		}
 		key, before := []byte(e.Raw), rows.Cell(e).Value
-		same := (before == nil) == (now == nil) && bytes.Equal(before, now)
-		if !same {
+		moved := !bytes.Equal(before, now)
+		if moved {
 			rows.Set(e, now, r.Time.UnixMilli())
 		}
-		switch hasResult := now != nil || spec.Left && value != nil; {
-		case hasResult && before != nil && !same && !mutant.Is(mutant.OldForeignKeyKept):
-			if err = send(before, Subscription{change: rowMoved, key: key}, r); err != nil {
-				break
-			}
-			fallthrough
-		case hasResult:
+		if now != nil { // first, so that a row that moves is never without a result
 			err = send(now, Subscription{rowSet, key, value}, r)
-		case before != nil || spec.Left:
+		}
+		if err == nil && moved && before != nil && !(now != nil && mutant.Is(mutant.OldForeignKeyKept)) {
 			err = send(before, Subscription{change: rowRemoved, key: key}, r)
 		}
 		if err != nil {
@@ -125,12 +124,14 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 	})
 }
 
-// encode returns the bytes of the foreign key of a row, or nil if it has none, and those of the row.
+// encode returns the bytes of the foreign key of a row, or nil if the row can have no result, and those of the row.
 func (spec *ForeignJoin[K, A, FK, B, R]) encode(a A, null run.Nulls[FK]) (foreignKey, value []byte, err error) {
 	if foreign := spec.ForeignKey(a); !null.IsNull(foreign) {
-		if foreignKey, err = spec.Foreign.Append([]byte{}, foreign); err != nil {
+		if foreignKey, err = stores.AppendSized(nil, spec.Foreign, foreign); err != nil {
 			return nil, nil, run.Wrap("foreign key", err)
 		}
+	} else if spec.Left {
+		foreignKey = noForeignKey
 	}
 	if value, err = spec.Value.Append([]byte{}, a); err != nil {
 		return nil, nil, run.Wrap("value", err)
@@ -142,34 +143,51 @@ func (spec *ForeignJoin[K, A, FK, B, R]) encode(a A, null run.Nulls[FK]) (foreig
 //
 //	| length of the foreign key (4) | foreign key (n) | key of the row (n) |  ->  | value of the row (n) |
 func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.Node) any {
-	results, store := stores.NewUpdates[K, R](i, n), i.Ctx.Store(n.Store.Name)
+	next, out, store, null := run.Next[K, Response[R]](i, n), new(run.Record[K, Response[R]]), i.Ctx.Store(n.Store.Name), run.NullCheck[R]()
 	subscriptions := run.NewInlet(i, n, run.Input[FK, Subscription]{Policy: spec.Policy, Key: spec.Foreign, Value: SubscriptionSerde{spec.Value}})
 	changes := run.NewInlet(i, n, run.Input[FK, B]{Policy: spec.Policy, Key: spec.Foreign})
-	emit := func(s Subscription, b tableValue[B], timestamp int64) error {
+	respond := func(foreignKey []byte, s Subscription, b tableValue[B], timestamp int64) error {
 		key, err := spec.Key.Decode(s.key)
-		var result R
-		found := s.change == rowSet && (b.found || spec.Left)
-		if found && err == nil {
+		response := Response[R]{foreignKey: foreignKey}
+		if s.change == rowSet && (b.found || spec.Left) && err == nil {
 			var a A
 			if a, err = spec.Value.Decode(s.value); err == nil {
-				result = spec.F(a, b.value, b.found)
+				response.result = spec.F(a, b.value, b.found)
+				response.found = !null.IsNull(response.result)
 			}
 		}
 		if err != nil {
 			return run.Broken(i, n.Name, err)
 		}
-		return results.Emit(key, timestamp, result, found, s.change != rowMoved)
+		*out = run.Record[K, Response[R]]{Key: key, Value: response, Time: run.At(timestamp)}
+		return next.Send(out)
 	}
 	var prefix []byte
+	respondToAll := func(b tableValue[B], timestamp int64) error {
+		return stores.EachRow(i, n.Name, store, prefix, statekey.PrefixEnd(prefix), func(key, value []byte) error {
+			return respond(prefix, Subscription{rowSet, key[len(prefix):], value}, b, timestamp)
+		})
+	}
+	stores.OnLateCopy(i, n, func(key FK, timestamp int64) error {
+		b, err := lookUp[FK, B](i, n.Tables[0], key)
+		if err == nil {
+			prefix, err = stores.AppendSized(prefix[:0], spec.Foreign, key)
+		}
+		if err != nil {
+			return run.Broken(i, n.Name, err)
+		}
+		return respondToAll(b, timestamp)
+	})
 	return run.Ports{
 		run.Sink[FK, Subscription](func(r *run.Record[FK, Subscription]) (err error) {
 			if subscriptions.NoKey(r) {
-				return emit(r.Value, tableValue[B]{}, r.Time.UnixMilli())
+				return respond(noForeignKey, r.Value, tableValue[B]{}, r.Time.UnixMilli())
 			}
 			if prefix, err = stores.AppendSized(prefix[:0], spec.Foreign, r.Key); err != nil {
 				return subscriptions.Handle(err, r)
 			}
 			var b tableValue[B]
+			length := len(prefix)
 			if prefix = append(prefix, r.Value.key...); r.Value.change != rowSet {
 				err = store.Delete(prefix, r.Time.UnixMilli())
 			} else if err = store.Put(prefix, run.NotNil(r.Value.value), r.Time.UnixMilli()); err == nil {
@@ -178,16 +196,13 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 			if err != nil {
 				return run.Broken(i, n.Name, err)
 			}
-			return emit(r.Value, b, r.Time.UnixMilli())
+			return respond(prefix[:length], r.Value, b, r.Time.UnixMilli())
 		}),
 		run.Sink[FK, B](func(r *run.Record[FK, B]) (err error) {
 			if prefix, err = stores.AppendSized(prefix[:0], spec.Foreign, r.Key); err != nil {
 				return changes.Handle(err, r)
 			}
-			b := tableValue[B]{r.Value, !changes.NoValue(r)}
-			return stores.EachRow(i, n.Name, store, prefix, statekey.PrefixEnd(prefix), func(key, value []byte) error {
-				return emit(Subscription{rowSet, key[len(prefix):], value}, b, r.Time.UnixMilli())
-			})
+			return respondToAll(tableValue[B]{r.Value, !changes.NoValue(r)}, r.Time.UnixMilli())
 		}),
 	}
 }

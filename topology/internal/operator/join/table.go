@@ -136,8 +136,16 @@ func (j joinedTables[K, A, B, R]) Lookup(key K, _ int64) (result R, found bool, 
 
 // Compile creates the operator.
 func (spec TableJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any {
-	i.Tables[n.ID] = joinedTables[K, A, B, R]{spec, i, n}
+	joined := joinedTables[K, A, B, R]{spec, i, n}
+	i.Tables[n.ID] = joined
 	updates, nullA, nullB := stores.NewUpdates[K, R](i, n), run.NullCheck[A](), run.NullCheck[B]()
+	stores.OnLateCopy(i, n, func(key K, timestamp int64) error {
+		result, found, err := joined.Lookup(key, stores.Latest)
+		if err != nil {
+			return run.Broken(i, n.Name, err)
+		}
+		return updates.Emit(key, timestamp, result, found, true)
+	})
 	return run.Ports{
 		run.Sink[K, A](func(r *run.Record[K, A]) error {
 			b, err := lookUp[K, B](i, n.Tables[1], r.Key)

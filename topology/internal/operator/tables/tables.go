@@ -32,6 +32,9 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 			t.Set(e, r.Value, r.Time.UnixMilli())
 		}
 		e.Timestamp = r.Time.UnixMilli() // even if it is earlier, because the value is that of this record
+		if err := stores.CheckLateCopy(i, n, r.Key, r.Time.UnixMilli()); err != nil {
+			return err
+		}
 		return t.Cache.Relieve()
 	})
 }
@@ -51,6 +54,9 @@ func Versioned[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) a
 			return in.Handle(run.Expired(r.Time.UnixMilli(), "it is older than the history of the table"), r)
 		case !stored:
 			return in.Drop(plan.DropLate)
+		}
+		if err := stores.CheckLateCopy(i, n, r.Key, r.Time.UnixMilli()); err != nil {
+			return err
 		}
 		return v.Relieve()
 	})

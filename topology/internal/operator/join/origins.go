@@ -1,0 +1,152 @@
+package join
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// This file makes a join by a foreign key end with the right rows, in whatever order its responses arrive.
+//
+// An order moves from customer 1 to customer 2. Usually the responses are sorted by their turns, so that of customer 2 is the last one.
+// But if the producer of the orders was slow, the task of customer 1 may have emitted another result by then, with a later turn. That
+// would stay for ever.
+//
+// So each response names the foreign key from which it comes, and the task of a former foreign key withdraws its result. The responses
+// of one task keep their order. A row shows the result that has come last, and keeps those that this has replaced until they are
+// withdrawn. If the result that it shows is withdrawn, one of those returns. In the end only the present foreign key has a result.
+
+// Response says which result the task of a foreign key has for a row, or that it has none. In the topic:
+//
+//	| length of the foreign key (4) | foreign key (n) | 1 if it has a result, else 0 (1) | result (n) |
+type Response[R any] struct {
+	foreignKey []byte
+	found      bool
+	result     R
+}
+
+var errResponse = errors.New("a response of a foreign-key join is damaged")
+
+// ResponseSerde is the serde of a [Response].
+type ResponseSerde[R any] struct{ Result run.Serde[R] }
+
+// Name implements Serde.
+func (s ResponseSerde[R]) Name() string { return "response(" + s.Result.Name() + ")" }
+
+// Append implements Serde.
+func (s ResponseSerde[R]) Append(dst []byte, r Response[R]) ([]byte, error) {
+	dst, _ = stores.AppendSized(dst, serde.Bytes, r.foreignKey) // this serde does not fail
+	if !r.found {
+		return append(dst, 0), nil
+	}
+	return s.Result.Append(append(dst, 1), r.result)
+}
+
+// Decode implements Serde.
+func (s ResponseSerde[R]) Decode(src []byte) (r Response[R], err error) {
+	foreignKey, rest, ok := stores.CutSized(src)
+	if !ok || len(rest) == 0 || rest[0] > 1 {
+		return r, fmt.Errorf("%w: it has %d bytes", errResponse, len(src))
+	}
+	if r.foreignKey, r.found = bytes.Clone(foreignKey), rest[0] == 1; r.found {
+		r.result, err = s.Result.Decode(rest[1:])
+	}
+	return r, err
+}
+
+// origins is what a row knows about its results. shown is the foreign key of the result in the table, or nil if it has none. In the
+// store, each field has its length in front:
+//
+//	| shown | foreign key of a replaced result | that result | ... |
+type origins struct {
+	shown    []byte
+	replaced []replacedResult
+}
+
+type replacedResult struct{ foreignKey, result []byte }
+
+func parseOrigins(row []byte) (o origins, ok bool) {
+	if row == nil {
+		return o, true
+	}
+	for o.shown, row, ok = stores.CutSized(row); ok && len(row) > 0; {
+		var r replacedResult
+		if r.foreignKey, row, ok = stores.CutSized(row); ok {
+			r.result, row, ok = stores.CutSized(row)
+		}
+		o.replaced = append(o.replaced, r)
+	}
+	return o, ok
+}
+
+func (o *origins) encode() (row []byte) {
+	add := func(field []byte) { row, _ = stores.AppendSized(row, serde.Bytes, field) }
+	if o.shown != nil {
+		add(o.shown)
+	}
+	for _, r := range o.replaced {
+		add(r.foreignKey)
+		add(r.result)
+	}
+	return row
+}
+
+// Origins creates the operator that passes the responses to the table of results, which is its only reader.
+func (spec *ForeignJoin[K, A, FK, B, R]) Origins(i *run.Instance, n *graph.Node) any {
+	results, table := stores.NewUpdates[K, R](i, n), i.Graph.Readers(n.ID)[0]
+	rows := stores.NewKeyedTable(i, n, spec.Key, serde.Bytes, stores.Discard)
+	in := run.NewInlet(i, n, run.Input[K, Response[R]]{Policy: spec.Policy, Key: spec.Key, Value: ResponseSerde[R]{spec.Result}})
+	// apply changes the origins of a row, and returns what the table gets. It gets nothing if that has no foreign key.
+	apply := func(o *origins, key K, r Response[R]) (_ Response[R], err error) {
+		o.replaced = slices.DeleteFunc(o.replaced, func(old replacedResult) bool { return bytes.Equal(old.foreignKey, r.foreignKey) })
+		switch isShown := bytes.Equal(o.shown, r.foreignKey); {
+		case r.found && !isShown && o.shown != nil:
+			var old tableValue[R]
+			if old, err = lookUp[K, R](i, table, key); old.found && err == nil {
+				var encoded []byte
+				encoded, err = spec.Result.Append(nil, old.value)
+				o.replaced = append(o.replaced, replacedResult{o.shown, encoded})
+			}
+			o.shown = r.foreignKey
+		case r.found:
+			o.shown = r.foreignKey
+		case !isShown:
+			return Response[R]{}, nil
+		case len(o.replaced) == 0:
+			o.shown = nil
+		default:
+			last := o.replaced[len(o.replaced)-1]
+			o.shown, o.replaced, r.found = last.foreignKey, o.replaced[:len(o.replaced)-1], true
+			r.result, err = spec.Result.Decode(last.result)
+		}
+		return r, err
+	}
+	return run.Sink[K, Response[R]](func(r *run.Record[K, Response[R]]) error {
+		e, err := rows.Entry(r.Key)
+		if err != nil {
+			return in.Settle(err, r)
+		}
+		before := rows.Cell(e).Value
+		o, ok := parseOrigins(before)
+		if !ok {
+			return run.Broken(i, n.Name, fmt.Errorf("the stored origins of key %s are damaged", run.KeyText(r.Key)))
+		}
+		update, err := apply(&o, r.Key, r.Value)
+		if err != nil {
+			return run.Broken(i, n.Name, err)
+		}
+		if now := o.encode(); !bytes.Equal(before, now) {
+			rows.Set(e, now, r.Time.UnixMilli())
+		}
+		if err := results.Emit(r.Key, r.Time.UnixMilli(), update.result, update.found, update.foreignKey != nil); err != nil {
+			return err
+		}
+		return rows.Cache.Relieve()
+	})
+}
