@@ -161,7 +161,7 @@ func (c Case) Check() (err error) {
 	if counted && len(plans) > 1 && c.Pace == schedule.Live { // a writer that has been quiet can get stuck
 		return ErrCounted
 	}
-	if counted && c.mayCount() {
+	if c.outOfOrder = counted && c.mayCount(); c.outOfOrder && former != nil {
 		return ErrCounted
 	}
 	c.Deployed = out.Deployed
@@ -172,7 +172,9 @@ func (c Case) Check() (err error) {
 		}
 		return slices.Concat(out.Topics[topic]...)
 	})
-	if counted && former == nil { // an added operator can find its inputs at different times
+	if c.outOfOrder && err == nil {
+		return ErrCounted
+	} else if counted && !c.outOfOrder && former == nil { // an added operator can find its inputs at different times
 		err = errors.Join(fmt.Errorf("%d records count as out of order and %d as behind a closed window, but no producer has paused", out.OutOfOrder, out.Closed), err)
 	}
 	if err != nil {
@@ -221,7 +223,7 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 			emitted[id], optional = c.expected(id, emitted[id], certain[id], cmp.Or(c.Deployed, &plan.Manifest{}))
 		}
 		from := shapes[s.In[0]]
-		from.inOrder = from.inOrder && !c.Overtakes
+		from.inOrder = from.inOrder && !c.Overtakes && !c.outOfOrder
 		var written []model.Record
 		for _, raw := range read(id) {
 			r := model.Record{Key: string(raw.Key), Value: string(raw.Value), Time: raw.Timestamp}
@@ -233,6 +235,9 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 				r.Key = nameOf(k)
 			}
 			written = append(written, r)
+		}
+		if c.outOfOrder && certain[id] == finalGroups {
+			written, emitted[id] = withoutEmptyGroups(written), withoutEmptyGroups(emitted[id])
 		}
 		got, want := byKeys(written, from), byKeys(emitted[id], from)
 		keys := maps.Clone(got)

@@ -35,6 +35,8 @@ type Case struct {
 
 	// forgotten is a Repartition that Build leaves out, or 0.
 	forgotten int
+	// outOfOrder is set after a run that has counted records as out of order, see converge.go.
+	outOfOrder bool
 }
 
 // New returns the case of a seed.

@@ -107,6 +107,9 @@ func (c Case) Has(step int) bool { return !c.Former || !c.added()[step] }
 
 // known returns what is known about the results of each step.
 func (c Case) known() []certainty {
+	if c.outOfOrder {
+		return c.inAnyOrder()
+	}
 	certain := slices.Repeat([]certainty{whole}, len(c.Program))
 	if c.Deployed != nil {
 		certain = c.certainties()

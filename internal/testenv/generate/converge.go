@@ -1,0 +1,53 @@
+package generate
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// This file says what must hold even if a run has counted records as out of order.
+//
+// An order that comes late may find a newer price than in the model. But a table of orders that is joined with a table of customers must
+// still end with the join of their last rows, and a sum must have all its records. Otherwise one pause of a producer leaves a wrong row for ever.
+
+// inAnyOrder returns what is known about the results of each step if the partitions are read in any order.
+func (c Case) inAnyOrder() []certainty {
+	all, shapes := make([]certainty, len(c.Program)), shapes(c.Program)
+	for id, s := range c.Program {
+		inputs := func(certain certainty) bool {
+			return s.TTL == 0 && !slices.ContainsFunc(s.In, func(in int) bool { return all[in] != certain })
+		}
+		isOneOf := func(ops ...model.Op) bool { return slices.Contains(ops, s.Op) }
+		switch {
+		case s.Op == model.From && s.Disorder == 0:
+			all[id] = whole
+		case isOneOf(model.Filter, model.Peek, model.Branch, model.Merge, model.MapValues, model.Async, model.FlatMapValues, model.SelectKey,
+			model.Map, model.FlatMap, model.Repartition, model.InOrder, model.GroupBy, model.GroupByKey) && inputs(whole):
+			all[id] = whole
+		case s.Op == model.Aggregate && s.Windows.Kind == "" && inputs(whole) &&
+			slices.Contains([]model.Fold{model.Count, model.Total, model.Sum, model.Min, model.Max}, s.Fold):
+			all[id] = finalRows
+		case s.Op == model.ToTable && inputs(whole) && c.Program[s.In[0]].Op == model.From && shapes[s.In[0]].inOrder:
+			all[id] = finalRows
+		case s.Op == model.Regroup && inputs(finalRows):
+			all[id] = finalGroups
+		case (derivesTable(&s) || isOneOf(model.Updates, model.Repartition, model.ToTable)) && inputs(finalRows) && !s.Fails:
+			all[id] = finalRows
+		case s.Op == model.To && (all[s.In[0]] == whole || shapes[s.In[0]].kind == aTable):
+			all[id] = all[s.In[0]]
+		}
+	}
+	return all
+}
+
+// withoutEmptyGroups replaces the value 0 by a removal. Which groups have had a row for a while depends on the order.
+func withoutEmptyGroups(records []model.Record) []model.Record {
+	records = slices.Clone(records)
+	for i := range records {
+		if records[i].Value == "0" {
+			records[i].Value = ""
+		}
+	}
+	return records
+}
