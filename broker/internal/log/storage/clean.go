@@ -23,6 +23,10 @@ import (
 //   - a transaction marker, for the same time after its last record was removed;
 //   - batches with sequence numbers that a producer may send again, without their records.
 //
+// So a tombstone needs two passes, and the marker behind it four. In the changelog of a store whose rows expire, these are most of
+// the bytes. Kafka counts them as clean, and starts a pass when the new bytes outweigh the clean ones. Each pass then leaves more
+// than the last, and the log grows for ever. Here they count as dirty again once delete.retention.ms has passed.
+//
 // Records of aborted transactions are removed at once. Records without a key stay, although Kafka
 // removes them. They are from before the topic was compacted, or were not validated.
 //
@@ -43,16 +47,21 @@ type cleanable struct {
 	from, bound int64  // the part that has not been compacted and may be
 	dirty       int64  // bytes of this part in full segments
 	clean       int64  // bytes before this part
+	expired     int64  // those of the clean bytes that count as dirty again
 	overdue     bool   // max.compaction.lag.ms has passed
 	truncations uint32 // of the log
 }
+
+// expiring has the bytes of the tombstones that a pass has kept, and of the markers of transactions without other records. at is
+// the time in milliseconds from which the next pass brings all of them closer to their removal.
+type expiring struct{ bytes, at int64 }
 
 // ratio returns the share of bytes that have not been compacted.
 func (c cleanable) ratio() float64 {
 	if c.dirty == 0 {
 		return 0
 	}
-	return float64(c.dirty) / float64(c.dirty+c.clean)
+	return float64(c.dirty+min(c.expired, c.clean)) / float64(c.dirty+c.clean)
 }
 
 // cleanable returns the part of the log below the last stable offset that can be compacted.
@@ -70,6 +79,9 @@ func (l *Log) cleanable(now time.Time, lastStable int64) (cleanable, error) {
 	c := cleanable{from: max(l.cleanedTo, l.passedTo, l.start.Load()), bound: lastStable, truncations: l.truncations}
 	if !cfg.Compact || l.canAppend() != nil {
 		return cleanable{}, nil
+	}
+	if now.UnixMilli() >= l.expiring.at {
+		c.expired = l.expiring.bytes
 	}
 	// The last segment with records is never compacted.
 	last := len(l.segments) - 1

@@ -189,13 +189,10 @@ func (p *cleanPass) reportUnreadable() {
 // decideRecords sets keep for the records of a data batch. It returns how many stay, and the new
 // delete horizon of the batch or -1.
 func (p *cleanPass) decideRecords(b record.Batch) (retained int, horizon int64, err error) {
-	if b.IsTransactional() {
-		p.open[b.ProducerID()] = true
-	}
 	p.keep = p.keep[:0]
 	aborted := p.view.isAborted(b)
 	_, hasHorizon := b.DeleteHorizon()
-	tombstones := false
+	tombstones := 0
 	err = b.Iterate(func(r *record.Record) error {
 		keep := !aborted && (r.Key == nil || r.Offset >= p.keys.get(r.Key))
 		if keep && r.Key != nil && r.Value == nil && p.mayRemove(b) {
@@ -204,11 +201,19 @@ func (p *cleanPass) decideRecords(b record.Batch) (retained int, horizon int64, 
 		p.keep = append(p.keep, keep)
 		if keep {
 			retained++
-			tombstones = tombstones || r.Key != nil && r.Value == nil
+			if r.Key != nil && r.Value == nil {
+				tombstones++
+			}
 		}
 		return nil
 	})
-	if tombstones && !hasHorizon {
+	if b.IsTransactional() {
+		p.open[b.ProducerID()] = p.open[b.ProducerID()] || retained > tombstones
+	}
+	if tombstones > 0 {
+		p.expiring += int64(len(b)) * int64(tombstones) / int64(b.Count())
+	}
+	if tombstones > 0 && !hasHorizon {
 		return retained, p.horizon, err
 	}
 	return retained, -1, err
@@ -238,7 +243,7 @@ func (p *cleanPass) decideMarker(b record.Batch) (retained int, horizon int64, e
 	if err != nil || !marker && count > 0 {
 		return count, -1, err
 	}
-	met := p.open[b.ProducerID()]
+	lasts, met := p.open[b.ProducerID()]
 	delete(p.open, b.ProducerID())
 	_, hasHorizon := b.DeleteHorizon()
 	if !met && p.mayRemove(b) {
@@ -247,6 +252,9 @@ func (p *cleanPass) decideMarker(b record.Batch) (retained int, horizon int64, e
 			p.removedBelow = b.NextOffset()
 		}
 		return 0, -1, nil
+	}
+	if !lasts {
+		p.expiring += int64(len(b))
 	}
 	// The transaction stays in the index as long as its marker: a consumer may have read its
 	// records before they were removed.

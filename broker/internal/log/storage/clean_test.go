@@ -498,3 +498,32 @@ func TestCompactionOnAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// The changelog of a store whose rows expire has small transactions that each add a key and delete one. Most of its bytes are tombstones and
+// markers, which need several passes. If these counted as clean, each pass would wait longer than the last, and the log would grow for ever.
+func TestLogOfShortLivedKeysLevelsOff(t *testing.T) {
+	r := newCleanRun(t, 0, CleanerConfig{})
+	r.cfg.MinCleanableRatio = 0.5
+	l := r.openLog(r.mem)
+	defer l.Close()
+	var largest [4]int64 // in each quarter
+	const seconds = 4000
+	for n := range seconds {
+		r.now = r.now.Add(time.Second)
+		b := record.NewBuilder(0)
+		b.SetProducer(1, 0, int32(2*n))
+		b.SetTransactional()
+		b.Append(r.now.UnixMilli(), fmt.Append(nil, n+10), []byte("row"), nil)
+		b.Append(r.now.UnixMilli(), fmt.Append(nil, n), nil, nil)
+		mustAppend(t, l, b.Build(nil))
+		mustAppend(t, l, marker(1, 0, 1, markerCommit))
+		r.cleaner.CleanAll(r.now, []CleanCandidate{{Log: l, LastStable: l.EndOffset()}})
+		largest[4*n/seconds] = max(largest[4*n/seconds], l.Size())
+	}
+	if largest[3] > largest[1]*11/10 {
+		t.Errorf("the log has grown to %v bytes", largest)
+	}
+	if runs := r.cleaner.runs.Load(); runs > 2*seconds/60 {
+		t.Errorf("it was compacted %d times", runs)
+	}
+}

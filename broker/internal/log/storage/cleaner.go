@@ -217,7 +217,7 @@ func (c *Cleaner) pass(candidate CleanCandidate, now time.Time, work cleanable) 
 		if err := l.setCleaned(cleaned); err != nil {
 			return l.failed("note the compaction of", err)
 		}
-		l.passedTo = p.end
+		l.passedTo, l.expiring = p.end, expiring{p.expiring, p.horizon}
 		return nil
 	}
 	if errors.Is(failed, ErrDamaged) {
@@ -274,11 +274,13 @@ type cleanPass struct {
 	// removedBelow is the offset after the last tombstone or marker that was removed from the current
 	// group of segments, or 0.
 	removedBelow int64
-	// open holds the producers with records of a transaction whose marker the pass has not read.
+	// open holds the producers with records of a transaction whose marker the pass has not read. Their value is true if one of these
+	// records stays, and is no tombstone.
 	open   map[int64]bool
 	keep   []bool // reused for the records of each batch
 	writer cleanWriter
 	// unreadable is the first batch that the pass could not read, or nil.
 	unreadable *unreadableBatch
+	expiring   int64 // see expiring.bytes
 	postponed  int64 // tombstones and markers that stay only because of that batch
 }

@@ -92,12 +92,13 @@ type Log struct {
 	mu            sync.Mutex // held by appends
 	producers     producers
 	epochs        epochs
-	snapshotAt    int64 // offset of the newest snapshot, or -1
-	recoveryPoint int64 // as in the file: data and indexes below are durable; -1 without one
-	cleanedTo     int64 // as in the file: the log is compacted below; -1 without one
-	passedTo      int64 // where the last pass ended; beyond cleanedTo if it has passed an unreadable batch
-	settled       int64 // the files of the log are durable below; above, synced counts the journal
-	hiddenEnd     int64 // end of a log that opened damaged, see Reached
+	snapshotAt    int64    // offset of the newest snapshot, or -1
+	recoveryPoint int64    // as in the file: data and indexes below are durable; -1 without one
+	cleanedTo     int64    // as in the file: the log is compacted below; -1 without one
+	passedTo      int64    // where the last pass ended; beyond cleanedTo if it has passed an unreadable batch
+	expiring      expiring // what that pass has kept only for a time
+	settled       int64    // the files of the log are durable below; above, synced counts the journal
+	hiddenEnd     int64    // end of a log that opened damaged, see Reached
 	closed        bool
 	truncations   uint32 // tells a Backup and the cleaner that bytes of the segments have changed
 	// unnamed reports that the names of a new log are not durable yet. Until its first sync, a
