@@ -82,8 +82,8 @@ func TestSteadyLoad(t *testing.T) {
 	}
 }
 
-// growsWithEvents has the figures that must grow. The service keeps its events in memory until they fill their share of its budget.
-var growsWithEvents = []string{"disk of topic accounts-events", "disk of service", "service go_memstats_next_gc", "service process_resident_memory"}
+// growsWithEvents has the figures that must grow.
+var growsWithEvents = []string{"disk of topic accounts-events", "disk of service"}
 
 // checkLevels compares the last sixth of each figure with the middle third. The first third is for filling the windows, and for the series of a
 // rollup to expire. Much has the shape of a saw, so it takes medians.
@@ -98,7 +98,7 @@ func checkLevels(t *testing.T, figures map[string][]float64) {
 		if strings.HasSuffix(name, "_fds") || strings.HasSuffix(name, "_goroutines") { // clients close idle connections, and open them again
 			slack = 10
 		}
-		if before, last := max(medians[n-4], medians[n-3]), medians[n-1]; last > 1.15*before+slack && !slices.Contains(growsWithEvents, name) {
+		if before, last := max(medians[n-4], medians[n-3]), medians[n-1]; last > 1.1*before+slack && !slices.Contains(growsWithEvents, name) {
 			t.Errorf("%s has grown from %.1f to %.1f", name, before, last)
 		} else if strings.HasSuffix(name, "resident_memory") && last > budget {
 			t.Errorf("%s is %.1f MiB, which is above the budget", name, last)
@@ -106,8 +106,9 @@ func checkLevels(t *testing.T, figures map[string][]float64) {
 	}
 }
 
-// budget is the memory of each process in MiB.
-const budget = 160
+// budget is the memory of each process in MiB. The service keeps its events in memory until they fill their share of its budget, so it
+// gets one that is full within half an hour.
+const budget, budgetOfService = 160, 24
 
 // steady is the cluster of TestSteadyLoad.
 type steady struct {
@@ -131,7 +132,11 @@ func startSteady(t *testing.T) *steady {
 		address := brokertest.FreeAddress(t)
 		p := &procs.Process{Name: name, Log: filepath.Join(t.TempDir(), name+".log"), Command: func() *exec.Cmd {
 			cmd := exec.Command(path, append(arguments, httpOption, address, "--data-dir", filepath.Join(s.dir, name))...)
-			cmd.Env = append(os.Environ(), "LEAT_TEST_APP="+name, fmt.Sprintf("GOMEMLIMIT=%dMiB", budget))
+			limit := budget
+			if name == "service" {
+				limit = budgetOfService
+			}
+			cmd.Env = append(os.Environ(), "LEAT_TEST_APP="+name, fmt.Sprintf("GOMEMLIMIT=%dMiB", limit))
 			return cmd
 		}}
 		must(t, p.Start())
