@@ -14,7 +14,7 @@
 //
 // With [ManualCommit], tasks process records at once, but flush their caches and write to topics only when the test calls
 // [Driver.Commit]. That shows how a cache combines updates. As in an app, a task also commits before and after a record
-// that it retries.
+// that it retries, and an entity commits as soon as it has decided.
 //
 // At each commit, the state that has changed is encoded and decoded again. So if a serde loses a part of a value, the test
 // gets the results that an app would get after a restart.
@@ -66,7 +66,7 @@ func Partitions(n int32, topics ...string) Option {
 // StartAt sets the initial time of the clock. The default is 2000-01-01 00:00:00 UTC.
 func StartAt(at time.Time) Option { return func(d *Driver) { d.now = at } }
 
-// ManualCommit makes tasks commit only when the test calls [Driver.Commit].
+// ManualCommit makes tasks commit when the test calls [Driver.Commit], and not after each record. The package comment has the exceptions.
 func ManualCommit() Option { return func(d *Driver) { d.manual = true } }
 
 // CacheBytes sets the size of the write-back cache of each task. The default is 1 MiB. With 0, the task writes every update.
