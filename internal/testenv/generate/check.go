@@ -158,10 +158,8 @@ func (c Case) Check() (err error) {
 		return nil
 	}
 	counted := out.OutOfOrder+out.Closed+out.BehindPromise > 0
-	if counted && len(plans) > 1 && c.Pace == schedule.Live { // a writer that has been quiet can get stuck
-		return ErrCounted
-	}
-	if c.outOfOrder = counted && c.mayCount(); c.outOfOrder && former != nil {
+	mayBeStuck := len(plans) > 1 && c.Pace == schedule.Live // a writer that has been quiet can get stuck
+	if c.outOfOrder = counted && (c.mayCount() || mayBeStuck); c.outOfOrder && former != nil {
 		return ErrCounted
 	}
 	c.Deployed = out.Deployed

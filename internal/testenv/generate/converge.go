@@ -23,7 +23,7 @@ func (c Case) inAnyOrder() []certainty {
 		case s.Op == model.From && s.Disorder == 0:
 			all[id] = whole
 		case isOneOf(model.Filter, model.Peek, model.Branch, model.Merge, model.MapValues, model.Async, model.FlatMapValues, model.SelectKey,
-			model.Map, model.FlatMap, model.Repartition, model.InOrder, model.GroupBy, model.GroupByKey) && inputs(whole):
+			model.Map, model.FlatMap, model.Repartition, model.InOrder, model.Cut, model.GroupBy, model.GroupByKey) && inputs(whole):
 			all[id] = whole
 		case s.Op == model.Aggregate && s.Windows.Kind == "" && inputs(whole) &&
 			slices.Contains([]model.Fold{model.Count, model.Total, model.Sum, model.Min, model.Max}, s.Fold):
@@ -32,7 +32,7 @@ func (c Case) inAnyOrder() []certainty {
 			all[id] = finalRows
 		case s.Op == model.Regroup && inputs(finalRows):
 			all[id] = finalGroups
-		case (derivesTable(&s) || isOneOf(model.Updates, model.Repartition, model.ToTable)) && inputs(finalRows) && !s.Fails:
+		case (derivesTable(&s) || isOneOf(model.MapRows, model.Updates, model.Repartition, model.Cut, model.ToTable)) && inputs(finalRows) && !s.Fails:
 			all[id] = finalRows
 		case s.Op == model.To && (all[s.In[0]] == whole || shapes[s.In[0]].kind == aTable):
 			all[id] = all[s.In[0]]
