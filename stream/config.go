@@ -305,7 +305,7 @@ func (c *Config) completeOthers() error {
 	}
 	for _, p := range c.ExpectedProblems {
 		if kind, _, _ := strings.Cut(p, ":"); !status.IsKind(kind) {
-			wrong.add("ExpectedProblems has %q, which is no kind of problem: use KIND or KIND:SUBJECT, as /health shows them", p)
+			wrong.add("ExpectedProblems has %q, which is not a kind of problem: use KIND or KIND:SUBJECT, as /health shows them", p)
 		}
 	}
 	c.checkQueries(&wrong)

@@ -104,7 +104,7 @@ func (r result) isOfSame(other result) bool {
 }
 
 // median returns the middle one of the samples for the row, system and point of the last one, with the range of all. Errors count only if there
-// is no sample.
+// is not a sample.
 func (all results) median(last result) result {
 	samples := slices.DeleteFunc(slices.Clone(all), func(r result) bool { return !r.isOfSame(last) || r.Error != "" })
 	if len(samples) == 0 {

@@ -129,7 +129,7 @@ const deletedField = "__deleted"
 
 var errNoRow = errors.New(`the change has no row in its field "after"`)
 
-// isEnvelope tells a change from a row without an envelope. The row of an audit table can have columns with the same names, but its source is no record.
+// isEnvelope tells a change from a row without an envelope. The row of an audit table can have columns with the same names, but its source is not a record.
 func (r *record) isEnvelope() bool {
 	source, isRecord := r.Field("source"), func(t *avro.Type) bool { return t.Kind == avro.Record }
 	return r.Field("op") != nil && r.Field("after") != nil && source != nil && (isRecord(source.Type) || slices.ContainsFunc(source.Type.Branches, isRecord))

@@ -11,7 +11,7 @@ import (
 
 // Entity watches whether an event-sourced entity still gets its work done.
 //
-// It answers every message, so nothing waits and nothing is lost when all of them end badly. A rejection or a timeout is no problem by
+// It answers every message, so nothing waits and nothing is lost when all of them end badly. A rejection or a timeout is not a problem by
 // itself either. So each type of message is a [Passage], and is compared with its own past. The good end of a command is to be accepted,
 // and that of a timeout is to be cancelled, because what it has waited for has happened. The zero value is ready to use.
 type Entity struct{ types []*messageType }
@@ -70,7 +70,7 @@ func (e *Entity) typeOf(d plan.Decision, patience time.Duration) *messageType {
 }
 
 // fired returns how many of the timeouts that have fired count. When a shop closes, the carts that were left behind expire, and nobody pays any
-// more. That is no fault, so after the last cancellation only one timeout counts for each command that the entity still accepts.
+// more. That is not a fault, so after the last cancellation only one timeout counts for each command that the entity still accepts.
 func (t *messageType) fired(fired, cancelled, accepted uint64) uint64 {
 	if cancelled > 0 {
 		t.commands = 0

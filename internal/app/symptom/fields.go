@@ -13,7 +13,7 @@ const (
 	mostFields = 500
 )
 
-// Change is a change in the input of an app. It is no problem by itself, but it explains why an operator has stopped at that time.
+// Change is a change in the input of an app. It is not a problem by itself, but it explains why an operator has stopped at that time.
 type Change struct {
 	At   time.Time
 	What string

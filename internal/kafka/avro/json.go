@@ -287,7 +287,7 @@ func (in *jsonInput) text(dst []byte, t *Type, text string) ([]byte, error) {
 		if data, err := base64.StdEncoding.DecodeString(text); err == nil {
 			return t.appendRaw(dst, data)
 		}
-	case t.Kind == String && in.dialect == defaults: // it is what other readers get too, even if it is no uuid
+	case t.Kind == String && in.dialect == defaults: // it is what other readers get too, even if it is not a uuid
 		return appendBytes(dst, text), nil
 	case t.isBytes() && (in.dialect == defaults || t.meaning == plain):
 		var data []byte

@@ -177,7 +177,7 @@ func TestOverviewAndSearchShowApps(t *testing.T) {
 		}
 	}
 	stop()
-	await.True(t, "a deploy is no problem", func() bool {
+	await.True(t, "a deploy is not a problem", func() bool {
 		return slices.ContainsFunc(get[overviewData](a.fixture, "/").Apps, func(row appRow) bool {
 			return row.App == "invoicing" && row.State == "stopped" && len(row.Problems) == 0
 		})

@@ -166,7 +166,7 @@ func (w *watch) losingOperators(now time.Time, got map[string]uint64) (problems 
 		switch reason := drop.reason; {
 		case w.expects(status.Problem{Kind: problemOfDrop[reason], Subject: drop.operator}):
 			continue
-		case reason == plan.DropNullValue: // a tombstone is no mistake, so this is only a warning
+		case reason == plan.DropNullValue: // a tombstone is not a mistake, so this is only a warning
 			key.kind = status.RecordsLackValue
 		case reason == plan.DropError, reason == plan.DropDeadLetter, reason == plan.DropNullKey:
 		case reason != plan.DropLate && reason != plan.DropClosed, w.readsLate(drop.operator):

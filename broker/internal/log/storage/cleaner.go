@@ -275,7 +275,7 @@ type cleanPass struct {
 	// group of segments, or 0.
 	removedBelow int64
 	// open holds the producers with records of a transaction whose marker the pass has not read. Their value is true if one of these
-	// records stays, and is no tombstone.
+	// records stays, and is not a tombstone.
 	open   map[int64]bool
 	keep   []bool // reused for the records of each batch
 	writer cleanWriter
