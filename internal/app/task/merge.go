@@ -176,6 +176,8 @@ func (t *Task) peek(source int) bool {
 		return false
 	case q.sorter != nil && !q.sorter.overdue:
 		q.turn = q.sorter.heap[0].turn
+	case q.source.Internal && q.source.Ordered:
+		q.turn = sortingTurnOf(&head[0])
 	case q.source.Internal, q.source.Redrive:
 		q.turn = turnOf(&head[0])
 	case q.unsorted != nil:
@@ -322,7 +324,7 @@ func (t *Task) absorb(q *queue) {
 		}
 		if time, ok := plan.WatermarkRecordOf(r); ok {
 			q.writers.Time = max(q.writers.Time, time)
-		} else if s == nil || !s.take(r, turnOf(r), plan.Read, watermark.Input{}) {
+		} else if s == nil || !s.take(r, sortingTurnOf(r), plan.Read, watermark.Input{}) {
 			return
 		}
 		t.dirty = true

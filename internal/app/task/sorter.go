@@ -19,6 +19,16 @@ type turn struct {
 
 func turnOf(r *plan.Record) turn { return turn{plan.StampOf(r).Turn, r.Offset} }
 
+// sortingTurnOf is turnOf for a sorter. A record without a path was written before a deploy, by a program that did not sort its topic. Its
+// timestamp says nothing about its place among the others of its key. So such records come first, in the order of their offsets.
+func sortingTurnOf(r *plan.Record) turn {
+	p := turnOf(r)
+	if p.Path == "" {
+		p.Turn = plan.Turn{Time: plan.NoTime}
+	}
+	return p
+}
+
 func (p *turn) compare(q *turn) int {
 	if mutant.Is(mutant.BranchesByArrival) {
 		p, q = new(*p), new(*q)

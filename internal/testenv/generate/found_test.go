@@ -341,3 +341,25 @@ func TestUpdatesOfAnUnorderedTableKeepTheirOrder(t *testing.T) {
 		Input: []model.Event{{Key: "c", Value: "v32", Time: 76}},
 	})
 }
+
+// A deploy adds an ordered operator behind a repartition whose unread records have no turns. They were sorted by their timestamps,
+// which changed the order of a key for the sink that was there before.
+func TestUnreadRecordsKeepTheirOrderWhenSortingBegins(t *testing.T) {
+	for name, windows := range map[string]model.How{"no stamps": {Added: true}, "stamps for windows": {}} {
+		c := Case{
+			Partitions: 1, Tail: 7, Schedule: 1, Pace: schedule.Backlog,
+			Program: model.Program{
+				0: {Op: "From"},
+				1: {Op: "Repartition", In: []int{0}},
+				2: {Op: "To", In: []int{1}, How: model.How{Sink: true}},
+				3: {Op: "ToTable", In: []int{1}, How: model.How{Added: true}},
+				4: {Op: "GroupByKey", In: []int{1}},
+				5: {Op: "Aggregate", In: []int{4}, Fold: "Count", Windows: model.Windows{Kind: "Hopping", Size: 20, Advance: 20}, How: windows},
+			},
+		}
+		for n := range int64(20) {
+			c.Input = append(c.Input, model.Event{Key: "a", Value: model.Text(n), Time: 1000 + n - 5*(n%2)})
+		}
+		t.Run(name, func(t *testing.T) { check(t, c) })
+	}
+}

@@ -96,7 +96,12 @@ func (s *stamper) add(r *plan.Record) {
 	if s.handover != nil {
 		s.handOver(r, &stamp, step)
 	} else if s.node.Stamped || stamp.Redriven || s.node.Timed && stamp.Origin != plan.Exempt && stamp.Time != r.Timestamp || plan.HasTimeHeader(r.Headers) {
-		s.value = plan.AppendStep(plan.AppendStamp(s.value[:0], &stamp, r.Timestamp), step)
+		if s.node.Stamped {
+			s.value = plan.AppendStep(plan.AppendStamp(s.value[:0], &stamp, r.Timestamp), step)
+		} else { // without a path, so that a later program cannot sort it among the records without a stamp
+			stamp.Path = ""
+			s.value = plan.AppendStamp(s.value[:0], &stamp, r.Timestamp)
+		}
 		s.headers = append(append(s.headers[:0], r.Headers...), plan.Header{Key: plan.HeaderTime, Value: s.value})
 		r.Headers = s.headers
 	}
