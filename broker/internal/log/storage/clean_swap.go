@@ -57,6 +57,10 @@ func (p *cleanPass) replaceSegments(group []*segment, s *segment) error {
 	if err := l.swap(at, group, s, p.removedBelow > 0); err != nil {
 		return l.fence(fmt.Errorf("storage: compact %s: %w", l.dir, err))
 	}
+	// No segment begins at these producer snapshots any more, so no truncation would use them. The newest one stays for the next start.
+	if err := l.removeSnapshots(s.base, min(l.segments[at+1].base, l.snapshotAt)); err != nil {
+		return l.failed("remove a snapshot of", err)
+	}
 	if err := l.takeInventory(); err != nil {
 		return l.failed("compact", err)
 	}

@@ -523,6 +523,9 @@ func TestLogOfShortLivedKeysLevelsOff(t *testing.T) {
 	if largest[3] > largest[1]*11/10 {
 		t.Errorf("the log has grown to %v bytes", largest)
 	}
+	if names, err := r.mem.List(testDir); err != nil || len(names) > 5*len(l.segments)+10 {
+		t.Errorf("%d segments have %d files: %v", len(l.segments), len(names), err)
+	}
 	if runs := r.cleaner.runs.Load(); runs > 2*seconds/60 {
 		t.Errorf("it was compacted %d times", runs)
 	}
