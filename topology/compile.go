@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -78,6 +79,9 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed || n.Stamped && n.Role == prop.Source, Ordered: n.Merged,
 			Held: n.Held, Follows: n.Role == prop.Source && (n.Awaited || len(leaders) > 0), Leaders: leaders, Leads: n.Leads, Rank: n.Rank,
 			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, Written: pass.IsWritten(g, n), Meets: pass.Meets(g, n)})
+		if topic := t.code[n.Origin].Topic; n.Role == prop.Source && topic != nil {
+			s.Sources[len(s.Sources)-1].Fields = stores.FieldsOf(topic.Value)
+		}
 	}
 	sinks := map[int]int{}
 	for _, sink := range part.Sinks {

@@ -133,6 +133,22 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Join {{ $labels.subject }} has found no match for the last records"
           description: "Its results lack the other side. Check whether a producer has stopped or has changed its keys. If this is normal at times, add the problem to `Config.ExpectedProblems`."
+      - alert: LeatFewerMatches
+        expr: max by (app, subject) (leat_stream_problem{kind="fewer-matches"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Join {{ $labels.subject }} finds fewer matches than it used to, and has missed records"
+          description: "Check whether one of the producers has changed its keys, or whether the table no longer gets new rows. If this is normal at times, add the problem to `Config.ExpectedProblems`."
+      - alert: LeatMissingField
+        expr: max by (app, subject) (leat_stream_problem{kind="missing-field"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: The values of source {{ $labels.subject }} lack a field that they used to have"
+          description: "The app computes with a zero in its place. Correct the producer, or let the type read the new field too. If the field is optional, give it the tag `omitempty`."
       - alert: LeatRejectedCommands
         expr: max by (app, subject) (leat_stream_problem{kind="rejected-commands"})
         for: 2m

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/app/shape"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -196,6 +197,8 @@ type Source struct {
 	// Rank is the number for the [Turn.Rank] of the records of an input topic, see [Deployment.Rank]. For a repartition topic it is the least one
 	// that its records can have.
 	Rank int32
+	// Fields are those that its type reads from the JSON values of an input topic.
+	Fields []shape.Path
 	// Partitioner is the partitioner of the producers.
 	Partitioner Partitioner
 	// Keyed is set if an operator by key reads the topic without a repartition, so that it relies on the

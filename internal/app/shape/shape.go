@@ -66,7 +66,7 @@ func formatOf(serde string) string {
 // If a field has no such tag, or the name has no such form, it is not known how the serde identifies the field. Then both its name
 // in Go and that in JSON count.
 func Of(t reflect.Type, serde string) Shape {
-	d := describer{format: formatOf(serde), structs: map[string][]Field{}, names: map[any]string{}, open: map[reflect.Type]bool{}}
+	d := newDescriber(serde)
 	s := Shape{Type: strings.TrimLeft(d.describe(t), "*"), JSON: d.format == "json"} // a serde never gets nil
 	if len(d.structs) > 0 {
 		s.Structs = d.structs
@@ -81,6 +81,11 @@ type describer struct {
 	structs map[string][]Field
 	names   map[any]string        // of the structs, by their reflect.Type or protoreflect.FullName
 	open    map[reflect.Type]bool // the types other than structs that are being described
+	decodes bool                  // only the way in which values are read matters
+}
+
+func newDescriber(serde string) *describer {
+	return &describer{format: formatOf(serde), structs: map[string][]Field{}, names: map[any]string{}, open: map[reflect.Type]bool{}}
 }
 
 func implements[I any](t reflect.Type) bool {
@@ -97,7 +102,7 @@ func (d *describer) describe(t reflect.Type) string {
 		d.format = "json"
 		return sealed + d.describe(t.Field(0).Type.Elem().Elem())
 	}
-	if d.encodesItself(t) {
+	if d.encodesItself(t) || d.decodes && decodesItself(t) {
 		return custom + d.structure(t) // most such methods encode the exported fields in some way
 	}
 	return d.structure(t)

@@ -30,6 +30,8 @@ const (
 	FallingBehind        = "falling-behind"
 	StoppedOperator      = "stopped-operator"
 	StoppedMatches       = "stopped-matches"
+	FewerMatches         = "fewer-matches"
+	MissingField         = "missing-field"
 	RejectedCommands     = "rejected-commands"
 	ExpiringTimeouts     = "expiring-timeouts"
 	AppRestarts          = "app-restarts"
@@ -114,6 +116,10 @@ var ProblemKinds = []ProblemKind{
 		"Check whether a producer has changed its fields or keys. If the operator is meant to be quiet at times, add the problem to `Config.ExpectedProblems`."},
 	{StoppedMatches, Warning, "Join {subject} has found no match for the last {count}", "record",
 		"Its results lack the other side. Check whether a producer has stopped or has changed its keys. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
+	{FewerMatches, Warning, "Join {subject} finds fewer matches than it used to, and has missed {count}", "record",
+		"Check whether one of the producers has changed its keys, or whether the table no longer gets new rows. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
+	{MissingField, Warning, "The values of source {subject} lack a field that they used to have", "",
+		"The app computes with a zero in its place. Correct the producer, or let the type read the new field too. If the field is optional, give it the tag `omitempty`."},
 	{RejectedCommands, Warning, "Entity {subject} has accepted none of the last {count} of one type", "command",
 		"Check whether their sender or the rules of the entity have changed. If this is normal at times, as when a show is sold out, add the problem to `Config.ExpectedProblems`."},
 	{ExpiringTimeouts, Warning, "Entity {subject} has cancelled none of the last {count} of one type", "timeout",

@@ -69,14 +69,16 @@ type Flow struct {
 const checkSides = "check that both sides have records, with keys of the same form"
 
 // NewPassage returns the Passage of an operator of a plan. It returns nil if silence says nothing
-// about the operator. One with state can pass only the changes of a table, or wait for the end of a window.
+// about the operator, because it passes only the changes of a table, or waits for the end of a window.
 func NewPassage(app *plan.Physical, o *plan.Operator, patience time.Duration) *Passage {
 	p := &Passage{patience: patience}
 	switch {
 	case o.Role != prop.Step || o.Emits != prop.Records && o.Emits != prop.Subset && o.Emits != prop.OneEach:
 		return nil
 	case o.State == prop.Stateless:
-		p.joins, p.Loops = o.Lookups > 0 || o.Calls == prop.GlobalLookup, loopsOf(app, o.Name)
+		p.joins, p.Loops = looksUp(o), loopsOf(app, o.Name)
+	case o.State == prop.FromInputs && o.Past == prop.AllPast && !o.Final(): // a processor
+		p.Loops = loopsOf(app, o.Name)
 	case o.Past == prop.OwnResults:
 		p.hint = "; now all are duplicates: check whether the producer repeats its records or its keys"
 	case o.Past == prop.InWindows && len(o.Inputs) == 2: // a record can meet its partner until the end of the window
@@ -90,6 +92,11 @@ func NewPassage(app *plan.Physical, o *plan.Operator, patience time.Duration) *P
 		p.hint = "; now all go to " + strings.Join(p.Loops, " or ") + ", and come back from there in a loop"
 	}
 	return p
+}
+
+// looksUp reports whether an operator is the join of a stream with a table.
+func looksUp(o *plan.Operator) bool {
+	return o.Role == prop.Step && o.State == prop.Stateless && (o.Lookups > 0 || o.Calls == prop.GlobalLookup)
 }
 
 // KeepsUnmatched reports whether the operator is known to be a left or outer join. If that has stopped, it still passes records on.

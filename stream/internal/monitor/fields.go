@@ -6,13 +6,16 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/shape"
+	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/app/symptom"
 )
 
 // One value of a topic is examined in each fieldsInterval, unless it has more than largestValue bytes.
 const fieldsInterval, largestValue = time.Second, 16 << 10
 
-// fields watches the inputs for renamed fields. It is safe for concurrent use.
+// fields watches the inputs for fields that are renamed or missing. It is safe for concurrent use.
 type fields struct {
 	mu     sync.Mutex
 	topics map[string]*topicFields
@@ -23,6 +26,23 @@ type fields struct {
 type topicFields struct {
 	symptom.Fields
 	sampled time.Time
+	// expected has an entry for each source of the topic.
+	expected map[string]*symptom.ExpectedFields
+}
+
+// restart forgets all samples, and takes those of the inputs of a plan from now on.
+func (f *fields) restart(p *plan.Physical, patience time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.topics = map[string]*topicFields{}
+	for _, sub := range p.SubTopologies {
+		for _, s := range sub.Sources {
+			if f.topics[s.Name] == nil {
+				f.topics[s.Name] = &topicFields{expected: map[string]*symptom.ExpectedFields{}}
+			}
+			f.topics[s.Name].expected[s.Operator] = symptom.NewExpectedFields(s.Fields, patience)
+		}
+	}
 }
 
 // SampleValue takes a value of an input topic. It is cheap enough to be called for each fetched batch.
@@ -33,16 +53,17 @@ func (m *Monitor) SampleValue(topic string, value []byte) {
 	f, now := &m.fields, time.Now()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.topics[topic] == nil {
-		f.topics[topic] = &topicFields{}
-	}
 	t := f.topics[topic]
-	if now.Sub(t.sampled) < fieldsInterval {
+	if t == nil || now.Sub(t.sampled) < fieldsInterval {
 		return
 	}
 	t.sampled = now
-	if t.Add(now, topic, fieldsOf(value)); t.Last.At.After(f.last.At) {
+	names := fieldsOf(value)
+	if t.Add(now, topic, names); t.Last.At.After(f.last.At) {
 		f.last = t.Last
+	}
+	for _, expected := range t.expected {
+		expected.Add(now, names)
 	}
 }
 
@@ -52,12 +73,25 @@ func (f *fields) lastChange() symptom.Change {
 	return f.last
 }
 
-// fieldsOf returns the paths of the fields in a JSON object and in the objects within it, such as "/customer/id".
+// missing returns the sources whose values no longer have a field that their type reads.
+func (f *fields) missing(now time.Time) (problems []status.Problem) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, t := range f.topics {
+		for source, expected := range t.expected {
+			if why := expected.Observe(now, t.Last); why != "" {
+				problems = append(problems, status.Problem{Kind: status.MissingField, Subject: source, Detail: why})
+			}
+		}
+	}
+	return problems
+}
+
+// fieldsOf returns the paths of the fields in a JSON object and in the objects within it, such as "/customer/id". It leaves out those that are null.
 func fieldsOf(value []byte) (paths []string) {
-	const deepest = 4
 	for d := jsontext.NewDecoder(bytes.NewReader(value)); ; {
 		var err error
-		if next := d.PeekKind(); next == '[' || next == '{' && d.StackDepth() == deepest {
+		if next := d.PeekKind(); next == '[' || next == '{' && d.StackDepth() == shape.Deepest {
 			err = d.SkipValue()
 		} else {
 			_, err = d.ReadToken()
@@ -65,7 +99,7 @@ func fieldsOf(value []byte) (paths []string) {
 		if err != nil {
 			return paths
 		}
-		if kind, tokens := d.StackIndex(d.StackDepth()); kind == '{' && tokens%2 == 1 { // that was a name
+		if kind, tokens := d.StackIndex(d.StackDepth()); kind == '{' && tokens%2 == 1 && d.PeekKind() != 'n' { // that was a name
 			paths = append(paths, string(d.StackPointer()))
 		}
 	}

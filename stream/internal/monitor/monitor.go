@@ -89,7 +89,6 @@ func New(cfg Config) (*Monitor, error) {
 		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]report.RestoreHealth),
 		failures: make(map[plan.TaskID]*report.FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident), drops: make(map[dropKey]uint64)},
 		streaks: make(map[string][]status.Problem), globals: make(map[string][]symptom.Partition), misplaced: make(map[string]plan.Partitioner),
-		fields: fields{topics: make(map[string]*topicFields)},
 		steady: steady{lasts: lasts(symptom.DefaultPatience), last: make(map[incidentKey]lastSeen)},
 		flow:   flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink"
 	"github.com/leatlog/leat/topology/sink/sinktest"
 )
@@ -96,3 +97,52 @@ func (r *rig) commitEvery(topic string, d time.Duration) {
 }
 
 func unknownKeys(i int) plan.Record { return record(fmt.Sprint("K-", i%100), "v") }
+
+// steady feeds the input with five records a second.
+func steady(r *rig) { r.feed("in", 10, 2*second, plain) }
+
+// history makes n records of the last year.
+func history(n int) maker {
+	return func(i int) plan.Record {
+		next := plain(i)
+		next.Timestamp -= int64(n-i) * (365 * 24 * time.Hour).Milliseconds() / int64(n)
+		return next
+	}
+}
+
+func keep(r *rig, f func(n int64) bool) {
+	r.From(in).Filter(func(v string) bool { return f(number(v)) }).To(out)
+}
+
+// mixed makes one of n records with rare, and the others with usual.
+func mixed(n int, rare, usual maker) maker {
+	return func(i int) plan.Record { return map[bool]maker{true: rare, false: usual}[i%n == 0](i) }
+}
+
+type order struct {
+	Amount int    `json:"amount"`
+	Cents  int    `json:"cents"`
+	Coupon string `json:"coupon,omitempty"`
+	Buyer  struct{ ID, City string }
+}
+
+// readOrders lets the app decode its input, whose values change after some time.
+func (r *rig) readOrders(before string, after time.Duration, then maker) {
+	r.From(topology.NewTopic("in", serde.String, serde.For[order]())).MapValues(func(o order) string { return fmt.Sprint(o) }).To(out)
+	r.feed("in", 5, second, r.changedAfter(after, always(before), then))
+}
+
+// emitChanges lets a processor pass on a value if it differs from the last one of its key.
+func (r *rig) emitChanges() {
+	last, changes := topology.NewKeyValueStore("last", serde.String, serde.String), topology.NewOutput("changes", serde.String, serde.String)
+	processed := r.From(in).Process(topology.Processor[string, string]{
+		Stores: []topology.ProcessorStore{last}, Outputs: []topology.ProcessorOutput{changes},
+		Process: func(c *topology.ProcessorContext, t *text) error {
+			if was, _, err := last.Get(c, t.Key); err != nil || was == t.Value {
+				return err
+			}
+			return errors.Join(last.Put(c, t.Key, t.Value), changes.Forward(c, t.Key, t.Value))
+		},
+	}, topology.Named("detector"))
+	processed.Output(changes).To(out)
+}

@@ -26,9 +26,10 @@ type watch struct {
 	*Monitor
 	patience time.Duration
 	finder   *symptom.Stalls
-	// passages and entities describe the records of these tasks. Other partitions can have other records, so a rebalance begins anew.
+	// passages, matches and entities describe the records of these tasks. Other partitions can have other records, so a rebalance begins anew.
 	tasks    []plan.TaskID
 	passages map[operatorID]*symptom.Passage
+	matches  map[operatorID]*symptom.Matches
 	entities map[operatorID]*symptom.Entity
 	// losses has those of each operator, for each of the two kinds of problems that they can be.
 	losses map[incidentKey]*symptom.Losses
@@ -53,8 +54,10 @@ func (w *watch) look(now time.Time) {
 	work := w.work(now)
 	stalls := w.finder.Observe(now, work)
 	w.incidents.blame(now, work.Tasks)
+	w.followTasks()
 	stopped, got := w.stoppedOperators(now)
-	found := slices.Concat(w.problemsOf(stalls, work), stopped, w.setbacks(now), w.losingOperators(now, got), implausibleTimes(work), w.misplacedKeys())
+	found := slices.Concat(w.problemsOf(stalls, work), stopped, w.setbacks(now), w.losingOperators(now, got), w.fields.missing(now),
+		implausibleTimes(work), w.misplacedKeys())
 	found = slices.DeleteFunc(found, w.expects)
 	w.mu.Lock()
 	w.stalls, w.symptoms = stalls, found
@@ -122,21 +125,32 @@ func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (probl
 	return problems
 }
 
-// stoppedOperators also returns the number of records that each operator has got since the last call.
-func (w *watch) stoppedOperators(now time.Time) (problems []status.Problem, got map[string]uint64) {
-	owned, change, got := w.Owned(), w.fields.lastChange(), map[string]uint64{}
-	w.flow.mu.Lock()
-	defer w.flow.mu.Unlock()
-	if w.passages == nil || !slices.Equal(owned, w.tasks) {
-		w.tasks, w.passages, w.entities = owned, map[operatorID]*symptom.Passage{}, map[operatorID]*symptom.Entity{}
-		for _, sub := range w.cfg.Plan.SubTopologies {
-			for _, o := range sub.Operators {
-				if p := symptom.NewPassage(w.cfg.Plan, &o, w.patience); p != nil {
-					w.passages[operatorID{sub.ID, o.Name}] = p
-				}
+// followTasks forgets what was usual if the process has got other tasks.
+func (w *watch) followTasks() {
+	owned := w.Owned()
+	if w.passages != nil && slices.Equal(owned, w.tasks) {
+		return
+	}
+	w.tasks, w.entities = owned, map[operatorID]*symptom.Entity{}
+	w.passages, w.matches = map[operatorID]*symptom.Passage{}, map[operatorID]*symptom.Matches{}
+	w.fields.restart(w.cfg.Plan, w.patience)
+	for _, sub := range w.cfg.Plan.SubTopologies {
+		for _, o := range sub.Operators {
+			if p := symptom.NewPassage(w.cfg.Plan, &o, w.patience); p != nil {
+				w.passages[operatorID{sub.ID, o.Name}] = p
+			}
+			if m := symptom.NewMatches(&o, w.patience); m != nil {
+				w.matches[operatorID{sub.ID, o.Name}] = m
 			}
 		}
 	}
+}
+
+// stoppedOperators also returns the number of records that each operator has got since the last call.
+func (w *watch) stoppedOperators(now time.Time) (problems []status.Problem, got map[string]uint64) {
+	change, got := w.fields.lastChange(), map[string]uint64{}
+	w.flow.mu.Lock()
+	defer w.flow.mu.Unlock()
 	flows := map[operatorID]symptom.Flow{}
 	for id, o := range w.flow.operators {
 		got[id.name] += o.unwatched.In
@@ -153,6 +167,11 @@ func (w *watch) stoppedOperators(now time.Time) (problems []status.Problem, got 
 				p.Kind = status.StoppedMatches
 			}
 			problems = append(problems, p)
+		}
+	}
+	for id, matches := range w.matches {
+		if missed, why := matches.Observe(now, flows[id]); missed > 0 {
+			problems = append(problems, status.Problem{Kind: status.FewerMatches, Subject: id.name, Count: int64(missed), Detail: why})
 		}
 	}
 	return problems, got

@@ -13,6 +13,8 @@ import (
 type Topic struct {
 	// KeyFormat and ValueFormat are the names of the serdes, or "".
 	KeyFormat, ValueFormat string
+	// Value is the serde of the values, or nil.
+	Value Format
 	// Recoded has the serdes that stand in for those with a schema inside the app. innerKey and innerValue are the names there.
 	Recoded              []Format
 	innerKey, innerValue string
@@ -61,7 +63,7 @@ func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 //
 //go:noinline
 func NewWrittenTopic[K, V any](spec Input[K, V]) *Topic {
-	t := &Topic{policy: spec.Policy, NewCodec: codecs(spec.Key, spec.Value), write: func(i *Instance, n *graph.Node) any {
+	t := &Topic{policy: spec.Policy, Value: spec.Value, NewCodec: codecs(spec.Key, spec.Value), write: func(i *Instance, n *graph.Node) any {
 		bound := Input[K, V]{spec.Policy, serde.Bind(spec.Key, placeOf(i, n, true)), serde.Bind(spec.Value, placeOf(i, n, false))}
 		return writeTopic(NewInlet(i, n, bound), i.sinks[n.ID], newStamper(i, n))
 	}}

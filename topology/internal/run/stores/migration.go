@@ -187,6 +187,14 @@ func decodedType(s run.Format) reflect.Type {
 // OmitsField reports whether a serde leaves out a field of its type because of a tag such as json:"-".
 func OmitsField(s run.Format) bool { return s != nil && shape.Omitted(decodedType(s), s.Name()) != "" }
 
+// FieldsOf returns the fields that a serde reads from JSON. s can be nil.
+func FieldsOf(s run.Format) []shape.Path {
+	if s == nil {
+		return nil
+	}
+	return shape.Paths(decodedType(s), s.Name())
+}
+
 // composite is a serde of an operator that is made of the user's serdes.
 type composite interface{ StoredTypes() []plan.StoredType }
 
