@@ -25,7 +25,8 @@ var testLine = regexp.MustCompile(`(?m)^ *\S+_test\.go:\d+: .*$`)
 
 // remarks are parts of lines that are no complaints: of what the tests took, of their
 // cleaning up and of what they skip.
-var remarks = []string{" completed in ", ": deleting ", ": unable to delete ", ": FAILED TESTING ", " does not support ", ", skipping ", ": writes "}
+var remarks = []string{" completed in ", ": deleting ", ": unable to delete ", ": FAILED TESTING ", " does not support ", ", skipping ", ": writes ",
+	"broker still takes produce v2"}
 
 // excuses are what tests complain about, and end, when a kill comes at a bad moment: kgo tells
 // its user of something that it goes on after, and the tests take any error for a failure.

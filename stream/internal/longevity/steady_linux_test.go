@@ -106,9 +106,10 @@ func checkLevels(t *testing.T, figures map[string][]float64) {
 	}
 }
 
-// budget is the memory of each process in MiB. The service keeps its events in memory until they fill their share of its budget, so it
-// gets one that is full within half an hour.
-const budget, budgetOfService = 160, 24
+// budget is the memory of each process in MiB. A new service keeps its events in memory until they fill their share of the budget, and then opens a
+// Badger database for one store after the other. That would take many hours here. So the service has a small budget, and begins with a history of
+// so many deposits that it is full.
+const budget, budgetOfService, history = 160, 48, 256_000
 
 // steady is the cluster of TestSteadyLoad.
 type steady struct {
@@ -161,7 +162,24 @@ func startSteady(t *testing.T) *steady {
 	t.Cleanup(s.accounts.Close)
 	must(t, s.deposit(t.Context(), 0)) // the broker has its internal topics afterwards
 	s.shortenRetention(t)
+	s.writeHistory(t)
 	return s
+}
+
+func (s *steady) writeHistory(t *testing.T) {
+	const callers = 1000
+	var deposits sync.WaitGroup
+	for caller := range callers {
+		deposits.Go(func() {
+			for range history / callers {
+				if _, err := s.accounts.Send(t.Context(), strconv.Itoa(caller%100), Deposit{Cents: 1}); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	deposits.Wait()
 }
 
 // shortenRetention lets each topic do in minutes what takes days with its defaults.
