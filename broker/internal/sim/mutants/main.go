@@ -65,8 +65,6 @@ var brokerBugs = []bug{
 	{mutant.ReadBeyondLastStable, 30},
 	{mutant.AbortedNotListed, 30},
 	{mutant.CoordinatorLoadsNothing, 30},
-	{mutant.CoordinatorLoadsUncommitted, 600},
-	{mutant.ReplacementForgotten, 1500},
 }
 
 // engineBugs are simulated in clusters that have only an app.

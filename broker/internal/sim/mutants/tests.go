@@ -31,6 +31,8 @@ var tested = []struct {
 	{mutant.CompactionBeyondLastStable, "broker/internal/log/storage", "TestCompactionAgainstModel", nil},
 	{mutant.PartitionAssignedTwice, "broker/internal/coordinator/group", "TestNobodySharesAPartition", []string{"-rapid.nofailfile"}},
 	{mutant.StaleMemberCommits, "broker/internal/coordinator/group", "TestAsKafka", nil},
+	{mutant.ReplacementForgotten, "broker/internal/coordinator/group", "TestScripts", nil},
+	{mutant.CoordinatorLoadsUncommitted, "broker/internal/coordinator/service", "TestCoordinatorsKnowOnlyWhatIsCommitted", nil},
 	{mutant.AbortedWritesKept, "internal/state/changelog", "TestCrashAtEachStepRestoresWhatWasCommitted", []string{"-rapid.nofailfile"}},
 	{mutant.StoreCheckpointAhead, "internal/state/changelog", "TestStoreEqualsItsChangelog", nil},
 }
