@@ -54,6 +54,9 @@ type cleanable struct {
 
 // expiring has the bytes of the tombstones that a pass has kept, and of the markers of transactions without other records. at is
 // the time in milliseconds from which the next pass brings all of them closer to their removal.
+//
+// It is zero until the first pass after a restart, when any of the clean bytes may be such. To compact all logs at each start would be
+// expensive. So that pass waits until there are dirty records older than delete.retention.ms, unless it is due for other reasons.
 type expiring struct{ bytes, at int64 }
 
 // ratio returns the share of bytes that have not been compacted.
@@ -109,6 +112,9 @@ func (l *Log) cleanable(now time.Time, lastStable int64) (cleanable, error) {
 		c.dirty += size
 		if newest >= 0 && size > 0 && newest < now.Add(-cfg.MaxCompactionLag).UnixMilli() {
 			c.overdue = true
+		}
+		if l.expiring == (expiring{}) && newest < now.Add(-cfg.DeleteRetention).UnixMilli() {
+			c.expired = c.clean
 		}
 	}
 	return c, nil

@@ -502,14 +502,22 @@ func TestCompactionOnAFullDisk(t *testing.T) {
 // The changelog of a store whose rows expire has small transactions that each add a key and delete one. Most of its bytes are tombstones and
 // markers, which need several passes. If these counted as clean, each pass would wait longer than the last, and the log would grow for ever.
 func TestLogOfShortLivedKeysLevelsOff(t *testing.T) {
+	t.Run("in one process", func(t *testing.T) { testShortLivedKeys(t, 0) })
+	t.Run("with a restart within each delete.retention.ms", func(t *testing.T) { testShortLivedKeys(t, 50) })
+}
+
+func testShortLivedKeys(t *testing.T, restartAfter int) {
 	r := newCleanRun(t, 0, CleanerConfig{})
 	r.cfg.MinCleanableRatio = 0.5
 	l := r.openLog(r.mem)
-	defer l.Close()
+	defer func() { l.Close() }()
 	var largest [4]int64 // in each quarter
 	const seconds = 4000
 	for n := range seconds {
-		r.now = r.now.Add(time.Second)
+		if r.now = r.now.Add(time.Second); restartAfter > 0 && n%restartAfter == 0 {
+			mustSucceed(t, l.Close())
+			l = r.openLog(r.mem)
+		}
 		b := record.NewBuilder(0)
 		b.SetProducer(1, 0, int32(2*n))
 		b.SetTransactional()
