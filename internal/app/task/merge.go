@@ -174,10 +174,8 @@ func (t *Task) peek(source int) bool {
 	switch {
 	case len(head) == 0, q.rereads():
 		return false
-	case q.sorter != nil && !q.sorter.overdue:
+	case q.sorter != nil && !q.sorter.bypassed():
 		q.turn = q.sorter.heap[0].turn
-	case q.source.Internal && q.source.Ordered:
-		q.turn = sortingTurnOf(&head[0])
 	case q.source.Internal, q.source.Redrive:
 		q.turn = turnOf(&head[0])
 	case q.unsorted != nil:
@@ -219,7 +217,7 @@ func (t *Task) hasTurn(source int) bool {
 			if promise = q.unsorted.promise(); i == source && turn.Partition != plan.HandedOver {
 				promise++ // further records with the same time have greater offsets
 			}
-		case q.sorter != nil:
+		case q.sorter != nil && !q.sorter.barrier:
 			promise = q.writers.Time
 		case len(q.head()) > 0:
 			promise = math.MaxInt64
@@ -319,12 +317,12 @@ func (t *Task) absorb(q *queue) {
 	}
 	for q.at < len(q.records) {
 		r := &q.records[q.at]
-		if s != nil && (s.overdue || r.Offset >= s.reread && s.earliest() < q.writers.Time) {
+		if s != nil && (s.overdue || s.barrier || r.Offset >= s.reread && s.earliest() < q.writers.Time) {
 			return
 		}
 		if time, ok := plan.WatermarkRecordOf(r); ok {
 			q.writers.Time = max(q.writers.Time, time)
-		} else if s == nil || !s.take(r, sortingTurnOf(r), plan.Read, watermark.Input{}) {
+		} else if s == nil || !s.takeStamped(r) {
 			return
 		}
 		t.dirty = true
@@ -376,12 +374,12 @@ func (t *Task) consume(q *queue, n int) {
 		t.awaited = -1
 	}
 	q.peeked = false
-	if s := q.sorter; s != nil && !s.overdue {
+	if s := q.sorter; s != nil && !s.bypassed() {
 		s.release()
 		t.taken++
 		return
 	} else if s != nil {
-		if s.overdue = false; q.unsorted != nil {
+		if s.overdue, s.barrier = false, false; q.unsorted != nil {
 			q.unsorted.Input = q.unsorted.afterOverdue
 		}
 	}

@@ -160,7 +160,7 @@ func (b *Bequest) Read() int64 {
 
 // Processed reports whether the task has processed a record of a repartition topic that is not before the committed offset.
 func (b *Bequest) Processed(r *plan.Record) bool {
-	return r.Offset < b.Read() && b.q.sorter.passed(sortingTurnOf(r))
+	return r.Offset < b.Read() && b.q.sorter.passed(turnOf(r))
 }
 
 // ForCopy returns the Input for a copy of the records that are not processed. It begins at an offset, and read is the end of the
