@@ -115,7 +115,7 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed map[clie
 		case metadata.Split.Inherits(p.Partition), p.Partition < metadata.Split.From && o.Offset < metadata.Split.End:
 			return refusal{fmt.Sprintf("the app has not processed the records of %s from before its last rescale", p), "put a Repartition behind its source, or " + r.resetAdvice()}
 		case o.Offset < task.NewBequest(metadata.Input, false).Loaded():
-			return refusal{fmt.Sprintf("the app is still loading the table of %s", p), r.resetAdvice()}
+			return refusal{fmt.Sprintf("the app is still loading the table of %s", p), r.runFirst("run the app until it has loaded the table") + ", or " + r.resetAdvice()}
 		}
 		sorted := plan.ParseCommitMetadata(o.Metadata).Read
 		err := r.eachRecord(ctx, p, o.Offset, offline.ToEnd, func(record *plan.Record) error {
