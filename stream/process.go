@@ -234,7 +234,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	shared := &runner.Config{
 		Worker: engine, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m,
 		Codec: cfg.codec(), StopTimeout: cfg.tuning.StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
-		Keys: keys.Watches(a.plan, m.FoundPartitioner), ProduceBytes: p.budget.Produce(cfg.Workers), Damages: damages,
+		Keys: keys.Watches(a.plan, m.FoundPartitioner, m.FoundSplitKeys), ProduceBytes: p.budget.Produce(cfg.Workers), Damages: damages,
 	}
 	for i := range cfg.Workers {
 		r, err := runner.New(ctx, shared, i)

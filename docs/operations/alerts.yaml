@@ -157,6 +157,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Entity {{ $labels.subject }} has accepted none of the last commands of one type"
           description: "Check whether their sender or the rules of the entity have changed. If this is normal at times, as when a show is sold out, add the problem to `Config.ExpectedProblems`."
+      - alert: LeatRejectedCalls
+        expr: max by (app, subject) (leat_stream_problem{kind="rejected-calls"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: None of the last calls of one type has succeeded in entity {{ $labels.subject }}"
+          description: "Check the system that it calls, and its credentials. If this is normal at times, add the problem to `Config.ExpectedProblems`."
       - alert: LeatExpiringTimeouts
         expr: max by (app, subject) (leat_stream_problem{kind="expiring-timeouts"})
         for: 2m
@@ -189,6 +197,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: The keys of topic {{ $labels.subject }} are in other partitions than its join expects"
           description: "Its producers use another partitioner, so the join misses matches. Add `PartitionedBy` to its `From`, and run `leat app reset`."
+      - alert: LeatSplitKeys
+        expr: max by (app, subject) (leat_stream_problem{kind="split-keys"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: The records of one key come in several partitions of topic {{ $labels.subject }}"
+          description: "Each task has only a part of the state of such a key. A producer has changed its partitioner, or two have different ones. Add `PartitionedBy(topology.OtherHash)` to its `From`, and run `leat app reset`."
       - alert: LeatImplausibleTime
         expr: max by (app, subject) (leat_stream_problem{kind="implausible-time"})
         for: 2m
@@ -229,6 +245,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: The app could not read offsets of topic {{ $labels.subject }}"
           description: "Check the retention of the topic and the logs of the brokers. Write the records again if you still have them."
+      - alert: LeatMissedDeletions
+        expr: max by (app, subject) (leat_stream_problem{kind="missed-deletions"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: The app may have missed deletions in topic {{ $labels.subject }}"
+          description: "If keys were deleted while it was away, their rows stay in its tables and outputs. Rebuild the tables with `leat app reset`, and give the outputs new targets. Raise `delete.retention.ms` of the topic above your longest outage."
       - alert: LeatParkedMessages
         expr: max by (app, subject) (leat_stream_problem{kind="parked-messages"})
         for: 2m
@@ -268,7 +292,7 @@ groups:
           severity: warning
         annotations:
           summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has skipped records after errors"
-          description: "Fix the cause of the error. Use `DeadLetter` to keep such records."
+          description: "Fix the cause of the error. Use `DeadLetter` to keep such records. If they are meant to be dropped, add the problem to `Config.ExpectedProblems`."
       - alert: LeatLateRecords
         expr: max by (app, subject) (leat_stream_problem{kind="late-records"})
         for: 2m

@@ -27,6 +27,8 @@ func (t *turn) countMessage(m *message, why *refusal) {
 	}
 	if why != nil {
 		d.Result, d.Error, reason = why.Code, why.Type, why.Reason
+	} else if m.Kind == kindResult && m.Outcome.Error != nil {
+		d.Result, d.Error, reason = plan.CallFailed, m.Outcome.Error.Type, m.Outcome.Error.Reason
 	}
 	if t.decisions == nil {
 		t.decisions = plan.Decisions{}

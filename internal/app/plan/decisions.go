@@ -17,20 +17,22 @@ type Decision struct {
 	Error string `json:"error,omitempty"`
 }
 
-// Two kinds of a [Decision].
+// Three kinds of a [Decision].
 const (
 	CommandKind = "command"
 	TimeoutKind = "timeout"
+	ResultKind  = "result"
 )
 
 // Some results of a [Decision]. A repeated message is a retry, which gets its first outcome again. A cancelled one is a timeout that a decision
-// has removed before it fired.
+// has removed before it fired. CallFailed is for the result of a call that was rejected or given up, once the entity has handled it.
 const (
-	Accepted  = "accepted"
-	Rejected  = "rejected"
-	Repeated  = "repeated"
-	Parked    = "parked"
-	Cancelled = "cancelled"
+	Accepted   = "accepted"
+	Rejected   = "rejected"
+	Repeated   = "repeated"
+	Parked     = "parked"
+	Cancelled  = "cancelled"
+	CallFailed = "call-failed"
 )
 
 // Decisions counts the messages of an entity.

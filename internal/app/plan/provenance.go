@@ -21,6 +21,8 @@ func WitnessOf(r *Record) Witness { return Witness{r.Offset, r.Timestamp, r.Fing
 type Provenance struct {
 	// Cluster is the [ClusterSum] of the cluster in which the offset was committed.
 	Cluster uint32
+	// At is the time of the commit in seconds since the Unix epoch, or 0. It is set only for an input topic.
+	At int64
 	// Last is a record of an input topic shortly before the offset. Its own offset is -1 after a move to another cluster.
 	Last Witness
 	// Cut is set if a move to this cluster has left the earlier records of an input behind.
@@ -38,6 +40,9 @@ func (p Provenance) AddTo(metadata string) string {
 		return metadata
 	}
 	text := strconv.AppendUint(append([]byte(metadata), provenanceField...), uint64(p.Cluster), 16)
+	if p.At != 0 {
+		text = fmt.Appendf(text, "@%x", p.At)
+	}
 	if p.Last != (Witness{}) || p.Cut {
 		text = fmt.Appendf(text, ",%x,%x,%x", p.Last.Offset, p.Last.Timestamp, p.Last.Fingerprint)
 	}
@@ -49,7 +54,9 @@ func (p Provenance) AddTo(metadata string) string {
 
 func parseProvenance(text string) (p Provenance) {
 	fields := strings.Split(text, ",")
-	cluster, _ := strconv.ParseUint(fields[0], 16, 32)
+	sum, at, _ := strings.Cut(fields[0], "@")
+	cluster, _ := strconv.ParseUint(sum, 16, 32)
+	p.At, _ = strconv.ParseInt(at, 16, 64)
 	if p.Cluster, p.Cut = uint32(cluster), len(fields) > 4; len(fields) >= 4 {
 		p.Last.Offset, _ = strconv.ParseInt(fields[1], 16, 64)
 		p.Last.Timestamp, _ = strconv.ParseInt(fields[2], 16, 64)

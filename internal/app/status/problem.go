@@ -41,6 +41,9 @@ const (
 	ImplausibleTime      = "implausible-time"
 	StuckTime            = "stuck-time"
 	MisplacedKeys        = "misplaced-keys"
+	SplitKeys            = "split-keys"
+	MissedDeletions      = "missed-deletions"
+	RejectedCalls        = "rejected-calls"
 	OwnerlessTasks       = "ownerless-tasks"
 	StuckSink            = "stuck-sink"
 	PausedAfterFailures  = "paused-after-failures"
@@ -122,6 +125,8 @@ var ProblemKinds = []ProblemKind{
 		"The app computes with a zero in its place. Correct the producer, or let the type read the new field too. If the field is optional, give it the tag `omitempty`."},
 	{RejectedCommands, Warning, "Entity {subject} has accepted none of the last {count} of one type", "command",
 		"Check whether their sender or the rules of the entity have changed. If this is normal at times, as when a show is sold out, add the problem to `Config.ExpectedProblems`."},
+	{RejectedCalls, Warning, "None of the last {count} of one type has succeeded in entity {subject}", "call",
+		"Check the system that it calls, and its credentials. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
 	{ExpiringTimeouts, Warning, "Entity {subject} has cancelled none of the last {count} of one type", "timeout",
 		"What its keys wait for no longer comes in time, so check the system that sends it. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
 	{RecordsLackValue, Warning, "Operator {subject} gets nearly only null values, and has dropped {count}", "record",
@@ -131,6 +136,9 @@ var ProblemKinds = []ProblemKind{
 			"or set `message.timestamp.type=LogAppendTime`. If they are already gone, process their input again."},
 	{MisplacedKeys, Warning, "The keys of topic {subject} are in other partitions than its join expects", "",
 		"Its producers use another partitioner, so the join misses matches. Add `PartitionedBy` to its `From`, and run `leat app reset`."},
+	{SplitKeys, Warning, "The records of one key come in several partitions of topic {subject}", "",
+		"Each task has only a part of the state of such a key. A producer has changed its partitioner, or two have different ones. " +
+			"Add `PartitionedBy(topology.OtherHash)` to its `From`, and run `leat app reset`."},
 	{ImplausibleTime, Warning, "The event times of source {subject} cannot be right", "",
 		"Correct the function of `EventTime` or the producer. Windows and joins have used these times, so run `leat app reset` afterwards."},
 	{StuckTime, Warning, "Event time stands still behind {subject} in {count}", "partition",
@@ -141,6 +149,9 @@ var ProblemKinds = []ProblemKind{
 		"This is normal during a deploy. Otherwise stop the processes of one version. `leat app describe` shows those that have the tasks."},
 	{LostRecords, Warning, "The app could not read {count} of topic {subject}", "offset",
 		"Check the retention of the topic and the logs of the brokers. Write the records again if you still have them."},
+	{MissedDeletions, Warning, "The app may have missed deletions in topic {subject}", "",
+		"If keys were deleted while it was away, their rows stay in its tables and outputs. Rebuild the tables with `leat app reset`, and give the outputs new targets. " +
+			"Raise `delete.retention.ms` of the topic above your longest outage."},
 	{ParkedMessages, Warning, "Entity {subject} has {count}", "parked message",
 		"Their keys take no commands. Deploy a fix, and they continue. `leat entity parked` lists them, and `leat entity discard` gives one up."},
 	{FailingCalls, Warning, "Entity {subject} has {count}", "failing call",
@@ -151,7 +162,7 @@ var ProblemKinds = []ProblemKind{
 	{UncountedDeadLetters, Warning, "The app may not read its dead letters in topic {subject}", "",
 		"Allow it to read the topic, so that it can report them. `leat topology acls` prints the permissions."},
 	{SkippedRecords, Warning, "Operator {subject} has skipped {count} after errors", "record",
-		"Fix the cause of the error. Use `DeadLetter` to keep such records."},
+		"Fix the cause of the error. Use `DeadLetter` to keep such records. If they are meant to be dropped, add the problem to `Config.ExpectedProblems`."},
 	{LateRecords, Warning, "Operator {subject} has dropped {count}", "late record",
 		"Increase `Grace`, or read them with `Late`. For a versioned table, keep a longer history. If they are far behind, check the clocks of the producers. " +
 			"If a record from the future has made them late, correct its producer, and keep such records out with `MaxAhead`."},

@@ -13,13 +13,13 @@ import (
 //
 // It answers every message, so nothing waits and nothing is lost when all of them end badly. A rejection or a timeout is not a problem by
 // itself either. So each type of message is a [Passage], and is compared with its own past. The good end of a command is to be accepted,
-// and that of a timeout is to be cancelled, because what it has waited for has happened. The zero value is ready to use.
+// and that of a call to succeed. That of a timeout is to be cancelled, because what it has waited for has happened. The zero value is ready to use.
 type Entity struct{ types []*messageType }
 
 type messageType struct {
 	kind, name string
 	passage    Passage
-	// reason is why the last command was refused.
+	// reason is why the last command or call was refused.
 	reason string
 	// commands is, for a timeout, the number of commands that the entity has accepted since one was cancelled, less those that have fired.
 	commands uint64
@@ -27,8 +27,8 @@ type messageType struct {
 
 // Setback is a type of message that used to end well and no longer does.
 type Setback struct {
-	// Timeouts is set if they are timeouts that fire. Otherwise they are commands that are refused.
-	Timeouts bool
+	// Kind is that of their [plan.Decision].
+	Kind     string
 	Messages uint64
 	Why      string
 }
@@ -38,11 +38,11 @@ func (e *Entity) Observe(now time.Time, patience time.Duration, decisions plan.D
 	good, bad := map[*messageType]uint64{}, map[*messageType]uint64{}
 	var accepted uint64
 	for d, count := range decisions {
-		if d.Kind != plan.CommandKind && d.Kind != plan.TimeoutKind || d.Result == plan.Repeated || d.Result == plan.Parked {
+		if !slices.Contains([]string{plan.CommandKind, plan.TimeoutKind, plan.ResultKind}, d.Kind) || d.Result == plan.Repeated || d.Result == plan.Parked {
 			continue // a retry says nothing new, and parked messages are a problem of their own
 		}
 		switch t := e.typeOf(d, patience); {
-		case d.Result == plan.Cancelled:
+		case d.Result == plan.Cancelled, d.Kind == plan.ResultKind && d.Result != plan.CallFailed:
 			good[t] += count.Messages
 		case d.Result == plan.Accepted && d.Kind == plan.CommandKind:
 			good[t], accepted = good[t]+count.Messages, accepted+count.Messages
@@ -55,7 +55,7 @@ func (e *Entity) Observe(now time.Time, patience time.Duration, decisions plan.D
 			bad[t] = t.fired(bad[t], good[t], accepted)
 		}
 		if n, _ := t.passage.Observe(now, Flow{In: good[t] + bad[t], Out: good[t]}, Change{}); n > 0 {
-			setbacks = append(setbacks, Setback{t.kind == plan.TimeoutKind, n, t.describe()})
+			setbacks = append(setbacks, Setback{t.kind, n, t.describe()})
 		}
 	}
 	return setbacks
@@ -69,7 +69,7 @@ func (e *Entity) typeOf(d plan.Decision, patience time.Duration) *messageType {
 	return e.types[i]
 }
 
-// fired returns how many of the timeouts that have fired count. When a shop closes, the carts that were left behind expire, and nobody pays any
+// fired returns the number of fired timeouts that count as a bad end. When a shop closes, the carts that were left behind expire, and nobody pays any
 // more. That is not a fault, so after the last cancellation only one timeout counts for each command that the entity still accepts.
 func (t *messageType) fired(fired, cancelled, accepted uint64) uint64 {
 	if cancelled > 0 {
@@ -82,8 +82,11 @@ func (t *messageType) fired(fired, cancelled, accepted uint64) uint64 {
 }
 
 func (t *messageType) describe() string {
-	if t.kind == plan.TimeoutKind {
+	switch t.kind {
+	case plan.TimeoutKind:
 		return fmt.Sprintf("before that, %d of %d timeouts %s were cancelled in time", t.passage.passed, t.passage.got, t.name)
+	case plan.ResultKind:
+		return fmt.Sprintf("before that, %d of %d calls %s succeeded; the last reason: %s", t.passage.passed, t.passage.got, t.name, t.reason)
 	}
 	return fmt.Sprintf("before that, it accepted %d of %d commands %s; the last reason: %s", t.passage.passed, t.passage.got, t.name, t.reason)
 }

@@ -21,6 +21,8 @@ func TestSetbacksOfAnEntity(t *testing.T) {
 	}{
 		{"one type of command is always rejected", each{placed: 1, paid: 1}, each{placed: 1, refused: 1}, "600 of 600 commands Pay; the last reason: no"},
 		{"payments stop, and orders go on", shop, each{placed: 5, fired: 5}, "1800 of 3000 timeouts Expire were cancelled"},
+		{"all calls are rejected", each{placed: 1, "result Charge accepted": 1}, each{placed: 1, "result Charge call-failed": 1}, "600 of 600 calls Charge succeeded"},
+		{"a third of the calls is rejected", each{"result Charge accepted": 3}, each{"result Charge accepted": 2, "result Charge call-failed": 1}, ""},
 		{"most commands are rejected", each{paid: 1, refused: 50}, each{paid: 1, refused: 500}, ""},
 		{"a type of command was never accepted", each{refused: 5}, each{refused: 5}, ""},
 		{"a sender repeats its commands", each{paid: 1}, each{"command Pay repeated": 100}, ""},

@@ -40,7 +40,7 @@ func (p *periodsOfJoin) add(other periodsOfJoin) {
 	p.periods, p.got, p.matched = p.periods+other.periods, p.got+other.got, p.matched+other.matched
 }
 
-// NewMatches returns the Matches of an operator, or nil if that is no such join.
+// NewMatches returns the Matches of an operator, or nil if it does not join a stream with a table.
 func NewMatches(o *plan.Operator, patience time.Duration) *Matches {
 	if !looksUp(o) {
 		return nil

@@ -153,7 +153,7 @@ func (a *app) advice() []problem {
 // aboutTopics has the kinds of problems whose subject is a topic, although its source can have the same name.
 var aboutTopics = []string{
 	status.DeadLetters, status.UncountedDeadLetters, status.MissingTopic, status.LostRecords, status.OutOfOrder, status.StuckInput,
-	status.FallingBehind, status.MisplacedKeys, status.ExpiredResults,
+	status.FallingBehind, status.MisplacedKeys, status.ExpiredResults, status.SplitKeys, status.MissedDeletions,
 }
 
 // pageOf returns the page that shows the most about a problem, and the text of its link.

@@ -22,6 +22,9 @@ type Watch struct {
 	topic string
 	// found is called once. by is plan.OtherHash if the partitioner is not known.
 	found func(topic string, by plan.Partitioner)
+	// split is called once if keys come in several partitions.
+	split  func(topic string)
+	splits splits
 
 	next atomic.Int64 // begin of the next sample, in nanoseconds since the epoch
 
@@ -32,6 +35,9 @@ type Watch struct {
 
 // Sample adds records of a partition to the current sample, if there is one.
 func (w *Watch) Sample(now time.Time, partition, partitions int32, records []plan.Record) {
+	if w.splits.add(now, partition, partitions, records) {
+		w.split(w.topic)
+	}
 	if now.UnixNano() < w.next.Load() {
 		return
 	}
@@ -68,13 +74,14 @@ func (w *Watch) conclude(now time.Time) {
 }
 
 // Watches returns a [Watch] for each source topic of a plan whose keys must be in the partitions that Kafka's clients choose.
-// found is called at most once for each topic, with plan.OtherHash if the partitioner is not known.
-func Watches(p *plan.Physical, found func(topic string, by plan.Partitioner)) map[string]*Watch {
+// found is called at most once for each topic, with plan.OtherHash if the partitioner is not known. So is split, if the records
+// of a key come in several partitions.
+func Watches(p *plan.Physical, found func(topic string, by plan.Partitioner), split func(topic string)) map[string]*Watch {
 	watches := make(map[string]*Watch)
 	for _, sub := range p.SubTopologies {
 		for _, s := range sub.Sources {
 			if s.Keyed && !s.Internal && !s.Redrive {
-				watches[s.Name] = &Watch{topic: s.Name, found: found}
+				watches[s.Name] = &Watch{topic: s.Name, found: found, split: split}
 			}
 		}
 	}

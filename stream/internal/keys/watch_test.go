@@ -14,7 +14,7 @@ func TestKeyWatch(t *testing.T) {
 	var found []plan.Partitioner
 	watch := func() *Watch {
 		found = nil
-		return &Watch{topic: "orders", found: func(_ string, by plan.Partitioner) { found = append(found, by) }}
+		return &Watch{topic: "orders", split: func(string) {}, found: func(_ string, by plan.Partitioner) { found = append(found, by) }}
 	}
 	now := time.Unix(1e9, 0)
 	key := 0

@@ -152,6 +152,12 @@ var brokenApps = []struct {
 			}
 		})
 	}},
+	{"the producer for a count of 20 keys changes its partitioner", "split-keys in", "", 40 * second, func(r *rig) {
+		r.From(in).GroupByKey().Count("counts")
+		r.feed("in", 10, 2*second, r.changed(func(i int) plan.Record { return plain(i % 20) }, func(i int) plan.Record {
+			return inPartition(client.PartitionBy(plan.LibrdkafkaHash, plain(i%20).Key, 2), plain(i%20))
+		}))
+	}},
 	{"a producer chooses partitions itself", "misplaced-keys in", "OtherHash", 70 * second, func(r *rig) {
 		r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft).To(out)
 		r.feed("in", 300, 5*second, func(i int) plan.Record { return inPartition(int32(i%2), record(fmt.Sprint("key-", i), "v")) })

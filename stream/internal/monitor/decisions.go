@@ -41,7 +41,9 @@ func (o *operatorFlow) decisionRates(now time.Time) (rates []status.DecisionRate
 	return rates
 }
 
-// setbacks returns the entities whose commands or timeouts no longer end as they used to.
+var problemOfSetback = map[string]string{plan.CommandKind: status.RejectedCommands, plan.ResultKind: status.RejectedCalls, plan.TimeoutKind: status.ExpiringTimeouts}
+
+// setbacks returns the entities whose commands, calls or timeouts no longer end as they used to.
 func (w *watch) setbacks(now time.Time) (problems []status.Problem) {
 	w.flow.mu.Lock()
 	defer w.flow.mu.Unlock()
@@ -60,11 +62,7 @@ func (w *watch) setbacks(now time.Time) (problems []status.Problem) {
 			w.entities[id] = &symptom.Entity{}
 		}
 		for _, s := range w.entities[id].Observe(now, w.patience, recent) {
-			p := status.Problem{Kind: status.RejectedCommands, Subject: id.name, Count: int64(s.Messages), Detail: s.Why}
-			if s.Timeouts {
-				p.Kind = status.ExpiringTimeouts
-			}
-			problems = append(problems, p)
+			problems = append(problems, status.Problem{Kind: problemOfSetback[s.Kind], Subject: id.name, Count: int64(s.Messages), Detail: s.Why})
 		}
 	}
 	return problems

@@ -77,6 +77,7 @@ type Monitor struct {
 	offsets    offsets
 	globals    map[string][]symptom.Partition
 	misplaced  map[string]plan.Partitioner // by topic
+	split      []status.Problem
 	// symptoms and stalls are the last findings of Watch. They are replaced, never changed.
 	symptoms []status.Problem
 	stalls   []symptom.Stall
@@ -211,6 +212,14 @@ func (m *Monitor) Lost(p client.Partition, from, to int64) {
 	m.Report(err)
 }
 
+// MissedDeletions reports that compaction may have removed deletions from an input before the app has read them.
+func (m *Monitor) MissedDeletions(topic string, err error) {
+	m.incidents.note(time.Now(), status.MissedDeletions, topic, 1, err)
+	p := status.Explain([]status.Problem{{Kind: status.MissedDeletions, Subject: topic}})[0]
+	m.Log.Warn().Err(err).Str("topic", topic).Str("do", p.Next).Msg("the app may have missed deletions in a compacted topic")
+	m.Report(err)
+}
+
 // Expired reports results that are already older than the retention of their topic. The newest of them has the timestamp newest.
 func (m *Monitor) Expired(topic string, records, newest int64, retention time.Duration) {
 	err := fmt.Errorf("a result has the time %s, and the topic keeps records for %v after their time", plan.TimeText(newest), retention)
@@ -222,6 +231,13 @@ func (m *Monitor) Reset(topic string, err error) {
 	m.Metrics.resets.WithLabelValues(topic).Inc()
 	m.Log.Warn().Err(err).Str("topic", topic).Msg("ignoring offsets or state of a deleted topic with the same name")
 	m.Report(err)
+}
+
+// FoundSplitKeys reports that the records of one key come in several partitions of a topic.
+func (m *Monitor) FoundSplitKeys(topic string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.split = append(m.split, status.Problem{Kind: status.SplitKeys, Subject: topic})
 }
 
 // FoundPartitioner reports that the producers of a topic use another partitioner than Kafka's clients.

@@ -19,7 +19,7 @@ var measured = []string{
 	status.FailingTasks, status.StuckProcess, status.StuckTasks, status.StuckCalls, status.StuckInput, status.StuckSink, status.StuckTime,
 	status.FallingBehind, status.StoppedOperator, status.ImplausibleTime, status.FailingRecords, status.FailingCalls, status.OutOfSpace,
 	status.DelayedRollup, status.HotKeyProblem, status.LosingOperator, status.RecordsLackValue, status.StoppedMatches,
-	status.RejectedCommands, status.ExpiringTimeouts, status.FewerMatches, status.MissingField,
+	status.RejectedCommands, status.RejectedCalls, status.ExpiringTimeouts, status.FewerMatches, status.MissingField,
 }
 
 // steady keeps problems from flapping. An alert whose problem vanishes for a moment starts its delay again, and may never fire. It is safe for

@@ -216,10 +216,12 @@ func implausibleTimes(work *symptom.Process) (problems []status.Problem) {
 }
 
 // misplacedKeys returns the topics whose producers use another partitioner, if their tasks read another topic too. Alone, such a topic
-// still has all records of a key in one partition. If the other topic has the same partitioner, they fit.
+// still has all records of a key in one partition. If the other topic has the same partitioner, they fit. It also returns the
+// topics that have records of a key in several partitions.
 func (w *watch) misplacedKeys() (problems []status.Problem) {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
+	problems = slices.Clone(w.split)
 	for _, sub := range w.cfg.Plan.SubTopologies {
 		for _, s := range sub.Sources {
 			by, found := w.misplaced[s.Name]

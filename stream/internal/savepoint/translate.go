@@ -100,7 +100,7 @@ func (x *index) translateOffset(o offset, id [16]byte, shift int64, c copies) of
 		return c.to(client.Partition{Topic: o.Topic, Partition: partition}, offset)
 	})
 	n.Topic, n.Changelogs = id, ""
-	n.Provenance = plan.Provenance{Cluster: plan.ClusterSum(c.cluster), Last: n.Provenance.Last, Cut: n.Provenance.Cut || c.cut[o.Topic]}
+	n.Provenance = plan.Provenance{Cluster: plan.ClusterSum(c.cluster), At: n.Provenance.At, Last: n.Provenance.Last, Cut: n.Provenance.Cut || c.cut[o.Topic]}
 	n.Provenance.Last.Offset = -1 // only its fingerprint is known, which still tells a copy of the topic from a new one
 	o.Offset, o.Metadata = c.to(o.partition(), o.Offset), n.String()
 	return o

@@ -128,6 +128,9 @@ func (m *Manager) continueInput(ctx context.Context, p client.Partition, at work
 		m.monitor.Lost(p, lost.From, lost.To)
 		at.Offset, at.Committed, from.Last = lost.To, false, plan.Witness{} // the task commits it even without new records
 	}
+	if at.Committed && from.At > 0 {
+		m.checkDeletions(ctx, p, at.Offset, time.Unix(from.At, 0))
+	}
 	at.Committed = at.Committed && plan.IsCommitMetadata(at.Metadata) // the task replaces the offset of another program by its own
 	m.inputs.mu.Lock()
 	defer m.inputs.mu.Unlock()
@@ -178,6 +181,7 @@ func (m *Manager) Sign(offsets map[client.Partition]client.Offset) {
 				in.provenance.Last = in.fetched[n]
 			}
 			from, in.fetched = in.provenance, slices.Delete(in.fetched, 0, n)
+			from.At = m.cfg.Now().Unix()
 		}
 		from.Cluster = cluster
 		o.Metadata = from.AddTo(o.Metadata)
