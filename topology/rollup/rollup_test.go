@@ -222,6 +222,15 @@ func TestOvertakenSampleIsNotTakenForARepeatedOne(t *testing.T) {
 	r.wantDropped(t, "duplicate", 4)
 }
 
+func TestClockThatIsSetBackIsNotTakenForRetries(t *testing.T) {
+	r := newRig(t, 1, oneRule(rollup.Count))
+	for at := int64(600); at < 900; at += 10 {
+		r.send(noon+at*second, point("x", float64(at-600*min(1, at/700)), 1))
+	}
+	r.wantDropped(t, "duplicate", 6)
+	r.wantDropped(t, "unordered-sample", 14)
+}
+
 func TestReplicasWithALongIntervalCountOnce(t *testing.T) {
 	config := oneRule(rollup.Count)
 	config.Silence, config.Rules[0].Every = 5*time.Minute, []time.Duration{10 * time.Minute}

@@ -71,6 +71,9 @@ const (
 	fromLabels = isCounter | bounds
 )
 
+// retryTime is about the longest time in milliseconds for which one request has samples, and after which its sender repeats it.
+const retryTime = 60_000
+
 // refuses returns the reason why a sample does not count, or "".
 //
 // Replicas of Prometheus scrape a target at the same interval, but at different times. A series stays with its replica, and changes
@@ -103,6 +106,9 @@ func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropRea
 		return plan.DropUnorderedSample
 	case r.Time <= p.Received+l.grace && s.time > p.Received+l.grace:
 		// The last sample was from the future, and blocks the series until its time has come.
+		return plan.DropUnorderedSample
+	case min(-elapsed, s.silence(p)) > max(retryTime, 2*int64(s.step)):
+		// A retry repeats recent samples, or comes soon after them. So the clock of the sender was set back, which blocks the series too.
 		return plan.DropUnorderedSample
 	default:
 		return plan.DropDuplicate
