@@ -1,4 +1,4 @@
-# Alert rules of Prometheus for stream apps. Add this file to rule_files.
+# Alert rules of Prometheus for stream apps. Add this file to rule_files. It needs Prometheus 2.42 or later.
 #
 # There is one rule for each kind of problem that /health, the console and "leat app describe" show. apps.md says when
 # each of them begins and ends. The rules after those are for what an app cannot report itself, such as that it is down.
@@ -156,7 +156,7 @@ groups:
           severity: warning
         annotations:
           summary: "App {{ $labels.app }}: Entity {{ $labels.subject }} has accepted none of the last commands of one type"
-          description: "Check whether their sender or the rules of the entity have changed. If this is normal at times, as when a show is sold out, add the problem to `Config.ExpectedProblems`."
+          description: "Check whether their sender or the rules of the entity have changed. If this is normal at times, add the problem to `Config.ExpectedProblems`."
       - alert: LeatRejectedCalls
         expr: max by (app, subject) (leat_stream_problem{kind="rejected-calls"})
         for: 2m
@@ -410,6 +410,7 @@ groups:
           max by (app) (last_over_time(leat_stream_start_time_seconds[1d])) unless on (app) leat_stream_start_time_seconds
           unless on (app) last_over_time(leat_projection_replaced[1d])
         for: 2m
+        keep_firing_for: 3m # a process that keeps crashing answers now and then
         labels:
           severity: critical
         annotations:

@@ -3,6 +3,8 @@ package eventsource
 import (
 	"cmp"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/leatlog/leat/internal/app/plan"
 )
 
@@ -33,7 +35,8 @@ func (t *turn) countMessage(m *message, why *refusal) {
 	if t.decisions == nil {
 		t.decisions = plan.Decisions{}
 	}
-	t.decisions[d] = plan.DecisionCount{Messages: t.decisions[d].Messages + 1, Reason: reason}
+	before := t.decisions[d]
+	t.decisions[d] = plan.DecisionCount{Messages: before.Messages + 1, Reason: reason, Keys: before.Keys | 1<<(xxhash.Sum64String(t.key)%64)}
 }
 
 // TakeDecisions implements [plan.Agent].

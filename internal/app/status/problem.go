@@ -124,7 +124,7 @@ var ProblemKinds = []ProblemKind{
 	{MissingField, Warning, "The values of source {subject} lack a field that they used to have", "",
 		"The app computes with a zero in its place. Correct the producer, or let the type read the new field too. If the field is optional, give it the tag `omitempty`."},
 	{RejectedCommands, Warning, "Entity {subject} has accepted none of the last {count} of one type", "command",
-		"Check whether their sender or the rules of the entity have changed. If this is normal at times, as when a show is sold out, add the problem to `Config.ExpectedProblems`."},
+		"Check whether their sender or the rules of the entity have changed. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
 	{RejectedCalls, Warning, "None of the last {count} of one type has succeeded in entity {subject}", "call",
 		"Check the system that it calls, and its credentials. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
 	{ExpiringTimeouts, Warning, "Entity {subject} has cancelled none of the last {count} of one type", "timeout",

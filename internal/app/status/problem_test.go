@@ -24,7 +24,7 @@ func TestExplainAddsUpProcesses(t *testing.T) {
 
 const alertsFile = "../../../docs/operations/alerts.yaml"
 
-const alertsHeader = `# Alert rules of Prometheus for stream apps. Add this file to rule_files.
+const alertsHeader = `# Alert rules of Prometheus for stream apps. Add this file to rule_files. It needs Prometheus 2.42 or later.
 #
 # There is one rule for each kind of problem that /health, the console and "leat app describe" show. apps.md says when
 # each of them begins and ends. The rules after those are for what an app cannot report itself, such as that it is down.
@@ -39,6 +39,7 @@ const otherAlerts = `      - alert: LeatAppDown
           max by (app) (last_over_time(leat_stream_start_time_seconds[1d])) unless on (app) leat_stream_start_time_seconds
           unless on (app) last_over_time(leat_projection_replaced[1d])
         for: 2m
+        keep_firing_for: 3m # a process that keeps crashing answers now and then
         labels:
           severity: critical
         annotations:

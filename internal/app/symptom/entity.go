@@ -3,6 +3,7 @@ package symptom
 import (
 	"cmp"
 	"fmt"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -13,14 +14,22 @@ import (
 //
 // It answers every message, so nothing waits and nothing is lost when all of them end badly. A rejection or a timeout is not a problem by
 // itself either. So each type of message is a [Passage], and is compared with its own past. The good end of a command is to be accepted,
-// and that of a call to succeed. That of a timeout is to be cancelled, because what it has waited for has happened. The zero value is ready to use.
+// and that of a call to succeed. That of a timeout is to be cancelled, because what it has waited for has happened.
+//
+// When a show is sold out, its key rejects every order, as it should. A broken sender or rule affects all keys. So rejected commands count
+// only if they have many different keys. The zero value is ready to use.
 type Entity struct{ types []*messageType }
+
+// manyKeys is that number of keys, as bits of [plan.DecisionCount.Keys].
+const manyKeys = 12
 
 type messageType struct {
 	kind, name string
 	passage    Passage
 	// reason is why the last command or call was refused.
 	reason string
+	// keys has those of the bad ends since the last good one.
+	keys uint64
 	// commands is, for a timeout, the number of commands that the entity has accepted since one was cancelled, less those that have fired.
 	commands uint64
 }
@@ -48,13 +57,18 @@ func (e *Entity) Observe(now time.Time, patience time.Duration, decisions plan.D
 			good[t], accepted = good[t]+count.Messages, accepted+count.Messages
 		default:
 			bad[t], t.reason = bad[t]+count.Messages, cmp.Or(count.Reason, d.Result)
+			t.keys |= count.Keys
 		}
 	}
 	for _, t := range e.types {
 		if t.kind == plan.TimeoutKind {
 			bad[t] = t.fired(bad[t], good[t], accepted)
 		}
-		if n, _ := t.passage.Observe(now, Flow{In: good[t] + bad[t], Out: good[t]}, Change{}); n > 0 {
+		if good[t] > 0 {
+			t.keys = 0
+		}
+		n, _ := t.passage.Observe(now, Flow{In: good[t] + bad[t], Out: good[t]}, Change{})
+		if n > 0 && (t.kind != plan.CommandKind || bits.OnesCount64(t.keys) >= manyKeys) {
 			setbacks = append(setbacks, Setback{t.kind, n, t.describe()})
 		}
 	}

@@ -23,6 +23,7 @@ func TestSetbacksOfAnEntity(t *testing.T) {
 		{"payments stop, and orders go on", shop, each{placed: 5, fired: 5}, "1800 of 3000 timeouts Expire were cancelled"},
 		{"all calls are rejected", each{placed: 1, "result Charge accepted": 1}, each{placed: 1, "result Charge call-failed": 1}, "600 of 600 calls Charge succeeded"},
 		{"a third of the calls is rejected", each{"result Charge accepted": 3}, each{"result Charge accepted": 2, "result Charge call-failed": 1}, ""},
+		{"three shows are sold out", each{"command Book accepted": 5}, each{"command Book rejected": 50}, ""},
 		{"most commands are rejected", each{paid: 1, refused: 50}, each{paid: 1, refused: 500}, ""},
 		{"a type of command was never accepted", each{refused: 5}, each{refused: 5}, ""},
 		{"a sender repeats its commands", each{paid: 1}, each{"command Pay repeated": 100}, ""},
@@ -35,7 +36,7 @@ func TestSetbacksOfAnEntity(t *testing.T) {
 			decisions := plan.Decisions{}
 			for text, n := range map[bool]each{true: c.before, false: c.after}[second < 600] {
 				words := strings.Fields(text)
-				decisions[plan.Decision{Kind: words[0], Type: words[1], Result: words[2]}] = plan.DecisionCount{Messages: n, Reason: "no"}
+				decisions[plan.Decision{Kind: words[0], Type: words[1], Result: words[2]}] = plan.DecisionCount{Messages: n, Reason: "no", Keys: 1 << (second % map[bool]int{true: 3, false: 64}[words[1] == "Book"])}
 			}
 			got := e.Observe(time.Unix(int64(second), 0), DefaultPatience, decisions)
 			healthy := c.want == "" || second < 600

@@ -5,8 +5,9 @@ import "time"
 const (
 	// fewestLost is the number of records that an operator must lose before that can be more than a few bad ones.
 	fewestLost = 20
-	// The operator loses nearly all records if it keeps at most one in keptAtMost.
-	keptAtMost = 10
+	// The operator loses nearly all records if it keeps at most one in keptAtMost. From then on, it has to keep more than one in recovered, so that
+	// a share near the limit does not make the problem flap.
+	keptAtMost, recovered = 10, 2
 )
 
 // Losses watches whether an operator loses nearly all of its records, for example after errors or because they have no key.
@@ -35,8 +36,11 @@ func (l *Losses) Observe(now time.Time, patience time.Duration, got, lost uint64
 		l.lastAt = now
 	}
 	if now.Sub(l.since) >= patience/shortPeriod {
-		all := l.early + l.lost
-		if l.periods, l.inRow = l.periods+1, l.inRow+l.lost; l.got == 0 || all < l.got-l.got/keptAtMost {
+		all, oneIn := l.early+l.lost, uint64(keptAtMost)
+		if l.periods >= shortPeriod {
+			oneIn = recovered
+		}
+		if l.periods, l.inRow = l.periods+1, l.inRow+l.lost; l.got == 0 || all < l.got-l.got/oneIn {
 			l.periods, l.inRow = 0, 0
 		}
 		l.got, l.lost, l.early = 0, 0, min(l.got, max(all, l.got)-l.got)

@@ -15,8 +15,8 @@ const maxDecisionLabels = 256
 type decisionFlow struct {
 	meter
 	reason string
-	// watched is the total when Watch last looked.
-	watched uint64
+	// watched is the total when Watch last looked, and keys is plan.DecisionCount.Keys since then.
+	watched, keys uint64
 }
 
 // addDecisions counts the decisions of an entity, for the console and the metric.
@@ -30,6 +30,7 @@ func (f *flow) addDecisions(now time.Time, entity string, o *operatorFlow, decis
 		}
 		o.decisions[d].add(now, count.Messages)
 		o.decisions[d].reason = count.Reason
+		o.decisions[d].keys |= count.Keys
 		f.decided.WithLabelValues(entity, d.Kind, d.Type, d.Result, d.Error).Add(float64(count.Messages))
 	}
 }
@@ -54,8 +55,8 @@ func (w *watch) setbacks(now time.Time) (problems []status.Problem) {
 		recent := plan.Decisions{}
 		for d, counted := range o.decisions {
 			if counted.total > counted.watched {
-				recent[d] = plan.DecisionCount{Messages: counted.total - counted.watched, Reason: status.ShortReason(counted.reason)}
-				counted.watched = counted.total
+				recent[d] = plan.DecisionCount{Messages: counted.total - counted.watched, Reason: status.ShortReason(counted.reason), Keys: counted.keys}
+				counted.watched, counted.keys = counted.total, 0
 			}
 		}
 		if w.entities[id] == nil {
