@@ -25,11 +25,15 @@ func (w *world) deploy(top *topology.Topology) {
 
 // Deploys add and remove the only ordered operator behind a repartition, whose readers are always behind. So its topic has records with and
 // without turns, one kind after the other. The output that was there all the time must get those of each key in their order, and a lookup
-// must find the rows of a table that is older than all of them.
+// must find the rows of a table that is older than their partitions.
 func TestDeploysThatBeginAndEndSorting(t *testing.T) {
-	program := func(looksUp bool) *topology.Topology {
+	program := func(looksUp, twice bool) *topology.Topology {
 		top := topology.New()
-		events := top.From(topic("events")).SelectKey(keyOf).Repartition("events")
+		events := top.From(topic("events"))
+		if twice {
+			events = events.SelectKey(func(v string) string { return "first " + keyOf(v) }).Repartition("first")
+		}
+		events = events.SelectKey(keyOf).Repartition("events")
 		events.To(topology.NewTopic("out", serde.String, serde.String, topology.WithoutTimeHeader())) // with it, all records have turns
 		if looksUp {
 			rows := top.From(topic("rows")).ToTable("table")
@@ -38,19 +42,25 @@ func TestDeploysThatBeginAndEndSorting(t *testing.T) {
 		return top
 	}
 	const keys = 2 * partitions
-	for seed := range uint64(40) {
-		w := newWorld(t, program(false), rand.New(rand.NewPCG(seed, 2)))
+	for seed := range uint64(80) {
+		w := newWorld(t, program(false, seed%4 > 1), rand.New(rand.NewPCG(seed, 2)))
 		for n := range keys {
 			key := fmt.Append(nil, n)
-			w.write(partition{"rows", client.PartitionOf(key, partitions)}, plan.Record{Key: key, Value: []byte("row"), Timestamp: 1})
+			w.write(partition{"rows", client.PartitionOf(key, partitions)}, plan.Record{Key: key, Value: []byte("row"), Timestamp: 500})
 		}
 		var sent []string
+		send := func(key int, at int64) {
+			sent = append(sent, fmt.Sprintf("%d/%04d", key, len(sent)))
+			w.send(event{Topic: "events", Partition: int32(key % partitions), Value: sent[len(sent)-1], At: at})
+		}
+		for key := range keys {
+			send(key, 1000)
+		}
+		w.settle(time.Second)
 		for version := range 4 + int(seed%2) {
-			w.deploy(program(version%2 == 1))
+			w.deploy(program(version%2 == 1, seed%4 > 1))
 			for range 60 {
-				key := w.IntN(keys)
-				sent = append(sent, fmt.Sprintf("%d/%04d", key, len(sent)))
-				w.send(event{Topic: "events", Partition: int32(key % partitions), Value: sent[len(sent)-1], At: 1000 + int64(10*len(sent)) - w.Int64N(200)})
+				send(w.IntN(keys), 1000+int64(10*len(sent))-w.Int64N(1000))
 			}
 			for range w.IntN(400) {
 				w.step()

@@ -176,6 +176,9 @@ func (t *Task) peek(source int) bool {
 		return false
 	case q.sorter != nil && !q.sorter.bypassed():
 		q.turn = q.sorter.heap[0].turn
+	case q.sorter != nil && q.sorter.barrier: // like a record of an input, it does not go back in time
+		q.turn = turnOf(&head[0])
+		q.turn.Time = max(q.turn.Time, t.settled)
 	case q.source.Internal, q.source.Redrive:
 		q.turn = turnOf(&head[0])
 	case q.unsorted != nil:

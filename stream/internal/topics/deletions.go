@@ -31,7 +31,7 @@ func (m *Manager) checkDeletions(ctx context.Context, p client.Partition, offset
 	case err != nil && ctx.Err() == nil:
 		m.log.Info().Err(err).Stringer("partition", p).Msg("cannot check whether compaction has removed deletions from an input while the app was away")
 	case gap >= 0:
-		m.monitor.MissedDeletions(p.Topic, fmt.Errorf("the app has not read %s for %v, the topic keeps deletions for %v, and compaction has removed records from offset %d on",
+		m.monitor.MissedDeletions(p.Topic, fmt.Errorf("the last commit of the app in %s was %v ago, the topic keeps deletions for %v, and compaction has removed records from offset %d on",
 			p, away.Round(time.Minute), retention, gap))
 	}
 }

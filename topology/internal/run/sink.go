@@ -96,9 +96,9 @@ func (s *stamper) add(r *plan.Record) {
 	if s.handover != nil {
 		s.handOver(r, &stamp, step)
 	} else if s.node.Stamped || stamp.Redriven || s.node.Timed && stamp.Origin != plan.Exempt && stamp.Time != r.Timestamp || plan.HasTimeHeader(r.Headers) {
-		if s.node.Stamped {
+		if s.node.Stamped && stamp.Rank != plan.NoRank {
 			s.value = plan.AppendStep(plan.AppendStamp(s.value[:0], &stamp, r.Timestamp), step)
-		} else { // without a path, so that a later program cannot sort it among the records without a stamp
+		} else { // without a path, so that no task sorts it among the records without a stamp
 			stamp.Path = ""
 			s.value = plan.AppendStamp(s.value[:0], &stamp, r.Timestamp)
 		}
