@@ -30,9 +30,9 @@ func valuePanel(name string) panel {
 var panels = []panel{
 	valuePanel("stream-filter"), valuePanel("stream-windows"),
 	valuePanel("stream-sessions"), valuePanel("stream-join"),
-	valuePanel("state-update"), valuePanel("state-restore"),
+	valuePanel("state-load"), valuePanel("state-restore"),
 	{row{"state-load", "Written to disk while loading them", unit{"bytes per key", "", true}}, func(s sample) float64 { return s.Written }},
-	{row{"state-update", "Peak memory while updating them", unit{"MiB", "", true}}, func(s sample) float64 { return s.Memory }},
+	{row{"state-load", "Peak memory while loading them", unit{"MiB", "", true}}, func(s sample) float64 { return s.Memory }},
 	valuePanel("stream-latency"), valuePanel("java-producer"),
 }
 
@@ -78,7 +78,7 @@ func (p panel) draw(found results) string {
 		highest = max(highest, p.figure(r.sample))
 	}
 	for i, r := range found {
-		y, width, label := 56+i*lineHeight, barWidth*p.figure(r.sample)/highest, list(number(p.figure(r.sample)), r.Note)
+		y, width, label := 56+i*lineHeight, barWidth*p.figure(r.sample)/highest, number(p.figure(r.sample))
 		if r.Error != "" {
 			label = "failed"
 		} else if r.Unsteady {
