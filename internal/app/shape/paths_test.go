@@ -32,6 +32,10 @@ func TestPaths(t *testing.T) {
 	if got := append(Paths(reflect.TypeFor[order](), "avro(order)"), Paths(reflect.TypeFor[eitherName](), "json(eitherName)")...); got != nil {
 		t.Errorf("got %v", got)
 	}
+	type web struct{ A, B, C, D, E, F, G, H *web }
+	if got := Paths(reflect.TypeFor[web](), "json(web)"); len(got) != 8+8*8 {
+		t.Errorf("got %d paths", len(got))
+	}
 	type chain struct{ Next *chain }
 	if got := Paths(reflect.TypeFor[chain](), "json(chain)"); len(got) != Deepest {
 		t.Errorf("got %v", got)
