@@ -21,8 +21,8 @@ const (
 // splits finds keys that come in two partitions of a topic.
 //
 // An app that reads only one topic is right with any partitioner, so another one than Kafka's is no problem by itself. But if a producer changes
-// it, or two producers have different ones, the state of a key is split over two tasks. No statistics are needed to see that, so it also
-// works for a topic with ten keys. It is safe for concurrent use.
+// it, or two producers have different ones, the state of a key is split over two tasks. No statistics are needed to see that, so it needs
+// fewer keys than a [Sample]. It is safe for concurrent use.
 type splits struct {
 	mu sync.Mutex
 	// places has some keys by their hashes. Those that have not come since swept make room for others at the next sweep.
