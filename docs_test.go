@@ -233,7 +233,7 @@ func TestDocsNameTestsOnlyAsGuarantees(t *testing.T) {
 }
 
 // The module, its releases and its image are not published, so all commands must work from a clone. Remove the first check
-// with the first release.
+// when they are.
 func TestDocsWorkFromAClone(t *testing.T) {
 	published := regexp.MustCompile(`leatlog/leat(\S*@|/releases|\.git|:v)|pkg\.go\.dev/github\.com/leatlog`)
 	for _, suffix := range []string{".md", ".yaml"} {
