@@ -150,7 +150,7 @@ func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *
 		Input: inputOf[K, V](s, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.kind == "aggregate",
 		ResultKey: func(key K, _ Window) K { return key }, Merge: merge,
 	}
-	op.node.Stamped = a.stepIn != nil
+	op.node.ReadsTurns = a.stepIn != nil
 	rows.node = op.addCode(run.Code{
 		Compile: func(i *run.Instance, n *graph.Node) any { return aggregate.Keyed(spec, i, n) },
 		Combine: aggregate.Combine(spec.Key, spec.Aggregate, spec.Step, spec.StepIn, spec.Windows),
@@ -205,7 +205,7 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 		Merge:     merge, Windows: timing, OnClose: o.onClose,
 	}
 	rows.key = windowedSerde(spec.Key, g.windows)
-	op.node.Stamped = a.stepIn != nil
+	op.node.ReadsTurns = a.stepIn != nil
 	format := plan.NewRowFormat(spec.Key, spec.Aggregate)
 	format.Merge = aggregate.MergeEncoded(spec.Aggregate, merge)
 	rows.node = op.addCode(run.Code{

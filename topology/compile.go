@@ -76,8 +76,8 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			leaders = append(leaders, g.Nodes[leader].Topic)
 		}
 		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(g, n), Operator: n.Name, Start: start, IdleTimeout: n.IdleTimeout,
-			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed || n.Stamped && n.Role == prop.Source, Ordered: n.Merged,
-			Stamped: n.Stamped && n.Role == prop.Repartition, Held: n.Held, Follows: n.Role == prop.Source && (n.Awaited || len(leaders) > 0), Leaders: leaders, Leads: n.Leads, Rank: n.Rank,
+			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed || n.ReadsTurns && n.Role == prop.Source, Ordered: n.Merged,
+			Held: n.Held, Follows: n.Role == prop.Source && (n.Awaited || len(leaders) > 0), Leaders: leaders, Leads: n.Leads, Rank: n.Rank,
 			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, Written: pass.IsWritten(g, n), Meets: pass.Meets(g, n)})
 		if topic := t.code[n.Origin].Topic; n.Role == prop.Source && topic != nil {
 			s.Sources[len(s.Sources)-1].Fields = stores.FieldsOf(topic.Value)

@@ -181,8 +181,6 @@ type Source struct {
 	LoadFirst bool
 	// Timed is set if an operator depends on its watermark or on the turns of its records, in this sub-topology or a later one.
 	Timed bool
-	// Stamped is set for a repartition topic if this program writes the turns of its records.
-	Stamped bool
 	// Ordered is set if the task merges it with its other ordered sources, and waits for it.
 	Ordered bool
 	// Held is set for a repartition topic if an operator before it keeps results until its watermark passes them, as

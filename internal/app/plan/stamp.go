@@ -59,13 +59,13 @@ func (w Watermark) Merge(other Watermark) Watermark {
 	return Watermark{min(w.Time, other.Time), w.Busy || other.Busy, w.Expects || other.Expects, EarlierDue(w.Due, other.Due)}
 }
 
-// HeaderTime is the key of the last header of watermark records, and of records in repartition topics that carry a stamp or are
+// HeaderTime is the key of the last header of watermark records, and of all other records in repartition topics, which carry a stamp or are
 // partial aggregates. A watermark record has neither key nor value. The value of the header is a kind and three varints. A stamp
 // continues with a varint for its rank, and with its path. If it is redriven, its kind has 8 added:
 //
 //	stamp     | its Origin, 0 to 2 | Time minus the timestamp of the record | partition | offset | rank | path |
 //	watermark | 3                  | Time                                   | 0         | 0      |
-//	partial   | 4                  | 0                                      | records   | 0      |
+//	partial   | 4                  | Time minus the timestamp of the record | records   | 0      |
 const HeaderTime = "leat.time"
 
 const (
@@ -84,13 +84,13 @@ func AppendStamp(dst []byte, s *Stamp, timestamp int64) []byte {
 	return append(binary.AppendVarint(dst, int64(s.Rank)), s.Path...)
 }
 
-// StampOf returns the stamp of a record in a repartition topic. A record without the header was in order: its partition
-// time is its own timestamp.
+// StampOf returns the stamp of a record in a repartition topic. A record without the header, which no task writes, counts as in order: its
+// partition time is its own timestamp.
 func StampOf(r *Record) Stamp {
 	kind, n, rest, ok := parseTimeHeader(r)
 	switch {
 	case ok && kind == kindPartial:
-		return Stamp{Turn: Turn{Time: r.Timestamp}, Origin: Exempt}
+		return Stamp{Turn: Turn{Time: r.Timestamp + n[0]}, Origin: Exempt}
 	case !ok || kind&^kindRedriven > byte(Exempt):
 		return Stamp{Turn: Turn{Time: r.Timestamp}}
 	}
@@ -99,9 +99,9 @@ func StampOf(r *Record) Stamp {
 }
 
 // AppendPartial appends the value of the header for a record whose value is the aggregate of a number of records. They were all
-// in time, so the record is never late.
-func AppendPartial(dst []byte, records int64) []byte {
-	return appendTimeHeader(dst, kindPartial, 0, records, 0)
+// in time, so the record is never late. time is the latest of their stamps, and timestamp that of the record.
+func AppendPartial(dst []byte, records, time, timestamp int64) []byte {
+	return appendTimeHeader(dst, kindPartial, time-timestamp, records, 0)
 }
 
 // PartialOf returns the number of records of which a record in a repartition topic is the aggregate, or 0 for other records.

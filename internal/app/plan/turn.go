@@ -33,10 +33,6 @@ type Turn struct {
 // LastRank is the rank of records that have no place in the model, such as those that the clock releases.
 const LastRank = math.MaxInt32
 
-// NoRank is the rank of a record whose turn is not known, because a program that needed none has written it to a repartition topic
-// before a deploy. Its results have no turn either, so they keep their places in further repartition topics.
-const NoRank = -1
-
 // Compare returns a negative number if t comes before u, a positive one if it comes after it, and otherwise 0.
 func (t *Turn) Compare(u *Turn) int {
 	switch {

@@ -1,6 +1,9 @@
 package task_test
 
 import (
+	"bytes"
+	"cmp"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -17,33 +20,44 @@ import (
 // deploy replaces all tasks by those of another program, which continue at the last commits.
 func (w *world) deploy(top *topology.Topology) {
 	next := newWorld(w.t, top, w.Rand)
+	commits := plan.Commits{}
+	for p, o := range w.committed {
+		commits.Add(p.topic, p.n, o.Offset, o.Metadata)
+	}
+	next.manifest.Succeed(w.manifest, commits)
+	w.manifest, w.deployment = next.manifest, next.manifest.Deployment()
 	w.plan, w.layout, w.trackers, w.progress, w.tasks = next.plan, next.layout, next.trackers, next.progress, next.tasks
 	for _, p := range w.tasks {
 		w.start(p)
 	}
 }
 
-// Deploys add and remove the only ordered operator behind a repartition, whose readers are always behind. So its topic has records with and
-// without turns, one kind after the other. The output that was there all the time must get those of each key in their order, and a lookup
-// must find the rows of a table that is older than their partitions.
+// Deploys add and remove the only ordered operator behind a repartition, whose readers are always behind. So each program finds records that
+// the other one has written. The output that was there all the time must get those of each key in their order, and a lookup
+// must find the rows of a table that is older than their partitions. Another app must keep that order, too, if it sorts an added output.
 func TestDeploysThatBeginAndEndSorting(t *testing.T) {
-	program := func(looksUp, twice bool) *topology.Topology {
+	const once, twice, twiceWithCalls = 0, 1, 2
+	program := func(looksUp bool, repartitions uint64) *topology.Topology {
 		top := topology.New()
 		events := top.From(topic("events"))
-		if twice {
+		if repartitions != once {
 			events = events.SelectKey(func(v string) string { return "first " + keyOf(v) }).Repartition("first")
 		}
+		if repartitions == twiceWithCalls {
+			events = events.MapValuesAsync("calls", func(_ context.Context, r *topology.Record[string, string]) (string, error) { return r.Value, nil })
+		}
 		events = events.SelectKey(keyOf).Repartition("events")
-		events.To(topology.NewTopic("out", serde.String, serde.String, topology.WithoutTimeHeader())) // with it, all records have turns
+		events.To(withoutTimeHeader("out"))
 		if looksUp {
 			rows := top.From(topic("rows")).ToTable("table")
 			events.LeftJoinTable(rows, func(event, row string, _ bool) string { return pair(event, row) }).To(topic("joined"))
+			events.To(topic("handed-over"))
 		}
 		return top
 	}
 	const keys = 2 * partitions
-	for seed := range uint64(80) {
-		w := newWorld(t, program(false, seed%4 > 1), rand.New(rand.NewPCG(seed, 2)))
+	for seed := range uint64(120) {
+		w := newWorld(t, program(false, seed%3), rand.New(rand.NewPCG(seed, 2)))
 		for n := range keys {
 			key := fmt.Append(nil, n)
 			w.write(partition{"rows", client.PartitionOf(key, partitions)}, plan.Record{Key: key, Value: []byte("row"), Timestamp: 500})
@@ -58,7 +72,7 @@ func TestDeploysThatBeginAndEndSorting(t *testing.T) {
 		}
 		w.settle(time.Second)
 		for version := range 4 + int(seed%2) {
-			w.deploy(program(version%2 == 1, seed%4 > 1))
+			w.deploy(program(version%2 == 1, seed%3))
 			for range 60 {
 				send(w.IntN(keys), 1000+int64(10*len(sent))-w.Int64N(1000))
 			}
@@ -69,16 +83,65 @@ func TestDeploysThatBeginAndEndSorting(t *testing.T) {
 		w.settle(time.Minute)
 		w.expect(sent)
 		for n := range int32(partitions) {
-			last := map[string]string{}
-			for _, r := range w.log[partition{"out", n}] {
-				if string(r.Value) < last[string(r.Key)] {
-					t.Fatalf("seed %d: %s comes after %s", seed, r.Value, last[string(r.Key)])
+			for name, records := range map[string][]plan.Record{"out": w.log[partition{"out", n}], "handed-over": sortedByHandover(w.log[partition{"handed-over", n}])} {
+				last := map[string]string{}
+				for _, r := range records {
+					if string(r.Value) < last[string(r.Key)] {
+						t.Fatalf("seed %d: %s comes after %s in %s", seed, r.Value, last[string(r.Key)], name)
+					}
+					last[string(r.Key)] = string(r.Value)
 				}
-				last[string(r.Key)] = string(r.Value)
 			}
 		}
 		if missed := slices.DeleteFunc(w.values("joined"), func(v string) bool { return strings.HasSuffix(v, "+row") }); len(missed) > 0 {
 			t.Fatalf("seed %d: these have found no row: %q", seed, missed)
 		}
 	}
+}
+
+// sortedByHandover returns records in the order in which another app would process them.
+func sortedByHandover(records []plan.Record) []plan.Record {
+	return slices.SortedStableFunc(slices.Values(records), func(a, b plan.Record) int {
+		first, _ := plan.HandoverOf(&a)
+		second, _ := plan.HandoverOf(&b)
+		return cmp.Or(cmp.Compare(first.Time, second.Time), bytes.Compare(first.Order, second.Order))
+	})
+}
+
+// Operators that a deploy adds begin at the time that the app has reached. So one record from the future must not move the time of a task
+// behind a repartition, also if the program does not need that time yet.
+func TestWrongClockDoesNotMoveTheTimeBehindARepartition(t *testing.T) {
+	for name, build := range map[string]func(events *stream){
+		"single records":     func(events *stream) { events.SelectKey(keyOf).Repartition("keys").To(withoutTimeHeader("out")) },
+		"partial aggregates": func(events *stream) { events.GroupBy("keys", keyOf).Count("counts") },
+		"partial aggregates of windows": func(events *stream) {
+			events.GroupBy("keys", keyOf).Window(topology.Tumbling(time.Second)).Count("counts")
+		},
+		"updates of a table": func(events *stream) {
+			events.ToTable("latest").Stream().SelectKey(keyOf).Repartition("keys").To(withoutTimeHeader("out"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			top := topology.New()
+			build(top.From(topic("events")))
+			w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
+			for _, at := range []int64{1000, 4e12, 1010} {
+				w.send(event{Topic: "events", Value: "k/1", At: at})
+				w.settle(time.Second)
+			}
+			reached := int64(plan.NoTime)
+			for p, o := range w.committed {
+				if p.topic != "events" {
+					reached = max(reached, plan.ParseCommitMetadata(o.Metadata).StreamTime)
+				}
+			}
+			if reached != 1010 {
+				t.Errorf("the tasks behind the repartition have reached %s, want %s", plan.TimeText(reached), plan.TimeText(1010))
+			}
+		})
+	}
+}
+
+func withoutTimeHeader(name string) topology.Topic[string, string] {
+	return topology.NewTopic(name, serde.String, serde.String, topology.WithoutTimeHeader())
 }

@@ -125,20 +125,18 @@ func (t *Task) earliest() int {
 	ordered, other, orderedWaits := -1, -1, false
 	earlier := func(i, than int) bool { return than < 0 || t.queues[i].turn.Compare(&t.queues[than].turn.Turn) < 0 }
 	for _, i := range t.inputs {
-		switch q := &t.queues[i]; {
-		case !t.peek(i):
+		q := &t.queues[i]
+		if !t.peek(i) {
 			if t.awaitsFetch(q) {
 				return -1
 			}
-		case q.sorter != nil && q.sorter.overdue:
-			return i
-		default:
-			postponed := t.cfg.Drain && t.postpones(q)
-			if q.source.Ordered && earlier(i, ordered) {
-				ordered, orderedWaits = i, postponed
-			} else if !q.source.Ordered && !postponed && earlier(i, other) {
-				other = i
-			}
+			continue
+		}
+		postponed := t.cfg.Drain && t.postpones(q)
+		if q.source.Ordered && earlier(i, ordered) {
+			ordered, orderedWaits = i, postponed
+		} else if !q.source.Ordered && !postponed && earlier(i, other) {
+			other = i
 		}
 	}
 	if ordered < 0 || orderedWaits || other >= 0 && earlier(other, ordered) || !t.hasTurn(ordered) {
@@ -174,11 +172,8 @@ func (t *Task) peek(source int) bool {
 	switch {
 	case len(head) == 0, q.rereads():
 		return false
-	case q.sorter != nil && !q.sorter.bypassed():
+	case q.sorter != nil && !q.sorter.overdue:
 		q.turn = q.sorter.heap[0].turn
-	case q.sorter != nil && q.sorter.barrier: // like a record of an input, it does not go back in time
-		q.turn = turnOf(&head[0])
-		q.turn.Time = max(q.turn.Time, t.settled)
 	case q.source.Internal, q.source.Redrive:
 		q.turn = turnOf(&head[0])
 	case q.unsorted != nil:
@@ -216,11 +211,13 @@ func (t *Task) hasTurn(source int) bool {
 		switch {
 		case q.rereads():
 			return t.await(i)
+		case q.sorter != nil && q.sorter.overdue: // it reads no further until that record has run
+			promise = math.MaxInt64
 		case q.unsorted != nil:
 			if promise = q.unsorted.promise(); i == source && turn.Partition != plan.HandedOver {
 				promise++ // further records with the same time have greater offsets
 			}
-		case q.sorter != nil && !q.sorter.barrier:
+		case q.sorter != nil:
 			promise = q.writers.Time
 		case len(q.head()) > 0:
 			promise = math.MaxInt64
@@ -320,12 +317,12 @@ func (t *Task) absorb(q *queue) {
 	}
 	for q.at < len(q.records) {
 		r := &q.records[q.at]
-		if s != nil && (s.overdue || s.barrier || r.Offset >= s.reread && s.earliest() < q.writers.Time) {
+		if s != nil && (s.overdue || r.Offset >= s.reread && s.earliest() < q.writers.Time) {
 			return
 		}
 		if time, ok := plan.WatermarkRecordOf(r); ok {
 			q.writers.Time = max(q.writers.Time, time)
-		} else if s == nil || !s.takeStamped(r) {
+		} else if s == nil || !s.take(r, turnOf(r), plan.Read, watermark.Input{}) {
 			return
 		}
 		t.dirty = true
@@ -377,12 +374,12 @@ func (t *Task) consume(q *queue, n int) {
 		t.awaited = -1
 	}
 	q.peeked = false
-	if s := q.sorter; s != nil && !s.bypassed() {
+	if s := q.sorter; s != nil && !s.overdue {
 		s.release()
 		t.taken++
 		return
 	} else if s != nil {
-		if s.overdue, s.barrier = false, false; q.unsorted != nil {
+		if s.overdue = false; q.unsorted != nil {
 			q.unsorted.Input = q.unsorted.afterOverdue
 		}
 	}

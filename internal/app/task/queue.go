@@ -93,7 +93,7 @@ func (q *queue) head() []plan.Record {
 	switch s := q.sorter; {
 	case s == nil:
 		return q.records[q.at:]
-	case s.bypassed():
+	case s.overdue:
 		return q.records[q.at : q.at+1]
 	case len(s.heap) > 0:
 		return s.heap[0].record[:]

@@ -44,11 +44,7 @@ var first = turn{Turn: plan.Turn{Time: math.MinInt64}}
 //	         waits     waits     unread    the task commits offset 7, and skips 8 and 10 next time
 //
 // A record that arrives with an earlier turn would break that rule. It is overdue: it never enters the sorter, and runs
-// before anything else is read.
-//
-// After a deploy or a rollback, the topic can also have records from a program that did not sort it. Their stamps have no path, and their
-// timestamps say nothing about their place among the other records of their keys. So such a record keeps its place in the partition. It is a
-// barrier: the records that wait run first, and then it runs without entering the sorter. Its timestamp only places it among other sources.
+// before anything else is read from its partition. It still waits for the other sources, because a deploy may have added a table.
 //
 // If one writer is far ahead, more records wait than fit into memory. The sorter then spills the later half, see spill.go.
 type sorter struct {
@@ -62,12 +58,9 @@ type sorter struct {
 	// reread is the offset up to which an earlier run has read. The watermarks are known that far, so nothing can be
 	// released until the task is there again.
 	reread int64
-	// overdue is set if the next record of the queue is overdue, and barrier if it is a barrier.
-	overdue, barrier bool
+	// overdue is set if the next record of the queue is overdue.
+	overdue bool
 }
-
-// bypassed reports whether the next record to run is that of the queue, and not one that waits.
-func (s *sorter) bypassed() bool { return s.overdue || s.barrier && len(s.heap) == 0 }
 
 // waiting is an entry of a sorter: the copy of a record, or a block of spilled entries. A block has the turn of its first record.
 type waiting struct {
@@ -128,13 +121,6 @@ func (s *sorter) take(r *plan.Record, p turn, origin plan.Origin, before waterma
 	s.push(w)
 	s.makeRoom()
 	return true
-}
-
-// takeStamped reads a record of a repartition topic. It returns false if the record is overdue or a barrier.
-func (s *sorter) takeStamped(r *plan.Record) bool {
-	p := turnOf(r)
-	s.barrier = p.Path == "" && r.Offset >= s.reread
-	return !s.barrier && s.take(r, p, plan.Read, watermark.Input{})
 }
 
 // release removes the first record.

@@ -19,11 +19,7 @@ func (t *Task) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 	q := t.running
 	switch {
 	case q.source.Internal:
-		stamp := plan.StampOf(r)
-		if q.source.Stamped && stamp.Path == "" {
-			stamp.Rank = plan.NoRank
-		}
-		return stamp
+		return plan.StampOf(r)
 	case q.source.Redrive: // a dead letter has had its turn, and counts wherever its windows are still open
 		return plan.Stamp{Turn: plan.Turn{Time: t.streamTime, Rank: plan.LastRank, Partition: t.cfg.ID.Partition}, Origin: plan.Exempt, Redriven: true}
 	case eventTime != plan.NoTime:

@@ -33,6 +33,7 @@ type world struct {
 	*rand.Rand
 	t         *testing.T
 	plan      *plan.Physical
+	manifest  *plan.Manifest
 	layout    *assign.Layout
 	log       map[partition][]plan.Record
 	committed map[partition]task.Offset
@@ -40,6 +41,8 @@ type world struct {
 	trackers  map[int]*progress.Tracker
 	progress  map[int]plan.Progress
 	now       int64
+	// deployment is nil before the first deploy.
+	deployment *plan.Deployment
 	// surprises counts the records that were out of order or found their window closed.
 	surprises             int
 	cacheBytes, sortBytes int
@@ -77,6 +80,7 @@ func newWorld(t *testing.T, top *topology.Topology, random *rand.Rand) *world {
 	}
 	w.layout, err = assign.NewLayout(w.plan, app, external)
 	check(t, err)
+	w.manifest = w.plan.Manifest(app, w.layout.Partitions)
 	for _, s := range w.plan.SubTopologies {
 		if s.NeedsProgress() {
 			w.trackers[s.ID] = progress.NewTracker(w.plan, app, s.ID, progress.Limits{Order: 100 * time.Millisecond, Idle: idleTime})
@@ -104,7 +108,7 @@ func (w *world) start(p *process) {
 		App: app, Sub: p.sub, ID: p.id, PartitionOf: client.PartitionOf, CacheBytes: w.cacheBytes, SortBytes: w.sortBytes,
 		WallTime: func() int64 { return w.now }, Progress: func() plan.Progress { return w.progress[p.sub.ID] },
 		Interrupt: &w.interrupt, Call: func(c plan.Call) { p.calls = append(p.calls, c) }, OutOfOrder: func(string) { w.surprises++ },
-		Warn: w.warn, Sparing: task.Sparing{RecordsPerMark: 10},
+		Warn: w.warn, Sparing: task.Sparing{RecordsPerMark: 10}, Deployment: w.deployment,
 		Dropped: func(_ string, reason plan.DropReason, _ error) {
 			if reason == plan.DropClosed {
 				w.surprises++

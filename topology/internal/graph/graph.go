@@ -198,9 +198,9 @@ type Node struct {
 	BeforeIdleWindows bool
 	// Rank is its plan.Operator.Rank. For a Source or Repartition that is plan.Source.Rank.
 	Rank int32
-	// Timed is set if the node or one behind it needs a watermark. Stamped is set if the node is, or leads to, a
-	// Repartition that is Merged, or an operator that reads the turns of its records.
-	Timed, Stamped bool
+	// Timed is set if the node or one behind it needs a watermark. ReadsTurns is set if it or one behind it compares the turns of its
+	// records, as Last does.
+	Timed, ReadsTurns bool
 	// TimedForOthers is set if it is Timed only because a sink hands time over to other apps.
 	TimedForOthers bool
 	// Aggregation is the reader of a Repartition that merges the partial aggregates in its topic, or None. Combined is set if

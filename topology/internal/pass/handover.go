@@ -30,7 +30,7 @@ func trackHandovers(g *graph.Graph) []Problem {
 			n.ByTimestamp = n.Handover && sortsByTimestamp(g, n)
 		}
 		if leads[id] {
-			n.TimedForOthers, n.Timed, n.Stamped = !n.Timed, true, true
+			n.TimedForOthers, n.Timed = !n.Timed, true
 			for _, input := range n.Senders() {
 				leads[input] = true
 			}

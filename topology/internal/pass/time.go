@@ -171,8 +171,8 @@ func feeds(sink, source *graph.Node) bool {
 	return sink.Role == prop.Sink && sink.Calls == prop.NoCalls && source.Role == prop.Source && sink.Topic == source.Topic && !source.Feedback
 }
 
-// trackTime sets Held, Awaited, BeforeIdleWindows and the ranks of repartitions. It also sets Timed and Stamped, so that only the
-// repartition topics that need them get watermarks and stamps.
+// trackTime sets Held, Awaited, BeforeIdleWindows and the ranks of repartitions. It also sets Timed and ReadsTurns. Only the
+// repartition topics that are Timed get watermarks.
 func trackTime(g *graph.Graph) []Problem {
 	leastRank := map[int]int32{}
 	for _, id := range g.Order() {
@@ -192,13 +192,12 @@ func trackTime(g *graph.Graph) []Problem {
 	for _, id := range slices.Backward(g.Order()) {
 		n := g.Nodes[id]
 		n.Timed = n.Timed || n.Merged || n.LoadFirst || n.Time == prop.Watermark || n.Holds == prop.HoldsWindows
-		n.Stamped = n.Stamped || n.Merged && n.Role == prop.Repartition
 		n.Awaited = n.Role != prop.Repartition && (n.Awaited || n.Holds == prop.HoldsWindows || firesTimers(n) ||
 			slices.ContainsFunc(n.Inputs, func(id int) bool { return g.Nodes[id].Role == prop.Store && firesTimers(g.Nodes[id]) }))
 		for _, input := range n.Senders() {
 			before := g.Nodes[input]
 			before.Awaited = before.Awaited || n.Awaited
-			before.Timed, before.Stamped = before.Timed || n.Timed, before.Stamped || n.Stamped
+			before.Timed, before.ReadsTurns = before.Timed || n.Timed, before.ReadsTurns || n.ReadsTurns
 			before.BeforeIdleWindows = before.BeforeIdleWindows || n.BeforeIdleWindows || n.Windows != nil && n.Clock == prop.ClockWhenIdle
 		}
 	}

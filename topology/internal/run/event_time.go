@@ -221,22 +221,18 @@ func (e *EventTime) Timer(n *graph.Node, time, group int64) plan.Stamp {
 }
 
 // WithKey returns the stamp of a timer whose place in its group is given by some numbers and then by a key.
-func (e *EventTime) WithKey(n *graph.Node, s plan.Stamp, key string, numbers ...int64) plan.Stamp {
-	if n.Stamped {
-		path := make([]byte, 0, 64)
-		for _, number := range numbers {
-			path = plan.AppendStep(path, uint64(number))
-		}
-		s.Path = string(plan.AppendKey(path, key, e.partition))
+func (e *EventTime) WithKey(s plan.Stamp, key string, numbers ...int64) plan.Stamp {
+	path := make([]byte, 0, 64)
+	for _, number := range numbers {
+		path = plan.AppendStep(path, uint64(number))
 	}
+	s.Path = string(plan.AppendKey(path, key, e.partition))
 	return s
 }
 
 // WithArrival returns the stamp of a timer that releases a record. arrival is the result of Branch when that began to wait.
-func (e *EventTime) WithArrival(n *graph.Node, s plan.Stamp, arrival *plan.Turn) plan.Stamp {
-	if n.Stamped {
-		s.Path = string(plan.AppendTurn(make([]byte, 0, 64), arrival))
-	}
+func (e *EventTime) WithArrival(s plan.Stamp, arrival *plan.Turn) plan.Stamp {
+	s.Path = string(plan.AppendTurn(make([]byte, 0, 64), arrival))
 	return s
 }
 

@@ -86,8 +86,8 @@ func newStamper(i *Instance, n *graph.Node) *stamper {
 	return s
 }
 
-// add adds the header if a reader needs it. Sorting needs the whole stamp, but windows only need to know that a record was
-// out of order. A header of the user that looks like a stamp must not be the last one.
+// add adds the header. A record in a repartition topic gets its stamp even if this program has no use for it, because the next one may: a deploy
+// can add an operator that sorts the unread records, or a window that begins at the time which their reader has reached.
 func (s *stamper) add(r *plan.Record) {
 	stamp, step := s.i.Stamp, s.i.steps
 	if s.i.steps++; s.node.InSequence {
@@ -95,16 +95,11 @@ func (s *stamper) add(r *plan.Record) {
 	}
 	if s.handover != nil {
 		s.handOver(r, &stamp, step)
-	} else if s.node.Stamped || stamp.Redriven || s.node.Timed && stamp.Origin != plan.Exempt && stamp.Time != r.Timestamp || plan.HasTimeHeader(r.Headers) {
-		if s.node.Stamped && stamp.Rank != plan.NoRank {
-			s.value = plan.AppendStep(plan.AppendStamp(s.value[:0], &stamp, r.Timestamp), step)
-		} else { // without a path, so that no task sorts it among the records without a stamp
-			stamp.Path = ""
-			s.value = plan.AppendStamp(s.value[:0], &stamp, r.Timestamp)
-		}
-		s.headers = append(append(s.headers[:0], r.Headers...), plan.Header{Key: plan.HeaderTime, Value: s.value})
-		r.Headers = s.headers
+		return
 	}
+	s.value = plan.AppendStep(plan.AppendStamp(s.value[:0], &stamp, r.Timestamp), step)
+	s.headers = append(append(s.headers[:0], r.Headers...), plan.Header{Key: plan.HeaderTime, Value: s.value})
+	r.Headers = s.headers
 }
 
 // keepSequence moves a stamp behind that of the last record if it is earlier, and returns the step for it.

@@ -108,8 +108,8 @@ type combiner struct {
 type partialEntry struct {
 	key     []byte
 	records int64
-	// timestamp is the latest of its records.
-	timestamp int64
+	// timestamp is the latest of its records, and time the latest of their stamps. They differ if a record has a wrong clock.
+	timestamp, time int64
 }
 
 func newCombiner(i *run.Instance, n *graph.Node, w Windows, aggregateSize int) *combiner {
@@ -170,7 +170,7 @@ func (c *combiner) find() (entry int, found bool) {
 // added records that an entry has one more record.
 func (c *combiner) added(entry int, timestamp int64) error {
 	e := &c.entries[entry]
-	e.records, e.timestamp = e.records+1, max(e.timestamp, timestamp)
+	e.records, e.timestamp, e.time = e.records+1, max(e.timestamp, timestamp), max(e.time, c.i.Stamp.Time)
 	if len(c.keys)+len(c.entries)*(c.entrySize+c.valueSize) > c.limit {
 		return c.flush()
 	}
@@ -207,7 +207,7 @@ func (c *combiner) write(entry int) (err error) {
 	}
 	if c.value, err = c.encode(c.value[:0], entry); err == nil && c.value != nil {
 		c.out.Key, c.out.Value, c.out.Timestamp = e.key, c.value, e.timestamp
-		c.out.Headers[0].Value = plan.AppendPartial(c.out.Headers[0].Value[:0], e.records)
+		c.out.Headers[0].Value = plan.AppendPartial(c.out.Headers[0].Value[:0], e.records, e.time, e.timestamp)
 		if err = c.i.Ctx.Emit(c.i.SinkOf(c.node), &c.out); !errors.Is(err, plan.ErrRejected) {
 			return err
 		}

@@ -30,7 +30,7 @@ func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, 
 				return s.Broken(err)
 			}
 			if !wall {
-				i.Stamp = i.Time.WithArrival(n, i.Stamp, &parsed.Stamp.Turn)
+				i.Stamp = i.Time.WithArrival(i.Stamp, &parsed.Stamp.Turn)
 			}
 			former := i.Resume(r.Headers)
 			err = next.Send(&r)

@@ -197,7 +197,7 @@ func (j *waitingJoiner[K, V, T, R]) Fire() error {
 	w, err := j.Oldest()
 	if err == nil {
 		i := j.in.I
-		i.Stamp = i.Time.WithArrival(j.node, i.Time.Timer(j.node, j.deadline(w.Stamp.Time)-1, 0), &w.Stamp.Turn)
+		i.Stamp = i.Time.WithArrival(i.Time.Timer(j.node, j.deadline(w.Stamp.Time)-1, 0), &w.Stamp.Turn)
 		_, err = j.emitQueue(w, true)
 	}
 	return err

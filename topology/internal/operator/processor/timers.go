@@ -56,7 +56,7 @@ func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
 				return err
 			}
 			if !t.Wall {
-				i.Stamp = i.Time.WithKey(processor, i.Stamp, string(id))
+				i.Stamp = i.Time.WithKey(i.Stamp, string(id))
 			}
 			var r run.Record[K, V]
 			if err := decode(&plan.Record{Timestamp: due, Key: id, Value: fieldOf(row)}, &r); err != nil {

@@ -174,7 +174,7 @@ func (s *suppressor) Due() (int64, error) {
 // Fire implements run.TimerQueue.
 func (s *suppressor) Fire() error {
 	if s.i.Ctx.Changed(); len(s.due) > 0 {
-		s.i.Stamp = s.i.Time.WithKey(s.node, s.i.Time.Timer(s.node, s.due[0].due-1, 0), s.due[0].raw)
+		s.i.Stamp = s.i.Time.WithKey(s.i.Time.Timer(s.node, s.due[0].due-1, 0), s.due[0].raw)
 	}
 	return s.emitNext()
 }

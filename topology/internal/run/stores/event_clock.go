@@ -154,7 +154,7 @@ func (c *EventClock) CountMissed(timestamp int64) {
 // Closing returns the stamp of a result that the operator emits because the clock has reached a time. The results of one time are in the
 // order of some numbers, and then of their keys.
 func (c *EventClock) Closing(closes int64, key string, numbers ...int64) plan.Stamp {
-	return c.i.Time.WithKey(c.node, c.i.Time.Timer(c.node, c.When(closes)-1, closes), key, numbers...)
+	return c.i.Time.WithKey(c.i.Time.Timer(c.node, c.When(closes)-1, closes), key, numbers...)
 }
 
 // Hold returns the watermark behind an operator that has emitted all results up to the time of the clock. w is that of its input.

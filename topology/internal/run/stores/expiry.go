@@ -150,7 +150,7 @@ func (x *expiry) Fire() error {
 	case !e.Present:
 	case e.Timestamp <= timestamp || x.ttl.Wall && x.expired(e.Timestamp):
 		if !x.ttl.Wall {
-			c.I.Stamp = c.I.Time.WithKey(x.node, c.I.Time.Timer(x.node, timestamp+x.ttl.MS-1, 0), e.Raw)
+			c.I.Stamp = c.I.Time.WithKey(c.I.Time.Timer(x.node, timestamp+x.ttl.MS-1, 0), e.Raw)
 		}
 		c.Remove(e, e.Timestamp+x.ttl.MS)
 	default:
