@@ -82,19 +82,88 @@ func TestDeploysThatBeginAndEndSorting(t *testing.T) {
 		}
 		w.settle(time.Minute)
 		w.expect(sent)
-		for n := range int32(partitions) {
-			for name, records := range map[string][]plan.Record{"out": w.log[partition{"out", n}], "handed-over": sortedByHandover(w.log[partition{"handed-over", n}])} {
-				last := map[string]string{}
-				for _, r := range records {
-					if string(r.Value) < last[string(r.Key)] {
-						t.Fatalf("seed %d: %s comes after %s in %s", seed, r.Value, last[string(r.Key)], name)
-					}
-					last[string(r.Key)] = string(r.Value)
-				}
-			}
-		}
+		w.expectKeyOrder(fmt.Sprint("seed ", seed), "out", nil)
+		w.expectKeyOrder(fmt.Sprint("seed ", seed), "handed-over", sortedByHandover)
 		if missed := slices.DeleteFunc(w.values("joined"), func(v string) bool { return strings.HasSuffix(v, "+row") }); len(missed) > 0 {
 			t.Fatalf("seed %d: these have found no row: %q", seed, missed)
+		}
+	}
+}
+
+// A table that takes its records as they arrive gives its updates later turns than these had. Those that a deploy finds unread must still come
+// before the next ones of their keys, whose records have the same time or an earlier one.
+func TestUnreadUpdatesStayInFrontWhenSortingBegins(t *testing.T) {
+	program := func(sorts bool) *topology.Topology {
+		top := topology.New()
+		counts := top.From(topic("events")).GroupBy("keys", keyOf).Aggregate("counts", func(n, _ string) string { return n + "i" }, topology.AnyOrder())
+		updates := counts.Stream().Repartition("updates")
+		if updates.To(withoutTimeHeader("out")); sorts {
+			updates.ToTable("latest")
+		}
+		return top
+	}
+	for seed := range uint64(40) {
+		w := newWorld(t, program(false), rand.New(rand.NewPCG(seed, 3)))
+		for version := range 2 {
+			if version > 0 {
+				w.deploy(program(true))
+			}
+			for range 30 {
+				w.send(event{Topic: "events", Partition: w.Int32N(partitions), Value: fmt.Sprint(w.IntN(4)), At: 1000 - w.Int64N(10)})
+			}
+			for range w.IntN(1500) {
+				w.step()
+			}
+		}
+		w.settle(time.Minute)
+		w.expectKeyOrder(fmt.Sprint("seed ", seed), "out", nil)
+	}
+}
+
+// After a rollback to a program that does not sort, the task finishes the records that had waited. It must not go on to sort its backlog:
+// without watermarks, it would read all of that into the sorter, and process one record for each fetch.
+func TestSortingEndsAfterARollback(t *testing.T) {
+	program := func(sorts bool) *topology.Topology {
+		top := topology.New()
+		events := top.From(topic("events")).SelectKey(keyOf).Repartition("events")
+		if events.To(withoutTimeHeader("out")); sorts {
+			events.ToTable("latest")
+		}
+		return top
+	}
+	w := newWorld(t, program(true), rand.New(rand.NewPCG(1, 1)))
+	w.send(event{Topic: "events", Value: "k/waits", At: 1000})
+	w.send(event{Topic: "events", Partition: 1, Value: "k/unread", At: 1000})
+	w.settle(0, w.tasks[1])
+	w.expect(nil)
+
+	w.deploy(program(false))
+	reader := w.tasks[partitions+client.PartitionOf([]byte("k"), partitions)]
+	for n := range int64(100) {
+		w.send(event{Topic: "events", Value: "k/backlog", At: 1000 + n})
+	}
+	w.settle(0, reader)
+	w.fetch(reader, 0, 50)
+	for w.run(reader, 1000) > 0 && !reader.Needs(0) {
+	}
+	if w.commit(reader); len(w.values("out")) != 50 {
+		t.Errorf("the task needs another fetch after it has processed %d of 50 records", len(w.values("out")))
+	}
+}
+
+// expectKeyOrder fails unless the values of each key in a topic ascend. arrange can change the order of a partition first.
+func (w *world) expectKeyOrder(run, topic string, arrange func([]plan.Record) []plan.Record) {
+	w.t.Helper()
+	for n := range int32(partitions) {
+		records, last := w.log[partition{topic, n}], map[string]string{}
+		if arrange != nil {
+			records = arrange(records)
+		}
+		for _, r := range records {
+			if string(r.Value) < last[string(r.Key)] {
+				w.t.Fatalf("%s: %s comes after %s in topic %s", run, r.Value, last[string(r.Key)], topic)
+			}
+			last[string(r.Key)] = string(r.Value)
 		}
 	}
 }

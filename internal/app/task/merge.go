@@ -54,23 +54,19 @@ func (t *Task) startMerge() {
 	t.ordered = slices.DeleteFunc(slices.Clone(t.inputs), func(i int) bool { return !t.queues[i].source.Ordered })
 }
 
-// orderTime returns the time before which an ordered record is out of order, for the next run of the task. That run may have
-// another topology. If this one has no order, all its records count.
-func (t *Task) orderTime() int64 {
+// orderTurn returns the turn before which an ordered record is out of order in the next run of the task, as far as a commit keeps it. That
+// run may have another topology. If this one has no order, all its records count.
+func (t *Task) orderTurn() plan.Turn {
+	const longestPath = 300
 	reads := func(ordered bool) bool {
 		return slices.ContainsFunc(t.queues, func(q queue) bool { return q.reads && !q.source.Redrive && q.source.Ordered == ordered })
 	}
-	if reads(true) && reads(false) {
-		return t.latest.Time
-	}
-	return max(t.latest.Time, t.streamTime)
-}
-
-// orderTurn is orderTime with the rest of the latest turn, as far as a commit keeps it.
-func (t *Task) orderTurn() plan.Turn {
-	const longestPath = 300
-	turn := t.latest
-	if time := t.orderTime(); time != turn.Time {
+	turn, time := t.latest, max(t.latest.Time, t.streamTime)
+	switch sub := t.cfg.Sub; {
+	case !reads(true) && time != plan.NoTime && len(sub.Stores) > 0 && slices.ContainsFunc(sub.Sinks, func(s plan.Sink) bool { return s.Internal }):
+		// The updates that it has passed on can have any turn of that millisecond, and the next ones must come behind them.
+		return plan.Turn{Time: time, Rank: plan.LastRank, Partition: math.MaxInt32}
+	case time != turn.Time && !(reads(true) && reads(false)):
 		return plan.Turn{Time: time}
 	}
 	turn.Path = turn.Path[:min(len(turn.Path), longestPath)]
@@ -311,13 +307,19 @@ func ofPartition[T any](t *Task, list []T, otherwise T) T {
 // absorb reads the watermark records of a repartition topic, and the records that have to be sorted. It stops as soon as a record
 // can run, so a task that waits for another source does not fill its memory.
 func (t *Task) absorb(q *queue) {
+	if s := q.sorter; s != nil && !q.source.Ordered && !q.rereads() { // a former program has left it, and it gets no further records
+		if len(s.heap) > 0 {
+			return
+		}
+		q.sorter = nil
+	}
 	s := q.sorter
 	if s != nil {
 		q.resumeSorter()
 	}
 	for q.at < len(q.records) {
 		r := &q.records[q.at]
-		if s != nil && (s.overdue || r.Offset >= s.reread && s.earliest() < q.writers.Time) {
+		if s != nil && (s.overdue || r.Offset >= s.reread && (!q.source.Ordered || s.earliest() < q.writers.Time)) {
 			return
 		}
 		if time, ok := plan.WatermarkRecordOf(r); ok {

@@ -342,10 +342,10 @@ func TestUpdatesOfAnUnorderedTableKeepTheirOrder(t *testing.T) {
 	})
 }
 
-// A deploy adds an ordered operator behind a repartition whose unread records have no turns. They were sorted by their timestamps,
+// A deploy adds an ordered operator behind a repartition that has unread records. They were sorted by their timestamps,
 // which changed the order of a key for the sink that was there before.
 func TestUnreadRecordsKeepTheirOrderWhenSortingBegins(t *testing.T) {
-	for name, windows := range map[string]model.How{"no stamps": {Added: true}, "stamps for windows": {}} {
+	for name, windows := range map[string]model.How{"windows are added": {Added: true}, "windows were there": {}} {
 		c := Case{
 			Partitions: 1, Tail: 7, Schedule: 1, Pace: schedule.Backlog,
 			Program: model.Program{
