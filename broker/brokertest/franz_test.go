@@ -125,7 +125,7 @@ func testFranz(t *testing.T, folder, binary, address string, killed bool) {
 			return
 		}
 		t.Logf("a kill came at a bad moment:\n%s", strings.Join(complaints(out), "\n"))
-		pattern = "^(" + strings.Join(excused, "|") + ")$"
+		pattern = "^" + strings.ReplaceAll(strings.Join(excused, "$|^"), "/", "$/^") + "$"
 	}
 }
 
@@ -138,7 +138,7 @@ func runFranz(folder, binary string, environment []string, pattern string) ([]by
 	return c.CombinedOutput()
 }
 
-// excusedFailures returns the tests that failed when there are excuses for all that was complained of.
+// excusedFailures returns the tests that failed when there are excuses for all that was complained of. Of a test with parts, it returns only these.
 func excusedFailures(out []byte) (names []string) {
 	why := complaints(out)
 	if len(why) == 0 || bytes.Contains(out, []byte("\npanic: ")) {
@@ -150,14 +150,18 @@ func excusedFailures(out []byte) (names []string) {
 		}
 	}
 	for _, v := range testVerdict.FindAllSubmatch(out, -1) {
-		if name := string(v[2]); string(v[1]) == "FAIL" && !strings.Contains(name, "/") {
-			names = append(names, name)
+		if name := string(v[2]); string(v[1]) == "FAIL" {
+			whole, _, _ := strings.Cut(name, "/")
+			names = append(slices.DeleteFunc(names, func(n string) bool { return n == whole }), name)
 		}
 	}
 	return names
 }
 
 // again kills, and starts again, every so often until the test ends.
+//
+// After each tenth kill it pauses. A coordinator that starts gives each member a new session, as in Kafka. So a member whose request to leave
+// was lost would never expire, and its group would wait for ever.
 func again(t *testing.T, every time.Duration, kill func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	t.Cleanup(func() {
@@ -166,12 +170,15 @@ func again(t *testing.T, every time.Duration, kill func()) {
 	})
 	go func() {
 		defer close(ended)
-		tick := time.NewTicker(every)
-		defer tick.Stop()
-		for kills := 1; ; kills++ {
+		const longerThanASession = 25 * time.Second
+		for kills, wait := 1, every; ; kills++ {
 			select {
-			case <-tick.C:
-				kill()
+			case <-time.After(wait):
+				if kill(); kills%10 == 0 {
+					wait = longerThanASession
+				} else {
+					wait = every
+				}
 			case <-done:
 				t.Logf("%d kills", kills)
 				return
