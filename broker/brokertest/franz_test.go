@@ -93,6 +93,9 @@ func TestKillsDuringFranz(t *testing.T) {
 
 func testFranz(t *testing.T, folder, binary, address string, killed bool) {
 	environment := append(os.Environ(), "KGO_SEEDS="+address, fmt.Sprint("KGO_TEST_RF=", min(nodes(), 3)), "KGO_LOG_LEVEL=none")
+	if killed {
+		environment = append(environment, "KGO_LOG_LEVEL=info") // for readTwiceAfterFencing
+	}
 	_, pattern, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
 	passed := 0
 	for tries := 1; ; tries++ {
@@ -145,7 +148,8 @@ func excusedFailures(out []byte) (names []string) {
 		return nil
 	}
 	for _, line := range why {
-		if !slices.ContainsFunc(excuses, func(excuse string) bool { return strings.Contains(line, excuse) }) {
+		excused := slices.ContainsFunc(excuses, func(excuse string) bool { return strings.Contains(line, excuse) })
+		if !excused && !readTwiceAfterFencing(line, out) {
 			return nil
 		}
 	}
@@ -156,6 +160,26 @@ func excusedFailures(out []byte) (names []string) {
 		}
 	}
 	return names
+}
+
+// readTwice is what a consumer without transactions prints if it gets a record a second time.
+var readTwice = regexp.MustCompile(`group=(\w+): saw double offset t \w+ p\d+o\d+\n`)
+
+// readTwiceAfterFencing reports whether a line complains of a record that was read twice because the group had fenced one of its members.
+//
+// With KIP-848, a kill can lose the response that gives a member a new epoch and takes partitions from it. The coordinator must then refuse its next
+// heartbeat. The member gives up its partitions without a commit, so the next one reads their records again.
+func readTwiceAfterFencing(line string, out []byte) bool {
+	if !strings.Contains(line, "saw double offset") || strings.Contains(line, "txid") {
+		return false
+	}
+	groups := readTwice.FindAllSubmatch(out, -1)
+	for _, group := range groups {
+		if !bytes.Contains(out, append([]byte("abandoning assignment and rejoining; group: "), group[1]...)) {
+			return false
+		}
+	}
+	return len(groups) > 0
 }
 
 // again kills, and starts again, every so often until the test ends.
