@@ -148,14 +148,16 @@ func (r *trial) died() error {
 	return nil
 }
 
-// call repeats a call with the same id until it has a reply.
+// call repeats a call with the same id until it has a reply. Each attempt waits longer, because on a slow machine every reply can take seconds.
 func (r *trial) call(c bankcase.Call) bankcase.Call {
 	options := []eventsource.SendOption{eventsource.ID(c.ID)}
 	if c.Expect != nil {
 		options = append(options, eventsource.Expect(*c.Expect))
 	}
+	patience := time.Second
 	for c.Began = time.Since(r.start); c.Result == bankcase.Unknown && r.ctx.Err() == nil; c.Ended = time.Since(r.start) {
-		ctx, cancel := context.WithTimeout(r.ctx, time.Second)
+		ctx, cancel := context.WithTimeout(r.ctx, patience)
+		patience += patience / 4
 		var err error
 		if c.Command == nil {
 			c.State, c.Version, err = r.clients[c.Entity].State(ctx, c.Key)
