@@ -152,7 +152,7 @@ ssl.truststore.location=%s`, s.files.TrustStore)))
 		folder, binary := buildTests(t, "github.com/twmb/franz-go", "pkg/kgo", "-vet=off")
 		for _, bits := range []string{"256", "512"} {
 			out, err := runFranz(folder, binary, append(os.Environ(), "KGO_SEEDS="+b.Addr(), "KGO_TEST_SCRAM=alice:alice-secret:"+bits,
-				"KGO_TEST_SCRAM_SEEDS="+b.Running().ListenerAddr("SASL_PLAINTEXT")), "^TestSCRAMAuth")
+				"KGO_TEST_SCRAM_SEEDS="+b.Running().ListenerAddr("SASL_PLAINTEXT")), "^TestSCRAMAuth", "")
 			if err != nil || strings.Count(string(out), "--- PASS") != 2 {
 				t.Errorf("%v\n%s", err, tail(out))
 			}
