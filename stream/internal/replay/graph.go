@@ -227,6 +227,11 @@ func (o *output) mixesKeys() bool {
 	})
 }
 
+// isCompactedStream reports whether only the last record of each key counts, although the records are not the rows of a table.
+func (o *output) isCompactedStream() bool {
+	return o.table && !all(o.writers, func(n *node) bool { return n.hasRows(o.codec.Windowed) })
+}
+
 // doubts returns the reasons why the results of the same program can differ for an output.
 func (o *output) doubts() (doubts []string) {
 	add := func(format string, arguments ...any) { doubts = append(doubts, fmt.Sprintf(format, arguments...)) }
@@ -237,7 +242,7 @@ func (o *output) doubts() (doubts []string) {
 		}
 		direct = append(direct, n)
 	}
-	if o.table && !all(o.writers, func(n *node) bool { return n.hasRows(o.codec.Windowed) }) && o.mixesKeys() {
+	if o.isCompactedStream() && o.mixesKeys() {
 		add("the topic is compacted, so only the last record of a key counts, but the records of a key come from several places in no fixed order")
 	}
 	for _, n := range upstream(o.writers...) {

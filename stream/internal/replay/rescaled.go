@@ -3,6 +3,7 @@ package replay
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -27,7 +28,7 @@ func (d *deployed) inherited(parent client.Partition) int64 {
 // movedKeys finds the records of an input whose keys have had another partition since a rescale. The deployed app has moved their
 // state there. The replay has the present tasks from its start, so it would keep that state apart from the later records of the key.
 type movedKeys struct {
-	// partitions is 0 if the input was not rescaled, or no operator depends on its partitions.
+	// partitions is 0 if the input was not rescaled, or no result depends on its partitions.
 	partitions int32
 	// last is the greatest event time of such a record, or earliest.
 	last int64
@@ -35,7 +36,7 @@ type movedKeys struct {
 
 func (r *replay) findMoved(ctx context.Context, in *input) (*movedKeys, error) {
 	m := &movedKeys{last: earliest}
-	if !in.Keyed {
+	if !in.Keyed && !slices.ContainsFunc(r.graph.outputs, in.isCompactedIn) {
 		return m, nil
 	}
 	committed := r.deployed.committed
@@ -49,6 +50,12 @@ func (r *replay) findMoved(ctx context.Context, in *input) (*movedKeys, error) {
 		m.partitions = r.layout.Partitions[in.Name]
 	}
 	return m, nil
+}
+
+// isCompactedIn reports whether records of the input keep their keys up to an output in which only the last one of each key counts. No operator
+// then needs the partitions, but the replay could write the record from a key's former partition last.
+func (in *input) isCompactedIn(o *output) bool {
+	return o.isCompactedStream() && !o.mixesKeys() && slices.Contains(upstream(o.writers...), in.node)
 }
 
 func (m *movedKeys) add(r *plan.Record, partition int32, eventTime int64) {

@@ -11,11 +11,13 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/replay"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // This file has what else can happen to an app after a rescale.
@@ -263,6 +265,26 @@ func TestSecondRescaleBeforeTheInputIsRead(t *testing.T) {
 	r.write(round("events", "y", 5, 2*after)...)
 	r.start()
 	r.awaitRows(func(string) string { return "xxxxy" })
+}
+
+// No operator needs the partitions here, but the last record of a key must not be the one that its former partition has.
+func TestReplayIntoACompactedTopic(t *testing.T) {
+	r := newRig(t)
+	top := topology.New()
+	r.must(r.client.CreateTopics(t.Context(), client.NewTopic{Name: r.prefix + "latest", Partitions: 1, Replication: -1, Config: map[string]string{"cleanup.policy": "compact"}}))
+	top.From(r.topic("events")).To(topology.NewTopic(r.prefix+"latest", serde.String, serde.String, topology.Compacted()))
+	top.From(r.topic("rows")).ToTable("table") // an app without state has no rescale
+	r.use(top)
+	r.write(slices.Concat(round("events", "a", 10, before), round("rows", "a", 10, before))...)
+	r.runInput(0)
+	r.grow(after, "events", "rows")
+	r.rescale(after)
+	r.write(round("events", "b", 20, after)...)
+	r.runInput(0)
+	report := r.compareReplay()
+	if differs, _ := report.Verdict(); differs || !strings.Contains(report.String(), "from before a rescale") {
+		t.Errorf("the replay does not know of the rescale:\n%v", report)
+	}
 }
 
 // The offset of an old partition does not show which of its records the new tasks have processed.
