@@ -107,4 +107,6 @@ type Log interface {
 	// Offsets returns the first offset and the end of the log, including records that are not
 	// committed yet.
 	Offsets() (start, end int64)
+	// Current reports whether this node can take for granted that no other one has replaced it as the leader of the partition.
+	Current() bool
 }

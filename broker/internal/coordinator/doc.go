@@ -44,8 +44,8 @@
 // A broker that was suspended for a minute still believes that it leads. Its writes do no harm, because
 // they cannot be committed. But it can answer from old state without writing, and some answers end a
 // client for good, such as "you are fenced". An event marks such an answer with Result.Certain. Unless the
-// broker has heard from the controller recently (Config.Current), the runtime then appends a record
-// without effect, and the answer waits until that is committed.
+// broker has heard from the controller recently and has not asked it for a change (Log.Current), the runtime then
+// appends a record without effect, and the answer waits until that is committed.
 //
 // # Records in transactions
 //

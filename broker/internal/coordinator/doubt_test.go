@@ -46,8 +46,6 @@ func TestShardIsLoadedLessAndLessOften(t *testing.T) {
 // need no record: clients took them for final.
 func TestReplacedCoordinatorGivesNoAnswers(t *testing.T) {
 	b := newBench(t)
-	certain := true
-	b.runtime.cfg.Current = func() bool { return certain }
 	b.lead(1)
 	b.expect("write", b.write("x", 1), "ok")
 	read := func() *answer {
@@ -65,7 +63,7 @@ func TestReplacedCoordinatorGivesNoAnswers(t *testing.T) {
 	if len(b.log.batches) != written {
 		t.Error("something was written without need")
 	}
-	certain = false
+	b.log.doubtful = true
 	b.log.hold = true
 	pending := read()
 	b.expect("in doubt", pending, "")

@@ -26,7 +26,7 @@ const (
 	recordOverhead = 40
 )
 
-// Config configures a [Runtime]. All fields except MaxBatch, Current and Logger are required.
+// Config configures a [Runtime]. All fields except MaxBatch and Logger are required.
 type Config struct {
 	// Now returns the current time.
 	Now func() time.Time
@@ -39,10 +39,7 @@ type Config struct {
 	// MaxBatch is the largest record batch that the logs accept, in bytes. Default: Kafka's default
 	// of max.message.bytes.
 	MaxBatch int
-	// Current, if set, reports whether the last contact with the controller is so recent that no
-	// other node can have replaced this coordinator.
-	Current func() bool
-	Logger  zerolog.Logger
+	Logger   zerolog.Logger
 }
 
 // Runtime runs the shards of the partitions that this node leads. Safe for concurrent use. Lock
@@ -276,7 +273,7 @@ type outcome struct {
 // holds the lock.
 func (h *host) take(result Result) {
 	records, done := result.Records, result.Done
-	if current := h.runtime.cfg.Current; len(records) == 0 && result.Certain && current != nil && !current() {
+	if len(records) == 0 && result.Certain && !h.log.Current() {
 		records = []Record{h.shard.Nothing()}
 	}
 	if len(records) == 0 {

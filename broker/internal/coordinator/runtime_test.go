@@ -24,7 +24,10 @@ type memoryLog struct {
 	waiting   []func(error) // in the order of the appends that wait
 	hold      bool
 	failing   error
+	doubtful  bool
 }
+
+func (l *memoryLog) Current() bool { return !l.doubtful }
 
 func (l *memoryLog) Append(batch []byte, done func(error)) {
 	l.mu.Lock()

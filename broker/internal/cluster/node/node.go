@@ -167,7 +167,7 @@ func (n *Node) coordinate() {
 			stop := n.cfg.AfterFunc(d, f)
 			return func() { stop() }
 		},
-		Go: n.cfg.Go, Ask: n.askNode, Current: n.Registration.Current,
+		Go: n.cfg.Go, Ask: n.askNode,
 		NewProducerID: n.ids.Next, Groups: groups, Transactions: n.cfg.Transactions, Logger: n.cfg.Logger})
 }
 

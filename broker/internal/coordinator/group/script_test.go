@@ -31,6 +31,8 @@ type memoryLog struct {
 	failing error
 	// unreadable keeps all back: it is not committed.
 	unreadable bool
+	// doubtful says that another broker may coordinate the groups by now.
+	doubtful bool
 	// producers of transactions, by id
 	producers map[int64]logProducer
 }
@@ -59,6 +61,8 @@ func (l *memoryLog) Read(dst []byte, offset int64, _ int) ([]byte, error) {
 	}
 	return dst, nil
 }
+
+func (l *memoryLog) Current() bool { return !l.doubtful }
 
 func (l *memoryLog) Offsets() (start, end int64) { return 0, l.end }
 
@@ -102,8 +106,6 @@ type script struct {
 	out     strings.Builder
 	ids     int
 	calls   int
-	// doubtful says that another broker may coordinate the groups by now.
-	doubtful bool
 	// deleted are topics that do not exist.
 	deleted map[string]bool
 	// answered counts answers by request: each must get one.
@@ -140,7 +142,6 @@ func newScript(t reporter) *script {
 			return func() { s.timers = slices.DeleteFunc(s.timers, func(x *scriptTimer) bool { return x == timer }) }
 		},
 		NewShard: func(int32) coordinator.Shard { s.shard = NewShard(s.cfg); return s.shard },
-		Current:  func() bool { return !s.doubtful },
 		Logger:   zerolog.Nop(),
 	})
 	s.transactions = &logTransactions{s, map[string]producer{}}
@@ -332,9 +333,9 @@ func (s *script) run(d *datadriven.TestData) string {
 	case d.Cmd == "recover":
 		s.log.failing = nil
 	case d.Cmd == "doubt":
-		s.doubtful = true
+		s.log.doubtful = true
 	case d.Cmd == "certain":
-		s.doubtful = false
+		s.log.doubtful = false
 	case d.Cmd == "restart":
 		s.lead()
 	case d.Cmd == "resign":

@@ -51,6 +51,8 @@ func (l partitionLog) Offsets() (start, end int64) {
 	return l.replica.Log().StartOffset(), l.replica.Log().EndOffset()
 }
 
+func (l partitionLog) Current() bool { return l.replica.Current() }
+
 // sink calls a function with the result of an append.
 type sink func(error)
 

@@ -31,9 +31,6 @@ type Config struct {
 	// Ask sends a request to another node. It calls done once on another goroutine, with the
 	// response or with an error if there is none in time.
 	Ask func(node int32, request kmsg.Request, done func(kmsg.Response, error))
-	// Current reports whether the last contact with the controller is so recent that no other node
-	// can have replaced this coordinator.
-	Current func() bool
 	// NewProducerID allocates an unused producer id.
 	NewProducerID func(done func(id int64, err *kerr.Error))
 	// Groups and Transactions configure the coordinators. New sets Transactions.PartitionsOf and Prepared.
@@ -57,7 +54,7 @@ type Coordinators struct {
 // topics.
 func New(cfg Config) *Coordinators {
 	runtime := func(shard func(partition int32) coordinator.Shard) *coordinator.Runtime {
-		return coordinator.NewRuntime(coordinator.Config{Now: cfg.Now, AfterFunc: cfg.AfterFunc, Go: cfg.Go, NewShard: shard, Current: cfg.Current, Logger: cfg.Logger})
+		return coordinator.NewRuntime(coordinator.Config{Now: cfg.Now, AfterFunc: cfg.AfterFunc, Go: cfg.Go, NewShard: shard, Logger: cfg.Logger})
 	}
 	partitionsOf := func(topic string) int32 {
 		if t, ok := cfg.Image().Topic(topic); ok {

@@ -16,6 +16,7 @@ type emptyLog struct{}
 
 func (emptyLog) Append(_ []byte, done func(error))       { done(nil) }
 func (emptyLog) Read([]byte, int64, int) ([]byte, error) { return nil, nil }
+func (emptyLog) Current() bool                           { return true }
 func (emptyLog) Offsets() (start, end int64)             { return 0, 0 }
 
 // A producer that had given up its request for a producer id and asked again was fenced by the

@@ -60,3 +60,25 @@ func TestLeaderInDoubtSendsClientsToAskWhoLeads(t *testing.T) {
 		t.Errorf("appending goes on: %s", got)
 	}
 }
+
+// A leader with a full disk resigned while the disk of its metadata hung. Its heartbeats went on, so it still answered as the coordinator
+// of a group, and said that an offset was not committed which its successor had acknowledged.
+func TestLeaderThatResignsIsNotCurrent(t *testing.T) {
+	w := newWorld(t, vfs.NewMem(), nil, func(c *Config) { c.Current = func() bool { return true } })
+	defer w.close()
+	w.create("shared", 1)
+	r := w.replica("shared", 0)
+	if !r.Current() {
+		t.Error("a leader without a proposal is not current")
+	}
+	r.mu.Lock()
+	r.core.proposeISR(members([]int32{2}), new(Effects))
+	r.mu.Unlock()
+	if r.Current() {
+		t.Error("it is current, although the controller may have chosen another leader")
+	}
+	w.apply(led("shared", 0, 1, 1, 1))
+	if !r.Current() {
+		t.Error("it is not current after it was elected again")
+	}
+}
