@@ -66,8 +66,8 @@ func TestFranz(t *testing.T) {
 }
 
 // TestKillsDuringFranz is TestFranz with a broker that is killed and restarted every five seconds. Of a cluster, each
-// node is killed in turn, one every 20 seconds. A test that a kill ends early, for one of the excuses, has to pass in one of
-// four more tries.
+// node is killed in turn, one every 20 seconds. A test or part that a kill ends early, for one of the excuses, has to pass in one of
+// five tries.
 //
 // It leaves out the consumers of KIP-848 that have no transactions. A kill can lose the response with their new epoch, and they cannot commit
 // then. The protocol lets the next consumer read these records again, but their test fails or never ends.
@@ -97,43 +97,45 @@ func TestKillsDuringFranz(t *testing.T) {
 func testFranz(t *testing.T, folder, binary, address string, killed bool) {
 	environment := append(os.Environ(), "KGO_SEEDS="+address, fmt.Sprint("KGO_TEST_RF=", min(nodes(), 3)), "KGO_LOG_LEVEL=none")
 	_, pattern, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
-	passed, skip := 0, ""
+	skip := ""
 	if killed {
 		skip = "TestGroupETL/.*/848"
 	}
+	passed := map[string]bool{}
 	for tries := 1; ; tries++ {
 		out, err := runFranz(folder, binary, environment, pattern, skip)
-		excused := excusedFailures(out)
-		if tries == 5 || !killed {
-			excused = nil
-		}
-		verdicts := testVerdict.FindAllSubmatch(out, -1)
-		for _, v := range verdicts {
-			switch name := string(v[2]); {
-			case len(excused) > 0 && string(v[1]) == "FAIL":
-				t.Logf("%s ended early and runs again", name)
-			default:
+		var failed []string // of a test with parts, only these
+		for _, v := range testVerdict.FindAllSubmatch(out, -1) {
+			switch verdict, name := string(v[1]), string(v[2]); {
+			case verdict == "FAIL":
+				failed = append(slices.DeleteFunc(failed, func(n string) bool { return n == wholeTest(name) }), name)
+			case !passed[name]:
+				passed[name] = true
 				t.Run(name, func(t *testing.T) {
-					switch string(v[1]) {
-					case "SKIP":
+					if verdict == "SKIP" {
 						t.Skip()
-					case "FAIL":
-						t.Fail()
 					}
 				})
-				passed++
 			}
 		}
-		if len(excused) == 0 {
-			if err != nil || passed == 0 {
-				t.Errorf("%v\n%s\n%s", err, strings.Join(complaints(out), "\n"), tail(out))
-			}
+		excused := killed && len(failed) > 0 && isExcused(out)
+		open := slices.DeleteFunc(slices.Clone(failed), func(name string) bool { return passed[name] })
+		switch {
+		case err == nil && len(passed) > 0, excused && len(open) == 0:
 			return
+		case !excused || tries == 5:
+			t.Fatalf("%v: failed: %v\n%s\n%s", err, failed, strings.Join(complaints(out), "\n"), tail(out))
 		}
-		t.Logf("a kill came at a bad moment:\n%s", strings.Join(complaints(out), "\n"))
-		pattern = "^" + strings.ReplaceAll(strings.Join(excused, "$|^"), "/", "$/^") + "$"
+		t.Logf("a kill came at a bad moment for %v, which run again:\n%s", open, strings.Join(complaints(out), "\n"))
+		for i, name := range open { // the tests of franz-go wait for ever if four of their parts are left out
+			open[i] = wholeTest(name)
+		}
+		pattern = "^(" + strings.Join(open, "|") + ")$"
 	}
 }
+
+// wholeTest returns the name of the test that a part belongs to.
+func wholeTest(part string) string { name, _, _ := strings.Cut(part, "/"); return name }
 
 // runFranz runs tests and returns what they print.
 func runFranz(folder, binary string, environment []string, pattern, skip string) ([]byte, error) {
@@ -144,24 +146,12 @@ func runFranz(folder, binary string, environment []string, pattern, skip string)
 	return c.CombinedOutput()
 }
 
-// excusedFailures returns the tests that failed when there are excuses for all that was complained of. Of a test with parts, it returns only these.
-func excusedFailures(out []byte) (names []string) {
+// isExcused reports whether there are excuses for all that the tests have complained of.
+func isExcused(out []byte) bool {
 	why := complaints(out)
-	if len(why) == 0 || bytes.Contains(out, []byte("\npanic: ")) {
-		return nil
-	}
-	for _, line := range why {
-		if !slices.ContainsFunc(excuses, func(excuse string) bool { return strings.Contains(line, excuse) }) {
-			return nil
-		}
-	}
-	for _, v := range testVerdict.FindAllSubmatch(out, -1) {
-		if name := string(v[2]); string(v[1]) == "FAIL" {
-			whole, _, _ := strings.Cut(name, "/")
-			names = append(slices.DeleteFunc(names, func(n string) bool { return n == whole }), name)
-		}
-	}
-	return names
+	return len(why) > 0 && !bytes.Contains(out, []byte("\npanic: ")) && !slices.ContainsFunc(why, func(line string) bool {
+		return !slices.ContainsFunc(excuses, func(excuse string) bool { return strings.Contains(line, excuse) })
+	})
 }
 
 // again kills, and starts again, every so often until the test ends.
