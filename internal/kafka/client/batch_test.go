@@ -17,9 +17,9 @@ import (
 
 var codecs = []record.Codec{record.CodecNone, record.CodecGzip, record.CodecSnappy, record.CodecLZ4, record.CodecZstd}
 
-// isDamage reports whether package record has found a batch to be damaged.
+// isDamage reports whether an error says that a batch is damaged.
 func isDamage(err error) bool {
-	return slices.ContainsFunc([]error{record.ErrCorrupt, record.ErrCRC, record.ErrCodec, record.ErrMagic, record.ErrTooLarge},
+	return slices.ContainsFunc([]error{record.ErrCorrupt, record.ErrCRC, record.ErrCodec, record.ErrMagic, record.ErrTooLarge, errMisplaced},
 		func(damage error) bool { return errors.Is(err, damage) })
 }
 
