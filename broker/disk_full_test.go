@@ -2,7 +2,11 @@ package broker_test
 
 import (
 	"errors"
+	"net"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -10,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
@@ -44,6 +49,79 @@ func TestDiskFull(t *testing.T) {
 	}
 	if got := readAll(t, b, "orders")[0]; len(got) != 2 || got[0] != "before" || got[1] != "after" {
 		t.Errorf("records: %v", got)
+	}
+}
+
+// The disk of a coordinator fills up while it stores the end of an aborted transaction. The first records of the next one are already
+// waiting at two brokers. One of them was once told to go ahead, because the disk still had room for the short record that confirms an
+// answer. The next coordinator then repeated the abort, and the transaction was committed without that record.
+func TestCoordinatorsDiskFillsBetweenTwoTransactions(t *testing.T) {
+	const shortBatch = 100 // bytes: less than the state of a transaction
+	var (
+		filling atomic.Bool
+		full    atomic.Pointer[string] // the file that has no room for another state
+		refused atomic.Bool
+	)
+	cluster := brokertest.StartCluster(t, 3, onDisk(vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
+		switch {
+		case !filling.Load() || o.Kind != vfs.KindWrite || !strings.HasSuffix(o.Path, ".log"):
+		case strings.Contains(o.Path, "orders-") && !refused.Load():
+			time.Sleep(30 * time.Millisecond) // slow markers, which the next transaction has to wait for
+		case !strings.Contains(o.Path, metadata.TransactionsTopic):
+		case full.CompareAndSwap(nil, &o.Path): // the decision to abort, which the leader writes first
+		case o.Path == *full.Load() && o.Size > shortBatch:
+			refused.Store(true)
+			return vfs.ErrNoSpace
+		}
+		return nil
+	})))
+	ctx := crashContext(t)
+	connect := func(opts ...kgo.Opt) *kgo.Client {
+		return crashClient(t, cluster.Node(0), append(opts, kgo.Dialer(new(net.Dialer).DialContext), kgo.MetadataMinAge(10*time.Millisecond),
+			kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))...)
+	}
+	c := connect(kgo.TransactionalID("shop"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if _, err := kadm.NewClient(c).CreateTopic(ctx, 3, 3, nil, "orders"); err != nil {
+		t.Fatal(err)
+	}
+	transact := func(value string, beforeEnd func(), end kgo.TransactionEndTry) {
+		t.Helper()
+		if err := c.BeginTransaction(); err != nil {
+			t.Fatal(err)
+		}
+		var records []*kgo.Record
+		for p := range int32(3) {
+			records = append(records, &kgo.Record{Topic: "orders", Partition: p, Value: []byte(value)})
+		}
+		if err := c.ProduceSync(ctx, records...).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		beforeEnd()
+		if err := c.EndTransaction(ctx, end); err != nil {
+			t.Fatal(err)
+		}
+	}
+	transact("first", func() {}, kgo.TryCommit)
+	transact("aborted", func() { filling.Store(true) }, kgo.TryAbort)
+	transact("last", func() {}, kgo.TryCommit)
+	if !refused.Load() {
+		t.Fatal("the disk has refused nothing")
+	}
+	transact("end", func() {}, kgo.TryCommit)
+
+	reader := connect(kgo.ConsumeTopics("orders"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	var got [3]string
+	for ends := 0; ends < len(got) && ctx.Err() == nil; {
+		for _, r := range reader.PollFetches(ctx).Records() {
+			if got[r.Partition] += " " + string(r.Value); string(r.Value) == "end" {
+				ends++
+			}
+		}
+	}
+	for p, values := range got {
+		if values != " first last end" {
+			t.Errorf("partition %d has%s", p, values)
+		}
 	}
 }
 

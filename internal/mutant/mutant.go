@@ -86,6 +86,8 @@ const (
 	CoordinatorLoadsNothing Name = "coordinator-loads-nothing"
 	// CoordinatorLoadsUncommitted: it takes for true what its predecessor could not commit.
 	CoordinatorLoadsUncommitted Name = "coordinator-loads-uncommitted"
+	// CoordinatorAppendsAfterFailure: a coordinator appends a record, and answers, although the disk has refused the one before it.
+	CoordinatorAppendsAfterFailure Name = "coordinator-appends-after-failure"
 	// StaleMemberCommits: offsets are taken from members whose partitions others have.
 	StaleMemberCommits Name = "stale-member-commits"
 	// ReplacementForgotten: who took a static member's place while the group rebalances has it

@@ -37,7 +37,8 @@
 //     leadership began. The high watermark would not be enough: that of a new leader can be behind
 //     records that the old leader has acknowledged. Until then, Do returns [ErrLoading].
 //   - A shard whose append has failed is never used again. Its memory contains a record that may or may
-//     not be in the log. The results that depend on it fail too, and the runtime loads a new shard.
+//     not be in the log. Nothing more is appended for it, so the log has no gap. The results that depend on the
+//     record fail too, and the runtime loads a new shard.
 //
 // # A coordinator that was replaced
 //

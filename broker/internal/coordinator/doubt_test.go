@@ -91,3 +91,31 @@ func TestReplayIsToldTheTimeOfAClockThatNobodySets(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// A full disk refused the record that began a transaction, but had room for the shorter one with which a coordinator in doubt
+// confirms an answer. So a partition was told that it had joined a transaction that was in no log.
+func TestNothingIsAppendedAfterAFailure(t *testing.T) {
+	b := newBench(t)
+	b.lead(1)
+	event := func(result Result) *answer {
+		a := &answer{}
+		result.Done = a.done("ok")
+		if err := b.runtime.Do(3, func(Shard, time.Time) Result { return result }); err != nil {
+			t.Fatal(err)
+		}
+		return a
+	}
+	b.log.failing = errors.New("disk full")
+	refused := event(Result{Records: []Record{set("x", 1)}})
+	b.log.failing, b.log.doubtful = nil, true
+	confirmed := event(Result{Certain: true})
+	written := event(Result{Records: []Record{set("y", 2)}})
+	b.drain()
+	b.expect("the refused write", refused, "disk full")
+	b.expect("the answer that depends on it", confirmed, "disk full")
+	b.expect("the write that depends on it", written, "disk full")
+	if len(b.log.batches) > 0 {
+		t.Errorf("%d batches follow the one that is missing", len(b.log.batches))
+	}
+	b.expect("a write after loading again", b.write("y", 3), "ok")
+}

@@ -82,6 +82,9 @@ type host struct {
 	outcomesMu sync.Mutex // take it after mu or alone
 	outcomes   []*outcome // in the order of their events
 	releasing  bool
+	// refused is the error of the first append that has failed, from the moment the log reports it. Earlier outcomes may still be open
+	// then, so the shard is dropped only later. It must not append in the meantime, see [host.refusal].
+	refused error
 }
 
 func NewRuntime(cfg Config) *Runtime {
@@ -338,6 +341,10 @@ func (h *host) append(records []Record, transaction *Transaction, o *outcome) er
 		}
 	}
 	h.expect(o)
+	if err := h.refusal(); err != nil {
+		h.settle(o, err)
+		return nil
+	}
 	h.log.Append(batch, func(err error) { h.settle(o, err) })
 	return nil
 }
@@ -348,6 +355,17 @@ func (h *host) cannotReplay(err error) error {
 	h.runtime.cfg.Logger.Error().Err(err).Int32("partition", h.partition).Msg("a coordinator cannot replay its own record. Please report this")
 	h.drop(err, nil)
 	return err
+}
+
+// refusal returns the error of the first append that has failed, or nil. All later ones must fail with it. A full disk may have room for
+// a short batch but not for the long one before it. The short one would be committed, and its answer would confirm state that is in no log.
+func (h *host) refusal() error {
+	if mutant.Is(mutant.CoordinatorAppendsAfterFailure) {
+		return nil
+	}
+	h.outcomesMu.Lock()
+	defer h.outcomesMu.Unlock()
+	return h.refused
 }
 
 // expect adds an outcome to the open ones.
@@ -374,6 +392,9 @@ func (h *host) settle(o *outcome, err error) {
 	h.outcomesMu.Lock()
 	defer h.outcomesMu.Unlock()
 	o.settled, o.err = true, err
+	if h.refused == nil {
+		h.refused = err
+	}
 	if !h.releasing && h.outcomes[0].settled {
 		h.releasing = true
 		h.runtime.cfg.Go(h.releaseAll)

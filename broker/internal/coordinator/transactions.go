@@ -106,6 +106,9 @@ func (h *host) appendInTransaction(batch []byte, records []Record, transaction *
 	if !isShard || !isLog {
 		return fmt.Errorf("%w: partition %d", errNotTransactional, h.partition)
 	}
+	if err := h.refusal(); err != nil {
+		return err
+	}
 	h.expect(o)
 	if err := log.AppendInTransaction(batch, transaction.Ended, func(err error) { h.settle(o, err) }); err != nil {
 		h.unexpect(o)

@@ -95,7 +95,7 @@ func (s *Shard) decide(t *transaction, r *kmsg.EndTxnRequest, fresh int64, now t
 		state = PrepareCommit
 	}
 	next := t.with(state, now)
-	next.nextID, next.partitions = -1, t.members()
+	next.version, next.nextID, next.partitions = V1, -1, t.members()
 	if t.state != Ongoing {
 		next.started, next.partitions = now.UnixMilli(), nil
 	} else if t.version == V2 {
@@ -106,7 +106,7 @@ func (s *Shard) decide(t *transaction, r *kmsg.EndTxnRequest, fresh int64, now t
 		if t.exhausted() && fresh < 0 {
 			return say(func(err *kerr.Error) { answer(failure(err)) }, errNeedsID)
 		}
-		next.version, next.raised = V2, true
+		next.version = V2
 		next.epoch++ // the markers have this epoch, so the producer cannot append anything after them
 		a.Epoch = next.epoch
 		if t.exhausted() {

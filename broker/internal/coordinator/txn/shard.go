@@ -144,7 +144,7 @@ func (s *Shard) prepare(t transaction, answer func(*kerr.Error)) coordinator.Res
 func (s *Shard) fence(t *transaction, now time.Time, answer func(*kerr.Error)) coordinator.Result {
 	next := t.with(PrepareAbort, now)
 	next.partitions = t.members()
-	next.epoch, next.raised = next.epoch+1, true // lastUsableEpoch leaves one epoch for this
+	next.epoch++ // lastUsableEpoch leaves one epoch for this
 	t.lastEpoch = -1
 	return s.prepare(next, answer)
 }

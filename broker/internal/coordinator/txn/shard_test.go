@@ -284,7 +284,7 @@ func TestInitFences(t *testing.T) {
 		step{b.add(100, 2, V1, 1), "ok"},
 		step{b.init(-1, -1), "CONCURRENT_TRANSACTIONS"},
 		step{b.state(), "PrepareAbort"},
-		step{b.told(), "[{app 100 3 false true [{t 1}]}]"},
+		step{b.told(), "[{app 100 3 false false [{t 1}]}]"},
 		step{b.add(100, 2, V1, 1), "PRODUCER_FENCED"},
 	)
 	b.complete()
@@ -316,8 +316,8 @@ func TestEpochsRunOut(t *testing.T) {
 		step{b.end(101, lastUsableEpoch, V2, commit), "102/0"},
 		step{b.told(), fmt.Sprintf("[{app 101 %d true true [{t 1}]}]", math.MaxInt16)},
 	)
-	b.load() // which tells its markers by the coordinator's epoch
-	b.check(step{b.told(), fmt.Sprintf("[{app 101 %d true false [{t 1}]}]", math.MaxInt16)})
+	b.load() // a late marker of the next coordinator must not end the next transaction either
+	b.check(step{b.told(), fmt.Sprintf("[{app 101 %d true true [{t 1}]}]", math.MaxInt16)})
 	b.check( // the producer already uses its new id
 		step{b.add(102, 0, V2, 1), "CONCURRENT_TRANSACTIONS"},
 		step{b.end(102, 0, V2, abort), "CONCURRENT_TRANSACTIONS"},
@@ -344,7 +344,7 @@ func TestTimeouts(t *testing.T) {
 	b.take(b.shard.Expire(b.now))
 	b.check(
 		step{b.state(), "PrepareAbort"},
-		step{b.told(), "[{app 100 1 false true [{t 1}]}]"},
+		step{b.told(), "[{app 100 1 false false [{t 1}]}]"},
 		step{b.end(100, 0, V1, commit), "PRODUCER_FENCED"},
 	)
 	b.complete()

@@ -58,7 +58,7 @@ type transaction struct {
 	nextID     int64 // the producer id after this transaction, or -1 if it does not change
 	timeout    time.Duration
 	state      State
-	version    int16        // of the client's protocol
+	version    int16        // of the client's protocol; in a Prepare state, V2 means that the epoch was raised
 	partitions partitionSet // while it is Ongoing, they can be more than have joined, see listing.go
 	started    int64        // ms, or -1 without a transaction
 	updated    int64        // ms
@@ -66,9 +66,6 @@ type transaction struct {
 	// lastEpoch is the previous epoch, or -1 if the producer did not ask for the new one. It is not
 	// durable, and is used to answer retries.
 	lastEpoch int16
-	// raised reports that this state came with a new epoch, as the end of a V2 transaction does. It
-	// is not durable: a new coordinator recognizes its markers by its own coordinator epoch.
-	raised bool
 	// client has created the id. The id counts against its share, see makeRoom.
 	client wire.Client
 
@@ -82,7 +79,7 @@ func (t *transaction) with(state State, now time.Time) transaction {
 	next := *t
 	// Each change gets a later time, even if the clock was set back, so that the time identifies a
 	// decision.
-	next.state, next.updated, next.raised = state, max(now.UnixMilli(), t.updated+1), false
+	next.state, next.updated = state, max(now.UnixMilli(), t.updated+1)
 	return next
 }
 
@@ -116,12 +113,12 @@ type Prepared struct {
 	// Decided is the time of the decision in ms. With the first protocol, it is the only difference
 	// between two transactions of a producer.
 	Decided int64
-	// Raised reports that no record of the transaction has Epoch. Records with that epoch belong to
-	// the next transaction, which these markers must not end (KIP-1228).
+	// Raised reports that Epoch is that of the producer's next transaction, as in the second protocol. Records with that
+	// epoch belong to it, and these markers must not end it (KIP-1228).
 	Raised     bool
 	Partitions []metadata.TopicPartition
 }
 
 func (t *transaction) prepared() Prepared {
-	return Prepared{TransactionalID: t.id, ProducerID: t.producerID, Epoch: t.epoch, Commit: t.state == PrepareCommit, Decided: t.updated, Raised: t.raised, Partitions: sorted(t.partitions)}
+	return Prepared{TransactionalID: t.id, ProducerID: t.producerID, Epoch: t.epoch, Commit: t.state == PrepareCommit, Decided: t.updated, Raised: t.version >= V2, Partitions: sorted(t.partitions)}
 }

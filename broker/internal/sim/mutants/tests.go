@@ -33,6 +33,7 @@ var tested = []struct {
 	{mutant.StaleMemberCommits, "broker/internal/coordinator/group", "TestAsKafka", nil},
 	{mutant.ReplacementForgotten, "broker/internal/coordinator/group", "TestScripts", nil},
 	{mutant.CoordinatorLoadsUncommitted, "broker/internal/coordinator/service", "TestCoordinatorsKnowOnlyWhatIsCommitted", nil},
+	{mutant.CoordinatorAppendsAfterFailure, "broker/internal/coordinator", "TestNothingIsAppendedAfterAFailure", nil},
 	{mutant.AbortedWritesKept, "internal/state/changelog", "TestCrashAtEachStepRestoresWhatWasCommitted", []string{"-rapid.nofailfile"}},
 	{mutant.StoreCheckpointAhead, "internal/state/changelog", "TestStoreEqualsItsChangelog", nil},
 }
