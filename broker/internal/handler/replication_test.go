@@ -32,6 +32,7 @@ import (
 type replicated struct {
 	t     testing.TB
 	nodes [4]*replicatedNode // by id; 0 is not used
+	lag   time.Duration      // replica.lag.time.max.ms
 
 	mu          sync.Mutex
 	image       *metadata.Image
@@ -50,8 +51,14 @@ type replicatedNode struct {
 	mu   sync.Mutex
 }
 
-func startReplicated(t testing.TB) *replicated {
-	c := &replicated{t: t}
+// Values of replica.lag.time.max.ms. With the short one, a busy machine can push a healthy follower out of sync.
+const (
+	shortLag = 200 * time.Millisecond
+	longLag  = time.Minute
+)
+
+func startReplicated(t testing.TB, lag time.Duration) *replicated {
+	c := &replicated{t: t, lag: lag}
 	var changes []metadata.Change
 	for id := int32(1); id <= 3; id++ {
 		c.epochs[id].Store(int64(id))
@@ -82,7 +89,7 @@ func (n *replicatedNode) start() {
 	if err != nil {
 		t.Fatal(err)
 	}
-	manager, err := replica.NewManager(replica.Config{NodeID: n.id, Directory: directory, RetentionInterval: -1, CleanerInterval: -1, Cluster: clusterOf{n.c, n.id}, Lag: 200 * time.Millisecond})
+	manager, err := replica.NewManager(replica.Config{NodeID: n.id, Directory: directory, RetentionInterval: -1, CleanerInterval: -1, Cluster: clusterOf{n.c, n.id}, Lag: n.c.lag})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -320,7 +327,7 @@ func (n *replicatedNode) high(topic string, partition int32) int64 {
 }
 
 func TestFollowersCopyTheLeader(t *testing.T) {
-	c := startReplicated(t)
+	c := startReplicated(t, longLag)
 	defer c.stop()
 	c.create("orders", 20, map[string]string{"min.insync.replicas": "3"})
 	for i := range 100 {
@@ -335,7 +342,7 @@ func TestFollowersCopyTheLeader(t *testing.T) {
 }
 
 func TestFollowerThatFailsIsDroppedAndComesBack(t *testing.T) {
-	c := startReplicated(t)
+	c := startReplicated(t, shortLag)
 	defer c.stop()
 	c.create("orders", 1, map[string]string{"min.insync.replicas": "2"})
 	c.nodes[1].mustProduce("orders", 0, "a")
@@ -362,7 +369,7 @@ func TestFollowerThatFailsIsDroppedAndComesBack(t *testing.T) {
 func TestLeaderCrash(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		c := startReplicated(t)
+		c := startReplicated(t, longLag)
 		c.create("orders", 2, map[string]string{"min.insync.replicas": "2"})
 		acknowledged := []string{}
 		for i := range 5 + random.IntN(10) {
@@ -389,15 +396,13 @@ func TestLeaderCrash(t *testing.T) {
 		if got != strings.Join(acknowledged, " ") {
 			t.Errorf("seed %d: %q, want %q", seed, got, acknowledged)
 		}
-		// A slow replica may have left the in-sync replicas before the last record was
-		// acknowledged.
 		await.True(t, fmt.Sprintf("seed %d: equal logs", seed), func() bool { return c.equalLogs("orders", 1) })
 		c.stop()
 	}
 }
 
 func TestDamagedFollowerIsCopiedAgain(t *testing.T) {
-	c := startReplicated(t)
+	c := startReplicated(t, longLag)
 	defer c.stop()
 	c.create("orders", 2, map[string]string{"min.insync.replicas": "2"})
 	for i := range 10 {
@@ -432,7 +437,7 @@ func TestDamagedFollowerIsCopiedAgain(t *testing.T) {
 
 // TestReplicaOfNobody checks which requests are accepted as those of a follower.
 func TestReplicaOfNobody(t *testing.T) {
-	c := startReplicated(t)
+	c := startReplicated(t, longLag)
 	defer c.stop()
 	c.create("orders", 1, nil)
 	c.nodes[1].mustProduce("orders", 0, "a")
