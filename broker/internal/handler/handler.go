@@ -97,16 +97,17 @@ type BrokerSetting struct {
 // Handler answers requests. It is safe for concurrent use.
 type Handler struct {
 	Dependencies
-	table      *wire.Table
-	serve      []authorize.Serve // by API key
-	authorizer authorize.Authorizer
-	sessions   *fetchSessions
-	followers  followerSessions
-	workers    workers
-	creating   creating
-	verifying  verifying
-	copied     atomic.Int64 // see maxCopied
-	cached     atomic.Pointer[cachedMetadata]
+	table         *wire.Table
+	serve         []authorize.Serve // by API key
+	authorizer    authorize.Authorizer
+	sessions      *fetchSessions
+	followers     followerSessions
+	workers       workers
+	creating      creating
+	verifying     verifying
+	refusedFirsts refusedFirsts
+	copied        atomic.Int64 // see maxCopied
+	cached        atomic.Pointer[cachedMetadata]
 }
 
 func New(d Dependencies) *Handler {

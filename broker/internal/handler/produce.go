@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/access/authorize"
+	"github.com/leatlog/leat/broker/internal/log/partition"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/kafka/wire"
@@ -63,10 +64,17 @@ func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			op.flat[tag].Partition = p.Partition
-			if err != nil {
-				op.refuse(tag, err, "")
-			} else {
-				op.append(body, name, id, p, tag, deadline)
+			at := sequencePlaceOf(t, p)
+			switch target := op.check(err, name, id, p, tag); {
+			case target == nil:
+				h.refusedFirsts.note(at, nil)
+			case record.Batch(p.Records).IsTransactional():
+				op.appendTransactional(body, name, id, target, p, at, tag, deadline)
+			default:
+				if !op.refuseOvertaking(at, target, tag) {
+					target.Append(p.Records, body.Acks, deadline, tag, op)
+				}
+				h.refusedFirsts.note(at, target)
 			}
 			tag++
 		}
@@ -99,36 +107,36 @@ func newProduceOp(h *Handler, request *wire.Request, body *kmsg.ProduceRequest, 
 	return op
 }
 
-// append checks the records for a partition and appends them.
-func (op *produceOp) append(body *kmsg.ProduceRequest, name string, id metadata.UUID, p *kmsg.ProduceRequestTopicPartition, tag int, deadline time.Time) {
-	if body.Acks < -1 || body.Acks > 1 {
+// check returns the partition for some records, or refuses them and returns nil. topicErr is why their topic cannot be written, or nil.
+func (op *produceOp) check(topicErr *kerr.Error, name string, id metadata.UUID, p *kmsg.ProduceRequestTopicPartition, tag int) partition.Partition {
+	if topicErr != nil {
+		op.refuse(tag, topicErr, "")
+		return nil
+	}
+	if op.acks < -1 || op.acks > 1 {
 		op.refuse(tag, kerr.InvalidRequiredAcks, "")
-		return
+		return nil
 	}
 	if metadata.IsInternal(name) && (op.request.ClientID != adminClientID || op.h.authorizer.Caller(op.request).Needs(authorize.ClusterAction, authorize.OnCluster, authorize.TheCluster) != nil) {
 		op.refuse(tag, kerr.InvalidTopicException, "only the broker can write to internal topics")
-		return
+		return nil
 	}
-	if err := checkProduced(body.Version, p.Records); err != nil {
+	if err := checkProduced(op.response.Version, p.Records); err != nil {
 		op.refuse(tag, produceError(err), err.Error())
-		return
+		return nil
 	}
-	partition, err := op.h.Partitions.Partition(id, p.Partition)
+	target, err := op.h.Partitions.Partition(id, p.Partition)
 	if err != nil {
 		op.refuse(tag, err, "")
-		return
+		return nil
 	}
 	if !op.h.Config.Limits.TrustBatches {
-		if err := partition.Validate(p.Records, op.request.Conn.Line); err != nil {
+		if err := target.Validate(p.Records, op.request.Conn.Line); err != nil {
 			op.refuse(tag, err, err.Description)
-			return
+			return nil
 		}
 	}
-	if record.Batch(p.Records).IsTransactional() {
-		op.appendTransactional(body, name, id, partition, p, tag, deadline)
-		return
-	}
-	partition.Append(p.Records, body.Acks, deadline, tag, op)
+	return target
 }
 
 var (

@@ -3,6 +3,8 @@ package handler
 import (
 	"errors"
 	"fmt"
+	"math"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -180,6 +182,46 @@ func TestIdempotentProducer(t *testing.T) {
 		check("gap after the restart", send(1, 5, "x"), 0, kerr.OutOfOrderSequenceNumber)
 		check("next after the restart", send(1, 1, "y"), 18, nil)
 		b.stop()
+	}
+}
+
+// The second batch of a new producer was appended after the first one had been refused. Then the first one could never follow.
+func TestRefusedFirstBatchIsNotOvertaken(t *testing.T) {
+	var full atomic.Bool
+	b := startBroker(t, vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
+		if full.Load() && o.Kind == vfs.KindWrite && o.Size > record.HeaderSize && strings.HasSuffix(o.Path, ".log") {
+			return vfs.ErrNoSpace
+		}
+		return nil
+	}), nil)
+	defer b.stop()
+	send := func(producerID int64, sequence int32, want *kerr.Error) {
+		t.Helper()
+		if p := b.produce("orders", -1, 0, sequenced(producerID, 0, sequence, "x")); p.ErrorCode != errorCode(want) {
+			t.Fatalf("producer %d, sequence %d: %v, want %v", producerID, sequence, kerr.ErrorForCode(p.ErrorCode), want)
+		}
+	}
+	send(1, 0, kerr.UnknownTopicID)
+	b.create("orders", 1)
+	send(1, 1, kerr.NotEnoughReplicas)
+	send(1, 0, nil)
+	send(1, 1, nil)
+
+	full.Store(true)
+	send(2, math.MaxInt32, kerr.KafkaStorageError) // a producer that the log has forgotten
+	send(3, 0, kerr.KafkaStorageError)
+	full.Store(false)
+	send(2, 0, kerr.NotEnoughReplicas)
+	send(2, math.MaxInt32, nil)
+	send(2, 0, nil)
+
+	// A producer that does not repeat the batch is not held up for ever.
+	for range maxSentBehind {
+		send(3, 1, kerr.NotEnoughReplicas)
+	}
+	send(3, 1, nil)
+	if n := len(b.handler.refusedFirsts.byStream); n > 0 {
+		t.Errorf("%d batches are still remembered", n)
 	}
 }
 

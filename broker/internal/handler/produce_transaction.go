@@ -26,6 +26,7 @@ type transactionalAppend struct {
 	id        string // transactional id
 	topic     string
 	place     producerPlace
+	at        sequencePlace
 	batch     record.Batch
 	acks      int16
 	deadline  time.Time
@@ -57,7 +58,7 @@ type unverified []*transactionalAppend
 // meanwhile.
 const verifyTries = 5
 
-func (op *produceOp) appendTransactional(body *kmsg.ProduceRequest, name string, id metadata.UUID, partition partition.Partition, p *kmsg.ProduceRequestTopicPartition, tag int, deadline time.Time) {
+func (op *produceOp) appendTransactional(body *kmsg.ProduceRequest, name string, id metadata.UUID, partition partition.Partition, p *kmsg.ProduceRequestTopicPartition, at sequencePlace, tag int, deadline time.Time) {
 	if body.TransactionID == nil || *body.TransactionID == "" {
 		op.refuse(tag, kerr.TransactionalIDAuthorizationFailed, "transactional records require a transactional id")
 		return
@@ -65,7 +66,7 @@ func (op *produceOp) appendTransactional(body *kmsg.ProduceRequest, name string,
 	batch := record.Batch(p.Records)
 	a := &transactionalAppend{op: op, partition: partition, id: *body.TransactionID, topic: name, batch: batch, acks: body.Acks,
 		deadline: deadline, tag: tag, tries: verifyTries, add: body.Version >= implicitAddVersion,
-		place: producerPlace{id, p.Partition, batch.ProducerID()}}
+		place: producerPlace{id, p.Partition, batch.ProducerID()}, at: at}
 	op.unwritten.Add(1)
 	v := &op.h.verifying
 	v.mu.Lock()
@@ -91,7 +92,7 @@ func (h *Handler) appendWaiting(place producerPlace, ask *unverified) {
 		a := queue[0]
 		settled := a.try()
 		if settled {
-			a.op.written()
+			a.settle()
 		}
 		v.mu.Lock()
 		if !settled {
@@ -105,8 +106,17 @@ func (h *Handler) appendWaiting(place producerPlace, ask *unverified) {
 	delete(v.queues, place)
 }
 
-// try appends the batch and returns true, or returns false if it must be verified.
+// settle is called when the batch has been appended or refused.
+func (a *transactionalAppend) settle() {
+	a.op.h.refusedFirsts.note(a.at, a.partition)
+	a.op.written()
+}
+
+// try appends or refuses the batch and returns true, or returns false if it must be verified.
 func (a *transactionalAppend) try() bool {
+	if a.op.refuseOvertaking(a.at, a.partition, a.tag) {
+		return true
+	}
 	for {
 		if !a.verified {
 			state := a.partition.TransactionState(a.place.producerID, a.batch.ProducerEpoch())
@@ -167,7 +177,7 @@ func (h *Handler) verified(batches unverified, answers []*kerr.Error) {
 			continue
 		}
 		a.op.refuse(a.tag, a.refusal(answers[i]), "")
-		a.op.written()
+		a.settle()
 		h.skipWaiting(a.place, &next)
 	}
 	h.verify(next)

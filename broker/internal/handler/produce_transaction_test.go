@@ -55,11 +55,14 @@ func TestPartitionsOfARequestJoinTogether(t *testing.T) {
 		each[0], each[1] = kerr.UnknownTopicOrPartition, kerr.OperationNotAttempted
 		coordinator.answers[0](each)
 		check(first, 0, kerr.UnknownTopicOrPartition, kerr.NotEnoughReplicas)
-		// The second request has to ask only about the partitions that were refused.
+		// The second request needs no question. Its batches must not overtake those that were refused.
+		check(second, 1, kerr.NotEnoughReplicas, kerr.NotEnoughReplicas)
+		// The repeated one has to ask only about the partitions that were refused.
+		again := send(0)
 		if !slices.Equal(coordinator.partitions, []int{n, 2}) {
 			t.Fatalf("the questions about %d partitions have %v", n, coordinator.partitions)
 		}
 		coordinator.answers[1]([]*kerr.Error{kerr.ProducerFenced, kerr.ProducerFenced})
-		check(second, 1, kerr.InvalidProducerEpoch, kerr.InvalidProducerEpoch)
+		check(again, 0, kerr.InvalidProducerEpoch, kerr.InvalidProducerEpoch)
 	}
 }

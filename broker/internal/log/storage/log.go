@@ -355,6 +355,8 @@ func (l *Log) FirstUnstableOffset(highWatermark int64) (offset int64, ok bool) {
 // TransactionState is the part of a producer's state that decides whether a leader accepts a
 // transactional batch.
 type TransactionState struct {
+	// Known reports whether the log remembers the producer, in any epoch. Only then does it check where a sequence begins.
+	Known bool
 	// Open reports whether the producer has an open transaction in this partition, in the given
 	// epoch.
 	Open bool
@@ -371,5 +373,5 @@ func (l *Log) TransactionState(producerID int64, epoch int16) TransactionState {
 	if !ok {
 		return TransactionState{}
 	}
-	return TransactionState{Open: p.txnStart >= 0 && p.epoch == epoch, Ended: p.ended}
+	return TransactionState{Known: true, Open: p.txnStart >= 0 && p.epoch == epoch, Ended: p.ended}
 }

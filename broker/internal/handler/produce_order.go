@@ -1,0 +1,118 @@
+package handler
+
+import (
+	"hash/maphash"
+	"math"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// This file keeps the first batches of a producer in order.
+//
+// A log that knows a producer refuses a gap in its sequence numbers. But it must let an unknown producer start with any number,
+// because it may have forgotten that producer. Suppose that a new producer sends batches A and B without waiting, and that the broker
+// refuses A, because the topic is a moment too new or the disk a few bytes too full. If B were appended, A could never follow. Some
+// clients then give A up, and others take a new epoch and send both again, which leaves B, A, B.
+//
+// So the broker remembers a refused batch until the log knows its producer, and refuses the batches that were sent behind it.
+// Kafka does this for empty logs and for the second protocol of transactions (KAFKA-15591, KAFKA-18202).
+const (
+	// maxSentBehind is how many batches can be on their way behind one that is refused: a producer has at most five in flight. More
+	// are not refused. They show that the producer has gone on, for example because another leader has taken the batch.
+	maxSentBehind = 4
+	// maxRefusedFirsts bounds the memory. An entry is needed only for a moment, so all are dropped when there are so many.
+	maxRefusedFirsts = 1 << 16
+)
+
+// sequencePlace says where a batch belongs in the sequence of a producer. The zero value stands for a batch without a producer.
+type sequencePlace struct {
+	stream     uint64 // hash of the partition, the producer id and the epoch
+	producerID int64
+	sequence   int32
+}
+
+var streamSeed = maphash.MakeSeed()
+
+// sequencePlaceOf uses the topic as the request names it, because this broker may not know it yet.
+func sequencePlaceOf(t *kmsg.ProduceRequestTopic, p *kmsg.ProduceRequestTopicPartition) sequencePlace {
+	b := record.Batch(p.Records)
+	if len(b) < record.HeaderSize || b.ProducerID() < 0 {
+		return sequencePlace{}
+	}
+	type stream struct {
+		name       string
+		id         metadata.UUID
+		partition  int32
+		producerID int64
+		epoch      int16
+	}
+	hash := maphash.Comparable(streamSeed, stream{t.Topic, t.TopicID, p.Partition, b.ProducerID(), b.ProducerEpoch()})
+	return sequencePlace{stream: hash | 1, producerID: b.ProducerID(), sequence: b.BaseSequence()}
+}
+
+// refusedFirsts has the refused batches of producers that the log does not know. Safe for concurrent use.
+type refusedFirsts struct {
+	mu       sync.Mutex
+	byStream map[uint64]refusedFirst
+}
+
+type refusedFirst struct {
+	sequence int32
+	behind   int // how many batches were refused because of it
+}
+
+// precedes reports whether the refused batch comes before a sequence number. The numbers wrap around.
+func (r refusedFirst) precedes(sequence int32) bool {
+	distance := record.AddSequence(sequence, -r.sequence)
+	return distance > 0 && distance < math.MaxInt32/2
+}
+
+// blocks reports whether a batch must be refused, because it would overtake a refused one.
+func (f *refusedFirsts) blocks(at sequencePlace, p partition.Partition) bool {
+	f.mu.Lock()
+	first, ok := f.byStream[at.stream]
+	f.mu.Unlock()
+	return ok && first.precedes(at.sequence) && first.behind < maxSentBehind && !knows(p, at)
+}
+
+// note is called when a batch has been appended or refused. p is nil if it has not reached its partition.
+func (f *refusedFirsts) note(at sequencePlace, p partition.Partition) {
+	if at.stream == 0 {
+		return
+	}
+	known := p != nil && knows(p, at)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch first, ok := f.byStream[at.stream]; {
+	case known:
+		delete(f.byStream, at.stream)
+	case ok && first.precedes(at.sequence) && first.behind < maxSentBehind:
+		first.behind++
+		f.byStream[at.stream] = first
+	default:
+		if f.byStream == nil || len(f.byStream) >= maxRefusedFirsts {
+			f.byStream = map[uint64]refusedFirst{}
+		}
+		f.byStream[at.stream] = refusedFirst{sequence: at.sequence}
+	}
+}
+
+func knows(p partition.Partition, at sequencePlace) bool {
+	return p.TransactionState(at.producerID, record.NoProducerEpoch).Known
+}
+
+// refuseOvertaking refuses a batch that would overtake a refused one, and reports whether it has.
+func (op *produceOp) refuseOvertaking(at sequencePlace, p partition.Partition, tag int) bool {
+	if at.stream == 0 || !op.h.refusedFirsts.blocks(at, p) {
+		return false
+	}
+	// All producers retry after this error.
+	op.refuse(tag, kerr.NotEnoughReplicas, "an earlier batch of the producer was refused, and must be sent again first")
+	return true
+}
