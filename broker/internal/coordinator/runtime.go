@@ -429,7 +429,7 @@ func (h *host) settled() *outcome {
 }
 
 func (h *host) release(o *outcome) {
-	if o.err == nil {
+	if o.err == nil && !h.gone { // afterwards the count belongs to reload
 		h.reloads = 0
 	}
 	switch {

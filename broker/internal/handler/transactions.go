@@ -50,3 +50,12 @@ func byTransactions[Q kmsg.Request, R kmsg.Response](answer func(Transactions, Q
 		answer(h.Transactions, request.Body.(Q), bodyOf[R](respond))
 	}
 }
+
+// LastEpoch returns the newest epoch whose records the marker ends. A marker that is written twice can be committed after the producer
+// has begun its next transaction behind it, and must not end that one.
+func (m Marker) LastEpoch() int16 {
+	if m.Raised {
+		return m.Epoch - 1
+	}
+	return m.Epoch
+}

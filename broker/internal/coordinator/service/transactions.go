@@ -141,7 +141,7 @@ func (t *Transactions) WriteMarker(topic string, partition int32, m handler.Mark
 	r.AppendMarker(batch, m.Raised, markerSink(func(err *kerr.Error) {
 		if err == nil && topic == metadata.OffsetsTopic {
 			// This comes before a client learns that the transaction ended.
-			t.groups.CompleteTransaction(partition, m.ProducerID, m.Epoch, m.Commit)
+			t.groups.CompleteTransaction(partition, m.ProducerID, m.LastEpoch(), m.Commit)
 		}
 		done(err)
 	}))
