@@ -115,6 +115,7 @@ type producerBatch struct {
 	records  int32
 	sequence int32 // of its first record
 	since    time.Time
+	retried  bool // an earlier attempt may have put it into the log
 }
 
 // NewProducer returns a producer with a new producer id. It waits until the cluster assigns one.

@@ -115,6 +115,7 @@ func (p *Producer) lostLocked(partitions []*producerPartition, err error) {
 
 // retryLocked sends the first batch of a partition again once the leader is known.
 func (p *Producer) retryLocked(pp *producerPartition, err error) {
+	pp.queue[0].retried = pp.queue[0].retried || pp.sent
 	pp.sent, pp.leader = false, -1
 	if waited := time.Since(pp.queue[0].since); waited > p.cfg.DeliveryTimeout {
 		p.failLocked(fmt.Errorf("%w: %w: a batch for %s-%d was not acknowledged within %v: %w", ErrProducerFailed, ErrTimedOut,
@@ -173,7 +174,7 @@ func (p *Producer) answerLocked(pp *producerPartition, rp *kmsg.ProduceResponseT
 	case passes(err):
 		p.client.log.Debug().Err(err).Str("topic", pp.topic.name).Int32("partition", pp.partition).Msg("produce: trying again")
 		p.retryLocked(pp, messageError(rp.ErrorCode, rp.ErrorMessage))
-	case refuses(err) && pp.alone:
+	case refuses(err) && pp.alone && !batch.retried: // otherwise its sequence number may be used up
 		p.refusedLocked(pp, messageError(rp.ErrorCode, rp.ErrorMessage))
 	case refuses(err):
 		p.failLocked(&RefusedError{pp.topic.name, pp.partition, messageError(rp.ErrorCode, rp.ErrorMessage)})
