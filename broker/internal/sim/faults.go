@@ -59,6 +59,7 @@ var faults = []fault{
 	{name: "clock drifts", weight: 4, may: maySetClocks, inject: func(c *Cluster, n *machine) { c.setClock(n, 0, c.s.random.IntN(400)-200) }},
 	{name: "full disk", weight: 2, may: hasRoom, inject: func(c *Cluster, n *machine) { c.fill(n, 0) }},
 	{name: "almost full disk", weight: 2, may: hasRoom, inject: func(c *Cluster, n *machine) { c.fill(n, 1+c.s.random.Int64N(8<<10)) }},
+	{name: "disk with room for short batches", weight: 3, may: hasRoom, inject: (*Cluster).refuseLongBatches},
 	{name: "disk fails to sync", weight: 6, may: maySicken, inject: func(c *Cluster, n *machine) { c.sicken(n, failsToSync) }},
 	{name: "disk fails to write", weight: 6, may: maySicken, inject: func(c *Cluster, n *machine) { c.sicken(n, failsToWrite) }},
 	{name: "disk fails to read", weight: 6, may: maySicken, inject: func(c *Cluster, n *machine) { c.sicken(n, failsToRead) }},

@@ -51,12 +51,14 @@ type machine struct {
 	refused    bool  // an operation has failed since then, or has found the disk full
 	hang       *hang // nil while the disk answers
 	full       bool  // only quota bytes are free
-	lostFile   bool  // the next start may refuse the disk
-	needsSpace bool  // the next start may have to copy from the journal
-	quota      vfs.Quota
-	wall       wallClock
-	starting   *process // a process that is not in a cluster yet
-	*process            // nil while it is down or starting
+	// longestWrite is the size of the longest write to a segment that a full disk accepts, or 0 if only the quota counts.
+	longestWrite int64
+	lostFile     bool // the next start may refuse the disk
+	needsSpace   bool // the next start may have to copy from the journal
+	quota        vfs.Quota
+	wall         wallClock
+	starting     *process // a process that is not in a cluster yet
+	*process              // nil while it is down or starting
 }
 
 // process is a process, from its start to its end.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -37,7 +38,9 @@ func (t *transactor) run() {
 	t.begin()
 	for {
 		t.busy = false
-		s.sleep(s.between(time.Millisecond, 300*time.Millisecond))
+		if t.client.c.healed || s.chance(500) { // otherwise it meets the markers of its last transaction
+			s.sleep(s.between(time.Millisecond, 600*time.Millisecond))
+		}
 		if t.client.c.healed {
 			continue
 		}
@@ -86,8 +89,8 @@ func (t *transactor) transact() {
 	t.number++
 	t.current = c.checks.transactions.begin(t.id, t.number)
 	t.began = c.s.now
-	for range 1 + c.s.random.IntN(4) {
-		if err := t.produce(topicPartition{transactedTopic, c.s.random.Int32N(transactedPartitions)}); err != nil {
+	for range 1 + c.s.random.IntN(2) {
+		if err := t.produceAtOnce(c.s.random.Perm(transactedPartitions)[:1+c.s.random.IntN(transactedPartitions)]); err != nil {
 			t.over(err)
 			return
 		}
@@ -165,6 +168,23 @@ func (t *transactor) until(what string, try func() error) error {
 		t.state = what + ": " + err.Error()
 		s.sleep(s.between(time.Millisecond, 50*time.Millisecond))
 	}
+}
+
+// produceAtOnce writes a batch to each of the partitions at the same time, as real clients do. It returns one of the errors.
+func (t *transactor) produceAtOnce(partitions []int) (err error) {
+	c := t.client.c
+	finished, left := &bell{s: c.s}, len(partitions)
+	for _, p := range partitions {
+		c.outside.Go(func() {
+			failure := t.produce(topicPartition{transactedTopic, int32(p)})
+			err = cmp.Or(err, failure)
+			if left--; left == 0 {
+				finished.Ring()
+			}
+		})
+	}
+	finished.Wait()
+	return err
 }
 
 // produce writes a batch. With the first version of the protocol it adds the partition to the
