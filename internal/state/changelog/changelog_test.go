@@ -64,6 +64,18 @@ func TestRecordsCarryChangelogKeys(t *testing.T) {
 	}
 }
 
+// As the first write after a start, an empty key became a record without a key, which a compacted topic refuses.
+func TestEmptyKeyIsAKey(t *testing.T) {
+	l, err := newLogged(loggedConfig{Spec: state.Spec{Name: "s"}, Engine: newCrashEngine(), Append: func(key, _ []byte, _ int64) error {
+		if key == nil {
+			return errors.New("a record has no key")
+		}
+		return nil
+	}})
+	must(t, err)
+	must(t, l.Put(nil, []byte("v"), 0))
+}
+
 func TestFailedAppendWritesNothing(t *testing.T) {
 	l, err := newLogged(loggedConfig{Spec: state.Spec{Name: "s"}, Engine: newCrashEngine(), Append: func(_, _ []byte, _ int64) error { return errTopic }})
 	must(t, err)

@@ -67,7 +67,7 @@ func newLogged(cfg loggedConfig) (*logged, error) {
 		return nil, fmt.Errorf("changelog: store %q: checkpoints every %d bytes and %v: neither may be negative",
 			cfg.Spec.Name, cfg.CheckpointBytes, cfg.CheckpointInterval)
 	}
-	l := &logged{cfg: cfg}
+	l := &logged{cfg: cfg, key: []byte{}} // nil would turn an empty key into a record without a key
 	if cfg.Spec.Kind.Expires() && cfg.Append != nil {
 		l.expired = newExpired(cfg.Spec.Retention.Milliseconds())
 	}
