@@ -83,6 +83,8 @@ func Compare(old, new *Manifest) []Difference {
 	c.partitioners()
 	c.repartitions()
 	c.shorterGraces()
+	c.movedOperators()
+	c.newCopies()
 	c.topics()
 	c.operators()
 	c.rollupRules()

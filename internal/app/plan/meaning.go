@@ -262,9 +262,9 @@ func listOf(noun string, names []string) string {
 
 // Structure returns a number that is the same for two programs only if they can share the tasks of an app. Their functions can differ,
 // and the fields of their values. But if one had a store or an output that the other lacks, that would get records only while its task
-// is in the right process.
+// is in the right process. If they had it on different sides of a repartition, it would get some records twice and others never.
 func (m *Manifest) Structure() uint64 {
-	var lines []string
+	lines := m.placesBehind()
 	for i := range m.Stores {
 		s := &m.Stores[i]
 		windows, _ := json.Marshal(s.Windows)
