@@ -67,7 +67,7 @@ func TestFranz(t *testing.T) {
 
 // TestKillsDuringFranz is TestFranz with a broker that is killed and restarted every five seconds. Of a cluster, each
 // node is killed in turn, one every 20 seconds. A test or part that a kill ends early, for one of the excuses, has to pass in one of
-// five tries.
+// three tries.
 //
 // It leaves out the consumers of KIP-848 that have no transactions. A kill can lose the response with their new epoch, and they cannot commit
 // then. The protocol lets the next consumer read these records again, but their test fails or never ends.
@@ -123,7 +123,7 @@ func testFranz(t *testing.T, folder, binary, address string, killed bool) {
 		switch {
 		case err == nil && len(passed) > 0, excused && len(open) == 0:
 			return
-		case !excused || tries == 5:
+		case !excused || tries == 3:
 			t.Fatalf("%v: failed: %v\n%s\n%s", err, failed, strings.Join(complaints(out), "\n"), tail(out))
 		}
 		t.Logf("a kill came at a bad moment for %v, which run again:\n%s", open, strings.Join(complaints(out), "\n"))
