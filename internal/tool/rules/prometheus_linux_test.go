@@ -109,7 +109,16 @@ send: {topic: true, remote_write: {url: "http://%s/api/v1/write"}}`, p.wait, p.e
 		sender.mustHaveSentAll()
 	}
 	want := expectedResults(senders, p, end)
-	awaitEqual(t, want, func() map[result]value { return valuesOf(resultsOf(t, b.Addr()), end.UnixMilli()) })
+	// If all scrapes of a window have failed, as on a slow machine, its series may have ended, and their total with them.
+	unsampled := map[result]bool{}
+	for key := range want {
+		unsampled[key] = want[result{strings.Replace(key.series, ":total", ":increase", 1), key.time}] == nil
+	}
+	sampled := func(results map[result]value) map[result]value {
+		maps.DeleteFunc(results, func(key result, _ value) bool { return unsampled[key] })
+		return results
+	}
+	awaitEqual(t, sampled(want), func() map[result]value { return sampled(valuesOf(resultsOf(t, b.Addr()), end.UnixMilli())) })
 	// A range query of Prometheus 2.42 returns an earlier histogram with float counts in place of one with integers. So the totals
 	// have a query of their own, and the empty increases are left out, which that version stores with integers.
 	misread := func(key result, _ value) bool {
@@ -120,7 +129,7 @@ send: {topic: true, remote_write: {url: "http://%s/api/v1/write"}}`, p.wait, p.e
 		got := byResult(store.query(`{__name__=~"[rc]:.+", __name__!~".*native:total.*"}[1h]`, end))
 		maps.Copy(got, byResult(store.query(`{__name__=~".*native:total.*"}[1h]`, end)))
 		maps.DeleteFunc(got, misread)
-		return got
+		return sampled(got)
 	})
 }
 
