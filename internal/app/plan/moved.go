@@ -24,14 +24,13 @@ func (c *comparison) movedOperators() {
 		}
 		before, after := c.old.sidesOf(was), c.new.sidesOf(now)
 		for _, what := range slices.Sorted(maps.Keys(after)) {
-			a, b, outcome := before[what], after[what], "miss it"
+			a, b, outcome := before[what], after[what], "miss its records"
 			if b.behind > a.behind && b.elsewhere < a.elsewhere {
-				outcome = "reach it twice"
+				outcome = "get its records twice"
 			} else if b.behind >= a.behind || b.elsewhere <= a.elsewhere {
 				continue
 			}
-			c.needsEmpty(p, now.Name, fmt.Sprintf("%s has moved to its other side, so a record from before the deploy would %s", what, outcome),
-				"keep the order of the operators")
+			c.needsEmpty(p, now.Name, fmt.Sprintf("%s has moved and would %s", what, outcome), "keep the order of the operators")
 			break
 		}
 	}
@@ -41,7 +40,7 @@ func (c *comparison) movedOperators() {
 func (c *comparison) needsEmpty(p Place, operator, why, instead string) {
 	c.found = append(c.found, Difference{
 		Class: Safe, Operator: operator, Topics: []string{p.Topic}, forgetsWaiting: true, instead: instead,
-		What: fmt.Sprintf("%v: %s", p, why), Do: "the app starts only if it was stopped and no record waits there",
+		What: fmt.Sprintf("%v must be empty, because %s", p, why), Do: "the app starts only if it was stopped and no record waits there",
 	})
 }
 
@@ -85,7 +84,7 @@ func (m *Manifest) sidesOf(waiting *ManifestOperator) map[string]sides {
 		for _, o := range operators {
 			if m.durablePlace(o) == "" && (o.Role == prop.Step || o.Role == prop.Grouping) {
 				count(fmt.Sprintf("operator %q", o.Name), side)
-				count("some "+o.KindLabel, side)
+				count("some operator of the kind "+o.KindLabel, side)
 			}
 		}
 	}
@@ -162,7 +161,7 @@ func (c *comparison) newCopies() {
 		inFront := c.new.walk(senders, (*ManifestOperator).senders)
 		for _, p := range c.old.Places() {
 			if p.Drains() && slices.Contains(inFront, c.new.operatorAt(p)) {
-				c.needsEmpty(p, table.Name, fmt.Sprintf("a lookup behind it is new, and would give a record from before the deploy the rows that store %q has now", table.CopyOf),
+				c.needsEmpty(p, table.Name, fmt.Sprintf("a new lookup would give its records the rows that store %q has now", table.CopyOf),
 					"set Config.AcceptIncompatiblePlan if these rows will do")
 			}
 		}
