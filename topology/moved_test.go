@@ -40,6 +40,29 @@ func chainOf(t *testing.T, steps string) *plan.Manifest {
 		case "hourly":
 			s = s.GroupByKey().Window(topology.Tumbling(time.Hour)).Last("hourly", topology.OnWindowClose()).Stream().
 				Map(func(k topology.WindowedKey[string], v string) (string, string) { return k.Key, v })
+		case "table":
+			s = s.ToTable("own").Stream()
+		case "suppress":
+			s = s.ToTable("own").Suppress("suppress", topology.UntilTimeLimit(time.Hour)).Stream()
+		case "mapped-suppress":
+			s = s.ToTable("own").MapValues(strings.ToUpper).Suppress("suppress", topology.UntilTimeLimit(time.Hour)).Stream()
+		case "timers":
+			out := topology.NewOutput("fired", serde.String, serde.String).SameKeys()
+			timers := topology.NewTimers("timers", serde.String, serde.String, func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
+				return out.Forward(c, r.Key, r.Value)
+			})
+			s = s.Process(topology.Processor[string, string]{Stores: []topology.ProcessorStore{timers}, Outputs: []topology.ProcessorOutput{out},
+				Process: func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
+					return timers.Set(c, r.Key, r.Time.Add(time.Hour), r.Value)
+				}}).Output(out)
+		case "map":
+			s = s.MapValues(strings.ToUpper)
+		case "peek":
+			s = s.Peek(func(string) {})
+		case "from":
+			s = top.From(text(name))
+		case "merge":
+			s = s.Merge(top.From(text(name)))
 		case "to":
 			s.To(text(name))
 		case "branch":
@@ -78,12 +101,21 @@ func TestPlaceMustBeEmptyIfAnOperatorMovesAcrossIt(t *testing.T) {
 		{"named:x repartition:r named:y to:a", "named:y repartition:r named:x to:a", "r", true},
 		{"filter to:a branch repartition:r to:a", "branch repartition:r to:a filter to:a", "r", true},
 		{"to:a hourly to:b", "hourly to:a to:b", "hourly", false},
+		{"named:x hourly to:b", "hourly named:x to:b", "hourly", true},
+		{"to:a timers to:b", "timers to:a to:b", "timers", false},
+		{"named:x timers to:a", "timers named:x to:a", "timers", true},
+		{"mapped-suppress to:a", "suppress map to:a", "suppress", false},
+		{"filter call to:a", "call map to:a", "call", true},
+		{"call to:a from:x repartition:r to:b", "repartition:r to:a from:x call to:b", "r call", false},
 
 		{"repartition:r filter to:a", "filter repartition:r filter to:a", "", true},
 		{"repartition:r to:a", "repartition:r filter to:a to:b", "", false},
 		{"filter key repartition:r to:a", "key filter repartition:r to:a", "", true},
 		{"filter repartition:r last to:a", "repartition:r last filter to:a", "", false},
 		{"to:a hourly to:b", "to:a hourly to:a to:b", "", false},
+		{"filter hourly to:a", "hourly filter to:a", "", true},
+		{"peek call to:a", "call peek to:a", "", true},
+		{"merge:x repartition:r to:a", "repartition:r to:a", "", false},
 	} {
 		one, other := chainOf(t, c.one), chainOf(t, c.other)
 		for _, got := range []string{placesToDrain(one, other), placesToDrain(other, one)} {
@@ -105,5 +137,43 @@ func TestPlacesInFrontOfANewCopyOfATableMustBeEmpty(t *testing.T) {
 	}
 	if got := placesToDrain(old, chainOf(t, "lookup:first lookup:second key repartition:r call repartition:later to:a")); got != "" {
 		t.Errorf("drain %q for a lookup without a copy", got)
+	}
+}
+
+// The waiting records of an input went to its former output after a deploy had given that input a way of its own.
+func TestPlaceMustBeEmptyIfOneOfItsInputsGoesElsewhere(t *testing.T) {
+	if got := placesToDrain(chainOf(t, "merge:x call to:a"), chainOf(t, "call to:a from:x to:b")); got != "call" {
+		t.Errorf("drain %q", got)
+	}
+}
+
+// An output got all rows of its table again when a deploy removed a Peek in front of it, and a new Suppress there was refused.
+func TestOutputOfATableStaysTheSameWhenItsWayChanges(t *testing.T) {
+	ways := []string{"table to:a", "table peek to:a", "table map to:a", "table call to:a", "suppress to:a"}
+	for _, was := range ways {
+		for _, now := range ways {
+			old, next := chainOf(t, was), chainOf(t, now)
+			if found := plan.Compare(old, next); plan.ClassOf(found) == plan.Incompatible {
+				t.Errorf("from %q to %q: %v", was, now, found)
+			}
+			if next.Succeed(old, nil); len(next.Deployment().Backfills) > 0 {
+				t.Errorf("from %q to %q: backfills %v", was, now, next.Deployment().Backfills)
+			}
+		}
+	}
+}
+
+func TestStoreCannotGetOtherKeysFromSelectKey(t *testing.T) {
+	one, other := chainOf(t, "repartition:r last to:a"), chainOf(t, "key repartition:r last to:a")
+	if plan.ClassOf(plan.Compare(one, other)) != plan.Incompatible || plan.ClassOf(plan.Compare(other, one)) != plan.Incompatible {
+		t.Errorf("differences %v", plan.Compare(one, other))
+	}
+}
+
+func TestEmptyQueueCanComeBack(t *testing.T) {
+	with, without := chainOf(t, "call to:a"), chainOf(t, "to:a")
+	without.Succeed(with, nil)
+	if found := plan.Compare(without, with); plan.ClassOf(found) == plan.Incompatible {
+		t.Errorf("differences %v", found)
 	}
 }

@@ -147,7 +147,7 @@ func (m *Manifest) isAdded(o *ManifestOperator, old *Manifest) bool {
 		return find(old.Stores, o.Store) == nil && find(old.RetiredStores, o.Store) == nil
 	}
 	place := m.place(o)
-	return place != "" && (!old.hasPlace(place) || lacks(old.tablesIn(place), m.tablesIn(place)))
+	return place != "" && (!old.hasPlace(place) || lacks(old.tablesBefore(place), m.tablesIn(place)))
 }
 
 func (m *Manifest) hasPlace(place string) bool {
@@ -332,9 +332,9 @@ func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int
 		follow = func(from string) (wanted bool) {
 			for _, o := range m.receivers(from) {
 				// The operators of a stream cannot tell a row from a record. So they get one only if nothing behind them has had it. What
-				// lies behind a new store gets the results of that, which are new in any case.
+				// lies behind a new store gets the results of that, which are new in any case, unless that store only holds them for a while.
 				isNew, isOld := false, false
-				for _, later := range m.reached(o.Name, func(o *ManifestOperator) bool { return o.Store != "" && added(o) >= generation }) {
+				for _, later := range m.reached(o.Name, func(o *ManifestOperator) bool { return o.Store != "" && !o.onlyHolds() && added(o) >= generation }) {
 					if m.place(later) != "" {
 						isNew, isOld = isNew || added(later) == generation && later.Past != prop.InWindows, isOld || added(later) < generation
 					}
@@ -496,7 +496,8 @@ func (c *comparison) findBackfills() {
 // returned describes a store that a program has removed, and that this one has again. See [Difference.Resumes].
 func (c *comparison) returned(was, now *ManifestStore) {
 	what := fmt.Sprintf("store %q is back: it continues with the state that an earlier plan left", now.Name)
-	if was.Retired == nil || was.Changelog == "" {
+	o := find(c.new.Operators, now.Operator)
+	if was.Retired == nil || was.Changelog == "" || o != nil && o.onlyHolds() { // that lacks nothing when it is empty
 		c.add(New, now.Operator, now.Changelog, what, "")
 		return
 	}

@@ -23,11 +23,14 @@ type feed struct {
 	tables []string
 	// rows describes how these rows are filtered, mapped and joined on their way, see rowsOf.
 	rows string
-	// keys is the name of the GroupBy that has chosen their keys, or inputKeys. It is "" if another operator has.
+	// keys names the GroupBy that has chosen their keys, or is inputKeys or otherKeys. It is "" if they have several origins.
 	keys string
 }
 
-const inputKeys = "the keys of its input"
+const (
+	inputKeys = "the keys of its input"
+	otherKeys = "the keys that an operator such as SelectKey has chosen"
+)
 
 // senders returns the inputs whose records reach the operator. It only looks the others up.
 func (o *ManifestOperator) senders() []string {
@@ -115,7 +118,7 @@ func (m *Manifest) feedOf(names ...string) (f feed) {
 		case o.ChangesKey() && o.Role == prop.Grouping:
 			keys = append(keys, fmt.Sprintf("the keys of %q", cmp.Or(o.Formerly, o.Name)))
 		case o.ChangesKey():
-			keys = append(keys, "")
+			keys = append(keys, otherKeys)
 		}
 	}
 	if keys = slices.Compact(keys); len(keys) == 1 {
@@ -153,6 +156,20 @@ func (m *Manifest) tablesIn(place string) (tables []string) {
 		if o := &m.Operators[i]; o.Role == prop.Sink && m.place(o) == place && len(o.Inputs) > 0 {
 			if updates := find(m.Operators, o.Inputs[0]); updates != nil && updates.Emits == prop.Updates && m.rowsOf(updates.senders()) != "" {
 				tables = append(tables, m.rowsOf(updates.senders()))
+			}
+		}
+	}
+	return tables
+}
+
+// tablesBefore is tablesIn, but also has the tables whose updates pass operators of a stream on their way to the output.
+func (m *Manifest) tablesBefore(place string) (tables []string) {
+	for i := range m.Operators {
+		if sink := &m.Operators[i]; sink.Role == prop.Sink && m.place(sink) == place {
+			for _, o := range m.walk(sink.senders(), (*ManifestOperator).senders) {
+				if o.Emits == prop.Updates {
+					tables = append(tables, m.rowsOf(o.senders()))
+				}
 			}
 		}
 	}
@@ -207,6 +224,9 @@ func (c *comparison) meaning(was, now *ManifestStore, startOver string) {
 		return
 	}
 	o := find(c.new.Operators, now.Operator)
+	if o != nil && o.State == prop.Queue {
+		return // it stands for nothing once it is empty, see moved.go
+	}
 	isDerived := o != nil && o.Store == now.Name && len(c.new.derivedFrom(o)) > 0
 	recompute := startOver + " and gets all rows; to change only the rows that get an update, set Config.AcceptIncompatiblePlan"
 	before, after := c.old.feedsOf(was), c.new.feedsOf(now)
@@ -234,7 +254,11 @@ func (c *comparison) meaning(was, now *ManifestStore, startOver string) {
 		case !kept && a.topics != nil && b.topics != nil:
 			add(Incompatible, from, "if the new topic continues the former one, first deploy a program that reads both with Merge; otherwise "+startOver)
 		case a.keys != b.keys && a.keys != "" && b.keys != "":
-			add(Incompatible, fmt.Sprintf("it has %s, and would get %s", a.keys, b.keys), "if a GroupBy was renamed, give it Formerly; otherwise "+startOver)
+			unless := "if a GroupBy was renamed, give it Formerly"
+			if a.keys == otherKeys || b.keys == otherKeys {
+				unless = "if these are the same keys, set Config.AcceptIncompatiblePlan"
+			}
+			add(Incompatible, fmt.Sprintf("it has %s, and would get %s", a.keys, b.keys), unless+"; otherwise "+startOver)
 		case !slices.Equal(a.topics, b.topics):
 			add(Safe, from, "")
 			continue
@@ -264,7 +288,7 @@ func listOf(noun string, names []string) string {
 // and the fields of their values. But if one had a store or an output that the other lacks, that would get records only while its task
 // is in the right process. If they had it on different sides of a repartition, it would get some records twice and others never.
 func (m *Manifest) Structure() uint64 {
-	lines := m.placesBehind()
+	lines := m.passages()
 	for i := range m.Stores {
 		s := &m.Stores[i]
 		windows, _ := json.Marshal(s.Windows)

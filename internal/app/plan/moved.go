@@ -15,23 +15,52 @@ import (
 // So a place must be empty if an operator changes sides. Adding or removing an operator needs no such care: that applies to the
 // records which have not passed it yet.
 
-// movedOperators finds the places of both plans across which an operator has moved.
+// passage is a place of a plan with the operators that pass on its records. Only timers can have several of them.
+type passage struct {
+	*Manifest
+	operators []*ManifestOperator
+}
+
+// passageOf finds a place, which can be from another plan. The result has no operators if this plan lacks it.
+func (m *Manifest) passageOf(p Place) passage {
+	found := passage{Manifest: m}
+	for i := range m.Operators {
+		switch o := &m.Operators[i]; {
+		case p.Store == nil && o.Role == prop.Repartition && m.topicOf(*o) == p.Topic, p.Store != nil && o.Store == p.Store.Name && o.Role != prop.Store:
+			found.operators = append(found.operators, o)
+		case p.Store != nil && o.Store == p.Store.Name:
+			for j := range m.Operators {
+				if processor := &m.Operators[j]; slices.Contains(processor.Inputs, o.Name) {
+					found.operators = append(found.operators, processor)
+				}
+			}
+		}
+	}
+	return found
+}
+
+func (p passage) names() (names []string) {
+	for _, o := range p.operators {
+		names = append(names, o.Name)
+	}
+	return names
+}
+
+// inputs returns the input topics whose records can wait in the place.
+func (p passage) inputs() []string { return p.feedOf(p.names()...).topics }
+
+// movedOperators finds the places of both plans whose records would take a way that neither plan has.
 func (c *comparison) movedOperators() {
 	for _, p := range c.old.Places() {
-		was, now := c.old.operatorAt(p), c.new.operatorAt(p)
-		if was == nil || now == nil {
+		was, now := c.old.passageOf(p), c.new.passageOf(p)
+		if was.operators == nil || now.operators == nil {
 			continue
 		}
-		before, after := c.old.sidesOf(was), c.new.sidesOf(now)
-		for _, what := range slices.Sorted(maps.Keys(after)) {
-			a, b, outcome := before[what], after[what], "miss its records"
-			if b.behind > a.behind && b.elsewhere < a.elsewhere {
-				outcome = "get its records twice"
-			} else if b.behind >= a.behind || b.elsewhere <= a.elsewhere {
-				continue
+		for _, check := range []func(was, now passage) (why, instead string){divertedInput, movedPlace, movedFunction} {
+			if why, instead := check(was, now); why != "" {
+				c.needsEmpty(p, now.operators[0].Name, why, instead)
+				break
 			}
-			c.needsEmpty(p, now.Name, fmt.Sprintf("%s has moved and would %s", what, outcome), "keep the order of the operators")
-			break
 		}
 	}
 }
@@ -44,51 +73,38 @@ func (c *comparison) needsEmpty(p Place, operator, why, instead string) {
 	})
 }
 
-// operatorAt returns the operator that passes on the records of a place, or nil. The place can be from another plan.
-func (m *Manifest) operatorAt(p Place) *ManifestOperator {
-	for i := range m.Operators {
-		if o := &m.Operators[i]; p.Store != nil && o.Store == p.Store.Name || p.Store == nil && o.Role == prop.Repartition && m.topicOf(*o) == p.Topic {
-			return o
+// divertedInput finds an input topic whose records have waited in the place, and now go somewhere else.
+func divertedInput(was, now passage) (why, instead string) {
+	for _, topic := range was.inputs() {
+		if !slices.Contains(now.inputs(), topic) && lacks(was.placesFedBy(topic), now.placesFedBy(topic)) {
+			return fmt.Sprintf("the records of topic %s now take another way, and those in it would not", topic), keepOrder
 		}
 	}
-	return nil
+	return "", ""
 }
 
-// sides counts how often something gets the records of a place after they have waited there, and how often without that.
-type sides struct{ behind, elsewhere int }
+const keepOrder = "keep the order of the operators"
 
-// sidesOf returns the sides of everything that gets the same input as the operator of a place, by a description that lasts from plan to plan.
-func (m *Manifest) sidesOf(waiting *ManifestOperator) map[string]sides {
-	found := map[string]sides{}
-	count := func(what string, s sides) {
-		found[what] = sides{found[what].behind + s.behind, found[what].elsewhere + s.elsewhere}
-	}
-	paths := m.pathsAround(waiting)
-	for i := range m.Operators {
-		if o := &m.Operators[i]; o != waiting && m.durablePlace(o) != "" {
-			count(m.durablePlace(o), paths(o))
+// placesFedBy returns the stores and topics that the records of an input topic reach.
+func (m *Manifest) placesFedBy(topic string) (places []string) {
+	for _, source := range m.Operators {
+		if source.Role == prop.Source && source.Topic == topic {
+			places = append(places, m.placesBehind(source.Name)...)
 		}
 	}
-	if waiting.Store != "" && waiting.State != prop.Queue {
-		return found // it emits other records than it gets, so no function can move across it
-	}
-	// An operator without a store often has no name of its own, and gets another one when it moves. So its kind counts too.
-	endsStream := func(o *ManifestOperator) bool { return o.Store != "" && o.State != prop.Queue }
-	inFront := m.walk([]string{waiting.Name}, func(o *ManifestOperator) []string {
-		if endsStream(o) {
-			return nil
-		}
-		return o.senders()
-	})
-	for side, operators := range map[sides][]*ManifestOperator{{behind: 1}: m.reached(waiting.Name, endsStream), {elsewhere: 1}: inFront} {
-		for _, o := range operators {
-			if m.durablePlace(o) == "" && (o.Role == prop.Step || o.Role == prop.Grouping) {
-				count(fmt.Sprintf("operator %q", o.Name), side)
-				count("some operator of the kind "+o.KindLabel, side)
+	return places
+}
+
+// placesBehind returns the stores and topics of an operator, and of all that its records reach.
+func (m *Manifest) placesBehind(operator string) (places []string) {
+	for _, o := range m.behind(operator) {
+		for _, name := range append([]string{o.Name}, o.Inputs...) { // a processor has its stores among its inputs
+			if own := find(m.Operators, name); own != nil && (own == o || own.Role == prop.Store) && m.durablePlace(own) != "" {
+				places = append(places, m.durablePlace(own))
 			}
 		}
 	}
-	return found
+	return places
 }
 
 // durablePlace is [Manifest.place], but also names repartition topics.
@@ -99,43 +115,153 @@ func (m *Manifest) durablePlace(o *ManifestOperator) string {
 	return m.place(o)
 }
 
-// pathsAround returns a function that counts the paths from the input topics of one operator to another: those through the first one,
-// and the others. A branch that is only added to an output, or only removed, changes one of the two numbers. A move changes both.
-func (m *Manifest) pathsAround(waiting *ManifestOperator) func(*ManifestOperator) sides {
-	topics, known := m.feedOf(waiting.Name).topics, map[string]sides{}
-	var paths func(o *ManifestOperator) sides
-	paths = func(o *ManifestOperator) sides {
-		s, ok := known[o.Name]
-		if ok {
-			return s
+// movedPlace finds a store, an output or a repartition that has changed sides. A branch that is only added to an output, or only
+// removed, changes one of its two numbers of paths. A move changes both.
+func movedPlace(was, now passage) (why, instead string) {
+	before, after := was.paths(was.inputs()), now.paths(was.inputs())
+	for _, place := range slices.Sorted(maps.Keys(after)) {
+		switch a, b := before[place], after[place]; {
+		case b.through > a.through && b.around < a.around:
+			return place + " has moved and would get its records twice", keepOrder
+		case b.through < a.through && b.around > a.around:
+			return place + " has moved and would miss its records", keepOrder
 		}
-		known[o.Name] = s // a manifest from a file could have a cycle
-		if o.Role == prop.Source && slices.Contains(topics, o.Topic) {
-			s.elsewhere = 1
-		}
-		for _, name := range slices.Concat(m.writersOf(o)...) {
-			if sender := find(m.Operators, name); sender != nil {
-				from := paths(sender)
-				s = sides{s.behind + from.behind, s.elsewhere + from.elsewhere}
-			}
-		}
-		if o == waiting {
-			s = sides{behind: s.behind + s.elsewhere}
-		}
-		known[o.Name] = s
-		return s
 	}
-	return paths
+	return "", ""
 }
 
-// placesBehind returns a line for each place and each store or topic behind it, for [Manifest.Structure].
-func (m *Manifest) placesBehind() (lines []string) {
+// pathCount counts the paths on which records reach an operator: those through a passage, and the others.
+type pathCount struct{ through, around int }
+
+func (a pathCount) plus(b pathCount) pathCount {
+	return pathCount{a.through + b.through, a.around + b.around}
+}
+
+// paths counts the paths from some input topics to each other store and topic.
+func (p passage) paths(topics []string) map[string]pathCount {
+	known := map[string]pathCount{}
+	var pathsTo func(o *ManifestOperator) pathCount
+	pathsTo = func(o *ManifestOperator) pathCount {
+		n, ok := known[o.Name]
+		if ok {
+			return n
+		}
+		known[o.Name] = n // a manifest from a file could have a cycle
+		if o.Role == prop.Source && slices.Contains(topics, o.Topic) {
+			n.around = 1
+		}
+		for _, name := range slices.Concat(p.writersOf(o)...) {
+			if sender := find(p.Operators, name); sender != nil {
+				n = n.plus(pathsTo(sender))
+			}
+		}
+		if slices.Contains(p.operators, o) {
+			n = pathCount{through: n.through + n.around}
+		}
+		known[o.Name] = n
+		return n
+	}
+	byPlace := map[string]pathCount{}
+	for i := range p.Operators {
+		if o := &p.Operators[i]; p.durablePlace(o) != "" && !slices.Contains(p.operators, o) {
+			byPlace[p.durablePlace(o)] = byPlace[p.durablePlace(o)].plus(pathsTo(o))
+		}
+	}
+	return byPlace
+}
+
+// movedFunction finds an operator without a store that has changed sides. Most of them have no name of their own, and get another one when
+// they move. They can also be split or change their kind on the way. So any loss on one side with a gain on the other may be a move. That
+// does not hold for an aggregation, whose two sides have different records.
+func movedFunction(was, now passage) (why, instead string) {
+	wasFront, wasBehind := was.functions(now.Manifest)
+	nowFront, nowBehind := now.functions(was.Manifest)
+	for _, move := range []struct {
+		lost, gained []function
+		outcome      string
+	}{
+		{without(wasFront, nowFront), without(nowBehind, wasBehind), "get its records twice"},
+		{without(wasBehind, nowBehind), without(nowFront, wasFront), "miss its records"},
+	} {
+		for _, f := range move.lost {
+			if f.name != "" && slices.Contains(move.gained, f) {
+				return fmt.Sprintf("operator %q has moved and would %s", f.name, move.outcome), keepOrder
+			}
+		}
+		if o := now.operators[0]; len(move.lost) > 0 && len(move.gained) > 0 && (!o.Final() || o.Emits == prop.Records) {
+			return fmt.Sprintf("one side of it has lost a %s and the other has gained a %s, which would %s if it is the same",
+				move.lost[0].kind, move.gained[0].kind, move.outcome), "if the two changes are unrelated, deploy them one after the other"
+		}
+	}
+	return "", ""
+}
+
+// function is an operator without a store, as far as two plans can tell it from others.
+type function struct {
+	name   string // "" unless both plans have it
+	kind   string
+	tables string // the stores that it looks up
+}
+
+// without returns the functions of a list that are left when each one of another list has taken its equal away.
+func without(list, other []function) []function {
+	list = slices.Clone(list)
+	for _, f := range other {
+		if i := slices.Index(list, f); i >= 0 {
+			list = slices.Delete(list, i, i+1)
+		}
+	}
+	return list
+}
+
+// functions returns those on each side of the passage, up to the next store that computes something. It leaves out the ones that
+// lead to nothing which another plan has too, and those that only peek.
+func (p passage) functions(other *Manifest) (front, behind []function) {
+	computes := func(o *ManifestOperator) bool {
+		return o.Store != "" && !o.onlyHolds() && !slices.Contains(p.operators, o)
+	}
+	isShared := func(place string) bool {
+		return slices.ContainsFunc(other.Operators, func(o ManifestOperator) bool { return other.durablePlace(&o) == place })
+	}
+	describe := func(operators []*ManifestOperator) (list []function) {
+		for _, o := range operators {
+			f := function{kind: o.KindLabel}
+			if find(other.Operators, o.Name) != nil {
+				f.name = o.Name
+			}
+			if o.Role != prop.Step && o.Role != prop.Grouping || o.Store != "" || slices.Contains(p.operators, o) ||
+				f.name == "" && o.Calls == prop.ForEffects || !slices.ContainsFunc(p.placesBehind(o.Name), isShared) {
+				continue
+			}
+			f.tables = p.rowsOf(o.Inputs[len(o.senders()):])
+			list = append(list, f)
+		}
+		return list
+	}
+	for _, o := range p.operators {
+		behind = append(behind, describe(p.reached(o.Name, computes))...)
+	}
+	return describe(p.walk(p.names(), func(o *ManifestOperator) []string {
+		if computes(o) {
+			return nil
+		}
+		return o.senders()
+	})), behind
+}
+
+// onlyHolds reports whether the store of an operator has nothing but records or updates that it is going to pass on.
+func (o *ManifestOperator) onlyHolds() bool {
+	return o.State == prop.Queue || o.Holds == prop.HoldsUpdates
+}
+
+// passages describes the inputs of each place and what lies behind it, for [Manifest.Structure].
+func (m *Manifest) passages() (lines []string) {
 	for _, p := range m.Places() {
-		if waiting := m.operatorAt(p); waiting != nil {
-			for _, o := range m.behind(waiting.Name) {
-				if later := m.durablePlace(o); later != "" {
-					lines = append(lines, fmt.Sprint(p, " before ", later))
-				}
+		passage := m.passageOf(p)
+		lines = append(lines, fmt.Sprint(p, " from ", passage.inputs()))
+		for _, o := range passage.operators {
+			for _, later := range m.placesBehind(o.Name) {
+				lines = append(lines, fmt.Sprint(p, " before ", later))
 			}
 		}
 	}
@@ -160,7 +286,7 @@ func (c *comparison) newCopies() {
 		}
 		inFront := c.new.walk(senders, (*ManifestOperator).senders)
 		for _, p := range c.old.Places() {
-			if p.Drains() && slices.Contains(inFront, c.new.operatorAt(p)) {
+			if now := c.new.passageOf(p).operators; p.Drains() && now != nil && slices.Contains(inFront, now[0]) {
 				c.needsEmpty(p, table.Name, fmt.Sprintf("a new lookup would give its records the rows that store %q has now", table.CopyOf),
 					"set Config.AcceptIncompatiblePlan if these rows will do")
 			}

@@ -87,7 +87,7 @@ func (d Difference) Abandons(p Place) bool {
 func (d *Difference) Loses(p Place, why string) {
 	do := "stop the app, and run the former program with --drain (Config.Drain) until it ends"
 	if p.Store != nil && p.Store.Holds == prop.HoldsUpdates {
-		do = "they wait for a time, so first deploy a program that keeps the operator with UntilTimeLimit(0)"
+		do = "they wait for a time, so first deploy a program that keeps the operator with UntilTimeLimit(0), and run it until their former limit has passed"
 	} else if !p.Drains() {
 		do = "they wait for a time, so first deploy a program that keeps the operator but passes it no new records"
 	}
