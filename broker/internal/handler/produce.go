@@ -44,9 +44,10 @@ type produceOp struct {
 func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.ProduceRequest)
 	op := newProduceOp(h, request, body, respond)
+	now := h.Now()
 	var deadline time.Time
 	if body.Acks == -1 {
-		deadline = h.Now().Add(time.Duration(max(body.TimeoutMillis, 0)) * time.Millisecond)
+		deadline = now.Add(time.Duration(max(body.TimeoutMillis, 0)) * time.Millisecond)
 	}
 	image := h.Image()
 	who := h.authorizer.Caller(request)
@@ -64,8 +65,9 @@ func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			op.flat[tag].Partition = p.Partition
-			at := sequencePlaceOf(t, p)
+			at := sequencePlaceOf(t, p, now)
 			switch target := op.check(err, name, id, p, tag); {
+			case err == kerr.TopicAuthorizationFailed, err == kerr.TransactionalIDAuthorizationFailed: // this client must not hold up a producer
 			case target == nil:
 				h.refusedFirsts.note(at, nil)
 			case record.Batch(p.Records).IsTransactional():

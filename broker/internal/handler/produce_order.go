@@ -4,6 +4,7 @@ import (
 	"hash/maphash"
 	"math"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -21,11 +22,13 @@ import (
 // clients then give A up, and others take a new epoch and send both again, which leaves B, A, B.
 //
 // So the broker remembers a refused batch until the log knows its producer, and refuses the batches that were sent behind it.
-// Kafka does this for empty logs and for the second protocol of transactions (KAFKA-15591, KAFKA-18202).
+// Kafka closes a part of this gap: it demands the number 0 in an empty log and in the second protocol of transactions (KAFKA-15591, KAFKA-18202).
 const (
 	// maxSentBehind is how many batches can be on their way behind one that is refused: a producer has at most five in flight. More
 	// are not refused. They show that the producer has gone on, for example because another leader has taken the batch.
 	maxSentBehind = 4
+	// maxTimeBehind is how much later they can arrive.
+	maxTimeBehind = time.Minute
 	// maxRefusedFirsts bounds the memory. An entry is needed only for a moment, so all are dropped when there are so many.
 	maxRefusedFirsts = 1 << 16
 )
@@ -35,12 +38,13 @@ type sequencePlace struct {
 	stream     uint64 // hash of the partition, the producer id and the epoch
 	producerID int64
 	sequence   int32
+	arrival    time.Time
 }
 
 var streamSeed = maphash.MakeSeed()
 
 // sequencePlaceOf uses the topic as the request names it, because this broker may not know it yet.
-func sequencePlaceOf(t *kmsg.ProduceRequestTopic, p *kmsg.ProduceRequestTopicPartition) sequencePlace {
+func sequencePlaceOf(t *kmsg.ProduceRequestTopic, p *kmsg.ProduceRequestTopicPartition, now time.Time) sequencePlace {
 	b := record.Batch(p.Records)
 	if len(b) < record.HeaderSize || b.ProducerID() < 0 {
 		return sequencePlace{}
@@ -53,7 +57,7 @@ func sequencePlaceOf(t *kmsg.ProduceRequestTopic, p *kmsg.ProduceRequestTopicPar
 		epoch      int16
 	}
 	hash := maphash.Comparable(streamSeed, stream{t.Topic, t.TopicID, p.Partition, b.ProducerID(), b.ProducerEpoch()})
-	return sequencePlace{stream: hash | 1, producerID: b.ProducerID(), sequence: b.BaseSequence()}
+	return sequencePlace{stream: hash | 1, producerID: b.ProducerID(), sequence: b.BaseSequence(), arrival: now}
 }
 
 // refusedFirsts has the refused batches of producers that the log does not know. Safe for concurrent use.
@@ -64,13 +68,14 @@ type refusedFirsts struct {
 
 type refusedFirst struct {
 	sequence int32
+	when     time.Time
 	behind   int // how many batches were refused because of it
 }
 
-// precedes reports whether the refused batch comes before a sequence number. The numbers wrap around.
-func (r refusedFirst) precedes(sequence int32) bool {
-	distance := record.AddSequence(sequence, -r.sequence)
-	return distance > 0 && distance < math.MaxInt32/2
+// isOvertakenBy reports whether a batch may have been sent behind the refused one. Sequence numbers wrap around.
+func (r refusedFirst) isOvertakenBy(at sequencePlace) bool {
+	distance := record.AddSequence(at.sequence, -r.sequence)
+	return distance > 0 && distance < math.MaxInt32/2 && r.behind < maxSentBehind && at.arrival.Sub(r.when) < maxTimeBehind
 }
 
 // blocks reports whether a batch must be refused, because it would overtake a refused one.
@@ -78,7 +83,7 @@ func (f *refusedFirsts) blocks(at sequencePlace, p partition.Partition) bool {
 	f.mu.Lock()
 	first, ok := f.byStream[at.stream]
 	f.mu.Unlock()
-	return ok && first.precedes(at.sequence) && first.behind < maxSentBehind && !knows(p, at)
+	return ok && first.isOvertakenBy(at) && !knows(p, at)
 }
 
 // note is called when a batch has been appended or refused. p is nil if it has not reached its partition.
@@ -92,14 +97,14 @@ func (f *refusedFirsts) note(at sequencePlace, p partition.Partition) {
 	switch first, ok := f.byStream[at.stream]; {
 	case known:
 		delete(f.byStream, at.stream)
-	case ok && first.precedes(at.sequence) && first.behind < maxSentBehind:
+	case ok && first.isOvertakenBy(at):
 		first.behind++
 		f.byStream[at.stream] = first
 	default:
 		if f.byStream == nil || len(f.byStream) >= maxRefusedFirsts {
 			f.byStream = map[uint64]refusedFirst{}
 		}
-		f.byStream[at.stream] = refusedFirst{sequence: at.sequence}
+		f.byStream[at.stream] = refusedFirst{sequence: at.sequence, when: at.arrival}
 	}
 }
 
