@@ -114,6 +114,7 @@ func TestPlaceMustBeEmptyIfAnOperatorMovesAcrossIt(t *testing.T) {
 		{"filter repartition:r last to:a", "repartition:r last filter to:a", "", false},
 		{"to:a hourly to:b", "to:a hourly to:a to:b", "", false},
 		{"filter hourly to:a", "hourly filter to:a", "", true},
+		{"filter repartition:r to:a", "filter to:b branch filter repartition:r map to:a", "", false},
 		{"peek call to:a", "call peek to:a", "", true},
 		{"merge:x repartition:r to:a", "repartition:r to:a", "", false},
 	} {
@@ -145,6 +146,12 @@ func TestPlaceMustBeEmptyIfOneOfItsInputsGoesElsewhere(t *testing.T) {
 	if got := placesToDrain(chainOf(t, "merge:x call to:a"), chainOf(t, "call to:a from:x to:b")); got != "call" {
 		t.Errorf("drain %q", got)
 	}
+	if got := placesToDrain(chainOf(t, "call to:a"), chainOf(t, "from:x call to:b")); got != "call" {
+		t.Errorf("drain %q for another input", got)
+	}
+	if got := placesToDrain(chainOf(t, "merge:x hourly to:a"), chainOf(t, "hourly to:a from:x to:b")); got != "" {
+		t.Errorf("drain %q, although the windows only lose an input", got)
+	}
 }
 
 // An output got all rows of its table again when a deploy removed a Peek in front of it, and a new Suppress there was refused.
@@ -163,6 +170,12 @@ func TestOutputOfATableStaysTheSameWhenItsWayChanges(t *testing.T) {
 	}
 }
 
+func TestOutputCannotGetTheTableInFrontOfItsOwn(t *testing.T) {
+	if found := plan.Compare(chainOf(t, "table filter last to:a"), chainOf(t, "table to:a")); plan.ClassOf(found) != plan.Incompatible {
+		t.Errorf("differences %v", found)
+	}
+}
+
 func TestStoreCannotGetOtherKeysFromSelectKey(t *testing.T) {
 	one, other := chainOf(t, "repartition:r last to:a"), chainOf(t, "key repartition:r last to:a")
 	if plan.ClassOf(plan.Compare(one, other)) != plan.Incompatible || plan.ClassOf(plan.Compare(other, one)) != plan.Incompatible {
@@ -170,10 +183,12 @@ func TestStoreCannotGetOtherKeysFromSelectKey(t *testing.T) {
 	}
 }
 
-func TestEmptyQueueCanComeBack(t *testing.T) {
-	with, without := chainOf(t, "call to:a"), chainOf(t, "to:a")
-	without.Succeed(with, nil)
-	if found := plan.Compare(without, with); plan.ClassOf(found) == plan.Incompatible {
-		t.Errorf("differences %v", found)
+func TestQueueCanComeBackIfItWasEmpty(t *testing.T) {
+	for holding, want := range map[string]plan.Class{"": plan.New, plan.HoldingText([]string{"call"}): plan.Incompatible} {
+		with, without := chainOf(t, "call to:a"), chainOf(t, "to:a")
+		without.Succeed(with, plan.Commits{"in": {{Offset: 1, Metadata: plan.CommitMetadata{Holding: holding}}}})
+		if found := plan.Compare(without, with); plan.ClassOf(found) != want {
+			t.Errorf("differences %v, want %s", found, want)
+		}
 	}
 }

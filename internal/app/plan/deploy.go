@@ -95,17 +95,30 @@ func (c Commits) sum(topics []string) uint32 {
 	return h.Sum32()
 }
 
+// hold reports whether something waited in a store at one of the commits.
+func (c Commits) hold(store string) bool {
+	for _, partitions := range c {
+		if slices.ContainsFunc(partitions, func(one Commit) bool { return one.Metadata.Holds(store) }) {
+			return true
+		}
+	}
+	return false
+}
+
 // Retirement records how far the app was when a deploy removed a store.
 type Retirement struct {
 	// Topics are those in front of the store, and Sum is a checksum of their committed offsets.
 	Topics []string `json:"topics"`
 	Sum    uint32   `json:"sum"`
+	// Held is set if records were waiting in the store.
+	Held bool `json:"held,omitempty"`
 }
 
 // Translate replaces each [Retirement] by an equivalent one for other offsets of the same records.
 func (m *Manifest) Translate(before, after Commits) {
 	translate := func(r Retirement) *Retirement { // the sums differ by as much as before
-		return &Retirement{r.Topics, r.Sum ^ before.sum(r.Topics) ^ after.sum(r.Topics)}
+		r.Sum ^= before.sum(r.Topics) ^ after.sum(r.Topics)
+		return &r
 	}
 	m.RetiredStores, m.RetiredOutputs = slices.Clone(m.RetiredStores), slices.Clone(m.RetiredOutputs)
 	for i, s := range m.RetiredStores {
@@ -226,7 +239,7 @@ func (m *Manifest) retire(old *Manifest, commits Commits) {
 		}
 		if o := find(old.Operators, s.Operator); o != nil && find(old.Stores, s.Name) != nil {
 			before := old.topicsBefore(o)
-			s.Retired = &Retirement{before, commits.sum(before)}
+			s.Retired = &Retirement{before, commits.sum(before), commits.hold(s.Name)}
 		}
 		m.RetiredStores = append(m.RetiredStores, s)
 	}
@@ -497,7 +510,7 @@ func (c *comparison) findBackfills() {
 func (c *comparison) returned(was, now *ManifestStore) {
 	what := fmt.Sprintf("store %q is back: it continues with the state that an earlier plan left", now.Name)
 	o := find(c.new.Operators, now.Operator)
-	if was.Retired == nil || was.Changelog == "" || o != nil && o.onlyHolds() { // that lacks nothing when it is empty
+	if was.Retired == nil || was.Changelog == "" || o != nil && o.onlyHolds() && !was.Retired.Held { // an empty queue has missed nothing
 		c.add(New, now.Operator, now.Changelog, what, "")
 		return
 	}

@@ -163,7 +163,7 @@ func (m *Manifest) retireOutputs(old *Manifest, commits Commits) {
 	for i := range old.Operators {
 		if o := &old.Operators[i]; o.Role == prop.Sink && find(all, old.place(o)) == nil {
 			before := old.topicsBefore(o)
-			all = append(all, RetiredOutput{old.place(o), Retirement{before, commits.sum(before)}})
+			all = append(all, RetiredOutput{old.place(o), Retirement{Topics: before, Sum: commits.sum(before)}})
 		}
 	}
 	m.RetiredOutputs = slices.DeleteFunc(all, func(retired RetiredOutput) bool { return m.hasPlace(retired.Place) })

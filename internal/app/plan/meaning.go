@@ -166,7 +166,12 @@ func (m *Manifest) tablesIn(place string) (tables []string) {
 func (m *Manifest) tablesBefore(place string) (tables []string) {
 	for i := range m.Operators {
 		if sink := &m.Operators[i]; sink.Role == prop.Sink && m.place(sink) == place {
-			for _, o := range m.walk(sink.senders(), (*ManifestOperator).senders) {
+			for _, o := range m.walk(sink.senders(), func(o *ManifestOperator) []string {
+				if o.Emits == prop.Updates || o.Store != "" && !o.onlyHolds() {
+					return nil
+				}
+				return o.senders()
+			}) {
 				if o.Emits == prop.Updates {
 					tables = append(tables, m.rowsOf(o.senders()))
 				}
@@ -211,7 +216,13 @@ func (m *Manifest) feedsOf(store *ManifestStore) (feeds []feed) {
 
 // meaning compares what a store that both plans have stands for. startOver is the advice for continuing without its contents.
 func (c *comparison) meaning(was, now *ManifestStore, startOver string) {
+	o := find(c.new.Operators, now.Operator)
+	isQueue := o != nil && o.State == prop.Queue // it stands for nothing once it is empty
 	add := func(class Class, what, do string) {
+		if class == Incompatible && isQueue {
+			c.needsEmpty(Place{now.Operator, was.Changelog, was}, now.Operator, what, "undo that change")
+			return
+		}
 		topic := ""
 		if class == Incompatible {
 			topic = was.Changelog
@@ -222,10 +233,6 @@ func (c *comparison) meaning(was, now *ManifestStore, startOver string) {
 		add(Incompatible, fmt.Sprintf("it has the results of %s, and would continue them as those of %s", was.KindLabel, now.KindLabel),
 			"if they mean the same, give the operator the option Migrate, from their type to itself; otherwise "+startOver)
 		return
-	}
-	o := find(c.new.Operators, now.Operator)
-	if o != nil && o.State == prop.Queue {
-		return // it stands for nothing once it is empty, see moved.go
 	}
 	isDerived := o != nil && o.Store == now.Name && len(c.new.derivedFrom(o)) > 0
 	recompute := startOver + " and gets all rows; to change only the rows that get an update, set Config.AcceptIncompatiblePlan"
@@ -253,7 +260,7 @@ func (c *comparison) meaning(was, now *ManifestStore, startOver string) {
 			add(Incompatible, from, "its rows would be read as those of the other input: keep the order of the inputs, or "+startOver)
 		case !kept && a.topics != nil && b.topics != nil:
 			add(Incompatible, from, "if the new topic continues the former one, first deploy a program that reads both with Merge; otherwise "+startOver)
-		case a.keys != b.keys && a.keys != "" && b.keys != "":
+		case a.keys != b.keys && a.keys != "" && b.keys != "" && !isQueue:
 			unless := "if a GroupBy was renamed, give it Formerly"
 			if a.keys == otherKeys || b.keys == otherKeys {
 				unless = "if these are the same keys, set Config.AcceptIncompatiblePlan"

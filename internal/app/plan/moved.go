@@ -3,6 +3,7 @@ package plan
 import (
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/prop"
@@ -49,8 +50,16 @@ func (p passage) names() (names []string) {
 // inputs returns the input topics whose records can wait in the place.
 func (p passage) inputs() []string { return p.feedOf(p.names()...).topics }
 
-// movedOperators finds the places of both plans whose records would take a way that neither plan has.
+// aggregates reports whether the place has results of its own, and not the records that it got.
+func (p passage) aggregates() bool {
+	return p.operators[0].Final() && p.operators[0].Emits == prop.Rows || p.operators[0].Holds == prop.HoldsSamples
+}
+
+// movedOperators finds the places of both plans whose records would skip an operator, pass it twice, or reach the wrong one.
 func (c *comparison) movedOperators() {
+	if reflect.DeepEqual(c.old.Operators, c.new.Operators) {
+		return
+	}
 	for _, p := range c.old.Places() {
 		was, now := c.old.passageOf(p), c.new.passageOf(p)
 		if was.operators == nil || now.operators == nil {
@@ -76,8 +85,9 @@ func (c *comparison) needsEmpty(p Place, operator, why, instead string) {
 // divertedInput finds an input topic whose records have waited in the place, and now go somewhere else.
 func divertedInput(was, now passage) (why, instead string) {
 	for _, topic := range was.inputs() {
-		if !slices.Contains(now.inputs(), topic) && lacks(was.placesFedBy(topic), now.placesFedBy(topic)) {
-			return fmt.Sprintf("the records of topic %s now take another way, and those in it would not", topic), keepOrder
+		if !now.aggregates() && !slices.Contains(now.inputs(), topic) && lacks(was.placesFedBy(topic), now.placesFedBy(topic)) {
+			return fmt.Sprintf("the records of topic %s now take another way, and those in it would not", topic),
+				"set Config.AcceptIncompatiblePlan if they may keep their former way"
 		}
 	}
 	return "", ""
@@ -177,64 +187,56 @@ func movedFunction(was, now passage) (why, instead string) {
 	wasFront, wasBehind := was.functions(now.Manifest)
 	nowFront, nowBehind := now.functions(was.Manifest)
 	for _, move := range []struct {
-		lost, gained []function
-		outcome      string
+		from, to [2][]function // a side before and after the deploy
+		outcome  string
 	}{
-		{without(wasFront, nowFront), without(nowBehind, wasBehind), "get its records twice"},
-		{without(wasBehind, nowBehind), without(nowFront, wasFront), "miss its records"},
+		{[2][]function{wasFront, nowFront}, [2][]function{wasBehind, nowBehind}, "get its records twice"},
+		{[2][]function{wasBehind, nowBehind}, [2][]function{wasFront, nowFront}, "miss its records"},
 	} {
-		for _, f := range move.lost {
-			if f.name != "" && slices.Contains(move.gained, f) {
+		for _, f := range move.from[0] {
+			if slices.Contains(move.to[1], f) && !slices.Contains(move.from[1], f) && !slices.Contains(move.to[0], f) {
 				return fmt.Sprintf("operator %q has moved and would %s", f.name, move.outcome), keepOrder
 			}
 		}
-		if o := now.operators[0]; len(move.lost) > 0 && len(move.gained) > 0 && (!o.Final() || o.Emits == prop.Records) {
+		if lost, gained := without(move.from[0], move.from[1]), without(move.to[1], move.to[0]); len(lost) > 0 && len(gained) > 0 && !now.aggregates() {
 			return fmt.Sprintf("one side of it has lost a %s and the other has gained a %s, which would %s if it is the same",
-				move.lost[0].kind, move.gained[0].kind, move.outcome), "if the two changes are unrelated, deploy them one after the other"
+				lost[0].KindLabel, gained[0].KindLabel, move.outcome), "if the two changes are unrelated, deploy them one after the other"
 		}
 	}
 	return "", ""
 }
 
-// function is an operator without a store, as far as two plans can tell it from others.
+// function is an operator without a store of its own.
 type function struct {
-	name   string // "" unless both plans have it
-	kind   string
-	tables string // the stores that it looks up
+	name, KindLabel string
+	tables          string // the stores that it looks up
 }
 
-// without returns the functions of a list that are left when each one of another list has taken its equal away.
+// without returns the functions of a list that have no counterpart in another one. It ignores names, because a default name
+// can change when another operator is added.
 func without(list, other []function) []function {
 	list = slices.Clone(list)
 	for _, f := range other {
-		if i := slices.Index(list, f); i >= 0 {
+		if i := slices.IndexFunc(list, func(g function) bool { return g.KindLabel == f.KindLabel && g.tables == f.tables }); i >= 0 {
 			list = slices.Delete(list, i, i+1)
 		}
 	}
 	return list
 }
 
-// functions returns those on each side of the passage, up to the next store that computes something. It leaves out the ones that
-// lead to nothing which another plan has too, and those that only peek.
+// functions returns those on each side of the passage, up to the next table, aggregation or join of streams. It leaves out the
+// ones that only peek, and those that lead to no store or topic which another plan has too.
 func (p passage) functions(other *Manifest) (front, behind []function) {
 	computes := func(o *ManifestOperator) bool {
 		return o.Store != "" && !o.onlyHolds() && !slices.Contains(p.operators, o)
 	}
-	isShared := func(place string) bool {
-		return slices.ContainsFunc(other.Operators, func(o ManifestOperator) bool { return other.durablePlace(&o) == place })
-	}
+	leading := p.leadingTo(other)
 	describe := func(operators []*ManifestOperator) (list []function) {
 		for _, o := range operators {
-			f := function{kind: o.KindLabel}
-			if find(other.Operators, o.Name) != nil {
-				f.name = o.Name
+			isFunction := (o.Role == prop.Step || o.Role == prop.Grouping) && o.Store == "" && !slices.Contains(p.operators, o)
+			if isFunction && o.Calls != prop.ForEffects && slices.Contains(leading, o) {
+				list = append(list, function{name: o.Name, KindLabel: o.KindLabel, tables: p.rowsOf(o.Inputs[len(o.senders()):])})
 			}
-			if o.Role != prop.Step && o.Role != prop.Grouping || o.Store != "" || slices.Contains(p.operators, o) ||
-				f.name == "" && o.Calls == prop.ForEffects || !slices.ContainsFunc(p.placesBehind(o.Name), isShared) {
-				continue
-			}
-			f.tables = p.rowsOf(o.Inputs[len(o.senders()):])
-			list = append(list, f)
 		}
 		return list
 	}
@@ -249,6 +251,21 @@ func (p passage) functions(other *Manifest) (front, behind []function) {
 	})), behind
 }
 
+// leadingTo returns the operators whose records reach a store or a topic that another plan has too.
+func (m *Manifest) leadingTo(other *Manifest) []*ManifestOperator {
+	shared := map[string]bool{}
+	for i := range other.Operators {
+		shared[other.durablePlace(&other.Operators[i])] = true
+	}
+	var writers []string
+	for i := range m.Operators {
+		if o := &m.Operators[i]; m.durablePlace(o) != "" && shared[m.durablePlace(o)] {
+			writers = append(writers, slices.Concat(m.writersOf(o)...)...)
+		}
+	}
+	return m.walk(writers, (*ManifestOperator).senders)
+}
+
 // onlyHolds reports whether the store of an operator has nothing but records or updates that it is going to pass on.
 func (o *ManifestOperator) onlyHolds() bool {
 	return o.State == prop.Queue || o.Holds == prop.HoldsUpdates
@@ -257,6 +274,9 @@ func (o *ManifestOperator) onlyHolds() bool {
 // passages describes the inputs of each place and what lies behind it, for [Manifest.Structure].
 func (m *Manifest) passages() (lines []string) {
 	for _, p := range m.Places() {
+		if p.Store != nil && p.Store.Permanent {
+			continue // that of an entity is a place only while it has a timeout or a call, which a rolling deploy may add
+		}
 		passage := m.passageOf(p)
 		lines = append(lines, fmt.Sprint(p, " from ", passage.inputs()))
 		for _, o := range passage.operators {
@@ -279,8 +299,12 @@ func (c *comparison) newCopies() {
 		var senders []string
 		for _, rows := range c.new.behind(table.Name) {
 			for _, o := range c.new.Operators {
-				if slices.Contains(o.Inputs[len(o.senders()):], rows.Name) {
-					senders = append(senders, o.senders()...)
+				streams := o.senders()
+				if o.Holds == prop.HoldsUnmatched { // it also gets the updates of its table
+					streams = streams[:1]
+				}
+				if slices.Contains(o.Inputs[len(streams):], rows.Name) {
+					senders = append(senders, streams...)
 				}
 			}
 		}
