@@ -89,17 +89,20 @@ func (g *guest) leave() {
 		if err != nil {
 			return -1
 		}
-		return response.(*kmsg.UnregisterBrokerResponse).ErrorCode
+		if code := response.(*kmsg.UnregisterBrokerResponse).ErrorCode; code != kerr.BrokerIDNotRegistered.Code {
+			return code
+		}
+		return 0 // an earlier attempt has succeeded
 	})
 	g.drains = false
 	c.say("node %d was removed", guestID)
 	c.stats.hit(nodeRemoved)
 }
 
-// until repeats a request until it succeeds, or has succeeded before.
+// until repeats a request until it succeeds.
 func (g *guest) until(ask func() int16) {
 	s := g.node.c.s
-	for code := ask(); code != 0 && code != kerr.BrokerIDNotRegistered.Code; code = ask() {
+	for ask() != 0 {
 		s.sleep(s.between(50*time.Millisecond, 300*time.Millisecond))
 	}
 }
