@@ -184,21 +184,20 @@ func (p passage) paths(topics []string) map[string]pathCount {
 // they move. They can also be split or change their kind on the way. So any loss on one side with a gain on the other may be a move. That
 // does not hold for an aggregation, whose two sides have different records.
 func movedFunction(was, now passage) (why, instead string) {
-	wasFront, wasBehind := was.functions(now.Manifest)
-	nowFront, nowBehind := now.functions(was.Manifest)
+	type side struct{ was, now []function }
+	var front, behind side
+	front.was, behind.was = was.functions(now.Manifest)
+	front.now, behind.now = now.functions(was.Manifest)
 	for _, move := range []struct {
-		from, to [2][]function // a side before and after the deploy
+		from, to side
 		outcome  string
-	}{
-		{[2][]function{wasFront, nowFront}, [2][]function{wasBehind, nowBehind}, "get its records twice"},
-		{[2][]function{wasBehind, nowBehind}, [2][]function{wasFront, nowFront}, "miss its records"},
-	} {
-		for _, f := range move.from[0] {
-			if slices.Contains(move.to[1], f) && !slices.Contains(move.from[1], f) && !slices.Contains(move.to[0], f) {
+	}{{front, behind, "get its records twice"}, {behind, front, "miss its records"}} {
+		for _, f := range move.from.was {
+			if slices.Contains(move.to.now, f) && !slices.Contains(move.from.now, f) && !slices.Contains(move.to.was, f) {
 				return fmt.Sprintf("operator %q has moved and would %s", f.name, move.outcome), keepOrder
 			}
 		}
-		if lost, gained := without(move.from[0], move.from[1]), without(move.to[1], move.to[0]); len(lost) > 0 && len(gained) > 0 && !now.aggregates() {
+		if lost, gained := without(move.from.was, move.from.now), without(move.to.now, move.to.was); len(lost) > 0 && len(gained) > 0 && !now.aggregates() {
 			return fmt.Sprintf("one side of it has lost a %s and the other has gained a %s, which would %s if it is the same",
 				lost[0].KindLabel, gained[0].KindLabel, move.outcome), "if the two changes are unrelated, deploy them one after the other"
 		}
