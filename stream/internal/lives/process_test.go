@@ -166,6 +166,12 @@ func (l *life) stop(p *process) {
 	case 2:
 		p.fuse.Store(int64(1 + l.IntN(3)))
 	}
+	l.askToStop(p)
+}
+
+// askToStop ends a process cleanly, unless it has a fuse.
+func (l *life) askToStop(p *process) {
+	l.t.Helper()
 	p.stop()
 	if l.await(p.name+" has stopped", p.ended); p.isCut() {
 		l.kill(p)
@@ -178,13 +184,19 @@ func (l *life) stop(p *process) {
 // stopAll stops all processes. It then writes some input, which is unread at the next start.
 func (l *life) stopAll() {
 	l.t.Helper()
+	l.stopAllBy(l.stop)
+}
+
+// stopAllBy is stopAll with a function that ends a process and forgets it.
+func (l *life) stopAllBy(stop func(*process)) {
+	l.t.Helper()
 	if len(l.processes) > 0 {
 		l.dirs = nil
 	}
 	for len(l.processes) > 0 {
 		p := l.processes[0]
 		l.dirs = append(l.dirs, p.dir)
-		l.stop(p)
+		stop(p)
 	}
 	l.write()
 }

@@ -208,7 +208,10 @@ func (l *life) continueAfterLoss() {
 	l.settings.AcceptLostRecords = l.step.refused > 0 || len(l.whole.Sinks) > 0 // a sink can notice the loss later
 	l.startAll()
 	l.settle()
-	l.stopAll()
+	l.stopAllBy(func(p *process) { // a kill could come before the sinks have accepted their loss
+		l.forget(p)
+		l.askToStop(p)
+	})
 	l.expire()
 	l.settings.AcceptLostRecords = false
 
