@@ -75,7 +75,7 @@ var engineBugs = []bug{
 	{mutant.RevokedTaskCommits, 30},
 	{mutant.LeftTaskNotAborted, 100},
 	{mutant.RestoreTrustsEnd, 100},
-	{mutant.GreatestWatermark, 30},
+	{mutant.GreatestWatermark, 200},
 }
 
 // bankBugs are simulated in clusters whose app has event-sourced entities.
