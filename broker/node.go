@@ -125,6 +125,21 @@ func (b *Broker) registration() (*kmsg.BrokerRegistrationRequest, error) {
 	return request, nil
 }
 
+// regainVote holds back a controller whose disk was replaced until it votes again. So once the node is ready, the
+// quorum can survive the loss of another node.
+func (b *Broker) regainVote(ctx context.Context) error {
+	if !slices.Contains(b.cfg.Roles, ControllerRole) {
+		return nil
+	}
+	voting := make(chan struct{})
+	b.tasks.run(func() {
+		if b.node.AwaitVote() {
+			close(voting)
+		}
+	})
+	return b.awaitCluster(ctx, voting)
+}
+
 // register registers the broker and waits until it is unfenced. Then it leads its partitions.
 func (b *Broker) register(ctx context.Context) error {
 	ready := b.unfenced

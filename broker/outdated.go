@@ -37,7 +37,7 @@ func (b *Broker) explainOutdated(reason string) error {
 }
 
 // rejoinIfOutdated refuses an outdated directory, or sets its metadata log aside. The node then gets a new
-// directory id. So it has no vote, and the controller treats its logs as lost until they are in sync again.
+// directory id. So it has no vote until it has caught up, and the controller treats its logs as lost until they are in sync again.
 func (b *Broker) rejoinIfOutdated() error {
 	disk, dir := b.env.FS, b.cfg.quorumDir()
 	reason, err := vfs.ReadFile(disk, path.Join(dir, outdatedFile))
@@ -62,7 +62,7 @@ func (b *Broker) rejoinIfOutdated() error {
 		return err
 	}
 	b.logger.Warn().Str("old_metadata", aside).
-		Msg("the data directory is outdated: joining the cluster as a new member. If this node should vote, run `leat cluster quorum add` afterwards")
+		Msg("the data directory is outdated: joining the cluster as a new member")
 	return disk.SyncDir(b.cfg.DataDir)
 }
 

@@ -52,8 +52,8 @@ func (b *Broker) start(ctx context.Context) error {
 		return err
 	}
 	for _, step := range []func(context.Context) error{
-		b.openListeners, b.openDirectory, b.startMembership, b.startPeers, b.startNode, b.startAdmin, b.serveNodes, b.register,
-		b.createInitialUsers, b.serve,
+		b.openListeners, b.openDirectory, b.startMembership, b.startPeers, b.startNode, b.startAdmin, b.serveNodes,
+		b.regainVote, b.register, b.createInitialUsers, b.serve,
 	} {
 		if err := step(ctx); err != nil {
 			return err

@@ -182,11 +182,11 @@ func TestControllerHandsOver(t *testing.T) {
 }
 
 // A node that lost its disk comes back under its id, as another member, and votes
-// again when it is set to; a further node joins with an id of its own.
+// again; a further node joins with an id of its own.
 func TestClusterReplacesAndGrows(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
-	c := brokertest.StartCluster(t, 3, brokertest.Configure(func(c *broker.Config) { c.AutoJoin = true }))
+	c := brokertest.StartCluster(t, 3)
 	makeTopic(t, admin(t, c.Addrs()[0]), "before")
 	c.Wipe(1)
 	c.Restart(1)

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -127,8 +126,7 @@ func TestCompaction(t *testing.T) {
 func TestCompactedLogIsReplicated(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
-	cluster := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk(), cleanOften,
-		brokertest.Configure(func(c *broker.Config) { c.AutoJoin = true }))
+	cluster := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk(), cleanOften)
 	addrs := cluster.Addrs()
 	compactedTopic(t, addrs, 3)
 	const n = 3000

@@ -23,7 +23,7 @@ func crashedCluster(t *testing.T, opts ...brokertest.Option) (c *brokertest.Clus
 	t.Helper()
 	// Without a checkpoint of the high watermark, only a comparison of the replicas can show a loss.
 	c = brokertest.StartCluster(t, 3, append(opts, brokertest.Set("replica.high.watermark.checkpoint.interval.ms", "3600000"),
-		brokertest.Dir(t.TempDir()), brokertest.Configure(func(c *broker.Config) { c.AutoJoin = true }))...)
+		brokertest.Dir(t.TempDir()))...)
 	config := minInSync(2)
 	config["segment.bytes"] = new("1048576")
 	newTopic(t, "orders", 1, 3, config, c.Addrs()...)

@@ -63,7 +63,7 @@ func TestOutdatedDirectoryRejoins(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := brokertest.StartCluster(t, 3, brokertest.Configure(func(c *broker.Config) { c.AutoJoin = true }))
+			c := brokertest.StartCluster(t, 3)
 			newTopic(t, "orders", 1, 3, minInSync(2), c.Addrs()...)
 			client := &steady{t: t, addrs: c.Addrs(), topic: "orders", client: quickProducer(t, c.Addrs(), "orders")}
 			client.produce()

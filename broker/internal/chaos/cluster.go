@@ -60,9 +60,6 @@ func startCluster(binary, dir string, network *network, size int) (*cluster, err
 			"--set", "group.min.session.timeout.ms=1000", "--set", "log.verify.interval.ms=1000", "--set", "log.cleaner.backoff.ms=500"}
 		others := slices.DeleteFunc([]string{network.address(1), network.address(2)}, func(other string) bool { return other == own })
 		command = append(command, "--join", others[0]+":7946")
-		if n.id <= voters {
-			command = append(command, "--set", "controller.quorum.auto.join.enable=true") // after the loss of its disk
-		}
 		n.Process = c.process(name, n.id, command...)
 		if err := procs.MakeDisk(n.dir, diskSize); err != nil {
 			return c, err

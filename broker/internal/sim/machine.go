@@ -152,7 +152,7 @@ func (p *process) openMembership(known func()) error {
 	}
 	p.membership, err = node.OpenMembership(node.MembershipConfig{Runtime: p.runtime(), Random: reader{n.c.s}, Logger: logger, Book: book, Known: known, Fatal: p.fatal,
 		Formation: quorum.FormationConfig{Dir: "data/quorum", FS: n.disk, Self: quorum.Candidate{Node: n.id, Controller: true, Expect: nodeCount, Address: p.gossip.Address()}},
-		Meta:      gossip.Meta{Broker: true, Controller: true, Internal: fmt.Sprintf("node%d:9093", n.id)}, Gossip: p.gossip, Voter: true})
+		Meta:      gossip.Meta{Broker: true, Controller: true, Internal: fmt.Sprintf("node%d:9093", n.id)}, Gossip: p.gossip, Voter: n.id == guestID})
 	return err
 }
 

@@ -23,8 +23,8 @@ func clusterQuorum(c *connection) *cobra.Command {
 	}, &cobra.Command{
 		Use:   "add NODE",
 		Short: "Make an observer a voter",
-		Long: `Make a controller that observes the metadata quorum a voter. It also replaces the vote that the node
-had before it lost its disk. The command waits up to --timeout until the node has caught up.`,
+		Long: `Make a controller that observes the metadata quorum a voter. The command waits up to --timeout until the
+node has caught up. A voter whose disk was replaced doesn't need this command: it regains its vote by itself.`,
 		Args: cobra.ExactArgs(1),
 		RunE: c.changeVoter("observer", "now a voter", func(s *session, m inspect.QuorumMember) kmsg.Request {
 			request := kmsg.NewPtrAddRaftVoterRequest()
@@ -59,6 +59,10 @@ func (c *connection) changeVoter(role, result string, request func(*session, ins
 		i := slices.IndexFunc(d.Members, func(m inspect.QuorumMember) bool {
 			return m.Node == id && (role == "observer") == (m.Role == "observer")
 		})
+		isMember := slices.ContainsFunc(d.Members, func(m inspect.QuorumMember) bool { return m.Node == id })
+		if i < 0 && isMember && role == "observer" {
+			return s.report(map[string]any{"node": id, "done": true}, "node %d is already a voter", id)
+		}
 		if i < 0 {
 			return fmt.Errorf("node %d is not a member with the role %s: `leat cluster quorum describe` shows the members", id, role)
 		}

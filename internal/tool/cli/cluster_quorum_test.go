@@ -71,7 +71,7 @@ func TestQuorumCommands(t *testing.T) {
 		t.Fatalf("%q, %v", out, err)
 	}
 	roles = quorumOf(t, joined.Addr(), func(roles map[int32]string) bool { return roles[4] == "voter" })
-	if out, err := runCluster("quorum", "add", "4", "--bootstrap", address); err == nil || !strings.Contains(err.Error(), "the role observer") {
+	if out, err := runCluster("quorum", "add", "4", "--bootstrap", address); err != nil || out != "node 4 is already a voter\n" {
 		t.Errorf("added twice: %q, %v", out, err)
 	}
 	for node, role := range roles {

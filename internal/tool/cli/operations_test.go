@@ -79,9 +79,6 @@ func TestOperationsAsWritten(t *testing.T) {
 	wiped.line += fmt.Sprintf(" --node-id %d", wiped.id)
 	w.start(wiped)
 	w.ready(wiped.name)
-	if out := w.run("", fmt.Sprintf("leat cluster quorum add %d", wiped.id)); !strings.Contains(out, "now a voter") {
-		t.Errorf("quorum add: %q", out)
-	}
 	w.inSync()
 	w.produce()
 	w.consume()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -31,7 +32,7 @@ type MembershipConfig struct {
 	// Gossip finds the other nodes. It is nil for a cluster of one node.
 	Gossip Gossip
 	Book   *AddressBook
-	// Voter makes this node a voter after it has joined a cluster.
+	// Voter makes this node a voter after it has joined a cluster, even if it has never been one.
 	Voter bool
 	// Known is called once, when the id of the cluster and that of this node are known.
 	Known func()
@@ -244,6 +245,7 @@ func (m *Membership) tick() error {
 	if err := m.noteVote(); err != nil {
 		return err
 	}
+	m.restoreVotes(members)
 	if m.ticks%joinTicks == 0 {
 		m.join(members)
 		m.forgetStopped()
@@ -292,6 +294,20 @@ func (m *Membership) join(members []gossip.Member) {
 			m.send(x.Name, envelope{Join: &request})
 		}
 	}
+}
+
+// restoreVotes lets controllers that have returned with a new data directory vote again.
+func (m *Membership) restoreVotes(members []gossip.Member) {
+	n := m.node.Load()
+	if n == nil {
+		return
+	}
+	if leader, _ := n.Log.Leader(); leader != n.ID {
+		return
+	}
+	n.Quorum.RestoreVotes(func(r quorum.Replica) bool {
+		return slices.ContainsFunc(members, func(x gossip.Member) bool { return x.Controller && x.Name == MemberName(r.Directory) })
+	})
 }
 
 // forgetStopped removes learners whose brokers were stopped and unregistered from the quorum.

@@ -204,6 +204,22 @@ func (n *Node) Close() error {
 	return n.Quorum.Close()
 }
 
+// AwaitVote waits until this node has joined the quorum and, if it was a voter with a previous data directory, has
+// regained its vote. It returns false if the node stops first.
+func (n *Node) AwaitVote() bool {
+	for {
+		if n.Quorum.Role() != quorum.Outsider {
+			awaits, running := await(&n.cfg.Runtime, n.Quorum.AwaitsVote)
+			if !awaits {
+				return running
+			}
+		}
+		if !n.cfg.Sleep(controllerPause) {
+			return false
+		}
+	}
+}
+
 // resignTimeout limits how long Resign waits for the next leader.
 const resignTimeout = time.Second
 

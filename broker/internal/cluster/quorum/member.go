@@ -212,6 +212,9 @@ func (m *Member) send(messages []*raftpb.Message) {
 		return
 	}
 	for _, message := range messages {
+		if replicaOf(message.GetTo()).vacant() {
+			continue
+		}
 		if message.GetType() == raftpb.MsgSnap {
 			m.snapshots[message.GetTo()] = m.ticks
 		}

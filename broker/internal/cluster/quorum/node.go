@@ -127,6 +127,16 @@ func (n *Node) ForgetStopped(known func(node int32) bool) {
 	n.do(func(m *Member) { m.ForgetStopped(known) }, func(error) {})
 }
 
+// RestoreVotes calls [Member.RestoreVotes].
+func (n *Node) RestoreVotes(isController func(Replica) bool) {
+	n.do(func(m *Member) { m.RestoreVotes(isController) }, func(error) {})
+}
+
+// AwaitsVote calls done with the result of [Member.AwaitsVote]. A closed node awaits nothing.
+func (n *Node) AwaitsVote(done func(bool)) {
+	n.do(func(m *Member) { done(m.AwaitsVote()) }, func(error) { done(false) })
+}
+
 // Status calls done with the status of the quorum from the view of this node. The status of a
 // closed node has no leader.
 func (n *Node) Status(done func(Status)) {

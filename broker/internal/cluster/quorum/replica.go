@@ -43,7 +43,7 @@ func NewDirectory(random io.Reader) (Directory, error) {
 		if _, err := io.ReadFull(random, bits[:]); err != nil {
 			return 0, fmt.Errorf("quorum: cannot read random bytes for a directory id: %w", err)
 		}
-		if d := Directory(binary.BigEndian.Uint32(bits[:])); d != 0 {
+		if d := Directory(binary.BigEndian.Uint32(bits[:])); d != 0 && d != vacantDirectory {
 			return d, nil
 		}
 	}

@@ -13,7 +13,7 @@ type Status struct {
 	Leader, Epoch int32
 	// End is the offset after the last committed entry.
 	End int64
-	// Voters and Learners are sorted by node id.
+	// Voters and Learners are sorted by node id. A vacant seat appears as a voter that is never heard from.
 	Voters, Learners []ReplicaStatus
 }
 
@@ -48,8 +48,8 @@ func (m *Member) Status() Status {
 		slices.SortFunc(list, func(a, b ReplicaStatus) int { return int(a.Node) - int(b.Node) })
 		return list
 	}
-	voters, learners := m.Members()
-	s.Voters, s.Learners = describe(voters), describe(learners)
+	_, learners := m.Members()
+	s.Voters, s.Learners = describe(m.seats()), describe(learners)
 	return s
 }
 

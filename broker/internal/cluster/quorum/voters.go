@@ -38,7 +38,8 @@ type voterChange struct {
 
 // Members returns the applied voters and learners. Learners have the log but no vote.
 func (m *Member) Members() (voters, learners []Replica) {
-	return replicasOf(m.voters.GetVoters()), replicasOf(slices.Concat(m.voters.GetLearners(), m.voters.GetLearnersNext()))
+	learners = replicasOf(slices.Concat(m.voters.GetLearners(), m.voters.GetLearnersNext()))
+	return replicasOf(m.voters.GetVoters()), slices.DeleteFunc(learners, Replica.vacant)
 }
 
 func (m *Member) self() Replica { return Replica{m.cfg.NodeID, m.cfg.Directory} }
@@ -78,7 +79,7 @@ func (m *Member) Join(r JoinRequest, done func(Replica, error)) {
 		return
 	}
 	voters, learners := m.Members()
-	node, err := m.nodeFor(r, slices.Concat(voters, learners))
+	node, err := m.nodeFor(r, slices.Concat(m.seats(), learners))
 	if err != nil {
 		done(Replica{}, err)
 		return
@@ -95,7 +96,7 @@ func (m *Member) Join(r JoinRequest, done func(Replica, error)) {
 		return
 	case slices.Contains(learners, joining):
 		add(raftpb.ConfChangeAddNode, joining)
-		for _, old := range voters {
+		for _, old := range m.seats() {
 			if old.Node == node {
 				add(raftpb.ConfChangeRemoveNode, old)
 			}
@@ -157,16 +158,16 @@ func (m *Member) AddVoter(r Replica, done func(error)) {
 	}
 }
 
-// RemoveVoter removes the vote of a voter. An active voter becomes a learner, and an inactive one
+// RemoveVoter takes away a seat, which may be vacant. An active voter becomes a learner, and an inactive one
 // is removed. It returns the errors of Join, and ErrNotMember and ErrLastVoter.
 func (m *Member) RemoveVoter(r Replica, done func(error)) {
 	voters, _ := m.Members()
 	switch {
 	case !m.isLeader:
 		done(ErrNotLeader)
-	case !slices.Contains(voters, r):
+	case !slices.Contains(m.seats(), r):
 		done(fmt.Errorf("%w: %s is not a voter", ErrNotMember, r))
-	case len(voters) == 1:
+	case slices.Equal(voters, []Replica{r}):
 		done(ErrLastVoter)
 	case r == m.self() || m.active(r):
 		m.change([]*raftpb.ConfChangeSingle{singleChange(raftpb.ConfChangeAddLearnerNode, r)}, done)
@@ -263,7 +264,9 @@ func (m *Member) setVoters(state *raftpb.ConfState) {
 	m.heard = map[uint64]int{}
 	for _, ids := range [][]uint64{state.GetVoters(), state.GetVotersOutgoing(), state.GetLearners()} {
 		for _, id := range ids {
-			m.heard[id] = m.ticks
+			if !replicaOf(id).vacant() {
+				m.heard[id] = m.ticks
+			}
 		}
 	}
 }
