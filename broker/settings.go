@@ -91,7 +91,7 @@ func (c *Config) brokerSettings() []setting {
 		{"auto.create.topics.enable", &topics.AutoCreate, true, onOff, "Whether a metadata request for an unknown topic creates it."},
 		{"delete.topic.enable", &topics.AllowDelete, true, onOff, "Whether topics can be deleted."},
 		{"num.partitions", &topics.Partitions, 1, between(1, maxPartitions), "Number of partitions of topics created without one."},
-		{"default.replication.factor", &topics.Replication, 1, atLeast(1), "Replication factor of topics created without one."},
+		{"default.replication.factor", &topics.Replication, nil, atLeast(1), "Replication factor of topics created without one. By default, it is 3, or the number of brokers if there are fewer. Brokers that are down count too."},
 		{"log.retention.check.interval.ms", &topics.RetentionCheck, 5 * time.Minute, atLeast(1), "Time between two checks for segments to delete."},
 
 		{"offsets.topic.num.partitions", &topics.OffsetsPartitions, 50, between(1, maxPartitions), "Number of partitions of __consumer_offsets when it is created."},
@@ -115,7 +115,7 @@ func (c *Config) brokerSettings() []setting {
 
 		{"transaction.state.log.num.partitions", &transactions.Partitions, 50, between(1, maxPartitions), "Number of partitions of __transaction_state when it is created."},
 		{"transaction.state.log.replication.factor", &transactions.Replication, nil, atLeast(1), "Replication factor of __transaction_state when it is created. By default, it is 3, or the number of brokers if there are fewer."},
-		{"transaction.state.log.min.isr", &transactions.MinISR, 2, atLeast(1), "Value of min.insync.replicas for __transaction_state, or its number of replicas if that is smaller."},
+		{"transaction.state.log.min.isr", &transactions.MinISR, nil, atLeast(1), "Value of min.insync.replicas for __transaction_state when it is created. By default, it is the same as for other topics."},
 		{"transaction.max.timeout.ms", &transactions.MaxTimeout, 15 * time.Minute, between(1, math.MaxInt32), "Maximum transaction timeout that a client can ask for."},
 		{"transactional.id.expiration.ms", &transactions.Expiration, 7 * 24 * time.Hour, atLeast(1), "Time without use after which a transactional id is deleted."},
 		{"transaction.remove.expired.transaction.cleanup.interval.ms", &transactions.ExpirationCheck, time.Hour, atLeast(1), "Time between two checks for transactional ids to delete."},

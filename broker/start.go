@@ -53,7 +53,7 @@ func (b *Broker) start(ctx context.Context) error {
 	}
 	for _, step := range []func(context.Context) error{
 		b.openListeners, b.openDirectory, b.startMembership, b.startPeers, b.startNode, b.startAdmin, b.serveNodes,
-		b.regainVote, b.register, b.createInitialUsers, b.serve,
+		b.regainVote, b.register, b.awaitOtherBrokers, b.createInitialUsers, b.serve,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -88,6 +88,7 @@ func (b *Broker) openDirectory(context.Context) error {
 // serve starts to serve clients.
 func (b *Broker) serve(ctx context.Context) error {
 	b.warnAboutACLs()
+	b.warnAboutMinInSync()
 	policies := map[string]*login.Policy{}
 	for _, l := range b.listeners {
 		policies[l.name] = l.policy
@@ -170,7 +171,7 @@ const drainTimeout = 5 * time.Second
 // handlers returns the settings of the request handlers.
 func (c *Config) handlers() handler.Config {
 	return handler.Config{AutoCreateTopics: *c.Topics.AutoCreate, DeleteTopics: *c.Topics.AllowDelete,
-		Authorization: c.ACLs.authorization(), DefaultPartitions: c.Topics.Partitions,
+		Authorization: c.ACLs.authorization(), DefaultPartitions: c.Topics.Partitions, DefaultReplication: c.Topics.Replication,
 		OffsetsPartitions: c.Topics.OffsetsPartitions, OffsetsReplication: c.Topics.OffsetsReplication, RackAware: c.RackAware,
 		TransactionsPartitions: c.tuning.Transactions.Partitions, TransactionsReplication: c.tuning.Transactions.Replication, TransactionsMinISR: c.tuning.Transactions.MinISR,
 		Limits: handler.Limits{TrustBatches: !*c.tuning.Limits.ValidateBatches}, FetchMaxBytes: c.tuning.Limits.FetchBytes, FetchSessions: int(*c.tuning.Limits.FetchSessions),

@@ -180,7 +180,7 @@ func TestAppOnACluster(t *testing.T) {
 		t.Skip("it kills its brokers")
 	}
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 3, brokertest.Set("default.replication.factor", "3"), brokertest.Set("min.insync.replicas", "2"))
+	nodes := brokertest.StartCluster(t, 3)
 	c := &cluster{t: t, prefix: "t-"}
 	var err error
 	if c.client, err = client.New(client.Config{Bootstrap: nodes.Addrs()}); err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -37,9 +38,7 @@ func (b *Broker) isAlone() bool {
 // startAsCluster starts n nodes and returns a Broker that stands for all of them.
 func startAsCluster(t testing.TB, n int, opts []Option) *Broker {
 	t.Helper()
-	all := []Option{Set("default.replication.factor", strconv.Itoa(min(n, 3))), Set("min.insync.replicas", strconv.Itoa(min(n, 2)))}
-	all = append(all, opts...)
-	all = append(all, func(o *options) { o.memoryNetwork = false })
+	all := append(slices.Clone(opts), func(o *options) { o.memoryNetwork = false })
 	c := StartCluster(t, n, all...)
 	return &Broker{t: t, config: c.nodes[0].config, all: c}
 }

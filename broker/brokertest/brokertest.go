@@ -116,7 +116,7 @@ const (
 // fails.
 //
 // With LEAT_TEST_NODES=N, Start starts a cluster of N nodes instead. The default replication factor
-// is then 3 and min.insync.replicas is 2, or less if there are fewer nodes. The returned Broker has
+// is then 3, or N if that is less. The returned Broker has
 // the address of the first node. Its methods Kill, Stop, Restart and PowerCut affect all nodes at
 // once. The options apply to every node, except for InMemoryNetwork, which is ignored. If an option
 // sets the id, the roles or the gossip of a broker, Start starts that broker alone.

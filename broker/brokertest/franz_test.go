@@ -84,7 +84,7 @@ func TestKillsDuringFranz(t *testing.T) {
 		testFranz(t, folder, binary, address, true)
 		return
 	}
-	c := brokertest.StartCluster(t, nodes(), brokertest.Set("default.replication.factor", "3"))
+	c := brokertest.StartCluster(t, nodes())
 	address, next := strings.Join(c.Addrs(), ","), -1
 	again(t, 20*time.Second, func() {
 		next = (next + 1) % c.Size()

@@ -18,8 +18,6 @@ x-broker: &broker
     - --bootstrap-expect=3
     - --set=gossip.encryption.key.file=/etc/leat/gossip.key
     - --set=controller.quorum.auto.join.enable=true
-    - --set=default.replication.factor=3
-    - --set=min.insync.replicas=2
 
 services:
   key: # creates the key of the cluster at the first start

@@ -75,8 +75,6 @@ spec:
             - --set=inter.node.listener=$(POD_IP):9093
             - --set=gossip.encryption.key.file=/etc/leat/gossip.key # a changed secret needs no restart
             - --set=controller.quorum.auto.join.enable=true # a node that lost its disk votes again
-            - --set=default.replication.factor=3
-            - --set=min.insync.replicas=2
           env:
             - {name: NODE_ID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}

@@ -56,7 +56,7 @@ func startCluster(binary, dir string, network *network, size int) (*cluster, err
 			"--gossip", own + ":7946", "--bootstrap-expect", fmt.Sprint(voters), "--admin", "", "--set", "inter.node.listener=" + own + ":9093",
 			"--set", "gossip.encryption.key=" + key,
 			"--set", "broker.session.timeout.ms=3000", "--set", "broker.heartbeat.interval.ms=500", "--set", "replica.lag.time.max.ms=5000",
-			"--set", "default.replication.factor=3", "--set", "offsets.topic.num.partitions=3", "--set", "transaction.state.log.num.partitions=3", "--set", "group.initial.rebalance.delay.ms=0",
+			"--set", "offsets.topic.num.partitions=3", "--set", "transaction.state.log.num.partitions=3", "--set", "group.initial.rebalance.delay.ms=0",
 			"--set", "group.min.session.timeout.ms=1000", "--set", "log.verify.interval.ms=1000", "--set", "log.cleaner.backoff.ms=500"}
 		others := slices.DeleteFunc([]string{network.address(1), network.address(2)}, func(other string) bool { return other == own })
 		command = append(command, "--join", others[0]+":7946")

@@ -150,17 +150,19 @@ func (h *Handler) defaultTopic(name string) kmsg.CreateTopicsRequestTopic {
 	t.Topic, t.NumPartitions, t.ReplicationFactor = name, -1, -1
 	switch name {
 	case metadata.OffsetsTopic:
-		t.NumPartitions, t.ReplicationFactor = h.Config.OffsetsPartitions, h.internalReplication(h.Config.OffsetsReplication)
+		t.NumPartitions, t.ReplicationFactor = h.Config.OffsetsPartitions, h.Image().DefaultReplicationFactor(h.Config.OffsetsReplication)
 	case metadata.TransactionsTopic:
-		t.NumPartitions, t.ReplicationFactor = h.Config.TransactionsPartitions, h.internalReplication(h.Config.TransactionsReplication)
+		t.NumPartitions, t.ReplicationFactor = h.Config.TransactionsPartitions, h.Image().DefaultReplicationFactor(h.Config.TransactionsReplication)
 	default:
 		return t
 	}
 	configs := [][2]string{{"cleanup.policy", "compact"}, {"compression.type", "producer"}, {"segment.bytes", "104857600"}}
 	if name == metadata.TransactionsTopic {
 		configs[1] = [2]string{"compression.type", "uncompressed"}
-		configs = append(configs, [2]string{"min.insync.replicas", strconv.Itoa(int(min(t.ReplicationFactor, h.Config.TransactionsMinISR)))},
-			[2]string{"unclean.leader.election.enable", "false"})
+		configs = append(configs, [2]string{"unclean.leader.election.enable", "false"})
+		if h.Config.TransactionsMinISR > 0 {
+			configs = append(configs, [2]string{metadata.MinInSyncKey, strconv.Itoa(int(h.Config.TransactionsMinISR))})
+		}
 	}
 	for _, kv := range configs {
 		c := kmsg.NewCreateTopicsRequestTopicConfig()

@@ -1,6 +1,7 @@
 package handler
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -65,7 +66,7 @@ func (h *Handler) describeResource(image *metadata.Image, r *kmsg.DescribeConfig
 		if !ok {
 			return nil, wire.Errorf(kerr.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 		}
-		return image.DescribeTopicConfigs(t.Config, h.NodeID, h.Config.TopicDefaults), nil
+		return image.DescribeTopicConfigs(t.Config, t.ReplicationFactor(), h.NodeID, h.Config.TopicDefaults), nil
 	case kmsg.ConfigResourceTypeGroupConfig:
 		if r.ResourceName == "" {
 			return nil, wire.Errorf(kerr.InvalidRequest, "Group name must not be empty")
@@ -84,9 +85,33 @@ func (h *Handler) describeResource(image *metadata.Image, r *kmsg.DescribeConfig
 		if int32(id) != h.NodeID {
 			return nil, wire.Errorf(kerr.InvalidRequest, "Unexpected broker id, expected %d or empty string, but received %d", h.NodeID, id)
 		}
-		return brokerConfigs(h.Config.Broker, image.BrokerConfig(h.NodeID), image.BrokerConfig(-1)), nil
+		return brokerConfigs(h.brokerSettings(image), image.BrokerConfig(h.NodeID), image.BrokerConfig(-1)), nil
 	}
 	return nil, wire.Errorf(kerr.InvalidRequest, "Unsupported resource type: %d", r.ResourceType)
+}
+
+// brokerSettings returns the broker's static settings, and fills in the defaults that depend on the cluster's size.
+func (h *Handler) brokerSettings(image *metadata.Image) []BrokerSetting {
+	defaults := image.TopicConfigDefaults(-1, h.Config.TopicDefaults)
+	minInSync := func(configuredReplication int16) string {
+		return metadata.DefaultMinInSync(int(image.DefaultReplicationFactor(configuredReplication)))
+	}
+	settings := slices.Clone(h.Config.Broker)
+	for n := range settings {
+		s := &settings[n]
+		switch s.Name {
+		case metadata.DefaultReplicationKey, "offsets.topic.replication.factor", "transaction.state.log.replication.factor":
+			s.Default = strconv.Itoa(int(image.DefaultReplicationFactor(0)))
+			s.Value = cmp.Or(s.Value, s.Default)
+		case "transaction.state.log.min.isr":
+			s.Default = cmp.Or(defaults[metadata.MinInSyncKey], minInSync(h.Config.TransactionsReplication))
+			s.Value = cmp.Or(s.Value, s.Default)
+		case metadata.MinInSyncKey:
+			s.Default = minInSync(h.Config.DefaultReplication)
+			s.Value = cmp.Or(image.ApplicableDefaults(h.Config.TopicDefaults)[s.Name], s.Default)
+		}
+	}
+	return settings
 }
 
 // brokerConfigs returns the settings of the broker, including the values that were set at run time

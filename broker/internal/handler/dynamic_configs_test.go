@@ -54,8 +54,7 @@ func TestDynamicBrokerConfigs(t *testing.T) {
 				"num.partitions=1 read-only true: num.partitions=1(5)\n"},
 		{shown(kmsg.ConfigResourceTypeBroker, ""),
 			"log.retention.ms=2000 read-only false: log.retention.ms=2000(3)\n" +
-				"log.segment.bytes=8192 read-only false: log.segment.bytes=8192(3)\n" +
-				"min.insync.replicas=1 read-only false: min.insync.replicas=1(3)\n"},
+				"log.segment.bytes=8192 read-only false: log.segment.bytes=8192(3)\n"},
 		{shown(kmsg.ConfigResourceTypeTopic, "orders", "retention.ms", "segment.bytes"),
 			"retention.ms=1000 read-only false: log.retention.ms=1000(2) log.retention.ms=2000(3) log.retention.ms=604800000(5)\n" +
 				"segment.bytes=8192 read-only false: log.segment.bytes=8192(3) log.segment.bytes=4096(4) log.segment.bytes=1073741824(5)\n"},

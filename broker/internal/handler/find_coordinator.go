@@ -59,16 +59,6 @@ func (h *Handler) createInternalTopic(cause *wire.Request, name string, done fun
 	})
 }
 
-// internalReplication returns the replication factor of an internal topic. By default it includes
-// brokers that are about to register. If they are too late, the controller refuses to create the
-// topic, and clients try again.
-func (h *Handler) internalReplication(set int16) int16 {
-	if set != 0 {
-		return set
-	}
-	return int16(max(1, min(3, h.Brokers())))
-}
-
 // coordinator returns the coordinator for a key.
 func (h *Handler) coordinator(kind int8, key, listener string) kmsg.FindCoordinatorResponseCoordinator {
 	out := kmsg.NewFindCoordinatorResponseCoordinator()

@@ -105,24 +105,6 @@ func TestFindCoordinatorWithoutBrokersEnough(t *testing.T) {
 	}
 }
 
-// TestReplicationOfInternalTopics checks the replication factor: as configured, or 3 if there are
-// enough brokers.
-func TestReplicationOfInternalTopics(t *testing.T) {
-	for _, test := range []struct {
-		set  int16
-		have int
-		want int16
-	}{{0, 0, 1}, {0, 1, 1}, {0, 2, 2}, {0, 3, 3}, {0, 7, 3}, {2, 7, 2}, {5, 3, 5}} {
-		c := newCluster(t, func(d *Dependencies) {
-			d.Brokers = func() int { return test.have }
-			d.Config.OffsetsReplication = test.set
-		})
-		if got := c.Handler.defaultTopic(metadata.OffsetsTopic).ReplicationFactor; got != test.want {
-			t.Errorf("set to %d, %d brokers: %d replicas, want %d", test.set, test.have, got, test.want)
-		}
-	}
-}
-
 // TestOffsetCommitRefusesUnknownPartitions mixes existing and missing partitions. Each gets its own
 // result, also if a topic appears twice.
 func TestOffsetCommitRefusesUnknownPartitions(t *testing.T) {

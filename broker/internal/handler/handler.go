@@ -51,10 +51,7 @@ type Dependencies struct {
 	LogDirs func() []LogDir
 	// CheckLogs applies an action to the replicas of some partitions on this broker.
 	CheckLogs func(logcheck.Action, []metadata.TopicPartition) logcheck.Report
-	// Brokers returns the number of brokers in the cluster, including those that are about to
-	// register.
-	Brokers func() int
-	Now     func() time.Time
+	Now       func() time.Time
 	// Go runs f on a new goroutine. Default: the go statement.
 	Go     func(f func())
 	Logger zerolog.Logger
@@ -67,13 +64,14 @@ type Config struct {
 	AutoCreateTopics   bool  // auto.create.topics.enable
 	DeleteTopics       bool  // delete.topic.enable
 	DefaultPartitions  int32 // num.partitions
+	DefaultReplication int16 // default.replication.factor, or 0 if it is unset
 	OffsetsPartitions  int32 // offsets.topic.num.partitions
-	OffsetsReplication int16 // offsets.topic.replication.factor; 0 for 3, or the number of brokers if that is lower
+	OffsetsReplication int16 // offsets.topic.replication.factor, or 0 if it is unset
 	// TransactionsPartitions and TransactionsReplication are transaction.state.log.num.partitions
 	// and transaction.state.log.replication.factor, with the same meaning of 0.
 	TransactionsPartitions  int32
 	TransactionsReplication int16
-	TransactionsMinISR      int16 // transaction.state.log.min.isr
+	TransactionsMinISR      int16 // transaction.state.log.min.isr, or 0 if it is unset
 	FetchMaxBytes           int32 // fetch.max.bytes
 	RackAware               bool  // replica.selector.class selects replicas by rack
 	FetchSessions           int   // max.incremental.fetch.session.cache.slots

@@ -18,7 +18,8 @@ import (
 
 func startTable(t *testing.T) *replicated {
 	c := startReplicated(t, shortLag)
-	c.create("table", 1, map[string]string{"cleanup.policy": "compact", "segment.bytes": "1024", "delete.retention.ms": "0", "min.cleanable.dirty.ratio": "0.01"})
+	c.create("table", 1, map[string]string{"cleanup.policy": "compact", "segment.bytes": "1024", "delete.retention.ms": "0", "min.cleanable.dirty.ratio": "0.01",
+		"min.insync.replicas": "1"})
 	return c
 }
 

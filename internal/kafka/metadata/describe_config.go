@@ -28,7 +28,8 @@ func AddConfigValue(values []ConfigValue, source kmsg.ConfigSource, set map[stri
 
 // DescribeTopicConfigs returns all configurations of a topic, sorted by name. set are those that
 // were set on the topic. broker and static are as for [Image.TopicConfigDefaults].
-func (i *Image) DescribeTopicConfigs(set map[string]string, broker int32, static map[string]string) []DescribedConfig {
+func (i *Image) DescribeTopicConfigs(set map[string]string, replicationFactor int, broker int32, static map[string]string) []DescribedConfig {
+	static = i.ApplicableDefaults(static)
 	configs := make([]DescribedConfig, 0, len(topicKeys))
 	for n := range topicKeys {
 		k := &topicKeys[n]
@@ -53,7 +54,11 @@ func (i *Image) DescribeTopicConfigs(set map[string]string, broker int32, static
 		add(value, ok, kmsg.ConfigSourceDynamicDefaultBrokerConfig)
 		value, ok = static[k.Name]
 		add(value, ok, kmsg.ConfigSourceStaticBrokerConfig)
-		add(k.Default, true, kmsg.ConfigSourceDefaultConfig)
+		standard := k.Default
+		if k.Name == MinInSyncKey {
+			standard = DefaultMinInSync(replicationFactor)
+		}
+		add(standard, true, kmsg.ConfigSourceDefaultConfig)
 		configs = append(configs, k.Describe(values))
 	}
 	return configs

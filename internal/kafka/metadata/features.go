@@ -64,7 +64,7 @@ func (i *Image) FeatureLevel(name string) int16 { return i.features[name] }
 // all brokers, and that over static, which was set at the start of the program. broker -1 stands
 // for no broker. The result may be static itself.
 func (i *Image) TopicConfigDefaults(broker int32, static map[string]string) map[string]string {
-	merged := static
+	merged := i.ApplicableDefaults(static)
 	for _, layer := range []map[string]string{i.brokerConfigs[-1], i.brokerConfigs[broker]} {
 		if len(layer) == 0 {
 			continue

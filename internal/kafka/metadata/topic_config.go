@@ -177,7 +177,7 @@ type TopicConfig struct {
 	LogAppendTime         bool  // message.timestamp.type
 	TimestampBeforeMaxMs  int64
 	TimestampAfterMaxMs   int64
-	MinInSyncReplicas     int32
+	MinInSyncReplicas     MinInSync
 	DeleteRetentionMs     int64
 	MinCleanableRatio     float64
 	MinCompactionLagMs    int64
@@ -210,11 +210,13 @@ func ParseTopicConfig(layers ...map[string]string) (TopicConfig, error) {
 		LogAppendTime:        v.text("message.timestamp.type") == "LogAppendTime",
 		TimestampBeforeMaxMs: v.number("message.timestamp.before.max.ms"),
 		TimestampAfterMaxMs:  v.number("message.timestamp.after.max.ms"),
-		MinInSyncReplicas:    int32(v.number("min.insync.replicas")),
 		DeleteRetentionMs:    v.number("delete.retention.ms"),
 		MinCompactionLagMs:   v.number("min.compaction.lag.ms"), MaxCompactionLagMs: v.number("max.compaction.lag.ms"),
 		FileDeleteDelayMs:     v.number("file.delete.delay.ms"),
 		UncleanLeaderElection: v.text("unclean.leader.election.enable") == "true",
+	}
+	if _, set := v[MinInSyncKey]; set {
+		c.MinInSyncReplicas = MinInSync(v.number(MinInSyncKey))
 	}
 	if size := v.number("internal.segment.bytes"); size > 0 {
 		c.SegmentBytes = int32(size)

@@ -138,7 +138,8 @@ var topicKeys = []ConfigKey{
 		Doc: "Minimum time before a record is compacted, in milliseconds."},
 	{Name: "min.insync.replicas", Type: IntConfig, Default: "1", Synonyms: same("min.insync.replicas"),
 		min: 1,
-		Doc: "Number of in-sync replicas that acks=all requires. With fewer, the broker refuses the records."},
+		Doc: "Number of in-sync replicas that acks=all requires. With fewer, the broker refuses the records. " +
+			"For partitions with three or more replicas, the default is 2."},
 	{Name: "preallocate", Type: BooleanConfig, Default: "false", Synonyms: same("log.preallocate"),
 		Unused: "active segments are always preallocated",
 		Doc:    "Whether the disk space of a new segment is allocated at once."},

@@ -96,7 +96,7 @@ func TestParseTopicConfigLayers(t *testing.T) {
 	if _, err := ParseTopicConfig(nil, map[string]string{"nonsense": ""}); !errors.Is(err, ErrConfig) {
 		t.Errorf("unknown name: %v", err)
 	}
-	configs := Empty().DescribeTopicConfigs(map[string]string{"retention.ms": "5"}, -1, static)
+	configs := Empty().DescribeTopicConfigs(map[string]string{"retention.ms": "5"}, 1, -1, static)
 	shown := configs[slices.IndexFunc(configs, func(c DescribedConfig) bool { return c.Name == "retention.ms" })]
 	got := fmt.Sprintf("%s %v", *shown.Value, shown.Source)
 	for _, v := range shown.ConfigSynonyms {

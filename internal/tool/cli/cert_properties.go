@@ -65,9 +65,6 @@ func (nodes plannedNodes) properties(i int) string {
 	if len(nodes) > 1 {
 		text += fmt.Sprintf("gossip.join=%s\nbootstrap.expect=%d\n", nodes.addresses(gossipPort), len(nodes))
 	}
-	if len(nodes) >= 3 {
-		text += "default.replication.factor=3\nmin.insync.replicas=2\n"
-	}
 	return text
 }
 

@@ -37,6 +37,13 @@ func topicCreate(c *connection) *cobra.Command {
 				if err := s.CreateTopics(ctx, topics...); err != nil {
 					return err
 				}
+				if t.Replication > 0 {
+					factors := map[string]int{}
+					for _, name := range names {
+						factors[name] = int(t.Replication)
+					}
+					defer s.warnAboutFewReplicas(ctx, factors)
+				}
 				return s.reportEach("created", "topic", names)
 			})
 		},
@@ -103,6 +110,7 @@ report it.`,
 			for _, name := range slices.Sorted(maps.Keys(topics)) {
 				views = append(views, topicView(topics[name], sizes))
 			}
+			defer s.warnAboutFewReplicas(ctx, replicationFactors(views...))
 			return s.print(views, func(w io.Writer) {
 				row(w, "TOPIC", "PARTITIONS", "REPLICAS", "SIZE")
 				for _, t := range views {
@@ -127,6 +135,7 @@ func topicDescribe(c *connection) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			defer s.warnAboutFewReplicas(ctx, replicationFactors(*view))
 			return s.print(view, func(w io.Writer) { printTopic(w, view) })
 		}),
 	}

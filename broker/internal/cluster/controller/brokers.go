@@ -123,6 +123,9 @@ func (c *Controller) registerBroker(request *kmsg.BrokerRegistrationRequest, res
 	c.propose(c.deactivate(next.ID, left))
 	next.Epoch, next.Fenced = c.image.NextBrokerEpoch(), true
 	c.propose([]metadata.Change{next.Change()})
+	if !known { // the cluster has grown, which may have raised the default
+		c.noteTooFewReplicas(c.image.Topics())
+	}
 	s = &session{epoch: next.Epoch, deadline: c.now.Add(c.cfg.Session), heard: true, last: c.now, registered: -1, shutdown: -1}
 	c.sessions[next.ID] = s
 	c.afterCommit(func(image *metadata.Image) { s.registered = image.Offset() })

@@ -107,10 +107,12 @@ func (c *Controller) normalizeTargetConfig(t *configTarget, next map[string]stri
 		}
 		normal[name] = value
 	}
-	const minInSync = "min.insync.replicas"
-	_, has := next[minInSync]
-	if _, had := t.was[minInSync]; had && !has && t.name == "" && c.image.FeatureLevel(metadata.ELRFeature) >= 1 {
-		return nil, wire.Errorf(kerr.InvalidConfig, "Cluster-level %s cannot be removed while ELR is enabled.", minInSync)
+	_, kept := next[metadata.MinInSyncKey]
+	_, had := t.was[metadata.MinInSyncKey]
+	_, static := c.cfg.TopicDefaults[metadata.MinInSyncKey]
+	if removed := had && !kept; removed && static { // minInSyncDefault would store it again
+		return nil, wire.Errorf(kerr.InvalidConfig,
+			"Cluster-level %s cannot be removed while the controller is started with it. Remove it from the settings of all nodes first.", metadata.MinInSyncKey)
 	}
 	return normal, nil
 }
@@ -163,17 +165,14 @@ func (c *Controller) proposeConfigs(changes []metadata.Change) {
 	c.propose(append(edits, changes...))
 }
 
-// minInSyncDefault stores the default of min.insync.replicas in the metadata log, because all nodes
-// must use the same one for eligible leader replicas.
+// minInSyncDefault stores this node's static min.insync.replicas in the metadata log, because all nodes must
+// use the same value for eligible leader replicas. If the setting is unset, nothing needs to be stored: every
+// node derives the same minimum from a partition's replication factor.
 func (c *Controller) minInSyncDefault() []metadata.Change {
-	const name = "min.insync.replicas"
-	if _, ok := c.image.BrokerConfig(-1)[name]; ok {
+	value, configured := c.cfg.TopicDefaults[metadata.MinInSyncKey]
+	_, stored := c.image.BrokerConfig(-1)[metadata.MinInSyncKey]
+	if !configured || stored {
 		return nil
 	}
-	value, ok := c.cfg.TopicDefaults[name]
-	if !ok {
-		key, _ := metadata.LookupTopicKey(name)
-		value = key.Default
-	}
-	return []metadata.Change{&metadata.ConfigChange{Resource: metadata.BrokerResource, Key: name, Value: &value}}
+	return []metadata.Change{&metadata.ConfigChange{Resource: metadata.BrokerResource, Key: metadata.MinInSyncKey, Value: &value}}
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// Config configures a Controller. All fields except TopicDefaults, Groups, Imbalance and Spread are required.
+// Config configures a Controller. All fields except Replication, TopicDefaults, Groups, Imbalance and Spread are required.
 type Config struct {
 	NodeID      int32
 	Partitions  int32         // for topics created with -1 partitions (num.partitions)
-	Replication int16         // for topics created with -1 replicas (default.replication.factor)
+	Replication int16         // default.replication.factor, or 0 if it is unset
 	Session     time.Duration // a broker that sends no heartbeat for so long is fenced
 	// RecoveryTimeout is how long an election after a crash waits for absent replicas, see comparison.go.
 	RecoveryTimeout time.Duration
@@ -124,6 +124,7 @@ func (c *Controller) becameLeader(e BecameLeader) {
 	c.active, c.epoch, c.image = true, e.Epoch, e.Image
 	c.clusterID, c.balanced, c.spread = e.ClusterID, c.now, spreading{looked: c.now}
 	c.begin()
+	c.noteTooFewReplicas(c.image.Topics())
 }
 
 // begin proposes the first changes of a leadership, unless they are in the image already. Each
@@ -141,8 +142,8 @@ func (c *Controller) begin() {
 	if c.image.ClusterID() == "" {
 		changes = append(changes, &metadata.ClusterChange{ID: c.clusterID.String()})
 		changes = append(changes, newClusterFeatures()...)
-		changes = append(changes, c.minInSyncDefault()...)
 	}
+	changes = append(changes, c.minInSyncDefault()...)
 	c.propose(changes)
 	c.propose(c.settle())
 }

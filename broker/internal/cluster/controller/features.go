@@ -95,14 +95,10 @@ func (c *Controller) checkFeature(u *kmsg.UpdateFeaturesRequestFeatureUpdate) *k
 }
 
 // leaveLevel returns the changes that the new level of a feature requires: they remove what a lower
-// level cannot express, and add what a higher one needs. They are committed together with the new
-// level.
+// level cannot express. They are committed together with the new level.
 func (c *Controller) leaveLevel(name string, level int16) []metadata.Change {
 	var changes []metadata.Change
-	switch {
-	case name == metadata.ELRFeature && level > 0:
-		return c.minInSyncDefault()
-	case name == metadata.ELRFeature && level == 0:
+	if name == metadata.ELRFeature && level == 0 {
 		for t, p := range c.image.Partitions() {
 			if len(p.ELR) == 0 && len(p.LastKnownELR) == 0 {
 				continue

@@ -49,7 +49,7 @@ const (
 type partitionRules struct {
 	active    func(broker int32) bool // reports whether a broker can lead
 	elr       bool                    // eligible.leader.replicas.version is 1
-	minInSync int
+	minInSync metadata.MinInSync
 	unclean   bool // unclean.leader.election.enable
 }
 
@@ -60,15 +60,11 @@ func (c *Controller) rules(t *metadata.Topic) partitionRules {
 		if v, ok := t.Config[name]; ok {
 			return v
 		}
-		if v, ok := defaults[name]; ok {
-			return v
-		}
-		key, _ := metadata.LookupTopicKey(name)
-		return key.Default
+		return defaults[name]
 	}
-	minInSync, err := strconv.Atoi(value("min.insync.replicas"))
-	if err != nil {
-		minInSync = 1 // never happens, since stored values are valid
+	var minInSync metadata.MinInSync
+	if n, err := strconv.Atoi(value(metadata.MinInSyncKey)); err == nil { // stored values are valid, so an error means unset
+		minInSync = metadata.MinInSync(n)
 	}
 	return partitionRules{
 		active:    c.image.Active,
@@ -158,7 +154,7 @@ func (e *partitionEdit) completeReassignment() {
 // others. Only then does the high watermark advance without them.
 func (e *partitionEdit) followISR() {
 	n := e.next
-	if e.confirmed && len(n.ISR) >= min(e.rules.minInSync, len(n.Replicas)) || !e.rules.elr && len(n.ISR) > 0 {
+	if e.confirmed && len(n.ISR) >= e.rules.minInSync.Required(n.ReplicationFactor()) || !e.rules.elr && len(n.ISR) > 0 {
 		n.ELR, n.LastKnownELR = nil, nil
 		return
 	}

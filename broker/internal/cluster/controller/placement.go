@@ -171,7 +171,7 @@ func (c *Controller) newPartition(topic metadata.UUID, partition int, replicas [
 		}
 	}
 	p.Leader = p.ISR[0]
-	if rules.elr && len(p.ISR) < min(rules.minInSync, len(replicas)) {
+	if rules.elr && len(p.ISR) < rules.minInSync.Required(len(replicas)) {
 		p.ELR = withoutAll(replicas, p.ISR)
 	}
 	return &metadata.PartitionChange{Topic: topic, Partition: p}

@@ -89,6 +89,7 @@ type cluster struct {
 
 func newCluster(t testing.TB, seed uint64) *cluster {
 	c := &cluster{world: newWorld(t), r: rand.New(rand.NewPCG(seed, 7)), complete: map[partitionKey]map[int32]bool{}}
+	clear(c.topicDefaults)
 	c.quiet = true
 	for range 2 + c.r.IntN(4) {
 		c.nodes = append(c.nodes, node{directory: c.uuid(), epoch: -1, down: true})
@@ -259,8 +260,8 @@ func (c *cluster) createTopic() {
 	c.topics++
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = fmt.Sprintf("t%d", c.topics), int32(1+c.r.IntN(4)), int16(1+c.r.IntN(len(c.nodes)))
-	for name, value := range map[string]string{"min.insync.replicas": fmt.Sprint(1 + c.r.IntN(3))} {
-		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+	if minInSync := c.r.IntN(4); minInSync > 0 { // otherwise the topic uses the default
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: metadata.MinInSyncKey, Value: new(fmt.Sprint(minInSync))})
 	}
 	c.ask(1, &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{t}})
 }
@@ -279,7 +280,7 @@ func (c *cluster) acknowledge() {
 		for n := range t.Partitions {
 			p := &t.Partitions[n]
 			// See followISR for the minimum and the confirmation.
-			if p.Leader < 0 || len(p.ISR) < min(minInSync, len(p.Replicas)) || len(p.ELR)+len(p.LastKnownELR) > 0 || c.r.IntN(2) == 0 {
+			if p.Leader < 0 || len(p.ISR) < minInSync.Required(p.ReplicationFactor()) || len(p.ELR)+len(p.LastKnownELR) > 0 || c.r.IntN(2) == 0 {
 				continue
 			}
 			have := map[int32]bool{}

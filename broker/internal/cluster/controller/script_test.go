@@ -30,19 +30,23 @@ type world struct {
 	quiet     bool // do not print the effects
 	spread    Spread
 	imbalance Imbalance
+
+	topicDefaults map[string]string
 }
 
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func newWorld(t testing.TB) *world {
 	w := &world{t: t, now: start, committed: metadata.Empty(), offset: -1}
+	w.topicDefaults = map[string]string{metadata.MinInSyncKey: "1"} // many scenarios need a leader that commits alone
 	w.restart()
 	return w
 }
 
 func (w *world) restart() {
 	w.c = New(Config{NodeID: 1, Partitions: 1, Replication: 1, Session: 9 * time.Second, RecoveryTimeout: time.Minute, Imbalance: w.imbalance, Spread: w.spread,
-		NewTopicID: func() (metadata.UUID, error) { return w.uuid(), nil }})
+		TopicDefaults: w.topicDefaults,
+		NewTopicID:    func() (metadata.UUID, error) { return w.uuid(), nil }})
 	w.queue = nil
 }
 

@@ -52,6 +52,7 @@ func (c *Controller) createTopics(request *kmsg.CreateTopicsRequest, response *k
 	before := c.image
 	left := newBudget()
 	var all []metadata.Change
+	var created []*metadata.Topic
 	for t, repeated := range distinct(request.Topics, func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
 		result := kmsg.NewCreateTopicsResponseTopic()
 		changes, err := c.createTopic(t, repeated, &result)
@@ -64,6 +65,8 @@ func (c *Controller) createTopics(request *kmsg.CreateTopicsRequest, response *k
 		} else {
 			all = append(all, changes...)
 			c.speculate(changes) // the names of later topics of the request may collide with this one
+			topic, _ := c.image.Topic(t.Topic)
+			created = append(created, topic)
 		}
 		result.Topic = t.Topic
 		response.Topics = append(response.Topics, result)
@@ -71,6 +74,7 @@ func (c *Controller) createTopics(request *kmsg.CreateTopicsRequest, response *k
 	c.image = before
 	if !request.ValidateOnly {
 		c.propose(all)
+		c.noteTooFewReplicas(created)
 	}
 	return nil
 }
@@ -101,7 +105,7 @@ func (c *Controller) createTopic(t *kmsg.CreateTopicsRequestTopic, repeated bool
 	}
 	changes := make([]metadata.Change, 0, 1+len(partitions)+len(config))
 	changes = append(changes, &metadata.TopicChange{Name: t.Topic, ID: id})
-	rules := c.rules(&metadata.Topic{Config: config})
+	rules := c.rules(&metadata.Topic{Config: normal})
 	for n, replicas := range partitions {
 		changes = append(changes, c.newPartition(id, n, replicas, rules))
 	}
@@ -111,7 +115,7 @@ func (c *Controller) createTopic(t *kmsg.CreateTopicsRequestTopic, repeated bool
 	}
 	result.TopicID, result.NumPartitions, result.ReplicationFactor = id, int32(len(partitions)), int16(len(partitions[0]))
 	// As in Kafka, this response repeats the values of the request as they were written.
-	for _, c := range c.image.DescribeTopicConfigs(config, -1, c.cfg.TopicDefaults) {
+	for _, c := range c.image.DescribeTopicConfigs(config, len(partitions[0]), -1, c.cfg.TopicDefaults) {
 		result.Configs = append(result.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, Source: int8(c.Source)})
 	}
 	return changes, nil
@@ -153,7 +157,7 @@ func (c *Controller) assign(t *kmsg.CreateTopicsRequestTopic) ([][]int32, *kerr.
 		partitions = int(c.cfg.Partitions)
 	}
 	if replication == -1 {
-		replication = int(c.cfg.Replication)
+		replication = c.defaultReplicationFactor()
 	}
 	if partitions > maxRequestPartitions {
 		return nil, wire.Errorf(kerr.PolicyViolation, "Excessively large number of partitions per request.")

@@ -202,6 +202,9 @@ func (c *Controller) notice(n controller.Notice) {
 			Msg("a broker has no replicas. Move some with `leat cluster rebalance --run`, or set auto.partition.rebalance.enable")
 	case controller.RebalanceBegun:
 		c.cfg.Logger.Info().Int("partitions", n.Partitions).Int("copies", n.Copies).Msg("moving replicas to balance the brokers")
+	case controller.TooFewReplicas:
+		c.cfg.Logger.Warn().Int("topics", len(n.Topics)).Strs("first", n.Topics[:min(len(n.Topics), 10)]).
+			Msgf("topics have fewer replicas than the default. Add replicas with `leat topic alter TOPIC --replication-factor %d`", n.Default)
 	case controller.LogsCompared:
 		c.cfg.Logger.Info().Int("partitions", n.Partitions).Msg("compared the logs of replicas that have crashed. The most complete one leads")
 	case controller.UncleanElections:

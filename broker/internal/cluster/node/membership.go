@@ -200,20 +200,18 @@ func (m *Membership) Missed(was gossip.Meta) {
 	}
 }
 
-// Brokers returns the number of brokers in the cluster. It includes brokers that gossip has found
-// but that have not registered yet.
-func (m *Membership) Brokers() int {
-	ids := map[int32]bool{}
-	image := m.image()
-	for _, b := range image.Brokers() {
-		ids[b.ID] = true
-	}
+// RunningBrokers returns the number of brokers that gossip sees, whether or not they have registered.
+// It includes brokers that are still joining, and so don't know the cluster's id yet.
+func (m *Membership) RunningBrokers() int {
+	cluster := m.ClusterID()
+	count := 0
 	for _, x := range m.members() {
-		if x.Broker && x.Node >= 0 && x.Cluster == image.ClusterID() {
-			ids[x.Node] = true
+		foreign := x.Cluster != "" && x.Cluster != cluster
+		if x.Broker && !foreign {
+			count++
 		}
 	}
-	return len(ids)
+	return count
 }
 
 // Address returns the inter-node address of a node. It comes from gossip, from the metadata or,

@@ -26,7 +26,7 @@ func (p *Partition) GiveUp(fx *Effects) {
 		return // it became the leader again, because the others are no better
 	}
 	isr := members(slices.DeleteFunc(slices.Clone(p.isr), func(id int32) bool { return id == p.self }))
-	if p.role == Leader && len(isr) < min(p.minISR, len(p.replicas)) {
+	if p.role == Leader && len(isr) < p.minISR.Required(p.factor) {
 		return
 	}
 	p.proposeISR(isr, fx)
@@ -49,6 +49,7 @@ func (p *Partition) stepAside(meta *metadata.Partition, fx *Effects) {
 	}
 	p.leader, p.leaderEpoch, p.partitionEpoch = meta.Leader, meta.LeaderEpoch, meta.PartitionEpoch
 	p.replicas = append(p.replicas[:0], meta.Replicas...)
+	p.factor = meta.ReplicationFactor()
 	p.isr = append(p.isr[:0], meta.ISR...)
 	p.elr = append(append(p.elr[:0], meta.ELR...), meta.LastKnownELR...)
 	if slices.Contains(p.replicas, p.self) {

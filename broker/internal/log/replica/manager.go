@@ -370,7 +370,7 @@ func (m *Manager) open(t *metadata.Topic, partition int32) *Replica {
 	delete(m.committedBefore, key{t.ID, partition})
 	r.log = log
 	r.core = NewPartition(m.cfg.NodeID, log.EndOffset())
-	r.core.SetMinISR(int(c.MinInSyncReplicas))
+	r.core.SetMinISR(c.MinInSyncReplicas)
 	r.core.SetLag(m.cfg.Lag)
 	if err := log.Damaged(); err != nil {
 		r.damaged(err)
@@ -413,7 +413,7 @@ func (m *Manager) configure(t *metadata.Topic) {
 			return
 		}
 		r.step(func(p *Partition, fx *Effects) {
-			p.SetMinISR(int(c.MinInSyncReplicas))
+			p.SetMinISR(c.MinInSyncReplicas)
 			p.Confirm(fx)
 		})
 		r.throttle(c.LeaderThrottled, c.FollowerThrottled)

@@ -103,7 +103,8 @@ type Partition struct {
 	isr            []int32
 	elr            []int32 // not in sync, but the controller counts on their having all committed records (KIP-966)
 	damaged        bool    // the log has lost or changed records; otherwise the disk may only have failed
-	minISR         int
+	minISR         metadata.MinInSync
+	factor         int // the replication factor, which excludes replicas that are being added
 
 	// These belong to a leader, see isr.go.
 	epochStart int64     // end of the own log when this leader epoch began
@@ -132,7 +133,7 @@ type Partition struct {
 // NewPartition returns the state of an offline replica on broker self. Its log ends at end and
 // counts as synced, because recovery has checked it.
 func NewPartition(self int32, end int64) *Partition {
-	return &Partition{self: self, leader: -1, leaderEpoch: -1, partitionEpoch: -1, minISR: 1, lag: DefaultLag, end: end, synced: end}
+	return &Partition{self: self, leader: -1, leaderEpoch: -1, partitionEpoch: -1, lag: DefaultLag, end: end, synced: end}
 }
 
 // Role, Leader, LeaderEpoch and PartitionEpoch return the state of the partition. Unknown values
@@ -185,12 +186,11 @@ func (p *Partition) CheckAppend(acks int16) *kerr.Error {
 	return nil
 }
 
-// underMin reports whether fewer replicas are in sync than min.insync.replicas. If the partition
-// has fewer replicas than that, all must be in sync (KIP-966).
-func (p *Partition) underMin() bool { return len(p.isr) < min(p.minISR, len(p.replicas)) }
+// underMin reports whether too few replicas are in sync to commit records.
+func (p *Partition) underMin() bool { return len(p.isr) < p.minISR.Required(p.factor) }
 
 // SetMinISR sets min.insync.replicas.
-func (p *Partition) SetMinISR(n int) { p.minISR = max(n, 1) }
+func (p *Partition) SetMinISR(n metadata.MinInSync) { p.minISR = n }
 
 // Become applies the metadata of the partition. It ignores older metadata. If this broker no longer
 // leads, parked appends fail. A new leader epoch interrupts the waiters.
@@ -208,6 +208,7 @@ func (p *Partition) Become(meta *metadata.Partition, fx *Effects) {
 	}
 	p.leader, p.leaderEpoch, p.partitionEpoch = meta.Leader, meta.LeaderEpoch, meta.PartitionEpoch
 	p.replicas = append(p.replicas[:0], meta.Replicas...)
+	p.factor = meta.ReplicationFactor()
 	p.isr = append(p.isr[:0], meta.ISR...)
 	p.elr = append(append(p.elr[:0], meta.ELR...), meta.LastKnownELR...)
 	switch {

@@ -94,7 +94,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	switch d.Cmd {
 	case "new":
 		s.p, s.tokens = NewPartition(1, number(t, d, "end", 0)), map[string]uint64{}
-		s.p.SetMinISR(int(number(t, d, "min-isr", 1)))
+		s.p.SetMinISR(metadata.MinInSync(number(t, d, "min-isr", 1)))
 	case "become":
 		s.p.Become(&metadata.Partition{
 			Leader: int32(number(t, d, "leader", -1)), LeaderEpoch: int32(number(t, d, "epoch", 0)),

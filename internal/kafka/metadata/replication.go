@@ -1,0 +1,81 @@
+package metadata
+
+import (
+	"maps"
+	"strconv"
+)
+
+const (
+	// SafeReplicationFactor is the number of replicas that a partition needs in order to keep every
+	// acknowledged record on two disks, and still accept writes while one broker is down.
+	SafeReplicationFactor = 3
+	safeMinInSync         = 2
+
+	// DefaultReplicationKey and MinInSyncKey are the settings that override these defaults.
+	DefaultReplicationKey = "default.replication.factor"
+	MinInSyncKey          = "min.insync.replicas"
+)
+
+// DefaultReplicationFactor returns the number of replicas for a topic whose creator doesn't choose one.
+// configured is the operator's setting, or 0 if it is unset.
+//
+// The default is three, or the number of brokers if the cluster is smaller. A broker that is down stays
+// registered and still counts, so an outage doesn't lower the default.
+func (i *Image) DefaultReplicationFactor(configured int16) int16 {
+	if configured > 0 {
+		return configured
+	}
+	return int16(max(1, min(SafeReplicationFactor, len(i.brokers))))
+}
+
+// ReplicationFactor returns the number of replicas, without those that a reassignment is still adding.
+func (p *Partition) ReplicationFactor() int { return len(p.Replicas) - len(p.Adding) }
+
+// ReplicationFactor returns the lowest replication factor among the topic's partitions.
+func (t *Topic) ReplicationFactor() int {
+	lowest := 0
+	for n := range t.Partitions {
+		if factor := t.Partitions[n].ReplicationFactor(); n == 0 || factor < lowest {
+			lowest = factor
+		}
+	}
+	return lowest
+}
+
+// MinInSync is a value of min.insync.replicas. The zero value means that the setting is unset.
+type MinInSync int32
+
+// Required returns how many replicas must be in sync before a partition commits records.
+//
+// By default, that is two of three or more replicas. A partition with two replicas requires only one, because
+// it would otherwise refuse writes during every restart. No partition requires more replicas than it has (KIP-966).
+func (m MinInSync) Required(replicationFactor int) int {
+	switch {
+	case m > 0:
+		return min(int(m), replicationFactor)
+	case replicationFactor >= SafeReplicationFactor:
+		return safeMinInSync
+	}
+	return 1
+}
+
+// DefaultMinInSync returns the default of min.insync.replicas for a replication factor, as DescribeConfigs shows it.
+func DefaultMinInSync(replicationFactor int) string {
+	var unset MinInSync
+	return strconv.Itoa(unset.Required(replicationFactor))
+}
+
+// ApplicableDefaults returns those of a node's static topic defaults that take effect.
+//
+// Eligible leader replicas require that all leaders and the controller agree on min.insync.replicas. The active
+// controller therefore copies its static value to the metadata log, and until then no node uses its own value.
+func (i *Image) ApplicableDefaults(static map[string]string) map[string]string {
+	_, set := static[MinInSyncKey]
+	_, stored := i.BrokerConfig(-1)[MinInSyncKey]
+	if !set || stored || i.FeatureLevel(ELRFeature) == 0 {
+		return static
+	}
+	applicable := maps.Clone(static)
+	delete(applicable, MinInSyncKey)
+	return applicable
+}
