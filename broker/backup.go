@@ -82,7 +82,7 @@ func (b *Broker) backup(archive storage.Archive) error {
 	}
 	defer meta.Log.Close()
 	if !meta.Alone {
-		meta.Files[path.Join(b.cfg.quorumDir(), outdatedFile)] = fmt.Appendf(nil, "%v: it is the backup of a node in a cluster\n", quorum.ErrOutdated)
+		meta.Files[path.Join(b.cfg.quorumDir(), quorum.OutdatedFile)] = fmt.Appendf(nil, "%v: it is the backup of a node in a cluster\n", quorum.ErrOutdated)
 	}
 	book, addresses, err := b.book.Backup(!meta.Alone)
 	if err != nil {

@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"path"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/cluster/node"
@@ -14,10 +11,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/broker/internal/net/peer"
 )
-
-// outdatedFile, in the directory of the metadata log, records why that log must not be used again. The
-// nodes that know the reason may be down at the next start.
-const outdatedFile = "outdated"
 
 const (
 	// greetingInterval is the time between two checks for nodes that have not seen the history of this one.
@@ -28,10 +21,13 @@ const (
 
 // markOutdated stores an error that wraps [quorum.ErrOutdated], and returns it with advice for the operator.
 func (b *Broker) markOutdated(reason error) error {
-	return errors.Join(b.explainOutdated(reason.Error()), vfs.ReplaceFile(b.env.FS, b.cfg.quorumDir(), outdatedFile, []byte(reason.Error()+"\n")))
+	return errors.Join(b.explainOutdated(reason), vfs.ReplaceFile(b.env.FS, b.cfg.quorumDir(), quorum.OutdatedFile, []byte(reason.Error()+"\n")))
 }
 
-func (b *Broker) explainOutdated(reason string) error {
+func (b *Broker) explainOutdated(reason error) error {
+	if b.cfg.Rejoin {
+		return fmt.Errorf("%s: %s: start the node once more with --rejoin, and it will join as a new member", b.cfg.DataDir, reason)
+	}
 	return fmt.Errorf("%s: %s: start the node with its current directory if that still exists, or add --rejoin (rejoin.enable=true) "+
 		"to join the running cluster as a new member, which copies what it lacks from the other nodes", b.cfg.DataDir, reason)
 }
@@ -40,14 +36,11 @@ func (b *Broker) explainOutdated(reason string) error {
 // directory id. So it has no vote until it has caught up, and the controller treats its logs as lost until they are in sync again.
 func (b *Broker) rejoinIfOutdated() error {
 	disk, dir := b.env.FS, b.cfg.quorumDir()
-	reason, err := vfs.ReadFile(disk, path.Join(dir, outdatedFile))
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil:
+	switch err := quorum.OutdatedMark(disk, dir); {
+	case !errors.Is(err, quorum.ErrOutdated):
 		return err
 	case !b.cfg.Rejoin:
-		return b.explainOutdated(strings.TrimSpace(string(reason)))
+		return b.explainOutdated(err)
 	case !b.cfg.clustered():
 		return invalid("rejoin.enable", "true", "the node cannot find its cluster: set gossip.join")
 	}
@@ -66,13 +59,28 @@ func (b *Broker) rejoinIfOutdated() error {
 	return disk.SyncDir(b.cfg.DataDir)
 }
 
-// witness implements peer.ListenerConfig.Outdated.
-func (b *Broker) witness(other peer.Identity, h peer.History) bool {
-	outdated, err := b.book.Witness(other, h)
-	if err != nil {
-		b.logger.Debug().Err(err).Int32("node", other.Node).Msg("cannot store the history of a node")
+// lineage implements peer.Config.Lineage.
+func (b *Broker) lineage() peer.Lineage {
+	return peer.Lineage{History: b.book.Page().History, Generation: b.node.Log.Generation()}
+}
+
+// judge implements peer.ListenerConfig.Judge.
+func (b *Broker) judge(dialer peer.Identity, lineage peer.Lineage) peer.Verdict {
+	switch order := b.node.Log.CompareGeneration(lineage.Generation); {
+	case order < 0:
+		b.fail(node.ErrOldGeneration)
+		return peer.ListenerOutdated
+	case order > 0:
+		return peer.OldGeneration
 	}
-	return outdated
+	oldCopy, err := b.book.Witness(dialer, lineage)
+	if err != nil {
+		b.logger.Debug().Err(err).Int32("node", dialer.Node).Msg("cannot store the history of a node")
+	}
+	if oldCopy {
+		return peer.OldCopy
+	}
+	return peer.Accepted
 }
 
 // greetNodes shows the history of the data directory to all other nodes, again whenever it has grown.
@@ -135,10 +143,16 @@ func (b *Broker) obstacle() string {
 	case b.membership.Outcome() == nil:
 		return "the nodes that it has found have not formed a cluster. Start as many controllers as bootstrap.expect says"
 	}
-	return "it cannot reach an active controller. Start a majority of the voters, and check that the nodes reach each other at inter.node.listener"
+	return "it cannot reach an active controller. Start a majority of the voters, and check that the nodes reach each other at inter.node.listener. " +
+		"If a majority has lost its disks, see `leat cluster quorum recover --help`"
 }
 
-// refusedAsOutdated implements peer.Config.Outdated.
-func (b *Broker) refusedAsOutdated(by int32) {
-	b.fail(fmt.Errorf("%w: it is an old copy, and node %d has seen a later state of it", quorum.ErrOutdated, by))
+// judged implements peer.Config.Judged.
+func (b *Broker) judged(by int32, verdict peer.Verdict) {
+	switch verdict {
+	case peer.OldCopy:
+		b.fail(fmt.Errorf("%w: it is an old copy, and node %d has seen a later state of it", quorum.ErrOutdated, by))
+	case peer.OldGeneration:
+		b.fail(node.ErrOldGeneration)
+	}
 }

@@ -157,8 +157,8 @@ func TestBackupsOfACluster(t *testing.T) {
 	for i, dir := range all {
 		c.Kill(i)
 		c.Node(i).Config().DataDir = dir
-		noError(t, os.Remove(filepath.Join(dir, "quorum", "outdated")))
 	}
+	recoverQuorum(t, all...)
 	c.Restart()
 	client.check()
 

@@ -24,6 +24,8 @@ const (
 	CrashedReplicaTrusted Name = "crashed-replica-trusted"
 	// LostMetadataVotes: a node votes although it has lost entries of the metadata log that it had acknowledged.
 	LostMetadataVotes Name = "lost-metadata-votes"
+	// RecoveryReusesProducerIDs: a recovered quorum continues with the next producer ID of its stale metadata.
+	RecoveryReusesProducerIDs Name = "recovery-reuses-producer-ids"
 	// UnconfirmedISRCommits: a leader commits without replicas that the controller still counts as eligible.
 	UnconfirmedISRCommits Name = "unconfirmed-isr-commits"
 	// FollowerAckBeforeSync: a follower fetches on from what it did not sync.

@@ -13,14 +13,15 @@ const movedTopic = "moved"
 
 // admin creates and deletes topics, and moves replicas.
 type admin struct {
-	client *client
-	made   int
-	asker  *client  // asks whether topics exist
-	writer *client  // writes to the topics
-	last   string   // the topic that was created or deleted last
-	steps  int      // changes when a change of it begins or ends
-	exists []string // topics whose creation was acknowledged
-	gone   []string // topics whose deletion was acknowledged
+	client     *client
+	made       int
+	asker      *client  // asks whether topics exist
+	writer     *client  // writes to the topics
+	last       string   // the topic that was created or deleted last
+	steps      int      // changes when a change of it begins or ends
+	recoveries int      // of the quorum, when the last change began
+	exists     []string // topics whose creation was acknowledged
+	gone       []string // topics whose deletion was acknowledged
 }
 
 func (x *admin) run() {
@@ -97,13 +98,16 @@ func (x *admin) remove() {
 // begin and end enclose a change of a topic. A change that is not acknowledged has no end.
 func (x *admin) begin(name string) {
 	x.last = name
+	x.recoveries = x.client.c.recoveries()
 	x.steps++
 	delete(x.client.c.checks.topics, name)
 }
 
 func (x *admin) end(exists bool) {
 	x.steps++
-	x.client.c.checks.topics[x.last] = exists
+	if c := x.client.c; c.recoveries() == x.recoveries { // otherwise the lost quorum may have answered
+		c.checks.topics[x.last] = exists
+	}
 }
 
 // creation asks for a topic with a replica on each node.
@@ -136,6 +140,9 @@ func (x *admin) look() {
 		r.ValidateOnly = true
 		response, err := x.asker.ask(x.suspended(), r)
 		if err != nil || len(response.(*kmsg.CreateTopicsResponse).Topics) != 1 || x.steps != steps {
+			continue
+		}
+		if _, known := c.checks.topics[x.last]; !known { // the quorum was recovered meanwhile
 			continue
 		}
 		switch code := response.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode; {

@@ -11,6 +11,9 @@
 // After a crash of all nodes, any file of one node can lose a block or its tail, or be empty or
 // missing (lost_file.go). That node may refuse to start. The others must lose nothing.
 //
+// Two nodes can be lost at once, after which the quorum is recovered from the third one's stale
+// metadata (lost_quorum.go). That may undo the last creations and deletions of topics, but nothing else.
+//
 // # The app
 //
 // Half of the clusters also run a stream app (app.go) in two or three processes with one or two

@@ -66,6 +66,7 @@ var faults = []fault{
 	{name: "disk hangs", weight: 3, may: mayHang, inject: (*Cluster).hangForAWhile},
 	{name: "logs lost", weight: 30, may: mayLose, inject: (*Cluster).loseDisk},
 	{name: "node wiped", weight: 30, may: mayWipe, inject: (*Cluster).wipeAndReturn},
+	{name: quorumRecovered, weight: 120, may: mayLoseQuorum, inject: (*Cluster).loseQuorum, armed: true},
 	{name: "flipped bit in the metadata log", weight: 30, may: mayWipe, inject: (*Cluster).flipQuorum},
 	{name: "flipped bit in a segment", weight: 30, may: mayLose, inject: func(c *Cluster, n *machine) { c.flip(n, segmentFiles) }},
 	{name: "flipped bit in a checkpoint", weight: 30, may: mayLose, inject: func(c *Cluster, n *machine) { c.flip(n, checkpointFiles) }},

@@ -70,6 +70,8 @@ type process struct {
 	gossip     *gossipView
 	listens    bool // for clients
 	leaving    bool // it stops when others lead its partitions
+	// missesMetadata drops the messages of the quorum, while the partitions are still replicated.
+	missesMetadata bool
 
 	clients, nodes *endpoint
 
@@ -221,6 +223,10 @@ func (p *process) registration() *kmsg.BrokerRegistrationRequest {
 // fatal ends a process that cannot go on. It is started again if its disk is the reason.
 func (p *process) fatal(err error) {
 	c := p.node.c
+	if errors.Is(err, node.ErrOldGeneration) {
+		c.outside.after(0, func() { c.rejoin(p) })
+		return
+	}
 	if !errors.Is(err, errSick) {
 		c.fail("I11: node %d fails: %v", p.node.id, err)
 		return
@@ -332,6 +338,9 @@ func (p *process) Send(to int32, message []byte) {
 			return
 		}
 		l.do(func() {
+			if !target.accepts(p) || target.missesMetadata {
+				return
+			}
 			target.Suspicions.Hear(p.node.id)
 			target.Quorum.Receive(message)
 		})

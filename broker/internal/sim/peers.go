@@ -31,7 +31,20 @@ func (p *process) request(to int32, lane string, request kmsg.Request, timeout t
 	if r, ok := request.(*kmsg.FetchRequest); ok {
 		r.SetVersion(18)
 	}
-	return c.net.wait(stream{p.node.id, to, lane}, c.nodes[to], true, request, timeout)
+	return c.net.wait(stream{p.node.id, to, lane}, peerListener{c.nodes[to], p}, true, request, timeout)
+}
+
+// peerListener is a node as a server for the requests of another process.
+type peerListener struct {
+	*machine
+	dialer *process
+}
+
+// serve implements server.
+func (l peerListener) serve(from address, frame []byte, internal bool, reply func([]byte)) {
+	if l.accepts(l.dialer) {
+		l.machine.serve(from, frame, internal, reply)
+	}
 }
 
 // probeTimeout bounds an attempt to connect.

@@ -13,6 +13,8 @@ type Stats struct {
 	// Effects of the faults.
 	FailedOperations, RefusedWrites, RefusedStarts                              int
 	LostMessages, LateMessages, CutMessages, RepeatedMessages, RepeatedRequests int
+	// Recoveries of the quorum from stale metadata, and old voters that returned after a recovery.
+	StaleRecoveries, Rejoins int
 	// Requests and records.
 	Requests, Produced, Acknowledged, ProduceRetries, Consumed           int
 	TransactionalStarts, Committed, TimedOut, Takeovers                  int

@@ -50,7 +50,7 @@ func newApplier(i *Image, offset int64, epoch int32) *applier {
 		controllerID: i.controllerID, controllerEpoch: i.controllerEpoch,
 		brokers: i.brokers, byName: i.byName, byID: i.byID, partitions: i.partitions,
 		brokerConfigs: i.brokerConfigs, groupConfigs: i.groupConfigs, features: i.features,
-		nextProducerID: i.nextProducerID, nextBrokerEpoch: i.nextBrokerEpoch,
+		nextProducerID: i.nextProducerID, nextBrokerEpoch: i.nextBrokerEpoch, generation: i.generation,
 	}
 	return &applier{old: i, next: next, delta: &Delta{Offset: offset},
 		ownTopic: map[UUID]bool{}, ownConfig: map[UUID]bool{}, seen: map[UUID]bool{}}
@@ -75,6 +75,7 @@ func (c *ClusterChange) apply(a *applier) error {
 		return fmt.Errorf("%w: cluster id %.40q differs from %q", ErrInconsistent, c.ID, a.next.clusterID)
 	}
 	a.next.clusterID = c.ID
+	a.next.generation = c.Generation
 	a.next.nextBrokerEpoch = max(a.next.nextBrokerEpoch, c.NextBrokerEpoch)
 	a.delta.ClusterChanged = true
 	return nil

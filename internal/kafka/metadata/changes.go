@@ -29,11 +29,12 @@ func (t *typed) clearType() string {
 }
 
 // ClusterChange sets the id of the cluster. It is written once. Snapshots also store the counter of
-// broker epochs in it.
+// broker epochs and the generation in it.
 type ClusterChange struct {
 	typed
-	ID              string `json:"id"`
-	NextBrokerEpoch int64  `json:"next_broker_epoch,omitempty"`
+	ID              string     `json:"id"`
+	NextBrokerEpoch int64      `json:"next_broker_epoch,omitempty"`
+	Generation      Generation `json:"generation,omitzero"`
 }
 
 // ControllerChange records which node became the active controller, and in which leader epoch of

@@ -17,6 +17,7 @@ type Image struct {
 	offset          int64
 	epoch           int32
 	clusterID       string
+	generation      Generation
 	controllerID    int32
 	controllerEpoch int32
 	brokers         []Broker // sorted by id
@@ -217,7 +218,7 @@ func ConfigNames(config map[string]string) []string { return slices.Sorted(maps.
 func (i *Image) changes() []Change {
 	var cs []Change
 	if i.clusterID != "" {
-		cs = append(cs, &ClusterChange{ID: i.clusterID, NextBrokerEpoch: i.nextBrokerEpoch})
+		cs = append(cs, &ClusterChange{ID: i.clusterID, NextBrokerEpoch: i.nextBrokerEpoch, Generation: i.generation})
 	}
 	if i.controllerID >= 0 {
 		cs = append(cs, &ControllerChange{ID: i.controllerID, Epoch: i.controllerEpoch})

@@ -40,7 +40,7 @@ Keep an odd number of voters, and remove a lost voter before you lose another on
 		RunE: c.changeVoter("voter", "no longer a voter", func(_ *session, m inspect.QuorumMember) kmsg.Request {
 			return &kmsg.RemoveRaftVoterRequest{VoterID: m.Node, VoterDirectoryID: m.DirectoryID}
 		}),
-	})
+	}, clusterQuorumRecover())
 	return cmd
 }
 

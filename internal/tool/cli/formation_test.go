@@ -27,11 +27,6 @@ func TestThreeCommandsFormACluster(t *testing.T) {
 	if os.Getenv("LEAT_FORMATIONS") == "" && os.Getenv("LEAT_SEED") == "" {
 		slow.Test(t)
 	}
-	commands := []string{
-		"leat broker --data-dir a --listen 127.0.0.1:9092 --gossip 127.0.0.1:7946 --bootstrap-expect 3",
-		"leat broker --data-dir b --listen 127.0.0.1:9093 --gossip 127.0.0.1:7947 --admin 127.0.0.1:9645 --join 127.0.0.1:7946 --bootstrap-expect 3",
-		"leat broker --data-dir c --listen 127.0.0.1:9094 --gossip 127.0.0.1:7948 --admin 127.0.0.1:9646 --join 127.0.0.1:7946 --bootstrap-expect 3",
-	}
 	rounds, seed := 3, 1
 	for name, number := range map[string]*int{"LEAT_FORMATIONS": &rounds, "LEAT_SEED": &seed} {
 		if text := os.Getenv(name); text != "" {
@@ -48,11 +43,11 @@ func TestThreeCommandsFormACluster(t *testing.T) {
 		random := rand.New(rand.NewPCG(uint64(seed+round), 0))
 		w.again()
 		var last time.Time
-		order := random.Perm(len(commands))
+		order := random.Perm(len(clusterCommands))
 		for _, n := range order {
 			time.Sleep(time.Duration(random.IntN(4)*random.IntN(200)) * time.Millisecond) // the pause is part of the test
 			last = time.Now()
-			w.broker(commands[n])
+			w.broker(clusterCommands[n])
 		}
 		w.ready("a", "b", "c")
 		took = append(took, time.Since(last))

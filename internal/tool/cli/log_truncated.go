@@ -22,6 +22,7 @@ import (
 type truncatedLog struct {
 	dir       string
 	partition client.Partition
+	wholeLog  bool // a whole log was set aside after a recovery of the quorum
 
 	first, last int64 // offsets
 	// committed has the base offsets of the batches of committed transactions.
@@ -47,11 +48,13 @@ func openTruncated(dir string) (*truncatedLog, error) {
 	}
 	t := &truncatedLog{dir: dir, partition: client.Partition{Topic: name[:dash], Partition: int32(index)}, first: -1,
 		committed: map[int64]bool{}, firstOutcome: map[int64]bool{}}
+	_, err = os.Stat(filepath.Join(dir, "partition.metadata"))
+	t.wholeLog = err == nil
 	if err := t.count(); err != nil {
 		return nil, err
 	}
 	if t.first < 0 {
-		return nil, fmt.Errorf("%s has no valid records", dir)
+		return nil, fmt.Errorf("%s has no valid records, so there is nothing to append: move it out of the data directory to end the alert", dir)
 	}
 	return t, nil
 }
@@ -60,6 +63,9 @@ func openTruncated(dir string) (*truncatedLog, error) {
 func (t *truncatedLog) each(visit func(record.Batch) error) error {
 	files, err := os.ReadDir(t.dir) // sorted by their names, and so by offset
 	for _, file := range files {
+		if filepath.Ext(file.Name()) != ".log" {
+			continue
+		}
 		data, err := os.ReadFile(filepath.Join(t.dir, file.Name()))
 		for found := record.Find(data); found.Batch != nil && err == nil; found = record.Find(found.Rest) {
 			err = visit(found.Batch)
@@ -185,7 +191,11 @@ func (t *truncatedLog) present(ctx context.Context, s *session) (map[fingerprint
 	if err != nil {
 		return nil, err
 	}
-	return counts, s.ReadRange(ctx, t.partition, t.first, end, true, func(r *record.Record) error {
+	from := t.first
+	if t.wholeLog {
+		from = 0 // the partition may have been created again, with other offsets
+	}
+	return counts, s.ReadRange(ctx, t.partition, from, end, true, func(r *record.Record) error {
 		key := fingerprintOf(r)
 		if n, wanted := counts[key]; wanted {
 			counts[key] = n + 1
@@ -194,10 +204,25 @@ func (t *truncatedLog) present(ctx context.Context, s *session) (map[fingerprint
 	})
 }
 
+// checkPartitionExists explains what to do if the partition was lost with the metadata, in a recovery of the quorum.
+func (t *truncatedLog) checkPartitionExists(ctx context.Context, s *session) error {
+	partitions, err := s.Partitions(ctx, t.partition.Topic)
+	switch {
+	case errors.Is(err, client.ErrUnknownTopic):
+		return fmt.Errorf("topic %q doesn't exist: create it with its previous number of partitions and settings, and run this command again", t.partition.Topic)
+	case err == nil && int(t.partition.Partition) >= len(partitions):
+		return fmt.Errorf("partition %v doesn't exist: add it with `leat topic add-partitions`, and run this command again", t.partition)
+	}
+	return err
+}
+
 // restore appends the records to their partition, and then moves the directory, which ends the alert.
 func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error {
 	if metadata.IsInternal(t.partition.Topic) {
 		return fmt.Errorf("only the cluster can write to %s: read the records with `leat log dump`, check the groups or transactions that they name, and delete the directory", t.partition.Topic)
+	}
+	if err := t.checkPartitionExists(ctx, s); err != nil {
+		return err
 	}
 	const consequence = "Consumers will get them after the newer records, and in a compacted topic they replace newer values"
 	if !yes && !terminal.Confirm(ctx, s.cmd.InOrStdin(), s.out, consequence+". Append them?") {

@@ -29,17 +29,11 @@ func TestOperationsAsWritten(t *testing.T) {
 	w := newWalk(t)
 
 	// Form the cluster, and add a node.
-	w.broker("leat broker --data-dir b --listen 127.0.0.1:9093 --gossip 127.0.0.1:7947 --admin 127.0.0.1:9645 --join 127.0.0.1:7946 --bootstrap-expect 3")
-	w.broker("leat broker --data-dir c --listen 127.0.0.1:9094 --gossip 127.0.0.1:7948 --admin 127.0.0.1:9646 --join 127.0.0.1:7946 --bootstrap-expect 3")
-	w.broker("leat broker --data-dir a --listen 127.0.0.1:9092 --gossip 127.0.0.1:7946 --bootstrap-expect 3")
-	w.ready("a", "b", "c")
+	w.formCluster()
 	w.run("", "leat topic create orders --partitions 6 --replication-factor 3 --config min.insync.replicas=2")
 	w.produce()
-	d := w.broker("leat broker --data-dir d --listen 127.0.0.1:9095 --gossip 127.0.0.1:7949 --admin 127.0.0.1:9647 --join 127.0.0.1:7946")
+	w.broker("leat broker --data-dir d --listen 127.0.0.1:9095 --node-id 4 --gossip 127.0.0.1:7949 --join 127.0.0.1:7946,127.0.0.1:7947 --admin 127.0.0.1:9647")
 	w.ready("d")
-	if d.id != 4 {
-		t.Fatalf("the fourth node is %d", d.id)
-	}
 	w.shows(`(?m)^4 +observer`, "leat cluster quorum describe")
 	w.shows("node 4 is now a voter", "leat cluster quorum add 4")
 	w.shows("orders-", "leat cluster rebalance --plan")
@@ -72,11 +66,7 @@ func TestOperationsAsWritten(t *testing.T) {
 	w.ready(killed.name)
 	w.inSync()
 	wiped := w.running()[1]
-	w.kill(wiped)
-	if err := os.RemoveAll(filepath.Join(w.dir, wiped.name)); err != nil {
-		t.Fatal(err)
-	}
-	wiped.line += fmt.Sprintf(" --node-id %d", wiped.id)
+	w.destroy(wiped)
 	w.start(wiped)
 	w.ready(wiped.name)
 	w.inSync()
@@ -134,6 +124,23 @@ func (w *walk) written(line string) {
 	if !strings.Contains(w.document, line) {
 		w.t.Errorf("docs/operations/brokers.md does not say: %s", line)
 	}
+}
+
+// clusterCommands start the three nodes of the document.
+var clusterCommands = []string{
+	"leat broker --data-dir a --listen 127.0.0.1:9092 --node-id 1 --gossip 127.0.0.1:7946 --join 127.0.0.1:7947,127.0.0.1:7948 --bootstrap-expect 3",
+	"leat broker --data-dir b --listen 127.0.0.1:9093 --node-id 2 --gossip 127.0.0.1:7947 --join 127.0.0.1:7946,127.0.0.1:7948 --bootstrap-expect 3 --admin 127.0.0.1:9645",
+	"leat broker --data-dir c --listen 127.0.0.1:9094 --node-id 3 --gossip 127.0.0.1:7948 --join 127.0.0.1:7946,127.0.0.1:7947 --bootstrap-expect 3 --admin 127.0.0.1:9646",
+}
+
+// formCluster starts the three nodes of the document, and waits until they are ready.
+func (w *walk) formCluster() (a, b, c *walkNode) {
+	w.t.Helper()
+	b = w.broker(clusterCommands[1])
+	c = w.broker(clusterCommands[2])
+	a = w.broker(clusterCommands[0])
+	w.ready("a", "b", "c")
+	return a, b, c
 }
 
 // broker starts a node with a command of the document.

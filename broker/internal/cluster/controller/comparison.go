@@ -189,7 +189,7 @@ func (c *Controller) noteUncleanElections(changes []metadata.Change) {
 	var elections UncleanElections
 	for _, change := range changes {
 		p, ok := change.(*metadata.PartitionChange)
-		if !ok || p.UncleanEpoch == 0 {
+		if !ok || p.UncleanEpoch <= c.image.Generation().FirstEpoch { // no unclean election in this generation
 			continue
 		}
 		if t, known := c.image.TopicByID(p.Topic); known && t.Partitions[p.ID].UncleanEpoch != p.UncleanEpoch {

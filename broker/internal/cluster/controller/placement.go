@@ -165,6 +165,10 @@ func (c *Controller) checkAssignment(partition int, replicas, has []int32, width
 // without the others. So these are eligible, as if they had just left the in-sync replicas.
 func (c *Controller) newPartition(topic metadata.UUID, partition int, replicas []int32, rules partitionRules) *metadata.PartitionChange {
 	p := metadata.Partition{ID: int32(partition), Replicas: replicas}
+	// The same partition may have existed in metadata that was lost with a previous generation. If an old disk returns
+	// with its log, the epochs must tell the old records from the new ones.
+	p.LeaderEpoch = c.image.Generation().FirstEpoch
+	p.UncleanEpoch = p.LeaderEpoch
 	for _, id := range replicas {
 		if c.image.Active(id) {
 			p.ISR = append(p.ISR, id)

@@ -19,7 +19,7 @@ func TestFlippedBitsChangeNoAddressBook(t *testing.T) {
 		}
 		return b
 	}
-	page := AddressPage{BrokerEpoch: new(int64(7)), History: peer.History{{From: 1, To: 2}}, Seen: map[int32]sighting{2: {"d", 1000}}}
+	page := AddressPage{BrokerEpoch: new(int64(7)), History: peer.History{{From: 1, To: 2}}, Seen: map[int32]sighting{2: {Directory: "d", At: 1000}}}
 	if err := open().Keep(func(p *AddressPage) { *p = page }); err != nil {
 		t.Fatal(err)
 	}

@@ -190,6 +190,9 @@ func (m *Membership) Meta() gossip.Meta {
 	if o := m.Outcome(); o != nil {
 		meta.Node, meta.Cluster = o.Node, m.ClusterID()
 	}
+	if n := m.node.Load(); n != nil && n.Quorum.Role() == quorum.Voter {
+		meta.Controller = true // if no controller has survived, a recovery makes a broker the voter
+	}
 	return meta
 }
 

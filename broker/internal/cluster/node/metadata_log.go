@@ -28,9 +28,10 @@ type MetadataLog struct {
 	events workqueue.Queue
 	failed bool // an entry could not be applied; later ones are ignored
 
-	image     atomic.Pointer[metadata.Image]
-	published atomic.Pointer[metadata.Image]
-	leader    atomic.Int64 // leader and epoch, see packLeader
+	image      atomic.Pointer[metadata.Image]
+	published  atomic.Pointer[metadata.Image]
+	leader     atomic.Int64 // leader and epoch, see packLeader
+	generation atomic.Pointer[metadata.Generation]
 
 	mu       sync.Mutex // guards watchers, and is held while published changes
 	watchers []*watcher
@@ -100,7 +101,7 @@ func (m *MetadataLog) fail(err error) {
 func (m *MetadataLog) Snapshot() []byte { return m.Image().Encode() }
 
 // Restore implements [quorum.StateMachine].
-func (m *MetadataLog) Restore(_ int64, _ int32, snapshot []byte) error {
+func (m *MetadataLog) Restore(offset int64, _ int32, snapshot []byte) error {
 	image := metadata.Empty()
 	if len(snapshot) > 0 {
 		var err error
@@ -108,11 +109,16 @@ func (m *MetadataLog) Restore(_ int64, _ int32, snapshot []byte) error {
 			return err
 		}
 	}
+	if offset > 0 { // a node that has yet to join starts at offset 0
+		if err := m.enterGeneration(image.Generation()); err != nil {
+			return err
+		}
+	}
 	m.publish(image, metadata.Diff(m.Image(), image))
 	return nil
 }
 
-// Leader returns the leader of the metadata log and its epoch. Both are -1 if they are unknown.
+// LeaderChanged implements [quorum.StateMachine].
 func (m *MetadataLog) LeaderChanged(leader, epoch int32) {
 	m.leader.Store(packLeader(leader, epoch))
 	m.cfg.Leader(leader, epoch, m.Image())

@@ -118,7 +118,7 @@ func New(cfg Config) (*Node, error) {
 		Ask: n.askWithReports, Unfenced: cfg.Unfenced, WantFence: n.Disk.HandsOver,
 		Keep: n.keepEpoch, News: func() bool { return n.Replicas.HasNews() },
 		Start: func(image *metadata.Image) error {
-			err := n.Replicas.Start(image)
+			err := n.startReplicas(image)
 			if err != nil {
 				cfg.Fatal(err)
 			}

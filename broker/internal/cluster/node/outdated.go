@@ -6,26 +6,34 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 	"github.com/leatlog/leat/broker/internal/net/peer"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // sighting is the end of the history that a node last showed.
 type sighting struct {
 	Directory string `json:"directory"`
 	At        int64  `json:"at"`
+	// Generation limits the sighting to one generation, because a recovery may make an old copy current again.
+	Generation metadata.Generation `json:"generation,omitzero"`
 }
 
 // Witness stores the end of another node's history. It reports whether that node runs from an old copy
 // of its directory, even if it returns an error.
-func (b *AddressBook) Witness(other peer.Identity, h peer.History) (outdated bool, err error) {
+func (b *AddressBook) Witness(other peer.Identity, lineage peer.Lineage) (outdated bool, err error) {
+	now := sighting{Directory: other.Directory, At: lineage.History.End()}
+	if lineage.Generation != nil {
+		now.Generation = *lineage.Generation
+	}
 	err = b.Keep(func(p *AddressPage) {
-		if last := p.Seen[other.Node]; last.Directory == other.Directory {
-			if outdated = h.Lacks(last.At); outdated || h.End() <= last.At {
+		if last := p.Seen[other.Node]; last.Directory == now.Directory && last.Generation == now.Generation {
+			outdated = lineage.History.Lacks(last.At)
+			if outdated || now.At <= last.At {
 				return
 			}
 		}
 		seen := map[int32]sighting{}
 		maps.Copy(seen, p.Seen)
-		seen[other.Node] = sighting{other.Directory, h.End()}
+		seen[other.Node] = now
 		p.Seen = seen
 	})
 	return outdated, err

@@ -137,6 +137,8 @@ type Config struct {
 	MaxEntryBytes int
 }
 
+const defaultMaxEntryBytes = 8 << 20
+
 func (c *Config) validate() error {
 	if c.NodeID < 0 {
 		return fmt.Errorf("quorum: node id %d: must be 0 or more", c.NodeID)
@@ -163,7 +165,7 @@ func (c *Config) validate() error {
 		c.KeepEntries = 2000
 	}
 	if c.MaxEntryBytes == 0 {
-		c.MaxEntryBytes = 8 << 20
+		c.MaxEntryBytes = defaultMaxEntryBytes
 	}
 	return nil
 }

@@ -66,10 +66,7 @@ func openDisk(cfg *Config) (*disk, *checkpoint, error) {
 			return nil, nil, fmt.Errorf("quorum: checkpoint %s: %w", start.name(), err)
 		}
 	}
-	logConfig := storage.DefaultConfig()
-	logConfig.MaxBatchBytes = cfg.MaxEntryBytes + record.HeaderSize + 64
-	logConfig.SegmentAge = math.MaxInt64 // raft's own entries have no timestamp, and would look old
-	d.log, err = storage.Open(storage.Env{FS: cfg.FS, Now: cfg.Now, Logger: cfg.Logger}, path.Join(cfg.Dir, Topic+"-0"), logConfig)
+	d.log, err = openLog(storage.Env{FS: cfg.FS, Now: cfg.Now, Logger: cfg.Logger}, cfg.Dir, cfg.MaxEntryBytes)
 	if err != nil {
 		return nil, nil, fmt.Errorf("quorum: open metadata log: %w", err)
 	}
@@ -85,6 +82,16 @@ func openDisk(cfg *Config) (*disk, *checkpoint, error) {
 		return nil, nil, err
 	}
 	return d, start, nil
+}
+
+// logName is the subdirectory with the entries.
+const logName = Topic + "-0"
+
+func openLog(env storage.Env, dir string, maxEntryBytes int) (*storage.Log, error) {
+	cfg := storage.DefaultConfig()
+	cfg.MaxBatchBytes = maxEntryBytes + record.HeaderSize + 64
+	cfg.SegmentAge = math.MaxInt64 // raft's own entries have no timestamp, and would look old
+	return storage.Open(env, path.Join(dir, logName), cfg)
 }
 
 func (d *disk) close() error { return errors.Join(d.log.Close(), d.end.file.Close()) }
@@ -190,7 +197,8 @@ func (d *disk) replaced(start *checkpoint) (bool, error) {
 	return uint64(last.LeaderEpoch()) != start.term, nil
 }
 
-// read returns the entries from offset on. term is that of the entry before.
+// read returns the entries from offset on. term is the previous entry's term. With an error, read
+// returns the entries before the damage.
 func (d *disk) read(offset int64, term uint64) ([]*raftpb.Entry, error) {
 	var entries []*raftpb.Entry
 	var buffer []byte
@@ -198,29 +206,29 @@ func (d *disk) read(offset int64, term uint64) ([]*raftpb.Entry, error) {
 		var err error
 		buffer, err = d.log.Read(buffer[:0], offset, end, readBytes, true)
 		if err != nil {
-			return nil, fmt.Errorf("quorum: read metadata log at %d: %w", offset, err)
+			return entries, fmt.Errorf("quorum: read metadata log at %d: %w", offset, err)
 		}
 		for rest := buffer; len(rest) > 0; {
 			var batch record.Batch
 			if batch, rest, err = record.Parse(rest); err != nil {
-				return nil, fmt.Errorf("quorum: metadata log at %d: %w", offset, err)
+				return entries, fmt.Errorf("quorum: metadata log at %d: %w", offset, err)
 			}
 			if err := batch.Validate(); err != nil {
-				return nil, fmt.Errorf("quorum: the metadata log is damaged at %d: restore the directory from a backup or another controller: %w", offset, err)
+				return entries, fmt.Errorf("quorum: the metadata log is damaged at %d: restore the directory from a backup or another controller: %w", offset, err)
 			}
 			if batch.BaseOffset() < offset {
 				continue
 			}
 			if batch.BaseOffset() != offset {
-				return nil, fmt.Errorf("%w: offset %d, expected %d", errBadEntry, batch.BaseOffset(), offset)
+				return entries, fmt.Errorf("%w: offset %d, expected %d", errBadEntry, batch.BaseOffset(), offset)
 			}
 			entry, err := entryOf(batch)
 			if err != nil {
-				return nil, err
+				return entries, err
 			}
 			// The checksum of a batch does not cover its epoch, but epochs never decrease.
 			if entry.GetTerm() < term {
-				return nil, fmt.Errorf("%w: offset %d has epoch %d after %d: the log is damaged", errBadEntry, offset, entry.GetTerm(), term)
+				return entries, fmt.Errorf("%w: offset %d has epoch %d after %d: the log is damaged", errBadEntry, offset, entry.GetTerm(), term)
 			}
 			term = entry.GetTerm()
 			entries = append(entries, entry)

@@ -3,14 +3,36 @@ package quorum
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"path"
 	"slices"
+	"strings"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
 // ErrOutdated says that this replica once had a later state than its directory has. The
 // replica may have forgotten votes and acknowledgements, so it must never take part again.
 var ErrOutdated = errors.New("the data directory is outdated")
+
+// OutdatedFile, in a member's directory, has the text of the ErrOutdated that has stopped the member. The nodes that
+// know the reason may be down at the next start.
+const OutdatedFile = "outdated"
+
+// OutdatedMark returns the [ErrOutdated] that is stored in dir, nil if there is none, or the error from reading it.
+func OutdatedMark(disk vfs.FS, dir string) error {
+	text, err := vfs.ReadFile(disk, path.Join(dir, OutdatedFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	_, reason, _ := strings.Cut(string(text), ErrOutdated.Error()+": ")
+	return fmt.Errorf("%w: %s", ErrOutdated, strings.TrimSpace(reason))
+}
 
 // checkHeartbeat returns ErrOutdated if the log lacks entries that this replica has acknowledged. The
 // commit index of a heartbeat never exceeds those, and raft would panic.

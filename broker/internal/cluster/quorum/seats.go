@@ -3,6 +3,8 @@ package quorum
 import (
 	"math"
 	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
 )
 
 // A vote is cast by a replica, but the right to vote belongs to a node. We call that right the node's seat.
@@ -21,9 +23,11 @@ const vacantDirectory Directory = math.MaxUint32
 func (r Replica) vacant() bool { return r.Directory == vacantDirectory }
 
 // seats returns the voters and the placeholders of the vacant seats.
-func (m *Member) seats() []Replica {
-	seats := replicasOf(m.voters.GetVoters())
-	for _, r := range replicasOf(m.voters.GetLearners()) {
+func (m *Member) seats() []Replica { return seatsOf(m.voters) }
+
+func seatsOf(members *raftpb.ConfState) []Replica {
+	seats := replicasOf(members.GetVoters())
+	for _, r := range replicasOf(members.GetLearners()) {
 		if r.vacant() {
 			seats = append(seats, r)
 		}

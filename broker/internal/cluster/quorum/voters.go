@@ -214,18 +214,24 @@ func (m *Member) change(changes []*raftpb.ConfChangeSingle, done func(error)) {
 	m.changing = &voterChange{done: done}
 }
 
-func (m *Member) applyVoterChange(e *raftpb.Entry) error {
-	var change raftpb.ConfChangeI
-	var err error
+func decodeVoterChange(e *raftpb.Entry) (raftpb.ConfChangeI, error) {
+	var change interface {
+		raftpb.ConfChangeI
+		proto.Message
+	} = &raftpb.ConfChangeV2{}
 	if e.GetType() == raftpb.EntryConfChange {
-		c := &raftpb.ConfChange{}
-		err, change = proto.Unmarshal(e.GetData(), c), c
-	} else {
-		c := &raftpb.ConfChangeV2{}
-		err, change = proto.Unmarshal(e.GetData(), c), c
+		change = &raftpb.ConfChange{}
 	}
+	if err := proto.Unmarshal(e.GetData(), change); err != nil {
+		return nil, fmt.Errorf("quorum: voter change at %d: %w", e.GetIndex(), err)
+	}
+	return change, nil
+}
+
+func (m *Member) applyVoterChange(e *raftpb.Entry) error {
+	change, err := decodeVoterChange(e)
 	if err != nil {
-		return fmt.Errorf("quorum: voter change at %d: %w", e.GetIndex(), err)
+		return err
 	}
 	m.setVoters(m.raft.ApplyConfChange(change))
 	voters, learners := m.Members()

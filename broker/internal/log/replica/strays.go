@@ -47,6 +47,30 @@ func (m *Manager) settleStrays(image *metadata.Image) error {
 	return nil
 }
 
+// SetAsideUnassigned sets aside every log that the image doesn't assign to this broker, so that nothing will delete
+// it. Call it before Start if the metadata may be older than the logs.
+func (m *Manager) SetAsideUnassigned(image *metadata.Image) error {
+	m.applyMu.Lock()
+	defer m.applyMu.Unlock()
+	logs, err := m.cfg.Directory.List()
+	if err != nil {
+		return err
+	}
+	for _, id := range logs {
+		if m.claim(image, id) == claimed {
+			continue
+		}
+		dir, err := m.cfg.Directory.SetAside(id.Topic, id.Partition)
+		if err != nil {
+			return err
+		}
+		m.logger.Error().Str("topic", id.Topic).Int32("partition", id.Partition).Str("kept_in", dir).
+			Msg("the recovered metadata has no replica of this partition here, so its log was set aside. " +
+				"To append the records that the cluster lacks, run `leat log repair` with that directory")
+	}
+	return nil
+}
+
 // claim is what the metadata says about a log on disk.
 type claim int8
 

@@ -29,6 +29,10 @@ func WasOpened(disk vfs.FS, root string) bool {
 	return err == nil
 }
 
+// Lock keeps other processes out of a data directory until the result is closed. It returns vfs.ErrLocked if
+// another process uses the directory.
+func Lock(disk vfs.FS, root string) (io.Closer, error) { return disk.Lock(path.Join(root, lockName)) }
+
 // cleanFormat is the content of the marker of a clean shutdown.
 const cleanFormat = `{"version":0,"brokerEpoch":%d}`
 
@@ -92,7 +96,7 @@ func (d *Directory) open() error {
 	if err := makeDir(d.env.FS, d.root); err != nil {
 		return err
 	}
-	lock, err := d.env.FS.Lock(path.Join(d.root, lockName))
+	lock, err := Lock(d.env.FS, d.root)
 	if err != nil {
 		return err
 	}

@@ -28,19 +28,45 @@ func (l *Log) ResetAndKeep(offset int64) (dir string, err error) {
 	return l.keeping(func(dir string) error { return l.resetTo(offset, dir) })
 }
 
-// keeping calls remove with a new directory. That stays only if it gets files.
-func (l *Log) keeping(remove func(dir string) error) (string, error) {
-	disk, parent := l.env.FS, ""
-	for at := l.env.Now(); ; at = at.Add(time.Millisecond) {
-		parent = path.Join(l.env.directory.root, TruncatedName, at.UTC().Format(timeFormat))
-		if _, err := disk.Stat(parent); errors.Is(err, fs.ErrNotExist) {
-			break
+// SetAside moves a whole log, which must not be open, to a new directory below [TruncatedName], and returns its path.
+func (d *Directory) SetAside(topic string, partition int32) (string, error) {
+	parent, err := d.unusedTruncatedDir()
+	if err != nil {
+		return "", err
+	}
+	disk := d.env.FS
+	if err := makeDir(disk, parent); err != nil {
+		return "", err
+	}
+	name := logDirName(topic, partition)
+	dir := path.Join(parent, name)
+	if err := disk.Rename(path.Join(d.root, name), dir); err != nil {
+		return "", err
+	}
+	return dir, errors.Join(disk.SyncDir(parent), disk.SyncDir(d.root))
+}
+
+// unusedTruncatedDir returns a path below TruncatedName that is named after the time, and doesn't exist yet.
+func (d *Directory) unusedTruncatedDir() (string, error) {
+	for at := d.env.Now(); ; at = at.Add(time.Millisecond) {
+		dir := path.Join(d.root, TruncatedName, at.UTC().Format(timeFormat))
+		if _, err := d.env.FS.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+			return dir, nil
 		} else if err != nil {
 			return "", err
 		}
 	}
+}
+
+// keeping calls remove with a new directory. That stays only if it gets files.
+func (l *Log) keeping(remove func(dir string) error) (string, error) {
+	parent, err := l.env.directory.unusedTruncatedDir()
+	if err != nil {
+		return "", err
+	}
+	disk := l.env.FS
 	dir := path.Join(parent, path.Base(l.dir))
-	err := makeDir(disk, dir)
+	err = makeDir(disk, dir)
 	if err == nil && l.Damaged() == nil {
 		err = l.Sync() // the journal will not restore the moved files
 	}

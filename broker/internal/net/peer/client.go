@@ -28,10 +28,10 @@ type Config struct {
 	Keys func() [][]byte
 	// TLS encrypts the connections, and must verify that the other end is a node. Default: none.
 	TLS *tls.Config
-	// History returns that of the data directory. Outdated is called if a node refuses it. Both are optional.
-	History  func() History
-	Outdated func(by int32)
-	Logger   zerolog.Logger
+	// Lineage describes the data directory. Judged is called if a node doesn't accept it. Both are optional.
+	Lineage func() Lineage
+	Judged  func(by int32, verdict Verdict)
+	Logger  zerolog.Logger
 }
 
 const (

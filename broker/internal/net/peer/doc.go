@@ -13,8 +13,8 @@
 //
 //	dialer    hello{version, cluster, node, to, directory, lane, nonce}
 //	listener  hello{version, cluster, node, directory, nonce, apis, proof} or {error}
-//	dialer    {proof, history}
-//	listener  {} or {error, outdated}
+//	dialer    {proof, history, generation}
+//	listener  {} or {error, verdict}
 //
 // The listener refuses nodes of another cluster and dialers that expect another node. If there is a
 // key, a proof is the HMAC-SHA256 of the role and both hellos. The hellos contain nonces, so a proof

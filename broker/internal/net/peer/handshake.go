@@ -36,8 +36,8 @@ type hello struct {
 	Proof     []byte `json:"proof,omitempty"`
 	Error     string `json:"error,omitempty"`
 	// These follow the hellos, because a node that does not know a field would compute another proof.
-	History  History `json:"history,omitempty"`
-	Outdated bool    `json:"outdated,omitempty"`
+	Lineage
+	Verdict Verdict `json:"verdict,omitempty"`
 }
 
 // messageLane is the lane of [Client.Send]. All other lanes are for requests.
@@ -157,15 +157,15 @@ func sayHello(ctx context.Context, conn net.Conn, cfg *Config, to int32, lane st
 		return hello{}, fmt.Errorf("%w: node %d has another key: set the same gossip.encryption.key on all nodes", ErrRefused, to)
 	}
 	last := hello{Node: self.Node, Proof: keys.prove("dialer", first, second)}
-	if cfg.History != nil {
-		last.History = cfg.History()
+	if cfg.Lineage != nil {
+		last.Lineage = cfg.Lineage()
 	}
 	if err := writeHello(conn, marshalHello(last)); err != nil {
 		return hello{}, err
 	}
-	if _, verdict, err := readHello(conn); err != nil {
-		if verdict.Outdated && cfg.Outdated != nil {
-			cfg.Outdated(to)
+	if _, answer, err := readHello(conn); err != nil {
+		if answer.Verdict != Accepted && cfg.Judged != nil {
+			cfg.Judged(to, answer.Verdict)
 		}
 		return hello{}, err
 	}
@@ -182,9 +182,9 @@ func hearHello(conn net.Conn, cfg *ListenerConfig) (hello, error) {
 		return theirs, err
 	}
 	self, cluster, keys := cfg.Self, cfg.ClusterID(), secrets(cfg.Keys())
-	outdated := false
+	verdict := Accepted
 	refuse := func(reason string) (hello, error) {
-		err := writeHello(conn, marshalHello(hello{Version: handshakeVersion, Node: self.Node, Error: reason, Outdated: outdated}))
+		err := writeHello(conn, marshalHello(hello{Version: handshakeVersion, Node: self.Node, Error: reason, Verdict: verdict}))
 		return theirs, errors.Join(fmt.Errorf("%w: %s", ErrRefused, reason), err)
 	}
 	switch {
@@ -212,8 +212,11 @@ func hearHello(conn net.Conn, cfg *ListenerConfig) (hello, error) {
 	if !keys.accept("dialer", last.Proof, first, second) {
 		return refuse("wrong key: set the same gossip.encryption.key on all nodes")
 	}
-	if outdated = cfg.Outdated != nil && cfg.Outdated(Identity{theirs.Node, theirs.Directory}, last.History); outdated {
-		return refuse(fmt.Sprintf("node %d runs from an old copy of its data directory", theirs.Node))
+	if cfg.Judge != nil {
+		verdict = cfg.Judge(Identity{theirs.Node, theirs.Directory}, last.Lineage)
+	}
+	if verdict != Accepted {
+		return refuse(fmt.Sprintf("node %d has dialed node %d, but %s", theirs.Node, self.Node, verdict))
 	}
 	if err := writeHello(conn, marshalHello(hello{Node: self.Node})); err != nil {
 		return theirs, err

@@ -28,9 +28,9 @@ type ListenerConfig struct {
 	TLS *tls.Config
 	// Refused is called after a failed handshake. It is optional and must not block.
 	Refused func(error)
-	// Outdated reports whether an authenticated node must be refused because of its history. Then its
-	// votes and acknowledgements never arrive. It is optional.
-	Outdated func(Identity, History) bool
+	// Judge decides whether an authenticated node may connect. The votes and acknowledgements of a refused node
+	// never arrive. It is optional.
+	Judge func(Identity, Lineage) Verdict
 	// APIs returns the requests that this node supports. It is required.
 	APIs func() []API
 	// Receive receives a message of another node and owns the slice. Each connection calls it from one

@@ -25,6 +25,7 @@ var tested = []struct {
 	{mutant.DoubtfulLogLeads, "broker/internal/log/replica", "TestDoubtfulLogIsReported", nil},
 	{mutant.FollowerAckBeforeSync, "broker/internal/log/replica", "TestFollowerSyncsBeforeItAcknowledges", nil},
 	{mutant.LostMetadataVotes, "broker/brokertest", "TestNodeThatLostRaftStateMustRejoin/log", nil},
+	{mutant.RecoveryReusesProducerIDs, "broker/internal/cluster/recovery", "TestCountersContinueAboveTheLostOnes", nil},
 	{mutant.JournalTrustsNames, "broker/internal/log/storage", "TestDamagedJournalRestoresNoRemovedRecords", nil},
 	{mutant.SnapshotForgetsEpochs, "broker/internal/log/storage", "TestProducersAreRemembered", nil},
 	{mutant.CompactionForgetsSequences, "broker/internal/log/storage", "TestProducersAreRemembered", nil},

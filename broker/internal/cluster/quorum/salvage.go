@@ -1,0 +1,195 @@
+package quorum
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+)
+
+// This file reads and replaces the files of a stopped member, for package recovery.
+
+// Salvaged is what can be read from the directory of a stopped member.
+type Salvaged struct {
+	Replica Replica
+	Cluster string
+	// Snapshot is the state in the newest intact checkpoint, and Entries are the proposals that follow it. The last
+	// entries may or may not have been committed: the directory doesn't say.
+	Snapshot []byte
+	Entries  []Entry
+	// End is the offset after the last readable entry, and LastEpoch is that entry's epoch. Both are 0 if the member
+	// has never received any metadata.
+	End       int64
+	LastEpoch int32
+	// Seats are the voters and the vacant seats at End, sorted by node.
+	Seats []Replica
+	// Defect says why the member can't start from this directory. It is nil if the directory is intact.
+	Defect error
+}
+
+// Compare orders logs as a raft election does. The greater log contains every entry that the other one knows to be committed.
+func (s *Salvaged) Compare(other *Salvaged) int {
+	return cmp.Or(cmp.Compare(s.LastEpoch, other.LastEpoch), cmp.Compare(s.End, other.End))
+}
+
+// Salvage reads as much as it can from dir. It needs the member's identity and an intact checkpoint, and reports any
+// other damage in [Salvaged.Defect]. Like a start, it drops a write that a crash has left unfinished.
+func Salvage(env storage.Env, dir string) (*Salvaged, error) {
+	formation, found, err := readFormation(env.FS, dir)
+	if err != nil {
+		return nil, err
+	}
+	if !found {
+		return nil, fmt.Errorf("quorum: %s: %w", path.Join(dir, formationFile), fs.ErrNotExist)
+	}
+	s := &Salvaged{Replica: Replica{formation.Node, formation.Directory}, Cluster: formation.Cluster}
+	start, _, err := newestCheckpoint(env.FS, dir)
+	if err != nil || start == nil {
+		return s, err
+	}
+	s.Snapshot = start.state
+	s.End, s.LastEpoch = int64(start.index), int32(start.term)
+	seats := seatSet{}
+	for _, r := range seatsOf(start.voters) {
+		seats[r] = true
+	}
+
+	entries, damage := readableEntries(env, dir, start)
+	for _, e := range entries {
+		if err := s.add(e, seats); err != nil {
+			return nil, err
+		}
+	}
+	s.Seats = seats.sorted()
+	s.Defect = cmp.Or(damage, checkPromises(env.FS, dir, s.End), OutdatedMark(env.FS, dir))
+	return s, nil
+}
+
+// readableEntries returns the entries after a checkpoint, up to the first damage.
+func readableEntries(env storage.Env, dir string, start *checkpoint) (entries []*raftpb.Entry, damage error) {
+	log, err := openLog(env, dir, defaultMaxEntryBytes)
+	if err != nil {
+		return nil, err
+	}
+	defer log.Close()
+	d := &disk{log: log}
+	if replaced, err := d.replaced(start); replaced || err != nil {
+		return nil, cmp.Or(log.Damaged(), err)
+	}
+	entries, err = d.read(int64(start.index), start.term)
+	return entries, cmp.Or(log.Damaged(), err)
+}
+
+// checkPromises returns an error if a member may have forgotten its vote, or entries that it has acknowledged.
+func checkPromises(disk vfs.FS, dir string, end int64) error {
+	_, hasVotes, votesErr := readVotes(disk, dir)
+	acknowledged, hasEnd, endErr := readLogEnd(disk, dir)
+	switch {
+	case votesErr != nil || !hasVotes:
+		return fmt.Errorf("the file %s is missing or damaged", stateFile)
+	case endErr != nil || !hasEnd:
+		return fmt.Errorf("the file %s is missing or damaged", EndFile)
+	case int64(acknowledged) > end:
+		return fmt.Errorf("the metadata log has lost its last %d entries", int64(acknowledged)-end)
+	}
+	return nil
+}
+
+// add extends the salvaged log by one entry of raft.
+func (s *Salvaged) add(e *raftpb.Entry, seats seatSet) error {
+	s.End, s.LastEpoch = int64(e.GetIndex()), int32(e.GetTerm())
+	if e.GetType() != raftpb.EntryNormal {
+		return seats.apply(e)
+	}
+	if len(e.GetData()) == 0 { // a leader change
+		return nil
+	}
+	value, timestamp, err := valueOf(e.GetData())
+	if err != nil {
+		return fmt.Errorf("quorum: entry %d: %w", e.GetIndex(), err)
+	}
+	s.Entries = append(s.Entries, Entry{Offset: s.End - 1, Epoch: s.LastEpoch, Timestamp: timestamp, Value: value})
+	return nil
+}
+
+// seatSet follows the seats through voter changes.
+type seatSet map[Replica]bool
+
+func (s seatSet) apply(e *raftpb.Entry) error {
+	change, err := decodeVoterChange(e)
+	if err != nil {
+		return err
+	}
+	for _, single := range change.AsV2().GetChanges() {
+		r := replicaOf(single.GetNodeId())
+		if single.GetType() == raftpb.ConfChangeAddNode {
+			s[r] = true
+		} else {
+			delete(s, r)
+		}
+	}
+	return nil
+}
+
+func (s seatSet) sorted() []Replica {
+	return slices.SortedFunc(maps.Keys(s), func(a, b Replica) int { return cmp.Compare(a.Node, b.Node) })
+}
+
+// Seed is the starting point of a new quorum. All its members must get the same Seed.
+type Seed struct {
+	// Snapshot is the state before the offset End. End and Epoch must be higher than any that the members have seen.
+	Snapshot []byte
+	End      int64
+	Epoch    int32
+
+	Voters, Learners []Replica
+	// VacantSeats are the nodes that will regain their votes when they join with a new directory.
+	VacantSeats []int32
+}
+
+// Install replaces the metadata log in dir with the seed. Writing the checkpoint is the atomic step: if Install is
+// interrupted, the directory has either its old log or the seed.
+func (s *Seed) Install(disk vfs.FS, dir string) error {
+	c := s.checkpoint()
+	if err := writeVotes(disk, dir, c.term, 0); err != nil {
+		return err
+	}
+	if err := writeCheckpoint(disk, dir, c); err != nil {
+		return err
+	}
+	if err := vfs.ReplaceFile(disk, dir, EndFile, encodeLogEnd(c.index)); err != nil {
+		return err
+	}
+	checkpoints, err := checkpointNames(disk, dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range append(checkpoints, logName, OutdatedFile) {
+		if name != c.name() {
+			err = errors.Join(err, disk.RemoveAll(path.Join(dir, name)))
+		}
+	}
+	return errors.Join(err, disk.SyncDir(dir))
+}
+
+func (s *Seed) checkpoint() *checkpoint {
+	members := &raftpb.ConfState{}
+	for _, r := range s.Voters {
+		members.Voters = append(members.Voters, r.raftID())
+	}
+	for _, r := range s.Learners {
+		members.Learners = append(members.Learners, r.raftID())
+	}
+	for _, node := range s.VacantSeats {
+		members.Learners = append(members.Learners, Replica{node, vacantDirectory}.raftID())
+	}
+	return &checkpoint{index: uint64(s.End), term: uint64(s.Epoch), voters: members, state: s.Snapshot}
+}

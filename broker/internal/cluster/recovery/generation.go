@@ -1,0 +1,116 @@
+package recovery
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/mutant"
+)
+
+const (
+	// minEpochJump is how far a new generation starts above the highest known leader epoch, at least.
+	minEpochJump = 10_000
+	// maxFirstEpoch leaves room for the elections of the new generation.
+	maxFirstEpoch = math.MaxInt32 - 100_000_000
+	// countsPerEpoch scales the jump of the 64-bit counters. With one epoch per second, it allows for 100,000 producer
+	// IDs, broker registrations or metadata entries per second.
+	countsPerEpoch = 100_000
+)
+
+// epochOrigin is a time before the first Leat cluster was formed.
+var epochOrigin = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// nextGeneration returns a generation whose leader epochs have never been used.
+//
+// We can't know how many elections the lost metadata contained. A fixed jump wouldn't be enough either: if the same
+// backup is recovered twice, both generations would use the same epochs for different records. So the first epoch is
+// the number of seconds since epochOrigin. No partition keeps up one election per second, so the clock stays ahead of
+// every generation. minEpochJump covers a clock that is behind.
+func nextGeneration(highestEpoch int32, now time.Time) (metadata.Generation, error) {
+	first := max(int64(now.Sub(epochOrigin)/time.Second), int64(highestEpoch)+minEpochJump)
+	if first > maxFirstEpoch {
+		return metadata.Generation{}, fmt.Errorf("new leader epochs depend on the date, and there are none left for %s: correct the clock of this machine", now.Format(time.DateOnly))
+	}
+	return metadata.Generation{FirstEpoch: int32(first), Time: now.UnixMilli()}, nil
+}
+
+// startGeneration sets the seed's metadata: the salvaged image with higher counters, fenced brokers and no leaders.
+func (p *Plan) startGeneration(now time.Time) error {
+	highestEpoch := p.best.LastEpoch
+	for _, partition := range p.image.Partitions() {
+		highestEpoch = max(highestEpoch, partition.LeaderEpoch)
+	}
+	generation, err := nextGeneration(highestEpoch, now)
+	if err != nil {
+		return err
+	}
+	jump := int64(generation.FirstEpoch-p.image.Generation().FirstEpoch) * countsPerEpoch
+
+	changes := []metadata.Change{
+		&metadata.ClusterChange{ID: p.image.ClusterID(), Generation: generation, NextBrokerEpoch: p.image.NextBrokerEpoch() + jump},
+	}
+	if !mutant.Is(mutant.RecoveryReusesProducerIDs) {
+		changes = append(changes, &metadata.ProducerIDsChange{Broker: -1, BrokerEpoch: -1, Next: p.image.NextProducerID() + jump})
+	}
+	for _, b := range p.image.Brokers() {
+		changes = append(changes, &metadata.BrokerFenceChange{ID: b.ID, Epoch: b.Epoch, Fenced: true})
+	}
+	for topic, partition := range p.image.Partitions() {
+		changes = append(changes, p.asAfterCrash(topic.ID, partition, generation.FirstEpoch))
+	}
+
+	p.seed.End = p.best.End + jump
+	p.seed.Epoch = generation.FirstEpoch
+	recovered, _, err := p.image.Apply(p.seed.End-1, p.seed.Epoch, changes)
+	if err != nil {
+		return err
+	}
+	p.seed.Snapshot = recovered.Encode()
+	return nil
+}
+
+// asAfterCrash returns the change that makes the controller compare a partition's logs before it elects a leader.
+func (p *Plan) asAfterCrash(topic metadata.UUID, partition *metadata.Partition, epoch int32) metadata.Change {
+	next := partition.Change(topic)
+	next.Leader = -1
+	next.LeaderEpoch = epoch
+	next.UncleanEpoch = epoch
+	next.PartitionEpoch++
+	next.ISR = nil
+	next.ELR = nil
+
+	// The controller waits for the replicas in LastKnownELR, so that list must have no lost ones.
+	copies := p.survivingCopies(partition)
+	next.LastKnownELR = copies.inSync
+	if len(copies.inSync) == 0 {
+		next.LastKnownELR = copies.behind
+	}
+	next.Doubtful = slices.DeleteFunc(slices.Clone(next.LastKnownELR), func(id int32) bool {
+		return slices.Contains(copies.inSync, id) && !slices.Contains(partition.Doubtful, id)
+	})
+	return next
+}
+
+// copies are the surviving replicas of a partition.
+type copies struct {
+	inSync []int32 // had all committed records when the salvaged metadata ends
+	behind []int32
+}
+
+func (p *Plan) survivingCopies(partition *metadata.Partition) copies {
+	var c copies
+	inSync := slices.Concat(partition.ISR, partition.ELR, partition.LastKnownELR)
+	for _, id := range partition.Replicas {
+		switch {
+		case !p.survives(id):
+		case slices.Contains(inSync, id):
+			c.inSync = append(c.inSync, id)
+		default:
+			c.behind = append(c.behind, id)
+		}
+	}
+	return c
+}

@@ -1,0 +1,21 @@
+package metadata
+
+import "cmp"
+
+// Generation identifies one unbroken history of a cluster's metadata. A cluster begins in the zero Generation, and
+// each recovery of a lost quorum starts a new one. Nodes of different generations never work together.
+type Generation struct {
+	// FirstEpoch is the lowest leader epoch of this generation, both for partitions and for the metadata log. It is
+	// higher than every leader epoch of the previous generations.
+	FirstEpoch int32 `json:"first_epoch"`
+	// Time is when the quorum was recovered, in ms since 1970.
+	Time int64 `json:"time"`
+}
+
+// Compare returns a negative number if g is older than other, 0 if they are the same, and a positive number if g is newer.
+func (g Generation) Compare(other Generation) int {
+	return cmp.Or(cmp.Compare(g.FirstEpoch, other.FirstEpoch), cmp.Compare(g.Time, other.Time))
+}
+
+// Generation returns the generation that this image belongs to.
+func (i *Image) Generation() Generation { return i.generation }
