@@ -107,6 +107,8 @@ type producerPartition struct {
 	paused bool  // waits until the previous transaction has ended
 	added  bool  // the partition is part of the transaction (first protocol only)
 	next   int64 // offset after the last acknowledged batch, or -1
+
+	numbering numbering // also under Producer.mu
 }
 
 type producerBatch struct {
@@ -232,6 +234,7 @@ func (t *ProducerTopic) grow(info *Topic) {
 	for i := len(t.partitions); i < len(info.Partitions); i++ {
 		t.partitions = append(t.partitions, &producerPartition{
 			topic: t, partition: int32(i), id: info.ID, leader: info.Partitions[i].Leader, next: -1, builder: record.NewBuilder(t.producer.cfg.Codec),
+			numbering: numbering{topicID: info.ID},
 		})
 	}
 }

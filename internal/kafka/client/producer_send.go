@@ -67,7 +67,7 @@ func (p *Producer) requestLocked(partitions []*producerPartition) *kmsg.ProduceR
 			req.Topics = append(req.Topics, t)
 		}
 		rp := kmsg.NewProduceRequestTopicPartition()
-		rp.Partition, rp.Records = pp.partition, pp.queue[0].bytes
+		rp.Partition, rp.Records = pp.partition, pp.numbering.encode(pp.queue[0])
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, rp)
 		pp.sent = true
 		bytes += len(rp.Records)
@@ -160,6 +160,7 @@ func (p *Producer) answerLocked(pp *producerPartition, rp *kmsg.ProduceResponseT
 			p.client.continuity.note(Partition{pp.topic.name, pp.partition}, pp.id, pp.next)
 		}
 		pp.sent = false
+		pp.numbering.topicID = pp.id
 		p.acked += int64(batch.records)
 		pp.queue[0] = producerBatch{}
 		pp.queue = pp.queue[1:]
@@ -171,6 +172,9 @@ func (p *Producer) answerLocked(pp *producerPartition, rp *kmsg.ProduceResponseT
 		}
 	case errors.Is(err, kerr.ConcurrentTransactions):
 		p.pauseLocked(pp)
+	case errors.Is(err, kerr.OutOfOrderSequenceNumber) && pp.wasRecreated():
+		pp.numbering = numbering{topicID: pp.id, origin: batch.sequence}
+		p.retryLocked(pp, err)
 	case passes(err):
 		p.client.log.Debug().Err(err).Str("topic", pp.topic.name).Int32("partition", pp.partition).Msg("produce: trying again")
 		p.retryLocked(pp, messageError(rp.ErrorCode, rp.ErrorMessage))

@@ -163,6 +163,7 @@ func (p *Producer) ended(resp *kmsg.EndTxnResponse) {
 			pp.added = false
 			if renew {
 				pp.sequence = 0
+				pp.numbering.origin = 0
 			}
 		}
 	}

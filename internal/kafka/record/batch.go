@@ -288,6 +288,12 @@ func (b Batch) SetLeaderEpoch(epoch int32) {
 	binary.BigEndian.PutUint32(b[leaderEpochAt:], uint32(epoch))
 }
 
+// SetBaseSequence sets the first record's sequence number and updates the checksum.
+func (b Batch) SetBaseSequence(sequence int32) {
+	binary.BigEndian.PutUint32(b[baseSequenceAt:], uint32(sequence))
+	b.SetCRC()
+}
+
 // SetLogAppendTime sets the append time in milliseconds and updates the checksum.
 func (b Batch) SetLogAppendTime(milliseconds int64) {
 	b[attributesAt+1] |= logAppendTimeFlag
