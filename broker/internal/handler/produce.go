@@ -65,7 +65,7 @@ func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			op.flat[tag].Partition = p.Partition
-			at := sequencePlaceOf(t, p, now)
+			at := sequencePlaceOf(body.Version, t, p, now)
 			switch target := op.check(err, name, id, p, tag); {
 			case err == kerr.TopicAuthorizationFailed, err == kerr.TransactionalIDAuthorizationFailed: // this client must not hold up a producer
 			case target == nil:

@@ -22,7 +22,9 @@ import (
 // clients then give A up, and others take a new epoch and send both again, which leaves B, A, B.
 //
 // So the broker remembers a refused batch until the log knows its producer, and refuses the batches that were sent behind it.
-// Kafka closes a part of this gap: it demands the number 0 in an empty log and in the second protocol of transactions (KAFKA-15591, KAFKA-18202).
+//
+// Transactions of version 2 don't need this memory: they start at sequence number 0, and every leader enforces that
+// (see partition.Verification). Other producers must start at 0 only in a log that has never had a record.
 const (
 	// maxSentBehind is how many batches can be on their way behind one that is refused: a producer has at most five in flight. More
 	// are not refused. They show that the producer has gone on, for example because another leader has taken the batch.
@@ -33,7 +35,7 @@ const (
 	maxRefusedFirsts = 1 << 16
 )
 
-// sequencePlace says where a batch belongs in the sequence of a producer. The zero value stands for a batch without a producer.
+// sequencePlace says where a batch belongs in the sequence of a producer. The zero value stands for a batch that needs no tracking.
 type sequencePlace struct {
 	stream     uint64 // hash of the partition, the producer id and the epoch
 	producerID int64
@@ -44,9 +46,12 @@ type sequencePlace struct {
 var streamSeed = maphash.MakeSeed()
 
 // sequencePlaceOf uses the topic as the request names it, because this broker may not know it yet.
-func sequencePlaceOf(t *kmsg.ProduceRequestTopic, p *kmsg.ProduceRequestTopicPartition, now time.Time) sequencePlace {
+func sequencePlaceOf(version int16, t *kmsg.ProduceRequestTopic, p *kmsg.ProduceRequestTopicPartition, now time.Time) sequencePlace {
 	b := record.Batch(p.Records)
 	if len(b) < record.HeaderSize || b.ProducerID() < 0 {
+		return sequencePlace{}
+	}
+	if b.IsTransactional() && version >= implicitAddVersion {
 		return sequencePlace{}
 	}
 	type stream struct {

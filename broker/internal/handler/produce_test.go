@@ -225,6 +225,32 @@ func TestRefusedFirstBatchIsNotOvertaken(t *testing.T) {
 	}
 }
 
+// KAFKA-15591. Once the log has had a record, an unknown producer may be one whose state has expired.
+func TestNewLogStartsAtSequenceZero(t *testing.T) {
+	b := startBroker(t, vfs.NewMem(), nil)
+	defer b.stop()
+	b.create("orders", 1)
+	send := func(sequence int32, want *kerr.Error) {
+		t.Helper()
+		if p := b.produce("orders", -1, 0, sequenced(1, 0, sequence, "x")); p.ErrorCode != errorCode(want) {
+			t.Fatalf("sequence %d: %v, want %v", sequence, kerr.ErrorForCode(p.ErrorCode), want)
+		}
+	}
+	send(1, kerr.OutOfOrderSequenceNumber)
+	send(0, nil)
+	send(1, nil)
+
+	replica, err := b.manager.Replica(idOf("orders"), 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := replica.DeleteBefore(-1); err != nil {
+		t.Fatal(err)
+	}
+	replica.Log().ExpireProducers(time.Now().Add(time.Hour), time.Minute)
+	send(2, nil)
+}
+
 func TestInitProducerID(t *testing.T) {
 	b := startBroker(t, vfs.NewMem(), nil)
 	defer b.stop()

@@ -124,7 +124,8 @@ func (a *transactionalAppend) try() bool {
 				return false
 			}
 		}
-		if a.partition.AppendVerified(a.batch, a.ended, a.acks, a.deadline, a.tag, a.op) {
+		verification := partition.Verification{Ended: a.ended, StartsAtZero: a.add}
+		if a.partition.AppendVerified(a.batch, verification, a.acks, a.deadline, a.tag, a.op) {
 			return true
 		}
 		// A transaction has ended meanwhile, and this may be a late batch of it.

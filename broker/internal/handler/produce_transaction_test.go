@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
@@ -55,14 +56,44 @@ func TestPartitionsOfARequestJoinTogether(t *testing.T) {
 		each[0], each[1] = kerr.UnknownTopicOrPartition, kerr.OperationNotAttempted
 		coordinator.answers[0](each)
 		check(first, 0, kerr.UnknownTopicOrPartition, kerr.NotEnoughReplicas)
-		// The second request needs no question. Its batches must not overtake those that were refused.
-		check(second, 1, kerr.NotEnoughReplicas, kerr.NotEnoughReplicas)
-		// The repeated one has to ask only about the partitions that were refused.
+		// The second request has to ask only about the partitions that were refused. Its batches must not overtake the refused ones.
+		coordinator.answers[1](make([]*kerr.Error, 2))
+		check(second, 1, kerr.OutOfOrderSequenceNumber, kerr.OutOfOrderSequenceNumber)
 		again := send(0)
-		if !slices.Equal(coordinator.partitions, []int{n, 2}) {
+		if !slices.Equal(coordinator.partitions, []int{n, 2, 2}) {
 			t.Fatalf("the questions about %d partitions have %v", n, coordinator.partitions)
 		}
-		coordinator.answers[1]([]*kerr.Error{kerr.ProducerFenced, kerr.ProducerFenced})
+		coordinator.answers[2]([]*kerr.Error{kerr.ProducerFenced, kerr.ProducerFenced})
 		check(again, 0, kerr.InvalidProducerEpoch, kerr.InvalidProducerEpoch)
+	}
+}
+
+type ignoredAppend struct{}
+
+func (ignoredAppend) Appended(int, *kerr.Error, int64, int64, int64) {}
+
+// KAFKA-18575 and KAFKA-18654. The previous transaction's marker arrives while the coordinator is asked about the next one.
+func TestMarkerDuringVerificationRefusesNothing(t *testing.T) {
+	b := startBroker(t, vfs.NewMem(), nil)
+	defer b.stop()
+	coordinator := &slowCoordinator{}
+	b.handler.Transactions = coordinator
+	b.create("orders", 1)
+	replica, err := b.manager.Replica(idOf("orders"), 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	batch := record.NewBuilder(record.CodecNone)
+	batch.SetProducer(7, 1, 0)
+	batch.SetTransactional()
+	batch.Append(time.Now().UnixMilli(), nil, []byte("x"), nil)
+	topic := kmsg.ProduceRequestTopic{Topic: "orders", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.Build(nil)}}}
+	call := b.send(&kmsg.ProduceRequest{TransactionID: new("app"), Acks: 1, Topics: []kmsg.ProduceRequestTopic{topic}}, implicitAddVersion)
+
+	replica.AppendMarker(storage.AppendMarker(nil, 7, 1, true, 0, time.Now().UnixMilli()), true, ignoredAppend{})
+	coordinator.answers[0]([]*kerr.Error{nil})
+	coordinator.answers[1]([]*kerr.Error{nil}) // the broker asks again because of the marker
+	if p := call.result().(*kmsg.ProduceResponse).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.BaseOffset != 1 {
+		t.Errorf("offset %d, %v", p.BaseOffset, kerr.ErrorForCode(p.ErrorCode))
 	}
 }

@@ -55,7 +55,7 @@ func (c *clusterTopic) TransactionState(int64, int16) storage.TransactionState {
 func (c *clusterTopic) Validate(record.Batch, *sync.Mutex) *kerr.Error { return nil }
 
 // AppendVerified implements partition.Partition.
-func (c *clusterTopic) AppendVerified(_ []byte, _ uint32, acks int16, deadline time.Time, tag int, sink partition.AppendSink) bool {
+func (c *clusterTopic) AppendVerified(_ []byte, _ partition.Verification, acks int16, deadline time.Time, tag int, sink partition.AppendSink) bool {
 	c.Append(nil, acks, deadline, tag, sink)
 	return true
 }

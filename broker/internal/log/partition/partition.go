@@ -29,12 +29,10 @@ type Partition interface {
 	// leader has the batch on disk, with acks -1 when all in-sync replicas have it on disk, or at
 	// the deadline with REQUEST_TIMED_OUT. A zero deadline means none.
 	Append(batch []byte, acks int16, deadline time.Time, tag int, sink AppendSink)
-	// AppendVerified is Append for a transactional batch. The caller has verified the
-	// transaction with its coordinator after ended transactions of the producer had ended in
-	// this partition (see [storage.TransactionState]). AppendVerified returns false and does
-	// nothing if another transaction has ended since and none is open: then the caller must
-	// verify the transaction again.
-	AppendVerified(batch []byte, ended uint32, acks int16, deadline time.Time, tag int, sink AppendSink) bool
+	// AppendVerified appends a batch whose transaction the caller has verified with its coordinator.
+	// It returns false and does nothing if another transaction has ended since and none is open:
+	// then the caller must verify the transaction again. Otherwise it behaves like Append.
+	AppendVerified(batch []byte, v Verification, acks int16, deadline time.Time, tag int, sink AppendSink) bool
 	// TransactionState returns the state of a producer's transaction in this partition.
 	TransactionState(producerID int64, epoch int16) storage.TransactionState
 	// Producers returns the known producers, ordered by id.
@@ -65,6 +63,15 @@ type Partition interface {
 	// DeleteBefore removes all records below offset and returns the new log start. An offset of
 	// -1 stands for the high watermark. DeleteBefore does I/O.
 	DeleteBefore(offset int64) (logStart int64, err *kerr.Error)
+}
+
+// Verification describes the verified transaction of a batch.
+type Verification struct {
+	// Ended is the value of [storage.TransactionState.Ended] before the coordinator was asked.
+	Ended uint32
+	// StartsAtZero reports that the transaction's first batch in each partition has the sequence number 0. That holds
+	// in transaction version 2, where each transaction has its own epoch.
+	StartsAtZero bool
 }
 
 // AppendSink receives the outcome of an append, exactly once. It is called on any goroutine

@@ -167,7 +167,7 @@ func (r *Replica) carryOut(fx *Effects) {
 
 // Append implements [partition.Partition].
 func (r *Replica) Append(batch []byte, acks int16, deadline time.Time, tag int, sink partition.AppendSink) {
-	o := r.offer(batch, acks, deadline, tag, sink)
+	o := r.offer(batch, false, acks, deadline, tag, sink)
 	r.tell(&o)
 }
 
@@ -179,8 +179,8 @@ type offered struct {
 	sink    partition.AppendSink
 }
 
-// offer appends a batch. Call tell next, without holding a lock.
-func (r *Replica) offer(batch []byte, acks int16, deadline time.Time, tag int, sink partition.AppendSink) offered {
+// offer appends a batch. Call tell next, without holding a lock. For startsAtZero, see [partition.Verification].
+func (r *Replica) offer(batch []byte, startsAtZero bool, acks int16, deadline time.Time, tag int, sink partition.AppendSink) offered {
 	o := offered{fx: effectsPool.Get().(*Effects), tag: tag, sink: sink}
 	batch, failure := r.convert(batch)
 	if failure != nil {
@@ -191,7 +191,7 @@ func (r *Replica) offer(batch []byte, acks int16, deadline time.Time, tag int, s
 	if acks == -1 {
 		parked.Deadline = deadline
 	}
-	o.refused, failure = r.append(batch, acks, parked, o.fx)
+	o.refused, failure = r.append(batch, startsAtZero, acks, parked, o.fx)
 	if failure != nil {
 		o.refused = r.verdict(r.appendError(failure))
 	}
@@ -213,8 +213,8 @@ func (r *Replica) settle(o *offered) {
 }
 
 // AppendVerified implements [partition.Partition].
-func (r *Replica) AppendVerified(batch []byte, ended uint32, acks int16, deadline time.Time, tag int, sink partition.AppendSink) bool {
-	o, ok := r.offerVerified(batch, ended, acks, deadline, tag, sink)
+func (r *Replica) AppendVerified(batch []byte, v partition.Verification, acks int16, deadline time.Time, tag int, sink partition.AppendSink) bool {
+	o, ok := r.offerVerified(batch, v, acks, deadline, tag, sink)
 	if ok {
 		r.tell(&o)
 	}
@@ -223,17 +223,17 @@ func (r *Replica) AppendVerified(batch []byte, ended uint32, acks int16, deadlin
 
 // offerVerified is offer. It returns false if a transaction of the producer ended in the meantime
 // and none is open.
-func (r *Replica) offerVerified(batch []byte, ended uint32, acks int16, deadline time.Time, tag int, sink partition.AppendSink) (o offered, ok bool) {
+func (r *Replica) offerVerified(batch []byte, v partition.Verification, acks int16, deadline time.Time, tag int, sink partition.AppendSink) (o offered, ok bool) {
 	if r.log == nil {
-		return r.offer(batch, acks, deadline, tag, sink), true // returns the error
+		return r.offer(batch, v.StartsAtZero, acks, deadline, tag, sink), true // returns the error
 	}
 	header := record.Batch(batch)
 	r.verifyMu.Lock()
 	defer r.verifyMu.Unlock()
-	if s := r.log.TransactionState(header.ProducerID(), header.ProducerEpoch()); !s.Open && s.Ended != ended {
+	if s := r.log.TransactionState(header.ProducerID(), header.ProducerEpoch()); !s.Open && s.Ended != v.Ended {
 		return o, false
 	}
-	return r.offer(batch, acks, deadline, tag, sink), true
+	return r.offer(batch, v.StartsAtZero, acks, deadline, tag, sink), true
 }
 
 // ErrTransactionEnded is returned by AppendOffsets where AppendVerified returns false.
@@ -242,7 +242,7 @@ var ErrTransactionEnded = errors.New("another transaction of the producer ended 
 // AppendOffsets is AppendVerified for the records of a coordinator in a client's transaction, with
 // acks=all. If it returns an error, it does not call the sink.
 func (r *Replica) AppendOffsets(batch []byte, ended uint32, sink partition.AppendSink) error {
-	o, ok := r.offerVerified(batch, ended, -1, time.Time{}, 0, sink)
+	o, ok := r.offerVerified(batch, partition.Verification{Ended: ended}, -1, time.Time{}, 0, sink)
 	if !ok {
 		return ErrTransactionEnded
 	}
@@ -263,7 +263,7 @@ func (r *Replica) AppendMarker(batch []byte, raised bool, sink partition.AppendS
 		sink.Appended(0, kerr.InvalidProducerEpoch, -1, -1, -1)
 		return
 	}
-	o := r.offer(batch, -1, time.Time{}, 0, sink)
+	o := r.offer(batch, false, -1, time.Time{}, 0, sink)
 	r.verifyMu.Unlock()
 	r.tell(&o)
 }
@@ -286,7 +286,7 @@ func (r *Replica) Producers() ([]storage.Producer, *kerr.Error) {
 
 // append writes the batch and updates the core, which answers parked. If it returns an error, the
 // caller must answer.
-func (r *Replica) append(batch []byte, acks int16, parked Parked, fx *Effects) (refused *kerr.Error, failure error) {
+func (r *Replica) append(batch []byte, startsAtZero bool, acks int16, parked Parked, fx *Effects) (refused *kerr.Error, failure error) {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
@@ -294,6 +294,9 @@ func (r *Replica) append(batch []byte, acks int16, parked Parked, fx *Effects) (
 	r.mu.Unlock()
 	if refused != nil {
 		return refused, nil
+	}
+	if r.overtakesFirstBatch(batch, startsAtZero) {
+		return nil, storage.ErrOutOfOrderSequence
 	}
 	info, failure := r.log.Append(batch, epoch)
 	if failure != nil {

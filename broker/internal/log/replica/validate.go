@@ -63,3 +63,19 @@ func (r *Replica) Validate(batch record.Batch, line *sync.Mutex) (refusal *kerr.
 	}
 	return refusal
 }
+
+// overtakesFirstBatch reports whether a batch has arrived before its producer's first one, which could then never be appended.
+//
+// The log lets an unknown producer start with any sequence number, because the producer's state may have expired. But expiry can't
+// explain a number above 0 if the log has never had a record (KAFKA-15591), or if each of the producer's transactions starts at
+// zero (KAFKA-18202): the log never forgets a producer with an open transaction.
+func (r *Replica) overtakesFirstBatch(batch record.Batch, startsAtZero bool) bool {
+	if !startsAtZero && r.log.EndOffset() > 0 {
+		return false
+	}
+	hasPredecessor := len(batch) >= record.HeaderSize && batch.ProducerID() >= 0 && batch.BaseSequence() > 0
+	if !hasPredecessor || r.log.TransactionState(batch.ProducerID(), batch.ProducerEpoch()).Known {
+		return false
+	}
+	return batch.ValidateChecksum() == nil // the log reports a damaged batch, and the producer sends it again
+}
