@@ -101,24 +101,41 @@ func (s *Service) LeaveGroup(r *kmsg.LeaveGroupRequest, respond func(*kmsg.Leave
 		respond(out)
 		return
 	}
-	var errs []*kerr.Error
-	err := s.do(r.Group, func(shard *Shard, now time.Time) (result coordinator.Result) {
-		errs, result = shard.Leave(r.Group, leaving, now)
-		return result
-	})
-	switch {
-	case err != nil:
-		out.ErrorCode = err.Code
-	case r.Version < 3:
-		out.ErrorCode = coordinator.Code(errs[0])
-	default:
-		for i, l := range leaving {
-			one := kmsg.NewLeaveGroupResponseMember()
-			one.MemberID, one.InstanceID, one.ErrorCode = l.MemberID, l.InstanceID, coordinator.Code(errs[i])
-			out.Members = append(out.Members, one)
+	answer := func(err *kerr.Error, errs []*kerr.Error) {
+		switch {
+		case err != nil:
+			out.ErrorCode = err.Code
+		case r.Version < 3:
+			out.ErrorCode = coordinator.Code(errs[0])
+		default:
+			for i, l := range leaving {
+				one := kmsg.NewLeaveGroupResponseMember()
+				one.MemberID, one.InstanceID, one.ErrorCode = l.MemberID, l.InstanceID, coordinator.Code(errs[i])
+				out.Members = append(out.Members, one)
+			}
 		}
+		respond(out)
 	}
-	respond(out)
+	err := s.do(r.Group, func(shard *Shard, now time.Time) coordinator.Result {
+		errs, result := shard.Leave(r.Group, leaving, now)
+		return thenRespond(result, func(err *kerr.Error) { answer(err, errs) })
+	})
+	if err != nil {
+		answer(err, nil)
+	}
+}
+
+// thenRespond extends a result, so that it calls respond once its records are committed or refused.
+func thenRespond(result coordinator.Result, respond func(*kerr.Error)) coordinator.Result {
+	first := result.Done
+	result.Done = func(now time.Time, err error) (next coordinator.Result) {
+		if first != nil {
+			next = first(now, err)
+		}
+		respond(errorOf(err))
+		return next
+	}
+	return result
 }
 
 func (s *Service) DescribeGroups(r *kmsg.DescribeGroupsRequest, respond func(*kmsg.DescribeGroupsResponse)) {
