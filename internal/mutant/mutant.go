@@ -72,6 +72,9 @@ const (
 	MetadataNotSynced Name = "metadata-not-synced"
 	// ZombieProducerAccepted: who lost its transactional id may end the transaction.
 	ZombieProducerAccepted Name = "zombie-producer-accepted"
+	// EpochOverflows: a producer whose transaction timed out in its last epoch continues in the epoch that is reserved for
+	// markers, so the markers of its next transaction have a negative epoch (KAFKA-20090).
+	EpochOverflows Name = "epoch-overflows"
 	// LateBatchBeginsTransaction: a batch is appended though the coordinator knows nothing of
 	// the partition (before KIP-890).
 	LateBatchBeginsTransaction Name = "late-batch-begins-transaction"

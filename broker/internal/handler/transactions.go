@@ -2,6 +2,7 @@ package handler
 
 import (
 	"context"
+	"math"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -51,10 +52,14 @@ func byTransactions[Q kmsg.Request, R kmsg.Response](answer func(Transactions, Q
 	}
 }
 
+// SparesOwnEpoch reports whether records with the marker's epoch belong to the producer's next transaction. No transaction follows
+// a marker with the highest epoch. Such a marker also ends a transaction that Leat 0.1.0 has let begin in that epoch.
+func (m Marker) SparesOwnEpoch() bool { return m.Raised && m.Epoch < math.MaxInt16 }
+
 // LastEpoch returns the newest epoch whose records the marker ends. A marker that is written twice can be committed after the producer
 // has begun its next transaction behind it, and must not end that one.
 func (m Marker) LastEpoch() int16 {
-	if m.Raised {
+	if m.SparesOwnEpoch() {
 		return m.Epoch - 1
 	}
 	return m.Epoch

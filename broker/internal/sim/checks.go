@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -47,6 +48,8 @@ type partitionSeen struct {
 	acked     map[int64]string    // by offset
 	committed map[int64]batchSeen // by base offset
 	end       int64               // of committed
+
+	firstSequences map[int64]int32 // by producer id, for producers that don't start at 0
 }
 
 // batchSeen is a batch, and where and when it was first seen committed.
@@ -64,7 +67,7 @@ func newChecks(c *Cluster) *checks {
 func (k *checks) partition(tp topicPartition) *partitionSeen {
 	p := k.partitions[tp]
 	if p == nil {
-		p = &partitionSeen{acked: map[int64]string{}, committed: map[int64]batchSeen{}}
+		p = &partitionSeen{firstSequences: map[int64]int32{}, acked: map[int64]string{}, committed: map[int64]batchSeen{}}
 		k.partitions[tp] = p
 	}
 	return p
@@ -319,7 +322,7 @@ func (k *checks) acked(node int32, tp topicPartition, r *replica.Replica) {
 // acknowledged ones are at their offsets (I1).
 func (k *checks) sequences(tp topicPartition) {
 	p := k.partition(tp)
-	next := map[int64]int32{}
+	next := maps.Clone(p.firstSequences)
 	for offset := int64(0); offset < p.end; {
 		batch := p.committed[offset].Batch
 		if batch == nil {
@@ -332,7 +335,7 @@ func (k *checks) sequences(tp topicPartition) {
 			if !strings.HasPrefix(string(r.Value), want) {
 				k.c.fail("I3: %v has %.30q at %d, the producer's next is %q", tp, r.Value, offset, want)
 			}
-			next[batch.ProducerID()]++
+			next[batch.ProducerID()] = record.AddSequence(next[batch.ProducerID()], 1)
 			offset++
 			return nil
 		})

@@ -14,6 +14,8 @@
 // Two nodes can be lost at once, after which the quorum is recovered from the third one's stale
 // metadata (lost_quorum.go). That may undo the last creations and deletions of topics, but nothing else.
 //
+// One run in three starts producer epochs, sequence numbers and producer ids close to their limits (near_limits.go).
+//
 // # The app
 //
 // Half of the clusters also run a stream app (app.go) in two or three processes with one or two

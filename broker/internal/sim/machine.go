@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/cluster/controller"
 	"github.com/leatlog/leat/broker/internal/cluster/node"
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
-	"github.com/leatlog/leat/broker/internal/coordinator/txn"
 	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/log/storage"
@@ -189,12 +188,12 @@ func (p *process) start() error {
 		Directory: directory, Disk: disk, DiskTimeout: diskTimeout, Tick: tick, Heartbeat: heartbeat, Registration: p.registration(),
 		Unfenced: func() { p.listens = true },
 		Controller: controller.Config{Partitions: 1, Replication: 3, Session: session, RecoveryTimeout: c.recoveryTimeout(), TopicDefaults: c.topicDefaults(),
-			Imbalance: controller.Imbalance{Check: 20 * time.Second, Percent: 0}},
+			FirstProducerID: c.firstProducerID(), Imbalance: controller.Imbalance{Check: 20 * time.Second, Percent: 0}},
 		Replicas: replica.Config{Clock: replica.Clock{Now: n.time, AfterFunc: p.life.AfterFunc, Sleep: p.life.Sleep}, TopicDefaults: c.topicDefaults(),
 			RetentionInterval: retentionInterval, CleanerInterval: cleanerInterval, Cleaner: storage.CleanerConfig{BytesPerSecond: cleanerBytesPerSecond},
 			Verify: replica.VerifyConfig{Interval: verifyInterval}, Lag: replicaLag, CheckpointInterval: checkpointInterval, Go: p.life.Go,
 			NewBell: func() replica.Bell { return &bell{s: c.s} }, Committer: p},
-		Groups: groupConfig(), Transactions: txn.DefaultConfig(),
+		Groups: groupConfig(), Transactions: c.transactionConfig(),
 		Handlers: handler.Config{FetchSessions: 1000, DeleteTopics: true, OffsetsPartitions: 2, OffsetsReplication: 3, TransactionsPartitions: 2, TransactionsReplication: 3, TransactionsMinISR: 2,
 			TopicDefaults: c.topicDefaults()},
 	})

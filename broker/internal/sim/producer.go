@@ -63,12 +63,15 @@ func (p *producer) begin() {
 func (p *producer) produce(tp topicPartition) {
 	x := p.client
 	c := x.c
+	if _, started := p.sequences[tp]; !started {
+		p.sequences[tp] = c.firstSequence(p.id, tp)
+	}
 	b := record.NewBuilder(record.CodecNone)
 	b.SetProducer(p.id, 0, p.sequences[tp])
 	count := 1 + c.s.random.IntN(3)
 	var values []string
 	for n := range count {
-		value := fmt.Sprintf("%d:%d:%s", p.id, p.sequences[tp]+int32(n), strings.Repeat("x", c.s.random.IntN(300)))
+		value := fmt.Sprintf("%d:%d:%s", p.id, record.AddSequence(p.sequences[tp], int32(n)), strings.Repeat("x", c.s.random.IntN(300)))
 		values = append(values, value)
 		b.Append(c.s.time().UnixMilli(), nil, []byte(value), nil)
 	}
@@ -85,7 +88,11 @@ func (p *producer) produce(tp topicPartition) {
 			c.stats.Acknowledged++
 			p.acked++
 			c.checks.acknowledged(tp, offset, values)
-			p.sequences[tp] += int32(count)
+			next := record.AddSequence(p.sequences[tp], int32(count))
+			if next < p.sequences[tp] {
+				c.stats.SequencesWrapped++
+			}
+			p.sequences[tp] = next
 			return
 		}
 		p.state += ": " + err.Error()

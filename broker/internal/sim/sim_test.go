@@ -30,6 +30,9 @@ func TestSimulatedClusters(t *testing.T) {
 	if total.StreamCommits < 10 || total.ResultsCompared < 100 || total.ProcessesKilled+total.ProcessesPaused == 0 || total.TasksFailed == 0 || total.RestoresContinued == 0 {
 		t.Errorf("apps that do little show little:\n%s", total.String())
 	}
+	if total.SequencesWrapped == 0 || total.EpochsExhausted == 0 {
+		t.Errorf("sequence numbers and epochs must pass their limits:\n%s", total.String())
+	}
 	if total.TableChanges < 100 || total.Compactions < 100 || total.Recopies == 0 {
 		t.Errorf("compacted topics in which little happens show little:\n%s", total.String())
 	}

@@ -20,6 +20,8 @@ type Stats struct {
 	TransactionalStarts, Committed, TimedOut, Takeovers                  int
 	ControllerElections, SnapshotsRestored, LeaderChanges, BrokersProbed int
 	TopicsCreated, TopicsDeleted, TopicsLookedFor, Reassignments         int
+	// Counters that have passed their limits.
+	SequencesWrapped, EpochsExhausted int
 	// Compaction.
 	TableChanges, Compactions, Recopies int
 	// Members of groups and their faults.

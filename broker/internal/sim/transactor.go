@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
@@ -45,6 +46,11 @@ func (t *transactor) run() {
 			continue
 		}
 		t.busy = true
+		if t.hasPassedLastEpoch() {
+			t.client.c.stats.EpochsExhausted++
+			t.id = "" // a new transactional id starts near the limit again
+			t.begin()
+		}
 		t.transact()
 	}
 }
@@ -106,6 +112,8 @@ func (t *transactor) transact() {
 	case c.s.chance(30):
 		t.takenOver()
 		return
+	case t.epoch == txn.LastUsableEpoch && c.s.chance(500):
+		c.s.sleep(transactionTimeout + time.Second)
 	}
 	commit := !c.s.chance(200)
 	if err := t.end(commit); err != nil {
@@ -127,6 +135,13 @@ func (t *transactor) over(err error) {
 		c.fail("I4: producer %d of %s in epoch %d got the error %v after %v, but no other client ended its transaction %d", t.producerID, t.id, t.epoch, err, lasted, t.number)
 	}
 	c.stats.TimedOut++
+	if t.second && c.s.chance(700) {
+		// Like the Java client, abort and continue with the epoch in the answer.
+		if err := t.end(false); err == nil {
+			t.current.outcome = aborted
+			return
+		}
+	}
 	t.begin()
 }
 

@@ -232,7 +232,8 @@ func (c *Controller) allocateProducerIDs(request *kmsg.AllocateProducerIDsReques
 	if err != nil {
 		return err
 	}
-	response.ProducerIDStart, response.ProducerIDLen = c.image.NextProducerID(), producerIDBlock
+	response.ProducerIDStart = max(c.image.NextProducerID(), c.cfg.FirstProducerID)
+	response.ProducerIDLen = producerIDBlock
 	c.propose([]metadata.Change{&metadata.ProducerIDsChange{Broker: b.ID, BrokerEpoch: b.Epoch, Next: response.ProducerIDStart + producerIDBlock}})
 	return nil
 }

@@ -25,6 +25,8 @@ type Config struct {
 	Groups          metadata.GroupRules
 	Imbalance       Imbalance
 	Spread          Spread
+	// FirstProducerID is the lowest producer id. It is 0, except in simulations that start with large ids.
+	FirstProducerID int64
 }
 
 // Imbalance configures when preferred replicas become the leaders again.

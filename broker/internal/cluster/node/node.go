@@ -160,7 +160,7 @@ func (n *Node) coordinate() {
 		_, ok := n.Log.Image().Topic(topic)
 		return ok
 	}
-	n.Coordinators = service.New(service.Config{NodeID: n.ID, Image: n.Log.Published, Replica: func(topic metadata.UUID, partition int32) (*replica.Replica, *kerr.Error) {
+	n.Coordinators = service.New(service.Config{NodeID: n.ID, Image: n.Log.Image, Replica: func(topic metadata.UUID, partition int32) (*replica.Replica, *kerr.Error) {
 		return n.Replicas.Replica(topic, partition)
 	},
 		Now: n.cfg.Now, AfterFunc: func(d time.Duration, f func()) func() {

@@ -29,8 +29,8 @@
 //   - There is no limit of attempts. The work ends when it is complete, or when the broker stops leading
 //     the partition of `__transaction_state` in the epoch in which it began.
 //   - A marker carries that leader epoch. A partition that has seen a newer epoch of the coordinator or
-//     the producer refuses it. The refusal counts as success, because it shows that the transaction has
-//     already ended there.
+//     the producer refuses it. A refused marker never counts as written. The coordinator keeps sending it
+//     until the partition accepts it, or shows that the producer has no open transaction there.
 //   - A marker in `__consumer_offsets` reaches the group's shard before the transaction coordinator
 //     hears that it was written. So the offsets of a complete transaction are visible.
 //

@@ -17,6 +17,8 @@ import (
 const (
 	// markerPause is the pause before markers are written again that failed.
 	markerPause = 20 * time.Millisecond
+	// refusedMarkerPause replaces markerPause once a partition has refused a marker for its epoch, which can last long.
+	refusedMarkerPause = time.Second
 	// completePause is the pause between two attempts to store that all markers are written.
 	completePause = 20 * time.Millisecond
 )
@@ -26,7 +28,7 @@ const (
 // marker has no effect. If a shard is loaded again, it may report a transaction again, and the
 // current work continues.
 func (t *Transactions) prepared(partition int32, p txn.Prepared) {
-	w := &markerWork{Transactions: t, shard: partition, prepared: p, left: map[metadata.TopicPartition]bool{}}
+	w := &markerWork{Transactions: t, shard: partition, prepared: p, pause: markerPause, left: map[metadata.TopicPartition]bool{}}
 	for _, tp := range p.Partitions {
 		w.left[tp] = true
 	}
@@ -54,7 +56,9 @@ type markerWork struct {
 
 	mu      sync.Mutex
 	left    map[metadata.TopicPartition]bool
-	waiting int // number of responses that the round waits for
+	waiting int                       // number of responses that the round waits for
+	pause   time.Duration             // between two rounds
+	warned  []metadata.TopicPartition // partitions whose refusal has been logged
 }
 
 // current reports whether the work must continue: this broker coordinates the transaction in the
@@ -106,7 +110,7 @@ func (w *markerWork) round() {
 		}
 		for _, tp := range byNode[node] {
 			w.WriteMarker(tp.Topic, tp.Partition, w.marker(), func(err *kerr.Error) {
-				w.written(tp, err)
+				w.handleResult(node, tp, err)
 				w.answered()
 			})
 		}
@@ -120,13 +124,14 @@ func (w *markerWork) answered() {
 	w.mu.Lock()
 	w.waiting--
 	over, left := w.waiting == 0, len(w.left)
+	pause := w.pause
 	w.mu.Unlock()
 	switch {
 	case !over:
 	case left == 0:
 		w.cfg.Go(w.complete)
 	default:
-		w.cfg.AfterFunc(markerPause, w.round)
+		w.cfg.AfterFunc(pause, w.round)
 	}
 }
 
@@ -194,22 +199,27 @@ func (w *markerWork) send(node int32, partitions []metadata.TopicPartition) {
 		for _, m := range response.(*kmsg.WriteTxnMarkersResponse).Markers {
 			for _, topic := range m.Topics {
 				for _, p := range topic.Partitions {
-					w.written(metadata.TopicPartition{Topic: topic.Topic, Partition: p.Partition}, errorFor(p.ErrorCode))
+					w.handleResult(node, metadata.TopicPartition{Topic: topic.Topic, Partition: p.Partition}, errorFor(p.ErrorCode))
 				}
 			}
 		}
 	})
 }
 
-// written handles the result of a marker. Failures are retried, unless the partition knows a newer
-// epoch of the producer or the coordinator: then another coordinator has ended the transaction
-// there.
-func (w *markerWork) written(tp metadata.TopicPartition, err *kerr.Error) {
+// finish notes that the transaction has ended in a partition.
+func (w *markerWork) finish(tp metadata.TopicPartition) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delete(w.left, tp)
+}
+
+// handleResult handles a leader's answer to a marker. No error counts as success.
+func (w *markerWork) handleResult(leader int32, tp metadata.TopicPartition, err *kerr.Error) {
 	switch err {
-	case nil, kerr.InvalidProducerEpoch, kerr.TransactionCoordinatorFenced:
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		delete(w.left, tp)
+	case nil:
+		w.finish(tp)
+	case kerr.InvalidProducerEpoch, kerr.TransactionCoordinatorFenced:
+		w.refused(leader, tp, err)
 	default:
 		w.cfg.Logger.Debug().Err(err).Str("topic", tp.Topic).Int32("partition", tp.Partition).Str("transactional_id", w.prepared.TransactionalID).
 			Msg("cannot write the markers of a transaction. Trying again")

@@ -18,7 +18,8 @@ import (
 type Config struct {
 	// NodeID is the id of this broker.
 	NodeID int32
-	// Image returns the metadata that the broker has applied.
+	// Image returns the broker's newest metadata. It must be at least as new as the last call of RoleChanged: a topic that is
+	// missing from it counts as deleted, and gets no markers.
 	Image func() *metadata.Image
 	// Replica returns this broker's replica of a partition.
 	Replica func(topic metadata.UUID, partition int32) (*replica.Replica, *kerr.Error)

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator/group"
 	"github.com/leatlog/leat/broker/internal/coordinator/txn"
 	"github.com/leatlog/leat/broker/internal/handler"
+	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
@@ -125,20 +126,24 @@ func errorFor(code int16) *kerr.Error {
 	return kerr.UnknownServerError
 }
 
-// WriteMarker implements handler.Transactions.
-func (t *Transactions) WriteMarker(topic string, partition int32, m handler.Marker, done func(*kerr.Error)) {
+// replica returns this broker's replica of a partition.
+func (t *Transactions) replica(topic string, partition int32) (*replica.Replica, *kerr.Error) {
 	known, ok := t.cfg.Image().Topic(topic)
 	if !ok {
-		done(kerr.UnknownTopicOrPartition)
-		return
+		return nil, kerr.UnknownTopicOrPartition
 	}
-	r, err := t.cfg.Replica(known.ID, partition)
+	return t.cfg.Replica(known.ID, partition)
+}
+
+// WriteMarker implements handler.Transactions.
+func (t *Transactions) WriteMarker(topic string, partition int32, m handler.Marker, done func(*kerr.Error)) {
+	r, err := t.replica(topic, partition)
 	if err != nil {
 		done(err)
 		return
 	}
 	batch := storage.AppendMarker(nil, m.ProducerID, m.Epoch, m.Commit, m.CoordinatorEpoch, t.cfg.Now().UnixMilli())
-	r.AppendMarker(batch, m.Raised, markerSink(func(err *kerr.Error) {
+	r.AppendMarker(batch, m.SparesOwnEpoch(), markerSink(func(err *kerr.Error) {
 		if err == nil && topic == metadata.OffsetsTopic {
 			// This comes before a client learns that the transaction ended.
 			t.groups.CompleteTransaction(partition, m.ProducerID, m.LastEpoch(), m.Commit)

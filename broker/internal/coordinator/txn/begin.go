@@ -46,11 +46,11 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client
 		if !ok {
 			return refuse(kerr.CoordinatorLoadInProgress) // the client tries again, until one of its transactions has ended
 		}
-		result := s.give(transaction{id: *r.TransactionalID, producerID: fresh, previousID: -1, nextID: -1, timeout: timeout,
+		result := s.give(transaction{id: *r.TransactionalID, producerID: fresh, epoch: s.cfg.FirstEpoch, previousID: -1, nextID: -1, timeout: timeout,
 			state: Empty, started: -1, updated: now.UnixMilli(), client: client}, answer)
 		result.Records, result.Several = append(tombstones, result.Records...), true
 		return result
-	case r.ProducerID >= 0 && !t.knows(r.ProducerID, r.ProducerEpoch) && !t.movesTo(r.ProducerID):
+	case r.ProducerID >= 0 && !t.belongsTo(r.ProducerID, r.ProducerEpoch):
 		return refuse(kerr.ProducerFenced)
 	case t.state.preparing():
 		return refuse(kerr.ConcurrentTransactions)
@@ -64,33 +64,30 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client
 	}
 	next := t.with(Empty, now)
 	next.timeout, next.started, next.partitions, next.nextID = timeout, -1, nil, -1
-	last := int16(-1)
+	next.resumable = r.ProducerID >= 0
 	switch {
-	case r.ProducerID < 0 || r.ProducerID == t.producerID && r.ProducerEpoch == t.epoch:
-		if t.exhausted() && fresh < 0 {
-			return refuse(errNeedsID)
-		}
-		if r.ProducerID >= 0 {
-			last = t.epoch
-		}
-		if t.exhausted() {
-			next.previousID, next.producerID, next.epoch = t.producerID, fresh, 0
-		} else {
-			next.epoch++
-		}
-	case r.ProducerEpoch == t.lastEpoch:
-		last = t.lastEpoch // a retry gets the same answer
+	case t.resumes(r.ProducerID, r.ProducerEpoch) && !t.retired():
+		// The producer gets the epoch that it has missed.
+	case !t.exhausted():
+		next.raiseEpoch()
+	case fresh < 0:
+		return refuse(errNeedsID)
 	default:
-		return refuse(kerr.ProducerFenced)
+		next.replaceID(fresh)
 	}
-	t.lastEpoch = last
 	return s.give(next, answer)
 }
 
-// knows reports whether the producer id belongs to the transactional id, or did until its epochs
-// were used up.
-func (t *transaction) knows(producerID int64, epoch int16) bool {
-	return producerID == t.producerID || producerID == t.previousID && epoch >= lastUsableEpoch
+// belongsTo reports whether a producer owns the transactional id. Any other producer has been fenced, and must not abort
+// its successor's transaction.
+func (t *transaction) belongsTo(producerID int64, epoch int16) bool {
+	isCurrent := producerID == t.producerID && epoch == t.epoch
+	return isCurrent || t.resumes(producerID, epoch) || t.movesTo(producerID)
+}
+
+// resumes reports whether a producer owns the transactional id, but has missed the last change of its epoch.
+func (t *transaction) resumes(producerID int64, epoch int16) bool {
+	return t.resumable && t.follows(producerID, epoch)
 }
 
 func (s *Shard) give(t transaction, answer func(Answer)) coordinator.Result {
@@ -113,6 +110,8 @@ func (s *Shard) owner(id string, producerID int64, epoch int16) (*transaction, *
 		return nil, kerr.InvalidProducerIDMapping
 	case t.epoch != epoch && !mutant.Is(mutant.ZombieProducerAccepted):
 		return nil, kerr.ProducerFenced
+	case t.retired():
+		return nil, kerr.ProducerFenced
 	case t.state.preparing():
 		return nil, kerr.ConcurrentTransactions
 	}
@@ -134,13 +133,20 @@ func (s *Shard) AddPartitions(r *Partitions, byBroker bool, now time.Time, answe
 	if t.state == Ongoing && len(unlisted) == 0 && !isTakenOver {
 		return say(answer, nil)
 	}
+	stored := func(err *kerr.Error) {
+		if err != nil && isTakenOver {
+			t.joined = nil // this coordinator still has to write its first record
+		}
+		answer(err)
+	}
 	next := t.with(Ongoing, now)
+	next.resumable = false // the producer has shown that it knows its epoch
 	if t.state != Ongoing {
 		next.started = now.UnixMilli()
 	}
 	if byBroker {
 		next.version, next.partitions = V2, s.listAhead(t, unlisted)
-		if result := record(next, answer); len(result.Records[0].Value) <= maxListedAhead {
+		if result := record(next, stored); len(result.Records[0].Value) <= maxListedAhead {
 			t.entries += len(next.partitions)
 			return result
 		}
@@ -149,7 +155,7 @@ func (s *Shard) AddPartitions(r *Partitions, byBroker bool, now time.Time, answe
 	}
 	next.partitions = unlisted
 	maps.Copy(next.partitions, t.members())
-	return record(next, answer)
+	return record(next, stored)
 }
 
 // VerifyPartitions checks for each partition whether it is part of the open transaction: the result

@@ -35,7 +35,7 @@
 //     which fences an earlier producer that is still running.
 //   - An abort that the producer did not ask for also increases the epoch. Its markers carry the new epoch to the
 //     partitions, which then refuse the rest of the aborted transaction. The highest epoch is reserved for
-//     this. A producer that has used up the others gets a new producer id.
+//     markers, and no answer contains it. A producer that has used up the others gets a new producer id.
 //   - An answer is sent when the records that it depends on are committed, and only by a broker that is
 //     still the coordinator (see say). DescribeTransactions and ListTransactions do not wait.
 //

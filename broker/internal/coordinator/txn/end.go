@@ -26,6 +26,9 @@ func (s *Shard) End(r *kmsg.EndTxnRequest, fresh int64, now time.Time, answer fu
 	if decided {
 		return s.decide(t, r, fresh, now, answer)
 	}
+	if err == nil && r.Version >= endV2Since && t.retired() {
+		return s.continueWithNewID(t, fresh, now, answer)
+	}
 	return say(func(err *kerr.Error) {
 		if err != nil {
 			answer(failure(err))
@@ -33,6 +36,17 @@ func (s *Shard) End(r *kmsg.EndTxnRequest, fresh int64, now time.Time, answer fu
 		}
 		answer(Answer{ProducerID: t.producerID, Epoch: t.epoch})
 	}, err)
+}
+
+// continueWithNewID answers a producer whose transaction the coordinator has aborted in the last usable epoch. The producer
+// will run its next transaction with the answer, so it must not get the epoch of that abort (KAFKA-20090).
+func (s *Shard) continueWithNewID(t *transaction, fresh int64, now time.Time, answer func(Answer)) coordinator.Result {
+	if fresh < 0 {
+		return say(func(err *kerr.Error) { answer(failure(err)) }, errNeedsID)
+	}
+	next := t.with(t.state, now)
+	next.replaceID(fresh)
+	return s.give(next, answer)
 }
 
 // endV1 reports whether a request of the first protocol ends the transaction. If not, it returns
@@ -66,8 +80,8 @@ func (s *Shard) endV2(t *transaction, r *kmsg.EndTxnRequest) (bool, *kerr.Error)
 	if t == nil {
 		return false, kerr.InvalidProducerIDMapping
 	}
-	overflowed := t.previousID == r.ProducerID && r.ProducerEpoch == lastUsableEpoch && t.epoch == 0
-	if t.producerID != r.ProducerID && !overflowed && !t.movesTo(r.ProducerID) {
+	isPrevious := t.follows(r.ProducerID, r.ProducerEpoch)
+	if t.producerID != r.ProducerID && !isPrevious && !t.movesTo(r.ProducerID) {
 		return false, kerr.InvalidProducerIDMapping
 	}
 	if t.state.preparing() {
@@ -75,10 +89,13 @@ func (s *Shard) endV2(t *transaction, r *kmsg.EndTxnRequest) (bool, *kerr.Error)
 		// because a producer that already aborts its next transaction must not be fenced.
 		return false, kerr.ConcurrentTransactions
 	}
-	retried := t.version >= V2 && r.ProducerEpoch == t.epoch-1
 	complete := t.state == CompleteCommit || t.state == CompleteAbort
+	hasEnded := isPrevious && complete && t.version >= V2
 	switch {
-	case complete && (retried || overflowed):
+	case hasEnded && r.Commit && t.state == CompleteAbort:
+		// The coordinator's abort came first. Applications recover from this error, but not from INVALID_TXN_STATE (KAFKA-20785).
+		return false, kerr.ProducerFenced
+	case hasEnded:
 		return false, t.repeated(r.Commit)
 	case t.epoch != r.ProducerEpoch && !mutant.Is(mutant.ZombieProducerAccepted):
 		return false, kerr.ProducerFenced
@@ -107,13 +124,13 @@ func (s *Shard) decide(t *transaction, r *kmsg.EndTxnRequest, fresh int64, now t
 			return say(func(err *kerr.Error) { answer(failure(err)) }, errNeedsID)
 		}
 		next.version = V2
-		next.epoch++ // the markers have this epoch, so the producer cannot append anything after them
+		next.raiseEpoch() // the markers have this epoch, so the producer cannot append anything after them
 		a.Epoch = next.epoch
 		if t.exhausted() {
 			next.nextID = fresh
 			a.ProducerID, a.Epoch = fresh, 0
 		}
-		t.lastEpoch = t.epoch
+		next.resumable = true
 	}
 	return s.prepare(next, func(err *kerr.Error) {
 		if err != nil {
@@ -137,7 +154,7 @@ func (s *Shard) Complete(p *Prepared, now time.Time, done func(*kerr.Error)) coo
 	next := t.with(state, now)
 	next.partitions, next.nextID = nil, -1
 	if t.nextID >= 0 {
-		next.previousID, next.producerID, next.epoch = t.producerID, t.nextID, 0
+		next.replaceID(t.nextID)
 	}
 	return record(next, done)
 }

@@ -20,6 +20,10 @@ var ErrBadRecord = errors.New("txn: record cannot be decoded")
 // Kafka 4 (KIP-915).
 const valueVersion = 1
 
+// resumableTag is an empty tagged field that is present if transaction.resumable is set. Kafka has no such field, and its
+// tools skip it.
+const resumableTag = 100
+
 func recordKey(id string) []byte {
 	key := kmsg.TxnMetadataKey{TransactionalID: id}
 	return key.AppendTo(nil)
@@ -34,6 +38,9 @@ func (t *transaction) record() coordinator.Record {
 	v.TimeoutMillis = int32(t.timeout.Milliseconds())
 	v.State, v.ClientTransactionVersion = kmsg.TransactionState(t.state), t.version
 	v.LastUpdateTimestamp, v.StartTimestamp = t.updated, t.started
+	if t.resumable {
+		v.UnknownTags.Set(resumableTag, nil)
+	}
 	for _, p := range sorted(t.partitions) {
 		if n := len(v.Topics); n == 0 || v.Topics[n-1].Topic != p.Topic {
 			v.Topics = append(v.Topics, kmsg.TxnMetadataValueTopic{Topic: p.Topic})
@@ -76,8 +83,9 @@ func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 	if err != nil {
 		return err
 	}
-	if t.client = r.Charge.Client; old != nil {
-		t.lastEpoch, t.listing = old.lastEpoch, old.listing
+	t.client = r.Charge.Client
+	if old != nil {
+		t.listing = old.listing
 	}
 	s.shares.Add(t.client, weight(t.id))
 	s.ids[t.id] = t
@@ -96,9 +104,14 @@ func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 }
 
 func transactionOf(id string, v *kmsg.TxnMetadataValue) (*transaction, error) {
-	t := &transaction{id: id, producerID: v.ProducerID, epoch: v.ProducerEpoch, previousID: v.PreviousProducerID, nextID: v.NextProducerID,
+	t := &transaction{id: id, producerID: v.ProducerID, epoch: storedEpoch(v.ProducerEpoch), previousID: v.PreviousProducerID, nextID: v.NextProducerID,
 		timeout: time.Duration(v.TimeoutMillis) * time.Millisecond, state: State(v.State), version: v.ClientTransactionVersion,
-		started: v.StartTimestamp, updated: v.LastUpdateTimestamp, partitions: partitionSet{}, lastEpoch: -1}
+		started: v.StartTimestamp, updated: v.LastUpdateTimestamp, partitions: partitionSet{}}
+	v.UnknownTags.Each(func(tag uint32, _ []byte) {
+		if tag == resumableTag {
+			t.resumable = true
+		}
+	})
 	if t.state < Empty || t.state > CompleteAbort {
 		return nil, fmt.Errorf("%w: transactional id %q in state %d", ErrBadRecord, id, t.state)
 	}

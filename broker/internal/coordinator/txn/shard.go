@@ -23,6 +23,8 @@ type Config struct {
 	Expiration time.Duration
 	// ExpirationCheck is transaction.remove.expired.transaction.cleanup.interval.ms.
 	ExpirationCheck time.Duration
+	// FirstEpoch is the epoch of a new transactional id. It is 0, except in simulations that start near [LastUsableEpoch].
+	FirstEpoch int16
 	// Room is max.transactional.ids.
 	Room Room
 	// PartitionsOf returns the number of partitions of a topic, or 0 if it is unknown. The lock of the shard is held.
@@ -144,8 +146,9 @@ func (s *Shard) prepare(t transaction, answer func(*kerr.Error)) coordinator.Res
 func (s *Shard) fence(t *transaction, now time.Time, answer func(*kerr.Error)) coordinator.Result {
 	next := t.with(PrepareAbort, now)
 	next.partitions = t.members()
-	next.epoch++ // lastUsableEpoch leaves one epoch for this
-	t.lastEpoch = -1
+	next.raiseEpoch()
+	// In the second protocol the producer can begin another transaction, until a new producer gets the id.
+	next.resumable = t.version >= V2
 	return s.prepare(next, answer)
 }
 

@@ -301,19 +301,19 @@ func TestEpochsRunOut(t *testing.T) {
 	b.init(-1, -1)
 	spend := func() {
 		last := *b.shard.ids["app"]
-		last.epoch = lastUsableEpoch
+		last.epoch = LastUsableEpoch
 		b.take(record(last, func(*kerr.Error) {}))
 	}
 	spend()
 	b.check(
-		step{b.init(100, lastUsableEpoch), "101/0"},
-		step{b.init(100, lastUsableEpoch), "101/0"}, // repeated
-		step{b.init(100, lastUsableEpoch-1), "PRODUCER_FENCED"},
+		step{b.init(100, LastUsableEpoch), "101/0"},
+		step{b.init(100, LastUsableEpoch), "101/0"}, // repeated
+		step{b.init(100, LastUsableEpoch-1), "PRODUCER_FENCED"},
 	)
 	spend()
 	b.check(
-		step{b.add(101, lastUsableEpoch, V2, 1), "ok"},
-		step{b.end(101, lastUsableEpoch, V2, commit), "102/0"},
+		step{b.add(101, LastUsableEpoch, V2, 1), "ok"},
+		step{b.end(101, LastUsableEpoch, V2, commit), "102/0"},
 		step{b.told(), fmt.Sprintf("[{app 101 %d true true [{t 1}]}]", math.MaxInt16)},
 	)
 	b.load() // a late marker of the next coordinator must not end the next transaction either
@@ -325,7 +325,7 @@ func TestEpochsRunOut(t *testing.T) {
 	)
 	b.complete()
 	b.check(
-		step{b.end(101, lastUsableEpoch, V2, commit), "102/0"}, // repeated
+		step{b.end(101, LastUsableEpoch, V2, commit), "102/0"}, // repeated
 		step{b.add(102, 0, V2, 1), "ok"},
 	)
 }

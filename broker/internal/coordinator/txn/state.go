@@ -2,7 +2,6 @@ package txn
 
 import (
 	"maps"
-	"math"
 	"slices"
 	"time"
 
@@ -44,10 +43,6 @@ const (
 	V2 int16 = 2
 )
 
-// lastUsableEpoch is the largest epoch that a producer can get. The next one is reserved for
-// fencing it.
-const lastUsableEpoch = math.MaxInt16 - 1
-
 // transaction is a transactional id with its producer and its open transaction. Replay replaces the
 // durable part as a whole.
 type transaction struct {
@@ -63,9 +58,9 @@ type transaction struct {
 	started    int64        // ms, or -1 without a transaction
 	updated    int64        // ms
 
-	// lastEpoch is the previous epoch, or -1 if the producer did not ask for the new one. It is not
-	// durable, and is used to answer retries.
-	lastEpoch int16
+	// resumable reports that the producer with the previous epoch still owns the transactional id. It may have missed the
+	// current epoch, for example because an answer was lost, and InitProducerID will tell it.
+	resumable bool
 	// client has created the id. The id counts against its share, see makeRoom.
 	client wire.Client
 
@@ -88,15 +83,6 @@ func (t *transaction) includes(topic string, partition int32) bool {
 	p := metadata.TopicPartition{Topic: topic, Partition: partition}
 	_, joined := t.joined[p]
 	return t.lists(p) && (joined || t.joined == nil)
-}
-
-// exhausted reports whether the producer id has no epoch left.
-func (t *transaction) exhausted() bool { return t.epoch >= lastUsableEpoch }
-
-// movesTo reports whether a producer id replaces the present one as soon as the markers are written. The producer received it
-// with the answer to its last transaction, so its requests must wait until then, instead of being refused.
-func (t *transaction) movesTo(producerID int64) bool {
-	return t != nil && t.state.preparing() && t.nextID >= 0 && t.nextID == producerID
 }
 
 func sorted(partitions partitionSet) []metadata.TopicPartition {

@@ -59,6 +59,7 @@ var brokerBugs = []bug{
 	{mutant.FollowerForgetsProducers, 30},
 	{mutant.MetadataNotSynced, 30},
 	{mutant.ZombieProducerAccepted, 30},
+	{mutant.EpochOverflows, 30},
 	{mutant.LateBatchBeginsTransaction, 30},
 	{mutant.ListedPartitionNotJoined, 30},
 	{mutant.EarlierJoinsForgotten, 100},
