@@ -40,7 +40,7 @@ func Commands() []*cobra.Command {
 		group("acl", "Add, list and remove permissions", aclAdd, aclList, aclRemove),
 		group("quota", "Set, list and remove quotas of clients", quotaSet, quotaList, quotaRemove),
 		group("user", "Create, list and delete users with passwords", userSet, userList, userDelete),
-		group("txn", "List, describe and abort transactions", txnList, txnDescribe, txnAbort),
+		group("txn", "List, describe and end transactions", txnList, txnDescribe, txnAbort, txnCommit),
 		group("topology", "Inspect the topologies of stream apps, and the permissions that they need", topologyPlan, topologyACLs),
 		group("app", "List, describe, reset, save and restore stream apps, and redrive their dead letters",
 			appList, appDescribe, appReset, appSave, appRestore, appRedrive, appSkip),

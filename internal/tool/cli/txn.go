@@ -220,8 +220,8 @@ func (s *session) describeProducers(ctx context.Context, topic string) error {
 	})
 }
 
-// abortFlags select the transaction that `leat txn abort` aborts in one partition.
-type abortFlags struct {
+// hangingFlags select the transaction that `leat txn abort` or `leat txn commit` ends in one partition.
+type hangingFlags struct {
 	topic      string
 	partition  int32
 	start      int64
@@ -230,7 +230,7 @@ type abortFlags struct {
 }
 
 func txnAbort(c *connection) *cobra.Command {
-	var a abortFlags
+	var a hangingFlags
 	cmd := &cobra.Command{
 		Use:   "abort TRANSACTIONAL-ID | --topic TOPIC --partition N (--start-offset N | --producer-id N)",
 		Short: "Abort the transaction of a transactional id, or one that hangs in a partition",
@@ -258,16 +258,46 @@ refuses unless you add --force.`,
 			})
 		},
 	}
+	a.register(cmd)
+	return cmd
+}
+
+func txnCommit(c *connection) *cobra.Command {
+	var a hangingFlags
+	cmd := &cobra.Command{
+		Use:   "commit --topic TOPIC --partition N (--start-offset N | --producer-id N)",
+		Short: "Commit a transaction that hangs in a partition",
+		Long: `Commit a hanging transaction in one partition, so that its records become visible. Use this only if
+the producer's commit was confirmed, but its marker never reached the partition. You can't undo it.
+
+"leat txn describe --topic" shows open transactions. If a coordinator knows the transaction, only part
+of it would be committed, so the command refuses unless you add --force.`,
+		Example: "  leat txn commit --topic orders --partition 2 --start-offset 1207",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if a.topic == "" {
+				return errors.New("--topic is missing: name the topic in which the transaction hangs")
+			}
+			if err := a.check(cmd, nil); err != nil {
+				return err
+			}
+			return c.run(cmd, func(ctx context.Context, s *session) error { return s.commitInPartition(ctx, &a) })
+		},
+	}
+	a.register(cmd)
+	return cmd
+}
+
+func (a *hangingFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&a.topic, "topic", "", "topic of the hanging transaction")
 	cmd.Flags().Int32Var(&a.partition, "partition", -1, "partition of the hanging transaction")
 	cmd.Flags().Int64Var(&a.start, "start-offset", -1, "offset where the transaction starts")
 	cmd.Flags().Int64Var(&a.producerID, "producer-id", -1, "id of the producer")
-	cmd.Flags().BoolVar(&a.force, "force", false, "abort the transaction in this partition even if a coordinator knows it")
-	return cmd
+	cmd.Flags().BoolVar(&a.force, "force", false, cmd.Name()+" the transaction in this partition even if a coordinator knows it")
 }
 
 // check reports missing and contradicting arguments.
-func (a *abortFlags) check(cmd *cobra.Command, args []string) error {
+func (a *hangingFlags) check(cmd *cobra.Command, args []string) error {
 	inPartition := slices.ContainsFunc([]string{"topic", "partition", "start-offset", "producer-id", "force"}, cmd.Flags().Changed)
 	switch {
 	case len(args) == 1 && inPartition:
@@ -313,7 +343,7 @@ func (s *session) fence(ctx context.Context, id string) error {
 }
 
 // abortInPartition aborts a transaction in one partition (KIP-664).
-func (s *session) abortInPartition(ctx context.Context, a *abortFlags) error {
+func (s *session) abortInPartition(ctx context.Context, a *hangingFlags) error {
 	p, err := s.findProducer(ctx, a)
 	if err != nil {
 		return err
@@ -331,6 +361,27 @@ func (s *session) abortInPartition(ctx context.Context, a *abortFlags) error {
 	}
 	return s.report(map[string]any{"aborted": p}, "aborted the transaction of producer %d, epoch %d, that started at offset %d of %s",
 		p.ProducerID, p.Epoch, *p.Start, at)
+}
+
+// commitInPartition commits a transaction in one partition.
+func (s *session) commitInPartition(ctx context.Context, a *hangingFlags) error {
+	p, err := s.findProducer(ctx, a)
+	if err != nil {
+		return err
+	}
+	owner, err := s.ownerOf(ctx, p)
+	if err != nil {
+		return err
+	}
+	if owner != nil && !a.force {
+		return fmt.Errorf("the transaction belongs to transactional id %q, which is in the state %s: wait for its coordinator to end it. "+
+			"Add --force only if the state stays PrepareCommit", owner.TxnID, owner.State)
+	}
+	if err := s.endTransaction(ctx, p, true); err != nil {
+		return err
+	}
+	return s.report(map[string]any{"committed": p}, "committed the transaction of producer %d, epoch %d, that started at offset %d of %s-%d",
+		p.ProducerID, p.Epoch, *p.Start, p.Topic, p.Partition)
 }
 
 // endTransaction writes the marker that commits or aborts the open transaction of a producer in one partition.
@@ -352,7 +403,7 @@ func (s *session) endTransaction(ctx context.Context, p producerJSON, commit boo
 }
 
 // findProducer returns the producer of the open transaction that the flags select.
-func (s *session) findProducer(ctx context.Context, a *abortFlags) (p producerJSON, err error) {
+func (s *session) findProducer(ctx context.Context, a *hangingFlags) (p producerJSON, err error) {
 	partitions, err := s.partitions(ctx, fmt.Sprintf("%s:%d", a.topic, a.partition))
 	if err != nil {
 		return p, err

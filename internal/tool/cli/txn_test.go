@@ -111,6 +111,21 @@ func TestShowTransactions(t *testing.T) {
 	}
 }
 
+func TestCommitTransactionInAPartition(t *testing.T) {
+	l := newLeat(t)
+	topic := name("t")
+	l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
+	l.openTransaction(name("open"), topic, 0)
+	commit := []string{"txn", "commit", "--topic", topic, "--partition", "0", "--start-offset", "0"}
+	if _, err := l.try(t.Context(), "", commit...); err == nil || !strings.Contains(err.Error(), "Ongoing") {
+		t.Errorf("a transaction that does not hang: %v", err)
+	}
+	l.run("", append(commit, "--force")...)
+	if out := l.run("", "consume", topic, "--from", "start", "--until-end", "--format", `%o\n`); out != "0\n" {
+		t.Errorf("offsets of the committed records: %q", out)
+	}
+}
+
 func TestAbortTransactions(t *testing.T) {
 	l := newLeat(t)
 	topic, id := name("t"), name("open")
