@@ -42,7 +42,7 @@ func (b *Broker) startAdmin(context.Context) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", answerState(b.healthy, policy == nil))
 	mux.HandleFunc("GET /readyz", answerState(b.serving, policy == nil))
-	mux.Handle("/", httpguard.Protect(b.requireCurrentUsers(policy, requireLogin(policy, private)), b.adminHosts()...))
+	mux.Handle("/", httpguard.Protect(b.requireStarted(policy, requireLogin(policy, private)), b.adminHosts()...))
 	a := &adminServer{listener: listener, done: make(chan struct{}), server: &http.Server{
 		Handler:           mux,
 		ReadHeaderTimeout: 5 * time.Second,
@@ -57,6 +57,16 @@ func (b *Broker) startAdmin(context.Context) error {
 	a.encrypted = policy != nil && policy.TLS != nil
 	b.admin = a
 	b.started("admin server", func(context.Context) error { return a.close() })
+	return nil
+}
+
+// exposeNode lets the admin port use the node. The port opens earlier, so that a node that waits for its cluster can be monitored.
+func (b *Broker) exposeNode(context.Context) error {
+	b.exposed.Store(true)
+	b.started("admin access", func(context.Context) error {
+		b.exposed.Store(false)
+		return nil
+	})
 	return nil
 }
 

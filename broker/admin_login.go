@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"strings"
@@ -47,15 +48,22 @@ type adminCallerKey struct{}
 // callerOf returns the client of a request that has passed requireLogin.
 func callerOf(r *http.Request) adminCaller { return r.Context().Value(adminCallerKey{}).(adminCaller) }
 
-// requireCurrentUsers refuses requests that depend on a login or on ACLs unless the node is ready.
-// Until then, the node may have passwords and ACLs that were revoked while it was down.
-func (b *Broker) requireCurrentUsers(p *login.Policy, next http.Handler) http.Handler {
+// requireStarted refuses requests until the node has found its cluster. If they depend on a login or on ACLs, it refuses them
+// until the node is ready, because the node may have passwords and ACLs that were revoked while it was down.
+//
+// In the meantime, /metrics says only what /readyz tells everyone, so that a node that never becomes ready fires an alert.
+func (b *Broker) requireStarted(p *login.Policy, next http.Handler) http.Handler {
+	public := !p.Required() && !b.cfg.ACLs.Enable
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if (p.Required() || b.cfg.ACLs.Enable) && !b.ready.Load() {
-			http.Error(w, "this node is starting or stopping: try again later, or use another node", http.StatusServiceUnavailable)
-			return
+		switch {
+		case b.ready.Load(), public && b.exposed.Load():
+			next.ServeHTTP(w, r)
+		case r.URL.Path != "/metrics":
+			http.Error(w, "this node is starting or stopping: use another node, or read in its log what it is waiting for", http.StatusServiceUnavailable)
+		default:
+			w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
+			fmt.Fprint(w, "# TYPE leat_ready gauge\nleat_ready 0\n")
 		}
-		next.ServeHTTP(w, r)
 	})
 }
 

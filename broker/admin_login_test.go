@@ -31,7 +31,11 @@ func TestAdminPortDistrustsOldPasswords(t *testing.T) {
 		client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 		for ready, private := range map[bool]int{false: starting, true: http.StatusOK} {
 			b.ready.Store(ready)
-			for path, want := range map[string]int{"/": private, "/metrics": private, "/healthz": http.StatusOK} {
+			_, metrics := get(t, "http://admin:secret@"+b.AdminAddr()+"/metrics")
+			if withheld := metrics == "# TYPE leat_ready gauge\nleat_ready 0\n"; withheld != (private != http.StatusOK) {
+				t.Errorf("%s, ready %t: the metrics are\n%s", protocol, ready, metrics)
+			}
+			for path, want := range map[string]int{"/": private, "/healthz": http.StatusOK} {
 				response, err := client.Get("http://admin:secret@" + b.AdminAddr() + path)
 				if err != nil {
 					t.Fatal(err)

@@ -71,6 +71,7 @@ type Broker struct {
 
 	backingUp sync.Mutex // held by Backup
 
+	exposed  atomic.Bool // the admin port may use the node, see exposeNode
 	ready    atomic.Bool
 	failed   chan struct{} // closed when err is set
 	failOnce sync.Once
@@ -234,6 +235,9 @@ func (b *Broker) started(name string, stop func(ctx context.Context) error) {
 func (b *Broker) healthy() error {
 	if err := b.Err(); err != nil {
 		return err
+	}
+	if !b.exposed.Load() {
+		return nil
 	}
 	return errors.Join(b.directory.Damaged(), b.node.Disk.Hung())
 }

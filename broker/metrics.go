@@ -47,7 +47,7 @@ func newMetrics(b *Broker) *metrics {
 	took := prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "leat", Name: "request_seconds",
 		Help: "Time from the arrival of a request until its response was sent, by API.", Buckets: prometheus.ExponentialBuckets(0.00025, 4, 9)}, []string{"api"})
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		m.connections, m.refused, m.received, m.sent, m.syncs, took, newTopicMetrics(b))
+		m.connections, m.refused, m.received, m.sent, m.syncs, took, newTopicMetrics(b), healthMetrics{b})
 	for key := range m.took {
 		m.took[key] = sync.OnceValue(func() prometheus.Observer { return took.WithLabelValues(wire.Name(int16(key))) })
 	}
@@ -113,6 +113,7 @@ func (m *metrics) background(gauge func(name, help string, value func() float64)
 	gauge("compaction_working", "1 while a log is being compacted.", func() float64 { return truth(compaction().Working) })
 	counter("compaction_recopied_replicas_total", "Number of replicas that were copied again because they had missed tombstones or transaction markers.", func() int64 { return b.node.Replicas.Recopies() })
 
+	counter("disk_full_errors_total", "Number of writes that failed for lack of space.", func() int64 { return b.node.Replicas.DiskFullErrors() })
 	counter("doubtful_logs_total", "Number of logs that were damaged or too short at the start, or whose last write was unreadable.", func() int64 { return b.node.Replicas.Doubts() })
 	counter("unclean_elections_total", "Number of leaders that this controller has elected although they may lack committed records.", func() int64 { return b.node.Controller.UncleanElections() })
 	gauge("truncated_logs", "Directories with committed records that a replica had to remove because its leader lacked them. They count until they are restored or deleted.", func() float64 {

@@ -15,9 +15,9 @@ import (
 type topicMetrics struct {
 	broker *Broker
 
-	records, received, sent, size             *prometheus.Desc
-	led, underMinISR, underReplicated, failed *prometheus.Desc
-	lag, uncommitted                          *prometheus.Desc
+	records, received, sent, size *prometheus.Desc
+	led, underReplicated          *prometheus.Desc
+	lag, uncommitted              *prometheus.Desc
 }
 
 func newTopicMetrics(b *Broker) *topicMetrics {
@@ -30,9 +30,7 @@ func newTopicMetrics(b *Broker) *topicMetrics {
 		sent:            desc("topic_sent_bytes_total", "Bytes of record batches sent to consumers by this node.", "topic"),
 		size:            desc("topic_log_bytes", "Bytes of the topic's segments on this node.", "topic"),
 		led:             desc("partitions_led", "Partitions that this node leads."),
-		underMinISR:     desc("partitions_under_min_isr", "Partitions led by this node with fewer replicas in sync than min.insync.replicas. They refuse writes with acks=all."),
 		underReplicated: desc("partitions_under_replicated", "Partitions led by this node with replicas that are not in sync."),
-		failed:          desc("partitions_failed", "Partitions that this node does not serve because of damage or a disk error."),
 		lag: desc("group_lag_records", "Records after the committed offsets of a group that this node coordinates, "+
 			"in the partitions that it has a replica of.", "group", "topic"),
 		uncommitted: desc("group_uncommitted_partitions", "Partitions assigned to a member of a group without a committed offset. "+
@@ -42,7 +40,7 @@ func newTopicMetrics(b *Broker) *topicMetrics {
 
 // Describe implements prometheus.Collector.
 func (m *topicMetrics) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.records, m.received, m.sent, m.size, m.led, m.underMinISR, m.underReplicated, m.failed, m.lag, m.uncommitted} {
+	for _, d := range []*prometheus.Desc{m.records, m.received, m.sent, m.size, m.led, m.underReplicated, m.lag, m.uncommitted} {
 		out <- d
 	}
 }
@@ -61,7 +59,7 @@ func (m *topicMetrics) Collect(out chan<- prometheus.Metric) {
 	}
 	image := b.node.Log.Published()
 	topics := make(map[string]*topicTotals)
-	var led, underMinISR, underReplicated, failed int
+	var led, underReplicated int
 	b.node.Replicas.Each(func(r *replica.Replica) {
 		t := topics[r.Topic()]
 		if t == nil {
@@ -69,9 +67,6 @@ func (m *topicMetrics) Collect(out chan<- prometheus.Metric) {
 			topics[r.Topic()] = t
 		}
 		t.Add(r.Traffic())
-		if r.Failure() != nil {
-			failed++
-		}
 		if r.Log() != nil {
 			t.bytes += r.Log().Size()
 		}
@@ -87,17 +82,12 @@ func (m *topicMetrics) Collect(out chan<- prometheus.Metric) {
 		if len(p.ISR) < len(p.Replicas) {
 			underReplicated++
 		}
-		if r.UnderMinISR() {
-			underMinISR++
-		}
 	})
 	gauge := func(d *prometheus.Desc, v int) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(v))
 	}
 	gauge(m.led, led)
-	gauge(m.underMinISR, underMinISR)
 	gauge(m.underReplicated, underReplicated)
-	gauge(m.failed, failed)
 	for name, t := range topics {
 		counter := func(d *prometheus.Desc, v int64) {
 			out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), name)

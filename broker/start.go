@@ -52,7 +52,7 @@ func (b *Broker) start(ctx context.Context) error {
 		return err
 	}
 	for _, step := range []func(context.Context) error{
-		b.openListeners, b.openDirectory, b.startMembership, b.startPeers, b.startNode, b.startAdmin, b.serveNodes,
+		b.openListeners, b.openDirectory, b.startAdmin, b.startMembership, b.startPeers, b.startNode, b.exposeNode, b.serveNodes,
 		b.regainVote, b.register, b.awaitOtherBrokers, b.createInitialUsers, b.serve,
 	} {
 		if err := step(ctx); err != nil {

@@ -1,16 +1,142 @@
-# Alert rules of Prometheus for brokers. Add this file to rule_files.
+# Prometheus alert rules for brokers. Add this file to rule_files, and scrape the admin address of every node.
 #
-# brokers.md explains the metrics and the repairs. A broker that does not run has no metrics, so also alert on "up" of its job.
+# A critical alert means that clients are affected or that records may be missing. A warning means that you should act before
+# that happens. Problems of a cluster are grouped by job and cluster_id, so an incident fires once, however many nodes see it.
+# "Monitor" in brokers.md explains the metrics.
 groups:
   - name: leat-brokers
     rules:
+      # What clients experience.
+
+      # Nodes that are down have no metrics, so this rule looks for clusters that had some during the last day. It ignores
+      # addresses that now belong to another cluster.
+      - alert: LeatClusterDown
+        expr: |
+          group by (job, cluster_id) (last_over_time(leat_node_info[1d]) unless on (job, instance) leat_node_info)
+          unless on (cluster_id) leat_node_info
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No node of cluster {{ $labels.cluster_id }} reports its state"
+          description: "Start the nodes with their data directories. If they are running, read their logs and check that Prometheus can scrape them. If you have retired the cluster, silence this alert for a day."
+      - alert: LeatNoController
+        expr: group by (job, cluster_id) (leat_controller_known) unless on (cluster_id) leat_controller_known == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Cluster {{ $labels.cluster_id }} has no controller, so it cannot replace failed leaders or start brokers"
+          description: "Start a majority of the voters, which `leat cluster quorum describe` lists, and check the network between them. Only if their disks are lost for good, use `leat cluster quorum recover` as described under 'Recover a lost quorum' in brokers.md."
+      - alert: LeatPartitionsOffline
+        expr: max by (job, cluster_id) (leat_cluster_partitions_offline) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} partitions of cluster {{ $labels.cluster_id }} have no leader, so clients can neither read nor write them"
+          description: "`leat cluster brokers` names the topics and the brokers that are down. Start those brokers with their disks. If the disks are lost, see 'Partitions without a leader' in brokers.md."
+      - alert: LeatUnderMinISR
+        expr: sum by (job, cluster_id) (leat_partitions_under_min_isr * on (job, instance) group_right leat_node_info) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} partitions of cluster {{ $labels.cluster_id }} refuse writes with acks=all, because too few replicas are in sync"
+          description: "`leat cluster brokers` names the topics and the brokers. Start the brokers that are down, and add space where a disk is full."
+      # The errors also reveal a disk that reports free space, but has reached a quota or run out of inodes.
+      - alert: LeatDiskFull
+        expr: |
+          count by (job, cluster_id) (
+            leat_node_info and on (job, instance) (leat_disk_full == 1 or increase(leat_disk_full_errors_total[90s]) > 0)
+          )
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} nodes of cluster {{ $labels.cluster_id }} refuse writes, because their disks are full"
+          description: "`leat cluster brokers` shows the free space. Enlarge the disks or their quotas, and writes will resume without a restart. Never delete files in a data directory."
+      - alert: LeatStuckTransaction
+        expr: sum by (job, cluster_id) (leat_partitions_stuck * on (job, instance) group_right leat_node_info) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The last stable offset of {{ $value }} partitions of cluster {{ $labels.cluster_id }} is stuck, which blocks read_committed consumers"
+          description: "A transaction has outlived transaction.max.timeout.ms. Resolve the other alerts first, so that its coordinator can finish it. If it stays open, find the topic with `leat cluster brokers`, and follow 'Transactions' in brokers.md."
+
+      # What will lead to an outage.
+
+      - alert: LeatDiskFilling
+        expr: count by (job, cluster_id) (leat_node_info and on (job, instance) (leat_disk_used_ratio >= 0.9 unless leat_disk_full == 1))
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disks of {{ $value }} nodes of cluster {{ $labels.cluster_id }} are at least 90% full"
+          description: "`leat cluster brokers` shows the free space, and `leat topic list` shows what uses it. Enlarge the disks, or add a node and run `leat cluster rebalance --run`."
+      - alert: LeatVoterMissing
+        expr: max by (job, cluster_id, node_id) (leat_quorum_voter_missing) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Voter {{ $labels.node_id }} of cluster {{ $labels.cluster_id }} is missing"
+          description: "Start the node, and stop no other voter until it is back. After a disk replacement it will regain its vote by itself; if it doesn't, read its log. If the node is gone for good, run `leat cluster quorum remove {{ $labels.node_id }}`."
+      - alert: LeatTooFewVoters
+        expr: max by (job, cluster_id) (leat_quorum_voters_needed) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Cluster {{ $labels.cluster_id }} has fewer than three voters, so losing one would stop it"
+          description: "Run `leat cluster quorum add NODE` for {{ $value }} of the observers that `leat cluster quorum describe` lists."
+      # The cluster starts to recreate a dead broker's replicas after partition.heal.timeout.ms (15 minutes). This rule must wait longer.
+      - alert: LeatBrokerAway
+        expr: max by (job, cluster_id, node_id) (leat_cluster_replicas_stranded) > 0
+        for: 20m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Broker {{ $labels.node_id }} of cluster {{ $labels.cluster_id }} is down, and its {{ $value }} replicas are not being recreated elsewhere"
+          description: "The cluster cannot heal itself if several brokers are away or no other broker has room. Start the broker. If its disk is lost, start it with an empty directory and `--node-id {{ $labels.node_id }}`, or add a node and run `leat cluster drain {{ $labels.node_id }}`."
+      - alert: LeatNodeNotReady
+        expr: leat_ready == 0 unless on (job, instance) (leat_controller_known unless on (cluster_id) leat_controller_known == 1)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.instance }} is running, but has not finished starting"
+          description: "Its log says what it is waiting for, and what to do."
+      # A broker with a new disk can take hours to copy its replicas. Nobody needs to act while their number keeps falling.
+      - alert: LeatUnderReplicated
+        expr: |
+          max by (job, cluster_id) (leat_cluster_replicas_lagging > 0)
+          >= max by (job, cluster_id) (max_over_time(leat_cluster_replicas_lagging[5m]))
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} replicas of cluster {{ $labels.cluster_id }} are not catching up, although their brokers are running"
+          description: "`leat cluster brokers` names the brokers. Read their logs, and check their disks, the network and the replication throttles."
+      - alert: LeatTooFewReplicas
+        expr: max by (job, cluster_id) (leat_cluster_topics_with_few_replicas) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} topics of cluster {{ $labels.cluster_id }} have fewer replicas than the default"
+          description: "`leat cluster brokers` names the topics and the default. Add replicas with `leat topic alter NAME --replication-factor N`."
+
+      # Damaged disks, and records that may be missing.
+
       - alert: LeatTruncatedRecords
         expr: leat_truncated_logs > 0
         labels:
           severity: critical
         annotations:
-          summary: "Broker {{ $labels.instance }} has kept committed records that a leader lacked"
-          description: "Append them again with `leat log repair DIR/truncated/TIME/TOPIC-PARTITION`, or delete that directory."
+          summary: "Broker {{ $labels.instance }} has set aside committed records that a leader or a recovered quorum lacked"
+          description: "Append them again with `leat log repair DIR/truncated/TIME/TOPIC-PARTITION`."
       # The election often happens after a restart, before the first scrape. The counter then shows no increase.
       - alert: LeatUncleanElection
         expr: increase(leat_unclean_elections_total[1h]) > 0 or (leat_unclean_elections_total > 0 unless leat_unclean_elections_total offset 1h > 0)
@@ -41,20 +167,4 @@ groups:
           severity: critical
         annotations:
           summary: "Broker {{ $labels.instance }} cannot use its disk"
-          description: "Repair or replace the disk, and restart the broker."
-      - alert: LeatUnderMinISR
-        expr: leat_partitions_under_min_isr > 0
-        for: 2m
-        labels:
-          severity: critical
-        annotations:
-          summary: "Broker {{ $labels.instance }} rejects writes with acks=all, because too few replicas are in sync"
-          description: "Start the brokers that are down."
-      - alert: LeatUnderReplicated
-        expr: leat_partitions_under_replicated > 0
-        for: 15m
-        labels:
-          severity: warning
-        annotations:
-          summary: "Broker {{ $labels.instance }} leads partitions that lack replicas"
-          description: "Start the brokers that are down, and read the logs of those that do not catch up."
+          description: "Repair the disk, and restart the broker. If you replace the disk, keep the old one until every partition has a leader and is in sync again."

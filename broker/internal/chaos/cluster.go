@@ -202,7 +202,7 @@ func (c *cluster) quorum(ctx context.Context) (kmsg.DescribeQuorumResponseTopicP
 	if err != nil {
 		return kmsg.DescribeQuorumResponseTopicPartition{}, err
 	}
-	if len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
+	if len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 || response.Topics[0].Partitions[0].ErrorCode != 0 {
 		return kmsg.DescribeQuorumResponseTopicPartition{}, fmt.Errorf("quorum: %+v", response)
 	}
 	return response.Topics[0].Partitions[0], nil

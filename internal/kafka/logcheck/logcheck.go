@@ -1,5 +1,7 @@
-// Package logcheck lets a client ask a Leat broker to verify and repair its replicas, and about records that it had
-// to truncate. Kafka has no API for that, so the request and the answer are tagged fields of DescribeLogDirs
+// Package logcheck lets a client ask a Leat broker to verify and repair its replicas, about its health, and about
+// records that it had to truncate.
+//
+// Kafka has no API for that, so the request and the answer are tagged fields of DescribeLogDirs
 // (KIP-482). Other brokers ignore them, and other clients never get them.
 package logcheck
 
@@ -11,6 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/health"
 )
 
 // tag is the number of both fields. Kafka's numbers start at 0.
@@ -47,6 +51,8 @@ type Report struct {
 	Replicas []Replica `json:"replicas"`
 	// Truncated is independent of the request.
 	Truncated []Truncated `json:"truncated"`
+	// Health is set if the request names no partitions.
+	Health *health.Report `json:"health,omitempty"`
 }
 
 // Replica describes the last verification of a replica.

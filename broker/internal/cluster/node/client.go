@@ -65,6 +65,9 @@ func moved(response kmsg.Response) bool {
 // search sends a request to the active controller. It repeats the request until there is a response
 // or the time is over.
 func (n *Node) search(request kmsg.Request, attempt time.Duration) kmsg.Response {
+	if describe, ok := request.(*kmsg.DescribeQuorumRequest); ok {
+		return n.searchQuorum(describe)
+	}
 	timeout, refusal := controllerTimeout, kerr.NotController
 	if aboutQuorum(request) {
 		timeout = quorumTimeout(request)

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -96,6 +97,8 @@ type Node struct {
 	cfg     Config
 	ids     *handler.ProducerIDs
 	cluster *clusterTopic
+
+	leaderlessTicks atomic.Int64 // since this node last knew a controller
 }
 
 // New returns a node that does nothing until Start.
@@ -191,6 +194,7 @@ func (n *Node) Start(cfg quorum.Config) error {
 
 // tick advances the clock of raft until the quorum is closed.
 func (n *Node) tick() {
+	n.countLeaderlessTick()
 	if n.Quorum.Tick() {
 		n.cfg.AfterFunc(n.cfg.Tick, n.tick)
 	}

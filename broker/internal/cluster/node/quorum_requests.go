@@ -54,12 +54,39 @@ func refuse(request kmsg.Request, err *kerr.Error, reason string) kmsg.Response 
 	return wire.Refuse(request, wire.Errorf(err, "%s", reason))
 }
 
+// searchQuorum asks the leader to describe the quorum. It waits for an election, but not for the end of an outage: if there
+// is no leader, it answers with the members that this node knows.
+func (n *Node) searchQuorum(request *kmsg.DescribeQuorumRequest) kmsg.Response {
+	for end := n.cfg.Now().Add(controllerTimeout); !n.lostController(); {
+		response, err := n.try(request, electionPatience)
+		if err == nil && !moved(response) {
+			return response
+		}
+		if !n.cfg.Now().Before(end) || !n.cfg.Sleep(controllerPause) {
+			return wire.Refuse(request, kerr.RequestTimedOut)
+		}
+	}
+	status, ok := await(&n.cfg.Runtime, n.Quorum.Status)
+	if !ok {
+		return refuse(request, kerr.NotLeaderForPartition, "this node stops")
+	}
+	status.Leader = -1
+	return n.quorumResponse(request, status)
+}
+
 func (n *Node) describeQuorum(request *kmsg.DescribeQuorumRequest) kmsg.Response {
 	status, ok := await(&n.cfg.Runtime, n.Quorum.Status)
 	if !ok || status.Leader != n.ID {
 		return refuse(request, kerr.NotLeaderForPartition, fmt.Sprintf("node %d does not lead the quorum", n.ID))
 	}
+	return n.quorumResponse(request, status)
+}
+
+// quorumResponse describes the quorum. Without a leader it also sets LEADER_NOT_AVAILABLE, so that Kafka's tools don't
+// mistake this node's view for the current state.
+func (n *Node) quorumResponse(request *kmsg.DescribeQuorumRequest, status quorum.Status) kmsg.Response {
 	response := request.ResponseKind().(*kmsg.DescribeQuorumResponse)
+	seats, observers := status.Seats()
 	for _, topic := range request.Topics {
 		described := kmsg.DescribeQuorumResponseTopic{Topic: topic.Topic}
 		for _, p := range topic.Partitions {
@@ -68,13 +95,16 @@ func (n *Node) describeQuorum(request *kmsg.DescribeQuorumRequest) kmsg.Response
 				one.ErrorCode = kerr.UnknownTopicOrPartition.Code
 			} else {
 				one.LeaderID, one.LeaderEpoch, one.HighWatermark = status.Leader, status.Epoch, status.End
-				one.CurrentVoters, one.Observers = n.replicaStates(status.Voters), n.replicaStates(status.Learners)
+				one.CurrentVoters, one.Observers = n.replicaStates(seats), n.replicaStates(observers)
+				if status.Leader < 0 {
+					one.ErrorCode = kerr.LeaderNotAvailable.Code
+				}
 			}
 			described.Partitions = append(described.Partitions, one)
 		}
 		response.Topics = append(response.Topics, described)
 	}
-	for _, r := range status.Voters {
+	for _, r := range seats {
 		listed := kmsg.DescribeQuorumResponseNode{NodeID: r.Node}
 		address, _ := n.cfg.Membership.Address(r.Node)
 		if host, text, err := net.SplitHostPort(address); err == nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka/health"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
@@ -117,6 +118,10 @@ func (s *Shard) Fetch(r *kmsg.OffsetFetchRequestGroup, stable bool, respond func
 		}
 		last := &topics[len(topics)-1]
 		last.Partitions = append(last.Partitions, p)
+	}
+	if health.AsksForLastKnown(r) {
+		respond(nil, topics)
+		return coordinator.Result{}
 	}
 	return coordinator.Result{Certain: true, Done: done(func(err *kerr.Error) { respond(err, topics) })}
 }

@@ -51,7 +51,7 @@ func (m *Manager) begin() bool {
 func (m *Manager) Retain() {
 	now := m.clock.Now()
 	m.eachIntact("retention failed", func(r *Replica) error {
-		r.log.FirstUnstableOffset(r.HighWatermark()) // removes ended transactions that no reader asked for
+		r.ObserveStableOffset() // also removes ended transactions that no reader asked for
 		removed, err := r.log.ApplyRetention(now, r.HighWatermark())
 		if err == nil && removed > 0 {
 			m.logger.Debug().Str("topic", r.name).Int32("partition", r.partition).Int("segments", removed).
@@ -138,6 +138,7 @@ func (m *Manager) flush() {
 
 // diskFull tries to free space, and logs the full disk at most every ten seconds.
 func (m *Manager) diskFull(err error) {
+	m.diskFullErrors.Add(1)
 	m.retainSoon()
 	now := m.clock.Now()
 	m.mu.Lock()
@@ -150,6 +151,9 @@ func (m *Manager) diskFull(err error) {
 		m.logger.Error().Err(err).Msg("disk full: refusing appends until there is space. Delete a topic, or lower its retention.ms or retention.bytes")
 	}
 }
+
+// DiskFullErrors returns the number of writes that have failed for lack of space.
+func (m *Manager) DiskFullErrors() int64 { return m.diskFullErrors.Load() }
 
 // checkLag removes followers that are too far behind from the ISR.
 func (m *Manager) checkLag() {

@@ -122,6 +122,7 @@ type Manager struct {
 	running            sync.WaitGroup // background steps
 	unpacker           unpacker
 	recopies           atomic.Int64
+	diskFullErrors     atomic.Int64
 
 	mu       sync.RWMutex
 	replicas map[key]*Replica

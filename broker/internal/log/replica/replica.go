@@ -45,6 +45,7 @@ type Replica struct {
 	meta      *metadata.Partition // the last metadata that was applied
 	check     requestedCheck
 	source    sourceCheck
+	blockage  *blockage // nil if no open transaction was observed
 	// gotInvalid is one more than the epoch of the leader that has sent an invalid batch, until that has verified its log.
 	gotInvalid int32
 	// askedToCompare is set if the damage of this log has been reported as a doubt, see askToCompare.

@@ -58,3 +58,20 @@ func (d *Directory) Full() bool {
 	_, err := d.env.spare(d.root, keepForRecords, preallocateStep)
 	return err != nil
 }
+
+// largeBatch is about the size of the largest batch that a topic accepts by default.
+const largeBatch = 1 << 20
+
+// Usage returns the used share of the space outside the reserve, from 0 to 1, and whether the rest is too small for a large
+// batch. As for appends, a disk whose free space is unknown counts as empty.
+func (d *Directory) Usage() (used float64, exhausted bool) {
+	free, total, err := d.env.FS.Space(d.root)
+	if err != nil {
+		return 0, false
+	}
+	spare := float64(free) - float64(d.env.KeepFree)
+	if spare < largeBatch {
+		return 1, true
+	}
+	return 1 - spare/(float64(total)-float64(d.env.KeepFree)), false
+}

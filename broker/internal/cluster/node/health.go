@@ -1,0 +1,127 @@
+package node
+
+import (
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/broker/internal/net/gossip"
+	"github.com/leatlog/leat/internal/kafka/health"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// Health assesses this node and its cluster. It asks no other node, so it also works during an outage.
+func (n *Node) Health() health.Report {
+	report := health.Report{Failed: health.Partitions{}, UnderMinISR: health.Partitions{}, Stuck: health.Partitions{}}
+	if n.Disk.Hung() != nil {
+		return report // the write that hangs may have locked a log or the quorum
+	}
+	report.DiskUsed, report.DiskFull = n.cfg.Directory.Usage()
+	n.Replicas.Each(func(r *replica.Replica) {
+		if r.Failure() != nil {
+			report.Failed[r.Topic()]++
+			return
+		}
+		if r.UnderMinISR() {
+			report.UnderMinISR[r.Topic()]++
+		}
+		blocked := r.ObserveStableOffset() // on followers too, so that a new leader doesn't start from zero
+		if r.Role() == replica.Leader && blocked > n.cfg.Transactions.MaxTimeout {
+			report.Stuck[r.Topic()]++
+		}
+	})
+	if n.KnowsController() {
+		image := n.Log.Published()
+		report.Cluster = assessCluster(image, int(image.DefaultReplicationFactor(n.cfg.Controller.Replication)))
+		report.Quorum = n.quorumHealth()
+	}
+	return report
+}
+
+// assessCluster finds the problems in the metadata. defaultReplicas is the replication factor of a new topic.
+func assessCluster(image *metadata.Image, defaultReplicas int) *health.Cluster {
+	c := &health.Cluster{FewReplicas: health.Partitions{}, DefaultReplicas: defaultReplicas, Stranded: map[int32]int{}}
+	for _, b := range image.Brokers() {
+		c.Stranded[b.ID] = 0
+	}
+	evacuating := map[int32]bool{}
+	for topic, p := range image.Partitions() {
+		online := image.Alive(p.Leader)
+		if !online {
+			c.Offline++
+		}
+		// Replicas that are still being added count, because nobody needs to act any more.
+		if len(p.Replicas)-len(p.Removing) < defaultReplicas {
+			c.FewReplicas[topic.Name]++
+		}
+		for _, id := range p.Replicas {
+			switch {
+			case online && slices.Contains(p.Removing, id):
+				evacuating[id] = true
+			case !image.Alive(id):
+				c.Stranded[id]++
+			case online && !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id):
+				c.Lagging++
+			}
+		}
+	}
+	// Replicas move a few at a time, so a single move shows that the broker is being taken care of.
+	for id := range evacuating {
+		c.Stranded[id] = 0
+	}
+	return c
+}
+
+// quorumHealth returns nil unless this node leads the quorum.
+func (n *Node) quorumHealth() *health.Quorum {
+	status, ok := await(&n.cfg.Runtime, n.Quorum.Status)
+	if !ok || status.Leader != n.ID {
+		return nil
+	}
+	q := &health.Quorum{Voters: map[int32]bool{}}
+	seats, observers := status.Seats()
+	for _, voter := range seats {
+		q.Voters[voter.Node] = voter.Active
+	}
+	for _, learner := range observers {
+		_, hasSeat := q.Voters[learner.Node]
+		if !hasSeat && n.canVote(learner) {
+			q.Candidates = append(q.Candidates, learner.Node)
+		}
+	}
+	return q
+}
+
+// canVote reports whether a learner is running and has the controller role.
+func (n *Node) canVote(learner quorum.ReplicaStatus) bool {
+	return learner.Active && slices.ContainsFunc(n.cfg.Membership.members(), func(m gossip.Member) bool {
+		return m.Node == learner.Node && m.Controller
+	})
+}
+
+// KnowsController reports whether this node is in contact with a leader of the metadata log.
+func (n *Node) KnowsController() bool {
+	leader, _ := n.Log.Leader()
+	// A learner starts no elections, so it would remember a dead leader forever.
+	return leader >= 0 && !n.Quorum.Unheard()
+}
+
+// electionPatience is how long a node may be without a controller before it tells clients that there is none. An election
+// normally takes less than a second.
+const electionPatience = 3 * time.Second
+
+// countLeaderlessTick is called at each tick of raft.
+func (n *Node) countLeaderlessTick() {
+	if n.KnowsController() {
+		n.leaderlessTicks.Store(0)
+	} else {
+		n.leaderlessTicks.Add(1)
+	}
+}
+
+// lostController reports whether this node has been without a controller for longer than an election takes.
+func (n *Node) lostController() bool {
+	leaderless := time.Duration(n.leaderlessTicks.Load()) * n.cfg.Tick
+	return leaderless > electionPatience && !n.KnowsController()
+}

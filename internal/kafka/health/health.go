@@ -1,0 +1,77 @@
+// Package health describes what is wrong with a node and its cluster, as that node sees it. A broker exports its [Report]
+// as metrics, and sends it to the command line and the console, so that all three agree.
+package health
+
+// Report is a node's assessment.
+type Report struct {
+	// DiskFull means that the node refuses records, because only disk.min.free.bytes are left.
+	DiskFull bool `json:"disk_full"`
+	// DiskUsed is the used share of the disk, from 0 to 1. It reaches 1 when only disk.min.free.bytes are left.
+	DiskUsed float64 `json:"disk_used"`
+	// Failed are the replicas that the node doesn't serve because of damage or a disk error.
+	Failed Partitions `json:"failed"`
+	// UnderMinISR are the partitions that the node leads and that refuse writes with acks=all.
+	UnderMinISR Partitions `json:"under_min_isr"`
+	// Stuck are the partitions that the node leads and whose last stable offset has been held back for longer than any
+	// transaction may stay open.
+	Stuck Partitions `json:"stuck"`
+	// Cluster is nil if the node's metadata may be out of date, for example because there is no controller.
+	Cluster *Cluster `json:"cluster,omitempty"`
+	// Quorum is nil unless the node leads the metadata quorum.
+	Quorum *Quorum `json:"quorum,omitempty"`
+}
+
+// Partitions counts partitions by topic.
+type Partitions map[string]int
+
+// Add adds other counts to p.
+func (p Partitions) Add(other Partitions) {
+	for topic, n := range other {
+		p[topic] += n
+	}
+}
+
+// Total returns the number of partitions in all topics.
+func (p Partitions) Total() (total int) {
+	for _, n := range p {
+		total += n
+	}
+	return total
+}
+
+// Cluster holds the problems that the metadata shows.
+type Cluster struct {
+	// Offline is the number of partitions without a leader.
+	Offline int `json:"offline"`
+	// Lagging is the number of replicas that are out of sync although their broker and their leader are running. Replicas
+	// that a move is adding don't count.
+	Lagging int `json:"lagging"`
+	// FewReplicas are the partitions that have fewer replicas than DefaultReplicas.
+	FewReplicas     Partitions `json:"few_replicas"`
+	DefaultReplicas int        `json:"default_replicas"`
+	// Stranded has an entry for each broker. It is the number of the broker's replicas if the broker is down and none of
+	// them is being moved elsewhere, and 0 otherwise.
+	Stranded map[int32]int `json:"stranded"`
+}
+
+// Quorum describes the metadata quorum.
+type Quorum struct {
+	// Voters says for each voter whether it answers the leader. A node with a replaced disk doesn't count as answering until
+	// it has regained its vote.
+	Voters map[int32]bool `json:"voters"`
+	// Candidates are the running observers that could become voters.
+	Candidates []int32 `json:"candidates"`
+}
+
+// safeVoters is the size of the smallest quorum that survives the loss of a voter.
+const safeVoters = 3
+
+// VotersNeeded returns how many candidates must become voters so that the quorum survives the loss of a node. It returns 0 if
+// the cluster is too small for that.
+func (q *Quorum) VotersNeeded() int {
+	needed := max(0, safeVoters-len(q.Voters))
+	if needed > len(q.Candidates) {
+		return 0
+	}
+	return needed
+}

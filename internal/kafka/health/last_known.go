@@ -1,0 +1,21 @@
+package health
+
+import "github.com/twmb/franz-go/pkg/kmsg"
+
+// lastKnownTag is the number of a tagged field of OffsetFetch (KIP-482). Other brokers ignore it.
+const lastKnownTag = 10_000
+
+// AskForLastKnown lets a coordinator answer at once, with the offsets in its memory. They are fit for display, but a consumer
+// must not start from them.
+//
+// A coordinator normally makes sure that it hasn't been replaced and that the offsets are replicated. If it has lost both the
+// controller and its followers, that takes until the outage ends.
+func AskForLastKnown(request *kmsg.OffsetFetchRequestGroup) {
+	request.UnknownTags.Set(lastKnownTag, []byte{1})
+}
+
+// AsksForLastKnown reports whether the client has called [AskForLastKnown].
+func AsksForLastKnown(request *kmsg.OffsetFetchRequestGroup) (asks bool) {
+	request.UnknownTags.Each(func(tag uint32, _ []byte) { asks = asks || tag == lastKnownTag })
+	return asks
+}
