@@ -20,6 +20,8 @@ type BrokerInfo struct {
 	Rack string
 	// Fenced brokers are registered, but down or not ready. Clusters before Kafka 4.0 do not list them.
 	Fenced bool
+	// Absent brokers missed the last roll call, see [Client.CallRoll].
+	Absent bool
 }
 
 // Brokers lists the brokers of the cluster, ordered by id.
@@ -43,6 +45,9 @@ func (c *Client) Brokers(ctx context.Context) ([]BrokerInfo, error) {
 		for _, b := range resp.Brokers {
 			brokers = append(brokers, BrokerInfo{ID: b.NodeID, Host: b.Host, Port: b.Port, Rack: textOf(b.Rack), Fenced: b.IsFenced})
 		}
+	}
+	for i := range brokers {
+		brokers[i].Absent = !c.Reachable(brokers[i].ID)
 	}
 	slices.SortFunc(brokers, func(a, b BrokerInfo) int { return cmp.Compare(a.ID, b.ID) })
 	return brokers, nil

@@ -45,6 +45,8 @@ type Config struct {
 	Unreadable func(*UnreadableError)
 	// Continuity, if set, closes the client if its cluster is restored from a backup.
 	Continuity *Continuity
+	// Inspect is for tools that would rather show a partial result than wait for the end of an outage. See [Client.CallRoll].
+	Inspect bool
 }
 
 // Partition identifies a partition of a topic.
@@ -77,12 +79,14 @@ type Client struct {
 	adm *kadm.Client
 	log zerolog.Logger
 
-	metadata metadataCache
-	lookups  sharedLookups
-	outlasts atomic.Bool // set by Outlast
-	expects  atomic.Bool // set by ExpectTopics
-	outage   *outage
-	local    localAddress
+	metadata    metadataCache
+	lookups     sharedLookups
+	outlasts    atomic.Bool          // set by Outlast
+	expects     atomic.Bool          // set by ExpectTopics
+	roll        atomic.Pointer[roll] // nil before CallRoll
+	switchboard switchboard
+	outage      *outage
+	local       localAddress
 	// continuity is nil without Config.Continuity. endChecks ends its goroutine.
 	continuity *continuity
 	endChecks  context.CancelFunc
@@ -139,6 +143,8 @@ func (c *Client) options() []kgo.Opt {
 	}
 	if c.continuity != nil {
 		options = append(options, kgo.Dialer(c.continuity.dial))
+	} else if c.cfg.Inspect {
+		options = append(options, kgo.Dialer(c.dialUnlessAbsent), kgo.RetryBackoffFn(c.inspectionPause))
 	} else if c.cfg.Dialer != nil || c.cfg.TLS != nil {
 		options = append(options, kgo.Dialer(c.cfg.dial))
 	}
@@ -162,12 +168,18 @@ func (c *Client) Close() {
 // Ping returns nil if a broker answers.
 func (c *Client) Ping(ctx context.Context) error {
 	if err := c.kgo.Ping(ctx); err != nil {
-		if err = c.diagnose(ctx, c.closedOr(err)); errors.Is(err, ErrAccess) {
-			return fmt.Errorf("%w (%s)", err, strings.Join(c.cfg.Bootstrap, ", "))
-		}
-		return fmt.Errorf("client: no broker answers at %v: %w", c.cfg.Bootstrap, err)
+		return c.noAnswer(ctx, err)
 	}
 	return nil
+}
+
+// noAnswer explains why no broker has answered.
+func (c *Client) noAnswer(ctx context.Context, err error) error {
+	err = c.diagnose(ctx, c.closedOr(err))
+	if errors.Is(err, ErrAccess) {
+		return fmt.Errorf("%w (%s)", err, strings.Join(c.cfg.Bootstrap, ", "))
+	}
+	return fmt.Errorf("client: no broker answers at %v: %w", c.cfg.Bootstrap, err)
 }
 
 // Admin returns the client for administrative requests that need no method of their own. Close closes it.

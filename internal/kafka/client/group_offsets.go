@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/health"
 )
 
 // Offset is a committed offset.
@@ -143,6 +145,9 @@ func (c *Client) fetchOffsets(ctx context.Context, group string, partitions []Pa
 	req.RequireStable = stable
 	rg := kmsg.NewOffsetFetchRequestGroup()
 	rg.Group = group
+	if c.cfg.Inspect && !stable {
+		health.AskForLastKnown(&rg)
+	}
 	for _, topic := range byTopic(slices.Values(partitions)) {
 		t := kmsg.NewOffsetFetchRequestGroupTopic()
 		t.Topic, t.Partitions = topic.Topic, topic.Partitions

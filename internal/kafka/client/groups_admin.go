@@ -12,11 +12,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Groups lists the groups of the cluster, ordered by name.
+// Groups lists the groups of the cluster, ordered by name. With an error, the result is partial.
 func (c *Client) Groups(ctx context.Context) ([]kadm.ListedGroup, error) {
 	listed, err := c.adm.ListGroups(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("client: list groups: %w", c.closedOr(known(err)))
+		return listed.Sorted(), fmt.Errorf("client: list groups: %w", c.closedOr(known(err)))
 	}
 	return listed.Sorted(), nil
 }
@@ -49,7 +49,7 @@ func newGroupMember(id string, instance *string, clientID, host string, assigned
 // DescribeGroup describes a group of the classic protocol or of the consumer protocol (KIP-848). It returns
 // [ErrUnknownGroup] if the group does not exist.
 func (c *Client) DescribeGroup(ctx context.Context, group string) (*GroupDescription, error) {
-	described, err := c.adm.DescribeGroups(ctx, group)
+	described, err := PastAbsent(func() (kadm.DescribedGroups, error) { return c.adm.DescribeGroups(ctx, group) })
 	if err != nil {
 		return nil, fmt.Errorf("client: describe group %q: %w", group, c.closedOr(known(err)))
 	}
@@ -84,7 +84,7 @@ func (c *Client) DescribeGroup(ctx context.Context, group string) (*GroupDescrip
 }
 
 func (c *Client) describeConsumerGroup(ctx context.Context, group string) (*GroupDescription, error) {
-	described, err := c.adm.DescribeConsumerGroups(ctx, group)
+	described, err := PastAbsent(func() (kadm.DescribedConsumerGroups, error) { return c.adm.DescribeConsumerGroups(ctx, group) })
 	g, ok := described[group]
 	if err == nil && ok {
 		err = g.Err

@@ -20,6 +20,7 @@ const (
 // ListOffsets returns for each partition the offset of the first record whose timestamp is at least at, in
 // milliseconds, or -1 if there is none. [LatestOffset] and [EarliestOffset] are also valid timestamps. With
 // committed, the latest offset is the last stable offset. ListOffsets retries while leaders are unreachable.
+// With an error, the result is partial.
 func (c *Client) ListOffsets(ctx context.Context, partitions []Partition, at int64, committed bool) (map[Partition]int64, error) {
 	offsets := make(map[Partition]int64, len(partitions))
 	todo := partitions
@@ -29,7 +30,7 @@ func (c *Client) ListOffsets(ctx context.Context, partitions []Partition, at int
 			break
 		}
 		if err := p.again(ctx, err); err != nil {
-			return nil, fmt.Errorf("client: list offsets of %s: %w", failed[0], err)
+			return offsets, fmt.Errorf("client: list offsets of %s: %w", failed[0], err)
 		}
 		todo = failed
 	}

@@ -56,6 +56,12 @@ func (p *patience) again(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil:
 		return ended(ctx.Err(), err)
+	case isAbsence(err):
+		p.tries++
+		if p.tries >= absentTries {
+			return err
+		}
+		return nil
 	case !passes(err):
 		return err
 	case unknown && (!p.endless && !p.client.expects.Load() || now.Sub(p.unknown) > unknownTopicPatience):

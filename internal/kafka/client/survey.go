@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/kafka/health"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
@@ -36,9 +37,12 @@ func (c *Client) OffsetsOfGroups(ctx context.Context, groups []string) (map[stri
 	for _, name := range groups {
 		g := kmsg.NewOffsetFetchRequestGroup()
 		g.Group = name
+		if c.cfg.Inspect {
+			health.AskForLastKnown(&g)
+		}
 		req.Groups = append(req.Groups, g)
 	}
-	resp, failed := req.RequestWith(ctx, c.kgo)
+	resp, failed := PastAbsent(func() (*kmsg.OffsetFetchResponse, error) { return req.RequestWith(ctx, c.kgo) })
 	all := make(map[string]map[Partition]Offset, len(groups))
 	for i := 0; resp != nil && i < len(resp.Groups); i++ {
 		offsets, err := c.committed(&kmsg.OffsetFetchResponse{Groups: resp.Groups[i : i+1]})

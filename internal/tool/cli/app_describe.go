@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream"
@@ -66,16 +67,17 @@ func appList(c *connection) *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
 			names, err := s.findApps(ctx)
-			if err != nil {
+			if err := s.checkListing(ctx, err, "apps", metadata.OffsetsTopic); err != nil {
 				return err
 			}
 			apps := []*appJSON{}
 			for _, name := range names {
 				app, err := s.describeApp(ctx, name)
-				if err != nil {
+				if err == nil {
+					apps = append(apps, app)
+				} else if err := s.tolerateOutage(err, "the state of app "+name+" is unknown"); err != nil {
 					return err
 				}
-				apps = append(apps, app)
 			}
 			return s.print(apps, func(w io.Writer) {
 				row(w, "APP", "STATE", "PROCESSES", "TASKS", "LAG", "PROBLEMS")
@@ -99,9 +101,10 @@ func (s *session) findApps(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	groups, err := s.Groups(ctx)
-	if err != nil {
+	if err != nil && !client.IsOutage(err) {
 		return nil, err
 	}
+	failed := []error{err}
 	candidates := make(map[string]bool)
 	for name := range topics {
 		if app, ok := strings.CutSuffix(name, plan.ManifestTopicName("")); ok && app != "" {
@@ -112,7 +115,6 @@ func (s *session) findApps(ctx context.Context) ([]string, error) {
 		candidates[g.Group] = true
 	}
 	var apps []string
-	var failed []error
 	for _, name := range slices.Sorted(maps.Keys(candidates)) {
 		is, err := s.isApp(ctx, name)
 		if is {
@@ -159,8 +161,8 @@ LEAT_QUERY_TRUSTSTORE.`,
 
 func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error) {
 	app := &appJSON{App: name, State: "stopped", Processes: []processJSON{}, Sources: []sourceJSON{}}
-	manifest, err := plantopic.ReadManifest(ctx, s.Client, name)
-	if err != nil && !errors.Is(err, plan.ErrManifest) {
+	stored, err := s.readPlanTopic(ctx, name)
+	if err := s.tolerateOutage(err, "it is unknown whether app "+name+" is retired, or being reset, rescaled or restored"); err != nil {
 		return nil, err
 	}
 	group, err := s.DescribeGroup(ctx, name)
@@ -183,27 +185,19 @@ func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error
 			app.Problems = append(app.Problems, p.Health.Problems...)
 		}
 	}
-	stalls, err := plantopic.ReadStalls(ctx, s.Client, name, time.Now())
-	if err != nil {
-		return nil, err
-	}
-	for _, stall := range stalls {
+	for _, stall := range stored.stalls {
 		app.Problems = append(app.Problems, status.Problem{Kind: status.UnreadableBatch, Subject: stall.Topic, Count: 1, Detail: stall.Detail})
 	}
-	history, err := plantopic.ReadHistory(ctx, s.Client, name)
-	if err != nil {
-		return nil, err
-	}
 	switch app.Problems = status.Explain(app.Problems); {
-	case history.Mark.State == plantopic.Retired:
+	case stored.mark.State == plantopic.Retired:
 		app.State = "retired"
-	case history.Mark.State == plantopic.Restoring:
+	case stored.mark.State == plantopic.Restoring:
 		app.State = "half-restored"
-	case manifest != nil && manifest.Resetting:
+	case stored.manifest != nil && stored.manifest.Resetting:
 		app.State = "resetting"
-	case manifest != nil && manifest.Rescaling != 0:
+	case stored.manifest != nil && stored.manifest.Rescaling != 0:
 		app.State = "rescaling"
-	case len(group.Members) == 0 && len(stalls) == 0:
+	case len(group.Members) == 0 && len(stored.stalls) == 0:
 	case status.Failing(app.Problems):
 		app.State = "failing"
 	case group.State != "Stable":
@@ -219,12 +213,37 @@ func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error
 	return app, nil
 }
 
+// storedState is what an app's plan topic says about its state.
+type storedState struct {
+	manifest *plan.Manifest // nil if there is none that this version can read
+	stalls   []plantopic.Stall
+	mark     plantopic.Mark
+}
+
+func (s *session) readPlanTopic(ctx context.Context, app string) (stored storedState, err error) {
+	stored.manifest, err = plantopic.ReadManifest(ctx, s.Client, app)
+	if err != nil && !errors.Is(err, plan.ErrManifest) {
+		return stored, err
+	}
+	stored.stalls, err = plantopic.ReadStalls(ctx, s.Client, app, time.Now())
+	if err != nil {
+		return stored, err
+	}
+	history, err := plantopic.ReadHistory(ctx, s.Client, app)
+	if err != nil {
+		return stored, err
+	}
+	stored.mark = history.Mark
+	return stored, nil
+}
+
 // addSources adds the topics that the app reads, with their lag.
 func (a *appJSON) addSources(ctx context.Context, s *session) error {
 	group, err := inspect.DescribeGroup(ctx, s.Client, a.App)
 	if err != nil {
 		return err
 	}
+	s.warnOfUnknownLag(group)
 	var furthest int64
 	for _, o := range group.Offsets { // by topic
 		if n := len(a.Sources); n == 0 || a.Sources[n-1].Topic != o.Topic {

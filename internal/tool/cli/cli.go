@@ -107,19 +107,34 @@ func (c *connection) run(cmd *cobra.Command, do func(ctx context.Context, s *ses
 	if err := c.resolve(); err != nil {
 		return err
 	}
-	cl, err := client.New(client.Config{
+	config := client.Config{
 		Bootstrap: c.cluster.Bootstrap, TLS: c.cluster.TLS, SASL: c.cluster.SASL,
 		ClientID: "leat-cli", Logger: zerolog.Nop(), RetryTimeout: c.timeout, Unreadable: c.unreadable,
-	})
+	}
+	connect := (*client.Client).Ping
+	if inspects(cmd) {
+		config.Inspect = true
+		config.RetryTimeout = c.timeout / 4 // a command may have to give up on several requests
+		connect = (*client.Client).CallRoll
+	}
+	cl, err := client.New(config)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 	ping, cancel := context.WithTimeout(ctx, c.timeout)
-	err = cl.Ping(ping)
+	err = connect(cl, ping)
 	cancel()
 	if err == nil {
-		err = explain(do(ctx, &session{cl, c, cmd, cmd.OutOrStdout()}))
+		s := &session{cl, c, cmd, cmd.OutOrStdout()}
+		s.warnOfAbsentBrokers()
+		err = explain(do(ctx, s))
+		if inspects(cmd) && client.IsOutage(err) {
+			err = fmt.Errorf("the broker that knows the answer is unavailable: %w; `leat cluster brokers` shows what is wrong", err)
+		}
+	} else if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		err = fmt.Errorf("no broker answers at %s within %v: name another with --bootstrap, or read the broker's log; "+
+			"a broker that starts while its cluster has no controller doesn't serve clients", strings.Join(c.cluster.Bootstrap, ", "), c.timeout)
 	} else if ctx.Err() == nil && !errors.Is(err, client.ErrAccess) {
 		err = fmt.Errorf("no broker answers at %s: start one with `leat broker`, or name another with --bootstrap: %w",
 			strings.Join(c.cluster.Bootstrap, ", "), errors.Unwrap(err))

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -56,6 +57,9 @@ func (c *connection) changeVoter(role, result string, request func(*session, ins
 		if err != nil {
 			return err
 		}
+		if !d.HasLeader() {
+			return errors.New("the voters cannot change while there is no controller: `leat cluster quorum describe` says what to do")
+		}
 		i := slices.IndexFunc(d.Members, func(m inspect.QuorumMember) bool {
 			return m.Node == id && (role == "observer") == (m.Role == "observer")
 		})
@@ -91,8 +95,13 @@ func (s *session) describeQuorum(ctx context.Context) error {
 		}
 		return fmt.Sprint(ms, " ms ago")
 	}
+	leader := fmt.Sprint("leader ", d.Leader)
+	if !d.HasLeader() {
+		leader = "no leader"
+		defer s.printProblems(inspect.NoController)
+	}
 	return s.print(d, func(w io.Writer) {
-		fmt.Fprintf(w, "leader %d, epoch %d, high watermark %d\n", d.Leader, d.Epoch, d.HighWatermark)
+		fmt.Fprintf(w, "%s, epoch %d, high watermark %d\n", leader, d.Epoch, d.HighWatermark)
 		row(w, "NODE", "ROLE", "DIRECTORY", "LOG END", "LAG", "LAST HEARD", "CAUGHT UP")
 		for _, m := range d.Members {
 			row(w, m.Node, m.Role, m.Directory, known(m.End), known(m.Lag), ago(m.SinceLastHeard), ago(m.SinceLastCaughtUp))

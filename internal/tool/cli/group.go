@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -18,7 +20,7 @@ func groupList(c *connection) *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
 			groups, err := s.Groups(ctx)
-			if err != nil {
+			if err := s.checkListing(ctx, err, "groups", metadata.OffsetsTopic); err != nil {
 				return err
 			}
 			type view struct {
@@ -54,8 +56,15 @@ decides where they begin. It is known if the partition is empty or the group bel
 			if err != nil {
 				return err
 			}
+			s.warnOfUnknownLag(view)
 			return s.print(view, func(w io.Writer) { printGroup(w, view) })
 		}),
+	}
+}
+
+func (s *session) warnOfUnknownLag(group *inspect.Group) {
+	if slices.ContainsFunc(group.Offsets, func(o inspect.GroupOffset) bool { return o.End == nil }) {
+		s.warn("the lag of %s is unknown in partitions that are unavailable or deleted", group.Group)
 	}
 }
 

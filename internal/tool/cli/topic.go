@@ -148,12 +148,16 @@ func (s *session) describeTopic(ctx context.Context, name string) (*topicJSON, e
 	}
 	partitions := t.All()
 	view := topicView(t, inspect.PartitionSizes(inspect.LogDirs(ctx, s.Client, partitions)))
-	starts, ends, err := inspect.Bounds(ctx, s.Client, partitions, false)
+	starts, ends, err := inspect.KnownBounds(ctx, s.Client, inspect.Available(s.Client, t), false)
 	if err != nil {
 		return nil, err
 	}
-	for i, p := range partitions {
-		view.Partitions[i].Start, view.Partitions[i].End = new(starts[p]), new(ends[p])
+	for p, end := range ends {
+		view.Partitions[p.Partition].Start = new(starts[p])
+		view.Partitions[p.Partition].End = new(end)
+	}
+	if unknown := len(partitions) - len(ends); unknown > 0 {
+		s.warn("%d of %d partitions are unavailable, so their offsets are unknown: `leat cluster brokers` shows why", unknown, len(partitions))
 	}
 	config, err := s.TopicConfig(ctx, name)
 	view.Config = settingViews(config)

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // txnStates are the states of transactional ids. In openStates, a transaction is open.
@@ -51,9 +52,10 @@ func txnList(c *connection) *cobra.Command {
 			}
 			return c.run(cmd, func(ctx context.Context, s *session) error {
 				listed, err := s.Admin().ListTransactions(ctx, producers, states)
+				err = s.checkListing(ctx, err, "transactional ids", metadata.TransactionsTopic)
 				if err == nil && openFor > 0 && len(listed) > 0 {
 					var described kadm.DescribedTransactions
-					described, err = s.Admin().DescribeTransactions(ctx, listed.TransactionalIDs()...)
+					described, err = s.describeTransactions(ctx, listed.TransactionalIDs()...)
 					for id := range listed {
 						if started := startOf(described[id]); started.IsZero() || time.Since(started) <= openFor {
 							delete(listed, id)
@@ -132,9 +134,13 @@ transactions start. "leat txn abort --topic" needs these values.`,
 	return cmd
 }
 
+func (s *session) describeTransactions(ctx context.Context, ids ...string) (kadm.DescribedTransactions, error) {
+	return client.PastAbsent(func() (kadm.DescribedTransactions, error) { return s.Admin().DescribeTransactions(ctx, ids...) })
+}
+
 // transaction describes a transactional id.
 func (s *session) transaction(ctx context.Context, id string) (kadm.DescribedTransaction, error) {
-	described, err := s.Admin().DescribeTransactions(ctx, id)
+	described, err := s.describeTransactions(ctx, id)
 	d := described[id]
 	if err = cmp.Or(err, d.Err); err != nil {
 		err = fmt.Errorf("describe transactional id %q: %w", id, err)
@@ -205,7 +211,7 @@ func (s *session) describeProducers(ctx context.Context, topic string) error {
 		return err
 	}
 	views, err := s.producers(ctx, partitions)
-	if err != nil {
+	if err := s.tolerateOutage(err, "the producers of some partitions are unknown"); err != nil {
 		return err
 	}
 	return s.print(views, func(w io.Writer) {

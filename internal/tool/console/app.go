@@ -91,6 +91,9 @@ func (r *request) app(ctx context.Context) (*app, error) {
 			return r.loadApp(ctx, r.ports, g)
 		}
 	}
+	if len(s.gaps) > 0 {
+		return nil, statusError{http.StatusServiceUnavailable, "the brokers that answer don't know this app: the overview shows which parts of the cluster are unavailable"}
+	}
 	return nil, notFound("app %q does not exist, or you may not describe its group", r.name("app"))
 }
 

@@ -38,7 +38,7 @@ func clusterPage(ctx context.Context, r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := clusterData{ClusterID: s.clusterID, Brokers: s.brokers, Quorum: s.quorum, Problems: bySeverity(s.nodeProblems(), s.partitionProblems(), s.gaps)}
+	d := clusterData{ClusterID: s.clusterID, Brokers: s.brokers, Quorum: s.quorum, Problems: bySeverity(s.problems, s.gaps)}
 	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
 	defer cancel()
 	moves, err := s.moves(ctx, r.client)
@@ -50,7 +50,7 @@ func clusterPage(ctx context.Context, r *request) (any, error) {
 }
 
 func (s *snapshot) moves(ctx context.Context, c *client.Client) (moves []moveRow, err error) {
-	response, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, c)
+	response, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, c.Controller())
 	if err != nil {
 		return nil, err
 	}

@@ -72,6 +72,9 @@ func (o offsetRow) Next() string {
 
 func groupPage(ctx context.Context, r *request) (any, error) {
 	g, err := inspect.DescribeGroup(ctx, r.client, r.name("group"))
+	if client.IsOutage(err) {
+		return nil, fmt.Errorf("the group's members and offsets are unknown, because its coordinator is unavailable. The overview shows what is wrong: %w", err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +101,7 @@ func groupPage(ctx context.Context, r *request) (any, error) {
 			led = append(led, row.partition())
 		}
 	}
-	starts, stable, err := inspect.Bounds(ctx, r.client, led, true)
+	starts, stable, err := inspect.KnownBounds(ctx, r.client, led, true)
 	for i := range d.Offsets {
 		o, p := &d.Offsets[i], d.Offsets[i].partition()
 		o.Start, o.Stable, o.Written, o.Consumed = lookUp(starts, p), lookUp(stable, p), s.writeRate(p), s.consumeRate(g.Group, p)

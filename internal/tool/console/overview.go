@@ -36,11 +36,11 @@ func overviewPage(ctx context.Context, r *request) (any, error) {
 	waiting, cancel := context.WithTimeout(ctx, appsPatience)
 	defer cancel()
 	apps := r.apps(waiting, s)
-	d.Problems = bySeverity(s.nodeProblems(), s.partitionProblems(), s.gaps, appProblems(apps, overviewProblems), s.lagProblems())
+	d.Problems = bySeverity(s.problems, s.gaps, appProblems(apps, overviewProblems), s.lagProblems())
 	slices.SortStableFunc(apps, func(a, b appRow) int { return cmp.Compare(a.urgency(), b.urgency()) })
 	d.Apps, d.AllApps = apps[:min(len(apps), overviewApps)], len(apps)
 	d.WrittenHistory, d.ConsumedHistory = r.history.throughput()
-	if s.quorum != nil {
+	if s.quorum != nil && s.quorum.HasLeader() {
 		d.Controller = &s.quorum.Leader
 	}
 	for _, t := range s.topics {

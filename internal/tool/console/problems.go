@@ -3,14 +3,11 @@ package console
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/status"
-	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/kafka/logcheck"
+	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
 // The severities of problems are also CSS classes.
@@ -49,10 +46,6 @@ func bySeverity(lists ...[]problem) []problem {
 }
 
 const (
-	// A disk is a problem from diskWarning percent on.
-	diskWarning, diskCritical = 90, 97
-	// silentVoter is the time without a message after which a voter is a problem.
-	silentVoter = 10 * time.Second
 	// A lag is a problem if it is at least minLag, and more than what producers write in lagSpan.
 	minLag  = 1000
 	lagSpan = 30 * time.Second
@@ -60,78 +53,19 @@ const (
 	maxLagging = 3
 )
 
-func (s *snapshot) nodeProblems() (problems []problem) {
-	for _, b := range s.brokers {
-		report := func(severity, title, action string) {
-			problems = append(problems, problem{Severity: severity, Title: fmt.Sprintf("Broker %d %s", b.ID, title), Action: action})
+// clusterProblems returns the problems that `leat cluster brokers` also shows, with links.
+func clusterProblems(cluster *inspect.Cluster) (problems []problem) {
+	for _, found := range cluster.Problems() {
+		p := problem{Severity: found.Severity, Title: found.Title, Detail: found.Detail, Action: found.Action}
+		switch found.Cause {
+		case inspect.DiskSpace:
+			p.Link, p.LinkText = "/topics?sort=size", "Largest topics"
+		case inspect.Replication:
+			p.Link, p.LinkText = "/topics?sort=health", "Show topics"
 		}
-		if strings.HasPrefix(b.State, "down") {
-			report(critical, "is down", fmt.Sprintf("Start it again. If it is lost, move its replicas with `leat cluster drain %d`.", b.ID))
-		}
-		for _, d := range b.Directories {
-			if d.Error != "" {
-				report(critical, "cannot use "+d.Path, "Read the log of the broker, and repair or replace the disk. "+d.Error)
-			}
-		}
-		truncated := slices.DeleteFunc(slices.Clone(s.truncated[b.ID]), func(t logcheck.Truncated) bool { return s.topics[t.Topic] == nil })
-		if len(truncated) > 0 {
-			first := truncated[0]
-			problems = append(problems, problem{Severity: critical,
-				Title:  fmt.Sprintf("Broker %d has kept records that the leaders of %s lacked", b.ID, count(len(truncated), "partition")),
-				Detail: fmt.Sprintf("For example partition %d of topic %s. The records were committed, or may have been.", first.Partition, first.Topic),
-				Action: fmt.Sprintf("On that broker, run `leat log repair %s` to append them again, or delete the directory to accept the loss.", first.Dir)})
-		}
-		if used := orZero(b.DiskUsed); used >= diskWarning {
-			severity := warning
-			if used >= diskCritical {
-				severity = critical
-			}
-			problems = append(problems, problem{Severity: severity, Title: fmt.Sprintf("The disk of broker %d is %d%% full", b.ID, used),
-				Action: "Add space, or shorten the retention of large topics with `leat topic alter`.", Link: "/topics?sort=size", LinkText: "Largest topics"})
-		}
-	}
-	for _, m := range orZero(s.quorum).Members {
-		if m.Role == "voter" && (m.SinceLastHeard < 0 || m.SinceLastHeard > silentVoter.Milliseconds()) {
-			problems = append(problems, problem{Severity: warning, Title: fmt.Sprintf("Voter %d does not answer", m.Node),
-				Action: fmt.Sprintf("Start it before another voter fails. If it is lost, run `leat cluster quorum remove %d`.", m.Node)})
-		}
+		problems = append(problems, p)
 	}
 	return problems
-}
-
-func (s *snapshot) partitionProblems() (problems []problem) {
-	offline, under, behind := 0, 0, map[int32]bool{}
-	for _, t := range s.topics {
-		for _, p := range t.Partitions {
-			if p.Leader < 0 {
-				offline++
-			} else if missing := outOfSync(p); len(missing) > 0 {
-				under++
-				for _, id := range missing {
-					behind[id] = true
-				}
-			}
-		}
-	}
-	if offline > 0 {
-		problems = append(problems, problem{Severity: critical, Title: count(offline, "partition") + " without a leader",
-			Action: "Clients can neither read nor write them. Start the brokers that store them. If those are lost, run `leat partition elect --unclean TOPIC PARTITION`.", Link: "/topics?sort=health", LinkText: "Show topics"})
-	}
-	if under > 0 {
-		problems = append(problems, problem{Severity: warning, Title: count(under, "under-replicated partition"),
-			Action: "Check the process, the disk and the network of broker " + list(slices.Sorted(maps.Keys(behind))) + ". Stop no other broker until the replicas are in sync.",
-			Link:   "/topics?sort=health", LinkText: "Show topics"})
-	}
-	return problems
-}
-
-func outOfSync(p client.PartitionState) (brokers []int32) {
-	for _, id := range p.Replicas {
-		if !slices.Contains(p.ISR, id) {
-			brokers = append(brokers, id)
-		}
-	}
-	return brokers
 }
 
 // lagging reports whether a lag is more than the records between two commits of a healthy consumer.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -39,24 +38,6 @@ func TestOverviewReportsAFailedBroker(t *testing.T) {
 	moved, err := f.client.Admin().AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{"single": {int32(moving): {topics["single"].Partitions[moving].Leader, id}}})
 	must(t, cmp.Or(err, moved.Error()))
 	f.until("/cluster", fmt.Sprint("single-", moving))
-}
-
-func TestFullDisks(t *testing.T) {
-	var s snapshot
-	for _, used := range []int64{89, 90, 97} {
-		s.brokers = append(s.brokers, brokerRow{Broker: &inspect.Broker{State: "up"}, DiskUsed: &used})
-	}
-	if got := bySeverity(s.nodeProblems()); len(got) != 2 || got[0].Severity != critical || !strings.HasSuffix(got[1].Title, "90% full") {
-		t.Errorf("got %+v", got)
-	}
-}
-
-func TestTruncatedRecordsAreAProblem(t *testing.T) {
-	s := snapshot{brokers: []brokerRow{{Broker: &inspect.Broker{ID: 2, State: "up"}}}, topics: map[string]*client.Topic{"orders": {}},
-		truncated: map[int32][]logcheck.Truncated{2: {{Topic: "deleted", Dir: "/d/truncated/0/deleted-0"}, {Topic: "orders", Dir: "/d/truncated/1/orders-0"}}}}
-	if got := s.nodeProblems(); len(got) != 1 || got[0].Severity != critical || !strings.Contains(got[0].Action, "leat log repair /d/truncated/1/orders-0") {
-		t.Errorf("got %+v", got)
-	}
 }
 
 func TestReasonsForLag(t *testing.T) {

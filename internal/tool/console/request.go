@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -25,6 +26,12 @@ type request struct {
 }
 
 func (r *request) load(load loader) (any, error) {
+	if err := r.callRoll(); err != nil {
+		return nil, err
+	}
+	// A broker can begin to hang right after the roll call. Another roll call ends the requests that wait for it.
+	again := time.AfterFunc(r.console.partTimeout, func() { _ = r.callRoll() }) // load reports the errors
+	defer again.Stop()
 	ctx, cancel := context.WithTimeout(r.Context(), loadTimeout)
 	defer cancel()
 	return load(ctx, r)

@@ -71,7 +71,7 @@ func (s *session) rangesOf(ctx context.Context, name string) (t *client.Topic, r
 	if t, err = s.topic(ctx, name); err != nil {
 		return nil, nil, err
 	}
-	led := ledPartitions(t)
+	led := inspect.Available(s.client, t)
 	starts, ends, err := inspect.Bounds(ctx, s.client, led, true)
 	for _, p := range led {
 		ranges = append(ranges, client.Peek{Topic: t, Partition: p.Partition, From: starts[p], To: max(starts[p], ends[p])})
@@ -88,7 +88,7 @@ func (s *sagaSearch) open(ctx context.Context, entity, suffix string) error {
 	if len(ranges) < len(t.Partitions) {
 		s.gap(fmt.Sprintf("topic %s has a partition without a leader", t.Name))
 	}
-	offsets, err := s.client.ListOffsets(ctx, ledPartitions(t), s.around, true)
+	offsets, err := s.client.ListOffsets(ctx, inspect.Available(s.client, t), s.around, true)
 	for _, p := range ranges {
 		middle, found := offsets[client.Partition{Topic: t.Name, Partition: p.Partition}]
 		if !found || middle < 0 { // all records are older

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -53,17 +54,19 @@ func (r *request) selection(ctx context.Context, t *client.Topic) (_ *selection,
 		if only >= 0 && p.Partition != only {
 			continue
 		}
-		if s.lanes = append(s.lanes, &lane{partition: p}); state.Leader >= 0 {
+		s.lanes = append(s.lanes, &lane{partition: p})
+		if r.client.Reachable(state.Leader) {
 			led = append(led, p)
-		} else {
-			s.skip(fmt.Sprintf("partition %s has no leader", p))
 		}
 	}
-	starts, ends, err := inspect.Bounds(ctx, r.client, led, true)
+	starts, ends, err := inspect.KnownBounds(ctx, r.client, led, true)
 	if err != nil {
 		return nil, err
 	}
 	for _, l := range s.lanes {
+		if _, known := ends[l.partition]; !known {
+			s.skip(fmt.Sprintf("partition %s has no leader that answers", l.partition))
+		}
 		l.from, l.to = starts[l.partition], max(starts[l.partition], ends[l.partition])
 	}
 	if r.FormValue("order") == "live" {
@@ -72,7 +75,7 @@ func (r *request) selection(ctx context.Context, t *client.Topic) (_ *selection,
 	if cursor := r.FormValue("cursor"); cursor != "" {
 		return s, s.resume(cursor)
 	}
-	return s, s.startAt(ctx, led, strings.TrimSpace(r.FormValue("from")))
+	return s, s.startAt(ctx, slices.Collect(maps.Keys(ends)), strings.TrimSpace(r.FormValue("from")))
 }
 
 func parsePartition(t *client.Topic, text string) (int32, error) {

@@ -38,6 +38,7 @@ type session struct {
 	// transfers has an element for each form and download in progress.
 	transfers chan struct{}
 
+	rollCalls cached[struct{}]
 	snapshots cached[*snapshot]
 	manifests manifests
 	history   history
@@ -68,6 +69,7 @@ func (c *Console) enter(r *http.Request) (*session, error) {
 		return nil, statusError{http.StatusTooManyRequests, "too many pages of the console are open: close some, or try again later"}
 	case s == nil:
 		visitor.Cluster.ClientID, visitor.Cluster.RetryTimeout, visitor.Cluster.Logger = "leat-console", c.partTimeout, zerolog.Nop()
+		visitor.Cluster.Inspect = true
 		cl, err := client.New(visitor.Cluster)
 		if err != nil {
 			return nil, err
@@ -124,6 +126,16 @@ func (s *session) run() {
 		c.endIdleLocked(c.linger)
 		c.mu.Unlock()
 	}
+}
+
+// callRoll finds out which brokers answer, so that pages don't wait for the others.
+func (s *session) callRoll() error {
+	_, err := s.rollCalls.get(s.console.refresh/2, func() (struct{}, error) {
+		ctx, cancel := context.WithTimeout(s.ctx, loadTimeout)
+		defer cancel()
+		return struct{}{}, s.client.CallRoll(ctx)
+	})
+	return err
 }
 
 // cached is a result that concurrent requests share.

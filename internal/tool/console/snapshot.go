@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -10,13 +11,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/kafka/logcheck"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -30,6 +29,7 @@ type snapshot struct {
 
 	clusterID string
 	topics    map[string]*client.Topic
+	absent    []int32 // brokers that should be running, but don't answer
 	sizes     map[client.Partition]int64
 	copies    map[replica]int64 // sizes
 	brokers   []brokerRow
@@ -37,8 +37,8 @@ type snapshot struct {
 	quorum    *inspect.Quorum // nil if the cluster does not tell
 	// written and consumed are records per second.
 	written, consumed *float64
-	// truncated has the records that replicas have removed because their leaders lacked them, by broker.
-	truncated map[int32][]logcheck.Truncated
+	// problems are those of the brokers, the quorum and the partitions.
+	problems []problem
 	// gaps are the parts that could not be loaded.
 	gaps []problem
 }
@@ -87,6 +87,9 @@ func (s *session) snapshot() (*snapshot, error) {
 
 // survey asks the cluster. The number of its requests does not depend on the number of topics and groups.
 func (s *session) survey() (*snapshot, error) {
+	if err := s.callRoll(); err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(s.ctx, loadTimeout)
 	defer cancel()
 	topics, err := s.client.Topics(ctx)
@@ -94,35 +97,25 @@ func (s *session) survey() (*snapshot, error) {
 		return nil, err
 	}
 	maps.DeleteFunc(topics, func(name string, _ *client.Topic) bool { return s.console.excludes(name) })
-	now := &snapshot{topics: topics, offsetSample: offsetSample{at: time.Now()}, groups: []groupRow{}, copies: map[replica]int64{}}
+	now := &snapshot{topics: topics, absent: s.client.Absent(), offsetSample: offsetSample{at: time.Now()}, groups: []groupRow{}, copies: map[replica]int64{}}
 	ctx, cancel = context.WithTimeout(ctx, s.console.partTimeout)
 	defer cancel()
 	var (
-		parts                                     sync.WaitGroup
-		endsErr, groupsErr, brokersErr, quorumErr error
+		parts                          sync.WaitGroup
+		endsErr, groupsErr, brokersErr error
 	)
 	start := func(result *error, load func() error) { parts.Go(func() { *result = s.console.contain(load) }) }
 	start(&endsErr, func() (err error) {
 		var led []client.Partition
 		for _, t := range topics {
-			led = append(led, ledPartitions(t)...)
+			led = append(led, inspect.Available(s.client, t)...)
 		}
 		now.ends, err = s.client.EndOffsets(ctx, led)
 		return err
 	})
 	start(&groupsErr, func() error { return now.loadGroups(ctx, s.client) })
-	hidden := s.client.ClusterHidden(ctx) // polling must not fill the audit log with denials
-	start(&brokersErr, func() error { return now.loadBrokers(ctx, s.client, !hidden) })
-	if !hidden {
-		start(&quorumErr, func() (err error) {
-			now.quorum, err = inspect.DescribeQuorum(ctx, s.client)
-			return err
-		})
-	}
+	start(&brokersErr, func() error { return now.loadBrokers(ctx, s.client) })
 	parts.Wait()
-	if !errors.Is(quorumErr, context.DeadlineExceeded) && !kerr.IsRetriable(quorumErr) {
-		quorumErr = nil // the cluster has no quorum, or does not show it to this user
-	}
 	gap := func(part string, err error) {
 		if err != nil && !errors.Is(err, client.ErrNotAuthorized) {
 			now.gaps = append(now.gaps, problem{Severity: warning, Title: "The console could not load " + part,
@@ -132,18 +125,10 @@ func (s *session) survey() (*snapshot, error) {
 	gap("all offsets", endsErr)
 	gap("all groups", groupsErr)
 	gap("the brokers", brokersErr)
-	gap("the state of the quorum", quorumErr)
-	return now, nil
-}
-
-// ledPartitions returns the partitions that have a leader. Requests about the others would wait in vain.
-func ledPartitions(t *client.Topic) (led []client.Partition) {
-	for p, state := range partitionsOf(t) {
-		if state.Leader >= 0 {
-			led = append(led, p)
-		}
+	if t := topics[metadata.OffsetsTopic]; groupsErr == nil && t != nil && len(inspect.Available(s.client, t)) < len(t.Partitions) {
+		gap("all groups", errors.New("partitions of "+t.Name+" are offline"))
 	}
-	return led
+	return now, nil
 }
 
 func partitionsOf(t *client.Topic) iter.Seq2[client.Partition, client.PartitionState] {
@@ -156,11 +141,8 @@ func partitionsOf(t *client.Topic) iter.Seq2[client.Partition, client.PartitionS
 	}
 }
 
-func (s *snapshot) loadGroups(ctx context.Context, c *client.Client) error {
-	groups, err := c.Groups(ctx)
-	if err != nil {
-		return err
-	}
+func (s *snapshot) loadGroups(ctx context.Context, c *client.Client) (err error) {
+	groups, listErr := c.Groups(ctx)
 	var names []string
 	for _, g := range groups {
 		names = append(names, g.Group)
@@ -168,7 +150,7 @@ func (s *snapshot) loadGroups(ctx context.Context, c *client.Client) error {
 	}
 	s.committed, err = c.OffsetsOfGroups(ctx, names)
 	s.findAppsWithoutOffsets(ctx, c)
-	return err
+	return cmp.Or(listErr, err)
 }
 
 // maxDescribedGroups limits the requests of findAppsWithoutOffsets.
@@ -186,34 +168,24 @@ func (s *snapshot) findAppsWithoutOffsets(ctx context.Context, c *client.Client)
 	}
 }
 
-func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client, withDirs bool) (err error) {
+func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client) (err error) {
 	if s.clusterID, err = c.ClusterID(ctx); err != nil {
 		return err
 	}
-	brokers, err := c.Brokers(ctx)
-	if !withDirs {
-		for _, b := range inspect.Brokers(brokers, s.topics, nil) {
-			s.brokers = append(s.brokers, brokerRow{Broker: b})
-		}
-		return err
-	}
-	dirs := inspect.LogDirs(ctx, c, nil)
-	s.sizes, s.truncated = inspect.PartitionSizes(dirs), inspect.Truncated(ctx, c, dirs)
-	for _, d := range dirs {
+	cluster, err := inspect.DescribeCluster(ctx, c, s.topics)
+	s.quorum = cluster.Quorum
+	s.problems = clusterProblems(&cluster)
+	s.sizes = inspect.PartitionSizes(cluster.Dirs)
+	for _, d := range cluster.Dirs {
 		for topic, partitions := range d.Topics {
 			for i, p := range partitions {
 				s.copies[replica{client.Partition{Topic: topic, Partition: i}, d.Broker}] = p.Size
 			}
 		}
 	}
-	for _, b := range inspect.Brokers(brokers, s.topics, dirs) {
-		row := brokerRow{Broker: b}
+	for _, b := range cluster.Brokers {
+		row := brokerRow{Broker: b, DiskUsed: b.UsedPercent()}
 		row.Data, _, _ = b.Sizes()
-		for _, d := range b.Directories {
-			if disk := orZero(d.Disk); disk > 0 {
-				row.DiskUsed = new(max(orZero(row.DiskUsed), (disk-*d.Free)*100/disk))
-			}
-		}
 		s.brokers = append(s.brokers, row)
 	}
 	return err

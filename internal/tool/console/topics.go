@@ -33,9 +33,9 @@ func (s *snapshot) topicRow(t *client.Topic) topicRow {
 		row.Replication = max(row.Replication, len(state.Replicas))
 		add(&row.Size, lookUp(s.sizes, p))
 		add(&row.Rate, s.writeRate(p))
-		if state.Leader < 0 {
+		if state.Leader < 0 || slices.Contains(s.absent, state.Leader) {
 			row.Offline++
-		} else if len(outOfSync(state)) > 0 {
+		} else if len(inspect.OutOfSync(state)) > 0 {
 			row.UnderReplicated++
 		}
 	}
@@ -124,10 +124,10 @@ func partitionsPage(ctx context.Context, r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	starts, ends, err := inspect.Bounds(ctx, r.client, ledPartitions(t), false)
+	starts, ends, err := inspect.KnownBounds(ctx, r.client, inspect.Available(r.client, t), false)
 	d := partitionsData{topicRow: s.topicRow(t), Groups: []string{}}
 	for p, state := range partitionsOf(t) {
-		d.Partitions = append(d.Partitions, partitionRow{p.Partition, state.Leader, state.Replicas, outOfSync(state),
+		d.Partitions = append(d.Partitions, partitionRow{p.Partition, state.Leader, state.Replicas, inspect.OutOfSync(state),
 			lookUp(starts, p), lookUp(ends, p), lookUp(s.sizes, p), s.writeRate(p)})
 	}
 	for _, g := range s.groups {

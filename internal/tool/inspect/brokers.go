@@ -6,12 +6,12 @@ import (
 	"net"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/health"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
 )
 
@@ -24,7 +24,17 @@ type Broker struct {
 	Partitions  int      `json:"partitions"`
 	Leads       int      `json:"leads"`
 	Directories []LogDir `json:"directories"`
+
+	// Only Leat brokers report their health and truncated records.
+	health    *health.Report
+	truncated []logcheck.Truncated
+	reportErr error
 }
+
+const (
+	stateDown        = "down"        // the controller has fenced the broker
+	stateUnreachable = "unreachable" // the metadata lists the broker as running, but it doesn't answer
+)
 
 // LogDir is a log directory, without the sizes that are not known.
 type LogDir struct {
@@ -42,7 +52,9 @@ func Brokers(brokers []client.BrokerInfo, topics map[string]*client.Topic, dirs 
 	for _, b := range brokers {
 		v := &Broker{ID: b.ID, Address: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), Rack: b.Rack, State: "up", Directories: []LogDir{}}
 		if b.Fenced {
-			v.State = "down"
+			v.State = stateDown
+		} else if b.Absent {
+			v.State = stateUnreachable
 		}
 		views, byID[b.ID] = append(views, v), v
 	}
@@ -99,6 +111,26 @@ func (v *Broker) Sizes() (data, free, disk *int64) {
 	return data, free, disk
 }
 
+// UsedPercent returns how full the broker's fullest disk is, or nil if that is unknown. A Leat broker reaches 100 when it
+// starts to refuse writes.
+func (v *Broker) UsedPercent() (percent *int64) {
+	if v.health != nil {
+		return new(int64(v.health.DiskUsed * 100))
+	}
+	for _, d := range v.Directories {
+		if d.Disk == nil || *d.Disk == 0 {
+			continue
+		}
+		used := (*d.Disk - *d.Free) * 100 / *d.Disk
+		if percent == nil || used > *percent {
+			percent = &used
+		}
+	}
+	return percent
+}
+
+func (v *Broker) diskFull() bool { return v.health != nil && v.health.DiskFull }
+
 // sizesTimeout bounds the wait for the sizes of logs, which are shown beside other data.
 const sizesTimeout = 3 * time.Second
 
@@ -113,24 +145,6 @@ func LogDirs(ctx context.Context, c *client.Client, partitions []client.Partitio
 	}
 	dirs, _ := c.Admin().DescribeAllLogDirs(ctx, wanted) // sizes are optional
 	return dirs.Sorted()
-}
-
-// Truncated returns the committed records that the brokers of some log directories have removed from their replicas
-// and kept, by broker. Only Leat brokers report any.
-func Truncated(ctx context.Context, c *client.Client, dirs []kadm.DescribedLogDir) map[int32][]logcheck.Truncated {
-	ctx, cancel := context.WithTimeout(ctx, sizesTimeout)
-	defer cancel()
-	reports := make([]logcheck.Report, len(dirs))
-	var requests sync.WaitGroup
-	for i, d := range dirs {
-		requests.Go(func() { reports[i], _ = logcheck.Ask(ctx, c.Broker(d.Broker), logcheck.Show) })
-	}
-	requests.Wait()
-	truncated := map[int32][]logcheck.Truncated{}
-	for i, d := range dirs {
-		truncated[d.Broker] = reports[i].Truncated
-	}
-	return truncated
 }
 
 // PartitionSizes returns the size of the largest replica of each partition, because other replicas may not have

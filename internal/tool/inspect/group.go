@@ -83,17 +83,21 @@ func groupOffsets(ctx context.Context, c *client.Client, group *client.GroupDesc
 	}
 	var there []client.Partition // without those that were deleted or have no leader
 	for p := range all {
-		if t, ok := exist[p.Topic]; ok && int(p.Partition) < len(t.Partitions) && t.Partitions[p.Partition].Leader >= 0 {
+		if t, ok := exist[p.Topic]; ok && int(p.Partition) < len(t.Partitions) && c.Reachable(t.Partitions[p.Partition].Leader) {
 			there = append(there, p)
 		}
 	}
-	starts, ends, err := Bounds(ctx, c, there, false)
+	starts, ends, err := KnownBounds(ctx, c, there, false)
 	if err != nil {
 		return nil, err
 	}
-	isApp := strings.HasPrefix(group.Protocol, assign.ProtocolPrefix)
-	if isApp {
-		if starts, err = plantopic.BeginsAt(ctx, c, group.Group, there); err != nil {
+	startsKnown := false // only an app records where it begins to read
+	if strings.HasPrefix(group.Protocol, assign.ProtocolPrefix) {
+		begins, err := plantopic.BeginsAt(ctx, c, group.Group, slices.Collect(maps.Keys(ends)))
+		if err == nil {
+			starts = begins
+			startsKnown = true
+		} else if !client.IsOutage(err) {
 			return nil, err
 		}
 	}
@@ -106,7 +110,7 @@ func groupOffsets(ctx context.Context, c *client.Client, group *client.GroupDesc
 		}
 		if end, ok := ends[p]; ok {
 			r.End = &end
-			if isCommitted || isApp || start == end {
+			if isCommitted || startsKnown || start == end {
 				r.Lag = new(max(0, end-start))
 			}
 		}
@@ -121,4 +125,21 @@ func Bounds(ctx context.Context, c *client.Client, partitions []client.Partition
 		ends, err = c.ListOffsets(ctx, partitions, client.LatestOffset, committed)
 	}
 	return starts, ends, err
+}
+
+// KnownBounds is like [Bounds], but partitions that an outage makes unavailable are missing from ends, and are no error.
+func KnownBounds(ctx context.Context, c *client.Client, partitions []client.Partition, committed bool) (starts, ends map[client.Partition]int64, err error) {
+	starts, err = c.ListOffsets(ctx, partitions, client.EarliestOffset, false)
+	if err == nil || client.IsOutage(err) {
+		ends, err = c.ListOffsets(ctx, slices.Collect(maps.Keys(starts)), client.LatestOffset, committed)
+	}
+	if client.IsOutage(err) {
+		err = ctx.Err()
+	}
+	return starts, ends, err
+}
+
+// Available returns the partitions that have a reachable leader. Requests about the others would wait in vain.
+func Available(c *client.Client, t *client.Topic) []client.Partition {
+	return slices.DeleteFunc(t.All(), func(p client.Partition) bool { return !c.Reachable(t.Partitions[p.Partition].Leader) })
 }

@@ -36,11 +36,14 @@ type Quorum struct {
 	Members       []QuorumMember `json:"members"`
 }
 
-// DescribeQuorum asks the leader of the quorum.
+// HasLeader reports whether the cluster has a controller. If it doesn't, q is what one broker last knew.
+func (q *Quorum) HasLeader() bool { return q.Leader >= 0 }
+
+// DescribeQuorum asks the leader of the quorum, or any broker if there is no leader.
 func DescribeQuorum(ctx context.Context, c *client.Client) (*Quorum, error) {
 	request := kmsg.NewPtrDescribeQuorumRequest()
 	request.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: metadata.ClusterTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
-	response, err := request.RequestWith(ctx, c)
+	response, err := request.RequestWith(ctx, c.Controller())
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +55,8 @@ func DescribeQuorum(ctx context.Context, c *client.Client) (*Quorum, error) {
 		return nil, errors.New(action + ": the response does not contain exactly one partition")
 	}
 	p := response.Topics[0].Partitions[0]
-	if err := AnswerError(action, p.ErrorCode, p.ErrorMessage); err != nil {
+	leaderless := p.ErrorCode == kerr.LeaderNotAvailable.Code && len(p.CurrentVoters) > 0
+	if err := AnswerError(action, p.ErrorCode, p.ErrorMessage); err != nil && !leaderless {
 		return nil, err
 	}
 	d := &Quorum{Leader: p.LeaderID, Epoch: p.LeaderEpoch, HighWatermark: p.HighWatermark}

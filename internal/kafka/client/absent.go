@@ -1,0 +1,115 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"time"
+)
+
+// absentError is the error of a connection to a broker that missed the last roll call.
+type absentError struct{ address string }
+
+func (e absentError) Error() string { return "the broker at " + e.address + " does not answer" }
+
+// Temporary makes kgo try again, with another broker if the request allows that.
+func (absentError) Temporary() bool { return true }
+
+// Timeout implements net.Error.
+func (absentError) Timeout() bool { return false }
+
+func isAbsence(err error) bool { return errors.As(err, new(absentError)) }
+
+// absentTries is how often a request is tried before an absent broker counts as the only one that could answer it.
+const absentTries = 20
+
+// PastAbsent repeats a request to a coordinator while it fails because of an absent broker. To find the coordinator, kgo asks
+// one arbitrary broker, and gives up if that one is absent.
+func PastAbsent[T any](request func() (T, error)) (result T, err error) {
+	for range absentTries {
+		result, err = request()
+		if !isAbsence(err) {
+			break
+		}
+	}
+	return result, err
+}
+
+// inspectionPause is the time before kgo repeats a request of a client with Config.Inspect. Asking an absent broker fails at
+// once and costs nothing, so there is little reason to wait while brokers are absent.
+func (c *Client) inspectionPause(tries int) time.Duration {
+	if len(c.Absent()) > 0 {
+		return time.Millisecond
+	}
+	return time.Duration(tries) * 10 * time.Millisecond
+}
+
+// switchboard keeps requests from waiting for absent brokers. The zero value is ready for use.
+type switchboard struct {
+	mu    sync.Mutex
+	lines map[string]*line // by address
+}
+
+// line stands for all connections to an address. Its context ends when the broker misses a roll call.
+type line struct {
+	ctx context.Context
+	cut context.CancelFunc
+}
+
+func (s *switchboard) line(address string) *line {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lines == nil {
+		s.lines = map[string]*line{}
+	}
+	if s.lines[address] == nil {
+		ctx, cut := context.WithCancel(context.Background())
+		s.lines[address] = &line{ctx, cut}
+	}
+	return s.lines[address]
+}
+
+// apply closes and refuses connections to absent addresses, and allows them to all others.
+func (s *switchboard) apply(r *roll) {
+	s.mu.Lock()
+	for address, l := range s.lines {
+		if l.ctx.Err() != nil && !r.missed(address) {
+			delete(s.lines, address)
+		}
+	}
+	s.mu.Unlock()
+	for address := range r.present {
+		if r.missed(address) {
+			s.line(address).cut()
+		}
+	}
+}
+
+// dialUnlessAbsent is the dialer of a client with Config.Inspect.
+func (c *Client) dialUnlessAbsent(ctx context.Context, network, address string) (net.Conn, error) {
+	l := c.switchboard.line(address)
+	if l.ctx.Err() != nil {
+		return nil, absentError{address}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stop := context.AfterFunc(l.ctx, cancel)
+	defer stop()
+	conn, err := c.cfg.dial(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return lineConn{conn, context.AfterFunc(l.ctx, func() { conn.Close() })}, nil
+}
+
+// lineConn is a connection that closes when its line is cut.
+type lineConn struct {
+	net.Conn
+	detach func() bool
+}
+
+func (c lineConn) Close() error {
+	c.detach()
+	return c.Conn.Close()
+}

@@ -1,0 +1,205 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// roll is the immutable result of a roll call.
+type roll struct {
+	ended time.Time
+	// brokers has the address of each broker in the metadata.
+	brokers map[int32]string
+	// present says for each address that was called whether it answered.
+	present map[string]bool
+}
+
+// missed reports whether an address was called and didn't answer.
+func (r *roll) missed(address string) bool {
+	present, called := r.present[address]
+	return called && !present
+}
+
+// rollValidity is for how long absent brokers aren't called again, because calling a broker that hangs takes seconds.
+const rollValidity = 10 * time.Second
+
+// CallRoll finds out which brokers answer. Until the next roll call, requests avoid the other brokers, or fail without waiting
+// for them. It requires Config.Inspect, and fails like [Client.Ping] if no broker answers.
+//
+// A cluster without a controller can't remove dead brokers from its metadata. Without a roll call, each request that happens to
+// go to a dead machine would wait for its own timeout. CallRoll waits for all brokers at once, for Config.RetryTimeout.
+func (c *Client) CallRoll(ctx context.Context) error {
+	addresses := slices.Clone(c.cfg.Bootstrap)
+	if last := c.roll.Load(); last != nil {
+		if c.stillHolds(ctx, last) {
+			return nil
+		}
+		addresses = slices.AppendSeq(addresses, maps.Values(last.brokers))
+	}
+	result, err := c.callAll(ctx, addresses)
+	if err != nil {
+		return c.noAnswer(ctx, err)
+	}
+	result.ended = time.Now()
+	c.roll.Store(result)
+	c.switchboard.apply(result)
+	var seeds []string
+	for address, present := range result.present {
+		if present {
+			seeds = append(seeds, address)
+		}
+	}
+	if err := c.kgo.UpdateSeedBrokers(seeds...); err != nil {
+		return err
+	}
+	return c.Ping(ctx) // this tells kgo the brokers
+}
+
+// stillHolds reports whether the last roll call can stand. It checks a healthy cluster without new connections and logins.
+func (c *Client) stillHolds(ctx context.Context, last *roll) bool {
+	if len(c.Absent()) > 0 {
+		return time.Since(last.ended) < rollValidity
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.RetryTimeout)
+	defer cancel()
+	var failed atomic.Bool
+	var calls sync.WaitGroup
+	for _, broker := range c.kgo.DiscoveredBrokers() {
+		calls.Go(func() {
+			brokers, err := listBrokers(ctx, broker)
+			if err != nil || len(brokers) != len(last.brokers) {
+				failed.Store(true)
+			}
+		})
+	}
+	calls.Wait()
+	return !failed.Load()
+}
+
+// callAll calls some addresses, and all brokers that those name. It fails only if none answers.
+func (c *Client) callAll(ctx context.Context, addresses []string) (*roll, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type answer struct {
+		address string
+		brokers []kmsg.MetadataResponseBroker
+		err     error
+	}
+	answers := make(chan answer)
+	result := &roll{brokers: map[int32]string{}, present: map[string]bool{}}
+	call := func(address string) {
+		if _, called := result.present[address]; called {
+			return
+		}
+		result.present[address] = false
+		go func() {
+			brokers, err := c.callAddress(ctx, address)
+			answers <- answer{address, brokers, err}
+		}()
+	}
+	for _, address := range addresses {
+		call(address)
+	}
+
+	var failure error
+	var deadline *time.Timer // starts with the first answer
+	for received := 0; received < len(result.present); received++ {
+		a := <-answers
+		if a.err != nil {
+			failure = a.err
+			continue
+		}
+		if deadline == nil {
+			deadline = time.AfterFunc(c.cfg.RetryTimeout, cancel)
+		}
+		result.present[a.address] = true
+		for _, b := range a.brokers {
+			result.brokers[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+			call(result.brokers[b.NodeID])
+		}
+	}
+	if deadline == nil {
+		return nil, failure
+	}
+	deadline.Stop()
+	return result, nil
+}
+
+// callAddress uses a kgo client of its own, because only closing the client interrupts a handshake that hangs.
+func (c *Client) callAddress(ctx context.Context, address string) ([]kmsg.MetadataResponseBroker, error) {
+	k, err := kgo.NewClient(append(c.options(), kgo.SeedBrokers(address), kgo.Dialer(c.cfg.dial))...)
+	if err != nil {
+		return nil, err
+	}
+	defer k.Close()
+	return listBrokers(ctx, k.SeedBrokers()[0])
+}
+
+func listBrokers(ctx context.Context, broker kmsg.Requestor) ([]kmsg.MetadataResponseBroker, error) {
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{}
+	response, err := request.RequestWith(ctx, broker)
+	if err != nil {
+		return nil, err
+	}
+	return response.Brokers, nil
+}
+
+// Absent returns, in order, the brokers that the metadata lists as running but that missed the last roll call.
+func (c *Client) Absent() (ids []int32) {
+	if last := c.roll.Load(); last != nil {
+		for id := range last.brokers {
+			if !c.Reachable(id) {
+				ids = append(ids, id)
+			}
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// Reachable reports whether it is worth asking a broker. That is false for a broker that missed the last roll call, and for
+// -1, the leader of an offline partition.
+func (c *Client) Reachable(broker int32) bool {
+	if last := c.roll.Load(); last != nil {
+		if address, called := last.brokers[broker]; called {
+			return last.present[address]
+		}
+	}
+	return broker >= 0
+}
+
+// Controller returns a requestor for questions to the controller. If brokers missed the roll call, the controller that the
+// metadata names may be among them. The requestor then asks a broker that is present, which forwards the question or answers
+// with what it knows.
+func (c *Client) Controller() kmsg.Requestor {
+	if len(c.Absent()) == 0 {
+		return c
+	}
+	return c.kgo.SeedBrokers()[0]
+}
+
+// IsOutage reports whether a request has failed only because a broker or a partition is unavailable.
+func IsOutage(err error) bool {
+	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok {
+		return !slices.ContainsFunc(shards.Errs, func(shard kadm.ShardError) bool { return !IsOutage(shard.Err) })
+	}
+	if refusal, ok := errors.AsType[*kerr.Error](err); ok {
+		return refusal.Retriable && !errors.Is(err, ErrUnknownTopic)
+	}
+	_, network := errors.AsType[net.Error](err)
+	return (network || errors.Is(err, io.EOF)) && !errors.Is(err, ErrAccess)
+}

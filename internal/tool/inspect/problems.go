@@ -1,0 +1,223 @@
+package inspect
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/health"
+	"github.com/leatlog/leat/internal/kafka/logcheck"
+)
+
+// Problem is something that is wrong with a cluster, and what to do about it.
+type Problem struct {
+	Severity string // status.Critical or status.Warning
+	Title    string
+	Detail   string // may be empty
+	Action   string // has commands between backquotes
+	// Cause says which other view helps to understand the problem.
+	Cause Cause
+}
+
+// Cause classifies problems.
+type Cause int
+
+const (
+	OtherCause Cause = iota
+	DiskSpace
+	Replication
+)
+
+const (
+	// A disk is a problem from diskWarning percent on, as in the rule LeatDiskFilling.
+	diskWarning, diskCritical = 90, 97
+	// silentVoter is the time without a message after which a voter is a problem.
+	silentVoter = 10 * time.Second
+	// namedTopics is the number of topics that a problem names.
+	namedTopics = 10
+)
+
+// Problems returns the cluster's problems, with causes before their consequences.
+func (c *Cluster) Problems() []Problem {
+	problems := c.quorumProblems()
+	for _, b := range c.Brokers {
+		problems = append(problems, b.problems()...)
+		problems = append(problems, c.truncationProblems(b)...)
+	}
+	return slices.Concat(problems, c.replicationProblems(), c.reportedProblems())
+}
+
+func (c *Cluster) quorumProblems() (problems []Problem) {
+	switch {
+	case c.QuorumErr != nil:
+		return []Problem{{Severity: status.Warning, Title: "The state of the quorum is unknown", Detail: c.QuorumErr.Error(),
+			Action: "Check that a majority of the voters is running and can be reached."}}
+	case c.Quorum == nil:
+		return nil
+	case !c.Quorum.HasLeader():
+		return []Problem{NoController}
+	}
+	for _, m := range c.Quorum.Members {
+		silent := m.SinceLastHeard < 0 || m.SinceLastHeard > silentVoter.Milliseconds()
+		if m.Role == "voter" && silent {
+			problems = append(problems, Problem{Severity: status.Warning, Title: fmt.Sprintf("Voter %d does not answer", m.Node),
+				Action: fmt.Sprintf("Start it before another voter fails. After a disk replacement it will regain its vote by itself. "+
+					"If it is gone for good, run `leat cluster quorum remove %d`.", m.Node)})
+		}
+	}
+	return problems
+}
+
+// NoController is the problem of a quorum without a leader.
+var NoController = Problem{Severity: status.Critical, Title: "The cluster has no controller",
+	Action: "Failed leaders aren't replaced, and the leaders and replicas shown are the last known ones. Start a majority of the voters. " +
+		"Only if their disks are lost for good, use `leat cluster quorum recover`."}
+
+func (v *Broker) problems() (problems []Problem) {
+	report := func(severity, title, action string) {
+		problems = append(problems, Problem{Severity: severity, Title: fmt.Sprintf("Broker %d %s", v.ID, title), Action: action})
+	}
+	switch {
+	case strings.HasPrefix(v.State, stateDown) && v.Partitions == 0:
+		report(status.Warning, "is down", fmt.Sprintf("Start it again. If it is gone for good, run `leat cluster unregister %d`.", v.ID))
+	case strings.HasPrefix(v.State, stateDown):
+		report(status.Critical, "is down", fmt.Sprintf("Start it again. If its disk is lost, start it with an empty directory and `--node-id %d`.", v.ID))
+	case v.State == stateUnreachable:
+		report(status.Critical, "does not answer", "Its disk, offsets and groups are unknown. Start it, or check its log and the network to "+v.Address+".")
+	case v.reportErr != nil:
+		report(status.Warning, "did not report its health", "Problems may be missing. Try again, and read its log: "+v.reportErr.Error())
+	}
+	for _, d := range v.Directories {
+		if d.Error != "" {
+			report(status.Critical, "cannot use "+d.Path, "Read the broker's log, and repair the disk. "+d.Error)
+		}
+	}
+	used := v.UsedPercent()
+	if used == nil || *used < diskWarning {
+		return problems
+	}
+	disk := Problem{Severity: status.Warning, Title: fmt.Sprintf("The disk of broker %d is %d%% full", v.ID, *used), Cause: DiskSpace,
+		Action: "Enlarge the disk, or add a node and run `leat cluster rebalance --run`."}
+	if *used >= diskCritical {
+		disk.Severity = status.Critical
+	}
+	if v.diskFull() {
+		disk.Title = fmt.Sprintf("Broker %d refuses writes, because its disk is full", v.ID)
+		disk.Action = "Enlarge the disk, and writes will resume without a restart. Never delete files in the data directory."
+	}
+	return append(problems, disk)
+}
+
+// truncationProblems also counts records of topics that aren't in c.Topics, because a recovered quorum may have forgotten
+// them. It doesn't name those topics, which could also be hidden from the user.
+func (c *Cluster) truncationProblems(b *Broker) []Problem {
+	if len(b.truncated) == 0 {
+		return nil
+	}
+	p := Problem{Severity: status.Critical,
+		Title:  fmt.Sprintf("Broker %d has set aside records of %s", b.ID, english.Plural(len(b.truncated), "partition", "")),
+		Detail: "The cluster lacks these records, although they may have been committed."}
+	dir := "DIR/truncated/TIME/TOPIC-PARTITION"
+	if i := slices.IndexFunc(b.truncated, func(t logcheck.Truncated) bool { return c.Topics[t.Topic] != nil }); i >= 0 {
+		dir = b.truncated[i].Dir
+	}
+	p.Action = fmt.Sprintf("On that broker, run `leat log repair %s` to append them again.", dir)
+	return []Problem{p}
+}
+
+// replicationProblems returns the problems that the metadata of any Kafka cluster shows.
+func (c *Cluster) replicationProblems() []Problem {
+	unreachable := map[int32]bool{}
+	for _, b := range c.Brokers {
+		unreachable[b.ID] = b.State == stateUnreachable
+	}
+	offline, cutOff, under := health.Partitions{}, health.Partitions{}, health.Partitions{}
+	behind := map[string]bool{}
+	for name, t := range c.Topics {
+		for _, p := range t.Partitions {
+			switch {
+			case p.Leader < 0:
+				offline[name]++
+			case unreachable[p.Leader]:
+				cutOff[name]++
+			case len(p.ISR) < len(p.Replicas):
+				under[name]++
+				for _, id := range OutOfSync(p) {
+					behind[fmt.Sprint(id)] = true
+				}
+			}
+		}
+	}
+	return slices.Concat(
+		c.ifAny(offline, Problem{Severity: status.Critical, Title: "%d %s without a leader", Cause: Replication,
+			Action: "Clients can neither read nor write them. Start the brokers that store them, with their disks. " +
+				`If the disks are lost, see "Partitions without a leader" in brokers.md.`}),
+		c.ifAny(cutOff, Problem{Severity: status.Critical, Title: "%d %s whose leader does not answer", Cause: Replication,
+			Action: "Clients can neither read nor write them until that broker returns or a controller elects another leader."}),
+		c.ifAny(under, Problem{Severity: status.Warning, Title: "%d under-replicated %s", Cause: Replication,
+			Action: "Check the process, the disk and the network of broker " + strings.Join(slices.Sorted(maps.Keys(behind)), ", ") +
+				". Stop no other broker until the replicas are in sync."}))
+}
+
+// OutOfSync returns the brokers whose replicas are not in sync.
+func OutOfSync(p client.PartitionState) (brokers []int32) {
+	for _, id := range p.Replicas {
+		if !slices.Contains(p.ISR, id) {
+			brokers = append(brokers, id)
+		}
+	}
+	return brokers
+}
+
+// reportedProblems returns the problems that only Leat brokers report.
+func (c *Cluster) reportedProblems() (problems []Problem) {
+	underMinISR, stuck := health.Partitions{}, health.Partitions{}
+	var cluster health.Cluster
+	for _, b := range c.Brokers {
+		if b.health == nil {
+			continue
+		}
+		underMinISR.Add(b.health.UnderMinISR)
+		stuck.Add(b.health.Stuck)
+		if b.health.Cluster != nil {
+			cluster = *b.health.Cluster
+		}
+		problems = append(problems, c.ifAny(b.health.Failed, Problem{Severity: status.Critical, Title: "%d damaged %s on broker " + fmt.Sprint(b.ID),
+			Action: "Start the brokers with the other replicas. If there are none, stop this broker and run `leat log repair`."})...)
+		if q := b.health.Quorum; q != nil && q.VotersNeeded() > 0 {
+			problems = append(problems, Problem{Severity: status.Warning, Title: "The quorum has fewer than three voters",
+				Action: fmt.Sprintf("Losing one voter would stop the cluster. Run `leat cluster quorum add %d`.", q.Candidates[0])})
+		}
+	}
+	return slices.Concat(problems,
+		c.ifAny(underMinISR, Problem{Severity: status.Critical, Title: "%d %s with too few replicas in sync", Cause: Replication,
+			Action: "Writes with `acks=all` are refused. Start the brokers that are down, and add space where a disk is full."}),
+		c.ifAny(stuck, Problem{Severity: status.Critical, Title: "%d %s with a stuck transaction",
+			Action: "Consumers of committed records cannot advance. Resolve the other problems first, so that the coordinator can finish " +
+				"the transaction. If it stays open, find it with `leat txn describe --topic TOPIC`."}),
+		c.ifAny(cluster.FewReplicas, Problem{Severity: status.Warning, Title: "%d %s with fewer replicas than the default",
+			Action: fmt.Sprintf("Add replicas with `leat topic alter TOPIC --replication-factor %d`.", cluster.DefaultReplicas)}))
+}
+
+// ifAny returns the problem if it affects partitions of c.Topics, and names those topics. The problem's title is a format for
+// the number of partitions and the word "partition" or "partitions".
+func (c *Cluster) ifAny(affected health.Partitions, p Problem) []Problem {
+	visible := maps.Clone(affected)
+	maps.DeleteFunc(visible, func(topic string, _ int) bool { return c.Topics[topic] == nil })
+	if len(visible) == 0 {
+		return nil
+	}
+	p.Title = fmt.Sprintf(p.Title, visible.Total(), english.PluralWord(visible.Total(), "partition", ""))
+	names := slices.Sorted(maps.Keys(visible))
+	if len(names) > namedTopics {
+		names = append(names[:namedTopics], fmt.Sprintf("and %d more", len(names)-namedTopics))
+	}
+	p.Detail = "Topics: " + strings.Join(names, ", ")
+	return []Problem{p}
+}
