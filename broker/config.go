@@ -239,6 +239,10 @@ type clusterSettings struct {
 	PartitionCheck     time.Duration // partition.imbalance.check.interval.seconds
 	PartitionPercent   *int32        // partition.imbalance.per.broker.percentage
 	PartitionMoves     int32         // partition.rebalance.max.concurrent
+	PartitionMoveRate  int64         // partition.rebalance.max.bytes.per.second
+
+	Heal        *bool         // auto.partition.heal.enable
+	HealTimeout time.Duration // partition.heal.timeout.ms
 }
 
 // imbalance is zero if the controller must not move leaders.
@@ -254,7 +258,19 @@ func (c *clusterSettings) spread() controller.Spread {
 	if !c.PartitionRebalance {
 		return controller.Spread{}
 	}
-	return controller.Spread{Check: c.PartitionCheck, Percent: *c.PartitionPercent, AtOnce: int(c.PartitionMoves)}
+	return controller.Spread{Check: c.PartitionCheck, Percent: *c.PartitionPercent}
+}
+
+// healAfter is zero if the controller must not recreate the replicas of dead brokers.
+func (c *clusterSettings) healAfter() time.Duration {
+	if !*c.Heal {
+		return 0
+	}
+	return c.HealTimeout
+}
+
+func (c *clusterSettings) moves() controller.Moves {
+	return controller.Moves{AtOnce: int(c.PartitionMoves), Rate: c.PartitionMoveRate}
 }
 
 // Environment replaces parts of the system that a broker runs on.

@@ -38,7 +38,8 @@ func (b *Broker) startNode(context.Context) error {
 		Unfenced: func() { close(b.unfenced) }, Audit: b.audit, Quotas: b.quotas,
 		Controller: controller.Config{Partitions: b.cfg.Topics.Partitions, Replication: b.cfg.Topics.Replication,
 			Session: b.cfg.tuning.Cluster.Session, RecoveryTimeout: b.cfg.tuning.Cluster.RecoveryTimeout, TopicDefaults: b.cfg.Topics.Defaults, Groups: b.cfg.tuning.Groups.Consumer.rules(),
-			Imbalance: b.cfg.tuning.Cluster.imbalance(), Spread: b.cfg.tuning.Cluster.spread()},
+			Imbalance: b.cfg.tuning.Cluster.imbalance(), Spread: b.cfg.tuning.Cluster.spread(),
+			HealAfter: b.cfg.tuning.Cluster.healAfter(), Moves: b.cfg.tuning.Cluster.moves()},
 		Replicas: replicas, Groups: groups, Transactions: transactions, Handlers: handlers,
 	})
 	if err != nil {

@@ -154,7 +154,10 @@ func (c *Config) brokerSettings() []setting {
 		{"auto.partition.rebalance.enable", &cluster.PartitionRebalance, false, onOff, "Whether the controller moves replicas when brokers store different numbers of them, for example after a broker was added."},
 		{"partition.imbalance.check.interval.seconds", &cluster.PartitionCheck, time.Minute, atLeast(1), "Time between two checks for replicas to move."},
 		{"partition.imbalance.per.broker.percentage", &cluster.PartitionPercent, 10, between(0, 100), "Difference between the numbers of replicas on brokers above which replicas are moved, as a percentage of the average."},
-		{"partition.rebalance.max.concurrent", &cluster.PartitionMoves, 20, between(1, 10_000), "Maximum number of partitions whose replicas the controller moves at the same time."},
+		{"partition.rebalance.max.concurrent", &cluster.PartitionMoves, 20, between(1, 10_000), "Maximum number of partitions whose replicas the controller moves at the same time, when it heals or rebalances by itself."},
+		{"partition.rebalance.max.bytes.per.second", &cluster.PartitionMoveRate, 100 << 20, atLeast(1), "Most bytes per second that each broker copies when the controller heals or rebalances by itself."},
+		{"auto.partition.heal.enable", &cluster.Heal, true, onOff, "Whether the controller recreates the replicas of a dead broker on the other brokers. It does nothing while several brokers are away."},
+		{"partition.heal.timeout.ms", &cluster.HealTimeout, 15 * time.Minute, atLeast(1), "Time for which a broker must be away before the controller recreates its replicas."},
 	}
 }
 

@@ -146,7 +146,7 @@ func replicated(t *testing.T, a *kadm.Client, topic string, replicas int) bool {
 }
 
 // A cluster of one grows to three, and the topic that holds the groups gets more
-// replicas by a reassignment, as docs/operations/brokers.md says: commits are kept.
+// replicas by a reassignment, as with `leat topic alter`: commits are kept.
 func TestGroupsGetMoreReplicas(t *testing.T) {
 	t.Parallel()
 	first := brokertest.Start(t, brokertest.Configure(func(b *broker.Config) { b.Gossip = "127.0.0.1:0" }))

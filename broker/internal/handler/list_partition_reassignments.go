@@ -21,7 +21,7 @@ func listPartitionReassignments(h *Handler, _ context.Context, request *wire.Req
 		topic.Topic = t.Name
 		for n := range t.Partitions {
 			p := &t.Partitions[n]
-			if len(p.Adding) == 0 && len(p.Removing) == 0 || !wanted(p.ID) {
+			if !p.Moving() || !wanted(p.ID) {
 				continue
 			}
 			partition := kmsg.NewListPartitionReassignmentsResponseTopicPartition()

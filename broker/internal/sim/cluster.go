@@ -72,6 +72,7 @@ type Cluster struct {
 	rolling     bool            // the nodes are being restarted, one after the other
 	topics      []string
 	diskSlow    time.Duration // bounds a sync
+	healAfter   time.Duration // see controller.Config
 	healed      bool
 	oneAway     bool // one node stays away
 	clients     []*client
@@ -122,6 +123,7 @@ func (c *Cluster) start() {
 		c.journalLogs = 3 // as with a low limit of open files
 	}
 	c.losesDisks = c.s.random.IntN(2) == 0
+	c.healAfter = c.drawHealAfter()
 	for id := int32(1); id <= nodeCount; id++ {
 		directory, _ := metadata.NewUUID(reader{c.s})
 		c.nodes[id] = &machine{c: c, id: id, disk: vfs.NewMem(), directory: directory}

@@ -66,4 +66,6 @@
 //     and no aborted record returns.
 //   - I13: the calls of the bank are linearizable. Each accepted command has its event once, versions have no
 //     gaps, each transfer ends, and the sum of the balances is right.
+//   - I14: if one node stays away and there is a spare node, the controller recreates its replicas (dead_node.go).
+//     No throttle outlives its move.
 package sim

@@ -107,6 +107,7 @@ func (c *Cluster) minority(wrong func() bool) {
 	}) {
 		c.fail("I9: while node %d was away, some producers made no progress for %v%s", id, healTime, c.describe())
 	}
+	c.awaitRecreated(id, wrong)
 	for _, p := range c.producers {
 		p.goOn = false
 	}

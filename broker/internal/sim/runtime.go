@@ -55,6 +55,7 @@ func (l observedLog) Restore(offset int64, epoch int32, snapshot []byte) error {
 
 func (l observedLog) noteNewest() {
 	if c := l.p.node.c; l.Image().Offset() > c.newest.Offset() {
+		c.checkMoves(l.Image())
 		c.newest = l.Image()
 	}
 }

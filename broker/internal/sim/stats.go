@@ -22,6 +22,8 @@ type Stats struct {
 	TopicsCreated, TopicsDeleted, TopicsLookedFor, Reassignments         int
 	// Counters that have passed their limits.
 	SequencesWrapped, EpochsExhausted int
+	// Replicas that the controller has recreated on other nodes, and nodes that stayed away until it had finished.
+	ReplicasHealed, DeadNodesHealed int
 	// Compaction.
 	TableChanges, Compactions, Recopies int
 	// Members of groups and their faults.

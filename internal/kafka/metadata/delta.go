@@ -64,7 +64,7 @@ func (p *Partition) Equal(q *Partition) bool {
 		slices.Equal(p.Replicas, q.Replicas) && slices.Equal(p.ISR, q.ISR) &&
 		slices.Equal(p.ELR, q.ELR) && slices.Equal(p.LastKnownELR, q.LastKnownELR) &&
 		slices.Equal(p.Doubtful, q.Doubtful) && p.UncleanEpoch == q.UncleanEpoch &&
-		slices.Equal(p.Adding, q.Adding) && slices.Equal(p.Removing, q.Removing)
+		slices.Equal(p.Adding, q.Adding) && slices.Equal(p.Removing, q.Removing) && p.MoveRate == q.MoveRate
 }
 
 // Diff compares any two images, for example after a snapshot was restored.

@@ -64,7 +64,13 @@ type Partition struct {
 	// replicas are in sync. Both are part of Replicas.
 	Adding   []int32 `json:"adding,omitempty"`
 	Removing []int32 `json:"removing,omitempty"`
+	// MoveRate limits how many bytes per second the Adding replicas copy, or is 0 for no limit. It's part of
+	// the reassignment and ends with it, so a throttle can't be left behind.
+	MoveRate int64 `json:"move_rate,omitempty"`
 }
+
+// Moving reports whether a reassignment is in progress.
+func (p *Partition) Moving() bool { return len(p.Adding) > 0 || len(p.Removing) > 0 }
 
 // Broker is a registered broker in an [Image] and in a [BrokerChange].
 type Broker struct {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"time"
@@ -13,42 +12,31 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/kafka/balance"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
 func clusterCommand() *cobra.Command {
 	return group("cluster", "List brokers, move replicas, remove brokers, change the quorum and features, watch metadata",
-		clusterBrokers, clusterRebalance, clusterDrain, clusterUndrain, clusterUnregister, clusterQuorum, clusterFeatures, clusterWatch)
-}
-
-// moveFlags are the flags of commands that move replicas.
-type moveFlags struct {
-	plan, run bool
-	atOnce    int
-}
-
-func (f *moveFlags) addTo(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().BoolVar(&f.plan, "plan", false, "only show what would move")
-	cmd.Flags().IntVar(&f.atOnce, "at-once", 20, "number of partitions to move at the same time")
-	return cmd
+		clusterBrokers, clusterRebalance, clusterMoves, clusterDrain, clusterUndrain, clusterUnregister, clusterQuorum, clusterFeatures, clusterWatch)
 }
 
 func clusterRebalance(c *connection) *cobra.Command {
 	var f moveFlags
+	var run bool
 	cmd := f.addTo(&cobra.Command{
 		Use:   "rebalance {--plan|--run}",
 		Short: "Spread replicas and leaders evenly, for example after adding brokers",
-		Long: `Spread replicas and leaders evenly over the brokers that are up, for example after adding brokers. The
-command copies as little as possible and keeps each partition in at least as many racks as before.
-
---plan only shows what would move. --run moves some partitions at a time and waits until they are copied.
-If you interrupt it, moves that have started continue.`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return c.move(cmd, f, -1) },
+		Long: `Spread each topic's replicas and leaders evenly over the brokers and racks, as for a new topic. The command
+also evens out the brokers' totals and the bytes that they store. --plan only shows what would move.` + moveHelp,
+		Example: "  leat cluster rebalance --run --throttle 50MiB",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			f.plan = !run
+			return c.move(cmd, f, moveGoal{plan: (*placement).planRebalance})
+		},
 	})
-	cmd.Flags().BoolVar(&f.run, "run", false, "move the replicas")
+	cmd.Flags().BoolVar(&run, "run", false, "move the replicas")
 	cmd.MarkFlagsOneRequired("plan", "run")
 	cmd.MarkFlagsMutuallyExclusive("plan", "run")
 	return cmd
@@ -61,15 +49,17 @@ func clusterDrain(c *connection) *cobra.Command {
 		Short: "Move all replicas off a broker, before you remove it",
 		Long: `Move all replicas off a broker. The broker may be down if other brokers have its data. The command
 first cordons the broker (cordoned.log.dirs=*), so that it gets no new replicas. "undrain" and "unregister"
-end this.`,
+end this.` + moveHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseID(args[0])
 			if err != nil {
 				return err
 			}
-			f.run = !f.plan
-			return c.move(cmd, f, id)
+			return c.move(cmd, f, moveGoal{
+				plan:    func(p *placement) (movePlan, error) { return p.planDrain(id) },
+				prepare: func(ctx context.Context, s *session) error { return s.cordon(ctx, id, true) },
+			})
 		},
 	})
 }
@@ -116,179 +106,6 @@ func clusterUnregister(c *connection) *cobra.Command {
 	}
 }
 
-// outcome is the JSON output of commands that move replicas.
-type outcome struct {
-	Moves  []balance.Move `json:"moves"`
-	Copies int            `json:"copies"` // replicas to copy
-	Done   bool           `json:"done"`   // everything was moved
-}
-
-// move plans moves, and carries them out if f.run is set. drained is the broker to drain, or -1.
-func (c *connection) move(cmd *cobra.Command, f moveFlags, drained int32) error {
-	if f.atOnce < 1 {
-		return fmt.Errorf("invalid --at-once %d: use 1 or more", f.atOnce)
-	}
-	return c.run(cmd, func(ctx context.Context, s *session) error {
-		moves, err := s.planReplicas(ctx, drained)
-		if err == nil && f.run && drained >= 0 {
-			// The first plan shows that the broker can be drained. The second one includes replicas that it got
-			// before it was cordoned.
-			if err = s.cordon(ctx, drained, true); err == nil {
-				moves, err = s.planReplicas(ctx, drained)
-			}
-		}
-		if err != nil {
-			return err
-		}
-		o := outcome{Moves: append([]balance.Move{}, moves...), Done: f.run}
-		progress := io.Discard
-		if !s.json {
-			progress = s.out
-		}
-		for i := range moves {
-			m := &moves[i]
-			o.Copies += m.Copies()
-			fmt.Fprintf(progress, "%s-%d: %v to %v\n", m.Topic, m.Partition, m.From, m.To)
-		}
-		fmt.Fprintf(progress, "%d partitions to change, %d replicas to copy\n", len(moves), o.Copies)
-		if f.run {
-			for part := range slices.Chunk(moves, f.atOnce) {
-				if err := s.carryOut(ctx, part); err != nil {
-					return err
-				}
-			}
-		}
-		return s.print(o, func(w io.Writer) {
-			if f.run && len(moves) > 0 {
-				fmt.Fprintln(w, "done")
-			}
-		})
-	})
-}
-
-// planReplicas plans moves for the current state of the cluster.
-func (s *session) planReplicas(ctx context.Context, drained int32) ([]balance.Move, error) {
-	request := kmsg.NewPtrListPartitionReassignmentsRequest()
-	request.Topics = nil // all
-	response, err := request.RequestWith(ctx, s)
-	if err != nil {
-		return nil, err
-	}
-	if err := inspect.AnswerError("list reassignments", response.ErrorCode, response.ErrorMessage); err != nil {
-		return nil, err
-	}
-	if len(response.Topics) > 0 {
-		return nil, fmt.Errorf("topic %q is already being reassigned: wait until that is done, or cancel it", response.Topics[0].Topic)
-	}
-	brokers, err := s.Brokers(ctx)
-	if err != nil {
-		return nil, err
-	}
-	cordoned, err := s.cordoned(ctx)
-	if err != nil {
-		return nil, err
-	}
-	topics, err := s.Topics(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return planMoves(brokers, cordoned, topics, drained)
-}
-
-// planMoves plans the moves that drain a broker, or spread all replicas if drained is -1. Brokers that are
-// down keep their replicas unless they are drained.
-func planMoves(brokers []client.BrokerInfo, cordoned map[int32]bool, topics map[string]*client.Topic, drained int32) ([]balance.Move, error) {
-	down := map[int32]bool{}
-	var usable []balance.Broker
-	for _, b := range brokers {
-		down[b.ID] = b.Fenced
-		if b.ID != drained && !b.Fenced {
-			usable = append(usable, balance.Broker{ID: b.ID, Rack: b.Rack, Cordoned: cordoned[b.ID]})
-		}
-	}
-	if _, known := down[drained]; drained >= 0 && !known {
-		return nil, fmt.Errorf("broker %d is not registered in this cluster", drained)
-	}
-	var partitions []balance.Partition
-	for name, t := range topics {
-		for i, p := range t.Partitions {
-			for _, id := range p.Replicas {
-				if down[id] && id != drained {
-					return nil, fmt.Errorf("broker %d is down and has a replica of %s-%d: start it, or drain it first", id, name, i)
-				}
-			}
-			partitions = append(partitions, balance.Partition{Topic: name, Partition: int32(i), Replicas: p.Replicas})
-		}
-	}
-	if drained >= 0 {
-		return balance.Drain(usable, partitions)
-	}
-	return balance.Plan(usable, partitions)
-}
-
-// carryOut moves partitions, waits until they are copied, and makes their first replicas leaders.
-func (s *session) carryOut(ctx context.Context, moves []balance.Move) error {
-	request, moved := kadm.AlterPartitionAssignmentsReq{}, kadm.TopicsSet{}
-	for _, m := range moves {
-		request.Assign(m.Topic, m.Partition, m.To)
-		moved.Add(m.Topic, m.Partition)
-	}
-	responses, err := s.Admin().AlterPartitionAssignments(ctx, request)
-	if err != nil {
-		return fmt.Errorf("reassign partitions: %w", err)
-	}
-	for _, r := range responses.Sorted() {
-		if r.Err != nil {
-			return fmt.Errorf("reassign %s-%d: %w: %s", r.Topic, r.Partition, r.Err, r.ErrMessage)
-		}
-	}
-	if err := s.waitCopied(ctx, moves); err != nil {
-		return err
-	}
-	if _, err := s.Admin().ElectLeaders(ctx, kadm.ElectPreferredReplica, moved); err != nil {
-		return fmt.Errorf("elect leaders: %w", err)
-	}
-	return nil
-}
-
-// waitCopied waits until the partitions have their new replicas. It does not ask for reassignments in
-// progress, because a broker that is behind the controller may not know them yet.
-func (s *session) waitCopied(ctx context.Context, moves []balance.Move) error {
-	ticker := time.NewTicker(200 * time.Millisecond)
-	defer ticker.Stop()
-	settled := time.Now().Add(s.timeout)
-	for {
-		topics, err := s.Topics(ctx)
-		if err != nil {
-			return err
-		}
-		left := 0
-		for _, m := range moves {
-			t := topics[m.Topic]
-			if t == nil || int(m.Partition) >= len(t.Partitions) {
-				continue // it was deleted
-			}
-			if replicas := t.Partitions[m.Partition].Replicas; !slices.Equal(m.To, replicas) {
-				left++
-				if len(replicas) > len(m.To) { // it is being copied
-					settled = time.Now().Add(s.timeout)
-				}
-			}
-		}
-		switch {
-		case left == 0:
-			return nil
-		case time.Now().After(settled):
-			return fmt.Errorf("%d partitions did not get their new replicas: another program cancelled the reassignment", left)
-		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return errors.New("interrupted: moves that have started continue; run the command again for the others")
-		}
-	}
-}
-
 // cordonSetting excludes a broker from new replicas (KIP-1066).
 const cordonSetting = "cordoned.log.dirs"
 
@@ -297,6 +114,9 @@ func (s *session) cordon(ctx context.Context, id int32, on bool) error {
 	brokers, err := s.Brokers(ctx)
 	if err != nil {
 		return err
+	}
+	if on && !slices.ContainsFunc(brokers, func(b client.BrokerInfo) bool { return b.ID == id }) {
+		return nil // an unregistered broker gets no replicas anyway
 	}
 	up := slices.DeleteFunc(brokers, func(b client.BrokerInfo) bool { return b.Fenced })
 	if len(up) == 0 {

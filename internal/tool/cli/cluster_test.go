@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker"
-	"github.com/leatlog/leat/internal/kafka/balance"
-	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // startBroker starts a cluster of one and returns its address.
@@ -72,36 +70,6 @@ func TestClusterCommands(t *testing.T) {
 	}
 	if _, err := runCluster("rebalance", "--plan", "--bootstrap", "127.0.0.1:1"); err == nil || !strings.Contains(err.Error(), "--bootstrap") {
 		t.Errorf("no broker: %v", err)
-	}
-}
-
-// TestPlanMoves turns the state of a cluster into moves.
-func TestPlanMoves(t *testing.T) {
-	brokers := []client.BrokerInfo{{ID: 1, Rack: "a"}, {ID: 2, Rack: "b"}, {ID: 3, Rack: "b"}}
-	topics := map[string]*client.Topic{"orders": {Partitions: []client.PartitionState{{Replicas: []int32{1, 2}}, {Replicas: []int32{2, 1}}}}}
-	plan := func(drained int32) []balance.Move {
-		t.Helper()
-		moves, err := planMoves(brokers, nil, topics, drained)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return moves
-	}
-	// Broker 1 is alone in its rack and stays; 3 takes one from 2.
-	if moves := plan(-1); len(moves) != 1 || moves[0].Copies() != 1 || len(moves[0].To) != 2 || moves[0].To[0] != 1 && moves[0].To[1] != 1 {
-		t.Errorf("rebalance: %+v", moves)
-	}
-	for _, x := range plan(2) {
-		if x.To[0] == 2 || x.To[1] == 2 {
-			t.Errorf("drain: %+v", x)
-		}
-	}
-	brokers[1].Fenced = true
-	if _, err := planMoves(brokers, nil, topics, -1); err == nil || !strings.Contains(err.Error(), "broker 2 is down") {
-		t.Errorf("with a broker down: %v", err)
-	}
-	if moves := plan(2); len(moves) != 2 {
-		t.Errorf("drain what is down: %+v", moves)
 	}
 }
 

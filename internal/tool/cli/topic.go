@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -189,18 +190,40 @@ func printTopic(w io.Writer, view *topicJSON) {
 }
 
 func topicAlter(c *connection) *cobra.Command {
-	var settings, remove []string
-	cmd := &cobra.Command{
-		Use:     "alter TOPIC",
-		Short:   "Change a topic's settings, all of them or none",
-		Example: "  leat topic alter orders --config retention.ms=86400000 --unset max.message.bytes",
-		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.alter(cmd, client.TopicResource(args[0]), settings, remove)
+	var (
+		settings, remove []string
+		factor           int
+		f                moveFlags
+	)
+	cmd := f.addTo(&cobra.Command{
+		Use:   "alter TOPIC...",
+		Short: "Change a topic's settings or its replication factor",
+		Long: `Change a topic's settings, either all of them or none.
+
+With --replication-factor, add or remove replicas of one or more topics instead. The topics stay available.` + moveHelp,
+		Example: `  leat topic alter orders --config retention.ms=86400000 --unset max.message.bytes
+  leat topic alter orders __consumer_offsets --replication-factor 3`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, names []string) error {
+			if !cmd.Flags().Changed("replication-factor") {
+				if len(names) > 1 {
+					return errors.New("settings can only be changed for one topic at a time: run the command for each topic")
+				}
+				return c.alter(cmd, client.TopicResource(names[0]), settings, remove)
+			}
+			if factor < 1 {
+				return fmt.Errorf("invalid --replication-factor %d: use 1 or more", factor)
+			}
+			return c.move(cmd, f, moveGoal{plan: func(p *placement) (movePlan, error) { return p.planFactor(names, factor) }})
 		},
-	}
+	})
 	cmd.Flags().StringArrayVar(&settings, "config", nil, "setting of the topic, `name=value`; may be repeated")
 	cmd.Flags().StringArrayVar(&remove, "unset", nil, "return setting `name` to its default; may be repeated")
+	cmd.Flags().IntVar(&factor, "replication-factor", 0, "new number of replicas")
+	for _, name := range []string{"replication-factor", "plan", "at-once", "throttle"} {
+		cmd.MarkFlagsMutuallyExclusive("config", name)
+		cmd.MarkFlagsMutuallyExclusive("unset", name)
+	}
 	return cmd
 }
 

@@ -29,18 +29,22 @@ func (c *Controller) wake(now time.Time) {
 // brokers for it.
 func (c *Controller) NextDeadline() time.Time {
 	var next time.Time
-	for _, s := range c.sessions {
-		if next.IsZero() || s.deadline.Before(next) {
-			next = s.deadline
+	consider := func(deadline time.Time) {
+		if next.IsZero() || deadline.Before(next) {
+			next = deadline
 		}
+	}
+	for _, s := range c.sessions {
+		consider(s.deadline)
 	}
 	if c.active && c.cfg.Imbalance.Check > 0 {
-		if check := c.balanced.Add(c.cfg.Imbalance.Check); next.IsZero() || check.Before(next) {
-			next = check
-		}
+		consider(c.balanced.Add(c.cfg.Imbalance.Check))
 	}
-	if check := c.nextSpreadCheck(); !check.IsZero() && (next.IsZero() || check.Before(next)) {
-		next = check
+	if c.active && c.cfg.HealAfter > 0 {
+		consider(c.healing.checked.Add(healCheck))
+	}
+	if check := c.nextSpreadCheck(); !check.IsZero() {
+		consider(check)
 	}
 	if awake := c.now.Add(c.cfg.Session / 4); !next.IsZero() && awake.Before(next) {
 		next = awake
@@ -159,12 +163,19 @@ func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *k
 	if err != nil {
 		return err
 	}
+	measured, err := reportedDisk(request)
+	if err != nil {
+		return err
+	}
 	s := c.sessions[b.ID]
 	if s == nil { // the broker was fenced because it was silent, or an earlier controller registered it
 		s = &session{epoch: b.Epoch, registered: c.image.Offset(), shutdown: -1}
 		c.sessions[b.ID] = s
 	}
 	s.deadline, s.heard, s.last = c.now.Add(c.cfg.Session), true, c.now
+	if measured != nil {
+		s.disk = measured
+	}
 	c.takeReports(b.ID, s, reports) // before the broker is unfenced, and can be elected
 	if request.WantShutdown {
 		response.IsCaughtUp, response.ShouldShutdown = true, c.shutDown(b, s, request.CurrentMetadataOffset)

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// Config configures a Controller. All fields except Replication, TopicDefaults, Groups, Imbalance and Spread are required.
+// Config configures a Controller. All fields except Replication, TopicDefaults, Groups, Imbalance, Spread and HealAfter are required.
 type Config struct {
 	NodeID      int32
 	Partitions  int32         // for topics created with -1 partitions (num.partitions)
@@ -27,6 +27,15 @@ type Config struct {
 	Spread          Spread
 	// FirstProducerID is the lowest producer id. It is 0, except in simulations that start with large ids.
 	FirstProducerID int64
+	// HealAfter is how long a broker may be away before its replicas are recreated elsewhere, or 0 for no limit. See heal.go.
+	HealAfter time.Duration
+	Moves     Moves
+}
+
+// Moves limits the reassignments that the controller starts by itself, to heal or to spread replicas.
+type Moves struct {
+	AtOnce int   // partitions that move at the same time
+	Rate   int64 // bytes per second that each broker copies, or 0 for no limit
 }
 
 // Imbalance configures when preferred replicas become the leaders again.
@@ -57,6 +66,7 @@ type Controller struct {
 	sessions  map[int32]*session
 	balanced  time.Time // time of the last check of the leaders
 	spread    spreading
+	healing   healing
 	now       time.Time // of the current or last step
 	// topic defaults for the image defaultsOf, see topicDefaults
 	defaults   map[string]string
@@ -81,6 +91,7 @@ type session struct {
 	registered int64                    // metadata offset of the registration, -1 until it is committed
 	shutdown   int64                    // metadata offset of the controlled shutdown, -1 until it is committed
 	logs       map[partitionID]reported // of the last heartbeat
+	disk       *disk                    // nil until the broker has sent a measurement
 }
 
 // New returns a controller that is not active.
@@ -110,6 +121,7 @@ func (c *Controller) Step(now time.Time, event Event) Effects {
 		c.expire()
 		c.rebalance()
 		c.spreadReplicas()
+		c.heal()
 	case BrokerGone:
 		c.brokerGone(e)
 	case Request:
@@ -125,6 +137,7 @@ func (c *Controller) becameLeader(e BecameLeader) {
 	c.resigned()
 	c.active, c.epoch, c.image = true, e.Epoch, e.Image
 	c.clusterID, c.balanced, c.spread = e.ClusterID, c.now, spreading{looked: c.now}
+	c.healing = healing{checked: c.now, away: map[int32]*absence{}}
 	c.begin()
 	c.noteTooFewReplicas(c.image.Topics())
 }

@@ -98,6 +98,23 @@ type (
 	}
 	// RebalanceEnded reports that the controller has moved all replicas.
 	RebalanceEnded struct{}
+	// HealingBegun reports that the controller has started to recreate some replicas of a broker that is away.
+	HealingBegun struct {
+		Broker     int32
+		Partitions []metadata.TopicPartition
+	}
+	// HealingBlocked reports that a broker has been away for too long, but its replicas can't be recreated.
+	HealingBlocked struct {
+		Broker   int32
+		Obstacle Obstacle
+	}
+	// Healed reports that a broker that was away has no replicas left.
+	Healed struct{ Broker int32 }
+	// MovesCancelled reports that reassignments were cancelled because their destination has been away for too long.
+	MovesCancelled struct {
+		Broker     int32
+		Partitions []metadata.TopicPartition
+	}
 	// LogsCompared reports that partitions without an eligible replica got the most complete one as their leader.
 	LogsCompared struct{ Partitions int }
 	// UncleanElections reports that partitions got leaders that may lack committed records.
@@ -117,6 +134,10 @@ type (
 
 func (BrokerHoldsNothing) notice()  {}
 func (RebalanceBegun) notice()      {}
+func (HealingBegun) notice()        {}
+func (HealingBlocked) notice()      {}
+func (Healed) notice()              {}
+func (MovesCancelled) notice()      {}
 func (RebalanceEnded) notice()      {}
 func (ConfigWithoutEffect) notice() {}
 func (LogsCompared) notice()        {}

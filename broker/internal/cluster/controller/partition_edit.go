@@ -119,6 +119,9 @@ func (e *partitionEdit) finish() *metadata.PartitionChange {
 	e.followISR()
 	e.electLeader()
 	p, n := e.was, e.next
+	if len(n.Adding) == 0 {
+		n.MoveRate = 0
+	}
 	n.ELR, n.LastKnownELR = within(n.Replicas, n.ELR), within(n.Replicas, n.LastKnownELR)
 	n.Doubtful = within(n.LastKnownELR, n.Doubtful)
 	if (n.Leader != p.Leader || removesReplica(p.Replicas, n.Replicas)) && !mutant.Is(mutant.LeaderEpochStays) {
@@ -138,7 +141,7 @@ func (e *partitionEdit) finish() *metadata.PartitionChange {
 // one replica remains.
 func (e *partitionEdit) completeReassignment() {
 	n := e.next
-	if len(n.Adding) == 0 && len(n.Removing) == 0 {
+	if !n.Moving() {
 		return
 	}
 	isr := withoutAll(n.ISR, n.Removing)

@@ -1,66 +1,33 @@
 package controller
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/leatlog/leat/internal/kafka/balance"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// site is a broker that can get replicas.
-type site struct {
-	id     int32
-	rack   string
-	active bool
-	load   int // replicas that this request places there
-}
-
-// sites returns the brokers that are not cordoned. Racks take turns, so that neighbours are in
-// different racks if possible.
-func (c *Controller) sites() []site {
-	racks := map[string][]site{}
-	var names []string
-	count := 0
+// brokers describes the registered brokers for package balance.
+func (c *Controller) brokers() []balance.Broker {
+	var brokers []balance.Broker
 	for _, b := range c.image.Brokers() {
-		if c.image.Cordoned(b.ID) {
-			continue
-		}
-		count++
-		if _, ok := racks[b.Rack]; !ok {
-			names = append(names, b.Rack)
-		}
-		racks[b.Rack] = append(racks[b.Rack], site{id: b.ID, rack: b.Rack, active: c.image.Active(b.ID)})
+		brokers = append(brokers, balance.Broker{ID: b.ID, Rack: b.Rack, Down: !c.image.Active(b.ID), Cordoned: c.image.Cordoned(b.ID)})
 	}
-	slices.Sort(names)
-	var all []site
-	for round := 0; len(all) < count; round++ {
-		for _, name := range names {
-			if round < len(racks[name]) {
-				all = append(all, racks[name][round])
-			}
-		}
-	}
-	return all
+	return brokers
 }
 
-// place chooses the replicas of count new partitions. The leaders are the active brokers in turn,
-// beginning with the one at start. The followers are, in this order of importance, active, in the
-// racks with the fewest replicas of the partition, and with the fewest replicas of this request.
-// Among equal brokers the next one after the leader is taken. That search begins one further in
-// each round, so that the partitions of one leader have different followers. As in Kafka, fenced
-// brokers get replicas if there are not enough others, and never lead.
+// sites returns the brokers that can store replicas of new partitions.
+func (c *Controller) sites() []balance.Broker {
+	return slices.DeleteFunc(c.brokers(), func(b balance.Broker) bool { return b.Cordoned })
+}
+
+// place chooses the replicas of count new partitions, see [balance.Place].
 func (c *Controller) place(start, count, replication int) ([][]int32, *kerr.Error) {
 	all := c.sites()
-	var leaders []int // indexes in all
-	for n := range all {
-		if all[n].active {
-			leaders = append(leaders, n)
-		}
-	}
-	if len(leaders) == 0 {
+	if !slices.ContainsFunc(all, func(b balance.Broker) bool { return !b.Down }) {
 		return nil, wire.Errorf(kerr.InvalidReplicationFactor,
 			"Unable to replicate the partition %d time(s): All brokers are currently fenced%s.", replication, c.ifCordoned(len(all), " or cordoned"))
 	}
@@ -69,25 +36,7 @@ func (c *Controller) place(start, count, replication int) ([][]int32, *kerr.Erro
 			"Unable to replicate the partition %d time(s): The target replication factor of %d cannot be reached because only %d broker(s) are registered%s.",
 			replication, replication, len(all), c.ifCordoned(len(all), " and not cordoned"))
 	}
-	partitions := make([][]int32, count)
-	for p := range partitions {
-		first := leaders[(start+p)%len(leaders)]
-		all[first].load++
-		replicas := append(make([]int32, 0, replication), all[first].id)
-		taken := map[string]int{all[first].rack: 1}
-		shift := 0
-		if len(all) > 1 {
-			shift = p / len(leaders) % (len(all) - 1)
-		}
-		for len(replicas) < replication {
-			next := nextFollower(all, first, shift, replicas, taken)
-			all[next].load++
-			taken[all[next].rack]++
-			replicas = append(replicas, all[next].id)
-		}
-		partitions[p] = replicas
-	}
-	return partitions, nil
+	return balance.Place(all, start, count, replication), nil
 }
 
 // ifCordoned returns text if count does not include all brokers.
@@ -96,33 +45,6 @@ func (c *Controller) ifCordoned(count int, text string) string {
 		return ""
 	}
 	return text
-}
-
-// nextFollower returns the index of the best broker that is not in replicas.
-func nextFollower(all []site, first, shift int, replicas []int32, taken map[string]int) int {
-	best := -1
-	for step := range len(all) - 1 {
-		n := (first + 1 + (shift+step)%(len(all)-1)) % len(all)
-		if slices.Contains(replicas, all[n].id) {
-			continue
-		}
-		if best < 0 || compareSites(&all[n], &all[best], taken) < 0 {
-			best = n
-		}
-	}
-	return best
-}
-
-// compareSites is negative if a is a better place than b. taken counts the replicas of the
-// partition by rack.
-func compareSites(a, b *site, taken map[string]int) int {
-	if a.active != b.active {
-		if a.active {
-			return -1
-		}
-		return 1
-	}
-	return cmp.Or(taken[a.rack]-taken[b.rack], a.load-b.load)
 }
 
 // checkAssignment checks the replicas that a client chose for a partition. has are its current

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/kafka/balance"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -20,6 +21,10 @@ func (c *Controller) alterReassignments(request *kmsg.AlterPartitionAssignmentsR
 			counts[partitionName(t.Topic, p.Partition)]++
 		}
 	}
+	rate, throttled := balance.Throttle(&request.UnknownTags)
+	if throttled {
+		balance.SetThrottle(&response.UnknownTags, rate)
+	}
 	left := newBudget()
 	var changes []metadata.Change
 	for _, t := range request.Topics {
@@ -31,7 +36,7 @@ func (c *Controller) alterReassignments(request *kmsg.AlterPartitionAssignmentsR
 			if name := partitionName(t.Topic, p.Partition); counts[name] > 1 {
 				err = wire.Errorf(kerr.InvalidRequest, "The partition %s is in the request more than once.", name)
 			} else {
-				change, err = c.reassign(t.Topic, p, request.AllowReplicationFactorChange)
+				change, err = c.reassign(t.Topic, p, request.AllowReplicationFactorChange, rate)
 			}
 			if err == nil && change != nil {
 				if err = left.take([]metadata.Change{change}); err == nil {
@@ -50,7 +55,7 @@ func (c *Controller) alterReassignments(request *kmsg.AlterPartitionAssignmentsR
 }
 
 // reassign decides on one partition. The change is nil if the partition already has the replicas.
-func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignmentsRequestTopicPartition, anyWidth bool) (*metadata.PartitionChange, *kerr.Error) {
+func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignmentsRequestTopicPartition, anyWidth bool, rate int64) (*metadata.PartitionChange, *kerr.Error) {
 	t, ok := c.image.Topic(name)
 	if !ok {
 		return nil, wire.Errorf(kerr.UnknownTopicOrPartition, "Unable to find a topic named %.249s.", name)
@@ -74,22 +79,55 @@ func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignments
 	slices.Sort(adding)
 	edit.next.Replicas = append(slices.Clone(asked.Replicas), removing...)
 	edit.next.Adding, edit.next.Removing = adding, removing
+	edit.next.MoveRate = rate
 	return edit.finish(), nil
 }
 
 // cancel returns to the replicas from before the reassignment.
 func cancel(p *metadata.Partition, edit *partitionEdit) (*metadata.PartitionChange, *kerr.Error) {
-	if len(p.Adding) == 0 && len(p.Removing) == 0 {
+	if !p.Moving() {
 		return nil, kerr.NoReassignmentInProgress
 	}
 	n := edit.next
 	n.Replicas, n.ISR = withoutAll(p.Replicas, p.Adding), withoutAll(p.ISR, p.Adding)
 	n.Adding, n.Removing = nil, nil
-	if len(n.Replicas) == 0 || len(p.ISR) > 0 && len(n.ISR) == 0 {
+	if len(n.Replicas) == 0 || needsNewReplicas(p) {
 		return nil, wire.Errorf(kerr.InvalidReplicaAssignment,
 			"The reassignment cannot be cancelled: none of the original replicas is in sync.")
 	}
 	return edit.finish(), nil
+}
+
+// needsNewReplicas reports whether the replicas that a reassignment adds may be the only ones with all committed records.
+func needsNewReplicas(p *metadata.Partition) bool {
+	switch {
+	case len(p.ISR) > 0:
+		return containsAll(p.Adding, p.ISR)
+	case len(p.ELR) > 0:
+		return containsAll(p.Adding, p.ELR)
+	}
+	// All candidates have crashed, and any of them may turn out to have the most complete log.
+	return len(within(p.Adding, p.LastKnownELR)) > 0
+}
+
+// startMoves starts up to limit moves of the controller's own plan, and returns the rest of the plan. It skips
+// moves that the cluster's changes since the planning have made invalid.
+func (c *Controller) startMoves(plan []balance.Move, limit int) (started []metadata.TopicPartition, rest []balance.Move) {
+	var changes []metadata.Change
+	for ; len(plan) > 0 && len(changes) < limit; plan = plan[1:] {
+		m := plan[0]
+		t, ok := c.image.Topic(m.Topic)
+		if !ok || int(m.Partition) >= len(t.Partitions) || !slices.Equal(t.Partitions[m.Partition].Replicas, m.From) {
+			continue
+		}
+		asked := kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: m.Partition, Replicas: m.To}
+		if change, err := c.reassign(m.Topic, &asked, false, c.cfg.Moves.Rate); err == nil && change != nil {
+			changes = append(changes, change)
+			started = append(started, metadata.TopicPartition{Topic: m.Topic, Partition: m.Partition})
+		}
+	}
+	c.propose(changes)
+	return started, plan
 }
 
 func (c *Controller) checkTarget(p *metadata.Partition, target []int32, anyWidth bool) *kerr.Error {

@@ -32,6 +32,7 @@ type world struct {
 	imbalance Imbalance
 
 	topicDefaults map[string]string
+	healAfter     time.Duration
 }
 
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -46,7 +47,8 @@ func newWorld(t testing.TB) *world {
 func (w *world) restart() {
 	w.c = New(Config{NodeID: 1, Partitions: 1, Replication: 1, Session: 9 * time.Second, RecoveryTimeout: time.Minute, Imbalance: w.imbalance, Spread: w.spread,
 		TopicDefaults: w.topicDefaults,
-		NewTopicID:    func() (metadata.UUID, error) { return w.uuid(), nil }})
+		HealAfter:     w.healAfter, Moves: Moves{AtOnce: 2, Rate: 1000},
+		NewTopicID: func() (metadata.UUID, error) { return w.uuid(), nil }})
 	w.queue = nil
 }
 
@@ -263,6 +265,7 @@ func (w *world) heartbeat(d *datadriven.TestData, id uint64, broker int32) {
 		reports = append(reports, r)
 	}
 	SetLogReports(e, reports)
+	SetDiskUsage(e, DiskUsage{Free: 1 << 30})
 	w.ask(id, e)
 }
 
@@ -332,7 +335,7 @@ func (w *world) command(d *datadriven.TestData) {
 	case "restart":
 		w.restart()
 	case "spread":
-		w.spread = Spread{Check: time.Minute, Percent: int32(number(d, "percent", 10)), AtOnce: number(d, "at-once", 2)}
+		w.spread = Spread{Check: time.Minute, Percent: int32(number(d, "percent", 10))}
 		w.restart()
 	case "imbalance":
 		w.imbalance = Imbalance{Check: time.Minute, Percent: int32(number(d, "percent", 10))}

@@ -4,14 +4,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/leatlog/leat/internal/kafka/balance"
-	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // The controller can balance replicas without an operator. If a broker has many more replicas than
-// another and the cluster is healthy, the controller makes a plan with [balance.Plan] and reassigns
+// another and the cluster is healthy, the controller makes a plan with [balance.Rebalance] and reassigns
 // some partitions at a time until the plan is done.
 
 // Spread configures when the controller moves replicas to balance the brokers.
@@ -21,8 +18,6 @@ type Spread struct {
 	// Percent is the allowed difference between the brokers with the most and the fewest replicas,
 	// as a share of the average.
 	Percent int32
-	// AtOnce is the maximum number of partitions that are reassigned at the same time.
-	AtOnce int
 }
 
 // spreadPause is the interval of the checks while a plan is carried out.
@@ -62,7 +57,9 @@ func (c *Controller) spreadReplicas() {
 		c.spread.under = true
 		c.note(RebalanceBegun{Partitions: len(c.spread.moves), Copies: copies(c.spread.moves)})
 	}
-	if c.moveSome() {
+	started, rest := c.startMoves(c.spread.moves, c.cfg.Moves.AtOnce)
+	if len(started) > 0 {
+		c.spread.moves = rest
 		return
 	}
 	c.spread.moves, c.spread.under = nil, false
@@ -72,31 +69,10 @@ func (c *Controller) spreadReplicas() {
 	}
 }
 
-// moveSome reassigns the next partitions of the plan. It reports whether there were any. Partitions
-// that have changed since the plan was made are skipped.
-func (c *Controller) moveSome() bool {
-	var changes []metadata.Change
-	for len(c.spread.moves) > 0 && len(changes) < c.cfg.Spread.AtOnce {
-		m := c.spread.moves[0]
-		c.spread.moves = c.spread.moves[1:]
-		t, ok := c.image.Topic(m.Topic)
-		if !ok || int(m.Partition) >= len(t.Partitions) || !slices.Equal(t.Partitions[m.Partition].Replicas, m.From) {
-			continue
-		}
-		asked := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
-		asked.Partition, asked.Replicas = m.Partition, m.To
-		if change, err := c.reassign(m.Topic, &asked, false); err == nil && change != nil {
-			changes = append(changes, change)
-		}
-	}
-	c.propose(changes)
-	return len(changes) > 0
-}
-
 // healthy reports whether all replicas are in sync and none are being reassigned.
 func (c *Controller) healthy() bool {
 	for _, p := range c.image.Partitions() {
-		if len(p.ISR) != len(p.Replicas) || len(p.Adding) > 0 || len(p.Removing) > 0 {
+		if len(p.ISR) != len(p.Replicas) || p.Moving() {
 			return false
 		}
 	}
@@ -105,17 +81,14 @@ func (c *Controller) healthy() bool {
 
 // spreadPlan returns the replicas to move. There are none if the brokers differ only a little.
 func (c *Controller) spreadPlan() []balance.Move {
-	var brokers []balance.Broker
-	load := map[int32]int{}
-	for _, b := range c.image.Brokers() {
-		if c.image.Active(b.ID) {
-			brokers = append(brokers, balance.Broker{ID: b.ID, Rack: b.Rack, Cordoned: c.image.Cordoned(b.ID)})
-		}
+	brokers, partitions, ok := c.survey()
+	if !ok {
+		return nil
 	}
-	var partitions []balance.Partition
+	brokers = slices.DeleteFunc(brokers, func(b balance.Broker) bool { return b.Down })
+	load := map[int32]int{}
 	total := 0
-	for t, p := range c.image.Partitions() {
-		partitions = append(partitions, balance.Partition{Topic: t.Name, Partition: p.ID, Replicas: p.Replicas})
+	for _, p := range partitions {
 		total += len(p.Replicas)
 		for _, id := range p.Replicas {
 			load[id]++
@@ -124,9 +97,9 @@ func (c *Controller) spreadPlan() []balance.Move {
 	if !c.uneven(brokers, load, total) {
 		return nil
 	}
-	moves, err := balance.Plan(brokers, partitions)
-	if err != nil || copies(moves) == 0 {
-		return nil // racks or cordoned brokers do not allow better places
+	moves := balance.Rebalance(brokers, partitions)
+	if copies(moves) == 0 {
+		return nil // racks, full disks or cordoned brokers do not allow better places
 	}
 	return moves
 }

@@ -215,6 +215,16 @@ func (c *Controller) notice(n controller.Notice) {
 		c.cfg.Logger.Error().Int("partitions", len(n.Partitions)).Strs("first", firstNames(n.Partitions)).Ints32("absent", n.Absent).
 			Msg("partitions have no leader, because the replicas that are back may have lost records. Start the absent brokers, " +
 				"or accept a possible loss with `leat partition elect --unclean TOPIC PARTITION`")
+	case controller.HealingBegun:
+		c.cfg.Logger.Warn().Int32("broker", n.Broker).Int("partitions", len(n.Partitions)).Strs("first", firstNames(n.Partitions)).
+			Msg("a broker has been away for too long. Recreating its replicas on other brokers: `leat cluster moves` shows the progress")
+	case controller.HealingBlocked:
+		c.cfg.Logger.Error().Int32("broker", n.Broker).Msg("cannot recreate the replicas of a broker that is away, because " + string(n.Obstacle))
+	case controller.Healed:
+		c.cfg.Logger.Info().Int32("broker", n.Broker).Msg("a broker that is away has no replicas left")
+	case controller.MovesCancelled:
+		c.cfg.Logger.Warn().Int32("broker", n.Broker).Int("partitions", len(n.Partitions)).Strs("first", firstNames(n.Partitions)).
+			Msg("cancelled the moves to a broker that has been away for too long. The partitions keep their previous replicas")
 	case controller.RebalanceEnded:
 		c.cfg.Logger.Info().Msg("the brokers are balanced")
 	case controller.ConfigWithoutEffect:

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/broker/internal/cluster/controller"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/mutant"
@@ -36,8 +37,9 @@ const (
 
 // DiskWatch notices when the disk of a node hangs. Safe for concurrent use.
 type DiskWatch struct {
-	node *Node
-	hung atomic.Pointer[error]
+	node  *Node
+	hung  atomic.Pointer[error]
+	usage atomic.Pointer[controller.DiskUsage] // nil once a heartbeat has taken it
 }
 
 // Hung returns an error that names the operation for which the node waits, or nil if the disk answers.
@@ -84,11 +86,12 @@ func (w *DiskWatch) watch() {
 	}
 }
 
-// probe writes a small file again and again, until the node stops.
+// probe writes a small file and measures the disk, again and again, until the node stops.
 func (w *DiskWatch) probe() {
 	cfg := &w.node.cfg
 	for cfg.Sleep(cfg.DiskTimeout / diskProbes) {
 		// An error is an answer too. The logs report errors when they meet them.
 		_ = vfs.WriteFile(cfg.Disk, path.Join(cfg.Directory.Root(), probeName), []byte("\n"), true)
+		w.measure()
 	}
 }

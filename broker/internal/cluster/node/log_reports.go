@@ -49,6 +49,7 @@ func (n *Node) askWithReports(request kmsg.Request) (kmsg.Response, error) {
 		reports[i] = controller.LogReport(l)
 	}
 	controller.SetLogReports(heartbeat, reports)
+	n.Disk.reportUsage(heartbeat)
 	response, err := n.ask(request)
 	// A doubt ends only when this broker has applied what the controller made of it. Older metadata could still
 	// name it as the leader.

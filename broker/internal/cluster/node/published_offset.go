@@ -42,9 +42,14 @@ func (n *Node) awaitPublished(response kmsg.Response) bool {
 		return true
 	}
 	arrived := true
+	var others kmsg.Tags
 	tags.Each(func(tag uint32, value []byte) {
+		if tag != publishedOffsetTag {
+			others.Set(tag, value)
+			return
+		}
 		offset, size := binary.Varint(value)
-		if tag != publishedOffsetTag || size <= 0 {
+		if size <= 0 {
 			return
 		}
 		image, ok := await(&n.cfg.Runtime, func(done func(*metadata.Image)) {
@@ -55,7 +60,7 @@ func (n *Node) awaitPublished(response kmsg.Response) bool {
 				Msg("metadata is late: a client may not see its own change yet")
 		}
 	})
-	*tags = kmsg.Tags{}
+	*tags = others
 	return arrived
 }
 

@@ -287,7 +287,7 @@ func (f *fetcher) next(outstanding int) *kmsg.FetchRequest {
 		p.asked, p.in = p.replica.FetchPoint(p.epoch), f.number
 		q := kmsg.NewFetchRequestTopicPartition()
 		q.Partition, q.CurrentLeaderEpoch, q.FetchOffset = p.replica.partition, p.epoch, p.asked.Offset
-		q.LastFetchedEpoch, q.LogStartOffset, q.PartitionMaxBytes = p.asked.LastEpoch, p.asked.LogStart, followPartitionBytes
+		q.LastFetchedEpoch, q.LogStartOffset, q.PartitionMaxBytes = p.asked.LastEpoch, p.asked.LogStart, p.replica.fetchBytes()
 		if n := len(request.Topics); n == 0 || request.Topics[n-1].TopicID != p.replica.topic {
 			t := kmsg.NewFetchRequestTopic()
 			t.TopicID = p.replica.topic
@@ -309,12 +309,13 @@ func (f *fetcher) next(outstanding int) *kmsg.FetchRequest {
 	return request
 }
 
-// throttled returns how long to wait before the partition is fetched (KIP-73).
+// throttled returns how long to hold the partition back. That is at most a second, because the limit may be raised.
 func (f *fetcher) throttled(p *followed) time.Duration {
-	if !p.replica.throttledFollower.Load() || !p.replica.catchesUp() {
+	limit := p.replica.fetchThrottle()
+	if limit == nil {
 		return 0
 	}
-	return f.manager.following.wait(f.manager.clock.Now())
+	return min(limit.wait(f.manager.clock.Now()), time.Second)
 }
 
 // holdBack adds a partition to a later request, and fetches nothing of it until then. The caller
@@ -472,8 +473,8 @@ func (f *fetcher) takePartition(number int64, k key, t *kmsg.FetchResponseTopicP
 	switch p.replica.Follow(p.asked, &followed) {
 	case FollowGrew:
 		p.failures = 0
-		if p.replica.throttledFollower.Load() && p.replica.catchesUp() {
-			f.manager.following.took(f.manager.clock.Now(), len(t.RecordBatches))
+		if limit := p.replica.fetchThrottle(); limit != nil {
+			limit.took(f.manager.clock.Now(), len(t.RecordBatches))
 		}
 		f.grown = append(f.grown, p)
 	case FollowMoved:

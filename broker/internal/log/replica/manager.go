@@ -119,6 +119,7 @@ type Manager struct {
 	reopenDelay time.Duration
 	// leading and following limit replication from and to this broker.
 	leading, following throttle
+	moving             moveThrottles
 	running            sync.WaitGroup // background steps
 	unpacker           unpacker
 	recopies           atomic.Int64

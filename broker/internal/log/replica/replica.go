@@ -61,6 +61,8 @@ type Replica struct {
 	// throttledFollower whether this one is throttled. Both apply only to replicas that are not in
 	// sync.
 	throttledLeader, throttledFollower atomic.Bool
+	// moveRate is the rate limit of the reassignment for which this replica is catching up, or 0.
+	moveRate atomic.Int64
 }
 
 // throttle applies the lists of throttled replicas of the topic.
@@ -421,6 +423,7 @@ func (r *Replica) become(meta *metadata.Partition) {
 		r.log.AssignEpoch(meta.LeaderEpoch) // before a follower can ask for the ends of earlier epochs
 	}
 	r.meta = meta
+	r.moveRate.Store(moveRate(meta, r.manager.cfg.NodeID))
 	if meta.Leader >= 0 && slices.Contains(meta.ISR, r.manager.cfg.NodeID) {
 		r.committed = min(r.committed, r.core.end) // if it had lost records, no other replica has them either
 	}

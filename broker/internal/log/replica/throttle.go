@@ -1,8 +1,11 @@
 package replica
 
 import (
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // throttle limits the bytes per second that are copied for throttled replicas which are not in sync
@@ -54,4 +57,51 @@ func (t *throttle) earn(now time.Time) {
 		t.credit = min(t.credit+now.Sub(t.at).Seconds()*float64(t.rate), float64(t.rate))
 	}
 	t.at = now
+}
+
+// moveThrottles has a throttle for each rate that reassignments have asked for. The moves of one command have the same
+// rate and so share a throttle, but a slow rebalance doesn't hold back healing. Safe for concurrent use.
+type moveThrottles struct {
+	mu     sync.Mutex
+	byRate map[int64]*throttle
+}
+
+func (m *moveThrottles) at(rate int64) *throttle {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.byRate == nil {
+		m.byRate = map[int64]*throttle{}
+	}
+	if m.byRate[rate] == nil {
+		m.byRate[rate] = &throttle{rate: rate}
+	}
+	return m.byRate[rate]
+}
+
+// moveRate returns the limit that a reassignment puts on a broker's replica, or 0. Only new replicas are limited, and
+// only while they catch up.
+func moveRate(p *metadata.Partition, broker int32) int64 {
+	if slices.Contains(p.Adding, broker) && !slices.Contains(p.ISR, broker) {
+		return p.MoveRate
+	}
+	return 0
+}
+
+// fetchThrottle returns the throttle for this replica's fetches, or nil. A move's own limit overrides Kafka's settings.
+func (r *Replica) fetchThrottle() *throttle {
+	if rate := r.moveRate.Load(); rate > 0 {
+		return r.manager.moving.at(rate)
+	}
+	if r.throttledFollower.Load() && r.catchesUp() {
+		return &r.manager.following
+	}
+	return nil
+}
+
+// fetchBytes returns how much this replica asks for in one fetch. A slow move takes small portions, to avoid bursts.
+func (r *Replica) fetchBytes() int32 {
+	if rate := r.moveRate.Load(); rate > 0 {
+		return int32(min(rate/10+1, followPartitionBytes))
+	}
+	return followPartitionBytes
 }

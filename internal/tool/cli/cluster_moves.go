@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/kafka/balance"
+)
+
+func clusterMoves(c *connection) *cobra.Command {
+	var (
+		cancel   bool
+		throttle byteRate
+	)
+	cmd := &cobra.Command{
+		Use:   "moves",
+		Short: "Show, throttle or cancel the moves of replicas that are in progress",
+		Long: `Show the moves of replicas that are in progress, whether a command or the controller started them.
+
+--cancel returns the moving partitions to their previous replicas, and a command that is waiting for them
+will stop. The cluster refuses to cancel a move whose new replicas may have the only complete copy. If the
+controller is healing a dead broker, it will start those moves again.`,
+		Args: cobra.NoArgs,
+	}
+	cmd.RunE = c.connected(func(ctx context.Context, s *session, _ []string) error {
+		p, err := s.placement(ctx)
+		if err != nil {
+			return err
+		}
+		switch {
+		case cancel:
+			return s.cancelMoves(ctx, p.inProgress())
+		case cmd.Flags().Changed("throttle"):
+			return s.throttleMoves(ctx, p.inProgress(), throttle)
+		}
+		return s.showMoves(ctx, p)
+	})
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the moves in progress")
+	cmd.Flags().Var(&throttle, "throttle", "change how many bytes per second each broker copies for the moves in progress; 0 for no limit")
+	cmd.MarkFlagsMutuallyExclusive("cancel", "throttle")
+	return cmd
+}
+
+func (s *session) cancelMoves(ctx context.Context, moves []balance.Move) error {
+	for n := range moves {
+		moves[n].To = nil
+	}
+	if err := s.reassign(ctx, moves, 0); err != nil {
+		return err
+	}
+	return s.report(map[string]int{"cancelled": len(moves)}, "cancelled the moves of %d partitions", len(moves))
+}
+
+func (s *session) throttleMoves(ctx context.Context, moves []balance.Move, throttle byteRate) error {
+	if err := s.reassign(ctx, moves, throttle); err != nil {
+		return err
+	}
+	return s.report(map[string]int{"throttled": len(moves)}, "changed the throttle of %d partitions", len(moves))
+}
+
+// moveJSON is a move in progress in JSON output.
+type moveJSON struct {
+	balance.Move
+	Copied   int64  `json:"copied_bytes"`
+	Total    int64  `json:"total_bytes"` // of all new replicas
+	Obstacle string `json:"obstacle,omitempty"`
+}
+
+func (s *session) showMoves(ctx context.Context, p *placement) error {
+	p.dirs = s.logDirsOf(ctx, p.inProgress())
+	views := []moveJSON{}
+	for _, m := range p.inProgress() {
+		views = append(views, moveJSON{Move: m, Copied: p.copied(m), Total: m.Bytes * int64(m.Copies()), Obstacle: p.obstacle(m)})
+	}
+	return s.print(views, func(w io.Writer) {
+		row(w, "TOPIC", "PARTITION", "FROM", "TO", "COPIED", "TOTAL", "STATE")
+		for _, v := range views {
+			row(w, v.Topic, v.Partition, v.From, v.To, sizeText(&v.Copied), sizeText(&v.Total), cmp.Or(v.Obstacle, "copying"))
+		}
+	})
+}

@@ -1,0 +1,364 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/balance"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+// moveHelp ends the help of each command that moves replicas.
+const moveHelp = `
+
+The command moves some partitions at a time, and shows its progress until they are all copied. If you
+interrupt it, the moves that have started will continue, and running it again will do the rest.
+"leat cluster moves --cancel" cancels the moves instead. A throttle ends with its moves.`
+
+// moveFlags are the flags of commands that move replicas.
+type moveFlags struct {
+	plan     bool
+	atOnce   int
+	throttle byteRate
+}
+
+func (f *moveFlags) addTo(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().BoolVar(&f.plan, "plan", false, "only show what would move")
+	cmd.Flags().IntVar(&f.atOnce, "at-once", 20, "number of partitions to move at the same time")
+	cmd.Flags().Var(&f.throttle, "throttle", "most bytes per second that each broker copies, such as 50MiB; no limit by default")
+	return cmd
+}
+
+// byteRate is a flag in bytes per second, or 0 for no limit.
+type byteRate int64
+
+func (r *byteRate) String() string { return fmt.Sprint(int64(*r)) }
+func (r *byteRate) Type() string   { return "bytes" }
+
+func (r *byteRate) Set(text string) error {
+	bytes, err := humanize.ParseBytes(strings.TrimSuffix(text, "/s"))
+	if err != nil || bytes > math.MaxInt64 {
+		return errors.New("use bytes per second, such as 50MiB")
+	}
+	*r = byteRate(bytes)
+	return nil
+}
+
+// moveGoal is what distinguishes the commands that move replicas.
+type moveGoal struct {
+	plan func(*placement) (movePlan, error)
+	// prepare, if set, runs before the first move, once a plan has shown that the goal can be reached.
+	prepare func(context.Context, *session) error
+}
+
+// outcome is the JSON output of commands that move replicas.
+type outcome struct {
+	Moves  []balance.Move `json:"moves"`
+	Copies int            `json:"copies"` // replicas to copy
+	Bytes  int64          `json:"bytes"`  // to copy
+	Done   bool           `json:"done"`   // everything was moved
+}
+
+func outcomeOf(moves []balance.Move) outcome {
+	o := outcome{Moves: append([]balance.Move{}, moves...)}
+	for _, m := range moves {
+		o.Copies += m.Copies()
+		o.Bytes += m.Bytes * int64(m.Copies())
+	}
+	return o
+}
+
+// mover runs one command that moves replicas.
+type mover struct {
+	s     *session
+	flags moveFlags
+	goal  moveGoal
+	text  io.Writer      // for the plan and the progress
+	made  []balance.Move // the moves that this command has completed
+}
+
+// errOutdatedPlan means that something else, such as the controller's healing, has moved a partition of the plan.
+var errOutdatedPlan = errors.New("the plan is outdated")
+
+// move plans the moves that reach a goal, and carries them out unless f.plan is set.
+func (c *connection) move(cmd *cobra.Command, f moveFlags, goal moveGoal) error {
+	if f.atOnce < 1 {
+		return fmt.Errorf("invalid --at-once %d: use 1 or more", f.atOnce)
+	}
+	return c.run(cmd, func(ctx context.Context, s *session) error {
+		m := &mover{s: s, flags: f, goal: goal, text: s.out}
+		if s.json {
+			m.text = io.Discard
+		}
+		_, plan, err := m.plan(ctx)
+		if err != nil {
+			return err
+		}
+		if f.plan {
+			m.show(plan)
+			return errors.Join(s.print(outcomeOf(plan.moves), func(io.Writer) {}), plan.incomplete)
+		}
+		err = m.run(ctx)
+		if err != nil && ctx.Err() != nil {
+			return errors.New("interrupted: the moves that have started will continue. Run the command again for the rest, or run `leat cluster moves --cancel`")
+		}
+		return err
+	})
+}
+
+func (m *mover) plan(ctx context.Context) (*placement, movePlan, error) {
+	p, err := m.s.placement(ctx)
+	if err != nil {
+		return nil, movePlan{}, err
+	}
+	for _, move := range p.inProgress() {
+		if obstacle := p.obstacle(move); obstacle != "" {
+			return nil, movePlan{}, fmt.Errorf("an earlier move of %s-%d is stuck, because %s: start the missing broker, or run `leat cluster moves --cancel`",
+				move.Topic, move.Partition, obstacle)
+		}
+	}
+	dirs, err := m.s.Admin().DescribeAllLogDirs(ctx, nil)
+	if err != nil {
+		return nil, movePlan{}, fmt.Errorf("ask the brokers about their disks: %w", err)
+	}
+	p.dirs = dirs.Sorted()
+	plan, err := m.goal.plan(p)
+	return p, plan, err
+}
+
+func (m *mover) show(plan movePlan) {
+	for _, move := range plan.moves {
+		fmt.Fprintf(m.text, "%s-%d: %v to %v\n", move.Topic, move.Partition, move.From, move.To)
+	}
+	o := outcomeOf(plan.moves)
+	fmt.Fprintf(m.text, "%d partitions to change, %d replicas to copy\n", len(o.Moves), o.Copies)
+	if o.Bytes > 0 {
+		fmt.Fprintf(m.text, "%s to copy\n", sizeText(&o.Bytes))
+	}
+}
+
+func (m *mover) run(ctx context.Context) error {
+	if err := m.s.checkThrottle(ctx, m.flags.throttle); err != nil {
+		return err
+	}
+	if m.goal.prepare != nil {
+		if err := m.goal.prepare(ctx, m.s); err != nil {
+			return err
+		}
+	}
+	err := m.attempt(ctx)
+	for errors.Is(err, errOutdatedPlan) {
+		err = m.attempt(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	o := outcomeOf(m.made)
+	o.Done = true
+	return m.s.print(o, func(w io.Writer) {
+		if len(m.made) > 0 {
+			fmt.Fprintln(w, "done")
+		}
+	})
+}
+
+// attempt makes a plan and carries it out. If other moves are in progress, it waits for them instead.
+func (m *mover) attempt(ctx context.Context) error {
+	p, plan, err := m.plan(ctx)
+	if err != nil {
+		return err
+	}
+	if earlier := p.inProgress(); len(earlier) > 0 {
+		fmt.Fprintf(m.text, "waiting for %d partitions that are already moving\n", len(earlier))
+		if err := m.finish(ctx, earlier, newMoveProgress(earlier)); err != nil {
+			return err
+		}
+		return errOutdatedPlan
+	}
+	m.show(plan)
+	progress := newMoveProgress(plan.moves)
+	for batch := range slices.Chunk(plan.moves, m.flags.atOnce) {
+		if err := m.start(ctx, batch); err != nil {
+			return err
+		}
+		if err := m.finish(ctx, batch, progress); err != nil {
+			return err
+		}
+	}
+	return plan.incomplete
+}
+
+func (m *mover) start(ctx context.Context, moves []balance.Move) error {
+	p, err := m.s.placement(ctx)
+	if err != nil {
+		return err
+	}
+	for _, move := range moves {
+		state, _ := p.state(move)
+		if p.isMoving(move) || !slices.Equal(state.Replicas, move.From) || p.obstacle(move) != "" {
+			return errOutdatedPlan
+		}
+	}
+	return m.s.reassign(ctx, moves, m.flags.throttle)
+}
+
+const (
+	movePoll         = 200 * time.Millisecond
+	progressInterval = 2 * time.Second
+	// metadataLag is how long brokers may disagree about whether a move has begun or ended.
+	metadataLag = 5 * time.Second
+)
+
+// finish waits until some moves are complete, and then makes their first replicas the leaders.
+func (m *mover) finish(ctx context.Context, moves []balance.Move, progress *moveProgress) error {
+	pending := slices.Clone(moves)
+	for lastMoving := time.Now(); len(pending) > 0; {
+		select {
+		case <-time.After(movePoll):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		asked := time.Now()
+		p, err := m.s.placement(ctx)
+		if err != nil {
+			return fmt.Errorf("the moves will continue, but their progress is unknown: %w", err)
+		}
+		if slices.ContainsFunc(pending, p.isMoving) {
+			lastMoving = time.Now()
+		}
+		settled := asked.Sub(lastMoving) > metadataLag
+		var left []balance.Move
+		for _, move := range pending {
+			if p.isComplete(move, settled) {
+				progress.complete = append(progress.complete, move)
+			} else {
+				left = append(left, move)
+			}
+		}
+		pending = left
+		if settled && len(pending) > 0 {
+			return fmt.Errorf("the moves of %d partitions were cancelled, so no more were started: run the command again to resume", len(pending))
+		}
+		m.report(ctx, p, pending, progress)
+	}
+	m.made = append(m.made, moves...)
+	moved := kadm.TopicsSet{}
+	for _, move := range moves {
+		moved.Add(move.Topic, move.Partition)
+	}
+	if _, err := m.s.Admin().ElectLeaders(ctx, kadm.ElectPreferredReplica, moved); err != nil {
+		return fmt.Errorf("elect leaders: %w", err)
+	}
+	return nil
+}
+
+// isComplete reports whether a move has reached its target. A broker that lags behind the controller may not list the
+// move yet, so until the metadata has settled, the new replicas must also be seen in sync.
+func (p *placement) isComplete(m balance.Move, settled bool) bool {
+	state, exists := p.state(m)
+	if !exists {
+		return true
+	}
+	if p.isMoving(m) || !slices.Equal(state.Replicas, m.To) {
+		return false
+	}
+	added := except(m.To, m.From)
+	return settled || len(except(added, state.ISR)) == 0
+}
+
+// moveProgress is how far a plan has been carried out.
+type moveProgress struct {
+	all      outcome
+	complete []balance.Move
+	shown    time.Time
+}
+
+func newMoveProgress(moves []balance.Move) *moveProgress {
+	return &moveProgress{all: outcomeOf(moves), shown: time.Now()}
+}
+
+// report prints the progress at intervals, and at the end of the plan.
+func (m *mover) report(ctx context.Context, p *placement, pending []balance.Move, progress *moveProgress) {
+	if len(progress.complete) < len(progress.all.Moves) && time.Since(progress.shown) < progressInterval {
+		return
+	}
+	progress.shown = time.Now()
+	p.dirs = m.s.logDirsOf(ctx, pending)
+	copied := outcomeOf(progress.complete).Bytes
+	note := ""
+	for _, move := range pending {
+		copied += p.copied(move)
+		if obstacle := p.obstacle(move); obstacle != "" {
+			note = fmt.Sprintf("; %s-%d is waiting, because %s", move.Topic, move.Partition, obstacle)
+		}
+	}
+	fmt.Fprintf(m.text, "moved %d of %d partitions, copied %s of %s%s\n",
+		len(progress.complete), len(progress.all.Moves), sizeText(&copied), sizeText(&progress.all.Bytes), note)
+}
+
+// logDirsOf returns the sizes of some moves' replicas, as far as the brokers report them.
+func (s *session) logDirsOf(ctx context.Context, moves []balance.Move) []kadm.DescribedLogDir {
+	if len(moves) == 0 {
+		return nil
+	}
+	var partitions []client.Partition
+	for _, m := range moves {
+		partitions = append(partitions, partitionOf(m))
+	}
+	return inspect.LogDirs(ctx, s.Client, partitions)
+}
+
+// checkThrottle fails if the cluster would ignore a throttle. It sends a request without any moves to find out.
+func (s *session) checkThrottle(ctx context.Context, throttle byteRate) error {
+	if throttle == 0 {
+		return nil
+	}
+	return s.reassign(ctx, nil, throttle)
+}
+
+// reassign starts moves, which must be sorted by topic. A move without a target cancels the partition's current move.
+func (s *session) reassign(ctx context.Context, moves []balance.Move, throttle byteRate) error {
+	request := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	request.TimeoutMillis = int32(min(s.timeout.Milliseconds(), math.MaxInt32))
+	balance.SetThrottle(&request.UnknownTags, int64(throttle))
+	for n, m := range moves {
+		if n == 0 || m.Topic != moves[n-1].Topic {
+			request.Topics = append(request.Topics, kmsg.AlterPartitionAssignmentsRequestTopic{Topic: m.Topic})
+		}
+		t := &request.Topics[len(request.Topics)-1]
+		t.Partitions = append(t.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: m.Partition, Replicas: m.To})
+	}
+	response, err := request.RequestWith(ctx, s)
+	if err != nil {
+		return fmt.Errorf("reassign partitions: %w", err)
+	}
+	if err := inspect.AnswerError("reassign partitions", response.ErrorCode, response.ErrorMessage); err != nil {
+		return err
+	}
+	if _, supported := balance.Throttle(&response.UnknownTags); throttle > 0 && !supported {
+		return errors.New("this cluster doesn't support --throttle: omit it, and set follower.replication.throttled.rate on the brokers " +
+			"and follower.replication.throttled.replicas on the topics instead")
+	}
+	var refusals []error
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode != kerr.NoReassignmentInProgress.Code { // the move ended just before it was cancelled
+				refusals = append(refusals, inspect.AnswerError(fmt.Sprintf("reassign %s-%d", t.Topic, p.Partition), p.ErrorCode, p.ErrorMessage))
+			}
+		}
+	}
+	return errors.Join(refusals...)
+}

@@ -1,0 +1,251 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/balance"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+// placement is where a cluster's replicas are, and where they are moving.
+type placement struct {
+	brokers []client.BrokerInfo
+	topics  map[string]*client.Topic
+	moving  map[client.Partition]balance.Move
+	dirs    []kadm.DescribedLogDir // empty until the caller adds them
+}
+
+func (s *session) placement(ctx context.Context) (*placement, error) {
+	brokers, err := s.Brokers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	topics, err := s.Topics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	response, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, s)
+	if err != nil {
+		return nil, fmt.Errorf("list reassignments: %w", err)
+	}
+	p := &placement{brokers: brokers, topics: topics, moving: map[client.Partition]balance.Move{}}
+	for _, t := range response.Topics {
+		for _, r := range t.Partitions {
+			m := balance.Move{Topic: t.Topic, Partition: r.Partition, From: except(r.Replicas, r.AddingReplicas), To: except(r.Replicas, r.RemovingReplicas)}
+			p.moving[partitionOf(m)] = m
+		}
+	}
+	return p, inspect.AnswerError("list reassignments", response.ErrorCode, response.ErrorMessage)
+}
+
+func partitionOf(m balance.Move) client.Partition {
+	return client.Partition{Topic: m.Topic, Partition: m.Partition}
+}
+
+func except(ids, excluded []int32) []int32 {
+	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(excluded, id) })
+}
+
+func (p *placement) isUp(id int32) bool {
+	return slices.ContainsFunc(p.brokers, func(b client.BrokerInfo) bool { return b.ID == id && !b.Fenced })
+}
+
+func (p *placement) isMoving(m balance.Move) bool {
+	_, moving := p.moving[partitionOf(m)]
+	return moving
+}
+
+// state returns the state of a move's partition, or false if its topic was deleted.
+func (p *placement) state(m balance.Move) (client.PartitionState, bool) {
+	t := p.topics[m.Topic]
+	if t == nil || int(m.Partition) >= len(t.Partitions) {
+		return client.PartitionState{}, false
+	}
+	return t.Partitions[m.Partition], true
+}
+
+// inProgress returns the moves that have started, sorted by partition.
+func (p *placement) inProgress() []balance.Move {
+	moves := slices.SortedFunc(maps.Values(p.moving), func(a, b balance.Move) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	sizes := inspect.PartitionSizes(p.dirs)
+	for n, m := range moves {
+		moves[n].Bytes = sizes[partitionOf(m)]
+	}
+	return moves
+}
+
+// obstacle says why a move can't make progress, or returns "".
+func (p *placement) obstacle(m balance.Move) string {
+	if state, exists := p.state(m); exists && state.Leader < 0 {
+		return "the partition has no leader"
+	}
+	for _, id := range except(m.To, m.From) {
+		if !p.isUp(id) {
+			return fmt.Sprintf("broker %d is down", id)
+		}
+	}
+	return ""
+}
+
+// copied returns how many of a move's bytes have reached the new replicas.
+func (p *placement) copied(m balance.Move) (bytes int64) {
+	added := except(m.To, m.From)
+	for _, d := range p.dirs {
+		if slices.Contains(added, d.Broker) {
+			bytes += min(d.Topics[m.Topic][m.Partition].Size, m.Bytes)
+		}
+	}
+	return bytes
+}
+
+// unlimitedRoom is the room of a broker that doesn't report its disk space.
+const unlimitedRoom = math.MaxInt64 / 2
+
+// candidates describes the brokers for package balance.
+func (p *placement) candidates() []balance.Broker {
+	var brokers []balance.Broker
+	for _, info := range p.brokers {
+		b := balance.Broker{ID: info.ID, Rack: info.Rack, Down: info.Fenced, Cordoned: true}
+		for _, d := range p.dirs {
+			if d.Broker != b.ID || d.Err != nil || d.IsCordoned {
+				continue
+			}
+			b.Cordoned = false
+			if d.TotalBytes > 0 {
+				b.Room += balance.Room(d.UsableBytes, d.Size())
+			} else {
+				b.Room = unlimitedRoom
+			}
+		}
+		brokers = append(brokers, b)
+	}
+	return brokers
+}
+
+// partitions describes the partitions for package balance, as they will be after the moves in progress.
+// Partitions without a leader are pinned, because there is nothing to copy from.
+func (p *placement) partitions() []balance.Partition {
+	sizes := inspect.PartitionSizes(p.dirs)
+	var partitions []balance.Partition
+	for _, name := range slices.Sorted(maps.Keys(p.topics)) {
+		for n, state := range p.topics[name].Partitions {
+			at := client.Partition{Topic: name, Partition: int32(n)}
+			replicas := state.Replicas
+			if m, moving := p.moving[at]; moving {
+				replicas = m.To
+			}
+			partitions = append(partitions, balance.Partition{Topic: name, Partition: at.Partition, Replicas: replicas, Bytes: sizes[at], Pinned: state.Leader < 0})
+		}
+	}
+	return partitions
+}
+
+// movePlan is what a command is going to move.
+type movePlan struct {
+	moves []balance.Move
+	// incomplete says why the moves won't fully reach the command's goal, or is nil. They are still worth making.
+	incomplete error
+}
+
+func (p *placement) planRebalance() (movePlan, error) {
+	brokers, partitions := p.candidates(), p.partitions()
+	var plan movePlan
+	for _, x := range partitions {
+		for _, id := range x.Replicas {
+			if !p.isUp(id) {
+				return plan, fmt.Errorf("broker %d is down and has a replica of %s-%d: start it, or drain it first", id, x.Topic, x.Partition)
+			}
+		}
+		if x.Pinned {
+			return plan, leaderlessError(x)
+		}
+	}
+	plan.moves = balance.Rebalance(brokers, partitions)
+	if limitedByRoom(brokers, partitions, plan.moves) {
+		plan.incomplete = errors.New("the replicas can't be spread evenly, because a broker must keep a tenth of its space free: " +
+			"check the disks with `leat cluster brokers`, free some space, and run the command again")
+	}
+	return plan, nil
+}
+
+// limitedByRoom reports whether a rebalance would go beyond some moves if the disks were larger. It changes its arguments.
+func limitedByRoom(brokers []balance.Broker, partitions []balance.Partition, moves []balance.Move) bool {
+	for n := range brokers {
+		brokers[n].Room = unlimitedRoom
+	}
+	targets := map[client.Partition][]int32{}
+	for _, m := range moves {
+		targets[partitionOf(m)] = m.To
+	}
+	for n, x := range partitions {
+		if to, moved := targets[client.Partition{Topic: x.Topic, Partition: x.Partition}]; moved {
+			partitions[n].Replicas = to
+		}
+	}
+	return len(balance.Rebalance(brokers, partitions)) > 0
+}
+
+func (p *placement) isRegistered(id int32) bool {
+	return slices.ContainsFunc(p.brokers, func(b client.BrokerInfo) bool { return b.ID == id })
+}
+
+// planDrain also accepts a broker that was unregistered while it still had replicas.
+func (p *placement) planDrain(id int32) (plan movePlan, err error) {
+	partitions := p.partitions()
+	known := p.isRegistered(id)
+	for _, x := range partitions {
+		if !slices.Contains(x.Replicas, id) {
+			continue
+		}
+		known = true
+		if x.Pinned && plan.incomplete == nil {
+			plan.incomplete = leaderlessError(x)
+		}
+	}
+	if !known {
+		return plan, fmt.Errorf("broker %d is not registered in this cluster", id)
+	}
+	plan.moves, err = balance.Drain(p.candidates(), partitions, id)
+	return plan, err
+}
+
+func (p *placement) planFactor(topics []string, factor int) (movePlan, error) {
+	for _, name := range topics {
+		if p.topics[name] == nil {
+			return movePlan{}, fmt.Errorf("topic %q: %w", name, client.ErrUnknownTopic)
+		}
+	}
+	partitions := p.partitions()
+	for _, x := range partitions {
+		if x.Pinned && slices.Contains(topics, x.Topic) {
+			return movePlan{}, leaderlessError(x)
+		}
+	}
+	moves, err := balance.SetFactor(p.candidates(), partitions, topics, factor)
+	for _, m := range moves {
+		state, _ := p.state(m)
+		lagging := except(m.To, state.ISR)
+		dropsInSync := len(except(state.ISR, m.To)) > 0
+		if dropsInSync && len(lagging) > 0 && !p.isMoving(m) {
+			return movePlan{}, fmt.Errorf("%s-%d would lose an in-sync replica while its replica on broker %d is behind: wait until that replica has caught up",
+				m.Topic, m.Partition, lagging[0])
+		}
+	}
+	return movePlan{moves: moves}, err
+}
+
+func leaderlessError(x balance.Partition) error {
+	return fmt.Errorf("%s-%d can't be moved, because it has no leader: start its brokers %v, and run the command again", x.Topic, x.Partition, x.Replicas)
+}
