@@ -96,6 +96,9 @@ func (p *placement) obstacle(m balance.Move) string {
 			return fmt.Sprintf("broker %d is down", id)
 		}
 	}
+	if !slices.ContainsFunc(m.To, p.isUp) {
+		return fmt.Sprintf("brokers %v are down", m.To)
+	}
 	return ""
 }
 

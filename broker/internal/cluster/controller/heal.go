@@ -95,7 +95,7 @@ func (c *Controller) cancelMovesTo(dead int32) {
 	var changes []metadata.Change
 	var cancelled []metadata.TopicPartition
 	for t, p := range c.image.Partitions() {
-		if p.Leader < 0 || !slices.Contains(p.Adding, dead) {
+		if p.Leader < 0 || !moveWaitsFor(p, dead) {
 			continue
 		}
 		change, refusal := cancel(p, editPartition(t.ID, p, c.rules(t)))
@@ -109,6 +109,15 @@ func (c *Controller) cancelMovesTo(dead int32) {
 		c.propose(changes)
 		c.note(MovesCancelled{Broker: dead, Partitions: cancelled})
 	}
+}
+
+// moveWaitsFor reports whether a partition is moving, and can't complete the move until a broker is in sync. That's the
+// case if the broker is being added, or if it has the only replica that will remain.
+func moveWaitsFor(p *metadata.Partition, broker int32) bool {
+	if !p.Moving() {
+		return false
+	}
+	return slices.Contains(p.Adding, broker) || slices.Equal(withoutAll(p.Replicas, p.Removing), []int32{broker})
 }
 
 // moveReplicasOff starts as many moves as Config.Moves allows.

@@ -178,6 +178,20 @@ func TestHealingReplacesAnUnregisteredBroker(t *testing.T) {
 	w.expect("1,2,4")
 }
 
+func TestHealingCancelsAMoveThatKeepsOnlyTheDeadBroker(t *testing.T) {
+	w := newHealWorld(t, "1,2,3")
+	w.dead[3] = true
+	w.catchUp() // broker 3 falls out of sync, but isn't fenced yet
+	w.do(Request{Body: &kmsg.AlterPartitionAssignmentsRequest{AllowReplicationFactorChange: true, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{
+		{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: ids("3")}}}}}})
+	if topic, _ := w.committed.Topic("t"); !topic.Partitions[0].Moving() {
+		t.Fatalf("the move isn't waiting: %+v", topic.Partitions[0])
+	}
+	w.wait(overdue)
+	w.catchUp()
+	w.expect("1,2,4")
+}
+
 func TestHealingNeedsALeader(t *testing.T) {
 	w := newHealWorld(t, "3")
 	w.dead[3] = true
