@@ -67,7 +67,7 @@ func (b *Broker) startPeers(context.Context) error {
 	}
 	b.peers = peer.NewClient(peer.Config{Self: b.self(), Address: b.membership.Address, ClusterID: b.membership.ClusterID, Logger: b.logger,
 		Keys: b.nodeSecurity.keys, TLS: b.nodeSecurity.tls,
-		Lineage: b.lineage, Judged: b.judged})
+		Lineage: b.lineage, Judged: b.obeyVerdict})
 	b.started("connections to nodes", func(context.Context) error {
 		b.peers.Close()
 		return nil
@@ -87,7 +87,7 @@ func (b *Broker) listenToNodes() error {
 		return nil
 	}
 	b.peerListener = peer.NewListener(b.internal, peer.ListenerConfig{Self: b.self(), ClusterID: b.membership.ClusterID, Logger: b.logger,
-		Keys: b.nodeSecurity.keys, TLS: b.nodeSecurity.tls, Refused: b.nodeSecurity.refused, Judge: b.judge,
+		Keys: b.nodeSecurity.keys, TLS: b.nodeSecurity.tls, Refused: b.nodeSecurity.refused, Judge: b.judgeDialer,
 		APIs:  b.internalAPIs,
 		Guest: b.acceptGuest,
 		Ended: func(from peer.Identity) { b.node.Suspicions.Raise(from.Node) },

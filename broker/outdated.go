@@ -12,6 +12,9 @@ import (
 	"github.com/leatlog/leat/broker/internal/net/peer"
 )
 
+// outdatedSuffix is appended to the name of the quorum directory when a node rejoins as a new member.
+const outdatedSuffix = ".outdated"
+
 const (
 	// greetingInterval is the time between two checks for nodes that have not seen the history of this one.
 	greetingInterval = 500 * time.Millisecond
@@ -29,7 +32,8 @@ func (b *Broker) explainOutdated(reason error) error {
 		return fmt.Errorf("%s: %s: start the node once more with --rejoin, and it will join as a new member", b.cfg.DataDir, reason)
 	}
 	return fmt.Errorf("%s: %s: start the node with its current directory if that still exists, or add --rejoin (rejoin.enable=true) "+
-		"to join the running cluster as a new member, which copies what it lacks from the other nodes", b.cfg.DataDir, reason)
+		"to join the running cluster as a new member, which copies what it lacks from the other nodes. "+
+		"If the cluster has lost its quorum, use `leat cluster quorum recover` instead", b.cfg.DataDir, reason)
 }
 
 // rejoinIfOutdated refuses an outdated directory, or sets its metadata log aside. The node then gets a new
@@ -47,7 +51,7 @@ func (b *Broker) rejoinIfOutdated() error {
 	if err := b.book.Keep(func(p *node.AddressPage) { p.BrokerEpoch = nil }); err != nil {
 		return err
 	}
-	aside := dir + ".outdated"
+	aside := dir + outdatedSuffix
 	if err := disk.RemoveAll(aside); err != nil {
 		return err
 	}
@@ -64,21 +68,21 @@ func (b *Broker) lineage() peer.Lineage {
 	return peer.Lineage{History: b.book.Page().History, Generation: b.node.Log.Generation()}
 }
 
-// judge implements peer.ListenerConfig.Judge.
-func (b *Broker) judge(dialer peer.Identity, lineage peer.Lineage) peer.Verdict {
+// judgeDialer implements peer.ListenerConfig.Judge.
+func (b *Broker) judgeDialer(dialer peer.Identity, lineage peer.Lineage) peer.Verdict {
 	switch order := b.node.Log.CompareGeneration(lineage.Generation); {
 	case order < 0:
 		b.fail(node.ErrOldGeneration)
-		return peer.ListenerOutdated
+		return peer.ListenerMissedRecovery
 	case order > 0:
-		return peer.OldGeneration
+		return peer.DialerMissedRecovery
 	}
 	oldCopy, err := b.book.Witness(dialer, lineage)
 	if err != nil {
 		b.logger.Debug().Err(err).Int32("node", dialer.Node).Msg("cannot store the history of a node")
 	}
 	if oldCopy {
-		return peer.OldCopy
+		return peer.DialerIsOldCopy
 	}
 	return peer.Accepted
 }
@@ -86,10 +90,12 @@ func (b *Broker) judge(dialer peer.Identity, lineage peer.Lineage) peer.Verdict 
 // greetNodes shows the history of the data directory to all other nodes, again whenever it has grown.
 // Until this node has heard of a controller, it also asks whether it is still a member.
 func (b *Broker) greetNodes() {
-	shown, led := map[string]bool{}, false
+	shown := map[string]bool{}
+	knewController := false
 	extended := time.Now()
 	b.every("greetings", greetingInterval, func() {
-		if led = led || b.Controller() >= 0; !led {
+		knewController = knewController || b.Controller() >= 0
+		if !knewController {
 			b.membership.CheckVote()
 		}
 		if time.Since(extended) >= historyStep {
@@ -147,12 +153,12 @@ func (b *Broker) obstacle() string {
 		"If a majority has lost its disks, see `leat cluster quorum recover --help`"
 }
 
-// judged implements peer.Config.Judged.
-func (b *Broker) judged(by int32, verdict peer.Verdict) {
+// obeyVerdict implements peer.Config.Judged.
+func (b *Broker) obeyVerdict(by int32, verdict peer.Verdict) {
 	switch verdict {
-	case peer.OldCopy:
+	case peer.DialerIsOldCopy:
 		b.fail(fmt.Errorf("%w: it is an old copy, and node %d has seen a later state of it", quorum.ErrOutdated, by))
-	case peer.OldGeneration:
+	case peer.DialerMissedRecovery:
 		b.fail(node.ErrOldGeneration)
 	}
 }

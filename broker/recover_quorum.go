@@ -72,7 +72,14 @@ func (r *QuorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("there is no metadata in %s: name the --data-dir of each surviving node, and leave out empty disks", quorumDir)
 	}
-	return survivor, err
+	if err != nil {
+		return survivor, err
+	}
+	if _, err := disk.Stat(quorumDir + outdatedSuffix); err == nil && survivor.End == 0 {
+		return survivor, fmt.Errorf("a start with --rejoin has set this node's metadata aside: move %s away, and rename %s to take its place",
+			quorumDir, quorumDir+outdatedSuffix)
+	}
+	return survivor, nil
 }
 
 // Report describes the survivors, the new quorum and what may have been lost, as text for the operator.
@@ -82,7 +89,7 @@ func (r *QuorumRecovery) Report() string { return r.plan.Report() }
 // or something accepts connections at a broker's last known address. It takes up to two seconds.
 func (r *QuorumRecovery) Check() error {
 	if r.plan.MajoritySurvives() {
-		return errors.New("a majority of the voters is intact, so the quorum isn't lost: start these nodes instead")
+		return errors.New("a majority of the voters is intact, so the quorum isn't lost: start these nodes instead. If they run but elect no controller, use --force")
 	}
 	brokers := r.plan.Brokers()
 	running := make([]error, len(brokers))

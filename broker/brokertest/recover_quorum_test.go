@@ -124,7 +124,7 @@ func TestOldVotersReturnAfterAStaleRecovery(t *testing.T) {
 	_, err = admin(t, c.Addrs()[0]).CreateTopic(clusterContext(t), 1, 3, nil, "later")
 	noError(t, err)
 
-	for _, old := range []*brokertest.Broker{c.Node(1), c.Node(2)} {
+	rejoin := func(old *brokertest.Broker) {
 		wantOutdated(t, old, "the quorum has been recovered without it")
 		old.Config().Rejoin = true
 		old.Restart()
@@ -135,9 +135,18 @@ func TestOldVotersReturnAfterAStaleRecovery(t *testing.T) {
 			})
 		}
 	}
-	awaitReplicas(t, c.Node(0).Addr(), "orders")
+	rejoin(c.Node(1))
 	client.produce()
+	client.produce()
+	client.addrs = c.Addrs()[:2]
 	client.check()
+
+	// The last node returns so late that the leader has deleted every offset at which the two logs could be compared.
+	deleted, err := admin(t, client.addrs...).DeleteRecords(clusterContext(t), kadm.Offsets{"orders": {0: {Topic: "orders", At: 20}}})
+	noError(t, err)
+	noError(t, deleted.Error())
+	rejoin(c.Node(2))
+	awaitReplicas(t, c.Node(0).Addr(), "orders")
 }
 
 func TestPartitionWithoutSurvivorWaitsForTheOperator(t *testing.T) {

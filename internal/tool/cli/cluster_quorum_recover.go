@@ -41,7 +41,7 @@ copy that directory here, and copy it back afterwards.`,
 
 const stepsAfterRecovery = `The new quorum is written. Next:
 1. If you copied a quorum directory from another machine, copy it back.
-2. Start all survivors with their usual commands.
+2. Start all survivors with their usual commands, and wait until they are ready.
 3. Start each lost node with an empty directory and its old --node-id. It will copy its replicas and regain its vote.`
 
 func (o *recoverOptions) run(cmd *cobra.Command, dataDirs []string) error {
@@ -65,7 +65,7 @@ func (o *recoverOptions) run(cmd *cobra.Command, dataDirs []string) error {
 		return errors.New("nothing was changed: use --yes to form the new quorum")
 	}
 	if err := recovery.Apply(); err != nil {
-		return fmt.Errorf("%w: fix the cause, and run the same command with --force before you start any node", err)
+		return fmt.Errorf("%w: fix the cause, and run the same command again before you start any node", err)
 	}
 	_, err = fmt.Fprintln(out, stepsAfterRecovery)
 	return err

@@ -22,7 +22,7 @@ import (
 type truncatedLog struct {
 	dir       string
 	partition client.Partition
-	wholeLog  bool // a whole log was set aside after a recovery of the quorum
+	wholeLog  bool // a whole log was set aside, after a recovery of the quorum or --rejoin
 
 	first, last int64 // offsets
 	// committed has the base offsets of the batches of committed transactions.

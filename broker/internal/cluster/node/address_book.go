@@ -17,7 +17,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/broker/internal/net/gossip"
 	"github.com/leatlog/leat/broker/internal/net/peer"
-	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // AddressBook stores what a node must know after a restart: its own addresses, those of the other
@@ -41,8 +40,8 @@ type AddressPage struct {
 	BrokerEpoch *int64 `json:"broker_epoch,omitempty"`
 	// Unsynced reports whether the process with that epoch acknowledged records before it had synced them.
 	Unsynced bool `json:"unsynced,omitempty"`
-	// LogsGeneration is the generation in which this broker last started its replicas.
-	LogsGeneration metadata.Generation `json:"logs_generation,omitzero"`
+	// LogsOwner is who this broker was when it last started its replicas.
+	LogsOwner logsOwner `json:"logs_owner,omitzero"`
 	// Voted is the data directory with which this node was a voter of the metadata quorum. If an
 	// operator removes its vote, the node does not ask for another one.
 	Voted quorum.Directory `json:"voted,omitempty"`

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
@@ -27,26 +28,36 @@ func (m *MetadataLog) CompareGeneration(other *metadata.Generation) int {
 }
 
 // enterGeneration is called for each checkpoint. The first one decides which generation this node belongs to. A newer
-// generation can still reach the node afterwards, over a connection that was opened while the node was empty.
+// generation can still reach the node afterwards, over a connection that was opened while the node was empty. An older one
+// can't, because raft ignores a checkpoint with a lower offset.
 func (m *MetadataLog) enterGeneration(g metadata.Generation) error {
-	if m.CompareGeneration(&g) != 0 {
+	if m.CompareGeneration(&g) < 0 {
 		return ErrOldGeneration
 	}
 	m.generation.Store(&g)
 	return nil
 }
 
-// startReplicas starts the replicas. Normally a broker deletes the logs that the metadata has taken away from it. But a
-// new generation's metadata may be older than the logs, so the first start in that generation sets those logs aside.
+// logsOwner identifies the member of the cluster that a broker's logs belong to.
+type logsOwner struct {
+	Directory  quorum.Directory    `json:"directory"`
+	Generation metadata.Generation `json:"generation,omitzero"`
+}
+
+// startReplicas starts the replicas. Normally a broker deletes the logs that the metadata has taken away from it. But
+// after a recovery of the quorum, or after the node has rejoined as a new member, the metadata may know nothing of the
+// records in those logs. So the first start after either event sets them aside instead.
 func (n *Node) startReplicas(image *metadata.Image) error {
 	book := n.cfg.Membership.cfg.Book
-	if book.Page().LogsGeneration != image.Generation() {
+	owner := logsOwner{n.cfg.Membership.Outcome().Directory, image.Generation()}
+	previous := cmp.Or(book.Page().LogsOwner, logsOwner{Directory: owner.Directory})
+	if previous != owner {
 		if err := n.Replicas.SetAsideUnassigned(image); err != nil {
 			return err
 		}
-		if err := book.Keep(func(p *AddressPage) { p.LogsGeneration = image.Generation() }); err != nil {
-			return err
-		}
+	}
+	if err := book.Keep(func(p *AddressPage) { p.LogsOwner = owner }); err != nil {
+		return err
 	}
 	return n.Replicas.Start(image)
 }

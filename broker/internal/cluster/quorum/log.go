@@ -39,6 +39,9 @@ func openDisk(cfg *Config) (*disk, *checkpoint, error) {
 	if err := cfg.FS.SyncDir(path.Dir(cfg.Dir)); err != nil {
 		return nil, nil, fmt.Errorf("quorum: %w", err)
 	}
+	if err := removeOrigin(cfg.FS, cfg.Dir); err != nil {
+		return nil, nil, fmt.Errorf("quorum: %w", err)
+	}
 	start, damaged, err := newestCheckpoint(cfg.FS, cfg.Dir)
 	if err != nil {
 		return nil, nil, err

@@ -212,7 +212,7 @@ func (m *Member) send(messages []*raftpb.Message) {
 		return
 	}
 	for _, message := range messages {
-		if replicaOf(message.GetTo()).vacant() {
+		if replicaOf(message.GetTo()).Vacant() {
 			continue
 		}
 		if message.GetType() == raftpb.MsgSnap {

@@ -15,12 +15,19 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// This file reads and replaces the files of a stopped member, for package recovery.
+// This file reads the files of a stopped member, for package recovery.
 
 // Salvaged is what can be read from the directory of a stopped member.
 type Salvaged struct {
 	Replica Replica
 	Cluster string
+	Log
+	// Defect says why the member can't continue in its old quorum. It is nil if the directory is intact.
+	Defect error
+}
+
+// Log is the content of a metadata log.
+type Log struct {
 	// Snapshot is the state in the newest intact checkpoint, and Entries are the proposals that follow it. The last
 	// entries may or may not have been committed: the directory doesn't say.
 	Snapshot []byte
@@ -31,13 +38,11 @@ type Salvaged struct {
 	LastEpoch int32
 	// Seats are the voters and the vacant seats at End, sorted by node.
 	Seats []Replica
-	// Defect says why the member can't start from this directory. It is nil if the directory is intact.
-	Defect error
 }
 
 // Compare orders logs as a raft election does. The greater log contains every entry that the other one knows to be committed.
-func (s *Salvaged) Compare(other *Salvaged) int {
-	return cmp.Or(cmp.Compare(s.LastEpoch, other.LastEpoch), cmp.Compare(s.End, other.End))
+func (l *Log) Compare(other *Log) int {
+	return cmp.Or(cmp.Compare(l.LastEpoch, other.LastEpoch), cmp.Compare(l.End, other.End))
 }
 
 // Salvage reads as much as it can from dir. It needs the member's identity and an intact checkpoint, and reports any
@@ -51,6 +56,11 @@ func Salvage(env storage.Env, dir string) (*Salvaged, error) {
 		return nil, fmt.Errorf("quorum: %s: %w", path.Join(dir, formationFile), fs.ErrNotExist)
 	}
 	s := &Salvaged{Replica: Replica{formation.Node, formation.Directory}, Cluster: formation.Cluster}
+	if origin, found, err := readOrigin(env.FS, dir); found || err != nil {
+		s.Log = origin
+		s.Defect = errors.New("recovered before, but not started since")
+		return s, err
+	}
 	start, _, err := newestCheckpoint(env.FS, dir)
 	if err != nil || start == nil {
 		return s, err
@@ -104,8 +114,8 @@ func checkPromises(disk vfs.FS, dir string, end int64) error {
 }
 
 // add extends the salvaged log by one entry of raft.
-func (s *Salvaged) add(e *raftpb.Entry, seats seatSet) error {
-	s.End, s.LastEpoch = int64(e.GetIndex()), int32(e.GetTerm())
+func (l *Log) add(e *raftpb.Entry, seats seatSet) error {
+	l.End, l.LastEpoch = int64(e.GetIndex()), int32(e.GetTerm())
 	if e.GetType() != raftpb.EntryNormal {
 		return seats.apply(e)
 	}
@@ -116,7 +126,7 @@ func (s *Salvaged) add(e *raftpb.Entry, seats seatSet) error {
 	if err != nil {
 		return fmt.Errorf("quorum: entry %d: %w", e.GetIndex(), err)
 	}
-	s.Entries = append(s.Entries, Entry{Offset: s.End - 1, Epoch: s.LastEpoch, Timestamp: timestamp, Value: value})
+	l.Entries = append(l.Entries, Entry{Offset: l.End - 1, Epoch: l.LastEpoch, Timestamp: timestamp, Value: value})
 	return nil
 }
 
@@ -141,55 +151,4 @@ func (s seatSet) apply(e *raftpb.Entry) error {
 
 func (s seatSet) sorted() []Replica {
 	return slices.SortedFunc(maps.Keys(s), func(a, b Replica) int { return cmp.Compare(a.Node, b.Node) })
-}
-
-// Seed is the starting point of a new quorum. All its members must get the same Seed.
-type Seed struct {
-	// Snapshot is the state before the offset End. End and Epoch must be higher than any that the members have seen.
-	Snapshot []byte
-	End      int64
-	Epoch    int32
-
-	Voters, Learners []Replica
-	// VacantSeats are the nodes that will regain their votes when they join with a new directory.
-	VacantSeats []int32
-}
-
-// Install replaces the metadata log in dir with the seed. Writing the checkpoint is the atomic step: if Install is
-// interrupted, the directory has either its old log or the seed.
-func (s *Seed) Install(disk vfs.FS, dir string) error {
-	c := s.checkpoint()
-	if err := writeVotes(disk, dir, c.term, 0); err != nil {
-		return err
-	}
-	if err := writeCheckpoint(disk, dir, c); err != nil {
-		return err
-	}
-	if err := vfs.ReplaceFile(disk, dir, EndFile, encodeLogEnd(c.index)); err != nil {
-		return err
-	}
-	checkpoints, err := checkpointNames(disk, dir)
-	if err != nil {
-		return err
-	}
-	for _, name := range append(checkpoints, logName, OutdatedFile) {
-		if name != c.name() {
-			err = errors.Join(err, disk.RemoveAll(path.Join(dir, name)))
-		}
-	}
-	return errors.Join(err, disk.SyncDir(dir))
-}
-
-func (s *Seed) checkpoint() *checkpoint {
-	members := &raftpb.ConfState{}
-	for _, r := range s.Voters {
-		members.Voters = append(members.Voters, r.raftID())
-	}
-	for _, r := range s.Learners {
-		members.Learners = append(members.Learners, r.raftID())
-	}
-	for _, node := range s.VacantSeats {
-		members.Learners = append(members.Learners, Replica{node, vacantDirectory}.raftID())
-	}
-	return &checkpoint{index: uint64(s.End), term: uint64(s.Epoch), voters: members, state: s.Snapshot}
 }

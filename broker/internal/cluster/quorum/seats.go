@@ -20,7 +20,8 @@ import (
 // vacantDirectory is the directory of the placeholder replica that stands for a vacant seat.
 const vacantDirectory Directory = math.MaxUint32
 
-func (r Replica) vacant() bool { return r.Directory == vacantDirectory }
+// Vacant reports whether r is the placeholder of a vacant seat.
+func (r Replica) Vacant() bool { return r.Directory == vacantDirectory }
 
 // seats returns the voters and the placeholders of the vacant seats.
 func (m *Member) seats() []Replica { return seatsOf(m.voters) }
@@ -28,7 +29,7 @@ func (m *Member) seats() []Replica { return seatsOf(m.voters) }
 func seatsOf(members *raftpb.ConfState) []Replica {
 	seats := replicasOf(members.GetVoters())
 	for _, r := range replicasOf(members.GetLearners()) {
-		if r.vacant() {
+		if r.Vacant() {
 			seats = append(seats, r)
 		}
 	}

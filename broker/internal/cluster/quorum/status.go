@@ -22,7 +22,7 @@ type Status struct {
 func (s Status) Seats() (seats, observers []ReplicaStatus) {
 	seats = slices.Clone(s.Voters)
 	for _, r := range s.Learners {
-		if r.vacant() {
+		if r.Vacant() {
 			seats = append(seats, r)
 		} else {
 			observers = append(observers, r)

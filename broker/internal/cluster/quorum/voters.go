@@ -39,7 +39,7 @@ type voterChange struct {
 // Members returns the applied voters and learners. Learners have the log but no vote.
 func (m *Member) Members() (voters, learners []Replica) {
 	learners = replicasOf(slices.Concat(m.voters.GetLearners(), m.voters.GetLearnersNext()))
-	return replicasOf(m.voters.GetVoters()), slices.DeleteFunc(learners, Replica.vacant)
+	return replicasOf(m.voters.GetVoters()), slices.DeleteFunc(learners, Replica.Vacant)
 }
 
 func (m *Member) self() Replica { return Replica{m.cfg.NodeID, m.cfg.Directory} }
@@ -270,7 +270,7 @@ func (m *Member) setVoters(state *raftpb.ConfState) {
 	m.heard = map[uint64]int{}
 	for _, ids := range [][]uint64{state.GetVoters(), state.GetVotersOutgoing(), state.GetLearners()} {
 		for _, id := range ids {
-			if !replicaOf(id).vacant() {
+			if !replicaOf(id).Vacant() {
 				m.heard[id] = m.ticks
 			}
 		}

@@ -11,8 +11,9 @@
 //
 // # The rules
 //
-//  1. The most complete log wins, by raft's own ordering. It contains everything that any survivor has acted on. Its
-//     last entries may not have been committed, but a raft leader would commit them too, so they are kept.
+//  1. The most complete log wins, by raft's own ordering. Unless a log is damaged, the winner contains everything that
+//     any survivor has acted on. Its last entries may not have been committed, but a raft leader would commit them
+//     too, so they are kept.
 //  2. The new quorum starts a new [metadata.Generation]. Nodes compare generations when they connect, and the node
 //     with the older one stops as outdated (node.MetadataLog.CompareGeneration). So a lost voter can never bring back
 //     its old metadata. It can only join as a new member.

@@ -47,6 +47,7 @@ func (p *Plan) startGeneration(now time.Time) error {
 	if err != nil {
 		return err
 	}
+	// The counters skip what the previous generation could have used in its lifetime.
 	jump := int64(generation.FirstEpoch-p.image.Generation().FirstEpoch) * countsPerEpoch
 
 	changes := []metadata.Change{
@@ -84,13 +85,13 @@ func (p *Plan) asAfterCrash(topic metadata.UUID, partition *metadata.Partition, 
 
 	// The controller waits for the replicas in LastKnownELR, so that list must have no lost ones.
 	copies := p.survivingCopies(partition)
-	next.LastKnownELR = copies.inSync
-	if len(copies.inSync) == 0 {
+	if len(copies.inSync) > 0 {
+		next.LastKnownELR = copies.inSync
+		next.Doubtful = slices.DeleteFunc(slices.Clone(partition.Doubtful), func(id int32) bool { return !p.keptItsLogs(id) })
+	} else {
 		next.LastKnownELR = copies.behind
+		next.Doubtful = copies.behind
 	}
-	next.Doubtful = slices.DeleteFunc(slices.Clone(next.LastKnownELR), func(id int32) bool {
-		return slices.Contains(copies.inSync, id) && !slices.Contains(partition.Doubtful, id)
-	})
 	return next
 }
 
@@ -105,7 +106,7 @@ func (p *Plan) survivingCopies(partition *metadata.Partition) copies {
 	inSync := slices.Concat(partition.ISR, partition.ELR, partition.LastKnownELR)
 	for _, id := range partition.Replicas {
 		switch {
-		case !p.survives(id):
+		case !p.keptItsLogs(id):
 		case slices.Contains(inSync, id):
 			c.inSync = append(c.inSync, id)
 		default:

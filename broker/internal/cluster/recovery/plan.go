@@ -41,12 +41,12 @@ func NewPlan(survivors []Survivor, now time.Time) (*Plan, error) {
 	if err := checkSurvivors(survivors); err != nil {
 		return nil, err
 	}
-	best := slices.MaxFunc(survivors, func(a, b Survivor) int { return a.Compare(b.Salvaged) })
+	best := slices.MaxFunc(survivors, func(a, b Survivor) int { return a.Compare(&b.Log) })
 	image, err := replay(best.Salvaged)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", best.Dir, err)
 	}
-	p := &Plan{survivors: survivors, best: best, image: image}
+	p := &Plan{survivors: survivors, best: best, image: image, seed: quorum.Seed{Origin: best.Log}}
 	if err := p.startGeneration(now); err != nil {
 		return nil, err
 	}
@@ -120,23 +120,34 @@ func (p *Plan) survives(node int32) bool {
 	return slices.ContainsFunc(p.survivors, func(s Survivor) bool { return s.Replica.Node == node })
 }
 
+// keptItsLogs reports whether a broker survives with the directory that the metadata describes. A replacement disk may
+// have received metadata without having registered yet, and then it has none of its predecessor's records.
+func (p *Plan) keptItsLogs(node int32) bool {
+	if b, registered := p.image.Broker(node); registered {
+		if directory, known := quorum.DirectoryOf(b.Directory); known {
+			return slices.ContainsFunc(p.survivors, func(s Survivor) bool { return s.Replica == quorum.Replica{Node: node, Directory: directory} })
+		}
+	}
+	return p.survives(node)
+}
+
 // MajoritySurvives reports whether enough voters are intact to elect a controller without any recovery.
 func (p *Plan) MajoritySurvives() bool {
+	voters := slices.DeleteFunc(slices.Clone(p.best.Seats), quorum.Replica.Vacant)
 	intact := 0
 	for _, s := range p.survivors {
-		sameGeneration := s.LastEpoch >= p.image.Generation().FirstEpoch
-		if s.Defect == nil && sameGeneration && slices.Contains(p.best.Seats, s.Replica) {
+		missedRecovery := s.LastEpoch < p.image.Generation().FirstEpoch
+		if s.Defect == nil && !missedRecovery && slices.Contains(voters, s.Replica) {
 			intact++
 		}
 	}
-	return 2*intact > len(p.best.Seats)
+	return 2*intact > len(voters)
 }
 
 // Brokers returns the registered brokers, including the lost ones.
 func (p *Plan) Brokers() []metadata.Broker { return p.image.Brokers() }
 
 // Apply replaces the metadata log of every survivor. If it fails halfway, make a new plan for the same survivors.
-// That plan will continue from a directory that has already been rewritten.
 func (p *Plan) Apply() error {
 	for _, s := range p.survivors {
 		if err := p.seed.Install(s.FS, s.Dir); err != nil {

@@ -36,6 +36,7 @@ func stoppedNode(t *testing.T, node, epoch int32, end int64) Survivor {
 	image, _, err := metadata.Empty().Apply(end-1, epoch, []metadata.Change{
 		&metadata.ClusterChange{ID: "cluster", NextBrokerEpoch: 9},
 		&metadata.ProducerIDsChange{Next: 3000},
+		(&metadata.Broker{ID: 3, Directory: replica(3).Directory.ID()}).Change(),
 		&metadata.TopicChange{Name: fmt.Sprint("from-", node), ID: topic},
 		(&metadata.Partition{ID: 0, Replicas: []int32{1, 3, 4}, ISR: []int32{1, 3}, Leader: 1, LeaderEpoch: 70}).Change(topic),
 		(&metadata.Partition{ID: 1, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}, Leader: 2}).Change(topic),
@@ -52,6 +53,13 @@ func stoppedNode(t *testing.T, node, epoch int32, end int64) Survivor {
 	if err := errors.Join(formation.See([]quorum.Candidate{{Cluster: "cluster"}}), seed.Install(disk, "quorum")); err != nil {
 		t.Fatal(err)
 	}
+	return started(disk)
+}
+
+// started reads a directory as a recovery would find it after the node has run.
+func started(disk vfs.FS) Survivor {
+	_ = disk.Remove("quorum/before-recovery.json") // an earlier call may have removed it
+	_ = disk.SyncDir("quorum")
 	return read(disk)
 }
 
@@ -63,9 +71,9 @@ func recovered(t *testing.T, now time.Time, survivors ...Survivor) *metadata.Ima
 	if err := must(NewPlan(survivors, now)).Apply(); err != nil {
 		t.Fatal(err)
 	}
-	first := read(survivors[0].FS)
+	first := started(survivors[0].FS)
 	for _, s := range survivors {
-		if after := read(s.FS); after.Defect != nil || !slices.Equal(after.Snapshot, first.Snapshot) {
+		if after := started(s.FS); after.Defect != nil || !slices.Equal(after.Snapshot, first.Snapshot) {
 			t.Fatalf("node %d differs from the first survivor, or has a defect: %v", s.Replica.Node, after.Defect)
 		}
 	}
@@ -151,6 +159,24 @@ func TestInterruptedRecoveryCanBeRepeated(t *testing.T) {
 		if topic.Name != "from-4" || !slices.Equal(topic.Partitions[0].LastKnownELR, []int32{3}) {
 			t.Fatalf("after a failure at operation %d: %+v", failAt, topic)
 		}
+	}
+}
+
+func TestRecoveryCanBeRepeatedWithAForgottenSurvivor(t *testing.T) {
+	first := stoppedNode(t, 3, 5, 100)
+	if err := must(NewPlan([]Survivor{first}, today)).Apply(); err != nil {
+		t.Fatal(err)
+	}
+	if got := recovered(t, today.Add(time.Minute), read(first.FS), stoppedNode(t, 4, 5, 101)).Topics()[0].Name; got != "from-4" {
+		t.Errorf("picked %s, although node 4 has the longer log", got)
+	}
+}
+
+func TestReplacementDoesNotCountAsItsPredecessor(t *testing.T) {
+	replacement := stoppedNode(t, 3, 5, 100)
+	replacement.Replica.Directory++
+	if report := must(NewPlan([]Survivor{replacement}, today)).Report(); !strings.Contains(report, "no leader:\n    from-3: 0, 1, 2\n") {
+		t.Errorf("the report doesn't say that all partitions are lost:\n%s", report)
 	}
 }
 

@@ -235,7 +235,11 @@ func (r *Replica) resetTo(offset, missing int64) error {
 func (r *Replica) restart(a *Followed, fx *Effects) error {
 	r.manager.logger.Warn().Str("topic", r.name).Int32("partition", r.partition).Int64("log_end", r.log.EndOffset()).Int64("leader_start", a.LogStart).
 		Msg("the log ends outside of the leader's log. Copying the leader's log from its start")
-	return r.startOver(a.LogStart, a.LogStart, fx)
+	missing := a.LogStart
+	if r.metadata().UncleanEpoch > max(r.log.LatestEpoch(), 0) {
+		missing = 0 // the leader may never have had these records, and the logs can no longer be compared
+	}
+	return r.startOver(a.LogStart, missing, fx)
 }
 
 // startOver empties the log and continues at the start of the leader's log.

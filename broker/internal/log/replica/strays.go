@@ -48,7 +48,7 @@ func (m *Manager) settleStrays(image *metadata.Image) error {
 }
 
 // SetAsideUnassigned sets aside every log that the image doesn't assign to this broker, so that nothing will delete
-// it. Call it before Start if the metadata may be older than the logs.
+// it. Call it before Start if the logs may have records that the metadata knows nothing of.
 func (m *Manager) SetAsideUnassigned(image *metadata.Image) error {
 	m.applyMu.Lock()
 	defer m.applyMu.Unlock()
@@ -65,7 +65,7 @@ func (m *Manager) SetAsideUnassigned(image *metadata.Image) error {
 			return err
 		}
 		m.logger.Error().Str("topic", id.Topic).Int32("partition", id.Partition).Str("kept_in", dir).
-			Msg("the recovered metadata has no replica of this partition here, so its log was set aside. " +
+			Msg("this broker has no replica of the partition any more, but its log may have unique records, so it was set aside. " +
 				"To append the records that the cluster lacks, run `leat log repair` with that directory")
 	}
 	return nil

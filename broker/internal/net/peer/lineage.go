@@ -13,8 +13,8 @@ type Verdict string
 
 // The verdicts.
 const (
-	Accepted         Verdict = ""
-	OldCopy          Verdict = "the dialer runs from an old copy of its data directory"
-	OldGeneration    Verdict = "the quorum has been recovered without the dialer"
-	ListenerOutdated Verdict = "the quorum has been recovered without the listener"
+	Accepted               Verdict = ""
+	DialerIsOldCopy        Verdict = "the dialer runs from an old copy of its data directory"
+	DialerMissedRecovery   Verdict = "the quorum has been recovered without the dialer"
+	ListenerMissedRecovery Verdict = "the quorum has been recovered without the listener"
 )
