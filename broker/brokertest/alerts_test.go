@@ -159,14 +159,13 @@ func deadBrokerScenario(m *monitor) {
 
 	c.Restart()
 	c.inSync(3)
-	c.leat("topic delete single")
+	c.leat("topic alter single --replication-factor 3")
 }
 
 // In lostNodeScenario the cluster heals the replicas, so the operator only has to move the vote.
 func lostNodeScenario(m *monitor) {
-	c := m.startCluster(4, firstThreeVote)
+	c := m.startCluster(4, firstThreeVote, brokertest.Set("partition.heal.timeout.ms", "1000"))
 	c.leat("topic create orders --partitions 4")
-	c.leat("cluster drain 2")
 	c.Kill(1)
 	m.expect("LeatVoterMissing")
 	c.leat("cluster quorum remove 2")
@@ -206,7 +205,11 @@ func fullDisksScenario(m *monitor) {
 	c.shows("cluster brokers", "Broker 3 refuses writes, because its disk is full")
 	c.leat("topic describe orders")
 
-	fill(50, nodes[:2]...)
+	c.writeIsRefused()
+	fill(50, nodes...)
+	m.expectAfter(1) // although a write was refused within that minute
+
+	fill(99, nodes[2])
 	c.write(strings.Repeat("x", 500<<10))
 	m.expect("LeatDiskFull", "LeatUnderReplicated")
 	fill(50, nodes...)

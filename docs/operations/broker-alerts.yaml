@@ -44,11 +44,15 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of cluster {{ $labels.cluster_id }} refuse writes with acks=all, because too few replicas are in sync"
           description: "`leat cluster brokers` names the topics and the brokers. Start the brokers that are down, and add space where a disk is full."
-      # The errors also reveal a disk that reports free space, but has reached a quota or run out of inodes.
+      # The errors also reveal a disk that reports free space, but has reached a quota or run out of inodes. They stop
+      # counting as soon as a tenth of the disk has been freed.
       - alert: LeatDiskFull
         expr: |
           count by (job, cluster_id) (
-            leat_node_info and on (job, instance) (leat_disk_full == 1 or increase(leat_disk_full_errors_total[90s]) > 0)
+            leat_node_info and on (job, instance) (
+              leat_disk_full == 1
+              or (increase(leat_disk_full_errors_total[90s]) > 0 unless max_over_time(leat_disk_used_ratio[90s]) - leat_disk_used_ratio > 0.1)
+            )
           )
         for: 2m
         labels:

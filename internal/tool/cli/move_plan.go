@@ -34,7 +34,7 @@ func (s *session) placement(ctx context.Context) (*placement, error) {
 	if err != nil {
 		return nil, err
 	}
-	response, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, s)
+	response, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, s.Controller())
 	if err != nil {
 		return nil, fmt.Errorf("list reassignments: %w", err)
 	}
@@ -57,7 +57,7 @@ func except(ids, excluded []int32) []int32 {
 }
 
 func (p *placement) isUp(id int32) bool {
-	return slices.ContainsFunc(p.brokers, func(b client.BrokerInfo) bool { return b.ID == id && !b.Fenced })
+	return slices.ContainsFunc(p.brokers, func(b client.BrokerInfo) bool { return b.ID == id && !b.Fenced && !b.Absent })
 }
 
 func (p *placement) isMoving(m balance.Move) bool {
@@ -120,7 +120,7 @@ const unlimitedRoom = math.MaxInt64 / 2
 func (p *placement) candidates() []balance.Broker {
 	var brokers []balance.Broker
 	for _, info := range p.brokers {
-		b := balance.Broker{ID: info.ID, Rack: info.Rack, Down: info.Fenced, Cordoned: true}
+		b := balance.Broker{ID: info.ID, Rack: info.Rack, Down: info.Fenced || info.Absent, Cordoned: true}
 		for _, d := range p.dirs {
 			if d.Broker != b.ID || d.Err != nil || d.IsCordoned {
 				continue

@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -15,10 +14,14 @@ import (
 // inspects reports whether a command only shows the current state. During an outage such a command doesn't wait for the
 // cluster to recover. It prints what is known, and says on the standard error what is missing.
 func inspects(cmd *cobra.Command) bool {
-	if plan := cmd.Flag("plan"); plan != nil && plan.Value.String() == "true" {
+	switch cmd.Name() {
+	case "list", "describe", "get", "brokers":
 		return true
+	case "moves":
+		return !cmd.Flags().Changed("cancel") && !cmd.Flags().Changed("throttle")
 	}
-	return slices.Contains([]string{"list", "describe", "get", "brokers"}, cmd.Name())
+	plan := cmd.Flag("plan")
+	return plan != nil && plan.Value.String() == "true"
 }
 
 // warn writes a warning to the standard error.

@@ -85,6 +85,7 @@ func TestInspectionWithoutAController(t *testing.T) {
 		"cluster quorum describe":                  "no leader, epoch",
 		"cluster quorum describe --json":           `"role": "voter"`,
 		"cluster features describe":                "metadata.version",
+		"cluster moves":                            "COPIED",
 		"topic list":                               "single",
 		"topic describe single":                    "2 of 3 partitions are unavailable",
 		"config get topic single":                  "retention.ms",
