@@ -85,11 +85,14 @@ func clusterUndrain(c *connection) *cobra.Command {
 func clusterUnregister(c *connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "unregister BROKER",
-		Short: "Remove a broker that is drained and stopped from the cluster",
+		Short: "Remove a broker that is drained and stopped from the cluster, including its vote",
 		Args:  cobra.ExactArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
 			id, err := parseID(args[0])
 			if err != nil {
+				return err
+			}
+			if err := s.removeVoteOfStopped(ctx, id); err != nil {
 				return err
 			}
 			request := kmsg.NewPtrUnregisterBrokerRequest()

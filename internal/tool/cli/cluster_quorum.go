@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -82,6 +83,37 @@ func (c *connection) changeVoter(role, result string, request func(*session, ins
 		}
 		return s.report(map[string]any{"node": id, "done": true}, "node %d is %s", id, result)
 	})
+}
+
+// removeVoteOfStopped removes a stopped broker from the voters. A running broker keeps its vote, because it will register again.
+func (s *session) removeVoteOfStopped(ctx context.Context, id int32) error {
+	brokers, err := s.Brokers(ctx)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(brokers, func(b client.BrokerInfo) bool { return b.ID == id && b.Fenced }) {
+		return nil
+	}
+	quorum, err := inspect.DescribeQuorum(ctx, s.Client)
+	if err != nil {
+		return err
+	}
+	for _, m := range quorum.Members {
+		static := m.DirectoryID == [16]byte{} // Apache Kafka can't change a quorum that is listed in its settings
+		if m.Node != id || m.Role != "voter" || static {
+			continue
+		}
+		request := &kmsg.RemoveRaftVoterRequest{VoterID: id, VoterDirectoryID: m.DirectoryID}
+		response, err := request.RequestWith(ctx, s)
+		if err == nil {
+			err = inspect.AnswerError(fmt.Sprintf("remove node %d from the quorum", id), response.ErrorCode, response.ErrorMessage)
+		}
+		if err != nil {
+			return err
+		}
+		s.cmd.PrintErrf("node %d is no longer a voter. To let an observer take its place, run `leat cluster quorum add NODE`\n", id)
+	}
+	return nil
 }
 
 func (s *session) describeQuorum(ctx context.Context) error {

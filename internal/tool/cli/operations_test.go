@@ -19,7 +19,7 @@ import (
 )
 
 // TestOperationsAsWritten runs the commands of docs/operations/brokers.md. It forms, grows, drains and upgrades a
-// cluster, and replaces nodes. Producers write after each step, and a consumer reads all records at the end.
+// cluster, replaces nodes, and recovers the quorum. Producers write after each step, and a consumer reads all records at the end.
 func TestOperationsAsWritten(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -30,12 +30,11 @@ func TestOperationsAsWritten(t *testing.T) {
 
 	// Form the cluster, and add a node.
 	w.formCluster()
-	w.run("", "leat topic create orders --partitions 6 --replication-factor 3 --config min.insync.replicas=2")
+	w.run("", "leat topic create orders --partitions 6")
 	w.produce()
 	w.broker("leat broker --data-dir d --listen 127.0.0.1:9095 --node-id 4 --gossip 127.0.0.1:7949 --join 127.0.0.1:7946,127.0.0.1:7947 --admin 127.0.0.1:9647")
 	w.ready("d")
 	w.shows(`(?m)^4 +observer`, "leat cluster quorum describe")
-	w.shows("node 4 is now a voter", "leat cluster quorum add 4")
 	w.shows("orders-", "leat cluster rebalance --plan")
 	w.shows("done", "leat cluster rebalance --run")
 	w.produce()
@@ -43,8 +42,8 @@ func TestOperationsAsWritten(t *testing.T) {
 	// Drain a node, and remove it.
 	w.shows("replicas to copy", "leat cluster drain 2")
 	w.stop(2)
-	w.shows("node 2", "leat cluster quorum remove 2")
-	w.shows("broker 2 is unregistered", "leat cluster unregister 2")
+	w.shows("(?s)no longer a voter.*broker 2 is unregistered", "leat cluster unregister 2")
+	w.shows("node 4 is now a voter", "leat cluster quorum add 4")
 	w.produce()
 
 	// Restart each node as in an upgrade, and change the format.
@@ -69,6 +68,20 @@ func TestOperationsAsWritten(t *testing.T) {
 	w.destroy(wiped)
 	w.start(wiped)
 	w.ready(wiped.name)
+	w.inSync()
+	w.produce()
+
+	// Lose two of the three disks, and recover the quorum.
+	nodes := w.running()
+	slices.SortFunc(nodes, func(a, b *walkNode) int { return int(a.id - b.id) })
+	w.destroy(nodes[1])
+	w.destroy(nodes[2])
+	w.stop(1)
+	w.recoverQuorum("leat cluster quorum recover a")
+	for _, n := range nodes {
+		w.start(n)
+		w.ready(n.name)
+	}
 	w.inSync()
 	w.produce()
 	w.consume()
