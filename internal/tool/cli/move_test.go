@@ -88,8 +88,8 @@ func TestChangeReplicationFactor(t *testing.T) {
 func TestThrottleAndCancelMoves(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
-	c := startMovingCluster(t, 3)
-	c.do("topic create orders --partitions 1 --replication-factor 2")
+	c := startMovingCluster(t, 3, brokertest.Set("default.replication.factor", "2"))
+	c.do("topic create orders --partitions 1")
 	c.produce(10_000)
 	var topic topicJSON
 	if err := json.Unmarshal([]byte(c.do("topic describe orders --json")), &topic); err != nil {
