@@ -104,10 +104,17 @@ func Place(brokers []Broker, start, count, factor int) [][]int32 {
 // Rebalance returns the moves that make a cluster follow the rules, for example after a broker was added.
 func Rebalance(brokers []Broker, partitions []Partition) []Move {
 	l := newLayout(brokers, partitions)
-	for changed := true; changed; {
-		changed = l.spreadRacks() || l.level(replicaRole{mayCopy: true}) || l.levelBytes()
+	l.levelCounts()
+	for l.untangleLeaders() {
+		l.levelCounts()
 	}
-	l.level(leaderRole{anyPartition: true})
+	withoutTrades := l.moves()
+	for l.levelBytes() {
+		l.levelCounts()
+	}
+	if l.untangleLeaders() {
+		return withoutTrades // in this rare case, even bytes conflict with even leaders, which matter more
+	}
 	return l.moves()
 }
 

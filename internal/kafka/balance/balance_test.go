@@ -302,6 +302,20 @@ func TestFourthBrokerLeadsItsShareOfEachTopic(t *testing.T) {
 	c.checkRules(t)
 }
 
+// The replicas are as even as the racks allow, but brokers 4, 5 and 7 have only two partitions among them.
+func TestLeadersAreEvenInRacksOfDifferentSizes(t *testing.T) {
+	c := &cluster{}
+	c.addBrokers(8)
+	for _, id := range []int{0, 6, 7} {
+		c.brokers[id].Rack = "small"
+	}
+	for n, replicas := range [][]int32{{0, 1}, {1, 0}, {6, 2}, {6, 3}, {4, 7}, {3, 6}, {7, 5}, {2, 0}} {
+		c.partitions = append(c.partitions, Partition{Topic: "t", Partition: int32(n), Replicas: replicas})
+	}
+	c.rebalance(t)
+	c.checkRules(t)
+}
+
 // The counts are even from the start, but all large partitions are on one broker.
 func TestLargePartitionsAreSpread(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

@@ -71,6 +71,14 @@ func keepsTopicEven(r role, s step) bool {
 	return r.count(topic.of(s.from)) > r.count(topic.of(s.to))
 }
 
+// levelCounts applies rules 2 to 4 until no step is left, and copies replicas where necessary.
+func (l *layout) levelCounts() {
+	for changed := true; changed; {
+		changed = l.spreadRacks() || l.level(replicaRole{mayCopy: true})
+	}
+	l.level(leaderRole{anyPartition: true})
+}
+
 // refine improves choices that were made one replica at a time. It adds neither copies nor partitions to the plan.
 func (l *layout) refine() {
 	l.level(replicaRole{})
