@@ -1,6 +1,7 @@
 package brokertest_test
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"sync"
@@ -75,6 +76,14 @@ func describedValue(configs kadm.ResourceConfigs, name string) string {
 	return ""
 }
 
+// joining makes a broker join the cluster of another broker.
+func joining(member *brokertest.Broker) brokertest.Option {
+	return brokertest.Configure(func(c *broker.Config) {
+		c.Gossip = "127.0.0.1:0"
+		c.Join = []string{member.Running().GossipAddr()}
+	})
+}
+
 // withLogHook calls f with each message that a broker logs, on the goroutine that logs it.
 func withLogHook(f func(message string)) brokertest.Option {
 	hook := zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) { f(message) })
@@ -129,10 +138,7 @@ func TestDefaultsFollowAGrowingCluster(t *testing.T) {
 	t.Parallel()
 	var logged loggedMessages
 	first := brokertest.Start(t, withLogHook(logged.add), brokertest.Configure(func(b *broker.Config) { b.Gossip = "127.0.0.1:0" }))
-	join := brokertest.Configure(func(b *broker.Config) {
-		b.Gossip = "127.0.0.1:0"
-		b.Join = []string{first.Running().GossipAddr()}
-	})
+	join := joining(first)
 	c := defaultsClient{t, first.Addr()}
 	c.create("one")
 	if logged.contain("fewer replicas") {
@@ -204,5 +210,39 @@ func TestStoredMinInSyncIsReportedAndCanBeRemoved(t *testing.T) {
 		t.Error("the broker has not warned about the stored value")
 	}
 	alter(kadm.DeleteConfig)
+	c.expect("orders", 3, "2")
+}
+
+// The second broker is held up just before it registers, until the third broker waits for it.
+// If the third broker served clients without waiting, the topic would get only two replicas.
+func TestNewBrokerWaitsForOthersToRegister(t *testing.T) {
+	t.Parallel()
+	first := brokertest.Start(t, brokertest.Configure(func(b *broker.Config) { b.Gossip = "127.0.0.1:0" }))
+	join := joining(first)
+	var secondLog loggedMessages
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	held, release := context.WithCancel(t.Context())
+	defer release()
+
+	starting.Go(func() {
+		brokertest.Start(t, join, withLogHook(func(message string) {
+			secondLog.add(message)
+			if message == "joined the cluster" {
+				<-held.Done()
+			}
+		}))
+	})
+	await.True(t, "the second broker to join", func() bool { return secondLog.contain("joined the cluster") })
+	third := brokertest.Start(t, join, withLogHook(func(message string) {
+		if message == "waiting for the other brokers to register" {
+			release()
+		}
+	}))
+	if held.Err() == nil {
+		t.Fatal("the third broker has not waited for the second")
+	}
+	c := defaultsClient{t, third.Addr()}
+	c.create("orders")
 	c.expect("orders", 3, "2")
 }
