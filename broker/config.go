@@ -111,6 +111,7 @@ type Config struct {
 	ignored             map[string]ignoredValue // Kafka's settings that were given but have no effect
 	overrides           []override              // settings of single listeners
 	defaultRanks        map[string]int          // which synonym set a default of Topics.Defaults
+	emptyRack           bool                    // broker.rack was given without a value
 }
 
 // tuning has the settings that few programs change. They use [Config.Set] for that.
@@ -295,6 +296,11 @@ func (c *Config) Set(name, value string) error {
 		if value = same; value == "" {
 			return nil
 		}
+	}
+	if name == "broker.rack" && value == "" {
+		// This usually comes from a variable that is unset, such as the zone in our Kubernetes manifest.
+		c.emptyRack = true
+		return nil
 	}
 	table := c.settings()
 	if n := slices.IndexFunc(table, func(s setting) bool { return s.name == name }); n >= 0 {

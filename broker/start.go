@@ -41,6 +41,10 @@ func (e Environment) withDefaults() Environment {
 // start starts the parts in order. Shutdown stops them, also after an error.
 func (b *Broker) start(ctx context.Context) error {
 	b.warnAboutIgnoredSettings()
+	if b.cfg.emptyRack && b.cfg.Rack == "" {
+		b.logger.Warn().Msg("broker.rack is empty, so all replicas of a partition may end up in one zone. Set it to this node's zone. " +
+			"On Kubernetes, check that the pod has the label topology.kubernetes.io/zone")
+	}
 	if !*b.cfg.tuning.Limits.ValidateBatches {
 		b.logger.Warn().Msg("batch.validation.enable is false: a faulty producer can store records that consumers cannot read")
 	}

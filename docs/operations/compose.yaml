@@ -17,7 +17,6 @@ x-broker: &broker
     - --join=leat-1:7946,leat-2:7946,leat-3:7946
     - --bootstrap-expect=3
     - --set=gossip.encryption.key.file=/etc/leat/gossip.key
-    - --set=controller.quorum.auto.join.enable=true
 
 services:
   key: # creates the key of the cluster at the first start

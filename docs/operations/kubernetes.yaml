@@ -72,14 +72,16 @@ spec:
             - --gossip=$(POD_IP):7946
             - --join=leat-1.leat:7946,leat-2.leat:7946,leat-3.leat:7946
             - --bootstrap-expect=3
+            - --set=broker.rack=$(ZONE)
             - --set=inter.node.listener=$(POD_IP):9093
             - --set=gossip.encryption.key.file=/etc/leat/gossip.key # a changed secret needs no restart
-            - --set=controller.quorum.auto.join.enable=true # a node that lost its disk votes again
           env:
             - {name: NODE_ID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            # Kubernetes 1.35 and later copy this label from the node. Without the label, the broker has no rack and logs a warning.
+            - {name: ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
           ports:
             - {name: clients, containerPort: 9092}
             - {name: nodes, containerPort: 9093}
