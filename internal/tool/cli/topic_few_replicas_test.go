@@ -22,4 +22,6 @@ func TestTopicCommandsWarnAboutFewReplicas(t *testing.T) {
 			t.Errorf("leat %s does not show the remedy:\n%s", command, out)
 		}
 	}
+	l.run("", strings.Fields(remedy)[1:]...)
+	waitUntil(t, "the warning to end", func() bool { return !strings.Contains(l.run("", "topic", "list"), "warning") })
 }
