@@ -31,12 +31,15 @@ func findCoordinator(h *Handler, _ context.Context, request *wire.Request, respo
 		respond(wire.Response{Body: out})
 	}
 	topic, ok := coordinatorTopics[body.CoordinatorType]
-	if _, exists := h.Image().Topic(topic); exists || !ok {
+	if _, exists := h.Image().Topic(topic); exists || !ok || h.withoutController() {
 		answer()
 		return
 	}
 	h.createInternalTopic(request, topic, answer)
 }
+
+// withoutController reports whether an attempt to create a topic would only keep the client waiting.
+func (h *Handler) withoutController() bool { return h.LostController != nil && h.LostController() }
 
 // coordinatorTopics are the topics in which the coordinators store their state.
 var coordinatorTopics = map[int8]string{wire.GroupCoordinator: metadata.OffsetsTopic, wire.TransactionCoordinator: metadata.TransactionsTopic}
@@ -79,7 +82,7 @@ func (h *Handler) coordinator(kind int8, key, listener string) kmsg.FindCoordina
 	image := h.Image()
 	topic, ok := image.Topic(name)
 	if !ok || len(topic.Partitions) == 0 {
-		return fail(kerr.CoordinatorNotAvailable, name+" is being created")
+		return fail(kerr.CoordinatorNotAvailable, "the controller has not created "+name+" yet")
 	}
 	p := &topic.Partitions[h.Groups.PartitionFor(key, int32(len(topic.Partitions)))]
 	if b, ok := image.Broker(p.Leader); ok && !b.Fenced {

@@ -39,6 +39,8 @@ type Dependencies struct {
 	Partitions   Partitions
 	Groups       Groups
 	Transactions Transactions
+	// LostController reports whether there has been no controller for longer than an election takes. It may be nil.
+	LostController func() bool
 	// ProducerIDs can be shared, for example with the transaction coordinator.
 	ProducerIDs *ProducerIDs
 	// Nodes means that the handler serves the inter-node listener, with additional APIs. Controller

@@ -26,7 +26,7 @@ func (l *leat) runApp(id, in string) (stop func()) {
 		l.t.Fatal(err)
 	}
 	running := make(chan struct{}, 100)
-	app, err := stream.New(p, stream.Config{AppID: id, Bootstrap: []string{l.addr}, Query: stream.QueryPort{Listen: "127.0.0.1:0"}, CommitInterval: 20 * time.Millisecond,
+	app, err := stream.New(p, stream.Config{AppID: id, Bootstrap: strings.Split(l.addr, ","), Query: stream.QueryPort{Listen: "127.0.0.1:0"}, CommitInterval: 20 * time.Millisecond,
 		OnState: func(_, to stream.State) {
 			if to == stream.Running {
 				running <- struct{}{}

@@ -99,4 +99,33 @@ func TestInspectionWithoutAController(t *testing.T) {
 		"user list":                                "USER",
 		"quota list":                               "may be incomplete",
 	})
+
+	// No transaction has run, so the coordinators' topic is missing. The broker says so, and doesn't let the request time out.
+	noError(t, hung.Close())
+	r.refused("coordinator is not available", "txn", "describe", "billing")
+}
+
+// Only the coordinator of the app's group survives.
+func TestAppInspectionWithoutAController(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	r := newReplicated(t, 3)
+	r.run("a\nb\n", "produce", "orders")
+	stop := r.runApp("shop", "orders")
+	waitUntil(t, "the app has caught up", func() bool {
+		app := r.describeApp("shop")
+		return len(app.Sources) > 0 && app.Lag == 0
+	})
+	stop()
+	c, err := client.New(client.Config{Bootstrap: r.cluster.Addrs()})
+	noError(t, err)
+	defer c.Close()
+	group, err := c.DescribeGroup(t.Context(), "shop")
+	noError(t, err)
+	for i, id := range r.ids {
+		if id != group.Coordinator {
+			r.cluster.Kill(i)
+		}
+	}
+	r.wantOutputs(map[string]string{"app list": "\nshop ", "app describe shop": "app shop, stopped"})
 }

@@ -263,7 +263,7 @@ func (n *Node) dependencies() handler.Dependencies {
 	c := n.Coordinators
 	return handler.Dependencies{NodeID: n.ID, Image: n.Log.Published, AwaitImage: n.Log.When, Now: n.cfg.Now, Go: n.cfg.Go,
 		Logger: n.cfg.Logger, Controller: n, Partitions: partitions{n.Replicas, n.cluster}, Groups: c.Groups, Transactions: c.Transactions,
-		ProducerIDs: n.ids, LogDirs: n.logDirs, CheckLogs: n.checkLogs, Config: n.cfg.Handlers}
+		ProducerIDs: n.ids, LogDirs: n.logDirs, CheckLogs: n.checkLogs, LostController: n.lostController, Config: n.cfg.Handlers}
 }
 
 // replicaLink implements [replica.Cluster].
