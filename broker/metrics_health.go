@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -24,7 +25,10 @@ func (m healthMetrics) Collect(out chan<- prometheus.Metric) {
 		return prometheus.Labels{"cluster_id": clusterID, "node_id": fmt.Sprint(id)}
 	}
 	gauge("node_info", ofNode(b.node.ID), 1, "Always 1. The labels identify this node and its cluster.")
-	gauge("controller_known", ofCluster, truth(b.node.KnowsController()), "1 while this node is in contact with an active controller.")
+	gauge("controller_known", ofCluster, truth(b.node.KnowsController()), "1 while this node is in contact with a leader of the metadata quorum.")
+	if at, ok := b.node.Controller.LastUncleanElection(); ok {
+		gauge("unclean_election_timestamp_seconds", nil, unixSeconds(at), "When this node last elected a leader that may lack committed records.")
+	}
 	if b.node.Disk.Hung() != nil {
 		return // everything else is unknown
 	}
@@ -37,11 +41,17 @@ func (m healthMetrics) Collect(out chan<- prometheus.Metric) {
 		"Partitions led by this node with fewer replicas in sync than min.insync.replicas. They refuse writes with acks=all.")
 	gauge("partitions_stuck", nil, float64(report.Stuck.Total()),
 		"Partitions led by this node whose last stable offset has been held back for longer than transaction.max.timeout.ms.")
+	for id, at := range report.Progress {
+		gauge("follower_progress_timestamp_seconds", ofNode(id), unixSeconds(at),
+			"Since when an out-of-sync replica on a live broker has not reduced its lag. It is the earliest time among the partitions led by this node.")
+	}
 
 	if c := report.Cluster; c != nil {
 		gauge("cluster_partitions_offline", ofCluster, float64(c.Offline), "Partitions without a leader.")
-		gauge("cluster_replicas_lagging", ofCluster, float64(c.Lagging), "Replicas that are out of sync although their broker is running. Replicas that are moving don't count.")
 		gauge("cluster_topics_with_few_replicas", ofCluster, float64(len(c.FewReplicas)), "Topics with fewer replicas than the cluster's default.")
+		for _, id := range c.Running {
+			gauge("cluster_node_running", ofNode(id), 1, "Always 1. There is a series for each node that is alive.")
+		}
 		for id, replicas := range c.Stranded {
 			gauge("cluster_replicas_stranded", ofNode(id), float64(replicas), "Replicas of a broker that is down, unless they are being moved to other brokers.")
 		}
@@ -49,7 +59,9 @@ func (m healthMetrics) Collect(out chan<- prometheus.Metric) {
 	if q := report.Quorum; q != nil {
 		gauge("quorum_voters_needed", ofCluster, float64(q.VotersNeeded()), "Observers that must become voters so that the quorum survives the loss of a node.")
 		for id, answers := range q.Voters {
-			gauge("quorum_voter_missing", ofNode(id), truth(!answers), "1 if a voter does not answer the active controller.")
+			gauge("quorum_voter_missing", ofNode(id), truth(!answers), "1 if a voter does not answer the leader of the metadata quorum.")
 		}
 	}
 }
+
+func unixSeconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }

@@ -85,6 +85,9 @@ func TestTopicMetrics(t *testing.T) {
 			if strings.HasPrefix(name, "leat_stream_") {
 				continue // an app's, which package stream looks after
 			}
+			if name == "leat_follower_progress_timestamp_seconds" || name == "leat_unclean_election_timestamp_seconds" {
+				continue // a healthy broker has no such series, so TestAlerts causes the incidents and checks them
+			}
 			if !strings.Contains(body, "\n"+name+" ") && !strings.Contains(body, "\n"+name+"{") && !strings.Contains(body, "\n"+name+"_sum") {
 				t.Errorf("%s names %s, which is not served", file, name)
 			}

@@ -80,18 +80,34 @@ func (m *monitor) hold(s scrape, minutes int) []scrape {
 // elapse lets the brokers stay as they are for some minutes.
 func (m *monitor) elapse(minutes int) { m.history = m.hold(m.scrape(), minutes) }
 
+// missScrape lets a minute pass in which Prometheus reaches no node.
+func (m *monitor) missScrape() { m.history = m.hold(scrape{}, 1) }
+
 // awaitSeries waits until a series of a metric has a value.
 func (m *monitor) awaitSeries(metric, want string) {
 	m.t.Helper()
-	await.True(m.t, metric+" is "+want, func() bool {
+	m.awaitValue(metric, "is "+want, func(value string) bool { return value == want })
+}
+
+// awaitChange waits until a series of a metric has a value other than the previous one, and returns that value.
+func (m *monitor) awaitChange(metric, previous string) string {
+	m.t.Helper()
+	return m.awaitValue(metric, "changes", func(value string) bool { return value != previous })
+}
+
+func (m *monitor) awaitValue(metric, condition string, matches func(string) bool) (found string) {
+	m.t.Helper()
+	await.True(m.t, metric+" "+condition, func() bool {
 		for series, value := range m.scrape() {
-			if strings.HasPrefix(series, metric+"{") && value == want {
+			if strings.HasPrefix(series, metric+"{") && matches(value) {
+				found = value
 				return true
 			}
 		}
 		time.Sleep(scrapePause)
 		return false
 	})
+	return found
 }
 
 // expect waits until the brokers reach a state that fires exactly these alerts if it lasts, and leaves none pending. Each
@@ -164,13 +180,21 @@ func (m *monitor) evaluate(history []scrape, query string, firing []string) erro
 	return nil
 }
 
-// timelines returns each series' values over time. As in Prometheus, a series is stale when a scrape lacks it.
+// timelines returns each series' values over time. As in Prometheus, a series is stale when a scrape lacks it. A
+// timestamp is translated to the virtual time of the first scrape that has it.
 func timelines(history []scrape) map[string][]string {
 	lines := map[string][]string{}
+	virtual := map[string]string{}
 	for minute, s := range history {
 		for series, value := range s {
 			if lines[series] == nil {
 				lines[series] = slices.Repeat([]string{"stale"}, len(history))
+			}
+			if strings.Contains(series, "_timestamp_seconds{") {
+				if virtual[value] == "" {
+					virtual[value] = fmt.Sprint(minute * 60)
+				}
+				value = virtual[value]
 			}
 			lines[series][minute] = value
 		}

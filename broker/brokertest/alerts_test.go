@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
@@ -32,6 +33,8 @@ var alertScenarios = []struct {
 	{"recovered quorum", recoveredQuorumScenario, []string{"LeatNoController"}},
 	{"dead broker", deadBrokerScenario, []string{"LeatTooFewReplicas", "LeatPartitionsOffline", "LeatUnderMinISR", "LeatBrokerAway"}},
 	{"node lost for good", lostNodeScenario, []string{"LeatVoterMissing", "LeatTooFewVoters"}},
+	{"slow healing", slowHealingScenario, []string{"LeatUnderReplicated"}},
+	{"node not scraped", unscrapedNodeScenario, []string{"LeatNodeNotScraped"}},
 	{"node cannot join", lonelyNodeScenario, []string{"LeatNodeNotReady"}},
 	{"full disks", fullDisksScenario, []string{"LeatDiskFilling", "LeatDiskFull", "LeatUnderReplicated"}},
 	{"disk quota", diskQuotaScenario, []string{"LeatDiskFull"}},
@@ -168,10 +171,60 @@ func lostNodeScenario(m *monitor) {
 	c.leat("topic create orders --partitions 4")
 	c.Kill(1)
 	m.expect("LeatVoterMissing")
-	c.leat("cluster quorum remove 2")
+	c.leat("cluster drain 2")
+	c.leat("cluster unregister 2")
 	m.expect("LeatTooFewVoters")
 	c.shows("cluster brokers", "leat cluster quorum add 4")
 	c.leat("cluster quorum add 4")
+}
+
+// In slowHealingScenario a dead broker's replica is first copied steadily for half an hour. Then a throttle stalls the copy.
+func slowHealingScenario(m *monitor) {
+	const progress = "leat_follower_progress_timestamp_seconds"
+	c := m.startCluster(4, firstThreeVote, brokertest.Set("partition.heal.timeout.ms", "1000"),
+		brokertest.Set("partition.rebalance.max.bytes.per.second", "20000"))
+	c.leat("topic create orders")
+	nodes := c.inSync(3)
+	producer := c.client(kgo.ProducerBatchMaxBytes(15_000))
+	var records []*kgo.Record
+	for range 300 {
+		records = append(records, kgo.SliceRecord(make([]byte, 10_000)))
+	}
+	c.must(producer.ProduceSync(clusterContext(m.t), records...).FirstErr())
+
+	// Without its vote, the dead node can only fire alerts about its replicas.
+	dead := nodes[2]
+	if dead != 3 {
+		c.leat("cluster quorum add 4")
+		c.leat("cluster quorum remove %d", dead+1)
+	}
+	c.Kill(dead)
+	var progressed string
+	for range 4 {
+		progressed = m.awaitChange(progress, progressed)
+		m.elapse(8)
+	}
+	m.expectNoneEverFired()
+
+	c.leat("cluster moves --throttle 1")
+	await.True(m.t, "no progress while the lag grows", func() bool {
+		before := m.awaitChange(progress, "")
+		c.write("more")
+		return m.awaitChange(progress, "") == before
+	})
+	m.expect("LeatUnderReplicated")
+	c.leat("cluster moves --throttle 100MiB")
+	m.expect()
+}
+
+// In unscrapedNodeScenario Prometheus reaches only one node, which is not the controller.
+func unscrapedNodeScenario(m *monitor) {
+	c := m.startCluster(3)
+	all := m.targets
+	m.targets = []string{all[(c.Controller()+1)%3]}
+	m.expect("LeatNodeNotScraped", "LeatNodeNotScraped")
+	m.targets = all
+	m.expectAfter(1)
 }
 
 // lonelyNodeScenario starts a new node before the node that it should join.
@@ -292,7 +345,9 @@ func uncleanElectionScenario(m *monitor) {
 	c.Restart(complete)
 	m.expect("LeatUncleanElection", "LeatTruncatedRecords")
 	c.leat("log repair --yes %s", c.files(complete, "truncated/*/orders-0")[0])
-	m.elapse(40) // the election is reported for an hour
+	m.missScrape()
+	m.expect("LeatUncleanElection") // the election is reported for an hour
+	m.expectAfter(35)               // exactly an hour after the missed scrape
 }
 
 func damagedLogScenario(m *monitor) {

@@ -86,7 +86,7 @@ groups:
           severity: warning
         annotations:
           summary: "Voter {{ $labels.node_id }} of cluster {{ $labels.cluster_id }} is missing"
-          description: "Start the node, and stop no other voter until it is back. After a disk replacement it will regain its vote by itself; if it doesn't, read its log. If the node is gone for good, run `leat cluster quorum remove {{ $labels.node_id }}`."
+          description: "Start the node, and stop no other voter until it is back. After a disk replacement it will regain its vote by itself; if it doesn't, read its log. If the node is gone for good, run `leat cluster drain {{ $labels.node_id }}` and then `leat cluster unregister {{ $labels.node_id }}`, which also removes its vote. For a node that isn't a broker, run `leat cluster quorum remove {{ $labels.node_id }}`."
       - alert: LeatTooFewVoters
         expr: max by (job, cluster_id) (leat_quorum_voters_needed) > 0
         for: 5m
@@ -96,6 +96,7 @@ groups:
           summary: "Cluster {{ $labels.cluster_id }} has fewer than three voters, so losing one would stop it"
           description: "Run `leat cluster quorum add NODE` for {{ $value }} of the observers that `leat cluster quorum describe` lists."
       # The cluster starts to recreate a dead broker's replicas after partition.heal.timeout.ms (15 minutes). This rule must wait longer.
+      # Once replicas are being copied, LeatUnderReplicated watches their progress.
       - alert: LeatBrokerAway
         expr: max by (job, cluster_id, node_id) (leat_cluster_replicas_stranded) > 0
         for: 20m
@@ -104,6 +105,19 @@ groups:
         annotations:
           summary: "Broker {{ $labels.node_id }} of cluster {{ $labels.cluster_id }} is down, and its {{ $value }} replicas are not being recreated elsewhere"
           description: "The cluster cannot heal itself if several brokers are away or no other broker has room. Start the broker. If its disk is lost, start it with an empty directory and `--node-id {{ $labels.node_id }}`, or add a node and run `leat cluster drain {{ $labels.node_id }}`."
+      # The offset gives Prometheus time for the first scrape of a new node.
+      - alert: LeatNodeNotScraped
+        expr: |
+          group by (job, cluster_id, node_id) (leat_cluster_node_running and leat_cluster_node_running offset 30s)
+          unless on (cluster_id, node_id) leat_node_info
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node_id }} of cluster {{ $labels.cluster_id }} is running, but is not scraped, so problems with its disk and its partitions fire no alert"
+          description: "Add its admin address to Prometheus's targets. By default it listens only on the loopback address, which you can change with `--admin`."
+      # No node can finish starting without a controller, and LeatNoController already reports that. The parentheses select
+      # the nodes of clusters in which no node knows a controller, so that this rule leaves them out.
       - alert: LeatNodeNotReady
         expr: leat_ready == 0 unless on (job, instance) (leat_controller_known unless on (cluster_id) leat_controller_known == 1)
         for: 10m
@@ -112,17 +126,15 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} is running, but has not finished starting"
           description: "Its log says what it is waiting for, and what to do."
-      # A broker with a new disk can take hours to copy its replicas. Nobody needs to act while their number keeps falling.
+      # A move or a new disk can take hours. Nobody needs to act as long as every replica keeps getting closer to its leader.
       - alert: LeatUnderReplicated
-        expr: |
-          max by (job, cluster_id) (leat_cluster_replicas_lagging > 0)
-          >= max by (job, cluster_id) (max_over_time(leat_cluster_replicas_lagging[5m]))
-        for: 15m
+        expr: time() - min by (job, cluster_id, node_id) (leat_follower_progress_timestamp_seconds) > 14 * 60
+        for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} replicas of cluster {{ $labels.cluster_id }} are not catching up, although their brokers are running"
-          description: "`leat cluster brokers` names the brokers. Read their logs, and check their disks, the network and the replication throttles."
+          summary: "Broker {{ $labels.node_id }} of cluster {{ $labels.cluster_id }} is running, but has replicas that are not catching up"
+          description: "If `leat cluster moves` lists them, raise the limit with `leat cluster moves --throttle RATE`. Otherwise read the broker's log, and check its disk, the network and the replication throttles."
       - alert: LeatTooFewReplicas
         expr: max by (job, cluster_id) (leat_cluster_topics_with_few_replicas) > 0
         for: 5m
@@ -141,9 +153,9 @@ groups:
         annotations:
           summary: "Broker {{ $labels.instance }} has set aside committed records that a leader or a recovered quorum lacked"
           description: "Append them again with `leat log repair DIR/truncated/TIME/TOPIC-PARTITION`."
-      # The election often happens after a restart, before the first scrape. The counter then shows no increase.
+      # The alert lasts for an hour after the election. max_over_time keeps it active if the node restarts or misses a scrape.
       - alert: LeatUncleanElection
-        expr: increase(leat_unclean_elections_total[1h]) > 0 or (leat_unclean_elections_total > 0 unless leat_unclean_elections_total offset 1h > 0)
+        expr: time() - max_over_time(leat_unclean_election_timestamp_seconds[1h]) < 60 * 60
         labels:
           severity: critical
         annotations:

@@ -2,6 +2,8 @@
 // as metrics, and sends it to the command line and the console, so that all three agree.
 package health
 
+import "time"
+
 // Report is a node's assessment.
 type Report struct {
 	// DiskFull means that the node refuses records, because only disk.min.free.bytes are left.
@@ -15,6 +17,9 @@ type Report struct {
 	// Stuck are the partitions that the node leads and whose last stable offset has been held back for longer than any
 	// transaction may stay open.
 	Stuck Partitions `json:"stuck"`
+	// Progress has an entry for each live broker with out-of-sync replicas of partitions that the node leads. Each of those
+	// replicas last reduced its lag at some time, and the entry is the earliest of these times. It is empty if Cluster is nil.
+	Progress map[int32]time.Time `json:"progress,omitempty"`
 	// Cluster is nil if the node's metadata may be out of date, for example because there is no controller.
 	Cluster *Cluster `json:"cluster,omitempty"`
 	// Quorum is nil unless the node leads the metadata quorum.
@@ -43,14 +48,13 @@ func (p Partitions) Total() (total int) {
 type Cluster struct {
 	// Offline is the number of partitions without a leader.
 	Offline int `json:"offline"`
-	// Lagging is the number of replicas that are out of sync although their broker and their leader are running. Replicas
-	// that a move is adding don't count.
-	Lagging int `json:"lagging"`
+	// Running has the ids of the nodes that are alive.
+	Running []int32 `json:"running"`
 	// FewReplicas are the partitions that have fewer replicas than DefaultReplicas.
 	FewReplicas     Partitions `json:"few_replicas"`
 	DefaultReplicas int        `json:"default_replicas"`
 	// Stranded has an entry for each broker. It is the number of the broker's replicas if the broker is down and none of
-	// them is being moved elsewhere, and 0 otherwise.
+	// them is being copied to a live broker, and 0 otherwise.
 	Stranded map[int32]int `json:"stranded"`
 }
 

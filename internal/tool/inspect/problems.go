@@ -68,7 +68,8 @@ func (c *Cluster) quorumProblems() (problems []Problem) {
 		if m.Role == "voter" && silent {
 			problems = append(problems, Problem{Severity: status.Warning, Title: fmt.Sprintf("Voter %d does not answer", m.Node),
 				Action: fmt.Sprintf("Start it before another voter fails. After a disk replacement it will regain its vote by itself. "+
-					"If it is gone for good, run `leat cluster quorum remove %d`.", m.Node)})
+					"If it is gone for good, drain it and run `leat cluster unregister %[1]d`, which also removes its vote. "+
+					"For a node that isn't a broker, run `leat cluster quorum remove %[1]d`.", m.Node)})
 		}
 	}
 	return problems

@@ -52,7 +52,8 @@ type Controller struct {
 	events workqueue.Queue
 	active atomic.Bool
 
-	uncleanElections atomic.Int64
+	uncleanElections    atomic.Int64
+	lastUncleanElection atomic.Pointer[time.Time]
 
 	// Only the functions in events use the following fields.
 	waiting    map[uint64]pendingRequest
@@ -186,6 +187,14 @@ func (c *Controller) confirm(r pendingRequest, response kmsg.Response) {
 // UncleanElections returns how often this node has elected a leader that may lack committed records.
 func (c *Controller) UncleanElections() int64 { return c.uncleanElections.Load() }
 
+// LastUncleanElection returns the time of this node's last unclean election, if there has been one since it started.
+func (c *Controller) LastUncleanElection() (at time.Time, ok bool) {
+	if last := c.lastUncleanElection.Load(); last != nil {
+		return *last, true
+	}
+	return time.Time{}, false
+}
+
 // firstNames returns the names of as many partitions as fit into a line of the log.
 func firstNames(partitions []metadata.TopicPartition) (names []string) {
 	for _, p := range partitions[:min(len(partitions), 10)] {
@@ -208,6 +217,7 @@ func (c *Controller) notice(n controller.Notice) {
 	case controller.LogsCompared:
 		c.cfg.Logger.Info().Int("partitions", n.Partitions).Msg("compared the logs of replicas that have crashed. The most complete one leads")
 	case controller.UncleanElections:
+		c.lastUncleanElection.Store(new(c.cfg.Now()))
 		c.uncleanElections.Add(int64(len(n.Partitions)))
 		c.cfg.Logger.Error().Int("partitions", len(n.Partitions)).Strs("first", firstNames(n.Partitions)).
 			Msg("unclean election: the new leaders may lack committed records. Start the absent brokers with their disks. If they have more records, they keep them and report that")

@@ -34,9 +34,40 @@ func (n *Node) Health() health.Report {
 	if n.KnowsController() {
 		image := n.Log.Published()
 		report.Cluster = assessCluster(image, int(image.DefaultReplicationFactor(n.cfg.Controller.Replication)))
+		report.Cluster.Running = n.runningNodes(image)
+		report.Progress = n.followerProgress(image)
 		report.Quorum = n.quorumHealth()
 	}
 	return report
+}
+
+// followerProgress returns [health.Report.Progress].
+func (n *Node) followerProgress(image *metadata.Image) map[int32]time.Time {
+	oldest := map[int32]time.Time{}
+	n.Replicas.Each(func(r *replica.Replica) {
+		for broker, progressed := range r.ObserveCatchUp(image.Alive) {
+			if other, ok := oldest[broker]; !ok || progressed.Before(other) {
+				oldest[broker] = progressed
+			}
+		}
+	})
+	return oldest
+}
+
+// runningNodes returns the ids of the cluster's live nodes. The metadata lists only brokers, so the others come from gossip.
+func (n *Node) runningNodes(image *metadata.Image) (ids []int32) {
+	for _, b := range image.Brokers() {
+		if image.Alive(b.ID) {
+			ids = append(ids, b.ID)
+		}
+	}
+	for _, m := range n.cfg.Membership.members() {
+		if !m.Broker && m.Cluster == n.cfg.Membership.ClusterID() {
+			ids = append(ids, m.Node)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // assessCluster finds the problems in the metadata. defaultReplicas is the replication factor of a new topic.
@@ -57,20 +88,26 @@ func assessCluster(image *metadata.Image, defaultReplicas int) *health.Cluster {
 		}
 		for _, id := range p.Replicas {
 			switch {
-			case online && slices.Contains(p.Removing, id):
+			case online && slices.Contains(p.Removing, id) && hasLiveDestination(image, p):
 				evacuating[id] = true
 			case !image.Alive(id):
 				c.Stranded[id]++
-			case online && !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id):
-				c.Lagging++
 			}
 		}
 	}
-	// Replicas move a few at a time, so a single move shows that the broker is being taken care of.
+	// Replicas move a few at a time, so a single move shows that the broker is being taken care of. If that move
+	// stalls, its leader reports the lack of progress.
 	for id := range evacuating {
 		c.Stranded[id] = 0
 	}
 	return c
+}
+
+// hasLiveDestination reports whether a moving partition is waiting for a replica on a live broker to catch up.
+func hasLiveDestination(image *metadata.Image, p *metadata.Partition) bool {
+	return slices.ContainsFunc(p.Replicas, func(id int32) bool {
+		return image.Alive(id) && !slices.Contains(p.ISR, id) && !slices.Contains(p.Removing, id)
+	})
 }
 
 // quorumHealth returns nil unless this node leads the quorum.
@@ -80,11 +117,10 @@ func (n *Node) quorumHealth() *health.Quorum {
 		return nil
 	}
 	q := &health.Quorum{Voters: map[int32]bool{}}
-	seats, observers := status.Seats()
-	for _, voter := range seats {
+	for _, voter := range status.Voters {
 		q.Voters[voter.Node] = voter.Active
 	}
-	for _, learner := range observers {
+	for _, learner := range status.Learners {
 		_, hasSeat := q.Voters[learner.Node]
 		if !hasSeat && n.canVote(learner) {
 			q.Candidates = append(q.Candidates, learner.Node)

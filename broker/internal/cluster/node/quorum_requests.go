@@ -86,7 +86,6 @@ func (n *Node) describeQuorum(request *kmsg.DescribeQuorumRequest) kmsg.Response
 // mistake this node's view for the current state.
 func (n *Node) quorumResponse(request *kmsg.DescribeQuorumRequest, status quorum.Status) kmsg.Response {
 	response := request.ResponseKind().(*kmsg.DescribeQuorumResponse)
-	seats, observers := status.Seats()
 	for _, topic := range request.Topics {
 		described := kmsg.DescribeQuorumResponseTopic{Topic: topic.Topic}
 		for _, p := range topic.Partitions {
@@ -95,7 +94,7 @@ func (n *Node) quorumResponse(request *kmsg.DescribeQuorumRequest, status quorum
 				one.ErrorCode = kerr.UnknownTopicOrPartition.Code
 			} else {
 				one.LeaderID, one.LeaderEpoch, one.HighWatermark = status.Leader, status.Epoch, status.End
-				one.CurrentVoters, one.Observers = n.replicaStates(seats), n.replicaStates(observers)
+				one.CurrentVoters, one.Observers = n.replicaStates(status.Voters), n.replicaStates(status.Learners)
 				if status.Leader < 0 {
 					one.ErrorCode = kerr.LeaderNotAvailable.Code
 				}
@@ -104,7 +103,7 @@ func (n *Node) quorumResponse(request *kmsg.DescribeQuorumRequest, status quorum
 		}
 		response.Topics = append(response.Topics, described)
 	}
-	for _, r := range seats {
+	for _, r := range status.Voters {
 		listed := kmsg.DescribeQuorumResponseNode{NodeID: r.Node}
 		address, _ := n.cfg.Membership.Address(r.Node)
 		if host, text, err := net.SplitHostPort(address); err == nil {

@@ -17,20 +17,7 @@ type Status struct {
 	Voters, Learners []ReplicaStatus
 }
 
-// Seats divides the members as an operator sees them. A vacant seat counts as a voter that is missing, although raft stores it
-// as a learner: the operator must either start its node or remove it.
-func (s Status) Seats() (seats, observers []ReplicaStatus) {
-	seats = slices.Clone(s.Voters)
-	for _, r := range s.Learners {
-		if r.Vacant() {
-			seats = append(seats, r)
-		} else {
-			observers = append(observers, r)
-		}
-	}
-	return seats, observers
-}
-
+// ReplicaStatus describes a member of the quorum.
 type ReplicaStatus struct {
 	Replica
 	// End is the offset after the last entry on the member's disk, or -1 if it is unknown. Only the

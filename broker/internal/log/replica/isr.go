@@ -25,6 +25,8 @@ type follower struct {
 	endThen  int64     // end of the leader's log at that time
 
 	copied time.Time // when it last made progress in copying the whole log, or zero; see recopy.go
+
+	catchUp catchUp
 }
 
 // Member is a proposed in-sync replica.
