@@ -154,7 +154,7 @@ func (g *guest) drain() bool {
 
 // withoutGuest returns the same number of replicas on the other nodes.
 func withoutGuest(p *metadata.Partition) (replicas []int32) {
-	count := len(p.Replicas) - len(p.Removing)
+	count := p.TargetFactor()
 	for _, id := range slices.Concat(p.Replicas, []int32{1, 2, 3}) {
 		if id != guestID && len(replicas) < count && !slices.Contains(replicas, id) && !slices.Contains(p.Removing, id) {
 			replicas = append(replicas, id)

@@ -28,14 +28,18 @@ func (i *Image) DefaultReplicationFactor(configured int16) int16 {
 	return int16(max(1, min(SafeReplicationFactor, len(i.brokers))))
 }
 
-// ReplicationFactor returns the number of replicas, without those that a reassignment is still adding.
-func (p *Partition) ReplicationFactor() int { return len(p.Replicas) - len(p.Adding) }
+// OriginalFactor returns the replication factor from before the current move, if there is one. Until the move is
+// complete, this factor decides how many replicas must be in sync.
+func (p *Partition) OriginalFactor() int { return len(p.Replicas) - len(p.Adding) }
 
-// ReplicationFactor returns the lowest replication factor among the topic's partitions.
+// TargetFactor returns the replication factor after the current move, if there is one.
+func (p *Partition) TargetFactor() int { return len(p.Replicas) - len(p.Removing) }
+
+// ReplicationFactor returns the lowest original factor among the topic's partitions.
 func (t *Topic) ReplicationFactor() int {
 	lowest := 0
 	for n := range t.Partitions {
-		if factor := t.Partitions[n].ReplicationFactor(); n == 0 || factor < lowest {
+		if factor := t.Partitions[n].OriginalFactor(); n == 0 || factor < lowest {
 			lowest = factor
 		}
 	}

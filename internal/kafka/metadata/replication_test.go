@@ -32,7 +32,7 @@ func TestRequiredInSyncReplicas(t *testing.T) {
 		{name: "set above the replication factor", setting: 2, replicas: 2, adding: 1, want: 1},
 	} {
 		p := Partition{Replicas: make([]int32, test.replicas), Adding: make([]int32, test.adding)}
-		if got := test.setting.Required(p.ReplicationFactor()); got != test.want {
+		if got := test.setting.Required(p.OriginalFactor()); got != test.want {
 			t.Errorf("%s: got %d, want %d", test.name, got, test.want)
 		}
 	}

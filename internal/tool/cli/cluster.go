@@ -92,6 +92,13 @@ func clusterUnregister(c *connection) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			p, err := s.placement(ctx)
+			if err != nil {
+				return err
+			}
+			if err := p.checkDrained(id); err != nil {
+				return err
+			}
 			if err := s.removeVoteOfStopped(ctx, id); err != nil {
 				return err
 			}

@@ -21,8 +21,8 @@ func clusterMoves(c *connection) *cobra.Command {
 		Long: `Show the moves of replicas that are in progress, whether a command or the controller started them.
 
 --cancel returns the moving partitions to their previous replicas, and a command that is waiting for them
-will stop. The cluster refuses to cancel a move whose new replicas may have the only complete copy. If the
-controller is healing a dead broker, it will start those moves again.`,
+will stop. If too few of the previous replicas are in sync, new replicas that have caught up take their places.
+If the controller is healing a dead broker, it will start those moves again.`,
 		Args: cobra.NoArgs,
 	}
 	cmd.RunE = c.connected(func(ctx context.Context, s *session, _ []string) error {

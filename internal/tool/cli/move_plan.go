@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -88,7 +89,8 @@ func (p *placement) inProgress() []balance.Move {
 
 // obstacle says why a move can't make progress, or returns "".
 func (p *placement) obstacle(m balance.Move) string {
-	if state, exists := p.state(m); exists && state.Leader < 0 {
+	state, exists := p.state(m)
+	if exists && state.Leader < 0 {
 		return "the partition has no leader"
 	}
 	for _, id := range except(m.To, m.From) {
@@ -98,6 +100,10 @@ func (p *placement) obstacle(m balance.Move) string {
 	}
 	if !slices.ContainsFunc(m.To, p.isUp) {
 		return fmt.Sprintf("brokers %v are down", m.To)
+	}
+	behind := except(m.To, state.ISR)
+	if p.isMoving(m) && len(behind) > 0 && !slices.ContainsFunc(behind, p.isUp) {
+		return fmt.Sprintf("too few replicas would stay in sync while broker %d is down", behind[0])
 	}
 	return ""
 }
@@ -224,6 +230,44 @@ func (p *placement) planDrain(id int32) (plan movePlan, err error) {
 	return plan, err
 }
 
+// checkDrained fails if a broker still has replicas, and says how to move them.
+func (p *placement) checkDrained(id int32) error {
+	others := 0
+	for _, b := range p.brokers {
+		if b.ID != id && p.isUp(b.ID) {
+			others++
+		}
+	}
+	replicas := 0
+	var tooWide []string // topics that have more replicas than the other brokers can take
+	for _, x := range p.partitions() {
+		state := p.topics[x.Topic].Partitions[x.Partition]
+		if !slices.Contains(state.Replicas, id) {
+			continue
+		}
+		if state.Leader < 0 {
+			return fmt.Errorf("broker %d may have the only complete copy of %s-%d, which has no leader: start the broker, and run `leat cluster drain %d`. "+
+				"If its disk is lost, start it with an empty directory, and accept the loss with `leat partition elect --unclean %s %d` before you drain it",
+				id, x.Topic, x.Partition, id, x.Topic, x.Partition)
+		}
+		replicas++
+		if len(x.Replicas) > others {
+			tooWide = append(tooWide, x.Topic)
+		}
+	}
+	switch {
+	case replicas == 0:
+		return nil
+	case others == 0:
+		return fmt.Errorf("broker %d still has replicas, and no other broker is up: start or add one, and run `leat cluster drain %d`", id, id)
+	case len(tooWide) > 0:
+		return fmt.Errorf("broker %d still has replicas, and too few other brokers are up to take them: start or add brokers, "+
+			"or accept fewer copies with `leat topic alter %s --replication-factor %d`. Then run `leat cluster drain %d`",
+			id, strings.Join(slices.Compact(tooWide), " "), others, id)
+	}
+	return fmt.Errorf("broker %d still has replicas: run `leat cluster drain %d` first", id, id)
+}
+
 func (p *placement) planFactor(topics []string, factor int) (movePlan, error) {
 	for _, name := range topics {
 		if p.topics[name] == nil {
@@ -237,15 +281,6 @@ func (p *placement) planFactor(topics []string, factor int) (movePlan, error) {
 		}
 	}
 	moves, err := balance.SetFactor(p.candidates(), partitions, topics, factor)
-	for _, m := range moves {
-		state, _ := p.state(m)
-		lagging := except(m.To, state.ISR)
-		dropsInSync := len(except(state.ISR, m.To)) > 0
-		if dropsInSync && len(lagging) > 0 && !p.isMoving(m) {
-			return movePlan{}, fmt.Errorf("%s-%d would lose an in-sync replica while its replica on broker %d is behind: wait until that replica has caught up",
-				m.Topic, m.Partition, lagging[0])
-		}
-	}
 	return movePlan{moves: moves}, err
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/leatlog/leat/internal/kafka/balance"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -57,14 +58,26 @@ func TestPlansWithFullDisks(t *testing.T) {
 	}
 }
 
-func TestLowerFactorKeepsTheReplicasInSync(t *testing.T) {
+func TestLowerFactorDropsTheReplicaThatIsDown(t *testing.T) {
 	p := placementOf([]int32{0, 1, 2})
 	p.topics["orders"].Partitions[0].ISR = []int32{0, 1}
-	if _, err := p.planFactor([]string{"orders"}, 2); !errorSays(err, "broker 2 is behind") {
-		t.Errorf("with a replica that lags: %v", err)
-	}
 	p.brokers[2].Fenced = true
 	if plan, err := p.planFactor([]string{"orders"}, 2); err != nil || !slices.Equal(plan.moves[0].To, []int32{0, 1}) {
 		t.Errorf("with a replica that is down: %+v, %v", plan, err)
+	}
+}
+
+func TestMoveThatWaitsForAnOldReplicaSaysSo(t *testing.T) {
+	p := placementOf([]int32{3, 1, 0})
+	p.brokers[1].Fenced = true
+	m := balance.Move{Topic: "orders", From: []int32{0, 1}, To: []int32{3, 1}}
+	p.moving = map[client.Partition]balance.Move{partitionOf(m): m}
+	p.topics["orders"].Partitions[0].ISR = []int32{0}
+	if obstacle := p.obstacle(m); obstacle != "" {
+		t.Errorf("while it copies: %q", obstacle)
+	}
+	p.topics["orders"].Partitions[0].ISR = []int32{0, 3}
+	if obstacle := p.obstacle(m); !strings.Contains(obstacle, "broker 1 is down") {
+		t.Errorf("after it has copied: %q", obstacle)
 	}
 }

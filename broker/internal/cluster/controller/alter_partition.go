@@ -96,7 +96,8 @@ func (c *Controller) alterISR(leader int32, topic *metadata.Topic, rules partiti
 	edit := editPartition(topic.ID, p, rules)
 	edit.next.ISR = isr
 	givesUp := !slices.Contains(isr, leader)
-	if edit.confirmed = !givesUp; givesUp {
+	edit.confirmed = !givesUp
+	if givesUp {
 		edit.resigned = leader
 		if leader != p.Leader {
 			edit.suspect, edit.logs = leader, logsLost

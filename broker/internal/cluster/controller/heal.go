@@ -112,12 +112,14 @@ func (c *Controller) cancelMovesTo(dead int32) {
 }
 
 // moveWaitsFor reports whether a partition is moving, and can't complete the move until a broker is in sync. That's the
-// case if the broker is being added, or if it has the only replica that will remain.
+// case if the broker is being added, or if the move is still incomplete although the rest of its target is in sync.
 func moveWaitsFor(p *metadata.Partition, broker int32) bool {
 	if !p.Moving() {
 		return false
 	}
-	return slices.Contains(p.Adding, broker) || slices.Equal(withoutAll(p.Replicas, p.Removing), []int32{broker})
+	target := withoutAll(p.Replicas, p.Removing)
+	behind := withoutAll(target, p.ISR)
+	return slices.Contains(p.Adding, broker) || slices.Equal(behind, []int32{broker})
 }
 
 // moveReplicasOff starts as many moves as Config.Moves allows.

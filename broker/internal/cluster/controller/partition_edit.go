@@ -137,19 +137,45 @@ func (e *partitionEdit) finish() *metadata.PartitionChange {
 	return n
 }
 
-// completeReassignment removes the replicas that leave, once all new ones are in sync and at least
-// one replica remains.
+// completeReassignment removes the replicas that leave, once all new ones are in sync and enough in-sync
+// replicas will remain.
 func (e *partitionEdit) completeReassignment() {
 	n := e.next
 	if !n.Moving() {
 		return
 	}
 	isr := withoutAll(n.ISR, n.Removing)
-	if len(isr) == 0 || !containsAll(isr, n.Adding) {
+	if len(isr) < e.inSyncToComplete() || !containsAll(isr, n.Adding) {
 		return
 	}
 	n.Replicas, n.ISR = withoutAll(n.Replicas, n.Removing), isr
 	n.Adding, n.Removing = nil, nil
+}
+
+// inSyncToComplete returns how many of a move's target replicas must be in sync before the others are removed.
+//
+// Suppose that a partition moves from [1,2,3] to [4,2,3], and only 1 and 4 are in sync. Removing 1 would stop all writes
+// and leave a single copy, so the move waits for 2 or 3. It keeps waiting if 1 restarts, because 1 still has the second
+// copy. But removing an outdated replica loses nothing, so lost brokers can be replaced one at a time.
+func (e *partitionEdit) inSyncToComplete() int {
+	n := e.next
+	removesAny := func(ids []int32) bool { return len(within(n.Removing, ids)) > 0 }
+	switch {
+	case removesAny(n.ISR):
+		return e.rules.safeInSync(n.TargetFactor())
+	case removesAny(slices.Concat(e.was.ISR, n.ELR, n.LastKnownELR)):
+		return min(redundantCopies, n.TargetFactor())
+	}
+	return 1
+}
+
+// redundantCopies is the number of copies that survives the loss of a disk.
+const redundantCopies = 2
+
+// safeInSync returns how many in-sync replicas a partition needs in order to accept writes and, if its replication
+// factor allows it, to survive the loss of a disk.
+func (r partitionRules) safeInSync(factor int) int {
+	return max(r.minInSync.Required(factor), min(redundantCopies, factor))
 }
 
 // followISR updates the eligible leader replicas after the in-sync replicas have changed. Replicas that
@@ -157,7 +183,9 @@ func (e *partitionEdit) completeReassignment() {
 // others. Only then does the high watermark advance without them.
 func (e *partitionEdit) followISR() {
 	n := e.next
-	if e.confirmed && len(n.ISR) >= e.rules.minInSync.Required(n.ReplicationFactor()) || !e.rules.elr && len(n.ISR) > 0 {
+	commitsWithoutOthers := e.confirmed && len(n.ISR) >= e.rules.minInSync.Required(n.OriginalFactor())
+	onlyInSyncMayLead := !e.rules.elr && len(n.ISR) > 0
+	if commitsWithoutOthers || onlyInSyncMayLead {
 		n.ELR, n.LastKnownELR = nil, nil
 		return
 	}

@@ -57,13 +57,14 @@ func (c *Controller) checkAssignment(partition int, replicas, has []int32, width
 	alive := 0
 	seen := map[int32]bool{}
 	for _, id := range replicas {
-		_, ok := c.image.Broker(id)
+		_, registered := c.image.Broker(id)
+		isNew := !slices.Contains(has, id)
 		switch {
-		case !ok:
+		case isNew && !registered:
 			return wire.Errorf(kerr.InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but no such broker is registered.", id)
 		case seen[id]:
 			return wire.Errorf(kerr.InvalidReplicaAssignment, "The manual partition assignment includes the broker %d more than once.", id)
-		case c.image.Cordoned(id) && !slices.Contains(has, id):
+		case isNew && c.image.Cordoned(id):
 			return wire.Errorf(kerr.InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but all its log directories are cordoned.", id)
 		case c.image.Active(id):
 			alive++

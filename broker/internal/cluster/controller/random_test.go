@@ -280,7 +280,7 @@ func (c *cluster) acknowledge() {
 		for n := range t.Partitions {
 			p := &t.Partitions[n]
 			// See followISR for the minimum and the confirmation.
-			if p.Leader < 0 || len(p.ISR) < minInSync.Required(p.ReplicationFactor()) || len(p.ELR)+len(p.LastKnownELR) > 0 || c.r.IntN(2) == 0 {
+			if p.Leader < 0 || len(p.ISR) < minInSync.Required(p.OriginalFactor()) || len(p.ELR)+len(p.LastKnownELR) > 0 || c.r.IntN(2) == 0 {
 				continue
 			}
 			have := map[int32]bool{}

@@ -74,6 +74,9 @@ func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignments
 	// Replicas that an earlier reassignment is adding still have to be added if they stay.
 	original := withoutAll(p.Replicas, p.Adding)
 	removing := withoutAll(p.Replicas, asked.Replicas)
+	// If they don't stay and haven't caught up, they leave at once. Otherwise they would pass for original replicas.
+	unfinished := withoutAll(p.Adding, slices.Concat(p.ISR, p.ELR, p.LastKnownELR))
+	removing = withoutAll(removing, unfinished)
 	slices.Sort(removing)
 	adding := withoutAll(asked.Replicas, original)
 	slices.Sort(adding)
@@ -83,19 +86,43 @@ func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignments
 	return edit.finish(), nil
 }
 
-// cancel returns to the replicas from before the reassignment.
+// cancel returns to the replicas from before the reassignment. If too few of them are in sync, new replicas that have
+// caught up take the places of those that are behind. A refusal would leave no way to end a move whose brokers are lost.
 func cancel(p *metadata.Partition, edit *partitionEdit) (*metadata.PartitionChange, *kerr.Error) {
 	if !p.Moving() {
 		return nil, kerr.NoReassignmentInProgress
 	}
-	n := edit.next
-	n.Replicas, n.ISR = withoutAll(p.Replicas, p.Adding), withoutAll(p.ISR, p.Adding)
-	n.Adding, n.Removing = nil, nil
-	if len(n.Replicas) == 0 || needsNewReplicas(p) {
+	replicas := withoutAll(p.Replicas, p.Adding)
+	mayLoseRecords := p.Leader < 0 && needsNewReplicas(p)
+	if len(replicas) == 0 || mayLoseRecords {
 		return nil, wire.Errorf(kerr.InvalidReplicaAssignment,
 			"The reassignment cannot be cancelled: none of the original replicas is in sync.")
 	}
+	for _, caughtUp := range within(p.Adding, p.ISR) {
+		if len(within(replicas, p.ISR)) >= edit.rules.safeInSync(len(replicas)) {
+			break
+		}
+		replaced := edit.leastUseful(withoutAll(replicas, p.ISR))
+		replicas[slices.Index(replicas, replaced)] = caughtUp
+	}
+	n := edit.next
+	n.Replicas, n.ISR = replicas, within(p.ISR, replicas)
+	n.Adding, n.Removing = nil, nil
 	return edit.finish(), nil
+}
+
+// leastUseful chooses which of some replicas that aren't in sync to give up. It prefers a replica that lacks committed
+// records, and then one whose broker is down.
+func (e *partitionEdit) leastUseful(ids []int32) int32 {
+	if outdated := withoutAll(ids, slices.Concat(e.was.ELR, e.was.LastKnownELR)); len(outdated) > 0 {
+		ids = outdated
+	}
+	for _, id := range ids {
+		if !e.rules.active(id) {
+			return id
+		}
+	}
+	return ids[0]
 }
 
 // needsNewReplicas reports whether the replicas that a reassignment adds may be the only ones with all committed records.
@@ -134,7 +161,7 @@ func (c *Controller) checkTarget(p *metadata.Partition, target []int32, anyWidth
 	if err := c.checkAssignment(int(p.ID), target, p.Replicas, 0); err != nil {
 		return err
 	}
-	if width := len(p.Replicas) - len(p.Removing); !anyWidth && len(target) != width {
+	if width := p.TargetFactor(); !anyWidth && len(target) != width {
 		return wire.Errorf(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d", width, len(target))
 	}
 	return nil

@@ -267,7 +267,7 @@ func (c *Controller) morePartitions(t *kmsg.CreatePartitionsRequestTopic, repeat
 		return nil, err
 	}
 	have, want := len(topic.Partitions), int(t.Count)
-	width := len(topic.Partitions[0].Replicas)
+	width := topic.Partitions[0].TargetFactor()
 	switch {
 	case want == have:
 		return nil, wire.Errorf(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)

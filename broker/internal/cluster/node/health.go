@@ -83,7 +83,7 @@ func assessCluster(image *metadata.Image, defaultReplicas int) *health.Cluster {
 			c.Offline++
 		}
 		// Replicas that are still being added count, because nobody needs to act any more.
-		if len(p.Replicas)-len(p.Removing) < defaultReplicas {
+		if p.TargetFactor() < defaultReplicas {
 			c.FewReplicas[topic.Name]++
 		}
 		for _, id := range p.Replicas {

@@ -208,7 +208,7 @@ func (p *Partition) Become(meta *metadata.Partition, fx *Effects) {
 	}
 	p.leader, p.leaderEpoch, p.partitionEpoch = meta.Leader, meta.LeaderEpoch, meta.PartitionEpoch
 	p.replicas = append(p.replicas[:0], meta.Replicas...)
-	p.factor = meta.ReplicationFactor()
+	p.factor = meta.OriginalFactor()
 	p.isr = append(p.isr[:0], meta.ISR...)
 	p.elr = append(append(p.elr[:0], meta.ELR...), meta.LastKnownELR...)
 	switch {
