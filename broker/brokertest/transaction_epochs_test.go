@@ -149,3 +149,18 @@ func TestRefusedMarkerDoesNotCompleteATransaction(t *testing.T) {
 	p.awaitState("CompleteCommit")
 	expectCommitted(t, b, "a")
 }
+
+// After `__transaction_state` has lost records, a partition can know a higher producer epoch than the coordinator.
+func TestNewTransactionalIDEscapesAPartitionsHigherEpoch(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	p := newSteppedProducer(t, b)
+	p.leader.succeed(&kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{
+		ProducerID: p.id, ProducerEpoch: p.epoch + 100,
+		Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0}}}}}}, 1)
+	p.init(time.Minute)
+	p.expect(p.produce(0, "refused"), "INVALID_PRODUCER_EPOCH")
+
+	transact(t, transactional(t, []string{b.Addr()}, "renamed"), "t", kgo.TryCommit, "a")
+	expectCommitted(t, b, "a")
+}

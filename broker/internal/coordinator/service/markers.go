@@ -32,20 +32,25 @@ func (t *Transactions) prepared(partition int32, p txn.Prepared) {
 	for _, tp := range p.Partitions {
 		w.left[tp] = true
 	}
+	if t.register(w) {
+		t.cfg.Go(w.round) // the caller holds the lock of the shard
+	}
+}
+
+// register makes w the current work of its transactional id, and sets its coordinator epoch. It returns false if this
+// broker is not the coordinator, or is already writing the same markers.
+func (t *Transactions) register(w *markerWork) bool {
 	t.mu.Lock()
-	epoch, ok := t.epochs[partition]
-	if before := t.ending[p.TransactionalID]; before != nil && before.epoch == epoch && before.prepared.Decided == p.Decided {
-		ok = false
+	defer t.mu.Unlock()
+	epoch, isCoordinator := t.epochs[w.shard]
+	running := t.ending[w.prepared.TransactionalID]
+	isDuplicate := running != nil && running.epoch == epoch && running.prepared.Decided == w.prepared.Decided
+	if !isCoordinator || isDuplicate {
+		return false
 	}
-	if ok {
-		w.epoch = epoch
-		t.ending[p.TransactionalID] = w
-	}
-	t.mu.Unlock()
-	if !ok {
-		return
-	}
-	t.cfg.Go(w.round) // the caller holds the lock of the shard
+	w.epoch = epoch
+	t.ending[w.prepared.TransactionalID] = w
+	return true
 }
 
 // markerWork writes the markers of one transaction.
@@ -213,7 +218,7 @@ func (w *markerWork) finish(tp metadata.TopicPartition) {
 	delete(w.left, tp)
 }
 
-// handleResult handles a leader's answer to a marker. No error counts as success.
+// handleResult handles a leader's answer to a marker. The marker counts as written only if err is nil.
 func (w *markerWork) handleResult(leader int32, tp metadata.TopicPartition, err *kerr.Error) {
 	switch err {
 	case nil:

@@ -3,6 +3,7 @@ package service
 import (
 	"slices"
 
+	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -22,6 +23,8 @@ func (w *markerWork) refused(leader int32, tp metadata.TopicPartition, refusal *
 	w.mu.Unlock()
 	decide := func(ended bool) {
 		if ended {
+			w.warning(tp, refusal).Msg("a partition has refused a transaction's marker, but the producer has no open transaction there. " +
+				"Skipping the partition. If the cluster has lost records, check whether the transaction had the same outcome in this partition")
 			w.finish(tp)
 		} else {
 			w.warnOnce(tp, refusal)
@@ -79,8 +82,13 @@ func (w *markerWork) warnOnce(tp metadata.TopicPartition, refusal *kerr.Error) {
 		return
 	}
 	w.warned = append(w.warned, tp)
-	w.cfg.Logger.Warn().Err(refusal).Str("topic", tp.Topic).Int32("partition", tp.Partition).
-		Str("transactional_id", w.prepared.TransactionalID).Int64("producer_id", w.prepared.ProducerID).Bool("commit", w.prepared.Commit).
+	w.warning(tp, refusal).
 		Msg("a partition refuses a transaction's marker, because it knows a newer epoch. Trying again. " +
 			"If `leat txn describe` keeps showing PrepareCommit or PrepareAbort, see \"Transactions\" in docs/operations/brokers.md")
+}
+
+// warning starts a log entry about a refused marker.
+func (w *markerWork) warning(tp metadata.TopicPartition, refusal *kerr.Error) *zerolog.Event {
+	return w.cfg.Logger.Warn().Err(refusal).Str("topic", tp.Topic).Int32("partition", tp.Partition).
+		Str("transactional_id", w.prepared.TransactionalID).Int64("producer_id", w.prepared.ProducerID).Bool("commit", w.prepared.Commit)
 }

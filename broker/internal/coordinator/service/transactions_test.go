@@ -2,6 +2,7 @@ package service
 
 import (
 	"math"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -142,4 +143,19 @@ func TestMarkerEndsATransactionInTheHighestEpoch(t *testing.T) {
 	l.succeed(l.sendOffset(math.MaxInt16, 10))
 	l.succeed(l.sendMarker(math.MaxInt16, true))
 	l.expectOffset(10)
+}
+
+func TestSkippedMarkerIsLogged(t *testing.T) {
+	l := newOffsetsLeader(t)
+	l.succeed(l.sendMarker(5, false))
+
+	var log strings.Builder
+	cfg := Config{NodeID: 1, Image: l.image.Load, Replica: l.manager.Replica, Logger: zerolog.New(&log), Go: func(f func()) { f() }}
+	tp := metadata.TopicPartition{Topic: metadata.OffsetsTopic}
+	w := &markerWork{Transactions: &Transactions{cfg: cfg}, prepared: txn.Prepared{ProducerID: testProducer},
+		left: map[metadata.TopicPartition]bool{tp: true}}
+	w.handleResult(1, tp, kerr.InvalidProducerEpoch)
+	if w.left[tp] || !strings.Contains(log.String(), "Skipping the partition") {
+		t.Errorf("the remaining partitions are %v, and the log has %q", w.left, log.String())
+	}
 }

@@ -55,7 +55,11 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client
 	case t.state.preparing():
 		return refuse(kerr.ConcurrentTransactions)
 	case t.state == Ongoing:
-		return s.fence(t, now, func(err *kerr.Error) {
+		outcome := keepsOwner
+		if r.ProducerID < 0 {
+			outcome = changesOwner
+		}
+		return s.fence(t, outcome, now, func(err *kerr.Error) {
 			if err == nil {
 				err = kerr.ConcurrentTransactions
 			}
@@ -66,9 +70,9 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client
 	next.timeout, next.started, next.partitions, next.nextID = timeout, -1, nil, -1
 	next.resumable = r.ProducerID >= 0
 	switch {
-	case t.resumes(r.ProducerID, r.ProducerEpoch) && !t.retired():
+	case t.resumes(r.ProducerID, r.ProducerEpoch) && !t.inFencingEpoch():
 		// The producer gets the epoch that it has missed.
-	case !t.exhausted():
+	case !t.nextEpochNeedsNewID():
 		next.raiseEpoch()
 	case fresh < 0:
 		return refuse(errNeedsID)
@@ -110,7 +114,7 @@ func (s *Shard) owner(id string, producerID int64, epoch int16) (*transaction, *
 		return nil, kerr.InvalidProducerIDMapping
 	case t.epoch != epoch && !mutant.Is(mutant.ZombieProducerAccepted):
 		return nil, kerr.ProducerFenced
-	case t.retired():
+	case t.inFencingEpoch():
 		return nil, kerr.ProducerFenced
 	case t.state.preparing():
 		return nil, kerr.ConcurrentTransactions
@@ -128,13 +132,15 @@ func (s *Shard) AddPartitions(r *Partitions, byBroker bool, now time.Time, answe
 	if err != nil {
 		return say(answer, err)
 	}
-	isTakenOver := t.joined == nil // see listing.go
+	// A coordinator must write a record for each transaction before a partition joins, even if it has taken over an open
+	// transaction that already lists the partition. listing.go explains why.
+	needsFirstRecord := !t.knowsMembers()
 	unlisted := t.join(r)
-	if t.state == Ongoing && len(unlisted) == 0 && !isTakenOver {
+	if t.state == Ongoing && len(unlisted) == 0 && !needsFirstRecord {
 		return say(answer, nil)
 	}
 	stored := func(err *kerr.Error) {
-		if err != nil && isTakenOver {
+		if err != nil && needsFirstRecord {
 			t.joined = nil // this coordinator still has to write its first record
 		}
 		answer(err)

@@ -18,15 +18,15 @@ const endV2Since = 5
 // fresh is an unused producer id, or -1 if none was allocated yet.
 func (s *Shard) End(r *kmsg.EndTxnRequest, fresh int64, now time.Time, answer func(Answer)) coordinator.Result {
 	t := s.ids[r.TransactionalID]
-	end := s.endV1
+	check := s.checkEndV1
 	if r.Version >= endV2Since {
-		end = s.endV2
+		check = s.checkEndV2
 	}
-	decided, err := end(t, r)
-	if decided {
+	endsNow, err := check(t, r)
+	if endsNow {
 		return s.decide(t, r, fresh, now, answer)
 	}
-	if err == nil && r.Version >= endV2Since && t.retired() {
+	if err == nil && r.Version >= endV2Since && t.inFencingEpoch() {
 		return s.continueWithNewID(t, fresh, now, answer)
 	}
 	return say(func(err *kerr.Error) {
@@ -49,9 +49,9 @@ func (s *Shard) continueWithNewID(t *transaction, fresh int64, now time.Time, an
 	return s.give(next, answer)
 }
 
-// endV1 reports whether a request of the first protocol ends the transaction. If not, it returns
+// checkEndV1 reports whether a request of the first protocol ends the transaction. If not, it returns
 // the answer: nil if the transaction has already ended this way.
-func (s *Shard) endV1(t *transaction, r *kmsg.EndTxnRequest) (bool, *kerr.Error) {
+func (s *Shard) checkEndV1(t *transaction, r *kmsg.EndTxnRequest) (endsNow bool, answer *kerr.Error) {
 	switch {
 	case t == nil || t.producerID != r.ProducerID:
 		return false, kerr.InvalidProducerIDMapping
@@ -73,10 +73,13 @@ func (t *transaction) repeated(commit bool) *kerr.Error {
 	return kerr.InvalidTxnState
 }
 
-// endV2 is endV1 for the second protocol. There each end increases the epoch, so a retry has the
+// checkEndV2 reports whether a request of the second protocol ends the transaction. If not, it returns
+// the answer: nil if the transaction has already ended this way.
+//
+// In this protocol each end increases the epoch, so a retry has the
 // previous epoch. A client may abort a transaction without partitions, because it does not know
 // whether a broker has added any. Such an abort has the current epoch.
-func (s *Shard) endV2(t *transaction, r *kmsg.EndTxnRequest) (bool, *kerr.Error) {
+func (s *Shard) checkEndV2(t *transaction, r *kmsg.EndTxnRequest) (endsNow bool, answer *kerr.Error) {
 	if t == nil {
 		return false, kerr.InvalidProducerIDMapping
 	}
@@ -94,6 +97,9 @@ func (s *Shard) endV2(t *transaction, r *kmsg.EndTxnRequest) (bool, *kerr.Error)
 	switch {
 	case hasEnded && r.Commit && t.state == CompleteAbort:
 		// The coordinator's abort came first. Applications recover from this error, but not from INVALID_TXN_STATE (KAFKA-20785).
+		return false, kerr.ProducerFenced
+	case hasEnded && t.state == CompleteAbort && !t.resumable:
+		// A successor has aborted the transaction, so this producer must not learn the new epoch.
 		return false, kerr.ProducerFenced
 	case hasEnded:
 		return false, t.repeated(r.Commit)
@@ -120,13 +126,13 @@ func (s *Shard) decide(t *transaction, r *kmsg.EndTxnRequest, fresh int64, now t
 	}
 	a := Answer{ProducerID: t.producerID, Epoch: t.epoch}
 	if r.Version >= endV2Since {
-		if t.exhausted() && fresh < 0 {
+		if t.nextEpochNeedsNewID() && fresh < 0 {
 			return say(func(err *kerr.Error) { answer(failure(err)) }, errNeedsID)
 		}
 		next.version = V2
 		next.raiseEpoch() // the markers have this epoch, so the producer cannot append anything after them
 		a.Epoch = next.epoch
-		if t.exhausted() {
+		if t.nextEpochNeedsNewID() {
 			next.nextID = fresh
 			a.ProducerID, a.Epoch = fresh, 0
 		}

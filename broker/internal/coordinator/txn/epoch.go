@@ -15,18 +15,18 @@ const (
 	fencingEpoch = math.MaxInt16
 )
 
-// exhausted reports whether the producer id has no epoch left.
-func (t *transaction) exhausted() bool { return t.epoch >= LastUsableEpoch }
+// nextEpochNeedsNewID reports whether the producer id has no usable epoch after the current one.
+func (t *transaction) nextEpochNeedsNewID() bool { return t.epoch >= LastUsableEpoch }
 
-// retired reports whether the producer id has reached fencingEpoch. No transaction may begin in that epoch, so a producer
+// inFencingEpoch reports whether the producer id has reached fencingEpoch. No transaction may begin in that epoch, so a producer
 // that wants to continue needs a new producer id.
-func (t *transaction) retired() bool {
+func (t *transaction) inFencingEpoch() bool {
 	return t.epoch == fencingEpoch && !mutant.Is(mutant.EpochOverflows)
 }
 
 // raiseEpoch moves to the next epoch, unless there is none.
 func (t *transaction) raiseEpoch() {
-	if !t.retired() {
+	if !t.inFencingEpoch() {
 		t.epoch++
 	}
 }

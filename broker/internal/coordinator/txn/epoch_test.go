@@ -71,6 +71,21 @@ func TestTakeoverInTheLastEpoch(t *testing.T) {
 	b.check(step{b.end(100, LastUsableEpoch, V2, commit), "PRODUCER_FENCED"})
 }
 
+// The previous producer's requests arrive before its successor has retried InitProducerID.
+func TestProducerFencedByASuccessorStaysFenced(t *testing.T) {
+	for epoch, successor := range map[int16]string{5: "100/7", LastUsableEpoch: "101/0"} {
+		b := openInEpoch(t, epoch)
+		b.check(step{b.init(-1, -1), "CONCURRENT_TRANSACTIONS"})
+		b.complete()
+		b.load()
+		b.check(
+			step{b.end(100, epoch, V2, abort), "PRODUCER_FENCED"},
+			step{b.init(100, epoch), "PRODUCER_FENCED"},
+			step{b.init(-1, -1), successor},
+		)
+	}
+}
+
 // KAFKA-20785.
 func TestCommitAfterATimeoutIsFenced(t *testing.T) {
 	b := openInEpoch(t, 5)

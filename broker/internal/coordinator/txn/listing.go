@@ -54,9 +54,12 @@ type listing struct {
 	usualUntil time.Time
 }
 
+// knowsMembers reports whether this coordinator has begun to track which partitions join the open transaction.
+func (t *transaction) knowsMembers() bool { return t.joined != nil }
+
 // members returns the partitions that need a marker. The caller must not change the result.
 func (t *transaction) members() partitionSet {
-	if t.joined == nil {
+	if !t.knowsMembers() {
 		return t.partitions
 	}
 	members := maps.Clone(t.joined)

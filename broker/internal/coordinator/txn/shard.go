@@ -92,7 +92,7 @@ func (s *Shard) NextDeadline() (time.Time, bool) {
 func (s *Shard) Expire(now time.Time) coordinator.Result {
 	for first := s.deadlines.First(); first != nil && !first.At.After(now); first = s.deadlines.First() {
 		if first.Value.state == Ongoing {
-			return s.fence(first.Value, now, func(*kerr.Error) {})
+			return s.fence(first.Value, keepsOwner, now, func(*kerr.Error) {})
 		}
 		first.Value.listing = listing{}
 		s.deadlines.Remove(first)
@@ -141,14 +141,24 @@ func (s *Shard) prepare(t transaction, answer func(*kerr.Error)) coordinator.Res
 	})
 }
 
+// ownership says who may use a transactional id after the coordinator has aborted its transaction.
+type ownership int
+
+const (
+	// keepsOwner lets a producer of the second protocol learn the new epoch and continue, for example after a timeout.
+	keepsOwner ownership = iota
+	// changesOwner fences the producer for good. Otherwise it could begin another transaction before each of its
+	// successor's retries, and the successor would never start.
+	changesOwner
+)
+
 // fence aborts an open transaction and increases the epoch, so that its producer can append nothing
 // more.
-func (s *Shard) fence(t *transaction, now time.Time, answer func(*kerr.Error)) coordinator.Result {
+func (s *Shard) fence(t *transaction, outcome ownership, now time.Time, answer func(*kerr.Error)) coordinator.Result {
 	next := t.with(PrepareAbort, now)
 	next.partitions = t.members()
 	next.raiseEpoch()
-	// In the second protocol the producer can begin another transaction, until a new producer gets the id.
-	next.resumable = t.version >= V2
+	next.resumable = outcome == keepsOwner && t.version >= V2
 	return s.prepare(next, answer)
 }
 

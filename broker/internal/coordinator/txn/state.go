@@ -59,7 +59,7 @@ type transaction struct {
 	updated    int64        // ms
 
 	// resumable reports that the producer with the previous epoch still owns the transactional id. It may have missed the
-	// current epoch, for example because an answer was lost, and InitProducerID will tell it.
+	// current epoch, for example because an answer was lost, and InitProducerID or an abort will tell it.
 	resumable bool
 	// client has created the id. The id counts against its share, see makeRoom.
 	client wire.Client
