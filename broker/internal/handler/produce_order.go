@@ -23,11 +23,16 @@ import (
 //
 // So the broker remembers a refused batch until the log knows its producer, and refuses the batches that were sent behind it.
 //
-// Transactions of version 2 don't need this memory: they start at sequence number 0, and every leader enforces that
-// (see partition.Verification). Other producers must start at 0 only in a log that has never had a record.
+// A may also have gone to another broker. If the log has never had a record, it can't have forgotten the producer, so a sequence number
+// above 0 is suspicious (KAFKA-15591). But the topic may have been deleted and created again while the producer was running. To tell
+// the two cases apart, the broker refuses B once. A producer retries its oldest unacknowledged batch first, so either A arrives next,
+// or B arrives again and is accepted. Insisting on 0, as Kafka does, would be a fatal error for librdkafka in a recreated topic.
+//
+// Transactions of version 2 don't need any of this: they start at sequence number 0, and every leader enforces that
+// (see partition.Verification).
 const (
-	// maxSentBehind is how many batches can be on their way behind one that is refused: a producer has at most five in flight. More
-	// are not refused. They show that the producer has gone on, for example because another leader has taken the batch.
+	// maxSentBehind is how many batches can be in flight behind a refused one: a producer has at most five in flight. The broker
+	// stops waiting for the refused batch after that many, because the producer has moved on. Another leader may have taken the batch.
 	maxSentBehind = 4
 	// maxTimeBehind is how much later they can arrive.
 	maxTimeBehind = time.Minute
@@ -37,6 +42,7 @@ const (
 
 // sequencePlace says where a batch belongs in the sequence of a producer. The zero value stands for a batch that needs no tracking.
 type sequencePlace struct {
+	tracked    bool
 	stream     uint64 // hash of the partition, the producer id and the epoch
 	producerID int64
 	sequence   int32
@@ -62,7 +68,7 @@ func sequencePlaceOf(version int16, t *kmsg.ProduceRequestTopic, p *kmsg.Produce
 		epoch      int16
 	}
 	hash := maphash.Comparable(streamSeed, stream{t.Topic, t.TopicID, p.Partition, b.ProducerID(), b.ProducerEpoch()})
-	return sequencePlace{stream: hash | 1, producerID: b.ProducerID(), sequence: b.BaseSequence(), arrival: now}
+	return sequencePlace{tracked: true, stream: hash, producerID: b.ProducerID(), sequence: b.BaseSequence(), arrival: now}
 }
 
 // refusedFirsts has the refused batches of producers that the log does not know. Safe for concurrent use.
@@ -83,17 +89,21 @@ func (r refusedFirst) isOvertakenBy(at sequencePlace) bool {
 	return distance > 0 && distance < math.MaxInt32/2 && r.behind < maxSentBehind && at.arrival.Sub(r.when) < maxTimeBehind
 }
 
-// blocks reports whether a batch must be refused, because it would overtake a refused one.
+// blocks reports whether a batch must be refused, because it may have overtaken its producer's first batch.
 func (f *refusedFirsts) blocks(at sequencePlace, p partition.Partition) bool {
 	f.mu.Lock()
 	first, ok := f.byStream[at.stream]
 	f.mu.Unlock()
-	return ok && first.isOvertakenBy(at) && !knows(p, at)
+	if ok && first.isOvertakenBy(at) {
+		return !knows(p, at)
+	}
+	isRetry := ok && first.sequence == at.sequence
+	return !isRetry && at.sequence > 0 && p.LeadsNewLog()
 }
 
 // note is called when a batch has been appended or refused. p is nil if it has not reached its partition.
 func (f *refusedFirsts) note(at sequencePlace, p partition.Partition) {
-	if at.stream == 0 {
+	if !at.tracked {
 		return
 	}
 	known := p != nil && knows(p, at)
@@ -117,12 +127,12 @@ func knows(p partition.Partition, at sequencePlace) bool {
 	return p.TransactionState(at.producerID, record.NoProducerEpoch).Known
 }
 
-// refuseOvertaking refuses a batch that would overtake a refused one, and reports whether it has.
+// refuseOvertaking refuses a batch that may have overtaken its producer's first batch, and reports whether it has.
 func (op *produceOp) refuseOvertaking(at sequencePlace, p partition.Partition, tag int) bool {
-	if at.stream == 0 || !op.h.refusedFirsts.blocks(at, p) {
+	if !at.tracked || !op.h.refusedFirsts.blocks(at, p) {
 		return false
 	}
 	// All producers retry after this error.
-	op.refuse(tag, kerr.NotEnoughReplicas, "an earlier batch of the producer was refused, and must be sent again first")
+	op.refuse(tag, kerr.NotEnoughReplicas, "an earlier batch of the producer may be missing: send all unacknowledged batches again, in order")
 	return true
 }

@@ -226,7 +226,7 @@ func TestRefusedFirstBatchIsNotOvertaken(t *testing.T) {
 }
 
 // KAFKA-15591. Once the log has had a record, an unknown producer may be one whose state has expired.
-func TestNewLogStartsAtSequenceZero(t *testing.T) {
+func TestFirstBatchOfANewLogIsNotOvertaken(t *testing.T) {
 	b := startBroker(t, vfs.NewMem(), nil)
 	defer b.stop()
 	b.create("orders", 1)
@@ -236,7 +236,8 @@ func TestNewLogStartsAtSequenceZero(t *testing.T) {
 			t.Fatalf("sequence %d: %v, want %v", sequence, kerr.ErrorForCode(p.ErrorCode), want)
 		}
 	}
-	send(1, kerr.OutOfOrderSequenceNumber)
+	send(2, kerr.NotEnoughReplicas)
+	send(1, kerr.NotEnoughReplicas)
 	send(0, nil)
 	send(1, nil)
 
@@ -249,6 +250,20 @@ func TestNewLogStartsAtSequenceZero(t *testing.T) {
 	}
 	replica.Log().ExpireProducers(time.Now().Add(time.Hour), time.Minute)
 	send(2, nil)
+}
+
+// A producer keeps counting when its topic is deleted and created again. It must get only errors that all clients retry.
+func TestNewLogAcceptsARunningProducersRetry(t *testing.T) {
+	b := startBroker(t, vfs.NewMem(), nil)
+	defer b.stop()
+	b.create("orders", 1)
+	for _, want := range []*kerr.Error{kerr.NotEnoughReplicas, nil} {
+		for sequence := int32(70); sequence <= 70+maxSentBehind; sequence++ {
+			if p := b.produce("orders", -1, 0, sequenced(1, 0, sequence, "x")); p.ErrorCode != errorCode(want) {
+				t.Fatalf("sequence %d: %v, want %v", sequence, kerr.ErrorForCode(p.ErrorCode), want)
+			}
+		}
+	}
 }
 
 func TestInitProducerID(t *testing.T) {

@@ -28,7 +28,7 @@ func (c *Cluster) firstProducerID() int64 {
 }
 
 // firstSequence chooses the sequence number of an idempotent producer's first record in a partition. Near the limits, the
-// producer looks like an old one whose state has expired. A partition that has never had a record accepts only 0.
+// producer looks like an old one whose state has expired. That can't happen in a partition that has never had a record.
 func (c *Cluster) firstSequence(producerID int64, tp topicPartition) int32 {
 	seen := c.checks.partition(tp)
 	if !c.nearLimits() || len(seen.acked) == 0 {

@@ -6,8 +6,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// numbering translates a producer's sequence numbers for a topic that was deleted and created again. The new partition
-// requires the producer to start at 0 (KAFKA-15591), but the queued batches already have their numbers.
+// numbering translates a producer's sequence numbers for a topic that was deleted and created again. In Apache Kafka, the new
+// partition requires the producer to start at 0 (KAFKA-15591), but the queued batches already have their numbers.
 type numbering struct {
 	topicID [16]byte // the topic that the numbers are valid for
 	origin  int32    // the producer's sequence number that is sent as 0

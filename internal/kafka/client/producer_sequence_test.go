@@ -108,12 +108,7 @@ func TestProducerContinuesInARecreatedTopic(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if err := c.DeleteTopics(t.Context(), topic); err != nil {
-			t.Fatal(err)
-		}
-		await.True(t, "the topic is created again", func() bool {
-			return c.CreateTopics(t.Context(), client.NewTopic{Name: topic, Partitions: 1, Replication: -1}) == nil
-		})
+		recreateTopic(t, c, topic)
 		if err := errors.Join(appendAlone(t, to, "a"), appendAlone(t, to, "b")); err != nil {
 			t.Fatal(err)
 		}
@@ -121,4 +116,29 @@ func TestProducerContinuesInARecreatedTopic(t *testing.T) {
 			t.Errorf("the new topic has %q", got)
 		}
 	}
+}
+
+// The broker insists on sequence number 0 in a transaction of version 2, so the producer has to renumber its batches.
+func TestTransactionContinuesInARecreatedTopic(t *testing.T) {
+	t.Parallel()
+	c := connect(t, nil)
+	topic := newTopic(t, c, 1, nil)
+	p, to := newTransactional(t, c, uniqueName("txn"), topic)
+	must(t, appendAlone(t, to, "old"))
+	recreateTopic(t, c, topic)
+	for _, value := range []string{"a", "b"} {
+		must(t, appendAlone(t, to, value))
+		must(t, p.EndTransaction(t.Context(), true))
+	}
+	if got := valuesOf(t, connect(t, nil), client.Partition{Topic: topic}, 2); !slices.Equal(got, []string{"a", "b"}) {
+		t.Errorf("the new topic has %q", got)
+	}
+}
+
+func recreateTopic(t *testing.T, c *client.Client, topic string) {
+	t.Helper()
+	must(t, c.DeleteTopics(t.Context(), topic))
+	await.True(t, "the topic is created again", func() bool {
+		return c.CreateTopics(t.Context(), client.NewTopic{Name: topic, Partitions: 1, Replication: -1}) == nil
+	})
 }

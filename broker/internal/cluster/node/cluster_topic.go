@@ -54,6 +54,9 @@ func (c *clusterTopic) TransactionState(int64, int16) storage.TransactionState {
 // Validate implements partition.Partition. Append refuses every batch.
 func (c *clusterTopic) Validate(record.Batch, *sync.Mutex) *kerr.Error { return nil }
 
+// LeadsNewLog implements partition.Partition.
+func (c *clusterTopic) LeadsNewLog() bool { return false }
+
 // AppendVerified implements partition.Partition.
 func (c *clusterTopic) AppendVerified(_ []byte, _ partition.Verification, acks int16, deadline time.Time, tag int, sink partition.AppendSink) bool {
 	c.Append(nil, acks, deadline, tag, sink)

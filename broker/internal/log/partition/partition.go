@@ -35,6 +35,8 @@ type Partition interface {
 	AppendVerified(batch []byte, v Verification, acks int16, deadline time.Time, tag int, sink AppendSink) bool
 	// TransactionState returns the state of a producer's transaction in this partition.
 	TransactionState(producerID int64, epoch int16) storage.TransactionState
+	// LeadsNewLog reports whether this replica is the leader, and its log has never had a record.
+	LeadsNewLog() bool
 	// Producers returns the known producers, ordered by id.
 	Producers() ([]storage.Producer, *kerr.Error)
 

@@ -279,6 +279,15 @@ func (r *Replica) TransactionState(producerID int64, epoch int16) storage.Transa
 	return r.log.TransactionState(producerID, epoch)
 }
 
+// LeadsNewLog implements [partition.Partition].
+func (r *Replica) LeadsNewLog() bool {
+	if r.log == nil || r.log.EndOffset() > 0 {
+		return false
+	}
+	leader, _ := r.Leader()
+	return leader == r.manager.cfg.NodeID
+}
+
 // Producers implements [partition.Partition].
 func (r *Replica) Producers() ([]storage.Producer, *kerr.Error) {
 	if now := r.coreState(-1, true); now.err != nil {
@@ -298,8 +307,10 @@ func (r *Replica) append(batch []byte, startsAtZero bool, acks int16, parked Par
 	if refused != nil {
 		return refused, nil
 	}
-	if r.overtakesFirstBatch(batch, startsAtZero) {
-		return nil, storage.ErrOutOfOrderSequence
+	if startsAtZero {
+		if err := r.checkStartsAtZero(batch); err != nil {
+			return nil, err
+		}
 	}
 	info, failure := r.log.Append(batch, epoch)
 	if failure != nil {

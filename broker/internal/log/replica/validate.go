@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -64,18 +65,16 @@ func (r *Replica) Validate(batch record.Batch, line *sync.Mutex) (refusal *kerr.
 	return refusal
 }
 
-// overtakesFirstBatch reports whether a batch has arrived before its producer's first one, which could then never be appended.
+// checkStartsAtZero returns an error if a batch has overtaken the first batch of its version 2 transaction (KAFKA-18202).
 //
-// The log lets an unknown producer start with any sequence number, because the producer's state may have expired. But expiry can't
-// explain a number above 0 if the log has never had a record (KAFKA-15591), or if each of the producer's transactions starts at
-// zero (KAFKA-18202): the log never forgets a producer with an open transaction.
-func (r *Replica) overtakesFirstBatch(batch record.Batch, startsAtZero bool) bool {
-	if !startsAtZero && r.log.EndOffset() > 0 {
-		return false
+// The log lets an unknown producer start with any sequence number, because the producer's state may have expired. But such a
+// transaction starts at 0, and the log never forgets a producer with an open transaction.
+func (r *Replica) checkStartsAtZero(batch record.Batch) error {
+	if batch.BaseSequence() <= 0 || r.log.TransactionState(batch.ProducerID(), batch.ProducerEpoch()).Known {
+		return nil
 	}
-	hasPredecessor := len(batch) >= record.HeaderSize && batch.ProducerID() >= 0 && batch.BaseSequence() > 0
-	if !hasPredecessor || r.log.TransactionState(batch.ProducerID(), batch.ProducerEpoch()).Known {
-		return false
+	if err := batch.ValidateChecksum(); err != nil {
+		return err // the sequence number may be damaged, and the producer will retry after this error
 	}
-	return batch.ValidateChecksum() == nil // the log reports a damaged batch, and the producer sends it again
+	return storage.ErrOutOfOrderSequence
 }
