@@ -2,6 +2,7 @@ package handler
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -258,11 +259,13 @@ func (i *followerItem) unregister() {
 func (f *followerFetch) serve(wait bool, deadline time.Time) {
 	s := f.session
 	var items []fetchItem
-	var quiet []*followerItem // those of items that have only a high watermark
+	var quiet []*followerItem     // those of items that have only a high watermark
+	var postponed []*followerItem // have records that this response can't take
 	left, first := f.body.MaxBytes, true
 	for {
 		s.mu.Lock()
 		if len(s.dirty) == 0 || left <= 0 {
+			s.readNextLocked(postponed)
 			if len(items) == len(quiet) && wait && !s.closed {
 				for _, item := range quiet {
 					item.told = -1
@@ -287,9 +290,12 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 		if item.awaiting {
 			continue
 		}
-		tell, full := item.look(left, first)
-		if full {
-			left = 0
+		tell, withheld := item.look(left, first)
+		if withheld {
+			postponed = append(postponed, item)
+			if !first { // the first batch always fits, so only a throttle withholds it
+				left = 0
+			}
 		}
 		if !tell {
 			continue
@@ -307,9 +313,21 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 	f.answer(items, &fetchHead{version: f.body.Version, sessionID: s.id})
 }
 
-// look reads the item. tell reports whether the response must contain it, full whether there are
-// more records than fit into left.
-func (i *followerItem) look(left int32, first bool) (tell, full bool) {
+// readNextLocked puts items at the head of the queue. A batch that exceeds its partition's fetch size is sent only as the
+// first one of a response, so it could wait forever behind busy partitions. The caller holds mu.
+func (s *followerSession) readNextLocked(items []*followerItem) {
+	for _, item := range slices.Backward(items) {
+		if item.dirty {
+			s.dirty = slices.DeleteFunc(s.dirty, func(queued *followerItem) bool { return queued == item })
+		}
+		item.dirty = true
+		s.dirty = slices.Insert(s.dirty, 0, item)
+	}
+}
+
+// look reads the item. tell reports whether the response must contain it, and withheld whether it
+// has records that don't fit or are throttled.
+func (i *followerItem) look(left int32, first bool) (tell, withheld bool) {
 	s, q := i.session, &i.fetch
 	q.result, q.records = partition.ReadResult{DivergingEpoch: -1}, nil
 	replica, err := s.h.Partitions.Partition(metadata.UUID(q.id), q.fetchKey.partition)
@@ -326,7 +344,6 @@ func (i *followerItem) look(left int32, first bool) (tell, full bool) {
 		return true, false
 	}
 	if r.End > q.offset {
-		i.mark(true) // for the next response
 		return false, true
 	}
 	if i.partition == nil {

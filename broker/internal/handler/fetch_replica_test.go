@@ -95,3 +95,29 @@ func TestHighWatermarkAloneDoesNotEndAFollowerFetchAtOnce(t *testing.T) {
 		t.Error("consumers that read from the follower have to wait")
 	}
 }
+
+// A throttled move asks for less than one batch at a time.
+func TestLargeBatchIsNotStarvedByBusyPartitions(t *testing.T) {
+	b := startBroker(t, vfs.NewMem(), nil)
+	defer b.stop()
+	b.handler.InterNode = b.conn.Listener
+	for _, topic := range []string{"orders", "moving", "users"} {
+		b.create(topic, 1)
+		b.produce(topic, 1, 0, produced("record"))
+	}
+	first := fetchRequest(wanted{"orders", 0, 0}, wanted{"moving", 0, 0}, wanted{"users", 0, 0})
+	first.Topics[1].Partitions[0].PartitionMaxBytes = 1
+	var session int32
+	for epoch, r := range []*kmsg.FetchRequest{first, fetchRequest(wanted{"orders", 0, 0})} {
+		r.ReplicaState.ID, r.ReplicaState.Epoch = 2, 1
+		r.SessionID, r.SessionEpoch = session, int32(epoch)
+		response := b.fetch(r, 17)
+		session = response.SessionID
+		for _, topic := range response.Topics {
+			if topic.TopicID == idOf("moving") && len(topic.Partitions[0].RecordBatches) > 0 {
+				return
+			}
+		}
+	}
+	t.Error("the batch was left out of two responses")
+}
