@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/kafka/balance"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -27,6 +28,9 @@ func listPartitionReassignments(h *Handler, _ context.Context, request *wire.Req
 			partition := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
 			partition.Partition, partition.Replicas = p.ID, p.Replicas
 			partition.AddingReplicas, partition.RemovingReplicas = p.Adding, p.Removing
+			if p.MoveRate > 0 {
+				balance.SetThrottle(&partition.UnknownTags, p.MoveRate)
+			}
 			topic.Partitions = append(topic.Partitions, partition)
 		}
 		if len(topic.Partitions) > 0 {

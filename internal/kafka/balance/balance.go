@@ -2,7 +2,8 @@
 // of the replication factor and the healing of dead brokers all follow the same rules. If two rules conflict, the
 // earlier one wins:
 //
-//  1. A broker receives a replica only if it's up, isn't cordoned, and has room for the partition.
+//  1. A broker receives a replica only if it's up, isn't cordoned, and has room for the partition. New partitions are
+//     empty, so [Place] doesn't look at the room.
 //  2. Each partition's replicas are spread over the racks as evenly as possible.
 //  3. Each topic's replicas are spread evenly over the brokers, and so are its preferred leaders. Even totals wouldn't
 //     be enough, because the partitions of an idle topic don't make up for the partitions of a busy one.

@@ -11,7 +11,7 @@ const throttleTag = 10_100
 
 // SetThrottle adds a limit in bytes per second, or 0 for none, to the tags of an AlterPartitionReassignments request.
 // The controller stores the limit with each move, so it ends when the move does. The response repeats the tag, which
-// tells a client that the cluster supports it.
+// tells a client that the cluster supports it. ListPartitionReassignments adds the tag to each throttled partition.
 func SetThrottle(tags *kmsg.Tags, rate int64) {
 	tags.Set(throttleTag, binary.BigEndian.AppendUint64(nil, uint64(rate)))
 }

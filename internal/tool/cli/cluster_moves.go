@@ -22,7 +22,8 @@ func clusterMoves(c *connection) *cobra.Command {
 
 --cancel returns the moving partitions to their previous replicas, and a command that is waiting for them
 will stop. If too few of the previous replicas are in sync, new replicas that have caught up take their places.
-If the controller is healing a dead broker, it will start those moves again.`,
+If the controller is healing a dead broker, it will start those moves again. Automatic rebalancing makes a new
+plan at its next check.`,
 		Args: cobra.NoArgs,
 	}
 	cmd.RunE = c.connected(func(ctx context.Context, s *session, _ []string) error {

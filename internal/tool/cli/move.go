@@ -175,18 +175,29 @@ func (m *mover) run(ctx context.Context) error {
 	})
 }
 
-// attempt makes a plan and carries it out. If other moves are in progress, it waits for them instead.
+// planWhenIdle waits for any moves that are in progress, and then makes a plan.
+func (m *mover) planWhenIdle(ctx context.Context) (movePlan, error) {
+	for {
+		p, plan, err := m.plan(ctx)
+		if err != nil {
+			return movePlan{}, err
+		}
+		earlier := p.inProgress()
+		if len(earlier) == 0 {
+			return plan, nil
+		}
+		fmt.Fprintf(m.text, "waiting for %d partitions that are already moving\n", len(earlier))
+		if err := m.finish(ctx, earlier, newMoveProgress(earlier), p.rates); err != nil {
+			return movePlan{}, err
+		}
+	}
+}
+
+// attempt makes a plan and carries it out.
 func (m *mover) attempt(ctx context.Context) error {
-	p, plan, err := m.plan(ctx)
+	plan, err := m.planWhenIdle(ctx)
 	if err != nil {
 		return err
-	}
-	if earlier := p.inProgress(); len(earlier) > 0 {
-		fmt.Fprintf(m.text, "waiting for %d partitions that are already moving\n", len(earlier))
-		if err := m.finish(ctx, earlier, newMoveProgress(earlier)); err != nil {
-			return err
-		}
-		return errOutdatedPlan
 	}
 	m.show(plan)
 	progress := newMoveProgress(plan.moves)
@@ -194,7 +205,11 @@ func (m *mover) attempt(ctx context.Context) error {
 		if err := m.start(ctx, batch); err != nil {
 			return err
 		}
-		if err := m.finish(ctx, batch, progress); err != nil {
+		rates := map[client.Partition]byteRate{}
+		for _, move := range batch {
+			rates[partitionOf(move)] = m.flags.throttle
+		}
+		if err := m.finish(ctx, batch, progress, rates); err != nil {
 			return err
 		}
 	}
@@ -222,8 +237,9 @@ const (
 	metadataLag = 5 * time.Second
 )
 
-// finish waits until some moves are complete, and then makes their first replicas the leaders.
-func (m *mover) finish(ctx context.Context, moves []balance.Move, progress *moveProgress) error {
+// finish waits until some moves are complete, and then makes their first replicas the leaders. rates are the moves'
+// current throttles.
+func (m *mover) finish(ctx context.Context, moves []balance.Move, progress *moveProgress, rates map[client.Partition]byteRate) error {
 	pending := slices.Clone(moves)
 	for lastMoving := time.Now(); len(pending) > 0; {
 		select {
@@ -236,6 +252,7 @@ func (m *mover) finish(ctx context.Context, moves []balance.Move, progress *move
 		if err != nil {
 			return fmt.Errorf("the moves will continue, but their progress is unknown: %w", err)
 		}
+		m.adoptThrottle(rates, p)
 		if slices.ContainsFunc(pending, p.isMoving) {
 			lastMoving = time.Now()
 		}
@@ -263,6 +280,16 @@ func (m *mover) finish(ctx context.Context, moves []balance.Move, progress *move
 		return fmt.Errorf("elect leaders: %w", err)
 	}
 	return nil
+}
+
+// adoptThrottle notices if someone has changed the known throttle of a move, and uses the new one for the later moves too.
+func (m *mover) adoptThrottle(known map[client.Partition]byteRate, p *placement) {
+	for at, previous := range known {
+		if rate, copying := p.rates[at]; copying && rate != previous {
+			known[at] = rate
+			m.flags.throttle = rate
+		}
+	}
 }
 
 // isComplete reports whether a move has reached its target. A broker that lags behind the controller may not list the

@@ -23,7 +23,8 @@ type placement struct {
 	brokers []client.BrokerInfo
 	topics  map[string]*client.Topic
 	moving  map[client.Partition]balance.Move
-	dirs    []kadm.DescribedLogDir // empty until the caller adds them
+	rates   map[client.Partition]byteRate // the throttles of the moves that copy replicas
+	dirs    []kadm.DescribedLogDir        // empty until the caller adds them
 }
 
 func (s *session) placement(ctx context.Context) (*placement, error) {
@@ -39,11 +40,15 @@ func (s *session) placement(ctx context.Context) (*placement, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list reassignments: %w", err)
 	}
-	p := &placement{brokers: brokers, topics: topics, moving: map[client.Partition]balance.Move{}}
+	p := &placement{brokers: brokers, topics: topics, moving: map[client.Partition]balance.Move{}, rates: map[client.Partition]byteRate{}}
 	for _, t := range response.Topics {
 		for _, r := range t.Partitions {
 			m := balance.Move{Topic: t.Topic, Partition: r.Partition, From: except(r.Replicas, r.AddingReplicas), To: except(r.Replicas, r.RemovingReplicas)}
 			p.moving[partitionOf(m)] = m
+			if m.Copies() > 0 {
+				rate, _ := balance.Throttle(&r.UnknownTags) // without the tag, there is no limit
+				p.rates[partitionOf(m)] = byteRate(rate)
+			}
 		}
 	}
 	return p, inspect.AnswerError("list reassignments", response.ErrorCode, response.ErrorMessage)
@@ -126,18 +131,20 @@ const unlimitedRoom = math.MaxInt64 / 2
 func (p *placement) candidates() []balance.Broker {
 	var brokers []balance.Broker
 	for _, info := range p.brokers {
-		b := balance.Broker{ID: info.ID, Rack: info.Rack, Down: info.Fenced || info.Absent, Cordoned: true}
+		b := balance.Broker{ID: info.ID, Rack: info.Rack, Down: info.Fenced || info.Absent}
+		hasUsableDisk := false
 		for _, d := range p.dirs {
 			if d.Broker != b.ID || d.Err != nil || d.IsCordoned {
 				continue
 			}
-			b.Cordoned = false
+			hasUsableDisk = true
 			if d.TotalBytes > 0 {
 				b.Room += balance.Room(d.UsableBytes, d.Size())
 			} else {
 				b.Room = unlimitedRoom
 			}
 		}
+		b.Cordoned = !hasUsableDisk
 		brokers = append(brokers, b)
 	}
 	return brokers
@@ -189,7 +196,7 @@ func (p *placement) planRebalance() (movePlan, error) {
 	return plan, nil
 }
 
-// limitedByRoom reports whether a rebalance would go beyond some moves if the disks were larger. It changes its arguments.
+// limitedByRoom reports whether larger disks would allow more moves than the planned ones. It changes its arguments.
 func limitedByRoom(brokers []balance.Broker, partitions []balance.Partition, moves []balance.Move) bool {
 	for n := range brokers {
 		brokers[n].Room = unlimitedRoom
@@ -246,9 +253,8 @@ func (p *placement) checkDrained(id int32) error {
 			continue
 		}
 		if state.Leader < 0 {
-			return fmt.Errorf("broker %d may have the only complete copy of %s-%d, which has no leader: start the broker, and run `leat cluster drain %d`. "+
-				"If its disk is lost, start it with an empty directory, and accept the loss with `leat partition elect --unclean %s %d` before you drain it",
-				id, x.Topic, x.Partition, id, x.Topic, x.Partition)
+			return fmt.Errorf("broker %d still has replicas, and can't be drained while %s-%d has no leader: start its brokers %v, and wait for the election. "+
+				"If their disks are lost, see \"Partitions without a leader\" in docs/operations/brokers.md", id, x.Topic, x.Partition, state.Replicas)
 		}
 		replicas++
 		if len(x.Replicas) > others {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/balance"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -159,5 +160,40 @@ func TestDeadBrokerIsReplaced(t *testing.T) {
 			c.produce(100)
 			c.checkRecords()
 		})
+	}
+}
+
+func TestChangedThrottleAppliesToLaterBatches(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	c := startMovingCluster(t, 3)
+	for _, topic := range []string{"a", "b", "c"} { // two of them have a replica on broker 1
+		c.do("topic create " + topic + " --partitions 1 --replication-factor 2")
+		for range 3 {
+			c.run(rand.Text()+"\n", "produce", topic)
+		}
+	}
+	ended := make(chan error, 1)
+	go func() {
+		_, err := runCluster("drain", "1", "--at-once", "1", "--throttle", "1", "--bootstrap", c.addr)
+		ended <- err
+	}()
+	awaitMove := func(other balance.Move, rate byteRate) (move balance.Move) {
+		await.True(t, fmt.Sprint("a move at the rate ", rate), func() bool {
+			p, err := (&session{Client: c.client}).placement(t.Context())
+			if err != nil || len(p.moving) != 1 {
+				return false
+			}
+			move = p.inProgress()[0]
+			return move.Topic != other.Topic && p.rates[partitionOf(move)] == rate
+		})
+		return move
+	}
+	first := awaitMove(balance.Move{}, 1)
+	c.do("cluster moves --throttle 40")
+	awaitMove(first, 40)
+	c.do("cluster moves --throttle 0")
+	if err := <-ended; err != nil {
+		t.Fatal(err)
 	}
 }

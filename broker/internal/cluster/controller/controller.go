@@ -136,7 +136,7 @@ func (c *Controller) Step(now time.Time, event Event) Effects {
 func (c *Controller) becameLeader(e BecameLeader) {
 	c.resigned()
 	c.active, c.epoch, c.image = true, e.Epoch, e.Image
-	c.clusterID, c.balanced, c.spread = e.ClusterID, c.now, spreading{looked: c.now}
+	c.clusterID, c.balanced, c.spread = e.ClusterID, c.now, spreading{checked: c.now}
 	c.healing = healing{checked: c.now, away: map[int32]*absence{}}
 	c.begin()
 	c.noteTooFewReplicas(c.image.Topics())

@@ -35,6 +35,7 @@ type healing struct {
 
 type absence struct {
 	since    time.Time
+	spedUp   bool     // see speedUpMoves
 	obstacle Obstacle // the last one that was reported, if any
 }
 
@@ -61,6 +62,7 @@ func (c *Controller) heal() {
 			c.reportObstacle(id, severalAway)
 		default:
 			c.cancelMovesTo(id)
+			c.speedUpMoves(id)
 			c.moveReplicasOff(id)
 		}
 	}
@@ -120,6 +122,22 @@ func moveWaitsFor(p *metadata.Partition, broker int32) bool {
 	target := withoutAll(p.Replicas, p.Removing)
 	behind := withoutAll(target, p.ISR)
 	return slices.Contains(p.Adding, broker) || slices.Equal(behind, []int32{broker})
+}
+
+// speedUpMoves raises the throttles of a dead broker's moving partitions to the healing rate. They may come from a slow
+// drain that began while the broker was alive, and healing has to wait for them. It does so once per absence, so that
+// an operator can still slow the moves down afterward.
+func (c *Controller) speedUpMoves(dead int32) {
+	a := c.healing.away[dead]
+	if a.spedUp {
+		return
+	}
+	a.spedUp = true
+	delaysHealing := func(p *metadata.Partition) bool {
+		slow := p.MoveRate > 0 && p.MoveRate < c.cfg.Moves.Rate
+		return slow && slices.Contains(p.Replicas, dead)
+	}
+	c.propose(c.editPartitions(delaysHealing, func(e *partitionEdit) { e.next.MoveRate = c.cfg.Moves.Rate }))
 }
 
 // moveReplicasOff starts as many moves as Config.Moves allows.

@@ -66,6 +66,9 @@ func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignments
 	p := &t.Partitions[asked.Partition]
 	edit := editPartition(t.ID, p, c.rules(t))
 	if asked.Replicas == nil {
+		if p.Moving() {
+			c.postponeSpreading()
+		}
 		return cancel(p, edit)
 	}
 	if err := c.checkTarget(p, asked.Replicas, anyWidth); err != nil {

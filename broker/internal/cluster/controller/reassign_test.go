@@ -99,3 +99,45 @@ func TestPartitionsAddedDuringAMoveGetTheTargetFactor(t *testing.T) {
 		t.Errorf("the new partition has the replicas %v, want two", added.Replicas)
 	}
 }
+
+func TestHealingSpeedsUpASlowDrainOnce(t *testing.T) {
+	w := newHealWorld(t, "1,2,3")
+	w.move(ids("1,4,3"), 10)
+	w.dead[2] = true
+	w.wait(overdue)
+	w.expect("1,2,3,4") // at the healing rate
+	w.move(ids("1,4,3"), 10)
+	w.wait(overdue)
+	if rate := w.partition(0).MoveRate; rate != 10 {
+		t.Errorf("the operator's later throttle was changed to %d", rate)
+	}
+}
+
+func TestCancelPostponesAnAutomaticRebalance(t *testing.T) {
+	w := newHealWorld(t, "1/1/1/1/1/1/1/1")
+	w.spread = Spread{Check: time.Minute, Percent: 10}
+	w.failOver()
+	cancelAll := func() int {
+		topic := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: "t"}
+		for _, p := range w.committed.Partitions() {
+			if p.Moving() {
+				topic.Partitions = append(topic.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: p.ID})
+			}
+		}
+		w.do(Request{Body: &kmsg.AlterPartitionAssignmentsRequest{Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{topic}}})
+		return len(topic.Partitions)
+	}
+	w.wait(w.spread.Check + time.Second)
+	if cancelAll() == 0 {
+		t.Fatal("the rebalance hasn't begun")
+	}
+	w.wait(w.spread.Check / 2)
+	if moves := cancelAll(); moves > 0 {
+		t.Errorf("%d moves began before the next check", moves)
+	}
+	w.wait(w.spread.Check)
+	for range 3 { // six partitions move, two at a time
+		w.catchUp()
+	}
+	w.expectOnce(RebalanceEnded{})
+}

@@ -25,9 +25,9 @@ const spreadPause = time.Second
 
 // spreading is the state of a plan.
 type spreading struct {
-	looked time.Time      // time of the last check
-	moves  []balance.Move // that remain
-	under  bool           // a plan is being carried out
+	checked time.Time      // time of the last check
+	moves   []balance.Move // that remain
+	running bool           // a plan is being carried out
 }
 
 // nextSpreadCheck returns the time of the next check, zero for never.
@@ -35,10 +35,10 @@ func (c *Controller) nextSpreadCheck() time.Time {
 	switch {
 	case !c.active || c.cfg.Spread.Check <= 0:
 		return time.Time{}
-	case c.spread.under:
-		return c.spread.looked.Add(spreadPause)
+	case c.spread.running:
+		return c.spread.checked.Add(spreadPause)
 	}
-	return c.spread.looked.Add(c.cfg.Spread.Check)
+	return c.spread.checked.Add(c.cfg.Spread.Check)
 }
 
 // spreadReplicas makes a plan or continues with it, if it is time for a check.
@@ -46,15 +46,16 @@ func (c *Controller) spreadReplicas() {
 	if next := c.nextSpreadCheck(); next.IsZero() || c.now.Before(next) {
 		return
 	}
-	c.spread.looked = c.now
+	c.spread.checked = c.now
 	if !c.healthy() {
 		return // for example because the last moves are not finished
 	}
-	if !c.spread.under {
-		if c.spread.moves = c.spreadPlan(); len(c.spread.moves) == 0 {
+	if !c.spread.running {
+		c.spread.moves = c.spreadPlan()
+		if len(c.spread.moves) == 0 {
 			return
 		}
-		c.spread.under = true
+		c.spread.running = true
 		c.note(RebalanceBegun{Partitions: len(c.spread.moves), Copies: copies(c.spread.moves)})
 	}
 	started, rest := c.startMoves(c.spread.moves, c.cfg.Moves.AtOnce)
@@ -62,12 +63,15 @@ func (c *Controller) spreadReplicas() {
 		c.spread.moves = rest
 		return
 	}
-	c.spread.moves, c.spread.under = nil, false
+	c.spread.moves, c.spread.running = nil, false
 	c.note(RebalanceEnded{})
 	if c.cfg.Imbalance.Check > 0 {
 		c.propose(c.balance())
 	}
 }
+
+// postponeSpreading drops the rest of the plan, if there is one, and waits a whole interval before the next check.
+func (c *Controller) postponeSpreading() { c.spread = spreading{checked: c.now} }
 
 // healthy reports whether all replicas are in sync and none are being reassigned.
 func (c *Controller) healthy() bool {
