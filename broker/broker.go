@@ -102,6 +102,15 @@ type advertised struct {
 // runs until Close. If a setting is invalid, the error wraps [ErrConfig]. After an error nothing
 // continues to run.
 func Start(ctx context.Context, cfg Config) (*Broker, error) {
+	b, err := startOnce(ctx, cfg)
+	// A node may learn only from the others that it is outdated. A failed start has closed cfg.Listener.
+	if errors.Is(err, quorum.ErrOutdated) && cfg.Rejoin && cfg.Listener == nil {
+		return startOnce(ctx, cfg)
+	}
+	return b, err
+}
+
+func startOnce(ctx context.Context, cfg Config) (*Broker, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
 	}

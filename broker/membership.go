@@ -15,6 +15,17 @@ import (
 // clustered reports whether other nodes can reach this one.
 func (c *Config) clustered() bool { return c.Gossip != "" }
 
+// mayHaveForgottenItsCluster reports whether this node would form a cluster on its own, at an address that others may know.
+//
+// Suppose that a single broker has grown into a cluster, and then loses its disk. Its command has no --join, so it would
+// form a second cluster and acknowledge the clients' records there. The other nodes keep calling its gossip address, so
+// it listens for them first.
+func (c *Config) mayHaveForgottenItsCluster() bool {
+	_, port, err := splitAddress(c.Gossip)
+	hasFixedAddress := err == nil && port != 0
+	return hasFixedAddress && c.BootstrapExpect == 1 && len(c.Join) == 0
+}
+
 // startMembership finds the other nodes, and returns when this node knows its cluster and its id.
 func (b *Broker) startMembership(ctx context.Context) error {
 	identity, err := readIdentity(b.env.FS, b.cfg.DataDir)
@@ -71,6 +82,9 @@ func (b *Broker) openMembership(identity identity, known func()) error {
 	// A node that was in a cluster must not form another one.
 	if len(b.cfg.Join) > 0 && b.cfg.BootstrapExpect == 1 || !controls || identity.cluster != "" {
 		self.Expect = 0
+	}
+	if b.cfg.mayHaveForgottenItsCluster() {
+		cfg.Listen = b.cfg.tuning.Cluster.Session
 	}
 	cfg.Formation = quorum.FormationConfig{Dir: b.cfg.quorumDir(), FS: b.env.FS, Self: self}
 	var err error

@@ -29,7 +29,7 @@ func (b *Broker) markOutdated(reason error) error {
 
 func (b *Broker) explainOutdated(reason error) error {
 	if b.cfg.Rejoin {
-		return fmt.Errorf("%s: %s: start the node once more with --rejoin, and it will join as a new member", b.cfg.DataDir, reason)
+		return fmt.Errorf("%s: %w: start the node once more with --rejoin, and it will join as a new member", b.cfg.DataDir, reason)
 	}
 	return fmt.Errorf("%s: %s: start the node with its current directory if that still exists, or add --rejoin (rejoin.enable=true) "+
 		"to join the running cluster as a new member, which copies what it lacks from the other nodes. "+
@@ -92,11 +92,17 @@ func (b *Broker) judgeDialer(dialer peer.Identity, lineage peer.Lineage) peer.Ve
 func (b *Broker) greetNodes() {
 	shown := map[string]bool{}
 	knewController := false
+	warned := false
 	extended := time.Now()
 	b.every("greetings", greetingInterval, func() {
 		knewController = knewController || b.Controller() >= 0
 		if !knewController {
 			b.membership.CheckVote()
+		}
+		if conflict := b.gossip.Conflict(); conflict != nil && !warned {
+			warned = true
+			b.logger.Warn().Err(conflict).Msg("this node ignores another one. If both should be in one cluster, stop the one whose disk was replaced or copied, " +
+				"keep its data directory, and start it with an empty one and --join")
 		}
 		if time.Since(extended) >= historyStep {
 			extended = time.Now()
@@ -143,6 +149,8 @@ func (b *Broker) obstacle() string {
 			"or with an empty one and its --node-id to join as a new member"
 	case b.node != nil && b.Controller() >= 0:
 		return "it is registering with the controller and opening its logs"
+	case b.membership.Outcome() == nil && b.cfg.mayHaveForgottenItsCluster():
+		return fmt.Sprintf("its data directory is new. It will form a new cluster, unless an existing one finds it within %v", b.cfg.tuning.Cluster.Session)
 	case len(b.gossip.Members()) < 2:
 		return "it has found no other node. Start them, and check gossip.join, cluster.name and the keys or certificates. " +
 			"A node whose data directory was emptied needs --join and its --node-id"

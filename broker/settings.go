@@ -63,7 +63,7 @@ func (c *Config) nodeSettings() []setting {
 		{"inter.node.ssl.keystore.location", &c.NodeKeyStore, nil, upToBytes(4096), "PEM file with the private key and the certificate of this node, whose subject must contain OU=leat-node. With it, gossip and all other traffic between nodes use mutual TLS. The node follows changes of the file."},
 		{"inter.node.ssl.truststore.location", &c.NodeTrustStore, nil, upToBytes(4096), "PEM file with the authorities that sign the certificates of nodes. The node follows changes of the file."},
 		{"controller.quorum.auto.join.enable", &c.AutoJoin, false, onOff, "Whether this controller becomes a voting member of the metadata quorum as soon as it has caught up. Otherwise a new node is an observer until you add it. A voter whose disk was replaced regains its vote either way."},
-		{"rejoin.enable", &c.Rejoin, false, onOff, "Whether the node joins its cluster as a new member if its data directory is a backup, or if an earlier start found it to be outdated. It has no effect on other directories."},
+		{"rejoin.enable", &c.Rejoin, false, onOff, "Whether the node joins its cluster as a new member if its data directory is a backup or turns out to be outdated. It has no effect on other directories."},
 		{"controller.quorum.tick.ms", &cluster.Tick, 50 * time.Millisecond, between(1, 10_000), "Time between two ticks of the metadata quorum. Controllers elect a new leader after ten ticks without one."},
 
 		{"authorizer.class.name", &c.ACLs.Enable, false, authorizerClass, "Whether the node checks ACLs. If it is empty, every client may do everything."},

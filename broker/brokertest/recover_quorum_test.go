@@ -58,6 +58,22 @@ func TestEveryDiskCanBeReplacedInTurn(t *testing.T) {
 	client.check()
 }
 
+func TestFirstNodeOfAGrownClusterFormsNoSecondOne(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	c, client := clusterWithOrders(t)
+	c.Wipe(0)
+	first := c.Node(0).Config()
+	first.Join = nil
+	first.BootstrapExpect = 1
+	noError(t, first.Set("broker.session.timeout.ms", "60000")) // the wait ends as soon as the others have found it
+	c.Restart(0)
+	if got, want := c.Node(0).ClusterID(), c.Node(1).ClusterID(); got != want {
+		t.Fatalf("the node is in cluster %s, and the others in %s", got, want)
+	}
+	client.check()
+}
+
 // The operator first tries to start the two replacements, which join the old cluster and then wait for its quorum.
 func TestQuorumIsRecoveredFromOneDisk(t *testing.T) {
 	t.Parallel()
@@ -125,7 +141,6 @@ func TestOldVotersReturnAfterAStaleRecovery(t *testing.T) {
 	noError(t, err)
 
 	rejoin := func(old *brokertest.Broker) {
-		wantOutdated(t, old, "the quorum has been recovered without it")
 		old.Config().Rejoin = true
 		old.Restart()
 		for _, partition := range []string{"orders-0", "later-0"} {
@@ -135,6 +150,7 @@ func TestOldVotersReturnAfterAStaleRecovery(t *testing.T) {
 			})
 		}
 	}
+	wantOutdated(t, c.Node(1), "the quorum has been recovered without it")
 	rejoin(c.Node(1))
 	client.produce()
 	client.produce()

@@ -27,6 +27,8 @@ type MembershipConfig struct {
 	Logger zerolog.Logger
 	// Formation configures how this node forms the first quorum.
 	Formation quorum.FormationConfig
+	// Listen is how long this node waits to be found by an existing cluster before it forms a new one. It may be 0.
+	Listen time.Duration
 	// Meta describes this node to the others.
 	Meta gossip.Meta
 	// Gossip finds the other nodes. It is nil for a cluster of one node.
@@ -106,6 +108,7 @@ func OpenMembership(cfg MembershipConfig) (*Membership, error) {
 	m.events.Go = cfg.Go
 	f := cfg.Formation
 	f.Logger = cfg.Logger
+	f.ListenTicks = int(cfg.Listen / formationTick)
 	f.NewDirectory = func() (quorum.Directory, error) { return quorum.NewDirectory(cfg.Random) }
 	f.NewClusterID = func() (string, error) {
 		id, err := metadata.NewUUID(cfg.Random)

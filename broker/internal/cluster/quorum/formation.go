@@ -28,7 +28,7 @@ type Candidate struct {
 	Cluster string
 }
 
-// FormationConfig configures a [Formation]. All fields except Logger are required.
+// FormationConfig configures a [Formation]. All fields except ListenTicks and Logger are required.
 type FormationConfig struct {
 	// Dir is the directory of the metadata log. It is created if it is missing.
 	Dir string
@@ -37,6 +37,8 @@ type FormationConfig struct {
 	// read from the directory.
 	Self         Candidate
 	NewDirectory func() (Directory, error)
+	// ListenTicks is how long this node waits to be found by an existing cluster before it proposes a new one.
+	ListenTicks int
 	// NewClusterID returns a random id for a new cluster.
 	NewClusterID func() (string, error)
 	// Send sends a message to another node, which passes it to Receive. It must not block. It may
@@ -66,6 +68,7 @@ type Formation struct {
 	saved    formationRecord
 	seen     []Candidate
 	accepted map[Directory]bool // voters of the own proposal that have accepted it
+	ticks    int                // since the start
 	waiting  int                // ticks since the vote for a proposal of another node
 	missing  int                // ticks for which a voter of the own proposal has been missing
 }
@@ -233,7 +236,7 @@ func (c *Candidate) rank() string {
 // propose makes a proposal if this node comes first among enough candidates.
 func (f *Formation) propose() error {
 	self := f.cfg.Self
-	if !self.Controller || self.Expect < 1 {
+	if !self.Controller || self.Expect < 1 || f.ticks < f.cfg.ListenTicks {
 		return nil
 	}
 	list := []Candidate{self}
@@ -364,6 +367,7 @@ const (
 
 // Tick repeats messages that may have been lost. Call it about every 100 ms.
 func (f *Formation) Tick() error {
+	f.ticks++
 	p := f.saved.Proposal
 	switch {
 	case p == nil && f.saved.Cluster == "":

@@ -80,7 +80,7 @@ const (
 	// firstRetry is the time between two attempts to join until one succeeds. Later attempts, which
 	// reunite a network that was partitioned, are laterRetry apart.
 	firstRetry = 200 * time.Millisecond
-	laterRetry = 5 * time.Second
+	laterRetry = 2 * time.Second
 	// leaveTimeout limits the time to tell others that this node leaves.
 	leaveTimeout = 500 * time.Millisecond
 	// updateTimeout limits the time to send a changed Meta.
