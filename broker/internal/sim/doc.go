@@ -12,7 +12,8 @@
 // missing (lost_file.go). That node may refuse to start. The others must lose nothing.
 //
 // Two nodes can be lost at once, after which the quorum is recovered from the third one's stale
-// metadata (lost_quorum.go). That may undo the last creations and deletions of topics, but nothing else.
+// metadata (lost_quorum.go). That fences transactional producers, and may undo the last creations and
+// deletions of topics.
 //
 // One run in three starts producer epochs, sequence numbers and producer ids close to their limits (near_limits.go).
 //

@@ -128,10 +128,11 @@ func (t *transactor) transact() {
 }
 
 // over handles an error that ends the transaction. The transaction is aborted unless its commit was
-// sent. Only the coordinator can have aborted it, because it took too long.
+// sent. Only the coordinator can have aborted it, because it took too long or the quorum was recovered.
 func (t *transactor) over(err error) {
 	c := t.client.c
-	if lasted := c.s.now - t.began; lasted < transactionTimeout && !c.wrongClocks {
+	fencedByRecovery := t.producerID < c.newest.Generation().FirstProducerID
+	if lasted := c.s.now - t.began; lasted < transactionTimeout && !c.wrongClocks && !fencedByRecovery {
 		c.fail("I4: producer %d of %s in epoch %d got the error %v after %v, but no other client ended its transaction %d", t.producerID, t.id, t.epoch, err, lasted, t.number)
 	}
 	c.stats.TimedOut++

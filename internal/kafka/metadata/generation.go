@@ -8,6 +8,8 @@ type Generation struct {
 	// FirstEpoch is the lowest leader epoch of this generation, both for partitions and for the metadata log. It is
 	// higher than every leader epoch of the previous generations.
 	FirstEpoch int32 `json:"first_epoch"`
+	// FirstProducerID is higher than every producer ID of the previous generations.
+	FirstProducerID int64 `json:"first_producer_id"`
 	// Time is when the quorum was recovered, in ms since 1970.
 	Time int64 `json:"time"`
 }

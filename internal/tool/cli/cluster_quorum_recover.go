@@ -19,9 +19,9 @@ func clusterQuorumRecover() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover DATA-DIR...",
 		Short: "Form a new quorum after a majority of the voters has been lost for good",
-		Long: `Form a new quorum from the nodes that have kept their disks. Stop all nodes first. Then run this command once,
-as the brokers' user, with the data directories of all survivors, including observers. The command picks the most
-complete metadata, shows what may have been lost, and asks before it changes anything.
+		Long: `Form a new quorum from the nodes that have kept their disks. Stop all clients and all nodes first. Then run this
+command once, as the brokers' user, with the data directories of all survivors, including observers. It picks
+the most complete metadata, shows what may have been lost, and asks before it changes anything.
 
 The command works offline, and only on the small directory DATA-DIR/quorum. If a survivor is on another machine,
 copy that directory here, and copy it back afterwards.`,
@@ -40,9 +40,12 @@ copy that directory here, and copy it back afterwards.`,
 }
 
 const stepsAfterRecovery = `The new quorum is written. Next:
-1. If you copied a quorum directory from another machine, copy it back.
-2. Start all survivors with their usual commands, and wait until they are ready.
-3. Start each lost node with an empty directory and its old --node-id. It will copy its replicas and regain its vote.`
+1. Make sure that all clients are stopped. A consumer that keeps its old position could skip new records.
+2. If you copied a quorum directory from another machine, copy it back.
+3. Start all survivors with their usual commands, and wait until they are ready. Partitions will get their leaders
+   after unclean.recovery.timeout.ms (20 s by default), or as soon as all their brokers run.
+4. Start each lost node with an empty directory and its old --node-id. It will copy its replicas and regain its vote.
+5. Start the clients.`
 
 func (o *recoverOptions) run(cmd *cobra.Command, dataDirs []string) error {
 	recovery, err := broker.PlanQuorumRecovery(dataDirs...)

@@ -156,7 +156,10 @@ func (c *Controller) compareLogs(broker int32, s *session, reports []LogReport) 
 		case len(logs) == 0:
 			continue
 		case w.heard > 0 && len(w.absent) == 0 && (waited || w.othersAbsent == 0 || w.sound > 1):
-			e.mayLose = logs[e.mostComplete].End < w.committed
+			// After a recovery of the quorum, the lost replicas no longer count as absent witnesses.
+			justRecovered := p.LeaderEpoch == c.image.Generation().FirstEpoch
+			onlyDoubtfulSurvivors := justRecovered && w.sound == 0
+			e.mayLose = logs[e.mostComplete].End < w.committed || onlyDoubtfulSurvivors
 		case !waited:
 			continue
 		case w.sound > 0 || rules.unclean:

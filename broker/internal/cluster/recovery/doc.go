@@ -17,7 +17,8 @@
 //  2. The new quorum starts a new [metadata.Generation]. Nodes compare generations when they connect, and the node
 //     with the older one stops as outdated (node.MetadataLog.CompareGeneration). So a lost voter can never bring back
 //     its old metadata. It can only join as a new member.
-//  3. Every counter jumps past any value that the lost entries may have used, see nextGeneration.
+//  3. Every counter jumps past any value that the lost entries may have used, see nextGeneration. Transactional
+//     producers with an older ID are fenced (txn/recovery.go).
 //  4. Every partition loses its leader, and its surviving replicas count as crashed. The controller compares their
 //     logs before it elects one (controller/comparison.go). The new generation counts as an unclean election, so a
 //     follower sets aside, instead of deleting, any older records that its leader lacks (replica/committed.go).

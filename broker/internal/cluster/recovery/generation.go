@@ -49,12 +49,13 @@ func (p *Plan) startGeneration(now time.Time) error {
 	}
 	// The counters skip what the previous generation could have used in its lifetime.
 	jump := int64(generation.FirstEpoch-p.image.Generation().FirstEpoch) * countsPerEpoch
+	generation.FirstProducerID = p.image.NextProducerID() + jump
 
 	changes := []metadata.Change{
 		&metadata.ClusterChange{ID: p.image.ClusterID(), Generation: generation, NextBrokerEpoch: p.image.NextBrokerEpoch() + jump},
 	}
 	if !mutant.Is(mutant.RecoveryReusesProducerIDs) {
-		changes = append(changes, &metadata.ProducerIDsChange{Broker: -1, BrokerEpoch: -1, Next: p.image.NextProducerID() + jump})
+		changes = append(changes, &metadata.ProducerIDsChange{Broker: -1, BrokerEpoch: -1, Next: generation.FirstProducerID})
 	}
 	for _, b := range p.image.Brokers() {
 		changes = append(changes, &metadata.BrokerFenceChange{ID: b.ID, Epoch: b.Epoch, Fenced: true})

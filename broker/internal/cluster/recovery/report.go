@@ -42,7 +42,7 @@ func (p *Plan) reportLosses(out *strings.Builder) {
 	fmt.Fprintln(out, "\nWhat may have been lost:")
 	fmt.Fprintf(out, "- Changes to topics, settings, users and ACLs after the last known change (%s).\n", lastChange)
 	fmt.Fprintln(out, "  If you raised a retention after that, raise it again as soon as the cluster runs, or the old value will delete records.")
-	fmt.Fprintln(out, "- Records that the lost nodes acknowledged on their own, if they ran for longer than the survivors.")
+	fmt.Fprintln(out, "- If the survivors stopped before the lost nodes: all records written since then. This command can't detect that.")
 
 	if lines := p.partitionsWhere(func(c copies) bool { return len(c.inSync) == 0 && len(c.behind) > 0 }); lines != "" {
 		fmt.Fprintf(out, "- The newest records of these partitions, because no surviving replica was in sync:\n%s", lines)

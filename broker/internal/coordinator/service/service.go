@@ -34,7 +34,7 @@ type Config struct {
 	Ask func(node int32, request kmsg.Request, done func(kmsg.Response, error))
 	// NewProducerID allocates an unused producer id.
 	NewProducerID func(done func(id int64, err *kerr.Error))
-	// Groups and Transactions configure the coordinators. New sets Transactions.PartitionsOf and Prepared.
+	// Groups and Transactions configure the coordinators. New sets Transactions.PartitionsOf, Prepared and Generation.
 	Groups       group.Config
 	Transactions txn.Config
 	Logger       zerolog.Logger
@@ -69,9 +69,13 @@ func New(cfg Config) *Coordinators {
 	c.Groups = group.NewService(c.groups, cfg.Groups, partitions(metadata.OffsetsTopic))
 
 	c.Transactions = &Transactions{cfg: cfg, groups: c.Groups, epochs: map[int32]int32{}, ending: map[string]*markerWork{}}
-	settings := cfg.Transactions
-	settings.PartitionsOf, settings.Prepared = partitionsOf, c.Transactions.prepared
-	c.transactions = runtime(func(p int32) coordinator.Shard { return txn.NewShard(p, settings) })
+	c.transactions = runtime(func(p int32) coordinator.Shard {
+		settings := cfg.Transactions
+		settings.PartitionsOf = partitionsOf
+		settings.Prepared = c.Transactions.prepared
+		settings.Generation = cfg.Image().Generation()
+		return txn.NewShard(p, settings)
+	})
 	c.Transactions.Service = txn.NewService(c.transactions, txn.ServiceConfig{
 		Partitions: partitions(metadata.TransactionsTopic), PartitionFor: group.PartitionFor,
 		AfterFunc:     func(d time.Duration, f func()) { cfg.AfterFunc(d, f) },

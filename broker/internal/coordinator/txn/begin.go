@@ -39,6 +39,8 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client
 	}
 	t := s.ids[*r.TransactionalID]
 	switch {
+	case s.predatesRecovery(r.ProducerID):
+		return refuse(kerr.ProducerFenced)
 	case t == nil && fresh < 0:
 		return refuse(errNeedsID)
 	case t == nil:
@@ -72,7 +74,7 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client
 	switch {
 	case t.resumes(r.ProducerID, r.ProducerEpoch) && !t.inFencingEpoch():
 		// The producer gets the epoch that it has missed.
-	case !t.nextEpochNeedsNewID():
+	case !t.nextEpochNeedsNewID() && !s.predatesRecovery(t.producerID):
 		next.raiseEpoch()
 	case fresh < 0:
 		return refuse(errNeedsID)
@@ -108,6 +110,8 @@ func (s *Shard) give(t transaction, answer func(Answer)) coordinator.Result {
 func (s *Shard) owner(id string, producerID int64, epoch int16) (*transaction, *kerr.Error) {
 	t := s.ids[id]
 	switch {
+	case s.predatesRecovery(producerID):
+		return nil, kerr.ProducerFenced
 	case t.movesTo(producerID):
 		return nil, kerr.ConcurrentTransactions
 	case t == nil || t.producerID != producerID:

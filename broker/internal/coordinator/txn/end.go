@@ -17,6 +17,9 @@ const endV2Since = 5
 // written after that. With V2, the answer has the next producer id and epoch.
 // fresh is an unused producer id, or -1 if none was allocated yet.
 func (s *Shard) End(r *kmsg.EndTxnRequest, fresh int64, now time.Time, answer func(Answer)) coordinator.Result {
+	if s.predatesRecovery(r.ProducerID) {
+		return say(func(err *kerr.Error) { answer(failure(err)) }, kerr.ProducerFenced)
+	}
 	t := s.ids[r.TransactionalID]
 	check := s.checkEndV1
 	if r.Version >= endV2Since {

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/access/limit"
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/broker/internal/timerqueue"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
@@ -25,6 +26,8 @@ type Config struct {
 	ExpirationCheck time.Duration
 	// FirstEpoch is the epoch of a new transactional id. It is 0, except in simulations that start near [LastUsableEpoch].
 	FirstEpoch int16
+	// Generation is the generation of the cluster's metadata.
+	Generation metadata.Generation
 	// Room is max.transactional.ids.
 	Room Room
 	// PartitionsOf returns the number of partitions of a topic, or 0 if it is unknown. The lock of the shard is held.
