@@ -49,6 +49,13 @@ func (c *Client) inspectionPause(tries int) time.Duration {
 type switchboard struct {
 	mu    sync.Mutex
 	lines map[string]*line // by address
+	last  *roll            // nil before the first roll call
+}
+
+func (s *switchboard) lastRoll() *roll {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.last
 }
 
 // line stands for all connections to an address. Its context ends when the broker misses a roll call.
@@ -73,6 +80,7 @@ func (s *switchboard) line(address string) *line {
 // apply closes and refuses connections to absent addresses, and allows them to all others.
 func (s *switchboard) apply(r *roll) {
 	s.mu.Lock()
+	s.last = r
 	for address, l := range s.lines {
 		if l.ctx.Err() != nil && !r.missed(address) {
 			delete(s.lines, address)

@@ -81,9 +81,8 @@ type Client struct {
 
 	metadata    metadataCache
 	lookups     sharedLookups
-	outlasts    atomic.Bool          // set by Outlast
-	expects     atomic.Bool          // set by ExpectTopics
-	roll        atomic.Pointer[roll] // nil before CallRoll
+	outlasts    atomic.Bool // set by Outlast
+	expects     atomic.Bool // set by ExpectTopics
 	switchboard switchboard
 	outage      *outage
 	local       localAddress

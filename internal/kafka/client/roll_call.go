@@ -43,7 +43,7 @@ const rollValidity = 10 * time.Second
 // go to a dead machine would wait for its own timeout. CallRoll waits for all brokers at once, for Config.RetryTimeout.
 func (c *Client) CallRoll(ctx context.Context) error {
 	addresses := slices.Clone(c.cfg.Bootstrap)
-	if last := c.roll.Load(); last != nil {
+	if last := c.switchboard.lastRoll(); last != nil {
 		if c.stillHolds(ctx, last) {
 			return nil
 		}
@@ -54,7 +54,6 @@ func (c *Client) CallRoll(ctx context.Context) error {
 		return c.noAnswer(ctx, err)
 	}
 	result.ended = time.Now()
-	c.roll.Store(result)
 	c.switchboard.apply(result)
 	var seeds []string
 	for address, present := range result.present {
@@ -160,7 +159,7 @@ func listBrokers(ctx context.Context, broker kmsg.Requestor) ([]kmsg.MetadataRes
 
 // Absent returns, in order, the brokers that the metadata lists as running but that missed the last roll call.
 func (c *Client) Absent() (ids []int32) {
-	if last := c.roll.Load(); last != nil {
+	if last := c.switchboard.lastRoll(); last != nil {
 		for id := range last.brokers {
 			if !c.Reachable(id) {
 				ids = append(ids, id)
@@ -174,7 +173,7 @@ func (c *Client) Absent() (ids []int32) {
 // Reachable reports whether it is worth asking a broker. That is false for a broker that missed the last roll call, and for
 // -1, the leader of an offline partition.
 func (c *Client) Reachable(broker int32) bool {
-	if last := c.roll.Load(); last != nil {
+	if last := c.switchboard.lastRoll(); last != nil {
 		if address, called := last.brokers[broker]; called {
 			return last.present[address]
 		}
