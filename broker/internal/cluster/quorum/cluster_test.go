@@ -212,6 +212,8 @@ func (c *cluster) caughtUp(last string) {
 		for _, n := range c.nodes {
 			switch {
 			case n.member == nil:
+			case len(n.machine.values) == 0:
+				return false
 			case values == nil:
 				values = n.machine.values
 			case !slices.Equal(values, n.machine.values):
