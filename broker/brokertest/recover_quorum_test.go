@@ -112,6 +112,10 @@ func TestOldVotersReturnAfterAStaleRecovery(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	c, client := clusterWithOrders(t)
+	await.True(t, "the survivor to store its high watermark", func() bool {
+		stored, _ := os.ReadFile(filepath.Join(c.Node(0).Config().DataDir, "replication-offset-checkpoint"))
+		return strings.Contains(string(stored), "orders 0 8 ")
+	})
 	c.Node(0).Stop()
 	newTopic(t, "later", 1, 2, nil, c.Addrs()[1:]...)
 	later := &steady{t: t, client: quickProducer(t, c.Addrs()[1:], "later")}
@@ -130,6 +134,7 @@ func TestOldVotersReturnAfterAStaleRecovery(t *testing.T) {
 	c.Restart(0)
 	shown := metadataAt(t, c.Node(0).Addr())
 	await.True(t, "the survivor to lead", func() bool { return shown("orders")[0].Partitions[0].Leader >= 0 })
+	(&steady{t: t, addrs: c.Addrs()[:1], topic: "orders", produced: client.produced}).check() // although too few replicas are in sync
 	if epoch := shown("orders")[0].Partitions[0].LeaderEpoch; epoch <= usedEpoch {
 		t.Errorf("leader epoch %d, but %d was used before", epoch, usedEpoch)
 	}

@@ -322,6 +322,14 @@ func (p *Partition) advance(fx *Effects) {
 	p.raise(high, fx)
 }
 
+// StoredHigh lets a leader serve the records that it knew to be committed before its restart. If too few replicas are
+// in sync, its high watermark would otherwise stay at 0, and the partition would look empty to consumers.
+func (p *Partition) StoredHigh(high int64, fx *Effects) {
+	if p.role == Leader {
+		p.raise(min(high, p.synced, p.end), fx)
+	}
+}
+
 // raise increases the high watermark and answers the producers that waited for it.
 func (p *Partition) raise(high int64, fx *Effects) {
 	if high <= p.high {

@@ -440,6 +440,7 @@ func (r *Replica) become(meta *metadata.Partition) {
 	}
 	was := r.core.LeaderEpoch()
 	r.core.Become(meta, fx)
+	r.core.StoredHigh(r.committed, fx)
 	if mutant.Is(mutant.TruncateByHighWatermark) && r.core.Role() == Follower && was != meta.LeaderEpoch && r.log != nil && r.failure == nil {
 		if r.log.TruncateTo(max(r.core.HighWatermark(), r.log.StartOffset())) == nil {
 			r.core.Truncated(r.log.EndOffset(), fx)
