@@ -26,7 +26,8 @@ func TestRecoveryOfTheQuorumFencesProducers(t *testing.T) {
 	check("another partition", b.add(100, 0, V1, 1), "PRODUCER_FENCED")
 	check("a new epoch for the old producer", b.init(100, 0), "PRODUCER_FENCED")
 
-	check("restart", b.init(-1, -1), "CONCURRENT_TRANSACTIONS")
+	b.take(b.shard.Loaded(b.now))
+	b.take(b.shard.Expire(b.now))
 	if len(b.prepared) != 1 || b.prepared[0].Commit {
 		t.Fatalf("prepared %+v, want one abort", b.prepared)
 	}

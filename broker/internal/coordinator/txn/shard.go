@@ -68,6 +68,8 @@ func (s *Shard) Loaded(now time.Time) coordinator.Result {
 		switch t := s.ids[id]; {
 		case t.state.preparing():
 			s.cfg.Prepared(s.partition, t.prepared())
+		case t.state == Ongoing && s.predatesRecovery(t.producerID):
+			s.deadlines.Set(&t.due, now) // its producer is fenced, so it can only be aborted
 		case t.state == Ongoing:
 			// The start time may come from the clock of another coordinator, or from before a clock
 			// change.
