@@ -32,6 +32,11 @@ type truncatedLog struct {
 	firstOutcome map[int64]bool
 	// These count records. A transaction is undecided if its marker is not in the directory.
 	records, aborted, undecided int64
+
+	// heads are the batches before first that belong to transactions whose commit marker was truncated.
+	heads        []record.Batch
+	headRecords  int64
+	headsUnknown bool // the replica that would have them isn't here
 }
 
 // openTruncated reads a directory. It returns nil if that is not below "truncated".
@@ -56,17 +61,17 @@ func openTruncated(dir string) (*truncatedLog, error) {
 	if t.first < 0 {
 		return nil, fmt.Errorf("%s has no valid records, so there is nothing to append: move it out of the data directory to end the alert", dir)
 	}
-	return t, nil
+	return t, t.findHeads()
 }
 
-// each calls visit with the valid batches, in order. It needs memory for one file.
-func (t *truncatedLog) each(visit func(record.Batch) error) error {
-	files, err := os.ReadDir(t.dir) // sorted by their names, and so by offset
+// eachBatch calls visit with the valid batches in a directory, in order. It needs memory for one file.
+func eachBatch(dir string, visit func(record.Batch) error) error {
+	files, err := os.ReadDir(dir) // sorted by their names, and so by offset
 	for _, file := range files {
 		if filepath.Ext(file.Name()) != ".log" {
 			continue
 		}
-		data, err := os.ReadFile(filepath.Join(t.dir, file.Name()))
+		data, err := os.ReadFile(filepath.Join(dir, file.Name()))
 		for found := record.Find(data); found.Batch != nil && err == nil; found = record.Find(found.Rest) {
 			err = visit(found.Batch)
 		}
@@ -84,7 +89,7 @@ func (t *truncatedLog) count() error {
 		records int64
 	}
 	open := map[int64]transaction{} // by producer
-	return t.each(func(b record.Batch) error {
+	return eachBatch(t.dir, func(b record.Batch) error {
 		if t.last = b.LastOffset(); t.first < 0 {
 			t.first = b.BaseOffset()
 		}
@@ -122,6 +127,12 @@ const commitMarker = "\x00\x00\x00\x01"
 
 func (t *truncatedLog) describe(w io.Writer) {
 	fmt.Fprintf(w, "truncated: %d records of %v, at the former offsets %d to %d\n", t.records, t.partition, t.first, t.last)
+	if t.headRecords > 0 {
+		fmt.Fprintf(w, "included: %d earlier records of transactions whose commit was truncated\n", t.headRecords)
+	}
+	if t.headsUnknown {
+		fmt.Fprintln(w, "warning: the partition's replica isn't in this data directory. Transactions that began before these offsets may stay incomplete")
+	}
 	if t.aborted > 0 {
 		fmt.Fprintf(w, "left out: %d records of aborted transactions\n", t.aborted)
 	}
@@ -132,7 +143,12 @@ func (t *truncatedLog) describe(w io.Writer) {
 
 // eachRecord calls visit with the records that a consumer of committed records would have got.
 func (t *truncatedLog) eachRecord(visit func(*record.Record) error) error {
-	return t.each(func(b record.Batch) error {
+	for _, b := range t.heads {
+		if err := b.Iterate(visit); err != nil {
+			return err
+		}
+	}
+	return eachBatch(t.dir, func(b record.Batch) error {
 		if b.IsControl() || b.IsTransactional() && !t.committed[b.BaseOffset()] {
 			return nil
 		}
@@ -192,6 +208,9 @@ func (t *truncatedLog) present(ctx context.Context, s *session) (map[fingerprint
 		return nil, err
 	}
 	from := t.first
+	if len(t.heads) > 0 {
+		from = t.heads[0].BaseOffset()
+	}
 	if t.wholeLog {
 		from = 0 // the partition may have been created again, with other offsets
 	}
@@ -254,7 +273,7 @@ func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error 
 	if err = errors.Join(err, p.Flush(context.WithoutCancel(ctx))); err != nil {
 		return fmt.Errorf("%w: run the command again to append the remaining records", err)
 	}
-	if n := t.records - p.Acknowledged(); n > 0 {
+	if n := t.records + t.headRecords - p.Acknowledged(); n > 0 {
 		fmt.Fprintf(s.out, "left out: %d records that the partition already has\n", n)
 	}
 	at := filepath.Dir(t.dir)

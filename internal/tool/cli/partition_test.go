@@ -230,6 +230,17 @@ func TestFollowerThatGetsADamagedBatchHasTheLeaderVerified(t *testing.T) {
 func TestRecordsThatAnUncleanElectionLostCanBeAppendedAgain(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
+	t.Run("the transaction hangs", func(t *testing.T) {
+		appendTruncatedRecords(t, func(*replicated) {}, "a\nbegun\nd\nb\nc\n")
+	})
+	t.Run("the transaction was aborted", func(t *testing.T) {
+		abort := func(r *replicated) { r.run("", "txn", "abort", "--topic", "orders", "--partition", "0", "--start-offset", "1") }
+		appendTruncatedRecords(t, abort, "a\nd\nbegun\nb\nc\n")
+	})
+}
+
+func appendTruncatedRecords(t *testing.T, beforeRepair func(*replicated), want string) {
+	t.Parallel()
 	r := newReplicated(t, 2, brokertest.Set("replica.high.watermark.checkpoint.interval.ms", "3600000"))
 	replicas := r.inSync(2).Replicas
 	complete, behind := replicas[0], replicas[1]
@@ -262,12 +273,13 @@ func TestRecordsThatAnUncleanElectionLostCanBeAppendedAgain(t *testing.T) {
 	if out := r.run("", "log", "repair", "--dry-run", kept[0]); !strings.Contains(out, "2 records of orders-0, at the former offsets 2 to 4") {
 		t.Errorf("the dry run says %q", out)
 	}
+	beforeRepair(r)
 	r.refused("--yes", "log", "repair", kept[0])
 	second := filepath.Join(t.TempDir(), "truncated", "time", "orders-0") // as another replica would have kept it
 	noError(t, os.CopyFS(second, os.DirFS(kept[0])))
 	r.run("", "log", "repair", "--yes", kept[0])
 	r.run("", "log", "repair", "--yes", second)
-	r.wantRecords("a\nbegun\nd\nb\nc\n")
+	r.wantRecords(want)
 	if !r.hasMetric(complete, "leat_truncated_logs 0") {
 		t.Error("the alert continues after the repair")
 	}

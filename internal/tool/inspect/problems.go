@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/health"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // Problem is something that is wrong with a cluster, and what to do about it.
@@ -125,7 +126,8 @@ func (c *Cluster) truncationProblems(b *Broker) []Problem {
 		Title:  fmt.Sprintf("Broker %d has set aside records of %s", b.ID, english.Plural(len(b.truncated), "partition", "")),
 		Detail: "The cluster lacks these records, although they may have been committed."}
 	dir := "DIR/truncated/TIME/TOPIC-PARTITION"
-	if i := slices.IndexFunc(b.truncated, func(t logcheck.Truncated) bool { return c.Topics[t.Topic] != nil }); i >= 0 {
+	restorable := func(t logcheck.Truncated) bool { return c.Topics[t.Topic] != nil && !metadata.IsInternal(t.Topic) }
+	if i := slices.IndexFunc(b.truncated, restorable); i >= 0 {
 		dir = b.truncated[i].Dir
 	}
 	p.Action = fmt.Sprintf("On that broker, run `leat log repair %s` to append them again.", dir)
