@@ -176,7 +176,7 @@ func (b *Broker) Controller() int32 {
 }
 
 // ClusterID returns the id of the cluster. It has 22 characters and never changes.
-func (b *Broker) ClusterID() string { return b.node.Log.Published().ClusterID() }
+func (b *Broker) ClusterID() string { return b.membership.ClusterID() }
 
 // Ready reports whether the broker serves clients.
 func (b *Broker) Ready() bool { return b.ready.Load() && b.Err() == nil }

@@ -102,7 +102,7 @@ func (b *Broker) greetNodes() {
 		if conflict := b.gossip.Conflict(); conflict != nil && !warned {
 			warned = true
 			b.logger.Warn().Err(conflict).Msg("this node ignores another one. If both should be in one cluster, stop the one whose disk was replaced or copied, " +
-				"keep its data directory, and start it with an empty one and --join")
+				"and keep its data directory. Start it with an empty directory, without --bootstrap-expect, and with --join naming a node of the right cluster")
 		}
 		if time.Since(extended) >= historyStep {
 			extended = time.Now()

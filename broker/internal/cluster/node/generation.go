@@ -11,7 +11,8 @@ import (
 // This file keeps the generations of a cluster apart. Package recovery explains why.
 
 // ErrOldGeneration says that a node's metadata is from before a recovery of the quorum.
-var ErrOldGeneration = fmt.Errorf("%w: the quorum has been recovered without it", quorum.ErrOutdated)
+var ErrOldGeneration = fmt.Errorf("%w: the quorum has been recovered without it "+
+	"(if you ran the recovery on a copy of its quorum directory, copy that back instead of following the next advice)", quorum.ErrOutdated)
 
 // Generation returns the generation of this node's metadata. It is nil until a new node has received its first checkpoint.
 func (m *MetadataLog) Generation() *metadata.Generation { return m.generation.Load() }

@@ -10,6 +10,11 @@ import (
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 )
 
+const noVoterSurvived = `
+No voter has survived. Start the replacements WITHOUT --bootstrap-expect, and with --join naming node %[1]d's gossip
+address. Otherwise they will form a separate cluster. Once they vote, run "leat cluster quorum remove %[1]d".
+`
+
 // Report tells the operator what the plan will do, and what may have been lost.
 func (p *Plan) Report() string {
 	var out strings.Builder
@@ -17,6 +22,9 @@ func (p *Plan) Report() string {
 	fmt.Fprintf(&out, "\nNode %d has the most complete metadata of cluster %s.\n", p.best.Replica.Node, p.best.Cluster)
 	fmt.Fprintf(&out, "Voters of the new quorum: %s\n", list(nodesOf(p.seed.Voters)))
 	fmt.Fprintf(&out, "Nodes that count as lost: %s\n", list(p.lostNodes()))
+	if len(p.seed.VacantSeats) == len(p.best.Seats) {
+		fmt.Fprintf(&out, noVoterSurvived, p.best.Replica.Node)
+	}
 	p.reportLosses(&out)
 	return out.String()
 }
