@@ -152,16 +152,14 @@ func (g *guest) drain() bool {
 	})
 }
 
-// withoutGuest returns the same number of replicas on the other nodes.
+// withoutGuest returns the same number of replicas on the other nodes. If healing is moving a replica to the guest, the
+// replica that it was to replace may have to stay.
 func withoutGuest(p *metadata.Partition) (replicas []int32) {
-	count := p.TargetFactor()
-	for _, id := range slices.Concat(p.Replicas, []int32{1, 2, 3}) {
-		if id != guestID && len(replicas) < count && !slices.Contains(replicas, id) && !slices.Contains(p.Removing, id) {
+	staying := slices.DeleteFunc(slices.Concat(p.Replicas, []int32{1, 2, 3}), func(id int32) bool { return slices.Contains(p.Removing, id) })
+	for _, id := range slices.Concat(staying, p.Removing) {
+		if id != guestID && len(replicas) < p.TargetFactor() && !slices.Contains(replicas, id) {
 			replicas = append(replicas, id)
 		}
-	}
-	if len(replicas) == 0 {
-		return []int32{1}
 	}
 	return replicas
 }

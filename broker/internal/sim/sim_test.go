@@ -63,6 +63,15 @@ func TestSecondHangKeepsTheWaitingSyncs(t *testing.T) {
 	}
 }
 
+// With this seed, the fourth node is drained while healing moves replicas to it. The simulated operator
+// once asked for two replicas instead of three.
+func TestDrainDuringHealingKeepsAllReplicas(t *testing.T) {
+	slow.Test(t)
+	for _, v := range Run(Config{Seed: 1082, Duration: 2 * time.Minute}).Violations {
+		t.Error(v)
+	}
+}
+
 func TestSimulatedBank(t *testing.T) {
 	slow.Test(t)
 	var total Stats
