@@ -72,6 +72,14 @@ func TestDrainDuringHealingKeepsAllReplicas(t *testing.T) {
 	}
 }
 
+// With this seed, a node's disk is full when it must set logs aside after a recovery of the quorum. The node once failed.
+func TestFullDiskAfterARecovery(t *testing.T) {
+	slow.Test(t)
+	for _, v := range Run(Config{Seed: 1097, Duration: time.Minute}).Violations {
+		t.Error(v)
+	}
+}
+
 func TestSimulatedBank(t *testing.T) {
 	slow.Test(t)
 	var total Stats

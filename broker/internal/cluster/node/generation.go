@@ -2,9 +2,12 @@ package node
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
@@ -53,7 +56,7 @@ func (n *Node) startReplicas(image *metadata.Image) error {
 	owner := logsOwner{n.cfg.Membership.Outcome().Directory, image.Generation()}
 	previous := cmp.Or(book.Page().LogsOwner, logsOwner{Directory: owner.Directory})
 	if previous != owner {
-		if err := n.Replicas.SetAsideUnassigned(image); err != nil {
+		if err := n.setAsideUnassigned(); err != nil {
 			return err
 		}
 	}
@@ -61,4 +64,20 @@ func (n *Node) startReplicas(image *metadata.Image) error {
 		return err
 	}
 	return n.Replicas.Start(image)
+}
+
+// setAsideUnassigned waits for space if the disk is full, because starting the replicas anyway could delete the logs.
+func (n *Node) setAsideUnassigned() error {
+	for warned := false; ; warned = true {
+		err := n.Replicas.SetAsideUnassigned(n.Log.Published())
+		if !errors.Is(err, vfs.ErrNoSpace) {
+			return err
+		}
+		if !warned {
+			n.cfg.Logger.Error().Err(err).Msg("the disk is too full to set logs aside. Add some space, and this broker will finish starting")
+		}
+		if !n.cfg.Sleep(time.Second) {
+			return err
+		}
+	}
 }

@@ -96,6 +96,7 @@ type Manager struct {
 	applyMu   sync.Mutex // one change at a time
 	started   bool
 	deleted   map[metadata.UUID]bool // topics that were deleted before the start
+	early     *metadata.Image        // the last one that Apply got before the start
 	image     *metadata.Image        // the last one that was applied
 	offset    int64                  // of image, or -1
 	unopened  []key                  // replicas whose logs could not be opened
@@ -254,6 +255,10 @@ func (m *Manager) Start(image *metadata.Image) error {
 		return errors.New("replica: the manager was started or closed before")
 	}
 	m.started = true
+	if m.early != nil && m.early.Offset() > image.Offset() {
+		image = m.early // its changes won't be passed to Apply again
+	}
+	m.early = nil
 	m.loadCommitted()
 	m.apply(image, metadata.Diff(metadata.Empty(), image))
 	if err := m.settleStrays(image); err != nil {
@@ -277,12 +282,13 @@ func (m *Manager) Start(image *metadata.Image) error {
 }
 
 // Apply applies the changes from one image to the next. It ignores images that Start or an earlier
-// Apply has handled. Before Start, it only notes which topics are deleted.
+// Apply has handled. Before Start, it only notes the image and which topics are deleted.
 func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	m.applyMu.Lock()
 	defer m.applyMu.Unlock()
 	switch {
 	case !m.started:
+		m.early = image
 		for _, t := range delta.TopicsRemoved {
 			m.deleted[t.ID] = true
 		}

@@ -48,7 +48,7 @@ func TestDeletedWhileDown(t *testing.T) {
 	}
 	m.Apply(before, metadata.Diff(metadata.Empty(), before))
 	m.Apply(after, delta)
-	if err := m.Start(after); err != nil {
+	if err := m.Start(before); err != nil { // the newer image has arrived while the broker was starting
 		t.Fatal(err)
 	}
 	list, err := directory.List()
