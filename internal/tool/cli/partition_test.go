@@ -234,7 +234,9 @@ func TestRecordsThatAnUncleanElectionLostCanBeAppendedAgain(t *testing.T) {
 		appendTruncatedRecords(t, func(*replicated) {}, "a\nbegun\nd\nb\nc\n")
 	})
 	t.Run("the transaction was aborted", func(t *testing.T) {
-		abort := func(r *replicated) { r.run("", "txn", "abort", "--topic", "orders", "--partition", "0", "--start-offset", "1") }
+		abort := func(r *replicated) {
+			r.run("", "txn", "abort", "--topic", "orders", "--partition", "0", "--start-offset", "1")
+		}
 		appendTruncatedRecords(t, abort, "a\nd\nbegun\nb\nc\n")
 	})
 }
