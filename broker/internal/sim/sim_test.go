@@ -63,20 +63,16 @@ func TestSecondHangKeepsTheWaitingSyncs(t *testing.T) {
 	}
 }
 
-// With this seed, the fourth node is drained while healing moves replicas to it. The simulated operator
-// once asked for two replicas instead of three.
-func TestDrainDuringHealingKeepsAllReplicas(t *testing.T) {
+func TestSeedsThatFoundBugsInTheCluster(t *testing.T) {
 	slow.Test(t)
-	for _, v := range Run(Config{Seed: 1082, Duration: 2 * time.Minute}).Violations {
-		t.Error(v)
-	}
-}
-
-// With this seed, a node's disk is full when it must set logs aside after a recovery of the quorum. The node once failed.
-func TestFullDiskAfterARecovery(t *testing.T) {
-	slow.Test(t)
-	for _, v := range Run(Config{Seed: 1097, Duration: time.Minute}).Violations {
-		t.Error(v)
+	for seed, bug := range map[uint64]string{
+		1082: "the simulated operator dropped a replica when it drained a node during healing",
+		1097: "a node failed if its disk was too full to set logs aside",
+		1188: "a node failed when a truncation found damage before its metadata checkpoint",
+	} {
+		for _, v := range Run(Config{Seed: seed, Duration: 2 * time.Minute}).Violations {
+			t.Errorf("%s (this seed once found that %s)", v, bug)
+		}
 	}
 }
 

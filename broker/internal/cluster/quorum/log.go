@@ -265,7 +265,7 @@ func (d *disk) save(entries []*raftpb.Entry) error {
 		if err := d.end.lower(uint64(first)); err != nil {
 			return err
 		}
-		if err := d.log.TruncateTo(first); err != nil {
+		if err := d.truncate(first); err != nil {
 			return fmt.Errorf("quorum: truncate metadata log to %d: %w", first, err)
 		}
 	}
@@ -286,6 +286,35 @@ func (d *disk) save(entries []*raftpb.Entry) error {
 		return err
 	}
 	return d.MemoryStorage.Append(entries)
+}
+
+// truncate removes the entries from an offset on.
+//
+// Truncating reads the whole segment, so it can find damage before the checkpoint, which no start has looked at. Those
+// entries aren't needed, and the later ones are in memory, so the log is then written again. If a crash interrupts that,
+// the EndFile reveals the missing entries.
+func (d *disk) truncate(offset int64) error {
+	if err := d.log.TruncateTo(offset); !errors.Is(err, storage.ErrDamaged) {
+		return err
+	}
+	snapshot, err := d.Snapshot()
+	if err != nil {
+		return err
+	}
+	start := snapshot.GetMetadata().GetIndex()
+	kept, err := d.Entries(start+1, uint64(offset)+1, math.MaxUint64)
+	if err != nil {
+		return err
+	}
+	if err := d.log.ResetTo(int64(start)); err != nil {
+		return err
+	}
+	for _, e := range kept {
+		if err := d.log.AppendFollower(batchOf(e)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // install replaces everything by a checkpoint from the leader.
