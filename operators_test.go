@@ -10,7 +10,7 @@ import (
 
 // showKinds are the files outside of topology that may look at the kind of an operator, because they only show it.
 var showKinds = []string{
-	"internal/app/plan/describe.go", "internal/app/plan/draw.go", "internal/tool/console/app_drawing.go",
+	"internal/engine/plan/describe.go", "internal/engine/plan/draw.go", "internal/tool/console/app_drawing.go",
 }
 
 // TestOnlyTopologyDecidesByTheKindOfAnOperator keeps lists of operators out of the features that cut across them. These read

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/benchmarks/nexmark"
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/app/symptom"
+	"github.com/leatlog/leat/internal/engine/symptom"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/report"
 )

@@ -3,7 +3,7 @@ package topology
 import (
 	"fmt"
 
-	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/engine/statekey"
 )
 
 // Queryable is what a running app can be asked about: a [Table], [WindowedTable], [KeyValueStore], [VersionedStore] or [EncodedStore].

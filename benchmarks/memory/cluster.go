@@ -10,7 +10,7 @@ import (
 	"strconv"
 
 	"github.com/leatlog/leat/broker"
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 

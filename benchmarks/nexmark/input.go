@@ -3,7 +3,7 @@ package nexmark
 import (
 	"fmt"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology"
 )
 

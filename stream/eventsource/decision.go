@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // Decision collects what a function decides about one command. If the function returns nil, all of it takes effect together and exactly

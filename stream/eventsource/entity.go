@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/shape"
+	"github.com/leatlog/leat/internal/engine/shape"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"

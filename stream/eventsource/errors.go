@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // Errors of [Client.Send] besides a [*Rejection]. Only after ErrUnknownOutcome may this call have changed something.

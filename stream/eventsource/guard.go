@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/shape"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/shape"
 )
 
 // planned describes the entity for the plan of an app. Package catalog compares that with what is stored.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology"
 )
 

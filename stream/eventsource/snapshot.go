@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/state"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // NamedTimer stands for a call of [Decision.AfterNamed] in a test.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // The topic of a vault has three kinds of records, besides those that unique.go describes:

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // Unique is a sealed value that can be compared between people, for example to keep email addresses unique with eventsource.NewClaims.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/leatlog/leat/internal/app/prop"
-	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/tool/console"

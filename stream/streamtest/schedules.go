@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/schedule"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/schedule"
 )
 
 // CheckSchedules runs the topology n more times on all records that the test has sent, and fails the test with the first result

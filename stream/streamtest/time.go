@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/memcluster"
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/status"
-	"github.com/leatlog/leat/internal/app/task"
+	"github.com/leatlog/leat/internal/engine/memcluster"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/engine/task"
 )
 
 // maxEndRounds is far more than the tasks need to come to rest.

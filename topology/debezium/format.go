@@ -15,7 +15,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/avro"
 	"github.com/leatlog/leat/internal/kafka/schemas"
 	"github.com/leatlog/leat/topology/serde"

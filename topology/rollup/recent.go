@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/metric"
 )
 

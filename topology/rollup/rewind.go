@@ -3,7 +3,7 @@ package rollup
 import (
 	"fmt"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // This file continues the totals after a reset or a restore.

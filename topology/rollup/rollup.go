@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/internal/graph"

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/worker"
+	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/bankcase"
 )

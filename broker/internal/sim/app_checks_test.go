@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"

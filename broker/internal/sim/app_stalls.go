@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/progress"
-	"github.com/leatlog/leat/internal/app/symptom"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/engine/symptom"
 	"github.com/leatlog/leat/stream/report"
 )
 

@@ -40,7 +40,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sr"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/topology/serde"
 )

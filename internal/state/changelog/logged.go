@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/internal/state/rowtable"
 	"github.com/leatlog/leat/state"

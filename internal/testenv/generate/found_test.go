@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/leatlog/leat/internal/app/schedule"
+	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/testenv/model"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/schedule"
+	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/testenv/model"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 )
 
 func appSkip(c *connection) *cobra.Command {

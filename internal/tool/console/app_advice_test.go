@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // maxPlanBytes limits a plan, because the time of a comparison grows with the square of its size.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/engine/status"
 )
 
 type topologyData struct {

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/stream/report"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/app/prop"
-	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/status"
 )
 
 // An entity consists of a source, a processor, four stores, and an output and a sink for its replies and for each entity to which it sends.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // field is a value in JSON with its path, such as "items.0.sku". The path is "" if the JSON is not an object or an array.

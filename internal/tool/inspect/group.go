@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/app/assign"
-	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 

@@ -21,7 +21,7 @@ package budget
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // Budget is the memory of an app in bytes.

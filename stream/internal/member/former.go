@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/liveness"
 )
 

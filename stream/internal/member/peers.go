@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/liveness"
 )
 

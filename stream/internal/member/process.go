@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/stream/internal/runner"
 )
 

@@ -7,7 +7,7 @@ import (
 	"runtime/debug"
 	"strings"
 
-	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/engine/assign"
 )
 
 // version tells people which program this process runs. The build alone is not enough, because flags can change the topology. Nor is the

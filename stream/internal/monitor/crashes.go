@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/status"
-	"github.com/leatlog/leat/internal/app/symptom"
+	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/engine/symptom"
 )
 
 // crashes describes the processes before this one. One that keeps crashing looks healthy from each start until the next error. So after two

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 )

@@ -3,9 +3,9 @@ package monitor
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/status"
-	"github.com/leatlog/leat/internal/app/symptom"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/engine/symptom"
 )
 
 // maxDecisionLabels limits the series of an entity. The name of an error can come from a record, if a function passes a rejection on.

@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/shape"
-	"github.com/leatlog/leat/internal/app/status"
-	"github.com/leatlog/leat/internal/app/symptom"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/shape"
+	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/engine/symptom"
 )
 
 // One value of a topic is examined in each fieldsInterval, unless it has more than largestValue bytes.

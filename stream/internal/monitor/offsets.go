@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/symptom"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/symptom"
 )
 
 // offsets has the measurements of all topics that the app reads, also those of other processes.

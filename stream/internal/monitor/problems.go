@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/prop"
-	"github.com/leatlog/leat/internal/app/status"
-	"github.com/leatlog/leat/internal/app/symptom"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/engine/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/report"
 )

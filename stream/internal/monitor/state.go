@@ -3,7 +3,7 @@ package monitor
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/stream/report"
 )
 

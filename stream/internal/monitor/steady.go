@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/engine/status"
 )
 
 // lasts returns how long a problem is listed after its cause has gone. That has to be longer than the patience: if a service answers once

@@ -3,9 +3,9 @@ package monitor
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/status"
-	"github.com/leatlog/leat/internal/app/worker"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/engine/worker"
 )
 
 // behindAfter is the age of uncommitted input from which a task does not keep up.

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/security/httpguard"
 )

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // maxMatch limits a selector, which tasks apply to their results.

@@ -6,9 +6,9 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/slicing"
-	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/slicing"
+	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/state"
 )
 

@@ -1,8 +1,8 @@
 package replay
 
 import (
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/watermark"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/watermark"
 )
 
 // cut has the offsets of a partition from begin to before end.

@@ -10,9 +10,9 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/leatlog/leat/internal/app/catalog"
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/state"

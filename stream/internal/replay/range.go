@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // earliest and latest are before and after all event times. They leave room to add the sizes of windows.

@@ -7,10 +7,10 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/plantopic"
-	"github.com/leatlog/leat/internal/app/redrive"
-	"github.com/leatlog/leat/internal/app/task"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/engine/redrive"
+	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/offline"
 )

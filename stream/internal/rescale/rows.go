@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/offline"

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 )
 
 // kept is the part of an app that a restore on the same cluster does not rewind. Its keys are the names of topics, and the results of

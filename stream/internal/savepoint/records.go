@@ -16,7 +16,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // The file of a topic has a zstd stream for each partition with records. In that, all numbers are varints, and a length of -1 means nil:

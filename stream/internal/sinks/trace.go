@@ -3,7 +3,7 @@ package sinks
 import (
 	"context"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/stream/report"
 )
 

@@ -3,8 +3,8 @@ package topics
 import (
 	"context"
 
-	"github.com/leatlog/leat/internal/app/catalog"
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 

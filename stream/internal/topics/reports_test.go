@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/leatlog/leat/internal/app/progress"
+	"github.com/leatlog/leat/internal/engine/progress"
 )
 
 func TestReportWithoutOffsetsKeepsThoseThatItReplaces(t *testing.T) {

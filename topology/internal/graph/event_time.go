@@ -3,8 +3,8 @@ package graph
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 )
 
 // EventTime returns how far the input of a node is complete, as a function of the time of turns. It returns nil if that is the

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/state"
 )
 

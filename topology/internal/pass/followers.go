@@ -3,7 +3,7 @@ package pass
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 

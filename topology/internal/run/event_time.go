@@ -3,9 +3,9 @@ package run
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/prop"
-	"github.com/leatlog/leat/internal/app/watermark"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/watermark"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 

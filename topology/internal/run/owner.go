@@ -1,7 +1,7 @@
 package run
 
 import (
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // KeyAfter returns the owner of a row whose key is the key of its records behind a prefix of n bytes.

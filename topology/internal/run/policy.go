@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // Policy defines what happens to a record that an operator cannot process.

@@ -1,8 +1,8 @@
 package run
 
 import (
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 )
 
 // This file has the methods that the task calls: those of plan.Processor, plan.Cached and plan.Holder.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // Formats are the formats of the records of a topic, for [Bytes].

@@ -3,7 +3,7 @@ package window
 import (
 	"cmp"
 
-	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/aggregate"

@@ -1,0 +1,75 @@
+package assign
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// Lead computes an assignment with [Cooperative], and returns what the leader of the group tells each member, by its ID.
+// moving is the number of tasks that wait for their owner to give them up.
+func Lead(goal Goal, members []Member) (told map[string]Told, moving int) {
+	shares, moving := Cooperative(goal, members)
+	owners, peers, copies := Owners(shares, members), Peers(members), Copies(members)
+	told = make(map[string]Told, len(shares))
+	for _, s := range shares {
+		t := Told{GivesUp: s.GivesUp, Tasks: s.Tasks, Standbys: s.Standbys, Owners: owners, Peers: peers}
+		if copies[s.Member] {
+			t.CopyOf = members[slices.IndexFunc(members, func(m Member) bool { return m.ID == s.Member })].Process
+		}
+		if len(told) == 0 {
+			t.Ownerless = goal.ownerless(members)
+		}
+		told[s.Member] = t
+	}
+	return told, moving
+}
+
+// Placement maps the tasks of a process to the indexes of its workers.
+type Placement map[plan.TaskID]int
+
+// Tasks returns the tasks in order.
+func (p Placement) Tasks() []plan.TaskID { return slices.SortedFunc(maps.Keys(p), CompareTasks) }
+
+// Change leads from one placement to the next. All workers must have revoked their tasks before any opens one, because
+// a task can move between them.
+type Change struct {
+	Next Placement
+	// Revoke and Open have the tasks of each worker, in order.
+	Revoke, Open [][]plan.TaskID
+	// GivesUp reports whether a task leaves the process. Then the process must join again, so that another one gets it.
+	GivesUp bool
+}
+
+// Place distributes tasks evenly over workers, and moves as few as possible. Tasks for which reopen reports true are
+// revoked and opened even if they stay.
+func (p Placement) Place(tasks []plan.TaskID, workers int, reopen func(plan.TaskID) bool) Change {
+	members := make([]Member, workers)
+	for i := range members {
+		members[i].ID = fmt.Sprintf("%06d", i)
+	}
+	for _, id := range p.Tasks() {
+		members[p[id]].Owned = append(members[p[id]].Owned, id)
+	}
+	c := Change{Next: make(Placement, len(tasks)), Revoke: make([][]plan.TaskID, workers), Open: make([][]plan.TaskID, workers)}
+	for _, share := range Assign(tasks, members) {
+		w, _ := strconv.Atoi(share.Member) // it is an ID from above
+		for _, id := range share.Tasks {
+			c.Next[id] = w
+			if at, had := p[id]; !had || at != w || reopen(id) {
+				c.Open[w] = append(c.Open[w], id)
+			}
+		}
+	}
+	for _, id := range p.Tasks() {
+		to, stays := c.Next[id]
+		if !stays || slices.Contains(c.Open[to], id) {
+			c.Revoke[p[id]] = append(c.Revoke[p[id]], id)
+		}
+		c.GivesUp = c.GivesUp || !stays
+	}
+	return c
+}

@@ -1,0 +1,326 @@
+package catalog
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// Guard decides whether a program may use an entity. It is not safe for concurrent use.
+type Guard struct {
+	Client *client.Client
+	Entity *plan.Entity
+	// App is the id of the program's app.
+	App string
+
+	// passed has the offsets up to which an earlier call has found no misread event, by the topic and the types that it has looked for.
+	passed map[string][]int64
+}
+
+// Compare adds to a comparison why the program could not run its entities. It changes nothing.
+func Compare(ctx context.Context, c *client.Client, compared *plan.Comparison) error {
+	for i := range compared.Program.Entities {
+		g := &Guard{Client: c, Entity: &compared.Program.Entities[i], App: compared.App}
+		found, err := g.Check(ctx)
+		if refused, ok := errors.AsType[refusal](err); ok {
+			compared.Refuse(string(refused))
+		} else if err != nil {
+			return err
+		}
+		compared.Amend(found)
+	}
+	return nil
+}
+
+// CheckOwners returns an error if an entity of a plan belongs to another app, and the plan does not name that one as its former app. It
+// sees only the catalogs that the client may read.
+func CheckOwners(ctx context.Context, c *client.Client, m *plan.Manifest) error {
+	for i, e := range m.Entities {
+		last, err := Read(ctx, c, e.Name)
+		if err == nil && last.App != e.FormerApp {
+			g := &Guard{Client: c, Entity: &m.Entities[i], App: m.App}
+			err = g.checkWriter(ctx, Entry{App: last.App})
+		}
+		if err != nil && !errors.Is(err, client.ErrNotAuthorized) {
+			return err
+		}
+	}
+	return nil
+}
+
+// refusal is the reason why an app must not write the events of an entity.
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
+// Check returns the changes with which the program would misread what is stored. It returns an error if the app must not write the events.
+// It changes nothing.
+func (g *Guard) Check(ctx context.Context) ([]plan.Difference, error) {
+	last, err := Read(ctx, g.Client, g.Entity.Name)
+	if err == nil {
+		err = g.checkWriter(ctx, last)
+	}
+	if err != nil {
+		return nil, err
+	}
+	_, found, err := g.Succeed(ctx, last, false)
+	return found, err
+}
+
+// Claim is Check that makes the app the writer, and records its types. Call it while the process is a member of its group, and after the
+// topic of the catalog was created. If it returns differences, it has changed nothing. With accept it returns none.
+func (g *Guard) Claim(ctx context.Context, accept bool) ([]plan.Difference, error) {
+	for lost := false; ; lost = true {
+		last, err := read(ctx, g.Client, g.Entity.Name, func(Entry) {})
+		if err == nil {
+			err = g.checkWriter(ctx, last)
+		}
+		if err != nil {
+			return nil, err
+		}
+		members, err := Members(ctx, g.Client, g.App)
+		if err != nil {
+			return nil, err
+		}
+		program, found, err := g.Succeed(ctx, last, members <= 1)
+		if err != nil || len(found) > 0 && !accept {
+			return found, err
+		}
+		if lost && last.App == g.App && samePrograms(last.Program, program) { // another process of the app has written the same
+			return nil, nil
+		}
+		if _, err := Replace(ctx, g.Client, g.Entity.Name, last, Entry{App: g.App, Program: program}); !errors.Is(err, ErrChanged) {
+			return nil, err
+		}
+	}
+}
+
+// checkWriter returns a [refusal] unless the app may record events.
+func (g *Guard) checkWriter(ctx context.Context, last Entry) error {
+	name := g.Entity.Name
+	if last.Importing {
+		return refusal(fmt.Sprintf("an import into the entity %s is running or was interrupted: wait for its end, or run it again "+
+			"(to keep only what it has written so far, import an empty file)", name))
+	}
+	if last.App == "" || last.App == g.App {
+		return nil
+	}
+	members, err := Members(ctx, g.Client, last.App)
+	switch takesOver := last.App == g.Entity.FormerApp; {
+	case takesOver && members > 0:
+		return refusal(fmt.Sprintf("the app %q still runs the entity %s, and two apps would record different events with the same versions: "+
+			"stop it first (a process that was killed, or has a Config.InstanceID, counts until its session ends)", last.App, name))
+	case takesOver || err != nil && !errors.Is(err, client.ErrNotAuthorized):
+		return err
+	case members == 0 && err == nil: // an app that has lost the topics of the entity has nothing to continue with
+		if topics, err := g.Client.Topics(ctx, name+"-outcomes"); err != nil || len(topics) == 0 {
+			return err
+		}
+	}
+	return refusal(fmt.Sprintf("the entity %s belongs to the app %q, and two apps would record different events with the same versions: "+
+		"use that AppID, or stop that app and give the entity the option FormerApp(%[2]q)", name, last.App))
+}
+
+// Succeed returns what the catalog is to have of the program after an entry, and the changes with which it would misread what is stored.
+// alone is set if no other process can be writing.
+func (g *Guard) Succeed(ctx context.Context, last Entry, alone bool) (next *Program, found []plan.Difference, err error) {
+	next = &Program{Model: g.Entity.Model, Types: g.Entity.Types}
+	if err := g.checkPartitions(ctx, last.Program, next); err != nil {
+		return nil, nil, err
+	}
+	if last.Program == nil { // another program may have written events
+		_, _, found, err = g.checkEvents(ctx, nil, &Program{})
+		return next, found, err
+	}
+	var events, messages []plan.EntityType
+	since := last.Program
+	for i, t := range slices.Concat(last.Program.Types, last.Program.Earlier) {
+		switch _, misreads := g.Entity.Change(t); {
+		case !misreads:
+		case t.Kind != plan.EventKind:
+			messages = append(messages, t)
+		case i < len(last.Program.Types):
+			events, since = append(events, t), &Program{}
+		case !slices.ContainsFunc(events, func(other plan.EntityType) bool { return sameTypes(t, other) }):
+			events = append(events, t)
+		}
+	}
+	if len(events) > 0 {
+		var id string
+		var ends []int64
+		if id, ends, found, err = g.checkEvents(ctx, events, since); err != nil {
+			return nil, nil, err
+		}
+		if !alone && len(found) == 0 {
+			next.Earlier, next.Checked, next.CheckedIn = events, ends, id
+		}
+	}
+	waiting, err := g.checkMessages(ctx, messages, last.App)
+	return next, append(found, waiting...), err
+}
+
+// checkPartitions returns a [refusal] if partitions were added to the commands, and otherwise notes their number. last can be nil.
+func (g *Guard) checkPartitions(ctx context.Context, last, next *Program) error {
+	name := g.Entity.Name + "-commands"
+	topics, err := g.Client.Topics(ctx, name)
+	if err != nil || topics[name] == nil {
+		return err
+	}
+	next.Partitions, next.CommandsID = len(topics[name].Partitions), plantopic.TopicID(topics[name].ID)
+	if last != nil && last.Partitions != 0 && last.CommandsID == next.CommandsID && last.Partitions != next.Partitions {
+		return refusal(fmt.Sprintf("topic %s had %d partitions and has %d, so keys would not find their events: export the events, delete the topics "+
+			"of the entity, and import the events", name, last.Partitions, next.Partitions))
+	}
+	return nil
+}
+
+func sameTypes(a, b plan.EntityType) bool {
+	return a.Name == b.Name && a.Shape.Sum() == b.Shape.Sum() && slices.Equal(a.Removed, b.Removed)
+}
+
+// head has the field of an event or a message that names its type.
+type head struct{ Type string }
+
+// checkEvents returns a difference for each of the types of which the program would misread an event. Without types, it looks at all events.
+// It begins where since has ended, and returns the id and the ends of the topic.
+func (g *Guard) checkEvents(ctx context.Context, types []plan.EntityType, since *Program) (id string, ends []int64, found []plan.Difference, err error) {
+	name := g.Entity.Name + plan.EventsSuffix
+	topics, err := g.Client.Topics(ctx, name)
+	if err != nil || topics[name] == nil {
+		return "", nil, nil, err
+	}
+	id = plantopic.TopicID(topics[name].ID)
+	search, from := fmt.Sprint(id, types), since.Checked
+	if g.passed[search] != nil || since.CheckedIn != id {
+		from = g.passed[search]
+	}
+	failed := map[string]bool{}
+	for i, p := range topics[name].All() {
+		begin := int64(0)
+		if i < len(from) {
+			begin = from[i]
+		}
+		end, err := ReadCommitted(ctx, g.Client, p, begin, func(r *plan.Record) error {
+			var h head
+			_ = json.Unmarshal(r.Value, &h) // then it has no type that the program knows
+			i := slices.IndexFunc(types, func(t plan.EntityType) bool { return t.Name == h.Type })
+			if _, isEvent := statekey.EventVersion(r.Value); !isEvent || r.Key == nil || failed[h.Type] || i < 0 && types != nil {
+				return nil
+			}
+			what, misread := fmt.Sprintf("it does not understand the events of the type %.100q", h.Type), error(nil)
+			if i < 0 && g.Entity.Code != nil {
+				misread = g.Entity.Code.CheckEvent(r.Value)
+			}
+			for _, t := range types { // a type can be there in several earlier forms
+				if t.Name == h.Type && misread == nil {
+					what, _ = g.Entity.Change(t)
+					misread = g.Entity.CheckStored(t, r.Value)
+				}
+			}
+			if misread == nil {
+				return nil
+			}
+			failed[h.Type] = true
+			found = append(found, plan.Difference{Class: plan.Incompatible, Operator: g.Entity.Name, What: what, Do: fmt.Sprintf(
+				"%v has such an event at offset %d (%v): keep the type as it was, and convert it to a new one with Upgrade; "+
+					"give a renamed type a method StoredName, and a renamed field a json tag; or declare a field that is no longer needed with Removed",
+				p, r.Offset, misread)})
+			if len(found) == len(types) || len(found) == maxFound {
+				return errEnough
+			}
+			return nil
+		})
+		if errors.Is(err, errEnough) {
+			break
+		} else if err != nil {
+			return "", nil, nil, err
+		}
+		ends = append(ends, end)
+	}
+	if len(found) == 0 {
+		g.passed = map[string][]int64{search: ends}
+	}
+	return id, ends, found, nil
+}
+
+// maxFound limits the types that a refusal names.
+const maxFound = 20
+
+var errEnough = errors.New("enough records")
+
+// checkMessages returns a difference for each of the types of which a message waits that the program would not understand. Those of callers
+// do not count, because they get an error and can send them again. app has read the commands so far.
+func (g *Guard) checkMessages(ctx context.Context, types []plan.EntityType, app string) (found []plan.Difference, err error) {
+	if len(types) == 0 {
+		return nil, nil
+	}
+	commands, pending := g.Entity.Name+"-commands", g.Entity.Name+"-pending"
+	topics, err := g.Client.Topics(ctx, commands, pending)
+	if err != nil {
+		return nil, err
+	}
+	var committed map[client.Partition]client.Offset
+	if app != "" {
+		if committed, err = g.Client.CommittedSoFar(ctx, app, nil); err != nil {
+			return nil, err
+		}
+	}
+	misread := map[string]plan.Difference{} // by the place of the message
+	check := func(place string, message []byte) {
+		var h head
+		_ = json.Unmarshal(message, &h) // then it has none of the types
+		i := slices.IndexFunc(types, func(t plan.EntityType) bool { return t.Name == h.Type })
+		if delete(misread, place); i < 0 {
+			return
+		}
+		err := g.Entity.CheckStored(types[i], message)
+		if what, _ := g.Entity.Change(types[i]); err != nil {
+			misread[place] = plan.Difference{Class: plan.Incompatible, Operator: g.Entity.Name, What: what, Do: fmt.Sprintf(
+				"one is waiting in %s (%v): keep the type and its function until none is left, or declare a field that is no longer needed with Removed", place, err)}
+		}
+	}
+	for _, t := range topics {
+		for _, p := range t.All() {
+			if _, err := ReadCommitted(ctx, g.Client, p, committed[p].Offset, func(r *plan.Record) error {
+				var row struct{ Message json.RawMessage }
+				switch key := string(r.Key); {
+				case p.Topic == commands && !slices.ContainsFunc(r.Headers, func(h plan.Header) bool { return h.Key == "leat.call" }):
+					check(fmt.Sprintf("%v at offset %d", p, r.Offset), r.Value)
+				case p.Topic == pending && !strings.HasPrefix(key, "parked\t"): // those wait for a fix anyway
+					_ = json.Unmarshal(r.Value, &row) // a tombstone has no message
+					check(fmt.Sprintf("%v with the key %q", p, key), row.Message)
+				}
+				return nil
+			}); err != nil {
+				return nil, err
+			}
+		}
+	}
+	for _, place := range slices.Sorted(maps.Keys(misread)) {
+		if d := misread[place]; !slices.ContainsFunc(found, func(other plan.Difference) bool { return other.What == d.What }) {
+			found = append(found, d)
+		}
+	}
+	return found, nil
+}
+
+// ReadCommitted passes the committed records of a partition from an offset on to a function, and returns the end. It waits for open transactions.
+func ReadCommitted(ctx context.Context, c *client.Client, p client.Partition, from int64, each func(*plan.Record) error) (end int64, err error) {
+	if end, err = c.ListOffset(ctx, p, client.LatestOffset); err != nil || from >= end {
+		return end, err
+	}
+	start, err := c.ListOffset(ctx, p, client.EarliestOffset)
+	if err == nil {
+		err = c.ReadRange(ctx, p, max(from, start), end, true, each)
+	}
+	return end, err
+}

@@ -1,0 +1,183 @@
+// Package memcluster lets workers run without a broker, on one goroutine: topics are slices, a transaction is a list of
+// records that waits for its commit, and jobs run at once. Packages streamtest and schedule use it, and the scripted tests
+// of the worker.
+package memcluster
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/engine/worker"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/state/changelog"
+	"github.com/leatlog/leat/state"
+)
+
+// Cluster has the topics and the committed offsets of one app. It implements [worker.Topics].
+type Cluster struct {
+	// Log has the committed records by topic and partition. The offset of a record is its index.
+	Log map[string][][]plan.Record
+	// Commits is the number of commits so far.
+	Commits int
+	// Backlog makes feeds report that further records are on their way.
+	Backlog bool
+	// Ended is set while the input counts as ended, see [progress.Tracker].
+	Ended bool
+	// Drain and Deployment are what the workers must get as their own.
+	Drain      bool
+	Deployment *plan.Deployment
+
+	plan      *plan.Physical
+	app       string
+	layout    *assign.Layout
+	committed map[client.Partition]client.Offset
+	limits    progress.Limits
+	// trackers and progress are by sub-topology.
+	trackers map[int]*progress.Tracker
+	progress map[int]plan.Progress
+}
+
+// New returns a cluster with empty topics: those in partitions, which has their sizes, and the changelogs of the plan.
+func New(p *plan.Physical, app string, layout *assign.Layout, partitions map[string]int32) *Cluster {
+	c := &Cluster{Log: make(map[string][][]plan.Record), plan: p, app: app, layout: layout, committed: make(map[client.Partition]client.Offset)}
+	c = c.View(progress.Limits{Idle: progress.DefaultLimits.Idle}) // producers have no delay here, so ordered tasks need not wait for them
+	for name, n := range partitions {
+		c.Log[name] = make([][]plan.Record, n)
+	}
+	for _, id := range layout.Tasks { // in the order of their partitions
+		for _, spec := range p.Of(id).Stores {
+			topic := plan.ChangelogTopic(app, spec)
+			c.Log[topic] = append(c.Log[topic][:id.Partition], nil) // the app may also read the topic of a permanent store
+		}
+	}
+	return c
+}
+
+// View returns the cluster as a process sees it that starts now: it shares the topics and offsets, but has measured no progress
+// yet, and counts its own commits.
+func (c *Cluster) View(limits progress.Limits) *Cluster {
+	view := *c
+	view.limits = limits
+	view.Commits, view.trackers, view.progress = 0, make(map[int]*progress.Tracker), make(map[int]plan.Progress)
+	for _, s := range c.plan.SubTopologies {
+		if s.NeedsProgress() {
+			view.trackers[s.ID] = progress.NewTracker(c.plan, c.app, s.ID, limits)
+		}
+	}
+	return &view
+}
+
+// Deploy continues with another plan that has the same topics and stores.
+func (c *Cluster) Deploy(p *plan.Physical) {
+	c.plan = p
+	*c = *c.View(c.limits)
+}
+
+// Committed returns the last commit for a partition, or a zero value.
+func (c *Cluster) Committed(p client.Partition) client.Offset { return c.committed[p] }
+
+// Append adds a record, which the cluster keeps.
+func (c *Cluster) Append(to client.Partition, r plan.Record) {
+	r.Offset = c.end(to)
+	c.Log[to.Topic][to.Partition] = append(c.Log[to.Topic][to.Partition], r)
+}
+
+func (c *Cluster) end(p client.Partition) int64 { return int64(len(c.Log[p.Topic][p.Partition])) }
+
+// Poll measures the progress of all sub-topologies. It returns false if none needs that.
+func (c *Cluster) Poll(now time.Time) bool {
+	if len(c.trackers) == 0 {
+		return false
+	}
+	snapshot, horizon := c.Snapshot(now), int64(0)
+	if c.Drain {
+		snapshot, horizon = snapshot.Draining(c.plan, c.app)
+	}
+	for sub, tracker := range c.trackers {
+		if tracker.Ended = c.Ended; c.Drain {
+			c.progress[sub] = tracker.ObserveDraining(snapshot, horizon)
+		} else {
+			c.progress[sub] = tracker.Observe(snapshot)
+		}
+	}
+	return true
+}
+
+// Snapshot returns the offsets of the topics that the app reads.
+func (c *Cluster) Snapshot(now time.Time) *progress.Snapshot {
+	s := progress.NewSnapshot(now.UnixMilli())
+	read, _, changelogs := c.plan.Topics(c.app)
+	for _, topic := range changelogs {
+		s.IDs[topic] = [16]byte{}
+	}
+	for _, topic := range slices.Compact(slices.Sorted(slices.Values(read))) {
+		s.IDs[topic] = [16]byte{}
+		for p, records := range c.Log[topic] {
+			o := c.committed[client.Partition{Topic: topic, Partition: int32(p)}]
+			s.Add(topic, o.Offset, o.Metadata, int64(len(records)))
+		}
+	}
+	return s.Backfilling(c.plan, c.app, c.Deployment)
+}
+
+// Offsets returns all committed offsets.
+func (c *Cluster) Offsets() plan.Commits {
+	commits := plan.Commits{}
+	for p, o := range c.committed {
+		commits.Add(p.Topic, p.Partition, o.Offset, o.Metadata)
+	}
+	return commits
+}
+
+// Succeed makes the cluster continue with the offsets of the former plan of its app.
+func (c *Cluster) Succeed(former *Cluster, d *plan.Deployment) {
+	c.committed, c.Deployment = former.committed, d
+}
+
+// Positions implements worker.Topics, as do the methods after it.
+func (c *Cluster) Positions(_ context.Context, _ plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, error) {
+	at := make(map[client.Partition]worker.Position)
+	for _, p := range partitions {
+		o, ok := c.committed[p]
+		at[p] = worker.Position{Offset: o.Offset, Committed: ok, Metadata: o.Metadata}
+	}
+	return at, nil
+}
+
+func (c *Cluster) Bounds(_ context.Context, p client.Partition) (changelog.Bounds, error) {
+	return changelog.Bounds{End: c.end(p)}, nil
+}
+
+func (c *Cluster) Progress(sub int) plan.Progress    { return c.progress[sub] }
+func (c *Cluster) Layout() *assign.Layout            { return c.layout }
+func (c *Cluster) PlanID() state.LogID               { return state.LogID{} }
+func (c *Cluster) Processed(client.Partition, int64) {}
+func (c *Cluster) Expired(client.Partition, int64)   {}
+
+// feed reads a partition.
+type feed struct {
+	host      *Host
+	partition client.Partition
+	next      int64
+}
+
+func (f *feed) Next() (*worker.Chunk, error) {
+	cluster := f.host.cluster
+	rest := cluster.Log[f.partition.Topic][f.partition.Partition][f.next:]
+	n := len(rest)
+	if f.host.Fetch != nil {
+		limit := f.host.Fetch(f.partition)
+		if limit == 0 {
+			return nil, nil
+		}
+		n = min(n, limit)
+	}
+	f.next += int64(n)
+	return &worker.Chunk{Records: rest[:n], Next: f.next, LeaderEpoch: -1, CaughtUp: n == len(rest) && !cluster.Backlog}, nil
+}
+
+func (f *feed) Close() {}

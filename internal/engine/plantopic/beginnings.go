@@ -1,0 +1,139 @@
+package plantopic
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// Beginnings tells, by topic, where the sources with [plan.Latest] began when the app started for
+// the first time.
+//
+// A partition without a committed offset can be new, or it can be one that the first start found and
+// that got no record since. Of a new one, all records count. Of the other one, only those count that
+// were written after the first start. The app writes this record before its first task runs, so that
+// no crash can leave the question open.
+type Beginnings map[string]Beginning
+
+// Beginning is where a topic began.
+type Beginning struct {
+	// ID is the topic's id in hexadecimal. The offsets mean nothing in another topic of the same name.
+	ID string `json:"id"`
+	// Offsets has one offset for each partition that the topic had at that time.
+	Offsets []int64 `json:"offsets"`
+}
+
+// BeginningsKey is the key of the record.
+func BeginningsKey(app string) string { return app + "/beginnings" }
+
+// Of returns the offset at which a partition began, 0 if it is not known.
+func (b Beginnings) Of(p client.Partition, topicID string) int64 {
+	if first := b[p.Topic]; first.ID == topicID && int(p.Partition) < len(first.Offsets) {
+		return first.Offsets[p.Partition]
+	}
+	return 0
+}
+
+// merge adds what another process has written. Processes that start together for the first time may
+// write a record each: the lowest offsets count, whichever record is the last.
+func (b Beginnings) merge(others Beginnings) {
+	for topic, o := range others {
+		mine, known := b[topic]
+		if !known || mine.ID != o.ID {
+			b[topic] = o
+			continue
+		}
+		for i := range min(len(mine.Offsets), len(o.Offsets)) {
+			mine.Offsets[i] = min(mine.Offsets[i], o.Offsets[i])
+		}
+	}
+}
+
+// Settle returns where some topics began. It asks first for those that the plan topic does not know
+// yet, and writes down what it has learned.
+func Settle(ctx context.Context, c *client.Client, app string, ids map[string]string, first func(topic string) ([]int64, error), now func() time.Time) (Beginnings, error) {
+	found, last, end, err := readBeginnings(ctx, c, app, 0)
+	if err != nil {
+		return nil, err
+	}
+	for topic, id := range ids {
+		known, ok := found[topic]
+		if ok && known.ID == id {
+			continue
+		}
+		begins := Beginning{ID: id} // after it was deleted and created again, all of its records count
+		if !ok {
+			if begins.Offsets, err = first(topic); err != nil {
+				return nil, err
+			}
+		}
+		found[topic] = begins
+	}
+	for {
+		value, err := json.Marshal(found)
+		if err != nil || string(value) == last {
+			return found, err
+		}
+		if err := Write(ctx, c, app, BeginningsKey(app), value, now()); err != nil {
+			return nil, err
+		}
+		var others Beginnings
+		if others, last, end, err = readBeginnings(ctx, c, app, end); err != nil {
+			return nil, err
+		}
+		found.merge(others)
+	}
+}
+
+// readBeginnings merges the records from an offset on. It returns the last of them as it was written.
+func readBeginnings(ctx context.Context, c *client.Client, app string, from int64) (merged Beginnings, last string, end int64, err error) {
+	merged = make(Beginnings)
+	values, end, err := Values(ctx, c, app, BeginningsKey(app), from)
+	for _, value := range values {
+		if value == nil {
+			continue
+		}
+		var b Beginnings
+		if err := json.Unmarshal(value, &b); err != nil {
+			return nil, "", 0, fmt.Errorf("topic %q: invalid record with the key %q: %w", plan.ManifestTopicName(app), BeginningsKey(app), err)
+		}
+		merged.merge(b)
+		last = string(value)
+	}
+	return merged, last, end, err
+}
+
+// BeginsAt returns where an app begins to read partitions for which it has committed no offset yet.
+func BeginsAt(ctx context.Context, c *client.Client, app string, partitions []client.Partition) (map[client.Partition]int64, error) {
+	if len(partitions) == 0 {
+		return nil, nil
+	}
+	names := map[string]bool{plan.ManifestTopicName(app): true}
+	for _, p := range partitions {
+		names[p.Topic] = true
+	}
+	topics, err := c.Topics(ctx, slices.Collect(maps.Keys(names))...)
+	if err != nil {
+		return nil, err
+	}
+	begins, err := c.ListOffsets(ctx, partitions, client.EarliestOffset, false)
+	if err != nil || topics[plan.ManifestTopicName(app)] == nil {
+		return begins, err
+	}
+	recorded, _, _, err := readBeginnings(ctx, c, app, 0)
+	for _, p := range partitions {
+		if t := topics[p.Topic]; t != nil {
+			begins[p] = max(begins[p], recorded.Of(p, TopicID(t.ID)))
+		}
+	}
+	return begins, err
+}
+
+// TopicID returns a topic's id as [Beginning] has it.
+func TopicID(id [16]byte) string { return fmt.Sprintf("%x", id) }

@@ -1,0 +1,193 @@
+package plantopic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// CompareOptions are the options of [Compare].
+type CompareOptions struct {
+	// DropFields and DropStores are those of stream.Config.
+	DropFields, DropStores []string
+	// Admitted is set if the caller is a member of the group. The other members then do not count as a former program.
+	Admitted bool
+}
+
+// Compare compares the plan of a program with the one that its app ran last, or nil. Unlike [plan.NewComparison], it asks the cluster
+// what is left of the earlier plan. It removes from that what was deleted, and refuses a plan that would abandon waiting records.
+func Compare(ctx context.Context, c *client.Client, running, program *plan.Manifest, o CompareOptions) (*plan.Comparison, error) {
+	if running != nil {
+		if err := forgetDeleted(ctx, c, running); err != nil {
+			return nil, err
+		}
+	}
+	compared := plan.NewComparison(running, program)
+	err := settleDifferences(ctx, c, compared, o)
+	if err == nil {
+		err = findRedriven(ctx, c, compared)
+	}
+	compared.Class = plan.ClassOf(compared.Differences)
+	return compared, err
+}
+
+// settleDifferences decides about the differences that depend on the offsets and the records of the app.
+func settleDifferences(ctx context.Context, c *client.Client, compared *plan.Comparison, o CompareOptions) (err error) {
+	running := compared.Running
+	if len(compared.Differences) == 0 {
+		return nil
+	}
+	plan.DropFields(compared.Differences, o.DropFields)
+	plan.DropStores(compared.Differences, o.DropStores)
+	runs := false
+	if !o.Admitted {
+		group, err := c.DescribeGroup(ctx, running.App)
+		if err != nil && !errors.Is(err, client.ErrUnknownGroup) {
+			return err
+		}
+		runs = err == nil && len(group.Members) > 0
+	}
+	var commits plan.Commits
+	if slices.ContainsFunc(compared.Differences, plan.Difference.NeedsCommits) {
+		if commits, err = ReadCommits(ctx, c, running.App, o.Admitted && running.Structure() != compared.Program.Structure()); err != nil {
+			return err
+		}
+	}
+	compared.Differences = slices.DeleteFunc(compared.Differences, func(d plan.Difference) (harmless bool) {
+		if left := d.Leftovers(); left != nil && err == nil {
+			harmless, err = areEmpty(ctx, c, running.App, left)
+		}
+		return harmless
+	})
+	if err != nil {
+		return err
+	}
+	for i := range compared.Differences {
+		if compared.Differences[i].Rereads(running.App, commits); !runs {
+			compared.Differences[i].Resumes(commits)
+		}
+	}
+	return findLosses(ctx, c, running, compared.Differences, runs)
+}
+
+// areEmpty reports whether the stores among some places have no records, and the other places no unread ones.
+func areEmpty(ctx context.Context, c *client.Client, app string, places []plan.Place) (bool, error) {
+	queues := slices.DeleteFunc(slices.Clone(places), func(p plan.Place) bool { return p.Store != nil })
+	stores := slices.DeleteFunc(slices.Clone(places), func(p plan.Place) bool { return p.Store == nil })
+	if len(stores) > 0 {
+		if written, err := FirstWritten(ctx, c, app, plan.TopicsOf(stores), nil); err != nil || written != "" {
+			return false, err
+		}
+	}
+	if len(queues) == 0 {
+		return true, nil
+	}
+	waiting, err := Waiting(ctx, c, app, queues)
+	return err == nil && len(waiting) == 0, err
+}
+
+// findRedriven adds a difference for each topic in which redriven dead letters wait that the program would not read.
+func findRedriven(ctx context.Context, c *client.Client, compared *plan.Comparison) error {
+	app, program := compared.App, compared.Program
+	var sources []string
+	if compared.Running != nil {
+		sources = compared.Running.Redrives
+	} else if found, err := c.Topics(ctx, plan.ManifestTopicName(app)); err != nil || len(found) == 0 { // a redrive creates it
+		return err
+	} else { // an app without state has no manifest
+		for _, t := range program.Topics {
+			if t.Role == "source" {
+				sources = append(sources, t.Topic)
+			}
+		}
+	}
+	for _, source := range sources {
+		name := plan.RedriveTopic(app, source)
+		if slices.Contains(program.Redrives, source) {
+			continue
+		}
+		found, err := c.Topics(ctx, name)
+		if errors.Is(err, client.ErrNotAuthorized) || err == nil && len(found) == 0 { // only an app with dead letters has the permission
+			continue
+		}
+		empty := false
+		if err == nil {
+			empty, err = areEmpty(ctx, c, app, []plan.Place{{Topic: name}})
+		}
+		if err != nil {
+			return err
+		}
+		if !empty {
+			compared.Differences = append(compared.Differences, plan.Difference{
+				Class: plan.Incompatible, Operator: source, Topics: []string{name},
+				What: fmt.Sprintf("redriven dead letters wait in topic %s, but no operator behind topic %s has the policy DeadLetter any more", name, source),
+				Do:   fmt.Sprintf("keep the policy until the app has processed them, for example with --drain; or delete topic %s to give them up", name),
+			})
+		}
+	}
+	return nil
+}
+
+// forgetDeleted removes the stores and repartitions whose topics are gone from a manifest. A broker may not know yet about a new
+// topic, so it asks the controller about those that seem to be.
+func forgetDeleted(ctx context.Context, c *client.Client, m *plan.Manifest) error {
+	names := m.OwnTopics()
+	if len(names) == 0 {
+		return nil
+	}
+	topics, err := c.Topics(ctx, names...)
+	if err != nil {
+		return err
+	}
+	taken, err := c.TakenNames(ctx, slices.DeleteFunc(names, func(name string) bool { return topics[name] != nil })...)
+	m.Forget(func(name string) bool { return topics[name] != nil || slices.Contains(taken, name) })
+	return err
+}
+
+// ReadCommits returns the committed offsets of an app. With final, it waits for open transactions, which a running app almost always has.
+func ReadCommits(ctx context.Context, c *client.Client, app string, final bool) (plan.Commits, error) {
+	read := c.CommittedSoFar
+	if final {
+		read = c.CommittedOffsets
+	}
+	offsets, err := read(ctx, app, nil)
+	return CommitsOf(offsets), err
+}
+
+// CommitsOf decodes committed offsets.
+func CommitsOf(offsets map[client.Partition]client.Offset) plan.Commits {
+	commits := plan.Commits{}
+	for p, o := range offsets {
+		commits.Add(p.Topic, p.Partition, o.Offset, o.Metadata)
+	}
+	return commits
+}
+
+// findLosses makes those differences incompatible that abandon a place of the old plan in which records wait. While the old
+// program runs, that is true of every place: it may be empty now, but not at the moment when the program stops.
+func findLosses(ctx context.Context, c *client.Client, old *plan.Manifest, differences []plan.Difference, running bool) error {
+	first := func(p plan.Place) int {
+		return slices.IndexFunc(differences, func(d plan.Difference) bool { return d.Abandons(p) })
+	}
+	abandoned := slices.DeleteFunc(old.Places(), func(p plan.Place) bool { return first(p) < 0 })
+	if len(abandoned) == 0 {
+		return nil
+	}
+	waiting, err := Waiting(ctx, c, old.App, abandoned)
+	if err != nil {
+		return fmt.Errorf("look for records that wait in the app: %w", err)
+	}
+	for _, p := range abandoned {
+		switch d := &differences[first(p)]; {
+		case slices.Contains(waiting, p):
+			d.Loses(p, "unfinished records wait in it")
+		case running && d.Class != plan.Incompatible:
+			d.Loses(p, "the app is running and can leave unfinished records in it (a process counts until its session ends)")
+		}
+	}
+	return nil
+}

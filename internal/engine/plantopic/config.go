@@ -1,0 +1,129 @@
+package plantopic
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+const (
+	noBound = "9223372036854775807"
+	// maxRowBytes is the maximum size of a batch in internal topics. Managed clusters allow no larger value.
+	maxRowBytes = 8 << 20
+	// tombstoneRetention is the time for which compaction keeps the deletion of a key. A process that was away for
+	// longer rebuilds its stores, because it may have missed deletions.
+	tombstoneRetention = "604800000" // 7 days
+)
+
+// Settings of internal topics. Defaults of the cluster could delete or reject records or change their timestamps. Each
+// start enforces everyInternal. It keeps settings of ownChoice that were changed for the topic.
+var (
+	everyInternal = map[string]string{
+		"retention.ms":                    "-1",
+		"retention.bytes":                 "-1",
+		"message.timestamp.type":          "CreateTime",
+		"message.timestamp.before.max.ms": noBound,
+		"message.timestamp.after.max.ms":  noBound,
+	}
+	ownChoice = map[string]string{
+		"max.message.bytes": strconv.Itoa(maxRowBytes),
+		"compression.type":  "producer",
+		// Only whole segments are compacted and deleted, and never the active one.
+		"segment.bytes":       "52428800",
+		"delete.retention.ms": tombstoneRetention,
+	}
+)
+
+// timestampDifference limits timestamps in both directions before Kafka 3.6 (KIP-937).
+const timestampDifference = "message.timestamp.difference.max.ms"
+
+// Config returns the settings of an internal topic with this cleanup policy.
+func Config(policy string) map[string]string {
+	config := map[string]string{"cleanup.policy": policy}
+	maps.Copy(config, everyInternal)
+	maps.Copy(config, ownChoice)
+	return config
+}
+
+// olderConfigs returns the settings to try, in order, if a cluster rejects those of a new topic: first the settings of
+// Kafka before 3.6, then only those without which records could be lost or get other timestamps. Some managed clusters
+// allow no others.
+func olderConfigs(config map[string]string) []map[string]string {
+	old := maps.Clone(config)
+	delete(old, "message.timestamp.before.max.ms")
+	delete(old, "message.timestamp.after.max.ms")
+	least := maps.Clone(old)
+	maps.DeleteFunc(least, func(name, _ string) bool { _, chosen := ownChoice[name]; return chosen })
+	old[timestampDifference] = noBound
+	return []map[string]string{old, least}
+}
+
+// Create creates an internal topic with the settings that the cluster supports.
+func Create(ctx context.Context, c *client.Client, t client.NewTopic) error {
+	first := c.CreateTopics(ctx, t)
+	if !errors.Is(first, client.ErrInvalidConfig) {
+		return first
+	}
+	for _, config := range olderConfigs(t.Config) {
+		t.Config = config
+		if err := c.CreateTopics(ctx, t); !errors.Is(err, client.ErrInvalidConfig) {
+			return err
+		}
+	}
+	return first
+}
+
+// CompareConfig compares the settings of a topic with the wanted ones. found has every setting that the cluster
+// supports. Without the settings in required, records could be lost or rejected or get other timestamps. Those in useful
+// are only better.
+func CompareConfig(found map[string]client.ConfigEntry, wanted map[string]string) (required, useful map[string]string) {
+	required, useful = make(map[string]string), make(map[string]string)
+	_, bounds := found["message.timestamp.after.max.ms"]
+	if !bounds {
+		wanted = maps.Clone(wanted)
+		wanted[timestampDifference] = noBound
+	}
+	for name, value := range wanted {
+		e, known := found[name]
+		_, chosen := ownChoice[name]
+		switch {
+		case !known || sameSetting(name, e.Value, value):
+		case !chosen:
+			required[name] = value
+		case e.Default:
+			useful[name] = value
+		}
+	}
+	return required, useful
+}
+
+func sameSetting(name, a, b string) bool {
+	if name != "cleanup.policy" {
+		return a == b
+	}
+	items := func(list string) []string {
+		split := strings.Split(strings.ReplaceAll(list, " ", ""), ",")
+		slices.Sort(split)
+		return split
+	}
+	return slices.Equal(items(a), items(b))
+}
+
+// Describe describes the plan topic of an app.
+func Describe(app string, replication int16) client.NewTopic {
+	return client.NewTopic{Name: plan.ManifestTopicName(app), Partitions: 1, Replication: replication, Config: Config("compact")}
+}
+
+// DescribeProgress describes [plan.ProgressTopic]. Its records are of use only for seconds, and their timestamps do not matter.
+func DescribeProgress(app string, replication int16) client.NewTopic {
+	const tenMinutes = "600000"
+	config := Config("delete")
+	config["retention.ms"], config["message.timestamp.type"] = tenMinutes, "LogAppendTime"
+	return client.NewTopic{Name: plan.ProgressTopic(app), Partitions: 1, Replication: replication, Config: config}
+}

@@ -1,0 +1,323 @@
+package plantopic
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/report"
+)
+
+// The state of an app is the result of its input up to the committed offsets. That holds only where they were committed together. A
+// tool such as MirrorMaker copies topics and offsets one by one, and changes the offsets. An app that started on such a copy would find
+// inputs with new ids, take them for new topics, and add all their records to its state again.
+//
+// The id of the cluster does not reveal a copy, because two clusters can be given the same one. The ids of topics do. So each record
+// of the plan topic names the topic to which it was written, and each offset its topic, its cluster and a record before it.
+
+// headerHome is the header with the id of the plan topic.
+const headerHome = "leat.topic"
+
+// Mark is the record in the plan topic about the last move or restore of the app. It is the zero value if there was neither.
+type Mark struct {
+	State MarkState `json:"state"`
+	// Savepoint is the id of the savepoint, and Dir its directory.
+	Savepoint string `json:"savepoint"`
+	Dir       string `json:"dir"`
+	// Restore is a random id of the last restore. It invalidates stores without a changelog.
+	Restore [16]byte `json:"restore,omitzero"`
+	// Created are the topics that the restore creates although they do not belong to the app, and Filled those to which it writes.
+	Created []string `json:"created,omitempty"`
+	Filled  []string `json:"filled,omitempty"`
+	// Sinks has the [plan.SinkMetadata] of the partitions of sinks whose topics the restore has replaced. Their offsets are deleted with
+	// them, but the next attempt must still know what the targets have got since the save.
+	Sinks map[string]string `json:"sinks,omitempty"`
+	// Rewound has [plan.CommitMetadata.Rewound] by app, for the same reason.
+	Rewound map[string]int64 `json:"rewound,omitempty"`
+}
+
+// MarkState is the [Mark.State].
+type MarkState string
+
+// The states. The app starts only in the last one.
+const (
+	Retired   MarkState = "retired"
+	Restoring MarkState = "restoring"
+	Restored  MarkState = "restored"
+)
+
+func markKey(app string) string { return app + "/savepoint" }
+
+// WriteMark replaces the mark of an app. The plan topic must exist.
+func WriteMark(ctx context.Context, c *client.Client, app string, m Mark, now time.Time) error {
+	value, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	return Write(ctx, c, app, markKey(app), value, now)
+}
+
+// Refusal returns why an app with this mark must not start, or nil.
+func (m Mark) Refusal(app string) error {
+	switch m.State {
+	case Retired:
+		return &report.HistoryError{
+			What: fmt.Sprintf("the app has moved to another cluster with the savepoint in %q, and would write its results a second time here", m.Dir),
+			Do:   fmt.Sprintf("run it on that cluster, or stop it there and take the move back with `leat app restore %s`", m.Dir),
+		}
+	case Restoring:
+		return &report.HistoryError{
+			What: "the restore of a savepoint is not complete",
+			Do:   fmt.Sprintf("run `leat app restore %s` again before you start app %s", m.Dir, app),
+		}
+	}
+	return nil
+}
+
+// History is what the plan topic says about the origin of an app.
+type History struct {
+	Mark Mark
+	// Copied is set if the topic has records that were written to another one.
+	Copied bool
+	// AtHome is set if a manifest was written to this very topic.
+	AtHome bool
+	// manifest is the last one, or nil.
+	manifest []byte
+}
+
+// ReadHistory reads the plan topic of an app, which need not exist.
+func ReadHistory(ctx context.Context, c *client.Client, app string) (h History, err error) {
+	name := plan.ManifestTopicName(app)
+	topics, err := c.Topics(ctx, name)
+	if err != nil || topics[name] == nil {
+		return h, err
+	}
+	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
+		i := slices.IndexFunc(r.Headers, func(h plan.Header) bool { return h.Key == headerHome })
+		atHome := i >= 0 && string(r.Headers[i].Value) == TopicID(topics[name].ID)
+		h.Copied = h.Copied || i >= 0 && !atHome
+		switch string(r.Key) {
+		case app:
+			h.AtHome, h.manifest = h.AtHome || atHome, slices.Clone(r.Value)
+		case markKey(app):
+			h.Mark = Mark{}
+			if err := json.Unmarshal(r.Value, &h.Mark); err != nil {
+				return fmt.Errorf("topic %q: invalid record with the key %q: %w", name, r.Key, err)
+			}
+		}
+		return nil
+	})
+	return h, err
+}
+
+// CheckHistory returns a [report.HistoryError] unless an app may continue with what the cluster has of it. program is the manifest of
+// the program that is to do so. It changes nothing.
+func CheckHistory(ctx context.Context, c *client.Client, program *plan.Manifest) error {
+	h, err := ReadHistory(ctx, c, program.App)
+	if err == nil && !h.Copied {
+		err = h.Mark.Refusal(program.App)
+	}
+	if err == nil {
+		err = h.CheckOriginal(ctx, c, program)
+	}
+	return err
+}
+
+// CheckOriginal returns a [report.HistoryError] if the plan, the state or the offsets of an app are copies.
+func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *plan.Manifest) error {
+	app := program.App
+	refuse := func(what, startOver string) error {
+		return &report.HistoryError{
+			What: what + ", for example by MirrorMaker, so the app could process records twice or not at all",
+			Do: fmt.Sprintf("run `leat app save %s DIR --retire` on the cluster where the app ran and `leat app restore DIR` on this one, "+
+				"or start it over here with %s", app, startOver),
+		}
+	}
+	reset := fmt.Sprintf("`leat app reset %s`", app)
+	if h.Copied {
+		return refuse(fmt.Sprintf("topic %s was copied from another cluster", plan.ManifestTopicName(app)), reset)
+	}
+	committed, err := c.CommittedSoFar(ctx, app, nil)
+	if err != nil {
+		return err
+	}
+	copied, original, err := h.findCopiedOffset(ctx, c, program, committed)
+	if err != nil {
+		return err
+	}
+	if own := program.OwnTopics(); !h.AtHome && len(own) > 0 && (!original || copied != "") {
+		topics, err := c.Topics(ctx, own...)
+		if err != nil {
+			return err
+		}
+		own = slices.Sorted(maps.Keys(topics))
+		written, err := FirstWritten(ctx, c, app, own, nil)
+		if err == nil && written != "" {
+			h, err = ReadHistory(ctx, c, app) // another process may have made the first start since
+		}
+		if err != nil {
+			return err
+		}
+		if written != "" && !h.AtHome {
+			startOver := fmt.Sprintf("`leat topic delete %s`", strings.Join(own, " "))
+			if h.manifest != nil || HasCommitMetadata(committed) {
+				startOver += " and " + reset
+			}
+			return refuse(fmt.Sprintf("topic %s has records although the app has not run on this cluster: it was probably copied", written), startOver)
+		}
+	}
+	if copied != "" {
+		return refuse(fmt.Sprintf("the committed offset of %s was copied from another cluster or topic", copied), reset)
+	}
+	return nil
+}
+
+// findCopiedOffset returns a partition whose offset is a copy, or "". original reports whether a task has committed one here.
+//
+// An offset with the id of another topic can also be left from an input that was deleted and created again. The plan then has that id
+// too. If the app has no plan, the topic is a new one unless it has the record that the app has read last.
+func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program *plan.Manifest, committed map[client.Partition]client.Offset) (copied string, original bool, err error) {
+	var names []string
+	for _, t := range slices.Concat(program.Topics, program.Repartitions) {
+		if t.Role != "sink" {
+			names = append(names, t.Topic)
+		}
+	}
+	if len(names) == 0 || !HasCommitMetadata(committed) {
+		return "", false, nil
+	}
+	topics, err := c.Topics(ctx, names...)
+	if err != nil {
+		return "", false, err
+	}
+	cluster, err := c.ClusterID(ctx)
+	if err != nil {
+		return "", false, err
+	}
+	ranWith := map[string]bool{}
+	if ran, err := plan.DecodeManifest(h.manifest); err == nil && h.AtHome {
+		for _, t := range ran.Topics {
+			ranWith[t.ID] = true
+		}
+	}
+	for _, p := range slices.SortedFunc(maps.Keys(committed), client.Partition.Compare) {
+		n, t := plan.ParseCommitMetadata(committed[p].Metadata), topics[p.Topic]
+		if t == nil || int(p.Partition) >= len(t.Partitions) || !plan.IsCommitMetadata(committed[p].Metadata) {
+			continue
+		}
+		found := false
+		switch from := n.Provenance; {
+		case n.Topic == t.ID && (t.ID != [16]byte{} || from.Cluster == plan.ClusterSum(cluster)):
+			original = original || n.Commits > 0
+		case from.Cluster != 0 && from.Cluster != plan.ClusterSum(cluster):
+			found = true
+		case from.Last != plan.Witness{} && !ranWith[base64.RawURLEncoding.EncodeToString(n.Topic[:])]:
+			found, err = hasCopyOf(ctx, c, p, from.Last)
+		}
+		if found || err != nil {
+			return p.String(), original, err
+		}
+	}
+	return "", original, nil
+}
+
+// hasCopyOf reports whether a partition has a record at any offset.
+func hasCopyOf(ctx context.Context, c *client.Client, p client.Partition, w plan.Witness) (bool, error) {
+	from, err := c.ListOffset(ctx, p, max(0, w.Timestamp))
+	if err != nil || from < 0 {
+		return false, err
+	}
+	_, err = c.ReadToEnd(ctx, p, from, func(r *plan.Record) error {
+		if r.Fingerprint() == w.Fingerprint {
+			return errFound
+		}
+		return nil
+	})
+	if errors.Is(err, errFound) {
+		return true, nil
+	}
+	return false, err
+}
+
+// CheckInput returns an error if an input has lost records that the app has processed, so that their offsets can belong to other
+// records. lost.To is then the offset at which the app could continue.
+func CheckInput(ctx context.Context, c *client.Client, p client.Partition, o client.Offset) (lost *report.LostRecordsError, err error) {
+	end, err := c.ListOffset(ctx, p, client.LatestOffset)
+	if err != nil {
+		return nil, err
+	}
+	lost = &report.LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: o.Offset, To: end}
+	if end < o.Offset {
+		return lost, nil
+	}
+	last := plan.ParseCommitMetadata(o.Metadata).Provenance.Last
+	if last == (plan.Witness{}) || last.Offset < 0 {
+		return nil, nil
+	}
+	found, err := c.FingerprintAt(ctx, p, last.Offset)
+	if err != nil || found == 0 || found == last.Fingerprint {
+		return nil, err
+	}
+	lost.To = last.Offset
+	return lost, nil
+}
+
+// RefuseInput explains a result of [CheckInput].
+func RefuseInput(m *plan.Manifest, lost *report.LostRecordsError) error {
+	do := "to keep the state and the results of the lost records, start once with --accept-lost-records (Config.AcceptLostRecords)"
+	if !m.Continues(lost.Topic) {
+		do = fmt.Sprintf("start the app over with `leat app reset %s`; %s", m.App, do)
+	}
+	return &report.HistoryError{
+		What: fmt.Sprintf("the app has processed %s-%d up to offset %d, but the topic has lost the record at offset %d, for example by a restore from a backup or "+
+			"an unclean leader election, so the app would skip the records that take its place", lost.Topic, lost.Partition, lost.From, lost.To),
+		Do: do, Err: lost,
+	}
+}
+
+// checkInputs is [CheckInput] for all offsets of an app.
+func checkInputs(ctx context.Context, c *client.Client, program *plan.Manifest) error {
+	committed, err := c.CommittedSoFar(ctx, program.App, nil)
+	for _, source := range program.Topics {
+		if source.Role != "source" || err != nil {
+			continue
+		}
+		topics, err := c.Topics(ctx, source.Topic)
+		if err != nil {
+			return err
+		}
+		t := topics[source.Topic]
+		for i := 0; t != nil && i < len(t.Partitions); i++ {
+			p := client.Partition{Topic: t.Name, Partition: int32(i)}
+			if o, ok := committed[p]; ok && plan.ParseCommitMetadata(o.Metadata).Topic == t.ID {
+				if lost, err := CheckInput(ctx, c, p, o); err != nil {
+					return err
+				} else if lost != nil {
+					return RefuseInput(program, lost)
+				}
+			}
+		}
+	}
+	return err
+}
+
+// CompareHistory adds to a comparison why the app must not continue with what the cluster has of it.
+func CompareHistory(ctx context.Context, c *client.Client, compared *plan.Comparison) error {
+	err := CheckHistory(ctx, c, compared.Program)
+	if err == nil {
+		err = checkInputs(ctx, c, compared.Program)
+	}
+	if refused, ok := errors.AsType[*report.HistoryError](err); ok {
+		compared.Refuse(refused.What + ": " + refused.Do)
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,131 @@
+package plantopic
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// Query says which offsets a snapshot needs besides the committed ones. Each kind costs a request to each leader.
+type Query struct {
+	// Ends has the topics whose ends are needed, and Lag those whose lag is.
+	Ends, Lag []string
+	// SkipOffline leaves the offsets of partitions without a leader unknown, instead of waiting for one.
+	SkipOffline bool
+}
+
+// ReadSnapshot reads all committed offsets of an app, and then the offsets of a query.
+func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, now func() time.Time) (*progress.Snapshot, error) {
+	s := progress.NewSnapshot(now().UnixMilli())
+	names := slices.Compact(slices.Sorted(slices.Values(slices.Concat(q.Ends, q.Lag))))
+	if len(names) == 0 {
+		return s, nil
+	}
+	standing, err := c.Standing(ctx, app, names, func(topic string, p client.PartitionState) bool {
+		return slices.Contains(q.Ends, topic) && (p.Leader >= 0 || !q.SkipOffline)
+	})
+	if err != nil {
+		return nil, err
+	}
+	topics, committed, ends := standing.Topics, standing.Committed, standing.Ends
+	partitionsOf := func(wanted []string) (partitions []client.Partition) {
+		for name, t := range topics {
+			if slices.Contains(wanted, name) {
+				partitions = append(partitions, t.All()...)
+			}
+		}
+		return slices.DeleteFunc(partitions, func(p client.Partition) bool {
+			return q.SkipOffline && topics[p.Topic].Partitions[p.Partition].Leader < 0
+		})
+	}
+	starts, err := BeginsAt(ctx, c, app, slices.DeleteFunc(partitionsOf(q.Lag), func(p client.Partition) bool {
+		_, known := committed[p]
+		return known
+	}))
+	if err != nil {
+		return nil, err
+	}
+	stable, err := c.ListOffsets(ctx, partitionsOf(q.Lag), client.LatestOffset, true)
+	if err != nil {
+		return nil, err
+	}
+	counts := map[string]int32{}
+	for p := range committed { // also of other topics, because their metadata says which stores hold records
+		counts[p.Topic] = max(counts[p.Topic], p.Partition+1)
+	}
+	for name, t := range topics {
+		s.IDs[name], counts[name] = t.ID, int32(len(t.Partitions))
+	}
+	for name, count := range counts {
+		for n := range count {
+			p := client.Partition{Topic: name, Partition: n}
+			added := s.Add(name, committed[p].Offset, committed[p].Metadata, offsetOrUnknown(ends, p))
+			_, claimed := committed[p]
+			added.Start, added.Stable, added.Unclaimed = starts[p], offsetOrUnknown(stable, p), !claimed
+		}
+	}
+	s.Ended = now().UnixMilli()
+	return s, nil
+}
+
+// Probe reads only the ends of some topics. If they are those of an earlier snapshot, it returns that with the present time. Otherwise
+// it returns nil.
+func Probe(ctx context.Context, c *client.Client, earlier *progress.Snapshot, topics []string, now func() time.Time) (*progress.Snapshot, error) {
+	s := *earlier
+	s.Began = now().UnixMilli()
+	var partitions []client.Partition
+	for topic := range s.IDs {
+		for i := 0; i < len(s.Topics[topic]) && slices.Contains(topics, topic); i++ {
+			partitions = append(partitions, client.Partition{Topic: topic, Partition: int32(i)})
+		}
+	}
+	ends, err := c.EndOffsets(ctx, partitions)
+	moved := func(p client.Partition) bool { return offsetOrUnknown(ends, p) != s.Topics[p.Topic][p.Partition].End }
+	if err != nil || slices.ContainsFunc(partitions, moved) {
+		return nil, err
+	}
+	s.Ended = now().UnixMilli()
+	return &s, nil
+}
+
+func offsetOrUnknown(offsets map[client.Partition]int64, p client.Partition) int64 {
+	if offset, known := offsets[p]; known {
+		return offset
+	}
+	return progress.Unknown
+}
+
+var errFound = errors.New("there is a record")
+
+// Inspect reads the offsets of some topics that the app has not committed, and returns a copy of the snapshot that says what they
+// are. It stops at the first record, and at the first error. The copy is valid even then: the remaining offsets count as records.
+func Inspect(ctx context.Context, c *client.Client, s *progress.Snapshot, topics ...string) (*progress.Snapshot, error) {
+	var unread []client.Partition
+	for _, topic := range topics {
+		for i, p := range s.Topics[topic] {
+			if p.Behind(p.End) {
+				unread = append(unread, client.Partition{Topic: topic, Partition: int32(i)})
+			}
+		}
+	}
+	starts, err := c.ListOffsets(ctx, unread, client.EarliestOffset, false)
+	inspected := s.Edit(topics, func(topic string, i int, p *progress.Partition) {
+		if err != nil || !p.Behind(p.End) {
+			return
+		}
+		at := client.Partition{Topic: topic, Partition: int32(i)}
+		p.Start = starts[at]
+		if err = c.ReadRange(ctx, at, max(p.Start, p.Committed), p.End, true, func(*plan.Record) error { return errFound }); err == nil {
+			p.Unread = progress.OnlyMarkers
+		}
+	})
+	if errors.Is(err, errFound) {
+		err = nil
+	}
+	return inspected, err
+}

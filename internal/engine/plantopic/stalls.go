@@ -1,0 +1,58 @@
+package plantopic
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// A process repeats its stalls after StallInterval. They count for stallLife, so those of a killed process disappear.
+const (
+	StallInterval = 15 * time.Second
+	stallLife     = 4 * StallInterval
+)
+
+// Stall is a batch at which a process waits while it starts. The process loads its global tables before it joins its group, so tools
+// cannot find it and ask for its problems. It writes them to the plan topic instead.
+type Stall struct {
+	Topic  string `json:"topic"`
+	Detail string `json:"detail"`
+}
+
+func stallsKey(app string) string { return app + "/stalls" }
+
+// WriteStalls replaces the stalls of an app. The plan topic must exist.
+func WriteStalls(ctx context.Context, c *client.Client, app string, stalls []Stall, now time.Time) (err error) {
+	var value []byte
+	if len(stalls) > 0 {
+		if value, err = json.Marshal(stalls); err != nil {
+			return err
+		}
+	}
+	return Write(ctx, c, app, stallsKey(app), value, now)
+}
+
+// ReadStalls returns the stalls that a process of an app has reported recently.
+func ReadStalls(ctx context.Context, c *client.Client, app string, now time.Time) (stalls []Stall, err error) {
+	if !plan.ValidName(app) {
+		return nil, nil
+	}
+	name := plan.ManifestTopicName(app)
+	topics, err := c.Topics(ctx, name)
+	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // not a plan topic, and perhaps large
+		return nil, err
+	}
+	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
+		if string(r.Key) != stallsKey(app) {
+			return nil
+		}
+		if stalls = nil; now.Sub(time.UnixMilli(r.Timestamp)) > stallLife || json.Unmarshal(r.Value, &stalls) != nil {
+			stalls = nil
+		}
+		return nil
+	})
+	return stalls, err
+}

@@ -1,0 +1,124 @@
+package progress
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// EndOfInput finds out when an app has processed the records that its input topics have now, and has written the results.
+//
+// It works in rounds. A round takes the ends of all topics that the app reads, and waits until the app has committed them.
+// Then the results of these records are before the ends of the next round. If the ends have not moved, nothing is left.
+// If other programs keep writing to the input, the ends always move. Then the wait is over after enough rounds for a record to
+// pass each sub-topology twice, as in a cycle, and a sink.
+//
+// Watermarks still move after the last record, when they pass idle partitions. That closes windows, whose results can be input
+// of later tasks. So the tasks must also be at rest, and neither the ends nor the committed watermarks may have moved meanwhile.
+type EndOfInput struct {
+	// Topics are those that tasks and sinks read. Each snapshot must have their ends.
+	Topics []string
+	// Inputs are those that only other programs write.
+	Inputs []string
+
+	redrives   []string // the topics that exist only after a redrive
+	round      *round
+	committed  bool // an earlier snapshot has finished the round
+	roundsLeft int  // with new input
+	// left is the number of offsets that the round lacked at the last snapshot, or -1. inspectAt is the wall time of the next inspection.
+	left, inspectAt int64
+}
+
+// restMS is how long a round waits for tasks to come to rest while new input arrives. They never do then, but their watermarks
+// pass the partitions that are idle.
+const restMS = 1000
+
+// NewEndOfInput begins to wait for an app.
+func NewEndOfInput(p *plan.Physical, app string) *EndOfInput {
+	e := &EndOfInput{roundsLeft: 2*len(p.SubTopologies) + 2}
+	var written []string
+	for _, sub := range p.SubTopologies {
+		for _, source := range sub.Sources {
+			if e.Topics = append(e.Topics, source.FullName(app)); source.Redrive {
+				e.redrives = append(e.redrives, source.Name)
+			}
+		}
+		for _, sink := range sub.Sinks {
+			if written = append(written, sink.FullName(app)); sink.Target != nil {
+				e.Topics = append(e.Topics, sink.FullName(app))
+			}
+		}
+	}
+	e.Inputs = slices.DeleteFunc(slices.Clone(e.Topics), func(topic string) bool { return slices.Contains(written, topic) })
+	return e
+}
+
+// Observe takes the next snapshot, and reports whether the wait is over. atRest says whether all tasks were at rest between the
+// previous snapshot and this one. inspect returns its argument with [Partition.Unread] set.
+// That saves waiting for a commit that would only pass transaction markers.
+func (e *EndOfInput) Observe(s *Snapshot, atRest bool, inspect func(*Snapshot) (*Snapshot, error)) (bool, error) {
+	unknown := func(topic string) bool {
+		return !s.Exists(topic) && !slices.Contains(e.redrives, topic) || s.Offline(topic)
+	}
+	if slices.ContainsFunc(e.Topics, unknown) {
+		return false, nil // a broker may not know a new topic yet
+	}
+	if e.round == nil {
+		e.begin(s, true)
+	}
+	for {
+		goal := e.round.first
+		inspected, err := e.inspectSometimes(inspect, s.Edit(e.Topics, func(topic string, i int, p *Partition) {
+			if then := goal.Topics[topic]; i < len(then) {
+				p.End = min(p.End, then[i].End)
+			}
+		}))
+		if err != nil || !e.round.advance(inspected) {
+			return false, err
+		}
+		moved := func(topic string) bool { return !slices.Equal(goal.Ends(topic), s.Ends(topic)) }
+		samePromises := func(a, b Partition) bool { return a.Metadata.Promises == b.Metadata.Promises }
+		changed := func(topic string) bool {
+			return moved(topic) || !slices.EqualFunc(goal.Topics[topic], s.Topics[topic], samePromises)
+		}
+		rested, newInput := atRest && e.committed, slices.ContainsFunc(e.Inputs, moved)
+		switch e.committed = true; {
+		case e.roundsLeft == 0:
+			return true, nil
+		case !slices.ContainsFunc(e.Topics, changed):
+			return rested, nil
+		case newInput && !atRest && s.Began < goal.Began+restMS:
+			return false, nil
+		}
+		e.begin(s, newInput)
+	}
+}
+
+// inspectSometimes inspects a snapshot if only a marker can be left in each partition, or if the app has stood still for a second. An
+// inspection fetches a whole batch, so one for each snapshot would read a backlog several times.
+func (e *EndOfInput) inspectSometimes(inspect func(*Snapshot) (*Snapshot, error), s *Snapshot) (*Snapshot, error) {
+	const pauseMS = 1000
+	left, most := int64(0), int64(0)
+	for _, topic := range e.Topics {
+		for _, p := range s.Topics[topic] {
+			left, most = left+max(0, p.End-p.Committed), max(most, p.End-p.Committed)
+		}
+	}
+	if left != e.left {
+		if e.left, e.inspectAt = left, s.Began+pauseMS; most <= 1 {
+			e.inspectAt = s.Began
+		}
+	}
+	if s.Began < e.inspectAt && s.Began >= e.inspectAt-pauseMS { // otherwise the clock was set back
+		return s, nil
+	}
+	e.inspectAt = s.Began + pauseMS
+	return inspect(s)
+}
+
+func (e *EndOfInput) begin(s *Snapshot, newInput bool) {
+	e.round, e.committed, e.left = &round{first: s, stages: [][]string{e.Topics}, targets: s}, false, -1
+	if newInput {
+		e.roundsLeft--
+	}
+}

@@ -1,0 +1,186 @@
+package progress
+
+import (
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// written follows the tasks that write a repartition topic, or a topic for other apps. Each of them commits one watermark for the topic, so
+// the work is linear in the number of tasks. The tasks of several sub-topologies with the same partition count as one writer.
+type written struct {
+	plan.Writers
+	// subs are the sub-topologies that write the topic, and feeds those of their sources whose records reach it.
+	subs  []writingSub
+	feeds []plan.Source
+	// stages has the topics in front of all writers.
+	stages [][]string
+	// handsOver is set if other apps read the topic. Only then is complete known, which is [plan.OutputProgress.Complete]. completing is
+	// the proof for it that is in progress, or nil.
+	handsOver  bool
+	complete   int64
+	completing *round
+	// remembered has the times of the writers at the previous snapshot.
+	remembered []int64
+	// idle is set if all writers are. unapplied is set if a task that reads the topic has yet to commit its watermark.
+	idle, unapplied bool
+	// snapshot is the last one that the fields describe.
+	snapshot *Snapshot
+}
+
+// writingSub has the full names of all sources of a sub-topology, and of those that feed a topic.
+type writingSub struct{ sources, feeds []string }
+
+// follow makes the tracker follow a topic and the repartition topics that feed it.
+func (t *Tracker) follow(topic string) {
+	if t.written[topic] != nil {
+		return
+	}
+	w := &written{Writers: plan.Writers{Watermark: plan.Watermark{Time: plan.NoTime}}}
+	t.written[topic] = w
+	for _, id := range t.plan.FlowOrder() {
+		sub, names := &t.plan.SubTopologies[id], writingSub{}
+		for _, sink := range sub.Sinks {
+			for _, feed := range sink.Feeds {
+				if source := sub.Sources[feed]; sink.FullName(t.app) == topic {
+					w.feeds, w.handsOver, names.feeds = append(w.feeds, source), sink.HandsOver, append(names.feeds, source.FullName(t.app))
+				}
+			}
+		}
+		for _, source := range sub.Sources {
+			names.sources = append(names.sources, source.FullName(t.app))
+		}
+		if names.feeds != nil {
+			w.subs, w.stages = append(w.subs, names), append(w.stages, t.plan.Upstream(t.app, id, func(plan.Source) bool { return true })...)
+		}
+	}
+	for _, source := range w.feeds {
+		if source.Internal {
+			t.follow(source.FullName(t.app))
+		}
+	}
+}
+
+// writers brings the writers of a topic up to date.
+func (d idleness) writers(topic string) *written {
+	w := d.written[topic]
+	if w.snapshot == d.snapshot {
+		return w
+	}
+	w.snapshot = d.snapshot
+	var promised []plan.Watermark
+	for _, sub := range w.subs {
+		tasks := 0
+		for _, feed := range sub.feeds {
+			tasks = max(tasks, len(d.snapshot.Topics[feed]))
+		}
+		own := d.snapshot.Promised(topic, sub.sources, tasks)
+		d.revoke(own, sub)
+		for i := range min(len(own), len(promised)) {
+			promised[i] = promised[i].Merge(own[i])
+		}
+		promised = append(promised, own[min(len(own), len(promised)):]...)
+	}
+	w.combine(promised, d.idleWriters(w, len(promised)))
+	if w.handsOver {
+		w.proveComplete(d.snapshot)
+	}
+	w.unapplied = slices.ContainsFunc(d.snapshot.Topics[topic], func(p Partition) bool { return plan.ParseWatermark(p.Metadata.Applied).Time < w.Time })
+	return w
+}
+
+// revoke takes back the promises of the tasks of a sub-topology that no longer hold.
+func (d idleness) revoke(promised []plan.Watermark, sub writingSub) {
+	for i := range promised {
+		latest := &plan.CommitMetadata{}
+		for _, source := range sub.sources {
+			if partitions := d.snapshot.Topics[source]; i < len(partitions) && partitions[i].Metadata.Commits > latest.Commits {
+				latest = &partitions[i].Metadata
+			}
+		}
+		if latest.Promises != "" && latest.Graces != d.sub.Graces { // the task may have windows to close, see plan.GracesOf
+			promised[i] = plan.Watermark{Time: plan.NoTime, Busy: true}
+		}
+		for _, feed := range sub.feeds { // a task that reads several topics has made its promise without an added partition
+			if partitions := d.snapshot.Topics[feed]; i < len(partitions) && partitions[i].Unclaimed {
+				promised[i].Time = plan.NoTime
+			}
+		}
+	}
+}
+
+// idleWriters returns which writers of a topic are idle: those whose partitions of all feeding sources are. A task that has yet to
+// commit the time of other partitions, or the watermark of its own writers, is not, because that can close its windows and fire its timers.
+func (d idleness) idleWriters(w *written, writers int) []bool {
+	idle := slices.Repeat([]bool{true}, writers)
+	for _, source := range w.feeds {
+		d.update(source)
+		topic, reached := source.FullName(d.app), d.reached(source)
+		for i, q := range d.quiet[topic] {
+			m := &d.snapshot.Topics[topic][i].Metadata
+			idle[i] = idle[i] && q.idle && m.Reached >= reached &&
+				(!source.Internal || d.written[topic].isIn(plan.ParseWatermark(m.Applied)))
+		}
+	}
+	return idle
+}
+
+// isIn reports whether a reader that has applied a watermark knows all that the writers have promised, and all that they hold.
+func (w *written) isIn(applied plan.Watermark) bool {
+	known := w.Watermark
+	known.Time, known.Busy = applied.Time, w.Busy || applied.Time < w.Greatest
+	return applied.Time >= w.Time && applied.Merge(known) == applied
+}
+
+// combine moves the watermark to the least one of the writers. It passes those that are idle by the rule of watermark.Minimum.SkipIdle,
+// with the times that the others had at the previous snapshot.
+func (w *written) combine(writers []plan.Watermark, idle []bool) {
+	if len(writers) == 0 {
+		return
+	}
+	for len(w.remembered) < len(writers) {
+		w.remembered = append(w.remembered, plan.NoTime)
+	}
+	all, active := writers[0], int64(math.MaxInt64)
+	for i, writer := range writers {
+		if all = all.Merge(writer); writer.Busy || !idle[i] {
+			active = min(active, w.remembered[i])
+		}
+	}
+	if active == math.MaxInt64 {
+		if active = plan.NoTime; !w.handsOver { // another app does that when it finds the topic idle
+			active = slices.Max(w.remembered)
+		}
+	}
+	if all.Due != 0 {
+		active = min(active, all.Due-1)
+	}
+	all.Time = max(all.Time, active, w.Time)
+	w.Writers, w.idle = plan.Writers{Watermark: all, Greatest: plan.NoTime, Slowest: -1}, !slices.Contains(idle, false)
+	for i, writer := range writers {
+		w.remembered[i], w.Greatest = writer.Time, max(w.Greatest, writer.Time)
+		if writer.Time >= w.Time && (w.Slowest < 0 || writer.Time < writers[w.Slowest].Time) {
+			w.Slowest = int32(i)
+		}
+	}
+}
+
+// underWay returns the watermark as the operators behind the readers of the topic have to see it. It is also busy while it can still
+// make results due there without another record.
+func (w *written) underWay() plan.Watermark {
+	watermark := w.Watermark
+	watermark.Busy = w.Busy || w.Time < w.Greatest || w.unapplied
+	return watermark
+}
+
+func (w *written) proveComplete(s *Snapshot) {
+	if r := w.completing; r != nil && r.advance(s) {
+		w.complete, w.completing = r.first.Began, nil
+	}
+	if r := (&round{first: s, stages: w.stages, targets: s}); w.completing == nil && r.advance(s) {
+		w.complete = s.Began
+	} else if w.completing == nil {
+		w.completing = r
+	}
+}

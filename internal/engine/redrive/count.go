@@ -1,0 +1,69 @@
+package redrive
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// Counter counts the dead letters of an app that wait in a topic: those that were neither redriven, discarded nor deleted. It
+// reads only new letters, unless old ones have stopped waiting. It is not safe for concurrent use.
+type Counter struct {
+	App, Topic string
+	// Waiting is the number of letters, and Example the operator and the error of the one that was read last.
+	Waiting int64
+	Example string
+
+	// The count covers the offsets from begin to before next, by partition, of the topic with this id.
+	id          [16]byte
+	begin, next []int64
+}
+
+// Update brings the count up to date. After an error, the next call continues where it has stopped.
+func (c *Counter) Update(ctx context.Context, cl *client.Client) error {
+	id, begin, err := c.firstWaiting(ctx, cl)
+	if err != nil {
+		return err
+	}
+	if id != c.id || !slices.Equal(begin, c.begin) {
+		*c = Counter{App: c.App, Topic: c.Topic, id: id, begin: begin, next: slices.Clone(begin)}
+	}
+	reached, err := eachDeadLetter(ctx, cl, c.Topic, slices.Clone(c.next), func(partition int32, letter *plan.Record) error {
+		if int(partition) >= len(c.next) {
+			return nil // the partition is new, so the next update starts again
+		}
+		c.next[partition] = letter.Offset + 1
+		if _, about := plan.SplitDeadLetter(letter.Headers); string(about[plan.HeaderApp]) == c.App {
+			c.Waiting++
+			c.Example = fmt.Sprintf("%.300s: %.1000s", about[plan.HeaderOperator], about[plan.HeaderError])
+		}
+		return nil
+	})
+	copy(c.next, reached)
+	return err
+}
+
+// firstWaiting returns the id of the topic, and for each partition the offset at which a redrive would begin.
+func (c *Counter) firstWaiting(ctx context.Context, cl *client.Client) (id [16]byte, offsets []int64, err error) {
+	topic, partitions, err := partitionsOf(ctx, cl, c.Topic)
+	if err != nil {
+		return id, nil, err
+	}
+	starts, err := cl.ListOffsets(ctx, partitions, client.EarliestOffset, false)
+	if err != nil {
+		return id, nil, err
+	}
+	r := &redrive{client: cl, report: Report{App: c.App, Topic: c.Topic}}
+	if err := r.readProgress(ctx, fmt.Sprintf("%x", topic.ID)); err != nil {
+		return id, nil, err
+	}
+	offsets = make([]int64, len(partitions))
+	copy(offsets, r.redriven.Offsets)
+	for i, p := range partitions {
+		offsets[i] = max(offsets[i], starts[p])
+	}
+	return topic.ID, offsets, nil
+}

@@ -1,0 +1,29 @@
+package redrive
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// WithSources returns the plan with one more source for each source whose operators write dead letters. [Run] returns dead
+// letters through the topic of the new source. The topic need not exist.
+func WithSources(p *plan.Physical, app string) *plan.Physical {
+	out := *p
+	out.SubTopologies = slices.Clone(p.SubTopologies)
+	for i := range out.SubTopologies {
+		s := &out.SubTopologies[i]
+		if !slices.ContainsFunc(s.Sinks, func(sink plan.Sink) bool { return sink.DeadLetter }) {
+			continue
+		}
+		sources := slices.Clone(s.Sources)
+		for _, source := range s.Sources {
+			sources = append(sources, plan.Source{
+				Topic: plan.Topic{Name: plan.RedriveTopic(app, source.FullName(app))}, Operator: source.Operator,
+				Redrive: true,
+			})
+		}
+		s.Sources = sources
+	}
+	return &out
+}

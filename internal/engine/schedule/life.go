@@ -1,0 +1,103 @@
+package schedule
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// This file has the steps in the life of the first app that need no broker.
+
+// ErrDeployRefused is wrapped by the error of a run in which an app would not have started with its new plan.
+var ErrDeployRefused = errors.New("the deploy is refused")
+
+// restart stops all processes of the first app, some with a last commit. It calls change, and starts the app again.
+func (w *World) restart(change func(*app)) {
+	a := w.apps[0]
+	w.workers = slices.DeleteFunc(w.workers, func(k *Worker) bool {
+		if k.process.app == a && w.oneIn(2) {
+			k.commit()
+		}
+		return k.process.app == a
+	})
+	w.processes = slices.DeleteFunc(w.processes, func(p *process) bool {
+		if p.app == a {
+			p.stop()
+		}
+		return p.app == a
+	})
+	if change(a); w.err == nil {
+		w.startWithRandomWorkers(w.apps[0])
+	}
+}
+
+// Drain stops the first app, lets it drain, and starts it as usual.
+func (w *World) Drain() {
+	w.drain()
+	w.restart(func(a *app) { a.cluster.Drain = false })
+}
+
+func (w *World) drain() {
+	w.restart(func(a *app) { a.cluster.Drain = true })
+	a := w.apps[0]
+	for rounds := w.random.IntN(40); rounds > 0 && w.err == nil; rounds-- {
+		w.Round()
+	}
+	for waits := 0; w.err == nil; waits++ {
+		w.Settle(0)
+		s, horizon := a.cluster.Snapshot(w.now).Draining(a.plan, a.id)
+		waiting, drained := s.Drained(a.manifest)
+		if drained {
+			return
+		}
+		if w.now = w.now.Add(w.idleTime); waits == 20 {
+			w.fail(fmt.Errorf("the drain has stalled at the horizon %d, with records in %v", horizon, waiting))
+		}
+	}
+}
+
+// Deploy replaces the plan of the first app. It drains the app first if the new plan would otherwise abandon records.
+func (w *World) Deploy(p *plan.Physical) {
+	if w.restart(func(*app) {}); w.err != nil {
+		return
+	}
+	old := w.apps[0]
+	next, err := w.newApp(old.id, p)
+	if err != nil {
+		w.fail(fmt.Errorf("%w: %w", ErrDeployRefused, err))
+		return
+	}
+	compared := plan.NewComparison(old.manifest, next.manifest)
+	abandons := func() bool {
+		return slices.ContainsFunc(old.cluster.Snapshot(w.now).Waiting(old.manifest.Places()), func(p plan.Place) bool {
+			return slices.ContainsFunc(compared.Differences, func(d plan.Difference) bool { return d.Abandons(p) })
+		})
+	}
+	if compared.Class != plan.Incompatible && abandons() {
+		w.drain()
+	}
+	w.restart(func(*app) {
+		if compared.Class == plan.Incompatible || abandons() {
+			w.fail(fmt.Errorf("%w: %v", ErrDeployRefused, compared))
+			return
+		}
+		next.manifest.Succeed(old.manifest, old.cluster.Offsets())
+		next.cluster.Succeed(old.cluster, next.manifest.Deployment())
+		w.apps[0], w.Deployed = next, next.manifest
+		w.addTopics(next)
+	})
+}
+
+// live takes the steps of Options that are left, each with a chance of one in odds. p is the plan of [Run].
+func (w *World) live(p *plan.Physical, odds int) {
+	if w.opts.Former != nil && w.err == nil && w.oneIn(odds) {
+		w.opts.Former = nil
+		w.Deploy(p)
+	}
+	if w.opts.Drain && w.err == nil && w.oneIn(odds) {
+		w.opts.Drain = false
+		w.Drain()
+	}
+}

@@ -1,0 +1,110 @@
+package schedule_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/schedule"
+	"github.com/leatlog/leat/topology"
+)
+
+// These are the deploys that generated programs do not check.
+
+// versions returns a program before and after a deploy.
+func versions(t *testing.T, program func(top *topology.Topology, added bool)) (former, next *plan.Physical) {
+	return build(t, func(top *topology.Topology) { program(top, false) }), build(t, func(top *topology.Topology) { program(top, true) })
+}
+
+// The order came before the join was added, so its payment must not count as one without an order.
+func TestAddedOuterJoinInventsNoRecordsWithoutAPartner(t *testing.T) {
+	former, next := versions(t, func(top *topology.Topology, added bool) {
+		orders, payments := top.From(topic("orders")), top.From(topic("payments"))
+		if orders.Merge(payments).To(topic("all")); added {
+			payments.LeftJoin("paid", orders, topology.Within(10*time.Millisecond), func(payment, _ string, _ bool) string { return payment }).To(topic("out"))
+		}
+	})
+	w := start(t, map[string]int32{"out": 1}, former)
+	w.Write("orders", 0, at(100, "a", "order"))
+	w.Settle(0)
+	w.Deploy(next)
+	w.Write("payments", 0, at(105, "a", "has-an-order"))
+	w.Write("payments", 0, at(120, "b", "has-none"))
+	w.Write("orders", 0, at(200, "c", "order"))
+	w.Finish()
+	expect(t, w, "has-none")
+	if n := w.Dropped[schedule.Drop{Operator: "paid", Reason: plan.DropPartial}]; n != 1 {
+		t.Errorf("%d results count as left out", n)
+	}
+}
+
+func TestRowsPassASuppressWithoutEnteringIt(t *testing.T) {
+	former, next := versions(t, func(top *topology.Topology, added bool) {
+		calm := top.From(topic("in")).Filter(func(v string) bool { return v != "time" }).ToTable("rows").Suppress("calm", topology.UntilTimeLimit(10*time.Millisecond))
+		if calm.To(topic("earlier")); added {
+			calm.To(topic("out"))
+		}
+	})
+	w := start(t, map[string]int32{"out": 1}, former)
+	w.Write("in", 0, at(1, "a", "1"))
+	w.Write("in", 0, at(50, "", "time"))
+	w.Settle(0)
+	w.Deploy(next)
+	w.Write("in", 0, at(100, "", "time"))
+	w.Finish()
+	if expect(t, w, "1"); len(w.Topics["earlier"][0]) != 1 {
+		t.Errorf("the earlier output has %d records", len(w.Topics["earlier"][0]))
+	}
+}
+
+// A commit has only the beginning of the key at which a backfill continues.
+func TestEachRowPassesOnceDespiteCrashes(t *testing.T) {
+	former, next := versions(t, func(top *topology.Topology, added bool) {
+		if rows := top.From(topic("in")).ToTable("rows"); added {
+			rows.Stream().To(topic("out"))
+		}
+	})
+	var records []plan.Record
+	for n := range 60 {
+		records = append(records, at(1, fmt.Sprint(n/5, strings.Repeat("x", n%3*300), n), fmt.Sprint(n)))
+	}
+	for seed := range uint64(30) {
+		o, err := schedule.Run(next, schedule.Input{Records: map[string][][]plan.Record{"in": {records}}}, seed, schedule.Options{Former: former})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := slices.Sorted(strings.FieldsSeq(inOrder(o)))
+		if len(got) != len(records) || len(slices.Compact(got)) != len(records) {
+			t.Fatalf("%s: the output is %q", o.Schedule, got)
+		}
+	}
+}
+
+func TestOperatorThatCannotGetItsRowsIsRefused(t *testing.T) {
+	first := func(a, _ string) string { return a }
+	for want, program := range map[string]func(*topology.Topology, bool){
+		"would lack its history": func(top *topology.Topology, added bool) {
+			prices := top.From(topic("prices")).ToVersionedTable("prices", time.Hour)
+			priced := top.From(topic("orders")).JoinTable(prices, first)
+			if priced.To(topic("priced")); added {
+				priced.SelectKey(keyOf).Repartition("by-item").JoinTable(prices, first).To(topic("out"))
+			}
+		},
+		"only through a topic whose other readers have had them": func(top *topology.Topology, added bool) {
+			rows := top.From(topic("rows")).ToTable("rows")
+			joined := rows.Join(rows.JoinForeign("parents", rows, keyOf, first), first)
+			if joined.To(topic("joined")); added {
+				joined.To(topic("out"))
+			}
+		},
+	} {
+		former, next := versions(t, program)
+		if _, err := schedule.Run(next, schedule.Input{}, 1, schedule.Options{Former: former}); !errors.Is(err, schedule.ErrDeployRefused) || !strings.Contains(err.Error(), want) {
+			t.Errorf("the deploy is not refused with %q: %v", want, err)
+		}
+	}
+}

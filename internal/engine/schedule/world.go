@@ -1,0 +1,288 @@
+package schedule
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/memcluster"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/engine/task"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// World is a cluster with apps. [Run] takes it through a whole run, and tests of the engine can do that step by step. After the
+// first error, see [World.Err], its methods do nothing.
+type World struct {
+	// Outcome is that so far.
+	Outcome
+	// CacheBytes and SortBytes are the memory of the tasks that open from now on.
+	CacheBytes, SortBytes int
+
+	opts      Options
+	seed      uint64
+	random    *rand.Rand
+	now       time.Time
+	idleTime  time.Duration // the longest of any source
+	apps      []*app
+	processes []*process
+	workers   []*Worker
+	err       error
+
+	// settling is set while nothing is slow and nothing goes wrong.
+	settling bool
+	// Each of these happens once in so many chances.
+	crashOdds, commitOdds, yieldOdds int
+	// chunk is the greatest number of records in a fetch, and burst that of the times that producers write in a round.
+	chunk, burst int
+	// slowness says in one of how many fetches a partition returns something.
+	slowness map[client.Partition]int
+
+	sparing task.Sparing
+
+	commits, crashes, moves int
+}
+
+// app is a plan on the cluster.
+type app struct {
+	id      string
+	plan    *plan.Physical
+	cluster *memcluster.Cluster
+	// manifest is the one that the app would have recorded.
+	manifest *plan.Manifest
+	sources  []plan.Source
+	// leader is the process that sends reports to others.
+	leader *process
+	// idleTime is the longest of its sources.
+	idleTime time.Duration
+}
+
+// NewWorld creates the topics of a plan and of opts.Chain. External topics that are not in partitions get one partition.
+func NewWorld(p *plan.Physical, partitions map[string]int32, seed uint64, opts Options) (*World, error) {
+	random := rand.New(rand.NewPCG(seed, 0x5c4ed))
+	w := &World{
+		Outcome: Outcome{Topics: map[string][][]plan.Record{}, Dropped: map[Drop]int{}},
+		opts:    opts, seed: seed, random: random, now: cmp.Or(opts.Start, time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)),
+		idleTime: progress.DefaultLimits.Idle, slowness: map[client.Partition]int{},
+		CacheBytes: pick(random, 0, 300, 2000, 1<<20), SortBytes: pick(random, 0, 400, 3000),
+		crashOdds: pick(random, 6, 20, math.MaxInt32), commitOdds: pick(random, 1, 2, 5), yieldOdds: pick(random, 2, 10, math.MaxInt32),
+		chunk: pick(random, 1, 4, 30, 1000),
+	}
+	w.sparing = task.Sparing{PausePerTask: pick(random, 0, 10*time.Millisecond, 30*time.Millisecond), RecordsPerMark: pick(random, 0, 1, 5)}
+	if opts.Calm {
+		w.CacheBytes, w.SortBytes = 1<<20, 0
+	}
+	for topic, n := range partitions {
+		w.Topics[topic] = make([][]plan.Record, max(1, n))
+	}
+	for n, p := range slices.Concat([]*plan.Physical{p}, opts.Chain) {
+		a, err := w.newApp(AppID(n), p)
+		if err != nil {
+			return nil, err
+		}
+		w.apps = append(w.apps, a)
+		w.addTopics(a)
+	}
+	return w, nil
+}
+
+func (w *World) newApp(id string, p *plan.Physical) (*app, error) {
+	if p.Registry == nil {
+		p = p.Using(plan.Offline)
+	}
+	a := &app{id: id, plan: p, idleTime: progress.DefaultLimits.Idle}
+	sizes := map[string]int32{}
+	add := func(t plan.Topic) {
+		if name := t.FullName(id); !t.Internal || len(w.Topics[name]) > 0 {
+			sizes[name] = max(1, int32(len(w.Topics[name])))
+		}
+	}
+	for _, sub := range p.SubTopologies {
+		for _, s := range sub.Sources {
+			add(s.Topic)
+			a.sources, a.idleTime = append(a.sources, s), max(a.idleTime, s.IdleTimeout, time.Duration(s.DisorderMS)*time.Millisecond)
+		}
+		for _, s := range sub.Sinks {
+			add(s.Topic)
+		}
+	}
+	for _, topic := range p.Globals {
+		add(plan.Topic{Name: topic})
+	}
+	layout, err := assign.NewLayout(p, id, sizes)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(sizes, layout.Partitions)
+	a.cluster, a.manifest = memcluster.New(p, id, layout, sizes), p.Manifest(id, layout.Partitions)
+	return a, nil
+}
+
+// addTopics creates the topics of an app that are missing.
+func (w *World) addTopics(a *app) {
+	for topic, partitions := range a.cluster.Log {
+		if w.Topics[topic] == nil {
+			w.Topics[topic] = partitions
+		}
+	}
+	a.cluster.Log, w.idleTime = w.Topics, max(w.idleTime, a.idleTime)
+}
+
+// Start starts the apps, with random numbers of processes and workers.
+func (w *World) Start() {
+	for _, a := range w.apps {
+		w.startWithRandomWorkers(a)
+	}
+}
+
+func (w *World) startWithRandomWorkers(a *app) {
+	tasks := len(a.cluster.Layout().Tasks)
+	workers := min(tasks, pick(w.random, 1, 2, 3, 5, tasks))
+	if w.opts.Calm {
+		workers = 1
+	}
+	w.startApp(a, min(workers, pick(w.random, 1, 1, 2, 3)), workers, w.random.Perm(tasks))
+}
+
+// Err returns the first error.
+func (w *World) Err() error { return w.err }
+
+func (w *World) fail(err error) { w.err = cmp.Or(w.err, err) }
+
+// Close stops the apps without a commit.
+func (w *World) Close() {
+	for _, p := range w.processes {
+		p.stop()
+	}
+}
+
+// Write appends a record to a partition.
+func (w *World) Write(topic string, partition int32, r plan.Record) {
+	if int(partition) >= len(w.Topics[topic]) {
+		w.fail(fmt.Errorf("topic %q has no partition %d", topic, partition))
+		return
+	}
+	w.apps[0].cluster.Append(client.Partition{Topic: topic, Partition: partition}, r)
+}
+
+func pick[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
+
+func (w *World) oneIn(n int) bool { return w.random.IntN(n) == 0 }
+
+// Round lets a little time pass, in which each worker may do a little, and something may go wrong.
+func (w *World) Round() {
+	if w.opts.Calm {
+		w.Settle(0)
+		return
+	}
+	w.now = w.now.Add(time.Duration(w.random.IntN(120)) * time.Millisecond)
+	// An app may take a writer that is silent for the idle time for dead, and then counts what that writes. The same holds for
+	// the producer of a source with a declared disorder.
+	sorts := slices.ContainsFunc(w.apps[0].sources, func(s plan.Source) bool { return s.DisorderMS > 0 })
+	if w.oneIn(20) && (len(w.apps) == 1 && (!sorts || w.opts.Pace == Backlog) || w.opts.Pace == Paused) {
+		w.now = w.now.Add(w.idleTime)
+	}
+	if len(w.workers) == 0 || w.err != nil {
+		return
+	}
+	switch k := pick(w.random, w.workers...); {
+	case w.oneIn(w.crashOdds):
+		k.Crash()
+	case w.oneIn(w.crashOdds):
+		k.giveTask(pick(w.random, w.workers...))
+	case w.oneIn(10):
+		k.starved = w.random.IntN(30)
+	}
+	for range len(w.workers) + len(w.processes) {
+		if n := w.random.IntN(len(w.workers) + len(w.processes)); n < len(w.workers) {
+			w.workers[n].act()
+		} else {
+			w.processes[n-len(w.workers)].poll(w.oneIn(2))
+		}
+	}
+}
+
+// quietRounds is the number of rounds without a commit after which nothing happens any more without more time. A proof of order
+// takes two snapshots. A watermark passes idle partitions after two, which can happen twice in a row.
+const quietRounds = 5
+
+// maxRounds ends a run whose tasks keep committing.
+const maxRounds = 5000
+
+// Settle runs all workers but those that are stuck until they have nothing to do. If d is not 0, that time then passes, and
+// they run again.
+func (w *World) Settle(d time.Duration, stuck ...*Worker) {
+	w.settling = true
+	defer func() { w.settling = false }()
+	w.rest(stuck)
+	if d > 0 {
+		w.now = w.now.Add(d)
+		w.rest(stuck)
+	}
+}
+
+func (w *World) rest(stuck []*Worker) {
+	for round, quiet := 0, 0; quiet < quietRounds && w.err == nil; round++ {
+		if round == maxRounds {
+			w.fail(errors.New("the tasks keep committing, although no input arrives"))
+		}
+		w.now = w.now.Add(progress.DefaultLimits.Order)
+		for _, p := range w.processes {
+			p.poll(false)
+		}
+		quiet++
+		first := w.random.IntN(max(1, len(w.workers)))
+		for i := range w.workers {
+			if k := w.workers[(first+i)%len(w.workers)]; !slices.Contains(stuck, k) && k.drain() {
+				quiet = 0
+			}
+		}
+	}
+}
+
+// Finish runs the apps until all partitions are idle, and fails if records are left.
+func (w *World) Finish() {
+	w.settling = true
+	w.rest(nil)
+	for before := -1; len(w.apps) > 1 && before != w.commits && w.err == nil; { // a reader with a longer idle time must see all of the first app
+		before, w.now = w.commits, w.now.Add(w.apps[0].idleTime)
+		w.rest(nil)
+	}
+	// Records can wait for an idle partition, and an app can write the input of another. Then the idle time begins again.
+	for before, rounds := -1, 0; before != w.commits && w.err == nil; rounds++ {
+		if before = w.commits; rounds == 100 {
+			w.fail(errors.New("the apps never come to rest, although all partitions have been idle"))
+		}
+		w.now = w.now.Add(w.idleTime)
+		w.rest(nil)
+	}
+	w.settling = false
+	if p := w.behind(); p != nil {
+		w.fail(fmt.Errorf("the app has stalled: it does not process all records of partition %d of topic %q", p.Partition, p.Topic))
+	}
+}
+
+// behind returns a partition with records that an app has not committed, or nil.
+func (w *World) behind() *client.Partition {
+	for _, a := range w.apps {
+		for _, s := range a.sources {
+			topic := s.FullName(a.id)
+			for n, records := range w.Topics[topic] {
+				if p := (client.Partition{Topic: topic, Partition: int32(n)}); a.cluster.Committed(p).Offset < int64(len(records)) {
+					return new(p)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+var background = context.Background()

@@ -1,0 +1,187 @@
+// Package slicing has the layout of a window store whose rows are slices of time, and computes its windows for queries.
+//
+// An aggregation over the last 24 hours, each minute, has each record in 1,440 windows. If it can merge aggregates and emits only
+// closed windows, it stores one aggregate for each minute instead: a slice. A slice has the records of a key that count in the same
+// windows, and is named by the starts of the first and the last of them:
+//
+//	| first (8) | key, with 00 FF for each 00 (n) | 00 | last (8) |  ->  | timestamp (8) | aggregate (n) |
+//
+// That name needs no special cases. If the size is not a multiple of the advance, two slices have the same last window. A record
+// that is late for some of its windows is in a slice with a later first one. For sliding windows, each millisecond is a slice.
+//
+// Emitting a window changes no slice, so a query can read them in pages while the task continues. Package window in
+// topology/internal/operator has the operator.
+package slicing
+
+import (
+	"cmp"
+	"encoding/binary"
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/state"
+)
+
+// SplitKey splits the key of a slice in the store.
+func SplitKey(storeKey []byte) (first, last int64, key []byte, ok bool) {
+	first, rest, _ := statekey.SplitWindowKey(storeKey)
+	key, last, ok = statekey.SplitVersionKey([]byte{}, rest)
+	return first, last, key, ok
+}
+
+// RetainedKey returns the key of the row with the start of the first window whose slices are all in the store. The clock row would
+// not tell that after a deploy with a longer retention.
+func RetainedKey() []byte { return statekey.WindowKey(nil, -1, []byte{'r'}) }
+
+// Step returns the least time between the starts of two windows, in milliseconds.
+func Step(w *plan.Windows) int64 { return max(1, w.AdvanceMS) }
+
+// Reach returns how much earlier than a window the first window of one of its slices can start. The store keeps its rows that much
+// longer than the retention of the windows.
+func Reach(w *plan.Windows) int64 { return w.SizeMS + Step(w) }
+
+// Store describes a store with slices.
+type Store struct {
+	Windows *plan.Windows
+	// retention is that of the windows.
+	retention int64
+	merge     func(a, b []byte) ([]byte, error)
+}
+
+// Of returns the description of a store, or nil if its rows are not slices.
+func Of(sub *plan.SubTopology, store string) *Store {
+	for _, o := range sub.Operators {
+		if o.Store == store && o.Windows != nil && o.Windows.Sliced {
+			spec := sub.Stores[slices.IndexFunc(sub.Stores, func(s state.Spec) bool { return s.Name == store })]
+			return &Store{o.Windows, spec.Retention.Milliseconds() - Reach(o.Windows), sub.RowFormat(store).Merge}
+		}
+	}
+	return nil
+}
+
+// Range returns the keys between which a store has the slices of the windows that start from one time to another, both included.
+func (s *Store) Range(from, to int64) (low, high []byte) {
+	return statekey.WindowKey(nil, max(0, from-Reach(s.Windows)), nil), statekey.WindowKey(nil, to+1, nil)
+}
+
+// Retained returns the time before which windows have expired, and may lack slices. Call it after reading the slices.
+func (s *Store) Retained(rows state.Reader) (int64, error) {
+	var first int64
+	err := rows.Scan(statekey.WindowKey(nil, -1, nil), nil, false, func(key, row []byte) bool {
+		time, _, _ := statekey.SplitWindowKey(row)
+		if len(key) == statekey.WindowStartSize { // the clock row
+			time -= s.retention - 1
+		}
+		first = max(first, time)
+		return true
+	})
+	return first, err
+}
+
+// Row is a row of a store.
+type Row struct{ Key, Value []byte }
+
+// Query computes windows from the slices that it was given.
+type Query struct {
+	*Store
+	parts []part
+}
+
+// part is a slice, or what some slices add up to. Windows before retained have expired in its partition.
+type part struct {
+	key                   string
+	first, last, retained int64
+	row                   []byte
+}
+
+// Add adds the slices of one partition. retained is the result of [Store.Retained].
+func (q *Query) Add(rows []Row, retained int64) error {
+	for _, r := range rows {
+		first, last, key, ok := SplitKey(r.Key)
+		if !ok || len(r.Value) < statekey.TimestampSize {
+			return plan.ErrRowLayout
+		}
+		q.parts = append(q.parts, part{string(key), first, last, retained, r.Value})
+	}
+	return nil
+}
+
+// Between yields the windows that start from one time to another, both included, as the rows of a store without slices. They are
+// in the order of their starts and keys, or in the opposite one. An error ends them.
+func (q *Query) Between(from, to int64, reverse bool) iter.Seq2[Row, error] {
+	return func(yield func(Row, error) bool) {
+		first, last, step := int64(math.MaxInt64), int64(-1), Step(q.Windows)
+		for _, p := range q.parts {
+			first, last = min(first, max(p.first, p.retained)), max(last, p.last)
+		}
+		if from, to = max(from, first), min(to, last); from > to {
+			return
+		}
+		slices.SortStableFunc(q.parts, func(a, b part) int {
+			if reverse {
+				a, b = b, a
+			}
+			return cmp.Compare(a.key, b.key)
+		})
+		if from, to = (from+step-1)/step*step, to/step*step; from <= to {
+			q.walk(q.parts, from, to, reverse, yield)
+		}
+	}
+}
+
+// walk halves a range of windows until one is left. Slices that count in a whole range are merged once for all its windows, so n
+// windows need about n log n merges instead of n squared. It reports whether to continue.
+func (q *Query) walk(parts []part, from, to int64, reverse bool, yield func(Row, error) bool) bool {
+	step := Step(q.Windows)
+	var rest []part
+	for len(parts) > 0 {
+		whole, kept, changes := part{key: parts[0].key, first: -1, last: math.MaxInt64 - step, retained: parts[0].retained}, len(rest), false
+		for ; len(parts) > 0 && parts[0].key == whole.key; parts = parts[1:] {
+			p := parts[0]
+			if p.first > to || p.last+step < from {
+				continue
+			}
+			changes = changes || p.first >= from || p.last < to
+			if p.last < to || p.first >= from && from < to {
+				rest = append(rest, p)
+			} else if err := q.mergeInto(&whole, p.row); err != nil {
+				yield(Row{}, err)
+				return false
+			}
+		}
+		switch {
+		case to < whole.retained, !changes && q.Windows.Kind == plan.SlidingWindows: // these start only where a record enters or leaves
+			rest = rest[:kept]
+		case whole.row == nil:
+		case from < to:
+			rest = slices.Insert(rest, kept, whole)
+		case !yield(Row{statekey.WindowKey(nil, from, []byte(whole.key)), whole.row}, nil):
+			return false
+		}
+	}
+	if from == to || len(rest) == 0 {
+		return true
+	}
+	middle := from + (to-from)/step/2*step
+	if reverse {
+		return q.walk(rest, middle+step, to, reverse, yield) && q.walk(rest, from, middle, reverse, yield)
+	}
+	return q.walk(rest, from, middle, reverse, yield) && q.walk(rest, middle+step, to, reverse, yield)
+}
+
+func (q *Query) mergeInto(p *part, row []byte) error {
+	if p.row == nil {
+		p.row = row
+		return nil
+	}
+	const size = statekey.TimestampSize
+	timestamp := max(binary.BigEndian.Uint64(p.row), binary.BigEndian.Uint64(row))
+	value, err := q.merge(p.row[size:], row[size:])
+	if p.row = nil; value != nil {
+		p.row = append(binary.BigEndian.AppendUint64(nil, timestamp), value...)
+	}
+	return err
+}

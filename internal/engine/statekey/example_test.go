@@ -1,0 +1,18 @@
+package statekey_test
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/statekey"
+)
+
+// The keys of a window store are led by the start of the window, so that old
+// windows are one range.
+func ExampleWindowKey() {
+	start := time.Date(2024, 1, 1, 12, 0, 0, 0, time.UTC).UnixMilli()
+	key := statekey.WindowKey(nil, start, []byte("home"))
+	back, inner, ok := statekey.SplitWindowKey(key)
+	fmt.Println(time.UnixMilli(back).UTC().Format(time.TimeOnly), string(inner), ok)
+	// Output: 12:00:00 home true
+}

@@ -1,0 +1,253 @@
+package status
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// The console shows event-sourced entities without the Go types of their program. This file reads their JSON, which
+// docs/reference/event-sourcing.md describes. Anyone who may write to a topic can choose that JSON, so all texts are cut to a limit.
+
+// The stores and topics of an entity have its name with these suffixes.
+const (
+	HistorySuffix  = "-history"
+	StatesSuffix   = "-states"
+	OutcomesSuffix = "-outcomes"
+	DecidedSuffix  = "-decided"
+	PendingSuffix  = "-pending"
+	CommandsSuffix = "-commands"
+	EventsSuffix   = "-events"
+	RepliesSuffix  = "-replies"
+)
+
+// The limits of an answer at [EntityPath].
+const (
+	EventsPerPage  = 50
+	ListedPending  = 20
+	ListedOutcomes = 8
+
+	nameBytes, dataBytes, stateBytes, metadataEntries = 512, 2 << 10, 64 << 10, 33
+)
+
+// DecisionRate counts the messages of an entity with the same type and result.
+type DecisionRate struct {
+	plan.Decision
+	Messages uint64  `json:"messages"`
+	Rate     float64 `json:"rate"`
+	// Reason is an example of why they were not accepted.
+	Reason string `json:"reason,omitempty"`
+}
+
+// EntityKey describes one key of an entity. Without a key, it has the first call and the first parked message of some keys.
+type EntityKey struct {
+	// Version is the number of its events.
+	Version int64 `json:"version"`
+	// State is JSON, and includes StateVersion events. That is 0 if the running program has not computed the state yet.
+	State        string `json:"state,omitempty"`
+	StateVersion int64  `json:"state_version"`
+	// Events is a page of its events, the newest first.
+	Events   []Event     `json:"events,omitempty"`
+	Timeouts PendingList `json:"timeouts"`
+	Calls    PendingList `json:"calls"`
+	Parked   PendingList `json:"parked"`
+	// Outcomes has those of the requested ids that are remembered.
+	Outcomes map[string]Outcome `json:"outcomes,omitempty"`
+}
+
+// PendingList has up to ListedPending entries. More reports that it leaves some out.
+type PendingList struct {
+	First []Pending `json:"first,omitempty"`
+	More  bool      `json:"more"`
+}
+
+// Pending is a timeout, a call or a parked message.
+type Pending struct {
+	Key     string  `json:"key"`
+	Message Message `json:"message"`
+	// Due is the deadline of a timeout, or the time of the next attempt of a call.
+	Due      int64  `json:"due_ms,omitempty"`
+	Since    int64  `json:"since_ms,omitempty"`
+	Attempts int    `json:"attempts,omitempty"`
+	Error    string `json:"error,omitempty"`
+}
+
+// Event is an event of an entity. If it is damaged, Type is "" and Data has the whole record.
+type Event struct {
+	Key      string            `json:"key"`
+	Version  int64             `json:"version"`
+	Type     string            `json:"type"`
+	Time     int64             `json:"time_ms"`
+	Command  string            `json:"command"`
+	Cause    string            `json:"cause,omitempty"`
+	Metadata map[string]string `json:"metadata,omitempty"`
+	// Data is JSON. Like all texts here, it ends with "…" if it was cut.
+	Data string `json:"data"`
+}
+
+// Correlation returns the correlation id of the event, or "".
+func (e Event) Correlation() string { return e.Metadata["correlation"] }
+
+// Message is something about which an entity decides, or a call.
+type Message struct {
+	Kind        string `json:"kind"`
+	ID          string `json:"id"`
+	Cause       string `json:"cause,omitempty"`
+	Correlation string `json:"correlation,omitempty"`
+	Type        string `json:"type,omitempty"`
+	// Name is that of a timeout.
+	Name string `json:"name,omitempty"`
+	Data string `json:"data,omitempty"`
+	// Entity and Key name the sender if it is an entity.
+	Entity string `json:"entity,omitempty"`
+	Key    string `json:"key,omitempty"`
+	// Outcome is set in the outcome of a command and in the result of a call.
+	Outcome *Outcome `json:"outcome,omitempty"`
+}
+
+// Outcome is what has become of a command or a call. Result and Error are those of a [plan.Decision].
+type Outcome struct {
+	Result string `json:"result"`
+	Error  string `json:"error,omitempty"`
+	Reason string `json:"reason,omitempty"`
+	// Value is the JSON that a call has returned.
+	Value string `json:"value,omitempty"`
+}
+
+// sealed matches a value of package personal, up to the id of its person.
+var sealed = regexp.MustCompile(`sealed1\.[\w-]+\.?`)
+
+// shown returns a text without the ciphertexts of personal data, and cut after about limit bytes.
+func shown(text string, limit int) string {
+	if text = sealed.ReplaceAllLiteralString(text, "sealed data of "); len(text) > limit {
+		text = text[:limit] + "…"
+	}
+	return strings.ToValidUTF8(text, "")
+}
+
+// ShortReason prepares the text of an error for [DecisionRate].
+func ShortReason(text string) string { return shown(text, nameBytes) }
+
+// identifier cuts a key or an id that is longer than a valid one.
+func identifier(text string) string { return strings.Clone(text[:min(len(text), nameBytes)]) }
+
+func milliseconds(t time.Time) int64 { return max(0, t.UnixMilli()) }
+
+// ParseEvent reads an event.
+func ParseEvent(key string, value []byte) Event {
+	var e struct {
+		Version              int64
+		Type, Command, Cause string
+		Time                 time.Time
+		Metadata             map[string]string
+		Data                 json.RawMessage
+	}
+	if json.Unmarshal(value, &e) != nil || e.Type == "" {
+		e.Type, e.Data = "", value
+	}
+	out := Event{
+		Key: identifier(key), Version: e.Version, Type: identifier(e.Type), Time: milliseconds(e.Time), Command: identifier(e.Command), Cause: identifier(e.Cause),
+		Metadata: map[string]string{}, Data: shown(string(e.Data), dataBytes),
+	}
+	room := dataBytes
+	for _, name := range slices.Sorted(maps.Keys(e.Metadata)) {
+		if name == "correlation" {
+			out.Metadata[name] = identifier(e.Metadata[name])
+		} else if room > 0 && len(out.Metadata) < metadataEntries {
+			value := shown(e.Metadata[name], nameBytes)
+			out.Metadata[identifier(name)], room = value, room-len(name)-len(value)
+		}
+	}
+	return out
+}
+
+type storedOutcome struct {
+	Error *struct{ Code, Type, Reason string }
+	Value json.RawMessage
+	// Unclear is set in a row of the outcomes if the command was turned away without getting one.
+	Unclear json.RawMessage
+}
+
+func (o *storedOutcome) shown() *Outcome {
+	if o == nil || o.Unclear != nil {
+		return nil
+	}
+	if e := o.Error; e != nil {
+		return &Outcome{Result: identifier(e.Code), Error: identifier(e.Type), Reason: shown(e.Reason, dataBytes)}
+	}
+	return &Outcome{Result: plan.Accepted, Value: shown(string(o.Value), dataBytes)}
+}
+
+// ParseOutcome reads a row of the store of outcomes. It returns nil if the row has none.
+func ParseOutcome(value []byte) *Outcome {
+	var o *storedOutcome
+	if json.Unmarshal(value, &o) != nil {
+		return nil
+	}
+	return o.shown()
+}
+
+type storedMessage struct {
+	Kind, ID, Cause, Type, Name, Entity, Key string
+	Metadata                                 map[string]string
+	Data                                     json.RawMessage
+	Outcome                                  *storedOutcome
+}
+
+func (m *storedMessage) shown() Message {
+	return Message{
+		Kind: identifier(cmp.Or(m.Kind, "command")), ID: identifier(m.ID), Cause: identifier(m.Cause), Correlation: identifier(m.Metadata["correlation"]),
+		Type: identifier(m.Type), Name: identifier(m.Name), Data: shown(string(m.Data), dataBytes),
+		Entity: identifier(m.Entity), Key: identifier(m.Key), Outcome: m.Outcome.shown(),
+	}
+}
+
+// ParseMessage reads a record of the topic of commands if it belongs to a correlation id, and reports whether it does.
+func ParseMessage(entity, key string, value []byte, correlation string) (Message, bool) {
+	var m storedMessage
+	if json.Unmarshal(value, &m) != nil || !slices.Contains([]string{"", "event", "outcome", "result"}, m.Kind) {
+		return Message{}, false
+	}
+	if own := m.Metadata["correlation"]; own != correlation && (own != "" || plan.DefaultCorrelation(entity, key, m.ID) != correlation) {
+		return Message{}, false
+	}
+	m.Metadata = map[string]string{"correlation": correlation}
+	return m.shown(), true
+}
+
+// ParsePending reads a row of the store of timeouts, calls and parked messages.
+func ParsePending(key string, value []byte) Pending {
+	var row struct {
+		Message    storedMessage
+		Due, Since time.Time
+		Attempts   int
+		Error      string
+	}
+	if err := json.Unmarshal(value, &row); err != nil {
+		row.Error = "its row is damaged: " + err.Error()
+	}
+	if _, cause, found := strings.Cut(row.Error, fmt.Sprintf(" for key %.100q: ", key)); found { // the other fields name the message
+		row.Error = cause
+	}
+	return Pending{identifier(key), row.Message.shown(), milliseconds(row.Due), milliseconds(row.Since), row.Attempts, shown(row.Error, dataBytes)}
+}
+
+// ParseState reads the value of a row of the store of states. model identifies the program that has computed it.
+func ParseState(value []byte) (state string, version int64, model string) {
+	var row struct {
+		Model   string
+		Version int64
+		State   json.RawMessage
+	}
+	if json.Unmarshal(value, &row) != nil {
+		return "", 0, ""
+	}
+	return shown(string(row.State), stateBytes), row.Version, row.Model
+}

@@ -1,0 +1,160 @@
+package status
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// NewGraph returns the graph of a plan without figures. The two halves of a repartition are one operator.
+func NewGraph(p *plan.Physical, app string) Graph {
+	g := Graph{Edges: []Edge{}, Stores: []Store{}, DeadLetters: []string{}, Topics: slices.Clone(p.Globals)}
+	for i := range p.SubTopologies {
+		s := &p.SubTopologies[i]
+		for _, o := range s.Operators {
+			g.addOperator(o)
+		}
+		for _, source := range s.Sources {
+			if name := source.FullName(app); !source.Redrive {
+				g.Sources, g.Topics = append(g.Sources, Source{Operator: source.Operator, Topic: name}), append(g.Topics, name)
+			}
+		}
+		for _, sink := range s.Sinks {
+			if sink.DeadLetter {
+				g.DeadLetters = append(g.DeadLetters, sink.Name)
+				continue
+			}
+			g.Operator(sink.Operator).Topic, g.Topics = sink.FullName(app), append(g.Topics, sink.FullName(app))
+			if sink.Target != nil && sink.Target.DeadLetter != "" {
+				g.DeadLetters = append(g.DeadLetters, sink.Target.DeadLetter)
+			}
+		}
+		for _, spec := range s.Stores {
+			g.Stores = append(g.Stores, Store{Name: spec.Name, Kind: spec.Kind.String(), KeyFormat: spec.KeyFormat, ValueFormat: spec.ValueFormat})
+			if !spec.NoChangelog {
+				g.Topics = append(g.Topics, plan.ChangelogTopic(app, spec))
+			}
+		}
+	}
+	g.Topics, g.DeadLetters = union(g.Topics, g.DeadLetters), union(g.DeadLetters, nil)
+	return g
+}
+
+func (g *Graph) addOperator(o plan.Operator) {
+	if o.Role == prop.Repartition {
+		o.Detail = "" // it names the half
+	}
+	findOrAdd(&g.Operators, Operator{Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Detail: o.Detail, Topic: o.Topic, Store: o.Store}, operatorName)
+	for port, from := range o.Inputs {
+		e := Edge{From: from, To: o.Name}
+		if o.Role == prop.SideOutput || o.Role == prop.LateOutput {
+			e.Carries = o.Name
+		} else if port < len(o.Inputs)-o.Lookups {
+			e.Carries = from
+		}
+		findOrAdd(&g.Edges, e, edgeEnds)
+	}
+}
+
+func operatorName(o *Operator) string { return o.Name }
+func edgeEnds(e *Edge) [2]string      { return [2]string{e.From, e.To} }
+func sourceTopic(s *Source) string    { return s.Topic }
+func storeName(s *Store) string       { return s.Name }
+
+// Operator returns the operator with a name, or nil.
+func (g *Graph) Operator(name string) *Operator { return find(g.Operators, name, operatorName) }
+
+// Source returns the source of a topic, or nil.
+func (g *Graph) Source(topic string) *Source { return find(g.Sources, topic, sourceTopic) }
+
+// Store returns the store with a name, or nil.
+func (g *Graph) Store(name string) *Store { return find(g.Stores, name, storeName) }
+
+// Add adds the figures of another process. During a deployment, that process can also have other operators.
+func (g *Graph) Add(other *Graph) {
+	for _, o := range other.Operators {
+		findOrAdd(&g.Operators, Operator{Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Detail: o.Detail, Topic: o.Topic, Store: o.Store}, operatorName).Add(o)
+	}
+	for _, e := range other.Edges {
+		findOrAdd(&g.Edges, e, edgeEnds)
+	}
+	for _, s := range other.Sources {
+		findOrAdd(&g.Sources, Source{Operator: s.Operator, Topic: s.Topic}, sourceTopic).Lag += s.Lag
+	}
+	for _, s := range other.Stores {
+		sum := findOrAdd(&g.Stores, Store{Name: s.Name, Kind: s.Kind, KeyFormat: s.KeyFormat, ValueFormat: s.ValueFormat}, storeName)
+		sum.Bytes, sum.CacheBytes = sum.Bytes+s.Bytes, sum.CacheBytes+s.CacheBytes
+		sum.CacheHits, sum.CacheMisses = sum.CacheHits+s.CacheHits, sum.CacheMisses+s.CacheMisses
+	}
+	g.Topics, g.DeadLetters = union(g.Topics, other.Topics), union(g.DeadLetters, other.DeadLetters)
+}
+
+// maxHotKeys is the number of hot keys of an operator.
+const maxHotKeys = 5
+
+// Add adds the figures of the same operator in other tasks.
+func (o *Operator) Add(other Operator) {
+	weight := float64(other.In) / float64(max(1, o.In+other.In))
+	if rate := o.InRate + other.InRate; rate > 0 {
+		weight = other.InRate / rate
+	}
+	for i := range o.HotKeys {
+		o.HotKeys[i].Share *= 1 - weight
+	}
+	for _, k := range other.HotKeys {
+		findOrAdd(&o.HotKeys, HotKey{Key: k.Key}, func(k *HotKey) string { return k.Key }).Share += k.Share * weight
+	}
+	slices.SortFunc(o.HotKeys, func(a, b HotKey) int { return cmp.Or(cmp.Compare(b.Share, a.Share), cmp.Compare(a.Key, b.Key)) })
+	o.HotKeys = o.HotKeys[:min(len(o.HotKeys), maxHotKeys)]
+
+	o.DecodingJSON += other.DecodingJSON
+	o.In, o.Out, o.InRate, o.OutRate = o.In+other.In, o.Out+other.Out, o.InRate+other.InRate, o.OutRate+other.OutRate
+	o.Busy += other.Busy
+	for reason, n := range other.Dropped {
+		o.Drop(reason, n)
+	}
+	for _, d := range other.Decisions {
+		sum := findOrAdd(&o.Decisions, DecisionRate{Decision: d.Decision}, func(d *DecisionRate) plan.Decision { return d.Decision })
+		sum.Messages, sum.Rate, sum.Reason = sum.Messages+d.Messages, sum.Rate+d.Rate, cmp.Or(sum.Reason, d.Reason)
+	}
+	if other.Rollup != nil {
+		o.Rollup = cmp.Or(o.Rollup, &plan.RollupFigures{})
+		o.Rollup.Add(other.Rollup)
+	}
+	if other.Watermark != nil {
+		o.AddWatermark(*other.Watermark)
+	}
+}
+
+// Drop counts dropped records.
+func (o *Operator) Drop(reason string, n uint64) {
+	if o.Dropped == nil {
+		o.Dropped = map[string]uint64{}
+	}
+	o.Dropped[reason] += n
+}
+
+func find[T any, K comparable](list []T, key K, keyOf func(*T) K) *T {
+	for i := range list {
+		if keyOf(&list[i]) == key {
+			return &list[i]
+		}
+	}
+	return nil
+}
+
+func findOrAdd[T any, K comparable](list *[]T, item T, keyOf func(*T) K) *T {
+	if found := find(*list, keyOf(&item), keyOf); found != nil {
+		return found
+	}
+	*list = append(*list, item)
+	return &(*list)[len(*list)-1]
+}
+
+func union(a, b []string) []string {
+	all := append(append([]string{}, a...), b...)
+	slices.Sort(all)
+	return slices.Compact(all)
+}

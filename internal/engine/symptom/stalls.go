@@ -1,0 +1,416 @@
+package symptom
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/mutant"
+	"github.com/leatlog/leat/stream/report"
+)
+
+// Place says where work waits.
+type Place uint8
+
+// The places. The comments name the subject of their stalls.
+const (
+	InProcess Place = iota // none: the process waits for its cluster or its group
+	InFailure              // none: a task waits for its next attempt
+	InTask                 // none: a task does not start, or its worker does not return
+	InInput                // the topic, of a task or a global table
+	InCalls                // the operator
+	InSink                 // the sink
+	InTime                 // the source, whose watermark stands still
+)
+
+// Stall is work that does not advance, or not fast enough.
+type Stall struct {
+	Place   Place
+	Subject string
+	// Behind is set if the work advances, but falls further and further behind.
+	Behind bool
+	// Why says for what it waits, with the last error if there is one.
+	Why string
+	// Task is the task that has the work. It is [NoTask] for a process, a sink and a global table.
+	Task      plan.TaskID
+	partition int32
+}
+
+// NoTask is the task of a [Stall] that belongs to none.
+var NoTask = plan.TaskID{SubTopology: -1}
+
+// offsetsLast is how long a measurement of the offsets counts. An app that rests measures them every five seconds.
+const offsetsLast = 10 * time.Second
+
+// Limits say how long work may wait.
+type Limits struct {
+	// Patience is usually [DefaultPatience].
+	Patience time.Duration
+	// Commit, Session and Idle are waits that the program has asked for: its commit interval, its session timeout and its idle time.
+	Commit, Session, Idle time.Duration
+}
+
+// Stalls finds the work in a process that makes no progress. It is not safe for concurrent use.
+type Stalls struct {
+	limits Limits
+	// longestWindow is the time for which event time can stand still without delaying a result, or 0 without windows.
+	longestWindow time.Duration
+
+	observed, sampled time.Time
+	queues            map[Stall]*history // by the stall without its explanation
+	topics            map[string]*trend  // of the whole app
+	// catchesUp says, for each scale, whether the app works off the backlog of a topic. It then moves those records to its repartition
+	// topics and sinks, and lets newer input wait.
+	catchesUp [len(scales)]bool
+	arrivals  map[Stall]arrival
+
+	// inputs has the topics that other programs write. forTransactions is how much longer work may wait because of their transactions.
+	inputs          []string
+	transactions    transactions
+	forTransactions time.Duration
+}
+
+// arrival is the offset up to which a source is read, and the time at which that was new.
+type arrival struct {
+	read int64
+	at   time.Time
+}
+
+// NewStalls returns the Stalls of a process that runs a plan.
+func NewStalls(p *plan.Physical, limits Limits) *Stalls {
+	s := &Stalls{limits: limits, topics: map[string]*trend{}, transactions: transactions{patience: limits.Patience}}
+	for _, sub := range p.SubTopologies {
+		for _, source := range sub.Sources {
+			if s.limits.Idle = max(s.limits.Idle, source.IdleTimeout); !source.Internal {
+				s.inputs = append(s.inputs, source.Name)
+			}
+		}
+		for _, o := range sub.Operators {
+			s.longestWindow = max(s.longestWindow, reach(&o))
+		}
+	}
+	s.limits.Idle = min(s.limits.Idle, year*time.Millisecond) // sums must not overflow
+	return s
+}
+
+// Interval returns the time between two calls of Observe.
+func (s *Stalls) Interval() time.Duration { return s.limits.Patience / 30 }
+
+// Observe takes the state of the process, and returns its stalls.
+func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
+	// If the whole process was suspended, its work has had no chance to advance.
+	elapsed := min(now.Sub(s.observed), s.limits.Patience/6)
+	samples := now.Sub(s.sampled) >= s.limits.Patience/shortPeriod
+	if s.observed = now; samples {
+		s.sampled = now
+		s.sampleTopics(p.Offsets.Topics)
+	}
+	s.forTransactions = s.transactions.observe(now, elapsed, s.openTransactions(now, p))
+	queues, explained := map[Stall]*history{}, map[plan.TaskID]bool{}
+	for _, q := range s.queuesOf(now, p) {
+		if !q.waits {
+			continue
+		}
+		id := Stall{Place: q.Place, Subject: q.Subject, Task: q.Task, partition: q.partition}
+		h := s.queues[id]
+		if h == nil {
+			h = &history{moves: q.moves, still: -elapsed}
+		}
+		if queues[id] = h; samples && q.backlog != nil {
+			h.trend.add(sample{q.backlog.End, q.backlog.Lag, [...]bool{q.excused || s.catchesUp[0], q.excused || s.catchesUp[1]}})
+		}
+		switch stuck := h.observe(&q, elapsed); {
+		case explained[q.Task], mutant.Is(mutant.StallNeedsAnError) && q.Place != InFailure:
+		case stuck:
+			stalls = append(stalls, q.Stall)
+			explained[q.Task] = q.Place == InFailure || q.Place == InTask // the rest of the task waits for the same reason
+		case q.backlog != nil && h.fallsBehind():
+			samples := periods * scales[slices.Index(h.behind[:], true)] // over a shorter time, the backlog may not have grown
+			earlier := h.trend[len(h.trend)-samples]
+			q.Behind, q.Why = true, fmt.Sprintf("the lag of partition %d is %d offsets; in the last %v, %d have arrived and %d were processed", q.partition,
+				q.backlog.Lag, time.Duration(samples-1)*s.limits.Patience/shortPeriod, q.backlog.End-earlier.end, q.backlog.Done()-earlier.done())
+			stalls = append(stalls, q.Stall)
+		}
+	}
+	// A task that is opened again and again, and never commits, must not begin with a clean record each time.
+	opening := map[plan.TaskID]bool{}
+	for _, t := range p.Tasks {
+		opening[t.ID] = t.Standing == nil && len(t.Restores) == 0 && !p.Resting
+	}
+	for id, h := range s.queues {
+		if id.Place == InInput && opening[id.Task] {
+			queues[id] = h
+		}
+	}
+	s.queues = queues
+	// A function that does not return blocks all tasks of its worker. The first stall is the one that is shown.
+	if i := slices.IndexFunc(stalls, func(stall Stall) bool {
+		return slices.ContainsFunc(p.Tasks, func(t Task) bool { return t.Busy && t.ID == stall.Task })
+	}); i > 0 {
+		stalls[0], stalls[i] = stalls[i], stalls[0]
+	}
+	return stalls
+}
+
+// openTransactions returns the offsets at which transactions of other programs are open. A global table does not know why it waits, so
+// that may always be the reason.
+func (s *Stalls) openTransactions(now time.Time, p *Process) map[inputPartition]int64 {
+	open := map[inputPartition]int64{}
+	for _, topic := range s.inputs {
+		for n, offsets := range p.Offsets.Topics[topic] {
+			if offsets.Stable >= 0 && offsets.Stable < offsets.End && now.Sub(p.Offsets.At) < offsetsLast {
+				open[inputPartition{topic, n}] = offsets.Stable
+			}
+		}
+	}
+	for topic, partitions := range p.Globals {
+		for n, offsets := range partitions {
+			if offsets.Lag > 0 {
+				open[inputPartition{topic, n}] = offsets.Done()
+			}
+		}
+	}
+	return open
+}
+
+func (s *Stalls) sampleTopics(topics map[string][]Partition) {
+	trends := map[string]*trend{}
+	clear(s.catchesUp[:])
+	for name, partitions := range topics {
+		var sum sample
+		for _, p := range partitions {
+			sum.end, sum.lag = sum.end+p.End, sum.lag+p.Lag
+		}
+		if sum.lag == 0 {
+			continue
+		}
+		if trends[name] = s.topics[name]; trends[name] == nil {
+			trends[name] = &trend{}
+		}
+		t := trends[name]
+		t.add(sum)
+		for scale, period := range scales {
+			s.catchesUp[scale] = s.catchesUp[scale] || t.old() && t.shrinks(period)
+		}
+	}
+	s.topics = trends
+}
+
+// queuesOf lists all places of a process in which work can wait.
+func (s *Stalls) queuesOf(now time.Time, p *Process) []queue {
+	patience := s.limits.Patience
+	var loaded int64
+	var queues []queue
+	for _, topic := range slices.Sorted(maps.Keys(p.Globals)) {
+		for n, offsets := range p.Globals[topic] {
+			if loaded += offsets.Done(); offsets.Lag > 0 {
+				q := queue{waits: true, moves: offsets.Done(), patience: patience + s.forTransactions}
+				q.Stall = Stall{Place: InInput, Subject: topic, Task: NoTask, partition: int32(n), Why: "the global table " + waitsAt(int32(n), offsets, offsets.Done())}
+				q.Why += ": look for an open transaction with `leat txn list`, and for errors in the log"
+				queues = append(queues, q)
+			}
+		}
+	}
+	current := now.Sub(p.Offsets.At) < offsetsLast
+	own := queue{Stall: Stall{Place: InProcess, Task: NoTask}, waits: p.Joining || len(p.Tasks) > 0 && !current, moves: loaded, patience: patience + s.limits.Session}
+	if own.Why = withError("it cannot read the offsets of the app from the cluster", p.Offsets.Err); p.Joining {
+		own.Why = withError("it has not got its tasks from the group", p.Offsets.Err)
+	}
+	if p.Joining && len(queues) > 0 { // it loads its global tables first
+		own.patience += s.forTransactions
+	}
+	queues = append(queues, own)
+	for _, sink := range p.Sinks {
+		queues = append(queues, s.ofSink(sink))
+	}
+	if p.Resting {
+		return queues
+	}
+	var everything int64
+	for _, partitions := range p.Offsets.Topics {
+		for _, offsets := range partitions {
+			everything += offsets.End + offsets.Done()
+		}
+	}
+	arrivals := map[Stall]arrival{}
+	for i := range p.Tasks {
+		t := &p.Tasks[i]
+		queues = append(queues, s.ofFailure(now, t, &p.Offsets), s.ofWorker(t))
+		if t.Standing == nil {
+			continue
+		}
+		queues = append(queues, s.ofCalls(t)...)
+		for _, in := range t.Standing.Inputs {
+			if offsets, known := p.Offsets.of(in.Topic, t.ID.Partition); known && current {
+				queues = append(queues, s.ofInput(t, in, offsets, p.Offsets.done(t), everything), s.ofTime(now, t, in, arrivals))
+			}
+		}
+	}
+	s.arrivals = arrivals
+	return queues
+}
+
+func (o *Offsets) of(topic string, partition int32) (p Partition, known bool) {
+	if partitions := o.Topics[topic]; int(partition) < len(partitions) {
+		return partitions[partition], true
+	}
+	return p, false
+}
+
+// done returns a number that grows with each record that a task commits.
+func (o *Offsets) done(t *Task) (sum int64) {
+	for _, topic := range t.Topics {
+		p, _ := o.of(topic, t.ID.Partition)
+		sum += p.Done()
+	}
+	return sum
+}
+
+// failingPatience is the patience with work that is known to fail. A single error that the next attempt cures is no problem.
+func (s *Stalls) failingPatience() time.Duration { return s.limits.Patience / 6 }
+
+func (s *Stalls) ofFailure(now time.Time, t *Task, offsets *Offsets) queue {
+	q := queue{Stall: Stall{Place: InFailure, Task: t.ID}, moves: offsets.done(t), patience: s.failingPatience()}
+	if f := t.Failure; f != nil { // the worker remembers a failure for a while after the task has continued
+		q.waits, q.Why = now.Before(f.RetryAt.Add(s.failingPatience()/2)), f.Error
+	}
+	return q
+}
+
+// ofWorker is the queue of the task itself, which always has work: to start, and then to give its standing.
+func (s *Stalls) ofWorker(t *Task) queue {
+	q := queue{Stall: Stall{Place: InTask, Task: t.ID}, waits: true, moves: t.Standings, patience: s.limits.Patience + s.limits.Commit}
+	why := "waits for its worker, which is busy with another task, or waits for the cluster or the disk to take a commit"
+	switch incomplete := slices.IndexFunc(t.Restores, func(r report.RestoreHealth) bool { return r.Restored < r.Total }); {
+	case t.Standing != nil && t.Busy:
+		why = "is busy with one record: a function does not return"
+	case t.Standing != nil:
+	case incomplete >= 0:
+		r := t.Restores[incomplete]
+		why = fmt.Sprintf("waits for the changelog of store %q after %d of %d offsets: look for an open transaction or a partition without a leader", r.Store, r.Restored, r.Total)
+	case len(t.Restores) > 0: // that reports no progress, and takes minutes for a large store
+		why, q.patience = "writes its restored stores to disk", 20*s.limits.Patience
+	default:
+		why, q.patience = "waits for its committed offsets, its stores or its worker", 2*s.limits.Patience
+	}
+	for _, r := range t.Restores {
+		q.moves += 1 + r.Restored
+	}
+	q.Why = t.explain(why)
+	return q
+}
+
+func (s *Stalls) ofCalls(t *Task) (queues []queue) {
+	for _, c := range t.Standing.Calls {
+		q := queue{Stall: Stall{Place: InCalls, Subject: c.Operator, Task: t.ID}, waits: true, moves: c.Oldest, patience: s.limits.Patience}
+		if q.Why = withError(fmt.Sprintf("task %s repeats a call", t.ID), c.Err); c.Err == "" {
+			q.patience = max(c.Timeout, q.patience+c.Timeout) // the sum can overflow
+			q.Why = fmt.Sprintf("a call of task %s ignores its timeout of %v: return when the context ends", t.ID, c.Timeout)
+		}
+		queues = append(queues, q)
+	}
+	return queues
+}
+
+// ofInput is the queue of a source partition. What counts as its progress depends on what its records wait for. If that is another queue,
+// only that one is stuck. done has the progress of the task, and everything that of the app.
+func (s *Stalls) ofInput(t *Task, in Input, offsets Partition, done, everything int64) queue {
+	q := queue{
+		Stall: Stall{Place: InInput, Subject: in.Topic, Task: t.ID, partition: t.ID.Partition},
+		waits: offsets.Lag > 0 || offsets.End < 0, moves: offsets.Done() + in.Inherited, patience: s.limits.Patience + 2*s.limits.Commit + s.forTransactions,
+		// The app is not too slow for records that it may not read yet.
+		backlog: &Partition{End: offsets.Stable, Lag: max(0, offsets.Stable-offsets.Done())},
+	}
+	if !q.waits {
+		return q
+	}
+	why, standing := waitsAt(t.ID.Partition, offsets, in.Read), t.Standing
+	switch starves := !in.Holds && in.Read < offsets.End; {
+	case offsets.End < 0:
+		q.backlog = nil
+	case starves && !standing.Ahead:
+		if q.excused = standing.Awaits != ""; q.excused { // what it reads then waits in its sorter
+			q.others = in.Read
+		}
+	case standing.Blocked, standing.Backfills:
+		q.others, q.excused = t.Standings, standing.Backfills
+	case standing.Awaits != "", standing.Ahead, in.Sorts:
+		// Records can wait for their turn as long as the app gets or processes others, and then for the idle time.
+		q.others, q.patience, q.excused = everything, q.patience+s.limits.Idle, standing.Awaits != "" || standing.Ahead
+		if why = fmt.Sprintf("has records of partition %d that wait for their turn", t.ID.Partition); standing.Awaits != "" {
+			why += ", because topic " + standing.Awaits + " may get earlier ones"
+		}
+	default: // another input can have the earlier records
+		q.others, why = done, fmt.Sprintf("has the records of partition %d from offset %d on, and does not get past them", t.ID.Partition, offsets.Done())
+	}
+	q.Why = t.explain(why)
+	return q
+}
+
+// ofTime is the queue of the windows that wait for the watermark of a source, while its records keep coming.
+func (s *Stalls) ofTime(now time.Time, t *Task, in Input, arrivals map[Stall]arrival) queue {
+	id := Stall{Place: InTime, Subject: in.Operator, Task: t.ID}
+	q := queue{Stall: id, moves: in.Watermark, patience: 2*s.limits.Patience + s.longestWindow + s.forTransactions}
+	if s.longestWindow == 0 || !in.Timed || s.catchesUp[0] {
+		return q
+	}
+	last := s.arrivals[id]
+	if last.read != in.Read {
+		last = arrival{in.Read, now}
+	}
+	if arrivals[id], q.waits = last, now.Sub(last.at) < s.limits.Patience; !q.waits {
+		return q
+	}
+	if q.Why = fmt.Sprintf("partition %d of topic %s gets records, but has no event time yet", t.ID.Partition, in.Topic); in.Watermark >= 0 {
+		q.Why = fmt.Sprintf("partition %d of topic %s gets records, but its event time stays at %s", t.ID.Partition, in.Topic, plan.TimeText(in.Watermark))
+	}
+	if time, offset := in.Times.Reached(); time == in.Watermark && time > now.UnixMilli() {
+		q.Why += fmt.Sprintf(", a time in the future from the record at offset %d", offset)
+	}
+	if in.Writer >= 0 {
+		q.Why += fmt.Sprintf("; it waits for partition %d of the input in front of it", in.Writer)
+	}
+	return q
+}
+
+// ofSink is the queue of a partition of a sink. A write may take a minute, which is its timeout.
+func (s *Stalls) ofSink(h report.SinkHealth) queue {
+	q := queue{
+		Stall: Stall{Place: InSink, Subject: h.Sink, Task: NoTask, partition: h.Partition},
+		waits: h.Lag > 0, moves: h.Position, patience: 2*s.limits.Patience + 2*s.limits.Commit, backlog: &Partition{End: h.Position + h.Lag, Lag: h.Lag},
+	}
+	if h.Failure != nil {
+		q.waits, q.patience, q.Why = true, s.failingPatience(), h.Failure.Error
+	} else if q.waits {
+		q.Why = fmt.Sprintf("%d offsets wait in partition %d, and the target has not answered", h.Lag, h.Partition)
+	}
+	return q
+}
+
+// waitsAt says why a reader gets no records at an offset.
+func waitsAt(partition int32, p Partition, offset int64) string {
+	switch {
+	case p.End < 0:
+		return fmt.Sprintf("waits for partition %d to get a leader", partition)
+	case offset >= p.Stable:
+		return fmt.Sprintf("waits for the end of a transaction that is open at offset %d of partition %d, with %d offsets from there on: `leat txn list` shows its producer",
+			p.Stable, partition, p.End-p.Stable)
+	}
+	return fmt.Sprintf("does not get past offset %d of partition %d, which ends at %d", offset, partition, p.End)
+}
+
+func (t *Task) explain(why string) string {
+	if why = "task " + t.ID.String() + " " + why; t.Failure != nil {
+		return withError(why, t.Failure.Error)
+	}
+	return why
+}
+
+func withError(why, err string) string {
+	if err == "" {
+		return why
+	}
+	return why + "; the last error: " + err
+}

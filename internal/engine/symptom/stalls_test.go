@@ -1,0 +1,74 @@
+package symptom
+
+import (
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// Package monitor runs whole apps that are broken or unusual. These tests have what is hard to cause there.
+
+// firstStall returns the second at which a task with ten waiting records in each of two topics has a stall, or 0 if it has none within five minutes.
+func firstStall(seconds func(step int) int64, standing func(step int) *Standing) int {
+	s := NewStalls(&plan.Physical{}, Limits{Patience: DefaultPatience})
+	waiting := []Partition{{End: 15, Stable: 15, Lag: 10}}
+	for step := 1; step <= 300; step++ {
+		now := time.Unix(seconds(step), 0)
+		p := &Process{
+			Tasks:   []Task{{Topics: []string{"a", "b"}, Standing: standing(step), Standings: int64(step)}},
+			Offsets: Offsets{At: now, Topics: map[string][]Partition{"a": waiting, "b": waiting}},
+		}
+		if len(s.Observe(now, p)) > 0 {
+			return step
+		}
+	}
+	return 0
+}
+
+func TestTaskThatIsOpenedAgainAndAgain(t *testing.T) {
+	got := firstStall(func(step int) int64 { return int64(step) }, func(step int) *Standing {
+		if step%5 == 0 {
+			return nil
+		}
+		return &Standing{Inputs: []Input{{Topic: "a", Read: 5 + int64(step%5), Holds: step%5 > 1}}}
+	})
+	if got < 30 || got > 45 {
+		t.Errorf("the stall is found at second %d", got)
+	}
+}
+
+func TestTimeInWhichTheProcessIsSuspendedDoesNotCount(t *testing.T) {
+	got := firstStall(func(step int) int64 { return int64(step + 3600*min(1, step/3)) }, func(int) *Standing {
+		return &Standing{Inputs: []Input{{Topic: "a", Read: 5}}}
+	})
+	if got < 25 || got > 35 {
+		t.Errorf("the stall is found at step %d", got)
+	}
+}
+
+func TestPatienceGrowsWithTheTransactionsOfAProducer(t *testing.T) {
+	s := NewStalls(&plan.Physical{SubTopologies: []plan.SubTopology{{Sources: []plan.Source{{Name: "a"}}}}}, Limits{Patience: DefaultPatience})
+	var now, committed int64
+	// wait keeps a transaction open, and returns the second at which that is a stall, or 0.
+	wait := func(seconds int) (first int) {
+		for step := 1; step <= seconds; step++ {
+			now++
+			standing := &Standing{Inputs: []Input{{Topic: "a", Read: committed}}}
+			p := &Process{
+				Tasks:   []Task{{Topics: []string{"a"}, Standing: standing, Standings: now}},
+				Offsets: Offsets{At: time.Unix(now, 0), Topics: map[string][]Partition{"a": {{End: committed + 10, Stable: committed, Lag: 10}}}},
+			}
+			if len(s.Observe(p.Offsets.At, p)) > 0 && first == 0 {
+				first = step
+			}
+		}
+		committed += 10
+		return first
+	}
+	for i, c := range []struct{ open, stall int }{{240, 151}, {240, 0}, {3600, 509}, {3600, 631}} {
+		if got := wait(c.open); got != c.stall {
+			t.Errorf("transaction %d is a stall after %d seconds", i, got)
+		}
+	}
+}

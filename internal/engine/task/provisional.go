@@ -1,0 +1,146 @@
+package task
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// Provisional carries provisional results from task to task, see [Task.EmitOpen]. They pass repartitions in memory, because
+// a later run must not find them in the topics. The zero value is empty. It is not safe for concurrent use.
+type Provisional struct{ records map[destination][]plan.Record }
+
+// destination is a partition of the topic of a repartition.
+type destination struct {
+	operator, topic string
+	partition       int32
+}
+
+var errUndelivered = errors.New("the input has ended, but results of open windows are missing behind this repartition, because " +
+	"another process reads it or it leads back to an earlier task: they appear when later records close the windows")
+
+// Finish warns of the results that no task has taken.
+func (p *Provisional) Finish(warn func(operator string, err error)) {
+	var operators []string
+	for to := range p.records {
+		operators = append(operators, to.operator)
+	}
+	slices.Sort(operators)
+	for _, operator := range slices.Compact(operators) {
+		warn(operator, errUndelivered)
+	}
+}
+
+// arrival is a provisional result for a source of a task. Its turn has the time plan.NoTime unless the source is ordered.
+type arrival struct {
+	source int
+	turn   plan.Turn
+	record [1]plan.Record
+}
+
+// take removes the results for a task, and returns them in the order in which it must process them.
+func (p *Provisional) take(t *Task) (list []arrival) {
+	for _, source := range t.inputs {
+		q := &t.queues[source]
+		to := destination{q.source.Operator, q.topic, t.cfg.ID.Partition}
+		for _, r := range p.records[to] {
+			a := arrival{source, plan.Turn{Time: plan.NoTime}, [1]plan.Record{r}}
+			if q.source.Ordered {
+				a.turn = plan.StampOf(&r).Turn
+			}
+			list = append(list, a)
+		}
+		delete(p.records, to)
+	}
+	slices.SortStableFunc(list, func(a, b arrival) int { return a.turn.Compare(&b.turn) })
+	return list
+}
+
+// EmitOpen emits provisional results for the windows that are still open. It is for input that has ended. The task must have
+// committed, and needs another commit for its output.
+//
+// A second set of operators runs on the stores, and its changes are discarded. It first gets the provisional results that
+// earlier tasks have left in p, and adds its own for later tasks. So call the tasks in the order of [plan.Physical.FlowOrder].
+func (t *Task) EmitOpen(p *Provisional) (err error) {
+	if t.dirty {
+		return t.wrap(errors.New("provisional results need a commit first"))
+	}
+	defer t.recoverTo(&err)
+	for _, s := range t.cfg.Stores {
+		s.Unlogged()
+		defer s.Abort()
+	}
+	before := t.emitted
+	defer func() { t.dirty = t.emitted != before }()
+	operators, err := t.cfg.Sub.New(provisionalContext{taskContext{t}, p})
+	if err != nil {
+		return t.wrap(err)
+	}
+	arrivals := p.take(t)
+	for n := 0; n < len(arrivals) && err == nil; n++ {
+		_, err = operators.Process(arrivals[n].source, arrivals[n].record[:])
+	}
+	if err == nil {
+		err = operators.EmitOpen()
+	}
+	if err = errors.Join(err, operators.Close()); err != nil {
+		return t.wrap(err)
+	}
+	return nil
+}
+
+// provisionalContext implements plan.ProvisionalContext. Its time stands still, and it changes nothing in the task.
+type provisionalContext struct {
+	taskContext
+	results *Provisional
+}
+
+func (provisionalContext) Provisional() {}
+
+func (provisionalContext) Advance(r *plan.Record, _ int64) plan.Stamp { return plan.StampOf(r) }
+func (provisionalContext) Approach(*plan.Record, int64) plan.Turn {
+	return plan.Turn{Time: plan.NoTime}
+}
+func (provisionalContext) Passed(int64)            {}
+func (provisionalContext) Latest() plan.Turn       { return plan.Turn{Time: plan.NoTime} }
+func (provisionalContext) Progress() plan.Progress { return plan.Progress{} }
+func (provisionalContext) Interrupted() bool       { return false }
+func (provisionalContext) Calling(int64)           {}
+func (provisionalContext) Start(plan.Call)         {}
+func (provisionalContext) Block(bool)              {}
+func (provisionalContext) WakeAt(int64)            {}
+
+func (c provisionalContext) Marks(n int) []int64 { return slices.Clone(c.taskContext.Marks(n)) }
+
+// Dropped counts nothing, because the final result will be counted.
+func (c provisionalContext) Dropped(operator string, reason plan.DropReason, err error) {
+	if err != nil {
+		c.Warn(operator, fmt.Errorf("a provisional result was dropped (%s): %w", reason, err))
+	}
+}
+
+// Emit writes no dead letters, because a redrive would turn them into final results.
+func (c provisionalContext) Emit(i int, r *plan.Record) error {
+	t, sink := c.t, &c.t.cfg.Sub.Sinks[i]
+	switch {
+	case sink.DeadLetter:
+		return nil
+	case !sink.Internal || sink.Target != nil:
+		marked := *r
+		marked.Headers = plan.MarkProvisional(r.Headers)
+		return c.taskContext.Emit(i, &marked)
+	case c.results.records == nil:
+		c.results.records = map[destination][]plan.Record{}
+	}
+	to := destination{sink.Operator, sink.FullName(t.cfg.App), t.sinks[i].sticky}
+	if r.Key != nil {
+		to.partition = t.cfg.PartitionOf(r.Key, t.sinks[i].partitions)
+	}
+	c.results.records[to] = append(c.results.records[to], plan.Record{
+		Offset: -1, Timestamp: r.Timestamp, Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value), Headers: plan.CloneHeaders(r.Headers),
+	})
+	return nil
+}

@@ -1,0 +1,118 @@
+package worker
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// calls are the calls of the asynchronous operators of a task. The operators limit their number.
+type calls struct {
+	ctx    context.Context // ends when the operators are discarded
+	cancel context.CancelFunc
+	// queued has the calls that begin with the next turn of the task. So a paused task begins none.
+	queued   []plan.Call
+	returned []callResult
+}
+
+type callResult struct {
+	work plan.Work
+	err  error
+}
+
+// queueCall implements task.Config.Call.
+func (t *Task) queueCall(call plan.Call) {
+	if t.calls == nil {
+		t.calls = &calls{}
+		t.calls.ctx, t.calls.cancel = context.WithCancel(context.Background())
+	}
+	t.calls.queued = append(t.calls.queued, call)
+}
+
+// hasCalls reports whether the next turn has calls to begin or results to pass on.
+func (t *Task) hasCalls() bool {
+	return t.calls != nil && len(t.calls.queued)+len(t.calls.returned) > 0
+}
+
+// discardCalls ends the calls of the operators, which do not get their results. Lasting calls that still run are kept for the next operators.
+func (t *Task) discardCalls() {
+	if t.calls != nil {
+		t.calls.cancel()
+		t.calls = nil
+	}
+	for id, l := range t.lasting {
+		if l.heir = nil; l.returned { // no operator has asked for it since the previous rewind
+			delete(t.lasting, id)
+		}
+	}
+}
+
+// lastingCall is a call with a [plan.LastingWork].
+type lastingCall struct {
+	// work is what runs. heir gets the result, and is nil from a rewind until the new operators start the call.
+	work, heir plan.LastingWork
+	cancel     context.CancelFunc
+	returned   bool
+	err        error
+}
+
+// beginLasting begins a lasting call, unless earlier operators have done that.
+func (t *Task) beginLasting(call plan.Call, work plan.LastingWork) {
+	l := t.lasting[work.ID()]
+	if l == nil {
+		ctx, cancel := context.WithCancel(context.Background())
+		l = &lastingCall{work: work, cancel: cancel}
+		t.lasting[work.ID()] = l
+		t.worker.host.Call(ctx, call, func(err error) {
+			cancel()
+			l.returned, l.err = true, err
+			t.passOn(l)
+		})
+	}
+	l.heir = work
+	t.passOn(l)
+}
+
+// passOn gives the result of a lasting call to its heir, if it has both.
+func (t *Task) passOn(l *lastingCall) {
+	if !l.returned || l.heir == nil {
+		return
+	}
+	if l.heir != l.work {
+		l.heir.Inherit(l.work)
+	}
+	delete(t.lasting, l.work.ID())
+	t.calls.returned = append(t.calls.returned, callResult{l.heir, l.err})
+}
+
+// cancelLasting cancels the lasting calls, after discardCalls.
+func (t *Task) cancelLasting() {
+	for _, l := range t.lasting {
+		l.cancel()
+	}
+	clear(t.lasting)
+}
+
+// advanceCalls passes results to the operators until the worker has to yield, and begins the queued calls.
+func (t *Task) advanceCalls() (worked bool, err error) {
+	c := t.calls
+	if c == nil {
+		return false, nil
+	}
+	for len(c.returned) > 0 && (!worked || !t.worker.yield.Load()) {
+		result := c.returned[0]
+		c.returned, worked = c.returned[1:], true
+		if err := t.Operators.Finish(result.work, result.err); err != nil {
+			return true, err
+		}
+	}
+	for _, call := range c.queued {
+		if work, ok := call.Work.(plan.LastingWork); ok {
+			t.beginLasting(call, work)
+			continue
+		}
+		t.worker.host.Call(c.ctx, call, func(err error) { c.returned = append(c.returned, callResult{call.Work, err}) })
+	}
+	c.queued = nil
+	return worked, nil
+}

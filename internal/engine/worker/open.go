@@ -1,0 +1,247 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/task"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/state/changelog"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
+)
+
+// found is the result of the jobs of a task.
+type found struct {
+	positions map[client.Partition]Position
+	stores    []*changelog.Store
+	err       error
+}
+
+// background starts work as the job of the task, unless it has started before. It reports whether the work is done. Then
+// t.found.err is its result.
+func (t *Task) background(work func(context.Context) error) bool {
+	if t.job == nil {
+		var ctx context.Context
+		ctx, t.cancel = context.WithCancel(context.Background())
+		t.job = t.worker.host.Start(func() { t.found.err = work(ctx) })
+	}
+	if !t.job.Done() {
+		return false
+	}
+	t.cancel()
+	t.job = nil
+	return true
+}
+
+// open is the turn of a task that is opening.
+func (t *Task) open() (worked bool, err error) {
+	if !t.background(t.lookUpWithRoom) {
+		return false, nil
+	}
+	if err = t.found.err; err == nil {
+		err = t.create()
+	}
+	if err != nil {
+		return true, unrecoverable{fmt.Errorf("task %s: open: %w", t.ID, err)}
+	}
+	return true, nil
+}
+
+// lookUpWithRoom calls lookUp when the disk has space for the stores. A task without space keeps opening: it stays in
+// this process, which stays in the group, and it keeps no transaction open.
+func (t *Task) lookUpWithRoom(ctx context.Context) error {
+	disk := t.worker.cfg.Disk
+	if disk == nil || !t.onDisk() {
+		return t.lookUp(ctx)
+	}
+	for {
+		if err := disk.AwaitRoom(ctx); err != nil {
+			return err
+		}
+		if err := t.lookUp(ctx); !errors.Is(err, state.ErrNoSpace) || disk.Room() == nil {
+			return err
+		}
+		closeAll(t.found.stores) // the disk has become full in the meantime
+		t.found.stores = nil
+	}
+}
+
+// lookUp finds the offsets at which the task continues, and then opens its stores. The package comment explains the order.
+func (t *Task) lookUp(ctx context.Context) (err error) {
+	cfg := t.worker.cfg
+	var read []client.Partition
+	for _, topic := range t.layout.Reads(cfg.Plan, cfg.App, t.ID) {
+		read = append(read, client.Partition{Topic: topic, Partition: t.ID.Partition})
+	}
+	if t.found.positions, err = cfg.Topics.Positions(ctx, t.ID, read); err != nil {
+		return err
+	}
+	var copies []*changelog.Store
+	if cfg.Standby != nil {
+		copies = cfg.Standby(t.ID)
+	}
+	defer func() { closeAll(copies) }()
+	committed := committedEnds(read, t.found.positions)
+	for _, spec := range t.Sub.Stores {
+		var copied *changelog.Store
+		if !spec.NoChangelog && len(copies) > 0 {
+			copied, copies = copies[0], copies[1:]
+		}
+		s, err := t.takeOver(ctx, spec, copied, committed)
+		if err != nil {
+			return fmt.Errorf("store %q: %w", spec.Name, err)
+		}
+		t.found.stores = append(t.found.stores, s)
+	}
+	return nil
+}
+
+// closeAll closes stores that no operator has written to.
+func closeAll(stores []*changelog.Store) {
+	for _, s := range stores {
+		_ = s.Close() // the next opening verifies the store
+	}
+}
+
+// takeOver continues with the copy that a standby has left of a store. If there is no usable one, it opens the store.
+func (t *Task) takeOver(ctx context.Context, spec state.Spec, copied *changelog.Store, committed plan.ChangelogEnds) (*changelog.Store, error) {
+	bounds, err := t.boundsOfCommit(ctx, spec, committed)
+	if copied != nil {
+		if err == nil && copied.Promote(bounds) {
+			if err = t.worker.cfg.checkCopy(ctx, t.ID, spec, copied, bounds.Start); err == nil {
+				return copied, nil
+			} else if errors.Is(err, errDiverged) {
+				err = nil
+			}
+		}
+		closeAll([]*changelog.Store{copied})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return t.worker.cfg.openStore(ctx, t.ID, spec, bounds)
+}
+
+// bounds looks up the ends of the changelog of a store.
+func (c *Config) bounds(ctx context.Context, id plan.TaskID, spec state.Spec) (changelog.Bounds, error) {
+	if spec.NoChangelog {
+		return changelog.Bounds{Log: c.Topics.PlanID()}, nil
+	}
+	asked := c.Now()
+	bounds, err := c.Topics.Bounds(ctx, c.Changelog(id, spec))
+	bounds.Time = asked.UnixMilli()
+	return bounds, err
+}
+
+// OpenStore looks up the ends of the changelog of a store, and opens the store for a standby.
+func (c *Config) OpenStore(ctx context.Context, id plan.TaskID, spec state.Spec) (*changelog.Store, error) {
+	bounds, err := c.bounds(ctx, id, spec)
+	if err != nil {
+		return nil, err
+	}
+	return c.openStore(ctx, id, spec, bounds)
+}
+
+func (c *Config) openStore(ctx context.Context, id plan.TaskID, spec state.Spec, bounds changelog.Bounds) (s *changelog.Store, err error) {
+	p := c.Changelog(id, spec)
+	if s, err = changelog.Open(ctx, c.Backend(spec), id.String(), spec, bounds, c.CheckpointIntervalOf(id)); err != nil {
+		return nil, err
+	}
+	if err = c.checkCopy(ctx, id, spec, s, bounds.Start); errors.Is(err, errDiverged) {
+		err = s.StartOver(bounds)
+	}
+	if err != nil {
+		closeAll([]*changelog.Store{s})
+		return nil, err
+	}
+	_, _, reason := s.RestoreFrom()
+	if reason == changelog.OtherLog && (c.FromReset == nil || !c.FromReset(bounds.Log)) {
+		c.Observer.Reset(p.Topic, fmt.Errorf("task %s: store %q contains the state of another changelog: "+
+			"the topic was deleted, or the state directory belongs to another app or cluster: restoring the store from the present changelog", id, spec.Name))
+	}
+	// Compaction keeps the latest record of each key. Only changelogs of windows, which expire, lose their beginning regularly.
+	if bounds.Start > 0 && !spec.Kind.Expires() && reason != changelog.FromCheckpoint {
+		if !c.AcceptLostRecords {
+			closeAll([]*changelog.Store{s})
+			return nil, c.refuseLostState(spec, &report.LostRecordsError{Topic: p.Topic, Partition: p.Partition, To: bounds.Start})
+		}
+		c.Observer.Lost(p, 0, bounds.Start)
+	}
+	return s, nil
+}
+
+var errDiverged = errors.New("the changelog no longer has the last record of the store: it was compacted, or restored from a backup")
+
+// checkCopy returns an error unless a store that is being restored is a copy of the beginning of its changelog. After the restore of a
+// broker, another process can have written other records up to its offset. start is the first offset of the changelog, or 0.
+func (c *Config) checkCopy(ctx context.Context, id plan.TaskID, spec state.Spec, s *changelog.Store, start int64) error {
+	last := s.Last()
+	if c.Holds == nil || last.Fingerprint == 0 || last.Offset < start && !spec.Kind.Expires() { // a restore could not bring its rows back
+		return nil
+	}
+	holds, err := c.Holds(ctx, c.Changelog(id, spec), last)
+	if err == nil && !holds {
+		return errDiverged
+	}
+	return err
+}
+
+// Changelog returns the changelog partition of a store.
+func (c *Config) Changelog(id plan.TaskID, spec state.Spec) client.Partition {
+	return client.Partition{Topic: plan.ChangelogTopic(c.App, spec), Partition: id.Partition}
+}
+
+// CheckpointIntervalOf returns a slightly different interval for each task, so that not all checkpoints happen at the same time.
+func (c *Config) CheckpointIntervalOf(id plan.TaskID) time.Duration {
+	return c.CheckpointInterval - c.CheckpointInterval/16*time.Duration((id.SubTopology*3+int(id.Partition))%8)
+}
+
+// create creates the queues of the task and begins to restore its stores.
+func (t *Task) create() (err error) {
+	w := t.worker
+	observer := w.cfg.Observer
+	cfg := task.Config{
+		App: w.cfg.App, Sub: t.Sub, ID: t.ID, PartitionOf: client.PartitionOf, Outputs: t.connect(), RowSize: t.rowSize,
+		WallTime:   func() int64 { return w.now.UnixMilli() },
+		Progress:   func() plan.Progress { return w.cfg.Topics.Progress(t.Sub.ID) },
+		CacheBytes: w.cfg.CacheBytes(), OutOfOrder: observer.OutOfOrder, Globals: w.cfg.Globals, Replay: w.cfg.Replay, Tracer: w.cfg.Tracer,
+		Dropped: observer.Dropped, Warn: observer.Warn, Interrupt: &w.yield, Call: t.queueCall, AtLeastOnce: !w.cfg.ExactlyOnce,
+	}
+	if w.cfg.SortBytes != nil {
+		cfg.SortBytes = w.cfg.SortBytes()
+	}
+	if w.cfg.Spill != nil {
+		cfg.Spill = w.cfg.Spill()
+	}
+	if w.cfg.Deployment != nil {
+		cfg.Deployment = w.cfg.Deployment()
+	}
+	cfg.Hurry, cfg.Sparing, cfg.Drain = w.cfg.Hurry, w.cfg.Sparing, w.cfg.Drain
+	for _, p := range t.Sources {
+		cfg.Partitions = append(cfg.Partitions, t.layout.Partitions[p.Topic])
+		cfg.TopicIDs = append(cfg.TopicIDs, t.found.positions[p].Topic)
+	}
+	for i, s := range t.found.stores {
+		cfg.Stores = append(cfg.Stores, s)
+		if !t.Sub.Stores[i].NoChangelog {
+			s.WriteTo(changelogWriter{t, i})
+		}
+	}
+	if t.Operators, err = task.New(cfg); err != nil {
+		return err
+	}
+	t.Stores, t.phase = t.found.stores, restoring
+	for i, p := range t.Sources {
+		if at := t.found.positions[p]; t.Operators.Reads(i) {
+			t.Operators.Begin(i, at.Offset, at.Committed, at.Metadata)
+		}
+	}
+	for i := range t.Stores {
+		t.beginRestore(i)
+	}
+	return nil
+}

@@ -1,0 +1,135 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/state/changelog"
+)
+
+// reportInterval is the time between two reports of the progress of a restore, and logInterval that between two log lines.
+const (
+	reportInterval = 500 * time.Millisecond
+	logInterval    = 10 * time.Second
+)
+
+// restore is a store that reads its changelog. Package changelog explains where it begins and ends.
+type restore struct {
+	store            *changelog.Store
+	name             string
+	feed             Feed
+	begin            int64         // offset at which the restore began
+	level            zerolog.Level // of the lines about its beginning and its end
+	reported, logged time.Time
+}
+
+// done reports whether the store has reached the end of its changelog.
+func (r *restore) done() bool {
+	next, end, _ := r.store.RestoreFrom()
+	return next >= end
+}
+
+// beginRestore starts to fetch the changelog of a store, unless the store is complete.
+func (t *Task) beginRestore(store int) {
+	w, s, spec := t.worker, t.Stores[store], t.Sub.Stores[store]
+	next, end, reason := s.RestoreFrom()
+	if next >= end {
+		return
+	}
+	message := "restoring a store from its changelog"
+	if reason == changelog.FromStandby {
+		message = "restoring the rest of a store after its standby copy"
+	}
+	r := &restore{store: s, name: spec.Name, begin: next, level: restoreLevel(end-next, reason), logged: w.now}
+	w.log.WithLevel(r.level).Stringer("task", t.ID).Str("store", spec.Name).Int64("offsets", end-next).Str("reason", string(reason)).Msg(message)
+	t.report(r)
+	r.feed = w.cluster.FetchChangelog(w.cfg.Changelog(t.ID, spec), s.LogID().Topic, next)
+	t.restores = append(t.restores, r)
+}
+
+// restoreLevel returns the log level for a restore. Most starts restore a few records for every store, and lines about those
+// would hide the ones that matter: a restore that takes noticeable time, or one that has to discard a checkpoint.
+func restoreLevel(offsets int64, reason changelog.Reason) zerolog.Level {
+	const noticeable = 100_000
+	if offsets >= noticeable || reason == changelog.BeforeStart || reason == changelog.TooOld || reason == changelog.AfterEnd ||
+		reason == changelog.Diverged {
+		return zerolog.InfoLevel
+	}
+	return zerolog.DebugLevel
+}
+
+// restore is the turn of a task that is restoring. It starts the task when all stores are complete.
+func (t *Task) restore() (worked bool, err error) {
+	for _, r := range t.restores {
+		chunk, err := r.feed.Next()
+		if err == nil && chunk != nil {
+			err = r.store.Restore(chunk.Records, chunk.Next, chunk.LeaderEpoch)
+		}
+		if err != nil {
+			return worked, fmt.Errorf("task %s: restore store %q: %w", t.ID, r.name, err)
+		}
+		if chunk != nil {
+			worked = true
+			t.report(r)
+			if isLarge(r.feed) {
+				r.feed.(CompactFeed).Release()
+			}
+		}
+	}
+	t.restores = slices.DeleteFunc(t.restores, func(r *restore) bool {
+		if r.done() {
+			r.feed.Close()
+		}
+		return r.done()
+	})
+	if len(t.restores) > 0 || !t.background(t.finishRestore) {
+		return worked, nil
+	}
+	if t.found.err != nil {
+		return true, fmt.Errorf("task %s: %w", t.ID, t.found.err)
+	}
+	for i, s := range t.Stores {
+		strays := s.TakeStrays()
+		for range strays.Count {
+			t.worker.cfg.Observer.Dropped(t.Sub.Stores[i].Name, plan.DropError, fmt.Errorf("partition %d: %w", t.ID.Partition, strays.First))
+		}
+	}
+	if err := t.Operators.Start(t.worker.state >= Searching); err != nil {
+		return true, err
+	}
+	t.run()
+	t.worker.log.Debug().Stringer("task", t.ID).Msg("the task runs")
+	return true, nil
+}
+
+// finishRestore writes the restored stores to disk, which can take minutes. It gives up when the task is closed, because
+// the worker and its other tasks wait for that.
+func (t *Task) finishRestore(ctx context.Context) error {
+	for _, s := range t.Stores {
+		if err := s.Restored(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// report reports the progress of a restore.
+func (t *Task) report(r *restore) {
+	w := t.worker
+	next, end, _ := r.store.RestoreFrom()
+	if r.done() {
+		w.log.WithLevel(r.level).Stringer("task", t.ID).Str("store", r.name).Int64("offsets", end-r.begin).Msg("restored a store")
+	} else if w.now.Sub(r.reported) < reportInterval {
+		return
+	} else if w.now.Sub(r.logged) >= logInterval {
+		r.logged, r.level = w.now, zerolog.InfoLevel
+		w.log.Info().Stringer("task", t.ID).Str("store", r.name).Int64("restored", next-r.begin).Int64("of", end-r.begin).Msg("restoring a store")
+	}
+	r.reported = w.now
+	w.cfg.Observer.Restoring(t.ID, r.name, next-r.begin, end-r.begin)
+}

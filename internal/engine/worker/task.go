@@ -1,0 +1,394 @@
+package worker
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/symptom"
+	"github.com/leatlog/leat/internal/engine/task"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/mutant"
+	"github.com/leatlog/leat/internal/state/changelog"
+	"github.com/leatlog/leat/state"
+)
+
+// taskBudget is the number of records after which the next task gets its turn.
+const taskBudget = 4096
+
+// phase is a part of the life of a task, see the package comment.
+type phase uint8
+
+const (
+	opening phase = iota
+	restoring
+	running
+)
+
+// Task is a task with its connections to the cluster. Only its worker changes the exported fields.
+type Task struct {
+	ID  plan.TaskID
+	Sub *plan.SubTopology
+	// Sources has the partition of each of Sub.Sources. The task reads only those that exist.
+	Sources []client.Partition
+	// Operators and Stores are nil while the task is opening. Stores has one for each of Sub.Stores.
+	Operators *task.Task
+	Stores    []*changelog.Store
+	// Busy is the duration of all turns so far.
+	Busy time.Duration
+
+	worker *Worker
+	layout *assign.Layout // at the time of the opening
+	phase  phase
+
+	// job opens the task or finishes its restore. It owns found, and the stores in it, until it is done.
+	job    Job
+	cancel context.CancelFunc
+	found  found
+
+	restores   []*restore
+	feeds      []Feed   // of the sources, nil for those that are not fetched
+	behind     []bool   // for each source: it had further records when its last chunk was fetched
+	changelogs []Output // of the stores, nil for those without one
+	logged     bool     // a changelog was written since the last commit
+	calls      *calls   // nil before the first call of an operator
+	lasting    map[string]*lastingCall
+	// withheld has the changelog records since the last commit if there are no transactions, by store. See the package comment.
+	withheld map[int][]plan.Record
+	aligned
+}
+
+func newTask(w *Worker, id plan.TaskID) *Task {
+	t := &Task{ID: id, Sub: w.cfg.Plan.Of(id), worker: w, layout: w.cfg.Topics.Layout(), withheld: map[int][]plan.Record{}, lasting: map[string]*lastingCall{}}
+	for _, s := range t.Sub.Sources {
+		t.Sources = append(t.Sources, client.Partition{Topic: s.FullName(w.cfg.App), Partition: id.Partition})
+	}
+	t.aligns = w.cfg.Alignment != nil && feedsSorter(w.cfg.Plan, t.Sub)
+	t.feeds, t.behind = make([]Feed, len(t.Sources)), make([]bool, len(t.Sources))
+	return t
+}
+
+// Running reports whether the task is restored and has started.
+func (t *Task) Running() bool { return t.phase == running }
+
+// Dirty reports whether a commit would change something.
+func (t *Task) Dirty() bool { return t.phase == running && (t.logged || t.Operators.Dirty()) }
+
+// Standing says how far a running task is, and for what it waits.
+func (t *Task) Standing() *symptom.Standing {
+	s := t.Operators.Standing()
+	s.Ahead = t.pauses
+	return s
+}
+
+// turn runs the task for a while.
+func (t *Task) turn() (worked bool, err error) {
+	switch t.phase {
+	case opening:
+		return t.open()
+	case restoring:
+		return t.restore()
+	}
+	defer t.releaseChunks()
+	return t.process()
+}
+
+func isLarge(f Feed) bool {
+	compact, ok := f.(CompactFeed)
+	return ok && compact.Large()
+}
+
+// releaseChunks releases the large chunks that are processed, see [CompactFeed].
+func (t *Task) releaseChunks() {
+	for i, f := range t.feeds {
+		if isLarge(f) && t.Operators.Needs(i) {
+			f.(CompactFeed).Release()
+		}
+	}
+}
+
+// process runs at most taskBudget records, or up to the end of a large chunk.
+func (t *Task) process() (worked bool, err error) {
+	if worked, err = t.advanceCalls(); err != nil {
+		return worked, err
+	}
+	if t.timersDue() {
+		worked = true
+		if err := t.Operators.Punctuate(); err != nil {
+			return true, err
+		}
+	}
+	for done := 0; done < taskBudget && !t.pauses; {
+		for i := range t.feeds {
+			if err := t.fill(i); err != nil {
+				return worked, err
+			}
+		}
+		budget := taskBudget - done
+		if slices.ContainsFunc(t.feeds, isLarge) {
+			budget = math.MaxInt32
+		}
+		table := t.Operators.Backfilling()
+		n, err := t.Operators.Process(budget)
+		if table != "" && t.Operators.Backfilling() == "" {
+			t.worker.log.Info().Stringer("task", t.ID).Msg("the new operators have the rows of their tables; the task reads its input")
+		}
+		if err != nil || n == 0 {
+			return worked, err
+		}
+		done += n
+		worked = true
+		if t.noteWork(); t.worker.yield.Load() {
+			t.worker.noteSlow(t)
+			break
+		}
+	}
+	return worked, nil
+}
+
+// timersDue reports whether an operator has asked for a punctuation that is due.
+func (t *Task) timersDue() bool {
+	at, wakes := t.Operators.WakesAt()
+	return wakes && at <= t.worker.now.UnixMilli()
+}
+
+// fill fills the queue of a source if it is empty.
+func (t *Task) fill(source int) error {
+	if t.Operators.Reread(source) {
+		t.feeds[source].Close()
+		t.fetch(source)
+	}
+	if t.Operators.Needs(source) {
+		chunk, err := t.feeds[source].Next()
+		if err != nil {
+			return fmt.Errorf("task %s: source %q: %w", t.ID, t.Sub.Sources[source].Operator, err)
+		}
+		if chunk != nil {
+			t.Operators.Add(source, chunk.Records, chunk.Next, chunk.LeaderEpoch)
+			if t.behind[source] = !chunk.CaughtUp; chunk.CaughtUp {
+				t.Operators.CaughtUp(source)
+			}
+		}
+	}
+	return nil
+}
+
+// position returns a number that grows with each record of the task.
+func (t *Task) position() (sum int64) {
+	for i := range t.Sources {
+		if t.Operators.Reads(i) {
+			sum += t.Operators.Progress(i)
+		}
+	}
+	return sum
+}
+
+// run lets new operators continue where the task is: it tells them about its failures, and fetches the sources.
+func (t *Task) run() {
+	w := t.worker
+	t.phase = running
+	if r := w.recoveries[t.ID]; r != nil {
+		t.Operators.RunAgain(r.ofTask.attempts)
+		if r.record != nil {
+			t.Operators.Isolate(*r.record, r.ofRecord.attempts)
+		}
+	}
+	for i := range t.Sources {
+		if t.Operators.Reads(i) {
+			t.fetch(i)
+		}
+	}
+	if table := t.Operators.Backfilling(); table != "" {
+		w.log.Info().Stringer("task", t.ID).Str("store", table).Msg("the task passes the rows of its tables to new operators; its input waits meanwhile")
+	}
+	w.cfg.Observer.Started(t)
+}
+
+// fetch begins to read a source at the position of the task.
+func (t *Task) fetch(source int) {
+	p, topic := t.Sources[source], t.found.positions[t.Sources[source]].Topic
+	var from int64
+	p.Partition, from = t.Operators.Reading(source)
+	if rescaled, ok := t.worker.cluster.(RescaledCluster); ok && p != t.Sources[source] {
+		t.feeds[source] = rescaled.FetchInherited(p, topic, from)
+		return
+	}
+	t.feeds[source] = t.worker.cluster.FetchSource(t.Sub.Sources[source], p, topic, from)
+}
+
+// halt ends what run has started, before the operators are discarded.
+func (t *Task) halt() {
+	for i, f := range t.feeds {
+		if f != nil {
+			f.Close()
+			t.feeds[i], t.behind[i] = nil, false
+		}
+	}
+	t.discardCalls()
+	if slow := t.worker.slow; slow != nil && slow.task == t {
+		t.worker.slow = nil // its record is not part of the next transaction
+	}
+	if t.phase == running {
+		t.worker.cfg.Observer.Sample(t)
+	}
+}
+
+// rewind returns the task to its last commit and connects it with the present producer.
+func (t *Task) rewind() error {
+	switch t.phase {
+	case restoring:
+		t.Operators.WriteTo(t.connect())
+	case running:
+		if mutant.Is(mutant.NoRewindAfterAbort) && t.worker.recoveries[t.ID] == nil {
+			t.Operators.WriteTo(t.connect())
+			return nil
+		}
+		t.halt()
+		t.logged = false
+		clear(t.withheld)
+		if err := t.Operators.Rewind(t.connect(), t.worker.state >= Searching); err != nil {
+			return err
+		}
+		t.run()
+	}
+	return nil
+}
+
+// connect takes the changelogs of the present producer, and returns its outputs for the sinks.
+func (t *Task) connect() []task.Output {
+	w := t.worker
+	t.changelogs = make([]Output, len(t.Sub.Stores))
+	for i, spec := range t.Sub.Stores {
+		if !spec.NoChangelog {
+			t.changelogs[i] = w.output(w.cfg.Changelog(t.ID, spec).Topic)
+		}
+	}
+	var outputs []task.Output
+	for _, s := range t.Sub.Sinks {
+		name := s.FullName(w.cfg.App)
+		out := w.output(name)
+		if w.singly[name] {
+			out = singleOutput{out, w}
+		}
+		outputs = append(outputs, out)
+	}
+	return outputs
+}
+
+// singleOutput sends each record in its own batch, to find the one that the cluster refuses.
+type singleOutput struct {
+	Output
+	worker *Worker
+}
+
+// Append implements task.Output.
+func (o singleOutput) Append(partition int32, timestamp int64, key, value []byte, headers []plan.Header) error {
+	return o.AppendAlone(o.worker.ctx, partition, timestamp, key, value, headers)
+}
+
+// changelogWriter writes the changelog of a store with the present producer.
+type changelogWriter struct {
+	task  *Task
+	store int
+}
+
+// Append implements changelog.Writer.
+func (c changelogWriter) Append(timestamp int64, key, value []byte) error {
+	t := c.task
+	if t.logged = true; !t.worker.cfg.ExactlyOnce {
+		t.withheld[c.store] = append(t.withheld[c.store], plan.Record{Timestamp: timestamp, Key: bytes.Clone(key), Value: bytes.Clone(value)})
+		return nil
+	}
+	return t.changelogs[c.store].Append(t.ID.Partition, timestamp, key, value, nil)
+}
+
+// appendWithheld passes the withheld records of the last store that has any to the producer. Stores are in the order of records.
+func (t *Task) appendWithheld() error {
+	if len(t.withheld) == 0 {
+		return nil
+	}
+	store := slices.Max(slices.Collect(maps.Keys(t.withheld)))
+	defer delete(t.withheld, store)
+	for _, r := range t.withheld[store] {
+		if err := t.changelogs[store].Append(t.ID.Partition, r.Timestamp, r.Key, r.Value, nil); err != nil {
+			return fmt.Errorf("changelog of store %q: %w", t.Sub.Stores[store].Name, err)
+		}
+	}
+	return nil
+}
+
+// NextOffset implements changelog.Writer.
+func (c changelogWriter) NextOffset() int64 {
+	return c.task.changelogs[c.store].NextOffset(c.task.ID.Partition)
+}
+
+// rowSize implements task.Config.RowSize.
+func (t *Task) rowSize(store string, row []byte) (size, limit int) {
+	for i, spec := range t.Sub.Stores {
+		if spec.Name == store && t.changelogs[i] != nil {
+			return t.changelogs[i].RowSize(row)
+		}
+	}
+	return len(row), 0
+}
+
+// onDisk reports whether the task has stores on disk.
+func (t *Task) onDisk() bool {
+	return slices.ContainsFunc(t.Sub.Stores, func(spec state.Spec) bool { return !spec.InMemory })
+}
+
+// usesPredecessor reports whether a source or changelog of the task has the name of a topic, but another id.
+func (t *Task) usesPredecessor(topic string, id [16]byte) bool {
+	if t.phase == opening {
+		return false
+	}
+	now := state.LogID{Topic: id}
+	for p, at := range t.found.positions {
+		if p.Topic == topic && !now.Matches(state.LogID{Topic: at.Topic}) {
+			return true
+		}
+	}
+	for i, spec := range t.Sub.Stores {
+		if !spec.NoChangelog && t.worker.cfg.Changelog(t.ID, spec).Topic == topic && !now.Matches(t.Stores[i].LogID()) {
+			return true
+		}
+	}
+	return false
+}
+
+// close ends the task. committed reports whether the last commit contains everything. Then the stores make a
+// checkpoint, and the next start does not need to restore them.
+func (t *Task) close(committed bool) {
+	w := t.worker
+	t.halt()
+	t.cancelLasting()
+	w.cfg.Observer.Closed(t.ID)
+	if t.job != nil {
+		t.cancel()
+		t.job.Wait()
+	}
+	for _, r := range t.restores {
+		r.feed.Close()
+	}
+	if t.phase == opening {
+		closeAll(t.found.stores)
+		return
+	}
+	var failed []error
+	if committed && t.phase == running {
+		for _, s := range t.Stores {
+			failed = append(failed, s.Checkpoint(w.cfg.Now()))
+		}
+	}
+	if err := errors.Join(append(failed, t.Operators.Close())...); err != nil {
+		w.log.Warn().Err(err).Stringer("task", t.ID).Msg("closing a task failed; the next start restores more of its stores")
+		w.cfg.Observer.Report(err)
+	}
+}
