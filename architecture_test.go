@@ -8,7 +8,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,49 +17,29 @@ import (
 
 const module = "github.com/leatlog/leat"
 
-// layer is a row of the table of packages in docs/architecture.md, which is the only place
-// where layers are declared.
-type layer struct {
-	number int
-	pure   bool
+// placement is where a package appears in layers.
+type placement struct {
+	entry
+	level int // the index in layers
 }
 
-// layers maps the packages of the table to their layers. A pattern like "examples/..." covers a
-// directory and everything below it.
-func layers(t *testing.T) map[string]layer {
-	t.Helper()
-	text, err := os.ReadFile("docs/architecture.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	table := map[string]layer{}
-	for _, row := range regexp.MustCompile(`(?m)^\| (\d+) \| (`+"`[^|]+`"+`) \| (pure)? ?\|`).FindAllStringSubmatch(string(text), -1) {
-		number, err := strconv.Atoi(row[1])
-		if err != nil {
-			t.Fatal(err)
-		}
-		for pkg := range strings.SplitSeq(row[2], ", ") {
-			pkg = strings.Trim(pkg, "`")
-			if _, twice := table[pkg]; twice {
-				t.Errorf("docs/architecture.md: package %s has two rows", pkg)
+// placementOf finds the entry that covers a package.
+func placementOf(pkg string) (placement, bool) {
+	for level, l := range layers {
+		for _, e := range l.entries {
+			if e.covers(pkg) {
+				return placement{e, level}, true
 			}
-			table[pkg] = layer{number, row[3] == "pure"}
 		}
 	}
-	return table
+	return placement{}, false
 }
 
-// layerOf returns the layer of a package and the entry of the table that covers it.
-func layerOf(table map[string]layer, pkg string) (layer, string) {
-	if l, ok := table[pkg]; ok {
-		return l, pkg
+func (e entry) covers(pkg string) bool {
+	if root, ok := strings.CutSuffix(e.path, "/..."); ok {
+		return strings.HasPrefix(pkg+"/", root+"/")
 	}
-	for entry, l := range table {
-		if root, ok := strings.CutSuffix(entry, "/..."); ok && strings.HasPrefix(pkg+"/", root+"/") {
-			return l, entry
-		}
-	}
-	return layer{}, ""
+	return e.path == pkg
 }
 
 // bannedImports and bannedCalls are what a pure package must not use.
@@ -157,36 +136,46 @@ func imports(f sourceFile) []string {
 }
 
 func TestPackageTableMatchesDisk(t *testing.T) {
-	table, used := layers(t), map[string]bool{}
+	onDisk := map[string]bool{}
 	for _, f := range sourceFiles(t) {
-		_, entry := layerOf(table, f.pkg)
-		if entry == "" {
-			t.Errorf("%s: add package %s to the table in docs/architecture.md", f.name, f.pkg)
+		place, ok := placementOf(f.pkg)
+		if !ok {
+			t.Errorf("%s: add package %s to layers_test.go", f.name, f.pkg)
+			continue
 		}
-		used[entry] = true
+		onDisk[place.path] = true
 	}
-	for entry := range table {
-		if !used[entry] {
-			t.Errorf("docs/architecture.md: remove %s from the table: there is no such package", entry)
+	listed := map[string]bool{}
+	for _, l := range layers {
+		for _, e := range l.entries {
+			if !onDisk[e.path] {
+				t.Errorf("layers_test.go: there is no package %s: remove it", e.path)
+			}
+			if listed[e.path] {
+				t.Errorf("layers_test.go: package %s is listed twice", e.path)
+			}
+			listed[e.path] = true
 		}
 	}
 }
 
 func TestPackagesImportLowerLayersOnly(t *testing.T) {
-	table, top := layers(t), 0
-	for _, l := range table {
-		top = max(top, l.number)
-	}
 	for _, f := range sourceFiles(t) {
-		own, _ := layerOf(table, f.pkg)
+		own, ok := placementOf(f.pkg)
+		if !ok {
+			continue // reported by TestPackageTableMatchesDisk
+		}
+		if own.level == len(layers)-1 {
+			continue // commands may share packages of their own
+		}
 		for _, p := range imports(f) {
 			imported, ours := strings.CutPrefix(p, module+"/")
 			if !ours {
 				continue
 			}
-			// The commands are in the top layer, and may share packages of their own.
-			if other, _ := layerOf(table, imported); other.number >= own.number && own.number != top {
-				t.Errorf("%s: layer %d imports %s of layer %d: import only lower layers", f.name, own.number, imported, other.number)
+			if other, ok := placementOf(imported); ok && other.level >= own.level {
+				t.Errorf("%s: layer %q imports %s from layer %q: import only lower layers, or reorder layers_test.go",
+					f.name, layers[own.level].name, imported, layers[other.level].name)
 			}
 		}
 	}
@@ -205,9 +194,8 @@ func TestLibrariesStayInTheirPackage(t *testing.T) {
 }
 
 func TestPurePackagesOnlyDecide(t *testing.T) {
-	table := layers(t)
 	for _, f := range sourceFiles(t) {
-		if l, _ := layerOf(table, f.pkg); !l.pure {
+		if place, _ := placementOf(f.pkg); !place.pure {
 			continue
 		}
 		for _, p := range imports(f) {

@@ -216,7 +216,7 @@ func TestPartitionScripts(t *testing.T) {
 }
 
 // TestPartitionIsPure checks the files of this package that must be as pure as a package that is marked so in
-// docs/architecture.md.
+// layers_test.go.
 func TestPartitionIsPure(t *testing.T) {
 	allowed := []string{"cmp", "math", "slices", "time", "github.com/twmb/franz-go/pkg/kerr", "github.com/leatlog/leat/internal/kafka/metadata",
 		"github.com/leatlog/leat/internal/mutant", "github.com/leatlog/leat/broker/internal/log/partition"}

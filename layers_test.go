@@ -1,0 +1,224 @@
+package main
+
+// layers lists every package of the repository, from the lowest layer to the highest. The tests in
+// architecture_test.go enforce two rules:
+//
+//   - A package imports only packages from lower layers. Only packages in the top layer may import each other.
+//   - A pure package starts no goroutine and uses no clock, randomness, file or socket. Its callers pass these in, so
+//     that the simulator can run the code that we ship.
+//
+// When you add a package, list it in any layer above everything that it imports, in alphabetical order. If no layer
+// fits, insert a new one. A layer's name only hints at its main packages. A path that ends in "/..." covers a directory
+// and everything below it.
+var layers = []layer{
+	{"foundations", []entry{
+		{"broker/filesystem", pure},
+		{"broker/internal/access/audit", impure},
+		{"broker/internal/timerqueue", pure},
+		{"broker/internal/workqueue", impure},
+		{"internal/engine/prop", pure},
+		{"internal/engine/shape", pure},
+		{"internal/kafka/balance", pure},
+		{"internal/kafka/exact", pure},
+		{"internal/kafka/health", pure},
+		{"internal/kafka/properties", impure},
+		{"internal/kafka/record", pure},
+		{"internal/kafka/scram", pure},
+		{"internal/metric", pure},
+		{"internal/mutant", impure},
+		{"internal/security/caller", impure},
+		{"internal/security/certs", impure},
+		{"internal/security/httpguard", impure},
+		{"internal/security/printable", pure},
+		{"internal/state/rowtable", pure},
+		{"internal/terminal", impure},
+		{"internal/testenv/await", impure},
+		{"internal/testenv/corpus", impure},
+		{"internal/testenv/procs", impure},
+		{"internal/testenv/slow", impure},
+		{"internal/testenv/thirdparty", impure},
+		{"internal/tool/backup", impure},
+		{"internal/tool/console/layered", pure},
+		{"state", pure},
+		{"stream/internal/liveness", impure},
+		{"stream/internal/pause", impure},
+		{"stream/internal/testhook", impure},
+		{"stream/report", pure},
+		{"topology/serde", pure},
+		{"topology/sink", pure},
+		{"topology/sketch", pure},
+	}},
+	{"formats and the plan", []entry{
+		{"broker/internal/log/vfs", impure},
+		{"internal/engine/plan", pure},
+		{"internal/engine/statekey", pure},
+		{"internal/kafka/avro", pure},
+		{"internal/kafka/logcheck", impure},
+		{"internal/kafka/metadata", pure},
+		{"internal/kafka/wire", impure},
+		{"internal/testenv/pgtest", impure},
+		{"stream/awslogin", impure},
+		{"stream/internal/coalesce", impure},
+		{"stream/tracing", impure},
+		{"topology/serde/fastjson", pure},
+		{"topology/sink/jsonl", impure},
+		{"topology/sink/postgres", impure},
+		{"topology/sink/sinktest", impure},
+	}},
+	{"storage and clients", []entry{
+		{"broker/internal/access/authorize", impure},
+		{"broker/internal/access/limit", impure},
+		{"broker/internal/cluster/controller", pure},
+		{"broker/internal/log/storage", impure},
+		{"internal/engine/assign", pure},
+		{"internal/engine/progress", pure},
+		{"internal/engine/slicing", pure},
+		{"internal/engine/symptom", pure},
+		{"internal/engine/watermark", pure},
+		{"internal/kafka/client", impure},
+		{"internal/kafka/schemas", impure},
+		{"internal/state/changelog", pure},
+		{"internal/testenv/storetest", impure},
+		{"internal/tool/console/decode", pure},
+		{"internal/tool/dump", impure},
+		{"state/badger", impure},
+		{"state/memory", pure},
+		{"stream/internal/budget", impure},
+		{"stream/internal/outage", impure},
+		{"stream/internal/spill", impure},
+		{"topology/internal/graph", pure},
+	}},
+	{"tasks and the quorum", []entry{
+		{"broker/internal/access/login", impure},
+		{"broker/internal/cluster/quorum", impure},
+		{"broker/internal/coordinator", impure},
+		{"broker/internal/log/partition", impure},
+		{"broker/internal/net/gossip", impure},
+		{"broker/internal/net/peer", impure},
+		{"internal/engine/plantopic", impure},
+		{"internal/engine/status", impure},
+		{"internal/engine/task", pure},
+		{"internal/tool/console/filter", pure},
+		{"state/statetest", impure},
+		{"topology/internal/pass", pure},
+		{"topology/internal/run", pure},
+		{"topology/serde/schema", impure},
+	}},
+	{"workers and request handlers", []entry{
+		{"broker/internal/coordinator/group", pure},
+		{"broker/internal/coordinator/txn", pure},
+		{"broker/internal/handler", impure},
+		{"broker/internal/log/replica", impure},
+		{"broker/internal/net/server", impure},
+		{"internal/engine/catalog", impure},
+		{"internal/engine/redrive", impure},
+		{"internal/engine/worker", pure},
+		{"internal/tool/inspect", impure},
+		{"stream/internal/included", impure},
+		{"stream/internal/keys", pure},
+		{"stream/internal/offline", impure},
+		{"stream/internal/poller", impure},
+		{"topology/internal/operator/stateless", pure},
+		{"topology/internal/run/timers", pure},
+	}},
+	{"typed stores and coordinator services", []entry{
+		{"broker/internal/coordinator/service", impure},
+		{"stream/internal/eventlog", impure},
+		{"topology/internal/run/stores", pure},
+	}},
+	{"table operators", []entry{
+		{"topology/internal/operator/aggregate", pure},
+		{"topology/internal/operator/tables", pure},
+		{"topology/internal/run/backlog", pure},
+	}},
+	{"window, join and custom operators", []entry{
+		{"topology/internal/operator/deferred", pure},
+		{"topology/internal/operator/join", pure},
+		{"topology/internal/operator/processor", pure},
+		{"topology/internal/operator/window", pure},
+	}},
+	{"the DSL and the node", []entry{
+		{"broker/internal/cluster/node", impure},
+		{"broker/internal/cluster/recovery", impure},
+		{"internal/engine/memcluster", pure},
+		{"stream/internal/intake", impure},
+		{"stream/internal/monitor", impure},
+		{"stream/internal/tail", impure},
+		{"topology", pure},
+	}},
+	{"the broker and an app's topics", []entry{
+		{"broker", impure},
+		{"internal/engine/schedule", impure},
+		{"internal/testenv/model", impure},
+		{"stream/internal/global", impure},
+		{"stream/internal/standby", impure},
+		{"stream/internal/topics", impure},
+		{"topology/debezium", impure},
+		{"topology/rollup", pure},
+	}},
+	{"an app's services", []entry{
+		{"broker/brokertest", impure},
+		{"internal/testenv/generate", impure},
+		{"internal/tool/console", impure},
+		{"stream/internal/query", impure},
+		{"stream/internal/replay", impure},
+		{"stream/internal/rescale", impure},
+		{"stream/internal/runner", impure},
+		{"stream/internal/savepoint", impure},
+		{"stream/internal/sinks", impure},
+	}},
+	{"group membership", []entry{
+		{"internal/testenv/moving", impure},
+		{"stream/internal/member", impure},
+	}},
+	{"the app", []entry{
+		{"stream", impure},
+	}},
+	{"libraries on top of the app", []entry{
+		{"stream/admin", impure},
+		{"stream/eventsource", impure},
+		{"stream/gokastream", impure},
+		{"stream/internal/follow", impure},
+		{"stream/metrics", impure},
+		{"stream/streamtest", impure},
+	}},
+	{"complete programs", []entry{
+		{"internal/testenv/bankcase", impure},
+		{"stream/personal", impure},
+		{"stream/program", impure},
+		{"stream/projection", impure},
+	}},
+	{"the simulator", []entry{
+		{"broker/internal/sim", impure},
+	}},
+	{"commands and system tests", []entry{
+		{".", impure},
+		{"benchmarks/...", impure},
+		{"broker/internal/chaos", impure},
+		{"broker/internal/sim/cmd", impure},
+		{"broker/internal/sim/internal/pool", impure},
+		{"broker/internal/sim/mutants", impure},
+		{"docs/...", impure},
+		{"examples/...", impure},
+		{"internal/tool/cli", impure},
+		{"internal/tool/rules", impure},
+		{"stream/internal/lives", impure},
+		{"stream/internal/longevity", impure},
+		{"stream/internal/tally", impure},
+	}},
+}
+
+type layer struct {
+	name    string
+	entries []entry
+}
+
+type entry struct {
+	path string
+	pure bool
+}
+
+const (
+	pure   = true
+	impure = false
+)
