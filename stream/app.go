@@ -52,8 +52,10 @@ func New(compiled *topology.Plan, cfg Config) (*App, error) {
 	if len(p.SubTopologies) == 0 {
 		return nil, errors.New("stream: the plan is empty: the topology reads no topic")
 	}
-	if err := p.CheckAtLeastOnce(); err != nil && cfg.Guarantee == AtLeastOnce {
-		return nil, fmt.Errorf("stream: Config.Guarantee is AtLeastOnce, but %w: remove Config.Guarantee to use ExactlyOnce", err)
+	if cfg.Guarantee == AtLeastOnce {
+		if err := p.CheckAtLeastOnce(); err != nil {
+			return nil, fmt.Errorf("stream: %w", err)
+		}
 	}
 	for _, s := range p.Schemas {
 		if s.NeedsRegistry() && (cfg.SchemaRegistry == nil || len(cfg.SchemaRegistry.URLs) == 0) {

@@ -169,7 +169,7 @@ func TestRestartGoesOnFromDisk(t *testing.T) {
 		app.stopped()
 		// The marker that ends the last transaction lies behind what is checkpointed, one
 		// for each partition; no record does.
-		if markers := int64(2); restored > markers || c.guarantee == stream.AtLeastOnce && restored != 0 {
+		if markers := int64(2); restored > markers {
 			t.Errorf("round %d: %d offsets were restored after a clean stop", round, restored)
 		}
 	}
@@ -268,7 +268,7 @@ func TestKillKeepsTheGuarantee(t *testing.T) {
 			if got.latest[w] < sent {
 				return false
 			}
-			if got.latest[w] > sent && c.guarantee == stream.ExactlyOnce {
+			if got.latest[w] > sent {
 				t.Fatalf("%q is counted %d times, not %d", w, got.latest[w], sent)
 			}
 		}
@@ -340,7 +340,7 @@ func TestConfigIsChecked(t *testing.T) {
 func TestExactlyOnceNeedsTransactions(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	if c.guarantee == stream.ExactlyOnce {
+	if _, err := c.client.TransactionVersion(t.Context()); err == nil {
 		t.Skip("the cluster has transactions")
 	}
 	in, out := c.topic("in", 1), c.topic("out", 1)

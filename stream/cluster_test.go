@@ -24,13 +24,11 @@ import (
 
 // cluster is a broker for a test, and names that no other test uses.
 type cluster struct {
-	t      *testing.T
-	addr   string
-	client *client.Client
-	prefix string
-	// guarantee is what the cluster can give.
-	guarantee stream.Guarantee
-	watched   bool // see newWatchedCluster
+	t       *testing.T
+	addr    string
+	client  *client.Client
+	prefix  string
+	watched bool // see newWatchedCluster
 }
 
 var prefixes atomic.Int64
@@ -57,7 +55,6 @@ func clusterAt(t *testing.T, addr string) *cluster {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.client.Close)
-	c.probe()
 	return c
 }
 
@@ -67,19 +64,6 @@ func newWatchedCluster(t *testing.T) *cluster {
 	c := newCluster(t)
 	c.watched = true
 	return c
-}
-
-// probe looks up what the cluster can give.
-func (c *cluster) probe() {
-	c.t.Helper()
-	switch _, err := c.client.TransactionVersion(c.t.Context()); {
-	case err == nil:
-		c.guarantee = stream.ExactlyOnce
-	case errors.Is(err, client.ErrNoTransactions):
-		c.guarantee = stream.AtLeastOnce
-	default:
-		c.t.Fatal(err)
-	}
 }
 
 // topic creates a topic and returns its full name. It has no retention, which would delete the old timestamps of tests.
@@ -196,7 +180,7 @@ func (c *cluster) start(p *topology.Plan, change func(*stream.Config)) *running 
 	cfg := stream.Config{
 		AppID: c.prefix + "app", Bootstrap: []string{c.addr}, Workers: 2, CommitInterval: 20 * time.Millisecond,
 		SessionTimeout: 6 * time.Second, ReplicationFactor: -1, Dialer: r.dial,
-		OnState: func(_, to stream.State) { r.states <- to }, Guarantee: c.guarantee,
+		OnState: func(_, to stream.State) { r.states <- to },
 	}
 	var warnings syncBuffer
 	cfg.Logger = zerolog.New(&warnings).Level(zerolog.WarnLevel).With().Timestamp().Logger()

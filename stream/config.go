@@ -40,8 +40,7 @@ const (
 	// The cluster must support transactions.
 	ExactlyOnce Guarantee = iota
 	// AtLeastOnce is for clusters without transactions. After a crash, the app processes some records again and writes
-	// their output twice, and a count can include them twice. A process that was suspended is not fenced.
-	// [New] refuses it for operators that could lose results, such as windows, joins of streams and processors with stores.
+	// their output twice. It is only for topologies without state: [New] refuses it if any operator has a store.
 	AtLeastOnce
 )
 

@@ -452,47 +452,45 @@ func TestDamageInTheCommitBeforeTasksMove(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
-	for _, guarantee := range []stream.Guarantee{stream.AtLeastOnce, c.guarantee} {
-		c.prefix += "x-"
-		in, out := c.topic("lines", 4), c.topic("counts", 4)
-		var processed atomic.Int64
-		top := topology.New()
-		text := top.From(topology.NewTopic(in, serde.String, serde.String)).MapValues(func(v string) string {
-			processed.Add(1)
-			return v
-		})
-		text.GroupByKey().Count("by-key").To(topology.NewTopic(out, serde.String, serde.Int64))
-		p, err := top.Build()
-		if err != nil {
-			t.Fatal(err)
-		}
-		var armed atomic.Bool
-		first := c.start(p, func(cfg *stream.Config) {
-			cfg.Stores = damagedOnce{memory.New(), &armed}
-			cfg.Guarantee, cfg.CommitInterval, cfg.TransactionTimeout = guarantee, never/2, never // the first commit is that of the move
-		})
-		first.reach(stream.Running)
-		c.produce(in, lines("wN", 100)...)
-		eventually(t, func() error {
-			if n := processed.Load(); n < 100 {
-				return fmt.Errorf("%d records are processed", n)
-			}
-			return nil
-		})
-		armed.Store(true)
-		second := c.start(p, func(cfg *stream.Config) { cfg.Guarantee = guarantee })
-		awaitTasks(t, second, 2)
-		awaitTasks(t, first, 2)
-		first.stopped()
-		c.produce(in, lines("wN", 100)...)
-		got, keys := newCounts(), []string{}
-		for i := range 100 {
-			keys = append(keys, fmt.Sprint("k", i))
-		}
-		got.reach(c.reader(out), 2, keys...)
-		if armed.Load() {
-			t.Error("no store was found damaged")
-		}
-		second.stopped()
+	in, out := c.topic("lines", 4), c.topic("counts", 4)
+	var processed atomic.Int64
+	top := topology.New()
+	text := top.From(topology.NewTopic(in, serde.String, serde.String)).MapValues(func(v string) string {
+		processed.Add(1)
+		return v
+	})
+	text.GroupByKey().Count("by-key").To(topology.NewTopic(out, serde.String, serde.Int64))
+	p, err := top.Build()
+	if err != nil {
+		t.Fatal(err)
 	}
+	var armed atomic.Bool
+	first := c.start(p, func(cfg *stream.Config) {
+		cfg.Stores = damagedOnce{memory.New(), &armed}
+		cfg.CommitInterval = never / 2 // the first commit is that of the move
+		cfg.TransactionTimeout = never
+	})
+	first.reach(stream.Running)
+	c.produce(in, lines("wN", 100)...)
+	eventually(t, func() error {
+		if n := processed.Load(); n < 100 {
+			return fmt.Errorf("%d records are processed", n)
+		}
+		return nil
+	})
+	armed.Store(true)
+	second := c.start(p, nil)
+	awaitTasks(t, second, 2)
+	awaitTasks(t, first, 2)
+	first.stopped()
+	c.produce(in, lines("wN", 100)...)
+	got, keys := newCounts(), []string{}
+	for i := range 100 {
+		keys = append(keys, fmt.Sprint("k", i))
+	}
+	got.reach(c.reader(out), 2, keys...)
+	if armed.Load() {
+		t.Error("no store was found damaged")
+	}
+	second.stopped()
 }

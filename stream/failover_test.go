@@ -34,9 +34,6 @@ func newFailover(t *testing.T) *failover {
 		t.Skip("it runs processes")
 	}
 	c := newCluster(t)
-	if c.guarantee != stream.ExactlyOnce {
-		t.Skip("the cluster has no transactions")
-	}
 	k := newKilling(t, c, 1)
 	return &failover{k, k.startFeeding(t)}
 }

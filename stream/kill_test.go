@@ -212,9 +212,6 @@ func TestKilledAtEveryStepOfACommit(t *testing.T) {
 		t.Skip("it runs processes")
 	}
 	c := newCluster(t)
-	if c.guarantee != stream.ExactlyOnce {
-		t.Skip("the cluster has no transactions")
-	}
 	rounds, seed := slow.Size(1, 4), uint64(1)
 	if s := os.Getenv("LEAT_KILLS"); s != "" {
 		rounds, _ = strconv.Atoi(s)

@@ -217,9 +217,6 @@ func TestRebalanceStorm(t *testing.T) {
 		slow.Test(t)
 	}
 	c := newCluster(t)
-	if c.guarantee != stream.ExactlyOnce {
-		t.Skip("the cluster has no transactions")
-	}
 	k := newKilling(t, c, 7)
 	p := copyAndCount(t, k.in, k.copied, k.counts)
 	stopFeeding := k.startFeeding(t)

@@ -119,7 +119,6 @@ func newOutageCluster(t *testing.T) (*brokertest.Broker, *cluster) {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.client.Close)
-	c.probe()
 	return b, c
 }
 
@@ -187,7 +186,6 @@ func TestAppOnACluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.client.Close)
-	c.probe()
 	in, out := c.topic("lines", 2), c.topic("counts", 1)
 	app := c.start(wordCount(t, in, out), func(cfg *stream.Config) { cfg.Bootstrap = nodes.Addrs() })
 	r, got := c.reader(out), newCounts()

@@ -142,7 +142,7 @@ func (a *App) clusterWentBack(p client.Partition, seen, end int64) {
 
 func (a *App) newTopics(c *client.Client, snapshots *poller.Poller) *topics.Manager {
 	return topics.New(topics.Config{
-		App: a.cfg.AppID, Plan: a.plan, Client: c, Poller: snapshots, Monitor: a.monitor, ExactlyOnce: a.cfg.Guarantee == ExactlyOnce,
+		App: a.cfg.AppID, Plan: a.plan, Client: c, Poller: snapshots, Monitor: a.monitor,
 		Now: a.cfg.tuning.Now, ReplicationFactor: a.cfg.ReplicationFactor, AcceptIncompatiblePlan: a.cfg.AcceptIncompatiblePlan, Drain: a.cfg.Drain,
 		DropFields: a.cfg.DropFields, DropStores: a.cfg.DropStores, StateDir: a.cfg.StateDir, AcceptLostRecords: a.cfg.AcceptLostRecords,
 	})
@@ -155,7 +155,8 @@ func (a *App) checkTransactions(ctx context.Context, c *client.Client) error {
 	}
 	version, err := c.TransactionVersion(ctx)
 	if errors.Is(err, client.ErrNoTransactions) {
-		return fmt.Errorf("Config.Guarantee is ExactlyOnce, which needs transactions: %w at %v: set Guarantee to AtLeastOnce, or use a cluster that supports them",
+		return fmt.Errorf("Config.Guarantee is ExactlyOnce, which needs transactions: %w at %v: "+
+			"use a cluster that supports them, or set Guarantee to AtLeastOnce if the topology has no state",
 			err, a.cfg.Bootstrap)
 	}
 	a.monitor.Log.Debug().Int16("transaction_version", version).Msg("commits are transactions")
@@ -184,7 +185,7 @@ func (a *App) openBackends(p *process) error {
 // createParts creates the parts that need the topics and the backends.
 func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	cfg, m := &a.cfg, a.monitor
-	// Aborted records are never input. Changelogs can have some even with AtLeastOnce, if the guarantee was another one before.
+	// Aborted records are never input.
 	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
 	engine := a.workerConfig(p)
 	damages, stopWatching := p.topics.WatchDamages()

@@ -125,9 +125,6 @@ func TestInputIsRecreatedUnderLoad(t *testing.T) {
 		t.Run(guarantee.String(), func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t)
-			if guarantee < c.guarantee {
-				t.Skip("the cluster has no transactions")
-			}
 			in, out := c.topic("in", 1), c.topic("out", 1)
 			top := topology.New()
 			delayed := top.From(topology.NewTopic(in, serde.String, serde.String)).MapValues(func(v string) string {
@@ -206,9 +203,6 @@ func TestRecreatedInputIsReported(t *testing.T) {
 func TestRecreatedInputHasNoForgottenOffsets(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	if c.guarantee != stream.ExactlyOnce {
-		t.Skip("without transactions, the app does not look for forgotten offsets")
-	}
 	in, out, top := c.topic("in", 1), c.topic("out", 1), topology.New()
 	top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey().Reduce("all", func(a, b string) string { return a + b }).
 		Stream().To(topology.NewTopic(out, serde.String, serde.String))

@@ -42,9 +42,6 @@ func (c *cluster) redrive(topic string, letters int64) *admin.RedriveReport {
 func TestRedriveOfCallsRetriesAndSinks(t *testing.T) {
 	t.Parallel()
 	c := newWatchedCluster(t)
-	if c.guarantee != stream.ExactlyOnce {
-		t.Skip("without transactions records may come twice")
-	}
 	in, dead := c.topic("in", 2), c.topic("dead", 2)
 	var mended atomic.Bool
 	var rejected [2]atomic.Bool // by partition: its last batch had only the bad record

@@ -124,9 +124,6 @@ func testRedrive(t *testing.T, repartition bool) {
 func TestRedriveThatFails(t *testing.T) {
 	t.Parallel()
 	c := newWatchedCluster(t)
-	if c.guarantee != stream.ExactlyOnce {
-		t.Skip("without transactions letters may come twice")
-	}
 	in, dead := c.topic("orders", 1), c.topic("dead", 1)
 	cfg := stream.Config{AppID: c.prefix + "app", Bootstrap: []string{c.addr}}
 	for i, partition := range []string{"0", "0", "0", "1"} {

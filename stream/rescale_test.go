@@ -37,7 +37,7 @@ func TestQueryWaitsForInheritedRecords(t *testing.T) {
 	}).ToTable("table")
 	built, err := top.Build()
 	must(err)
-	config := stream.Config{AppID: c.prefix + "app", Bootstrap: []string{c.addr}, Guarantee: c.guarantee}
+	config := stream.Config{AppID: c.prefix + "app", Bootstrap: []string{c.addr}}
 	oneWorker := func(cfg *stream.Config) { cfg.Workers = 1 }
 
 	c.produce(in, plan.Record{Timestamp: 1, Key: []byte(key), Value: []byte("old")})

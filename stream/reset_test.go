@@ -127,9 +127,6 @@ func interruptReset(t *testing.T, cfg stream.Config, options admin.ResetOptions,
 func TestForgottenOffsetsEndTheApp(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	if c.guarantee != stream.ExactlyOnce {
-		t.Skip("without transactions state may be ahead of the offsets")
-	}
 	in, out := c.topic("lines", 1), c.topic("counts", 1)
 	app := c.start(wordCount(t, in, out), nil)
 	c.produce(in, lines("wN", 100)...)

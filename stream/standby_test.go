@@ -130,10 +130,8 @@ func TestStandbysTakeOver(t *testing.T) {
 			t.Fatalf("d%d is counted %d times", i, n)
 		}
 	}
-	if c.guarantee == stream.ExactlyOnce {
-		c.produce(in, lines("wN", 10)...)
-		got.reach(r, sent+1, tenWords...)
-	}
+	c.produce(in, lines("wN", 10)...)
+	got.reach(r, sent+1, tenWords...)
 }
 
 // A process that comes empty-handed gets no task whose state it would have to restore: it

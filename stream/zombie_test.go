@@ -10,7 +10,6 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
-	"github.com/leatlog/leat/stream"
 )
 
 // An app of two processes, of which in each round one stops at one of killPoints, as a
@@ -27,9 +26,6 @@ func TestZombiesWakeInACommit(t *testing.T) {
 		slow.Test(t)
 	}
 	c := newCluster(t)
-	if c.guarantee != stream.ExactlyOnce {
-		t.Skip("the cluster has no transactions")
-	}
 	rounds, seed := 2, uint64(1)
 	if s := os.Getenv("LEAT_ZOMBIES"); s != "" {
 		rounds, _ = strconv.Atoi(s)

@@ -177,7 +177,7 @@ func (s flow) aggregation(name string, a traits, aggregates run.Format, o *optio
 		Name: name, Kind: kind, Types: rows.types(), Layout: valueRows, Routing: routedBy(stores.TableOwner(state.KeyValue), rows.key),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Rows, Order: order, State: prop.FromInputs, Past: prop.AllPast,
-			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.AnyGuarantee,
+			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls,
 		},
 	}, o, state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
 	if a.ready {
@@ -261,7 +261,7 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 	sliced := n.Mergeable && o.onClose && w.kind != sessionWindows && w.advance < w.size
 	n.Mergeable = n.Mergeable && w.kind == timeWindows // the bounds of other windows depend on each record
 	n.Behind, n.Expires = timing.Behind, timing.Expires
-	n.Past, n.Time, n.Needs = prop.InWindows, prop.Watermark, prop.Transactions
+	n.Past, n.Time = prop.InWindows, prop.Watermark
 	n.Windows, n.Detail = w.plan(o.onClose), w.String()+", emits on update"
 	if o.onClose {
 		n.Holds, n.Detail = prop.HoldsWindows, w.String()+", emits on close"

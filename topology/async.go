@@ -44,7 +44,7 @@ func (s *Stream[K, V]) MapValuesAsync[R any](name string, f func(context.Context
 		Detail: fmt.Sprintf("concurrency %d, timeout %v", o.concurrency, o.callTimeout),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.OneEach, Order: prop.AnyOrder, State: prop.Queue, Past: prop.NoPast,
-			Holds: prop.HoldsCalls, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.ForAnswers, Needs: prop.Transactions,
+			Holds: prop.HoldsCalls, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.ForAnswers,
 		},
 	}, o, in.backlogStore("sequence"))
 	t.needs(f != nil, name, "map-values-async")

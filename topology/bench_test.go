@@ -262,6 +262,5 @@ func BenchmarkVersionedJoin(b *testing.B) {
 }
 
 func (*benchContext) Interrupted() bool                 { return false }
-func (*benchContext) AtLeastOnce() bool                 { return false }
 func (*benchContext) Isolating() bool                   { return false }
 func (*benchContext) RowSize(string, []byte) (int, int) { return 0, 0 }

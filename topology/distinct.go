@@ -40,7 +40,7 @@ func (s flow) distinct(name string, within time.Duration, o *options) *operator 
 		Detail: fmt.Sprintf("within %v", within), Windows: &plan.Windows{Kind: "tumbling", SizeMS: within.Milliseconds()},
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.OwnResults,
-			Holds: prop.HoldsNothing, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+			Holds: prop.HoldsNothing, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls,
 		},
 	}, o, state.Spec{Kind: state.Window, WindowSize: within, Retention: run.Total(within, within), KeyFormat: s.key.Name(), ValueFormat: "seen"})
 }

@@ -210,7 +210,6 @@ func (f *fakeTask) Progress() plan.Progress                 { return f.d.progres
 func (f *fakeTask) Changed()                                { f.changed = true }
 func (f *fakeTask) CacheBytes() int                         { return f.d.cacheBytes }
 func (f *fakeTask) Interrupted() bool                       { return f.d.interrupted }
-func (f *fakeTask) AtLeastOnce() bool                       { return false }
 func (f *fakeTask) Isolating() bool                         { return f.d.isolating }
 func (f *fakeTask) Attempts(bool) int                       { return f.d.attempts }
 func (f *fakeTask) RowSize(_ string, row []byte) (int, int) { return len(row), f.d.rowLimit }

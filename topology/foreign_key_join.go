@@ -58,7 +58,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 		return n
 	}
 	step := graph.PlainTables
-	step.Keys, step.Emits, step.Past, step.Needs = prop.ByKeyNewKeys, prop.Changes, prop.AllPast, prop.Transactions
+	step.Keys, step.Emits, step.Past = prop.ByKeyNewKeys, prop.Changes, prop.AllPast
 	foreignKeys := stores.KeyType("foreign keys", b.key)
 	leftRows := append(a.types(), foreignKeys)
 

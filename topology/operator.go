@@ -180,9 +180,6 @@ func (s flow) stateful(n graph.Node, o *options, store state.Spec) *operator {
 func (t *Topology) withStore(n graph.Node, o *options, store state.Spec) graph.Node {
 	store.Name, store.InMemory, store.Topic = n.Name, o.inMemory, o.permanent
 	n.Durable, n.Store = true, &store
-	if store.Kind != state.KeyValue { // it has more than the current value of each key
-		n.Needs = prop.Transactions
-	}
 	t.setFormerName(&n, o)
 	t.setTTL(&n, o)
 	return n

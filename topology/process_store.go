@@ -47,7 +47,7 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 // processorStoreProperties are those of a store that processors use.
 var processorStoreProperties = prop.Properties{
 	Role: prop.Store, Keys: prop.SameKeys, Emits: prop.Records, Order: prop.AnyOrder, State: prop.FromProcessors, Past: prop.AllPast,
-	Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+	Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls,
 }
 
 // processorStoreNode returns the node of a store that processors use.

@@ -41,7 +41,7 @@ var (
 	filterNode = pureStep("filter", prop.SameKeys, prop.Subset)
 	peekNode   = graph.Node{Kind: "peek", Properties: prop.Properties{
 		Role: prop.Step, Keys: prop.SameKeys, Emits: prop.OneEach, Order: prop.AnyOrder, State: prop.Stateless, Past: prop.NoPast,
-		Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.ForEffects, Needs: prop.AnyGuarantee,
+		Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.ForEffects,
 	}}
 )
 

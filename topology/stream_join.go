@@ -117,7 +117,7 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 		Windows: &plan.Windows{Kind: plan.JoinWindows, BeforeMS: spec.Before, AfterMS: spec.After, GraceMS: spec.Grace, OnClose: spec.OnlyA != nil},
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.InWindows,
-			Holds: holds, Time: follows, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+			Holds: holds, Time: follows, Clock: prop.NoClock, Calls: prop.NoCalls,
 		},
 	}, o, state.Spec{
 		Kind: state.Window, WindowSize: bucket, Retention: run.Total(bucket, max(within.before, 0), max(within.after, 0), within.grace),

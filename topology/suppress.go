@@ -124,7 +124,7 @@ func (t table) suppress(name string, rule Suppression, o *options) (*operator, f
 		Name: name, Kind: "suppress", Types: s.types(), Routing: routedBy(window.SuppressionOwner, s.key), Detail: rule.String(), Wait: rule.limit,
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.Rows, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.NoPast,
-			Holds: prop.HoldsUpdates, Time: prop.EventTimers, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+			Holds: prop.HoldsUpdates, Time: prop.EventTimers, Clock: prop.NoClock, Calls: prop.NoCalls,
 		},
 	}, o, state.Spec{KeyFormat: s.key.Name(), ValueFormat: "suppressed(" + s.value.Name() + ")"})
 	return op, s

@@ -49,7 +49,7 @@ func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o 
 		Types: append(storedTypes(s.key, value), stores.KeyType("groups", out.key)), Routing: routedBy(stores.TableOwner(state.KeyValue), s.key),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKeyNewKeys, Emits: prop.Changes, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.AllPast,
-			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls,
 		},
 	}, o, state.Spec{KeyFormat: s.key.Name(), ValueFormat: spec.Format()})
 	rows.Name, rows.Durable = s.t.defaultName(name+".rows"), false

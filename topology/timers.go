@@ -144,7 +144,7 @@ func (s flow) delay(name string, wall, given bool, o *options) (*operator, flow)
 		Name: name, Kind: "delay", Types: s.types(), Routing: routedBy(deferred.DelayOwner, s.key), Detail: clockText(wall),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.Queue, Past: prop.AllPast,
-			Holds: prop.HoldsRecords, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+			Holds: prop.HoldsRecords, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls,
 		},
 	}, o, scheduleStore("delayed", wall, s.key, s.value))
 	addTimers(&op.node, wall)

@@ -31,7 +31,7 @@ func (s *Stream[K, V]) JoinTableWithin[T, R any](name string, table *Table[K, T]
 		Name: name, Kind: "join-table-within", Types: in.types(), Routing: routedBy(timers.IndexOwner, in.key), Detail: fmt.Sprintf("waits %v", wait), Wait: wait,
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.Queue, Past: prop.NoPast,
-			Holds: prop.HoldsUnmatched, Time: prop.TaskTime, Clock: prop.ClockWhenIdle, Calls: prop.NoCalls, Needs: prop.Transactions,
+			Holds: prop.HoldsUnmatched, Time: prop.TaskTime, Clock: prop.ClockWhenIdle, Calls: prop.NoCalls,
 		},
 	}, o, in.backlogStore("queues"))
 	in.t.needs(f != nil, name, "join-table-within")

@@ -207,7 +207,6 @@ func (t *task) Progress() plan.Progress           { return plan.Progress{} }
 func (t *task) Changed()                          {}
 func (t *task) CacheBytes() int                   { return t.run.cacheBytes }
 func (t *task) Interrupted() bool                 { return false }
-func (t *task) AtLeastOnce() bool                 { return false }
 func (t *task) Isolating() bool                   { return false }
 func (t *task) Attempts(bool) int                 { return 0 }
 func (t *task) RowSize(string, []byte) (int, int) { return 0, 0 }

@@ -32,6 +32,11 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 	if err != nil {
 		return nil, err
 	}
+	if cfg.Guarantee == stream.AtLeastOnce {
+		if err := physical.CheckAtLeastOnce(); err != nil {
+			return nil, fmt.Errorf("stream: %w", err)
+		}
+	}
 	c, err := connect(cfg)
 	if err != nil {
 		return nil, err
@@ -41,8 +46,8 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 	if err = c.Ping(ctx); err == nil {
 		compared, err = topics.New(topics.Config{
 			App: cfg.AppID, Plan: redrive.WithSources(physical, cfg.AppID), Client: c, Monitor: m, Now: time.Now,
-			ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1),
-			DropFields: cfg.DropFields, DropStores: cfg.DropStores,
+			ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1),
+			DropFields:        cfg.DropFields, DropStores: cfg.DropStores,
 			AcceptLostRecords: cfg.AcceptLostRecords,
 		}).Compare(ctx)
 	}

@@ -54,6 +54,11 @@ func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options R
 	if options.Partitions < 1 {
 		return nil, fmt.Errorf("stream: RescaleOptions.Partitions is %d: give the number of partitions that the app will have", options.Partitions)
 	}
+	if cfg.Guarantee == stream.AtLeastOnce {
+		if err := plan.Open(p).CheckAtLeastOnce(); err != nil {
+			return nil, fmt.Errorf("stream: %w", err)
+		}
+	}
 	c, err := connect(cfg)
 	if err != nil {
 		return nil, err

@@ -269,12 +269,14 @@ func (d *Driver) Crash() {
 	}
 }
 
-// CrashInCommit is [Driver.Crash] during a commit, after the tasks have written their output and changelogs but before they commit
-// their offsets. The tasks then process the records since the last commit again, as can happen with at-least-once. The
-// driver runs without transactions from then on. The test fails if an app would refuse stream.AtLeastOnce for the topology.
+// CrashInCommit is [Driver.Crash] during a commit, after the tasks have written their output but before they commit their
+// offsets. The tasks then process the records since the last commit again, as can happen with stream.AtLeastOnce. The driver
+// runs without transactions from then on. Like that guarantee, CrashInCommit is only for topologies without state.
 func (d *Driver) CrashInCommit() {
 	d.t.Helper()
-	d.must(d.plan.CheckAtLeastOnce())
+	if d.plan.CheckAtLeastOnce() != nil {
+		d.t.Fatal("streamtest: the topology has state, so its commits are transactions and can't be half done: use Crash instead of CrashInCommit")
+	}
 	d.atLeastOnce = true
 	for _, h := range d.hosts {
 		d.must(h.CrashInCommit())

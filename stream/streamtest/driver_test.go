@@ -94,12 +94,15 @@ func TestCrashDropsWhatIsNotCommitted(t *testing.T) {
 }
 
 func TestCrashInCommitRepeatsRecords(t *testing.T) {
-	d := streamtest.New(t, wordCount(), streamtest.ManualCommit())
-	in, out := d.Input(lines), d.Output(counts)
-	in.Send("a", "x", at(1))
+	words := topology.NewTopic("words", serde.String, serde.String)
+	top := topology.New()
+	top.From(lines).FlatMapValues(strings.Fields).Repartition("spread").To(words)
+	d := streamtest.New(t, top, streamtest.ManualCommit())
+	out := d.Output(words)
+	d.Input(lines).Send("a", "x", at(1))
 	d.CrashInCommit() // the word is in the repartition topic, its line is not committed
 	d.Commit()
-	expect(t, out.ReadStrings(), "x: 1 @ 2026-01-01T00:00:01Z", "x: 2 @ 2026-01-01T00:00:01Z")
+	expect(t, out.ReadStrings(), "a: x @ 2026-01-01T00:00:01Z", "a: x @ 2026-01-01T00:00:01Z")
 }
 
 // perMinute counts lines by key and minute, and reports each minute once.

@@ -43,7 +43,7 @@ func Aggregate(samples *topology.Stream[string, Batch], name string, config Conf
 	const format = "rollup-2"
 	stage := prop.Properties{
 		Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.FromInputs, Past: prop.AllPast,
-		Holds: prop.HoldsSamples, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+		Holds: prop.HoldsSamples, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls,
 	}
 	cells := topology.Extend(samples, run.Extension[string, Batch, []byte]{
 		Name: name + "-series", Detail: "aggregates within the partition", Format: format,

@@ -23,16 +23,20 @@ type pendingRecord struct {
 }
 
 func (p *producer) Output(topic string) worker.Output { return output{p, topic} }
-func (p *producer) Send()                             {}
 func (p *producer) Defer(bool)                        {}
+
+// Send makes the records visible, unless they belong to a transaction.
+func (p *producer) Send() {
+	if !p.host.transactions {
+		p.write()
+	}
+}
 
 func (p *producer) Flush(context.Context) error {
 	if err := p.host.fault("flush"); err != nil {
 		return err
 	}
-	if !p.host.transactions {
-		p.write()
-	}
+	p.Send()
 	return nil
 }
 

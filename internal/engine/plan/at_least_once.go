@@ -3,32 +3,27 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
-
-	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// CheckAtLeastOnce returns an error if the plan has operators that need transactions.
+// CheckAtLeastOnce returns an error if the plan has a store, because stores need transactions.
 //
-// Without transactions, a crash during a commit can leave any part of that commit in the changelogs and the output topics. The
-// task then processes the records of the commit again. A count survives that, although it may count them twice. A timer does not:
-// it has several rows, of which the changelog may have only some, and then it would never fire. The same goes for every operator
-// whose store decides what it still has to emit.
+// Only transactions fence a process. Suppose that a process is suspended just before it writes the count 5, and its
+// successor counts on to 90. When the first process resumes, it appends 5 to the changelog, and the next restore loses
+// 85 records. Global tables are safe, because the app only reads their topics.
 func (p *Physical) CheckAtLeastOnce() error {
 	var names []string
-	for _, s := range p.SubTopologies {
-		for _, o := range s.Operators {
-			if o.Needs == prop.Transactions {
-				names = append(names, fmt.Sprintf("%q (%s)", o.Name, o.description()))
-			}
+	for _, sub := range p.SubTopologies {
+		for _, store := range sub.Stores {
+			names = append(names, strconv.Quote(store.Name))
 		}
 	}
 	if len(names) == 0 {
 		return nil
 	}
 	slices.Sort(names)
-	return fmt.Errorf("the topology needs transactions, because a crash during a commit could lose the results of %s", strings.Join(names, ", "))
+	return fmt.Errorf("Config.Guarantee is AtLeastOnce, but the topology keeps state in %s, and state needs transactions: "+
+		"remove Config.Guarantee to use ExactlyOnce, which works on Leat and on Apache Kafka 2.5 or newer",
+		strings.Join(names, ", "))
 }
-
-// description returns the kind of the operator and its settings.
-func (o *Operator) description() string { return strings.TrimSuffix(o.KindLabel+", "+o.Detail, ", ") }

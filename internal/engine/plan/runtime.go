@@ -66,8 +66,6 @@ type Context interface {
 	Marks(n int) []int64
 	// Commits returns the number of completed commits of the task, over all its runs.
 	Commits() int64
-	// AtLeastOnce reports whether the task commits without transactions, see [Physical.CheckAtLeastOnce].
-	AtLeastOnce() bool
 	// WallTime returns the current time.
 	WallTime() int64
 	// Progress returns how far the app has processed the input that leads to the task. It is measured only

@@ -22,12 +22,11 @@ type Properties struct {
 	Time  Time  `json:"time"`
 	Clock Clock `json:"clock"`
 	Calls Calls `json:"calls"`
-	Needs Needs `json:"needs"`
 }
 
 // Pure returns the properties of an operator whose results depend only on the current record, and which emits them at once.
 func Pure(role Role, keys Keys, emits Emits) Properties {
-	return Properties{role, keys, emits, AnyOrder, Stateless, NoPast, HoldsNothing, Timeless, NoClock, NoCalls, AnyGuarantee}
+	return Properties{role, keys, emits, AnyOrder, Stateless, NoPast, HoldsNothing, Timeless, NoClock, NoCalls}
 }
 
 // Missing returns the names of the properties that are not declared.
@@ -172,14 +171,4 @@ const (
 	ForEffects   Calls = "effects" // it calls the outside, but its results do not depend on that
 	ForAnswers   Calls = "answers" // its results have the answers of calls
 	GlobalLookup Calls = "global"  // it looks up a global table, which follows its topic independently of event time
-)
-
-// Needs says whether an operator can run without transactions. Then a crash can leave any part of a commit in its changelog, and
-// the task processes the records of that commit again.
-type Needs string
-
-// The needs.
-const (
-	AnyGuarantee Needs = "none"         // it loses nothing, because its store has at most the current value of each key
-	Transactions Needs = "transactions" // its store can decide what it still has to emit, so it could lose results
 )

@@ -79,7 +79,7 @@ func (p *process) start() {
 	for _, k := range p.workers {
 		k.dropped, k.started = nil, nil
 		k.Host = p.NewHost(&worker.Config{
-			App: p.app.id, Plan: p.app.plan, ExactlyOnce: true, Topics: p, Observer: &k.observer, Globals: p.globals.Readers,
+			App: p.app.id, Plan: p.app.plan, ExactlyOnce: !w.opts.AtLeastOnce, Topics: p, Observer: &k.observer, Globals: p.globals.Readers,
 			CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never,
 			Sparing: w.sparing, Alignment: alignment, Drain: p.Drain,
 			Deployment:  func() *plan.Deployment { return p.Deployment },
@@ -139,6 +139,9 @@ func (p *process) poll(late bool) {
 // Crash discards all that the process of the worker has not committed, and starts it again.
 func (k *Worker) Crash() {
 	k.world.crashes++
+	if k.world.opts.AtLeastOnce && k.world.oneIn(2) {
+		k.world.fail(k.CrashInCommit())
+	}
 	k.process.stop()
 	k.process.start()
 }
@@ -187,6 +190,9 @@ func (k *Worker) act() {
 			k.RunCall(w.random.IntN(k.Calls()))
 		}
 		worked = k.step()
+	}
+	if w.opts.AtLeastOnce && w.oneIn(2) {
+		k.Idle() // sends the output so far
 	}
 	if w.oneIn(w.commitOdds) {
 		k.commit()

@@ -73,6 +73,8 @@ type Options struct {
 	Former *plan.Physical
 	// Drain lets the first app drain at some moment, and then start again.
 	Drain bool
+	// AtLeastOnce runs the apps without transactions. Output becomes visible before its commit, and a crash can interrupt a commit.
+	AtLeastOnce bool
 }
 
 // AppID returns the id of an app: 0 is the plan of [Run], and 1 the first of Options.Chain.

@@ -134,8 +134,6 @@ func (c taskContext) StreamTime() int64 { return c.t.streamTime }
 // Commits implements plan.Context.
 func (c taskContext) Commits() int64 { return c.t.commits }
 
-func (c taskContext) AtLeastOnce() bool { return c.t.cfg.AtLeastOnce }
-
 // WallTime implements plan.Context.
 func (c taskContext) WallTime() int64 { return c.t.cfg.WallTime() }
 

@@ -54,8 +54,6 @@ type Config struct {
 	Outputs []Output
 	// Stores has one store for each of Sub.Stores, in their order. The task closes them.
 	Stores []Store
-	// AtLeastOnce is set if the owner commits without transactions.
-	AtLeastOnce bool
 	// Deployment describes the deploys of the app. It can be nil.
 	Deployment *plan.Deployment
 	// Drain is set if the app drains. The task then processes its inputs only up to [plan.Progress.Horizon].

@@ -100,7 +100,7 @@ func (w *Worker) flush(t *Task) error {
 // publish commits the output and the offsets.
 func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partition]client.Offset, error) {
 	w.failpoint("before produce")
-	if err := w.produce(ctx, tasks); err != nil {
+	if err := w.producer.Flush(ctx); err != nil {
 		return nil, err
 	}
 	w.failpoint("after produce")
@@ -125,21 +125,6 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 	}
 	w.failpoint("after end")
 	return offsets, nil
-}
-
-// produce waits until the cluster has all records of a commit.
-func (w *Worker) produce(ctx context.Context, tasks []*Task) error {
-	for {
-		err := w.producer.Flush(ctx)
-		if err != nil || !slices.ContainsFunc(tasks, func(t *Task) bool { return len(t.withheld) > 0 }) {
-			return err
-		}
-		for _, t := range tasks {
-			if err := t.appendWithheld(); err != nil {
-				return t.blame(err)
-			}
-		}
-	}
 }
 
 // apply applies a commit to the stores.

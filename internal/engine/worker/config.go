@@ -18,7 +18,7 @@ import (
 type Config struct {
 	App  string
 	Plan *plan.Physical
-	// ExactlyOnce reports whether the producers use transactions.
+	// ExactlyOnce reports whether the producers use transactions. It must be set if the plan has stores.
 	ExactlyOnce bool
 	// These have the meaning of the fields of stream.Config with the same names, but no defaults.
 	CommitInterval, TransactionTimeout, CheckpointInterval time.Duration

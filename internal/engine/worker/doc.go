@@ -44,12 +44,6 @@
 //  4. It ends the transaction. This is the moment at which everything takes effect.
 //  5. The stores apply the writes that they have kept in memory since the last commit.
 //
-// Without transactions, step 3 commits the offsets directly and there is no step 4. A crash can then leave any part of a commit.
-// Suppose that an order has looked up a customer, who is deleted in the same commit. If only the changelog were written, the
-// order would find no customer when it is processed again, and its result would be lost. So the tasks withhold their changelog
-// records, and step 2 writes them only when the cluster has all of the output. The result could also have gone to a later store,
-// so it writes one store after the other, beginning with the last.
-//
 // Three invariants follow:
 //
 //   - A store is never ahead of its committed changelog, because step 5 comes last. So a crash never invalidates it.
@@ -60,6 +54,9 @@
 // The rejected design is one producer for each task, which Kafka Streams used before KIP-447. A failure would then
 // concern only one task. But each task would need its own transaction ten times a second, with its own markers and
 // small batches, and the cost would grow with the number of partitions instead of the number of processors.
+//
+// Without transactions, step 3 commits the offsets directly and there is no step 4. Output can't be aborted, so a task
+// that returns to its last commit writes some output twice. Such tasks have no stores, see [plan.Physical.CheckAtLeastOnce].
 //
 // # Failures
 //
@@ -114,8 +111,7 @@
 //
 // Every action except stop aborts the transaction, by replacing the producer:
 //
-//	rewind   All tasks discard what they have done since the last commit, and keep their stores open. That needs
-//	         transactions, because otherwise the changelogs keep the discarded writes. Without them, the worker reopens.
+//	rewind   All tasks discard what they have done since the last commit, and keep their stores open.
 //	reopen   All tasks are closed and opened again. This also works if the worker does not know whether its last commit
 //	         has succeeded, because the cluster knows.
 //	close    All tasks are closed.

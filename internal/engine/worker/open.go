@@ -209,7 +209,7 @@ func (t *Task) create() (err error) {
 		WallTime:   func() int64 { return w.now.UnixMilli() },
 		Progress:   func() plan.Progress { return w.cfg.Topics.Progress(t.Sub.ID) },
 		CacheBytes: w.cfg.CacheBytes(), OutOfOrder: observer.OutOfOrder, Globals: w.cfg.Globals, Replay: w.cfg.Replay, Tracer: w.cfg.Tracer,
-		Dropped: observer.Dropped, Warn: observer.Warn, Interrupt: &w.yield, Call: t.queueCall, AtLeastOnce: !w.cfg.ExactlyOnce,
+		Dropped: observer.Dropped, Warn: observer.Warn, Interrupt: &w.yield, Call: t.queueCall,
 	}
 	if w.cfg.SortBytes != nil {
 		cfg.SortBytes = w.cfg.SortBytes()

@@ -56,7 +56,8 @@ type world struct {
 	out     strings.Builder
 }
 
-func (w *world) topology() *topology.Topology {
+// topology counts the words. Without transactions there can be no stores, so it only copies them.
+func (w *world) topology(exactlyOnce bool) *topology.Topology {
 	failFor := func(word string) func(*topology.Record[string, string]) error {
 		return func(r *topology.Record[string, string]) error {
 			if r.Key != word {
@@ -81,18 +82,23 @@ func (w *world) topology() *topology.Topology {
 			}
 			return nil
 		}, topology.OnError(topology.Skip()))
+	out := topology.NewTopic("out", serde.String, serde.String)
+	if !exactlyOnce {
+		words.To(out)
+		return t
+	}
 	isLate := func(want bool) func(*topology.Record[string, string]) (bool, error) {
 		return func(r *topology.Record[string, string]) (bool, error) { return r.Key == "late" == want, nil }
 	}
 	text := func(n int64) string { return strconv.FormatInt(n, 10) }
 	words.FilterRecord(isLate(true)).GroupByKey().Count("late").MapValues(text).Stream().PeekRecord(failFor("late"), retry)
 	counts := words.FilterRecord(isLate(false)).GroupByKey().Count("counts").MapValues(text)
-	counts.To(topology.NewTopic("out", serde.String, serde.String), topology.OnError(topology.Skip()))
+	counts.To(out, topology.OnError(topology.Skip()))
 	return t
 }
 
 func (w *world) start(t *testing.T, exactlyOnce, acceptLoss bool) {
-	compiled, err := w.topology().Build()
+	compiled, err := w.topology(exactlyOnce).Build()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,11 +1,9 @@
 package worker
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -60,13 +58,11 @@ type Task struct {
 	logged     bool     // a changelog was written since the last commit
 	calls      *calls   // nil before the first call of an operator
 	lasting    map[string]*lastingCall
-	// withheld has the changelog records since the last commit if there are no transactions, by store. See the package comment.
-	withheld map[int][]plan.Record
 	aligned
 }
 
 func newTask(w *Worker, id plan.TaskID) *Task {
-	t := &Task{ID: id, Sub: w.cfg.Plan.Of(id), worker: w, layout: w.cfg.Topics.Layout(), withheld: map[int][]plan.Record{}, lasting: map[string]*lastingCall{}}
+	t := &Task{ID: id, Sub: w.cfg.Plan.Of(id), worker: w, layout: w.cfg.Topics.Layout(), lasting: map[string]*lastingCall{}}
 	for _, s := range t.Sub.Sources {
 		t.Sources = append(t.Sources, client.Partition{Topic: s.FullName(w.cfg.App), Partition: id.Partition})
 	}
@@ -252,7 +248,6 @@ func (t *Task) rewind() error {
 		}
 		t.halt()
 		t.logged = false
-		clear(t.withheld)
 		if err := t.Operators.Rewind(t.connect(), t.worker.state >= Searching); err != nil {
 			return err
 		}
@@ -302,26 +297,8 @@ type changelogWriter struct {
 // Append implements changelog.Writer.
 func (c changelogWriter) Append(timestamp int64, key, value []byte) error {
 	t := c.task
-	if t.logged = true; !t.worker.cfg.ExactlyOnce {
-		t.withheld[c.store] = append(t.withheld[c.store], plan.Record{Timestamp: timestamp, Key: bytes.Clone(key), Value: bytes.Clone(value)})
-		return nil
-	}
+	t.logged = true
 	return t.changelogs[c.store].Append(t.ID.Partition, timestamp, key, value, nil)
-}
-
-// appendWithheld passes the withheld records of the last store that has any to the producer. Stores are in the order of records.
-func (t *Task) appendWithheld() error {
-	if len(t.withheld) == 0 {
-		return nil
-	}
-	store := slices.Max(slices.Collect(maps.Keys(t.withheld)))
-	defer delete(t.withheld, store)
-	for _, r := range t.withheld[store] {
-		if err := t.changelogs[store].Append(t.ID.Partition, r.Timestamp, r.Key, r.Value, nil); err != nil {
-			return fmt.Errorf("changelog of store %q: %w", t.Sub.Stores[store].Name, err)
-		}
-	}
-	return nil
 }
 
 // NextOffset implements changelog.Writer.

@@ -206,7 +206,7 @@ func (w *Worker) recoverFrom(err error) {
 	case row.action == rewind && starting && !f.task.logged && f.task.Operators.Emitted() == 0:
 		w.closeTasks(func(t *Task) bool { return t == f.task }, false)
 		w.Open([]plan.TaskID{f.task.ID})
-	case row.action == rewind && !starting && w.cfg.ExactlyOnce:
+	case row.action == rewind && !starting:
 		w.rewind()
 	default:
 		w.Reopen()

@@ -122,6 +122,14 @@ func (c Case) Check() (err error) {
 	if err := c.checkRefusals(); err != nil {
 		return err
 	}
+	if err := c.run(plans); err != nil {
+		return err
+	}
+	return c.runAtLeastOnce(plans)
+}
+
+// run runs the apps of the case under its schedule, and compares their output with the model.
+func (c Case) run(plans []*plan.Physical) error {
 	in, writes := schedule.Input{Partitions: map[string]int32{}, Records: map[string][][]plan.Record{}}, c.Writes()
 	for id, s := range c.Program {
 		if s.Op == model.From || s.Op == model.Global {
@@ -146,7 +154,7 @@ func (c Case) Check() (err error) {
 		former = plans[0]
 	}
 	out, err := schedule.Run(plans[0], in, c.Schedule, schedule.Options{
-		Chain: plans[1:], NoClock: true, Former: former, Drain: c.Drains,
+		Chain: plans[1:], NoClock: true, Former: former, Drain: c.Drains, AtLeastOnce: c.atLeastOnce,
 		Pace: c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
 	})
 	if errors.Is(err, schedule.ErrDeployRefused) {
@@ -172,7 +180,10 @@ func (c Case) Check() (err error) {
 	})
 	if c.outOfOrder && err == nil {
 		return ErrCounted
-	} else if counted && !c.outOfOrder && former == nil { // an added operator can find its inputs at different times
+	}
+	// An added operator can find its inputs at different times, and a duplicate comes after its turn.
+	explained := c.outOfOrder || former != nil || c.atLeastOnce
+	if counted && !explained {
 		err = errors.Join(fmt.Errorf("%d records count as out of order and %d as behind a closed window, but no producer has paused", out.OutOfOrder, out.Closed), err)
 	}
 	if err != nil {
@@ -241,7 +252,7 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 		keys := maps.Clone(got)
 		maps.Copy(keys, want)
 		for _, key := range slices.Sorted(maps.Keys(keys)) {
-			if !slices.Equal(got[key], want[key]) && (got[key] != nil || !optional[key]) {
+			if !c.matches(got[key], want[key]) && (got[key] != nil || !optional[key]) {
 				return fmt.Errorf("step %d, key %q:\n  engine %s\n  model  %s", id, key, list(got[key]), list(want[key]))
 			}
 		}

@@ -37,6 +37,8 @@ type Case struct {
 	forgotten int
 	// outOfOrder is set after a run that has counted records as out of order, see converge.go.
 	outOfOrder bool
+	// atLeastOnce is set for a run without transactions, see at_least_once.go.
+	atLeastOnce bool
 }
 
 // New returns the case of a seed.

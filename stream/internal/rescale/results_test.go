@@ -52,7 +52,10 @@ func eachOperator(t *testing.T, nth uint64, thorough []string, test func(r *rig,
 }
 
 func TestStateBehindRepartitions(t *testing.T) {
-	eachOperator(t, 3, []string{"streams"}, func(r *rig, seed uint64, name string, rescale func()) {
+	eachOperator(t, 3, []string{"streams", "records"}, func(r *rig, seed uint64, name string, rescale func()) {
+		if name == "records" { // the other programs have state, which needs transactions
+			r.config.Guarantee = stream.AtLeastOnce
+		}
 		p, h := newProgram(name, true), &history{Rand: rand.New(rand.NewPCG(seed, 7)), now: 100}
 		early, middle, later := h.until(600, before, 0), h.until(800, before, 0), h.until(endOfInput, before, before)
 		r.use(p.topology(r.prefix))
@@ -106,9 +109,6 @@ func TestStateOfInputs(t *testing.T) {
 	eachOperator(t, 1, []string{"timers", "session", "table"}, func(r *rig, seed uint64, name string, rescale func()) {
 		if seed%8 == 1 {
 			r.config.StateDir = r.t.TempDir() // it stays, with the rows of all keys
-		}
-		if name == "table" { // the other operators need transactions
-			r.config.Guarantee = stream.AtLeastOnce
 		}
 		p, h := newProgram(name, false), &history{Rand: rand.New(rand.NewPCG(seed, 7)), now: 100}
 		read, unread, later := h.until(400, before, before), h.until(700, before, after), h.until(endOfInput, after, after)

@@ -46,7 +46,7 @@ func (m *Manager) checkOffsets(ctx context.Context) error {
 // older than the app.
 func (m *Manager) guardedChangelogs() (changelogs []string) {
 	for _, s := range m.Manifest().Stores {
-		if m.cfg.ExactlyOnce && s.Changelog != "" && !s.Permanent {
+		if s.Changelog != "" && !s.Permanent {
 			changelogs = append(changelogs, s.Changelog)
 		}
 	}

@@ -35,8 +35,6 @@ type Config struct {
 	Monitor *monitor.Monitor
 	// Poller is needed only to measure progress and to drain.
 	Poller *poller.Poller
-	// ExactlyOnce reports whether the app uses transactions.
-	ExactlyOnce bool
 	// These are those of stream.Config.
 	Now                           func() time.Time
 	ReplicationFactor             int16

@@ -47,7 +47,7 @@ var Repartitions = prop.Pure(prop.Repartition, prop.SameKeys, prop.OneEach)
 // PlainTables are the properties of a table that keeps the last value of each key, which both the DSL and the passes create.
 var PlainTables = prop.Properties{
 	Role: prop.Step, Keys: prop.ByKey, Emits: prop.Rows, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.LatestRow,
-	Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.AnyGuarantee,
+	Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls,
 }
 
 // Node is one operator.

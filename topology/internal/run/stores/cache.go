@@ -242,11 +242,10 @@ func (c *cache) FlushEntries(emit func(*Entry) error) error {
 }
 
 // Write writes a dirty entry. It returns false if there is nothing to write, because the value was
-// added and removed since the last flush. Without transactions the store cannot tell: the readers of the table may
-// have got a value just before a crash, which has kept it out of the changelog.
+// added and removed since the last flush.
 func (c *cache) Write(e *Entry) (written bool, err error) {
 	e.Dirty = false
-	if !e.Present && !e.stored && !c.I.Ctx.AtLeastOnce() {
+	if !e.Present && !e.stored {
 		return false, nil
 	}
 	if c.load != nil {
