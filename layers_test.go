@@ -48,6 +48,10 @@ var layers = []layer{
 		{"topology/sink", pure},
 		{"topology/sketch", pure},
 	}},
+	{"descriptions of optional features", []entry{
+		{"internal/engine/entityinfo", pure},
+		{"internal/engine/rollupinfo", pure},
+	}},
 	{"formats and the plan", []entry{
 		{"broker/internal/log/vfs", impure},
 		{"internal/engine/plan", pure},
@@ -65,6 +69,12 @@ var layers = []layer{
 		{"topology/sink/postgres", impure},
 		{"topology/sink/sinktest", impure},
 	}},
+	{"event time", []entry{
+		{"internal/engine/watermark", pure},
+	}},
+	{"deploys", []entry{
+		{"internal/engine/deploy", pure},
+	}},
 	{"storage and clients", []entry{
 		{"broker/internal/access/authorize", impure},
 		{"broker/internal/access/limit", impure},
@@ -74,7 +84,6 @@ var layers = []layer{
 		{"internal/engine/progress", pure},
 		{"internal/engine/slicing", pure},
 		{"internal/engine/symptom", pure},
-		{"internal/engine/watermark", pure},
 		{"internal/kafka/client", impure},
 		{"internal/kafka/schemas", impure},
 		{"internal/state/changelog", pure},

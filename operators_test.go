@@ -48,7 +48,7 @@ func examinesKind(parent ast.Node) bool {
 	case *ast.BinaryExpr: // whether a kind has changed is reported, but needs no list of them
 		return p.Op != token.ADD && (!isField(p.X, "KindLabel") || !isField(p.Y, "KindLabel"))
 	case *ast.CallExpr:
-		return !calls(p, "fmt") && !calls(p, "cmp") && !isName(p.Fun, "changed") // of plan.Compare, which prints both values
+		return !calls(p, "fmt") && !calls(p, "cmp") && !isName(p.Fun, "changed") // of deploy.Compare, which prints both values
 	}
 	return true
 }

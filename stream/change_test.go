@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -235,9 +236,9 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 		{windowed("n", time.Hour), windowed("m", time.Hour), "--drop-stores n"},
 		{windowed("n", time.Hour), windowed("m", time.Minute), ""},
 	} {
-		manifest := func(p program) *plan.Manifest { return plan.Open(planOf(t, p)).Manifest("app", nil) }
-		compared := plan.NewComparison(manifest(test.before), manifest(test.after))
-		if refused := compared.Class == plan.Incompatible; refused != (test.refusal != "") || !strings.Contains(compared.String(), test.refusal) {
+		manifest := func(p program) *deploy.Manifest { return deploy.NewManifest(plan.Open(planOf(t, p)), "app", nil) }
+		compared := deploy.NewComparison(manifest(test.before), manifest(test.after))
+		if refused := compared.Class == deploy.Incompatible; refused != (test.refusal != "") || !strings.Contains(compared.String(), test.refusal) {
 			t.Errorf("want the refusal %q, but %v", test.refusal, compared)
 		}
 	}
@@ -246,16 +247,16 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 // The join misses the first record of the pairs until a minute after the deploy, so the windows behind it begin that much later.
 func TestWindowsBehindANewJoin(t *testing.T) {
 	t.Parallel()
-	manifest := func(joins bool) *plan.Manifest {
-		return plan.Open(planOf(t, func(from func(string) texts) {
+	manifest := func(joins bool) *deploy.Manifest {
+		return deploy.NewManifest(plan.Open(planOf(t, func(from func(string) texts) {
 			a, b := from("a"), from("b")
 			if a.Merge(b).GroupByKey().Count("n"); joins {
 				a.Join("pairs", b, topology.Within(time.Minute), func(v, _ string) string { return v }).GroupByKey().Window(topology.Tumbling(time.Second)).Count("seconds")
 			}
-		})).Manifest("app", nil)
+		})), "app", nil)
 	}
 	next := manifest(true)
-	next.Succeed(manifest(false), plan.Commits{"a": {{Offset: 1, Metadata: plan.CommitMetadata{Commits: 1, StreamTime: 5000}}}})
+	next.Succeed(manifest(false), deploy.Commits{"a": {{Offset: 1, Metadata: plan.CommitMetadata{Commits: 1, StreamTime: 5000}}}})
 	if began := next.Deployment().Began["seconds"]; began != 65_000 {
 		t.Errorf("the windows begin after %d", began)
 	}

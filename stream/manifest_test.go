@@ -11,6 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -352,7 +353,7 @@ func TestPlanThatWasFaster(t *testing.T) {
 				t.Fatalf("Run returned %v", err)
 			}
 			written := c.manifests()
-			last, err := plan.DecodeManifest([]byte(written[len(written)-1]))
+			last, err := deploy.DecodeManifest([]byte(written[len(written)-1]))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -376,7 +377,7 @@ func TestManifestThatCannotBeRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.produce(plan.ManifestTopicName(app), plan.Record{Timestamp: 1, Key: []byte(app), Value: []byte(`{"format":99,"app":"x"}`)})
-	if err := c.start(p, nil).wait(); !errors.Is(err, plan.ErrManifest) || !strings.Contains(err.Error(), "AcceptIncompatiblePlan") {
+	if err := c.start(p, nil).wait(); !errors.Is(err, deploy.ErrManifest) || !strings.Contains(err.Error(), "AcceptIncompatiblePlan") {
 		t.Errorf("Run returned %v", err)
 	}
 	accepted := c.start(p, func(cfg *stream.Config) { cfg.AcceptIncompatiblePlan = true })

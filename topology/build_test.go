@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -65,7 +65,7 @@ func webTopology() *topology.Topology {
 // The manifest stays the same, byte for byte. With another one, existing apps would refuse to
 // start.
 func TestManifest(t *testing.T) {
-	m, err := content(t, webTopology()).Manifest("web", map[string]int32{"http-requests": 4, "web-by-route-repartition": 4, "counts": 1}).Encode()
+	m, err := deploy.NewManifest(content(t, webTopology()), "web", map[string]int32{"http-requests": 4, "web-by-route-repartition": 4, "counts": 1}).Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +78,7 @@ func TestManifest(t *testing.T) {
 
 // Every operator with a store or an internal topic can be renamed and keeps its state.
 func TestFormerly(t *testing.T) {
-	build := func(name func(string) string, former func(string) topology.FormerlyOption) *plan.Manifest {
+	build := func(name func(string) string, former func(string) topology.FormerlyOption) *deploy.Manifest {
 		top := topology.New()
 		a, b := top.From(in), top.From(topology.NewTopic("in-2", serde.String, serde.String))
 		n := func(s string) (string, topology.FormerlyOption) { return name(s), former(s) }
@@ -112,19 +112,19 @@ func TestFormerly(t *testing.T) {
 		}, topology.Named("remembering"))
 		held, heldWas := n("held")
 		l.Suppress(held, topology.UntilTimeLimit(time.Minute), heldWas)
-		return content(t, top).Manifest("app", nil)
+		return deploy.NewManifest(content(t, top), "app", nil)
 	}
 	plain := func(s string) string { return s }
 	old := build(plain, func(s string) topology.FormerlyOption { return topology.Formerly("before-" + s) })
 	now := build(func(s string) string { return "after-" + s }, func(s string) topology.FormerlyOption { return topology.Formerly("before-" + s) })
-	if differences := plan.Compare(old, now); plan.ClassOf(differences) != plan.New || len(differences) == 0 {
+	if differences := deploy.Compare(old, now); deploy.ClassOf(differences) != deploy.New || len(differences) == 0 {
 		t.Errorf("%d differences", len(differences))
 		for _, d := range differences {
 			t.Log(d)
 		}
 	} else {
 		for _, d := range differences { // operators without a name of their own are named after the others
-			if d.Class == plan.New && !strings.Contains(d.What, "no durable state") {
+			if d.Class == deploy.New && !strings.Contains(d.What, "no durable state") {
 				t.Error(d)
 			}
 		}

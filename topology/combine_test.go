@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
@@ -191,8 +192,8 @@ func TestPartialAggregatesOfAFormerProgram(t *testing.T) {
 	join := func(a, b string) string { return a + b }
 	former := program(func(g *topology.Grouped[string, string]) { g.Count("n").To(counts) })
 	refused := func(next *topology.Topology) bool {
-		was := content(t, former).Manifest("app", nil)
-		return slices.ContainsFunc(plan.Compare(was, content(t, next).Manifest("app", nil)), func(d plan.Difference) bool { return d.Abandons(was.Places()[0]) })
+		was := deploy.NewManifest(content(t, former), "app", nil)
+		return slices.ContainsFunc(deploy.Compare(was, deploy.NewManifest(content(t, next), "app", nil)), func(d deploy.Difference) bool { return d.Abandons(was.Places()[0]) })
 	}
 
 	extended := program(func(g *topology.Grouped[string, string]) { g.Reduce("all", join).To(totals); g.Count("n").To(counts) })

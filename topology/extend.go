@@ -1,7 +1,7 @@
 package topology
 
 import (
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -28,7 +28,7 @@ func Extend[K, V, R any](s *Stream[K, V], e extension[K, V, R]) *Stream[K, R] {
 }
 
 // entity can be created only by the packages of Leat.
-type entity = plan.Entity
+type entity = entityinfo.Entity
 
 // DeclareEntity adds an event-sourced entity to the plan. Programs cannot create its argument, and call eventsource.Add.
 func DeclareEntity(t *Topology, e entity) { t.entities = append(t.entities, e) }

@@ -6,13 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
 
 // chainOf returns the plan of a program that passes a stream through some steps.
-func chainOf(t *testing.T, steps string) *plan.Manifest {
+func chainOf(t *testing.T, steps string) *deploy.Manifest {
 	top := topology.New()
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(name, serde.String, serde.String)
@@ -71,15 +72,15 @@ func chainOf(t *testing.T, steps string) *plan.Manifest {
 			t.Fatalf("unknown step %s", step)
 		}
 	}
-	return content(t, top).Manifest("app", nil)
+	return deploy.NewManifest(content(t, top), "app", nil)
 }
 
 // placesToDrain returns the places of one plan that must be empty before another one starts.
-func placesToDrain(old, next *plan.Manifest) string {
+func placesToDrain(old, next *deploy.Manifest) string {
 	var places []string
-	found := plan.Compare(old, next)
+	found := deploy.Compare(old, next)
 	for _, p := range old.Places() {
-		if slices.ContainsFunc(found, func(d plan.Difference) bool { return d.Abandons(p) }) {
+		if slices.ContainsFunc(found, func(d deploy.Difference) bool { return d.Abandons(p) }) {
 			places = append(places, p.Operator)
 		}
 	}
@@ -160,7 +161,7 @@ func TestOutputOfATableStaysTheSameWhenItsWayChanges(t *testing.T) {
 	for _, was := range ways {
 		for _, now := range ways {
 			old, next := chainOf(t, was), chainOf(t, now)
-			if found := plan.Compare(old, next); plan.ClassOf(found) == plan.Incompatible {
+			if found := deploy.Compare(old, next); deploy.ClassOf(found) == deploy.Incompatible {
 				t.Errorf("from %q to %q: %v", was, now, found)
 			}
 			if next.Succeed(old, nil); len(next.Deployment().Backfills) > 0 {
@@ -171,23 +172,23 @@ func TestOutputOfATableStaysTheSameWhenItsWayChanges(t *testing.T) {
 }
 
 func TestOutputCannotGetTheTableInFrontOfItsOwn(t *testing.T) {
-	if found := plan.Compare(chainOf(t, "table filter last to:a"), chainOf(t, "table to:a")); plan.ClassOf(found) != plan.Incompatible {
+	if found := deploy.Compare(chainOf(t, "table filter last to:a"), chainOf(t, "table to:a")); deploy.ClassOf(found) != deploy.Incompatible {
 		t.Errorf("differences %v", found)
 	}
 }
 
 func TestStoreCannotGetOtherKeysFromSelectKey(t *testing.T) {
 	one, other := chainOf(t, "repartition:r last to:a"), chainOf(t, "key repartition:r last to:a")
-	if plan.ClassOf(plan.Compare(one, other)) != plan.Incompatible || plan.ClassOf(plan.Compare(other, one)) != plan.Incompatible {
-		t.Errorf("differences %v", plan.Compare(one, other))
+	if deploy.ClassOf(deploy.Compare(one, other)) != deploy.Incompatible || deploy.ClassOf(deploy.Compare(other, one)) != deploy.Incompatible {
+		t.Errorf("differences %v", deploy.Compare(one, other))
 	}
 }
 
 func TestQueueCanComeBackIfItWasEmpty(t *testing.T) {
-	for holding, want := range map[string]plan.Class{"": plan.New, plan.HoldingText([]string{"call"}): plan.Incompatible} {
+	for holding, want := range map[string]deploy.Class{"": deploy.New, plan.HoldingText([]string{"call"}): deploy.Incompatible} {
 		with, without := chainOf(t, "call to:a"), chainOf(t, "to:a")
-		without.Succeed(with, plan.Commits{"in": {{Offset: 1, Metadata: plan.CommitMetadata{Holding: holding}}}})
-		if found := plan.Compare(without, with); plan.ClassOf(found) != want {
+		without.Succeed(with, deploy.Commits{"in": {{Offset: 1, Metadata: plan.CommitMetadata{Holding: holding}}}})
+		if found := deploy.Compare(without, with); deploy.ClassOf(found) != want {
 			t.Errorf("differences %v, want %s", found, want)
 		}
 	}

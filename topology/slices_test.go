@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -151,16 +152,16 @@ func TestOneOfTheStoresOfSlicesIsDeleted(t *testing.T) {
 
 func TestDeployBetweenSlicesAndWindows(t *testing.T) {
 	for _, w := range []topology.Windows{topology.Hopping(30*ms, 10*ms), topology.Sliding(30 * ms)} {
-		manifest := func(sliced bool, opts ...topology.WindowOption) *plan.Manifest {
-			return content(t, letters(w, sliced, opts...)).Manifest("app", nil)
+		manifest := func(sliced bool, opts ...topology.WindowOption) *deploy.Manifest {
+			return deploy.NewManifest(content(t, letters(w, sliced, opts...)), "app", nil)
 		}
 		for _, sliced := range []bool{false, true} {
-			found := plan.Compare(manifest(sliced), manifest(!sliced))
-			if plan.ClassOf(found) != plan.Incompatible || !strings.Contains(found[0].What, "slices of time") {
+			found := deploy.Compare(manifest(sliced), manifest(!sliced))
+			if deploy.ClassOf(found) != deploy.Incompatible || !strings.Contains(found[0].What, "slices of time") {
 				t.Errorf("%v, from slices %v: got %v", w, sliced, found)
 			}
 		}
-		if found := plan.Compare(manifest(true), manifest(true, topology.OnError(topology.Skip()), topology.Retention(time.Hour))); plan.ClassOf(found) != plan.Safe {
+		if found := deploy.Compare(manifest(true), manifest(true, topology.OnError(topology.Skip()), topology.Retention(time.Hour))); deploy.ClassOf(found) != deploy.Safe {
 			t.Errorf("%v with another policy and retention: got %v", w, found)
 		}
 	}

@@ -80,6 +80,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -101,7 +102,7 @@ type Topology struct {
 	globals      map[string]bool
 	declared     map[string]plan.TopicSettings
 	targets      map[int]*plan.Target // by node
-	entities     []plan.Entity
+	entities     []entityinfo.Entity
 	// keyTypes has the types of the keys of sources and repartitions, by node.
 	keyTypes map[int]reflect.Type
 	// topicTypes has the types in the topic that the compiler may insert behind a node, see [encodable].

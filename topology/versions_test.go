@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
@@ -300,12 +301,12 @@ func TestVersionedStoresInThePlan(t *testing.T) {
 	if stores := p.SubTopologies[0].Stores; len(stores) != 1 || stores[0] != want {
 		t.Errorf("stores %+v", stores)
 	}
-	m := p.Manifest("app", nil)
+	m := deploy.NewManifest(p, "app", nil)
 	if s := m.Stores[0]; s.Kind != "versioned" || s.KindLabel != "to-versioned-table" || s.RetentionMS != time.Hour.Milliseconds() {
 		t.Errorf("manifest %+v", s)
 	}
 	q := content(t, versionedTopology(2*time.Hour, topology.InMemory(), topology.Formerly("people")))
-	if d := plan.Compare(m, q.Manifest("app", nil)); len(d) != 1 || d[0].Class != plan.Safe || !strings.Contains(d[0].What, "the history changed from 1h0m0s to 2h0m0s") {
+	if d := deploy.Compare(m, deploy.NewManifest(q, "app", nil)); len(d) != 1 || d[0].Class != deploy.Safe || !strings.Contains(d[0].What, "the history changed from 1h0m0s to 2h0m0s") {
 		t.Errorf("differences %v", d)
 	}
 }

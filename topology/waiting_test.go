@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -95,31 +96,31 @@ func TestChangesOfWaitingOperators(t *testing.T) {
 	other := serde.JSON[string]()
 	for name, c := range map[string]struct {
 		declare                func(s *textStream, rows *topology.Table[string, string], d time.Duration)
-		duration, keys, values plan.Class
+		duration, keys, values deploy.Class
 	}{
 		"distinct": {func(s *textStream, _ *topology.Table[string, string], d time.Duration) {
 			s.Distinct("op", d)
-		}, plan.Incompatible, plan.Incompatible, plan.Safe},
+		}, deploy.Incompatible, deploy.Incompatible, deploy.Safe},
 		"join": {func(s *textStream, rows *topology.Table[string, string], d time.Duration) {
 			s.JoinTableWithin("op", rows, d, keepFirst)
-		}, plan.Safe, plan.Incompatible, plan.Incompatible},
+		}, deploy.Safe, deploy.Incompatible, deploy.Incompatible},
 		"async": {func(s *textStream, _ *topology.Table[string, string], d time.Duration) {
 			s.MapValuesAsync("op", echoCall, topology.CallTimeout(d))
-		}, plan.Safe, plan.Incompatible, plan.Incompatible},
+		}, deploy.Safe, deploy.Incompatible, deploy.Incompatible},
 	} {
-		manifest := func(d time.Duration, key, value topology.Serde[string]) *plan.Manifest {
+		manifest := func(d time.Duration, key, value topology.Serde[string]) *deploy.Manifest {
 			top := topology.New()
 			c.declare(top.From(topology.NewTopic("left", key, value)), top.From(topology.NewTopic("right", key, serde.String)).ToTable("rows"), d)
-			return content(t, top).Manifest("app", nil)
+			return deploy.NewManifest(content(t, top), "app", nil)
 		}
-		for changed, want := range map[*plan.Manifest]plan.Class{
+		for changed, want := range map[*deploy.Manifest]deploy.Class{
 			manifest(time.Minute, serde.String, serde.String): c.duration,
 			manifest(time.Hour, other, serde.String):          c.keys,
 			manifest(time.Hour, serde.String, other):          c.values,
 		} {
-			found := plan.Compare(manifest(time.Hour, serde.String, serde.String), changed)
-			found = slices.DeleteFunc(found, func(d plan.Difference) bool { return d.Operator == "rows" }) // its keys change with those of the stream
-			if plan.ClassOf(found) != want {
+			found := deploy.Compare(manifest(time.Hour, serde.String, serde.String), changed)
+			found = slices.DeleteFunc(found, func(d deploy.Difference) bool { return d.Operator == "rows" }) // its keys change with those of the stream
+			if deploy.ClassOf(found) != want {
 				t.Errorf("%s: differences %v, want %v", name, found, want)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/redrive"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -18,7 +19,7 @@ import (
 )
 
 // PlanComparison is the difference between a plan and the plan of the last run. As JSON it has all details.
-type PlanComparison struct{ compared *plan.Comparison }
+type PlanComparison struct{ compared *deploy.Comparison }
 
 // ComparePlan compares a plan with the plan that the app of cfg ran last, as a start would do it. It
 // changes nothing. The topics that the plan reads must exist. The result names the missing outputs.
@@ -42,7 +43,7 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 		return nil, err
 	}
 	defer c.Close()
-	var compared *plan.Comparison
+	var compared *deploy.Comparison
 	if err = c.Ping(ctx); err == nil {
 		compared, err = topics.New(topics.Config{
 			App: cfg.AppID, Plan: redrive.WithSources(physical, cfg.AppID), Client: c, Monitor: m, Now: time.Now,
@@ -62,7 +63,7 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 }
 
 // Compatible reports whether the app would start with the plan.
-func (c *PlanComparison) Compatible() bool { return c.compared.Class != plan.Incompatible }
+func (c *PlanComparison) Compatible() bool { return c.compared.Class != deploy.Incompatible }
 
 // String describes the differences.
 func (c *PlanComparison) String() string { return c.compared.String() }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -66,7 +67,7 @@ type reset struct {
 	client   *client.Client
 	cfg      stream.Config
 	options  ResetOptions
-	manifest *plan.Manifest // what the app ran last; nil when it leaves nothing durable
+	manifest *deploy.Manifest // what the app ran last; nil when it leaves nothing durable
 	offsets  map[client.Partition]client.Offset
 	report   ResetReport
 }
@@ -196,7 +197,7 @@ func (r *reset) findState(ctx context.Context, committed map[client.Partition]cl
 	for i, t := range slices.Concat(r.manifest.Repartitions, r.manifest.RetiredRepartitions) {
 		retired := i >= len(r.manifest.Repartitions)
 		if sinks[t.Topic] = t.Role == "sink"; sinks[t.Topic] && retired {
-			places = append(places, plan.Place{Topic: t.Topic})
+			places = append(places, deploy.Place{Topic: t.Topic})
 		}
 	}
 	waiting, err := plantopic.Waiting(ctx, r.client, r.cfg.AppID, places)
@@ -317,7 +318,7 @@ func (r *reset) setResetting(ctx context.Context, resetting bool) error {
 	if r.manifest.Resetting = resetting; !resetting {
 		r.manifest.ResetFeeds, r.manifest.ResetFrom = nil, 0
 	}
-	r.manifest.Format = plan.ManifestFormat
+	r.manifest.Format = deploy.ManifestFormat
 	encoded, err := r.manifest.Encode()
 	if err != nil {
 		return err

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
@@ -16,7 +16,7 @@ func (r *reset) findResized(ctx context.Context, found map[string]*client.Topic)
 	for _, in := range r.report.Inputs {
 		partitions := int32(len(found[in.Topic].Partitions))
 		if in.Partition > 0 || partitions == 1 || len(in.Feeds) == 0 || r.manifest == nil ||
-			!slices.ContainsFunc(r.manifest.Stores, func(s plan.ManifestStore) bool { return slices.Contains(s.Sources, in.Topic) }) {
+			!slices.ContainsFunc(r.manifest.Stores, func(s deploy.ManifestStore) bool { return slices.Contains(s.Sources, in.Topic) }) {
 			continue
 		}
 		oldest, err := topics.OldestKeys(ctx, r.client, in.Topic, partitions, func(p client.Partition) int64 { return r.offsets[p].Offset })

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/report"
@@ -49,7 +50,7 @@ type agent struct {
 	calling
 	// unloadable has the errors of keys whose state cannot be computed. Only another program can change that.
 	unloadable map[string]error
-	decisions  plan.Decisions
+	decisions  entityinfo.Decisions
 }
 
 // pendingRow is a timeout, a parked message or a call.

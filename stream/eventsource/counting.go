@@ -5,7 +5,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
 // count counts the message of the turn for the metrics and the console. why is nil if it was accepted.
@@ -23,24 +23,24 @@ func (t *turn) countMessage(m *message, why *refusal) {
 	default:
 		return
 	}
-	d, reason := plan.Decision{Kind: string(cmp.Or(m.Kind, plan.CommandKind)), Type: "unknown", Result: plan.Accepted}, ""
+	d, reason := entityinfo.Decision{Kind: string(cmp.Or(m.Kind, entityinfo.CommandKind)), Type: "unknown", Result: entityinfo.Accepted}, ""
 	if t.def.handlers[r] != nil {
 		d.Type = m.Type
 	}
 	if why != nil {
 		d.Result, d.Error, reason = why.Code, why.Type, why.Reason
 	} else if m.Kind == kindResult && m.Outcome.Error != nil {
-		d.Result, d.Error, reason = plan.CallFailed, m.Outcome.Error.Type, m.Outcome.Error.Reason
+		d.Result, d.Error, reason = entityinfo.CallFailed, m.Outcome.Error.Type, m.Outcome.Error.Reason
 	}
 	if t.decisions == nil {
-		t.decisions = plan.Decisions{}
+		t.decisions = entityinfo.Decisions{}
 	}
 	before := t.decisions[d]
-	t.decisions[d] = plan.DecisionCount{Messages: before.Messages + 1, Reason: reason, Keys: before.Keys | 1<<(xxhash.Sum64String(t.key)%64)}
+	t.decisions[d] = entityinfo.DecisionCount{Messages: before.Messages + 1, Reason: reason, Keys: before.Keys | 1<<(xxhash.Sum64String(t.key)%64)}
 }
 
 // TakeDecisions implements [plan.Agent].
-func (a *agent) TakeDecisions() plan.Decisions {
+func (a *agent) TakeDecisions() entityinfo.Decisions {
 	taken := a.decisions
 	a.decisions = nil
 	return taken

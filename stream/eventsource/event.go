@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/topology"
@@ -51,7 +52,7 @@ func (e Event) MarshalJSON() ([]byte, error) {
 }
 
 // eventFormat is the name of the serde of events.
-const eventFormat = plan.EventFormat
+const eventFormat = entityinfo.EventFormat
 
 // Events returns the topic with the events of all keys. Read it like any other topic, in the same app or in another one. Nothing else
 // may write to it.

@@ -10,26 +10,26 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/shape"
 )
 
 // planned describes the entity for the plan of an app. Package catalog compares that with what is stored.
-func (d *definition) planned() plan.Entity {
-	e := plan.Entity{Name: d.name, FormerApp: d.formerApp, Model: newSnapshotSerde(d).model, Code: code{d}}
+func (d *definition) planned() entityinfo.Entity {
+	e := entityinfo.Entity{Name: d.name, FormerApp: d.formerApp, Model: newSnapshotSerde(d).model, Code: code{d}}
 	add := func(kind, from string, t dataType) {
 		removed := slices.Compact(slices.Sorted(slices.Values(t.removed)))
-		e.Types = append(e.Types, plan.EntityType{Kind: kind, Name: t.name, From: from, Shape: shape.Of(t.goType, "json()"), Removed: removed})
+		e.Types = append(e.Types, entityinfo.Type{Kind: kind, Name: t.name, From: from, Shape: shape.Of(t.goType, "json()"), Removed: removed})
 	}
 	for _, t := range d.events {
-		add(plan.EventKind, "", t.dataType)
+		add(entityinfo.EventKind, "", t.dataType)
 	}
 	for r, h := range d.handlers {
 		switch r.kind {
 		case kindCommand:
 			add("command", "", h.dataType)
 		case kindEvent:
-			add(plan.ReactionKind, r.other, h.dataType)
+			add(entityinfo.ReactionKind, r.other, h.dataType)
 		case kindResult:
 			add("call", "", h.dataType)
 			add("result of", "", dataType{h.name, h.call.value.goType, h.call.value.strictness})
@@ -37,11 +37,11 @@ func (d *definition) planned() plan.Entity {
 			add(string(r.kind), r.other, h.dataType)
 		}
 	}
-	slices.SortFunc(e.Types, func(a, b plan.EntityType) int { return strings.Compare(a.String(), b.String()) })
+	slices.SortFunc(e.Types, func(a, b entityinfo.Type) int { return strings.Compare(a.String(), b.String()) })
 	return e
 }
 
-// code implements plan.EntityCode.
+// code implements entityinfo.Code.
 type code struct{ def *definition }
 
 func (c code) CheckEvent(event []byte) error {
@@ -123,7 +123,7 @@ func (c code) CheckMessage(encoded []byte) error {
 	return err
 }
 
-func (c code) Normalize(event []byte) (n plan.EncodedEvent, err error) {
+func (c code) Normalize(event []byte) (n entityinfo.EncodedEvent, err error) {
 	var data json.RawMessage
 	e := Event{Data: &data}
 	if err := jsonv2.Unmarshal(event, &e, strictly); err != nil {
@@ -138,7 +138,7 @@ func (c code) Normalize(event []byte) (n plan.EncodedEvent, err error) {
 	if e.Time, e.Data = e.Time.UTC(), data; len(data) == 0 {
 		e.Data = nil
 	}
-	n = plan.EncodedEvent{Key: e.Key, Version: e.Version, Time: e.Time}
+	n = entityinfo.EncodedEvent{Key: e.Key, Version: e.Version, Time: e.Time}
 	if n.JSON, err = json.Marshal((*eventFields)(&e)); len(n.JSON) > maxDecisionBytes {
 		err = fmt.Errorf("the event has %d bytes: use at most %d", len(n.JSON), maxDecisionBytes)
 	}

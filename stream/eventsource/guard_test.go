@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -337,7 +338,7 @@ func (levelV2) StoredName() string  { return "Changed" }
 func (sealedV1) StoredName() string { return "Changed" }
 func (sealedV2) StoredName() string { return "Changed" }
 
-func plannedWith[E any](t *testing.T) *plan.Entity {
+func plannedWith[E any](t *testing.T) *entityinfo.Entity {
 	top := topology.New()
 	eventsource.Add(top, eventsource.New[int]("e").Event(func(n int, _ E) int { return n }))
 	built, err := top.Build()
@@ -350,7 +351,7 @@ func plannedWith[E any](t *testing.T) *plan.Entity {
 // A decoder would accept all of these.
 func TestChangedTypeMustKeepEachValue(t *testing.T) {
 	for _, c := range []struct {
-		was, now *plan.Entity
+		was, now *entityinfo.Entity
 		data     string
 		misread  bool
 	}{

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -141,7 +141,7 @@ func WriteError(w http.ResponseWriter, err error) {
 		code, body.Code = http.StatusBadRequest, codeInvalid
 	case errors.Is(err, ErrIDReused):
 		code, body.Code = http.StatusConflict, codeReused
-	case errors.Is(err, plan.ErrErased):
+	case errors.Is(err, entityinfo.ErrErased):
 		code, body.Code = http.StatusGone, "erased"
 	case errors.Is(err, ErrConflict):
 		code, body.Code = http.StatusPreconditionFailed, codeConflict

@@ -9,7 +9,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -109,7 +109,7 @@ func (d *definition) commandsOptions() []topology.TopicOption {
 
 func (d *definition) repliesTopic() topology.Topic[string, reply] {
 	return topology.NewTopic(d.name+"-replies", serde.String, serde.WithName("json(reply)", serde.JSON[reply]()),
-		topology.Partitions(d.partitions), topology.Retention(plan.ReplyRetention), topology.WithoutTimeHeader())
+		topology.Partitions(d.partitions), topology.Retention(entityinfo.ReplyRetention), topology.WithoutTimeHeader())
 }
 
 const commandFormat = "json(command)"

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
 // Metadata describes where a command comes from, such as its user and its trace context. Every event that the command causes keeps it, also
@@ -100,7 +100,7 @@ func (m Metadata) check() error {
 // correlate gives a message its default correlation. Ids belong to their key, so the id alone would connect unrelated commands.
 func (m *message) correlate(entity, key string) {
 	if m.Kind != kindRead && m.Metadata[Correlation] == "" {
-		m.Metadata = m.Metadata.with(Correlation, plan.DefaultCorrelation(entity, key, m.ID))
+		m.Metadata = m.Metadata.with(Correlation, entityinfo.DefaultCorrelation(entity, key, m.ID))
 	}
 }
 

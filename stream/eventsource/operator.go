@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
@@ -199,7 +199,7 @@ func (t *turn) repeat() (done bool, err error) {
 	if r.Events, err = t.events(r.Version-t.first.Events+1, r.Version, 2*maxDecisionBytes); err != nil {
 		return true, t.turnAway(codeFailed, err)
 	}
-	t.count(&refusal{Code: plan.Repeated})
+	t.count(&refusal{Code: entityinfo.Repeated})
 	return true, t.answerCaller(r)
 }
 

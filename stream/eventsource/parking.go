@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -86,7 +86,7 @@ func (t *turn) park(failure error) error {
 		t.parked[t.key] = k
 		row.Error = t.postpone(k, failure)
 	}
-	t.count(&refusal{Code: plan.Parked, Reason: k.reason})
+	t.count(&refusal{Code: entityinfo.Parked, Reason: k.reason})
 	k.next++
 	k.messages++
 	t.parkedMessages++

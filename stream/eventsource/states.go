@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -44,7 +44,7 @@ type stateRow struct {
 }
 
 func (d *definition) states(name string, events *topology.Stream[string, Event]) *topology.Table[string, stateRow] {
-	format := plan.StatesFormat(d.name, newSnapshotSerde(d).model)
+	format := entityinfo.StatesFormat(d.name, newSnapshotSerde(d).model)
 	return events.GroupByKey().AggregateRecord(name, d.advance,
 		topology.ValueSerde(serde.WithName(format, serde.JSON[stateRow]())), topology.OnError(topology.Fail()))
 }

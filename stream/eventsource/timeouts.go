@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
 // NamedTimer stands for a call of [Decision.AfterNamed] in a test.
@@ -94,7 +94,7 @@ func (a *agent) settleDeadline(key string, tick *message, appended time.Time) er
 func (t *turn) cancelTimeout(name string) error {
 	row, err := t.removeTimeout(name)
 	if err == nil && row != nil {
-		t.countMessage(&row.Message, &refusal{Code: plan.Cancelled})
+		t.countMessage(&row.Message, &refusal{Code: entityinfo.Cancelled})
 	}
 	return err
 }

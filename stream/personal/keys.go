@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
@@ -34,7 +35,7 @@ const (
 func newKeyRecord(person string) plan.Record {
 	var s secret
 	rand.Read(s[:])
-	return plan.Record{Key: []byte(keyPrefix + rand.Text() + "/" + person), Value: s[:], Headers: []plan.Header{{Key: plan.HeaderSecret}}}
+	return plan.Record{Key: []byte(keyPrefix + rand.Text() + "/" + person), Value: s[:], Headers: []plan.Header{{Key: entityinfo.HeaderSecret}}}
 }
 
 // flagRecord returns a record of which only the key matters.
@@ -85,7 +86,7 @@ func (k *keys) apply(r *plan.Record) error {
 		delete(k.leftovers, name)
 		return nil
 	}
-	if strings.HasPrefix(name, plan.VaultHeartbeat) {
+	if strings.HasPrefix(name, entityinfo.VaultHeartbeat) {
 		return nil
 	}
 	if strings.HasPrefix(name, uniquePrefix) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
@@ -106,7 +107,7 @@ func (v *Vault) useKey(ctx context.Context, person string, value any) (string, e
 }
 
 func newUseRecord(name string, hash valueHash, key string) plan.Record {
-	return plan.Record{Key: []byte(name), Value: append(hash[:], key...), Headers: []plan.Header{{Key: plan.HeaderSecret}}}
+	return plan.Record{Key: []byte(name), Value: append(hash[:], key...), Headers: []plan.Header{{Key: entityinfo.HeaderSecret}}}
 }
 
 // keyOf returns the key of a value or "", and the records that make those with another key void.

@@ -25,7 +25,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/coalesce"
@@ -35,7 +35,7 @@ import (
 
 var (
 	// ErrErased means that the person has been erased.
-	ErrErased = plan.ErrErased
+	ErrErased = entityinfo.ErrErased
 	// ErrNoKey means that the person has not been erased, but the vault has no key that fits a value. The value comes from another
 	// vault or was changed, or the topic of the vault has lost records.
 	ErrNoKey = errors.New("personal: the vault has no key for the value")
@@ -227,7 +227,7 @@ func (v *Vault) secretOf(ctx context.Context, person string) (secret, error) {
 // heartbeat renews the lease. It writes a record, because a broker that is cut off together with this process would still answer a read.
 func (v *Vault) heartbeat(ctx context.Context) (struct{}, error) {
 	began := time.Now()
-	err := v.topic.Append(ctx, flagRecord(plan.VaultHeartbeat+v.app))
+	err := v.topic.Append(ctx, flagRecord(entityinfo.VaultHeartbeat+v.app))
 	if err == nil {
 		v.renewed.Store(&began)
 	}

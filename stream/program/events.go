@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/stream/internal/eventlog"
 )
 
@@ -27,7 +27,7 @@ func (f *eventFile) set(value string) error {
 
 // copyEvents imports or exports the events of an entity.
 func (r *Running) copyEvents(ctx context.Context, file eventFile, imports bool) error {
-	i := slices.IndexFunc(r.plan.Entities, func(e plan.Entity) bool { return e.Name == file.entity })
+	i := slices.IndexFunc(r.plan.Entities, func(e entityinfo.Entity) bool { return e.Name == file.entity })
 	if i < 0 {
 		return fmt.Errorf("the program has no entity %q: use the name that it passes to eventsource.New", file.entity)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -21,7 +22,7 @@ func (r *Running) prepareReset(ctx context.Context, yes bool) error {
 		return err
 	}
 	if report.ReadsAgain() {
-		report.Outputs = r.plan.Manifest(r.Config.AppID, nil).Outputs() // of this program, and not of the last one
+		report.Outputs = deploy.NewManifest(r.plan, r.Config.AppID, nil).Outputs() // of this program, and not of the last one
 	}
 	warnings := report.Warnings()
 	r.warn(warnings)

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/stream"
@@ -74,7 +75,7 @@ func newInstance(name string, d definition, t *topology.Topology, config stream.
 	i := &instance{definition: d, inputs: inputsOf(built), ready: make(chan struct{})}
 	for _, sub := range plan.Open(built).SubTopologies {
 		for _, source := range sub.Sources {
-			if !source.Internal && source.ValueFormat == plan.EventFormat {
+			if !source.Internal && source.ValueFormat == entityinfo.EventFormat {
 				i.events = append(i.events, source.Name)
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology"
 )
@@ -18,9 +20,9 @@ func (d *Driver) Deploy(top *topology.Topology) error {
 	built, err := top.Build()
 	d.must(err)
 	next := plan.Open(built).Using(d.registry)
-	compared := plan.NewComparison(d.plan.Manifest(appID, nil), next.Manifest(appID, nil))
+	compared := deploy.NewComparison(deploy.NewManifest(d.plan, appID, nil), deploy.NewManifest(next, appID, nil))
 	compared.Amend(d.misreadEvents(next))
-	if compared.Class == plan.Incompatible {
+	if compared.Class == deploy.Incompatible {
 		return errors.New(compared.String())
 	}
 	if !slices.Equal(slices.Concat(d.plan.Topics(appID)), slices.Concat(next.Topics(appID))) {
@@ -34,11 +36,11 @@ func (d *Driver) Deploy(top *topology.Topology) error {
 }
 
 // misreadEvents returns a difference for each entity of which another version would misread a recorded event.
-func (d *Driver) misreadEvents(next *plan.Physical) (found []plan.Difference) {
+func (d *Driver) misreadEvents(next *plan.Physical) (found []deploy.Difference) {
 	for _, e := range next.Entities {
-		for _, r := range slices.Concat(d.cluster.Log[e.Name+plan.EventsSuffix]...) {
+		for _, r := range slices.Concat(d.cluster.Log[e.Name+entityinfo.EventsSuffix]...) {
 			if err := e.Code.CheckEvent(r.Value); err != nil {
-				found = append(found, plan.Difference{Class: plan.Incompatible, Operator: e.Name, What: err.Error(), Do: "use Upgrade, StoredName or Removed"})
+				found = append(found, deploy.Difference{Class: deploy.Incompatible, Operator: e.Name, What: err.Error(), Do: "use Upgrade, StoredName or Removed"})
 				break
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/slicing"
 	"github.com/leatlog/leat/internal/engine/statekey"
@@ -204,7 +205,7 @@ type WindowStore[K, V any] struct{ windows[K, V] }
 func (d *Driver) WindowStore[K, V any](name string, key topology.Serde[K], value topology.Serde[V]) *WindowStore[K, V] {
 	d.t.Helper()
 	keys := func(spec state.Spec) topology.Serde[topology.WindowedKey[K]] {
-		for _, s := range d.plan.Manifest(appID, nil).Stores {
+		for _, s := range deploy.NewManifest(d.plan, appID, nil).Stores {
 			if s.Name == spec.Name && s.Windows != nil && s.Windows.Calendar != nil {
 				return plan.CalendarKeys(key, s.Windows.Calendar)
 			}

@@ -9,14 +9,14 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/metric"
 )
 
 // census has what a collector reports to the console, besides the counts in its rules.
 type census struct {
 	// figures is nil if they have to be computed again.
-	figures *plan.RollupFigures
+	figures *rollupinfo.Figures
 	// held is the rule that is furthest behind, or nil. heldAt is its least promise within the grace.
 	held   *collectedRule
 	heldAt int64
@@ -36,7 +36,7 @@ func (r *collectedRule) countLabels(labels metric.Labels) {
 	for name, value := range labels.All() {
 		l := r.labels[name]
 		if l == nil && len(r.labels) < maxCountedLabels {
-			l = &plan.LabelFigures{Name: strings.Clone(name), Kept: r.keeps(name)}
+			l = &rollupinfo.LabelFigures{Name: strings.Clone(name), Kept: r.keeps(name)}
 			r.labels[l.Name] = l
 		}
 		if l != nil {
@@ -192,13 +192,13 @@ func (m *merger) doubt(r *mergedRule) string {
 }
 
 // Rollup returns the figures for the console, and continues a survey that it has asked for.
-func (c *collector) Rollup() *plan.RollupFigures {
+func (c *collector) Rollup() *rollupinfo.Figures {
 	if c.continueSurvey(); c.census.figures != nil {
 		return c.census.figures
 	}
-	f := &plan.RollupFigures{Series: int64(c.slots.Len()), Resets: c.census.resets, Survey: c.census.surveyor.ask}
+	f := &rollupinfo.Figures{Series: int64(c.slots.Len()), Resets: c.census.resets, Survey: c.census.surveyor.ask}
 	for _, r := range c.rules {
-		rule := plan.RuleFigures{Name: r.Name, Text: r.text(), In: r.series, Since: r.Since}
+		rule := rollupinfo.RuleFigures{Name: r.Name, Text: r.text(), In: r.series, Since: r.Since}
 		if len(r.Promises) > 0 {
 			if rule.HeldAt = slices.Min(r.Promises); r.slowest != 0 && r.slowestAt < rule.HeldAt+lookback {
 				rule.HeldBy = c.nameOf(r.slowest)
@@ -208,7 +208,7 @@ func (c *collector) Rollup() *plan.RollupFigures {
 			f.HeldRule, f.HeldBy, f.HeldAt, f.Delayed = r.Name, rule.HeldBy, c.census.heldAt, c.isDelayed()
 		}
 		for _, l := range r.labels {
-			rule.Labels = append(rule.Labels, plan.LabelFigures{Name: l.Name, Kept: l.Kept, Hashes: slices.Clone(l.Hashes)})
+			rule.Labels = append(rule.Labels, rollupinfo.LabelFigures{Name: l.Name, Kept: l.Kept, Hashes: slices.Clone(l.Hashes)})
 		}
 		f.Rules = append(f.Rules, rule)
 	}
@@ -217,10 +217,10 @@ func (c *collector) Rollup() *plan.RollupFigures {
 }
 
 // Rollup returns the figures for the console.
-func (m *merger) Rollup() *plan.RollupFigures {
-	f := &plan.RollupFigures{Results: m.recent.find}
+func (m *merger) Rollup() *rollupinfo.Figures {
+	f := &rollupinfo.Figures{Results: m.recent.find}
 	for _, r := range m.rules {
-		rule := plan.RuleFigures{Name: r.Name, Text: r.text(), Written: r.written, Closed: r.limit, Every: r.every[0], Doubt: r.doubt}
+		rule := rollupinfo.RuleFigures{Name: r.Name, Text: r.text(), Written: r.written, Closed: r.limit, Every: r.every[0], Doubt: r.doubt}
 		for _, n := range r.emitted {
 			rule.Out += n
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -88,7 +89,7 @@ type collectedRule struct {
 	step     int64
 	presence presence
 	// labels has the values of their labels.
-	labels map[string]*plan.LabelFigures
+	labels map[string]*rollupinfo.LabelFigures
 }
 
 // close notes that the windows up to an end are closed.
@@ -175,7 +176,7 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 	h.receive(r.Time.UnixMilli(), b, c.limits)
 	c.noteRequest(b)
 	if b.Refused > 0 && int(h.Task) < b.Partitions { // the others have it from their parent
-		c.drop(plan.DropRefusedSample, b.Refused, errors.New(b.Refusal))
+		c.drop(rollupinfo.DropRefusedSample, b.Refused, errors.New(b.Refusal))
 	}
 	c.logRecord()
 	var dropped []droppedSamples
@@ -212,11 +213,11 @@ type droppedSamples struct {
 
 // dropCauses explains the reasons that are a problem.
 var dropCauses = map[plan.DropReason]string{
-	plan.DropLateSample:      "has arrived after its window had closed, so it counts only for totals and for longer windows",
-	plan.DropOldSample:       "does not count, because it is too old to be told from a repeated one",
-	plan.DropUnorderedSample: "has arrived after a later one",
-	plan.DropCollision:       "does not fit the others, so the series probably has two senders, and only the growth of one counts",
-	plan.DropUnknownSeries:   "has its labels in a part of the topic that the rollup has not read, so the windows until then have no results",
+	rollupinfo.DropLateSample:      "has arrived after its window had closed, so it counts only for totals and for longer windows",
+	rollupinfo.DropOldSample:       "does not count, because it is too old to be told from a repeated one",
+	rollupinfo.DropUnorderedSample: "has arrived after a later one",
+	rollupinfo.DropCollision:       "does not fit the others, so the series probably has two senders, and only the growth of one counts",
+	rollupinfo.DropUnknownSeries:   "has its labels in a part of the topic that the rollup has not read, so the windows until then have no results",
 }
 
 func (c *collector) drop(reason plan.DropReason, samples int, cause error) {
@@ -241,10 +242,10 @@ func (c *collector) take(p *metric.Point) plan.DropReason {
 		slot = c.allocate(p.Labels)
 		c.register(slot, p.Labels)
 	case p.Time <= c.head.Watermark:
-		return plan.DropOldSample
+		return rollupinfo.DropOldSample
 	default:
 		c.missUntil(p.Time)
-		return plan.DropUnknownSeries
+		return rollupinfo.DropUnknownSeries
 	}
 	s := c.at(slot)
 	reason := s.refuses(&p.Reading, &c.head.eventTime, c.limits)
@@ -254,7 +255,7 @@ func (c *collector) take(p *metric.Point) plan.DropReason {
 		c.pages[slot/pageSize].changed = true
 		reason = c.apply(s, &p.Reading, &c.head.eventTime)
 	}
-	if s.groups == nil && reason != plan.DropDuplicate && reason != plan.DropReplica { // no result is affected
+	if s.groups == nil && reason != plan.DropDuplicate && reason != rollupinfo.DropReplica { // no result is affected
 		return ""
 	}
 	return reason
@@ -274,21 +275,21 @@ func (c *collector) apply(s *series, r *metric.Reading, p *eventTime) (reason pl
 	} else if s.time == 0 || s.kind&mayRepeat != 0 {
 		s.kind |= mayRepeat
 		s.remember(r, p.Clock, p.Watermark)
-		return plan.DropOldSample
+		return rollupinfo.DropOldSample
 	}
 	var v verdict
 	if !hasNoValue(r) {
 		v = s.grow(r, p)
 	} else if !metric.IsStale(r.Value) {
-		reason = plan.DropNaN
+		reason = rollupinfo.DropNaN
 	}
 	for g := range s.groups.all {
 		if g.add(s, r, &v, r.Time > p.First+lookback && s.valueTime == 0) {
-			reason = plan.DropLateSample
+			reason = rollupinfo.DropLateSample
 		}
 	}
 	if v.colliding {
-		reason = plan.DropCollision
+		reason = rollupinfo.DropCollision
 	} else if v.reset && s.kind&isCounter != 0 {
 		c.census.resets++
 	}

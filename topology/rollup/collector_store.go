@@ -10,6 +10,7 @@ import (
 	"github.com/golang/snappy"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -254,7 +255,7 @@ func (c *collector) restore() error {
 }
 
 func (c *collector) addRule(r *rule, times ruleTimes) {
-	c.byID[r.id] = &collectedRule{rule: r, ruleTimes: times, groups: map[metric.Labels]*group{}, labels: map[string]*plan.LabelFigures{}}
+	c.byID[r.id] = &collectedRule{rule: r, ruleTimes: times, groups: map[metric.Labels]*group{}, labels: map[string]*rollupinfo.LabelFigures{}}
 	c.rules = append(c.rules, c.byID[r.id])
 }
 

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology/rollup"
 )
@@ -57,14 +58,14 @@ func TestEdits(t *testing.T) {
 			r.scrape(210, 400, series...)
 			r.want(t, c.want...)
 
-			manifest := func(rule rollup.Rule) *plan.Manifest {
+			manifest := func(rule rollup.Rule) *deploy.Manifest {
 				built, err := topologyOf(rollup.Config{Rules: []rollup.Rule{rule}}).Build()
 				if err != nil {
 					t.Fatal(err)
 				}
-				return plan.Open(built).Using(nil).Manifest("app", nil)
+				return deploy.NewManifest(plan.Open(built).Using(nil), "app", nil)
 			}
-			if got := plan.NewComparison(manifest(before), manifest(after)).String(); !strings.Contains(got, c.plan) {
+			if got := deploy.NewComparison(manifest(before), manifest(after)).String(); !strings.Contains(got, c.plan) {
 				t.Errorf("the plan does not say %q:\n%s", c.plan, got)
 			}
 		})

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/metric"
 )
 
@@ -17,7 +17,7 @@ import (
 // of each further name, and those that the console has asked for. The chart of any other series begins with its next window.
 type recent struct {
 	mu     sync.Mutex
-	series map[metric.Labels]*plan.ResultSeries
+	series map[metric.Labels]*rollupinfo.ResultSeries
 	// names has the number of series with each name.
 	names map[string]int
 	// wishes are the last requests that have not found enough series. granted has the series that are kept for those, the oldest first.
@@ -45,7 +45,7 @@ const (
 func (r *recent) note(text string, s *Sample) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	labels, point := metric.Labels(s.Labels), plan.ResultPoint{Time: s.Time.UnixMilli(), Value: s.Value}
+	labels, point := metric.Labels(s.Labels), rollupinfo.ResultPoint{Time: s.Time.UnixMilli(), Value: s.Value}
 	if s.Stale {
 		r.forget(labels)
 		return
@@ -56,9 +56,9 @@ func (r *recent) note(text string, s *Sample) {
 			return
 		}
 		if r.series == nil {
-			r.series, r.names = map[metric.Labels]*plan.ResultSeries{}, map[string]int{}
+			r.series, r.names = map[metric.Labels]*rollupinfo.ResultSeries{}, map[string]int{}
 		}
-		kept = &plan.ResultSeries{Labels: clip(text, 2000)}
+		kept = &rollupinfo.ResultSeries{Labels: clip(text, 2000)}
 		r.series[labels] = kept
 		r.names[labels.Name()]++
 	}
@@ -66,7 +66,7 @@ func (r *recent) note(text string, s *Sample) {
 		point.Value = s.Histogram.Count
 	}
 	if metric.IsFinite(point.Value) {
-		kept.Points = append(slices.Delete(kept.Points, 0, max(0, len(kept.Points)+1-plan.ShownPoints)), point)
+		kept.Points = append(slices.Delete(kept.Points, 0, max(0, len(kept.Points)+1-rollupinfo.ShownPoints)), point)
 	}
 }
 
@@ -98,8 +98,8 @@ func (r *recent) forget(labels metric.Labels) {
 	}
 }
 
-// find implements plan.RollupFigures.Results.
-func (r *recent) find(now int64, match string) (*plan.Results, error) {
+// find implements rollupinfo.Figures.Results.
+func (r *recent) find(now int64, match string) (*rollupinfo.Results, error) {
 	var selector metric.Selector
 	if strings.TrimSpace(match) != "" {
 		var err error
@@ -109,9 +109,9 @@ func (r *recent) find(now int64, match string) (*plan.Results, error) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var all, first plan.Results
+	var all, first rollupinfo.Results
 	for name := range maps.Keys(r.names) {
-		if len(name) <= plan.MaxMetricName {
+		if len(name) <= rollupinfo.MaxMetricName {
 			all.Names = append(all.Names, name)
 		}
 	}
@@ -126,7 +126,7 @@ func (r *recent) find(now int64, match string) (*plan.Results, error) {
 	}
 	if !first.More { // one more than is shown, to learn whether there are more
 		r.wishes = slices.DeleteFunc(r.wishes, func(w wish) bool { return w.match == match })
-		r.wishes = append(r.wishes[max(0, len(r.wishes)+1-maxWishes):], wish{match, selector, plan.ShownResults + 1 - len(first.Series), now + wishLifetime.Milliseconds()})
+		r.wishes = append(r.wishes[max(0, len(r.wishes)+1-maxWishes):], wish{match, selector, rollupinfo.ShownResults + 1 - len(first.Series), now + wishLifetime.Milliseconds()})
 	}
 	return &first, nil
 }

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -31,7 +31,7 @@ func NewTopic(name string, opts ...topology.TopicOption) topology.Topic[string, 
 // like dropped records.
 func Aggregate(samples *topology.Stream[string, Batch], name string, config Config) *topology.Stream[string, Sample] {
 	var rules []*rule
-	var planned []plan.RollupRule
+	var planned []rollupinfo.Rule
 	for i, r := range config.Rules {
 		rules = append(rules, newRule(r))
 		planned = append(planned, rules[i].planned())

@@ -11,7 +11,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/metric"
 )
 
@@ -331,10 +331,10 @@ func (r *rule) seriesText() string {
 }
 
 // planned describes the rule for the plan of an app.
-func (r *rule) planned() plan.RollupRule {
-	p := plan.RollupRule{Name: r.Name, Series: r.seriesText(), Version: strconv.FormatUint(r.version, 36), Relabeling: r.renaming.String(), FromZero: r.FromZero}
+func (r *rule) planned() rollupinfo.Rule {
+	p := rollupinfo.Rule{Name: r.Name, Series: r.seriesText(), Version: strconv.FormatUint(r.version, 36), Relabeling: r.renaming.String(), FromZero: r.FromZero}
 	for _, result := range slices.Concat(r.results...) {
-		p.Results = append(p.Results, plan.RollupResult{Name: r.nameOf(result), Meaning: result.meaning()})
+		p.Results = append(p.Results, rollupinfo.RuleResult{Name: r.nameOf(result), Meaning: result.meaning()})
 	}
 	return p
 }

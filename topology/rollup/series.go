@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/metric"
 )
 
@@ -92,24 +93,24 @@ func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropRea
 			due = 1
 		}
 		if elapsed < due {
-			return plan.DropReplica
+			return rollupinfo.DropReplica
 		}
 	case r.Start != 0 && elapsed >= 0 && s.kind&isStale == 0 && s.isForeign(r) && elapsed < cmp.Or(int64(s.step)*3/2, lookback/2):
-		return plan.DropCollision
+		return rollupinfo.DropCollision
 	case elapsed > 0:
 	case r.Delta && s.more != nil:
 		return s.more.refusesDelta(r, elapsed == 0 || r.Time > p.Watermark)
 	case elapsed == 0 && s.valueTime == s.time && !hasNoValue(r) && amountOf(r) != s.value:
-		return plan.DropCollision
+		return rollupinfo.DropCollision
 	case elapsed < 0 && -elapsed < int64(s.step) && s.replica == 0 && s.kind&isStale == 0:
 		// It lies between the last two samples, so it is not a repeated one. Older samples could be either.
-		return plan.DropUnorderedSample
+		return rollupinfo.DropUnorderedSample
 	case r.Time <= p.Received+l.grace && s.time > p.Received+l.grace:
 		// The last sample was from the future, and blocks the series until its time has come.
-		return plan.DropUnorderedSample
+		return rollupinfo.DropUnorderedSample
 	case min(-elapsed, s.silence(p)) > max(retryTime, 2*int64(s.step)):
 		// A retry repeats recent samples, or comes soon after them. So the clock of the sender was set back, which blocks the series too.
-		return plan.DropUnorderedSample
+		return rollupinfo.DropUnorderedSample
 	default:
 		return plan.DropDuplicate
 	}
@@ -122,7 +123,7 @@ func (m *seriesMore) refusesDelta(r *metric.Reading, isKept bool) plan.DropReaso
 	case found:
 		return plan.DropDuplicate
 	case !isKept || at == 0 && len(m.deltas) == maxDeltas:
-		return plan.DropOldSample
+		return rollupinfo.DropOldSample
 	}
 	return ""
 }

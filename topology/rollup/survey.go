@@ -9,7 +9,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/metric"
 )
 
@@ -34,13 +34,13 @@ const (
 // surveyor passes requests to a collector, and its surveys back. It is safe for concurrent use.
 type surveyor struct {
 	mu   sync.Mutex
-	last *plan.Survey
+	last *rollupinfo.Survey
 	// wanted is the time of the request that has not been answered yet, or 0.
 	wanted int64
 }
 
-// ask implements plan.RollupFigures.Survey.
-func (s *surveyor) ask(now int64) *plan.Survey {
+// ask implements rollupinfo.Figures.Survey.
+func (s *surveyor) ask(now int64) *rollupinfo.Survey {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var due int64
@@ -74,22 +74,22 @@ func (c *collector) continueSurvey() {
 	}
 	result := c.census.survey.result(c.head.Partitions)
 	if c.census.survey = nil; err != nil {
-		result = &plan.Survey{Time: wanted, Error: err.Error()}
+		result = &rollupinfo.Survey{Time: wanted, Error: err.Error()}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.last, s.wanted = result, 0
 }
 
-// survey is a plan.Survey in progress.
+// survey is a rollupinfo.Survey in progress.
 type survey struct {
-	plan.Survey
+	rollupinfo.Survey
 	// page is the next one to read.
 	page int32
 	// names has the numbers of series in the first pass. metrics is nil until the second one.
 	names   map[string]*int64
 	metrics map[string]*metricTally
-	senders map[senderKey]*plan.Sender
+	senders map[senderKey]*rollupinfo.Sender
 }
 
 type senderKey struct {
@@ -98,7 +98,7 @@ type senderKey struct {
 }
 
 func newSurvey(now int64) *survey {
-	return &survey{Survey: plan.Survey{Tasks: 1, Time: now}, names: map[string]*int64{}, senders: map[senderKey]*plan.Sender{}}
+	return &survey{Survey: rollupinfo.Survey{Tasks: 1, Time: now}, names: map[string]*int64{}, senders: map[senderKey]*rollupinfo.Sender{}}
 }
 
 func (v *survey) step(c *collector) (done bool, err error) {
@@ -143,11 +143,11 @@ func (v *survey) count(labels metric.Labels, delay, age int64) {
 	for label, value := range labels.All() {
 		switch label {
 		case metric.NameLabel:
-			name = clip(value, plan.MaxMetricName)
+			name = clip(value, rollupinfo.MaxMetricName)
 		case metric.TenantLabel:
-			key.tenant = clip(value, plan.MaxSurveyedText)
+			key.tenant = clip(value, rollupinfo.MaxSurveyedText)
 		case "job":
-			key.job = clip(value, plan.MaxSurveyedText)
+			key.job = clip(value, rollupinfo.MaxSurveyedText)
 		case "instance":
 			instance = value
 		}
@@ -160,15 +160,15 @@ func (v *survey) count(labels metric.Labels, delay, age int64) {
 		v.More = true
 		maps.DeleteFunc(v.names, func(_ string, series *int64) bool { *series--; return *series == 0 })
 	}
-	if v.senders[key] == nil && len(v.senders) >= plan.SurveyedSenders {
+	if v.senders[key] == nil && len(v.senders) >= rollupinfo.SurveyedSenders {
 		key = senderKey{others: true}
 	}
 	sender := v.senders[key]
 	if sender == nil {
-		sender = &plan.Sender{Tenant: key.tenant, Job: key.job, Others: key.others}
+		sender = &rollupinfo.Sender{Tenant: key.tenant, Job: key.job, Others: key.others}
 		v.senders[key] = sender
 	}
-	sender.Note(&plan.Sender{Series: 1, Delay: delay, Slowest: clip(instance, plan.MaxSurveyedText), Age: max(0, age)})
+	sender.Note(&rollupinfo.Sender{Series: 1, Delay: delay, Slowest: clip(instance, rollupinfo.MaxSurveyedText), Age: max(0, age)})
 	if instance != "" {
 		sender.Instances.Add(uint32(xxhash.Sum64String(instance)))
 	}
@@ -177,21 +177,21 @@ func (v *survey) count(labels metric.Labels, delay, age int64) {
 // chooseMetrics begins the second pass.
 func (v *survey) chooseMetrics() {
 	names := slices.SortedFunc(maps.Keys(v.names), func(a, b string) int { return cmp.Or(cmp.Compare(*v.names[b], *v.names[a]), cmp.Compare(a, b)) })
-	v.page, v.names, v.metrics, v.More = 0, nil, map[string]*metricTally{}, v.More || len(names) > plan.SurveyedMetrics
-	for _, name := range names[:min(len(names), plan.SurveyedMetrics)] {
-		v.metrics[name] = &metricTally{SurveyedMetric: plan.SurveyedMetric{Name: name, Tasks: 1}, index: map[string]int{}}
+	v.page, v.names, v.metrics, v.More = 0, nil, map[string]*metricTally{}, v.More || len(names) > rollupinfo.SurveyedMetrics
+	for _, name := range names[:min(len(names), rollupinfo.SurveyedMetrics)] {
+		v.metrics[name] = &metricTally{SurveyedMetric: rollupinfo.SurveyedMetric{Name: name, Tasks: 1}, index: map[string]int{}}
 	}
 }
 
-// metricTally is a plan.SurveyedMetric in progress. index has the positions in Labels.
+// metricTally is a rollupinfo.SurveyedMetric in progress. index has the positions in Labels.
 type metricTally struct {
-	plan.SurveyedMetric
+	rollupinfo.SurveyedMetric
 	index map[string]int
 }
 
 // examine is the second pass for a series. The hash of a set of labels is the sum of theirs, so leaving one out is a subtraction.
 func (v *survey) examine(labels metric.Labels, s *series) {
-	m := v.metrics[clip(labels.Name(), plan.MaxMetricName)]
+	m := v.metrics[clip(labels.Name(), rollupinfo.MaxMetricName)]
 	if m == nil {
 		return
 	}
@@ -200,23 +200,23 @@ func (v *survey) examine(labels metric.Labels, s *series) {
 	for name, value := range labels.All() {
 		ofValue := xxhash.Sum64String(value)
 		hash, ofPooled := mix(ofValue+3*xxhash.Sum64String(name)), uint64(0)
-		if !plan.NamesProcess(name) {
+		if !rollupinfo.NamesProcess(name) {
 			ofPooled = hash
 		}
 		whole, pooled = whole+hash, pooled+ofPooled
 		i, known := m.index[name]
 		if !known {
-			if name == metric.NameLabel || len(name) > plan.MaxSurveyedText || len(m.Labels) == maxSurveyedLabels {
+			if name == metric.NameLabel || len(name) > rollupinfo.MaxSurveyedText || len(m.Labels) == maxSurveyedLabels {
 				continue
 			}
 			// The series so far have lacked the label.
-			i, m.Labels = len(m.Labels), append(m.Labels, plan.SurveyedLabel{Name: strings.Clone(name), Without: m.All.With(plan.LabelSets{})})
+			i, m.Labels = len(m.Labels), append(m.Labels, rollupinfo.SurveyedLabel{Name: strings.Clone(name), Without: m.All.With(rollupinfo.LabelSets{})})
 			m.index[m.Labels[i].Name] = i
 		}
 		m.Labels[i].Values.Add(uint32(ofValue))
 		parts[i].whole, parts[i].pooled = hash, ofPooled
 	}
-	add := func(to *plan.LabelSets, whole, pooled uint64) {
+	add := func(to *rollupinfo.LabelSets, whole, pooled uint64) {
 		to.Whole.Add(uint32(mix(whole)))
 		to.Pooled.Add(uint32(mix(pooled)))
 	}
@@ -239,17 +239,17 @@ func mix(n uint64) uint64 {
 	return n ^ n>>32
 }
 
-func (v *survey) result(partitions int) *plan.Survey {
+func (v *survey) result(partitions int) *rollupinfo.Survey {
 	for _, m := range v.metrics {
 		if m.Series > 0 { // its series can end between the passes
 			v.Metrics = append(v.Metrics, m.SurveyedMetric)
 		}
 	}
 	// The order decides which senders keep their names in a sum of surveys.
-	for _, s := range slices.SortedFunc(maps.Values(v.senders), func(a, b *plan.Sender) int { return cmp.Compare(b.Series, a.Series) }) {
+	for _, s := range slices.SortedFunc(maps.Values(v.senders), func(a, b *rollupinfo.Sender) int { return cmp.Compare(b.Series, a.Series) }) {
 		v.Senders = append(v.Senders, *s)
 	}
-	sorted := &plan.Survey{Partitions: partitions}
+	sorted := &rollupinfo.Survey{Partitions: partitions}
 	sorted.Add(&v.Survey)
 	return sorted
 }

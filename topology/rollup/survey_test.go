@@ -11,7 +11,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/metric"
 )
 
@@ -25,8 +25,8 @@ func labelsFor(name string, pairs ...any) metric.Labels {
 }
 
 // surveyOf returns the sum of the surveys of the first tasks.
-func surveyOf(all []metric.Labels, tasks, partitions int) *plan.Survey {
-	sum := &plan.Survey{}
+func surveyOf(all []metric.Labels, tasks, partitions int) *rollupinfo.Survey {
+	sum := &rollupinfo.Survey{}
 	for task := range tasks {
 		own := slices.DeleteFunc(slices.Clone(all), func(l metric.Labels) bool { return xxhash.Sum64String(string(l))%uint64(partitions) != uint64(task) })
 		v := newSurvey(1)
@@ -57,7 +57,7 @@ func TestSurveyEstimatesWhatRemains(t *testing.T) {
 		m := &s.Metrics[0]
 		for _, c := range []struct {
 			without string
-			sets    plan.Sketch
+			sets    rollupinfo.Sketch
 		}{
 			{"", m.All.Whole}, {"pod", m.Label("pod").Without.Whole}, {"path", m.Label("path").Without.Whole}, {"user", m.Label("user").Without.Whole},
 			{"pod instance user", m.Label("user").Without.Pooled}, {"pod instance", m.All.Pooled},
@@ -106,8 +106,8 @@ func TestSurveyIsBounded(t *testing.T) {
 	if t.Logf("%d bytes", len(text)); err != nil || len(text) > 2<<20 {
 		t.Errorf("the survey has %d bytes, which a console refuses: %v", len(text), err)
 	}
-	var read plan.Survey
-	if err := json.Unmarshal(text, &read); err != nil || !read.IsPlausible() || !read.More || read.Metrics[plan.SurveyedMetrics-1].Series != 130 {
+	var read rollupinfo.Survey
+	if err := json.Unmarshal(text, &read); err != nil || !read.IsPlausible() || !read.More || read.Metrics[rollupinfo.SurveyedMetrics-1].Series != 130 {
 		t.Errorf("got %.300s: %v", text, err)
 	}
 	var series int64

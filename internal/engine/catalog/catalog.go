@@ -30,6 +30,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -52,10 +53,10 @@ type Entry struct {
 // Program describes the last program that has run the entity or imported events.
 type Program struct {
 	Model string            `json:"model"`
-	Types []plan.EntityType `json:"types"`
+	Types []entityinfo.Type `json:"types"`
 	// Earlier are types of events that it would misread, and that another program could still record. The events before the offsets in
 	// Checked do not have them. CheckedIn is the id of their topic.
-	Earlier   []plan.EntityType `json:"earlier,omitempty"`
+	Earlier   []entityinfo.Type `json:"earlier,omitempty"`
 	Checked   []int64           `json:"checked,omitempty"`
 	CheckedIn string            `json:"checked_in,omitempty"`
 	// Partitions is the number of partitions that the topic of commands with the id CommandsID had. Both are empty if there was none.
@@ -65,7 +66,7 @@ type Program struct {
 
 // Read returns the entry that is in effect.
 func Read(ctx context.Context, c *client.Client, entity string) (Entry, error) {
-	name := entity + plan.CatalogSuffix
+	name := entity + entityinfo.CatalogSuffix
 	topics, err := c.Topics(ctx, name)
 	if err != nil || topics[name] == nil {
 		return Entry{}, err
@@ -78,7 +79,7 @@ func Read(ctx context.Context, c *client.Client, entity string) (Entry, error) {
 
 // read is Read for a topic that exists. It passes each entry that counts to a function.
 func read(ctx context.Context, c *client.Client, entity string, each func(Entry)) (last Entry, err error) {
-	_, err = c.ReadToEnd(ctx, client.Partition{Topic: entity + plan.CatalogSuffix}, 0, func(r *plan.Record) error {
+	_, err = c.ReadToEnd(ctx, client.Partition{Topic: entity + entityinfo.CatalogSuffix}, 0, func(r *plan.Record) error {
 		var e Entry
 		if json.Unmarshal(r.Value, &e) == nil && e.Number > last.Number {
 			if e.Program == nil {
@@ -97,7 +98,7 @@ var ErrChanged = errors.New("another process has just begun to use the entity")
 
 // Topic describes the topic of a catalog. Compaction would remove the first entry with a number, and keep a later one.
 func Topic(entity string, replication int16) client.NewTopic {
-	return client.NewTopic{Name: entity + plan.CatalogSuffix, Partitions: 1, Replication: replication, Config: plantopic.Config("delete")}
+	return client.NewTopic{Name: entity + entityinfo.CatalogSuffix, Partitions: 1, Replication: replication, Config: plantopic.Config("delete")}
 }
 
 // Replace makes next the entry after last, and returns it with its number. The topic must exist. The error is [ErrChanged] if last was no
@@ -112,7 +113,7 @@ func Replace(ctx context.Context, c *client.Client, entity string, last, next En
 	if err != nil {
 		return next, err
 	}
-	w, err := c.NewWriter(entity+plan.CatalogSuffix, record.CodecLZ4)
+	w, err := c.NewWriter(entity+entityinfo.CatalogSuffix, record.CodecLZ4)
 	if err != nil {
 		return next, err
 	}

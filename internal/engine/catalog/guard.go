@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/statekey"
@@ -18,7 +20,7 @@ import (
 // Guard decides whether a program may use an entity. It is not safe for concurrent use.
 type Guard struct {
 	Client *client.Client
-	Entity *plan.Entity
+	Entity *entityinfo.Entity
 	// App is the id of the program's app.
 	App string
 
@@ -27,7 +29,7 @@ type Guard struct {
 }
 
 // Compare adds to a comparison why the program could not run its entities. It changes nothing.
-func Compare(ctx context.Context, c *client.Client, compared *plan.Comparison) error {
+func Compare(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
 	for i := range compared.Program.Entities {
 		g := &Guard{Client: c, Entity: &compared.Program.Entities[i], App: compared.App}
 		found, err := g.Check(ctx)
@@ -43,7 +45,7 @@ func Compare(ctx context.Context, c *client.Client, compared *plan.Comparison) e
 
 // CheckOwners returns an error if an entity of a plan belongs to another app, and the plan does not name that one as its former app. It
 // sees only the catalogs that the client may read.
-func CheckOwners(ctx context.Context, c *client.Client, m *plan.Manifest) error {
+func CheckOwners(ctx context.Context, c *client.Client, m *deploy.Manifest) error {
 	for i, e := range m.Entities {
 		last, err := Read(ctx, c, e.Name)
 		if err == nil && last.App != e.FormerApp {
@@ -64,7 +66,7 @@ func (r refusal) Error() string { return string(r) }
 
 // Check returns the changes with which the program would misread what is stored. It returns an error if the app must not write the events.
 // It changes nothing.
-func (g *Guard) Check(ctx context.Context) ([]plan.Difference, error) {
+func (g *Guard) Check(ctx context.Context) ([]deploy.Difference, error) {
 	last, err := Read(ctx, g.Client, g.Entity.Name)
 	if err == nil {
 		err = g.checkWriter(ctx, last)
@@ -78,7 +80,7 @@ func (g *Guard) Check(ctx context.Context) ([]plan.Difference, error) {
 
 // Claim is Check that makes the app the writer, and records its types. Call it while the process is a member of its group, and after the
 // topic of the catalog was created. If it returns differences, it has changed nothing. With accept it returns none.
-func (g *Guard) Claim(ctx context.Context, accept bool) ([]plan.Difference, error) {
+func (g *Guard) Claim(ctx context.Context, accept bool) ([]deploy.Difference, error) {
 	for lost := false; ; lost = true {
 		last, err := read(ctx, g.Client, g.Entity.Name, func(Entry) {})
 		if err == nil {
@@ -132,7 +134,7 @@ func (g *Guard) checkWriter(ctx context.Context, last Entry) error {
 
 // Succeed returns what the catalog is to have of the program after an entry, and the changes with which it would misread what is stored.
 // alone is set if no other process can be writing.
-func (g *Guard) Succeed(ctx context.Context, last Entry, alone bool) (next *Program, found []plan.Difference, err error) {
+func (g *Guard) Succeed(ctx context.Context, last Entry, alone bool) (next *Program, found []deploy.Difference, err error) {
 	next = &Program{Model: g.Entity.Model, Types: g.Entity.Types}
 	if err := g.checkPartitions(ctx, last.Program, next); err != nil {
 		return nil, nil, err
@@ -141,16 +143,16 @@ func (g *Guard) Succeed(ctx context.Context, last Entry, alone bool) (next *Prog
 		_, _, found, err = g.checkEvents(ctx, nil, &Program{})
 		return next, found, err
 	}
-	var events, messages []plan.EntityType
+	var events, messages []entityinfo.Type
 	since := last.Program
 	for i, t := range slices.Concat(last.Program.Types, last.Program.Earlier) {
 		switch _, misreads := g.Entity.Change(t); {
 		case !misreads:
-		case t.Kind != plan.EventKind:
+		case t.Kind != entityinfo.EventKind:
 			messages = append(messages, t)
 		case i < len(last.Program.Types):
 			events, since = append(events, t), &Program{}
-		case !slices.ContainsFunc(events, func(other plan.EntityType) bool { return sameTypes(t, other) }):
+		case !slices.ContainsFunc(events, func(other entityinfo.Type) bool { return sameTypes(t, other) }):
 			events = append(events, t)
 		}
 	}
@@ -183,7 +185,7 @@ func (g *Guard) checkPartitions(ctx context.Context, last, next *Program) error 
 	return nil
 }
 
-func sameTypes(a, b plan.EntityType) bool {
+func sameTypes(a, b entityinfo.Type) bool {
 	return a.Name == b.Name && a.Shape.Sum() == b.Shape.Sum() && slices.Equal(a.Removed, b.Removed)
 }
 
@@ -192,8 +194,8 @@ type head struct{ Type string }
 
 // checkEvents returns a difference for each of the types of which the program would misread an event. Without types, it looks at all events.
 // It begins where since has ended, and returns the id and the ends of the topic.
-func (g *Guard) checkEvents(ctx context.Context, types []plan.EntityType, since *Program) (id string, ends []int64, found []plan.Difference, err error) {
-	name := g.Entity.Name + plan.EventsSuffix
+func (g *Guard) checkEvents(ctx context.Context, types []entityinfo.Type, since *Program) (id string, ends []int64, found []deploy.Difference, err error) {
+	name := g.Entity.Name + entityinfo.EventsSuffix
 	topics, err := g.Client.Topics(ctx, name)
 	if err != nil || topics[name] == nil {
 		return "", nil, nil, err
@@ -212,7 +214,7 @@ func (g *Guard) checkEvents(ctx context.Context, types []plan.EntityType, since 
 		end, err := ReadCommitted(ctx, g.Client, p, begin, func(r *plan.Record) error {
 			var h head
 			_ = json.Unmarshal(r.Value, &h) // then it has no type that the program knows
-			i := slices.IndexFunc(types, func(t plan.EntityType) bool { return t.Name == h.Type })
+			i := slices.IndexFunc(types, func(t entityinfo.Type) bool { return t.Name == h.Type })
 			if _, isEvent := statekey.EventVersion(r.Value); !isEvent || r.Key == nil || failed[h.Type] || i < 0 && types != nil {
 				return nil
 			}
@@ -230,7 +232,7 @@ func (g *Guard) checkEvents(ctx context.Context, types []plan.EntityType, since 
 				return nil
 			}
 			failed[h.Type] = true
-			found = append(found, plan.Difference{Class: plan.Incompatible, Operator: g.Entity.Name, What: what, Do: fmt.Sprintf(
+			found = append(found, deploy.Difference{Class: deploy.Incompatible, Operator: g.Entity.Name, What: what, Do: fmt.Sprintf(
 				"%v has such an event at offset %d (%v): keep the type as it was, and convert it to a new one with Upgrade; "+
 					"give a renamed type a method StoredName, and a renamed field a json tag; or declare a field that is no longer needed with Removed",
 				p, r.Offset, misread)})
@@ -259,7 +261,7 @@ var errEnough = errors.New("enough records")
 
 // checkMessages returns a difference for each of the types of which a message waits that the program would not understand. Those of callers
 // do not count, because they get an error and can send them again. app has read the commands so far.
-func (g *Guard) checkMessages(ctx context.Context, types []plan.EntityType, app string) (found []plan.Difference, err error) {
+func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app string) (found []deploy.Difference, err error) {
 	if len(types) == 0 {
 		return nil, nil
 	}
@@ -274,17 +276,17 @@ func (g *Guard) checkMessages(ctx context.Context, types []plan.EntityType, app 
 			return nil, err
 		}
 	}
-	misread := map[string]plan.Difference{} // by the place of the message
+	misread := map[string]deploy.Difference{} // by the place of the message
 	check := func(place string, message []byte) {
 		var h head
 		_ = json.Unmarshal(message, &h) // then it has none of the types
-		i := slices.IndexFunc(types, func(t plan.EntityType) bool { return t.Name == h.Type })
+		i := slices.IndexFunc(types, func(t entityinfo.Type) bool { return t.Name == h.Type })
 		if delete(misread, place); i < 0 {
 			return
 		}
 		err := g.Entity.CheckStored(types[i], message)
 		if what, _ := g.Entity.Change(types[i]); err != nil {
-			misread[place] = plan.Difference{Class: plan.Incompatible, Operator: g.Entity.Name, What: what, Do: fmt.Sprintf(
+			misread[place] = deploy.Difference{Class: deploy.Incompatible, Operator: g.Entity.Name, What: what, Do: fmt.Sprintf(
 				"one is waiting in %s (%v): keep the type and its function until none is left, or declare a field that is no longer needed with Removed", place, err)}
 		}
 	}
@@ -306,7 +308,7 @@ func (g *Guard) checkMessages(ctx context.Context, types []plan.EntityType, app 
 		}
 	}
 	for _, place := range slices.Sorted(maps.Keys(misread)) {
-		if d := misread[place]; !slices.ContainsFunc(found, func(other plan.Difference) bool { return other.What == d.What }) {
+		if d := misread[place]; !slices.ContainsFunc(found, func(other deploy.Difference) bool { return other.What == d.What }) {
 			found = append(found, d)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/engine/worker"
@@ -125,8 +126,8 @@ func (c *Cluster) Snapshot(now time.Time) *progress.Snapshot {
 }
 
 // Offsets returns all committed offsets.
-func (c *Cluster) Offsets() plan.Commits {
-	commits := plan.Commits{}
+func (c *Cluster) Offsets() deploy.Commits {
+	commits := deploy.Commits{}
 	for p, o := range c.committed {
 		commits.Add(p.Topic, p.Partition, o.Offset, o.Metadata)
 	}

@@ -1,5 +1,7 @@
 package plan
 
+import "github.com/leatlog/leat/internal/engine/entityinfo"
+
 // An Agent is the part of a library's processor that acts without a record. That of package eventsource fires timeouts, tries parked
 // messages again and makes calls. It keeps its work in one store, and each [Processor] of a task has a new one.
 //
@@ -15,7 +17,7 @@ type Agent interface {
 	// Figures describes that work.
 	Figures() AgentFigures
 	// TakeDecisions returns what the processor has decided since the last call, or nil.
-	TakeDecisions() Decisions
+	TakeDecisions() entityinfo.Decisions
 }
 
 // AgentContext is the [Context] of an [Agent].

@@ -41,7 +41,7 @@ type CommitMetadata struct {
 	// still come after those whose turns are in stores and repartition topics.
 	Shift int64
 	// Rewound is set for an input by a reset or a restore, and stays until its task has processed a record of that time or later. It is the
-	// greatest event time for which the app has had results before, or 1 if that is not known. See [Manifest.Rewound].
+	// greatest event time for which the app has had results before, or 1 if that is not known. See [deploy.Manifest.Rewound].
 	Rewound int64
 	// Read is the offset up to which the task has read an input partition whose records wait to be sorted, or 0.
 	Read int64

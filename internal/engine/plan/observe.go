@@ -1,6 +1,11 @@
 package plan
 
-import "time"
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
+)
 
 // Observable is a [Processor] that tells what its operators do. Only the goroutine of the task uses it, between the other
 // methods of the Processor.
@@ -54,9 +59,9 @@ type OperatorFigures struct {
 	// Samples are results, see Observation.Sampled.
 	Samples []Sample
 	// Rollup is the present state of a metrics rollup, or nil for other operators. It never changes.
-	Rollup *RollupFigures
+	Rollup *rollupinfo.Figures
 	// Decisions are those of an event-sourced entity.
-	Decisions Decisions
+	Decisions entityinfo.Decisions
 }
 
 // Sample is a record as [Text].

@@ -1,6 +1,6 @@
 // Package plan is the physical plan of a topology: its sub-topologies, the topics between them and its
 // stores. [Context] and [Processor] connect the operators, which package topology compiles, with the tasks,
-// which package stream runs. [Compare] decides whether an app can continue with the state of an earlier plan.
+// which package stream runs. Package deploy decides whether an app can continue with the state of an earlier plan.
 package plan
 
 import (
@@ -9,7 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/engine/shape"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/serde"
@@ -28,7 +30,7 @@ type Physical struct {
 	Schemas  []TopicSchema
 	Registry *serde.Registry
 	// Entities are the event-sourced entities that it runs.
-	Entities []Entity
+	Entities []entityinfo.Entity
 	// Exceptions describes the ways in which two runs over the same input can differ.
 	Exceptions []string
 	// Recoders has the functions behind [Physical.Recoder], by topic.
@@ -279,7 +281,7 @@ type Operator struct {
 	// Detail is a description of its settings, such as the windows, or "".
 	Detail string `json:"detail,omitempty"`
 	// Rules are those of a metrics rollup.
-	Rules []RollupRule `json:"-"`
+	Rules []rollupinfo.Rule `json:"-"`
 	// Windows are its windows, or nil.
 	Windows *Windows `json:"-"`
 	// WaitMS is how long it can keep a record or an update that is in no window, in event time.
@@ -311,3 +313,9 @@ func RepartitionTopic(app, name string) string { return app + "-" + name + "-rep
 func ChangelogTopic(app string, store state.Spec) string {
 	return cmp.Or(store.Topic, app+"-"+store.Name+"-changelog")
 }
+
+// ManifestTopicName returns the name of the compacted topic with the manifest of an app.
+func ManifestTopicName(app string) string { return app + "-plan" }
+
+// ProgressTopic returns the name of the topic in which the processes of an app tell each other how far it is.
+func ProgressTopic(app string) string { return ManifestTopicName(app) + "-progress" }

@@ -129,28 +129,8 @@ const (
 	DropUnmatched DropReason = "unmatched"
 	// DropProvisional: the record is a provisional result, which operators with state do not get. See [HeaderProvisional].
 	DropProvisional DropReason = "provisional"
-	// DropPartial: the result would lack records, because its window had begun before a deploy added the operator. See [Start].
+	// DropPartial: the result would lack records, because its window had begun before a deploy added the operator. See [deploy.Start].
 	DropPartial DropReason = "partial-window"
-
-	// A metrics rollup counts samples, and not records. DropDuplicate is for those that are not newer than the last one of their
-	// series.
-
-	// DropLateSample: the shortest window of the sample had closed. It counts for totals, and for the longer windows that were open.
-	DropLateSample DropReason = "late-sample"
-	// DropOldSample: the sample is so old that the rollup cannot tell whether it has had it before.
-	DropOldSample DropReason = "too-old-sample"
-	// DropCollision: the sample comes from another sender with the same labels.
-	DropCollision DropReason = "colliding-sample"
-	// DropUnorderedSample: a later sample of the series has overtaken this one.
-	DropUnorderedSample DropReason = "unordered-sample"
-	// DropRefusedSample: the receiver has refused the sample.
-	DropRefusedSample DropReason = "refused-sample"
-	// DropUnknownSeries: the labels of the sample are in a part of the topic that the rollup has not read.
-	DropUnknownSeries DropReason = "unknown-series"
-	// DropReplica: the series has a sample of another replica for that time.
-	DropReplica DropReason = "other-replica"
-	// DropNaN: the value is not a number.
-	DropNaN DropReason = "not-a-number"
 )
 
 // PartitionContext is a [Context] that knows where its records go.
@@ -253,3 +233,14 @@ func CloneHeaders(headers []Header) []Header {
 	}
 	return headers
 }
+
+// Holder is a [Processor] in whose stores records can wait.
+type Holder interface {
+	// Holding returns the names of the stores with records, timers or windows whose results are still to come. It follows a flush.
+	Holding() ([]string, error)
+	// Due returns the first watermark that makes one of its operators emit such a result, or 0. It follows a flush or a punctuation.
+	Due() int64
+}
+
+// ErrStray is the error of a serde for a record that is known not to belong in its topic. A source drops it under every error policy.
+var ErrStray = errors.New("the record does not belong in this topic")

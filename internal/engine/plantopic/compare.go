@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
@@ -18,31 +19,31 @@ type CompareOptions struct {
 	Admitted bool
 }
 
-// Compare compares the plan of a program with the one that its app ran last, or nil. Unlike [plan.NewComparison], it asks the cluster
+// Compare compares the plan of a program with the one that its app ran last, or nil. Unlike [deploy.NewComparison], it asks the cluster
 // what is left of the earlier plan. It removes from that what was deleted, and refuses a plan that would abandon waiting records.
-func Compare(ctx context.Context, c *client.Client, running, program *plan.Manifest, o CompareOptions) (*plan.Comparison, error) {
+func Compare(ctx context.Context, c *client.Client, running, program *deploy.Manifest, o CompareOptions) (*deploy.Comparison, error) {
 	if running != nil {
 		if err := forgetDeleted(ctx, c, running); err != nil {
 			return nil, err
 		}
 	}
-	compared := plan.NewComparison(running, program)
+	compared := deploy.NewComparison(running, program)
 	err := settleDifferences(ctx, c, compared, o)
 	if err == nil {
 		err = findRedriven(ctx, c, compared)
 	}
-	compared.Class = plan.ClassOf(compared.Differences)
+	compared.Class = deploy.ClassOf(compared.Differences)
 	return compared, err
 }
 
 // settleDifferences decides about the differences that depend on the offsets and the records of the app.
-func settleDifferences(ctx context.Context, c *client.Client, compared *plan.Comparison, o CompareOptions) (err error) {
+func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.Comparison, o CompareOptions) (err error) {
 	running := compared.Running
 	if len(compared.Differences) == 0 {
 		return nil
 	}
-	plan.DropFields(compared.Differences, o.DropFields)
-	plan.DropStores(compared.Differences, o.DropStores)
+	deploy.DropFields(compared.Differences, o.DropFields)
+	deploy.DropStores(compared.Differences, o.DropStores)
 	runs := false
 	if !o.Admitted {
 		group, err := c.DescribeGroup(ctx, running.App)
@@ -51,13 +52,13 @@ func settleDifferences(ctx context.Context, c *client.Client, compared *plan.Com
 		}
 		runs = err == nil && len(group.Members) > 0
 	}
-	var commits plan.Commits
-	if slices.ContainsFunc(compared.Differences, plan.Difference.NeedsCommits) {
+	var commits deploy.Commits
+	if slices.ContainsFunc(compared.Differences, deploy.Difference.NeedsCommits) {
 		if commits, err = ReadCommits(ctx, c, running.App, o.Admitted && running.Structure() != compared.Program.Structure()); err != nil {
 			return err
 		}
 	}
-	compared.Differences = slices.DeleteFunc(compared.Differences, func(d plan.Difference) (harmless bool) {
+	compared.Differences = slices.DeleteFunc(compared.Differences, func(d deploy.Difference) (harmless bool) {
 		if left := d.Leftovers(); left != nil && err == nil {
 			harmless, err = areEmpty(ctx, c, running.App, left)
 		}
@@ -75,11 +76,11 @@ func settleDifferences(ctx context.Context, c *client.Client, compared *plan.Com
 }
 
 // areEmpty reports whether the stores among some places have no records, and the other places no unread ones.
-func areEmpty(ctx context.Context, c *client.Client, app string, places []plan.Place) (bool, error) {
-	queues := slices.DeleteFunc(slices.Clone(places), func(p plan.Place) bool { return p.Store != nil })
-	stores := slices.DeleteFunc(slices.Clone(places), func(p plan.Place) bool { return p.Store == nil })
+func areEmpty(ctx context.Context, c *client.Client, app string, places []deploy.Place) (bool, error) {
+	queues := slices.DeleteFunc(slices.Clone(places), func(p deploy.Place) bool { return p.Store != nil })
+	stores := slices.DeleteFunc(slices.Clone(places), func(p deploy.Place) bool { return p.Store == nil })
 	if len(stores) > 0 {
-		if written, err := FirstWritten(ctx, c, app, plan.TopicsOf(stores), nil); err != nil || written != "" {
+		if written, err := FirstWritten(ctx, c, app, deploy.TopicsOf(stores), nil); err != nil || written != "" {
 			return false, err
 		}
 	}
@@ -91,7 +92,7 @@ func areEmpty(ctx context.Context, c *client.Client, app string, places []plan.P
 }
 
 // findRedriven adds a difference for each topic in which redriven dead letters wait that the program would not read.
-func findRedriven(ctx context.Context, c *client.Client, compared *plan.Comparison) error {
+func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
 	app, program := compared.App, compared.Program
 	var sources []string
 	if compared.Running != nil {
@@ -116,14 +117,14 @@ func findRedriven(ctx context.Context, c *client.Client, compared *plan.Comparis
 		}
 		empty := false
 		if err == nil {
-			empty, err = areEmpty(ctx, c, app, []plan.Place{{Topic: name}})
+			empty, err = areEmpty(ctx, c, app, []deploy.Place{{Topic: name}})
 		}
 		if err != nil {
 			return err
 		}
 		if !empty {
-			compared.Differences = append(compared.Differences, plan.Difference{
-				Class: plan.Incompatible, Operator: source, Topics: []string{name},
+			compared.Differences = append(compared.Differences, deploy.Difference{
+				Class: deploy.Incompatible, Operator: source, Topics: []string{name},
 				What: fmt.Sprintf("redriven dead letters wait in topic %s, but no operator behind topic %s has the policy DeadLetter any more", name, source),
 				Do:   fmt.Sprintf("keep the policy until the app has processed them, for example with --drain; or delete topic %s to give them up", name),
 			})
@@ -134,7 +135,7 @@ func findRedriven(ctx context.Context, c *client.Client, compared *plan.Comparis
 
 // forgetDeleted removes the stores and repartitions whose topics are gone from a manifest. A broker may not know yet about a new
 // topic, so it asks the controller about those that seem to be.
-func forgetDeleted(ctx context.Context, c *client.Client, m *plan.Manifest) error {
+func forgetDeleted(ctx context.Context, c *client.Client, m *deploy.Manifest) error {
 	names := m.OwnTopics()
 	if len(names) == 0 {
 		return nil
@@ -149,7 +150,7 @@ func forgetDeleted(ctx context.Context, c *client.Client, m *plan.Manifest) erro
 }
 
 // ReadCommits returns the committed offsets of an app. With final, it waits for open transactions, which a running app almost always has.
-func ReadCommits(ctx context.Context, c *client.Client, app string, final bool) (plan.Commits, error) {
+func ReadCommits(ctx context.Context, c *client.Client, app string, final bool) (deploy.Commits, error) {
 	read := c.CommittedSoFar
 	if final {
 		read = c.CommittedOffsets
@@ -159,8 +160,8 @@ func ReadCommits(ctx context.Context, c *client.Client, app string, final bool) 
 }
 
 // CommitsOf decodes committed offsets.
-func CommitsOf(offsets map[client.Partition]client.Offset) plan.Commits {
-	commits := plan.Commits{}
+func CommitsOf(offsets map[client.Partition]client.Offset) deploy.Commits {
+	commits := deploy.Commits{}
 	for p, o := range offsets {
 		commits.Add(p.Topic, p.Partition, o.Offset, o.Metadata)
 	}
@@ -169,11 +170,11 @@ func CommitsOf(offsets map[client.Partition]client.Offset) plan.Commits {
 
 // findLosses makes those differences incompatible that abandon a place of the old plan in which records wait. While the old
 // program runs, that is true of every place: it may be empty now, but not at the moment when the program stops.
-func findLosses(ctx context.Context, c *client.Client, old *plan.Manifest, differences []plan.Difference, running bool) error {
-	first := func(p plan.Place) int {
-		return slices.IndexFunc(differences, func(d plan.Difference) bool { return d.Abandons(p) })
+func findLosses(ctx context.Context, c *client.Client, old *deploy.Manifest, differences []deploy.Difference, running bool) error {
+	first := func(p deploy.Place) int {
+		return slices.IndexFunc(differences, func(d deploy.Difference) bool { return d.Abandons(p) })
 	}
-	abandoned := slices.DeleteFunc(old.Places(), func(p plan.Place) bool { return first(p) < 0 })
+	abandoned := slices.DeleteFunc(old.Places(), func(p deploy.Place) bool { return first(p) < 0 })
 	if len(abandoned) == 0 {
 		return nil
 	}
@@ -185,7 +186,7 @@ func findLosses(ctx context.Context, c *client.Client, old *plan.Manifest, diffe
 		switch d := &differences[first(p)]; {
 		case slices.Contains(waiting, p):
 			d.Loses(p, "unfinished records wait in it")
-		case running && d.Class != plan.Incompatible:
+		case running && d.Class != deploy.Incompatible:
 			d.Loses(p, "the app is running and can leave unfinished records in it (a process counts until its session ends)")
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/report"
@@ -120,7 +121,7 @@ func ReadHistory(ctx context.Context, c *client.Client, app string) (h History, 
 
 // CheckHistory returns a [report.HistoryError] unless an app may continue with what the cluster has of it. program is the manifest of
 // the program that is to do so. It changes nothing.
-func CheckHistory(ctx context.Context, c *client.Client, program *plan.Manifest) error {
+func CheckHistory(ctx context.Context, c *client.Client, program *deploy.Manifest) error {
 	h, err := ReadHistory(ctx, c, program.App)
 	if err == nil && !h.Copied {
 		err = h.Mark.Refusal(program.App)
@@ -132,7 +133,7 @@ func CheckHistory(ctx context.Context, c *client.Client, program *plan.Manifest)
 }
 
 // CheckOriginal returns a [report.HistoryError] if the plan, the state or the offsets of an app are copies.
-func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *plan.Manifest) error {
+func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *deploy.Manifest) error {
 	app := program.App
 	refuse := func(what, startOver string) error {
 		return &report.HistoryError{
@@ -184,7 +185,7 @@ func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *p
 //
 // An offset with the id of another topic can also be left from an input that was deleted and created again. The plan then has that id
 // too. If the app has no plan, the topic is a new one unless it has the record that the app has read last.
-func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program *plan.Manifest, committed map[client.Partition]client.Offset) (copied string, original bool, err error) {
+func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program *deploy.Manifest, committed map[client.Partition]client.Offset) (copied string, original bool, err error) {
 	var names []string
 	for _, t := range slices.Concat(program.Topics, program.Repartitions) {
 		if t.Role != "sink" {
@@ -203,7 +204,7 @@ func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program
 		return "", false, err
 	}
 	ranWith := map[string]bool{}
-	if ran, err := plan.DecodeManifest(h.manifest); err == nil && h.AtHome {
+	if ran, err := deploy.DecodeManifest(h.manifest); err == nil && h.AtHome {
 		for _, t := range ran.Topics {
 			ranWith[t.ID] = true
 		}
@@ -271,7 +272,7 @@ func CheckInput(ctx context.Context, c *client.Client, p client.Partition, o cli
 }
 
 // RefuseInput explains a result of [CheckInput].
-func RefuseInput(m *plan.Manifest, lost *report.LostRecordsError) error {
+func RefuseInput(m *deploy.Manifest, lost *report.LostRecordsError) error {
 	do := "to keep the state and the results of the lost records, start once with --accept-lost-records (Config.AcceptLostRecords)"
 	if !m.Continues(lost.Topic) {
 		do = fmt.Sprintf("start the app over with `leat app reset %s`; %s", m.App, do)
@@ -284,7 +285,7 @@ func RefuseInput(m *plan.Manifest, lost *report.LostRecordsError) error {
 }
 
 // checkInputs is [CheckInput] for all offsets of an app.
-func checkInputs(ctx context.Context, c *client.Client, program *plan.Manifest) error {
+func checkInputs(ctx context.Context, c *client.Client, program *deploy.Manifest) error {
 	committed, err := c.CommittedSoFar(ctx, program.App, nil)
 	for _, source := range program.Topics {
 		if source.Role != "source" || err != nil {
@@ -310,7 +311,7 @@ func checkInputs(ctx context.Context, c *client.Client, program *plan.Manifest) 
 }
 
 // CompareHistory adds to a comparison why the app must not continue with what the cluster has of it.
-func CompareHistory(ctx context.Context, c *client.Client, compared *plan.Comparison) error {
+func CompareHistory(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
 	err := CheckHistory(ctx, c, compared.Program)
 	if err == nil {
 		err = checkInputs(ctx, c, compared.Program)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
@@ -19,7 +20,7 @@ var ErrSharedTopic = errors.New("rename the operator, or choose another id for t
 // rows of the other.
 //
 // It sees only the apps whose plans the client may read.
-func CheckNeighbours(ctx context.Context, c *client.Client, m *plan.Manifest) error {
+func CheckNeighbours(ctx context.Context, c *client.Client, m *deploy.Manifest) error {
 	mine := slices.Concat(m.OwnTopics(), m.RedriveTopics())
 	if len(mine) == 0 {
 		return nil
@@ -35,7 +36,7 @@ func CheckNeighbours(ctx context.Context, c *client.Client, m *plan.Manifest) er
 			continue
 		}
 		other, err := ReadManifest(ctx, c, app)
-		if err != nil && !errors.Is(err, client.ErrNotAuthorized) && !errors.Is(err, plan.ErrManifest) {
+		if err != nil && !errors.Is(err, client.ErrNotAuthorized) && !errors.Is(err, deploy.ErrManifest) {
 			return fmt.Errorf("check that app %q has other topics: %w", app, err)
 		}
 		if other == nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -53,9 +54,9 @@ func Write(ctx context.Context, c *client.Client, app, key string, value []byte,
 }
 
 // ReadManifest returns the manifest of the last run of an app. It returns nil if there is none: the
-// app has not run yet, or it leaves nothing durable. The error wraps [plan.ErrManifest] if this
+// app has not run yet, or it leaves nothing durable. The error wraps [deploy.ErrManifest] if this
 // release cannot read the manifest.
-func ReadManifest(ctx context.Context, c *client.Client, app string) (*plan.Manifest, error) {
+func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Manifest, error) {
 	name := plan.ManifestTopicName(app)
 	topics, err := c.Topics(ctx, name)
 	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // not a plan topic, and perhaps large
@@ -74,17 +75,17 @@ func ReadManifest(ctx context.Context, c *client.Client, app string) (*plan.Mani
 		return nil, err
 	}
 	if bytes.Count(last, []byte(",")) > maxCommas {
-		return nil, fmt.Errorf("%w: it has more than %d elements: check who writes to topic %q", plan.ErrManifest, maxCommas, name)
+		return nil, fmt.Errorf("%w: it has more than %d elements: check who writes to topic %q", deploy.ErrManifest, maxCommas, name)
 	}
-	return plan.DecodeManifest(last)
+	return deploy.DecodeManifest(last)
 }
 
 // Latest decodes the last of some manifests. It returns nil if there is none, or if it was deleted.
-func Latest(manifests [][]byte) (*plan.Manifest, error) {
+func Latest(manifests [][]byte) (*deploy.Manifest, error) {
 	if len(manifests) == 0 || manifests[len(manifests)-1] == nil {
 		return nil, nil
 	}
-	return plan.DecodeManifest(manifests[len(manifests)-1])
+	return deploy.DecodeManifest(manifests[len(manifests)-1])
 }
 
 // IsApp reports whether a consumer group belongs to a stream app, running or not. The committed
@@ -105,7 +106,7 @@ func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
 		return false, nil // no app has such an id
 	}
 	manifest, err := ReadManifest(ctx, c, group)
-	if errors.Is(err, plan.ErrManifest) {
+	if errors.Is(err, deploy.ErrManifest) {
 		return true, nil // the app belongs to a later release
 	}
 	return manifest != nil, err

@@ -4,15 +4,15 @@ import (
 	"context"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // Waiting returns those of the places in which records wait. If it returns none of all places, the app has finished the
 // records whose offsets it had committed when the call began.
-func Waiting(ctx context.Context, c *client.Client, app string, places []plan.Place) ([]plan.Place, error) {
-	s, err := ReadSnapshot(ctx, c, app, Query{Ends: plan.TopicsOf(places)}, time.Now)
+func Waiting(ctx context.Context, c *client.Client, app string, places []deploy.Place) ([]deploy.Place, error) {
+	s, err := ReadSnapshot(ctx, c, app, Query{Ends: deploy.TopicsOf(places)}, time.Now)
 	if err != nil {
 		return nil, err
 	}
@@ -20,7 +20,7 @@ func Waiting(ctx context.Context, c *client.Client, app string, places []plan.Pl
 }
 
 // InspectPlaces is [Inspect] for the topics among some places. Offsets that cannot be read count as records.
-func InspectPlaces(ctx context.Context, c *client.Client, s *progress.Snapshot, places []plan.Place) *progress.Snapshot {
+func InspectPlaces(ctx context.Context, c *client.Client, s *progress.Snapshot, places []deploy.Place) *progress.Snapshot {
 	for _, p := range places {
 		if p.Store == nil {
 			s, _ = Inspect(ctx, c, s, p.Topic)

@@ -3,14 +3,15 @@ package progress
 import (
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Waiting returns those of the places in which records wait. If it returns none of all places, the app has finished the
 // records whose offsets it had committed in the snapshot.
-func (s *Snapshot) Waiting(places []plan.Place) []plan.Place {
-	return slices.DeleteFunc(slices.Clone(places), func(place plan.Place) bool {
+func (s *Snapshot) Waiting(places []deploy.Place) []deploy.Place {
+	return slices.DeleteFunc(slices.Clone(places), func(place deploy.Place) bool {
 		switch {
 		case !s.Exists(place.Topic): // the user has deleted it
 			return true
@@ -69,14 +70,14 @@ func (s *Snapshot) Draining(p *plan.Physical, app string) (_ *Snapshot, horizon 
 
 // Drained reports whether an app has done all that a drain can do. s is a result of [Snapshot.Draining] with the ends of all topics that
 // the app reads. It also returns the places in which records still wait.
-func (s *Snapshot) Drained(m *plan.Manifest) (waiting []plan.Place, drained bool) {
+func (s *Snapshot) Drained(m *deploy.Manifest) (waiting []deploy.Place, drained bool) {
 	waiting = s.Waiting(m.Places())
-	return waiting, s.readsNoMore(m) && !slices.ContainsFunc(waiting, plan.Place.Drains)
+	return waiting, s.readsNoMore(m) && !slices.ContainsFunc(waiting, deploy.Place.Drains)
 }
 
 // readsNoMore reports whether such a snapshot has no input before the horizon, and no task with unfinished work.
-func (s *Snapshot) readsNoMore(m *plan.Manifest) bool {
-	return !slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t plan.ManifestTopic) bool {
+func (s *Snapshot) readsNoMore(m *deploy.Manifest) bool {
+	return !slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t deploy.ManifestTopic) bool {
 		return t.Role != "sink" && slices.ContainsFunc(s.Topics[t.Topic], func(p Partition) bool {
 			return p.Calling != 0 || t.Role == "source" && (p.End == Unknown || p.Behind(p.End))
 		})

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
@@ -45,7 +46,7 @@ func TestAnswersAgreeAboutUnreadOffsets(t *testing.T) {
 		if complete := chain().Observe(s).Complete != 0; err != nil || ended == c.work || complete == c.work {
 			t.Errorf("%s: end of input: %t (%v), complete for the tracker: %t, want %t", name, ended, err, complete, !c.work)
 		}
-		if waiting := s.Waiting([]plan.Place{{Topic: between}}); len(waiting) > 0 != c.waits {
+		if waiting := s.Waiting([]deploy.Place{{Topic: between}}); len(waiting) > 0 != c.waits {
 			t.Errorf("%s: waiting %v, want any: %t", name, waiting, c.waits)
 		}
 	}
@@ -87,24 +88,24 @@ func TestSelectOverlooksNoPartition(t *testing.T) {
 }
 
 func TestWaiting(t *testing.T) {
-	topic := plan.Place{Topic: between}
-	store := plan.Place{Topic: "changelog", Store: &plan.ManifestStore{Name: "calls", Sources: []string{"in"}}}
+	topic := deploy.Place{Topic: between}
+	store := deploy.Place{Topic: "changelog", Store: &deploy.ManifestStore{Name: "calls", Sources: []string{"in"}}}
 	holding := func(store string, id byte) plan.CommitMetadata {
 		return plan.CommitMetadata{Holding: plan.HoldingText([]string{store}), Topic: [16]byte{id}}
 	}
 	for name, c := range map[string]struct {
 		partitions []offsets
-		want       []plan.Place
+		want       []deploy.Place
 	}{
 		"all is committed":      {[]offsets{{topic: between, committed: 3, end: 3}, {topic: "changelog", end: 7}}, nil},
-		"one partition is not":  {[]offsets{{topic: between}, {topic: between, committed: 2, end: 3}}, []plan.Place{topic}},
-		"one has no leader":     {[]offsets{{topic: between, end: Unknown}}, []plan.Place{topic}},
-		"the store holds":       {[]offsets{{topic: "changelog"}, {topic: "in", metadata: holding("calls", 1)}}, []plan.Place{store}},
-		"its input is new":      {[]offsets{{topic: "changelog"}, {topic: "in", metadata: holding("calls", 2)}}, []plan.Place{store}},
+		"one partition is not":  {[]offsets{{topic: between}, {topic: between, committed: 2, end: 3}}, []deploy.Place{topic}},
+		"one has no leader":     {[]offsets{{topic: between, end: Unknown}}, []deploy.Place{topic}},
+		"the store holds":       {[]offsets{{topic: "changelog"}, {topic: "in", metadata: holding("calls", 1)}}, []deploy.Place{store}},
+		"its input is new":      {[]offsets{{topic: "changelog"}, {topic: "in", metadata: holding("calls", 2)}}, []deploy.Place{store}},
 		"another store holds":   {[]offsets{{topic: "changelog"}, {topic: "in", metadata: holding("timers", 1)}}, nil},
 		"the changelog is gone": {[]offsets{{topic: "in", metadata: holding("calls", 1)}}, nil},
 	} {
-		if got := snapshotOf(0, c.partitions...).Waiting([]plan.Place{topic, store}); !slices.Equal(got, c.want) {
+		if got := snapshotOf(0, c.partitions...).Waiting([]deploy.Place{topic, store}); !slices.Equal(got, c.want) {
 			t.Errorf("%s: waiting %v, want %v", name, got, c.want)
 		}
 	}
@@ -159,7 +160,7 @@ func TestEndOfInput(t *testing.T) {
 }
 
 func TestWait(t *testing.T) {
-	flow := plan.Flow{"in": {between}, between: {"sink"}, "sink": nil}
+	flow := deploy.Flow{"in": {between}, between: {"sink"}, "sink": nil}
 	// A step has the committed offset and the end of each of the three topics, and the position that the wait lacks then.
 	type step struct {
 		n       [6]int64
@@ -242,7 +243,7 @@ func TestFreshness(t *testing.T) {
 
 // The record has moved the watermark to 70. Only the second task behind the repartition has a window that this closes.
 func TestWaitIncludesTheWindowsThatARecordCloses(t *testing.T) {
-	w := NewWait(plan.Flow{"in": {between}, between: nil}, Position{Topic: "in", Offset: 1}, nil)
+	w := NewWait(deploy.Flow{"in": {between}, between: nil}, Position{Topic: "in", Offset: 1}, nil)
 	at := func(applied, due int64) offsets {
 		return offsets{topic: between, metadata: plan.CommitMetadata{Applied: plan.Watermark{Time: applied}.Text(), Due: due}}
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
@@ -25,7 +26,7 @@ func (s *Snapshot) Lacks(at Position) bool { return s.Processed(at) < at.Offset 
 //
 // A task commits the offset of a record only after all replicas have its results. So once the offset is committed, the results
 // are before the present ends of the next topics. When those ends are committed, their results are before the ends of the topics
-// after them, and so on, stage by stage (see [plan.Flow.Stages]):
+// after them, and so on, stage by stage (see [deploy.Flow.Stages]):
 //
 //	snapshot   orders           by-city-repartition       rows-sink
 //	1          41 of 42
@@ -44,7 +45,7 @@ type Wait struct {
 	// Ends are the ends of the later stages. The results lie before them.
 	Ends []Position
 
-	flow       plan.Flow
+	flow       deploy.Flow
 	stages     [][]string
 	needed     []Position       // in stages[0]
 	watermarks map[string]int64 // of the topics in stages[0]
@@ -53,7 +54,7 @@ type Wait struct {
 
 // NewWait begins to wait until the app has committed all results. If to is not nil, it waits only until they have arrived in
 // these topics.
-func NewWait(flow plan.Flow, at Position, to []string) *Wait {
+func NewWait(flow deploy.Flow, at Position, to []string) *Wait {
 	w := &Wait{flow: flow, stages: flow.Stages(at.Topic, to), needed: []Position{at}}
 	if to != nil {
 		w.skipped = 1

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 )
@@ -14,7 +15,7 @@ import (
 // It is only for the report. A letter is returned to the app in any case: other operators may still need it, and a window can close
 // after the forecast. The operator for which it comes too late writes it back, see expired.go in package topology/internal/run.
 type forecast struct {
-	manifest *plan.Manifest
+	manifest *deploy.Manifest
 	// applied has the greatest watermark of each repartition topic, and read the times of the tasks of each input topic.
 	applied map[string]int64
 	read    map[string]map[int32]int64

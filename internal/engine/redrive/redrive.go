@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -404,7 +405,7 @@ func (r *redrive) checkReads(ctx context.Context, source string) error {
 	if slices.Contains(m.Redrives, source) {
 		return nil
 	}
-	if slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t plan.ManifestTopic) bool { return t.Topic == source && t.Role != "sink" }) {
+	if slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t deploy.ManifestTopic) bool { return t.Topic == source && t.Role != "sink" }) {
 		return fmt.Errorf("the app would not read the dead letters, because no operator behind topic %q has the policy DeadLetter any more: "+
 			"deploy the program with that policy first, or discard them", source)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
@@ -69,17 +70,17 @@ func (w *World) Deploy(p *plan.Physical) {
 		w.fail(fmt.Errorf("%w: %w", ErrDeployRefused, err))
 		return
 	}
-	compared := plan.NewComparison(old.manifest, next.manifest)
+	compared := deploy.NewComparison(old.manifest, next.manifest)
 	abandons := func() bool {
-		return slices.ContainsFunc(old.cluster.Snapshot(w.now).Waiting(old.manifest.Places()), func(p plan.Place) bool {
-			return slices.ContainsFunc(compared.Differences, func(d plan.Difference) bool { return d.Abandons(p) })
+		return slices.ContainsFunc(old.cluster.Snapshot(w.now).Waiting(old.manifest.Places()), func(p deploy.Place) bool {
+			return slices.ContainsFunc(compared.Differences, func(d deploy.Difference) bool { return d.Abandons(p) })
 		})
 	}
-	if compared.Class != plan.Incompatible && abandons() {
+	if compared.Class != deploy.Incompatible && abandons() {
 		w.drain()
 	}
 	w.restart(func(*app) {
-		if compared.Class == plan.Incompatible || abandons() {
+		if compared.Class == deploy.Incompatible || abandons() {
 			w.fail(fmt.Errorf("%w: %v", ErrDeployRefused, compared))
 			return
 		}

@@ -23,6 +23,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/state"
@@ -102,7 +103,7 @@ type Outcome struct {
 	// Stores has the encoded rows of the key-value stores of tables, by store and key, if Options.Stores is set.
 	Stores map[string]map[string][]byte
 	// Deployed is the manifest after the deploy of Options.Former, or nil.
-	Deployed *plan.Manifest
+	Deployed *deploy.Manifest
 	// Schedule describes the run in a sentence.
 	Schedule string
 }

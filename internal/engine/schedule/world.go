@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
@@ -57,7 +58,7 @@ type app struct {
 	plan    *plan.Physical
 	cluster *memcluster.Cluster
 	// manifest is the one that the app would have recorded.
-	manifest *plan.Manifest
+	manifest *deploy.Manifest
 	sources  []plan.Source
 	// leader is the process that sends reports to others.
 	leader *process
@@ -122,7 +123,7 @@ func (w *World) newApp(id string, p *plan.Physical) (*app, error) {
 		return nil, err
 	}
 	maps.Copy(sizes, layout.Partitions)
-	a.cluster, a.manifest = memcluster.New(p, id, layout, sizes), p.Manifest(id, layout.Partitions)
+	a.cluster, a.manifest = memcluster.New(p, id, layout, sizes), deploy.NewManifest(p, id, layout.Partitions)
 	return a, nil
 }
 

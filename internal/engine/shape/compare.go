@@ -142,3 +142,12 @@ func (c *comparison) fields(parent string, was, now []Field) {
 func indexOf(fields []Field, like Field) int {
 	return slices.IndexFunc(fields, func(f Field) bool { return f.Number == like.Number && (f.Number != 0 || f.Name == like.Name) })
 }
+
+// Summarize returns the changes as text, and reports whether one of them would misread values.
+func Summarize(changes []Change) (text string, misreads bool) {
+	texts := make([]string, len(changes))
+	for i, change := range changes {
+		texts[i], misreads = change.Text, misreads || change.Misreads
+	}
+	return strings.Join(texts, ", "), misreads
+}

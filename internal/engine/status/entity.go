@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
 // The console shows event-sourced entities without the Go types of their program. This file reads their JSON, which
@@ -39,7 +39,7 @@ const (
 
 // DecisionRate counts the messages of an entity with the same type and result.
 type DecisionRate struct {
-	plan.Decision
+	entityinfo.Decision
 	Messages uint64  `json:"messages"`
 	Rate     float64 `json:"rate"`
 	// Reason is an example of why they were not accepted.
@@ -112,7 +112,7 @@ type Message struct {
 	Outcome *Outcome `json:"outcome,omitempty"`
 }
 
-// Outcome is what has become of a command or a call. Result and Error are those of a [plan.Decision].
+// Outcome is what has become of a command or a call. Result and Error are those of a [entityinfo.Decision].
 type Outcome struct {
 	Result string `json:"result"`
 	Error  string `json:"error,omitempty"`
@@ -182,7 +182,7 @@ func (o *storedOutcome) shown() *Outcome {
 	if e := o.Error; e != nil {
 		return &Outcome{Result: identifier(e.Code), Error: identifier(e.Type), Reason: shown(e.Reason, dataBytes)}
 	}
-	return &Outcome{Result: plan.Accepted, Value: shown(string(o.Value), dataBytes)}
+	return &Outcome{Result: entityinfo.Accepted, Value: shown(string(o.Value), dataBytes)}
 }
 
 // ParseOutcome reads a row of the store of outcomes. It returns nil if the row has none.
@@ -215,7 +215,7 @@ func ParseMessage(entity, key string, value []byte, correlation string) (Message
 	if json.Unmarshal(value, &m) != nil || !slices.Contains([]string{"", "event", "outcome", "result"}, m.Kind) {
 		return Message{}, false
 	}
-	if own := m.Metadata["correlation"]; own != correlation && (own != "" || plan.DefaultCorrelation(entity, key, m.ID) != correlation) {
+	if own := m.Metadata["correlation"]; own != correlation && (own != "" || entityinfo.DefaultCorrelation(entity, key, m.ID) != correlation) {
 		return Message{}, false
 	}
 	m.Metadata = map[string]string{"correlation": correlation}

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 )
 
 // NewGraph returns the graph of a plan without figures. The two halves of a repartition are one operator.
@@ -116,11 +118,11 @@ func (o *Operator) Add(other Operator) {
 		o.Drop(reason, n)
 	}
 	for _, d := range other.Decisions {
-		sum := findOrAdd(&o.Decisions, DecisionRate{Decision: d.Decision}, func(d *DecisionRate) plan.Decision { return d.Decision })
+		sum := findOrAdd(&o.Decisions, DecisionRate{Decision: d.Decision}, func(d *DecisionRate) entityinfo.Decision { return d.Decision })
 		sum.Messages, sum.Rate, sum.Reason = sum.Messages+d.Messages, sum.Rate+d.Rate, cmp.Or(sum.Reason, d.Reason)
 	}
 	if other.Rollup != nil {
-		o.Rollup = cmp.Or(o.Rollup, &plan.RollupFigures{})
+		o.Rollup = cmp.Or(o.Rollup, &rollupinfo.Figures{})
 		o.Rollup.Add(other.Rollup)
 	}
 	if other.Watermark != nil {

@@ -5,8 +5,10 @@ package status
 import (
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -41,8 +43,8 @@ type Status struct {
 	// SinkLag is the number of offsets that wait for the targets of sinks.
 	SinkLag int64 `json:"sink_lag,omitempty"`
 	Graph
-	Tasks []Task         `json:"tasks"`
-	Plan  *plan.Manifest `json:"plan"`
+	Tasks []Task           `json:"tasks"`
+	Plan  *deploy.Manifest `json:"plan"`
 }
 
 // Graph is a topology with its figures, for one process or for all.
@@ -80,7 +82,7 @@ type Operator struct {
 	// Watermark is nil if no task has reported one.
 	Watermark *Watermark `json:"watermark,omitempty"`
 	// Rollup describes the series of a metrics rollup, and is nil for other operators.
-	Rollup *plan.RollupFigures `json:"rollup,omitempty"`
+	Rollup *rollupinfo.Figures `json:"rollup,omitempty"`
 	// Decisions count the messages of an event-sourced entity.
 	Decisions []DecisionRate `json:"decisions,omitempty"`
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
 // Entity watches whether an event-sourced entity still gets its work done.
@@ -20,7 +20,7 @@ import (
 // only if they have many different keys. The zero value is ready to use.
 type Entity struct{ types []*messageType }
 
-// manyKeys is that number of keys, as bits of [plan.DecisionCount.Keys].
+// manyKeys is that number of keys, as bits of [entityinfo.DecisionCount.Keys].
 const manyKeys = 12
 
 type messageType struct {
@@ -36,24 +36,24 @@ type messageType struct {
 
 // Setback is a type of message that used to end well and no longer does.
 type Setback struct {
-	// Kind is that of their [plan.Decision].
+	// Kind is that of their [entityinfo.Decision].
 	Kind     string
 	Messages uint64
 	Why      string
 }
 
 // Observe takes the decisions of the entity since the last call.
-func (e *Entity) Observe(now time.Time, patience time.Duration, decisions plan.Decisions) (setbacks []Setback) {
+func (e *Entity) Observe(now time.Time, patience time.Duration, decisions entityinfo.Decisions) (setbacks []Setback) {
 	good, bad := map[*messageType]uint64{}, map[*messageType]uint64{}
 	var accepted uint64
 	for d, count := range decisions {
-		if !slices.Contains([]string{plan.CommandKind, plan.TimeoutKind, plan.ResultKind}, d.Kind) || d.Result == plan.Repeated || d.Result == plan.Parked {
+		if !slices.Contains([]string{entityinfo.CommandKind, entityinfo.TimeoutKind, entityinfo.ResultKind}, d.Kind) || d.Result == entityinfo.Repeated || d.Result == entityinfo.Parked {
 			continue // a retry says nothing new, and parked messages are a problem of their own
 		}
 		switch t := e.typeOf(d, patience); {
-		case d.Result == plan.Cancelled, d.Kind == plan.ResultKind && d.Result != plan.CallFailed:
+		case d.Result == entityinfo.Cancelled, d.Kind == entityinfo.ResultKind && d.Result != entityinfo.CallFailed:
 			good[t] += count.Messages
-		case d.Result == plan.Accepted && d.Kind == plan.CommandKind:
+		case d.Result == entityinfo.Accepted && d.Kind == entityinfo.CommandKind:
 			good[t], accepted = good[t]+count.Messages, accepted+count.Messages
 		default:
 			bad[t], t.reason = bad[t]+count.Messages, cmp.Or(count.Reason, d.Result)
@@ -61,21 +61,21 @@ func (e *Entity) Observe(now time.Time, patience time.Duration, decisions plan.D
 		}
 	}
 	for _, t := range e.types {
-		if t.kind == plan.TimeoutKind {
+		if t.kind == entityinfo.TimeoutKind {
 			bad[t] = t.fired(bad[t], good[t], accepted)
 		}
 		if good[t] > 0 {
 			t.keys = 0
 		}
 		n, _ := t.passage.Observe(now, Flow{In: good[t] + bad[t], Out: good[t]}, Change{})
-		if n > 0 && (t.kind != plan.CommandKind || bits.OnesCount64(t.keys) >= manyKeys) {
+		if n > 0 && (t.kind != entityinfo.CommandKind || bits.OnesCount64(t.keys) >= manyKeys) {
 			setbacks = append(setbacks, Setback{t.kind, n, t.describe()})
 		}
 	}
 	return setbacks
 }
 
-func (e *Entity) typeOf(d plan.Decision, patience time.Duration) *messageType {
+func (e *Entity) typeOf(d entityinfo.Decision, patience time.Duration) *messageType {
 	i := slices.IndexFunc(e.types, func(t *messageType) bool { return t.kind == d.Kind && t.name == d.Type })
 	if i < 0 {
 		i, e.types = len(e.types), append(e.types, &messageType{kind: d.Kind, name: d.Type, passage: Passage{patience: patience}})
@@ -97,9 +97,9 @@ func (t *messageType) fired(fired, cancelled, accepted uint64) uint64 {
 
 func (t *messageType) describe() string {
 	switch t.kind {
-	case plan.TimeoutKind:
+	case entityinfo.TimeoutKind:
 		return fmt.Sprintf("before that, %d of %d timeouts %s were cancelled in time", t.passage.passed, t.passage.got, t.name)
-	case plan.ResultKind:
+	case entityinfo.ResultKind:
 		return fmt.Sprintf("before that, %d of %d calls %s succeeded; the last reason: %s", t.passage.passed, t.passage.got, t.name, t.reason)
 	}
 	return fmt.Sprintf("before that, it accepted %d of %d commands %s; the last reason: %s", t.passage.passed, t.passage.got, t.name, t.reason)

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
 // Each entity has the same decisions in every second for ten minutes, and then others for ten more.
@@ -33,10 +33,10 @@ func TestSetbacksOfAnEntity(t *testing.T) {
 	} {
 		var e Entity
 		for second := range 1200 {
-			decisions := plan.Decisions{}
+			decisions := entityinfo.Decisions{}
 			for text, n := range map[bool]each{true: c.before, false: c.after}[second < 600] {
 				words := strings.Fields(text)
-				decisions[plan.Decision{Kind: words[0], Type: words[1], Result: words[2]}] = plan.DecisionCount{Messages: n, Reason: "no", Keys: 1 << (second % map[bool]int{true: 3, false: 64}[words[1] == "Book"])}
+				decisions[entityinfo.Decision{Kind: words[0], Type: words[1], Result: words[2]}] = entityinfo.DecisionCount{Messages: n, Reason: "no", Keys: 1 << (second % map[bool]int{true: 3, false: 64}[words[1] == "Book"])}
 			}
 			got := e.Observe(time.Unix(int64(second), 0), DefaultPatience, decisions)
 			healthy := c.want == "" || second < 600

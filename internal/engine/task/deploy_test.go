@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/topology"
@@ -20,7 +21,7 @@ import (
 // deploy replaces all tasks by those of another program, which continue at the last commits.
 func (w *world) deploy(top *topology.Topology) {
 	next := newWorld(w.t, top, w.Rand)
-	commits := plan.Commits{}
+	commits := deploy.Commits{}
 	for p, o := range w.committed {
 		commits.Add(p.topic, p.n, o.Offset, o.Metadata)
 	}

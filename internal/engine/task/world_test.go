@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/engine/statekey"
@@ -33,7 +34,7 @@ type world struct {
 	*rand.Rand
 	t         *testing.T
 	plan      *plan.Physical
-	manifest  *plan.Manifest
+	manifest  *deploy.Manifest
 	layout    *assign.Layout
 	log       map[partition][]plan.Record
 	committed map[partition]task.Offset
@@ -80,7 +81,7 @@ func newWorld(t *testing.T, top *topology.Topology, random *rand.Rand) *world {
 	}
 	w.layout, err = assign.NewLayout(w.plan, app, external)
 	check(t, err)
-	w.manifest = w.plan.Manifest(app, w.layout.Partitions)
+	w.manifest = deploy.NewManifest(w.plan, app, w.layout.Partitions)
 	for _, s := range w.plan.SubTopologies {
 		if s.NeedsProgress() {
 			w.trackers[s.ID] = progress.NewTracker(w.plan, app, s.ID, progress.Limits{Order: 100 * time.Millisecond, Idle: idleTime})

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -229,7 +230,7 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 		}
 		var optional map[string]bool
 		if c.Deployed != nil || c.Rebuilt != nil {
-			emitted[id], optional = c.expected(id, emitted[id], certain[id], cmp.Or(c.Deployed, &plan.Manifest{}))
+			emitted[id], optional = c.expected(id, emitted[id], certain[id], cmp.Or(c.Deployed, &deploy.Manifest{}))
 		}
 		from := shapes[s.In[0]]
 		from.inOrder = from.inOrder && !c.Overtakes && !c.outOfOrder

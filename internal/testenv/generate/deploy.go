@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/testenv/model"
@@ -121,7 +122,7 @@ func (c Case) certainties() []certainty {
 }
 
 // expected returns the records of the model that an output must have with a certainty, and the keys that it may lack.
-func (c Case) expected(to int, emitted []model.Record, certain certainty, deployed *plan.Manifest) (_ []model.Record, optional map[string]bool) {
+func (c Case) expected(to int, emitted []model.Record, certain certainty, deployed *deploy.Manifest) (_ []model.Record, optional map[string]bool) {
 	from, reached := c.Program[to].In[0], int64(plan.NoTime)
 	for _, s := range deployed.Starts {
 		reached = max(reached, s.Time)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/topology"
@@ -31,7 +32,7 @@ type Life struct {
 	// Former makes Build leave out the steps that a deploy adds, see deploy.go. Deployed is the plan that has added them. Returned is set
 	// once a rollback has removed them again, after which nothing is known about their results.
 	Former, Returned bool
-	Deployed         *plan.Manifest
+	Deployed         *deploy.Manifest
 	// Rebuilt has the steps of [Case.Derived] whose stores have started over.
 	Rebuilt []int
 

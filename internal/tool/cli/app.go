@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/internal/tool/inspect"
@@ -140,7 +140,7 @@ func (s *session) refuseState(ctx context.Context, groups []string) error {
 	var refused []error
 	for _, group := range groups {
 		// Other errors are of groups that are not apps, or appear again when the group is deleted.
-		if manifest, err := plantopic.ReadManifest(ctx, s.Client, group); manifest != nil || errors.Is(err, plan.ErrManifest) {
+		if manifest, err := plantopic.ReadManifest(ctx, s.Client, group); manifest != nil || errors.Is(err, deploy.ErrManifest) {
 			refused = append(refused, fmt.Errorf("group %q belongs to a stream app that has state: run `leat app reset %s` first to delete it", group, group))
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/status"
@@ -215,14 +216,14 @@ func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error
 
 // storedState is what an app's plan topic says about its state.
 type storedState struct {
-	manifest *plan.Manifest // nil if there is none that this version can read
+	manifest *deploy.Manifest // nil if there is none that this version can read
 	stalls   []plantopic.Stall
 	mark     plantopic.Mark
 }
 
 func (s *session) readPlanTopic(ctx context.Context, app string) (stored storedState, err error) {
 	stored.manifest, err = plantopic.ReadManifest(ctx, s.Client, app)
-	if err != nil && !errors.Is(err, plan.ErrManifest) {
+	if err != nil && !errors.Is(err, deploy.ErrManifest) {
 		return stored, err
 	}
 	stored.stalls, err = plantopic.ReadStalls(ctx, s.Client, app, time.Now())

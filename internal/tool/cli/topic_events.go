@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -61,18 +62,18 @@ func (s *session) findDatabases(ctx context.Context, names ...string) (found []d
 			entity, suffix = name[:at], name[at:]
 		}
 		isEntity := func() bool { // a reset deletes the plan of its app
-			if topics[entity+plan.EventsSuffix] == nil || topics[entity+plan.CatalogSuffix] == nil {
+			if topics[entity+entityinfo.EventsSuffix] == nil || topics[entity+entityinfo.CatalogSuffix] == nil {
 				return false
 			}
-			return s.hasRecord(ctx, entity+plan.CatalogSuffix, func(key string) bool { return key == entity })
+			return s.hasRecord(ctx, entity+entityinfo.CatalogSuffix, func(key string) bool { return key == entity })
 		}
 		switch {
 		case topics[name] == nil:
 		case owners[name] != "":
 			found = append(found, database{name, "the events of app " + owners[name], keepingEvents})
-		case slices.Contains(plan.MemorySuffixes, suffix) && isEntity():
+		case slices.Contains(entityinfo.MemorySuffixes, suffix) && isEntity():
 			found = append(found, database{name, "timeouts, calls or the ids of commands of the entity " + entity, nil})
-		case (suffix == plan.EventsSuffix || suffix == plan.CatalogSuffix) && isEntity():
+		case (suffix == entityinfo.EventsSuffix || suffix == entityinfo.CatalogSuffix) && isEntity():
 			found = append(found, database{name, "the events of the entity " + entity + " or their catalog", keepingEvents})
 		case len(topics[name].Partitions) == 1 && s.isVault(ctx, name):
 			found = append(found, database{name, "the keys of a vault for personal data", keepingVault})
@@ -89,7 +90,7 @@ func (s *session) isVault(ctx context.Context, topic string) bool {
 			return false
 		}
 	}
-	return s.hasRecord(ctx, topic, func(key string) bool { return strings.HasPrefix(key, plan.VaultHeartbeat) })
+	return s.hasRecord(ctx, topic, func(key string) bool { return strings.HasPrefix(key, entityinfo.VaultHeartbeat) })
 }
 
 // hasRecord reports whether the first partition of a topic has a record with a wanted key.

@@ -6,14 +6,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
 func TestCommandsProtectEvents(t *testing.T) {
 	l := newLeat(t)
 	app, commands, events := name("bank"), name("commands"), name("events")
 	l.run("", "topic", "create", commands, events, "--partitions", "2", "--replication-factor", "1")
-	m := &plan.Manifest{Format: plan.ManifestFormat, App: app, Stores: []plan.ManifestStore{
+	m := &deploy.Manifest{Format: deploy.ManifestFormat, App: app, Stores: []deploy.ManifestStore{
 		{Name: "history", Kind: "events", Changelog: events, Permanent: true, Sources: []string{commands}},
 	}}
 	l.writePlan(app, m)
@@ -44,7 +45,7 @@ func TestCommandsProtectVaultsAndEntitiesWithoutAPlan(t *testing.T) {
 	l.run("", "topic", "create", vault, table, "--partitions", "1", "--replication-factor", "1",
 		"--config", "cleanup.policy=compact", "--config", "message.timestamp.type=LogAppendTime")
 	l.run("", "topic", "create", entity+"-events", entity+"-catalog", "--partitions", "1", "--replication-factor", "1")
-	for topic, key := range map[string]string{vault: plan.VaultHeartbeat + "bank", table: "key", entity + "-catalog": entity} {
+	for topic, key := range map[string]string{vault: entityinfo.VaultHeartbeat + "bank", table: "key", entity + "-catalog": entity} {
 		l.run(key+"=true\n", "produce", topic, "--key-separator", "=")
 	}
 	for _, topic := range []string{vault, entity + "-events", entity + "-catalog"} {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/terminal"
@@ -124,7 +124,7 @@ func printWaysOut(out io.Writer, r appReader, from, to int) {
 type appReader struct {
 	app, topic string
 	stores     []string // that are partitioned like the topic
-	more       plan.MorePartitions
+	more       deploy.MorePartitions
 	rescales   bool // whether a rescale would work with a multiple of its partitions
 }
 
@@ -138,7 +138,7 @@ func (s *session) appsThatRead(ctx context.Context, topics map[string]*client.To
 		manifest, err := plantopic.ReadManifest(ctx, s.Client, app)
 		failed = append(failed, err)
 		if manifest == nil {
-			manifest = &plan.Manifest{} // an app without state
+			manifest = &deploy.Manifest{} // an app without state
 		}
 		committed, err := s.CommittedSoFar(ctx, app, nil)
 		failed = append(failed, err)
@@ -158,13 +158,13 @@ func (s *session) appsThatRead(ctx context.Context, topics map[string]*client.To
 }
 
 // readsFrom reports whether an app reads a topic, and which of its stores are partitioned like the topic.
-func readsFrom(m *plan.Manifest, topic string) (stores []string, reads bool) {
+func readsFrom(m *deploy.Manifest, topic string) (stores []string, reads bool) {
 	for _, s := range m.Stores {
 		if s.Changelog == topic || slices.Contains(s.Sources, topic) {
 			stores = append(stores, s.Name)
 		}
 	}
-	reads = len(stores) > 0 || slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t plan.ManifestTopic) bool {
+	reads = len(stores) > 0 || slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t deploy.ManifestTopic) bool {
 		return t.Topic == topic && t.Role != "sink"
 	})
 	return stores, reads

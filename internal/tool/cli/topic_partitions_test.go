@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/topology"
@@ -29,7 +30,7 @@ func TestAddPartitionsWarnsOfStreamApps(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l.writePlan(app, plan.Open(p).Manifest(app, nil))
+		l.writePlan(app, deploy.NewManifest(plan.Open(p), app, nil))
 	}
 	running := l.joinWith(clicks, stateless, "leat-sticky-1", 0, 1)
 	if err := running.Commit(t.Context(), map[client.Partition]client.Offset{{Topic: clicks}: {LeaderEpoch: -1}}); err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/engine/catalog"
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 )
 
@@ -42,7 +42,7 @@ A program gets the contents of the file from admin.ComparePlan and Export. The e
   leat topology plan --file plan.json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var program *plan.Manifest
+			var program *deploy.Manifest
 			if file != "" {
 				var err error
 				if program, err = readPlan(file, app); err != nil {
@@ -62,12 +62,12 @@ A program gets the contents of the file from admin.ComparePlan and Export. The e
 }
 
 // readPlan reads the plan of a program. It must be a program of the app, unless app is "".
-func readPlan(file, app string) (*plan.Manifest, error) {
+func readPlan(file, app string) (*deploy.Manifest, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("--file: %w", err)
 	}
-	program, err := plan.DecodeManifest(data)
+	program, err := deploy.DecodeManifest(data)
 	if err != nil {
 		return nil, fmt.Errorf("--file %s: %w", file, err)
 	}
@@ -78,7 +78,7 @@ func readPlan(file, app string) (*plan.Manifest, error) {
 }
 
 // plan prints the plan that runs, or its comparison with program.
-func (s *session) plan(ctx context.Context, app string, program *plan.Manifest) error {
+func (s *session) plan(ctx context.Context, app string, program *deploy.Manifest) error {
 	running, err := plantopic.ReadManifest(ctx, s.Client, app)
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func (s *session) plan(ctx context.Context, app string, program *plan.Manifest) 
 		return err
 	}
 	err = s.print(compared, func(w io.Writer) { fmt.Fprint(w, compared) })
-	if err == nil && compared.Class == plan.Incompatible {
+	if err == nil && compared.Class == deploy.Incompatible {
 		err = &IncompatiblePlanError{app}
 	}
 	return err

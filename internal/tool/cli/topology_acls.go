@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/metadata"
@@ -99,7 +101,7 @@ type permission struct {
 
 // permissionsOf returns what a program with this plan needs, according to the authorizer of Kafka. An admin can also reset or rescale
 // the app, and redrive its dead letters.
-func permissionsOf(m *plan.Manifest, also others) []permission {
+func permissionsOf(m *deploy.Manifest, also others) []permission {
 	inputs, outputs, letters := slices.Clone(m.Globals), []string(nil), []string(nil)
 	for _, t := range m.Topics {
 		switch {
@@ -129,12 +131,12 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 	var formerApps, imports, commands, replies []string
 	for _, e := range m.Entities {
 		commands, replies = append(commands, e.Name+"-commands"), append(replies, e.Name+"-replies")
-		permanent, formerApps = append(permanent, e.Name+plan.CatalogSuffix), append(formerApps, e.FormerApp)
+		permanent, formerApps = append(permanent, e.Name+entityinfo.CatalogSuffix), append(formerApps, e.FormerApp)
 		if also.admin {
 			imports = append(imports, e.Name+"-import")
 		}
 	}
-	retired := (&plan.Manifest{RetiredStores: m.RetiredStores, RetiredRepartitions: m.RetiredRepartitions}).OwnTopics()
+	retired := (&deploy.Manifest{RetiredStores: m.RetiredStores, RetiredRepartitions: m.RetiredRepartitions}).OwnTopics()
 	queues, results := rules.TopicsOf(m)
 	var cluster []string
 	if len(queues) > 0 {
@@ -178,7 +180,7 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 }
 
 // checkOthers returns an error if the permissions for a plan would cover topics of another app.
-func (s *session) checkOthers(ctx context.Context, m *plan.Manifest) error {
+func (s *session) checkOthers(ctx context.Context, m *deploy.Manifest) error {
 	if err := plantopic.CheckNeighbours(ctx, s.Client, m); err != nil {
 		return err
 	}
@@ -186,7 +188,7 @@ func (s *session) checkOthers(ctx context.Context, m *plan.Manifest) error {
 }
 
 // grant adds the permissions for a plan to the cluster.
-func (s *session) grant(ctx context.Context, m *plan.Manifest, principal string, also others) error {
+func (s *session) grant(ctx context.Context, m *deploy.Manifest, principal string, also others) error {
 	if err := s.checkOthers(ctx, m); err != nil {
 		return err
 	}
@@ -203,7 +205,7 @@ func (s *session) grant(ctx context.Context, m *plan.Manifest, principal string,
 }
 
 // acls prints the permissions for a plan.
-func (s *session) acls(m *plan.Manifest, principal string, also others) error {
+func (s *session) acls(m *deploy.Manifest, principal string, also others) error {
 	permissions := permissionsOf(m, also)
 	if s.json {
 		return writeJSON(s.out, permissions)

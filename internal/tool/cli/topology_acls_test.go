@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/tool/rules"
@@ -86,7 +87,7 @@ func TestTopologyACLs(t *testing.T) {
 	t.Parallel()
 	var target sinktest.Target[string, int64]
 	p := guarded(t, &target)
-	data, err := plan.Open(p).Manifest("shop", nil).Encode()
+	data, err := deploy.NewManifest(plan.Open(p), "shop", nil).Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +218,7 @@ func checkWhatTheUserOfAnAppMayNotDo(l *leat, p *topology.Plan, settings func(us
 	}
 
 	// Another app gets no permissions for the events of shop, unless it takes them over.
-	other, file := plan.Open(p).Manifest("shop-eu", nil), filepath.Join(t.TempDir(), "plan.json")
+	other, file := deploy.NewManifest(plan.Open(p), "shop-eu", nil), filepath.Join(t.TempDir(), "plan.json")
 	grant := func() []string {
 		data, err := other.Encode()
 		if err = errors.Join(err, os.WriteFile(file, data, 0o600)); err != nil {

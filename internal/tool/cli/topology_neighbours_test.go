@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -75,20 +76,20 @@ func checkNeighbours(t *testing.T, address, mechanism string) {
 	}
 	// Both apps read the same input, whose name begins with the id of each.
 	const input = "shop-eu-orders"
-	build := func(app, store string) (*topology.Plan, *plan.Manifest, string) {
+	build := func(app, store string) (*topology.Plan, *deploy.Manifest, string) {
 		top := topology.New(topology.OnError(topology.DeadLetter(app + "-letters")))
 		top.From(topology.NewTopic(input, serde.String, serde.String)).GroupBy("by-item", strings.ToUpper).Count(store).
 			To(topology.NewTopic(app+"-totals", serde.String, serde.Int64))
 		p, err := top.Build()
 		must(err)
-		manifest, file := plan.Open(p).Manifest(app, nil), filepath.Join(dir, "plan.json")
+		manifest, file := deploy.NewManifest(plan.Open(p), app, nil), filepath.Join(dir, "plan.json")
 		encoded, err := manifest.Encode()
 		must(errors.Join(err, os.WriteFile(file, encoded, 0o600)))
 		return p, manifest, file
 	}
 	l.run("", "topic", "create", input, "shop-totals", "shop-letters", "shop-eu-totals", "shop-eu-letters", "--partitions", "1", admin)
 	l.run("tea\n", "produce", input, admin)
-	var neighbour *plan.Manifest
+	var neighbour *deploy.Manifest
 	for _, a := range []struct{ id, user string }{{"shop", "shop"}, {"shop-eu", "eu"}} {
 		p, manifest, file := build(a.id, "counts")
 		neighbour = manifest

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
@@ -15,14 +16,14 @@ import (
 func TestTopologyPlan(t *testing.T) {
 	l := newLeat(t)
 	app := "shop-" + t.Name()
-	manifest := func(value string) *plan.Manifest {
-		return &plan.Manifest{Format: plan.ManifestFormat, App: app,
-			Topics:       []plan.ManifestTopic{{Topic: "orders", Operator: "orders", Role: "source", Key: "string", Value: "string", Partitions: 4}},
-			Repartitions: []plan.ManifestTopic{{Topic: app + "-by-user-repartition", Operator: "by-user", Key: "string", Value: "string", Partitions: 4}},
-			Stores: []plan.ManifestStore{{Name: "counts", Operator: "counts", KindLabel: "count", Kind: "key-value", Key: "string", Value: value,
+	manifest := func(value string) *deploy.Manifest {
+		return &deploy.Manifest{Format: deploy.ManifestFormat, App: app,
+			Topics:       []deploy.ManifestTopic{{Topic: "orders", Operator: "orders", Role: "source", Key: "string", Value: "string", Partitions: 4}},
+			Repartitions: []deploy.ManifestTopic{{Topic: app + "-by-user-repartition", Operator: "by-user", Key: "string", Value: "string", Partitions: 4}},
+			Stores: []deploy.ManifestStore{{Name: "counts", Operator: "counts", KindLabel: "count", Kind: "key-value", Key: "string", Value: value,
 				Changelog: app + "-counts-changelog", Partitions: 4}}}
 	}
-	file := func(m *plan.Manifest) string {
+	file := func(m *deploy.Manifest) string {
 		data, err := m.Encode()
 		if err != nil {
 			t.Fatal(err)
@@ -40,7 +41,7 @@ func TestTopologyPlan(t *testing.T) {
 		{nil, "--app is missing"},
 		{[]string{"--app", app}, "has no plan in the cluster"},
 		{[]string{"--file", filepath.Join(t.TempDir(), "none")}, "--file"},
-		{[]string{"--file", file(&plan.Manifest{Format: 7, App: app})}, "it has format 7"},
+		{[]string{"--file", file(&deploy.Manifest{Format: 7, App: app})}, "it has format 7"},
 		{[]string{"--file", file(manifest("int64")), "--app", "other"}, `it is the plan of app "` + app},
 	} {
 		if _, err := l.try(t.Context(), "", append([]string{"topology", "plan"}, test.args...)...); err == nil || !strings.Contains(err.Error(), test.want) {
@@ -62,7 +63,7 @@ func TestTopologyPlan(t *testing.T) {
 			t.Errorf("the plan lacks %q:\n%s", want, out)
 		}
 	}
-	var shown plan.Manifest
+	var shown deploy.Manifest
 	if err := json.Unmarshal([]byte(l.run("", "topology", "plan", "--app", app, "--json")), &shown); err != nil || shown.Stores[0].Value != "int64" {
 		t.Errorf("got %+v, error %v", shown, err)
 	}
@@ -76,14 +77,14 @@ func TestTopologyPlan(t *testing.T) {
 		t.Errorf("error %v with\n%s", err, out)
 	}
 	out, err = l.try(t.Context(), "", "topology", "plan", "--json", "--file", file(manifest("string")))
-	var compared plan.Comparison
-	if jsonErr := json.Unmarshal([]byte(out), &compared); jsonErr != nil || err == nil || compared.Class != plan.Incompatible || len(compared.Differences) != 1 {
+	var compared deploy.Comparison
+	if jsonErr := json.Unmarshal([]byte(out), &compared); jsonErr != nil || err == nil || compared.Class != deploy.Incompatible || len(compared.Differences) != 1 {
 		t.Errorf("got %+v, errors %v and %v", compared, err, jsonErr)
 	}
 }
 
 // writePlan writes what an app writes at its start.
-func (l *leat) writePlan(app string, m *plan.Manifest) {
+func (l *leat) writePlan(app string, m *deploy.Manifest) {
 	l.t.Helper()
 	data, err := m.Encode()
 	if err != nil {

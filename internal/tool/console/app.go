@@ -11,8 +11,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/report"
@@ -58,7 +60,7 @@ type app struct {
 	// reported has the problems of all processes.
 	reported []status.Problem
 	// plan is that of a process. If none answers, it is the one that ran last, or nil.
-	plan *plan.Manifest
+	plan *deploy.Manifest
 }
 
 type processRow struct {
@@ -199,7 +201,7 @@ func plausible(g *status.Graph) bool {
 		if o.Rollup == nil {
 			continue
 		}
-		if parts += len(o.Rollup.Rules); slices.ContainsFunc(o.Rollup.Rules, func(r plan.RuleFigures) bool { return len(r.Labels) > plan.KeptLabels }) {
+		if parts += len(o.Rollup.Rules); slices.ContainsFunc(o.Rollup.Rules, func(r rollupinfo.RuleFigures) bool { return len(r.Labels) > rollupinfo.KeptLabels }) {
 			return false
 		}
 	}
@@ -207,7 +209,7 @@ func plausible(g *status.Graph) bool {
 }
 
 // partsOf returns the size of a plan, which can be nil.
-func partsOf(m *plan.Manifest) int {
+func partsOf(m *deploy.Manifest) int {
 	if m == nil {
 		return 0
 	}
@@ -220,19 +222,19 @@ func (a *app) answering() []processRow {
 
 // storedPlan returns the plan that an app ran last. It is nil if there is none that the visitor can read. hidden reports
 // that an ACL or an exclusion is the reason.
-func (s *session) storedPlan(ctx context.Context, name string) (m *plan.Manifest, hidden bool, err error) {
+func (s *session) storedPlan(ctx context.Context, name string) (m *deploy.Manifest, hidden bool, err error) {
 	if hidden = s.console.excludes(plan.ManifestTopicName(name)); hidden || !plan.ValidName(name) {
 		return nil, hidden, nil
 	}
 	m, err = plantopic.ReadManifest(ctx, s.client, name)
-	if hidden = errors.Is(err, client.ErrNotAuthorized); hidden || errors.Is(err, plan.ErrManifest) {
+	if hidden = errors.Is(err, client.ErrNotAuthorized); hidden || errors.Is(err, deploy.ErrManifest) {
 		return nil, hidden, nil
 	}
 	return m, false, err
 }
 
 // topicsOf returns a graph with only the topics of a plan, which can be nil.
-func topicsOf(m *plan.Manifest) *status.Graph {
+func topicsOf(m *deploy.Manifest) *status.Graph {
 	g := &status.Graph{}
 	if m == nil {
 		return g

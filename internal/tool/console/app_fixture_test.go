@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -67,7 +68,7 @@ func (a *revenueApp) export(window time.Duration) string {
 	t.From(topology.NewTopic("exchange-rates", serde.String, serde.Float64)).ToTable("rates")
 	p, err := t.Build()
 	must(a.t, err)
-	text, err := plan.Open(p).Manifest("revenue", nil).Encode()
+	text, err := deploy.NewManifest(plan.Open(p), "revenue", nil).Encode()
 	must(a.t, err)
 	return string(text)
 }

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 )
 
 // maxPlanBytes limits a plan, because the time of a comparison grows with the square of its size.
@@ -17,27 +17,27 @@ const maxPlanBytes = 256 << 10
 // uploadedPlan is the last plan that a visitor has sent. It is too large for the address of the page that shows the comparison.
 type uploadedPlan struct {
 	id       string
-	manifest *plan.Manifest
+	manifest *deploy.Manifest
 }
 
 type planData struct {
 	appHead
 	// Running is nil if the plan is not known.
-	Running    *plan.Manifest   `json:"running"`
-	Comparison *plan.Comparison `json:"comparison,omitempty"`
-	Mistake    string           `json:"-"`
+	Running    *deploy.Manifest   `json:"running"`
+	Comparison *deploy.Comparison `json:"comparison,omitempty"`
+	Mistake    string             `json:"-"`
 }
 
 // Differences returns the differences, the most severe first.
-func (d planData) Differences() []plan.Difference {
-	order := []plan.Class{plan.Incompatible, plan.Orphaned, plan.New, plan.Safe}
-	return slices.SortedStableFunc(slices.Values(d.Comparison.Differences), func(a, b plan.Difference) int {
+func (d planData) Differences() []deploy.Difference {
+	order := []deploy.Class{deploy.Incompatible, deploy.Orphaned, deploy.New, deploy.Safe}
+	return slices.SortedStableFunc(slices.Values(d.Comparison.Differences), func(a, b deploy.Difference) int {
 		return slices.Index(order, a.Class) - slices.Index(order, b.Class)
 	})
 }
 
 // Topics returns the topics of the running plan, without the changelogs.
-func (d planData) Topics() []plan.ManifestTopic {
+func (d planData) Topics() []deploy.ManifestTopic {
 	return slices.Concat(d.Running.Topics, d.Running.Repartitions)
 }
 
@@ -65,7 +65,7 @@ func planPage(ctx context.Context, r *request) (any, error) {
 	case uploaded == nil || uploaded.id != id || uploaded.manifest.App != d.App:
 		d.Mistake, err = r.mistake(invalid("the console does not have this plan any more: send it again"))
 	default:
-		d.Comparison = plan.NewComparison(d.Running, uploaded.manifest)
+		d.Comparison = deploy.NewComparison(d.Running, uploaded.manifest)
 	}
 	return d, err
 }
@@ -86,7 +86,7 @@ func comparePlan(ctx context.Context, r *request) (result any, next string, err 
 	if len(text) > maxPlanBytes {
 		return nil, "", invalid("the plan is larger than %s: use leat topology plan --file", size(maxPlanBytes))
 	}
-	m, err := plan.DecodeManifest(text)
+	m, err := deploy.DecodeManifest(text)
 	switch {
 	case err != nil:
 		return nil, "", invalid("use the output of the new program with --plan=export (%v)", err)
@@ -97,5 +97,5 @@ func comparePlan(ctx context.Context, r *request) (result any, next string, err 
 	}
 	uploaded := &uploadedPlan{rand.Text(), m}
 	r.uploadedPlan.Store(uploaded)
-	return plan.NewComparison(d.Running, m), link("apps", d.App, "plan") + "?new=" + uploaded.id, nil
+	return deploy.NewComparison(d.Running, m), link("apps", d.App, "plan") + "?new=" + uploaded.id, nil
 }

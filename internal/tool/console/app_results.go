@@ -11,14 +11,14 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
 type resultsData struct {
 	appHead
 	Problems []problem `json:"problems"`
-	plan.Results
+	rollupinfo.Results
 	Mistake string `json:"-"`
 }
 
@@ -31,7 +31,7 @@ func resultsPage(ctx context.Context, r *request) (any, error) {
 		return nil, errNoProcess
 	}
 	d := resultsData{appHead: a.appHead, Problems: a.gaps()}
-	parts, err := askAll[plan.Results](ctx, r, a, status.ResultsPath, url.Values{"match": {r.FormValue("match")}})
+	parts, err := askAll[rollupinfo.Results](ctx, r, a, status.ResultsPath, url.Values{"match": {r.FormValue("match")}})
 	for _, part := range parts {
 		d.Add(&part)
 	}
@@ -54,8 +54,8 @@ type resultChart struct {
 }
 
 // Chart returns the chart of a series, whose line is empty if it has no point. The scale includes zero.
-func (resultsData) Chart(points []plan.ResultPoint) (c resultChart) {
-	if points = points[max(0, len(points)-plan.ShownPoints):]; len(points) == 0 {
+func (resultsData) Chart(points []rollupinfo.ResultPoint) (c resultChart) {
+	if points = points[max(0, len(points)-rollupinfo.ShownPoints):]; len(points) == 0 {
 		return c
 	}
 	first, last, low, high := points[0], points[len(points)-1], 0.0, 0.0

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
@@ -26,7 +27,7 @@ type rollupsData struct {
 }
 
 type ruleRow struct {
-	plan.RuleFigures
+	rollupinfo.RuleFigures
 	// Labels replaces the hashes of RuleFigures by their estimates.
 	Labels []labelRow `json:"labels"`
 }
@@ -60,15 +61,15 @@ func (rollupsData) Age(ms int64) string {
 
 // dropExplanations has the reasons for which a rollup drops samples, in the order of the page.
 var dropExplanations = []struct{ Reason, Title, Text string }{
-	{string(plan.DropLateSample), "Late", "Their shortest windows had closed. They count for totals and for longer windows."},
-	{string(plan.DropOldSample), "Too old", "They could not be told from repeated ones, and do not count."},
-	{string(plan.DropCollision), "Colliding", "Their series seems to have two senders. Only the growth of one counts."},
-	{string(plan.DropUnorderedSample), "Out of order", "A later sample of their series had overtaken them."},
-	{string(plan.DropRefusedSample), "Refused", "They were invalid or beyond a limit. The sender has got an error."},
-	{string(plan.DropUnknownSeries), "Without labels", "The labels were in a part of the topic that is deleted."},
-	{string(plan.DropNaN), "Not a number", "They end their series, like a stale marker."},
+	{string(rollupinfo.DropLateSample), "Late", "Their shortest windows had closed. They count for totals and for longer windows."},
+	{string(rollupinfo.DropOldSample), "Too old", "They could not be told from repeated ones, and do not count."},
+	{string(rollupinfo.DropCollision), "Colliding", "Their series seems to have two senders. Only the growth of one counts."},
+	{string(rollupinfo.DropUnorderedSample), "Out of order", "A later sample of their series had overtaken them."},
+	{string(rollupinfo.DropRefusedSample), "Refused", "They were invalid or beyond a limit. The sender has got an error."},
+	{string(rollupinfo.DropUnknownSeries), "Without labels", "The labels were in a part of the topic that is deleted."},
+	{string(rollupinfo.DropNaN), "Not a number", "They end their series, like a stale marker."},
 	{string(plan.DropDuplicate), "Repeated", "They were not newer than the last sample of their series, usually after a retry."},
-	{string(plan.DropReplica), "Other replica", "Another replica had sent a sample for that time."},
+	{string(rollupinfo.DropReplica), "Other replica", "Another replica had sent a sample for that time."},
 }
 
 // Reasons returns dropExplanations.
@@ -83,7 +84,7 @@ func rollupsPage(ctx context.Context, r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var all plan.RollupFigures
+	var all rollupinfo.Figures
 	d := rollupsData{appHead: a.appHead, Problems: a.problems(), Dropped: map[string]uint64{}, Rules: []ruleRow{}}
 	for _, o := range a.graph.Operators {
 		if o.Rollup == nil {

@@ -15,7 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream/metrics"
@@ -126,7 +126,7 @@ func TestRollupShowsWhatToCut(t *testing.T) {
 
 func TestRuleToCopyHasAnyName(t *testing.T) {
 	taken := map[string]bool{}
-	for _, name := range []string{"up", "a:b:", "a.b", "a-b", "null", "9", "it's \"x\" \\ #{}\n\x00é😀", strings.Repeat("x", plan.MaxMetricName)} {
+	for _, name := range []string{"up", "a:b:", "a.b", "a-b", "null", "9", "it's \"x\" \\ #{}\n\x00é😀", strings.Repeat("x", rollupinfo.MaxMetricName)} {
 		var file struct {
 			Rules []struct {
 				Name, Match, As string
@@ -146,11 +146,11 @@ func TestRuleToCopyHasAnyName(t *testing.T) {
 }
 
 func TestCutOfLabelsThatGoTogether(t *testing.T) {
-	all, few := plan.Sketch{1, 2, 3, 4, 5, 6}, plan.Sketch{1, 2}
-	m := plan.SurveyedMetric{Series: 6, All: plan.LabelSets{Whole: all, Pooled: all}, Labels: []plan.SurveyedLabel{
-		{Name: "le", Without: plan.LabelSets{Whole: few, Pooled: few}},
-		{Name: "instance", Without: plan.LabelSets{Whole: all, Pooled: all}},
-		{Name: "worker", Without: plan.LabelSets{Whole: all, Pooled: few}},
+	all, few := rollupinfo.Sketch{1, 2, 3, 4, 5, 6}, rollupinfo.Sketch{1, 2}
+	m := rollupinfo.SurveyedMetric{Series: 6, All: rollupinfo.LabelSets{Whole: all, Pooled: all}, Labels: []rollupinfo.SurveyedLabel{
+		{Name: "le", Without: rollupinfo.LabelSets{Whole: few, Pooled: few}},
+		{Name: "instance", Without: rollupinfo.LabelSets{Whole: all, Pooled: all}},
+		{Name: "worker", Without: rollupinfo.LabelSets{Whole: all, Pooled: few}},
 	}}
 	if without, sets := bestCut(&m); fmt.Sprint(without, sets) != "[worker instance] [1 2]" {
 		t.Errorf("got %v and %v", without, sets)
@@ -161,7 +161,7 @@ func TestScaleOfResults(t *testing.T) {
 	for want, values := range map[string][2]float64{
 		"[0.004 0.002 0]": {0.001, 0.0031}, "[10 -10 -30]": {-25, 7}, "[2 1 0]": {0, 0}, "[14,000 7,000 0]": {12_345, 9}, "[1e+308 0 -1e+308]": {-0.99e308, 0.99e308},
 	} {
-		c := resultsData{}.Chart([]plan.ResultPoint{{Time: 1, Value: values[0]}, {Time: 2, Value: values[1]}})
+		c := resultsData{}.Chart([]rollupinfo.ResultPoint{{Time: 1, Value: values[0]}, {Time: 2, Value: values[1]}})
 		if fmt.Sprint(c.Scale) != want || strings.ContainsAny(c.Line, "NI-") {
 			t.Errorf("%v: got %v, want %s", values, c, want)
 		}

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
@@ -52,7 +52,7 @@ type metricRow struct {
 func (m metricRow) Saved() int64 { return 100 * (m.Series - m.Remaining) / max(1, m.Series) }
 
 type senderRow struct {
-	plan.Sender
+	rollupinfo.Sender
 	Instances int64 `json:"instances"`
 }
 
@@ -64,7 +64,7 @@ func (s senderRow) DelayText() string {
 	return duration(max(0, s.Delay))
 }
 
-// shownMetrics is less than plan.SurveyedMetrics, because tasks differ most about their last ones.
+// shownMetrics is less than rollupinfo.SurveyedMetrics, because tasks differ most about their last ones.
 const shownMetrics = 20
 
 // askAll gets a path of all processes that answer, and returns what it has got even after an error.
@@ -89,10 +89,10 @@ func askAll[T any](ctx context.Context, r *request, a *app, path string, query u
 }
 
 // survey returns the survey of an operator. The first request starts it, so a page that is not an update waits a little.
-func (r *request) survey(ctx context.Context, a *app, operator string) (sum *plan.Survey, complete bool, err error) {
+func (r *request) survey(ctx context.Context, a *app, operator string) (sum *rollupinfo.Survey, complete bool, err error) {
 	for attempt := 0; ; attempt++ {
-		parts, err := askAll[plan.Survey](ctx, r, a, status.SurveyPath, url.Values{"operator": {operator}})
-		sum = &plan.Survey{}
+		parts, err := askAll[rollupinfo.Survey](ctx, r, a, status.SurveyPath, url.Values{"operator": {operator}})
+		sum = &rollupinfo.Survey{}
 		for _, part := range parts {
 			if part.IsPlausible() {
 				sum.Add(&part)
@@ -111,7 +111,7 @@ func (r *request) survey(ctx context.Context, a *app, operator string) (sum *pla
 }
 
 // add adds the survey of an operator. taken has the names of the rules that exist.
-func (d *surveyData) add(s *plan.Survey, taken map[string]bool) {
+func (d *surveyData) add(s *rollupinfo.Survey, taken map[string]bool) {
 	if d.Live += s.Series; s.Tasks > 0 {
 		d.Counted = min(cmp.Or(d.Counted, s.Time), s.Time)
 	}
@@ -137,13 +137,13 @@ var (
 	notInWords  = regexp.MustCompile(`\W`)
 )
 
-func newMetricRow(s *plan.Survey, m *plan.SurveyedMetric, taken map[string]bool) metricRow {
+func newMetricRow(s *rollupinfo.Survey, m *rollupinfo.SurveyedMetric, taken map[string]bool) metricRow {
 	row := metricRow{Name: m.Name, Estimated: m.Tasks < max(s.Tasks, s.Partitions), Rules: append([]string{}, m.Rules...),
 		Selected: float64(m.Selected) / float64(m.Series), Labels: []labelRow{}, Counter: m.Grows || counterName.MatchString(m.Name)}
 	without, sets := bestCut(m)
 	row.Series, row.Remaining = s.Estimate(m, sets)
 	switch {
-	case len(m.Name) > plan.MaxMetricName || strings.HasSuffix(m.Name, "…"):
+	case len(m.Name) > rollupinfo.MaxMetricName || strings.HasSuffix(m.Name, "…"):
 		row.NoRule = "Its name is too long to be shown."
 	case m.Label("quantile").Values != nil:
 		row.NoRule = "The quantiles of a summary cannot be added up. Use a histogram, or a rule with the output max."
@@ -163,11 +163,11 @@ func newMetricRow(s *plan.Survey, m *plan.SurveyedMetric, taken map[string]bool)
 
 // bestCut returns the labels whose removal leaves the fewest series, and the sets of labels that remain. It removes one label, or those that
 // name a process. Only if neither saves enough, it removes both.
-func bestCut(m *plan.SurveyedMetric) (without []string, sets plan.Sketch) {
+func bestCut(m *rollupinfo.SurveyedMetric) (without []string, sets rollupinfo.Sketch) {
 	var process, others []string
 	for _, l := range m.Labels {
 		switch {
-		case plan.NamesProcess(l.Name):
+		case rollupinfo.NamesProcess(l.Name):
 			process = append(process, l.Name)
 		// Queries need these, and the file of rules refuses the other names.
 		case l.Name != "le" && l.Name != "job" && !strings.HasPrefix(l.Name, "__") && !strings.ContainsAny(l.Name, ", ()"):
@@ -175,7 +175,7 @@ func bestCut(m *plan.SurveyedMetric) (without []string, sets plan.Sketch) {
 		}
 	}
 	least := 2*m.Series/3 + 1 // a smaller saving could be an error of the estimate
-	try := func(labels []string, remaining plan.Sketch) {
+	try := func(labels []string, remaining rollupinfo.Sketch) {
 		if len(labels) > 0 && remaining.Count() < least {
 			without, sets, least = labels, remaining, remaining.Count()
 		}

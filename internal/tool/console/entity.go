@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
@@ -66,7 +66,7 @@ func (a *app) entityRow(name string) entityRow {
 		if d.Kind != "command" {
 			continue
 		}
-		if row.Commands += d.Rate; d.Result == plan.Rejected {
+		if row.Commands += d.Rate; d.Result == entityinfo.Rejected {
 			row.Rejected += d.Rate
 		}
 	}
@@ -172,14 +172,14 @@ func byType(decisions []status.DecisionRate) (types []typeRow, refusals []status
 		}
 		row := &types[len(types)-1]
 		switch row.Rate += d.Rate; d.Result {
-		case plan.Accepted:
+		case entityinfo.Accepted:
 			row.Accepted += d.Messages
-		case plan.Rejected:
+		case entityinfo.Rejected:
 			row.Rejected, row.RejectedRate = row.Rejected+d.Messages, row.RejectedRate+d.Rate
 		default:
 			row.Other += d.Messages
 		}
-		if d.Result != plan.Accepted && d.Result != plan.Cancelled {
+		if d.Result != entityinfo.Accepted && d.Result != entityinfo.Cancelled {
 			refusals = append(refusals, d)
 		}
 	}

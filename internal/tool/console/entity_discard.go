@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -65,7 +65,7 @@ func discard(ctx context.Context, r *request) (result any, next string, err erro
 	case err != nil:
 		r.console.cfg.Logger.Info().Str("user", r.User).Str("from", r.RemoteAddr).Str("path", r.URL.EscapedPath()).Msg("change requested in the console")
 		return nil, "", fmt.Errorf("the entity has not answered, and can still discard it: look at the key again later: %w", err)
-	case outcome.Result != plan.Accepted:
+	case outcome.Result != entityinfo.Accepted:
 		return nil, "", invalid("the entity has refused: %s", outcome.Reason)
 	}
 	return map[string]string{"discarded": d.Message.ID}, keyLink(d.App, d.Entity, d.Key) + "&discarded=1", nil

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -124,7 +125,7 @@ func TestPagesOfEntities(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if d := s.awaitSteps(plan.DefaultCorrelation("seats", "A-1", "twice"), "A-1 Hold: rejected"); d.Steps[0].Copies != 2 || d.Steps[0].Outcome.Error != "SeatTaken" {
+	if d := s.awaitSteps(entityinfo.DefaultCorrelation("seats", "A-1", "twice"), "A-1 Hold: rejected"); d.Steps[0].Copies != 2 || d.Steps[0].Outcome.Error != "SeatTaken" {
 		t.Errorf("got %+v", d.Steps)
 	}
 	reply, err := s.seats.Send(t.Context(), "A-2", Hold{"impatient"})

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
 // field is a value in JSON with its path, such as "items.0.sku". The path is "" if the JSON is not an object or an array.
@@ -105,9 +105,9 @@ type badge struct{ Class, Text string }
 func resultBadge(result string) badge {
 	b := badge{critical, strings.ReplaceAll(result, "-", " ")}
 	switch result {
-	case plan.Repeated:
+	case entityinfo.Repeated:
 		b.Class = ""
-	case plan.Rejected, "conflict":
+	case entityinfo.Rejected, "conflict":
 		b.Class = warning
 	}
 	return b

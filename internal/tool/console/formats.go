@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -71,7 +72,7 @@ func (s *session) declared(now *snapshot) declarations {
 }
 
 // ownTopics returns the internal topics of an app. Any client can write a manifest, so it cannot claim topics with other names.
-func ownTopics(app string, m *plan.Manifest) []string {
+func ownTopics(app string, m *deploy.Manifest) []string {
 	topics := append(m.OwnTopics(), plan.ManifestTopicName(app))
 	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
 		topics = append(topics, plan.RedriveTopic(app, t.Topic))

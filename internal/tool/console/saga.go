@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -148,7 +148,7 @@ func stepsOf(messages []foundMessage, events []foundEvent, allMessages bool) []s
 			m.Kind = "timeout"
 		}
 		s := step(e.place, e.Time, m)
-		s.Events, s.Outcome = append(s.Events, e.Event), &status.Outcome{Result: plan.Accepted}
+		s.Events, s.Outcome = append(s.Events, e.Event), &status.Outcome{Result: entityinfo.Accepted}
 	}
 	byID := map[string]int{}
 	for i, s := range steps {

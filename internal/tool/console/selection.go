@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/tool/console/decode"
@@ -197,7 +197,7 @@ func (s *session) peek(ctx context.Context, p client.Peek, each func(*record.Rec
 	case s.readers <- struct{}{}:
 		defer func() { <-s.readers }()
 		return s.client.Peek(ctx, p, func(r *record.Record) bool {
-			if slices.ContainsFunc(r.Headers, func(h record.Header) bool { return h.Key == plan.HeaderSecret }) {
+			if slices.ContainsFunc(r.Headers, func(h record.Header) bool { return h.Key == entityinfo.HeaderSecret }) {
 				r.Value = []byte("(a secret, which the console does not show)")
 			}
 			return each(r)

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
@@ -112,9 +112,9 @@ func Reset(ctx context.Context, c *client.Client, group string, moves []Move) er
 func RefuseMove(ctx context.Context, c *client.Client, group string, topics ...string) error {
 	is, err := plantopic.IsApp(ctx, c, group)
 	if err == nil && is && len(topics) > 0 {
-		var m *plan.Manifest
+		var m *deploy.Manifest
 		m, err = plantopic.ReadManifest(ctx, c, group)
-		is = m == nil || slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions, m.RetiredRepartitions), func(t plan.ManifestTopic) bool {
+		is = m == nil || slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions, m.RetiredRepartitions), func(t deploy.ManifestTopic) bool {
 			return slices.Contains(topics, t.Topic)
 		}) || slices.ContainsFunc(topics, func(topic string) bool { return strings.HasPrefix(topic, group+"-") })
 	}

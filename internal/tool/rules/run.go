@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/metrics"
 	"github.com/leatlog/leat/stream/program"
@@ -36,19 +36,19 @@ func (f *File) results() topology.Topic[string, rollup.Sample] {
 
 // TopicsOf returns the topics that the command uses outside its topology, if m is the plan of its main app. It writes samples to the queues,
 // changes their settings and deletes their records. It reads the results for its page. Both are empty for the plan of another program.
-func TopicsOf(m *plan.Manifest) (queues, results []string) {
+func TopicsOf(m *deploy.Manifest) (queues, results []string) {
 	f := &File{name: m.App}
-	has := func(topic string, is func(plan.ManifestTopic) bool) bool {
-		return slices.ContainsFunc(m.Topics, func(t plan.ManifestTopic) bool { return t.Topic == topic && is(t) })
+	has := func(topic string, is func(deploy.ManifestTopic) bool) bool {
+		return slices.ContainsFunc(m.Topics, func(t deploy.ManifestTopic) bool { return t.Topic == topic && is(t) })
 	}
-	hasSamples := func(t plan.ManifestTopic) bool { return t.Role == "source" && t.Value == f.samples().Value.Name() }
+	hasSamples := func(t deploy.ManifestTopic) bool { return t.Role == "source" && t.Value == f.samples().Value.Name() }
 	if !has(f.samples().Name, hasSamples) {
 		return nil, nil
 	}
 	if queues = []string{f.samples().Name}; has(f.passing().Name, hasSamples) {
 		queues = append(queues, f.passing().Name)
 	}
-	if has(f.results().Name, func(t plan.ManifestTopic) bool { return t.Role != "source" }) {
+	if has(f.results().Name, func(t deploy.ManifestTopic) bool { return t.Role != "source" }) {
 		results = []string{f.results().Name}
 	}
 	return queues, results

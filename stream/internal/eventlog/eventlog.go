@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -26,14 +27,14 @@ import (
 // Log is the topic with the events of an entity.
 type Log struct {
 	Client *client.Client
-	Entity *plan.Entity
+	Entity *entityinfo.Entity
 	// Partitions and Replication are for topics that do not exist yet.
 	Partitions  int32
 	Replication int16
 	Logger      zerolog.Logger
 }
 
-func (l *Log) topic() string { return l.Entity.Name + plan.EventsSuffix }
+func (l *Log) topic() string { return l.Entity.Name + entityinfo.EventsSuffix }
 
 // Each passes the events of a partition to a function, without the stray records.
 func (l *Log) Each(ctx context.Context, p client.Partition, each func(*plan.Record) error) error {
@@ -169,7 +170,7 @@ func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.Rea
 		}
 	}
 	now := time.Now()
-	return program, im.eachLine(ctx, lines, func(e plan.EncodedEvent) error {
+	return program, im.eachLine(ctx, lines, func(e entityinfo.EncodedEvent) error {
 		h, sum := im.history(e.Key), maphash.Bytes(im.seed, e.JSON)
 		switch known := int64(len(h.sums)); {
 		case h.problem != nil:
@@ -199,7 +200,7 @@ func (im *importing) history(key string) *history {
 const maxLineBytes = 8 << 20
 
 // eachLine passes the event of each line that is not empty to a function.
-func (im *importing) eachLine(ctx context.Context, lines io.ReadSeeker, each func(plan.EncodedEvent) error) error {
+func (im *importing) eachLine(ctx context.Context, lines io.ReadSeeker, each func(entityinfo.EncodedEvent) error) error {
 	if _, err := lines.Seek(0, io.SeekStart); err != nil {
 		return fmt.Errorf("the lines are read twice, so they must be in a file: %w", err)
 	}
@@ -254,7 +255,7 @@ func (l *Log) createTopics(ctx context.Context) (int32, error) {
 // write writes the new events that check has seen.
 func (im *importing) write(ctx context.Context, w *offline.Writer, lines io.ReadSeeker, partitions int32) (added int64, err error) {
 	errChanged := errors.New("the file has changed during the import")
-	if err := im.eachLine(ctx, lines, func(e plan.EncodedEvent) error {
+	if err := im.eachLine(ctx, lines, func(e entityinfo.EncodedEvent) error {
 		h := im.history(e.Key)
 		if e.Version > min(h.stored+1, int64(len(h.sums))) || h.sums[e.Version-1] != maphash.Bytes(im.seed, e.JSON) {
 			return errChanged

@@ -34,7 +34,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -68,7 +68,7 @@ type Tracker struct {
 	latest atomic.Pointer[view]
 
 	// Only readView uses these.
-	flow    plan.Flow
+	flow    deploy.Flow
 	version planVersion
 	layout  *layout
 
@@ -87,7 +87,7 @@ type proof struct {
 }
 
 // New returns a tracker for the processes of an app. read returns a snapshot with the ends of some topics.
-func New(app string, flow plan.Flow, read func(ctx context.Context, topics []string) (*progress.Snapshot, error)) *Tracker {
+func New(app string, flow deploy.Flow, read func(ctx context.Context, topics []string) (*progress.Snapshot, error)) *Tracker {
 	t := &Tracker{app: app, flow: flow, read: read, proofs: map[route][]*proof{}}
 	t.views = coalesce.New(readGap, t.readView)
 	return t

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/progress"
@@ -23,7 +24,7 @@ type view struct {
 // layout is what offsets refer to. Snapshots share a layout until the plan changes, or a topic is deleted, created or enlarged.
 // Snapshots with different layouts cannot be combined.
 type layout struct {
-	flow   plan.Flow
+	flow   deploy.Flow
 	topics map[string]topicVersion // those of flow that exist
 }
 
@@ -99,7 +100,7 @@ func (t *Tracker) flowWithoutPlan(ctx context.Context) error {
 	if !plantopic.HasCommitMetadata(committed) {
 		return fmt.Errorf("%w: %q has not run on this cluster yet: check Config.AppID, or start the app", ErrNoApp, t.app)
 	}
-	t.flow = plan.Flow{}
+	t.flow = deploy.Flow{}
 	for p := range committed {
 		t.flow[p.Topic] = nil
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -127,14 +128,14 @@ func (l *life) drain() {
 	l.expire()
 	if manifest := l.manifest(); manifest != nil {
 		waiting, err := plantopic.Waiting(l.t.Context(), l.client, l.app, manifest.Places())
-		if l.must(err); slices.ContainsFunc(waiting, plan.Place.Drains) {
+		if l.must(err); slices.ContainsFunc(waiting, deploy.Place.Drains) {
 			l.t.Fatalf("after a drain, records wait in %v", waiting)
 		}
 	}
 }
 
 // manifest returns the plan that the app ran last, or nil.
-func (l *life) manifest() *plan.Manifest {
+func (l *life) manifest() *deploy.Manifest {
 	manifest, err := plantopic.ReadManifest(l.t.Context(), l.client, l.app)
 	l.must(err)
 	return manifest
@@ -167,7 +168,7 @@ func changeGraph(l *life) {
 	if next.Former = false; l.deploy(next) != nil {
 		return
 	}
-	l.mixed, l.program.Deployed = true, cmp.Or(l.manifest(), &plan.Manifest{}) // an app without state has no plan
+	l.mixed, l.program.Deployed = true, cmp.Or(l.manifest(), &deploy.Manifest{}) // an app without state has no plan
 }
 
 // rollBack deploys the program without the added steps. It is refused if records wait for a time in one of them.
@@ -218,7 +219,7 @@ func rebuildTable(l *life) {
 	l.stopAll()
 	l.expire()
 	step := steps[l.IntN(len(steps))]
-	stores := slices.DeleteFunc(l.manifest().Stores, func(s plan.ManifestStore) bool { return !generate.BelongsTo(s.Name, step) })
+	stores := slices.DeleteFunc(l.manifest().Stores, func(s deploy.ManifestStore) bool { return !generate.BelongsTo(s.Name, step) })
 	l.deleteTopics(stores[l.IntN(len(stores))].Changelog)
 	l.program.Rebuilt, l.mixed = append(slices.Clip(l.program.Rebuilt), step), true
 	l.must(l.followAdvice(l.program, l.tryStartAll(l.program)))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
@@ -18,7 +19,7 @@ import (
 
 // protocol returns the name of the group protocol with a hash of the tasks: the sub-topologies and the topics that each
 // of them reads. A group has members of one protocol at a time, so programs with different tasks never share them.
-// The same holds for programs with another [plan.Manifest.Structure].
+// The same holds for programs with another [deploy.Manifest.Structure].
 func (m *Member) protocol() string {
 	h := fnv.New64a()
 	for i := range m.cfg.Plan.SubTopologies {
@@ -31,7 +32,7 @@ func (m *Member) protocol() string {
 		slices.Sort(topics)
 		fmt.Fprintln(h, i, topics)
 	}
-	fmt.Fprint(h, m.cfg.Plan.Manifest(m.cfg.App, nil).Structure())
+	fmt.Fprint(h, deploy.NewManifest(m.cfg.Plan, m.cfg.App, nil).Structure())
 	return fmt.Sprintf("%s-%016x", assign.Protocol, h.Sum64())
 }
 

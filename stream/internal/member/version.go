@@ -8,12 +8,13 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/deploy"
 )
 
 // version tells people which program this process runs. The build alone is not enough, because flags can change the topology. Nor is the
 // plan, because it does not show the functions.
 func (m *Member) version() assign.Version {
-	manifest, _ := m.cfg.Plan.Manifest(m.cfg.App, nil).Encode() // the start has encoded it
+	manifest, _ := deploy.NewManifest(m.cfg.Plan, m.cfg.App, nil).Encode() // the start has encoded it
 	info, _ := debug.ReadBuildInfo()
 	return assign.Version{Build: buildOf(cmp.Or(info, &debug.BuildInfo{})), Plan: fmt.Sprintf("%.4x", sha256.Sum256(manifest))}
 }

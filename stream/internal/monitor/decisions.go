@@ -3,7 +3,7 @@ package monitor
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/engine/symptom"
 )
@@ -15,12 +15,12 @@ const maxDecisionLabels = 256
 type decisionFlow struct {
 	meter
 	reason string
-	// watched is the total when Watch last looked, and keys is plan.DecisionCount.Keys since then.
+	// watched is the total when Watch last looked, and keys is entityinfo.DecisionCount.Keys since then.
 	watched, keys uint64
 }
 
 // addDecisions counts the decisions of an entity, for the console and the metric.
-func (f *flow) addDecisions(now time.Time, entity string, o *operatorFlow, decisions plan.Decisions) {
+func (f *flow) addDecisions(now time.Time, entity string, o *operatorFlow, decisions entityinfo.Decisions) {
 	for d, count := range decisions {
 		if o.decisions[d] == nil && len(o.decisions) >= maxDecisionLabels {
 			d.Error = ""
@@ -42,7 +42,7 @@ func (o *operatorFlow) decisionRates(now time.Time) (rates []status.DecisionRate
 	return rates
 }
 
-var problemOfSetback = map[string]string{plan.CommandKind: status.RejectedCommands, plan.ResultKind: status.RejectedCalls, plan.TimeoutKind: status.ExpiringTimeouts}
+var problemOfSetback = map[string]string{entityinfo.CommandKind: status.RejectedCommands, entityinfo.ResultKind: status.RejectedCalls, entityinfo.TimeoutKind: status.ExpiringTimeouts}
 
 // setbacks returns the entities whose commands, calls or timeouts no longer end as they used to.
 func (w *watch) setbacks(now time.Time) (problems []status.Problem) {
@@ -52,10 +52,10 @@ func (w *watch) setbacks(now time.Time) (problems []status.Problem) {
 		if len(o.decisions) == 0 {
 			continue
 		}
-		recent := plan.Decisions{}
+		recent := entityinfo.Decisions{}
 		for d, counted := range o.decisions {
 			if counted.total > counted.watched {
-				recent[d] = plan.DecisionCount{Messages: counted.total - counted.watched, Reason: status.ShortReason(counted.reason), Keys: counted.keys}
+				recent[d] = entityinfo.DecisionCount{Messages: counted.total - counted.watched, Reason: status.ShortReason(counted.reason), Keys: counted.keys}
 				counted.watched, counted.keys = counted.total, 0
 			}
 		}

@@ -8,7 +8,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/engine/symptom"
 )
@@ -58,9 +60,9 @@ type operatorFlow struct {
 	hot   string
 	hotAt time.Time
 	// rollups has the latest figures of a metrics rollup, by the partition of the task.
-	rollups map[int32]*plan.RollupFigures
+	rollups map[int32]*rollupinfo.Figures
 	// decisions are those of an event-sourced entity.
-	decisions map[plan.Decision]*decisionFlow
+	decisions map[entityinfo.Decision]*decisionFlow
 }
 
 type sampling struct {
@@ -106,7 +108,7 @@ func (f *flow) collect(now time.Time, task plan.TaskID, operators plan.Observabl
 	operators.Operators(func(figures plan.OperatorFigures) {
 		id := operatorID{sub, figures.Operator}
 		if f.operators[id] == nil {
-			f.operators[id] = &operatorFlow{keys: map[string]float64{}, rollups: map[int32]*plan.RollupFigures{}, decisions: map[plan.Decision]*decisionFlow{}}
+			f.operators[id] = &operatorFlow{keys: map[string]float64{}, rollups: map[int32]*rollupinfo.Figures{}, decisions: map[entityinfo.Decision]*decisionFlow{}}
 		}
 		o := f.operators[id]
 		if figures.Rollup != nil {

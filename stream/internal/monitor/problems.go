@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/engine/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -32,8 +33,8 @@ const (
 var problemOfDrop = map[plan.DropReason]string{
 	plan.DropLate: status.LateRecords, plan.DropClosed: status.ClosedWindows, plan.DropError: status.SkippedRecords,
 	plan.DropNullKey: status.RecordsLackKey, plan.DropUnmatched: status.UnmatchedRecords,
-	plan.DropLateSample: status.LateSamples, plan.DropRefusedSample: status.RefusedSamples, plan.DropUnknownSeries: status.UnknownSeries,
-	plan.DropUnorderedSample: status.UnorderedSamples, plan.DropOldSample: status.LateSamples, plan.DropCollision: status.CollidingSamples,
+	rollupinfo.DropLateSample: status.LateSamples, rollupinfo.DropRefusedSample: status.RefusedSamples, rollupinfo.DropUnknownSeries: status.UnknownSeries,
+	rollupinfo.DropUnorderedSample: status.UnorderedSamples, rollupinfo.DropOldSample: status.LateSamples, rollupinfo.DropCollision: status.CollidingSamples,
 }
 
 // summaries has the kinds of problems that the log sums up, with the field for their subject and the message.

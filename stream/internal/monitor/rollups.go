@@ -8,14 +8,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
 // Rollups returns the latest figures of the tasks of metrics rollups, by operator and in the order of their partitions.
-func (m *Monitor) Rollups() map[string][]*plan.RollupFigures {
+func (m *Monitor) Rollups() map[string][]*rollupinfo.Figures {
 	m.flow.mu.Lock()
 	defer m.flow.mu.Unlock()
-	all := map[string][]*plan.RollupFigures{}
+	all := map[string][]*rollupinfo.Figures{}
 	for id, o := range m.flow.operators {
 		for _, partition := range slices.Sorted(maps.Keys(o.rollups)) {
 			all[id.name] = append(all[id.name], o.rollups[partition])
@@ -29,7 +30,7 @@ func (f *flow) rollupProblems() (problems []status.Problem) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, o := range f.operators {
-		var delayed plan.RollupFigures
+		var delayed rollupinfo.Figures
 		for _, figures := range o.rollups {
 			if figures.Delayed {
 				delayed.Add(figures)

@@ -4,15 +4,15 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 )
 
 // maxMatch limits a selector, which tasks apply to their results.
 const maxMatch = 2000
 
-// survey answers with the plan.Survey of the tasks that have one, and asks them for the next.
+// survey answers with the rollupinfo.Survey of the tasks that have one, and asks them for the next.
 func (q *Service) survey(w http.ResponseWriter, r *http.Request) {
-	sum, now := &plan.Survey{}, time.Now().UnixMilli()
+	sum, now := &rollupinfo.Survey{}, time.Now().UnixMilli()
 	for _, task := range q.cfg.Monitor.Rollups()[r.FormValue("operator")] {
 		if task.Survey == nil {
 			continue
@@ -24,9 +24,9 @@ func (q *Service) survey(w http.ResponseWriter, r *http.Request) {
 	q.answer(w, http.StatusOK, sum)
 }
 
-// results answers with the plan.Results of all rollups.
+// results answers with the rollupinfo.Results of all rollups.
 func (q *Service) results(w http.ResponseWriter, r *http.Request) {
-	sum, now, match := &plan.Results{}, time.Now().UnixMilli(), r.FormValue("match")
+	sum, now, match := &rollupinfo.Results{}, time.Now().UnixMilli(), r.FormValue("match")
 	if len(match) > maxMatch {
 		q.refuse(w, http.StatusBadRequest, "invalid", "the selector is too long: leave out some labels")
 		return

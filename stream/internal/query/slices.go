@@ -19,7 +19,7 @@ func (q *Service) Rows(ctx context.Context, req Request, partitions []int32) ite
 	if !added {
 		return rows
 	}
-	// A deploy has added the store, so its first windows lack records. See plan.Start.
+	// A deploy has added the store, so its first windows lack records. See deploy.Start.
 	operators := q.cfg.Plan.SubTopologies[req.Task.SubTopology].Operators
 	windows := operators[slices.IndexFunc(operators, func(o plan.Operator) bool { return o.Store == req.Store })].Windows
 	return func(yield func(Row, error) bool) {

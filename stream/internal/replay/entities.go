@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -24,11 +25,11 @@ import (
 // the version of the deployed state.
 
 // statesOf returns the name of the store with the states of an entity, which is also that of their comparison.
-func statesOf(e *plan.Entity) string { return e.Name + "-states" }
+func statesOf(e *entityinfo.Entity) string { return e.Name + "-states" }
 
 // chooseEntities returns the entities whose states are to be compared, and the other names among Config.Topics. It removes what entities
 // write from the outputs.
-func (r *replay) chooseEntities() (entities []*plan.Entity, others []string) {
+func (r *replay) chooseEntities() (entities []*entityinfo.Entity, others []string) {
 	others = slices.Clone(r.Topics)
 	if !r.Diff {
 		return nil, others
@@ -47,7 +48,7 @@ func (r *replay) chooseEntities() (entities []*plan.Entity, others []string) {
 
 // takesCommands reports whether an input has the commands of an entity.
 func (r *replay) takesCommands(in *input) bool {
-	return slices.ContainsFunc(r.Plan.Entities, func(e plan.Entity) bool { return in.Name == e.Name+"-commands" })
+	return slices.ContainsFunc(r.Plan.Entities, func(e entityinfo.Entity) bool { return in.Name == e.Name+"-commands" })
 }
 
 // folding is the comparison for one key.
@@ -65,7 +66,7 @@ type folding struct {
 }
 
 // compareStates compares the states of an entity. It has those of one partition in memory.
-func (r *replay) compareStates(ctx context.Context, e *plan.Entity) error {
+func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error {
 	s := &summary{name: statesOf(e), table: true}
 	r.report.outputs = append(r.report.outputs, s)
 	r.note("The states of entities are computed from all of their events, whatever the range is. No command is decided again.")
@@ -73,7 +74,7 @@ func (r *replay) compareStates(ctx context.Context, e *plan.Entity) error {
 	if err != nil {
 		return err
 	}
-	events, states := e.Name+plan.EventsSuffix, plan.ChangelogTopic(r.App, state.Spec{Name: s.name})
+	events, states := e.Name+entityinfo.EventsSuffix, plan.ChangelogTopic(r.App, state.Spec{Name: s.name})
 	if deployed.App != "" {
 		states = plan.ChangelogTopic(deployed.App, state.Spec{Name: s.name})
 	}
@@ -119,7 +120,7 @@ func (r *replay) compareStates(ctx context.Context, e *plan.Entity) error {
 }
 
 // add applies the next event. Those after the deployed state can only show that the program fails.
-func (f *folding) add(code plan.EntityCode, event []byte) {
+func (f *folding) add(code entityinfo.Code, event []byte) {
 	if version, _ := statekey.EventVersion(event); f.err == nil && version != f.folded+1 {
 		f.err = fmt.Errorf("event %d is missing", f.folded+1)
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/redrive"
@@ -189,13 +190,13 @@ func (r *rescale) checkRows(ctx context.Context, s *store, committed map[client.
 // checkDeadLetters returns an error if a redrive would return a dead letter to a task that no longer has the state of its key.
 func (r *rescale) checkDeadLetters(ctx context.Context) error {
 	var sources, letters []string
-	var redriven []plan.Place
+	var redriven []deploy.Place
 	for _, s := range r.work.Sources {
 		sub := r.reader(s.Topic)
 		if len(sub.Stores) == 0 {
 			continue
 		}
-		sources, redriven = append(sources, s.Topic), append(redriven, plan.Place{Topic: plan.RedriveTopic(r.App, s.Topic)})
+		sources, redriven = append(sources, s.Topic), append(redriven, deploy.Place{Topic: plan.RedriveTopic(r.App, s.Topic)})
 		for _, sink := range sub.Sinks {
 			if sink.DeadLetter && !slices.Contains(letters, sink.Name) {
 				letters = append(letters, sink.Name)

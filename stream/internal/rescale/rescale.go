@@ -11,6 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -103,7 +104,7 @@ func (w *work) topics() (names []string) {
 // rescale is a Run in progress.
 type rescale struct {
 	Config
-	manifest *plan.Manifest
+	manifest *deploy.Manifest
 	work     work
 	warnings []string
 	// stuck is set if the app cannot run before the rescale, because an input of its state already has more partitions.
@@ -304,7 +305,7 @@ func (r *rescale) commitOffsets(ctx context.Context) error {
 func (r *rescale) finish(ctx context.Context) error {
 	m, split := *r.manifest, r.work.topics()
 	m.Rescaling, m.Topics, m.Repartitions, m.Stores = 0, slices.Clone(m.Topics), slices.Clone(m.Repartitions), slices.Clone(m.Stores)
-	for _, list := range [][]plan.ManifestTopic{m.Topics, m.Repartitions} {
+	for _, list := range [][]deploy.ManifestTopic{m.Topics, m.Repartitions} {
 		for i := range list {
 			if slices.Contains(split, list[i].Topic) {
 				list[i].Partitions = r.work.To

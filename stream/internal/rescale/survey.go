@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
@@ -25,8 +27,8 @@ func (r *rescale) ranWith() map[string]int32 {
 
 // checkPlan returns an error unless the program has the stores and topics of the one that ran last. It tells the owners of their rows.
 func (r *rescale) checkPlan() error {
-	for _, d := range plan.Compare(r.manifest, r.Plan.Manifest(r.App, r.ranWith())) {
-		if d.Class != plan.Safe {
+	for _, d := range deploy.Compare(r.manifest, deploy.NewManifest(r.Plan, r.App, r.ranWith())) {
+		if d.Class != deploy.Safe {
 			return fmt.Errorf("the topology is not the one that ran last (operator %q: %s): rescale with the former program, and deploy this one afterwards",
 				d.Operator, d.What)
 		}
@@ -45,7 +47,7 @@ func (r *rescale) survey(ctx context.Context) error {
 	for name, t := range topics {
 		n.now[name] = int32(len(t.Partitions))
 	}
-	r.stuck = slices.ContainsFunc(r.manifest.Stores, func(s plan.ManifestStore) bool {
+	r.stuck = slices.ContainsFunc(r.manifest.Stores, func(s deploy.ManifestStore) bool {
 		return slices.ContainsFunc(s.Sources, func(topic string) bool { return n.ran[topic] > 0 && n.now[topic] > n.ran[topic] })
 	})
 	var refusals []error
@@ -128,7 +130,7 @@ func (r *rescale) keeps(s plan.Source, n sizes) string {
 		return fmt.Sprintf("topic %s already has %d partitions, and their number cannot shrink: rescale to at least as many", name, n.now[name])
 	case s.Internal && s.Partitions != 0 && s.Partitions != to:
 		return fmt.Sprintf("operator %q has the option Partitions(%d): change or remove it", s.Operator, s.Partitions)
-	case !s.Internal && n.now[name] < to && s.ValueFormat == plan.EventFormat: // the entity would no longer start
+	case !s.Internal && n.now[name] < to && s.ValueFormat == entityinfo.EventFormat: // the entity would no longer start
 		return fmt.Sprintf("topic %s has the events of an entity, so its number of partitions never changes", name)
 	case !s.Internal && n.now[name] < to && !r.AddToInputs:
 		return fmt.Sprintf("input topic %s has only %d partitions: run %s, and rescale again", name, n.now[name], addCommand(name, to))

@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -291,7 +292,7 @@ func (r *restore) missingKeys(ctx context.Context, t *topic) (map[string]bool, e
 	}
 	err := offline.EachRecord(ctx, r.Client, t.partition(0), 0, offline.ToEnd, func(record *plan.Record) error {
 		_, saved := missing[string(record.Key)]
-		foreign = foreign || !saved && slices.ContainsFunc(record.Headers, func(h plan.Header) bool { return h.Key == plan.HeaderSecret })
+		foreign = foreign || !saved && slices.ContainsFunc(record.Headers, func(h plan.Header) bool { return h.Key == entityinfo.HeaderSecret })
 		missing[string(record.Key)] = false
 		return nil
 	})

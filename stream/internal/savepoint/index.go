@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -36,9 +36,9 @@ type index struct {
 type app struct {
 	ID string `json:"id"`
 	// PlanID is the id of its plan topic, and Manifest nil if it has no state.
-	PlanID   []byte         `json:"plan_id,omitempty"`
-	Manifest *plan.Manifest `json:"manifest"`
-	Offsets  []offset       `json:"offsets"`
+	PlanID   []byte           `json:"plan_id,omitempty"`
+	Manifest *deploy.Manifest `json:"manifest"`
+	Offsets  []offset         `json:"offsets"`
 	// Notes are the other records of the plan topic.
 	Notes map[string]string `json:"notes,omitempty"`
 }
@@ -56,9 +56,9 @@ func (o offset) partition() client.Partition {
 }
 
 // plan returns the manifest, or an empty one.
-func (a *app) plan() *plan.Manifest {
+func (a *app) plan() *deploy.Manifest {
 	if a.Manifest == nil {
-		return &plan.Manifest{App: a.ID}
+		return &deploy.Manifest{App: a.ID}
 	}
 	return a.Manifest
 }

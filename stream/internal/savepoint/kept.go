@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 )
@@ -15,12 +16,14 @@ import (
 type kept map[string]bool
 
 // Operators without a name of their own are numbered, so two plans can give the same name to different ones.
-func operatorKey(m *plan.Manifest, name string) string { return fmt.Sprintf("operator %p %s", m, name) }
-func storeKey(name string) string                      { return "store " + name }
+func operatorKey(m *deploy.Manifest, name string) string {
+	return fmt.Sprintf("operator %p %s", m, name)
+}
+func storeKey(name string) string { return "store " + name }
 
 // findKept returns everything that is connected with a permanent store in one of the plans, with an operator that writes to the input of such
 // a store, or with calls that react to the topic of one. Merely reading that topic does not count, so projections are rewound.
-func findKept(plans ...*plan.Manifest) kept {
+func findKept(plans ...*deploy.Manifest) kept {
 	links := map[string][]string{}
 	link := func(a, b string) { links[a], links[b] = append(links[a], b), append(links[b], a) }
 	var facts, commands, events, calls []string
@@ -76,7 +79,7 @@ func findKept(plans ...*plan.Manifest) kept {
 }
 
 // merge returns the manifest of an app whose kept parts are those of the present plan, and whose other parts are those of the saved one.
-func (k kept) merge(saved, present *plan.Manifest) *plan.Manifest {
+func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 	m := *saved
 	m.Topics, m.Stores, m.RetiredStores = slices.Clone(m.Topics), slices.Clone(m.Stores), slices.Clone(m.RetiredStores)
 	m.Repartitions, m.RetiredRepartitions = slices.Clone(m.Repartitions), slices.Clone(m.RetiredRepartitions)
@@ -91,7 +94,7 @@ func (k kept) merge(saved, present *plan.Manifest) *plan.Manifest {
 		}
 	}
 	for _, start := range present.Starts { // the place of a store is its storeKey
-		if k[start.Place] && !slices.ContainsFunc(m.Starts, func(s plan.Start) bool { return s.Place == start.Place }) {
+		if k[start.Place] && !slices.ContainsFunc(m.Starts, func(s deploy.Start) bool { return s.Place == start.Place }) {
 			m.Starts = append(slices.Clip(m.Starts), start)
 		}
 	}
@@ -100,8 +103,8 @@ func (k kept) merge(saved, present *plan.Manifest) *plan.Manifest {
 			continue
 		}
 		found := false
-		for _, list := range [][]plan.ManifestStore{m.Stores, m.RetiredStores} {
-			if i := slices.IndexFunc(list, func(s plan.ManifestStore) bool { return s.Name == now.Name }); i >= 0 {
+		for _, list := range [][]deploy.ManifestStore{m.Stores, m.RetiredStores} {
+			if i := slices.IndexFunc(list, func(s deploy.ManifestStore) bool { return s.Name == now.Name }); i >= 0 {
 				list[i], found = now, true
 			}
 		}
@@ -114,8 +117,8 @@ func (k kept) merge(saved, present *plan.Manifest) *plan.Manifest {
 			continue
 		}
 		found := i < len(present.Topics)
-		for _, list := range [][]plan.ManifestTopic{m.Topics, m.Repartitions, m.RetiredRepartitions} {
-			if i := slices.IndexFunc(list, func(t plan.ManifestTopic) bool { return t.Topic == now.Topic && t.Role == now.Role }); i >= 0 {
+		for _, list := range [][]deploy.ManifestTopic{m.Topics, m.Repartitions, m.RetiredRepartitions} {
+			if i := slices.IndexFunc(list, func(t deploy.ManifestTopic) bool { return t.Topic == now.Topic && t.Role == now.Role }); i >= 0 {
 				now.Operator = list[i].Operator
 				list[i], found = now, true
 			}
@@ -127,8 +130,8 @@ func (k kept) merge(saved, present *plan.Manifest) *plan.Manifest {
 	return &m
 }
 
-// outputs describes what the parts of a plan that are not kept write for others, as [plan.Manifest.Outputs] does.
-func (k kept) outputs(m *plan.Manifest) (outputs []string) {
+// outputs describes what the parts of a plan that are not kept write for others, as [deploy.Manifest.Outputs] does.
+func (k kept) outputs(m *deploy.Manifest) (outputs []string) {
 	for i, t := range slices.Concat(m.Topics, m.Repartitions) {
 		switch {
 		case t.Role != "sink" || k[operatorKey(m, t.Operator)]:

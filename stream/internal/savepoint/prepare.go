@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -50,7 +51,7 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 		r.mark.Created, r.mark.Filled = last.Created, last.Filled
 	}
 	if r.noteSinks(); !r.report.Moved {
-		var plans []*plan.Manifest
+		var plans []*deploy.Manifest
 		for _, a := range r.apps {
 			a.Manifest = a.plan() // findKept knows plans by their addresses
 			plans = append(plans, a.Manifest, r.present[a.ID].manifest)
@@ -102,7 +103,7 @@ func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 	}
 	ran := now.manifest != nil && now.AtHome && !now.Copied
 	if r.present[a.ID] = now; now.manifest == nil {
-		now.manifest = &plan.Manifest{App: a.ID}
+		now.manifest = &deploy.Manifest{App: a.ID}
 	}
 	for p, o := range now.offsets {
 		n := plan.ParseCommitMetadata(o.Metadata)
@@ -144,7 +145,7 @@ func (r *restore) announce() {
 					"if the changes were wrong, deploy the program with a new topic or sink for the table, which gets all of its rows", strings.Join(tables, ", "))
 			}
 		}
-		for _, m := range []*plan.Manifest{a.plan(), now.manifest} {
+		for _, m := range []*deploy.Manifest{a.plan(), now.manifest} {
 			for _, s := range m.Stores {
 				if r.kept[storeKey(s.Name)] && !slices.Contains(r.report.Kept, s.Name) {
 					r.report.Kept = append(r.report.Kept, s.Name)
@@ -262,7 +263,7 @@ func (r *restore) checkInput(ctx context.Context, t *topic, now *client.Topic) e
 		grown = grown || ends[t.partition(i)] > p.End
 	}
 	for _, a := range r.apps {
-		writes := func(out plan.ManifestTopic) bool {
+		writes := func(out deploy.ManifestTopic) bool {
 			return out.Topic == t.Name && out.Role == "sink" && !r.kept[operatorKey(a.Manifest, out.Operator)]
 		}
 		if grown && slices.ContainsFunc(a.Manifest.Topics, writes) && slices.Contains(a.sources(), t.Name) {

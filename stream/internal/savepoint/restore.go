@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -52,7 +53,7 @@ type restore struct {
 // present is what a cluster has of an app before a restore.
 type present struct {
 	plantopic.History
-	manifest *plan.Manifest // never nil
+	manifest *deploy.Manifest // never nil
 	offsets  map[client.Partition]client.Offset
 }
 
@@ -239,7 +240,7 @@ func (r *restore) commit(ctx context.Context) error {
 		}
 		var manifest []byte
 		if m := r.kept.merge(a.plan(), r.present[a.ID].manifest); len(m.Operators) > 0 || len(m.RetiredStores) > 0 {
-			m.Format = plan.ManifestFormat
+			m.Format = deploy.ManifestFormat
 			m.Replace(r.present[a.ID].manifest)
 			if manifest, err = m.Encode(); err != nil {
 				return err

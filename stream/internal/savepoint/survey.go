@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -191,7 +193,7 @@ func (s *save) addApp(ctx context.Context, id string) error {
 		} else if store.Permanent {
 			s.add(store.Changelog, permanent, id, true)
 			if store.Kind == state.Events.String() {
-				s.add(strings.TrimSuffix(store.Changelog, plan.EventsSuffix)+plan.CatalogSuffix, permanent, id, true)
+				s.add(strings.TrimSuffix(store.Changelog, entityinfo.EventsSuffix)+entityinfo.CatalogSuffix, permanent, id, true)
 				s.events[store.Changelog] = true
 			}
 		} else {
@@ -254,7 +256,9 @@ func (s *save) add(name string, k kind, app string, whole bool) {
 	s.whole[name] = (s.whole[name] || whole) && t.Kind != queue && t.Kind != sink
 }
 
-func isHeartbeat(r *plan.Record) bool { return strings.HasPrefix(string(r.Key), plan.VaultHeartbeat) }
+func isHeartbeat(r *plan.Record) bool {
+	return strings.HasPrefix(string(r.Key), entityinfo.VaultHeartbeat)
+}
 
 // findVaults adds the vaults that the apps have opened. They are not a part of a plan, but their heartbeats name the apps.
 func (s *save) findVaults(ctx context.Context, apps []string) error {
@@ -269,7 +273,7 @@ func (s *save) findVaults(ctx context.Context, apps []string) error {
 		}
 		var users []string
 		err := offline.EachRecord(ctx, s.Client, client.Partition{Topic: name}, 0, offline.ToEnd, func(r *plan.Record) error {
-			if user := strings.TrimPrefix(string(r.Key), plan.VaultHeartbeat); isHeartbeat(r) && !slices.Contains(users, user) {
+			if user := strings.TrimPrefix(string(r.Key), entityinfo.VaultHeartbeat); isHeartbeat(r) && !slices.Contains(users, user) {
 				users = append(users, user)
 			}
 			return nil
@@ -400,7 +404,7 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 		}
 	}
 	for _, t := range s.index.Topics {
-		if t.Kind == letters || slices.ContainsFunc(m.Topics, func(mt plan.ManifestTopic) bool { return mt.Topic == t.Name && mt.Role == "sink" && mt.Value == "" }) {
+		if t.Kind == letters || slices.ContainsFunc(m.Topics, func(mt deploy.ManifestTopic) bool { return mt.Topic == t.Name && mt.Role == "sink" && mt.Value == "" }) {
 			for i, offset := range redriven(a.Notes[redrivenKey(a.ID, t.Name)], t.id(), len(t.Parts)) {
 				t.Parts[i].Unread = max(t.Parts[i].Start, min(t.Parts[i].Unread, offset))
 			}

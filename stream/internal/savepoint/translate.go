@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/task"
@@ -55,8 +56,8 @@ func (x *index) translate(a *app, c copies) (*app, error) {
 	return out, nil
 }
 
-func (a *app) commits() plan.Commits {
-	commits := plan.Commits{}
+func (a *app) commits() deploy.Commits {
+	commits := deploy.Commits{}
 	for _, o := range a.Offsets {
 		commits.Add(o.Topic, o.Partition, o.Offset, o.Metadata)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/stream/internal/pause"
@@ -47,10 +48,10 @@ func (m *Manager) AwaitDrained(ctx context.Context, rest, resume func()) bool {
 	return false
 }
 
-func (m *Manager) lookAtDrain(ctx context.Context) (waiting []plan.Place, horizon int64, drained bool, err error) {
+func (m *Manager) lookAtDrain(ctx context.Context) (waiting []deploy.Place, horizon int64, drained bool, err error) {
 	manifest := m.Manifest()
 	read, _, _ := m.plan.Topics(m.app)
-	s, err := m.cfg.Poller.Try(ctx, plantopic.Query{Ends: append(plan.TopicsOf(manifest.Places()), read...)})
+	s, err := m.cfg.Poller.Try(ctx, plantopic.Query{Ends: append(deploy.TopicsOf(manifest.Places()), read...)})
 	if err != nil {
 		return nil, 0, false, err
 	}

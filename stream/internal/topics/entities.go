@@ -4,13 +4,15 @@ import (
 	"context"
 
 	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // checkEntities returns an error unless the program may run its entities. It changes nothing.
 func (m *Manager) checkEntities(ctx context.Context) error {
-	var found []plan.Difference
+	var found []deploy.Difference
 	m.guards = nil
 	for i := range m.plan.Entities {
 		g := &catalog.Guard{Client: m.client, Entity: &m.plan.Entities[i], App: m.app}
@@ -57,7 +59,7 @@ func (m *Manager) expireReplies(ctx context.Context, topic string) {
 	if segment := found[topic]["segment.ms"]; err != nil || !segment.Default {
 		return
 	}
-	set := map[string]string{"segment.ms": plan.TopicSettings{Retention: plan.ReplyRetention}.Config()["segment.ms"]}
+	set := map[string]string{"segment.ms": plan.TopicSettings{Retention: entityinfo.ReplyRetention}.Config()["segment.ms"]}
 	if err := m.client.AlterConfigs(ctx, client.TopicResource(topic), set); err != nil {
 		m.log.Warn().Err(err).Str("topic", topic).Str("do", alterCommand(topic, set)).
 			Msg("replies can stay much longer than the retention time of their topic, because the cluster deletes only whole segments")

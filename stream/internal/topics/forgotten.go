@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
@@ -73,13 +73,13 @@ func (m *Manager) hasNoOffsets(ctx context.Context, lookUp offsetLookup) (bool, 
 	return len(all) == 0, err
 }
 
-// noteRecreation sets plan.Manifest.EndsAtRecreation. The ids in the old manifest show that an input was deleted and created again,
+// noteRecreation sets deploy.Manifest.EndsAtRecreation. The ids in the old manifest show that an input was deleted and created again,
 // which explains why the app has no offsets. But the new manifest has the new ids, and the next process can start before this one has
 // committed. It would take the missing offsets for forgotten ones.
 //
 // A flag would not do, because nothing removes it at the first commit: it would also excuse offsets that are forgotten much later.
 // So the manifest tells which part of the state needs no offsets.
-func (m *Manager) noteRecreation(ctx context.Context, old, mine *plan.Manifest) (err error) {
+func (m *Manager) noteRecreation(ctx context.Context, old, mine *deploy.Manifest) (err error) {
 	ends := old.EndsAtRecreation
 	if m.inputChanged() {
 		if ends, err = m.endsOf(ctx, m.guardedChangelogs()); err != nil {

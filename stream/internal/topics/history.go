@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/worker"
@@ -86,7 +87,7 @@ func (m *Manager) checkMark(ctx context.Context) error {
 }
 
 // compareHistory adds to a comparison why no program can continue with what the cluster has of the app.
-func (m *Manager) compareHistory(ctx context.Context, compared *plan.Comparison) error {
+func (m *Manager) compareHistory(ctx context.Context, compared *deploy.Comparison) error {
 	if err := plantopic.CompareHistory(ctx, m.client, compared); err != nil || compared.Running == nil || compared.Refusal != "" {
 		return err
 	}

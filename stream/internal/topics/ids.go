@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
@@ -68,7 +69,7 @@ func (t *topicIDs) note(topics map[string]*client.Topic) {
 }
 
 // noteSources adds the ids of the topics that the app reads to its manifest.
-func (m *Manager) noteSources(ctx context.Context, manifest *plan.Manifest) error {
+func (m *Manager) noteSources(ctx context.Context, manifest *deploy.Manifest) error {
 	var names []string
 	for _, t := range manifest.Topics {
 		if t.Role == "source" {
@@ -90,7 +91,7 @@ func (m *Manager) noteSources(ctx context.Context, manifest *plan.Manifest) erro
 
 // ranWith takes over the ids of the last run. They show which topics were deleted and created again in the meantime, even if the
 // committed offsets were deleted with the topic.
-func (t *topicIDs) ranWith(old *plan.Manifest) {
+func (t *topicIDs) ranWith(old *deploy.Manifest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, topic := range old.Topics {

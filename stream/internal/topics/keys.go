@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/keys"
@@ -50,11 +51,11 @@ func OldestKeys(ctx context.Context, c *client.Client, topic string, partitions 
 }
 
 // misplacedKeys returns a difference for each input that the app would begin to read although its keys are in the wrong partitions.
-func (m *Manager) misplacedKeys(ctx context.Context, commits plan.Commits) (found []plan.Difference) {
+func (m *Manager) misplacedKeys(ctx context.Context, commits deploy.Commits) (found []deploy.Difference) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	begins := func(s plan.Source) bool { // a reset commits offsets too, but no task has done so
-		return !s.Internal && !slices.ContainsFunc(commits[s.Name], func(c plan.Commit) bool { return c.Metadata.Commits > 0 || c.Metadata.Split.From > 0 })
+		return !s.Internal && !slices.ContainsFunc(commits[s.Name], func(c deploy.Commit) bool { return c.Metadata.Commits > 0 || c.Metadata.Split.From > 0 })
 	}
 	for i := range m.plan.SubTopologies {
 		for _, group := range keyedSources(&m.plan.SubTopologies[i]) {
@@ -100,7 +101,7 @@ func keyedSources(sub *plan.SubTopology) (groups [][]plan.Source) {
 }
 
 // nextKeys returns a sample of the keys that a source would read next.
-func (m *Manager) nextKeys(ctx context.Context, s plan.Source, commits []plan.Commit) *keys.Oldest {
+func (m *Manager) nextKeys(ctx context.Context, s plan.Source, commits []deploy.Commit) *keys.Oldest {
 	partitions := m.Layout().Partitions[s.Name]
 	if partitions < 2 || s.Start == plan.Latest && commits == nil {
 		return keys.NewOldest(partitions)
@@ -117,9 +118,9 @@ func (m *Manager) nextKeys(ctx context.Context, s plan.Source, commits []plan.Co
 	return next
 }
 
-func resizedInput(s plan.Source) plan.Difference {
-	return plan.Difference{
-		Class: plan.Incompatible, Operator: s.Operator,
+func resizedInput(s plan.Source) deploy.Difference {
+	return deploy.Difference{
+		Class: deploy.Incompatible, Operator: s.Operator,
 		What: fmt.Sprintf("topic %s has records from before it got more partitions, so two tasks would each have a part of the state of a key", s.Name),
 		Do:   "put a Repartition behind this source; if its older keys never come again, start once with --accept-incompatible-plan instead",
 	}
@@ -130,7 +131,7 @@ var partitionerNames = map[plan.Partitioner]string{plan.SaramaHash: "SaramaHash"
 
 // otherPartitioners returns a difference for each source whose producers use another partitioner than Kafka's, and than those of a
 // topic that it meets. Topics that all have the same one fit together, whichever it is. partitioners has those that are known, by topic.
-func (m *Manager) otherPartitioners(group []plan.Source, partitioners map[string]plan.Partitioner) (found []plan.Difference) {
+func (m *Manager) otherPartitioners(group []plan.Source, partitioners map[string]plan.Partitioner) (found []deploy.Difference) {
 	for _, s := range group {
 		by, known := partitioners[s.Name]
 		at := slices.IndexFunc(group, func(other plan.Source) bool {
@@ -140,8 +141,8 @@ func (m *Manager) otherPartitioners(group []plan.Source, partitioners map[string
 		if s.Internal || !known || by == plan.KafkaHash || at < 0 {
 			continue
 		}
-		found = append(found, plan.Difference{
-			Class: plan.Incompatible, Operator: s.Operator,
+		found = append(found, deploy.Difference{
+			Class: deploy.Incompatible, Operator: s.Operator,
 			What: fmt.Sprintf("the producers of topic %s use another partitioner than those of topic %s, so most records with the same key would not meet",
 				s.Name, group[at].FullName(m.app)),
 			Do: fmt.Sprintf("add topology.PartitionedBy(topology.%s) to this From", partitionerNames[by]),

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -17,7 +18,7 @@ import (
 )
 
 // Compare compares the plan with the one that the app ran last, as Prepare would. It changes nothing.
-func (m *Manager) Compare(ctx context.Context) (*plan.Comparison, error) {
+func (m *Manager) Compare(ctx context.Context) (*deploy.Comparison, error) {
 	missing, err := m.missingOutputs(ctx)
 	if err != nil {
 		return nil, err
@@ -74,8 +75,8 @@ func (m *Manager) Check(ctx context.Context) error {
 }
 
 // Manifest describes the durable state of the app.
-func (m *Manager) Manifest() *plan.Manifest {
-	return m.plan.Manifest(m.app, m.Layout().Partitions)
+func (m *Manager) Manifest() *deploy.Manifest {
+	return deploy.NewManifest(m.plan, m.app, m.Layout().Partitions)
 }
 
 // maxPlanTries bounds how often a start compares its plan again because another process has written
@@ -87,10 +88,10 @@ type verdict struct {
 	// recorded is the manifest that was found, or nil. encoded is the one to record, which has the same bytes if nothing differs.
 	recorded []byte
 	encoded  []byte
-	// restructures is set if no task can run before that is recorded, see [plan.Manifest.Structure].
+	// restructures is set if no task can run before that is recorded, see [deploy.Manifest.Structure].
 	restructures bool
-	differences  []plan.Difference
-	manifest     *plan.Manifest
+	differences  []deploy.Difference
+	manifest     *deploy.Manifest
 	deployment   *plan.Deployment
 }
 
@@ -163,10 +164,10 @@ func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v
 }
 
 // logStarts says where the stores with windows begin that this deploy has added.
-func (m *Manager) logStarts(recorded *plan.Manifest) {
+func (m *Manager) logStarts(recorded *deploy.Manifest) {
 	began := recorded.Deployment().Began
 	for _, s := range recorded.Stores {
-		isLatest := func(start plan.Start) bool {
+		isLatest := func(start deploy.Start) bool {
 			return start.Place == "store "+s.Name && start.Generation > recorded.Backfilled
 		}
 		if time, found := began[s.Name]; found && slices.ContainsFunc(recorded.Starts, isLatest) {
@@ -178,7 +179,7 @@ func (m *Manager) logStarts(recorded *plan.Manifest) {
 
 // judge compares the plan with the latest manifest found, and returns an error if the program must not run. It changes nothing.
 // admitted is set if the process is a member of the group.
-func (m *Manager) judge(ctx context.Context, found [][]byte, commits plan.Commits, admitted bool) (v verdict, err error) {
+func (m *Manager) judge(ctx context.Context, found [][]byte, commits deploy.Commits, admitted bool) (v verdict, err error) {
 	mine := m.Manifest()
 	if err := m.noteSources(ctx, mine); err != nil {
 		return v, err
@@ -219,12 +220,12 @@ func (m *Manager) judge(ctx context.Context, found [][]byte, commits plan.Commit
 }
 
 // withoutPlan returns the manifest that stands for an app which has recorded none. That app had no state, unless its plan is lost.
-func (m *Manager) withoutPlan(ctx context.Context, v *verdict) (*plan.Manifest, error) {
+func (m *Manager) withoutPlan(ctx context.Context, v *verdict) (*deploy.Manifest, error) {
 	compared, err := plantopic.Compare(ctx, m.client, nil, v.manifest, plantopic.CompareOptions{})
 	if err != nil {
 		return nil, err
 	}
-	if v.differences = compared.Differences; compared.Class == plan.Incompatible && !m.cfg.AcceptIncompatiblePlan {
+	if v.differences = compared.Differences; compared.Class == deploy.Incompatible && !m.cfg.AcceptIncompatiblePlan {
 		return nil, refusal(v.differences)
 	}
 	if own := m.Manifest().OwnTopics(); len(own) > 0 {
@@ -232,11 +233,11 @@ func (m *Manager) withoutPlan(ctx context.Context, v *verdict) (*plan.Manifest, 
 			return m.Manifest(), err
 		}
 	}
-	return &plan.Manifest{App: m.app}, nil
+	return &deploy.Manifest{App: m.app}, nil
 }
 
 // judgeChange is judge for an app with a plan. It sets the deployment only for a program that runs without recording its own.
-func (m *Manager) judgeChange(ctx context.Context, old *plan.Manifest, commits plan.Commits, admitted bool, v *verdict) error {
+func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, commits deploy.Commits, admitted bool, v *verdict) error {
 	mine, structure, stores := v.manifest, old.Structure(), len(old.Stores)+len(old.Repartitions)
 	switch {
 	case old.Resetting:
@@ -260,10 +261,10 @@ func (m *Manager) judgeChange(ctx context.Context, old *plan.Manifest, commits p
 		return err
 	}
 	v.differences, v.restructures = compared.Differences, structure != mine.Structure() || len(old.Stores)+len(old.Repartitions) < stores
-	if compared.Class != plan.Incompatible || accepts && m.cfg.AcceptIncompatiblePlan && !plan.IsFinal(v.differences) {
+	if compared.Class != deploy.Incompatible || accepts && m.cfg.AcceptIncompatiblePlan && !deploy.IsFinal(v.differences) {
 		return nil
 	}
-	if generation, is := plan.Former(old, mine, v.differences); is && (admitted || m.hasTasksLeft(ctx, commits, generation)) {
+	if generation, is := deploy.Former(old, mine, v.differences); is && (admitted || m.hasTasksLeft(ctx, commits, generation)) {
 		v.encoded, v.differences, v.deployment = v.recorded, nil, old.AsFormer(mine, generation)
 		return nil
 	}
@@ -272,7 +273,7 @@ func (m *Manager) judgeChange(ctx context.Context, old *plan.Manifest, commits p
 
 // hasTasksLeft reports whether a former program may still start: its successor has not written to any store, or is still being rolled out. Otherwise
 // this is a rollback, and the process would replace one that can run the tasks by one that cannot.
-func (m *Manager) hasTasksLeft(ctx context.Context, commits plan.Commits, generation int64) bool {
+func (m *Manager) hasTasksLeft(ctx context.Context, commits deploy.Commits, generation int64) bool {
 	if !slices.ContainsFunc(slices.Collect(maps.Values(m.fieldsIn(commits))), func(fields int64) bool { return fields > generation }) {
 		return true
 	}
@@ -292,7 +293,7 @@ func (m *Manager) Fields(ctx context.Context) (map[plan.TaskID]int64, error) {
 	return m.fieldsIn(commits), err
 }
 
-func (m *Manager) fieldsIn(commits plan.Commits) map[plan.TaskID]int64 {
+func (m *Manager) fieldsIn(commits deploy.Commits) map[plan.TaskID]int64 {
 	fields, layout := map[plan.TaskID]int64{}, m.Layout()
 	for _, id := range layout.Tasks {
 		if generation := commits.Fields(layout.Reads(m.plan, m.app, id), id.Partition); generation > 0 {
@@ -303,11 +304,11 @@ func (m *Manager) fieldsIn(commits plan.Commits) map[plan.TaskID]int64 {
 }
 
 // refusal returns the error for a start with these differences.
-func refusal(differences []plan.Difference) error {
-	e := &report.PlanError{Final: plan.IsFinal(differences)}
+func refusal(differences []deploy.Difference) error {
+	e := &report.PlanError{Final: deploy.IsFinal(differences)}
 	for _, incompatible := range []bool{true, false} {
 		for _, d := range differences {
-			if (d.Class == plan.Incompatible) == incompatible {
+			if (d.Class == deploy.Incompatible) == incompatible {
 				e.Differences = append(e.Differences, d.String())
 			}
 		}

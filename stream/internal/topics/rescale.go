@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 )
 
-func errRescaling(m *plan.Manifest) error {
+func errRescaling(m *deploy.Manifest) error {
 	return fmt.Errorf("a rescale of the app is not complete: wait for it, or run the program with --rescale %d again", m.Rescaling)
 }
 
@@ -30,7 +30,7 @@ func (m *Manager) explainLayout(ctx context.Context, wrong error) error {
 		return wrong
 	}
 	for _, t := range old.Topics {
-		hasState := slices.ContainsFunc(old.Stores, func(s plan.ManifestStore) bool { return slices.Contains(s.Sources, t.Topic) })
+		hasState := slices.ContainsFunc(old.Stores, func(s deploy.ManifestStore) bool { return slices.Contains(s.Sources, t.Topic) })
 		if now := topics[t.Topic]; hasState && now != nil && t.Partitions > 0 && int32(len(now.Partitions)) > t.Partitions {
 			return fmt.Errorf("%w; topic %q had %d partitions and has %d: %w: %s", wrong, t.Topic, t.Partitions, len(now.Partitions),
 				ErrPartitionsAdded, old.MorePartitions(t.Topic, t.Partitions, int32(len(now.Partitions))).Afterwards())

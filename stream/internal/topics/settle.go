@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/state"
@@ -46,7 +47,7 @@ func (m *Manager) Prepare(ctx context.Context) error {
 		}
 		for _, d := range v.differences {
 			log := m.log.Info()
-			if d.Class == plan.Orphaned || d.Class == plan.Incompatible {
+			if d.Class == deploy.Orphaned || d.Class == deploy.Incompatible {
 				log = m.log.Warn()
 			}
 			log.Str("class", string(d.Class)).Str("operator", d.Operator).Strs("topics", d.Topics).Str("do", d.Do).Msg("the plan has changed: " + d.What)
@@ -199,7 +200,7 @@ func (m *Manager) lastSettled() *settled {
 // FromReset reports whether a topic has replaced that of a store in the state directory, because the app was reset.
 func (m *Manager) FromReset(topic state.LogID) bool { return m.lastSettled().resets.Has(topic) }
 
-// IsRenewed reports whether the topic of a sink has replaced an earlier one on purpose, see plan.Manifest.Renewed.
+// IsRenewed reports whether the topic of a sink has replaced an earlier one on purpose, see deploy.Manifest.Renewed.
 func (m *Manager) IsRenewed(topic string) bool {
 	return slices.Contains(m.lastSettled().renewed, topic)
 }

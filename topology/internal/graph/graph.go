@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/state"
 )
 
@@ -160,7 +161,7 @@ type Node struct {
 	// Detail is a description for people.
 	Detail string
 	// Rules are those of a metrics rollup.
-	Rules []plan.RollupRule
+	Rules []rollupinfo.Rule
 	// Origin is the node whose code runs this one. That is the node itself, unless a pass inserted
 	// it for another one.
 	Origin int

@@ -1,8 +1,8 @@
 package run
 
 import (
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -23,7 +23,7 @@ type Extension[K, V, R any] struct {
 	// Compile creates the operator. It must add a [Stateful] that is [Timed] to the instance, which sets the watermark of the results.
 	Compile func(*Instance, *graph.Node) Sink[K, V]
 	// Rules are those of a metrics rollup.
-	Rules []plan.RollupRule
+	Rules []rollupinfo.Rule
 	// Mistakes make Build fail.
 	Mistakes []error
 }

@@ -4,8 +4,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 )
 
 // An observation examines this many results of each operator, and copies the first of them on request.
@@ -175,10 +177,10 @@ func (o *observer) Operators(tell func(plan.OperatorFigures)) {
 	for _, n := range o.all.ordered {
 		n.figures.Operator = n.Name
 		for _, s := range n.stateful {
-			if r, ok := s.(interface{ Rollup() *plan.RollupFigures }); ok {
+			if r, ok := s.(interface{ Rollup() *rollupinfo.Figures }); ok {
 				n.figures.Rollup = r.Rollup()
 			}
-			if a, ok := s.(interface{ TakeDecisions() plan.Decisions }); ok {
+			if a, ok := s.(interface{ TakeDecisions() entityinfo.Decisions }); ok {
 				n.figures.Decisions = a.TakeDecisions()
 			}
 		}

@@ -5,14 +5,14 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/statekey"
 )
 
 func TestBytes(t *testing.T) {
 	const at, shown = "\x00\x00\x01\x8b\xcf\xe5\x68\x00", "2023-11-14T22:13:20Z"
 	const seven = "\x00\x00\x00\x00\x00\x00\x00\x07"
-	formats := FormatsOf(&plan.Manifest{Stores: []plan.ManifestStore{
+	formats := FormatsOf(&deploy.Manifest{Stores: []deploy.ManifestStore{
 		{Changelog: "w", Kind: "window", Key: "int64", Value: "int64"},
 		{Changelog: "v", Kind: "versioned", Key: "string", Value: "json(main.T)"},
 	}})

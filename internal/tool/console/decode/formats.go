@@ -4,14 +4,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 )
 
 // Formats are the formats of the records of a topic, for [Bytes].
 type Formats struct{ Key, Value string }
 
 // FormatsOf returns the formats of the topics that an app reads and writes, including its changelogs.
-func FormatsOf(m *plan.Manifest) map[string]Formats {
+func FormatsOf(m *deploy.Manifest) map[string]Formats {
 	formats := map[string]Formats{}
 	for _, t := range slices.Concat(m.Topics, m.Repartitions, m.RetiredRepartitions) {
 		formats[t.Topic] = Formats{t.Key, t.Value}

@@ -1,6 +1,7 @@
 package processor
 
 import (
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -47,7 +48,7 @@ func (a *agentRunner) Holding() (string, bool, error) { return a.store, a.holds,
 func (a *agentRunner) AgentFigures() plan.AgentFigures { return a.agent.Figures() }
 
 // TakeDecisions is for [plan.Observable].
-func (a *agentRunner) TakeDecisions() plan.Decisions {
+func (a *agentRunner) TakeDecisions() entityinfo.Decisions {
 	if a.agent == nil { // Open has failed
 		return nil
 	}

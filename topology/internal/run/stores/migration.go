@@ -22,7 +22,7 @@ import (
 //
 // These rules keep that correct:
 //
-//   - A program can read every version that may be stored. The plan has the versions and their shapes, and plan.Compare refuses a
+//   - A program can read every version that may be stored. The plan has the versions and their shapes, and deploy.Compare refuses a
 //     program that lacks one.
 //   - Programs that write different versions never have tasks at the same time, because the protocol of the group differs.
 //   - Bytes are copied from a topic to a store only if both serdes are plain JSON, see [run.ValueEncoder].

@@ -1,0 +1,260 @@
+package deploy_test
+
+import (
+	"encoding/json"
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// running is a manifest that has something of everything.
+func running() *deploy.Manifest {
+	windows := func() *plan.Windows {
+		return &plan.Windows{Kind: "hopping", SizeMS: 60_000, AdvanceMS: 10_000, GraceMS: 5_000, OnClose: true}
+	}
+	return &deploy.Manifest{
+		Format: deploy.ManifestFormat, App: "shop",
+		Topics: []deploy.ManifestTopic{
+			{Topic: "orders", Operator: "orders", Role: "source", Key: "string", Value: "json(main.Order)", Partitions: 4},
+			{Topic: "totals", Operator: "totals-out", Role: "sink", Key: "string", Value: "int64", Partitions: 4},
+		},
+		Operators: []deploy.ManifestOperator{
+			{Name: "by-user", KindLabel: "group-by", Inputs: []string{"orders"}},
+			{Name: "by-user.repartition", KindLabel: "repartition", Properties: prop.Properties{Role: prop.Repartition}, Inputs: []string{"by-user"}, Topic: "by-user"},
+			{Name: "big", KindLabel: "filter", Inputs: []string{"orders"}},
+			{Name: "joined", KindLabel: "join-streams", Store: "joined"},
+			{Name: "orders", KindLabel: "from", Properties: prop.Properties{Role: prop.Source}, Topic: "orders"},
+			{Name: "rate", KindLabel: "aggregate", Store: "rate", Windows: windows()},
+			{Name: "totals", KindLabel: "count", Store: "totals"},
+			{Name: "totals-out", KindLabel: "to", Properties: prop.Properties{Role: prop.Sink}, Topic: "totals"},
+		},
+		Stores: []deploy.ManifestStore{
+			{Name: "joined", Operator: "joined", KindLabel: "join-streams", Kind: "window", Key: "string", Value: "joined(string,string)",
+				WindowSizeMS: 500, RetentionMS: 3000, Windows: &plan.Windows{Kind: "join", BeforeMS: 1000, AfterMS: 1000}, Changelog: "shop-joined-changelog", Partitions: 4},
+			{Name: "rate", Operator: "rate", KindLabel: "aggregate", Kind: "window", Key: "string", Value: "json(main.Rate)",
+				WindowSizeMS: 60_000, RetentionMS: 65_000, Windows: windows(), Changelog: "shop-rate-changelog", Partitions: 4},
+			{Name: "totals", Operator: "totals", KindLabel: "count", Kind: "key-value", Key: "string", Value: "int64",
+				Changelog: "shop-totals-changelog", Partitions: 4},
+		},
+		Repartitions: []deploy.ManifestTopic{{Topic: "shop-by-user-repartition", Operator: "by-user", Key: "string", Value: "json(main.Order)", Partitions: 4}},
+	}
+}
+
+func TestCompare(t *testing.T) {
+	store := func(i int, change func(*deploy.ManifestStore)) func(old, new *deploy.Manifest) {
+		return func(_, new *deploy.Manifest) { change(&new.Stores[i]) }
+	}
+	const joined, rate, totals = 0, 1, 2
+	for _, test := range []struct {
+		name   string
+		change func(old, new *deploy.Manifest)
+		// want are the classes, each with a part of the line.
+		want []string
+	}{
+		{"nothing", func(_, _ *deploy.Manifest) {}, nil},
+		{"key serde", store(totals, func(s *deploy.ManifestStore) { s.Key = "int64" }),
+			[]string{`incompatible: operator "totals": store "totals": the serde of its keys changed from string to int64: if only the name of the serde has changed, give it its old name with serde.WithName; otherwise give the new store another name, or stop the app and delete topic shop-totals-changelog`}},
+		{"value serde", store(totals, func(s *deploy.ManifestStore) { s.Value = "string" }), []string{`incompatible: operator "totals": store "totals": the serde of its values`}},
+		{"store kind", store(totals, func(s *deploy.ManifestStore) { s.Kind = "window" }), []string{`incompatible: operator "totals": store "totals": its kind changed from key-value to window`}},
+		{"versioned now", store(totals, func(s *deploy.ManifestStore) {
+			s.Kind, s.KindLabel, s.Layout, s.RetentionMS = "versioned", "to-versioned-table", "versions", 60_000
+		}), []string{`incompatible: operator "totals": store "totals": the kind of its operator changed from count to to-versioned-table`,
+			`incompatible: operator "totals": store "totals": its kind changed from key-value to versioned`}},
+		{"longer history", func(old, new *deploy.Manifest) {
+			old.Stores[totals].Kind, old.Stores[totals].RetentionMS = "versioned", 60_000
+			new.Stores[totals].Kind, new.Stores[totals].RetentionMS = "versioned", 90_000
+		}, []string{`safe: operator "totals": store "totals": the history changed from 1m0s to 1m30s: versions before the old history are already deleted`}},
+		{"shorter history", func(old, new *deploy.Manifest) {
+			old.Stores[totals].Kind, old.Stores[totals].RetentionMS = "versioned", 60_000
+			new.Stores[totals].Kind, new.Stores[totals].RetentionMS = "versioned", 30_000
+		}, []string{`safe: operator "totals": store "totals": the history changed from 1m0s to 30s`}},
+		{"operator kind of the same layout", store(totals, func(s *deploy.ManifestStore) { s.KindLabel = "aggregate" }), []string{`safe: operator "totals": store "totals": the kind of its operator`}},
+		{"operator kind of another layout", store(totals, func(s *deploy.ManifestStore) { s.KindLabel, s.Layout = "suppress", "suppress" }), []string{`incompatible: operator "totals": store "totals": the kind of its operator`}},
+		{"partitions", store(totals, func(s *deploy.ManifestStore) { s.Partitions = 8 }), []string{`incompatible: operator "totals": store "totals": the number of its partitions changed from 4 to 8`}},
+		{"partitions not known", store(totals, func(s *deploy.ManifestStore) { s.Partitions = 0 }), nil},
+		{"no changelog any more", store(totals, func(s *deploy.ManifestStore) { s.Changelog = "" }), []string{`incompatible: operator "totals": store "totals": its changelog changed from shop-totals-changelog to none`}},
+		{"window size", store(rate, func(s *deploy.ManifestStore) { s.Windows.SizeMS, s.WindowSizeMS = 30_000, 30_000 }),
+			[]string{`incompatible: operator "rate": store "rate": its windows changed from hopping 1m0s every 10s to hopping 30s every 10s`}},
+		{"window advance", store(rate, func(s *deploy.ManifestStore) { s.Windows.AdvanceMS = 60_000 }), []string{`incompatible: operator "rate": store "rate": its windows`}},
+		{"window kind", store(rate, func(s *deploy.ManifestStore) { s.Windows = &plan.Windows{Kind: "session", GapMS: 1000} }),
+			[]string{"incompatible: ", "safe: ", "safe: "}},
+		{"session gap", func(old, new *deploy.Manifest) {
+			old.Stores[rate].Windows = &plan.Windows{Kind: "session", GapMS: 1000}
+			new.Stores[rate].Windows = &plan.Windows{Kind: "session", GapMS: 2000}
+		}, []string{`incompatible: operator "rate": store "rate": its windows changed from session gap 1s to session gap 2s`}},
+		{"no windows any more", store(rate, func(s *deploy.ManifestStore) { s.Windows = nil }), []string{"incompatible: "}},
+		{"grace on close", store(rate, func(s *deploy.ManifestStore) { s.Windows.GraceMS = 0 }), []string{`safe: operator "rate": store "rate": the grace changed from 5s to 0s`}},
+		{"grace on update", func(old, new *deploy.Manifest) {
+			old.Stores[rate].Windows.OnClose, new.Stores[rate].Windows.OnClose, new.Stores[rate].Windows.GraceMS = false, false, 0
+		}, []string{`safe: operator "rate": store "rate": the grace`}},
+		{"emission", store(rate, func(s *deploy.ManifestStore) { s.Windows.OnClose = false }), []string{`safe: operator "rate": store "rate": it no longer emits windows when they close`}},
+		{"longer retention", store(rate, func(s *deploy.ManifestStore) { s.RetentionMS++ }), []string{`safe: operator "rate": store "rate": the retention changed from 1m5s to 1m5.001s`}},
+		{"shorter retention", store(rate, func(s *deploy.ManifestStore) { s.RetentionMS-- }), []string{`safe: operator "rate": store "rate": the retention`}},
+		{"join windows", store(joined, func(s *deploy.ManifestStore) { s.Windows.AfterMS = 2000 }), []string{`safe: operator "joined": store "joined": its windows changed from join within 1s before and 1s after to join within 1s before and 2s after`}},
+		{"join windows with other rows", store(joined, func(s *deploy.ManifestStore) { s.WindowSizeMS = 750 }), nil},
+		{"left join windows", func(old, new *deploy.Manifest) {
+			old.Stores[joined].Windows.OnClose, new.Stores[joined].Windows.OnClose, new.Stores[joined].Windows.AfterMS = true, true, 2000
+		}, []string{`incompatible: operator "joined": store "joined": its windows`}},
+		{"renamed with Formerly", func(_, new *deploy.Manifest) {
+			new.Stores[totals].Operator, new.Operators[6].Name, new.Operators[6].Formerly = "sums", "sums", "totals"
+			new.Repartitions[0].Operator, new.Operators[0].Name, new.Operators[1].Name = "by-customer", "by-customer", "by-customer.repartition"
+		}, []string{`safe: operator "sums": store "totals": the operator's name changed from totals to sums`,
+			`safe: operator "by-customer": repartition topic shop-by-user-repartition: the operator's name changed from by-user to by-customer`}},
+		{"renamed without", func(_, new *deploy.Manifest) {
+			new.Stores[totals].Name, new.Stores[totals].Operator, new.Stores[totals].Changelog, new.Operators[6].Name = "sums", "sums", "shop-sums-changelog", "sums"
+		}, []string{`new: operator "sums": store "sums" is new`, `orphaned: operator "totals": store "totals" is not used any more: if the operator was renamed, give it Formerly("totals"); otherwise delete topic shop-totals-changelog`}},
+		{"second store of a foreign-key join gone", func(old, _ *deploy.Manifest) {
+			old.Stores = append(old.Stores, deploy.ManifestStore{Name: "x-subscriptions", Operator: "x.subscribers", Suffix: "-subscriptions", Changelog: "shop-x-subscriptions-changelog"})
+		}, []string{`orphaned: operator "x.subscribers": store "x-subscriptions" is not used any more: if the operator was renamed, give it Formerly("x");`}},
+		{"a store is back", func(old, _ *deploy.Manifest) {
+			old.RetiredStores, old.Stores = old.Stores[totals:], old.Stores[:totals]
+		},
+			[]string{`new: operator "totals": store "totals" is back: it continues with the state that an earlier plan left`}},
+		{"a store is back and is another", func(old, new *deploy.Manifest) {
+			old.RetiredStores, old.Stores, new.Stores[totals].Value = old.Stores[totals:], old.Stores[:totals], "string"
+		}, []string{`incompatible: operator "totals": store "totals": the serde of its values`}},
+		{"repartition serdes", func(_, new *deploy.Manifest) { new.Repartitions[0].Key, new.Repartitions[0].Value = "int64", "bytes" },
+			[]string{`incompatible: operator "by-user": repartition topic shop-by-user-repartition: the serde of its keys changed from string to int64`, "incompatible: "}},
+		{"repartition partitions", func(_, new *deploy.Manifest) { new.Repartitions[0].Partitions = 5 },
+			[]string{`incompatible: operator "by-user": repartition topic shop-by-user-repartition: the number of its partitions changed from 4 to 5`}},
+		{"a repartition less", func(_, new *deploy.Manifest) { new.Repartitions, new.Operators = nil, new.Operators[2:] },
+			[]string{`orphaned: operator "by-user": repartition topic shop-by-user-repartition is not used any more`}},
+		{"a repartition more", func(old, _ *deploy.Manifest) { old.Repartitions, old.Operators = nil, old.Operators[2:] },
+			[]string{`new: operator "by-user": repartition topic shop-by-user-repartition is new`}},
+		{"a repartition is back and is another", func(old, new *deploy.Manifest) {
+			old.RetiredRepartitions, old.Repartitions, new.Repartitions[0].Value = old.Repartitions, nil, "bytes"
+		}, []string{`incompatible: operator "by-user": repartition topic`}},
+		{"a topic less", func(_, new *deploy.Manifest) { new.Topics, new.Operators = new.Topics[:1], new.Operators[:7] },
+			[]string{`safe: operator "totals-out": topic totals is no longer written`}},
+		{"a topic more", func(old, _ *deploy.Manifest) {
+			old.Topics, old.Operators = old.Topics[1:], slices.Delete(old.Operators, 4, 5)
+		},
+			[]string{`new: operator "orders": topic orders is now read`}},
+		{"a topic's serde and partitions", func(_, new *deploy.Manifest) { new.Topics[0].Value, new.Topics[0].Partitions = "bytes", 8 },
+			[]string{`safe: operator "orders": topic orders: the serde of its values`, `safe: operator "orders": topic orders: the number of its partitions changed from 4 to 8`}},
+		{"another partitioner", func(old, new *deploy.Manifest) {
+			old.Operators[6].Inputs, new.Topics[0].Partitioner = []string{"big"}, plan.SaramaHash
+		}, []string{`incompatible: operator "totals": store "totals" has its rows in the partitions that the producers of topic orders chose`}},
+		{"another partitioner before a repartition", func(old, new *deploy.Manifest) {
+			old.Operators[6].Inputs, new.Topics[0].Partitioner = []string{"by-user.repartition"}, plan.SaramaHash
+		}, nil},
+		{"a filter more", func(old, _ *deploy.Manifest) { old.Operators = slices.Delete(old.Operators, 2, 3) }, []string{`new: operator "big": this filter is new and has no durable state`}},
+		{"a filter less", func(_, new *deploy.Manifest) { new.Operators = slices.Delete(new.Operators, 2, 3) }, []string{`safe: operator "big": this filter was removed`}},
+		{"another operator of the name", func(_, new *deploy.Manifest) { new.Operators[2].KindLabel = "peek" }, []string{`safe: operator "big": it was a filter and is a peek`}},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			old, new := running(), running()
+			test.change(old, new)
+			got := deploy.Compare(old, new)
+			for i := range max(len(got), len(test.want)) {
+				switch {
+				case i >= len(got):
+					t.Errorf("missing %s", test.want[i])
+				case i >= len(test.want):
+					t.Errorf("too much: %s", got[i])
+				case !strings.HasPrefix(got[i].String(), test.want[i]):
+					t.Errorf("got  %s\nwant %s", got[i], test.want[i])
+				}
+			}
+			if again := deploy.Compare(old, new); !reflect.DeepEqual(got, again) {
+				t.Errorf("compared again: %v", again)
+			}
+		})
+	}
+}
+
+func TestClassOf(t *testing.T) {
+	of := func(classes ...deploy.Class) deploy.Class {
+		var differences []deploy.Difference
+		for _, c := range classes {
+			differences = append(differences, deploy.Difference{Class: c})
+		}
+		return deploy.ClassOf(differences)
+	}
+	for _, test := range []struct{ got, want deploy.Class }{
+		{of(), deploy.Safe}, {of(deploy.New, deploy.Safe), deploy.New}, {of(deploy.Orphaned, deploy.New), deploy.Orphaned},
+		{of(deploy.Safe, deploy.Incompatible, deploy.Orphaned), deploy.Incompatible},
+	} {
+		if test.got != test.want {
+			t.Errorf("got %s, want %s", test.got, test.want)
+		}
+	}
+}
+
+// What a plan takes out of use stays known until its topics are deleted.
+func TestSucceedAndForget(t *testing.T) {
+	first, second := running(), running()
+	second.Stores, second.Repartitions = second.Stores[:2], nil
+	second.Succeed(first, nil)
+	third := running()
+	third.Stores, third.Repartitions = third.Stores[1:2], nil
+	third.Succeed(second, nil)
+	names := func(m *deploy.Manifest) (names []string) {
+		for _, s := range m.RetiredStores {
+			names = append(names, s.Name)
+		}
+		for _, t := range m.RetiredRepartitions {
+			names = append(names, t.Topic)
+		}
+		return names
+	}
+	if got := names(third); !slices.Equal(got, []string{"joined", "totals", "shop-by-user-repartition"}) {
+		t.Errorf("retired are %q", got)
+	}
+	if got, want := third.OwnTopics(), first.OwnTopics(); !slices.Equal(got, want) {
+		t.Errorf("topics %q, want %q", got, want)
+	}
+	third.Forget(func(topic string) bool { return topic == "shop-joined-changelog" })
+	if got := names(third); !slices.Equal(got, []string{"joined"}) || len(third.Stores) != 0 {
+		t.Errorf("retired are %q, stores %v", got, third.Stores)
+	}
+}
+
+func TestManifestEncoding(t *testing.T) {
+	m := running()
+	encoded, err := m.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	back, err := deploy.DecodeManifest(encoded)
+	if err != nil || !reflect.DeepEqual(m, back) {
+		t.Errorf("got %+v, %v", back, err)
+	}
+	for name, data := range map[string]string{
+		"no JSON": "x", "no manifest": "{}", "later format": `{"format":3,"app":"shop"}`, "no app": `{"format":2}`, "null": "null",
+	} {
+		if _, err := deploy.DecodeManifest([]byte(data)); !errors.Is(err, deploy.ErrManifest) {
+			t.Errorf("%s: error %v", name, err)
+		}
+	}
+}
+
+func FuzzDecodeManifest(f *testing.F) {
+	encoded, err := running().Encode()
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(encoded)
+	f.Add([]byte(`{"format":2,"app":"a","stores":[{"name":"x"},{"name":"x"}],"repartitions":[{}]}`))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		m, err := deploy.DecodeManifest(data)
+		if err != nil {
+			return
+		}
+		other := running()
+		deploy.Compare(m, other)
+		if worst := deploy.ClassOf(deploy.Compare(other, m)); worst == "" {
+			t.Error("no class")
+		}
+		m.Succeed(other, nil)
+		if _, err := json.Marshal(m); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -1,0 +1,130 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Comparison compares the plan of a program with the one that its app ran last.
+type Comparison struct {
+	App string `json:"app"`
+	// Class is the most severe class of the differences.
+	Class Class `json:"class"`
+	// Differences are the result of [Compare]. There are none if the app has not run yet.
+	Differences []Difference `json:"differences"`
+	// Refusal says why no program can continue with what the cluster has of the app, and what to do. It is usually "".
+	Refusal string `json:"refusal,omitempty"`
+	// Missing has the commands that create the outputs and global tables of the program which do not exist yet.
+	Missing []string `json:"missing,omitempty"`
+	// Running is nil if the app has not run yet or has no durable state.
+	Running *Manifest `json:"running"`
+	// Program has no RetiredStores and RetiredRepartitions.
+	Program *Manifest `json:"program"`
+}
+
+// NewComparison compares the plan of a program with the one that ran last, or nil.
+func NewComparison(running, program *Manifest) *Comparison {
+	c := &Comparison{App: program.App, Class: Safe, Differences: []Difference{}, Running: running, Program: program}
+	if running != nil {
+		c.Differences = append(c.Differences, Compare(running, program)...)
+		c.Class = ClassOf(c.Differences)
+	}
+	return c
+}
+
+// Refuse sets the Refusal.
+func (c *Comparison) Refuse(why string) { c.Class, c.Refusal = Incompatible, why }
+
+// String returns the differences as text, and whether the program can start.
+func (c *Comparison) String() string {
+	var b strings.Builder
+	switch {
+	case c.Running == nil:
+		fmt.Fprintf(&b, "app %q has no plan in the cluster: it has not run yet, or it has no durable state\n", c.App)
+	case len(c.Differences) == 0:
+		fmt.Fprintf(&b, "app %q: the program's plan is the one that ran last\n", c.App)
+	default:
+		fmt.Fprintf(&b, "app %q: the program's plan differs from the one that ran last:\n", c.App)
+	}
+	width := 0
+	for _, d := range c.Differences {
+		width = max(width, len(d.Class))
+	}
+	for _, d := range c.Differences {
+		fmt.Fprintf(&b, "  %-*s  operator %q: %s\n", width, d.Class, d.Operator, d.What)
+		if d.Do != "" {
+			fmt.Fprintf(&b, "  %-*s  -> %s\n", width, "", d.Do)
+		}
+	}
+	if len(c.Missing) > 0 {
+		fmt.Fprintf(&b, "topics are missing; unless the program creates them at its start, run:\n  %s\n", strings.Join(c.Missing, "\n  "))
+	}
+	if c.Refusal != "" {
+		b.WriteString(c.Refusal + "\n")
+	}
+	if c.Class == Incompatible {
+		b.WriteString("incompatible: the program refuses to start\n")
+	}
+	return b.String()
+}
+
+// String returns the manifest as text.
+func (m *Manifest) String() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "app %q\n", m.App)
+	line := func(what, name, detail string, partitions int32) {
+		if partitions > 0 {
+			detail += fmt.Sprintf("; %d partitions", partitions)
+		}
+		fmt.Fprintf(&b, "  %-18s %s: %s\n", what, name, detail)
+	}
+	formats := func(key, value string) string {
+		if key == "" && value == "" {
+			return "any format"
+		}
+		return key + " -> " + value
+	}
+	for _, t := range m.Topics {
+		line(t.Role, t.Topic, formats(t.Key, t.Value), t.Partitions)
+	}
+	for _, list := range []struct {
+		what   string
+		topics []ManifestTopic
+	}{{"repartition", m.Repartitions}, {"retired topic", m.RetiredRepartitions}} {
+		for _, t := range list.topics {
+			line(list.what, t.Topic, formats(t.Key, t.Value)+"; operator "+t.Operator, t.Partitions)
+		}
+	}
+	for _, list := range []struct {
+		what   string
+		stores []ManifestStore
+	}{{"store", m.Stores}, {"retired store", m.RetiredStores}} {
+		for _, s := range list.stores {
+			detail := fmt.Sprintf("%s, %s; %s %s", s.Kind, formats(s.Key, s.Value), s.KindLabel, s.Operator)
+			if s.Windows != nil {
+				detail += "; " + s.Windows.String()
+			}
+			line(list.what, s.Name, detail+"; "+cmp.Or(s.Changelog, "none"), s.Partitions)
+		}
+	}
+	for _, e := range m.Entities {
+		var types []string
+		for _, t := range e.Types {
+			types = append(types, t.String())
+		}
+		line("entity", e.Name, strings.Join(types, ", "), 0)
+	}
+	return b.String()
+}
+
+// Amend adds differences that were found in the cluster. They replace those of [Compare] that describe the same.
+func (c *Comparison) Amend(found []Difference) {
+	c.Differences = append(slices.DeleteFunc(c.Differences, func(d Difference) bool {
+		return slices.ContainsFunc(found, func(f Difference) bool { return f.Operator == d.Operator && f.What == d.What })
+	}), found...)
+	if ClassOf(found) == Incompatible {
+		c.Class = Incompatible
+	}
+}

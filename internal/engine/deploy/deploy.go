@@ -1,0 +1,452 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// This file defines the start of an operator that is added to an app which has already processed records.
+//
+// Suppose that the app has a table of customers, and the deploy adds a count by city. If the count got only further updates, a customer
+// who never changes again would be missing for ever. So each task first passes the rows of its table on once more, only to the new
+// operators. That is a backfill.
+//
+// A stream has no rows, so an operator behind it begins with the records that the app has not processed. If it counts by the hour and
+// begins at 12:40, it has only a third of the first hour. So it leaves out the windows that had begun by then.
+//
+// Both need one moment for all tasks. Programs with different stores or outputs therefore never run together, see
+// [Manifest.Structure]. The first process of the new one records that moment as a [Start] in the manifest, once the group has admitted it and the
+// former program can commit no more. Each such deploy has a number, its generation. With its offsets, a task commits up to which
+// generation it has done its backfills, see [plan.Deployed]. So a crash neither skips nor repeats a row.
+
+// Start is the point at which a store or an output has begun, if a deploy has added it.
+type Start struct {
+	// Place is `store NAME` or `topic NAME`.
+	Place      string `json:"place"`
+	Generation int64  `json:"generation"`
+	// Time is the greatest event time that the app had reached in front of it, or NoTime. Behind new joins of streams and
+	// sessions it is later, by the time for which their results are incomplete.
+	Time int64 `json:"time"`
+	// Offsets has the committed offsets of the inputs that feed it, by topic and partition. They are only for people and tests, and
+	// the next such deploy removes them.
+	Offsets map[string][]int64 `json:"offsets,omitempty"`
+}
+
+func (s Start) name() string { return s.Place }
+
+// Commit is a committed offset. It is the zero value for a partition without one.
+type Commit struct {
+	Offset   int64
+	Metadata plan.CommitMetadata
+}
+
+// Commits has the committed offsets of an app, by topic and partition.
+type Commits map[string][]Commit
+
+// Add adds the offset of a partition.
+func (c Commits) Add(topic string, partition int32, offset int64, metadata string) {
+	for int(partition) >= len(c[topic]) {
+		c[topic] = append(c[topic], Commit{})
+	}
+	c[topic][partition] = Commit{offset, plan.ParseCommitMetadata(metadata)}
+}
+
+// FollowReset reports whether a reset has committed some of the offsets, and no task has replaced them yet.
+func (c Commits) FollowReset() bool {
+	for _, partitions := range c {
+		if slices.ContainsFunc(partitions, func(one Commit) bool { return one.Metadata.Commits == 0 && one.Metadata.Topic != [16]byte{} }) {
+			return true
+		}
+	}
+	return false
+}
+
+// reached returns the greatest event time that the readers of some topics have reached, or NoTime.
+func (c Commits) reached(topics []string) int64 {
+	time := int64(plan.NoTime)
+	for _, topic := range topics {
+		for _, commit := range c[topic] {
+			if n := &commit.Metadata; n.Commits > 0 && n.StreamTime != plan.NoTime { // timers and windows can be ahead of the records
+				time = max(time, n.StreamTime, n.StreamTime-n.OrderLag, n.Reached, plan.ParseWatermark(n.Applied).Time)
+			}
+		}
+	}
+	return time
+}
+
+// sum returns a checksum of the offsets of some topics.
+func (c Commits) sum(topics []string) uint32 {
+	h := crc32.NewIEEE()
+	for _, topic := range topics {
+		for partition, commit := range c[topic] {
+			if commit.Offset > 0 {
+				fmt.Fprintln(h, topic, partition, commit.Offset)
+			}
+		}
+	}
+	return h.Sum32()
+}
+
+// hold reports whether something waited in a store at one of the commits.
+func (c Commits) hold(store string) bool {
+	for _, partitions := range c {
+		if slices.ContainsFunc(partitions, func(one Commit) bool { return one.Metadata.Holds(store) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// Retirement records how far the app was when a deploy removed a store.
+type Retirement struct {
+	// Topics are those in front of the store, and Sum is a checksum of their committed offsets.
+	Topics []string `json:"topics"`
+	Sum    uint32   `json:"sum"`
+	// Held is set if records were waiting in the store.
+	Held bool `json:"held,omitempty"`
+}
+
+// Translate replaces each [Retirement] by an equivalent one for other offsets of the same records.
+func (m *Manifest) Translate(before, after Commits) {
+	translate := func(r Retirement) *Retirement { // the sums differ by as much as before
+		r.Sum ^= before.sum(r.Topics) ^ after.sum(r.Topics)
+		return &r
+	}
+	m.RetiredStores, m.RetiredOutputs = slices.Clone(m.RetiredStores), slices.Clone(m.RetiredOutputs)
+	for i, s := range m.RetiredStores {
+		if s.Retired != nil {
+			m.RetiredStores[i].Retired = translate(*s.Retired)
+		}
+	}
+	for i, o := range m.RetiredOutputs {
+		m.RetiredOutputs[i].Retirement = *translate(o.Retirement)
+	}
+}
+
+// place returns the [Start.Place] of an operator, or "" if it has neither a store nor an output.
+func (m *Manifest) place(o *ManifestOperator) string {
+	switch {
+	case o.Store != "":
+		return "store " + o.Store
+	case o.Role == prop.Sink:
+		return "topic " + m.topicOf(*o)
+	}
+	return ""
+}
+
+// topicsBefore returns the inputs and the repartition topics whose records reach an operator.
+func (m *Manifest) topicsBefore(o *ManifestOperator) (topics []string) {
+	for _, from := range m.walk(slices.Concat(m.writersOf(o)...), (*ManifestOperator).senders) {
+		if topic := m.topicOf(*from); topic != "" {
+			topics = append(topics, topic)
+		}
+	}
+	slices.Sort(topics)
+	return topics
+}
+
+// isAdded reports whether an operator has a store or an output that an earlier plan has left nothing of. An output also counts if it
+// gets another table than before.
+func (m *Manifest) isAdded(o *ManifestOperator, old *Manifest) bool {
+	if o.Store != "" {
+		return find(old.Stores, o.Store) == nil && find(old.RetiredStores, o.Store) == nil
+	}
+	place := m.place(o)
+	return place != "" && (!old.hasPlace(place) || lacks(old.tablesBefore(place), m.tablesIn(place)))
+}
+
+func (m *Manifest) hasPlace(place string) bool {
+	return slices.ContainsFunc(m.Operators, func(o ManifestOperator) bool { return m.place(&o) == place })
+}
+
+// addedBefore returns the operators in front of one whose stores are new.
+func (m *Manifest) addedBefore(o *ManifestOperator, old *Manifest) []*ManifestOperator {
+	return slices.DeleteFunc(m.walk(o.senders(), (*ManifestOperator).senders), func(before *ManifestOperator) bool {
+		return before.Store == "" || !m.isAdded(before, old)
+	})
+}
+
+// Succeed makes the manifest of a program the next one of its app. old is the last one, without the stores whose changelogs are gone.
+// It is empty for an app that had no state. If the structure differs, commits must be the last ones of the former program.
+func (m *Manifest) Succeed(old *Manifest, commits Commits) {
+	m.retire(old, commits)
+	m.retireOutputs(old, commits)
+	m.Renewed, m.Ranks = slices.Clone(old.Renewed), keepRanks(m.Ranks, old.Ranks)
+	m.Generation, m.Backfilled = old.Generation, old.backfilled(commits)
+	for _, partitions := range commits { // they can outlast the manifest, in a reset or a restore
+		for _, c := range partitions {
+			m.Generation = max(m.Generation, c.Metadata.Deployed.Backfilled, c.Metadata.Deployed.Fields)
+		}
+	}
+	var added []Start
+	for i := range m.Operators {
+		o := &m.Operators[i]
+		switch place, was := m.place(o), find(old.Starts, m.place(o)); {
+		case find(added, place) != nil, find(m.Starts, place) != nil:
+		case m.isAdded(o, old):
+			added = append(added, m.startOf(o, old, commits))
+		case was != nil:
+			m.Starts = append(m.Starts, *was)
+		}
+	}
+	for _, s := range m.RetiredStores {
+		if was := find(old.Starts, "store "+s.Name); was != nil {
+			m.Starts = append(m.Starts, *was)
+		}
+	}
+	if len(old.Stores) == 0 && !slices.ContainsFunc(added, func(s Start) bool { return s.Time != plan.NoTime }) {
+		added = nil // the app begins as a whole
+	}
+	for i := 0; i < len(m.Starts) && len(added) > 0; i++ {
+		m.Starts[i].Offsets = nil
+	}
+	m.Starts = append(m.Starts, added...)
+	slices.SortFunc(m.Starts, func(a, b Start) int { return strings.Compare(a.Place, b.Place) })
+	if grown := m.noteFields(old); grown || len(added) > 0 {
+		m.Generation++
+	}
+}
+
+func (m *Manifest) startOf(o *ManifestOperator, old *Manifest, commits Commits) Start {
+	before := m.topicsBefore(o)
+	s := Start{Place: m.place(o), Generation: m.Generation + 1, Time: commits.reached(before), Offsets: map[string][]int64{}}
+	for _, first := range m.addedBefore(o, old) { // a new join lacks the pairs whose first record it has missed
+		if first.Windows != nil && s.Time != plan.NoTime {
+			s.Time = first.Windows.PartialUntil(s.Time)
+		}
+	}
+	for _, topic := range before {
+		for i := 0; i < len(commits[topic]) && find(m.Repartitions, topic) == nil; i++ {
+			s.Offsets[topic] = append(s.Offsets[topic], commits[topic][i].Offset)
+		}
+	}
+	return s
+}
+
+// retire adds the stores and repartition topics of an earlier manifest that m does not use, as retired.
+func (m *Manifest) retire(old *Manifest, commits Commits) {
+	for _, s := range slices.Concat(old.Stores, old.RetiredStores) {
+		if find(m.Stores, s.Name) != nil || find(m.RetiredStores, s.Name) != nil {
+			continue
+		}
+		if o := find(old.Operators, s.Operator); o != nil && find(old.Stores, s.Name) != nil {
+			before := old.topicsBefore(o)
+			s.Retired = &Retirement{before, commits.sum(before), commits.hold(s.Name)}
+		}
+		m.RetiredStores = append(m.RetiredStores, s)
+	}
+	for _, t := range slices.Concat(old.Repartitions, old.RetiredRepartitions) {
+		if find(m.Repartitions, t.Topic) == nil && find(m.RetiredRepartitions, t.Topic) == nil {
+			m.RetiredRepartitions = append(m.RetiredRepartitions, t)
+		}
+	}
+	m.sortOwn()
+}
+
+// backfilled returns the generation up to which all tasks have done their backfills.
+func (m *Manifest) backfilled(commits Commits) int64 {
+	least := m.Generation
+	for _, s := range m.Stores {
+		for _, topic := range s.Sources {
+			for _, c := range commits[topic] {
+				if c.Metadata.Commits > 0 && !isRedriveTopic(m, topic) {
+					least = min(least, c.Metadata.Deployed.Backfilled)
+				}
+			}
+		}
+	}
+	return max(least, m.Backfilled)
+}
+
+// isRedriveTopic reports whether a source of a store has redriven dead letters.
+func isRedriveTopic(m *Manifest, topic string) bool {
+	return find(m.Repartitions, topic) == nil && m.topic(ManifestTopic{Topic: topic, Role: "source"}) == nil
+}
+
+// Deployment returns the deployment for a manifest after [Manifest.Succeed].
+func (m *Manifest) Deployment() *plan.Deployment {
+	d := &plan.Deployment{Generation: m.Generation, Began: map[string]int64{}, Fields: map[string]int64{}, Ranks: m.Ranks}
+	generations := map[int64]bool{}
+	for _, s := range m.Starts {
+		if s.Generation > m.Backfilled {
+			generations[s.Generation] = true
+		}
+	}
+	for _, generation := range slices.Sorted(maps.Keys(generations)) {
+		d.Backfills = append(d.Backfills, m.backfills(generation, func(o *ManifestOperator) int64 {
+			return cmp.Or(find(m.Starts, m.place(o)), &Start{}).Generation
+		})...)
+	}
+	for _, s := range m.Stores {
+		if start := find(m.Starts, "store "+s.Name); start != nil && m.hasWindows(&s) && start.Time != plan.NoTime {
+			d.Began[s.Name] = start.Time
+		}
+		for field, generation := range m.Fields {
+			if strings.HasPrefix(field, fieldPrefix(s.Changelog)) {
+				d.Fields[s.Name] = max(d.Fields[s.Name], generation)
+			}
+		}
+	}
+	return d
+}
+
+// hasWindows reports whether each result of the operator of a store needs all records of a window. Pairs of a join need only their own.
+func (m *Manifest) hasWindows(s *ManifestStore) bool {
+	o := find(m.Operators, s.Operator)
+	return o != nil && s.Windows != nil && o.Past == prop.InWindows && (o.Emits == prop.Rows || s.Windows.OnClose)
+}
+
+// backfills returns those of one generation. added returns the generation of an operator with a store or an output.
+func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int64) (list []plan.Backfill) {
+	for _, s := range m.Stores {
+		table := find(m.Operators, s.Operator)
+		if table == nil || table.Store != s.Name || !table.hasRows() || table.Final() || added(table) >= generation {
+			continue
+		}
+		b := plan.Backfill{Generation: generation, Store: s.Name, Receivers: map[string]bool{}}
+		var follow func(from string) bool
+		follow = func(from string) (wanted bool) {
+			for _, o := range m.receivers(from) {
+				// The operators of a stream cannot tell a row from a record. So they get one only if nothing behind them has had it. What
+				// lies behind a new store gets the results of that, which are new in any case, unless that store only holds them for a while.
+				isNew, isOld := false, false
+				for _, later := range m.reached(o.Name, func(o *ManifestOperator) bool { return o.Store != "" && !o.onlyHolds() && added(o) >= generation }) {
+					if m.place(later) != "" {
+						isNew, isOld = isNew || added(later) == generation && later.Past != prop.InWindows, isOld || added(later) < generation
+					}
+				}
+				switch {
+				case isNew && !isOld:
+					for _, later := range m.behind(o.Name) {
+						b.Receivers[later.Name], wanted = true, true
+					}
+				case isNew && o.passesRows() && follow(o.Name):
+					b.Receivers[o.Name], wanted = false, true
+				case isNew && o.Role == prop.Repartition && find(m.Operators, from).Emits != prop.Updates:
+					b.Unreached = append(b.Unreached, m.newBehindRows(o.Name, func(o *ManifestOperator) bool { return added(o) == generation })...)
+				}
+			}
+			return wanted
+		}
+		if follow(table.Name) || b.Unreached != nil {
+			list = append(list, b)
+		}
+	}
+	return list
+}
+
+// newBehindRows returns the first operators with a store or an output that the rows of a table reach, if they are new.
+func (m *Manifest) newBehindRows(table string, isNew func(*ManifestOperator) bool) (names []string) {
+	for _, o := range m.receivers(table) {
+		if o.passesRows() || o.Role == prop.Repartition {
+			names = append(names, m.newBehindRows(o.Name, isNew)...)
+		} else if m.place(o) != "" && isNew(o) {
+			names = append(names, o.Name)
+		}
+	}
+	return names
+}
+
+// added describes a store that is new.
+func (c *comparison) added(now *ManifestStore) {
+	o := find(c.new.Operators, now.Operator)
+	what := "it begins empty and gets only records that the app has not processed yet"
+	if tables := c.backfilledFrom(now.Operator); tables != nil {
+		what = "it begins with the rows of " + listOf("store", tables)
+	} else if c.new.hasWindows(now) {
+		what += ", and leaves out the windows that have already begun"
+	}
+	if o != nil && o.CopyOf != "" && now.Kind == "versioned" && find(c.old.Stores, o.CopyOf) != nil {
+		c.add(Incompatible, now.Operator, "", fmt.Sprintf("store %q is a new copy of the versioned table %q for a later lookup, and would lack its history", now.Name, o.CopyOf),
+			fmt.Sprintf("start the app over with `leat app reset %s`", c.new.App))
+		return
+	}
+	if first := c.newDelay(o); first != nil && c.new.hasWindows(now) {
+		c.add(Incompatible, now.Operator, "", fmt.Sprintf("store %q is new, and so is %q, which would have delayed earlier records into its first windows", now.Name, first.Name),
+			fmt.Sprintf("add the windows in a later deploy, when %q has run for longer than its delays; or set Config.AcceptIncompatiblePlan "+
+				"if these windows may be incomplete", first.Name))
+		return
+	}
+	do := ""
+	if o != nil && o.Past == prop.LatestRow && c.backfilledFrom(o.Name) == nil && c.readsOldInput(o) {
+		do = fmt.Sprintf("if it needs the rows in earlier records, start the app over with `leat app reset %s`", c.new.App)
+	}
+	c.add(New, now.Operator, now.Changelog, fmt.Sprintf("store %q is new: %s", now.Name, what), do)
+}
+
+// newDelay returns a new operator in front of another one that passes records on at times which only its function knows, or nil.
+func (c *comparison) newDelay(o *ManifestOperator) *ManifestOperator {
+	if o == nil {
+		return nil
+	}
+	for _, first := range c.new.addedBefore(o, c.old) {
+		if (first.Holds == prop.HoldsRecords || first.Holds == prop.HoldsTimers) && c.readsOldInput(first) {
+			return first
+		}
+	}
+	return nil
+}
+
+// readsOldInput reports whether an operator gets the records of a topic that the old plan has read too.
+func (c *comparison) readsOldInput(o *ManifestOperator) bool {
+	return slices.ContainsFunc(c.new.topicsBefore(o), func(topic string) bool { return c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) != nil })
+}
+
+// backfilledFrom returns the tables whose rows a new operator gets.
+func (c *comparison) backfilledFrom(operator string) (stores []string) {
+	for _, b := range c.backfills {
+		if b.Receivers[operator] {
+			stores = append(stores, b.Store)
+		}
+	}
+	return stores
+}
+
+// findBackfills sets c.backfills, and refuses the operators that cannot get the rows of their tables.
+func (c *comparison) findBackfills() {
+	c.backfills = c.new.backfills(1, func(o *ManifestOperator) int64 {
+		if c.new.isAdded(o, c.old) {
+			return 1
+		}
+		return 0
+	})
+	for _, b := range c.backfills {
+		for _, operator := range b.Unreached {
+			c.add(Incompatible, operator, "", fmt.Sprintf("it is new, but the rows of store %q reach it only through a topic whose other readers have had them", b.Store),
+				fmt.Sprintf("put it behind a join of its own, with the option Named; or start the app over with `leat app reset %s`", c.new.App))
+		}
+	}
+}
+
+// returned describes a store that a program has removed, and that this one has again. See [Difference.Resumes].
+func (c *comparison) returned(was, now *ManifestStore) {
+	what := fmt.Sprintf("store %q is back: it continues with the state that an earlier plan left", now.Name)
+	o := find(c.new.Operators, now.Operator)
+	if was.Retired == nil || was.Changelog == "" || o != nil && o.onlyHolds() && !was.Retired.Held { // an empty queue has missed nothing
+		c.add(New, now.Operator, now.Changelog, what, "")
+		return
+	}
+	topics := c.toDelete(was, now)
+	c.found = append(c.found, Difference{
+		Class: Incompatible, Operator: now.Operator, Topics: topics[:1], retired: was.Retired,
+		What: what + missedRecords,
+		Do: fmt.Sprintf("delete %s, so that it begins like a new store; or set Config.AcceptIncompatiblePlan to continue without these records",
+			listOf("topic", topics)),
+	})
+}
+
+const missedRecords = ", but has missed the records since then"
+
+// Resumes accepts a store or an output that is back, if the app has processed no record for it since it was removed. The app must not be running.
+func (d *Difference) Resumes(commits Commits) {
+	if d.retired != nil && commits.sum(d.retired.Topics) == d.retired.Sum {
+		d.Class, d.What, d.Do, d.leftovers = New, strings.TrimSuffix(d.What, missedRecords), "", nil
+	}
+}

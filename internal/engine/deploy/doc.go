@@ -1,0 +1,14 @@
+// Package deploy decides whether a program can continue with the state that an app already has.
+//
+// A [Manifest] describes an app's durable state: its stores, its internal topics, the operators that feed them and the
+// structure of each stored type. A deploy takes three steps:
+//
+//  1. When a process starts, [NewManifest] describes its plan, and [Compare] lists the differences from the manifest
+//     that the app recorded last. If a difference is [Incompatible], the process refuses to start.
+//  2. Once the consumer group has admitted the process, the previous program can no longer commit. [Manifest.Succeed]
+//     then records where the added operators begin, and the process writes the new manifest.
+//  3. [Manifest.Deployment] tells the tasks what they have to do, such as backfilling an added operator.
+//
+// This package is pure. Package plantopic reads and writes manifests, and checks the differences that depend on the
+// contents of the cluster.
+package deploy

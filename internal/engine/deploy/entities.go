@@ -1,0 +1,35 @@
+package deploy
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+)
+
+// entities compares the types of the entities. Only what is stored can tell whether a change is incompatible.
+func (c *comparison) entities() {
+	for _, now := range c.new.Entities {
+		for _, was := range c.old.Entities {
+			if was.Name != now.Name {
+				continue
+			}
+			for _, t := range was.Types {
+				if text, misreads := now.Change(t); misreads {
+					c.add(Safe, now.Name, "", text, "the app starts only if it understands all of these that are stored")
+				} else if text != "" {
+					c.add(Safe, now.Name, "", text, "")
+				}
+			}
+			for _, t := range now.Types {
+				if !slices.ContainsFunc(was.Types, func(old entityinfo.Type) bool { return old.String() == t.String() }) {
+					note := ""
+					if t.Kind == entityinfo.ReactionKind {
+						note = "it begins with the next event, and processes of this program wait until those of the former one have left"
+					}
+					c.add(Safe, now.Name, "", fmt.Sprintf("the %v is new", t), note)
+				}
+			}
+		}
+	}
+}

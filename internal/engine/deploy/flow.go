@@ -1,0 +1,95 @@
+package deploy
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// Flow describes how records move between the topics of an app. Its keys are the full names of all topics that tasks and sinks
+// read. The value has those of them that get results of the records of the key, without a topic in between.
+type Flow map[string][]string
+
+// Flow returns the flow of the app. It follows operators and not sub-topologies, because these can form a loop where no record
+// does, as in a foreign-key join.
+func (m *Manifest) Flow() Flow {
+	flow, readers := Flow{}, map[string][]ManifestOperator{}
+	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
+		if t.Role == "source" || find(m.Repartitions, t.Topic) != nil {
+			flow[t.Topic] = nil
+		}
+	}
+	for _, o := range m.Operators {
+		for _, input := range o.Inputs {
+			readers[input] = append(readers[input], o)
+		}
+	}
+	for _, source := range m.Operators {
+		from := m.topicOf(source)
+		if _, read := flow[from]; !read || source.Role == prop.Sink {
+			continue
+		}
+		seen := map[string]bool{}
+		for next := slices.Clone(readers[source.Name]); len(next) > 0; next = next[1:] {
+			o := next[0]
+			to := m.topicOf(o)
+			switch _, read := flow[to]; {
+			case seen[o.Name]:
+			case to == "":
+				next = append(next, readers[o.Name]...)
+			case read:
+				flow[from] = append(flow[from], to)
+			}
+			seen[o.Name] = true
+		}
+	}
+	return flow
+}
+
+// topicOf returns the full name of the topic that an operator reads or writes, or "".
+func (m *Manifest) topicOf(o ManifestOperator) string {
+	switch {
+	case o.Role == prop.Repartition:
+		return plan.RepartitionTopic(m.App, o.Topic)
+	case o.Role == prop.Sink && o.Calls == prop.ForEffects:
+		return plan.SinkTopic(m.App, o.Topic)
+	case o.Role == prop.Sink, o.Role == prop.Source:
+		return o.Topic
+	}
+	return ""
+}
+
+// Stages returns the topics that the results of a record in topic from pass on their way to some topics, or to any topic if to is
+// nil. The first stage is from itself, and stage n has the topics that they reach in n steps. There is no stage if there is no way.
+//
+// An app can read a topic that it writes, so results can circle for ever. They are not followed back into from. In other loops
+// they are followed for as many steps as the longest way without a loop can have.
+func (f Flow) Stages(from string, to []string) (stages [][]string) {
+	steps := []map[string]bool{{from: true}}
+	reached := map[string]bool{from: true}
+	for {
+		next := map[string]bool{}
+		for topic := range steps[len(steps)-1] {
+			for _, result := range f[topic] {
+				next[result], reached[result] = true, true
+			}
+		}
+		if delete(next, from); len(next) == 0 || len(steps) >= len(reached) {
+			break
+		}
+		steps = append(steps, next)
+	}
+	var later []string
+	for _, step := range slices.Backward(steps) {
+		later = slices.DeleteFunc(slices.Sorted(maps.Keys(step)), func(topic string) bool {
+			leadsOn := slices.ContainsFunc(f[topic], func(result string) bool { return slices.Contains(later, result) })
+			return to != nil && !slices.Contains(to, topic) && !leadsOn
+		})
+		if len(later) > 0 {
+			stages = slices.Insert(stages, 0, later)
+		}
+	}
+	return stages
+}

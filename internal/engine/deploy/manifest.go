@@ -1,0 +1,394 @@
+package deploy
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
+)
+
+// ManifestFormat is the format of the manifests that this package writes. It changes only if older
+// programs would misread a manifest. New fields that they can ignore do not change it.
+const ManifestFormat = 2
+
+// ErrManifest is the error for bytes that are not a manifest or have another format.
+var ErrManifest = errors.New("plan: this program cannot read the manifest")
+
+// Manifest describes the durable state of an app. [Compare] uses it to decide whether another plan of
+// the app can continue with this state. An app writes it as one record to the topic
+// [plan.ManifestTopicName], with the id of the app as the key. The value is JSON:
+//
+//	{"format": 2,
+//	 "app": "shop",
+//	 "topics":    [{"topic", "operator", "role": "source" or "sink", "key", "value", "partitions"}],
+//	 "operators": [{"name", "kind", "properties", "inputs", "topic", "store", "formerly", "windows", "detail"}],
+//	 "stores":    [{"name", "operator", "operator_kind", "layout", "holds", "suffix", "kind", "key", "value", "window_size_ms",
+//	                "retention_ms", "windows", "ttl", "changelog", "permanent", "partitions", "sources", "types"}],
+//	 "repartitions": [{"topic", "operator", "key", "value", "partitions", "partials", "combined", "types"}],
+//	 "retired_stores", "retired_repartitions": [as above]}
+//
+// Serdes and topics have their full names, and durations are in milliseconds. Lists are sorted, so that
+// equal plans give equal bytes.
+type Manifest struct {
+	Format int    `json:"format"`
+	App    string `json:"app"`
+	// Topics are the topics that the app reads and writes but does not own.
+	Topics []ManifestTopic `json:"topics"`
+	// Globals are the topics of global tables.
+	Globals   []string           `json:"globals,omitempty"`
+	Operators []ManifestOperator `json:"operators"`
+	Stores    []ManifestStore    `json:"stores"`
+	// Repartitions are the topics between sub-topologies, and those in which records wait for a [plan.Target].
+	Repartitions []ManifestTopic `json:"repartitions"`
+	// Entities are the event-sourced entities that the app runs.
+	Entities []entityinfo.Entity `json:"entities,omitempty"`
+	// Redrives are the topics whose tasks also process redriven dead letters. Compare ignores them.
+	Redrives []string `json:"redrives,omitempty"`
+	// RetiredStores and RetiredRepartitions are those of earlier plans that this plan does not use.
+	// Their topics still exist, so a later plan that uses the same name gets their contents.
+	RetiredStores       []ManifestStore `json:"retired_stores,omitempty"`
+	RetiredRepartitions []ManifestTopic `json:"retired_repartitions,omitempty"`
+	// RetiredOutputs are the outputs of earlier plans that this plan lacks.
+	RetiredOutputs []RetiredOutput `json:"retired_outputs,omitempty"`
+	// Renewed has the topics of sinks that were deleted on purpose, as in a reset. So their targets can have records from earlier ones.
+	Renewed []string `json:"renewed,omitempty"`
+	// Generation counts the deploys that have added a store, an output or a field. Starts has the points at which these stores and
+	// outputs have begun, and Backfilled is the generation up to which all tasks have got the rows for them. See deploy.go.
+	Generation int64   `json:"generation,omitempty"`
+	Starts     []Start `json:"starts,omitempty"`
+	Backfilled int64   `json:"backfilled,omitempty"`
+	// Ranks order records with the same time, see ranks.go. Compare ignores them.
+	Ranks []plan.Rank `json:"ranks,omitempty"`
+	// Fields has the generations in which fields were added to stored values. Its keys have the topic, the role of the type and the
+	// field, with spaces in between. See fields.go.
+	Fields map[string]int64 `json:"fields,omitempty"`
+	// EndsAtRecreation is set if the committed offsets of the app were deleted together with an input. It has the ends that the
+	// partitions of each changelog had then. The state before them does not come from the present input. Compare ignores it.
+	EndsAtRecreation map[string][]int64 `json:"ends_at_recreation,omitempty"`
+	// Resetting is set while the app is being reset. Parts of its state may be deleted already, so the
+	// app must not start.
+	Resetting bool `json:"resetting,omitempty"`
+	// ResetFeeds is the result of [Manifest.StateByInput] at the beginning of that reset, which then deletes the evidence.
+	ResetFeeds map[string][]string `json:"reset_feeds,omitempty"`
+	// ResetFrom is the result of [Manifest.Rewound] then.
+	ResetFrom int64 `json:"reset_from,omitempty"`
+	// Rescaling is the number of partitions of a rescale that is not complete, or 0. The app must not start then either.
+	Rescaling int32 `json:"rescaling,omitempty"`
+}
+
+// ManifestTopic is a topic with the format of its records.
+type ManifestTopic struct {
+	Topic    string `json:"topic"`
+	Operator string `json:"operator"`
+	// Role is "source" or "sink", or "" for a repartition topic.
+	Role string `json:"role,omitempty"`
+	// Key and Value are the names of the serdes.
+	Key   string `json:"key,omitempty"`
+	Value string `json:"value,omitempty"`
+	// Partitions is 0 if it is not known. It can depend on the topics that the app reads, which a program
+	// knows only when it is connected.
+	Partitions int32 `json:"partitions,omitempty"`
+	// Partials and Combined are those of [plan.Topic].
+	Partials string `json:"partials,omitempty"`
+	Combined bool   `json:"combined,omitempty"`
+	// Types are the user's types in the records of an internal topic.
+	Types []plan.StoredType `json:"types,omitempty"`
+	// ID is the id of the topic of a source, or "" if it is not known. It changes when the topic is
+	// deleted and created again. Compare ignores it.
+	ID string `json:"id,omitempty"`
+	// Partitioner is the partitioner of the producers of a source.
+	Partitioner plan.Partitioner `json:"partitioner,omitempty"`
+}
+
+// ManifestOperator is an operator.
+type ManifestOperator struct {
+	Name            string `json:"name"`
+	KindLabel       string `json:"kind"`
+	prop.Properties `json:"properties"`
+	Inputs          []string      `json:"inputs,omitempty"`
+	Topic           string        `json:"topic,omitempty"`
+	Store           string        `json:"store,omitempty"`
+	Formerly        string        `json:"formerly,omitempty"`
+	Windows         *plan.Windows `json:"windows,omitempty"`
+	Detail          string        `json:"detail,omitempty"`
+	// Rules, Lookups and CopyOf are those of [plan.Operator].
+	Rules   []rollupinfo.Rule `json:"rules,omitempty"`
+	Lookups int               `json:"lookups,omitempty"`
+	CopyOf  string            `json:"copy_of,omitempty"`
+}
+
+// ManifestStore is a store. Its name is unique in the app.
+type ManifestStore struct {
+	Name     string `json:"name"`
+	Operator string `json:"operator"`
+	// KindLabel, Layout, Holds and Suffix are those of its [plan.Operator]. An index has the layout [plan.IndexFormat] and holds nothing.
+	KindLabel    string        `json:"operator_kind"`
+	Layout       string        `json:"layout"`
+	Holds        prop.Holds    `json:"holds"`
+	Suffix       string        `json:"suffix,omitempty"`
+	Kind         string        `json:"kind"` // key-value, window, session, versioned or events
+	Key          string        `json:"key"`
+	Value        string        `json:"value"`
+	WindowSizeMS int64         `json:"window_size_ms,omitempty"`
+	RetentionMS  int64         `json:"retention_ms,omitempty"`
+	Windows      *plan.Windows `json:"windows,omitempty"`
+	TTL          plan.TTL      `json:"ttl,omitzero"`
+	// Changelog is the topic, or "" if the store has none.
+	Changelog string `json:"changelog,omitempty"`
+	// Permanent is set if the changelog does not belong to the app, see state.Spec.Topic.
+	Permanent  bool  `json:"permanent,omitempty"`
+	Partitions int32 `json:"partitions,omitempty"`
+	// Immovable is set if a rescale refuses the store, see [plan.Routing].
+	Immovable bool `json:"immovable,omitempty"`
+	// Sources are the topics that the tasks of the store read, including repartition topics. Partition n
+	// of the store belongs to partition n of each of them.
+	Sources []string `json:"sources,omitempty"`
+	// Types are the user's types in its rows. It is empty if a library lays out the rows itself.
+	Types []plan.StoredType `json:"types,omitempty"`
+	// Fold is that of its [plan.Operator].
+	Fold string `json:"fold,omitempty"`
+	// Retired is set for a store that a deploy has removed.
+	Retired *Retirement `json:"retired,omitempty"`
+}
+
+// NewManifest returns the manifest of a plan for an app. partitions has the numbers of partitions of its
+// topics by full name. If it is nil, the manifest has only those that the program sets.
+func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Manifest {
+	m := &Manifest{
+		Format: ManifestFormat, App: app, Topics: []ManifestTopic{}, Operators: []ManifestOperator{},
+		Stores: []ManifestStore{}, Repartitions: []ManifestTopic{}, Globals: p.Globals, Entities: p.Entities, Ranks: firstRanks(p),
+	}
+	for i := range p.SubTopologies {
+		s := &p.SubTopologies[i]
+		for _, source := range s.Sources {
+			if source.Redrive {
+				continue // only operators of this plan read it
+			}
+			if slices.ContainsFunc(s.Sinks, func(sink plan.Sink) bool { return sink.DeadLetter }) {
+				m.Redrives = append(m.Redrives, source.FullName(app))
+			}
+			m.addTopic(source.Topic, source.Operator, "source", partitions)
+			if !source.Internal { // a topology reads each topic once, so addTopic has added it
+				m.Topics[len(m.Topics)-1].Partitioner = source.Partitioner
+			}
+		}
+		for _, sink := range s.Sinks {
+			m.addTopic(sink.Topic, sink.Operator, "sink", partitions)
+		}
+		m.addOperators(s)
+		m.addStores(s, partitions)
+	}
+	slices.SortStableFunc(m.Topics, func(a, b ManifestTopic) int {
+		return strings.Compare(a.Topic+" "+a.Role, b.Topic+" "+b.Role)
+	})
+	slices.SortStableFunc(m.Operators, func(a, b ManifestOperator) int { return strings.Compare(a.Name, b.Name) })
+	m.sortOwn()
+	return m
+}
+
+func (m *Manifest) addTopic(t plan.Topic, operator, role string, partitions map[string]int32) {
+	topic := ManifestTopic{
+		Topic: t.FullName(m.App), Operator: operator, Role: role, Key: t.KeyFormat, Value: t.ValueFormat, Partitions: t.Partitions,
+		Partials: t.Partials, Combined: t.Combined, Types: t.Types,
+	}
+	if n := partitions[topic.Topic]; n > 0 {
+		topic.Partitions = n
+	}
+	list := &m.Topics
+	switch {
+	case t.Target != nil:
+		list = &m.Repartitions
+	case t.Internal:
+		list, topic.Role = &m.Repartitions, ""
+		topic.Operator = strings.TrimSuffix(operator, repartitionSuffix)
+	}
+	same := func(other ManifestTopic) bool { return other.Topic == topic.Topic && other.Role == topic.Role }
+	if !slices.ContainsFunc(*list, same) {
+		*list = append(*list, topic)
+	}
+}
+
+// repartitionSuffix is the suffix of the repartition that the compiler inserts behind a grouping.
+const repartitionSuffix = ".repartition"
+
+func (m *Manifest) addOperators(s *plan.SubTopology) {
+	for _, o := range s.Operators {
+		if known := find(m.Operators, o.Name); known != nil { // a repartition belongs to the two sub-topologies that write and read it
+			if len(o.Inputs) > 0 {
+				known.Inputs, known.Lookups = o.Inputs, o.Lookups
+			}
+			continue
+		}
+		m.Operators = append(m.Operators, ManifestOperator{
+			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
+			Windows: o.Windows, Detail: o.Detail, Rules: o.Rules, Lookups: o.Lookups, CopyOf: o.CopyOf,
+		})
+	}
+}
+
+func (m *Manifest) addStores(s *plan.SubTopology, partitions map[string]int32) {
+	var tasks int32
+	var sources []string
+	for _, source := range s.Sources {
+		name := source.FullName(m.App)
+		tasks = max(tasks, partitions[name])
+		sources = append(sources, name)
+	}
+	slices.Sort(sources)
+	sources = slices.Compact(sources)
+	for _, spec := range s.Stores {
+		store := ManifestStore{
+			Name: spec.Name, Kind: spec.Kind.String(), Key: spec.KeyFormat, Value: spec.ValueFormat,
+			WindowSizeMS: spec.WindowSize.Milliseconds(), RetentionMS: spec.Retention.Milliseconds(), Partitions: tasks, Sources: sources,
+			Permanent: spec.Topic != "", Types: s.Types[spec.Name],
+		}
+		store.Immovable = s.RoutingOf(spec).Refuses()
+		if !spec.NoChangelog {
+			store.Changelog = plan.ChangelogTopic(m.App, spec)
+		}
+		for _, o := range s.Operators {
+			if o.Store == spec.Name {
+				store.Operator, store.KindLabel, store.Windows, store.TTL = o.Name, o.KindLabel, o.Windows, o.TTL
+				store.Layout, store.Holds, store.Suffix, store.Fold = o.Layout, o.Holds, o.StoreSuffix, o.Fold
+			} else if spec.KeyFormat == plan.IndexFormat && o.Store+plan.IndexSuffix == spec.Name {
+				store.Operator, store.KindLabel, store.Layout, store.Holds = o.Name, plan.IndexFormat, plan.IndexFormat, prop.HoldsNothing
+			}
+		}
+		m.Stores = append(m.Stores, store)
+	}
+}
+
+func (m *Manifest) sortOwn() {
+	stores := func(a, b ManifestStore) int { return strings.Compare(a.Name, b.Name) }
+	topics := func(a, b ManifestTopic) int { return strings.Compare(a.Topic, b.Topic) }
+	slices.SortStableFunc(m.Stores, stores)
+	slices.SortStableFunc(m.RetiredStores, stores)
+	slices.SortStableFunc(m.Repartitions, topics)
+	slices.SortStableFunc(m.RetiredRepartitions, topics)
+}
+
+// Durable reports whether the app has state that a later plan could misread.
+func (m *Manifest) Durable() bool { return len(m.Stores) > 0 || len(m.Repartitions) > 0 }
+
+// Forget removes the stores and repartitions whose topics do not exist any more. Users delete these topics
+// to start with empty state.
+func (m *Manifest) Forget(exists func(topic string) bool) {
+	gone := func(s ManifestStore) bool { return s.Changelog != "" && !s.Permanent && !exists(s.Changelog) }
+	goneTopic := func(t ManifestTopic) bool { return !exists(t.Topic) }
+	for _, t := range slices.Concat(m.Repartitions, m.RetiredRepartitions) {
+		if t.Role == "sink" && goneTopic(t) {
+			m.Renew(t.Topic)
+			m.RetiredOutputs = slices.DeleteFunc(m.RetiredOutputs, func(o RetiredOutput) bool { return o.Place == "topic "+t.Topic })
+		}
+	}
+	m.Stores = slices.DeleteFunc(m.Stores, gone)
+	m.RetiredStores = slices.DeleteFunc(m.RetiredStores, gone)
+	m.Repartitions = slices.DeleteFunc(m.Repartitions, goneTopic)
+	m.RetiredRepartitions = slices.DeleteFunc(m.RetiredRepartitions, goneTopic)
+}
+
+// Renew adds topics to Renewed.
+func (m *Manifest) Renew(topics ...string) {
+	m.Renewed = slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.Renewed, topics))))
+}
+
+// SinkTopics returns the topics of the sinks, including the retired ones.
+func (m *Manifest) SinkTopics() (names []string) {
+	for _, t := range slices.Concat(m.Repartitions, m.RetiredRepartitions) {
+		if t.Role == "sink" {
+			names = append(names, t.Topic)
+		}
+	}
+	return names
+}
+
+// OwnTopics returns the names of the internal topics, including the retired ones, in order. Those of permanent stores are not among them.
+func (m *Manifest) OwnTopics() []string {
+	var names []string
+	for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
+		if s.Changelog != "" && !s.Permanent {
+			names = append(names, s.Changelog)
+		}
+	}
+	for _, t := range slices.Concat(m.Repartitions, m.RetiredRepartitions) {
+		names = append(names, t.Topic)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// RedriveTopics returns the topics to which the dead letters of the app can be redriven. They exist only after a redrive.
+func (m *Manifest) RedriveTopics() (topics []string) {
+	hasLetters := slices.ContainsFunc(m.Topics, func(t ManifestTopic) bool { return t.Role != "source" && t.Value == "" })
+	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
+		if t.Role != "sink" && hasLetters {
+			topics = append(topics, plan.RedriveTopic(m.App, t.Topic))
+		}
+	}
+	return topics
+}
+
+// Continues reports whether a topic is the input of a permanent store, so that a reset leaves its offsets as they are.
+func (m *Manifest) Continues(topic string) bool {
+	return slices.ContainsFunc(m.Stores, func(s ManifestStore) bool { return s.Permanent && slices.Contains(s.Sources, topic) })
+}
+
+// Encode returns the manifest as JSON on one line. Equal manifests give equal bytes.
+func (m *Manifest) Encode() ([]byte, error) {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	if err := e.Encode(m); err != nil {
+		return nil, fmt.Errorf("plan: encode the manifest of app %q: %w", m.App, err)
+	}
+	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
+}
+
+// DecodeManifest decodes the result of [Manifest.Encode]. Its errors wrap [ErrManifest].
+func DecodeManifest(data []byte) (*Manifest, error) {
+	m := &Manifest{}
+	if err := json.Unmarshal(data, m); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrManifest, err)
+	}
+	if m.Format != ManifestFormat {
+		return nil, fmt.Errorf("%w: it has format %d, but this program knows format %d: use the version of Leat that wrote it", ErrManifest, m.Format, ManifestFormat)
+	}
+	if m.App == "" {
+		return nil, fmt.Errorf("%w: it has no app id", ErrManifest)
+	}
+	return m, nil
+}
+
+// named is an item that [Compare] finds by its name.
+type named interface{ name() string }
+
+func (s ManifestStore) name() string    { return s.Name }
+func (t ManifestTopic) name() string    { return t.Topic }
+func (o ManifestOperator) name() string { return o.Name }
+
+// topic returns the topic with the same name and role, or nil.
+func (m *Manifest) topic(t ManifestTopic) *ManifestTopic {
+	for i := range m.Topics {
+		if m.Topics[i].Topic == t.Topic && m.Topics[i].Role == t.Role {
+			return &m.Topics[i]
+		}
+	}
+	return nil
+}
+
+// find returns the item with a name, or nil.
+func find[T named](list []T, name string) *T {
+	for i := range list {
+		if list[i].name() == name {
+			return &list[i]
+		}
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+package deploy
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// MorePartitions has the ways out for the state that is partitioned by a topic, if the topic gets another number of partitions. Several
+// messages give that advice, and none may name a step that is then refused.
+type MorePartitions struct {
+	app      string
+	from, to int32
+	// others are the inputs that need as many partitions as the topic.
+	others []string
+	// Permanent is set if some of the state cannot be computed again, so that nothing works.
+	Permanent bool
+	// NoRescale is the reason why a rescale cannot move the state, or "".
+	NoRescale string
+	// Repartition is set if a Repartition in front of the state keeps it where it is.
+	Repartition bool
+}
+
+// MorePartitions returns what works if a topic of the plan gets to partitions instead of from.
+func (m *Manifest) MorePartitions(topic string, from, to int32) MorePartitions {
+	more := MorePartitions{app: m.App, from: from, to: to, Repartition: true}
+	if to < from || to%from != 0 {
+		more.NoRescale = fmt.Sprintf("%d is not a multiple of %d", to, from)
+	}
+	for _, s := range m.Stores {
+		if !slices.Contains(s.Sources, topic) && s.Changelog != topic {
+			continue
+		}
+		more.Permanent = more.Permanent || s.Permanent
+		more.Repartition = more.Repartition && s.Holds != prop.HoldsSamples // its batches are made for the partitions of their topic
+		if s.Immovable {
+			more.NoRescale = fmt.Sprintf("store %q does not tell to which partitions its rows belong", s.Name)
+		}
+		for _, t := range m.Topics {
+			if t.Role == "source" && t.Topic != topic && slices.Contains(s.Sources, t.Topic) && !slices.Contains(more.others, t.Topic) {
+				more.others = append(more.others, t.Topic)
+			}
+		}
+	}
+	return more
+}
+
+// Rescale returns the steps of a rescale, which NoRescale must allow.
+func (more MorePartitions) Rescale() string {
+	others := ""
+	if len(more.others) > 0 {
+		others = fmt.Sprintf(" see to it that %s also has %d partitions (`leat topic add-partitions`),", strings.Join(more.others, " and "), more.to)
+	}
+	return fmt.Sprintf("stop all processes,%s and run the program with --rescale %d, which moves the state", others, more.to)
+}
+
+// Afterwards returns the ways out for an app whose input already has the new number.
+func (more MorePartitions) Afterwards() string {
+	reset := fmt.Sprintf("start the app over with `leat app reset %s`", more.app)
+	keep := fmt.Sprintf("a Repartition behind the source and start again. That keeps the state in its %d partitions, "+
+		"but records that were processed since the change may have been counted in the wrong partition. "+
+		"Add it also if you %s, because the older records of a key are in another partition", more.from, reset)
+	switch {
+	case more.Permanent:
+		return fmt.Sprintf("the topic feeds a permanent store, which neither a rescale nor a reset moves to other partitions: "+
+			"delete the topic with its unread records, and create it again with %d partitions", more.from)
+	case more.NoRescale == "":
+		return more.Rescale() + ". Or put " + keep
+	case more.Repartition:
+		return "a rescale cannot move the state, because " + more.NoRescale + ": put " + keep
+	}
+	return "a rescale cannot move the state, because " + more.NoRescale + ": " + reset
+}
+
+// grownInput returns the advice for a store whose tasks have become more or fewer.
+func (c *comparison) grownInput(was, now *ManifestStore) string {
+	for _, t := range c.new.Topics {
+		if t.Role == "source" && slices.Contains(now.Sources, t.Topic) && t.Partitions == now.Partitions {
+			return fmt.Sprintf("topic %s has got another number, so keys and their state are in different partitions: %s",
+				t.Topic, c.new.MorePartitions(t.Topic, was.Partitions, now.Partitions).Afterwards())
+		}
+	}
+	for _, t := range c.new.Repartitions {
+		if slices.Contains(now.Sources, t.Topic) {
+			return c.resizedRepartition(t.Topic, was.Partitions, now.Partitions)
+		}
+	}
+	return fmt.Sprintf("start the app over with `leat app reset %s`", c.new.App)
+}
+
+// resizedRepartition returns the advice for a repartition topic that is to get another number of partitions.
+func (c *comparison) resizedRepartition(topic string, from, to int32) string {
+	do, more := fmt.Sprintf("give the repartition the option Partitions(%d)", from), c.new.MorePartitions(topic, from, to)
+	if more.NoRescale == "" && !more.Permanent {
+		do = more.Rescale() + ", or " + do
+	}
+	if !more.Permanent {
+		do += fmt.Sprintf(", or start the app over with `leat app reset %s`", c.new.App)
+	}
+	return do
+}

@@ -1,0 +1,318 @@
+package deploy
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// A record that waits in a repartition topic has passed the operators in front of it, and has yet to pass those behind it. Suppose that a
+// deploy moves an output from in front of the topic to behind it. The waiting records are then written a second time. If it moves the
+// output the other way, they are never written. The same is true of a filter, an aggregation, and a store in which records wait.
+//
+// So a place must be empty if an operator changes sides. Adding or removing an operator needs no such care: that applies to the
+// records which have not passed it yet.
+
+// passage is a place of a plan with the operators that pass on its records. Only timers can have several of them.
+type passage struct {
+	*Manifest
+	operators []*ManifestOperator
+}
+
+// passageOf finds a place, which can be from another plan. The result has no operators if this plan lacks it.
+func (m *Manifest) passageOf(p Place) passage {
+	found := passage{Manifest: m}
+	for i := range m.Operators {
+		switch o := &m.Operators[i]; {
+		case p.Store == nil && o.Role == prop.Repartition && m.topicOf(*o) == p.Topic, p.Store != nil && o.Store == p.Store.Name && o.Role != prop.Store:
+			found.operators = append(found.operators, o)
+		case p.Store != nil && o.Store == p.Store.Name:
+			for j := range m.Operators {
+				if processor := &m.Operators[j]; slices.Contains(processor.Inputs, o.Name) {
+					found.operators = append(found.operators, processor)
+				}
+			}
+		}
+	}
+	return found
+}
+
+func (p passage) names() (names []string) {
+	for _, o := range p.operators {
+		names = append(names, o.Name)
+	}
+	return names
+}
+
+// inputs returns the input topics whose records can wait in the place.
+func (p passage) inputs() []string { return p.feedOf(p.names()...).topics }
+
+// aggregates reports whether the place has results of its own, and not the records that it got.
+func (p passage) aggregates() bool {
+	return p.operators[0].Final() && p.operators[0].Emits == prop.Rows || p.operators[0].Holds == prop.HoldsSamples
+}
+
+// movedOperators finds the places of both plans whose records would skip an operator, pass it twice, or reach the wrong one.
+func (c *comparison) movedOperators() {
+	if reflect.DeepEqual(c.old.Operators, c.new.Operators) {
+		return
+	}
+	for _, p := range c.old.Places() {
+		was, now := c.old.passageOf(p), c.new.passageOf(p)
+		if was.operators == nil || now.operators == nil {
+			continue
+		}
+		for _, check := range []func(was, now passage) (why, instead string){divertedInput, movedPlace, movedFunction} {
+			if why, instead := check(was, now); why != "" {
+				c.needsEmpty(p, now.operators[0].Name, why, instead)
+				break
+			}
+		}
+	}
+}
+
+// needsEmpty adds a difference that is safe only if no record waits in a place. instead is the way out without a drain.
+func (c *comparison) needsEmpty(p Place, operator, why, instead string) {
+	c.found = append(c.found, Difference{
+		Class: Safe, Operator: operator, Topics: []string{p.Topic}, forgetsWaiting: true, instead: instead,
+		What: fmt.Sprintf("%v must be empty, because %s", p, why), Do: "the app starts only if it was stopped and no record waits there",
+	})
+}
+
+// divertedInput finds an input topic whose records have waited in the place, and now go somewhere else.
+func divertedInput(was, now passage) (why, instead string) {
+	for _, topic := range was.inputs() {
+		if !now.aggregates() && !slices.Contains(now.inputs(), topic) && lacks(was.placesFedBy(topic), now.placesFedBy(topic)) {
+			return fmt.Sprintf("the records of topic %s now take another way, and those in it would not", topic),
+				"set Config.AcceptIncompatiblePlan if they may keep their former way"
+		}
+	}
+	return "", ""
+}
+
+const keepOrder = "keep the order of the operators"
+
+// placesFedBy returns the stores and topics that the records of an input topic reach.
+func (m *Manifest) placesFedBy(topic string) (places []string) {
+	for _, source := range m.Operators {
+		if source.Role == prop.Source && source.Topic == topic {
+			places = append(places, m.placesBehind(source.Name)...)
+		}
+	}
+	return places
+}
+
+// placesBehind returns the stores and topics of an operator, and of all that its records reach.
+func (m *Manifest) placesBehind(operator string) (places []string) {
+	for _, o := range m.behind(operator) {
+		for _, name := range append([]string{o.Name}, o.Inputs...) { // a processor has its stores among its inputs
+			if own := find(m.Operators, name); own != nil && (own == o || own.Role == prop.Store) && m.durablePlace(own) != "" {
+				places = append(places, m.durablePlace(own))
+			}
+		}
+	}
+	return places
+}
+
+// durablePlace is [Manifest.place], but also names repartition topics.
+func (m *Manifest) durablePlace(o *ManifestOperator) string {
+	if o.Role == prop.Repartition {
+		return "topic " + m.topicOf(*o)
+	}
+	return m.place(o)
+}
+
+// movedPlace finds a store, an output or a repartition that has changed sides. A branch that is only added to an output, or only
+// removed, changes one of its two numbers of paths. A move changes both.
+func movedPlace(was, now passage) (why, instead string) {
+	before, after := was.paths(was.inputs()), now.paths(was.inputs())
+	for _, place := range slices.Sorted(maps.Keys(after)) {
+		switch a, b := before[place], after[place]; {
+		case b.through > a.through && b.around < a.around:
+			return place + " has moved and would get its records twice", keepOrder
+		case b.through < a.through && b.around > a.around:
+			return place + " has moved and would miss its records", keepOrder
+		}
+	}
+	return "", ""
+}
+
+// pathCount counts the paths on which records reach an operator: those through a passage, and the others.
+type pathCount struct{ through, around int }
+
+func (a pathCount) plus(b pathCount) pathCount {
+	return pathCount{a.through + b.through, a.around + b.around}
+}
+
+// paths counts the paths from some input topics to each other store and topic.
+func (p passage) paths(topics []string) map[string]pathCount {
+	known := map[string]pathCount{}
+	var pathsTo func(o *ManifestOperator) pathCount
+	pathsTo = func(o *ManifestOperator) pathCount {
+		n, ok := known[o.Name]
+		if ok {
+			return n
+		}
+		known[o.Name] = n // a manifest from a file could have a cycle
+		if o.Role == prop.Source && slices.Contains(topics, o.Topic) {
+			n.around = 1
+		}
+		for _, name := range slices.Concat(p.writersOf(o)...) {
+			if sender := find(p.Operators, name); sender != nil {
+				n = n.plus(pathsTo(sender))
+			}
+		}
+		if slices.Contains(p.operators, o) {
+			n = pathCount{through: n.through + n.around}
+		}
+		known[o.Name] = n
+		return n
+	}
+	byPlace := map[string]pathCount{}
+	for i := range p.Operators {
+		if o := &p.Operators[i]; p.durablePlace(o) != "" && !slices.Contains(p.operators, o) {
+			byPlace[p.durablePlace(o)] = byPlace[p.durablePlace(o)].plus(pathsTo(o))
+		}
+	}
+	return byPlace
+}
+
+// movedFunction finds an operator without a store that has changed sides. Most of them have no name of their own, and get another one when
+// they move. They can also be split or change their kind on the way. So any loss on one side with a gain on the other may be a move. That
+// does not hold for an aggregation, whose two sides have different records.
+func movedFunction(was, now passage) (why, instead string) {
+	type side struct{ was, now []function }
+	var front, behind side
+	front.was, behind.was = was.functions(now.Manifest)
+	front.now, behind.now = now.functions(was.Manifest)
+	for _, move := range []struct {
+		from, to side
+		outcome  string
+	}{{front, behind, "get its records twice"}, {behind, front, "miss its records"}} {
+		for _, f := range move.from.was {
+			if slices.Contains(move.to.now, f) && !slices.Contains(move.from.now, f) && !slices.Contains(move.to.was, f) {
+				return fmt.Sprintf("operator %q has moved and would %s", f.name, move.outcome), keepOrder
+			}
+		}
+		if lost, gained := without(move.from.was, move.from.now), without(move.to.now, move.to.was); len(lost) > 0 && len(gained) > 0 && !now.aggregates() {
+			return fmt.Sprintf("one side of it has lost a %s and the other has gained a %s, which would %s if it is the same",
+				lost[0].KindLabel, gained[0].KindLabel, move.outcome), "if the two changes are unrelated, deploy them one after the other"
+		}
+	}
+	return "", ""
+}
+
+// function is an operator without a store of its own.
+type function struct {
+	name, KindLabel string
+	tables          string // the stores that it looks up
+}
+
+// without returns the functions of a list that have no counterpart in another one. It ignores names, because a default name
+// can change when another operator is added.
+func without(list, other []function) []function {
+	list = slices.Clone(list)
+	for _, f := range other {
+		if i := slices.IndexFunc(list, func(g function) bool { return g.KindLabel == f.KindLabel && g.tables == f.tables }); i >= 0 {
+			list = slices.Delete(list, i, i+1)
+		}
+	}
+	return list
+}
+
+// functions returns those on each side of the passage, up to the next table, aggregation or join of streams. It leaves out the
+// ones that only peek, and those that lead to no store or topic which another plan has too.
+func (p passage) functions(other *Manifest) (front, behind []function) {
+	computes := func(o *ManifestOperator) bool {
+		return o.Store != "" && !o.onlyHolds() && !slices.Contains(p.operators, o)
+	}
+	leading := p.leadingTo(other)
+	describe := func(operators []*ManifestOperator) (list []function) {
+		for _, o := range operators {
+			isFunction := (o.Role == prop.Step || o.Role == prop.Grouping) && o.Store == "" && !slices.Contains(p.operators, o)
+			if isFunction && o.Calls != prop.ForEffects && slices.Contains(leading, o) {
+				list = append(list, function{name: o.Name, KindLabel: o.KindLabel, tables: p.rowsOf(o.Inputs[len(o.senders()):])})
+			}
+		}
+		return list
+	}
+	for _, o := range p.operators {
+		behind = append(behind, describe(p.reached(o.Name, computes))...)
+	}
+	return describe(p.walk(p.names(), func(o *ManifestOperator) []string {
+		if computes(o) {
+			return nil
+		}
+		return o.senders()
+	})), behind
+}
+
+// leadingTo returns the operators whose records reach a store or a topic that another plan has too.
+func (m *Manifest) leadingTo(other *Manifest) []*ManifestOperator {
+	shared := map[string]bool{}
+	for i := range other.Operators {
+		shared[other.durablePlace(&other.Operators[i])] = true
+	}
+	var writers []string
+	for i := range m.Operators {
+		if o := &m.Operators[i]; m.durablePlace(o) != "" && shared[m.durablePlace(o)] {
+			writers = append(writers, slices.Concat(m.writersOf(o)...)...)
+		}
+	}
+	return m.walk(writers, (*ManifestOperator).senders)
+}
+
+// onlyHolds reports whether the store of an operator has nothing but records or updates that it is going to pass on.
+func (o *ManifestOperator) onlyHolds() bool {
+	return o.State == prop.Queue || o.Holds == prop.HoldsUpdates
+}
+
+// passages describes the inputs of each place and what lies behind it, for [Manifest.Structure].
+func (m *Manifest) passages() (lines []string) {
+	for _, p := range m.Places() {
+		if p.Store != nil && p.Store.Permanent {
+			continue // that of an entity is a place only while it has a timeout or a call, which a rolling deploy may add
+		}
+		passage := m.passageOf(p)
+		lines = append(lines, fmt.Sprint(p, " from ", passage.inputs()))
+		for _, o := range passage.operators {
+			for _, later := range m.placesBehind(o.Name) {
+				lines = append(lines, fmt.Sprint(p, " before ", later))
+			}
+		}
+	}
+	return lines
+}
+
+// newCopies finds the places in front of a lookup whose table is a new copy of an old one. The copy begins with the rows that the
+// table has now. Records that have waited on their way to the lookup are older, and would get rows from their future.
+func (c *comparison) newCopies() {
+	for i := range c.new.Operators {
+		table := &c.new.Operators[i]
+		if table.CopyOf == "" || !c.new.isAdded(table, c.old) || find(c.old.Stores, table.CopyOf) == nil {
+			continue
+		}
+		var senders []string
+		for _, rows := range c.new.behind(table.Name) {
+			for _, o := range c.new.Operators {
+				streams := o.senders()
+				if o.Holds == prop.HoldsUnmatched { // it also gets the updates of its table
+					streams = streams[:1]
+				}
+				if slices.Contains(o.Inputs[len(streams):], rows.Name) {
+					senders = append(senders, streams...)
+				}
+			}
+		}
+		inFront := c.new.walk(senders, (*ManifestOperator).senders)
+		for _, p := range c.old.Places() {
+			if now := c.new.passageOf(p).operators; p.Drains() && now != nil && slices.Contains(inFront, now[0]) {
+				c.needsEmpty(p, table.Name, fmt.Sprintf("a new lookup would give its records the rows that store %q has now", table.CopyOf),
+					"set Config.AcceptIncompatiblePlan if these rows will do")
+			}
+		}
+	}
+}

@@ -1,0 +1,194 @@
+package deploy
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/shape"
+)
+
+// TypeVersions returns the version that the program writes of each stored type, by a name such as `the values of store "totals"`.
+func (m *Manifest) TypeVersions() map[string]int {
+	versions := map[string]int{}
+	add := func(place string, types []plan.StoredType) {
+		for _, t := range types {
+			versions["the "+t.Role+" of "+place] = t.Current().Number
+		}
+	}
+	for _, s := range m.Stores {
+		add(fmt.Sprintf("store %q", s.Name), s.Types)
+	}
+	for _, t := range m.Repartitions {
+		add(t.internalName(), t.Types)
+	}
+	return versions
+}
+
+var goTypeName = regexp.MustCompile(`\b(json|proto)\([^()]*\)`)
+
+// encoding returns the name of a serde without the names of Go types. They do not matter if the shapes are known.
+func encoding(serde string) string { return goTypeName.ReplaceAllString(serde, "$1") }
+
+// layout returns how an operator arranges the stored types in a value, such as "change" for "change(int64)". It is "" if a value
+// is one of these types and nothing else.
+func layout(serde string, types []plan.StoredType) string {
+	if slices.ContainsFunc(types, func(t plan.StoredType) bool {
+		return !t.Key && (serde == t.Current().Serde || serde == plan.MigratedFormat(t.Current().Serde))
+	}) {
+		return ""
+	}
+	name, _, _ := strings.Cut(serde, "(")
+	return name
+}
+
+// contents describes what is in a store or an internal topic.
+type contents struct {
+	key, value string // the names of the serdes
+	types      []plan.StoredType
+}
+
+// contents returns what the topic can have for a later plan of it. Partial aggregates of another aggregation are left out, because
+// their types do not matter: no such record may be left.
+func (t *ManifestTopic) contents(later *ManifestTopic) contents {
+	return contents{t.Key, t.Value, slices.DeleteFunc(slices.Clone(t.Types), func(stored plan.StoredType) bool {
+		return stored.Role == plan.PartialsRole && (!t.Combined || t.Partials != later.Partials)
+	})}
+}
+
+// typeComparison compares the contents of one store or internal topic.
+type typeComparison struct {
+	*comparison
+	// name begins the messages about the place. startOver says how to continue without its contents.
+	operator, topic, name, startOver string
+	// drains is set for a topic, in which no record is read twice.
+	drains bool
+}
+
+func (c typeComparison) compare(was, now contents) {
+	changed := func(what, a, b string) {
+		c.changed(Incompatible, c.operator, c.topic, c.name+": the serde of its "+what, a, b,
+			"if only the name of the serde has changed, give it its old name with serde.WithName; otherwise "+c.startOver)
+	}
+	if len(was.types) == 0 || len(now.types) == 0 { // a library lays out the rows itself
+		changed("keys", was.key, now.key)
+		changed("values", was.value, now.value)
+		return
+	}
+	before := len(c.found)
+	if encoding(was.key) != encoding(now.key) {
+		changed("keys", was.key, now.key)
+	}
+	if layout(was.value, was.types) != layout(now.value, now.types) {
+		changed("values", was.value, now.value)
+		return
+	}
+	otherKeys := len(c.found) > before
+	for _, t := range now.types {
+		switch i := slices.IndexFunc(was.types, func(old plan.StoredType) bool { return old.Role == t.Role }); {
+		case i < 0: // the store or topic has none of them
+		case !t.Key:
+			c.values(was.types[i], t)
+		case !otherKeys:
+			c.keys(was.types[i].Current(), t.Current(), t.Role)
+		}
+	}
+}
+
+// misreads adds a difference after which the program cannot read what is stored. A topic is no obstacle if it has no unread
+// records, which package plantopic finds out.
+func (c typeComparison) misreads(what, do string) {
+	if !c.drains {
+		c.add(Incompatible, c.operator, c.topic, c.name+": "+what, do+"; or "+c.startOver)
+		return
+	}
+	c.add(Safe, c.operator, c.topic, c.name+": "+what, "the app starts only if it was stopped and the topic has no unread records")
+	d := &c.found[len(c.found)-1]
+	d.forgetsWaiting, d.instead = true, do
+}
+
+func (c typeComparison) keys(was, now plan.TypeVersion, role string) {
+	if encoding(was.Serde) != encoding(now.Serde) {
+		c.changed(Incompatible, c.operator, c.topic, c.name+": the serde of its "+role, was.Serde, now.Serde, c.startOver)
+	} else if text, _ := shape.Summarize(shape.Compare(was.Shape, now.Shape, false)); text != "" {
+		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
+			"the bytes of a key decide its partition and its row, so keys cannot be migrated: keep the former type for them")
+	}
+}
+
+// values checks that the program can read each version that may be stored.
+func (c typeComparison) values(was, now plan.StoredType) {
+	role, last, next, before := now.Role, was.Current().Number, now.Current().Number, len(c.found)
+	if next < last {
+		c.misreads(fmt.Sprintf("its %s can have version %d, but this program knows only versions up to %d", role, last, next),
+			fmt.Sprintf("keep the option Migrate(%d, ...), and to return to an earlier type, add Migrate(%d, ...) that converts back", last, last+1))
+		return
+	}
+	for _, old := range was.Versions {
+		if i := slices.IndexFunc(now.Versions, func(v plan.TypeVersion) bool { return v.Number == old.Number }); i >= 0 {
+			c.version(role, old, now.Versions[i], next)
+			continue
+		}
+		c.misreads(fmt.Sprintf("its %s can have version %d, which this program cannot read", role, old.Number),
+			fmt.Sprintf("give the operator the option Migrate(%d, ...), which converts them", old.Number+1))
+	}
+	if next > last && !slices.ContainsFunc(c.found[before:], func(d Difference) bool { return d.Class != Safe || d.forgetsWaiting }) {
+		c.add(Safe, c.operator, "", fmt.Sprintf("%s: its %s are migrated from version %d to %d when they are read", c.name, role, last, next),
+			"the former program cannot start again afterwards")
+	}
+}
+
+// version compares the type that has written a version with the one that is to read it. current is the version that the program
+// writes.
+func (c typeComparison) version(role string, was, now plan.TypeVersion, current int) {
+	migrated := now.Number < current
+	changes := shape.Compare(was.Shape, now.Shape, migrated)
+	text, misreads := shape.Summarize(changes)
+	fields := c.fieldChanges(role, changes)
+	switch otherSerde := encoding(was.Serde) != encoding(now.Serde); {
+	case otherSerde && migrated:
+		c.misreads(fmt.Sprintf("version %d of its %s was written as %s, but the migration reads it as %s", now.Number, role, was.Serde, now.Serde),
+			fmt.Sprintf("pass the former serde to MigrateFrom(%d, ...)", now.Number+1))
+	case otherSerde:
+		c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", role, was.Serde, now.Serde),
+			fmt.Sprintf("give the operator the option topology.MigrateFrom(%d, ...) with the former serde, or use serde.WithName if only the name has changed", current+1))
+	case misreads && migrated:
+		c.misreads(fmt.Sprintf("the old type in Migrate(%d, ...) is not the one that has written version %d of its %s: %s", now.Number+1, now.Number, role, text),
+			"give that type the fields that it had then")
+	case !migrated && !c.drains && c.new.readsRowsAs(now.Serde) && slices.ContainsFunc(changes, func(c shape.Change) bool { return c.Field != "" && !c.Misreads }):
+		c.add(Incompatible, c.operator, c.topic,
+			fmt.Sprintf("%s: its %s are rows of a database table, and the stored ones lack a column that the program now reads: %s", c.name, role, text),
+			fmt.Sprintf("stop the app and run `leat app reset %s`, so that it reads all rows again; or if the column has the same value in all of them, "+
+				"set it with the option topology.Migrate(%d, func(old *Former) *Current {...})", c.new.App, current+1))
+	case misreads:
+		do := fmt.Sprintf("keep a copy of the former type, and give the operator the option topology.Migrate(%d, func(old Former) Current {...})", current+1)
+		if lacks := (&Difference{fields: fields}).dropped(); lacks != nil {
+			do += fmt.Sprintf("; or give up the contents with --drop-fields %s (Config.DropFields)", strings.Join(lacks, ","))
+		}
+		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text), do)
+		c.found[len(c.found)-1].fields = fields
+	case text != "" && !migrated:
+		c.add(Safe, c.operator, "", fmt.Sprintf("%s: the type of its %s has changed, but can read what is stored: %s", c.name, role, text), "")
+		c.found[len(c.found)-1].fields = fields
+	}
+}
+
+// readsRowsAs reports whether a serde is for a Go type that a source reads in the [plan.RowsFormat], or for a pointer to it.
+func (m *Manifest) readsRowsAs(serde string) bool {
+	goType := strings.TrimLeft(strings.TrimRight(serde[strings.LastIndexByte(serde, '(')+1:], ")"), "*")
+	return slices.ContainsFunc(m.Topics, func(t ManifestTopic) bool { return t.Value == plan.RowsFormat(goType) })
+}
+
+// fieldChanges returns [Difference.fields].
+func (c typeComparison) fieldChanges(role string, changes []shape.Change) (fields []fieldChange) {
+	for _, change := range changes {
+		if change.Field != "" {
+			fields = append(fields, fieldChange{fieldPrefix(c.topic) + role + " " + change.Field, change.Field, change.Misreads})
+		} else if change.Misreads {
+			return nil
+		}
+	}
+	return fields
+}

@@ -1,0 +1,133 @@
+package deploy
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// An app commits the offset of a record as soon as the record is safe in an internal topic or a store. Its results come later. If a
+// new plan drops that topic or store, nothing reads the record again. So a deploy and a reset first look for such records.
+
+// Place is an internal topic or a store in which records can wait.
+type Place struct {
+	Operator string
+	// Topic is the internal topic, or the changelog of the store.
+	Topic string
+	// Store is nil for a topic.
+	Store *ManifestStore
+}
+
+// TopicsOf returns the topics of those places that have one.
+func TopicsOf(places []Place) (topics []string) {
+	for _, p := range places {
+		if p.Topic != "" {
+			topics = append(topics, p.Topic)
+		}
+	}
+	return topics
+}
+
+// String returns a description such as `store "calls"`.
+func (p Place) String() string {
+	if p.Store != nil {
+		return fmt.Sprintf("store %q", p.Store.Name)
+	}
+	return "topic " + p.Topic
+}
+
+// Drains reports whether the place becomes empty without further input and without waiting for a time.
+func (p Place) Drains() bool { return p.Store == nil || p.Store.Holds == prop.HoldsCalls }
+
+// Places returns the places of the plan in which records can wait.
+func (m *Manifest) Places() (places []Place) {
+	for _, t := range m.Repartitions {
+		places = append(places, Place{Operator: t.Operator, Topic: t.Topic})
+	}
+	for i := range m.Stores {
+		s := &m.Stores[i]
+		if s.Holds != prop.HoldsNothing {
+			places = append(places, Place{s.Operator, s.Changelog, s})
+		}
+	}
+	return places
+}
+
+// Abandons reports whether the new plan does not continue with the contents of a place.
+func (d Difference) Abandons(p Place) bool {
+	return (d.Class == Orphaned || d.Class == Incompatible || d.forgetsWaiting) && !d.movesWaiting && slices.Contains(d.Topics, p.Topic)
+}
+
+// Loses turns a difference that abandons a place into a refusal. why is the reason: records wait there, or soon may.
+func (d *Difference) Loses(p Place, why string) {
+	do := "stop the app, and run the former program with --drain (Config.Drain) until it ends"
+	if p.Store != nil && p.Store.Holds == prop.HoldsUpdates {
+		do = "they wait for a time, so first deploy a program that keeps the operator with UntilTimeLimit(0), and run it until their former limit has passed"
+	} else if !p.Drains() {
+		do = "they wait for a time, so first deploy a program that keeps the operator but passes it no new records"
+	}
+	if d.Class == Orphaned && p.Store != nil {
+		do = fmt.Sprintf("if the operator was renamed, give it Formerly(%q); otherwise %s", p.Store.Name, do)
+	} else if d.Class == Orphaned {
+		do = "if the operator was renamed, keep the name of its topic (see Formerly); otherwise " + do
+	}
+	if d.noDrain != "" {
+		do = d.noDrain
+	} else if d.instead != "" {
+		do = d.instead + "; or " + do
+	} else if d.Class == Incompatible {
+		do += "; then " + d.Do
+	} else {
+		do += "; to lose their results instead, set Config.AcceptIncompatiblePlan"
+	}
+	d.Class, d.What, d.Do = Incompatible, d.What+", but "+why, do
+}
+
+// StateByInput returns, for each input topic, the operators whose state is computed from it. Records that wait in a queue or an
+// internal topic count as state only if their place is among waiting.
+func (m *Manifest) StateByInput(waiting []Place) map[string][]string {
+	state := map[string][]string{}
+	for _, o := range m.Operators {
+		computed := o.State == prop.FromInputs && (o.Store == "" || find(m.Stores, o.Store) != nil) // see Forget
+		if !computed && !slices.ContainsFunc(waiting, func(p Place) bool { return p.Operator == o.Name }) {
+			continue
+		}
+		for _, topic := range m.inputsReadAgain(o.Name) {
+			state[topic] = append(state[topic], o.Name)
+		}
+	}
+	return state
+}
+
+// inputsReadAgain returns the input topics whose records reach an operator, except those that continue after a reset.
+func (m *Manifest) inputsReadAgain(operator string) (topics []string) {
+	seen := map[string]bool{}
+	for next := []string{operator}; len(next) > 0; next = next[1:] {
+		if from := find(m.Operators, next[0]); from != nil && !seen[from.Name] {
+			seen[from.Name], next = true, append(next, from.Inputs...)
+			if from.Role == prop.Source && !m.Continues(from.Topic) {
+				topics = append(topics, from.Topic)
+			}
+		}
+	}
+	return topics
+}
+
+// Outputs describes what the app writes for others again after a reset, such as "topic totals" and "sink orders".
+func (m *Manifest) Outputs() (outputs []string) {
+	for _, t := range m.Topics {
+		writesAgain := func(o ManifestOperator) bool { // t names only one of its writers
+			return (o.Name == t.Operator || o.Role == prop.Sink && o.Topic == t.Topic) && len(m.inputsReadAgain(o.Name)) > 0
+		}
+		if t.Role == "sink" && slices.ContainsFunc(m.Operators, writesAgain) {
+			outputs = append(outputs, "topic "+t.Topic)
+		}
+	}
+	for _, t := range m.Repartitions {
+		if t.Role == "sink" {
+			outputs = append(outputs, "sink "+t.Operator)
+		}
+	}
+	return outputs
+}

@@ -1,0 +1,16 @@
+package entityinfo
+
+import "strings"
+
+// EventFormat is the name of the serde of the events of entities.
+const EventFormat = "json(event)"
+
+const statesFormatPrefix = "json(states of "
+
+// StatesFormat returns the name of the serde of a table with the states of an entity. model identifies the functions and the type of the state.
+func StatesFormat(entity, model string) string {
+	return statesFormatPrefix + entity + " " + model + ")"
+}
+
+// IsStatesFormat reports whether a serde name came from [StatesFormat].
+func IsStatesFormat(name string) bool { return strings.HasPrefix(name, statesFormatPrefix) }

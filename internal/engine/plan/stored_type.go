@@ -1,0 +1,43 @@
+package plan
+
+import "github.com/leatlog/leat/internal/engine/shape"
+
+// StoredType is one of the user's types in a store or an internal topic. A store can have several, such as the keys and the values
+// of both streams of a join.
+type StoredType struct {
+	// Role is unique in the store or topic, and names the type in messages: "keys", "values" and so on.
+	Role string `json:"role"`
+	// Key is set for keys. Their bytes decide the partition and the row, so they must not change at all.
+	Key bool `json:"key,omitempty"`
+	// Versions are those that the program can read, the oldest first. It writes the last one. Without migrations, a type has only
+	// version 1. Any of them can be in a store, because a row changes its version only when it is written again.
+	Versions []TypeVersion `json:"versions"`
+	// Serde is the serde that reads all versions. It is nil in a manifest that was decoded.
+	Serde any `json:"-"`
+}
+
+// PartialsRole is the role of the partial aggregates in a repartition topic.
+const PartialsRole = "partial aggregates"
+
+// TypeVersion is a version of a [StoredType].
+type TypeVersion struct {
+	Number int `json:"version"`
+	// Serde is the name of the serde.
+	Serde string      `json:"serde"`
+	Shape shape.Shape `json:"shape,omitzero"`
+}
+
+// Current returns the version that the program writes.
+func (t StoredType) Current() TypeVersion {
+	if len(t.Versions) == 0 { // only in a damaged manifest
+		return TypeVersion{}
+	}
+	return t.Versions[len(t.Versions)-1]
+}
+
+// MigratedFormat returns the name of the serde that adds the tag of a version to the values of another one.
+func MigratedFormat(serde string) string { return "migrated(" + serde + ")" }
+
+// RowsFormat returns the name of the serde that reads the columns of a database table into a Go type. A new field of another stored type
+// starts as zero. But a column has a value in the database, and a row that never changes again would never get it.
+func RowsFormat(goType string) string { return "debezium(" + goType + ")" }

@@ -1,0 +1,79 @@
+package plan
+
+import (
+	"fmt"
+	"hash/crc32"
+	"time"
+)
+
+// Windows are the windows of an operator. Times are in milliseconds. Fields that a kind of windows does not need
+// are 0.
+type Windows struct {
+	// Kind is "tumbling", "hopping", "sliding" or "session", or "join" for a join of streams. For calendar
+	// windows it is the result of [Calendar.String].
+	Kind string `json:"kind"`
+	// SizeMS is the length of a window, or the time difference of sliding windows.
+	SizeMS int64 `json:"size_ms,omitempty"`
+	// AdvanceMS is the time between the starts of two tumbling or hopping windows.
+	AdvanceMS int64 `json:"advance_ms,omitempty"`
+	// BeforeMS and AfterMS limit how much earlier or later the partner of a record may be.
+	BeforeMS int64 `json:"before_ms,omitempty"`
+	AfterMS  int64 `json:"after_ms,omitempty"`
+	// GapMS is the time without records that ends a session.
+	GapMS int64 `json:"gap_ms,omitempty"`
+	// GraceMS is how long after its end a window accepts late records.
+	GraceMS int64 `json:"grace_ms"`
+	// OnClose is set if results are emitted once, when their window closes. For a join it concerns the
+	// records without a partner.
+	OnClose bool `json:"on_close,omitempty"`
+	// Sliced is set if the store has slices of time, from which the windows are merged. See package slicing.
+	Sliced bool `json:"sliced,omitempty"`
+	// IdleMS is the time without records after which windows close by the clock.
+	IdleMS int64 `json:"idle_ms,omitempty"`
+	// Calendar is set for calendar windows, except in a manifest that was decoded.
+	Calendar *Calendar `json:"-"`
+}
+
+// The values of [Windows.Kind] for windows whose bounds depend on the records.
+const (
+	SlidingWindows = "sliding"
+	SessionWindows = "session"
+	JoinWindows    = "join"
+)
+
+// String returns a description such as "hopping 1m0s every 10s".
+func (w *Windows) String() string {
+	if w == nil {
+		return "no windows"
+	}
+	switch {
+	case w.Kind == JoinWindows:
+		return fmt.Sprintf("join within %v before and %v after", duration(w.BeforeMS), duration(w.AfterMS))
+	case w.GapMS != 0:
+		return fmt.Sprintf("%s gap %v", w.Kind, duration(w.GapMS))
+	case w.SizeMS == 0: // calendar windows
+		return w.Kind
+	case w.AdvanceMS != 0 && w.AdvanceMS != w.SizeMS:
+		return fmt.Sprintf("%s %v every %v", w.Kind, duration(w.SizeMS), duration(w.AdvanceMS))
+	}
+	return fmt.Sprintf("%s %v", w.Kind, duration(w.SizeMS))
+}
+
+// PartialUntil returns the last start of the windows that lack records, for a store that has begun at a time.
+func (w *Windows) PartialUntil(began int64) int64 {
+	return began + max(w.GapMS, w.BeforeMS, w.AfterMS)
+}
+
+// GracesOf returns [SubTopology.Graces] for the sub-topologies of a plan.
+func GracesOf(subs []SubTopology) (sum uint32) {
+	for _, sub := range subs {
+		for _, o := range sub.Operators {
+			if o.Windows != nil && o.Windows.GraceMS != 0 {
+				sum += crc32.ChecksumIEEE(fmt.Append(nil, o.Store, " ", o.Windows.GraceMS))
+			}
+		}
+	}
+	return sum
+}
+
+func duration(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -1,0 +1,102 @@
+package rollupinfo
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// Figures describe the series of a metrics rollup. Those of several tasks add up.
+type Figures struct {
+	// Series is the number of series in memory, including those that no rule selects.
+	Series int64 `json:"series"`
+	// Resets is the number of resets of counters since the operator was opened.
+	Resets int64 `json:"resets,omitempty"`
+	// HeldRule is the rule whose windows are furthest behind. They wait for the series HeldBy, whose last sample has the time HeldAt.
+	// HeldBy is empty if the task knows only that some sender is behind. Delayed is set if HeldAt is far behind the newest sample.
+	HeldRule string        `json:"held_rule,omitempty"`
+	HeldBy   string        `json:"held_by,omitempty"`
+	HeldAt   int64         `json:"held_at_ms,omitempty"`
+	Delayed  bool          `json:"delayed,omitempty"`
+	Rules    []RuleFigures `json:"rules"`
+
+	// These reach into one task, and are safe for concurrent use. Each is nil in a sum, and in the stage that cannot answer it.
+	//
+	// Survey returns the last survey of the task or nil, and asks it for another one. Results returns the recent results that match a selector,
+	// or any if that is empty. Times are in milliseconds since the Unix epoch.
+	Survey  func(now int64) *Survey                         `json:"-"`
+	Results func(now int64, match string) (*Results, error) `json:"-"`
+}
+
+// RuleFigures describe one rule of a rollup. Times are in milliseconds since the Unix epoch.
+type RuleFigures struct {
+	Name string `json:"name"`
+	// Text is a description for people.
+	Text string `json:"text"`
+	// In and Out are the numbers of series in the last window.
+	In  int64 `json:"in"`
+	Out int64 `json:"out"`
+	// Written is the end of the last window with results, or 0. Windows that begin before Since lack samples and have no results.
+	Written int64 `json:"written_ms"`
+	Since   int64 `json:"since_ms"`
+	// Closed is the end of the last closed window, with or without results, or 0. Every is the length of the shortest windows.
+	Closed int64 `json:"closed_ms,omitempty"`
+	Every  int64 `json:"every_ms,omitempty"`
+	// HeldBy and HeldAt are like those of Figures, for this rule.
+	HeldBy string `json:"held_by,omitempty"`
+	HeldAt int64  `json:"held_at_ms,omitempty"`
+	// Doubt says why the rule may not do what its author wants, or is "".
+	Doubt  string         `json:"doubt,omitempty"`
+	Labels []LabelFigures `json:"labels,omitempty"`
+}
+
+// LabelFigures estimate the number of values that a label has in the input of a rule.
+type LabelFigures struct {
+	Name string `json:"name"`
+	// Kept is set if the results have the label.
+	Kept   bool   `json:"kept"`
+	Hashes Sketch `json:"hashes"`
+}
+
+// KeptLabels is the number of labels that remain in a sum of figures: those with the most values.
+const KeptLabels = 16
+
+// Wait describes for whom the windows wait.
+func (f *Figures) Wait() string {
+	reached := time.UnixMilli(f.HeldAt).UTC().Format(time.RFC3339Nano)
+	return "the windows of rule " + f.HeldRule + " wait for " + cmp.Or(f.HeldBy, "a sender") + ", whose samples have only reached " + reached
+}
+
+// Add adds the figures of another task. The result shares no memory with them.
+func (f *Figures) Add(other *Figures) {
+	f.Series, f.Resets = f.Series+other.Series, f.Resets+other.Resets
+	if other.HeldAt != 0 && (f.HeldAt == 0 || other.HeldAt < f.HeldAt || other.HeldAt == f.HeldAt && f.HeldBy == "") {
+		f.HeldRule, f.HeldBy, f.HeldAt, f.Delayed = other.HeldRule, other.HeldBy, other.HeldAt, other.Delayed
+	}
+	for _, rule := range other.Rules {
+		i := slices.IndexFunc(f.Rules, func(r RuleFigures) bool { return r.Name == rule.Name })
+		if i < 0 {
+			i, f.Rules = len(f.Rules), append(f.Rules, RuleFigures{Name: rule.Name, Text: rule.Text})
+		}
+		f.Rules[i].add(&rule)
+	}
+}
+
+func (r *RuleFigures) add(other *RuleFigures) {
+	r.In, r.Out, r.Written, r.Since = r.In+other.In, r.Out+other.Out, max(r.Written, other.Written), max(r.Since, other.Since)
+	r.Closed, r.Every, r.Doubt = max(r.Closed, other.Closed), max(r.Every, other.Every), cmp.Or(r.Doubt, other.Doubt)
+	if other.HeldAt != 0 && (r.HeldAt == 0 || other.HeldAt < r.HeldAt || other.HeldAt == r.HeldAt && r.HeldBy == "") {
+		r.HeldBy, r.HeldAt = other.HeldBy, other.HeldAt
+	}
+	for _, label := range other.Labels {
+		i := slices.IndexFunc(r.Labels, func(l LabelFigures) bool { return l.Name == label.Name })
+		if i < 0 {
+			i, r.Labels = len(r.Labels), append(r.Labels, LabelFigures{Name: label.Name, Kept: label.Kept})
+		}
+		r.Labels[i].Hashes = r.Labels[i].Hashes.With(label.Hashes)
+	}
+	slices.SortFunc(r.Labels, func(a, b LabelFigures) int {
+		return cmp.Or(cmp.Compare(b.Hashes.Count(), a.Hashes.Count()), cmp.Compare(a.Name, b.Name))
+	})
+	r.Labels = r.Labels[:min(len(r.Labels), KeptLabels)]
+}
