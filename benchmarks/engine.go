@@ -48,7 +48,7 @@ func (e *engine) step() error {
 	if e.next == 0 {
 		return e.run.Commit()
 	}
-	return e.run.Turn()
+	return e.run.Step()
 }
 
 // stateless filters and maps strings.

@@ -52,7 +52,7 @@ func heapBytes() (live, allocated int64) {
 }
 
 // A few kilobytes of batches contain many times the budget. The app must neither keep them all decompressed, nor decompress
-// them again for each turn. The test measures the heap, so it is not parallel.
+// them again for each time slice. The test measures the heap, so it is not parallel.
 func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
 	if testing.Short() {
 		t.Skip("with the race detector, measuring the heap takes longer than a transaction may")
@@ -62,7 +62,7 @@ func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
 	plain := kgo.Record{Value: make([]byte, size)}
 	withHeaders := kgo.Record{Value: []byte("v"), Headers: make([]kgo.RecordHeader, size/record.HeaderMemory)}
 	for name, input := range map[string]func(*testing.T, *cluster, *topology.Topology) *topology.Stream[string, string]{
-		"commits end the turns": func(t *testing.T, c *cluster, top *topology.Topology) *topology.Stream[string, string] {
+		"commits end the time slices": func(t *testing.T, c *cluster, top *topology.Topology) *topology.Stream[string, string] {
 			return top.From(compressedTopic(t, c, "in", partitions, each, plain))
 		},
 		"headers": func(t *testing.T, c *cluster, top *topology.Topology) *topology.Stream[string, string] {
@@ -155,7 +155,7 @@ func (s *slowTarget) add(records, bytes int) (total int) {
 func TestMemoryOfASinkDoesNotGrowWithItsPartitions(t *testing.T) {
 	t.Parallel()
 	const size = 500_000
-	allowed := max(4, runtime.GOMAXPROCS(0)) + 4 // the turns, and what fits into the budget
+	allowed := max(4, runtime.GOMAXPROCS(0)) + 4 // the permits, and what fits into the budget
 	partitions := 4 * allowed
 	c := newCluster(t)
 	in := c.topic("in", int32(partitions))

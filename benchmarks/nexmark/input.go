@@ -90,8 +90,8 @@ func record[K, V any](topic topology.Topic[K, V], key K, value V, at int64) (r p
 }
 
 const (
-	// turnRecords is the number of records between reads of the repartition topics.
-	turnRecords = 1000
+	// stepRecords is the number of records between reads of the repartition topics.
+	stepRecords = 1000
 	// CommitRecords is the number of records between commits: 100 ms at a million records per second.
 	CommitRecords = 100_000
 )
@@ -104,7 +104,7 @@ func (in *Input) Play(r *Run, commitEvery int) (read int64, err error) {
 			return 0, err
 		}
 	}
-	sinceTurn, sinceCommit := 0, 0
+	sinceStep, sinceCommit := 0, 0
 	for _, run := range in.runs {
 		if !r.Reads(run.topic) {
 			continue
@@ -113,10 +113,10 @@ func (in *Input) Play(r *Run, commitEvery int) (read int64, err error) {
 			return read, err
 		}
 		n := len(run.records)
-		read, sinceTurn, sinceCommit = read+int64(n), sinceTurn+n, sinceCommit+n
-		if sinceTurn >= turnRecords {
-			sinceTurn = 0
-			if err := r.Turn(); err != nil {
+		read, sinceStep, sinceCommit = read+int64(n), sinceStep+n, sinceCommit+n
+		if sinceStep >= stepRecords {
+			sinceStep = 0
+			if err := r.Step(); err != nil {
 				return read, err
 			}
 		}

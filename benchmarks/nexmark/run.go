@@ -99,8 +99,8 @@ func (r *Run) Feed(topic string, records []plan.Record) error {
 	return nil
 }
 
-// Turn processes the records in repartition topics and calls due punctuators.
-func (r *Run) Turn() error {
+// Step processes the records in repartition topics and calls due punctuators.
+func (r *Run) Step() error {
 	for {
 		moved := false
 		for _, t := range r.tasks {
@@ -121,14 +121,14 @@ func (r *Run) Turn() error {
 
 // Commit flushes the caches, processes the results, and commits the stores.
 func (r *Run) Commit() error {
-	if err := r.Turn(); err != nil {
+	if err := r.Step(); err != nil {
 		return err
 	}
 	for _, t := range r.tasks {
 		if err := t.processor.Flush(); err != nil {
 			return err
 		}
-		if err := r.Turn(); err != nil {
+		if err := r.Step(); err != nil {
 			return err
 		}
 	}

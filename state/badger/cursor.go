@@ -61,7 +61,7 @@ func (c *cursor) seek(key []byte) (at int, found bool, err error) {
 	c.key = appendSearchKey(c.key[:0], key)
 	err = c.read(c.forward, func() { c.forward.Seek(c.key) })
 	for err == nil && len(key) >= cutKeyBytes && bytes.Compare(c.rows[len(c.rows)-1].key, key) < 0 {
-		err = c.turn(false)
+		err = c.adjacentPage(false)
 	}
 	if err != nil {
 		return 0, false, err
@@ -72,8 +72,8 @@ func (c *cursor) seek(key []byte) (at int, found bool, err error) {
 	return at, found, nil
 }
 
-// turn reads the next or the previous page, which must exist.
-func (c *cursor) turn(reverse bool) (err error) {
+// adjacentPage reads the next or the previous page, which must exist.
+func (c *cursor) adjacentPage(reverse bool) (err error) {
 	want := c.number + 1
 	if reverse {
 		want = c.number - 1

@@ -92,7 +92,7 @@ func (s *scanner) advance(r *runScan) (more bool, err error) {
 		if s.reverse && c.number == 0 || !s.reverse && bytes.Equal(r.key, r.run.last) {
 			return false, nil
 		}
-		if err := c.turn(s.reverse); err != nil {
+		if err := c.adjacentPage(s.reverse); err != nil {
 			return false, err
 		}
 		if r.at = 0; s.reverse {

@@ -11,39 +11,39 @@ const backupEvents = 256
 const maxUnloadable = 1024
 
 // backUp renews the copy of a snapshot if that is necessary.
-func (t *turn) backUp(s *snapshot) {
+func (h *handling) backUp(s *snapshot) {
 	if s.Version-s.backupVersion < backupEvents {
 		return
 	}
-	if encoded, err := t.snapshotSerde.Append(nil, s); err == nil { // the store reports an error
+	if encoded, err := h.snapshotSerde.Append(nil, s); err == nil { // the store reports an error
 		s.backup, s.backupVersion = encoded, s.Version
 	}
 }
 
 // restore replaces a snapshot that a failed decision may have changed. The key keeps one, so that the console can show its state.
-func (t *turn) restore(spoiled *snapshot) error {
-	s, err := t.snapshotSerde.Decode(spoiled.backup) // without a copy it is the empty one
+func (h *handling) restore(spoiled *snapshot) error {
+	s, err := h.snapshotSerde.Decode(spoiled.backup) // without a copy it is the empty one
 	if err == nil {
 		s.backup, s.backupVersion = spoiled.backup, spoiled.backupVersion
-		if err = s.catchUp(t.def, t.history, t.key); err == nil && s.Version > 0 {
+		if err = s.catchUp(h.def, h.history, h.key); err == nil && s.Version > 0 {
 			s.current = true
-			return t.snapshots.Put(t.c, t.key, s)
+			return h.snapshots.Put(h.c, h.key, s)
 		}
 	}
-	return errors.Join(err, t.snapshots.Delete(t.c, t.key))
+	return errors.Join(err, h.snapshots.Delete(h.c, h.key))
 }
 
-// loadOnce is [turn.load], but does not read the events of a key again that have failed before.
-func (t *turn) loadOnce() (*snapshot, error) {
-	if err := t.unloadable[t.key]; err != nil {
+// loadOnce is [handling.load], but does not read the events of a key again that have failed before.
+func (h *handling) loadOnce() (*snapshot, error) {
+	if err := h.unloadable[h.key]; err != nil {
 		return nil, err
 	}
-	s, err := t.load()
+	s, err := h.load()
 	if err != nil {
-		if len(t.unloadable) == maxUnloadable {
-			clear(t.unloadable)
+		if len(h.unloadable) == maxUnloadable {
+			clear(h.unloadable)
 		}
-		t.unloadable[t.key] = err
+		h.unloadable[h.key] = err
 	}
 	return s, err
 }

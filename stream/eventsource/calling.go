@@ -101,12 +101,12 @@ func (row *pendingRow) entry(key string) entry {
 }
 
 // askForCall stores the call of a decision.
-func (t *turn) askForCall(m message) error {
-	t.showCommitted()
-	row, l := &pendingRow{Message: m, Due: t.c.WallTime()}, t.lane(m.Type)
-	err := t.addCall(t.key, row)
-	l.hide(row.entry(t.key))
-	t.uncommitted, t.askedAt = append(t.uncommitted, queuedCall{l, row.entry(t.key)}), t.ctx.Commits()
+func (h *handling) askForCall(m message) error {
+	h.showCommitted()
+	row, l := &pendingRow{Message: m, Due: h.c.WallTime()}, h.lane(m.Type)
+	err := h.addCall(h.key, row)
+	l.hide(row.entry(h.key))
+	h.uncommitted, h.askedAt = append(h.uncommitted, queuedCall{l, row.entry(h.key)}), h.ctx.Commits()
 	return err
 }
 
@@ -273,11 +273,11 @@ func (a *agent) endCall(key string, row *pendingRow, answer *reply) error {
 }
 
 // discardCall gives up the call that the message names, and reports whether the key has it.
-func (t *turn) discardCall() (found bool, err error) {
-	row, err := t.get(callKey(t.key, t.message.ID))
+func (h *handling) discardCall() (found bool, err error) {
+	row, err := h.get(callKey(h.key, h.message.ID))
 	if err != nil || row == nil {
 		return false, err
 	}
-	t.report(fmt.Errorf("an operator has given up the call %s", row.Message.Type))
-	return true, t.endCall(t.key, row, &reply{Error: refuse(codeUnknown, "an operator has given it up")})
+	h.report(fmt.Errorf("an operator has given up the call %s", row.Message.Type))
+	return true, h.endCall(h.key, row, &reply{Error: refuse(codeUnknown, "an operator has given it up")})
 }

@@ -112,7 +112,7 @@ func TestCallsAreRepeatedUntilTheyHaveAResult(t *testing.T) {
 	}
 }
 
-// The task is busy with further commands for some turns before it commits.
+// The task is busy with further commands for several time slices before it commits.
 func TestCallFollowsTheCommit(t *testing.T) {
 	var d *streamtest.Driver
 	var committed []int

@@ -16,7 +16,7 @@ import (
 //
 // Its methods wait until the entity answers or their context ends, also while no process runs the app. Give the context a deadline.
 //
-// Every read includes all commands that were acknowledged before it began, by any client. For that it takes its turn among the commands
+// Every read includes all commands that were acknowledged before it began, by any client. For that it is queued with the commands
 // of the key, and costs about as much as one. Serve frequent reads from a projection.
 type Client[S any] struct{ conn *connection }
 

@@ -78,16 +78,16 @@ func decidedStore(entity string) *topology.EncodedStore {
 }
 
 // findOutcome returns what is remembered of the id of the message, or nil.
-func (t *turn) findOutcome() (*outcome, error) {
-	first, err := t.remember.find(t.key, t.message.ID)
-	if err != nil || first != nil && first.Unclear == nil || !t.fromStream() {
+func (h *handling) findOutcome() (*outcome, error) {
+	first, err := h.remember.find(h.key, h.message.ID)
+	if err != nil || first != nil && first.Unclear == nil || !h.fromStream() {
 		return first, err
 	}
-	store, err := t.decided.In(t.c)
+	store, err := h.decided.In(h.c)
 	if err != nil {
 		return nil, err
 	}
-	row, found, err := store.Get(nil, []byte(rowKey(t.key, t.message.ID)))
+	row, found, err := store.Get(nil, []byte(rowKey(h.key, h.message.ID)))
 	if err != nil || !found {
 		return first, err
 	}
@@ -96,13 +96,13 @@ func (t *turn) findOutcome() (*outcome, error) {
 }
 
 // keepOutcome remembers the outcome of the command of a stream for ever.
-func (t *turn) keepOutcome(first outcome) error {
-	store, err := t.decided.In(t.c)
+func (h *handling) keepOutcome(first outcome) error {
+	store, err := h.decided.In(h.c)
 	if err != nil {
 		return err
 	}
 	row, err := json.Marshal(&first)
-	return cmp.Or(err, store.Put([]byte(rowKey(t.key, t.message.ID)), row, t.remember.now))
+	return cmp.Or(err, store.Put([]byte(rowKey(h.key, h.message.ID)), row, h.remember.now))
 }
 
 // metadataKey is the key of the row with the two generations, 8 bytes each.

@@ -75,29 +75,29 @@ func (a *agent) retryBy(key string, at int64) {
 }
 
 // park parks the message. failure is nil if its key is parked already.
-func (t *turn) park(failure error) error {
-	k, row := t.parked[t.key], &pendingRow{Message: *t.message, Since: t.now}
-	if k == nil && len(t.parked) >= t.def.maxParked && t.message.Kind != kindTimeout { // a timeout has been in the store before
+func (h *handling) park(failure error) error {
+	k, row := h.parked[h.key], &pendingRow{Message: *h.message, Since: h.now}
+	if k == nil && len(h.parked) >= h.def.maxParked && h.message.Kind != kindTimeout { // a timeout has been in the store before
 		return fmt.Errorf("%w: the partition has %d parked keys and cannot park key %q too: "+
-			"deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked; it cannot read a request to discard before that", topology.ErrTemporary, len(t.parked), t.key, t.def.name)
+			"deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked; it cannot read a request to discard before that", topology.ErrTemporary, len(h.parked), h.key, h.def.name)
 	}
 	if k == nil {
 		k = &parkedKey{}
-		t.parked[t.key] = k
-		row.Error = t.postpone(k, failure)
+		h.parked[h.key] = k
+		row.Error = h.postpone(k, failure)
 	}
-	t.count(&refusal{Code: entityinfo.Parked, Reason: k.reason})
+	h.count(&refusal{Code: entityinfo.Parked, Reason: k.reason})
 	k.next++
 	k.messages++
-	t.parkedMessages++
-	return t.put(parkedRowKey(t.key, k.next-1), row)
+	h.parkedMessages++
+	return h.put(parkedRowKey(h.key, k.next-1), row)
 }
 
 // postpone reports the failure of the first message of a parked key, and returns its text. Keys that are due in the same second share a tick.
-func (t *turn) postpone(k *parkedKey, failure error) string {
-	k.reason, k.pause = shorten(t.explain(failure).Error()), min(max(2*k.pause, firstParkedPause), longestParkedPause)
-	t.retryBy(t.key, t.now.Add(k.pause).Truncate(time.Second).UnixMilli())
-	t.ctx.Warn(t.def.name, fmt.Errorf("a key is parked, and continues after a deploy with a fix: %s", k.reason))
+func (h *handling) postpone(k *parkedKey, failure error) string {
+	k.reason, k.pause = shorten(h.explain(failure).Error()), min(max(2*k.pause, firstParkedPause), longestParkedPause)
+	h.retryBy(h.key, h.now.Add(k.pause).Truncate(time.Second).UnixMilli())
+	h.ctx.Warn(h.def.name, fmt.Errorf("a key is parked, and continues after a deploy with a fix: %s", k.reason))
 	return k.reason
 }
 
@@ -138,63 +138,63 @@ func (a *agent) retryParked(now int64) (worked bool, err error) {
 		k.first++
 		return true, err
 	}
-	t, err := a.begin(key, &row.Message, time.UnixMilli(max(now, row.Since.UnixMilli())).UTC())
+	h, err := a.begin(key, &row.Message, time.UnixMilli(max(now, row.Since.UnixMilli())).UTC())
 	if err != nil {
 		return true, err
 	}
-	return true, t.resume(k, row)
+	return true, h.resume(k, row)
 }
 
 // resume decides about the first parked message of the key.
-func (t *turn) resume(k *parkedKey, row *pendingRow) error {
-	done, err := t.isCancelled()
+func (h *handling) resume(k *parkedKey, row *pendingRow) error {
+	done, err := h.isCancelled()
 	if err == nil && !done {
-		done, err = t.repeat()
+		done, err = h.repeat()
 	}
 	var failure error
 	if err == nil && !done {
-		failure, err = t.attempt()
+		failure, err = h.attempt()
 	}
 	switch {
 	case err != nil:
 		return err
 	case failure == nil:
 		k.pause = 0
-		return t.unpark(t.key, k.first)
-	case t.postpone(k, failure) == row.Error:
+		return h.unpark(h.key, k.first)
+	case h.postpone(k, failure) == row.Error:
 		return nil
 	}
 	row.Error = k.reason
-	return t.put(parkedRowKey(t.key, k.first), row)
+	return h.put(parkedRowKey(h.key, k.first), row)
 }
 
 // discard handles the request of an operator to give up a parked message or a call.
-func (t *turn) discard() error {
-	found, err := t.discardCall()
+func (h *handling) discard() error {
+	found, err := h.discardCall()
 	rows := map[int64]*pendingRow{} // a stream can have sent a command twice
-	err = cmp.Or(err, t.each(rowKey("parked", t.key), func(parts []string, row *pendingRow) {
-		if number, _ := strconv.ParseInt(parts[2], 10, 64); row.Message.ID == t.message.ID {
+	err = cmp.Or(err, h.each(rowKey("parked", h.key), func(parts []string, row *pendingRow) {
+		if number, _ := strconv.ParseInt(parts[2], 10, 64); row.Message.ID == h.message.ID {
 			rows[number] = row
 		}
 	}))
 	for _, number := range slices.Sorted(maps.Keys(rows)) {
-		found, err = true, cmp.Or(err, t.discardParked(number, &rows[number].Message))
+		found, err = true, cmp.Or(err, h.discardParked(number, &rows[number].Message))
 	}
 	switch {
 	case err != nil:
 		return err
 	case !found:
-		return t.answerCaller(reply{Error: refuse(codeInvalid, "key %q has no parked message and no call with the id %q", t.key, t.message.ID)})
-	case t.parked[t.key] != nil:
-		t.retryBy(t.key, 0)
+		return h.answerCaller(reply{Error: refuse(codeInvalid, "key %q has no parked message and no call with the id %q", h.key, h.message.ID)})
+	case h.parked[h.key] != nil:
+		h.retryBy(h.key, 0)
 	}
-	return t.answerCaller(reply{})
+	return h.answerCaller(reply{})
 }
 
 // discardParked makes a parked message fail for good. That is its outcome, so a saga learns of it, and it does not return if it is read again.
-func (t *turn) discardParked(number int64, m *message) error {
-	other, err := t.begin(t.key, m, t.now)
-	if err = cmp.Or(err, t.unpark(t.key, number)); err != nil {
+func (h *handling) discardParked(number int64, m *message) error {
+	other, err := h.begin(h.key, m, h.now)
+	if err = cmp.Or(err, h.unpark(h.key, number)); err != nil {
 		return err
 	}
 	if done, err := other.isCancelled(); done || err != nil {

@@ -51,19 +51,19 @@ func awaitsAnswer(effects []effect) bool {
 }
 
 // setTimeout sets or replaces a timeout of the key. awaits is the result of awaitsAnswer for its decision.
-func (t *turn) setTimeout(wait time.Duration, m message, awaits bool) error {
-	if t.message.Kind == kindTimeout { // otherwise a timeout that sets itself again would keep the time from advancing
+func (h *handling) setTimeout(wait time.Duration, m message, awaits bool) error {
+	if h.message.Kind == kindTimeout { // otherwise a timeout that sets itself again would keep the time from advancing
 		wait = max(wait, time.Millisecond)
 	}
-	due := t.now.Add(wait).Truncate(time.Millisecond)
-	if _, err := t.removeTimeout(m.Name); err != nil {
+	due := h.now.Add(wait).Truncate(time.Millisecond)
+	if _, err := h.removeTimeout(m.Name); err != nil {
 		return err
 	}
 	row := &pendingRow{Message: m, Due: due}
-	if awaits && t.message.Kind != kindTimeout { // a timeout that sets itself again keeps its schedule, and catches up
+	if awaits && h.message.Kind != kindTimeout { // a timeout that sets itself again keeps its schedule, and catches up
 		row.AtLeastMS = wait.Milliseconds() / 2
 	}
-	return cmp.Or(t.putTimeout(t.key, row), t.sendTickFor(t.key, row))
+	return cmp.Or(h.putTimeout(h.key, row), h.sendTickFor(h.key, row))
 }
 
 func (a *agent) putTimeout(key string, row *pendingRow) error {
@@ -91,21 +91,21 @@ func (a *agent) settleDeadline(key string, tick *message, appended time.Time) er
 	return a.putTimeout(key, row)
 }
 
-func (t *turn) cancelTimeout(name string) error {
-	row, err := t.removeTimeout(name)
+func (h *handling) cancelTimeout(name string) error {
+	row, err := h.removeTimeout(name)
 	if err == nil && row != nil {
-		t.countMessage(&row.Message, &refusal{Code: entityinfo.Cancelled})
+		h.countMessage(&row.Message, &refusal{Code: entityinfo.Cancelled})
 	}
 	return err
 }
 
 // removeTimeout returns the timeout that it has removed, or nil.
-func (t *turn) removeTimeout(name string) (*pendingRow, error) {
-	row, err := t.get(timeoutKey(t.key, name))
+func (h *handling) removeTimeout(name string) (*pendingRow, error) {
+	row, err := h.get(timeoutKey(h.key, name))
 	if err != nil || row == nil {
 		return nil, err
 	}
-	return row, cmp.Or(t.due.remove(t.agent, entry{row.Due.UnixMilli(), t.key, name}), t.delete(timeoutKey(t.key, name)))
+	return row, cmp.Or(h.due.remove(h.agent, entry{row.Due.UnixMilli(), h.key, name}), h.delete(timeoutKey(h.key, name)))
 }
 
 // fire handles a timeout that is due. Its row stays until it is decided, so that a message which is parked in front of it can still cancel it.
@@ -118,18 +118,18 @@ func (a *agent) fire(e entry) error {
 	if err = cmp.Or(err, a.due.remove(a, e)); err != nil || row == nil {
 		return err
 	}
-	t, err := a.begin(e.key, &row.Message, row.Due)
+	h, err := a.begin(e.key, &row.Message, row.Due)
 	if err != nil {
 		return err
 	}
-	return t.take()
+	return h.take()
 }
 
 // isCancelled reports whether the message is a timeout that has been cancelled or replaced.
-func (t *turn) isCancelled() (bool, error) {
-	if t.message.Kind != kindTimeout {
+func (h *handling) isCancelled() (bool, error) {
+	if h.message.Kind != kindTimeout {
 		return false, nil
 	}
-	row, err := t.get(timeoutKey(t.key, t.message.Name))
-	return row == nil || row.Message.ID != t.message.ID, err
+	row, err := h.get(timeoutKey(h.key, h.message.Name))
+	return row == nil || row.Message.ID != h.message.ID, err
 }

@@ -43,8 +43,8 @@ func (m Metadata) withTrace(trace report.TraceContext) Metadata {
 }
 
 // adoptTrace moves the trace context from the headers of a message to its metadata.
-func (t *turn) adoptTrace(headers []plan.Header) {
-	if m := t.message; t.tracer != nil && (m.Entity == "" || plan.IsSampled(m.Trace().Parent)) {
+func (h *handling) adoptTrace(headers []plan.Header) {
+	if m := h.message; h.tracer != nil && (m.Entity == "" || plan.IsSampled(m.Trace().Parent)) {
 		m.Metadata = m.Metadata.withTrace(plan.TraceOf(headers))
 	}
 }

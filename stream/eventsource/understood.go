@@ -87,32 +87,32 @@ func canonical(value any) (data jsontext.Value, err error) {
 }
 
 // retriedByCaller reports whether the sender of the message waits for the reply, and can send the message again.
-func (t *turn) retriedByCaller() bool {
-	return t.message.Kind == kindCommand && t.message.Entity == "" && t.call != nil
+func (h *handling) retriedByCaller() bool {
+	return h.message.Kind == kindCommand && h.message.Entity == "" && h.call != nil
 }
 
-func (t *turn) asUnclear() *unclearRecord {
-	encoded, _ := json.Marshal(t.message) // it came from JSON
-	return &unclearRecord{t.now.UnixMilli(), digest(string(t.call), string(encoded))}
+func (h *handling) asUnclear() *unclearRecord {
+	encoded, _ := json.Marshal(h.message) // it came from JSON
+	return &unclearRecord{h.now.UnixMilli(), digest(string(h.call), string(encoded))}
 }
 
 // wasRefused returns an error if the record may be one that refuseForNow has answered before.
-func (t *turn) wasRefused() error {
-	if row := t.first; row == nil || row.Unclear == nil || t.now.UnixMilli() >= row.Unclear.Sent && *t.asUnclear() != *row.Unclear {
+func (h *handling) wasRefused() error {
+	if row := h.first; row == nil || row.Unclear == nil || h.now.UnixMilli() >= row.Unclear.Sent && *h.asUnclear() != *row.Unclear {
 		return nil
 	}
 	return unclear("it is not later than an attempt that was refused: send it again")
 }
 
 // refuseForNow answers a caller with an error that is not the outcome of its command.
-func (t *turn) refuseForNow(why *refusal) error {
-	if row := t.first; row == nil || row.Unclear != nil && row.Unclear.Sent <= t.now.UnixMilli() {
-		if err := t.remember.add(t.key, t.message.ID, outcome{Unclear: t.asUnclear()}); err != nil {
+func (h *handling) refuseForNow(why *refusal) error {
+	if row := h.first; row == nil || row.Unclear != nil && row.Unclear.Sent <= h.now.UnixMilli() {
+		if err := h.remember.add(h.key, h.message.ID, outcome{Unclear: h.asUnclear()}); err != nil {
 			return err
 		}
 	}
-	t.count(why)
-	return t.answerCaller(reply{Error: why})
+	h.count(why)
+	return h.answerCaller(reply{Error: why})
 }
 
 // codeOf returns the code of the reply for a failure.

@@ -12,10 +12,10 @@ import (
 
 // Input writes to a topic that the topology reads.
 type Input[K, V any] struct {
-	driver *Driver
-	topic  topology.Topic[K, V]
-	turn   int32 // partition of the next record without a key
-	fixed  bool  // all records go to turn
+	driver    *Driver
+	topic     topology.Topic[K, V]
+	partition int32 // partition of the next record without a key
+	fixed     bool  // all records go to that partition
 }
 
 // Input returns an input for a topic.
@@ -33,7 +33,7 @@ func (in *Input[K, V]) Partition(n int32) *Input[K, V] {
 	if count := len(d.cluster.Log[in.topic.Name]); n < 0 || int(n) >= count {
 		d.t.Fatalf("streamtest: topic %q has no partition %d, because it has %d: set more with Partitions", in.topic.Name, n, count)
 	}
-	return &Input[K, V]{driver: d, topic: in.topic, turn: n, fixed: true}
+	return &Input[K, V]{driver: d, topic: in.topic, partition: n, fixed: true}
 }
 
 func (d *Driver) check(topic string) {
@@ -73,14 +73,14 @@ func (in *Input[K, V]) SendRaw(key, value []byte, at time.Time) error {
 
 func (in *Input[K, V]) send(r plan.Record) error {
 	d := in.driver
-	to := client.Partition{Topic: in.topic.Name, Partition: in.turn}
+	to := client.Partition{Topic: in.topic.Name, Partition: in.partition}
 	n := int32(len(d.cluster.Log[to.Topic]))
 	switch {
 	case in.fixed:
 	case r.Key != nil:
 		to.Partition = client.PartitionBy(d.partitionerOf(to.Topic), r.Key, n)
 	default:
-		in.turn = (in.turn + 1) % n
+		in.partition = (in.partition + 1) % n
 	}
 	if d.plan.Declared[to.Topic].AppendTime {
 		r.Timestamp = d.now.UnixMilli()

@@ -84,7 +84,7 @@ func (c *cachedPartition) answer(r *partition.ReadResult) bool {
 }
 
 // fetchSession is the session of a client (KIP-227). Its partitions form a ring around root. Those
-// that returned records move to the end, so that all get their turn if the responses are full. Idle
+// that returned records move to the end, so that all are served if the responses are full. Idle
 // partitions are in a ring of their own (fetch_idle.go).
 type fetchSession struct {
 	id       int32

@@ -11,7 +11,7 @@ import (
 
 // Alignment keeps the tasks of a process near each other in event time while they work off a backlog.
 //
-// Suppose that one partition has half of all records. With equal turns, the other tasks reach next month while this one is still at
+// Suppose that one partition has half of all records. With equal time slices, the other tasks reach next month while this one is still at
 // today. If an ordered operator follows behind a repartition, it can use none of their records yet, and has to spill them to disk. So a task
 // with a backlog pauses while it is too far ahead of another one of its sub-topology.
 //

@@ -10,7 +10,7 @@ import (
 type calls struct {
 	ctx    context.Context // ends when the operators are discarded
 	cancel context.CancelFunc
-	// queued has the calls that begin with the next turn of the task. So a paused task begins none.
+	// queued has the calls that begin with the next time slice of the task. So a paused task begins none.
 	queued   []plan.Call
 	returned []callResult
 }
@@ -29,7 +29,7 @@ func (t *Task) queueCall(call plan.Call) {
 	t.calls.queued = append(t.calls.queued, call)
 }
 
-// hasCalls reports whether the next turn has calls to begin or results to pass on.
+// hasCalls reports whether the next time slice has calls to begin or results to pass on.
 func (t *Task) hasCalls() bool {
 	return t.calls != nil && len(t.calls.queued)+len(t.calls.returned) > 0
 }

@@ -31,7 +31,7 @@ func (w *Worker) dirty() bool { return slices.ContainsFunc(w.tasks, (*Task).Dirt
 // overdue returns for how long the present step has delayed the commit.
 func (w *Worker) overdue() time.Duration {
 	now := w.cfg.Now()
-	return min(now.Sub(w.turnsEnd), now.Sub(w.began))
+	return min(now.Sub(w.sliceDeadline), now.Sub(w.began))
 }
 
 // commit runs the five steps of the package comment. After an error, the tasks must return to their last commit.

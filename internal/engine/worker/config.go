@@ -157,8 +157,8 @@ type Feed interface {
 // CompactFeed is a [Feed] whose chunks need more memory than the fetched bytes.
 //
 // A chunk can have more than its share of the memory, if other feeds do not use theirs or a single record is that large. A
-// task tries to finish such a chunk in one turn and releases it at once, so that the next task can have the memory. If the
-// turn ends earlier, the task keeps the chunk, and other feeds return smaller ones. No task waits for memory, because the
+// task tries to finish such a chunk in one time slice and releases it at once, so that the next task can have the memory. If the
+// time slice ends earlier, the task keeps the chunk, and other feeds return smaller ones. No task waits for memory, because the
 // tasks that have some could be waiting for its output.
 type CompactFeed interface {
 	// Large reports whether the present chunk has more than its share.

@@ -24,7 +24,7 @@
 //
 //	opening     A job looks up the committed offsets, then the ends of the changelogs, and opens the stores.
 //	restoring   The stores read their changelogs up to these ends.
-//	running     The task processes records in turns. A turn ends after 4,096 records, or when a commit is due.
+//	running     The task processes records in time slices. A time slice ends after 4,096 records, or when a commit is due.
 //
 // The offsets and the state must belong to the same commit, although the former owner may still be running. The lookup
 // of offsets waits while one of its transactions has offsets pending, and the group refuses offsets that it sends later.

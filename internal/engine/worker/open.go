@@ -37,7 +37,7 @@ func (t *Task) background(work func(context.Context) error) bool {
 	return true
 }
 
-// open is the turn of a task that is opening.
+// open runs one time slice of a task that is opening.
 func (t *Task) open() (worked bool, err error) {
 	if !t.background(t.lookUpWithRoom) {
 		return false, nil

@@ -49,7 +49,7 @@ const (
 // schedule sets the times of the next commit, after one that has begun at w.now. dirty reports whether that had anything to commit.
 func (w *Worker) schedule(dirty bool) {
 	end, interval := w.cfg.Now(), w.cfg.CommitInterval
-	w.nextCommit, w.turnsEnd = w.now.Add(interval), end.Add(interval)
+	w.nextCommit, w.sliceDeadline = w.now.Add(interval), end.Add(interval)
 	if dirty {
 		w.earliestCommit = w.now.Add(max(interval/earlyCommitsPerInterval, end.Sub(w.now)*3/2, time.Duration(w.written.count)*pausePerPartition))
 	}
@@ -73,7 +73,7 @@ func (w *Worker) postpone() {
 	})
 	if uncommitted < w.cfg.UncommittedBytes {
 		w.nextCommit = w.now.Add(min(interval, w.latestCommit.Sub(w.now)))
-		w.turnsEnd = w.nextCommit
+		w.sliceDeadline = w.nextCommit
 	}
 }
 

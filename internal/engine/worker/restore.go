@@ -63,7 +63,7 @@ func restoreLevel(offsets int64, reason changelog.Reason) zerolog.Level {
 	return zerolog.DebugLevel
 }
 
-// restore is the turn of a task that is restoring. It starts the task when all stores are complete.
+// restore runs one time slice of a task that is restoring. It starts the task when all stores are complete.
 func (t *Task) restore() (worked bool, err error) {
 	for _, r := range t.restores {
 		chunk, err := r.feed.Next()

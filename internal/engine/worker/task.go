@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// taskBudget is the number of records after which the next task gets its turn.
+// taskBudget is the number of records after which the next task runs.
 const taskBudget = 4096
 
 // phase is a part of the life of a task, see the package comment.
@@ -39,7 +39,7 @@ type Task struct {
 	// Operators and Stores are nil while the task is opening. Stores has one for each of Sub.Stores.
 	Operators *task.Task
 	Stores    []*changelog.Store
-	// Busy is the duration of all turns so far.
+	// Busy is the duration of all time slices so far.
 	Busy time.Duration
 
 	worker *Worker
@@ -84,8 +84,8 @@ func (t *Task) Standing() *symptom.Standing {
 	return s
 }
 
-// turn runs the task for a while.
-func (t *Task) turn() (worked bool, err error) {
+// runSlice runs the task for one time slice.
+func (t *Task) runSlice() (worked bool, err error) {
 	switch t.phase {
 	case opening:
 		return t.open()

@@ -24,7 +24,7 @@ const (
 	sampleInterval = 200 * time.Millisecond
 )
 
-// Worker runs tasks. Only Yield, Pause and Turn are safe for concurrent use.
+// Worker runs tasks. Only Yield, Pause and CurrentTask are safe for concurrent use.
 //
 // The owner interrupts a worker by ending the context of its present call. The worker then neither commits nor recovers
 // from errors, and the owner must continue with Lose or Stop.
@@ -34,9 +34,9 @@ type Worker struct {
 	cluster Cluster
 	log     zerolog.Logger
 
-	producer Producer // nil if the next step has to replace it
-	tasks    []*Task  // ordered by id
-	turns    int      // number of turns so far; it chooses the next task
+	producer  Producer // nil if the next step has to replace it
+	tasks     []*Task  // ordered by id
+	slicesRun int      // number of time slices so far; it chooses the next task
 
 	state      State
 	stateUntil time.Time       // when the worker can return to Normal
@@ -50,9 +50,9 @@ type Worker struct {
 	ctx                                   context.Context
 	began, now                            time.Time
 	nextCommit, nextPunctuate, nextSample time.Time
-	// turnsEnd is the time at which turns are cut short for the commit. It counts from the end of the last commit, and
+	// sliceDeadline is the time at which time slices are cut short for the commit. It counts from the end of the last commit, and
 	// nextCommit from its beginning. Otherwise a commit that takes longer than the interval would leave time for one record.
-	turnsEnd time.Time
+	sliceDeadline time.Time
 	// earliestCommit is the time from which a worker without work commits, see pace.go.
 	earliestCommit time.Time
 	written        written
@@ -62,14 +62,14 @@ type Worker struct {
 	waited                   time.Duration
 
 	yield, paused atomic.Bool
-	turnOf        atomic.Pointer[Task]
+	current       atomic.Pointer[Task]
 }
 
 // New returns a worker without tasks.
 func New(cfg *Config, host Host, cluster Cluster, log zerolog.Logger) *Worker {
 	first := cfg.Now().Add(cfg.CommitInterval)
 	return &Worker{
-		cfg: cfg, host: host, cluster: cluster, log: log, state: Normal, nextCommit: first, turnsEnd: first,
+		cfg: cfg, host: host, cluster: cluster, log: log, state: Normal, nextCommit: first, sliceDeadline: first,
 		earliestCommit: cfg.Now().Add(cfg.CommitInterval / earlyCommitsPerInterval), written: written{topics: make(map[string]*[]bool)},
 		singly: make(map[string]bool), recoveries: make(map[plan.TaskID]*recovery),
 	}
@@ -82,7 +82,7 @@ func (w *Worker) State() State { return w.state }
 func (w *Worker) Tasks() []*Task { return w.tasks }
 
 // NextCommit returns the time at which the tasks have to yield to the next commit.
-func (w *Worker) NextCommit() time.Time { return w.turnsEnd }
+func (w *Worker) NextCommit() time.Time { return w.sliceDeadline }
 
 // Yield ends the present or next step after the record that is being processed.
 func (w *Worker) Yield() { w.yield.Store(true) }
@@ -90,8 +90,8 @@ func (w *Worker) Yield() { w.yield.Store(true) }
 // Pause stops or continues the processing of records and timers. Restores and commits continue.
 func (w *Worker) Pause(paused bool) { w.paused.Store(paused) }
 
-// Turn returns the task that runs now, or nil. Only its ID may be read.
-func (w *Worker) Turn() *Task { return w.turnOf.Load() }
+// CurrentTask returns the task that runs now, or nil. Only its ID may be read.
+func (w *Worker) CurrentTask() *Task { return w.current.Load() }
 
 // Connect replaces the producer if the worker has no valid one. Step does that too. Call it at the start of a process, to
 // abort the transaction of its last run and to find problems early.
@@ -174,24 +174,24 @@ func (w *Worker) Stop(ctx context.Context) (err error) {
 	return err
 }
 
-// Step gives each task a turn, and then runs timers and commits if they are due. worked reports whether the worker
+// Step gives each task a time slice, and then runs timers and commits if they are due. worked reports whether the worker
 // should be stepped again at once. After an error the worker is Failed, and further steps return the same error.
 func (w *Worker) Step(ctx context.Context) (worked bool, err error) {
 	defer w.yield.Store(false)
 	err = w.attempt(ctx, func() error {
-		if !w.now.Before(w.turnsEnd) {
+		if !w.now.Before(w.sliceDeadline) {
 			w.Yield()
 		}
 		worked = true // also after an error, which changes the tasks
-		turned, err := w.takeTurns()
+		ran, err := w.runTasks()
 		if err != nil {
 			return err
 		}
-		if w.now = w.cfg.Now(); turned {
+		if w.now = w.cfg.Now(); ran {
 			w.lastWorked = w.now
 		}
-		resumed, err := w.runDue(!turned)
-		worked = turned || resumed || err != nil || slices.ContainsFunc(w.tasks, func(t *Task) bool { return w.runs(t) && (t.hasCalls() || t.timersDue()) })
+		resumed, err := w.runDue(!ran)
+		worked = ran || resumed || err != nil || slices.ContainsFunc(w.tasks, func(t *Task) bool { return w.runs(t) && (t.hasCalls() || t.timersDue()) })
 		return err
 	})
 	return worked && err == nil && ctx.Err() == nil, err
@@ -258,19 +258,19 @@ func (w *Worker) attempt(ctx context.Context, work func() error) error {
 	return w.fatal
 }
 
-// takeTurns runs the tasks one after the other, until all had a turn or the worker has to yield.
-func (w *Worker) takeTurns() (worked bool, err error) {
+// runTasks runs the tasks one after the other, until all had a time slice or the worker has to yield.
+func (w *Worker) runTasks() (worked bool, err error) {
 	if err := w.checkSpace(); err != nil {
 		return false, err
 	}
 	w.align()
 	for range w.tasks {
-		w.turns++
-		t := w.tasks[w.turns%len(w.tasks)]
+		w.slicesRun++
+		t := w.tasks[w.slicesRun%len(w.tasks)]
 		if t.phase == running && w.paused.Load() || w.recoveries[t.ID].is(backingOff) {
 			continue
 		}
-		did, err := w.timed(t, t.turn)
+		did, err := w.timed(t, t.runSlice)
 		if err != nil {
 			return false, err
 		}
@@ -281,12 +281,12 @@ func (w *Worker) takeTurns() (worked bool, err error) {
 	return worked, nil
 }
 
-// timed runs a turn of a task. It measures the turn and blames the task for an error.
-func (w *Worker) timed(t *Task, turn func() (bool, error)) (worked bool, err error) {
+// timed runs one time slice of a task. It measures the duration and blames the task for an error.
+func (w *Worker) timed(t *Task, run func() (bool, error)) (worked bool, err error) {
 	begin := w.cfg.Now()
-	w.turnOf.Store(t)
-	worked, err = turn()
-	w.turnOf.Store(nil)
+	w.current.Store(t)
+	worked, err = run()
+	w.current.Store(nil)
 	if worked {
 		t.Busy += w.cfg.Now().Sub(begin)
 	}
@@ -308,7 +308,7 @@ func (w *Worker) checkSpace() error {
 	return nil
 }
 
-// runDue does what is due after the turns, in which the tasks may have been idle. resumed reports whether a task can continue
+// runDue does what is due after the time slices, in which the tasks may have been idle. resumed reports whether a task can continue
 // because of it.
 func (w *Worker) runDue(idle bool) (resumed bool, err error) {
 	if !w.now.Before(w.nextPunctuate) {

@@ -156,7 +156,7 @@ func (b *brokerFetcher) next() *kmsg.FetchRequest {
 // waitLocked returns how long the broker may wait for records.
 func (b *brokerFetcher) waitLocked(now time.Time) time.Duration {
 	calm := now.Sub(b.fetcher.changed)
-	if len(b.touched) > 0 { // cursors wait for their turn
+	if len(b.touched) > 0 { // cursors wait for the next request
 		calm = 0
 	} else if len(b.paused) > 0 {
 		calm = min(calm, now.Sub(b.pausedAt))
@@ -166,7 +166,7 @@ func (b *brokerFetcher) waitLocked(now time.Time) time.Duration {
 
 // chooseLocked decides for which cursors of a partition the next requests ask.
 //
-// A request can name a partition only once. So the cursors of a partition take turns, and those at the same offset share
+// A request can name a partition only once. So the cursors of a partition alternate, and those at the same offset share
 // a response. Readers that have caught up are all at the same offset, and cost no more than one.
 func (b *brokerFetcher) chooseLocked(name Partition, share int, now time.Time) {
 	f := b.fetcher

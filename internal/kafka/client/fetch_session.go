@@ -36,7 +36,7 @@ type fetchSession struct {
 	wanted    map[Partition]fetchPosition
 	known     map[Partition]*sessionPartition // what the broker has
 	changed   map[Partition]struct{}          // wanted and known can differ only in these
-	turn      int                             // see order
+	rotation  int                             // see order
 }
 
 // sessionPartition is a partition of which the broker knows.
@@ -103,12 +103,12 @@ func (s *fetchSession) request(urgent func(Partition) bool) *kmsg.FetchRequest {
 	return req
 }
 
-// order returns all partitions. The broker fills a response in this order, so each partition is first in its turn. In a session,
+// order returns all partitions. The broker fills a response in this order, so the first partition rotates. In a session,
 // the broker moves those that had records to the end by itself.
 func (s *fetchSession) order(urgent func(Partition) bool) []Partition {
 	names := slices.SortedFunc(maps.Keys(s.wanted), Partition.Compare)
-	s.turn++
-	k := s.turn % len(names)
+	s.rotation++
+	k := s.rotation % len(names)
 	names = slices.Concat(names[k:], names[:k])
 	k = max(0, slices.IndexFunc(names, urgent))
 	return slices.Concat(names[k:], names[:k])

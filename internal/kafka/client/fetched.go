@@ -55,8 +55,8 @@ func (f *Fetched) Decode(r *Records, limit int) error { return f.DecodeWithin(r,
 // DecodeWithin is [Fetched.Decode] for a reader that keeps its records for a while, and can afford only about room bytes for them.
 //
 // A batch of a few kilobytes can have many megabytes of records, and can only be decompressed from its beginning. If each of 100
-// tasks kept one until its next turn, the process would run out of memory. If they dropped it, they would decompress it again
-// for each turn, and a turn can be one record. So a batch that is too large is decompressed once, and compressed again in
+// tasks kept one until its next time slice, the process would run out of memory. If they dropped it, they would decompress it again
+// for each time slice, and a time slice can be one record. So a batch that is too large is decompressed once, and compressed again in
 // pieces that fit. Only a single record or a message of an old format can exceed the room.
 func (f *Fetched) DecodeWithin(r *Records, limit, room int) error {
 	room = max(room, limit, minRoom)

@@ -121,7 +121,7 @@ type Cursor struct {
 	// watcher has the cursor in its requests, and would have learned of a change since seen. It is nil otherwise.
 	watcher *brokerFetcher
 	removed bool      // closed or failed
-	asked   time.Time // when it last had its turn
+	asked   time.Time // when a request last included it
 	since   time.Time
 	tries   int
 	// batch is the size of the first batch in the last response that had one. passedOver is set if the last response had

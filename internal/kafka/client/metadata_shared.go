@@ -20,7 +20,7 @@ type sharedLookup struct {
 	callers int // guarded by sharedLookups.mu, like begun
 	begun   int // number of requests so far
 
-	turn   chan struct{} // has a value while a caller uses the fields below
+	lock   chan struct{} // has a value while a caller uses the fields below
 	number int           // of the request whose result this is
 	topics map[string]*Topic
 	err    error
@@ -31,7 +31,7 @@ func (s *sharedLookups) fresh(ctx context.Context, name string, request func() (
 	s.mu.Lock()
 	l := s.byName[name]
 	if l == nil {
-		if l = (&sharedLookup{turn: make(chan struct{}, 1)}); s.byName == nil {
+		if l = (&sharedLookup{lock: make(chan struct{}, 1)}); s.byName == nil {
 			s.byName = map[string]*sharedLookup{}
 		}
 		s.byName[name] = l
@@ -47,8 +47,8 @@ func (s *sharedLookups) fresh(ctx context.Context, name string, request func() (
 		}
 	}()
 	select {
-	case l.turn <- struct{}{}:
-		defer func() { <-l.turn }()
+	case l.lock <- struct{}{}:
+		defer func() { <-l.lock }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

@@ -97,8 +97,8 @@ func (t *Table) detachRanges() {
 	t.attached = nil
 }
 
-// turnPage reads the next rows.
-func (r *Range) turnPage() {
+// nextPage reads the next rows.
+func (r *Range) nextPage() {
 	t := r.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -123,7 +123,7 @@ func (r *Range) Close() {
 // Next returns the next row in the order of the keys, or false at the end.
 func (r *Range) Next() (Row, bool) {
 	if len(r.rows) == 0 && r.page > 0 {
-		r.turnPage()
+		r.nextPage()
 	}
 	if len(r.rows) == 0 {
 		return Row{}, false

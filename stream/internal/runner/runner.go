@@ -133,7 +133,7 @@ func (r *Runner) WakeUp() {
 	}
 }
 
-// do is post for something that should not wait for the end of a turn. wait returns when f has run or the worker has stopped.
+// do is post for something that should not wait for the end of a time slice. wait returns when f has run or the worker has stopped.
 func (r *Runner) do(f func()) (wait func()) {
 	done := make(chan struct{})
 	r.post(func() {
@@ -269,7 +269,7 @@ func (r *Runner) Close() { r.cluster.close(r.log) }
 
 // Busy returns the task whose operators the worker is running, or false.
 func (r *Runner) Busy() (plan.TaskID, bool) {
-	if t := r.worker.Turn(); t != nil {
+	if t := r.worker.CurrentTask(); t != nil {
 		return t.ID, true
 	}
 	return plan.TaskID{}, false

@@ -41,20 +41,20 @@ func (b *batchSize) stored(records int) {
 }
 
 // share is the memory of the decoded records of a writer. A few compressed kilobytes can have many megabytes of records, and a
-// sink has a writer for each partition. So a writer needs one of a few turns to decode, and keeps it while memory is short.
-// Each sink has its own turns, so that a slow target does not delay another.
+// sink has a writer for each partition. So a writer needs one of a few permits to decode, and keeps it while memory is short.
+// Each sink has its own permits, so that a slow target does not delay another.
 type share struct {
-	fetcher *client.Fetcher
-	turns   chan struct{}
-	hasTurn bool
-	bytes   int
+	fetcher   *client.Fetcher
+	permits   chan struct{}
+	hasPermit bool
+	bytes     int
 }
 
-func (s *share) awaitTurn(ctx context.Context) error {
-	if !s.hasTurn {
+func (s *share) awaitPermit(ctx context.Context) error {
+	if !s.hasPermit {
 		select {
-		case s.turns <- struct{}{}:
-			s.hasTurn = true
+		case s.permits <- struct{}{}:
+			s.hasPermit = true
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -62,18 +62,18 @@ func (s *share) awaitTurn(ctx context.Context) error {
 	return nil
 }
 
-// hold sets the memory in use, and ends the turn if the process can afford that memory.
+// hold sets the memory in use, and releases the permit if the process can afford that memory.
 func (s *share) hold(bytes int) {
 	s.fetcher.Hold(bytes - s.bytes)
-	if s.bytes = bytes; s.hasTurn && (bytes <= s.fetcher.Share() || !s.fetcher.Crowded()) {
-		s.hasTurn = false
-		<-s.turns
+	if s.bytes = bytes; s.hasPermit && (bytes <= s.fetcher.Share() || !s.fetcher.Crowded()) {
+		s.hasPermit = false
+		<-s.permits
 	}
 }
 
 // writeFetched writes the records of fetches. It combines them, so that a slow target gets larger batches.
 func (w *writer) writeFetched(ctx context.Context, fetched []*client.Fetched) error {
-	memory := share{fetcher: w.cfg.Fetcher, turns: w.turns}
+	memory := share{fetcher: w.cfg.Fetcher, permits: w.permits}
 	defer memory.hold(0)
 	var batch client.Records
 	defer batch.Reset()
@@ -81,7 +81,7 @@ func (w *writer) writeFetched(ctx context.Context, fetched []*client.Fetched) er
 	for i, f := range fetched {
 		defer f.Release()
 		for more := true; more; more = !f.Done() {
-			err := cmp.Or(f.Err, memory.awaitTurn(ctx))
+			err := cmp.Or(f.Err, memory.awaitPermit(ctx))
 			if err == nil {
 				err = f.Decode(&batch, limit)
 			}

@@ -70,7 +70,7 @@ func Open(cfg Config) (s *Sinks, err error) {
 			if sink.Target == nil {
 				continue
 			}
-			t := &sinkTopic{Sink: sink, sub: sub.ID, turns: make(chan struct{}, max(4, runtime.GOMAXPROCS(0)))}
+			t := &sinkTopic{Sink: sink, sub: sub.ID, permits: make(chan struct{}, max(4, runtime.GOMAXPROCS(0)))}
 			s.all = append(s.all, t)
 			if name := sink.Target.DeadLetter; name != "" {
 				if t.letters, err = cfg.Client.NewWriter(name, cfg.Codec); err != nil {
@@ -99,7 +99,7 @@ type sinkTopic struct {
 	plan.Sink
 	sub     int            // the sub-topology that writes the topic
 	letters *client.Writer // nil without a dead-letter topic
-	turns   chan struct{}  // has a value for each [share] that has a turn
+	permits chan struct{}  // has a value for each [share] that has a permit
 }
 
 // Start runs the sinks. Call stop after the last commit of the workers, while the process is still in the group.

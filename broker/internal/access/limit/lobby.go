@@ -23,7 +23,7 @@ const (
 //
 // The zero value is empty. It is safe for concurrent use.
 type Lobby struct {
-	turn sync.Mutex // see Conn.Handshake
+	cpu sync.Mutex // see Conn.Handshake
 
 	mu    sync.Mutex
 	conns []*Conn // oldest first

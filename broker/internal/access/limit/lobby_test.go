@@ -76,7 +76,7 @@ func TestHandshakesComputeOneAtATime(t *testing.T) {
 	var all, stalled sync.WaitGroup
 	near, silent := net.Pipe()
 	stalled.Go(func() { attempt(near) })
-	_, _ = silent.Write([]byte{22}) // its handshake has begun, and must not keep the turn
+	_, _ = silent.Write([]byte{22}) // its handshake has begun, and must not keep the CPU lock
 	for range flood {
 		near, far := net.Pipe()
 		all.Go(func() { _ = tls.Client(far, &tls.Config{ServerName: "node"}).Handshake() })

@@ -12,28 +12,28 @@ import (
 // Only one handshake of a lobby computes at a time, so a flood of them occupies at most one processor. A node waits for
 // at most one step of each other connection in the lobby.
 func (c *Conn) Handshake(config *tls.Config) (*tls.Conn, error) {
-	socket := &inTurn{Conn: c, turn: &c.lobby.turn}
+	socket := &yieldingConn{Conn: c, cpu: &c.lobby.cpu}
 	conn := tls.Server(socket, config)
-	c.lobby.turn.Lock()
-	defer c.lobby.turn.Unlock()
+	c.lobby.cpu.Lock()
+	defer c.lobby.cpu.Unlock()
 	err := conn.Handshake()
-	socket.turn = nil
+	socket.cpu = nil
 	return conn, err
 }
 
-// inTurn gives up the turn of a handshake while that waits for the network.
-type inTurn struct {
+// yieldingConn gives up the CPU lock while the handshake waits for the network.
+type yieldingConn struct {
 	net.Conn
-	turn *sync.Mutex // nil after the handshake
+	cpu *sync.Mutex // nil after the handshake
 }
 
-func (c *inTurn) Read(p []byte) (int, error)  { return c.outOfTurn(c.Conn.Read, p) }
-func (c *inTurn) Write(p []byte) (int, error) { return c.outOfTurn(c.Conn.Write, p) }
+func (c *yieldingConn) Read(p []byte) (int, error)  { return c.unlocked(c.Conn.Read, p) }
+func (c *yieldingConn) Write(p []byte) (int, error) { return c.unlocked(c.Conn.Write, p) }
 
-func (c *inTurn) outOfTurn(transfer func([]byte) (int, error), p []byte) (int, error) {
-	if c.turn != nil {
-		c.turn.Unlock()
-		defer c.turn.Lock()
+func (c *yieldingConn) unlocked(transfer func([]byte) (int, error), p []byte) (int, error) {
+	if c.cpu != nil {
+		c.cpu.Unlock()
+		defer c.cpu.Lock()
 	}
 	return transfer(p)
 }

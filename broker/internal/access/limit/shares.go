@@ -16,7 +16,7 @@ type Shares[K comparable] struct {
 }
 
 // Allows reports whether a client can take an amount of a budget of total. The amount counts as at most a quarter of the
-// total, so that nothing is too large to ever get its turn. One such amount can therefore exceed the budget.
+// total, so that nothing is too large to ever be served. One such amount can therefore exceed the budget.
 func (s *Shares[K]) Allows(client K, amount, total int) bool {
 	amount = min(amount, total/4)
 	return s.held[client]+amount <= total-s.used-amount

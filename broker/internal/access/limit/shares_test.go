@@ -21,7 +21,7 @@ func TestSharesLeaveRoomForLighterClients(t *testing.T) {
 	}
 	s.Add("first", -500)
 	if !s.Allows("large", 5000, 1000) || s.Used() != 350 || len(s.held) != 2 {
-		t.Errorf("more than the whole budget must get its turn when half of that is free: %+v", s)
+		t.Errorf("more than the whole budget must be served when half of that is free: %+v", s)
 	}
 }
 

@@ -32,7 +32,7 @@ const (
 // Gate limits the number, the duration and the CPU time of logins. It shares places and CPU time equally
 // between hosts, so that a flood from one host does not lock out the others. It is safe for concurrent use.
 type Gate struct {
-	turn   chan struct{} // held while waiting for CPU time
+	lock   chan struct{} // held while waiting for CPU time
 	vacant chan struct{} // wakes one call of Await when a place becomes free
 
 	mu     sync.Mutex
@@ -50,14 +50,14 @@ type gateLimits struct {
 }
 
 type host struct {
-	turn    chan struct{} // held while waiting for the turn of the gate
+	lock    chan struct{} // held while waiting for the gate's lock
 	tickets []*Ticket     // oldest first
 }
 
 // NewGate returns a gate for a number of concurrent logins. Together they use at most cores seconds of
 // CPU time per second.
 func NewGate(places int, timeout time.Duration, cores float64) *Gate {
-	g := &Gate{turn: make(chan struct{}, 1), vacant: make(chan struct{}), hosts: map[netip.Prefix]*host{}}
+	g := &Gate{lock: make(chan struct{}, 1), vacant: make(chan struct{}), hosts: map[netip.Prefix]*host{}}
 	g.SetLimits(places, timeout, cores)
 	return g
 }
@@ -107,7 +107,7 @@ func (g *Gate) Enter(ctx context.Context, client net.Addr) (*Ticket, error) {
 	}
 	h := g.hosts[network]
 	if h == nil {
-		h = &host{turn: make(chan struct{}, 1)}
+		h = &host{lock: make(chan struct{}, 1)}
 		g.hosts[network] = h
 	}
 	t := &Ticket{gate: g, limits: g.limits, network: network, host: h, entered: time.Now()}
@@ -179,14 +179,14 @@ func (g *Gate) Pending() int {
 func (t *Ticket) Work() error {
 	t.Pause()
 	defer t.dequeue(t.enqueue())
-	if err := t.take(t.host.turn); err != nil {
+	if err := t.take(t.host.lock); err != nil {
 		return err
 	}
-	defer func() { <-t.host.turn }()
-	if err := t.take(t.gate.turn); err != nil {
+	defer func() { <-t.host.lock }()
+	if err := t.take(t.gate.lock); err != nil {
 		return err
 	}
-	defer func() { <-t.gate.turn }()
+	defer func() { <-t.gate.lock }()
 	t.limits.workers <- struct{}{} // for at most longestWork
 	t.gate.mu.Lock()
 	wait := time.Until(t.gate.paid)
@@ -199,9 +199,9 @@ func (t *Ticket) Work() error {
 	return nil
 }
 
-func (t *Ticket) take(turn chan<- struct{}) error {
+func (t *Ticket) take(lock chan<- struct{}) error {
 	select {
-	case turn <- struct{}{}:
+	case lock <- struct{}{}:
 		return nil
 	case <-t.Context.Done():
 		return context.Cause(t.Context)

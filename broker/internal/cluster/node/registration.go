@@ -83,7 +83,7 @@ func (r *Registration) Current() bool {
 func (r *Registration) Run() {
 	var reported string
 	for first := true; !r.leaving.Load(); {
-		fenced, err := r.turn()
+		fenced, err := r.step()
 		switch {
 		case errors.Is(err, errNotStarted):
 			return
@@ -114,7 +114,7 @@ func (r *Registration) pause(fenced bool) bool {
 // errNotStarted means that the replicas did not start.
 var errNotStarted = errors.New("the replicas did not start")
 
-func (r *Registration) turn() (fenced bool, err error) {
+func (r *Registration) step() (fenced bool, err error) {
 	if r.Epoch() < 0 {
 		if err := r.register(); err != nil {
 			return true, err

@@ -49,7 +49,7 @@ func (u unpacker) with(limit int, line *sync.Mutex, use func(buffer []byte, limi
 	if err := u.withSmall(min(limit, smallBatch), line, use); limit <= smallBatch || !errors.Is(err, record.ErrTooLarge) {
 		return err
 	}
-	buffer := takeInTurn(u.large, line).Value()
+	buffer := takeFairly(u.large, line).Value()
 	defer func() { u.large <- weak.Make(buffer) }()
 	for size := min(limit, mediumBatch); ; size = limit {
 		if buffer == nil || cap(*buffer) < size+record.UnpackSlack {
@@ -63,16 +63,16 @@ func (u unpacker) with(limit int, line *sync.Mutex, use func(buffer []byte, limi
 }
 
 func (u unpacker) withSmall(limit int, line *sync.Mutex, use func(buffer []byte, limit int) error) error {
-	takeInTurn(u.small, line)
+	takeFairly(u.small, line)
 	defer func() { u.small <- struct{}{} }()
 	buffer := smallBuffers.Get().(*[]byte)
 	defer smallBuffers.Put(buffer)
 	return use(*buffer, limit)
 }
 
-// takeInTurn takes a buffer. If none is free, only the first request of each client waits at the channel, so the clients
-// take turns. A client with a thousand connections then delays another one by one batch, not by a thousand.
-func takeInTurn[T any](free chan T, line *sync.Mutex) T {
+// takeFairly takes a buffer. If none is free, only the first request of each client waits at the channel, so the clients
+// are served round-robin. A client with a thousand connections then delays another one by one batch, not by a thousand.
+func takeFairly[T any](free chan T, line *sync.Mutex) T {
 	select {
 	case buffer := <-free:
 		return buffer

@@ -147,7 +147,7 @@ func (b *budget) remove(h *hold) {
 	}
 }
 
-// wake serves waiting requests. Shares go to the oldest, so that each gets its turn. Loans go to the newest: otherwise a
+// wake serves waiting requests. Shares go to the oldest, so that each is served. Loans go to the newest: otherwise a
 // request would wait until hundreds of slow ones before it have each had their loan.
 func (b *budget) wake() {
 	serve := func(take func(*hold) bool) {

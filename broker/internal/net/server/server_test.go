@@ -101,7 +101,7 @@ func TestRequestsTakeEffectInOrder(t *testing.T) {
 }
 
 // TestClientThatLeavesIsNoticed says that a connection ends with its client, although a request
-// waits and others wait for their turn.
+// waits and others wait behind it.
 func TestClientThatLeavesIsNoticed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, ln := newParked(), newPipes()
@@ -457,7 +457,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 	three.expectClosed()
 	two.Close()
 	for s.Connections() > 1 {
-		one.Write(metadataFrame(9)) // gives the server its turn
+		one.Write(metadataFrame(9)) // lets the server run
 		one.expect(9)
 	}
 	four := dial(t, ln)

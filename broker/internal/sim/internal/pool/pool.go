@@ -62,7 +62,7 @@ func (p *Pool) Run(workers int, series iter.Seq[[]Job]) iter.Seq[[]Result] {
 	return func(yield func([]Result) bool) {
 		if workers == 0 {
 			for jobs := range series {
-				if !yield(inTurn(jobs, func(j Job) (sim.Result, error) { return p.run(j, func() {}), nil })) {
+				if !yield(runSeries(jobs, func(j Job) (sim.Result, error) { return p.run(j, func() {}), nil })) {
 					return
 				}
 			}
@@ -88,8 +88,8 @@ func (p *Pool) Run(workers int, series iter.Seq[[]Job]) iter.Seq[[]Result] {
 	}
 }
 
-// inTurn runs the jobs of a series.
-func inTurn(jobs []Job, run func(Job) (sim.Result, error)) []Result {
+// runSeries runs the jobs of a series.
+func runSeries(jobs []Job, run func(Job) (sim.Result, error)) []Result {
 	var results []Result
 	for _, j := range jobs {
 		r := Result{Job: j}
@@ -120,7 +120,7 @@ func (q *queue) work(w *worker) {
 		if !ok {
 			return
 		}
-		q.put(n, inTurn(jobs, w.run))
+		q.put(n, runSeries(jobs, w.run))
 	}
 }
 
