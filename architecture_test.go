@@ -194,8 +194,13 @@ func TestLibrariesStayInTheirPackage(t *testing.T) {
 }
 
 func TestPurePackagesOnlyDecide(t *testing.T) {
+	for _, name := range pureFiles {
+		if _, err := os.Stat(name); err != nil {
+			t.Errorf("layers_test.go: update pureFiles: %v", err)
+		}
+	}
 	for _, f := range sourceFiles(t) {
-		if place, _ := placementOf(f.pkg); !place.pure {
+		if place, _ := placementOf(f.pkg); !place.pure && !slices.Contains(pureFiles, f.name) {
 			continue
 		}
 		for _, p := range imports(f) {

@@ -26,7 +26,6 @@ var layers = []layer{
 		{"internal/kafka/scram", pure},
 		{"internal/metric", pure},
 		{"internal/mutant", impure},
-		{"internal/security/caller", impure},
 		{"internal/security/certs", impure},
 		{"internal/security/httpguard", impure},
 		{"internal/security/printable", pure},
@@ -38,9 +37,7 @@ var layers = []layer{
 		{"internal/testenv/slow", impure},
 		{"internal/testenv/thirdparty", impure},
 		{"internal/tool/backup", impure},
-		{"internal/tool/console/layered", pure},
 		{"state", pure},
-		{"stream/internal/liveness", impure},
 		{"stream/internal/pause", impure},
 		{"stream/internal/testhook", impure},
 		{"stream/report", pure},
@@ -88,7 +85,6 @@ var layers = []layer{
 		{"internal/kafka/schemas", impure},
 		{"internal/state/changelog", pure},
 		{"internal/testenv/storetest", impure},
-		{"internal/tool/console/decode", pure},
 		{"internal/tool/dump", impure},
 		{"state/badger", impure},
 		{"state/memory", pure},
@@ -107,7 +103,6 @@ var layers = []layer{
 		{"internal/engine/plantopic", impure},
 		{"internal/engine/status", impure},
 		{"internal/engine/task", pure},
-		{"internal/tool/console/filter", pure},
 		{"state/statetest", impure},
 		{"topology/internal/pass", pure},
 		{"topology/internal/run", pure},
@@ -159,7 +154,6 @@ var layers = []layer{
 		{"broker", impure},
 		{"internal/engine/schedule", impure},
 		{"internal/testenv/model", impure},
-		{"stream/internal/global", impure},
 		{"stream/internal/standby", impure},
 		{"stream/internal/topics", impure},
 		{"topology/debezium", impure},
@@ -215,6 +209,15 @@ var layers = []layer{
 		{"stream/internal/longevity", impure},
 		{"stream/internal/tally", impure},
 	}},
+}
+
+// pureFiles must follow the rules for pure packages, although the rest of their package doesn't.
+var pureFiles = []string{
+	"internal/tool/console/decode.go",
+	"internal/tool/console/decode_formats.go",
+	"internal/tool/console/filter.go",
+	"internal/tool/console/filter_record.go",
+	"internal/tool/console/layout.go",
 }
 
 type layer struct {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/access/login"
-	"github.com/leatlog/leat/internal/security/caller"
+	"github.com/leatlog/leat/internal/security/httpguard"
 )
 
 // loginRecheck is the time after which an open request, such as a live page, ends if its login is no longer valid.
@@ -17,7 +17,7 @@ const loginRecheck = time.Minute
 // serveAdminHandler passes a request to Config.AdminHandler, together with a way to act as its caller.
 func (b *Broker) serveAdminHandler(w http.ResponseWriter, r *http.Request) {
 	who := callerOf(r)
-	c := caller.Caller{Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
+	c := httpguard.Caller{Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
 		return b.dialBrokerAs(ctx, who, address)
 	}}
 	ctx, cancel := context.WithCancel(r.Context())
@@ -30,7 +30,7 @@ func (b *Broker) serveAdminHandler(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "clients of this broker must log in, but the admin port has no login: change admin.security.protocol, or use `leat console`", http.StatusForbidden)
 		return
 	}
-	b.cfg.AdminHandler.ServeHTTP(w, r.WithContext(caller.NewContext(ctx, c)))
+	b.cfg.AdminHandler.ServeHTTP(w, r.WithContext(httpguard.WithCaller(ctx, c)))
 }
 
 func recheckLogin(r *http.Request, end func()) {
@@ -50,7 +50,7 @@ func recheckLogin(r *http.Request, end func()) {
 // dialBrokerAs is dialAs for any broker, by its advertised address. It reaches the others through their inter-node listeners,
 // because it cannot repeat a login with a certificate, and should not keep a password.
 func (b *Broker) dialBrokerAs(ctx context.Context, who adminCaller, address string) (net.Conn, error) {
-	if address == caller.Bootstrap || address == b.Addr() || b.peers == nil {
+	if address == httpguard.CallerBootstrap || address == b.Addr() || b.peers == nil {
 		return b.dialAs(ctx, who)
 	}
 	for _, other := range b.node.Log.Published().Brokers() {

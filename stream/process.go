@@ -17,7 +17,6 @@ import (
 	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/budget"
-	"github.com/leatlog/leat/stream/internal/global"
 	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/keys"
 	"github.com/leatlog/leat/stream/internal/member"
@@ -190,7 +189,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	engine := a.workerConfig(p)
 	damages, stopWatching := p.topics.WatchDamages()
 	p.atEnd(stopWatching)
-	globals, err := global.Open(ctx, global.Config{
+	globals, err := openGlobalTables(ctx, globalConfig{
 		Topics: a.plan.Globals, Declared: a.plan.Declared, Recoder: a.plan.Recoder, Backend: p.memory, Client: p.client,
 		Fetcher: p.client.NewFetcher(committed), Monitor: m, Damages: damages,
 	})

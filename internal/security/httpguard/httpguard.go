@@ -1,4 +1,5 @@
 // Package httpguard keeps the pages of other web sites from using an HTTP server through the browser of their visitor.
+// It also carries the authenticated [Caller] of a request from the broker to the console.
 package httpguard
 
 import (

@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/redrive"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/tool/console/decode"
 )
 
 const (
@@ -85,9 +84,9 @@ func lettersPage(ctx context.Context, r *request) (any, error) {
 	}
 	d := lettersData{appHead: a.appHead, Topics: []letterTopic{}}
 	d.Done, _ = strconv.ParseUint(r.FormValue("done"), 10, 63) // usually there is none
-	var formats map[string]decode.Formats
+	var formats map[string]recordFormats
 	if a.plan != nil {
-		formats = decode.FormatsOf(a.plan)
+		formats = declaredFormats(a.plan)
 	}
 	for _, topic := range a.graph.DeadLetters {
 		t := letterTopic{Topic: topic, Groups: []letterGroup{}, schemas: r.console.schemas(), causes: map[causeKey][]letterGroup{}}
@@ -104,7 +103,7 @@ func lettersPage(ctx context.Context, r *request) (any, error) {
 	return d, nil
 }
 
-func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool, formats map[string]decode.Formats) error {
+func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool, formats map[string]recordFormats) error {
 	if t.More = t.Waiting == countedDeadLetters; t.More {
 		return errEnoughDeadLetters
 	}
@@ -132,7 +131,7 @@ func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool,
 	}
 	format := formats[string(about[plan.HeaderTopic])]
 	if about[plan.HeaderInput] != nil {
-		format = decode.Formats{Key: string(about[plan.HeaderKeyFormat]), Value: string(about[plan.HeaderValueFormat])}
+		format = recordFormats{Key: string(about[plan.HeaderKeyFormat]), Value: string(about[plan.HeaderValueFormat])}
 	}
 	one.Example = t.schemas.newRecordRow(client.Partition{Topic: t.Topic, Partition: partition}, letter, format, cellBytes)
 	if groups = append(groups, one); len(groups) > maxVariants {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/status"
-	"github.com/leatlog/leat/internal/tool/console/layered"
 )
 
 // The heights of the parts of a box in pixels. The template "graph" draws them.
@@ -16,7 +15,7 @@ const boxHeight, stripHeight = 52, 28
 
 // drawing is the picture of a topology.
 type drawing struct {
-	*layered.Layout
+	*Layout
 	Boxes  []box
 	Arrows []arrow
 	// Folded is the number of operators that are a part of an arrow or of an entity.
@@ -26,7 +25,7 @@ type drawing struct {
 // box is an operator. Strips below its name show its drops and its store.
 type box struct {
 	operatorRow
-	layered.Point
+	Point
 	Height, StoreY int
 	Title          string
 	Stored         *storeRow
@@ -36,7 +35,7 @@ type box struct {
 
 type arrow struct {
 	status.Edge
-	layered.Route
+	Route
 	// Rate and Link are "" for a lookup.
 	Rate, Link string
 	// steps are the kinds of the operators that are folded into it.
@@ -118,16 +117,16 @@ func (d topologyData) Drawing() *drawing {
 	}
 	out.Folded = len(d.Operators) - len(operators)
 	var heights []int
-	var edges []layered.Edge
+	var edges []layoutEdge
 	index := map[string]int{}
 	for i, o := range operators {
 		b := d.boxOf(o)
 		out.Boxes, heights, index[o.Name] = append(out.Boxes, b), append(heights, b.Height), i
 	}
 	for _, a := range out.Arrows {
-		edges = append(edges, layered.Edge{From: index[a.From], To: index[a.To], LabelWidth: a.Width()})
+		edges = append(edges, layoutEdge{From: index[a.From], To: index[a.To], LabelWidth: a.Width()})
 	}
-	if out.Layout = layered.New(heights, edges); out.Layout == nil {
+	if out.Layout = newLayout(heights, edges); out.Layout == nil {
 		return nil
 	}
 	for i := range out.Boxes {

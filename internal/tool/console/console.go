@@ -21,7 +21,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/security/caller"
 	"github.com/leatlog/leat/internal/security/httpguard"
 )
 
@@ -58,8 +57,8 @@ func Anonymous(cluster client.Config) func(*http.Request) Visitor {
 
 // AdminCaller is the [Config.Visitor] of a console that is the AdminHandler of a broker.
 func AdminCaller(r *http.Request) Visitor {
-	c := caller.Of(r.Context())
-	return Visitor{User: c.Principal, Cluster: client.Config{Bootstrap: []string{caller.Bootstrap}, Dialer: c.Dial}}
+	c := httpguard.CallerOf(r.Context())
+	return Visitor{User: c.Principal, Cluster: client.Config{Bootstrap: []string{httpguard.CallerBootstrap}, Dialer: c.Dial}}
 }
 
 // Console is an [http.Handler]. Its server must check Host and Origin, as [Console.Serve] does. Before the first

@@ -11,7 +11,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/tool/console/decode"
 )
 
 // manifests caches what the manifests of apps say about topics.
@@ -23,7 +22,7 @@ type manifests struct {
 
 // declarations has the formats of topics, and the apps that own internal topics. Its maps do not change.
 type declarations struct {
-	formats map[string]decode.Formats
+	formats map[string]recordFormats
 	owners  map[string]string
 }
 
@@ -33,10 +32,10 @@ type planVersion struct {
 }
 
 // formatsOf returns the formats that apps declare for a topic. They are only hints, so it ignores errors.
-func (s *session) formatsOf(topic string) decode.Formats {
+func (s *session) formatsOf(topic string) recordFormats {
 	now, err := s.snapshot()
 	if err != nil {
-		return decode.Formats{}
+		return recordFormats{}
 	}
 	return s.declared(now).formats[topic]
 }
@@ -55,10 +54,10 @@ func (s *session) declared(now *snapshot) declarations {
 	if !maps.Equal(plans, f.plans) {
 		ctx, cancel := context.WithTimeout(s.ctx, s.console.partTimeout)
 		defer cancel()
-		f.plans, f.declarations = plans, declarations{map[string]decode.Formats{}, map[string]string{}}
+		f.plans, f.declarations = plans, declarations{map[string]recordFormats{}, map[string]string{}}
 		for _, app := range slices.Sorted(maps.Keys(plans)) {
 			if m, _ := plantopic.ReadManifest(ctx, s.client, app); m != nil {
-				maps.Copy(f.formats, decode.FormatsOf(m))
+				maps.Copy(f.formats, declaredFormats(m))
 				for _, topic := range ownTopics(app, m) {
 					f.owners[topic] = app
 				}

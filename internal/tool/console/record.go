@@ -10,7 +10,6 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/tool/console/decode"
 	"github.com/leatlog/leat/internal/tool/dump"
 )
 
@@ -26,13 +25,13 @@ type recordRow struct {
 	Partition   int32        `json:"partition"`
 	Offset      int64        `json:"offset"`
 	Timestamp   int64        `json:"timestamp"`
-	Key         decode.Value `json:"key"`
-	Value       decode.Value `json:"value"`
+	Key         decodedValue `json:"key"`
+	Value       decodedValue `json:"value"`
 	HeaderCount int          `json:"header_count"`
 	Link        string       `json:"link"`
 }
 
-func (s schemas) newRecordRow(p client.Partition, r *record.Record, formats decode.Formats, limit int) recordRow {
+func (s schemas) newRecordRow(p client.Partition, r *record.Record, formats recordFormats, limit int) recordRow {
 	plain := s.plain(p.Topic, r, formats)
 	key := shown(plain.formats.Key, plain.Key, len(r.Key), plain.keyErr, limit)
 	value := shown(plain.formats.Value, plain.Value, len(r.Value), plain.valueErr, limit)
@@ -51,9 +50,9 @@ func readable(topic string, r *record.Record) *record.Record {
 	return &decoded
 }
 
-func (r *request) chosenFormats(topic string) decode.Formats {
+func (r *request) chosenFormats(topic string) recordFormats {
 	declared := r.formatsOf(topic)
-	return decode.Formats{Key: cmp.Or(r.FormValue("key_format"), declared.Key), Value: cmp.Or(r.FormValue("value_format"), declared.Value)}
+	return recordFormats{Key: cmp.Or(r.FormValue("key_format"), declared.Key), Value: cmp.Or(r.FormValue("value_format"), declared.Value)}
 }
 
 type recordData struct {
@@ -66,7 +65,7 @@ type recordData struct {
 
 type headerRow struct {
 	Name  string       `json:"name"`
-	Value decode.Value `json:"value"`
+	Value decodedValue `json:"value"`
 }
 
 // recordAt returns the range of one record.
@@ -106,7 +105,7 @@ func recordPage(ctx context.Context, r *request) (any, error) {
 	fill := func(found *record.Record) {
 		d.recordRow = r.console.schemas().newRecordRow(client.Partition{Topic: t.Name, Partition: at.Partition}, found, formats, pageBytes)
 		for _, h := range found.Headers[:min(len(found.Headers), maxHeaders)] {
-			d.Headers = append(d.Headers, headerRow{h.Key[:min(len(h.Key), headerBytes)], decode.Bytes("", h.Value, headerBytes)})
+			d.Headers = append(d.Headers, headerRow{h.Key[:min(len(h.Key), headerBytes)], decodeBytes("", h.Value, headerBytes)})
 		}
 	}
 	if err = r.withRecord(ctx, at, fill); err != nil && statusOf(err) == http.StatusNotFound {

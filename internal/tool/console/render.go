@@ -8,8 +8,6 @@ import (
 	"net/url"
 	"strings"
 	"sync"
-
-	"github.com/leatlog/leat/internal/tool/console/decode"
 )
 
 //go:embed templates static
@@ -80,7 +78,7 @@ func (c *Console) render(r *http.Request, name, part string, data any) (string, 
 	user := c.cfg.Visitor(r).User
 	var html strings.Builder
 	err = t.ExecuteTemplate(&html, part, view{data, name, strings.TrimPrefix(r.URL.EscapedPath(), "/events"), r.URL.Query(), user, c.token(user), c.sections()})
-	return decode.Visible(html.String()), err
+	return makeVisible(html.String()), err
 }
 
 // respond writes data as JSON or as a page. After an error it has written nothing.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/tool/console/decode"
 )
 
 // mayHaveSchema matches the formats of data that can begin with a schema id: unknown ones, and those of packages schema and debezium.
@@ -23,14 +22,14 @@ func (c *Console) schemas() schemas { return schemas(c.cfg.Schemas.Decode) }
 // plainRecord is a record whose key and value need no schema any more.
 type plainRecord struct {
 	*record.Record
-	formats decode.Formats
+	formats recordFormats
 	// keyErr and valueErr say why a part that has a schema id is unchanged.
 	keyErr, valueErr error
 }
 
 // plain replaces the key and the value of a record by JSON if they have schema ids, and if the console knows a registry. It does
 // not change r.
-func (s schemas) plain(topic string, r *record.Record, formats decode.Formats) plainRecord {
+func (s schemas) plain(topic string, r *record.Record, formats recordFormats) plainRecord {
 	p := plainRecord{Record: readable(topic, r), formats: formats}
 	if s == nil || strings.HasPrefix(topic, "__") {
 		return p
@@ -71,8 +70,8 @@ func (s schemas) decodePart(data []byte, part *[]byte, format *string) error {
 }
 
 // shown returns a key or value for a page. size is that of its bytes in the topic.
-func shown(format string, data []byte, size int, err error, limit int) decode.Value {
-	v := decode.Bytes(format, data, limit)
+func shown(format string, data []byte, size int, err error, limit int) decodedValue {
+	v := decodeBytes(format, data, limit)
 	if v.Size = size; err != nil {
 		v.Note = fmt.Sprintf("not decoded: %.300s", err)
 	}

@@ -14,8 +14,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/tool/console/decode"
-	"github.com/leatlog/leat/internal/tool/console/filter"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -23,9 +21,9 @@ import (
 type selection struct {
 	session  *session
 	topic    *client.Topic
-	formats  decode.Formats
+	formats  recordFormats
 	key      string
-	filter   filter.Filter
+	filter   recordFilter
 	searches bool    // there is a key or a filter
 	forward  bool    // oldest first
 	lanes    []*lane // ordered by partition
@@ -39,7 +37,7 @@ func (r *request) selection(ctx context.Context, t *client.Topic) (_ *selection,
 	if order := r.FormValue("order"); !slices.Contains([]string{"", "newest", "oldest", "live"}, order) {
 		return nil, invalid("invalid order %q: use newest, oldest or live", order)
 	}
-	if s.filter, err = filter.Parse(r.FormValue("filter")); err != nil {
+	if s.filter, err = parseFilter(r.FormValue("filter")); err != nil {
 		return nil, invalid("%v", err)
 	}
 	s.searches = s.key != "" || r.FormValue("filter") != ""
@@ -171,7 +169,7 @@ func (s *selection) skip(reason string) {
 // read calls each with the selected records of one fetch until it returns false. It returns the next offset. seen gets the
 // records that are not selected, too.
 func (s *selection) read(ctx context.Context, partition int32, from, to int64, seen func(*record.Record), each func(*record.Record) bool) (int64, error) {
-	var candidate filter.Record
+	var candidate filterInput
 	canceled := func() bool { return ctx.Err() != nil }
 	var unavailable error
 	next, err := s.session.peek(ctx, client.Peek{Topic: s.topic, Partition: partition, From: from, To: to}, func(r *record.Record) bool {
@@ -183,7 +181,7 @@ func (s *selection) read(ctx context.Context, partition int32, from, to int64, s
 		if unavailable = plain.unavailable(); unavailable != nil {
 			return false
 		}
-		candidate = filter.Record{Record: plain.Record, Partition: partition, Formats: plain.formats, Canceled: canceled}
+		candidate = filterInput{Record: plain.Record, Partition: partition, Formats: plain.formats, Canceled: canceled}
 		selected := (s.key == "" || candidate.HasKey(s.key)) && s.filter(&candidate)
 		return !canceled() && (!selected || each(r))
 	})

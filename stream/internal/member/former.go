@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 
 	"github.com/leatlog/leat/internal/engine/assign"
-	"github.com/leatlog/leat/stream/internal/liveness"
 )
 
 // memberFile is the file in the state directory that describes the group membership of the process to its next start.
@@ -56,7 +55,7 @@ func (m *Member) removeFormer(ctx context.Context, path string) error {
 	}
 	soon, cancel := context.WithTimeout(ctx, m.cfg.FormerTimeout)
 	defer cancel()
-	if former.Liveness.Address != "" && liveness.Endpoint(former.Liveness).Answers(soon) {
+	if former.Liveness.Address != "" && livenessEndpoint(former.Liveness).Answers(soon) {
 		return nil
 	}
 	if m.removeMember(ctx, former, "restarted") {

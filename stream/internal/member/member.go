@@ -19,7 +19,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/liveness"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/runner"
 	"github.com/leatlog/leat/stream/internal/standby"
@@ -64,7 +63,7 @@ type Parts struct {
 type Member struct {
 	Group *client.Group
 	// Liveness is the port at which other processes watch this one, or nil.
-	Liveness *liveness.Listener
+	Liveness *LivenessListener
 
 	cfg       Config
 	parts     Parts

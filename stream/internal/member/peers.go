@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
-	"github.com/leatlog/leat/stream/internal/liveness"
 )
 
 // LivenessOff is the value of Config.LivenessListen that opens no port.
@@ -27,7 +26,7 @@ func (m *Member) listenForPeers() error {
 		m.log.Debug().Msg("no liveness port, because the connections to brokers do not use TCP")
 		return nil
 	}
-	l, err := liveness.Listen(net.JoinHostPort(host, port))
+	l, err := newLivenessListener(net.JoinHostPort(host, port))
 	switch {
 	case err == nil:
 		m.Liveness = l
@@ -75,7 +74,7 @@ func (m *Member) watchPeers(members []assign.Peer) {
 func (m *Member) watch(ctx context.Context, peer assign.Peer) bool {
 	log := m.log.With().Str("process", peer.Process).Str("address", peer.Liveness.Address).Logger()
 	reached, warned := false, false
-	ended := liveness.Endpoint(peer.Liveness).Watch(ctx, func(err error) {
+	ended := livenessEndpoint(peer.Liveness).Watch(ctx, func(err error) {
 		switch {
 		case err == nil:
 			reached = true

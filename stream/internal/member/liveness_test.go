@@ -1,4 +1,4 @@
-package liveness
+package member
 
 import (
 	"context"
@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-func listen(t *testing.T) *Listener {
+func listen(t *testing.T) *LivenessListener {
 	t.Helper()
-	l, err := Listen("127.0.0.1:0")
+	l, err := newLivenessListener("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func TestBrokenConnectionProvesNothing(t *testing.T) {
 			}
 		}
 	}()
-	if (Endpoint{Address: l.Addr().String(), Token: "token"}).Watch(ctx, func(error) {}) {
+	if (livenessEndpoint{Address: l.Addr().String(), Token: "token"}).Watch(ctx, func(error) {}) {
 		t.Error("the listener counts as ended")
 	}
 }

@@ -1,5 +1,4 @@
-// Package global keeps the global tables of an app up to date. Every process reads all of their partitions, without the group.
-package global
+package stream
 
 import (
 	"context"
@@ -19,8 +18,10 @@ import (
 	"github.com/leatlog/leat/stream/internal/outage"
 )
 
-// Config configures [Tables].
-type Config struct {
+// This file keeps the global tables of an app up to date. Every process reads all of their partitions, without the group.
+
+// globalConfig configures [globalTables].
+type globalConfig struct {
 	// Topics are the topics of the tables, and Backend keeps their rows.
 	Topics  []string
 	Backend state.Backend
@@ -35,12 +36,12 @@ type Config struct {
 	Damages intake.Judge
 }
 
-// Tables contains the global tables of an app.
-type Tables struct {
-	cfg    Config
+// globalTables contains the global tables of an app.
+type globalTables struct {
+	cfg    globalConfig
 	tables map[string]*task.Global // by topic
 	intake *intake.Intake
-	feeds  map[client.Partition]*feed
+	feeds  map[client.Partition]*globalFeed
 	sizes  map[string]int // numbers of partitions at the last call of TopicsChecked
 	grown  chan struct{}  // signals that topics may have new partitions
 	tick   *time.Ticker
@@ -48,19 +49,19 @@ type Tables struct {
 	done   sync.WaitGroup
 }
 
-// feed is a partition of a table. next is the offset after the applied records, and target the end of the partition when
+// globalFeed is a partition of a table. next is the offset after the applied records, and target the end of the partition when
 // the reading began.
-type feed struct {
+type globalFeed struct {
 	*intake.Feed
 	next, target int64
 }
 
-// Open reads the topics to their ends. Then it starts a goroutine that follows them.
-func Open(ctx context.Context, cfg Config) (*Tables, error) {
+// openGlobalTables reads the topics to their ends. Then it starts a goroutine that follows them.
+func openGlobalTables(ctx context.Context, cfg globalConfig) (*globalTables, error) {
 	follow, stop := context.WithCancel(context.Background())
-	g := &Tables{
+	g := &globalTables{
 		cfg: cfg, tables: make(map[string]*task.Global), intake: intake.New(cfg.Fetcher, cfg.Damages),
-		feeds: make(map[client.Partition]*feed), sizes: make(map[string]int), grown: make(chan struct{}, 1), stop: stop,
+		feeds: make(map[client.Partition]*globalFeed), sizes: make(map[string]int), grown: make(chan struct{}, 1), stop: stop,
 		tick: time.NewTicker(time.Second),
 	}
 	if len(cfg.Topics) == 0 {
@@ -81,7 +82,7 @@ func Open(ctx context.Context, cfg Config) (*Tables, error) {
 }
 
 // restore reads the topics up to their present ends.
-func (g *Tables) restore(ctx context.Context) error {
+func (g *globalTables) restore(ctx context.Context) error {
 	begin := time.Now()
 	for _, name := range g.cfg.Topics {
 		table, err := task.NewGlobal(ctx, g.cfg.Backend, name)
@@ -108,7 +109,7 @@ func (g *Tables) restore(ctx context.Context) error {
 }
 
 // read starts to read the partitions of a topic that are not read yet.
-func (g *Tables) read(ctx context.Context, name string) error {
+func (g *globalTables) read(ctx context.Context, name string) error {
 	topics, err := g.cfg.Client.NeededTopics(ctx, name)
 	if err != nil {
 		return err
@@ -127,14 +128,14 @@ func (g *Tables) read(ctx context.Context, name string) error {
 		return err
 	}
 	for _, p := range partitions {
-		g.feeds[p] = &feed{g.intake.Add(p, t.ID, begins[p], client.ResetEarliest), begins[p], ends[p]}
+		g.feeds[p] = &globalFeed{g.intake.Add(p, t.ID, begins[p], client.ResetEarliest), begins[p], ends[p]}
 	}
 	return nil
 }
 
 // readAgain replaces the table of a topic that was deleted and created again, because the new topic lacks the old records. Lookups
 // use the old table until the new one is complete.
-func (g *Tables) readAgain(ctx context.Context, name string, cause error) error {
+func (g *globalTables) readAgain(ctx context.Context, name string, cause error) error {
 	g.cfg.Monitor.Reset(name, fmt.Errorf("global table of topic %q: %w: reading the new topic", name, cause))
 	for p, f := range g.feeds {
 		if p.Topic == name {
@@ -147,7 +148,7 @@ func (g *Tables) readAgain(ctx context.Context, name string, cause error) error 
 }
 
 // incomplete reports whether a table lacks records that its topic had when the reading began.
-func (g *Tables) incomplete(name string) bool {
+func (g *globalTables) incomplete(name string) bool {
 	for p, f := range g.feeds {
 		if p.Topic == name && f.next < f.target {
 			return true
@@ -157,7 +158,7 @@ func (g *Tables) incomplete(name string) bool {
 }
 
 // await waits for fetched records.
-func (g *Tables) await(ctx context.Context) error {
+func (g *globalTables) await(ctx context.Context) error {
 	g.reportProgress()
 	select {
 	case <-g.intake.Ready():
@@ -178,7 +179,7 @@ func (g *Tables) await(ctx context.Context) error {
 }
 
 // reportProgress tells the monitor how far the tables are.
-func (g *Tables) reportProgress() {
+func (g *globalTables) reportProgress() {
 	for _, name := range g.cfg.Topics {
 		var partitions []symptom.Partition
 		for p := (client.Partition{Topic: name}); g.feeds[p] != nil; p.Partition++ {
@@ -192,7 +193,7 @@ func (g *Tables) reportProgress() {
 }
 
 // apply applies fetched records.
-func (g *Tables) apply(ctx context.Context) error {
+func (g *globalTables) apply(ctx context.Context) error {
 	g.intake.Take()
 	for _, name := range g.cfg.Topics {
 		err := g.applyTopic(ctx, name)
@@ -210,7 +211,7 @@ func (g *Tables) apply(ctx context.Context) error {
 	return nil
 }
 
-func (g *Tables) applyTopic(ctx context.Context, name string) error {
+func (g *globalTables) applyTopic(ctx context.Context, name string) error {
 	for p, f := range g.feeds {
 		for p.Topic == name {
 			chunk, err := f.Next()
@@ -233,7 +234,7 @@ func (g *Tables) applyTopic(ctx context.Context, name string) error {
 }
 
 // recode prepares the records of a topic with schemas. It leaves out those with an invalid key, which no lookup could find.
-func (g *Tables) recode(ctx context.Context, topic string, records []plan.Record) error {
+func (g *globalTables) recode(ctx context.Context, topic string, records []plan.Record) error {
 	m := g.cfg.Monitor
 	return outage.Recode(ctx, g.cfg.Recoder(topic), records, func(err error) {
 		m.Warn(topic, fmt.Errorf("the global table waits: %w", err))
@@ -242,7 +243,7 @@ func (g *Tables) recode(ctx context.Context, topic string, records []plan.Record
 }
 
 // TopicsChecked makes the tables follow new partitions. Call it regularly with the present topics, from one goroutine at a time.
-func (g *Tables) TopicsChecked(topics map[string]*client.Topic) {
+func (g *globalTables) TopicsChecked(topics map[string]*client.Topic) {
 	for _, name := range g.cfg.Topics {
 		t, there := topics[name]
 		if !there || len(t.Partitions) == g.sizes[name] {
@@ -257,7 +258,7 @@ func (g *Tables) TopicsChecked(topics map[string]*client.Topic) {
 }
 
 // Readers returns the tables for lookups of tasks.
-func (g *Tables) Readers() map[string]state.Reader {
+func (g *globalTables) Readers() map[string]state.Reader {
 	out := make(map[string]state.Reader, len(g.tables))
 	for name, table := range g.tables {
 		out[name] = table.Reader()
@@ -266,7 +267,7 @@ func (g *Tables) Readers() map[string]state.Reader {
 }
 
 // Close ends the goroutine and closes the tables. The tasks have ended.
-func (g *Tables) Close() error {
+func (g *globalTables) Close() error {
 	g.stop()
 	g.tick.Stop()
 	g.done.Wait()

@@ -1,4 +1,4 @@
-package filter
+package console
 
 import (
 	"runtime"
@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-func sample() *Record {
-	return &Record{Partition: 2, Record: &record.Record{Offset: 40, Timestamp: 1700000000000, Key: []byte{0, 0, 0, 7},
+func sampleFilterInput() *filterInput {
+	return &filterInput{Partition: 2, Record: &record.Record{Offset: 40, Timestamp: 1700000000000, Key: []byte{0, 0, 0, 7},
 		Value:   []byte(`{"id":9007199254740993,"total":99.5,"note":null,"paid":true,"items":[{"sku":"A-1"},{"sku":"B \u00e9"}]}`),
 		Headers: []record.Header{{Key: "leat.app", Value: []byte("shop")}}}}
 }
@@ -23,43 +23,43 @@ func TestFilter(t *testing.T) {
 			`value.items[2] != null`, `value.note == "null"`, `value == null`, `header.app == shop`, `(offset == 40 or offset == 1) and partition == 0`, `timestamp > 2024-01-01`},
 	} {
 		for _, expression := range expressions {
-			if f, err := Parse(expression); err != nil || f(sample()) != want {
+			if f, err := parseFilter(expression); err != nil || f(sampleFilterInput()) != want {
 				t.Errorf("%s is not %v: %v", expression, want, err)
 			}
 		}
 	}
 }
 
-func TestMistakes(t *testing.T) {
+func TestFilterMistakes(t *testing.T) {
 	for expression, want := range map[string]string{
 		`total > 1`: "unknown field", `key ==`: "ends too early", `(a`: "parenthesis", `"a`: "quote", `a b`: "join conditions", `key == == 1`: "unexpected",
 		`key matches "("`: "missing closing", `key matches 'a{999}b{999}'`: "too complex", `timestamp > noon`: "invalid time", strings.Repeat("(", 1001): "too long",
 	} {
-		if _, err := Parse(expression); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := parseFilter(expression); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %s", expression, err, want)
 		}
 	}
 }
 
 func FuzzFilter(f *testing.F) {
-	f.Add(`not value.items[0].sku matches 'A' or (key <= 1 and "x")`, sample().Value)
+	f.Add(`not value.items[0].sku matches 'A' or (key <= 1 and "x")`, sampleFilterInput().Value)
 	f.Fuzz(func(t *testing.T, expression string, value []byte) {
-		r := sample()
+		r := sampleFilterInput()
 		r.Value = value
-		selects, err := Parse(expression)
-		if opposite, oppositeErr := Parse("not (" + expression + ")"); err == nil && oppositeErr == nil && selects(r) == opposite(r) {
+		selects, err := parseFilter(expression)
+		if opposite, oppositeErr := parseFilter("not (" + expression + ")"); err == nil && oppositeErr == nil && selects(r) == opposite(r) {
 			t.Error("the negation has the same result")
 		}
 	})
 }
 
 func TestCostOfRegularExpressions(t *testing.T) {
-	if _, err := Parse(strings.Repeat(`value matches '.{900}x' or `, 30) + "x"); err == nil {
+	if _, err := parseFilter(strings.Repeat(`value matches '.{900}x' or `, 30) + "x"); err == nil {
 		t.Error("each regular expression has the whole limit for itself")
 	}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	_, err := Parse("value matches '(" + strings.Repeat("a", 950) + "){1000}'")
+	_, err := parseFilter("value matches '(" + strings.Repeat("a", 950) + "){1000}'")
 	runtime.ReadMemStats(&after)
 	if used := after.TotalAlloc - before.TotalAlloc; err == nil || used > 8<<20 {
 		t.Errorf("a large repetition takes %d MiB: %v", used>>20, err)
@@ -67,12 +67,12 @@ func TestCostOfRegularExpressions(t *testing.T) {
 }
 
 func TestMatchCanBeCanceled(t *testing.T) {
-	f, err := Parse("value matches 'b$'")
+	f, err := parseFilter("value matches 'b$'")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, canceled := range []bool{false, true} {
-		r := sample()
+		r := sampleFilterInput()
 		r.Value, r.Canceled = []byte(strings.Repeat("a", 64<<10)+"b"), func() bool { return canceled }
 		if reachedEnd := f(r); reachedEnd == canceled {
 			t.Errorf("canceled: %v, read to the end: %v", canceled, reachedEnd)

@@ -1,4 +1,4 @@
-package liveness
+package member
 
 import (
 	"context"
@@ -14,17 +14,17 @@ const (
 	// connectTimeout limits the time for a connection and its greeting.
 	connectTimeout = 5 * time.Second
 	// The pause between two connections doubles from minPause to maxPause while they fail.
-	minPause = 5 * time.Millisecond
-	maxPause = 10 * time.Second
+	minReconnectPause = 5 * time.Millisecond
+	maxReconnectPause = 10 * time.Second
 )
 
-// Endpoint identifies a [Listener]. The token is not a secret. It tells the listener from others at the same address.
-type Endpoint struct {
+// livenessEndpoint identifies a [LivenessListener]. The token is not a secret. It tells the listener from others at the same address.
+type livenessEndpoint struct {
 	Address, Token string
 }
 
 // Answers reports whether the listener answers before ctx ends.
-func (e Endpoint) Answers(ctx context.Context) bool {
+func (e livenessEndpoint) Answers(ctx context.Context) bool {
 	conn, err := e.connect(ctx)
 	if err == nil {
 		_ = conn.Close()
@@ -37,16 +37,16 @@ func (e Endpoint) Answers(ctx context.Context) bool {
 //
 // A refused connection counts only if the listener has answered before. Otherwise the address may mean something else
 // on this host, like a loopback address, or a firewall may reject it.
-func (e Endpoint) Watch(ctx context.Context, tried func(error)) (ended bool) {
+func (e livenessEndpoint) Watch(ctx context.Context, tried func(error)) (ended bool) {
 	answered := false
-	for pause := minPause; ctx.Err() == nil; pause = min(2*pause, maxPause) {
+	for pause := minReconnectPause; ctx.Err() == nil; pause = min(2*pause, maxReconnectPause) {
 		conn, err := e.connect(ctx)
 		if !answered && ctx.Err() == nil {
 			tried(err)
 		}
 		switch {
 		case err == nil:
-			answered, pause = true, minPause
+			answered, pause = true, minReconnectPause
 			hold(ctx, conn)
 		case answered && errors.Is(err, syscall.ECONNREFUSED):
 			return true
@@ -57,7 +57,7 @@ func (e Endpoint) Watch(ctx context.Context, tried func(error)) (ended bool) {
 }
 
 // connect returns a connection on which the listener has sent its token.
-func (e Endpoint) connect(ctx context.Context) (net.Conn, error) {
+func (e livenessEndpoint) connect(ctx context.Context) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", e.Address)

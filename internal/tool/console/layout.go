@@ -1,6 +1,4 @@
-// Package layered lays out a directed graph from top to bottom, after Sugiyama, Tagawa and Toda (1981). Equal graphs get
-// equal layouts.
-package layered
+package console
 
 import (
 	"cmp"
@@ -9,12 +7,15 @@ import (
 	"slices"
 )
 
+// This file lays out a directed graph from top to bottom, after Sugiyama, Tagawa and Toda (1981). Equal graphs get
+// equal layouts.
+
 // Sizes in pixels.
 const (
-	NodeWidth = 232
-	// across is the space between the nodes of a layer, and down that between layers.
-	across, down = 24, 48
-	margin       = 4
+	nodeWidth = 232
+	// nodeGap is the space between the nodes of a layer, and layerGap the space between layers.
+	nodeGap, layerGap = 24, 48
+	layoutMargin      = 4
 )
 
 // maxPlaces limits the work for a graph.
@@ -23,8 +24,8 @@ const maxPlaces = 2000
 // Point is a position in pixels.
 type Point struct{ X, Y int }
 
-// Edge has the indexes of two nodes, and the width of its label.
-type Edge struct{ From, To, LabelWidth int }
+// layoutEdge has the indexes of two nodes, and the width of its label.
+type layoutEdge struct{ From, To, LabelWidth int }
 
 // Route is the line that an edge follows.
 type Route struct {
@@ -34,7 +35,7 @@ type Route struct {
 	Label Point
 }
 
-// Layout has the top left corners of the nodes and the routes of the edges, in the order of the arguments of [New].
+// Layout has the top left corners of the nodes and the routes of the edges, in the order of the arguments of [newLayout].
 type Layout struct {
 	// Left is the x at which the picture begins. It is negative if a label sticks out.
 	Left, Width, Height int
@@ -49,9 +50,9 @@ type vertex struct {
 	above, below  []*vertex
 }
 
-// New lays out nodes with these heights. It returns nil if the graph has a cycle or is too large.
-func New(heights []int, edges []Edge) *Layout {
-	ranks := rank(len(heights), edges)
+// newLayout lays out nodes with these heights. It returns nil if the graph has a cycle or is too large.
+func newLayout(heights []int, edges []layoutEdge) *Layout {
+	ranks := rankNodes(len(heights), edges)
 	if len(ranks) == 0 {
 		return nil
 	}
@@ -61,13 +62,13 @@ func New(heights []int, edges []Edge) *Layout {
 		return p
 	}
 	for n, height := range heights {
-		add(&vertex{layer: ranks[n], height: height, width: NodeWidth})
+		add(&vertex{layer: ranks[n], height: height, width: nodeWidth})
 	}
 	ways := make([][]*vertex, len(edges))
 	for i, e := range edges {
 		way := []*vertex{vertices[e.From]}
 		for layer := ranks[e.From] + 1; layer < ranks[e.To]; layer++ {
-			way = append(way, add(&vertex{layer: layer, width: across}))
+			way = append(way, add(&vertex{layer: layer, width: nodeGap}))
 		}
 		if way = append(way, vertices[e.To]); len(vertices) > maxPlaces {
 			return nil
@@ -78,30 +79,30 @@ func New(heights []int, edges []Edge) *Layout {
 		ways[i] = way
 	}
 	l := &Layout{Width: arrange(layers)}
-	tops := []int{margin}
+	tops := []int{layoutMargin}
 	for i, layer := range layers {
 		height := 0
 		for _, p := range layer {
 			height = max(height, p.height)
 		}
-		tops = append(tops, tops[i]+height+down)
+		tops = append(tops, tops[i]+height+layerGap)
 	}
-	l.Height = tops[len(layers)] - down + margin
+	l.Height = tops[len(layers)] - layerGap + layoutMargin
 	for _, p := range vertices[:len(heights)] {
-		l.Nodes = append(l.Nodes, Point{int(p.x) - NodeWidth/2, tops[p.layer]})
+		l.Nodes = append(l.Nodes, Point{int(p.x) - nodeWidth/2, tops[p.layer]})
 	}
-	l.Routes = route(edges, ways, tops)
+	l.Routes = routeEdges(edges, ways, tops)
 	right := l.Width
 	for i, r := range l.Routes {
-		half := edges[i].LabelWidth/2 + margin
+		half := edges[i].LabelWidth/2 + layoutMargin
 		l.Left, right = min(l.Left, r.Label.X-half), max(right, r.Label.X+half)
 	}
 	l.Width = right - l.Left
 	return l
 }
 
-// rank returns the layer of each node, or nil.
-func rank(nodes int, edges []Edge) []int {
+// rankNodes returns the layer of each node, or nil.
+func rankNodes(nodes int, edges []layoutEdge) []int {
 	if nodes+len(edges) > maxPlaces {
 		return nil
 	}
@@ -130,7 +131,7 @@ func rank(nodes int, edges []Edge) []int {
 }
 
 // descend moves each node below its inputs, and reports whether that is possible.
-func descend(ranks []int, edges []Edge) bool {
+func descend(ranks []int, edges []layoutEdge) bool {
 	for range ranks {
 		moved := false
 		for _, e := range edges {
@@ -160,7 +161,7 @@ func arrange(layers [][]*vertex) int {
 					p.x += (neighbor.x - p.x) / float64(i+1)
 				}
 			}
-			spread(layer, across)
+			spread(layer, nodeGap)
 		}
 	}
 	left, right := math.Inf(1), math.Inf(-1)
@@ -168,9 +169,9 @@ func arrange(layers [][]*vertex) int {
 		left, right = min(left, p.x-p.width/2), max(right, p.x+p.width/2)
 	}
 	for _, p := range slices.Concat(layers...) {
-		p.x = math.Round(p.x-left) + margin
+		p.x = math.Round(p.x-left) + layoutMargin
 	}
-	return int(math.Round(right-left)) + 2*margin
+	return int(math.Round(right-left)) + 2*layoutMargin
 }
 
 // spread orders vertices by x, and moves them as little as possible until there is a gap between them. Places that touch form a block
@@ -197,27 +198,27 @@ func spread(vertices []*vertex, gap float64) {
 	}
 }
 
-// route draws the edges. They bend only between layers, so they cross no node.
-func route(edges []Edge, ways [][]*vertex, tops []int) []Route {
+// routeEdges draws the edges. They bend only between layers, so they cross no node.
+func routeEdges(edges []layoutEdge, ways [][]*vertex, tops []int) []Route {
 	routes, labels, byLayer := make([]Route, len(ways)), make([]vertex, len(ways)), make([][]*vertex, len(tops))
 	for i, way := range ways {
 		first := way[0]
 		path := fmt.Appendf(nil, "M%.0f %d", first.port(first.below, way[1]), tops[first.layer]+first.height)
 		for j, to := range way[1:] {
 			x0, x1, y := way[j].port(way[j].below, to), to.port(to.above, way[j]), tops[to.layer]
-			path = fmt.Appendf(path, "V%dC%.0f %d %.0f %d %.0f %dV%d", y-down, x0, y-down*2/5, x1, y-down*3/4, x1, y-6, y)
+			path = fmt.Appendf(path, "V%dC%.0f %d %.0f %d %.0f %dV%d", y-layerGap, x0, y-layerGap*2/5, x1, y-layerGap*3/4, x1, y-6, y)
 			if j == 0 {
-				labels[i] = vertex{layer: to.layer, x: (x0 + x1) / 2, width: float64(edges[i].LabelWidth + margin)}
+				labels[i] = vertex{layer: to.layer, x: (x0 + x1) / 2, width: float64(edges[i].LabelWidth + layoutMargin)}
 				byLayer[to.layer] = append(byLayer[to.layer], &labels[i])
 			}
 		}
 		routes[i].Path = string(path)
 	}
 	for _, layer := range byLayer {
-		spread(layer, margin)
+		spread(layer, layoutMargin)
 	}
 	for i, label := range labels {
-		routes[i].Label = Point{int(label.x), tops[label.layer] - down/2 - 3}
+		routes[i].Label = Point{int(label.x), tops[label.layer] - layerGap/2 - 3}
 	}
 	return routes
 }

@@ -1,5 +1,4 @@
-// Package decode turns the keys and values of records into text for people. It accepts any bytes.
-package decode
+package console
 
 import (
 	"bytes"
@@ -15,11 +14,13 @@ import (
 	"github.com/leatlog/leat/internal/engine/statekey"
 )
 
-// Value is a decoded key or value.
-type Value struct {
+// This file turns the keys and values of records into text for people. It accepts any bytes.
+
+// decodedValue is a decoded key or value.
+type decodedValue struct {
 	// Format is null, string, json, bool, int32, int64, uint64, float64 or hex.
 	Format string `json:"format"`
-	// Text is valid UTF-8. It can contain control characters: see [Visible].
+	// Text is valid UTF-8. It can contain control characters: see [makeVisible].
 	Text string `json:"text"`
 	// Note describes the window of a key, or the time of a row of a store.
 	Note string `json:"note,omitempty"`
@@ -28,15 +29,15 @@ type Value struct {
 	Truncated bool `json:"truncated,omitempty"`
 }
 
-// Bytes decodes b to a text of at most about limit bytes, which shares no memory with b. format is the name of a serde,
-// "hex", or a result of [FormatsOf]. Bytes guesses if the format is empty or unknown, or if b does not have it.
-func Bytes(format string, b []byte, limit int) Value {
+// decodeBytes decodes b to a text of at most about limit bytes, which shares no memory with b. format is the name of a serde,
+// "hex", or a result of [declaredFormats]. It guesses if the format is empty or unknown, or if b does not have it.
+func decodeBytes(format string, b []byte, limit int) decodedValue {
 	if b == nil {
-		return Value{Format: "null"}
+		return decodedValue{Format: "null"}
 	}
-	v, ok := as(format, b, limit)
+	v, ok := decodeAs(format, b, limit)
 	if !ok {
-		v, _ = as(guess(b), b, limit)
+		v, _ = decodeAs(guessFormat(b), b, limit)
 	}
 	v.Size = len(b)
 	return v
@@ -45,7 +46,7 @@ func Bytes(format string, b []byte, limit int) Value {
 // maxFormat limits the recursion, because formats come from requests and from manifests.
 const maxFormat = 512
 
-func as(format string, b []byte, limit int) (v Value, ok bool) {
+func decodeAs(format string, b []byte, limit int) (v decodedValue, ok bool) {
 	name, inner, _ := strings.Cut(strings.TrimSuffix(format[:min(len(format), maxFormat)], ")"), "(")
 	v.Format = name
 	switch {
@@ -69,13 +70,13 @@ func as(format string, b []byte, limit int) (v Value, ok bool) {
 	case name == "float64" && len(b) == 8:
 		v.Text = fmt.Sprint(math.Float64frombits(binary.BigEndian.Uint64(b)))
 	default:
-		return wrapped(name, inner, b, limit)
+		return decodeWrapped(name, inner, b, limit)
 	}
 	return v, true
 }
 
-// wrapped decodes the formats that add something to an inner format.
-func wrapped(name, inner string, b []byte, limit int) (v Value, ok bool) {
+// decodeWrapped decodes the formats that add something to an inner format.
+func decodeWrapped(name, inner string, b []byte, limit int) (v decodedValue, ok bool) {
 	n, note := len(b), ""
 	switch {
 	case name == "pointer", name == "typed":
@@ -85,22 +86,22 @@ func wrapped(name, inner string, b []byte, limit int) (v Value, ok bool) {
 			inner = "" // the serde may have changed with the type
 		}
 	case name == "windowed" && n >= 8:
-		b, note = b[:n-8], "window from "+timeText(int64At(b[n-8:]))
+		b, note = b[:n-8], "window from "+exactTimeText(int64At(b[n-8:]))
 		if i := strings.LastIndexByte(inner, ','); i >= 0 {
 			if size, err := time.ParseDuration(inner[i+1:]); err == nil {
 				inner, note = inner[:i], note+" for "+size.String()
 			}
 		}
 	case name == "session" && n >= 16:
-		b, note = b[:n-16], "session from "+timeText(int64At(b[n-8:]))+" to "+timeText(int64At(b[n-16:]))
+		b, note = b[:n-16], "session from "+exactTimeText(int64At(b[n-8:]))+" to "+exactTimeText(int64At(b[n-16:]))
 	case name == "row" && n >= statekey.TimestampSize && int64At(b) >= 0 && int64At(b) < year2100:
-		b, note = b[statekey.TimestampSize:], "as of "+timeText(int64At(b))
+		b, note = b[statekey.TimestampSize:], "as of "+exactTimeText(int64At(b))
 	case name == "versioned":
 		key, from, ok := statekey.SplitVersionKey([]byte{}, b)
 		if !ok {
 			return v, false
 		}
-		b, note = key, "version from "+timeText(from)
+		b, note = key, "version from "+exactTimeText(from)
 	case name == "version" && n == 1 && b[0] == statekey.RemovedVersion:
 		b, note = nil, "removed"
 	case name == "version" && n >= 1 && b[0] == statekey.ValueVersion:
@@ -108,7 +109,7 @@ func wrapped(name, inner string, b []byte, limit int) (v Value, ok bool) {
 	default:
 		return v, false
 	}
-	v = Bytes(inner, b, limit)
+	v = decodeBytes(inner, b, limit)
 	v.Note = strings.Trim(v.Note+", "+note, ", ")
 	return v, true
 }
@@ -116,8 +117,8 @@ func wrapped(name, inner string, b []byte, limit int) (v Value, ok bool) {
 // Eight bytes between these numbers of milliseconds are probably a time.
 const year2000, year2100 = 946684800e3, 4102444800e3
 
-// guess returns a format that b has.
-func guess(b []byte) string {
+// guessFormat returns a format that b has.
+func guessFormat(b []byte) string {
 	n := len(b)
 	isTime := func(b []byte) bool { return int64At(b) >= year2000 && int64At(b) < year2100 }
 	switch {
@@ -152,11 +153,11 @@ func isText(b []byte) bool {
 
 func int64At(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
 
-func timeText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano) }
+func exactTimeText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano) }
 
-// Visible replaces invalid bytes, and characters that are invisible or change the direction of text, by escapes such as
+// makeVisible replaces invalid bytes, and characters that are invisible or change the direction of text, by escapes such as
 // \x1b. It keeps line feeds and tabs.
-func Visible(text string) string {
+func makeVisible(text string) string {
 	var out strings.Builder
 	out.Grow(len(text))
 	for text != "" {

@@ -1,4 +1,4 @@
-package decode
+package console
 
 import (
 	"strings"
@@ -9,10 +9,10 @@ import (
 	"github.com/leatlog/leat/internal/engine/statekey"
 )
 
-func TestBytes(t *testing.T) {
+func TestDecodeBytes(t *testing.T) {
 	const at, shown = "\x00\x00\x01\x8b\xcf\xe5\x68\x00", "2023-11-14T22:13:20Z"
 	const seven = "\x00\x00\x00\x00\x00\x00\x00\x07"
-	formats := FormatsOf(&deploy.Manifest{Stores: []deploy.ManifestStore{
+	formats := declaredFormats(&deploy.Manifest{Stores: []deploy.ManifestStore{
 		{Changelog: "w", Kind: "window", Key: "int64", Value: "int64"},
 		{Changelog: "v", Kind: "versioned", Key: "string", Value: "json(main.T)"},
 	}})
@@ -38,19 +38,19 @@ func TestBytes(t *testing.T) {
 		{formats["v"].Value, "\x013", "json|3|"},
 		{formats["v"].Value, "\x00", "null||removed"},
 	} {
-		if v := Bytes(c.format, []byte(c.bytes), 20); v.Format+"|"+v.Text+"|"+v.Note != c.want || v.Size != len(c.bytes) {
+		if v := decodeBytes(c.format, []byte(c.bytes), 20); v.Format+"|"+v.Text+"|"+v.Note != c.want || v.Size != len(c.bytes) {
 			t.Errorf("%q as %q: got %+v, want %s", c.bytes, c.format, v, c.want)
 		}
 	}
 }
 
-func FuzzBytes(f *testing.F) {
+func FuzzDecodeBytes(f *testing.F) {
 	f.Add("row(session(windowed(versioned(version(json)),1s)))", []byte("\x00\x1b\xff\u202e0123456789abcdef"), uint8(5))
 	f.Fuzz(func(t *testing.T, format string, b []byte, limit uint8) {
-		if v := Bytes(format, b, int(limit)); v.Format == "" || !utf8.ValidString(v.Text) || len(v.Text) > max(int(limit), 32) {
+		if v := decodeBytes(format, b, int(limit)); v.Format == "" || !utf8.ValidString(v.Text) || len(v.Text) > max(int(limit), 32) {
 			t.Errorf("got %+v", v)
 		}
-		if text := Visible(string(b)); !utf8.ValidString(text) || strings.ContainsAny(text, "\x00\r\x1b\u202e") {
+		if text := makeVisible(string(b)); !utf8.ValidString(text) || strings.ContainsAny(text, "\x00\r\x1b\u202e") {
 			t.Errorf("got %q", text)
 		}
 	})

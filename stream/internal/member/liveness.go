@@ -1,9 +1,4 @@
-// Package liveness lets a process find out that another one has ended, without a timeout.
-//
-// A process listens on a TCP port and greets every connection with a random token. A watcher keeps a connection open.
-// When the process ends, its kernel closes that connection and refuses the next one. This does not happen if the process
-// is slow or suspended, or if the network loses packets.
-package liveness
+package member
 
 import (
 	"context"
@@ -14,6 +9,12 @@ import (
 	"time"
 )
 
+// This file lets a process find out that another one has ended, without a timeout.
+//
+// A process listens on a TCP port and greets every connection with a random token. A watcher keeps a connection open.
+// When the process ends, its kernel closes that connection and refuses the next one. This does not happen if the process
+// is slow or suspended, or if the network loses packets.
+
 const (
 	// maxWatchers limits the files and goroutines that unknown clients can occupy.
 	maxWatchers = 256
@@ -21,39 +22,39 @@ const (
 	acceptPause = 100 * time.Millisecond
 )
 
-// Listener shows that this process is alive. It sends only its token, and closes a connection that sends anything.
-type Listener struct {
+// LivenessListener shows that this process is alive. It sends only its token, and closes a connection that sends anything.
+type LivenessListener struct {
 	listener net.Listener
 	token    string
 	stop     context.CancelFunc
 	wait     sync.WaitGroup
 }
 
-// Listen listens at HOST:PORT.
-func Listen(address string) (*Listener, error) {
+// newLivenessListener listens at HOST:PORT.
+func newLivenessListener(address string) (*LivenessListener, error) {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, err
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	l := &Listener{listener: listener, token: rand.Text(), stop: stop}
+	l := &LivenessListener{listener: listener, token: rand.Text(), stop: stop}
 	l.wait.Go(func() { l.accept(ctx) })
 	return l, nil
 }
 
 // Endpoint returns what a watcher needs to know.
-func (l *Listener) Endpoint() Endpoint {
-	return Endpoint{Address: l.listener.Addr().String(), Token: l.token}
+func (l *LivenessListener) Endpoint() livenessEndpoint {
+	return livenessEndpoint{Address: l.listener.Addr().String(), Token: l.token}
 }
 
 // Close closes the port and its connections. To watchers, the process has then ended.
-func (l *Listener) Close() {
+func (l *LivenessListener) Close() {
 	_ = l.listener.Close() // fails only if it is closed already
 	l.stop()
 	l.wait.Wait()
 }
 
-func (l *Listener) accept(ctx context.Context) {
+func (l *LivenessListener) accept(ctx context.Context) {
 	watchers := make(chan struct{}, maxWatchers)
 	for ctx.Err() == nil {
 		conn, err := l.listener.Accept()

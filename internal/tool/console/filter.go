@@ -1,14 +1,4 @@
-// Package filter selects records by an expression:
-//
-//	or         = and {"or" and}
-//	and        = condition {"and" condition}
-//	condition  = "not" condition | "(" or ")" | field operator literal | text
-//	field      = ("key" | "value") {"." name | "[" index "]"} | "header." name | "partition" | "offset" | "timestamp"
-//	operator   = "==" | "!=" | "<" | "<=" | ">" | ">=" | "contains" | "matches"
-//
-// A text alone selects the records whose key, value or headers contain it. The time to evaluate an expression is linear in
-// the size of the record.
-package filter
+package console
 
 import (
 	"cmp"
@@ -22,21 +12,32 @@ import (
 	"time"
 )
 
+// This file selects records by an expression:
+//
+//	or         = and {"or" and}
+//	and        = condition {"and" condition}
+//	condition  = "not" condition | "(" or ")" | field operator literal | text
+//	field      = ("key" | "value") {"." name | "[" index "]"} | "header." name | "partition" | "offset" | "timestamp"
+//	operator   = "==" | "!=" | "<" | "<=" | ">" | ">=" | "contains" | "matches"
+//
+// A text alone selects the records whose key, value or headers contain it. The time to evaluate an expression is linear in
+// the size of the record.
+
 // These limit the depth of an expression, and its cost for each byte of a record.
-const maxLength, maxInstructions = 1000, 1000
+const maxFilterLength, maxInstructions = 1000, 1000
 
-// Filter reports whether it selects a record.
-type Filter func(*Record) bool
+// recordFilter reports whether it selects a record.
+type recordFilter func(*filterInput) bool
 
-// Parse compiles an expression. An empty one selects all records.
-func Parse(expression string) (Filter, error) {
-	if len(expression) > maxLength {
-		return nil, fmt.Errorf("the filter is too long: use at most %d bytes", maxLength)
+// parseFilter compiles an expression. An empty one selects all records.
+func parseFilter(expression string) (recordFilter, error) {
+	if len(expression) > maxFilterLength {
+		return nil, fmt.Errorf("the filter is too long: use at most %d bytes", maxFilterLength)
 	}
 	tokens := regexp.MustCompile(`"(?:\\.|[^"\\])*"|'[^']*'|[=!<>]=?|[^\s"'=!<>()]+|\S`)
-	p := parser{tokens: tokens.FindAllString(expression, -1)}
+	p := filterParser{tokens: tokens.FindAllString(expression, -1)}
 	if len(p.tokens) == 0 {
-		return func(*Record) bool { return true }, nil
+		return func(*filterInput) bool { return true }, nil
 	}
 	f := p.or()
 	if len(p.tokens) > 0 {
@@ -48,22 +49,22 @@ func Parse(expression string) (Filter, error) {
 	return f, nil
 }
 
-// parser keeps its first error. After that its results are not used.
-type parser struct {
+// filterParser keeps its first error. After that its results are not used.
+type filterParser struct {
 	tokens []string
 	err    error
 	// instructions is the size of all regular expressions so far.
 	instructions int
 }
 
-func (p *parser) fail(format string, args ...any) {
+func (p *filterParser) fail(format string, args ...any) {
 	if p.tokens = nil; p.err == nil {
 		p.err = fmt.Errorf("invalid filter: "+format, args...)
 	}
 }
 
 // accept consumes and returns the next token if it is one of words, and otherwise returns "".
-func (p *parser) accept(words ...string) string {
+func (p *filterParser) accept(words ...string) string {
 	if len(p.tokens) == 0 || !slices.Contains(words, strings.ToLower(p.tokens[0])) {
 		return ""
 	}
@@ -72,28 +73,28 @@ func (p *parser) accept(words ...string) string {
 	return word
 }
 
-func (p *parser) or() Filter {
+func (p *filterParser) or() recordFilter {
 	left := p.and()
 	if p.accept("or", "||") == "" {
 		return left
 	}
 	right := p.or()
-	return func(r *Record) bool { return left(r) || right(r) }
+	return func(r *filterInput) bool { return left(r) || right(r) }
 }
 
-func (p *parser) and() Filter {
+func (p *filterParser) and() recordFilter {
 	left := p.condition()
 	if p.accept("and", "&&") == "" {
 		return left
 	}
 	right := p.and()
-	return func(r *Record) bool { return left(r) && right(r) }
+	return func(r *filterInput) bool { return left(r) && right(r) }
 }
 
-func (p *parser) condition() Filter {
+func (p *filterParser) condition() recordFilter {
 	if p.accept("not", "!") != "" {
 		inner := p.condition()
-		return func(r *Record) bool { return !inner(r) }
+		return func(r *filterInput) bool { return !inner(r) }
 	}
 	if p.accept("(") != "" {
 		inner := p.or()
@@ -105,7 +106,7 @@ func (p *parser) condition() Filter {
 	name, _ := p.literal()
 	operator := p.accept("==", "=", "!=", "<", "<=", ">", ">=", "contains", "matches")
 	if operator == "" {
-		return func(r *Record) bool { return r.contains(name) }
+		return func(r *filterInput) bool { return r.contains(name) }
 	}
 	get := fieldOf(name)
 	if get == nil {
@@ -117,13 +118,13 @@ func (p *parser) condition() Filter {
 	}
 	if operator == "!=" {
 		equal := p.comparison(get, "==", want, quoted)
-		return func(r *Record) bool { return !equal(r) }
+		return func(r *filterInput) bool { return !equal(r) }
 	}
 	return p.comparison(get, operator, want, quoted)
 }
 
 // literal consumes a word or a quoted text.
-func (p *parser) literal() (text string, quoted bool) {
+func (p *filterParser) literal() (text string, quoted bool) {
 	if len(p.tokens) == 0 {
 		p.fail("it ends too early: add a value or a condition")
 		return "", false
@@ -146,7 +147,7 @@ func (p *parser) literal() (text string, quoted bool) {
 	return text, false
 }
 
-func (p *parser) milliseconds(text string) string {
+func (p *filterParser) milliseconds(text string) string {
 	for _, layout := range []string{time.RFC3339, time.DateTime, time.DateOnly} {
 		if at, err := time.Parse(layout, text); err == nil {
 			return strconv.FormatInt(at.UnixMilli(), 10)
@@ -158,19 +159,19 @@ func (p *parser) milliseconds(text string) string {
 	return text
 }
 
-func (p *parser) comparison(get field, operator, want string, quoted bool) Filter {
+func (p *filterParser) comparison(get filterField, operator, want string, quoted bool) recordFilter {
 	var test func(string) bool
 	switch {
 	case operator == "contains":
 		test = func(text string) bool { return strings.Contains(text, want) }
 	case operator == "matches":
 		pattern := p.pattern(want)
-		return func(r *Record) bool {
+		return func(r *filterInput) bool {
 			text, found := get(r)
 			return found && r.matches(pattern, text)
 		}
 	case operator[0] == '=' && want == "null" && !quoted:
-		return func(r *Record) bool {
+		return func(r *filterInput) bool {
 			_, found := get(r)
 			return !found
 		}
@@ -181,13 +182,13 @@ func (p *parser) comparison(get field, operator, want string, quoted bool) Filte
 			return ok && strings.IndexByte(operator, "<=>"[order+1]) >= 0
 		}
 	}
-	return func(r *Record) bool {
+	return func(r *filterInput) bool {
 		text, found := get(r)
 		return found && test(text)
 	}
 }
 
-func (p *parser) pattern(text string) *regexp.Regexp {
+func (p *filterParser) pattern(text string) *regexp.Regexp {
 	parsed, err := syntax.Parse(text, syntax.Perl)
 	if err != nil {
 		p.fail("%v", err)

@@ -1,4 +1,4 @@
-package decode
+package console
 
 import (
 	"slices"
@@ -7,20 +7,20 @@ import (
 	"github.com/leatlog/leat/internal/engine/deploy"
 )
 
-// Formats are the formats of the records of a topic, for [Bytes].
-type Formats struct{ Key, Value string }
+// recordFormats are the formats of the records of a topic, for [decodeBytes].
+type recordFormats struct{ Key, Value string }
 
-// FormatsOf returns the formats of the topics that an app reads and writes, including its changelogs.
-func FormatsOf(m *deploy.Manifest) map[string]Formats {
-	formats := map[string]Formats{}
+// declaredFormats returns the formats of the topics that an app reads and writes, including its changelogs.
+func declaredFormats(m *deploy.Manifest) map[string]recordFormats {
+	formats := map[string]recordFormats{}
 	for _, t := range slices.Concat(m.Topics, m.Repartitions, m.RetiredRepartitions) {
-		formats[t.Topic] = Formats{t.Key, t.Value}
+		formats[t.Topic] = recordFormats{t.Key, t.Value}
 	}
 	for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
-		f := Formats{s.Key, "row(" + s.Value + ")"}
+		f := recordFormats{s.Key, "row(" + s.Value + ")"}
 		switch {
 		case s.Kind == "versioned":
-			f = Formats{"versioned(" + s.Key + ")", "version(" + s.Value + ")"}
+			f = recordFormats{"versioned(" + s.Key + ")", "version(" + s.Value + ")"}
 		case s.Kind == "events":
 			f.Value = s.Value
 		case s.Kind == "window" && !strings.HasPrefix(s.Key, "windowed("):

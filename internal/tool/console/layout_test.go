@@ -1,4 +1,4 @@
-package layered
+package console
 
 import (
 	"math/rand/v2"
@@ -10,20 +10,20 @@ func TestNodesDoNotOverlap(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		order := random.Perm(1 + random.IntN(30))
 		var heights []int
-		var edges []Edge
+		var edges []layoutEdge
 		for n := range order {
 			heights = append(heights, 50+random.IntN(50))
 			for range random.IntN(min(n+1, 3)) {
-				edges = append(edges, Edge{order[random.IntN(n)], order[n], 64 + random.IntN(150)})
+				edges = append(edges, layoutEdge{order[random.IntN(n)], order[n], 64 + random.IntN(150)})
 			}
 		}
-		l := New(heights, edges)
+		l := newLayout(heights, edges)
 		for i, a := range l.Nodes {
-			if a.X < l.Left || a.Y < 0 || a.X+NodeWidth > l.Left+l.Width || a.Y+heights[i] > l.Height {
+			if a.X < l.Left || a.Y < 0 || a.X+nodeWidth > l.Left+l.Width || a.Y+heights[i] > l.Height {
 				t.Fatalf("seed %d: %v is outside of the picture", seed, a)
 			}
 			for j, b := range l.Nodes[:i] {
-				if a.X < b.X+NodeWidth && b.X < a.X+NodeWidth && a.Y < b.Y+heights[j] && b.Y < a.Y+heights[i] {
+				if a.X < b.X+nodeWidth && b.X < a.X+nodeWidth && a.Y < b.Y+heights[j] && b.Y < a.Y+heights[i] {
 					t.Fatalf("seed %d: %v overlaps %v", seed, a, b)
 				}
 			}
@@ -40,14 +40,14 @@ func TestNodesDoNotOverlap(t *testing.T) {
 }
 
 func TestChainsAreStraight(t *testing.T) {
-	l := New(make([]int, 4), []Edge{{0, 3, 0}, {1, 2, 0}})
+	l := newLayout(make([]int, 4), []layoutEdge{{0, 3, 0}, {1, 2, 0}})
 	if l.Nodes[0].X != l.Nodes[3].X || l.Nodes[1].X != l.Nodes[2].X {
 		t.Errorf("nodes: %v", l.Nodes)
 	}
 }
 
 func TestNoLayout(t *testing.T) {
-	if New(nil, nil) != nil || New(make([]int, 2), []Edge{{0, 1, 0}, {1, 0, 0}}) != nil || New(make([]int, maxPlaces+1), nil) != nil {
+	if newLayout(nil, nil) != nil || newLayout(make([]int, 2), []layoutEdge{{0, 1, 0}, {1, 0, 0}}) != nil || newLayout(make([]int, maxPlaces+1), nil) != nil {
 		t.Error("an empty, cyclic or large graph has a layout")
 	}
 }

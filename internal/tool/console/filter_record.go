@@ -1,4 +1,4 @@
-package filter
+package console
 
 import (
 	"bytes"
@@ -10,44 +10,47 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/tool/console/decode"
 )
 
-// Record is a record that is decoded only as far as a filter needs it.
-type Record struct {
+// filterInput is a record that is decoded only as far as a filter needs it.
+type filterInput struct {
 	*record.Record
 	Partition int32
-	Formats   decode.Formats
+	Formats   recordFormats
 	// Canceled reports whether the caller has given up. The result of a filter is then meaningless. It can be nil.
 	Canceled func() bool
 
-	key, value decode.Value
+	key, value decodedValue
 }
 
 // maxHex limits the bytes that filters see as hex, which triples their size.
 const maxHex = 1 << 20
 
-func decoded(v *decode.Value, format string, b []byte) *decode.Value {
+func decoded(v *decodedValue, format string, b []byte) *decodedValue {
 	if v.Format == "" {
-		*v = decode.Bytes(format, b, max(len(b), 3*maxHex))
+		*v = decodeBytes(format, b, max(len(b), 3*maxHex))
 	}
 	return v
 }
 
-func (r *Record) decodedKey() *decode.Value   { return decoded(&r.key, r.Formats.Key, r.Key) }
-func (r *Record) decodedValue() *decode.Value { return decoded(&r.value, r.Formats.Value, r.Value) }
+func (r *filterInput) decodedKey() *decodedValue { return decoded(&r.key, r.Formats.Key, r.Key) }
+func (r *filterInput) decodedValue() *decodedValue {
+	return decoded(&r.value, r.Formats.Value, r.Value)
+}
 
 // HasKey reports whether the bytes of the key, or the text that the console shows for it, are equal to key.
-func (r *Record) HasKey(key string) bool { return string(r.Key) == key || r.decodedKey().Text == key }
+func (r *filterInput) HasKey(key string) bool {
+	return string(r.Key) == key || r.decodedKey().Text == key
+}
 
-func (r *Record) contains(text string) bool {
+func (r *filterInput) contains(text string) bool {
 	in := func(b []byte) bool { return bytes.Contains(b, []byte(text)) }
 	return in(r.Key) || in(r.Value) || slices.ContainsFunc(r.Headers, func(h record.Header) bool { return in(h.Value) }) ||
 		strings.Contains(r.decodedKey().Text, text) || strings.Contains(r.decodedValue().Text, text)
 }
 
 // matches reports whether a text matches. For a long text that can take minutes, so it ends when the record is canceled.
-func (r *Record) matches(pattern *regexp.Regexp, text string) bool {
+func (r *filterInput) matches(pattern *regexp.Regexp, text string) bool {
 	const long = 16 << 10
 	if len(text) < long || r.Canceled == nil {
 		return pattern.MatchString(text)
@@ -68,16 +71,16 @@ func (t cancelableText) ReadRune() (r rune, size int, err error) {
 	return t.text.ReadRune()
 }
 
-// field returns a part of a record. found is false if the part is missing or null.
-type field func(*Record) (text string, found bool)
+// filterField returns a part of a record. found is false if the part is missing or null.
+type filterField func(*filterInput) (text string, found bool)
 
 // fieldOf returns nil for an unknown name.
-func fieldOf(name string) field {
+func fieldOf(name string) filterField {
 	if header, ok := strings.CutPrefix(name, "header."); ok {
-		return func(r *Record) (string, bool) {
+		return func(r *filterInput) (string, bool) {
 			for _, h := range slices.Backward(r.Headers) {
 				if h.Key == header {
-					return decoded(new(decode.Value), "", h.Value).Text, h.Value != nil
+					return decoded(new(decodedValue), "", h.Value).Text, h.Value != nil
 				}
 			}
 			return "", false
@@ -86,27 +89,27 @@ func fieldOf(name string) field {
 	steps := strings.Split(strings.NewReplacer("[", ".", "]", "").Replace(name), ".")
 	switch {
 	case name == "partition":
-		return func(r *Record) (string, bool) { return strconv.Itoa(int(r.Partition)), true }
+		return func(r *filterInput) (string, bool) { return strconv.Itoa(int(r.Partition)), true }
 	case name == "offset":
-		return func(r *Record) (string, bool) { return strconv.FormatInt(r.Offset, 10), true }
+		return func(r *filterInput) (string, bool) { return strconv.FormatInt(r.Offset, 10), true }
 	case name == "timestamp":
-		return func(r *Record) (string, bool) { return strconv.FormatInt(r.Timestamp, 10), true }
+		return func(r *filterInput) (string, bool) { return strconv.FormatInt(r.Timestamp, 10), true }
 	case steps[0] == "key":
-		return func(r *Record) (string, bool) { return within(r.decodedKey(), steps[1:]) }
+		return func(r *filterInput) (string, bool) { return jsonAt(r.decodedKey(), steps[1:]) }
 	case steps[0] == "value":
-		return func(r *Record) (string, bool) { return within(r.decodedValue(), steps[1:]) }
+		return func(r *filterInput) (string, bool) { return jsonAt(r.decodedValue(), steps[1:]) }
 	}
 	return nil
 }
 
-// within follows names and indexes into JSON. It builds no tree, which could be many times larger than the record.
-func within(v *decode.Value, steps []string) (text string, found bool) {
+// jsonAt follows names and indexes into JSON. It builds no tree, which could be many times larger than the record.
+func jsonAt(v *decodedValue, steps []string) (text string, found bool) {
 	if len(steps) == 0 {
 		return v.Text, v.Format != "null"
 	}
 	d := json.NewDecoder(strings.NewReader(v.Text))
 	for _, step := range steps {
-		if !enter(d, step) {
+		if !enterJSON(d, step) {
 			return "", false
 		}
 	}
@@ -121,8 +124,8 @@ func within(v *decode.Value, steps []string) (text string, found bool) {
 	return text, err == nil
 }
 
-// enter moves to a member or an element of the next value, and reports whether it exists.
-func enter(d *json.Decoder, step string) bool {
+// enterJSON moves to a member or an element of the next value, and reports whether it exists.
+func enterJSON(d *json.Decoder, step string) bool {
 	start, _ := d.Token() // nil after an error
 	if start != json.Delim('{') && start != json.Delim('[') {
 		return false
