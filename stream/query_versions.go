@@ -170,7 +170,9 @@ func (v *VersionView[K, V]) key(ctx context.Context, key K, opts []QueryOption) 
 // span requests the versions that begin between two times, inclusive.
 func (k *versionedKey) span(from, to int64, reverse bool) query.Request {
 	r := k.request
-	r.From, r.To, r.Reverse = statekey.VersionKey(nil, r.From, from), append(statekey.VersionKey(nil, r.From, to), 0), reverse
+	r.From = statekey.VersionKey(nil, k.request.From, from)
+	r.To = append(statekey.VersionKey(nil, k.request.From, to), 0)
+	r.Reverse = reverse
 	return r
 }
 

@@ -157,7 +157,8 @@ func (w Windows) plan(onClose bool) *plan.Windows {
 		Kind: w.name(), SizeMS: w.size.Milliseconds(), AdvanceMS: w.advance.Milliseconds(), GraceMS: w.grace.Milliseconds(), OnClose: onClose,
 	}
 	if w.kind == sessionWindows {
-		p.SizeMS, p.GapMS = 0, p.SizeMS
+		p.GapMS = p.SizeMS
+		p.SizeMS = 0
 	}
 	if w.calendar != nil {
 		p.Kind, p.SizeMS, p.AdvanceMS, p.Calendar = w.calendar.String(), 0, 0, w.calendar

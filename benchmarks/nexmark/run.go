@@ -165,8 +165,10 @@ func (q *queue) copy(b []byte) []byte {
 
 // take returns the records since the last take. They are valid until the next one.
 func (q *queue) take() []plan.Record {
-	q.records, q.reading = q.reading[:0], q.records
-	q.bytes, q.spare = q.spare[:0], q.bytes
+	q.records, q.reading = q.reading, q.records
+	q.records = q.records[:0]
+	q.bytes, q.spare = q.spare, q.bytes
+	q.bytes = q.bytes[:0]
 	return q.reading
 }
 

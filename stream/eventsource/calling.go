@@ -268,7 +268,11 @@ func (a *agent) endAttempt(x *attempt) error {
 // endCall replaces a call by its result.
 func (a *agent) endCall(key string, row *pendingRow, answer *reply) error {
 	m := row.Message
-	m.Kind, m.ID, m.Cause, m.Entity, m.Outcome = kindResult, ownID(m.ID), m.ID, a.def.name, answer
+	m.Kind = kindResult
+	m.Cause = m.ID
+	m.ID = ownID(m.ID)
+	m.Entity = a.def.name
+	m.Outcome = answer
 	return cmp.Or(a.removeCall(key, row), a.send(a.def.name, key, m))
 }
 

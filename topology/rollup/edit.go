@@ -108,7 +108,9 @@ func (r *collectedRule) change(to *rule, latest int64) {
 		if r.LengthSince > r.Closed { // cells from before an earlier edit are still open
 			former = former / greatestDivisor(former, r.FormerLength) * r.FormerLength
 		}
-		r.Length, r.FormerLength, r.LengthSince = to.every[0], former, (latest+r.Length-1)/r.Length*r.Length
+		r.LengthSince = (latest + r.Length - 1) / r.Length * r.Length
+		r.FormerLength = former
+		r.Length = to.every[0]
 	}
 	if len(to.Quantiles) == 0 {
 		r.QuantilesSince = never

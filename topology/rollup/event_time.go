@@ -109,7 +109,8 @@ func (p *eventTime) moveClock(timestamp int64, l limits) {
 	case p.Lagging == 0 || timestamp < p.Lagging-l.silence:
 		p.Lagging, p.Lagged = timestamp, max(0, p.Lagged-step)
 	case timestamp > p.Lagging:
-		p.Lagging, p.Lagged = timestamp, p.Lagged+min(timestamp-p.Lagging, step)
+		p.Lagged += min(timestamp-p.Lagging, step)
+		p.Lagging = timestamp
 	}
 	if timestamp < p.Received && p.Lagged <= l.silence {
 		return

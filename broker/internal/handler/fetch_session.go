@@ -126,7 +126,9 @@ func link(root, c *cachedPartition) {
 }
 
 func unlink(c *cachedPartition) {
-	c.prev.next, c.next.prev = c.next, c.prev
+	prev, next := c.prev, c.next
+	prev.next = next
+	next.prev = prev
 	c.prev, c.next = nil, nil
 }
 

@@ -43,7 +43,9 @@ func (l *Losses) Observe(now time.Time, patience time.Duration, got, lost uint64
 		if l.periods, l.inRow = l.periods+1, l.inRow+l.lost; l.got == 0 || all < l.got-l.got/oneIn {
 			l.periods, l.inRow = 0, 0
 		}
-		l.got, l.lost, l.early = 0, 0, min(l.got, max(all, l.got)-l.got)
+		l.early = min(l.got, max(all, l.got)-l.got)
+		l.got = 0
+		l.lost = 0
 	}
 	if l.periods < shortPeriod || l.inRow < fewestLost || now.Sub(l.lastAt) > 10*patience {
 		return 0

@@ -166,7 +166,10 @@ func (p *Passage) Observe(now time.Time, flow Flow, change Change) (ended uint64
 			p.fruitful, p.fruitfulAt = p.fruitful+1, p.fedAt
 		}
 		p.steady = p.fruitful >= steadyPeriods && 2*p.fruitful > p.fed
-		p.got, p.passed, p.dry, p.longestDry = p.got+p.dry+in, p.passed+out, 0, max(p.longestDry, p.dry)
+		p.got += p.dry + in
+		p.passed += out
+		p.longestDry = max(p.longestDry, p.dry)
+		p.dry = 0
 		return 0, ""
 	}
 	if p.dry == 0 {

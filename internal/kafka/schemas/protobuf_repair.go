@@ -19,7 +19,9 @@ func (f *files) repair(file *descriptorpb.FileDescriptorProto) {
 	seen, imports, public := map[string]bool{file.GetName(): true}, []string(nil), []int32(nil)
 	for _, name := range file.Dependency {
 		if !seen[name] {
-			seen[name], imports, public = true, append(imports, name), append(public, int32(len(imports)))
+			seen[name] = true
+			public = append(public, int32(len(imports)))
+			imports = append(imports, name)
 		}
 	}
 	file.Dependency, file.PublicDependency, file.WeakDependency = imports, public, nil

@@ -125,7 +125,8 @@ func (s *Store) Restored(ctx context.Context) error {
 		}
 	}
 	s.position.Offset, s.position.Last = s.restorer.next, s.restorer.last
-	s.restorer, s.strays = nil, s.restorer.strays
+	s.strays = s.restorer.strays
+	s.restorer = nil
 	return s.begin(s.position.Offset)
 }
 

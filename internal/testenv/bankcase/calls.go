@@ -78,7 +78,9 @@ func (c *Caller) Next() Call {
 		return Call{Entity: Transfers, Key: c.transfer}
 	case n < 50:
 		c.transfer = call.ID
-		call.Entity, call.Key, call.Command = Transfers, call.ID, Start{call.Key, account(), amount}
+		call.Command = Start{call.Key, account(), amount}
+		call.Entity = Transfers
+		call.Key = call.ID
 	case n < 65:
 		return Call{Entity: Accounts, Key: call.Key}
 	case n < 82:

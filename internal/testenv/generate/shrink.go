@@ -145,7 +145,9 @@ func pruned(p model.Program) (kept model.Program, ids map[int]int) {
 	ids = map[int]int{}
 	for id, s := range p {
 		if used[id] {
-			ids[id], s.In, s.Shares = len(kept), slices.Clone(s.In), ids[s.Shares]
+			s.In = slices.Clone(s.In)
+			s.Shares = ids[s.Shares]
+			ids[id] = len(kept)
 			for port, in := range s.In {
 				s.In[port] = ids[in]
 			}

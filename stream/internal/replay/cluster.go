@@ -96,7 +96,8 @@ func (f *inputFeed) Next() (*worker.Chunk, error) {
 	for len(c.Records) > 0 && c.Records[len(c.Records)-1].Offset >= f.end {
 		c.Records = c.Records[:len(c.Records)-1]
 	}
-	c.Next, f.ended = min(c.Next, f.end), c.Next >= f.end
+	f.ended = c.Next >= f.end
+	c.Next = min(c.Next, f.end)
 	c.CaughtUp = f.ended
 	return c, nil
 }

@@ -95,7 +95,8 @@ func (s *rows) all() iter.Seq[*row] {
 			}
 			r := &row{Record: records[0], provisional: value[0] == 1, id: bytes.Clone(key)}
 			if r.group = r.id; !r.ofTable() {
-				r.id, r.group = r.id[:len(key)-sequenceSize], r.id[:len(key)-sequenceSize-hashSize]
+				r.group = r.id[:len(key)-sequenceSize-hashSize]
+				r.id = r.id[:len(key)-sequenceSize]
 			}
 			return yield(r)
 		})

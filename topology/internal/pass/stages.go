@@ -322,7 +322,10 @@ func (s *stager) copy(reader *graph.Node, id int, reason string) int {
 	}
 	if n.Store != nil {
 		n.Store = new(*n.Store)
-		n.Store.Name, n.Store.Topic, n.StoreSuffix, n.CopyOf = n.Name, "", "", table.Store.Name
+		n.CopyOf = table.Store.Name
+		n.Store.Name = n.Name
+		n.Store.Topic = ""
+		n.StoreSuffix = ""
 	}
 	added := s.g.Nodes[s.g.Add(n)]
 	added.Origin, s.copies[copyOf{id, reason}] = table.Origin, added.ID

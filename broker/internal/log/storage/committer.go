@@ -112,7 +112,8 @@ func (c *Committer) run() {
 		for len(c.requests) == 0 && !c.closed {
 			c.wake.Wait()
 		}
-		c.round, c.requests = c.requests, c.round[:0]
+		c.round, c.requests = c.requests, c.round
+		c.requests = c.requests[:0]
 		c.mu.Unlock()
 		if len(c.round) == 0 {
 			return
