@@ -43,7 +43,8 @@ var (
 // splitPrincipals splits at semicolons, because the names in certificates contain commas.
 func splitPrincipals(list string) (principals []string) {
 	for p := range strings.SplitSeq(list, ";") {
-		if p = strings.TrimSpace(p); p != "" {
+		p = strings.TrimSpace(p)
+		if p != "" {
 			principals = append(principals, p)
 		}
 	}

@@ -65,7 +65,7 @@ func (b *Broker) dialBrokerAs(ctx context.Context, who adminCaller, address stri
 
 // acceptGuest reports whether this broker serves a connection from dialBrokerAs of another node.
 func (b *Broker) acceptGuest(conn net.Conn, principal string, client net.Addr) bool {
-	if !b.ready.Load() || principal == login.Anonymous && b.listeners[0].policy.Required() {
+	if !b.ready.Load() || (principal == login.Anonymous && b.listeners[0].policy.Required()) {
 		return false
 	}
 	select {

@@ -25,7 +25,9 @@ func TestAdminPortDistrustsOldPasswords(t *testing.T) {
 	}
 	for protocol, starting := range map[string]int{"SASL_PLAINTEXT": http.StatusServiceUnavailable, plaintext: http.StatusOK} {
 		config := testConfig()
-		config.Admin, config.AdminProtocol, config.SASL.InitialUsers = "127.0.0.1:0", protocol, users
+		config.Admin = "127.0.0.1:0"
+		config.AdminProtocol = protocol
+		config.SASL.InitialUsers = users
 		config.AdminHandler = http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 		b := mustStart(t, config)
 		client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -40,7 +42,8 @@ func TestAdminPortDistrustsOldPasswords(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if response.Body.Close(); response.StatusCode != want {
+				response.Body.Close()
+				if response.StatusCode != want {
 					t.Errorf("%s, ready %t, %s: got %d, want %d", protocol, ready, path, response.StatusCode, want)
 				}
 			}
@@ -56,9 +59,12 @@ func TestControllerIsReadyWithCurrentPasswords(t *testing.T) {
 		t.Fatal(err)
 	}
 	first, second := testConfig(), testConfig()
-	first.Gossip, first.SASL.InitialUsers = "127.0.0.1:0", users
-	second.Gossip, second.Join = "127.0.0.1:0", []string{mustStart(t, first).GossipAddr()}
-	second.Listen, second.Roles = "SASL_PLAINTEXT://127.0.0.1:0", []string{ControllerRole}
+	first.Gossip = "127.0.0.1:0"
+	first.SASL.InitialUsers = users
+	second.Gossip = "127.0.0.1:0"
+	second.Join = []string{mustStart(t, first).GossipAddr()}
+	second.Listen = "SASL_PLAINTEXT://127.0.0.1:0"
+	second.Roles = []string{ControllerRole}
 	if mustStart(t, second).node.Log.Image().CredentialCount() == 0 {
 		t.Error("the controller accepts logins before it has the passwords of the cluster")
 	}

@@ -21,7 +21,9 @@ var resourceLabels = map[string]kmsg.ACLResourceType{"topic": kmsg.ACLResourceTy
 // serveMetrics serves /metrics to callers that may describe the cluster. It omits the series of topics
 // and groups that they may not describe.
 func (b *Broker) serveMetrics(w http.ResponseWriter, r *http.Request) {
-	caller, settings, acls := callerOf(r), b.cfg.ACLs.authorization(), b.node.Log.Published().ACLs()
+	caller := callerOf(r)
+	settings := b.cfg.ACLs.authorization()
+	acls := b.node.Log.Published().ACLs()
 	host := (&wire.Conn{RemoteAddr: caller.address}).IP()
 	unrestricted := !settings.Enable || slices.Contains(settings.SuperUsers, caller.principal)
 	visible := func(resource kmsg.ACLResourceType, name string) bool {

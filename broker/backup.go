@@ -36,7 +36,8 @@ func (b *Broker) Backup(w io.Writer) error {
 		return errors.New("backup: another backup is running: wait until it has finished")
 	}
 	defer b.backingUp.Unlock()
-	out, now := tar.NewWriter(w), b.env.Now()
+	out := tar.NewWriter(w)
+	now := b.env.Now()
 	err := b.backup(func(name string, size int64, content io.Reader) error {
 		name, err := filepath.Rel(b.cfg.DataDir, name)
 		if err == nil {
@@ -90,7 +91,8 @@ func (b *Broker) backup(archive storage.Archive) error {
 	}
 	meta.Files[book] = addresses
 	identity := path.Join(b.cfg.DataDir, identityFile)
-	if meta.Files[identity], err = vfs.ReadFile(b.env.FS, identity); err != nil {
+	meta.Files[identity], err = vfs.ReadFile(b.env.FS, identity)
+	if err != nil {
 		return err
 	}
 

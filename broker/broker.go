@@ -122,7 +122,8 @@ func startOnce(ctx context.Context, cfg Config) (*Broker, error) {
 	b.setLogger(*b.env.Logger)
 	b.limits.Store(&b.cfg.tuning.Limits)
 	b.metrics = newMetrics(b)
-	b.logins, b.local = newLogins(cfg.tuning.Login, b.metrics.registry), NewMemoryListener("local:0")
+	b.logins = newLogins(cfg.tuning.Login, b.metrics.registry)
+	b.local = NewMemoryListener("local:0")
 	if err := b.start(ctx); err != nil {
 		_ = b.Close() // the error of the start is more important
 		if cfg.Listener != nil {

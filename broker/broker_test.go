@@ -158,7 +158,8 @@ func TestFailedDisk(t *testing.T) {
 	close(broken)
 	// Any change of metadata finds out.
 	request := kmsg.NewPtrAllocateProducerIDsRequest()
-	request.BrokerID, request.BrokerEpoch = b.NodeID(), b.node.Registration.Epoch()
+	request.BrokerID = b.NodeID()
+	request.BrokerEpoch = b.node.Registration.Epoch()
 	responses := make(chan kmsg.Response, 1)
 	b.node.Controller.Submit(request, func(r kmsg.Response) { responses <- r })
 	if wire.ErrorOf(<-responses) == nil {

@@ -293,7 +293,8 @@ type Environment struct {
 func (c *Config) Set(name, value string) error {
 	value = strings.TrimSpace(value)
 	if same, ok := kafkaValues[[2]string{name, value}]; ok {
-		if value = same; value == "" {
+		value = same
+		if value == "" {
 			return nil
 		}
 	}
@@ -437,7 +438,7 @@ func invalid(name, value, problem string) error {
 
 func isAnyHost(host string) bool {
 	ip := net.ParseIP(host)
-	return host == "" || ip != nil && ip.IsUnspecified()
+	return host == "" || (ip != nil && ip.IsUnspecified())
 }
 
 // splitAddress splits HOST:PORT and checks the port.

@@ -169,7 +169,7 @@ func TestSettingsAreDescribedOnce(t *testing.T) {
 	}
 	list := c.describe()
 	for n, s := range list {
-		if s.Doc == "" || n > 0 && list[n-1].Name == s.Name {
+		if s.Doc == "" || (n > 0 && list[n-1].Name == s.Name) {
 			t.Errorf("setting %q has no description or two rows", s.Name)
 		}
 		if s.Value != s.Default && s.Name != "log.dirs" && s.Name != "log.dir" {

@@ -113,7 +113,8 @@ func TestCoordinatorsDiskFillsBetweenTwoTransactions(t *testing.T) {
 	var got [3]string
 	for ends := 0; ends < len(got) && ctx.Err() == nil; {
 		for _, r := range reader.PollFetches(ctx).Records() {
-			if got[r.Partition] += " " + string(r.Value); string(r.Value) == "end" {
+			got[r.Partition] += " " + string(r.Value)
+			if string(r.Value) == "end" {
 				ends++
 			}
 		}
@@ -155,7 +156,8 @@ func TestFullDiskIsFreedByRetention(t *testing.T) {
 			t.Parallel()
 			b := brokertest.Start(t, onDisk(smallDisk{vfs.NewMem(), 10 << 20}), brokertest.Set("disk.min.free.bytes", "2097152"),
 				brokertest.Set("log.retention.check.interval.ms", "3600000"))
-			ctx, admin := crashContext(t), kadm.NewClient(crashClient(t, b))
+			ctx := crashContext(t)
+			admin := kadm.NewClient(crashClient(t, b))
 			if _, err := admin.CreateTopic(ctx, 1, 1, nil, "orders"); err != nil {
 				t.Fatal(err)
 			}

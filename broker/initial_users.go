@@ -61,11 +61,13 @@ func readUsers(file string) (map[string]string, error) {
 	}
 	users := map[string]string{}
 	for n, line := range strings.Split(string(text), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		user, password, _ := strings.Cut(line, "=")
-		if user = strings.TrimSpace(user); !scram.ValidUser(user) || password == "" {
+		user = strings.TrimSpace(user)
+		if !scram.ValidUser(user) || password == "" {
 			return nil, fmt.Errorf("line %d is invalid: use name=password", n+1)
 		}
 		users[user] = strings.TrimSpace(password)

@@ -57,7 +57,10 @@ func (b *Broker) bindInternal() error {
 		host = b.advertise.host
 	}
 	b.internalAddress = cmp.Or(b.cfg.tuning.Cluster.Advertise, net.JoinHostPort(host, fmt.Sprint(boundPort)))
-	return b.book.Keep(func(p *node.AddressPage) { p.Internal, p.History = bound, p.History.Begin(b.env.Now().UnixMilli()) })
+	return b.book.Keep(func(p *node.AddressPage) {
+		p.Internal = bound
+		p.History = p.History.Begin(b.env.Now().UnixMilli())
+	})
 }
 
 // startPeers creates the client for requests to the other nodes.

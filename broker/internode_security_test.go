@@ -27,7 +27,8 @@ func TestPortsForNodesNeedAKeyOrACertificate(t *testing.T) {
 		{Config{Gossip: "127.0.0.1:0", NodeKeyStore: user.KeyStore}, "both a key store and a trust store"},
 		{Config{Gossip: "127.0.0.1:0", NodeKeyStore: user.KeyStore, NodeTrustStore: user.TrustStore}, "not that of a node"},
 	} {
-		test.config.DataDir, test.config.Listen = t.TempDir(), "127.0.0.1:0"
+		test.config.DataDir = t.TempDir()
+		test.config.Listen = "127.0.0.1:0"
 		b, err := Start(t.Context(), test.config)
 		if err == nil {
 			b.Close()

@@ -187,7 +187,8 @@ func (c *Config) checkNodeProtocol() error {
 	name := "security.inter.broker.protocol"
 	protocol := c.ignored[name].value
 	if listener, ok := c.ignored["inter.broker.listener.name"]; ok {
-		name, protocol = "inter.broker.listener.name", c.protocolOf(strings.ToUpper(listener.value))
+		name = "inter.broker.listener.name"
+		protocol = c.protocolOf(strings.ToUpper(listener.value))
 	}
 	if c.Gossip == "" || c.NodeKeyStore != "" || !strings.HasSuffix(strings.ToUpper(protocol), "SSL") {
 		return nil

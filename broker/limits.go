@@ -40,7 +40,8 @@ func (b *Broker) followLimits(s *server.Server) {
 	go func() {
 		defer close(done)
 		for {
-			changed, known := make(chan struct{}), applied
+			changed := make(chan struct{})
+			known := applied
 			b.node.Log.When(func(image *metadata.Image) bool { return !maps.Equal(image.Limits(b.cfg.NodeID), known) }, 0,
 				func(*metadata.Image) { close(changed) })
 			select {

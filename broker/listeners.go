@@ -127,16 +127,19 @@ func (c *Config) listeners() ([]*clientListener, error) {
 // openListeners binds the clients' ports first, so that the start fails before anything is written if
 // a port is in use. Connections wait in the backlog until the broker is ready.
 func (b *Broker) openListeners(context.Context) (err error) {
-	if b.listeners, err = b.cfg.listeners(); err != nil {
+	b.listeners, err = b.cfg.listeners()
+	if err != nil {
 		return err
 	}
 	b.listeners[0].socket = b.cfg.Listener
 	for _, l := range b.listeners {
-		if l.policy, err = b.newPolicy(l.name, l.protocol); err != nil {
+		l.policy, err = b.newPolicy(l.name, l.protocol)
+		if err != nil {
 			return err
 		}
 		if l.socket == nil {
-			if l.socket, err = net.Listen("tcp", l.address); err != nil {
+			l.socket, err = net.Listen("tcp", l.address)
+			if err != nil {
 				return fmt.Errorf("listen on %s: %w", l.address, err)
 			}
 		}

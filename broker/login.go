@@ -60,11 +60,13 @@ func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err erro
 		Credential: func(user string, m scram.Mechanism) (scram.Credential, bool) {
 			return b.node.Log.Image().Credential(user, m)
 		}}
-	if p.Rules, err = login.ParseRules(c.TLS.PrincipalRules); err != nil {
+	p.Rules, err = login.ParseRules(c.TLS.PrincipalRules)
+	if err != nil {
 		return nil, err
 	}
 	if strings.HasPrefix(protocol, "SASL") {
-		if p.Mechanisms = c.SASL.Mechanisms; slices.Contains(p.Mechanisms, kerberos) {
+		p.Mechanisms = c.SASL.Mechanisms
+		if slices.Contains(p.Mechanisms, kerberos) {
 			return nil, invalid("sasl.enabled.mechanisms", strings.Join(p.Mechanisms, ","), "Leat has no Kerberos: remove GSSAPI for listener "+listener)
 		}
 		b.logins.passwords = b.logins.passwords || p.Passwords()
@@ -73,7 +75,7 @@ func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err erro
 		clients := tls.VerifyClientCertIfGiven
 		if auth == "none" {
 			clients = tls.NoClientCert
-		} else if auth == "required" || p.CertificateSuffices && p.Mechanisms == nil {
+		} else if auth == "required" || (p.CertificateSuffices && p.Mechanisms == nil) {
 			clients = tls.RequireAndVerifyClientCert
 		}
 		p.TLS, err = b.newTLS(listener, c.TLS, clients)
@@ -141,7 +143,9 @@ func (b *Broker) newTokens(s SASLSettings) (*login.Tokens, error) {
 // loginReporter returns the function that counts the logins on a listener and audits those that fail.
 func (b *Broker) loginReporter(listener string) func(login.Attempt) {
 	count := func(result string) prometheus.Counter { return b.logins.attempts.WithLabelValues(listener, result) }
-	ok, failed, limited := count("ok"), count("failed"), count("limited")
+	ok := count("ok")
+	failed := count("failed")
+	limited := count("limited")
 	return func(a login.Attempt) {
 		switch {
 		case a.Err == nil:

@@ -56,7 +56,9 @@ var (
 
 // listenerSettings returns the rows of the table that can differ between listeners.
 func (c *Config) listenerSettings() []setting {
-	tls, sasl, text := &c.TLS, &c.SASL, upToBytes(4096)
+	tls := &c.TLS
+	sasl := &c.SASL
+	text := upToBytes(4096)
 	rules := rule{form: "a list of DEFAULT and RULE:pattern/replacement/[LU]", accepts: func(s string) bool {
 		_, err := login.ParseRules(s)
 		return err == nil

@@ -35,7 +35,8 @@ func (b *Broker) startMembership(ctx context.Context) error {
 	if err := identity.admit(&b.cfg); err != nil {
 		return err
 	}
-	if b.book, err = node.OpenAddressBook(b.env.FS, b.cfg.DataDir, b.logger); err != nil {
+	b.book, err = node.OpenAddressBook(b.env.FS, b.cfg.DataDir, b.logger)
+	if err != nil {
 		return err
 	}
 	if err := b.rejoinIfOutdated(); err != nil {
@@ -80,7 +81,7 @@ func (b *Broker) openMembership(identity identity, known func()) error {
 		self.Node = -1
 	}
 	// A node that was in a cluster must not form another one.
-	if len(b.cfg.Join) > 0 && b.cfg.BootstrapExpect == 1 || !controls || identity.cluster != "" {
+	if (len(b.cfg.Join) > 0 && b.cfg.BootstrapExpect == 1) || !controls || identity.cluster != "" {
 		self.Expect = 0
 	}
 	if b.cfg.mayHaveForgottenItsCluster() {
@@ -88,7 +89,8 @@ func (b *Broker) openMembership(identity identity, known func()) error {
 	}
 	cfg.Formation = quorum.FormationConfig{Dir: b.cfg.quorumDir(), FS: b.env.FS, Self: self}
 	var err error
-	if b.membership, err = node.OpenMembership(cfg); err != nil {
+	b.membership, err = node.OpenMembership(cfg)
+	if err != nil {
 		return err
 	}
 	if !b.cfg.clustered() && b.membership.Outcome() == nil {

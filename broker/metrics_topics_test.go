@@ -25,7 +25,9 @@ func TestTopicMetrics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Listen, c.TLS.KeyStore = "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0", files.KeyStore // some metrics need TLS
+	// some metrics need TLS
+	c.Listen = "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"
+	c.TLS.KeyStore = files.KeyStore
 	b, err := Start(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)

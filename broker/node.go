@@ -28,8 +28,14 @@ func (b *Broker) startNode(context.Context) error {
 		return err
 	}
 	b.quotas = b.newQuotaMeter()
-	replicas, groups, transactions, handlers := b.cfg.replicas(), b.cfg.groups(), b.cfg.transactions(), b.cfg.handlers()
-	replicas.Producers, groups.Room, transactions.Room, handlers.LogLevel = b.producerLimit(), b.groupRoom(), b.transactionRoom(), &b.logLevel
+	replicas := b.cfg.replicas()
+	groups := b.cfg.groups()
+	transactions := b.cfg.transactions()
+	handlers := b.cfg.handlers()
+	replicas.Producers = b.producerLimit()
+	groups.Room = b.groupRoom()
+	transactions.Room = b.transactionRoom()
+	handlers.LogLevel = &b.logLevel
 	b.node, err = node.New(node.Config{
 		Runtime: b.runtime(), Membership: b.membership, Random: b.env.Random, Logger: b.logger, Network: network{b}, Alone: b.peers == nil,
 		Fatal:     b.fail,
@@ -237,21 +243,27 @@ func (c *Config) replicas() replica.Config {
 // groups returns the settings of consumer groups.
 func (c *Config) groups() group.Config {
 	g := group.DefaultConfig()
-	g.MinSessionTimeout, g.MaxSessionTimeout = *c.tuning.Groups.MinSession, c.tuning.Groups.MaxSession
+	g.MinSessionTimeout = *c.tuning.Groups.MinSession
+	g.MaxSessionTimeout = c.tuning.Groups.MaxSession
 	g.InitialRebalanceDelay = *c.tuning.Groups.InitialRebalanceDelay
-	g.MaxSize, g.OffsetsRetention = int(c.tuning.Groups.MaxSize), c.tuning.Groups.OffsetsRetention
+	g.MaxSize = int(c.tuning.Groups.MaxSize)
+	g.OffsetsRetention = c.tuning.Groups.OffsetsRetention
 	g.OffsetsRetentionCheck = c.tuning.Groups.OffsetsCheck
 	g.OffsetMetadataMaxSize = int(*c.tuning.Groups.OffsetMetadataBytes)
 	consumer := c.tuning.Groups.Consumer
-	g.ConsumerSessionTimeout, g.ConsumerHeartbeatInterval = consumer.Session, consumer.Heartbeat
+	g.ConsumerSessionTimeout = consumer.Session
+	g.ConsumerHeartbeatInterval = consumer.Heartbeat
 	g.MigrationPolicy = group.MigrationPolicy(consumer.Migration)
-	g.ConsumerMaxSize, g.ConsumerAssignors = int(consumer.MaxSize), consumer.Assignors
+	g.ConsumerMaxSize = int(consumer.MaxSize)
+	g.ConsumerAssignors = consumer.Assignors
 	return g
 }
 
 // transactions returns the settings of transactions.
 func (c *Config) transactions() txn.Config {
 	t := txn.DefaultConfig()
-	t.MaxTimeout, t.Expiration, t.ExpirationCheck = c.tuning.Transactions.MaxTimeout, c.tuning.Transactions.Expiration, c.tuning.Transactions.ExpirationCheck
+	t.MaxTimeout = c.tuning.Transactions.MaxTimeout
+	t.Expiration = c.tuning.Transactions.Expiration
+	t.ExpirationCheck = c.tuning.Transactions.ExpirationCheck
 	return t
 }

@@ -39,7 +39,8 @@ func (b *Broker) explainOutdated(reason error) error {
 // rejoinIfOutdated refuses an outdated directory, or sets its metadata log aside. The node then gets a new
 // directory id. So it has no vote until it has caught up, and the controller treats its logs as lost until they are in sync again.
 func (b *Broker) rejoinIfOutdated() error {
-	disk, dir := b.env.FS, b.cfg.quorumDir()
+	disk := b.env.FS
+	dir := b.cfg.quorumDir()
 	switch err := quorum.OutdatedMark(disk, dir); {
 	case !errors.Is(err, quorum.ErrOutdated):
 		return err

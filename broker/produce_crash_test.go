@@ -20,7 +20,10 @@ import (
 )
 
 func onDisk(fs vfs.FS) brokertest.Option {
-	return brokertest.Configure(func(c *broker.Config) { c.Environment.FS, c.DataDir = fs, "data" })
+	return brokertest.Configure(func(c *broker.Config) {
+		c.Environment.FS = fs
+		c.DataDir = "data"
+	})
 }
 
 func crashClient(t *testing.T, b *brokertest.Broker, opts ...kgo.Opt) *kgo.Client {
@@ -125,7 +128,8 @@ func TestAcknowledgedSurvivesCrashAtAnyOperation(t *testing.T) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if next--; running && next <= 0 && len(crashes) < 40 {
+		next--
+		if running && next <= 0 && len(crashes) < 40 {
 			next = 1 + random.IntN(60)
 			known := done.copy() // before the crash, not after it
 			crashes = append(crashes, crash{mem.Crash(random), known})
@@ -212,7 +216,8 @@ func TestIdempotentProducerAcrossPowerCut(t *testing.T) {
 		builder.SetProducer(id, 0, sequence)
 		builder.Append(time.Now().UnixMilli(), nil, []byte(value), nil)
 		r := kmsg.NewPtrProduceRequest()
-		r.Acks, r.TimeoutMillis = -1, 10_000
+		r.Acks = -1
+		r.TimeoutMillis = 10_000
 		r.Topics = []kmsg.ProduceRequestTopic{{Topic: "orders", TopicID: created.ID,
 			Partitions: []kmsg.ProduceRequestTopicPartition{{Records: builder.Build(nil)}}}}
 		// The connection of before the power cut is dead, which the client notices at the first use.

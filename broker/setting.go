@@ -108,7 +108,7 @@ func (s *setting) assign(v reflect.Value) {
 // value returns the value in Kafka's notation, and whether there is one.
 func (s *setting) value() (text string, ok bool) {
 	v := reflect.ValueOf(s.field).Elem()
-	if v.IsZero() || v.Kind() == reflect.Slice && v.Len() == 0 {
+	if v.IsZero() || (v.Kind() == reflect.Slice && v.Len() == 0) {
 		return "", false
 	}
 	return s.format(reflect.Indirect(v)), true
@@ -150,7 +150,7 @@ func (s *setting) parse(text string) (reflect.Value, error) {
 		v.SetBool(word == 1)
 	case reflect.String:
 		v.SetString(strings.TrimPrefix(text, s.rule.prefix))
-		ok = v.Len() == 0 && s.standard == nil || s.rule.accepts(v.String())
+		ok = (v.Len() == 0 && s.standard == nil) || s.rule.accepts(v.String())
 	case reflect.Slice:
 		items := metadata.SplitList(text)
 		ok = !slices.ContainsFunc(items, func(item string) bool { return !s.rule.accepts(item) })

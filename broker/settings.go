@@ -79,8 +79,14 @@ func (c *Config) nodeSettings() []setting {
 
 // brokerSettings returns the rows about logs, groups, transactions and limits.
 func (c *Config) brokerSettings() []setting {
-	topics, groups, consumer, transactions := &c.Topics, &c.tuning.Groups, &c.tuning.Groups.Consumer, &c.tuning.Transactions
-	cleaner, verify, limits, cluster := &c.tuning.Cleaner, &c.tuning.Verify, &c.tuning.Limits, &c.tuning.Cluster
+	topics := &c.Topics
+	groups := &c.tuning.Groups
+	consumer := &c.tuning.Groups.Consumer
+	transactions := &c.tuning.Transactions
+	cleaner := &c.tuning.Cleaner
+	verify := &c.tuning.Verify
+	limits := &c.tuning.Limits
+	cluster := &c.tuning.Cluster
 	return []setting{
 		{"flush", &c.Flush, string(FlushSync), oneOf(string(FlushSync), string(FlushInterval), string(FlushOS)),
 			"When records are synced to disk: before they are acknowledged, every flush.interval.ms, or when the operating system does it. Only sync keeps acknowledged records when the machine crashes."},

@@ -66,7 +66,8 @@ func (c *transactionCrashes) before(o vfs.Operation) error {
 		return nil
 	}
 	data := o.Kind == vfs.KindWrite && strings.HasPrefix(path.Base(path.Dir(o.Path)), "t-") && path.Ext(o.Path) == ".log"
-	if c.next--; c.next <= 0 || c.first && data {
+	c.next--
+	if c.next <= 0 || (c.first && data) {
 		c.next = 1 + c.random.IntN(8)
 		c.take()
 	}
@@ -98,7 +99,8 @@ func (c *transactionCrashes) run(t *testing.T, b *brokertest.Broker, opts []kgo.
 		commit := i%2 == 0
 		c.note(func() {
 			c.transactions = append(c.transactions, oneTransaction{values: values, commit: commit})
-			c.first, c.running = true, true
+			c.first = true
+			c.running = true
 		})
 		if err := client.BeginTransaction(); err != nil {
 			t.Fatal(err)
@@ -108,7 +110,10 @@ func (c *transactionCrashes) run(t *testing.T, b *brokertest.Broker, opts []kgo.
 				t.Fatal(err)
 			}
 		}
-		c.note(func() { c.transactions[i].asked, c.first = true, true })
+		c.note(func() {
+			c.transactions[i].asked = true
+			c.first = true
+		})
 		if err := client.EndTransaction(ctx, kgo.TransactionEndTry(commit)); err != nil {
 			t.Fatal(err)
 		}
@@ -233,7 +238,8 @@ func TestTransactionsCrashedAtAnyOperation(t *testing.T) {
 			seen := map[string]int{}
 			for i, crash := range crashes.taken {
 				state := stateOnDisk(t, crash.disk)
-				if seen[state]++; seen[state] > 3 && !slow.Enabled() {
+				seen[state]++
+				if seen[state] > 3 && !slow.Enabled() {
 					continue
 				}
 				checkTransactionCrash(t, fmt.Sprintf("crash %d, %s", i, state), state, crash, small, opts)

@@ -57,4 +57,7 @@ func (b *Batch) Entry(i int) (op Op, key, value []byte) {
 }
 
 // Reset removes all entries and keeps the memory.
-func (b *Batch) Reset() { b.buffer, b.entries = b.buffer[:0], b.entries[:0] }
+func (b *Batch) Reset() {
+	b.buffer = b.buffer[:0]
+	b.entries = b.entries[:0]
+}

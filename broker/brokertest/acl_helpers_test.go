@@ -97,10 +97,12 @@ func aclsOf(user string, acls ...string) *kmsg.CreateACLsRequest {
 			c.PermissionType, _ = kmsg.ParseACLPermissionType(words[0]) // the broker refuses unknown values
 			c.Operation, _ = kmsg.ParseACLOperation(words[1])
 			c.ResourceType, _ = kmsg.ParseACLResourceType(resource)
-			if prefix, ok := strings.CutSuffix(c.ResourceName, "+"); resource == "cluster" {
+			prefix, ok := strings.CutSuffix(c.ResourceName, "+")
+			if resource == "cluster" {
 				c.ResourceName = "kafka-cluster"
 			} else if ok {
-				c.ResourceName, c.ResourcePatternType = prefix, kmsg.ACLResourcePatternTypePrefixed
+				c.ResourceName = prefix
+				c.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
 			}
 			request.Creations = append(request.Creations, c)
 		}
@@ -135,7 +137,8 @@ func quotaEntry(entity, key string, rate float64) kmsg.AlterClientQuotasRequestE
 	for part := range strings.FieldsSeq(entity) {
 		e := kmsg.AlterClientQuotasRequestEntryEntity{Type: part}
 		if kind, name, ok := strings.Cut(part, "="); ok {
-			e.Type, e.Name = kind, &name
+			e.Type = kind
+			e.Name = &name
 		}
 		entry.Entity = append(entry.Entity, e)
 	}

@@ -79,7 +79,8 @@ func TestAuthorizationAsKafka(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, want := parseTranscript(askEverything(t, address, apis, scenarios).String()), parseTranscript(string(text))
+	got := parseTranscript(askEverything(t, address, apis, scenarios).String())
+	want := parseTranscript(string(text))
 	if len(scenarios) == len(aclScenarios()) && len(got) != len(want) {
 		t.Errorf("%d answers, Kafka gave %d", len(got), len(want))
 	}
@@ -126,7 +127,8 @@ func (s *transcript) String() string {
 }
 
 func parseTranscript(text string) map[string]string {
-	answers, request := map[string]string{}, ""
+	answers := map[string]string{}
+	request := ""
 	for line := range strings.Lines(text) {
 		scenarios, answer, ok := strings.Cut(strings.TrimSpace(line), ": ")
 		if !ok {
@@ -154,7 +156,8 @@ func createSecrets(admin *wireConn) requestMaker {
 	})
 	producer := admin.succeed(&kmsg.InitProducerIDRequest{TransactionalID: new(secretName), TransactionTimeoutMillis: 900_000}, 2).(*kmsg.InitProducerIDResponse)
 	add := ids.about(kmsg.AddPartitionsToTxn, secretName).(*kmsg.AddPartitionsToTxnRequest)
-	add.ProducerID, add.ProducerEpoch = producer.ProducerID, producer.ProducerEpoch
+	add.ProducerID = producer.ProducerID
+	add.ProducerEpoch = producer.ProducerEpoch
 	admin.succeed(add, 3)
 	return ids
 }
@@ -202,7 +205,8 @@ func (p *aclProbe) ask(t *testing.T, v requestVariant, version int16) string {
 		names[1] = "secret!" // cannot be created
 	}
 	request := p.ids.about(v.key, names...)
-	if request.SetVersion(version); v.change != nil {
+	request.SetVersion(version)
+	if v.change != nil {
 		v.change(p.ids, request)
 	}
 	response, err := p.conn.request(request, version)
@@ -250,7 +254,8 @@ func askAboutLists(admin *wireConn, all *transcript) {
 			if e.Name == nil {
 				c.MatchType = kmsg.QuotasMatchTypeDefault
 			} else if *e.Name == "*" {
-				c.MatchType, c.Match = kmsg.QuotasMatchTypeAny, nil
+				c.MatchType = kmsg.QuotasMatchTypeAny
+				c.Match = nil
 			}
 			request.Components = append(request.Components, c)
 		}
@@ -268,7 +273,8 @@ func askAboutLists(admin *wireConn, all *transcript) {
 		ask(acl, aclsOf("carol", acl))
 	}
 	invalid := aclsOf("carol", "allow read cluster,topic a")
-	invalid.Creations[0].ResourceName, invalid.Creations[1].Principal = "other", "carol"
+	invalid.Creations[0].ResourceName = "other"
+	invalid.Creations[1].Principal = "carol"
 	ask("with invalid names", invalid)
 }
 
@@ -276,7 +282,8 @@ func askAboutLists(admin *wireConn, all *transcript) {
 // only names, authorized operations and errors of authorization.
 func render(v reflect.Value, brief bool) string {
 	var parts []string
-	switch v = reflect.Indirect(v); v.Kind() {
+	v = reflect.Indirect(v)
+	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if part := renderField(v, i, brief); part != "" {

@@ -55,7 +55,8 @@ func (ids requestMaker) about(key kmsg.Key, names ...string) kmsg.Request {
 	case *kmsg.ListConfigResourcesRequest:
 		r.ResourceTypes = []int8{int8(kmsg.ConfigResourceTypeTopic)}
 	case *kmsg.ConsumerGroupHeartbeatRequest:
-		r.MemberID, r.MemberEpoch = "stranger", 5
+		r.MemberID = "stranger"
+		r.MemberEpoch = 5
 	case *kmsg.AddRaftVoterRequest:
 		r.TimeoutMillis = 0
 	}
@@ -83,7 +84,8 @@ func (ids requestMaker) fill(v reflect.Value, names []string) {
 		list.Set(reflect.Append(list, item))
 	}
 	for i := range v.NumField() {
-		switch field, f := v.Type().Field(i).Name, v.Field(i); field {
+		field, f := v.Type().Field(i).Name, v.Field(i)
+		switch field {
 		case "Topic", "Group", "TransactionalID", "CoordinatorKey", "ResourceName":
 			set(f, names[0])
 		case "Topics", "TopicNames", "SubscribedTopicNames", "Groups", "TransactionalIDs", "CoordinatorKeys", "Resources":
@@ -139,10 +141,12 @@ func variantOf[R kmsg.Request](name string, since int16, change func(requestMake
 
 var requestVariants = []requestVariant{
 	variantOf("in a transaction", 0, func(_ requestMaker, r *kmsg.ProduceRequest) {
-		r.TransactionID, r.Topics[0].Partitions[0].Records = new(secretName), batchOfSize(1, true)
+		r.TransactionID = new(secretName)
+		r.Topics[0].Partitions[0].Records = batchOfSize(1, true)
 	}),
 	variantOf("as a follower", 0, func(_ requestMaker, r *kmsg.FetchRequest) {
-		if r.Topics = r.Topics[:1]; r.Version < 15 {
+		r.Topics = r.Topics[:1]
+		if r.Version < 15 {
 			r.ReplicaID = 2
 		} else {
 			r.ReplicaState.ID = 2
@@ -157,9 +161,13 @@ var requestVariants = []requestVariant{
 	variantOf("by id", 6, func(ids requestMaker, r *kmsg.DeleteTopicsRequest) {
 		r.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: ids[doomedName]}, {TopicID: ids[absentName]}}
 	}),
-	variantOf("of all topics", 2, func(_ requestMaker, r *kmsg.OffsetFetchRequest) { r.Topics, r.Groups[0].Topics = nil, nil }),
+	variantOf("of all topics", 2, func(_ requestMaker, r *kmsg.OffsetFetchRequest) {
+		r.Topics = nil
+		r.Groups[0].Topics = nil
+	}),
 	variantOf("of all topics", 0, func(_ requestMaker, r *kmsg.DescribeTopicPartitionsRequest) {
-		r.Topics, r.ResponsePartitionLimit = nil, 1
+		r.Topics = nil
+		r.ResponsePartitionLimit = 1
 	}),
 	variantOf("of transactions", 1, func(_ requestMaker, r *kmsg.FindCoordinatorRequest) { r.CoordinatorType = 1 }),
 	variantOf("without transactions", 0, func(_ requestMaker, r *kmsg.InitProducerIDRequest) { r.TransactionalID = nil }),

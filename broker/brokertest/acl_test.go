@@ -30,14 +30,17 @@ func (c *wireConn) refused(r kmsg.Request, version int16, err string) {
 func TestFetchSessionsFollowACLs(t *testing.T) {
 	t.Parallel()
 	address := startWithACLs(t)
-	admin, alice, bob := connectAs(t, address, "admin"), connectAs(t, address, "alice"), connectAs(t, address, "bob")
+	admin := connectAs(t, address, "admin")
+	alice := connectAs(t, address, "alice")
+	bob := connectAs(t, address, "bob")
 	ids := requestMaker{secretName: admin.create(secretName)}
 	admin.permit("alice", "allow read topic secret")
 	fetch := ids.about(kmsg.Fetch, secretName).(*kmsg.FetchRequest)
 	fetch.SessionEpoch = 0
 	fetch.SessionID = alice.succeed(fetch, 12).(*kmsg.FetchResponse).SessionID
 
-	fetch.Topics, fetch.SessionEpoch = nil, -1
+	fetch.Topics = nil
+	fetch.SessionEpoch = -1
 	bob.succeed(fetch, 12) // would close his own session
 	fetch.SessionEpoch = 1
 	bob.refused(fetch, 12, "FETCH_SESSION_ID_NOT_FOUND")
@@ -84,7 +87,8 @@ func TestInternalTopicsNeedClusterAction(t *testing.T) {
 	}
 
 	admin.permit("alice", "allow cluster-action cluster *")
-	first, fetch := ids.about(kmsg.ListOffsets, metadata.ClusterTopic).(*kmsg.ListOffsetsRequest), ids.about(kmsg.Fetch, metadata.ClusterTopic).(*kmsg.FetchRequest)
+	first := ids.about(kmsg.ListOffsets, metadata.ClusterTopic).(*kmsg.ListOffsetsRequest)
+	fetch := ids.about(kmsg.Fetch, metadata.ClusterTopic).(*kmsg.FetchRequest)
 	first.Topics[0].Partitions[0].Timestamp = -2
 	fetch.Topics[0].Partitions[0].FetchOffset = alice.succeed(first, 7).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].Offset
 	alice.succeed(fetch, 13)
@@ -99,19 +103,23 @@ func TestRegularExpressionsFollowACLs(t *testing.T) {
 	beat := kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: "alice", RebalanceTimeoutMillis: 60_000, SubscribedTopicRegex: new("t.*"),
 		Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}
 	other := beat
-	other.MemberID, other.SubscribedTopicRegex = "admin", new("nothing")
+	other.MemberID = "admin"
+	other.SubscribedTopicRegex = new("nothing")
 	expect := func(want ...string) {
 		t.Helper()
 		// The heartbeat of a super user must not decide what alice gets.
 		other.MemberEpoch = admin.succeed(&other, 1).(*kmsg.ConsumerGroupHeartbeatResponse).MemberEpoch
 		for range 2 {
 			response := alice.succeed(&beat, 1).(*kmsg.ConsumerGroupHeartbeatResponse)
-			beat.MemberEpoch, beat.Topics = response.MemberEpoch, beat.Topics[:0]
+			beat.MemberEpoch = response.MemberEpoch
+			beat.Topics = beat.Topics[:0]
 			var got []string
 			for _, topic := range response.Assignment.Topics {
-				got, beat.Topics = append(got, names[topic.TopicID]), append(beat.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic(topic))
+				got = append(got, names[topic.TopicID])
+				beat.Topics = append(beat.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic(topic))
 			}
-			if slices.Sort(got); !slices.Equal(got, want) {
+			slices.Sort(got)
+			if !slices.Equal(got, want) {
 				t.Fatalf("assigned %v, want %v", got, want)
 			}
 		}

@@ -77,7 +77,9 @@ func basic(login string) string { return "Basic " + base64.StdEncoding.EncodeToS
 func (s *secured) get(address string, r adminRequest) (status int, body string) {
 	request, err := http.NewRequest(http.MethodGet, cmp.Or(r.scheme, "https")+"://"+address+cmp.Or(r.path, "/metrics"), nil)
 	s.must(err)
-	request.Host, request.Close, request.Header = r.host, true, http.Header{"Authorization": {r.authorization}, "Origin": {r.origin}}
+	request.Host = r.host
+	request.Close = true
+	request.Header = http.Header{"Authorization": {r.authorization}, "Origin": {r.origin}}
 	response, err := (&http.Transport{TLSClientConfig: s.tls(r.certificate)}).RoundTrip(request)
 	s.must(err)
 	defer response.Body.Close()

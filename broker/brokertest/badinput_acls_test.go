@@ -66,7 +66,8 @@ func sendHugeLists(a *attack, limit int, list func(from, to int) kmsg.Request) {
 				stored += step
 			}
 		}
-		if a.note = fmt.Sprint(stored, " stored"); stored < sized(2*step, limit-step) || stored > limit {
+		a.note = fmt.Sprint(stored, " stored")
+		if stored < sized(2*step, limit-step) || stored > limit {
 			a.t.Error(a.note)
 		}
 	})
@@ -74,7 +75,8 @@ func sendHugeLists(a *attack, limit int, list func(from, to int) kmsg.Request) {
 
 func sendDeniedRequests(a *attack) {
 	a.startWithACLs()
-	alice, sent := connectAs(a.t, a.address, "alice"), 0
+	alice := connectAs(a.t, a.address, "alice")
+	sent := 0
 	a.measure(func() {
 		a.flood(1, func(int) {
 			for range 200 {
@@ -86,7 +88,8 @@ func sendDeniedRequests(a *attack) {
 			}
 		})
 		lines := strings.Count(a.log(), "request denied")
-		if a.note = fmt.Sprintf("%d lines for %d denials", lines, sent); lines == 0 || lines > 40 {
+		a.note = fmt.Sprintf("%d lines for %d denials", lines, sent)
+		if lines == 0 || lines > 40 {
 			a.t.Error(a.note)
 		}
 	})

@@ -48,7 +48,9 @@ var strictTopic = map[string]*string{"cleanup.policy": new("compact"), "message.
 
 // contentLies have a valid header. The answers of Kafka are those of version 4.4.
 func contentLies() (all []lie) {
-	now, day, key := time.Now().UnixMilli(), int64(86_400_000), []byte("k")
+	now := time.Now().UnixMilli()
+	day := int64(86_400_000)
+	key := []byte("k")
 	two := func(delta int32, timestamp int64, second []byte) record.Batch {
 		b := record.NewBuilder(record.CodecNone)
 		b.Append(now, key, key, nil)
@@ -107,7 +109,8 @@ func TestBatchContentsAsKafka(t *testing.T) {
 		address = brokertest.Start(t).Addr()
 	}
 	now := time.Now().UnixMilli()
-	topic, cluster := fmt.Sprint("contents-", now), admin(t, address)
+	topic := fmt.Sprint("contents-", now)
+	cluster := admin(t, address)
 	if _, err := cluster.CreateTopic(t.Context(), 1, 1, strictTopic, topic); err != nil {
 		t.Fatal(err)
 	}
@@ -162,7 +165,8 @@ func (a *attack) floodWith(topic string, connections int, batches []lie) {
 func sendBombs(a *attack) {
 	a.start(nil)
 	a.allow(unpackBudget)
-	header, zeros := record.NewBuilder(record.CodecNone).Build(nil), make([]byte, sized(65, 200)<<20)
+	header := record.NewBuilder(record.CodecNone).Build(nil)
+	zeros := make([]byte, sized(65, 200)<<20)
 	var bombs []lie
 	for codec, size := range map[record.Codec]int{record.CodecGzip: len(zeros), record.CodecLZ4: len(zeros), record.CodecSnappy: 65 << 20} {
 		packed, err := record.Compress(nil, codec, zeros[:size])
@@ -224,7 +228,8 @@ func smallBomb() []byte {
 func sendSmallBombs(a *attack) {
 	a.start(nil)
 	a.createTopic("small", 1, nil)
-	bomb, conns := smallBomb(), make([]*wireConn, sized(20, 100))
+	bomb := smallBomb()
+	conns := make([]*wireConn, sized(20, 100))
 	for n := range conns {
 		conns[n] = a.dial()
 	}
@@ -242,7 +247,8 @@ func sendWideBombs(a *attack) {
 	a.start(nil)
 	a.createTopic("wide", 1, nil)
 	bomb := produceOf("wide", smallBomb()).(*kmsg.ProduceRequest)
-	bomb.Version, bomb.Topics[0].Partitions = 9, slices.Repeat(bomb.Topics[0].Partitions, 40)
+	bomb.Version = 9
+	bomb.Topics[0].Partitions = slices.Repeat(bomb.Topics[0].Partitions, 40)
 	a.measure(func() {
 		answers := make(chan error, 100)
 		for range sized(4, cap(answers)) {

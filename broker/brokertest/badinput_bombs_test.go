@@ -71,5 +71,6 @@ func (i *badInput) restHeap(budget uint64) {
 	defer i.mu.Unlock()
 	runtime.GC()
 	runtime.GC() // pools let go at the second one
-	i.heap, i.peak = max(i.heap, heapBytes())+budget, 0
+	i.heap = max(i.heap, heapBytes()) + budget
+	i.peak = 0
 }

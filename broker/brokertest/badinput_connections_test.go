@@ -54,7 +54,8 @@ func uploadAllMemory(a *attack) {
 		defer senders.Wait()
 		defer stop()
 		for _, halved := range []int{0, 0, 0, 1, 2, 3, 4, 5} {
-			c, size := a.dial(), (requestBytes-20_000)>>halved
+			c := a.dial()
+			size := (requestBytes - 20_000) >> halved
 			context.AfterFunc(ctx, func() { c.Close() })
 			_, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(size)), make([]byte, 16<<10)...))
 			senders.Go(func() {
@@ -67,7 +68,8 @@ func uploadAllMemory(a *attack) {
 		began := time.Now()
 		honest.succeed(produceToAll(1, batchOfSize(900_000, false)), 9)
 		took := time.Since(began)
-		if a.note = fmt.Sprint("900 KB took ", took.Round(time.Millisecond)); took > 10*time.Second {
+		a.note = fmt.Sprint("900 KB took ", took.Round(time.Millisecond))
+		if took > 10*time.Second {
 			a.t.Error(a.note)
 		}
 	})
@@ -107,7 +109,9 @@ func neverRead(a *attack) {
 	builder := record.NewBuilder(record.CodecNone)
 	builder.Append(1, nil, make([]byte, 60_000), nil) // too few for sendfile
 	fetch := kmsg.NewPtrFetchRequest()
-	fetch.Version, fetch.SessionEpoch, fetch.Topics = 12, -1, []kmsg.FetchRequestTopic{{Topic: "unread"}}
+	fetch.Version = 12
+	fetch.SessionEpoch = -1
+	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "unread"}}
 	c := a.dial()
 	for n := range partitions {
 		produce := produceOf("unread", builder.Build(nil)).(*kmsg.ProduceRequest)
@@ -115,7 +119,8 @@ func neverRead(a *attack) {
 		_, err := c.request(produce, 9)
 		a.must(err)
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.PartitionMaxBytes = n, 1<<20
+		p.Partition = n
+		p.PartitionMaxBytes = 1 << 20
 		fetch.Topics[0].Partitions = append(fetch.Topics[0].Partitions, p)
 	}
 	commit := commitOf("offsets", "unread")
@@ -172,7 +177,8 @@ func openConnections(a *attack) {
 			}
 			time.Sleep(time.Millisecond) // only a quota limits the rate
 		}
-		if a.note = fmt.Sprintf("%d of %d served", served, 2*limit); served > limit || served < limit/2 {
+		a.note = fmt.Sprintf("%d of %d served", served, 2*limit)
+		if served > limit || served < limit/2 {
 			a.t.Error(a.note)
 		}
 	})

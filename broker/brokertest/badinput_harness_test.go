@@ -105,11 +105,15 @@ func runAttacks(t *testing.T) {
 				a := &attack{t: t, address: brokertest.FreeAddress(t), dir: t.TempDir()}
 				a.addresses = addresses
 				return func(round int) {
-					if a.round, a.allowed, a.measured = round, 0, false; round > 0 {
+					a.round = round
+					a.allowed = 0
+					a.measured = false
+					if round > 0 {
 						a.bystander.kill()
 						a.broker.kill()
 					}
-					if class.run(a); !a.measured {
+					class.run(a)
+					if !a.measured {
 						t.Fatal("the class did not call measure")
 					}
 				}
@@ -138,7 +142,8 @@ func eachOrigin(t *testing.T, prepare func(t *testing.T, addresses int) func(rou
 				t.Skip("the system has only one loopback address")
 			}
 			run := prepare(t, addresses)
-			if run(0); !t.Failed() {
+			run(0)
+			if !t.Failed() {
 				t.Log("after a kill and a restart:")
 				run(1)
 			}
@@ -195,7 +200,8 @@ func (a *attack) spawn(name string, env ...string) (c child) {
 	a.must(err)
 	defer log.Close()
 	cmd := exec.Command(os.Args[0])
-	cmd.Env, cmd.Stderr = append(os.Environ(), env...), log
+	cmd.Env = append(os.Environ(), env...)
+	cmd.Stderr = log
 	c.ask, err = cmd.StdinPipe()
 	a.must(err)
 	c.answer, err = cmd.StdoutPipe()

@@ -100,7 +100,8 @@ func sendBatchLies(i *badInput) {
 
 func produceOf(topic string, batch []byte) kmsg.Request {
 	r := kmsg.NewPtrProduceRequest()
-	r.Acks, r.TimeoutMillis = 1, 1000
+	r.Acks = 1
+	r.TimeoutMillis = 1000
 	t := kmsg.NewProduceRequestTopic()
 	t.Topic = topic
 	p := kmsg.NewProduceRequestTopicPartition()
@@ -136,7 +137,8 @@ func TestLiesAsKafka(t *testing.T) {
 			want = l.kafka
 		}
 		if response, err := c.request(produceOf("as-kafka-lies", l.batch), 9); err == nil {
-			if got = response.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode; got == 0 {
+			got = response.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode
+			if got == 0 {
 				got = accepts
 			}
 		}

@@ -35,7 +35,8 @@ func (a *attack) startSecured(settings ...string) *secured {
 
 // floodLogins calls try with new TLS connections, while another client must be able to log in.
 func (a *attack) floodLogins(s *secured, try func(*tls.Conn)) {
-	config, honest := s.tls(""), s.as("alice")
+	config := s.tls("")
+	honest := s.as("alice")
 	// The attacker shares the processors with the broker, so it saves work and spreads its handshakes.
 	config.InsecureSkipVerify = true
 	pace := time.Tick(2 * time.Millisecond)
@@ -103,11 +104,12 @@ func (a *attack) awaitLog(text string) {
 // floodRefused sends a login that must fail, and whose secret must not reach the log.
 func (a *attack) floodRefused(s *secured, mechanism, message, secret string) {
 	a.floodLogins(s, func(c *tls.Conn) {
-		if _, err := logInOn(c, mechanism, message); err == nil || !fullSize && !errors.Is(err, kerr.SaslAuthenticationFailed) {
+		if _, err := logInOn(c, mechanism, message); err == nil || (!fullSize && !errors.Is(err, kerr.SaslAuthenticationFailed)) {
 			a.t.Errorf("got %v, want a failed login", err)
 		}
 	})
-	if a.awaitLog("login failed"); strings.Contains(a.log(), secret) {
+	a.awaitLog("login failed")
+	if strings.Contains(a.log(), secret) {
 		a.t.Error("the log contains the secret")
 	}
 }
@@ -126,7 +128,8 @@ func sendOversizedTokens(a *attack) {
 	frame[5] = byte(kmsg.SASLAuthenticate)
 	a.floodLogins(a.startSecured(), func(c *tls.Conn) {
 		_, _ = askOn(c, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "OAUTHBEARER"})
-		if _, _ = c.Write(frame); !hungUp(c) {
+		_, _ = c.Write(frame)
+		if !hungUp(c) {
 			a.t.Error("the broker waits for the rest of the token")
 		}
 	})

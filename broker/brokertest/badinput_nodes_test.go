@@ -25,7 +25,8 @@ func init() {
 			gossip.Config{}, gossip.Config{Keys: [][]byte{certs.NewGossipKey()}})
 	})
 	badInputClass("forged node messages with TLS", func(a *attack) {
-		ca, node := newAuthority(a.t), certs.Request{Name: "node", Node: true}
+		ca := newAuthority(a.t)
+		node := certs.Request{Name: "node", Node: true}
 		files, err := ca.Write(a.dir, node)
 		a.must(err)
 		forgeNodeMessages(a, []string{"inter.node.ssl.keystore.location=" + files.KeyStore, "inter.node.ssl.truststore.location=" + files.TrustStore},
@@ -41,7 +42,11 @@ func forgeNodeMessages(a *attack, settings []string, real gossip.Config, strange
 	gossipPort, nodePort := brokertest.FreeAddress(a.t), brokertest.FreeAddress(a.t)
 	a.start(append(settings, "cluster.name=x", "gossip.listener="+gossipPort, "inter.node.listener="+nodePort))
 	join := func(name string, c gossip.Config) {
-		c.Name, c.Bind, c.Label, c.Join, c.Meta.Node = name, "127.0.0.1:0", "x", []string{gossipPort}, -1
+		c.Name = name
+		c.Bind = "127.0.0.1:0"
+		c.Label = "x"
+		c.Join = []string{gossipPort}
+		c.Meta.Node = -1
 		g, err := gossip.Start(c)
 		a.must(err)
 		a.t.Cleanup(func() { g.Kill() })

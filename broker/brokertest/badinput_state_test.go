@@ -61,7 +61,8 @@ func (a *attack) measureLimit(n int, refusal *kerr.Error, try func(n int) (code 
 		for i := range n {
 			codes[try(i)]++
 		}
-		if a.note = fmt.Sprintf("%d of %d accepted", codes[0], n); len(codes) != 2 || codes[0] == 0 || codes[refusal.Code] == 0 {
+		a.note = fmt.Sprintf("%d of %d accepted", codes[0], n)
+		if len(codes) != 2 || codes[0] == 0 || codes[refusal.Code] == 0 {
 			a.t.Errorf("number of answers by error code: %v", codes)
 		}
 		if a.round > 0 && codes[0] != a.accepted {
@@ -85,7 +86,9 @@ func storeBadNames(a *attack) {
 			join := &kmsg.JoinGroupRequest{Group: name, InstanceID: &name, ProtocolType: name, SessionTimeoutMillis: 60_000, Protocols: []kmsg.JoinGroupRequestProtocol{{Name: name}}}
 			a.send(c, join, 5)
 			beat := joinOf("consumers", name)
-			beat.InstanceID, beat.RackID, beat.SubscribedTopicNames = &name, &name, []string{name, "bystander"}
+			beat.InstanceID = &name
+			beat.RackID = &name
+			beat.SubscribedTopicNames = []string{name, "bystander"}
 			a.send(c, beat, 1)
 			a.send(c, &kmsg.ApiVersionsRequest{ClientSoftwareName: name, ClientSoftwareVersion: name}, 3)
 			a.send(c, &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: name}}}, 7)
@@ -114,7 +117,8 @@ func useProducerIDs(a *attack) {
 	a.allow(sized(0, 100<<20)) // the ids of one second
 	a.createTopic("ids", 1, nil)
 	a.createTopic("quiet", 1, nil)
-	from, builder := a.dialEach(), record.NewBuilder(record.CodecNone)
+	from := a.dialEach()
+	builder := record.NewBuilder(record.CodecNone)
 	builder.Append(time.Now().UnixMilli(), nil, nil, nil)
 	const atOnce = 100
 	send := func(topic string, first, count int) (offset int64) {
@@ -153,7 +157,8 @@ func useTransactionalIDs(a *attack) {
 	limit := sized(20, 10_000)
 	a.start([]string{fmt.Sprint("max.transactional.ids=", limit), oneTransactionPartition})
 	from := a.dialEach()
-	if a.awaitTransactions(from(0)); a.round == 0 {
+	a.awaitTransactions(from(0))
+	if a.round == 0 {
 		a.must(kerr.ErrorForCode(a.initTransactions(connectAs(a.t, a.address, ""), "honest")))
 	}
 	a.measure(func() {
@@ -164,7 +169,7 @@ func useTransactionalIDs(a *attack) {
 	a.expectWarning("max.transactional.ids")
 	ids, err := kadm.NewClient(a.honest).ListTransactions(testContext(a.t), nil, nil)
 	a.must(err)
-	if _, kept := ids["honest"]; len(ids) > limit || !kept && attackerIP().String() != "127.0.0.1" {
+	if _, kept := ids["honest"]; len(ids) > limit || (!kept && attackerIP().String() != "127.0.0.1") {
 		a.t.Errorf("the broker has %d ids; that of the other client: %v", len(ids), kept)
 	}
 }
@@ -211,7 +216,8 @@ func joinClassicGroup(a *attack) {
 			members = len(groups["crowd"].Members)
 			return members >= limit
 		})
-		if a.note = fmt.Sprint(members, " members"); members > limit {
+		a.note = fmt.Sprint(members, " members")
+		if members > limit {
 			a.t.Error(a.note)
 		}
 	})

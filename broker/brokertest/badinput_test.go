@@ -431,7 +431,8 @@ func sendLengthBombs(i *badInput) {
 	zeros := make([]byte, 64<<10)
 	i.everyVersion(func(r *rand.Rand, frame []byte, mayPark bool) {
 		for n := range 6 {
-			bomb, at := bombs[n], 12+r.IntN(len(frame)-12)
+			bomb := bombs[n]
+			at := 12 + r.IntN(len(frame)-12)
 			rest := frame[min(len(frame), at+len(bomb)):]
 			if n%2 == 0 {
 				rest = zeros
@@ -516,7 +517,8 @@ func sendElements(i *badInput) {
 				if at >= len(frame) {
 					continue
 				}
-				compact, plain := binary.AppendUvarint(nil, uint64(count)), binary.BigEndian.AppendUint32(nil, uint32(count))
+				compact := binary.AppendUvarint(nil, uint64(count))
+				plain := binary.BigEndian.AppendUint32(nil, uint32(count))
 				i.send(resize(slices.Concat(frame[:at], compact, many)), parks(api.ApiKey))
 				i.send(resize(slices.Concat(frame[:at], plain, many)), parks(api.ApiKey))
 			}
@@ -531,7 +533,9 @@ func sendNames(i *badInput) {
 		create := kmsg.NewPtrCreateTopicsRequest()
 		create.TimeoutMillis = 1000
 		topic := kmsg.NewCreateTopicsRequestTopic()
-		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 1, 1
+		topic.Topic = name
+		topic.NumPartitions = 1
+		topic.ReplicationFactor = 1
 		create.Topics = append(create.Topics, topic)
 		response, err := c.request(create, 7)
 		if err != nil || response.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode != 17 {
@@ -543,7 +547,8 @@ func sendNames(i *badInput) {
 			i.t.Fatalf("find the coordinator of group %q: %v", name, err)
 		}
 		commit := kmsg.NewPtrOffsetCommitRequest()
-		commit.Group, commit.MemberID = name, name
+		commit.Group = name
+		commit.MemberID = name
 		commitTopic := kmsg.NewOffsetCommitRequestTopic()
 		commitTopic.Topic = name
 		commitTopic.Partitions = append(commitTopic.Partitions, kmsg.NewOffsetCommitRequestTopicPartition())
@@ -569,12 +574,19 @@ func sendFetchNumbers(i *badInput) {
 		for _, offset := range []int64{-1, 0, 1, math.MaxInt64, math.MinInt64} {
 			c := i.dial()
 			fetch := kmsg.NewPtrFetchRequest()
-			fetch.MaxWaitMillis, fetch.MinBytes, fetch.MaxBytes, fetch.SessionEpoch = 0, n, n, -1
+			fetch.MaxWaitMillis = 0
+			fetch.MinBytes = n
+			fetch.MaxBytes = n
+			fetch.SessionEpoch = -1
 			topic := kmsg.NewFetchRequestTopic()
 			topic.Topic = "bystander"
 			for _, number := range []int32{0, n} {
 				p := kmsg.NewFetchRequestTopicPartition()
-				p.Partition, p.FetchOffset, p.PartitionMaxBytes, p.CurrentLeaderEpoch, p.LastFetchedEpoch = number, offset, n, -1, -1
+				p.Partition = number
+				p.FetchOffset = offset
+				p.PartitionMaxBytes = n
+				p.CurrentLeaderEpoch = -1
+				p.LastFetchedEpoch = -1
 				topic.Partitions = append(topic.Partitions, p)
 			}
 			fetch.Topics = append(fetch.Topics, topic)
@@ -585,7 +597,8 @@ func sendFetchNumbers(i *badInput) {
 			listed := kmsg.NewListOffsetsRequestTopic()
 			listed.Topic = "bystander"
 			p := kmsg.NewListOffsetsRequestTopicPartition()
-			p.Timestamp, p.CurrentLeaderEpoch = offset, n
+			p.Timestamp = offset
+			p.CurrentLeaderEpoch = n
 			listed.Partitions = append(listed.Partitions, p)
 			list.Topics = append(list.Topics, listed)
 			if _, err := c.request(list, 7); err != nil {
@@ -600,9 +613,13 @@ func sendGroupGarbage(i *badInput) {
 	garbage := bytes.Repeat([]byte{0xff}, 100<<10)
 	for n := range 20 {
 		join := kmsg.NewPtrJoinGroupRequest()
-		join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = "garbage", "consumer", 1000, 100
+		join.Group = "garbage"
+		join.ProtocolType = "consumer"
+		join.SessionTimeoutMillis = 1000
+		join.RebalanceTimeoutMillis = 100
 		protocol := kmsg.NewJoinGroupRequestProtocol()
-		protocol.Name, protocol.Metadata = "range", garbage[:n*5000]
+		protocol.Name = "range"
+		protocol.Metadata = garbage[:n*5000]
 		join.Protocols = append(join.Protocols, protocol)
 		c := i.dial()
 		response, err := c.request(join, 3)
@@ -611,15 +628,19 @@ func sendGroupGarbage(i *badInput) {
 		}
 		joined := response.(*kmsg.JoinGroupResponse)
 		sync := kmsg.NewPtrSyncGroupRequest()
-		sync.Group, sync.MemberID, sync.Generation = "garbage", joined.MemberID, joined.Generation
+		sync.Group = "garbage"
+		sync.MemberID = joined.MemberID
+		sync.Generation = joined.Generation
 		assignment := kmsg.NewSyncGroupRequestGroupAssignment()
-		assignment.MemberID, assignment.MemberAssignment = joined.MemberID, garbage
+		assignment.MemberID = joined.MemberID
+		assignment.MemberAssignment = garbage
 		sync.GroupAssignment = append(sync.GroupAssignment, assignment)
 		if _, err := c.request(sync, 3); err != nil {
 			i.t.Fatal(err)
 		}
 		leave := kmsg.NewPtrLeaveGroupRequest()
-		leave.Group, leave.MemberID = "garbage", joined.MemberID
+		leave.Group = "garbage"
+		leave.MemberID = joined.MemberID
 		if _, err := c.request(leave, 2); err != nil {
 			i.t.Fatal(err)
 		}
@@ -633,11 +654,17 @@ func sendGroupGarbage(i *badInput) {
 // sendAbandoned pipelines requests that wait, and goes away.
 func sendAbandoned(i *badInput) {
 	fetch := kmsg.NewPtrFetchRequest()
-	fetch.MaxWaitMillis, fetch.MinBytes, fetch.MaxBytes, fetch.SessionEpoch = 60_000, 1<<20, 1<<20, -1
+	fetch.MaxWaitMillis = 60_000
+	fetch.MinBytes = 1 << 20
+	fetch.MaxBytes = 1 << 20
+	fetch.SessionEpoch = -1
 	topic := kmsg.NewFetchRequestTopic()
 	topic.Topic = "bystander"
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.FetchOffset, p.PartitionMaxBytes, p.CurrentLeaderEpoch, p.LastFetchedEpoch = int64(i.records), 1<<20, -1, -1
+	p.FetchOffset = int64(i.records)
+	p.PartitionMaxBytes = 1 << 20
+	p.CurrentLeaderEpoch = -1
+	p.LastFetchedEpoch = -1
 	topic.Partitions = append(topic.Partitions, p)
 	fetch.Topics = append(fetch.Topics, topic)
 	fetch.SetVersion(12)

@@ -54,7 +54,10 @@ func InMemoryNetwork() Option { return func(o *options) { o.memoryNetwork = true
 
 // InMemoryDisk stores all data in memory. [Broker.PowerCut] requires it.
 func InMemoryDisk() Option {
-	return Configure(func(c *broker.Config) { c.Environment.FS, c.DataDir = vfs.NewMem(), "data" })
+	return Configure(func(c *broker.Config) {
+		c.Environment.FS = vfs.NewMem()
+		c.DataDir = "data"
+	})
 }
 
 // Dir stores the data in dir instead of t.TempDir().
@@ -306,11 +309,13 @@ func (b *Broker) startOnce() error {
 		return nil
 	})
 	disk.Sendfile = true
-	b.killed, c.Environment.FS = killed, disk
+	b.killed = killed
+	c.Environment.FS = disk
 	if b.memory {
 		l := broker.NewMemoryListener(memoryAddress)
 		b.listener.Store(l)
-		c.Listener, c.Advertise = l, memoryAddress
+		c.Listener = l
+		c.Advertise = memoryAddress
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()

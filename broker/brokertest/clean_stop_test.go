@@ -50,7 +50,9 @@ func TestStoppedLeaderHandsOver(t *testing.T) {
 	}
 	defer client.Close()
 	var mu sync.Mutex
-	acknowledged, last, gap := 0, time.Now(), time.Duration(0)
+	acknowledged := 0
+	last := time.Now()
+	gap := time.Duration(0)
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -65,7 +67,9 @@ func TestStoppedLeaderHandsOver(t *testing.T) {
 				return
 			}
 			mu.Lock()
-			acknowledged, gap, last = acknowledged+1, max(gap, time.Since(last)), time.Now()
+			acknowledged++
+			gap = max(gap, time.Since(last))
+			last = time.Now()
 			mu.Unlock()
 		}
 	}()

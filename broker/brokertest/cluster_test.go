@@ -99,7 +99,8 @@ func TestClusterServesClients(t *testing.T) {
 			}
 		})
 	}
-	seen, leaders := map[string]bool{}, map[int32]bool{}
+	seen := map[string]bool{}
+	leaders := map[int32]bool{}
 	for len(seen) < records {
 		fetches := client.PollFetches(clusterContext(t))
 		if err := fetches.Err0(); err != nil {
@@ -192,7 +193,8 @@ func TestClusterReplacesAndGrows(t *testing.T) {
 	c.Restart(1)
 	topicsAt(t, c.Addrs()[1], "before")
 	joined := brokertest.Start(t, brokertest.Configure(func(b *broker.Config) {
-		b.Gossip, b.Join = "127.0.0.1:0", []string{c.Node(2).Running().GossipAddr()}
+		b.Gossip = "127.0.0.1:0"
+		b.Join = []string{c.Node(2).Running().GossipAddr()}
 	}))
 	if id := joined.Running().NodeID(); id != 4 || joined.ClusterID() != c.Node(0).ClusterID() {
 		t.Fatalf("node %d in cluster %s", id, joined.ClusterID())
@@ -213,7 +215,9 @@ func TestStrangersStayOut(t *testing.T) {
 	t.Parallel()
 	key, name := "AAAAAAAAAAAAAAAAAAAAAA==", ""
 	c := brokertest.StartCluster(t, 1, brokertest.Configure(func(c *broker.Config) {
-		c.GossipKeys, c.Gossip, name = []string{key}, "127.0.0.1:0", c.ClusterName
+		c.GossipKeys = []string{key}
+		c.Gossip = "127.0.0.1:0"
+		name = c.ClusterName
 	}))
 	stranger := broker.Config{DataDir: t.TempDir(), Listen: "127.0.0.1:0", Gossip: "127.0.0.1:0", ClusterName: name,
 		Join: []string{c.Node(0).Running().GossipAddr()}}

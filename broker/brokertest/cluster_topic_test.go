@@ -44,7 +44,7 @@ func TestMetadataIsATopic(t *testing.T) {
 					t.Fatalf("offset %d: %v in %q", r.Offset, err, r.Value)
 				}
 				for _, c := range entry.Changes {
-					seen = seen || c.Type == "topic" && c.Name == topic
+					seen = seen || (c.Type == "topic" && c.Name == topic)
 				}
 			})
 			if seen {

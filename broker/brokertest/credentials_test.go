@@ -24,7 +24,8 @@ import (
 // TestCredentialErrors also passes on the Apache Kafka that LEAT_TEST_KAFKA names.
 func TestCredentialErrors(t *testing.T) {
 	t.Parallel()
-	s, address := newSecured(t), os.Getenv("LEAT_TEST_KAFKA")
+	s := newSecured(t)
+	address := os.Getenv("LEAT_TEST_KAFKA")
 	if address == "" {
 		address = s.start("PLAINTEXT").Addr()
 	}
@@ -50,7 +51,8 @@ func TestCredentialErrors(t *testing.T) {
 		{deletions{{Name: "u", Mechanism: 1}}, nil, nil},
 	} {
 		r, err := (&kmsg.AlterUserSCRAMCredentialsRequest{Deletions: step.deletions, Upsertions: step.upsertions}).RequestWith(testContext(t), c)
-		if s.must(err); len(r.Results) != 1 || kerr.ErrorForCode(r.Results[0].ErrorCode) != step.want {
+		s.must(err)
+		if len(r.Results) != 1 || kerr.ErrorForCode(r.Results[0].ErrorCode) != step.want {
 			t.Errorf("step %d: got %+v, want %v", n, r.Results, step.want)
 		}
 	}
@@ -58,7 +60,8 @@ func TestCredentialErrors(t *testing.T) {
 	for _, want := range []error{kerr.ResourceNotFound, kerr.DuplicateResource} {
 		describe.Users = append(describe.Users, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: "unknown"})
 		r, err := describe.RequestWith(testContext(t), c)
-		if s.must(err); len(r.Results) != 1 || kerr.ErrorForCode(r.Results[0].ErrorCode) != want {
+		s.must(err)
+		if len(r.Results) != 1 || kerr.ErrorForCode(r.Results[0].ErrorCode) != want {
 			t.Errorf("describe: got %+v, want %v", r.Results, want)
 		}
 	}
@@ -161,7 +164,8 @@ func TestRotateCertificatesAndPasswords(t *testing.T) {
 	settle()
 	stop()
 	load.Wait()
-	if poll(t, steady, int(records.Load())); broken.Load() > 0 {
+	poll(t, steady, int(records.Load()))
+	if broken.Load() > 0 {
 		t.Errorf("%d requests or connections failed", broken.Load())
 	}
 }

@@ -108,7 +108,8 @@ func (c *cutter) serve(client net.Conn) {
 		broker.Close()
 		return
 	}
-	c.conns[client], c.conns[broker] = true, true
+	c.conns[client] = true
+	c.conns[broker] = true
 	c.mu.Unlock()
 	closeBoth := func() {
 		client.Close()

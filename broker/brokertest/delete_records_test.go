@@ -26,7 +26,8 @@ func TestDeleteRecordsOfAnOpenTransaction(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)
 	createTopic(t, b, "orders", 1, nil)
-	plain, open := newClient(t, b), newClient(t, b, kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
+	plain := newClient(t, b)
+	open := newClient(t, b, kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
 	if err := open.BeginTransaction(); err != nil {
 		t.Fatal(err)
 	}

@@ -17,19 +17,22 @@ import (
 // LEAT_TEST_ORACLE=HOST:PORT a Kafka is asked the same, without the restart.
 func TestOffsetsGoWithTheTopic(t *testing.T) {
 	t.Parallel()
-	restart, opts := func() {}, []kgo.Opt{}
+	restart := func() {}
+	opts := []kgo.Opt{}
 	if address := os.Getenv("LEAT_TEST_ORACLE"); address != "" {
 		opts = append(opts, kgo.AlwaysRetryEOF(), kgo.SeedBrokers(address))
 	} else {
 		b := brokertest.Start(t)
-		restart, opts = b.Restart, append(opts, kgo.AlwaysRetryEOF(), kgo.SeedBrokers(b.Addr()))
+		restart = b.Restart
+		opts = append(opts, kgo.AlwaysRetryEOF(), kgo.SeedBrokers(b.Addr()))
 	}
 	client, err := kgo.NewClient(opts...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(client.Close)
-	admin, ctx := kadm.NewClient(client), testContext(t)
+	admin := kadm.NewClient(client)
+	ctx := testContext(t)
 	const group, gone, kept = "offsets-go", "offsets-gone", "offsets-kept"
 	create := func(topics ...string) {
 		t.Helper()
@@ -55,7 +58,7 @@ func TestOffsetsGoWithTheTopic(t *testing.T) {
 			}
 			// The answer of a Kafka does not wait for it, nor that of a controller which is not the
 			// group's coordinator.
-			if os.Getenv("LEAT_TEST_ORACLE") == "" && nodes() == 1 || ctx.Err() != nil {
+			if (os.Getenv("LEAT_TEST_ORACLE") == "" && nodes() == 1) || ctx.Err() != nil {
 				t.Fatalf("%s: %v, want %v", when, offsets, want)
 			}
 		}

@@ -48,10 +48,14 @@ func codeName(code int16) string {
 
 func (p *rawProducer) init(version int16) string {
 	r := kmsg.NewPtrInitProducerIDRequest()
-	r.TransactionalID, r.TransactionTimeoutMillis, r.ProducerID, r.ProducerEpoch = &p.id, 60_000, -1, -1
+	r.TransactionalID = &p.id
+	r.TransactionTimeoutMillis = 60_000
+	r.ProducerID = -1
+	r.ProducerEpoch = -1
 	out := p.do(r, version).(*kmsg.InitProducerIDResponse)
 	if out.ErrorCode == 0 {
-		p.producer, p.epoch = out.ProducerID, out.ProducerEpoch
+		p.producer = out.ProducerID
+		p.epoch = out.ProducerEpoch
 	}
 	return codeName(out.ErrorCode)
 }
@@ -62,14 +66,22 @@ func (p *rawProducer) add(topic string, epoch, version int16) string {
 	r := kmsg.NewPtrAddPartitionsToTxnRequest()
 	if version < 4 {
 		t := kmsg.NewAddPartitionsToTxnRequestTopic()
-		t.Topic, t.Partitions = topic, []int32{0}
-		r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Topics = p.id, p.producer, epoch, append(r.Topics, t)
+		t.Topic = topic
+		t.Partitions = []int32{0}
+		r.TransactionalID = p.id
+		r.ProducerID = p.producer
+		r.ProducerEpoch = epoch
+		r.Topics = append(r.Topics, t)
 		return codeName(p.do(r, version).(*kmsg.AddPartitionsToTxnResponse).Topics[0].Partitions[0].ErrorCode)
 	}
 	t := kmsg.NewAddPartitionsToTxnRequestTransactionTopic()
-	t.Topic, t.Partitions = topic, []int32{0}
+	t.Topic = topic
+	t.Partitions = []int32{0}
 	txn := kmsg.NewAddPartitionsToTxnRequestTransaction()
-	txn.TransactionalID, txn.ProducerID, txn.ProducerEpoch, txn.Topics = p.id, p.producer, epoch, append(txn.Topics, t)
+	txn.TransactionalID = p.id
+	txn.ProducerID = p.producer
+	txn.ProducerEpoch = epoch
+	txn.Topics = append(txn.Topics, t)
 	r.Transactions = append(r.Transactions, txn)
 	return codeName(p.do(r, version).(*kmsg.AddPartitionsToTxnResponse).Transactions[0].Topics[0].Partitions[0].ErrorCode)
 }
@@ -77,7 +89,10 @@ func (p *rawProducer) add(topic string, epoch, version int16) string {
 // end returns the error, or the epoch from now on compared with that of the producer.
 func (p *rawProducer) end(commit bool, epoch, version int16) string {
 	r := kmsg.NewPtrEndTxnRequest()
-	r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Commit = p.id, p.producer, epoch, commit
+	r.TransactionalID = p.id
+	r.ProducerID = p.producer
+	r.ProducerEpoch = epoch
+	r.Commit = commit
 	out := p.do(r, version).(*kmsg.EndTxnResponse)
 	if out.ErrorCode != 0 || version < 5 {
 		return codeName(out.ErrorCode)
@@ -100,7 +115,8 @@ func coordinatorAddress(t *testing.T, client *kgo.Client, id string) (address st
 func finally(t *testing.T, ask func() string) (first, last string) {
 	t.Helper()
 	await.True(t, "the transaction before ends", func() bool {
-		if last = ask(); first == "" {
+		last = ask()
+		if first == "" {
 			first = last
 		}
 		return last != kerr.ConcurrentTransactions.Message

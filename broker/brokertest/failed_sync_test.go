@@ -46,7 +46,10 @@ func (n *sickNode) logged(text string) bool {
 }
 
 // mount makes what is in memory the node's disk.
-func (n *sickNode) mount(memory *vfs.Mem) { n.memory, n.FS = memory, vfs.NewFaulty(memory, n.before) }
+func (n *sickNode) mount(memory *vfs.Mem) {
+	n.memory = memory
+	n.FS = vfs.NewFaulty(memory, n.before)
+}
 
 func (n *sickNode) before(o vfs.Operation) error {
 	switch o.Kind {
@@ -82,8 +85,10 @@ func failedSyncHandsOver(t *testing.T, fails func(string) bool, lives bool) {
 		n.mount(vfs.NewMem())
 		nodes = append(nodes, n)
 		logger := zerolog.New(n).Level(zerolog.WarnLevel)
-		c.Environment.FS, c.DataDir = n, "data"
-		c.Environment.Logger, c.Admin = &logger, "127.0.0.1:0"
+		c.Environment.FS = n
+		c.DataDir = "data"
+		c.Environment.Logger = &logger
+		c.Admin = "127.0.0.1:0"
 	}))
 	newTopic(t, "orders", 1, 3, minInSync(2), c.Addrs()...)
 	newTopic(t, "others", 6, 3, minInSync(2), c.Addrs()...)

@@ -36,7 +36,8 @@ func TestFullDiskHandsOver(t *testing.T) {
 	c := brokertest.StartCluster(t, 3, brokertest.Configure(func(c *broker.Config) {
 		disks = append(disks, &fillable{FS: vfs.NewMem()})
 		disks[len(disks)-1].free.Store(1 << 40)
-		c.Environment.FS, c.DataDir = disks[len(disks)-1], "data"
+		c.Environment.FS = disks[len(disks)-1]
+		c.DataDir = "data"
 	}))
 	newTopic(t, "orders", 1, 3, minInSync(2), c.Addrs()...)
 	client := newSteady(t, c.Addrs(), "orders")

@@ -158,7 +158,8 @@ func TestFailoverTime(t *testing.T) {
 		c.start(at)
 	}
 	for what, list := range map[string][]time.Duration{"leader": took, "leader and controller": controllers} {
-		if slices.Sort(list); len(list) > 0 {
+		slices.Sort(list)
+		if len(list) > 0 {
 			t.Logf("%s killed %d times: p50 %v, max %v", what, len(list), list[len(list)/2], list[len(list)-1])
 		}
 	}

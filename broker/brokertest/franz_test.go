@@ -85,7 +85,8 @@ func TestKillsDuringFranz(t *testing.T) {
 		return
 	}
 	c := brokertest.StartCluster(t, nodes())
-	address, next := strings.Join(c.Addrs(), ","), -1
+	address := strings.Join(c.Addrs(), ",")
+	next := -1
 	again(t, 20*time.Second, func() {
 		next = (next + 1) % c.Size()
 		c.Kill(next)
@@ -142,7 +143,8 @@ func runFranz(folder, binary string, environment []string, pattern, skip string)
 	ctx, cancel := context.WithTimeout(context.Background(), 40*time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, binary, "-test.v", "-test.timeout", "40m", "-test.run", pattern, "-test.skip", skip)
-	c.Dir, c.Env = folder, environment
+	c.Dir = folder
+	c.Env = environment
 	return c.CombinedOutput()
 }
 
@@ -170,7 +172,8 @@ func again(t *testing.T, every time.Duration, kill func()) {
 		for kills, wait := 1, every; ; kills++ {
 			select {
 			case <-time.After(wait):
-				if kill(); kills%10 == 0 {
+				kill()
+				if kills%10 == 0 {
 					wait = longerThanASession
 				} else {
 					wait = every

@@ -68,8 +68,11 @@ func TestGroupConfigsSetTheTimesOfMembers(t *testing.T) {
 	b := brokertest.Start(t, brokertest.Set("group.consumer.min.session.timeout.ms", "1"), brokertest.Set("group.consumer.min.heartbeat.interval.ms", "1"))
 	c := newClient(t, b)
 	beat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	beat.Group, beat.MemberID, beat.RebalanceTimeoutMillis = "g", "member", 60_000
-	beat.SubscribedTopicNames, beat.Topics = []string{"orders"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	beat.Group = "g"
+	beat.MemberID = "member"
+	beat.RebalanceTimeoutMillis = 60_000
+	beat.SubscribedTopicNames = []string{"orders"}
+	beat.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	joined := ask[*kmsg.ConsumerGroupHeartbeatResponse](t, c, beat)
 	if joined.ErrorCode != 0 || joined.HeartbeatIntervalMillis != 5000 {
 		t.Fatalf("%+v", joined)
@@ -84,7 +87,9 @@ func TestGroupConfigsSetTheTimesOfMembers(t *testing.T) {
 	if again := ask[*kmsg.ConsumerGroupHeartbeatResponse](t, c, beat); again.ErrorCode != 0 || again.HeartbeatIntervalMillis != 50 {
 		t.Fatalf("%+v", again)
 	}
-	describe, ctx := &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"g"}}, testContext(t) // it ends before the broker's session
+	// it ends before the broker's session
+	describe := &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"g"}}
+	ctx := testContext(t)
 	await.True(t, "the member is removed", func() bool {
 		described, err := describe.RequestWith(ctx, c)
 		if err != nil {

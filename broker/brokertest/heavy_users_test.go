@@ -296,10 +296,16 @@ func pollManyPartitions(u *heavyUser) {
 	u.start()
 	u.createTopic(200)
 	fetch := kmsg.NewPtrFetchRequest()
-	fetch.Version, fetch.MaxWaitMillis, fetch.MinBytes, fetch.SessionEpoch, fetch.Topics = 12, 3000, 1, -1, []kmsg.FetchRequestTopic{{Topic: "data"}}
+	fetch.Version = 12
+	fetch.MaxWaitMillis = 3000
+	fetch.MinBytes = 1
+	fetch.SessionEpoch = -1
+	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "data"}}
 	for n := range int32(200) {
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = n, int64(1+u.round), 1<<20
+		p.Partition = n
+		p.FetchOffset = int64(1 + u.round)
+		p.PartitionMaxBytes = 1 << 20
 		fetch.Topics[0].Partitions = append(fetch.Topics[0].Partitions, p)
 	}
 	frame := encode(fetch)
@@ -330,7 +336,8 @@ func TestSlowReplicaHoldsNoMemory(t *testing.T) {
 	cluster := brokertest.StartCluster(t, 2, brokertest.Set("queued.max.request.bytes", "4194304"), brokertest.Set("replica.lag.time.max.ms", "600000"),
 		brokertest.Set("broker.session.timeout.ms", "60000"), brokertest.Configure(func(c *broker.Config) {
 			follower := started.Add(1) == 2
-			c.DataDir, c.Environment.FS = "logs", vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
+			c.DataDir = "logs"
+			c.Environment.FS = vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
 				if follower && o.Kind == vfs.KindWrite && o.Size > 100_000 && strings.Contains(o.Path, "data-0") {
 					<-resume
 				}
@@ -353,7 +360,8 @@ func TestSlowReplicaHoldsNoMemory(t *testing.T) {
 		conns = append(conns, c)
 		go c.Write(bytes.Repeat(encode(large), inFlight))
 	}
-	quick, own := produceToAll(1, batchOfSize(32<<10, false)), int64(0)
+	quick := produceToAll(1, batchOfSize(32<<10, false))
+	own := int64(0)
 	quick.Acks = 1
 	await.True(t, "the leader has written all waiting requests", func() bool {
 		own++

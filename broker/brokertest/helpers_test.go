@@ -95,7 +95,8 @@ func consume(t *testing.T, b *brokertest.Broker, topic string, n int) map[int32]
 func poll(t *testing.T, c *kgo.Client, n int) map[int32][]*kgo.Record {
 	t.Helper()
 	ctx := testContext(t)
-	got, count := map[int32][]*kgo.Record{}, 0
+	got := map[int32][]*kgo.Record{}
+	count := 0
 	for count < n {
 		fetches := c.PollFetches(ctx)
 		if ctx.Err() != nil {

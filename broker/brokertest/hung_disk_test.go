@@ -51,10 +51,14 @@ func hungDiskHandsOver(t *testing.T, controller bool) {
 	var frozen atomic.Int32 // index of the node plus one
 	thawed := make(chan struct{})
 	c := brokertest.StartCluster(t, 3, brokertest.Configure(func(c *broker.Config) {
-		n, number := &sickNode{}, int32(len(nodes)+1)
+		n := &sickNode{}
+		number := int32(len(nodes) + 1)
 		nodes = append(nodes, n)
 		logger := zerolog.New(n).Level(zerolog.WarnLevel)
-		c.Environment.Logger, c.Admin, c.DataDir, c.DiskTimeout = &logger, "127.0.0.1:0", "data", time.Second
+		c.Environment.Logger = &logger
+		c.Admin = "127.0.0.1:0"
+		c.DataDir = "data"
+		c.DiskTimeout = time.Second
 		// Neither the lag nor the session must be what removes the node.
 		if err := errors.Join(c.Set("replica.lag.time.max.ms", "3600000"), c.Set("broker.session.timeout.ms", "9000")); err != nil {
 			t.Fatal(err)
@@ -75,7 +79,8 @@ func hungDiskHandsOver(t *testing.T, controller bool) {
 	for running := c.Node(sick).Running(); (running.Controller() == running.NodeID()) != controller; running = c.Node(sick).Running() {
 		sick = (sick + 1) % 3
 	}
-	running, shown := c.Node(sick).Running(), metadataAt(t, c.Addrs()[(sick+1)%3])
+	running := c.Node(sick).Running()
+	shown := metadataAt(t, c.Addrs()[(sick+1)%3])
 	url := "http://" + running.AdminAddr()
 
 	frozen.Store(int32(sick + 1))

@@ -32,7 +32,9 @@ func kcat(t *testing.T, b *brokertest.Broker, stdin string, args ...string) stri
 	defer cancel()
 	var out, complaints bytes.Buffer
 	command := exec.CommandContext(ctx, "kcat", append([]string{"-b", b.Addr()}, args...)...)
-	command.Stdin, command.Stdout, command.Stderr = strings.NewReader(stdin), &out, &complaints
+	command.Stdin = strings.NewReader(stdin)
+	command.Stdout = &out
+	command.Stderr = &complaints
 	if err := command.Run(); err != nil {
 		t.Errorf("kcat %v: %v\n%s", args, err, complaints.String())
 	}
@@ -49,11 +51,14 @@ func storedBytes(t *testing.T, b *brokertest.Broker, topic string) map[record.Co
 	}
 	defer client.Close()
 	fetch := kmsg.NewPtrFetchRequest()
-	fetch.MaxWaitMillis, fetch.MinBytes, fetch.MaxBytes = 1000, 1, 10<<20
+	fetch.MaxWaitMillis = 1000
+	fetch.MinBytes = 1
+	fetch.MaxBytes = 10 << 20
 	partition := kmsg.NewFetchRequestTopicPartition()
 	partition.PartitionMaxBytes = 10 << 20
 	one := kmsg.NewFetchRequestTopic()
-	one.Topic, one.Partitions = topic, []kmsg.FetchRequestTopicPartition{partition}
+	one.Topic = topic
+	one.Partitions = []kmsg.FetchRequestTopicPartition{partition}
 	metadata, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), client)
 	if err != nil {
 		t.Fatal(err)

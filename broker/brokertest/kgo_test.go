@@ -100,7 +100,8 @@ func TestTopicIsCreatedWhenItIsAskedFor(t *testing.T) {
 
 func TestAdministration(t *testing.T) {
 	b := brokertest.Start(t, brokertest.InMemoryNetwork(), brokertest.InMemoryDisk())
-	admin, ctx := kadm.NewClient(newClient(t, b)), testContext(t)
+	admin := kadm.NewClient(newClient(t, b))
+	ctx := testContext(t)
 	hour := "3600000"
 	createTopic(t, b, "a", 2, map[string]*string{"retention.ms": &hour})
 	if r, err := admin.CreateTopic(ctx, 1, 1, nil, "a"); !errors.Is(errors.Join(err, r.Err), kerr.TopicAlreadyExists) {
@@ -142,7 +143,7 @@ func TestAdministration(t *testing.T) {
 		t.Errorf("a topic of a deleted one's name begins at %d", end)
 	}
 	metadata, err := admin.BrokerMetadata(ctx)
-	if err != nil || metadata.Cluster != b.ClusterID() || len(metadata.Brokers) != nodes() || nodes() == 1 && metadata.Controller != 1 {
+	if err != nil || metadata.Cluster != b.ClusterID() || len(metadata.Brokers) != nodes() || (nodes() == 1 && metadata.Controller != 1) {
 		t.Errorf("%+v, %v", metadata, err)
 	}
 }

@@ -94,7 +94,8 @@ func TestLogLevelChangesWithoutARestart(t *testing.T) {
 	}
 	request := alterOf(logger, "1", "root", "DEBUG")
 	request.ValidateOnly = true
-	if admin.succeed(request, 1); level() != "root=INFO" || log.logged(`"level":"debug"`) {
+	admin.succeed(request, 1)
+	if level() != "root=INFO" || log.logged(`"level":"debug"`) {
 		t.Fatalf("%s before the change", level())
 	}
 

@@ -122,7 +122,8 @@ func TestNothingIsServedBeforeLogin(t *testing.T) {
 		for version := range request.MaxVersion() + 1 {
 			request.SetVersion(version)
 			c := s.dial(address)
-			if _, _ = c.Write(encode(request)); !hungUp(c) {
+			_, _ = c.Write(encode(request))
+			if !hungUp(c) {
 				t.Errorf("%s version %d was served", kmsg.NameForKey(key), version)
 			}
 			c.Close()
@@ -134,7 +135,8 @@ func TestNothingIsServedBeforeLogin(t *testing.T) {
 	}{{"GSSAPI", "", kerr.UnsupportedSaslMechanism}, {"PLAIN", alicePlain + "x", kerr.SaslAuthenticationFailed}, {"SCRAM-SHA-256", "n,,n=alice,r=half", nil}} {
 		conn := s.dial(address)
 		_, err := logInOn(conn, c.mechanism, c.message)
-		if _, _ = conn.Write(encode(&kmsg.MetadataRequest{Version: 1})); !errors.Is(err, c.want) || !hungUp(conn) {
+		_, _ = conn.Write(encode(&kmsg.MetadataRequest{Version: 1}))
+		if !errors.Is(err, c.want) || !hungUp(conn) {
 			t.Errorf("%s: got %v, want %v and no metadata", c.mechanism, err, c.want)
 		}
 	}
@@ -201,7 +203,11 @@ func TestClientCertificates(t *testing.T) {
 		"listener.security.protocol.map=REQUESTED:SSL,REQUIRED:SSL,EITHER:SASL_SSL,BOTH:SASL_SSL", "ssl.client.auth=required",
 		"listener.name.requested.ssl.client.auth=requested", "listener.name.either.ssl.client.auth=sufficient",
 		"listener.name.both.ssl.client.auth=required", "listener.name.required.ssl.enabled.protocols=TLSv1.3")
-	none, valid, unmapped, foreign, old := s.tls(""), s.tls("bob"), s.tls("bob2"), s.tls(""), s.tls("bob")
+	none := s.tls("")
+	valid := s.tls("bob")
+	unmapped := s.tls("bob2")
+	foreign := s.tls("")
+	old := s.tls("bob")
 	other := newSecured(t).tls("bob")
 	foreign.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &other.Certificates[0], nil }
 	old.MaxVersion = tls.VersionTLS12
@@ -235,7 +241,8 @@ func TestMetadataTopicHasNoCredentials(t *testing.T) {
 			s.must(err)
 			for _, change := range changes {
 				if c, ok := change.(*metadata.CredentialChange); ok {
-					if seen++; len(c.Salt)+len(c.StoredKey)+len(c.ServerKey) > 0 {
+					seen++
+					if len(c.Salt)+len(c.StoredKey)+len(c.ServerKey) > 0 {
 						t.Errorf("a client read %s", r.Value)
 					}
 				}

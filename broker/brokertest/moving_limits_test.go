@@ -90,7 +90,8 @@ func (c *movingCluster) produce(leader, partition int32, first, count int) int64
 
 // lead makes leaders[p%3] the leader of partition p of each topic, and waits until all nodes know that.
 func (c *movingCluster) lead(leaders [3]int32) {
-	admin, describe := c.from(1, 1), &kmsg.MetadataRequest{}
+	admin := c.from(1, 1)
+	describe := &kmsg.MetadataRequest{}
 	move := &kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 30_000}
 	for _, name := range []string{"data", metadata.OffsetsTopic, metadata.TransactionsTopic} {
 		describe.Topics = append(describe.Topics, kmsg.MetadataRequestTopic{Topic: &name})
@@ -125,19 +126,22 @@ func TestLimitsWhereverTheLeadersAre(t *testing.T) {
 		t.Skip("the system has only one loopback address")
 	}
 	const groups, ids = 120, 60 // for which the cluster has room; a group takes about 1,550 bytes
-	c, nodes := &movingCluster{t: t, conns: map[[2]int]*wireConn{}}, int32(0)
+	c := &movingCluster{t: t, conns: map[[2]int]*wireConn{}}
+	nodes := int32(0)
 	c.Cluster = brokertest.StartCluster(t, 3, brokertest.InMemoryDisk(), brokertest.Set("max.group.bytes", fmt.Sprint(groups*1550)),
 		brokertest.Set("max.transactional.ids", fmt.Sprint(ids)), brokertest.Set("max.producer.ids", fmt.Sprint(ids)),
 		brokertest.Set("offsets.topic.num.partitions", "6"), brokertest.Set("transaction.state.log.num.partitions", "6"),
 		brokertest.Set("broker.session.timeout.ms", "60000"), brokertest.Configure(func(config *broker.Config) {
 			nodes++
-			config.NodeID, config.Environment.Logger = nodes, new(zerolog.New(&c.log).Level(zerolog.WarnLevel))
+			config.NodeID = nodes
+			config.Environment.Logger = new(zerolog.New(&c.log).Level(zerolog.WarnLevel))
 		}))
 	c.from(1, 1).succeed(&kmsg.CreateTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "data", NumPartitions: 6, ReplicationFactor: 3}}}, 7)
 	if err := c.commit(floodHost, "old"); err != nil {
 		t.Fatal(err)
 	}
-	oldID, flooded := c.initID(firstLightHost, "old"), 0
+	oldID := c.initID(firstLightHost, "old")
+	flooded := 0
 	for round, leaders := range [][3]int32{{1, 2, 3}, {3, 3, 3}, {1, 2, 3}, {1, 1, 2}, {2, 2, 2}} {
 		if round == 4 {
 			c.Stop()

@@ -17,7 +17,8 @@ func TestApiVersionsChecksTheNode(t *testing.T) {
 	t.Parallel()
 	oneNodeOnly(t, "it needs the id of the node at the address")
 	b := brokertest.Start(t)
-	cluster, node := b.ClusterID(), b.Running().NodeID()
+	cluster := b.ClusterID()
+	node := b.Running().NodeID()
 	for _, test := range []struct {
 		cluster *string
 		node    int32
@@ -78,7 +79,7 @@ func TestTxnOffsetCommitByTopicID(t *testing.T) {
 			err = kerr.ErrorForCode(topic.Partitions[0].ErrorCode)
 			return err != kerr.CoordinatorLoadInProgress && err != kerr.NotCoordinator
 		})
-		if err != test.want || test.version == 6 && topic.TopicID != test.topic {
+		if err != test.want || (test.version == 6 && topic.TopicID != test.topic) {
 			t.Errorf("%+v: %v for topic %v", test, err, topic.TopicID)
 		}
 	}

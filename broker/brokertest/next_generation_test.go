@@ -95,7 +95,8 @@ func newNextMember(t *testing.T, b *brokertest.Broker, group, topic string, seen
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			for _, p := range topics[topic] {
-				if delete(m.has, p); has {
+				delete(m.has, p)
+				if has {
 					m.has[p] = true
 				}
 			}

@@ -71,8 +71,11 @@ func (r *rotation) each(change func(dir string) error) {
 // meets reports whether gossip with a configuration finds the cluster soon.
 func (r *rotation) meets(node int, c gossip.Config) bool {
 	b := r.cluster.Node(node)
-	c.Name, c.Bind, c.Meta.Node = "visitor"+brokertest.FreeAddress(r.t), "127.0.0.1:0", -1
-	c.Label, c.Join = b.Config().ClusterName, []string{b.Running().GossipAddr()}
+	c.Name = "visitor" + brokertest.FreeAddress(r.t)
+	c.Bind = "127.0.0.1:0"
+	c.Meta.Node = -1
+	c.Label = b.Config().ClusterName
+	c.Join = []string{b.Running().GossipAddr()}
 	var failed atomic.Bool
 	c.Logger = zerolog.New(nil).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
 		if message == "gossip: node does not answer, trying again" {
@@ -145,11 +148,14 @@ func presenting(t *testing.T, ca *certs.Authority, r certs.Request) *tls.Config 
 func TestNodeCertificatesRotateUnderLoad(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
-	old, next, node := newAuthority(t), newAuthority(t), certs.Request{Name: "node", Node: true}
+	old := newAuthority(t)
+	next := newAuthority(t)
+	node := certs.Request{Name: "node", Node: true}
 	secure := func(ca *certs.Authority, c *broker.Config, dir string) {
 		files, err := ca.Write(dir, node)
 		noError(t, err)
-		c.NodeKeyStore, c.NodeTrustStore = files.KeyStore, files.TrustStore
+		c.NodeKeyStore = files.KeyStore
+		c.NodeTrustStore = files.TrustStore
 	}
 	trust := func(pem []byte) func(string) error {
 		return func(dir string) error { return certs.WriteFile(certs.FilesIn(dir).TrustStore, pem) }

@@ -164,7 +164,8 @@ func TestGroupsGetMoreReplicas(t *testing.T) {
 	}
 	for range 2 {
 		brokertest.Start(t, brokertest.Configure(func(b *broker.Config) {
-			b.Gossip, b.Join = "127.0.0.1:0", []string{first.Running().GossipAddr()}
+			b.Gossip = "127.0.0.1:0"
+			b.Join = []string{first.Running().GossipAddr()}
 		}))
 	}
 	var move kadm.AlterPartitionAssignmentsReq

@@ -67,7 +67,8 @@ func TestOutdatedDirectoryRejoins(t *testing.T) {
 			newTopic(t, "orders", 1, 3, minInSync(2), c.Addrs()...)
 			client := &steady{t: t, addrs: c.Addrs(), topic: "orders", client: quickProducer(t, c.Addrs(), "orders")}
 			client.produce()
-			node, old := c.Node(2), t.TempDir()
+			node := c.Node(2)
+			old := t.TempDir()
 			node.Config().NodeID = node.Running().NodeID()
 			node.Stop()
 			noError(t, os.CopyFS(old, os.DirFS(node.Config().DataDir)))
@@ -110,8 +111,10 @@ func TestDirectoryOfAnotherClusterIsExplained(t *testing.T) {
 		}
 	}))
 	config := *theirs.Node(1).Config()
-	config.Join, config.Environment.Logger = []string{ours.Node(0).Running().GossipAddr()}, &logger
-	if _, err := broker.Start(ctx, config); ctx.Err() != context.Canceled {
+	config.Join = []string{ours.Node(0).Running().GossipAddr()}
+	config.Environment.Logger = &logger
+	_, err := broker.Start(ctx, config)
+	if ctx.Err() != context.Canceled {
 		t.Fatalf("no warning names the other cluster: %v", err)
 	}
 }

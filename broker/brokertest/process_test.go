@@ -162,11 +162,13 @@ func (c *processes) start(i int) {
 	defer log.Close()
 	p.cmd = exec.Command(os.Args[0])
 	p.cmd.Env = append(os.Environ(), nodeEnv+"="+p.settings)
-	p.cmd.Stdout, p.cmd.Stderr = log, log
+	p.cmd.Stdout = log
+	p.cmd.Stderr = log
 	if err := p.cmd.Start(); err != nil {
 		c.t.Fatal(err)
 	}
-	cmd, ended := p.cmd, make(chan struct{})
+	cmd := p.cmd
+	ended := make(chan struct{})
 	p.ended = ended
 	go func() {
 		defer close(ended)

@@ -78,7 +78,8 @@ func TestRemovedVoterStaysRemoved(t *testing.T) {
 		}
 	}
 	remove := kmsg.NewPtrRemoveRaftVoterRequest()
-	remove.VoterID, remove.VoterDirectoryID = replica.ReplicaID, replica.ReplicaDirectoryID
+	remove.VoterID = replica.ReplicaID
+	remove.VoterDirectoryID = replica.ReplicaDirectoryID
 	ask(remove)
 	for range 2 {
 		time.Sleep(1200 * time.Millisecond) // a node asks for a vote twice a second
@@ -88,7 +89,9 @@ func TestRemovedVoterStaysRemoved(t *testing.T) {
 		c.Restart(removed)
 	}
 	add := kmsg.NewPtrAddRaftVoterRequest()
-	add.VoterID, add.VoterDirectoryID, add.TimeoutMillis = replica.ReplicaID, replica.ReplicaDirectoryID, 40_000
+	add.VoterID = replica.ReplicaID
+	add.VoterDirectoryID = replica.ReplicaDirectoryID
+	add.TimeoutMillis = 40_000
 	ask(add)
 	await.True(t, "it votes again", func() bool { return c.Node(removed).Running().Voter() })
 	if n := len(describeQuorum(t, client).CurrentVoters); n != 3 {
@@ -106,14 +109,16 @@ func TestUnregisteredObserverIsForgotten(t *testing.T) {
 	quorum := describeQuorum(t, client)
 	observer, id := -1, int32(0)
 	for i := range 3 {
-		if id = c.Node(i).Running().NodeID(); id != quorum.LeaderID {
+		id = c.Node(i).Running().NodeID()
+		if id != quorum.LeaderID {
 			observer = i
 			break
 		}
 	}
 	voter := slices.IndexFunc(quorum.CurrentVoters, func(r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool { return r.ReplicaID == id })
 	remove := kmsg.NewPtrRemoveRaftVoterRequest()
-	remove.VoterID, remove.VoterDirectoryID = id, quorum.CurrentVoters[voter].ReplicaDirectoryID
+	remove.VoterID = id
+	remove.VoterDirectoryID = quorum.CurrentVoters[voter].ReplicaDirectoryID
 	if response, err := remove.RequestWith(clusterContext(t), client); err != nil || response.ErrorCode != 0 {
 		t.Fatalf("remove the vote: %v, %v", err, kerr.ErrorForCode(response.ErrorCode))
 	}
@@ -149,10 +154,14 @@ func TestQuorumRequestsAreChecked(t *testing.T) {
 		{func(r *kmsg.AddRaftVoterRequest) {}, kerr.DuplicateVoter},
 		{func(r *kmsg.AddRaftVoterRequest) { r.ClusterID = &other }, kerr.InconsistentClusterID},
 		{func(r *kmsg.AddRaftVoterRequest) { r.VoterDirectoryID[0]++ }, kerr.VoterNotFound},
-		{func(r *kmsg.AddRaftVoterRequest) { r.VoterID, r.TimeoutMillis = 7, 100 }, kerr.RequestTimedOut},
+		{func(r *kmsg.AddRaftVoterRequest) {
+			r.VoterID = 7
+			r.TimeoutMillis = 100
+		}, kerr.RequestTimedOut},
 	} {
 		request := kmsg.NewPtrAddRaftVoterRequest()
-		request.VoterID, request.VoterDirectoryID = voters[0].ReplicaID, voters[0].ReplicaDirectoryID
+		request.VoterID = voters[0].ReplicaID
+		request.VoterDirectoryID = voters[0].ReplicaDirectoryID
 		c.change(request)
 		response, err := client.SeedBrokers()[0].Request(testContext(t), request)
 		if err != nil {
@@ -171,7 +180,8 @@ func TestQuorumRequestsAreChecked(t *testing.T) {
 		{func(r *kmsg.RemoveRaftVoterRequest) { r.VoterID = 7 }, kerr.VoterNotFound},
 	} {
 		request := kmsg.NewPtrRemoveRaftVoterRequest()
-		request.VoterID, request.VoterDirectoryID = voters[0].ReplicaID, voters[0].ReplicaDirectoryID
+		request.VoterID = voters[0].ReplicaID
+		request.VoterDirectoryID = voters[0].ReplicaDirectoryID
 		c.change(request)
 		response, err := request.RequestWith(testContext(t), client)
 		if err != nil {

@@ -23,9 +23,11 @@ func startForQuotas(t *testing.T) (address string, admin *wireConn) {
 // dataRequests creates a topic, and returns requests that each move size bytes, by their quota.
 func dataRequests(admin *wireConn, size int) map[string]kmsg.Request {
 	ids := requestMaker{"data": admin.create("data")}
-	produce, fetch := ids.about(kmsg.Produce, "data").(*kmsg.ProduceRequest), ids.about(kmsg.Fetch, "data").(*kmsg.FetchRequest)
+	produce := ids.about(kmsg.Produce, "data").(*kmsg.ProduceRequest)
+	fetch := ids.about(kmsg.Fetch, "data").(*kmsg.FetchRequest)
 	produce.Topics[0].Partitions[0].Records = batchOfSize(size, false)
-	fetch.Version, fetch.MaxBytes = 12, 1
+	fetch.Version = 12
+	fetch.MaxBytes = 1
 	admin.succeed(produce, 12)
 	return map[string]kmsg.Request{"producer_byte_rate": produce, "consumer_byte_rate": fetch}
 }
@@ -38,7 +40,8 @@ func TestQuotasHoldAgainstRudeClients(t *testing.T) {
 	address, admin := startForQuotas(t)
 	for quota, request := range dataRequests(admin, size) {
 		admin.succeed(quotaRequest("user", quota, rate), 1)
-		began, alice := time.Now(), connectAs(t, address, "alice")
+		began := time.Now()
+		alice := connectAs(t, address, "alice")
 		go alice.Write(bytes.Repeat(encode(request), requests)) // after an error, responses are missing
 		for range requests {
 			if _, err := alice.answer(request); err != nil {
@@ -122,7 +125,8 @@ func TestConnectionRateQuota(t *testing.T) {
 	t.Parallel()
 	address, admin := startForQuotas(t)
 	admin.succeed(quotaRequest("ip=127.0.0.1", "connection_creation_rate", 2), 1)
-	began, served := time.Now(), 0
+	began := time.Now()
+	served := 0
 	var conns []*wireConn
 	for range 30 {
 		conns = append(conns, connectAs(t, address, ""))
@@ -140,8 +144,10 @@ func TestConnectionRateQuota(t *testing.T) {
 func TestRequestQuota(t *testing.T) {
 	t.Parallel()
 	address, admin := startForQuotas(t)
-	alice, requests := connectAs(t, address, "alice"), dataRequests(admin, 100)
-	requests["all topics"], requests["groups"] = &kmsg.MetadataRequest{}, &kmsg.ListGroupsRequest{}
+	alice := connectAs(t, address, "alice")
+	requests := dataRequests(admin, 100)
+	requests["all topics"] = &kmsg.MetadataRequest{}
+	requests["groups"] = &kmsg.ListGroupsRequest{}
 	const tiny = 0.00001 // less than a request in each second
 	for name, request := range requests {
 		throttle := func(c *wireConn) time.Duration { return throttleOf(c.succeed(request, min(request.MaxVersion(), 12))) }
@@ -159,13 +165,15 @@ func TestRequestQuota(t *testing.T) {
 	}
 
 	admin.succeed(quotaRequest("user=bob", "request_percentage", tiny), 1)
-	bob, request := connectAs(t, address, "bob"), &kmsg.MetadataRequest{}
+	bob := connectAs(t, address, "bob")
+	request := &kmsg.MetadataRequest{}
 	var began time.Time
 	await.True(t, "bob is throttled", func() bool {
 		began = time.Now()
 		return throttleOf(bob.succeed(request, 12)) > 0
 	})
-	if connectAs(t, address, "bob").succeed(request, 12); time.Since(began) < 900*time.Millisecond {
+	connectAs(t, address, "bob").succeed(request, 12)
+	if time.Since(began) < 900*time.Millisecond {
 		t.Errorf("a client that reconnects instead of waiting needed only %v", time.Since(began))
 	}
 }

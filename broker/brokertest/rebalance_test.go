@@ -42,7 +42,8 @@ func TestNewBrokerGetsReplicasByItself(t *testing.T) {
 	}
 	produce()
 	joined := brokertest.Start(t, append(rebalance, brokertest.Configure(func(b *broker.Config) {
-		b.Gossip, b.Join = brokertest.FreeAddress(t), []string{c.Node(0).Running().GossipAddr()}
+		b.Gossip = brokertest.FreeAddress(t)
+		b.Join = []string{c.Node(0).Running().GossipAddr()}
 	}))...)
 	shown := metadataAt(t, joined.Addr())
 	await.True(t, "four replicas and two leaders on each broker", func() bool {

@@ -18,9 +18,11 @@ func startRoles(t *testing.T) *brokertest.Cluster {
 	t.Helper()
 	n := 0
 	return brokertest.StartCluster(t, 5, brokertest.Configure(func(c *broker.Config) {
-		c.Roles, c.BootstrapExpect = []string{broker.ControllerRole}, 3
+		c.Roles = []string{broker.ControllerRole}
+		c.BootstrapExpect = 3
 		if n >= 3 {
-			c.Roles, c.BootstrapExpect = []string{broker.BrokerRole}, 0
+			c.Roles = []string{broker.BrokerRole}
+			c.BootstrapExpect = 0
 		}
 		n++
 	}))

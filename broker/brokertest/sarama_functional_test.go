@@ -58,7 +58,8 @@ func TestSaramaFunctionalTests(t *testing.T) {
 	upstreams := []string{address}
 	var cluster *brokertest.Cluster
 	if address == "" {
-		cluster, upstreams = saramaNodes(t, nodes()), nil
+		cluster = saramaNodes(t, nodes())
+		upstreams = nil
 		for i := range nodes() {
 			upstreams = append(upstreams, cluster.Node(i).Listening())
 		}
@@ -80,7 +81,7 @@ func TestSaramaFunctionalTests(t *testing.T) {
 	}
 	for _, name := range strings.Fields(string(list)) {
 		t.Run(name, func(t *testing.T) {
-			if why, ok := saramaAlone[name]; ok && (len(upstreams) == 1 || len(upstreams) < 5 && why == wantsFive) {
+			if why, ok := saramaAlone[name]; ok && (len(upstreams) == 1 || (len(upstreams) < 5 && why == wantsFive)) {
 				t.Skip(why)
 			}
 			out, err := run("-test.v", "-test.timeout", "5m", "-test.run", "^"+name+"$")
@@ -108,7 +109,8 @@ func saramaNodes(t *testing.T, count int) *brokertest.Cluster {
 	replicas := strconv.Itoa(min(count, 2))
 	options := []brokertest.Option{brokertest.Configure(func(c *broker.Config) {
 		node++
-		c.NodeID, c.Advertise = int32(node), fmt.Sprintf("127.0.0.1:%d", saramaPorts+node)
+		c.NodeID = int32(node)
+		c.Advertise = fmt.Sprintf("127.0.0.1:%d", saramaPorts+node)
 		// Five nodes are slow on a small machine.
 		if err := c.Set("broker.session.timeout.ms", "6000"); err != nil {
 			t.Fatal(err)

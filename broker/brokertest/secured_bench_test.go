@@ -32,10 +32,13 @@ func BenchmarkSecurity(b *testing.B) {
 
 func benchmarkSecurity(b *testing.B, api, mode string, batch []byte) {
 	s := newSecured(b)
-	protocol, settings, as := "SASL_SSL", []string{"flush=os"}, s.as
+	protocol := "SASL_SSL"
+	settings := []string{"flush=os"}
+	as := s.as
 	switch mode {
 	case "plaintext":
-		protocol, as = "PLAINTEXT", func(string, ...kgo.Opt) []kgo.Opt { return nil }
+		protocol = "PLAINTEXT"
+		as = func(string, ...kgo.Opt) []kgo.Opt { return nil }
 	case "TLS+ACLs":
 		settings = withACLs(settings...)
 	}
@@ -50,8 +53,11 @@ func benchmarkSecurity(b *testing.B, api, mode string, batch []byte) {
 		}
 		s.allow(admin, "alice", kadm.NewACLs().Topics(topics...).Operations(kadm.OpRead, kadm.OpWrite))
 	}
-	produce, fetch, partition := kmsg.NewPtrProduceRequest(), kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-	produce.Acks, partition.PartitionMaxBytes = -1, 1<<20
+	produce := kmsg.NewPtrProduceRequest()
+	fetch := kmsg.NewPtrFetchRequest()
+	partition := kmsg.NewFetchRequestTopicPartition()
+	produce.Acks = -1
+	partition.PartitionMaxBytes = 1 << 20
 	produce.Topics = []kmsg.ProduceRequestTopic{{Topic: topic.Topic, TopicID: topic.ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}
 	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: topic.Topic, TopicID: topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
 	leader := s.client(address, as("alice")...).SeedBrokers()[0]

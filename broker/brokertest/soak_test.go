@@ -308,11 +308,19 @@ func (s *soak) readReplica(client *kgo.Client, broker, partition int32, end int6
 	deadline := time.Now().Add(time.Minute)
 	for offset := int64(0); offset < end; {
 		request := kmsg.NewPtrFetchRequest()
-		request.MaxWaitMillis, request.MinBytes, request.MaxBytes = 500, 1, 8<<20
+		request.MaxWaitMillis = 500
+		request.MinBytes = 1
+		request.MaxBytes = 8 << 20
 		request.SessionEpoch = -1
-		topic, p := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes, p.CurrentLeaderEpoch = partition, offset, 8<<20, -1
-		topic.Topic, topic.TopicID, topic.Partitions = soakTopic, s.topicID, append(topic.Partitions, p)
+		topic := kmsg.NewFetchRequestTopic()
+		p := kmsg.NewFetchRequestTopicPartition()
+		p.Partition = partition
+		p.FetchOffset = offset
+		p.PartitionMaxBytes = 8 << 20
+		p.CurrentLeaderEpoch = -1
+		topic.Topic = soakTopic
+		topic.TopicID = s.topicID
+		topic.Partitions = append(topic.Partitions, p)
 		request.Topics = append(request.Topics, topic)
 		response, err := client.Broker(int(broker)).Request(clusterContext(s.t), request)
 		if err != nil {
@@ -327,7 +335,7 @@ func (s *soak) readReplica(client *kgo.Client, broker, partition int32, end int6
 		if next > offset {
 			offset = next
 		}
-		if time.Now().After(deadline) || fetched.Err != nil && fetched.Err != kerr.NotLeaderForPartition {
+		if time.Now().After(deadline) || (fetched.Err != nil && fetched.Err != kerr.NotLeaderForPartition) {
 			s.t.Fatalf("broker %d, partition %d: read to %d of %d: %v", broker, partition, offset, end, fetched.Err)
 		}
 	}

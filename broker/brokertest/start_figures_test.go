@@ -28,7 +28,9 @@ const recordsPerSegment = 3
 // and after a kill, and reads all of them. With LEAT_FIGURES=1 there are 10,000 logs and
 // 100,000 segments, and it prints what docs/contributing/measurements.md tells.
 func TestStartWithManySegments(t *testing.T) {
-	topics, partitions, segments := 2, 10, 10
+	topics := 2
+	partitions := 10
+	segments := 10
 	if os.Getenv("LEAT_FIGURES") != "" {
 		topics, partitions = 100, 100
 	} else {
@@ -228,7 +230,8 @@ func TestIdlePartitionFigures(t *testing.T) {
 		runtime.ReadMemStats(&stats)
 		return int64(stats.HeapAlloc)
 	}
-	before, goroutines := heap(), runtime.NumGoroutine()
+	before := heap()
+	goroutines := runtime.NumGoroutine()
 	var names []string
 	for n := range 100 {
 		names = append(names, fmt.Sprint("topic-", n))

@@ -30,7 +30,8 @@ func TestReassignmentIsThrottled(t *testing.T) {
 func throttledReassignment(t *testing.T, side string) {
 	c := brokertest.StartCluster(t, 2)
 	newTopic(t, "big", 1, 1, nil, c.Addrs()...)
-	a, client := admin(t, c.Addrs()...), clusterClient(t, c.Addrs()...)
+	a := admin(t, c.Addrs()...)
+	client := clusterClient(t, c.Addrs()...)
 	const size, records = 100_000, 30
 	noise := make([]byte, size)
 	random := rand.New(rand.NewPCG(1, 1))

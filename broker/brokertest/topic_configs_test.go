@@ -33,10 +33,12 @@ func TestEveryTopicConfigOfKafka(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kafka, padded := map[string]string{}, map[string]*string{}
+	kafka := map[string]string{}
+	padded := map[string]*string{}
 	for line := range strings.Lines(string(file)) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
-			kafka[name], padded[name] = value, new(" "+value+" ")
+			kafka[name] = value
+			padded[name] = new(" " + value + " ")
 		}
 	}
 	b := brokertest.Start(t)

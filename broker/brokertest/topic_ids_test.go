@@ -35,11 +35,13 @@ func TestOffsetsByTopicID(t *testing.T) {
 	commit := func(id [16]byte, partition int32) int16 {
 		t.Helper()
 		request := kmsg.NewPtrOffsetCommitRequest()
-		request.Group, request.Generation = "g", -1
+		request.Group = "g"
+		request.Generation = -1
 		topic := kmsg.NewOffsetCommitRequestTopic()
 		topic.TopicID = id
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
-		p.Partition, p.Offset = partition, 7
+		p.Partition = partition
+		p.Offset = 7
 		topic.Partitions = append(topic.Partitions, p)
 		request.Topics = append(request.Topics, topic)
 		request.SetVersion(10)
@@ -75,7 +77,8 @@ func TestOffsetsByTopicID(t *testing.T) {
 		t.Helper()
 		request := kmsg.NewPtrOffsetFetchRequest()
 		group := kmsg.NewOffsetFetchRequestGroup()
-		group.Group, group.Topics = "g", topics
+		group.Group = "g"
+		group.Topics = topics
 		request.Groups = append(request.Groups, group)
 		request.SetVersion(10)
 		answer, err := client.Broker(coordinator).Request(t.Context(), request)
@@ -91,7 +94,8 @@ func TestOffsetsByTopicID(t *testing.T) {
 	var asked []kmsg.OffsetFetchRequestGroupTopic
 	for id, partition := range map[[16]byte]int32{ids["kept"]: 1, ids["deleted"]: 0, {1}: 0} {
 		topic := kmsg.NewOffsetFetchRequestGroupTopic()
-		topic.TopicID, topic.Partitions = id, []int32{partition}
+		topic.TopicID = id
+		topic.Partitions = []int32{partition}
 		asked = append(asked, topic)
 	}
 	got := fetch(asked)
@@ -147,7 +151,11 @@ func TestLateMarkerEndsNothing(t *testing.T) {
 	end := func(version int8) int16 {
 		t.Helper()
 		m := kmsg.NewWriteTxnMarkersRequestMarker()
-		m.ProducerID, m.ProducerEpoch, m.Committed, m.CoordinatorEpoch, m.TransactionVersion = producer.ProducerID, int16(producer.ProducerEpoch), true, 100, version
+		m.ProducerID = producer.ProducerID
+		m.ProducerEpoch = int16(producer.ProducerEpoch)
+		m.Committed = true
+		m.CoordinatorEpoch = 100
+		m.TransactionVersion = version
 		m.Topics = append(m.Topics, kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: "t", Partitions: []int32{0}})
 		request := kmsg.NewPtrWriteTxnMarkersRequest()
 		request.Markers = append(request.Markers, m)

@@ -99,7 +99,8 @@ func toxicsHandler(proxies map[string]*toxicProxy) http.Handler {
 	mux.HandleFunc("POST /reset", func(w http.ResponseWriter, _ *http.Request) {
 		for _, p := range proxies {
 			p.mu.Lock()
-			p.latency, p.reset = 0, false
+			p.latency = 0
+			p.reset = false
 			p.mu.Unlock()
 			if err := p.enable(true); err != nil {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -175,7 +176,8 @@ func (p *toxicProxy) pass(client net.Conn) {
 		return
 	}
 	p.mu.Lock()
-	p.open[client], p.open[server] = struct{}{}, struct{}{}
+	p.open[client] = struct{}{}
+	p.open[server] = struct{}{}
 	if p.reset || p.listener == nil {
 		p.closeAll(p.reset)
 	}

@@ -33,7 +33,8 @@ const (
 // twice, and nothing stays open (invariants I1 to I5). LEAT_TXN_ROUNDS is how often the
 // broker dies, LEAT_TXN_SEED chooses the moments.
 func TestTransactionChecker(t *testing.T) {
-	rounds, seed := envNumber(t, "LEAT_TXN_ROUNDS", 6), uint64(envNumber(t, "LEAT_TXN_SEED", 1))
+	rounds := envNumber(t, "LEAT_TXN_ROUNDS", 6)
+	seed := uint64(envNumber(t, "LEAT_TXN_SEED", 1))
 	c := newTransactionChecker(t, seed)
 	for i, id := range []string{"V1", "V2-a", "V2-b"} {
 		var opts []kgo.Opt
@@ -209,7 +210,8 @@ func (c *transactionChecker) carryOut(client *kgo.Client, one *checkedTransactio
 	err := <-ended
 	if err == nil {
 		c.mu.Lock()
-		one.told, one.committed = true, commit
+		one.told = true
+		one.committed = commit
 		c.mu.Unlock()
 	}
 	c.step()
@@ -440,7 +442,8 @@ func checkOrder(t *testing.T, seen map[recordAt]string) {
 		if _, err := fmt.Sscanf(seen[at], "plain/%d/", &n); err != nil {
 			continue // of a transaction
 		}
-		if n++; n <= last[at.partition] {
+		n++
+		if n <= last[at.partition] {
 			t.Errorf("%v: %q after number %d", at, seen[at], last[at.partition]-1)
 		}
 		last[at.partition] = n

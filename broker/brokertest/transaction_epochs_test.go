@@ -37,7 +37,8 @@ func newSteppedProducer(t *testing.T, b *brokertest.Broker) *steppedProducer {
 func (p *steppedProducer) init(timeout time.Duration) {
 	r := &kmsg.InitProducerIDRequest{TransactionalID: new("app"), TransactionTimeoutMillis: int32(timeout.Milliseconds()), ProducerID: -1, ProducerEpoch: -1}
 	answer := p.coordinator.succeed(r, 5).(*kmsg.InitProducerIDResponse)
-	p.id, p.epoch = answer.ProducerID, answer.ProducerEpoch
+	p.id = answer.ProducerID
+	p.epoch = answer.ProducerEpoch
 }
 
 func (p *steppedProducer) produce(sequence int32, value string) string {
@@ -58,7 +59,8 @@ func (p *steppedProducer) end(commit bool) string {
 	_, code := finally(p.t, func() string {
 		answer := p.coordinator.exchange(r, 5).(*kmsg.EndTxnResponse)
 		if answer.ErrorCode == 0 {
-			p.id, p.epoch = answer.ProducerID, answer.ProducerEpoch
+			p.id = answer.ProducerID
+			p.epoch = answer.ProducerEpoch
 		}
 		return codeName(answer.ErrorCode)
 	})

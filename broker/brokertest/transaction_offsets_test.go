@@ -31,7 +31,8 @@ func pendingOffsets(t *testing.T, version int16, commit bool) {
 	client := newClient(t, b)
 	id := "app"
 	start := kmsg.NewPtrInitProducerIDRequest()
-	start.TransactionalID, start.TransactionTimeoutMillis = &id, 60_000
+	start.TransactionalID = &id
+	start.TransactionTimeoutMillis = 60_000
 	started := ask[*kmsg.InitProducerIDResponse](t, client, start)
 	if started.ErrorCode != 0 {
 		t.Fatal(kerr.ErrorForCode(started.ErrorCode))
@@ -39,7 +40,10 @@ func pendingOffsets(t *testing.T, version int16, commit bool) {
 	if version < 5 {
 		add := kmsg.NewPtrAddOffsetsToTxnRequest()
 		add.Version = 3
-		add.TransactionalID, add.Group, add.ProducerID, add.ProducerEpoch = id, "g", started.ProducerID, started.ProducerEpoch
+		add.TransactionalID = id
+		add.Group = "g"
+		add.ProducerID = started.ProducerID
+		add.ProducerEpoch = started.ProducerEpoch
 		await.True(t, "there is a topic for the offsets of the first group", func() bool {
 			return ask[*kmsg.AddOffsetsToTxnResponse](t, client, add).ErrorCode == 0
 		})
@@ -47,7 +51,10 @@ func pendingOffsets(t *testing.T, version int16, commit bool) {
 		t.Fatalf("to begin with: offset %d, %v", offset, kerr.ErrorForCode(code))
 	}
 	offsets := kmsg.NewPtrTxnOffsetCommitRequest()
-	offsets.TransactionalID, offsets.Group, offsets.ProducerID, offsets.ProducerEpoch = id, "g", started.ProducerID, started.ProducerEpoch
+	offsets.TransactionalID = id
+	offsets.Group = "g"
+	offsets.ProducerID = started.ProducerID
+	offsets.ProducerEpoch = started.ProducerEpoch
 	offsets.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "in", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 7, LeaderEpoch: -1}}}}
 	await.True(t, "the offsets are taken", func() bool {
 		out, ok := askVersion[*kmsg.TxnOffsetCommitResponse](t, client, offsets, version)
@@ -59,7 +66,10 @@ func pendingOffsets(t *testing.T, version int16, commit bool) {
 		t.Fatalf("after the power was cut: offset %d, %v", offset, kerr.ErrorForCode(code))
 	}
 	end := kmsg.NewPtrEndTxnRequest()
-	end.TransactionalID, end.ProducerID, end.ProducerEpoch, end.Commit = id, started.ProducerID, started.ProducerEpoch, commit
+	end.TransactionalID = id
+	end.ProducerID = started.ProducerID
+	end.ProducerEpoch = started.ProducerEpoch
+	end.Commit = commit
 	await.True(t, "the transaction's coordinator is loaded and ends it", func() bool {
 		out, ok := askVersion[*kmsg.EndTxnResponse](t, client, end, version)
 		return ok && out.ErrorCode == 0

@@ -103,7 +103,8 @@ func TestBrokerSetting(t *testing.T) {
 }
 
 func TestLogin(t *testing.T) {
-	config, authorities := stream.Config{AppID: "orders", Bootstrap: []string{"kafka-1.example.com:9093"}}, x509.NewCertPool()
+	config := stream.Config{AppID: "orders", Bootstrap: []string{"kafka-1.example.com:9093"}}
+	authorities := x509.NewCertPool()
 
 	config.TLS = &tls.Config{RootCAs: authorities}
 	config.SASL = scram.Auth{User: "orders", Pass: "secret"}.AsSha512Mechanism()

@@ -55,7 +55,8 @@ func TestProgramsAcceptTheArgumentsOfTheManifest(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := program.New("orders", topology.New())
-	p.Args, p.Stderr = slices.Concat(entrypoint[1:], set.Spec.Template.Spec.Containers[0].Args), io.Discard
+	p.Args = slices.Concat(entrypoint[1:], set.Spec.Template.Spec.Containers[0].Args)
+	p.Stderr = io.Discard
 	if err := p.CheckArgs(); err != nil {
 		t.Errorf("%q: %v", p.Args, err)
 	}
@@ -71,7 +72,8 @@ type (
 func watchedProgram() *program.Program {
 	doors := eventsource.New[door]("doors").Event(func(d door, _ knocked) door { return d }).
 		Command(func(_ door, d *eventsource.Decision, _ knock) error { return d.Record(knocked{}) })
-	words, t := topology.NewTopic("words", serde.String, serde.String), topology.New()
+	words := topology.NewTopic("words", serde.String, serde.String)
+	t := topology.New()
 	eventsource.Add(t, doors)
 	t.From(words).MapValuesAsync("check", func(_ context.Context, r *topology.Record[string, string]) (string, error) {
 		if r.Value == "bad" {
@@ -108,9 +110,12 @@ func TestEachQueryOfTheDashboardHasAnAnswer(t *testing.T) {
 	if err := json.Unmarshal(productionFile(t, "dashboard.json"), &dashboard); err != nil || len(dashboard.Panels) == 0 {
 		t.Fatalf("the dashboard has no panels: %v", err)
 	}
-	app, server, dir := brokertest.FreeAddress(t), brokertest.FreeAddress(t), t.TempDir()
+	app := brokertest.FreeAddress(t)
+	server := brokertest.FreeAddress(t)
+	dir := t.TempDir()
 	p := watchedProgram()
-	p.Args, p.Stderr = []string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--http", app}, io.Discard
+	p.Args = []string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--http", app}
+	p.Stderr = io.Discard
 	ended := make(chan error)
 	go func() { ended <- p.Run(t.Context()) }()
 	t.Cleanup(func() { <-ended })

@@ -62,7 +62,8 @@ func (s Stats) Add(r Request) Stats {
 }
 
 func TestSketches(t *testing.T) {
-	top, requests := topology.New(), topology.NewTopic("requests", serde.String, serde.JSON[Request]())
+	top := topology.New()
+	requests := topology.NewTopic("requests", serde.String, serde.JSON[Request]())
 	top.From(requests).GroupByKey().Aggregate("stats", Stats.Add).MapValues(func(s Stats) string {
 		return fmt.Sprint(s.Users.Count(), math.Round(s.Millis.Quantile(0.5)))
 	}).To(notes)

@@ -29,7 +29,8 @@ func serve(ctx context.Context, p *program.Running) error {
 		return err
 	}
 	defer vault.Close()
-	account, transfer := accounts.Client(p.Config, p.App), transfers.Client(p.Config, p.App)
+	account := accounts.Client(p.Config, p.App)
+	transfer := transfers.Client(p.Config, p.App)
 	defer account.Close()
 	defer transfer.Close()
 	turnover := projection.New("turnover", projection.Table(1, func(t *topology.Topology) *topology.Table[string, Turnover] {

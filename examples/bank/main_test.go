@@ -55,7 +55,9 @@ type running struct {
 func start(t *testing.T, top *topology.Topology, arguments ...string) *running {
 	p := program.New("bank", top, program.Serve(serve))
 	output, stdout := io.Pipe()
-	p.Args, p.Stdout, p.Stderr = append([]string{"--data-dir", t.TempDir(), "--http", "127.0.0.1:0"}, arguments...), stdout, t.Output()
+	p.Args = append([]string{"--data-dir", t.TempDir(), "--http", "127.0.0.1:0"}, arguments...)
+	p.Stdout = stdout
+	p.Stderr = t.Output()
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() {

@@ -21,7 +21,8 @@ func TestMoveToKafka(t *testing.T) { move(t, moving.Kafka(t)) }
 
 // move sends the same requests to a bank that stays on its own broker, and to one that moves to a cluster after half of them.
 func move(t *testing.T, cluster string) {
-	db, dir := pgtest.New(t), t.TempDir()
+	db := pgtest.New(t)
+	dir := t.TempDir()
 	withTable := func(table string) *topology.Topology {
 		type row struct {
 			Account, Type   string
@@ -56,7 +57,9 @@ func move(t *testing.T, cluster string) {
 	var log strings.Builder
 	for _, arguments := range [][]string{guide.Save, guide.Restore} {
 		p := program.New("bank", withTable("moves"), program.Serve(serve))
-		p.Args, p.Stdout, p.Stderr = append([]string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0"}, arguments...), &log, &log
+		p.Args = append([]string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0"}, arguments...)
+		p.Stdout = &log
+		p.Stderr = &log
 		if err := p.Run(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -57,8 +57,10 @@ func statementOf(ctx context.Context, history iter.Seq2[eventsource.Event, error
 			s.Bookings = append(s.Bookings, Booking{e.Time, -data.Amount, account.Balance})
 		}
 	}
-	if s.Owner, err = vault.Open(ctx, account.Owner); errors.Is(err, personal.ErrErased) {
-		s.Owner, err = "(erased)", nil
+	s.Owner, err = vault.Open(ctx, account.Owner)
+	if errors.Is(err, personal.ErrErased) {
+		s.Owner = "(erased)"
+		err = nil
 	}
 	return s, err
 }

@@ -108,6 +108,7 @@ func (t Transfer) Started(e Started) Transfer {
 }
 
 func (t Transfer) Progressed(e Progressed) Transfer {
-	t.Status, t.Reason = e.Status, e.Reason
+	t.Status = e.Status
+	t.Reason = e.Reason
 	return t
 }

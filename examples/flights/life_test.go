@@ -189,7 +189,8 @@ func newLife(t *testing.T) *life {
 	l.must(csvutil.Unmarshal([]byte(unpack(t, "data/flights.csv.gz")), &l.flights))
 	l.must(csvutil.Unmarshal([]byte(unpack(t, "data/weather.csv.gz")), &l.weather))
 	t.Cleanup(func() {
-		if l.process.Kill(); t.Failed() {
+		l.process.Kill()
+		if t.Failed() {
 			t.Logf("the log of the last process:\n%s", l.log())
 		}
 	})
@@ -197,7 +198,8 @@ func newLife(t *testing.T) *life {
 }
 
 func (l *life) must(err error) {
-	if l.t.Helper(); err != nil {
+	l.t.Helper()
+	if err != nil {
 		l.t.Fatal(err)
 	}
 }
@@ -280,7 +282,8 @@ func (l *life) awaitDepartures(n int) {
 	defer cancel()
 	for _, err := range stream.Read(ctx, l.config, l.to.departures) {
 		l.must(err)
-		if n--; n == 0 {
+		n--
+		if n == 0 {
 			return
 		}
 	}

@@ -28,7 +28,8 @@ func TestAnswersOfDuckDB(t *testing.T) {
 				"--http", "", "--listen", "127.0.0.1:0",
 			}
 			var printed strings.Builder
-			p.Stdout, p.Stderr = &printed, io.Discard
+			p.Stdout = &printed
+			p.Stderr = io.Discard
 			if err := p.Run(t.Context()); err != nil {
 				t.Fatal(err)
 			}
@@ -39,7 +40,8 @@ func TestAnswersOfDuckDB(t *testing.T) {
 
 // compareRows compares the lines of two texts in any order.
 func compareRows(t *testing.T, printed, answers string) {
-	surplus, wrong := map[string]int{}, 0
+	surplus := map[string]int{}
+	wrong := 0
 	for line := range strings.Lines(printed) {
 		surplus[line]++
 	}
@@ -50,7 +52,8 @@ func compareRows(t *testing.T, printed, answers string) {
 		if n == 0 {
 			continue
 		}
-		if wrong++; wrong <= 20 {
+		wrong++
+		if wrong <= 20 {
 			t.Errorf("%+d times: %s", n, strings.TrimSpace(line))
 		}
 	}

@@ -25,7 +25,9 @@ func TestMoveToKafka(t *testing.T) { move(t, moving.Kafka(t)) }
 // move runs the first half of the week on the program's own broker, and the rest on a cluster. The results must be those of the batch
 // query, as in a run that never moves, also in a table that gets a row for each departure.
 func move(t *testing.T, cluster string) {
-	db, dir, address := pgtest.New(t), t.TempDir(), brokertest.FreeAddress(t)
+	db := pgtest.New(t)
+	dir := t.TempDir()
+	address := brokertest.FreeAddress(t)
 	l := &life{t: t, to: newTopics(4), config: stream.Config{Bootstrap: []string{address}}}
 	l.must(csvutil.Unmarshal([]byte(unpack(t, "data/flights.csv.gz")), &l.flights))
 	l.must(csvutil.Unmarshal([]byte(unpack(t, "data/weather.csv.gz")), &l.weather))
@@ -37,7 +39,9 @@ func move(t *testing.T, cluster string) {
 			return row{flightLine(&topology.Record[string, Departure]{Key: key, Value: d})}
 		}, postgres.CreateTable()))
 		p := program.New("flights", top, parts...)
-		p.Args, p.Stdout, p.Stderr = append([]string{"--data-dir", t.TempDir(), "--listen", address, "--http="}, arguments...), t.Output(), t.Output()
+		p.Args = append([]string{"--data-dir", t.TempDir(), "--listen", address, "--http="}, arguments...)
+		p.Stdout = t.Output()
+		p.Stderr = t.Output()
 		return p.Run(ctx)
 	}
 	// feedOwnBroker writes input while the program is stopped.
@@ -56,7 +60,8 @@ func move(t *testing.T, cluster string) {
 		defer stop()
 		n := 0
 		for _, err := range stream.Read(ctx, r.Config, l.to.departures) {
-			if n++; err != nil || n == l.fed*3/4 { // the rest is anywhere on its way
+			n++
+			if err != nil || n == l.fed*3/4 { // the rest is anywhere on its way
 				return err
 			}
 		}

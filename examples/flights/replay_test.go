@@ -68,14 +68,17 @@ func (d *deployment) run(user string, to topics, arguments ...string) (string, e
 		"sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=%q password=\"%[2]s-secret\";\n", d.addr, user), 0o600))
 	var out strings.Builder
 	p := program.New("flights", flightsTopology(to), parts(to)...)
-	p.Args, p.Stdout, p.Stderr = append(arguments, "--command-config", properties, "--data-dir", d.dir, "--http", ""), &out, io.Discard
+	p.Args = append(arguments, "--command-config", properties, "--data-dir", d.dir, "--http", "")
+	p.Stdout = &out
+	p.Stderr = io.Discard
 	err := p.Run(d.t.Context())
 	return out.String(), err
 }
 
 // state returns all topics with their ends, and all groups with their offsets.
 func (d *deployment) state() string {
-	ctx, admin := d.t.Context(), d.admin.Admin()
+	ctx := d.t.Context()
+	admin := d.admin.Admin()
 	topics, err := admin.ListTopicsWithInternal(ctx)
 	must(d.t, err)
 	ends, err := admin.ListEndOffsets(ctx, slices.DeleteFunc(topics.Names(), func(name string) bool { return name == "__cluster_metadata" })...)
@@ -109,7 +112,8 @@ func misdirect(f Flight) Flight {
 func affected(t *testing.T) (lines []string) {
 	var flights []Flight
 	must(t, csvutil.Unmarshal([]byte(unpack(t, "data/flights.csv.gz")), &flights))
-	right, wrong := map[topology.WindowedKey[string]]int{}, map[topology.WindowedKey[string]]int{}
+	right := map[topology.WindowedKey[string]]int{}
+	wrong := map[topology.WindowedKey[string]]int{}
 	for _, f := range flights {
 		if misdirect(f) != f {
 			lines = append(lines, fmt.Sprintf("different: %s at %s", f.Origin, iso(f.Departure.UnixMilli())))
@@ -140,7 +144,8 @@ func TestReplay(t *testing.T) {
 	before := d.state()
 	for user, times := range map[string]string{"reader": "start..end", "admin": "2013-01-03..2013-01-05T12:00"} {
 		report, err := d.run(user, newTopics(4), "--replay", times, "--diff")
-		if t.Log(report); err != nil {
+		t.Log(report)
+		if err != nil {
 			t.Errorf("the unchanged program, as %s: %v", user, err)
 		}
 	}

@@ -46,7 +46,9 @@ type topics struct {
 }
 
 func newTopics(partitions int32) topics {
-	n, table, forever := topology.Partitions(partitions), topology.Compacted(), topology.Retention(topology.Unlimited)
+	n := topology.Partitions(partitions)
+	table := topology.Compacted()
+	forever := topology.Retention(topology.Unlimited)
 	return topics{
 		flights:    topology.NewTopic("flights", serde.String, serde.JSON[Flight](), n),
 		weather:    topology.NewTopic("weather", serde.String, serde.JSON[Weather](), n),

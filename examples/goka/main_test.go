@@ -23,7 +23,8 @@ import (
 
 func TestCountPerWindow(t *testing.T) {
 	d := streamtest.New(t, countPerWindow())
-	in, out := d.Input(clicks), d.Output(perWindow)
+	in := d.Input(clicks)
+	out := d.Output(perWindow)
 	start := d.Now().Truncate(window)
 	for _, after := range []time.Duration{0, time.Second, window, 3 * window} {
 		in.Send("ada", "click", start.Add(after))
@@ -64,7 +65,8 @@ func TestProgram(t *testing.T) {
 		p := program.New("goka", countPerWindow(), all...)
 		p.Args = []string{"--data-dir", dir, "--listen", "127.0.0.1:0", "--http", ""}
 		out, in := io.Pipe()
-		p.Stdout, p.Stderr = in, io.Discard
+		p.Stdout = in
+		p.Stderr = io.Discard
 		go func() { in.CloseWithError(p.Run(ctx)) }()
 		found := false
 		for lines := bufio.NewScanner(out); lines.Scan(); {

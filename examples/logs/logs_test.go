@@ -19,7 +19,8 @@ import (
 func TestTopology(t *testing.T) {
 	top, _ := countLines()
 	d := streamtest.New(t, top, streamtest.Partitions(2))
-	in, out := d.Input(lines), d.Output(counts)
+	in := d.Input(lines)
+	out := d.Output(counts)
 	minute := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 	for i := range 10 {
 		in.Send("a.log", fmt.Sprintf(`{"level":"info","time":%q}`, minute.Add(time.Duration(i)*10*time.Second).Format(time.RFC3339)), minute)
@@ -42,7 +43,8 @@ func TestTopology(t *testing.T) {
 func TestProgram(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "app.log")
-	written, printed := 0, map[string]int{}
+	written := 0
+	printed := map[string]int{}
 	more := func() {
 		for range 20 {
 			write(t, file, fmt.Sprintf("level=info msg=fine\nlevel=error msg=%d\n{%d\n", written, written))
@@ -60,7 +62,8 @@ func TestProgram(t *testing.T) {
 		}))...)
 		p.Args = []string{"--files", file, "--data-dir", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--http", ""}
 		out, in := io.Pipe()
-		p.Stdout, p.Stderr = in, io.Discard
+		p.Stdout = in
+		p.Stderr = io.Discard
 		ended := make(chan error, 1)
 		go func() {
 			err := p.Run(ctx)
@@ -99,7 +102,7 @@ func awaitCounts(ctx context.Context, t *testing.T, app *stream.App, table *perM
 			return
 		}
 		starting := errors.Is(err, stream.ErrRestoring) || errors.Is(err, stream.ErrNotOwner)
-		if err != nil && !starting || ctx.Err() != nil {
+		if (err != nil && !starting) || ctx.Err() != nil {
 			t.Errorf("lines of the last hour: %q, %v; want %q", text, err, want)
 			return
 		}

@@ -64,7 +64,8 @@ func showCounts(ctx context.Context, r *program.Running, table *perMinute) error
 
 // lastHour returns the number of lines in the last hour, by file and level.
 func lastHour(ctx context.Context, app *stream.App, table *perMinute) (string, error) {
-	sums, now := map[kind]int64{}, time.Now()
+	sums := map[kind]int64{}
+	now := time.Now()
 	for e, err := range app.WindowedTable(table).FetchAll(ctx, now.Add(-time.Hour), now) {
 		if err != nil {
 			return "", err

@@ -34,7 +34,8 @@ func TestParse(t *testing.T) {
 		if !got.Time.Equal(want.Time) {
 			t.Errorf("%s: time %v, want %v", line, got.Time, want.Time)
 		}
-		if got.Time = want.Time; got != want {
+		got.Time = want.Time
+		if got != want {
 			t.Errorf("%s: %+v, want %+v", line, got, want)
 		}
 	}

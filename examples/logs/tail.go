@@ -91,7 +91,8 @@ func (t *tail) open() error {
 		t.close()
 		t.offset = 0
 	}
-	if t.file, err = os.Open(t.path); err != nil {
+	t.file, err = os.Open(t.path)
+	if err != nil {
 		return err
 	}
 	if now.Size() < t.offset { // it was truncated in the meantime

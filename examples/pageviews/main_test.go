@@ -19,7 +19,8 @@ var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 func TestSessions(t *testing.T) {
 	top, _ := follow()
 	d := streamtest.New(t, top)
-	in, out := d.Input(activities), d.Output(ended)
+	in := d.Input(activities)
+	out := d.Output(ended)
 	send := func(second int, visitor, kind, page string) {
 		in.Send(visitor, Activity{kind, page}, noon.Add(time.Duration(second)*time.Second))
 	}

@@ -55,7 +55,7 @@ func record(out http.ResponseWriter, request *http.Request, w *stream.Writer[str
 		Activity
 	}
 	err := json.NewDecoder(http.MaxBytesReader(out, request.Body, 1000)).Decode(&sent)
-	if err != nil || !visitorName.MatchString(sent.Visitor) || !slices.Contains(pages, sent.Page) || sent.Kind != "view" && sent.Kind != "click" {
+	if err != nil || !visitorName.MatchString(sent.Visitor) || !slices.Contains(pages, sent.Page) || (sent.Kind != "view" && sent.Kind != "click") {
 		http.Error(out, "send a visitor, a page of this site, and the kind view or click", http.StatusBadRequest)
 		return
 	}
@@ -82,7 +82,8 @@ type visit struct {
 
 // state queries the tables of the topology.
 func (t tables) state(ctx context.Context, app *stream.App) (state, error) {
-	s, now := state{Sessions: []visit{}, Views: map[string]int64{}}, time.Now()
+	s := state{Sessions: []visit{}, Views: map[string]int64{}}
+	now := time.Now()
 	for e, err := range app.WindowedTable(t.sessions).FetchAll(ctx, now.Add(-keep), now) {
 		if err != nil {
 			return s, err

@@ -18,12 +18,14 @@ import (
 // wait.
 func TestTopology(t *testing.T) {
 	d := streamtest.New(t, queueTopology(func(_ string, j Job, attempt int) error {
-		if j.To == "nobody" || j.To == "busy" && attempt < 3 {
+		if j.To == "nobody" || (j.To == "busy" && attempt < 3) {
 			return errors.New(j.To)
 		}
 		return nil
 	}), streamtest.Partitions(2))
-	newJobs, done, failed := d.Input(jobs), d.Output(done), d.Output(failed)
+	newJobs := d.Input(jobs)
+	done := d.Output(done)
+	failed := d.Output(failed)
 	begin := d.Now()
 	newJobs.Send("1", Job{To: "nobody"}, begin)
 	newJobs.Send("2", Job{To: "busy"}, begin)
@@ -70,7 +72,8 @@ func TestRestart(t *testing.T) {
 		p := program.New("queue", queueTopology(deliver), parts...)
 		p.Args = []string{"--interval", interval, "--data-dir", dir, "--listen", "127.0.0.1:0", "--http", ""}
 		out, in := io.Pipe()
-		p.Stdout, p.Stderr = in, io.Discard
+		p.Stdout = in
+		p.Stderr = io.Discard
 		go func() { in.CloseWithError(p.Run(ctx)) }()
 		lines := bufio.NewScanner(out)
 		for lines.Scan() {

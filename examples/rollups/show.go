@@ -89,7 +89,8 @@ func table(series map[string][]point) string {
 	}
 	text := "\n"
 	for _, name := range slices.Sorted(maps.Keys(series)) {
-		if points := series[name]; strings.Contains(name, "2s") {
+		points := series[name]
+		if strings.Contains(name, "2s") {
 			text += fmt.Sprintf("%-50s%8s  %s\n", name, short(points[len(points)-1][1]), chart(points[max(0, len(points)-inTerminal):]))
 		}
 	}
@@ -105,7 +106,8 @@ func short(value float64) string {
 
 // chart draws a bar for each value.
 func chart(points []point) (line string) {
-	highest, bars := 1e-9, []rune("▁▂▃▄▅▆▇█")
+	highest := 1e-9
+	bars := []rune("▁▂▃▄▅▆▇█")
 	for _, p := range points {
 		highest = max(highest, p[1])
 	}

@@ -23,7 +23,8 @@ type server struct {
 // handle adds a route whose requests are measured.
 func (s server) handle(route string, h http.HandlerFunc) {
 	s.run.Mux.HandleFunc(route, func(w http.ResponseWriter, r *http.Request) {
-		start, answer := time.Now(), &answer{w, http.StatusOK}
+		start := time.Now()
+		answer := &answer{w, http.StatusOK}
 		h(answer, r)
 		event := Request{answer.status, time.Since(start)}
 		go func() { // the client does not wait until the event is on disk

@@ -61,10 +61,11 @@ func (l *life) get[S any](path string) (state S) {
 
 // visit is what one customer does. Neighbors compete for addresses and seats.
 func (l *life) visit(n int, random *rand.Rand) {
-	customer, address := fmt.Sprint("c-", n), fmt.Sprintf("%d@example.org", n-random.IntN(3)/2)
+	customer := fmt.Sprint("c-", n)
+	address := fmt.Sprintf("%d@example.org", n-random.IntN(3)/2)
 	l.send("PUT /customers/"+customer, "register", fmt.Sprintf(`{"email":%q}`, address))
 	active := l.get[Customer]("/customers/"+customer).Status == "active"
-	for i := 0; i == 0 || active && i < 3; i++ {
+	for i := 0; i == 0 || (active && i < 3); i++ {
 		order := fmt.Sprint("o-", n, "-", i)
 		l.send("PUT /orders/"+order, "place", fmt.Sprintf(`{"customer":%q,"seat":"s-%d"}`, customer, 2*n+random.IntN(6)))
 		l.note(func() { l.orders = append(l.orders, order) })
@@ -72,11 +73,13 @@ func (l *life) visit(n int, random *rand.Rand) {
 		if l.get[Order]("/orders/"+order).Status != "held" || card == "" {
 			continue
 		}
-		if l.send("POST /orders/"+order+"/pay", "pay-"+order, fmt.Sprintf(`{"card":%q}`, card)); card == "silent" || random.IntN(3) == 0 {
+		l.send("POST /orders/"+order+"/pay", "pay-"+order, fmt.Sprintf(`{"card":%q}`, card))
+		if card == "silent" || random.IntN(3) == 0 {
 			continue
 		}
 		status := l.get[Order]("/orders/" + order).Status
-		if l.ledger.finish(order, int(l.started.Load())); status == "sold" && random.IntN(3) == 0 {
+		l.ledger.finish(order, int(l.started.Load()))
+		if status == "sold" && random.IntN(3) == 0 {
 			l.send("POST /orders/"+order+"/cancel", "cancel", "")
 		}
 	}
@@ -89,7 +92,10 @@ func (l *life) visit(n int, random *rand.Rand) {
 
 // check waits until every saga has ended, and compares the shop with the ledger and the database.
 func (l *life) check() {
-	t, all, statuses, rows := l.t, map[string]Order{}, map[string]int{}, []string{}
+	t := l.t
+	all := map[string]Order{}
+	statuses := map[string]int{}
+	rows := []string{}
 	slices.Sort(l.orders)
 	for _, id := range l.orders {
 		var o Order
@@ -97,7 +103,8 @@ func (l *life) check() {
 			status, answer := request(t.Context(), l.anyAddress(), "GET /orders/"+id, "", "")
 			return status == http.StatusOK && json.Unmarshal([]byte(answer), &o) == nil && o.Status != "held"
 		})
-		if all[id] = o; o.Status == "stuck" {
+		all[id] = o
+		if o.Status == "stuck" {
 			t.Errorf("order %s is %+v", id, o)
 		}
 		statuses[o.Status]++
@@ -108,7 +115,7 @@ func (l *life) check() {
 		if o.Status != "refused" {
 			l.await("seat "+o.Seat+" fits order "+id, func() bool {
 				seat := l.get[Seat]("/seats/" + o.Seat)
-				return o.Status == "sold" && seat == Seat{id, "sold"} || o.Status != "sold" && seat.Order != id
+				return (o.Status == "sold" && seat == Seat{id, "sold"}) || (o.Status != "sold" && seat.Order != id)
 			})
 		}
 	}
@@ -128,7 +135,7 @@ func (l *life) checkCustomers() {
 				status, _ := l.call("GET /customers/"+id+"/email", "", "")
 				return status == http.StatusGone && c.Status == "left"
 			})
-		} else if got := l.get[string]("/customers/" + id + "/email"); got != address || c.Status == "active" && holders[address] != "" {
+		} else if got := l.get[string]("/customers/" + id + "/email"); got != address || (c.Status == "active" && holders[address] != "") {
 			l.t.Errorf("%s is %s with %q; it has registered %q, which %q has", id, c.Status, got, address, holders[address])
 		} else if c.Status == "active" {
 			holders[address] = id

@@ -95,7 +95,8 @@ func (l *ledger) book(r *http.Request, charge Charge, refund Refund) (status int
 		l.t.Errorf("the charge of order %s has the correlation %q", charge.Order, got)
 	}
 	p := l.payment(id)
-	if p.Charge = charge; charge.Card == "declined" || p.refund != "" && !p.charged {
+	p.Charge = charge
+	if charge.Card == "declined" || (p.refund != "" && !p.charged) {
 		return http.StatusPaymentRequired
 	}
 	p.charged = true
@@ -119,7 +120,9 @@ func (l *ledger) finish(order string, lastProcess int) {
 func (l *ledger) check(orders map[string]Order) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	charges, kept, buyers := map[string]int{}, map[string]bool{}, map[string]string{}
+	charges := map[string]int{}
+	kept := map[string]bool{}
+	buyers := map[string]string{}
 	for _, p := range l.payments {
 		if p.Order != "" {
 			charges[p.Order]++
@@ -130,7 +133,8 @@ func (l *ledger) check(orders map[string]Order) {
 		if other := buyers[p.Seat]; other != "" {
 			l.t.Errorf("the orders %s and %s have both paid for seat %s", other, p.Order, p.Seat)
 		}
-		kept[p.Order], buyers[p.Seat] = true, p.Order
+		kept[p.Order] = true
+		buyers[p.Seat] = p.Order
 	}
 	for id, n := range charges {
 		if _, known := orders[id]; n > 1 || !known {

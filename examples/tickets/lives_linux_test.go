@@ -81,7 +81,8 @@ func runLives(t *testing.T, length int, onKafka bool) {
 				l.connect(startLeat(t))
 				l.Shuffle(len(chosen), func(i, j int) { chosen[i], chosen[j] = chosen[j], chosen[i] })
 			}
-			l.database, l.ledger = pgtest.New(t), newLedger(t, seed)
+			l.database = pgtest.New(t)
+			l.ledger = newLedger(t, seed)
 			l.live(seed, chosen[:length])
 		})
 	}
@@ -94,7 +95,9 @@ func init() {
 	if build := os.Getenv(buildVariable); build != "" {
 		holdTime = 4 * time.Second
 		program.Main("tickets", shopBuild(build, os.Getenv("DATABASE_URL")), program.Serve(serve), program.Configure(func(c *stream.Config) {
-			c.Workers, c.SessionTimeout, c.TransactionTimeout = 1, 6*time.Second, 6*time.Second
+			c.Workers = 1
+			c.SessionTimeout = 6 * time.Second
+			c.TransactionTimeout = 6 * time.Second
 			for earlier := range 100 { // the new store is not meant to continue theirs
 				c.DropStores = append(c.DropStores, fmt.Sprint("events-", earlier))
 			}
@@ -212,7 +215,8 @@ func rescale(l *life) {
 }
 
 func undoWithSavepoint(l *life) {
-	savepoint, dirs := filepath.Join(l.dir, "undo"), l.stopAll()
+	savepoint := filepath.Join(l.dir, "undo")
+	dirs := l.stopAll()
 	l.command("--save", savepoint)
 	l.startAll(dirs)
 	l.awaitOrders()
@@ -222,7 +226,8 @@ func undoWithSavepoint(l *life) {
 }
 
 func move(l *life) {
-	savepoint, dirs := filepath.Join(l.dir, "move"), l.stopAll()
+	savepoint := filepath.Join(l.dir, "move")
+	dirs := l.stopAll()
 	l.command("--save", savepoint, "--retire")
 	l.connect(startLeat(l.t))
 	l.command("--restore", savepoint, "--yes")
@@ -235,7 +240,8 @@ func (l *life) connect(address string) {
 	c, err := client.New(client.Config{Bootstrap: []string{address}})
 	l.must(err)
 	l.t.Cleanup(c.Close)
-	l.cluster, l.client = address, c
+	l.cluster = address
+	l.client = c
 }
 
 // launch starts the program. The payment service recognizes it by its name. dir is "" for a new directory.
@@ -246,7 +252,8 @@ func (l *life) launch(name, dir string, arguments []string) *process {
 	p.Process = &procs.Process{Name: name, Log: filepath.Join(l.dir, name+".log"), Command: func() *exec.Cmd { return cmd }}
 	l.must(p.Start())
 	l.t.Cleanup(func() {
-		if p.Kill(); l.t.Failed() {
+		p.Kill()
+		if l.t.Failed() {
 			log := p.output()
 			l.t.Logf("the log of %s %v:\n%s", name, arguments, log[max(0, len(log)-4000):])
 		}
@@ -307,7 +314,8 @@ func (l *life) stop(p *process) {
 		return
 	}
 	status, err := p.Stop()
-	if l.forget(p); err != nil || status != 0 {
+	l.forget(p)
+	if err != nil || status != 0 {
 		l.t.Fatalf("process %s has stopped with %d: %v: %s", p.Name, status, err, p.LastWords())
 	}
 }

@@ -33,7 +33,9 @@ func serve(ctx context.Context, p *program.Running) error {
 		return err
 	}
 	defer vault.Close()
-	customer, order, seat := customers.Client(p.Config, p.App), orders.Client(p.Config, p.App), seats.Client(p.Config, p.App)
+	customer := customers.Client(p.Config, p.App)
+	order := orders.Client(p.Config, p.App)
+	seat := seats.Client(p.Config, p.App)
 	defer customer.Close()
 	defer order.Close()
 	defer seat.Close()

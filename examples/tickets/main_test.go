@@ -47,8 +47,10 @@ func serves(ctx context.Context, address string) bool {
 
 func TestAsInTheReadme(t *testing.T) {
 	t.Parallel()
-	address, p := brokertest.FreeAddress(t), program.New("tickets", shop(""), program.Serve(serve))
-	p.Args, p.Stderr = []string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--http", address}, t.Output()
+	address := brokertest.FreeAddress(t)
+	p := program.New("tickets", shop(""), program.Serve(serve))
+	p.Args = []string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--http", address}
+	p.Stderr = t.Output()
 	ended := make(chan error)
 	go func() { ended <- p.Run(t.Context()) }()
 	t.Cleanup(func() {

@@ -167,10 +167,15 @@ func (o Order) Refunded(d *eventsource.Decision, r eventsource.Result[Refund, st
 func (o Order) Placed(e Placed) Order {
 	return Order{Customer: e.Customer, Seat: e.Seat, Status: "placed"}
 }
-func (o Order) Paid(e Paid) Order { o.Status, o.Payment = "paid", e.Payment; return o }
+func (o Order) Paid(e Paid) Order {
+	o.Status = "paid"
+	o.Payment = e.Payment
+	return o
+}
 
 func (o Order) Progressed(e Progressed) Order {
-	o.Status, o.Reason = e.Status, e.Reason
+	o.Status = e.Status
+	o.Reason = e.Reason
 	return o
 }
 

@@ -40,9 +40,12 @@ func pathsOf(spans []sdk.ReadOnlySpan, id trace.TraceID, root trace.SpanID, befo
 
 func TestOneTraceFromTheRequestToTheRow(t *testing.T) {
 	t.Parallel()
-	spans, database, address := recorder(), pgtest.New(t), brokertest.FreeAddress(t)
+	spans := recorder()
+	database := pgtest.New(t)
+	address := brokertest.FreeAddress(t)
 	p := program.New("tickets", shop(database.URL), program.Serve(serve), program.Trace(tracer))
-	p.Args, p.Stderr = []string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--http", address}, t.Output()
+	p.Args = []string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--http", address}
+	p.Stderr = t.Output()
 	ended := make(chan error)
 	go func() { ended <- p.Run(t.Context()) }()
 	t.Cleanup(func() {
@@ -65,7 +68,8 @@ func TestOneTraceFromTheRequestToTheRow(t *testing.T) {
 		}
 	}
 
-	id, browser := trace.TraceID([]byte(rand.Text())), trace.SpanID{1}
+	id := trace.TraceID([]byte(rand.Text()))
+	browser := trace.SpanID{1}
 	pay, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+address+"/orders/o-1/pay", strings.NewReader(`{"card":"visa"}`))
 	pay.Header.Set("Traceparent", fmt.Sprintf("00-%s-%s-01", id, browser))
 	response, err := http.DefaultClient.Do(pay)

@@ -231,7 +231,8 @@ func AppendBatch(dst []byte, b *Contents) []byte {
 	for i := range b.Points {
 		p := &b.Points[i]
 		dst = p.Append(binary.LittleEndian.AppendUint64(dst, p.Series), p.Labels, &earlier)
-		earlier.Time, earlier.Replica = p.Time, p.Replica
+		earlier.Time = p.Time
+		earlier.Replica = p.Replica
 	}
 	return dst
 }
@@ -256,7 +257,8 @@ func DecodeBatch(data []byte) (Contents, error) {
 		p := &b.Points[i]
 		p.Series = d.Uint64()
 		p.Reading, p.Labels = d.Reading(&earlier)
-		earlier.Time, earlier.Replica = p.Time, p.Replica
+		earlier.Time = p.Time
+		earlier.Replica = p.Replica
 		if p.Histogram != nil && Check(p.Histogram) != nil {
 			d.Fail()
 		}

@@ -46,7 +46,10 @@ type Decoder struct {
 func NewDecoder(data []byte) *Decoder { return &Decoder{rest: data} }
 
 // Fail ends the decoding with an error.
-func (d *Decoder) Fail() { d.rest, d.err = nil, ErrEncoding }
+func (d *Decoder) Fail() {
+	d.rest = nil
+	d.err = ErrEncoding
+}
 
 // More reports whether bytes are left.
 func (d *Decoder) More() bool { return len(d.rest) > 0 }

@@ -58,14 +58,15 @@ func Check(h *Histogram) error {
 		return errors.New("the histogram has custom bounds, but also a zero bucket or negative buckets")
 	}
 	for i, bound := range h.Bounds {
-		if h.Schema != CustomSchema || !IsFinite(bound) || i > 0 && bound <= h.Bounds[i-1] {
+		if h.Schema != CustomSchema || !IsFinite(bound) || (i > 0 && bound <= h.Bounds[i-1]) {
 			return errors.New("the bounds of the histogram must be finite and ascending, and need the schema -53")
 		}
 	}
 	inBuckets := h.ZeroCount
 	for _, buckets := range [][]Bucket{h.Positive, h.Negative} {
 		for i, b := range buckets {
-			if inBuckets += b.Count; !isCount(b.Count) || b.Index < lowest || b.Index > highest || i > 0 && b.Index <= buckets[i-1].Index {
+			inBuckets += b.Count
+			if !isCount(b.Count) || b.Index < lowest || b.Index > highest || (i > 0 && b.Index <= buckets[i-1].Index) {
 				return fmt.Errorf("bucket %d of the histogram is out of range or out of order, or has the invalid count %v", b.Index, b.Count)
 			}
 		}
@@ -94,7 +95,8 @@ func (h *Histogram) upper(index int32) float64 {
 func regroup(buckets []Bucket, to func(int32) int32) []Bucket {
 	var out []Bucket
 	for _, b := range buckets {
-		if b.Index = to(b.Index); len(out) > 0 && out[len(out)-1].Index == b.Index {
+		b.Index = to(b.Index)
+		if len(out) > 0 && out[len(out)-1].Index == b.Index {
 			out[len(out)-1].Count += b.Count
 		} else {
 			out = append(out, b)
@@ -107,7 +109,9 @@ func regroup(buckets []Bucket, to func(int32) int32) []Bucket {
 func Reduced(h Histogram, schema int32) Histogram {
 	if steps := h.Schema - schema; steps > 0 {
 		to := func(index int32) int32 { return (index-1)>>steps + 1 }
-		h.Schema, h.Positive, h.Negative = schema, regroup(h.Positive, to), regroup(h.Negative, to)
+		h.Schema = schema
+		h.Positive = regroup(h.Positive, to)
+		h.Negative = regroup(h.Negative, to)
 	}
 	return h
 }
@@ -129,7 +133,8 @@ func (h Histogram) withBounds(bounds []float64) Histogram {
 func (h Histogram) withZeroBucket(threshold float64) Histogram {
 	for _, side := range []*[]Bucket{&h.Positive, &h.Negative} {
 		for len(*side) > 0 && h.upper((*side)[0].Index-1) < threshold {
-			h.ZeroThreshold, h.ZeroCount = max(h.ZeroThreshold, h.upper((*side)[0].Index)), h.ZeroCount+(*side)[0].Count
+			h.ZeroThreshold = max(h.ZeroThreshold, h.upper((*side)[0].Index))
+			h.ZeroCount += (*side)[0].Count
 			*side = (*side)[1:]
 		}
 	}
@@ -171,12 +176,15 @@ func combine(a, b Histogram, factor float64) Histogram {
 		for len(x)+len(y) > 0 {
 			var next Bucket
 			switch {
-			case len(y) == 0 || len(x) > 0 && x[0].Index < y[0].Index:
+			case len(y) == 0 || (len(x) > 0 && x[0].Index < y[0].Index):
 				next, x = x[0], x[1:]
 			case len(x) == 0 || y[0].Index < x[0].Index:
-				next, y = Bucket{y[0].Index, factor * y[0].Count}, y[1:]
+				next = Bucket{y[0].Index, factor * y[0].Count}
+				y = y[1:]
 			default:
-				next, x, y = Bucket{x[0].Index, x[0].Count + factor*y[0].Count}, x[1:], y[1:]
+				next = Bucket{x[0].Index, x[0].Count + factor*y[0].Count}
+				x = x[1:]
+				y = y[1:]
 			}
 			if next.Count != 0 {
 				out = append(out, next)
@@ -184,8 +192,11 @@ func combine(a, b Histogram, factor float64) Histogram {
 		}
 		return out
 	}
-	a.Count, a.Sum, a.ZeroCount = a.Count+factor*b.Count, a.Sum+factor*b.Sum, a.ZeroCount+factor*b.ZeroCount
-	a.Positive, a.Negative = buckets(a.Positive, b.Positive), buckets(a.Negative, b.Negative)
+	a.Count += factor * b.Count
+	a.Sum += factor * b.Sum
+	a.ZeroCount += factor * b.ZeroCount
+	a.Positive = buckets(a.Positive, b.Positive)
+	a.Negative = buckets(a.Negative, b.Negative)
 	return a
 }
 
@@ -263,7 +274,8 @@ func (h *Histogram) Quantile(q float64) float64 {
 			rank -= s.count
 			continue
 		}
-		switch share := min(1, rank/s.count); {
+		share := min(1, rank/s.count)
+		switch {
 		case math.IsInf(s.to, 1):
 			return s.from
 		case h.Schema != CustomSchema && s.from*s.to > 0:
@@ -285,7 +297,8 @@ func AppendHistogram(dst []byte, h *Histogram) []byte {
 		dst = AppendInts(dst, int64(len(buckets)))
 		var last Bucket
 		for _, b := range buckets {
-			dst, last = AppendFloat(AppendInts(dst, int64(b.Index-last.Index)), b.Count, last.Count), b
+			dst = AppendFloat(AppendInts(dst, int64(b.Index-last.Index)), b.Count, last.Count)
+			last = b
 		}
 	}
 	return dst
@@ -297,7 +310,10 @@ func (d *Decoder) Histogram() *Histogram {
 	for range d.Count() {
 		h.Bounds = append(h.Bounds, d.Float(0))
 	}
-	h.Count, h.Sum, h.ZeroThreshold, h.ZeroCount = d.Float(0), d.Float(0), d.Float(0), d.Float(0)
+	h.Count = d.Float(0)
+	h.Sum = d.Float(0)
+	h.ZeroThreshold = d.Float(0)
+	h.ZeroCount = d.Float(0)
 	for _, buckets := range []*[]Bucket{&h.Positive, &h.Negative} {
 		var last Bucket
 		count := d.Count()

@@ -19,7 +19,8 @@ func (x *Index) Len() int { return len(x.short) + len(x.full) }
 
 // Find returns the slot of a series. has reports whether a slot has that series. It can be asked about the slot after the last one.
 func (x *Index) Find(hash uint64, has func(slot int32) bool) (slot int32, found bool) {
-	if slot, found = x.next, true; !has(slot) {
+	slot, found = x.next, true
+	if !has(slot) {
 		if slot, found = x.short[uint32(hash>>32)]; !found || !has(slot) {
 			slot, found = x.full[hash]
 		}
@@ -33,7 +34,8 @@ func (x *Index) Find(hash uint64, has func(slot int32) bool) (slot int32, found 
 // Add adds a series that the index does not have.
 func (x *Index) Add(hash uint64, slot int32) {
 	if x.short == nil {
-		x.short, x.full = map[uint32]int32{}, map[uint64]int32{}
+		x.short = map[uint32]int32{}
+		x.full = map[uint64]int32{}
 	}
 	if _, taken := x.short[uint32(hash>>32)]; taken {
 		x.full[hash] = slot

@@ -14,14 +14,15 @@ func TestIndexEqualsAMap(t *testing.T) {
 		for range 100 {
 			hash := rapid.Uint64Range(1, 3).Draw(t, "upper half")<<32 | rapid.Uint64Range(0, 3).Draw(t, "lower half")
 			want, known := slots[hash]
-			if slot, found := index.Find(hash, func(slot int32) bool { return hashes[slot] == hash }); found != known || found && slot != want {
+			if slot, found := index.Find(hash, func(slot int32) bool { return hashes[slot] == hash }); found != known || (found && slot != want) {
 				t.Fatalf("Find(%x) = %d, %t, want %d, %t", hash, slot, found, want, known)
 			}
 			if !known {
 				for hashes[want] != 0 {
 					want++
 				}
-				hashes[want], slots[hash] = hash, want
+				hashes[want] = hash
+				slots[hash] = want
 				index.Add(hash, want)
 			} else if rapid.Bool().Draw(t, "remove") {
 				delete(hashes, want)

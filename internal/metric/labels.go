@@ -82,7 +82,8 @@ func (l Labels) With(name, value string) Labels {
 	b := make([]byte, 0, len(l)+len(name)+len(value)+4)
 	for n, v := range l.All() {
 		if n >= name {
-			b, value = AppendLabel(b, name, value), ""
+			b = AppendLabel(b, name, value)
+			value = ""
 		}
 		if n != name {
 			b = AppendLabel(b, n, v)

@@ -14,7 +14,9 @@ func observe(schema int32, threshold float64, values ...float64) *Histogram {
 	h := &Histogram{Schema: schema, ZeroThreshold: threshold}
 	counts := map[bool]map[int32]float64{true: {}, false: {}}
 	for _, v := range values {
-		if h.Count, h.Sum = h.Count+1, h.Sum+v; math.Abs(v) <= threshold {
+		h.Count++
+		h.Sum += v
+		if math.Abs(v) <= threshold {
 			h.ZeroCount++
 		} else {
 			counts[v > 0][int32(math.Ceil(math.Log2(math.Abs(v))*math.Pow(2, float64(schema))))]++
@@ -33,7 +35,9 @@ func observe(schema int32, threshold float64, values ...float64) *Histogram {
 
 func TestSumIsTheHistogramOfAllValues(t *testing.T) {
 	value := rapid.Map(rapid.IntRange(-500, 500), func(n int) float64 { return float64(6*n+3) / 64 }) // never the bound of a bucket
-	values, schema, threshold := rapid.SliceOfN(value, 1, 20), rapid.Int32Range(MinSchema, 5), rapid.SampledFrom([]float64{0, 0.1, 1, 3.3})
+	values := rapid.SliceOfN(value, 1, 20)
+	schema := rapid.Int32Range(MinSchema, 5)
+	threshold := rapid.SampledFrom([]float64{0, 0.1, 1, 3.3})
 	rapid.Check(t, func(t *rapid.T) {
 		x, y := values.Draw(t, "x"), values.Draw(t, "y")
 		a := observe(schema.Draw(t, "schema"), threshold.Draw(t, "threshold"), x...)
@@ -113,7 +117,8 @@ func FuzzBatch(f *testing.F) {
 		}
 		var last *Histogram
 		for _, p := range b.Points {
-			if _ = p.Labels.With("a", "c").String(); p.Histogram != nil && last != nil {
+			_ = p.Labels.With("a", "c").String()
+			if p.Histogram != nil && last != nil {
 				Add(last, Increase(last, p.Histogram)).Quantile(0.5)
 			}
 			last = p.Histogram
@@ -122,7 +127,8 @@ func FuzzBatch(f *testing.F) {
 }
 
 func TestAddKeepsASumWithoutObservations(t *testing.T) {
-	some, none := &Histogram{Schema: 3, Count: 1, Sum: 2, Positive: []Bucket{{8, 1}}}, &Histogram{Sum: 0.5}
+	some := &Histogram{Schema: 3, Count: 1, Sum: 2, Positive: []Bucket{{8, 1}}}
+	none := &Histogram{Sum: 0.5}
 	for _, sum := range []*Histogram{Add(some, none), Add(none, some)} {
 		if sum.Sum != 2.5 || sum.Schema != 3 || some.Sum != 2 {
 			t.Errorf("got %+v", sum)

@@ -58,7 +58,8 @@ func ParseSelector(text string) (s Selector, err error) {
 				return nil, fmt.Errorf("the pattern of label %s is invalid: %w", name, err)
 			}
 		}
-		s, rest = append(s, m), rest[len(found[0]):]
+		s = append(s, m)
+		rest = rest[len(found[0]):]
 	}
 	if len(s) == 0 {
 		return nil, errors.New("the rule selects no series: give it a selector such as " + example)

@@ -109,7 +109,8 @@ func New(config Config) (*Backend, error) {
 	}
 	b := &Backend{config: config, lock: lock, open: map[string]*engine{}, stop: make(chan struct{}), watched: make(chan struct{})}
 	spills, merges := b.writers()
-	b.spills, b.merges = make(chan struct{}, spills), make(chan struct{}, merges)
+	b.spills = make(chan struct{}, spills)
+	b.merges = make(chan struct{}, merges)
 	go b.watch()
 	return b, nil
 }

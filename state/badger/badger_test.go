@@ -125,7 +125,8 @@ func TestOpenRunsCountInTheBudget(t *testing.T) {
 	t.Parallel()
 	b, log := open(t, t.TempDir())
 	b.config.MemoryBytes = 1 << 20
-	e, before := openStore(t, b), b.bufferBudget()
+	e := openStore(t, b)
+	before := b.bufferBudget()
 	spillBatch(t, e, storetest.Build("a=1"))
 	if b.bufferBudget() >= before || log.Len() > 0 {
 		t.Errorf("the buffers get %d bytes, and %d without a run: %s", b.bufferBudget(), before, log)
@@ -133,7 +134,8 @@ func TestOpenRunsCountInTheBudget(t *testing.T) {
 	for _, write := range []string{"b=1", "c=1", "d=1"} {
 		spillBatch(t, e, storetest.Build(write))
 	}
-	if must(t, e.Close()); b.databases.Load() != 0 || !strings.Contains(log.String(), "raise MemoryBytes") {
+	must(t, e.Close())
+	if b.databases.Load() != 0 || !strings.Contains(log.String(), "raise MemoryBytes") {
 		t.Errorf("%d bytes count after Close, and the log is %q", b.databases.Load(), log)
 	}
 }
@@ -142,7 +144,9 @@ func TestLargeRestoreWritesEachRowOnce(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	b.config.bufferBytes = 50 << 10
-	e, m, random := openStore(t, b), storetest.Model{}, rand.New(rand.NewPCG(6, 6))
+	e := openStore(t, b)
+	m := storetest.Model{}
+	random := rand.New(rand.NewPCG(6, 6))
 	const batches = lookupFanIn + 2
 	for range batches {
 		batch := randomWrites(random, 200, 1000)
@@ -170,11 +174,13 @@ func TestKeysBeyondTheLimitOfBadger(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	b.config.bufferBytes = 1
-	keys, long := []string{"a", "z"}, strings.Repeat("k", 70_000)
+	keys := []string{"a", "z"}
+	long := strings.Repeat("k", 70_000)
 	for _, length := range []int{64_990, 64_991, 64_992, 65_000, len(long)} {
 		keys = append(keys, long[:length], long[:length]+"\x00", long[:length]+"a", long[:length]+"z")
 	}
-	e, m := openStore(t, b), storetest.Model{}
+	e := openStore(t, b)
+	m := storetest.Model{}
 	for _, step := range []int{1, 2, 3} { // each batch becomes a run, and the last one deletes
 		batch := &state.Batch{}
 		for i := 1; i < len(keys); i += step {
@@ -209,7 +215,8 @@ func TestManySpillsKeepEverything(t *testing.T) {
 	t.Parallel()
 	b, log := open(t, t.TempDir())
 	b.config.bufferBytes = 1 << 20
-	e, m := openStore(t, b), storetest.Model{}
+	e := openStore(t, b)
+	m := storetest.Model{}
 	for round := range slow.Size(10, 30) {
 		batch := &state.Batch{}
 		for i := range 400 {
@@ -292,7 +299,9 @@ func TestTablesDoNotGrowWithTheStore(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	b.config.MemoryBytes = 16 << 20
-	e, m, batch := openStore(t, b), storetest.Model{}, randomWrites(rand.New(rand.NewPCG(7, 7)), 5000, 1e6)
+	e := openStore(t, b)
+	m := storetest.Model{}
+	batch := randomWrites(rand.New(rand.NewPCG(7, 7)), 5000, 1e6)
 	m.Apply(batch)
 	spillBatch(t, e, batch)
 	tables := e.snapshot.runs[0].db.Tables()

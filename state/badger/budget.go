@@ -101,7 +101,8 @@ func (e *engine) shrinkLargest() (bool, error) {
 		case c.writing.TryLock():
 			// An error concerns the other store, whose next write reports it if it lasts.
 			shrunk := !c.ended && c.failed == nil && c.shrink() == nil
-			if c.writing.Unlock(); shrunk {
+			c.writing.Unlock()
+			if shrunk {
 				return true, nil
 			}
 		}

@@ -34,7 +34,8 @@ func (e *engine) count() {
 func (e *engine) resetBuffer() {
 	e.view.Lock()
 	defer e.view.Unlock()
-	if e.buffer = new(rowtable.Table); e.spec.Kind != state.KeyValue { // the other kinds are read by scans
+	e.buffer = new(rowtable.Table)
+	if e.spec.Kind != state.KeyValue { // the other kinds are read by scans
 		e.buffer.Order()
 	}
 	e.count()
@@ -144,7 +145,8 @@ func (e *engine) writeOldest(segments int) (created []run, metadata []row, err e
 	var size, metadataSize int64
 	for r := range e.buffer.Oldest(segments) {
 		n := int64(1 + len(r.Key()) + len(r.Value()))
-		if size += n; isMetadata(r) {
+		size += n
+		if isMetadata(r) {
 			metadataSize += n
 		}
 	}
@@ -152,7 +154,8 @@ func (e *engine) writeOldest(segments int) (created []run, metadata []row, err e
 	source := runSource{number: e.newRunNumber(), rows: int64(count), bytes: size, older: e.snapshot.runs}
 	source.each = func(visit func(row) bool) error {
 		for r := range rows {
-			if next := (row{r.Key(), r.Value(), r.Deleted}); isMetadata(r) && metadataSize <= size/2 {
+			next := (row{r.Key(), r.Value(), r.Deleted})
+			if isMetadata(r) && metadataSize <= size/2 {
 				metadata = append(metadata, next)
 			} else if !visit(next) {
 				break
@@ -169,7 +172,8 @@ func (e *engine) writeOldest(segments int) (created []run, metadata []row, err e
 // buffer is saved nevertheless, because the task would have to wait for too long.
 func (e *engine) spillInsteadOfSaving() error {
 	overflowed := e.overflowed
-	if e.overflowed = false; !overflowed || e.saved.unsaved(e.buffer) < smallestSpill || e.buffer.Bytes() > 2*largestSpill {
+	e.overflowed = false
+	if !overflowed || e.saved.unsaved(e.buffer) < smallestSpill || e.buffer.Bytes() > 2*largestSpill {
 		return nil
 	}
 	for first, end := e.buffer.Segments(); first < end; first, _ = e.buffer.Segments() {

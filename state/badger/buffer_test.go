@@ -18,7 +18,8 @@ import (
 func randomWrites(random *rand.Rand, n, keys int) *state.Batch {
 	b := new(state.Batch)
 	for range n {
-		if key := fmt.Appendf(nil, "key-%d", random.IntN(keys)); random.IntN(10) == 0 {
+		key := fmt.Appendf(nil, "key-%d", random.IntN(keys))
+		if random.IntN(10) == 0 {
 			b.Delete(key)
 		} else {
 			b.Put(key, fmt.Appendf(nil, "%0*d", 500+random.IntN(2), random.Int()))
@@ -42,7 +43,8 @@ func sizeOnDisk(t *testing.T, dir string) (size int64) {
 	must(t, err)
 	for _, entry := range entries {
 		info, err := entry.Info()
-		if must(t, err); info.IsDir() {
+		must(t, err)
+		if info.IsDir() {
 			t.Errorf("the store has the directory %s", info.Name())
 		}
 		size += info.Size()
@@ -53,7 +55,9 @@ func sizeOnDisk(t *testing.T, dir string) (size int64) {
 func TestBufferDoesNotGrowWithUpdates(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
-	e, m, random := openStore(t, b), storetest.Model{}, rand.New(rand.NewPCG(1, 1))
+	e := openStore(t, b)
+	m := storetest.Model{}
+	random := rand.New(rand.NewPCG(1, 1))
 	for round := range int64(20) {
 		batch := randomWrites(random, 1000, 1000)
 		m.Apply(batch)
@@ -77,7 +81,8 @@ func TestBuffersShareTheirBudget(t *testing.T) {
 	b, _ := open(t, t.TempDir())
 	b.config.bufferBytes = budget
 	early, late := openStore(t, b), storetest.OpenTask(t, b, "0_1", storetest.Spec).(*engine)
-	models, random := map[*engine]storetest.Model{early: {}, late: {}}, rand.New(rand.NewPCG(2, 2))
+	models := map[*engine]storetest.Model{early: {}, late: {}}
+	random := rand.New(rand.NewPCG(2, 2))
 	write := func(e *engine) (largest int) {
 		for range 25 {
 			batch := randomWrites(random, 400, 50_000)
@@ -113,7 +118,9 @@ func TestBuffersShareTheirBudget(t *testing.T) {
 func TestFrequentScansSortTheBuffer(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
-	e, m, batch := openStore(t, b), storetest.Model{}, randomWrites(rand.New(rand.NewPCG(3, 3)), 600, 500)
+	e := openStore(t, b)
+	m := storetest.Model{}
+	batch := randomWrites(rand.New(rand.NewPCG(3, 3)), 600, 500)
 	m.Apply(batch)
 	must(t, e.Apply(batch))
 	for range freeScans + 10 {
@@ -133,7 +140,8 @@ func TestSmallStoresAreCheap(t *testing.T) {
 		{Name: "windows", Kind: state.Window, WindowSize: 1e9, Retention: 1e9},
 		{Name: "versions", Kind: state.Versioned, Retention: 1e9},
 	} {
-		e, m := storetest.OpenTask(t, b, "0_0", spec), storetest.Model{}
+		e := storetest.OpenTask(t, b, "0_0", spec)
+		m := storetest.Model{}
 		for round := range 100 { // 2 MB of rows pass through, and the last 60 KB stay
 			batch := &state.Batch{}
 			for i := range 20 {
@@ -179,14 +187,18 @@ func TestStoresShrinkEachOther(t *testing.T) {
 	for i := range 3 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()
-			e, m := storetest.OpenTask(t, b, fmt.Sprint("0_", i), storetest.Spec).(*engine), storetest.Model{}
+			e := storetest.OpenTask(t, b, fmt.Sprint("0_", i), storetest.Spec).(*engine)
+			m := storetest.Model{}
 			random := rand.New(rand.NewPCG(5, uint64(i)))
 			for round := range slow.Size(15, 30) {
-				batch, write := randomWrites(random, 200, 3000), e.Apply
-				if m.Apply(batch); round < 5*i {
+				batch := randomWrites(random, 200, 3000)
+				write := e.Apply
+				m.Apply(batch)
+				if round < 5*i {
 					write = e.Load
 				}
-				if must(t, write(batch)); round%5 == 4 && round >= 5*i-1 {
+				must(t, write(batch))
+				if round%5 == 4 && round >= 5*i-1 {
 					must(t, e.Checkpoint(state.Position{Offset: int64(round)}))
 				}
 				if round >= 5*i {
@@ -204,8 +216,10 @@ func TestStoresShrinkEachOther(t *testing.T) {
 func TestCrashAfterSavedSegmentsWereRetired(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
-	e, m := openStore(t, b), storetest.Model{}
-	before, after := storetest.Build("kept=1", "changed=1", "deleted=1"), storetest.Build("changed=2", "deleted")
+	e := openStore(t, b)
+	m := storetest.Model{}
+	before := storetest.Build("kept=1", "changed=1", "deleted=1")
+	after := storetest.Build("changed=2", "deleted")
 	must(t, e.Apply(before))
 	must(t, e.Checkpoint(state.Position{Offset: 3}))
 	must(t, e.Apply(after))
@@ -224,7 +238,9 @@ func TestCheckpointSpillsABufferThatOverflows(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	b.config.bufferBytes = 2 << 20
-	e, m, random := openStore(t, b), storetest.Model{}, rand.New(rand.NewPCG(8, 8))
+	e := openStore(t, b)
+	m := storetest.Model{}
+	random := rand.New(rand.NewPCG(8, 8))
 	for _, step := range []struct {
 		batches []int
 		saved   bool
@@ -234,7 +250,8 @@ func TestCheckpointSpillsABufferThatOverflows(t *testing.T) {
 			m.Apply(batch)
 			must(t, e.Apply(batch))
 		}
-		if must(t, e.Checkpoint(state.Position{})); len(e.saved.files) > 0 != step.saved || len(e.recorded) != 2 {
+		must(t, e.Checkpoint(state.Position{}))
+		if len(e.saved.files) > 0 != step.saved || len(e.recorded) != 2 {
 			t.Errorf("after batches of %v rows, the checkpoint has %d runs and the buffer %v", step.batches, len(e.recorded), e.saved.files)
 		}
 	}
@@ -244,8 +261,11 @@ func TestCheckpointSpillsABufferThatOverflows(t *testing.T) {
 func TestSpillOfManyRowsTakesTheOldest(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
-	b.config.MemoryBytes, b.config.bufferBytes = 1<<20, 1<<30
-	e, m, batch := openStore(t, b), storetest.Model{}, &state.Batch{}
+	b.config.MemoryBytes = 1 << 20
+	b.config.bufferBytes = 1 << 30
+	e := openStore(t, b)
+	m := storetest.Model{}
+	batch := &state.Batch{}
 	for n := range b.spillRows() * 3 / 2 {
 		batch.Put(fmt.Append(nil, n), []byte("v"))
 	}

@@ -114,7 +114,8 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	if magic := string(b[:len(checkpointMagic)]); magic != checkpointMagic {
 		return bad("it begins with %q instead of %q", magic, checkpointMagic)
 	}
-	body, sum := b[:len(b)-4], binary.BigEndian.Uint32(b[len(b)-4:])
+	body := b[:len(b)-4]
+	sum := binary.BigEndian.Uint32(b[len(b)-4:])
 	if got := crc32.Checksum(body, castagnoli); got != sum {
 		return bad("its checksum is %08x, it says %08x", got, sum)
 	}
@@ -145,7 +146,8 @@ type decoder struct {
 }
 
 func (d *decoder) fail(format string, arguments ...any) {
-	d.rest, d.err = nil, cmp.Or(d.err, fmt.Errorf(format, arguments...))
+	d.rest = nil
+	d.err = cmp.Or(d.err, fmt.Errorf(format, arguments...))
 }
 
 func (d *decoder) bytes(n uint64) (b []byte) {
@@ -153,7 +155,8 @@ func (d *decoder) bytes(n uint64) (b []byte) {
 		d.fail("it is cut")
 		return nil
 	}
-	b, d.rest = d.rest[:n:n], d.rest[n:]
+	b = d.rest[:n:n]
+	d.rest = d.rest[n:]
 	return b
 }
 
@@ -184,7 +187,8 @@ func (d *decoder) sums() (files []fileSum) {
 		if f.name <= previous || f.name != filepath.Base(f.name) {
 			d.fail("it lists file %q after %q", f.name, previous)
 		}
-		files, previous = append(files, f), f.name
+		files = append(files, f)
+		previous = f.name
 	}
 	return files
 }

@@ -86,7 +86,8 @@ func (c *cursor) adjacentPage(reverse bool) (err error) {
 	default:
 		c.backward = c.database.txn.NewIterator(badger.IteratorOptions{AllVersions: true, Reverse: true})
 		err = c.read(c.backward, func() {
-			if c.backward.Seek(c.key); c.backward.Valid() {
+			c.backward.Seek(c.key)
+			if c.backward.Valid() {
 				c.backward.Next()
 			}
 		})
@@ -106,12 +107,14 @@ func (c *cursor) read(it *badger.Iterator, move func()) (err error) {
 			err = fmt.Errorf("badger cannot read a table: %.200v", r)
 		}
 	}()
-	if move(); !it.Valid() {
+	move()
+	if !it.Valid() {
 		return errMissingPage
 	}
 	item := it.Item()
 	c.key = item.KeyCopy(c.key)
-	if c.page, err = item.ValueCopy(c.page); err == nil {
+	c.page, err = item.ValueCopy(c.page)
+	if err == nil {
 		c.rows, c.number, err = decodePage(c.rows[:0], c.key, c.page)
 	}
 	return err
@@ -127,9 +130,11 @@ func get(runs []run, dst, key []byte) (_ []byte, found bool, err error) {
 		c := runs[i].cursor()
 		at, has, err := c.seek(key)
 		if has {
-			dst, found = append(dst, c.rows[at].value...), !c.rows[at].deleted
+			dst = append(dst, c.rows[at].value...)
+			found = !c.rows[at].deleted
 		}
-		if c.close(); has || err != nil {
+		c.close()
+		if has || err != nil {
 			return dst, found, err
 		}
 	}

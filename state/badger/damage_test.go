@@ -71,7 +71,8 @@ func takeImage(t testing.TB, after int) image {
 	t.Helper()
 	b, _ := open(t, t.TempDir())
 	b.config.bufferBytes = 300 << 10 // some rows are spilled, others are in segments
-	e, m := openStore(t, b), storetest.Model{}
+	e := openStore(t, b)
+	m := storetest.Model{}
 	large := &state.Batch{}
 	large.Put([]byte("large"), bytes.Repeat([]byte("large value "), 10_000))
 	must(t, e.Apply(large))
@@ -87,7 +88,8 @@ func takeImage(t testing.TB, after int) image {
 func copyTree(t testing.TB, from, to string) {
 	t.Helper()
 	must(t, filepath.WalkDir(from, func(path string, d os.DirEntry, err error) error {
-		switch target := filepath.Join(to, strings.TrimPrefix(path, from)); {
+		target := filepath.Join(to, strings.TrimPrefix(path, from))
+		switch {
 		case err != nil:
 		case d.IsDir():
 			err = os.MkdirAll(target, 0o755)
@@ -242,8 +244,12 @@ func TestRandomCrashesAndDamage(t *testing.T) {
 
 func crashAndDamage(t *testing.T, random *rand.Rand) {
 	b, _ := open(t, t.TempDir())
-	b.config.MemoryBytes, b.config.bufferBytes = 1<<20, 60<<10 // so that few runs are merged
-	e, m, durable := openStore(t, b), storetest.Model{}, storetest.Model{}
+	// so that few runs are merged
+	b.config.MemoryBytes = 1 << 20
+	b.config.bufferBytes = 60 << 10
+	e := openStore(t, b)
+	m := storetest.Model{}
+	durable := storetest.Model{}
 	must(t, e.Checkpoint(state.Position{}))
 	for step := range slow.Size[int64](30, 60) {
 		batch := randomWrites(random, 1+random.IntN(80), 400)
@@ -258,13 +264,16 @@ func crashAndDamage(t *testing.T, random *rand.Rand) {
 			durable = maps.Clone(m)
 		case 3:
 			must(t, e.Close())
-			e, m = openStore(t, b), maps.Clone(durable) // the later writes may stem from records that a restored broker has lost
+			// the later writes may stem from records that a restored broker has lost
+			e = openStore(t, b)
+			m = maps.Clone(durable)
 		case 4, 5:
 			i := imageOf(t, e, durable)
 			if rebuilt, log := i.reopen(t, "crashed", func(string) {}); rebuilt {
 				t.Fatalf("step %d: rebuilt without need: %s", step, log)
 			}
-			f, d := i.files[random.IntN(len(i.files))], damages[random.IntN(len(damages))]
+			f := i.files[random.IntN(len(i.files))]
+			d := damages[random.IntN(len(damages))]
 			at := random.Int64N(f.size)
 			if rebuilt, _ := i.reopen(t, d.name, func(s string) { d.do(t, filepath.Join(s, f.name), at) }); !rebuilt {
 				t.Fatalf("step %d: %s was %s at %d, and that was not found", step, f.name, d.name, at)
@@ -306,7 +315,8 @@ func TestMergeFindsDamage(t *testing.T) {
 		"in a version": "\xfe\x00\x00\x00\x01",
 	} {
 		b, _ := open(t, t.TempDir())
-		e, large := openStore(t, b), strings.Repeat("v", pageBytes)
+		e := openStore(t, b)
+		large := strings.Repeat("v", pageBytes)
 		spillBatch(t, e, storetest.Build("a=to be found"+large, "b="+large, "c="+large))
 		flipText(t, e.snapshot.runs[0], text)
 		_, err := e.runMerge(context.Background(), e.snapshot.runs, runSource{number: 9})

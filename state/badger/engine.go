@@ -85,7 +85,8 @@ func (e *engine) openEmpty() error {
 		return fmt.Errorf("remove the store's files: %w", err)
 	}
 	e.publish(nil)
-	e.saved, e.overflowed = savedBuffer{}, false
+	e.saved = savedBuffer{}
+	e.overflowed = false
 	return nil
 }
 
@@ -120,7 +121,8 @@ func (e *engine) openChecked(ctx context.Context) error {
 			return err
 		}
 		r.listed.Store(true)
-		e.recorded, e.lastRun = append(e.recorded, r), max(e.lastRun, m.number)
+		e.recorded = append(e.recorded, r)
+		e.lastRun = max(e.lastRun, m.number)
 	}
 	e.publish(e.recorded)
 	e.remember(c)
@@ -155,7 +157,8 @@ func (e *engine) writable(size int64) error {
 	if closed {
 		return state.ErrClosed
 	}
-	if e.pollMerge(); e.failed != nil {
+	e.pollMerge()
+	if e.failed != nil {
 		return e.failed
 	}
 	return e.roomFor(size)
@@ -282,7 +285,8 @@ func infosOf(runs []run) (infos []runInfo) {
 func (e *engine) remember(c *checkpoint) {
 	e.saved = c.buffer
 	e.mu.Lock()
-	e.position, e.positioned = c.position, true
+	e.position = c.position
+	e.positioned = true
 	e.mu.Unlock()
 }
 
@@ -304,7 +308,8 @@ func (e *engine) Clear() error {
 func (e *engine) forgetPosition() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.position, e.positioned = state.Position{}, false
+	e.position = state.Position{}
+	e.positioned = false
 }
 
 // Position implements state.Engine.

@@ -96,7 +96,7 @@ func TestKilledAtAnyMomentPositionIsNeverAheadOfData(t *testing.T) {
 		b.config.MemoryBytes = 1 << 20
 		e := openStore(t, b)
 		position, found := e.Position()
-		if position.Offset < checkpointed || found != (checkpointed > 0) && !found {
+		if position.Offset < checkpointed || (found != (checkpointed > 0) && !found) {
 			t.Fatalf("round %d: position %v %v, but %d was recorded: %s", round, position, found, checkpointed, log)
 		}
 		checkpointed = position.Offset

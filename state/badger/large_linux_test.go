@@ -40,11 +40,12 @@ func measureRows(b *testing.B, name string, n int, e state.Engine, write func(*s
 	must(b, syscall.Getrusage(syscall.RUSAGE_SELF, &before))
 	var batch state.Batch
 	for i := 1; i <= n; i++ {
-		if row(i-1, &batch); i%commitRows == 0 || i == n {
+		row(i-1, &batch)
+		if i%commitRows == 0 || i == n {
 			must(b, write(&batch))
 			batch.Reset()
 		}
-		if i%checkpointRows == 0 && name != "restore" || i == n {
+		if (i%checkpointRows == 0 && name != "restore") || i == n {
 			must(b, e.Checkpoint(state.Position{Offset: int64(i)}))
 		}
 	}
@@ -57,7 +58,8 @@ func measureRows(b *testing.B, name string, n int, e state.Engine, write func(*s
 // BenchmarkLargeTable reads and writes new keys, and then random ones.
 func BenchmarkLargeTable(b *testing.B) {
 	for b.Loop() {
-		e, random := openLarge(b, storetest.Spec), rand.New(rand.NewPCG(1, 1))
+		e := openLarge(b, storetest.Spec)
+		random := rand.New(rand.NewPCG(1, 1))
 		key, value := []byte(nil), make([]byte, 108)
 		update := func(n int, exists bool, batch *state.Batch) {
 			key = largeKey(key[:0], n)
@@ -73,7 +75,9 @@ func BenchmarkLargeTable(b *testing.B) {
 
 func BenchmarkLargeRestore(b *testing.B) {
 	for b.Loop() {
-		e, key, value := openLarge(b, storetest.Spec), []byte(nil), make([]byte, 108)
+		e := openLarge(b, storetest.Spec)
+		var key []byte
+		value := make([]byte, 108)
 		measureRows(b, "restore", largeKeys, e, e.Load, func(n int, batch *state.Batch) {
 			key = largeKey(key[:0], n)
 			batch.Put(key, value)

@@ -33,9 +33,9 @@ func chooseMerge(runs []run, fanIn int) int {
 	var rows, deletions int64 // of the runs after i
 	for i := len(runs) - 1; i >= 0; i-- {
 		count := len(runs) - i
-		enough := count >= anyFanIn || count >= fanIn && i >= overlapping
+		enough := count >= anyFanIn || (count >= fanIn && i >= overlapping)
 		halfDeleted := i == overlapping && count >= scanFanIn && runs[i].rows <= 2*deletions
-		if enough && runs[i].rows <= rows || halfDeleted && fanIn < anyFanIn {
+		if (enough && runs[i].rows <= rows) || (halfDeleted && fanIn < anyFanIn) {
 			chosen = i
 		}
 		rows, deletions = rows+runs[i].rows, deletions+runs[i].deletions
@@ -96,7 +96,9 @@ func (e *engine) runMerge(ctx context.Context, inputs []run, source runSource) (
 	// largest input would fit, and gives up before it gets to the reserve.
 	var largest int64
 	for _, r := range inputs {
-		source.rows, source.bytes, largest = source.rows+r.rows, source.bytes+r.size(), max(largest, r.size())
+		source.rows += r.rows
+		source.bytes += r.size()
+		largest = max(largest, r.size())
 	}
 	source.keepFree = e.backend.config.ReserveBytes
 	if err := e.backend.checkRoom(largest + source.keepFree); err != nil {
@@ -130,7 +132,8 @@ func (e *engine) finishMerge() error {
 	m := e.merge
 	<-m.done
 	m.cancel()
-	if e.merge = nil; m.err != nil {
+	e.merge = nil
+	if m.err != nil {
 		return e.failUnlessFull("merge runs", m.err)
 	}
 	defer release(m.result)

@@ -75,10 +75,12 @@ func TestMergesBoundRunsAndRewrites(t *testing.T) {
 				spilled.first = fmt.Appendf(nil, "%04d", n)
 				spilled.last = spilled.first
 			}
-			runs, written = append(runs, run{runInfo: spilled}), written+1
+			runs = append(runs, run{runInfo: spilled})
+			written++
 			if from := chooseMerge(runs, lookupFanIn); from >= 0 {
 				for _, r := range runs[from+1:] {
-					runs[from].rows, runs[from].last = runs[from].rows+r.rows, r.last
+					runs[from].rows += r.rows
+					runs[from].last = r.last
 				}
 				runs, written = runs[:from+1], written+int(runs[from].rows)
 			}
@@ -100,7 +102,9 @@ func writeAndDelete(t *testing.T, e *engine) {
 func TestMergedRunsStayUntilTheNextCheckpoint(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
-	e, resume, m := openStore(t, b), pauseMerges(b), storetest.Model{"a": "1", "b": "1", "c": "1"}
+	e := openStore(t, b)
+	resume := pauseMerges(b)
+	m := storetest.Model{"a": "1", "b": "1", "c": "1"}
 	writeAndDelete(t, e)
 	must(t, e.Checkpoint(state.Position{}))
 	resume()
@@ -108,7 +112,8 @@ func TestMergedRunsStayUntilTheNextCheckpoint(t *testing.T) {
 		t.Errorf("the runs are merged to %+v", infosOf(runs))
 	}
 	storetest.MustEqual(t, afterCrash(t, e, storetest.Spec), m)
-	if must(t, e.Checkpoint(state.Position{})); countRunsOnDisk(t, e) != 1 {
+	must(t, e.Checkpoint(state.Position{}))
+	if countRunsOnDisk(t, e) != 1 {
 		t.Errorf("%d runs are on disk", countRunsOnDisk(t, e))
 	}
 	storetest.MustEqual(t, afterCrash(t, e, storetest.Spec), m)
@@ -118,7 +123,9 @@ func TestWritesDuringAMergeTakePrecedence(t *testing.T) {
 	t.Parallel()
 	for _, bound := range []string{"c", "z"} {
 		b, _ := open(t, t.TempDir())
-		e, resume, m := openStore(t, b), pauseMerges(b), storetest.Model{"a": "1", "b": "1", "c": "1"}
+		e := openStore(t, b)
+		resume := pauseMerges(b)
+		m := storetest.Model{"a": "1", "b": "1", "c": "1"}
 		writeAndDelete(t, e)
 		later := storetest.Build("<"+bound, "a=2", "c=2")
 		m.Apply(later)
@@ -136,7 +143,8 @@ func TestCloseAbandonsAMerge(t *testing.T) {
 	pauseMerges(b)
 	writeAndDelete(t, e)
 	must(t, e.Checkpoint(state.Position{}))
-	if must(t, e.Close()); b.databases.Load() != 0 || countRunsOnDisk(t, e) != scanFanIn {
+	must(t, e.Close())
+	if b.databases.Load() != 0 || countRunsOnDisk(t, e) != scanFanIn {
 		t.Errorf("%d bytes still count, and %d runs are on disk", b.databases.Load(), countRunsOnDisk(t, e))
 	}
 	storetest.MustEqual(t, openStore(t, b), storetest.Model{"a": "1", "b": "1", "c": "1"})
@@ -156,7 +164,8 @@ func TestMergeWaitsForRoom(t *testing.T) {
 	}
 	e.writing.Unlock()
 	d.free.Store(1 << 40)
-	if must(t, e.Checkpoint(state.Position{})); len(settle(t, e)) != 1 {
+	must(t, e.Checkpoint(state.Position{}))
+	if len(settle(t, e)) != 1 {
 		t.Error("the merge was not repeated")
 	}
 }
@@ -184,7 +193,8 @@ func TestWritesWaitForSlowMerges(t *testing.T) {
 	t.Parallel()
 	b, log := open(t, t.TempDir())
 	b.config.bufferBytes = 1
-	e, resume := openStore(t, b), pauseMerges(b)
+	e := openStore(t, b)
+	resume := pauseMerges(b)
 	for n := range maxRuns {
 		must(t, e.Apply(storetest.Build(fmt.Sprint("a=", n))))
 	}
@@ -204,7 +214,8 @@ func TestRunsThatExpireAreDroppedAndNeverMerged(t *testing.T) {
 	b, _ := open(t, t.TempDir())
 	b.config.bufferBytes = 20 << 10
 	spec := state.Spec{Name: "windows", Kind: state.Window, WindowSize: 1e9, Retention: 1e9}
-	e, m := storetest.OpenTask(t, b, "0_0", spec).(*engine), storetest.Model{}
+	e := storetest.OpenTask(t, b, "0_0", spec).(*engine)
+	m := storetest.Model{}
 	const kept, windows = lookupFanIn + 2, lookupFanIn + 8
 	for window := range windows {
 		batch := &state.Batch{}
@@ -228,7 +239,9 @@ func TestScansOfManyRuns(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	b.config.MemoryBytes = 32 << 20 // small tables
-	e, m, random := openStore(t, b), storetest.Model{}, rand.New(rand.NewPCG(10, 10))
+	e := openStore(t, b)
+	m := storetest.Model{}
+	random := rand.New(rand.NewPCG(10, 10))
 	for _, writes := range []int{2500, 1, 40, 300, 5} {
 		batch := randomWrites(random, writes, 3000)
 		if writes == 40 {
@@ -244,19 +257,22 @@ func TestScansOfManyRuns(t *testing.T) {
 	slices.Sort(keys)
 	for range 300 {
 		from, to := fmt.Sprint("key-", random.IntN(3000)), fmt.Sprint("key-", random.IntN(3000))
-		reverse, limit := random.IntN(2) == 0, 1<<random.IntN(12)
+		reverse := random.IntN(2) == 0
+		limit := 1 << random.IntN(12)
 		want := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return key < from || key >= to })
 		if reverse {
 			slices.Reverse(want)
 		}
 		var got []string
 		must(t, e.Scan([]byte(from), []byte(to), reverse, func(key, value []byte) bool {
-			if got = append(got, string(key)); m[string(key)] != string(value) {
+			got = append(got, string(key))
+			if m[string(key)] != string(value) {
 				t.Errorf("%s has an old value", key)
 			}
 			return len(got) < limit
 		}))
-		if want = want[:min(limit, len(want))]; !slices.Equal(got, want) {
+		want = want[:min(limit, len(want))]
+		if !slices.Equal(got, want) {
 			t.Fatalf("from %s to %s, reverse %v: got %d keys, want %d", from, to, reverse, len(got), len(want))
 		}
 	}
@@ -264,7 +280,8 @@ func TestScansOfManyRuns(t *testing.T) {
 
 func TestFilterPassesFewOtherKeys(t *testing.T) {
 	const keys = 20_000
-	f, passed := make(filter, 8*keys/filterKeys), 0
+	f := make(filter, 8*keys/filterKeys)
+	passed := 0
 	for n := range keys {
 		f.add(hashKey(fmt.Append(nil, n)).hash)
 	}

@@ -40,7 +40,8 @@ func appendSearchKey(dst, key []byte) []byte {
 
 // appendPageKey appends the key of a page. last is the key of its last row.
 func appendPageKey(dst, last []byte, number uint64) []byte {
-	if dst = appendSearchKey(dst, last); len(last) < cutKeyBytes {
+	dst = appendSearchKey(dst, last)
+	if len(last) < cutKeyBytes {
 		return dst
 	}
 	return binary.BigEndian.AppendUint64(dst, number)
@@ -88,11 +89,13 @@ func decodePage(rows []row, key, page []byte) (_ []row, number uint64, err error
 			return nil, 0, errPage
 		}
 		valueSize := max(tag, 1) - 1
-		if rest = rest[n+m:]; keySize > uint64(len(rest)) || valueSize > uint64(len(rest))-keySize {
+		rest = rest[n+m:]
+		if keySize > uint64(len(rest)) || valueSize > uint64(len(rest))-keySize {
 			return nil, 0, errPage
 		}
 		size := keySize + valueSize
-		rows, rest = append(rows, row{rest[:keySize:keySize], rest[keySize:size:size], tag == 0}), rest[size:]
+		rows = append(rows, row{rest[:keySize:keySize], rest[keySize:size:size], tag == 0})
+		rest = rest[size:]
 	}
 	return rows, number, nil
 }

@@ -39,7 +39,8 @@ func (b *Backend) watch() {
 		case <-timer.C:
 		}
 		b.checkSpace()
-		if quiet += busyInterval; b.written.Swap(false) {
+		quiet += busyInterval
+		if b.written.Swap(false) {
 			quiet = 0
 		}
 		if quiet < time.Second {

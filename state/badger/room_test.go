@@ -30,7 +30,8 @@ func TestStoresAreSuspendedBeforeTheDiskIsFull(t *testing.T) {
 	d := &disk{}
 	d.free.Store(1 << 40)
 	b := openOn(t, d)
-	e, m := openStore(t, b), storetest.Model{}
+	e := openStore(t, b)
+	m := storetest.Model{}
 	batch := storetest.Build("a=1", "b=2")
 	must(t, e.Apply(batch))
 	m.Apply(batch)
@@ -80,7 +81,8 @@ func TestBatchWithoutRoomIsRefused(t *testing.T) {
 	b.mu.Lock()
 	b.config.ReserveBytes = 0
 	b.mu.Unlock()
-	e, m := openStore(t, b), storetest.Model{}
+	e := openStore(t, b)
+	m := storetest.Model{}
 	d.free.Store(20 << 20)
 	large := &state.Batch{}
 	large.Put([]byte("large"), make([]byte, 10<<20))

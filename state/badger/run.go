@@ -103,10 +103,12 @@ type database struct {
 // openRun opens a run whose files are verified. The caller must release it.
 func (e *engine) openRun(m runInfo) (_ run, err error) {
 	d := &database{owner: e, dir: runDir(e.dir, m.number), memory: memoryOfRun(len(m.files))}
-	if d.filter, err = z.OpenMmapFile(filepath.Join(d.dir, filterName), os.O_RDONLY, 0); err != nil {
+	d.filter, err = z.OpenMmapFile(filepath.Join(d.dir, filterName), os.O_RDONLY, 0)
+	if err != nil {
 		return run{}, err
 	}
-	if d.db, err = badger.OpenManaged(databaseOptions(d.dir, e.log).WithReadOnly(true)); err != nil {
+	d.db, err = badger.OpenManaged(databaseOptions(d.dir, e.log).WithReadOnly(true))
+	if err != nil {
 		return run{}, errors.Join(err, d.filter.Close(-1))
 	}
 	d.txn = d.db.NewTransactionAt(version, false)
@@ -149,7 +151,8 @@ func release(runs []run) {
 			continue
 		}
 		err := r.close()
-		if r.owner.backend.databases.Add(-r.memory); !r.listed.Load() {
+		r.owner.backend.databases.Add(-r.memory)
+		if !r.listed.Load() {
 			err = errors.Join(err, os.RemoveAll(r.dir))
 		}
 		if err != nil {

@@ -49,7 +49,7 @@ func (s savedBuffer) extend(dir string, buffer *rowtable.Table) (savedBuffer, er
 	buffer.Seal()
 	first, next := buffer.Segments()
 	files := slices.Clone(s.files)
-	for len(files) > 1 && firstSegment(files[1]) <= first || len(files) == 1 && s.next <= first {
+	for (len(files) > 1 && firstSegment(files[1]) <= first) || (len(files) == 1 && s.next <= first) {
 		files = files[1:]
 	}
 	for n := max(first, s.next); n < next; {
@@ -80,7 +80,8 @@ func appendSegments(dir string, sum *fileSum, buffer *rowtable.Table, n, next ui
 			if _, err := out.Write(part); err != nil {
 				return n, err
 			}
-			sum.size, sum.crc = sum.size+int64(len(part)), crc32.Update(sum.crc, castagnoli, part)
+			sum.size += int64(len(part))
+			sum.crc = crc32.Update(sum.crc, castagnoli, part)
 		}
 	}
 	if err := out.Flush(); err != nil {

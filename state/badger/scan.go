@@ -25,10 +25,11 @@ func scan(runs []run, from, to []byte, reverse bool, visit func(row) bool) error
 	s := scanner{from: from, to: to, reverse: reverse}
 	for i := range runs {
 		r := &runScan{run: &runs[i], age: i, key: maxKey(from, runs[i].first)}
-		if bytes.Compare(r.key, r.run.last) > 0 || to != nil && bytes.Compare(r.key, to) >= 0 {
+		if bytes.Compare(r.key, r.run.last) > 0 || (to != nil && bytes.Compare(r.key, to) >= 0) {
 			continue
 		}
-		if s.heap = append(s.heap, r); reverse {
+		s.heap = append(s.heap, r)
+		if reverse {
 			r.key = r.run.last
 		}
 	}
@@ -49,15 +50,18 @@ func scan(runs []run, from, to []byte, reverse bool, visit func(row) bool) error
 			if !visit(top.cursor.rows[top.at]) {
 				return nil
 			}
-			previous, visited = append(previous[:0], top.key...), true
+			previous = append(previous[:0], top.key...)
+			visited = true
 		}
 		more, err := s.advance(top)
 		if err != nil {
 			return err
 		}
-		if last := len(s.heap) - 1; !more {
+		last := len(s.heap) - 1
+		if !more {
 			top.cursor.close()
-			s.heap[0], s.heap = s.heap[last], s.heap[:last]
+			s.heap[0] = s.heap[last]
+			s.heap = s.heap[:last]
 		}
 	}
 	return nil
@@ -89,17 +93,19 @@ func (s *scanner) advance(r *runScan) (more bool, err error) {
 		return false, err
 	}
 	if c := r.cursor; r.at < 0 || r.at == len(c.rows) {
-		if s.reverse && c.number == 0 || !s.reverse && bytes.Equal(r.key, r.run.last) {
+		if (s.reverse && c.number == 0) || (!s.reverse && bytes.Equal(r.key, r.run.last)) {
 			return false, nil
 		}
 		if err := c.adjacentPage(s.reverse); err != nil {
 			return false, err
 		}
-		if r.at = 0; s.reverse {
+		r.at = 0
+		if s.reverse {
 			r.at = len(c.rows) - 1
 		}
 	}
-	if r.key = r.cursor.rows[r.at].key; s.reverse {
+	r.key = r.cursor.rows[r.at].key
+	if s.reverse {
 		return bytes.Compare(r.key, s.from) >= 0 && bytes.Compare(r.key, r.run.first) >= 0, nil
 	}
 	return s.to == nil || bytes.Compare(r.key, s.to) < 0, nil

@@ -107,7 +107,8 @@ func (w *runWriter) open() (err error) {
 	if err := os.MkdirAll(w.dir, 0o755); err != nil {
 		return err
 	}
-	if w.filter, err = createFilter(filepath.Join(w.dir, filterName), w.source.rows); err != nil {
+	w.filter, err = createFilter(filepath.Join(w.dir, filterName), w.source.rows)
+	if err != nil {
 		return err
 	}
 	options := databaseOptions(w.dir, w.engine.log)
@@ -116,7 +117,9 @@ func (w *runWriter) open() (err error) {
 	if err != nil {
 		return err
 	}
-	w.db, w.stream, w.chunk = db, db.NewStreamWriter(), z.NewBuffer(chunkBytes+chunkBytes/4, "leat run")
+	w.db = db
+	w.stream = db.NewStreamWriter()
+	w.chunk = z.NewBuffer(chunkBytes+chunkBytes/4, "leat run")
 	return w.stream.PrepareIncremental()
 }
 
@@ -128,7 +131,8 @@ func (w *runWriter) add(r row) error {
 			return err
 		}
 	}
-	if w.info.rows++; r.deleted {
+	w.info.rows++
+	if r.deleted {
 		w.info.deletions++
 	}
 	filter(w.filter.Data).add(hashKey(r.key).hash)
@@ -136,7 +140,8 @@ func (w *runWriter) add(r row) error {
 		w.page = binary.AppendUvarint(w.page, w.pages)
 	}
 	w.info.last = append(w.info.last[:0], r.key...)
-	if w.page = appendRow(w.page, r); len(w.page) < pageBytes {
+	w.page = appendRow(w.page, r)
+	if len(w.page) < pageBytes {
 		return nil
 	}
 	return w.endPage()
@@ -150,11 +155,13 @@ func (w *runWriter) endPage() error {
 		}
 	}
 	w.kv.Key = appendPageKey(w.kv.Key[:0], w.info.last, w.pages)
-	w.kv.Value, w.kv.Version = binary.BigEndian.AppendUint32(w.page, pageChecksum(w.kv.Key, w.page)), version
+	w.kv.Value = binary.BigEndian.AppendUint32(w.page, pageChecksum(w.kv.Key, w.page))
+	w.kv.Version = version
 	badger.KVToBuffer(&w.kv, w.chunk)
 	const overhead = 48 // of an entry in a table, whose key can also be in the index
 	w.table += int64(2*len(w.kv.Key) + len(w.kv.Value) + overhead)
-	w.page, w.pages = w.kv.Value[:0], w.pages+1
+	w.page = w.kv.Value[:0]
+	w.pages++
 	switch {
 	case w.table >= w.fullTable:
 		return w.endTable()
@@ -173,7 +180,8 @@ func (w *runWriter) beginTable() error {
 		time.Sleep(time.Millisecond)
 	}
 	w.kv.StreamId++
-	size, b := w.fullTable+int64(len(w.page)), w.engine.backend
+	size := w.fullTable + int64(len(w.page))
+	b := w.engine.backend
 	return cmp.Or(w.ctx.Err(), b.Room(), w.engine.roomFor(size), b.checkRoom(2*size+w.source.keepFree)) // the table before may be unwritten
 }
 

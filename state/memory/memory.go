@@ -118,7 +118,7 @@ func (e *engine) Scan(from, to []byte, reverse bool, fn func(key, value []byte) 
 	}
 	visit := func(r row) bool { return fn(slices.Clip(r.key), r.value()) }
 	down := func(r row) bool {
-		return bytes.Compare(r.key, from) >= 0 && (to != nil && bytes.Equal(r.key, to) || visit(r))
+		return bytes.Compare(r.key, from) >= 0 && ((to != nil && bytes.Equal(r.key, to)) || visit(r))
 	}
 	switch {
 	case reverse && to == nil:
@@ -173,7 +173,8 @@ func (e *engine) Checkpoint(p state.Position) error {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.position, e.positioned = p, true
+	e.position = p
+	e.positioned = true
 	return nil
 }
 
@@ -192,7 +193,8 @@ func (e *engine) Clear() error {
 	e.tree.Store(newTree())
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.position, e.positioned = state.Position{}, false
+	e.position = state.Position{}
+	e.positioned = false
 	return nil
 }
 

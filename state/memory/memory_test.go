@@ -68,7 +68,8 @@ func TestOldMomentsStayAsTheyWere(t *testing.T) {
 func benchmark(b *testing.B, run func(b *testing.B, e state.Engine, keys [][]byte)) {
 	for _, n := range []int{1000, 300_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			e, keys := storetest.Open(b, New()), make([][]byte, n)
+			e := storetest.Open(b, New())
+			keys := make([][]byte, n)
 			var batch state.Batch
 			for i := range keys {
 				keys[i] = fmt.Appendf(nil, "key-%07d", i)
@@ -96,7 +97,8 @@ func BenchmarkApply(b *testing.B) {
 				var batch state.Batch
 				for i := 0; b.Loop(); i++ {
 					key := keys[i*104729%len(keys)]
-					if batch.Put(key, key); batch.Len() == size {
+					batch.Put(key, key)
+					if batch.Len() == size {
 						apply(b, e, &batch)
 					}
 				}
@@ -113,7 +115,8 @@ func BenchmarkWindows(b *testing.B) {
 		var key []byte
 		for i := 0; b.Loop(); i++ {
 			key = statekey.WindowKey(key[:0], int64(i/rows), keys[i*7919%rows])
-			if batch.Put(key, key); batch.Len() == rows {
+			batch.Put(key, key)
+			if batch.Len() == rows {
 				batch.DeleteBefore(statekey.WindowKey(key[:0], int64(max(0, i-len(keys))/rows), nil))
 				apply(b, e, &batch)
 			}

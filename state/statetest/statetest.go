@@ -67,7 +67,8 @@ func opensEmpty(t *testing.T, b state.Backend) {
 }
 
 func getsWhatWasPut(t *testing.T, b state.Backend) {
-	e, m := storetest.Open(t, b), storetest.Model{}
+	e := storetest.Open(t, b)
+	m := storetest.Model{}
 	mustApply(t, e, m, storetest.Build("a=1", "b=2", "c=3"))
 	mustApply(t, e, m, storetest.Build("b=22", "a", "missing"))
 	storetest.MustEqual(t, e, m)
@@ -77,7 +78,8 @@ func getsWhatWasPut(t *testing.T, b state.Backend) {
 }
 
 func appliesInOrder(t *testing.T, b state.Backend) {
-	e, m := storetest.Open(t, b), storetest.Model{}
+	e := storetest.Open(t, b)
+	m := storetest.Model{}
 	mustApply(t, e, m, storetest.Build("a=1", "a=2", "b=1", "b", "c", "c=1", "d=1", "<e", "b=9"))
 	storetest.MustEqual(t, e, m)
 	mustApply(t, e, m, storetest.Build("a=0", "<c", "a=5", "<b", "bb=1"))
@@ -87,7 +89,8 @@ func appliesInOrder(t *testing.T, b state.Backend) {
 }
 
 func scansRanges(t *testing.T, b state.Backend) {
-	e, m := storetest.Open(t, b), storetest.Model{}
+	e := storetest.Open(t, b)
+	m := storetest.Model{}
 	mustApply(t, e, m, storetest.Build("a=1", "ab=2", "b=3", "ba=4", "c=5", "\xff=6", "\xff\xff=7"))
 	bounds := [][]byte{nil, {}, []byte("a"), []byte("aa"), []byte("b"), []byte("c"), []byte("d"), {0xff}, {0xff, 0xff}, {0xff, 0xff, 0}}
 	for _, from := range bounds {
@@ -120,7 +123,8 @@ func scanStops(t *testing.T, b state.Backend) {
 }
 
 func deletesBefore(t *testing.T, b state.Backend) {
-	e, m := storetest.Open(t, b), storetest.Model{}
+	e := storetest.Open(t, b)
+	m := storetest.Model{}
 	var key []byte
 	for window := range int64(20) {
 		batch := &state.Batch{}
@@ -201,7 +205,8 @@ func keepsVersions(t *testing.T, b state.Backend) {
 		t.Helper()
 		got := ""
 		found, err := statekey.VersionAsOf(e, []byte(key), at, func(from int64, value []byte) {
-			if got = string(value); got != fmt.Sprintf("%s from %d", key, from) {
+			got = string(value)
+			if got != fmt.Sprintf("%s from %d", key, from) {
 				t.Errorf("%q from %d is %q", key, from, got)
 			}
 		})
@@ -224,7 +229,7 @@ func keepsVersions(t *testing.T, b state.Backend) {
 	expect("c", math.MaxInt64, "")
 	for _, c := range []struct{ after, next int64 }{{-1, 5}, {0, 5}, {5, 256}, {255, 256}, {256, 300}, {300, -1}} {
 		next, found, err := statekey.VersionAfter(e, []byte("a"), c.after)
-		if err != nil || found != (c.next >= 0) || found && next != c.next {
+		if err != nil || found != (c.next >= 0) || (found && next != c.next) {
 			t.Errorf("behind %d comes %d, %v, %v, want %d", c.after, next, found, err, c.next)
 		}
 	}
@@ -238,7 +243,8 @@ func keepsVersions(t *testing.T, b state.Backend) {
 }
 
 func oddKeys(t *testing.T, b state.Backend) {
-	e, m := storetest.Open(t, b), storetest.Model{}
+	e := storetest.Open(t, b)
+	m := storetest.Model{}
 	batch := &state.Batch{}
 	batch.Put(nil, []byte("the empty key"))
 	batch.Put([]byte("empty"), nil)
@@ -258,7 +264,8 @@ func oddKeys(t *testing.T, b state.Backend) {
 }
 
 func loads(t *testing.T, b state.Backend) {
-	e, m := storetest.Open(t, b), storetest.Model{}
+	e := storetest.Open(t, b)
+	m := storetest.Model{}
 	for round := range 5 {
 		batch := &state.Batch{}
 		for i := range 500 {
@@ -286,7 +293,8 @@ func loads(t *testing.T, b state.Backend) {
 }
 
 func loadsOverContents(t *testing.T, b state.Backend) {
-	e, m := storetest.Open(t, b), storetest.Model{}
+	e := storetest.Open(t, b)
+	m := storetest.Model{}
 	mustApply(t, e, m, storetest.Build("a=1", "b=1", "c=1"))
 	for _, batch := range []*state.Batch{storetest.Build("b=2", "d=2"), storetest.Build("<b", "c", "d=3")} {
 		if err := e.Load(batch); err != nil {
@@ -315,7 +323,8 @@ func keepsPosition(t *testing.T, b state.Backend) {
 }
 
 func clears(t *testing.T, b state.Backend) {
-	e, m := storetest.Open(t, b), storetest.Model{}
+	e := storetest.Open(t, b)
+	m := storetest.Model{}
 	mustApply(t, e, m, storetest.Build("a=1", "b=2"))
 	if err := e.Checkpoint(state.Position{Offset: 9}); err != nil {
 		t.Fatal(err)
@@ -395,7 +404,8 @@ func keepsApart(t *testing.T, b state.Backend) {
 	var models []storetest.Model
 	for _, task := range []string{"0_0", "0_1", "1_0"} {
 		for _, name := range []string{"s", "t"} {
-			e, m := storetest.OpenTask(t, b, task, state.Spec{Name: name}), storetest.Model{}
+			e := storetest.OpenTask(t, b, task, state.Spec{Name: name})
+			m := storetest.Model{}
 			mustApply(t, e, m, storetest.Build("who="+task+name, "only-"+task+name+"=1"))
 			engines, models = append(engines, e), append(models, m)
 		}

@@ -241,7 +241,8 @@ func checkConsumed(v *violations, ops []operation, log contents) {
 		group string
 		topicPartition
 	}
-	read, passed := map[owner]map[int64]bool{}, map[owner]int64{}
+	read := map[owner]map[int64]bool{}
+	passed := map[owner]int64{}
 	for _, op := range ops {
 		o := owner{op.Group, topicPartition{op.Topic, op.Partition}}
 		switch {

@@ -34,7 +34,9 @@ func checkCopied(v *violations, log contents, from, to string) {
 			default:
 				continue
 			}
-			alike, missing[r] = false, 0 // report it once
+			// report it once
+			alike = false
+			missing[r] = 0
 		}
 		for i := 0; alike && i < len(copied); i++ {
 			if e := log[p][i]; e.key != copied[i].key || e.value != copied[i].value {

@@ -62,7 +62,7 @@ func (c *trial) run(t *testing.T) {
 	var v violations
 	c.check(&v)
 	found := strings.Join(v.list, "\n")
-	if c.want == "" && v.count() > 0 || !strings.Contains(found, c.want) {
+	if (c.want == "" && v.count() > 0) || !strings.Contains(found, c.want) {
 		t.Errorf("found %q, want %q", found, c.want)
 	}
 }
@@ -84,7 +84,11 @@ func TestCheckersNoticeWhatIsBroken(t *testing.T) {
 	read := func(value string, offset int64) operation {
 		return operation{Kind: consumed, Group: "g", Topic: "t", Offset: offset, Value: value, Outcome: succeeded}
 	}
-	at := func(op operation, call, end int64) operation { op.Call, op.Return = call, end; return op }
+	at := func(op operation, call, end int64) operation {
+		op.Call = call
+		op.Return = end
+		return op
+	}
 	request := func(k kind, call, end int64, was bool, o outcome) operation {
 		return operation{Kind: k, Topic: "n", Existed: was && k == created, Missing: was && k == deleted, Outcome: o, Call: call, Return: end}
 	}
@@ -212,7 +216,7 @@ func TestSegmentParserNoticesDamage(t *testing.T) {
 	end := len(sound) - 100
 	for i := 8; i < end; i++ { // only compared between batches
 		second := batchHeader + len("first")
-		if i >= 12 && i < 16 || i >= second && i < second+8 || i >= second+12 && i < second+16 {
+		if (i >= 12 && i < 16) || (i >= second && i < second+8) || (i >= second+12 && i < second+16) {
 			continue // not covered by the checksum
 		}
 		damaged := slices.Clone(sound)

@@ -143,7 +143,8 @@ func (w *worker) send(ctx context.Context, client *kgo.Client, name string, reco
 			Value: string(result.Record.Value), Outcome: succeeded, Call: call, Return: time.Now().UnixNano()}
 		if result.Err != nil {
 			first = errors.Join(first, result.Err)
-			op.Outcome, op.Error = unknown, failure(result.Err)
+			op.Outcome = unknown
+			op.Error = failure(result.Err)
 		}
 		w.record(op)
 	}
@@ -270,35 +271,45 @@ func (w *worker) createAndDelete(name string, random *rand.Rand) {
 		var code int16
 		var err error
 		if random.IntN(2) == 0 {
-			request, t := kmsg.NewPtrCreateTopicsRequest(), kmsg.NewCreateTopicsRequestTopic()
-			t.Topic, t.NumPartitions, t.ReplicationFactor = topic, 1, 3
-			request.Topics, request.TimeoutMillis = append(request.Topics, t), 3000
+			request := kmsg.NewPtrCreateTopicsRequest()
+			t := kmsg.NewCreateTopicsRequestTopic()
+			t.Topic = topic
+			t.NumPartitions = 1
+			t.ReplicationFactor = 3
+			request.Topics = append(request.Topics, t)
+			request.TimeoutMillis = 3000
 			var response *kmsg.CreateTopicsResponse
 			if response, err = request.RequestWith(ctx, seed); err == nil {
 				code = response.Topics[0].ErrorCode
 			}
 		} else {
 			op.Kind = deleted
-			request, t := kmsg.NewPtrDeleteTopicsRequest(), kmsg.NewDeleteTopicsRequestTopic()
+			request := kmsg.NewPtrDeleteTopicsRequest()
+			t := kmsg.NewDeleteTopicsRequestTopic()
 			t.Topic = &topic
-			request.Topics, request.TopicNames, request.TimeoutMillis = append(request.Topics, t), []string{topic}, 3000
+			request.Topics = append(request.Topics, t)
+			request.TopicNames = []string{topic}
+			request.TimeoutMillis = 3000
 			var response *kmsg.DeleteTopicsResponse
 			if response, err = request.RequestWith(ctx, seed); err == nil {
 				code = response.Topics[0].ErrorCode
 			}
 		}
 		cancel()
-		op.Return, op.Outcome = time.Now().UnixNano(), succeeded
+		op.Return = time.Now().UnixNano()
+		op.Outcome = succeeded
 		switch told := kerr.ErrorForCode(code); {
 		case err != nil:
-			op.Outcome, op.Error = unknown, failure(err)
+			op.Outcome = unknown
+			op.Error = failure(err)
 		case told == nil:
 		case errors.Is(told, kerr.TopicAlreadyExists) && op.Kind == created:
 			op.Existed = true
 		case errors.Is(told, kerr.UnknownTopicOrPartition) && op.Kind == deleted:
 			op.Missing = true
 		default:
-			op.Outcome, op.Error = unknown, failure(told)
+			op.Outcome = unknown
+			op.Error = failure(told)
 		}
 		w.record(op)
 		w.pause(time.Duration(50+random.IntN(150)) * time.Millisecond)

@@ -60,10 +60,12 @@ func (w *worker) membership(stay context.Context, name string) {
 func (w *worker) commit(client *kgo.Client, name string, ends map[string]map[int32]kgo.EpochOffset) {
 	ctx, cancel := context.WithTimeout(w.patient, 4*time.Second)
 	defer cancel()
-	call, answers := time.Now().UnixNano(), map[string]map[int32]int16{}
+	call := time.Now().UnixNano()
+	answers := map[string]map[int32]int16{}
 	var refused error
 	client.CommitOffsetsSync(ctx, ends, func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, response *kmsg.OffsetCommitResponse, err error) {
-		if refused = err; err != nil {
+		refused = err
+		if err != nil {
 			return
 		}
 		for _, t := range response.Topics {
@@ -114,7 +116,8 @@ func fetchOffsets(ctx context.Context, admin *kadm.Client, name, group string, t
 	for _, a := range answers.Sorted() {
 		op := operation{Client: name, Kind: fetched, Group: group, Topic: a.Topic, Partition: a.Partition, Offset: a.At, Outcome: succeeded, Call: call, Return: time.Now().UnixNano()}
 		if a.Err != nil {
-			op.Outcome, op.Error = unknown, failure(a.Err)
+			op.Outcome = unknown
+			op.Error = failure(a.Err)
 		}
 		ops = append(ops, op)
 	}

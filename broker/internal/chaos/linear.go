@@ -69,7 +69,7 @@ func checkTopics(v *violations, ops []operation) {
 		last = max(last, op.Return)
 	}
 	for _, op := range ops {
-		if op.Kind != created && op.Kind != deleted || op.Outcome == failed {
+		if (op.Kind != created && op.Kind != deleted) || op.Outcome == failed {
 			continue
 		}
 		told, end := done, op.Return
@@ -84,7 +84,8 @@ func checkTopics(v *violations, ops []operation) {
 		request := porcupine.Operation{Input: topicRequest{op.Kind, op.Topic}, Call: op.Call, Output: told, Return: end}
 		histories[op.Topic] = append(histories[op.Topic], request)
 		if told == unsure || end-op.Call >= int64(forwardPause) {
-			request.Output, request.Return = unsure, min(end, op.Call+int64(forwardTime))
+			request.Output = unsure
+			request.Return = min(end, op.Call+int64(forwardTime))
 			histories[op.Topic] = append(histories[op.Topic], request)
 		}
 	}

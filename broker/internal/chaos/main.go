@@ -76,7 +76,8 @@ func runHarness(args []string) error {
 		}
 		*program.file = filepath.Join(dir, program.name)
 		build := exec.Command("go", "build", "-o", *program.file, program.built)
-		build.Stdout, build.Stderr = os.Stderr, os.Stderr
+		build.Stdout = os.Stderr
+		build.Stderr = os.Stderr
 		if err := build.Run(); err != nil {
 			return fmt.Errorf("build %s: %w", program.name, err)
 		}
@@ -140,7 +141,8 @@ func (t *result) print() {
 		slices.Sort(list)
 		middle, longest := "", ""
 		if len(list) > 0 {
-			middle, longest = list[len(list)/2].Round(100*time.Millisecond).String(), list[len(list)-1].Round(100*time.Millisecond).String()
+			middle = list[len(list)/2].Round(100 * time.Millisecond).String()
+			longest = list[len(list)-1].Round(100 * time.Millisecond).String()
 		}
 		line(name, t.faults[name], middle, longest)
 	}

@@ -41,7 +41,8 @@ func (c *cluster) stableEnds(partitions map[string]int32) (map[topicPartition]in
 
 // read reads all partitions up to their ends.
 func (c *cluster) read(ends map[topicPartition]int64, isolation kgo.IsolationLevel) (contents, error) {
-	from, missing := map[string]map[int32]kgo.Offset{}, map[topicPartition]bool{}
+	from := map[string]map[int32]kgo.Offset{}
+	missing := map[topicPartition]bool{}
 	for p, end := range ends {
 		if from[p.topic] == nil {
 			from[p.topic] = map[int32]kgo.Offset{}

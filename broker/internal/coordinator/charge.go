@@ -57,7 +57,8 @@ func (c *chargeCodec) headers(charge Charge) []record.Header {
 	if charge != c.last {
 		text := append(strconv.AppendInt(c.header[0].Value[:0], int64(charge.Bytes), 10), ' ')
 		text = append(append(charge.Client.IP.AppendTo(text), ' '), charge.Client.Principal...)
-		c.last, c.header[0] = charge, record.Header{Key: chargeHeader, Value: text}
+		c.last = charge
+		c.header[0] = record.Header{Key: chargeHeader, Value: text}
 	}
 	return c.header[:]
 }

@@ -107,7 +107,8 @@ func TestNothingIsAppendedAfterAFailure(t *testing.T) {
 	}
 	b.log.failing = errors.New("disk full")
 	refused := event(Result{Records: []Record{set("x", 1)}})
-	b.log.failing, b.log.doubtful = nil, true
+	b.log.failing = nil
+	b.log.doubtful = true
 	confirmed := event(Result{Certain: true})
 	written := event(Result{Records: []Record{set("y", 2)}})
 	b.drain()

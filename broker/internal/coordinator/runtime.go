@@ -115,7 +115,8 @@ func (r *Runtime) Lead(partition, epoch int32, log Log) {
 		old.unload()
 	}
 	// The old shard appends nothing after this point.
-	if h.next, h.end = log.Offsets(); h.next < h.end {
+	h.next, h.end = log.Offsets()
+	if h.next < h.end {
 		h.loadingSince.Store(new(r.cfg.Now()))
 	}
 	r.cfg.Go(h.load)
@@ -205,7 +206,8 @@ func (h *host) load() {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	switch cfg := &h.runtime.cfg; {
+	cfg := &h.runtime.cfg
+	switch {
 	case h.gone:
 	case err != nil:
 		cfg.Logger.Error().Err(err).Int32("partition", h.partition).
@@ -214,7 +216,8 @@ func (h *host) load() {
 	case h.next < h.end && !mutant.Is(mutant.CoordinatorLoadsNothing):
 		h.stop = cfg.AfterFunc(tailPoll, func() { cfg.Go(h.load) })
 	default:
-		h.loaded, h.stop = true, nil
+		h.loaded = true
+		h.stop = nil
 		h.replayMarkers()
 		h.take(h.shard.Loaded(cfg.Now()))
 		h.loadingSince.Store(nil)
@@ -307,7 +310,8 @@ func (h *host) take(result Result) {
 
 // fail calls done with an error, because nothing was appended.
 func (h *host) fail(done func(time.Time, error) Result, err error) {
-	if result := done(h.runtime.cfg.Now(), err); !h.gone {
+	result := done(h.runtime.cfg.Now(), err)
+	if !h.gone {
 		h.take(result)
 	}
 }
@@ -316,7 +320,8 @@ func (h *host) fail(done func(time.Time, error) Result, err error) {
 func (h *host) prefix(records []Record) []Record {
 	size := record.HeaderSize
 	for i, r := range records {
-		if size += r.size(); size > h.runtime.cfg.MaxBatch && i > 0 {
+		size += r.size()
+		if size > h.runtime.cfg.MaxBatch && i > 0 {
 			return records[:i]
 		}
 	}
@@ -391,7 +396,8 @@ func (h *host) follow(o *outcome) bool {
 func (h *host) settle(o *outcome, err error) {
 	h.outcomesMu.Lock()
 	defer h.outcomesMu.Unlock()
-	o.settled, o.err = true, err
+	o.settled = true
+	o.err = err
 	if h.refused == nil {
 		h.refused = err
 	}

@@ -183,7 +183,8 @@ func (a *answer) done(text string) func(time.Time, error) Result {
 		if a.text != "" {
 			text = "twice: " + text
 		}
-		if a.text = text; err != nil {
+		a.text = text
+		if err != nil {
 			a.text = err.Error()
 		}
 		return Result{}

@@ -19,7 +19,8 @@ func addPartitionsToTxn(h *Handler, _ context.Context, request *wire.Request, re
 	if body.Version < 4 {
 		topics := make([]kmsg.AddPartitionsToTxnRequestTransactionTopic, len(body.Topics))
 		for i, t := range body.Topics {
-			topics[i].Topic, topics[i].Partitions = t.Topic, t.Partitions
+			topics[i].Topic = t.Topic
+			topics[i].Partitions = t.Partitions
 		}
 		one := kmsg.AddPartitionsToTxnRequestTransaction{TransactionalID: body.TransactionalID, ProducerID: body.ProducerID, ProducerEpoch: body.ProducerEpoch, Topics: topics}
 		h.enlist(&one, body.Version, func(err *kerr.Error, each []*kerr.Error) {

@@ -43,7 +43,9 @@ func apiVersions(h *Handler, _ context.Context, request *wire.Request, respond w
 
 func versionRange(row *wire.API) kmsg.ApiVersionsResponseApiKey {
 	k := kmsg.NewApiVersionsResponseApiKey()
-	k.ApiKey, k.MinVersion, k.MaxVersion = row.Key, row.MinAdvertised(), row.Max
+	k.ApiKey = row.Key
+	k.MinVersion = row.MinAdvertised()
+	k.MaxVersion = row.Max
 	return k
 }
 
@@ -54,7 +56,9 @@ func (h *Handler) addFeatures(response *kmsg.ApiVersionsResponse) {
 	response.FinalizedFeaturesEpoch = image.Offset()
 	for _, f := range metadata.SupportedFeatures() {
 		supported := kmsg.NewApiVersionsResponseSupportedFeature()
-		supported.Name, supported.MinVersion, supported.MaxVersion = f.Name, f.Min, f.Max
+		supported.Name = f.Name
+		supported.MinVersion = f.Min
+		supported.MaxVersion = f.Max
 		if response.Version < 4 && f.Min == 0 {
 			// Older clients cannot read a minimum level of 0 (KIP-1022).
 			supported.MinVersion = 1
@@ -64,7 +68,9 @@ func (h *Handler) addFeatures(response *kmsg.ApiVersionsResponse) {
 	for _, name := range image.FeatureNames() {
 		level := image.Features()[name]
 		finalized := kmsg.NewApiVersionsResponseFinalizedFeature()
-		finalized.Name, finalized.MinVersionLevel, finalized.MaxVersionLevel = name, level, level
+		finalized.Name = name
+		finalized.MinVersionLevel = level
+		finalized.MaxVersionLevel = level
 		response.FinalizedFeatures = append(response.FinalizedFeatures, finalized)
 	}
 }
@@ -77,8 +83,8 @@ func softwareText(s string) bool {
 	}
 	for i := range len(s) {
 		c := s[i]
-		plain := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
-		if !plain && (i == 0 || i == len(s)-1 || c != '.' && c != '-') {
+		plain := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9')
+		if !plain && (i == 0 || i == len(s)-1 || (c != '.' && c != '-')) {
 			return false
 		}
 	}

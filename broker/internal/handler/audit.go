@@ -22,7 +22,8 @@ func (h *Handler) decideFor(cause *wire.Request, request kmsg.Request, done func
 		h.Controller.Decide(request, done)
 		return
 	}
-	client, api := authorize.AuditClient(cause), wire.Name(cause.Key)
+	client := authorize.AuditClient(cause)
+	api := wire.Name(cause.Key)
 	h.Controller.Decide(request, func(response kmsg.Response) {
 		eachChange(request, response, func(code int16, name, format string, args ...any) {
 			if code == 0 || uncertain(code) {
@@ -171,7 +172,9 @@ func eachAccessChange(request kmsg.Request, response kmsg.Response, note changeF
 			for j := range result.MatchingACLs {
 				noteACL(0, "remove", metadata.DeletedACL(&result.MatchingACLs[j]))
 			}
-			if f, all := &r.Filters[i], new("ANY"); len(result.MatchingACLs) == 0 { // an earlier attempt may have removed them
+			f := &r.Filters[i]
+			all := new("ANY")
+			if len(result.MatchingACLs) == 0 { // an earlier attempt may have removed them
 				noteACL(result.ErrorCode, "remove what matches", metadata.ACL{Resource: f.ResourceType, Pattern: f.ResourcePatternType, Operation: f.Operation,
 					Permission: f.PermissionType, Name: *cmp.Or(f.ResourceName, all), Principal: *cmp.Or(f.Principal, all), Host: *cmp.Or(f.Host, all)})
 			}

@@ -18,7 +18,8 @@ func TestAPIVersionsTellsTheTable(t *testing.T) {
 	for version := int16(0); version <= 4; version++ {
 		request := kmsg.NewPtrApiVersionsRequest()
 		request.SetVersion(version)
-		request.ClientSoftwareName, request.ClientSoftwareVersion = "me", "1.0"
+		request.ClientSoftwareName = "me"
+		request.ClientSoftwareVersion = "1.0"
 		response := c.do(request).(*kmsg.ApiVersionsResponse)
 		if response.ErrorCode != 0 || len(response.ApiKeys) != len(apis) {
 			t.Fatalf("version %d: error %d, %d keys", version, response.ErrorCode, len(response.ApiKeys))
@@ -70,7 +71,7 @@ func TestTopicsAreCreatedOnlyWhenAllowed(t *testing.T) {
 			t.Errorf("%+v: created is %v", c, created)
 		}
 		offsets, ok := cluster.image.Topic("__consumer_offsets")
-		if ok != c.created || ok && (len(offsets.Partitions) != 50 || offsets.Config["cleanup.policy"] != "compact") {
+		if ok != c.created || (ok && (len(offsets.Partitions) != 50 || offsets.Config["cleanup.policy"] != "compact")) {
 			t.Errorf("%+v: offsets topic is %+v", c, offsets)
 		}
 		if want := map[bool]int{true: 2}[c.created]; cluster.image.TopicCount() != want {

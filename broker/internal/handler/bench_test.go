@@ -74,7 +74,8 @@ func BenchmarkFetch(b *testing.B) {
 				b.Fatal(p.ErrorCode)
 			}
 			body := fetchRequest(wanted{"orders", 0, 0})
-			body.MaxBytes, body.Topics[0].Partitions[0].PartitionMaxBytes = size, size
+			body.MaxBytes = size
+			body.Topics[0].Partitions[0].PartitionMaxBytes = size
 			body.SetVersion(16)
 			request := &wire.Request{Header: wire.Header{Key: 1, Version: 16}, Body: body, Conn: broker.conn}
 			total := 0
@@ -171,7 +172,9 @@ func BenchmarkSession(b *testing.B) {
 			session, batch := broker.fetch(body, 16).SessionID, benchmarkBatch(1)
 			for n := int64(0); b.Loop(); n++ {
 				body = fetchRequest(wanted{"orders", 0, n})
-				body.SessionID, body.SessionEpoch, body.MaxWaitMillis = session, int32(n+1), 60_000
+				body.SessionID = session
+				body.SessionEpoch = int32(n + 1)
+				body.MaxWaitMillis = 60_000
 				waiting := broker.send(body, 16)
 				broker.produce("orders", 1, 0, batch)
 				record.Batch(batch).SetBaseOffset(0)

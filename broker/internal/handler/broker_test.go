@@ -27,7 +27,8 @@ type ids struct{ next atomic.Int64 }
 
 func (c *ids) Decide(request kmsg.Request, done func(kmsg.Response)) {
 	response := request.ResponseKind().(*kmsg.AllocateProducerIDsResponse)
-	response.ProducerIDStart, response.ProducerIDLen = c.next.Add(2)-2, 2
+	response.ProducerIDStart = c.next.Add(2) - 2
+	response.ProducerIDLen = 2
 	done(response)
 }
 
@@ -209,9 +210,11 @@ func sequenced(id int64, epoch int16, sequence int32, values ...string) []byte {
 
 func produceRequest(topic string, acks int16, partition int32, records []byte) *kmsg.ProduceRequest {
 	r := kmsg.NewPtrProduceRequest()
-	r.Acks, r.TimeoutMillis = acks, 30_000
+	r.Acks = acks
+	r.TimeoutMillis = 30_000
 	t := kmsg.NewProduceRequestTopic()
-	t.Topic, t.TopicID = topic, idOf(topic)
+	t.Topic = topic
+	t.TopicID = idOf(topic)
 	t.Partitions = []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: records}}
 	r.Topics = append(r.Topics, t)
 	return r
@@ -240,12 +243,17 @@ type wanted struct {
 
 func fetchRequest(want ...wanted) *kmsg.FetchRequest {
 	r := kmsg.NewPtrFetchRequest()
-	r.MaxBytes, r.MinBytes, r.SessionEpoch = 1<<20, 1, finalEpoch
+	r.MaxBytes = 1 << 20
+	r.MinBytes = 1
+	r.SessionEpoch = finalEpoch
 	for _, w := range want {
 		t := kmsg.NewFetchRequestTopic()
-		t.Topic, t.TopicID = w.topic, idOf(w.topic)
+		t.Topic = w.topic
+		t.TopicID = idOf(w.topic)
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = w.partition, w.offset, 1<<20
+		p.Partition = w.partition
+		p.FetchOffset = w.offset
+		p.PartitionMaxBytes = 1 << 20
 		t.Partitions = append(t.Partitions, p)
 		r.Topics = append(r.Topics, t)
 	}
@@ -293,7 +301,8 @@ func (b *testBroker) all(topic string, partition int32, offset int64) string {
 		list = append(list, valuesOf(b.t, p.RecordBatches))
 		for data := p.RecordBatches; len(data) > 0; {
 			batch, rest, _ := record.Parse(data)
-			offset, data = batch.NextOffset(), rest
+			offset = batch.NextOffset()
+			data = rest
 		}
 	}
 }

@@ -42,7 +42,8 @@ func newCluster(t testing.TB, change func(*Dependencies)) *cluster {
 	}})
 	c.step(controller.BecameLeader{Epoch: 1, Image: c.image, ClusterID: metadata.UUID{9, 9}})
 	heartbeat := kmsg.NewPtrBrokerHeartbeatRequest()
-	heartbeat.BrokerID, heartbeat.BrokerEpoch = 1, c.register(1, metadata.Listener{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9092})
+	heartbeat.BrokerID = 1
+	heartbeat.BrokerEpoch = c.register(1, metadata.Listener{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9092})
 	heartbeat.CurrentMetadataOffset = c.image.Offset()
 	c.ask(heartbeat)
 	d := Dependencies{
@@ -56,7 +57,8 @@ func newCluster(t testing.TB, change func(*Dependencies)) *cluster {
 		change(&d)
 	}
 	c.Handler = New(d)
-	c.conn.Listener, c.conn.RemoteAddr = "PLAINTEXT", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5}
+	c.conn.Listener = "PLAINTEXT"
+	c.conn.RemoteAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5}
 	return c
 }
 

@@ -147,12 +147,16 @@ func (h *Handler) createDefault(cause *wire.Request, names []string, done func([
 // defaultTopic returns the request for a topic with its default settings.
 func (h *Handler) defaultTopic(name string) kmsg.CreateTopicsRequestTopic {
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = name, -1, -1
+	t.Topic = name
+	t.NumPartitions = -1
+	t.ReplicationFactor = -1
 	switch name {
 	case metadata.OffsetsTopic:
-		t.NumPartitions, t.ReplicationFactor = h.Config.OffsetsPartitions, h.Image().DefaultReplicationFactor(h.Config.OffsetsReplication)
+		t.NumPartitions = h.Config.OffsetsPartitions
+		t.ReplicationFactor = h.Image().DefaultReplicationFactor(h.Config.OffsetsReplication)
 	case metadata.TransactionsTopic:
-		t.NumPartitions, t.ReplicationFactor = h.Config.TransactionsPartitions, h.Image().DefaultReplicationFactor(h.Config.TransactionsReplication)
+		t.NumPartitions = h.Config.TransactionsPartitions
+		t.ReplicationFactor = h.Image().DefaultReplicationFactor(h.Config.TransactionsReplication)
 	default:
 		return t
 	}
@@ -166,7 +170,8 @@ func (h *Handler) defaultTopic(name string) kmsg.CreateTopicsRequestTopic {
 	}
 	for _, kv := range configs {
 		c := kmsg.NewCreateTopicsRequestTopicConfig()
-		c.Name, c.Value = kv[0], kmsg.StringPtr(kv[1])
+		c.Name = kv[0]
+		c.Value = kmsg.StringPtr(kv[1])
 		t.Configs = append(t.Configs, c)
 	}
 	return t

@@ -34,7 +34,8 @@ func offsetDelete(h *Handler, _ context.Context, request *wire.Request, respond 
 				if p.ErrorCode != 0 {
 					continue
 				}
-				if count++; count <= named {
+				count++
+				if count <= named {
 					detail += fmt.Sprintf(" %.249s-%d", t.Topic, p.Partition)
 				}
 			}

@@ -63,7 +63,7 @@ func (h *Handler) mayDelete(image *metadata.Image, name string) *kerr.Error {
 		return kerr.InvalidTopicException
 	}
 	config, err := metadata.ParseTopicConfig(image.TopicConfigDefaults(h.NodeID, h.Config.TopicDefaults), image.TopicConfig(name))
-	if err != nil || config.Compact && !config.Delete {
+	if err != nil || (config.Compact && !config.Delete) {
 		return kerr.PolicyViolation
 	}
 	return nil

@@ -55,7 +55,7 @@ func quotaFilter(body *kmsg.DescribeClientQuotasRequest) (func(metadata.QuotaEnt
 	return func(rest metadata.QuotaEntity) bool {
 		for _, c := range body.Components {
 			part := rest.Part(c.EntityType)
-			if part.IsZero() || c.MatchType != kmsg.QuotasMatchTypeAny && *part != *wanted.Part(c.EntityType) {
+			if part.IsZero() || (c.MatchType != kmsg.QuotasMatchTypeAny && *part != *wanted.Part(c.EntityType)) {
 				return false
 			}
 			*part = metadata.QuotaName{}

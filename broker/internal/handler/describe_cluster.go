@@ -33,7 +33,8 @@ func describeCluster(h *Handler, _ context.Context, request *wire.Request, respo
 		}
 	}
 	image := h.Image()
-	response.ClusterID, response.ControllerID = image.ClusterID(), controllerFor(image)
+	response.ClusterID = image.ClusterID()
+	response.ControllerID = controllerFor(image)
 	if body.IncludeClusterAuthorizedOperations {
 		response.ClusterAuthorizedOperations = h.authorizer.Caller(request).Operations(authorize.OnCluster, authorize.TheCluster)
 	}

@@ -32,10 +32,12 @@ func describeConfigs(h *Handler, _ context.Context, request *wire.Request, respo
 		}
 		seen[key{asked.ResourceType, asked.ResourceName}] = true
 		r := kmsg.NewDescribeConfigsResponseResource()
-		r.ResourceType, r.ResourceName = asked.ResourceType, asked.ResourceName
+		r.ResourceType = asked.ResourceType
+		r.ResourceName = asked.ResourceName
 		configs, err := h.describeResource(image, asked)
 		if err != nil {
-			r.ErrorCode, r.ErrorMessage = err.Code, &err.Description
+			r.ErrorCode = err.Code
+			r.ErrorMessage = &err.Description
 		}
 		for n := range configs {
 			c := &configs[n]

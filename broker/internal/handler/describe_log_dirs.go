@@ -62,7 +62,8 @@ func (h *Handler) checkLogs(request *wire.Request, body *kmsg.DescribeLogDirsReq
 	for _, t := range body.Topics {
 		for _, index := range t.Partitions {
 			if p := (metadata.TopicPartition{Topic: t.Topic, Partition: index}); !seen[p] {
-				seen[p], partitions = true, append(partitions, p)
+				seen[p] = true
+				partitions = append(partitions, p)
 			}
 		}
 	}
@@ -92,7 +93,9 @@ func wantedLogs(body *kmsg.DescribeLogDirsRequest) map[metadata.TopicPartition]b
 
 func describeDir(from *LogDir, wanted map[metadata.TopicPartition]bool) kmsg.DescribeLogDirsResponseDir {
 	dir := kmsg.NewDescribeLogDirsResponseDir()
-	dir.Dir, dir.TotalBytes, dir.UsableBytes = from.Path, from.Total, from.Usable
+	dir.Dir = from.Path
+	dir.TotalBytes = from.Total
+	dir.UsableBytes = from.Usable
 	if from.Failed {
 		dir.ErrorCode = kerr.KafkaStorageError.Code
 		return dir
@@ -111,7 +114,8 @@ func describeDir(from *LogDir, wanted map[metadata.TopicPartition]bool) kmsg.Des
 			dir.Topics = append(dir.Topics, t)
 		}
 		p := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
-		p.Partition, p.Size = log.Partition, log.Bytes
+		p.Partition = log.Partition
+		p.Size = log.Bytes
 		dir.Topics[n].Partitions = append(dir.Topics[n].Partitions, p)
 	}
 	return dir

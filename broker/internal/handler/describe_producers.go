@@ -45,8 +45,12 @@ func activeProducers(partition partition.Partition) ([]kmsg.DescribeProducersRes
 	var list []kmsg.DescribeProducersResponseTopicPartitionActiveProducer
 	for _, p := range producers {
 		one := kmsg.NewDescribeProducersResponseTopicPartitionActiveProducer()
-		one.ProducerID, one.ProducerEpoch, one.LastSequence, one.LastTimestamp = p.ID, int32(p.Epoch), p.LastSequence, p.LastTimestamp
-		one.CoordinatorEpoch, one.CurrentTxnStartOffset = p.CoordinatorEpoch, p.TxnStartOffset
+		one.ProducerID = p.ID
+		one.ProducerEpoch = int32(p.Epoch)
+		one.LastSequence = p.LastSequence
+		one.LastTimestamp = p.LastTimestamp
+		one.CoordinatorEpoch = p.CoordinatorEpoch
+		one.CurrentTxnStartOffset = p.TxnStartOffset
 		list = append(list, one)
 	}
 	return list, err

@@ -26,7 +26,7 @@ func describeTopicPartitions(h *Handler, _ context.Context, request *wire.Reques
 	names := describedNames(image, body)
 	if c := body.Cursor; c != nil {
 		at, found := slices.BinarySearch(names, c.Topic)
-		if c.Partition < 0 || !found && len(body.Topics) > 0 {
+		if c.Partition < 0 || (!found && len(body.Topics) > 0) {
 			respond(wire.Response{Body: wire.Refuse(body, kerr.InvalidRequest)})
 			return
 		}
@@ -39,7 +39,8 @@ func describeTopicPartitions(h *Handler, _ context.Context, request *wire.Reques
 		err := who.Needs(authorize.Describe, authorize.OnTopic, name)
 		if err != nil {
 			denied := kmsg.NewDescribeTopicPartitionsResponseTopic()
-			denied.Topic, denied.ErrorCode = &name, err.Code
+			denied.Topic = &name
+			denied.ErrorCode = err.Code
 			response.Topics = append(response.Topics, denied)
 		}
 		return err != nil
@@ -93,24 +94,33 @@ func describedNames(image *metadata.Image, body *kmsg.DescribeTopicPartitionsReq
 
 func missingTopic(name string, code int16) kmsg.DescribeTopicPartitionsResponseTopic {
 	t := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	t.Topic, t.ErrorCode, t.IsInternal = &name, code, metadata.IsInternal(name)
+	t.Topic = &name
+	t.ErrorCode = code
+	t.IsInternal = metadata.IsInternal(name)
 	return t
 }
 
 // describePartitions returns the partitions from to to-1 of a topic.
 func describePartitions(image *metadata.Image, listener string, topic *metadata.Topic, from, to int) kmsg.DescribeTopicPartitionsResponseTopic {
 	t := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	t.Topic, t.TopicID, t.IsInternal = &topic.Name, topic.ID, metadata.IsInternal(topic.Name)
+	t.Topic = &topic.Name
+	t.TopicID = topic.ID
+	t.IsInternal = metadata.IsInternal(topic.Name)
 	for i := from; i < to; i++ {
 		source := &topic.Partitions[i]
 		p := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
-		p.Partition, p.LeaderID, p.LeaderEpoch = source.ID, source.Leader, source.LeaderEpoch
-		p.Replicas, p.ISR = source.Replicas, source.ISR
+		p.Partition = source.ID
+		p.LeaderID = source.Leader
+		p.LeaderEpoch = source.LeaderEpoch
+		p.Replicas = source.Replicas
+		p.ISR = source.ISR
 		// Java clients fail on null here, although the schema allows it.
-		p.EligibleLeaderReplicas, p.LastKnownELR = notNil(source.ELR), notNil(source.LastKnownELR)
+		p.EligibleLeaderReplicas = notNil(source.ELR)
+		p.LastKnownELR = notNil(source.LastKnownELR)
 		p.OfflineReplicas = offlineReplicas(image, listener, source)
 		if code := leaderCode(image, listener, source.Leader, true); code != 0 {
-			p.ErrorCode, p.LeaderID = code, -1
+			p.ErrorCode = code
+			p.LeaderID = -1
 		}
 		t.Partitions = append(t.Partitions, p)
 	}

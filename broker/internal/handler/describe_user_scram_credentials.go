@@ -19,7 +19,8 @@ func describeUserSCRAMCredentials(h *Handler, _ context.Context, request *wire.R
 	var users []string
 	asked := map[string]int{}
 	for _, u := range body.Users {
-		if asked[u.Name]++; asked[u.Name] == 1 {
+		asked[u.Name]++
+		if asked[u.Name] == 1 {
 			users = append(users, u.Name)
 		}
 	}
@@ -36,9 +37,11 @@ func describeUserSCRAMCredentials(h *Handler, _ context.Context, request *wire.R
 		switch {
 		case asked[user] > 1:
 			r.CredentialInfos = nil
-			r.ErrorCode, r.ErrorMessage = kerr.DuplicateResource.Code, new("Cannot describe SCRAM credentials for the same user twice in a single request: "+user)
+			r.ErrorCode = kerr.DuplicateResource.Code
+			r.ErrorMessage = new("Cannot describe SCRAM credentials for the same user twice in a single request: " + user)
 		case r.CredentialInfos == nil:
-			r.ErrorCode, r.ErrorMessage = kerr.ResourceNotFound.Code, new("Attempt to describe a user credential that does not exist: "+user)
+			r.ErrorCode = kerr.ResourceNotFound.Code
+			r.ErrorMessage = new("Attempt to describe a user credential that does not exist: " + user)
 		}
 		response.Results = append(response.Results, r)
 	}

@@ -46,7 +46,9 @@ func replicaExchanges() []exchange {
 
 func election(name string, kind int8, versions []int16, topics ...kmsg.ElectLeadersRequestTopic) exchange {
 	r := kmsg.NewPtrElectLeadersRequest()
-	r.ElectionType, r.Topics, r.TimeoutMillis = kind, topics, 10_000
+	r.ElectionType = kind
+	r.Topics = topics
+	r.TimeoutMillis = 10_000
 	return exchange{"elect " + name, r, versions}
 }
 
@@ -56,7 +58,8 @@ func electionOf(topic string, partitions ...int32) kmsg.ElectLeadersRequestTopic
 
 func reassignment(name string, versions int16, topics ...kmsg.AlterPartitionAssignmentsRequestTopic) exchange {
 	r := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	r.Topics, r.TimeoutMillis = topics, 10_000
+	r.Topics = topics
+	r.TimeoutMillis = 10_000
 	list := []int16{0, 1}
 	return exchange{"reassign " + name, r, list[:versions]}
 }
@@ -70,10 +73,13 @@ func reassigned(topic string, partition int32, replicas ...int32) kmsg.AlterPart
 // validates, except in version 0, which does not support that.
 func features(name string, kind int8, versions []int16, updates ...any) exchange {
 	r := kmsg.NewPtrUpdateFeaturesRequest()
-	r.TimeoutMillis, r.ValidateOnly = 10_000, true
+	r.TimeoutMillis = 10_000
+	r.ValidateOnly = true
 	for i := 0; i < len(updates); i += 2 {
 		u := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
-		u.Feature, u.MaxVersionLevel, u.UpgradeType = updates[i].(string), int16(updates[i+1].(int)), kind
+		u.Feature = updates[i].(string)
+		u.MaxVersionLevel = int16(updates[i+1].(int))
+		u.UpgradeType = kind
 		r.FeatureUpdates = append(r.FeatureUpdates, u)
 	}
 	return exchange{"features " + name, r, versions}

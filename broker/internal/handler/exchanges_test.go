@@ -19,7 +19,9 @@ func exchanges() []exchange {
 
 func newTopic(name string, partitions int32, replication int16, configs ...string) kmsg.CreateTopicsRequestTopic {
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitions, replication
+	t.Topic = name
+	t.NumPartitions = partitions
+	t.ReplicationFactor = replication
 	for i := 0; i < len(configs); i += 2 {
 		c := kmsg.NewCreateTopicsRequestTopicConfig()
 		c.Name = configs[i]
@@ -34,7 +36,8 @@ func newTopic(name string, partitions int32, replication int16, configs ...strin
 func withAssignment(t kmsg.CreateTopicsRequestTopic, first int32, replicas ...[]int32) kmsg.CreateTopicsRequestTopic {
 	for i, r := range replicas {
 		a := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
-		a.Partition, a.Replicas = first+int32(i), r
+		a.Partition = first + int32(i)
+		a.Replicas = r
 		t.ReplicaAssignment = append(t.ReplicaAssignment, a)
 	}
 	return t
@@ -42,7 +45,8 @@ func withAssignment(t kmsg.CreateTopicsRequestTopic, first int32, replicas ...[]
 
 func create(name string, versions []int16, topics ...kmsg.CreateTopicsRequestTopic) exchange {
 	r := kmsg.NewPtrCreateTopicsRequest()
-	r.Topics, r.TimeoutMillis = topics, 10_000
+	r.Topics = topics
+	r.TimeoutMillis = 10_000
 	return exchange{"create " + name, r, versions}
 }
 
@@ -114,7 +118,8 @@ func deleted(name string) kmsg.DeleteTopicsRequestTopic {
 
 func deletion(name string, versions []int16, topics ...kmsg.DeleteTopicsRequestTopic) exchange {
 	r := kmsg.NewPtrDeleteTopicsRequest()
-	r.TimeoutMillis, r.Topics = 10_000, topics
+	r.TimeoutMillis = 10_000
+	r.Topics = topics
 	for _, t := range topics {
 		if t.Topic != nil {
 			r.TopicNames = append(r.TopicNames, *t.Topic)
@@ -125,7 +130,8 @@ func deletion(name string, versions []int16, topics ...kmsg.DeleteTopicsRequestT
 
 func morePartitions(name string, count int32, replicas ...[]int32) kmsg.CreatePartitionsRequestTopic {
 	t := kmsg.NewCreatePartitionsRequestTopic()
-	t.Topic, t.Count = name, count
+	t.Topic = name
+	t.Count = count
 	for _, r := range replicas {
 		a := kmsg.NewCreatePartitionsRequestTopicAssignment()
 		a.Replicas = r
@@ -136,7 +142,8 @@ func morePartitions(name string, count int32, replicas ...[]int32) kmsg.CreatePa
 
 func grow(name string, versions []int16, topics ...kmsg.CreatePartitionsRequestTopic) exchange {
 	r := kmsg.NewPtrCreatePartitionsRequest()
-	r.TimeoutMillis, r.Topics = 10_000, topics
+	r.TimeoutMillis = 10_000
+	r.Topics = topics
 	return exchange{"partitions " + name, r, versions}
 }
 
@@ -163,23 +170,29 @@ func deletionExchanges() []exchange {
 
 func describedConfig(kind kmsg.ConfigResourceType, name string, keys ...string) kmsg.DescribeConfigsRequestResource {
 	r := kmsg.NewDescribeConfigsRequestResource()
-	r.ResourceType, r.ResourceName, r.ConfigNames = kind, name, keys
+	r.ResourceType = kind
+	r.ResourceName = name
+	r.ConfigNames = keys
 	return r
 }
 
 func describe(name string, versions []int16, resources ...kmsg.DescribeConfigsRequestResource) exchange {
 	r := kmsg.NewPtrDescribeConfigsRequest()
-	r.Resources, r.IncludeSynonyms, r.IncludeDocumentation = resources, true, true
+	r.Resources = resources
+	r.IncludeSynonyms = true
+	r.IncludeDocumentation = true
 	return exchange{"describe " + name, r, versions}
 }
 
 // alteration returns operations on a resource, as names followed by values. "null" is no value.
 func alteration(kind kmsg.ConfigResourceType, name string, op kmsg.IncrementalAlterConfigOp, kv ...string) kmsg.IncrementalAlterConfigsRequestResource {
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName = kind, name
+	r.ResourceType = kind
+	r.ResourceName = name
 	for i := 0; i < len(kv); i += 2 {
 		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		c.Name, c.Op = kv[i], op
+		c.Name = kv[i]
+		c.Op = op
 		if kv[i+1] != "null" {
 			c.Value = &kv[i+1]
 		}
@@ -197,7 +210,8 @@ func alterations(name string, versions []int16, resources ...kmsg.IncrementalAlt
 func replacement(name string, versions []int16, topic string, kv ...string) exchange {
 	r := kmsg.NewPtrAlterConfigsRequest()
 	resource := kmsg.NewAlterConfigsRequestResource()
-	resource.ResourceType, resource.ResourceName = kmsg.ConfigResourceTypeTopic, topic
+	resource.ResourceType = kmsg.ConfigResourceTypeTopic
+	resource.ResourceName = topic
 	for i := 0; i < len(kv); i += 2 {
 		c := kmsg.NewAlterConfigsRequestResourceConfig()
 		c.Name = kv[i]
@@ -255,9 +269,12 @@ func configExchanges() []exchange {
 func clusterExchanges() []exchange {
 	cluster := kmsg.NewPtrDescribeClusterRequest()
 	operations := kmsg.NewPtrDescribeClusterRequest()
-	operations.IncludeClusterAuthorizedOperations, operations.IncludeFencedBrokers = true, true
-	controllers, unknown := kmsg.NewPtrDescribeClusterRequest(), kmsg.NewPtrDescribeClusterRequest()
-	controllers.EndpointType, unknown.EndpointType = 2, 7
+	operations.IncludeClusterAuthorizedOperations = true
+	operations.IncludeFencedBrokers = true
+	controllers := kmsg.NewPtrDescribeClusterRequest()
+	unknown := kmsg.NewPtrDescribeClusterRequest()
+	controllers.EndpointType = 2
+	unknown.EndpointType = 7
 	return []exchange{
 		{"cluster", cluster, []int16{0, 1, 2}},
 		{"cluster with operations", operations, []int16{0, 2}},
@@ -279,7 +296,8 @@ func clusterExchanges() []exchange {
 
 func softwareOf(name, version string) kmsg.Request {
 	r := kmsg.NewPtrApiVersionsRequest()
-	r.ClientSoftwareName, r.ClientSoftwareVersion = name, version
+	r.ClientSoftwareName = name
+	r.ClientSoftwareVersion = version
 	return r
 }
 

@@ -74,12 +74,12 @@ func fetch(h *Handler, ctx context.Context, request *wire.Request, respond wire.
 		op.answer()
 		return
 	}
-	if body.ReplicaID != -1 || body.Version >= 15 && body.ReplicaState.ID != -1 {
+	if body.ReplicaID != -1 || (body.Version >= 15 && body.ReplicaState.ID != -1) {
 		op.refuseReplica()
 		return
 	}
 	bytes, ready := op.read()
-	if ready || bytes >= op.minBytes() || body.MaxWaitMillis <= 0 || len(op.items) == 0 && !op.session.incremental {
+	if ready || bytes >= op.minBytes() || body.MaxWaitMillis <= 0 || (len(op.items) == 0 && !op.session.incremental) {
 		op.answer()
 		return
 	}
@@ -125,7 +125,8 @@ func (op *fetchOp) refuseReplica() {
 
 // read reads all partitions. ready reports whether the response must be sent at once.
 func (op *fetchOp) read() (bytes int64, ready bool) {
-	image, who := op.h.Image(), op.h.authorizer.Caller(op.request)
+	image := op.h.Image()
+	who := op.h.authorizer.Caller(op.request)
 	left, atLeastOne := op.maxBytes, true
 	for i := range op.items {
 		item := &op.items[i]
@@ -144,7 +145,8 @@ func (op *fetchOp) read() (bytes int64, ready bool) {
 
 // read finds and reads the partition of the item.
 func (item *fetchItem) read(op *fetchOp, who authorize.Caller, image *metadata.Image, left int32, atLeastOne bool) {
-	item.result, item.records = partition.ReadResult{DivergingEpoch: -1}, nil
+	item.result = partition.ReadResult{DivergingEpoch: -1}
+	item.records = nil
 	id, _, err := resolveTopicFor(who, authorize.Read, image, op.body.Version >= 13, item.name, item.id)
 	item.committed = op.body.IsolationLevel == 1
 	if err == nil {

@@ -66,7 +66,10 @@ func (b *fetchBuffers) free() {
 	}
 	clear(b.slices)
 	clear(b.chunks)
-	b.body, b.cuts, b.chunks, b.slices = b.body[:0], b.cuts[:0], b.chunks[:0], b.slices[:0]
+	b.body = b.body[:0]
+	b.cuts = b.cuts[:0]
+	b.chunks = b.chunks[:0]
+	b.slices = b.slices[:0]
 	b.records = b.records[:0]
 	if cap(b.records) > maxPooledBuffer {
 		b.records = nil
@@ -97,7 +100,8 @@ func (op *fetchOp) answer() {
 		items = op.h.sessions.close(&op.session, items, op.body.Version >= 13, op.h.Now())
 	}
 	op.h.sessions.tidy(&op.session)
-	if head.err = op.session.err; head.err != nil {
+	head.err = op.session.err
+	if head.err != nil {
 		items = nil
 	} else {
 		head.sessionID = op.session.sessionID

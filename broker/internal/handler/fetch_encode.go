@@ -59,7 +59,9 @@ func appendFetchResponse(dst []byte, head *fetchHead, items []fetchItem, cuts []
 func appendFetchPartition(dst []byte, version int16, item *fetchItem, cuts []int) ([]byte, []int) {
 	r := &item.result
 	flexible := version >= 12
-	high, stable, start := r.HighWatermark, r.LastStableOffset, r.LogStart
+	high := r.HighWatermark
+	stable := r.LastStableOffset
+	start := r.LogStart
 	if r.Err != nil {
 		high, stable = -1, -1
 		if !item.follower {

@@ -15,25 +15,35 @@ import (
 // kmsgFetchResponse returns the response that appendFetchResponse must encode.
 func kmsgFetchResponse(head *fetchHead, items []fetchItem, records [][]byte) *kmsg.FetchResponse {
 	r := kmsg.NewPtrFetchResponse()
-	r.Version, r.ErrorCode, r.SessionID = head.version, errorCode(head.err), head.sessionID
+	r.Version = head.version
+	r.ErrorCode = errorCode(head.err)
+	r.SessionID = head.sessionID
 	for i := range items {
 		item := &items[i]
 		if i == 0 || item.name != items[i-1].name || item.id != items[i-1].id {
 			t := kmsg.NewFetchResponseTopic()
-			t.Topic, t.TopicID = item.name, item.id
+			t.Topic = item.name
+			t.TopicID = item.id
 			r.Topics = append(r.Topics, t)
 		}
 		p := kmsg.NewFetchResponseTopicPartition()
-		p.Partition, p.ErrorCode = item.fetchKey.partition, errorCode(item.result.Err)
-		p.HighWatermark, p.LastStableOffset, p.LogStartOffset = item.result.HighWatermark, item.result.LastStableOffset, item.result.LogStart
+		p.Partition = item.fetchKey.partition
+		p.ErrorCode = errorCode(item.result.Err)
+		p.HighWatermark = item.result.HighWatermark
+		p.LastStableOffset = item.result.LastStableOffset
+		p.LogStartOffset = item.result.LogStart
 		p.RecordBatches = records[i]
 		if item.result.Err != nil {
-			p.HighWatermark, p.LastStableOffset, p.LogStartOffset = -1, -1, -1
+			p.HighWatermark = -1
+			p.LastStableOffset = -1
+			p.LogStartOffset = -1
 			if head.version >= 16 && movedLeader(item.result.Err) {
-				p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = item.leaderID, item.result.LeaderEpoch
+				p.CurrentLeader.LeaderID = item.leaderID
+				p.CurrentLeader.LeaderEpoch = item.result.LeaderEpoch
 			}
 		} else if item.result.DivergingEpoch >= 0 {
-			p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = item.result.DivergingEpoch, item.result.DivergingEnd
+			p.DivergingEpoch.Epoch = item.result.DivergingEpoch
+			p.DivergingEpoch.EndOffset = item.result.DivergingEnd
 		}
 		t := &r.Topics[len(r.Topics)-1]
 		t.Partitions = append(t.Partitions, p)
@@ -41,7 +51,10 @@ func kmsgFetchResponse(head *fetchHead, items []fetchItem, records [][]byte) *km
 	if head.version >= 16 {
 		for _, b := range head.brokers {
 			broker := kmsg.NewFetchResponseBroker()
-			broker.NodeID, broker.Host, broker.Port, broker.Rack = b.id, b.host, b.port, b.rack
+			broker.NodeID = b.id
+			broker.Host = b.host
+			broker.Port = b.port
+			broker.Rack = b.rack
 			r.Brokers = append(r.Brokers, broker)
 		}
 	}
@@ -78,7 +91,8 @@ func TestFetchResponseEncodesLikeKmsg(t *testing.T) {
 		var records [][]byte
 		for range random.IntN(6) {
 			item := fetchItem{fetchKey: fetchKey{partition: random.Int32N(100)}, leaderID: random.Int32N(3)}
-			if topic := random.IntN(3); head.version >= 13 {
+			topic := random.IntN(3)
+			if head.version >= 13 {
 				item.id[0] = byte(topic)
 			} else {
 				item.name = []string{"", "orders", string(bytes.Repeat([]byte("x"), 200))}[topic]
@@ -89,7 +103,8 @@ func TestFetchResponseEncodesLikeKmsg(t *testing.T) {
 			switch {
 			case item.result.Err != nil:
 			case random.IntN(4) == 0:
-				item.result.DivergingEpoch, item.result.DivergingEnd = random.Int32N(5), random.Int64N(100)
+				item.result.DivergingEpoch = random.Int32N(5)
+				item.result.DivergingEnd = random.Int64N(100)
 			case random.IntN(2) == 0:
 				data = bytes.Repeat([]byte{byte(round)}, 1+random.IntN(300))
 				item.result.Slice = storage.Slice{Size: len(data)}

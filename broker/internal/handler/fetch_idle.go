@@ -40,11 +40,13 @@ func (c *cachedPartition) Changed() {
 	s := c.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c.watched = nil; !c.idle {
+	c.watched = nil
+	if !c.idle {
 		return
 	}
 	s.activate(c)
-	if s.missed = true; s.wake != nil {
+	s.missed = true
+	if s.wake != nil {
 		s.wake()
 	}
 }
@@ -62,9 +64,11 @@ func (s *fetchSession) items(dst []fetchItem, view fetchView, now time.Time) []f
 		for s.idle.next != &s.idle {
 			s.activate(s.idle.next)
 		}
-		s.view, s.viewed = view, now
+		s.view = view
+		s.viewed = now
 	}
-	s.missed, s.wake = false, nil
+	s.missed = false
+	s.wake = nil
 	for c := s.root.next; c != &s.root; c = c.next {
 		dst = append(dst, c.fetchItem)
 		dst[len(dst)-1].cached = c
@@ -111,13 +115,14 @@ func (s *fetchSession) rest(item *fetchItem) (unwatched bool) {
 		end = r.LastStableOffset
 	}
 	p, ok := item.partition.(partition.Watched)
-	if !ok || s.view.all || r.Err != nil || r.DivergingEpoch >= 0 || item.offset < end || c.next == nil || c.watched != nil && c.watched != p {
+	if !ok || s.view.all || r.Err != nil || r.DivergingEpoch >= 0 || item.offset < end || c.next == nil || (c.watched != nil && c.watched != p) {
 		return false
 	}
 	unlink(c)
 	link(&s.idle, c)
 	unwatched = c.watched == nil
-	c.idle, c.watched = true, p
+	c.idle = true
+	c.watched = p
 	return unwatched
 }
 
@@ -142,7 +147,8 @@ func (s *fetchSession) unwatchRemoved(ended bool) {
 	s.mu.Lock()
 	if ended {
 		// A fetch that is under way must fail. Its client would conclude that the idle partitions have not changed.
-		if s.epoch = finalEpoch; s.wake != nil {
+		s.epoch = finalEpoch
+		if s.wake != nil {
 			s.wake()
 		}
 		for key := range s.partitions {

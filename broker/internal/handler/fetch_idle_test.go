@@ -57,7 +57,8 @@ func newSessionReader(t *testing.T, partitions int32) *sessionReader {
 	t.Cleanup(b.stop)
 	b.create("orders", partitions)
 	s := &sessionReader{Partitions: b.manager, b: b, now: time.Now(), watched: map[partition.Watcher]bool{}}
-	b.handler.Partitions, b.handler.Now = s, func() time.Time { return s.now }
+	b.handler.Partitions = s
+	b.handler.Now = func() time.Time { return s.now }
 	var all []wanted
 	for p := range partitions {
 		all = append(all, wanted{"orders", p, 0})
@@ -68,7 +69,8 @@ func newSessionReader(t *testing.T, partitions int32) *sessionReader {
 }
 
 func (s *sessionReader) send(r *kmsg.FetchRequest) *pendingCall {
-	r.SessionID, r.SessionEpoch = s.id, s.epoch
+	r.SessionID = s.id
+	r.SessionEpoch = s.epoch
 	s.epoch++
 	return s.b.send(r, 16)
 }
@@ -101,14 +103,16 @@ func TestIdlePartitionsOfASessionAreNotRead(t *testing.T) {
 
 		r = fetchRequest(wanted{"orders", 3, 1})
 		r.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{TopicID: idOf("orders"), Partitions: []int32{0}}}
-		if s.send(r).result(); len(s.watched) != int(partitions)-1 {
+		s.send(r).result()
+		if len(s.watched) != int(partitions)-1 {
 			t.Errorf("%d of %d partitions are watched after one was forgotten", len(s.watched), partitions)
 		}
 		r = fetchRequest()
 		r.MaxWaitMillis = 600_000
 		waiting = s.send(r)
 		s.epoch = finalEpoch
-		if s.send(fetchRequest()).result(); len(s.watched) != 0 {
+		s.send(fetchRequest()).result()
+		if len(s.watched) != 0 {
 			t.Errorf("%d partitions are watched after the end of the session", len(s.watched))
 		}
 		if code := waiting.result().(*kmsg.FetchResponse).ErrorCode; code != kerr.InvalidFetchSessionEpoch.Code {
@@ -131,7 +135,8 @@ func TestIdlePartitionsReportWhatNoWriteChanges(t *testing.T) {
 	}
 	s.reads = 0
 	s.b.create("other", 1) // as well as this, the ACLs could have changed
-	if s.send(fetchRequest()).result(); s.reads != 2 {
+	s.send(fetchRequest()).result()
+	if s.reads != 2 {
 		t.Errorf("%d reads after a change of the metadata", s.reads)
 	}
 	wait := fetchRequest()
@@ -145,7 +150,8 @@ func TestIdlePartitionsReportWhatNoWriteChanges(t *testing.T) {
 func TestSessionAgreesWithFullFetches(t *testing.T) {
 	const partitions = 5
 	for seed := range uint64(20) {
-		s, random := newSessionReader(t, partitions), rand.New(rand.NewPCG(seed, 1))
+		s := newSessionReader(t, partitions)
+		random := rand.New(rand.NewPCG(seed, 1))
 		var offsets, ends, told [partitions]int64
 		for step := range 100 {
 			var moved []wanted
@@ -160,7 +166,8 @@ func TestSessionAgreesWithFullFetches(t *testing.T) {
 				}
 			}
 			r := fetchRequest(moved...)
-			r.IsolationLevel, r.MinBytes = int8(step/40%2), 1+random.Int32N(10)/9
+			r.IsolationLevel = int8(step / 40 % 2)
+			r.MinBytes = 1 + random.Int32N(10)/9
 			got := news(s.send(r))
 			for p := range int32(partitions) {
 				if answer, ok := got[p]; ok {

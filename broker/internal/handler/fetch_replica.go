@@ -112,7 +112,8 @@ func (i *followerItem) mark(urgent bool) {
 	i.markLocked()
 	var parked *followerFetch
 	if urgent {
-		parked, s.parked = s.parked, nil
+		parked = s.parked
+		s.parked = nil
 	}
 	s.mu.Unlock()
 	if parked != nil {
@@ -147,7 +148,7 @@ func (f *followerSessions) fetch(ctx context.Context, request *wire.Request, res
 		before.finish()
 	}
 	s.serving.Lock()
-	if body.SessionEpoch != initialEpoch && body.SessionEpoch != s.epoch || s.closed {
+	if (body.SessionEpoch != initialEpoch && body.SessionEpoch != s.epoch) || s.closed {
 		s.serving.Unlock()
 		fetch.answer(nil, &fetchHead{version: body.Version, err: kerr.InvalidFetchSessionEpoch})
 		return
@@ -251,7 +252,9 @@ func (i *followerItem) unregister() {
 		i.partition.Unwait(i.tail)
 		i.partition.Unwait(i.high)
 	}
-	i.partition, i.tail, i.high = nil, 0, 0
+	i.partition = nil
+	i.tail = 0
+	i.high = 0
 }
 
 // serve responds with what there is, or parks the fetch until there is something. The caller holds
@@ -301,7 +304,8 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 			continue
 		}
 		if size := int32(item.fetch.result.Slice.Size); size > 0 {
-			left, first = left-min(size, left), false
+			left -= min(size, left)
+			first = false
 		}
 		if !item.awaiting && !s.h.Config.RackAware {
 			quiet = append(quiet, item)
@@ -329,7 +333,8 @@ func (s *followerSession) readNextLocked(items []*followerItem) {
 // has records that don't fit or are throttled.
 func (i *followerItem) look(left int32, first bool) (tell, withheld bool) {
 	s, q := i.session, &i.fetch
-	q.result, q.records = partition.ReadResult{DivergingEpoch: -1}, nil
+	q.result = partition.ReadResult{DivergingEpoch: -1}
+	q.records = nil
 	replica, err := s.h.Partitions.Partition(metadata.UUID(q.id), q.fetchKey.partition)
 	if err != nil {
 		q.result.Err = err
@@ -340,7 +345,8 @@ func (i *followerItem) look(left int32, first bool) (tell, withheld bool) {
 		CurrentLeaderEpoch: q.currentLeaderEpoch, LastFetchedEpoch: q.lastFetchedEpoch}, s.follower, s.brokerEpoch)
 	r := &q.result
 	if r.Err != nil || r.DivergingEpoch >= 0 || r.Slice.Size > 0 {
-		i.awaiting, i.told = true, r.HighWatermark
+		i.awaiting = true
+		i.told = r.HighWatermark
 		return true, false
 	}
 	if r.End > q.offset {

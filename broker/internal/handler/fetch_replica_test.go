@@ -22,8 +22,11 @@ func TestOvertakenFollowerFetchTakesNoRecords(t *testing.T) {
 	var session, epoch int32
 	fetch := func(wait int32, partitions ...wanted) *pendingCall {
 		r := fetchRequest(partitions...)
-		r.ReplicaState.ID, r.ReplicaState.Epoch = 2, 1
-		r.SessionID, r.SessionEpoch, r.MaxWaitMillis = session, epoch, wait
+		r.ReplicaState.ID = 2
+		r.ReplicaState.Epoch = 1
+		r.SessionID = session
+		r.SessionEpoch = epoch
+		r.MaxWaitMillis = wait
 		epoch++
 		return b.send(r, 17)
 	}
@@ -56,7 +59,8 @@ type scheduled struct {
 }
 
 func (s *scheduled) Schedule(at time.Time, f func()) func() {
-	s.at, s.expire = at, f
+	s.at = at
+	s.expire = f
 	return func() {}
 }
 
@@ -64,13 +68,17 @@ func TestHighWatermarkAloneDoesNotEndAFollowerFetchAtOnce(t *testing.T) {
 	b := startBroker(t, vfs.NewMem(), nil)
 	defer b.stop()
 	deadlines := &scheduled{Partitions: b.manager}
-	b.handler.InterNode, b.handler.Partitions = b.conn.Listener, deadlines
+	b.handler.InterNode = b.conn.Listener
+	b.handler.Partitions = deadlines
 	b.create("orders", 1)
 	var session, epoch int32
 	fetch := func(offset int64) *pendingCall {
 		r := fetchRequest(wanted{"orders", 0, offset})
-		r.ReplicaState.ID, r.ReplicaState.Epoch = 2, 1
-		r.SessionID, r.SessionEpoch, r.MaxWaitMillis = session, epoch, 600_000
+		r.ReplicaState.ID = 2
+		r.ReplicaState.Epoch = 1
+		r.SessionID = session
+		r.SessionEpoch = epoch
+		r.MaxWaitMillis = 600_000
 		epoch++
 		return b.send(r, 17)
 	}
@@ -84,14 +92,17 @@ func TestHighWatermarkAloneDoesNotEndAFollowerFetchAtOnce(t *testing.T) {
 	if !waiting.pending() || time.Until(deadlines.at) > highWatermarkDelay {
 		t.Fatalf("the fetch waits: %v, until %v", waiting.pending(), deadlines.at)
 	}
-	if deadlines.expire(); answer(waiting).HighWatermark != 1 {
+	deadlines.expire()
+	if answer(waiting).HighWatermark != 1 {
 		t.Errorf("after the delay: %+v", answer(waiting))
 	}
 	waiting = fetch(1)
-	if b.produce("orders", 1, 0, produced("second")); len(answer(waiting).RecordBatches) == 0 {
+	b.produce("orders", 1, 0, produced("second"))
+	if len(answer(waiting).RecordBatches) == 0 {
 		t.Error("the waiting fetch has not got the next record")
 	}
-	if b.handler.Config.RackAware = true; fetch(2).pending() {
+	b.handler.Config.RackAware = true
+	if fetch(2).pending() {
 		t.Error("consumers that read from the follower have to wait")
 	}
 }
@@ -109,8 +120,10 @@ func TestLargeBatchIsNotStarvedByBusyPartitions(t *testing.T) {
 	first.Topics[1].Partitions[0].PartitionMaxBytes = 1
 	var session int32
 	for epoch, r := range []*kmsg.FetchRequest{first, fetchRequest(wanted{"orders", 0, 0})} {
-		r.ReplicaState.ID, r.ReplicaState.Epoch = 2, 1
-		r.SessionID, r.SessionEpoch = session, int32(epoch)
+		r.ReplicaState.ID = 2
+		r.ReplicaState.Epoch = 1
+		r.SessionID = session
+		r.SessionEpoch = int32(epoch)
 		response := b.fetch(r, 17)
 		session = response.SessionID
 		for _, topic := range response.Topics {

@@ -79,7 +79,8 @@ func (c *cachedPartition) answer(r *partition.ReadResult) bool {
 		return true
 	}
 	news := r.Slice.Size > 0 || r.Preferred != 0 || c.highWatermark != r.HighWatermark || c.logStart != r.LogStart
-	c.highWatermark, c.logStart = r.HighWatermark, r.LogStart
+	c.highWatermark = r.HighWatermark
+	c.logStart = r.LogStart
 	return news
 }
 
@@ -121,22 +122,26 @@ func (s *fetchSession) add(item *fetchItem) *cachedPartition {
 
 // link appends c to a ring.
 func link(root, c *cachedPartition) {
-	c.prev, c.next = root.prev, root
-	c.prev.next, root.prev = c, c
+	c.prev = root.prev
+	c.next = root
+	c.prev.next = c
+	root.prev = c
 }
 
 func unlink(c *cachedPartition) {
 	prev, next := c.prev, c.next
 	prev.next = next
 	next.prev = prev
-	c.prev, c.next = nil, nil
+	c.prev = nil
+	c.next = nil
 }
 
 func (s *fetchSession) remove(key fetchKey) {
 	if c := s.partitions[key]; c != nil {
 		delete(s.partitions, key)
 		unlink(c)
-		if c.idle = false; c.watched != nil {
+		c.idle = false
+		if c.watched != nil {
 			s.removed = append(s.removed, watch{c.watched, c})
 		}
 	}
@@ -222,7 +227,8 @@ func (s *fetchSession) update(r *kmsg.FetchRequest) {
 		for _, p := range t.Partitions {
 			key := fetchKey{name: t.Topic, partition: p}
 			if s.byID {
-				key.name, key.id = "", t.TopicID
+				key.name = ""
+				key.id = t.TopicID
 			}
 			s.remove(key)
 		}
@@ -240,7 +246,8 @@ func appendFetchItems(items []fetchItem, r *kmsg.FetchRequest) []fetchItem {
 				currentLeaderEpoch: p.CurrentLeaderEpoch, lastFetchedEpoch: p.LastFetchedEpoch,
 			}
 			if r.Version >= 13 {
-				item.name, item.id = "", t.TopicID
+				item.name = ""
+				item.id = t.TopicID
 			}
 			items = append(items, item)
 		}
@@ -324,13 +331,15 @@ func (s *fetchSessions) remove(session *fetchSession) {
 func (s *fetchSessions) create(items []fetchItem, owner string, byID bool, now time.Time) int32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(items) == 0 || s.partitions+len(items) > s.partitionLimit || len(s.sessions) >= s.limit && !s.evict(len(items), now) {
+	if len(items) == 0 || s.partitions+len(items) > s.partitionLimit || (len(s.sessions) >= s.limit && !s.evict(len(items), now)) {
 		return 0
 	}
 	session := &fetchSession{id: s.newID(now), owner: owner, byID: byID, created: now, lastUsed: now, epoch: nextFetchEpoch(initialEpoch),
 		partitions: make(map[fetchKey]*cachedPartition, len(items))}
-	session.root.prev, session.root.next = &session.root, &session.root
-	session.idle.prev, session.idle.next = &session.idle, &session.idle
+	session.root.prev = &session.root
+	session.root.next = &session.root
+	session.idle.prev = &session.idle
+	session.idle.next = &session.idle
 	for i := range items {
 		session.add(&items[i]).answer(&items[i].result)
 	}
@@ -361,11 +370,11 @@ func (s *fetchSessions) newID(now time.Time) int32 {
 func (s *fetchSessions) evict(size int, now time.Time) bool {
 	var idle, small *fetchSession
 	for _, e := range s.sessions {
-		if idle == nil || e.lastUsed.Before(idle.lastUsed) || e.lastUsed.Equal(idle.lastUsed) && e.id < idle.id {
+		if idle == nil || e.lastUsed.Before(idle.lastUsed) || (e.lastUsed.Equal(idle.lastUsed) && e.id < idle.id) {
 			idle = e
 		}
 		if now.Sub(e.created) > minFetchSessionLife && int(e.size.Load()) < size &&
-			(small == nil || int(e.size.Load()) < int(small.size.Load()) || int(e.size.Load()) == int(small.size.Load()) && e.id < small.id) {
+			(small == nil || int(e.size.Load()) < int(small.size.Load()) || (int(e.size.Load()) == int(small.size.Load()) && e.id < small.id)) {
 			small = e
 		}
 	}

@@ -18,7 +18,9 @@ var sessionTime = time.Unix(1_700_000_000, 0)
 // asked returns a Fetch request for partitions of the topic "t", given as "partition@offset".
 func asked(id, epoch int32, partitions ...string) *kmsg.FetchRequest {
 	r := kmsg.NewPtrFetchRequest()
-	r.Version, r.SessionID, r.SessionEpoch = 12, id, epoch
+	r.Version = 12
+	r.SessionID = id
+	r.SessionEpoch = epoch
 	topic := kmsg.NewFetchRequestTopic()
 	topic.Topic = "t"
 	for _, s := range partitions {
@@ -144,7 +146,8 @@ func TestFetchSessionErrors(t *testing.T) {
 	first, items := s.mustOpen(t, asked(id, 1), "0@0 1@0")
 	s.mustOpen(t, asked(id, 2), "0@0 1@0")
 	found(items)
-	if s.close(&first, items, false, sessionTime); first.err != kerr.InvalidFetchSessionEpoch {
+	s.close(&first, items, false, sessionTime)
+	if first.err != kerr.InvalidFetchSessionEpoch {
 		t.Errorf("overtaken fetch: %v", first.err)
 	}
 	// The number of partitions in all sessions is bounded.
@@ -176,7 +179,8 @@ func TestFetchSessionEviction(t *testing.T) {
 	}
 	// Both sessions are old and in use. The smaller one is replaced by a larger one.
 	later := sessionTime.Add(3 * time.Minute)
-	s.sessions[a].lastUsed, s.sessions[b].lastUsed = later, later
+	s.sessions[a].lastUsed = later
+	s.sessions[b].lastUsed = later
 	if c := at(later, "0@0"); c != 0 {
 		t.Error("replaced a session of the same size")
 	}

@@ -30,7 +30,7 @@ func TestFetchVersions(t *testing.T) {
 		if p.ErrorCode != 0 || valuesOf(t, p.RecordBatches) != "a b c" {
 			t.Errorf("version %d: error %d, %q", version, p.ErrorCode, valuesOf(t, p.RecordBatches))
 		}
-		if p.HighWatermark != 3 || p.LastStableOffset != 3 || version >= 5 && p.LogStartOffset != 0 || r.SessionID != 0 {
+		if p.HighWatermark != 3 || p.LastStableOffset != 3 || (version >= 5 && p.LogStartOffset != 0) || r.SessionID != 0 {
 			t.Errorf("version %d: high watermark %d, stable %d, start %d, session %d", version, p.HighWatermark, p.LastStableOffset, p.LogStartOffset, r.SessionID)
 		}
 	}
@@ -93,7 +93,8 @@ func TestFetchErrors(t *testing.T) {
 	// Clients cannot fetch as a follower.
 	for _, version := range []int16{12, 16} {
 		request := with(nil, wanted{"orders", 0, 0})
-		request.ReplicaID, request.ReplicaState.ID = 2, 2
+		request.ReplicaID = 2
+		request.ReplicaState.ID = 2
 		if p := &b.fetch(request, version).Topics[0].Partitions[0]; p.ErrorCode != kerr.ClusterAuthorizationFailed.Code || len(p.RecordBatches) > 0 {
 			t.Errorf("pretended replica in version %d: %d", version, p.ErrorCode)
 		}
@@ -149,7 +150,8 @@ func TestLongPoll(t *testing.T) {
 		b.create("other", 1)
 		poll := func(minBytes int32, want ...wanted) *pendingCall {
 			r := fetchRequest(want...)
-			r.MaxWaitMillis, r.MinBytes = 5000, minBytes
+			r.MaxWaitMillis = 5000
+			r.MinBytes = minBytes
 			return b.send(r, 16)
 		}
 		check := func(what string, c *pendingCall, pending bool, values string) {
@@ -261,7 +263,8 @@ func TestFetchWithSession(t *testing.T) {
 	b.create("orders", 3)
 	fetch := func(id, epoch int32, want ...wanted) *kmsg.FetchResponse {
 		r := fetchRequest(want...)
-		r.SessionID, r.SessionEpoch = id, epoch
+		r.SessionID = id
+		r.SessionEpoch = epoch
 		return b.fetch(r, 16)
 	}
 	shown := func(r *kmsg.FetchResponse) string {
@@ -325,9 +328,10 @@ func TestOtherOffsetAPIs(t *testing.T) {
 				continue
 			}
 			if timestamp == -3 { // three records of about the same time
-				want.offset, want.epoch = got.Offset, got.LeaderEpoch
+				want.offset = got.Offset
+				want.epoch = got.LeaderEpoch
 			}
-			if got.ErrorCode != 0 || got.Offset != want.offset || version >= 4 && got.LeaderEpoch != want.epoch {
+			if got.ErrorCode != 0 || got.Offset != want.offset || (version >= 4 && got.LeaderEpoch != want.epoch) {
 				t.Errorf("version %d, timestamp %d: error %d, offset %d, epoch %d, want %+v", version, timestamp, got.ErrorCode, got.Offset, got.LeaderEpoch, want)
 			}
 		}

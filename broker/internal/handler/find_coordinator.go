@@ -26,7 +26,11 @@ func findCoordinator(h *Handler, _ context.Context, request *wire.Request, respo
 		if body.Version < 4 {
 			one := out.Coordinators[0]
 			out.Coordinators = nil
-			out.ErrorCode, out.ErrorMessage, out.NodeID, out.Host, out.Port = one.ErrorCode, one.ErrorMessage, one.NodeID, one.Host, one.Port
+			out.ErrorCode = one.ErrorCode
+			out.ErrorMessage = one.ErrorMessage
+			out.NodeID = one.NodeID
+			out.Host = one.Host
+			out.Port = one.Port
 		}
 		respond(wire.Response{Body: out})
 	}
@@ -65,9 +69,12 @@ func (h *Handler) createInternalTopic(cause *wire.Request, name string, done fun
 // coordinator returns the coordinator for a key.
 func (h *Handler) coordinator(kind int8, key, listener string) kmsg.FindCoordinatorResponseCoordinator {
 	out := kmsg.NewFindCoordinatorResponseCoordinator()
-	out.Key, out.NodeID, out.Port = key, -1, -1
+	out.Key = key
+	out.NodeID = -1
+	out.Port = -1
 	fail := func(err *kerr.Error, why string) kmsg.FindCoordinatorResponseCoordinator {
-		out.ErrorCode, out.ErrorMessage = err.Code, &why
+		out.ErrorCode = err.Code
+		out.ErrorMessage = &why
 		return out
 	}
 	name, ok := coordinatorTopics[kind]
@@ -87,7 +94,9 @@ func (h *Handler) coordinator(kind int8, key, listener string) kmsg.FindCoordina
 	p := &topic.Partitions[h.Groups.PartitionFor(key, int32(len(topic.Partitions)))]
 	if b, ok := image.Broker(p.Leader); ok && !b.Fenced {
 		if e, ok := endpointOf(b, listener); ok {
-			out.NodeID, out.Host, out.Port = e.id, e.host, e.port
+			out.NodeID = e.id
+			out.Host = e.host
+			out.Port = e.port
 			return out
 		}
 	}

@@ -47,7 +47,8 @@ func (g *fakeGroups) OffsetCommit(r *kmsg.OffsetCommitRequest, respond func([]in
 func find(c *cluster, version int16, kind int8, keys ...string) *kmsg.FindCoordinatorResponse {
 	r := kmsg.NewPtrFindCoordinatorRequest()
 	r.SetVersion(version)
-	r.CoordinatorType, r.CoordinatorKeys = kind, keys
+	r.CoordinatorType = kind
+	r.CoordinatorKeys = keys
 	if version < 4 {
 		r.CoordinatorKey = keys[0]
 	}
@@ -203,7 +204,10 @@ func (v *fakeVerifier) Enlist(r *kmsg.AddPartitionsToTxnRequestTransaction, done
 // only the existing ones.
 func TestTxnOffsetCommitAsksTheCoordinator(t *testing.T) {
 	verifier := &fakeVerifier{}
-	c := newCluster(t, func(d *Dependencies) { d.Groups, d.Transactions = &fakeGroups{}, verifier })
+	c := newCluster(t, func(d *Dependencies) {
+		d.Groups = &fakeGroups{}
+		d.Transactions = verifier
+	})
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.SetVersion(7)
 	create.Topics = append(create.Topics, newTopic("a", 2, 1))
@@ -211,7 +215,10 @@ func TestTxnOffsetCommitAsksTheCoordinator(t *testing.T) {
 	ask := func(version int16, topics ...string) (got []int16) {
 		r := kmsg.NewPtrTxnOffsetCommitRequest()
 		r.SetVersion(version)
-		r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Group = "t", 5, 6, "g"
+		r.TransactionalID = "t"
+		r.ProducerID = 5
+		r.ProducerEpoch = 6
+		r.Group = "g"
 		for _, name := range topics {
 			one := kmsg.NewTxnOffsetCommitRequestTopic()
 			one.Topic = name

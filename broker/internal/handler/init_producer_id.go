@@ -17,7 +17,9 @@ func initProducerID(h *Handler, _ context.Context, request *wire.Request, respon
 	body := request.Body.(*kmsg.InitProducerIDRequest)
 	response := body.ResponseKind().(*kmsg.InitProducerIDResponse)
 	answer := func(id int64, epoch int16, err *kerr.Error) {
-		response.ErrorCode, response.ProducerID, response.ProducerEpoch = errorCode(err), id, epoch
+		response.ErrorCode = errorCode(err)
+		response.ProducerID = id
+		response.ProducerEpoch = epoch
 		respond(wire.Response{Body: response})
 	}
 	switch {
@@ -88,7 +90,8 @@ func (p *ProducerIDs) take() int64 {
 // ask gets a block for the calls that wait, and another one if the block is too small.
 func (p *ProducerIDs) ask() {
 	request := kmsg.NewPtrAllocateProducerIDsRequest()
-	request.BrokerID, request.BrokerEpoch = p.NodeID, p.Epoch()
+	request.BrokerID = p.NodeID
+	request.BrokerEpoch = p.Epoch()
 	p.Controller.Decide(request, func(response kmsg.Response) {
 		block := response.(*kmsg.AllocateProducerIDsResponse)
 		var err *kerr.Error
@@ -99,7 +102,8 @@ func (p *ProducerIDs) ask() {
 		served := p.waiting
 		ids := make([]int64, 0, len(served))
 		if err == nil {
-			p.first, p.left = block.ProducerIDStart, block.ProducerIDLen
+			p.first = block.ProducerIDStart
+			p.left = block.ProducerIDLen
 			served = served[:min(len(served), int(p.left))]
 			for range served {
 				ids = append(ids, p.take())

@@ -127,7 +127,7 @@ func show(w io.Writer, indent string, v reflect.Value) {
 	for i := range v.NumField() {
 		name, f := v.Type().Field(i).Name, v.Field(i)
 		switch {
-		case slices.Contains(skipped, name) || name == "Configs" && v.Type() == reflect.TypeFor[kmsg.CreateTopicsResponseTopic]():
+		case slices.Contains(skipped, name) || (name == "Configs" && v.Type() == reflect.TypeFor[kmsg.CreateTopicsResponseTopic]()):
 		case slices.Contains(masked, name):
 			set := !f.IsZero()
 			if f.Kind() == reflect.Pointer && set {
@@ -142,7 +142,7 @@ func show(w io.Writer, indent string, v reflect.Value) {
 
 func showValue(w io.Writer, indent, name string, f reflect.Value) {
 	switch {
-	case (f.Kind() == reflect.Pointer || f.Kind() == reflect.Slice && f.Type().Elem().Kind() != reflect.Struct) && f.IsNil():
+	case (f.Kind() == reflect.Pointer || (f.Kind() == reflect.Slice && f.Type().Elem().Kind() != reflect.Struct)) && f.IsNil():
 		// Kafka's clients fail on null lists that Kafka never sends.
 		fmt.Fprintf(w, "%s%s: null\n", indent, name)
 	case f.Kind() == reflect.Pointer:

@@ -116,7 +116,8 @@ func removeRepetitions(request kmsg.Request) {
 			r.Topics[i].Partitions = asked.others(t.Topic, t.Partitions)
 		}
 	case *kmsg.OffsetFetchRequest:
-		asked, groups := seenPartitions{}, seen[string]{}
+		asked := seenPartitions{}
+		groups := seen[string]{}
 		for i, t := range r.Topics {
 			r.Topics[i].Partitions = asked.others(t.Topic, t.Partitions)
 		}

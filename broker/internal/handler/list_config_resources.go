@@ -41,7 +41,8 @@ func listConfigResources(h *Handler, _ context.Context, request *wire.Request, r
 	}
 	add := func(kind int8, name string) {
 		r := kmsg.NewListConfigResourcesResponseConfigResource()
-		r.Name, r.Type = name, kind
+		r.Name = name
+		r.Type = kind
 		response.ConfigResources = append(response.ConfigResources, r)
 	}
 	image := h.Image()

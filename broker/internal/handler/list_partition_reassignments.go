@@ -26,8 +26,10 @@ func listPartitionReassignments(h *Handler, _ context.Context, request *wire.Req
 				continue
 			}
 			partition := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
-			partition.Partition, partition.Replicas = p.ID, p.Replicas
-			partition.AddingReplicas, partition.RemovingReplicas = p.Adding, p.Removing
+			partition.Partition = p.ID
+			partition.Replicas = p.Replicas
+			partition.AddingReplicas = p.Adding
+			partition.RemovingReplicas = p.Removing
 			if p.MoveRate > 0 {
 				balance.SetThrottle(&partition.UnknownTags, p.MoveRate)
 			}

@@ -63,7 +63,8 @@ func incrementalAlterConfigs(h *Handler, ctx context.Context, request *wire.Requ
 		}
 		result := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: r.ResourceType, ResourceName: r.ResourceName}
 		if err := h.alterLogger(request, &r, body.ValidateOnly); err != nil {
-			result.ErrorCode, result.ErrorMessage = err.Code, &err.Description
+			result.ErrorCode = err.Code
+			result.ErrorMessage = &err.Description
 		}
 		results = append(results, result)
 		return true

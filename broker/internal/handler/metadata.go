@@ -23,8 +23,9 @@ import (
 
 func topicMetadata(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.MetadataRequest)
-	image, who := h.Image(), h.authorizer.Caller(request)
-	if body.Topics == nil || body.Version == 0 && len(body.Topics) == 0 {
+	image := h.Image()
+	who := h.authorizer.Caller(request)
+	if body.Topics == nil || (body.Version == 0 && len(body.Topics) == 0) {
 		respond(wire.Response{Chunks: []wire.Chunk{{Bytes: h.allTopics(image, who, body)}}})
 		return
 	}
@@ -100,7 +101,8 @@ func metadataByID(image *metadata.Image, who authorize.Caller, body *kmsg.Metada
 		seen[id] = true
 		if _, _, err := resolveTopicFor(who, authorize.Describe, image, true, "", id); err != nil {
 			refused := kmsg.NewMetadataResponseTopic()
-			refused.TopicID, refused.ErrorCode = id, err.Code
+			refused.TopicID = id
+			refused.ErrorCode = err.Code
 			topics = append(topics, refused)
 		} else if t, ok := image.TopicByID(id); ok {
 			topics = append(topics, describeTopic(image, who, t, body))
@@ -131,7 +133,8 @@ func (h *Handler) metadataByName(image *metadata.Image, who authorize.Caller, bo
 		}
 		if err == kerr.TopicAuthorizationFailed {
 			denied := kmsg.NewMetadataResponseTopic()
-			denied.Topic, denied.ErrorCode = &name, err.Code
+			denied.Topic = &name
+			denied.ErrorCode = err.Code
 			topics = append(topics, denied)
 			continue
 		}
@@ -144,11 +147,13 @@ func (h *Handler) metadataByName(image *metadata.Image, who authorize.Caller, bo
 			continue
 		}
 		t := kmsg.NewMetadataResponseTopic()
-		t.Topic, t.IsInternal = &name, metadata.IsInternal(name)
+		t.Topic = &name
+		t.IsInternal = metadata.IsInternal(name)
 		if body.IncludeTopicAuthorizedOperations {
 			t.AuthorizedOperations = who.Operations(authorize.OnTopic, name)
 		}
-		if t.ErrorCode = missingTopicCode(name); t.ErrorCode == kerr.UnknownTopicOrPartition.Code {
+		t.ErrorCode = missingTopicCode(name)
+		if t.ErrorCode == kerr.UnknownTopicOrPartition.Code {
 			missing = append(missing, name)
 		}
 		topics = append(topics, t)
@@ -170,7 +175,9 @@ func missingTopicCode(name string) int16 {
 func describeTopic(image *metadata.Image, who authorize.Caller, topic *metadata.Topic, body *kmsg.MetadataRequest) kmsg.MetadataResponseTopic {
 	listener := who.Request().Conn.Listener
 	t := kmsg.NewMetadataResponseTopic()
-	t.Topic, t.TopicID, t.IsInternal = &topic.Name, topic.ID, metadata.IsInternal(topic.Name)
+	t.Topic = &topic.Name
+	t.TopicID = topic.ID
+	t.IsInternal = metadata.IsInternal(topic.Name)
 	if body.IncludeTopicAuthorizedOperations {
 		t.AuthorizedOperations = who.Operations(authorize.OnTopic, topic.Name)
 	}
@@ -178,10 +185,15 @@ func describeTopic(image *metadata.Image, who authorize.Caller, topic *metadata.
 	for i := range topic.Partitions {
 		from, p := &topic.Partitions[i], &t.Partitions[i]
 		p.Default()
-		p.Partition, p.Leader, p.LeaderEpoch = from.ID, from.Leader, from.LeaderEpoch
-		p.Replicas, p.ISR, p.OfflineReplicas = from.Replicas, from.ISR, offlineReplicas(image, listener, from)
+		p.Partition = from.ID
+		p.Leader = from.Leader
+		p.LeaderEpoch = from.LeaderEpoch
+		p.Replicas = from.Replicas
+		p.ISR = from.ISR
+		p.OfflineReplicas = offlineReplicas(image, listener, from)
 		if code := leaderCode(image, listener, from.Leader, body.Version >= 6); code != 0 {
-			p.ErrorCode, p.Leader = code, -1
+			p.ErrorCode = code
+			p.Leader = -1
 		}
 	}
 	return t

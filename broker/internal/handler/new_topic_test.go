@@ -27,9 +27,11 @@ func TestCommitForATopicThatIsNew(t *testing.T) {
 	var c *cluster
 	groups := &fakeGroups{}
 	c = newCluster(t, func(d *Dependencies) {
-		d.Groups, d.Transactions = groups, &addedPartitions{}
+		d.Groups = groups
+		d.Transactions = &addedPartitions{}
 		d.AwaitImage = func(want func(*metadata.Image) bool, _ time.Duration, call func(*metadata.Image)) {
-			wanted, parked = want, func() { call(c.image) }
+			wanted = want
+			parked = func() { call(c.image) }
 		}
 	})
 	alone := kmsg.NewPtrOffsetCommitRequest()
@@ -50,11 +52,13 @@ func TestCommitForATopicThatIsNew(t *testing.T) {
 	commitByID.Topics = []kmsg.OffsetCommitRequestTopic{{Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: 1}}}}
 	inTransaction := kmsg.NewPtrTxnOffsetCommitRequest()
 	inTransaction.SetVersion(5)
-	inTransaction.TransactionalID, inTransaction.Group = "t", "g"
+	inTransaction.TransactionalID = "t"
+	inTransaction.Group = "g"
 	inTransaction.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "new", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 1}}}}
 	add := kmsg.NewPtrAddPartitionsToTxnRequest()
 	add.SetVersion(3)
-	add.TransactionalID, add.ProducerID = "t", 5
+	add.TransactionalID = "t"
+	add.ProducerID = 5
 	add.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "new", Partitions: []int32{1}}}
 
 	answers := map[string]wire.Response{}
@@ -114,7 +118,8 @@ func TestOffsetsOfATopicThatIsNew(t *testing.T) {
 	c = newCluster(t, func(d *Dependencies) {
 		d.Partitions = ledElsewhere{d.Partitions}
 		d.AwaitImage = func(want func(*metadata.Image) bool, _ time.Duration, call func(*metadata.Image)) {
-			if parked = func() { call(c.image) }; want(c.image) {
+			parked = func() { call(c.image) }
+			if want(c.image) {
 				parked()
 			}
 		}

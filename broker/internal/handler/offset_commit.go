@@ -65,7 +65,8 @@ func (h *Handler) commitOffsets(c *offsetCommitOp, commit func(known []kmsg.Offs
 			for j, p := range t.Partitions {
 				switch {
 				case ok && p.Partition >= 0 && int(p.Partition) < len(topic.Partitions):
-					kept.Partitions, codes = append(kept.Partitions, p), append(codes, c.code(i, j))
+					kept.Partitions = append(kept.Partitions, p)
+					codes = append(codes, c.code(i, j))
 				case !ok && c.byID:
 					*c.code(i, j) = refusal.Code
 				}

@@ -71,7 +71,9 @@ func withIDs(group *kmsg.OffsetFetchResponseGroup, asked *kmsg.OffsetFetchReques
 		unknown.TopicID = t.TopicID
 		for _, p := range t.Partitions {
 			partition := kmsg.NewOffsetFetchResponseGroupTopicPartition()
-			partition.Partition, partition.Offset, partition.ErrorCode = p, -1, kerr.UnknownTopicID.Code
+			partition.Partition = p
+			partition.Offset = -1
+			partition.ErrorCode = kerr.UnknownTopicID.Code
 			unknown.Partitions = append(unknown.Partitions, partition)
 		}
 		group.Topics = append(group.Topics, unknown)

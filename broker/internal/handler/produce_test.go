@@ -151,7 +151,7 @@ func TestIdempotentProducer(t *testing.T) {
 	b.create("orders", 1)
 	check := func(what string, p *kmsg.ProduceResponseTopicPartition, offset int64, want *kerr.Error) {
 		t.Helper()
-		if want == nil && (p.ErrorCode != 0 || p.BaseOffset != offset) || want != nil && p.ErrorCode != want.Code {
+		if (want == nil && (p.ErrorCode != 0 || p.BaseOffset != offset)) || (want != nil && p.ErrorCode != want.Code) {
 			t.Errorf("%s: error %d, offset %d, want %v at %d", what, p.ErrorCode, p.BaseOffset, want, offset)
 		}
 	}
@@ -364,7 +364,7 @@ func TestParkedProduce(t *testing.T) {
 		synctest.Wait()
 		for i, c := range calls {
 			p := c.result().(*kmsg.ProduceResponse).Topics[0].Partitions[0]
-			if timedOut := p.ErrorCode == kerr.RequestTimedOut.Code; timedOut != (i < 5) || !timedOut && p.BaseOffset != int64(i) {
+			if timedOut := p.ErrorCode == kerr.RequestTimedOut.Code; timedOut != (i < 5) || (!timedOut && p.BaseOffset != int64(i)) {
 				t.Errorf("produce %d: error %d, offset %d", i, p.ErrorCode, p.BaseOffset)
 			}
 		}

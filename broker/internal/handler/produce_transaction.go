@@ -120,7 +120,8 @@ func (a *transactionalAppend) try() bool {
 	for {
 		if !a.verified {
 			state := a.partition.TransactionState(a.place.producerID, a.batch.ProducerEpoch())
-			if a.ended = state.Ended; !state.Open && !mutant.Is(mutant.LateBatchBeginsTransaction) {
+			a.ended = state.Ended
+			if !state.Open && !mutant.Is(mutant.LateBatchBeginsTransaction) {
 				return false
 			}
 		}
@@ -130,7 +131,8 @@ func (a *transactionalAppend) try() bool {
 		}
 		// A transaction has ended meanwhile, and this may be a late batch of it.
 		a.verified = false
-		if a.tries--; a.tries == 0 {
+		a.tries--
+		if a.tries == 0 {
 			a.op.refuse(a.tag, a.refusal(kerr.ConcurrentTransactions), "other transactions of the producer ended while this one was verified")
 			return true
 		}
@@ -150,7 +152,8 @@ func (h *Handler) verify(batches unverified) {
 	for _, a := range batches {
 		q := question{a.id, a.place.producerID, a.batch.ProducerEpoch(), a.add}
 		if _, ok := index[q]; !ok {
-			index[q], groups = len(groups), append(groups, nil)
+			index[q] = len(groups)
+			groups = append(groups, nil)
 		}
 		groups[index[q]] = append(groups[index[q]], a)
 	}
@@ -173,7 +176,8 @@ func (h *Handler) verify(batches unverified) {
 func (h *Handler) verified(batches unverified, answers []*kerr.Error) {
 	var next unverified
 	for i, a := range batches {
-		if a.verified = answers[i] == nil; a.verified {
+		a.verified = answers[i] == nil
+		if a.verified {
 			h.appendWaiting(a.place, &next)
 			continue
 		}

@@ -21,7 +21,8 @@ type slowCoordinator struct {
 }
 
 func (c *slowCoordinator) Enlist(r *kmsg.AddPartitionsToTxnRequestTransaction, done func([]*kerr.Error)) {
-	c.partitions, c.answers = append(c.partitions, len(r.Topics[0].Partitions)), append(c.answers, done)
+	c.partitions = append(c.partitions, len(r.Topics[0].Partitions))
+	c.answers = append(c.answers, done)
 }
 
 func TestPartitionsOfARequestJoinTogether(t *testing.T) {
@@ -33,7 +34,9 @@ func TestPartitionsOfARequestJoinTogether(t *testing.T) {
 		b.create("wide", int32(n))
 		send := func(sequence int32) *pendingCall {
 			r := kmsg.NewPtrProduceRequest()
-			r.TransactionID, r.Acks, r.Topics = new("app"), 1, []kmsg.ProduceRequestTopic{{Topic: "wide"}}
+			r.TransactionID = new("app")
+			r.Acks = 1
+			r.Topics = []kmsg.ProduceRequestTopic{{Topic: "wide"}}
 			for p := range int32(n) {
 				batch := record.NewBuilder(record.CodecNone)
 				batch.SetProducer(7, 0, sequence)
@@ -46,14 +49,15 @@ func TestPartitionsOfARequestJoinTogether(t *testing.T) {
 		check := func(c *pendingCall, offset int64, first ...*kerr.Error) {
 			t.Helper()
 			for i, p := range c.result().(*kmsg.ProduceResponse).Topics[0].Partitions {
-				if i < len(first) && p.ErrorCode != first[i].Code || i >= len(first) && (p.ErrorCode != 0 || p.BaseOffset != offset) {
+				if (i < len(first) && p.ErrorCode != first[i].Code) || (i >= len(first) && (p.ErrorCode != 0 || p.BaseOffset != offset)) {
 					t.Errorf("partition %d of %d: offset %d, %v", i, n, p.BaseOffset, kerr.ErrorForCode(p.ErrorCode))
 				}
 			}
 		}
 		first, second := send(0), send(1)
 		each := make([]*kerr.Error, n)
-		each[0], each[1] = kerr.UnknownTopicOrPartition, kerr.OperationNotAttempted
+		each[0] = kerr.UnknownTopicOrPartition
+		each[1] = kerr.OperationNotAttempted
 		coordinator.answers[0](each)
 		check(first, 0, kerr.UnknownTopicOrPartition, kerr.NotEnoughReplicas)
 		// The second request has to ask only about the partitions that were refused. Its batches must not overtake the refused ones.

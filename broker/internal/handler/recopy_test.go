@@ -72,7 +72,8 @@ func (n *replicatedNode) keys() string {
 			n.c.t.Fatal(err)
 		}
 		_ = b.Iterate(func(r *record.Record) error {
-			if delete(keys, string(r.Key)); r.Value != nil && !b.IsControl() {
+			delete(keys, string(r.Key))
+			if r.Value != nil && !b.IsControl() {
 				keys[string(r.Key)] = true
 			}
 			return nil

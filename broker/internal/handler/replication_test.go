@@ -199,7 +199,8 @@ func (c *replicated) lead(topic string, leader int32, isr ...int32) {
 	var changes []metadata.Change
 	for i := range t.Partitions {
 		change := t.Partitions[i].Change(t.ID)
-		change.ISR, change.Leader = isr, leader
+		change.ISR = isr
+		change.Leader = leader
 		change.LeaderEpoch++
 		change.PartitionEpoch++
 		changes = append(changes, change)
@@ -272,7 +273,10 @@ func (c clusterOf) AlterPartition(_ context.Context, request *kmsg.AlterPartitio
 					change.ISR = append(change.ISR, m.BrokerID)
 				}
 				changes = append(changes, change)
-				answer.LeaderID, answer.LeaderEpoch, answer.PartitionEpoch, answer.ISR = now.Leader, now.LeaderEpoch, change.PartitionEpoch, change.ISR
+				answer.LeaderID = now.Leader
+				answer.LeaderEpoch = now.LeaderEpoch
+				answer.PartitionEpoch = change.PartitionEpoch
+				answer.ISR = change.ISR
 			}
 			answers.Partitions = append(answers.Partitions, answer)
 		}
@@ -444,7 +448,8 @@ func TestReplicaOfNobody(t *testing.T) {
 	ask := func() *kmsg.FetchRequest {
 		r := fetchRequest(wanted{"orders", 0, 0})
 		r.SessionEpoch = initialEpoch
-		r.ReplicaState.ID, r.ReplicaState.Epoch = 9, 1
+		r.ReplicaState.ID = 9
+		r.ReplicaState.Epoch = 1
 		return r
 	}
 	if p := c.nodes[1].fetch(ask(), 17).Topics[0].Partitions[0]; p.ErrorCode != kerr.ClusterAuthorizationFailed.Code {
@@ -466,7 +471,8 @@ func nextOffset(data []byte) (next int64) {
 		if err != nil {
 			return -1
 		}
-		next, data = batch.NextOffset(), rest
+		next = batch.NextOffset()
+		data = rest
 	}
 	return next
 }

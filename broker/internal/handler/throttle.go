@@ -47,7 +47,8 @@ func (h *Handler) throttle(kind metadata.QuotaKind, request *wire.Request) (thro
 
 // wait returns 0 if the request can be served, or else the time after which to ask again.
 func (t throttle) wait() time.Duration {
-	now, delay := t.h.Now(), t.Delay()
+	now := t.h.Now()
+	delay := t.Delay()
 	if t.until.IsZero() {
 		*t.until = now.Add(delay)
 	}
@@ -66,7 +67,8 @@ func (t throttle) charge(amount int) (millis int32) {
 
 // postpone reports whether a request must wait. If so, it calls serve later.
 func (t throttle) postpone(ctx context.Context, request *wire.Request, respond wire.Responder, serve serveFunc) bool {
-	h, wait := t.h, t.wait()
+	h := t.h
+	wait := t.wait()
 	switch {
 	case wait == 0:
 		return false
@@ -88,14 +90,16 @@ func (h *Handler) Admit(request *wire.Request) (wait time.Duration) {
 	}
 	if wait == 0 && request.Key == wire.ProduceKey {
 		if bytes, ok := h.throttle(metadata.ProduceQuota, request); ok {
-			if wait = bytes.wait(); wait == 0 && request.Body != nil {
+			wait = bytes.wait()
+			if wait == 0 && request.Body != nil {
 				request.ThrottleMillis = bytes.charge(request.Size)
 			}
 		}
 	}
 	if timed && wait == 0 && request.Body != nil {
 		// The time of this request is known only afterwards, so its response reports the debt of the earlier ones.
-		request.Timed, request.ThrottleMillis = true, max(request.ThrottleMillis, work.charge(0))
+		request.Timed = true
+		request.ThrottleMillis = max(request.ThrottleMillis, work.charge(0))
 	}
 	return wait
 }

@@ -78,7 +78,7 @@ func resolveTopic(image *metadata.Image, byID bool, name string, id [16]byte) (m
 // whether the topic exists.
 func resolveTopicFor(who authorize.Caller, operation kmsg.ACLOperation, image *metadata.Image, byID bool, name string, id [16]byte) (metadata.UUID, string, *kerr.Error) {
 	found, known, err := resolveTopic(image, byID, name, id)
-	if who.Unrestricted() || byID && err != nil {
+	if who.Unrestricted() || (byID && err != nil) {
 		return found, known, err
 	}
 	if byID {

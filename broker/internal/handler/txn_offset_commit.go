@@ -20,7 +20,8 @@ func txnOffsetCommit(h *Handler, _ context.Context, request *wire.Request, respo
 		respond: func() { respond(wire.Response{Body: response}) },
 		code:    func(topic, partition int) *int16 { return &response.Topics[topic].Partitions[partition].ErrorCode }}
 	for i, t := range body.Topics {
-		c.topics[i].Topic, c.topics[i].TopicID = t.Topic, t.TopicID
+		c.topics[i].Topic = t.Topic
+		c.topics[i].TopicID = t.TopicID
 		for _, p := range t.Partitions {
 			c.topics[i].Partitions = append(c.topics[i].Partitions, kmsg.OffsetCommitRequestTopicPartition{
 				Partition: p.Partition, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: p.Metadata})

@@ -22,7 +22,8 @@ import (
 func TestUnreadableRange(t *testing.T) {
 	follower := fetchRequest(wanted{"orders", 0, 0})
 	follower.SessionEpoch = initialEpoch
-	follower.ReplicaState.ID, follower.ReplicaState.Epoch = 2, 1
+	follower.ReplicaState.ID = 2
+	follower.ReplicaState.Epoch = 1
 	for listener, request := range map[string]*kmsg.FetchRequest{"PLAINTEXT": fetchRequest(wanted{"orders", 0, 0}), "INTERNAL": follower} {
 		t.Run(listener, func(t *testing.T) {
 			t.Chdir(t.TempDir())

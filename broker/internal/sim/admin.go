@@ -55,7 +55,8 @@ func (x *admin) create() {
 	x.made++
 	name := fmt.Sprint(scratchPrefix, x.made)
 	if len(x.gone) > 0 && c.s.random.IntN(2) == 0 {
-		name, x.gone = x.gone[0], x.gone[1:]
+		name = x.gone[0]
+		x.gone = x.gone[1:]
 	}
 	x.begin(name)
 	response, err := x.client.ask(x.client.anyNode(), creation(name, 1, c.minISR, scratchConfig...))
@@ -82,7 +83,8 @@ func (x *admin) remove() {
 	x.begin(name)
 	r := kmsg.NewPtrDeleteTopicsRequest()
 	r.SetVersion(5)
-	r.TopicNames, r.TimeoutMillis = []string{name}, 1000
+	r.TopicNames = []string{name}
+	r.TimeoutMillis = 1000
 	response, err := x.client.ask(x.client.anyNode(), r)
 	if err != nil || len(response.(*kmsg.DeleteTopicsResponse).Topics) != 1 {
 		return
@@ -115,13 +117,17 @@ func creation(name string, partitions int32, minISR int, configs ...[2]string) *
 	r := kmsg.NewPtrCreateTopicsRequest()
 	r.SetVersion(7)
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitions, nodeCount
+	t.Topic = name
+	t.NumPartitions = partitions
+	t.ReplicationFactor = nodeCount
 	for _, kv := range append([][2]string{{"min.insync.replicas", fmt.Sprint(minISR)}}, configs...) {
 		config := kmsg.NewCreateTopicsRequestTopicConfig()
-		config.Name, config.Value = kv[0], kmsg.StringPtr(kv[1])
+		config.Name = kv[0]
+		config.Value = kmsg.StringPtr(kv[1])
 		t.Configs = append(t.Configs, config)
 	}
-	r.Topics, r.TimeoutMillis = append(r.Topics, t), 1000
+	r.Topics = append(r.Topics, t)
+	r.TimeoutMillis = 1000
 	return r
 }
 
@@ -177,7 +183,8 @@ func (x *admin) move() {
 	p.Partition = c.s.random.Int32N(2)
 	nodes := nodeCount
 	if len(x.exists) > 0 && c.s.random.IntN(4) == 0 {
-		t.Topic, p.Partition = x.exists[c.s.random.IntN(len(x.exists))], 0
+		t.Topic = x.exists[c.s.random.IntN(len(x.exists))]
+		p.Partition = 0
 	} else if c.guest.usable() {
 		nodes = guestID
 	}

@@ -92,7 +92,8 @@ func (a *bank) lacks() string {
 	if work := a.events().Unfinished(); work != "" {
 		return work
 	}
-	a.reading, a.busy = true, 1
+	a.reading = true
+	a.busy = 1
 	x := a.newCaller()
 	a.c.outside.Go(func() {
 		x.begin()
@@ -186,7 +187,8 @@ func (x *bankCaller) call(c bankcase.Call) bankcase.Call {
 	a, s := x.bank, x.bank.c.s
 	retry := c.ID != "" && c.ID == x.lastID
 	if c.ID != "" && !retry {
-		x.lastID, x.firstSent = c.ID, a.now()
+		x.lastID = c.ID
+		x.firstSent = a.now()
 	}
 	var reply *bankReply
 	for c.Began = s.now; reply == nil; retry = c.ID != "" {
@@ -195,7 +197,9 @@ func (x *bankCaller) call(c bankcase.Call) bankcase.Call {
 		}
 		reply = x.try(c, retry)
 	}
-	c.Ended, c.Version, c.State = s.now, reply.Version, reply.State
+	c.Ended = s.now
+	c.Version = reply.Version
+	c.State = reply.State
 	switch reply.Error.Code {
 	case "":
 		c.Result = bankcase.Accepted
@@ -211,7 +215,8 @@ func (x *bankCaller) call(c bankcase.Call) bankcase.Call {
 // try sends a call once, and waits a while for its reply.
 func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
 	a, s := x.bank, x.bank.c.s
-	value, at := []byte(`{"kind":"read","state":true}`), a.now()
+	value := []byte(`{"kind":"read","state":true}`)
+	at := a.now()
 	if c.Command != nil {
 		var err error
 		if value, err = a.entities[c.Entity].Commands().Value.Append(nil, eventsource.Command{ID: c.ID, Expect: c.Expect, Data: c.Command}); err != nil {
@@ -241,7 +246,8 @@ func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
 
 // write repeats a record until it is acknowledged.
 func (x *bankCaller) write(topic string, r record.Record) {
-	tp, b := topicPartition{topic, kafka.PartitionOf(r.Key, appPartitions)}, record.NewBuilder(record.CodecNone)
+	tp := topicPartition{topic, kafka.PartitionOf(r.Key, appPartitions)}
+	b := record.NewBuilder(record.CodecNone)
 	b.SetProducer(x.id, 0, x.sequences[tp])
 	b.Append(r.Timestamp, r.Key, r.Value, slices.Clone(r.Headers))
 	x.sequences[tp]++

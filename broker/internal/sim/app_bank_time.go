@@ -30,7 +30,8 @@ func (a *bank) newClock() func() time.Time {
 		if c.healed {
 			wrong = clockError // no timeout that is set has to wait long
 		} else if c.wrongClocks && s.now >= nextJump {
-			wrong, nextJump = s.between(-clockError, clockError), s.now+s.between(time.Second, time.Minute)
+			wrong = s.between(-clockError, clockError)
+			nextJump = s.now + s.between(time.Second, time.Minute)
 		}
 		return withMonotonic(a.now().Add(wrong), s.now+time.Second)
 	}
@@ -70,7 +71,8 @@ func (a *bank) stayAway() {
 		for end := s.now + s.between(10*time.Second, 25*time.Second); s.now < end && !c.healed; {
 			s.sleep(100 * time.Millisecond)
 		}
-		if a.away = false; a.skipped-before > a.remember {
+		a.away = false
+		if a.skipped-before > a.remember {
 			c.stats.LongAbsences++
 		}
 	}

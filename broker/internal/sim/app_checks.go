@@ -23,7 +23,8 @@ func (a *streamApp) waitsFor() string {
 	tasks := 0
 	for _, w := range a.workers() {
 		for _, t := range w.tasks() {
-			if tasks++; w.busy || !t.Running() || t.Dirty() {
+			tasks++
+			if w.busy || !t.Running() || t.Dirty() {
 				return fmt.Sprintf("worker %s is %v, and its task %v is not idle", w.name, w.State(), t.ID)
 			}
 		}
@@ -158,7 +159,8 @@ func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.Task
 			version, _ := statekey.EventVersion(r.Value)
 			key = statekey.VersionKey(nil, r.Key, version)
 		}
-		if want[string(key)] = []string{string(r.Value)}; r.Value == nil {
+		want[string(key)] = []string{string(r.Value)}
+		if r.Value == nil {
 			delete(want, string(key))
 		}
 	}
@@ -183,7 +185,8 @@ func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.Task
 // Sessions and sliding windows include their end, so they are still needed at the moment when their retention ends. All other
 // windows have expired at that moment.
 func firstLive(rows results, spec state.Spec, sliding bool) int64 {
-	now, clockRow := int64(-1), string(statekey.WindowKey(nil, -1, nil))
+	now := int64(-1)
+	clockRow := string(statekey.WindowKey(nil, -1, nil))
 	for key, values := range rows {
 		if strings.HasPrefix(key, clockRow) {
 			now = max(now, int64(binary.BigEndian.Uint64([]byte(values[0]))))

@@ -115,7 +115,8 @@ func TestCheckerNoticesWrongResults(t *testing.T) {
 func TestCheckerComparesStoresWithChangelogs(t *testing.T) {
 	spec := state.Spec{Name: "rows"}
 	for rows, equal := range map[string]bool{"a=2": true, "a=1": false, "": false, "a=2 b=1": false, "a=2 c=1": false} {
-		h, log := newHistory(), plan.ChangelogTopic(appName, spec)
+		h := newHistory()
+		log := plan.ChangelogTopic(appName, spec)
 		h.write(log, 0, "a", []byte("1"))
 		h.write(log, 0, "a", []byte("2"))
 		h.write(log, 0, "b", []byte("1"))

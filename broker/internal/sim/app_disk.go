@@ -55,7 +55,8 @@ func (b *diskBackend) Open(ctx context.Context, task string, spec state.Spec) (s
 	if err != nil {
 		return nil, err
 	}
-	f, s := b.file(task, spec.Name), b.c.s
+	f := b.file(task, spec.Name)
+	s := b.c.s
 	if s.chance(500) {
 		f.writes = f.writes[:f.durable+s.random.IntN(len(f.writes)-f.durable+1)]
 	}
@@ -104,7 +105,8 @@ func (e diskEngine) Load(b *state.Batch) error {
 }
 
 func (e diskEngine) Checkpoint(p state.Position) error {
-	e.file.durable, e.file.position = len(e.file.writes), &p
+	e.file.durable = len(e.file.writes)
+	e.file.position = &p
 	return e.Engine.Checkpoint(p)
 }
 

@@ -56,7 +56,8 @@ func (a *generated) start() {
 		}
 		a.startHosts(hosts)
 		for live := len(a.unsent); len(a.unsent) > 0; {
-			if a.writeNext(); !c.healed {
+			a.writeNext()
+			if !c.healed {
 				s.sleep(s.between(0, c.cfg.Duration/time.Duration(live)))
 			}
 		}
@@ -66,7 +67,8 @@ func (a *generated) start() {
 // writeNext writes a record of the input, and waits until it is acknowledged.
 func (a *generated) writeNext() {
 	w, p := a.unsent[0], a.producer
-	tp, b := topicPartition{a.Topic(w.Step), w.Partition}, record.NewBuilder(record.CodecNone)
+	tp := topicPartition{a.Topic(w.Step), w.Partition}
+	b := record.NewBuilder(record.CodecNone)
 	b.SetProducer(p.id, 0, p.sequences[tp])
 	b.Append(w.Timestamp, w.Key, w.Value, w.Headers)
 	p.sequences[tp]++

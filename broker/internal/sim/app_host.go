@@ -107,11 +107,13 @@ func (h *appHost) disturb(p *appProcess) (ended bool) {
 // one, when its requests are under way. It gives up if the process does not commit soon.
 func (p *appProcess) catchInCommit() {
 	s := p.life.s
-	steps, exactly := s.random.IntN(7), s.chance(600)
+	steps := s.random.IntN(7)
+	exactly := s.chance(600)
 	s.park(func(wake func()) {
 		s.after(3*time.Second, wake)
 		p.atFailpoint = func(step string) {
-			if steps--; steps >= 0 {
+			steps--
+			if steps >= 0 {
 				return
 			}
 			p.atFailpoint = nil

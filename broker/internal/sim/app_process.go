@@ -104,12 +104,14 @@ func (h *appHost) start() *appProcess {
 // run keeps the process in the group until it stops.
 func (p *appProcess) run() {
 	s, m := p.life.s, p.member
-	for m.begin(); p.applying || !p.stopping && !m.replaced; s.sleep(s.between(10*time.Millisecond, 150*time.Millisecond)) {
+	for m.begin(); p.applying || (!p.stopping && !m.replaced); s.sleep(s.between(10*time.Millisecond, 150*time.Millisecond)) {
 		if !p.applying && (p.fenced || p.rejoin) {
 			if p.fenced {
 				m.drop()
 			}
-			p.fenced, p.rejoin, m.joined = false, false, false
+			p.fenced = false
+			p.rejoin = false
+			m.joined = false
 			p.asked++
 		}
 		if m.joined || !p.applying {
@@ -141,7 +143,8 @@ func (p *appProcess) timeout(ctx context.Context, d time.Duration) (context.Cont
 // onWorkers has each worker call f between two steps, and waits for all of them. It interrupts
 // workers that do not get there in time.
 func (p *appProcess) onWorkers(f func(w *appWorker, index int)) {
-	left, done := len(p.workers), &bell{s: p.life.s}
+	left := len(p.workers)
+	done := &bell{s: p.life.s}
 	for i, w := range p.workers {
 		inTime := func() bool { return false }
 		if p.stopping {
@@ -162,7 +165,8 @@ func (p *appProcess) onWorkers(f func(w *appWorker, index int)) {
 // fail stops the process because a worker cannot continue. A process may give up after its producer
 // or its stores have failed several times in a row. No other error has a cause in a simulation.
 func (p *appProcess) fail(w *appWorker, err error) {
-	if c := p.app.c; !errors.Is(err, kafka.ErrProducerFailed) && !errors.Is(err, state.ErrDamaged) {
+	c := p.app.c
+	if !errors.Is(err, kafka.ErrProducerFailed) && !errors.Is(err, state.ErrDamaged) {
 		c.fail("I7: worker %s has failed: %v", w.name, err)
 	} else if !p.stopping {
 		c.say("worker %s gives up: %v", w.name, err)
@@ -194,7 +198,8 @@ func (p *appProcess) joining() (userData []byte, ok bool) {
 	for _, id := range p.app.layout.Tasks {
 		held := p.stores.checkpoints(id, p.app.plan.Of(id).Logged())
 		if b := p.standbys[id]; b != nil {
-			m.Standbys, held = append(m.Standbys, id), b.reached()
+			m.Standbys = append(m.Standbys, id)
+			held = b.reached()
 		}
 		if p.runs(id) {
 			held = assign.Current
@@ -279,7 +284,8 @@ func (p *appProcess) assigned(userData []byte) {
 		for i, w := range p.workers {
 			w.post(func() { w.Open(change.Open[i]) })
 		}
-		p.rejoin, p.applying = told.GivesUp || change.GivesUp, false
+		p.rejoin = told.GivesUp || change.GivesUp
+		p.applying = false
 	})
 }
 

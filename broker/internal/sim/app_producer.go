@@ -59,10 +59,12 @@ func (w *appWorker) ReplaceProducer(ctx context.Context) (worker.Producer, error
 	w.producer = p
 	r := kmsg.NewPtrInitProducerIDRequest()
 	r.SetVersion(5)
-	r.TransactionalID, r.TransactionTimeoutMillis = &w.name, int32(transactionTimeout.Milliseconds())
+	r.TransactionalID = &w.name
+	r.TransactionTimeoutMillis = int32(transactionTimeout.Milliseconds())
 	return p, p.askCoordinator(ctx, r, func(response kmsg.Response) int16 {
 		answer := response.(*kmsg.InitProducerIDResponse)
-		p.id, p.epoch = answer.ProducerID, answer.ProducerEpoch
+		p.id = answer.ProducerID
+		p.epoch = answer.ProducerEpoch
 		return answer.ErrorCode
 	})
 }
@@ -70,7 +72,8 @@ func (w *appWorker) ReplaceProducer(ctx context.Context) (worker.Producer, error
 // askCoordinator sends a request to the transaction coordinator until it succeeds. read gets each
 // response and returns its error code.
 func (p *appProducer) askCoordinator(ctx context.Context, r kmsg.Request, read func(kmsg.Response) int16) error {
-	x, key := p.w.p.client, coordinated{transactionKey, p.w.name}
+	x := p.w.p.client
+	key := coordinated{transactionKey, p.w.name}
 	return x.insist(ctx, func() error {
 		response, err := x.askCoordinator(key, r)
 		if err != nil {
@@ -120,7 +123,8 @@ func (p *appProducer) send() {
 	refusal := p.refusal
 	p.sending = true
 	p.w.p.life.Go(func() {
-		if p.deliver(batches); p.err == nil && refusal != nil {
+		p.deliver(batches)
+		if p.err == nil && refusal != nil {
 			p.w.p.app.c.stats.BatchesRefused++
 			p.err = refusal
 		}
@@ -168,7 +172,8 @@ func (p *appProducer) Flush(ctx context.Context) error {
 // the process can commit across a rebalance.
 func (p *appProducer) CommitOffsets(ctx context.Context, offsets map[kafka.Partition]kafka.Offset) error {
 	process, m := p.w.p, p.w.p.member
-	p.offsets, p.promised = offsets, m.checks.promised()
+	p.offsets = offsets
+	p.promised = m.checks.promised()
 	refusals := 0
 	err := process.client.insist(ctx, func() error {
 		if m.id == "" {
@@ -179,7 +184,7 @@ func (p *appProducer) CommitOffsets(ctx context.Context, offsets map[kafka.Parti
 		if err == kerr.IllegalGeneration && m.epoch == generation && (m.joined || process.applying) {
 			refusals++ // there is no rebalance to wait for
 		}
-		if err == kerr.RebalanceInProgress || err == kerr.IllegalGeneration && refusals <= 3 {
+		if err == kerr.RebalanceInProgress || (err == kerr.IllegalGeneration && refusals <= 3) {
 			return errUnreachable
 		}
 		return err
@@ -197,14 +202,24 @@ func (p *appProducer) sendOffsets() error {
 	x, m := p.w.p.client, p.w.p.member
 	r := kmsg.NewPtrTxnOffsetCommitRequest()
 	r.SetVersion(5)
-	r.TransactionalID, r.ProducerID, r.ProducerEpoch = p.w.name, p.id, p.epoch
-	r.Group, r.MemberID, r.InstanceID, r.Generation = m.checks.group, m.id, m.instance, m.epoch
+	r.TransactionalID = p.w.name
+	r.ProducerID = p.id
+	r.ProducerEpoch = p.epoch
+	r.Group = m.checks.group
+	r.MemberID = m.id
+	r.InstanceID = m.instance
+	r.Generation = m.epoch
 	for _, at := range p.committing() {
 		if n := len(r.Topics); n == 0 || r.Topics[n-1].Topic != at.Topic {
 			r.Topics = append(r.Topics, kmsg.TxnOffsetCommitRequestTopic{Topic: at.Topic})
 		}
-		o, q, t := p.offsets[at], kmsg.NewTxnOffsetCommitRequestTopicPartition(), &r.Topics[len(r.Topics)-1]
-		q.Partition, q.Offset, q.LeaderEpoch, q.Metadata = at.Partition, o.Offset, o.LeaderEpoch, &o.Metadata
+		o := p.offsets[at]
+		q := kmsg.NewTxnOffsetCommitRequestTopicPartition()
+		t := &r.Topics[len(r.Topics)-1]
+		q.Partition = at.Partition
+		q.Offset = o.Offset
+		q.LeaderEpoch = o.LeaderEpoch
+		q.Metadata = &o.Metadata
 		t.Partitions = append(t.Partitions, q)
 	}
 	response, err := x.askCoordinator(m.key(), r)
@@ -232,10 +247,14 @@ func (p *appProducer) CommitTransaction(ctx context.Context) error {
 	}
 	r := kmsg.NewPtrEndTxnRequest()
 	r.SetVersion(5)
-	r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Commit = p.w.name, p.id, p.epoch, true
+	r.TransactionalID = p.w.name
+	r.ProducerID = p.id
+	r.ProducerEpoch = p.epoch
+	r.Commit = true
 	if err := p.askCoordinator(ctx, r, func(response kmsg.Response) int16 {
 		answer := response.(*kmsg.EndTxnResponse)
-		p.id, p.epoch = answer.ProducerID, answer.ProducerEpoch
+		p.id = answer.ProducerID
+		p.epoch = answer.ProducerEpoch
 		return answer.ErrorCode
 	}); err != nil {
 		return p.fail(err)

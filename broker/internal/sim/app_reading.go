@@ -124,7 +124,9 @@ func (x *client) end(tp topicPartition, isolation int8) (int64, error) {
 		return 0, errUnreachable
 	}
 	q := kmsg.NewListOffsetsRequestTopicPartition()
-	q.Partition, q.Timestamp, q.CurrentLeaderEpoch = tp.partition, -1, x.epochs[tp]
+	q.Partition = tp.partition
+	q.Timestamp = -1
+	q.CurrentLeaderEpoch = x.epochs[tp]
 	r := kmsg.NewPtrListOffsetsRequest()
 	r.SetVersion(7)
 	r.IsolationLevel = isolation
@@ -147,7 +149,8 @@ func (w *appWorker) FetchSource(_ plan.Source, p kafka.Partition, _ [16]byte, fr
 
 // FetchChangelog implements worker.Cluster.
 func (w *appWorker) FetchChangelog(p kafka.Partition, _ [16]byte, from int64) worker.Feed {
-	if c := w.p.app.c; from > 0 {
+	c := w.p.app.c
+	if from > 0 {
 		c.stats.RestoresContinued++
 	} else {
 		c.stats.RestoresFromZero++
@@ -197,7 +200,8 @@ func (f *appFeed) add(got *portion) {
 		return
 	}
 	records := slices.DeleteFunc(got.committed(), func(r plan.Record) bool { return r.Offset < f.next })
-	f.next, f.epoch = got.next(), got.batches[len(got.batches)-1].LeaderEpoch()
+	f.next = got.next()
+	f.epoch = got.batches[len(got.batches)-1].LeaderEpoch()
 	f.caughtUp = f.next >= got.stable
 	f.ready = &worker.Chunk{Records: records, Next: f.next, LeaderEpoch: f.epoch, CaughtUp: f.caughtUp}
 }

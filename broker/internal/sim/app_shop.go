@@ -140,14 +140,16 @@ func (a *shop) callService() error {
 func (a *shop) start() {
 	c, s := a.c, a.c.s
 	sometimes := func(most int) int { return min(1, s.random.IntN(3)) * (1 + s.random.IntN(most)) }
-	a.failures, a.panics, a.stalls = sometimes(40), sometimes(10), sometimes(4)
+	a.failures = sometimes(40)
+	a.panics = sometimes(10)
+	a.stalls = sometimes(4)
 	a.refusals = s.chance(250)
 	a.startHosts(3)
 	c.outside.Go((&customer{client: c.newClient()}).run)
 }
 
 func (a *shop) mayDrop(operator string, reason plan.DropReason, err error) bool {
-	return operator == "validate" || operator == "pay" && reason == plan.DropUnmatched || errors.Is(err, plan.ErrRejected)
+	return operator == "validate" || (operator == "pay" && reason == plan.DropUnmatched) || errors.Is(err, plan.ErrRejected)
 }
 
 // The results of the shop do not depend on order, and its customer writes partitions independently.

@@ -49,7 +49,8 @@ func (p *appProcess) watchStalls() {
 		for _, id := range a.layout.Tasks {
 			t := p.watch.of(id)
 			if _, placed := p.placement[id]; !placed || p.stopping {
-				t.still, t.opening = 0, 0
+				t.still = 0
+				t.opening = 0
 				continue
 			}
 			t.Topics = a.layout.Reads(a.plan, appName, id)
@@ -82,10 +83,11 @@ func (a *streamApp) offsets(now time.Time) symptom.Offsets {
 func (p *appProcess) checkStall(t *watchedTask, topics map[string][]symptom.Partition) {
 	a := p.app
 	limit := 4*patience + 2*a.commitInterval
-	ordered := t.Standing != nil && t.Standing.Ahead || slices.ContainsFunc(a.plan.Of(t.ID).Sources, func(s plan.Source) bool { return s.Ordered })
+	ordered := (t.Standing != nil && t.Standing.Ahead) || slices.ContainsFunc(a.plan.Of(t.ID).Sources, func(s plan.Source) bool { return s.Ordered })
 	var moved, lag int64
 	for _, topic := range t.Topics {
-		moved, lag = moved+topics[topic][t.ID.Partition].Done(), lag+topics[topic][t.ID.Partition].Lag
+		moved += topics[topic][t.ID.Partition].Done()
+		lag += topics[topic][t.ID.Partition].Lag
 	}
 	if ordered {
 		limit += progress.DefaultLimits.Idle
@@ -96,21 +98,26 @@ func (p *appProcess) checkStall(t *watchedTask, topics map[string][]symptom.Part
 		}
 	}
 	// A process has more patience with calls and with stores that are written to disk.
-	excused := t.Standing != nil && t.Standing.Blocked ||
-		len(t.Restores) > 0 && !slices.ContainsFunc(t.Restores, func(r report.RestoreHealth) bool { return r.Restored < r.Total })
-	if t.opening += watchEvery; t.Standing != nil {
+	excused := (t.Standing != nil && t.Standing.Blocked) ||
+		(len(t.Restores) > 0 && !slices.ContainsFunc(t.Restores, func(r report.RestoreHealth) bool { return r.Restored < r.Total }))
+	t.opening += watchEvery
+	if t.Standing != nil {
 		t.opening = 0
 	}
 	if t.opening == 0 || t.opening > 2*patience { // each attempt to open the task may take that long
 		t.still += watchEvery
 	}
 	if moved != t.progress || lag == 0 || excused {
-		t.progress, t.still, t.reported = moved, 0, false
+		t.progress = moved
+		t.still = 0
+		t.reported = false
 	}
-	if t.reported = t.reported || len(p.stalls) > 0; t.still < limit {
+	t.reported = t.reported || len(p.stalls) > 0
+	if t.still < limit {
 		return
 	}
-	if t.still = 0; !t.reported {
+	t.still = 0
+	if !t.reported {
 		a.c.fail("I9: task %v of process %s has committed none of %d waiting offsets for %v, and the process reports no stall: %+v", t.ID, p.name, lag, limit, t.Standing)
 	}
 	t.reported = false

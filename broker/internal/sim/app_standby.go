@@ -72,7 +72,8 @@ func (b *appStandby) follow(ctx context.Context) error {
 		next, _, _ := store.RestoreFrom()
 		feed := p.fetch(fromKafka(p.cfg.Changelog(b.id, spec)), next, &b.wake)
 		defer feed.Close()
-		b.stores, feeds = append(b.stores, store), append(feeds, feed)
+		b.stores = append(b.stores, store)
+		feeds = append(feeds, feed)
 	}
 	for askAt := s.now; ctx.Err() == nil; b.wake.Wait() {
 		for i, feed := range feeds {
@@ -88,7 +89,8 @@ func (b *appStandby) follow(ctx context.Context) error {
 			}
 		}
 		if b.warmUp && s.now >= askAt && !slices.ContainsFunc(feeds, func(f *appFeed) bool { return !f.caughtUp }) {
-			p.rejoin, askAt = true, s.now+10*time.Second
+			p.rejoin = true
+			askAt = s.now + 10*time.Second
 		}
 	}
 	return nil

@@ -159,23 +159,28 @@ type appObserver struct {
 func (o appObserver) Restoring(id plan.TaskID, store string, restored, total int64) {
 	t := o.p.watch.of(id)
 	t.Restores = slices.DeleteFunc(t.Restores, func(r report.RestoreHealth) bool { return r.Store == store })
-	t.Restores, t.still = append(t.Restores, report.RestoreHealth{Store: store, Restored: restored, Total: total}), 0
+	t.Restores = append(t.Restores, report.RestoreHealth{Store: store, Restored: restored, Total: total})
+	t.still = 0
 }
 
 func (o appObserver) Started(t *worker.Task) {
 	o.p.app.c.stats.TasksStarted++
 	watched := o.p.watch.of(t.ID)
-	watched.Standing, watched.Restores = t.Standing(), nil
+	watched.Standing = t.Standing()
+	watched.Restores = nil
 }
 
 func (o appObserver) Measure(t *worker.Task) {
 	watched := o.p.watch.of(t.ID)
-	watched.Standing, watched.Standings = t.Standing(), watched.Standings+1
+	watched.Standing = t.Standing()
+	watched.Standings++
 }
 
 func (o appObserver) Closed(id plan.TaskID) {
 	t := o.p.watch.of(id)
-	t.Standing, t.Standings, t.Restores = nil, 0, nil
+	t.Standing = nil
+	t.Standings = 0
+	t.Restores = nil
 }
 
 func (o appObserver) Failed(id plan.TaskID, err error, attempts int, retryAt time.Time) {

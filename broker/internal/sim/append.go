@@ -21,11 +21,15 @@ func (x *client) append(tp topicPartition, version int16, transactionalID *strin
 	}()
 	r := kmsg.NewPtrProduceRequest()
 	r.SetVersion(version)
-	r.Acks, r.TimeoutMillis, r.TransactionID = -1, 1000, transactionalID
+	r.Acks = -1
+	r.TimeoutMillis = 1000
+	r.TransactionID = transactionalID
 	p := kmsg.NewProduceRequestTopicPartition()
-	p.Partition, p.Records = tp.partition, append([]byte(nil), batch...)
+	p.Partition = tp.partition
+	p.Records = append([]byte(nil), batch...)
 	t := kmsg.NewProduceRequestTopic()
-	t.Topic, t.Partitions = tp.topic, append(t.Partitions, p)
+	t.Topic = tp.topic
+	t.Partitions = append(t.Partitions, p)
 	r.Topics = append(r.Topics, t)
 	response, err := x.ask(leader, r)
 	if err != nil {

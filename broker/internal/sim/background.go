@@ -74,10 +74,12 @@ func (tightDisk) Space(string) (free, total uint64, err error) { return 8 << 20,
 // checkBackground checks that a node whose disk has refused nothing has not fenced its directory, and
 // that compaction and retention have neither failed nor fenced a log (I11).
 func (c *Cluster) checkBackground(n *machine) {
-	compaction, recopies := n.Replicas.Compaction(), n.Replicas.Recopies()
+	compaction := n.Replicas.Compaction()
+	recopies := n.Replicas.Recopies()
 	c.stats.Compactions += int(compaction.Runs - n.compactions)
 	c.stats.Recopies += int(recopies - n.recopies)
-	n.compactions, n.recopies = compaction.Runs, recopies
+	n.compactions = compaction.Runs
+	n.recopies = recopies
 	if n.refused {
 		return
 	}

@@ -127,7 +127,7 @@ func (c *Cluster) answered(n *machine, request *wire.Request, r *wire.Response) 
 		}
 		for _, p := range t.Partitions {
 			here, err := n.Replicas.Replica(known.ID, p.Partition)
-			if err != nil || p.ErrorCode != 0 || !alone && here.Role() != replica.Leader {
+			if err != nil || p.ErrorCode != 0 || (!alone && here.Role() != replica.Leader) {
 				continue // or it was the leader when it appended the batch, and the response was waiting for other replicas
 			}
 			_, epoch := here.Leader()
@@ -247,7 +247,8 @@ func (k *checks) compare(node int32, r *replica.Replica, from, high int64) int64
 				return high
 			}
 			k.committedBatch(node, tp, batch)
-			from, data = batch.NextOffset(), rest
+			from = batch.NextOffset()
+			data = rest
 		}
 	}
 	return from

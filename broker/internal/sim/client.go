@@ -87,7 +87,8 @@ func (x *client) refreshFrom(node int32) bool {
 			tp := topicPartition{*t.Topic, p.Partition}
 			// Clients do not go back to a leader of an earlier epoch.
 			if p.ErrorCode == 0 && p.Leader > 0 && p.LeaderEpoch >= x.epochs[tp] {
-				x.leaders[tp], x.epochs[tp] = p.Leader, p.LeaderEpoch
+				x.leaders[tp] = p.Leader
+				x.epochs[tp] = p.LeaderEpoch
 			}
 		}
 	}
@@ -153,7 +154,8 @@ func (c *Cluster) work() {
 	}
 	for n := range 5 {
 		p := &producer{client: c.newClient(), topics: c.topics, sequences: map[topicPartition]int32{}}
-		if p.moved = n == 4; p.moved {
+		p.moved = n == 4
+		if p.moved {
 			p.topics = []string{movedTopic}
 		}
 		c.producers = append(c.producers, p)

@@ -105,7 +105,9 @@ func Run(cfg Config) Result {
 	system := cryptorand.Reader
 	cryptorand.Reader = reader{c.s}
 	defer func() { cryptorand.Reader = system }()
-	c.net, c.checks, c.outside = newNetwork(c), newChecks(c), c.s.newLife()
+	c.net = newNetwork(c)
+	c.checks = newChecks(c)
+	c.outside = c.s.newLife()
 	c.start()
 	c.live()
 	c.s.end()
@@ -115,7 +117,8 @@ func Run(cfg Config) Result {
 func (c *Cluster) start() {
 	c.minISR = 1 + min(c.s.random.IntN(4), 1)
 	c.wrongClocks = c.s.random.IntN(2) == 0
-	c.tightDisks, c.compactsAll = c.s.random.IntN(2) == 0, c.s.random.IntN(3) == 0
+	c.tightDisks = c.s.random.IntN(2) == 0
+	c.compactsAll = c.s.random.IntN(3) == 0
 	if c.s.random.IntN(3) == 0 {
 		c.bulkBytes = 200 // the writes of the simulator are small, and would all go through the journal
 	}
@@ -193,14 +196,15 @@ func (c *Cluster) boot(id int32) {
 		n.empty()
 		err = n.boot()
 	}
-	if err != nil && (n.lostFile || c.flipped != nil && c.flipped.node == n) {
+	if err != nil && (n.lostFile || (c.flipped != nil && c.flipped.node == n)) {
 		c.say("node %d refuses to start: %v", id, err)
 		c.flipped = nil
 		c.stats.RefusedStarts++
 		c.wipe(n)
 		err = n.boot()
 	}
-	if n.lostFile = false; err != nil {
+	n.lostFile = false
+	if err != nil {
 		c.fail("I11: node %d does not start: %v", id, err)
 	}
 }

@@ -43,14 +43,20 @@ func (x *consumer) run() {
 func (x *consumer) fetch(leader int32, tp topicPartition) {
 	r := kmsg.NewPtrFetchRequest()
 	r.SetVersion(12)
-	r.MaxWaitMillis, r.MinBytes, r.MaxBytes = 300, 1, 1<<16
+	r.MaxWaitMillis = 300
+	r.MinBytes = 1
+	r.MaxBytes = 1 << 16
 	if x.committed {
 		r.IsolationLevel = 1
 	}
 	q := kmsg.NewFetchRequestTopicPartition()
-	q.Partition, q.FetchOffset, q.PartitionMaxBytes, q.CurrentLeaderEpoch = tp.partition, x.at[tp], 1<<14, -1
+	q.Partition = tp.partition
+	q.FetchOffset = x.at[tp]
+	q.PartitionMaxBytes = 1 << 14
+	q.CurrentLeaderEpoch = -1
 	t := kmsg.NewFetchRequestTopic()
-	t.Topic, t.Partitions = tp.topic, append(t.Partitions, q)
+	t.Topic = tp.topic
+	t.Partitions = append(t.Partitions, q)
 	r.Topics = append(r.Topics, t)
 	response, err := x.client.ask(leader, r)
 	if err != nil {

@@ -38,7 +38,8 @@ func (x *client) findCoordinator(of coordinated) (int32, error) {
 	}
 	r := kmsg.NewPtrFindCoordinatorRequest()
 	r.SetVersion(4)
-	r.CoordinatorType, r.CoordinatorKeys = of.kind, []string{of.key}
+	r.CoordinatorType = of.kind
+	r.CoordinatorKeys = []string{of.key}
 	response, err := x.ask(x.anyNode(), r)
 	if err != nil {
 		return 0, err

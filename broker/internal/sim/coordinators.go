@@ -24,7 +24,8 @@ const (
 func (c *Cluster) topicDefaults() map[string]string {
 	defaults := map[string]string{"min.insync.replicas": fmt.Sprint(c.minISR)}
 	if c.compactsAll {
-		defaults["segment.ms"], defaults["delete.retention.ms"] = "5000", "1000"
+		defaults["segment.ms"] = "5000"
+		defaults["delete.retention.ms"] = "1000"
 	}
 	return defaults
 }
@@ -35,7 +36,8 @@ func groupConfig() group.Config {
 	g.InitialRebalanceDelay = 0
 	g.Room = &group.Room{Bytes: func() int { return 512 << 20 }, Replicas: func() (int, int) { return 1, 1 },
 		Refused: func(_, _ wire.Client) {}}
-	g.ConsumerSessionTimeout, g.ConsumerHeartbeatInterval = memberSession, memberHeartbeat
+	g.ConsumerSessionTimeout = memberSession
+	g.ConsumerHeartbeatInterval = memberHeartbeat
 	return g
 }
 

@@ -80,7 +80,7 @@ func (c *Cluster) anyFile(n *machine, kinds []string) (file string, tp topicPart
 	var files []string
 	for _, name := range names {
 		// In a compacted log, a wrong base offset or a missing batch can look like a gap.
-		if tp, ok := partitionOf(name); !ok || !c.keepsAllRecords(tp.topic) && slices.Equal(kinds, segmentFiles) {
+		if tp, ok := partitionOf(name); !ok || (!c.keepsAllRecords(tp.topic) && slices.Equal(kinds, segmentFiles)) {
 			continue
 		}
 		inside, err := n.disk.List("data/" + name)
@@ -229,7 +229,7 @@ func (c *Cluster) repaired() bool {
 				there, good = true, r.Log() != nil && r.Failure() == nil && intact(r)
 			}
 		})
-		return good || !there && c.nodes[d.node].serves() // moved, or deleted
+		return good || (!there && c.nodes[d.node].serves()) // moved, or deleted
 	})
 	return len(c.damaged) == 0
 }

@@ -29,7 +29,8 @@ func (n *machine) rounds() (all []round) {
 		}
 		for at := 0; at+52 <= len(data); at += vfs.BlockSize {
 			if b := data[at:]; bytes.HasPrefix(b, []byte("LEATROUN")) {
-				batches, header := int64(binary.BigEndian.Uint32(b[44:])), int64(binary.BigEndian.Uint32(b[48:]))
+				batches := int64(binary.BigEndian.Uint32(b[44:]))
+				header := int64(binary.BigEndian.Uint32(b[48:]))
 				end := int64(len(bytes.TrimRight(b[:min(len(b), vfs.BlockSize)], "\x00")))
 				all = append(all, round{file, binary.BigEndian.Uint64(b[16:]), int64(at), [5]int64{0, 52, header, batches, max(end, batches)}})
 			}

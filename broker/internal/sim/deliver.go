@@ -20,7 +20,8 @@ func (x *client) deliver(transactionalID *string, batches []*outgoing) (left []*
 	for _, b := range batches {
 		leader, ok := x.leader(b.topicPartition)
 		if !ok {
-			left, failure = append(left, b), errUnreachable
+			left = append(left, b)
+			failure = errUnreachable
 			continue
 		}
 		byNode[leader] = append(byNode[leader], b)
@@ -47,12 +48,16 @@ func (x *client) deliver(transactionalID *string, batches []*outgoing) (left []*
 func (x *client) deliverTo(node int32, transactionalID *string, batches []*outgoing) map[topicPartition]error {
 	r := kmsg.NewPtrProduceRequest()
 	r.SetVersion(12)
-	r.TransactionID, r.Acks, r.TimeoutMillis = transactionalID, -1, 1000
+	r.TransactionID = transactionalID
+	r.Acks = -1
+	r.TimeoutMillis = 1000
 	for _, b := range batches {
 		q := kmsg.NewProduceRequestTopicPartition()
-		q.Partition, q.Records = b.partition, append([]byte(nil), b.batch...)
+		q.Partition = b.partition
+		q.Records = append([]byte(nil), b.batch...)
 		t := kmsg.NewProduceRequestTopic()
-		t.Topic, t.Partitions = b.topic, append(t.Partitions, q)
+		t.Topic = b.topic
+		t.Partitions = append(t.Partitions, q)
 		r.Topics = append(r.Topics, t)
 	}
 	refused := map[topicPartition]error{}

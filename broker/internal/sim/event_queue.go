@@ -31,7 +31,7 @@ type happening struct {
 }
 
 func (e *queued) before(other *queued) bool {
-	return e.at < other.at || e.at == other.at && e.order < other.order
+	return e.at < other.at || (e.at == other.at && e.order < other.order)
 }
 
 func (q *eventQueue) push(e event) {

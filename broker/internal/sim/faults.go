@@ -50,7 +50,8 @@ var faults = []fault{
 	}},
 	{name: "messages lost", weight: 4, inject: func(c *Cluster, _ *machine) { c.net.loss = 1 + c.s.random.IntN(60) }},
 	{name: "messages late", weight: 4, inject: func(c *Cluster, _ *machine) {
-		c.net.slow, c.net.late = 1+c.s.random.IntN(200), c.s.between(10*time.Millisecond, 2*time.Second)
+		c.net.slow = 1 + c.s.random.IntN(200)
+		c.net.late = c.s.between(10*time.Millisecond, 2*time.Second)
 	}},
 	{name: "messages repeated", weight: 4, inject: func(c *Cluster, _ *machine) { c.net.repeat = 1 + c.s.random.IntN(100) }},
 	{name: "slow disks", weight: 4, inject: func(c *Cluster, _ *machine) { c.diskSlow = c.s.between(3*time.Millisecond, 200*time.Millisecond) }},
@@ -121,7 +122,9 @@ func (c *Cluster) disturb() {
 	if c.s.random.IntN(7) == 0 {
 		c.say("the network is whole again")
 		clear(c.net.cut)
-		c.net.loss, c.net.slow, c.diskSlow = 0, 0, 2*time.Millisecond
+		c.net.loss = 0
+		c.net.slow = 0
+		c.diskSlow = 2 * time.Millisecond
 	} else {
 		n := c.anyNode()
 		f := c.draw(n)
@@ -155,7 +158,8 @@ func (c *Cluster) draw(n *machine) *fault {
 	}
 	at := c.s.random.IntN(total)
 	for _, f := range possible {
-		if at -= f.weight; at < 0 {
+		at -= f.weight
+		if at < 0 {
 			return f
 		}
 	}

@@ -27,13 +27,14 @@ func (c *Cluster) refuseLongBatches(n *machine) {
 
 // empty frees the disk of a node.
 func (n *machine) empty() {
-	n.full, n.longestWrite = false, 0
+	n.full = false
+	n.longestWrite = 0
 	n.quota.Set(math.MaxInt64)
 }
 
 // room is called before each disk operation of a process.
 func (n *machine) room(o vfs.Operation) error {
-	if !n.full || o.Kind == vfs.KindMkdir && o.Path == "data" { // it exists
+	if !n.full || (o.Kind == vfs.KindMkdir && o.Path == "data") { // it exists
 		return nil
 	}
 	err := n.quota.Before(o)

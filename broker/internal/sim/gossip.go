@@ -50,14 +50,18 @@ func (g *gossipView) Members() []gossip.Member {
 }
 
 // SetMeta implements node.Gossip.
-func (g *gossipView) SetMeta(meta gossip.Meta) { g.meta, g.announced = meta, true }
+func (g *gossipView) SetMeta(meta gossip.Meta) {
+	g.meta = meta
+	g.announced = true
+}
 
 // Address implements node.Gossip.
 func (g *gossipView) Address() string { return fmt.Sprintf("node%d:7946", g.p.node.id) }
 
 // Send implements node.Gossip.
 func (g *gossipView) Send(to string, message []byte) {
-	c, from := g.p.node.c, g.p.membership.Name()
+	c := g.p.node.c
+	from := g.p.membership.Name()
 	for id := int32(1); id <= guestID; id++ {
 		target := c.nodes[id]
 		if q := target.running(); q == nil || q.membership.Name() != to {

@@ -31,7 +31,11 @@ type assignor interface {
 }
 
 func (m *classicProtocol) begin() {
-	m.id, m.epoch, m.owned, m.due, m.joined = "", -1, nil, 0, false
+	m.id = ""
+	m.epoch = -1
+	m.owned = nil
+	m.due = 0
+	m.joined = false
 }
 
 func (m *classicProtocol) doubt() { m.due = 0 }
@@ -51,7 +55,10 @@ func (m *classicProtocol) beat() {
 	m.due = asked + memberHeartbeat
 	r := kmsg.NewPtrHeartbeatRequest()
 	r.SetVersion(4)
-	r.Group, r.Generation, r.MemberID, r.InstanceID = m.checks.group, m.epoch, m.id, m.instance
+	r.Group = m.checks.group
+	r.Generation = m.epoch
+	r.MemberID = m.id
+	r.InstanceID = m.instance
 	response, err := x.askCoordinator(m.key(), r)
 	if err != nil || m.refused(response.(*kmsg.HeartbeatResponse).ErrorCode) {
 		return
@@ -83,7 +90,8 @@ func (m *classicProtocol) refused(code int16) bool {
 	case failure == kerr.IllegalGeneration, failure == kerr.UnknownMemberID:
 		c.stats.MembersFenced++
 		m.drop()
-		if m.joined = false; failure == kerr.UnknownMemberID {
+		m.joined = false
+		if failure == kerr.UnknownMemberID {
 			m.id = ""
 		}
 	case failure == kerr.FencedInstanceID:
@@ -105,13 +113,19 @@ func (m *classicProtocol) join() {
 		return
 	}
 	metadata := kmsg.NewConsumerMemberMetadata()
-	metadata.Topics, metadata.UserData = m.topics, userData
+	metadata.Topics = m.topics
+	metadata.UserData = userData
 	protocol := kmsg.NewJoinGroupRequestProtocol()
-	protocol.Name, protocol.Metadata = "range", metadata.AppendTo(nil)
+	protocol.Name = "range"
+	protocol.Metadata = metadata.AppendTo(nil)
 	r := kmsg.NewPtrJoinGroupRequest()
 	r.SetVersion(9)
-	r.Group, r.MemberID, r.InstanceID, r.ProtocolType = m.checks.group, m.id, m.instance, "consumer"
-	r.SessionTimeoutMillis, r.RebalanceTimeoutMillis = int32(memberSession/time.Millisecond), int32(2*memberSession/time.Millisecond)
+	r.Group = m.checks.group
+	r.MemberID = m.id
+	r.InstanceID = m.instance
+	r.ProtocolType = "consumer"
+	r.SessionTimeoutMillis = int32(memberSession / time.Millisecond)
+	r.RebalanceTimeoutMillis = int32(2 * memberSession / time.Millisecond)
 	r.Protocols = append(r.Protocols, protocol)
 	// The process can be paused during this lookup for longer than a claim lasts.
 	if _, err := m.client.findCoordinator(m.key()); err != nil {
@@ -137,7 +151,8 @@ func (m *classicProtocol) join() {
 			m.drop() // others may have got its partitions in the generation that it has missed
 			return
 		}
-		m.id, m.epoch = answer.MemberID, answer.Generation
+		m.id = answer.MemberID
+		m.epoch = answer.Generation
 		m.sync(answer)
 	}
 }
@@ -147,8 +162,12 @@ func (m *classicProtocol) sync(join *kmsg.JoinGroupResponse) {
 	x, s := m.client, m.client.c.s
 	r := kmsg.NewPtrSyncGroupRequest()
 	r.SetVersion(5)
-	r.Group, r.Generation, r.MemberID, r.InstanceID = m.checks.group, m.epoch, m.id, m.instance
-	r.ProtocolType, r.Protocol = join.ProtocolType, join.Protocol
+	r.Group = m.checks.group
+	r.Generation = m.epoch
+	r.MemberID = m.id
+	r.InstanceID = m.instance
+	r.ProtocolType = join.ProtocolType
+	r.Protocol = join.Protocol
 	if join.LeaderID == m.id && !join.SkipAssignment {
 		r.GroupAssignment = m.assign(join.Members)
 	}
@@ -170,7 +189,8 @@ func (m *classicProtocol) sync(join *kmsg.JoinGroupResponse) {
 		}
 	}
 	slices.SortFunc(m.owned, topicPartition.compare)
-	m.joined, m.due = true, s.now+memberHeartbeat
+	m.joined = true
+	m.due = s.now + memberHeartbeat
 	x.c.say("member %s of group %s has %v in generation %d", m.id, m.checks.group, m.owned, m.epoch)
 	m.hold(asked, authority)
 	m.assignor.assigned(assignment.UserData)
@@ -181,7 +201,8 @@ func (m *classicProtocol) assign(members []kmsg.JoinGroupResponseMember) (list [
 	slices.SortFunc(members, func(a, b kmsg.JoinGroupResponseMember) int { return strings.Compare(a.MemberID, b.MemberID) })
 	for n, assignment := range m.assignor.assign(members) {
 		one := kmsg.NewSyncGroupRequestGroupAssignment()
-		one.MemberID, one.MemberAssignment = members[n].MemberID, assignment.AppendTo(nil)
+		one.MemberID = members[n].MemberID
+		one.MemberAssignment = assignment.AppendTo(nil)
 		list = append(list, one)
 	}
 	return list
@@ -196,7 +217,8 @@ func (m *classicProtocol) leave() {
 	member.MemberID = m.id
 	r := kmsg.NewPtrLeaveGroupRequest()
 	r.SetVersion(5)
-	r.Group, r.Members = m.checks.group, append(r.Members, member)
+	r.Group = m.checks.group
+	r.Members = append(r.Members, member)
 	_, _ = m.client.askCoordinator(m.key(), r)
 }
 
@@ -204,8 +226,10 @@ func (m *classicProtocol) leave() {
 type eagerAssignor struct{ *membership }
 
 func (m eagerAssignor) joining() (userData []byte, ok bool) {
-	if id := m.id; len(m.owned) > 0 {
-		if m.losing(m.owned); m.id != id {
+	id := m.id
+	if len(m.owned) > 0 {
+		m.losing(m.owned)
+		if m.id != id {
 			return nil, false // the membership has begun again
 		}
 		m.release()
@@ -215,7 +239,8 @@ func (m eagerAssignor) joining() (userData []byte, ok bool) {
 
 // assign keeps the partitions of one topic together.
 func (m eagerAssignor) assign(members []kmsg.JoinGroupResponseMember) []kmsg.ConsumerMemberAssignment {
-	list, partitions := make([]kmsg.ConsumerMemberAssignment, len(members)), partitionsOf(m.topics)
+	list := make([]kmsg.ConsumerMemberAssignment, len(members))
+	partitions := partitionsOf(m.topics)
 	for n := range members {
 		for _, tp := range partitions[len(partitions)*n/len(members) : len(partitions)*(n+1)/len(members)] {
 			list[n].Topics = append(list[n].Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: tp.topic, Partitions: []int32{tp.partition}})

@@ -18,15 +18,23 @@ type consumerProtocol struct {
 	changed bool // but not which partitions it has now
 }
 
-func (m *consumerProtocol) doubt() { m.told, m.due = false, 0 }
+func (m *consumerProtocol) doubt() {
+	m.told = false
+	m.due = 0
+}
 
 func (m *consumerProtocol) asker(r *kmsg.OffsetFetchRequestGroup) {
-	r.MemberID, r.MemberEpoch = &m.id, m.epoch
+	r.MemberID = &m.id
+	r.MemberEpoch = m.epoch
 }
 
 func (m *consumerProtocol) begin() {
 	id, _ := metadata.NewUUID(reader{m.client.c.s})
-	m.id, m.epoch, m.told, m.owned, m.due = id.String(), 0, false, nil, 0
+	m.id = id.String()
+	m.epoch = 0
+	m.told = false
+	m.owned = nil
+	m.due = 0
 }
 
 func (m *consumerProtocol) beat() {
@@ -45,7 +53,8 @@ func (m *consumerProtocol) beat() {
 	switch failure := kerr.ErrorForCode(answer.ErrorCode); {
 	case moved(failure):
 		x.forget(m.key())
-		m.told, m.due = false, s.now+memberHeartbeat/5
+		m.told = false
+		m.due = s.now + memberHeartbeat/5
 		return
 	case failure == kerr.UnknownMemberID, failure == kerr.FencedMemberEpoch, failure == kerr.GroupIDNotFound:
 		m.fenced()
@@ -59,7 +68,8 @@ func (m *consumerProtocol) beat() {
 		m.told = false
 		return
 	}
-	m.told, m.changed = true, false
+	m.told = true
+	m.changed = false
 	m.take(assigned, answer.MemberEpoch)
 	m.hold(asked, authority)
 }
@@ -69,9 +79,13 @@ func (m *consumerProtocol) beat() {
 func (m *consumerProtocol) heartbeat() *kmsg.ConsumerGroupHeartbeatRequest {
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	r.SetVersion(1)
-	r.Group, r.MemberID, r.MemberEpoch, r.RebalanceTimeoutMillis = m.checks.group, m.id, m.epoch, -1
+	r.Group = m.checks.group
+	r.MemberID = m.id
+	r.MemberEpoch = m.epoch
+	r.RebalanceTimeoutMillis = -1
 	if !m.told {
-		r.RebalanceTimeoutMillis, r.SubscribedTopicNames = int32(2*memberSession/time.Millisecond), m.topics
+		r.RebalanceTimeoutMillis = int32(2 * memberSession / time.Millisecond)
+		r.SubscribedTopicNames = m.topics
 	} else if !m.changed {
 		return r
 	}
@@ -120,15 +134,19 @@ func (m *consumerProtocol) take(assigned []topicPartition, epoch int32) {
 			less = append(less, tp)
 		}
 	}
-	if id := m.id; len(less) > 0 {
-		if m.losing(less); m.id != id {
+	id := m.id
+	if len(less) > 0 {
+		m.losing(less)
+		if m.id != id {
 			return // the membership has begun again
 		}
 	}
 	for _, tp := range less {
 		m.checks.released(m.id, tp)
 	}
-	m.owned, m.changed, m.due = assigned, true, 0
+	m.owned = assigned
+	m.changed = true
+	m.due = 0
 	m.client.c.say("member %s of group %s has %v in epoch %d", m.id, m.checks.group, m.owned, epoch)
 }
 
@@ -142,13 +160,18 @@ func (m *consumerProtocol) fenced() {
 	if m.epoch == 0 {
 		m.begin()
 	}
-	m.epoch, m.told, m.due = 0, false, 0
+	m.epoch = 0
+	m.told = false
+	m.due = 0
 }
 
 func (m *consumerProtocol) leave() {
 	m.drop()
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	r.SetVersion(1)
-	r.Group, r.MemberID, r.MemberEpoch, r.RebalanceTimeoutMillis = m.checks.group, m.id, -1, -1
+	r.Group = m.checks.group
+	r.MemberID = m.id
+	r.MemberEpoch = -1
+	r.RebalanceTimeoutMillis = -1
 	_, _ = m.client.askCoordinator(m.key(), r)
 }

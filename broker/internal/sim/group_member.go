@@ -112,7 +112,8 @@ func (x *client) fetchOffsets(k *groupChecks, group kmsg.OffsetFetchRequestGroup
 	}
 	r := kmsg.NewPtrOffsetFetchRequest()
 	r.SetVersion(9)
-	r.RequireStable, r.Groups = true, append(r.Groups, group)
+	r.RequireStable = true
+	r.Groups = append(r.Groups, group)
 	promised := k.promised()
 	response, err := x.askCoordinator(key, r)
 	if err != nil {

@@ -156,7 +156,9 @@ func (p *readingProcess) run() {
 
 func (p *readingProcess) join() {
 	p.protocol.begin()
-	p.at, p.committed, p.doubt = map[topicPartition]int64{}, map[topicPartition]int64{}, 0
+	p.at = map[topicPartition]int64{}
+	p.committed = map[topicPartition]int64{}
+	p.doubt = 0
 }
 
 func (p *readingProcess) losing(partitions []topicPartition) {
@@ -193,14 +195,18 @@ func (p *readingProcess) read(tp topicPartition) {
 func (p *readingProcess) commit() {
 	r := kmsg.NewPtrOffsetCommitRequest()
 	r.SetVersion(9)
-	r.Group, r.MemberID, r.InstanceID, r.Generation = p.checks.group, p.id, p.instance, p.epoch
+	r.Group = p.checks.group
+	r.MemberID = p.id
+	r.InstanceID = p.instance
+	r.Generation = p.epoch
 	for _, tp := range p.owned {
 		if at, known := p.at[tp]; known && at > p.committed[tp] {
 			if n := len(r.Topics); n == 0 || r.Topics[n-1].Topic != tp.topic {
 				r.Topics = append(r.Topics, kmsg.OffsetCommitRequestTopic{Topic: tp.topic})
 			}
 			q := kmsg.NewOffsetCommitRequestTopicPartition()
-			q.Partition, q.Offset = tp.partition, at
+			q.Partition = tp.partition
+			q.Offset = at
 			t := &r.Topics[len(r.Topics)-1]
 			t.Partitions = append(t.Partitions, q)
 		}

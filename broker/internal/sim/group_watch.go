@@ -63,9 +63,13 @@ func (g *watchedGroup) ask() string {
 	var members int
 	switch r := response.(type) {
 	case *kmsg.ConsumerGroupDescribeResponse:
-		code, state, members = r.Groups[0].ErrorCode, r.Groups[0].State, len(r.Groups[0].Members)
+		code = r.Groups[0].ErrorCode
+		state = r.Groups[0].State
+		members = len(r.Groups[0].Members)
 	case *kmsg.DescribeGroupsResponse:
-		code, state, members = r.Groups[0].ErrorCode, r.Groups[0].State, len(r.Groups[0].Members)
+		code = r.Groups[0].ErrorCode
+		state = r.Groups[0].State
+		members = len(r.Groups[0].Members)
 	}
 	if failure := kerr.ErrorForCode(code); failure != nil {
 		g.watcher.forget(key)

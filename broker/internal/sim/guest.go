@@ -47,7 +47,7 @@ func (g *guest) run() {
 			continue
 		}
 		g.arrive()
-		for end := s.now + s.between(2*time.Second, 30*time.Second); s.now < end && !c.healed || c.oneAway; {
+		for end := s.now + s.between(2*time.Second, 30*time.Second); (s.now < end && !c.healed) || c.oneAway; {
 			s.sleep(200 * time.Millisecond)
 		}
 		g.leave()
@@ -60,7 +60,8 @@ func (g *guest) arrive() {
 	c.stats.hit(nodeAdded)
 	n.disk = vfs.NewMem()
 	n.directory, _ = metadata.NewUUID(reader{c.s})
-	g.stays, g.drains = true, false
+	g.stays = true
+	g.drains = false
 	c.outside.after(0, func() { c.bootAgain(n) })
 }
 
@@ -112,9 +113,11 @@ func (g *guest) cordon() int16 {
 	r := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r.SetVersion(1)
 	config := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	config.Name, config.Value = metadata.CordonedLogDirs, kmsg.StringPtr("*")
+	config.Name = metadata.CordonedLogDirs
+	config.Value = kmsg.StringPtr("*")
 	resource := kmsg.NewIncrementalAlterConfigsRequestResource()
-	resource.ResourceType, resource.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(guestID)
+	resource.ResourceType = kmsg.ConfigResourceTypeBroker
+	resource.ResourceName = strconv.Itoa(guestID)
 	resource.Configs = append(resource.Configs, config)
 	r.Resources = append(r.Resources, resource)
 	response, err := g.client.ask(g.client.anyNode(), r)
@@ -135,7 +138,8 @@ func (g *guest) drain() bool {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; slices.Contains(p.Replicas, guestID) && !slices.Contains(p.Removing, guestID) {
 				q := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
-				q.Partition, q.Replicas = p.ID, withoutGuest(p)
+				q.Partition = p.ID
+				q.Replicas = withoutGuest(p)
 				asked.Partitions = append(asked.Partitions, q)
 			}
 		}

@@ -33,7 +33,10 @@ func (c *Cluster) heal() {
 
 func (c *Cluster) calmDown() {
 	clear(c.net.cut)
-	c.net.loss, c.net.slow, c.net.repeat, c.diskSlow = 0, 0, 0, 2*time.Millisecond
+	c.net.loss = 0
+	c.net.slow = 0
+	c.net.repeat = 0
+	c.diskSlow = 2 * time.Millisecond
 }
 
 func (c *Cluster) revive(id int32) {

@@ -24,7 +24,8 @@ func mayHang(_ *Cluster, n *machine) bool { return n.process != nil && n.hang ==
 func (c *Cluster) hangDisk(n *machine) {
 	h := &hang{quorum: c.s.random.IntN(2) == 0}
 	if old := n.hang; old != nil {
-		h.quorum, h.held = h.quorum || old.quorum, old.held
+		h.quorum = h.quorum || old.quorum
+		h.held = old.held
 	}
 	n.hang = h
 	c.say("the disk of node %d hangs, with the metadata log: %v", n.id, n.hang.quorum)

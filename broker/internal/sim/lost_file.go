@@ -56,7 +56,8 @@ func (c *Cluster) loseLastSegments(n *machine) {
 
 // spoil removes a file, empties it, cuts off its tail or overwrites a block with zeros.
 func (c *Cluster) spoil(n *machine, file string) {
-	n.lostFile, n.needsSpace = true, true
+	n.lostFile = true
+	n.needsSpace = true
 	if tp, ok := partitionOf(strings.TrimPrefix(path.Dir(file), "data/")); ok && strings.Count(file, "/") == 2 {
 		c.damaged = append(c.damaged, damaged{n.id, tp})
 	}

@@ -115,7 +115,11 @@ func (n *machine) running() *process {
 // holds none.
 func (n *machine) boot() error {
 	c := n.c
-	n.sick, n.failed, n.refused, n.hang = false, false, false, nil // the disk was replaced
+	// the disk was replaced
+	n.sick = false
+	n.failed = false
+	n.refused = false
+	n.hang = nil
 	p := &process{node: n, life: c.s.newLife(), checked: map[topicPartition]int64{}}
 	p.gossip = &gossipView{p: p, seen: map[int32]sighting{}}
 	n.starting = p
@@ -164,7 +168,9 @@ func (p *process) begin() error {
 	if err := p.start(); err != nil {
 		return err
 	}
-	n.process, n.starting, n.needsSpace = p, nil, false
+	n.process = p
+	n.starting = nil
+	n.needsSpace = false
 	p.life.Go(p.Registration.Run)
 	return nil
 }
@@ -295,10 +301,12 @@ func (n *machine) kill(power bool) {
 	if p == nil {
 		return
 	}
-	n.process, n.starting = nil, nil
+	n.process = nil
+	n.starting = nil
 	p.life.kill()
 	n.c.outside.after(n.c.s.between(0, 500*time.Millisecond), func() { n.c.miss(n) })
-	if n.needsSpace = n.needsSpace || power; power {
+	n.needsSpace = n.needsSpace || power
+	if power {
 		n.disk = n.disk.Crash(n.c.s.random)
 	} else {
 		n.disk = n.disk.Kill()
@@ -320,7 +328,8 @@ func (p *process) commit() {
 	round := p.syncs
 	p.syncs = nil
 	p.directory.Commit(round)
-	if p.syncing = len(p.syncs) > 0; p.syncing {
+	p.syncing = len(p.syncs) > 0
+	if p.syncing {
 		p.onDisk(false, p.node.c.syncTime(), p.commit)
 	}
 }

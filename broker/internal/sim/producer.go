@@ -47,7 +47,8 @@ func (p *producer) run() {
 func (p *producer) begin() {
 	x := p.client
 	s := x.c.s
-	p.busy, p.state = true, "a producer id"
+	p.busy = true
+	p.state = "a producer id"
 	clear(p.sequences)
 	for p.id = -1; p.id < 0; s.sleep(20 * time.Millisecond) {
 		r := kmsg.NewPtrInitProducerIDRequest()

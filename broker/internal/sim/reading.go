@@ -34,11 +34,18 @@ func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time
 	}
 	r := kmsg.NewPtrFetchRequest()
 	r.SetVersion(12)
-	r.MaxWaitMillis, r.MinBytes, r.MaxBytes, r.IsolationLevel = int32(wait.Milliseconds()), 1, 1<<18, isolation
+	r.MaxWaitMillis = int32(wait.Milliseconds())
+	r.MinBytes = 1
+	r.MaxBytes = 1 << 18
+	r.IsolationLevel = isolation
 	q := kmsg.NewFetchRequestTopicPartition()
-	q.Partition, q.FetchOffset, q.PartitionMaxBytes, q.CurrentLeaderEpoch = tp.partition, offset, 1<<17, x.epochs[tp]
+	q.Partition = tp.partition
+	q.FetchOffset = offset
+	q.PartitionMaxBytes = 1 << 17
+	q.CurrentLeaderEpoch = x.epochs[tp]
 	t := kmsg.NewFetchRequestTopic()
-	t.Topic, t.Partitions = tp.topic, append(t.Partitions, q)
+	t.Topic = tp.topic
+	t.Partitions = append(t.Partitions, q)
 	r.Topics = append(r.Topics, t)
 	response, err := x.ask(leader, r)
 	if err != nil || len(response.(*kmsg.FetchResponse).Topics) != 1 {
@@ -59,7 +66,8 @@ func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time
 		if err != nil {
 			break // the last one may be cut short
 		}
-		if data = rest; batch.NextOffset() <= offset {
+		data = rest
+		if batch.NextOffset() <= offset {
 			continue
 		}
 		if x.c.suspect(leader, tp) && batch.Validate() != nil {

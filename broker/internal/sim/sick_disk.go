@@ -22,7 +22,7 @@ var (
 // copied again. So a cluster with such disks may make no progress while another node is away, and
 // must not lose a second disk.
 func maySicken(c *Cluster, n *machine) bool {
-	return n.process != nil && !n.sick && (c.minISR == 1 || c.losesDisks && c.allInSync())
+	return n.process != nil && !n.sick && (c.minISR == 1 || (c.losesDisks && c.allInSync()))
 }
 
 // sicken makes some operations on the disk of a node's partitions fail, always or sometimes. After
@@ -30,7 +30,9 @@ func maySicken(c *Cluster, n *machine) bool {
 // synced. The quorum has a disk of its own: a node that cannot store metadata ends, which is the
 // same as a kill.
 func (c *Cluster) sicken(n *machine, fails []vfs.Kind) {
-	n.sick, n.fails, n.failsOften = true, fails, 1+c.s.random.IntN(4)
+	n.sick = true
+	n.fails = fails
+	n.failsOften = 1 + c.s.random.IntN(4)
 	c.outside.after(c.s.between(100*time.Millisecond, 8*time.Second), func() {
 		if n.sick && !c.healed {
 			c.stop(n, c.s.random.IntN(2) == 0)
@@ -49,7 +51,8 @@ func (n *machine) operate(o vfs.Operation) error {
 		return nil
 	}
 	n.c.stats.FailedOperations++
-	n.failed, n.refused = true, true
+	n.failed = true
+	n.refused = true
 	return errSick
 }
 

@@ -43,7 +43,8 @@ func (c *Cluster) stopAll(power bool) {
 // This reveals acknowledgements that came too early.
 func (c *Cluster) struck(n *machine) {
 	strike := c.strike
-	if c.strike = ""; strike == "" || c.healed {
+	c.strike = ""
+	if strike == "" || c.healed {
 		return
 	}
 	c.stats.hit(strike)

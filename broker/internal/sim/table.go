@@ -50,7 +50,8 @@ func (k *tableKeys) draw() (key, value string) {
 // changed notes a committed change.
 func (k *tableKeys) changed(key, value string) {
 	k.table.c.stats.TableChanges++
-	if k.table.possible[key] = []string{value}; value == "" {
+	k.table.possible[key] = []string{value}
+	if value == "" {
 		delete(k.table.possible, key)
 		k.oldest++
 	}
@@ -83,7 +84,8 @@ func (c *Cluster) startTable() {
 	c.table = &table{c: c, possible: map[string][]string{}}
 	p := &producer{client: c.newClient(), moved: true} // it writes nothing after the faults have ended
 	t := &transactor{client: c.newClient(), second: true}
-	c.producers, c.transactors = append(c.producers, p), append(c.transactors, t)
+	c.producers = append(c.producers, p)
+	c.transactors = append(c.transactors, t)
 	c.outside.Go(func() { c.table.write(p) })
 	c.outside.Go(func() { c.table.transact(t) })
 }
@@ -111,7 +113,8 @@ func (t *table) write(p *producer) {
 			if err == nil {
 				break
 			}
-			if p.state = "the table: " + err.Error(); err == kerr.OutOfOrderSequenceNumber {
+			p.state = "the table: " + err.Error()
+			if err == kerr.OutOfOrderSequenceNumber {
 				t.c.fail("I3: producer %d got the error %v for sequence %d of the table, but all earlier ones were acknowledged", p.id, err, sequence)
 			}
 		}
@@ -125,7 +128,8 @@ func (t *table) transact(x *transactor) {
 	x.begin()
 	for {
 		t.rest(&x.busy)
-		x.current, x.began = &transaction{}, t.c.s.now
+		x.current = &transaction{}
+		x.began = t.c.s.now
 		key, value := keys.draw()
 		commit := !t.c.s.chance(300)
 		if !commit {
@@ -170,7 +174,8 @@ func (t *table) check(node int32, log *storage.Log) {
 
 // committedRows returns the last committed value of each key of a log.
 func committedRows(log *storage.Log) (map[string]string, error) {
-	rows, open := map[string]string{}, map[int64][]record.Batch{}
+	rows := map[string]string{}
+	open := map[int64][]record.Batch{}
 	for offset := log.StartOffset(); offset < log.EndOffset(); {
 		data, err := log.Read(nil, offset, log.EndOffset(), 1, true)
 		if err != nil {
@@ -182,14 +187,17 @@ func committedRows(log *storage.Log) (map[string]string, error) {
 		}
 		offset = b.NextOffset()
 		committed := []record.Batch{b}
-		if id := b.ProducerID(); b.IsControl() {
+		id := b.ProducerID()
+		if b.IsControl() {
 			commit, _, _ := storage.ParseMarker(b)
-			if committed = open[id]; !commit {
+			committed = open[id]
+			if !commit {
 				committed = nil
 			}
 			delete(open, id)
 		} else if b.IsTransactional() {
-			open[id], committed = append(open[id], b), nil
+			open[id] = append(open[id], b)
+			committed = nil
 		}
 		for _, b := range committed {
 			if err := b.Iterate(func(r *record.Record) error {

@@ -28,7 +28,8 @@ func (l *life) Go(f func()) { l.goAfter(l.s.between(0, 20*time.Microsecond), f) 
 func (l *life) goAfter(d time.Duration, f func()) {
 	l.after(d, func() {
 		t := l.s.newTask()
-		t.life, t.run = l, f
+		t.life = l
+		t.run = f
 		l.tasks = append(l.tasks, t)
 		t.resume()
 	})
@@ -63,7 +64,8 @@ func (t *task) work(yield func(struct{}) bool) {
 		if n := slices.Index(t.life.tasks, t); n >= 0 {
 			t.life.tasks = slices.Delete(t.life.tasks, n, n+1)
 		}
-		t.life, t.run = nil, nil
+		t.life = nil
+		t.run = nil
 		t.s.idle = append(t.s.idle, t)
 	}
 }

@@ -134,7 +134,8 @@ func (k *checks) committedSoFar(tp topicPartition) ([]record.Record, int) {
 			records = append(records, *r)
 			return nil
 		})
-		switch producer := batch.ProducerID(); {
+		producer := batch.ProducerID()
+		switch {
 		case batch.IsControl():
 			if key := records[0].Key; binary.BigEndian.Uint16(key[2:]) == 1 { // 0 is an abort
 				all = append(all, open[producer]...)

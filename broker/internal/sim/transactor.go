@@ -61,7 +61,8 @@ func (t *transactor) begin() {
 	t.busy = true
 	if t.id == "" {
 		t.starts++
-		t.id, t.number = fmt.Sprintf("%d-%d", t.client.address, t.starts), 0
+		t.id = fmt.Sprintf("%d-%d", t.client.address, t.starts)
+		t.number = 0
 	}
 	t.producerID, t.epoch = t.client.initTransactions(t.id, func(state string) { t.state = state })
 	c.stats.TransactionalStarts++
@@ -75,7 +76,8 @@ func (x *client) initTransactions(id string, tell func(state string)) (producerI
 	for {
 		r := kmsg.NewPtrInitProducerIDRequest()
 		r.SetVersion(5)
-		r.TransactionalID, r.TransactionTimeoutMillis = &id, int32(transactionTimeout.Milliseconds())
+		r.TransactionalID = &id
+		r.TransactionTimeoutMillis = int32(transactionTimeout.Milliseconds())
 		response, err := x.askCoordinator(coordinated{transactionKey, id}, r)
 		if err == nil {
 			answer := response.(*kmsg.InitProducerIDResponse)
@@ -189,12 +191,14 @@ func (t *transactor) until(what string, try func() error) error {
 // produceAtOnce writes a batch to each of the partitions at the same time, as real clients do. It returns one of the errors.
 func (t *transactor) produceAtOnce(partitions []int) (err error) {
 	c := t.client.c
-	finished, left := &bell{s: c.s}, len(partitions)
+	finished := &bell{s: c.s}
+	left := len(partitions)
 	for _, p := range partitions {
 		c.outside.Go(func() {
 			failure := t.produce(topicPartition{transactedTopic, int32(p)})
 			err = cmp.Or(err, failure)
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				finished.Ring()
 			}
 		})
@@ -241,7 +245,9 @@ func (t *transactor) produce(tp topicPartition) error {
 func (t *transactor) add(tp topicPartition) error {
 	r := kmsg.NewPtrAddPartitionsToTxnRequest()
 	r.SetVersion(3)
-	r.TransactionalID, r.ProducerID, r.ProducerEpoch = t.id, t.producerID, t.epoch
+	r.TransactionalID = t.id
+	r.ProducerID = t.producerID
+	r.ProducerEpoch = t.epoch
 	r.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: tp.topic, Partitions: []int32{tp.partition}}}
 	response, err := t.client.askCoordinator(coordinated{transactionKey, t.id}, r)
 	if err != nil {
@@ -261,7 +267,10 @@ func (t *transactor) end(commit bool) error {
 		if t.second {
 			r.SetVersion(5)
 		}
-		r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Commit = t.id, t.producerID, t.epoch, commit
+		r.TransactionalID = t.id
+		r.ProducerID = t.producerID
+		r.ProducerEpoch = t.epoch
+		r.Commit = commit
 		response, err := t.client.askCoordinator(coordinated{transactionKey, t.id}, r)
 		if err != nil {
 			return err
@@ -271,7 +280,8 @@ func (t *transactor) end(commit bool) error {
 			return err
 		}
 		if t.second {
-			t.producerID, t.epoch = answer.ProducerID, answer.ProducerEpoch
+			t.producerID = answer.ProducerID
+			t.epoch = answer.ProducerEpoch
 			clear(t.sequences)
 		}
 		return nil

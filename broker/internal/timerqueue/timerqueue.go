@@ -64,7 +64,8 @@ func (h items[T]) Len() int           { return len(h) }
 func (h items[T]) Less(i, j int) bool { return h[i].At.Before(h[j].At) }
 func (h items[T]) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].place, h[j].place = i+1, j+1
+	h[i].place = i + 1
+	h[j].place = j + 1
 }
 
 func (h *items[T]) Push(x any) {

@@ -48,7 +48,8 @@ func (q *Queue) run() {
 	for {
 		q.mu.Lock()
 		batch := q.waiting
-		q.waiting, q.running = nil, len(batch) > 0
+		q.waiting = nil
+		q.running = len(batch) > 0
 		q.mu.Unlock()
 		if len(batch) == 0 {
 			return

@@ -16,13 +16,15 @@ import (
 
 // The tutorial does not show this test. It does what the reader does by hand in steps 5 to 7.
 func TestRevenueOverHTTP(t *testing.T) {
-	top, running := topology.New(), make(chan *program.Running, 1)
+	top := topology.New()
+	running := make(chan *program.Running, 1)
 	p := program.New("cafe", top, serve(build(top)), program.Go(func(ctx context.Context, r *program.Running) error {
 		err := r.AwaitReady(ctx)
 		running <- r
 		return err
 	}))
-	p.Args, p.Stderr = []string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"}, io.Discard
+	p.Args = []string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"}
+	p.Stderr = io.Discard
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- p.Run(ctx) }()

@@ -130,13 +130,14 @@ func TestValuesArriveUnchanged(t *testing.T) {
 		if text, showErr := schema.ToJSON(data); err != nil || showErr != nil || strings.Replace(string(text), "e+", "e", 1) != c.json {
 			t.Errorf("%s in %s is shown as %s, with %v and %v", c.json, c.schema, text, err, showErr)
 		}
-		goType, reason := reflect.TypeOf(c.want), ""
+		goType := reflect.TypeOf(c.want)
+		reason := ""
 		if r, ok := c.want.(interface{ refusal() (reflect.Type, string) }); ok {
 			goType, reason = r.refusal()
 		}
 		got := reflect.New(goType)
 		err = schema.Decoder(goType, Options{})(data, got.Interface())
-		if reason != "" && !strings.Contains(fmt.Sprint(err), reason) || reason == "" && (err != nil || !reflect.DeepEqual(got.Elem().Interface(), c.want)) {
+		if (reason != "" && !strings.Contains(fmt.Sprint(err), reason)) || (reason == "" && (err != nil || !reflect.DeepEqual(got.Elem().Interface(), c.want))) {
 			t.Errorf("%s in %s is read as the %v %v with %v, want %v", c.json, c.schema, goType, got.Elem(), err, c.want)
 		} else if again, err := encodeValue(schema, c.want); reason == "" && !bytes.Equal(again, data) {
 			t.Errorf("the %v %v is written to %s as %x with %v, want %x", goType, c.want, c.schema, again, err, data)
@@ -202,7 +203,7 @@ func TestWritingRoundsOnlyTimes(t *testing.T) {
 	} {
 		schema := parse(t, c.schema)
 		data, err := encodeValue(schema, c.value)
-		if text, _ := schema.ToJSON(data); err == nil && string(text) != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
+		if text, _ := schema.ToJSON(data); (err == nil && string(text) != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("a %T in %s is %s with %v, want %s", c.value, c.schema, text, err, c.want)
 		}
 	}
@@ -251,7 +252,7 @@ func TestJSONInput(t *testing.T) {
 	} {
 		schema := parse(t, c.schema)
 		data, err := schema.FromJSON([]byte(c.json))
-		if text, _ := schema.ToJSON(data); err == nil && string(text) != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
+		if text, _ := schema.ToJSON(data); (err == nil && string(text) != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s in %s is %s with %v, want %s", c.json, c.schema, text, err, c.want)
 		}
 	}
@@ -334,7 +335,7 @@ func TestFieldsWithOtherNames(t *testing.T) {
 	} {
 		schema := parse(t, `{"type":"record","name":"R","fields":[`+c.field+`]}`)
 		err := schema.Decoder(reflect.TypeOf(c.to).Elem(), Options{})(appendBytes(nil, "x"), c.to)
-		if text, _ := json.Marshal(c.to); err == nil && string(text) != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
+		if text, _ := json.Marshal(c.to); (err == nil && string(text) != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("a %T gets %s with %v, want %s", c.to, text, err, c.want)
 		}
 	}
@@ -387,7 +388,8 @@ func TestAsAnotherLibrary(t *testing.T) {
 		{"name":"D","type":"double"},{"name":"S","type":"string"},{"name":"Raw","type":"bytes"},{"name":"Four","type":{"type":"fixed","name":"F","size":4}},
 		{"name":"List","type":{"type":"array","items":["long","null"]}},{"name":"Map","type":{"type":"map","values":{"type":"array","items":"string"}}},
 		{"name":"Next","type":["null",` + point + `]}]}`
-	ours, theirs := parse(t, text), library.MustParse(text)
+	ours := parse(t, text)
+	theirs := library.MustParse(text)
 	decode := ours.Decoder(reflect.TypeFor[sample](), Options{})
 	rapid.Check(t, func(t *rapid.T) {
 		value := rapid.Make[sample]().Draw(t, "value")

@@ -34,7 +34,8 @@ func parseConnect(o object) (t *Type, err error) {
 	if !known {
 		return nil, fmt.Errorf("the type %.100q is not one of Kafka Connect", o.text("type"))
 	}
-	switch t = (&Type{Kind: kind}); kind {
+	t = (&Type{Kind: kind})
+	switch kind {
 	case Array:
 		t.items, err = parseConnect(objectOf(o["items"]))
 	case Map:
@@ -43,7 +44,8 @@ func parseConnect(o object) (t *Type, err error) {
 		t.Name = o.text("name")
 		for _, tree := range o.list("fields") {
 			f := Field{Name: objectOf(tree).text("field")}
-			if f.Type, err = parseConnect(objectOf(tree)); err != nil {
+			f.Type, err = parseConnect(objectOf(tree))
+			if err != nil {
 				return nil, err
 			}
 			t.Fields = append(t.Fields, f)
@@ -102,7 +104,9 @@ func guess(goType reflect.Type, depth int) *Type {
 		number.Kind = Float
 		fallthrough
 	case kind == reflect.Float64:
-		t.Branches[3], t.Branches[4] = number, text // for "NaN"
+		// for "NaN"
+		t.Branches[3] = number
+		t.Branches[4] = text
 	case goType == reflect.TypeFor[json.RawMessage](), kind == reflect.Struct, kind == reflect.Map:
 		text.logical = logical{meaning: embeddedJSON, name: "string"}
 	case isByteSlice(goType):

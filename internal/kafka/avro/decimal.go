@@ -9,15 +9,20 @@ import (
 
 // decimal reads a decimal, and returns it with all digits of its scale, such as "12.50".
 func (r *reader) decimal(t *Type) string {
-	scale, data := t.scale, []byte(nil)
+	scale := t.scale
+	var data []byte
 	if t.Kind == Record {
 		scale = int(r.integer(t.Fields[0].Type))
 		data = r.bytes(t.Fields[1].Type)
-	} else if data = r.bytes(t); t.name == bigDecimalName && r.err == nil { // the bytes contain the integer as bytes, and then the scale
-		inner := newReader(data)
-		data, scale = inner.take(inner.long()), int(inner.long())
-		if inner.close() != nil {
-			r.fail(errField("is not a valid big-decimal"))
+	} else {
+		data = r.bytes(t)
+		if t.name == bigDecimalName && r.err == nil { // the bytes contain the integer as bytes, and then the scale
+			inner := newReader(data)
+			data = inner.take(inner.long())
+			scale = int(inner.long())
+			if inner.close() != nil {
+				r.fail(errField("is not a valid big-decimal"))
+			}
 		}
 	}
 	if !r.spend(min(max(scale, -scale), exact.MaxScale) / 4) { // the zeros of its text
@@ -51,7 +56,7 @@ func (t *Type) appendDecimal(dst []byte, text string) ([]byte, error) {
 		return nil, errField("has %d digits after the point, and %.100s needs more: round it", t.scale, text)
 	}
 	data := exact.DecimalBytes(n, t.size)
-	if t.precision > 0 && len(strings.TrimPrefix(n.String(), "-")) > t.precision || t.Kind == Fixed && len(data) > t.size {
+	if (t.precision > 0 && len(strings.TrimPrefix(n.String(), "-")) > t.precision) || (t.Kind == Fixed && len(data) > t.size) {
 		return nil, errField("is a decimal with too few digits for %.100s", text)
 	}
 	return t.appendRaw(dst, data)

@@ -62,7 +62,8 @@ func (d *decoders) of(b binding) decode {
 }
 
 func (d *decoders) create(b binding) decode {
-	t, kind := b.t, b.goType.Kind()
+	t := b.t
+	kind := b.goType.Kind()
 	switch {
 	case t.Kind == Union:
 		return d.union(b)
@@ -159,7 +160,8 @@ func (d *decoders) union(b binding) decode {
 }
 
 func (d *decoders) array(b binding) decode {
-	read, zero := d.of(b.ofItems()), reflect.Zero(b.goType)
+	read := d.of(b.ofItems())
+	zero := reflect.Zero(b.goType)
 	if b.goType.Kind() == reflect.Slice {
 		zero = reflect.MakeSlice(b.goType, 0, 0)
 	}
@@ -167,7 +169,8 @@ func (d *decoders) array(b binding) decode {
 		n := 0
 		v.Set(zero)
 		r.items(func() {
-			if n++; v.Kind() == reflect.Slice {
+			n++
+			if v.Kind() == reflect.Slice {
 				v.Grow(1)
 				v.SetLen(n)
 			}
@@ -204,7 +207,8 @@ func (d *decoders) recordAsMap(b binding) decode {
 func (d *decoders) structure(b binding) decode {
 	byField := map[*Field]decode{}
 	var missing []decode
-	fields, used := d.fieldsOf(b.goType), map[*Field]bool{}
+	fields := d.fieldsOf(b.goType)
+	used := map[*Field]bool{}
 	for i, f := range fields {
 		if defined := b.own.Field(f.name); defined != nil {
 			fields[i].aliases = slices.Concat(f.aliases, defined.aliases)
@@ -235,7 +239,8 @@ func (d *decoders) structure(b binding) decode {
 	}
 	reads := make([]decode, len(b.t.Fields))
 	for i := range b.t.Fields {
-		if reads[i] = byField[&b.t.Fields[i]]; reads[i] == nil {
+		reads[i] = byField[&b.t.Fields[i]]
+		if reads[i] == nil {
 			reads[i] = d.extra(&b.t.Fields[i])
 		}
 	}
@@ -248,7 +253,9 @@ func (d *decoders) structure(b binding) decode {
 }
 
 func (d *decoders) field(record binding, f goField, g *Field) decode {
-	read, check, null := d.of(record.ofField(f, g.Type)), d.Check, []byte(nil)
+	read := d.of(record.ofField(f, g.Type))
+	check := d.Check
+	var null []byte
 	if i := g.Type.nullBranch(); i >= 0 && f.omitZero && !d.Key {
 		null = binary.AppendVarint(nil, int64(i))
 	}
@@ -278,7 +285,8 @@ func (d *decoders) extra(g *Field) decode {
 	}
 	standard, allowed := g.encodedDefault()
 	if i := g.Type.nullBranch(); !allowed && i >= 0 {
-		standard, allowed = binary.AppendVarint(nil, int64(i)), true
+		standard = binary.AppendVarint(nil, int64(i))
+		allowed = true
 	}
 	return func(r *reader, _ reflect.Value) {
 		if data := r.raw(g.Type); !allowed || !bytes.Equal(data, standard) {
@@ -335,7 +343,7 @@ func (o Options) defaultField(f goField) *Field {
 	g.standard, _ = decodeJSON(f.standard) // it is replaced if it is no JSON
 	_, quoted := g.standard.(string)
 	isNull := f.standard == "null" && (goType != f.goType || o.Columns)
-	if !json.Valid([]byte(f.standard)) || (goType.Kind() == reflect.String || isByteSlice(goType)) && !quoted && !isNull {
+	if !json.Valid([]byte(f.standard)) || ((goType.Kind() == reflect.String || isByteSlice(goType)) && !quoted && !isNull) {
 		g.standard = f.standard
 	}
 	return g
@@ -343,7 +351,8 @@ func (o Options) defaultField(f goField) *Field {
 
 // scalar returns the function for a Go type without parts, or nil if it does not fit.
 func scalar(b binding) decode {
-	t, zero := b.t, reflect.Zero(b.goType)
+	t := b.t
+	zero := reflect.Zero(b.goType)
 	number := t.meaning == decimal || t.isInteger() || t.isFloat()
 	switch {
 	case b.goType == timeType:
@@ -361,13 +370,13 @@ func scalar(b binding) decode {
 		})
 	case t.isBytes() && (isByteArray(b.goType) || isByteSlice(b.goType)):
 		return bytesDecoder(b)
-	case implements[encoding.TextUnmarshaler](b.goType) && (t.Kind == String || t.Kind == Enum || zero.Kind() == reflect.Struct && (number || t.hasText())):
+	case implements[encoding.TextUnmarshaler](b.goType) && (t.Kind == String || t.Kind == Enum || (zero.Kind() == reflect.Struct && (number || t.hasText()))):
 		return textDecoder(b, func(text string, v reflect.Value) error {
 			return v.Addr().Interface().(encoding.TextUnmarshaler).UnmarshalText([]byte(text))
 		})
-	case zero.Kind() == reflect.String && (t.Kind == String || t.isBytes() && t.meaning == plain) && b.goType != numberType:
+	case zero.Kind() == reflect.String && (t.Kind == String || (t.isBytes() && t.meaning == plain)) && b.goType != numberType:
 		return func(r *reader, v reflect.Value) { v.SetString(string(r.bytes(t))) }
-	case b.goType == numberType && (number && t.unit == 0 || t.Kind == String):
+	case b.goType == numberType && ((number && t.unit == 0) || t.Kind == String):
 		return textDecoder(b, func(text string, v reflect.Value) error {
 			return exact.UnmarshalJSON([]byte(text), v.Addr().Interface())
 		})
@@ -463,7 +472,8 @@ func durationDecoder(t *Type) decode {
 		} else {
 			d, fits = t.durationOf(r.integer(t))
 		}
-		if v.SetInt(int64(d)); !fits {
+		v.SetInt(int64(d))
+		if !fits {
 			r.fail(errField("has a value that a time.Duration cannot hold"))
 		}
 	}

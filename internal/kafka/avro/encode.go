@@ -56,7 +56,8 @@ func (e encoders) of(b binding) (encode, error) {
 }
 
 func (e encoders) create(b binding) (encode, error) {
-	t, kind := b.t, b.goType.Kind()
+	t := b.t
+	kind := b.goType.Kind()
 	switch {
 	case kind == reflect.Pointer || kind == reflect.Interface:
 		return e.indirect(b)
@@ -99,7 +100,8 @@ func (t *Type) appendNull(dst []byte) ([]byte, error) {
 }
 
 func (e encoders) indirect(b binding) (encode, error) {
-	write, err := dynamicEncoder(b), error(nil)
+	write := dynamicEncoder(b)
+	var err error
 	if b.goType.Kind() == reflect.Pointer {
 		write, err = e.of(binding{b.t, b.own, b.goType.Elem()})
 		if err == nil && b.goType.Elem().PkgPath() != ratType.PkgPath() { // big numbers are always pointers
@@ -149,7 +151,7 @@ func (e encoders) union(b binding) (encode, error) {
 		}
 	}
 	for i, branch := range b.t.Branches {
-		if branch.Kind == Null || isStruct && branch.Kind == Record && branch != record {
+		if branch.Kind == Null || (isStruct && branch.Kind == Record && branch != record) {
 			continue
 		}
 		switch write, err := e.of(binding{branch, b.own, b.goType}); {
@@ -249,7 +251,8 @@ func (e encoders) mapAsRecord(b binding) (encode, error) {
 	writes := make([]encode, len(b.t.Fields))
 	for i, g := range b.t.Fields {
 		var err error
-		if writes[i], err = e.of(binding{g.Type, nil, b.goType.Elem()}); err != nil {
+		writes[i], err = e.of(binding{g.Type, nil, b.goType.Elem()})
+		if err != nil {
 			return nil, within(g.Name, err)
 		}
 	}
@@ -266,7 +269,8 @@ func (e encoders) mapAsRecord(b binding) (encode, error) {
 			} else {
 				filler, err = g.filler()
 			}
-			if dst = append(dst, filler...); err != nil {
+			dst = append(dst, filler...)
+			if err != nil {
 				return nil, within(g.Name, err)
 			}
 		}
@@ -286,7 +290,8 @@ func pointerTo(v reflect.Value) reflect.Value {
 
 // scalarEncoder is the opposite of scalar.
 func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error), error) {
-	t, zero := b.t, reflect.Zero(b.goType)
+	t := b.t
+	zero := reflect.Zero(b.goType)
 	number := t.meaning == decimal || t.isInteger() || t.isFloat()
 	switch {
 	case b.goType == timeType && (t.isTime() || t.Kind == String):
@@ -302,7 +307,7 @@ func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error)
 			return t.appendInteger(dst, n)
 		}, nil
 	case b.goType == timeType || b.goType == durationType:
-	case b.goType == ratType && (t.meaning == decimal || t.isInteger() && t.unit == 0 || t.Kind == String):
+	case b.goType == ratType && (t.meaning == decimal || (t.isInteger() && t.unit == 0) || t.Kind == String):
 		return func(dst []byte, v reflect.Value) ([]byte, error) {
 			rat := pointerTo(v).Interface().(*big.Rat)
 			digits, ends := rat.FloatPrec()
@@ -315,7 +320,7 @@ func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error)
 		return func(dst []byte, v reflect.Value) ([]byte, error) {
 			return t.appendRaw(dst, pointerTo(v).Elem().Bytes())
 		}, b.checkUnit()
-	case implements[encoding.TextMarshaler](b.goType) && (t.Kind == String || t.Kind == Enum || zero.Kind() == reflect.Struct && (t.isInteger() || t.hasText())):
+	case implements[encoding.TextMarshaler](b.goType) && (t.Kind == String || t.Kind == Enum || (zero.Kind() == reflect.Struct && (t.isInteger() || t.hasText()))):
 		return func(dst []byte, v reflect.Value) ([]byte, error) {
 			text, err := pointerTo(v).Interface().(encoding.TextMarshaler).MarshalText()
 			if err != nil {

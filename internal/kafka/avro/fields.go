@@ -64,11 +64,12 @@ func isPeriod(t reflect.Type) bool {
 
 // IsStruct reports whether a Go type stands for a record. A time.Time or a big.Rat does not, because data cannot fill its fields.
 func IsStruct(t reflect.Type) bool {
-	if t = withoutPointers(t); t.Kind() != reflect.Struct {
+	t = withoutPointers(t)
+	if t.Kind() != reflect.Struct {
 		return false
 	}
-	return t.NumField() == 0 || slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool { return f.IsExported() && !f.Anonymous }) &&
-		!(implements[encoding.TextUnmarshaler](t) && !hasTags(t))
+	return t.NumField() == 0 || (slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool { return f.IsExported() && !f.Anonymous }) &&
+		!(implements[encoding.TextUnmarshaler](t) && !hasTags(t)))
 }
 
 func hasTags(t reflect.Type) bool {
@@ -101,7 +102,7 @@ func (o Options) fieldsOf(t reflect.Type) []goField {
 	all := o.collect(withoutPointers(t), nil, nil)
 	return slices.DeleteFunc(slices.Clone(all), func(f goField) bool {
 		return slices.ContainsFunc(all, func(g goField) bool {
-			return g.name == f.name && (g.tagged && !f.tagged || g.tagged == f.tagged && len(g.index) < len(f.index))
+			return g.name == f.name && ((g.tagged && !f.tagged) || (g.tagged == f.tagged && len(g.index) < len(f.index)))
 		})
 	})
 }
@@ -116,7 +117,7 @@ func (o Options) collect(t reflect.Type, index []int, outer []reflect.Type) (fie
 		f := goField{name: cmp.Or(name, sf.Name), tagged: name != "", index: slices.Concat(index, sf.Index), goType: sf.Type}
 		switch inner := withoutPointers(sf.Type); {
 		case name == "-":
-		case name == "" && (sf.Anonymous || options == "inline") && IsStruct(inner) && (sf.IsExported() || sf.Anonymous && inner == sf.Type):
+		case name == "" && (sf.Anonymous || options == "inline") && IsStruct(inner) && (sf.IsExported() || (sf.Anonymous && inner == sf.Type)):
 			if inner != t && !slices.Contains(outer, inner) {
 				fields = append(fields, o.collect(inner, f.index, append(slices.Clip(outer), t))...)
 			}
@@ -141,7 +142,8 @@ func (f *goField) apply(option string) {
 	}
 	switch l := logicals[option]; {
 	case name == "default":
-		f.standard, f.hasDefault = value, true
+		f.standard = value
+		f.hasDefault = true
 	case name == "alias":
 		f.aliases = append(f.aliases, list...)
 	case name == "type-alias":
@@ -208,8 +210,11 @@ func (b binding) narrowed() binding {
 	others := slices.DeleteFunc(slices.Clone(b.own.Branches), func(branch *Type) bool { return branch.Kind == Null })
 	if i := slices.IndexFunc(others, func(branch *Type) bool { return branch.Label() == b.t.Label() }); i >= 0 {
 		b.own = others[i]
-	} else if b.own = nil; len(others) == 1 {
-		b.own = others[0]
+	} else {
+		b.own = nil
+		if len(others) == 1 {
+			b.own = others[0]
+		}
 	}
 	return b
 }
@@ -256,7 +261,7 @@ func (o Options) recordFor(b binding, writes bool) (*Type, error) {
 		fields := o.fieldsOf(goType)
 		records = slices.DeleteFunc(records, func(t *Type) bool {
 			return slices.ContainsFunc(fields, func(f goField) bool {
-				return o.fieldFor(f, t) == nil && (writes || !f.hasDefault && f.goType.Kind() != reflect.Pointer)
+				return o.fieldFor(f, t) == nil && (writes || (!f.hasDefault && f.goType.Kind() != reflect.Pointer))
 			})
 		})
 	}
@@ -307,7 +312,8 @@ func (o Options) checkFields(t reflect.Type, seen map[reflect.Type]bool, check f
 	if seen[t] {
 		return nil
 	}
-	switch seen[t] = true; t.Kind() {
+	seen[t] = true
+	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		return o.checkFields(t.Elem(), seen, check)
 	case reflect.Struct:

@@ -96,7 +96,8 @@ func (o *jsonOutput) value(t *Type) {
 			return
 		}
 		start := len(o.text)
-		if o.value(t.Branches[i]); t.needsWrapper(t.Branches[i], o.text[start:]) {
+		o.value(t.Branches[i])
+		if t.needsWrapper(t.Branches[i], o.text[start:]) {
 			name, _ := jsontext.AppendQuote([]byte{'{'}, t.Branches[i].Label())
 			o.text = append(slices.Insert(o.text, start, append(name, ':')...), '}')
 		}
@@ -111,7 +112,7 @@ func (t *Type) needsWrapper(branch *Type, text []byte) bool {
 		first, _, _ = bytes.Cut(bytes.TrimPrefix(text, []byte(`{"`)), []byte(`":`))
 	}
 	return slices.ContainsFunc(t.Branches, func(other *Type) bool {
-		return string(first) == other.Label() || other.Label() != branch.Label() && (other.token() == branch.token() || other.token() == token)
+		return string(first) == other.Label() || (other.Label() != branch.Label() && (other.token() == branch.token() || other.token() == token))
 	})
 }
 
@@ -152,7 +153,7 @@ func (t *Type) token() byte {
 
 // mayHold is a quick test whether JSON that begins with a token can be a value of the type.
 func (t *Type) mayHold(token byte) bool {
-	return token == t.token() || token == '"' && t.isFloat() || t.meaning != plain
+	return token == t.token() || (token == '"' && t.isFloat()) || t.meaning != plain
 }
 
 func tokenOf(v any) byte {
@@ -211,7 +212,8 @@ var errTooMuchWork = errors.New("the defaults and unions of the schema take too 
 func (in *jsonInput) append(dst []byte, t *Type, v any) ([]byte, error) {
 	in.depth++
 	defer func() { in.depth-- }()
-	if in.work++; in.work > baseBudget || in.depth > maxDepth {
+	in.work++
+	if in.work > baseBudget || in.depth > maxDepth {
 		return nil, errTooMuchWork
 	}
 	if t.Kind == Union {
@@ -317,7 +319,8 @@ func (in *jsonInput) record(dst []byte, t *Type, members map[string]any) (_ []by
 			outer := in.dialect
 			in.dialect = defaults
 			dst, err = in.append(dst, f.Type, f.standard)
-			if in.dialect = outer; err != nil {
+			in.dialect = outer
+			if err != nil {
 				err = errField("is missing, and its default does not fit its type")
 			}
 		case f.Type.nullBranch() >= 0 && in.dialect != connect:
@@ -359,7 +362,7 @@ func (in *jsonInput) union(dst []byte, t *Type, v any) ([]byte, error) {
 			return 0
 		case branch.token() != tokenOf(v):
 			return 3
-		case branch.Kind == Float || branch.isBytes() && branch.meaning == plain: // these can change a value
+		case branch.Kind == Float || (branch.isBytes() && branch.meaning == plain): // these can change a value
 			return 2
 		case branch.Kind == Double:
 			return 1
@@ -372,7 +375,8 @@ func (in *jsonInput) union(dst []byte, t *Type, v any) ([]byte, error) {
 		return try(1-i, v)
 	}
 	var reason error
-	chosen, order := -1, indexes(len(t.Branches))
+	chosen := -1
+	order := indexes(len(t.Branches))
 	slices.SortStableFunc(order, func(a, b int) int { return rank(a) - rank(b) })
 	for _, i := range order {
 		if !t.Branches[i].mayHold(tokenOf(v)) {

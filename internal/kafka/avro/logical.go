@@ -101,10 +101,12 @@ func (t *Type) explain(o object) {
 	}
 	for _, name := range names {
 		l := logicals[name]
-		if l.name = name; l.meaning == decimal && t.Kind != Record {
+		l.name = name
+		if l.meaning == decimal && t.Kind != Record {
 			scale := object{"scale": cmp.Or(o["scale"], parameters["scale"], any(0))}
 			var valid bool
-			if l.scale, valid = scale.number("scale"); !valid || l.scale < -exact.MaxScale || l.scale > exact.MaxScale {
+			l.scale, valid = scale.number("scale")
+			if !valid || l.scale < -exact.MaxScale || l.scale > exact.MaxScale {
 				continue
 			}
 			l.precision, _ = o.number("precision")
@@ -147,5 +149,5 @@ func (l logical) isStandard() bool { return l.meaning != plain && !strings.Conta
 
 // sameUnit reports whether a number or the bytes of a decimal stand for the same in both types, as far as they say so.
 func (l logical) sameUnit(other logical) bool {
-	return l.meaning == plain || other.meaning == plain || l.unit == other.unit && l.scale == other.scale && l.isTime() == other.isTime()
+	return l.meaning == plain || other.meaning == plain || (l.unit == other.unit && l.scale == other.scale && l.isTime() == other.isTime())
 }

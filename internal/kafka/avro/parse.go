@@ -139,11 +139,13 @@ func (p *parser) parseObject(o object, namespace string) (t *Type, err error) {
 		err = p.parseFields(t, o)
 	case "enum":
 		t = p.define(Enum, o, namespace)
-		t.symbols, t.otherSymbol = o.texts("symbols"), o.text("default")
+		t.symbols = o.texts("symbols")
+		t.otherSymbol = o.text("default")
 	case "fixed":
 		t = p.define(Fixed, o, namespace)
 		var given bool
-		if t.size, given = o.number("size"); !given || t.size < 0 {
+		t.size, given = o.number("size")
+		if !given || t.size < 0 {
 			err = fmt.Errorf("the fixed type %.100q has no valid size", t.Name)
 		}
 	default:
@@ -179,7 +181,8 @@ func (p *parser) parseFields(t *Type, o object) error {
 		f := Field{Name: o.text("name"), aliases: o.texts("aliases")}
 		f.standard, f.hasDefault = o["default"]
 		var err error
-		if f.Type, err = p.parse(o["type"], namespace); err != nil {
+		f.Type, err = p.parse(o["type"], namespace)
+		if err != nil {
 			return err
 		}
 		// People often write the logical type next to the name of the field, where the specification ignores it.

@@ -59,7 +59,8 @@ func (r *reader) fail(err error) {
 
 // spend reports whether reading can continue.
 func (r *reader) spend(cost int) bool {
-	if r.budget -= cost; r.budget < 0 {
+	r.budget -= cost
+	if r.budget < 0 {
 		r.fail(errBudget)
 	} else if r.depth > maxDepth {
 		r.fail(errTooDeep)
@@ -108,11 +109,15 @@ func (r *reader) boolean() bool {
 
 func (r *reader) float(t *Type) float64 {
 	if t.Kind == Float {
-		if b := r.take(4); r.err == nil {
+		b := r.take(4)
+		if r.err == nil {
 			return float64(math.Float32frombits(binary.LittleEndian.Uint32(b)))
 		}
-	} else if b := r.take(8); r.err == nil {
-		return math.Float64frombits(binary.LittleEndian.Uint64(b))
+	} else {
+		b := r.take(8)
+		if r.err == nil {
+			return math.Float64frombits(binary.LittleEndian.Uint64(b))
+		}
 	}
 	return 0
 }
@@ -149,7 +154,8 @@ func (r *reader) items(read func()) {
 			read()
 		}
 	}
-	if r.depth--; r.err != nil {
+	r.depth--
+	if r.err != nil {
 		r.err = within("*", r.err)
 	}
 }
@@ -158,7 +164,8 @@ func (r *reader) items(read func()) {
 func (r *reader) fields(t *Type, read func(i int)) {
 	r.depth++
 	for i := 0; i < len(t.Fields) && r.spend(1); i++ {
-		if read(i); r.err != nil {
+		read(i)
+		if r.err != nil {
 			r.err = within(t.Fields[i].Name, r.err)
 		}
 	}
@@ -209,7 +216,8 @@ func (t *Type) Part(data []byte, name string) (part *Type, value []byte, err err
 			r.skip(t.Fields[i].Type)
 			return
 		}
-		if part = t.Fields[i].Type; part.Kind == Union {
+		part = t.Fields[i].Type
+		if part.Kind == Union {
 			if branch := r.index(len(part.Branches)); branch >= 0 {
 				part = part.Branches[branch]
 			}

@@ -128,7 +128,8 @@ func (t *Type) appendText(dst []byte, text string) ([]byte, error) {
 	case t.meaning == period:
 		var months, days, seconds, millis uint32
 		_, _ = fmt.Sscanf(text, periodFormat, &months, &days, &seconds, &millis) // the comparison finds all errors
-		if millis += 1000 * seconds; fmt.Sprintf(periodFormat, months, days, millis/1000, millis%1000) == text {
+		millis += 1000 * seconds
+		if fmt.Sprintf(periodFormat, months, days, millis/1000, millis%1000) == text {
 			return binary.Append(dst, binary.LittleEndian, []uint32{months, days, millis})
 		}
 		return nil, errField("is a duration, and %.100q is not one such as \"P1M2DT3.000S\"", text)

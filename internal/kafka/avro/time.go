@@ -41,7 +41,8 @@ func (l logical) timeOf(n int64) time.Time {
 // the location of the time.
 func (l logical) unitsOf(at time.Time) (int64, error) {
 	seconds := at.Unix()
-	if _, offset := at.Zone(); l.meaning != instant {
+	_, offset := at.Zone()
+	if l.meaning != instant {
 		seconds += int64(offset)
 	}
 	if l.unit == day {

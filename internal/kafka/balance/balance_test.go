@@ -159,7 +159,8 @@ func drawDisorder(t *rapid.T) *cluster {
 
 func (c *cluster) drawObstacles(t *rapid.T) {
 	for n := range c.brokers {
-		switch b := &c.brokers[n]; rapid.IntRange(0, 5).Draw(t, "obstacle") {
+		b := &c.brokers[n]
+		switch rapid.IntRange(0, 5).Draw(t, "obstacle") {
 		case 1:
 			b.Room = rapid.Int64Range(-1, 300).Draw(t, "room") * gigabyte
 		case 2:

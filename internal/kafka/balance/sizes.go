@@ -17,7 +17,8 @@ func (l *layout) levelBytes() bool {
 	traded := false
 	for donors := slices.Clone(l.up); len(donors) > 1; {
 		slices.SortStableFunc(donors, func(a, b *broker) int { return cmp.Compare(l.total.of(a).bytes, l.total.of(b).bytes) })
-		fullest, others := donors[len(donors)-1], donors[:len(donors)-1]
+		fullest := donors[len(donors)-1]
+		others := donors[:len(donors)-1]
 		var trade []step
 		for n := 0; n < len(others) && trade == nil; n++ {
 			trade = l.bestTrade(fullest, others[n])

@@ -56,14 +56,16 @@ func (c *Client) diagnose(ctx context.Context, err error) error {
 		return err
 	}
 	for _, address := range c.cfg.Bootstrap {
-		handshake, offered := kmsg.NewPtrSASLHandshakeRequest(), kmsg.NewPtrSASLHandshakeResponse()
+		handshake := kmsg.NewPtrSASLHandshakeRequest()
+		offered := kmsg.NewPtrSASLHandshakeResponse()
 		handshake.Version = 1
 		if c.cfg.SASL == nil && c.cfg.ask(ctx, address, handshake, offered) == nil && len(offered.SupportedMechanisms) > 0 {
 			return fmt.Errorf("%w: the broker expects a login: set Config.SASL, or sasl.mechanism and sasl.jaas.config; it offers %s",
 				ErrAccess, strings.Join(offered.SupportedMechanisms, ", "))
 		}
 		other := c.cfg
-		if other.TLS = nil; c.cfg.TLS == nil {
+		other.TLS = nil
+		if c.cfg.TLS == nil {
 			other.TLS = &tls.Config{InsecureSkipVerify: true} // only to find out whether the server understands TLS
 		}
 		refusal := other.ask(ctx, address, kmsg.NewPtrApiVersionsRequest(), kmsg.NewPtrApiVersionsResponse())

@@ -48,7 +48,8 @@ func securedUntil(t *testing.T, revoked *atomic.Bool, options ...kfake.Opt) []st
 	c.ControlKey(int16(kmsg.SASLAuthenticate), func(request kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
 		resp := kmsg.NewPtrSASLAuthenticateResponse()
-		resp.Version, resp.ErrorCode = request.GetVersion(), kerr.SaslAuthenticationFailed.Code
+		resp.Version = request.GetVersion()
+		resp.ErrorCode = kerr.SaslAuthenticationFailed.Code
 		return resp, nil, revoked.Load() || bytes.Contains(request.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes, []byte("n=eve"))
 	})
 	return c.ListenAddrs()

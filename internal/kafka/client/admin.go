@@ -31,10 +31,13 @@ func (c *Client) CreateTopics(ctx context.Context, topics ...NewTopic) error {
 	req.TimeoutMillis = 15_000
 	for _, t := range topics {
 		rt := kmsg.NewCreateTopicsRequestTopic()
-		rt.Topic, rt.NumPartitions, rt.ReplicationFactor = t.Name, t.Partitions, t.Replication
+		rt.Topic = t.Name
+		rt.NumPartitions = t.Partitions
+		rt.ReplicationFactor = t.Replication
 		for _, name := range slices.Sorted(maps.Keys(t.Config)) {
 			cfg := kmsg.NewCreateTopicsRequestTopicConfig()
-			cfg.Name, cfg.Value = name, kmsg.StringPtr(t.Config[name])
+			cfg.Name = name
+			cfg.Value = kmsg.StringPtr(t.Config[name])
 			rt.Configs = append(rt.Configs, cfg)
 		}
 		req.Topics = append(req.Topics, rt)

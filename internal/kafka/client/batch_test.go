@@ -136,13 +136,15 @@ func TestBatchWithAnotherBaseOffsetIsRefused(t *testing.T) {
 
 func TestWholeBatchesCutsTheTail(t *testing.T) {
 	records := randomRecords(rand.New(rand.NewPCG(3, 3)), 5)
-	a, b := buildBatch(record.CodecNone, 10, records), buildBatch(record.CodecNone, 15, records)
+	a := buildBatch(record.CodecNone, 10, records)
+	b := buildBatch(record.CodecNone, 15, records)
 	both := append(bytes.Clone(a), b...)
 	for n := range len(both) + 1 {
 		whole, next, err := wholeBatches(both[:n], 10, 1000)
 		wantLen, wantNext := 0, int64(10)
 		if n >= len(a) {
-			wantLen, wantNext = len(a), 15
+			wantLen = len(a)
+			wantNext = 15
 		}
 		if n == len(both) {
 			wantLen, wantNext = n, 20

@@ -121,10 +121,13 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("client: %w", err)
 	}
-	c.kgo, c.adm = k, kadm.NewClient(k)
-	c.metadata.topics, c.metadata.addresses = make(map[string]*Topic), make(map[int32]string)
+	c.kgo = k
+	c.adm = kadm.NewClient(k)
+	c.metadata.topics = make(map[string]*Topic)
+	c.metadata.addresses = make(map[int32]string)
 	var checks context.Context
-	if checks, c.endChecks = context.WithCancel(context.Background()); c.continuity != nil {
+	checks, c.endChecks = context.WithCancel(context.Background())
+	if c.continuity != nil {
 		go c.continuity.run(checks)
 	}
 	return c, nil

@@ -135,7 +135,8 @@ func TestProduceAndFetch(t *testing.T) {
 			}
 			want := make([][]string, 3)
 			for i := range 3000 {
-				key, value := fmt.Appendf(nil, "key-%d", i%50), fmt.Appendf(nil, "the value of the record number %d", i)
+				key := fmt.Appendf(nil, "key-%d", i%50)
+				value := fmt.Appendf(nil, "the value of the record number %d", i)
 				var headers []record.Header
 				if i%7 == 0 {
 					headers = []record.Header{{Key: "h", Value: []byte("v")}}
@@ -204,7 +205,8 @@ func TestFetchReadsWhatKgoWrites(t *testing.T) {
 	for i := range 500 {
 		r := &kgo.Record{Key: fmt.Appendf(nil, "%d", i), Value: make([]byte, i)}
 		if i%3 == 0 {
-			r.Key, r.Value = nil, nil
+			r.Key = nil
+			r.Value = nil
 		}
 		k.Produce(t.Context(), r, nil)
 		want = append(want, text(int64(i), r.Key, r.Value, 0))
@@ -503,8 +505,11 @@ func TestGroupOfTheConsumerProtocol(t *testing.T) {
 	c := connect(t, nil)
 	topic, group := newTopic(t, c, 3, nil), uniqueName("next")
 	join := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	join.Group, join.MemberID, join.RebalanceTimeoutMillis = group, "m", 10_000
-	join.SubscribedTopicNames, join.Topics = []string{topic}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	join.Group = group
+	join.MemberID = "m"
+	join.RebalanceTimeoutMillis = 10_000
+	join.SubscribedTopicNames = []string{topic}
+	join.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	broker, err := kgo.NewClient(kgo.AlwaysRetryEOF(), kgo.SeedBrokers(address(t)))
 	if err != nil {
 		t.Fatal(err)
@@ -580,7 +585,9 @@ func TestFetcherNoticesARecreatedTopicAfterTheClient(t *testing.T) {
 	if err := errors.Join(to.Append(0, 1, nil, []byte("v"), nil), producer.Flush(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	f, inbox, old := c.NewFetcher(client.FetcherConfig{BufferBytes: 1}), client.NewInbox(), id()
+	f := c.NewFetcher(client.FetcherConfig{BufferBytes: 1})
+	inbox := client.NewInbox()
+	old := id()
 	defer f.Close()
 	f.OpenOf(old, client.Partition{Topic: name}, 0, client.ResetFail, inbox)
 	<-inbox.Ready() // the buffer is full, so the fetcher pauses

@@ -98,7 +98,8 @@ func (c *Client) configs(ctx context.Context, resources []Resource) (map[Resourc
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, r := range resources {
 		asked := kmsg.NewDescribeConfigsRequestResource()
-		asked.ResourceType, asked.ResourceName = r.kind, r.name
+		asked.ResourceType = r.kind
+		asked.ResourceName = r.name
 		req.Resources = append(req.Resources, asked)
 	}
 	resp, err := req.RequestWith(ctx, c.kgo)
@@ -169,15 +170,19 @@ func (c *Client) TopicConfig(ctx context.Context, topic string) ([]ConfigEntry, 
 func (c *Client) AlterConfigs(ctx context.Context, resource Resource, set map[string]string, remove ...string) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	asked := kmsg.NewIncrementalAlterConfigsRequestResource()
-	asked.ResourceType, asked.ResourceName = resource.kind, resource.name
+	asked.ResourceType = resource.kind
+	asked.ResourceName = resource.name
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		cfg := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		cfg.Name, cfg.Op, cfg.Value = name, kmsg.IncrementalAlterConfigOpSet, kmsg.StringPtr(set[name])
+		cfg.Name = name
+		cfg.Op = kmsg.IncrementalAlterConfigOpSet
+		cfg.Value = kmsg.StringPtr(set[name])
 		asked.Configs = append(asked.Configs, cfg)
 	}
 	for _, name := range remove {
 		cfg := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		cfg.Name, cfg.Op = name, kmsg.IncrementalAlterConfigOpDelete
+		cfg.Name = name
+		cfg.Op = kmsg.IncrementalAlterConfigOpDelete
 		asked.Configs = append(asked.Configs, cfg)
 	}
 	req.Resources = append(req.Resources, asked)

@@ -144,13 +144,15 @@ func (n *continuity) check(ctx context.Context, address string) error {
 	if err != nil {
 		return err
 	}
-	cfg.Continuity, cfg.Bootstrap = nil, append([]string{address}, cfg.Bootstrap...)
+	cfg.Continuity = nil
+	cfg.Bootstrap = append([]string{address}, cfg.Bootstrap...)
 	unchecked, err := New(cfg)
 	if err == nil {
 		defer unchecked.Close()
 		err = n.compare(ctx, unchecked)
 	}
-	if n.replaceSentinel(next); err != nil {
+	n.replaceSentinel(next)
+	if err != nil {
 		n.replaceSentinel(nil)
 	}
 	return err
@@ -162,7 +164,8 @@ func answers(ctx context.Context, conn net.Conn) bool {
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	req := kmsg.NewPtrMetadataRequest()
-	req.Version, req.Topics = 4, []kmsg.MetadataRequestTopic{}
+	req.Version = 4
+	req.Topics = []kmsg.MetadataRequestTopic{}
 	return exchange(conn, req, kmsg.NewPtrMetadataResponse()) == nil
 }
 

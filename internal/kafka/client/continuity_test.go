@@ -15,7 +15,8 @@ import (
 )
 
 func must(t *testing.T, err error) {
-	if t.Helper(); err != nil {
+	t.Helper()
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -94,7 +95,8 @@ func TestOfflinePartitionDoesNotBlockNewConnections(t *testing.T) {
 		var online []client.Partition
 		await.True(t, "a partition has no leader", func() bool {
 			topics, err := c.Topics(t.Context(), "single")
-			if online = nil; err != nil || topics["single"] == nil {
+			online = nil
+			if err != nil || topics["single"] == nil {
 				return false
 			}
 			for n, p := range topics["single"].Partitions {
@@ -122,7 +124,8 @@ func TestFingerprintOfACommittedRecord(t *testing.T) {
 	must(t, err)
 	for _, commit := range []bool{false, true} {
 		must(t, errors.Join(to.Append(0, 1, nil, []byte("x"), nil), producer.Flush(t.Context())))
-		offset, found := to.NextOffset(0)-1, make(chan uint64)
+		offset := to.NextOffset(0) - 1
+		found := make(chan uint64)
 		go func() {
 			fingerprint, err := c.CommittedFingerprintAt(t.Context(), p, offset)
 			if err != nil {
@@ -132,7 +135,7 @@ func TestFingerprintOfACommittedRecord(t *testing.T) {
 		}()
 		open, err := c.FingerprintAt(t.Context(), p, offset)
 		must(t, errors.Join(err, producer.EndTransaction(t.Context(), commit)))
-		if got := <-found; open == 0 || commit && got != open || !commit && got != 0 {
+		if got := <-found; open == 0 || (commit && got != open) || (!commit && got != 0) {
 			t.Errorf("commit %t: the fingerprint is %d, and was %d during the transaction", commit, got, open)
 		}
 	}

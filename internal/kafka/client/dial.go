@@ -64,15 +64,18 @@ func (cfg Config) LoggedIn() Dialer {
 
 // logIn authenticates a connection (KIP-152).
 func (cfg Config) logIn(ctx context.Context, conn net.Conn, address string) error {
-	selection, selected := kmsg.NewPtrSASLHandshakeRequest(), kmsg.NewPtrSASLHandshakeResponse()
-	selection.Version, selection.Mechanism = 1, cfg.SASL.Name()
+	selection := kmsg.NewPtrSASLHandshakeRequest()
+	selected := kmsg.NewPtrSASLHandshakeResponse()
+	selection.Version = 1
+	selection.Mechanism = cfg.SASL.Name()
 	if err := errors.Join(exchange(conn, selection, selected), codeError(selected.ErrorCode)); err != nil {
 		return err
 	}
 	session, message, err := cfg.SASL.Authenticate(ctx, address)
 	for done := false; err == nil && (!done || len(message) > 0); {
 		req := kmsg.NewPtrSASLAuthenticateRequest()
-		req.Version, req.SASLAuthBytes = 1, message
+		req.Version = 1
+		req.SASLAuthBytes = message
 		resp := kmsg.NewPtrSASLAuthenticateResponse()
 		if err = exchange(conn, req, resp); err == nil {
 			err = messageError(resp.ErrorCode, resp.ErrorMessage)

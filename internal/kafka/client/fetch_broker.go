@@ -128,9 +128,12 @@ func (b *brokerFetcher) next() *kmsg.FetchRequest {
 	f := b.fetcher
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	share, now, touched := f.shareLocked(), time.Now(), b.touched
+	share := f.shareLocked()
+	now := time.Now()
+	touched := b.touched
 	b.touched = make(map[Partition]struct{})
-	if b.share = max(b.share, share); share < b.share/4*3 { // further cursors share the memory, so the quiet ones must ask for less
+	b.share = max(b.share, share)
+	if share < b.share/4*3 { // further cursors share the memory, so the quiet ones must ask for less
 		b.share = share
 		for name := range b.asked {
 			touched[name] = struct{}{}
@@ -176,14 +179,16 @@ func (b *brokerFetcher) chooseLocked(name Partition, share int, now time.Time) {
 		if p.leader != b.id {
 			continue
 		}
-		if p.full = p.buffered >= share; p.full {
+		p.full = p.buffered >= share
+		if p.full {
 			paused = true
 		} else if first == nil || p.asked.Before(first.asked) {
 			first = p
 		}
 	}
 	if _, was := b.paused[name]; paused && !was {
-		b.paused[name], b.pausedAt = struct{}{}, now
+		b.paused[name] = struct{}{}
+		b.pausedAt = now
 	} else if was && !paused {
 		delete(b.paused, name)
 		b.pausedAt = now
@@ -198,7 +203,9 @@ func (b *brokerFetcher) chooseLocked(name Partition, share int, now time.Time) {
 			p.unwatchLocked()
 			b.touched[name] = struct{}{}
 		default:
-			if p.asked, chosen = now, append(chosen, p); p.watcher == nil {
+			p.asked = now
+			chosen = append(chosen, p)
+			if p.watcher == nil {
 				b.unanswered[name] = struct{}{}
 			}
 		}
@@ -208,7 +215,8 @@ func (b *brokerFetcher) chooseLocked(name Partition, share int, now time.Time) {
 		b.session.forget(name)
 		return
 	}
-	b.asked[name], b.room = chosen, max(b.room, first.room)
+	b.asked[name] = chosen
+	b.room = max(b.room, first.room)
 	b.session.want(name, fetchPosition{
 		topic: first.id, offset: first.offset, leaderEpoch: first.epoch,
 		maxBytes: max(int32(min(int(f.cfg.PartitionBytes), max(smallestFetch, share/2, first.batch+first.batch/4))), first.room),
@@ -312,7 +320,10 @@ func (b *brokerFetcher) repeatAnswersLocked() {
 
 // acceptLocked passes an answer without an error to a cursor.
 func (b *brokerFetcher) acceptLocked(p *Cursor, rp *kmsg.FetchResponseTopicPartition, sent time.Time) {
-	p.tries, p.refusedSince, p.refusalTold, p.watcher = 0, time.Time{}, false, b
+	p.tries = 0
+	p.refusedSince = time.Time{}
+	p.refusalTold = false
+	p.watcher = b
 	b.fetcher.client.continuity.note(p.name, p.id, rp.HighWatermark)
 	p.acceptLocked(rp, b.fetcher.cfg.ReadCommitted, sent)
 }
@@ -445,7 +456,8 @@ func (p *Cursor) unreadableLocked(unreadable *UnreadableError, end int64) {
 	if unreadable.First >= end { // the base offset is damaged, too
 		unreadable.First = p.offset
 	}
-	unreadable.Topic, unreadable.Partition = p.name.Topic, p.name.Partition
+	unreadable.Topic = p.name.Topic
+	unreadable.Partition = p.name.Partition
 	unreadable.Last = max(unreadable.First, min(unreadable.Last, end-1))
 	p.offset = unreadable.Last + 1
 	p.deliverLocked(&Fetched{HighWatermark: end, next: p.offset, Err: unreadable})
@@ -477,7 +489,8 @@ func (b *brokerFetcher) resetOffsets(partitions []*Cursor) {
 			to = p.resetTo(start, end)
 			f.client.log.Warn().Stringer("partition", p.name).Int64("offset", from).Int64("new_offset", to).
 				Msg("fetch: offset out of range, continuing at another offset")
-			p.offset, p.reported = to, -1
+			p.offset = to
+			p.reported = -1
 		}
 		told := to != from && !p.removed && f.cfg.Moved != nil
 		f.refreshLocked()

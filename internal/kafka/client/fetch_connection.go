@@ -49,7 +49,8 @@ func (n *fetchConnection) requestor() (_ kmsg.Requestor, err error) {
 	if n.kgo == nil || n.address != address {
 		n.close()
 		options := append(c.options(), kgo.SeedBrokers(address), kgo.DisableClientMetrics())
-		if n.kgo, err = kgo.NewClient(options...); err != nil {
+		n.kgo, err = kgo.NewClient(options...)
+		if err != nil {
 			return nil, fmt.Errorf("client: broker %d: %w", n.broker, err)
 		}
 		n.address = address

@@ -53,7 +53,8 @@ func newFetchSession() *fetchSession {
 
 // want makes the next requests fetch a partition.
 func (s *fetchSession) want(p Partition, at fetchPosition) {
-	s.wanted[p], s.changed[p] = at, struct{}{}
+	s.wanted[p] = at
+	s.changed[p] = struct{}{}
 	// Requests name a topic by its id or by its name, depending on their version. Only a new session is right for both.
 	if known := s.known[p]; known != nil && known.topic != at.topic {
 		s.restart()
@@ -75,10 +76,12 @@ func (s *fetchSession) restart() { s.epoch = openEpoch }
 // partitions begins with one that is urgent, if there is any.
 func (s *fetchSession) request(urgent func(Partition) bool) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
-	req.SessionID, req.SessionEpoch = s.id, s.epoch
+	req.SessionID = s.id
+	req.SessionEpoch = s.epoch
 	var names []Partition
 	if s.epoch == openEpoch {
-		names, s.known = s.order(urgent), make(map[Partition]*sessionPartition, len(s.wanted))
+		names = s.order(urgent)
+		s.known = make(map[Partition]*sessionPartition, len(s.wanted))
 		if len(names) == 1 { // a broker has few sessions, and this one would save nothing
 			req.SessionEpoch = noEpoch
 		}
@@ -117,17 +120,22 @@ func (s *fetchSession) order(urgent func(Partition) bool) []Partition {
 func addToFetch(req *kmsg.FetchRequest, p Partition, at fetchPosition) {
 	i := slices.IndexFunc(req.Topics, func(t kmsg.FetchRequestTopic) bool { return t.Topic == p.Topic && t.TopicID == at.topic })
 	if i < 0 {
-		i, req.Topics = len(req.Topics), append(req.Topics, kmsg.FetchRequestTopic{Topic: p.Topic, TopicID: at.topic})
+		i = len(req.Topics)
+		req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.Topic, TopicID: at.topic})
 	}
 	rp := kmsg.NewFetchRequestTopicPartition()
-	rp.Partition, rp.FetchOffset, rp.CurrentLeaderEpoch, rp.PartitionMaxBytes = p.Partition, at.offset, at.leaderEpoch, at.maxBytes
+	rp.Partition = p.Partition
+	rp.FetchOffset = at.offset
+	rp.CurrentLeaderEpoch = at.leaderEpoch
+	rp.PartitionMaxBytes = at.maxBytes
 	req.Topics[i].Partitions = append(req.Topics[i].Partitions, rp)
 }
 
 func forgetInFetch(req *kmsg.FetchRequest, p Partition, topic [16]byte) {
 	i := len(req.ForgottenTopics) - 1
 	if i < 0 || req.ForgottenTopics[i].Topic != p.Topic || req.ForgottenTopics[i].TopicID != topic {
-		i, req.ForgottenTopics = i+1, append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: p.Topic, TopicID: topic})
+		i++
+		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: p.Topic, TopicID: topic})
 	}
 	req.ForgottenTopics[i].Partitions = append(req.ForgottenTopics[i].Partitions, p.Partition)
 }
@@ -138,7 +146,9 @@ func (s *fetchSession) received(resp *kmsg.FetchResponse) (rejected bool) {
 	incremental := s.epoch != openEpoch
 	switch code := resp.ErrorCode; {
 	case code == 0 && resp.SessionID != 0:
-		s.id, s.epoch = resp.SessionID, max(1, s.epoch+1) // after the greatest epoch comes 1
+		// after the greatest epoch comes 1
+		s.id = resp.SessionID
+		s.epoch = max(1, s.epoch+1)
 		return false
 	case code == 0 || code == kerr.FetchSessionIDNotFound.Code:
 		s.id = 0
@@ -152,7 +162,9 @@ var sessionErrors = []int16{kerr.FetchSessionIDNotFound.Code, kerr.InvalidFetchS
 // answered takes a partition of the response to a request that was sent at a time.
 func (s *fetchSession) answered(p Partition, rp *kmsg.FetchResponseTopicPartition, sent time.Time) {
 	if known := s.known[p]; known != nil {
-		known.highWatermark, known.lastStable, known.answered = rp.HighWatermark, rp.LastStableOffset, sent
+		known.highWatermark = rp.HighWatermark
+		known.lastStable = rp.LastStableOffset
+		known.answered = sent
 		if rp.ErrorCode != 0 {
 			known.answered = time.Time{}
 		}
@@ -175,6 +187,7 @@ func (s *fetchSession) closing() *kmsg.FetchRequest {
 		return nil
 	}
 	req := kmsg.NewPtrFetchRequest()
-	req.SessionID, req.SessionEpoch = s.id, noEpoch
+	req.SessionID = s.id
+	req.SessionEpoch = noEpoch
 	return req
 }

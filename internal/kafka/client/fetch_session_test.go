@@ -52,7 +52,8 @@ type tapped struct {
 
 func (c *tapped) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if c.bytes.Add(int64(n)); c.lose.Load() {
+	c.bytes.Add(int64(n))
+	if c.lose.Load() {
 		return 0, errors.New("lost")
 	}
 	return n, err
@@ -74,7 +75,8 @@ func (c *tapped) Write(b []byte) (int, error) {
 			c.lose.Store(c.fault(req))
 			b = req.AppendTo(bytes.Clone(b[:body]))
 		}
-		if c.last.Store(req); req.SessionEpoch <= 0 {
+		c.last.Store(req)
+		if req.SessionEpoch <= 0 {
 			c.full.Add(1)
 		}
 		c.fetches.Add(1)
@@ -127,7 +129,8 @@ func (r *readers) addAll() {
 func (r *readers) write(size int, partitions ...int32) {
 	to, err := r.producer.Topic(r.Context(), r.topic)
 	for _, p := range partitions {
-		if r.ends[p]++; err == nil {
+		r.ends[p]++
+		if err == nil {
 			err = to.Append(p, 1, nil, make([]byte, size), nil)
 		}
 	}
@@ -145,11 +148,13 @@ func (r *readers) catchUp() {
 		}
 		done := true
 		for _, reader := range r.open {
-			if end := r.ends[reader.partition]; !reader.holds {
+			end := r.ends[reader.partition]
+			if !reader.holds {
 				for _, fetched := range reader.held {
 					fetched.Release()
 				}
-				reader.held, done = nil, done && reader.next == end && reader.told == end
+				reader.held = nil
+				done = done && reader.next == end && reader.told == end
 			}
 		}
 		return done
@@ -172,7 +177,8 @@ func (r *readers) take(reader *reader, fetched *client.Fetched) {
 			reader.next++
 		}
 	}
-	reader.told, reader.held = fetched.HighWatermark, append(reader.held, fetched)
+	reader.told = fetched.HighWatermark
+	reader.held = append(reader.held, fetched)
 }
 
 func TestQuietPartitionsCostAFetchNothing(t *testing.T) {
@@ -180,7 +186,8 @@ func TestQuietPartitionsCostAFetchNothing(t *testing.T) {
 	const records = 20
 	each := map[int32]int64{}
 	for _, partitions := range []int32{4, 128} {
-		w, writes := new(tap), connect(t, nil)
+		w := new(tap)
+		writes := connect(t, nil)
 		r := newReaders(t, writes, w.connect(t, nil), newTopic(t, writes, partitions, nil), partitions, client.FetcherConfig{})
 		r.addAll()
 		await.True(t, "the session is open", func() bool { return w.last.Load().SessionEpoch > 1 })
@@ -189,7 +196,8 @@ func TestQuietPartitionsCostAFetchNothing(t *testing.T) {
 			r.write(10, 0)
 			r.catchUp()
 		}
-		if each[partitions] = (w.bytes.Load() - bytes) / (w.fetches.Load() - fetches); each[partitions] > 400 {
+		each[partitions] = (w.bytes.Load() - bytes) / (w.fetches.Load() - fetches)
+		if each[partitions] > 400 {
 			t.Errorf("a fetch from %d partitions takes %d bytes", partitions, each[partitions])
 		}
 
@@ -206,7 +214,8 @@ func TestQuietPartitionsCostAFetchNothing(t *testing.T) {
 func TestCursorsShareALookup(t *testing.T) {
 	t.Parallel()
 	const partitions = 32
-	w, writes := new(tap), connect(t, nil)
+	w := new(tap)
+	writes := connect(t, nil)
 	r := newReaders(t, writes, w.connect(t, nil), newTopic(t, writes, partitions, nil), partitions, client.FetcherConfig{MaxWait: time.Millisecond})
 	newReaders(t, writes, writes, r.topic, partitions, client.FetcherConfig{}).addAll() // Kafka refuses new partitions for a moment
 	start := time.Now()
@@ -241,7 +250,8 @@ func TestFetchersOfAClientDoNotWaitForEachOther(t *testing.T) {
 
 func TestFullBufferIsNotPolledFor(t *testing.T) {
 	t.Parallel()
-	w, writes := new(tap), connect(t, nil)
+	w := new(tap)
+	writes := connect(t, nil)
 	const maxWait = 30
 	cfg := client.FetcherConfig{BufferBytes: 1, MaxWait: maxWait * time.Millisecond}
 	r := newReaders(t, writes, w.connect(t, nil), newTopic(t, writes, 2, nil), 2, cfg)
@@ -277,7 +287,8 @@ func TestCloseFreesTheSession(t *testing.T) {
 	}
 	probe := func() error {
 		req := kmsg.NewPtrFetchRequest()
-		req.SessionID, req.SessionEpoch = id.Load(), 1<<30
+		req.SessionID = id.Load()
+		req.SessionEpoch = 1 << 30
 		resp, err := req.RequestWith(t.Context(), writes.Broker(topics[r.topic].Partitions[0].Leader))
 		if err != nil {
 			t.Fatal(err)
@@ -290,7 +301,8 @@ func TestCloseFreesTheSession(t *testing.T) {
 	// A slow machine can miss the time that Close has.
 	await.True(t, "the session is gone", func() bool {
 		id.Store(0)
-		r.fetcher, r.open = w.connect(t, nil).NewFetcher(client.FetcherConfig{}), map[*client.Cursor]*reader{}
+		r.fetcher = w.connect(t, nil).NewFetcher(client.FetcherConfig{})
+		r.open = map[*client.Cursor]*reader{}
 		r.addAll()
 		await.True(t, "the session is open", func() bool { return id.Load() != 0 })
 		if err := probe(); err != kerr.InvalidFetchSessionEpoch {
@@ -317,7 +329,8 @@ func (l *lockedText) Write(b []byte) (int, error) {
 func stir(r *readers, random *rand.Rand, steps int) {
 	var cursors []*client.Cursor
 	for range steps {
-		p, i := random.Int32N(int32(len(r.ends))), random.IntN(max(1, len(cursors)))
+		p := random.Int32N(int32(len(r.ends)))
+		i := random.IntN(max(1, len(cursors)))
 		from := []int64{0, r.ends[p], r.ends[p]}[random.IntN(3)]
 		switch action := random.IntN(10); {
 		case action < 2 || len(cursors) == 0:
@@ -360,7 +373,8 @@ func TestSessionsSurviveFaults(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var faults atomic.Int64
-			w, writes := new(tap), connect(t, nil)
+			w := new(tap)
+			writes := connect(t, nil)
 			w.fault = func(req *kmsg.FetchRequest) bool {
 				return fault != nil && req.SessionEpoch == 9 && faults.Add(1) > 0 && fault(req)
 			}
@@ -368,7 +382,7 @@ func TestSessionsSurviveFaults(t *testing.T) {
 			r.addAll()
 			await.True(t, "the session is open", func() bool { return w.last.Load().SessionEpoch > 1 })
 			stir(r, rand.New(rand.NewPCG(1, 2)), 100)
-			if fault != nil && faults.Load() == 0 || w.full.Load() > w.fetches.Load()/4 {
+			if (fault != nil && faults.Load() == 0) || w.full.Load() > w.fetches.Load()/4 {
 				t.Errorf("%d of %d fetches have listed all partitions, after %d faults", w.full.Load(), w.fetches.Load(), faults.Load())
 			}
 		})
@@ -377,7 +391,8 @@ func TestSessionsSurviveFaults(t *testing.T) {
 
 func TestFetcherWorksWithoutSessions(t *testing.T) {
 	t.Parallel()
-	b, log := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("max.incremental.fetch.session.cache.slots", "1")), new(lockedText)
+	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("max.incremental.fetch.session.cache.slots", "1"))
+	log := new(lockedText)
 	c, err := client.New(client.Config{Bootstrap: []string{b.Addr()}, Logger: zerolog.New(log).Level(zerolog.WarnLevel)})
 	if err != nil {
 		t.Fatal(err)
@@ -411,7 +426,8 @@ func TestSessionsFollowLeaders(t *testing.T) {
 	if err := c.CreateTopics(t.Context(), client.NewTopic{Name: "moving", Partitions: 9, Replication: 3}); err != nil {
 		t.Fatal(err)
 	}
-	r, random := newReaders(t, c, c, "moving", 9, tightFetcher), rand.New(rand.NewPCG(5, 6))
+	r := newReaders(t, c, c, "moving", 9, tightFetcher)
+	random := rand.New(rand.NewPCG(5, 6))
 	r.addAll()
 	for node := range 2 {
 		cluster.Node(node).Stop()
@@ -426,7 +442,8 @@ func TestSessionContinuesInARecreatedTopic(t *testing.T) {
 	c := connect(t, nil)
 	other := newReaders(t, c, c, newTopic(t, c, 2, nil), 2, client.FetcherConfig{MaxWait: 10 * time.Millisecond})
 	other.addAll()
-	name, inbox := newTopic(t, c, 2, nil), client.NewInbox()
+	name := newTopic(t, c, 2, nil)
+	inbox := client.NewInbox()
 	for p := range int32(2) {
 		other.fetcher.Open(client.Partition{Topic: name, Partition: p}, 0, client.ResetFail, inbox)
 	}
@@ -441,7 +458,8 @@ func TestSessionContinuesInARecreatedTopic(t *testing.T) {
 	ends := map[int32]int64{}
 	await.True(t, "both partitions of the new topic are read", func() bool {
 		for _, fetched := range inbox.Take(nil) {
-			if ends[fetched.Partition.Partition] = fetched.End(); fetched.Err != nil {
+			ends[fetched.Partition.Partition] = fetched.End()
+			if fetched.Err != nil {
 				t.Fatal(fetched.Err)
 			}
 		}

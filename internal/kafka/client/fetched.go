@@ -70,17 +70,20 @@ func (f *Fetched) DecodeWithin(r *Records, limit, room int) error {
 		}
 		bytes := r.Bytes
 		if err := f.decodeBatch(r, b, room); err != nil {
-			f.raw, r.Bytes = rest, bytes
+			f.raw = rest
+			r.Bytes = bytes
 			return &UnreadableError{Topic: f.Partition.Topic, Partition: f.Partition.Partition, First: max(f.from, b.BaseOffset()), Last: lastOffset(b), Err: err}
 		}
-		if r.LeaderEpoch = -1; !isOld(b) {
+		r.LeaderEpoch = -1
+		if !isOld(b) {
 			r.LeaderEpoch = b.LeaderEpoch()
 		}
 		if f.partial != nil || len(f.pieces) > 0 || f.incomplete {
 			r.Next = r.Records[len(r.Records)-1].Offset + 1
 			f.from = r.Next
 		} else {
-			f.raw, r.Next = rest, max(f.from, lastOffset(b)+1)
+			f.raw = rest
+			r.Next = max(f.from, lastOffset(b)+1)
 		}
 	}
 	return nil
@@ -111,7 +114,8 @@ func (f *Fetched) decodeBatch(r *Records, b record.Batch, room int) error {
 		r.Records[i].Transactional = transactional
 	}
 	if !f.partial.More() {
-		r.open, f.partial = append(r.open, f.partial), nil
+		r.open = append(r.open, f.partial)
+		f.partial = nil
 	}
 	return err
 }
@@ -130,7 +134,8 @@ const (
 func (f *Fetched) open(b record.Batch, room int) (err error) {
 	it := record.NewIterator(b, maxDecompressBytes)
 	affordable := max(room, 2*len(b))
-	if f.incomplete = false; it.Size() <= affordable || b.Count() == 1 {
+	f.incomplete = false
+	if it.Size() <= affordable || b.Count() == 1 {
 		f.partial = fitted(it, room)
 		return nil
 	}
@@ -197,7 +202,11 @@ func (f *Fetched) Release() {
 	if f.partial != nil {
 		f.partial.Close()
 	}
-	f.size, f.raw, f.partial, f.pieces, f.pieceBytes = 0, nil, nil, nil, 0
+	f.size = 0
+	f.raw = nil
+	f.partial = nil
+	f.pieces = nil
+	f.pieceBytes = 0
 }
 
 // Inbox collects the results of fetchers for one goroutine. Create it with [NewInbox].

@@ -11,7 +11,8 @@ import (
 func TestBatchOfTinyRecordsIsDecodedInParts(t *testing.T) {
 	const total = 200_000
 	raw := buildBatch(record.CodecLZ4, 0, make([]record.Record, total))
-	f, next := &Fetched{raw: raw, next: total}, int64(0)
+	f := &Fetched{raw: raw, next: total}
+	next := int64(0)
 	for r := new(Records); !f.Done(); r.Reset() {
 		if err := f.Decode(r, 1); err != nil || len(r.Records) > partBytes/record.RecordMemory+1 {
 			t.Fatalf("%d records at once: %v", len(r.Records), err)

@@ -227,7 +227,10 @@ func (p *Cursor) accepts(t *Topic) bool {
 // followLocked passes the cursor to the leader of its partition, if there is one.
 func (p *Cursor) followLocked(t *Topic) {
 	if state := t.Partitions[p.name.Partition]; state.Leader >= 0 {
-		p.id, p.leader, p.epoch, p.since = t.ID, state.Leader, state.LeaderEpoch, time.Time{}
+		p.id = t.ID
+		p.leader = state.Leader
+		p.epoch = state.LeaderEpoch
+		p.since = time.Time{}
 		p.fetcher.brokerLocked(p.leader).touchLocked(p.name)
 	}
 }
@@ -242,7 +245,10 @@ func (p *Cursor) leaveLocked(state int32) {
 }
 
 // unwatchLocked notes that further responses say nothing about the cursor.
-func (p *Cursor) unwatchLocked() { p.seen, p.watcher = p.seenLocked(), nil }
+func (p *Cursor) unwatchLocked() {
+	p.seen = p.seenLocked()
+	p.watcher = nil
+}
 
 // seenLocked returns the last sighting. A response that leaves the partition out proves that its high watermark has not moved.
 func (p *Cursor) seenLocked() sighting {
@@ -254,9 +260,11 @@ func (p *Cursor) seenLocked() sighting {
 }
 
 func (f *Fetcher) addLocked(c *Cursor) {
-	if c.removed = f.closed; !c.removed {
+	c.removed = f.closed
+	if !c.removed {
 		f.partitions[c.name] = append(slices.Clip(f.partitions[c.name]), c)
-		f.cursors, f.changed = f.cursors+1, time.Now()
+		f.cursors++
+		f.changed = time.Now()
 	}
 }
 
@@ -274,7 +282,9 @@ func (p *Cursor) removeLocked() {
 	}
 	f := p.fetcher
 	p.leaveLocked(noLeader)
-	p.removed, f.cursors, f.changed = true, f.cursors-1, time.Now()
+	p.removed = true
+	f.cursors--
+	f.changed = time.Now()
 	f.partitions[p.name] = slices.DeleteFunc(slices.Clone(f.partitions[p.name]), func(c *Cursor) bool { return c == p })
 	if len(f.partitions[p.name]) == 0 {
 		delete(f.partitions, p.name)
@@ -347,7 +357,8 @@ func (p *Cursor) release(n int) {
 	f := p.fetcher
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if p.buffered -= n; p.full && p.buffered < f.shareLocked() && !p.removed {
+	p.buffered -= n
+	if p.full && p.buffered < f.shareLocked() && !p.removed {
 		p.full = false
 		if b := f.brokers[p.leader]; b != nil {
 			b.touchLocked(p.name)
@@ -360,7 +371,8 @@ func (p *Cursor) deliverLocked(d *Fetched) {
 	if p.removed {
 		return
 	}
-	d.Partition, d.Cursor = p.name, p
+	d.Partition = p.name
+	d.Cursor = p
 	p.buffered += d.size
 	p.inbox.put(d)
 }

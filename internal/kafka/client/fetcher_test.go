@@ -11,7 +11,8 @@ func TestCursorsOfOnePartitionAreIndependent(t *testing.T) {
 	c := connect(t, nil)
 	p := client.Partition{Topic: newTopic(t, c, 1, nil)}
 	produceN(t, c, p.Topic, 10)
-	f, inbox := c.NewFetcher(client.FetcherConfig{BufferBytes: 1}), client.NewInbox()
+	f := c.NewFetcher(client.FetcherConfig{BufferBytes: 1})
+	inbox := client.NewInbox()
 	defer f.Close()
 	f.Open(p, 0, client.ResetFail, client.NewInbox()) // never releases its buffer
 	next := make(map[*client.Cursor]int64)

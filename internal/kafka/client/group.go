@@ -156,7 +156,9 @@ func (g *Group) run(ctx context.Context) error {
 // lose ends the membership and calls Lost.
 func (g *Group) lose(err error) {
 	g.mu.Lock()
-	g.member, g.generation, g.stable = "", -1, false
+	g.member = ""
+	g.generation = -1
+	g.stable = false
 	g.changed.Broadcast()
 	g.mu.Unlock()
 	g.cfg.Lost(err)
@@ -219,7 +221,8 @@ func (g *Group) enter(join *kmsg.JoinGroupResponse) bool {
 	g.mu.Lock()
 	last := g.generation
 	missed := last >= 0 && join.Generation > last+1
-	g.member, g.generation = join.MemberID, join.Generation
+	g.member = join.MemberID
+	g.generation = join.Generation
 	if missed {
 		g.generation = -1
 		g.changed.Broadcast()
@@ -251,14 +254,16 @@ func (g *Group) join(ctx context.Context) (*kmsg.JoinGroupResponse, error) {
 	metadata.Topics = slices.Sorted(slices.Values(g.cfg.Topics))
 	metadata.UserData = g.cfg.UserData()
 	protocol := kmsg.NewJoinGroupRequestProtocol()
-	protocol.Name, protocol.Metadata = g.cfg.Protocol, metadata.AppendTo(nil)
+	protocol.Name = g.cfg.Protocol
+	protocol.Metadata = metadata.AppendTo(nil)
 	var announcing sync.WaitGroup
 	defer announcing.Wait()
 	answered := make(chan struct{})
 	defer close(answered)
 	for {
 		req := kmsg.NewPtrJoinGroupRequest()
-		req.Group, req.InstanceID = g.cfg.Group, g.instance()
+		req.Group = g.cfg.Group
+		req.InstanceID = g.instance()
 		req.SessionTimeoutMillis = int32(g.cfg.SessionTimeout.Milliseconds())
 		req.RebalanceTimeoutMillis = int32(g.cfg.RebalanceTimeout.Milliseconds())
 		req.ProtocolType = "consumer"
@@ -306,9 +311,12 @@ func (g *Group) announce(ctx context.Context, member string, answered <-chan str
 // sync returns the assignment of this member. The leader also sends those of all members.
 func (g *Group) sync(ctx context.Context, join *kmsg.JoinGroupResponse) ([]byte, error) {
 	req := kmsg.NewPtrSyncGroupRequest()
-	req.Group, req.InstanceID = g.cfg.Group, g.instance()
-	req.Generation, req.MemberID = join.Generation, join.MemberID
-	req.ProtocolType, req.Protocol = kmsg.StringPtr("consumer"), kmsg.StringPtr(g.cfg.Protocol)
+	req.Group = g.cfg.Group
+	req.InstanceID = g.instance()
+	req.Generation = join.Generation
+	req.MemberID = join.MemberID
+	req.ProtocolType = kmsg.StringPtr("consumer")
+	req.Protocol = kmsg.StringPtr(g.cfg.Protocol)
 	if join.LeaderID == join.MemberID && !join.SkipAssignment {
 		assignments, err := g.lead(ctx, join.Members)
 		if err != nil {
@@ -344,7 +352,8 @@ func (g *Group) lead(ctx context.Context, joined []kmsg.JoinGroupResponseMember)
 		if err := metadata.ReadFrom(joined[i].ProtocolMetadata); err != nil {
 			return nil, fmt.Errorf("metadata of member %q: %w", m.ID, err)
 		}
-		m.Topics, m.UserData = metadata.Topics, metadata.UserData
+		m.Topics = metadata.Topics
+		m.UserData = metadata.UserData
 		members = append(members, m)
 	}
 	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
@@ -355,15 +364,18 @@ func (g *Group) lead(ctx context.Context, joined []kmsg.JoinGroupResponseMember)
 	out := make([]kmsg.SyncGroupRequestGroupAssignment, 0, len(assignments))
 	for _, a := range assignments {
 		ka := kmsg.NewConsumerMemberAssignment()
-		ka.Version, ka.UserData = 1, a.UserData
+		ka.Version = 1
+		ka.UserData = a.UserData
 		for topic, partitions := range a.Partitions {
 			t := kmsg.NewConsumerMemberAssignmentTopic()
-			t.Topic, t.Partitions = topic, slices.Sorted(slices.Values(partitions))
+			t.Topic = topic
+			t.Partitions = slices.Sorted(slices.Values(partitions))
 			ka.Topics = append(ka.Topics, t)
 		}
 		slices.SortFunc(ka.Topics, func(a, b kmsg.ConsumerMemberAssignmentTopic) int { return strings.Compare(a.Topic, b.Topic) })
 		sa := kmsg.NewSyncGroupRequestGroupAssignment()
-		sa.MemberID, sa.MemberAssignment = a.Member, ka.AppendTo(nil)
+		sa.MemberID = a.Member
+		sa.MemberAssignment = ka.AppendTo(nil)
 		out = append(out, sa)
 	}
 	return out, nil
@@ -384,9 +396,11 @@ func (g *Group) heartbeat(ctx context.Context) error {
 			return ctx.Err()
 		}
 		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group, req.InstanceID = g.cfg.Group, g.instance()
+		req.Group = g.cfg.Group
+		req.InstanceID = g.instance()
 		g.mu.Lock()
-		req.MemberID, req.Generation = g.member, g.generation
+		req.MemberID = g.member
+		req.Generation = g.generation
 		g.mu.Unlock()
 		resp, err := req.RequestWith(ctx, g.client.kgo)
 		if err != nil {
@@ -418,7 +432,8 @@ func (g *Group) heartbeat(ctx context.Context) error {
 func (g *Group) Leave(ctx context.Context) error {
 	g.mu.Lock()
 	id := g.member
-	g.member, g.stable = "", false
+	g.member = ""
+	g.stable = false
 	g.ended = ErrClosed
 	g.changed.Broadcast()
 	g.mu.Unlock()

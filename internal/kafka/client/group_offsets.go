@@ -97,19 +97,25 @@ func (g *Group) awaitChange(ctx context.Context, generation int32) bool {
 
 func (g *Group) commitOnce(ctx context.Context, member string, generation int32, offsets map[Partition]Offset) error {
 	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Group, req.InstanceID = g.cfg.Group, g.instance()
-	req.MemberID, req.Generation = member, generation
+	req.Group = g.cfg.Group
+	req.InstanceID = g.instance()
+	req.MemberID = member
+	req.Generation = generation
 	for _, topic := range byTopic(maps.Keys(offsets)) {
 		t := kmsg.NewOffsetCommitRequestTopic()
 		t.Topic = topic.Topic
 		var err error
-		if t.TopicID, err = g.client.idOf(ctx, t.Topic); err != nil {
+		t.TopicID, err = g.client.idOf(ctx, t.Topic)
+		if err != nil {
 			return err
 		}
 		for _, partition := range topic.Partitions {
 			o := offsets[Partition{t.Topic, partition}]
 			p := kmsg.NewOffsetCommitRequestTopicPartition()
-			p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = partition, o.Offset, o.LeaderEpoch, &o.Metadata
+			p.Partition = partition
+			p.Offset = o.Offset
+			p.LeaderEpoch = o.LeaderEpoch
+			p.Metadata = &o.Metadata
 			t.Partitions = append(t.Partitions, p)
 		}
 		req.Topics = append(req.Topics, t)
@@ -150,7 +156,8 @@ func (c *Client) fetchOffsets(ctx context.Context, group string, partitions []Pa
 	}
 	for _, topic := range byTopic(slices.Values(partitions)) {
 		t := kmsg.NewOffsetFetchRequestGroupTopic()
-		t.Topic, t.Partitions = topic.Topic, topic.Partitions
+		t.Topic = topic.Topic
+		t.Partitions = topic.Partitions
 		rg.Topics = append(rg.Topics, t)
 	}
 	req.Groups = append(req.Groups, rg)

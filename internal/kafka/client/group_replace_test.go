@@ -30,7 +30,7 @@ func TestReplacingTheLastMemberSkipsTheInitialDelay(t *testing.T) {
 		err := c.NewGroup(client.GroupConfig{
 			Group: "g", Protocol: "p", SessionTimeout: 10 * time.Minute, RebalanceTimeout: timeout,
 			Joining: func(ctx context.Context, member string) {
-				if removed, err := c.RemoveMember(ctx, "g", former, "test"); err != nil || removed && former == "unknown" {
+				if removed, err := c.RemoveMember(ctx, "g", former, "test"); err != nil || (removed && former == "unknown") {
 					t.Errorf("RemoveMember(%q) = %v, %v", former, removed, err)
 				}
 				former = member

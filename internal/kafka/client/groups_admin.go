@@ -166,9 +166,11 @@ func (c *Client) RemoveInstance(ctx context.Context, group, instance, reason str
 // RemoveMember removes a member from a group before its session ends, and reports whether it was a member.
 func (c *Client) RemoveMember(ctx context.Context, group, member, reason string) (removed bool, err error) {
 	req := kmsg.NewPtrLeaveGroupRequest()
-	req.Group, req.MemberID = group, member
+	req.Group = group
+	req.MemberID = member
 	m := kmsg.NewLeaveGroupRequestMember()
-	m.MemberID, m.Reason = member, &reason
+	m.MemberID = member
+	m.Reason = &reason
 	req.Members = append(req.Members, m)
 	resp, err := req.RequestWith(ctx, c.kgo)
 	if err == nil {

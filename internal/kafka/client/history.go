@@ -29,7 +29,8 @@ func (c *Client) CommittedFingerprintAt(ctx context.Context, p Partition, offset
 			return 0, err
 		}
 		end, err := c.ListOffset(ctx, p, LatestOffset)
-		if decided = offset < stable[p] || offset >= end; err == nil && !decided {
+		decided = offset < stable[p] || offset >= end
+		if err == nil && !decided {
 			err = wait.pause(ctx, errors.New("a transaction is open"))
 		}
 		if err != nil {
@@ -43,7 +44,8 @@ func (c *Client) fingerprintAt(ctx context.Context, p Partition, offset int64, u
 	err = c.patience().retry(ctx, func() error {
 		if topic == nil || int(p.Partition) >= len(topic.Partitions) {
 			topics, err := c.Topics(ctx, p.Topic)
-			if topic = topics[p.Topic]; err != nil || topic == nil || int(p.Partition) >= len(topic.Partitions) {
+			topic = topics[p.Topic]
+			if err != nil || topic == nil || int(p.Partition) >= len(topic.Partitions) {
 				return err
 			}
 		}
@@ -52,7 +54,7 @@ func (c *Client) fingerprintAt(ctx context.Context, p Partition, offset int64, u
 			return false
 		})
 		topic = nil // the leader may have changed
-		if _, damaged := errors.AsType[*UnreadableError](err); damaged || errors.Is(err, ErrOffsetOutOfRange) || err != nil && !passes(err) {
+		if _, damaged := errors.AsType[*UnreadableError](err); damaged || errors.Is(err, ErrOffsetOutOfRange) || (err != nil && !passes(err)) {
 			return nil
 		}
 		return err

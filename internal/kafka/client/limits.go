@@ -50,7 +50,8 @@ func limitsOf(config map[string]ConfigEntry) limits {
 	}
 	// Before Kafka 3.6 there was one setting for both (KIP-937).
 	both := number("message.timestamp.difference.max.ms", math.MaxInt64)
-	l.before, l.after = number("message.timestamp.before.max.ms", both), number("message.timestamp.after.max.ms", both)
+	l.before = number("message.timestamp.before.max.ms", both)
+	l.after = number("message.timestamp.after.max.ms", both)
 	return l
 }
 
@@ -89,7 +90,8 @@ func (pp *producerPartition) countExpired(records int32) {
 	if t.expired == 0 {
 		p.expiring = append(p.expiring, t)
 	}
-	t.expired, t.newestExpired = t.expired+int64(records), max(t.newestExpired, pp.newest)
+	t.expired += int64(records)
+	t.newestExpired = max(t.newestExpired, pp.newest)
 }
 
 // reportExpired calls ProducerConfig.Expired. Somebody may have raised the retention in answer to that, so it reads it again now and then.
@@ -107,7 +109,8 @@ func (p *Producer) reportExpired(ctx context.Context) {
 		if t.limits.hasExpired(t.newestExpired) {
 			p.cfg.Expired(t.name, t.expired, t.newestExpired, time.Duration(t.limits.retention)*time.Millisecond)
 		}
-		t.expired, t.newestExpired = 0, 0
+		t.expired = 0
+		t.newestExpired = 0
 	}
 	p.expiring = p.expiring[:0]
 }
@@ -125,7 +128,8 @@ func (c *Client) limitsOf(ctx context.Context, names ...string) map[string]limit
 	all := make(map[string]limits, len(names))
 	resources := make([]Resource, len(names))
 	for i, name := range names {
-		all[name], resources[i] = unlimited, TopicResource(name)
+		all[name] = unlimited
+		resources[i] = TopicResource(name)
 	}
 	configs, err := c.configs(ctx, resources)
 	if err != nil {
@@ -220,7 +224,8 @@ func (t *ProducerTopic) AppendAlone(ctx context.Context, partition int32, timest
 	alone := func(alone bool) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		pp.alone, pp.refused = alone, nil
+		pp.alone = alone
+		pp.refused = nil
 	}
 	alone(true)
 	defer alone(false)
@@ -241,6 +246,7 @@ func (p *Producer) refusedLocked(pp *producerPartition, err error) {
 	pp.refused = err
 	pp.sequence = pp.queue[0].sequence
 	p.bytes -= pp.queue[0].memory
-	pp.sent, pp.queue = false, nil
+	pp.sent = false
+	pp.queue = nil
 	delete(p.queued, pp)
 }

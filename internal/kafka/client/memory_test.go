@@ -42,7 +42,8 @@ func TestPartitionsShareTheBufferOfAFetcher(t *testing.T) {
 	if err := producer.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	f, inbox := c.NewFetcher(client.FetcherConfig{TotalBytes: total}), client.NewInbox()
+	f := c.NewFetcher(client.FetcherConfig{TotalBytes: total})
+	inbox := client.NewInbox()
 	defer f.Close()
 	for p := range int32(manyPartitions) {
 		f.Open(client.Partition{Topic: name, Partition: p}, 0, client.ResetFail, inbox)
@@ -52,7 +53,8 @@ func TestPartitionsShareTheBufferOfAFetcher(t *testing.T) {
 	for ends[0] < rounds {
 		<-inbox.Ready()
 		for _, fetched := range inbox.Take(nil) {
-			if ends[fetched.Partition.Partition] = fetched.End(); fetched.Partition.Partition == 0 {
+			ends[fetched.Partition.Partition] = fetched.End()
+			if fetched.Partition.Partition == 0 {
 				fetched.Release()
 			}
 		}

@@ -220,7 +220,8 @@ func (m *metadataCache) store(asked []string, topics map[string]*Topic) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.ids == nil {
-		m.ids, m.names = make(map[string][16]byte), make(map[[16]byte]string)
+		m.ids = make(map[string][16]byte)
+		m.names = make(map[[16]byte]string)
 	}
 	for _, name := range asked {
 		delete(m.topics, name)
@@ -228,7 +229,8 @@ func (m *metadataCache) store(asked []string, topics map[string]*Topic) {
 	for name, t := range topics {
 		m.topics[name] = t
 		if _, seen := m.names[t.ID]; !seen && t.ID != [16]byte{} {
-			m.ids[name], m.names[t.ID] = t.ID, name
+			m.ids[name] = t.ID
+			m.names[t.ID] = name
 		}
 	}
 }
@@ -269,7 +271,8 @@ func (c *Client) idOf(ctx context.Context, name string) ([16]byte, error) {
 	t, ok := c.metadata.topic(name)
 	if !ok {
 		topics, err := c.Topics(ctx, name)
-		if t = topics[name]; err != nil || t == nil {
+		t = topics[name]
+		if err != nil || t == nil {
 			return [16]byte{}, err
 		}
 	}

@@ -37,7 +37,8 @@ func TestCallersShareTheNextLookup(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var s sharedLookups
 			var all sync.WaitGroup
-			requests, answer := 0, make(chan struct{})
+			requests := 0
+			answer := make(chan struct{})
 			call := func(ctx context.Context, want byte, wantErr error) {
 				all.Go(func() {
 					topics, err := s.fresh(ctx, "t", func() (map[string]*Topic, error) {
@@ -49,7 +50,7 @@ func TestCallersShareTheNextLookup(t *testing.T) {
 							return nil, ctx.Err()
 						}
 					})
-					if !errors.Is(err, wantErr) || err == nil && topics["t"].ID[0] != want {
+					if !errors.Is(err, wantErr) || (err == nil && topics["t"].ID[0] != want) {
 						t.Errorf("got %v, %v, want the result of request %d, %v", topics["t"], err, want, wantErr)
 					}
 				})
@@ -66,7 +67,8 @@ func TestCallersShareTheNextLookup(t *testing.T) {
 			cancel() // during the second request
 			synctest.Wait()
 			close(answer)
-			if all.Wait(); requests != 3 || len(s.byName) != 0 {
+			all.Wait()
+			if requests != 3 || len(s.byName) != 0 {
 				t.Errorf("%d callers have sent %d requests, and %d lookups are left", callers, requests, len(s.byName))
 			}
 		})

@@ -51,10 +51,13 @@ func (c *Client) TakenNames(ctx context.Context, names ...string) ([]string, err
 // askController returns the names that topics have, and those for which the controller has refused to answer.
 func (c *Client) askController(ctx context.Context, names []string) (taken, unclear []string, err error) {
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis, req.ValidateOnly = 15_000, true
+	req.TimeoutMillis = 15_000
+	req.ValidateOnly = true
 	for _, name := range names {
 		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.NumPartitions, t.ReplicationFactor = name, 1, 1
+		t.Topic = name
+		t.NumPartitions = 1
+		t.ReplicationFactor = 1
 		req.Topics = append(req.Topics, t)
 	}
 	if len(names) == 0 {
@@ -62,7 +65,8 @@ func (c *Client) askController(ctx context.Context, names []string) (taken, uncl
 	}
 	err = c.patience().retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, c.kgo)
-		if taken, unclear = nil, nil; err != nil {
+		taken, unclear = nil, nil
+		if err != nil {
 			return fmt.Errorf("client: look for topics: %w", c.closedOr(err))
 		}
 		for _, t := range resp.Topics {

@@ -48,7 +48,8 @@ func (c *Client) listOffsetsOnce(ctx context.Context, partitions []Partition, at
 		t.Topic = topic.Topic
 		for _, partition := range topic.Partitions {
 			p := kmsg.NewListOffsetsRequestTopicPartition()
-			p.Partition, p.Timestamp = partition, at
+			p.Partition = partition
+			p.Timestamp = at
 			t.Partitions = append(t.Partitions, p)
 		}
 		req.Topics = append(req.Topics, t)

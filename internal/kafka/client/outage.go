@@ -66,5 +66,6 @@ func (o *outage) answered(now time.Time) {
 	if !o.told.IsZero() {
 		o.log.Info().Dur("after", now.Sub(o.since)).Msg("brokers answer again")
 	}
-	o.since, o.told = time.Time{}, time.Time{}
+	o.since = time.Time{}
+	o.told = time.Time{}
 }

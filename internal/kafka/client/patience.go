@@ -64,7 +64,7 @@ func (p *patience) again(ctx context.Context, err error) error {
 		return nil
 	case !passes(err):
 		return err
-	case unknown && (!p.endless && !p.client.expects.Load() || now.Sub(p.unknown) > unknownTopicPatience):
+	case unknown && ((!p.endless && !p.client.expects.Load()) || now.Sub(p.unknown) > unknownTopicPatience):
 		return err // brokers that have just started learn about topics with a delay
 	case !p.endless && now.Sub(p.began) > p.client.cfg.RetryTimeout:
 		return err

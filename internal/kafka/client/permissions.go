@@ -45,7 +45,8 @@ func (c *Client) Undeletable(ctx context.Context, names []string) (denied []stri
 // topicPermissions returns the metadata of some topics with the operations that the client may do.
 func (c *Client) topicPermissions(ctx context.Context, names []string) ([]kmsg.MetadataResponseTopic, error) {
 	req := kmsg.NewPtrMetadataRequest()
-	req.IncludeTopicAuthorizedOperations, req.Topics = true, []kmsg.MetadataRequestTopic{}
+	req.IncludeTopicAuthorizedOperations = true
+	req.Topics = []kmsg.MetadataRequestTopic{}
 	for _, name := range names {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}

@@ -142,7 +142,8 @@ func (c *Client) NewProducer(ctx context.Context, cfg ProducerConfig) (*Producer
 	p.changed = sync.NewCond(&p.mu)
 	if cfg.TransactionalID != "" {
 		var err error
-		if p.kgo, p.version, err = c.transactional(ctx); err != nil {
+		p.kgo, p.version, err = c.transactional(ctx)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -157,7 +158,8 @@ func (c *Client) NewProducer(ctx context.Context, cfg ProducerConfig) (*Producer
 // aborted.
 func (p *Producer) initialise(ctx context.Context) error {
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.ProducerID, req.ProducerEpoch = -1, -1
+	req.ProducerID = -1
+	req.ProducerEpoch = -1
 	if p.cfg.TransactionalID != "" {
 		req.TransactionalID = kmsg.StringPtr(p.cfg.TransactionalID)
 		req.TransactionTimeoutMillis = int32(p.cfg.TransactionTimeout.Milliseconds())
@@ -165,7 +167,8 @@ func (p *Producer) initialise(ctx context.Context) error {
 	if err := p.client.patience().retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, p.kgo)
 		if err == nil {
-			p.id, p.epoch = resp.ProducerID, resp.ProducerEpoch
+			p.id = resp.ProducerID
+			p.epoch = resp.ProducerEpoch
 			err = codeError(resp.ErrorCode)
 		}
 		return p.client.closedOr(err)
@@ -293,7 +296,8 @@ func (t *ProducerTopic) Append(partition int32, timestamp int64, key, value []by
 		return t.producer.seal(pp)
 	}
 	p := t.producer
-	p.building, pp.building = p.building+pp.builder.Size()-pp.building, pp.builder.Size()
+	p.building = p.building + pp.builder.Size() - pp.building
+	pp.building = pp.builder.Size()
 	if p.building < p.cfg.BufferBytes/2 {
 		return nil
 	}
@@ -359,10 +363,13 @@ func (p *Producer) awaitRoomLocked() error {
 
 // resetBuilder empties the builder of a partition. It keeps its memory unless the builders have too much together.
 func (p *Producer) resetBuilder(pp *producerPartition) {
-	p.building, pp.building = p.building-pp.building, 0
-	p.kept, pp.kept = p.kept-pp.kept, max(pp.kept, pp.builder.Size())
+	p.building -= pp.building
+	pp.building = 0
+	p.kept -= pp.kept
+	pp.kept = max(pp.kept, pp.builder.Size())
 	if p.kept+pp.kept > p.cfg.BufferBytes/2 {
-		pp.builder, pp.kept = record.NewBuilder(p.cfg.Codec), 0
+		pp.builder = record.NewBuilder(p.cfg.Codec)
+		pp.kept = 0
 	}
 	p.kept += pp.kept
 	pp.builder.Reset()
@@ -379,13 +386,15 @@ func (p *Producer) buffer(size int) []byte {
 		return make([]byte, 0, size+size/8)
 	}
 	b := p.free[i]
-	p.free, p.freeBytes = slices.Delete(p.free, i, i+1), p.freeBytes-cap(b)
+	p.free = slices.Delete(p.free, i, i+1)
+	p.freeBytes -= cap(b)
 	return b[:0]
 }
 
 // recycleLocked keeps the buffer of an acknowledged batch, in the place of the oldest ones if there are too many.
 func (p *Producer) recycleLocked(b []byte) {
-	p.free, p.freeBytes = append(p.free, b), p.freeBytes+cap(b)
+	p.free = append(p.free, b)
+	p.freeBytes += cap(b)
 	for len(p.free) > maxFreeBuffers || p.freeBytes > p.cfg.BufferBytes/2 {
 		p.freeBytes -= cap(p.free[0])
 		p.free = slices.Delete(p.free, 0, 1)

@@ -16,7 +16,7 @@ const maxFreeBuffers = 64
 // dispatchLocked sends a request to every broker without one in flight. It contains the first batch of each
 // partition that the broker leads.
 func (p *Producer) dispatchLocked() {
-	if p.err != nil || p.late && !p.flushing && p.bytes <= p.cfg.BufferBytes {
+	if p.err != nil || (p.late && !p.flushing && p.bytes <= p.cfg.BufferBytes) {
 		return
 	}
 	var byBroker map[int32][]*producerPartition
@@ -63,11 +63,13 @@ func (p *Producer) requestLocked(partitions []*producerPartition) *kmsg.ProduceR
 			i = len(req.Topics)
 			index[pp.topic] = i
 			t := kmsg.NewProduceRequestTopic()
-			t.Topic, t.TopicID = pp.topic.name, pp.id
+			t.Topic = pp.topic.name
+			t.TopicID = pp.id
 			req.Topics = append(req.Topics, t)
 		}
 		rp := kmsg.NewProduceRequestTopicPartition()
-		rp.Partition, rp.Records = pp.partition, pp.numbering.encode(pp.queue[0])
+		rp.Partition = pp.partition
+		rp.Records = pp.numbering.encode(pp.queue[0])
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, rp)
 		pp.sent = true
 		bytes += len(rp.Records)
@@ -116,7 +118,8 @@ func (p *Producer) lostLocked(partitions []*producerPartition, err error) {
 // retryLocked sends the first batch of a partition again once the leader is known.
 func (p *Producer) retryLocked(pp *producerPartition, err error) {
 	pp.queue[0].retried = pp.queue[0].retried || pp.sent
-	pp.sent, pp.leader = false, -1
+	pp.sent = false
+	pp.leader = -1
 	if waited := time.Since(pp.queue[0].since); waited > p.cfg.DeliveryTimeout {
 		p.failLocked(fmt.Errorf("%w: %w: a batch for %s-%d was not acknowledged within %v: %w", ErrProducerFailed, ErrTimedOut,
 			pp.topic.name, pp.partition, p.cfg.DeliveryTimeout, err))
@@ -190,7 +193,8 @@ func (p *Producer) answerLocked(pp *producerPartition, rp *kmsg.ProduceResponseT
 // pauseLocked sends the first batch of a partition again after a moment, because the previous transaction is
 // still ending.
 func (p *Producer) pauseLocked(pp *producerPartition) {
-	pp.sent, pp.paused = false, true
+	pp.sent = false
+	pp.paused = true
 	if waited := time.Since(pp.queue[0].since); waited > p.cfg.DeliveryTimeout {
 		p.failLocked(fmt.Errorf("%w: %w: the previous transaction did not end within %v", ErrProducerFailed, ErrTimedOut, p.cfg.DeliveryTimeout))
 		return
@@ -258,7 +262,8 @@ func (p *Producer) setLeadersLocked(topics map[string]*Topic) {
 			continue
 		}
 		if t, ok := topics[pp.topic.name]; ok && int(pp.partition) < len(t.Partitions) && t.Partitions[pp.partition].Leader >= 0 {
-			pp.id, pp.leader = t.ID, t.Partitions[pp.partition].Leader
+			pp.id = t.ID
+			pp.leader = t.Partitions[pp.partition].Leader
 			continue
 		}
 		p.retryLocked(pp, fmt.Errorf("%w, or has no leader", ErrUnknownTopic))

@@ -73,7 +73,10 @@ func (p *Producer) sendOffsetsOnce(ctx context.Context, g *Group, member string,
 	p.mu.Unlock()
 	if addGroup {
 		add := kmsg.NewPtrAddOffsetsToTxnRequest()
-		add.TransactionalID, add.ProducerID, add.ProducerEpoch, add.Group = p.cfg.TransactionalID, id, epoch, g.cfg.Group
+		add.TransactionalID = p.cfg.TransactionalID
+		add.ProducerID = id
+		add.ProducerEpoch = epoch
+		add.Group = g.cfg.Group
 		resp, err := add.RequestWith(ctx, p.kgo)
 		if err != nil {
 			return p.client.closedOr(err)
@@ -86,19 +89,28 @@ func (p *Producer) sendOffsetsOnce(ctx context.Context, g *Group, member string,
 		p.mu.Unlock()
 	}
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch = p.cfg.TransactionalID, id, epoch
-	req.Group, req.MemberID, req.Generation, req.InstanceID = g.cfg.Group, member, generation, g.instance()
+	req.TransactionalID = p.cfg.TransactionalID
+	req.ProducerID = id
+	req.ProducerEpoch = epoch
+	req.Group = g.cfg.Group
+	req.MemberID = member
+	req.Generation = generation
+	req.InstanceID = g.instance()
 	for _, topic := range byTopic(maps.Keys(offsets)) {
 		t := kmsg.NewTxnOffsetCommitRequestTopic()
 		t.Topic = topic.Topic
 		var err error
-		if t.TopicID, err = p.client.idOf(ctx, t.Topic); err != nil {
+		t.TopicID, err = p.client.idOf(ctx, t.Topic)
+		if err != nil {
 			return err
 		}
 		for _, partition := range topic.Partitions {
 			o := offsets[Partition{t.Topic, partition}]
 			rp := kmsg.NewTxnOffsetCommitRequestTopicPartition()
-			rp.Partition, rp.Offset, rp.LeaderEpoch, rp.Metadata = partition, o.Offset, o.LeaderEpoch, &o.Metadata
+			rp.Partition = partition
+			rp.Offset = o.Offset
+			rp.LeaderEpoch = o.LeaderEpoch
+			rp.Metadata = &o.Metadata
 			t.Partitions = append(t.Partitions, rp)
 		}
 		req.Topics = append(req.Topics, t)
@@ -134,7 +146,10 @@ func (p *Producer) EndTransaction(ctx context.Context, commit bool) error {
 	id, epoch := p.id, p.epoch
 	p.mu.Unlock()
 	req := kmsg.NewPtrEndTxnRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.cfg.TransactionalID, id, epoch, commit
+	req.TransactionalID = p.cfg.TransactionalID
+	req.ProducerID = id
+	req.ProducerEpoch = epoch
+	req.Commit = commit
 	var resp *kmsg.EndTxnResponse
 	if err := p.client.endlessPatience().retry(ctx, func() (err error) {
 		if resp, err = req.RequestWith(ctx, p.kgo); err != nil {
@@ -156,7 +171,8 @@ func (p *Producer) ended(resp *kmsg.EndTxnResponse) {
 	p.txn = transaction{}
 	renew := p.version >= 2 && resp.ProducerID >= 0
 	if renew {
-		p.id, p.epoch = resp.ProducerID, resp.ProducerEpoch
+		p.id = resp.ProducerID
+		p.epoch = resp.ProducerEpoch
 	}
 	for _, t := range p.topics {
 		for _, pp := range t.partitions {
@@ -191,7 +207,9 @@ func (p *Producer) addPartitions(partitions []*producerPartition) error {
 		return nil
 	}
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch = p.cfg.TransactionalID, id, epoch
+	req.TransactionalID = p.cfg.TransactionalID
+	req.ProducerID = id
+	req.ProducerEpoch = epoch
 	for _, topic := range byTopic(func(yield func(Partition) bool) {
 		for _, pp := range missing {
 			if !yield(Partition{pp.topic.name, pp.partition}) {
@@ -200,7 +218,8 @@ func (p *Producer) addPartitions(partitions []*producerPartition) error {
 		}
 	}) {
 		t := kmsg.NewAddPartitionsToTxnRequestTopic()
-		t.Topic, t.Partitions = topic.Topic, topic.Partitions
+		t.Topic = topic.Topic
+		t.Partitions = topic.Partitions
 		req.Topics = append(req.Topics, t)
 	}
 	if err := p.client.endlessPatience().retry(p.ctx, func() error { return p.addOnce(req) }); err != nil {

@@ -25,8 +25,11 @@ func (r *Records) Reset() {
 	}
 	clear(r.open)
 	clear(r.Records) // they would keep their response alive
-	r.Records, r.open = r.Records[:0], r.open[:0]
-	r.Next, r.LeaderEpoch, r.Bytes = 0, -1, 0
+	r.Records = r.Records[:0]
+	r.open = r.open[:0]
+	r.Next = 0
+	r.LeaderEpoch = -1
+	r.Bytes = 0
 }
 
 // partBytes limits the memory of the records that are decoded from one batch at a time. A record of a few bytes needs
@@ -36,6 +39,7 @@ const partBytes = 8 << 20
 // add decodes the next records of an iterator from offset from on, up to a limit of memory. On an error it adds none.
 func (r *Records) add(it *record.Iterator, from int64, limit int) error {
 	records, memory, err := it.AppendTo(r.Records, from, limit)
-	r.Records, r.Bytes = records, r.Bytes+memory+it.Memory()
+	r.Records = records
+	r.Bytes = r.Bytes + memory + it.Memory()
 	return err
 }

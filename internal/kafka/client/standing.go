@@ -38,17 +38,20 @@ func (c *Client) Standing(ctx context.Context, group string, topics []string, wa
 }
 
 func (c *Client) standingOnce(ctx context.Context, group string, names []string, wanted func(string, PartitionState) bool) (s Standing, err error) {
-	req, asked := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
+	req := kmsg.NewPtrOffsetFetchRequest()
+	asked := kmsg.NewOffsetFetchRequestGroup()
 	asked.Group = group
 	req.Groups = append(req.Groups, asked)
 	answer := c.kgo.RequestSharded(ctx, req)[0] // there is one for each coordinator
 	if answer.Err != nil {
 		return s, answer.Err
 	}
-	if s.Topics, err = c.topicsFrom(ctx, c.Broker(answer.Meta.NodeID), false, names); err != nil {
+	s.Topics, err = c.topicsFrom(ctx, c.Broker(answer.Meta.NodeID), false, names)
+	if err != nil {
 		return s, err
 	}
-	if s.Committed, err = c.committed(answer.Resp.(*kmsg.OffsetFetchResponse)); err != nil {
+	s.Committed, err = c.committed(answer.Resp.(*kmsg.OffsetFetchResponse))
+	if err != nil {
 		return s, err
 	}
 	requests := map[int32]*kmsg.ListOffsetsRequest{} // by leader
@@ -62,11 +65,14 @@ func (c *Client) standingOnce(ctx context.Context, group string, names []string,
 			if requests[p.Leader] == nil {
 				requests[p.Leader] = kmsg.NewPtrListOffsetsRequest()
 			}
-			r, partition := requests[p.Leader], kmsg.NewListOffsetsRequestTopicPartition()
+			r := requests[p.Leader]
+			partition := kmsg.NewListOffsetsRequestTopicPartition()
 			if len(r.Topics) == 0 || r.Topics[len(r.Topics)-1].Topic != name {
 				r.Topics = append(r.Topics, kmsg.ListOffsetsRequestTopic{Topic: name})
 			}
-			partition.Partition, partition.Timestamp, partition.CurrentLeaderEpoch = int32(i), LatestOffset, p.LeaderEpoch
+			partition.Partition = int32(i)
+			partition.Timestamp = LatestOffset
+			partition.CurrentLeaderEpoch = p.LeaderEpoch
 			r.Topics[len(r.Topics)-1].Partitions = append(r.Topics[len(r.Topics)-1].Partitions, partition)
 		}
 	}
@@ -91,11 +97,13 @@ func (c *Client) askLeaders(ctx context.Context, requests map[int32]*kmsg.ListOf
 			defer mu.Unlock()
 			for _, topic := range resp.Topics {
 				for _, p := range topic.Partitions {
-					at, err := Partition{topic.Topic, p.Partition}, codeError(p.ErrorCode)
+					at := Partition{topic.Topic, p.Partition}
+					err := codeError(p.ErrorCode)
 					if staleMetadata(p.ErrorCode) { // if the topic is gone, the next attempt leaves it out
 						err = kerr.LeaderNotAvailable
 					}
-					if offsets[at] = p.Offset; err != nil {
+					offsets[at] = p.Offset
+					if err != nil {
 						return fmt.Errorf("partition %s: %w", at, err)
 					}
 				}

@@ -48,8 +48,11 @@ func TestStandingTakesNoEndFromAReplacedLeader(t *testing.T) {
 				t.Error(err)
 			}
 			p := &req.Topics[0].Partitions[0]
-			if attempts, withoutEpoch = attempts+1, withoutEpoch || p.CurrentLeaderEpoch < 0; behind {
-				p.CurrentLeaderEpoch, behind = p.CurrentLeaderEpoch+1, false // as if the broker had missed an election
+			attempts, withoutEpoch = attempts+1, withoutEpoch || p.CurrentLeaderEpoch < 0
+			if behind {
+				// as if the broker had missed an election
+				p.CurrentLeaderEpoch++
+				behind = false
 			}
 			return req.AppendTo(bytes.Clone(b[:body]))
 		}

@@ -82,7 +82,8 @@ func (c *Client) Peek(ctx context.Context, p Peek, each func(*record.Record) boo
 	raw, next, err := wholeBatches(rp.RecordBatches, p.From, rp.HighWatermark)
 	if len(raw) == 0 {
 		if damage, ok := errors.AsType[*UnreadableError](err); ok {
-			damage.Topic, damage.Partition = p.Topic.Name, p.Partition
+			damage.Topic = p.Topic.Name
+			damage.Partition = p.Partition
 			return min(max(damage.Last, p.From)+1, p.To), damage
 		}
 		end := rp.LastStableOffset
@@ -106,7 +107,7 @@ func (c *Client) Peek(ctx context.Context, p Peek, each func(*record.Record) boo
 			continue
 		}
 		err := iterate(b, func(r *record.Record) error {
-			if r.Offset >= p.To || r.Offset >= p.From && !each(r) {
+			if r.Offset >= p.To || (r.Offset >= p.From && !each(r)) {
 				next = r.Offset + 1
 				return io.EOF
 			}
@@ -142,7 +143,9 @@ func (c *Client) fetchOnce(ctx context.Context, p Peek) (*kmsg.FetchResponseTopi
 	}
 	rp := kmsg.NewFetchRequestTopicPartition()
 	// 4 KiB for each record, up to 1 MiB. The broker returns the first batch in any case.
-	rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = p.Partition, p.From, int32(min(p.To-p.From, 256))<<12
+	rp.Partition = p.Partition
+	rp.FetchOffset = p.From
+	rp.PartitionMaxBytes = int32(min(p.To-p.From, 256)) << 12
 	req := kmsg.NewPtrFetchRequest()
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: p.Topic.Name, TopicID: p.Topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{rp}}}
 	if !p.Uncommitted {

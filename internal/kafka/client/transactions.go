@@ -31,7 +31,8 @@ const (
 // [ErrNoTransactions] if the cluster does not support transactions.
 func (c *Client) TransactionVersion(ctx context.Context) (int16, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "leat", "1"
+	req.ClientSoftwareName = "leat"
+	req.ClientSoftwareVersion = "1"
 	var resp *kmsg.ApiVersionsResponse
 	if err := c.patience().retry(ctx, func() (err error) {
 		if resp, err = req.RequestWith(ctx, c.kgo); err == nil {

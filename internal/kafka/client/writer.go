@@ -147,7 +147,8 @@ func (w *Writer) write(ctx context.Context, records []plan.Record, partition fun
 				continue
 			}
 			err = known(w.client.closedOr(err))
-			if failed = cmp.Or(failed, err); errors.Is(err, ErrUnknownTopic) || errors.Is(err, ErrNotAuthorized) || refuses(err) {
+			failed = cmp.Or(failed, err)
+			if errors.Is(err, ErrUnknownTopic) || errors.Is(err, ErrNotAuthorized) || refuses(err) {
 				unwritten++
 			}
 		case <-ctx.Done():

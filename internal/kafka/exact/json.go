@@ -58,7 +58,7 @@ func unmarshalExactly(d *jsontext.Decoder, to any) error {
 			err = fmt.Errorf("a %v cannot hold %.100s", v.Type(), text)
 		}
 		return err
-	case token == '0' && (v.CanFloat() || kind == reflect.Interface && v.NumMethod() == 0):
+	case token == '0' && (v.CanFloat() || (kind == reflect.Interface && v.NumMethod() == 0)):
 		text, err := d.ReadValue()
 		if err != nil {
 			return err

@@ -72,15 +72,18 @@ func (f *caseFilter) object(t reflect.Type) error {
 		start, value, end int64 // start is in front of its comma
 	}
 	var members []member
-	fields, exact := f.structs[t], map[string]bool{}
+	fields := f.structs[t]
+	exact := map[string]bool{}
 	err := f.parts(func() error {
 		m := member{start: f.InputOffset()}
 		name, err := f.ReadToken()
 		if err != nil {
 			return err
 		}
-		m.name, m.value = name.String(), f.InputOffset()
-		if m.field = fields.Match(m.name); m.field == m.name {
+		m.name = name.String()
+		m.value = f.InputOffset()
+		m.field = fields.Match(m.name)
+		if m.field == m.name {
 			exact[m.field] = true
 		}
 		err = f.value(fields[m.field])
@@ -90,14 +93,16 @@ func (f *caseFilter) object(t reflect.Type) error {
 	})
 	first := true
 	for i, m := range members {
-		distinct := exact[m.field] || f.caseMatters[m.field] && f.caseMatters[m.name]
-		if part := f.out[m.start:m.end]; m.field != "" && m.field != m.name && distinct {
+		distinct := exact[m.field] || (f.caseMatters[m.field] && f.caseMatters[m.name])
+		part := f.out[m.start:m.end]
+		if m.field != "" && m.field != m.name && distinct {
 			copy(part, bytes.Repeat([]byte{' '}, len(part)))
 			if f.removed != nil {
 				f.removed(m.name, bytes.TrimLeft(f.text[m.value:m.end], ": \t\r\n"))
 			}
 		} else if first {
-			if first = false; i > 0 {
+			first = false
+			if i > 0 {
 				part[bytes.IndexByte(part, ',')] = ' '
 			}
 		}
@@ -115,7 +120,8 @@ func FieldsOf(t reflect.Type) Fields {
 		return fields
 	}
 	for _, f := range reflect.VisibleFields(t) {
-		if tagged, _, _ := strings.Cut(f.Tag.Get("json"), ","); f.IsExported() && f.Tag.Get("json") != "-" {
+		tagged, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		if f.IsExported() && f.Tag.Get("json") != "-" {
 			fields[cmp.Or(tagged, f.Name)] = f.Type
 		}
 	}

@@ -62,9 +62,11 @@ func DecimalText(data []byte, scale int) (string, bool) {
 	if len(data) == 0 || len(data) > maxDecimalBytes || scale < -MaxScale || scale > MaxScale {
 		return "", false
 	}
-	n, sign := new(big.Int).SetBytes(data), ""
+	n := new(big.Int).SetBytes(data)
+	sign := ""
 	if data[0] >= 0x80 {
-		n, sign = n.Sub(new(big.Int).Lsh(big.NewInt(1), uint(8*len(data))), n), "-"
+		n = n.Sub(new(big.Int).Lsh(big.NewInt(1), uint(8*len(data))), n)
+		sign = "-"
 	}
 	digits := n.String()
 	if scale <= 0 && n.Sign() == 0 {

@@ -83,16 +83,19 @@ func (s *ACLs) Allow(a *Access, name string) bool {
 		if len(list) == 0 {
 			break
 		}
-		last, common := list[len(list)-1].Name, 0
+		last := list[len(list)-1].Name
+		common := 0
 		for common < min(len(last), len(name)) && last[common] == name[common] {
 			common++
 		}
-		if name = name[:common]; common == len(last) {
+		name = name[:common]
+		if common == len(last) {
 			matching := withName(list, last)
-			v, list = max(v, a.judge(matching)), list[:len(list)-len(matching)]
+			v = max(v, a.judge(matching))
+			list = list[:len(list)-len(matching)]
 		}
 	}
-	return v == allowed || v == noACL && a.Default
+	return v == allowed || (v == noACL && a.Default)
 }
 
 // AllowSome reports whether the ACLs allow an access to at least one possible resource (KIP-679).
@@ -106,7 +109,7 @@ func (s *ACLs) AllowSome(a *Access) bool {
 			if acl.Resource != a.Resource || acl.Permission != kmsg.ACLPermissionTypeAllow || !acl.applies(a.Operation, a.Host) {
 				continue
 			}
-			if s.Allow(a, acl.Name) || acl.Pattern == prefixed && s.Allow(a, acl.Name+unnamed) {
+			if s.Allow(a, acl.Name) || (acl.Pattern == prefixed && s.Allow(a, acl.Name+unnamed)) {
 				return true
 			}
 		}
@@ -157,9 +160,11 @@ func (s *ACLs) with(wanted map[ACL]bool) *ACLs {
 		return compareACLs(a, b)
 	})
 	for resource := range next.types {
-		list, t := span(next.all, func(a *ACL) int { return int(a.Resource) - resource }), &next.types[resource]
+		list := span(next.all, func(a *ACL) int { return int(a.Resource) - resource })
+		t := &next.types[resource]
 		t.literal = span(list, func(a *ACL) int { return cmp.Compare(a.Pattern, literal) })
-		t.wildcard, t.prefixed = withName(t.literal, Wildcard), list[len(t.literal):]
+		t.wildcard = withName(t.literal, Wildcard)
+		t.prefixed = list[len(t.literal):]
 	}
 	return next
 }
@@ -171,7 +176,8 @@ func toggle(list, changed []*ACL, compare func(a, b *ACL) int) []*ACL {
 	next := make([]*ACL, 0, len(list)+len(changed))
 	for _, acl := range changed {
 		at, found := slices.BinarySearchFunc(list, acl, compare)
-		if next, list = append(next, list[:at]...), list[at:]; found {
+		next, list = append(next, list[:at]...), list[at:]
+		if found {
 			list = list[1:]
 		} else {
 			next = append(next, acl)

@@ -36,7 +36,8 @@ func drawOne[T any](t *rapid.T, values ...T) T { return rapid.SampledFrom(values
 func TestACLsAgainstModel(t *testing.T) {
 	names := strings.Fields("* a aa aab ab aba abb b ba")
 	rapid.Check(t, func(t *rapid.T) {
-		image, model := Empty(), []ACL(nil)
+		image := Empty()
+		var model []ACL
 		for range 4 {
 			var changes []Change
 			for range rapid.IntRange(0, 8).Draw(t, "changes") {
@@ -44,9 +45,11 @@ func TestACLsAgainstModel(t *testing.T) {
 					drawOne(t, kmsg.ACLOperationWrite, kmsg.ACLOperationAll, kmsg.ACLOperationDescribeTokens), drawOne(t, kmsg.ACLPermissionTypeAllow, kmsg.ACLPermissionTypeDeny),
 					drawOne(t, names...), drawOne(t, "User:a", EveryUser, "User:b"), drawOne(t, "*", "0:0:0:0:0:0:0:1", "::/64", "10.0.0.1", "10.0.0.0/8")}}
 				if len(model) > 0 && drawOne(t, false, false, true) {
-					c.ACL, c.Removed = drawOne(t, model...), true
+					c.ACL = drawOne(t, model...)
+					c.Removed = true
 				}
-				if model = slices.DeleteFunc(model, func(a ACL) bool { return a == c.ACL }); !c.Removed {
+				model = slices.DeleteFunc(model, func(a ACL) bool { return a == c.ACL })
+				if !c.Removed {
 					model = append(model, c.ACL)
 				}
 				changes = append(changes, c)
@@ -57,16 +60,19 @@ func TestACLsAgainstModel(t *testing.T) {
 		for _, acls := range []*ACLs{image.ACLs(), viaSnapshot(t, image).ACLs()} {
 			some := false
 			for _, name := range append(strings.Fields("z *z az aaz aabz abz abaz abbz bz baz"), names...) {
-				found, says := false, map[kmsg.ACLPermissionType]bool{}
+				found := false
+				says := map[kmsg.ACLPermissionType]bool{}
 				for _, a := range model {
-					if a.Resource == access.Resource && (a.Name == name || a.Pattern == literal && a.Name == "*" || a.Pattern == prefixed && strings.HasPrefix(name, a.Name)) {
-						if found = true; a.Principal != "User:b" && a.Host[0] != '1' && a.Operation != kmsg.ACLOperationDescribeTokens {
+					if a.Resource == access.Resource && (a.Name == name || (a.Pattern == literal && a.Name == "*") || (a.Pattern == prefixed && strings.HasPrefix(name, a.Name))) {
+						found = true
+						if a.Principal != "User:b" && a.Host[0] != '1' && a.Operation != kmsg.ACLOperationDescribeTokens {
 							says[a.Permission] = true
 						}
 					}
 				}
-				want := !says[kmsg.ACLPermissionTypeDeny] && (says[kmsg.ACLPermissionTypeAllow] || !found && access.Default)
-				if some = some || want; acls.Allow(&access, name) != want {
+				want := !says[kmsg.ACLPermissionTypeDeny] && (says[kmsg.ACLPermissionTypeAllow] || (!found && access.Default))
+				some = some || want
+				if acls.Allow(&access, name) != want {
 					t.Fatalf("%s: want %t with %v", name, want, model)
 				}
 			}
@@ -78,7 +84,9 @@ func TestACLsAgainstModel(t *testing.T) {
 }
 
 func TestQuotaPrecedence(t *testing.T) {
-	u, c, all := QuotaName{Name: "u"}, QuotaName{Name: "c"}, QuotaName{Default: true}
+	u := QuotaName{Name: "u"}
+	c := QuotaName{Name: "c"}
+	all := QuotaName{Default: true}
 	order := []QuotaEntity{{User: u, ClientID: c}, {User: u, ClientID: all}, {User: u}, {User: all, ClientID: c}, {User: all, ClientID: all}, {User: all}, {ClientID: c}, {ClientID: all}}
 	image := Empty()
 	for i, e := range order {

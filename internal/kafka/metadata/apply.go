@@ -57,7 +57,8 @@ func newApplier(i *Image, offset int64, epoch int32) *applier {
 }
 
 func (c *ControllerChange) apply(a *applier) error {
-	a.next.controllerID, a.next.controllerEpoch = c.ID, c.Epoch
+	a.next.controllerID = c.ID
+	a.next.controllerEpoch = c.Epoch
 	a.delta.ControllerChanged = true
 	return nil
 }
@@ -122,7 +123,8 @@ func (c *BrokerFenceChange) apply(a *applier) error {
 		return fmt.Errorf("%w: broker %d with epoch %d is not registered", ErrInconsistent, c.ID, c.Epoch)
 	}
 	changed := *b
-	changed.Fenced, changed.ControlledShutdown = c.Fenced, c.ControlledShutdown
+	changed.Fenced = c.Fenced
+	changed.ControlledShutdown = c.ControlledShutdown
 	if !c.Fenced {
 		changed.LogsEpoch = c.Epoch
 	}
@@ -157,8 +159,10 @@ func (a *applier) put(t *Topic) {
 
 func (a *applier) editTopics() {
 	if a.names == nil {
-		a.names, a.ids = a.next.byName.edit(), a.next.byID.edit()
-		a.next.byName, a.next.byID = a.names.next, a.ids.next
+		a.names = a.next.byName.edit()
+		a.ids = a.next.byID.edit()
+		a.next.byName = a.names.next
+		a.next.byID = a.ids.next
 	}
 }
 

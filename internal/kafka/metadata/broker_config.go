@@ -42,7 +42,8 @@ func makeDynamicKeys() []DynamicKey {
 	for _, k := range topicKeys {
 		for _, s := range k.Synonyms {
 			key := DynamicKey{ConfigKey: k, topicDefault: true, ClusterOnly: s.Name == "min.insync.replicas" || s.Name == "unclean.leader.election.enable"}
-			key.Name, key.Doc = s.Name, "The default of the topic configuration "+k.Name+". "+k.Doc
+			key.Name = s.Name
+			key.Doc = "The default of the topic configuration " + k.Name + ". " + k.Doc
 			keys = append(keys, key)
 		}
 	}

@@ -34,7 +34,7 @@ type PartitionDelta struct {
 // after if it was deleted.
 func (d *Delta) topic(before, after *Topic) {
 	switch {
-	case before == nil && after == nil || before == after:
+	case (before == nil && after == nil) || before == after:
 		return // one entry created and deleted it, or nothing changed
 	case after == nil:
 		d.TopicsRemoved = append(d.TopicsRemoved, before)

@@ -96,13 +96,17 @@ func (r GroupRules) Normalize(config map[string]string) (map[string]string, erro
 	if err != nil {
 		return nil, err
 	}
-	times, timed := r.Default.with(config), false
+	times := r.Default.with(config)
+	timed := false
 	for _, name := range []string{groupHeartbeat, groupSession} {
 		if _, ok := config[name]; !ok {
 			continue // the default of the broker need not be in the range
 		}
 		timed = true
-		if t, least, most := times.byName()[name], r.Min.byName()[name], r.Max.byName()[name]; t < least || t > most {
+		t := times.byName()[name]
+		least := r.Min.byName()[name]
+		most := r.Max.byName()[name]
+		if t < least || t > most {
 			return nil, fmt.Errorf("%w: %s must be in the range %d to %d inclusive", ErrConfig, name, least.Milliseconds(), most.Milliseconds())
 		}
 	}

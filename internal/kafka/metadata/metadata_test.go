@@ -227,7 +227,8 @@ func TestSnapshot(t *testing.T) {
 // restored snapshot, and with Diff.
 func TestImagesAgree(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		image, model := Empty(), map[string]UUID{}
+		image := Empty()
+		model := map[string]UUID{}
 		epochs := map[UUID]int32{}
 		for step := range rapid.IntRange(1, 30).Draw(rt, "steps") {
 			name := fmt.Sprintf("t%d", rapid.IntRange(0, 5).Draw(rt, "topic"))

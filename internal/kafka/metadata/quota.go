@@ -97,7 +97,7 @@ func (e *QuotaEntity) Add(kind string, name *string) error {
 func (e *QuotaEntity) Parts(yield func(kind string, name *string) bool) {
 	for _, kind := range [...]string{UserEntity, ClientIDEntity, IPEntity} {
 		part := e.Part(kind)
-		if part.Default && !yield(kind, nil) || part.Name != "" && !yield(kind, new(part.Name)) {
+		if (part.Default && !yield(kind, nil)) || (part.Name != "" && !yield(kind, new(part.Name))) {
 			return
 		}
 	}
@@ -164,7 +164,7 @@ func (q *Quotas) All() iter.Seq2[QuotaEntity, Rates] {
 func (q *Quotas) ForClient(kind QuotaKind, user, clientID string) (float64, QuotaEntity) {
 	for i, u := range [...]QuotaName{{Name: user}, {Default: true}, {}} {
 		for j, c := range [...]QuotaName{{Name: clientID}, {Default: true}, {}} {
-			if i == 0 && user == "" || j == 0 && clientID == "" {
+			if (i == 0 && user == "") || (j == 0 && clientID == "") {
 				continue // an empty name would look like a missing part
 			}
 			e := QuotaEntity{User: u, ClientID: c}
@@ -248,7 +248,8 @@ func (c *QuotaChange) apply(a *applier) error {
 		a.quotas = q.entities.edit()
 		q.entities = a.quotas.next
 	}
-	rates, before := q.Of(c.QuotaEntity), q.entities.count
+	rates := q.Of(c.QuotaEntity)
+	before := q.entities.count
 	if rates[kind] > 0 {
 		rates[kind] = 0
 		q.counts[kind]--

@@ -61,7 +61,8 @@ func (k *ConfigKey) Normalize(value string) (string, error) {
 func (k *ConfigKey) parse(value string) (normal, complaint string) {
 	switch k.Type {
 	case BooleanConfig:
-		if normal = strings.ToLower(value); normal != "true" && normal != "false" {
+		normal = strings.ToLower(value)
+		if normal != "true" && normal != "false" {
 			return "", "Expected value to be either true or false"
 		}
 		return normal, ""
@@ -134,7 +135,8 @@ func distinct(items []string) []string {
 func SplitList(value string) []string {
 	var items []string
 	for item := range strings.SplitSeq(value, ",") {
-		if item = strings.TrimSpace(item); item != "" {
+		item = strings.TrimSpace(item)
+		if item != "" {
 			items = append(items, item)
 		}
 	}
@@ -155,7 +157,8 @@ func normalizeConfig(r Resource, config map[string]string) (map[string]string, e
 			return nil, fmt.Errorf("%w: Unknown %s config name: %.100s", ErrConfig, r, name)
 		}
 		var err error
-		if normal[name], err = k.Normalize(config[name]); err != nil {
+		normal[name], err = k.Normalize(config[name])
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -222,9 +225,11 @@ func ParseTopicConfig(layers ...map[string]string) (TopicConfig, error) {
 		c.SegmentBytes = int32(size)
 	}
 	c.MinCleanableRatio, _ = strconv.ParseFloat(v.text("min.cleanable.dirty.ratio"), 64)
-	c.LeaderThrottled, c.FollowerThrottled = SplitList(v.text(LeaderThrottledReplicas)), SplitList(v.text(FollowerThrottleReplicas))
+	c.LeaderThrottled = SplitList(v.text(LeaderThrottledReplicas))
+	c.FollowerThrottled = SplitList(v.text(FollowerThrottleReplicas))
 	policies := SplitList(v.text("cleanup.policy"))
-	c.Delete, c.Compact = slices.Contains(policies, "delete"), slices.Contains(policies, "compact")
+	c.Delete = slices.Contains(policies, "delete")
+	c.Compact = slices.Contains(policies, "compact")
 	if c.MinCompactionLagMs > c.MaxCompactionLagMs {
 		return TopicConfig{}, fmt.Errorf("%w: min.compaction.lag.ms %d is larger than max.compaction.lag.ms %d",
 			ErrConfig, c.MinCompactionLagMs, c.MaxCompactionLagMs)

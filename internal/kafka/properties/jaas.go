@@ -77,7 +77,7 @@ func (t *tokenizer) next() token {
 }
 
 func inWord(c rune) bool {
-	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c >= 160 || strings.ContainsRune("_$.-", c)
+	return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c >= 160 || strings.ContainsRune("_$.-", c)
 }
 
 // quoted reads a string up to its quote or the end of the line. A backslash escapes like in Java, and octal numbers.
@@ -91,7 +91,8 @@ func (t *tokenizer) quoted(quote rune) token {
 		}
 		if c == '\\' && len(t.rest) > 1 {
 			t.rest = t.rest[1:]
-			if c = t.rest[0]; c >= '0' && c <= '7' {
+			c = t.rest[0]
+			if c >= '0' && c <= '7' {
 				text = append(text, t.octal())
 				continue
 			}
@@ -104,7 +105,9 @@ func (t *tokenizer) quoted(quote rune) token {
 
 // octal reads up to three digits, at most 377, and leaves the last one to the caller.
 func (t *tokenizer) octal() rune {
-	digits, value, limit := 0, rune(0), 2
+	digits := 0
+	value := rune(0)
+	limit := 2
 	if t.rest[0] <= '3' {
 		limit = 3
 	}

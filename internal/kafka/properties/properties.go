@@ -60,7 +60,8 @@ func Resolve(bootstrap, config, profile string, getenv func(string) string) (Con
 		c.Registry = RegistryFrom(getenv)
 	}
 	for _, servers := range []string{bootstrap, strings.Join(c.Bootstrap, ","), getenv("KAFKA_BOOTSTRAP_SERVERS"), Default} {
-		if c.Bootstrap = list(servers); len(c.Bootstrap) > 0 {
+		c.Bootstrap = list(servers)
+		if len(c.Bootstrap) > 0 {
 			break
 		}
 	}
@@ -102,7 +103,8 @@ func Load(file string) (Connection, error) {
 	if err != nil {
 		return Connection{}, fmt.Errorf("%s: %w", file, err)
 	}
-	c.File, c.Registry = file, registry(values)
+	c.File = file
+	c.Registry = registry(values)
 	return c, nil
 }
 
@@ -155,12 +157,14 @@ func connection(s *settings) (c Connection, err error) {
 		return c, fmt.Errorf("security.protocol is %q: use PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", protocol)
 	}
 	if strings.HasSuffix(protocol, "SSL") {
-		if c.TLS, err = tlsConfig(s); err != nil {
+		c.TLS, err = tlsConfig(s)
+		if err != nil {
 			return c, err
 		}
 	}
 	if strings.HasPrefix(protocol, "SASL") {
-		if c.SASL, err = mechanism(s); err != nil {
+		c.SASL, err = mechanism(s)
+		if err != nil {
 			return c, err
 		}
 	}
@@ -176,7 +180,8 @@ func connection(s *settings) (c Connection, err error) {
 // list splits a list at its commas.
 func list(text string) (items []string) {
 	for item := range strings.SplitSeq(text, ",") {
-		if item = strings.TrimSpace(item); item != "" {
+		item = strings.TrimSpace(item)
+		if item != "" {
 			items = append(items, item)
 		}
 	}

@@ -59,7 +59,8 @@ func registry(values map[string]string) *Registry {
 
 // secure reads the settings for TLS and the login.
 func (r *Registry) secure(s *settings) (err error) {
-	if r.TLS, err = tlsConfig(s); err != nil {
+	r.TLS, err = tlsConfig(s)
+	if err != nil {
 		return fmt.Errorf("schema.registry.%w", err)
 	}
 	switch source := strings.ToUpper(s.get("basic.auth.credentials.source")); {
@@ -67,11 +68,13 @@ func (r *Registry) secure(s *settings) (err error) {
 		return fmt.Errorf("basic.auth.credentials.source is %q: use USER_INFO or URL", source)
 	case source == "USER_INFO", source == "" && s.has("basic.auth.user.info"):
 		var found bool
-		if r.User, r.Password, found = strings.Cut(s.secret("basic.auth.user.info"), ":"); !found {
+		r.User, r.Password, found = strings.Cut(s.secret("basic.auth.user.info"), ":")
+		if !found {
 			return errors.New("basic.auth.user.info has no colon: set it to USER:PASSWORD")
 		}
 	}
-	if r.Headers, err = bearer(s, r.TLS); err != nil {
+	r.Headers, err = bearer(s, r.TLS)
+	if err != nil {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.unused)) {
@@ -101,7 +104,9 @@ func bearer(s *settings, trust *tls.Config) (func() (map[string]string, error), 
 	default:
 		return nil, fmt.Errorf("bearer.auth.credentials.source is %q: use STATIC_TOKEN or OAUTHBEARER", source)
 	}
-	cluster, pool := s.get("bearer.auth.logical.cluster"), s.get("bearer.auth.identity.pool.id") // for Confluent Cloud
+	// for Confluent Cloud
+	cluster := s.get("bearer.auth.logical.cluster")
+	pool := s.get("bearer.auth.identity.pool.id")
 	return func() (map[string]string, error) {
 		token, err := tokens.Token()
 		if refused, ok := errors.AsType[*oauth2.RetrieveError](err); ok && slices.Contains([]int{400, 401, 403}, refused.Response.StatusCode) {

@@ -48,7 +48,7 @@ func TestRegistrySettings(t *testing.T) {
 			headers, err = c.Registry.Headers()
 		}
 		got := fmt.Sprintln(c.Registry.URLs, c.Registry.User, c.Registry.Password, headers, err)
-		if !strings.Contains(got, want) || err != nil && !errors.Is(err, ErrRegistrySettings) {
+		if !strings.Contains(got, want) || (err != nil && !errors.Is(err, ErrRegistrySettings)) {
 			t.Errorf("%s: got %s, want %s", text, got, want)
 		}
 	}

@@ -112,7 +112,7 @@ func TestTLS(t *testing.T) {
 			if err == nil {
 				err = meet(t, server, c.TLS, test.host)
 			}
-			if test.want == "" && err != nil || test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want)) {
+			if (test.want == "" && err != nil) || (test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want))) {
 				t.Errorf("got %v; want %q", err, test.want)
 			}
 		})

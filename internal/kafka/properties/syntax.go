@@ -83,7 +83,9 @@ func parseEntries(data []byte) (entries []Entry, err error) {
 func logicalLines(text string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)
-		line, first, continued := "", 0, false
+		line := ""
+		first := 0
+		continued := false
 		for n, natural := range strings.Split(text+"\n", "\n") {
 			natural = strings.TrimLeft(natural, blanks)
 			if !continued && (natural == "" || natural[0] == '#' || natural[0] == '!') {

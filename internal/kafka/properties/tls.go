@@ -30,16 +30,19 @@ func tlsConfig(s *settings) (*tls.Config, error) {
 			}
 			known = append(known, versions[name])
 		}
-		c.MinVersion, c.MaxVersion = slices.Min(known), slices.Max(known)
+		c.MinVersion = slices.Min(known)
+		c.MaxVersion = slices.Max(known)
 	}
 	if protocol := s.get("ssl.protocol"); protocol != "" && protocol != "TLS" && versions[protocol] == 0 {
 		return nil, fmt.Errorf("ssl.protocol is %q: delete it, and set ssl.enabled.protocols to limit the versions", protocol)
 	}
 	var err error
-	if c.RootCAs, err = trusted(s); err != nil {
+	c.RootCAs, err = trusted(s)
+	if err != nil {
 		return nil, err
 	}
-	if c.Certificates, err = ownCertificate(s); err != nil {
+	c.Certificates, err = ownCertificate(s)
+	if err != nil {
 		return nil, err
 	}
 	switch algorithm := s.get("ssl.endpoint.identification.algorithm"); {
@@ -76,7 +79,8 @@ func trusted(s *settings) (*x509.CertPool, error) {
 	if data == nil || err != nil {
 		return nil, err
 	}
-	pool, found := x509.NewCertPool(), false
+	pool := x509.NewCertPool()
+	found := false
 	add := func(certificate *x509.Certificate) { pool.AddCert(certificate); found = true }
 	password := s.secret("ssl.truststore.password")
 	if isPEM(data) {
@@ -187,7 +191,8 @@ func pemCertificate(data []byte, password string) (tls.Certificate, error) {
 			if err != nil {
 				return tls.Certificate{}, fmt.Errorf("decrypt the private key: %w: check ssl.key.password", err)
 			}
-			if block.Bytes, err = x509.MarshalPKCS8PrivateKey(plain); err != nil {
+			block.Bytes, err = x509.MarshalPKCS8PrivateKey(plain)
+			if err != nil {
 				return tls.Certificate{}, fmt.Errorf("decrypt the private key: %w", err)
 			}
 			block.Type = "PRIVATE KEY"

@@ -44,7 +44,9 @@ func (b *Builder) Reset() {
 // SetProducer sets the id and the epoch of an idempotent producer, and the sequence number of the
 // first record. Transaction markers have [NoSequence].
 func (b *Builder) SetProducer(id int64, epoch int16, baseSequence int32) {
-	b.producerID, b.producerEpoch, b.baseSequence = id, epoch, baseSequence
+	b.producerID = id
+	b.producerEpoch = epoch
+	b.baseSequence = baseSequence
 }
 
 // SetControl makes the batch a control batch.
@@ -113,7 +115,8 @@ func (b *Builder) Build(dst []byte) []byte {
 		if err != nil {
 			panic("record: Build: " + err.Error()) // impossible: the codec exists, and memory accepts all writes
 		}
-		if dst = compressed; len(dst)-start-HeaderSize >= len(b.records) {
+		dst = compressed
+		if len(dst)-start-HeaderSize >= len(b.records) {
 			codec, dst = CodecNone, dst[:start+HeaderSize]
 		}
 	}

@@ -22,7 +22,8 @@ type Contents struct {
 // otherwise. It does not allocate, and reads neither keys nor values.
 func (b Batch) CheckRecords(records []byte) (Contents, error) {
 	c := Contents{MinTimestamp: math.MaxInt64, MaxTimestamp: NoTimestamp}
-	base, count := b.BaseTimestamp(), int(b.Count())
+	base := b.BaseTimestamp()
+	count := int(b.Count())
 	at := 0
 	for n := range count {
 		// The compiler inlines shortVarint, but not a function that also falls back to longVarint.
@@ -42,7 +43,8 @@ func (b Batch) CheckRecords(records []byte) (Contents, error) {
 			delta, next = longVarint(records, at, 64)
 		}
 		if t := base + (int64(delta>>1) ^ -int64(delta&1)); t != NoTimestamp {
-			c.MinTimestamp, c.MaxTimestamp = min(c.MinTimestamp, t), max(c.MaxTimestamp, t)
+			c.MinTimestamp = min(c.MinTimestamp, t)
+			c.MaxTimestamp = max(c.MaxTimestamp, t)
 		}
 
 		at = next
@@ -105,7 +107,7 @@ func shortVarint(b []byte, at int) (zigzag uint64, next int) {
 // longVarint reads any varint of a field with that many bits. Java cannot read wider ones.
 func longVarint(b []byte, at, bits int) (zigzag uint64, next int) {
 	zigzag, n := binary.Uvarint(b[min(at, len(b)):])
-	if n <= 0 || bits == 32 && (n > binary.MaxVarintLen32 || zigzag > math.MaxUint32) {
+	if n <= 0 || (bits == 32 && (n > binary.MaxVarintLen32 || zigzag > math.MaxUint32)) {
 		return 0, len(b) + 1
 	}
 	return zigzag, at + n
@@ -113,7 +115,7 @@ func longVarint(b []byte, at, bits int) (zigzag uint64, next int) {
 
 // skipField skips bytes whose length is in zigzag encoding.
 func skipField(b []byte, at int, length uint64) int {
-	if length&1 != 0 && length != null || length>>1 > uint64(len(b)) {
+	if (length&1 != 0 && length != null) || length>>1 > uint64(len(b)) {
 		return len(b) + 1
 	}
 	return at + int(length>>1)
@@ -172,7 +174,8 @@ func largestZstdWindow(src []byte) (window uint64) {
 		if err != nil {
 			break // Decompress reports it
 		}
-		window, src = max(window, f.WindowSize), rest
+		window = max(window, f.WindowSize)
+		src = rest
 	}
 	return window
 }
@@ -192,7 +195,8 @@ func isPlainLZ4(src []byte) bool {
 	optional := func(flag byte, size int64) int64 { return int64(min(src[4]&flag, 1)) * size }
 	for at := 7 + optional(contentSize, 8); at+4 <= int64(len(src)); {
 		size := int64(binary.LittleEndian.Uint32(src[at:]) & math.MaxInt32)
-		if at += 4; size == 0 {
+		at += 4
+		if size == 0 {
 			return at+optional(contentChecksum, 4) == int64(len(src))
 		}
 		at += size + optional(blockChecksum, 4)

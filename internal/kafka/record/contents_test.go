@@ -37,16 +37,20 @@ func TestCheckRecordsAgreesWithIterator(t *testing.T) {
 		}
 		want := Contents{MinTimestamp: 1 << 62, MaxTimestamp: NoTimestamp}
 		err = errors.Join(err, b.Iterate(func(r *Record) error {
-			if want.Keyless = want.Keyless || r.Key == nil; r.Timestamp != NoTimestamp {
-				want.MinTimestamp, want.MaxTimestamp = min(want.MinTimestamp, r.Timestamp), max(want.MaxTimestamp, r.Timestamp)
+			want.Keyless = want.Keyless || r.Key == nil
+			if r.Timestamp != NoTimestamp {
+				want.MinTimestamp = min(want.MinTimestamp, r.Timestamp)
+				want.MaxTimestamp = max(want.MaxTimestamp, r.Timestamp)
 			}
 			return nil
 		}))
 		for rest := b.Records(); err == nil && len(rest) > 0; {
 			length, n := binary.Varint(rest)
-			want.LargestRecord, rest = max(want.LargestRecord, int(length)), rest[n+int(length):]
+			want.LargestRecord = max(want.LargestRecord, int(length))
+			rest = rest[n+int(length):]
 		}
-		if want.MinTimestamp = min(want.MinTimestamp, want.MaxTimestamp); err != nil || got != want {
+		want.MinTimestamp = min(want.MinTimestamp, want.MaxTimestamp)
+		if err != nil || got != want {
 			t.Fatalf("%x: %+v, want %+v: %v", b, got, want, err)
 		}
 	}
@@ -54,7 +58,8 @@ func TestCheckRecordsAgreesWithIterator(t *testing.T) {
 
 // events returns a batch of records with 100 bytes that compress to about a half.
 func events(codec Codec, count int) Batch {
-	r, builder := rand.New(rand.NewPCG(1, 2)), NewBuilder(codec)
+	r := rand.New(rand.NewPCG(1, 2))
+	builder := NewBuilder(codec)
 	for n := range count {
 		builder.Append(int64(n/100), fmt.Appendf(nil, "user-%05d", r.IntN(1e5)),
 			fmt.Appendf(nil, `{"session":"%016x","page":"/products/%06d","action":"click","price":%06d}`, r.Uint64(), r.IntN(1e6), r.IntN(1e6)), nil)
@@ -78,7 +83,7 @@ func TestUnpack(t *testing.T) {
 	for _, codec := range codecs {
 		b := events(codec, 9000) // the last offset deltas have three bytes
 		var err error
-		if n := testing.AllocsPerRun(1, func() { err = checkContents(b, buffer) }); err != nil || n > 200 || n > 0 && codec == CodecNone {
+		if n := testing.AllocsPerRun(1, func() { err = checkContents(b, buffer) }); err != nil || n > 200 || (n > 0 && codec == CodecNone) {
 			t.Errorf("%v: %v allocations: %v", codec, n, err)
 		}
 		if _, err := b.Unpack(buffer, 1000); !errors.Is(err, ErrTooLarge) {
@@ -132,7 +137,7 @@ func TestUnpackZstdWithALargeWindow(t *testing.T) {
 		original := bytes.Clone(b)
 		for limit, want := range map[int]error{small: c.small, large: c.large} {
 			got, err := b.Unpack(buffer[:0:limit+UnpackSlack], limit)
-			if !errors.Is(err, want) || err == nil && !bytes.Equal(got, c.records) {
+			if !errors.Is(err, want) || (err == nil && !bytes.Equal(got, c.records)) {
 				t.Errorf("%s, limit %d: got %d bytes and %v, want %v", name, limit, len(got), err, want)
 			}
 			if len(got) > 0 && &got[0] != &buffer[0] {

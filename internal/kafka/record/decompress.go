@@ -69,7 +69,8 @@ func readLimited(dst []byte, r io.Reader, limit int) ([]byte, error) {
 			dst = append(make([]byte, 0, min(max(2*len(dst), 512), end)), dst...)
 		}
 		n, err := r.Read(dst[len(dst):min(cap(dst), end)])
-		if dst = dst[:len(dst)+n]; err == io.EOF && len(dst) < end {
+		dst = dst[:len(dst)+n]
+		if err == io.EOF && len(dst) < end {
 			return dst, nil
 		}
 		if err != nil && err != io.EOF {

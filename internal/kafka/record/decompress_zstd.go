@@ -71,7 +71,9 @@ func parseZstdFrame(src []byte) (f zstdFrame, rest []byte, err error) {
 		case compressed:
 			output = maxZstdBlock
 		}
-		last, end, f.most = header&1 != 0, end+3+stored, f.most+output
+		last = header&1 != 0
+		end = end + 3 + stored
+		f.most += output
 	}
 	if f.HasCheckSum {
 		end += 4
@@ -148,7 +150,7 @@ func (d *zstdDecoder) appendFrame(dst []byte, f *zstdFrame, limit uint64) ([]byt
 		switch {
 		case uint64(len(out)) > limit:
 			return dst, ErrTooLarge
-		case f.HasFCS && (uint64(len(out)) > f.FrameContentSize || err == nil && uint64(len(out)) < f.FrameContentSize):
+		case f.HasFCS && (uint64(len(out)) > f.FrameContentSize || (err == nil && uint64(len(out)) < f.FrameContentSize)):
 			return dst, zstd.ErrFrameSizeMismatch
 		case err == nil:
 			return append(dst, out...), nil // copies nothing if the output is in its place
@@ -166,7 +168,8 @@ func (d *zstdDecoder) decode(buffer []byte, f *zstdFrame, room zstdWindow) ([]by
 		}
 		d.room = room
 	}
-	window, flags := windowFor(f.WindowSize), byte(0)
+	window := windowFor(f.WindowSize)
+	flags := byte(0)
 	if f.SingleSegment {
 		window = windowFor(f.FrameContentSize)
 	}
@@ -176,7 +179,7 @@ func (d *zstdDecoder) decode(buffer []byte, f *zstdFrame, room zstdWindow) ([]by
 	d.input = append(append(d.input[:0], 0x28, 0xb5, 0x2f, 0xfd, flags, byte(min(window, room))), f.body...)
 	out, err := d.library.DecodeAll(d.input, buffer)
 	// The block that crosses the end of the room can fail because it refers further back than our window.
-	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || err != nil && window > room && uint64(len(out))+maxZstdBlock > room.bytes() {
+	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || (err != nil && window > room && uint64(len(out))+maxZstdBlock > room.bytes()) {
 		err = ErrTooLarge
 	}
 	return out, err

@@ -27,7 +27,8 @@ func (b Batch) Filter(dst []byte, limit int, horizon int64, keep func(index int)
 	}
 	build := NewBuilder(b.Codec())
 	// Timestamps are relative to the base timestamp, which a new horizon replaces.
-	build.baseTimestamp, build.fixedBase = base, true
+	build.baseTimestamp = base
+	build.fixedBase = true
 	it := NewIterator(b, limit)
 	defer it.Close()
 	for i := 0; it.Next(); i++ {

@@ -56,11 +56,15 @@ var iterators = sync.Pool{New: func() any { return new(Iterator) }}
 // returned by [Iterator.Err]. The caller must call [Iterator.Close] in any case.
 func NewIterator(b Batch, limit int) *Iterator {
 	it := iterators.Get().(*Iterator)
-	it.baseOffset, it.lastDelta, it.timestamp = b.BaseOffset(), int64(b.LastOffsetDelta()), b.BaseTimestamp()
+	it.baseOffset = b.BaseOffset()
+	it.lastDelta = int64(b.LastOffsetDelta())
+	it.timestamp = b.BaseTimestamp()
 	if b.IsLogAppendTime() {
-		it.appendTime, it.timestamp = true, b.MaxTimestamp()
+		it.appendTime = true
+		it.timestamp = b.MaxTimestamp()
 	}
-	it.left, it.previous = b.Count(), -1
+	it.left = b.Count()
+	it.previous = -1
 	if b.Codec() == CodecNone || len(b.Records()) == 0 {
 		it.rest = b.Records()
 		return it
@@ -79,10 +83,14 @@ func (it *Iterator) Next() bool {
 
 // Check returns the error that reading the remaining records would end with, without consuming them.
 func (it *Iterator) Check() error {
-	rest, left, previous := it.rest, it.left, it.previous
+	rest := it.rest
+	left := it.left
+	previous := it.previous
 	for it.Next() {
 	}
-	it.rest, it.left, it.previous = rest, left, previous
+	it.rest = rest
+	it.left = left
+	it.previous = previous
 	return it.err
 }
 
@@ -97,9 +105,11 @@ const (
 //
 // The first call finds any error in the batch, also behind the limit. It then returns dst unchanged.
 func (it *Iterator) AppendTo(dst []Record, from int64, limit int) (all []Record, memory int, err error) {
-	n, first := len(dst), it.previous < 0
+	n := len(dst)
+	first := it.previous < 0
 	all = slices.Grow(dst, min(int(max(it.left, 0)), len(it.rest)/minRecordSize, limit/RecordMemory+1)+1)
-	all, it.headers = all[:cap(all)], it.headers[:0]
+	all = all[:cap(all)]
+	it.headers = it.headers[:0]
 	for memory < limit && it.next(&all[n]) {
 		if r := &all[n]; r.Offset >= from {
 			n, memory = n+1, memory+RecordMemory+len(r.Headers)*HeaderMemory
@@ -188,7 +198,8 @@ func (it *Iterator) decode(r *Record) error {
 	timestampDelta, n := varint(b)
 	offsetDelta, m := varint(b[n:])
 	var ok bool
-	if r.Key, b, ok = nullable(b[n+m:]); ok {
+	r.Key, b, ok = nullable(b[n+m:])
+	if ok {
 		r.Value, b, ok = nullable(b)
 	}
 	if ok && (len(b) != 1 || b[0] != 0) { // one byte that is 0 stands for no headers

@@ -301,7 +301,7 @@ func TestRoundTrip(t *testing.T) {
 		if err := batch.Validate(); err != nil {
 			t.Fatal(err)
 		}
-		if codec == CodecNone && b.Size() != len(batch) || b.Count() != count {
+		if (codec == CodecNone && b.Size() != len(batch)) || b.Count() != count {
 			t.Fatalf("builder says %d bytes, %d records; batch has %d", b.Size(), b.Count(), len(batch))
 		}
 		i := 0

@@ -24,7 +24,8 @@ func Find(data []byte) Found {
 	at, mended := 0, false
 	if !intact(data) && len(data) >= HeaderSize {
 		// Prefer the length to a search, which could find a batch inside the value of a record.
-		if mended = mend(data); !mended {
+		mended = mend(data)
+		if !mended {
 			if size := SizeOf(data); size >= HeaderSize && size <= int64(len(data)) && (size == int64(len(data)) || intact(data[size:])) {
 				at = int(size)
 			}

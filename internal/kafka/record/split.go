@@ -13,7 +13,8 @@ func (it *Iterator) Shrink() {
 	if it.buffer != nil {
 		own := slices.Clone(it.rest)
 		putBuffer(it.buffer)
-		it.buffer, it.rest = &own, own
+		it.buffer = &own
+		it.rest = own
 	}
 }
 
@@ -35,7 +36,8 @@ func (it *Iterator) Split(b Batch, from int64, size, keep int) (pieces []Batch, 
 		if scratch, err = Compress(scratch[:0], codec, records); err == nil {
 			pieces = append(pieces, newPiece(b, codec, count, scratch))
 		}
-		keep, count = keep-len(scratch), 0
+		keep -= len(scratch)
+		count = 0
 	}
 	for unread := it.rest; err == nil && it.Next(); unread = it.rest {
 		if it.record.Offset < from {
@@ -43,14 +45,16 @@ func (it *Iterator) Split(b Batch, from int64, size, keep int) (pieces []Batch, 
 		}
 		n := len(unread) - len(it.rest)
 		if count > 0 && len(records)+n > size {
-			if cut(); keep <= 0 && err == nil {
+			cut()
+			if keep <= 0 && err == nil {
 				if err := it.Check(); err != nil {
 					return nil, false, err
 				}
 				return pieces, false, nil
 			}
 		}
-		if count++; count == 1 {
+		count++
+		if count == 1 {
 			records = unread[:0]
 		}
 		records = records[:len(records)+n]

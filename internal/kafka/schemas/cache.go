@@ -57,7 +57,7 @@ func (c *Cache[K, V]) Known(key K) (value V, found bool) {
 func (c *Cache[K, V]) Load(client *Client, key K, load func(context.Context) (V, error)) (value V, err error) {
 	c.mu.Lock()
 	e := c.entries[key]
-	if e == nil || e.err != nil && time.Now().After(e.until) {
+	if e == nil || (e.err != nil && time.Now().After(e.until)) {
 		e = &entry[V]{done: make(chan struct{}), until: time.Now().Add(patience)}
 		if client.down.Load() != nil {
 			e.until = time.Now().Add(shortPatience)
@@ -93,7 +93,10 @@ func (c *Cache[K, V]) run(e *entry[V], load func(context.Context) (V, error)) {
 	value, err := load(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e.finished, e.value, e.err, e.until = true, value, err, time.Now().Add(unseenLifetime)
+	e.finished = true
+	e.value = value
+	e.err = err
+	e.until = time.Now().Add(unseenLifetime)
 	if err == nil {
 		c.bytes += value.Size()
 	} else if errors.Is(err, plan.ErrTemporary) {
@@ -118,7 +121,8 @@ func (c *Cache[K, V]) add(key K, e *entry[V]) {
 		maps.DeleteFunc(c.entries, func(_ K, e *entry[V]) bool { return e.err != nil })
 	}
 	if c.entries == nil || len(c.entries) >= maxEntries || c.bytes > maxBytes {
-		c.entries, c.bytes = map[K]*entry[V]{}, 0
+		c.entries = map[K]*entry[V]{}
+		c.bytes = 0
 	}
 	c.entries[key] = e
 }

@@ -46,7 +46,8 @@ func (d *doubts) waits(key id, now time.Time) bool {
 	case now.Before(until):
 		return true
 	case !until.IsZero():
-		d.until[key], d.resume = time.Time{}, now.Add(doubtPause)
+		d.until[key] = time.Time{}
+		d.resume = now.Add(doubtPause)
 	}
 	return false
 }

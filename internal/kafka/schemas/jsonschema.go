@@ -57,7 +57,8 @@ func addCaseTwins(names map[string]bool, schema any) {
 		seen := map[string]string{}
 		for name := range properties {
 			if twin, found := seen[strings.ToLower(name)]; found {
-				names[name], names[twin] = true, true
+				names[name] = true
+				names[twin] = true
 			}
 			seen[strings.ToLower(name)] = name
 		}
@@ -111,7 +112,8 @@ func compilePattern(pattern string) (jsonschema.Regexp, error) {
 
 // checkApplied returns an error if the validation of some value would apply too many schemas to it.
 func checkApplied(root *jsonschema.Schema) error {
-	counts, next := map[*jsonschema.Schema]int{}, []*jsonschema.Schema{root}
+	counts := map[*jsonschema.Schema]int{}
+	next := []*jsonschema.Schema{root}
 	var count func(*jsonschema.Schema) int
 	count = func(s *jsonschema.Schema) int {
 		if n, known := counts[s]; known || s == nil {

@@ -73,7 +73,8 @@ func (s *Schema) parseProtobuf(sources []source) error {
 		index, data, err := wire.DecodeIndex(data, maxNesting)
 		var chosen *Type
 		for messages := file.Messages(); err == nil && len(index) > 0; index = index[1:] {
-			if chosen = nil; index[0] < 0 || index[0] >= messages.Len() {
+			chosen = nil
+			if index[0] < 0 || index[0] >= messages.Len() {
 				break
 			}
 			m := messages.Get(index[0])
@@ -96,7 +97,8 @@ func (s *Schema) parseProtobuf(sources []source) error {
 func declaredMessage(messages protoreflect.MessageDescriptors, index int) protoreflect.MessageDescriptor {
 	for i, declared := 0, 0; i < messages.Len(); i++ {
 		if m := messages.Get(i); !m.IsMapEntry() {
-			if declared++; declared > index {
+			declared++
+			if declared > index {
 				return m
 			}
 		}
@@ -107,7 +109,8 @@ func declaredMessage(messages protoreflect.MessageDescriptors, index int) protor
 // addMessages adds the types. If the entries of maps are implied, they have no index, see declaredMessage.
 func (s *Schema) addMessages(messages protoreflect.MessageDescriptors, parent []int, implied bool, byMessage map[protoreflect.MessageDescriptor]*Type) {
 	for i, next := 0, 0; i < messages.Len() && len(parent) < maxNesting; i++ {
-		m, index := messages.Get(i), append(slices.Clip(parent), next)
+		m := messages.Get(i)
+		index := append(slices.Clip(parent), next)
 		if implied && m.IsMapEntry() {
 			continue
 		}

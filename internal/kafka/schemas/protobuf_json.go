@@ -102,7 +102,8 @@ func (o *protoOutput) packed(url string, data []byte) {
 	o.name("@type")
 	o.quote(url)
 	found, err := o.FindMessageByURL(url)
-	if o.depth++; err != nil || o.depth > 10 {
+	o.depth++
+	if err != nil || o.depth > 10 {
 		o.name("value")
 		o.quote(base64.StdEncoding.EncodeToString(data))
 	} else if m := o.decode(found.Descriptor(), data); hasOwnJSON(m.Descriptor()) {
@@ -121,7 +122,8 @@ func (o *protoOutput) fields(m protoreflect.Message) {
 			continue
 		}
 		o.name(string(f.Name()))
-		switch v := m.Get(f); {
+		v := m.Get(f)
+		switch {
 		case f.IsMap():
 			entries := map[string]protoreflect.Value{}
 			for key, value := range v.Map().Range {
@@ -147,7 +149,8 @@ func (o *protoOutput) fields(m protoreflect.Message) {
 	unknown := map[protowire.Number][]byte{}
 	for rest := m.GetUnknown(); len(rest) > 0; {
 		number, _, size := protowire.ConsumeField(rest) // decoding has checked it
-		unknown[number], rest = append(unknown[number], rest[:size]...), rest[size:]
+		unknown[number] = append(unknown[number], rest[:size]...)
+		rest = rest[size:]
 	}
 	for _, number := range slices.Sorted(maps.Keys(unknown)) {
 		o.name(fmt.Sprint("#", number))
@@ -258,7 +261,7 @@ func checkFloats(text []byte, bits int, quoted bool) error {
 			return nil // it is the end, or a mistake that the library finds
 		}
 		number := token.String()
-		if token.Kind() == '0' || quoted && jsontext.Value(number).Kind() == '0' && jsontext.Value(number).IsValid() {
+		if token.Kind() == '0' || (quoted && jsontext.Value(number).Kind() == '0' && jsontext.Value(number).IsValid()) {
 			if _, ok := exact.ParseFloat(number, bits); !ok {
 				return fmt.Errorf("a float of %d bits cannot hold %.100s", bits, number)
 			}
@@ -271,7 +274,7 @@ func rewrite(text []byte, replace func(name string, value []byte) ([]byte, error
 	d := jsontext.NewDecoder(bytes.NewReader(text))
 	open, err := d.ReadToken()
 	isObject := open.Kind() == '{'
-	if err != nil || !isObject && open.Kind() != '[' {
+	if err != nil || (!isObject && open.Kind() != '[') {
 		return text, err
 	}
 	var (
@@ -291,7 +294,8 @@ func rewrite(text []byte, replace func(name string, value []byte) ([]byte, error
 		if err != nil {
 			return nil, err
 		}
-		out, done = append(out, text[done:d.InputOffset()-int64(len(value))]...), d.InputOffset()
+		out = append(out, text[done:d.InputOffset()-int64(len(value))]...)
+		done = d.InputOffset()
 		if value, err = replace(name, value); err != nil {
 			return nil, err
 		}

@@ -16,7 +16,9 @@ import (
 func (f *files) repair(file *descriptorpb.FileDescriptorProto) {
 	file.Dependency = append(file.Dependency, f.usedFiles(file.MessageType)...)
 	// Public imports make the types of a file visible to those that import this one.
-	seen, imports, public := map[string]bool{file.GetName(): true}, []string(nil), []int32(nil)
+	seen := map[string]bool{file.GetName(): true}
+	var imports []string
+	var public []int32
 	for _, name := range file.Dependency {
 		if !seen[name] {
 			seen[name] = true
@@ -24,8 +26,11 @@ func (f *files) repair(file *descriptorpb.FileDescriptorProto) {
 			imports = append(imports, name)
 		}
 	}
-	file.Dependency, file.PublicDependency, file.WeakDependency = imports, public, nil
-	file.Service, file.SourceCodeInfo = nil, nil
+	file.Dependency = imports
+	file.PublicDependency = public
+	file.WeakDependency = nil
+	file.Service = nil
+	file.SourceCodeInfo = nil
 	file.Extension = withoutOptions(file.Extension)
 	repairTypes(file.MessageType, file.EnumType, file.GetSyntax() == "proto3")
 }
@@ -52,7 +57,9 @@ func withoutOptions(extensions []*descriptorpb.FieldDescriptorProto) []*descript
 
 func repairTypes(messages []*descriptorpb.DescriptorProto, enums []*descriptorpb.EnumDescriptorProto, proto3 bool) {
 	for _, m := range messages {
-		m.ReservedName, m.ReservedRange, m.Extension = nil, nil, withoutOptions(m.Extension)
+		m.ReservedName = nil
+		m.ReservedRange = nil
+		m.Extension = withoutOptions(m.Extension)
 		names := map[string]bool{}
 		for _, f := range m.Field {
 			names[f.GetName()] = true
@@ -75,7 +82,8 @@ func repairTypes(messages []*descriptorpb.DescriptorProto, enums []*descriptorpb
 		for _, v := range e.Value {
 			numbers[v.GetNumber()] = true
 		}
-		e.ReservedName, e.ReservedRange = nil, nil
+		e.ReservedName = nil
+		e.ReservedRange = nil
 		if e.Options == nil {
 			e.Options = new(descriptorpb.EnumOptions)
 		}

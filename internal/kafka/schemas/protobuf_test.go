@@ -83,7 +83,8 @@ func TestBuiltInFilesAreGoogles(t *testing.T) {
 		text, _ := fs.ReadFile(jar, name)
 		theirs, _, err := describeFile(name, string(text))
 		ours, _, _ := describeFile(name, `syntax = "proto3"; package google.type;`+builtInTexts[name])
-		if theirs.Options = nil; err != nil || !proto.Equal(ours, theirs) {
+		theirs.Options = nil
+		if err != nil || !proto.Equal(ours, theirs) {
 			t.Errorf("%s is\n%v\nand Google has\n%v", name, ours, theirs)
 		}
 	}

@@ -206,7 +206,8 @@ func (c *Client) Parse(ctx context.Context, text sr.Schema) (s *Schema, err erro
 		return nil, err
 	}
 	defer refusePanic(&err)
-	switch s = (&Schema{Format: text.Type, size: r.size}); text.Type {
+	s = (&Schema{Format: text.Type, size: r.size})
+	switch text.Type {
 	case sr.TypeAvro:
 		err = s.parseAvro(r.sources)
 	case sr.TypeProtobuf:
@@ -237,14 +238,16 @@ type references struct {
 }
 
 func (r *references) collect(ctx context.Context, name string, s sr.Schema) error {
-	if r.size += len(s.Schema); r.size > maxText {
+	r.size += len(s.Schema)
+	if r.size > maxText {
 		return invalid("with its references it is larger than %d MiB", maxText>>20)
 	}
 	for _, to := range s.References {
 		if r.seen[to] {
 			continue
 		}
-		if r.seen[to] = true; len(r.seen) > maxReferences {
+		r.seen[to] = true
+		if len(r.seen) > maxReferences {
 			return invalid("it has more than %d references", maxReferences)
 		}
 		if strings.Trim(to.Subject, ".") == "" {

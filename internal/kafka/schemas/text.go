@@ -73,7 +73,8 @@ func (c *Client) Encoder(ctx context.Context, subject string, version int, name 
 	var names []string
 	var types []*Type
 	for _, t := range s.Types {
-		if names = append(names, t.Name); name == "" || t.Is(name) {
+		names = append(names, t.Name)
+		if name == "" || t.Is(name) {
 			types = append(types, t)
 		}
 	}

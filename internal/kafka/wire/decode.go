@@ -91,7 +91,8 @@ func (t *Table) checkRest(r *Request, rest []byte) error {
 		g.rest = g.rest[n:]
 	}
 	root := t.roots[t.at[r.Key]]
-	if g.flexible = r.Body.IsFlexible(); g.flexible {
+	g.flexible = r.Body.IsFlexible()
+	if g.flexible {
 		if err := g.tags(nil); err != nil {
 			return err
 		}
@@ -100,6 +101,7 @@ func (t *Table) checkRest(r *Request, rest []byte) error {
 	if err := g.structure(root); err != nil {
 		return err
 	}
-	r.Decoded, r.encoded = g.memory, body
+	r.Decoded = g.memory
+	r.encoded = body
 	return nil
 }

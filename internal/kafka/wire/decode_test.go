@@ -157,7 +157,8 @@ var bombs = [][]byte{
 func TestLengthBombs(t *testing.T) {
 	table := allVersions(t)
 	zeros, ones := make([]byte, 64<<10), bytes.Repeat([]byte{1}, 64<<10)
-	worst, step := uint64(0), slow.Size(8, 1)
+	worst := uint64(0)
+	step := slow.Size(8, 1)
 	for _, row := range table.Rows() {
 		for version := row.Min; version <= row.Max; version++ {
 			r := rand.New(rand.NewSource(int64(row.Key)<<8 + int64(version)))
@@ -172,7 +173,8 @@ func TestLengthBombs(t *testing.T) {
 							continue // to save time
 						}
 						bad := slices.Concat(frame[:at], bomb, tail)
-						before, start := allocated(), time.Now()
+						before := allocated()
+						start := time.Now()
 						_, _ = table.Decode(bad)
 						if took := time.Since(start); took > 5*time.Second {
 							t.Fatalf("%s version %d: decoding %x... took %v", Name(row.Key), version, bad[:at+5], took)

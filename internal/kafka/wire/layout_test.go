@@ -21,22 +21,41 @@ var stateValues = []struct {
 }{
 	{OffsetCommitValue, func(version int16) stateValue {
 		v := kmsg.NewOffsetCommitValue()
-		v.Version, v.Offset, v.LeaderEpoch, v.Metadata, v.CommitTimestamp, v.ExpireTimestamp = version, 1, 2, "m", 3, 4
+		v.Version = version
+		v.Offset = 1
+		v.LeaderEpoch = 2
+		v.Metadata = "m"
+		v.CommitTimestamp = 3
+		v.ExpireTimestamp = 4
 		v.TopicID = [16]byte{1}
 		return &v
 	}},
 	{GroupMetadataValue, func(version int16) stateValue {
 		v := kmsg.NewGroupMetadataValue()
 		name := "a"
-		v.Version, v.ProtocolType, v.Generation, v.Protocol, v.Leader, v.CurrentStateTimestamp = version, "consumer", 1, &name, &name, 2
+		v.Version = version
+		v.ProtocolType = "consumer"
+		v.Generation = 1
+		v.Protocol = &name
+		v.Leader = &name
+		v.CurrentStateTimestamp = 2
 		m := kmsg.NewGroupMetadataValueMember()
-		m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, m.Subscription, m.Assignment = "m", &name, "c", "h", []byte{1}, []byte{2, 3}
+		m.MemberID = "m"
+		m.InstanceID = &name
+		m.ClientID = "c"
+		m.ClientHost = "h"
+		m.Subscription = []byte{1}
+		m.Assignment = []byte{2, 3}
 		v.Members = append(v.Members, m, kmsg.NewGroupMetadataValueMember())
 		return &v
 	}},
 	{TxnMetadataValue, func(version int16) stateValue {
 		v := kmsg.NewTxnMetadataValue()
-		v.Version, v.ProducerID, v.ProducerEpoch, v.NextProducerID, v.State = version, 1, 2, 3, 4
+		v.Version = version
+		v.ProducerID = 1
+		v.ProducerEpoch = 2
+		v.NextProducerID = 3
+		v.State = 4
 		v.Topics = []kmsg.TxnMetadataValueTopic{{Topic: "t", Partitions: []int32{1, 2}}, {}}
 		return &v
 	}},

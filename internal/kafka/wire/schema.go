@@ -80,7 +80,7 @@ func (p *schemaParser) take(prefix string) bool {
 // word reads letters, digits and underscores.
 func (p *schemaParser) word() string {
 	n := 0
-	for n < len(p.rest) && (p.rest[n] == '_' || p.rest[n] >= '0' && p.rest[n] <= '9' || p.rest[n] >= 'a' && p.rest[n] <= 'z') {
+	for n < len(p.rest) && (p.rest[n] == '_' || (p.rest[n] >= '0' && p.rest[n] <= '9') || (p.rest[n] >= 'a' && p.rest[n] <= 'z')) {
 		n++
 	}
 	w := p.rest[:n]
@@ -107,9 +107,11 @@ func (p *schemaParser) parseType() (*field, error) {
 	var err error
 	switch {
 	case p.take("[]"):
-		f.kind, f.memory = arrayKind, sliceMemory
+		f.kind = arrayKind
+		f.memory = sliceMemory
 		if p.take("?") {
-			if f.nullable, err = p.number(0); err != nil {
+			f.nullable, err = p.number(0)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -127,11 +129,15 @@ func (p *schemaParser) parseType() (*field, error) {
 	size, fixed := fixedSizes[name]
 	switch {
 	case fixed:
-		f.kind, f.size, f.memory = fixedKind, size, size
+		f.kind = fixedKind
+		f.size = size
+		f.memory = size
 	case name == "string":
-		f.kind, f.memory = stringKind, stringMemory
+		f.kind = stringKind
+		f.memory = stringMemory
 	case name == "bytes":
-		f.kind, f.memory = bytesKind, sliceMemory
+		f.kind = bytesKind
+		f.memory = sliceMemory
 	default:
 		return nil, fmt.Errorf("unknown type %q before %q", name, p.rest)
 	}
@@ -145,7 +151,8 @@ func (p *schemaParser) parseType() (*field, error) {
 }
 
 func (p *schemaParser) parseStruct(s *field) error {
-	s.kind, s.memory = structKind, tagsMemory
+	s.kind = structKind
+	s.memory = tagsMemory
 	if p.take("}") {
 		return nil
 	}
@@ -179,14 +186,16 @@ func (p *schemaParser) parseStruct(s *field) error {
 // parseVersions reads @3+, @0-7 and #1.
 func (p *schemaParser) parseVersions(f *field) (err error) {
 	if p.take("@") {
-		if f.min, err = p.number(-1); err != nil {
+		f.min, err = p.number(-1)
+		if err != nil {
 			return err
 		}
 		if !p.take("+") {
 			if !p.take("-") {
 				return fmt.Errorf("versions end at %q", p.rest)
 			}
-			if f.max, err = p.number(-1); err != nil {
+			f.max, err = p.number(-1)
+			if err != nil {
 				return err
 			}
 		}

@@ -91,14 +91,16 @@ func refusal(request kmsg.Request, err *kerr.Error) kmsg.Response {
 	case *kmsg.OffsetFetchResponse:
 		for _, t := range r.Topics {
 			for i := range t.Partitions {
-				t.Partitions[i].Offset, t.Partitions[i].Metadata = -1, new("")
+				t.Partitions[i].Offset = -1
+				t.Partitions[i].Metadata = new("")
 			}
 		}
 		for i := range r.Groups {
 			r.Groups[i].Topics = nil
 		}
 	case *kmsg.FindCoordinatorResponse:
-		r.NodeID, r.Port = -1, -1
+		r.NodeID = -1
+		r.Port = -1
 		for _, key := range request.(*kmsg.FindCoordinatorRequest).CoordinatorKeys {
 			r.Coordinators = append(r.Coordinators, kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1, ErrorCode: err.Code})
 		}

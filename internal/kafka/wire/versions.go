@@ -28,7 +28,8 @@ func Latest(request kmsg.Request) kmsg.Request {
 			r.FeatureUpdates = slices.Clone(r.FeatureUpdates)
 			for i := range r.FeatureUpdates {
 				u := &r.FeatureUpdates[i]
-				if u.UpgradeType = 1; u.AllowDowngrade {
+				u.UpgradeType = 1
+				if u.AllowDowngrade {
 					u.UpgradeType = 2 // a downgrade that loses nothing
 				}
 			}

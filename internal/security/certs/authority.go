@@ -130,7 +130,8 @@ func sign(a *Authority, c *x509.Certificate) ([]byte, error) {
 	if a == nil {
 		a = &Authority{certificate: c, key: key}
 	}
-	c.NotBefore, c.BasicConstraintsValid = time.Now().Add(-clockSkew), true
+	c.NotBefore = time.Now().Add(-clockSkew)
+	c.BasicConstraintsValid = true
 	certificate, err := x509.CreateCertificate(rand.Reader, c, a.certificate, key.Public(), a.key)
 	if err != nil {
 		return nil, err

@@ -66,7 +66,9 @@ func TestOnlyNodesPassAsNodes(t *testing.T) {
 }
 
 func TestServerFollowsItsFiles(t *testing.T) {
-	old, next, dir := must(NewAuthority()), must(NewAuthority()), t.TempDir()
+	old := must(NewAuthority())
+	next := must(NewAuthority())
+	dir := t.TempDir()
 	request := Request{Name: "server", Hosts: []string{"127.0.0.1"}}
 	var log bytes.Buffer
 	files := must(old.Write(dir, request))

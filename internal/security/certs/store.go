@@ -25,12 +25,14 @@ func Open(files Files, logger zerolog.Logger) (s *Store, err error) {
 	if files.KeyStore != "" {
 		// Two reads of one file could return the old certificate and the new key.
 		names := slices.Compact([]string{files.KeyStore, cmp.Or(files.Key, files.KeyStore)})
-		if s.own, err = Watch(logger, parseKeyStore, names...); err != nil {
+		s.own, err = Watch(logger, parseKeyStore, names...)
+		if err != nil {
 			return nil, err
 		}
 	}
 	if files.TrustStore != "" {
-		if s.trusted, err = Watch(logger, parseTrustStore, files.TrustStore); err != nil {
+		s.trusted, err = Watch(logger, parseTrustStore, files.TrustStore)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -71,7 +73,9 @@ func (s *Store) Server(clients tls.ClientAuthType) *tls.Config {
 		SessionTicketsDisabled: clients != tls.NoClientCert}
 	base.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		c := base.Clone()
-		c.Certificates, c.ClientCAs = s.certificates(), x509.NewCertPool() // nil would mean those of the system
+		// nil would mean those of the system
+		c.Certificates = s.certificates()
+		c.ClientCAs = x509.NewCertPool()
 		if s.trusted != nil {
 			c.ClientCAs = s.trusted.Get()
 		}

@@ -54,7 +54,8 @@ func (w *Watched[T]) Get() T {
 func (w *Watched[T]) read() (changed bool, err error) {
 	contents := make([][]byte, len(w.names))
 	for i, name := range w.names {
-		if contents[i], err = os.ReadFile(name); err != nil {
+		contents[i], err = os.ReadFile(name)
+		if err != nil {
 			return false, err
 		}
 	}
@@ -65,6 +66,7 @@ func (w *Watched[T]) read() (changed bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("%s: %w", w.names[0], err)
 	}
-	w.value, w.contents = value, contents
+	w.value = value
+	w.contents = contents
 	return true, nil
 }

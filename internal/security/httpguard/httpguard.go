@@ -43,7 +43,7 @@ func Protect(next http.Handler, hosts ...string) http.Handler {
 func IsLoopback(address string) bool {
 	name := hostName(address)
 	ip, err := netip.ParseAddr(name)
-	return name == "localhost" || err == nil && ip.IsLoopback()
+	return name == "localhost" || (err == nil && ip.IsLoopback())
 }
 
 func hostName(address string) string {

@@ -27,7 +27,9 @@ func TestProtect(t *testing.T) {
 		{"POST", "localhost:1", "null", "", false},
 		{"POST", "localhost:1", "", "same-site", false},
 	} {
-		r, w, called := httptest.NewRequest(c.method, "/", nil), httptest.NewRecorder(), false
+		r := httptest.NewRequest(c.method, "/", nil)
+		w := httptest.NewRecorder()
+		called := false
 		r.Host = c.host
 		r.Header.Set("Origin", c.origin)
 		r.Header.Set("Sec-Fetch-Site", c.site)

@@ -69,7 +69,9 @@ func (e *crashEngine) Load(b *state.Batch) error { return e.Apply(b) }
 func (e *crashEngine) FinishLoad(context.Context) error { return nil }
 
 func (e *crashEngine) Checkpoint(p state.Position) error {
-	e.position, e.durable, e.since = &p, maps.Clone(e.Model), nil
+	e.position = &p
+	e.durable = maps.Clone(e.Model)
+	e.since = nil
 	return nil
 }
 
@@ -159,7 +161,8 @@ func (m *machine) open(t *rapid.T) {
 	if err := store.begin(m.topic.end); err != nil {
 		t.Fatal(err)
 	}
-	m.store, m.seen = store, maps.Clone(m.committed)
+	m.store = store
+	m.seen = maps.Clone(m.committed)
 	m.pending = m.newest
 }
 
@@ -187,7 +190,8 @@ func (m *machine) put(t *rapid.T) {
 	if err := m.store.Put(key, value, max(0, m.now-retention)); err != nil {
 		t.Fatal(err)
 	}
-	m.seen[string(key)], m.pending = string(value), m.now
+	m.seen[string(key)] = string(value)
+	m.pending = m.now
 }
 
 func (m *machine) remove(t *rapid.T) {
@@ -225,7 +229,8 @@ func (m *machine) expire(t *rapid.T) {
 func (m *machine) logCommit(t *rapid.T) {
 	m.expire(t)
 	m.topic.commit(rapid.Bool().Draw(t, "marker"))
-	m.committed, m.newest = maps.Clone(m.seen), m.pending
+	m.committed = maps.Clone(m.seen)
+	m.newest = m.pending
 }
 
 func (m *machine) commit(t *rapid.T) {
@@ -246,7 +251,8 @@ func (m *machine) commit(t *rapid.T) {
 func (m *machine) abort(*rapid.T) {
 	m.topic.pending = nil
 	m.store.Abort()
-	m.seen, m.pending = maps.Clone(m.committed), m.newest
+	m.seen = maps.Clone(m.committed)
+	m.pending = m.newest
 }
 
 func (m *machine) checkpoint(t *rapid.T) {
@@ -338,7 +344,9 @@ func (m *machine) scan(t *rapid.T) {
 		}
 		return m.drawKey(t)
 	})
-	from, to, reverse := bound.Draw(t, "from"), bound.Draw(t, "to"), rapid.Bool().Draw(t, "reverse")
+	from := bound.Draw(t, "from")
+	to := bound.Draw(t, "to")
+	reverse := rapid.Bool().Draw(t, "reverse")
 	limit := rapid.IntRange(1, 20).Draw(t, "limit")
 	want := m.seen.Scan(from, to, reverse)
 	want = want[:min(limit, len(want))]

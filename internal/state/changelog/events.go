@@ -27,7 +27,8 @@ type Strays struct {
 
 // TakeStrays returns the records that were left out since the last call.
 func (s *Store) TakeStrays() (strays Strays) {
-	strays, s.strays = s.strays, Strays{}
+	strays = s.strays
+	s.strays = Strays{}
 	return strays
 }
 
@@ -39,7 +40,8 @@ func (r *restorer) addEvent(record *Record) error {
 		r.leaveOut(record, "is not an event with a key and a version")
 		return nil
 	}
-	if r.key = statekey.VersionKey(r.key[:0], record.Key, version); record.Transactional {
+	r.key = statekey.VersionKey(r.key[:0], record.Key, version)
+	if record.Transactional {
 		r.batch.Put(r.key, record.Value)
 		return nil
 	}
@@ -67,7 +69,8 @@ func (r *restorer) addEvent(record *Record) error {
 }
 
 func (r *restorer) leaveOut(record *Record, why string) {
-	if r.strays.Count++; r.strays.First == nil {
+	r.strays.Count++
+	if r.strays.First == nil {
 		r.strays.First = fmt.Errorf("the record at offset %d of topic %s is ignored, because it %s: check that only the app writes to the topic",
 			record.Offset, r.spec.Topic, why)
 	}

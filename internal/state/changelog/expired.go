@@ -87,7 +87,8 @@ func (e *expired) committed(offset int64) {
 	}
 	e.position = offset
 	if n := len(e.spans); n > 0 && e.latest < e.spans[n-1].limit {
-		e.spans[n-1].end, e.spans[n-1].latest = offset, e.latest
+		e.spans[n-1].end = offset
+		e.spans[n-1].latest = e.latest
 		return
 	}
 	e.spans = append(e.spans, span{end: offset, latest: e.latest, limit: e.latest + e.step})

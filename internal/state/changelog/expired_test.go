@@ -12,7 +12,8 @@ import (
 // after restarts, though its clock row is in each commit, and another metadata row only in the first.
 func TestExpiredBeginningOfAChangelogCanBeDeleted(t *testing.T) {
 	spec := state.Spec{Name: "w", Kind: state.Window, WindowSize: time.Second, Retention: time.Minute}
-	e, log := newCrashEngine(), topic{}
+	e := newCrashEngine()
+	log := topic{}
 	clockRow := statekey.WindowKey(nil, -1, nil)
 	now, last := int64(0), int64(0)
 	for restart := range 3 {

@@ -150,12 +150,16 @@ func (l *logged) log(key, value []byte, timestamp int64) error {
 	}
 	var ok bool
 	if l.cfg.Spec.Kind == state.Events {
-		if l.key, ok = statekey.KeyOfEvent(l.key[:0], key, value); !ok {
+		l.key, ok = statekey.KeyOfEvent(l.key[:0], key, value)
+		if !ok {
 			return fmt.Errorf("changelog: store %q: the value for key %x is not an event with the version in that key", l.cfg.Spec.Name, key)
 		}
-	} else if l.key, ok = statekey.ChangelogKey(l.key[:0], l.cfg.Spec.Kind, key); !ok {
-		return fmt.Errorf("changelog: store %q: key %x is too short for a %v store: build it with statekey.WindowKey or statekey.SessionKey",
-			l.cfg.Spec.Name, key, l.cfg.Spec.Kind)
+	} else {
+		l.key, ok = statekey.ChangelogKey(l.key[:0], l.cfg.Spec.Kind, key)
+		if !ok {
+			return fmt.Errorf("changelog: store %q: key %x is too short for a %v store: build it with statekey.WindowKey or statekey.SessionKey",
+				l.cfg.Spec.Name, key, l.cfg.Spec.Kind)
+		}
 	}
 	if l.cfg.Append == nil || l.unlogged {
 		return nil
@@ -228,7 +232,8 @@ func (l *logged) checkpoint(p state.Position, now time.Time) error {
 	if err := l.cfg.Engine.Checkpoint(p); err != nil {
 		return fmt.Errorf("changelog: store %q: checkpoint at offset %d: %w", l.cfg.Spec.Name, p.Offset, err)
 	}
-	l.uncheckpointed, l.checkpointed = 0, now
+	l.uncheckpointed = 0
+	l.checkpointed = now
 	return nil
 }
 

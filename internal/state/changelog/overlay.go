@@ -103,5 +103,8 @@ func (o *overlay) appendTo(b *state.Batch) {
 func (o *overlay) reset() {
 	o.rows.Reset()
 	clear(o.keys)
-	o.keys, o.sorted, o.scanned, o.floor = o.keys[:0], 0, false, nil
+	o.keys = o.keys[:0]
+	o.sorted = 0
+	o.scanned = false
+	o.floor = nil
 }

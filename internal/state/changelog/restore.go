@@ -96,7 +96,10 @@ func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer
 		bounds.Time-position.AsOf >= bounds.TombstoneRetention:
 		r.reason = TooOld
 	default:
-		r.reason, r.next, r.epoch, r.last = FromCheckpoint, position.Offset, position.LeaderEpoch, position.Last
+		r.reason = FromCheckpoint
+		r.next = position.Offset
+		r.epoch = position.LeaderEpoch
+		r.last = position.Last
 	}
 	if r.reason != FromCheckpoint {
 		r.next = bounds.Start
@@ -133,7 +136,8 @@ func (r *restorer) Add(records []Record, next int64, epoch int32) error {
 		if err := r.add(record); err != nil {
 			return err
 		}
-		r.next, last = record.Offset+1, record
+		r.next = record.Offset + 1
+		last = record
 	}
 	if last != nil {
 		r.last = state.RecordID{Offset: last.Offset, Fingerprint: last.Fingerprint()}
@@ -151,7 +155,8 @@ func (r *restorer) add(record *Record) error {
 		return r.addEvent(record)
 	}
 	var ok bool
-	if r.key, ok = statekey.StoreKey(r.key[:0], r.spec.Kind, record.Key); !ok {
+	r.key, ok = statekey.StoreKey(r.key[:0], r.spec.Kind, record.Key)
+	if !ok {
 		return fmt.Errorf("%w: store %q, offset %d: key %x is too short for a %v store: check that nothing else writes to the topic",
 			errForeignRecord, r.spec.Name, record.Offset, record.Key, r.spec.Kind)
 	}

@@ -47,11 +47,13 @@ func Open(ctx context.Context, backend state.Backend, task string, spec state.Sp
 			s.written = record.Fingerprint(timestamp, key, value)
 			return s.writer.Append(timestamp, key, value)
 		}
-		if s.restorer, err = newRestorer(spec, engine, bounds); err == nil {
+		s.restorer, err = newRestorer(spec, engine, bounds)
+		if err == nil {
 			s.reason = s.restorer.Reason()
 		}
 	} else if found, ok := engine.Position(); ok && !found.Log.Matches(bounds.Log) {
-		s.reason, err = OtherLog, engine.Clear()
+		s.reason = OtherLog
+		err = engine.Clear()
 	}
 	if err == nil {
 		s.logged, err = newLogged(cfg)
@@ -90,7 +92,8 @@ func (s *Store) StartOver(bounds Bounds) error {
 	}
 	r, err := newRestorer(s.cfg.Spec, s.Engine(), bounds)
 	if err == nil {
-		s.restorer, s.reason = r, Diverged
+		s.restorer = r
+		s.reason = Diverged
 	}
 	return err
 }
@@ -124,7 +127,8 @@ func (s *Store) Restored(ctx context.Context) error {
 			return err
 		}
 	}
-	s.position.Offset, s.position.Last = s.restorer.next, s.restorer.last
+	s.position.Offset = s.restorer.next
+	s.position.Last = s.restorer.last
 	s.strays = s.restorer.strays
 	s.restorer = nil
 	return s.begin(s.position.Offset)
@@ -146,8 +150,10 @@ func (s *Store) Commit() error {
 		return err
 	}
 	if s.writer != nil {
-		if s.position.Offset = s.End(); s.written != 0 {
-			s.position.Last, s.written = state.RecordID{Offset: s.position.Offset - 1, Fingerprint: s.written}, 0
+		s.position.Offset = s.End()
+		if s.written != 0 {
+			s.position.Last = state.RecordID{Offset: s.position.Offset - 1, Fingerprint: s.written}
+			s.written = 0
 		}
 		if mutant.Is(mutant.StoreCheckpointAhead) {
 			s.position.Offset++
@@ -192,6 +198,7 @@ func (s *Store) Promote(bounds Bounds) bool {
 	if next := s.restorer.next; !s.position.Log.Matches(bounds.Log) || next < bounds.Start || next > bounds.End {
 		return false
 	}
-	s.restorer.end, s.reason = max(s.restorer.end, bounds.End), FromStandby
+	s.restorer.end = max(s.restorer.end, bounds.End)
+	s.reason = FromStandby
 	return true
 }

@@ -55,7 +55,8 @@ func TestStoreEqualsItsChangelog(t *testing.T) {
 	defer backend.Close()
 	for seed := range slow.Size[uint64](1, 4) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		log, id := &testChangelog{}, fmt.Sprintf("0_%d", seed)
+		log := &testChangelog{}
+		id := fmt.Sprintf("0_%d", seed)
 		fromCheckpoint := 0
 		for round := range 8 {
 			s, err := Open(context.Background(), backend, id, storetest.Spec, Bounds{End: log.next}, time.Hour)
@@ -81,7 +82,8 @@ func TestStoreEqualsItsChangelog(t *testing.T) {
 			}
 			write := func() {
 				for range 1 + random.IntN(3) {
-					key, value := fmt.Appendf(nil, "key-%d", random.IntN(20)), fmt.Append(nil, random.Uint32())
+					key := fmt.Appendf(nil, "key-%d", random.IntN(20))
+					value := fmt.Append(nil, random.Uint32())
 					if random.IntN(4) == 0 {
 						value = nil
 					}

@@ -88,7 +88,8 @@ func (x *index) remove(gap int) {
 	mask := len(x.slots) - 1
 	for i := (gap + 1) & mask; x.slots[i] != 0; i = (i + 1) & mask {
 		if (i-int(x.slots[i].hash()))&mask >= (i-gap)&mask {
-			x.slots[gap], gap = x.slots[i], i
+			x.slots[gap] = x.slots[i]
+			gap = i
 		}
 	}
 	x.slots[gap] = 0

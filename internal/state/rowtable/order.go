@@ -80,11 +80,13 @@ func (o *order) insert(key []byte) {
 	c := o.chunks[n]
 	o.bytes -= c.bytes()
 	start := c.start(i)
-	c.keys, c.ends = slices.Insert(c.keys, int(start), key...), slices.Insert(c.ends, i, start)
+	c.keys = slices.Insert(c.keys, int(start), key...)
+	c.ends = slices.Insert(c.ends, i, start)
 	c.shift(i, int32(len(key)))
 	if c.len() > chunkKeys {
 		upper := c.part(c.len()/2, c.len())
-		*c, o.chunks = c.part(0, c.len()/2), slices.Insert(o.chunks, n+1, &upper)
+		*c = c.part(0, c.len()/2)
+		o.chunks = slices.Insert(o.chunks, n+1, &upper)
 		o.bytes += upper.bytes()
 	}
 	o.bytes += c.bytes()
@@ -102,7 +104,8 @@ func (o *order) removeBefore(bound []byte) {
 	for _, c := range o.chunks[:n] {
 		o.bytes -= c.bytes()
 	}
-	if o.chunks = slices.Delete(o.chunks, 0, n); i > 0 {
+	o.chunks = slices.Delete(o.chunks, 0, n)
+	if i > 0 {
 		o.cut(0, 0, i)
 	}
 }
@@ -116,7 +119,8 @@ func (o *order) cut(n, i, j int) {
 		return
 	}
 	from, to := c.start(i), c.start(j)
-	c.keys, c.ends = slices.Delete(c.keys, int(from), int(to)), slices.Delete(c.ends, i, j)
+	c.keys = slices.Delete(c.keys, int(from), int(to))
+	c.ends = slices.Delete(c.ends, i, j)
 	c.shift(i, from-to)
 	if len(c.keys) < cap(c.keys)/4 {
 		*c = c.part(0, c.len())
@@ -145,7 +149,8 @@ func (o *order) descend(to []byte, visit func(key []byte) bool) {
 		if i == 0 {
 			n, i = n-1, o.chunks[n-1].len()
 		}
-		if i--; !visit(o.chunks[n].key(i)) {
+		i--
+		if !visit(o.chunks[n].key(i)) {
 			return
 		}
 	}

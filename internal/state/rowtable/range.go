@@ -34,8 +34,11 @@ func (t *Table) Range(from, to []byte, reverse bool) *Range {
 	t.ranges.Add(1)
 	r := &Range{table: t, reverse: reverse, sorted: t.Ordered(), from: from, to: to}
 	if r.sorted {
-		if r.rows = r.read(r.first[:0], len(r.first)); len(r.rows) == len(r.first) {
-			r.page, r.from, r.to = 4*len(r.first), bytes.Clone(r.from), bytes.Clone(r.to)
+		r.rows = r.read(r.first[:0], len(r.first))
+		if len(r.rows) == len(r.first) {
+			r.page = 4 * len(r.first)
+			r.from = bytes.Clone(r.from)
+			r.to = bytes.Clone(r.to)
 			t.mu.Lock()
 			defer t.mu.Unlock()
 			t.attached = append(t.attached, r)
@@ -79,7 +82,8 @@ func (r *Range) read(rows []Row, limit int) []Row {
 	case r.reverse:
 		r.to = rows[len(rows)-1].Key()
 	default:
-		r.from, r.hasFrom = rows[len(rows)-1].Key(), true
+		r.from = rows[len(rows)-1].Key()
+		r.hasFrom = true
 	}
 	return rows
 }
@@ -103,10 +107,12 @@ func (r *Range) nextPage() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !slices.Contains(t.attached, r) {
-		r.rows, r.page = r.rest, 0
+		r.rows = r.rest
+		r.page = 0
 		return
 	}
-	r.rows, r.page = r.read(make([]Row, 0, r.page), r.page), min(2*r.page, largestPage)
+	r.rows = r.read(make([]Row, 0, r.page), r.page)
+	r.page = min(2*r.page, largestPage)
 }
 
 // Close ends the use of the rows.
@@ -139,8 +145,10 @@ func (r *Range) Next() (Row, bool) {
 		}
 		r.isHeap = true
 	}
-	next, last := r.rows[0], len(r.rows)-1
-	r.rows[0], r.rows = r.rows[last], r.rows[:last]
+	next := r.rows[0]
+	last := len(r.rows) - 1
+	r.rows[0] = r.rows[last]
+	r.rows = r.rows[:last]
 	r.siftDown(0)
 	return next, true
 }

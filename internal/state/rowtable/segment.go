@@ -76,7 +76,9 @@ func (t *Table) roll(size int) {
 		t.segments[last] = bytes.Clone(t.segments[last]) // Bytes does not count unused capacity
 	}
 	if n := len(t.spare) - 1; n >= 0 && size <= SegmentBytes {
-		t.segments, t.spare[n], t.spare = append(t.segments, t.spare[n]), nil, t.spare[:n]
+		t.segments = append(t.segments, t.spare[n])
+		t.spare[n] = nil
+		t.spare = t.spare[:n]
 		return
 	}
 	t.segments = append(t.segments, make([]byte, 0, max(size, SegmentBytes)))
@@ -99,7 +101,8 @@ func (t *Table) StartAt(number uint64) { t.first = number }
 func (t *Table) Restore(segment []byte) error {
 	segment = bytes.Clone(segment)
 	_, number := t.Segments()
-	t.segments, t.used = append(t.segments, segment), t.used+len(segment)
+	t.segments = append(t.segments, segment)
+	t.used += len(segment)
 	t.Seal()
 	for offset := 0; offset < len(segment); {
 		e := decode(segment[offset:])
@@ -148,7 +151,11 @@ func (t *Table) Drop(n int, keep bool) {
 		t.Seal()
 	}
 	if n == len(t.segments) && !keep { // nothing remains, so there is no need to look up each row
-		t.index, t.segments, t.first, t.used, t.live = index{}, nil, t.sealed, 0, 0
+		t.index = index{}
+		t.segments = nil
+		t.first = t.sealed
+		t.used = 0
+		t.live = 0
 		if t.order != nil {
 			t.order = new(order)
 		}
@@ -157,7 +164,9 @@ func (t *Table) Drop(n int, keep bool) {
 	for range n {
 		segment, number := t.segments[0], t.first
 		t.segments[0] = nil
-		t.segments, t.first, t.used = t.segments[1:], t.first+1, t.used-len(segment)
+		t.segments = t.segments[1:]
+		t.first++
+		t.used -= len(segment)
 		for offset := 0; offset < len(segment); {
 			e := decode(segment[offset:])
 			if !e.replaced() {

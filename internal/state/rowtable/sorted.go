@@ -63,7 +63,8 @@ func (t *Table) sortFrom(entries []sortEntry, depth int) {
 			n++
 		}
 		equal := entries[:n]
-		if entries = entries[n:]; n <= fewEntries || depth >= deepest {
+		entries = entries[n:]
+		if n <= fewEntries || depth >= deepest {
 			slices.SortFunc(equal, func(a, b sortEntry) int { return bytes.Compare(t.rowOf(a).Key(), t.rowOf(b).Key()) })
 			continue
 		}

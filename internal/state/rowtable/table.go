@@ -163,7 +163,12 @@ func (t *Table) Reset() {
 		}
 	}
 	t.index.reset()
-	t.order, t.segments, t.first, t.sealed, t.used, t.live = nil, nil, 0, 0, 0, 0
+	t.order = nil
+	t.segments = nil
+	t.first = 0
+	t.sealed = 0
+	t.used = 0
+	t.live = 0
 }
 
 // find returns the slot and the entry of a key, or the free slot for it and a zero entry.

@@ -72,10 +72,12 @@ func (m *machine) ForgetBefore(t *rapid.T) {
 }
 
 func (m *machine) Drop(t *rapid.T) {
-	n, keep := rapid.IntRange(1, 5).Draw(t, "segments"), rapid.Bool().Draw(t, "keep")
+	n := rapid.IntRange(1, 5).Draw(t, "segments")
+	keep := rapid.Bool().Draw(t, "keep")
 	var oldest, sorted []string
 	for r := range m.table.Oldest(n) {
-		if oldest = append(oldest, string(r.Key())); !keep {
+		oldest = append(oldest, string(r.Key()))
+		if !keep {
 			delete(m.model, string(r.Key()))
 		}
 	}
@@ -83,7 +85,8 @@ func (m *machine) Drop(t *rapid.T) {
 	for r := range rows {
 		sorted = append(sorted, string(r.Key()))
 	}
-	if slices.Sort(oldest); !slices.Equal(sorted, oldest) || count != len(oldest) {
+	slices.Sort(oldest)
+	if !slices.Equal(sorted, oldest) || count != len(oldest) {
 		t.Fatalf("Sorted returns %q and %d, want %q", sorted, count, oldest)
 	}
 	m.table.Drop(n, keep)
@@ -113,8 +116,11 @@ func (m *machine) Restore(t *rapid.T) {
 
 // Range checks that writes do not change a snapshot.
 func (m *machine) Range(t *rapid.T) {
-	from, to, reverse := drawKey(t), drawKey(t), rapid.Bool().Draw(t, "reverse")
-	r, before := m.table.Range([]byte(from), []byte(to), reverse), maps.Clone(m.model)
+	from := drawKey(t)
+	to := drawKey(t)
+	reverse := rapid.Bool().Draw(t, "reverse")
+	r := m.table.Range([]byte(from), []byte(to), reverse)
+	before := maps.Clone(m.model)
 	defer r.Close()
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(before)), func(key string) bool { return key < from || key >= to })
 	if reverse {
@@ -159,10 +165,12 @@ func TestTableEqualsAMap(t *testing.T) {
 func TestOrderOfManyKeys(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	draw := func() []byte { return fmt.Append(nil, random.IntN(5000)) }
-	table, model := new(Table), map[string]bool{}
+	table := new(Table)
+	model := map[string]bool{}
 	for round := range 60 {
 		for range 500 {
-			if key := draw(); random.IntN(3) < round/20 { // the table grows, and then it shrinks
+			key := draw()
+			if random.IntN(3) < round/20 { // the table grows, and then it shrinks
 				table.Forget(key)
 				delete(model, string(key))
 			} else {
@@ -175,21 +183,25 @@ func TestOrderOfManyKeys(t *testing.T) {
 			table.ForgetBefore(bound)
 			maps.DeleteFunc(model, func(key string, _ bool) bool { return key < string(bound) })
 		}
-		from, to, reverse := draw(), [][]byte{nil, draw()}[round/2%2], round%2 == 0
-		want := slices.DeleteFunc(slices.Sorted(maps.Keys(model)), func(key string) bool { return key < string(from) || to != nil && key >= string(to) })
+		from := draw()
+		to := [][]byte{nil, draw()}[round/2%2]
+		reverse := round%2 == 0
+		want := slices.DeleteFunc(slices.Sorted(maps.Keys(model)), func(key string) bool { return key < string(from) || (to != nil && key >= string(to)) })
 		var got []string
 		r := table.Range(from, to, reverse)
 		for row, ok := r.Next(); ok; row, ok = r.Next() {
 			got = append(got, string(row.Value()))
 		}
-		if r.Close(); reverse {
+		r.Close()
+		if reverse {
 			slices.Reverse(got)
 		}
 		if !slices.Equal(got, want) {
 			t.Fatalf("round %d: %d keys in [%s, %s), want %d", round, len(got), from, to, len(want))
 		}
 	}
-	if table.ForgetBefore([]byte("z")); table.order.bytes != 0 || len(table.attached) > 0 {
+	table.ForgetBefore([]byte("z"))
+	if table.order.bytes != 0 || len(table.attached) > 0 {
 		t.Errorf("%d bytes and %d ranges remain", table.order.bytes, len(table.attached))
 	}
 }
@@ -202,7 +214,8 @@ func FuzzRestore(f *testing.F) {
 		if table.Restore(segment) != nil {
 			return
 		}
-		if table.Drop(1, false); table.Bytes() != 0 {
+		table.Drop(1, false)
+		if table.Bytes() != 0 {
 			t.Fatalf("%d bytes remain", table.Bytes())
 		}
 	})
@@ -223,7 +236,8 @@ func TestSortedWithSimilarKeys(t *testing.T) {
 	for r := range rows {
 		got = append(got, string(r.Key()))
 	}
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		t.Errorf("%d of %d keys, sorted: %v", len(got), len(want), slices.IsSorted(got))
 	}
 }

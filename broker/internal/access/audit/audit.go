@@ -144,7 +144,8 @@ func (r *refusals) admit(from source, what refusal) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.end == nil {
-		r.end, r.sources = time.AfterFunc(period, r.flush), map[source]*tally{}
+		r.end = time.AfterFunc(period, r.flush)
+		r.sources = map[source]*tally{}
 	}
 	t := r.sources[from]
 	switch {
@@ -179,5 +180,8 @@ func (r *refusals) flush() {
 	if r.others > 0 {
 		r.logger.Warn().Str("audit", r.kind).Int("omitted", r.others).Msg("refusals of more clients were not logged")
 	}
-	r.end, r.sources, r.lines, r.others = nil, nil, 0, 0
+	r.end = nil
+	r.sources = nil
+	r.lines = 0
+	r.others = 0
 }

@@ -31,7 +31,8 @@ func TestFloodsAreCounted(t *testing.T) {
 		l.Denied(Client{Principal: "User:eve"}, "Fetch", "READ", "TOPIC", "next period")
 		l.Flush()
 
-		lines, events := map[string]int{}, 0
+		lines := map[string]int{}
+		events := 0
 		for line := range bytes.Lines(out.Bytes()) {
 			var e struct {
 				Principal string
@@ -40,7 +41,8 @@ func TestFloodsAreCounted(t *testing.T) {
 			if err := json.Unmarshal(line, &e); err != nil {
 				t.Fatal(err)
 			}
-			if events += max(e.Omitted, 1); e.Omitted == 0 {
+			events += max(e.Omitted, 1)
+			if e.Omitted == 0 {
 				lines[e.Principal]++
 			}
 		}

@@ -132,7 +132,8 @@ func (c Caller) Describable() func(*metadata.Image, string) bool {
 	if !c.authorizer.Enable {
 		return nil
 	}
-	super, access := c.acls == nil, c.access(Describe, OnTopic)
+	super := c.acls == nil
+	access := c.access(Describe, OnTopic)
 	return func(image *metadata.Image, topic string) bool { return super || image.ACLs().Allow(&access, topic) }
 }
 

@@ -43,7 +43,10 @@ func screenCreateTopics(s *screening, r *kmsg.CreateTopicsRequest) *kerr.Error {
 		for i := range response.Topics {
 			switch t := &response.Topics[i]; {
 			case t.ErrorCode == 0 && !s.May(DescribeConfigs, OnTopic, t.Topic):
-				t.ConfigErrorCode, t.Configs, t.NumPartitions, t.ReplicationFactor = kerr.TopicAuthorizationFailed.Code, nil, -1, -1
+				t.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
+				t.Configs = nil
+				t.NumPartitions = -1
+				t.ReplicationFactor = -1
 			case t.ErrorCode == kerr.InvalidTopicException.Code && s.acls != nil && metadata.ValidateTopicName(t.Topic) == nil:
 				// The message of the controller names the other topic.
 				t.ErrorMessage = new("The name collides with that of another topic, because '.' and '_' count as equal.")

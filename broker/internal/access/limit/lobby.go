@@ -84,7 +84,8 @@ func (l *Lobby) remove(c *Conn) {
 	c.left = true
 	l.bytes -= c.bytes
 	l.conns = slices.DeleteFunc(l.conns, func(x *Conn) bool { return x == c })
-	if l.hosts[c.host]--; l.hosts[c.host] == 0 {
+	l.hosts[c.host]--
+	if l.hosts[c.host] == 0 {
 		delete(l.hosts, c.host)
 	}
 }
@@ -111,7 +112,8 @@ func (c *Conn) Read(p []byte) (int, error) {
 	defer l.mu.Unlock()
 	if !c.left {
 		c.bytes += n
-		if l.bytes += n; l.bytes > LobbyBytes {
+		l.bytes += n
+		if l.bytes > LobbyBytes {
 			l.evict(func(a, b *Conn) int { return a.bytes - b.bytes })
 		}
 	}

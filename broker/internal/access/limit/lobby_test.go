@@ -24,7 +24,10 @@ func (f *fake) Close() error               { f.closed = true; return nil }
 
 func TestFloodClosesOnlyItsOwnConnections(t *testing.T) {
 	var l Lobby
-	node, admitted, silent, loud := &fake{host: 1}, &fake{host: 2}, &fake{host: 2}, &fake{host: 3}
+	node := &fake{host: 1}
+	admitted := &fake{host: 2}
+	silent := &fake{host: 2}
+	loud := &fake{host: 3}
 	waiting, inside := l.Enter(node), l.Enter(admitted)
 	inside.Admit()
 	l.Enter(silent)
@@ -84,7 +87,8 @@ func TestHandshakesComputeOneAtATime(t *testing.T) {
 	}
 	all.Wait()
 	silent.Close()
-	if stalled.Wait(); began.Load() != flood {
+	stalled.Wait()
+	if began.Load() != flood {
 		t.Errorf("%d of %d handshakes began", began.Load(), flood)
 	}
 }

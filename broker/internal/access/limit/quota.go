@@ -139,7 +139,8 @@ func (a Account) Use(amount int) time.Duration {
 	longest := maxDelay
 	if a.key.kind == metadata.RequestQuota {
 		// The measured time includes stalls of the disk, for which a client must not pay for hours.
-		b.used, longest = min(b.used, 2*a.Burst()), maxRequestDelay
+		b.used = min(b.used, 2*a.Burst())
+		longest = maxRequestDelay
 	}
 	debt := max(0, b.used-a.Burst())
 	m.mu.Unlock()

@@ -54,7 +54,8 @@ func TestInventedClientIDsNeedBoundedMemory(t *testing.T) {
 		t.Errorf("%d buckets, and a new client id waits %v", len(m.buckets), delay)
 	}
 	now = now.Add(2 * time.Second)
-	if use("bob", "new", 1); len(m.buckets) != 3 || use("eve", "debtor", 0) != 97*time.Second {
+	use("bob", "new", 1)
+	if len(m.buckets) != 3 || use("eve", "debtor", 0) != 97*time.Second {
 		t.Errorf("%d buckets after the flood, and the debt is %v", len(m.buckets), use("eve", "debtor", 0))
 	}
 }

@@ -42,7 +42,8 @@ func (s *Shares[K]) AllowsDespiteExcess(client K, amount, total int) bool {
 	others := s.used
 	for _, held := range s.held {
 		if held > max(wanted, total/1024) { // the second bound keeps the list short
-			heavier, others = append(heavier, held), others-held
+			heavier = append(heavier, held)
+			others -= held
 		}
 	}
 	slices.Sort(heavier)
@@ -59,7 +60,8 @@ func (s *Shares[K]) Add(client K, amount int) {
 		s.held = map[K]int{}
 	}
 	s.used += amount
-	if s.held[client] += amount; s.held[client] == 0 {
+	s.held[client] += amount
+	if s.held[client] == 0 {
 		delete(s.held, client)
 	}
 }

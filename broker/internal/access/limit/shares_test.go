@@ -50,7 +50,8 @@ func TestBothRulesAgreeWithoutExcess(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var s Shares[int]
 		for range 200 {
-			client, amount := rapid.IntRange(0, 9).Draw(t, "client"), rapid.IntRange(-100, 250).Draw(t, "amount")
+			client := rapid.IntRange(0, 9).Draw(t, "client")
+			amount := rapid.IntRange(-100, 250).Draw(t, "amount")
 			allowed := amount <= 0 || s.Allows(client, amount, 1000)
 			if amount > 0 && allowed != s.AllowsDespiteExcess(client, amount, 1000) {
 				t.Fatalf("only one rule lets client %d have %d: %+v", client, amount, s)

@@ -37,10 +37,12 @@ func ParseRules(text string) (Rules, error) {
 		r := rule{letters: m[4]}
 		if m[1] == "" {
 			var err error
-			if r.pattern, err = regexp.Compile(m[2]); err != nil {
+			r.pattern, err = regexp.Compile(m[2])
+			if err != nil {
 				return nil, err
 			}
-			if r.whole, err = regexp.Compile("^(?:" + m[2] + ")$"); err != nil {
+			r.whole, err = regexp.Compile("^(?:" + m[2] + ")$")
+			if err != nil {
 				return nil, err
 			}
 			r.replacement = references.ReplaceAllStringFunc(m[3], func(s string) string {

@@ -144,7 +144,7 @@ func (g *Gate) Await(ctx context.Context, client net.Addr) (*Ticket, error) {
 func (g *Gate) evictFor(network netip.Prefix) bool {
 	var most, own []*Ticket
 	for n, h := range g.hosts {
-		if len(h.tickets) > len(most) || len(h.tickets) == len(most) && h.tickets[0].entered.Before(most[0].entered) {
+		if len(h.tickets) > len(most) || (len(h.tickets) == len(most) && h.tickets[0].entered.Before(most[0].entered)) {
 			most = h.tickets
 		}
 		if n == network {
@@ -162,7 +162,8 @@ func (g *Gate) evictFor(network netip.Prefix) bool {
 func (g *Gate) remove(t *Ticket) {
 	if n := slices.Index(t.host.tickets, t); n >= 0 {
 		g.count--
-		if t.host.tickets = slices.Delete(t.host.tickets, n, n+1); len(t.host.tickets) == 0 {
+		t.host.tickets = slices.Delete(t.host.tickets, n, n+1)
+		if len(t.host.tickets) == 0 {
 			delete(g.hosts, t.network)
 		}
 	}
@@ -195,7 +196,8 @@ func (t *Ticket) Work() error {
 		<-t.limits.workers
 		return err
 	}
-	t.working, t.release = time.Now(), time.AfterFunc(longestWork, func() { <-t.limits.workers })
+	t.working = time.Now()
+	t.release = time.AfterFunc(longestWork, func() { <-t.limits.workers })
 	return nil
 }
 
@@ -218,7 +220,8 @@ func (t *Ticket) enqueue() time.Time {
 func (t *Ticket) dequeue(since time.Time) {
 	t.gate.mu.Lock()
 	defer t.gate.mu.Unlock()
-	t.queued, t.waited = false, t.waited+time.Since(since)
+	t.queued = false
+	t.waited += time.Since(since)
 }
 
 // Pause ends the work, before the login waits for something.
@@ -226,8 +229,10 @@ func (t *Ticket) Pause() {
 	if t.working.IsZero() {
 		return
 	}
-	g, now := t.gate, time.Now()
-	cost, limit := time.Duration(float64(now.Sub(t.working))/t.limits.cores), time.Duration(float64(burst)/t.limits.cores)
+	g := t.gate
+	now := time.Now()
+	cost := time.Duration(float64(now.Sub(t.working)) / t.limits.cores)
+	limit := time.Duration(float64(burst) / t.limits.cores)
 	t.working = time.Time{}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -244,7 +249,8 @@ func (t *Ticket) Leave() {
 	t.cancel(nil)
 	t.gate.mu.Lock()
 	defer t.gate.mu.Unlock()
-	if t.gate.remove(t); t.gate.count < t.gate.limits.places {
+	t.gate.remove(t)
+	if t.gate.count < t.gate.limits.places {
 		select {
 		case t.gate.vacant <- struct{}{}:
 		default:

@@ -25,7 +25,9 @@ func TestGateSharesPlaces(t *testing.T) {
 			}
 			return ticket
 		}
-		first, second, third := enter("fd00::1", nil), enter("fd00::2", nil), enter("fd00::3", nil)
+		first := enter("fd00::1", nil)
+		second := enter("fd00::2", nil)
+		third := enter("fd00::3", nil)
 		enter("fd00::4", ErrCrowded)
 		honest := enter("10.0.0.1", nil)
 		time.Sleep(patience)
@@ -69,7 +71,8 @@ func TestGateSharesCPU(t *testing.T) {
 
 func TestGateLimitsWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, began := NewGate(2, time.Minute, 0.2), time.Now()
+		g := NewGate(2, time.Minute, 0.2)
+		began := time.Now()
 		for _, want := range []time.Duration{0, longestWork} {
 			ticket, _ := g.Enter(t.Context(), from("10.0.0.1"))
 			defer ticket.Leave()
@@ -140,7 +143,8 @@ func TestGateAdmitsAReconnectStorm(t *testing.T) {
 					}
 				})
 			}
-			if all.Wait(); failed.Load() > 0 {
+			all.Wait()
+			if failed.Load() > 0 {
 				t.Errorf("%d hosts: %d of %d clients have not logged in after twice the necessary time", hosts, failed.Load(), clients)
 			}
 		})
@@ -149,7 +153,8 @@ func TestGateAdmitsAReconnectStorm(t *testing.T) {
 
 func TestLoginsWaitForAPlace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, began := NewGate(10, 10*time.Second, 1), time.Now()
+		g := NewGate(10, 10*time.Second, 1)
+		began := time.Now()
 		var all sync.WaitGroup
 		for range 500 {
 			all.Go(func() {
@@ -164,7 +169,8 @@ func TestLoginsWaitForAPlace(t *testing.T) {
 				}
 			})
 		}
-		if all.Wait(); time.Since(began) != 500*time.Millisecond {
+		all.Wait()
+		if time.Since(began) != 500*time.Millisecond {
 			t.Errorf("50 rounds of 10 ms took %v", time.Since(began))
 		}
 	})

@@ -70,7 +70,8 @@ func (l *httpListener) Accept() (net.Conn, error) {
 		if l.tls != nil {
 			guarded := &Socket{Conn: socket}
 			secured := tls.Server(guarded, l.tls)
-			c.Conn, c.handshake = secured, sync.OnceValue(func() error {
+			c.Conn = secured
+			c.handshake = sync.OnceValue(func() error {
 				err := guarded.Guard(place.Context, l.policy.Gate, HandshakeBytes, func(*Ticket) error { return secured.Handshake() })
 				if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
 					fmt.Fprint(socket, "HTTP/1.0 400 Bad Request\r\n\r\nthis port uses TLS: connect with https://\n")
@@ -136,7 +137,8 @@ func (c *HTTPConn) Principal(r *http.Request) (string, error) {
 	default:
 		a.Err = p.checkHeader(r, &a)
 	}
-	if p.Report(a); a.Err != nil {
+	p.Report(a)
+	if a.Err != nil {
 		_ = Sleep(r.Context(), p.FailureDelay)
 		return "", a.Err
 	}
@@ -154,7 +156,8 @@ func (p *Policy) checkHeader(r *http.Request, a *Attempt) error {
 		return err
 	}
 	if user, password, ok := r.BasicAuth(); ok && p.Passwords() {
-		a.Mechanism, a.User = "Basic", user
+		a.Mechanism = "Basic"
+		a.User = user
 		return p.CheckPassword(user, password)
 	}
 	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") && p.Tokens != nil {

@@ -42,7 +42,7 @@ type KeySet struct {
 // after which the previous keys stay in use.
 func NewKeySet(source string, failed func(error)) (*KeySet, error) {
 	u, err := url.Parse(source)
-	if err != nil || u.Scheme != "file" && !protected(u) {
+	if err != nil || (u.Scheme != "file" && !protected(u)) {
 		return nil, errors.New("must be a file: or https: URL without a password, or http: on a loopback address")
 	}
 	s := &KeySet{source: u, failed: failed}
@@ -56,7 +56,7 @@ func NewKeySet(source string, failed func(error)) (*KeySet, error) {
 // protected reports whether an attacker on the network cannot replace the keys.
 func protected(u *url.URL) bool {
 	local := u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()
-	return u.User == nil && (u.Scheme == "https" || u.Scheme == "http" && local)
+	return u.User == nil && (u.Scheme == "https" || (u.Scheme == "http" && local))
 }
 
 // Refresh loads the keys now and after each interval, until ctx ends.

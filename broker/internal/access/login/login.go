@@ -104,7 +104,8 @@ func (p *Policy) Begin(mechanism string) *Exchange {
 // Step returns the reply to a message of the client. An error ends the exchange.
 func (e *Exchange) Step(message []byte) ([]byte, error) {
 	step := e.next
-	if e.next = nil; step == nil {
+	e.next = nil
+	if step == nil {
 		return nil, errMalformed
 	}
 	reply, err := step(string(message))

@@ -12,7 +12,8 @@ import (
 )
 
 func TestRules(t *testing.T) {
-	dc, email := asn1.ObjectIdentifier{0, 9, 2342, 19200300, 100, 1, 25}, asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 9, 1}
+	dc := asn1.ObjectIdentifier{0, 9, 2342, 19200300, 100, 1, 25}
+	email := asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 9, 1}
 	for _, c := range []struct{ name, rules, want string }{
 		{"Bob", "", "CN=Bob,1.2.840.113549.1.9.1=#130178,DC=org"},
 		{"a,OU=b ", "DEFAULT", `CN=a\,OU\=b\ ,1.2.840.113549.1.9.1=#130178,DC=org`},
@@ -27,7 +28,7 @@ func TestRules(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := rules.User(&x509.Certificate{RawSubject: subject}); (err != nil) != (c.want == "") || err == nil && got != c.want {
+		if got, err := rules.User(&x509.Certificate{RawSubject: subject}); (err != nil) != (c.want == "") || (err == nil && got != c.want) {
 			t.Errorf("%q with %s: got %q, %v; want %q", c.name, c.rules, got, err, c.want)
 		}
 	}

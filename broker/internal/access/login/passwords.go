@@ -54,7 +54,8 @@ func (e *Exchange) plain(message string) (string, error) {
 	if len(parts) != 3 || parts[1] == "" || parts[2] == "" {
 		return "", errMalformed
 	}
-	if e.User = strings.Clone(parts[1]); parts[0] != "" && parts[0] != e.User {
+	e.User = strings.Clone(parts[1])
+	if parts[0] != "" && parts[0] != e.User {
 		return "", errOtherUser
 	}
 	return "", e.policy.CheckPassword(e.User, parts[2])
@@ -65,7 +66,7 @@ var saslName = strings.NewReplacer("=2C", ",", "=3D", "=")
 // cutHeader removes the GS2 header of RFC 5801. Like Kafka, the broker has no channel binding.
 func cutHeader(message string) (authorizationID, rest string, ok bool) {
 	parts := strings.SplitN(message, ",", 3)
-	if len(parts) != 3 || parts[0] != "n" && parts[0] != "y" {
+	if len(parts) != 3 || (parts[0] != "n" && parts[0] != "y") {
 		return "", "", false
 	}
 	id, ok := strings.CutPrefix(parts[1], "a=")
@@ -79,7 +80,8 @@ func (e *Exchange) scramFirst(message string) (string, error) {
 	if !ok || len(message) > maxSCRAMBytes || len(parts) < 2 || !strings.HasPrefix(parts[0], "n=") || !strings.HasPrefix(parts[1], "r=") {
 		return "", errMalformed
 	}
-	if e.User = saslName.Replace(parts[0][2:]); id != "" && id != e.User {
+	e.User = saslName.Replace(parts[0][2:])
+	if id != "" && id != e.User {
 		return "", errOtherUser
 	}
 	encode := base64.StdEncoding.EncodeToString

@@ -28,7 +28,8 @@ func (s *Socket) Guard(ctx context.Context, g *Gate, bytes int, login func(*Tick
 	}
 	defer t.Leave()
 	stop := context.AfterFunc(t.Context, func() { s.Close() })
-	s.ticket, s.left = t, bytes
+	s.ticket = t
+	s.left = bytes
 	err = login(t)
 	s.ticket = nil
 	if !stop() {
@@ -52,7 +53,8 @@ func (s *Socket) Read(p []byte) (int, error) {
 	}
 	s.ticket.Pause()
 	n, err := s.Conn.Read(p[:min(len(p), s.left)])
-	if s.left -= n; n > 0 {
+	s.left -= n
+	if n > 0 {
 		s.used = true
 		if err := s.ticket.Work(); err != nil {
 			return 0, err

@@ -63,7 +63,8 @@ func (e *Exchange) bearer(message string) (_ string, err error) {
 	if !ok || !strings.EqualFold(scheme, "Bearer") {
 		return "", errMalformed
 	}
-	if e.User, e.Expires, err = e.policy.Tokens.Check(strings.TrimSpace(token)); err == nil && id != "" && id != e.User {
+	e.User, e.Expires, err = e.policy.Tokens.Check(strings.TrimSpace(token))
+	if err == nil && id != "" && id != e.User {
 		err = errOtherUser
 	}
 	return "", err

@@ -51,11 +51,13 @@ func (c *Controller) createACLs(request *kmsg.CreateACLsRequest, response *kmsg.
 	if len(request.Creations) > maxRequestItems {
 		return errManyItems
 	}
-	size, added := newListSize(c.image.ACLs().Size()), map[metadata.ACL]bool{}
+	size := newListSize(c.image.ACLs().Size())
+	added := map[metadata.ACL]bool{}
 	var changes []metadata.Change
 	response.Results = make([]kmsg.CreateACLsResponseResult, len(request.Creations))
 	for i := range request.Creations {
-		acl, result := metadata.CreatedACL(&request.Creations[i]), &response.Results[i]
+		acl := metadata.CreatedACL(&request.Creations[i])
+		result := &response.Results[i]
 		switch err := acl.Validate(); {
 		case err != nil:
 			setError(&result.ErrorCode, &result.ErrorMessage, wire.Errorf(kerr.InvalidRequest, "%v", err))
@@ -80,13 +82,15 @@ func (c *Controller) deleteACLs(request *kmsg.DeleteACLsRequest, response *kmsg.
 	comparisons := 0
 	response.Results = make([]kmsg.DeleteACLsResponseResult, len(request.Filters))
 	for i := range request.Filters {
-		filter, result := (*metadata.ACLFilter)(&request.Filters[i]), &response.Results[i]
+		filter := (*metadata.ACLFilter)(&request.Filters[i])
+		result := &response.Results[i]
 		if err := filter.Validate(); err != nil {
 			setError(&result.ErrorCode, &result.ErrorMessage, wire.Errorf(kerr.InvalidRequest, "%v", err))
 			continue
 		}
 		candidates := c.image.ACLs().Candidates(filter)
-		if comparisons += len(candidates); comparisons > maxComparisons {
+		comparisons += len(candidates)
+		if comparisons > maxComparisons {
 			return wire.Errorf(kerr.PolicyViolation, "The request has too many filters that name neither a principal nor a resource. Split it.")
 		}
 		for _, a := range candidates {

@@ -89,7 +89,7 @@ func (c *Controller) alterISR(leader int32, topic *metadata.Topic, rules partiti
 	}
 	for _, member := range asked.NewEpochISR {
 		b, known := c.image.Broker(member.BrokerID)
-		if !known || !c.image.Active(b.ID) || member.BrokerEpoch >= 0 && member.BrokerEpoch != b.Epoch {
+		if !known || !c.image.Active(b.ID) || (member.BrokerEpoch >= 0 && member.BrokerEpoch != b.Epoch) {
 			return nil, kerr.IneligibleReplica
 		}
 	}
@@ -100,7 +100,8 @@ func (c *Controller) alterISR(leader int32, topic *metadata.Topic, rules partiti
 	if givesUp {
 		edit.resigned = leader
 		if leader != p.Leader {
-			edit.suspect, edit.logs = leader, logsLost
+			edit.suspect = leader
+			edit.logs = logsLost
 		}
 	}
 	change := edit.finish()
@@ -126,7 +127,9 @@ func withdraws(replica int32, p *metadata.Partition, isr []int32) bool {
 }
 
 func fillAlterPartition(answer *kmsg.AlterPartitionResponseTopicPartition, p *metadata.PartitionChange) {
-	answer.LeaderID, answer.LeaderEpoch, answer.PartitionEpoch = p.Leader, p.LeaderEpoch, p.PartitionEpoch
+	answer.LeaderID = p.Leader
+	answer.LeaderEpoch = p.LeaderEpoch
+	answer.PartitionEpoch = p.PartitionEpoch
 	answer.ISR = slices.Clone(p.ISR)
 }
 

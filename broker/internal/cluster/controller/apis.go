@@ -70,7 +70,8 @@ func (c *Controller) refuse(r Request, err *kerr.Error) {
 // setError fills in the error of an item of a response, if there is one.
 func setError(code *int16, message **string, err *kerr.Error) {
 	if err != nil {
-		*code, *message = err.Code, &err.Description
+		*code = err.Code
+		*message = &err.Description
 	}
 }
 

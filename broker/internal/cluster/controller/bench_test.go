@@ -25,7 +25,9 @@ func benchCluster(b *testing.B, brokers, topics int) *world {
 	w.commit(len(w.queue))
 	for n := range topics {
 		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.NumPartitions, t.ReplicationFactor = fmt.Sprintf("topic-%d", n), 10, 3
+		t.Topic = fmt.Sprintf("topic-%d", n)
+		t.NumPartitions = 10
+		t.ReplicationFactor = 3
 		w.ask(1, &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{t}})
 		w.commit(len(w.queue))
 	}

@@ -84,7 +84,7 @@ func (c *Controller) brokerGone(e BrokerGone) {
 	}
 	b, known := c.image.Broker(e.Broker)
 	s := c.sessions[e.Broker]
-	if !known || b.Fenced || b.Epoch != e.BrokerEpoch || s != nil && s.last.After(e.Since) {
+	if !known || b.Fenced || b.Epoch != e.BrokerEpoch || (s != nil && s.last.After(e.Since)) {
 		return
 	}
 	delete(c.sessions, e.Broker)
@@ -125,7 +125,8 @@ func (c *Controller) registerBroker(request *kmsg.BrokerRegistrationRequest, res
 		c.propose([]metadata.Change{&metadata.BrokerFenceChange{ID: b.ID, Epoch: b.Epoch, Fenced: true}})
 	}
 	c.propose(c.deactivate(next.ID, left))
-	next.Epoch, next.Fenced = c.image.NextBrokerEpoch(), true
+	next.Epoch = c.image.NextBrokerEpoch()
+	next.Fenced = true
 	c.propose([]metadata.Change{next.Change()})
 	if !known { // the cluster has grown, which may have raised the default
 		c.noteTooFewReplicas(c.image.Topics())
@@ -172,13 +173,16 @@ func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *k
 		s = &session{epoch: b.Epoch, registered: c.image.Offset(), shutdown: -1}
 		c.sessions[b.ID] = s
 	}
-	s.deadline, s.heard, s.last = c.now.Add(c.cfg.Session), true, c.now
+	s.deadline = c.now.Add(c.cfg.Session)
+	s.heard = true
+	s.last = c.now
 	if measured != nil {
 		s.disk = measured
 	}
 	c.takeReports(b.ID, s, reports) // before the broker is unfenced, and can be elected
 	if request.WantShutdown {
-		response.IsCaughtUp, response.ShouldShutdown = true, c.shutDown(b, s, request.CurrentMetadataOffset)
+		response.IsCaughtUp = true
+		response.ShouldShutdown = c.shutDown(b, s, request.CurrentMetadataOffset)
 		response.IsFenced = response.ShouldShutdown
 		return nil
 	}
@@ -194,7 +198,8 @@ func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *k
 		}
 	}
 	c.compareLogs(b.ID, s, reports)
-	response.IsCaughtUp, response.IsFenced = caughtUp, !c.image.Alive(b.ID)
+	response.IsCaughtUp = caughtUp
+	response.IsFenced = !c.image.Alive(b.ID)
 	return nil
 }
 

@@ -148,11 +148,14 @@ func (c *Controller) compareLogs(broker int32, s *session, reports []LogReport) 
 			continue
 		}
 		done[id] = true
-		own, logs, rules := s.logs[id], c.reportedLogs(t.ID, p), c.rules(t)
+		own := s.logs[id]
+		logs := c.reportedLogs(t.ID, p)
+		rules := c.rules(t)
 		w := c.witnessesOf(p, logs)
 		waited := c.now.Sub(own.since) >= c.cfg.RecoveryTimeout
 		e := editPartition(t.ID, p, rules)
-		switch e.mostComplete = mostComplete(p, logs); {
+		e.mostComplete = mostComplete(p, logs)
+		switch {
 		case len(logs) == 0:
 			continue
 		case w.heard > 0 && len(w.absent) == 0 && (waited || w.othersAbsent == 0 || w.sound > 1):
@@ -238,7 +241,8 @@ func (c *Controller) witnessesOf(p *metadata.Partition, logs map[int32]LogReport
 		_, registered := c.image.Broker(id)
 		switch wasInSync := remembers(p, id) || slices.Contains(p.ISR, id); {
 		case heard && wasInSync:
-			if w.heard++; !r.Damaged && !slices.Contains(p.Doubtful, id) && r.End >= w.committed {
+			w.heard++
+			if !r.Damaged && !slices.Contains(p.Doubtful, id) && r.End >= w.committed {
 				w.sound++
 			}
 		case heard || !registered:
@@ -272,7 +276,7 @@ func mostComplete(p *metadata.Partition, logs map[int32]LogReport) int32 {
 		if !heard || r.Damaged {
 			continue
 		}
-		if b := logs[best]; best < 0 || r.ahead(b) && (!intactInSync || b.LastEpoch < 0 || b.LastEpoch == r.LastEpoch || b.End < r.Committed) {
+		if b := logs[best]; best < 0 || (r.ahead(b) && (!intactInSync || b.LastEpoch < 0 || b.LastEpoch == r.LastEpoch || b.End < r.Committed)) {
 			best = id
 		}
 	}
@@ -282,7 +286,7 @@ func mostComplete(p *metadata.Partition, logs map[int32]LogReport) int32 {
 			continue
 		}
 		// Damage can hide the newest epoch of a log, so it is ahead if either number is larger.
-		if b := logs[best]; best < 0 || b.End < min(r.Committed, r.End) || !intactInSync && (r.LastEpoch > b.LastEpoch || r.End > b.End) {
+		if b := logs[best]; best < 0 || b.End < min(r.Committed, r.End) || (!intactInSync && (r.LastEpoch > b.LastEpoch || r.End > b.End)) {
 			best = id
 		}
 	}

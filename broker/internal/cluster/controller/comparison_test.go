@@ -159,7 +159,8 @@ func (w *world) reports(b crashed) Effects {
 	registered, _ := w.committed.Broker(b.id)
 	r := &kmsg.BrokerHeartbeatRequest{BrokerID: b.id, BrokerEpoch: registered.Epoch, CurrentMetadataOffset: w.offset}
 	if t, created := w.committed.Topic("t"); created {
-		b.log.Topic, b.log.LeaderEpoch = t.ID, t.Partitions[0].LeaderEpoch
+		b.log.Topic = t.ID
+		b.log.LeaderEpoch = t.Partitions[0].LeaderEpoch
 		SetLogReports(r, []LogReport{b.log})
 	}
 	defer w.commitQueued()

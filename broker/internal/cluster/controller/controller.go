@@ -135,8 +135,12 @@ func (c *Controller) Step(now time.Time, event Event) Effects {
 
 func (c *Controller) becameLeader(e BecameLeader) {
 	c.resigned()
-	c.active, c.epoch, c.image = true, e.Epoch, e.Image
-	c.clusterID, c.balanced, c.spread = e.ClusterID, c.now, spreading{checked: c.now}
+	c.active = true
+	c.epoch = e.Epoch
+	c.image = e.Image
+	c.clusterID = e.ClusterID
+	c.balanced = c.now
+	c.spread = spreading{checked: c.now}
 	c.healing = healing{checked: c.now, away: map[int32]*absence{}}
 	c.begin()
 	c.noteTooFewReplicas(c.image.Topics())
@@ -166,7 +170,9 @@ func (c *Controller) begin() {
 // resigned refuses the requests that wait and drops the speculative image.
 func (c *Controller) resigned() {
 	c.failWaiting()
-	c.active, c.image, c.settled = false, nil, c.proposed
+	c.active = false
+	c.image = nil
+	c.settled = c.proposed
 	clear(c.sessions)
 }
 
@@ -184,7 +190,8 @@ func (c *Controller) fail(e Failed) {
 	if !c.active {
 		return
 	}
-	c.image, c.settled = e.Image, c.proposed
+	c.image = e.Image
+	c.settled = c.proposed
 	// The registration of a broker may have failed. The broker tries again.
 	for _, id := range slices.Sorted(maps.Keys(c.sessions)) {
 		if b, ok := c.image.Broker(id); !ok || b.Epoch != c.sessions[id].epoch {

@@ -40,7 +40,8 @@ func (c *Controller) alterCredentials(request *kmsg.AlterUserSCRAMCredentialsReq
 	for _, u := range request.Upsertions {
 		err := checkUpsertion(u)
 		if _, exists := c.image.Credential(u.Name, scram.Mechanism(u.Mechanism)); err == nil && !exists {
-			if count++; count > maxCredentials {
+			count++
+			if count > maxCredentials {
 				err = wire.Errorf(kerr.PolicyViolation, "The cluster has %d credentials. Delete some first.", maxCredentials)
 			}
 		}

@@ -80,12 +80,13 @@ func (c *Controller) electPartition(name string, id int32, kind int8) (metadata.
 		if p.Leader >= 0 {
 			return nil, kerr.ElectionNotNeeded
 		}
-		edit.elect, failure = unclean, kerr.EligibleLeadersNotAvailable
+		edit.elect = unclean
+		failure = kerr.EligibleLeadersNotAvailable
 		edit.mostComplete = mostComplete(p, c.reportedLogs(t.ID, p))
 		edit.mayLose = len(p.Replicas) > 1
 	}
 	change := edit.finish()
-	if change == nil || change.Leader < 0 || kind == preferredElection && change.Leader != p.Replicas[0] {
+	if change == nil || change.Leader < 0 || (kind == preferredElection && change.Leader != p.Replicas[0]) {
 		return nil, failure
 	}
 	return change, nil

@@ -108,8 +108,10 @@ func (c *Controller) leaveLevel(name string, level int16) []metadata.Change {
 				// Without eligible replicas, only replicas in sync can lead.
 				change.ISR = p.ELR
 			}
-			if change.ELR = nil; len(change.ISR) > 0 {
-				change.LastKnownELR, change.Doubtful = nil, nil
+			change.ELR = nil
+			if len(change.ISR) > 0 {
+				change.LastKnownELR = nil
+				change.Doubtful = nil
 			}
 			change.PartitionEpoch++
 			changes = append(changes, change)

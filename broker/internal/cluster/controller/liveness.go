@@ -25,7 +25,8 @@ func (c *Controller) editPartitions(want func(*metadata.Partition) bool, change 
 			continue
 		}
 		if t != topic {
-			topic, rules = t, c.rules(t)
+			topic = t
+			rules = c.rules(t)
 		}
 		e := editPartition(t.ID, p, rules)
 		if change != nil {
@@ -43,7 +44,7 @@ func (c *Controller) editPartitions(want func(*metadata.Partition) bool, change 
 func (c *Controller) deactivate(broker int32, left logs) []metadata.Change {
 	return c.editPartitions(func(p *metadata.Partition) bool {
 		return slices.Contains(p.Replicas, broker) &&
-			(p.Leader == broker || slices.Contains(p.ISR, broker) || left != logsKept && remembers(p, broker))
+			(p.Leader == broker || slices.Contains(p.ISR, broker) || (left != logsKept && remembers(p, broker)))
 	}, func(e *partitionEdit) { e.remove(broker, left) })
 }
 

@@ -77,7 +77,8 @@ func (c *Controller) rules(t *metadata.Topic) partitionRules {
 // topicDefaults returns the defaults of topic configurations.
 func (c *Controller) topicDefaults() map[string]string {
 	if c.defaultsOf != c.image {
-		c.defaults, c.defaultsOf = c.image.TopicConfigDefaults(-1, c.cfg.TopicDefaults), c.image
+		c.defaults = c.image.TopicConfigDefaults(-1, c.cfg.TopicDefaults)
+		c.defaultsOf = c.image
 	}
 	return c.defaults
 }
@@ -110,7 +111,8 @@ func editPartition(topic metadata.UUID, p *metadata.Partition, rules partitionRu
 // remove takes a broker out of the in-sync replicas. left describes what remains of its log.
 func (e *partitionEdit) remove(broker int32, left logs) {
 	e.next.ISR = without(e.was.ISR, broker)
-	e.suspect, e.logs = broker, left
+	e.suspect = broker
+	e.logs = left
 }
 
 // finish returns the change to the next state, or nil if nothing changes.
@@ -122,7 +124,8 @@ func (e *partitionEdit) finish() *metadata.PartitionChange {
 	if len(n.Adding) == 0 {
 		n.MoveRate = 0
 	}
-	n.ELR, n.LastKnownELR = within(n.Replicas, n.ELR), within(n.Replicas, n.LastKnownELR)
+	n.ELR = within(n.Replicas, n.ELR)
+	n.LastKnownELR = within(n.Replicas, n.LastKnownELR)
 	n.Doubtful = within(n.LastKnownELR, n.Doubtful)
 	if (n.Leader != p.Leader || removesReplica(p.Replicas, n.Replicas)) && !mutant.Is(mutant.LeaderEpochStays) {
 		n.LeaderEpoch++
@@ -148,8 +151,10 @@ func (e *partitionEdit) completeReassignment() {
 	if len(isr) < e.inSyncToComplete() || !containsAll(isr, n.Adding) {
 		return
 	}
-	n.Replicas, n.ISR = withoutAll(n.Replicas, n.Removing), isr
-	n.Adding, n.Removing = nil, nil
+	n.Replicas = withoutAll(n.Replicas, n.Removing)
+	n.ISR = isr
+	n.Adding = nil
+	n.Removing = nil
 }
 
 // inSyncToComplete returns how many of a move's target replicas must be in sync before the others are removed.
@@ -186,10 +191,12 @@ func (e *partitionEdit) followISR() {
 	commitsWithoutOthers := e.confirmed && len(n.ISR) >= e.rules.minInSync.Required(n.OriginalFactor())
 	onlyInSyncMayLead := !e.rules.elr && len(n.ISR) > 0
 	if commitsWithoutOthers || onlyInSyncMayLead {
-		n.ELR, n.LastKnownELR = nil, nil
+		n.ELR = nil
+		n.LastKnownELR = nil
 		return
 	}
-	elr, lastKnown := withoutAll(slices.Concat(n.ELR, e.was.ISR), n.ISR), withoutAll(n.LastKnownELR, n.ISR)
+	elr := withoutAll(slices.Concat(n.ELR, e.was.ISR), n.ISR)
+	lastKnown := withoutAll(n.LastKnownELR, n.ISR)
 	switch {
 	case e.logs == logsLost:
 		elr, lastKnown = without(elr, e.suspect), without(lastKnown, e.suspect)
@@ -199,9 +206,12 @@ func (e *partitionEdit) followISR() {
 	if e.logs == logsDoubtful {
 		n.Doubtful = append(slices.Clone(n.Doubtful), e.suspect)
 	}
-	n.ELR, n.LastKnownELR = elr, lastKnown
+	n.ELR = elr
+	n.LastKnownELR = lastKnown
 	if !e.rules.elr {
-		n.ISR, n.ELR = elr, nil // the last replicas in sync stay so, because only they can lead again
+		// the last replicas in sync stay so, because only they can lead again
+		n.ISR = elr
+		n.ELR = nil
 	}
 }
 
@@ -227,7 +237,7 @@ func (e *partitionEdit) electLeader() {
 	case len(n.Replicas) == 1 && slices.Equal(n.LastKnownELR, n.Replicas) && e.rules.active(n.Replicas[0]):
 		e.lead(n.Replicas[0]) // there is no other log to compare it with
 		return
-	case e.elect == unclean || e.rules.unclean && e.resigned < 0 && len(n.LastKnownELR) == 0: // else the logs are compared first
+	case e.elect == unclean || (e.rules.unclean && e.resigned < 0 && len(n.LastKnownELR) == 0): // else the logs are compared first
 		for _, id := range n.Replicas {
 			if e.rules.active(id) {
 				e.lead(id)
@@ -242,7 +252,7 @@ func (e *partitionEdit) electLeader() {
 // mayLead reports whether a clean election can choose the replica.
 func (e *partitionEdit) mayLead(id int32) bool {
 	eligible := slices.Contains(e.next.ISR, id) ||
-		e.rules.elr && len(e.next.ISR) == 0 && slices.Contains(e.next.ELR, id)
+		(e.rules.elr && len(e.next.ISR) == 0 && slices.Contains(e.next.ELR, id))
 	return (eligible || mutant.Is(mutant.OutOfSyncElected)) && e.rules.active(id) && id != e.resigned
 }
 
@@ -253,7 +263,9 @@ func (e *partitionEdit) lead(id int32) {
 	if slices.Contains(n.ISR, id) {
 		return
 	}
-	n.ISR, n.ELR, n.LastKnownELR = []int32{id}, without(n.ELR, id), without(n.LastKnownELR, id)
+	n.ISR = []int32{id}
+	n.ELR = without(n.ELR, id)
+	n.LastKnownELR = without(n.LastKnownELR, id)
 	if !e.rules.elr {
 		n.LastKnownELR = nil
 	}

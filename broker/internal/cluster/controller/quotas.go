@@ -19,7 +19,8 @@ func (c *Controller) alterQuotas(request *kmsg.AlterClientQuotasRequest, respons
 		return errManyItems
 	}
 	quotas := c.image.Quotas()
-	size, seen := newListSize(quotas.Size()), map[metadata.QuotaEntity]bool{}
+	size := newListSize(quotas.Size())
+	seen := map[metadata.QuotaEntity]bool{}
 	var all []metadata.Change
 	response.Entries = make([]kmsg.AlterClientQuotasResponseEntry, len(request.Entries))
 	for i := range request.Entries {
@@ -57,9 +58,11 @@ func quotaChanges(quotas *metadata.Quotas, entry *kmsg.AlterClientQuotasRequestE
 	}
 	var kinds []metadata.QuotaKind
 	for _, op := range entry.Ops {
-		change, rate := &metadata.QuotaChange{QuotaEntity: entity, Key: op.Key}, 0.0
+		change := &metadata.QuotaChange{QuotaEntity: entity, Key: op.Key}
+		rate := 0.0
 		if !op.Remove {
-			rate, change.Value = op.Value, &rate
+			rate = op.Value
+			change.Value = &rate
 		}
 		kind, err := change.Validate()
 		switch {

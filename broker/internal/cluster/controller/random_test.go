@@ -124,7 +124,8 @@ func (c *cluster) withoutLeadership() {
 	c.queue = nil
 	c.step(Resigned{})
 	for range c.r.IntN(4) {
-		if c.event(); !c.c.Active() && len(c.queue) > 0 {
+		c.event()
+		if !c.c.Active() && len(c.queue) > 0 {
 			c.t.Fatalf("a controller that has resigned proposes %v", c.queue)
 		}
 	}
@@ -210,10 +211,12 @@ func (c *cluster) registered(id int32) int64 {
 // start starts a broker that was down. It may have lost its last records or its whole directory.
 func (c *cluster) start(id int32) {
 	n := &c.nodes[id]
-	n.down, n.incarnation = false, c.uuid()
+	n.down = false
+	n.incarnation = c.uuid()
 	switch c.r.IntN(8) {
 	case 0:
-		n.directory, n.epoch = c.uuid(), -1
+		n.directory = c.uuid()
+		n.epoch = -1
 		c.forget(id)
 	case 1, 2:
 		n.epoch = -1
@@ -259,7 +262,9 @@ func (c *cluster) createTopic() {
 	}
 	c.topics++
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = fmt.Sprintf("t%d", c.topics), int32(1+c.r.IntN(4)), int16(1+c.r.IntN(len(c.nodes)))
+	t.Topic = fmt.Sprintf("t%d", c.topics)
+	t.NumPartitions = int32(1 + c.r.IntN(4))
+	t.ReplicationFactor = int16(1 + c.r.IntN(len(c.nodes)))
 	if minInSync := c.r.IntN(4); minInSync > 0 { // otherwise the topic uses the default
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: metadata.MinInSyncKey, Value: new(fmt.Sprint(minInSync))})
 	}
@@ -315,7 +320,7 @@ func (c *cluster) alterISR(id int32) {
 			asked := kmsg.AlterPartitionRequestTopicPartition{Partition: p.ID, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch}
 			have := c.complete[partitionKey{topic.ID, p.ID}]
 			for _, r := range p.Replicas {
-				if r != id && (c.r.IntN(2) == 0 || !c.running(r) && !slices.Contains(p.ISR, r)) {
+				if r != id && (c.r.IntN(2) == 0 || (!c.running(r) && !slices.Contains(p.ISR, r))) {
 					continue
 				}
 				if c.running(r) && c.running(id) && p.Leader == id && have[id] {
@@ -341,7 +346,8 @@ func (c *cluster) commitAll() {
 	var last uint64
 	step := c.committed // the leader can change several times within an entry
 	for _, p := range c.queue {
-		changes, last = append(changes, p.Changes...), p.ID
+		changes = append(changes, p.Changes...)
+		last = p.ID
 		next, _, err := step.Apply(c.offset+1, c.epoch, p.Changes)
 		if err != nil {
 			c.t.Fatal(err)
@@ -410,7 +416,8 @@ func (c *cluster) followLeaders(before, after *metadata.Image) {
 	for _, t := range after.Topics() {
 		was, ok := before.TopicByID(t.ID)
 		for n := range t.Partitions {
-			p, at := &t.Partitions[n], partitionKey{t.ID, int32(n)}
+			p := &t.Partitions[n]
+			at := partitionKey{t.ID, int32(n)}
 			for id := range c.complete[at] {
 				if !slices.Contains(p.Replicas, id) {
 					delete(c.complete[at], id) // it deletes its log

@@ -39,7 +39,8 @@ func (c *Controller) alterReassignments(request *kmsg.AlterPartitionAssignmentsR
 				change, err = c.reassign(t.Topic, p, request.AllowReplicationFactorChange, rate)
 			}
 			if err == nil && change != nil {
-				if err = left.take([]metadata.Change{change}); err == nil {
+				err = left.take([]metadata.Change{change})
+				if err == nil {
 					changes = append(changes, change)
 				}
 			}
@@ -84,7 +85,8 @@ func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignments
 	adding := withoutAll(asked.Replicas, original)
 	slices.Sort(adding)
 	edit.next.Replicas = append(slices.Clone(asked.Replicas), removing...)
-	edit.next.Adding, edit.next.Removing = adding, removing
+	edit.next.Adding = adding
+	edit.next.Removing = removing
 	edit.next.MoveRate = rate
 	return edit.finish(), nil
 }
@@ -109,8 +111,10 @@ func cancel(p *metadata.Partition, edit *partitionEdit) (*metadata.PartitionChan
 		replicas[slices.Index(replicas, replaced)] = caughtUp
 	}
 	n := edit.next
-	n.Replicas, n.ISR = replicas, within(p.ISR, replicas)
-	n.Adding, n.Removing = nil, nil
+	n.Replicas = replicas
+	n.ISR = within(p.ISR, replicas)
+	n.Adding = nil
+	n.Removing = nil
 	return edit.finish(), nil
 }
 

@@ -17,7 +17,8 @@ const controllerRole = "leat.controller"
 func RegistrationRequest(b *metadata.Broker) *kmsg.BrokerRegistrationRequest {
 	r := kmsg.NewPtrBrokerRegistrationRequest()
 	r.SetVersion(r.MaxVersion())
-	r.BrokerID, r.IncarnationID = b.ID, b.Incarnation
+	r.BrokerID = b.ID
+	r.IncarnationID = b.Incarnation
 	if b.Rack != "" {
 		r.Rack = &b.Rack
 	}

@@ -128,12 +128,16 @@ func describeItems(items *[]string, topic string, v reflect.Value) {
 
 // describeItem prints the name of an item, its error, and its other fields.
 func describeItem(v reflect.Value) string {
-	name, result, message, more := "", "ok", "", ""
+	name := ""
+	result := "ok"
+	message := ""
+	more := ""
 	for i := range v.NumField() {
 		f := reflect.Indirect(v.Field(i))
 		switch field := v.Type().Field(i).Name; field {
 		case "Topic", "ResourceName", "Partition":
-			if name = "by id"; f.IsValid() {
+			name = "by id"
+			if f.IsValid() {
 				name = fmt.Sprint(f.Interface())
 			}
 		case "ErrorCode":
@@ -165,7 +169,8 @@ func (w *world) commit(n int) {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		w.committed, last = image, p.ID
+		w.committed = image
+		last = p.ID
 	}
 	w.offset++
 	w.queue = w.queue[n:]
@@ -213,7 +218,8 @@ func (w *world) alterPartition(d *datadriven.TestData, id uint64, broker int32) 
 		if ok {
 			t.TopicID = topic.ID
 			if n < len(topic.Partitions) {
-				p.LeaderEpoch, p.PartitionEpoch = topic.Partitions[n].LeaderEpoch, topic.Partitions[n].PartitionEpoch
+				p.LeaderEpoch = topic.Partitions[n].LeaderEpoch
+				p.PartitionEpoch = topic.Partitions[n].PartitionEpoch
 			}
 		}
 		memberEpoch := int64(-2)
@@ -405,7 +411,8 @@ func (w *world) command(d *datadriven.TestData) {
 		for line := range strings.Lines(d.Input) {
 			t := kmsg.NewCreatePartitionsRequestTopic()
 			created := parseTopic(line)
-			t.Topic, t.Count = created.Topic, created.NumPartitions
+			t.Topic = created.Topic
+			t.Count = created.NumPartitions
 			for _, a := range created.ReplicaAssignment {
 				t.Assignment = append(t.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: a.Replicas})
 			}
@@ -426,7 +433,8 @@ func (w *world) alter(d *datadriven.TestData, id uint64) {
 	if d.HasArg("of-broker") { // "all" stands for all brokers
 		kind = kmsg.ConfigResourceTypeBroker
 	}
-	incremental, whole := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: d.HasArg("validate")}, &kmsg.AlterConfigsRequest{}
+	incremental := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: d.HasArg("validate")}
+	whole := &kmsg.AlterConfigsRequest{}
 	for line := range strings.Lines(d.Input) {
 		words := strings.Fields(line)
 		resource := words[0]
@@ -442,9 +450,11 @@ func (w *world) alter(d *datadriven.TestData, id uint64) {
 			case strings.HasPrefix(name, "-"):
 				name, op = name[1:], kmsg.IncrementalAlterConfigOpDelete
 			case strings.HasSuffix(name, "+"):
-				name, op = name[:len(name)-1], kmsg.IncrementalAlterConfigOpAppend
+				name = name[:len(name)-1]
+				op = kmsg.IncrementalAlterConfigOpAppend
 			case strings.HasSuffix(name, "-"):
-				name, op = name[:len(name)-1], kmsg.IncrementalAlterConfigOpSubtract
+				name = name[:len(name)-1]
+				op = kmsg.IncrementalAlterConfigOpSubtract
 			}
 			r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Op: op, Value: &value})
 			a.Configs = append(a.Configs, kmsg.AlterConfigsRequestResourceConfig{Name: name, Value: &value})
@@ -462,7 +472,8 @@ func (w *world) alter(d *datadriven.TestData, id uint64) {
 // parseTopic reads lines like "name partitions=N replication=N assign=1,2/2,1 key=value".
 func parseTopic(line string) kmsg.CreateTopicsRequestTopic {
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.NumPartitions, t.ReplicationFactor = -1, -1
+	t.NumPartitions = -1
+	t.ReplicationFactor = -1
 	words := strings.Fields(line)
 	t.Topic = strings.Trim(words[0], `"`)
 	for _, word := range words[1:] {

@@ -63,7 +63,8 @@ func (c *Controller) spreadReplicas() {
 		c.spread.moves = rest
 		return
 	}
-	c.spread.moves, c.spread.running = nil, false
+	c.spread.moves = nil
+	c.spread.running = false
 	c.note(RebalanceEnded{})
 	if c.cfg.Imbalance.Check > 0 {
 		c.propose(c.balance())

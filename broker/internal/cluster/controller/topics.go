@@ -44,7 +44,8 @@ func (b *budget) take(changes []metadata.Change) *kerr.Error {
 	if bytes < 0 {
 		return wire.Errorf(kerr.PolicyViolation, "The request is too large for one entry of the metadata log. Split it.")
 	}
-	b.partitions, b.bytes = partitions, bytes
+	b.partitions = partitions
+	b.bytes = bytes
 	return nil
 }
 
@@ -113,7 +114,9 @@ func (c *Controller) createTopic(t *kmsg.CreateTopicsRequestTopic, repeated bool
 		value := normal[key]
 		changes = append(changes, &metadata.ConfigChange{Resource: metadata.TopicResource, Name: t.Topic, Key: key, Value: &value})
 	}
-	result.TopicID, result.NumPartitions, result.ReplicationFactor = id, int32(len(partitions)), int16(len(partitions[0]))
+	result.TopicID = id
+	result.NumPartitions = int32(len(partitions))
+	result.ReplicationFactor = int16(len(partitions[0]))
 	// As in Kafka, this response repeats the values of the request as they were written.
 	for _, c := range c.image.DescribeTopicConfigs(config, len(partitions[0]), -1, c.cfg.TopicDefaults) {
 		result.Configs = append(result.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, Source: int8(c.Source)})
@@ -209,7 +212,8 @@ func (c *Controller) deleteTopics(request *kmsg.DeleteTopicsRequest, response *k
 			err = wire.Errorf(kerr.InvalidTopicException, "Topic '%s' is internal and cannot be deleted.", topic.Name)
 		default:
 			gone[topic.ID] = true
-			result.Topic, result.TopicID = &topic.Name, topic.ID
+			result.Topic = &topic.Name
+			result.TopicID = topic.ID
 			changes = append(changes, &metadata.TopicRemovedChange{ID: topic.ID})
 		}
 		setError(&result.ErrorCode, &result.ErrorMessage, err)

@@ -145,7 +145,7 @@ func (b *AddressBook) remember(members []gossip.Member, own string) error {
 			}
 			k := knownAddress{m.Name, m.Node, m.Address, m.Internal}
 			known = slices.DeleteFunc(known, func(x knownAddress) bool {
-				return x.Name == k.Name || x.Gossip == k.Gossip || k.Node >= 0 && x.Node == k.Node
+				return x.Name == k.Name || x.Gossip == k.Gossip || (k.Node >= 0 && x.Node == k.Node)
 			})
 			known = append(known, k)
 		}
@@ -178,7 +178,9 @@ func (b *AddressBook) Gossip() []string {
 func (b *AddressBook) Backup(onlyAddresses bool) (name string, content []byte, err error) {
 	p := b.Page()
 	if onlyAddresses {
-		p.BrokerEpoch, p.History, p.Seen = nil, nil, nil
+		p.BrokerEpoch = nil
+		p.History = nil
+		p.Seen = nil
 	}
 	content, err = p.encode()
 	return path.Join(b.dir, membersFile), content, err

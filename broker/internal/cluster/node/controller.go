@@ -74,7 +74,8 @@ type pendingRequest struct {
 // NewController returns a controller that is not active.
 func NewController(cfg ControllerConfig) *Controller {
 	c := &Controller{cfg: cfg, core: cfg.Core, waiting: map[uint64]pendingRequest{}}
-	c.events.Go, c.events.Settle = cfg.Go, c.settleEvents
+	c.events.Go = cfg.Go
+	c.events.Settle = c.settleEvents
 	return c
 }
 
@@ -94,7 +95,7 @@ func (c *Controller) settleEvents() {
 // harm.
 func (c *Controller) setAlarm() {
 	deadline := c.core.NextDeadline()
-	if deadline.IsZero() || !c.alarm.IsZero() && !deadline.Before(c.alarm) {
+	if deadline.IsZero() || (!c.alarm.IsZero() && !deadline.Before(c.alarm)) {
 		return
 	}
 	if c.stopAlarm != nil {
@@ -122,7 +123,9 @@ func (c *Controller) LeaderChanged(self bool, epoch int32, image *metadata.Image
 	}
 	c.events.Put(func() {
 		// Proposals of an earlier leadership are invalid.
-		c.proposals, c.inFlight, c.epoch = nil, false, epoch
+		c.proposals = nil
+		c.inFlight = false
+		c.epoch = epoch
 		c.generation++
 		c.step(event)
 	})
@@ -251,7 +254,8 @@ func (c *Controller) propose() {
 	value := metadata.Encode(c.proposals[0].Changes)
 	size, n := len(value), 1
 	for ; n < len(c.proposals); n++ {
-		if size += len(metadata.Encode(c.proposals[n].Changes)); size > maxEntryBytes {
+		size += len(metadata.Encode(c.proposals[n].Changes))
+		if size > maxEntryBytes {
 			break
 		}
 	}
@@ -263,7 +267,8 @@ func (c *Controller) propose() {
 		value = metadata.Encode(changes)
 	}
 	last, generation := c.proposals[n-1].ID, c.generation
-	c.proposals, c.inFlight = c.proposals[n:], true
+	c.proposals = c.proposals[n:]
+	c.inFlight = true
 	c.quorum.Propose(c.epoch, value, func(offset int64, err error) {
 		image := c.cfg.Log.Image()
 		settle := func() { c.events.Put(func() { c.settle(generation, last, image, err) }) }

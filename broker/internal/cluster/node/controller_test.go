@@ -103,7 +103,8 @@ func withController(t *testing.T, test func(t *testing.T, c *Controller, q *fake
 		synctest.Wait()
 		q.settle(nil)
 		heartbeat := kmsg.NewPtrBrokerHeartbeatRequest()
-		heartbeat.BrokerID, heartbeat.BrokerEpoch = 1, (<-register).(*kmsg.BrokerRegistrationResponse).BrokerEpoch
+		heartbeat.BrokerID = 1
+		heartbeat.BrokerEpoch = (<-register).(*kmsg.BrokerRegistrationResponse).BrokerEpoch
 		heartbeat.CurrentMetadataOffset = log.Image().Offset()
 		beat := c.ask(heartbeat)
 		synctest.Wait()
@@ -124,8 +125,11 @@ func (c *Controller) ask(request kmsg.Request) <-chan kmsg.Response {
 }
 
 func create(name string) *kmsg.CreateTopicsRequest {
-	request, topic := kmsg.NewPtrCreateTopicsRequest(), kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 1, 1
+	request := kmsg.NewPtrCreateTopicsRequest()
+	topic := kmsg.NewCreateTopicsRequestTopic()
+	topic.Topic = name
+	topic.NumPartitions = 1
+	topic.ReplicationFactor = 1
 	request.Topics = append(request.Topics, topic)
 	return request
 }

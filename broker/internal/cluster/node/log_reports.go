@@ -11,11 +11,13 @@ import (
 
 // describeLastRun tells the controller, in the registration, how far it can trust the logs of this broker.
 func (n *Node) describeLastRun() {
-	last, request := n.cfg.Membership.cfg.Book.Page(), n.cfg.Registration
+	last := n.cfg.Membership.cfg.Book.Page()
+	request := n.cfg.Registration
 	if last.BrokerEpoch == nil {
 		return
 	}
-	switch request.PreviousBrokerEpoch = *last.BrokerEpoch; {
+	request.PreviousBrokerEpoch = *last.BrokerEpoch
+	switch {
 	case n.cfg.Directory.BrokerEpoch() == *last.BrokerEpoch:
 	case last.Unsynced:
 		controller.SetShutdown(request, controller.CrashWithoutSync)
@@ -27,7 +29,8 @@ func (n *Node) describeLastRun() {
 // keepEpoch stores the epoch of a registration for the next start. The controller now knows of any earlier crash.
 func (n *Node) keepEpoch(epoch int64) error {
 	err := n.cfg.Membership.cfg.Book.Keep(func(p *AddressPage) {
-		p.BrokerEpoch, p.Unsynced = &epoch, n.cfg.Replicas.Flush != replica.FlushSync
+		p.BrokerEpoch = &epoch
+		p.Unsynced = n.cfg.Replicas.Flush != replica.FlushSync
 	})
 	if err == nil {
 		n.cfg.Directory.SetBrokerEpoch(epoch)

@@ -116,7 +116,8 @@ func OpenMembership(cfg MembershipConfig) (*Membership, error) {
 	}
 	f.Send = func(to quorum.Directory, message []byte) { m.send(MemberName(to), envelope{Formation: message}) }
 	var err error
-	if m.formation, err = quorum.OpenFormation(f); err != nil {
+	m.formation, err = quorum.OpenFormation(f)
+	if err != nil {
 		return nil, err
 	}
 	return m, errors.Join(m.formation.See(nil), m.conclude())
@@ -189,9 +190,11 @@ func (m *Membership) members() []gossip.Member {
 // Meta returns the description of this node for gossip.
 func (m *Membership) Meta() gossip.Meta {
 	meta := m.cfg.Meta
-	meta.Expect, meta.Node = m.formation.Self().Expect, m.formation.Self().Node
+	meta.Expect = m.formation.Self().Expect
+	meta.Node = m.formation.Self().Node
 	if o := m.Outcome(); o != nil {
-		meta.Node, meta.Cluster = o.Node, m.ClusterID()
+		meta.Node = o.Node
+		meta.Cluster = m.ClusterID()
 	}
 	if n := m.node.Load(); n != nil && n.Quorum.Role() == quorum.Voter {
 		meta.Controller = true // if no controller has survived, a recovery makes a broker the voter
@@ -271,7 +274,7 @@ func candidates(members []gossip.Member) []quorum.Candidate {
 // conclude publishes the result of the formation.
 func (m *Membership) conclude() error {
 	o, before := m.formation.Outcome(), m.Outcome()
-	if o == nil || before != nil && before.Node == o.Node {
+	if o == nil || (before != nil && before.Node == o.Node) {
 		return nil
 	}
 	m.outcome.Store(o)
@@ -285,12 +288,13 @@ func (m *Membership) conclude() error {
 // configured. It is called repeatedly until the node is a member. A node that was a voter before
 // does not ask for its vote again, because an operator may have removed it.
 func (m *Membership) join(members []gossip.Member) {
-	o, n := m.Outcome(), m.node.Load()
-	if o == nil || n == nil && o.Node >= 0 { // the node is starting
+	o := m.Outcome()
+	n := m.node.Load()
+	if o == nil || (n == nil && o.Node >= 0) { // the node is starting
 		return
 	}
 	request := joinRequest{Directory: o.Directory, Node: o.Node, Voter: m.cfg.Voter && m.cfg.Book.Page().Voted != o.Directory}
-	if n != nil && (n.Quorum.Role() == quorum.Voter || n.Quorum.Role() == quorum.Learner && !request.Voter && !n.Quorum.Unheard()) {
+	if n != nil && (n.Quorum.Role() == quorum.Voter || (n.Quorum.Role() == quorum.Learner && !request.Voter && !n.Quorum.Unheard())) {
 		return
 	}
 	for _, x := range members {
@@ -327,7 +331,8 @@ func (m *Membership) forgetStopped() {
 
 // noteVote stores that this node has been a voter.
 func (m *Membership) noteVote() error {
-	o, n := m.Outcome(), m.node.Load()
+	o := m.Outcome()
+	n := m.node.Load()
 	if o == nil || n == nil || !n.Quorum.Voted() || m.cfg.Book.Page().Voted == o.Directory {
 		return nil
 	}
@@ -375,7 +380,8 @@ func (m *Membership) receive(from string, message []byte) error {
 
 // accept adds a node to the quorum if this node is the active controller.
 func (m *Membership) accept(from string, r joinRequest) {
-	n, cluster := m.node.Load(), m.ClusterID()
+	n := m.node.Load()
+	cluster := m.ClusterID()
 	if n == nil || cluster == "" {
 		return
 	}

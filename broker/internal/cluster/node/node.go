@@ -104,7 +104,9 @@ type Node struct {
 // New returns a node that does nothing until Start.
 func New(cfg Config) (*Node, error) {
 	n := &Node{ID: cfg.Membership.Outcome().Node, cfg: cfg}
-	n.cluster, n.Suspicions, n.Disk = newClusterTopic(n), newSuspicions(n), &DiskWatch{node: n}
+	n.cluster = newClusterTopic(n)
+	n.Suspicions = newSuspicions(n)
+	n.Disk = &DiskWatch{node: n}
 	n.Log = NewMetadataLog(MetadataLogConfig{Runtime: cfg.Runtime, Logger: cfg.Logger, Fatal: cfg.Fatal,
 		Listen: func(image *metadata.Image, delta *metadata.Delta) {
 			n.Replicas.Apply(image, delta)
@@ -139,7 +141,10 @@ func New(cfg Config) (*Node, error) {
 
 func (n *Node) replicate() (err error) {
 	cfg := n.cfg.Replicas
-	cfg.NodeID, cfg.Directory, cfg.Logger, cfg.Current = n.ID, n.cfg.Directory, n.cfg.Logger, n.Registration.Current
+	cfg.NodeID = n.ID
+	cfg.Directory = n.cfg.Directory
+	cfg.Logger = n.cfg.Logger
+	cfg.Current = n.Registration.Current
 	cfg.OnRole = n.Coordinators.RoleChanged
 	if !n.cfg.Alone {
 		cfg.Cluster = replicaLink{n}
@@ -178,13 +183,19 @@ func (n *Node) coordinate() {
 // state machine: n.Log, or one that calls n.Log.
 func (n *Node) Start(cfg quorum.Config) error {
 	o := n.cfg.Membership.Outcome()
-	cfg.Directory, cfg.Voters, cfg.Joining = o.Directory, o.Voters, o.Voters == nil
-	cfg.NodeID, cfg.Now, cfg.Logger, cfg.Failed = n.ID, n.cfg.Now, n.cfg.Logger, n.cfg.Fatal
+	cfg.Directory = o.Directory
+	cfg.Voters = o.Voters
+	cfg.Joining = o.Voters == nil
+	cfg.NodeID = n.ID
+	cfg.Now = n.cfg.Now
+	cfg.Logger = n.cfg.Logger
+	cfg.Failed = n.cfg.Fatal
 	q, err := quorum.Open(cfg)
 	if err != nil {
 		return err
 	}
-	n.Quorum, n.Controller.quorum = q, q
+	n.Quorum = q
+	n.Controller.quorum = q
 	n.cfg.Membership.node.Store(n)
 	q.Start()
 	n.tick()
@@ -234,7 +245,7 @@ func (n *Node) Resign() {
 		return
 	}
 	for end := n.cfg.Now().Add(resignTimeout); n.cfg.Now().Before(end); {
-		if leader, _ := n.Log.Leader(); leader >= 0 && leader != n.ID || !n.cfg.Sleep(5*time.Millisecond) {
+		if leader, _ := n.Log.Leader(); (leader >= 0 && leader != n.ID) || !n.cfg.Sleep(5*time.Millisecond) {
 			return
 		}
 	}
@@ -243,7 +254,8 @@ func (n *Node) Resign() {
 // Handler returns the handler for requests of clients.
 func (n *Node) Handler() *handler.Handler {
 	d := n.dependencies()
-	d.Audit, d.Quotas = n.cfg.Audit, n.cfg.Quotas
+	d.Audit = n.cfg.Audit
+	d.Quotas = n.cfg.Quotas
 	return handler.New(d)
 }
 
@@ -251,8 +263,10 @@ func (n *Node) Handler() *handler.Handler {
 // Requests to the controller are refused if this node is not the active one.
 func (n *Node) NodeHandler() (*wire.Table, func(context.Context, *wire.Request, wire.Responder)) {
 	d := n.dependencies()
-	d.Controller, d.Nodes = localController{n}, true
-	d.InterNode, d.Config.Authorization = InterNode, authorize.Config{}
+	d.Controller = localController{n}
+	d.Nodes = true
+	d.InterNode = InterNode
+	d.Config.Authorization = authorize.Config{}
 	h := handler.New(d)
 	return h.Table(), func(ctx context.Context, r *wire.Request, respond wire.Responder) {
 		h.Handle(ctx, r, n.withPublishedOffset(respond))

@@ -48,7 +48,8 @@ type voterClaim struct {
 // CheckVote asks the other nodes whether the quorum removed this voter in its absence, and fails the node
 // if so. Raft never tells a removed member, which would wait for a leader forever. Call it after [Node.Start].
 func (m *Membership) CheckVote() {
-	o, q := m.Outcome(), m.node.Load().Quorum
+	o := m.Outcome()
+	q := m.node.Load().Quorum
 	q.Status(func(s quorum.Status) {
 		if q.Role() != quorum.Voter {
 			return // it asks to join by itself

@@ -33,7 +33,8 @@ func (n *Node) logDirs() []handler.LogDir {
 	directory := n.cfg.Directory
 	dir := handler.LogDir{Path: absolute(directory.Root()), Failed: directory.Damaged() != nil, Total: -1, Usable: -1}
 	if free, total, err := directory.Space(); err == nil {
-		dir.Usable, dir.Total = int64(free), int64(total)
+		dir.Usable = int64(free)
+		dir.Total = int64(total)
 	}
 	n.Replicas.Each(func(r *replica.Replica) {
 		if log := r.Log(); log != nil {

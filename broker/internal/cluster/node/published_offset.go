@@ -55,7 +55,8 @@ func (n *Node) awaitPublished(response kmsg.Response) bool {
 		image, ok := await(&n.cfg.Runtime, func(done func(*metadata.Image)) {
 			n.Log.When(func(i *metadata.Image) bool { return i.Offset() >= offset }, metadataPatience, done)
 		})
-		if arrived = ok && image.Offset() >= offset; ok && !arrived {
+		arrived = ok && image.Offset() >= offset
+		if ok && !arrived {
 			n.cfg.Logger.Debug().Int64("offset", image.Offset()).Int64("wanted", offset).
 				Msg("metadata is late: a client may not see its own change yet")
 		}

@@ -93,8 +93,11 @@ func (n *Node) quorumResponse(request *kmsg.DescribeQuorumRequest, status quorum
 			if topic.Topic != metadata.ClusterTopic || p.Partition != 0 {
 				one.ErrorCode = kerr.UnknownTopicOrPartition.Code
 			} else {
-				one.LeaderID, one.LeaderEpoch, one.HighWatermark = status.Leader, status.Epoch, status.End
-				one.CurrentVoters, one.Observers = n.replicaStates(status.Voters), n.replicaStates(status.Learners)
+				one.LeaderID = status.Leader
+				one.LeaderEpoch = status.Epoch
+				one.HighWatermark = status.End
+				one.CurrentVoters = n.replicaStates(status.Voters)
+				one.Observers = n.replicaStates(status.Learners)
 				if status.Leader < 0 {
 					one.ErrorCode = kerr.LeaderNotAvailable.Code
 				}
@@ -117,7 +120,8 @@ func (n *Node) quorumResponse(request *kmsg.DescribeQuorumRequest, status quorum
 }
 
 func (n *Node) replicaStates(replicas []quorum.ReplicaStatus) []kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
-	now, tick := n.cfg.Now(), n.cfg.Tick
+	now := n.cfg.Now()
+	tick := n.cfg.Tick
 	at := func(ticks int) int64 {
 		if ticks < 0 {
 			return -1
@@ -146,7 +150,7 @@ func (n *Node) changeVoters(request kmsg.Request, cluster *string, node int32, d
 	_, removes := request.(*kmsg.RemoveRaftVoterRequest)
 	for end := n.cfg.Now().Add(quorumTimeout(request)); ; {
 		err, ok := await(&n.cfg.Runtime, func(done func(error)) { change(quorum.Replica{Node: node, Directory: d}, done) })
-		again := errors.Is(err, quorum.ErrChangePending) || !removes && (errors.Is(err, quorum.ErrLagging) || errors.Is(err, quorum.ErrNotMember))
+		again := errors.Is(err, quorum.ErrChangePending) || (!removes && (errors.Is(err, quorum.ErrLagging) || errors.Is(err, quorum.ErrNotMember)))
 		switch {
 		case !ok:
 			return refuse(request, kerr.NotLeaderForPartition, "this node stops")

@@ -179,8 +179,10 @@ func (r *Registration) registered(epoch int64) (image *metadata.Image, ok bool) 
 func (r *Registration) beat() (*kmsg.BrokerHeartbeatResponse, error) {
 	sent := r.cfg.Now()
 	request := kmsg.NewPtrBrokerHeartbeatRequest()
-	request.BrokerID, request.BrokerEpoch = r.cfg.Request.BrokerID, r.Epoch()
-	request.CurrentMetadataOffset, request.WantShutdown = r.cfg.Log.Published().Offset(), r.leaving.Load()
+	request.BrokerID = r.cfg.Request.BrokerID
+	request.BrokerEpoch = r.Epoch()
+	request.CurrentMetadataOffset = r.cfg.Log.Published().Offset()
+	request.WantShutdown = r.leaving.Load()
 	request.WantFence = r.cfg.WantFence()
 	response, err := r.cfg.Ask(request)
 	if errors.Is(err, kerr.StaleBrokerEpoch) {

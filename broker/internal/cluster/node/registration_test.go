@@ -55,7 +55,8 @@ func TestFencedBrokerMayBeBehind(t *testing.T) {
 	r := NewRegistration(RegistrationConfig{Session: 9 * time.Second, Runtime: Runtime{Now: func() time.Time { return now }}})
 	step := func(after time.Duration, want bool, answer *kmsg.BrokerHeartbeatResponse) {
 		t.Helper()
-		if now = start.Add(after); answer != nil {
+		now = start.Add(after)
+		if answer != nil {
 			r.hear(answer, now)
 		}
 		if got := r.Current(); got != want {

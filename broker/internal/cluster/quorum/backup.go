@@ -32,7 +32,8 @@ func (m *Member) backup() (Backup, error) {
 	for _, name := range names {
 		if name == stateFile || name == EndFile || name == formationFile || path.Ext(name) == checkpointSuffix {
 			file := path.Join(m.cfg.Dir, name)
-			if b.Files[file], err = vfs.ReadFile(m.cfg.FS, file); err != nil {
+			b.Files[file], err = vfs.ReadFile(m.cfg.FS, file)
+			if err != nil {
 				return b, err
 			}
 		}

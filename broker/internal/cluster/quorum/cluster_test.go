@@ -92,8 +92,12 @@ func (c *cluster) open(id int32) {
 	n := c.node(id)
 	n.machine = &listMachine{}
 	cfg := testConfig(n.disk, id, n.machine)
-	cfg.Directory, cfg.Voters, cfg.Joining, cfg.Transport = n.directory, n.voters, n.joining, link{c, id}
-	cfg.SnapshotEntries, cfg.KeepEntries = 20, 10
+	cfg.Directory = n.directory
+	cfg.Voters = n.voters
+	cfg.Joining = n.joining
+	cfg.Transport = link{c, id}
+	cfg.SnapshotEntries = 20
+	cfg.KeepEntries = 10
 	m, err := OpenMember(cfg)
 	if err != nil {
 		c.t.Fatalf("open member %d: %v", id, err)
@@ -118,7 +122,9 @@ func (c *cluster) crash(id int32) {
 // wipe gives a node that is down a new disk: it comes back as another replica.
 func (c *cluster) wipe(id int32) {
 	n := c.node(id)
-	n.disk, n.joining, n.voters = vfs.NewMem(), true, nil
+	n.disk = vfs.NewMem()
+	n.joining = true
+	n.voters = nil
 	n.directory += 1000
 	c.open(id)
 }
@@ -136,7 +142,7 @@ func (c *cluster) step() {
 	c.random.Shuffle(len(messages), func(i, j int) { messages[i], messages[j] = messages[j], messages[i] })
 	for _, f := range messages {
 		n := c.node(f.to)
-		if n == nil || n.member == nil || c.random.IntN(100) < c.loss || c.cut != nil && c.cut(f.from, f.to) {
+		if n == nil || n.member == nil || c.random.IntN(100) < c.loss || (c.cut != nil && c.cut(f.from, f.to)) {
 			continue
 		}
 		// A message of an earlier term or to an earlier replica is refused with an error.
@@ -238,7 +244,7 @@ func (c *cluster) admit(id int32, voter bool) {
 		}
 		round++
 		voters, learners := n.member.Members()
-		return slices.Contains(voters, c.replica(id)) || !voter && slices.Contains(learners, c.replica(id))
+		return slices.Contains(voters, c.replica(id)) || (!voter && slices.Contains(learners, c.replica(id)))
 	})
 }
 
@@ -268,8 +274,9 @@ func keepCommitted(t *testing.T, seed uint64, size int) {
 			c.crash(1 + c.random.Int32N(int32(size)))
 		}
 		if i%10 == 5 { // one node is cut off, in one direction or in both, for a while
-			alone, both := 1+c.random.Int32N(int32(size)), c.random.IntN(2) == 0
-			c.cut = func(from, to int32) bool { return to == alone || both && from == alone }
+			alone := 1 + c.random.Int32N(int32(size))
+			both := c.random.IntN(2) == 0
+			c.cut = func(from, to int32) bool { return to == alone || (both && from == alone) }
 		}
 		if i%10 == 9 {
 			c.cut = nil
@@ -281,7 +288,8 @@ func keepCommitted(t *testing.T, seed uint64, size int) {
 			c.until("an answer", func() bool { return answered })
 		}
 	}
-	c.loss, c.cut = 0, nil
+	c.loss = 0
+	c.cut = nil
 	c.commit("end")
 	c.caughtUp("end")
 	if len(committed) < 15 {

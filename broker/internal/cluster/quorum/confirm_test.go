@@ -30,7 +30,8 @@ func TestReplacedLeaderIsNotConfirmed(t *testing.T) {
 				if old.isLeader {
 					asked++
 					old.Confirm(epoch, func(err error) {
-						if answers++; !errors.Is(err, ErrLeadershipLost) {
+						answers++
+						if !errors.Is(err, ErrLeadershipLost) {
 							t.Errorf("a leader without followers is told: %v", err)
 						}
 					})

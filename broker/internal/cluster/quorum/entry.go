@@ -112,6 +112,7 @@ func onlyRecord(batch record.Batch) (record.Record, error) {
 		return record.Record{}, errors.Join(fmt.Errorf("%w: offset %d: expected one record, found %d", errBadEntry, batch.BaseOffset(), batch.Count()), it.Err())
 	}
 	r := *it.Record()
-	r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
+	r.Key = bytes.Clone(r.Key)
+	r.Value = bytes.Clone(r.Value)
 	return r, nil
 }

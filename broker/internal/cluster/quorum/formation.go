@@ -220,7 +220,8 @@ func (f *Formation) See(candidates []Candidate) error {
 func (f *Formation) joinCluster(id string) error {
 	f.cfg.Logger.Info().Str("cluster", id).Msg("found a cluster. Joining it")
 	r := f.saved
-	r.Cluster, r.Proposal = id, nil
+	r.Cluster = id
+	r.Proposal = nil
 	return f.save(r)
 }
 
@@ -255,13 +256,15 @@ func (f *Formation) propose() error {
 	}
 	taken[self.Node] = true
 	p := &firstQuorum{Proposer: self.Directory, Rank: self.rank()}
-	next, given := int32(1), map[int32]bool{}
+	next := int32(1)
+	given := map[int32]bool{}
 	for _, c := range list[:self.Expect] {
 		if c.Node < 0 {
 			for taken[next] {
 				next++
 			}
-			c.Node, taken[next] = next, true
+			c.Node = next
+			taken[next] = true
 		}
 		if given[c.Node] {
 			f.cfg.Logger.Error().Int32("node", c.Node).Msg("two nodes have the same id. Stop one of them and change its --node-id")
@@ -271,14 +274,16 @@ func (f *Formation) propose() error {
 		p.Voters = append(p.Voters, proposedVoter{c.Node, c.Directory})
 	}
 	var err error
-	if p.Cluster, err = f.cfg.NewClusterID(); err != nil {
+	p.Cluster, err = f.cfg.NewClusterID()
+	if err != nil {
 		return err
 	}
 	if err := f.vote(p); err != nil {
 		return err
 	}
 	clear(f.accepted)
-	f.accepted[self.Directory], f.missing = true, 0
+	f.accepted[self.Directory] = true
+	f.missing = 0
 	f.cfg.Logger.Info().Int("voters", len(p.Voters)).Str("cluster", p.Cluster).Msg("proposing to form a cluster")
 	return f.solicit()
 }
@@ -313,7 +318,9 @@ func (f *Formation) commit(p *firstQuorum) error {
 		return fmt.Errorf("%w: cluster %s was formed without this node's vote", ErrFormation, p.Cluster)
 	}
 	r := f.saved
-	r.Cluster, r.Node, r.Proposal = p.Cluster, own.Node, p
+	r.Cluster = p.Cluster
+	r.Node = own.Node
+	r.Proposal = p
 	if err := f.save(r); err != nil {
 		return err
 	}
@@ -384,14 +391,16 @@ func (f *Formation) Tick() error {
 		}
 		return nil
 	case p.Proposer != f.saved.Directory:
-		if f.waiting++; f.waiting%boundTicks == 0 {
+		f.waiting++
+		if f.waiting%boundTicks == 0 {
 			f.cfg.Logger.Warn().Str("cluster", p.Cluster).Msg("waiting for the node that proposed to form a cluster. Start that node. If its disk is lost, and no node of this cluster runs, stop this node and remove its quorum directory")
 		}
 		f.send(p.Proposer, formationMessage{Kind: askKind, Proposal: p})
 		return nil
 	}
 	if f.gone(p) {
-		if f.missing++; f.missing >= missingTicks {
+		f.missing++
+		if f.missing >= missingTicks {
 			return f.withdraw("a voter is gone")
 		}
 	} else {
@@ -491,7 +500,7 @@ func (f *Formation) asked(from Directory, p *firstQuorum) error {
 	own, isVoter := p.voter(f.saved.Directory)
 	held := f.saved.Proposal
 	switch {
-	case p.Proposer != from || !isVoter || f.cfg.Self.Node >= 0 && f.cfg.Self.Node != own.Node:
+	case p.Proposer != from || !isVoter || (f.cfg.Self.Node >= 0 && f.cfg.Self.Node != own.Node):
 		return nil
 	case held != nil && held.Cluster == p.Cluster:
 		f.send(from, formationMessage{Kind: acceptKind, Proposal: p})

@@ -61,7 +61,8 @@ func (f *forming) open(n *formingNode) {
 }
 
 func (f *forming) crash(n *formingNode) {
-	n.disk, n.formation = n.disk.Crash(f.random), nil
+	n.disk = n.disk.Crash(f.random)
+	n.formation = nil
 }
 
 // look tells a node who is there: each of the others with a chance of percent.
@@ -249,7 +250,8 @@ func TestFormationKeepsNodeIDs(t *testing.T) {
 // Two nodes with one id form nothing.
 func TestFormationRefusesOneIDTwice(t *testing.T) {
 	f := newForming(t, 3, 3, 3)
-	f.nodes[0].candidate.Node, f.nodes[1].candidate.Node = 1, 1
+	f.nodes[0].candidate.Node = 1
+	f.nodes[1].candidate.Node = 1
 	for _, n := range f.nodes {
 		f.open(n)
 	}

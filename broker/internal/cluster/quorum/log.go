@@ -173,7 +173,8 @@ func (d *disk) load(start *checkpoint, self Replica) error {
 	} else if state.GetTerm() < term {
 		return fmt.Errorf("quorum: %s says term %d but the log has term %d: restore the directory from another controller", stateFile, state.GetTerm(), term)
 	}
-	d.term, d.vote = state.GetTerm(), state.GetVote()
+	d.term = state.GetTerm()
+	d.vote = state.GetVote()
 	// A checkpoint has only committed entries. Raft finds out which of the others are committed.
 	state.Commit = &start.index
 	return d.SetHardState(state)
@@ -251,7 +252,8 @@ func (d *disk) saveState(state *raftpb.HardState) error {
 		if err := writeVotes(d.fs, d.dir, state.GetTerm(), state.GetVote()); err != nil {
 			return err
 		}
-		d.term, d.vote = state.GetTerm(), state.GetVote()
+		d.term = state.GetTerm()
+		d.vote = state.GetVote()
 	}
 	return d.SetHardState(state)
 }

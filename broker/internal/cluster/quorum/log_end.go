@@ -41,9 +41,11 @@ func readLogEnd(disk vfs.FS, dir string) (entries uint64, found bool, err error)
 
 // openLogEnd opens the file. It replaces one that is missing or damaged.
 func openLogEnd(disk vfs.FS, dir string) (*logEnd, error) {
-	e, name := &logEnd{}, path.Join(dir, EndFile)
+	e := &logEnd{}
+	name := path.Join(dir, EndFile)
 	entries, found, err := readLogEnd(disk, dir)
-	if e.entries = entries; err == nil && !found {
+	e.entries = entries
+	if err == nil && !found {
 		err = vfs.ReplaceFile(disk, dir, EndFile, encodeLogEnd(0))
 	}
 	if err == nil {

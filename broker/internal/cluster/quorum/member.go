@@ -245,8 +245,11 @@ func (m *Member) number(entries []*raftpb.Entry) {
 
 // abandon fails all open proposals and confirmations.
 func (m *Member) abandon(err error) {
-	open, confirming := append(m.waiting, m.queued...), m.confirming
-	m.waiting, m.queued, m.confirming = nil, nil, nil
+	open := append(m.waiting, m.queued...)
+	confirming := m.confirming
+	m.waiting = nil
+	m.queued = nil
+	m.confirming = nil
 	for _, c := range confirming {
 		c.done(err)
 	}
@@ -267,7 +270,8 @@ func (m *Member) install(s *raftpb.Snapshot) error {
 	m.setVoters(raftpb.EnsureConfState(meta.GetConfState()))
 	m.applied = meta.GetIndex()
 	m.readable.Store(int64(m.applied))
-	m.sinceEntries, m.sinceBytes = 0, 0
+	m.sinceEntries = 0
+	m.sinceBytes = 0
 	if err := m.cfg.StateMachine.Restore(int64(meta.GetIndex()), int32(meta.GetTerm()), s.GetData()); err != nil {
 		return fmt.Errorf("quorum: restore checkpoint from leader at %d: %w", meta.GetIndex(), err)
 	}
@@ -322,7 +326,9 @@ func (m *Member) tellLeader() {
 	if self && !m.isLeader {
 		m.ledSince = m.ticks
 	}
-	m.leader, m.epoch, m.isLeader = leader, epoch, self
+	m.leader = leader
+	m.epoch = epoch
+	m.isLeader = self
 	m.cfg.StateMachine.LeaderChanged(leader, epoch)
 }
 
@@ -333,7 +339,9 @@ func (m *Member) maybeCheckpoint() error {
 	if err := m.disk.compact(m.applied, m.voters, m.cfg.StateMachine.Snapshot(), m.cfg.KeepEntries); err != nil {
 		return err
 	}
-	m.sinceEntries, m.sinceBytes, m.checkpointDue = 0, 0, false
+	m.sinceEntries = 0
+	m.sinceBytes = 0
+	m.checkpointDue = false
 	return nil
 }
 

@@ -32,7 +32,8 @@ func Open(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{member: m}
-	n.events.Go, n.events.Settle = cfg.Go, n.process
+	n.events.Go = cfg.Go
+	n.events.Settle = n.process
 	return n, nil
 }
 
@@ -44,7 +45,8 @@ func (n *Node) process() {
 	if n.err != nil {
 		return
 	}
-	if n.err = n.member.Process(); n.err != nil {
+	n.err = n.member.Process()
+	if n.err != nil {
 		if !errors.Is(n.err, ErrOutdated) { // the owner explains that
 			n.member.cfg.Logger.Error().Err(n.err).Msg("the metadata log failed. This controller stops. Check the disk and restart the node")
 		}
@@ -197,7 +199,8 @@ func (n *Node) Close() error {
 	var err error
 	n.events.Close(func() {
 		if n.err != ErrClosed {
-			err, n.err = n.member.Close(), ErrClosed
+			err = n.member.Close()
+			n.err = ErrClosed
 		}
 	})
 	return err

@@ -40,7 +40,8 @@ func (s *listMachine) Restore(_ int64, _ int32, snapshot []byte) error {
 }
 
 func (s *listMachine) LeaderChanged(leader, epoch int32) {
-	s.leader, s.epoch = leader, epoch
+	s.leader = leader
+	s.epoch = epoch
 	s.leaderCalls++
 }
 

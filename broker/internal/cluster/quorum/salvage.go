@@ -66,7 +66,8 @@ func Salvage(env storage.Env, dir string) (*Salvaged, error) {
 		return s, err
 	}
 	s.Snapshot = start.state
-	s.End, s.LastEpoch = int64(start.index), int32(start.term)
+	s.End = int64(start.index)
+	s.LastEpoch = int32(start.term)
 	seats := seatSet{}
 	for _, r := range seatsOf(start.voters) {
 		seats[r] = true
@@ -115,7 +116,8 @@ func checkPromises(disk vfs.FS, dir string, end int64) error {
 
 // add extends the salvaged log by one entry of raft.
 func (l *Log) add(e *raftpb.Entry, seats seatSet) error {
-	l.End, l.LastEpoch = int64(e.GetIndex()), int32(e.GetTerm())
+	l.End = int64(e.GetIndex())
+	l.LastEpoch = int32(e.GetTerm())
 	if e.GetType() != raftpb.EntryNormal {
 		return seats.apply(e)
 	}

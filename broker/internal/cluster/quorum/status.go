@@ -50,7 +50,8 @@ func (m *Member) Status() Status {
 		return list
 	}
 	_, learners := m.Members()
-	s.Voters, s.Learners = describe(m.seats()), describe(learners)
+	s.Voters = describe(m.seats())
+	s.Learners = describe(learners)
 	return s
 }
 

@@ -24,9 +24,13 @@ func (s *Shard) List() []kmsg.ListGroupsResponseGroup {
 	for _, id := range s.sortedIDs() {
 		g := s.groups[id]
 		one := kmsg.NewListGroupsResponseGroup()
-		one.Group, one.ProtocolType, one.GroupState, one.GroupType = id, g.protocolType, string(g.currentState()), "classic"
+		one.Group = id
+		one.ProtocolType = g.protocolType
+		one.GroupState = string(g.currentState())
+		one.GroupType = "classic"
 		if g.consumer != nil {
-			one.ProtocolType, one.GroupType = "consumer", "consumer"
+			one.ProtocolType = "consumer"
+			one.GroupType = "consumer"
 		}
 		list = append(list, one)
 	}
@@ -39,16 +43,21 @@ func (s *Shard) Describe(groupID string) kmsg.DescribeGroupsResponseGroup {
 	d := kmsg.NewDescribeGroupsResponseGroup()
 	g := s.groups[groupID]
 	if g == nil || g.consumer != nil {
-		d.ErrorCode, d.State = kerr.GroupIDNotFound.Code, string(Dead)
+		d.ErrorCode = kerr.GroupIDNotFound.Code
+		d.State = string(Dead)
 		return d
 	}
-	d.State, d.ProtocolType = string(g.state), g.protocolType
+	d.State = string(g.state)
+	d.ProtocolType = g.protocolType
 	if g.state == Stable {
 		d.Protocol = g.protocol
 	}
 	for _, m := range g.sorted() {
 		one := kmsg.NewDescribeGroupsResponseGroupMember()
-		one.MemberID, one.InstanceID, one.ClientID, one.ClientHost = m.id, m.instanceID, m.clientID, m.clientHost
+		one.MemberID = m.id
+		one.InstanceID = m.instanceID
+		one.ClientID = m.clientID
+		one.ClientHost = m.clientHost
 		one.MemberAssignment = m.assignment // of the last generation, like Kafka
 		if g.state == Stable {
 			one.ProtocolMetadata = m.metadata(g.protocol)

@@ -151,7 +151,8 @@ func assignEvenly(members []assignee, topics []assignedTopic) []map[int][]int32 
 		}
 	}
 	for _, i := range over { // these members keep the partitions that do not divide evenly
-		if before := load[i]; extra > 0 {
+		before := load[i]
+		if extra > 0 {
 			keep(i, quota+1)
 			extra -= load[i] - before
 		}

@@ -16,8 +16,12 @@ func TestSessionsDoNotFollowTheWallClock(t *testing.T) {
 	s.setTopic("t", 1)
 	s.lead()
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	r.Version, r.Group, r.MemberID, r.RebalanceTimeoutMillis = 1, "g", "a", 60_000
-	r.SubscribedTopicNames, r.Topics = []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	r.Version = 1
+	r.Group = "g"
+	r.MemberID = "a"
+	r.RebalanceTimeoutMillis = 60_000
+	r.SubscribedTopicNames = []string{"t"}
+	r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	code := int16(-1)
 	s.service.ConsumerGroupHeartbeat(r, "client", "host", nil, func(a *kmsg.ConsumerGroupHeartbeatResponse) { code = a.ErrorCode })
 	s.drain()

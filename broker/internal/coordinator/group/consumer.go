@@ -129,7 +129,7 @@ type classicMember struct {
 
 // sameMetadata reports whether the two differ only in their epochs and assignments.
 func (m *consumerMember) sameMetadata(other *consumerMember) bool {
-	same := func(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+	same := func(a, b *string) bool { return a == b || (a != nil && b != nil && *a == *b) }
 	return same(m.instanceID, other.instanceID) && same(m.rackID, other.rackID) && m.clientID == other.clientID &&
 		m.clientHost == other.clientHost && slices.Equal(m.topics, other.topics) && m.regex == other.regex &&
 		m.rebalanceTimeout == other.rebalanceTimeout && same(m.assignor, other.assignor) && m.sameClassic(other)

@@ -66,7 +66,10 @@ func (s *Shard) joinConsumers(g *group, r *JoinRequest, now time.Time, respond f
 		s.joinedClassic(g.id, updated, now)
 		protocolType, protocol := "consumer", updated.classic.protocols[0].Name
 		answer := kmsg.NewPtrJoinGroupResponse()
-		answer.Generation, answer.ProtocolType, answer.Protocol, answer.MemberID = updated.epoch, &protocolType, &protocol, id
+		answer.Generation = updated.epoch
+		answer.ProtocolType = &protocolType
+		answer.Protocol = &protocol
+		answer.MemberID = id
 		respond(answer)
 		return coordinator.Result{}
 	}}
@@ -113,7 +116,9 @@ func (e *edit) joiner(r *JoinRequest, id string) (*consumerMember, *kerr.Error) 
 		return held, nil
 	}
 	m := *held
-	m.id, m.epoch, m.previousEpoch = id, 0, 0
+	m.id = id
+	m.epoch = 0
+	m.previousEpoch = 0
 	e.replace(held, &m)
 	return &m, nil
 }
@@ -121,7 +126,8 @@ func (e *edit) joiner(r *JoinRequest, id string) (*consumerMember, *kerr.Error) 
 // joined returns the member with the values of its JoinGroup request.
 func (m *consumerMember) joined(r *JoinRequest, s *memberSubscription) *consumerMember {
 	next := *m
-	next.clientID, next.clientHost = r.ClientID, r.ClientHost
+	next.clientID = r.ClientID
+	next.clientHost = r.ClientHost
 	if r.InstanceID != nil {
 		next.instanceID = r.InstanceID
 	}
@@ -141,7 +147,9 @@ func (s *Shard) joinedClassic(groupID string, m *consumerMember, now time.Time) 
 		return
 	}
 	l := g.consumer.alive[m.id]
-	l.expires, l.joinBy, l.syncBy = now.Add(m.classic.sessionTimeout), time.Time{}, now.Add(max(m.rebalanceTimeout, time.Second))
+	l.expires = now.Add(m.classic.sessionTimeout)
+	l.joinBy = time.Time{}
+	l.syncBy = now.Add(max(m.rebalanceTimeout, time.Second))
 	s.sooner(g, l.expires)
 	s.sooner(g, l.syncBy)
 }
@@ -177,7 +185,7 @@ func (s *Shard) syncConsumers(g *group, r *kmsg.SyncGroupRequest, now time.Time,
 	if err != nil {
 		return fail(err)
 	}
-	if r.ProtocolType != nil && *r.ProtocolType != "consumer" || r.Protocol != nil && *r.Protocol != m.classic.protocols[0].Name {
+	if (r.ProtocolType != nil && *r.ProtocolType != "consumer") || (r.Protocol != nil && *r.Protocol != m.classic.protocols[0].Name) {
 		return fail(kerr.InconsistentGroupProtocol)
 	}
 	if c.epoch > m.epoch && m.state != memberUnrevoked {
@@ -185,7 +193,8 @@ func (s *Shard) syncConsumers(g *group, r *kmsg.SyncGroupRequest, now time.Time,
 		return fail(kerr.RebalanceInProgress)
 	}
 	if l := c.alive[m.id]; l != nil {
-		l.expires, l.syncBy = now.Add(m.classic.sessionTimeout), time.Time{}
+		l.expires = now.Add(m.classic.sessionTimeout)
+		l.syncBy = time.Time{}
 	}
 	protocolType, protocol := "consumer", m.classic.protocols[0].Name
 	answer := &kmsg.SyncGroupResponse{ProtocolType: &protocolType, Protocol: &protocol, MemberAssignment: s.classicAssignment(m, m.assigned)}
@@ -210,7 +219,7 @@ func (s *Shard) heartbeatConsumers(g *group, memberID string, instanceID *string
 	if l := c.alive[m.id]; l != nil {
 		l.expires = now.Add(m.classic.sessionTimeout)
 	}
-	if m.epoch < c.epoch || m.state == memberUnrevoked || m.state == memberUnreleased && !c.waits(m) {
+	if m.epoch < c.epoch || m.state == memberUnrevoked || (m.state == memberUnreleased && !c.waits(m)) {
 		s.joinAgain(g, m, now)
 		return kerr.RebalanceInProgress
 	}

@@ -41,15 +41,22 @@ func (s *Shard) edit(g *group, now time.Time) *edit {
 	if c == nil {
 		c = newConsumerGroup()
 	}
-	e.epoch, e.assignmentEpoch, e.hash = c.epoch, c.assignmentEpoch, c.metadataHash
-	e.members, e.targets, e.regexes, e.owners = c.members, c.targets, c.regexes, c.owners
+	e.epoch = c.epoch
+	e.assignmentEpoch = c.assignmentEpoch
+	e.hash = c.metadataHash
+	e.members = c.members
+	e.targets = c.targets
+	e.regexes = c.regexes
+	e.owners = c.owners
 	return e
 }
 
 // own copies the maps before the first change.
 func (e *edit) own() {
 	if !e.owned {
-		e.members, e.targets, e.regexes = maps.Clone(e.members), maps.Clone(e.targets), maps.Clone(e.regexes)
+		e.members = maps.Clone(e.members)
+		e.targets = maps.Clone(e.targets)
+		e.regexes = maps.Clone(e.regexes)
 		e.owned = true
 	}
 }

@@ -191,7 +191,9 @@ func (e *edit) sender(r *ConsumerHeartbeatRequest, id string) (*consumerMember, 
 		return nil, refuse(kerr.UnreleasedInstanceID, "the member with the instance id %s has not left", *r.InstanceID)
 	}
 	m := *held
-	m.id, m.epoch, m.previousEpoch = id, 0, 0
+	m.id = id
+	m.epoch = 0
+	m.previousEpoch = 0
 	e.replace(held, &m)
 	return &m, nil
 }
@@ -228,7 +230,9 @@ func (e *edit) checkEpoch(m *consumerMember, r *ConsumerHeartbeatRequest) *refus
 // with returns the member with the values of its heartbeat.
 func (m *consumerMember) with(r *ConsumerHeartbeatRequest) (*consumerMember, *refusal) {
 	next := *m
-	next.clientID, next.clientHost, next.classic = r.ClientID, r.ClientHost, nil
+	next.clientID = r.ClientID
+	next.clientHost = r.ClientHost
+	next.classic = nil
 	if r.InstanceID != nil {
 		next.instanceID = r.InstanceID
 	}
@@ -284,7 +288,8 @@ func (s *Shard) consumerLeave(r *ConsumerHeartbeatRequest, now time.Time) (coord
 		return nothing, answer, refuse(kerr.FencedInstanceID, "another member has the instance id %s", *r.InstanceID)
 	case r.MemberEpoch == leaveStaticEpoch:
 		away := *m
-		away.epoch, away.revoking = leaveStaticEpoch, nil
+		away.epoch = leaveStaticEpoch
+		away.revoking = nil
 		e.setAssignment(&away)
 		return coordinator.Result{Records: e.records}, answer, nil
 	}
@@ -315,7 +320,7 @@ func (s *Shard) consumerHeard(g *group, id string, now time.Time) {
 func (s *Shard) armMember(g *group, kind int16, id string, now time.Time) {
 	c := g.consumer
 	m := c.members[id]
-	if kind != memberKind && kind != assignmentKind || m == nil {
+	if (kind != memberKind && kind != assignmentKind) || m == nil {
 		return
 	}
 	l := c.alive[id]
@@ -337,12 +342,14 @@ func (s *Shard) armMember(g *group, kind int16, id string, now time.Time) {
 		if left.After(now) {
 			left = now
 		}
-		l.revokeBy, l.expires = time.Time{}, left.Add(s.sessionOf(g, m))
+		l.revokeBy = time.Time{}
+		l.expires = left.Add(s.sessionOf(g, m))
 		s.sooner(g, l.expires)
 	case m.state != memberUnrevoked:
 		l.revokeBy = time.Time{}
 	case l.revokeBy.IsZero() || l.revokeEpoch != m.epoch:
-		l.revokeBy, l.revokeEpoch = now.Add(m.rebalanceTimeout), m.epoch
+		l.revokeBy = now.Add(m.rebalanceTimeout)
+		l.revokeEpoch = m.epoch
 		s.sooner(g, l.revokeBy)
 	}
 }

@@ -88,19 +88,22 @@ func (s *Shard) classicAssignment(m *consumerMember, a assignment) []byte {
 // its generation and its assignment, and uses the classic protocol until it joins with the other
 // one. Groups with data of their own assignors are not upgraded, because that data would be lost.
 func (s *Shard) upgrade(g *group, now time.Time) (*edit, *refusal) {
-	if p := s.cfg.MigrationPolicy; p != MigrateBoth && p != Upgrade || g.protocolType != "consumer" || len(g.members) > s.cfg.ConsumerMaxSize {
+	if p := s.cfg.MigrationPolicy; (p != MigrateBoth && p != Upgrade) || g.protocolType != "consumer" || len(g.members) > s.cfg.ConsumerMaxSize {
 		return nil, refuse(kerr.GroupIDNotFound, "group %s uses the classic protocol and cannot be upgraded", g.id)
 	}
 	e := s.edit(g, now)
 	e.own()
-	e.epoch, e.assignmentEpoch, e.owners = g.generation, g.generation, map[partitionID]string{}
+	e.epoch = g.generation
+	e.assignmentEpoch = g.generation
+	e.owners = map[partitionID]string{}
 	e.add(coordinator.Record{Key: groupKey(g.id)})
 	for _, m := range g.sorted() {
 		upgraded, err := e.upgraded(g, m)
 		if err != nil {
 			return nil, refuse(kerr.GroupIDNotFound, "cannot upgrade group %s: member %s: %v", g.id, m.id, err)
 		}
-		e.members[m.id], e.targets[m.id] = upgraded, upgraded.assigned
+		e.members[m.id] = upgraded
+		e.targets[m.id] = upgraded.assigned
 	}
 	for _, id := range sortedKeys(e.members) {
 		e.add(memberRecord(g.id, e.members[id]))
@@ -128,7 +131,7 @@ func (e *edit) upgraded(g *group, m *member) (*consumerMember, error) {
 		return nil, err
 	}
 	var given kmsg.ConsumerMemberAssignment
-	if len(m.assignment) > maxEmbedded || len(m.assignment) > 0 && given.ReadFrom(m.assignment) != nil {
+	if len(m.assignment) > maxEmbedded || (len(m.assignment) > 0 && given.ReadFrom(m.assignment) != nil) {
 		return nil, fmt.Errorf("assignment: %w", errEmbedded)
 	}
 	if len(said.UserData)+len(given.UserData) > 0 {
@@ -234,7 +237,8 @@ func (s *Shard) downgrades(c *consumerGroup, gone []string, joining int) bool {
 func (s *Shard) becomeClassic(g *group, gone []string, now time.Time) {
 	c := g.consumer
 	g.consumer = nil
-	g.protocolType, g.generation = "consumer", c.epoch
+	g.protocolType = "consumer"
+	g.generation = c.epoch
 	for _, id := range c.sortedIDs() {
 		m := c.members[id]
 		if slices.Contains(gone, id) {

@@ -15,7 +15,8 @@ func (e *edit) notePermissions(before, m *consumerMember, describable Describabl
 		return
 	}
 	if e.permissions(m.id) == nil || before.regex != m.regex {
-		e.newcomer, e.describable = m.id, describable
+		e.newcomer = m.id
+		e.describable = describable
 	}
 	if c := e.group.consumer; c != nil && c.alive[m.id] != nil {
 		c.alive[m.id].describable = describable

@@ -57,15 +57,22 @@ func (m *honest) owned() []kmsg.ConsumerGroupHeartbeatRequestTopic {
 // beat sends the member's heartbeat; lose has the answer be lost.
 func (m *honest) beat(s *script, lose bool) {
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	r.Version, r.Group, r.MemberID, r.MemberEpoch, r.InstanceID = 1, "g", m.id, m.epoch, m.instance
+	r.Version = 1
+	r.Group = "g"
+	r.MemberID = m.id
+	r.MemberEpoch = m.epoch
+	r.InstanceID = m.instance
 	r.RebalanceTimeoutMillis = -1
 	if m.epoch == 0 || m.missed {
 		r.RebalanceTimeoutMillis = 300_000
 	}
-	r.SubscribedTopicNames, r.SubscribedTopicRegex, r.ServerAssignor = m.topics, &m.regex, &m.assignor
+	r.SubscribedTopicNames = m.topics
+	r.SubscribedTopicRegex = &m.regex
+	r.ServerAssignor = &m.assignor
 	r.Topics = m.owned()
 	s.beaten = func(_ *kmsg.ConsumerGroupHeartbeatRequest, out *kmsg.ConsumerGroupHeartbeatResponse, assigned map[metadata.UUID][]int32) {
-		if m.missed = lose; lose {
+		m.missed = lose
+		if lose {
 			return
 		}
 		m.epoch = out.MemberEpoch
@@ -103,7 +110,12 @@ func (m *honest) use() {
 // leave has the member go, a static one perhaps for a while.
 func (m *honest) leave(s *script, back bool) {
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	r.Version, r.Group, r.MemberID, r.MemberEpoch, r.InstanceID, r.RebalanceTimeoutMillis = 1, "g", m.id, leaveEpoch, m.instance, -1
+	r.Version = 1
+	r.Group = "g"
+	r.MemberID = m.id
+	r.MemberEpoch = leaveEpoch
+	r.InstanceID = m.instance
+	r.RebalanceTimeoutMillis = -1
 	if m.instance != nil && back {
 		r.MemberEpoch = leaveStaticEpoch
 	}
@@ -127,7 +139,8 @@ func TestNobodySharesAPartition(t *testing.T) {
 		var members []*honest
 		for i := range rapid.IntRange(1, 4).Draw(rt, "members") {
 			m := &honest{id: fmt.Sprintf("m%d", i), epoch: -1, topics: []string{"t"}, uses: map[partitionID]bool{}, target: map[partitionID]bool{}}
-			if m.assignor = UniformAssignor; rapid.Bool().Draw(rt, "static") {
+			m.assignor = UniformAssignor
+			if rapid.Bool().Draw(rt, "static") {
 				m.instance = &m.id
 			}
 			members = append(members, m)
@@ -176,11 +189,13 @@ func TestJoinsOfALargeGroupShareAnAssignment(t *testing.T) {
 		t.Errorf("the group is %s with %d targets, and its last member has epoch %d", c.state(), len(c.targets), last.epoch)
 	}
 	s.advance(assignmentInterval)
-	if last.beat(s, false); len(c.targets) != 5 {
+	last.beat(s, false)
+	if len(c.targets) != 5 {
 		t.Errorf("%d members have a target after the interval, want 5", len(c.targets))
 	}
 	last.topics = []string{"u"}
-	if last.beat(s, false); len(c.targets[last.id]) > 0 {
+	last.beat(s, false)
+	if len(c.targets[last.id]) > 0 {
 		t.Error("a member still gets a topic after it has unsubscribed")
 	}
 	s.runtime.Close()

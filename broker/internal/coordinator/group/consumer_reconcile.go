@@ -33,7 +33,8 @@ func reconcile(m *consumerMember, targetEpoch int32, target assignment, owner fu
 func nextAssignment(m *consumerMember, epoch, targetEpoch int32, target assignment, owner func(partitionID) bool, owned *assignment) *consumerMember {
 	kept, revoking := m.assigned.split(target)
 	_, missing := target.split(kept)
-	adding, unreleased := assignment{}, false
+	adding := assignment{}
+	unreleased := false
 	for _, topic := range missing.topics() {
 		for _, p := range missing[topic] {
 			if owner(partitionID{topic, p}) && !mutant.Is(mutant.PartitionAssignedTwice) {
@@ -47,11 +48,20 @@ func nextAssignment(m *consumerMember, epoch, targetEpoch int32, target assignme
 	next.previousEpoch = m.epoch
 	switch {
 	case len(revoking) > 0 && (owned == nil || owned.overlaps(revoking)):
-		next.epoch, next.state, next.assigned, next.revoking = epoch, memberUnrevoked, kept, revoking
+		next.epoch = epoch
+		next.state = memberUnrevoked
+		next.assigned = kept
+		next.revoking = revoking
 	case unreleased:
-		next.epoch, next.state, next.assigned, next.revoking = targetEpoch, memberUnreleased, kept.union(adding), nil
+		next.epoch = targetEpoch
+		next.state = memberUnreleased
+		next.assigned = kept.union(adding)
+		next.revoking = nil
 	default:
-		next.epoch, next.state, next.assigned, next.revoking = targetEpoch, memberStable, kept.union(adding), nil
+		next.epoch = targetEpoch
+		next.state = memberStable
+		next.assigned = kept.union(adding)
+		next.revoking = nil
 	}
 	if next.epoch == m.epoch && next.state == m.state && next.assigned.equal(m.assigned) && next.revoking.equal(m.revoking) {
 		return m

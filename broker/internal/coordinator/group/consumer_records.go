@@ -158,7 +158,8 @@ func (r *recordReader) strings() []string {
 // tags reads tagged fields. It calls known with each one.
 func (r *recordReader) tags(known func(tag uint32, value []byte)) {
 	for n := r.Uvarint(); n > 0 && r.Ok(); n-- {
-		tag, size := r.Uvarint(), int(r.Uvarint())
+		tag := r.Uvarint()
+		size := int(r.Uvarint())
 		value := r.Span(size)
 		if known != nil && r.Ok() {
 			known(tag, value)
@@ -222,18 +223,26 @@ func (s *Shard) replayConsumer(kind int16, r coordinator.Record, at time.Time) e
 func (r *recordReader) consumer(kind int16, name string) func(*consumerGroup) {
 	switch kind {
 	case epochKind:
-		epoch, hash := r.Int32(), int64(0)
+		epoch := r.Int32()
+		hash := int64(0)
 		r.tags(func(tag uint32, value []byte) {
 			if tag == 0 && len(value) == 8 {
 				hash = int64(binary.BigEndian.Uint64(value))
 			}
 		})
-		return func(c *consumerGroup) { c.epoch, c.metadataHash = epoch, hash }
+		return func(c *consumerGroup) {
+			c.epoch = epoch
+			c.metadataHash = hash
+		}
 	case memberKind:
 		m := r.member(name)
 		return func(c *consumerGroup) {
 			if old := c.members[name]; old != nil {
-				m.epoch, m.previousEpoch, m.state, m.assigned, m.revoking = old.epoch, old.previousEpoch, old.state, old.assigned, old.revoking
+				m.epoch = old.epoch
+				m.previousEpoch = old.previousEpoch
+				m.state = old.state
+				m.assigned = old.assigned
+				m.revoking = old.revoking
 				m.left = old.left
 			}
 			c.put(m)
@@ -247,14 +256,22 @@ func (r *recordReader) consumer(kind int16, name string) func(*consumerGroup) {
 		r.tags(nil)
 		return func(c *consumerGroup) { c.targets[name] = target }
 	case assignmentKind:
-		epoch, previous, state, assigned, revoking := r.Int32(), r.Int32(), r.Int8(), r.assignment(), r.assignment()
+		epoch := r.Int32()
+		previous := r.Int32()
+		state := r.Int8()
+		assigned := r.assignment()
+		revoking := r.assignment()
 		r.tags(nil)
 		return func(c *consumerGroup) {
 			next := consumerMember{id: name}
 			if old := c.members[name]; old != nil {
 				next = *old
 			}
-			next.epoch, next.previousEpoch, next.state, next.assigned, next.revoking = epoch, previous, memberState(state), assigned, revoking
+			next.epoch = epoch
+			next.previousEpoch = previous
+			next.state = memberState(state)
+			next.assigned = assigned
+			next.revoking = revoking
 			c.put(&next)
 		}
 	}
@@ -313,7 +330,11 @@ func (s *Shard) replayConsumerTombstone(kind int16, groupID, name string) {
 	case assignmentKind:
 		if m := c.members[name]; m != nil {
 			gone := *m
-			gone.epoch, gone.previousEpoch, gone.state, gone.assigned, gone.revoking = leaveEpoch, leaveEpoch, memberStable, nil, nil
+			gone.epoch = leaveEpoch
+			gone.previousEpoch = leaveEpoch
+			gone.state = memberStable
+			gone.assigned = nil
+			gone.revoking = nil
 			c.put(&gone)
 		}
 	case regexKind:

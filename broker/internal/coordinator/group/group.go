@@ -82,9 +82,15 @@ func (g *group) becomeConsumer() {
 	g.removeAll()
 	clear(g.pending)
 	g.recorded = nil
-	g.joinBy, g.syncBy, g.initial = time.Time{}, time.Time{}, false
+	g.joinBy = time.Time{}
+	g.syncBy = time.Time{}
+	g.initial = false
 	g.consumer = newConsumerGroup()
-	g.state, g.generation, g.protocolType, g.protocol, g.leader = Empty, 0, "", "", ""
+	g.state = Empty
+	g.generation = 0
+	g.protocolType = ""
+	g.protocol = ""
+	g.leader = ""
 }
 
 // currentState returns the state of a group of either protocol.
@@ -96,7 +102,8 @@ func (g *group) currentState() State {
 }
 
 func (g *group) become(s State, now time.Time) {
-	g.state, g.stateSince = s, now.UnixMilli()
+	g.state = s
+	g.stateSince = now.UnixMilli()
 }
 
 // sorted returns the members in the order in which they joined.
@@ -154,7 +161,8 @@ func (g *group) update(m *member, r *JoinRequest) {
 	g.countProtocols(m, -1)
 	m.protocols = r.Protocols
 	g.countProtocols(m, 1)
-	m.clientID, m.clientHost = r.ClientID, r.ClientHost
+	m.clientID = r.ClientID
+	m.clientHost = r.ClientHost
 	m.sessionTimeout = time.Duration(r.SessionTimeoutMillis) * time.Millisecond
 	m.rebalanceTimeout = time.Duration(r.RebalanceTimeoutMillis) * time.Millisecond
 }
@@ -165,7 +173,8 @@ func (g *group) countProtocols(m *member, change int) {
 		if slices.ContainsFunc(m.protocols[:i], func(earlier Protocol) bool { return earlier.Name == p.Name }) {
 			continue // a client can name a protocol twice
 		}
-		if g.supporters[p.Name] += change; g.supporters[p.Name] == 0 {
+		g.supporters[p.Name] += change
+		if g.supporters[p.Name] == 0 {
 			delete(g.supporters, p.Name)
 		}
 	}
@@ -264,7 +273,11 @@ func (g *group) nextDeadline() time.Time {
 func (g *group) joinAnswer(m *member) *kmsg.JoinGroupResponse {
 	protocolType, protocol := g.protocolType, g.protocol
 	r := kmsg.NewPtrJoinGroupResponse()
-	r.Generation, r.ProtocolType, r.Protocol, r.LeaderID, r.MemberID = g.generation, &protocolType, &protocol, g.leader, m.id
+	r.Generation = g.generation
+	r.ProtocolType = &protocolType
+	r.Protocol = &protocol
+	r.LeaderID = g.leader
+	r.MemberID = m.id
 	if m.id == g.leader {
 		for _, other := range g.sorted() {
 			r.Members = append(r.Members, kmsg.JoinGroupResponseMember{MemberID: other.id, InstanceID: other.instanceID, ProtocolMetadata: other.metadata(g.protocol)})

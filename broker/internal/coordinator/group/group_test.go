@@ -45,7 +45,8 @@ func TestRandomRequests(t *testing.T) {
 		s := newScript(rt)
 		s.cfg.InitialRebalanceDelay = rapid.SampledFrom([]time.Duration{0, 3 * time.Second}).Draw(rt, "initial delay")
 		s.cfg.MaxSize = rapid.SampledFrom([]int{2, 100}).Draw(rt, "max size")
-		s.cfg.OffsetsRetention, s.cfg.OffsetsRetentionCheck = 2*time.Minute, 30*time.Second
+		s.cfg.OffsetsRetention = 2 * time.Minute
+		s.cfg.OffsetsRetentionCheck = 30 * time.Second
 		s.topics.set("t", 3)
 		s.topics.set("u", 2)
 		s.cfg.MigrationPolicy = rapid.SampledFrom(MigrationPolicies()).Draw(rt, "policy")
@@ -84,7 +85,8 @@ func TestRandomRequests(t *testing.T) {
 
 // checkSummaries compares the counts and the deadline of a classic group with its members.
 func checkSummaries(s *Shard, g *group) error {
-	joining, supporters := 0, map[string]int{}
+	joining := 0
+	supporters := map[string]int{}
 	for _, m := range g.members {
 		if m.joining != nil {
 			joining++
@@ -215,7 +217,8 @@ func randomBeat(rt *rapid.T, s *script, leaving bool) *datadriven.TestData {
 	epoch, instance := int32(0), ""
 	if s.shard != nil && s.shard.groups["g"] != nil && s.shard.groups["g"].consumer != nil {
 		if m := s.shard.groups["g"].consumer.members[id]; m != nil {
-			if epoch = m.epoch; m.instanceID != nil {
+			epoch = m.epoch
+			if m.instanceID != nil {
 				instance = *m.instanceID
 			}
 		}
@@ -224,7 +227,8 @@ func randomBeat(rt *rapid.T, s *script, leaving bool) *datadriven.TestData {
 		epoch = rapid.SampledFrom([]int32{leaveEpoch, leaveStaticEpoch}).Draw(rt, "epoch")
 	}
 	args := []string{id, "", "epoch", fmt.Sprint(epoch), "topics", rapid.SampledFrom([]string{"t", "u"}).Draw(rt, "topics")}
-	if instance = rapid.SampledFrom([]string{instance, instance, "", "i1"}).Draw(rt, "instance"); instance != "" {
+	instance = rapid.SampledFrom([]string{instance, instance, "", "i1"}).Draw(rt, "instance")
+	if instance != "" {
 		args = append(args, "instance", instance)
 	}
 	if rapid.Bool().Draw(rt, "tells what it owns") {
@@ -255,7 +259,9 @@ func TestTagBombsAreRefused(t *testing.T) {
 // that can be used afterwards.
 func FuzzReplay(f *testing.F) {
 	g := newGroup("g")
-	g.generation, g.protocolType, g.protocol = 1, "consumer", "range"
+	g.generation = 1
+	g.protocolType = "consumer"
+	g.protocol = "range"
 	g.add(&member{id: "m", protocols: []Protocol{{Name: "range", Metadata: subscription("t")}}})
 	now := time.Unix(1_700_000_000, 0)
 	instance := "i"
@@ -328,7 +334,8 @@ func TestClassicRecordAfterConsumerRecords(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	cfg := DefaultConfig()
 	classic := newGroup("g")
-	classic.protocolType, classic.generation = "consumer", 3
+	classic.protocolType = "consumer"
+	classic.generation = 3
 	classic.add(&member{id: "m", sessionTimeout: 10 * time.Second, protocols: []Protocol{{Name: "range"}}})
 	s := NewShard(cfg)
 	for _, r := range []coordinator.Record{epochRecord("g", 2, 0), groupRecord(classic, now)} {
@@ -350,9 +357,11 @@ func TestClassicRecordAfterConsumerRecords(t *testing.T) {
 func BenchmarkJoin(b *testing.B) {
 	for _, size := range []int{10, 1999} {
 		b.Run(fmt.Sprint(size, " members"), func(b *testing.B) {
-			cfg, ids := DefaultConfig(), 0
+			cfg := DefaultConfig()
+			ids := 0
 			cfg.NewID = func() string { ids++; return fmt.Sprint(ids) }
-			s, now := NewShard(cfg), time.Unix(1, 0)
+			s := NewShard(cfg)
+			now := time.Unix(1, 0)
 			join := &JoinRequest{JoinGroupRequest: &kmsg.JoinGroupRequest{Group: "g", ProtocolType: "consumer", Protocols: []Protocol{{Name: "range"}},
 				SessionTimeoutMillis: 45_000, RebalanceTimeoutMillis: 60_000}}
 			for range size {

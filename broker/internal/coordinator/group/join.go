@@ -162,7 +162,8 @@ func (s *Shard) replaceStatic(g *group, m *member, id string, r *JoinRequest, no
 	m.id = id
 	g.update(m, r)
 	m.heard(now)
-	g.members[id], g.static[*m.instanceID] = m, id
+	g.members[id] = m
+	g.static[*m.instanceID] = id
 	if wasLeader {
 		g.leader = id
 	}
@@ -249,6 +250,7 @@ func (s *Shard) rejoinAnswer(g *group, m *member, r *JoinRequest, wasLeader bool
 		answer.SkipAssignment = true
 		return answer
 	}
-	answer.LeaderID, answer.Members = oldID, nil
+	answer.LeaderID = oldID
+	answer.Members = nil
 	return answer
 }

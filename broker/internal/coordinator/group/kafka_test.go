@@ -40,7 +40,8 @@ func runAsKafka(t *testing.T, path string) {
 		if labels[id] == "" {
 			given[name]++
 			label := fmt.Sprintf("%s.%d", name, given[name])
-			labels[id], ids[label] = label, id
+			labels[id] = label
+			ids[label] = id
 		}
 	}
 	run := s.run
@@ -100,12 +101,18 @@ type kafka struct {
 // kafkaAt readies a Kafka: no groups of former runs, the topics made.
 func kafkaAt(t *testing.T, s *script, address string) *kafka {
 	k := &kafka{t: t, script: s, address: address}
-	s.service, s.runtime, s.transactions, s.setTopic = k, nil, k, k.setTopic
+	s.service = k
+	s.runtime = nil
+	s.transactions = k
+	s.setTopic = k.setTopic
 	topics := kmsg.NewPtrCreateTopicsRequest()
-	topics.Version, topics.TimeoutMillis = 5, 10_000
+	topics.Version = 5
+	topics.TimeoutMillis = 10_000
 	for _, name := range []string{"as-kafka-t", "as-kafka-u"} {
 		topic := kmsg.NewCreateTopicsRequestTopic()
-		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 2, 1
+		topic.Topic = name
+		topic.NumPartitions = 2
+		topic.ReplicationFactor = 1
 		topics.Topics = append(topics.Topics, topic)
 	}
 	k.ask(topics, "test")
@@ -114,7 +121,8 @@ func kafkaAt(t *testing.T, s *script, address string) *kafka {
 		find.CoordinatorKey = "as-kafka-1"
 		found := k.ask(find, "test").(*kmsg.FindCoordinatorResponse).ErrorCode == 0
 		remove := kmsg.NewPtrDeleteGroupsRequest()
-		remove.Version, remove.Groups = 2, []string{"as-kafka-1", "as-kafka-2", "as-kafka-3", "as-kafka-4", "as-kafka-5", "as-kafka-6", "as-kafka-7", "as-kafka-8", "as-kafka-9"}
+		remove.Version = 2
+		remove.Groups = []string{"as-kafka-1", "as-kafka-2", "as-kafka-3", "as-kafka-4", "as-kafka-5", "as-kafka-6", "as-kafka-7", "as-kafka-8", "as-kafka-9"}
 		for _, g := range k.ask(remove, "test").(*kmsg.DeleteGroupsResponse).Groups {
 			found = found && (g.ErrorCode == 0 || errorName(g.ErrorCode) == "GROUP_ID_NOT_FOUND")
 		}
@@ -245,7 +253,9 @@ func (k *kafka) begin(transactionalID, group string) producer {
 	p, ok := k.script.producers[transactionalID]
 	if !ok {
 		start := kmsg.NewPtrInitProducerIDRequest()
-		start.Version, start.TransactionalID, start.TransactionTimeoutMillis = 4, &transactionalID, 60_000
+		start.Version = 4
+		start.TransactionalID = &transactionalID
+		start.TransactionTimeoutMillis = 60_000
 		k.until("a producer id", func() int16 {
 			out := k.ask(start, "test").(*kmsg.InitProducerIDResponse)
 			p = producer{out.ProducerID, out.ProducerEpoch}
@@ -253,14 +263,22 @@ func (k *kafka) begin(transactionalID, group string) producer {
 		})
 	}
 	add := kmsg.NewPtrAddOffsetsToTxnRequest()
-	add.Version, add.TransactionalID, add.Group, add.ProducerID, add.ProducerEpoch = 3, transactionalID, group, p.id, p.epoch
+	add.Version = 3
+	add.TransactionalID = transactionalID
+	add.Group = group
+	add.ProducerID = p.id
+	add.ProducerEpoch = p.epoch
 	k.until("begin", func() int16 { return k.ask(add, "test").(*kmsg.AddOffsetsToTxnResponse).ErrorCode })
 	return p
 }
 
 func (k *kafka) end(transactionalID string, p producer, commit bool) {
 	end := kmsg.NewPtrEndTxnRequest()
-	end.Version, end.TransactionalID, end.ProducerID, end.ProducerEpoch, end.Commit = 3, transactionalID, p.id, p.epoch, commit
+	end.Version = 3
+	end.TransactionalID = transactionalID
+	end.ProducerID = p.id
+	end.ProducerEpoch = p.epoch
+	end.Commit = commit
 	k.until("end", func() int16 { return k.ask(end, "test").(*kmsg.EndTxnResponse).ErrorCode })
 	time.Sleep(200 * time.Millisecond) // the markers are written afterwards
 }
@@ -293,9 +311,11 @@ func (k *kafka) setTopic(name string, partitions int32) {
 	topics := k.script.topics
 	if _, ok := topics.partitions[name]; ok && partitions > 0 {
 		grow := kmsg.NewPtrCreatePartitionsRequest()
-		grow.Version, grow.TimeoutMillis = 3, 10_000
+		grow.Version = 3
+		grow.TimeoutMillis = 10_000
 		topic := kmsg.NewCreatePartitionsRequestTopic()
-		topic.Topic, topic.Count = name, partitions
+		topic.Topic = name
+		topic.Count = partitions
 		grow.Topics = append(grow.Topics, topic)
 		k.ask(grow, "test")
 		topics.partitions[name] = partitions
@@ -303,7 +323,8 @@ func (k *kafka) setTopic(name string, partitions int32) {
 		return
 	}
 	remove := kmsg.NewPtrDeleteTopicsRequest()
-	remove.Version, remove.TimeoutMillis = 6, 10_000
+	remove.Version = 6
+	remove.TimeoutMillis = 10_000
 	one := kmsg.NewDeleteTopicsRequestTopic()
 	one.Topic = &name
 	remove.Topics = append(remove.Topics, one)
@@ -311,13 +332,17 @@ func (k *kafka) setTopic(name string, partitions int32) {
 	delete(topics.partitions, name)
 	if partitions > 0 {
 		create := kmsg.NewPtrCreateTopicsRequest()
-		create.Version, create.TimeoutMillis = 7, 10_000
+		create.Version = 7
+		create.TimeoutMillis = 10_000
 		topic := kmsg.NewCreateTopicsRequestTopic()
-		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, partitions, 1
+		topic.Topic = name
+		topic.NumPartitions = partitions
+		topic.ReplicationFactor = 1
 		create.Topics = append(create.Topics, topic)
 		k.until("topic "+name, func() int16 {
 			made := k.ask(create, "test").(*kmsg.CreateTopicsResponse).Topics[0]
-			topics.ids[name], topics.partitions[name] = made.TopicID, partitions
+			topics.ids[name] = made.TopicID
+			topics.partitions[name] = partitions
 			if errorName(made.ErrorCode) == "TOPIC_ALREADY_EXISTS" {
 				return kerr.UnknownTopicOrPartition.Code // it is being deleted
 			}

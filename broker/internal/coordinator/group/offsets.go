@@ -39,7 +39,8 @@ func (s *Shard) Commit(r *CommitRequest, now time.Time, respond func(*kerr.Error
 			errs[i] = kerr.OffsetMetadataTooLarge
 			continue
 		}
-		o.CommitTimestamp, o.ExpireTimestamp = now.UnixMilli(), -1
+		o.CommitTimestamp = now.UnixMilli()
+		o.ExpireTimestamp = -1
 		if r.RetentionMillis >= 0 {
 			o.ExpireTimestamp = o.CommitTimestamp + r.RetentionMillis
 		}
@@ -114,7 +115,10 @@ func (s *Shard) Fetch(r *kmsg.OffsetFetchRequestGroup, stable bool, respond func
 		}
 		p := kmsg.OffsetFetchResponseGroupTopicPartition{Partition: o.Partition, Offset: o.Offset.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: &o.Metadata}
 		if stable && g != nil && g.unstable[o.TopicPartition] > 0 {
-			p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = -1, -1, new(string), kerr.UnstableOffsetCommit.Code
+			p.Offset = -1
+			p.LeaderEpoch = -1
+			p.Metadata = new(string)
+			p.ErrorCode = kerr.UnstableOffsetCommit.Code
 		}
 		last := &topics[len(topics)-1]
 		last.Partitions = append(last.Partitions, p)
@@ -226,7 +230,8 @@ func subscribedTopics(subscription []byte) iter.Seq[string] {
 		b = b[6:]
 		for ; count > 0 && len(b) >= 2; count-- {
 			n := int(binary.BigEndian.Uint16(b))
-			if b = b[2:]; n > len(b) || !yield(string(b[:n])) {
+			b = b[2:]
+			if n > len(b) || !yield(string(b[:n])) {
 				return
 			}
 			b = b[n:]

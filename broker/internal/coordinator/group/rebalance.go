@@ -81,13 +81,16 @@ func (s *Shard) completeJoin(g *group, now time.Time) coordinator.Result {
 	}
 	if len(g.members) > 0 && !anyJoined {
 		// Only static members remain, and all are away. Wait for them until their sessions end.
-		g.joinBy, g.initial = now.Add(max(g.rebalanceTimeout(), time.Second)), false
+		g.joinBy = now.Add(max(g.rebalanceTimeout(), time.Second))
+		g.initial = false
 		return coordinator.Result{}
 	}
-	g.joinBy, g.initial = time.Time{}, false
+	g.joinBy = time.Time{}
+	g.initial = false
 	g.generation++
 	if len(g.members) == 0 {
-		g.protocol, g.leader = "", ""
+		g.protocol = ""
+		g.leader = ""
 		g.become(Empty, now)
 		return coordinator.Result{Records: []coordinator.Record{groupRecord(g, now)}}
 	}
@@ -129,7 +132,7 @@ func (s *Shard) Sync(r *kmsg.SyncGroupRequest, now time.Time, respond func(*kmsg
 	if err != nil {
 		return fail(err)
 	}
-	if r.ProtocolType != nil && *r.ProtocolType != g.protocolType || r.Protocol != nil && *r.Protocol != g.protocol {
+	if (r.ProtocolType != nil && *r.ProtocolType != g.protocolType) || (r.Protocol != nil && *r.Protocol != g.protocol) {
 		return fail(kerr.InconsistentGroupProtocol)
 	}
 	// The deadline of the group only moves later. It is corrected when it is due.
@@ -147,7 +150,8 @@ func (s *Shard) Sync(r *kmsg.SyncGroupRequest, now time.Time, respond func(*kmsg
 	}
 	m.heard(now)
 	m.answerSync(syncError(kerr.RebalanceInProgress)) // answers an older request of the same member
-	m.syncing, m.syncPending = respond, false
+	m.syncing = respond
+	m.syncPending = false
 	if m.id != g.leader {
 		return coordinator.Result{}
 	}

@@ -57,8 +57,10 @@ func groupRecordWith(g *group, assignments map[string][]byte, now time.Time) coo
 	value.CurrentStateTimestamp = g.stateSince
 	for _, m := range g.sorted() {
 		one := kmsg.NewGroupMetadataValueMember()
-		one.MemberID, one.InstanceID = m.id, m.instanceID
-		one.ClientID, one.ClientHost = m.clientID, m.clientHost
+		one.MemberID = m.id
+		one.InstanceID = m.instanceID
+		one.ClientID = m.clientID
+		one.ClientHost = m.clientHost
 		one.RebalanceTimeoutMillis = int32(m.rebalanceTimeout.Milliseconds())
 		one.SessionTimeoutMillis = int32(m.sessionTimeout.Milliseconds())
 		one.Subscription = m.metadata(g.protocol)
@@ -70,7 +72,8 @@ func groupRecordWith(g *group, assignments map[string][]byte, now time.Time) coo
 
 // note stores the value of the last record of the group for withNewID.
 func (g *group) note(value []byte) {
-	if g.recorded = nil; len(g.static) > 0 {
+	g.recorded = nil
+	if len(g.static) > 0 {
 		g.recorded = bytes.Clone(value)
 	}
 }
@@ -103,10 +106,13 @@ func offsetKey(groupID string, p metadata.TopicPartition) []byte {
 func offsetRecord(groupID string, p metadata.TopicPartition, o Offset) coordinator.Record {
 	value := kmsg.NewOffsetCommitValue()
 	value.Version = offsetValueVersion
-	value.Offset, value.LeaderEpoch, value.Metadata = o.Offset, o.LeaderEpoch, o.Metadata
+	value.Offset = o.Offset
+	value.LeaderEpoch = o.LeaderEpoch
+	value.Metadata = o.Metadata
 	value.CommitTimestamp = o.CommitTimestamp
 	if o.ExpireTimestamp >= 0 { // only version 1 has this field, and it has no leader epoch
-		value.Version, value.ExpireTimestamp = 1, o.ExpireTimestamp
+		value.Version = 1
+		value.ExpireTimestamp = o.ExpireTimestamp
 	}
 	return coordinator.Record{Key: offsetKey(groupID, p), Value: value.AppendTo(nil)}
 }
@@ -158,7 +164,8 @@ func readOffset(r coordinator.Record) (groupID string, p metadata.TopicPartition
 	if err := key.ReadFrom(r.Key); err != nil {
 		return "", p, nil, fmt.Errorf("%w: key of an offset: %w", ErrBadRecord, err)
 	}
-	groupID, p = key.Group, metadata.TopicPartition{Topic: key.Topic, Partition: key.Partition}
+	groupID = key.Group
+	p = metadata.TopicPartition{Topic: key.Topic, Partition: key.Partition}
 	if r.Value == nil {
 		return groupID, p, nil, nil
 	}
@@ -188,11 +195,15 @@ func (s *Shard) replayGroup(r coordinator.Record) error {
 		if g := s.groups[key.Group]; g != nil && g.consumer != nil {
 			return nil // an older tombstone, of the classic group that this was
 		} else if g != nil && len(g.members) == 0 {
-			g.generation, g.protocolType, g.recorded = 0, "", nil
+			g.generation = 0
+			g.protocolType = ""
+			g.recorded = nil
 			s.forget(g)
 		} else if g != nil && !s.live {
 			empty := newGroup(g.id)
-			empty.offsets, empty.unstable, empty.unstableMetadata = g.offsets, g.unstable, g.unstableMetadata
+			empty.offsets = g.offsets
+			empty.unstable = g.unstable
+			empty.unstableMetadata = g.unstableMetadata
 			s.groups[g.id] = empty
 			s.forget(empty)
 		}
@@ -222,8 +233,12 @@ func (s *Shard) replayGroup(r coordinator.Record) error {
 func (s *Shard) loadGroup(g *group, value *kmsg.GroupMetadataValue) {
 	g.consumer = nil
 	g.removeAll()
-	g.protocolType, g.generation, g.stateSince = value.ProtocolType, value.Generation, value.CurrentStateTimestamp
-	g.protocol, g.leader, g.state = "", "", Empty
+	g.protocolType = value.ProtocolType
+	g.generation = value.Generation
+	g.stateSince = value.CurrentStateTimestamp
+	g.protocol = ""
+	g.leader = ""
+	g.state = Empty
 	if value.Protocol != nil {
 		g.protocol = *value.Protocol
 	}

@@ -98,12 +98,14 @@ func (r *Room) budget(led int) int {
 // led partitions.
 func (r *Room) grow(a account, client wire.Client, bytes, led int, exists bool) (account, bool) {
 	next := a
-	if next.size += bytes; next.size <= a.Bytes {
+	next.size += bytes
+	if next.size <= a.Bytes {
 		return next, true
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	total, taken := r.budget(led), account{Charge: coordinator.Charge{Client: client, Bytes: a.Bytes}}
+	total := r.budget(led)
+	taken := account{Charge: coordinator.Charge{Client: client, Bytes: a.Bytes}}
 	r.replace(a, taken) // the client must have a share for the whole group
 	pays := r.shares.AllowsDespiteExcess(client, next.size-a.Bytes, total)
 	r.replace(taken, a)
@@ -145,12 +147,14 @@ func (s *Service) Admit(groupID string, client wire.Client, clientID string, req
 	var at time.Time
 	led := s.runtime.Count()
 	admit := func(shard *Shard, now time.Time) coordinator.Result {
-		refusal, at = shard.admit(groupID, client, clientID, request, led, now), now
+		refusal = shard.admit(groupID, client, clientID, request, led, now)
+		at = now
 		return coordinator.Result{}
 	}
 	isNew := false
 	err := s.do(groupID, func(shard *Shard, now time.Time) coordinator.Result {
-		if isNew = shard.groups[groupID] == nil && new(group).growth(request, clientID, false) > 0; isNew {
+		isNew = shard.groups[groupID] == nil && new(group).growth(request, clientID, false) > 0
+		if isNew {
 			return coordinator.Result{}
 		}
 		return admit(shard, now)
@@ -206,7 +210,9 @@ func (s *Shard) admit(groupID string, client wire.Client, clientID string, reque
 // measure updates the size in the account of a group. A group whose records name no client gets the room that it needs.
 func (s *Shard) measure(g *group, now time.Time) account {
 	a := s.accounts[g.id]
-	if a.size, a.measured = g.size(), now; a.Bytes == 0 {
+	a.size = g.size()
+	a.measured = now
+	if a.Bytes == 0 {
 		a.Bytes = a.size
 	}
 	s.setAccount(g.id, a)
@@ -235,7 +241,8 @@ func (s *Shard) setAccount(groupID string, a account) {
 	room.mu.Lock()
 	room.replace(s.accounts[groupID], a)
 	room.mu.Unlock()
-	if s.accounts[groupID] = a; a == (account{}) {
+	s.accounts[groupID] = a
+	if a == (account{}) {
 		delete(s.accounts, groupID)
 	}
 }

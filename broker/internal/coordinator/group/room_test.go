@@ -68,7 +68,10 @@ func (b *roomBench) visit(host byte, group string) error {
 		if err := b.Admit(group, clientAt(host), "consumer", join); err != nil {
 			return err
 		}
-		b.JoinGroup(join, "consumer", "", func(r *kmsg.JoinGroupResponse) { join.MemberID, sync.Generation = r.MemberID, r.Generation })
+		b.JoinGroup(join, "consumer", "", func(r *kmsg.JoinGroupResponse) {
+			join.MemberID = r.MemberID
+			sync.Generation = r.Generation
+		})
 	}
 	sync.MemberID = join.MemberID
 	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: join.MemberID, MemberAssignment: make([]byte, 2000)}}
@@ -89,7 +92,10 @@ func TestSharesOfGroupsSurviveAFailover(t *testing.T) {
 		t.Errorf("the clients got %d and %d groups, want half of what was free", first, second)
 	}
 	b.lead()
-	if first, second, third := b.fill(1, "c"), b.fill(2, "d"), b.fill(3, "e"); first+second != 0 || third != 12 {
+	first := b.fill(1, "c")
+	second := b.fill(2, "d")
+	third := b.fill(3, "e")
+	if first+second != 0 || third != 12 {
 		t.Errorf("after a failover, the clients got %d, %d and %d more groups, want 0, 0 and 12", first, second, third)
 	}
 	for n := range 50 {
@@ -124,7 +130,10 @@ func TestExcessOfOneClientKeepsNoOtherOut(t *testing.T) {
 	b.fill(1, "a")
 	b.replicas = 3
 	b.lead()
-	if heavy, second, third := b.fill(1, "b"), b.fill(2, "c"), b.fill(3, "d"); heavy != 0 || second != 50 || third != 25 {
+	heavy := b.fill(1, "b")
+	second := b.fill(2, "c")
+	third := b.fill(3, "d")
+	if heavy != 0 || second != 50 || third != 25 {
 		t.Errorf("the clients got %d, %d and %d groups, want 0, 50 and 25 of 200", heavy, second, third)
 	}
 	if b.blamed != clientAt(1) {
@@ -164,7 +173,8 @@ func TestExistingGroupsContinueAtTheLimit(t *testing.T) {
 		must("a consumer that returns", b.visit(1, "billing"))
 		must("its commit", b.store(1, "billing", 1, "note"))
 		must("its next commit", b.store(1, "billing", 1, ""))
-		if b.lead(); b.visit(1, fmt.Sprintf("unused-%03d", unused-1)) == nil {
+		b.lead()
+		if b.visit(1, fmt.Sprintf("unused-%03d", unused-1)) == nil {
 			t.Error("a failover has refilled the reserve")
 		}
 	}
@@ -175,7 +185,8 @@ func TestFailedRequestsGiveTheirRoomBack(t *testing.T) {
 	r := &kmsg.OffsetCommitRequest{Topics: []kmsg.OffsetCommitRequestTopic{{Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, 1)}}}
 	for n := 0; b.Admit(fmt.Sprint(n), clientAt(1), "", r) == nil; n++ {
 	}
-	if b.advance(sweepPause); b.fill(1, "a") != 32 {
+	b.advance(sweepPause)
+	if b.fill(1, "a") != 32 {
 		t.Error("groups that were never created still count")
 	}
 }
@@ -189,7 +200,8 @@ func TestNewGroupsWaitWhileOthersAreLoaded(t *testing.T) {
 	if old, fresh := b.store(1, "old", 2, ""), b.store(1, "new", 1, ""); old != nil || fresh != kerr.CoordinatorLoadInProgress {
 		t.Errorf("the old group got %v, and the new one %v", old, fresh)
 	}
-	if b.advance(loadPatience); b.store(1, "new", 1, "") != nil {
+	b.advance(loadPatience)
+	if b.store(1, "new", 1, "") != nil {
 		t.Error("a partition that cannot be loaded keeps out new groups")
 	}
 }
@@ -199,20 +211,26 @@ func TestHeadersMakeNoCommitTooLarge(t *testing.T) {
 	if err := b.store(1, "g", 21_000, ""); err != nil {
 		t.Fatal(err)
 	}
-	if b.lead(); b.shard.accounts["g"].Client != clientAt(1) {
+	b.lead()
+	if b.shard.accounts["g"].Client != clientAt(1) {
 		t.Errorf("the group counts for %v", b.shard.accounts["g"].Client)
 	}
 }
 
 func TestMembersKeepTheirPlaceInAFullGroup(t *testing.T) {
 	b := newRoomBench(t, 1<<20)
-	b.shard.cfg.MaxSize, b.shard.cfg.ConsumerMaxSize = 2, 1
-	ids, codes := map[string]string{}, map[string]int16{}
+	b.shard.cfg.MaxSize = 2
+	b.shard.cfg.ConsumerMaxSize = 1
+	ids := map[string]string{}
+	codes := map[string]int16{}
 	join := func(name string, instanceID *string) {
 		r := &kmsg.JoinGroupRequest{Version: 3, Group: "g", MemberID: ids[name], InstanceID: instanceID, ProtocolType: "x",
 			SessionTimeoutMillis: 10_000, RebalanceTimeoutMillis: 10_000, Protocols: []Protocol{{Name: "x", Metadata: fmt.Append(nil, len(ids))}}}
 		codes[name] = -1
-		b.JoinGroup(r, name, "", func(r *kmsg.JoinGroupResponse) { ids[name], codes[name] = r.MemberID, r.ErrorCode })
+		b.JoinGroup(r, name, "", func(r *kmsg.JoinGroupResponse) {
+			ids[name] = r.MemberID
+			codes[name] = r.ErrorCode
+		})
 		b.drain()
 	}
 	join("old", nil)
@@ -233,7 +251,8 @@ func TestMembersKeepTheirPlaceInAFullGroup(t *testing.T) {
 			SubscribedTopicNames: []string{"t"}, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}
 		code := int16(-1)
 		b.ConsumerGroupHeartbeat(r, "", "", nil, func(r *kmsg.ConsumerGroupHeartbeatResponse) { code = r.ErrorCode })
-		if b.drain(); code != 0 {
+		b.drain()
+		if code != 0 {
 			t.Errorf("%v: %v", step, kerr.ErrorForCode(code))
 		}
 	}

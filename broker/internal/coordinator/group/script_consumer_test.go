@@ -94,8 +94,13 @@ func (s *script) partitionsOf(ids map[metadata.UUID][]int32) string {
 func (s *script) beat(name string, a arguments) {
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	r.Version = int16(a.number("version", 1))
-	r.Group, r.MemberID, r.MemberEpoch = a.get("group", "g"), a.get("id", name), int32(a.number("epoch", 0))
-	r.InstanceID, r.RackID, r.SubscribedTopicRegex, r.ServerAssignor = a.optional("instance"), a.optional("rack"), a.optional("regex"), a.optional("assignor")
+	r.Group = a.get("group", "g")
+	r.MemberID = a.get("id", name)
+	r.MemberEpoch = int32(a.number("epoch", 0))
+	r.InstanceID = a.optional("instance")
+	r.RackID = a.optional("rack")
+	r.SubscribedTopicRegex = a.optional("regex")
+	r.ServerAssignor = a.optional("assignor")
 	r.RebalanceTimeoutMillis = -1
 	if r.MemberID == "none" {
 		r.MemberID = ""
@@ -129,7 +134,8 @@ func (s *script) beat(name string, a arguments) {
 			}
 			topic, partition := topicPartition(p)
 			one := kmsg.NewConsumerGroupHeartbeatRequestTopic()
-			one.TopicID, one.Partitions = s.topics.ids[topic], []int32{partition}
+			one.TopicID = s.topics.ids[topic]
+			one.Partitions = []int32{partition}
 			r.Topics = append(r.Topics, one)
 		}
 	}
@@ -166,7 +172,8 @@ func (s *script) send(name string, r *kmsg.ConsumerGroupHeartbeatRequest) {
 
 func (s *script) describeConsumers(name string, a arguments) {
 	r := kmsg.NewPtrConsumerGroupDescribeRequest()
-	r.Version, r.Groups = 1, []string{a.get("group", "g")}
+	r.Version = 1
+	r.Groups = []string{a.get("group", "g")}
 	note := s.note(name)
 	s.service.ConsumerGroupDescribe(r, func(out *kmsg.ConsumerGroupDescribeResponse) {
 		g := out.Groups[0]

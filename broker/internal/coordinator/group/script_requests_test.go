@@ -72,7 +72,9 @@ func subscription(topics ...string) []byte {
 func (s *script) join(name string, a arguments) {
 	r := kmsg.NewPtrJoinGroupRequest()
 	r.Version = int16(a.number("version", 9))
-	r.Group, r.MemberID, r.InstanceID = a.get("group", "g"), a.get("id", ""), a.optional("instance")
+	r.Group = a.get("group", "g")
+	r.MemberID = a.get("id", "")
+	r.InstanceID = a.optional("instance")
 	r.SessionTimeoutMillis = int32(a.duration("session", "10s").Milliseconds())
 	r.RebalanceTimeoutMillis = int32(a.duration("rebalance", "60s").Milliseconds())
 	r.ProtocolType = a.get("type", "consumer")
@@ -82,10 +84,12 @@ func (s *script) join(name string, a arguments) {
 	}
 	for _, p := range protocols {
 		one := kmsg.NewJoinGroupRequestProtocol()
-		one.Name, one.Metadata = p[0], subscription(p[1])
+		one.Name = p[0]
+		one.Metadata = subscription(p[1])
 		if topic, owned, ok := strings.Cut(p[1], "/"); ok { // t/t-0/t-1
 			v := kmsg.NewConsumerMemberMetadata()
-			v.Version, v.Topics = 1, []string{topic}
+			v.Version = 1
+			v.Topics = []string{topic}
 			of := kmsg.ConsumerMemberMetadataOwnedPartition{Topic: topic}
 			for _, name := range strings.Split(owned, "/") {
 				_, partition := topicPartition(name)
@@ -120,21 +124,27 @@ func (s *script) join(name string, a arguments) {
 func (s *script) sync(name string, a arguments) {
 	r := kmsg.NewPtrSyncGroupRequest()
 	r.Version = int16(a.number("version", 5))
-	r.Group, r.MemberID, r.InstanceID, r.Generation = a.get("group", "g"), a.get("id", ""), a.optional("instance"), int32(a.number("generation", 1))
+	r.Group = a.get("group", "g")
+	r.MemberID = a.get("id", "")
+	r.InstanceID = a.optional("instance")
+	r.Generation = int32(a.number("generation", 1))
 	protocolType, protocol := a.get("type", "consumer"), a.get("protocol", "range")
-	r.ProtocolType, r.Protocol = &protocolType, &protocol
+	r.ProtocolType = &protocolType
+	r.Protocol = &protocol
 	if protocol == "null" {
 		r.Protocol = nil
 	}
 	for _, p := range a.pairs("assign") {
 		one := kmsg.NewSyncGroupRequestGroupAssignment()
-		one.MemberID, one.MemberAssignment = p[0], []byte(p[1])
+		one.MemberID = p[0]
+		one.MemberAssignment = []byte(p[1])
 		if names, ok := strings.CutPrefix(p[1], "partitions/"); ok { // t-0/t-1
 			v := kmsg.NewConsumerMemberAssignment()
 			var of kmsg.ConsumerMemberAssignmentTopic
 			for _, name := range strings.Split(names, "/") { // of one topic
 				topic, partition := topicPartition(name)
-				of.Topic, of.Partitions = topic, append(of.Partitions, partition)
+				of.Topic = topic
+				of.Partitions = append(of.Partitions, partition)
 			}
 			v.Topics = append(v.Topics, of)
 			one.MemberAssignment = v.AppendTo(nil)
@@ -170,7 +180,10 @@ func assigned(b []byte) string {
 func (s *script) heartbeat(name string, a arguments) {
 	r := kmsg.NewPtrHeartbeatRequest()
 	r.Version = 4
-	r.Group, r.MemberID, r.InstanceID, r.Generation = a.get("group", "g"), a.get("id", ""), a.optional("instance"), int32(a.number("generation", 1))
+	r.Group = a.get("group", "g")
+	r.MemberID = a.get("id", "")
+	r.InstanceID = a.optional("instance")
+	r.Generation = int32(a.number("generation", 1))
 	note := s.note(name)
 	s.service.Heartbeat(r, func(out *kmsg.HeartbeatResponse) { note("%s", errorName(out.ErrorCode)) })
 }
@@ -178,10 +191,12 @@ func (s *script) heartbeat(name string, a arguments) {
 func (s *script) leave(name string, a arguments) {
 	r := kmsg.NewPtrLeaveGroupRequest()
 	r.Version = int16(a.number("version", 5))
-	r.Group, r.MemberID = a.get("group", "g"), a.get("id", "")
+	r.Group = a.get("group", "g")
+	r.MemberID = a.get("id", "")
 	for _, p := range a.pairs("members") { // id:instance
 		m := kmsg.NewLeaveGroupRequestMember()
-		if m.MemberID = p[0]; p[1] != "" {
+		m.MemberID = p[0]
+		if p[1] != "" {
 			m.InstanceID = &p[1]
 		}
 		r.Members = append(r.Members, m)
@@ -209,14 +224,20 @@ func topicPartition(s string) (string, int32) {
 func (s *script) commit(name string, a arguments) {
 	r := kmsg.NewPtrOffsetCommitRequest()
 	r.Version = int16(a.number("version", 9))
-	r.Group, r.MemberID, r.InstanceID, r.Generation = a.get("group", "g"), a.get("id", ""), a.optional("instance"), int32(a.number("generation", -1))
+	r.Group = a.get("group", "g")
+	r.MemberID = a.get("id", "")
+	r.InstanceID = a.optional("instance")
+	r.Generation = int32(a.number("generation", -1))
 	if d := a.duration("retention", "-1ms"); d >= 0 {
 		r.RetentionTimeMillis = d.Milliseconds()
 	}
 	for _, p := range a.pairs("offsets") { // t-0:5
 		topic, partition := topicPartition(p[0])
-		t, one := kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
-		t.Topic, one.Partition, one.LeaderEpoch = topic, partition, 7
+		t := kmsg.NewOffsetCommitRequestTopic()
+		one := kmsg.NewOffsetCommitRequestTopicPartition()
+		t.Topic = topic
+		one.Partition = partition
+		one.LeaderEpoch = 7
 		number, metadata, _ := strings.Cut(p[1], "/")
 		one.Offset, _ = strconv.ParseInt(number, 10, 64)
 		if n, err := strconv.Atoi(metadata); err == nil {
@@ -251,15 +272,18 @@ func (s *script) fetch(name string, a arguments) {
 	for _, p := range a.list("partitions") {
 		topic, partition := topicPartition(p)
 		t := kmsg.NewOffsetFetchRequestGroupTopic()
-		t.Topic, t.Partitions = topic, []int32{partition}
+		t.Topic = topic
+		t.Partitions = []int32{partition}
 		topics = append(topics, t)
 	}
 	if r.Version >= 8 {
 		for _, id := range append(a.list("groups"), a.list("group")...) {
 			g := kmsg.NewOffsetFetchRequestGroup()
-			g.Group, g.Topics = id, topics
+			g.Group = id
+			g.Topics = topics
 			if member := a.optional("id"); member != nil {
-				g.MemberID, g.MemberEpoch = member, int32(a.number("epoch", -1))
+				g.MemberID = member
+				g.MemberEpoch = int32(a.number("epoch", -1))
 			}
 			r.Groups = append(r.Groups, g)
 		}
@@ -267,7 +291,8 @@ func (s *script) fetch(name string, a arguments) {
 		r.Group = a.get("group", "g")
 		for _, t := range topics {
 			one := kmsg.NewOffsetFetchRequestTopic()
-			one.Topic, one.Partitions = t.Topic, t.Partitions
+			one.Topic = t.Topic
+			one.Partitions = t.Partitions
 			r.Topics = append(r.Topics, one)
 		}
 	}
@@ -312,7 +337,9 @@ func (s *script) describe(name string, a arguments) {
 
 func (s *script) list(name string, a arguments) {
 	r := kmsg.NewPtrListGroupsRequest()
-	r.Version, r.StatesFilter, r.TypesFilter = 5, a.list("states"), a.list("types")
+	r.Version = 5
+	r.StatesFilter = a.list("states")
+	r.TypesFilter = a.list("types")
 	note := s.note(name)
 	s.service.ListGroups(r, func(out *kmsg.ListGroupsResponse) {
 		list := []string{errorName(out.ErrorCode)}
@@ -325,7 +352,8 @@ func (s *script) list(name string, a arguments) {
 
 func (s *script) delete(name string, a arguments) {
 	r := kmsg.NewPtrDeleteGroupsRequest()
-	r.Version, r.Groups = 2, a.list("groups")
+	r.Version = 2
+	r.Groups = a.list("groups")
 	note := s.note(name)
 	s.service.DeleteGroups(r, func(out *kmsg.DeleteGroupsResponse) {
 		var list []string
@@ -341,8 +369,10 @@ func (s *script) deleteOffsets(name string, a arguments) {
 	r.Group = a.get("group", "g")
 	for _, p := range a.list("partitions") {
 		topic, partition := topicPartition(p)
-		t, one := kmsg.NewOffsetDeleteRequestTopic(), kmsg.NewOffsetDeleteRequestTopicPartition()
-		t.Topic, one.Partition = topic, partition
+		t := kmsg.NewOffsetDeleteRequestTopic()
+		one := kmsg.NewOffsetDeleteRequestTopicPartition()
+		t.Topic = topic
+		one.Partition = partition
 		t.Partitions = append(t.Partitions, one)
 		r.Topics = append(r.Topics, t)
 	}

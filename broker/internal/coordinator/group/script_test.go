@@ -191,7 +191,10 @@ func (s *script) advance(d time.Duration) {
 func (s *script) advanceAlive(by time.Duration, a arguments) {
 	beat := func(id string) {
 		r := kmsg.NewPtrHeartbeatRequest()
-		r.Version, r.Group, r.MemberID, r.Generation = 4, a.get("group", "g"), id, int32(a.number("generation", 1))
+		r.Version = 4
+		r.Group = a.get("group", "g")
+		r.MemberID = id
+		r.Generation = int32(a.number("generation", 1))
 		s.service.Heartbeat(r, func(out *kmsg.HeartbeatResponse) {
 			if out.ErrorCode != 0 {
 				fmt.Fprintf(&s.out, "%s: %s after %s\n", id, errorName(out.ErrorCode), by)
@@ -212,7 +215,8 @@ func (s *script) note(name string) func(format string, args ...any) {
 	s.calls++
 	call := s.calls
 	return func(format string, args ...any) {
-		if s.answered[call]++; s.answered[call] > 1 {
+		s.answered[call]++
+		if s.answered[call] > 1 {
 			s.t.Errorf("%s: answered %d times", name, s.answered[call])
 		}
 		fmt.Fprintf(&s.out, "%s: %s\n", name, fmt.Sprintf(format, args...))
@@ -318,7 +322,8 @@ func (s *script) run(d *datadriven.TestData) string {
 		s.log.hold = true
 	case d.Cmd == "commit-log":
 		held := s.log.held
-		s.log.hold, s.log.held = false, nil
+		s.log.hold = false
+		s.log.held = nil
 		for _, done := range held {
 			done(nil)
 		}
@@ -404,7 +409,7 @@ func durable(s *Shard) string {
 				fmt.Fprintf(&b, "  %v of %s\n", p, c.owners[p])
 			}
 		}
-		if g.generation == 0 || g.state != Empty && g.state != Stable {
+		if g.generation == 0 || (g.state != Empty && g.state != Stable) {
 			continue
 		}
 		fmt.Fprintf(&b, "%s %s %s generation %d protocol %q leader %q\n", id, g.state, g.protocolType, g.generation, g.protocol, g.leader)

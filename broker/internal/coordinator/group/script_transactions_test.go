@@ -105,13 +105,21 @@ func (s *script) transactionalCommit(name string, a arguments) {
 	r := kmsg.NewPtrTxnOffsetCommitRequest()
 	r.Version = int16(a.number("version", 4))
 	p := s.producers[name]
-	r.TransactionalID, r.ProducerID, r.ProducerEpoch = name, p.id, p.epoch-int16(a.number("late", 0))
-	r.Group, r.MemberID, r.InstanceID, r.Generation = a.get("group", "g"), a.get("id", ""), a.optional("instance"), int32(a.number("generation", -1))
+	r.TransactionalID = name
+	r.ProducerID = p.id
+	r.ProducerEpoch = p.epoch - int16(a.number("late", 0))
+	r.Group = a.get("group", "g")
+	r.MemberID = a.get("id", "")
+	r.InstanceID = a.optional("instance")
+	r.Generation = int32(a.number("generation", -1))
 	var topics []kmsg.OffsetCommitRequestTopic
 	for _, p := range a.pairs("offsets") { // t-0:5
 		topic, partition := topicPartition(p[0])
-		t, one := kmsg.NewTxnOffsetCommitRequestTopic(), kmsg.NewTxnOffsetCommitRequestTopicPartition()
-		t.Topic, one.Partition, one.LeaderEpoch = topic, partition, 7
+		t := kmsg.NewTxnOffsetCommitRequestTopic()
+		one := kmsg.NewTxnOffsetCommitRequestTopicPartition()
+		t.Topic = topic
+		one.Partition = partition
+		one.LeaderEpoch = 7
 		number, metadata, _ := strings.Cut(p[1], "/")
 		if _, err := fmt.Sscan(number, &one.Offset); err != nil {
 			s.t.Fatalf("offset %q: %v", number, err)

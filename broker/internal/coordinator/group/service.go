@@ -46,7 +46,8 @@ func (s *Service) JoinGroup(r *kmsg.JoinGroupRequest, clientID, clientHost strin
 		r.Protocols[i].Metadata = bytes.Clone(r.Protocols[i].Metadata)
 	}
 	answer := func(out *kmsg.JoinGroupResponse) {
-		if out.Version = r.Version; out.Protocol == nil && r.Version < 7 {
+		out.Version = r.Version
+		if out.Protocol == nil && r.Version < 7 {
 			out.Protocol = new(string) // not nullable in earlier versions
 		}
 		respond(out)
@@ -110,7 +111,9 @@ func (s *Service) LeaveGroup(r *kmsg.LeaveGroupRequest, respond func(*kmsg.Leave
 		default:
 			for i, l := range leaving {
 				one := kmsg.NewLeaveGroupResponseMember()
-				one.MemberID, one.InstanceID, one.ErrorCode = l.MemberID, l.InstanceID, coordinator.Code(errs[i])
+				one.MemberID = l.MemberID
+				one.InstanceID = l.InstanceID
+				one.ErrorCode = coordinator.Code(errs[i])
 				out.Members = append(out.Members, one)
 			}
 		}
@@ -148,7 +151,8 @@ func (s *Service) DescribeGroups(r *kmsg.DescribeGroupsRequest, respond func(*km
 		}); err != nil {
 			one.ErrorCode = err.Code
 		}
-		if one.Group = id; one.ErrorCode == kerr.GroupIDNotFound.Code {
+		one.Group = id
+		if one.ErrorCode == kerr.GroupIDNotFound.Code {
 			if r.Version < 6 {
 				one.ErrorCode = 0
 			} else {

@@ -20,20 +20,23 @@ func (s *Service) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, 
 			owned[t.TopicID] = append(owned[t.TopicID], t.Partitions...)
 		}
 		a := assignmentOf(owned)
-		if beat.Owned = &a; len(a) < len(owned) {
+		beat.Owned = &a
+		if len(a) < len(owned) {
 			a[metadata.UUID{}] = nil // a topic without partitions is different from no topics
 		}
 	}
 	answer := func(a ConsumerHeartbeatResponse) {
 		out := r.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
-		if out.ErrorCode = coordinator.Code(a.Err); a.Err != nil {
+		out.ErrorCode = coordinator.Code(a.Err)
+		if a.Err != nil {
 			if a.Message != "" {
 				out.ErrorMessage = &a.Message
 			}
 			respond(out)
 			return
 		}
-		out.MemberID, out.MemberEpoch = &a.MemberID, a.MemberEpoch
+		out.MemberID = &a.MemberID
+		out.MemberEpoch = a.MemberEpoch
 		if a.MemberEpoch >= 0 {
 			out.HeartbeatIntervalMillis = int32(s.cfg.times(r.Group).Heartbeat.Milliseconds())
 		}
@@ -41,7 +44,8 @@ func (s *Service) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, 
 			out.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{}
 			for _, id := range a.Assignment.topics() {
 				topic := kmsg.NewConsumerGroupHeartbeatResponseAssignmentTopic()
-				topic.TopicID, topic.Partitions = id, (*a.Assignment)[id]
+				topic.TopicID = id
+				topic.Partitions = (*a.Assignment)[id]
 				out.Assignment.Topics = append(out.Assignment.Topics, topic)
 			}
 		}
@@ -64,7 +68,8 @@ func (s *Service) ConsumerGroupDescribe(r *kmsg.ConsumerGroupDescribeRequest, re
 				one = kmsg.NewConsumerGroupDescribeResponseGroup()
 				one.ErrorCode = err.Code
 			}
-			if one.Group = id; err == kerr.GroupIDNotFound {
+			one.Group = id
+			if err == kerr.GroupIDNotFound {
 				message := "Group " + id + " is not a consumer group."
 				one.ErrorMessage = &message
 			}
@@ -91,15 +96,25 @@ func (s *Shard) DescribeConsumers(groupID string, respond func(kmsg.ConsumerGrou
 	}
 	e := s.edit(g, time.Time{})
 	c := g.consumer
-	one.State, one.Epoch, one.AssignmentEpoch, one.AssignorName = string(c.state()), c.epoch, c.assignmentEpoch, e.assignor()
+	one.State = string(c.state())
+	one.Epoch = c.epoch
+	one.AssignmentEpoch = c.assignmentEpoch
+	one.AssignorName = e.assignor()
 	for _, id := range c.sortedIDs() {
 		m := c.members[id]
 		member := kmsg.NewConsumerGroupDescribeResponseGroupMember()
-		member.MemberID, member.InstanceID, member.RackID, member.MemberEpoch = id, m.instanceID, m.rackID, m.epoch
-		member.ClientID, member.ClientHost, member.SubscribedTopics = m.clientID, m.clientHost, slices.Clone(m.topics)
+		member.MemberID = id
+		member.InstanceID = m.instanceID
+		member.RackID = m.rackID
+		member.MemberEpoch = m.epoch
+		member.ClientID = m.clientID
+		member.ClientHost = m.clientHost
+		member.SubscribedTopics = slices.Clone(m.topics)
 		member.SubscribedTopicRegex = &m.regex
-		member.Assignment, member.TargetAssignment = s.described(e, m.assigned), s.described(e, c.targets[id])
-		if member.MemberType = 1; m.classic != nil {
+		member.Assignment = s.described(e, m.assigned)
+		member.TargetAssignment = s.described(e, c.targets[id])
+		member.MemberType = 1
+		if m.classic != nil {
 			member.MemberType = 0
 		}
 		one.Members = append(one.Members, member)
@@ -112,7 +127,9 @@ func (s *Shard) described(e *edit, a assignment) (out kmsg.Assignment) {
 	for _, id := range a.topics() {
 		if t, ok := e.image.TopicByID(id); ok {
 			one := kmsg.NewAssignmentTopicPartition()
-			one.TopicID, one.Topic, one.Partitions = id, t.Name, a[id]
+			one.TopicID = id
+			one.Topic = t.Name
+			one.Partitions = a[id]
 			out.TopicPartitions = append(out.TopicPartitions, one)
 		}
 	}

@@ -17,7 +17,8 @@ import (
 func codes(n int, err *kerr.Error, each []*kerr.Error) []int16 {
 	list := make([]int16, n)
 	for i := range list {
-		if list[i] = coordinator.Code(err); err == nil {
+		list[i] = coordinator.Code(err)
+		if err == nil {
 			list[i] = coordinator.Code(each[i])
 		}
 	}
@@ -74,7 +75,8 @@ func (s *Service) OffsetFetch(r *kmsg.OffsetFetchRequest, respond func(*kmsg.Off
 	}
 	for _, t := range r.Topics {
 		topic := kmsg.NewOffsetFetchRequestGroupTopic()
-		topic.Topic, topic.Partitions = t.Topic, t.Partitions
+		topic.Topic = t.Topic
+		topic.Partitions = t.Partitions
 		one.Topics = append(one.Topics, topic)
 	}
 	s.fetchGroup(&one, r.RequireStable, func(group kmsg.OffsetFetchResponseGroup) {
@@ -91,7 +93,10 @@ func fillFetched(out *kmsg.OffsetFetchResponse, r *kmsg.OffsetFetchRequest, grou
 		topic.Topic = t.Topic
 		for _, p := range t.Partitions {
 			partition := kmsg.NewOffsetFetchResponseTopicPartition()
-			partition.Partition, partition.Offset, partition.LeaderEpoch, partition.Metadata = p.Partition, p.Offset, p.LeaderEpoch, p.Metadata
+			partition.Partition = p.Partition
+			partition.Offset = p.Offset
+			partition.LeaderEpoch = p.LeaderEpoch
+			partition.Metadata = p.Metadata
 			partition.ErrorCode = p.ErrorCode
 			topic.Partitions = append(topic.Partitions, partition)
 		}
@@ -104,7 +109,9 @@ func fillFetched(out *kmsg.OffsetFetchResponse, r *kmsg.OffsetFetchRequest, grou
 			topic.Topic = t.Topic
 			for _, p := range t.Partitions {
 				partition := kmsg.NewOffsetFetchResponseTopicPartition()
-				partition.Partition, partition.Offset, partition.ErrorCode = p, -1, group.ErrorCode
+				partition.Partition = p
+				partition.Offset = -1
+				partition.ErrorCode = group.ErrorCode
 				topic.Partitions = append(topic.Partitions, partition)
 			}
 			out.Topics = append(out.Topics, topic)
@@ -145,7 +152,8 @@ func (s *Service) OffsetDelete(r *kmsg.OffsetDeleteRequest, respond func(*kmsg.O
 			topic.Topic = t.Topic
 			for _, p := range t.Partitions {
 				one := kmsg.NewOffsetDeleteResponseTopicPartition()
-				one.Partition, one.ErrorCode = p.Partition, coordinator.Code(errs[i])
+				one.Partition = p.Partition
+				one.ErrorCode = coordinator.Code(errs[i])
 				i++
 				topic.Partitions = append(topic.Partitions, one)
 			}
@@ -209,7 +217,8 @@ func (s *Service) DeleteGroups(r *kmsg.DeleteGroupsRequest, respond func(*kmsg.D
 		answer := func(err *kerr.Error) {
 			each(func() {
 				out.Groups[i] = kmsg.NewDeleteGroupsResponseGroup()
-				out.Groups[i].Group, out.Groups[i].ErrorCode = id, coordinator.Code(err)
+				out.Groups[i].Group = id
+				out.Groups[i].ErrorCode = coordinator.Code(err)
 			})
 		}
 		if err := s.do(id, func(shard *Shard, _ time.Time) coordinator.Result { return shard.Delete(id, answer) }); err != nil {

@@ -133,17 +133,20 @@ func (g *group) joinGrowth(r *kmsg.JoinGroupRequest, clientID string) int {
 }
 
 func (g *group) heartbeatGrowth(r *kmsg.ConsumerGroupHeartbeatRequest, clientID string) int {
-	next, before := consumerMember{}, 0
+	next := consumerMember{}
+	before := 0
 	if g.consumer != nil {
 		if m := g.consumer.placeOf(r.MemberID, r.InstanceID); m != nil {
 			next, before = *m, m.size()
 		}
 	}
-	if r.MemberEpoch < 0 || r.MemberEpoch > 0 && before == 0 {
+	if r.MemberEpoch < 0 || (r.MemberEpoch > 0 && before == 0) {
 		return 0 // it leaves, or is unknown
 	}
 	next.id = r.MemberID
-	next.clientID, next.instanceID, next.rackID = clientID, cmp.Or(r.InstanceID, next.instanceID), cmp.Or(r.RackID, next.rackID)
+	next.clientID = clientID
+	next.instanceID = cmp.Or(r.InstanceID, next.instanceID)
+	next.rackID = cmp.Or(r.RackID, next.rackID)
 	if r.SubscribedTopicRegex != nil {
 		next.regex = *r.SubscribedTopicRegex
 	}

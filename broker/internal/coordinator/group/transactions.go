@@ -77,7 +77,8 @@ func (s *Shard) ReplayMarker(producerID int64, epoch int16, commit bool) {
 
 // stabilize counts one transaction less with an offset of the partition.
 func (g *group) stabilize(p metadata.TopicPartition) {
-	if g.unstable[p]--; g.unstable[p] <= 0 {
+	g.unstable[p]--
+	if g.unstable[p] <= 0 {
 		delete(g.unstable, p)
 	}
 }
@@ -88,7 +89,8 @@ func (s *Shard) dropPending(g *group, p metadata.TopicPartition) {
 		return
 	}
 	for id, t := range s.transactions {
-		if delete(t.offsets, groupPartition{g.id, p}); len(t.offsets) == 0 {
+		delete(t.offsets, groupPartition{g.id, p})
+		if len(t.offsets) == 0 {
 			delete(s.transactions, id)
 		}
 	}

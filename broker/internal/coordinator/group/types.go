@@ -20,7 +20,8 @@ type JoinRequest struct {
 // joinError returns the response to a member that cannot join.
 func joinError(err *kerr.Error, memberID string) *kmsg.JoinGroupResponse {
 	r := kmsg.NewPtrJoinGroupResponse()
-	r.ErrorCode, r.MemberID = coordinator.Code(err), memberID
+	r.ErrorCode = coordinator.Code(err)
+	r.MemberID = memberID
 	return r
 }
 

@@ -128,7 +128,8 @@ func (w *markerWork) round() {
 func (w *markerWork) answered() {
 	w.mu.Lock()
 	w.waiting--
-	over, left := w.waiting == 0, len(w.left)
+	over := w.waiting == 0
+	left := len(w.left)
 	pause := w.pause
 	w.mu.Unlock()
 	switch {
@@ -183,7 +184,10 @@ func (w *markerWork) marker() handler.Marker {
 // send asks another node to write markers to the partitions that it leads.
 func (w *markerWork) send(node int32, partitions []metadata.TopicPartition) {
 	m := kmsg.NewWriteTxnMarkersRequestMarker()
-	m.ProducerID, m.ProducerEpoch, m.Committed, m.CoordinatorEpoch = w.prepared.ProducerID, w.prepared.Epoch, w.prepared.Commit, w.epoch
+	m.ProducerID = w.prepared.ProducerID
+	m.ProducerEpoch = w.prepared.Epoch
+	m.Committed = w.prepared.Commit
+	m.CoordinatorEpoch = w.epoch
 	if w.prepared.Raised {
 		m.TransactionVersion = int8(txn.V2)
 	}

@@ -50,7 +50,8 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client
 		}
 		result := s.give(transaction{id: *r.TransactionalID, producerID: fresh, epoch: s.cfg.FirstEpoch, previousID: -1, nextID: -1, timeout: timeout,
 			state: Empty, started: -1, updated: now.UnixMilli(), client: client}, answer)
-		result.Records, result.Several = append(tombstones, result.Records...), true
+		result.Records = append(tombstones, result.Records...)
+		result.Several = true
 		return result
 	case r.ProducerID >= 0 && !t.belongsTo(r.ProducerID, r.ProducerEpoch):
 		return refuse(kerr.ProducerFenced)
@@ -69,7 +70,10 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client
 		})
 	}
 	next := t.with(Empty, now)
-	next.timeout, next.started, next.partitions, next.nextID = timeout, -1, nil, -1
+	next.timeout = timeout
+	next.started = -1
+	next.partitions = nil
+	next.nextID = -1
 	next.resumable = r.ProducerID >= 0
 	switch {
 	case t.resumes(r.ProducerID, r.ProducerEpoch) && !t.inFencingEpoch():
@@ -155,7 +159,8 @@ func (s *Shard) AddPartitions(r *Partitions, byBroker bool, now time.Time, answe
 		next.started = now.UnixMilli()
 	}
 	if byBroker {
-		next.version, next.partitions = V2, s.listAhead(t, unlisted)
+		next.version = V2
+		next.partitions = s.listAhead(t, unlisted)
 		if result := record(next, stored); len(result.Records[0].Value) <= maxListedAhead {
 			t.entries += len(next.partitions)
 			return result

@@ -70,7 +70,7 @@ func (s *Shard) checkEndV1(t *transaction, r *kmsg.EndTxnRequest) (endsNow bool,
 
 // repeated returns the answer to a request for a transaction that has already ended.
 func (t *transaction) repeated(commit bool) *kerr.Error {
-	if t.state == CompleteCommit && commit || t.state == CompleteAbort && !commit {
+	if (t.state == CompleteCommit && commit) || (t.state == CompleteAbort && !commit) {
 		return nil
 	}
 	return kerr.InvalidTxnState
@@ -121,9 +121,12 @@ func (s *Shard) decide(t *transaction, r *kmsg.EndTxnRequest, fresh int64, now t
 		state = PrepareCommit
 	}
 	next := t.with(state, now)
-	next.version, next.nextID, next.partitions = V1, -1, t.members()
+	next.version = V1
+	next.nextID = -1
+	next.partitions = t.members()
 	if t.state != Ongoing {
-		next.started, next.partitions = now.UnixMilli(), nil
+		next.started = now.UnixMilli()
+		next.partitions = nil
 	} else if t.version == V2 {
 		t.keepUsual(next.partitions, now)
 	}
@@ -137,7 +140,8 @@ func (s *Shard) decide(t *transaction, r *kmsg.EndTxnRequest, fresh int64, now t
 		a.Epoch = next.epoch
 		if t.nextEpochNeedsNewID() {
 			next.nextID = fresh
-			a.ProducerID, a.Epoch = fresh, 0
+			a.ProducerID = fresh
+			a.Epoch = 0
 		}
 		next.resumable = true
 	}
@@ -161,7 +165,8 @@ func (s *Shard) Complete(p *Prepared, now time.Time, done func(*kerr.Error)) coo
 		state = CompleteCommit
 	}
 	next := t.with(state, now)
-	next.partitions, next.nextID = nil, -1
+	next.partitions = nil
+	next.nextID = -1
 	if t.nextID >= 0 {
 		next.replaceID(t.nextID)
 	}

@@ -78,7 +78,8 @@ func (t *transaction) lists(p metadata.TopicPartition) bool {
 func (t *transaction) join(r *Partitions) (unlisted partitionSet) {
 	switch {
 	case t.state != Ongoing:
-		t.joined, t.entries = partitionSet{}, 0
+		t.joined = partitionSet{}
+		t.entries = 0
 	case t.joined == nil && mutant.Is(mutant.EarlierJoinsForgotten):
 		t.joined = partitionSet{}
 	case t.joined == nil:
@@ -129,5 +130,6 @@ func (t *transaction) keepUsual(members partitionSet, now time.Time) {
 		t.usual = t.partitions
 		return
 	}
-	t.usual, t.usualUntil = members, now.Add(usualTime)
+	t.usual = members
+	t.usualUntil = now.Add(usualTime)
 }

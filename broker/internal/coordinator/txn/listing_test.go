@@ -15,7 +15,8 @@ import (
 // transact lets each partition join in a request of its own, and commits. It returns the records and bytes that this has written.
 func (b *bench) transact(partitions ...int32) (records, bytes int) {
 	b.t.Helper()
-	d, from := b.shard.Describe("app"), len(b.log)
+	d := b.shard.Describe("app")
+	from := len(b.log)
 	for _, p := range partitions {
 		b.check(step{b.add(d.ProducerID, d.Epoch, V2, p), "ok"})
 	}
@@ -157,7 +158,8 @@ func TestNextTransactionBeginsWhenTheLastIsComplete(t *testing.T) {
 	run()
 	before := got
 	s.Complete(0, &prepared, func(*kerr.Error) {})
-	if run(); before != "nothing" || got != "ok" {
+	run()
+	if before != "nothing" || got != "ok" {
 		t.Errorf("the answer is %s before the markers are written, and %s afterwards", before, got)
 	}
 }

@@ -33,11 +33,15 @@ func recordKey(id string) []byte {
 func (t *transaction) record() coordinator.Record {
 	v := kmsg.NewTxnMetadataValue()
 	v.Version = valueVersion
-	v.ProducerID, v.ProducerEpoch = t.producerID, t.epoch
-	v.PreviousProducerID, v.NextProducerID = t.previousID, t.nextID
+	v.ProducerID = t.producerID
+	v.ProducerEpoch = t.epoch
+	v.PreviousProducerID = t.previousID
+	v.NextProducerID = t.nextID
 	v.TimeoutMillis = int32(t.timeout.Milliseconds())
-	v.State, v.ClientTransactionVersion = kmsg.TransactionState(t.state), t.version
-	v.LastUpdateTimestamp, v.StartTimestamp = t.updated, t.started
+	v.State = kmsg.TransactionState(t.state)
+	v.ClientTransactionVersion = t.version
+	v.LastUpdateTimestamp = t.updated
+	v.StartTimestamp = t.started
 	if t.resumable {
 		v.UnknownTags.Set(resumableTag, nil)
 	}
@@ -92,7 +96,8 @@ func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 	t.due.Value = t
 	switch {
 	case t.state != Ongoing:
-		if t.joined = nil; t.usual != nil {
+		t.joined = nil
+		if t.usual != nil {
 			s.deadlines.Set(&t.due, t.usualUntil)
 		}
 	case old != nil && old.state == Ongoing:

@@ -13,12 +13,14 @@ import (
 
 func TestFloodOfIDsDisplacesOnlyItsOwnIdleOnes(t *testing.T) {
 	b := newBench(t)
-	expired, refused := map[string]int{}, 0
+	expired := map[string]int{}
+	refused := 0
 	room := Room{IDs: func() int { return 40 }, Refused: func(_, _ wire.Client) { refused++ },
 		Expired: func(client wire.Client, ids int) { expired[client.Principal] += ids }}
 	b.shard.cfg.Room = room
 	create := func(user, id string, open bool) (got Answer) {
-		b.now, b.fresh = b.now.Add(time.Millisecond), b.fresh+1
+		b.now = b.now.Add(time.Millisecond)
+		b.fresh++
 		r := &kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1}
 		b.take(b.shard.InitProducerID(r, wire.Client{Principal: user}, b.fresh, b.now, func(a Answer) { got = a }))
 		if open && got.Err == nil {
@@ -58,7 +60,8 @@ func TestFloodOfIDsDisplacesOnlyItsOwnIdleOnes(t *testing.T) {
 		t.Errorf("the light client got %v, or has lost its idle id", err)
 	}
 	ids := len(b.shard.ids)
-	if b.load(); len(b.shard.ids) != ids || b.shard.shares.Used() != ids {
+	b.load()
+	if len(b.shard.ids) != ids || b.shard.shares.Used() != ids {
 		t.Errorf("the next coordinator has %d ids and counts %d, want %d", len(b.shard.ids), b.shard.shares.Used(), ids)
 	}
 }

@@ -84,7 +84,7 @@ func (s *Service) await(id string, retry func()) {
 func (s *Service) wake(id string, only *waiters) {
 	s.mu.Lock()
 	w := s.waiting[id]
-	if w == nil || only != nil && only != w {
+	if w == nil || (only != nil && only != w) {
 		s.mu.Unlock()
 		return
 	}
@@ -150,7 +150,9 @@ func (s *Service) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Clie
 		}
 		s.started(self)
 		out := r.ResponseKind().(*kmsg.InitProducerIDResponse)
-		out.ErrorCode, out.ProducerID, out.ProducerEpoch = coordinator.Code(fenced(a.Err, r.Version < 4)), a.ProducerID, a.Epoch
+		out.ErrorCode = coordinator.Code(fenced(a.Err, r.Version < 4))
+		out.ProducerID = a.ProducerID
+		out.ProducerEpoch = a.Epoch
 		respond(out)
 	})
 }
@@ -214,7 +216,9 @@ func (s *Service) EndTxn(r *kmsg.EndTxnRequest, respond func(*kmsg.EndTxnRespons
 		return shard.End(r, fresh, now, answer)
 	}, func(a Answer) {
 		out := r.ResponseKind().(*kmsg.EndTxnResponse)
-		out.ErrorCode, out.ProducerID, out.ProducerEpoch = coordinator.Code(fenced(a.Err, r.Version < 2)), a.ProducerID, a.Epoch
+		out.ErrorCode = coordinator.Code(fenced(a.Err, r.Version < 2))
+		out.ProducerID = a.ProducerID
+		out.ProducerEpoch = a.Epoch
 		respond(out)
 	})
 }
@@ -244,10 +248,14 @@ func (s *Service) DescribeTransactions(r *kmsg.DescribeTransactionsRequest, resp
 			d = Description{Err: err}
 		}
 		one := kmsg.NewDescribeTransactionsResponseTransactionState()
-		one.ErrorCode, one.TransactionalID = coordinator.Code(d.Err), id
+		one.ErrorCode = coordinator.Code(d.Err)
+		one.TransactionalID = id
 		if d.Err == nil {
-			one.State, one.ProducerID, one.ProducerEpoch = d.State.String(), d.ProducerID, d.Epoch
-			one.TimeoutMillis, one.StartTimestamp = int32(d.Timeout.Milliseconds()), d.Started
+			one.State = d.State.String()
+			one.ProducerID = d.ProducerID
+			one.ProducerEpoch = d.Epoch
+			one.TimeoutMillis = int32(d.Timeout.Milliseconds())
+			one.StartTimestamp = d.Started
 			for _, p := range d.Partitions {
 				if n := len(one.Topics); n == 0 || one.Topics[n-1].Topic != p.Topic {
 					topic := kmsg.NewDescribeTransactionsResponseTransactionStateTopic()
@@ -311,7 +319,9 @@ func (s *Service) ListTransactions(r *kmsg.ListTransactionsRequest, now int64, r
 			continue
 		}
 		one := kmsg.NewListTransactionsResponseTransactionState()
-		one.TransactionalID, one.ProducerID, one.TransactionState = d.TransactionalID, d.ProducerID, d.State.String()
+		one.TransactionalID = d.TransactionalID
+		one.ProducerID = d.ProducerID
+		one.TransactionState = d.State.String()
 		out.TransactionStates = append(out.TransactionStates, one)
 	}
 	respond(out)

@@ -44,9 +44,13 @@ func TestRequestThatWasGivenUpFencesNobody(t *testing.T) {
 	runtime.Lead(0, 1, emptyLog{})
 	run()
 	ask := func() *kmsg.InitProducerIDResponse {
-		r, answer := kmsg.NewPtrInitProducerIDRequest(), &kmsg.InitProducerIDResponse{ProducerEpoch: -7}
+		r := kmsg.NewPtrInitProducerIDRequest()
+		answer := &kmsg.InitProducerIDResponse{ProducerEpoch: -7}
 		r.SetVersion(5)
-		r.TransactionalID, r.TransactionTimeoutMillis, r.ProducerID, r.ProducerEpoch = kmsg.StringPtr("app"), 60_000, -1, -1
+		r.TransactionalID = kmsg.StringPtr("app")
+		r.TransactionTimeoutMillis = 60_000
+		r.ProducerID = -1
+		r.ProducerEpoch = -1
 		s.InitProducerID(r, wire.Client{}, func(x *kmsg.InitProducerIDResponse) { *answer = *x })
 		return answer
 	}

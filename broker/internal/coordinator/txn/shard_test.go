@@ -108,7 +108,8 @@ func (b *bench) verify(id int64, epoch int16, partition int32) string {
 	r := partitionsOf(id, epoch, partition)
 	var got string
 	b.take(b.shard.VerifyPartitions(r, func(err *kerr.Error, each []*kerr.Error) {
-		if got = name(err); err == nil {
+		got = name(err)
+		if err == nil {
 			got = name(each[0])
 		}
 	}))

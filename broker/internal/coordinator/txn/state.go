@@ -74,7 +74,8 @@ func (t *transaction) with(state State, now time.Time) transaction {
 	next := *t
 	// Each change gets a later time, even if the clock was set back, so that the time identifies a
 	// decision.
-	next.state, next.updated = state, max(now.UnixMilli(), t.updated+1)
+	next.state = state
+	next.updated = max(now.UnixMilli(), t.updated+1)
 	return next
 }
 

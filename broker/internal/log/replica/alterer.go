@@ -129,7 +129,8 @@ func (a *alterer) try(batch map[*Replica]*Proposal) map[*Replica]*Proposal {
 func (a *alterer) request(batch map[*Replica]*Proposal) *kmsg.AlterPartitionRequest {
 	request := kmsg.NewPtrAlterPartitionRequest()
 	request.SetVersion(request.MaxVersion())
-	request.BrokerID, request.BrokerEpoch = a.manager.cfg.NodeID, a.manager.cfg.Cluster.BrokerEpoch()
+	request.BrokerID = a.manager.cfg.NodeID
+	request.BrokerEpoch = a.manager.cfg.Cluster.BrokerEpoch()
 	topics := map[[16]byte]int{}
 	for _, r := range inOrder(batch) {
 		proposal := batch[r]
@@ -138,14 +139,18 @@ func (a *alterer) request(batch map[*Replica]*Proposal) *kmsg.AlterPartitionRequ
 			n = len(request.Topics)
 			topics[r.topic] = n
 			t := kmsg.NewAlterPartitionRequestTopic()
-			t.Topic, t.TopicID = r.name, r.topic
+			t.Topic = r.name
+			t.TopicID = r.topic
 			request.Topics = append(request.Topics, t)
 		}
 		p := kmsg.NewAlterPartitionRequestTopicPartition()
-		p.Partition, p.LeaderEpoch, p.PartitionEpoch = r.partition, proposal.LeaderEpoch, proposal.PartitionEpoch
+		p.Partition = r.partition
+		p.LeaderEpoch = proposal.LeaderEpoch
+		p.PartitionEpoch = proposal.PartitionEpoch
 		for _, member := range proposal.ISR {
 			m := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
-			m.BrokerID, m.BrokerEpoch = member.ID, member.BrokerEpoch
+			m.BrokerID = member.ID
+			m.BrokerEpoch = member.BrokerEpoch
 			if m.BrokerID == request.BrokerID {
 				m.BrokerEpoch = request.BrokerEpoch
 			}

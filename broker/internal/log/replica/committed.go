@@ -95,12 +95,13 @@ func (r *Replica) replaceUnlisted() {
 func (r *Replica) cut(offset int64, reset bool, missing int64) error {
 	end := r.log.Reached()
 	r.mu.Lock()
-	committed, uncleanEpoch := min(r.knownCommitted(), end), r.meta.UncleanEpoch
+	committed := min(r.knownCommitted(), end)
+	uncleanEpoch := r.meta.UncleanEpoch
 	r.mu.Unlock()
 	missing = max(missing, r.log.StartOffset())
 	var dir string
 	var err error
-	switch keep := missing < committed || missing < end && uncleanEpoch > max(r.log.EpochAt(end-1), 0); {
+	switch keep := missing < committed || (missing < end && uncleanEpoch > max(r.log.EpochAt(end-1), 0)); {
 	case keep && reset:
 		dir, err = r.log.ResetAndKeep(offset)
 	case keep:

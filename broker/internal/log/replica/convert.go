@@ -24,7 +24,8 @@ func (r *Replica) setCompression(c *metadata.TopicConfig) {
 // convert returns a produced batch with the codec of the topic. It returns the batch itself if that
 // has the codec, or if the append will refuse it.
 func (r *Replica) convert(batch []byte) ([]byte, error) {
-	to, b := r.codec.Load(), record.Batch(batch)
+	to := r.codec.Load()
+	b := record.Batch(batch)
 	if to == keepCodec || len(batch) < record.HeaderSize || b.Codec() == record.Codec(to) || b.IsControl() ||
 		r.log == nil || len(batch) > r.log.Config().MaxBatchBytes {
 		return batch, nil

@@ -63,7 +63,8 @@ func (r *Replica) giveUp() {
 		if now.Sub(r.gaveUp) < giveUpPause {
 			return
 		}
-		if p.GiveUp(fx); fx.Proposal != nil {
+		p.GiveUp(fx)
+		if fx.Proposal != nil {
 			r.gaveUp = now
 		}
 	})

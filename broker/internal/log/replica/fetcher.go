@@ -254,16 +254,20 @@ func (f *fetcher) next(outstanding int) *kmsg.FetchRequest {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	epoch := f.renew()
-	if outstanding > 1 || len(f.changed)+len(f.forgotten) == 0 && (outstanding > 0 || f.sessionID == 0 || len(f.parts) == 0) {
+	if outstanding > 1 || (len(f.changed)+len(f.forgotten) == 0 && (outstanding > 0 || f.sessionID == 0 || len(f.parts) == 0)) {
 		return nil
 	}
 	if outstanding > 0 && f.sessionID == 0 {
 		return nil // the session is being created
 	}
 	request := kmsg.NewPtrFetchRequest()
-	request.ReplicaState.ID, request.ReplicaState.Epoch = f.manager.cfg.NodeID, epoch
-	request.MaxWaitMillis, request.MinBytes, request.MaxBytes = int32(followWait/time.Millisecond), 1, followResponseBytes
-	request.SessionID, request.SessionEpoch = f.sessionID, f.sessionEpoch
+	request.ReplicaState.ID = f.manager.cfg.NodeID
+	request.ReplicaState.Epoch = epoch
+	request.MaxWaitMillis = int32(followWait / time.Millisecond)
+	request.MinBytes = 1
+	request.MaxBytes = followResponseBytes
+	request.SessionID = f.sessionID
+	request.SessionEpoch = f.sessionEpoch
 	f.number++
 	slices.SortFunc(f.changed, func(a, b *followed) int {
 		return cmp.Or(bytes.Compare(a.replica.topic[:], b.replica.topic[:]), cmp.Compare(a.replica.partition, b.replica.partition))
@@ -284,10 +288,15 @@ func (f *fetcher) next(outstanding int) *kmsg.FetchRequest {
 			continue
 		}
 		p.session = true
-		p.asked, p.in = p.replica.FetchPoint(p.epoch), f.number
+		p.asked = p.replica.FetchPoint(p.epoch)
+		p.in = f.number
 		q := kmsg.NewFetchRequestTopicPartition()
-		q.Partition, q.CurrentLeaderEpoch, q.FetchOffset = p.replica.partition, p.epoch, p.asked.Offset
-		q.LastFetchedEpoch, q.LogStartOffset, q.PartitionMaxBytes = p.asked.LastEpoch, p.asked.LogStart, p.replica.fetchBytes()
+		q.Partition = p.replica.partition
+		q.CurrentLeaderEpoch = p.epoch
+		q.FetchOffset = p.asked.Offset
+		q.LastFetchedEpoch = p.asked.LastEpoch
+		q.LogStartOffset = p.asked.LogStart
+		q.PartitionMaxBytes = p.replica.fetchBytes()
 		if n := len(request.Topics); n == 0 || request.Topics[n-1].TopicID != p.replica.topic {
 			t := kmsg.NewFetchRequestTopic()
 			t.TopicID = p.replica.topic
@@ -366,7 +375,8 @@ func (f *fetcher) forget(request *kmsg.FetchRequest) {
 			continue // it was added again
 		}
 		t := kmsg.NewFetchRequestForgottenTopic()
-		t.TopicID, t.Partitions = k.topic, []int32{k.partition}
+		t.TopicID = k.topic
+		t.Partitions = []int32{k.partition}
 		request.ForgottenTopics = append(request.ForgottenTopics, t)
 	}
 }
@@ -389,7 +399,8 @@ func (f *fetcher) restart(err error) {
 		f.manager.logger.Debug().Err(err).Int32("leader", f.leader).Msg("fetch from a leader failed. Trying again")
 	}
 	f.mu.Lock()
-	f.sessionID, f.sessionEpoch = 0, 0
+	f.sessionID = 0
+	f.sessionEpoch = 0
 	f.forgotten = f.forgotten[:0]
 	for _, p := range f.parts {
 		p.session = false
@@ -412,7 +423,8 @@ func (f *fetcher) take(a *answer) error {
 		if a.response.SessionID == 0 {
 			return errors.New("replica: the leader did not create a fetch session")
 		}
-		f.sessionID, f.sessionEpoch = a.response.SessionID, 1
+		f.sessionID = a.response.SessionID
+		f.sessionEpoch = 1
 	}
 	f.grown = f.grown[:0]
 	for i := range a.response.Topics {
@@ -467,7 +479,8 @@ func (f *fetcher) takePartition(number int64, k key, t *kmsg.FetchResponseTopicP
 		DivergingEpoch: t.DivergingEpoch.Epoch, DivergingEnd: t.DivergingEpoch.EndOffset}
 	t.UnknownTags.Each(func(tag uint32, value []byte) {
 		if tag == partition.RemovalsTag && len(value) == 8 {
-			followed.Incomplete, followed.Removals = true, int64(binary.BigEndian.Uint64(value))
+			followed.Incomplete = true
+			followed.Removals = int64(binary.BigEndian.Uint64(value))
 		}
 	})
 	switch p.replica.Follow(p.asked, &followed) {

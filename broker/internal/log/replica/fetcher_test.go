@@ -82,7 +82,8 @@ func (l *oneRecordLeader) Request(ctx context.Context, _ int32, _ string, reques
 		return nil, ctx.Err()
 	}
 	part := kmsg.NewFetchResponseTopicPartition()
-	part.RecordBatches, part.LogStartOffset = batch("a"), 0
+	part.RecordBatches = batch("a")
+	part.LogStartOffset = 0
 	record.Batch(part.RecordBatches).SetLeaderEpoch(1)
 	return &kmsg.FetchResponse{SessionID: 7, Topics: []kmsg.FetchResponseTopic{
 		{TopicID: topicID("orders"), Partitions: []kmsg.FetchResponseTopicPartition{part}}}}, nil
@@ -104,8 +105,12 @@ func (heldSyncs) Close() {}
 // the leader has committed.
 func TestFollowerSyncsBeforeItAcknowledges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		leader, syncs := new(oneRecordLeader), make(heldSyncs, 10)
-		w := newWorld(t, vfs.NewMem(), nil, func(c *Config) { c.Cluster, c.Committer = leader, syncs })
+		leader := new(oneRecordLeader)
+		syncs := make(heldSyncs, 10)
+		w := newWorld(t, vfs.NewMem(), nil, func(c *Config) {
+			c.Cluster = leader
+			c.Committer = syncs
+		})
 		defer w.close()
 		w.create("orders", 0)
 		w.apply(led("orders", 0, 2, 1, 1))

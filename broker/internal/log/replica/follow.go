@@ -152,7 +152,8 @@ func (r *Replica) followError(err error) {
 		r.manager.diskFull(err)
 		now := r.manager.clock.Now()
 		r.mu.Lock()
-		r.full, r.fullSince = true, now
+		r.full = true
+		r.fullSince = now
 		r.mu.Unlock()
 	case errors.Is(err, errStillInSync):
 		r.manager.logger.Error().Err(err).Str("topic", r.name).Int32("partition", r.partition).Msg("waiting until the controller removes this replica from the ISR, to copy the log again")
@@ -258,7 +259,9 @@ func (r *Replica) startOver(leaderStart, missing int64, fx *Effects) error {
 // Until then, the log may be the last copy of acknowledged records.
 func (r *Replica) copyAnew(a *Followed, leader int32, fx *Effects) FollowResult {
 	r.mu.Lock()
-	meta, failure, needed := r.meta, r.failure, r.mayBeElected()
+	meta := r.meta
+	failure := r.failure
+	needed := r.mayBeElected()
 	r.gotInvalid = 0
 	r.mu.Unlock()
 	if failure == nil || needed {
@@ -276,7 +279,9 @@ func (r *Replica) copyAnew(a *Followed, leader int32, fx *Effects) FollowResult 
 		Msg("emptied the damaged log. Copying it again from the leader")
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.failure, r.syncing, r.askedToCompare = nil, false, false
+	r.failure = nil
+	r.syncing = false
+	r.askedToCompare = false
 	if r.check.state == logcheck.Damaged {
 		r.check.state = logcheck.Copying
 	}

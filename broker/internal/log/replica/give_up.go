@@ -18,7 +18,7 @@ func (p *Partition) GiveUp(fx *Effects) {
 		p.withdraw(fx)
 		return
 	}
-	if p.leader != p.self || p.role != Leader && p.fault != kerr.KafkaStorageError ||
+	if p.leader != p.self || (p.role != Leader && p.fault != kerr.KafkaStorageError) ||
 		len(p.replicas) < 2 || p.proposal != nil || p.hold {
 		return
 	}
@@ -42,12 +42,15 @@ func (p *Partition) withdraw(fx *Effects) { p.proposeISR(members(p.isr), fx) }
 // eligible to lead, it gives that up.
 func (p *Partition) stepAside(meta *metadata.Partition, fx *Effects) {
 	if meta.PartitionEpoch > p.partitionEpoch || meta.LeaderEpoch != p.leaderEpoch {
-		p.proposal, p.hold = nil, false
+		p.proposal = nil
+		p.hold = false
 	}
 	if p.leader == p.self && meta.Leader != p.self {
 		p.resigned = p.brokers + 1
 	}
-	p.leader, p.leaderEpoch, p.partitionEpoch = meta.Leader, meta.LeaderEpoch, meta.PartitionEpoch
+	p.leader = meta.Leader
+	p.leaderEpoch = meta.LeaderEpoch
+	p.partitionEpoch = meta.PartitionEpoch
 	p.replicas = append(p.replicas[:0], meta.Replicas...)
 	p.factor = meta.OriginalFactor()
 	p.isr = append(p.isr[:0], meta.ISR...)

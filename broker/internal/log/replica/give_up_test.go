@@ -24,9 +24,11 @@ func TestDamagedLogIsKeptWhileItMayBeElected(t *testing.T) {
 	r := w.replica("orders", 0)
 	r.damaged(r.log.Fence(&storage.DamageError{File: "some file", Err: errors.New("a bit flipped")}))
 	eligible := led("orders", 0, 2, 1, 1)
-	eligible.ISR, eligible.ELR = []int32{2}, []int32{1}
+	eligible.ISR = []int32{2}
+	eligible.ELR = []int32{1}
 	w.apply(eligible)
-	asked, lost := r.FetchPoint(1), &Followed{Err: kerr.OffsetOutOfRange, DivergingEpoch: -1}
+	asked := r.FetchPoint(1)
+	lost := &Followed{Err: kerr.OffsetOutOfRange, DivergingEpoch: -1}
 	if result := r.Follow(asked, lost); result != FollowBackOff || r.log.EndOffset() != 1 {
 		t.Errorf("a replica that is eligible to lead: %v, its log ends at %d", result, r.log.EndOffset())
 	}
@@ -51,7 +53,8 @@ func TestDamagedLeaderAsksOnceToBeComparedWithCrashedReplicas(t *testing.T) {
 	r := w.replica("orders", 0)
 	alone := func(epoch int32, crashed ...int32) []Report {
 		change := led("orders", 0, 1, epoch, epoch)
-		change.ISR, change.LastKnownELR = []int32{1}, crashed
+		change.ISR = []int32{1}
+		change.LastKnownELR = crashed
 		w.apply(change)
 		reports := r.manager.Reports()
 		r.manager.Reported(reports)
@@ -81,13 +84,15 @@ func TestLogFromTheFutureIsDamaged(t *testing.T) {
 	next := led("orders", 0, 2, 7, 1)
 	next.ISR = []int32{2}
 	r.log.AssignEpoch(7)
-	if w.apply(next); r.Failure() != nil {
+	w.apply(next)
+	if r.Failure() != nil {
 		t.Fatalf("a log that ends in the partition's leader epoch: %v", r.Failure())
 	}
 	r.log.AssignEpoch(135)
 	next = led("orders", 0, 2, 8, 2)
 	next.ISR = []int32{2}
-	if w.apply(next); !errors.Is(r.Failure(), storage.ErrDamaged) {
+	w.apply(next)
+	if !errors.Is(r.Failure(), storage.ErrDamaged) {
 		t.Errorf("a log that is ahead of its partition: %v, want damage", r.Failure())
 	}
 }

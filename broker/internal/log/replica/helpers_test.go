@@ -41,7 +41,8 @@ func newWorld(t *testing.T, fs vfs.FS, image *metadata.Image, change func(*Confi
 	if change != nil {
 		change(&cfg)
 	}
-	if w.manager, err = NewManager(cfg); err != nil {
+	w.manager, err = NewManager(cfg)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if image == nil {
@@ -176,7 +177,8 @@ func (r *Replica) values(t *testing.T) string {
 			if err := b.Iterate(func(rec *record.Record) error { list = append(list, string(rec.Value)); return nil }); err != nil {
 				t.Fatal(err)
 			}
-			offset, data = b.NextOffset(), rest
+			offset = b.NextOffset()
+			data = rest
 		}
 	}
 }

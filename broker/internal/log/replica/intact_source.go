@@ -41,7 +41,8 @@ type sourceCheck struct {
 
 // vouch reports whether the log was intact in a verification that began after the follower had asked for it.
 func (r *Replica) vouch(follower int32) bool {
-	now, replaceable := r.manager.clock.Now(), r.replaceable()
+	now := r.manager.clock.Now()
+	replaceable := r.replaceable()
 	r.mu.Lock()
 	c := &r.source
 	if c.asked == nil {

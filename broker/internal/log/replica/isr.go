@@ -79,7 +79,9 @@ func (p *Partition) lead(newEpoch bool, fx *Effects) {
 		p.followers = append(p.followers, f)
 	}
 	if newEpoch {
-		p.epochStart, p.hold, p.oneByOne = p.end, false, false
+		p.epochStart = p.end
+		p.hold = false
+		p.oneByOne = false
 	}
 	if len(p.pending) == p.head && p.high < p.end {
 		p.pending = append(p.pending, pending{Parked: Parked{End: p.end}, bytes: unknownBytes})
@@ -139,7 +141,7 @@ func (p *Partition) maybeInSync(id int32) bool {
 		return slices.ContainsFunc(p.proposal.ISR, func(m Member) bool { return m.ID == id })
 	}
 	return slices.Contains(p.isr, id) ||
-		p.proposal != nil && slices.ContainsFunc(p.proposal.ISR, func(m Member) bool { return m.ID == id })
+		(p.proposal != nil && slices.ContainsFunc(p.proposal.ISR, func(m Member) bool { return m.ID == id }))
 }
 
 // FollowerFetched handles a fetch of a follower. Its log matches this one up to offset and is
@@ -163,9 +165,11 @@ func (p *Partition) FollowerFetched(id int32, brokerEpoch, offset int64, now tim
 		f.caughtUp = f.fetched
 	}
 	p.noteCopied(f, offset, now)
-	f.synced, f.fetched, f.endThen = offset, now, p.end
+	f.synced = offset
+	f.fetched = now
+	f.endThen = p.end
 	p.advance(fx)
-	if in := slices.Contains(p.isr, id); in && f.lost || !in && !f.lost && p.eligible(f.synced) {
+	if in := slices.Contains(p.isr, id); (in && f.lost) || (!in && !f.lost && p.eligible(f.synced)) {
 		p.propose(now, fx)
 	}
 }
@@ -234,7 +238,7 @@ func (p *Partition) propose(now time.Time, fx *Effects) {
 		f := &p.followers[i]
 		was := slices.Contains(p.isr, f.id)
 		is := f.synced >= 0 && f.brokerEpoch >= 0 && !f.refused && p.eligible(f.synced) && !(p.oneByOne && joins)
-		joins = joins || is && !was
+		joins = joins || (is && !was)
 		if was {
 			is = !f.lost && (f.synced == p.end || now.Sub(f.caughtUp) <= p.lag || f.caughtUp.IsZero())
 		}
@@ -260,8 +264,10 @@ func (p *Partition) Altered(of *Proposal, a Alteration, now time.Time, fx *Effec
 		if a.LeaderEpoch != p.leaderEpoch || a.PartitionEpoch < p.partitionEpoch {
 			return false // newer metadata will arrive
 		}
-		p.proposal, p.partitionEpoch = nil, a.PartitionEpoch
-		if p.isr = append(p.isr[:0], a.ISR...); !p.underMin() {
+		p.proposal = nil
+		p.partitionEpoch = a.PartitionEpoch
+		p.isr = append(p.isr[:0], a.ISR...)
+		if !p.underMin() {
 			p.elr = p.elr[:0]
 		}
 		p.settled(fx)
@@ -329,7 +335,9 @@ func (p *Partition) FollowerAppended(end, bytes int64) {
 
 // Truncated is called when the log was truncated to end. All of it is synced.
 func (p *Partition) Truncated(end int64, fx *Effects) {
-	p.end, p.synced, p.high = end, end, min(p.high, end)
+	p.end = end
+	p.synced = end
+	p.high = min(p.high, end)
 	p.changed()
 	for n := len(p.pending); n > p.head && p.pending[n-1].End > end; n-- {
 		p.answer(&p.pending[n-1], kerr.NotLeaderForPartition, fx)
@@ -352,6 +360,9 @@ func (p *Partition) LeaderHigh(high int64, fx *Effects) {
 // Recovered brings back a replica that was offline because of a fault. Its log is now empty and
 // ends at end. The metadata then determines its role.
 func (p *Partition) Recovered(end int64, fx *Effects) {
-	p.fault, p.damaged, p.partitionEpoch, p.leaderEpoch = nil, false, -1, -1
+	p.fault = nil
+	p.damaged = false
+	p.partitionEpoch = -1
+	p.leaderEpoch = -1
 	p.Truncated(end, fx)
 }

@@ -170,7 +170,8 @@ func NewManager(cfg Config) (*Manager, error) {
 	m := &Manager{cfg: cfg, clock: cfg.Clock, logger: cfg.Logger, defaults: cfg.TopicDefaults, committer: cfg.Committer,
 		deadlines: NewDeadlines(cfg.Clock), cleaner: storage.NewCleaner(cfg.Cleaner), offset: -1, deleted: map[metadata.UUID]bool{}, replicas: map[key]*Replica{}, fetchers: map[int32]*fetcher{},
 		unpacker: newUnpacker(), committedBefore: map[key]int64{}}
-	m.reports.doubtful, m.reports.leaderless = map[key]*storage.Log{}, map[key]*Replica{}
+	m.reports.doubtful = map[key]*storage.Log{}
+	m.reports.leaderless = map[key]*Replica{}
 	m.alterer = newAlterer(m)
 	m.bring = m.alterer.bring
 	cfg.Directory.OnFence(func(cause error) {
@@ -298,7 +299,8 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 }
 
 func (m *Manager) apply(image *metadata.Image, delta *metadata.Delta) {
-	m.offset, m.image = image.Offset(), image
+	m.offset = image.Offset()
+	m.image = image
 	if slices.Contains(delta.BrokerConfigsChanged, -1) || slices.Contains(delta.BrokerConfigsChanged, m.cfg.NodeID) {
 		m.leading.set(image.ThrottleRate(metadata.LeaderThrottle, m.cfg.NodeID))
 		m.following.set(image.ThrottleRate(metadata.FollowerThrottle, m.cfg.NodeID))
@@ -340,7 +342,8 @@ func (m *Manager) become(t *metadata.Topic, p *metadata.Partition) {
 	if r == nil {
 		r = m.open(t, p.ID)
 	}
-	before, epoch := r.Role(), r.leaderEpoch()
+	before := r.Role()
+	epoch := r.leaderEpoch()
 	r.checkEpochs(p)
 	r.become(p)
 	r.replaceUnlisted()
@@ -397,14 +400,23 @@ func (m *Manager) config(t *metadata.Topic) (storage.Config, metadata.TopicConfi
 		}
 	}
 	out := storage.DefaultConfig()
-	out.SegmentBytes, out.SegmentAge = int64(c.SegmentBytes), metadata.Duration(c.SegmentMs)
-	out.SegmentIndexBytes, out.IndexInterval = max(int(c.SegmentIndexBytes), storage.MinIndexBytes), int(c.IndexIntervalBytes)
-	out.RetentionBytes, out.RetentionAge = c.RetentionBytes, metadata.Duration(c.RetentionMs)
-	out.MaxBatchBytes, out.Compact, out.Delete = int(c.MaxMessageBytes), c.Compact, c.Delete
-	out.LogAppendTime, out.Essential = c.LogAppendTime, metadata.IsInternal(t.Name)
-	out.TimestampBeforeMax, out.TimestampAfterMax = metadata.Duration(c.TimestampBeforeMaxMs), metadata.Duration(c.TimestampAfterMaxMs)
-	out.MinCleanableRatio, out.DeleteRetention = c.MinCleanableRatio, metadata.Duration(c.DeleteRetentionMs)
-	out.MinCompactionLag, out.MaxCompactionLag = metadata.Duration(c.MinCompactionLagMs), metadata.Duration(c.MaxCompactionLagMs)
+	out.SegmentBytes = int64(c.SegmentBytes)
+	out.SegmentAge = metadata.Duration(c.SegmentMs)
+	out.SegmentIndexBytes = max(int(c.SegmentIndexBytes), storage.MinIndexBytes)
+	out.IndexInterval = int(c.IndexIntervalBytes)
+	out.RetentionBytes = c.RetentionBytes
+	out.RetentionAge = metadata.Duration(c.RetentionMs)
+	out.MaxBatchBytes = int(c.MaxMessageBytes)
+	out.Compact = c.Compact
+	out.Delete = c.Delete
+	out.LogAppendTime = c.LogAppendTime
+	out.Essential = metadata.IsInternal(t.Name)
+	out.TimestampBeforeMax = metadata.Duration(c.TimestampBeforeMaxMs)
+	out.TimestampAfterMax = metadata.Duration(c.TimestampAfterMaxMs)
+	out.MinCleanableRatio = c.MinCleanableRatio
+	out.DeleteRetention = metadata.Duration(c.DeleteRetentionMs)
+	out.MinCompactionLag = metadata.Duration(c.MinCompactionLagMs)
+	out.MaxCompactionLag = metadata.Duration(c.MaxCompactionLagMs)
 	return out, c
 }
 
@@ -443,7 +455,8 @@ func (m *Manager) remove(t *metadata.Topic, partition int32) {
 	if r == nil {
 		return
 	}
-	before, epoch := r.Role(), r.leaderEpoch()
+	before := r.Role()
+	epoch := r.leaderEpoch()
 	m.unfollow(r, -1)
 	r.end(kerr.UnknownTopicOrPartition)
 	m.tell(r, before, epoch)
@@ -472,7 +485,8 @@ func (m *Manager) Close() error {
 	m.alterer.close()
 	m.running.Wait()
 	m.Each(func(r *Replica) {
-		before, epoch := r.Role(), r.leaderEpoch()
+		before := r.Role()
+		epoch := r.leaderEpoch()
 		r.end(kerr.NotLeaderForPartition)
 		m.tell(r, before, epoch)
 	})

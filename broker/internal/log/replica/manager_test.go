@@ -280,7 +280,8 @@ func TestSlowSync(t *testing.T) {
 		w := newWorld(t, fs, nil, nil)
 		w.create("orders", 1)
 		slow.Store(true)
-		r, o := w.replica("orders", 0), newOutcomes()
+		r := w.replica("orders", 0)
+		o := newOutcomes()
 		for i := range 50 {
 			r.Append(batch(fmt.Sprint(i)), -1, time.Now().Add(time.Duration(i+1)*time.Second), i, o)
 		}
@@ -329,7 +330,10 @@ func TestLaxFlushModes(t *testing.T) {
 				}
 				return nil
 			})
-			w := newWorld(t, fs, nil, func(c *Config) { c.Flush, c.FlushInterval = mode, time.Second })
+			w := newWorld(t, fs, nil, func(c *Config) {
+				c.Flush = mode
+				c.FlushInterval = time.Second
+			})
 			w.create("orders", 1)
 			synctest.Wait()
 			counting = true

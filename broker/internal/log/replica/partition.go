@@ -68,7 +68,9 @@ type Effects struct {
 func (e *Effects) Reset() {
 	clear(e.Answered)
 	clear(e.Woken)
-	e.Answered, e.Woken, e.Proposal = e.Answered[:0], e.Woken[:0], nil
+	e.Answered = e.Answered[:0]
+	e.Woken = e.Woken[:0]
+	e.Proposal = nil
 }
 
 // pending is one append between the high watermark and the end of the log. Its producer may wait.
@@ -206,7 +208,9 @@ func (p *Partition) Become(meta *metadata.Partition, fx *Effects) {
 	if meta.PartitionEpoch > p.partitionEpoch || meta.LeaderEpoch != wasEpoch {
 		p.proposal = nil // settled by this metadata, or invalid
 	}
-	p.leader, p.leaderEpoch, p.partitionEpoch = meta.Leader, meta.LeaderEpoch, meta.PartitionEpoch
+	p.leader = meta.Leader
+	p.leaderEpoch = meta.LeaderEpoch
+	p.partitionEpoch = meta.PartitionEpoch
 	p.replicas = append(p.replicas[:0], meta.Replicas...)
 	p.factor = meta.OriginalFactor()
 	p.isr = append(p.isr[:0], meta.ISR...)
@@ -234,7 +238,10 @@ func (p *Partition) Become(meta *metadata.Partition, fx *Effects) {
 // deleted (UNKNOWN_TOPIC_OR_PARTITION). Clients get the error from now on. A leader gives up its
 // leadership.
 func (p *Partition) Fault(err *kerr.Error, fx *Effects) {
-	p.role, p.fault, p.proposal, p.hold = Offline, err, nil, false
+	p.role = Offline
+	p.fault = err
+	p.proposal = nil
+	p.hold = false
 	p.failParked(err, fx)
 	p.interrupt(fx)
 	p.GiveUp(fx)
@@ -264,7 +271,7 @@ func (p *Partition) Appended(end, bytes int64, parked Parked, fx *Effects) {
 // Park adds a producer that waits for records which are already in the log, such as a retried
 // batch. It is answered at once if the records are durable.
 func (p *Partition) Park(parked Parked, fx *Effects) {
-	if parked.End <= p.high || parked.LeaderOnly && parked.End <= p.synced {
+	if parked.End <= p.high || (parked.LeaderOnly && parked.End <= p.synced) {
 		fx.Answered = append(fx.Answered, Answered{Parked: parked})
 		return
 	}
@@ -307,7 +314,7 @@ func (p *Partition) answerSynced(beyond int64, fx *Effects) {
 // It does not move while fewer replicas than min.insync.replicas are in sync (KIP-966), so that
 // records below it are on that many disks. Nor does it move before the ISR is confirmed.
 func (p *Partition) advance(fx *Effects) {
-	if p.role != Leader || p.underMin() && !mutant.Is(mutant.CommitsBelowMinISR) || p.unconfirmed() {
+	if p.role != Leader || (p.underMin() && !mutant.Is(mutant.CommitsBelowMinISR)) || p.unconfirmed() {
 		return
 	}
 	high := min(p.synced, p.end)
@@ -360,7 +367,8 @@ func (p *Partition) compact() {
 	if p.head > 0 && p.head*2 >= len(p.pending) {
 		n := copy(p.pending, p.pending[p.head:])
 		clear(p.pending[n:])
-		p.pending, p.head = p.pending[:n], 0
+		p.pending = p.pending[:n]
+		p.head = 0
 	}
 }
 
@@ -395,7 +403,9 @@ func (p *Partition) interrupt(fx *Effects) {
 		}
 		clear(list)
 	}
-	p.waiters, p.tails, p.removed = p.waiters[:0], p.tails[:0], 0
+	p.waiters = p.waiters[:0]
+	p.tails = p.tails[:0]
+	p.removed = 0
 }
 
 // failParked answers all parked appends with err. Their entries stay, because the records are in
@@ -411,7 +421,8 @@ func (p *Partition) answer(e *pending, err *kerr.Error, fx *Effects) {
 		return
 	}
 	fx.Answered = append(fx.Answered, Answered{Parked: e.Parked, Err: err})
-	e.Sink, e.Deadline = nil, time.Time{}
+	e.Sink = nil
+	e.Deadline = time.Time{}
 }
 
 // Wait registers a waiter for bytes after the position seen, and returns a token for Unwait. If

@@ -93,7 +93,8 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	var fx Effects
 	switch d.Cmd {
 	case "new":
-		s.p, s.tokens = NewPartition(1, number(t, d, "end", 0)), map[string]uint64{}
+		s.p = NewPartition(1, number(t, d, "end", 0))
+		s.tokens = map[string]uint64{}
 		s.p.SetMinISR(metadata.MinInSync(number(t, d, "min-isr", 1)))
 	case "become":
 		s.p.Become(&metadata.Partition{

@@ -56,7 +56,8 @@ func (m *Manager) limitProducers(expired *time.Time) {
 				r.log.ExpireProducers(now, expiration)
 			}
 			ids := r.log.ProducerCount()
-			all, total = append(all, usage{r, ids}), total+ids
+			all = append(all, usage{r, ids})
+			total += ids
 		}
 	}
 	if total <= left {
@@ -66,7 +67,8 @@ func (m *Manager) limitProducers(expired *time.Time) {
 	slices.SortFunc(all, func(a, b usage) int { return cmp.Compare(a.ids, b.ids) })
 	for n, u := range all {
 		keep := min(u.ids, left/(len(all)-n)) // an equal share of what the smaller partitions have left
-		if left -= keep; keep == u.ids {
+		left -= keep
+		if keep == u.ids {
 			continue
 		}
 		if ids, newest := u.replica.log.ForgetProducers(u.ids - keep); ids > 0 {

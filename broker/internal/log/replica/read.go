@@ -56,7 +56,8 @@ func (r *Replica) Read(q partition.ReadRequest) partition.ReadResult {
 		return result
 	}
 	if len(q.Near) > 0 {
-		if result.Preferred = r.near(q.Near, q.Offset); result.Preferred != 0 {
+		result.Preferred = r.near(q.Near, q.Offset)
+		if result.Preferred != 0 {
 			return result
 		}
 	}
@@ -70,9 +71,11 @@ func (r *Replica) Read(q partition.ReadRequest) partition.ReadResult {
 	r.slice(&q, limit, &result)
 	if q.Committed && result.Slice.Size > 0 && !mutant.Is(mutant.AbortedNotListed) {
 		var err error
-		if result.Aborted, err = r.log.AbortedTransactions(nil, q.Offset, result.Slice.End); err != nil {
+		result.Aborted, err = r.log.AbortedTransactions(nil, q.Offset, result.Slice.End)
+		if err != nil {
 			result.Slice.Release()
-			result.Slice, result.Err = storage.Slice{}, r.readError(err)
+			result.Slice = storage.Slice{}
+			result.Err = r.readError(err)
 		}
 	}
 	r.traffic.sent(result.Slice.Size)
@@ -94,7 +97,8 @@ func (now *readState) result() partition.ReadResult {
 // agrees reports whether the reader's log matches the beginning of this one. If not, the result has
 // the error, in Kafka's order.
 func (r *Replica) agrees(q *partition.ReadRequest, result *partition.ReadResult) bool {
-	result.LogStart, result.End = r.log.StartOffset(), r.log.EndOffset()
+	result.LogStart = r.log.StartOffset()
+	result.End = r.log.EndOffset()
 	if q.Offset < result.LogStart {
 		result.Err = kerr.OffsetOutOfRange
 		return false
@@ -106,7 +110,8 @@ func (r *Replica) agrees(q *partition.ReadRequest, result *partition.ReadResult)
 			return false
 		}
 		if epoch < q.LastFetchedEpoch || end < q.Offset {
-			result.DivergingEpoch, result.DivergingEnd = epoch, end
+			result.DivergingEpoch = epoch
+			result.DivergingEnd = end
 			return false
 		}
 	}
@@ -162,7 +167,8 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 		if p.LeaderEpoch() == now.epoch {
 			p.FollowerFetched(replica, brokerEpoch, q.Offset, at, fx)
 		}
-		result.HighWatermark, result.Position = p.HighWatermark(), p.Position()
+		result.HighWatermark = p.HighWatermark()
+		result.Position = p.Position()
 	})
 	if q.Offset == verifyFirst && !r.vouch(replica) {
 		result.Err = kerr.OffsetNotAvailable
@@ -170,7 +176,7 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 	if result.Err == nil && r.log.Unlisted() {
 		result.LogStart = 0 // followers must not delete a segment that this log may have lost
 	}
-	if result.Err != nil || throttled && r.manager.leading.wait(at) > 0 {
+	if result.Err != nil || (throttled && r.manager.leading.wait(at) > 0) {
 		return result
 	}
 	r.slice(&q, result.End, &result)

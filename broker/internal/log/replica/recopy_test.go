@@ -28,7 +28,8 @@ func TestCopyBeginsAgainAfterFurtherRemovals(t *testing.T) {
 		if step.epoch != r.leaderEpoch() {
 			follow(step.epoch)
 		}
-		asked, records := r.FetchPoint(step.epoch), record.Batch(batch("v"))
+		asked := r.FetchPoint(step.epoch)
+		records := record.Batch(batch("v"))
 		records.SetBaseOffset(asked.Offset)
 		records.SetLeaderEpoch(1)
 		r.Follow(asked, &Followed{Records: records, DivergingEpoch: -1, Incomplete: true, Removals: step.removals})
@@ -40,7 +41,9 @@ func TestCopyBeginsAgainAfterFurtherRemovals(t *testing.T) {
 
 // Only a copy that makes progress keeps tombstones, and a replica that may be elected is never emptied.
 func TestWhoCopiesAgain(t *testing.T) {
-	p, fx, now := NewPartition(1, 100), new(Effects), time.Unix(0, 0)
+	p := NewPartition(1, 100)
+	fx := new(Effects)
+	now := time.Unix(0, 0)
 	p.Become(&metadata.Partition{Replicas: []int32{1, 2, 3, 4}, ISR: []int32{1, 2}, ELR: []int32{3}, Leader: 1}, fx)
 	if p.BehindRemovals(2, 10, now) || p.BehindRemovals(3, 10, now) || p.BehindRemovals(4, 100, now) || p.BeingCopied(now) {
 		t.Error("a replica with all committed records must copy again")

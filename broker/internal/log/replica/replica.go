@@ -302,7 +302,8 @@ func (r *Replica) append(batch []byte, startsAtZero bool, acks int16, parked Par
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
-	refused, epoch := r.core.CheckAppend(acks), r.core.LeaderEpoch()
+	refused = r.core.CheckAppend(acks)
+	epoch := r.core.LeaderEpoch()
 	r.mu.Unlock()
 	if refused != nil {
 		return refused, nil
@@ -316,7 +317,8 @@ func (r *Replica) append(batch []byte, startsAtZero bool, acks int16, parked Par
 	if failure != nil {
 		return nil, failure
 	}
-	parked.BaseOffset, parked.LogAppendTime = info.BaseOffset, info.LogAppendTime
+	parked.BaseOffset = info.BaseOffset
+	parked.LogAppendTime = info.LogAppendTime
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !info.Duplicate {
@@ -366,7 +368,7 @@ func (r *Replica) noteSynced(p *Partition, synced int64, fx *Effects) {
 
 // expireAt moves the deadline of the replica to an earlier time. The caller holds mu.
 func (r *Replica) expireAt(at time.Time) {
-	if at.IsZero() || !r.expires.IsZero() && !at.Before(r.expires) {
+	if at.IsZero() || (!r.expires.IsZero() && !at.Before(r.expires)) {
 		return
 	}
 	r.expires = at

@@ -62,10 +62,12 @@ func (r *Replica) askToCompare() {
 		m != nil && m.Leader == r.manager.cfg.NodeID && len(m.ISR) == 1 && len(m.LastKnownELR) > 0
 	r.askedToCompare = r.askedToCompare || asks
 	r.mu.Unlock()
-	if s := &r.manager.reports; asks {
+	s := &r.manager.reports
+	if asks {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.doubtful[key{r.topic, r.partition}], s.news = r.log, true
+		s.doubtful[key{r.topic, r.partition}] = r.log
+		s.news = true
 	}
 }
 
@@ -73,7 +75,8 @@ func (r *Replica) askToCompare() {
 func (s *reports) noteLeader(r *Replica, leader int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if k := (key{r.topic, r.partition}); leader < 0 && r.log != nil {
+	k := (key{r.topic, r.partition})
+	if leader < 0 && r.log != nil {
 		s.news = s.news || s.leaderless[k] == nil
 		s.leaderless[k] = r
 	} else {
@@ -92,7 +95,8 @@ func (s *reports) forget(k key) {
 // Reports returns the logs that are doubtful, and those of partitions without a leader, in a fixed order.
 func (m *Manager) Reports() []Report {
 	m.reports.mu.Lock()
-	doubtful, leaderless := maps.Clone(m.reports.doubtful), maps.Clone(m.reports.leaderless)
+	doubtful := maps.Clone(m.reports.doubtful)
+	leaderless := maps.Clone(m.reports.leaderless)
 	m.reports.news = false
 	m.reports.mu.Unlock()
 	var list []Report
@@ -124,10 +128,12 @@ func (r *Replica) report() Report {
 	if r.meta.Leader < 0 {
 		report.LeaderEpoch = r.meta.LeaderEpoch
 	}
-	report.End, report.Damaged = min(r.core.synced, r.core.end), errors.Is(r.failure, storage.ErrDamaged)
+	report.End = min(r.core.synced, r.core.end)
+	report.Damaged = errors.Is(r.failure, storage.ErrDamaged)
 	report.Committed = r.knownCommitted()
 	r.mu.Unlock()
-	if report.LastEpoch = r.log.LatestEpoch(); report.Damaged {
+	report.LastEpoch = r.log.LatestEpoch()
+	if report.Damaged {
 		report.End = r.log.Reached()
 	}
 	if report.LastEpoch > report.LeaderEpoch { // a bit has flipped, see checkEpochs

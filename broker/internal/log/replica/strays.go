@@ -19,7 +19,8 @@ func (m *Manager) settleStrays(image *metadata.Image) error {
 	if err != nil {
 		return err
 	}
-	removed, strays := 0, []storage.LogID(nil)
+	removed := 0
+	var strays []storage.LogID
 	for _, id := range logs {
 		switch m.claim(image, id) {
 		case claimed:

@@ -23,7 +23,9 @@ func (t *throttle) set(rate int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.rate != rate {
-		t.rate, t.credit, t.at = rate, 0, time.Time{}
+		t.rate = rate
+		t.credit = 0
+		t.at = time.Time{}
 	}
 }
 

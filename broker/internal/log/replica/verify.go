@@ -87,7 +87,8 @@ func (m *Manager) verify() time.Duration {
 			done = m.verifyFailed(v.pending[0], err)
 		}
 		if done {
-			v.log, v.pending = nil, v.pending[1:]
+			v.log = nil
+			v.pending = v.pending[1:]
 		}
 	}
 	return max(time.Duration(float64(read)/float64(m.cfg.Verify.BytesPerSecond)*float64(time.Second)), verifyPause)
@@ -97,7 +98,8 @@ func (m *Manager) verify() time.Duration {
 // replicas of a partition are usually not read at the same time.
 func (m *Manager) beginPass() {
 	v := &m.verifier
-	v.pass, v.pending = true, nil
+	v.pass = true
+	v.pending = nil
 	m.Each(func(r *Replica) { v.pending = append(v.pending, r) })
 	if n := int64(len(v.pending)); n > 0 {
 		at := (m.clock.Now().UnixNano()%n + n) % n

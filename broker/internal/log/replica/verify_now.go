@@ -58,7 +58,10 @@ func (r *Replica) beginCheck(c *requestedCheck) {
 	if c.state == logcheck.Verifying {
 		return
 	}
-	c.state, c.bytes, c.problem, c.began = logcheck.Verifying, 0, nil, r.manager.clock.Now()
+	c.state = logcheck.Verifying
+	c.bytes = 0
+	c.problem = nil
+	c.began = r.manager.clock.Now()
 	if r.failure != nil {
 		c.end(r.failure, c.began)
 		return
@@ -68,10 +71,12 @@ func (r *Replica) beginCheck(c *requestedCheck) {
 		n, done, err := verifier.Step(16 * verifyStepBytes)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if c.bytes += n; !done && err == nil {
+		c.bytes += n
+		if !done && err == nil {
 			return 0
 		}
-		if c.end(errors.Join(err, r.failure), r.manager.clock.Now()); err != nil && c.state == logcheck.Damaged {
+		c.end(errors.Join(err, r.failure), r.manager.clock.Now())
+		if err != nil && c.state == logcheck.Damaged {
 			r.manager.verifier.damage.Add(1)
 		}
 		return -1
@@ -79,7 +84,9 @@ func (r *Replica) beginCheck(c *requestedCheck) {
 }
 
 func (c *requestedCheck) end(err error, now time.Time) {
-	switch c.problem, c.ended = err, now; {
+	c.problem = err
+	c.ended = now
+	switch {
 	case err == nil:
 		c.state = logcheck.Intact
 	case errors.Is(err, storage.ErrDamaged):

@@ -94,7 +94,8 @@ func (l *Log) loadAborted(s *segment) error {
 	}
 	switch missing := errors.Is(err, fs.ErrNotExist); {
 	case missing && s.size.Load() == 0: // it is written with the next checkpoint
-		s.abortedDirty, err = true, nil
+		s.abortedDirty = true
+		err = nil
 	case missing, errors.Is(err, errAborted), errors.Is(err, vfs.ErrTooLarge):
 		l.logger().Warn().Err(err).Int64("segment", s.base).Msg("rebuilding the index of aborted transactions from the batches")
 		err = l.remakeAborted(s)

@@ -49,7 +49,9 @@ func (l *Log) Append(batches []byte, epoch int32) (AppendInfo, error) {
 		if old, duplicate, err := l.checkBatch(batch, len(after) == 0 && len(l.updates) == 0); err != nil {
 			return info, err
 		} else if duplicate {
-			info.BaseOffset, info.LastOffset, info.Duplicate = old.lastOffset-int64(old.offsetDelta), old.lastOffset, true
+			info.BaseOffset = old.lastOffset - int64(old.offsetDelta)
+			info.LastOffset = old.lastOffset
+			info.Duplicate = true
 			if l.config().LogAppendTime {
 				info.LogAppendTime = old.timestamp
 			}
@@ -67,7 +69,8 @@ func (l *Log) Append(batches []byte, epoch int32) (AppendInfo, error) {
 			return info, err
 		}
 		next = batch.NextOffset()
-		if rest = after; len(rest) == 0 {
+		rest = after
+		if len(rest) == 0 {
 			break
 		}
 	}
@@ -86,7 +89,9 @@ func (l *Log) AppendFollower(batches []byte) error {
 	if err := l.canAppend(); err != nil {
 		return err
 	}
-	first, next, removed := int64(-1), l.end.Load(), int64(0)
+	first := int64(-1)
+	next := l.end.Load()
+	removed := int64(0)
 	for rest := batches; len(rest) > 0; {
 		batch, after, err := record.Parse(rest)
 		if err != nil {
@@ -182,7 +187,7 @@ func (l *Log) IsRetry(b record.Batch) (retry bool) {
 
 // checkTime checks the timestamps in the header: the one of the first record and the largest.
 func (l *Log) checkTime(b record.Batch) error {
-	if l.config().LogAppendTime || l.config().TimestampBeforeMax < 0 && l.config().TimestampAfterMax < 0 {
+	if l.config().LogAppendTime || (l.config().TimestampBeforeMax < 0 && l.config().TimestampAfterMax < 0) {
 		return nil
 	}
 	now := l.env.Now().UnixMilli()

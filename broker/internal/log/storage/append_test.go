@@ -24,7 +24,8 @@ func at(times ...time.Duration) []byte {
 func TestRefusedBatches(t *testing.T) {
 	cfg := smallConfig()
 	cfg.MaxBatchBytes = 500
-	cfg.TimestampBeforeMax, cfg.TimestampAfterMax = time.Hour, time.Minute
+	cfg.TimestampBeforeMax = time.Hour
+	cfg.TimestampAfterMax = time.Minute
 	l := mustOpen(t, vfs.NewMem(), cfg)
 	broken := batchOf(1, 100, "x")
 	broken[len(broken)-1] ^= 1
@@ -176,7 +177,8 @@ func TestRollByAgeAndIndex(t *testing.T) {
 		t.Errorf("%d segments after the age is reached", l.Segments())
 	}
 	cfg.SegmentAge = time.Hour
-	cfg.IndexInterval, cfg.SegmentIndexBytes = 0, 16
+	cfg.IndexInterval = 0
+	cfg.SegmentIndexBytes = 16
 	if err := l.SetConfig(cfg); err != nil {
 		t.Fatal(err)
 	}

@@ -82,7 +82,8 @@ func (c *logBackup) begin() error {
 	if err := l.canAppend(); err != nil {
 		return err
 	}
-	c.truncations, c.end = l.truncations, l.end.Load()
+	c.truncations = l.truncations
+	c.end = l.end.Load()
 	c.files = map[string][]byte{epochCheckpointName: l.epochs.encode(), logStartName: encodeOffset(l.topic, l.partition, l.start.Load())}
 	if len(l.segments) > 1 && !l.Unlisted() {
 		c.files[inventoryName] = l.inventory()

@@ -230,7 +230,8 @@ func benchCommit(b *testing.B, size, producers int, journal bool) {
 			b.Fatal(err)
 		}
 		done.Go(func() {
-			batch, durable := benchBatch(size), make(chan error)
+			batch := benchBatch(size)
+			durable := make(chan error)
 			for left.Add(-1) >= 0 {
 				if _, err := l.Append(batch, 0); err != nil {
 					b.Error(err)
@@ -263,10 +264,12 @@ func BenchmarkBulkCommit(b *testing.B) {
 
 func benchBulkCommit(b *testing.B, logs, batches int, journal bool) {
 	d := benchDirectory(b, journal)
-	round, batch := make([]CommitRequest, logs), benchBatch(16<<10)
+	round := make([]CommitRequest, logs)
+	batch := benchBatch(16 << 10)
 	for n := range round {
 		var err error
-		if round[n].Log, err = d.Log(LogID{Topic: "topic", Partition: int32(n)}, DefaultConfig()); err != nil {
+		round[n].Log, err = d.Log(LogID{Topic: "topic", Partition: int32(n)}, DefaultConfig())
+		if err != nil {
 			b.Fatal(err)
 		}
 		round[n].Tell = func(_ int64, err error) {

@@ -22,10 +22,11 @@ func duringCompaction(t *testing.T, change, check func(r *cleanRun, d *Directory
 		env := testEnv(vfs.NewFaulty(r.mem, func(o vfs.Operation) error {
 			// The cleaner holds the lock of a name during all other operations. The kind is checked first, because the
 			// goroutine that removes deleted logs also gets here, and must not read left.
-			if o.Kind != vfs.KindRead && o.Kind != vfs.KindWrite && o.Kind != vfs.KindSync || left < 0 || !r.unlocked() {
+			if (o.Kind != vfs.KindRead && o.Kind != vfs.KindWrite && o.Kind != vfs.KindSync) || left < 0 || !r.unlocked() {
 				return nil
 			}
-			if left--; left < 0 {
+			left--
+			if left < 0 {
 				change(r, d)
 			}
 			return nil
@@ -35,14 +36,16 @@ func duringCompaction(t *testing.T, change, check func(r *cleanRun, d *Directory
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r.log, err = d.Log(LogID{Topic: "topic", TopicID: [16]byte{1}}, r.cfg); err != nil {
+		r.log, err = d.Log(LogID{Topic: "topic", TopicID: [16]byte{1}}, r.cfg)
+		if err != nil {
 			t.Fatal(err)
 		}
 		r.fill(60)
 		left = point
 		r.cleaner.CleanAll(r.now, []CleanCandidate{{Log: r.log, LastStable: r.lastStable(r.log)}})
 		reached := left < 0
-		if left = -1; reached {
+		left = -1
+		if reached {
 			if failures := r.cleaner.Stats().Failures; failures > 0 || d.Damaged() != nil || r.log.Damaged() != nil {
 				t.Fatalf("point %d: %d failures, directory: %v, log: %v", point, failures, d.Damaged(), r.log.Damaged())
 			}
@@ -152,7 +155,8 @@ func TestDeletedLogDoesNotReadItsSuccessor(t *testing.T) {
 		if err := d.Delete("topic", 0); err != nil {
 			t.Fatal(err)
 		}
-		if logs[i], err = d.Log(LogID{Topic: "topic", TopicID: [16]byte{byte(i + 1)}}, smallConfig()); err != nil {
+		logs[i], err = d.Log(LogID{Topic: "topic", TopicID: [16]byte{byte(i + 1)}}, smallConfig())
+		if err != nil {
 			t.Fatal(err)
 		}
 		mustAppend(t, logs[i], batchOf(1, 10, "a"))

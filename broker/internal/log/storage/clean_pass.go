@@ -51,7 +51,8 @@ func (w *cleanWriter) finish(end int64) error {
 	s.checked.Store(true)
 	s.size.Store(w.written)
 	s.end.Store(end)
-	s.allocated, s.syncedSize = w.written, w.written
+	s.allocated = w.written
+	s.syncedSize = w.written
 	return nil
 }
 
@@ -59,7 +60,8 @@ func (w *cleanWriter) finish(end int64) error {
 func (p *cleanPass) clean(group []*segment) (err error) {
 	l, w := p.log, &p.writer
 	p.removedBelow = 0
-	if *w, err = l.createCleaned(group[0].base, p.cleaner.out[:0]); err != nil {
+	*w, err = l.createCleaned(group[0].base, p.cleaner.out[:0])
+	if err != nil {
 		return err
 	}
 	defer w.segment.file.release()
@@ -116,7 +118,8 @@ func (p *cleanPass) clean(group []*segment) (err error) {
 func (l *Log) createCleaned(base int64, buffer []byte) (cleanWriter, error) {
 	s := l.newSegment(base)
 	s.file.suffix = logSuffix + cleanedSuffix
-	s.index.inMemory, s.times.inMemory = true, true
+	s.index.inMemory = true
+	s.times.inMemory = true
 	s.index.reset()
 	s.times.reset()
 	s.abortedKnown = true
@@ -196,7 +199,8 @@ func (p *cleanPass) decideRecords(b record.Batch) (retained int, horizon int64, 
 	err = b.Iterate(func(r *record.Record) error {
 		keep := !aborted && (r.Key == nil || r.Offset >= p.keys.get(r.Key))
 		if keep && r.Key != nil && r.Value == nil && p.mayRemove(b) {
-			keep, p.removedBelow = false, r.Offset+1
+			keep = false
+			p.removedBelow = r.Offset + 1
 		}
 		p.keep = append(p.keep, keep)
 		if keep {
@@ -240,7 +244,7 @@ func (p *cleanPass) decideMarker(b record.Batch) (retained int, horizon int64, e
 		p.keep[i] = true
 	}
 	_, marker, err := parseMarker(b)
-	if err != nil || !marker && count > 0 {
+	if err != nil || (!marker && count > 0) {
 		return count, -1, err
 	}
 	lasts, met := p.open[b.ProducerID()]
@@ -258,7 +262,8 @@ func (p *cleanPass) decideMarker(b record.Batch) (retained int, horizon int64, e
 	}
 	// The transaction stays in the index as long as its marker: a consumer may have read its
 	// records before they were removed.
-	if p.keepAborted(b); !met && !hasHorizon && count > 0 {
+	p.keepAborted(b)
+	if !met && !hasHorizon && count > 0 {
 		return count, p.horizon, nil
 	}
 	return count, -1, nil

@@ -187,9 +187,11 @@ func (l *Log) finishSwaps(names []string) ([]string, error) {
 	for _, name := range names {
 		var err error
 		if base, ok := parseSegmentName(name, logSuffix+swapSuffix); ok {
-			changed, err = true, l.finishSwap(base, names)
+			changed = true
+			err = l.finishSwap(base, names)
 		} else if p, ok := parseSplitName(name); ok {
-			changed, err = true, l.finishSplit(name, p, names)
+			changed = true
+			err = l.finishSplit(name, p, names)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("put %s in its place: %w", name, err)

@@ -49,7 +49,8 @@ type cleanBatch struct {
 
 func newCleanRun(t testing.TB, seed uint64, cleaner CleanerConfig) *cleanRun {
 	cfg := smallConfig()
-	cfg.Compact, cfg.Delete = true, false
+	cfg.Compact = true
+	cfg.Delete = false
 	cfg.DeleteRetention = time.Minute
 	cfg.MinCleanableRatio = 0.01
 	cfg.TimestampAfterMax = -1
@@ -89,7 +90,8 @@ func (r *cleanRun) append() {
 		k.null = r.random.IntN(5) == 0
 		value := []byte(k.value)
 		if k.null {
-			value, k.value = nil, ""
+			value = nil
+			k.value = ""
 			r.tombstone[k.offset] = r.now
 		}
 		b.Append(r.now.UnixMilli(), []byte(k.key), value, nil)
@@ -205,7 +207,8 @@ func (r *cleanRun) check(l *Log) error {
 	if err != nil {
 		return err
 	}
-	written, newest := map[int64]keyed{}, map[string]keyed{}
+	written := map[int64]keyed{}
+	newest := map[string]keyed{}
 	for _, k := range r.records {
 		if k.offset < end && !k.aborted {
 			written[k.offset] = k
@@ -514,7 +517,8 @@ func testShortLivedKeys(t *testing.T, restartAfter int) {
 	var largest [4]int64 // in each quarter
 	const seconds = 4000
 	for n := range seconds {
-		if r.now = r.now.Add(time.Second); restartAfter > 0 && n%restartAfter == 0 {
+		r.now = r.now.Add(time.Second)
+		if restartAfter > 0 && n%restartAfter == 0 {
 			mustSucceed(t, l.Close())
 			l = r.openLog(r.mem)
 		}

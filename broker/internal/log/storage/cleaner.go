@@ -163,7 +163,8 @@ func (c *Cleaner) Clean(candidate CleanCandidate, now time.Time) error {
 	l := candidate.Log
 	c.working.Store(true)
 	defer c.working.Store(false)
-	started, before := l.env.Now(), l.Size()
+	started := l.env.Now()
+	before := l.Size()
 	passes := 0
 	removed := c.recordsRemoved.Load()
 	for {
@@ -217,7 +218,8 @@ func (c *Cleaner) pass(candidate CleanCandidate, now time.Time, work cleanable) 
 		if err := l.setCleaned(cleaned); err != nil {
 			return l.failed("note the compaction of", err)
 		}
-		l.passedTo, l.expiring = p.end, expiring{p.expiring, p.horizon}
+		l.passedTo = p.end
+		l.expiring = expiring{p.expiring, p.horizon}
 		return nil
 	}
 	if errors.Is(failed, ErrDamaged) {
@@ -228,7 +230,8 @@ func (c *Cleaner) pass(candidate CleanCandidate, now time.Time, work cleanable) 
 
 // run reads the keys and rewrites the segments.
 func (p *cleanPass) run() (err error) {
-	if p.keys, p.end, err = p.cleaner.buildMap(p.log, p.view, p.work.from, p.work.bound); err != nil {
+	p.keys, p.end, err = p.cleaner.buildMap(p.log, p.view, p.work.from, p.work.bound)
+	if err != nil {
 		return err
 	}
 	for _, group := range p.log.groupSegments(p.view.segments, p.end) {
@@ -248,7 +251,8 @@ func (l *Log) groupSegments(segments []*segment, end int64) [][]*segment {
 	for i := 0; i+1 < len(segments) && segments[i].base < end; i++ {
 		s, next := segments[i], segments[i+1].base
 		n := len(groups)
-		bytes, count := s.size.Load(), s.index.entries()
+		bytes := s.size.Load()
+		count := s.index.entries()
 		if n > 0 && size+bytes <= cfg.SegmentBytes && (entries+count)*indexEntrySize <= cfg.SegmentIndexBytes && groups[n-1][0].accepts(next) {
 			groups[n-1] = append(groups[n-1], s)
 			size, entries = size+bytes, entries+count

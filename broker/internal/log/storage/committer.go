@@ -125,8 +125,11 @@ func (c *Committer) run() {
 
 // Commit serves requests with as few syncs as possible. Only one goroutine at a time may call it.
 func (d *Directory) Commit(requests []CommitRequest) {
-	begin, logs := d.env.Now(), 0
-	entries, alone, bulk := d.entries[:0], d.alone[:0], d.bulk[:0]
+	begin := d.env.Now()
+	logs := 0
+	entries := d.entries[:0]
+	alone := d.alone[:0]
+	bulk := d.bulk[:0]
 	for _, r := range requests {
 		l := r.Log
 		if l.inRound {
@@ -148,7 +151,8 @@ func (d *Directory) Commit(requests []CommitRequest) {
 		n := d.roundOf(rest)
 		err := d.journal.write(rest[:n])
 		for i := range rest[:n] {
-			if l := rest[i].log; errors.Is(err, errNoJournal) {
+			l := rest[i].log
+			if errors.Is(err, errNoJournal) {
 				rest[i].segment.file.release()
 				alone = append(alone, l)
 			} else {
@@ -173,14 +177,17 @@ func (d *Directory) Commit(requests []CommitRequest) {
 	clear(entries)
 	clear(alone)
 	clear(bulk)
-	d.entries, d.alone, d.bulk = entries, alone, bulk
+	d.entries = entries
+	d.alone = alone
+	d.bulk = bulk
 }
 
 // roundOf returns how many of the first entries fit into a round of the journal, but at least one.
 func (d *Directory) roundOf(entries []entry) int {
 	head, size := 0, int64(0)
 	for n := range entries {
-		head, size = head+entrySize(path.Base(entries[n].log.dir)), size+entries[n].size
+		head += entrySize(path.Base(entries[n].log.dir))
+		size += entries[n].size
 		if n > 0 && (n == d.env.JournalLogs || head > roundEntryBytes || size > roundBytes) {
 			return n
 		}
@@ -242,7 +249,8 @@ func (d *Directory) syncLogs(logs []*Log, done func(*Log, error)) {
 	// Two goroutines that lock many logs in a different order would wait for each other.
 	d.syncAll.Lock()
 	defer d.syncAll.Unlock()
-	targets, failures := make([]syncTarget, len(logs)), make([]error, len(logs))
+	targets := make([]syncTarget, len(logs))
+	failures := make([]error, len(logs))
 	for i, l := range logs {
 		l.syncMu.Lock()
 		targets[i], failures[i] = l.beginSync(true)

@@ -295,7 +295,8 @@ func (r *crashRun) reset() {
 	if r.random.IntN(2) == 0 {
 		to = r.log.StartOffset() / 2
 	}
-	r.acked, r.startUpTo = 0, max(to, r.start)
+	r.acked = 0
+	r.startUpTo = max(to, r.start)
 	r.must(r.log.ResetTo(to))
 	r.batches = nil
 	r.acked = to
@@ -356,9 +357,11 @@ func (r *crashRun) run(steps int) {
 // changes the disk, clones of what a crash then would leave: everything unsynced
 // lost, nothing lost, and random subsets. LEAT_CRASH_SEEDS runs more workloads.
 func TestCrashAtEveryOperation(t *testing.T) {
-	seeds, steps := slow.Size[uint64](1, 3), slow.Size(80, 150)
+	seeds := slow.Size[uint64](1, 3)
+	steps := slow.Size(80, 150)
 	if testing.Short() {
-		seeds, steps = min(seeds, 2), 80
+		seeds = min(seeds, 2)
+		steps = 80
 	}
 	if more, err := strconv.ParseUint(os.Getenv("LEAT_CRASH_SEEDS"), 10, 32); err == nil {
 		seeds = more

@@ -107,7 +107,8 @@ func checkDamage(t *testing.T, l *Log, disk *vfs.Mem, name string, position, off
 	if err := again.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if again = mustOpen(t, disk, smallConfig()); again.EndOffset() != 8 || again.Damaged() != nil {
+	again = mustOpen(t, disk, smallConfig())
+	if again.EndOffset() != 8 || again.Damaged() != nil {
 		t.Fatalf("after reset and append: ends at %d, %v", again.EndOffset(), again.Damaged())
 	}
 }
@@ -136,7 +137,8 @@ func TestDamageAfterCleanClose(t *testing.T) {
 	if err := f.Truncate(size - 10); err != nil {
 		t.Fatal(err)
 	}
-	if l = mustOpen(t, disk, cfg); !errors.Is(l.Damaged(), ErrDamaged) || l.EndOffset() != 4 {
+	l = mustOpen(t, disk, cfg)
+	if !errors.Is(l.Damaged(), ErrDamaged) || l.EndOffset() != 4 {
 		t.Errorf("a segment that lost its end: %v, ends at %d", l.Damaged(), l.EndOffset())
 	}
 }

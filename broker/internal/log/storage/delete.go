@@ -121,7 +121,9 @@ type remover struct {
 }
 
 func (r *remover) init(d *Directory) {
-	r.directory, r.stop, r.idle.L = d, make(chan struct{}), &r.mu
+	r.directory = d
+	r.stop = make(chan struct{})
+	r.idle.L = &r.mu
 }
 
 // add queues directories. Their names end in deletedSuffix.

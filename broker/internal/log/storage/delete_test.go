@@ -29,14 +29,16 @@ func TestDeletesShareASync(t *testing.T) {
 		switch {
 		case !counting:
 		case o.Kind == vfs.KindSyncDir && o.Path == "data":
-			if syncs++; syncs == 1 {
+			syncs++
+			if syncs == 1 {
 				mu.Unlock()
 				close(began)
 				<-goOn
 				mu.Lock()
 			}
 		case o.Kind == vfs.KindRemove:
-			if removed++; removed > 1 && syncs < 2 {
+			removed++
+			if removed > 1 && syncs < 2 {
 				t.Errorf("%s is removed before its name was synced", o.Path)
 			}
 		}
@@ -151,14 +153,14 @@ func TestCrashWhileLogsAreDeleted(t *testing.T) {
 			}
 			id := list[at].TopicID[0]
 			want := map[byte]int64{1: 3, 2: 1}[id]
-			if m.acked[i] && id != 2 || m.gone && id == 1 {
+			if (m.acked[i] && id != 2) || (m.gone && id == 1) {
 				t.Fatalf("before %s: log %d has topic id %d", m.at, i, id)
 			}
 			if id == 0 {
 				continue // made anew, nothing acknowledged
 			}
 			l := mustLog(t, after, "topic", int32(i), id)
-			if l.Damaged() != nil || l.EndOffset() != want && (id == 1 || m.acked[i]) {
+			if l.Damaged() != nil || (l.EndOffset() != want && (id == 1 || m.acked[i])) {
 				t.Fatalf("before %s: log %d with topic id %d ends at %d, want %d, %v", m.at, i, id, l.EndOffset(), want, l.Damaged())
 			}
 		}

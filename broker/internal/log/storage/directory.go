@@ -260,7 +260,8 @@ func (d *Directory) Log(id LogID, cfg Config) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.topicID, l.generation = id.TopicID, d.journal.generations.Add(1)
+	l.topicID = id.TopicID
+	l.generation = d.journal.generations.Add(1)
 	if illegible != nil {
 		l.owner = &id.TopicID
 		_ = l.fence(&DamageError{File: path.Join(dir, partitionMetadata), Offset: l.StartOffset(), Err: illegible}) // reported by Damaged
@@ -299,7 +300,8 @@ func (d *Directory) wasSynced(dir string) bool {
 		}
 		point, hasSyncPoint, err := (&segment{base: base}).readSyncPoint(f, size)
 		f.Close()
-		if segments++; err != nil || segments > 1 || hasSyncPoint && point.offset > base {
+		segments++
+		if err != nil || segments > 1 || (hasSyncPoint && point.offset > base) {
 			return true
 		}
 	}
@@ -421,7 +423,9 @@ func encodeTopicID(id [16]byte) []byte {
 var errTopicID = errors.New("storage: partition.metadata is malformed")
 
 func decodeTopicID(data []byte) (id [16]byte, err error) {
-	version, found, before := "", "", 0
+	version := ""
+	found := ""
+	before := 0
 	for line := range strings.Lines(string(data)) {
 		name, value, ok := strings.Cut(strings.TrimSpace(line), ": ")
 		switch {

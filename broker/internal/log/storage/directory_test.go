@@ -203,7 +203,8 @@ func TestFailedSyncFencesTheDirectory(t *testing.T) {
 	d := mustOpenDirectory(t, disk)
 	told := 0
 	d.OnFence(func(cause error) {
-		if told++; !errors.Is(cause, errDisk) {
+		told++
+		if !errors.Is(cause, errDisk) {
 			t.Error(cause)
 		}
 	})
@@ -328,7 +329,8 @@ func TestCloseManyLogs(t *testing.T) {
 	var clones []*vfs.Mem
 	n := 0
 	faulty := vfs.NewFaulty(disk, func(o vfs.Operation) error {
-		if n++; o.Mutates() && n > 0 && n%37 == 0 || o.Kind == vfs.KindSyncAll {
+		n++
+		if (o.Mutates() && n > 0 && n%37 == 0) || o.Kind == vfs.KindSyncAll {
 			clones = append(clones, disk.Crash(random))
 		}
 		return nil
@@ -356,7 +358,7 @@ func TestCloseManyLogs(t *testing.T) {
 		}
 		for p := range syncAllFrom {
 			l := mustLog(t, d, "topic", int32(p), 1)
-			if l.EndOffset() < 1 || d.Clean() && l.EndOffset() != 3 || l.Damaged() != nil {
+			if l.EndOffset() < 1 || (d.Clean() && l.EndOffset() != 3) || l.Damaged() != nil {
 				t.Fatalf("clone %d: log %d ends at %d, %v", i, p, l.EndOffset(), l.Damaged())
 			}
 			readAll(t, l)

@@ -98,7 +98,8 @@ func TestKafkaReadsOurFiles(t *testing.T) {
 			if err == nil || strings.Count(out, preallocated) != 1 || !strings.Contains(out, preallocated+" (14) in file "+l.active().file.name()) {
 				t.Fatalf("%v\n%.3000s", err, out)
 			}
-			out, err = out[:strings.LastIndex(out, "Exception in")], nil
+			out = out[:strings.LastIndex(out, "Exception in")]
+			err = nil
 		}
 		if n := strings.Count(out, "| offset: "); n != int(end) || err != nil {
 			t.Errorf("live %v: the tool sees %d records of %d, %v", live, n, end, err)

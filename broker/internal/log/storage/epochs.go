@@ -86,7 +86,7 @@ func (e *epochs) truncateEnd(end int64) {
 // there.
 func (e *epochs) truncateStart(start int64) {
 	next := sort.Search(len(e.entries), func(i int) bool { return e.entries[i].start > start })
-	if next == 0 || e.entries[next-1].start == start && next == 1 {
+	if next == 0 || (e.entries[next-1].start == start && next == 1) {
 		return
 	}
 	e.entries = append([]epochEntry{{e.entries[next-1].epoch, start}}, e.entries[next:]...)

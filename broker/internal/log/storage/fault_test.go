@@ -144,7 +144,8 @@ func TestFailuresAtEveryOperation(t *testing.T) {
 			disk := newFaultyDisk()
 			left := n
 			disk.fail = func(o vfs.Operation) error {
-				if left--; left == 0 {
+				left--
+				if left == 0 {
 					return cause
 				}
 				return nil
@@ -266,7 +267,8 @@ func TestFullDiskWhileCutting(t *testing.T) {
 // or is what it was: a disk that cannot be read now says nothing of what is on it, and
 // nothing is made anew in its place.
 func TestUnreadableIsNotDamaged(t *testing.T) {
-	id, cfg := LogID{Topic: "t", TopicID: [16]byte{1, 2, 3}}, smallConfig()
+	id := LogID{Topic: "t", TopicID: [16]byte{1, 2, 3}}
+	cfg := smallConfig()
 	mem := vfs.NewMem()
 	directory := mustOpenDirectory(t, mem)
 	l, err := directory.Log(id, cfg)
@@ -284,14 +286,17 @@ func TestUnreadableIsNotDamaged(t *testing.T) {
 	if err := l.Sync(); err != nil {
 		t.Fatal(err)
 	}
-	want, start, end := readAll(t, l), l.StartOffset(), l.EndOffset()
+	want := readAll(t, l)
+	start := l.StartOffset()
+	end := l.EndOffset()
 	refused := 0
 	for fail := 1; ; fail++ {
 		disk := mem.Crash(newAll())
 		reads, opening := 0, true
 		faulty := vfs.NewFaulty(disk, func(o vfs.Operation) error {
 			if opening && (o.Kind == vfs.KindRead || o.Kind == vfs.KindOpen) {
-				if reads++; reads == fail {
+				reads++
+				if reads == fail {
 					return errDisk
 				}
 			}

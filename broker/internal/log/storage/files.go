@@ -31,7 +31,8 @@ type FileCache struct {
 // NewFileCache returns a cache that closes idle files while more than limit files are open.
 func NewFileCache(limit int) *FileCache {
 	c := &FileCache{limit: limit}
-	c.idle.next, c.idle.previous = &c.idle, &c.idle
+	c.idle.next = &c.idle
+	c.idle.previous = &c.idle
 	return c
 }
 
@@ -94,8 +95,10 @@ func (h *handle) take() vfs.File {
 		return nil
 	}
 	if h.next != nil {
-		h.next.previous, h.previous.next = h.previous, h.next
-		h.next, h.previous = nil, nil
+		h.next.previous = h.previous
+		h.previous.next = h.next
+		h.next = nil
+		h.previous = nil
 	}
 	h.users++
 	return h.file
@@ -105,7 +108,8 @@ func (h *handle) take() vfs.File {
 func (h *handle) adopt(f vfs.File) {
 	c := h.cache
 	c.mu.Lock()
-	h.file, h.gone = f, false
+	h.file = f
+	h.gone = false
 	h.users++
 	c.open++
 	victim := c.evict()
@@ -124,8 +128,10 @@ func (h *handle) release() {
 		if h.gone {
 			victim = h.detach()
 		} else {
-			h.next, h.previous = c.idle.next, &c.idle
-			h.next.previous, h.previous.next = h, h
+			h.next = c.idle.next
+			h.previous = &c.idle
+			h.next.previous = h
+			h.previous.next = h
 			victim = c.evict()
 		}
 	}
@@ -158,8 +164,10 @@ func (c *FileCache) evict() vfs.File {
 
 func (h *handle) detach() vfs.File {
 	if h.next != nil {
-		h.next.previous, h.previous.next = h.previous, h.next
-		h.next, h.previous = nil, nil
+		h.next.previous = h.previous
+		h.previous.next = h.next
+		h.next = nil
+		h.previous = nil
 	}
 	f := h.file
 	h.file = nil

@@ -74,7 +74,11 @@ func (x *index) loadLocked() error {
 
 // reset empties the index.
 func (x *index) reset() {
-	x.loaded, x.synced, x.flushed, x.pending, x.last = true, true, 0, x.pending[:0], x.last[:0]
+	x.loaded = true
+	x.synced = true
+	x.flushed = 0
+	x.pending = x.pending[:0]
+	x.last = x.last[:0]
 }
 
 // count returns the number of entries. The index must be loaded.
@@ -253,7 +257,9 @@ func (x *index) truncate(n int) error {
 		if err := f.Truncate(int64(n) * int64(x.entry)); err != nil {
 			return fmt.Errorf("storage: truncate %s: %w", x.file.name(), err)
 		}
-		x.flushed, x.pending, x.synced = n, x.pending[:0], false
+		x.flushed = n
+		x.pending = x.pending[:0]
+		x.synced = false
 	}
 	return x.reloadLast()
 }

@@ -115,7 +115,7 @@ func (l *Log) loadInventory(start int64) error {
 		return nil
 	case err != nil || found || l.Damaged() != nil:
 		return err
-	case l.env.directory != nil && (first > start || len(l.segments) > 1 && l.mayHaveGaps()):
+	case l.env.directory != nil && (first > start || (len(l.segments) > 1 && l.mayHaveGaps())):
 		l.unlisted.Store(true)
 		return l.Doubt()
 	case len(l.segments) == 1:

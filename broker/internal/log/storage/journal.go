@@ -117,7 +117,8 @@ const journalDoneName = "journal.done"
 
 func (j *journal) init(d *Directory) {
 	j.directory = d
-	j.id, j.oldest = uint64(d.env.Now().UnixNano()), 1
+	j.id = uint64(d.env.Now().UnixNano())
+	j.oldest = 1
 	j.settled.L = &j.mu
 }
 
@@ -161,7 +162,8 @@ func (j *journal) write(entries []entry) error {
 			continue
 		}
 		batches := j.buffer[end : end+int(e.size)]
-		if e.failed = vfs.ReadFull(e.file, batches, e.position); e.failed != nil {
+		e.failed = vfs.ReadFull(e.file, batches, e.position)
+		if e.failed != nil {
 			continue
 		}
 		b = (&journaled{log: path.Base(e.log.dir), topic: e.log.topicID, generation: e.generation, base: e.segment.base,
@@ -271,7 +273,9 @@ func (j *journal) prepare(n int, size int64) bool {
 			return false
 		}
 	}
-	f.used, f.first, f.logs = 0, j.sequence+1, map[string]*Log{}
+	f.used = 0
+	f.first = j.sequence + 1
+	f.logs = map[string]*Log{}
 	return true
 }
 
@@ -283,7 +287,8 @@ func (j *journal) enlarge(f *journalFile, name string, size int64) error {
 		return fmt.Errorf("%w: %d bytes are free, and %d are reserved for the metadata", vfs.ErrNoSpace, free, env.KeepFree)
 	}
 	if f.file == nil {
-		if f.file, err = env.FS.Create(name); err != nil {
+		f.file, err = env.FS.Create(name)
+		if err != nil {
 			return err
 		}
 		if err := env.FS.SyncDir(j.directory.root); err != nil {
@@ -297,7 +302,8 @@ func (j *journal) enlarge(f *journalFile, name string, size int64) error {
 	if err != nil {
 		return err
 	}
-	f.size, f.length = size, length
+	f.size = size
+	f.length = length
 	return nil
 }
 
@@ -359,7 +365,8 @@ func (j *journal) close() {
 // of them, the next start would report the other as lost. So it first gives one the name journalDoneName,
 // which makes both obsolete, and removes that one last.
 func (d *Directory) removeJournal() error {
-	disk, done := d.env.FS, path.Join(d.root, journalDoneName)
+	disk := d.env.FS
+	done := path.Join(d.root, journalDoneName)
 	for _, change := range []func() error{
 		func() error { return disk.Rename(path.Join(d.root, journalNames[0]), done) },
 		func() error { return disk.Remove(path.Join(d.root, journalNames[1])) },

@@ -26,9 +26,11 @@ type journalScene struct {
 func newJournalScene(t *testing.T) *journalScene {
 	s := &journalScene{t: t, disk: vfs.NewMem(), logs: make([]*Log, 4), ids: make([]byte, 4), content: make([][]byte, 4)}
 	env := testEnv(s.disk)
-	env.Go, env.JournalBytes = func(f func()) { s.background = append(s.background, f) }, 32<<10
+	env.Go = func(f func()) { s.background = append(s.background, f) }
+	env.JournalBytes = 32 << 10
 	var err error
-	if s.directory, err = OpenDirectory(env, "data"); err != nil {
+	s.directory, err = OpenDirectory(env, "data")
+	if err != nil {
 		t.Fatal(err)
 	}
 	for n := range s.logs {
@@ -39,7 +41,8 @@ func newJournalScene(t *testing.T) *journalScene {
 
 // create creates a log with one record, which is synced in the log itself.
 func (s *journalScene) create(n int, id byte) {
-	s.ids[n], s.content[n] = id, nil
+	s.ids[n] = id
+	s.content[n] = nil
 	s.logs[n] = s.open(s.directory, n)
 	s.round(fmt.Sprint("first of ", id), n)
 }
@@ -154,7 +157,8 @@ func TestFlippedBitsInTheJournal(t *testing.T) {
 			if len(h.entries) == 0 || h.entries[0].log != "topic0-0" {
 				continue
 			}
-			last, batch := h.sequence == rounds[len(rounds)-1].sequence, h.entries[0].size
+			last := h.sequence == rounds[len(rounds)-1].sequence
+			batch := h.entries[0].size
 			for at := int64(0); at < h.start+2*batch; at += int64(stride(11, 3)) {
 				want := "...."
 				switch {
@@ -314,7 +318,8 @@ func TestCrashWhileADamagedJournalIsRestored(t *testing.T) {
 	for range 12 {
 		s.round("x", 0, 1)
 	}
-	crashed, r := s.disk.Crash(nil), s.rounds()
+	crashed := s.disk.Crash(nil)
+	r := s.rounds()
 	s.flip(crashed, r[9], r[9].start+80)
 	s.flip(crashed, r[11], 30)
 	mustOpenDirectory(t, vfs.NewFaulty(crashed, func(o vfs.Operation) error {

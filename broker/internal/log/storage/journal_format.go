@@ -177,7 +177,9 @@ func decodeJournal(files journalFiles) (c journalContent) {
 		return withoutRounds(files)
 	}
 	newest := &rounds[len(rounds)-1]
-	next, end, cut := newest.oldest, int64(0), false
+	next := newest.oldest
+	end := int64(0)
+	cut := false
 	for i := range rounds {
 		h := &rounds[i]
 		if h.sequence != next {
@@ -198,16 +200,18 @@ func decodeJournal(files journalFiles) (c journalContent) {
 			c.entries = append(c.entries, e)
 		}
 		// The length in the newest header proves nothing, because it becomes durable with that round.
-		cut = cut || h != newest && h.file == newest.file && int64(len(files[h.file])) < h.length
+		cut = cut || (h != newest && h.file == newest.file && int64(len(files[h.file])) < h.length)
 	}
 	c.last = newest.sequence
 	// The first file is created first, and rounds become obsolete only when there are two files.
-	removed := files[0] == nil || files[1] == nil && newest.oldest > 1
+	removed := files[0] == nil || (files[1] == nil && newest.oldest > 1)
 	switch later := laterRounds(files, rounds, roundUp(end)); {
 	case later > 1 || cut || removed:
-		c.last, c.unknown = math.MaxUint64, math.MaxUint64
+		c.last = math.MaxUint64
+		c.unknown = math.MaxUint64
 	case later == 1:
-		c.last, c.lastUnknown = c.last+1, true
+		c.last++
+		c.lastUnknown = true
 	}
 	c.damaged = c.damaged || c.unknown > 0 || c.lastUnknown
 	return c
@@ -223,7 +227,7 @@ func findRounds(files journalFiles) []header {
 		for file := range files {
 			data := files.from(file, at)
 			h, size := decodeHeader(data)
-			if size == 0 || h.file != file || h.position != at || len(found) > 0 && h.id != id {
+			if size == 0 || h.file != file || h.position != at || (len(found) > 0 && h.id != id) {
 				continue
 			}
 			id, newest = h.id, max(newest, h.sequence)
@@ -261,9 +265,10 @@ func laterRounds(files journalFiles, known []header, end int64) (count int) {
 				continue
 			}
 			block := data[at:min(at+blockSize, int64(len(data)))]
-			magic, id := bytes.HasPrefix(block, journalMagic), binary.BigEndian.Uint64(block[8:]) == newest.id
-			next := file == newest.file && at == end || file != newest.file && at == 0
-			if next && (magic || id || bytes.Contains(block, name)) || magic && id && binary.BigEndian.Uint64(block[16:]) > newest.sequence {
+			magic := bytes.HasPrefix(block, journalMagic)
+			id := binary.BigEndian.Uint64(block[8:]) == newest.id
+			next := (file == newest.file && at == end) || (file != newest.file && at == 0)
+			if (next && (magic || id || bytes.Contains(block, name))) || (magic && id && binary.BigEndian.Uint64(block[16:]) > newest.sequence) {
 				count++
 			}
 		}
@@ -275,7 +280,7 @@ func laterRounds(files journalFiles, known []header, end int64) (count int) {
 // come from rounds. If they cannot all come from the first one, more than a torn round is lost.
 func withoutRounds(files journalFiles) journalContent {
 	first, second := bytes.TrimRight(files[0], "\x00"), bytes.TrimRight(files[1], "\x00")
-	more := len(first) > 0 && len(second) > 0 || files[0] == nil && files[1] != nil
+	more := (len(first) > 0 && len(second) > 0) || (files[0] == nil && files[1] != nil)
 	if len(first) == 0 {
 		first = second // the disk was too full for the first file
 	}

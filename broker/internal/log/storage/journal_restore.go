@@ -84,7 +84,7 @@ func (r *restoring) run(files journalFiles) error {
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
 		_, _, isLog := parseLogDir(name)
-		return !isLog || byLog[name] == nil && r.unknown == 0 && !r.lastUnknown
+		return !isLog || (byLog[name] == nil && r.unknown == 0 && !r.lastUnknown)
 	})
 	r.together = together(len(names))
 	for _, name := range names {
@@ -122,7 +122,8 @@ func (r *restoring) keep(files journalFiles) error {
 }
 
 func (r *restoring) report() {
-	switch logger := r.directory.env.Logger.With().Str("directory", r.directory.root).Str("copy", r.kept).Logger(); {
+	logger := r.directory.env.Logger.With().Str("directory", r.directory.root).Str("copy", r.kept).Logger()
+	switch {
 	case r.incomplete > 0:
 		logger.Error().Int("fenced", r.incomplete).Int("doubtful", r.doubtful).
 			Msg("the journal is damaged: logs that may lack acknowledged records are fenced. A cluster copies them from other replicas. " +
@@ -226,7 +227,8 @@ func (r *restoring) restoreSegment(s *segment, entries []journaled, found *findi
 		}
 		position, end = max(position, e.position+e.size), max(end, e.end)
 	}
-	if s.allocated = size; !hasSyncPoint || position > size-syncPointSize {
+	s.allocated = size
+	if !hasSyncPoint || position > size-syncPointSize {
 		s.allocated = roundUp(max(size, position) + syncPointSize)
 	}
 	s.hasSyncPoint = true

@@ -55,7 +55,8 @@ type journaledLog struct {
 func (r *journalRun) open(disk vfs.FS) (*Directory, error) {
 	env := testEnv(disk)
 	env.Go = func(f func()) { r.background = append(r.background, f) }
-	env.JournalBytes, env.BulkBytes = 16<<10, 4<<10
+	env.JournalBytes = 16 << 10
+	env.BulkBytes = 4 << 10
 	return OpenDirectory(env, "data")
 }
 
@@ -168,23 +169,28 @@ func (r *journalRun) truncate(m *journaledLog) {
 	if err := m.log.TruncateTo(cut); err != nil {
 		r.t.Fatal(err)
 	}
-	m.batches, m.synced = m.batches[:keep:keep], cut
+	m.batches = m.batches[:keep:keep]
+	m.synced = cut
 	m.epoch++
 }
 
 func (r *journalRun) reset(m *journaledLog) {
-	m.removing, m.removed = true, m.batches
+	m.removing = true
+	m.removed = m.batches
 	if err := m.log.ResetTo(m.log.EndOffset()); err != nil {
 		r.t.Fatal(err)
 	}
-	m.removing, m.batches, m.synced = false, nil, m.log.EndOffset()
+	m.removing = false
+	m.batches = nil
+	m.synced = m.log.EndOffset()
 	m.epoch++
 }
 
 // replace deletes a log and creates it again. The topic has the same id, as if the replica had moved away and
 // come back.
 func (r *journalRun) replace(m *journaledLog) {
-	m.removing, m.removed = true, m.batches
+	m.removing = true
+	m.removed = m.batches
 	if err := r.directory.Delete(m.id.Topic, 0); err != nil {
 		r.t.Fatal(err)
 	}
@@ -197,7 +203,8 @@ func (r *journalRun) replace(m *journaledLog) {
 	if err := m.log.Sync(); err != nil {
 		r.t.Fatal(err)
 	}
-	m.removing, m.synced = false, m.log.EndOffset()
+	m.removing = false
+	m.synced = m.log.EndOffset()
 }
 
 func (r *journalRun) create(m *journaledLog) {
@@ -222,7 +229,8 @@ func TestJournalSurvivesCrashes(t *testing.T) {
 			t.Parallel()
 			r := &journalRun{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: vfs.NewMem()}
 			var err error
-			if r.directory, err = r.open(vfs.NewFaulty(r.disk, r.before)); err != nil {
+			r.directory, err = r.open(vfs.NewFaulty(r.disk, r.before))
+			if err != nil {
 				t.Fatal(err)
 			}
 			for n := range 4 {
@@ -284,7 +292,8 @@ func twoLogs(t testing.TB, disk vfs.FS, background *[]func()) (*Directory, [2]*L
 	}
 	var logs [2]*Log
 	for n := range logs {
-		if logs[n], err = d.Log(LogID{Topic: fmt.Sprint("topic", n), TopicID: [16]byte{1}}, journalConfig()); err != nil {
+		logs[n], err = d.Log(LogID{Topic: fmt.Sprint("topic", n), TopicID: [16]byte{1}}, journalConfig())
+		if err != nil {
 			t.Fatal(err)
 		}
 		commit(t, d, logs[n], blockSize)
@@ -361,7 +370,8 @@ func TestDurableRecordsAreNotSyncedAgain(t *testing.T) {
 func TestJournalKeepsWhatCannotBeSynced(t *testing.T) {
 	for name, fails := range map[string]bool{"damaged log": false, "failing disk": true} {
 		t.Run(name, func(t *testing.T) {
-			disk, failing := vfs.NewMem(), false
+			disk := vfs.NewMem()
+			failing := false
 			var background []func()
 			d, logs := twoLogs(t, vfs.NewFaulty(disk, func(o vfs.Operation) error {
 				if failing && o.Kind == vfs.KindSync && strings.Contains(o.Path, "topic0") {
@@ -401,7 +411,8 @@ func TestBulkSkipsTheJournal(t *testing.T) {
 	const large = 4
 	var armed atomic.Bool
 	var syncing atomic.Int32
-	disk, allSyncing := vfs.NewMem(), make(chan struct{})
+	disk := vfs.NewMem()
+	allSyncing := make(chan struct{})
 	d := mustOpenDirectory(t, vfs.NewFaulty(disk, func(o vfs.Operation) error {
 		if !armed.Load() || o.Kind != vfs.KindSync || !strings.HasSuffix(o.Path, logSuffix) {
 			return nil
@@ -426,7 +437,7 @@ func TestBulkSkipsTheJournal(t *testing.T) {
 		}
 		mustAppend(t, l, batchOf(1, size, "x"))
 		round = append(round, CommitRequest{l, func(synced int64, err error) {
-			if err != nil || synced != 2 || n == large && syncing.Load() > 0 {
+			if err != nil || synced != 2 || (n == large && syncing.Load() > 0) {
 				t.Errorf("log %d is synced to %d after %d large syncs have begun, %v", n, synced, syncing.Load(), err)
 			}
 		}})
@@ -503,7 +514,9 @@ func TestManyLogsShareTheJournal(t *testing.T) {
 		}))
 		var background []func()
 		env.Go = func(f func()) { background = append(background, f) }
-		env.JournalBytes, env.JournalLogs, env.Logger = 4<<20, test.limit, zerolog.New(&logged)
+		env.JournalBytes = 4 << 20
+		env.JournalLogs = test.limit
+		env.Logger = zerolog.New(&logged)
 		d, err := OpenDirectory(env, "data")
 		if err != nil {
 			t.Fatal(err)
@@ -523,7 +536,7 @@ func TestManyLogsShareTheJournal(t *testing.T) {
 			d.Commit(requests)
 		}
 		crowded := test.journalSyncs == 0
-		if !crowded && (journalSyncs != rounds*test.journalSyncs || otherSyncs > 0) || strings.Contains(logged.String(), "ulimit") != crowded {
+		if (!crowded && (journalSyncs != rounds*test.journalSyncs || otherSyncs > 0)) || strings.Contains(logged.String(), "ulimit") != crowded {
 			t.Errorf("%+v: %d syncs of the journal, %d others, logged %q", test, journalSyncs, otherSyncs, logged.String())
 		}
 		after := mustOpenDirectory(t, disk.Crash(nil))

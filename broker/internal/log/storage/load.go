@@ -38,7 +38,8 @@ func (l *Log) load() error {
 	if err != nil {
 		return err
 	}
-	if l.recoveryPoint, _, err = l.readOffset(recoveryPointName); err != nil {
+	l.recoveryPoint, _, err = l.readOffset(recoveryPointName)
+	if err != nil {
 		return err
 	}
 	if err := l.loadEpochs(); err != nil {
@@ -235,7 +236,8 @@ func (l *Log) remakeEpochs(below int64) error {
 			l.epochs.assign(b.LeaderEpoch(), b.BaseOffset())
 			return nil
 		})
-		if s.file.release(); err != nil {
+		s.file.release()
+		if err != nil {
 			return err
 		}
 	}
@@ -250,7 +252,8 @@ func (l *Log) loadSealed(s *segment, nextBase int64) error {
 	}
 	s.size.Store(info.Size())
 	s.end.Store(nextBase)
-	s.allocated, s.syncedSize = info.Size(), info.Size()
+	s.allocated = info.Size()
+	s.syncedSize = info.Size()
 	return nil
 }
 
@@ -416,7 +419,7 @@ func (l *Log) pruneSnapshots(snapshots []int64) error {
 	beyond := false
 	for _, at := range snapshots {
 		_, atBase := slices.BinarySearchFunc(l.segments, at, func(s *segment, at int64) int { return int(min(max(s.base-at, -1), 1)) })
-		if at == newest || atBase && at <= end {
+		if at == newest || (atBase && at <= end) {
 			continue
 		}
 		if err := l.fs.Remove(l.path(segmentName(at, snapshotSuffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {

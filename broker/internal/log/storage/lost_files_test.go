@@ -107,7 +107,8 @@ func TestTruncationKeepsTheRecordsAcrossCrashes(t *testing.T) {
 		"truncate": func(l *Log) (string, error) { return l.TruncateAndKeep(22) },
 		"reset":    func(l *Log) (string, error) { return l.ResetAndKeep(0) },
 	} {
-		disk, random := vfs.NewMem(), rand.New(rand.NewPCG(1, 2))
+		disk := vfs.NewMem()
+		random := rand.New(rand.NewPCG(1, 2))
 		var want []byte // nil until the log is written
 		_, l := logOfSegments(t, vfs.NewFaulty(disk, func(o vfs.Operation) error {
 			if want != nil && o.Mutates() {

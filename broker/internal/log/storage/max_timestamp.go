@@ -24,7 +24,8 @@ var noRecord = timed{-1, -1, -1}
 func (l *Log) MaxTimestamp(limit int64) (offset, timestamp int64, epoch int32, err error) {
 	l.readMu.RLock()
 	defer l.readMu.RUnlock()
-	from, best := l.start.Load(), noRecord
+	from := l.start.Load()
+	best := noRecord
 	// Timestamps usually increase. If the last segment comes first, the others need not be read.
 	for _, s := range slices.Backward(l.segments[l.segmentOf(from):]) {
 		bound, err := l.largestTimestamp(s)
@@ -61,7 +62,9 @@ func (l *Log) newestOfSegment(s *segment, from, limit, bound int64) (timed, erro
 	}
 	// The header tells the largest timestamp of a batch, so only the best batch has to be read. The
 	// exception is the first one, if some of its records are deleted.
-	best, position, size := noRecord, int64(0), 0
+	best := noRecord
+	position := int64(0)
+	size := 0
 	err = l.eachHeader(s, from, func(h record.Batch, at int64) (more bool, err error) {
 		switch {
 		case h.BaseOffset() >= limit:
@@ -69,7 +72,9 @@ func (l *Log) newestOfSegment(s *segment, from, limit, bound int64) (timed, erro
 		case h.BaseOffset() < from:
 			best, err = l.newestOfBatch(s, at, h.Size(), from)
 		case h.MaxTimestamp() > best.timestamp && h.Count() > 0:
-			best.timestamp, position, size = h.MaxTimestamp(), at, h.Size()
+			best.timestamp = h.MaxTimestamp()
+			position = at
+			size = h.Size()
 		}
 		return best.timestamp < bound, err
 	})

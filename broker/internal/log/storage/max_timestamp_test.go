@@ -14,7 +14,8 @@ func TestMaxTimestampOfEveryRange(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		cfg := smallConfig()
-		cfg.SegmentBytes, cfg.IndexInterval = 200+r.Int64N(2000), r.IntN(300)
+		cfg.SegmentBytes = 200 + r.Int64N(2000)
+		cfg.IndexInterval = r.IntN(300)
 		l := mustOpen(t, vfs.NewMem(), cfg)
 		var stamps, limits []int64
 		trend := r.IntN(3) - 1 // older, similar or newer with each record

@@ -37,7 +37,8 @@ func (m *offsetMap) find(key []byte) *offsetSlot {
 	for i := high % uint64(len(m.slots)); ; i = (i + 1) % uint64(len(m.slots)) {
 		s := &m.slots[i]
 		if s.offset == 0 {
-			s.high, s.low = high, low
+			s.high = high
+			s.low = low
 			return s
 		}
 		if s.high == high && s.low == low {

@@ -138,7 +138,8 @@ func parseMarker(b record.Batch) (marker endMarker, ok bool, err error) {
 // check reports whether a leader may append b, by the rules of Kafka. An unknown producer may start
 // with any sequence number.
 func (p *producer) check(b record.Batch) error {
-	epoch, first := b.ProducerEpoch(), b.BaseSequence()
+	epoch := b.ProducerEpoch()
+	first := b.BaseSequence()
 	if epoch < p.epoch {
 		return fmt.Errorf("%w: producer %d sent epoch %d, newest is %d", ErrInvalidProducerEpoch, p.id, epoch, p.epoch)
 	}
@@ -171,7 +172,8 @@ func (p *producer) checkMarker(b record.Batch, m endMarker) error {
 
 func (p *producer) setEpoch(epoch int16) {
 	if epoch != p.epoch {
-		p.epoch, p.count = epoch, 0
+		p.epoch = epoch
+		p.count = 0
 	}
 }
 
@@ -310,7 +312,8 @@ func (s *producers) stableAfter(t completedTxn) int64 {
 func (l *Log) replayProducer(b record.Batch) (done completedTxn, ended bool, err error) {
 	done, ended, err = l.producers.replay(b)
 	if p, ok := l.producers.byID[b.ProducerID()]; ok {
-		p.seen, p.seenAt = l.env.Now().UnixMilli(), b.LastOffset()
+		p.seen = l.env.Now().UnixMilli()
+		p.seenAt = b.LastOffset()
 	}
 	return done, ended, err
 }

@@ -15,7 +15,8 @@ import (
 func TestProducersExpireByTheirLastWrite(t *testing.T) {
 	for _, event := range []string{"nothing", "restart", "truncation", "crash"} {
 		t.Run(event, func(t *testing.T) {
-			now, disk := epochStart, vfs.NewMem()
+			now := epochStart
+			disk := vfs.NewMem()
 			open := func() *Log {
 				env := testEnv(disk)
 				env.Now = func() time.Time { return now }
@@ -45,7 +46,8 @@ func TestProducersExpireByTheirLastWrite(t *testing.T) {
 			case "truncation":
 				err = l.TruncateTo(4)
 			case "crash": // the times are lost, but not the order
-				l, want = open(), "[1 2 3]"
+				l = open()
+				want = "[1 2 3]"
 			}
 			if err != nil {
 				t.Fatal(err)

@@ -176,7 +176,8 @@ func TestIdempotence(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustAppend(t, l, idempotentBatch(1, 0, 9, 3))
-	if l.ExpireProducers(epochStart.Add(48*time.Hour), 24*time.Hour); len(l.Producers()) != 0 {
+	l.ExpireProducers(epochStart.Add(48*time.Hour), 24*time.Hour)
+	if len(l.Producers()) != 0 {
 		t.Errorf("idle producers: %+v", l.Producers())
 	}
 	mustAppend(t, l, idempotentBatch(1, 0, 77, 3))

@@ -151,7 +151,8 @@ func TestAgainstModel(t *testing.T) {
 				got, err := l.Read([]byte("dst"), offset, limit, maxBytes, one)
 				check(err)
 				// A read may stop early at the end of a segment, but not without progress.
-				if got = got[3:]; !bytes.HasPrefix(want, got) || len(got) == 0 && len(want) > 0 {
+				got = got[3:]
+				if !bytes.HasPrefix(want, got) || (len(got) == 0 && len(want) > 0) {
 					t.Fatalf("read at %d below %d, %d bytes: got %d bytes, want %d", offset, limit, maxBytes, len(got), len(want))
 				}
 			},
@@ -230,7 +231,8 @@ func TestRetentionByTimeAndSize(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if l = mustOpen(t, disk, cfg); l.StartOffset() != end || l.EndOffset() != end {
+	l = mustOpen(t, disk, cfg)
+	if l.StartOffset() != end || l.EndOffset() != end {
 		t.Errorf("reopened it holds %d to %d, want nothing from %d on", l.StartOffset(), l.EndOffset(), end)
 	}
 	names, err := disk.List(testDir)

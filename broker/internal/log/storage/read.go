@@ -50,7 +50,8 @@ func (l *Log) checkSlice(s Slice) {
 	for at := s.Position; at < end; at += int64(len(buffer)) {
 		n := min(end-at, int64(len(buffer)))
 		if err := vfs.ReadFull(s.File, buffer[:n], at); err != nil {
-			if err = l.unreadable(s.segment, at, s.segment.base, err); l.Damaged() == nil {
+			err = l.unreadable(s.segment, at, s.segment.base, err)
+			if l.Damaged() == nil {
 				l.logger().Error().Err(err).Msg("cannot read part of the log. Check the disk")
 				l.unread.Store(&err)
 			}
@@ -181,7 +182,8 @@ func (l *Log) findIn(s *segment, offset, limit int64, maxBytes int, atLeastOne b
 		return Slice{}, false, err
 	}
 	end, upTo := position, limit
-	switch nextOffset, firstEnd := first.NextOffset(), position+int64(first.Size()); {
+	nextOffset, firstEnd := first.NextOffset(), position+int64(first.Size())
+	switch {
 	case nextOffset > limit:
 		return Slice{}, true, nil
 	case s == l.active() && size-position <= int64(maxBytes) && s.end.Load() <= limit:
@@ -211,7 +213,7 @@ var errMisplaced = errors.New("the offsets of the batch do not fit those of its 
 
 // follows reports whether a batch can come after one that ends at the offset next.
 func (l *Log) follows(b record.Batch, next int64) bool {
-	return b.BaseOffset() == next || b.BaseOffset() > next && l.mayHaveGaps()
+	return b.BaseOffset() == next || (b.BaseOffset() > next && l.mayHaveGaps())
 }
 
 // checkPlace compares the first batch of a read at offset with its neighbors, and returns its header again.
@@ -222,7 +224,7 @@ func (l *Log) follows(b record.Batch, next int64) bool {
 // if they are not, it asks for the batch in question.
 func (l *Log) checkPlace(s *segment, w *window, b record.Batch, position, size, offset int64) (record.Batch, error) {
 	next, following := b.NextOffset(), position+int64(b.Size())
-	if next > s.end.Load() || b.BaseOffset() > max(offset, s.base) && !l.mayHaveGaps() {
+	if next > s.end.Load() || (b.BaseOffset() > max(offset, s.base) && !l.mayHaveGaps()) {
 		return nil, l.damaged(s, position, offset, errMisplaced)
 	}
 	if following == size {
@@ -353,7 +355,11 @@ var scratches = sync.Pool{New: func() any {
 	return &b
 }}
 
-func (w *window) reset(f io.ReaderAt) { w.file, w.at, w.valid = f, 0, 0 }
+func (w *window) reset(f io.ReaderAt) {
+	w.file = f
+	w.at = 0
+	w.valid = 0
+}
 
 // header returns the header at position. size is that of the segment. The header is valid until the
 // next call.
@@ -367,7 +373,8 @@ func (w *window) header(position, size int64) (record.Batch, error) {
 		if err := vfs.ReadFull(w.file, w.bytes[:n], position); err != nil {
 			return nil, err
 		}
-		w.at, w.valid = position, n
+		w.at = position
+		w.valid = n
 	}
 	i := position - w.at
 	h := record.Batch(w.bytes[i : i+record.HeaderSize])

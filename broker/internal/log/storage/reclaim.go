@@ -85,7 +85,8 @@ func (l *Log) ReclaimSpace(now time.Time, highWatermark int64) (freed int64, err
 // firstKept returns the first batch of the first segment that retention keeps, or the end of the
 // segment. The caller holds mu.
 func (l *Log) firstKept(s *segment, now time.Time, highWatermark int64) (piece, error) {
-	cfg, size := l.config(), l.Size()
+	cfg := l.config()
+	size := l.Size()
 	kept := piece{l.end.Load(), s.size.Load()}
 	if len(l.segments) > 1 {
 		kept.base = l.segments[1].base
@@ -93,7 +94,7 @@ func (l *Log) firstKept(s *segment, now time.Time, highWatermark int64) (piece, 
 	next := s.base
 	err := l.eachHeader(s, s.base, func(h record.Batch, position int64) (bool, error) {
 		// No checksum covers the base offset, and a wrong one could become the start of the log.
-		if base := h.BaseOffset(); base < next || base > next && !l.mayHaveGaps() || h.NextOffset() > s.end.Load() {
+		if base := h.BaseOffset(); base < next || (base > next && !l.mayHaveGaps()) || h.NextOffset() > s.end.Load() {
 			return false, l.damaged(s, position, next, fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, base, next))
 		}
 		next = h.NextOffset()
@@ -168,7 +169,8 @@ func (l *Log) copyPiece(w *cleanWriter, s *segment, from vfs.File, p piece) erro
 	}
 	position, bad, err := scan(from, p.position, s.size.Load(), func(b record.Batch, _ int64) error {
 		w.segment.note(b, w.position(), l.config().IndexInterval)
-		if w.buffer = append(w.buffer, b...); len(w.buffer) < cleanBufferBytes {
+		w.buffer = append(w.buffer, b...)
+		if len(w.buffer) < cleanBufferBytes {
 			return nil
 		}
 		return w.flush()

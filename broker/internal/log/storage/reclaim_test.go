@@ -17,13 +17,18 @@ import (
 // 2,000 bytes, and its committed records.
 func oneSegment(t *testing.T, before func(vfs.Operation) error) (*cleanRun, []keyed) {
 	r := newCleanRun(t, 8, CleanerConfig{})
-	r.cfg.Compact, r.cfg.Delete, r.cfg.SegmentBytes, r.cfg.SegmentIndexBytes, r.cfg.RetentionAge = false, true, 1<<20, 1<<20, -1
+	r.cfg.Compact = false
+	r.cfg.Delete = true
+	r.cfg.SegmentBytes = 1 << 20
+	r.cfg.SegmentIndexBytes = 1 << 20
+	r.cfg.RetentionAge = -1
 	d, err := OpenDirectory(testEnv(vfs.NewFaulty(r.mem, before)), "data")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = d.Close() })
-	if r.log, err = d.Log(LogID{Topic: "topic", TopicID: [16]byte{1}}, r.cfg); err != nil {
+	r.log, err = d.Log(LogID{Topic: "topic", TopicID: [16]byte{1}}, r.cfg)
+	if err != nil {
 		t.Fatal(err)
 	}
 	r.fill(5)
@@ -66,7 +71,8 @@ func TestReclaimSpaceKeepsWhatRetentionKeeps(t *testing.T) {
 		},
 		"retention.ms": func(r *cleanRun) func() bool {
 			young := r.log.EndOffset()
-			r.now, r.cfg.RetentionAge = r.now.Add(time.Hour), time.Minute
+			r.now = r.now.Add(time.Hour)
+			r.cfg.RetentionAge = time.Minute
 			mustAppend(t, r.log, batchWithTime(r.now))
 			return func() bool { return r.log.StartOffset() == young && r.log.Size() == int64(len(batchWithTime(r.now))) }
 		},
@@ -87,7 +93,7 @@ func TestReclaimSpaceKeepsWhatRetentionKeeps(t *testing.T) {
 		if err := r.log.SetConfig(r.cfg); err != nil {
 			t.Fatal(err)
 		}
-		if freed, err := r.log.ReclaimSpace(r.now, 0); freed > 0 && name != "deleted records" || err != nil {
+		if freed, err := r.log.ReclaimSpace(r.now, 0); (freed > 0 && name != "deleted records") || err != nil {
 			t.Fatalf("%s: freed %d bytes above the high watermark, %v", name, freed, err)
 		}
 		if _, err := r.log.ReclaimSpace(r.now, r.log.EndOffset()); err != nil || !enough() {
@@ -118,9 +124,11 @@ func TestCrashWhileReclaimingSpace(t *testing.T) {
 	if err := r.log.SetConfig(r.cfg); err != nil {
 		t.Fatal(err)
 	}
-	end, crashes := r.log.EndOffset(), uint64(0)
+	end := r.log.EndOffset()
+	crashes := uint64(0)
 	crash = func(o vfs.Operation) {
-		if crashes++; crashes%uint64(stride(3, 1)) != 0 {
+		crashes++
+		if crashes%uint64(stride(3, 1)) != 0 {
 			return
 		}
 		for loss, random := range []*rand.Rand{nil, newAll(), rand.New(rand.NewPCG(crashes, 1))} {
@@ -144,7 +152,8 @@ func TestCrashWhileReclaimingSpace(t *testing.T) {
 		}
 	}
 	_, err := r.log.ReclaimSpace(r.now, end)
-	if crash = nil; err != nil || r.log.Segments() < 4 {
+	crash = nil
+	if err != nil || r.log.Segments() < 4 {
 		t.Fatalf("%d segments, %v", r.log.Segments(), err)
 	}
 }

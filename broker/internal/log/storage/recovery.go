@@ -37,7 +37,9 @@ func scan(f io.ReaderAt, position, size int64, visit func(b record.Batch, positi
 		}
 		at := int(position - start)
 		if valid-at < record.HeaderSize {
-			start, at, valid = position, 0, int(min(left, scanBytes))
+			start = position
+			at = 0
+			valid = int(min(left, scanBytes))
 			if err := vfs.ReadFull(f, buffer[:valid], start); err != nil {
 				return position, nil, err
 			}
@@ -51,7 +53,9 @@ func scan(f io.ReaderAt, position, size int64, visit func(b record.Batch, positi
 			return position, fmt.Errorf("%w: batch of %d bytes, %d left", record.ErrTruncated, batchSize, left), nil
 		}
 		if batchSize > int64(valid-at) {
-			start, at, valid = position, 0, int(min(left, scanBytes))
+			start = position
+			at = 0
+			valid = int(min(left, scanBytes))
 			if err := vfs.ReadFull(f, buffer[:valid], start); err != nil {
 				return position, nil, err
 			}
@@ -116,14 +120,16 @@ func (l *Log) recoverLast(s *segment, incomplete error) error {
 	}
 	defer s.file.release()
 	r := recovery{durable: s.base, offset: s.base}
-	if r.fileSize, err = f.Size(); err != nil {
+	r.fileSize, err = f.Size()
+	if err != nil {
 		return err
 	}
 	s.allocated = r.fileSize
 	if point, ok, err := s.readSyncPoint(f, r.fileSize); err != nil {
 		return err
 	} else if ok {
-		r.durable, r.durableSize = max(point.offset, r.durable), point.position
+		r.durable = max(point.offset, r.durable)
+		r.durableSize = point.position
 		r.hasSyncPoint = true
 	}
 	if err := l.skipToRecoveryPoint(s, f, &r); err != nil {
@@ -177,7 +183,8 @@ func (l *Log) skipToRecoveryPoint(s *segment, f io.ReaderAt, r *recovery) error 
 		l.logger().Warn().Err(err).Int64("offset", l.recoveryPoint).Msg("the index does not have the recovery point: reading the segment from its start")
 		return l.discardIndexes(s)
 	}
-	r.position, r.offset = position, l.recoveryPoint
+	r.position = position
+	r.offset = l.recoveryPoint
 	r.durableSize = max(r.durableSize, position)
 	return nil
 }
@@ -262,11 +269,12 @@ func (l *Log) scanLast(s *segment, f io.ReaderAt, r *recovery) error {
 		return err
 	}
 	for n := len(s.aborted); n > 0 && s.aborted[n-1].lastOffset >= r.offset; n-- {
-		s.aborted, s.abortedDirty = s.aborted[:n-1], true
+		s.aborted = s.aborted[:n-1]
+		s.abortedDirty = true
 	}
 	next := r.offset
 	end, bad, err := scan(f, r.position, r.fileSize, func(b record.Batch, position int64) error {
-		if base := b.BaseOffset(); base < next || base > next && !l.mayHaveGaps() {
+		if base := b.BaseOffset(); base < next || (base > next && !l.mayHaveGaps()) {
 			return fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, base, next)
 		}
 		if epoch, latest := b.LeaderEpoch(), l.epochs.latest(); epoch < latest {

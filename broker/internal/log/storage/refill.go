@@ -74,8 +74,8 @@ func (r *recentBatches) settle() (missing bool) {
 	from := r.count
 	for next := newest; from > 0; from-- {
 		b := r.batches[from-1]
-		if from == r.count && (b.lastOffset != newest.lastOffset || b.lastSequence != newest.lastSequence) ||
-			from < r.count && (record.AddSequence(b.lastSequence, 1) != next.firstSequence() || b.lastOffset >= next.lastOffset) {
+		if (from == r.count && (b.lastOffset != newest.lastOffset || b.lastSequence != newest.lastSequence)) ||
+			(from < r.count && (record.AddSequence(b.lastSequence, 1) != next.firstSequence() || b.lastOffset >= next.lastOffset)) {
 			break
 		}
 		next = b
@@ -98,20 +98,23 @@ func (l *Log) readRecent(wanted map[int64]*recentBatches, at, span int64) (heade
 		if err != nil {
 			return 0, false, err
 		}
-		if first = i; size >= span {
+		first = i
+		if size >= span {
 			if position, err = l.entryBefore(l.segments[i], size-span); err != nil {
 				return 0, false, err
 			}
 			break
 		}
-		if span -= size; i == 0 {
+		span -= size
+		if i == 0 {
 			break
 		}
 	}
 	whole = first == 0 && position == 0
 	for i := first; i < len(l.segments) && l.segments[i].base < at; i++ {
 		n, err := l.noteHeaders(wanted, l.segments[i], position, at)
-		if headers += n; err != nil {
+		headers += n
+		if err != nil {
 			return headers, whole, err
 		}
 		position = 0

@@ -30,13 +30,15 @@ func TestRetriesAfterRestart(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		disk := vfs.NewMem()
 		l := mustOpen(t, disk, cfg)
-		sequences, offsets := map[int64][]int32{}, map[int64][]int64{}
+		sequences := map[int64][]int32{}
+		offsets := map[int64][]int64{}
 		next := map[int64]int32{}
 		for range 10 + random.IntN(150) {
 			switch id := int64(random.IntN(8)); {
 			case id < 2:
 				info := mustAppend(t, l, idempotentBatch(id, 0, next[id], 3))
-				sequences[id], offsets[id] = append(sequences[id], next[id]), append(offsets[id], info.BaseOffset)
+				sequences[id] = append(sequences[id], next[id])
+				offsets[id] = append(offsets[id], info.BaseOffset)
 				next[id] += 3
 			case id == 2:
 				if err := l.Sync(); err != nil {

@@ -37,7 +37,7 @@ func (s *segment) checkIndexes(interval int) error {
 	if err != nil {
 		return err
 	}
-	if len(entries) == 0 && s.size.Load() > 2*int64(interval)+blockSize || len(times) == 0 && s.size.Load() > 0 {
+	if (len(entries) == 0 && s.size.Load() > 2*int64(interval)+blockSize) || (len(times) == 0 && s.size.Load() > 0) {
 		return fmt.Errorf("%w: it is empty", errIndex)
 	}
 	if err := validIndex(entries, s.size.Load(), s.offsets()); err != nil {
@@ -59,8 +59,10 @@ func (l *Log) rebuildIndexes(s *segment, reason string) error {
 	fresh := segment{base: s.base, firstTime: -1}
 	fresh.maxTime.Store(-1)
 	fresh.maxOffset.Store(-1)
-	fresh.index.entry, fresh.times.entry = indexEntrySize, timeEntrySize
-	fresh.index.inMemory, fresh.times.inMemory = true, true
+	fresh.index.entry = indexEntrySize
+	fresh.times.entry = timeEntrySize
+	fresh.index.inMemory = true
+	fresh.times.inMemory = true
 	next := s.base
 	position, bad, err := scan(f, 0, s.size.Load(), func(b record.Batch, at int64) error {
 		fresh.note(b, at, l.config().IndexInterval)

@@ -47,7 +47,8 @@ func (r *rememberedRun) append(id int) {
 		b.SetTransactional()
 	}
 	info := mustAppend(r.t, r.log, b.Build(nil))
-	p.next, p.lastOffset = p.next+int32(count), info.LastOffset
+	p.next += int32(count)
+	p.lastOffset = info.LastOffset
 	if p.transactions && p.transaction < 0 {
 		p.transaction = info.BaseOffset
 	}
@@ -60,7 +61,9 @@ func (r *rememberedRun) end(id int) {
 		return
 	}
 	if r.random.IntN(2) == 0 {
-		p.epoch, p.next, p.lastOffset = p.epoch+1, 0, -1
+		p.epoch++
+		p.next = 0
+		p.lastOffset = -1
 	}
 	mustAppend(r.t, r.log, marker(int64(id), p.epoch, 1, uint16(r.random.IntN(2))))
 	p.transaction = -1
@@ -75,10 +78,12 @@ func (r *rememberedRun) check(l *Log, what string) {
 		}
 		got := remembered{epoch: -1, lastOffset: -1, transactions: want.transactions}
 		if p, known := l.producers.byID[int64(id)]; known {
-			got.epoch, got.transaction = p.epoch, p.txnStart
+			got.epoch = p.epoch
+			got.transaction = p.txnStart
 			if p.count > 0 {
 				last := p.batches[p.count-1]
-				got.next, got.lastOffset = last.lastSequence+1, last.lastOffset
+				got.next = last.lastSequence + 1
+				got.lastOffset = last.lastOffset
 			}
 		}
 		if got != want {
@@ -102,7 +107,8 @@ func (r *rememberedRun) copied() *Log {
 func TestProducersAreRemembered(t *testing.T) {
 	for seed := range slow.Size[uint64](10, 40) {
 		r := &rememberedRun{t: t, random: rand.New(rand.NewPCG(seed, 3)), cfg: smallConfig(), disk: vfs.NewMem()}
-		r.cfg.Compact, r.cfg.DeleteRetention = true, 0
+		r.cfg.Compact = true
+		r.cfg.DeleteRetention = 0
 		r.log = mustOpen(t, r.disk, r.cfg)
 		for id := range 8 {
 			r.producers = append(r.producers, remembered{lastOffset: -1, transaction: -1, transactions: id%2 == 0})
@@ -165,7 +171,8 @@ func TestProducerOfOldRecordsOutlivesACrash(t *testing.T) {
 	if _, err := l.ApplyRetention(l.env.Now(), l.EndOffset()); err != nil {
 		t.Fatal(err)
 	}
-	if mustAppend(t, l, oldBatch()); l.EndOffset() != 1 {
+	mustAppend(t, l, oldBatch())
+	if l.EndOffset() != 1 {
 		t.Errorf("the log has %d records, want 1", l.EndOffset())
 	}
 }

@@ -133,7 +133,8 @@ func (s *salvage) assess(id [16]byte, copies []string, result *Repaired) (*fates
 		transactions.endBelow(min(s.removedBelow, s.cleanedTo))
 	}
 	slices.SortFunc(result.Missing, func(a, b Missing) int { return cmp.Compare(a.From, b.From) })
-	result.Segments, result.Corrected = s.lost, append(corrected, result.Corrected...)
+	result.Segments = s.lost
+	result.Corrected = append(corrected, result.Corrected...)
 	reason, err := s.log.readIncomplete()
 	if reason != nil {
 		result.Journal = reason.Error()
@@ -153,7 +154,9 @@ func (d *Directory) release() error {
 // rebuild appends the valid batches to a new log, which derives its indexes and producers from them.
 func rebuild(env Env, dir string, s *salvage, transactions *fates) (err error) {
 	cfg := DefaultConfig()
-	cfg.SegmentBytes, cfg.SegmentAge = maxSegmentBytes, math.MaxInt64 // segments begin where the old ones did
+	// segments begin where the old ones did
+	cfg.SegmentBytes = maxSegmentBytes
+	cfg.SegmentAge = math.MaxInt64
 	l, err := Open(env, dir, cfg)
 	if err != nil {
 		return err

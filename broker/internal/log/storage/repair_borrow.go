@@ -35,7 +35,8 @@ func (s *salvage) borrow(dir string, id [16]byte, holes []hole) error {
 	if otherID, err := readTopicID(s.log.env.FS, dir); err == nil && id != [16]byte{} && otherID != id {
 		return fmt.Errorf("%w %s, which belongs to another topic of the same name: leave it out", errUnfit, dir)
 	}
-	next, before := other.from, len(s.borrowed)
+	next := other.from
+	before := len(s.borrowed)
 	take := func(b record.Batch, h hole) error {
 		switch known := s.log.epochs.at(b.BaseOffset()); {
 		case known >= 0 && known != b.LeaderEpoch():
@@ -66,7 +67,8 @@ func (s *salvage) borrow(dir string, id [16]byte, holes []hole) error {
 		return nil
 	}, func(h hole) error { next = h.to; return nil })
 	if len(s.borrowed) > before {
-		s.removedBelow, s.cleanedTo = max(s.removedBelow, other.removedBelow), min(s.cleanedTo, other.cleanedTo)
+		s.removedBelow = max(s.removedBelow, other.removedBelow)
+		s.cleanedTo = min(s.cleanedTo, other.cleanedTo)
 	}
 	slices.SortFunc(s.borrowed, func(a, b record.Batch) int { return cmp.Compare(a.BaseOffset(), b.BaseOffset()) })
 	return err
@@ -81,7 +83,9 @@ func (w *salvageWalk) fill(h hole) error {
 				return err
 			}
 		}
-		h.from, h.data, w.epoch = b.NextOffset(), false, max(w.epoch, b.LeaderEpoch())
+		h.from = b.NextOffset()
+		h.data = false
+		w.epoch = max(w.epoch, b.LeaderEpoch())
 		if err := w.visit(b, slices.ContainsFunc(w.lost, func(l *DamageError) bool { return l.Offset == b.BaseOffset() })); err != nil {
 			return err
 		}

@@ -50,7 +50,8 @@ func TestRepairCombinesDamagedCopies(t *testing.T) {
 		for _, name := range full {
 			for _, missing := range []bool{true, false} {
 				disk := intact.Kill()
-				if truncateFile(t, disk, "data/orders-0/"+name, 0); missing {
+				truncateFile(t, disk, "data/orders-0/"+name, 0)
+				if missing {
 					mustSucceed(t, disk.Remove("data/orders-0/"+name))
 				}
 				flipBit(t, disk, "one/orders-0/"+name, 100, 1)
@@ -118,7 +119,7 @@ func TestRepairTakesFromCopiesThatAreCompactedFarEnough(t *testing.T) {
 			mustSucceed(t, vfs.WriteFile(disk, dir+cleanerCheckpointName, encodeOffset("orders", 0, test.cleaned[i]), true))
 		}
 		_, err := Repair(testEnv(disk), "data", "orders-0", RepairOptions{Copies: []string{"one/orders-0"}})
-		if (err == nil) != test.fit || err != nil && !errors.Is(err, errUnfit) {
+		if (err == nil) != test.fit || (err != nil && !errors.Is(err, errUnfit)) {
 			t.Errorf("%+v: %v", test, err)
 		} else if test.fit && !bytes.Equal(readAll(t, mustLog(t, mustOpenDirectory(t, disk), "orders", 0, 1)), want) {
 			t.Errorf("%+v: the log has other batches than before", test)

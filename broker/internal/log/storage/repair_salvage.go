@@ -54,13 +54,15 @@ func openSalvage(env *Env, dir string) (*salvage, error) {
 	if len(s.bases) == 0 {
 		return nil, fmt.Errorf("storage: %s has no segments: restore it from a backup", dir)
 	}
-	if s.start, _, err = l.readOffset(logStartName); err != nil {
+	s.start, _, err = l.readOffset(logStartName)
+	if err != nil {
 		return nil, err
 	}
 	for len(s.bases) > 1 && s.bases[1] <= s.start {
 		s.bases = s.bases[1:]
 	}
-	if l.recoveryPoint, _, err = l.readOffset(recoveryPointName); err != nil {
+	l.recoveryPoint, _, err = l.readOffset(recoveryPointName)
+	if err != nil {
 		return nil, err
 	}
 	s.derived = max(l.recoveryPoint, s.bases[len(s.bases)-1])
@@ -71,11 +73,14 @@ func openSalvage(env *Env, dir string) (*salvage, error) {
 	if err := l.loadRemoved(); err != nil {
 		return nil, err
 	}
-	s.removedBelow, s.cleanedTo = l.removedBelow.Load(), l.cleanedTo
-	if s.lost, _, err = l.checkInventory(s.bases[0]); err != nil {
+	s.removedBelow = l.removedBelow.Load()
+	s.cleanedTo = l.cleanedTo
+	s.lost, _, err = l.checkInventory(s.bases[0])
+	if err != nil {
 		return nil, err
 	}
-	if s.from = s.bases[0]; len(s.lost) > 0 {
+	s.from = s.bases[0]
+	if len(s.lost) > 0 {
 		s.from = min(s.from, s.lost[0].Offset)
 	}
 	return s, l.loadEpochs()
@@ -103,12 +108,14 @@ func (s *salvage) walk(visit func(b record.Batch, firstOfSegment bool) error, mi
 		if err != nil {
 			return nil, err
 		}
-		end, last := max(s.derived, s.start), i == len(s.bases)-1
+		end := max(s.derived, s.start)
+		last := i == len(s.bases)-1
 		if !last {
 			end = s.bases[i+1]
 		}
 		if point, ok := decodeSyncPoint(data[max(0, len(data)-syncPointSize):], base, int64(len(data))); ok {
-			if end = max(end, point.offset); !last {
+			end = max(end, point.offset)
+			if !last {
 				data = data[:point.position] // a crash came before the trim
 			}
 		}
@@ -144,7 +151,7 @@ func (w *salvageWalk) segment(data []byte, end int64, last bool) error {
 			continue
 		}
 		epoch := w.epochOf(b, found.Batch, base)
-		if mended || base != b.BaseOffset() || epoch != b.LeaderEpoch() || len(skipped) > 0 && base == w.next {
+		if mended || base != b.BaseOffset() || epoch != b.LeaderEpoch() || (len(skipped) > 0 && base == w.next) {
 			w.corrected = append(w.corrected, fmt.Sprintf("the batch at offset %d", base))
 		}
 		b.SetBaseOffset(base)
@@ -152,7 +159,8 @@ func (w *salvageWalk) segment(data []byte, end int64, last bool) error {
 		if err := w.reach(base, skipped, false); err != nil {
 			return err
 		}
-		w.next, w.epoch = b.NextOffset(), epoch
+		w.next = b.NextOffset()
+		w.epoch = epoch
 		if err := w.visit(b, first); err != nil {
 			return err
 		}
@@ -164,15 +172,16 @@ func (w *salvageWalk) segment(data []byte, end int64, last bool) error {
 func (w *salvageWalk) reach(offset int64, skipped []byte, endOfLog bool) error {
 	h := hole{from: w.next, to: offset, absent: len(skipped) == 0}
 	w.next = max(w.next, offset)
-	if h.from >= h.to || len(skipped) == 0 && w.log.gaps.Load() && !endOfLog && !w.lostIn(h) {
+	if h.from >= h.to || (len(skipped) == 0 && w.log.gaps.Load() && !endOfLog && !w.lostIn(h)) {
 		return nil
 	}
 	if len(skipped) >= record.HeaderSize {
 		// The header has the number of offsets twice, so one flipped bit leaves one of them.
-		b, offsets := record.Batch(skipped), h.to-h.from
+		b := record.Batch(skipped)
+		offsets := h.to - h.from
 		h.data = len(skipped) > record.MarkerSize && b.Size() > record.MarkerSize && b.Size() <= len(skipped) &&
 			(int64(b.Count()) == offsets || int64(b.LastOffsetDelta())+1 == offsets)
-		h.data = h.data || len(skipped) == b.Size() && b.Size() < record.MarkerSize
+		h.data = h.data || (len(skipped) == b.Size() && b.Size() < record.MarkerSize)
 	}
 	return w.fill(h)
 }
@@ -188,7 +197,9 @@ func (s *salvage) lostIn(h hole) bool {
 // place returns the base offset of a batch, which its checksum does not cover, or false if the neighbors
 // contradict it and leave more than one possibility. following can be nil. The batch ends at limit at the latest.
 func (w *salvageWalk) place(b, following record.Batch, afterHole bool, limit int64) (int64, bool) {
-	base, offsets, bound := b.BaseOffset(), int64(b.LastOffsetDelta())+1, limit
+	base := b.BaseOffset()
+	offsets := int64(b.LastOffsetDelta()) + 1
+	bound := limit
 	if following != nil && following.BaseOffset() >= w.next+offsets {
 		bound = min(bound, following.BaseOffset())
 	}

@@ -106,7 +106,8 @@ func committedValues(t *testing.T, l *Log) map[int64]string {
 	}
 	aborted, err := l.AbortedTransactions(nil, 0, l.EndOffset())
 	succeed(t, err)
-	values, skipping := map[int64]string{}, map[int64]bool{}
+	values := map[int64]string{}
+	skipping := map[int64]bool{}
 	for next := l.StartOffset(); next < l.EndOffset(); {
 		data, err := l.Read(nil, next, l.EndOffset(), 1, true)
 		succeed(t, err)
@@ -192,7 +193,8 @@ func TestRepairOfFlippedBits(t *testing.T) {
 			}
 			step := slow.Size(7, 1)
 			for at := n % step; at < len(b.Batch); at += step {
-				content, bit := slices.Clone(p.files[b.file]), (at+n)%8
+				content := slices.Clone(p.files[b.file])
+				bit := (at + n) % 8
 				content[b.at+at] ^= 1 << bit
 				what := fmt.Sprintf("bit %d of byte %d of batch %d, clean stop %v", bit, at, n, clean)
 				want := int64(b.Count())
@@ -213,7 +215,8 @@ func TestRepairOfDestroyedBatches(t *testing.T) {
 		p := newPatient(t, clean)
 		for n, b := range p.batches {
 			for m := n; m < len(p.batches) && p.batches[m].file == b.file; m++ {
-				content, last := slices.Clone(p.files[b.file]), p.batches[m]
+				content := slices.Clone(p.files[b.file])
+				last := p.batches[m]
 				clear(content[b.at+n%2*30 : last.at+len(last.Batch)])
 				what := fmt.Sprintf("zeros in batches %d to %d, clean stop %v", n, m, clean)
 				// After a clean stop, the indexes know the outcomes of all transactions.
@@ -254,9 +257,11 @@ func TestRepairSurvivesCrashes(t *testing.T) {
 	content := slices.Clone(p.files[b.file])
 	content[b.at+70] ^= 1
 	for limit, done := 0, false; !done; limit++ {
-		disk, left := p.disk(t, b.file, content), limit
+		disk := p.disk(t, b.file, content)
+		left := limit
 		_, _ = Repair(testEnv(vfs.NewFaulty(disk, func(vfs.Operation) error {
-			if left--; left < 0 {
+			left--
+			if left < 0 {
 				return errors.New("power failure")
 			}
 			return nil

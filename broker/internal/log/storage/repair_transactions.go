@@ -56,7 +56,8 @@ func openFates(s *salvage) (*fates, error) {
 
 // note follows a valid batch.
 func (f *fates) note(b record.Batch) {
-	if id := b.ProducerID(); b.IsControl() {
+	id := b.ProducerID()
+	if b.IsControl() {
 		delete(f.open, id)
 	} else if b.IsTransactional() {
 		f.open[id] = append(f.open[id], Missing{b.BaseOffset(), b.NextOffset(), "the outcome of their transaction is lost"})

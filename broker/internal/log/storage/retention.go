@@ -23,7 +23,7 @@ func (l *Log) ApplyRetention(now time.Time, highWatermark int64) (removedSegment
 		size += s.size.Load()
 	}
 	for i, s := range l.segments {
-		if s.end.Load() > highWatermark || s.size.Load() == 0 && i == len(l.segments)-1 {
+		if s.end.Load() > highWatermark || (s.size.Load() == 0 && i == len(l.segments)-1) {
 			break
 		}
 		if s.size.Load() == 0 {

@@ -89,8 +89,10 @@ func (l *Log) newSegment(base int64) *segment {
 	}
 	s := &segment{base: base, firstTime: -1}
 	s.file = handleOf(logSuffix)
-	s.index.file, s.index.entry = handleOf(indexSuffix), indexEntrySize
-	s.times.file, s.times.entry = handleOf(timesSuffix), timeEntrySize
+	s.index.file = handleOf(indexSuffix)
+	s.index.entry = indexEntrySize
+	s.times.file = handleOf(timesSuffix)
+	s.times.entry = timeEntrySize
 	s.end.Store(base)
 	s.maxTime.Store(-1)
 	s.maxOffset.Store(-1)
@@ -123,7 +125,8 @@ func (l *Log) createSegment(base int64, durably bool) (*segment, error) {
 	s.times.reset()
 	s.checked.Store(true)
 	s.hasTimes.Store(true)
-	s.abortedKnown, s.abortedDirty = true, true
+	s.abortedKnown = true
+	s.abortedDirty = true
 	return s, nil
 }
 

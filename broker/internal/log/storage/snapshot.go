@@ -80,10 +80,11 @@ func decodeSnapshot(b []byte) ([]producer, error) {
 	}
 	count := int64(int32(binary.BigEndian.Uint32(b[6:])))
 	b = b[snapshotHeader:]
-	if count < 0 || count*snapshotEntrySize != int64(len(b)) && count*(snapshotEntrySize+snapshotSeenSize) != int64(len(b)) {
+	if count < 0 || (count*snapshotEntrySize != int64(len(b)) && count*(snapshotEntrySize+snapshotSeenSize) != int64(len(b))) {
 		return nil, fmt.Errorf("%w: %d entries in %d bytes", errSnapshot, count, len(b))
 	}
-	list, seen := make([]producer, count), b[count*snapshotEntrySize:]
+	list := make([]producer, count)
+	seen := b[count*snapshotEntrySize:]
 	for i := range list {
 		p := newProducer(int64(binary.BigEndian.Uint64(b)))
 		p.epoch = int16(binary.BigEndian.Uint16(b[8:]))
@@ -100,10 +101,13 @@ func decodeSnapshot(b []byte) ([]producer, error) {
 			return nil, fmt.Errorf("%w: entry %d: producer %d, offset delta %d, transaction at %d", errSnapshot, i, p.id, last.offsetDelta, p.txnStart)
 		}
 		if last.lastOffset >= 0 {
-			p.batches[0], p.count = last, 1
+			p.batches[0] = last
+			p.count = 1
 		}
-		if p.seenAt = last.lastOffset; len(seen) > 0 {
-			p.seen, p.seenAt = int64(binary.BigEndian.Uint64(seen)), int64(binary.BigEndian.Uint64(seen[8:]))
+		p.seenAt = last.lastOffset
+		if len(seen) > 0 {
+			p.seen = int64(binary.BigEndian.Uint64(seen))
+			p.seenAt = int64(binary.BigEndian.Uint64(seen[8:]))
 			seen = seen[snapshotSeenSize:]
 		}
 		list[i] = p

@@ -137,7 +137,9 @@ func (l *Log) findTime(s *segment, from, at int64) (offset, timestamp int64, epo
 	if err != nil {
 		return none(err)
 	}
-	offset, timestamp, epoch = -1, -1, -1
+	offset = -1
+	timestamp = -1
+	epoch = -1
 	err = l.eachHeader(s, start, func(h record.Batch, position int64) (bool, error) {
 		if h.MaxTimestamp() < at || h.IsControl() {
 			return true, nil

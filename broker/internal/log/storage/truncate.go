@@ -203,7 +203,10 @@ func (l *Log) truncateActive(position, end int64) error {
 	}
 	s.end.Store(end)
 	s.size.Store(position)
-	s.allocated, s.syncedSize, s.journaled, s.hasSyncPoint = position, position, 0, false
+	s.allocated = position
+	s.syncedSize = position
+	s.journaled = 0
+	s.hasSyncPoint = false
 	s.unpin()
 	l.end.Store(end)
 	l.setSynced(end)
@@ -214,7 +217,8 @@ func (l *Log) truncateActive(position, end int64) error {
 func (l *Log) truncateDerived(s *segment, f io.ReaderAt, end int64) error {
 	s.maxTime.Store(-1)
 	s.maxOffset.Store(-1)
-	s.sinceIndex, s.firstTime = 0, -1
+	s.sinceIndex = 0
+	s.firstTime = -1
 	if end == s.base {
 		if err := l.discardIndexes(s); err != nil {
 			return err
@@ -240,7 +244,8 @@ func (l *Log) truncateDerived(s *segment, f io.ReaderAt, end int64) error {
 		}
 	}
 	for n := len(s.aborted); n > 0 && s.aborted[n-1].lastOffset >= end; n-- {
-		s.aborted, s.abortedDirty = s.aborted[:n-1], true
+		s.aborted = s.aborted[:n-1]
+		s.abortedDirty = true
 	}
 	l.epochs.truncateEnd(end)
 	if err := l.removeSnapshots(end, math.MaxInt64); err != nil {

@@ -72,7 +72,11 @@ func (v *Verifier) Step(maxBytes int64) (read int64, done bool, err error) {
 	return read, false, nil
 }
 
-func (v *Verifier) begin(base int64) { v.base, v.position, v.next = base, 0, base }
+func (v *Verifier) begin(base int64) {
+	v.base = base
+	v.position = 0
+	v.next = base
+}
 
 // segment returns the first segment that has not been checked completely. The caller holds readMu.
 func (v *Verifier) segment() (s *segment, ok bool) {
@@ -81,7 +85,8 @@ func (v *Verifier) segment() (s *segment, ok bool) {
 	if i == len(list) {
 		return nil, false
 	}
-	s, v.following = list[i], -1
+	s = list[i]
+	v.following = -1
 	if s.base != v.base || v.position == 0 {
 		v.begin(s.base)
 	}
@@ -104,7 +109,7 @@ func (v *Verifier) scan(f io.ReaderAt, size, maxBytes int64) (bad, err error) {
 		switch base := b.BaseOffset(); {
 		case position > from && position-from >= maxBytes:
 			return errEnough
-		case base < v.next || base > v.next && !gaps:
+		case base < v.next || (base > v.next && !gaps):
 			return fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, base, v.next)
 		}
 		if epoch := v.epochs.at(b.BaseOffset()); epoch >= 0 && epoch != b.LeaderEpoch() {
@@ -126,7 +131,7 @@ func (v *Verifier) scan(f io.ReaderAt, size, maxBytes int64) (bad, err error) {
 		return nil, fmt.Errorf("storage: verify: %w", err)
 	case bad != nil:
 		return bad, nil
-	case v.following >= 0 && (v.next > v.following || v.next < v.following && !gaps):
+	case v.following >= 0 && (v.next > v.following || (v.next < v.following && !gaps)):
 		return fmt.Errorf("%w: the segment ends at offset %d, the next one begins at %d", errOutOfPlace, v.next, v.following), nil
 	}
 	return nil, nil

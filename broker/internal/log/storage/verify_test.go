@@ -47,9 +47,11 @@ func TestVerifierFindsEveryFlippedBit(t *testing.T) {
 		info := mustAppend(t, l, batchOf(1, 100, fmt.Sprint(i)))
 		p := batchAt{position: at.size.Load(), offset: info.BaseOffset}
 		if l.active() != at {
-			at, p.position = l.active(), 0
+			at = l.active()
+			p.position = 0
 		}
-		p.file, p.size = at.file.name(), at.size.Load()
+		p.file = at.file.name()
+		p.size = at.size.Load()
 		p.size -= p.position
 		places = append(places, p)
 	}
@@ -93,7 +95,7 @@ func TestVerifierFindsALostSegmentEnd(t *testing.T) {
 	if err := f.Truncate(whole); err != nil {
 		t.Fatal(err)
 	}
-	if _, found := verifyAll(t, l, 1<<20); len(found) != 1 || found[0].Position != 0 && found[0].Position != whole {
+	if _, found := verifyAll(t, l, 1<<20); len(found) != 1 || (found[0].Position != 0 && found[0].Position != whole) {
 		t.Errorf("found %v, want the end at byte %d", found, whole)
 	}
 }

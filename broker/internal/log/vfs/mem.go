@@ -310,7 +310,8 @@ func (m *Mem) syncEntries(dir *memDir) {
 			if c.fromDir == nil || slices.Contains(involved, c.dir) == slices.Contains(involved, c.fromDir) {
 				continue
 			}
-			involved, grown = append(involved, c.dir, c.fromDir), true
+			involved = append(involved, c.dir, c.fromDir)
+			grown = true
 		}
 	}
 	kept := m.pending[:0]

@@ -23,7 +23,8 @@ func (c *contents) readAt(p []byte, off int64) (n int) {
 	p = p[:min(int64(len(p)), c.size-off)]
 	for n < len(p) {
 		at := off + int64(n)
-		b, from := &c.blocks[at/BlockSize], int(at%BlockSize)
+		b := &c.blocks[at/BlockSize]
+		from := int(at % BlockSize)
 		part := p[n:min(len(p), n+BlockSize-from)]
 		there := copy(part, b.bytes[min(from, len(b.bytes)):])
 		clear(part[there:])
@@ -38,7 +39,8 @@ func (c *contents) writeAt(p []byte, off int64) {
 		from := int(off % BlockSize)
 		part := p[:min(len(p), BlockSize-from)]
 		c.blocks[off/BlockSize].write(part, from)
-		p, off = p[len(part):], off+int64(len(part))
+		p = p[len(part):]
+		off += int64(len(part))
 	}
 }
 

@@ -26,7 +26,8 @@ func (m *Mem) Kill() *Mem {
 }
 
 func (m *Mem) crash(c crasher) *Mem {
-	c.dirs, c.made = map[*memDir]map[string]memNode{}, map[memNode]memNode{}
+	c.dirs = map[*memDir]map[string]memNode{}
+	c.made = map[memNode]memNode{}
 	for i := range m.pending {
 		if c.survives() {
 			m.pending[i].apply(c.entries)
@@ -45,7 +46,7 @@ type crasher struct {
 }
 
 func (c *crasher) survives() bool {
-	return c.keepAll || c.random != nil && c.random.IntN(2) == 0
+	return c.keepAll || (c.random != nil && c.random.IntN(2) == 0)
 }
 
 // entries returns a copy of the durable entries of d, which may be modified.
@@ -76,7 +77,8 @@ func (c *crasher) dir(d *memDir) *memDir {
 		case *memFile:
 			node = c.file(n)
 		}
-		out.entries[name], out.durable[name] = node, node
+		out.entries[name] = node
+		out.durable[name] = node
 	}
 	return out
 }

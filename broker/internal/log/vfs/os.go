@@ -84,7 +84,8 @@ func (OS) SyncDir(dir string) error {
 		return err
 	}
 	err = f.Sync()
-	if closeErr := f.Close(); err == nil {
+	closeErr := f.Close()
+	if err == nil {
 		err = closeErr
 	}
 	return full(err)

@@ -49,9 +49,11 @@ func (w *Watched) begin(kind Kind, path string) (slot int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if last := len(w.free) - 1; last >= 0 {
-		slot, w.free = w.free[last], w.free[:last]
+		slot = w.free[last]
+		w.free = w.free[:last]
 	} else {
-		slot, w.running = len(w.running), append(w.running, watchedOperation{})
+		slot = len(w.running)
+		w.running = append(w.running, watchedOperation{})
 	}
 	w.running[slot] = watchedOperation{Operation: Operation{Kind: kind, Path: path}, used: true}
 	return slot

@@ -126,11 +126,13 @@ func Start(cfg Config) (*Gossip, error) {
 	if n := len(g.NodeMeta(memberlist.MetaMaxSize)); n == 0 {
 		return nil, fmt.Errorf("gossip: the description of this node exceeds %d bytes: use shorter names for rack and hosts", memberlist.MetaMaxSize)
 	}
-	if c.Transport, err = listen(&g.cfg, c); err != nil {
+	c.Transport, err = listen(&g.cfg, c)
+	if err != nil {
 		return nil, fmt.Errorf("gossip at %s: %w", cfg.Bind, err)
 	}
 	g.keys = c.Keyring
-	if g.list, err = memberlist.Create(c); err != nil {
+	g.list, err = memberlist.Create(c)
+	if err != nil {
 		_ = c.Transport.Shutdown() // the first error is more important
 		return nil, fmt.Errorf("gossip at %s: %w", cfg.Bind, err)
 	}
@@ -140,23 +142,32 @@ func Start(cfg Config) (*Gossip, error) {
 
 func (g *Gossip) config() (*memberlist.Config, error) {
 	c := memberlist.DefaultLANConfig()
-	c.Name, c.Label = g.cfg.Name, g.cfg.Label
+	c.Name = g.cfg.Name
+	c.Label = g.cfg.Label
 	var err error
-	if c.BindAddr, c.BindPort, err = resolve(g.cfg.Bind); err != nil {
+	c.BindAddr, c.BindPort, err = resolve(g.cfg.Bind)
+	if err != nil {
 		return nil, err
 	}
 	if len(g.cfg.Keys) > 0 {
-		if c.Keyring, err = memberlist.NewKeyring(g.cfg.Keys, g.cfg.Keys[0]); err != nil {
+		c.Keyring, err = memberlist.NewKeyring(g.cfg.Keys, g.cfg.Keys[0])
+		if err != nil {
 			return nil, fmt.Errorf("gossip: key: %w", err)
 		}
 	}
 	// Clusters are small and have fast networks, so detect failures quickly.
-	c.ProbeInterval, c.ProbeTimeout = 500*time.Millisecond, 250*time.Millisecond
-	c.GossipInterval, c.PushPullInterval = 100*time.Millisecond, 5*time.Second
+	c.ProbeInterval = 500 * time.Millisecond
+	c.ProbeTimeout = 250 * time.Millisecond
+	c.GossipInterval = 100 * time.Millisecond
+	c.PushPullInterval = 5 * time.Second
 	c.TCPTimeout = streamTimeout
 	c.DeadNodeReclaimTime = time.Second
-	c.LogOutput, c.Logger = nil, log.New(logWriter{&g.cfg}, "", 0)
-	c.Delegate, c.Events, c.Alive, c.Conflict = g, g, g, g
+	c.LogOutput = nil
+	c.Logger = log.New(logWriter{&g.cfg}, "", 0)
+	c.Delegate = g
+	c.Events = g
+	c.Alive = g
+	c.Conflict = g
 	return c, nil
 }
 

@@ -56,12 +56,15 @@ func TestMembersFindOneAnother(t *testing.T) {
 	received := make(chan string, 1)
 	key := bytes.Repeat([]byte{7}, 32)
 	a := n.start("a", func(c *Config) {
-		c.Keys, c.Label = [][]byte{key}, "x"
+		c.Keys = [][]byte{key}
+		c.Label = "x"
 		c.Received = func(from string, m []byte) { received <- from + ": " + string(m) }
 	})
 	defer a.Close()
 	join := func(c *Config) {
-		c.Keys, c.Label, c.Join = [][]byte{bytes.Repeat([]byte{8}, 32), key}, "x", []string{a.Address()}
+		c.Keys = [][]byte{bytes.Repeat([]byte{8}, 32), key}
+		c.Label = "x"
+		c.Join = []string{a.Address()}
 		if c.Name == "b" {
 			c.Keys = [][]byte{key}
 		} else {
@@ -97,13 +100,27 @@ func TestMembersFindOneAnother(t *testing.T) {
 func TestStrangersAreNotHeard(t *testing.T) {
 	n := newNetwork(t)
 	key := bytes.Repeat([]byte{7}, 16)
-	a := n.start("a", func(c *Config) { c.Keys, c.Label, c.Meta.Cluster = [][]byte{key}, "x", "one" })
+	a := n.start("a", func(c *Config) {
+		c.Keys = [][]byte{key}
+		c.Label = "x"
+		c.Meta.Cluster = "one"
+	})
 	defer a.Close()
 	for name, change := range map[string]func(*Config){
-		"label":   func(c *Config) { c.Keys, c.Label = [][]byte{key}, "y" },
-		"no key":  func(c *Config) { c.Label = "x" },
-		"key":     func(c *Config) { c.Keys, c.Label = [][]byte{bytes.Repeat([]byte{8}, 16)}, "x" },
-		"cluster": func(c *Config) { c.Keys, c.Label, c.Meta.Cluster = [][]byte{key}, "x", "two" },
+		"label": func(c *Config) {
+			c.Keys = [][]byte{key}
+			c.Label = "y"
+		},
+		"no key": func(c *Config) { c.Label = "x" },
+		"key": func(c *Config) {
+			c.Keys = [][]byte{bytes.Repeat([]byte{8}, 16)}
+			c.Label = "x"
+		},
+		"cluster": func(c *Config) {
+			c.Keys = [][]byte{key}
+			c.Label = "x"
+			c.Meta.Cluster = "two"
+		},
 	} {
 		g := n.start(name, change)
 		if _, err := g.list.Join([]string{a.Address()}); err == nil && name != "cluster" {
@@ -117,7 +134,10 @@ func TestStrangersAreNotHeard(t *testing.T) {
 		}
 	}
 	same := n.start("friend", func(c *Config) {
-		c.Keys, c.Label, c.Meta.Cluster, c.Join = [][]byte{key}, "x", "one", []string{a.Address()}
+		c.Keys = [][]byte{key}
+		c.Label = "x"
+		c.Meta.Cluster = "one"
+		c.Join = []string{a.Address()}
 	})
 	defer same.Close()
 	n.until("a friend", func() bool { return len(a.Members()) == 2 })

@@ -23,11 +23,13 @@ const (
 
 // bind opens the same port for TCP and UDP.
 func (t *transport) bind(ip string, port int) (err error) {
-	if t.tcp, err = net.Listen("tcp", net.JoinHostPort(ip, strconv.Itoa(port))); err != nil {
+	t.tcp, err = net.Listen("tcp", net.JoinHostPort(ip, strconv.Itoa(port)))
+	if err != nil {
 		return err
 	}
 	t.address = net.UDPAddr{IP: net.ParseIP(ip), Port: t.tcp.Addr().(*net.TCPAddr).Port}
-	if t.udp, err = net.ListenUDP("udp", &t.address); err != nil {
+	t.udp, err = net.ListenUDP("udp", &t.address)
+	if err != nil {
 		t.tcp.Close()
 		return err
 	}
@@ -44,7 +46,8 @@ func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	ip := t.address.IP
 	if ip == nil || ip.IsUnspecified() {
 		private, err := sockaddr.GetPrivateIP()
-		if ip = net.ParseIP(private); ip == nil {
+		ip = net.ParseIP(private)
+		if ip == nil {
 			return nil, 0, errors.Join(errors.New("this machine has no private address: name an address in gossip.listener"), err)
 		}
 	} else if short := ip.To4(); short != nil {
@@ -76,7 +79,8 @@ func (t *transport) acceptStreams() {
 
 // pause waits after the error of a socket, and logs it unless the transport shuts down.
 func (t *transport) pause(err error) {
-	if t.sleep(); t.ctx.Err() == nil {
+	t.sleep()
+	if t.ctx.Err() == nil {
 		t.cfg.Logger.Warn().Err(err).Msg("cannot receive gossip: check the limit of open files")
 	}
 }

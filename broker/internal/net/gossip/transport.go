@@ -159,7 +159,8 @@ type guardedConn struct {
 
 func (c *guardedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if c.head = append(c.head, p[:min(n, cap(c.head)-len(c.head))]...); len(c.head) < cap(c.head) {
+	c.head = append(c.head, p[:min(n, cap(c.head)-len(c.head))]...)
+	if len(c.head) < cap(c.head) {
 		return n, err
 	}
 	switch header := c.head[len(c.head)-streamHeader:]; {

@@ -23,8 +23,13 @@ func must[T any](value T, err error) T {
 
 // Without the check, memberlist takes the last byte of these messages for the size of a padding, and panics.
 func TestChangedEncryptionVersionIsRefused(t *testing.T) {
-	key, refused := certs.NewGossipKey(), make(chan error, 10)
-	g := newNetwork(t).start("a", func(c *Config) { c.Keys, c.Label, c.Refused = [][]byte{key}, "x", func(err error) { refused <- err } })
+	key := certs.NewGossipKey()
+	refused := make(chan error, 10)
+	g := newNetwork(t).start("a", func(c *Config) {
+		c.Keys = [][]byte{key}
+		c.Label = "x"
+		c.Refused = func(err error) { refused <- err }
+	})
 	defer g.Kill()
 	plain := []byte(strings.Repeat("\xff", 20))
 	for network, header := range map[string]string{"udp": "", "tcp": string(binary.BigEndian.AppendUint32([]byte{10}, 1+12+20+16))} {
@@ -41,7 +46,9 @@ func TestChangedEncryptionVersionIsRefused(t *testing.T) {
 func TestLargeStreamIsRefusedByItsHeader(t *testing.T) {
 	refused := make(chan error, 10)
 	g := newNetwork(t).start("a", func(c *Config) {
-		c.Keys, c.Label, c.Refused = [][]byte{certs.NewGossipKey()}, "x", func(err error) { refused <- err }
+		c.Keys = [][]byte{certs.NewGossipKey()}
+		c.Label = "x"
+		c.Refused = func(err error) { refused <- err }
 	})
 	defer g.Kill()
 	conn := must(net.Dial("tcp", g.Address()))

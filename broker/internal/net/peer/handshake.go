@@ -124,7 +124,9 @@ func marshalHello(h hello) []byte {
 
 // sayHello performs the handshake as the dialer and returns the hello of the listener.
 func sayHello(ctx context.Context, conn net.Conn, cfg *Config, to int32, lane string) (hello, error) {
-	self, cluster, keys := cfg.Self, cfg.ClusterID(), secrets(cfg.Keys())
+	self := cfg.Self
+	cluster := cfg.ClusterID()
+	keys := secrets(cfg.Keys())
 	deadline := time.Now().Add(handshakeTimeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		deadline = d
@@ -181,7 +183,9 @@ func hearHello(conn net.Conn, cfg *ListenerConfig) (hello, error) {
 	if err != nil {
 		return theirs, err
 	}
-	self, cluster, keys := cfg.Self, cfg.ClusterID(), secrets(cfg.Keys())
+	self := cfg.Self
+	cluster := cfg.ClusterID()
+	keys := secrets(cfg.Keys())
 	verdict := Accepted
 	refuse := func(reason string) (hello, error) {
 		err := writeHello(conn, marshalHello(hello{Version: handshakeVersion, Node: self.Node, Error: reason, Verdict: verdict}))

@@ -178,7 +178,8 @@ func (s *session) readOne() error {
 	if _, err := io.ReadFull(s.conn, header[:]); err != nil {
 		return err
 	}
-	size, id := int(int32(binary.BigEndian.Uint32(header[:]))), int32(binary.BigEndian.Uint32(header[4:]))
+	size := int(int32(binary.BigEndian.Uint32(header[:])))
+	id := int32(binary.BigEndian.Uint32(header[4:]))
 	if size < 4 || size > maxResponseBytes {
 		return fmt.Errorf("invalid size of a response: %d", size)
 	}

@@ -86,7 +86,9 @@ func (o *outbox) take(buffer []byte) []byte {
 func (o *outbox) clear() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.small, o.bytes, o.large = nil, 0, nil
+	o.small = nil
+	o.bytes = 0
+	o.large = nil
 }
 
 func appendFrame(dst []byte, kind byte, data []byte) []byte {
@@ -119,7 +121,8 @@ func (o *outbox) run() {
 			o.clear()
 			continue
 		}
-		p, reported = pause{}, ""
+		p = pause{}
+		reported = ""
 		select {
 		case o.wake <- struct{}{}: // messages may be in the queue already
 		default:
@@ -172,7 +175,8 @@ func (o *outbox) serve(conn net.Conn) error {
 			overdue = sent.Load()
 		case <-o.wake:
 			for {
-				if buffer = o.take(buffer[:0]); len(buffer) == 0 {
+				buffer = o.take(buffer[:0])
+				if len(buffer) == 0 {
 					break
 				}
 				if err := conn.SetWriteDeadline(time.Now().Add(ackTimeout)); err != nil {

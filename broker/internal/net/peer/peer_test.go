@@ -284,7 +284,8 @@ type readWriter struct {
 
 // A request to join a transaction can wait for markers. Two nodes would wait for each other if these were behind it.
 func TestMarkersDoNotWaitBehindOtherRequests(t *testing.T) {
-	markers, join := laneOf(kmsg.NewPtrWriteTxnMarkersRequest()), laneOf(kmsg.NewPtrAddPartitionsToTxnRequest())
+	markers := laneOf(kmsg.NewPtrWriteTxnMarkersRequest())
+	join := laneOf(kmsg.NewPtrAddPartitionsToTxnRequest())
 	if other := laneOf(kmsg.NewPtrAlterPartitionRequest()); markers == join || markers == other || join == other {
 		t.Errorf("the lanes are %q, %q and %q", markers, join, other)
 	}

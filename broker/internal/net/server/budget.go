@@ -60,7 +60,9 @@ const (
 
 // acquire waits for size bytes and the guess of h. They are overdue after stallTime, unless the caller extends that.
 func (b *budget) acquire(h *hold, c *conn, size int) error {
-	h.budget, h.conn, h.size = b, c, size+h.guess
+	h.budget = b
+	h.conn = c
+	h.size = size + h.guess
 	c.budgeted.Store(true)
 	b.mu.Lock()
 	if b.grant(h) || b.lend(h) {
@@ -75,7 +77,9 @@ func (b *budget) acquire(h *hold, c *conn, size int) error {
 	b.mu.Unlock()
 
 	c.handOver()
-	limits, began, err := c.limits(), time.Now(), errDrained
+	limits := c.limits()
+	began := time.Now()
+	err := errDrained
 	defer func() { limits.Waited(memorySetting, c.client(), time.Since(began)) }()
 	select {
 	case <-w.granted:
@@ -167,7 +171,8 @@ func (b *budget) wake() {
 // evict closes overdue connections if requests still wait.
 func (b *budget) evict() {
 	b.mu.Lock()
-	if b.wake(); len(b.waiting) == 0 { // the budget may have been raised
+	b.wake()
+	if len(b.waiting) == 0 { // the budget may have been raised
 		b.timer = nil
 		b.mu.Unlock()
 		return
@@ -230,7 +235,8 @@ func (h *hold) settle(bytes int) {
 	defer b.mu.Unlock()
 	if b.holds[h] {
 		bytes -= h.guess
-		h.size, h.guess = h.size+bytes, 0
+		h.size += bytes
+		h.guess = 0
 		b.count(h, bytes)
 		b.wake()
 	}

@@ -98,15 +98,19 @@ type peerConn interface {
 
 func newConn(s *Server, socket net.Conn, listener string) *conn {
 	c := &conn{server: s, socket: socket}
-	c.info.ID, c.info.Listener, c.info.Principal = s.lastID.Add(1), listener, "User:ANONYMOUS"
+	c.info.ID = s.lastID.Add(1)
+	c.info.Listener = listener
+	c.info.Principal = "User:ANONYMOUS"
 	c.info.RemoteAddr = socket.RemoteAddr()
 	c.info.Peer = -1
 	if node, ok := socket.(peerConn); ok {
-		c.info.Peer, c.socket = node.Peer(), node.Inner()
+		c.info.Peer = node.Peer()
+		c.socket = node.Inner()
 	}
 	c.secure()
 	c.logger = s.cfg.Logger.With().Uint64("connection", c.info.ID).Stringer("client", c.info.RemoteAddr).Logger()
-	c.ready.L, c.room.L = &c.mu, &c.mu
+	c.ready.L = &c.mu
+	c.room.L = &c.mu
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }
@@ -134,7 +138,8 @@ func (c *conn) close(reason error) {
 			releases = append(releases, p.response.Release)
 		}
 	}
-	c.queue, c.bytes = nil, 0
+	c.queue = nil
+	c.bytes = 0
 	c.ready.Broadcast()
 	c.room.Broadcast()
 	c.mu.Unlock()
@@ -259,7 +264,7 @@ func (c *conn) refuse(err error) {
 // than a small response. It reports false if the reader must stop.
 func (c *conn) sendReady() bool {
 	c.mu.Lock()
-	if !c.busy || c.produces && c.complete() && !c.full() {
+	if !c.busy || (c.produces && c.complete() && !c.full()) {
 		c.mu.Unlock()
 		return true
 	}
@@ -338,7 +343,7 @@ func (c *conn) begin(p *pending) bool {
 	produce := p.pipelined()
 	// Responses can be large, so a client that does not read them gets no more.
 	unsent := !produce && (c.sending || c.queue[0] != p)
-	if (unsent || c.open > 0 && !(produce && c.produces)) && !c.server.cfg.Overlap {
+	if (unsent || (c.open > 0 && !(produce && c.produces))) && !c.server.cfg.Overlap {
 		return false
 	}
 	c.open++
@@ -356,10 +361,12 @@ func (c *conn) next() (*pending, error) {
 	if size < wire.HeaderPrefix {
 		return nil, fmt.Errorf("%w: %d bytes", errTooSmall, size)
 	}
-	limit, pooled := c.limits().OrdinaryBytes, false
+	limit := c.limits().OrdinaryBytes
+	pooled := false
 	key := wire.PeekKey(c.buffer[c.start+4:])
 	if key == wire.ProduceKey {
-		limit, pooled = c.limits().RequestBytes, true
+		limit = c.limits().RequestBytes
+		pooled = true
 	}
 	if size > limit {
 		return nil, fmt.Errorf("%w: %s has %d bytes, the limit is %d", errTooLarge, wire.Name(key), size, limit)
@@ -379,8 +386,10 @@ func (c *conn) next() (*pending, error) {
 		c.server.frames.put(f)
 		return nil, err
 	}
-	request.Conn, request.Frame = &c.info, p
-	p.request, p.arrived = request, time.Now()
+	request.Conn = &c.info
+	request.Frame = p
+	p.request = request
+	p.arrived = time.Now()
 	p.frame.Store(f)
 	return p, nil
 }
@@ -413,7 +422,8 @@ func (c *conn) fill(n int, between bool) error {
 		c.buffer = readBuffers.Get().(*[readBufferBytes]byte)[:]
 	}
 	if c.start == c.end {
-		c.start, c.end = 0, 0
+		c.start = 0
+		c.end = 0
 	} else if len(c.buffer)-c.start < n {
 		c.end = copy(c.buffer, c.buffer[c.start:c.end])
 		c.start = 0
@@ -433,7 +443,9 @@ func (c *conn) releaseBuffer() {
 	if c.buffer != nil {
 		readBuffers.Put((*[readBufferBytes]byte)(c.buffer))
 	}
-	c.buffer, c.start, c.end = nil, 0, 0
+	c.buffer = nil
+	c.start = 0
+	c.end = 0
 }
 
 // receive reads at least one byte from the socket. Between requests, an idle connection is an error
@@ -463,10 +475,12 @@ func (c *conn) receive(b []byte, between bool) (int, error) {
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return 0, err
 		}
-		if now = time.Now(); timed && !now.Before(until) { // drain also interrupts a read
+		now = time.Now()
+		if timed && !now.Before(until) { // drain also interrupts a read
 			return 0, c.exceeds(timeSetting)
 		}
-		if until = c.lastMove(now).Add(idle); !between || !until.After(now) {
+		until = c.lastMove(now).Add(idle)
+		if !between || !until.After(now) {
 			return 0, errIdle
 		}
 	}
@@ -504,7 +518,8 @@ func (p *pending) respond(r wire.Response) {
 		}
 		return
 	}
-	p.answered, p.response = true, r
+	p.answered = true
+	p.response = r
 	c.open--
 	closed := c.closed
 	if !closed && !c.busy && c.queue[0] == p {

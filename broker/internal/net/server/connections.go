@@ -25,7 +25,8 @@ func (c *conn) exceeds(setting string) error {
 // If the server is full, the newest connection of the address with the most gives way. Otherwise one machine could keep
 // all others out.
 func (s *Server) admit(c *conn) (excess *conn, setting string) {
-	limits, ip := s.limits.Load(), c.info.IP()
+	limits := s.limits.Load()
+	ip := c.info.IP()
 	own := len(s.conns[ip])
 	if limits.ConnectionsOfIP != nil && ip.IsValid() && own >= limits.ConnectionsOfIP(ip) {
 		return c, perIPSetting
@@ -64,7 +65,8 @@ func (s *Server) unregister(ip netip.Addr, c *conn) {
 		return
 	}
 	s.count--
-	if delete(s.conns[ip], c); len(s.conns[ip]) == 0 {
+	delete(s.conns[ip], c)
+	if len(s.conns[ip]) == 0 {
 		delete(s.conns, ip)
 	}
 }

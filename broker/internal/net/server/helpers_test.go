@@ -183,7 +183,8 @@ func newParked() *parked { return &parked{more: make(chan struct{}, 1000)} }
 
 func (p *parked) handle(_ context.Context, r *wire.Request, respond wire.Responder) {
 	p.mu.Lock()
-	p.queue, p.all = append(p.queue, respond), append(p.all, r)
+	p.queue = append(p.queue, respond)
+	p.all = append(p.all, r)
 	p.mu.Unlock()
 	p.more <- struct{}{}
 }

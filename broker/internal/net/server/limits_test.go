@@ -187,7 +187,8 @@ func TestSlowProducersTakeTurns(t *testing.T) {
 				}
 			})
 		}
-		if producers.Wait(); waited.Load() != 30 {
+		producers.Wait()
+		if waited.Load() != 30 {
 			t.Errorf("%d requests have waited, want 30", waited.Load())
 		}
 	})
@@ -203,7 +204,8 @@ func TestWrittenRecordsHoldNoMemory(t *testing.T) {
 		for range 10 {
 			go dial(1, anonymous).Write(bytes.Repeat(produceFrame(1, 1, make([]byte, 100<<10)), 5))
 		}
-		if synctest.Wait(); len(p.all) != 50 || p.all[0].Body.(*kmsg.ProduceRequest).Topics != nil {
+		synctest.Wait()
+		if len(p.all) != 50 || p.all[0].Body.(*kmsg.ProduceRequest).Topics != nil {
 			t.Errorf("the handler has %d of 50 requests, or they still refer to their records", len(p.all))
 		}
 		for _, respond := range p.queue {
@@ -225,7 +227,9 @@ func TestConnectionsOfAnAddressAreLimited(t *testing.T) {
 
 func TestHeaviestAddressGivesWay(t *testing.T) {
 	limited(t, Config{Handle: answerAll, Limits: Limits{Connections: new(3)}}, func(t *testing.T, dial func(byte, string) *client) {
-		oldest, second, newest := dial(1, anonymous), dial(1, anonymous), dial(1, anonymous)
+		oldest := dial(1, anonymous)
+		second := dial(1, anonymous)
+		newest := dial(1, anonymous)
 		dial(1, anonymous).expectClosed()
 		dial(2, anonymous).exchange(metadataFrame(1))
 		newest.expectClosed()
@@ -301,7 +305,8 @@ func TestWaitingRequestsLeaveRoom(t *testing.T) {
 		for range 20 {
 			dial(1, anonymous).Write(metadataFrame(1))
 		}
-		if synctest.Wait(); len(p.all) != 20 {
+		synctest.Wait()
+		if len(p.all) != 20 {
 			t.Errorf("the handler has %d of 20 requests", len(p.all))
 		}
 		for _, respond := range p.queue {

@@ -57,7 +57,8 @@ func (c *conn) logIn() error {
 			return fmt.Errorf("TLS handshake: %w", err)
 		}
 		if chain := secured.ConnectionState().PeerCertificates; len(chain) > 0 && s.policy.ByCertificate() {
-			if s.user, err = s.policy.Rules.User(chain[0]); err == nil {
+			s.user, err = s.policy.Rules.User(chain[0])
+			if err == nil {
 				s.report(nil)
 			}
 		} else if len(s.policy.Mechanisms) > 0 {

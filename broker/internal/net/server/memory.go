@@ -42,7 +42,10 @@ func (c *conn) readFrame(p *pending, size int, pooled bool) (*frame, error) {
 	if err := c.server.reading.acquire(&p.read, c, size); err != nil {
 		return nil, err
 	}
-	c.reading, c.progress, c.completeBy = &p.read, 0, time.Time{} // the client did not cause the wait
+	// the client did not cause the wait
+	c.reading = &p.read
+	c.progress = 0
+	c.completeBy = time.Time{}
 	f, err := c.frame(size, pooled)
 	c.reading = nil
 	p.read.extend(c.limits().RequestTime) // it may wait for earlier requests or for a quota
@@ -55,7 +58,8 @@ func (c *conn) received(n int) {
 	if c.reading == nil {
 		return
 	}
-	if c.progress += n; float64(c.progress) >= float64(c.reading.size)*stallTime.Seconds()/c.limits().RequestTime.Seconds() {
+	c.progress += n
+	if float64(c.progress) >= float64(c.reading.size)*stallTime.Seconds()/c.limits().RequestTime.Seconds() {
 		c.progress = 0
 		c.reading.extend(stallTime)
 	}
@@ -68,7 +72,8 @@ func (p *pending) pipelined() bool {
 
 // reserve waits for the memory that a request needs to be decoded and answered.
 func (c *conn) reserve(p *pending) error {
-	limits, request := c.limits(), p.request
+	limits := c.limits()
+	request := p.request
 	if mayAmplify(request.Key) {
 		p.work.guess = guessBytes
 	}

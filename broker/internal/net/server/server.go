@@ -176,7 +176,9 @@ func New(cfg Config) *Server {
 	}
 	s := &Server{cfg: cfg, started: time.Now(), seed: maphash.MakeSeed(), listeners: map[net.Listener]bool{}, conns: map[netip.Addr]map[*conn]bool{}}
 	for _, b := range []*budget{&s.reading, &s.working} {
-		b.limits, b.holds, b.banned = &s.limits, map[*hold]bool{}, map[uint64]time.Duration{}
+		b.limits = &s.limits
+		b.holds = map[*hold]bool{}
+		b.banned = map[uint64]time.Duration{}
 	}
 	s.SetLimits(cfg.Limits)
 	return s

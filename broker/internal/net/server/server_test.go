@@ -68,7 +68,8 @@ func TestRequestsTakeEffectInOrder(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p, ln := newParked(), newPipes()
+				p := newParked()
+				ln := newPipes()
 				s := start(t, ln, Config{Handle: p.handle, Overlap: c.overlap})
 				defer s.stop()
 				client := dial(t, ln)
@@ -104,7 +105,8 @@ func TestRequestsTakeEffectInOrder(t *testing.T) {
 // waits and others wait behind it.
 func TestClientThatLeavesIsNoticed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, ln := newParked(), newPipes()
+		p := newParked()
+		ln := newPipes()
 		s := start(t, ln, Config{Handle: p.handle})
 		defer s.stop()
 		c := dial(t, ln)
@@ -122,7 +124,8 @@ func TestClientThatLeavesIsNoticed(t *testing.T) {
 func TestReaderStopsWhenTooManyRequestsWait(t *testing.T) {
 	for _, limits := range []Limits{{InFlight: 3}, {InFlightBytes: 3 * (len(produceFrame(0, 1, nil)) - 4)}} {
 		synctest.Test(t, func(t *testing.T) {
-			p, ln := newParked(), newPipes()
+			p := newParked()
+			ln := newPipes()
 			s := start(t, ln, Config{Handle: p.handle, Limits: limits})
 			defer s.stop()
 			c := dial(t, ln)
@@ -147,7 +150,8 @@ func TestReaderStopsWhenTooManyRequestsWait(t *testing.T) {
 // TestFramesStayUntilTheAnswer sends records of many sizes, some byte by byte, and
 // looks at them just before each is answered. Released frames are overwritten.
 func TestFramesStayUntilTheAnswer(t *testing.T) {
-	p, ln := newParked(), listen(t)
+	p := newParked()
+	ln := listen(t)
 	s := start(t, ln, Config{Handle: p.handle})
 	defer s.stop()
 	c := dial(t, ln)
@@ -175,7 +179,8 @@ func TestFramesStayUntilTheAnswer(t *testing.T) {
 			answer(p.all[i], p.queue[i])
 			c.expect(int32(i))
 		}
-		p.queue, p.all = nil, nil
+		p.queue = nil
+		p.all = nil
 	}
 }
 
@@ -262,7 +267,8 @@ func TestBadFramesCloseTheirConnectionOnly(t *testing.T) {
 		good := dial(t, ln)
 		defer good.Close()
 		large := metadataFrame(1)
-		large[2], large[3] = 0x10, 0
+		large[2] = 0x10
+		large[3] = 0
 		for _, frame := range [][]byte{
 			[]byte("GET / HTTP/1.1\r\nHost: broker\r\n\r\n"),
 			{0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3, 0, 0, 0}, // TLS
@@ -345,7 +351,8 @@ func (panicking) AppendTo([]byte) []byte { panic("in the encoder") }
 
 func TestIdleConnectionsAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, ln := newParked(), newPipes()
+		p := newParked()
+		ln := newPipes()
 		s := start(t, ln, Config{Handle: p.handle, Limits: Limits{Idle: time.Minute}})
 		defer s.stop()
 		waits, silent := dial(t, ln), dial(t, ln)
@@ -369,7 +376,8 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 // whose client has left while too many of its requests wait.
 func TestFullConnectionsAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, ln := newParked(), newPipes()
+		p := newParked()
+		ln := newPipes()
 		s := start(t, ln, Config{Handle: p.handle, Limits: Limits{Idle: time.Minute, InFlight: 2}})
 		defer s.stop()
 		c := dial(t, ln)
@@ -394,7 +402,8 @@ func (c *client) expectClosedAfter(begun time.Time, after time.Duration) {
 
 func TestShutdownSendsWhatIsAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, ln := newParked(), newPipes()
+		p := newParked()
+		ln := newPipes()
 		var ended atomic.Int32
 		s := start(t, ln, Config{Handle: func(ctx context.Context, r *wire.Request, respond wire.Responder) {
 			p.handle(ctx, r, respond)
@@ -422,7 +431,8 @@ func TestShutdownSendsWhatIsAnswered(t *testing.T) {
 
 func TestShutdownGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, ln := newParked(), newPipes()
+		p := newParked()
+		ln := newPipes()
 		s := start(t, ln, Config{Handle: p.handle})
 		c := dial(t, ln)
 		defer c.Close()

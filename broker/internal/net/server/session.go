@@ -37,7 +37,8 @@ func (s *session) report(err error) {
 	s.err = err
 	attempt := login.Attempt{Client: s.client, Mechanism: s.mechanism, User: s.user, Err: err}
 	if s.exchange != nil {
-		attempt.Mechanism, attempt.User = s.exchange.Mechanism, s.exchange.User
+		attempt.Mechanism = s.exchange.Mechanism
+		attempt.User = s.exchange.User
 	}
 	s.policy.Report(attempt)
 }
@@ -45,7 +46,8 @@ func (s *session) report(err error) {
 func (s *session) handshake(request *kmsg.SASLHandshakeRequest) *kmsg.SASLHandshakeResponse {
 	response := request.ResponseKind().(*kmsg.SASLHandshakeResponse)
 	response.SupportedMechanisms = s.policy.Mechanisms
-	if s.exchange = s.policy.Begin(request.Mechanism); s.exchange == nil {
+	s.exchange = s.policy.Begin(request.Mechanism)
+	if s.exchange == nil {
 		response.ErrorCode = kerr.UnsupportedSaslMechanism.Code
 		s.report(fmt.Errorf("mechanism %.40q is not in sasl.enabled.mechanisms", request.Mechanism))
 	}
@@ -70,7 +72,10 @@ func (s *session) authenticate(request *kmsg.SASLAuthenticateRequest, ticket *lo
 	}
 	response.SASLAuthBytes = reply
 	if e.Done {
-		s.user, s.mechanism, s.expires, s.exchange = e.User, e.Mechanism, e.Expires, nil
+		s.user = e.User
+		s.mechanism = e.Mechanism
+		s.expires = e.Expires
+		s.exchange = nil
 		now := time.Now()
 		if limit := now.Add(s.policy.Session); s.policy.Session > 0 && (s.expires.IsZero() || limit.Before(s.expires)) {
 			s.expires = limit

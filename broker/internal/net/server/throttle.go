@@ -70,7 +70,8 @@ func (c *conn) awaitQuotaToRead() error {
 	if id := field[2:min(2+size, len(field))]; string(id) != c.unread.ClientID {
 		c.unread.ClientID = string(id)
 	}
-	c.unread.Key, c.unread.Conn = wire.PeekKey(c.buffer[c.start:]), &c.info
+	c.unread.Key = wire.PeekKey(c.buffer[c.start:])
+	c.unread.Conn = &c.info
 	return c.awaitQuota(&c.unread)
 }
 

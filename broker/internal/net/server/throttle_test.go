@@ -32,7 +32,8 @@ func TestThrottledProducersHoldNoMemory(t *testing.T) {
 			t.Errorf("a client without a quota waited for %v", took)
 		}
 		for _, c := range throttled {
-			if c.expect(1); !time.Now().Equal(until) {
+			c.expect(1)
+			if !time.Now().Equal(until) {
 				t.Errorf("the response came %v after the end of the delay", time.Since(until))
 			}
 		}

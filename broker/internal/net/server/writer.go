@@ -145,7 +145,8 @@ func (c *conn) send(batch []*pending) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.sending, c.sent = false, now
+	c.sending = false
+	c.sent = now
 	if len(c.queue) > 0 || c.draining {
 		c.ready.Signal() // the writer may have waited for the reader
 	}
@@ -239,7 +240,8 @@ func (o *output) addFile(chunk *wire.Chunk) error {
 			return fmt.Errorf("%w: %d bytes at %d: %w", errUnreadable, n, chunk.Position+int64(at), err)
 		}
 		at += n
-		if o.size += n; o.size >= o.limit {
+		o.size += n
+		if o.size >= o.limit {
 			if err := o.flush(); err != nil {
 				return err
 			}
@@ -267,7 +269,10 @@ func (o *output) flush() error {
 	}
 	o.sending = o.list
 	_, err := o.sending.WriteTo(o.conn.socket)
-	o.list, o.head, o.sealed, o.size = o.list[:0], o.head[:0], 0, 0
+	o.list = o.list[:0]
+	o.head = o.head[:0]
+	o.sealed = 0
+	o.size = 0
 	return err
 }
 

@@ -82,7 +82,9 @@ const progressInterval = 30 * time.Second
 func (p *plan) simulate(clusters *pool.Pool) int {
 	var total sim.Stats
 	var simulated time.Duration
-	events, repeated, n := 0, 0, 0
+	events := 0
+	repeated := 0
+	n := 0
 	begin := time.Now()
 	told := begin
 	for results := range clusters.Run(p.parallel, p.clusters()) {

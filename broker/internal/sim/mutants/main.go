@@ -145,7 +145,8 @@ func hunt(clusters *pool.Pool, parallel int, first uint64, duration time.Duratio
 	}
 	fmt.Printf("%-34s %-7s %-9s %s\n", "mutant", "within", "caught by", "first violation")
 	var clean []pool.Job // the runs that have caught a bug, and those before them
-	n, begin := 0, time.Now()
+	n := 0
+	begin := time.Now()
 	for results := range clusters.Run(parallel, slices.Values(hunts)) {
 		last := &results[len(results)-1]
 		by, what := fmt.Sprintf("seed %d", last.Job.Seed), ""
@@ -156,12 +157,15 @@ func hunt(clusters *pool.Pool, parallel int, first uint64, duration time.Duratio
 		case len(last.Violations) > 0:
 			what = strings.SplitN(last.Violations[0], "\n", 2)[0]
 			for _, j := range hunts[n][:len(results)] {
-				if j.Mutant = ""; !slices.Contains(clean, j) {
+				j.Mutant = ""
+				if !slices.Contains(clean, j) {
 					clean = append(clean, j)
 				}
 			}
 		default:
-			by, what, failed = "-", "NOT CAUGHT", 1
+			by = "-"
+			what = "NOT CAUGHT"
+			failed = 1
 		}
 		fmt.Printf("%-34s %-7d %-9s %.150s\n", last.Job.Mutant, len(hunts[n]), by, what)
 		n++

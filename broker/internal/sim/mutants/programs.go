@@ -83,7 +83,8 @@ func catches(seed uint64, name mutant.Name) error {
 	c := generate.New(seed)
 	mutant.Set(name)
 	err := c.Check()
-	if mutant.Set(""); !generate.Failed(err) || c.Check() != nil {
+	mutant.Set("")
+	if !generate.Failed(err) || c.Check() != nil {
 		return nil
 	}
 	return err

@@ -50,7 +50,8 @@ func runTests(only mutant.Name) (failed int) {
 		output, err := command.CombinedOutput()
 		result := "caught by " + t.run
 		if err == nil || !bytes.Contains(output, []byte("--- FAIL: "+t.run)) {
-			result, failed = "NOT CAUGHT by "+t.run+"\n"+strings.TrimSpace(string(output)), 1
+			result = "NOT CAUGHT by " + t.run + "\n" + strings.TrimSpace(string(output))
+			failed = 1
 		}
 		fmt.Printf("%-34s %s\n", t.name, result)
 	}

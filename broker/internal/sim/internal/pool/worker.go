@@ -76,7 +76,8 @@ func (w *worker) start() error {
 	// slow down the others.
 	process.Env = append([]string{"GOMAXPROCS=1", "GOGC=400"}, os.Environ()...)
 	process.Env = append(process.Env, role+"=1")
-	if w.jobs, err = process.StdinPipe(); err != nil {
+	w.jobs, err = process.StdinPipe()
+	if err != nil {
 		return err
 	}
 	results, err := process.StdoutPipe()
