@@ -107,7 +107,8 @@ func parseSourceFiles() ([]sourceFile, error) {
 		if err != nil {
 			return err
 		}
-		if entry.IsDir() && name != "." && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "testdata") {
+		ignored := strings.HasPrefix(entry.Name(), ".") || entry.Name() == "testdata"
+		if entry.IsDir() && name != "." && ignored {
 			return filepath.SkipDir
 		}
 		if entry.IsDir() || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {

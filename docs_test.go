@@ -28,11 +28,12 @@ func readText(t *testing.T, name string) string {
 func filesWithSuffix(t *testing.T, suffix string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
+	ignored := func(dir string) bool { return dir[0] == '.' || dir == "testdata" || dir == "results" }
 	err := filepath.WalkDir(".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && name != "." && (entry.Name()[0] == '.' || entry.Name() == "testdata" || entry.Name() == "results"):
+		case entry.IsDir() && name != "." && ignored(entry.Name()):
 			return filepath.SkipDir
 		case strings.HasSuffix(name, suffix):
 			files[filepath.ToSlash(name)] = readText(t, name)
@@ -55,7 +56,8 @@ var (
 func prose(document string) string { return codeBlock.ReplaceAllString(document, "\n") }
 
 func TestDocsShowRealCode(t *testing.T) {
-	quoted, looksLikeGo := regexp.MustCompile(`"([^"]+)"`), regexp.MustCompile(`.*( := |\b(topology|stream|program)\.[A-Z]\w*\().*`)
+	quoted := regexp.MustCompile(`"([^"]+)"`)
+	looksLikeGo := regexp.MustCompile(`.*( := |\b(topology|stream|program)\.[A-Z]\w*\().*`)
 	for name, document := range filesWithSuffix(t, ".md") {
 		fresh := goBlock.ReplaceAllStringFunc(document, func(block string) string {
 			m := goBlock.FindStringSubmatch(block)
@@ -173,7 +175,8 @@ func TestDocsHaveNoBrokenLinks(t *testing.T) {
 
 // The index lists every page. Only the decisions have a list of their own.
 func TestDocsAreInTheIndex(t *testing.T) {
-	documents, listed := filesWithSuffix(t, ".md"), map[string]bool{"docs/README.md": true}
+	documents := filesWithSuffix(t, ".md")
+	listed := map[string]bool{"docs/README.md": true}
 	for _, index := range []string{"docs/README.md", "docs/contributing/decisions/README.md"} {
 		for _, l := range links(index, documents[index]) {
 			listed[l.file] = true
@@ -210,7 +213,8 @@ func TestDocsNameAPIThatExists(t *testing.T) {
 
 // Users want to know what Leat does, and not which test shows it. That evidence is collected in docs/guarantees.md.
 func TestDocsNameTestsOnlyAsGuarantees(t *testing.T) {
-	declared, tests := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w*)\(`), map[string]bool{}
+	declared := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w*)\(`)
+	tests := map[string]bool{}
 	for _, source := range filesWithSuffix(t, "_test.go") {
 		for _, m := range declared.FindAllStringSubmatch(source, -1) {
 			tests[m[1]] = true

@@ -70,7 +70,8 @@ func checkArguments(c *cobra.Command) {
 			return nil
 		}
 	case !c.Runnable():
-		c.Args, c.Annotations = unknownCommand, map[string]string{"parent": "true"}
+		c.Args = unknownCommand
+		c.Annotations = map[string]string{"parent": "true"}
 		c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
 	case c.HasSubCommands():
 		c.Args = unknownCommand

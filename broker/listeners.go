@@ -112,12 +112,15 @@ func (c *Config) listeners() ([]*clientListener, error) {
 		all[max(n, 0)].advertise = e.address
 	}
 	for n, l := range all {
-		if host, _, _ := splitAddress(l.address); isAnyHost(host) && l.advertise == "" && (n > 0 || c.Listener == nil) {
+		host, _, _ := splitAddress(l.address)
+		opensOwnSocket := n > 0 || c.Listener == nil
+		if isAnyHost(host) && l.advertise == "" && opensOwnSocket {
 			return nil, invalid("listeners", c.Listen, "listens on all interfaces: set advertised.listeners to the address that clients connect to")
 		}
 	}
 	for _, o := range c.overrides {
-		if index(o.listener) < 0 && !c.forControllers(o.listener) && (o.listener != adminName || c.AdminProtocol == "") {
+		forAdmin := o.listener == adminName && c.AdminProtocol != ""
+		if index(o.listener) < 0 && !c.forControllers(o.listener) && !forAdmin {
 			return nil, invalid(o.fullName(), o.value, "there is no such listener: add it to listeners or, for admin, set admin.security.protocol")
 		}
 	}

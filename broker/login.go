@@ -51,7 +51,8 @@ func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err erro
 		}
 	}
 	auth := strings.ToLower(c.TLS.ClientAuth)
-	if protocol == "SASL_SSL" && !ownAuth && (auth == "requested" || auth == "required") { // KIP-684
+	asksForCertificate := auth == "requested" || auth == "required"
+	if protocol == "SASL_SSL" && !ownAuth && asksForCertificate { // KIP-684
 		b.logger.Warn().Str("listener", listener).Msg("ssl.client.auth has no effect on a SASL_SSL listener: set " + override{listener: listener, name: "ssl.client.auth"}.fullName())
 		auth = "none"
 	}

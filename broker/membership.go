@@ -81,7 +81,8 @@ func (b *Broker) openMembership(identity identity, known func()) error {
 		self.Node = -1
 	}
 	// A node that was in a cluster must not form another one.
-	if (len(b.cfg.Join) > 0 && b.cfg.BootstrapExpect == 1) || !controls || identity.cluster != "" {
+	onlyJoins := len(b.cfg.Join) > 0 && b.cfg.BootstrapExpect == 1
+	if onlyJoins || !controls || identity.cluster != "" {
 		self.Expect = 0
 	}
 	if b.cfg.mayHaveForgottenItsCluster() {

@@ -131,5 +131,7 @@ func (s Spec) Validate() error {
 }
 
 func nameByte(b byte) bool {
-	return (b >= 'a' && b <= 'z') || (b >= 'A' && b <= 'Z') || (b >= '0' && b <= '9') || b == '.' || b == '_' || b == '-'
+	letter := (b >= 'a' && b <= 'z') || (b >= 'A' && b <= 'Z')
+	digit := b >= '0' && b <= '9'
+	return letter || digit || b == '.' || b == '_' || b == '-'
 }

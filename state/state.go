@@ -18,8 +18,9 @@ type LogID struct {
 
 // Matches reports whether two ids can belong to the same log. An unknown part matches every value.
 func (id LogID) Matches(other LogID) bool {
-	return (id.Cluster == "" || other.Cluster == "" || id.Cluster == other.Cluster) &&
-		(id.Topic == [16]byte{} || other.Topic == [16]byte{} || id.Topic == other.Topic)
+	clusterMatches := id.Cluster == "" || other.Cluster == "" || id.Cluster == other.Cluster
+	topicMatches := id.Topic == [16]byte{} || other.Topic == [16]byte{} || id.Topic == other.Topic
+	return clusterMatches && topicMatches
 }
 
 // Position is a place in a store's changelog partition.

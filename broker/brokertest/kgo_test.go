@@ -143,7 +143,8 @@ func TestAdministration(t *testing.T) {
 		t.Errorf("a topic of a deleted one's name begins at %d", end)
 	}
 	metadata, err := admin.BrokerMetadata(ctx)
-	if err != nil || metadata.Cluster != b.ClusterID() || len(metadata.Brokers) != nodes() || (nodes() == 1 && metadata.Controller != 1) {
+	wrongController := nodes() == 1 && metadata.Controller != 1
+	if err != nil || metadata.Cluster != b.ClusterID() || len(metadata.Brokers) != nodes() || wrongController {
 		t.Errorf("%+v, %v", metadata, err)
 	}
 }

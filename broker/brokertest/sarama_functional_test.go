@@ -81,7 +81,9 @@ func TestSaramaFunctionalTests(t *testing.T) {
 	}
 	for _, name := range strings.Fields(string(list)) {
 		t.Run(name, func(t *testing.T) {
-			if why, ok := saramaAlone[name]; ok && (len(upstreams) == 1 || (len(upstreams) < 5 && why == wantsFive)) {
+			why, ok := saramaAlone[name]
+			tooFewBrokers := len(upstreams) == 1 || (len(upstreams) < 5 && why == wantsFive)
+			if ok && tooFewBrokers {
 				t.Skip(why)
 			}
 			out, err := run("-test.v", "-test.timeout", "5m", "-test.run", "^"+name+"$")

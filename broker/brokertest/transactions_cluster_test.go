@@ -150,7 +150,10 @@ func checkAttempts(t *testing.T, addrs []string, attempts []attempt) {
 		for _, v := range a.values {
 			n += len(seen) - len(slices.DeleteFunc(slices.Clone(seen), func(s string) bool { return s == v }))
 		}
-		if (n != 0 && n != len(a.values)) || (a.committed && n == 0) || (a.aborted && n != 0) {
+		partial := n != 0 && n != len(a.values)
+		lost := a.committed && n == 0
+		leaked := a.aborted && n != 0
+		if partial || lost || leaked {
 			t.Errorf("transaction %d %+v: %d of its records are seen", i, a, n)
 		}
 	}

@@ -55,7 +55,8 @@ func record(out http.ResponseWriter, request *http.Request, w *stream.Writer[str
 		Activity
 	}
 	err := json.NewDecoder(http.MaxBytesReader(out, request.Body, 1000)).Decode(&sent)
-	if err != nil || !visitorName.MatchString(sent.Visitor) || !slices.Contains(pages, sent.Page) || (sent.Kind != "view" && sent.Kind != "click") {
+	knownKind := sent.Kind == "view" || sent.Kind == "click"
+	if err != nil || !visitorName.MatchString(sent.Visitor) || !slices.Contains(pages, sent.Page) || !knownKind {
 		http.Error(out, "send a visitor, a page of this site, and the kind view or click", http.StatusBadRequest)
 		return
 	}

@@ -58,7 +58,8 @@ func Check(h *Histogram) error {
 		return errors.New("the histogram has custom bounds, but also a zero bucket or negative buckets")
 	}
 	for i, bound := range h.Bounds {
-		if h.Schema != CustomSchema || !IsFinite(bound) || (i > 0 && bound <= h.Bounds[i-1]) {
+		outOfOrder := i > 0 && bound <= h.Bounds[i-1]
+		if h.Schema != CustomSchema || !IsFinite(bound) || outOfOrder {
 			return errors.New("the bounds of the histogram must be finite and ascending, and need the schema -53")
 		}
 	}
@@ -66,7 +67,8 @@ func Check(h *Histogram) error {
 	for _, buckets := range [][]Bucket{h.Positive, h.Negative} {
 		for i, b := range buckets {
 			inBuckets += b.Count
-			if !isCount(b.Count) || b.Index < lowest || b.Index > highest || (i > 0 && b.Index <= buckets[i-1].Index) {
+			outOfOrder := i > 0 && b.Index <= buckets[i-1].Index
+			if !isCount(b.Count) || b.Index < lowest || b.Index > highest || outOfOrder {
 				return fmt.Errorf("bucket %d of the histogram is out of range or out of order, or has the invalid count %v", b.Index, b.Count)
 			}
 		}

@@ -21,7 +21,7 @@ func TestEachBugIsPlantedAndHunted(t *testing.T) {
 		if text := string(source); strings.Contains(text, `/internal/mutant"`) {
 			for _, use := range uses.FindAllStringSubmatch(text, -1) {
 				name := use[2]
-				planted[name] = planted[name] || use[1] != "" && !strings.HasSuffix(path, "_test.go")
+				planted[name] = planted[name] || (use[1] != "" && !strings.HasSuffix(path, "_test.go"))
 				hunted[name] = hunted[name] || strings.HasPrefix(text, "//go:build mutant")
 			}
 		}

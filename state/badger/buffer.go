@@ -154,7 +154,7 @@ func (e *engine) writeOldest(segments int) (created []run, metadata []row, err e
 	source := runSource{number: e.newRunNumber(), rows: int64(count), bytes: size, older: e.snapshot.runs}
 	source.each = func(visit func(row) bool) error {
 		for r := range rows {
-			next := (row{r.Key(), r.Value(), r.Deleted})
+			next := row{r.Key(), r.Value(), r.Deleted}
 			if isMetadata(r) && metadataSize <= size/2 {
 				metadata = append(metadata, next)
 			} else if !visit(next) {

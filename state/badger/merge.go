@@ -35,7 +35,8 @@ func chooseMerge(runs []run, fanIn int) int {
 		count := len(runs) - i
 		enough := count >= anyFanIn || (count >= fanIn && i >= overlapping)
 		halfDeleted := i == overlapping && count >= scanFanIn && runs[i].rows <= 2*deletions
-		if (enough && runs[i].rows <= rows) || (halfDeleted && fanIn < anyFanIn) {
+		outgrown := enough && runs[i].rows <= rows
+		if outgrown || (halfDeleted && fanIn < anyFanIn) {
 			chosen = i
 		}
 		rows, deletions = rows+runs[i].rows, deletions+runs[i].deletions

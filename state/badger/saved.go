@@ -49,7 +49,7 @@ func (s savedBuffer) extend(dir string, buffer *rowtable.Table) (savedBuffer, er
 	buffer.Seal()
 	first, next := buffer.Segments()
 	files := slices.Clone(s.files)
-	for (len(files) > 1 && firstSegment(files[1]) <= first) || (len(files) == 1 && s.next <= first) {
+	for s.firstFileIsObsolete(files, first) {
 		files = files[1:]
 	}
 	for n := max(first, s.next); n < next; {
@@ -63,6 +63,11 @@ func (s savedBuffer) extend(dir string, buffer *rowtable.Table) (savedBuffer, er
 		}
 	}
 	return savedBuffer{first, next, files}, nil
+}
+
+// firstFileIsObsolete reports whether all segments in files[0] precede first, the oldest segment in the buffer.
+func (s savedBuffer) firstFileIsObsolete(files []fileSum, first uint64) bool {
+	return (len(files) > 1 && firstSegment(files[1]) <= first) || (len(files) == 1 && s.next <= first)
 }
 
 // appendSegments writes the segments from number n on after the bytes that sum covers, until next or until the file is

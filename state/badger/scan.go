@@ -93,7 +93,8 @@ func (s *scanner) advance(r *runScan) (more bool, err error) {
 		return false, err
 	}
 	if c := r.cursor; r.at < 0 || r.at == len(c.rows) {
-		if (s.reverse && c.number == 0) || (!s.reverse && bytes.Equal(r.key, r.run.last)) {
+		atEndOfRun := (s.reverse && c.number == 0) || (!s.reverse && bytes.Equal(r.key, r.run.last))
+		if atEndOfRun {
 			return false, nil
 		}
 		if err := c.adjacentPage(s.reverse); err != nil {

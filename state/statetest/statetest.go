@@ -229,7 +229,8 @@ func keepsVersions(t *testing.T, b state.Backend) {
 	expect("c", math.MaxInt64, "")
 	for _, c := range []struct{ after, next int64 }{{-1, 5}, {0, 5}, {5, 256}, {255, 256}, {256, 300}, {300, -1}} {
 		next, found, err := statekey.VersionAfter(e, []byte("a"), c.after)
-		if err != nil || found != (c.next >= 0) || (found && next != c.next) {
+		wrongVersion := found && next != c.next
+		if err != nil || found != (c.next >= 0) || wrongVersion {
 			t.Errorf("behind %d comes %d, %v, %v, want %d", c.after, next, found, err, c.next)
 		}
 	}

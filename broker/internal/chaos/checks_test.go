@@ -216,7 +216,10 @@ func TestSegmentParserNoticesDamage(t *testing.T) {
 	end := len(sound) - 100
 	for i := 8; i < end; i++ { // only compared between batches
 		second := batchHeader + len("first")
-		if (i >= 12 && i < 16) || (i >= second && i < second+8) || (i >= second+12 && i < second+16) {
+		inFirstEpoch := i >= 12 && i < 16
+		inSecondOffset := i >= second && i < second+8
+		inSecondEpoch := i >= second+12 && i < second+16
+		if inFirstEpoch || inSecondOffset || inSecondEpoch {
 			continue // not covered by the checksum
 		}
 		damaged := slices.Clone(sound)

@@ -16,6 +16,7 @@ import (
 func apiVersions(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.ApiVersionsRequest)
 	response := body.ResponseKind().(*kmsg.ApiVersionsResponse)
+	namesNode := body.Version >= 5 && body.ClusterID != nil
 	switch {
 	case request.Unsupported:
 		// The client finds a supported version of ApiVersions in this row.
@@ -27,7 +28,7 @@ func apiVersions(h *Handler, _ context.Context, request *wire.Request, respond w
 		response.ErrorCode = kerr.InvalidRequest.Code
 	case body.Version >= 5 && (body.ClusterID == nil) != (body.NodeID == -1):
 		response.ErrorCode = kerr.InvalidRequest.Code
-	case body.Version >= 5 && body.ClusterID != nil && (*body.ClusterID != h.Image().ClusterID() || body.NodeID != h.NodeID):
+	case namesNode && (*body.ClusterID != h.Image().ClusterID() || body.NodeID != h.NodeID):
 		// The address belongs to another node than the client's metadata says, for example after pods have exchanged addresses.
 		response.ErrorCode = kerr.RebootstrapRequired.Code
 	default:
@@ -83,8 +84,11 @@ func softwareText(s string) bool {
 	}
 	for i := range len(s) {
 		c := s[i]
-		plain := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9')
-		if !plain && (i == 0 || i == len(s)-1 || (c != '.' && c != '-')) {
+		letter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
+		digit := c >= '0' && c <= '9'
+		plain := letter || digit
+		innerPunctuation := i != 0 && i != len(s)-1 && (c == '.' || c == '-')
+		if !plain && !innerPunctuation {
 			return false
 		}
 	}

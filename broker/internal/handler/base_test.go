@@ -71,7 +71,8 @@ func TestTopicsAreCreatedOnlyWhenAllowed(t *testing.T) {
 			t.Errorf("%+v: created is %v", c, created)
 		}
 		offsets, ok := cluster.image.Topic("__consumer_offsets")
-		if ok != c.created || (ok && (len(offsets.Partitions) != 50 || offsets.Config["cleanup.policy"] != "compact")) {
+		misconfigured := ok && (len(offsets.Partitions) != 50 || offsets.Config["cleanup.policy"] != "compact")
+		if ok != c.created || misconfigured {
 			t.Errorf("%+v: offsets topic is %+v", c, offsets)
 		}
 		if want := map[bool]int{true: 2}[c.created]; cluster.image.TopicCount() != want {

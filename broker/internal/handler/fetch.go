@@ -79,7 +79,8 @@ func fetch(h *Handler, ctx context.Context, request *wire.Request, respond wire.
 		return
 	}
 	bytes, ready := op.read()
-	if ready || bytes >= op.minBytes() || body.MaxWaitMillis <= 0 || (len(op.items) == 0 && !op.session.incremental) {
+	asksForNothing := len(op.items) == 0 && !op.session.incremental
+	if ready || bytes >= op.minBytes() || body.MaxWaitMillis <= 0 || asksForNothing {
 		op.answer()
 		return
 	}

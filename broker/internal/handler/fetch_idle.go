@@ -115,7 +115,12 @@ func (s *fetchSession) rest(item *fetchItem) (unwatched bool) {
 		end = r.LastStableOffset
 	}
 	p, ok := item.partition.(partition.Watched)
-	if !ok || s.view.all || r.Err != nil || r.DivergingEpoch >= 0 || item.offset < end || c.next == nil || (c.watched != nil && c.watched != p) {
+	caughtUp := r.Err == nil && r.DivergingEpoch < 0 && item.offset >= end
+	if !ok || s.view.all || !caughtUp {
+		return false
+	}
+	watchesOther := c.watched != nil && c.watched != p
+	if c.next == nil || watchesOther {
 		return false
 	}
 	unlink(c)

@@ -331,7 +331,10 @@ func (s *fetchSessions) remove(session *fetchSession) {
 func (s *fetchSessions) create(items []fetchItem, owner string, byID bool, now time.Time) int32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(items) == 0 || s.partitions+len(items) > s.partitionLimit || (len(s.sessions) >= s.limit && !s.evict(len(items), now)) {
+	if len(items) == 0 || s.partitions+len(items) > s.partitionLimit {
+		return 0
+	}
+	if len(s.sessions) >= s.limit && !s.evict(len(items), now) {
 		return 0
 	}
 	session := &fetchSession{id: s.newID(now), owner: owner, byID: byID, created: now, lastUsed: now, epoch: nextFetchEpoch(initialEpoch),
@@ -370,11 +373,14 @@ func (s *fetchSessions) newID(now time.Time) int32 {
 func (s *fetchSessions) evict(size int, now time.Time) bool {
 	var idle, small *fetchSession
 	for _, e := range s.sessions {
-		if idle == nil || e.lastUsed.Before(idle.lastUsed) || (e.lastUsed.Equal(idle.lastUsed) && e.id < idle.id) {
+		idlest := idle == nil || e.lastUsed.Before(idle.lastUsed) || (e.lastUsed.Equal(idle.lastUsed) && e.id < idle.id)
+		if idlest {
 			idle = e
 		}
-		if now.Sub(e.created) > minFetchSessionLife && int(e.size.Load()) < size &&
-			(small == nil || int(e.size.Load()) < int(small.size.Load()) || (int(e.size.Load()) == int(small.size.Load()) && e.id < small.id)) {
+		evictable := now.Sub(e.created) > minFetchSessionLife && int(e.size.Load()) < size
+		smallest := small == nil || int(e.size.Load()) < int(small.size.Load()) ||
+			(int(e.size.Load()) == int(small.size.Load()) && e.id < small.id)
+		if evictable && smallest {
 			small = e
 		}
 	}

@@ -30,7 +30,8 @@ func TestFetchVersions(t *testing.T) {
 		if p.ErrorCode != 0 || valuesOf(t, p.RecordBatches) != "a b c" {
 			t.Errorf("version %d: error %d, %q", version, p.ErrorCode, valuesOf(t, p.RecordBatches))
 		}
-		if p.HighWatermark != 3 || p.LastStableOffset != 3 || (version >= 5 && p.LogStartOffset != 0) || r.SessionID != 0 {
+		wrongStart := version >= 5 && p.LogStartOffset != 0
+		if p.HighWatermark != 3 || p.LastStableOffset != 3 || wrongStart || r.SessionID != 0 {
 			t.Errorf("version %d: high watermark %d, stable %d, start %d, session %d", version, p.HighWatermark, p.LastStableOffset, p.LogStartOffset, r.SessionID)
 		}
 	}
@@ -75,7 +76,8 @@ func TestFetchErrors(t *testing.T) {
 		if got := kerr.ErrorForCode(p.ErrorCode); !errors.Is(got, c.want) || p.HighWatermark != -1 || len(p.RecordBatches) > 0 {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
-		if c.name == "the leader has moved" && (p.CurrentLeader.LeaderID != 2 || len(r.Brokers) != 1 || r.Brokers[0].Port != 9093) {
+		namesNewLeader := p.CurrentLeader.LeaderID == 2 && len(r.Brokers) == 1 && r.Brokers[0].Port == 9093
+		if c.name == "the leader has moved" && !namesNewLeader {
 			t.Errorf("%s: leader %+v, brokers %+v", c.name, p.CurrentLeader, r.Brokers)
 		}
 	}
@@ -331,7 +333,8 @@ func TestOtherOffsetAPIs(t *testing.T) {
 				want.offset = got.Offset
 				want.epoch = got.LeaderEpoch
 			}
-			if got.ErrorCode != 0 || got.Offset != want.offset || (version >= 4 && got.LeaderEpoch != want.epoch) {
+			wrongEpoch := version >= 4 && got.LeaderEpoch != want.epoch
+			if got.ErrorCode != 0 || got.Offset != want.offset || wrongEpoch {
 				t.Errorf("version %d, timestamp %d: error %d, offset %d, epoch %d, want %+v", version, timestamp, got.ErrorCode, got.Offset, got.LeaderEpoch, want)
 			}
 		}

@@ -141,8 +141,9 @@ func show(w io.Writer, indent string, v reflect.Value) {
 }
 
 func showValue(w io.Writer, indent, name string, f reflect.Value) {
+	nullable := f.Kind() == reflect.Pointer || (f.Kind() == reflect.Slice && f.Type().Elem().Kind() != reflect.Struct)
 	switch {
-	case (f.Kind() == reflect.Pointer || (f.Kind() == reflect.Slice && f.Type().Elem().Kind() != reflect.Struct)) && f.IsNil():
+	case nullable && f.IsNil():
 		// Kafka's clients fail on null lists that Kafka never sends.
 		fmt.Fprintf(w, "%s%s: null\n", indent, name)
 	case f.Kind() == reflect.Pointer:

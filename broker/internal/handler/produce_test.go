@@ -151,7 +151,9 @@ func TestIdempotentProducer(t *testing.T) {
 	b.create("orders", 1)
 	check := func(what string, p *kmsg.ProduceResponseTopicPartition, offset int64, want *kerr.Error) {
 		t.Helper()
-		if (want == nil && (p.ErrorCode != 0 || p.BaseOffset != offset)) || (want != nil && p.ErrorCode != want.Code) {
+		wrongResult := want == nil && (p.ErrorCode != 0 || p.BaseOffset != offset)
+		wrongError := want != nil && p.ErrorCode != want.Code
+		if wrongResult || wrongError {
 			t.Errorf("%s: error %d, offset %d, want %v at %d", what, p.ErrorCode, p.BaseOffset, want, offset)
 		}
 	}

@@ -49,7 +49,9 @@ func TestPartitionsOfARequestJoinTogether(t *testing.T) {
 		check := func(c *pendingCall, offset int64, first ...*kerr.Error) {
 			t.Helper()
 			for i, p := range c.result().(*kmsg.ProduceResponse).Topics[0].Partitions {
-				if (i < len(first) && p.ErrorCode != first[i].Code) || (i >= len(first) && (p.ErrorCode != 0 || p.BaseOffset != offset)) {
+				wrongError := i < len(first) && p.ErrorCode != first[i].Code
+				wrongResult := i >= len(first) && (p.ErrorCode != 0 || p.BaseOffset != offset)
+				if wrongError || wrongResult {
 					t.Errorf("partition %d of %d: offset %d, %v", i, n, p.BaseOffset, kerr.ErrorForCode(p.ErrorCode))
 				}
 			}

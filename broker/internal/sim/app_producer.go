@@ -181,7 +181,8 @@ func (p *appProducer) CommitOffsets(ctx context.Context, offsets map[kafka.Parti
 		}
 		generation := m.epoch
 		err := p.sendOffsets()
-		if err == kerr.IllegalGeneration && m.epoch == generation && (m.joined || process.applying) {
+		refusedOwnGeneration := err == kerr.IllegalGeneration && m.epoch == generation
+		if refusedOwnGeneration && (m.joined || process.applying) {
 			refusals++ // there is no rebalance to wait for
 		}
 		if err == kerr.RebalanceInProgress || (err == kerr.IllegalGeneration && refusals <= 3) {

@@ -127,7 +127,8 @@ func (c *Cluster) answered(n *machine, request *wire.Request, r *wire.Response) 
 		}
 		for _, p := range t.Partitions {
 			here, err := n.Replicas.Replica(known.ID, p.Partition)
-			if err != nil || p.ErrorCode != 0 || (!alone && here.Role() != replica.Leader) {
+			acknowledged := err == nil && p.ErrorCode == 0
+			if !acknowledged || (!alone && here.Role() != replica.Leader) {
 				continue // or it was the leader when it appended the batch, and the response was waiting for other replicas
 			}
 			_, epoch := here.Leader()

@@ -196,7 +196,8 @@ func (c *Cluster) boot(id int32) {
 		n.empty()
 		err = n.boot()
 	}
-	if err != nil && (n.lostFile || (c.flipped != nil && c.flipped.node == n)) {
+	damaged := n.lostFile || (c.flipped != nil && c.flipped.node == n)
+	if err != nil && damaged {
 		c.say("node %d refuses to start: %v", id, err)
 		c.flipped = nil
 		c.stats.RefusedStarts++

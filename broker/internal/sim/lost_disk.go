@@ -30,7 +30,8 @@ func (c *Cluster) allInSync() bool {
 	offset := int64(-1)
 	for id := int32(1); id <= nodeCount; id++ {
 		n := c.nodes[id]
-		if n.process == nil || n.Registration.Epoch() < 0 || (offset >= 0 && n.Log.Published().Offset() != offset) {
+		registered := n.process != nil && n.Registration.Epoch() >= 0
+		if !registered || (offset >= 0 && n.Log.Published().Offset() != offset) {
 			return false
 		}
 		image := n.Log.Published()

@@ -22,7 +22,8 @@ var (
 // copied again. So a cluster with such disks may make no progress while another node is away, and
 // must not lose a second disk.
 func maySicken(c *Cluster, n *machine) bool {
-	return n.process != nil && !n.sick && (c.minISR == 1 || (c.losesDisks && c.allInSync()))
+	healthy := n.process != nil && !n.sick
+	return healthy && (c.minISR == 1 || (c.losesDisks && c.allInSync()))
 }
 
 // sicken makes some operations on the disk of a node's partitions fail, always or sometimes. After

@@ -27,7 +27,10 @@ func (c *Cluster) stopForLong(n *machine) {
 
 // bootAgain starts a node unless it runs.
 func (c *Cluster) bootAgain(n *machine) {
-	if n.running() == nil && !c.healed && (n.id != guestID || c.guest.stays) {
+	if n.running() != nil || c.healed {
+		return
+	}
+	if n.id != guestID || c.guest.stays {
 		c.say("node %d starts", n.id)
 		c.boot(n.id)
 	}

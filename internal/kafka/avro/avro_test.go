@@ -137,7 +137,9 @@ func TestValuesArriveUnchanged(t *testing.T) {
 		}
 		got := reflect.New(goType)
 		err = schema.Decoder(goType, Options{})(data, got.Interface())
-		if (reason != "" && !strings.Contains(fmt.Sprint(err), reason)) || (reason == "" && (err != nil || !reflect.DeepEqual(got.Elem().Interface(), c.want))) {
+		wrongError := reason != "" && !strings.Contains(fmt.Sprint(err), reason)
+		wrongValue := reason == "" && (err != nil || !reflect.DeepEqual(got.Elem().Interface(), c.want))
+		if wrongError || wrongValue {
 			t.Errorf("%s in %s is read as the %v %v with %v, want %v", c.json, c.schema, goType, got.Elem(), err, c.want)
 		} else if again, err := encodeValue(schema, c.want); reason == "" && !bytes.Equal(again, data) {
 			t.Errorf("the %v %v is written to %s as %x with %v, want %x", goType, c.want, c.schema, again, err, data)
@@ -203,7 +205,10 @@ func TestWritingRoundsOnlyTimes(t *testing.T) {
 	} {
 		schema := parse(t, c.schema)
 		data, err := encodeValue(schema, c.value)
-		if text, _ := schema.ToJSON(data); (err == nil && string(text) != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
+		text, _ := schema.ToJSON(data)
+		wrongValue := err == nil && string(text) != c.want
+		wrongError := err != nil && !strings.Contains(err.Error(), c.want)
+		if wrongValue || wrongError {
 			t.Errorf("a %T in %s is %s with %v, want %s", c.value, c.schema, text, err, c.want)
 		}
 	}
@@ -252,7 +257,10 @@ func TestJSONInput(t *testing.T) {
 	} {
 		schema := parse(t, c.schema)
 		data, err := schema.FromJSON([]byte(c.json))
-		if text, _ := schema.ToJSON(data); (err == nil && string(text) != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
+		text, _ := schema.ToJSON(data)
+		wrongValue := err == nil && string(text) != c.want
+		wrongError := err != nil && !strings.Contains(err.Error(), c.want)
+		if wrongValue || wrongError {
 			t.Errorf("%s in %s is %s with %v, want %s", c.json, c.schema, text, err, c.want)
 		}
 	}
@@ -335,7 +343,10 @@ func TestFieldsWithOtherNames(t *testing.T) {
 	} {
 		schema := parse(t, `{"type":"record","name":"R","fields":[`+c.field+`]}`)
 		err := schema.Decoder(reflect.TypeOf(c.to).Elem(), Options{})(appendBytes(nil, "x"), c.to)
-		if text, _ := json.Marshal(c.to); (err == nil && string(text) != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
+		text, _ := json.Marshal(c.to)
+		wrongValue := err == nil && string(text) != c.want
+		wrongError := err != nil && !strings.Contains(err.Error(), c.want)
+		if wrongValue || wrongError {
 			t.Errorf("a %T gets %s with %v, want %s", c.to, text, err, c.want)
 		}
 	}

@@ -34,7 +34,7 @@ func parseConnect(o object) (t *Type, err error) {
 	if !known {
 		return nil, fmt.Errorf("the type %.100q is not one of Kafka Connect", o.text("type"))
 	}
-	t = (&Type{Kind: kind})
+	t = &Type{Kind: kind}
 	switch kind {
 	case Array:
 		t.items, err = parseConnect(objectOf(o["items"]))

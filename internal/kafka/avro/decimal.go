@@ -56,7 +56,9 @@ func (t *Type) appendDecimal(dst []byte, text string) ([]byte, error) {
 		return nil, errField("has %d digits after the point, and %.100s needs more: round it", t.scale, text)
 	}
 	data := exact.DecimalBytes(n, t.size)
-	if (t.precision > 0 && len(strings.TrimPrefix(n.String(), "-")) > t.precision) || (t.Kind == Fixed && len(data) > t.size) {
+	exceedsPrecision := t.precision > 0 && len(strings.TrimPrefix(n.String(), "-")) > t.precision
+	exceedsSize := t.Kind == Fixed && len(data) > t.size
+	if exceedsPrecision || exceedsSize {
 		return nil, errField("is a decimal with too few digits for %.100s", text)
 	}
 	return t.appendRaw(dst, data)

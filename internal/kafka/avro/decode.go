@@ -64,10 +64,11 @@ func (d *decoders) of(b binding) decode {
 func (d *decoders) create(b binding) decode {
 	t := b.t
 	kind := b.goType.Kind()
+	canBeNil := kind == reflect.Pointer || kind == reflect.Interface || kind == reflect.Slice || kind == reflect.Map
 	switch {
 	case t.Kind == Union:
 		return d.union(b)
-	case t.Kind == Null && (kind == reflect.Pointer || kind == reflect.Interface || kind == reflect.Slice || kind == reflect.Map):
+	case t.Kind == Null && canBeNil:
 		return func(*reader, reflect.Value) {}
 	case t.Kind == Null && d.Key:
 		return refusal(errField("of the key is null, which would become the same key as a zero: make it a pointer"))
@@ -326,10 +327,11 @@ func (o Options) defaultField(f goField) *Field {
 	goType := withoutPointers(f.goType)
 	g := &Field{Type: guess(goType, 0), hasDefault: true}
 	for _, branch := range g.Type.Branches {
+		isTime := goType == timeType || goType == durationType
 		switch {
 		case branch.meaning == unsureDecimal:
 			branch.logical = logical{}
-		case branch.Kind == Long && (goType == timeType || goType == durationType) && f.declared != nil:
+		case branch.Kind == Long && isTime && f.declared != nil:
 			branch.logical = f.declared.logical
 		case branch.Kind == Long && goType == timeType:
 			branch.logical = logicals["timestamp-millis"]
@@ -343,7 +345,8 @@ func (o Options) defaultField(f goField) *Field {
 	g.standard, _ = decodeJSON(f.standard) // it is replaced if it is no JSON
 	_, quoted := g.standard.(string)
 	isNull := f.standard == "null" && (goType != f.goType || o.Columns)
-	if !json.Valid([]byte(f.standard)) || ((goType.Kind() == reflect.String || isByteSlice(goType)) && !quoted && !isNull) {
+	isBareText := (goType.Kind() == reflect.String || isByteSlice(goType)) && !quoted && !isNull
+	if !json.Valid([]byte(f.standard)) || isBareText {
 		g.standard = f.standard
 	}
 	return g
@@ -354,6 +357,11 @@ func scalar(b binding) decode {
 	t := b.t
 	zero := reflect.Zero(b.goType)
 	number := t.meaning == decimal || t.isInteger() || t.isFloat()
+	structAsText := zero.Kind() == reflect.Struct && (number || t.hasText())
+	fitsTextForm := t.Kind == String || t.Kind == Enum || structAsText
+	isPlainText := t.Kind == String || (t.isBytes() && t.meaning == plain)
+	isPlainNumber := number && t.unit == 0
+	goNumber := zero.CanInt() || zero.CanUint() || zero.CanFloat()
 	switch {
 	case b.goType == timeType:
 		return timeDecoder(t)
@@ -370,13 +378,13 @@ func scalar(b binding) decode {
 		})
 	case t.isBytes() && (isByteArray(b.goType) || isByteSlice(b.goType)):
 		return bytesDecoder(b)
-	case implements[encoding.TextUnmarshaler](b.goType) && (t.Kind == String || t.Kind == Enum || (zero.Kind() == reflect.Struct && (number || t.hasText()))):
+	case implements[encoding.TextUnmarshaler](b.goType) && fitsTextForm:
 		return textDecoder(b, func(text string, v reflect.Value) error {
 			return v.Addr().Interface().(encoding.TextUnmarshaler).UnmarshalText([]byte(text))
 		})
-	case zero.Kind() == reflect.String && (t.Kind == String || (t.isBytes() && t.meaning == plain)) && b.goType != numberType:
+	case zero.Kind() == reflect.String && isPlainText && b.goType != numberType:
 		return func(r *reader, v reflect.Value) { v.SetString(string(r.bytes(t))) }
-	case b.goType == numberType && ((number && t.unit == 0) || t.Kind == String):
+	case b.goType == numberType && (isPlainNumber || t.Kind == String):
 		return textDecoder(b, func(text string, v reflect.Value) error {
 			return exact.UnmarshalJSON([]byte(text), v.Addr().Interface())
 		})
@@ -399,7 +407,7 @@ func scalar(b binding) decode {
 		}
 	case t.Kind == Boolean && zero.Kind() == reflect.Bool:
 		return func(r *reader, v reflect.Value) { v.SetBool(r.boolean()) }
-	case number && (zero.CanInt() || zero.CanUint() || zero.CanFloat()):
+	case number && goNumber:
 		return numberDecoder(b)
 	}
 	return nil

@@ -58,6 +58,7 @@ func (e encoders) of(b binding) (encode, error) {
 func (e encoders) create(b binding) (encode, error) {
 	t := b.t
 	kind := b.goType.Kind()
+	isList := (kind == reflect.Slice || kind == reflect.Array) && !isByteSlice(b.goType)
 	switch {
 	case kind == reflect.Pointer || kind == reflect.Interface:
 		return e.indirect(b)
@@ -67,7 +68,7 @@ func (e encoders) create(b binding) (encode, error) {
 		return e.structure(b)
 	case t.Kind == Record && isStringMap(b.goType):
 		return e.mapAsRecord(b)
-	case t.Kind == Array && (kind == reflect.Slice || kind == reflect.Array) && !isByteSlice(b.goType):
+	case t.Kind == Array && isList:
 		write, err := e.of(b.ofItems())
 		return func(dst []byte, v reflect.Value, depth int) ([]byte, error) {
 			return appendItems(dst, v.Len(), func(dst []byte, i int) ([]byte, error) { return write(dst, v.Index(i), depth) })
@@ -151,7 +152,8 @@ func (e encoders) union(b binding) (encode, error) {
 		}
 	}
 	for i, branch := range b.t.Branches {
-		if branch.Kind == Null || (isStruct && branch.Kind == Record && branch != record) {
+		otherRecord := isStruct && branch.Kind == Record && branch != record
+		if branch.Kind == Null || otherRecord {
 			continue
 		}
 		switch write, err := e.of(binding{branch, b.own, b.goType}); {
@@ -168,7 +170,8 @@ func (e encoders) union(b binding) (encode, error) {
 	}
 	isMap, nullable := b.goType.Kind() == reflect.Map, b.t.nullBranch() >= 0
 	return func(dst []byte, v reflect.Value, depth int) (result []byte, reason error) {
-		if nullable && (isMap || v.Kind() == reflect.Slice) && v.IsNil() {
+		canBeNil := isMap || v.Kind() == reflect.Slice
+		if nullable && canBeNil && v.IsNil() {
 			return b.t.appendNull(dst)
 		}
 		for _, c := range choices {
@@ -293,6 +296,9 @@ func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error)
 	t := b.t
 	zero := reflect.Zero(b.goType)
 	number := t.meaning == decimal || t.isInteger() || t.isFloat()
+	holdsRational := t.meaning == decimal || (t.isInteger() && t.unit == 0) || t.Kind == String
+	structAsText := zero.Kind() == reflect.Struct && (t.isInteger() || t.hasText())
+	fitsTextForm := t.Kind == String || t.Kind == Enum || structAsText
 	switch {
 	case b.goType == timeType && (t.isTime() || t.Kind == String):
 		return func(dst []byte, v reflect.Value) ([]byte, error) {
@@ -307,7 +313,7 @@ func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error)
 			return t.appendInteger(dst, n)
 		}, nil
 	case b.goType == timeType || b.goType == durationType:
-	case b.goType == ratType && (t.meaning == decimal || (t.isInteger() && t.unit == 0) || t.Kind == String):
+	case b.goType == ratType && holdsRational:
 		return func(dst []byte, v reflect.Value) ([]byte, error) {
 			rat := pointerTo(v).Interface().(*big.Rat)
 			digits, ends := rat.FloatPrec()
@@ -320,7 +326,7 @@ func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error)
 		return func(dst []byte, v reflect.Value) ([]byte, error) {
 			return t.appendRaw(dst, pointerTo(v).Elem().Bytes())
 		}, b.checkUnit()
-	case implements[encoding.TextMarshaler](b.goType) && (t.Kind == String || t.Kind == Enum || (zero.Kind() == reflect.Struct && (t.isInteger() || t.hasText()))):
+	case implements[encoding.TextMarshaler](b.goType) && fitsTextForm:
 		return func(dst []byte, v reflect.Value) ([]byte, error) {
 			text, err := pointerTo(v).Interface().(encoding.TextMarshaler).MarshalText()
 			if err != nil {
@@ -365,7 +371,9 @@ func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error)
 // appendTime appends a time. It drops the time of day only if the program has declared the field as a date.
 func (b binding) appendTime(dst []byte, at time.Time) ([]byte, error) {
 	t := b.t
-	if hour, minute, second := at.Clock(); t.meaning == date && hour+minute+second+at.Nanosecond() > 0 && (b.own == nil || b.own.meaning != date) {
+	hour, minute, second := at.Clock()
+	declaredAsDate := b.own != nil && b.own.meaning == date
+	if t.meaning == date && hour+minute+second+at.Nanosecond() > 0 && !declaredAsDate {
 		return nil, errField("is a date in the schema, and %v has a time of day: add date to the tag of the field to drop it", at)
 	}
 	if t.Kind == String && t.meaning == date {

@@ -229,8 +229,9 @@ func (b binding) checkUnit() error {
 }
 
 func (b binding) mismatch() error {
+	isTime := b.goType == timeType || b.goType == durationType
 	switch {
-	case (b.goType == timeType || b.goType == durationType) && b.t.isInteger() && b.t.meaning == plain:
+	case isTime && b.t.isInteger() && b.t.meaning == plain:
 		return errField("is a time in Go and a plain %v without a unit in the schema: make the field an int64 and convert it, or let the producer write the unit", b.t)
 	case b.t.Kind == Enum && reflect.Zero(b.goType).CanInt():
 		return errField("is an enum, whose numbers can differ in each version of the schema: make the field a string")

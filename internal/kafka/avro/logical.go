@@ -149,5 +149,6 @@ func (l logical) isStandard() bool { return l.meaning != plain && !strings.Conta
 
 // sameUnit reports whether a number or the bytes of a decimal stand for the same in both types, as far as they say so.
 func (l logical) sameUnit(other logical) bool {
-	return l.meaning == plain || other.meaning == plain || (l.unit == other.unit && l.scale == other.scale && l.isTime() == other.isTime())
+	unspecified := l.meaning == plain || other.meaning == plain
+	return unspecified || (l.unit == other.unit && l.scale == other.scale && l.isTime() == other.isTime())
 }

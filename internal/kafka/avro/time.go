@@ -138,7 +138,8 @@ func (l logical) parseUnits(text string) (int64, error) {
 
 // unitsOfDuration is the opposite of durationOf, and cuts off what is less than a unit.
 func (l logical) unitsOfDuration(d time.Duration) (int64, error) {
-	if l.meaning == timeOfDay && l.isStandard() && (d < 0 || d >= day) {
+	withinDay := d >= 0 && d < day
+	if l.meaning == timeOfDay && l.isStandard() && !withinDay {
 		return 0, errField("is a %s, which is a time of day and cannot hold %v: use a plain long for a length of time", l.name, d)
 	}
 	return int64(d / l.unit), nil

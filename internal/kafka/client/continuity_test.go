@@ -135,7 +135,10 @@ func TestFingerprintOfACommittedRecord(t *testing.T) {
 		}()
 		open, err := c.FingerprintAt(t.Context(), p, offset)
 		must(t, errors.Join(err, producer.EndTransaction(t.Context(), commit)))
-		if got := <-found; open == 0 || (commit && got != open) || (!commit && got != 0) {
+		got := <-found
+		wrongAfterCommit := commit && got != open
+		wrongAfterAbort := !commit && got != 0
+		if open == 0 || wrongAfterCommit || wrongAfterAbort {
 			t.Errorf("commit %t: the fingerprint is %d, and was %d during the transaction", commit, got, open)
 		}
 	}

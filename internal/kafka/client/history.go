@@ -54,7 +54,9 @@ func (c *Client) fingerprintAt(ctx context.Context, p Partition, offset int64, u
 			return false
 		})
 		topic = nil // the leader may have changed
-		if _, damaged := errors.AsType[*UnreadableError](err); damaged || errors.Is(err, ErrOffsetOutOfRange) || (err != nil && !passes(err)) {
+		_, damaged := errors.AsType[*UnreadableError](err)
+		permanent := err != nil && !passes(err)
+		if damaged || errors.Is(err, ErrOffsetOutOfRange) || permanent {
 			return nil
 		}
 		return err

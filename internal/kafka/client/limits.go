@@ -57,7 +57,8 @@ func limitsOf(config map[string]ConfigEntry) limits {
 
 // checkTime returns an error if the cluster would reject a timestamp.
 func (l *limits) checkTime(topic string, timestamp int64) error {
-	if l.before == math.MaxInt64 && (l.after == math.MaxInt64 || timestamp <= l.seen || timestamp-l.seen <= l.after) {
+	notTooFarAhead := l.after == math.MaxInt64 || timestamp <= l.seen || timestamp-l.seen <= l.after
+	if l.before == math.MaxInt64 && notTooFarAhead {
 		return nil
 	}
 	l.seen = time.Now().UnixMilli()

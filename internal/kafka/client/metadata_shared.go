@@ -31,7 +31,8 @@ func (s *sharedLookups) fresh(ctx context.Context, name string, request func() (
 	s.mu.Lock()
 	l := s.byName[name]
 	if l == nil {
-		if l = (&sharedLookup{lock: make(chan struct{}, 1)}); s.byName == nil {
+		l = &sharedLookup{lock: make(chan struct{}, 1)}
+		if s.byName == nil {
 			s.byName = map[string]*sharedLookup{}
 		}
 		s.byName[name] = l
@@ -42,7 +43,8 @@ func (s *sharedLookups) fresh(ctx context.Context, name string, request func() (
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if l.callers--; l.callers == 0 {
+		l.callers--
+		if l.callers == 0 {
 			delete(s.byName, name)
 		}
 	}()
@@ -61,7 +63,9 @@ func (s *sharedLookups) fresh(ctx context.Context, name string, request func() (
 		if ctx.Err() != nil {
 			return topics, err // the others have not given up
 		}
-		l.number, l.topics, l.err = number, topics, err
+		l.number = number
+		l.topics = topics
+		l.err = err
 	}
 	return maps.Clone(l.topics), l.err
 }

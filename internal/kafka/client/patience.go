@@ -53,6 +53,7 @@ func (p *patience) again(ctx context.Context, err error) error {
 	case p.unknown.IsZero():
 		p.unknown = now
 	}
+	waitsForTopics := p.endless || p.client.expects.Load()
 	switch {
 	case ctx.Err() != nil:
 		return ended(ctx.Err(), err)
@@ -64,7 +65,7 @@ func (p *patience) again(ctx context.Context, err error) error {
 		return nil
 	case !passes(err):
 		return err
-	case unknown && ((!p.endless && !p.client.expects.Load()) || now.Sub(p.unknown) > unknownTopicPatience):
+	case unknown && (!waitsForTopics || now.Sub(p.unknown) > unknownTopicPatience):
 		return err // brokers that have just started learn about topics with a delay
 	case !p.endless && now.Sub(p.began) > p.client.cfg.RetryTimeout:
 		return err

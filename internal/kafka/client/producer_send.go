@@ -16,7 +16,8 @@ const maxFreeBuffers = 64
 // dispatchLocked sends a request to every broker without one in flight. It contains the first batch of each
 // partition that the broker leads.
 func (p *Producer) dispatchLocked() {
-	if p.err != nil || (p.late && !p.flushing && p.bytes <= p.cfg.BufferBytes) {
+	holdsBack := p.late && !p.flushing && p.bytes <= p.cfg.BufferBytes
+	if p.err != nil || holdsBack {
 		return
 	}
 	var byBroker map[int32][]*producerPartition

@@ -49,16 +49,19 @@ func unmarshalExactly(d *jsontext.Decoder, to any) error {
 	if decodesItself(to) && v.Type() != reflect.TypeFor[time.Time]() && v.Type() != reflect.TypeFor[json.Number]() {
 		return errors.ErrUnsupported
 	}
-	switch kind := v.Kind(); {
+	kind := v.Kind()
+	isInteger := v.CanInt() || v.CanUint()
+	isAny := kind == reflect.Interface && v.NumMethod() == 0
+	switch {
 	case token == 'n' && kind != reflect.Pointer && kind != reflect.Interface && kind != reflect.Slice && kind != reflect.Map:
 		return errors.New("it has no null: make the field a pointer")
-	case token == '0' && (v.CanInt() || v.CanUint()) && !fromText:
+	case token == '0' && isInteger && !fromText:
 		text, err := d.ReadValue()
 		if err == nil && !SetInteger(v, string(text)) {
 			err = fmt.Errorf("a %v cannot hold %.100s", v.Type(), text)
 		}
 		return err
-	case token == '0' && (v.CanFloat() || (kind == reflect.Interface && v.NumMethod() == 0)):
+	case token == '0' && (v.CanFloat() || isAny):
 		text, err := d.ReadValue()
 		if err != nil {
 			return err

@@ -94,8 +94,10 @@ func (a *ACL) applies(operation kmsg.ACLOperation, host netip.Addr) bool {
 	case kmsg.ACLOperationAlterConfigs:
 		implied = kmsg.ACLOperationDescribeConfigs
 	}
+	coversOperation := a.Operation == operation || a.Operation == kmsg.ACLOperationAll ||
+		(implied == operation && a.Permission != kmsg.ACLPermissionTypeDeny)
 	switch {
-	case a.Operation != operation && a.Operation != kmsg.ACLOperationAll && (implied != operation || a.Permission == kmsg.ACLPermissionTypeDeny):
+	case !coversOperation:
 		return false
 	case a.Host == Wildcard:
 		return true

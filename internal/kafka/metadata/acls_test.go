@@ -63,7 +63,10 @@ func TestACLsAgainstModel(t *testing.T) {
 				found := false
 				says := map[kmsg.ACLPermissionType]bool{}
 				for _, a := range model {
-					if a.Resource == access.Resource && (a.Name == name || (a.Pattern == literal && a.Name == "*") || (a.Pattern == prefixed && strings.HasPrefix(name, a.Name))) {
+					matchesWildcard := a.Pattern == literal && a.Name == "*"
+					matchesPrefix := a.Pattern == prefixed && strings.HasPrefix(name, a.Name)
+					matchesName := a.Name == name || matchesWildcard || matchesPrefix
+					if a.Resource == access.Resource && matchesName {
 						found = true
 						if a.Principal != "User:b" && a.Host[0] != '1' && a.Operation != kmsg.ACLOperationDescribeTokens {
 							says[a.Permission] = true

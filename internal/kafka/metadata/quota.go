@@ -97,7 +97,10 @@ func (e *QuotaEntity) Add(kind string, name *string) error {
 func (e *QuotaEntity) Parts(yield func(kind string, name *string) bool) {
 	for _, kind := range [...]string{UserEntity, ClientIDEntity, IPEntity} {
 		part := e.Part(kind)
-		if (part.Default && !yield(kind, nil)) || (part.Name != "" && !yield(kind, new(part.Name))) {
+		if part.Default && !yield(kind, nil) {
+			return
+		}
+		if part.Name != "" && !yield(kind, new(part.Name)) {
 			return
 		}
 	}
@@ -164,7 +167,8 @@ func (q *Quotas) All() iter.Seq2[QuotaEntity, Rates] {
 func (q *Quotas) ForClient(kind QuotaKind, user, clientID string) (float64, QuotaEntity) {
 	for i, u := range [...]QuotaName{{Name: user}, {Default: true}, {}} {
 		for j, c := range [...]QuotaName{{Name: clientID}, {Default: true}, {}} {
-			if (i == 0 && user == "") || (j == 0 && clientID == "") {
+			emptyName := (i == 0 && user == "") || (j == 0 && clientID == "")
+			if emptyName {
 				continue // an empty name would look like a missing part
 			}
 			e := QuotaEntity{User: u, ClientID: c}
@@ -222,6 +226,7 @@ func (*QuotaChange) kind() string { return "quota" }
 // Validate returns the kind of the quota, or an error if the key or the value is invalid.
 func (c *QuotaChange) Validate() (QuotaKind, error) {
 	kind := QuotaKind(slices.Index(quotaKeys[:], c.Key))
+	needsInteger := kind != MutationQuota && kind != RequestQuota
 	switch {
 	case c.QuotaEntity == QuotaEntity{}:
 		return 0, errors.New("the entity is empty: name a user, a client id or an IP address")
@@ -232,7 +237,7 @@ func (c *QuotaChange) Validate() (QuotaKind, error) {
 	case c.Value == nil:
 	case !(*c.Value > 0) || math.IsInf(*c.Value, 0):
 		return 0, fmt.Errorf("invalid %s %v: use a number above 0", kind, *c.Value)
-	case kind != MutationQuota && kind != RequestQuota && (*c.Value != math.Trunc(*c.Value) || *c.Value > math.MaxInt64):
+	case needsInteger && (*c.Value != math.Trunc(*c.Value) || *c.Value > math.MaxInt64):
 		return 0, fmt.Errorf("invalid %s %v: use an integer of at most 64 bits", kind, *c.Value)
 	}
 	return kind, nil

@@ -32,7 +32,9 @@ func checkThrottled(list string) string {
 		partition, broker, pair := strings.Cut(item, ":")
 		_, errP := strconv.ParseUint(partition, 10, 31)
 		_, errB := strconv.ParseUint(broker, 10, 31)
-		if (item == "*" && len(items) == 1) || (pair && errP == nil && errB == nil) {
+		isWildcard := item == "*" && len(items) == 1
+		isReplica := pair && errP == nil && errB == nil
+		if isWildcard || isReplica {
 			continue
 		}
 		return "must be the literal '*' or a list of replicas in the following format: [partitionId]:[brokerId],[partitionId]:[brokerId],..."

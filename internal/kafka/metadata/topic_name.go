@@ -40,7 +40,9 @@ func ValidateTopicName(name string) error {
 	}
 	for i := 0; i < len(name); i++ {
 		c := name[i]
-		ok := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '.' || c == '_' || c == '-'
+		letter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
+		digit := c >= '0' && c <= '9'
+		ok := letter || digit || c == '.' || c == '_' || c == '-'
 		if !ok {
 			return fmt.Errorf("topic name %q contains a character other than ASCII letters, digits, '.', '_' and '-'", name)
 		}
@@ -57,7 +59,8 @@ func (i *Image) Collision(name string) (string, bool) {
 	found, plain := "", strings.ReplaceAll(name, ".", "_")
 	for _, part := range i.byName.part {
 		for other := range part {
-			if len(other) == len(name) && other != name && strings.ReplaceAll(other, ".", "_") == plain && (found == "" || other < found) {
+			collides := len(other) == len(name) && other != name && strings.ReplaceAll(other, ".", "_") == plain
+			if collides && (found == "" || other < found) {
 				found = other
 			}
 		}

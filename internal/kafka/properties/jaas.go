@@ -77,7 +77,9 @@ func (t *tokenizer) next() token {
 }
 
 func inWord(c rune) bool {
-	return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c >= 160 || strings.ContainsRune("_$.-", c)
+	letter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
+	digit := c >= '0' && c <= '9'
+	return letter || digit || c >= 160 || strings.ContainsRune("_$.-", c)
 }
 
 // quoted reads a string up to its quote or the end of the line. A backslash escapes like in Java, and octal numbers.

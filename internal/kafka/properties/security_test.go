@@ -112,7 +112,9 @@ func TestTLS(t *testing.T) {
 			if err == nil {
 				err = meet(t, server, c.TLS, test.host)
 			}
-			if (test.want == "" && err != nil) || (test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want))) {
+			unexpectedError := test.want == "" && err != nil
+			missingError := test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want))
+			if unexpectedError || missingError {
 				t.Errorf("got %v; want %q", err, test.want)
 			}
 		})

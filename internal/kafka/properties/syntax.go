@@ -88,7 +88,8 @@ func logicalLines(text string) iter.Seq2[int, string] {
 		continued := false
 		for n, natural := range strings.Split(text+"\n", "\n") {
 			natural = strings.TrimLeft(natural, blanks)
-			if !continued && (natural == "" || natural[0] == '#' || natural[0] == '!') {
+			blankOrComment := natural == "" || natural[0] == '#' || natural[0] == '!'
+			if !continued && blankOrComment {
 				continue
 			}
 			if !continued {

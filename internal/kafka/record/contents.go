@@ -107,7 +107,8 @@ func shortVarint(b []byte, at int) (zigzag uint64, next int) {
 // longVarint reads any varint of a field with that many bits. Java cannot read wider ones.
 func longVarint(b []byte, at, bits int) (zigzag uint64, next int) {
 	zigzag, n := binary.Uvarint(b[min(at, len(b)):])
-	if n <= 0 || (bits == 32 && (n > binary.MaxVarintLen32 || zigzag > math.MaxUint32)) {
+	tooWide := bits == 32 && (n > binary.MaxVarintLen32 || zigzag > math.MaxUint32)
+	if n <= 0 || tooWide {
 		return 0, len(b) + 1
 	}
 	return zigzag, at + n

@@ -83,7 +83,9 @@ func TestUnpack(t *testing.T) {
 	for _, codec := range codecs {
 		b := events(codec, 9000) // the last offset deltas have three bytes
 		var err error
-		if n := testing.AllocsPerRun(1, func() { err = checkContents(b, buffer) }); err != nil || n > 200 || (n > 0 && codec == CodecNone) {
+		n := testing.AllocsPerRun(1, func() { err = checkContents(b, buffer) })
+		tooManyAllocations := n > 200 || (n > 0 && codec == CodecNone)
+		if err != nil || tooManyAllocations {
 			t.Errorf("%v: %v allocations: %v", codec, n, err)
 		}
 		if _, err := b.Unpack(buffer, 1000); !errors.Is(err, ErrTooLarge) {

@@ -147,10 +147,11 @@ func (d *zstdDecoder) appendFrame(dst []byte, f *zstdFrame, limit uint64) ([]byt
 			buffer = dst[len(dst):]
 		}
 		out, err := d.decode(buffer, f, room)
+		wrongSize := uint64(len(out)) > f.FrameContentSize || (err == nil && uint64(len(out)) < f.FrameContentSize)
 		switch {
 		case uint64(len(out)) > limit:
 			return dst, ErrTooLarge
-		case f.HasFCS && (uint64(len(out)) > f.FrameContentSize || (err == nil && uint64(len(out)) < f.FrameContentSize)):
+		case f.HasFCS && wrongSize:
 			return dst, zstd.ErrFrameSizeMismatch
 		case err == nil:
 			return append(dst, out...), nil // copies nothing if the output is in its place
@@ -179,7 +180,8 @@ func (d *zstdDecoder) decode(buffer []byte, f *zstdFrame, room zstdWindow) ([]by
 	d.input = append(append(d.input[:0], 0x28, 0xb5, 0x2f, 0xfd, flags, byte(min(window, room))), f.body...)
 	out, err := d.library.DecodeAll(d.input, buffer)
 	// The block that crosses the end of the room can fail because it refers further back than our window.
-	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || (err != nil && window > room && uint64(len(out))+maxZstdBlock > room.bytes()) {
+	failedAtEndOfRoom := err != nil && window > room && uint64(len(out))+maxZstdBlock > room.bytes()
+	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || failedAtEndOfRoom {
 		err = ErrTooLarge
 	}
 	return out, err

@@ -26,7 +26,9 @@ func Find(data []byte) Found {
 		// Prefer the length to a search, which could find a batch inside the value of a record.
 		mended = mend(data)
 		if !mended {
-			if size := SizeOf(data); size >= HeaderSize && size <= int64(len(data)) && (size == int64(len(data)) || intact(data[size:])) {
+			size := SizeOf(data)
+			plausible := size >= HeaderSize && size <= int64(len(data))
+			if plausible && (size == int64(len(data)) || intact(data[size:])) {
 				at = int(size)
 			}
 		}

@@ -129,7 +129,8 @@ func parseAddresses(addresses []string) (urls []string, err error) {
 			address = "http://" + address
 		}
 		u, err := url.Parse(address)
-		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || strings.Contains(u.Path+u.RawQuery+u.Fragment, "@") {
+		isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+		if !isHTTP || u.Host == "" || strings.Contains(u.Path+u.RawQuery+u.Fragment, "@") {
 			return nil, fmt.Errorf("%w: address %d of schema.registry.url is not an http or https URL: "+
 				"correct it, and move a password with special characters to basic.auth.user.info", properties.ErrRegistrySettings, i+1)
 		}

@@ -261,7 +261,8 @@ func checkFloats(text []byte, bits int, quoted bool) error {
 			return nil // it is the end, or a mistake that the library finds
 		}
 		number := token.String()
-		if token.Kind() == '0' || (quoted && jsontext.Value(number).Kind() == '0' && jsontext.Value(number).IsValid()) {
+		isQuotedNumber := quoted && jsontext.Value(number).Kind() == '0' && jsontext.Value(number).IsValid()
+		if token.Kind() == '0' || isQuotedNumber {
 			if _, ok := exact.ParseFloat(number, bits); !ok {
 				return fmt.Errorf("a float of %d bits cannot hold %.100s", bits, number)
 			}

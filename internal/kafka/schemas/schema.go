@@ -206,7 +206,7 @@ func (c *Client) Parse(ctx context.Context, text sr.Schema) (s *Schema, err erro
 		return nil, err
 	}
 	defer refusePanic(&err)
-	s = (&Schema{Format: text.Type, size: r.size})
+	s = &Schema{Format: text.Type, size: r.size}
 	switch text.Type {
 	case sr.TypeAvro:
 		err = s.parseAvro(r.sources)

@@ -77,10 +77,16 @@ func (p *schemaParser) take(prefix string) bool {
 	return ok
 }
 
+func isWordByte(c byte) bool {
+	letter := c >= 'a' && c <= 'z'
+	digit := c >= '0' && c <= '9'
+	return letter || digit || c == '_'
+}
+
 // word reads letters, digits and underscores.
 func (p *schemaParser) word() string {
 	n := 0
-	for n < len(p.rest) && (p.rest[n] == '_' || (p.rest[n] >= '0' && p.rest[n] <= '9') || (p.rest[n] >= 'a' && p.rest[n] <= 'z')) {
+	for n < len(p.rest) && isWordByte(p.rest[n]) {
 		n++
 	}
 	w := p.rest[:n]

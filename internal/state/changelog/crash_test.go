@@ -40,7 +40,8 @@ func (e *crashEngine) Scan(from, to []byte, reverse bool, fn func(key, value []b
 		slices.Reverse(keys)
 	}
 	for _, k := range keys {
-		if (from == nil || k >= string(from)) && (to == nil || k < string(to)) && !fn([]byte(k), []byte(e.Model[k])) {
+		inRange := (from == nil || k >= string(from)) && (to == nil || k < string(to))
+		if inRange && !fn([]byte(k), []byte(e.Model[k])) {
 			return nil
 		}
 	}

@@ -106,7 +106,7 @@ func (s *KeySet) load(ctx context.Context) error {
 	var keys []jose.JSONWebKey
 	for _, text := range set.Keys {
 		var key jose.JSONWebKey // RFC 7517 asks to ignore keys of unknown types
-		if key.UnmarshalJSON(text) == nil && key.IsPublic() && (key.Use == "" || key.Use == "sig") {
+		if key.UnmarshalJSON(text) == nil && verifiesSignatures(&key) {
 			keys = append(keys, key)
 		}
 	}
@@ -117,6 +117,11 @@ func (s *KeySet) load(ctx context.Context) error {
 		return errors.New("the key set has no public key for signatures")
 	}
 	return nil
+}
+
+// verifiesSignatures reports whether a key is public, and is not reserved for another use than signatures.
+func verifiesSignatures(key *jose.JSONWebKey) bool {
+	return key.IsPublic() && (key.Use == "" || key.Use == "sig")
 }
 
 func (s *KeySet) read(ctx context.Context) ([]byte, error) {

@@ -41,7 +41,8 @@ func (s *Socket) Guard(ctx context.Context, g *Gate, bytes int, login func(*Tick
 // Failed reports whether the result of Guard is a failed login. A connection that sends nothing is
 // not, because load balancers check a port like that.
 func (s *Socket) Failed(err error) bool {
-	return err != nil && !errors.Is(err, context.Canceled) && (s.used || errors.Is(err, ErrCrowded) || errors.Is(err, ErrTimeout))
+	attempted := s.used || errors.Is(err, ErrCrowded) || errors.Is(err, ErrTimeout)
+	return err != nil && !errors.Is(err, context.Canceled) && attempted
 }
 
 func (s *Socket) Read(p []byte) (int, error) {

@@ -89,7 +89,8 @@ func (c *Controller) alterISR(leader int32, topic *metadata.Topic, rules partiti
 	}
 	for _, member := range asked.NewEpochISR {
 		b, known := c.image.Broker(member.BrokerID)
-		if !known || !c.image.Active(b.ID) || (member.BrokerEpoch >= 0 && member.BrokerEpoch != b.Epoch) {
+		staleEpoch := known && member.BrokerEpoch >= 0 && member.BrokerEpoch != b.Epoch
+		if !known || !c.image.Active(b.ID) || staleEpoch {
 			return nil, kerr.IneligibleReplica
 		}
 	}

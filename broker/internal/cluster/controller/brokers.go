@@ -84,7 +84,8 @@ func (c *Controller) brokerGone(e BrokerGone) {
 	}
 	b, known := c.image.Broker(e.Broker)
 	s := c.sessions[e.Broker]
-	if !known || b.Fenced || b.Epoch != e.BrokerEpoch || (s != nil && s.last.After(e.Since)) {
+	heardSince := s != nil && s.last.After(e.Since)
+	if !known || b.Fenced || b.Epoch != e.BrokerEpoch || heardSince {
 		return
 	}
 	delete(c.sessions, e.Broker)
@@ -215,7 +216,8 @@ func (c *Controller) shutDown(b *metadata.Broker, s *session, offset int64) bool
 	if b.ControlledShutdown && s.shutdown < 0 && c.settled == c.proposed {
 		s.shutdown = c.image.Offset() // an earlier controller moved its leaders
 	}
-	if !b.Fenced && b.ControlledShutdown && (s.shutdown < 0 || offset < s.shutdown) {
+	handoverUnseen := b.ControlledShutdown && (s.shutdown < 0 || offset < s.shutdown)
+	if !b.Fenced && handoverUnseen {
 		return false
 	}
 	if !b.Fenced {

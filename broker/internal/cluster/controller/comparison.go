@@ -155,10 +155,11 @@ func (c *Controller) compareLogs(broker int32, s *session, reports []LogReport) 
 		waited := c.now.Sub(own.since) >= c.cfg.RecoveryTimeout
 		e := editPartition(t.ID, p, rules)
 		e.mostComplete = mostComplete(p, logs)
+		enoughEvidence := waited || w.othersAbsent == 0 || w.sound > 1
 		switch {
 		case len(logs) == 0:
 			continue
-		case w.heard > 0 && len(w.absent) == 0 && (waited || w.othersAbsent == 0 || w.sound > 1):
+		case w.heard > 0 && len(w.absent) == 0 && enoughEvidence:
 			// After a recovery of the quorum, the lost replicas no longer count as absent witnesses.
 			justRecovered := p.LeaderEpoch == c.image.Generation().FirstEpoch
 			onlyDoubtfulSurvivors := justRecovered && w.sound == 0
@@ -266,7 +267,9 @@ func (c *Controller) witnessesOf(p *metadata.Partition, logs map[int32]LogReport
 func mostComplete(p *metadata.Partition, logs map[int32]LogReport) int32 {
 	best := int32(-1)
 	for _, id := range p.LastKnownELR {
-		if r, heard := logs[id]; heard && !r.Damaged && (best < 0 || r.ahead(logs[best])) {
+		r, heard := logs[id]
+		intact := heard && !r.Damaged
+		if intact && (best < 0 || r.ahead(logs[best])) {
 			best = id
 		}
 	}
@@ -276,7 +279,9 @@ func mostComplete(p *metadata.Partition, logs map[int32]LogReport) int32 {
 		if !heard || r.Damaged {
 			continue
 		}
-		if b := logs[best]; best < 0 || (r.ahead(b) && (!intactInSync || b.LastEpoch < 0 || b.LastEpoch == r.LastEpoch || b.End < r.Committed)) {
+		b := logs[best]
+		mayReplace := !intactInSync || b.LastEpoch < 0 || b.LastEpoch == r.LastEpoch || b.End < r.Committed
+		if best < 0 || (r.ahead(b) && mayReplace) {
 			best = id
 		}
 	}
@@ -286,7 +291,11 @@ func mostComplete(p *metadata.Partition, logs map[int32]LogReport) int32 {
 			continue
 		}
 		// Damage can hide the newest epoch of a log, so it is ahead if either number is larger.
-		if b := logs[best]; best < 0 || b.End < min(r.Committed, r.End) || (!intactInSync && (r.LastEpoch > b.LastEpoch || r.End > b.End)) {
+		b := logs[best]
+		hasMissingCommits := b.End < min(r.Committed, r.End)
+		ahead := r.LastEpoch > b.LastEpoch || r.End > b.End
+		mayBeLastCopy := hasMissingCommits || (!intactInSync && ahead)
+		if best < 0 || mayBeLastCopy {
 			best = id
 		}
 	}

@@ -86,7 +86,8 @@ func (c *Controller) electPartition(name string, id int32, kind int8) (metadata.
 		edit.mayLose = len(p.Replicas) > 1
 	}
 	change := edit.finish()
-	if change == nil || change.Leader < 0 || (kind == preferredElection && change.Leader != p.Replicas[0]) {
+	elected := change != nil && change.Leader >= 0
+	if !elected || (kind == preferredElection && change.Leader != p.Replicas[0]) {
 		return nil, failure
 	}
 	return change, nil

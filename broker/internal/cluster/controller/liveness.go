@@ -43,8 +43,10 @@ func (c *Controller) editPartitions(want func(*metadata.Partition) bool, change 
 // replicas. If its logs may have lost records, it is no longer eligible to lead, either.
 func (c *Controller) deactivate(broker int32, left logs) []metadata.Change {
 	return c.editPartitions(func(p *metadata.Partition) bool {
-		return slices.Contains(p.Replicas, broker) &&
-			(p.Leader == broker || slices.Contains(p.ISR, broker) || (left != logsKept && remembers(p, broker)))
+		if !slices.Contains(p.Replicas, broker) {
+			return false
+		}
+		return p.Leader == broker || slices.Contains(p.ISR, broker) || (left != logsKept && remembers(p, broker))
 	}, func(e *partitionEdit) { e.remove(broker, left) })
 }
 

@@ -230,6 +230,8 @@ func (e *partitionEdit) electLeader() {
 			return
 		}
 	}
+	// If there are last known eligible replicas, their logs are compared before any unclean election.
+	mayElectUnclean := e.rules.unclean && e.resigned < 0 && len(n.LastKnownELR) == 0
 	switch {
 	case e.mostComplete >= 0:
 		e.lead(e.mostComplete)
@@ -237,7 +239,7 @@ func (e *partitionEdit) electLeader() {
 	case len(n.Replicas) == 1 && slices.Equal(n.LastKnownELR, n.Replicas) && e.rules.active(n.Replicas[0]):
 		e.lead(n.Replicas[0]) // there is no other log to compare it with
 		return
-	case e.elect == unclean || (e.rules.unclean && e.resigned < 0 && len(n.LastKnownELR) == 0): // else the logs are compared first
+	case e.elect == unclean || mayElectUnclean:
 		for _, id := range n.Replicas {
 			if e.rules.active(id) {
 				e.lead(id)

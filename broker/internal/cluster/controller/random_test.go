@@ -320,7 +320,8 @@ func (c *cluster) alterISR(id int32) {
 			asked := kmsg.AlterPartitionRequestTopicPartition{Partition: p.ID, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch}
 			have := c.complete[partitionKey{topic.ID, p.ID}]
 			for _, r := range p.Replicas {
-				if r != id && (c.r.IntN(2) == 0 || (!c.running(r) && !slices.Contains(p.ISR, r))) {
+				downAndOutOfSync := !c.running(r) && !slices.Contains(p.ISR, r)
+				if r != id && (c.r.IntN(2) == 0 || downAndOutOfSync) {
 					continue
 				}
 				if c.running(r) && c.running(id) && p.Leader == id && have[id] {

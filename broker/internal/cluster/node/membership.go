@@ -294,7 +294,7 @@ func (m *Membership) join(members []gossip.Member) {
 		return
 	}
 	request := joinRequest{Directory: o.Directory, Node: o.Node, Voter: m.cfg.Voter && m.cfg.Book.Page().Voted != o.Directory}
-	if n != nil && (n.Quorum.Role() == quorum.Voter || (n.Quorum.Role() == quorum.Learner && !request.Voter && !n.Quorum.Unheard())) {
+	if n != nil && hasJoined(n, request) {
 		return
 	}
 	for _, x := range members {
@@ -302,6 +302,11 @@ func (m *Membership) join(members []gossip.Member) {
 			m.send(x.Name, envelope{Join: &request})
 		}
 	}
+}
+
+// hasJoined reports whether a node already has the role in the quorum that it would ask for.
+func hasJoined(n *Node, request joinRequest) bool {
+	return n.Quorum.Role() == quorum.Voter || (n.Quorum.Role() == quorum.Learner && !request.Voter && !n.Quorum.Unheard())
 }
 
 // restoreVotes lets controllers that have returned with a new data directory vote again.

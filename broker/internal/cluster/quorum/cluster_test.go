@@ -142,7 +142,8 @@ func (c *cluster) step() {
 	c.random.Shuffle(len(messages), func(i, j int) { messages[i], messages[j] = messages[j], messages[i] })
 	for _, f := range messages {
 		n := c.node(f.to)
-		if n == nil || n.member == nil || c.random.IntN(100) < c.loss || (c.cut != nil && c.cut(f.from, f.to)) {
+		arrives := n != nil && n.member != nil && c.random.IntN(100) >= c.loss
+		if !arrives || (c.cut != nil && c.cut(f.from, f.to)) {
 			continue
 		}
 		// A message of an earlier term or to an earlier replica is refused with an error.
@@ -178,7 +179,8 @@ func (c *cluster) checkLeaders() {
 func (c *cluster) leader() *Member {
 	var best *Member
 	for _, n := range c.nodes {
-		if n.member != nil && n.member.isLeader && (best == nil || n.member.epoch > best.epoch) {
+		leads := n.member != nil && n.member.isLeader
+		if leads && (best == nil || n.member.epoch > best.epoch) {
 			best = n.member
 		}
 	}

@@ -478,7 +478,9 @@ func (f *Formation) Receive(message []byte) error {
 		if mine && m.Held != nil && m.Held.Cluster == held.Cluster && p.Rank < held.Rank {
 			return f.withdraw("another proposal comes first")
 		}
-		if m.Held != nil && m.Held.Proposer == f.saved.Directory && !mine && (held == nil || held.Cluster != m.Held.Cluster) {
+		proposedHere := m.Held != nil && m.Held.Proposer == f.saved.Directory
+		abandoned := proposedHere && !mine && (held == nil || held.Cluster != m.Held.Cluster)
+		if abandoned {
 			f.tell(m.Held, formationMessage{Kind: abortKind, Proposal: m.Held})
 		}
 	case commitKind:
@@ -499,8 +501,9 @@ func (f *Formation) Receive(message []byte) error {
 func (f *Formation) asked(from Directory, p *firstQuorum) error {
 	own, isVoter := p.voter(f.saved.Directory)
 	held := f.saved.Proposal
+	wrongNodeID := isVoter && f.cfg.Self.Node >= 0 && f.cfg.Self.Node != own.Node
 	switch {
-	case p.Proposer != from || !isVoter || (f.cfg.Self.Node >= 0 && f.cfg.Self.Node != own.Node):
+	case p.Proposer != from || !isVoter || wrongNodeID:
 		return nil
 	case held != nil && held.Cluster == p.Cluster:
 		f.send(from, formationMessage{Kind: acceptKind, Proposal: p})

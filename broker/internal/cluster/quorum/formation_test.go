@@ -139,7 +139,8 @@ func (f *forming) check(n *formingNode) {
 		if other.outcome.Cluster != o.Cluster {
 			f.t.Fatalf("nodes %d and %d: %v and %v", n.index, other.index, o, other.outcome)
 		}
-		if o.Voters != nil && other.outcome.Voters != nil && (!slices.Equal(o.Voters, other.outcome.Voters) || o.Node == other.outcome.Node) {
+		bothFormed := o.Voters != nil && other.outcome.Voters != nil
+		if bothFormed && (!slices.Equal(o.Voters, other.outcome.Voters) || o.Node == other.outcome.Node) {
 			f.t.Fatalf("nodes %d and %d: %v and %v", n.index, other.index, o, other.outcome)
 		}
 	}

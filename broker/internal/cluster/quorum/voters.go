@@ -120,7 +120,8 @@ func singleChange(kind raftpb.ConfChangeType, r Replica) *raftpb.ConfChangeSingl
 // nodeFor returns the node id of a joining replica, or chooses one.
 func (m *Member) nodeFor(r JoinRequest, members []Replica) (int32, error) {
 	for _, member := range members {
-		if r.Directory != 0 && member.Directory == r.Directory && (r.Node < 0 || r.Node == member.Node) {
+		sameDirectory := r.Directory != 0 && member.Directory == r.Directory
+		if sameDirectory && (r.Node < 0 || r.Node == member.Node) {
 			return member.Node, nil
 		}
 	}

@@ -185,7 +185,9 @@ func (s *Shard) syncConsumers(g *group, r *kmsg.SyncGroupRequest, now time.Time,
 	if err != nil {
 		return fail(err)
 	}
-	if (r.ProtocolType != nil && *r.ProtocolType != "consumer") || (r.Protocol != nil && *r.Protocol != m.classic.protocols[0].Name) {
+	wrongType := r.ProtocolType != nil && *r.ProtocolType != "consumer"
+	wrongProtocol := r.Protocol != nil && *r.Protocol != m.classic.protocols[0].Name
+	if wrongType || wrongProtocol {
 		return fail(kerr.InconsistentGroupProtocol)
 	}
 	if c.epoch > m.epoch && m.state != memberUnrevoked {
@@ -219,7 +221,8 @@ func (s *Shard) heartbeatConsumers(g *group, memberID string, instanceID *string
 	if l := c.alive[m.id]; l != nil {
 		l.expires = now.Add(m.classic.sessionTimeout)
 	}
-	if m.epoch < c.epoch || m.state == memberUnrevoked || (m.state == memberUnreleased && !c.waits(m)) {
+	canTakeReleased := m.state == memberUnreleased && !c.waits(m)
+	if m.epoch < c.epoch || m.state == memberUnrevoked || canTakeReleased {
 		s.joinAgain(g, m, now)
 		return kerr.RebalanceInProgress
 	}

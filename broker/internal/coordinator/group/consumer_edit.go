@@ -150,7 +150,8 @@ func (e *edit) refresh(bump bool) {
 func (e *edit) resolve(version int64) {
 	wanted := map[string]bool{}
 	for _, m := range e.members {
-		if m.regex != "" && (e.regexes[m.regex].timestamp == 0 || e.regexes[m.regex].version != version || m.id == e.newcomer) {
+		outdated := e.regexes[m.regex].timestamp == 0 || e.regexes[m.regex].version != version
+		if m.regex != "" && (outdated || m.id == e.newcomer) {
 			wanted[m.regex] = true
 		}
 	}

@@ -59,7 +59,7 @@ func (r *ConsumerHeartbeatRequest) check(assignors []string) *refusal {
 		return refuse(kerr.InvalidRequest, "the rebalance timeout is missing: a joining member must send it")
 	case r.MemberEpoch == 0 && (r.Owned == nil || len(*r.Owned) > 0):
 		return refuse(kerr.InvalidRequest, "a joining member must send an empty list of partitions")
-	case r.MemberEpoch == 0 && len(r.SubscribedTopicNames) == 0 && (r.SubscribedTopicRegex == nil || *r.SubscribedTopicRegex == "") && r.SubscribedTopicNames == nil:
+	case r.MemberEpoch == 0 && r.SubscribedTopicNames == nil && orEmpty(r.SubscribedTopicRegex) == "":
 		return refuse(kerr.InvalidRequest, "the subscription is missing: a joining member must send topics or a regular expression")
 	case r.ServerAssignor != nil && !slices.Contains(assignors, *r.ServerAssignor):
 		return refuse(kerr.UnsupportedAssignor, "unsupported assignor %q: use one of %s", *r.ServerAssignor, strings.Join(assignors, ", "))
@@ -136,7 +136,8 @@ func (s *Shard) consumerBeat(r *ConsumerHeartbeatRequest, now time.Time) (coordi
 		return nothing, none, f
 	}
 	id := r.MemberID
-	if len(e.members) >= s.cfg.ConsumerMaxSize && e.members[id] == nil && (r.InstanceID == nil || e.staticMember(*r.InstanceID) == nil) {
+	isNew := e.members[id] == nil && (r.InstanceID == nil || e.staticMember(*r.InstanceID) == nil)
+	if len(e.members) >= s.cfg.ConsumerMaxSize && isNew {
 		return nothing, none, refuse(kerr.GroupMaxSizeReached, "group %s is full (%d members)", r.Group, s.cfg.ConsumerMaxSize)
 	}
 	if id == "" {
@@ -221,10 +222,16 @@ func (e *edit) checkEpoch(m *consumerMember, r *ConsumerHeartbeatRequest) *refus
 		return refuse(kerr.UnknownMemberID, "member %s is not in the group", r.MemberID)
 	case r.MemberEpoch > m.epoch:
 		return refuse(kerr.FencedMemberEpoch, "invalid member epoch %d, expected %d", r.MemberEpoch, m.epoch)
-	case r.MemberEpoch < m.epoch && (r.MemberEpoch != m.previousEpoch || r.Owned == nil || !r.Owned.subsetOf(m.assigned)):
+	case r.MemberEpoch < m.epoch && !r.retriesAfterLostResponse(m):
 		return refuse(kerr.FencedMemberEpoch, "outdated member epoch %d, expected %d", r.MemberEpoch, m.epoch)
 	}
 	return nil
+}
+
+// retriesAfterLostResponse reports whether the request can come from a member that missed the response with its new
+// epoch: it has the previous epoch, and owns only partitions that are still assigned to it.
+func (r *ConsumerHeartbeatRequest) retriesAfterLostResponse(m *consumerMember) bool {
+	return r.MemberEpoch == m.previousEpoch && r.Owned != nil && r.Owned.subsetOf(m.assigned)
 }
 
 // with returns the member with the values of its heartbeat.
@@ -279,8 +286,9 @@ func (s *Shard) consumerLeave(r *ConsumerHeartbeatRequest, now time.Time) (coord
 	if r.InstanceID != nil {
 		m = e.staticMember(*r.InstanceID)
 	}
+	isStatic := r.InstanceID != nil || (m != nil && m.instanceID != nil)
 	switch {
-	case r.MemberEpoch == leaveStaticEpoch && r.InstanceID == nil && (m == nil || m.instanceID == nil):
+	case r.MemberEpoch == leaveStaticEpoch && !isStatic:
 		return nothing, answer, refuseStaticLeave()
 	case m == nil:
 		return nothing, answer, refuse(kerr.UnknownMemberID, "member %s is not in the group", r.MemberID)
@@ -367,7 +375,11 @@ func (s *Shard) expireConsumers(g *group, now time.Time) coordinator.Result {
 	due := func(t time.Time) bool { return !t.IsZero() && !t.After(now) }
 	var gone []string
 	for _, id := range c.sortedIDs() {
-		if l := c.alive[id]; l != nil && (due(l.expires) || due(l.revokeBy) || due(l.joinBy) || due(l.syncBy)) {
+		l := c.alive[id]
+		if l == nil {
+			continue
+		}
+		if due(l.expires) || due(l.revokeBy) || due(l.joinBy) || due(l.syncBy) {
 			gone = append(gone, id)
 			delete(c.alive, id)
 		}

@@ -88,7 +88,9 @@ func (s *Shard) classicAssignment(m *consumerMember, a assignment) []byte {
 // its generation and its assignment, and uses the classic protocol until it joins with the other
 // one. Groups with data of their own assignors are not upgraded, because that data would be lost.
 func (s *Shard) upgrade(g *group, now time.Time) (*edit, *refusal) {
-	if p := s.cfg.MigrationPolicy; (p != MigrateBoth && p != Upgrade) || g.protocolType != "consumer" || len(g.members) > s.cfg.ConsumerMaxSize {
+	p := s.cfg.MigrationPolicy
+	allowed := p == MigrateBoth || p == Upgrade
+	if !allowed || g.protocolType != "consumer" || len(g.members) > s.cfg.ConsumerMaxSize {
 		return nil, refuse(kerr.GroupIDNotFound, "group %s uses the classic protocol and cannot be upgraded", g.id)
 	}
 	e := s.edit(g, now)

@@ -102,7 +102,9 @@ func checkSummaries(s *Shard, g *group) error {
 	if joining != g.joining || !maps.Equal(supporters, g.supporters) {
 		return fmt.Errorf("counted %d joining members and protocols %v, want %d and %v", g.joining, g.supporters, joining, supporters)
 	}
-	if next := g.nextDeadline(); g.consumer == nil && !s.unloaded && !next.IsZero() && (!s.deadlines.Has(&g.due) || g.due.At.After(next)) {
+	next := g.nextDeadline()
+	needsTimer := g.consumer == nil && !s.unloaded && !next.IsZero()
+	if needsTimer && (!s.deadlines.Has(&g.due) || g.due.At.After(next)) {
 		return fmt.Errorf("the deadline at %v would be missed", next)
 	}
 	return nil

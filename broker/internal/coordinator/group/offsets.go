@@ -96,7 +96,8 @@ func (s *Shard) committer(r *CommitRequest, now time.Time) (string, *kerr.Error)
 // coordinator could have replaced them.
 func (s *Shard) Fetch(r *kmsg.OffsetFetchRequestGroup, stable bool, respond func(*kerr.Error, []kmsg.OffsetFetchResponseGroupTopic)) coordinator.Result {
 	g := s.groups[r.Group]
-	if g != nil && g.consumer != nil && (r.MemberID != nil || r.MemberEpoch >= 0) {
+	fromMember := r.MemberID != nil || r.MemberEpoch >= 0
+	if g != nil && g.consumer != nil && fromMember {
 		if err := g.consumer.validateMember(orEmpty(r.MemberID), r.MemberEpoch); err != nil {
 			respond(err, nil)
 			return coordinator.Result{}
@@ -263,7 +264,8 @@ func (s *Shard) expireOffsets(now time.Time) coordinator.Result {
 				left--
 			}
 		}
-		if left == 0 && len(g.unstable) == 0 && g.currentState() == Empty && (g.generation > 0 || g.consumer != nil) {
+		hadMembers := g.generation > 0 || g.consumer != nil
+		if left == 0 && len(g.unstable) == 0 && g.currentState() == Empty && hadMembers {
 			records = append(records, g.tombstones()...)
 		}
 	}

@@ -132,7 +132,9 @@ func (s *Shard) Sync(r *kmsg.SyncGroupRequest, now time.Time, respond func(*kmsg
 	if err != nil {
 		return fail(err)
 	}
-	if (r.ProtocolType != nil && *r.ProtocolType != g.protocolType) || (r.Protocol != nil && *r.Protocol != g.protocol) {
+	wrongType := r.ProtocolType != nil && *r.ProtocolType != g.protocolType
+	wrongProtocol := r.Protocol != nil && *r.Protocol != g.protocol
+	if wrongType || wrongProtocol {
 		return fail(kerr.InconsistentGroupProtocol)
 	}
 	// The deadline of the group only moves later. It is corrected when it is due.

@@ -70,7 +70,8 @@ func (s *Shard) checkEndV1(t *transaction, r *kmsg.EndTxnRequest) (endsNow bool,
 
 // repeated returns the answer to a request for a transaction that has already ended.
 func (t *transaction) repeated(commit bool) *kerr.Error {
-	if (t.state == CompleteCommit && commit) || (t.state == CompleteAbort && !commit) {
+	sameOutcome := (t.state == CompleteCommit && commit) || (t.state == CompleteAbort && !commit)
+	if sameOutcome {
 		return nil
 	}
 	return kerr.InvalidTxnState

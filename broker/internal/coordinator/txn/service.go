@@ -311,11 +311,12 @@ func (s *Service) ListTransactions(r *kmsg.ListTransactionsRequest, now int64, r
 		return
 	}
 	for _, d := range list {
+		filtersByDuration := r.Version >= 1 && r.DurationFilterMillis >= 0
 		switch {
 		case len(r.StateFilters) > 0 && !slices.Contains(r.StateFilters, d.State.String()),
 			len(r.ProducerIDFilters) > 0 && !slices.Contains(r.ProducerIDFilters, d.ProducerID),
 			!matches(d.TransactionalID),
-			r.Version >= 1 && r.DurationFilterMillis >= 0 && (d.Started < 0 || now-d.Started <= r.DurationFilterMillis):
+			filtersByDuration && (d.Started < 0 || now-d.Started <= r.DurationFilterMillis):
 			continue
 		}
 		one := kmsg.NewListTransactionsResponseTransactionState()

@@ -105,7 +105,10 @@ func (d *Deadlines) Close() {
 // removed deadline, it fires and is set again.
 func (d *Deadlines) arm() {
 	next := d.queue.First()
-	if next == nil || d.closed || (!d.armed.IsZero() && !next.At.Before(d.armed)) {
+	if next == nil || d.closed {
+		return
+	}
+	if !d.armed.IsZero() && !next.At.Before(d.armed) {
 		return
 	}
 	if d.stop != nil {

@@ -254,7 +254,9 @@ func (f *fetcher) next(outstanding int) *kmsg.FetchRequest {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	epoch := f.renew()
-	if outstanding > 1 || (len(f.changed)+len(f.forgotten) == 0 && (outstanding > 0 || f.sessionID == 0 || len(f.parts) == 0)) {
+	unchanged := len(f.changed)+len(f.forgotten) == 0
+	needsPoll := outstanding <= 0 && f.sessionID != 0 && len(f.parts) != 0
+	if outstanding > 1 || (unchanged && !needsPoll) {
 		return nil
 	}
 	if outstanding > 0 && f.sessionID == 0 {

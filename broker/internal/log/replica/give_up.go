@@ -18,8 +18,8 @@ func (p *Partition) GiveUp(fx *Effects) {
 		p.withdraw(fx)
 		return
 	}
-	if p.leader != p.self || (p.role != Leader && p.fault != kerr.KafkaStorageError) ||
-		len(p.replicas) < 2 || p.proposal != nil || p.hold {
+	holdsLeadership := p.leader == p.self && (p.role == Leader || p.fault == kerr.KafkaStorageError)
+	if !holdsLeadership || len(p.replicas) < 2 || p.proposal != nil || p.hold {
 		return
 	}
 	if p.role != Leader && p.resigned == p.brokers+1 {

@@ -169,7 +169,10 @@ func (p *Partition) FollowerFetched(id int32, brokerEpoch, offset int64, now tim
 	f.fetched = now
 	f.endThen = p.end
 	p.advance(fx)
-	if in := slices.Contains(p.isr, id); (in && f.lost) || (!in && !f.lost && p.eligible(f.synced)) {
+	in := slices.Contains(p.isr, id)
+	mustLeave := in && f.lost
+	mayJoin := !in && !f.lost && p.eligible(f.synced)
+	if mustLeave || mayJoin {
 		p.propose(now, fx)
 	}
 }
@@ -181,8 +184,8 @@ func (p *Partition) Near(ids []int32, offset int64) int32 {
 	best := -1
 	for i := range p.followers {
 		f := &p.followers[i]
-		if slices.Contains(ids, f.id) && slices.Contains(p.isr, f.id) && f.synced >= offset &&
-			(best < 0 || f.synced > p.followers[best].synced) {
+		canServe := slices.Contains(ids, f.id) && slices.Contains(p.isr, f.id) && f.synced >= offset
+		if canServe && (best < 0 || f.synced > p.followers[best].synced) {
 			best = i
 		}
 	}

@@ -314,7 +314,11 @@ func (p *Partition) answerSynced(beyond int64, fx *Effects) {
 // It does not move while fewer replicas than min.insync.replicas are in sync (KIP-966), so that
 // records below it are on that many disks. Nor does it move before the ISR is confirmed.
 func (p *Partition) advance(fx *Effects) {
-	if p.role != Leader || (p.underMin() && !mutant.Is(mutant.CommitsBelowMinISR)) || p.unconfirmed() {
+	if p.role != Leader {
+		return
+	}
+	tooFewInSync := p.underMin() && !mutant.Is(mutant.CommitsBelowMinISR)
+	if tooFewInSync || p.unconfirmed() {
 		return
 	}
 	high := min(p.synced, p.end)

@@ -206,7 +206,8 @@ func (r *Replica) ListOffset(timestamp int64, committed bool, currentLeaderEpoch
 	if now.err != nil {
 		return none, now.err
 	}
-	if now.behind && (timestamp == latestTimestamp || timestamp == maxTimestamp || timestamp >= 0) {
+	needsHighWatermark := timestamp == latestTimestamp || timestamp == maxTimestamp || timestamp >= 0
+	if now.behind && needsHighWatermark {
 		return none, kerr.OffsetNotAvailable // KIP-207
 	}
 	limit := now.high

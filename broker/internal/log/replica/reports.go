@@ -75,7 +75,7 @@ func (r *Replica) askToCompare() {
 func (s *reports) noteLeader(r *Replica, leader int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	k := (key{r.topic, r.partition})
+	k := key{r.topic, r.partition}
 	if leader < 0 && r.log != nil {
 		s.news = s.news || s.leaderless[k] == nil
 		s.leaderless[k] = r

@@ -338,8 +338,10 @@ func (l *Log) rollIfDue(batches []byte, first, next int64) error {
 		// The active segment cannot be compacted.
 		limit = min(limit, l.config().MaxCompactionLag)
 	}
-	if size+int64(len(batches)) <= l.config().SegmentBytes && (size == 0 || age <= limit.Milliseconds()) &&
-		s.accepts(next) && (s.index.count()+1)*indexEntrySize <= l.config().SegmentIndexBytes && size <= math.MaxInt32-int64(len(batches)) {
+	hasRoom := size+int64(len(batches)) <= l.config().SegmentBytes && size <= math.MaxInt32-int64(len(batches))
+	young := size == 0 || age <= limit.Milliseconds()
+	indexHasRoom := s.accepts(next) && (s.index.count()+1)*indexEntrySize <= l.config().SegmentIndexBytes
+	if hasRoom && young && indexHasRoom {
 		return nil
 	}
 	return l.roll(first)

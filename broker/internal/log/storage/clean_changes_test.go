@@ -22,7 +22,8 @@ func duringCompaction(t *testing.T, change, check func(r *cleanRun, d *Directory
 		env := testEnv(vfs.NewFaulty(r.mem, func(o vfs.Operation) error {
 			// The cleaner holds the lock of a name during all other operations. The kind is checked first, because the
 			// goroutine that removes deleted logs also gets here, and must not read left.
-			if (o.Kind != vfs.KindRead && o.Kind != vfs.KindWrite && o.Kind != vfs.KindSync) || left < 0 || !r.unlocked() {
+			holdsNameLock := o.Kind != vfs.KindRead && o.Kind != vfs.KindWrite && o.Kind != vfs.KindSync
+			if holdsNameLock || left < 0 || !r.unlocked() {
 				return nil
 			}
 			left--

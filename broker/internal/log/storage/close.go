@@ -88,7 +88,8 @@ func (l *Log) needsCheckpoint() bool {
 
 func (l *Log) needsCheckpointLocked() bool {
 	s := l.active()
-	return (l.recoveryPoint != l.end.Load() && (l.end.Load() > s.base || l.recoveryPoint >= 0)) || s.allocated != s.size.Load() || l.epochs.dirty
+	recoveryPointOutdated := l.recoveryPoint != l.end.Load() && (l.end.Load() > s.base || l.recoveryPoint >= 0)
+	return recoveryPointOutdated || s.allocated != s.size.Load() || l.epochs.dirty
 }
 
 func (l *Log) trimActive(sync bool) error {

@@ -188,7 +188,8 @@ func (d *Directory) roundOf(entries []entry) int {
 	for n := range entries {
 		head += entrySize(path.Base(entries[n].log.dir))
 		size += entries[n].size
-		if n > 0 && (n == d.env.JournalLogs || head > roundEntryBytes || size > roundBytes) {
+		full := n == d.env.JournalLogs || head > roundEntryBytes || size > roundBytes
+		if n > 0 && full {
 			return n
 		}
 	}

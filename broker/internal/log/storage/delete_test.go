@@ -153,14 +153,17 @@ func TestCrashWhileLogsAreDeleted(t *testing.T) {
 			}
 			id := list[at].TopicID[0]
 			want := map[byte]int64{1: 3, 2: 1}[id]
-			if (m.acked[i] && id != 2) || (m.gone && id == 1) {
+			lostNewLog := m.acked[i] && id != 2
+			keptDeletedLog := m.gone && id == 1
+			if lostNewLog || keptDeletedLog {
 				t.Fatalf("before %s: log %d has topic id %d", m.at, i, id)
 			}
 			if id == 0 {
 				continue // made anew, nothing acknowledged
 			}
 			l := mustLog(t, after, "topic", int32(i), id)
-			if l.Damaged() != nil || (l.EndOffset() != want && (id == 1 || m.acked[i])) {
+			wrongEnd := l.EndOffset() != want && (id == 1 || m.acked[i])
+			if l.Damaged() != nil || wrongEnd {
 				t.Fatalf("before %s: log %d with topic id %d ends at %d, want %d, %v", m.at, i, id, l.EndOffset(), want, l.Damaged())
 			}
 		}

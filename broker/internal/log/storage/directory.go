@@ -301,7 +301,8 @@ func (d *Directory) wasSynced(dir string) bool {
 		point, hasSyncPoint, err := (&segment{base: base}).readSyncPoint(f, size)
 		f.Close()
 		segments++
-		if err != nil || segments > 1 || (hasSyncPoint && point.offset > base) {
+		hasSyncedRecords := hasSyncPoint && point.offset > base
+		if err != nil || segments > 1 || hasSyncedRecords {
 			return true
 		}
 	}

@@ -330,7 +330,8 @@ func TestCloseManyLogs(t *testing.T) {
 	n := 0
 	faulty := vfs.NewFaulty(disk, func(o vfs.Operation) error {
 		n++
-		if (o.Mutates() && n > 0 && n%37 == 0) || o.Kind == vfs.KindSyncAll {
+		sampled := o.Mutates() && n > 0 && n%37 == 0
+		if sampled || o.Kind == vfs.KindSyncAll {
 			clones = append(clones, disk.Crash(random))
 		}
 		return nil
@@ -358,7 +359,8 @@ func TestCloseManyLogs(t *testing.T) {
 		}
 		for p := range syncAllFrom {
 			l := mustLog(t, d, "topic", int32(p), 1)
-			if l.EndOffset() < 1 || (d.Clean() && l.EndOffset() != 3) || l.Damaged() != nil {
+			wrongEnd := l.EndOffset() < 1 || (d.Clean() && l.EndOffset() != 3)
+			if wrongEnd || l.Damaged() != nil {
 				t.Fatalf("clone %d: log %d ends at %d, %v", i, p, l.EndOffset(), l.Damaged())
 			}
 			readAll(t, l)

@@ -63,7 +63,8 @@ func (l *Log) checkInventory(first int64) (lost []*DamageError, found bool, err 
 	}
 	lost, found, err = l.checkListed(start)
 	// The start is stored before any segment below it is removed.
-	if hasStart && first > start && (len(lost) == 0 || lost[0].Offset > start) {
+	alreadyReported := len(lost) != 0 && lost[0].Offset <= start
+	if hasStart && first > start && !alreadyReported {
 		lost = slices.Insert(lost, 0, &DamageError{File: l.dir, Offset: start, Err: errors.New("the first segment is missing")})
 	}
 	return lost, found, err
@@ -115,7 +116,7 @@ func (l *Log) loadInventory(start int64) error {
 		return nil
 	case err != nil || found || l.Damaged() != nil:
 		return err
-	case l.env.directory != nil && (first > start || (len(l.segments) > 1 && l.mayHaveGaps())):
+	case l.env.directory != nil && (first > start || l.gapMayHideSegment()):
 		l.unlisted.Store(true)
 		return l.Doubt()
 	case len(l.segments) == 1:
@@ -142,4 +143,9 @@ func (l *Log) AcceptLoss() error {
 		return err
 	}
 	return l.takeInventory()
+}
+
+// gapMayHideSegment reports whether a segment that is missing between two others would look like a gap left by compaction.
+func (l *Log) gapMayHideSegment() bool {
+	return len(l.segments) > 1 && l.mayHaveGaps()
 }

@@ -227,7 +227,8 @@ func findRounds(files journalFiles) []header {
 		for file := range files {
 			data := files.from(file, at)
 			h, size := decodeHeader(data)
-			if size == 0 || h.file != file || h.position != at || (len(found) > 0 && h.id != id) {
+			otherJournal := len(found) > 0 && h.id != id
+			if size == 0 || h.file != file || h.position != at || otherJournal {
 				continue
 			}
 			id, newest = h.id, max(newest, h.sequence)
@@ -268,7 +269,9 @@ func laterRounds(files journalFiles, known []header, end int64) (count int) {
 			magic := bytes.HasPrefix(block, journalMagic)
 			id := binary.BigEndian.Uint64(block[8:]) == newest.id
 			next := (file == newest.file && at == end) || (file != newest.file && at == 0)
-			if (next && (magic || id || bytes.Contains(block, name))) || (magic && id && binary.BigEndian.Uint64(block[16:]) > newest.sequence) {
+			looksLikeNextRound := next && (magic || id || bytes.Contains(block, name))
+			hasLaterSequence := magic && id && binary.BigEndian.Uint64(block[16:]) > newest.sequence
+			if looksLikeNextRound || hasLaterSequence {
 				count++
 			}
 		}

@@ -437,7 +437,8 @@ func TestBulkSkipsTheJournal(t *testing.T) {
 		}
 		mustAppend(t, l, batchOf(1, size, "x"))
 		round = append(round, CommitRequest{l, func(synced int64, err error) {
-			if err != nil || synced != 2 || (n == large && syncing.Load() > 0) {
+			waitedForLargeSync := n == large && syncing.Load() > 0
+			if err != nil || synced != 2 || waitedForLargeSync {
 				t.Errorf("log %d is synced to %d after %d large syncs have begun, %v", n, synced, syncing.Load(), err)
 			}
 		}})
@@ -536,7 +537,8 @@ func TestManyLogsShareTheJournal(t *testing.T) {
 			d.Commit(requests)
 		}
 		crowded := test.journalSyncs == 0
-		if (!crowded && (journalSyncs != rounds*test.journalSyncs || otherSyncs > 0)) || strings.Contains(logged.String(), "ulimit") != crowded {
+		wrongSyncs := !crowded && (journalSyncs != rounds*test.journalSyncs || otherSyncs > 0)
+		if wrongSyncs || strings.Contains(logged.String(), "ulimit") != crowded {
 			t.Errorf("%+v: %d syncs of the journal, %d others, logged %q", test, journalSyncs, otherSyncs, logged.String())
 		}
 		after := mustOpenDirectory(t, disk.Crash(nil))

@@ -98,7 +98,8 @@ func readRange(l *Log, from, to int64) ([]byte, error) {
 			if err != nil {
 				return nil, fmt.Errorf("batch at %d: %w", next, err)
 			}
-			if b.BaseOffset() > next || b.NextOffset() <= next || (next != from && b.BaseOffset() != next) {
+			misaligned := next != from && b.BaseOffset() != next
+			if b.BaseOffset() > next || b.NextOffset() <= next || misaligned {
 				return nil, fmt.Errorf("batch of %d to %d at offset %d", b.BaseOffset(), b.NextOffset(), next)
 			}
 			next = b.NextOffset()

@@ -94,7 +94,9 @@ func (l *Log) firstKept(s *segment, now time.Time, highWatermark int64) (piece, 
 	next := s.base
 	err := l.eachHeader(s, s.base, func(h record.Batch, position int64) (bool, error) {
 		// No checksum covers the base offset, and a wrong one could become the start of the log.
-		if base := h.BaseOffset(); base < next || (base > next && !l.mayHaveGaps()) || h.NextOffset() > s.end.Load() {
+		base := h.BaseOffset()
+		unexplainedGap := base > next && !l.mayHaveGaps()
+		if base < next || unexplainedGap || h.NextOffset() > s.end.Load() {
 			return false, l.damaged(s, position, next, fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, base, next))
 		}
 		next = h.NextOffset()

@@ -74,8 +74,10 @@ func (r *recentBatches) settle() (missing bool) {
 	from := r.count
 	for next := newest; from > 0; from-- {
 		b := r.batches[from-1]
-		if (from == r.count && (b.lastOffset != newest.lastOffset || b.lastSequence != newest.lastSequence)) ||
-			(from < r.count && (record.AddSequence(b.lastSequence, 1) != next.firstSequence() || b.lastOffset >= next.lastOffset)) {
+		isNewest := b.lastOffset == newest.lastOffset && b.lastSequence == newest.lastSequence
+		precedesNext := record.AddSequence(b.lastSequence, 1) == next.firstSequence() && b.lastOffset < next.lastOffset
+		breaksChain := (from == r.count && !isNewest) || (from < r.count && !precedesNext)
+		if breaksChain {
 			break
 		}
 		next = b

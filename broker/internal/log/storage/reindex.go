@@ -37,7 +37,9 @@ func (s *segment) checkIndexes(interval int) error {
 	if err != nil {
 		return err
 	}
-	if (len(entries) == 0 && s.size.Load() > 2*int64(interval)+blockSize) || (len(times) == 0 && s.size.Load() > 0) {
+	lacksOffsets := len(entries) == 0 && s.size.Load() > 2*int64(interval)+blockSize
+	lacksTimes := len(times) == 0 && s.size.Load() > 0
+	if lacksOffsets || lacksTimes {
 		return fmt.Errorf("%w: it is empty", errIndex)
 	}
 	if err := validIndex(entries, s.size.Load(), s.offsets()); err != nil {

@@ -60,7 +60,8 @@ func (s *salvage) borrow(dir string, id [16]byte, holes []hole) error {
 				}
 			}
 			// Without compaction, a batch without records is the hole of an earlier repair.
-			if h.from <= b.BaseOffset() && b.NextOffset() <= h.to && (b.Count() > 0 || other.log.gaps.Load()) {
+			insideHole := h.from <= b.BaseOffset() && b.NextOffset() <= h.to
+			if insideHole && (b.Count() > 0 || other.log.gaps.Load()) {
 				return take(b, h)
 			}
 		}

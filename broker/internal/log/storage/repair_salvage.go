@@ -151,7 +151,8 @@ func (w *salvageWalk) segment(data []byte, end int64, last bool) error {
 			continue
 		}
 		epoch := w.epochOf(b, found.Batch, base)
-		if mended || base != b.BaseOffset() || epoch != b.LeaderEpoch() || (len(skipped) > 0 && base == w.next) {
+		skippedOnlyGarbage := len(skipped) > 0 && base == w.next
+		if mended || base != b.BaseOffset() || epoch != b.LeaderEpoch() || skippedOnlyGarbage {
 			w.corrected = append(w.corrected, fmt.Sprintf("the batch at offset %d", base))
 		}
 		b.SetBaseOffset(base)
@@ -172,15 +173,20 @@ func (w *salvageWalk) segment(data []byte, end int64, last bool) error {
 func (w *salvageWalk) reach(offset int64, skipped []byte, endOfLog bool) error {
 	h := hole{from: w.next, to: offset, absent: len(skipped) == 0}
 	w.next = max(w.next, offset)
-	if h.from >= h.to || (len(skipped) == 0 && w.log.gaps.Load() && !endOfLog && !w.lostIn(h)) {
+	if h.from >= h.to {
+		return nil
+	}
+	compacted := len(skipped) == 0 && w.log.gaps.Load() && !endOfLog && !w.lostIn(h)
+	if compacted {
 		return nil
 	}
 	if len(skipped) >= record.HeaderSize {
 		// The header has the number of offsets twice, so one flipped bit leaves one of them.
 		b := record.Batch(skipped)
 		offsets := h.to - h.from
-		h.data = len(skipped) > record.MarkerSize && b.Size() > record.MarkerSize && b.Size() <= len(skipped) &&
-			(int64(b.Count()) == offsets || int64(b.LastOffsetDelta())+1 == offsets)
+		largerThanMarker := len(skipped) > record.MarkerSize && b.Size() > record.MarkerSize
+		spansHole := int64(b.Count()) == offsets || int64(b.LastOffsetDelta())+1 == offsets
+		h.data = largerThanMarker && b.Size() <= len(skipped) && spansHole
 		h.data = h.data || (len(skipped) == b.Size() && b.Size() < record.MarkerSize)
 	}
 	return w.fill(h)

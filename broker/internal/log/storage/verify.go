@@ -122,6 +122,7 @@ func (v *Verifier) scan(f io.ReaderAt, size, maxBytes int64) (bad, err error) {
 		v.next = b.NextOffset()
 		return nil
 	})
+	endMatches := v.next == v.following || (gaps && v.next < v.following)
 	switch {
 	case errors.Is(err, errEnough):
 		return nil, nil
@@ -131,7 +132,7 @@ func (v *Verifier) scan(f io.ReaderAt, size, maxBytes int64) (bad, err error) {
 		return nil, fmt.Errorf("storage: verify: %w", err)
 	case bad != nil:
 		return bad, nil
-	case v.following >= 0 && (v.next > v.following || (v.next < v.following && !gaps)):
+	case v.following >= 0 && !endMatches:
 		return fmt.Errorf("%w: the segment ends at offset %d, the next one begins at %d", errOutOfPlace, v.next, v.following), nil
 	}
 	return nil, nil

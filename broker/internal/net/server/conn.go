@@ -264,7 +264,8 @@ func (c *conn) refuse(err error) {
 // than a small response. It reports false if the reader must stop.
 func (c *conn) sendReady() bool {
 	c.mu.Lock()
-	if !c.busy || (c.produces && c.complete() && !c.full()) {
+	sendLater := c.busy && c.produces && c.complete() && !c.full()
+	if !c.busy || sendLater {
 		c.mu.Unlock()
 		return true
 	}
@@ -343,7 +344,8 @@ func (c *conn) begin(p *pending) bool {
 	produce := p.pipelined()
 	// Responses can be large, so a client that does not read them gets no more.
 	unsent := !produce && (c.sending || c.queue[0] != p)
-	if (unsent || (c.open > 0 && !(produce && c.produces))) && !c.server.cfg.Overlap {
+	conflicts := c.open > 0 && !(produce && c.produces)
+	if (unsent || conflicts) && !c.server.cfg.Overlap {
 		return false
 	}
 	c.open++

@@ -59,7 +59,8 @@ func (s *session) authenticate(request *kmsg.SASLAuthenticateRequest, ticket *lo
 	response := request.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 	e := s.exchange
 	reply, err := e.Step(request.SASLAuthBytes)
-	if e.Done && s.user != "" && (e.User != s.user || e.Mechanism != s.mechanism) {
+	changesIdentity := e.User != s.user || e.Mechanism != s.mechanism
+	if e.Done && s.user != "" && changesIdentity {
 		err = fmt.Errorf("the connection logged in as %q with %s, and cannot change either", s.user, s.mechanism)
 	}
 	if err != nil {
