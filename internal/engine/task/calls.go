@@ -8,30 +8,36 @@ import (
 
 var _ plan.AgentContext = taskContext{}
 
-// calls has the calls that have started and not finished.
+// calls tracks the calls that are in flight, so that health can report a call that hangs or keeps failing.
+// The task's owner runs the calls, see Config.Call.
 type calls struct {
 	pending map[plan.Work]pendingCall
+	// started counts the calls so far, without retries.
 	started int64
-	// finished is the call whose result the operator is getting. If it starts the same work again, that is a further attempt.
+	// finished is set while an operator handles a call's result. If the operator starts the same work again during that
+	// time, the new call is a retry.
 	finished pendingCall
 }
 
+// pendingCall is the current attempt of a call.
 type pendingCall struct {
 	plan.Call
-	number int64 // the same for all attempts
-	err    error // of the attempt before this one
+	number int64 // orders calls by their first attempts
+	err    error // why the previous attempt failed, or nil
 }
 
 func (c *calls) start(call plan.Call) {
-	p := c.finished
-	if p.Work != call.Work {
+	attempt := c.finished
+	isRetry := attempt.Work == call.Work
+	if !isRetry {
 		c.started++
-		p = pendingCall{number: c.started}
+		attempt = pendingCall{number: c.started}
 	}
-	if p.Call = call; c.pending == nil {
+	attempt.Call = call
+	if c.pending == nil {
 		c.pending = map[plan.Work]pendingCall{}
 	}
-	c.pending[call.Work] = p
+	c.pending[call.Work] = attempt
 }
 
 func (c *calls) finish(work plan.Work, err error) {
@@ -43,7 +49,7 @@ func (c *calls) finish(work plan.Work, err error) {
 // Replaying implements plan.AgentContext.
 func (c taskContext) Replaying() bool { return c.t.cfg.Replay }
 
-// Agents returns the figures of each [plan.Agent] of the task.
+// Agents returns the statistics of each [plan.Agent] in the task.
 func (t *Task) Agents() (all []plan.AgentFigures) {
 	if p, ok := t.processor.(interface{ Agents(func(plan.AgentFigures)) }); ok {
 		p.Agents(func(f plan.AgentFigures) { all = append(all, f) })
@@ -79,17 +85,18 @@ func (c taskContext) Block(blocked bool) {
 // WakeAt implements plan.CallContext.
 func (c taskContext) WakeAt(wall int64) { c.t.wake = min(c.t.wake, wall) }
 
-// WakesAt returns the wall time in milliseconds at which an operator needs the next call of Punctuate. It returns false if
-// once a second is enough.
+// WakesAt returns the wall time, in milliseconds, at which an operator needs the next Punctuate. It returns false if the
+// regular punctuation, once a second, is enough.
 func (t *Task) WakesAt() (int64, bool) { return t.wake, t.wake != math.MaxInt64 }
 
-// punctuate punctuates the operators, which then say when they need that again.
+// punctuate runs the operators' timers. It clears the wake-up time, so an operator that still needs one calls WakeAt again.
 func (t *Task) punctuate() error {
-	t.wake, t.punctuated = math.MaxInt64, true
+	t.wake = math.MaxInt64
+	t.punctuated = true
 	return t.processor.Punctuate()
 }
 
-// Finish passes the result of a call to its operator. An error is like one of Process.
+// Finish passes a call's result to the operator that started the call. Handle its errors like errors from [Task.Process].
 func (t *Task) Finish(work plan.Work, result error) (err error) {
 	defer t.recoverTo(&err)
 	t.calls.finish(work, result)

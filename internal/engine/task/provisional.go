@@ -9,11 +9,13 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Provisional carries provisional results from task to task, see [Task.EmitOpen]. They pass repartitions in memory, because
-// a later run must not find them in the topics. The zero value is empty. It is not safe for concurrent use.
+// Provisional carries provisional results to downstream tasks, see [Task.EmitOpen]. The results bypass the repartition
+// topics, because a later run would read them there and count them in addition to the final results.
+//
+// The zero value is empty. A Provisional is not safe for concurrent use.
 type Provisional struct{ records map[destination][]plan.Record }
 
-// destination is a partition of the topic of a repartition.
+// destination is one partition of a repartition topic.
 type destination struct {
 	operator, topic string
 	partition       int32
@@ -22,7 +24,7 @@ type destination struct {
 var errUndelivered = errors.New("the input has ended, but results of open windows are missing behind this repartition, because " +
 	"another process reads it or it leads back to an earlier task: they appear when later records close the windows")
 
-// Finish warns of the results that no task has taken.
+// Finish warns once for each repartition whose results no downstream task has processed.
 func (p *Provisional) Finish(warn func(operator string, err error)) {
 	var operators []string
 	for to := range p.records {
@@ -34,14 +36,14 @@ func (p *Provisional) Finish(warn func(operator string, err error)) {
 	}
 }
 
-// arrival is a provisional result for a source of a task. Its turn has the time plan.NoTime unless the source is ordered.
+// arrival is a provisional result for one of a task's sources. If the source is not ordered, turn.Time is plan.NoTime.
 type arrival struct {
 	source int
 	turn   plan.Turn
 	record [1]plan.Record
 }
 
-// take removes the results for a task, and returns them in the order in which it must process them.
+// take removes a task's incoming results, and returns them in processing order.
 func (p *Provisional) take(t *Task) (list []arrival) {
 	for _, source := range t.inputs {
 		q := &t.queues[source]
@@ -59,11 +61,13 @@ func (p *Provisional) take(t *Task) (list []arrival) {
 	return list
 }
 
-// EmitOpen emits provisional results for the windows that are still open. It is for input that has ended. The task must have
-// committed, and needs another commit for its output.
+// EmitOpen emits provisional results for the windows that are still open when the input ends. Commit the task before
+// calling EmitOpen, and again afterwards to publish the results.
 //
-// A second set of operators runs on the stores, and its changes are discarded. It first gets the provisional results that
-// earlier tasks have left in p, and adds its own for later tasks. So call the tasks in the order of [plan.Physical.FlowOrder].
+// The windows must stay open, because a later run may add records to them. EmitOpen therefore runs a temporary second
+// set of operators on the task's stores, and discards their writes. These operators first process the provisional
+// results that upstream tasks have left in p, and then add their own results for downstream tasks. So call EmitOpen on
+// the tasks in [plan.Physical.FlowOrder].
 func (t *Task) EmitOpen(p *Provisional) (err error) {
 	if t.dirty {
 		return t.wrap(errors.New("provisional results need a commit first"))
@@ -92,7 +96,8 @@ func (t *Task) EmitOpen(p *Provisional) (err error) {
 	return nil
 }
 
-// provisionalContext implements plan.ProvisionalContext. Its time stands still, and it changes nothing in the task.
+// provisionalContext implements plan.ProvisionalContext for the temporary operators of [Task.EmitOpen].
+// They can write output, but they can't advance the task's time, start calls or block its input.
 type provisionalContext struct {
 	taskContext
 	results *Provisional
@@ -115,16 +120,18 @@ func (provisionalContext) WakeAt(int64)            {}
 
 func (c provisionalContext) Marks(n int) []int64 { return slices.Clone(c.taskContext.Marks(n)) }
 
-// Dropped counts nothing, because the final result will be counted.
+// Dropped only warns. The drop will be counted if it also happens to the final result.
 func (c provisionalContext) Dropped(operator string, reason plan.DropReason, err error) {
 	if err != nil {
 		c.Warn(operator, fmt.Errorf("a provisional result was dropped (%s): %w", reason, err))
 	}
 }
 
-// Emit writes no dead letters, because a redrive would turn them into final results.
+// Emit marks output as provisional, and keeps records for repartition topics in memory. It discards dead letters,
+// because a redrive would turn them into final results.
 func (c provisionalContext) Emit(i int, r *plan.Record) error {
-	t, sink := c.t, &c.t.cfg.Sub.Sinks[i]
+	t := c.t
+	sink := &t.cfg.Sub.Sinks[i]
 	switch {
 	case sink.DeadLetter:
 		return nil
@@ -132,7 +139,8 @@ func (c provisionalContext) Emit(i int, r *plan.Record) error {
 		marked := *r
 		marked.Headers = plan.MarkProvisional(r.Headers)
 		return c.taskContext.Emit(i, &marked)
-	case c.results.records == nil:
+	}
+	if c.results.records == nil {
 		c.results.records = map[destination][]plan.Record{}
 	}
 	to := destination{sink.Operator, sink.FullName(t.cfg.App), t.sinks[i].sticky}
