@@ -414,7 +414,8 @@ func TestKafkaStreamsOutOfRangeTimestamps(t *testing.T) {
 			var theirs [][]came
 			theirs, lines = parse(t, lines, len(records))
 			failed := len(theirs[1]) == 1 && theirs[1][0].value == "failed"
-			if len(theirs[0]) == 0 || !failed && len(theirs[1]) > 0 || len(theirs[2]) > 0 {
+			acceptedSecond := !failed && len(theirs[1]) > 0
+			if len(theirs[0]) == 0 || acceptedSecond || len(theirs[2]) > 0 {
 				t.Errorf("Kafka Streams has changed, and docs/reference/dsl.md is out of date: %+v", theirs)
 			}
 			top := topology.New(topology.OnError(topology.Skip()))

@@ -357,8 +357,10 @@ func TestPlanThatWasFaster(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			wrongStores := compatible &&
+				(len(last.RetiredStores) != 1 || last.RetiredStores[0].Name != "others" || last.Stores[0].Name != "counts")
 			switch {
-			case compatible && (len(last.RetiredStores) != 1 || last.RetiredStores[0].Name != "others" || last.Stores[0].Name != "counts"):
+			case wrongStores:
 				t.Errorf("the last manifest is\n%v", last)
 			case !compatible && last.Stores[0].Value != "other":
 				t.Errorf("the refused plan stayed:\n%v", last)

@@ -112,7 +112,8 @@ func TestDefaultQueryPortWithholdsRecords(t *testing.T) {
 	for path, allowed := range map[string]bool{"/status": true, "/health": true, "/rows": false, "/samples": false, "/store": false} {
 		var body json.RawMessage
 		err := ports.Get(t.Context(), p, path, nil, &body)
-		if strings.Contains(string(body), "secret") || (err == nil) != allowed || err != nil && !strings.Contains(err.Error(), "set Config.Query.Token") {
+		wrongError := (err == nil) != allowed || err != nil && !strings.Contains(err.Error(), "set Config.Query.Token")
+		if strings.Contains(string(body), "secret") || wrongError {
 			t.Errorf("%s: %s, %v", path, body, err)
 		}
 	}

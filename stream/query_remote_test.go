@@ -175,7 +175,9 @@ func TestQueryConfiguration(t *testing.T) {
 		{"host:80", "", ""},
 	} {
 		_, err := stream.New(q.plan, stream.Config{AppID: "a", Bootstrap: []string{"b:1"}, Query: stream.QueryPort{Listen: c.listen, Advertise: c.advertise}})
-		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
+		unexpectedError := c.want == "" && err != nil
+		missingError := c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want))
+		if unexpectedError || missingError {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

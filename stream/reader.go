@@ -82,7 +82,8 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 			}
 			return nil
 		})
-		if err != nil && err != errEnough && (ctx.Err() == nil || o.untilEnd) {
+		failed := err != nil && err != errEnough
+		if failed && (ctx.Err() == nil || o.untilEnd) {
 			yield(nil, wrap(howToCreate(err, topic.CreateCommand(config.Bootstrap...))))
 		}
 	}

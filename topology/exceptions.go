@@ -19,7 +19,8 @@ func exceptionsOf(g *graph.Graph) (exceptions []string) {
 		if n.Origin != id {
 			continue
 		}
-		if n.Role == prop.Source && n.Timed && !n.TimedForOthers || len(n.DeadLetters()) > 0 {
+		timedSource := n.Role == prop.Source && n.Timed && !n.TimedForOthers
+		if timedSource || len(n.DeadLetters()) > 0 {
 			counted = append(counted, n.Name)
 		}
 		if options := optionsOutsideOfModel(n); len(options) > 0 {

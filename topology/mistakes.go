@@ -31,7 +31,8 @@ func callSite() string {
 func (t *Topology) checkUnused() (problems []pass.Problem) {
 	for _, n := range t.graph.Nodes {
 		known := slices.ContainsFunc(t.problems, func(p pass.Problem) bool { return p.Operator == n.Name })
-		pure := (n.Role == prop.Step || n.Role == prop.Grouping) && n.State == prop.Stateless && n.Calls != prop.ForEffects && n.Calls != prop.ForAnswers
+		callsOutside := n.Calls == prop.ForEffects || n.Calls == prop.ForAnswers
+		pure := (n.Role == prop.Step || n.Role == prop.Grouping) && n.State == prop.Stateless && !callsOutside
 		if pure && !n.Optional && !known && len(t.graph.Readers(n.ID)) == 0 {
 			problems = append(problems, pass.At(n, fmt.Sprintf("the result of this %s is not used, and it does not change its input: "+
 				"add the next operator to the result, or use PeekRecord for a function that only checks records", n.Kind)))

@@ -27,7 +27,8 @@ func TestRowsOfTables(t *testing.T) {
 	for n, found := range map[int64]bool{1: false, 7: true} {
 		stored := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, 1234), uint64(n))
 		key, value, timestamp, ok, err := rows.Decode([]byte("k"), stored)
-		if err != nil || ok != found || found && (key != "k" || value != -n || timestamp != 1234) {
+		wrongRow := found && (key != "k" || value != -n || timestamp != 1234)
+		if err != nil || ok != found || wrongRow {
 			t.Errorf("row of %d: %q %d %d %v %v", n, key, value, timestamp, ok, err)
 		}
 	}

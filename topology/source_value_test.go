@@ -71,7 +71,10 @@ func TestCountsOfValuesThatAreNotDecoded(t *testing.T) {
 		t.Errorf("got %q, want %q", d.output, want)
 	}
 	p.Operators(func(f plan.OperatorFigures) {
-		if s := f.Samples; (f.Operator == "in" || f.Operator == "in.group-by-key") && (len(s) != 2 || *s[0].Value != reencoded || *s[1].Value != "invalid") {
+		if f.Operator != "in" && f.Operator != "in.group-by-key" {
+			return
+		}
+		if s := f.Samples; len(s) != 2 || *s[0].Value != reencoded || *s[1].Value != "invalid" {
 			t.Errorf("%s has the samples %+v", f.Operator, s)
 		}
 	})

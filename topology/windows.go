@@ -170,10 +170,11 @@ func (w Windows) plan(onClose bool) *plan.Windows {
 func (w Windows) complaint() string {
 	whole := func(d time.Duration) bool { return d%time.Millisecond == 0 }
 	name := map[windowKind]string{timeWindows: "window size", sessionWindows: "gap between sessions", slidingWindows: "time difference"}[w.kind]
+	invalidAdvance := w.advance < time.Millisecond || w.advance > w.size || !whole(w.advance)
 	switch {
 	case w.size < time.Millisecond || !whole(w.size):
 		return fmt.Sprintf("the %s is %v: it must be whole milliseconds, and at least one", name, w.size)
-	case w.kind == timeWindows && (w.advance < time.Millisecond || w.advance > w.size || !whole(w.advance)):
+	case w.kind == timeWindows && invalidAdvance:
 		return fmt.Sprintf("the windows advance by %v: it must be whole milliseconds, from 1ms to the size, %v", w.advance, w.size)
 	case w.grace < 0 || !whole(w.grace):
 		return fmt.Sprintf("the grace is %v: it must be whole milliseconds, and not negative", w.grace)

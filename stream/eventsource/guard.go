@@ -112,7 +112,7 @@ func compareValues(stored, read any, path string) error {
 
 func (c code) CheckMessage(encoded []byte) error {
 	var m message
-	if json.Unmarshal(encoded, &m) != nil || (m.Kind == kindOutcome || m.Kind == kindResult) && m.Outcome == nil {
+	if json.Unmarshal(encoded, &m) != nil || m.lacksOutcome() {
 		return nil // no program understands it, and the entity skips it
 	}
 	if h := c.def.handlers[route{kind: kindResult, name: m.Type}]; h != nil && m.Kind == kindCall {
@@ -121,6 +121,11 @@ func (c code) CheckMessage(encoded []byte) error {
 	}
 	_, _, err := c.def.input(&m)
 	return err
+}
+
+// lacksOutcome reports whether the message is of a kind that must carry an outcome, but has none.
+func (m *message) lacksOutcome() bool {
+	return (m.Kind == kindOutcome || m.Kind == kindResult) && m.Outcome == nil
 }
 
 func (c code) Normalize(event []byte) (n entityinfo.EncodedEvent, err error) {

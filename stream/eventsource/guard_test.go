@@ -253,7 +253,8 @@ func TestDiffComparesStates(t *testing.T) {
 		`fails: event 1 of key "w"`:                         wallets(func(e PaidCents) int { return e.Cents }),
 	} {
 		out, err := c.run(entity, "--replay", "start..end", "--diff")
-		if want == "" && err != nil || want != "" && !errors.Is(err, program.ErrDifferent) || !strings.Contains(out, want) {
+		wrongError := want == "" && err != nil || want != "" && !errors.Is(err, program.ErrDifferent)
+		if wrongError || !strings.Contains(out, want) {
 			t.Errorf("want %q, got %v:\n%s", want, err, out)
 		}
 	}

@@ -116,6 +116,8 @@ const commandFormat = "json(command)"
 
 // check returns an error if a message from the topic is not valid.
 func (m *message) check(key string) error {
+	carriesOutcome := (m.Kind == kindOutcome || m.Kind == kindResult) && m.Outcome != nil
+	fromEntity := m.Entity != "" && (m.Kind == kindEvent || carriesOutcome)
 	switch {
 	case m.Malformed != nil:
 		return m.Malformed
@@ -123,7 +125,7 @@ func (m *message) check(key string) error {
 		return checkName("key", key)
 	case m.Kind == kindDiscard:
 		return cmp.Or(checkName("key", key), checkName("id", m.ID), m.checkEnvelope())
-	case m.Kind != kindCommand && (m.Entity == "" || m.Kind != kindEvent && (m.Kind != kindOutcome && m.Kind != kindResult || m.Outcome == nil)):
+	case m.Kind != kindCommand && !fromEntity:
 		return fmt.Errorf("a caller cannot send a message of the kind %.100q", m.Kind)
 	case len(m.Data) > maxCommandBytes && m.Kind == kindCommand:
 		return fmt.Errorf("the command has %d bytes: use at most %d", len(m.Data), maxCommandBytes)

@@ -80,7 +80,8 @@ func decidedStore(entity string) *topology.EncodedStore {
 // findOutcome returns what is remembered of the id of the message, or nil.
 func (h *handling) findOutcome() (*outcome, error) {
 	first, err := h.remember.find(h.key, h.message.ID)
-	if err != nil || first != nil && first.Unclear == nil || !h.fromStream() {
+	decided := first != nil && first.Unclear == nil
+	if err != nil || decided || !h.fromStream() {
 		return first, err
 	}
 	store, err := h.decided.In(h.c)
@@ -166,7 +167,8 @@ func outcomeKey(generation int64, key, id string) []byte {
 func (o *outcomes) find(key, id string) (*outcome, error) {
 	for i, window := range []int64{o.current, o.previous} {
 		row, found, err := o.store.Get(nil, outcomeKey(window, key, id))
-		if err == nil && (!found || i == 1 && mutant.Is(mutant.PreviousOutcomesIgnored)) {
+		missing := !found || i == 1 && mutant.Is(mutant.PreviousOutcomesIgnored)
+		if err == nil && missing {
 			continue
 		}
 		if err == nil && window != o.current {

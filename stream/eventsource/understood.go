@@ -98,7 +98,11 @@ func (h *handling) asUnclear() *unclearRecord {
 
 // wasRefused returns an error if the record may be one that refuseForNow has answered before.
 func (h *handling) wasRefused() error {
-	if row := h.first; row == nil || row.Unclear == nil || h.now.UnixMilli() >= row.Unclear.Sent && *h.asUnclear() != *row.Unclear {
+	row := h.first
+	if row == nil || row.Unclear == nil {
+		return nil
+	}
+	if h.now.UnixMilli() >= row.Unclear.Sent && *h.asUnclear() != *row.Unclear {
 		return nil
 	}
 	return unclear("it is not later than an attempt that was refused: send it again")

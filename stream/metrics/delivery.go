@@ -171,7 +171,7 @@ func (d *delivery) send(ctx context.Context, tenant string, samples []outgoing) 
 		d.accepted = append(d.accepted, samples)
 	case !answered || !answer.blamesSamples():
 		return err
-	case len(samples) > 1 && (answer.status == http.StatusRequestEntityTooLarge || d.records == 1 && d.maySearch()):
+	case len(samples) > 1 && d.shouldSplit(answer.status):
 		if err := d.send(ctx, tenant, samples[:len(samples)/2]); err != nil {
 			return err
 		}
@@ -186,6 +186,11 @@ func (d *delivery) send(ctx context.Context, tenant string, samples []outgoing) 
 		zerolog.Ctx(ctx).Info().Err(err).Msg("the target has later samples than some that may have been sent before a restart or a failure; they count as stored")
 	}
 	return nil
+}
+
+// shouldSplit reports whether samples that were rejected with an HTTP status should be sent again in two halves.
+func (d *delivery) shouldSplit(status int) bool {
+	return status == http.StatusRequestEntityTooLarge || d.records == 1 && d.maySearch()
 }
 
 func (p *progress) mayBeRepeated(samples []outgoing) bool {

@@ -27,7 +27,9 @@ func TestNumbersOfTheFieldsOfDataPoints(t *testing.T) {
 		of := new(metricspb.Metric).ProtoReflect().Descriptor().Fields().ByNumber(protoreflect.FieldNumber(number)).Message().Fields().ByNumber(otlpPoints).Message()
 		for name, got := range map[protoreflect.Name]uint32{"attributes": kind.attributes, "exemplars": kind.exemplars, "flags": kind.flags,
 			"start_time_unix_nano": otlpStart, "time_unix_nano": otlpTime} {
-			if field := of.Fields().ByName(name); field == nil && got != 0 || field != nil && got != uint32(field.Number()) {
+			field := of.Fields().ByName(name)
+			wrongNumber := field == nil && got != 0 || field != nil && got != uint32(field.Number())
+			if wrongNumber {
 				t.Errorf("%s of %s does not have the number %d", name, of.Name(), got)
 			}
 		}

@@ -327,7 +327,9 @@ func (r *Receiver) pack(q *request, rules []uint32, failing bool) (records []*to
 		r.written[partition] = lastRecord{q.now, q.newest, rules}
 	}
 	for partition, points := range byPartition {
-		if len(points) == 0 && (failing || r.written[partition].needsUpdate(q, rules) || partition == 0 && len(q.points) == q.leftOut) {
+		marksEmptyRequest := partition == 0 && len(q.points) == q.leftOut
+		needsEmptyBatch := len(points) == 0 && (failing || r.written[partition].needsUpdate(q, rules) || marksEmptyRequest)
+		if needsEmptyBatch {
 			add(partition, nil)
 		}
 		for len(points) > 0 {

@@ -145,8 +145,9 @@ func (q *request) beginSeries() {
 	}
 	start, named, problem := len(q.labels), false, ""
 	for i, p := range pairs {
+		duplicate := !ascending && i > 0 && p.name == pairs[i-1].name
 		switch {
-		case p.name == "" || !ascending && i > 0 && p.name == pairs[i-1].name:
+		case p.name == "" || duplicate:
 			problem = "a label without a name, or two labels with the same name"
 		case p.name == q.config.ReplicaLabel:
 			q.setReplica(p.value)
@@ -158,7 +159,9 @@ func (q *request) beginSeries() {
 	q.current.Series, q.current.Labels = xxhash.Sum64(encoded), metric.Labels(unsafe.String(unsafe.SliceData(encoded), len(encoded)))
 	q.current.key = keyOf(q.current.Series, q.current.Replica)
 	// Short lengths are encoded as ASCII, so one check is enough for all labels.
-	if (longest >= utf8.RuneSelf || !utf8.Valid(encoded) || !utf8.ValidString(q.replicas[q.current.Replica])) && slices.ContainsFunc(pairs, func(p pair) bool { return !utf8.ValidString(p.name) || !utf8.ValidString(p.value) }) {
+	mayBeInvalid := longest >= utf8.RuneSelf || !utf8.Valid(encoded) || !utf8.ValidString(q.replicas[q.current.Replica])
+	isInvalid := func(p pair) bool { return !utf8.ValidString(p.name) || !utf8.ValidString(p.value) }
+	if mayBeInvalid && slices.ContainsFunc(pairs, isInvalid) {
 		problem = "a label that is not UTF-8"
 	}
 	if forged {

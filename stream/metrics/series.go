@@ -210,10 +210,15 @@ func (t *seriesTable) add(p *point) *seriesEntry {
 	switch over := t.index.Len() - t.others - t.limit; {
 	case p.class == noRule && t.others >= t.limit:
 		return nil
-	case p.class != noRule && (over >= t.limit/4 || over >= 0 && t.byJob[job] >= slices.Max(t.byJob[:])/2):
+	case p.class != noRule && t.isFullFor(job, over):
 		return nil
 	}
 	return t.put(seriesEntry{key: p.key, series: p.Series, replica: p.Replica}, seriesUse{job: job, class: p.class})
+}
+
+// isFullFor reports whether a job may not add a series while the table exceeds its limit by over series.
+func (t *seriesTable) isFullFor(job uint8, over int) bool {
+	return over >= t.limit/4 || over >= 0 && t.byJob[job] >= slices.Max(t.byJob[:])/2
 }
 
 // put adds an entry, whatever the limit.

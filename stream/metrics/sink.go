@@ -129,7 +129,9 @@ func newRemoteTarget(address string, opts []RemoteWriteOption) *remoteTarget {
 
 // Validate makes Topology.Build report a wrong address or header. It does not quote them, because they can have secrets.
 func (t *remoteTarget) Validate() error {
-	if u, err := url.Parse(t.url); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	u, err := url.Parse(t.url)
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Host == "" {
 		return fmt.Errorf("the address for remote write is not a URL: use one like %s", "http://localhost:9090/api/v1/write")
 	}
 	if label := t.tenants.label; label != "" && !validLabel.MatchString(label) {

@@ -24,7 +24,8 @@ var validLabel = regexp.MustCompile(`^[a-zA-Z]\w*$`)
 // tenantOf returns the tenant of a request, or "" if it has none.
 func tenantOf(request *http.Request) (string, error) {
 	tenant := strings.Join(request.Header.Values(tenantHeader), ",")
-	if tenant != "" && (!validTenant.MatchString(tenant) || tenant == "." || tenant == "..") {
+	isDirectoryName := tenant == "." || tenant == ".."
+	if tenant != "" && (!validTenant.MatchString(tenant) || isDirectoryName) {
 		return "", fmt.Errorf("the header %s is %.200q: name one tenant, with up to 150 letters, digits and characters of !-_.*'()", tenantHeader, tenant)
 	}
 	return tenant, nil

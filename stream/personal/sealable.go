@@ -30,7 +30,9 @@ func encode(pointer any) ([]byte, error) {
 	}
 	back := reflect.New(t).Interface()
 	same := json.Unmarshal(plain, back) == nil
-	if again, _ := json.Marshal(back); !same || !bytes.Equal(again, plain) || hasAny(t) && !reflect.DeepEqual(back, pointer) {
+	again, _ := json.Marshal(back)
+	sameJSON := same && bytes.Equal(again, plain)
+	if !sameJSON || hasAny(t) && !reflect.DeepEqual(back, pointer) {
 		return nil, fmt.Errorf("personal: this %v would not come back from JSON as it is: use concrete types in place of any, "+
 			"and marshal methods that fit each other", t)
 	}

@@ -58,7 +58,8 @@ func (s schedule) check(topic string, found map[string]client.ConfigEntry) error
 		e, shown := found[name]
 		limit, limited := limits[name]
 		ms, err := strconv.ParseInt(e.Value, 10, 64)
-		if shown && e.Value != settings[name] && (!limited || err != nil || ms > limit) {
+		withinLimit := limited && err == nil && ms <= limit
+		if shown && e.Value != settings[name] && !withinLimit {
 			wrong, fixes = append(wrong, name+"="+e.Value), append(fixes, "--config "+name+"="+settings[name])
 		}
 	}

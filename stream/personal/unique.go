@@ -128,7 +128,8 @@ func (k *keys) handOut(person string, hash valueHash, name string) string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, u := range k.uses[person] {
-		if u.hash == hash && !u.lost && (u.returned || u.name == name) {
+		holdsValue := u.hash == hash && !u.lost
+		if holdsValue && (u.returned || u.name == name) {
 			u.returned = true
 			return u.key
 		}

@@ -173,7 +173,9 @@ func TestVaultsRace(t *testing.T) {
 	later := open(t, config)
 	for n := range people {
 		d, err := later.Seal(t.Context(), fmt.Sprint(n), n)
-		if n%2 == 1 && !errors.Is(err, ErrErased) || n%2 == 0 && (d != sealed[0][n] || d != sealed[1][n] || d != sealed[2][n]) {
+		notErased := n%2 == 1 && !errors.Is(err, ErrErased)
+		sealedDifferently := n%2 == 0 && (d != sealed[0][n] || d != sealed[1][n] || d != sealed[2][n])
+		if notErased || sealedDifferently {
 			t.Errorf("person %d: got %v, %v after %v, %v and %v", n, d, err, sealed[0][n], sealed[1][n], sealed[2][n])
 		}
 	}

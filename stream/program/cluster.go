@@ -123,7 +123,9 @@ func listen(address string, exactly bool) (net.Listener, error) {
 // fileName turns an address into the name of a file.
 func fileName(address string) string {
 	return strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '-' {
+		letter := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z'
+		digit := r >= '0' && r <= '9'
+		if letter || digit || r == '.' || r == '-' {
 			return r
 		}
 		return '_'

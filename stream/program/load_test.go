@@ -47,7 +47,8 @@ func TestLoad(t *testing.T) {
 		var printed strings.Builder
 		p.Args, p.Stdout, p.Stderr = []string{"--http", "", "--listen", "127.0.0.1:0", "--data-dir", dir}, &printed, io.Discard
 		err := p.Run(t.Context())
-		if (err != nil) != (c.err != "") || err != nil && !strings.Contains(err.Error(), c.err) || printed.String() != c.printed {
+		wrongError := (err != nil) != (c.err != "") || err != nil && !strings.Contains(err.Error(), c.err)
+		if wrongError || printed.String() != c.printed {
 			t.Errorf("%s: printed %q and returned %v, want %q and an error with %q", c.name, &printed, err, c.printed, c.err)
 		}
 	}

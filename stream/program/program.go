@@ -205,7 +205,8 @@ func (p *Program) Run(ctx context.Context) error {
 	o, err := p.parseArgs()
 	if err == nil {
 		err = p.run(ctx, o)
-		if (o.untilEnd || o.batch) && !o.finished && ctx.Err() != nil && (err == nil || isInterruption(err)) {
+		stoppedEarly := (o.untilEnd || o.batch) && !o.finished && ctx.Err() != nil
+		if stoppedEarly && (err == nil || isInterruption(err)) {
 			err = errUnfinished
 		}
 	}

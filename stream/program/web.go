@@ -40,7 +40,8 @@ const requestGrace = 5 * time.Second
 // serve opens the address of --http. A batch has no server unless the user asks for one. tracer can be nil.
 func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer Tracer) (*web, error) {
 	w := &web{failed: make(chan error, 1)}
-	if o.batch && !o.given["http"] || o.http == "" || o.plan != "" || o.given["replay"] {
+	batchWithoutServer := o.batch && !o.given["http"]
+	if batchWithoutServer || o.http == "" || o.plan != "" || o.given["replay"] {
 		return w, nil
 	}
 	l, err := listen(o.http, o.given["http"])

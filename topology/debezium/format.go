@@ -132,7 +132,8 @@ var errNoRow = errors.New(`the change has no row in its field "after"`)
 // isEnvelope tells a change from a row without an envelope. The row of an audit table can have columns with the same names, but its source is not a record.
 func (r *record) isEnvelope() bool {
 	source, isRecord := r.Field("source"), func(t *avro.Type) bool { return t.Kind == avro.Record }
-	return r.Field("op") != nil && r.Field("after") != nil && source != nil && (isRecord(source.Type) || slices.ContainsFunc(source.Type.Branches, isRecord))
+	hasFields := r.Field("op") != nil && r.Field("after") != nil && source != nil
+	return hasFields && (isRecord(source.Type) || slices.ContainsFunc(source.Type.Branches, isRecord))
 }
 
 // checkOperation reports whether a change leaves a row, and returns an error unless it is about one row.
@@ -175,8 +176,9 @@ func (f *format) openJSON(src []byte) (*record, error) {
 		return nil, err
 	}
 	schema, payload := top["schema"], top["payload"]
+	hasSchemaWrapper := len(top) == 2 && payload != nil && (schema.Kind() == '{' || schema.Kind() == 'n')
 	switch {
-	case len(top) != 2 || payload == nil || schema.Kind() != '{' && schema.Kind() != 'n':
+	case !hasSchemaWrapper:
 		return f.openWithoutSchema(src, top)
 	case payload.Kind() == 'n':
 		return nil, nil

@@ -126,10 +126,15 @@ func readOptional(d *metric.Decoder) *metric.Histogram {
 // cells are those of one group, in the order in which they are due, and then in that of their windows.
 type cells []cell
 
+// sortsAfter reports whether c comes after the cell with the given due time and end.
+func (c *cell) sortsAfter(due, end int64) bool {
+	return c.due > due || (c.due == due && c.end > end)
+}
+
 // at returns a cell, and adds it if it is missing. The result is valid until the next call.
 func (cs *cells) at(due, end int64) *cell {
 	i := len(*cs)
-	for i > 0 && ((*cs)[i-1].due > due || (*cs)[i-1].due == due && (*cs)[i-1].end > end) { // most samples belong to one of the last windows
+	for i > 0 && (*cs)[i-1].sortsAfter(due, end) { // most samples belong to one of the last windows
 		i--
 	}
 	if i > 0 && (*cs)[i-1].due == due && (*cs)[i-1].end == end {

@@ -223,7 +223,9 @@ func (s *series) isSuspect(r *metric.Reading, v *verdict) bool {
 
 // examine corrects the verdict about a suspect sample, or one that follows it.
 func (s *series) examine(r *metric.Reading, v *verdict) {
-	if !s.isInDoubt() || !v.reset && s.more.doubt.isOnlyJump(s) && v.amount() > s.more.doubt.jump && s.isSuspect(r, v) {
+	isGreaterJump := s.isInDoubt() && !v.reset && s.more.doubt.isOnlyJump(s) && v.amount() > s.more.doubt.jump &&
+		s.isSuspect(r, v)
+	if !s.isInDoubt() || isGreaterJump {
 		s.beginDoubt(r, v)
 	}
 	d, now := s.more.doubt, amountOf(r)
@@ -231,10 +233,11 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 	beyond, isBelow := since(d.peak, r)
 	isConfirmed, isFirstFall, hasReturned := false, v.reset && d.isOnlyJump(s), wasBelow && !isBelow
 	d.samples, d.uneven = d.samples+1, d.uneven || s.isUneven(r)
+	isFirstEvidence := len(d.counted) == 1 || len(d.counted) > 1 && isFirstFall
 	switch {
 	case d.colliding:
 	case len(d.counted) == 1 && !v.reset && !wasBelow && 16*d.jump < d.base, // a busy counter that simply goes on
-		!s.isOffBeat(r) && (len(d.counted) == 1 || len(d.counted) > 1 && isFirstFall):
+		!s.isOffBeat(r) && isFirstEvidence:
 		s.endDoubt()
 		return
 	case v.reset:
@@ -249,12 +252,14 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 			d.returns++
 			isClose = s.value == d.low && 4*over <= peak || step >= 10*over
 		}
-		isConfirmed = peak >= largeCounter && isClose || d.returns >= 6 && float64(d.returns)*peak >= 2*largeCounter || d.returns >= 16
+		returnsOften := d.returns >= 6 && float64(d.returns)*peak >= 2*largeCounter || d.returns >= 16
+		isConfirmed = peak >= largeCounter && isClose || returnsOften
 	}
 	if isConfirmed {
 		v.mistaken, v.colliding, d.counted, d.colliding = d.counted, true, nil, true
 	}
-	if isConfirmed || isFirstFall || hasReturned && d.hasTwoBeats() {
+	returnedOnTwoBeats := hasReturned && d.hasTwoBeats()
+	if isConfirmed || isFirstFall || returnedOnTwoBeats {
 		d.since = r.Time
 	}
 	if hasReturned {

@@ -133,7 +133,8 @@ func (c *collector) noteRequest(b *metric.Contents) {
 		return
 	}
 	note := func(r *collectedRule) {
-		if r != nil && r.waitsFor(b.Newest) && (r.Behind == 0 || b.Newest < r.Behind) {
+		waits := r != nil && r.waitsFor(b.Newest)
+		if waits && (r.Behind == 0 || b.Newest < r.Behind) {
 			r.Behind = b.Newest
 		}
 	}

@@ -306,10 +306,12 @@ func (g *mergedGroup) takeCells(every []int64, end, totalsSince int64) (used kin
 // addToTotal adds the increase of a cell to the running total, in the window with an end.
 func (g *mergedGroup) addToTotal(c *cell, end int64) {
 	total := &g.total
-	if h := c.histogram; h != nil && total.histogram != nil && h.Count > 0 && !metric.SameBounds(h, total.histogram) {
+	h := c.histogram
+	if h != nil && total.histogram != nil && h.Count > 0 && !metric.SameBounds(h, total.histogram) {
 		total.histogram = nil // a reset, because the total would otherwise keep only the shared bounds for ever
 	}
-	if h := c.histogram; h != nil && total.histogram != nil && (swallows(total.histogram.Count, h.Count) || swallows(total.histogram.Sum, h.Sum)) {
+	bothHistograms := h != nil && total.histogram != nil
+	if bothHistograms && (swallows(total.histogram.Count, h.Count) || swallows(total.histogram.Sum, h.Sum)) {
 		total.histogram = nil
 	}
 	if swallows(total.value, c.increase) {
@@ -319,7 +321,7 @@ func (g *mergedGroup) addToTotal(c *cell, end int64) {
 		total.histogram = nil
 	}
 	*total = growth{end, total.value + c.increase, metric.Add(total.histogram, c.histogram)}
-	if h := c.histogram; h != nil && h.Count > 0 && !isFiner(h, total.histogram) {
+	if h != nil && h.Count > 0 && !isFiner(h, total.histogram) {
 		g.needed = end
 	}
 }

@@ -68,7 +68,9 @@ func modelSeries(random *rand.Rand) (all [][]metric.Point) {
 			if value += float64(random.IntN(20)); i%2 == 1 || random.IntN(30) == 0 {
 				value = float64(random.IntN(100)) / 4
 			}
-			if p.Value = value; i >= 8 && (random.IntN(50) == 0 || at+step >= to && i%4 < 2) {
+			p.Value = value
+			goesStale := i >= 8 && (random.IntN(50) == 0 || at+step >= to && i%4 < 2)
+			if goesStale {
 				p.Value = stale
 			}
 			points = append(points, p)
@@ -244,8 +246,10 @@ func compareWithModel(t *testing.T, seed uint64, r *rig, want, allowed map[model
 		key := modelKey{record.Key, s.Time.UnixMilli()}
 		value, isAllowed := allowed[key]
 		_, exists := want[key]
-		switch last[record.Key] = s; {
-		case !s.Time.After(before.Time) || s.Stale && (before.Stale || before.Time.IsZero()):
+		last[record.Key] = s
+		needlessMarker := s.Stale && (before.Stale || before.Time.IsZero())
+		switch {
+		case !s.Time.After(before.Time) || needlessMarker:
 			t.Fatalf("seed %d: %+v follows %+v", seed, s, before)
 		case key.time > noon+modelLength:
 		case key.time%second != 0: // the start of a total, or the end of a result that was removed

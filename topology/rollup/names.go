@@ -103,7 +103,9 @@ func (r *rule) sharedName(other *rule) string {
 	}
 	for _, mine := range slices.Concat(r.results...) {
 		for _, theirs := range slices.Concat(other.results...) {
-			if r.nameOf(mine) == other.nameOf(theirs) && (mine.output == "") == (theirs.output == "") && mine.quantile == theirs.quantile &&
+			sameResult := r.nameOf(mine) == other.nameOf(theirs) && (mine.output == "") == (theirs.output == "") &&
+				mine.quantile == theirs.quantile
+			if sameResult &&
 				(r.selector.Name() == other.selector.Name() || !strings.Contains(r.nameOf(mine), metricPlaceholder)) {
 				return r.nameOf(mine)
 			}
@@ -123,7 +125,9 @@ func (m *merger) rival(r *mergedRule, group metric.Labels) *mergedRule {
 		if isEarlier = isEarlier && other != r; other.every[0] > r.every[0] || other.every[0] == r.every[0] && !isEarlier {
 			continue
 		}
-		if g := other.groups[group]; g == nil || other.As == "" || len(g.cells) == 0 && g.levels[0].shown == 0 {
+		g := other.groups[group]
+		isActive := g != nil && (len(g.cells) != 0 || g.levels[0].shown != 0)
+		if !isActive || other.As == "" {
 			continue
 		}
 		for _, mine := range slices.Concat(r.results...) {

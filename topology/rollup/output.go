@@ -63,7 +63,9 @@ const (
 func (m *merger) emitWindow(r *mergedRule, level int, group metric.Labels, g *mergedGroup, since *completeness) error {
 	l, start := &g.levels[level], r.closed-r.every[level]
 	c, former, isComplete := &l.cell, l.shown, start >= since.levels[level]
-	if l.shown = 0; former == 0 && !(isComplete && (c.hasSeries() || l.grown)) {
+	l.shown = 0
+	hasResults := isComplete && (c.hasSeries() || l.grown)
+	if former == 0 && !hasResults {
 		return nil
 	}
 	if c.histogram != nil && c.count > 0 && !m.replaying {
@@ -79,7 +81,9 @@ func (m *merger) emitWindow(r *mergedRule, level int, group metric.Labels, g *me
 			exists = exists && r.closed > since.totals
 		} else {
 			s, exists = result.of(c)
-			exists = exists && (!g.regrouped || start >= since.version) && (result.output != "" || c.histogram != nil || start >= since.quantiles)
+			groupComplete := !g.regrouped || start >= since.version
+			quantilesComplete := result.output != "" || c.histogram != nil || start >= since.quantiles
+			exists = exists && groupComplete && quantilesComplete
 		}
 		wasShown := former&result.bit() != 0
 		if exists = exists && isComplete; exists {

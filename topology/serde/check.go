@@ -133,7 +133,8 @@ func (c *jsonCheck) key(path string, t reflect.Type) {
 func isJSONKey(t reflect.Type) bool {
 	zero := reflect.Zero(t)
 	writes, reads := implements[encoding.TextMarshaler](t), implements[encoding.TextUnmarshaler](reflect.PointerTo(t))
-	return t.Kind() == reflect.String || writes == reads && (writes || zero.CanInt() || zero.CanUint())
+	isInteger := zero.CanInt() || zero.CanUint()
+	return t.Kind() == reflect.String || writes == reads && (writes || isInteger)
 }
 
 // methods checks the methods with which a type encodes and decodes itself, and reports whether it has both.

@@ -244,9 +244,8 @@ func (a *assignment) setTargets() {
 	}
 }
 
-// keepOwned leaves tasks where they are, up to each member's target. A member
-// with too many gives up those of the sub-topologies it has most of, and of these
-// first those that members with room have a warm copy of.
+// keepOwned leaves tasks where they are, up to each member's target. A member with too many tasks gives up tasks from
+// the sub-topology in which it has the most. It prefers a task whose state is already warm on a member with spare room.
 func (a *assignment) keepOwned() {
 	known := make(map[plan.TaskID]bool, len(a.tasks))
 	for _, t := range a.tasks {
@@ -264,8 +263,9 @@ func (a *assignment) keepOwned() {
 			drop, dropWarm := 0, false
 			for i, t := range owned {
 				warm, more := a.warmElsewhere(t), counts[t.SubTopology]-counts[owned[drop].SubTopology]
-				if more > 0 || more == 0 && (warm || !dropWarm) {
-					drop, dropWarm = i, warm // the last of the largest
+				winsTie := warm || !dropWarm
+				if more > 0 || more == 0 && winsTie {
+					drop, dropWarm = i, warm // on a full tie, the last task is dropped
 				}
 			}
 			counts[owned[drop].SubTopology]--

@@ -61,7 +61,8 @@ func Cooperative(goal Goal, members []Member) (shares []Share, moving int) {
 // mayRun reports whether the program of a member knows all fields in the stores of a task.
 func (a *assignment) mayRun(m *load, t plan.TaskID) bool { return m.Generation >= a.goal.Fields[t] }
 
-// keepFields takes tasks from the members that may not run them. They stay with their owners, or go to the least busy member that may.
+// keepFields takes each task away from a member that may not run it. The task stays with its current owner if the owner
+// may run it, and otherwise goes to the least busy member that may.
 func (a *assignment) keepFields() {
 	for _, m := range a.members {
 		m.tasks = slices.DeleteFunc(m.tasks, func(t plan.TaskID) bool {
@@ -70,8 +71,14 @@ func (a *assignment) keepFields() {
 			}
 			var best *load
 			for _, other := range a.members {
-				if a.mayRun(other, t) && (best == nil || other == a.owner[t] ||
-					best != a.owner[t] && len(other.tasks)*best.Capacity < len(best.tasks)*other.Capacity) {
+				if !a.mayRun(other, t) {
+					continue
+				}
+				if other == a.owner[t] {
+					best = other
+					break
+				}
+				if best == nil || len(other.tasks)*best.Capacity < len(best.tasks)*other.Capacity {
 					best = other
 				}
 			}

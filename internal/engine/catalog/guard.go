@@ -215,7 +215,9 @@ func (g *Guard) checkEvents(ctx context.Context, types []entityinfo.Type, since 
 			var h head
 			_ = json.Unmarshal(r.Value, &h) // then it has no type that the program knows
 			i := slices.IndexFunc(types, func(t entityinfo.Type) bool { return t.Name == h.Type })
-			if _, isEvent := statekey.EventVersion(r.Value); !isEvent || r.Key == nil || failed[h.Type] || i < 0 && types != nil {
+			_, isEvent := statekey.EventVersion(r.Value)
+			otherType := i < 0 && types != nil
+			if !isEvent || r.Key == nil || failed[h.Type] || otherType {
 				return nil
 			}
 			what, misread := fmt.Sprintf("it does not understand the events of the type %.100q", h.Type), error(nil)

@@ -297,10 +297,12 @@ func (m *Manifest) Deployment() *plan.Deployment {
 	return d
 }
 
-// hasWindows reports whether each result of the operator of a store needs all records of a window. Pairs of a join need only their own.
+// hasWindows reports whether a store's operator needs all records in a window to compute a result. A stream join doesn't:
+// each pair depends only on its two records.
 func (m *Manifest) hasWindows(s *ManifestStore) bool {
 	o := find(m.Operators, s.Operator)
-	return o != nil && s.Windows != nil && o.Past == prop.InWindows && (o.Emits == prop.Rows || s.Windows.OnClose)
+	windowed := o != nil && s.Windows != nil && o.Past == prop.InWindows
+	return windowed && (o.Emits == prop.Rows || s.Windows.OnClose)
 }
 
 // backfills returns those of one generation. added returns the generation of an operator with a store or an output.
@@ -425,11 +427,12 @@ func (c *comparison) findBackfills() {
 	}
 }
 
-// returned describes a store that a program has removed, and that this one has again. See [Difference.Resumes].
+// returned describes a store that an earlier program removed and the new program re-adds. See [Difference.Resumes].
 func (c *comparison) returned(was, now *ManifestStore) {
 	what := fmt.Sprintf("store %q is back: it continues with the state that an earlier plan left", now.Name)
 	o := find(c.new.Operators, now.Operator)
-	if was.Retired == nil || was.Changelog == "" || o != nil && o.onlyHolds() && !was.Retired.Held { // an empty queue has missed nothing
+	wasEmptyQueue := was.Retired != nil && o != nil && o.onlyHolds() && !was.Retired.Held
+	if was.Retired == nil || was.Changelog == "" || wasEmptyQueue { // an empty queue has missed nothing
 		c.add(New, now.Operator, now.Changelog, what, "")
 		return
 	}

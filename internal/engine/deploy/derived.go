@@ -238,10 +238,11 @@ func (c *comparison) staleOutputs() {
 	}
 }
 
-// needAllOf returns the new stores behind a source whose rows depend on records of any age.
+// needAllOf returns the new stores downstream of a source whose rows depend on records of any age.
 func (c *comparison) needAllOf(source string) (stores []string) {
 	for _, o := range c.new.reached(source, func(o *ManifestOperator) bool { return o.hasRows() }) { // a table passes its rows on
-		if o.Store != "" && (o.Past == prop.LatestRow || o.Past == prop.AllPast) && o.State != prop.Queue && c.new.isAdded(o, c.old) {
+		needsFullHistory := (o.Past == prop.LatestRow || o.Past == prop.AllPast) && o.State != prop.Queue
+		if o.Store != "" && needsFullHistory && c.new.isAdded(o, c.old) {
 			if s := find(c.new.Stores, o.Store); s != nil && !s.Permanent {
 				stores = append(stores, strconv.Quote(o.Store))
 			}

@@ -105,11 +105,13 @@ func (m *Manifest) placesFedBy(topic string) (places []string) {
 	return places
 }
 
-// placesBehind returns the stores and topics of an operator, and of all that its records reach.
+// placesBehind returns the stores and topics that belong to an operator or to any operator downstream of it.
 func (m *Manifest) placesBehind(operator string) (places []string) {
 	for _, o := range m.behind(operator) {
 		for _, name := range append([]string{o.Name}, o.Inputs...) { // a processor has its stores among its inputs
-			if own := find(m.Operators, name); own != nil && (own == o || own.Role == prop.Store) && m.durablePlace(own) != "" {
+			own := find(m.Operators, name)
+			belongsToOperator := own != nil && (own == o || own.Role == prop.Store)
+			if belongsToOperator && m.durablePlace(own) != "" {
 				places = append(places, m.durablePlace(own))
 			}
 		}

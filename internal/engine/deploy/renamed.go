@@ -64,7 +64,9 @@ func (c *comparison) couldContinue(was, now *ManifestStore) bool {
 		return false
 	}
 	before, after := c.old.topicsBefore(find(c.old.Operators, was.Operator)), c.new.topicsBefore(find(c.new.Operators, now.Operator))
-	return was.Kind == now.Kind && was.Layout == now.Layout && (was.Windows.String() == now.Windows.String() || areOfJoin(was.Windows)) &&
+	sameFormat := was.Kind == now.Kind && was.Layout == now.Layout
+	windowsFit := was.Windows.String() == now.Windows.String() || areOfJoin(was.Windows)
+	return sameFormat && windowsFit &&
 		slices.ContainsFunc(before, func(topic string) bool { return slices.Contains(after, topic) })
 }
 

@@ -56,7 +56,8 @@ func (m *Manifest) Places() (places []Place) {
 
 // Abandons reports whether the new plan does not continue with the contents of a place.
 func (d Difference) Abandons(p Place) bool {
-	return (d.Class == Orphaned || d.Class == Incompatible || d.forgetsWaiting) && !d.movesWaiting && slices.Contains(d.Topics, p.Topic)
+	dropsContents := d.Class == Orphaned || d.Class == Incompatible || d.forgetsWaiting
+	return dropsContents && !d.movesWaiting && slices.Contains(d.Topics, p.Topic)
 }
 
 // Loses turns a difference that abandons a place into a refusal. why is the reason: records wait there, or soon may.

@@ -47,8 +47,12 @@ func (c *Cluster) NewHost(cfg *worker.Config) *Host {
 func (h *Host) Run() error {
 	for {
 		called := h.runCall()
-		if worked, err := h.Step(context.Background()); err != nil || !worked && !called && h.dueCall() < 0 {
+		worked, err := h.Step(context.Background())
+		if err != nil {
 			return err
+		}
+		if !worked && !called && h.dueCall() < 0 {
+			return nil
 		}
 	}
 }

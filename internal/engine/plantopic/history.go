@@ -154,7 +154,9 @@ func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *d
 	if err != nil {
 		return err
 	}
-	if own := program.OwnTopics(); !h.AtHome && len(own) > 0 && (!original || copied != "") {
+	own := program.OwnTopics()
+	mayBeCopy := !original || copied != ""
+	if !h.AtHome && len(own) > 0 && mayBeCopy {
 		topics, err := c.Topics(ctx, own...)
 		if err != nil {
 			return err

@@ -261,7 +261,9 @@ func TestEndOfInputDoesNotFetchTheBacklog(t *testing.T) {
 	count := func(s *Snapshot) (*Snapshot, error) { inspections++; return s, nil }
 	for now := int64(0); now < 10_000; now += 25 { // the app commits twice a second, and is stuck after seven seconds
 		s := snapshotOf(now, offsets{topic: "in", committed: min(now/500, 14), end: 100}, offsets{topic: between})
-		if done, err := e.Observe(s, true, count); done || err != nil || now < 8000 && inspections > 0 {
+		done, err := e.Observe(s, true, count)
+		inspectedEarly := now < 8000 && inspections > 0
+		if done || err != nil || inspectedEarly {
 			t.Fatalf("at %d: done: %t, %v, %d inspections", now, done, err, inspections)
 		}
 	}

@@ -70,7 +70,8 @@ func (f *Figures) Wait() string {
 // Add adds the figures of another task. The result shares no memory with them.
 func (f *Figures) Add(other *Figures) {
 	f.Series, f.Resets = f.Series+other.Series, f.Resets+other.Resets
-	if other.HeldAt != 0 && (f.HeldAt == 0 || other.HeldAt < f.HeldAt || other.HeldAt == f.HeldAt && f.HeldBy == "") {
+	takesPrecedence := f.HeldAt == 0 || other.HeldAt < f.HeldAt || other.HeldAt == f.HeldAt && f.HeldBy == ""
+	if other.HeldAt != 0 && takesPrecedence {
 		f.HeldRule, f.HeldBy, f.HeldAt, f.Delayed = other.HeldRule, other.HeldBy, other.HeldAt, other.Delayed
 	}
 	for _, rule := range other.Rules {
@@ -85,7 +86,8 @@ func (f *Figures) Add(other *Figures) {
 func (r *RuleFigures) add(other *RuleFigures) {
 	r.In, r.Out, r.Written, r.Since = r.In+other.In, r.Out+other.Out, max(r.Written, other.Written), max(r.Since, other.Since)
 	r.Closed, r.Every, r.Doubt = max(r.Closed, other.Closed), max(r.Every, other.Every), cmp.Or(r.Doubt, other.Doubt)
-	if other.HeldAt != 0 && (r.HeldAt == 0 || other.HeldAt < r.HeldAt || other.HeldAt == r.HeldAt && r.HeldBy == "") {
+	takesPrecedence := r.HeldAt == 0 || other.HeldAt < r.HeldAt || other.HeldAt == r.HeldAt && r.HeldBy == ""
+	if other.HeldAt != 0 && takesPrecedence {
 		r.HeldBy, r.HeldAt = other.HeldBy, other.HeldAt
 	}
 	for _, label := range other.Labels {

@@ -78,7 +78,9 @@ func TestVersionThatIsBehindInItsPartition(t *testing.T) {
 				t.Fatal(err)
 			}
 			reported := warns(o, "topology.Disorder") // after a crash, the table no longer knows which keys were looked up
-			if got := inOrder(o); got != c.want || reported != c.reported && (seed == 0 || c.key == "tea") {
+			got := inOrder(o)
+			wrongWarning := reported != c.reported && (seed == 0 || c.key == "tea")
+			if got != c.want || wrongWarning {
 				t.Fatalf("%s: got %q and the warnings %q, want %q (%s)", c.name, got, o.Warnings, c.want, o.Schedule)
 			}
 		}

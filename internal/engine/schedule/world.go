@@ -185,10 +185,11 @@ func (w *World) Round() {
 		return
 	}
 	w.now = w.now.Add(time.Duration(w.random.IntN(120)) * time.Millisecond)
-	// An app may take a writer that is silent for the idle time for dead, and then counts what that writes. The same holds for
-	// the producer of a source with a declared disorder.
+	// If an upstream app is silent for the idle time, its reader may treat it as dead, and will count its later records as
+	// exceptions. The same holds for a producer whose source declares a disorder bound.
 	sorts := slices.ContainsFunc(w.apps[0].sources, func(s plan.Source) bool { return s.DisorderMS > 0 })
-	if w.oneIn(20) && (len(w.apps) == 1 && (!sorts || w.opts.Pace == Backlog) || w.opts.Pace == Paused) {
+	toleratesSilence := len(w.apps) == 1 && (!sorts || w.opts.Pace == Backlog)
+	if w.oneIn(20) && (toleratesSilence || w.opts.Pace == Paused) {
 		w.now = w.now.Add(w.idleTime)
 	}
 	if len(w.workers) == 0 || w.err != nil {

@@ -78,7 +78,9 @@ func (c *comparison) types(path, was, now string) {
 	case !addsPointers(wasPrefix, nowPrefix), wasStruct != nowStruct, nameCounts && wasBase != nowBase:
 		c.add(true, path, "changed from %s to %s", was, now)
 		change := &c.found[len(c.found)-1]
-		if strings.ReplaceAll(wasPrefix, "*", "") != strings.ReplaceAll(nowPrefix, "*", "") || wasBase != nowBase && !(isNumber(wasBase) && isNumber(nowBase)) {
+		containersDiffer := strings.ReplaceAll(wasPrefix, "*", "") != strings.ReplaceAll(nowPrefix, "*", "")
+		basesDiffer := wasBase != nowBase && !(isNumber(wasBase) && isNumber(nowBase))
+		if containersDiffer || basesDiffer {
 			change.Check = Never
 		}
 		change.Check = max(change.Check, ByEncoding)

@@ -40,7 +40,9 @@ func TestSetbacksOfAnEntity(t *testing.T) {
 			}
 			got := e.Observe(time.Unix(int64(second), 0), DefaultPatience, decisions)
 			healthy := c.want == "" || second < 600
-			if healthy && len(got) > 0 || !healthy && second > 660 && (len(got) != 1 || !strings.Contains(got[0].Why, c.want)) {
+			falseAlarm := healthy && len(got) > 0
+			missedAlarm := !healthy && second > 660 && (len(got) != 1 || !strings.Contains(got[0].Why, c.want))
+			if falseAlarm || missedAlarm {
 				t.Errorf("%s: at second %d the setbacks are %+v", c.name, second, got)
 				break
 			}

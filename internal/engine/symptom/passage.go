@@ -72,8 +72,9 @@ const checkSides = "check that both sides have records, with keys of the same fo
 // about the operator, because it passes only the changes of a table, or waits for the end of a window.
 func NewPassage(app *plan.Physical, o *plan.Operator, patience time.Duration) *Passage {
 	p := &Passage{patience: patience}
+	emitsStream := o.Emits == prop.Records || o.Emits == prop.Subset || o.Emits == prop.OneEach
 	switch {
-	case o.Role != prop.Step || o.Emits != prop.Records && o.Emits != prop.Subset && o.Emits != prop.OneEach:
+	case o.Role != prop.Step || !emitsStream:
 		return nil
 	case o.State == prop.Stateless:
 		p.joins, p.Loops = looksUp(o), loopsOf(app, o.Name)
@@ -178,9 +179,11 @@ func (p *Passage) Observe(now time.Time, flow Flow, change Change) (ended uint64
 	if p.dry += in; change.What != "" && change.At.Sub(p.drySince).Abs() < p.patience {
 		p.reason = change.What
 	}
-	switch lasted := now.Sub(p.drySince) - p.delay; {
+	lasted := now.Sub(p.drySince) - p.delay
+	neverMatched := p.joins && !p.keepsUnmatched && p.passed == 0
+	switch {
 	case lasted < p.patience || lasted > forgetAfter*p.patience || p.dry < missedResults:
-	case p.joins && !p.keepsUnmatched && p.passed == 0 && (p.dry >= rareMatch || lasted >= firstMatch*p.patience):
+	case neverMatched && (p.dry >= rareMatch || lasted >= firstMatch*p.patience):
 		return p.dry, "no record has found a match: " + checkSides
 	case p.passed < fewestPassed || p.dry <= 2*p.longestDry || float64(p.dry)*float64(p.passed) < missedResults*float64(p.got):
 	case p.reason != "":

@@ -40,7 +40,9 @@ func (t *Times) Add(eventTime, timestamp int64) {
 }
 
 func (t *Times) compare(eventTime, timestamp int64) {
-	if eventTime < year && timestamp > 30*year || t.AheadMS > 0 && timestamp >= 0 && eventTime-timestamp > t.AheadMS {
+	nearUnixEpoch := eventTime < year && timestamp > 30*year
+	tooFarAhead := t.AheadMS > 0 && timestamp >= 0 && eventTime-timestamp > t.AheadMS
+	if nearUnixEpoch || tooFarAhead {
 		t.doubts, t.doubted, t.doubtedRecord = min(t.doubts+1, mostDoubts), eventTime, timestamp
 	} else if t.doubts > 0 {
 		t.doubts--

@@ -176,11 +176,14 @@ func (c *Config) openStore(ctx context.Context, id plan.TaskID, spec state.Spec,
 
 var errDiverged = errors.New("the changelog no longer has the last record of the store: it was compacted, or restored from a backup")
 
-// checkCopy returns an error unless a store that is being restored is a copy of the beginning of its changelog. After the restore of a
-// broker, another process can have written other records up to its offset. start is the first offset of the changelog, or 0.
+// checkCopy returns an error unless a store that is being restored matches a prefix of its changelog. If a broker was
+// restored from a backup, another process may have written different records up to the store's offset. start is the
+// changelog's first offset, or 0.
 func (c *Config) checkCopy(ctx context.Context, id plan.TaskID, spec state.Spec, s *changelog.Store, start int64) error {
 	last := s.Last()
-	if c.Holds == nil || last.Fingerprint == 0 || last.Offset < start && !spec.Kind.Expires() { // a restore could not bring its rows back
+	// If the store's last record was deleted from the changelog, a restore could not bring its rows back.
+	unrestorable := last.Offset < start && !spec.Kind.Expires()
+	if c.Holds == nil || last.Fingerprint == 0 || unrestorable {
 		return nil
 	}
 	holds, err := c.Holds(ctx, c.Changelog(id, spec), last)

@@ -109,10 +109,11 @@ func (r *recovery) processed() {
 	}
 }
 
-// committed is called after a commit of the task up to a position. The commit in front of an isolated record proves nothing,
-// because the timers before that record are still to fire.
+// committed is called after the task has committed up to a position, and resets the attempts if the task has made progress.
+// A commit just before an isolated record doesn't count, because the timers that precede the record have yet to fire.
 func (r *recovery) committed(position int64) {
-	if position > r.furthest && r.state != backingOff || position == r.furthest && r.state == healthy {
+	madeProgress := position > r.furthest && r.state != backingOff || position == r.furthest && r.state == healthy
+	if madeProgress {
 		r.ofTask.attempts, r.furthest = 0, 0
 	}
 }

@@ -259,7 +259,7 @@ func (w *Worker) rewind() {
 	}
 }
 
-// settle ends the states of tasks and of the worker whose time is over. Everything is committed, so replacing the
+// settle ends the tasks' and the worker's recovery states once they expire. Everything is committed, so replacing the
 // operators repeats nothing.
 func (w *Worker) settle() error {
 	isolates := false
@@ -275,7 +275,8 @@ func (w *Worker) settle() error {
 		}
 	}
 	searched := w.state >= Searching
-	if w.state == Normal || !w.now.After(w.stateUntil) || searched && isolates {
+	stillIsolating := searched && isolates
+	if w.state == Normal || !w.now.After(w.stateUntil) || stillIsolating {
 		return nil
 	}
 	w.state = Normal

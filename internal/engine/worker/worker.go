@@ -327,7 +327,8 @@ func (w *Worker) runDue(idle bool) (resumed bool, err error) {
 		if isolated == nil && rested && w.runs(t) && t.Operators.AtIsolated() {
 			isolated = t
 		}
-		resumed = resumed || isolated != nil || r.canEndBackOff(w.now) || t.phase == running && t.Operators.Full()
+		full := t.phase == running && t.Operators.Full()
+		resumed = resumed || isolated != nil || r.canEndBackOff(w.now) || full
 	}
 	w.postpone()
 	early := idle && w.dirty() && !w.now.Before(w.idleCommit())

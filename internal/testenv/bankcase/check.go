@@ -117,12 +117,13 @@ func (all Events) checkOnce(calls []Call) error {
 	}
 	for _, c := range calls {
 		events := caused[c.ID]
+		hasItsEvent := len(events) == 1 && events[0].Key == c.Key && events[0].Data == eventOf(c.Command)
+		matchesOutcome := hasItsEvent && (c.Result == Unknown || c.Result == Accepted && c.Version == events[0].Version)
 		switch {
 		case c.ID == "":
 			continue
 		case len(events) == 0 && c.Result != Accepted:
-		case len(events) == 1 && events[0].Key == c.Key && events[0].Data == eventOf(c.Command) &&
-			(c.Result == Unknown || c.Result == Accepted && c.Version == events[0].Version):
+		case matchesOutcome:
 		default:
 			return fmt.Errorf("command %s, %T%+[2]v, had the outcome %q at version %d, and has the events %+v", c.ID, c.Command, c.Result, c.Version, events)
 		}

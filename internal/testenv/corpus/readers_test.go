@@ -132,7 +132,9 @@ func TestLogDump(t *testing.T) {
 			}
 		}
 		for _, r := range l.records {
-			if got, ok := dumped[r.Offset]; !ok || !strings.Contains(got, string(r.Key)) || utf8.Valid(r.Value) && !strings.Contains(got, string(r.Value)) {
+			got, ok := dumped[r.Offset]
+			lacksValue := utf8.Valid(r.Value) && !strings.Contains(got, string(r.Value))
+			if !ok || !strings.Contains(got, string(r.Key)) || lacksValue {
 				t.Fatalf("%s: offset %d is dumped as %.100q", l.name, r.Offset, got)
 			}
 		}
@@ -313,7 +315,8 @@ func TestGlobalTableAndRestore(t *testing.T) {
 				continue
 			}
 			got, found, err := app.Table(restored).Get(ctx, string(r.Key), stream.InPartition(int32(p)))
-			if err != nil || found != exists || exists && !bytes.Equal(got, row[timeSize:]) {
+			wrongValue := err == nil && exists && !bytes.Equal(got, row[timeSize:])
+			if err != nil || found != exists || wrongValue {
 				t.Fatalf("%s: the restored table has %.50q for key %s, want %.50q: %v", l.name, got, r.Key, row, err)
 			}
 		}

@@ -145,7 +145,8 @@ func (s *step) aggregate() {
 	var opts []any
 	kind, cogroup := s.Windows.Kind, len(s.In) > 1
 	allowed := (kind != model.Sliding || s.Windows.OnClose) && (kind != "" || !cogroup)
-	if s.Fold == model.Total && (kind == model.Session || allowed && s.choose(4) < 3) {
+	hasMerger := s.Fold == model.Total && (kind == model.Session || allowed && s.choose(4) < 3)
+	if hasMerger {
 		s.inPlace = (kind == model.Hopping || kind == model.Sliding) && !cogroup && s.choose(2) == 0
 		if s.inPlace {
 			opts = append(opts, topology.Merger((*tally).take))

@@ -19,6 +19,7 @@ func (c Case) inAnyOrder() []certainty {
 			return s.TTL == 0 && !slices.ContainsFunc(s.In, func(in int) bool { return all[in] != certain })
 		}
 		isOneOf := func(ops ...model.Op) bool { return slices.Contains(ops, s.Op) }
+		passesRowsOn := derivesTable(&s) || isOneOf(model.MapRows, model.Updates, model.Repartition, model.Cut, model.ToTable)
 		switch {
 		case s.Op == model.From && s.Disorder == 0:
 			all[id] = whole
@@ -32,7 +33,7 @@ func (c Case) inAnyOrder() []certainty {
 			all[id] = finalRows
 		case s.Op == model.Regroup && inputs(finalRows):
 			all[id] = finalGroups
-		case (derivesTable(&s) || isOneOf(model.MapRows, model.Updates, model.Repartition, model.Cut, model.ToTable)) && inputs(finalRows) && !s.Fails:
+		case passesRowsOn && inputs(finalRows) && !s.Fails:
 			all[id] = finalRows
 		case s.Op == model.To && (all[s.In[0]] == whole || shapes[s.In[0]].kind == aTable):
 			all[id] = all[s.In[0]]

@@ -67,6 +67,7 @@ func isBehindCut(p model.Program, id int) bool {
 func fitsCut(p model.Program, id int) bool {
 	s, behind := &p[id], isBehindCut(p, id)
 	cut := slices.IndexFunc(p, func(s model.Step) bool { return s.Op == model.Cut })
+	usesWindows := s.Windows.Kind != "" || s.Op == model.JoinStreams
 	switch {
 	case s.Op == model.Cut:
 		return id == cut
@@ -74,12 +75,17 @@ func fitsCut(p model.Program, id int) bool {
 		return false
 	case !behind:
 		return true
-	case lags(p, cut) && (hasTimers(s) && !s.Windows.OnClose || s.Op == model.Distinct):
+	case lags(p, cut) && dependsOnTurns(s):
 		return false
-	case lags(p, cut) && passesAtOnce(p, cut) && (s.Windows.Kind != "" || s.Op == model.JoinStreams):
+	case lags(p, cut) && passesAtOnce(p, cut) && usesWindows:
 		return false
 	}
 	return !slices.ContainsFunc(s.In, func(in int) bool { return !isBehindCut(p, in) })
+}
+
+// dependsOnTurns reports whether a step's results depend on when its timers fire between its records.
+func dependsOnTurns(s *model.Step) bool {
+	return hasTimers(s) && !s.Windows.OnClose || s.Op == model.Distinct
 }
 
 // lags reports whether the event time of a step can be earlier than the turns of its records.

@@ -40,7 +40,8 @@ func (c Case) added() []bool {
 			lacks := s.How.Added || slices.ContainsFunc(s.In, func(in int) bool { return added[in] })
 			isRead := s.Op == model.To || s.Op == model.ToTable || s.Op == model.Aggregate || s.Op == model.JoinForeign
 			for other, o := range c.Program {
-				lacks = lacks || added[other] && (o.Shares == id && id > 0 || s.Shares == other && other > 0)
+				sharesStore := o.Shares == id && id > 0 || s.Shares == other && other > 0
+				lacks = lacks || added[other] && sharesStore
 				isRead = isRead || !added[other] && slices.Contains(o.In, id)
 			}
 			if !added[id] && (lacks || !isRead) {
@@ -91,11 +92,12 @@ func (c Case) certainties() []certainty {
 				return shapes[in].kind != k || shapes[in].suppressed || all[in] != whole && all[in] != certain
 			})
 		}
+		passesRowsOn := s.Op == model.To || s.Op == model.MapTable && !s.Fails
 		switch {
 		case added == nil, !added[id], isNew(id):
 			all[id] = whole
 		case len(s.In) == 0:
-		case (s.Op == model.To || s.Op == model.MapTable && !s.Fails) && !shapes[s.In[0]].windows.OnClose && inputs(aWindowedTable, retainedRows) && !ahead:
+		case passesRowsOn && !shapes[s.In[0]].windows.OnClose && inputs(aWindowedTable, retainedRows) && !ahead:
 			all[id] = retainedRows
 		case s.Op == model.To && all[s.In[0]] != whole:
 			all[id] = all[s.In[0]]

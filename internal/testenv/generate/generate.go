@@ -148,7 +148,9 @@ func (g *generator) program() {
 		}
 	}
 	for id := range len(g.p) {
-		if op := g.p[id].Op; op == model.Branch && g.oneIn(2) || op == model.Aggregate && g.oneIn(8) {
+		op := g.p[id].Op
+		readsSideOutput := op == model.Branch && g.oneIn(2) || op == model.Aggregate && g.oneIn(8)
+		if readsSideOutput {
 			if g.push(model.Step{Op: model.Side, In: []int{id}}); shapes(g.p) == nil {
 				g.p = g.p[:len(g.p)-1]
 			}
@@ -210,7 +212,10 @@ func (g *generator) keyed() int {
 	if g.oneIn(5) {
 		id = g.push(model.Step{Op: model.SelectKey, In: []int{id}})
 	}
-	if all := shapes(g.p); all != nil && (all[id].placement == anywhere || (all[id].placement == declared || all[id].extra > 0) && g.oneIn(2)) {
+	all := shapes(g.p)
+	mustRepartition := all != nil && all[id].placement == anywhere
+	mayRepartition := all != nil && (all[id].placement == declared || all[id].extra > 0)
+	if mustRepartition || (mayRepartition && g.oneIn(2)) {
 		s := model.Step{Op: model.Repartition, In: []int{id}}
 		if all[id].extra > 0 {
 			s.How.Partitions = 1

@@ -98,7 +98,8 @@ func (c Case) addsOnlyOperators(known bool) (found bool) {
 		if added && len(c.Program[id].In) == 0 {
 			return false
 		}
-		found = found || added && c.Program[id].Op == model.To && (!known || certain[id] != unknown)
+		addsOutput := added && c.Program[id].Op == model.To
+		found = found || addsOutput && (!known || certain[id] != unknown)
 	}
 	return found
 }
@@ -147,7 +148,8 @@ func takesRowsAgain(s model.Step, shapes []shape) bool {
 func (c Case) Derived() (steps []int) {
 	shapes := shapes(c.Program)
 	for id, s := range c.Program {
-		if (s.Op == model.Regroup || s.Op == model.JoinForeign) && takesRowsAgain(s, shapes) && c.Has(id) {
+		readsRows := s.Op == model.Regroup || s.Op == model.JoinForeign
+		if readsRows && takesRowsAgain(s, shapes) && c.Has(id) {
 			steps = append(steps, id)
 		}
 	}
@@ -274,7 +276,8 @@ func (s *step) migrations(first int) (list []topology.SerdeOption) {
 	case model.Distinct, model.Regroup, model.Top, model.TopBy, model.JoinForeign:
 		return nil
 	case model.Aggregate:
-		if s.inPlace || s.Fold != model.Reduce && s.Fold != model.Chain && s.Fold != model.Total {
+		storesOwnType := s.Fold == model.Reduce || s.Fold == model.Chain || s.Fold == model.Total
+		if s.inPlace || !storesOwnType {
 			return nil
 		}
 	}

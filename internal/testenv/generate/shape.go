@@ -64,8 +64,9 @@ func shapes(p model.Program) []shape {
 		}
 		out, ok := shapeOf(p, s, in)
 		if s.Shares > 0 {
-			ok = ok && p[s.Shares].Op == model.Process && p[s.Shares].Shares == 0 && all[s.Shares].extra == out.extra && s.TTL == 0 &&
-				(p[s.Shares].TTL == 0 || out.ends)
+			canShare := ok && p[s.Shares].Op == model.Process && p[s.Shares].Shares == 0 &&
+				all[s.Shares].extra == out.extra && s.TTL == 0
+			ok = canShare && (p[s.Shares].TTL == 0 || out.ends)
 		}
 		if s.Op == model.Side {
 			ok = ok && !slices.ContainsFunc(p[:id], func(o model.Step) bool { return o.Op == model.Side && o.In[0] == s.In[0] })
@@ -78,8 +79,15 @@ func shapes(p model.Program) []shape {
 		for port, from := range in {
 			out.unfinished = out.unfinished || from.unfinished && (s.Op != model.JoinTable || port == 0)
 		}
-		out.unfinished = out.unfinished && !(out.ends && (s.Op == model.JoinStreams || s.Windows.OnClose && isPlainlyMerged(p, s)))
-		if !ok || !fitsCut(p, id) || out.unfinished && (s.Op == model.To || isBehindCut(p, id) || s.Shares > 0) {
+		if out.unfinished && out.ends {
+			finishes := s.Op == model.JoinStreams || (s.Windows.OnClose && isPlainlyMerged(p, s))
+			out.unfinished = !finishes
+		}
+		if !ok || !fitsCut(p, id) {
+			return nil
+		}
+		mustFinish := s.Op == model.To || isBehindCut(p, id) || s.Shares > 0
+		if out.unfinished && mustFinish {
 			return nil
 		}
 		all = append(all, out)
@@ -101,7 +109,8 @@ func mayRead(p model.Program, s *model.Step, port int, from *model.Step) bool {
 	case isOrDerives(p, from, hasAnyOrder):
 		return s.Op == model.To || derivesTable(s) || s.Op == model.Side && from.How.AnyOrder
 	case isOrDerives(p, from, isLoadedFirst):
-		return s.Op == model.To || derivesTable(s) || port == 1 && (s.Op == model.JoinTable || s.Op == model.JoinTableWithin)
+		looksUp := port == 1 && (s.Op == model.JoinTable || s.Op == model.JoinTableWithin)
+		return s.Op == model.To || derivesTable(s) || looksUp
 	}
 	return true
 }
@@ -156,8 +165,8 @@ func shapeOf(p model.Program, s *model.Step, in []shape) (out shape, ok bool) {
 		ok, out.kind = out.kind == aStream || out.kind == aTable || out.kind == aWindowedTable, nothing
 		return out, ok
 	case s.Op == model.Side:
-		return out, from.Op == model.Branch || from.Op == model.Process || from.Op == model.JoinTableWithin ||
-			from.Op == model.Aggregate && from.Windows.Kind != "" && len(from.In) == 1
+		hasLateOutput := from.Op == model.Aggregate && from.Windows.Kind != "" && len(from.In) == 1
+		return out, from.Op == model.Branch || from.Op == model.Process || from.Op == model.JoinTableWithin || hasLateOutput
 	case s.Op == model.Aggregate:
 		return aggregateShape(s, in, out)
 	case out.kind == aStream:
@@ -258,7 +267,8 @@ func tableShape(s *model.Step, in []shape, out shape) (shape, bool) {
 		return plain.moved(s), s.Fold == model.Count || s.Fold == model.Total
 	case model.JoinTables, model.JoinForeign:
 		plain.kind = aTable
-		return plain, all(in, aTable) && !in[0].suppressed && !in[1].suppressed && (s.Op == model.JoinForeign || together(in, byKey))
+		joinable := all(in, aTable) && !in[0].suppressed && !in[1].suppressed
+		return plain, joinable && (s.Op == model.JoinForeign || together(in, byKey))
 	}
 	return out, false
 }
@@ -270,10 +280,11 @@ func aggregateShape(s *model.Step, in []shape, from shape) (shape, bool) {
 		out.kind = aWindowedTable
 	}
 	ownFunction := s.Fold == model.Chain || s.Fold == model.Total
+	needsOrder := s.TTL > 0 || s.Fold != model.Total && s.Fold != model.Count
 	switch {
 	case w.Kind != "" && s.TTL > 0, w.Kind == model.Session && s.Fold == model.Chain,
 		len(in) > 1 && !ownFunction, s.Fails && (!ownFunction || len(in) > 1),
-		s.How.AnyOrder && (s.TTL > 0 || s.Fold != model.Total && s.Fold != model.Count):
+		s.How.AnyOrder && needsOrder:
 		return out, false
 	case from.kind == aWindowedTable:
 		return out, len(in) == 1 && fitsInto(from.windows, w)

@@ -8,7 +8,9 @@ import (
 
 // joined returns the result of a join for two values, of which one or both can be missing. It returns "" if there is none.
 func (n *node) joined(a, b string) string {
-	if a != "" && b != "" || a != "" && n.Left || b != "" && n.Outer {
+	matched := a != "" && b != ""
+	keptUnmatched := a != "" && n.Left || b != "" && n.Outer
+	if matched || keptUnmatched {
 		return n.Value(a, b)
 	}
 	return ""
@@ -130,7 +132,10 @@ func (n *node) joinForeign() func(int, Record) {
 		}
 		for _, key := range slices.Sorted(maps.Keys(rows)) {
 			value := rows[key]
-			if foreign := n.Key(value); port == 0 && key == r.Key || port == 1 && value != "" && foreign == r.Key {
+			foreign := n.Key(value)
+			ownRowChanged := port == 0 && key == r.Key
+			foreignRowChanged := port == 1 && value != "" && foreign == r.Key
+			if ownRowChanged || foreignRowChanged {
 				write(r.with(key, n.joined(value, n.in[1].lookup(foreign, latest))))
 			}
 		}

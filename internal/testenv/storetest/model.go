@@ -31,7 +31,8 @@ func (m Model) Apply(b *state.Batch) {
 func (m Model) Scan(from, to []byte, reverse bool) []string {
 	var entries []string
 	for _, key := range slices.Sorted(maps.Keys(m)) {
-		if (from == nil || key >= string(from)) && (to == nil || key < string(to)) {
+		inRange := (from == nil || key >= string(from)) && (to == nil || key < string(to))
+		if inRange {
 			entries = append(entries, fmt.Sprintf("%q=%q", key, m[key]))
 		}
 	}

@@ -235,7 +235,9 @@ func (s *session) acls(m *deploy.Manifest, principal string, also others) error 
 // quote quotes an argument for a shell, if that is necessary.
 func quote(argument string) string {
 	if strings.ContainsFunc(argument, func(r rune) bool {
-		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:=,@+", r))
+		letter := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z'
+		digit := r >= '0' && r <= '9'
+		return !(letter || digit || strings.ContainsRune("-_./:=,@+", r))
 	}) {
 		return "'" + strings.ReplaceAll(argument, "'", `'\''`) + "'"
 	}

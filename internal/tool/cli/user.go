@@ -66,7 +66,8 @@ func readPassword(r io.Reader) (string, error) {
 	const maxBytes = 1024
 	data, err := io.ReadAll(io.LimitReader(r, maxBytes+1))
 	password := strings.TrimRight(string(data), "\r\n")
-	if err == nil && (password == "" || len(data) > maxBytes || strings.ContainsAny(password, "\x00\n")) {
+	invalid := password == "" || len(data) > maxBytes || strings.ContainsAny(password, "\x00\n")
+	if err == nil && invalid {
 		err = fmt.Errorf("invalid password: pass one line of at most %d bytes", maxBytes)
 	}
 	return password, err

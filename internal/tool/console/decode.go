@@ -123,7 +123,9 @@ func guessFormat(b []byte) string {
 	isTime := func(b []byte) bool { return int64At(b) >= year2000 && int64At(b) < year2100 }
 	switch {
 	case isText(b):
-		if start := bytes.TrimSpace(b); len(start) > 0 && (start[0] == '{' || start[0] == '[') && json.Valid(b) {
+		start := bytes.TrimSpace(b)
+		opensJSON := len(start) > 0 && (start[0] == '{' || start[0] == '[')
+		if opensJSON && json.Valid(b) {
 			return "json"
 		}
 		return "string"
@@ -162,7 +164,8 @@ func makeVisible(text string) string {
 	out.Grow(len(text))
 	for text != "" {
 		r, n := utf8.DecodeRuneInString(text)
-		if r == '\n' || r == '\t' || strconv.IsGraphic(r) && (r != utf8.RuneError || n > 1) {
+		printable := strconv.IsGraphic(r) && (r != utf8.RuneError || n > 1)
+		if r == '\n' || r == '\t' || printable {
 			out.WriteString(text[:n])
 		} else {
 			out.WriteString(strings.Trim(strconv.Quote(text[:n]), `"`))

@@ -322,7 +322,9 @@ func TestLongHistories(t *testing.T) {
 			}
 			for version := 7; version <= 3000; version += 100 {
 				has := slices.ContainsFunc(d.Steps, func(s sagaStep) bool { return s.Events[0].Version == int64(version) })
-				if at := timeOf(version); !has && at > d.From && (d.To == 0 || at < d.To) {
+				at := timeOf(version)
+				inRange := at > d.From && (d.To == 0 || at < d.To)
+				if !has && inRange {
 					t.Errorf("the search from %d to %d lacks the event at %d", d.From, d.To, at)
 				} else if has {
 					found[at] = true

@@ -46,7 +46,8 @@ func (s *selection) first() (first *lane) {
 		case at == nil:
 			return l
 		}
-		if first == nil || s.forward && *at < best || !s.forward && *at > best {
+		comesFirst := s.forward && *at < best || !s.forward && *at > best
+		if first == nil || comesFirst {
 			first, best = l, *at
 		}
 	}

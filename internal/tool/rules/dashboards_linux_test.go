@@ -189,8 +189,9 @@ type pod struct {
 // work returns the growth of the counters of a pod in a second. A pod gets no requests just before it stops, because no scrape would show them.
 func (p pod) work(second int) map[rollup.Labels]float64 {
 	requests, errors, slow := 20.0, 0.0, 0.0
+	aboutToRestart := second <= p.restart && second > p.restart-scrapeSeconds
 	switch {
-	case second <= scrapeSeconds || second > p.to-scrapeSeconds || second <= p.restart && second > p.restart-scrapeSeconds:
+	case second <= scrapeSeconds || second > p.to-scrapeSeconds || aboutToRestart:
 		requests = 0
 	case p.service == "api" && second > 787:
 		errors = 5
@@ -374,7 +375,9 @@ func (f *fleet) expect(p panel, raw, truth *server) expectation {
 	}
 	for key := range e.raw {
 		second := int(key.time-f.start.UnixMilli()) / 1000
-		if low, _ := e.bounds(e.raw, key); second%windowSeconds == 0 && low-live(key) > p.threshold && (e.due < 0 || second < e.due) {
+		low, _ := e.bounds(e.raw, key)
+		fires := second%windowSeconds == 0 && low-live(key) > p.threshold
+		if fires && (e.due < 0 || second < e.due) {
 			e.due = second
 		}
 	}

@@ -100,7 +100,9 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 			in = rules[m.Rule]
 		}
 		// A value that could not be read, or a misspelled key, has been reported already.
-		if at := in.values[key]; at != nil && !r.failed[at] || at == nil && !in.faulty {
+		at := in.values[key]
+		unreported := at != nil && !r.failed[at] || at == nil && !in.faulty
+		if unreported {
 			r.complain(cmp.Or(at, in.node), "%s", m.Message)
 		}
 	}

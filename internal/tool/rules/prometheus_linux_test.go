@@ -158,7 +158,8 @@ func awaitEqual(t *testing.T, want map[result]value, read func() map[result]valu
 		// A series can exist in a window without a sample, for example on a slow machine. want lacks its increase, which is 0.
 		got = read()
 		maps.DeleteFunc(got, func(key result, v value) bool {
-			return isStart(key, v) || want[key] == nil && strings.Contains(key.series, ":increase") && v[""] == 0 && v["count"] == 0
+			zeroIncrease := strings.Contains(key.series, ":increase") && v[""] == 0 && v["count"] == 0
+			return isStart(key, v) || want[key] == nil && zeroIncrease
 		})
 	}
 	compare(t, got, want)

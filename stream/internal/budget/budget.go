@@ -49,7 +49,8 @@ func (b Budget) Sorter(p *plan.Physical, owned []plan.TaskID) int {
 	sorters := 0
 	for _, id := range owned {
 		for _, source := range p.Of(id).Sources {
-			if source.Ordered && (source.Internal || source.TakesOver || source.DisorderMS > 0) {
+			needsSorter := source.Ordered && (source.Internal || source.TakesOver || source.DisorderMS > 0)
+			if needsSorter {
 				sorters++
 			}
 		}

@@ -47,12 +47,13 @@ func (s *splits) add(now time.Time, partition, partitions int32, records []plan.
 		key := records[i].Key
 		hash := xxhash.Sum64(key)
 		was, known := s.places[hash]
+		newlySplit := was.partition != partition && !was.split
 		switch {
 		case len(key) == 0 || !known && len(s.places) >= maxKeys:
 			continue
 		case !known:
 			was.partition = partition
-		case was.partition != partition && !was.split && (isStray(key, partition, partitions) || isStray(key, was.partition, partitions)):
+		case newlySplit && (isStray(key, partition, partitions) || isStray(key, was.partition, partitions)):
 			was.split, s.found = true, s.found+1
 			proven = s.found == fewSplits
 		}

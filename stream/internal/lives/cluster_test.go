@@ -59,7 +59,9 @@ func (l *life) createTopics() {
 	existing := l.ends()
 	for id, s := range l.whole.Program {
 		_, exists := existing[client.Partition{Topic: l.topic(id)}]
-		if !exists && (s.Op == model.From || s.Op == model.Global || s.Op == model.To && !s.How.Sink || s.Fails) {
+		readsTopic := s.Op == model.From || s.Op == model.Global
+		writesTopic := (s.Op == model.To && !s.How.Sink) || s.Fails
+		if !exists && (readsTopic || writesTopic) {
 			l.must(l.client.CreateTopics(l.t.Context(), client.NewTopic{Name: l.topic(id), Partitions: l.whole.PartitionsOf(id), Replication: -1, Config: keepsAll}))
 		}
 	}

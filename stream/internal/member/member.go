@@ -118,7 +118,8 @@ func New(cfg Config) (m *Member, err error) {
 // the tasks without a delay. It passes an error that ends the membership to the monitor.
 func (m *Member) Run(ctx context.Context, parts Parts) {
 	m.parts, m.running = parts, ctx
-	if err := m.Group.Run(ctx); ctx.Err() == nil {
+	err := m.Group.Run(ctx)
+	if ctx.Err() == nil {
 		m.cfg.Monitor.Fail(err)
 		<-ctx.Done()
 	}

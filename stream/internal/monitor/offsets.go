@@ -30,7 +30,9 @@ func (m *Monitor) ObserveOffsets(now time.Time, topics map[string][]symptom.Part
 		waiting[topic] = make([]waitingSince, len(partitions))
 		copy(waiting[topic], m.offsets.waiting[topic])
 		for i, p := range partitions {
-			if w := &waiting[topic][i]; p.End >= 0 && (p.Lag == 0 || p.Done() >= w.end) || w.at.IsZero() {
+			w := &waiting[topic][i]
+			caughtUp := p.End >= 0 && (p.Lag == 0 || p.Done() >= w.end)
+			if caughtUp || w.at.IsZero() {
 				*w = waitingSince{p.End, now}
 			}
 		}

@@ -188,7 +188,10 @@ func TestCatchUpLogsItsProgress(t *testing.T) {
 	for second := int64(0); second <= 600; second += 2 {
 		lag := 1_000_000 - 1000*min(second, 400) // it stands still at the end
 		m.ObserveLag(time.Unix(second, 0), lag)
-		if got := m.Health().CatchUp; second == 2 && got != nil || second == 300 && *got != (report.CatchUp{Total: 1_000_000, Left: lag, SecondsLeft: 701}) {
+		got := m.Health().CatchUp
+		tooEarly := second == 2 && got != nil
+		wrongEstimate := second == 300 && *got != (report.CatchUp{Total: 1_000_000, Left: lag, SecondsLeft: 701})
+		if tooEarly || wrongEstimate {
 			t.Errorf("at second %d: %v", second, got)
 		}
 	}

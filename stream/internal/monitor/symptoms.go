@@ -227,7 +227,8 @@ func (w *watch) misplacedKeys() (problems []status.Problem) {
 			by, found := w.misplaced[s.Name]
 			differs := func(other plan.Source) bool {
 				its, known := w.misplaced[other.Name]
-				return !other.Redrive && (other.Keyed || other.Internal) && (!known || its != by)
+				partitionedByKey := !other.Redrive && (other.Keyed || other.Internal)
+				return partitionedByKey && (!known || its != by)
 			}
 			if !found || s.Internal || !slices.ContainsFunc(sub.Sources, differs) {
 				continue

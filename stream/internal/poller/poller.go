@@ -74,7 +74,9 @@ func (p *Poller) Try(ctx context.Context, q plantopic.Query) (*progress.Snapshot
 func (p *Poller) Ends(ctx context.Context, topics []string) (*progress.Snapshot, error) {
 	for {
 		s, err := p.Try(ctx, plantopic.Query{Ends: topics})
-		if err == nil && !slices.ContainsFunc(topics, s.Offline) || err != nil && !errors.Is(err, context.DeadlineExceeded) {
+		complete := err == nil && !slices.ContainsFunc(topics, s.Offline)
+		failed := err != nil && !errors.Is(err, context.DeadlineExceeded)
+		if complete || failed {
 			return s, err
 		}
 		if !pause.For(ctx, retryPause) {

@@ -285,7 +285,9 @@ func NextRow(ctx context.Context, readers []*Reader, reverse bool) (best Row, fo
 		if !more {
 			continue
 		}
-		if order := bytes.Compare(head.Key, best.Key); from == nil || order < 0 && !reverse || order > 0 && reverse {
+		order := bytes.Compare(head.Key, best.Key)
+		comesFirst := order < 0 && !reverse || order > 0 && reverse
+		if from == nil || comesFirst {
 			best, from = head, r
 		}
 	}

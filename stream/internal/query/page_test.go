@@ -81,7 +81,9 @@ func TestPagesAgainstAllRows(t *testing.T) {
 		var want []string
 		slices.SortFunc(rows, bytes.Compare)
 		for _, key := range slices.CompactFunc(rows, bytes.Equal) {
-			if req.wants(kind, key) && (req.From == nil || bytes.Compare(key, req.From) >= 0) && (req.To == nil || bytes.Compare(key, req.To) < 0) {
+			inRange := (req.From == nil || bytes.Compare(key, req.From) >= 0) &&
+				(req.To == nil || bytes.Compare(key, req.To) < 0)
+			if req.wants(kind, key) && inRange {
 				want = append(want, string(key))
 			}
 		}

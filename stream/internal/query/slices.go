@@ -50,7 +50,11 @@ func (q *Service) allRows(ctx context.Context, req Request, partitions []int32) 
 		}
 		for {
 			r, more, err := NextRow(ctx, readers, req.Reverse)
-			if err == nil && !more || !yield(r, err) || err != nil {
+			if err != nil {
+				yield(r, err)
+				return
+			}
+			if !more || !yield(r, nil) {
 				return
 			}
 		}

@@ -253,12 +253,13 @@ func (c *comparison) judge(old, replay *row) outcome {
 		start = e.first // the results of a window are written together
 	}
 	later := old == nil || old.Timestamp < replay.Timestamp
+	afterLastClosed := e.closes > 0 && e.closes >= closed
 	switch {
 	case old == nil && start <= deleted:
 		return expired
 	case c.topics[c.topic] == nil:
 	case !later:
-	case e.closes > 0 && e.closes >= closed && (c.deployed.unseen || e.closes > min(e.passed, c.deployed.watermark)):
+	case afterLastClosed && (c.deployed.unseen || e.closes > min(e.passed, c.deployed.watermark)):
 		return unwritten // the watermark of the deployed app may still wait for a quiet partition
 	case e.closes == 0 && replay.Timestamp >= written && c.deployed.unseen:
 		return unwritten

@@ -20,9 +20,13 @@ func (t tolerance) equalFloats(a, b float64) bool {
 
 // equalNumbers compares numbers of JSON. Two integers must be the same, because they can be ids.
 func (t tolerance) equalNumbers(a, b json.Number) bool {
+	if a == b {
+		return true
+	}
 	x, errA := a.Float64()
 	y, errB := b.Float64()
-	return a == b || strings.ContainsAny(string(a+b), ".eE") && errA == nil && errB == nil && t.equalFloats(x, y)
+	areFloats := strings.ContainsAny(string(a+b), ".eE") && errA == nil && errB == nil
+	return areFloats && t.equalFloats(x, y)
 }
 
 // maxDepth ends the comparison of values with cycles, which then count as different.

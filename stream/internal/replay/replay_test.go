@@ -37,7 +37,9 @@ func TestParseRange(t *testing.T) {
 		"2026-03-01":                  "FROM..TO",
 	} {
 		r, err := ParseRange(text, now)
-		if err == nil && r.String() != want || err != nil && !strings.Contains(err.Error(), want) {
+		wrongRange := err == nil && r.String() != want
+		wrongError := err != nil && !strings.Contains(err.Error(), want)
+		if wrongRange || wrongError {
 			t.Errorf("%s: %v, %v, want %s", text, r, err, want)
 		}
 	}

@@ -33,7 +33,8 @@ func eachOperator(t *testing.T, nth uint64, thorough []string, test func(r *rig,
 	for seed := range uint64(cases) {
 		name := names[seed%uint64(len(names))]
 		everywhere := err == nil || slices.Contains(thorough, name)
-		if !everywhere && seed%nth != 0 || !slow.Enabled() && name != thorough[0] {
+		sampled := everywhere || seed%nth == 0
+		if !sampled || !slow.Enabled() && name != thorough[0] {
 			continue
 		}
 		t.Run(fmt.Sprint(seed, " ", name), func(t *testing.T) {

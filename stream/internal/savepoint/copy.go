@@ -262,7 +262,8 @@ func (s *search) add(fingerprint uint64) {
 		return
 	}
 	s.last = s.read
-	if len(s.matches) < 2 && (s.partial || len(s.recent) == len(s.tail)) && slices.Equal(s.recent, s.tail[len(s.tail)-len(s.recent):]) {
+	canCompare := s.partial || len(s.recent) == len(s.tail)
+	if len(s.matches) < 2 && canCompare && slices.Equal(s.recent, s.tail[len(s.tail)-len(s.recent):]) {
 		s.matches = append(s.matches, s.read)
 	}
 }

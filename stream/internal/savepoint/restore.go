@@ -179,7 +179,8 @@ func (t *topic) firstSettings() map[string]string {
 			b, _ := strconv.Atoi(first)
 			return a > b
 		}
-		if known && (t.Kind.isOwn() || name == "max.message.bytes" && larger()) {
+		keepsSaved := known && (t.Kind.isOwn() || name == "max.message.bytes" && larger())
+		if keepsSaved {
 			settings[name] = saved
 		}
 	}

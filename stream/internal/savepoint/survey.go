@@ -264,7 +264,8 @@ func isHeartbeat(r *plan.Record) bool {
 func (s *save) findVaults(ctx context.Context, apps []string) error {
 	for _, name := range slices.Sorted(maps.Keys(s.found)) {
 		t := s.topic(name)
-		if len(s.found[name].Partitions) != 1 || s.found[name].Internal || t != nil && t.Kind != other {
+		hasKnownRole := t != nil && t.Kind != other
+		if len(s.found[name].Partitions) != 1 || s.found[name].Internal || hasKnownRole {
 			continue
 		}
 		settings, _ := s.Client.TopicConfigs(ctx, name) // who may open a vault may also read them
@@ -370,7 +371,8 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 		}
 	}
 	for _, t := range s.index.Topics {
-		if t.App == a.ID && (t.Kind == sink || t.Kind == queue || t.Kind == input) {
+		isConsumed := t.Kind == sink || t.Kind == queue || t.Kind == input
+		if t.App == a.ID && isConsumed {
 			fresh = append(fresh, s.found[t.Name].All()...)
 		}
 	}

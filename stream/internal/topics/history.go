@@ -54,7 +54,8 @@ func (m *Manager) checkSetByOthers(ctx context.Context) error {
 		}
 		var changelogs []string
 		for _, s := range mine.Stores { // the stores of a processor are among its inputs
-			if s.Changelog != "" && !s.Permanent && (s.Operator == o.Name || o.Store == "" && slices.Contains(o.Inputs, s.Operator)) {
+			belongsToOperator := s.Operator == o.Name || o.Store == "" && slices.Contains(o.Inputs, s.Operator)
+			if s.Changelog != "" && !s.Permanent && belongsToOperator {
 				changelogs = append(changelogs, s.Changelog)
 			}
 		}

@@ -136,7 +136,8 @@ func (m *Manager) otherPartitioners(group []plan.Source, partitioners map[string
 		by, known := partitioners[s.Name]
 		at := slices.IndexFunc(group, func(other plan.Source) bool {
 			its, known := partitioners[other.FullName(m.app)]
-			return known && (its == plan.KafkaHash || its != by && its != plan.OtherHash && by != plan.OtherHash)
+			knownToDiffer := its != by && its != plan.OtherHash && by != plan.OtherHash
+			return known && (its == plan.KafkaHash || knownToDiffer)
 		})
 		if s.Internal || !known || by == plan.KafkaHash || at < 0 {
 			continue

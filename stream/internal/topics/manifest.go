@@ -128,7 +128,10 @@ func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v
 			}
 			return v, err
 		}
-		if !written && (bytes.Equal(v.encoded, v.recorded) || !hasTasks && !v.restructures || !topicExists && !v.manifest.Durable()) {
+		canWait := !hasTasks && !v.restructures
+		needsNoTopic := !topicExists && !v.manifest.Durable()
+		skipsWrite := bytes.Equal(v.encoded, v.recorded) || canWait || needsNoTopic
+		if !written && skipsWrite {
 			return v, nil
 		}
 		if !topicExists {
@@ -261,7 +264,8 @@ func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, commits
 		return err
 	}
 	v.differences, v.restructures = compared.Differences, structure != mine.Structure() || len(old.Stores)+len(old.Repartitions) < stores
-	if compared.Class != deploy.Incompatible || accepts && m.cfg.AcceptIncompatiblePlan && !deploy.IsFinal(v.differences) {
+	overridden := accepts && m.cfg.AcceptIncompatiblePlan && !deploy.IsFinal(v.differences)
+	if compared.Class != deploy.Incompatible || overridden {
 		return nil
 	}
 	if generation, is := deploy.Former(old, mine, v.differences); is && (admitted || m.hasTasksLeft(ctx, commits, generation)) {

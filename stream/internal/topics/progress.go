@@ -187,7 +187,9 @@ func (t *meter) forget() {
 
 // ring passes on the signs that would bring the next report forward.
 func (t *meter) ring() {
-	if signs := t.signs.peek(); signs.Committed && t.heeds.Committed || signs.Hurried && t.heeds.Hurried {
+	signs := t.signs.peek()
+	urgent := signs.Committed && t.heeds.Committed || signs.Hurried && t.heeds.Hurried
+	if urgent {
 		t.signs.clear()
 		t.reports.ring(signs)
 		t.heeds.Committed, t.heeds.Hurried = false, t.heeds.Hurried && !signs.Hurried

@@ -109,7 +109,8 @@ func (m *Manager) isChanging(ctx context.Context, recorded []byte) bool {
 // the process since the last call, so that another program may have run.
 func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error) {
 	before := m.lastSettled()
-	if before != nil && !wasAway && (m.hasRun || !hasTasks) {
+	stillSettled := before != nil && !wasAway
+	if stillSettled && (m.hasRun || !hasTasks) {
 		return nil
 	}
 	if err := m.checkMark(ctx); err != nil {

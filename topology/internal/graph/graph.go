@@ -303,7 +303,9 @@ func (n *Node) DurableName() string {
 
 // IndexStore returns the second store of a node, or nil if it has none. See plan.IndexSuffix.
 func (n *Node) IndexStore() *state.Spec {
-	if n.TTL.MS == 0 && (n.Windows == nil || !n.Windows.Sliced && n.Windows.Kind != plan.SessionWindows && n.Windows.Kind != plan.SlidingWindows) {
+	windowsNeedIndex := n.Windows != nil &&
+		(n.Windows.Sliced || n.Windows.Kind == plan.SessionWindows || n.Windows.Kind == plan.SlidingWindows)
+	if n.TTL.MS == 0 && !windowsNeedIndex {
 		return nil
 	}
 	return &state.Spec{Name: n.Store.Name + plan.IndexSuffix, InMemory: n.Store.InMemory, KeyFormat: plan.IndexFormat, ValueFormat: "none"}

@@ -141,7 +141,9 @@ func checkPermanentTopics(g *graph.Graph) (problems []Problem) {
 			problems = append(problems, At(n, "the name of its permanent topic "+complaint))
 		}
 		for _, other := range g.Nodes {
-			if other.Role == prop.Sink && other.Topic == n.Store.Topic || other.ID > n.ID && other.Store != nil && other.Store.Topic == n.Store.Topic {
+			isSinkToTopic := other.Role == prop.Sink && other.Topic == n.Store.Topic
+			isLaterStoreInTopic := other.ID > n.ID && other.Store != nil && other.Store.Topic == n.Store.Topic
+			if isSinkToTopic || isLaterStoreInTopic {
 				problems = append(problems, At(other,
 					fmt.Sprintf("it writes topic %q, which only the store %q may write: choose another topic", n.Store.Topic, n.Name)))
 			}

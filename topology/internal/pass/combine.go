@@ -33,8 +33,9 @@ func combine(g *graph.Graph) []Problem {
 		aggregation := g.Nodes[readers[first]]
 		passesLate := slices.ContainsFunc(g.Readers(aggregation.ID), func(reader int) bool { return g.Nodes[reader].Role == prop.LateOutput })
 		n.Aggregation = aggregation.ID
-		n.Combined = len(readers) == 1 && !passesLate && !aggregation.Drops && !aggregation.Lossy &&
-			(!n.Merged && !aggregation.Ordered && !aggregation.Eager || mutant.Is(mutant.UpdatesCombined))
+		needsSingleRecords := len(readers) != 1 || passesLate || aggregation.Drops || aggregation.Lossy
+		unordered := !n.Merged && !aggregation.Ordered && !aggregation.Eager
+		n.Combined = !needsSingleRecords && (unordered || mutant.Is(mutant.UpdatesCombined))
 	}
 	return nil
 }

@@ -14,7 +14,8 @@ import (
 func trackHandovers(g *graph.Graph) []Problem {
 	without := map[string]bool{}
 	for _, n := range g.Nodes {
-		if n.Role == prop.Sink && n.Calls == prop.NoCalls && (!n.Handover || SkipsUpdates(g, n)) {
+		writesTopic := n.Role == prop.Sink && n.Calls == prop.NoCalls
+		if writesTopic && (!n.Handover || SkipsUpdates(g, n)) {
 			without[n.Topic] = true
 		}
 	}

@@ -78,7 +78,8 @@ func checkCycles(g *graph.Graph) (problems []Problem) {
 		seen := map[int]bool{}
 		for next := []int{source.ID}; len(next) > 0 && source.Role == prop.Source && !seen[source.ID]; next = next[1:] {
 			for _, n := range g.Nodes {
-				if !seen[n.ID] && n.MergedInto == graph.None && (slices.Contains(n.Inputs, next[0]) || feeds(g.Nodes[next[0]], n)) {
+				unvisited := !seen[n.ID] && n.MergedInto == graph.None
+				if unvisited && (slices.Contains(n.Inputs, next[0]) || feeds(g.Nodes[next[0]], n)) {
 					seen[n.ID], next = true, append(next, n.ID)
 				}
 			}
@@ -155,7 +156,8 @@ func (s *stager) nextCut() (reader *graph.Node, input int) {
 		n := s.g.Nodes[id]
 		for _, input := range n.Inputs {
 			movable := slices.Contains(n.Flows(), input) || slices.Contains(n.Tables, input)
-			if movable && (s.isOutOfStep(n, input) || s.isElsewhere(n, input) || s.feedsOtherInput(n, input)) {
+			needsCut := movable && (s.isOutOfStep(n, input) || s.isElsewhere(n, input) || s.feedsOtherInput(n, input))
+			if needsCut {
 				return n, input
 			}
 		}
@@ -168,7 +170,8 @@ func (s *stager) nextCut() (reader *graph.Node, input int) {
 
 // isOutOfStep reports whether a node is ordered, and would get the results of an input out of their turns.
 func (s *stager) isOutOfStep(n *graph.Node, input int) bool {
-	if !n.Ordered || s.paces[input] == merged || mutant.Is(mutant.NoStageAfterCalls) && s.g.Nodes[input].Holds == prop.HoldsCalls {
+	skippedByMutant := mutant.Is(mutant.NoStageAfterCalls) && s.g.Nodes[input].Holds == prop.HoldsCalls
+	if !n.Ordered || s.paces[input] == merged || skippedByMutant {
 		return false
 	}
 	// The timers of a task follow the records that it reads, and so do the other users of a store.
@@ -217,7 +220,9 @@ func (s *stager) feedsOtherInput(n *graph.Node, input int) bool {
 				continue
 			}
 			for _, to := range s.g.Nodes {
-				if part := s.partOf(to.ID); (to == from && to.Role == prop.Repartition || feeds(from, to)) && !reached[part] {
+				part := s.partOf(to.ID)
+				downstream := to == from && to.Role == prop.Repartition || feeds(from, to)
+				if downstream && !reached[part] {
 					reached[part], next = true, append(next, part)
 				}
 			}

@@ -55,7 +55,9 @@ func findOrdered(g *graph.Graph) {
 		n := g.Nodes[id]
 		updates := n.Emits == prop.Rows && seen[id] && !n.Final()
 		n.Eager = updates && n.Store != nil || n.Holds == prop.HoldsUpdates
-		n.Ordered = n.Ordered || n.Order == prop.TimeOrder || n.Emits == prop.Rows && lookedUp[id] || updates && (n.Order == prop.AnyOrder || sorted[id])
+		lookupsNeedOrder := n.Emits == prop.Rows && lookedUp[id]
+		updatesNeedOrder := updates && (n.Order == prop.AnyOrder || sorted[id])
+		n.Ordered = n.Ordered || n.Order == prop.TimeOrder || lookupsNeedOrder || updatesNeedOrder
 		sees := !n.SkipsUpdates
 		if n.Emits == prop.MappedRows || n.Emits == prop.Rows && n.Store == nil {
 			sees = seen[id] // it only passes on the updates of a table
@@ -116,13 +118,15 @@ func followsState(g *graph.Graph, repartition *graph.Node, paces map[int]pace) (
 	inStep, sources := paces[repartition.Inputs[0]] == merged, g.SourcesOf(repartition.ID)
 	inOrder := inStep && !slices.ContainsFunc(sources, func(id int) bool { return !g.Nodes[id].Merged && !g.Nodes[id].Feedback })
 	for next := slices.Clone(repartition.Inputs); len(next) > 0; next = next[1:] {
-		switch n := g.Nodes[next[0]]; {
+		n := g.Nodes[next[0]]
+		stateful := n.State == prop.FromInputs || n.Emits == prop.Rows && len(n.Tables) > 1
+		switch {
 		case n.Role == prop.Repartition, n.Final() && !inStep:
 		case n.Role == prop.LateOutput:
 			next = append(next, g.Nodes[n.Inputs[0]].Inputs...)
 		case n.State == prop.FromInputs && n.Order == prop.ArrivalOrder && !n.Ordered:
 			return true, true
-		case (n.State == prop.FromInputs || n.Emits == prop.Rows && len(n.Tables) > 1) && n.Ordered && inOrder:
+		case stateful && n.Ordered && inOrder:
 			inSequence = true
 		default:
 			next = append(next, n.Senders()...)
@@ -192,8 +196,11 @@ func trackTime(g *graph.Graph) []Problem {
 	for _, id := range slices.Backward(g.Order()) {
 		n := g.Nodes[id]
 		n.Timed = n.Timed || n.Merged || n.LoadFirst || n.Time == prop.Watermark || n.Holds == prop.HoldsWindows
-		n.Awaited = n.Role != prop.Repartition && (n.Awaited || n.Holds == prop.HoldsWindows || firesTimers(n) ||
-			slices.ContainsFunc(n.Inputs, func(id int) bool { return g.Nodes[id].Role == prop.Store && firesTimers(g.Nodes[id]) }))
+		storeFiresTimers := slices.ContainsFunc(n.Inputs, func(id int) bool {
+			return g.Nodes[id].Role == prop.Store && firesTimers(g.Nodes[id])
+		})
+		emitsByTime := n.Holds == prop.HoldsWindows || firesTimers(n) || storeFiresTimers
+		n.Awaited = n.Role != prop.Repartition && (n.Awaited || emitsByTime)
 		for _, input := range n.Senders() {
 			before := g.Nodes[input]
 			before.Awaited = before.Awaited || n.Awaited

@@ -91,8 +91,10 @@ func fanOut[K, V any](i *Instance, n *graph.Node, readers []Sink[K, V], ids []in
 	}
 	return func(r *Record[K, V]) error {
 		for j, reader := range readers {
-			if i.Redrive != nil && i.Redrive.leaves(n.ID, ids[j]) || i.provisional && !i.takesProvisional(ids[j]) ||
-				i.backfill != nil && i.backfill[ids[j]] == getsNoRows {
+			offRedrivePath := i.Redrive != nil && i.Redrive.leaves(n.ID, ids[j])
+			refusesProvisional := i.provisional && !i.takesProvisional(ids[j])
+			outsideBackfill := i.backfill != nil && i.backfill[ids[j]] == getsNoRows
+			if offRedrivePath || refusesProvisional || outsideBackfill {
 				continue
 			}
 			if err := reader(r); err != nil {

@@ -203,7 +203,9 @@ func (r redriver) pathTo(operator, from int) map[int]bool {
 // canRepeat reports whether a node on a path can pass a record on again, to the failed operator only and only once. It cannot
 // if it has state, if it is a processor, which may send any number of records, or if the path forks behind it.
 func (r redriver) canRepeat(n *graph.Node, first bool, path map[int]bool) bool {
-	if own := r.nodes.byID[n.ID]; n.State != prop.Stateless || own != nil && len(own.stateful) > 0 || r.Tables[n.ID] != nil {
+	own := r.nodes.byID[n.ID]
+	hasState := n.State != prop.Stateless || own != nil && len(own.stateful) > 0
+	if hasState || r.Tables[n.ID] != nil {
 		return false
 	}
 	readers, onPath := r.Graph.Readers(n.ID), 0

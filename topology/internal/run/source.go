@@ -123,8 +123,12 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 		switch {
 		case s.internal:
 			r.Headers = plan.WithoutStamp(r.Headers)
-		case provisional, movesTime != nil && (record.Value == nil || null.IsNull(r.Value) || !movesTime(r.Value)):
+		case provisional:
 			eventTime = plan.NoTime
+		case movesTime != nil:
+			if record.Value == nil || null.IsNull(r.Value) || !movesTime(r.Value) {
+				eventTime = plan.NoTime
+			}
 		}
 		return nil
 	}

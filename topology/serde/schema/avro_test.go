@@ -41,7 +41,10 @@ func checkReads(t *testing.T, format sr.SchemaType, cases []readCase) {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRegistry(t)
 			got, err := c.read(r, r.add("s", format, c.text)(c.json))
-			if wantError(t, err, c.err); err == nil && got != c.want || err != nil && !errors.Is(err, serde.ErrFormat) {
+			wantError(t, err, c.err)
+			wrongValue := err == nil && got != c.want
+			wrongError := err != nil && !errors.Is(err, serde.ErrFormat)
+			if wrongValue || wrongError {
 				t.Errorf("got %s and %v, want %s", got, err, c.want)
 			}
 		})

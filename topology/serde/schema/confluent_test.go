@@ -244,7 +244,8 @@ func TestRecordedConfluentPython(t *testing.T) {
 	}
 	for _, r := range all(c, topology.NewTopic("shop-orders-avro-repartition", serde.String, serde.Bytes)) {
 		hasID := slices.ContainsFunc(r.Headers, func(h topology.Header) bool { return strings.HasSuffix(h.Key, "schema_id") })
-		if r.HasKey() && (!json.Valid([]byte(r.Key)) || !json.Valid(r.Value) || hasID) {
+		plainJSON := json.Valid([]byte(r.Key)) && json.Valid(r.Value) && !hasID
+		if r.HasKey() && !plainJSON {
 			t.Errorf("an internal topic has the record %q: %q, which is not plain JSON", r.Key, r.Value)
 		}
 	}

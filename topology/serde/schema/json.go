@@ -244,7 +244,9 @@ func (m jsonMatch) types(path []string, own, other *jsonschema.Schema) error {
 		a, b := own.Types.ToStrings(), other.Types.ToStrings()
 		isNumber := func(name string) bool { return name == "number" || name == "integer" }
 		shared := func(name string) bool {
-			return (name != "null" || len(a) == 1) && slices.Contains(b, name) || isNumber(name) && slices.ContainsFunc(b, isNumber)
+			sameType := (name != "null" || len(a) == 1) && slices.Contains(b, name)
+			bothNumbers := isNumber(name) && slices.ContainsFunc(b, isNumber)
+			return sameType || bothNumbers
 		}
 		if !slices.ContainsFunc(a, shared) {
 			return fmt.Errorf("field %s has the type %s in Go and %s in the schema", fieldName(path), strings.Join(a, " or "), strings.Join(b, " or "))

@@ -92,10 +92,11 @@ func checkValues(own, other protoreflect.MessageDescriptor, data []byte) error {
 			present = append(present, number)
 		}
 		var err error
+		isText := f.Kind() == protoreflect.StringKind || f.Kind() == protoreflect.BytesKind
 		switch {
 		case f.Kind() == protoreflect.MessageKind && wireType == protowire.BytesType:
 			err = checkValues(f.Message(), g.Message(), value)
-		case f.Enum() != nil || f.Kind() != g.Kind() && f.Kind() != protoreflect.StringKind && f.Kind() != protoreflect.BytesKind:
+		case f.Enum() != nil || f.Kind() != g.Kind() && !isText:
 			err = checkIntegers(f, g, value)
 		}
 		if err != nil {

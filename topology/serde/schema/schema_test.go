@@ -74,7 +74,10 @@ func TestReading(t *testing.T) {
 	} {
 		r := newRegistry(t)
 		got, err := c.read(r, r.add("s", c.format, c.text)(c.json))
-		if wantError(t, err, c.err); err == nil && got != c.want || err != nil && !errors.Is(err, serde.ErrFormat) {
+		wantError(t, err, c.err)
+		wrongValue := err == nil && got != c.want
+		wrongError := err != nil && !errors.Is(err, serde.ErrFormat)
+		if wrongValue || wrongError {
 			t.Errorf("%s with %s: got %s and %v, want %s", c.json, c.text, got, err, c.want)
 		}
 	}

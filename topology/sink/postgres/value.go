@@ -63,10 +63,12 @@ func (c columnType) text(v reflect.Value) ([]byte, error) {
 		return c.text(reflect.ValueOf(value))
 	}
 	_, ownJSON := pointer.(json.Marshaler)
-	switch kind := v.Kind(); {
+	kind := v.Kind()
+	isRawText := kind == reflect.String || v.Type() == reflect.TypeFor[[]byte]()
+	switch {
 	case (kind == reflect.Slice || kind == reflect.Map) && v.IsNil():
 		return nil, nil
-	case c.isJSON() && (ownJSON || kind != reflect.String && v.Type() != reflect.TypeFor[[]byte]()):
+	case c.isJSON() && (ownJSON || !isRawText):
 		return jsonText(v)
 	case kind == reflect.String:
 		return append([]byte{}, v.String()...), nil
@@ -108,16 +110,19 @@ func (c columnType) scalarText(v reflect.Value, pointer any) ([]byte, error) {
 	}
 	marshaler, marshals := pointer.(encoding.TextMarshaler)
 	stringer, prints := pointer.(fmt.Stringer)
+	hasOwnText := marshals || prints
+	asPlainString := toString && !hasOwnText
+	isByteSlice := isBytes(v.Type()) && v.Kind() == reflect.Slice
 	switch {
-	case number && (c.category == categoryNumber || toString && !marshals && !prints):
+	case number && (c.category == categoryNumber || asPlainString):
 		return c.numberText(v), nil
-	case v.Kind() == reflect.Bool && (c.category == categoryBoolean || toString && !marshals && !prints):
+	case v.Kind() == reflect.Bool && (c.category == categoryBoolean || asPlainString):
 		return strconv.AppendBool(nil, v.Bool()), nil
 	case isBytes(v.Type()) && c.oid == pgtype.ByteaOID:
 		return hex.AppendEncode([]byte(`\x`), v.Bytes()), nil
 	case isBytes(v.Type()) && c.oid == pgtype.UUIDOID && v.Len() == 16:
 		return hex.AppendEncode(nil, v.Bytes()), nil
-	case isBytes(v.Type()) && v.Kind() == reflect.Slice && (v.Type() == reflect.TypeFor[json.RawMessage]() || !marshals && !prints):
+	case isByteSlice && (v.Type() == reflect.TypeFor[json.RawMessage]() || !hasOwnText):
 		return v.Bytes(), nil
 	case marshals:
 		text, err := marshaler.MarshalText()

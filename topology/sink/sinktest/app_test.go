@@ -107,7 +107,8 @@ func TestRejectedRecordsFollowThePolicy(t *testing.T) {
 	to := &target{Fail: func(b batch) error {
 		for _, record := range b.Records {
 			// X is always rejected, and Y until its third attempt.
-			if record.Value == "X" || record.Value == "Y" && (len(b.Records) > 1 || alone.Add(1) < 3) {
+			rejected := record.Value == "X" || record.Value == "Y" && (len(b.Records) > 1 || alone.Add(1) < 3)
+			if rejected {
 				return sink.ErrRejected
 			}
 		}

@@ -149,7 +149,8 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 	respond := func(foreignKey []byte, s Subscription, b tableValue[B], timestamp int64) error {
 		key, err := spec.Key.Decode(s.key)
 		response := Response[R]{foreignKey: foreignKey}
-		if s.change == rowSet && (b.found || spec.Left) && err == nil {
+		hasResult := s.change == rowSet && (b.found || spec.Left)
+		if hasResult && err == nil {
 			var a A
 			if a, err = spec.Value.Decode(s.value); err == nil {
 				response.result = spec.F(a, b.value, b.found)

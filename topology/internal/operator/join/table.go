@@ -108,7 +108,9 @@ type TableJoin[K, A, B, R any] struct {
 }
 
 func (spec TableJoin[K, A, B, R]) result(a tableValue[A], b tableValue[B]) (result R, found bool) {
-	if !a.found && (spec.NeedA || !b.found) || !b.found && spec.NeedB {
+	bothMissing := !a.found && !b.found
+	neededMissing := !a.found && spec.NeedA || !b.found && spec.NeedB
+	if bothMissing || neededMissing {
 		return result, false
 	}
 	return spec.F(a.value, a.found, b.value, b.found), true

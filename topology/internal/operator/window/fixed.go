@@ -86,8 +86,10 @@ func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
 	a.staged = a.staged[:0]
 	var closes int64
 	for start := a.firstWindow(timestamp); start <= timestamp; start += a.cache.Advance {
-		if closes = a.end(start) + a.grace; closes <= a.cache.Clock.Time ||
-			a.cache.Clock.Reached(closes) && (!mutant.Is(mutant.WindowTakesLateRecord) || a.cache.Clock.Reached(closes+1)) {
+		closes = a.end(start) + a.grace
+		closed := closes <= a.cache.Clock.Time ||
+			(a.cache.Clock.Reached(closes) && (!mutant.Is(mutant.WindowTakesLateRecord) || a.cache.Clock.Reached(closes+1)))
+		if closed {
 			missed = missed || a.cache.Clock.Missed(closes)
 			continue
 		}

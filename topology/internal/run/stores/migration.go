@@ -146,7 +146,9 @@ func Migrated(s run.Format, candidates []*Migration) run.Format {
 	for to := decodedType(s); ; to = steps[0].From {
 		var found *Migration
 		for _, m := range candidates {
-			if m.To == to && (steps == nil && (found == nil || m.Version > found.Version) || steps != nil && m.Version == steps[0].Version-1) {
+			isLatest := steps == nil && (found == nil || m.Version > found.Version)
+			precedesSteps := steps != nil && m.Version == steps[0].Version-1
+			if m.To == to && (isLatest || precedesSteps) {
 				found = m
 			}
 		}
