@@ -68,6 +68,7 @@ var layers = []layer{
 	}},
 	{"event time", []entry{
 		{"internal/engine/watermark", pure},
+		{"internal/engine/checkpoint", pure},
 	}},
 	{"deploys", []entry{
 		{"internal/engine/deploy", pure},

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -122,8 +122,8 @@ var remedies = map[string]func(a *advised){
 		app := a.start(program(time.Minute), idle)
 		a.produce(a.in, valueFrom(5, "k", ""), valueFrom(15, "k", ""), valueFrom(55, "k", ""), valueFrom(85, "k", ""))
 		await.True(a.t, "the later windows have the watermark", func() bool {
-			for _, o := range must(a.client.CommittedSoFar(a.t.Context(), a.prefix+"app", nil))(a.t) {
-				if plan.ParseWatermark(plan.ParseCommitMetadata(o.Metadata).Applied).Time == 85_000 {
+			for _, o := range must(plantopic.ReadOffsets(a.t.Context(), a.client, a.prefix+"app"))(a.t) {
+				if o.Checkpoint.Input.Applied().Time == 85_000 {
 					return true
 				}
 			}

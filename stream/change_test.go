@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/status"
@@ -256,7 +257,7 @@ func TestWindowsBehindANewJoin(t *testing.T) {
 		})), "app", nil)
 	}
 	next := manifest(true)
-	next.Succeed(manifest(false), deploy.Commits{"a": {{Offset: 1, Metadata: plan.CommitMetadata{Commits: 1, StreamTime: 5000}}}})
+	next.Succeed(manifest(false), deploy.Commits{"a": {{Offset: 1, Checkpoint: checkpoint.Checkpoint{Task: checkpoint.Task{Commits: 1, StreamTime: 5000}}}}})
 	if began := next.Deployment().Began["seconds"]; began != 65_000 {
 		t.Errorf("the windows begin after %d", began)
 	}

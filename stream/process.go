@@ -268,6 +268,7 @@ func (a *App) workerConfig(p *process) *worker.Config {
 		Alignment:        &worker.Alignment{Lead: alignmentLead},
 		Sparing:          task.DefaultSparing,
 		Holds:            p.topics.Holds,
+		Provenance:       p.topics.Provenance,
 		Backend: func(spec state.Spec) state.Backend {
 			if spec.InMemory {
 				return p.memory

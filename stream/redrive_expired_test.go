@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -97,9 +97,9 @@ func TestRedriveOfExpiredRecords(t *testing.T) {
 				c.add(withoutRedrives.From(textTopic(in)), nil)
 				app = cl.start(build(t, withoutRedrives), func(cfg *stream.Config) { cfg.AcceptIncompatiblePlan = true })
 				await.True(t, "the window has closed", func() bool {
-					committed, _ := cl.client.CommittedSoFar(t.Context(), cl.prefix+"app", nil)
-					return slices.ContainsFunc(slices.Collect(maps.Values(committed)), func(o client.Offset) bool {
-						return plan.ParseWatermark(plan.ParseCommitMetadata(o.Metadata).Applied).Time == 200_000
+					committed, _ := plantopic.ReadOffsets(t.Context(), cl.client, cl.prefix+"app")
+					return slices.ContainsFunc(slices.Collect(maps.Values(committed)), func(o checkpoint.Commit) bool {
+						return o.Checkpoint.Input.Applied().Time == 200_000
 					})
 				})
 				app.stopped()

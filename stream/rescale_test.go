@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -60,7 +61,9 @@ func TestQueryWaitsForInheritedRecords(t *testing.T) {
 			return
 		}
 		committed, err := c.client.CommittedOffsets(held, config.AppID, nil)
-		if err == nil && committed[client.Partition{Topic: in}].Offset == 2 && !plan.ParseCommitMetadata(committed[heir].Metadata).Split.Inherits(1) {
+		saved, decodeErr := checkpoint.Decode(committed[heir].Metadata)
+		must(decodeErr)
+		if err == nil && committed[client.Partition{Topic: in}].Offset == 2 && !saved.Input.Split.Inherits(1) {
 			reach()
 			<-held.Done()
 		}

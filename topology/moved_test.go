@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -185,9 +185,10 @@ func TestStoreCannotGetOtherKeysFromSelectKey(t *testing.T) {
 }
 
 func TestQueueCanComeBackIfItWasEmpty(t *testing.T) {
-	for holding, want := range map[string]deploy.Class{"": deploy.New, plan.HoldingText([]string{"call"}): deploy.Incompatible} {
+	for holding, want := range map[string]deploy.Class{"": deploy.New, "call": deploy.Incompatible} {
 		with, without := chainOf(t, "call to:a"), chainOf(t, "to:a")
-		without.Succeed(with, deploy.Commits{"in": {{Offset: 1, Metadata: plan.CommitMetadata{Holding: holding}}}})
+		work := checkpoint.Work{Holding: checkpoint.StoresNamed(strings.Fields(holding))}
+		without.Succeed(with, deploy.Commits{"in": {{Offset: 1, Checkpoint: checkpoint.Checkpoint{Work: work}}}})
 		if found := deploy.Compare(without, with); deploy.ClassOf(found) != want {
 			t.Errorf("differences %v, want %s", found, want)
 		}

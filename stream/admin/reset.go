@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
@@ -68,7 +69,7 @@ type reset struct {
 	cfg      stream.Config
 	options  ResetOptions
 	manifest *deploy.Manifest // what the app ran last; nil when it leaves nothing durable
-	offsets  map[client.Partition]client.Offset
+	offsets  plantopic.Offsets
 	report   ResetReport
 }
 
@@ -80,11 +81,12 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	if r.manifest, err = plantopic.ReadManifest(ctx, r.client, r.cfg.AppID); err != nil {
 		return err
 	}
-	committed, err := r.client.CommittedOffsets(ctx, r.cfg.AppID, nil)
+	fetched, err := r.client.CommittedOffsets(ctx, r.cfg.AppID, nil)
 	if err != nil {
 		return err
 	}
-	if r.manifest == nil && !plantopic.HasCommitMetadata(committed) {
+	committed := plantopic.SalvageOffsets(fetched)
+	if r.manifest == nil && !committed.HasCheckpoint() {
 		return stream.ErrNoApp
 	}
 	own := map[string]bool{plan.ManifestTopicName(r.cfg.AppID): true, plan.ProgressTopic(r.cfg.AppID): true}
@@ -123,7 +125,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 }
 
 // chooseOffsets decides where the app begins in the partitions of its inputs, and reports the consequences.
-func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition, topics map[string]*client.Topic, committed map[client.Partition]client.Offset) error {
+func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition, topics map[string]*client.Topic, committed plantopic.Offsets) error {
 	for _, name := range r.options.Partial {
 		if !slices.Contains(partitions, client.Partition{Topic: name}) {
 			return fmt.Errorf("topic %q cannot be read partially, because it is not an input of the app: check its name", name)
@@ -137,28 +139,38 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	if err != nil {
 		return err
 	}
-	r.offsets = make(map[client.Partition]client.Offset, len(partitions))
+	r.offsets = make(plantopic.Offsets, len(partitions))
 	var rewound int64
 	if r.manifest != nil {
-		rewound = r.manifest.Rewound(plantopic.CommitsOf(committed))
+		rewound = r.manifest.Rewound(committed.ByTopic())
 		r.manifest.ResetFrom = rewound
 	}
 	for _, p := range partitions {
-		from := int64(-1)
-		if o, ok := committed[p]; ok {
-			if from = o.Offset; r.manifest != nil && r.manifest.Continues(p.Topic) && !isOfAnother(o, topics[p.Topic]) {
-				r.report.Inputs, r.offsets[p] = append(r.report.Inputs, ResetInput{Topic: p.Topic, Partition: p.Partition, From: from, To: from}), o
-				continue
-			}
+		topic := topics[p.Topic]
+		input := ResetInput{Topic: p.Topic, Partition: p.Partition, From: -1}
+		fresh := checkpoint.Initial()
+		fresh.TopicID = topic.ID
+		o, isCommitted := committed[p]
+		if isCommitted {
+			input.From = o.Offset
 		}
-		before := plan.ParseCommitMetadata(committed[p].Metadata)
-		metadata := plan.CommitMetadata{StreamTime: -1, Topic: topics[p.Topic].ID, Provenance: plan.Provenance{Cut: before.Provenance.Cut}}
-		metadata.Rewound = max(rewound, before.Rewound)
-		r.report.Inputs = append(r.report.Inputs, ResetInput{
-			Topic: p.Topic, Partition: p.Partition, From: from, To: targets[p], Feeds: state[p.Topic],
-			Resized: before.Split.From > 0, Cut: before.Provenance.Cut,
-		})
-		r.offsets[p] = client.Offset{Offset: targets[p], LeaderEpoch: -1, Metadata: metadata.String()}
+		if isCommitted && r.continues(o, topic) {
+			if o.Unreadable != nil {
+				o.Checkpoint = fresh
+			}
+		} else {
+			before := o.Checkpoint
+			input.Feeds = state[p.Topic]
+			input.Resized = before.Input.Split.From > 0
+			input.Cut = before.Provenance.Cut
+			fresh.Task.Rewound = max(rewound, before.Task.Rewound)
+			fresh.Provenance.Cut = input.Cut
+			fresh.Reset.FedState = len(input.Feeds) > 0
+			o = checkpoint.Commit{Offset: targets[p], LeaderEpoch: -1, Checkpoint: fresh}
+		}
+		input.To = o.Offset
+		r.offsets[p] = o
+		r.report.Inputs = append(r.report.Inputs, input)
 	}
 	switch {
 	case !r.report.ReadsAgain():
@@ -170,20 +182,19 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	return r.findResized(ctx, topics)
 }
 
-// isOfAnother reports whether an offset was committed for another topic with the same name.
-func isOfAnother(o client.Offset, t *client.Topic) bool {
-	id := plan.ParseCommitMetadata(o.Metadata).Topic
-	return id != [16]byte{} && id != t.ID
+// continues reports whether an offset must stay where it is, because its topic feeds an entity or a Permanent store.
+func (r *reset) continues(o checkpoint.Commit, t *client.Topic) bool {
+	return r.manifest != nil && r.manifest.Continues(t.Name) && !o.Checkpoint.IsForOtherTopic(t.ID)
 }
 
 // findState returns the operators whose state each input feeds. It also reports the topics of sinks in which records wait.
 //
 // A reset deletes what this is found out from. So it leaves the answer for a repetition: in the plan until that is deleted, and in the offsets.
-func (r *reset) findState(ctx context.Context, committed map[client.Partition]client.Offset) (map[string][]string, error) {
+func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map[string][]string, error) {
 	if r.manifest == nil {
 		state := map[string][]string{}
 		for p, o := range committed {
-			if plan.ParseCommitMetadata(o.Metadata).FedState {
+			if o.Checkpoint.Reset.FedState {
 				state[p.Topic] = []string{"the operators that the last reset has emptied"}
 			}
 		}
@@ -200,7 +211,7 @@ func (r *reset) findState(ctx context.Context, committed map[client.Partition]cl
 			places = append(places, deploy.Place{Topic: t.Topic})
 		}
 	}
-	waiting, err := plantopic.Waiting(ctx, r.client, r.cfg.AppID, places)
+	waiting, err := r.waiting(ctx, places, committed)
 	for _, p := range waiting {
 		if sinks[p.Topic] {
 			r.report.Unwritten = append(r.report.Unwritten, p.Topic)
@@ -210,18 +221,35 @@ func (r *reset) findState(ctx context.Context, committed map[client.Partition]cl
 	return r.manifest.ResetFeeds, err
 }
 
-// commit commits the new offsets.
-func (r *reset) commit(ctx context.Context) error {
-	for _, in := range r.report.Inputs {
-		p := client.Partition{Topic: in.Topic, Partition: in.Partition}
-		if o := r.offsets[p]; len(in.Feeds) > 0 {
-			metadata := plan.ParseCommitMetadata(o.Metadata)
-			metadata.FedState = true
-			o.Metadata = metadata.String()
-			r.offsets[p] = o
+// waiting returns the places in which records may be waiting. Only checkpoints tell which stores hold records, so if
+// one is unreadable, all stores count.
+func (r *reset) waiting(ctx context.Context, places []deploy.Place, committed plantopic.Offsets) ([]deploy.Place, error) {
+	query := plantopic.Query{Ends: deploy.TopicsOf(places), SkipUnreadable: true}
+	snapshot, err := plantopic.ReadSnapshot(ctx, r.client, r.cfg.AppID, query, time.Now)
+	if err != nil {
+		return nil, err
+	}
+	waiting := plantopic.InspectPlaces(ctx, r.client, snapshot, places).Waiting(places)
+	if committed.Refusal(r.cfg.AppID) != nil {
+		for _, place := range places {
+			if place.Store != nil && !slices.Contains(waiting, place) {
+				waiting = append(waiting, place)
+			}
 		}
 	}
-	return r.client.CommitOffsets(ctx, r.cfg.AppID, r.offsets)
+	return waiting, ctx.Err()
+}
+
+// commit commits the new offsets.
+func (r *reset) commit(ctx context.Context) (err error) {
+	encoded := make(map[client.Partition]client.Offset, len(r.offsets))
+	for p, o := range r.offsets {
+		encoded[p], err = plantopic.EncodeOffset(o)
+		if err != nil {
+			return err
+		}
+	}
+	return r.client.CommitOffsets(ctx, r.cfg.AppID, encoded)
 }
 
 // targets returns the offsets at which the app begins. state is the result of findState.

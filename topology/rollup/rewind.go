@@ -15,7 +15,7 @@ import (
 //
 // So totals have no results for the windows that the server can have got before. After these, they really start again at zero.
 //
-// The command that rewinds the app notes how far its results had got, see [plan.CommitMetadata.Rewound]. It cannot know that if the former
+// The command that rewinds the app notes how far its results had got, see [checkpoint.Task.Rewound]. It cannot know that if the former
 // cluster is lost. But then the samples since the save are lost too, and the collector finds a gap before the first new ones. The
 // next sample of each counter has the growth in that gap, which the server has got already. So the totals wait until all senders have had
 // the silence to come back.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/engine/worker"
@@ -41,7 +42,11 @@ func (a *streamApp) waitsFor() string {
 		return fmt.Sprintf("%d of %d tasks run", tasks, len(a.layout.Tasks))
 	}
 	for _, tp := range a.partitions() {
-		if plan.ParseCommitMetadata(a.seen[tp].Metadata).Calling != 0 {
+		saved, err := checkpoint.Decode(a.seen[tp].Metadata)
+		if err != nil {
+			return fmt.Sprintf("%v: %v", tp, err)
+		}
+		if saved.Work.CallingSince != 0 {
 			return fmt.Sprintf("records of %v wait for their calls", tp)
 		}
 	}

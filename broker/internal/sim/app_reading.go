@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/engine/worker"
@@ -55,7 +56,11 @@ func (t appTopics) Positions(ctx context.Context, _ plan.TaskID, partitions []ka
 		}
 		for _, p := range partitions {
 			o := offsets[fromKafka(p)]
-			at[p] = worker.Position{Offset: max(o.Offset, 0), Committed: o.Offset >= 0, Metadata: o.Metadata}
+			saved, err := checkpoint.Decode(o.Metadata)
+			if err != nil {
+				return err
+			}
+			at[p] = worker.Position{Offset: max(o.Offset, 0), Committed: o.Offset >= 0, Checkpoint: saved}
 		}
 		return nil
 	})
@@ -110,7 +115,11 @@ func (p *appProcess) readSnapshot(partitions []topicPartition) (*progress.Snapsh
 			if err != nil {
 				return err
 			}
-			snapshot.Add(tp.topic, max(0, committed[tp].Offset), committed[tp].Metadata, end)
+			saved, err := checkpoint.Decode(committed[tp].Metadata)
+			if err != nil {
+				return err
+			}
+			snapshot.Add(tp.topic, max(0, committed[tp].Offset), saved, end)
 		}
 		snapshot.Ended = p.cfg.Now().UnixMilli()
 		return nil

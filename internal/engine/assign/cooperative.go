@@ -21,7 +21,7 @@ type Goal struct {
 	// Standbys is how many warm copies there are to be of each task that has state, besides
 	// the stores of the task itself; fewer when there are not as many members.
 	Standbys int
-	// Fields has the [plan.Deployed.Fields] of tasks. A member of an earlier generation would erase fields in their stores.
+	// Fields has the [checkpoint.Deployed.Fields] of tasks. A member of an earlier generation would erase fields in their stores.
 	Fields map[plan.TaskID]int64
 }
 

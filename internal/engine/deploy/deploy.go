@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 )
@@ -24,7 +25,7 @@ import (
 // Both need one moment for all tasks. Programs with different stores or outputs therefore never run together, see
 // [Manifest.Structure]. The first process of the new one records that moment as a [Start] in the manifest, once the group has admitted it and the
 // former program can commit no more. Each such deploy has a number, its generation. With its offsets, a task commits up to which
-// generation it has done its backfills, see [plan.Deployed]. So a crash neither skips nor repeats a row.
+// generation it has done its backfills, see [checkpoint.Deployed]. So a crash neither skips nor repeats a row.
 
 // Start is the point at which a store or an output has begun, if a deploy has added it.
 type Start struct {
@@ -41,27 +42,23 @@ type Start struct {
 
 func (s Start) name() string { return s.Place }
 
-// Commit is a committed offset. It is the zero value for a partition without one.
-type Commit struct {
-	Offset   int64
-	Metadata plan.CommitMetadata
-}
-
-// Commits has the committed offsets of an app, by topic and partition.
-type Commits map[string][]Commit
+// Commits has the committed offsets of an app, by topic and partition. A partition without one has the zero value.
+type Commits map[string][]checkpoint.Commit
 
 // Add adds the offset of a partition.
-func (c Commits) Add(topic string, partition int32, offset int64, metadata string) {
+func (c Commits) Add(topic string, partition int32, offset int64, saved checkpoint.Checkpoint) {
 	for int(partition) >= len(c[topic]) {
-		c[topic] = append(c[topic], Commit{})
+		c[topic] = append(c[topic], checkpoint.Commit{})
 	}
-	c[topic][partition] = Commit{offset, plan.ParseCommitMetadata(metadata)}
+	c[topic][partition] = checkpoint.Commit{Offset: offset, Checkpoint: saved}
 }
 
 // FollowReset reports whether a reset has committed some of the offsets, and no task has replaced them yet.
 func (c Commits) FollowReset() bool {
 	for _, partitions := range c {
-		if slices.ContainsFunc(partitions, func(one Commit) bool { return one.Metadata.Commits == 0 && one.Metadata.Topic != [16]byte{} }) {
+		if slices.ContainsFunc(partitions, func(one checkpoint.Commit) bool {
+			return one.Checkpoint.Task.Commits == 0 && one.Checkpoint.TopicID != [16]byte{}
+		}) {
 			return true
 		}
 	}
@@ -73,8 +70,8 @@ func (c Commits) reached(topics []string) int64 {
 	time := int64(plan.NoTime)
 	for _, topic := range topics {
 		for _, commit := range c[topic] {
-			if n := &commit.Metadata; n.Commits > 0 && n.StreamTime != plan.NoTime { // timers and windows can be ahead of the records
-				time = max(time, n.StreamTime, n.StreamTime-n.OrderLag, n.Reached, plan.ParseWatermark(n.Applied).Time)
+			if n := &commit.Checkpoint; n.Task.Commits > 0 && n.Task.StreamTime != plan.NoTime { // timers and windows can be ahead of the records
+				time = max(time, n.Task.StreamTime, n.Task.LatestTurn.Time, n.Input.Reached, n.Input.Applied().Time)
 			}
 		}
 	}
@@ -97,7 +94,7 @@ func (c Commits) sum(topics []string) uint32 {
 // hold reports whether something waited in a store at one of the commits.
 func (c Commits) hold(store string) bool {
 	for _, partitions := range c {
-		if slices.ContainsFunc(partitions, func(one Commit) bool { return one.Metadata.Holds(store) }) {
+		if slices.ContainsFunc(partitions, func(one checkpoint.Commit) bool { return one.Checkpoint.Work.Holding.Contains(store) }) {
 			return true
 		}
 	}
@@ -182,7 +179,7 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	m.Generation, m.Backfilled = old.Generation, old.backfilled(commits)
 	for _, partitions := range commits { // they can outlast the manifest, in a reset or a restore
 		for _, c := range partitions {
-			m.Generation = max(m.Generation, c.Metadata.Deployed.Backfilled, c.Metadata.Deployed.Fields)
+			m.Generation = max(m.Generation, c.Checkpoint.Work.Deployed.Backfilled, c.Checkpoint.Work.Deployed.Fields)
 		}
 	}
 	var added []Start
@@ -256,8 +253,8 @@ func (m *Manifest) backfilled(commits Commits) int64 {
 	for _, s := range m.Stores {
 		for _, topic := range s.Sources {
 			for _, c := range commits[topic] {
-				if c.Metadata.Commits > 0 && !isRedriveTopic(m, topic) {
-					least = min(least, c.Metadata.Deployed.Backfilled)
+				if c.Checkpoint.Task.Commits > 0 && !isRedriveTopic(m, topic) {
+					least = min(least, c.Checkpoint.Work.Deployed.Backfilled)
 				}
 			}
 		}

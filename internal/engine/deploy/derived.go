@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
@@ -254,7 +255,7 @@ func (c *comparison) needAllOf(source string) (stores []string) {
 // Rereads refuses an input that an earlier plan has read, if it is now to fill new stores. The group still has its offsets, so the stores
 // would lack all records before them.
 func (d *Difference) Rereads(app string, commits Commits) {
-	if d.input == "" || !slices.ContainsFunc(commits[d.input], func(c Commit) bool { return c.Metadata.Commits > 0 && c.Offset > 0 }) {
+	if d.input == "" || !slices.ContainsFunc(commits[d.input], func(c checkpoint.Commit) bool { return c.Checkpoint.Task.Commits > 0 && c.Offset > 0 }) {
 		return
 	}
 	if d.What += ", from where an earlier plan has stopped"; d.fills == nil {

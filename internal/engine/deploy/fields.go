@@ -13,7 +13,7 @@ import (
 // the new program has written to must never return to the former one.
 //
 // For that, the manifest has the generation in which each field was added. A task that writes to a store commits the latest of these
-// as [plan.Deployed.Fields], and the leader of the group gives it only to processes of that or a later generation.
+// as [checkpoint.Deployed.Fields], and the leader of the group gives it only to processes of that or a later generation.
 
 // fieldChange is a field that a program adds to the values in a topic, or that it lacks.
 type fieldChange struct {
@@ -94,11 +94,11 @@ func (m *Manifest) AsFormer(program *Manifest, generation int64) *plan.Deploymen
 	return own.Deployment()
 }
 
-// Fields returns the greatest [plan.Deployed.Fields] of a task with some sources.
+// Fields returns the greatest [checkpoint.Deployed.Fields] of a task with some sources.
 func (c Commits) Fields(sources []string, partition int32) (generation int64) {
 	for _, topic := range sources {
 		if int(partition) < len(c[topic]) {
-			generation = max(generation, c[topic][partition].Metadata.Deployed.Fields)
+			generation = max(generation, c[topic][partition].Checkpoint.Work.Deployed.Fields)
 		}
 	}
 	return generation

@@ -67,15 +67,15 @@ func namesBeyond(r, other *rollupinfo.Rule) string {
 	return strings.Join(names, ", ")
 }
 
-// Rewound returns [plan.CommitMetadata.Rewound] for an app that is taken back from some commits. It is 0 unless the app has a rollup.
+// Rewound returns [checkpoint.Task.Rewound] for an app that is taken back from some commits. It is 0 unless the app has a rollup.
 func (m *Manifest) Rewound(from Commits) (time int64) {
 	if !slices.ContainsFunc(m.Operators, func(o ManifestOperator) bool { return len(o.Rules) > 0 }) {
 		return 0
 	}
 	for topic, partitions := range from {
 		for _, c := range partitions {
-			if time = max(time, c.Metadata.Rewound); find(m.Repartitions, topic) != nil { // inputs are further than the results
-				time = max(time, c.Metadata.StreamTime)
+			if time = max(time, c.Checkpoint.Task.Rewound); find(m.Repartitions, topic) != nil { // inputs are further than the results
+				time = max(time, c.Checkpoint.Task.StreamTime)
 			}
 		}
 	}

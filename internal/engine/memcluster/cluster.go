@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
@@ -35,7 +36,7 @@ type Cluster struct {
 	plan      *plan.Physical
 	app       string
 	layout    *assign.Layout
-	committed map[client.Partition]client.Offset
+	committed map[client.Partition]checkpoint.Commit
 	limits    progress.Limits
 	// trackers and progress are by sub-topology.
 	trackers map[int]*progress.Tracker
@@ -44,7 +45,7 @@ type Cluster struct {
 
 // New returns a cluster with empty topics: those in partitions, which has their sizes, and the changelogs of the plan.
 func New(p *plan.Physical, app string, layout *assign.Layout, partitions map[string]int32) *Cluster {
-	c := &Cluster{Log: make(map[string][][]plan.Record), plan: p, app: app, layout: layout, committed: make(map[client.Partition]client.Offset)}
+	c := &Cluster{Log: make(map[string][][]plan.Record), plan: p, app: app, layout: layout, committed: make(map[client.Partition]checkpoint.Commit)}
 	c = c.View(progress.Limits{Idle: progress.DefaultLimits.Idle}) // producers have no delay here, so ordered tasks need not wait for them
 	for name, n := range partitions {
 		c.Log[name] = make([][]plan.Record, n)
@@ -79,7 +80,7 @@ func (c *Cluster) Deploy(p *plan.Physical) {
 }
 
 // Committed returns the last commit for a partition, or a zero value.
-func (c *Cluster) Committed(p client.Partition) client.Offset { return c.committed[p] }
+func (c *Cluster) Committed(p client.Partition) checkpoint.Commit { return c.committed[p] }
 
 // Append adds a record, which the cluster keeps.
 func (c *Cluster) Append(to client.Partition, r plan.Record) {
@@ -118,8 +119,8 @@ func (c *Cluster) Snapshot(now time.Time) *progress.Snapshot {
 	for _, topic := range slices.Compact(slices.Sorted(slices.Values(read))) {
 		s.IDs[topic] = [16]byte{}
 		for p, records := range c.Log[topic] {
-			o := c.committed[client.Partition{Topic: topic, Partition: int32(p)}]
-			s.Add(topic, o.Offset, o.Metadata, int64(len(records)))
+			o := c.position(client.Partition{Topic: topic, Partition: int32(p)})
+			s.Add(topic, o.Offset, o.Checkpoint, int64(len(records)))
 		}
 	}
 	return s.Backfilling(c.plan, c.app, c.Deployment)
@@ -129,7 +130,7 @@ func (c *Cluster) Snapshot(now time.Time) *progress.Snapshot {
 func (c *Cluster) Offsets() deploy.Commits {
 	commits := deploy.Commits{}
 	for p, o := range c.committed {
-		commits.Add(p.Topic, p.Partition, o.Offset, o.Metadata)
+		commits.Add(p.Topic, p.Partition, o.Offset, o.Checkpoint)
 	}
 	return commits
 }
@@ -143,10 +144,16 @@ func (c *Cluster) Succeed(former *Cluster, d *plan.Deployment) {
 func (c *Cluster) Positions(_ context.Context, _ plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, error) {
 	at := make(map[client.Partition]worker.Position)
 	for _, p := range partitions {
-		o, ok := c.committed[p]
-		at[p] = worker.Position{Offset: o.Offset, Committed: ok, Metadata: o.Metadata}
+		at[p] = c.position(p)
 	}
 	return at, nil
+}
+
+func (c *Cluster) position(p client.Partition) worker.Position {
+	if commit, ok := c.committed[p]; ok {
+		return worker.Position{Offset: commit.Offset, Committed: true, Checkpoint: commit.Checkpoint}
+	}
+	return worker.Position{Checkpoint: checkpoint.Initial()}
 }
 
 func (c *Cluster) Bounds(_ context.Context, p client.Partition) (changelog.Bounds, error) {

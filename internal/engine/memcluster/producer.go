@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -14,7 +15,7 @@ import (
 type producer struct {
 	host    *Host
 	records []pendingRecord
-	offsets map[client.Partition]client.Offset
+	offsets map[client.Partition]checkpoint.Commit
 }
 
 type pendingRecord struct {
@@ -41,7 +42,14 @@ func (p *producer) Flush(context.Context) error {
 }
 
 func (p *producer) CommitOffsets(ctx context.Context, offsets map[client.Partition]client.Offset) error {
-	p.offsets = offsets
+	p.offsets = make(map[client.Partition]checkpoint.Commit, len(offsets))
+	for partition, o := range offsets {
+		saved, err := checkpoint.Decode(o.Metadata)
+		if err != nil {
+			return err
+		}
+		p.offsets[partition] = checkpoint.Commit{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Checkpoint: saved}
+	}
 	if err := p.host.fault("offsets"); err != nil || p.host.transactions {
 		return err
 	}

@@ -33,7 +33,7 @@ type Backfill struct {
 	Unreached []string
 }
 
-// ID returns a name for [Deployed.Table].
+// ID returns a name for checkpoint.Deployed.Table.
 func (b *Backfill) ID() uint32 { return crc32.ChecksumIEEE(fmt.Append(nil, b.Generation, b.Store)) }
 
 // BackfillsOf returns the backfills of a sub-topology.

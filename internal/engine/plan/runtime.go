@@ -141,7 +141,7 @@ type PartitionContext interface {
 	TaskOf(key []byte) int32
 	// IsShared reports whether other tasks also get the record at an offset, see [Routing.SharesInput].
 	IsShared(offset int64) bool
-	// Rewound returns [CommitMetadata.Rewound] of the last commit.
+	// Rewound returns checkpoint.Task.Rewound of the last commit.
 	Rewound() int64
 }
 

@@ -22,12 +22,12 @@ import (
 // processing. So if one record takes two ways through the graph, the results of the first way come first.
 type Turn struct {
 	// Time is in milliseconds since the Unix epoch.
-	Time int64
+	Time int64 `cbor:"1,keyasint,omitzero" unit:"time"`
 	// Rank puts tables before streams, sources before timers, and timers in the order of their operators. See ranks.go.
-	Rank      int32
-	Partition int32
-	Offset    int64
-	Path      string
+	Rank      int32  `cbor:"2,keyasint,omitzero"`
+	Partition int32  `cbor:"3,keyasint,omitzero"`
+	Offset    int64  `cbor:"4,keyasint,omitzero" unit:"number"`
+	Path      string `cbor:"5,keyasint,omitzero"`
 }
 
 // LastRank is the rank of records that have no place in the model, such as those that the clock releases.

@@ -155,17 +155,12 @@ func ReadCommits(ctx context.Context, c *client.Client, app string, final bool) 
 	if final {
 		read = c.CommittedOffsets
 	}
-	offsets, err := read(ctx, app, nil)
-	return CommitsOf(offsets), err
-}
-
-// CommitsOf decodes committed offsets.
-func CommitsOf(offsets map[client.Partition]client.Offset) deploy.Commits {
-	commits := deploy.Commits{}
-	for p, o := range offsets {
-		commits.Add(p.Topic, p.Partition, o.Offset, o.Metadata)
+	fetched, err := read(ctx, app, nil)
+	if err != nil {
+		return nil, err
 	}
-	return commits
+	offsets, err := DecodeOffsets(app, fetched)
+	return offsets.ByTopic(), err
 }
 
 // findLosses makes those differences incompatible that abandon a place of the old plan in which records wait. While the old

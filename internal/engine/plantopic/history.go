@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -38,10 +39,10 @@ type Mark struct {
 	// Created are the topics that the restore creates although they do not belong to the app, and Filled those to which it writes.
 	Created []string `json:"created,omitempty"`
 	Filled  []string `json:"filled,omitempty"`
-	// Sinks has the [plan.SinkMetadata] of the partitions of sinks whose topics the restore has replaced. Their offsets are deleted with
+	// Sinks has the [checkpoint.Sink] of the partitions of sinks whose topics the restore has replaced. Their offsets are deleted with
 	// them, but the next attempt must still know what the targets have got since the save.
 	Sinks map[string]string `json:"sinks,omitempty"`
-	// Rewound has [plan.CommitMetadata.Rewound] by app, for the same reason.
+	// Rewound has [checkpoint.Task.Rewound] by app, for the same reason.
 	Rewound map[string]int64 `json:"rewound,omitempty"`
 }
 
@@ -146,7 +147,7 @@ func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *d
 	if h.Copied {
 		return refuse(fmt.Sprintf("topic %s was copied from another cluster", plan.ManifestTopicName(app)), reset)
 	}
-	committed, err := c.CommittedSoFar(ctx, app, nil)
+	committed, err := ReadOffsets(ctx, c, app)
 	if err != nil {
 		return err
 	}
@@ -171,7 +172,7 @@ func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *d
 		}
 		if written != "" && !h.AtHome {
 			startOver := fmt.Sprintf("`leat topic delete %s`", strings.Join(own, " "))
-			if h.manifest != nil || HasCommitMetadata(committed) {
+			if h.manifest != nil || committed.HasCheckpoint() {
 				startOver += " and " + reset
 			}
 			return refuse(fmt.Sprintf("topic %s has records although the app has not run on this cluster: it was probably copied", written), startOver)
@@ -187,14 +188,14 @@ func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *d
 //
 // An offset with the id of another topic can also be left from an input that was deleted and created again. The plan then has that id
 // too. If the app has no plan, the topic is a new one unless it has the record that the app has read last.
-func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program *deploy.Manifest, committed map[client.Partition]client.Offset) (copied string, original bool, err error) {
+func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program *deploy.Manifest, committed Offsets) (copied string, original bool, err error) {
 	var names []string
 	for _, t := range slices.Concat(program.Topics, program.Repartitions) {
 		if t.Role != "sink" {
 			names = append(names, t.Topic)
 		}
 	}
-	if len(names) == 0 || !HasCommitMetadata(committed) {
+	if len(names) == 0 || !committed.HasCheckpoint() {
 		return "", false, nil
 	}
 	topics, err := c.Topics(ctx, names...)
@@ -212,17 +213,17 @@ func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program
 		}
 	}
 	for _, p := range slices.SortedFunc(maps.Keys(committed), client.Partition.Compare) {
-		n, t := plan.ParseCommitMetadata(committed[p].Metadata), topics[p.Topic]
-		if t == nil || int(p.Partition) >= len(t.Partitions) || !plan.IsCommitMetadata(committed[p].Metadata) {
+		n, t := committed[p].Checkpoint, topics[p.Topic]
+		if t == nil || int(p.Partition) >= len(t.Partitions) || committed[p].Foreign {
 			continue
 		}
 		found := false
 		switch from := n.Provenance; {
-		case n.Topic == t.ID && (t.ID != [16]byte{} || from.Cluster == plan.ClusterSum(cluster)):
-			original = original || n.Commits > 0
-		case from.Cluster != 0 && from.Cluster != plan.ClusterSum(cluster):
+		case n.TopicID == t.ID && (t.ID != [16]byte{} || from.Cluster == checkpoint.SumOf(cluster)):
+			original = original || n.Task.Commits > 0
+		case from.Cluster != 0 && from.Cluster != checkpoint.SumOf(cluster):
 			found = true
-		case from.Last != plan.Witness{} && !ranWith[base64.RawURLEncoding.EncodeToString(n.Topic[:])]:
+		case from.Last != checkpoint.Witness{} && !ranWith[base64.RawURLEncoding.EncodeToString(n.TopicID[:])]:
 			found, err = hasCopyOf(ctx, c, p, from.Last)
 		}
 		if found || err != nil {
@@ -233,7 +234,7 @@ func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program
 }
 
 // hasCopyOf reports whether a partition has a record at any offset.
-func hasCopyOf(ctx context.Context, c *client.Client, p client.Partition, w plan.Witness) (bool, error) {
+func hasCopyOf(ctx context.Context, c *client.Client, p client.Partition, w checkpoint.Witness) (bool, error) {
 	from, err := c.ListOffset(ctx, p, max(0, w.Timestamp))
 	if err != nil || from < 0 {
 		return false, err
@@ -252,7 +253,7 @@ func hasCopyOf(ctx context.Context, c *client.Client, p client.Partition, w plan
 
 // CheckInput returns an error if an input has lost records that the app has processed, so that their offsets can belong to other
 // records. lost.To is then the offset at which the app could continue.
-func CheckInput(ctx context.Context, c *client.Client, p client.Partition, o client.Offset) (lost *report.LostRecordsError, err error) {
+func CheckInput(ctx context.Context, c *client.Client, p client.Partition, o checkpoint.Commit) (lost *report.LostRecordsError, err error) {
 	end, err := c.ListOffset(ctx, p, client.LatestOffset)
 	if err != nil {
 		return nil, err
@@ -261,8 +262,8 @@ func CheckInput(ctx context.Context, c *client.Client, p client.Partition, o cli
 	if end < o.Offset {
 		return lost, nil
 	}
-	last := plan.ParseCommitMetadata(o.Metadata).Provenance.Last
-	if last == (plan.Witness{}) || last.Offset < 0 {
+	last := o.Checkpoint.Provenance.Last
+	if last == (checkpoint.Witness{}) || last.Offset < 0 {
 		return nil, nil
 	}
 	found, err := c.FingerprintAt(ctx, p, last.Offset)
@@ -288,7 +289,7 @@ func RefuseInput(m *deploy.Manifest, lost *report.LostRecordsError) error {
 
 // checkInputs is [CheckInput] for all offsets of an app.
 func checkInputs(ctx context.Context, c *client.Client, program *deploy.Manifest) error {
-	committed, err := c.CommittedSoFar(ctx, program.App, nil)
+	committed, err := ReadOffsets(ctx, c, program.App)
 	for _, source := range program.Topics {
 		if source.Role != "source" || err != nil {
 			continue
@@ -300,7 +301,7 @@ func checkInputs(ctx context.Context, c *client.Client, program *deploy.Manifest
 		t := topics[source.Topic]
 		for i := 0; t != nil && i < len(t.Partitions); i++ {
 			p := client.Partition{Topic: t.Name, Partition: int32(i)}
-			if o, ok := committed[p]; ok && plan.ParseCommitMetadata(o.Metadata).Topic == t.ID {
+			if o, ok := committed[p]; ok && o.Checkpoint.TopicID == t.ID {
 				if lost, err := CheckInput(ctx, c, p, o); err != nil {
 					return err
 				} else if lost != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -92,7 +93,7 @@ func Latest(manifests [][]byte) (*deploy.Manifest, error) {
 // offsets of such a group fit the state of the app, so no other program may move them.
 func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
 	committed, err := c.CommittedSoFar(ctx, group, nil)
-	if err != nil || HasCommitMetadata(committed) {
+	if err != nil || HasCheckpoint(committed) {
 		return err == nil, err
 	}
 	described, err := c.DescribeGroup(ctx, group)
@@ -112,10 +113,11 @@ func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
 	return manifest != nil, err
 }
 
-// HasCommitMetadata reports whether a stream app has committed some of the offsets.
-func HasCommitMetadata(committed map[client.Partition]client.Offset) bool {
+// HasCheckpoint reports whether a stream app has committed some of the offsets. It decodes nothing, so it also
+// recognizes an app whose checkpoints are unreadable.
+func HasCheckpoint(committed map[client.Partition]client.Offset) bool {
 	for _, o := range committed {
-		if plan.IsCommitMetadata(o.Metadata) {
+		if checkpoint.IsCheckpoint(o.Metadata) {
 			return true
 		}
 	}

@@ -17,6 +17,8 @@ type Query struct {
 	Ends, Lag []string
 	// SkipOffline leaves the offsets of partitions without a leader unknown, instead of waiting for one.
 	SkipOffline bool
+	// SkipUnreadable treats unreadable checkpoints as empty instead of failing. Only the offsets are then reliable.
+	SkipUnreadable bool
 }
 
 // ReadSnapshot reads all committed offsets of an app, and then the offsets of a query.
@@ -32,7 +34,12 @@ func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, no
 	if err != nil {
 		return nil, err
 	}
-	topics, committed, ends := standing.Topics, standing.Committed, standing.Ends
+	topics := standing.Topics
+	ends := standing.Ends
+	committed := SalvageOffsets(standing.Committed)
+	if err := committed.Refusal(app); err != nil && !q.SkipUnreadable {
+		return nil, err
+	}
 	partitionsOf := func(wanted []string) (partitions []client.Partition) {
 		for name, t := range topics {
 			if slices.Contains(wanted, name) {
@@ -64,7 +71,7 @@ func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, no
 	for name, count := range counts {
 		for n := range count {
 			p := client.Partition{Topic: name, Partition: n}
-			added := s.Add(name, committed[p].Offset, committed[p].Metadata, offsetOrUnknown(ends, p))
+			added := s.Add(name, committed[p].Offset, committed.Checkpoint(p), offsetOrUnknown(ends, p))
 			_, claimed := committed[p]
 			added.Start, added.Stable, added.Unclaimed = starts[p], offsetOrUnknown(stable, p), !claimed
 		}

@@ -3,6 +3,7 @@ package progress
 import (
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/mutant"
@@ -18,7 +19,7 @@ func (s *Snapshot) Waiting(places []deploy.Place) []deploy.Place {
 		case place.Store == nil:
 			return !s.HasRecords(place.Topic)
 		}
-		holds := func(p Partition) bool { return p.Metadata.Holds(place.Store.Name) }
+		holds := func(p Partition) bool { return p.Checkpoint.Work.Holding.Contains(place.Store.Name) }
 		return !slices.ContainsFunc(place.Store.Sources, func(source string) bool { return slices.ContainsFunc(s.Topics[source], holds) })
 	})
 }
@@ -49,8 +50,8 @@ func (s *Snapshot) Draining(p *plan.Physical, app string) (_ *Snapshot, horizon 
 				inputs, timed[topic] = append(inputs, topic), source.Timed
 			}
 			for i := range s.Topics[topic] {
-				if m := &s.Topics[topic][i].Metadata; source.Timed {
-					wanted, reached = max(wanted, m.Wants), max(reached, m.StreamTime+1)
+				if m := &s.Topics[topic][i].Checkpoint; source.Timed {
+					wanted, reached = max(wanted, m.Work.WantedHorizon), max(reached, m.Task.StreamTime+1)
 				}
 			}
 		}
@@ -60,9 +61,9 @@ func (s *Snapshot) Draining(p *plan.Physical, app string) (_ *Snapshot, horizon 
 	}
 	return s.Edit(inputs, func(topic string, i int, p *Partition) {
 		unread := horizon == 0 || !timed[topic]
-		if unread && p.Metadata.Split.Inherits(int32(i)) {
-			p.Calling, p.Unread = p.Metadata.Calling, Postponed
-		} else if p.Committed < p.End && (unread || p.Metadata.Postponed >= horizon || mutant.Is(mutant.DrainSkipsInput)) {
+		if unread && p.Checkpoint.Input.Split.Inherits(int32(i)) {
+			p.Calling, p.Unread = p.Checkpoint.Work.CallingSince, Postponed
+		} else if p.Committed < p.End && (unread || p.Checkpoint.Input.Postponed >= horizon || mutant.Is(mutant.DrainSkipsInput)) {
 			p.Unread = Postponed
 		}
 	}), horizon
@@ -104,8 +105,8 @@ func (s *Snapshot) Backfilling(p *plan.Physical, app string, d *plan.Deployment)
 				continue
 			}
 			s = s.Edit([]string{source.FullName(app)}, func(_ string, _ int, p *Partition) {
-				if p.Metadata.Deployed.Backfilled < backfills[len(backfills)-1].Generation {
-					p.Calling = plan.LongAgo
+				if p.Checkpoint.Work.Deployed.Backfilled < backfills[len(backfills)-1].Generation {
+					p.Calling = checkpoint.LongAgo
 				}
 			})
 		}

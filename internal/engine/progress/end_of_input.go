@@ -77,7 +77,9 @@ func (e *EndOfInput) Observe(s *Snapshot, atRest bool, inspect func(*Snapshot) (
 			return false, err
 		}
 		moved := func(topic string) bool { return !slices.Equal(goal.Ends(topic), s.Ends(topic)) }
-		samePromises := func(a, b Partition) bool { return a.Metadata.Promises == b.Metadata.Promises }
+		samePromises := func(a, b Partition) bool {
+			return slices.Equal(a.Checkpoint.Task.Promises, b.Checkpoint.Task.Promises)
+		}
 		changed := func(topic string) bool {
 			return moved(topic) || !slices.EqualFunc(goal.Topics[topic], s.Topics[topic], samePromises)
 		}

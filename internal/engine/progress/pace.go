@@ -95,7 +95,7 @@ func (p *Pace) Observe(s *Snapshot) {
 		}
 		for i := range partitions {
 			now := &partitions[i]
-			if i >= len(earlier) || now.End != earlier[i].End || now.Committed != earlier[i].Committed || now.Metadata.Commits != earlier[i].Metadata.Commits {
+			if i >= len(earlier) || now.End != earlier[i].End || now.Committed != earlier[i].Committed || now.Checkpoint.Task.Commits != earlier[i].Checkpoint.Task.Commits {
 				changed, p.changedAt = changed+1, s.Began
 			}
 			p.waits = p.waits || ordered && now.Behind(now.End)

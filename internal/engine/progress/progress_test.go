@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 )
@@ -15,7 +16,7 @@ import (
 type offsets struct {
 	topic          string
 	committed, end int64
-	metadata       plan.CommitMetadata
+	metadata       checkpoint.Checkpoint
 	unread         Content
 }
 
@@ -23,7 +24,7 @@ func snapshotOf(now int64, partitions ...offsets) *Snapshot {
 	s := NewSnapshot(now)
 	for _, p := range partitions {
 		s.IDs[p.topic] = [16]byte{1}
-		s.Add(p.topic, p.committed, p.metadata.String(), p.end).Unread = p.unread
+		s.Add(p.topic, p.committed, p.metadata, p.end).Unread = p.unread
 	}
 	return s
 }
@@ -55,16 +56,16 @@ func TestAnswersAgreeAboutUnreadOffsets(t *testing.T) {
 func asItIs(s *Snapshot) (*Snapshot, error) { return s, nil }
 
 func TestAddJudgesCommits(t *testing.T) {
-	heir := plan.Split{From: 1, To: 2, Next: 3, End: 8}
+	heir := checkpoint.Split{From: 1, To: 2, Next: 3, End: 8}
 	for name, c := range map[string]struct {
-		parent, heir               plan.CommitMetadata
+		parent, heir               checkpoint.Checkpoint
 		committed, processed, call int64 // of the parent, and the call of the heir
 	}{
 		"without ids":                  {committed: 9, processed: 9},
-		"of this topic":                {parent: plan.CommitMetadata{Topic: [16]byte{1}}, committed: 9, processed: 9},
-		"of a deleted topic":           {parent: plan.CommitMetadata{Topic: [16]byte{2}}},
-		"a new task inherits":          {heir: plan.CommitMetadata{Split: heir}, committed: 9, processed: 3, call: plan.LongAgo},
-		"it inherited in a former one": {heir: plan.CommitMetadata{Split: heir, Topic: [16]byte{2}}, committed: 9, processed: 9},
+		"of this topic":                {parent: checkpoint.Checkpoint{TopicID: [16]byte{1}}, committed: 9, processed: 9},
+		"of a deleted topic":           {parent: checkpoint.Checkpoint{TopicID: [16]byte{2}}},
+		"a new task inherits":          {heir: checkpoint.Checkpoint{Input: checkpoint.Input{Split: heir}}, committed: 9, processed: 3, call: checkpoint.LongAgo},
+		"it inherited in a former one": {heir: checkpoint.Checkpoint{Input: checkpoint.Input{Split: heir}, TopicID: [16]byte{2}}, committed: 9, processed: 9},
 	} {
 		p := snapshotOf(0, offsets{topic: "in", committed: 9, end: 9, metadata: c.parent}, offsets{topic: "in", metadata: c.heir}).Topics["in"]
 		if p[0].Committed != c.committed || p[0].Processed != c.processed || p[1].Calling != c.call {
@@ -90,8 +91,8 @@ func TestSelectOverlooksNoPartition(t *testing.T) {
 func TestWaiting(t *testing.T) {
 	topic := deploy.Place{Topic: between}
 	store := deploy.Place{Topic: "changelog", Store: &deploy.ManifestStore{Name: "calls", Sources: []string{"in"}}}
-	holding := func(store string, id byte) plan.CommitMetadata {
-		return plan.CommitMetadata{Holding: plan.HoldingText([]string{store}), Topic: [16]byte{id}}
+	holding := func(store string, id byte) checkpoint.Checkpoint {
+		return checkpoint.Checkpoint{Work: checkpoint.Work{Holding: checkpoint.StoresNamed([]string{store})}, TopicID: [16]byte{id}}
 	}
 	for name, c := range map[string]struct {
 		partitions []offsets
@@ -142,7 +143,7 @@ func TestEndOfInput(t *testing.T) {
 	} {
 		e := NewEndOfInput(chain().plan, "app")
 		for i, n := range steps {
-			s := snapshotOf(int64(1000+i), offsets{topic: "in", committed: n[0], end: n[1], metadata: plan.CommitMetadata{Calling: n[4]}},
+			s := snapshotOf(int64(1000+i), offsets{topic: "in", committed: n[0], end: n[1], metadata: checkpoint.Checkpoint{Work: checkpoint.Work{CallingSince: n[4]}}},
 				offsets{topic: between, committed: n[2], end: n[3]})
 			if done, err := e.Observe(s, n[5] == 0, asItIs); err != nil || done != (i == len(steps)-1) {
 				t.Errorf("%s: step %d: done: %t, %v", name, i, done, err)
@@ -245,9 +246,13 @@ func TestFreshness(t *testing.T) {
 func TestWaitIncludesTheWindowsThatARecordCloses(t *testing.T) {
 	w := NewWait(deploy.Flow{"in": {between}, between: nil}, Position{Topic: "in", Offset: 1}, nil)
 	at := func(applied, due int64) offsets {
-		return offsets{topic: between, metadata: plan.CommitMetadata{Applied: plan.Watermark{Time: applied}.Text(), Due: due}}
+		return offsets{topic: between, metadata: checkpoint.Checkpoint{
+			Input: checkpoint.Input{Writers: &checkpoint.Writers{Applied: plan.Watermark{Time: applied}, Due: due}},
+		}}
 	}
-	writer := offsets{topic: "in", committed: 1, end: 1, metadata: plan.CommitMetadata{Commits: 1, Promises: plan.Promises("").With(between, plan.Watermark{Time: 70})}}
+	writer := offsets{topic: "in", committed: 1, end: 1, metadata: checkpoint.Checkpoint{
+		Task: checkpoint.Task{Commits: 1, Promises: checkpoint.Promises{}.With(between, plan.Watermark{Time: 70})},
+	}}
 	if lacking, done := w.Observe(snapshotOf(1, writer, at(10, 120), at(10, 60), at(10, 0))); done || lacking.Partition != 1 {
 		t.Errorf("done: %t, lacking: %v", done, lacking)
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
@@ -28,14 +29,14 @@ const Unknown = -1
 
 // Partition is a partition in a [Snapshot].
 type Partition struct {
-	// Committed is the offset that the app has committed, or 0. Metadata was committed with it.
-	Committed int64
-	Metadata  plan.CommitMetadata
+	// Committed is the offset that the app has committed, or 0. Checkpoint was committed with it.
+	Committed  int64
+	Checkpoint checkpoint.Checkpoint
 	// Unclaimed is set if the app has committed no offset at all, so that no task has begun to read the partition.
 	Unclaimed bool
-	// Processed is lower than Committed after a rescale, while new tasks still read their keys from this partition. See [plan.Split].
+	// Processed is lower than Committed after a rescale, while new tasks still read their keys from this partition. See [checkpoint.Split].
 	Processed int64
-	// Calling is [plan.CommitMetadata.UnfinishedSince].
+	// Calling is [checkpoint.Checkpoint.UnfinishedSince].
 	Calling int64
 	// Start is the first offset that the app would read without a commit. It is 0 unless the lag or an inspection needs it.
 	Start int64
@@ -76,18 +77,20 @@ func NewSnapshot(now int64) *Snapshot {
 }
 
 // Add adds the next partition of a topic, and returns it for further offsets. Set the id of the topic first, if it is known.
-func (s *Snapshot) Add(topic string, committed int64, metadata string, end int64) *Partition {
-	partitions, m := s.Topics[topic], plan.ParseCommitMetadata(metadata)
-	if id, none := s.IDs[topic], [16]byte{}; id != none && m.Topic != none && m.Topic != id {
-		committed, m.Split = 0, plan.Split{} // they belong to a deleted topic with the same name
+func (s *Snapshot) Add(topic string, committed int64, saved checkpoint.Checkpoint, end int64) *Partition {
+	partitions := s.Topics[topic]
+	if id := s.IDs[topic]; id != [16]byte{} && saved.IsForOtherTopic(id) { // the topic was deleted and recreated
+		committed = 0
+		saved.Input.Split = checkpoint.Split{}
 	}
 	n := int32(len(partitions))
-	if m.Split.Inherits(n) {
-		parent := &partitions[m.Split.Parent(n)]
-		parent.Processed = min(parent.Processed, m.Split.Next)
+	if split := saved.Input.Split; split.Inherits(n) {
+		parent := &partitions[split.Parent(n)]
+		parent.Processed = min(parent.Processed, split.Next)
 	}
 	s.Topics[topic] = append(partitions, Partition{
-		Committed: committed, Metadata: m, Processed: committed, Calling: m.UnfinishedSince(n), End: end, Stable: Unknown,
+		Committed: committed, Checkpoint: saved, Processed: committed, Calling: saved.UnfinishedSince(n),
+		End: end, Stable: Unknown,
 	})
 	return &s.Topics[topic][n]
 }
@@ -98,9 +101,9 @@ func (s *Snapshot) Promised(topic string, sources []string, writers int) []plan.
 	promised, commits := slices.Repeat([]plan.Watermark{{Time: plan.NoTime}}, writers), make([]int64, writers)
 	for _, source := range sources {
 		for i := range min(writers, len(s.Topics[source])) {
-			if m := &s.Topics[source][i].Metadata; m.Commits > commits[i] {
-				if w, found := m.Promises.For(topic); found {
-					promised[i], commits[i] = w, m.Commits
+			if m := &s.Topics[source][i].Checkpoint; m.Task.Commits > commits[i] {
+				if w, found := m.Task.Promises.For(topic); found {
+					promised[i], commits[i] = w, m.Task.Commits
 				}
 			}
 		}

@@ -273,7 +273,8 @@ func (d idleness) update(s plan.Source) {
 	partitions := make([]quiet, len(d.snapshot.Topics[topic]))
 	copy(partitions, d.quiet[topic])
 	for i, p := range d.snapshot.Topics[topic] {
-		sorted := p.Metadata.Read > p.Committed && p.Metadata.Read == p.End // the remaining records wait for this idleness
+		in := &p.Checkpoint.Input
+		sorted := in.Unsorted != nil && in.ReadUntil() > p.Committed && in.ReadUntil() == p.End // the remaining records wait for this idleness
 		q, drained := &partitions[i], (sorted || !p.Behind(p.End) && p.Unread != Postponed) && p.Calling == 0
 		if !drained || !q.drained || q.end != p.End {
 			*q = quiet{end: p.End, drained: drained, since: now}
@@ -289,7 +290,7 @@ func (d idleness) update(s plan.Source) {
 func (s *Snapshot) lead(leaders []string) (time int64, rising bool) {
 	for _, topic := range leaders {
 		for _, p := range s.Topics[topic] {
-			time, rising = max(time, p.Metadata.Seen), rising || p.Behind(p.End)
+			time, rising = max(time, p.Checkpoint.Input.Seen), rising || p.Behind(p.End)
 		}
 	}
 	return time, rising
@@ -300,8 +301,8 @@ func (d idleness) reached(s plan.Source) int64 {
 	topic := s.FullName(d.app)
 	leastActive, greatest := int64(math.MaxInt64), int64(0)
 	for i, p := range d.snapshot.Topics[topic] {
-		if greatest = max(greatest, p.Metadata.Reached); !d.quiet[topic][i].idle {
-			leastActive = min(leastActive, p.Metadata.Reached)
+		if greatest = max(greatest, p.Checkpoint.Input.Reached); !d.quiet[topic][i].idle {
+			leastActive = min(leastActive, p.Checkpoint.Input.Reached)
 		}
 	}
 	return min(leastActive, greatest)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
@@ -76,7 +77,10 @@ const last = "app-s-repartition"
 
 // writer returns a partition without unread records, whose task has applied one watermark and promised another for a topic.
 func writer(topic string, applied, promised plan.Watermark) Partition {
-	return Partition{Metadata: plan.CommitMetadata{Commits: 1, Applied: applied.Text(), Promises: plan.Promises("").With(topic, promised)}}
+	return Partition{Checkpoint: checkpoint.Checkpoint{
+		Task:  checkpoint.Task{Commits: 1, Promises: checkpoint.Promises{}.With(topic, promised)},
+		Input: checkpoint.Input{Writers: &checkpoint.Writers{Applied: applied}},
+	}}
 }
 
 // The first task holds a window. It emits that while the second one still works on earlier records, and has never heard of it.
@@ -134,7 +138,7 @@ func TestPromisesThatNoLongerHold(t *testing.T) {
 		want   plan.Watermark
 	}{
 		"they hold":          {func(*Partition) {}, plan.Watermark{Time: 50}},
-		"other graces":       {func(p *Partition) { p.Metadata.Graces = 7 }, plan.Watermark{Time: plan.NoTime, Busy: true}},
+		"other graces":       {func(p *Partition) { p.Checkpoint.Task.Graces = 7 }, plan.Watermark{Time: plan.NoTime, Busy: true}},
 		"an added partition": {func(p *Partition) { p.Unclaimed = true }, plan.Watermark{Time: plan.NoTime}},
 	} {
 		in := writer(between, plan.Watermark{}, plan.Watermark{Time: 50})

@@ -106,16 +106,16 @@ func (w *Wait) owed(s *Snapshot) func(Position) bool {
 	later, due := slices.Concat(w.stages[1:]...), int64(0)
 	for _, topic := range later {
 		for i := range s.Topics[topic] {
-			due = plan.EarlierDue(due, s.Topics[topic][i].Metadata.Due)
+			due = plan.EarlierDue(due, s.Topics[topic][i].Checkpoint.Input.Due())
 		}
 	}
 	return func(at Position) bool {
-		m, watermark := &s.Topics[at.Topic][at.Partition].Metadata, w.watermarks[at.Topic]
+		m, watermark := &s.Topics[at.Topic][at.Partition].Checkpoint, w.watermarks[at.Topic]
 		passesOn := func(topic string) bool {
-			_, promises := m.Promises.For(topic)
-			return promises && slices.Contains(w.flow[at.Topic], topic) && s.Topics[topic][0].Metadata.Applied != ""
+			_, promises := m.Task.Promises.For(topic)
+			return promises && slices.Contains(w.flow[at.Topic], topic) && s.Topics[topic][0].Checkpoint.Input.Writers != nil
 		}
-		matters := m.Due != 0 && m.Due <= watermark || due != 0 && due <= watermark && slices.ContainsFunc(later, passesOn)
-		return matters && plan.ParseWatermark(m.Applied).Time < watermark
+		matters := m.Input.Due() != 0 && m.Input.Due() <= watermark || due != 0 && due <= watermark && slices.ContainsFunc(later, passesOn)
+		return matters && m.Input.Applied().Time < watermark
 	}
 }

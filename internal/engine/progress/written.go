@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
@@ -86,20 +87,20 @@ func (d idleness) writers(topic string) *written {
 	if w.handsOver {
 		w.proveComplete(d.snapshot)
 	}
-	w.unapplied = slices.ContainsFunc(d.snapshot.Topics[topic], func(p Partition) bool { return plan.ParseWatermark(p.Metadata.Applied).Time < w.Time })
+	w.unapplied = slices.ContainsFunc(d.snapshot.Topics[topic], func(p Partition) bool { return p.Checkpoint.Input.Applied().Time < w.Time })
 	return w
 }
 
 // revoke takes back the promises of the tasks of a sub-topology that no longer hold.
 func (d idleness) revoke(promised []plan.Watermark, sub writingSub) {
 	for i := range promised {
-		latest := &plan.CommitMetadata{}
+		latest := &checkpoint.Task{}
 		for _, source := range sub.sources {
-			if partitions := d.snapshot.Topics[source]; i < len(partitions) && partitions[i].Metadata.Commits > latest.Commits {
-				latest = &partitions[i].Metadata
+			if partitions := d.snapshot.Topics[source]; i < len(partitions) && partitions[i].Checkpoint.Task.Commits > latest.Commits {
+				latest = &partitions[i].Checkpoint.Task
 			}
 		}
-		if latest.Promises != "" && latest.Graces != d.sub.Graces { // the task may have windows to close, see plan.GracesOf
+		if latest.Promises != nil && latest.Graces != d.sub.Graces { // the task may have windows to close, see plan.GracesOf
 			promised[i] = plan.Watermark{Time: plan.NoTime, Busy: true}
 		}
 		for _, feed := range sub.feeds { // a task that reads several topics has made its promise without an added partition
@@ -118,9 +119,9 @@ func (d idleness) idleWriters(w *written, writers int) []bool {
 		d.update(source)
 		topic, reached := source.FullName(d.app), d.reached(source)
 		for i, q := range d.quiet[topic] {
-			m := &d.snapshot.Topics[topic][i].Metadata
-			idle[i] = idle[i] && q.idle && m.Reached >= reached &&
-				(!source.Internal || d.written[topic].isIn(plan.ParseWatermark(m.Applied)))
+			m := &d.snapshot.Topics[topic][i].Checkpoint
+			idle[i] = idle[i] && q.idle && m.Input.Reached >= reached &&
+				(!source.Internal || d.written[topic].isIn(m.Input.Applied()))
 		}
 	}
 	return idle

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 )
 
@@ -27,17 +26,17 @@ func (r *redrive) readForecast(ctx context.Context) (*forecast, error) {
 	if f.manifest, err = plantopic.ReadManifest(ctx, r.client, r.report.App); err != nil || f.manifest == nil {
 		return f, err
 	}
-	committed, err := r.client.CommittedSoFar(ctx, r.report.App, nil)
+	committed, err := plantopic.ReadOffsets(ctx, r.client, r.report.App)
 	for p, offset := range committed {
-		m := plan.ParseCommitMetadata(offset.Metadata)
-		if m.Applied != "" {
-			f.applied[p.Topic] = max(f.applied[p.Topic], plan.ParseWatermark(m.Applied).Time)
+		m := offset.Checkpoint
+		if m.Input.Writers != nil {
+			f.applied[p.Topic] = max(f.applied[p.Topic], m.Input.Applied().Time)
 			continue
 		}
 		if f.read[p.Topic] == nil {
 			f.read[p.Topic] = map[int32]int64{}
 		}
-		f.read[p.Topic][p.Partition] = max(m.StreamTime, m.Reached)
+		f.read[p.Topic][p.Partition] = max(m.Task.StreamTime, m.Input.Reached)
 	}
 	return f, err
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
@@ -259,7 +260,7 @@ func (o *observer) Warn(operator string, err error) {
 	o.world.Warnings = append(o.world.Warnings, operator+": "+err.Error())
 }
 
-func (o *observer) Committed([]*worker.Task, map[client.Partition]client.Offset, time.Duration) {
+func (o *observer) Committed([]*worker.Task, map[client.Partition]checkpoint.Commit, time.Duration) {
 	for _, d := range o.dropped {
 		o.world.Dropped[d]++
 	}

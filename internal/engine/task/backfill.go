@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/mutant"
 )
@@ -14,23 +15,23 @@ import (
 // and before its first update.
 type deploys struct {
 	// deployed is the present state, and settledDeployed that of the last commit. begun is set once a source has had one.
-	deployed, settledDeployed plan.Deployed
+	deployed, settledDeployed checkpoint.Deployed
 	begun                     bool
 	// backfills are those that the task has yet to finish.
 	backfills []plan.Backfill
 }
 
 // beginDeployed takes the metadata of a source. Its sources differ if a deploy has merged two tasks. Then the one that is behind counts.
-func (t *Task) beginDeployed(q *queue, n *plan.CommitMetadata) {
-	q.committedDeployed = n.Deployed
-	if n.Commits == 0 || q.source.Redrive {
+func (t *Task) beginDeployed(q *queue, n *checkpoint.Checkpoint) {
+	q.committedDeployed = n.Work.Deployed
+	if n.Task.Commits == 0 || q.source.Redrive {
 		return
 	}
 	d := &t.settledDeployed
-	fields := max(d.Fields, n.Deployed.Fields)
-	if !t.begun || n.Deployed.Backfilled < d.Backfilled {
-		*d = n.Deployed
-	} else if n.Deployed.Backfilled == d.Backfilled && n.Deployed.Table != d.Table {
+	fields := max(d.Fields, n.Work.Deployed.Fields)
+	if !t.begun || n.Work.Deployed.Backfilled < d.Backfilled {
+		*d = n.Work.Deployed
+	} else if n.Work.Deployed.Backfilled == d.Backfilled && n.Work.Deployed.Table != d.Table {
 		d.Table, d.Next = 0, ""
 	}
 	d.Fields, t.begun = fields, true

@@ -23,7 +23,7 @@ func (w *world) deploy(top *topology.Topology) {
 	next := newWorld(w.t, top, w.Rand)
 	commits := deploy.Commits{}
 	for p, o := range w.committed {
-		commits.Add(p.topic, p.n, o.Offset, o.Metadata)
+		commits.Add(p.topic, p.n, o.Offset, o.Checkpoint)
 	}
 	next.manifest.Succeed(w.manifest, commits)
 	w.manifest, w.deployment = next.manifest, next.manifest.Deployment()
@@ -202,7 +202,7 @@ func TestWrongClockDoesNotMoveTheTimeBehindARepartition(t *testing.T) {
 			reached := int64(plan.NoTime)
 			for p, o := range w.committed {
 				if p.topic != "events" {
-					reached = max(reached, plan.ParseCommitMetadata(o.Metadata).StreamTime)
+					reached = max(reached, o.Checkpoint.Task.StreamTime)
 				}
 			}
 			if reached != 1010 {

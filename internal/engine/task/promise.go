@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/mutant"
 )
@@ -78,8 +79,8 @@ func (t *Task) promise(sink int) plan.Watermark {
 	return w
 }
 
-// promises returns [plan.CommitMetadata.Promises]. It follows a flush.
-func (t *Task) promises() (all plan.Promises) {
+// promises returns [checkpoint.Task.Promises]. It follows a flush.
+func (t *Task) promises() (all checkpoint.Promises) {
 	if t.processor == nil {
 		return t.promised
 	}

@@ -1,6 +1,9 @@
 package task
 
 import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/symptom"
 	"github.com/leatlog/leat/internal/engine/watermark"
@@ -14,22 +17,22 @@ type queue struct {
 	rank           int32    // the plan.Turn.Rank for source.Rank
 	topicID        [16]byte // zero if it is not known
 	reads          bool
-	records        []plan.Record // belong to the owner, which does not change them until the queue is empty
-	at             int           // index of the next record
-	next           int64         // offset after the chunk; -1 before Begin
-	epoch          int32         // leader epoch of the chunk
-	committed      int64         // committed offset, or -1
-	begin          int64         // offset for Rewind: the committed one, or that of Begin
-	caughtUp       bool          // all records of the partition were added
-	calling        int64         // Calling in the last commit metadata
-	holding        string        // Holding in the last commit metadata
-	emptySince     int64         // wall time at which the queue became empty
-	committedInput string        // Input in the last commit metadata
-	shift          int64         // Shift in the commit metadata
+	records        []plan.Record       // belong to the owner, which does not change them until the queue is empty
+	at             int                 // index of the next record
+	next           int64               // offset after the chunk; -1 before Begin
+	epoch          int32               // leader epoch of the chunk
+	committed      int64               // committed offset, or -1
+	begin          int64               // offset for Rewind: the committed one, or that of Begin
+	caughtUp       bool                // all records of the partition were added
+	calling        int64               // Calling in the last commit metadata
+	holding        checkpoint.StoreSet // Holding in the last commit metadata
+	emptySince     int64               // wall time at which the queue became empty
+	committedInput checkpoint.Input    // Input in the last commit metadata
+	shift          int64               // Shift in the commit metadata
 
 	// split is the present one, and committedSplit that of the last commit. While inherits is set, the queue has records of
 	// the parent partition, and next is an offset in that one. seeks is set when that has ended, see [Task.Reread].
-	split, committedSplit plan.Split
+	split, committedSplit checkpoint.Split
 	inherits, seeks       bool
 
 	// time is the time of an input topic. writers has the watermark of the writers of a repartition topic, and sorter is set if that
@@ -49,9 +52,9 @@ type queue struct {
 	followed, committedReached int64
 	// seen is the greatest time of the records that the task has looked at before their turn. committedSeen is Seen in the last commit metadata.
 	seen, committedSeen int64
-	// postponed is CommitMetadata.Postponed. The others are fields of the last commit metadata.
+	// postponed is checkpoint.Input.Postponed. The others are fields of the last commit metadata.
 	postponed, committedPostponed, committedWants int64
-	committedDeployed                             plan.Deployed
+	committedDeployed                             checkpoint.Deployed
 	// proof is the proof of order in use. The task keeps it until it has read the source far enough for a newer one, because newer ones can
 	// always be further ahead.
 	proof plan.Progress
@@ -132,7 +135,7 @@ func (t *Task) Add(source int, records []plan.Record, next int64, epoch int32) {
 // CaughtUp tells the task that all records of a source were added. Sources that are not ordered then do not wait for it.
 func (t *Task) CaughtUp(source int) { t.queues[source].caughtUp = true }
 
-// Reread reports whether the task needs the records of a source from another partition, see [plan.Split]. The owner then discards what it
+// Reread reports whether the task needs the records of a source from another partition, see [checkpoint.Split]. The owner then discards what it
 // has fetched, and adds the records from [Task.Reading] on.
 func (t *Task) Reread(source int) bool {
 	q := &t.queues[source]
@@ -148,8 +151,8 @@ type Offset struct {
 	// Offset is the next offset to process, and LeaderEpoch the leader epoch of the record before it, or -1.
 	Offset      int64
 	LeaderEpoch int32
-	// Metadata is committed with the offset. [Task.Begin] gets it back. See [plan.CommitMetadata].
-	Metadata string
+	// Checkpoint is committed with the offset. [Task.Begin] gets it back. See [checkpoint.Checkpoint].
+	Checkpoint checkpoint.Checkpoint
 }
 
 // Offsets appends the offsets of the sources whose offset or metadata has changed since the last commit. If there are
@@ -157,28 +160,32 @@ type Offset struct {
 func (t *Task) Offsets(dst []Offset) []Offset {
 	latest, promises := t.orderTurn(), t.promises()
 	add := func(q *queue) {
-		metadata := plan.CommitMetadata{
-			StreamTime: t.streamTime, OrderLag: t.streamTime - latest.Time,
-			Tie: [3]int64{int64(latest.Rank), int64(latest.Partition), latest.Offset}, TiePath: latest.Path, Commits: t.commits + 1, Topic: q.topicID,
-			Calling: t.calling, Marks: plan.MarksOf(t.marks), Reached: q.reached(), Holding: t.holding, Split: q.presentSplit(), Input: q.inputText(),
-			Seen: q.greatestSeen(), Read: q.sortedUntil(), Promises: promises, Shift: q.shift, Deployed: t.deployed, Postponed: q.postponed, Wants: t.wants,
-			Rewound: t.stillRewound(),
+		c := checkpoint.Checkpoint{
+			TopicID: q.topicID,
+			Task:    checkpoint.Task{Commits: t.commits + 1, StreamTime: t.streamTime, LatestTurn: latest, Marks: append([]int64(nil), t.marks...), Rewound: t.stillRewound(), Promises: promises},
+			Work:    checkpoint.Work{CallingSince: t.calling, Holding: t.holding, WantedHorizon: t.wants, Deployed: t.deployed},
+			Input:   q.saveInput(),
 		}
+		c.Input.Reached = q.reached()
+		c.Input.Seen = q.greatestSeen()
+		c.Input.Split = q.presentSplit()
+		c.Input.Shift = q.shift
+		c.Input.Postponed = q.postponed
 		if q.hasWriters() {
-			metadata.Applied, metadata.Due = q.applied().Text(), t.due()
+			c.Input.Writers = &checkpoint.Writers{Applied: q.applied(), Due: t.due()}
 		}
-		if promises != "" || q.hasWriters() {
-			metadata.Graces = t.cfg.Sub.Graces
+		if promises != nil || q.hasWriters() {
+			c.Task.Graces = t.cfg.Sub.Graces
 		}
-		dst = append(dst, Offset{Topic: q.topic, Offset: q.ownPosition(), LeaderEpoch: q.epoch, Metadata: metadata.String()})
+		dst = append(dst, Offset{Topic: q.topic, Offset: q.ownPosition(), LeaderEpoch: q.epoch, Checkpoint: c})
 	}
 	before := len(dst)
 	for i := range t.queues {
 		q := &t.queues[i]
-		if q.reads && q.position() >= 0 && (q.ownPosition() != q.committed || q.calling != t.calling || q.holding != t.holding ||
+		if q.reads && q.position() >= 0 && (q.ownPosition() != q.committed || q.calling != t.calling || !slices.Equal(q.holding, t.holding) ||
 			q.committedSplit != q.presentSplit() || q.committedReached != q.reached() || q.committedSeen != q.greatestSeen() ||
 			q.committedDeployed != t.deployed || q.committedPostponed != q.postponed || q.committedWants != t.wants ||
-			q.committedInput != q.inputText() || q.hasWriters() && (q.committedApplied != q.applied() || q.committedDue != t.due())) {
+			!q.committedInput.Equal(q.saveInput()) || q.hasWriters() && (q.committedApplied != q.applied() || q.committedDue != t.due())) {
 			add(q)
 		}
 	}
@@ -193,7 +200,7 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 // Position returns the offset of the oldest record of a source that is not processed, in the partition of the task.
 func (t *Task) Position(source int) int64 { return t.queues[source].ownPosition() }
 
-// stillRewound returns [plan.CommitMetadata.Rewound] for a commit.
+// stillRewound returns [checkpoint.Task.Rewound] for a commit.
 func (t *Task) stillRewound() int64 {
 	if t.records > 0 && t.streamTime >= t.rewound {
 		return 0

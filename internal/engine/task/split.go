@@ -4,11 +4,12 @@ import (
 	"fmt"
 	"sort"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/watermark"
 )
 
-// This file lets the tasks that a rescale has made of one task share the unread records of its input partition, see [plan.Split].
+// This file lets the tasks that a rescale has made of one task share the unread records of its input partition, see [checkpoint.Split].
 // Package rescale explains why.
 //
 // A new task inherits first: its queue has the records of the parent partition, and its own offset stands still. It changes to its
@@ -60,8 +61,8 @@ func (q *queue) ownPosition() int64 {
 	return q.position()
 }
 
-// presentSplit returns [plan.CommitMetadata.Split] for a commit.
-func (q *queue) presentSplit() plan.Split {
+// presentSplit returns [checkpoint.Input.Split] for a commit.
+func (q *queue) presentSplit() checkpoint.Split {
 	split := q.split
 	if q.inherits {
 		split.Next = q.position()
@@ -72,8 +73,8 @@ func (q *queue) presentSplit() plan.Split {
 // hasInherited reports whether the queue waits for the commit after which it reads its own partition.
 func (q *queue) hasInherited() bool { return q.inherits && q.position() >= q.split.End }
 
-// Split returns the [plan.Split] of the last commit of a source.
-func (t *Task) Split(source int) plan.Split { return t.queues[source].committedSplit }
+// Split returns the [checkpoint.Split] of the last commit of a source.
+func (t *Task) Split(source int) checkpoint.Split { return t.queues[source].committedSplit }
 
 // Reading returns the partition and the offset from which the owner must add the records of a source.
 func (t *Task) Reading(source int) (partition int32, offset int64) {
@@ -126,47 +127,4 @@ func (t *Task) skipMoved(source int, r plan.Record) {
 	q.setReadTime(time)
 	q.peeked, t.moved = false, plan.Record{}
 	t.skip(q, 1)
-}
-
-// Bequest is what the metadata of a committed offset leaves to the tasks that a rescale makes of its task.
-type Bequest struct{ q queue }
-
-// NewBequest reads the Input of commit metadata. internal is set for a repartition topic.
-func NewBequest(input string, internal bool) *Bequest {
-	b := &Bequest{queue{source: &plan.Source{Topic: plan.Topic{Internal: internal}, Timed: internal}, committedInput: input}}
-	b.q.restore()
-	return b
-}
-
-// Time returns the time of an input partition.
-func (b *Bequest) Time() watermark.PartitionTime { return b.q.time }
-
-// Loaded returns the offset below which the records of an input partition are loaded first.
-func (b *Bequest) Loaded() int64 { return b.q.loaded }
-
-// ForAddedPartition returns the Input for the commit metadata of a new partition of an input topic. It begins at the time of the parent.
-func (b *Bequest) ForAddedPartition() string {
-	q := queue{source: &plan.Source{LoadFirst: true}, time: watermark.PartitionTime{Time: b.q.time.Time, Jump: plan.NoTime}}
-	return q.inputText()
-}
-
-// Read returns the offset up to which the task had read a repartition topic, or 0 if it has no records that wait for their turn.
-func (b *Bequest) Read() int64 {
-	if b.q.sorter == nil {
-		return 0
-	}
-	return b.q.sorter.reread
-}
-
-// Processed reports whether the task has processed a record of a repartition topic that is not before the committed offset.
-func (b *Bequest) Processed(r *plan.Record) bool {
-	return r.Offset < b.Read() && b.q.sorter.passed(turnOf(r))
-}
-
-// ForCopy returns the Input for a copy of the records that are not processed. It begins at an offset, and read is the end of the
-// copies of those before [Bequest.Read]. The watermark is ahead of these, so the task must see them all before it runs one.
-func (b *Bequest) ForCopy(begin, read int64) string {
-	q := b.q
-	q.next, q.sorter = begin, newSorter(nil, first, read)
-	return q.inputText()
 }

@@ -26,6 +26,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/report"
@@ -138,14 +139,14 @@ type Task struct {
 	wake       int64 // see WakesAt
 	blocked    int   // number of operators that accept no input
 	calls      calls
-	calling    int64                   // CommitMetadata.Calling at the last flush
-	holding    string                  // CommitMetadata.Holding at the last flush
+	calling    int64                   // checkpoint.Work.CallingSince at the last flush
+	holding    checkpoint.StoreSet     // checkpoint.Work.Holding at the last flush
 	streaks    map[string]*plan.Streak // by operator, see plan.StreakContext
-	// promised is CommitMetadata.Promises of the last commit, and committedAt the wall time of that.
-	promised    plan.Promises
+	// promised is checkpoint.Task.Promises of the last commit, and committedAt the wall time of that.
+	promised    checkpoint.Promises
 	committedAt int64
 	room        room
-	// wants is CommitMetadata.Wants.
+	// wants is checkpoint.Work.WantedHorizon.
 	wants int64
 	merge
 	deploys
@@ -229,34 +230,43 @@ func (t *Task) Reads(source int) bool { return t.queues[source].reads }
 // Begin sets the offset at which a source begins. If committed is true, the offset comes from a commit, and metadata is
 // that of the commit (see [Offset]). Otherwise the next commit includes the offset even without new records, so that the source does
 // not begin elsewhere later.
-func (t *Task) Begin(source int, offset int64, committed bool, metadata string) {
+func (t *Task) Begin(source int, offset int64, committed bool, n checkpoint.Checkpoint) {
 	q := &t.queues[source]
 	q.next, q.committed, q.begin, q.epoch = offset, offset, offset, -1
 	if !committed {
 		q.committed, t.dirty = -1, true
 	}
-	n := plan.ParseCommitMetadata(metadata)
-	if n.Graces != t.cfg.Sub.Graces && (n.Promises != "" || n.Applied != "") {
-		n.Promises, n.Applied, n.Due, t.dirty = "", "", 0, true
+	if n.Task.Graces != t.cfg.Sub.Graces && (n.Task.Promises != nil || n.Input.Writers != nil) {
+		n.Task.Promises, n.Input.Writers, t.dirty = nil, nil, true
 	}
-	q.calling, t.dirty = n.Calling, t.dirty || n.Calling != 0 // a changed topology may have no calls that clear Calling
-	q.committedInput, q.holding, t.holding = n.Input, n.Holding, cmp.Or(t.holding, n.Holding)
-	q.committedSplit, q.committedReached, q.committedSeen = n.Split, n.Reached, n.Seen
-	q.shift, t.rewound = n.Shift, max(t.rewound, n.Rewound)
-	q.committedApplied, q.committedDue = plan.ParseWatermark(n.Applied), n.Due
-	q.committedPostponed, q.committedWants = n.Postponed, n.Wants
+	q.calling, t.dirty = n.Work.CallingSince, t.dirty || n.Work.CallingSince != 0 // a changed topology may have no calls that clear Calling
+	q.committedInput = checkpoint.Input{Clock: n.Input.Clock, Unsorted: n.Input.Unsorted, Sorter: n.Input.Sorter}
+	q.holding = n.Work.Holding
+	if t.holding == nil {
+		t.holding = n.Work.Holding
+	}
+	q.committedSplit, q.committedReached, q.committedSeen = n.Input.Split, n.Input.Reached, n.Input.Seen
+	q.shift, t.rewound = n.Input.Shift, max(t.rewound, n.Task.Rewound)
+	q.committedApplied, q.committedDue = n.Input.Applied(), n.Input.Due()
+	q.committedPostponed, q.committedWants = n.Input.Postponed, n.Work.WantedHorizon
 	if t.cfg.Drain {
-		q.postponed, t.wants = n.Postponed, max(t.wants, n.Wants)
+		q.postponed, t.wants = n.Input.Postponed, max(t.wants, n.Work.WantedHorizon)
 	}
 	q.restore()
 	t.beginDeployed(q, &n)
-	if n.Commits > t.commits {
-		t.promised = n.Promises
+	if n.Task.Commits > t.commits {
+		t.promised = n.Task.Promises
 	}
-	t.dirty = t.dirty || q.reached() != n.Reached || q.greatestSeen() != n.Seen
-	t.streamTime, t.commits = max(t.streamTime, n.StreamTime), max(t.commits, n.Commits)
-	t.reach(&plan.Turn{Time: n.StreamTime - n.OrderLag, Rank: int32(n.Tie[0]), Partition: int32(n.Tie[1]), Offset: n.Tie[2], Path: n.TiePath})
-	t.settled, t.settledLatest, t.settledMarks = t.streamTime, t.latest, n.Marks.Raise(t.settledMarks)
+	t.dirty = t.dirty || q.reached() != n.Input.Reached || q.greatestSeen() != n.Input.Seen
+	t.streamTime, t.commits = max(t.streamTime, n.Task.StreamTime), max(t.commits, n.Task.Commits)
+	t.reach(&n.Task.LatestTurn)
+	t.settled, t.settledLatest = t.streamTime, t.latest
+	for i, mark := range n.Task.Marks {
+		if i == len(t.settledMarks) {
+			t.settledMarks = append(t.settledMarks, mark)
+		}
+		t.settledMarks[i] = max(t.settledMarks[i], mark)
+	}
 }
 
 // Start creates the operators. The stores must be restored. isolating is the result of [plan.Context] Isolating.
@@ -265,7 +275,7 @@ func (t *Task) Start(isolating bool) (err error) {
 	t.isolating, t.wake, t.marks = isolating, math.MaxInt64, nil
 	for i := range t.queues {
 		if q := &t.queues[i]; q.reads && q.committed < 0 && !q.source.Redrive {
-			t.promised = "" // it was made without this partition
+			t.promised = nil // it was made without this partition
 		}
 	}
 	t.startMerge()
@@ -419,7 +429,7 @@ func (t *Task) Prepare() (err error) {
 		if err != nil {
 			return t.wrap(err)
 		}
-		t.holding = plan.HoldingText(stores)
+		t.holding = checkpoint.StoresNamed(stores)
 	}
 	return nil
 }
@@ -435,7 +445,7 @@ func (t *Task) Committed() error {
 	for i := range t.queues {
 		q := &t.queues[i]
 		q.committed, q.committedSplit, q.committedReached, q.committedSeen = q.ownPosition(), q.presentSplit(), q.reached(), q.greatestSeen()
-		q.begin, q.calling, q.holding, q.committedInput = q.committed, t.calling, t.holding, q.inputText()
+		q.begin, q.calling, q.holding, q.committedInput = q.committed, t.calling, t.holding, q.saveInput()
 		q.committedApplied, q.committedDue = q.applied(), t.due()
 		q.committedDeployed, q.committedPostponed, q.committedWants = t.deployed, q.postponed, t.wants
 		if q.hasInherited() {

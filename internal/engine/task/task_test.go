@@ -11,7 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/watermark"
 	"github.com/leatlog/leat/state"
 )
 
@@ -103,7 +105,7 @@ func newFixture(t *testing.T, sources int, partition int32) *fixture {
 	}
 	f.Task = task
 	for i := range sources {
-		task.Begin(i, 0, true, "")
+		task.Begin(i, 0, true, checkpoint.Initial())
 	}
 	if err := task.Start(false); err != nil {
 		t.Fatal(err)
@@ -212,7 +214,7 @@ func TestOffsetsCoverWhatRan(t *testing.T) {
 	f.Add(1, nil, 3, 2)                // only records of no use
 	f.CaughtUp(1)
 	f.process(t, 1)
-	want := []Offset{{"in0", 6, 7, "leat2:10:1::input=FAEA"}, {"in1", 3, 2, "leat2:10:1:"}}
+	want := []Offset{{"in0", 6, 7, withClock(savedAt(10, 1))}, {"in1", 3, 2, savedAt(10, 1)}}
 	if got := f.Offsets(nil); !reflect.DeepEqual(got, want) {
 		t.Errorf("offsets = %v, want %v", got, want)
 	}
@@ -228,23 +230,23 @@ func TestOffsetsCoverWhatRan(t *testing.T) {
 		t.Errorf("after the commit: dirty %v, %v", f.Dirty(), err)
 	}
 	// Nothing has moved: what a timer does counts as a commit all the same.
-	if got := f.Offsets(nil); !reflect.DeepEqual(got, []Offset{{"in0", 9, 7, "leat2:20:2::input=KAEA"}}) {
+	if got := f.Offsets(nil); !reflect.DeepEqual(got, []Offset{{"in0", 9, 7, withClock(savedAt(20, 2))}}) {
 		t.Errorf("offsets = %v", got)
 	}
 }
 
 func TestBeginSettlesTheStart(t *testing.T) {
 	f := newFixture(t, 1, 0)
-	f.Begin(0, 42, false, "")
+	f.Begin(0, 42, false, checkpoint.Initial())
 	if got := f.Offsets(nil); !f.Dirty() || len(got) != 1 || got[0].Offset != 42 {
 		t.Errorf("offsets = %v", got)
 	}
-	f.Begin(0, 50, true, "leat2:1234:0:")
+	f.Begin(0, 50, true, savedAt(1234, 0))
 	if f.StreamTime() != 1234 {
 		t.Errorf("stream time = %d", f.StreamTime())
 	}
-	f.Begin(0, 50, true, "leat2:1000:7:")
-	f.Begin(0, 50, true, "moved by hand")
+	f.Begin(0, 50, true, savedAt(1000, 7))
+	f.Begin(0, 50, true, checkpoint.Initial())
 	if f.StreamTime() != 1234 || f.commits != 7 {
 		t.Errorf("stream time = %d after %d commits", f.StreamTime(), f.commits)
 	}
@@ -365,7 +367,7 @@ func benchmark(b *testing.B, processor func(plan.Context) plan.Processor, stores
 	if err != nil {
 		b.Fatal(err)
 	}
-	task.Begin(0, 0, true, "")
+	task.Begin(0, 0, true, checkpoint.Initial())
 	if err := task.Start(false); err != nil {
 		b.Fatal(err)
 	}
@@ -395,4 +397,13 @@ func BenchmarkCount(b *testing.B) {
 		p.ctx = ctx
 		return p
 	}, &table{m: make(map[string]uint64)})
+}
+
+func savedAt(time, commits int64) checkpoint.Checkpoint {
+	return checkpoint.Checkpoint{Task: checkpoint.Task{Commits: commits, StreamTime: time, LatestTurn: plan.Turn{Time: time}}}
+}
+
+func withClock(c checkpoint.Checkpoint) checkpoint.Checkpoint {
+	c.Input.Clock = &checkpoint.Clock{Time: watermark.PartitionTime{Time: c.Task.StreamTime, Jump: plan.NoTime}}
+	return c
 }

@@ -1,14 +1,12 @@
 package task
 
 import (
-	"encoding/base64"
-	"encoding/binary"
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/watermark"
 	"github.com/leatlog/leat/internal/mutant"
@@ -82,7 +80,7 @@ func (q *queue) watermark() plan.Watermark {
 	return w
 }
 
-// reached returns [plan.CommitMetadata.Reached].
+// reached returns [checkpoint.Input.Reached].
 func (q *queue) reached() int64 {
 	switch {
 	case !q.source.Follows:
@@ -93,7 +91,7 @@ func (q *queue) reached() int64 {
 	return max(0, q.time.Time, q.followed)
 }
 
-// greatestSeen returns [plan.CommitMetadata.Seen].
+// greatestSeen returns [checkpoint.Input.Seen].
 func (q *queue) greatestSeen() int64 {
 	switch u := q.unsorted; {
 	case !q.source.Leads:
@@ -188,53 +186,28 @@ func (t *Task) skipIdle(p *plan.Progress) (moved bool) {
 	return moved
 }
 
-// inputText returns [plan.CommitMetadata.Input]: varints in base64.
-//
-//	input topic        | partition time | jump | end of the records that are loaded first |
-//	unsorted input     | see saveUnsorted |
-//	repartition topic  | offset to read again | turn of the last released record (5) |, if records wait for their turn
-//
-// The path of that turn follows behind a dot, also in base64. [Translate] knows which of the numbers are offsets.
-func (q *queue) inputText() string {
-	var b []byte
-	path := ""
-	add := func(numbers ...int64) {
-		for _, n := range numbers {
-			b = binary.AppendVarint(b, n)
+// saveInput returns the Clock, Unsorted and Sorter of a checkpoint.
+func (q *queue) saveInput() (in checkpoint.Input) {
+	if q.unsorted != nil {
+		in.Clock, in.Unsorted = q.saveUnsorted()
+	} else if !q.source.Internal && q.loaded >= 0 && (q.time != watermark.NoRecords || q.source.LoadFirst) {
+		in.Clock = &checkpoint.Clock{Time: q.time, LoadedUntil: q.loaded}
+	}
+	if q.sorter != nil && q.position() < q.furthest() {
+		in.Sorter = &checkpoint.Sorter{ReadUntil: q.furthest()}
+		if released := q.sorter.released; released != first {
+			if q.unsorted == nil && mutant.Is(mutant.ReleasedPathForgotten) {
+				released.Path = ""
+			}
+			in.Sorter.Released = &checkpoint.SortKey{Turn: released.Turn, Offset: released.offset}
 		}
 	}
-	switch {
-	case q.unsorted != nil:
-		numbers, released := q.saveUnsorted()
-		if add(numbers...); released != "" {
-			path = "." + base64.RawURLEncoding.EncodeToString([]byte(released))
-		}
-	case !q.source.Internal && q.loaded >= 0 && (q.time != watermark.NoRecords || q.source.LoadFirst):
-		add(q.time.Time, q.time.Jump, q.loaded)
-	case q.sorter != nil && q.position() < q.furthest():
-		released := q.sorter.released
-		add(q.furthest(), released.Time, int64(released.Rank), int64(released.Partition), released.Offset, released.offset)
-		if released.Path != "" && !mutant.Is(mutant.ReleasedPathForgotten) {
-			path = "." + base64.RawURLEncoding.EncodeToString([]byte(released.Path))
-		}
-	}
-	return base64.RawURLEncoding.EncodeToString(b) + path
-}
-
-// parseInput returns the numbers and the path of a result of [queue.inputText].
-func parseInput(text string) (n []int64, path []byte) {
-	numbers, encodedPath, _ := strings.Cut(text, ".")
-	path, _ = base64.RawURLEncoding.DecodeString(encodedPath)
-	b, _ := base64.RawURLEncoding.DecodeString(numbers) // metadata of another program counts as none
-	for number, size := binary.Varint(b); size > 0; number, size = binary.Varint(b) {
-		n, b = append(n, number), b[size:]
-	}
-	return n, path
+	return in
 }
 
 // restore returns the time of a queue to that of its last commit.
 func (q *queue) restore() {
-	n, path := parseInput(q.committedInput)
+	in := q.committedInput
 	q.time, q.sorter, q.peeked, q.loaded, q.remembered = watermark.NoRecords, nil, false, 0, 0
 	q.writers, q.aheadAt, q.proof = plan.Writers{Watermark: q.committedApplied, Greatest: plan.NoTime, Slowest: -1}, -1, plan.Progress{}
 	if q.split, q.inherits, q.seeks = q.committedSplit, q.committedSplit.Inherits(q.partition), false; q.inherits {
@@ -244,16 +217,18 @@ func (q *queue) restore() {
 	if q.followed = plan.NoTime; q.source.Follows && q.committedReached > 0 {
 		q.followed = q.committedReached
 	}
-	released, reread := first, int64(0)
+	released, reread := first, in.ReadUntil()
+	if in.Sorter != nil && in.Sorter.Released != nil {
+		released = turn{in.Sorter.Released.Turn, in.Sorter.Released.Offset}
+	}
 	switch q.unsorted = nil; {
-	case !q.source.Internal && len(n) == unsortedNumbers:
-		q.restoreUnsorted(n, string(path))
-	case !q.source.Internal && len(n) == 3:
-		q.time, q.loaded = watermark.PartitionTime{Time: n[0], Jump: n[1]}, n[2]
+	case !q.source.Internal && in.Unsorted != nil:
+		q.restoreUnsorted(in, released)
+		return
+	case !q.source.Internal && in.Clock != nil:
+		q.time, q.loaded = in.Clock.Time, in.Clock.LoadedUntil
 	case q.source.LoadFirst:
 		q.loaded = -1
-	case q.source.Internal && len(n) == 6:
-		reread, released = n[0], turn{plan.Turn{Time: n[1], Rank: int32(n[2]), Partition: int32(n[3]), Offset: n[4], Path: string(path)}, n[5]}
 	}
 	if q.source.Internal && q.source.Ordered || reread > 0 { // a changed topology must skip the processed records, too
 		q.sorter = newSorter(q.room, released, reread)

@@ -101,7 +101,7 @@ func (w *world) runInterrupted(p *process) (got []string) {
 }
 
 // Timers that the watermark has passed are work in progress, although all offsets are committed.
-func TestUnfinishedBurstIsInTheCommitMetadata(t *testing.T) {
+func TestUnfinishedBurstIsInTheCheckpoint(t *testing.T) {
 	top := topology.New()
 	events := top.From(topic("events")).Filter(func(v string) bool { return v != "end" })
 	remind(events.Repartition("again")).To(topic("out"))
@@ -118,7 +118,7 @@ func TestUnfinishedBurstIsInTheCommitMetadata(t *testing.T) {
 	w.interrupt.Store(true)
 	busy := func() (found bool) {
 		for _, o := range w.committed {
-			found = found || plan.ParseCommitMetadata(o.Metadata).Calling != 0
+			found = found || o.Checkpoint.Work.CallingSince != 0
 		}
 		return found
 	}

@@ -3,6 +3,7 @@ package task
 import (
 	"fmt"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/watermark"
 )
@@ -45,7 +46,7 @@ func (q *queue) beginsUnsorted(r *plan.Record) bool {
 	return q.unsorted == nil && q.source.Sorts(r) && !q.shares(r.Offset)
 }
 
-// shares reports whether several tasks read the record at an offset, see [plan.Split]. A rescale makes sure that these need no sorting.
+// shares reports whether several tasks read the record at an offset, see [checkpoint.Split]. A rescale makes sure that these need no sorting.
 func (q *queue) shares(offset int64) bool { return q.inherits || offset < q.split.End }
 
 // lookAhead is [Task.absorb] for an input topic.
@@ -209,7 +210,7 @@ func (q *queue) furthest() int64 {
 	return q.read()
 }
 
-// sortedUntil returns [plan.CommitMetadata.Read].
+// sortedUntil returns [checkpoint.Input.ReadUntil].
 func (q *queue) sortedUntil() int64 {
 	if q.unsorted == nil || q.position() == q.furthest() {
 		return 0
@@ -225,43 +226,32 @@ func (q *queue) timeAtPosition() watermark.Input {
 	return q.unsorted.Input
 }
 
-// unsortedNumbers is the length of the result of [queue.saveUnsorted].
-const unsortedNumbers = 16
-
-// saveUnsorted returns the numbers and the path for [queue.inputText].
-func (q *queue) saveUnsorted() ([]int64, string) {
-	u, in, flags, released := q.unsorted, q.timeAtPosition(), int64(0), turn{}
-	if in.Behind {
-		flags |= 1
-	}
-	if u.rests {
-		flags |= 2
-	}
+func (q *queue) saveUnsorted() (*checkpoint.Clock, *checkpoint.Unsorted) {
+	u, in := q.unsorted, q.timeAtPosition()
 	sample := int64(plan.NoTime)
 	if q.sortedUntil() > 0 {
-		released = q.sorter.released
 		if q.sorter.oldest() == q.position() {
 			sample = q.sorter.ages[0].oldest.time
 		} else if u.sample.offset == q.position() {
 			sample = u.sample.time
 		}
 	}
-	return []int64{
-		in.Time, in.Jump, q.loaded, in.Promise, in.Disorder, flags, u.floor, u.changeAt, u.disorder,
-		q.sortedUntil(), released.Time, int64(released.Rank), int64(released.Partition), released.Offset, released.offset, sample,
-	}, released.Path
+	return &checkpoint.Clock{Time: in.PartitionTime, LoadedUntil: q.loaded}, &checkpoint.Unsorted{
+		Promise: in.Promise, DisorderMS: in.Disorder, WriterBehind: in.Behind, Idle: u.rests, Floor: u.floor,
+		ChangeAt: u.changeAt, NextDisorderMS: u.disorder, OldestTime: sample,
+	}
 }
 
 // restoreUnsorted is the reverse of saveUnsorted.
-func (q *queue) restoreUnsorted(n []int64, path string) {
-	q.time, q.loaded = watermark.PartitionTime{Time: n[0], Jump: n[1]}, n[2]
+func (q *queue) restoreUnsorted(in checkpoint.Input, released turn) {
+	u := in.Unsorted
+	q.time, q.loaded = in.Clock.Time, in.Clock.LoadedUntil
 	q.unsorted = &unsorted{
-		Input: watermark.Input{PartitionTime: q.time, Promise: n[3], Disorder: n[4], Behind: n[5]&1 != 0},
-		rests: n[5]&2 != 0, floor: n[6], changeAt: n[7], disorder: n[8],
+		Input: watermark.Input{PartitionTime: q.time, Promise: u.Promise, Disorder: u.DisorderMS, Behind: u.WriterBehind},
+		rests: u.Idle, floor: u.Floor, changeAt: u.ChangeAt, disorder: u.NextDisorderMS,
 	}
-	q.unsorted.sample.offset, q.unsorted.sample.time = q.next, n[15]
-	if reread := n[9]; reread > 0 { // a changed topology must skip the processed records, too
-		released := turn{plan.Turn{Time: n[10], Rank: int32(n[11]), Partition: int32(n[12]), Offset: n[13], Path: path}, n[14]}
+	q.unsorted.sample.offset, q.unsorted.sample.time = q.next, u.OldestTime
+	if reread := in.ReadUntil(); reread > 0 { // a changed topology must skip the processed records, too
 		if released != first {
 			released.Rank = q.rank // a deploy can change that, and the records get it when they are read again
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
@@ -136,7 +137,7 @@ func (w *world) start(p *process) {
 	check(w.t, err)
 	for i, s := range p.sub.Sources {
 		o, found := w.committed[partition{s.FullName(app), p.id.Partition}]
-		p.Begin(i, o.Offset, found, o.Metadata)
+		p.Begin(i, o.Offset, found, stored(o))
 		p.next[i] = o.Offset
 	}
 	check(w.t, p.Start(false))
@@ -258,7 +259,7 @@ func (w *world) poll() {
 		for _, topic := range tracker.Topics() {
 			for n := range w.layout.Partitions[topic] {
 				o := w.committed[partition{topic, n}]
-				snapshot.Add(topic, o.Offset, o.Metadata, int64(len(w.log[partition{topic, n}])))
+				snapshot.Add(topic, o.Offset, stored(o), int64(len(w.log[partition{topic, n}])))
 			}
 		}
 		w.progress[sub] = tracker.Observe(snapshot)
@@ -296,4 +297,20 @@ func (w *world) values(topic string) (values []string) {
 	}
 	slices.Sort(values)
 	return values
+}
+
+// stored returns an offset's checkpoint after a trip through the codec. The zero Offset stands for no commit.
+func stored(o task.Offset) checkpoint.Checkpoint {
+	if o.Topic == "" {
+		return checkpoint.Initial()
+	}
+	metadata, err := o.Checkpoint.Encode()
+	if err != nil {
+		panic(err)
+	}
+	decoded, err := checkpoint.Decode(metadata)
+	if err != nil {
+		panic(err)
+	}
+	return decoded
 }

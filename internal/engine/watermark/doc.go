@@ -34,7 +34,7 @@
 //  1. The watermark of an input partition is its partition time.
 //  2. The watermark of an operator is the [Minimum] over its inputs. What it passes on is held back by what it can
 //     still emit: cached updates, open windows, waiting records and calls.
-//  3. With its offsets, a task commits the watermark of each repartition topic that it writes, see [plan.Promises]. The watermark of the
+//  3. With its offsets, a task commits the watermark of each repartition topic that it writes, see [checkpoint.Promises]. The watermark of the
 //     topic is the minimum over its writers. A writer is a task, and not a process, so nothing changes when a task moves.
 //
 // A reader must not see a watermark before the records that it covers. A snapshot of package progress has the committed offsets, and then the

@@ -6,9 +6,9 @@ import "github.com/leatlog/leat/internal/engine/plan"
 // because one record from the year 2099 would make all others late. It uses no clock for that, so a replay decides the same.
 type PartitionTime struct {
 	// Time never goes back.
-	Time int64
+	Time int64 `cbor:"1,keyasint,omitzero" unit:"time"`
 	// Jump is the event time of the last record if that was too far ahead to count at once. Otherwise it is plan.NoTime.
-	Jump int64
+	Jump int64 `cbor:"2,keyasint,omitzero" unit:"time"`
 }
 
 // NoRecords is the time of a partition before its first record.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/internal/state/changelog"
@@ -28,7 +28,7 @@ import (
 const formerLeaderTimeout = time.Minute
 
 // changelogEnds returns the ends for the metadata of a commit. The producer must have been flushed.
-func (t *Task) changelogEnds() (ends plan.ChangelogEnds) {
+func (t *Task) changelogEnds() (ends checkpoint.ChangelogEnds) {
 	for i, s := range t.Stores {
 		if end := s.End(); end > 0 {
 			p := t.worker.cfg.Changelog(t.ID, t.Sub.Stores[i])
@@ -39,21 +39,22 @@ func (t *Task) changelogEnds() (ends plan.ChangelogEnds) {
 }
 
 // committedEnds returns the ends in the newest commit metadata of a task.
-func committedEnds(sources []client.Partition, positions map[client.Partition]Position) (ends plan.ChangelogEnds) {
+func committedEnds(sources []client.Partition, positions map[client.Partition]Position) (ends checkpoint.ChangelogEnds) {
 	if mutant.Is(mutant.RestoreTrustsEnd) {
-		return ""
+		return nil
 	}
 	newest := int64(-1)
 	for _, p := range sources {
-		if metadata := plan.ParseCommitMetadata(positions[p].Metadata); metadata.Changelogs != "" && metadata.Commits > newest {
-			newest, ends = metadata.Commits, metadata.Changelogs
+		if saved := positions[p].Checkpoint; saved.Changelogs != nil && saved.Task.Commits > newest {
+			newest = saved.Task.Commits
+			ends = saved.Changelogs
 		}
 	}
 	return ends
 }
 
 // boundsOfCommit returns the bounds of a changelog, as soon as they include the committed records. It runs in a job.
-func (t *Task) boundsOfCommit(ctx context.Context, spec state.Spec, committed plan.ChangelogEnds) (changelog.Bounds, error) {
+func (t *Task) boundsOfCommit(ctx context.Context, spec state.Spec, committed checkpoint.ChangelogEnds) (changelog.Bounds, error) {
 	c := t.worker.cfg
 	p := c.Changelog(t.ID, spec)
 	for waited, pause := time.Duration(0), 50*time.Millisecond; ; waited, pause = waited+pause, min(2*pause, 2*time.Second) {

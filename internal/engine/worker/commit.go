@@ -3,9 +3,11 @@ package worker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/mutant"
 )
@@ -77,7 +79,7 @@ func (w *Worker) commit(ctx context.Context) error {
 	w.cfg.Observer.Committed(dirty, offsets, w.cfg.Now().Sub(begin))
 	w.failpoint("before checkpoint")
 	defer w.failpoint("after checkpoint")
-	return w.checkpoint()
+	return w.checkpointStores()
 }
 
 // flush writes the caches of a task. If the operators behind its stores are slow, fewer results may wait for the next
@@ -98,25 +100,35 @@ func (w *Worker) flush(t *Task) error {
 }
 
 // publish commits the output and the offsets.
-func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partition]client.Offset, error) {
+func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partition]checkpoint.Commit, error) {
 	w.failpoint("before produce")
 	if err := w.producer.Flush(ctx); err != nil {
 		return nil, err
 	}
 	w.failpoint("after produce")
-	offsets := make(map[client.Partition]client.Offset)
+	encoded := make(map[client.Partition]client.Offset)
+	offsets := make(map[client.Partition]checkpoint.Commit)
 	for _, t := range tasks {
 		if t.logged {
 			t.Operators.Wrote()
 		}
 		for i, o := range t.Operators.Offsets(nil) {
+			p := client.Partition{Topic: o.Topic, Partition: t.ID.Partition}
 			if i == 0 {
-				o.Metadata = t.changelogEnds().AddTo(o.Metadata)
+				o.Checkpoint.Changelogs = t.changelogEnds()
 			}
-			offsets[client.Partition{Topic: o.Topic, Partition: t.ID.Partition}] = client.Offset{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata}
+			if w.cfg.Provenance != nil {
+				o.Checkpoint.Provenance = w.cfg.Provenance(p, o.Offset)
+			}
+			metadata, err := o.Checkpoint.Encode()
+			if err != nil {
+				return nil, t.blame(fmt.Errorf("task %s: %w", t.ID, err))
+			}
+			offsets[p] = checkpoint.Commit{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Checkpoint: o.Checkpoint}
+			encoded[p] = client.Offset{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: metadata}
 		}
 	}
-	if err := w.producer.CommitOffsets(ctx, offsets); err != nil || !w.cfg.ExactlyOnce {
+	if err := w.producer.CommitOffsets(ctx, encoded); err != nil || !w.cfg.ExactlyOnce {
 		return offsets, err
 	}
 	w.failpoint("after offsets")
@@ -146,8 +158,8 @@ func (w *Worker) apply(committed []*Task) error {
 	return errors.Join(failed...)
 }
 
-// checkpoint makes the checkpoints that are due. Call it directly after a commit.
-func (w *Worker) checkpoint() error {
+// checkpointStores makes the local checkpoints that are due. Call it directly after a commit.
+func (w *Worker) checkpointStores() error {
 	now := w.cfg.Now()
 	var failed []error
 	w.eachRunning(func(t *Task) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -49,6 +50,8 @@ type Config struct {
 	Standby func(plan.TaskID) []*changelog.Store
 	// Holds reports whether a changelog still has a record. A store is rebuilt if it does not have the last one of the store.
 	Holds func(ctx context.Context, p client.Partition, r state.RecordID) (bool, error)
+	// Provenance returns the provenance of an offset that is about to be committed. It may be nil.
+	Provenance func(p client.Partition, offset int64) checkpoint.Provenance
 	// FromReset reports whether a topic has replaced an older one because the app was reset. Stores of the older one are then no loss.
 	FromReset func(state.LogID) bool
 	// Deployment returns task.Config.Deployment for a task that opens now.
@@ -94,9 +97,10 @@ type Position struct {
 	// Topic is the id of the topic in which Offset is valid, or zero if it is not known.
 	Topic  [16]byte
 	Offset int64
-	// Committed reports whether the offset comes from a commit. Then Metadata is that of the commit, see [plan.CommitMetadata].
+	// Committed reports whether the offset comes from a commit.
 	Committed bool
-	Metadata  string
+	// Checkpoint was committed with the offset. If there is none, it must be [checkpoint.Initial].
+	Checkpoint checkpoint.Checkpoint
 }
 
 // Disk reports whether stores have space.
@@ -141,7 +145,7 @@ type Cluster interface {
 
 // RescaledCluster is a [Cluster] that treats the partition of a task's parent differently from the task's own.
 type RescaledCluster interface {
-	// FetchInherited is FetchSource for records from before a rescale, whose keys are in their old partitions. See [plan.Split].
+	// FetchInherited is FetchSource for records from before a rescale, whose keys are in their old partitions. See [checkpoint.Split].
 	FetchInherited(p client.Partition, topic [16]byte, from int64) Feed
 }
 

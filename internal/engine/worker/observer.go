@@ -3,6 +3,7 @@ package worker
 import (
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
@@ -19,7 +20,7 @@ type Observer interface {
 	Sample(t *Task)
 	Measure(t *Task)
 	// Committed reports a commit of these tasks.
-	Committed(tasks []*Task, offsets map[client.Partition]client.Offset, took time.Duration)
+	Committed(tasks []*Task, offsets map[client.Partition]checkpoint.Commit, took time.Duration)
 	// Failed reports that a task tries again at retryAt, or gives up if that is zero. Recovered ends this.
 	Failed(id plan.TaskID, err error, attempts int, retryAt time.Time)
 	Recovered(id plan.TaskID)
@@ -42,17 +43,17 @@ type Observer interface {
 // Unobserved is an [Observer] that does nothing. Embed it to implement only some methods.
 type Unobserved struct{}
 
-func (Unobserved) Restoring(plan.TaskID, string, int64, int64)                          {}
-func (Unobserved) Started(*Task)                                                        {}
-func (Unobserved) Sample(*Task)                                                         {}
-func (Unobserved) Measure(*Task)                                                        {}
-func (Unobserved) Committed([]*Task, map[client.Partition]client.Offset, time.Duration) {}
-func (Unobserved) Failed(plan.TaskID, error, int, time.Time)                            {}
-func (Unobserved) Recovered(plan.TaskID)                                                {}
-func (Unobserved) Closed(plan.TaskID)                                                   {}
-func (Unobserved) Report(error)                                                         {}
-func (Unobserved) Dropped(string, plan.DropReason, error)                               {}
-func (Unobserved) Warn(string, error)                                                   {}
-func (Unobserved) OutOfOrder(string)                                                    {}
-func (Unobserved) Lost(client.Partition, int64, int64)                                  {}
-func (Unobserved) Reset(string, error)                                                  {}
+func (Unobserved) Restoring(plan.TaskID, string, int64, int64)                              {}
+func (Unobserved) Started(*Task)                                                            {}
+func (Unobserved) Sample(*Task)                                                             {}
+func (Unobserved) Measure(*Task)                                                            {}
+func (Unobserved) Committed([]*Task, map[client.Partition]checkpoint.Commit, time.Duration) {}
+func (Unobserved) Failed(plan.TaskID, error, int, time.Time)                                {}
+func (Unobserved) Recovered(plan.TaskID)                                                    {}
+func (Unobserved) Closed(plan.TaskID)                                                       {}
+func (Unobserved) Report(error)                                                             {}
+func (Unobserved) Dropped(string, plan.DropReason, error)                                   {}
+func (Unobserved) Warn(string, error)                                                       {}
+func (Unobserved) OutOfOrder(string)                                                        {}
+func (Unobserved) Lost(client.Partition, int64, int64)                                      {}
+func (Unobserved) Reset(string, error)                                                      {}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -108,7 +109,7 @@ func closeAll(stores []*changelog.Store) {
 }
 
 // takeOver continues with the copy that a standby has left of a store. If there is no usable one, it opens the store.
-func (t *Task) takeOver(ctx context.Context, spec state.Spec, copied *changelog.Store, committed plan.ChangelogEnds) (*changelog.Store, error) {
+func (t *Task) takeOver(ctx context.Context, spec state.Spec, copied *changelog.Store, committed checkpoint.ChangelogEnds) (*changelog.Store, error) {
 	bounds, err := t.boundsOfCommit(ctx, spec, committed)
 	if copied != nil {
 		if err == nil && copied.Promote(bounds) {
@@ -240,7 +241,7 @@ func (t *Task) create() (err error) {
 	t.Stores, t.phase = t.found.stores, restoring
 	for i, p := range t.Sources {
 		if at := t.found.positions[p]; t.Operators.Reads(i) {
-			t.Operators.Begin(i, at.Offset, at.Committed, at.Metadata)
+			t.Operators.Begin(i, at.Offset, at.Committed, at.Checkpoint)
 		}
 	}
 	for i := range t.Stores {

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/worker"
@@ -161,7 +162,7 @@ func (w *world) Closed(id plan.TaskID) { w.say("%s closes", id) }
 
 func (w *world) Dropped(string, plan.DropReason, error) { w.say("a record is skipped") }
 
-func (w *world) Committed(tasks []*worker.Task, offsets map[client.Partition]client.Offset, _ time.Duration) {
+func (w *world) Committed(tasks []*worker.Task, offsets map[client.Partition]checkpoint.Commit, _ time.Duration) {
 	for _, t := range tasks {
 		w.say("%s commits offset %d", t.ID, offsets[t.Sources[0]].Offset)
 	}

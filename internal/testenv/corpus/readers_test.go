@@ -20,7 +20,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -279,7 +279,12 @@ func TestGlobalTableAndRestore(t *testing.T) {
 	topics, err := c.client.Topics(t.Context(), "in")
 	must(t, err)
 	for _, p := range c.partitions("in") {
-		offsets[p] = client.Offset{Metadata: plan.CommitMetadata{StreamTime: -1, Commits: 1, Topic: topics["in"].ID}.String()}
+		saved := checkpoint.Initial()
+		saved.Task.Commits = 1
+		saved.TopicID = topics["in"].ID
+		metadata, err := saved.Encode()
+		must(t, err)
+		offsets[p] = client.Offset{Metadata: metadata}
 	}
 	must(t, c.client.CommitOffsets(t.Context(), "app", offsets))
 	top := topology.New()

@@ -216,7 +216,7 @@ func (s *snapshot) summarize() {
 	}
 	for i := range s.groups {
 		g := &s.groups[i]
-		g.App = g.App || plantopic.HasCommitMetadata(s.committed[g.Name]) || s.topics[plan.ManifestTopicName(g.Name)] != nil
+		g.App = g.App || plantopic.HasCheckpoint(s.committed[g.Name]) || s.topics[plan.ManifestTopicName(g.Name)] != nil
 		for p, o := range s.committed[g.Name] {
 			if end, ok := s.ends[p]; ok {
 				g.Topics = append(g.Topics, p.Topic)

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream"
@@ -178,13 +179,17 @@ func (d *disk) extents(ctx context.Context, queues map[string]queue, partitions 
 	if err := errors.Join(startErr, endErr); err != nil {
 		return nil, err
 	}
-	extents, committed := map[client.Partition]extent{}, map[string]map[client.Partition]client.Offset{}
+	extents, committed := map[client.Partition]extent{}, map[string]plantopic.Offsets{}
 	for _, p := range partitions {
 		e := extent{starts[p], ends[p], ends[p]}
 		for _, app := range queues[p.Topic].readers {
 			if _, known := committed[app]; !known {
-				offsets, err := d.client.CommittedSoFar(ctx, app, partitions)
-				if committed[app] = offsets; err != nil {
+				fetched, err := d.client.CommittedSoFar(ctx, app, partitions)
+				if err != nil {
+					return nil, err
+				}
+				committed[app], err = plantopic.DecodeOffsets(app, fetched)
+				if err != nil {
 					return nil, err
 				}
 			}
@@ -197,10 +202,10 @@ func (d *disk) extents(ctx context.Context, queues map[string]queue, partitions 
 
 // readUntil returns the offset before which an app needs no record of a partition, which is 0 if it has not begun. After a rescale, the
 // tasks of added partitions read the former ones first.
-func readUntil(committed map[client.Partition]client.Offset, p client.Partition) int64 {
-	offset, own := committed[p].Offset, plan.ParseCommitMetadata(committed[p].Metadata).Split
+func readUntil(committed plantopic.Offsets, p client.Partition) int64 {
+	offset, own := committed[p].Offset, committed[p].Checkpoint.Input.Split
 	for heir := p.Partition + own.From; p.Partition < own.From && heir < own.To; heir += own.From {
-		if split := plan.ParseCommitMetadata(committed[client.Partition{Topic: p.Topic, Partition: heir}].Metadata).Split; split.Inherits(heir) {
+		if split := committed[client.Partition{Topic: p.Topic, Partition: heir}].Checkpoint.Input.Split; split.Inherits(heir) {
 			offset = min(offset, split.Next)
 		}
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -94,10 +95,12 @@ func TestFullDiskStopsSendersAndLosesNothing(t *testing.T) {
 }
 
 func TestInheritedSamplesAreNotDeleted(t *testing.T) {
-	at := func(offset, next int64) client.Offset {
-		return client.Offset{Offset: offset, Metadata: plan.CommitMetadata{Split: plan.Split{From: 2, To: 6, Next: next, End: 50}}.String()}
+	at := func(offset, next int64) checkpoint.Commit {
+		commit := checkpoint.Commit{Offset: offset}
+		commit.Checkpoint.Input.Split = checkpoint.Split{From: 2, To: 6, Next: next, End: 50}
+		return commit
 	}
-	committed := map[client.Partition]client.Offset{{Partition: 0}: at(70, 0), {Partition: 2}: at(3, 50), {Partition: 4}: at(0, 20)}
+	committed := plantopic.Offsets{{Partition: 0}: at(70, 0), {Partition: 2}: at(3, 50), {Partition: 4}: at(0, 20)}
 	if parent, heir := readUntil(committed, client.Partition{}), readUntil(committed, client.Partition{Partition: 2}); parent != 20 || heir != 3 {
 		t.Errorf("the partitions count as read until %d and %d", parent, heir)
 	}

@@ -97,7 +97,7 @@ func (t *Tracker) flowWithoutPlan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !plantopic.HasCommitMetadata(committed) {
+	if !plantopic.HasCheckpoint(committed) {
 		return fmt.Errorf("%w: %q has not run on this cluster yet: check Config.AppID, or start the app", ErrNoApp, t.app)
 	}
 	t.flow = deploy.Flow{}

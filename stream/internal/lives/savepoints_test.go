@@ -4,13 +4,13 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/generate"
@@ -81,10 +81,11 @@ func undoWithSavepoint(l *life) {
 		}
 		for _, r := range stored[atSave.stored[id]:] {
 			p := client.Partition{Topic: plan.SinkTopic(l.app, l.topic(id)), Partition: r.Partition}
-			known := plan.SinkMetadata{Limit: ends[p]}
+			known := checkpoint.Sink{Limit: ends[p]}
 			if l.resets > resets {
-				known.Limit = 0
-				_ = json.Unmarshal([]byte(offsets[p].Metadata), &known) // a writer that has not begun has none
+				var err error
+				known, err = checkpoint.DecodeSink(offsets[p].Metadata)
+				l.must(err)
 			}
 			if r.Offset < known.Limit {
 				kept[id] = append(kept[id], r)

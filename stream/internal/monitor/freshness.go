@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/report"
@@ -25,12 +25,12 @@ type freshSource struct {
 	partition client.Partition
 	committed int64
 	// split tells how far a task that a rescale has made has got in the partition of its parent.
-	split plan.Split
+	split checkpoint.Split
 	fresh progress.Freshness
 }
 
 // commit records the committed offsets, after the stores have applied the commit.
-func (f *freshness) commit(offsets map[client.Partition]client.Offset) {
+func (f *freshness) commit(offsets map[client.Partition]checkpoint.Commit) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range f.sources {
@@ -38,7 +38,7 @@ func (f *freshness) commit(offsets map[client.Partition]client.Offset) {
 		if o, moved := offsets[s.partition]; moved {
 			s.committed = o.Offset
 			if s.split.Inherits(s.partition.Partition) {
-				s.split = plan.ParseCommitMetadata(o.Metadata).Split
+				s.split = o.Checkpoint.Input.Split
 			}
 		}
 		s.fresh.Observe(f.offsets(s))

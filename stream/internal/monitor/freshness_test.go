@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -17,7 +18,7 @@ func TestFreshnessFollowsWhatIsCommitted(t *testing.T) {
 		sources: []freshSource{{partition: p, committed: 5}},
 	}
 	commit := func(offset int64) {
-		f.commit(map[client.Partition]client.Offset{p: {Offset: offset}})
+		f.commit(map[client.Partition]checkpoint.Commit{p: {Offset: offset}})
 	}
 	expect := func(want time.Time) {
 		t.Helper()

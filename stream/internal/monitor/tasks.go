@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/symptom"
 	"github.com/leatlog/leat/internal/engine/worker"
@@ -143,7 +144,7 @@ func (m *Monitor) Measure(t *worker.Task) {
 	}
 }
 
-func (m *Monitor) Committed(tasks []*worker.Task, offsets map[client.Partition]client.Offset, took time.Duration) {
+func (m *Monitor) Committed(tasks []*worker.Task, offsets map[client.Partition]checkpoint.Commit, took time.Duration) {
 	for _, t := range tasks {
 		m.Task(t.ID).commit(offsets)
 	}

@@ -60,7 +60,7 @@ func hold(ctx context.Context, t *monitor.RunningTask, req Request) error {
 }
 
 // mayRead reports whether a task can have to process the records before a position. After a rescale, it also reads a lower partition
-// of its inputs, see [plan.Split].
+// of its inputs, see [checkpoint.Split].
 func (q *Service) mayRead(task plan.TaskID, at progress.Position) bool {
 	isInput := func(s plan.Source) bool { return !s.Internal && s.Name == at.Topic }
 	return at.Partition == task.Partition || at.Partition < task.Partition && slices.ContainsFunc(q.cfg.Plan.Of(task).Sources, isInput)

@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/task"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/state/changelog"
@@ -36,13 +37,13 @@ func (e *engine) Positions(_ context.Context, id plan.TaskID, partitions []clien
 	e.opened[id] = true
 	at := map[client.Partition]worker.Position{}
 	for _, p := range partitions {
-		position := worker.Position{Offset: e.cuts[p].begin}
+		position := worker.Position{Offset: e.cuts[p].begin, Checkpoint: checkpoint.Initial()}
 		for _, source := range e.Plan.Of(id).Sources {
 			if source.LoadFirst && source.Name == p.Topic {
-				position.Metadata = task.FirstMetadata(&source, e.deployed.committed[p].Metadata)
+				position.Checkpoint = e.deployed.committed.Checkpoint(p).ForReplay()
 			}
 		}
-		at[p], e.committed[p] = position, client.Offset{Offset: position.Offset}
+		at[p], e.committed[p] = position, checkpoint.Commit{Offset: position.Offset, Checkpoint: checkpoint.Initial()}
 	}
 	return at, nil
 }
@@ -126,7 +127,11 @@ func (e *engine) Output(topic string) worker.Output {
 }
 
 // CommitOffsets already commits them: if the transaction fails after that, so does the replay.
-func (e *engine) CommitOffsets(_ context.Context, offsets map[client.Partition]client.Offset) error {
+func (e *engine) CommitOffsets(_ context.Context, encoded map[client.Partition]client.Offset) error {
+	offsets, err := plantopic.DecodeOffsets(e.App, encoded)
+	if err != nil {
+		return err
+	}
 	for p, o := range offsets {
 		if o.Offset != e.committed[p].Offset {
 			e.moved = time.Now()

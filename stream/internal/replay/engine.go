@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/engine/worker"
@@ -56,7 +57,7 @@ type engine struct {
 	feeds  map[client.Partition]*inputFeed
 
 	phase     phase
-	committed map[client.Partition]client.Offset
+	committed plantopic.Offsets
 	commits   int
 	// trackers and proven are by sub-topology.
 	trackers map[int]*progress.Tracker
@@ -84,7 +85,7 @@ func (r *replay) process(ctx context.Context) error {
 	fetcher := r.Client.NewFetcher(client.FetcherConfig{ReadCommitted: true, TotalBytes: r.budget.Fetch(), MaxWait: 10 * time.Millisecond})
 	defer fetcher.Close()
 	e := &engine{
-		replay: r, feeds: map[client.Partition]*inputFeed{}, committed: map[client.Partition]client.Offset{},
+		replay: r, feeds: map[client.Partition]*inputFeed{}, committed: plantopic.Offsets{},
 		trackers: newTrackers(r.Plan, r.App), proven: map[int]plan.Progress{}, opened: map[plan.TaskID]bool{}, warned: map[string]bool{},
 		returned: make(chan returnedCall, 1024), moved: time.Now(),
 	}
@@ -305,7 +306,7 @@ func (e *engine) poll() {
 				if e.own[topic] && e.phase == reading {
 					end++ // as if another record were on its way
 				}
-				snapshot.Add(topic, e.committed[p].Offset, e.committed[p].Metadata, end)
+				snapshot.Add(topic, e.committed[p].Offset, e.committed.Checkpoint(p), end)
 			}
 		}
 		proven := tracker.Observe(snapshot)

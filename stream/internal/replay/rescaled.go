@@ -6,19 +6,20 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // This file deals with the inputs of an app that was rescaled.
 
-// inherited returns the least offset of a partition that a new task of the deployed app has yet to read, or latest. See [plan.Split].
+// inherited returns the least offset of a partition that a new task of the deployed app has yet to read, or latest. See [checkpoint.Split].
 func (d *deployed) inherited(parent client.Partition) int64 {
 	next := latest
 	for p, o := range d.committed {
 		if p.Topic != parent.Topic || p.Partition <= parent.Partition {
 			continue
 		}
-		if split := plan.ParseCommitMetadata(o.Metadata).Split; split.Inherits(p.Partition) && split.Parent(p.Partition) == parent.Partition {
+		if split := o.Checkpoint.Input.Split; split.Inherits(p.Partition) && split.Parent(p.Partition) == parent.Partition {
 			next = min(next, split.Next)
 		}
 	}
@@ -42,11 +43,11 @@ func (r *replay) findMoved(ctx context.Context, in *input) (*movedKeys, error) {
 	committed := r.deployed.committed
 	if !r.Diff {
 		var err error
-		if committed, err = r.Client.CommittedSoFar(ctx, r.App, nil); err != nil && !errors.Is(err, client.ErrNotAuthorized) {
+		if committed, err = plantopic.ReadOffsets(ctx, r.Client, r.App); err != nil && !errors.Is(err, client.ErrNotAuthorized) {
 			return nil, err
 		}
 	}
-	if plan.ParseCommitMetadata(committed[client.Partition{Topic: in.Name}].Metadata).Split.From > 0 {
+	if committed[client.Partition{Topic: in.Name}].Checkpoint.Input.Split.From > 0 {
 		m.partitions = r.layout.Partitions[in.Name]
 	}
 	return m, nil

@@ -17,7 +17,7 @@ import (
 
 // deployed is what the survey knows of the deployed app.
 type deployed struct {
-	committed map[client.Partition]client.Offset
+	committed plantopic.Offsets
 	// ends are those of its outputs.
 	ends map[client.Partition]int64
 	// horizon is the earliest event time of the records that it has not processed.
@@ -145,7 +145,7 @@ func (r *replay) setting(ctx context.Context, topic, name string) (string, error
 // findDeployed looks up the committed offsets and then the ends of the outputs, and finds the records in repartition topics.
 func (r *replay) findDeployed(ctx context.Context) (err error) {
 	d := &r.deployed
-	switch d.committed, err = r.Client.CommittedSoFar(ctx, r.App, nil); {
+	switch d.committed, err = plantopic.ReadOffsets(ctx, r.Client, r.App); {
 	case errors.Is(err, client.ErrNotAuthorized):
 		r.note("It is not known how far the deployed app has got, because that needs the permission Describe on group %q.", r.App)
 	case err != nil:
@@ -165,7 +165,7 @@ func (r *replay) findDeployed(ctx context.Context) (err error) {
 			topic := source.FullName(r.App)
 			for i := range r.layout.Partitions[topic] {
 				o, known := d.committed[client.Partition{Topic: topic, Partition: i}]
-				d.unseen = d.unseen || !known || plan.ParseCommitMetadata(o.Metadata).UnfinishedSince(i) != 0
+				d.unseen = d.unseen || !known || o.Checkpoint.UnfinishedSince(i) != 0
 			}
 			if source.Internal {
 				if err := r.findUnderWay(ctx, &source); errors.Is(err, client.ErrNotAuthorized) {
@@ -188,7 +188,7 @@ func (r *replay) findUnderWay(ctx context.Context, source *plan.Source) error {
 		if !known || err != nil {
 			continue
 		}
-		if due := plan.ParseCommitMetadata(o.Metadata).Due; due != 0 {
+		if due := o.Checkpoint.Input.Due(); due != 0 {
 			d.watermark = min(d.watermark, due-1)
 		}
 		// An open transaction can hide committed records, so this includes all.

@@ -11,7 +11,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/redrive"
-	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/offline"
 )
@@ -59,9 +58,13 @@ func (r *rescale) check(ctx context.Context) error {
 }
 
 // committed returns the offsets of the app. It waits for the last transactions of its processes.
-func (r *rescale) committed(ctx context.Context) (map[client.Partition]client.Offset, error) {
-	committed, err := r.Client.CommittedOffsets(ctx, r.App, nil)
-	if err == nil && !plantopic.HasCommitMetadata(committed) {
+func (r *rescale) committed(ctx context.Context) (plantopic.Offsets, error) {
+	fetched, err := r.Client.CommittedOffsets(ctx, r.App, nil)
+	if err != nil {
+		return nil, err
+	}
+	committed, err := plantopic.DecodeOffsets(r.App, fetched)
+	if err == nil && !committed.HasCheckpoint() {
 		err = fmt.Errorf("the cluster has no committed offsets of the app, so they do not fit its state: %s", r.resetAdvice())
 	}
 	return committed, err
@@ -90,7 +93,7 @@ func (r *rescale) checkPermission(ctx context.Context) error {
 }
 
 // checkComplete returns an error if an internal topic has lost records from some offsets on. The new partitions would not show that.
-func (r *rescale) checkComplete(ctx context.Context, topic string, count int32, from map[client.Partition]client.Offset) error {
+func (r *rescale) checkComplete(ctx context.Context, topic string, count int32, from plantopic.Offsets) error {
 	starts, err := r.Client.ListOffsets(ctx, partitionsOf(topic, 0, count), client.EarliestOffset, false)
 	for p, start := range starts {
 		if start > from[p].Offset && !r.AcceptLostRecords {
@@ -101,7 +104,7 @@ func (r *rescale) checkComplete(ctx context.Context, topic string, count int32, 
 }
 
 // checkUnread returns a [refusal] if the tasks of a family cannot share the unread records of an input.
-func (r *rescale) checkUnread(ctx context.Context, s *source, committed map[client.Partition]client.Offset) error {
+func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopic.Offsets) error {
 	topics, err := r.Client.Topics(ctx, s.Topic)
 	if err != nil || topics[s.Topic] == nil {
 		return errors.Join(err, client.ErrUnknownTopic)
@@ -110,15 +113,15 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed map[clie
 	source := &sources[slices.IndexFunc(sources, func(source plan.Source) bool { return source.FullName(r.App) == s.Topic })]
 	for _, p := range partitionsOf(s.Topic, 0, int32(len(topics[s.Topic].Partitions))) {
 		o := committed[p]
-		switch metadata := plan.ParseCommitMetadata(o.Metadata); {
-		case metadata.Topic != [16]byte{} && metadata.Topic != topics[s.Topic].ID:
+		switch saved := o.Checkpoint; {
+		case saved.IsForOtherTopic(topics[s.Topic].ID):
 			return refusal{fmt.Sprintf("topic %s was deleted and created again since the app ran", s.Topic), r.resetAdvice()}
-		case metadata.Split.Inherits(p.Partition), p.Partition < metadata.Split.From && o.Offset < metadata.Split.End:
+		case saved.Input.Split.Inherits(p.Partition), p.Partition < saved.Input.Split.From && o.Offset < saved.Input.Split.End:
 			return refusal{fmt.Sprintf("the app has not processed the records of %s from before its last rescale", p), "put a Repartition behind its source, or " + r.resetAdvice()}
-		case o.Offset < task.NewBequest(metadata.Input, false).Loaded():
+		case o.Offset < saved.Input.LoadedUntil():
 			return refusal{fmt.Sprintf("the app is still loading the table of %s", p), r.runFirst("run the app until it has loaded the table") + ", or " + r.resetAdvice()}
 		}
-		sorted := plan.ParseCommitMetadata(o.Metadata).Read
+		sorted := o.Checkpoint.Input.ReadUntil()
 		err := r.eachRecord(ctx, p, o.Offset, offline.ToEnd, func(record *plan.Record) error {
 			if source.Sorts(record) || record.Offset < sorted {
 				return refusal{
@@ -148,11 +151,11 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed map[clie
 const maxSuspects = 100_000
 
 // checkRows returns an error if the rows of a store are not what its operator has declared.
-func (r *rescale) checkRows(ctx context.Context, s *store, committed map[client.Partition]client.Offset) error {
+func (r *rescale) checkRows(ctx context.Context, s *store, committed plantopic.Offsets) error {
 	rows := r.rowsOf(s)
 	if rows.routing.Owner == nil {
 		for p, o := range committed {
-			if plan.ParseCommitMetadata(o.Metadata).Holds(s.Name) {
+			if o.Checkpoint.Work.Holding.Contains(s.Name) {
 				return fmt.Errorf("records wait in store %q of partition %d, and %s: %s", s.Name, p.Partition, rows.routing.Refusal,
 					r.runFirst("let it process them, for example with --drain"))
 			}

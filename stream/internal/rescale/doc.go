@@ -45,12 +45,12 @@
 // # Input topics
 //
 // Unread records from before the added partitions are in the parent, and the app cannot write to its inputs. So the rescale only finds
-// the last record of each new task there, and records the range ([plan.Split]). The new task reads that range before its own partition,
+// the last record of each new task there, and records the range ([checkpoint.Split]). The new task reads that range before its own partition,
 // the parent skips what has moved, and waits for a position take that into account. Producers can continue all the time. This needs keys
 // in the partitions of Kafka's hash. Where a store depends on that, the rescale checks all rows and all unread records first.
 //
 // The new partition can be behind the inherited records in time. So the new task raises its stamps to theirs, or a sorted repartition
-// would swap the records of a key. A later rescale passes that bound on to the whole family ([plan.Split.LeastStamp]).
+// would swap the records of a key. A later rescale passes that bound on to the whole family ([checkpoint.Split.LeastStamp]).
 //
 // A record of a metrics rollup has the samples of many series, and its rows have the state of many. So each task of the family gets all rows
 // and all unread records, and the operator forgets what is not its own ([plan.Routing.SharesInput]).

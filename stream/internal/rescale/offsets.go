@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
-	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -43,9 +43,8 @@ func (r *rescale) noteOffsets(ctx context.Context) error {
 	return nil
 }
 
-// offsetsOf returns the offsets of the parents. A commit renews only the metadata of the sources that have moved, and a new task
-// need not read all of them. So the metadata of each source gets the latest values that describe the whole task.
-func (r *rescale) offsetsOf(ctx context.Context, s *source, committed map[client.Partition]client.Offset) (offsets []client.Offset, err error) {
+// offsetsOf returns the offsets of the parents, ready to be split.
+func (r *rescale) offsetsOf(ctx context.Context, s *source, committed plantopic.Offsets) (offsets []client.Offset, err error) {
 	parents := partitionsOf(s.Topic, 0, s.From)
 	begins, err := plantopic.BeginsAt(ctx, r.Client, r.App, slices.DeleteFunc(slices.Clone(parents), func(p client.Partition) bool {
 		_, known := committed[p]
@@ -57,22 +56,34 @@ func (r *rescale) offsetsOf(ctx context.Context, s *source, committed map[client
 	for _, p := range parents {
 		o, known := committed[p]
 		if !known {
-			o = client.Offset{Offset: begins[p], LeaderEpoch: -1}
+			o = checkpoint.Commit{Offset: begins[p], LeaderEpoch: -1, Checkpoint: checkpoint.Initial()}
 		}
-		metadata := plan.ParseCommitMetadata(o.Metadata)
-		ordered := metadata.StreamTime - metadata.OrderLag
+		var siblings []checkpoint.Checkpoint
 		for _, other := range r.reader(s.Topic).Sources {
 			name := other.FullName(r.App)
 			for _, topic := range []string{name, plan.RedriveTopic(r.App, name)} {
-				n := plan.ParseCommitMetadata(committed[client.Partition{Topic: topic, Partition: p.Partition}].Metadata)
-				metadata.StreamTime, metadata.Commits, ordered = max(metadata.StreamTime, n.StreamTime), max(metadata.Commits, n.Commits), max(ordered, n.StreamTime-n.OrderLag)
+				siblings = append(siblings, committed.Checkpoint(client.Partition{Topic: topic, Partition: p.Partition}))
 			}
 		}
-		metadata.OrderLag, metadata.Postponed = metadata.StreamTime-ordered, 0 // that is not true of the added partitions
-		o.Metadata = metadata.String()
-		offsets = append(offsets, o)
+		o.Checkpoint = o.Checkpoint.AsParent(siblings)
+		encoded, err := plantopic.EncodeOffset(o)
+		if err != nil {
+			return nil, err
+		}
+		offsets = append(offsets, encoded)
 	}
 	return offsets, nil
+}
+
+// parentCommit decodes the offset that noteOffsets has recorded for a parent, possibly in an earlier attempt.
+func (r *rescale) parentCommit(s *source, parent int32) (checkpoint.Commit, error) {
+	o := s.Before[parent]
+	saved, err := checkpoint.Decode(o.Metadata)
+	if err != nil {
+		p := client.Partition{Topic: s.Topic, Partition: parent}
+		return checkpoint.Commit{}, plantopic.RefuseCheckpoint(r.App, p, err)
+	}
+	return checkpoint.Commit{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Checkpoint: saved}, nil
 }
 
 // family returns the partitions that take over the keys of a parent, beginning with the parent itself.
@@ -88,17 +99,21 @@ func (r *rescale) heir(from, parent int32, key []byte) int32 {
 	if key == nil {
 		return parent
 	}
-	return plan.Split{From: from}.Heir(parent, client.PartitionOf(key, r.work.To))
+	return checkpoint.Split{From: from}.Heir(parent, client.PartitionOf(key, r.work.To))
 }
 
 // shareInput sets the offsets at which the family of a parent continues in an input topic.
 func (r *rescale) shareInput(ctx context.Context, s *source, parent int32) error {
-	before, ends := s.Before[parent], map[int32]int64{}
+	before, err := r.parentCommit(s, parent)
+	if err != nil {
+		return err
+	}
+	ends := map[int32]int64{}
 	var sharing []int32
 	if r.reader(s.Topic).SharesInput() {
 		sharing = r.family(s.From, parent)
 	}
-	err := r.eachRecord(ctx, client.Partition{Topic: s.Topic, Partition: parent}, before.Offset, s.Ends[parent], func(record *plan.Record) error {
+	err = r.eachRecord(ctx, client.Partition{Topic: s.Topic, Partition: parent}, before.Offset, s.Ends[parent], func(record *plan.Record) error {
 		for _, p := range sharing {
 			ends[p] = record.Offset + 1
 		}
@@ -107,19 +122,17 @@ func (r *rescale) shareInput(ctx context.Context, s *source, parent int32) error
 		}
 		return nil
 	})
-	for _, p := range r.family(s.From, parent) {
-		o, metadata := before, plan.ParseCommitMetadata(before.Metadata)
-		metadata.Split = plan.Split{From: s.From, To: r.work.To, End: ends[p], Earlier: metadata.Split.LeastStamp(parent)}
-		if p != parent {
-			left := task.NewBequest(metadata.Input, false)
-			metadata.Split.Next, metadata.Split.Time, metadata.Split.Jump = before.Offset, left.Time().Time, left.Time().Jump
-			o, metadata.Calling, metadata.Input = client.Offset{LeaderEpoch: -1}, plan.LongAgo, left.ForAddedPartition()
-			metadata.Provenance.Last = plan.Witness{}
-		}
-		o.Metadata = metadata.String()
-		s.After[p] = o
+	if err != nil {
+		return err
 	}
-	return err
+	growth := checkpoint.Rescale{From: s.From, To: r.work.To}
+	for _, heir := range r.family(s.From, parent) {
+		s.After[heir], err = plantopic.EncodeOffset(growth.SplitInput(before, heir, ends[heir]))
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // moveRecords copies the records of a repartition topic that are not processed, and sets the offsets of the copies. What an
@@ -130,10 +143,15 @@ func (r *rescale) moveRecords(ctx context.Context, s *source) error {
 	if err != nil {
 		return err
 	}
-	left := make([]*task.Bequest, s.From)
-	for parent, o := range s.Before {
-		left[parent] = task.NewBequest(plan.ParseCommitMetadata(o.Metadata).Input, true)
-		if err := r.copyRecords(ctx, s, int32(parent), o.Offset, left[parent].Read(), left[parent]); err != nil {
+	parents := make([]checkpoint.Commit, s.From)
+	for parent := range s.From {
+		o, err := r.parentCommit(s, parent)
+		if err != nil {
+			return err
+		}
+		parents[parent] = o
+		in := o.Checkpoint.Input
+		if err := r.copyRecords(ctx, s, parent, o.Offset, in.ReadUntil(), in); err != nil {
 			return err
 		}
 	}
@@ -144,22 +162,23 @@ func (r *rescale) moveRecords(ctx context.Context, s *source) error {
 	if err != nil {
 		return err
 	}
-	for parent, o := range s.Before {
-		if err := r.copyRecords(ctx, s, int32(parent), max(o.Offset, left[parent].Read()), s.Ends[parent], left[parent]); err != nil {
+	growth := checkpoint.Rescale{From: s.From, To: r.work.To}
+	for parent, o := range parents {
+		in := o.Checkpoint.Input
+		if err := r.copyRecords(ctx, s, int32(parent), max(o.Offset, in.ReadUntil()), s.Ends[parent], in); err != nil {
 			return err
 		}
 		for _, p := range r.family(s.From, int32(parent)) {
-			metadata := plan.ParseCommitMetadata(o.Metadata)
-			if metadata.Input = left[parent].ForCopy(begins[p], read[p]); p >= s.From {
-				metadata.Calling = plan.LongAgo
+			s.After[p], err = plantopic.EncodeOffset(growth.SplitRepartition(o, p, begins[p], read[p]))
+			if err != nil {
+				return err
 			}
-			s.After[p] = client.Offset{Offset: begins[p], LeaderEpoch: -1, Metadata: metadata.String()}
 		}
 	}
 	return nil
 }
 
-func (r *rescale) copyRecords(ctx context.Context, s *source, parent int32, from, to int64, left *task.Bequest) error {
+func (r *rescale) copyRecords(ctx context.Context, s *source, parent int32, from, to int64, in checkpoint.Input) error {
 	var marker *plan.Record // the last watermark record, which each heir gets in front of its next record
 	marked := map[int32]*plan.Record{}
 	return r.eachRecord(ctx, client.Partition{Topic: s.Topic, Partition: parent}, from, to, func(record *plan.Record) error {
@@ -167,7 +186,7 @@ func (r *rescale) copyRecords(ctx context.Context, s *source, parent int32, from
 			marker = &plan.Record{Timestamp: record.Timestamp, Headers: plan.CloneHeaders(record.Headers)}
 			return nil
 		}
-		if left.Processed(record) {
+		if in.Processed(checkpoint.SortKey{Turn: plan.StampOf(record).Turn, Offset: record.Offset}) {
 			return nil
 		}
 		heir := r.heir(s.From, parent, record.Key)

@@ -3,6 +3,7 @@ package rescale_test
 import (
 	"errors"
 	"maps"
+	"reflect"
 	"testing"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -76,7 +77,7 @@ func TestRefusalsChangeNothing(t *testing.T) {
 			ends, committed := r.ends(), r.committed()
 			_, err := r.tryRescale(test.to)
 			r.wantError(err, test.want)
-			if !maps.Equal(ends, r.ends()) || !maps.Equal(committed, r.committed()) {
+			if !maps.Equal(ends, r.ends()) || !reflect.DeepEqual(committed, r.committed()) {
 				t.Error("the rescale has changed topics or offsets")
 			}
 		})

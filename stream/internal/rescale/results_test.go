@@ -349,7 +349,7 @@ func TestPositionsWaitForNewTasks(t *testing.T) {
 	}
 	await.True(t, "all tasks have read their own partitions", func() bool {
 		for p, o := range r.committed() {
-			if metadata := plan.ParseCommitMetadata(o.Metadata); metadata.Split.Inherits(p.Partition) || metadata.Calling != 0 {
+			if metadata := o.Checkpoint; metadata.Input.Split.Inherits(p.Partition) || metadata.Work.CallingSince != 0 {
 				return false
 			}
 		}

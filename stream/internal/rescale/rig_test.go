@@ -172,8 +172,8 @@ func (r *rig) wantError(err error, want string) {
 	}
 }
 
-func (r *rig) committed() map[client.Partition]client.Offset {
-	committed, err := r.client.CommittedSoFar(r.t.Context(), r.config.AppID, nil)
+func (r *rig) committed() plantopic.Offsets {
+	committed, err := plantopic.ReadOffsets(r.t.Context(), r.client, r.config.AppID)
 	r.must(err)
 	return committed
 }
@@ -211,7 +211,7 @@ func (r *rig) runInput(except int64) {
 					if !s.Internal && committed[p].Offset < ends[p]-except {
 						return true
 					}
-					started = started || plan.ParseCommitMetadata(committed[p].Metadata).StreamTime >= 0
+					started = started || committed[p].Checkpoint.Task.StreamTime >= 0
 				}
 			}
 			return !started

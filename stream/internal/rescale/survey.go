@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 )
 
 // This file decides which topics are split. It reads only numbers of partitions and offsets.
@@ -177,7 +178,7 @@ func (r *rescale) surveyInput(ctx context.Context, s plan.Source, n sizes) error
 		r.warn("the tasks that read topic %s are not rescaled, because %s", s.Name, why)
 		return nil
 	}
-	committed, err := r.Client.CommittedSoFar(ctx, r.App, nil)
+	committed, err := plantopic.ReadOffsets(ctx, r.Client, r.App)
 	if err != nil {
 		return err
 	}

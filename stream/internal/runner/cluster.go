@@ -156,7 +156,7 @@ func (p producer) Send()                             { _ = p.Producer.Send() } /
 func (p producer) CommitTransaction(ctx context.Context) error { return p.EndTransaction(ctx, true) }
 
 func (p producer) CommitOffsets(ctx context.Context, offsets map[client.Partition]client.Offset) error {
-	if p.cfg.Topics.Sign(offsets); !p.cfg.Worker.ExactlyOnce {
+	if !p.cfg.Worker.ExactlyOnce {
 		return p.cfg.Group.Commit(ctx, offsets)
 	}
 	return p.SendOffsets(ctx, p.cfg.Group, offsets)

@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
@@ -112,7 +113,7 @@ func (r *restore) fill(ctx context.Context, t *topic, partition int) (err error)
 			return err
 		}
 		if record.Offset < former.Limit {
-			record.Headers = plan.WithFormer(record.Headers, plan.SinkPosition{ID: former.ID(), Offset: record.Offset})
+			record.Headers = checkpoint.WithFormer(record.Headers, checkpoint.SinkPosition{ID: former.ID(), Offset: record.Offset})
 		}
 		written = true
 		return r.write(ctx, p, record)
@@ -131,33 +132,43 @@ func (r *restore) write(ctx context.Context, p client.Partition, record *plan.Re
 }
 
 // noteSinks sets Mark.Sinks, from the offsets or else from the marks of an earlier restore.
-func (r *restore) noteSinks() {
+func (r *restore) noteSinks() error {
+	r.sinks = map[client.Partition]checkpoint.Sink{}
 	r.mark.Sinks = map[string]string{}
 	for _, t := range r.Topics {
 		now := r.present[t.App]
 		for i := 0; i < len(t.Parts) && t.Kind == sink && now != nil; i++ {
 			p := t.partition(i)
 			for _, text := range []string{now.Mark.Sinks[p.String()], now.offsets[p].Metadata} {
-				if _, valid := plan.ParseSinkMetadata(text, t.id()); valid {
+				saved, err := checkpoint.DecodeSink(text)
+				if err != nil {
+					what := fmt.Sprintf("the sink that reads %s could write records twice, because %v", p, err)
+					if !r.AcceptLostRecords {
+						return fmt.Errorf("%s: to restore the app anyway, add --accept-lost-records", what)
+					}
+					r.warn("%s", what)
+				} else if saved.IsFor(t.id()) {
 					r.mark.Sinks[p.String()] = text
+					r.sinks[p] = saved
 				}
 			}
 		}
 	}
+	return nil
 }
 
 // formerOf returns the metadata whose Limit bounds the records of a partition that the target of its sink can have. It returns the zero value for other topics.
-func (r *restore) formerOf(t *topic, p client.Partition) (former plan.SinkMetadata) {
+func (r *restore) formerOf(t *topic, p client.Partition) (former checkpoint.Sink) {
 	if t.Kind != sink {
 		return former
 	}
 	for _, o := range r.readers(t) {
-		if o.Partition == p.Partition {
-			former, _ = plan.ParseSinkMetadata(o.Metadata, t.id())
+		if o.Partition == p.Partition && o.sink.IsFor(t.id()) {
+			former = o.sink
 		}
 	}
 	// On the same cluster, the sink may have continued since the save.
-	if now, valid := plan.ParseSinkMetadata(r.mark.Sinks[p.String()], t.id()); valid && (former.Topic == "" || now.ID() == former.ID()) {
+	if now, valid := r.sinks[p]; valid && (former.Topic == "" || now.ID() == former.ID()) {
 		now.Limit = max(now.Limit, former.Limit)
 		return now
 	}

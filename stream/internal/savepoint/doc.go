@@ -14,13 +14,13 @@
 //
 // Turns also contain the offsets of inputs, to order records with the same time. They are in rows, in repartition topics and in the outputs
 // that other apps read, and cannot be found there. So they stay, and the task adds a number to its new offsets that puts them behind all
-// former ones ([plan.CommitMetadata.Shift]).
+// former ones ([checkpoint.Input.Shift]).
 //
 // A mirror has written its copy itself. The savepoint therefore has fingerprints of the last processed records. The restore looks for them,
 // followed by all unread records, and refuses unless it finds them exactly once.
 //
 // The target of a sink keeps its position under the id of a topic, and may be ahead of the offset in the group. Only the program can ask it.
-// So the copies of the records that it may have carry their former place, and the writer leaves out those that it has ([plan.WithFormer]).
+// So the copies of the records that it may have carry their former place, and the writer leaves out those that it has ([checkpoint.WithFormer]).
 //
 // # The same cluster
 //

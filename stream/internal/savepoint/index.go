@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
@@ -49,6 +50,36 @@ type offset struct {
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
 	Metadata  string `json:"metadata"`
+
+	// decode sets these from Metadata. An offset has either a task's checkpoint or a sink's, or is unreadable.
+	saved      checkpoint.Checkpoint
+	sink       checkpoint.Sink
+	unreadable error
+}
+
+func (o *offset) decode() {
+	var taskErr, sinkErr error
+	o.saved, taskErr = checkpoint.Decode(o.Metadata)
+	o.sink, sinkErr = checkpoint.DecodeSink(o.Metadata)
+	o.unreadable = errors.Join(taskErr, sinkErr)
+}
+
+// setCheckpoint replaces a task's checkpoint. An unreadable one stays as it is, so the app will still refuse to start.
+func (o *offset) setCheckpoint(c checkpoint.Checkpoint) (err error) {
+	if o.unreadable != nil {
+		return nil
+	}
+	o.saved = c
+	o.Metadata, err = c.Encode()
+	return err
+}
+
+func (o offset) commit() checkpoint.Commit {
+	return checkpoint.Commit{Offset: o.Offset, LeaderEpoch: -1, Checkpoint: o.saved}
+}
+
+func (o offset) isSameAs(other offset) bool {
+	return o.partition() == other.partition() && o.Offset == other.Offset && o.Metadata == other.Metadata
 }
 
 func (o offset) partition() client.Partition {
@@ -191,6 +222,11 @@ func readIndex(dir string) (*index, error) {
 	}
 	if x.Format != format || len(x.Apps) == 0 {
 		return nil, fmt.Errorf("the savepoint has format %d, but this program knows format %d: use the version of Leat that wrote it", x.Format, format)
+	}
+	for _, a := range x.Apps {
+		for i := range a.Offsets {
+			a.Offsets[i].decode()
+		}
 	}
 	return x, nil
 }

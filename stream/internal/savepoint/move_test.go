@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
@@ -58,10 +59,10 @@ func halfway(t *testing.T, to *target) *cluster {
 	c.until(sorted(to), "records wait in the sorters", func(*process) bool {
 		inputs, repartitions := 0, 0
 		for p, o := range c.committed() {
-			n := plan.ParseCommitMetadata(o.Metadata)
-			if p.Topic == in.Name && n.Read >= 2*155+4 {
+			n := get(checkpoint.Decode(o.Metadata))(c)
+			if p.Topic == in.Name && n.Input.ReadUntil() >= 2*155+4 {
 				inputs++
-			} else if strings.HasSuffix(p.Topic, "-repartition") && n.Input != "" {
+			} else if strings.HasSuffix(p.Topic, "-repartition") && n.Input.Sorter != nil {
 				repartitions++
 			}
 		}

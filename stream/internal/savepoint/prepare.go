@@ -40,6 +40,9 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 	}
 	for _, a := range r.apps {
 		r.report.Apps = append(r.report.Apps, a.ID)
+		if err := r.checkReadable(a); err != nil {
+			return err
+		}
 	}
 	for _, a := range r.apps {
 		if err := r.readPresent(ctx, a); err != nil || r.report.Repeated {
@@ -50,7 +53,10 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 	if last := r.present[r.apps[0].ID].Mark; last.State == plantopic.Restoring && last.Savepoint == r.ID {
 		r.mark.Created, r.mark.Filled = last.Created, last.Filled
 	}
-	if r.noteSinks(); !r.report.Moved {
+	if err := r.noteSinks(); err != nil {
+		return err
+	}
+	if !r.report.Moved {
 		var plans []*deploy.Manifest
 		for _, a := range r.apps {
 			a.Manifest = a.plan() // findKept knows plans by their addresses
@@ -68,6 +74,24 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 	}
 	r.findDeleted()
 	return errors.Join(refusals...)
+}
+
+// checkReadable refuses an app whose checkpoints come from another version of Leat.
+//
+// The savepoint may be the only copy of entities, Permanent stores and vault keys, so the user can still have its
+// records and offsets restored. The checkpoints then stay unreadable, which keeps the app from starting until a reset.
+func (r *restore) checkReadable(a *app) error {
+	i := slices.IndexFunc(a.Offsets, func(o offset) bool { return o.unreadable != nil })
+	if i < 0 {
+		return nil
+	}
+	problem := fmt.Errorf("app %q can't continue from this savepoint, because %w", a.ID, a.Offsets[i].unreadable)
+	if r.AcceptLostRecords {
+		r.warn("%v: run `leat app reset %s` after the restore", problem, a.ID)
+		return nil
+	}
+	return fmt.Errorf("%w: use the version that wrote it; or, to recover its entities, Permanent stores and vault keys "+
+		"but give up its other state, restore it with --accept-lost-records and then run `leat app reset %s`", problem, a.ID)
 }
 
 // isSameCluster reports whether the cluster is the one of the save. Two clusters can have the same id, so the id of a topic must match too.
@@ -105,9 +129,14 @@ func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 	if r.present[a.ID] = now; now.manifest == nil {
 		now.manifest = &deploy.Manifest{App: a.ID}
 	}
-	for p, o := range now.offsets {
-		n := plan.ParseCommitMetadata(o.Metadata)
-		ran = ran || n.Commits > 0 && r.found[p.Topic] != nil && n.Topic == r.found[p.Topic].ID && !a.plan().Continues(p.Topic)
+	now.decoded = plantopic.SalvageOffsets(now.offsets)
+	for p, o := range now.decoded {
+		t := r.found[p.Topic]
+		if t == nil || a.plan().Continues(p.Topic) {
+			continue
+		}
+		committedHere := o.Checkpoint.Task.Commits > 0 && o.Checkpoint.TopicID == t.ID
+		ran = ran || committedHere || o.Unreadable != nil
 	}
 	switch state := now.Mark.State; {
 	case r.report.Moved && ran && !isOurs && state != plantopic.Retired && state != plantopic.Restoring:
@@ -134,7 +163,7 @@ func (r *restore) announce() {
 			advanced = advanced || !r.report.Moved && !r.kept[p.Topic] && was != fmt.Sprint(o.Offset, o.Metadata)
 		}
 		if advanced {
-			r.mark.Rewound[a.ID] = max(now.Mark.Rewound[a.ID], a.plan().Rewound(plantopic.CommitsOf(now.offsets)))
+			r.mark.Rewound[a.ID] = max(now.Mark.Rewound[a.ID], a.plan().Rewound(now.decoded.ByTopic()))
 		}
 		if outputs := r.kept.outputs(a.plan()); advanced && len(a.plan().Operators) == 0 {
 			r.report.Outputs = append(r.report.Outputs, "all outputs of app "+a.ID)
@@ -249,7 +278,7 @@ func (r *restore) checkInput(ctx context.Context, t *topic, now *client.Topic) e
 		return fmt.Errorf("%s: use another savepoint, start the app over with `leat app reset %s`, or restore it anyway with --accept-lost-records", what, app)
 	}
 	for _, o := range r.readers(t) {
-		if lost, err := plantopic.CheckInput(ctx, r.Client, o.partition(), client.Offset{Offset: o.Offset, Metadata: o.Metadata}); err != nil {
+		if lost, err := plantopic.CheckInput(ctx, r.Client, o.partition(), o.commit()); err != nil {
 			return err
 		} else if lost != nil {
 			return refuse(fmt.Sprintf("%s has lost records that the app had processed at the save", o.partition()))

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
@@ -41,6 +42,8 @@ type restore struct {
 	present map[string]*present
 	kept    kept
 	mark    plantopic.Mark
+	// sinks is mark.Sinks, decoded.
+	sinks map[client.Partition]checkpoint.Sink
 	// replaced are the own topics to write, and filled the others. rewound are topics of dead letters on the same cluster.
 	replaced, filled, rewound []*topic
 	// places has the offsets that the apps have stored of each partition, and the new ones.
@@ -55,6 +58,8 @@ type present struct {
 	plantopic.History
 	manifest *deploy.Manifest // never nil
 	offsets  map[client.Partition]client.Offset
+	// decoded may have unreadable checkpoints, because a restore is one way to replace them.
+	decoded plantopic.Offsets
 }
 
 // Restore starts the apps of a savepoint from it, or completes a restore that was interrupted.
@@ -259,9 +264,11 @@ func (r *restore) commitOffsets(ctx context.Context, a *app) error {
 	offsets, rewound := map[client.Partition]client.Offset{}, r.mark.Rewound[a.ID]
 	for _, o := range a.Offsets {
 		if t := r.topic(o.Topic); rewound > 0 && t != nil && !t.Kind.isOwn() {
-			metadata := plan.ParseCommitMetadata(o.Metadata)
-			metadata.Rewound = max(metadata.Rewound, rewound)
-			o.Metadata = metadata.String()
+			saved := o.saved
+			saved.Task.Rewound = max(saved.Task.Rewound, rewound)
+			if err := o.setCheckpoint(saved); err != nil {
+				return err
+			}
 		}
 		if !r.kept[o.Topic] {
 			offsets[o.partition()] = client.Offset{Offset: o.Offset, LeaderEpoch: -1, Metadata: o.Metadata}

@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -165,7 +166,7 @@ func (x *index) isSameAs(y *index) bool {
 func (a *app) isSameAs(b *app) bool {
 	first, _ := a.plan().Encode() // they were decoded
 	second, _ := b.plan().Encode()
-	return string(first) == string(second) && slices.Equal(a.Offsets, b.Offsets) && (len(a.Notes)+len(b.Notes) == 0 || reflect.DeepEqual(a.Notes, b.Notes))
+	return string(first) == string(second) && slices.EqualFunc(a.Offsets, b.Offsets, offset.isSameAs) && (len(a.Notes)+len(b.Notes) == 0 || reflect.DeepEqual(a.Notes, b.Notes))
 }
 
 // copyTopic writes the file of a topic.
@@ -247,11 +248,11 @@ func (s *save) noteBefore(ctx context.Context, t *topic, partition int) error {
 	if strings.Contains(t.Settings["cleanup.policy"], "compact") {
 		wanted = 1
 	}
-	var last []plan.Witness
+	var last []checkpoint.Witness
 	for span, from := int64(4*contextRecords), p.Unread; len(last) == 0 && from > p.Start; span *= 16 {
 		from = p.Unread - span
 		if err := s.read(ctx, t, partition, max(0, from), p.Unread, func(r *plan.Record) error {
-			last = append(last[max(0, len(last)+1-wanted):], plan.WitnessOf(r))
+			last = append(last[max(0, len(last)+1-wanted):], checkpoint.WitnessOf(r))
 			return nil
 		}); err != nil {
 			return err

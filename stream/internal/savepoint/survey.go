@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -101,8 +102,17 @@ func (s *save) readApp(ctx context.Context, id string) (a *app, h plantopic.Hist
 		return nil, h, err
 	}
 	for _, p := range slices.SortedFunc(maps.Keys(committed), client.Partition.Compare) {
-		if o, t := committed[p], s.found[p.Topic]; t != nil && int(p.Partition) < len(t.Partitions) && a.needsOffsets(p.Topic) && isIn(o, t.ID) {
-			a.Offsets = append(a.Offsets, offset{p.Topic, p.Partition, o.Offset, o.Metadata})
+		t := s.found[p.Topic]
+		if t == nil || int(p.Partition) >= len(t.Partitions) || !a.needsOffsets(p.Topic) {
+			continue
+		}
+		o := offset{Topic: p.Topic, Partition: p.Partition, Offset: committed[p].Offset, Metadata: committed[p].Metadata}
+		o.decode()
+		if o.unreadable != nil {
+			return nil, h, plantopic.RefuseCheckpoint(id, p, o.unreadable)
+		}
+		if !o.saved.IsForOtherTopic(t.ID) {
+			a.Offsets = append(a.Offsets, o)
 		}
 	}
 	if h, err = plantopic.ReadHistory(ctx, s.Client, id); err != nil {
@@ -113,12 +123,6 @@ func (s *save) readApp(ctx context.Context, id string) (a *app, h plantopic.Hist
 		a.Notes, err = readNotes(ctx, s.Client, id)
 	}
 	return a, h, err
-}
-
-// isIn reports whether an offset can belong to the topic with this id.
-func isIn(o client.Offset, topic [16]byte) bool {
-	id := plan.ParseCommitMetadata(o.Metadata).Topic
-	return id == topic || id == [16]byte{}
 }
 
 // sources returns the topics from which the state of an app has come, and those that it reads now.
@@ -168,7 +172,7 @@ func (s *save) addApp(ctx context.Context, id string) error {
 	}
 	m := a.plan()
 	switch {
-	case a.Manifest == nil && !slices.ContainsFunc(a.Offsets, func(o offset) bool { return plan.IsCommitMetadata(o.Metadata) }):
+	case a.Manifest == nil && !slices.ContainsFunc(a.Offsets, func(o offset) bool { return checkpoint.IsCheckpoint(o.Metadata) }):
 		if id == s.App {
 			return ErrNoApp
 		} else if slices.Contains(s.Scope.Apps, id) {
@@ -378,11 +382,11 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 	}
 	for _, o := range a.Offsets {
 		p, t := o.partition(), s.topic(o.Topic)
-		if _, valid := plan.ParseSinkMetadata(o.Metadata, t.id()); t.Kind == sink && !valid {
+		if t.Kind == sink && !o.sink.IsFor(t.id()) {
 			continue
 		}
 		positions[p] = o.Offset
-		gone, err := plantopic.CheckInput(ctx, s.Client, p, client.Offset{Offset: o.Offset, Metadata: o.Metadata})
+		gone, err := plantopic.CheckInput(ctx, s.Client, p, o.commit())
 		if err == nil && (gone != nil || t.Kind.isOwn() && o.Offset < t.Parts[o.Partition].Start) {
 			err = lost(p)
 		}
@@ -400,7 +404,7 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 	}
 	maps.Copy(positions, begins)
 	for _, o := range a.Offsets {
-		if split := plan.ParseCommitMetadata(o.Metadata).Split; split.From > 0 && split.Inherits(o.Partition) {
+		if split := o.saved.Input.Split; split.From > 0 && split.Inherits(o.Partition) {
 			parent := client.Partition{Topic: o.Topic, Partition: split.Parent(o.Partition)}
 			positions[parent] = min(positions[parent], split.Next)
 		}

@@ -7,10 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
-	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -32,7 +31,9 @@ func (x *index) translate(a *app, c copies) (*app, error) {
 	shifts := x.shifts(a, c)
 	for _, o := range a.Offsets {
 		if id, copied := c.ids[o.Topic]; copied {
-			o = x.translateOffset(o, id, shifts[o.Topic], c)
+			if err := x.translateOffset(&o, id, shifts[o.Topic], c); err != nil {
+				return nil, err
+			}
 		}
 		out.Offsets = append(out.Offsets, o)
 	}
@@ -59,7 +60,7 @@ func (x *index) translate(a *app, c copies) (*app, error) {
 func (a *app) commits() deploy.Commits {
 	commits := deploy.Commits{}
 	for _, o := range a.Offsets {
-		commits.Add(o.Topic, o.Partition, o.Offset, o.Metadata)
+		commits.Add(o.Topic, o.Partition, o.Offset, o.saved)
 	}
 	return commits
 }
@@ -72,7 +73,7 @@ func (c copies) all(topic string, offsets []int64) (translated []int64) {
 	return translated
 }
 
-// shifts returns [plan.CommitMetadata.Shift] for each copied input. All of its partitions get the same, because after a rescale
+// shifts returns [checkpoint.Input.Shift] for each copied input. All of its partitions get the same, because after a rescale
 // a task also reads that of another one.
 func (x *index) shifts(a *app, c copies) map[string]int64 {
 	shifts := map[string]int64{}
@@ -80,31 +81,31 @@ func (x *index) shifts(a *app, c copies) map[string]int64 {
 		if t := x.topic(o.Topic); !t.Kind.isOwn() {
 			if _, copied := c.ids[o.Topic]; copied {
 				p := t.Parts[o.Partition]
-				shifts[o.Topic] = max(shifts[o.Topic], plan.ParseCommitMetadata(o.Metadata).Shift+p.End-c.to(o.partition(), p.Unread))
+				shifts[o.Topic] = max(shifts[o.Topic], o.saved.Input.Shift+p.End-c.to(o.partition(), p.Unread))
 			}
 		}
 	}
 	return shifts
 }
 
-func (x *index) translateOffset(o offset, id [16]byte, shift int64, c copies) offset {
-	t := x.topic(o.Topic)
-	if t.Kind == sink {
-		next := plan.SinkMetadata{Topic: plan.SinkTopicID(id)}
-		if before, valid := plan.ParseSinkMetadata(o.Metadata, t.id()); valid {
-			next.Former = before.Reached(o.Offset)
+func (x *index) translateOffset(o *offset, id [16]byte, shift int64, c copies) (err error) {
+	if t := x.topic(o.Topic); t.Kind == sink {
+		next := checkpoint.Sink{Topic: checkpoint.SinkTopicID(id)}
+		if o.sink.IsFor(t.id()) {
+			next.Former = o.sink.Reached(o.Offset)
 		}
-		o.Offset, o.Metadata = 0, next.String()
-		return o
+		o.Offset = 0
+		o.sink = next
+		o.Metadata, err = next.Encode()
+		return err
 	}
-	n := task.Translate(plan.ParseCommitMetadata(o.Metadata), o.Partition, t.Kind == queue, shift, func(partition int32, offset int64) int64 {
-		return c.to(client.Partition{Topic: o.Topic, Partition: partition}, offset)
-	})
-	n.Topic, n.Changelogs = id, ""
-	n.Provenance = plan.Provenance{Cluster: plan.ClusterSum(c.cluster), At: n.Provenance.At, Last: n.Provenance.Last, Cut: n.Provenance.Cut || c.cut[o.Topic]}
-	n.Provenance.Last.Offset = -1 // only its fingerprint is known, which still tells a copy of the topic from a new one
-	o.Offset, o.Metadata = c.to(o.partition(), o.Offset), n.String()
-	return o
+	o.Offset = c.to(o.partition(), o.Offset)
+	return o.setCheckpoint(o.saved.Translate(o.Partition, checkpoint.Copy{
+		TopicID: id, Cluster: c.cluster, Cut: c.cut[o.Topic], Shift: shift,
+		Offset: func(partition int32, original int64) int64 {
+			return c.to(client.Partition{Topic: o.Topic, Partition: partition}, original)
+		},
+	}))
 }
 
 // translateNotes translates where the sources began, and how far dead letters were redriven.

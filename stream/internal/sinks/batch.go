@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/topology/sink"
@@ -235,7 +236,7 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 	}
 	if w.size.stored(len(records)); len(records) > 0 {
 		w.endStreak()
-		w.metadata.Last = plan.WitnessOf(&records[len(records)-1])
+		w.metadata.Last = checkpoint.WitnessOf(&records[len(records)-1])
 	}
 	w.position.Store(to)
 	w.cfg.Damages.Passed(w)

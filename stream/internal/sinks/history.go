@@ -5,22 +5,32 @@ import (
 	"crypto/rand"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// This file makes sure that the position in a target counts the records that the topic has now. [plan.SinkMetadata] explains how.
+// This file makes sure that the position in a target counts the records that the topic has now. [checkpoint.Sink] explains how.
 
 // readCommitted returns the offset and the metadata that the group has for the partition in the topic with this id.
-func (w *writer) readCommitted(ctx context.Context, topic [16]byte) (int64, plan.SinkMetadata, error) {
+func (w *writer) readCommitted(ctx context.Context, topic [16]byte) (int64, checkpoint.Sink, error) {
 	offsets, err := w.cfg.Client.CommittedOffsets(ctx, w.cfg.App, []client.Partition{w.partition})
-	metadata, valid := plan.ParseSinkMetadata(offsets[w.partition].Metadata, topic)
-	if !valid {
-		return 0, metadata, err
+	if err != nil {
+		return 0, checkpoint.Sink{}, err
 	}
-	return offsets[w.partition].Offset, metadata, err
+	saved, err := checkpoint.DecodeSink(offsets[w.partition].Metadata)
+	if err != nil {
+		err = plantopic.RefuseCheckpoint(w.cfg.App, w.partition, err)
+		w.cfg.Monitor.Fail(w.explain(err))
+		return 0, checkpoint.Sink{}, err
+	}
+	if !saved.IsFor(topic) {
+		return 0, checkpoint.Sink{Topic: checkpoint.SinkTopicID(topic)}, nil
+	}
+	return offsets[w.partition].Offset, saved, nil
 }
 
 // findPosition returns the offset at which the writer continues. It fails the app if it cannot tell which records the target has.
@@ -55,7 +65,7 @@ func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 		return 0, err
 	}
 	m := &w.metadata
-	*m = plan.SinkMetadata{Topic: m.Topic, Limit: shared, Branch: "-" + rand.Text()[:8], Begin: shared, Others: m.Others + 1, Former: m.Reached(position)}
+	*m = checkpoint.Sink{Topic: m.Topic, Limit: shared, Branch: "-" + rand.Text()[:8], Begin: shared, Others: m.Others + 1, Former: m.Reached(position)}
 	w.id.TopicID, w.purgeTo = m.ID(), 0
 	return shared, nil
 }
@@ -67,7 +77,7 @@ func (w *writer) sharedUntil(ctx context.Context, position int64) (int64, error)
 	}
 	last, found := w.metadata.Last, uint64(0)
 	end, err := w.cfg.Client.ListOffset(ctx, w.partition, client.LatestOffset)
-	if err == nil && last != (plan.Witness{}) && last.Offset < position {
+	if err == nil && last != (checkpoint.Witness{}) && last.Offset < position {
 		found, err = w.cfg.Client.FingerprintAt(ctx, w.partition, last.Offset)
 	}
 	switch shared := min(position, w.metadata.Limit); {
@@ -94,7 +104,7 @@ func (w *writer) checkFormer(ctx context.Context) error {
 		"offset %d: it is another database, or was restored from a backup", former.Offset, position), "to continue without these records"); err != nil {
 		return err
 	}
-	w.metadata.Former = plan.SinkPosition{}
+	w.metadata.Former = checkpoint.SinkPosition{}
 	return nil
 }
 
@@ -170,7 +180,7 @@ func (w *writer) dropWritten(ctx context.Context, records []plan.Record) ([]plan
 	rest := records[:0]
 	for _, r := range records {
 		written := false
-		for headers, at, ok := plan.CutFormer(r.Headers); ok; headers, at, ok = plan.CutFormer(headers) {
+		for headers, at, ok := checkpoint.CutFormer(r.Headers); ok; headers, at, ok = checkpoint.CutFormer(headers) {
 			position, err := w.formerPosition(ctx, at.ID)
 			if err != nil {
 				return nil, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/worker"
@@ -48,7 +49,7 @@ type writer struct {
 	topic     [16]byte
 	tasks     int32 // of the sub-topology
 	id        sink.Partition
-	metadata  plan.SinkMetadata
+	metadata  checkpoint.Sink
 	committed int64
 	inGroup   bool // the target stores no position
 	replaced  bool // the topic was deleted and created again while the writer ran
@@ -202,7 +203,11 @@ func (w *writer) commit(ctx context.Context) error {
 		return errMoved
 	}
 	position := w.position.Load()
-	err := w.cfg.Group.Commit(ctx, map[client.Partition]client.Offset{w.partition: {Offset: position, LeaderEpoch: -1, Metadata: w.metadata.String()}})
+	metadata, err := w.metadata.Encode()
+	if err != nil {
+		return err
+	}
+	err = w.cfg.Group.Commit(ctx, map[client.Partition]client.Offset{w.partition: {Offset: position, LeaderEpoch: -1, Metadata: metadata}})
 	if err != nil {
 		return err
 	}

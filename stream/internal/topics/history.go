@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
@@ -41,7 +42,7 @@ func (m *Manager) checkSetByOthers(ctx context.Context) error {
 		foreign, own := map[string]string{}, map[string]bool{}
 		for p, o := range committed {
 			for _, operator := range feeds[p.Topic] {
-				foreign[operator], own[operator] = max(foreign[operator], p.Topic), own[operator] || plan.IsCommitMetadata(o.Metadata)
+				foreign[operator], own[operator] = max(foreign[operator], p.Topic), own[operator] || checkpoint.IsCheckpoint(o.Metadata)
 			}
 		}
 		maps.DeleteFunc(foreign, func(operator, _ string) bool { return own[operator] })
@@ -109,12 +110,12 @@ func (m *Manager) compareHistory(ctx context.Context, compared *deploy.Compariso
 // partition can report an earlier end.
 const inputTries = 5
 
-// continueInput checks the position of a task in an input topic, and notes it for [Manager.Sign].
-func (m *Manager) continueInput(ctx context.Context, p client.Partition, at worker.Position) (worker.Position, error) {
-	from := plan.ParseCommitMetadata(at.Metadata).Provenance
+// continueInput checks the position of a task in an input topic, and notes it for [Manager.Provenance].
+func (m *Manager) continueInput(ctx context.Context, p client.Partition, at worker.Position, foreign bool) (worker.Position, error) {
+	from := at.Checkpoint.Provenance
 	for try := 1; at.Committed; try++ {
 		done := m.admit(ctx)
-		lost, err := plantopic.CheckInput(ctx, m.client, p, client.Offset{Offset: at.Offset, Metadata: at.Metadata})
+		lost, err := plantopic.CheckInput(ctx, m.client, p, checkpoint.Commit{Offset: at.Offset, Checkpoint: at.Checkpoint})
 		if done(); err != nil && !errors.Is(err, client.ErrUnknownTopic) { // the task waits for a deleted topic
 			return at, err
 		}
@@ -128,12 +129,12 @@ func (m *Manager) continueInput(ctx context.Context, p client.Partition, at work
 			return at, errors.Join(ctx.Err(), plantopic.RefuseInput(m.Manifest(), lost))
 		}
 		m.monitor.Lost(p, lost.From, lost.To)
-		at.Offset, at.Committed, from.Last = lost.To, false, plan.Witness{} // the task commits it even without new records
+		at.Offset, at.Committed, from.Last = lost.To, false, checkpoint.Witness{} // the task commits it even without new records
 	}
 	if at.Committed && from.At > 0 {
 		m.checkDeletions(ctx, p, at.Offset, time.Unix(from.At, 0))
 	}
-	at.Committed = at.Committed && plan.IsCommitMetadata(at.Metadata) // the task replaces the offset of another program by its own
+	at.Committed = at.Committed && !foreign // the task replaces the offset of another program by its own
 	m.inputs.mu.Lock()
 	defer m.inputs.mu.Unlock()
 	if m.inputs.of == nil {
@@ -151,8 +152,8 @@ type inputs struct {
 
 // input has the provenance of the last commit in a partition, and some of the records that were fetched since, in their order.
 type input struct {
-	provenance plan.Provenance
-	fetched    []plan.Witness
+	provenance checkpoint.Provenance
+	fetched    []checkpoint.Witness
 }
 
 // Fetched notes records that a task is about to process.
@@ -161,34 +162,31 @@ func (m *Manager) Fetched(p client.Partition, records []plan.Record) {
 		return
 	}
 	const most = 64
-	seen := [...]plan.Witness{plan.WitnessOf(&records[0]), plan.WitnessOf(&records[len(records)-1])}
+	seen := [...]checkpoint.Witness{checkpoint.WitnessOf(&records[0]), checkpoint.WitnessOf(&records[len(records)-1])}
 	m.inputs.mu.Lock()
 	defer m.inputs.mu.Unlock()
 	if in := m.inputs.of[p]; in != nil {
-		again, _ := slices.BinarySearchFunc(in.fetched, seen[0].Offset, func(w plan.Witness, offset int64) int { return int(w.Offset - offset) })
+		again, _ := slices.BinarySearchFunc(in.fetched, seen[0].Offset, func(w checkpoint.Witness, offset int64) int { return int(w.Offset - offset) })
 		in.fetched = append(in.fetched[:min(again, most)], seen[:]...)
 	}
 }
 
-// Sign adds their [plan.Provenance] to offsets that are about to be committed.
-func (m *Manager) Sign(offsets map[client.Partition]client.Offset) {
-	cluster := plan.ClusterSum(m.ids.cluster)
+// Provenance implements worker.Config.Provenance.
+func (m *Manager) Provenance(p client.Partition, offset int64) checkpoint.Provenance {
 	m.inputs.mu.Lock()
 	defer m.inputs.mu.Unlock()
-	for p, o := range offsets {
-		var from plan.Provenance
-		if in := m.inputs.of[p]; in != nil {
-			n := 0
-			for ; n < len(in.fetched) && in.fetched[n].Offset < o.Offset; n++ {
-				in.provenance.Last = in.fetched[n]
-			}
-			from, in.fetched = in.provenance, slices.Delete(in.fetched, 0, n)
-			from.At = m.cfg.Now().Unix()
+	var from checkpoint.Provenance
+	if in := m.inputs.of[p]; in != nil {
+		n := 0
+		for ; n < len(in.fetched) && in.fetched[n].Offset < offset; n++ {
+			in.provenance.Last = in.fetched[n]
 		}
-		from.Cluster = cluster
-		o.Metadata = from.AddTo(o.Metadata)
-		offsets[p] = o
+		in.fetched = slices.Delete(in.fetched, 0, n)
+		from = in.provenance
+		from.At = m.cfg.Now().Unix()
 	}
+	from.Cluster = checkpoint.SumOf(m.ids.cluster)
+	return from
 }
 
 // Holds implements worker.Config.Holds.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -55,7 +56,9 @@ func (m *Manager) misplacedKeys(ctx context.Context, commits deploy.Commits) (fo
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	begins := func(s plan.Source) bool { // a reset commits offsets too, but no task has done so
-		return !s.Internal && !slices.ContainsFunc(commits[s.Name], func(c deploy.Commit) bool { return c.Metadata.Commits > 0 || c.Metadata.Split.From > 0 })
+		return !s.Internal && !slices.ContainsFunc(commits[s.Name], func(c checkpoint.Commit) bool {
+			return c.Checkpoint.Task.Commits > 0 || c.Checkpoint.Input.Split.From > 0
+		})
 	}
 	for i := range m.plan.SubTopologies {
 		for _, group := range keyedSources(&m.plan.SubTopologies[i]) {
@@ -101,7 +104,7 @@ func keyedSources(sub *plan.SubTopology) (groups [][]plan.Source) {
 }
 
 // nextKeys returns a sample of the keys that a source would read next.
-func (m *Manager) nextKeys(ctx context.Context, s plan.Source, commits []deploy.Commit) *keys.Oldest {
+func (m *Manager) nextKeys(ctx context.Context, s plan.Source, commits []checkpoint.Commit) *keys.Oldest {
 	partitions := m.Layout().Partitions[s.Name]
 	if partitions < 2 || s.Start == plan.Latest && commits == nil {
 		return keys.NewOldest(partitions)

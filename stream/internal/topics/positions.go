@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/worker"
@@ -92,8 +93,12 @@ func (m *Manager) firstOffset(p client.Partition, start plan.Offset) int64 {
 // Positions implements worker.Topics.
 func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (at map[client.Partition]worker.Position, err error) {
 	done := m.admit(ctx)
-	committed, err := m.client.CommittedOffsets(ctx, m.app, partitions)
+	fetched, err := m.client.CommittedOffsets(ctx, m.app, partitions)
 	if done(); err != nil {
+		return nil, err
+	}
+	committed, err := plantopic.DecodeOffsets(m.app, fetched)
+	if err != nil {
 		return nil, err
 	}
 	names := topicNames(slices.SortedFunc(slices.Values(partitions), client.Partition.Compare))
@@ -112,17 +117,18 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 		}
 		o, ok := committed[p]
 		// Some brokers delete committed offsets together with the topic, others keep them.
-		committedIn := state.LogID{Topic: plan.ParseCommitMetadata(o.Metadata).Topic}
+		committedIn := state.LogID{Topic: o.Checkpoint.TopicID}
 		if ok && !committedIn.Matches(ids[p.Topic]) || !ok && m.ids.changed(p.Topic) {
 			m.monitor.Reset(p.Topic, fmt.Errorf("%s: %w: reading the new topic from its beginning", p, client.ErrTopicRecreated))
-			o, ok = client.Offset{}, false
+			o, ok = checkpoint.Commit{}, false
 		}
 		if !ok {
+			o.Checkpoint = checkpoint.Initial()
 			o.Offset, err = m.beginAt(ctx, p, s.Start)
 		}
-		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Metadata: o.Metadata}
+		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Checkpoint: o.Checkpoint}
 		if err == nil && !m.Internal(p.Topic) {
-			at[p], err = m.continueInput(ctx, p, at[p])
+			at[p], err = m.continueInput(ctx, p, at[p], o.Foreign)
 		}
 	}
 	return at, err

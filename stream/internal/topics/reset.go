@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/state"
 )
@@ -82,12 +81,12 @@ func (m *Manager) deletedByHand(ctx context.Context, ran bool) (bool, error) {
 	if ran {
 		return false, nil
 	}
-	committed, err := m.client.CommittedSoFar(ctx, m.app, nil)
+	committed, err := plantopic.ReadOffsets(ctx, m.client, m.app)
 	if err != nil {
 		return false, fmt.Errorf("read the committed offsets: %w", err)
 	}
 	for _, offset := range committed {
-		if plan.ParseCommitMetadata(offset.Metadata).Commits > 0 {
+		if offset.Checkpoint.Task.Commits > 0 {
 			return true, nil
 		}
 	}

@@ -1,0 +1,183 @@
+package checkpoint
+
+import (
+	"encoding/ascii85"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"strconv"
+	"strings"
+
+	"github.com/fxamacker/cbor/v2"
+)
+
+// MaxSize is the limit for an encoded checkpoint, in bytes. It is Kafka's default for offset.metadata.max.bytes.
+//
+// No part of a checkpoint grows with the number of partitions or tasks. Its lists grow with the stores and outputs of
+// one sub-topology, and TestWorstCaseFits shows how many of those are certain to fit.
+const MaxSize = 4096
+
+// Every decoding error wraps one of these errors.
+var (
+	ErrDamaged = errors.New("the checkpoint is damaged")
+	ErrOlder   = errors.New("the checkpoint was written by an earlier version of Leat")
+	ErrNewer   = errors.New("the checkpoint was written by a later version of Leat")
+)
+
+// ErrTooLarge means that a checkpoint exceeds [MaxSize].
+var ErrTooLarge = errors.New("the checkpoint is too large")
+
+// Encode returns the metadata to commit with the offset.
+func (c Checkpoint) Encode() (string, error) {
+	metadata, err := taskFormat.encode(c.addToTimes(-c.Task.StreamTime))
+	if err != nil {
+		return "", err
+	}
+	if len(metadata) > MaxSize {
+		return "", fmt.Errorf("%w: it needs %d bytes for %d stores, %d outputs and a turn path of %d bytes, "+
+			"but Kafka allows %d: move some of the task's operators to another app",
+			ErrTooLarge, len(metadata), len(c.Changelogs), len(c.Task.Promises), len(c.Task.LatestTurn.Path), MaxSize)
+	}
+	return metadata, nil
+}
+
+// IsCheckpoint reports whether an offset's metadata claims to be a checkpoint. It may still be damaged, or belong to
+// another version. Empty metadata, a [Sink] and the metadata of other programs are not checkpoints.
+func IsCheckpoint(metadata string) bool {
+	_, _, ok := taskFormat.cutHeader(metadata)
+	return ok
+}
+
+// Decode reads the metadata of a committed offset. Other programs may set an app's offsets, so metadata that doesn't
+// claim to be a checkpoint is no error, and decodes as [Initial].
+func Decode(metadata string) (Checkpoint, error) {
+	if !IsCheckpoint(metadata) {
+		return Initial(), nil
+	}
+	var c Checkpoint
+	if err := taskFormat.decode(metadata, &c); err != nil {
+		return Initial(), err
+	}
+	if split := c.Input.Split; !split.isValid() {
+		return Initial(), fmt.Errorf("%w: it splits %d partitions into %d", ErrDamaged, split.From, split.To)
+	}
+	if c.Input.Unsorted != nil && c.Input.Clock == nil {
+		return Initial(), fmt.Errorf("%w: its unsorted input has no clock", ErrDamaged)
+	}
+	return c.addToTimes(c.Task.StreamTime), nil
+}
+
+// addToTimes shifts the two times that usually equal the stream time. They are stored relative to the stream time, so
+// they usually take no space. This only saves bytes, and new fields don't have to take part.
+func (c Checkpoint) addToTimes(delta int64) Checkpoint {
+	c.Task.LatestTurn.Time += delta
+	if c.Input.Clock != nil {
+		c.Input.Clock = new(*c.Input.Clock)
+		c.Input.Clock.Time.Time += delta
+	}
+	return c
+}
+
+// format stores a struct as offset metadata, which Kafka requires to be text:
+//
+//	<name><version>:<Ascii85 of the struct's CBOR, followed by its CRC-32>
+//
+// docs/contributing/decisions/checkpoints.md explains the choice.
+type format struct {
+	name    string
+	version uint64
+}
+
+var (
+	taskFormat = format{name: "leat", version: 3}
+	sinkFormat = format{name: "leat-sink", version: 1}
+)
+
+// Go strings are stored as CBOR byte strings, because turn paths and store keys aren't UTF-8.
+var (
+	encoder = mustMode(cbor.EncOptions{String: cbor.StringToByteString, Sort: cbor.SortCoreDeterministic}.EncMode())
+	decoder = mustMode(cbor.DecOptions{
+		ByteStringToString: cbor.ByteStringToStringAllowed,
+		DupMapKey:          cbor.DupMapKeyEnforcedAPF,
+		ExtraReturnErrors:  cbor.ExtraDecErrorUnknownField,
+		MaxArrayElements:   MaxSize,
+		TagsMd:             cbor.TagsForbidden,
+	}.DecMode())
+)
+
+func mustMode[Mode any](mode Mode, err error) Mode {
+	if err != nil {
+		panic(err) // the options are constant
+	}
+	return mode
+}
+
+func (f format) encode(value any) (string, error) {
+	payload, err := encoder.Marshal(value)
+	if err != nil {
+		return "", fmt.Errorf("encode the checkpoint: %w", err)
+	}
+	return f.seal(payload), nil
+}
+
+// seal adds the header and the checksum to a CBOR payload.
+func (f format) seal(payload []byte) string {
+	data := binary.BigEndian.AppendUint32(payload, crc32.ChecksumIEEE(payload))
+	body := make([]byte, ascii85.MaxEncodedLen(len(data)))
+	size := ascii85.Encode(body, data)
+	return f.name + strconv.FormatUint(f.version, 10) + ":" + string(body[:size])
+}
+
+// cutHeader returns false if the metadata doesn't begin with the format's name, a version and a colon.
+func (f format) cutHeader(metadata string) (version uint64, body string, ok bool) {
+	header, body, hasColon := strings.Cut(metadata, ":")
+	digits, hasName := strings.CutPrefix(header, f.name)
+	if !hasColon || !hasName {
+		return 0, "", false
+	}
+	version, err := strconv.ParseUint(digits, 10, 64)
+	return version, body, err == nil
+}
+
+// unseal verifies the header and the checksum, and returns the CBOR payload.
+func (f format) unseal(metadata string) ([]byte, error) {
+	version, body, ok := f.cutHeader(metadata)
+	switch {
+	case !ok:
+		return nil, fmt.Errorf("%w: it has no header", ErrDamaged)
+	case version < f.version:
+		return nil, fmt.Errorf("%w (format %d, but this program reads format %d)", ErrOlder, version, f.version)
+	case version > f.version:
+		return nil, fmt.Errorf("%w (format %d, but this program reads format %d)", ErrNewer, version, f.version)
+	}
+
+	data := make([]byte, 4*len(body)) // one character can stand for four zero bytes
+	size, _, err := ascii85.Decode(data, []byte(body), true)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	if size <= crc32.Size {
+		return nil, fmt.Errorf("%w: it is truncated", ErrDamaged)
+	}
+	payload := data[:size-crc32.Size]
+	if binary.BigEndian.Uint32(data[len(payload):]) != crc32.ChecksumIEEE(payload) {
+		return nil, fmt.Errorf("%w: it doesn't match its checksum", ErrDamaged)
+	}
+	return payload, nil
+}
+
+func (f format) decode(metadata string, value any) error {
+	payload, err := f.unseal(metadata)
+	if err != nil {
+		return err
+	}
+	err = decoder.Unmarshal(payload, value)
+	if _, unknown := errors.AsType[*cbor.UnknownFieldError](err); unknown {
+		return fmt.Errorf("%w (it has a field that this program doesn't know)", ErrNewer)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	return nil
+}

@@ -1,0 +1,93 @@
+package checkpoint
+
+import (
+	"fmt"
+	"hash/crc32"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/state"
+)
+
+// NameSum is a checksum that stands for the name of a store, a topic or a cluster. Names are too long for a
+// checkpoint, and positions in the topology would change with each deploy.
+type NameSum uint32
+
+// SumOf returns the checksum of a name. The checksum of the empty name is 0.
+func SumOf(name string) NameSum { return NameSum(crc32.ChecksumIEEE([]byte(name))) }
+
+// StoreSet is a set of stores. The empty set is nil.
+type StoreSet []NameSum
+
+// StoresNamed returns the set of the stores with these names.
+func StoresNamed(names []string) StoreSet {
+	var set StoreSet
+	for _, name := range names {
+		set = append(set, SumOf(name))
+	}
+	slices.Sort(set)
+	return set
+}
+
+// Contains reports whether a store is in the set.
+func (s StoreSet) Contains(name string) bool { return slices.Contains(s, SumOf(name)) }
+
+// Promises holds one watermark for each topic through which a task feeds other tasks or apps. It is nil if there is
+// no such topic. Downstream tasks use the minimum over all of the topic's writers.
+type Promises []Promise
+
+// Promise says that a task will write no more records before a watermark, to any partition of a topic.
+type Promise struct {
+	_         struct{} `cbor:",toarray"`
+	Topic     NameSum
+	Watermark plan.Watermark
+}
+
+// With returns a copy with one more promise. topic is a full name.
+func (p Promises) With(topic string, w plan.Watermark) Promises {
+	return append(slices.Clip(p), Promise{Topic: SumOf(topic), Watermark: w})
+}
+
+// For returns a topic's watermark. If there is none, it returns false and a watermark that promises nothing.
+func (p Promises) For(topic string) (plan.Watermark, bool) {
+	sum := SumOf(topic)
+	for _, promise := range p {
+		if promise.Topic == sum {
+			return promise.Watermark, true
+		}
+	}
+	return plan.Watermark{Time: plan.NoTime}, false
+}
+
+// ChangelogEnds records how far a task had written its changelogs at a commit. The task's next owner won't restore
+// its stores from a broker that reports earlier ends.
+type ChangelogEnds []ChangelogEnd
+
+// ChangelogEnd is the offset after the last committed record of a changelog partition.
+type ChangelogEnd struct {
+	_ struct{} `cbor:",toarray"`
+	// Log covers the topic's name and ID, the partition and the cluster. So the entry never applies to a copied or
+	// recreated topic, or to a partition that a rescale has added.
+	Log NameSum
+	End int64 `unit:"number"`
+}
+
+func changelogSum(topic string, partition int32, id state.LogID) NameSum {
+	return SumOf(fmt.Sprintf("%s %d %s %s", topic, partition, id.Cluster, id.Topic[:]))
+}
+
+// With returns a copy with one more end.
+func (e ChangelogEnds) With(topic string, partition int32, id state.LogID, end int64) ChangelogEnds {
+	return append(slices.Clip(e), ChangelogEnd{Log: changelogSum(topic, partition, id), End: end})
+}
+
+// Of returns the end of a changelog partition, or 0 if it is unknown.
+func (e ChangelogEnds) Of(topic string, partition int32, id state.LogID) int64 {
+	sum := changelogSum(topic, partition, id)
+	for _, entry := range e {
+		if entry.Log == sum {
+			return entry.End
+		}
+	}
+	return 0
+}

@@ -1,0 +1,32 @@
+package checkpoint
+
+import "github.com/leatlog/leat/internal/engine/plan"
+
+// Provenance ties an offset to the log in which it was committed. With it, an app notices that a tool has copied its
+// offsets from another cluster, or that an input has lost records. Only Cluster is set for a repartition topic.
+type Provenance struct {
+	// Cluster is the checksum of the cluster's ID, or 0 if the cluster has none.
+	Cluster NameSum `cbor:"1,keyasint,omitzero"`
+	// At is the wall time of the commit, in seconds since the Unix epoch.
+	At int64 `cbor:"2,keyasint,omitzero" unit:"number"`
+	// Last is a record shortly before the committed offset.
+	Last Witness `cbor:"3,keyasint,omitzero"`
+	// Cut means that a move to this cluster has left the input's earlier records behind.
+	Cut bool `cbor:"4,keyasint,omitzero"`
+}
+
+// Witness identifies a record that a reader has seen. The zero value stands for no record.
+//
+// An offset alone can't identify a record. If a log is restored from a backup that ends at offset 100, new records
+// will get the offsets from 100 on for a second time. Their fingerprints will differ, though.
+type Witness struct {
+	// Offset is -1 if the record has since been copied to an unknown offset.
+	Offset      int64  `cbor:"1,keyasint,omitzero" unit:"offset"`
+	Timestamp   int64  `cbor:"2,keyasint,omitzero" unit:"time"`
+	Fingerprint uint64 `cbor:"3,keyasint,omitzero"`
+}
+
+// WitnessOf returns the witness for a record.
+func WitnessOf(r *plan.Record) Witness {
+	return Witness{Offset: r.Offset, Timestamp: r.Timestamp, Fingerprint: r.Fingerprint()}
+}

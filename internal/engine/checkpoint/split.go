@@ -1,0 +1,122 @@
+package checkpoint
+
+import (
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/watermark"
+)
+
+// Split describes how tasks share the records of an input partition that were unread at a rescale. The zero value
+// means that there was no rescale. Package stream/internal/rescale explains the whole design.
+//
+// Suppose that a topic grows from 2 to 4 partitions while offsets 70 to 99 of partition 1 are unread. Partition 1 is
+// the parent, and its keys are divided between its heirs, partitions 1 and 3. Task 3 inherits: it first processes its
+// own keys from partition 1, with Next 70 and End 100, and only then turns to partition 3. Task 1 continues at offset
+// 70, and skips the keys of task 3 until End.
+type Split struct {
+	// From and To are the partition counts before and after the rescale. To is a multiple of From.
+	From int32 `cbor:"1,keyasint,omitzero"`
+	To   int32 `cbor:"2,keyasint,omitzero"`
+	// Next is the offset in the parent partition at which a new task continues. The parent's task doesn't use it.
+	Next int64 `cbor:"3,keyasint,omitzero" unit:"offset"`
+	// End is the offset in the parent partition after the last record to inherit or skip, or 0 if there is none.
+	End int64 `cbor:"4,keyasint,omitzero" unit:"offset"`
+	// Time and Jump are the parent's [watermark.PartitionTime] at Next. Only a new task has them.
+	Time int64 `cbor:"5,keyasint,omitzero" unit:"time"`
+	Jump int64 `cbor:"6,keyasint,omitzero" unit:"time"`
+	// Earlier is the parent's [Split.LeastStamp] from previous rescales, or plan.NoTime.
+	Earlier int64 `cbor:"7,keyasint,omitzero" unit:"time"`
+}
+
+// Parent returns the partition that had a partition's keys before the rescale.
+func (s Split) Parent(partition int32) int32 { return partition % s.From }
+
+// Inherits reports whether a partition's task still has to process records of its parent.
+func (s Split) Inherits(partition int32) bool { return partition >= s.From && s.Next < s.End }
+
+// Heir returns the partition that takes over a key from a parent. hashed is the key's partition among To partitions.
+// A key that was in the wrong partition before the rescale stays there.
+func (s Split) Heir(parent, hashed int32) int32 {
+	if s.Parent(hashed) != parent {
+		return parent
+	}
+	return hashed
+}
+
+// LeastStamp returns the earliest time with which a partition's task may stamp a record, or plan.NoTime. Inherited
+// records with stamps up to that time may still be waiting in a downstream sorter, and a newer record of the same key
+// must not overtake them.
+func (s Split) LeastStamp(partition int32) int64 {
+	switch {
+	case s.From == 0:
+		return plan.NoTime
+	case partition < s.From:
+		return s.Earlier
+	}
+	return max(s.Earlier, s.Time)
+}
+
+func (s Split) isValid() bool {
+	if s == (Split{}) {
+		return true
+	}
+	return s.From > 0 && s.To >= s.From
+}
+
+// AsParent prepares a checkpoint for being split. siblings are the same task's checkpoints in its other sources. A new
+// task may not read all of those sources, so the result takes over the latest task-wide times.
+func (c Checkpoint) AsParent(siblings []Checkpoint) Checkpoint {
+	for _, sibling := range siblings {
+		c.Task.Commits = max(c.Task.Commits, sibling.Task.Commits)
+		c.Task.StreamTime = max(c.Task.StreamTime, sibling.Task.StreamTime)
+		c.Task.LatestTurn.Time = max(c.Task.LatestTurn.Time, sibling.Task.LatestTurn.Time)
+	}
+	c.Input.Postponed = 0 // an added partition may contain earlier records
+	return c
+}
+
+// Rescale derives the commits of the heirs when a topic grows from From to To partitions.
+type Rescale struct{ From, To int32 }
+
+// SplitInput returns the commit at which an heir continues in an input topic. The unread records stay in the parent
+// partition, and end is the heir's [Split.End].
+func (r Rescale) SplitInput(parent Commit, heir int32, end int64) Commit {
+	c := parent.Checkpoint
+	earlier := c.Input.Split.LeastStamp(heir % r.From)
+	c.Input.Split = Split{From: r.From, To: r.To, End: end, Earlier: earlier}
+	if heir < r.From {
+		return Commit{Offset: parent.Offset, LeaderEpoch: parent.LeaderEpoch, Checkpoint: c}
+	}
+
+	parentTime := watermark.NoRecords
+	if c.Input.Clock != nil {
+		parentTime = c.Input.Clock.Time
+	}
+	c.Input.Split.Next = parent.Offset
+	c.Input.Split.Time = parentTime.Time
+	c.Input.Split.Jump = parentTime.Jump
+
+	// The added partition starts at the parent's time, but has none of the parent's records.
+	c.Input.Clock = &Clock{Time: watermark.PartitionTime{Time: parentTime.Time, Jump: plan.NoTime}}
+	c.Input.Unsorted = nil
+	c.Input.Sorter = nil
+	c.Provenance.Last = Witness{}
+	c.Work.CallingSince = LongAgo
+	return Commit{Offset: 0, LeaderEpoch: -1, Checkpoint: c}
+}
+
+// SplitRepartition returns the commit at which an heir continues in a repartition topic. The rescale has copied the
+// heir's unprocessed records to the heir's partition, starting at offset begin.
+//
+// The copies before readUntil were waiting in the parent's sorter. The watermark may already have passed them, so the
+// heir must read them all before it releases one.
+func (r Rescale) SplitRepartition(parent Commit, heir int32, begin, readUntil int64) Commit {
+	c := parent.Checkpoint
+	c.Input.Sorter = nil
+	if begin < readUntil {
+		c.Input.Sorter = &Sorter{ReadUntil: readUntil}
+	}
+	if heir >= r.From {
+		c.Work.CallingSince = LongAgo
+	}
+	return Commit{Offset: begin, LeaderEpoch: -1, Checkpoint: c}
+}
