@@ -102,35 +102,52 @@ func (s *source) tooFarAhead(timestamp int64) error {
 	return s.refuse(&failure{site: s.ahead, err: err})
 }
 
+// recordInfo describes the record that a source has decoded last.
+type recordInfo struct {
+	eventTime   int64 // for Advance; plan.NoTime if the record must not advance partition time
+	combined    int64 // for a partial aggregate, the number of records in it; otherwise 0
+	provisional bool
+}
+
+// sourceDecoder returns a function that decodes a record into r and info.
+//
 //go:noinline
-func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) error, next *Outlet[K, V]) sourceFuncs {
-	i, r, null := s.I, new(Record[K, V]), NullCheck[V]()
+func sourceDecoder[K, V any](
+	s *source, decode func(*plan.Record, *Record[K, V]) error, r *Record[K, V], info *recordInfo,
+) func(*plan.Record) error {
+	null := NullCheck[V]()
 	movesTime, _ := s.movesTime.(func(V) bool)
-	var eventTime int64 // of r, for Advance
-	var combined int64  // the number of records of which r is the partial aggregate, or 0
-	var provisional bool
-	send := func() error { return next.Send(r) }
-	merge := func(to any) error {
-		next.sent += uint64(combined)
-		return to.(Sink[K, V])(r)
-	}
-	read := func(record *plan.Record) error {
-		record, combined = s.forSerdes(record)
+	return func(record *plan.Record) error {
+		record, info.combined = s.forSerdes(record)
 		if err := decode(record, r); err != nil {
 			return err
 		}
-		eventTime, provisional = r.Time.UnixMilli(), len(record.Headers) > 0 && plan.IsProvisional(record.Headers)
+		info.eventTime = r.Time.UnixMilli()
+		info.provisional = len(record.Headers) > 0 && plan.IsProvisional(record.Headers)
 		switch {
 		case s.internal:
 			r.Headers = plan.WithoutStamp(r.Headers)
-		case provisional:
-			eventTime = plan.NoTime
+		case info.provisional:
+			info.eventTime = plan.NoTime
 		case movesTime != nil:
 			if record.Value == nil || null.IsNull(r.Value) || !movesTime(r.Value) {
-				eventTime = plan.NoTime
+				info.eventTime = plan.NoTime
 			}
 		}
 		return nil
+	}
+}
+
+//go:noinline
+func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) error, next *Outlet[K, V]) sourceFuncs {
+	i := s.I
+	r := new(Record[K, V])
+	info := new(recordInfo)
+	read := sourceDecoder(s, decode, r, info)
+	send := func() error { return next.Send(r) }
+	merge := func(to any) error {
+		next.sent += uint64(info.combined)
+		return to.(Sink[K, V])(r)
 	}
 	guarded := func(record *plan.Record) (err error) {
 		defer RecoverTo(&err)
@@ -145,7 +162,7 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 			return plan.NoTime // Process finds the error again, and applies the policy
 		}
 		s.decoded = record
-		return eventTime
+		return info.eventTime
 	}
 	process := func(records []plan.Record) (int, error) {
 		i.source = s.index
@@ -170,14 +187,14 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 				err = s.tooFarAhead(r.Time.UnixMilli())
 			default:
 				if s.before != nil || i.Timers.next != Never {
-					if done, err := s.fireBefore(i.record, eventTime); !done {
+					if done, err := s.fireBefore(i.record, info.eventTime); !done {
 						i.record = nil
 						return j, err
 					}
 				}
-				if i.Stamp, i.steps = i.Ctx.Advance(i.record, eventTime), 0; combined > 0 {
-					err = s.merge(combined, merge)
-				} else if provisional {
+				if i.Stamp, i.steps = i.Ctx.Advance(i.record, info.eventTime), 0; info.combined > 0 {
+					err = s.merge(info.combined, merge)
+				} else if info.provisional {
 					err = s.sendProvisional(send)
 				} else if i.Tracer != nil {
 					err = s.sendTraced(&r.Headers, &r.Value, send)
@@ -189,7 +206,9 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 				return j, err
 			}
 			if j == len(records)-1 || i.Ctx.Interrupted() {
-				i.record, *r = nil, Record[K, V]{} // or each task would keep a record, and with its headers a whole batch
+				// Release the record, because its headers would keep a whole batch in memory.
+				i.record = nil
+				*r = Record[K, V]{}
 				return j + 1, nil
 			}
 		}
