@@ -111,7 +111,11 @@ func readAll(t *testing.T, b *brokertest.Broker, topic string) map[int32]map[int
 // producer in order (invariants I1 and I3).
 func TestAcknowledgedSurvivesCrashAtAnyOperation(t *testing.T) {
 	t.Parallel()
-	const partitions, producers, each = 3, 4, 150
+	const (
+		partitions = 3
+		producers  = 4
+		each       = 150
+	)
 	random := rand.New(rand.NewPCG(11, 5))
 	mem := vfs.NewMem()
 	done := &acked{values: map[int32]map[int64]string{}}

@@ -57,7 +57,12 @@ func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
 	if testing.Short() {
 		t.Skip("with the race detector, measuring the heap takes longer than a transaction may")
 	}
-	const partitions, each, size, budget = 12, 2500, 2000, 16 << 20
+	const (
+		partitions = 12
+		each       = 2500
+		size       = 2000
+		budget     = 16 << 20
+	)
 	const decoded = partitions * each * size
 	plain := kgo.Record{Value: make([]byte, size)}
 	withHeaders := kgo.Record{Value: []byte("v"), Headers: make([]kgo.RecordHeader, size/record.HeaderMemory)}

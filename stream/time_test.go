@@ -132,7 +132,11 @@ func TestTimeCrossesApps(t *testing.T) {
 		}
 		return c.start(p, func(cfg *stream.Config) { cfg.AppID, cfg.IdleTimeout = cfg.AppID+name, time.Hour })
 	}
-	const begin, hour, shops = 1_700_000_040_000, 3600, 20
+	const (
+		begin = 1_700_000_040_000
+		hour  = 3600
+		shops = 20
+	)
 	seconds := 0
 	sell := func(n int) {
 		var records []plan.Record

@@ -11,7 +11,13 @@ import (
 )
 
 // Sizes of a plot in pixels. Its curves are between the left and the right, and between the top and the bottom.
-const plotLeft, plotRight, plotTop, plotBottom, plotHeight = 56, 400, 48, 188, 240
+const (
+	plotLeft   = 56
+	plotRight  = 400
+	plotTop    = 48
+	plotBottom = 188
+	plotHeight = 240
+)
 
 // plot shows a figure over the number of partitions. Both axes are logarithmic, so a square is twice as steep as a linear cost.
 type plot struct {

@@ -33,7 +33,11 @@ func TestOffsetsGoWithTheTopic(t *testing.T) {
 	t.Cleanup(client.Close)
 	admin := kadm.NewClient(client)
 	ctx := testContext(t)
-	const group, gone, kept = "offsets-go", "offsets-gone", "offsets-kept"
+	const (
+		group = "offsets-go"
+		gone  = "offsets-gone"
+		kept  = "offsets-kept"
+	)
 	create := func(topics ...string) {
 		t.Helper()
 		if created, err := admin.CreateTopics(ctx, 2, -1, nil, topics...); err != nil || created.Error() != nil {

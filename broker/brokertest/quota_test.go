@@ -35,7 +35,11 @@ func dataRequests(admin *wireConn, size int) map[string]kmsg.Request {
 // TestQuotasHoldAgainstRudeClients uses clients that ignore the throttle time.
 func TestQuotasHoldAgainstRudeClients(t *testing.T) {
 	t.Parallel()
-	const size, requests, rate = 10_000, 13, 100_000
+	const (
+		size     = 10_000
+		requests = 13
+		rate     = 100_000
+	)
 	const least = ((requests-1)*size - rate) * time.Second / rate
 	address, admin := startForQuotas(t)
 	for quota, request := range dataRequests(admin, size) {

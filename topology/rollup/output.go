@@ -88,7 +88,9 @@ func (m *merger) emitWindow(r *mergedRule, level int, group metric.Labels, g *me
 		wasShown := former&result.bit() != 0
 		if exists = exists && isComplete; exists {
 			l.shown, r.emitted[level], r.written = l.shown|result.bit(), r.emitted[level]+1, r.closed
-		} else if s = (Sample{Stale: true}); !wasShown {
+		} else if wasShown {
+			s = Sample{Stale: true}
+		} else {
 			continue
 		}
 		if m.replaying {

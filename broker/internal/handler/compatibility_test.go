@@ -15,7 +15,11 @@ import (
 // TestCompatibilityTable compares the table in docs/reference/compatibility.md with the code. With
 // LEAT_UPDATE_DOCS=1 it updates the table.
 func TestCompatibilityTable(t *testing.T) {
-	const name, begin, end = "../../../docs/reference/compatibility.md", "<!-- table -->\n", "<!-- end of table -->"
+	const (
+		name  = "../../../docs/reference/compatibility.md"
+		begin = "<!-- table -->\n"
+		end   = "<!-- end of table -->"
+	)
 	content, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)

@@ -50,7 +50,11 @@ func TestCompare(t *testing.T) {
 	store := func(i int, change func(*deploy.ManifestStore)) func(old, new *deploy.Manifest) {
 		return func(_, new *deploy.Manifest) { change(&new.Stores[i]) }
 	}
-	const joined, rate, totals = 0, 1, 2
+	const (
+		joined = 0
+		rate   = 1
+		totals = 2
+	)
 	for _, test := range []struct {
 		name   string
 		change func(old, new *deploy.Manifest)

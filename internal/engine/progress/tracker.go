@@ -224,7 +224,7 @@ func (t *Tracker) withheld(r *round, source plan.Source) (w plan.Watermark) {
 
 // advance reports whether the records have passed all stages.
 func (r *round) advance(snapshot *Snapshot) bool {
-	for ; len(r.stages) > 0; r.stages, r.targets, r.reached = r.stages[1:], snapshot, 0 {
+	for len(r.stages) > 0 {
 		oldestCall := int64(0)
 		for _, topic := range r.stages[0] {
 			now, then := snapshot.Topics[topic], r.targets.Topics[topic]
@@ -241,6 +241,9 @@ func (r *round) advance(snapshot *Snapshot) bool {
 		if r.reached = cmp.Or(r.reached, snapshot.Ended); oldestCall != 0 && oldestCall <= r.reached {
 			return false
 		}
+		r.stages = r.stages[1:]
+		r.targets = snapshot
+		r.reached = 0
 	}
 	return true
 }

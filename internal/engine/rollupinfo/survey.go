@@ -239,7 +239,11 @@ type ResultPoint struct {
 }
 
 // These limit Results.
-const ShownNames, ShownResults, ShownPoints = 100, 12, 120
+const (
+	ShownNames   = 100
+	ShownResults = 12
+	ShownPoints  = 120
+)
 
 // Add adds the results of other tasks.
 func (r *Results) Add(other *Results) {

@@ -233,8 +233,10 @@ func loadsFirst(plans []*plan.Physical, topic string) bool {
 }
 
 func (w *World) writeUntil(p *producer, at int64) {
-	for ; len(p.records) > 0 && p.times[0] <= at; p.records, p.times = p.records[1:], p.times[1:] {
+	for len(p.records) > 0 && p.times[0] <= at {
 		w.Write(p.topic, p.partition, p.records[0])
+		p.records = p.records[1:]
+		p.times = p.times[1:]
 	}
 }
 

@@ -11,7 +11,11 @@ import (
 // Each entity has the same decisions in every second for ten minutes, and then others for ten more.
 func TestSetbacksOfAnEntity(t *testing.T) {
 	type each = map[string]uint64 // by "kind type result"
-	const placed, paid, refused = "command Place accepted", "command Pay accepted", "command Pay rejected"
+	const (
+		placed  = "command Place accepted"
+		paid    = "command Pay accepted"
+		refused = "command Pay rejected"
+	)
 	const cancelled, fired = "timeout Expire cancelled", "timeout Expire accepted"
 	shop := each{placed: 5, paid: 3, cancelled: 3, fired: 2}
 	for _, c := range []struct {

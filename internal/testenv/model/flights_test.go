@@ -44,7 +44,14 @@ func TestAnswersOfDuckDB(t *testing.T) {
 		}
 		return fmt.Sprint("flight ", flight[0], " ", flight[1], " ", flight[3], " ", weather)
 	}
-	const flights, weather, totals, top, departures, sessions = 0, 1, 3, 4, 7, 10
+	const (
+		flights    = 0
+		weather    = 1
+		totals     = 3
+		top        = 4
+		departures = 7
+		sessions   = 10
+	)
 	p := Program{
 		flights:    {Op: From},
 		weather:    {Op: From},

@@ -103,7 +103,9 @@ func (s *session) setFeatures(ctx context.Context, args []string) error {
 			return fmt.Errorf("unknown feature %.100q: `leat cluster features describe` shows all features", name)
 		}
 		update := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
-		update.Feature, update.MaxVersionLevel, update.UpgradeType = name, int16(level), 1 // upgrade
+		update.Feature = name
+		update.MaxVersionLevel = int16(level)
+		update.UpgradeType = 1 // upgrade
 		if int16(level) < list[n].Level {
 			update.UpgradeType = 2 // downgrade that loses no data
 		}

@@ -46,8 +46,10 @@ var errFound = errors.New("found")
 // function counts records. It reads backwards from the end in growing steps. One step is enough if there are
 // no gaps.
 func firstOfLast(n, start, end int64, read func(from, to int64, each func(offset int64) error) error) (int64, error) {
-	for from, to, step := end, end, n; from > start; step = max(4*step, nextStep) {
-		from, to = max(start, from-step), from
+	from := end
+	for step := n; from > start; step = max(4*step, nextStep) {
+		to := from
+		from = max(start, to-step)
 		var found int64
 		if err := read(from, to, func(int64) error { found++; return nil }); err != nil {
 			return 0, err

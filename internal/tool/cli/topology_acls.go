@@ -149,7 +149,11 @@ func permissionsOf(m *deploy.Manifest, also others) []permission {
 		}
 		return strings.Fields(operations)
 	}
-	const topic, literal, own = "topic", "literal", "Create Read Write DescribeConfigs AlterConfigs"
+	const (
+		topic   = "topic"
+		literal = "literal"
+		own     = "Create Read Write DescribeConfigs AlterConfigs"
+	)
 	all := []permission{
 		{"read the inputs", with("Read DescribeConfigs", ""), topic, literal, inputs},
 		{"write the outputs", with("Write DescribeConfigs", ""), topic, literal, outputs},

@@ -64,7 +64,12 @@ func abortedEntry(b []byte, _ int64) []field {
 
 // producers prints a producer snapshot.
 func producers(p *printer, file io.ReaderAt, size int64) error {
-	const header, width, seenWidth, limit = 10, 46, 16, 1 << 30
+	const (
+		header    = 10
+		width     = 46
+		seenWidth = 16
+		limit     = 1 << 30
+	)
 	if size < header || size > limit {
 		return fmt.Errorf("%w: invalid size %d of a producer snapshot", ErrDamaged, size)
 	}

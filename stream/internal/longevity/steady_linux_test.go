@@ -109,7 +109,11 @@ func checkLevels(t *testing.T, figures map[string][]float64) {
 // budget is the memory of each process in MiB. A new service keeps its events in memory until they fill their share of the budget, and then opens a
 // Badger database for one store after the other. That would take many hours here. So the service has a small budget, and begins with a history of
 // so many deposits that it is full.
-const budget, budgetOfService, history = 160, 48, 256_000
+const (
+	budget          = 160
+	budgetOfService = 48
+	history         = 256_000
+)
 
 // steady is the cluster of TestSteadyLoad.
 type steady struct {

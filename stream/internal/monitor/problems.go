@@ -331,7 +331,11 @@ func (h *Health) standstills() (problems []status.Problem) {
 // A key is hot if it has at least half of the input of an operator in all processes, and hotFactor times as many records as the next key. Equal
 // shares of a few keys are no skew, and neither is a single key, as in a total over all records. Below hotRate records per
 // second, or with fewer than hotSamples examined records, the skew does not matter or may be chance.
-const hotFactor, hotRate, hotSamples = 3, 100, 128
+const (
+	hotFactor  = 3
+	hotRate    = 100
+	hotSamples = 128
+)
 
 // SetInputShares sets which part, from 0 to 1, of the input of each sub-topology goes to this process. Only sub-topologies
 // with a share can have hot keys. The monitor keeps the map.

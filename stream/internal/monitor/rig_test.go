@@ -46,7 +46,11 @@ func topic(name string) topology.Topic[string, string] {
 	return topology.NewTopic(name, serde.String, serde.String)
 }
 
-var in, rows, out = topic("in"), topic("rows"), topic("out")
+var (
+	in   = topic("in")
+	rows = topic("rows")
+	out  = topic("out")
+)
 
 func inVirtualTime(t *testing.T, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {

@@ -44,7 +44,11 @@ func TestCopyOfAnAppDoesNotStart(t *testing.T) {
 	old.send("ab")
 	old.run(joined())
 	dir := old.save(admin.SaveOptions{})
-	const plan, changelog, offsets = "shop-plan", "shop-joined-changelog", "offsets"
+	const (
+		plan      = "shop-plan"
+		changelog = "shop-joined-changelog"
+		offsets   = "offsets"
+	)
 	for i, parts := range [][]string{{plan, changelog, offsets}, {plan, changelog}, {plan, offsets}, {plan}, {changelog, offsets}, {changelog}, {offsets}} {
 		for j, advice := range []string{"restore", "reset"} {
 			t.Run(strings.Join(append(parts, advice), " "), func(t *testing.T) {

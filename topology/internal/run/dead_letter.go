@@ -97,9 +97,11 @@ func (f *failure) addInput(l *deadLetter, hasSource bool) {
 // one that leads to the node is still in its task after a deploy has split the sub-topology.
 func sourceBefore(i *Instance, node int) int {
 	for next := append([]int{node}, i.part.Sources...); ; { // a task reads at least one of its sources
-		if source := slices.Index(i.part.Sources, next[0]); source < 0 {
-			next = slices.Concat(i.Graph.Nodes[next[0]].Senders(), next[1:])
-		} else if next = next[1:]; i.Ctx.Reads(source) {
+		id := next[0]
+		next = next[1:]
+		if source := slices.Index(i.part.Sources, id); source < 0 {
+			next = slices.Concat(i.Graph.Nodes[id].Senders(), next)
+		} else if i.Ctx.Reads(source) {
 			return source
 		}
 	}

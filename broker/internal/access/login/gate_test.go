@@ -109,7 +109,12 @@ func TestGuardLimitsTimeAndBytes(t *testing.T) {
 
 // After a restart, more clients connect than there are places, and they try again at once.
 func TestGateAdmitsAReconnectStorm(t *testing.T) {
-	const clients, steps, cost, cores = 150, 4, 5 * time.Millisecond, 0.2
+	const (
+		clients = 150
+		steps   = 4
+		cost    = 5 * time.Millisecond
+		cores   = 0.2
+	)
 	for _, hosts := range []int{1, 10, clients} {
 		synctest.Test(t, func(t *testing.T) {
 			g := NewGate(50, 10*time.Second, cores)
