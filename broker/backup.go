@@ -115,7 +115,8 @@ func (b *Broker) backup(archive storage.Archive) error {
 // checkRestored refuses a directory with only a part of a backup, whose missing partitions would look empty. It also refuses a backup
 // that was extracted over the files of a broker, whose later segments, indexes and journal would mix with it.
 func (b *Broker) checkRestored() error {
-	disk, dir := b.env.FS, b.cfg.DataDir
+	disk := b.env.FS
+	dir := b.cfg.DataDir
 	if _, err := disk.Stat(path.Join(dir, backupBegin)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

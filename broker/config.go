@@ -406,7 +406,8 @@ func (c *Config) checkCombinations() error {
 			mistakes = append(mistakes, invalid(name, value, problem))
 		}
 	}
-	groups, cluster := &c.tuning.Groups, &c.tuning.Cluster
+	groups := &c.tuning.Groups
+	cluster := &c.tuning.Cluster
 	refuse(c.DataDir == "", "log.dirs", "", "set the directory for the files of the broker")
 	refuse(!slices.Contains(c.Roles, ControllerRole) && len(c.Join) == 0,
 		"process.roles", strings.Join(c.Roles, ","), "a node that is not a controller must join others: set gossip.join")

@@ -125,7 +125,8 @@ func TestAcknowledgedSurvivesCrashAtAnyOperation(t *testing.T) {
 	}
 	var mu sync.Mutex
 	var crashes []crash
-	running, next := false, 0
+	running := false
+	next := 0
 	disk := vfs.NewFaulty(mem, func(o vfs.Operation) error {
 		if !o.Mutates() {
 			return nil

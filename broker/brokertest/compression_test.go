@@ -46,7 +46,8 @@ func TestCompressionType(t *testing.T) {
 	if _, err := a.CreateTopic(t.Context(), 1, 1, nil, "changed"); err != nil {
 		t.Fatal(err)
 	}
-	zstd, produced := "zstd", 1
+	zstd := "zstd"
+	produced := 1
 	produceWith(t, b, "changed", kgo.GzipCompression(), strings.Repeat("before", 100))
 	change := kadm.AlterConfig{Op: kadm.SetConfig, Name: "compression.type", Value: &zstd}
 	if r, err := a.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{change}, "changed"); err != nil || r[0].Err != nil {

@@ -107,7 +107,8 @@ func TestUnregisteredObserverIsForgotten(t *testing.T) {
 	c := brokertest.StartCluster(t, 3)
 	client := clusterClient(t, c.Addrs()...)
 	quorum := describeQuorum(t, client)
-	observer, id := -1, int32(0)
+	observer := -1
+	id := int32(0)
 	for i := range 3 {
 		id = c.Node(i).Running().NodeID()
 		if id != quorum.LeaderID {

@@ -102,7 +102,8 @@ func (b *running) expect(request, body, want string) string {
 
 func TestAPI(t *testing.T) {
 	b := start(t, bank())
-	call, expect := b.call, b.expect
+	call := b.call
+	expect := b.expect
 	expect("PUT /accounts/1001", `{"owner":"Ada"}`, `"version":1`)
 	expect("PUT /accounts/1002", `{"owner":"Alan"}`, `"version":1`)
 	var reply struct{ Position string }

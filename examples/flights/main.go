@@ -46,7 +46,8 @@ func totalLine(r *topology.Record[topology.WindowedKey[string], int64]) string {
 }
 
 func flightLine(r *topology.Record[string, Departure]) string {
-	f, weather := r.Value.Flight, "unknown"
+	f := r.Value.Flight
+	weather := "unknown"
 	if w := r.Value.Weather; w != nil {
 		weather = fmt.Sprintf("%s %.2f", iso(w.Time.UnixMilli()), w.Rain)
 	}

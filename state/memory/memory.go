@@ -139,7 +139,8 @@ func (e *engine) Apply(b *state.Batch) error {
 	if t == nil {
 		return state.ErrClosed
 	}
-	rows, size := t.next, t.bytes
+	rows := t.next
+	size := t.bytes
 	for i := range b.Len() {
 		switch op, key, value := b.Entry(i); op {
 		case state.OpPut:

@@ -172,7 +172,8 @@ func checkTransactions(v *violations, ops []operation, readCommitted contents, t
 		if op.Kind != transacted {
 			continue
 		}
-		there, name := 0, op.Client
+		there := 0
+		name := op.Client
 		if len(op.Values) > 0 {
 			name = op.Values[0]
 		}
@@ -211,7 +212,8 @@ func checkOffsets(v *violations, ops []operation, group string, ends map[topicPa
 			continue
 		}
 		p := topicPartition{op.Topic, op.Partition}
-		least, known := int64(-1), op.Offset == -1
+		least := int64(-1)
+		known := op.Offset == -1
 		for _, c := range commits[p] {
 			if c.Outcome == succeeded && c.Return < op.Call {
 				least = max(least, c.Offset)

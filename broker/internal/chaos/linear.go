@@ -72,7 +72,8 @@ func checkTopics(v *violations, ops []operation) {
 		if (op.Kind != created && op.Kind != deleted) || op.Outcome == failed {
 			continue
 		}
-		told, end := done, op.Return
+		told := done
+		end := op.Return
 		switch {
 		case op.Outcome == unknown:
 			told, end = unsure, last+1
@@ -96,7 +97,8 @@ func checkTopics(v *violations, ops []operation) {
 
 // stepTopic returns the possible states after a request: whether the topic exists.
 func stepTopic(state, input, output any) []any {
-	there, told := state.(bool), output.(answer)
+	there := state.(bool)
+	told := output.(answer)
 	effect := input.(topicRequest).kind == created
 	switch told {
 	case existed:

@@ -278,7 +278,8 @@ type outcome struct {
 // take appends and replays the records of a result, and schedules its Done function. The caller
 // holds the lock.
 func (h *host) take(result Result) {
-	records, done := result.Records, result.Done
+	records := result.Records
+	done := result.Done
 	if len(records) == 0 && result.Certain && !h.log.Current() {
 		records = []Record{h.shard.Nothing()}
 	}

@@ -28,7 +28,8 @@ func offsetDelete(h *Handler, _ context.Context, request *wire.Request, respond 
 	const named = 20 // partitions in the line
 	body := request.Body.(*kmsg.OffsetDeleteRequest)
 	h.Groups.OffsetDelete(body, func(response *kmsg.OffsetDeleteResponse) {
-		detail, count := "delete the offsets of", 0
+		detail := "delete the offsets of"
+		count := 0
 		for _, t := range response.Topics {
 			for _, p := range t.Partitions {
 				if p.ErrorCode != 0 {

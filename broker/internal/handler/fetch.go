@@ -128,7 +128,8 @@ func (op *fetchOp) refuseReplica() {
 func (op *fetchOp) read() (bytes int64, ready bool) {
 	image := op.h.Image()
 	who := op.h.authorizer.Caller(op.request)
-	left, atLeastOne := op.maxBytes, true
+	left := op.maxBytes
+	atLeastOne := true
 	for i := range op.items {
 		item := &op.items[i]
 		item.read(op, who, image, left, atLeastOne)

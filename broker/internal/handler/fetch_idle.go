@@ -109,7 +109,8 @@ func (c *fetchContext) again(items []fetchItem, view fetchView, now time.Time) [
 // rest makes the partition of an item idle, if it has been read to its end. It reports whether the caller must call watchAll
 // with it. The caller holds mu.
 func (s *fetchSession) rest(item *fetchItem) (unwatched bool) {
-	r, c := &item.result, item.cached
+	r := &item.result
+	c := item.cached
 	end := r.HighWatermark
 	if item.committed {
 		end = r.LastStableOffset

@@ -264,7 +264,8 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 	var items []fetchItem
 	var quiet []*followerItem     // those of items that have only a high watermark
 	var postponed []*followerItem // have records that this response can't take
-	left, first := f.body.MaxBytes, true
+	left := f.body.MaxBytes
+	first := true
 	for {
 		s.mu.Lock()
 		if len(s.dirty) == 0 || left <= 0 {
@@ -332,7 +333,8 @@ func (s *followerSession) readNextLocked(items []*followerItem) {
 // look reads the item. tell reports whether the response must contain it, and withheld whether it
 // has records that don't fit or are throttled.
 func (i *followerItem) look(left int32, first bool) (tell, withheld bool) {
-	s, q := i.session, &i.fetch
+	s := i.session
+	q := &i.fetch
 	q.result = partition.ReadResult{DivergingEpoch: -1}
 	q.records = nil
 	replica, err := s.h.Partitions.Partition(metadata.UUID(q.id), q.fetchKey.partition)

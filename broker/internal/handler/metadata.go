@@ -183,7 +183,8 @@ func describeTopic(image *metadata.Image, who authorize.Caller, topic *metadata.
 	}
 	t.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(topic.Partitions))
 	for i := range topic.Partitions {
-		from, p := &topic.Partitions[i], &t.Partitions[i]
+		from := &topic.Partitions[i]
+		p := &t.Partitions[i]
 		p.Default()
 		p.Partition = from.ID
 		p.Leader = from.Leader

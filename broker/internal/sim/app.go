@@ -107,7 +107,8 @@ func (c *Cluster) appTopics() []string {
 }
 
 func (c *Cluster) startApp() {
-	a, s := c.app, c.s
+	a := c.app
+	s := c.s
 	if a == nil {
 		return
 	}

@@ -52,7 +52,8 @@ func newBank(a *streamApp) *bank {
 func (a *bank) topology() *topology.Topology { return a.entities.Topology() }
 
 func (a *bank) start() {
-	c, s := a.c, a.c.s
+	c := a.c
+	s := a.c.s
 	a.startHosts(3)
 	for n := range 4 {
 		x := a.newCaller()
@@ -172,7 +173,8 @@ func (a *bank) newCaller() *bankCaller {
 }
 
 func (x *bankCaller) run(caller *bankcase.Caller) {
-	a, s := x.bank, x.bank.c.s
+	a := x.bank
+	s := x.bank.c.s
 	for x.begin(); !a.c.healed; s.sleep(s.between(time.Millisecond, 500*time.Millisecond)) {
 		a.busy++
 		call := x.call(caller.Next())
@@ -184,7 +186,8 @@ func (x *bankCaller) run(caller *bankcase.Caller) {
 
 // call repeats a call until it has a reply. It gives up when the entity need not remember the command any more.
 func (x *bankCaller) call(c bankcase.Call) bankcase.Call {
-	a, s := x.bank, x.bank.c.s
+	a := x.bank
+	s := x.bank.c.s
 	retry := c.ID != "" && c.ID == x.lastID
 	if c.ID != "" && !retry {
 		x.lastID = c.ID
@@ -214,7 +217,8 @@ func (x *bankCaller) call(c bankcase.Call) bankcase.Call {
 
 // try sends a call once, and waits a while for its reply.
 func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
-	a, s := x.bank, x.bank.c.s
+	a := x.bank
+	s := x.bank.c.s
 	value := []byte(`{"kind":"read","state":true}`)
 	at := a.now()
 	if c.Command != nil {

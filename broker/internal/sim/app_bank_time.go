@@ -24,7 +24,8 @@ func (a *bank) now() time.Time { return a.c.s.time().Add(a.skipped) }
 
 // newClock returns a clock that jumps back and forth around the calendar, until the cluster heals. It has two readings, like [machine.time].
 func (a *bank) newClock() func() time.Time {
-	c, s := a.c, a.c.s
+	c := a.c
+	s := a.c.s
 	var wrong, nextJump time.Duration
 	return func() time.Time {
 		if c.healed {
@@ -39,7 +40,8 @@ func (a *bank) newClock() func() time.Time {
 
 // passTime skips up to several times Remember. The first try of a command can be on its way meanwhile.
 func (a *bank) passTime() {
-	c, s := a.c, a.c.s
+	c := a.c
+	s := a.c.s
 	for ; !c.healed; s.sleep(s.between(time.Second, 15*time.Second)) {
 		for a.holds > 0 || slices.ContainsFunc(a.processes, (*appProcess).mayHaveOutput) {
 			s.sleep(20 * time.Millisecond)
@@ -60,7 +62,8 @@ func (p *appProcess) mayHaveOutput() bool {
 
 // stayAway sometimes stops all processes. Callers continue and time passes, so the app returns to a backlog that is older than Remember.
 func (a *bank) stayAway() {
-	c, s := a.c, a.c.s
+	c := a.c
+	s := a.c.s
 	for s.sleep(s.between(10*time.Second, 2*time.Minute)); !c.healed; s.sleep(s.between(30*time.Second, 2*time.Minute)) {
 		c.say("the app is stopped")
 		a.away = true
@@ -81,7 +84,8 @@ func (a *bank) stayAway() {
 // repeatOldRecords copies commands and messages of sagas to the end of their topics, with their timestamps. To an entity, that is the same as
 // reading the topic again after its offsets were lost.
 func (x *bankCaller) repeatOldRecords() {
-	c, s := x.bank.c, x.bank.c.s
+	c := x.bank.c
+	s := x.bank.c.s
 	for x.begin(); !c.healed; s.sleep(s.between(time.Second, 6*time.Second)) {
 		tp := topicPartition{bankcase.Names[s.random.IntN(len(bankcase.Names))] + "-commands", s.random.Int32N(appPartitions)}
 		old, _ := c.checks.committedSoFar(tp)

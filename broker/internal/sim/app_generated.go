@@ -42,7 +42,8 @@ func canSimulate(c generate.Case) bool {
 func (a *generated) topology() *topology.Topology { return a.Build("") }
 
 func (a *generated) start() {
-	c, s := a.c, a.c.s
+	c := a.c
+	s := a.c.s
 	hosts, backlog := []int{1, 3, 3}[s.random.IntN(3)], len(a.unsent)
 	if s.chance(500) {
 		backlog = slices.IndexFunc(append(a.unsent, generate.Write{}), func(w generate.Write) bool { return !w.AtStart })
@@ -66,7 +67,8 @@ func (a *generated) start() {
 
 // writeNext writes a record of the input, and waits until it is acknowledged.
 func (a *generated) writeNext() {
-	w, p := a.unsent[0], a.producer
+	w := a.unsent[0]
+	p := a.producer
 	tp := topicPartition{a.Topic(w.Step), w.Partition}
 	b := record.NewBuilder(record.CodecNone)
 	b.SetProducer(p.id, 0, p.sequences[tp])

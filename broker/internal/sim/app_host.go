@@ -22,7 +22,8 @@ type appHost struct {
 }
 
 func (h *appHost) live() {
-	c, s := h.app.c, h.app.c.s
+	c := h.app.c
+	s := h.app.c.s
 	h.replaceDisk()
 	for {
 		if h.spare && s.chance(600) {
@@ -60,7 +61,8 @@ func (h *appHost) replaceDisk() {
 // disturb lets a process run for a while, and then injects a fault. It reports whether the host
 // needs a new process.
 func (h *appHost) disturb(p *appProcess) (ended bool) {
-	c, s := h.app.c, h.app.c.s
+	c := h.app.c
+	s := h.app.c.s
 	for end := s.now + s.between(time.Second, 25*time.Second); (s.now < end || c.healed) && !p.gone; {
 		s.sleep(200 * time.Millisecond)
 	}
@@ -137,7 +139,8 @@ func (p *appProcess) catchInCommit() {
 // the last stable offset before records that the present owner commits. The faults of the processes
 // cause this, too, but seldom.
 func (a *streamApp) abandonTransactions(x *client) {
-	c, s := a.c, a.c.s
+	c := a.c
+	s := a.c.s
 	_, _, changelogs := a.plan.Topics(appName)
 	for id := appName + "-zombie"; !c.healed; s.sleep(s.between(2*time.Second, 15*time.Second)) {
 		producerID, epoch := x.initTransactions(id, func(string) {})

@@ -51,7 +51,8 @@ type appProcess struct {
 
 // start starts a process with one or two workers.
 func (h *appHost) start() *appProcess {
-	a, s := h.app, h.app.c.s
+	a := h.app
+	s := h.app.c.s
 	p := &appProcess{
 		app: a, client: h.client, life: s.newLife(), name: h.disk.process,
 		standbys: map[plan.TaskID]*appStandby{}, watch: stallWatch{}, progress: map[int]plan.Progress{},
@@ -103,7 +104,8 @@ func (h *appHost) start() *appProcess {
 
 // run keeps the process in the group until it stops.
 func (p *appProcess) run() {
-	s, m := p.life.s, p.member
+	s := p.life.s
+	m := p.member
 	for m.begin(); p.applying || (!p.stopping && !m.replaced); s.sleep(s.between(10*time.Millisecond, 150*time.Millisecond)) {
 		if !p.applying && (p.fenced || p.rejoin) {
 			if p.fenced {

@@ -134,7 +134,8 @@ func (p *appProducer) send() {
 }
 
 func (p *appProducer) deliver(batches []*outgoing) {
-	x, left := p.w.p.client, batches
+	x := p.w.p.client
+	left := batches
 	ctx, cancel := p.w.p.timeout(context.Background(), deliveryTimeout)
 	defer cancel()
 	err := x.insist(ctx, func() (err error) {
@@ -171,7 +172,8 @@ func (p *appProducer) Flush(ctx context.Context) error {
 // CommitOffsets uses the generation that the process has at each attempt. So a task that stays in
 // the process can commit across a rebalance.
 func (p *appProducer) CommitOffsets(ctx context.Context, offsets map[kafka.Partition]kafka.Offset) error {
-	process, m := p.w.p, p.w.p.member
+	process := p.w.p
+	m := p.w.p.member
 	p.offsets = offsets
 	p.promised = m.checks.promised()
 	refusals := 0
@@ -200,7 +202,8 @@ func (p *appProducer) CommitOffsets(ctx context.Context, offsets map[kafka.Parti
 }
 
 func (p *appProducer) sendOffsets() error {
-	x, m := p.w.p.client, p.w.p.member
+	x := p.w.p.client
+	m := p.w.p.member
 	r := kmsg.NewPtrTxnOffsetCommitRequest()
 	r.SetVersion(5)
 	r.TransactionalID = p.w.name
@@ -261,7 +264,8 @@ func (p *appProducer) CommitTransaction(ctx context.Context) error {
 		return p.fail(err)
 	}
 	clear(p.sequences)
-	c, m := p.w.p.app.c, p.w.p.member
+	c := p.w.p.app.c
+	m := p.w.p.member
 	c.stats.StreamCommits++
 	for _, at := range p.committing() {
 		c.say("worker %s has committed offset %d of %v", p.w.name, p.offsets[at].Offset, at)

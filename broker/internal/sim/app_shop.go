@@ -119,7 +119,8 @@ func validate(r *topology.Record[string, string]) (string, error) {
 
 // callService is what user functions do: it can take long, fail and panic, until the cluster heals.
 func (a *shop) callService() error {
-	c, s := a.c, a.c.s
+	c := a.c
+	s := a.c.s
 	switch {
 	case c.healed:
 	case s.chance(a.failures):
@@ -138,7 +139,8 @@ func (a *shop) callService() error {
 }
 
 func (a *shop) start() {
-	c, s := a.c, a.c.s
+	c := a.c
+	s := a.c.s
 	sometimes := func(most int) int { return min(1, s.random.IntN(3)) * (1 + s.random.IntN(most)) }
 	a.failures = sometimes(40)
 	a.panics = sometimes(10)
@@ -235,7 +237,8 @@ type customer struct {
 }
 
 func (x *customer) run() {
-	c, s := x.client.c, x.client.c.s
+	c := x.client.c
+	s := x.client.c.s
 	p := &producer{client: x.client, sequences: map[topicPartition]int32{}}
 	p.begin()
 	for ; ; s.sleep(s.between(20*time.Millisecond, 600*time.Millisecond)) {

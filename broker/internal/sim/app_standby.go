@@ -62,7 +62,8 @@ func (p *appProcess) promote(id plan.TaskID) []*changelog.Store {
 
 // follow opens the stores and applies new records until ctx ends.
 func (b *appStandby) follow(ctx context.Context) error {
-	p, s := b.p, b.p.life.s
+	p := b.p
+	s := b.p.life.s
 	var feeds []*appFeed
 	for _, spec := range p.app.plan.Of(b.id).Logged() {
 		store, err := p.cfg.OpenStore(ctx, b.id, spec)

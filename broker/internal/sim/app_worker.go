@@ -37,7 +37,8 @@ func (p *appProcess) newWorker(name string) *appWorker {
 
 // run is the loop of the package comment of the engine.
 func (w *appWorker) run() {
-	l, s := w.p.life, w.p.life.s
+	l := w.p.life
+	s := w.p.life.s
 	var yieldAt time.Time
 	for {
 		w.busy = true

@@ -36,7 +36,8 @@ func (c *Cluster) keepsAllRecords(topic string) bool {
 
 // scribble writes to the scratch topics. It ignores errors.
 func (x *admin) scribble() {
-	writer, c := x.writer, x.writer.c
+	writer := x.writer
+	c := x.writer.c
 	for {
 		c.s.sleep(c.s.between(10*time.Millisecond, 150*time.Millisecond))
 		if c.healed || len(x.exists) == 0 {

@@ -29,7 +29,8 @@ var _ node.Gossip = (*gossipView)(nil)
 
 // Members implements node.Gossip.
 func (g *gossipView) Members() []gossip.Member {
-	c, own := g.p.node.c, g.p.node.id
+	c := g.p.node.c
+	own := g.p.node.id
 	var members []gossip.Member
 	for id := int32(1); id <= guestID; id++ {
 		q := c.nodes[id].running()

@@ -43,7 +43,8 @@ func (m *classicProtocol) doubt() { m.due = 0 }
 func (m *classicProtocol) asker(*kmsg.OffsetFetchRequestGroup) {}
 
 func (m *classicProtocol) beat() {
-	x, s := m.client, m.client.c.s
+	x := m.client
+	s := m.client.c.s
 	if !m.joined {
 		m.join()
 		return
@@ -159,7 +160,8 @@ func (m *classicProtocol) join() {
 
 // sync gets the partitions of the member. The leader also sends those of the others.
 func (m *classicProtocol) sync(join *kmsg.JoinGroupResponse) {
-	x, s := m.client, m.client.c.s
+	x := m.client
+	s := m.client.c.s
 	r := kmsg.NewPtrSyncGroupRequest()
 	r.SetVersion(5)
 	r.Group = m.checks.group

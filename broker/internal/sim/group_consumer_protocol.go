@@ -38,7 +38,8 @@ func (m *consumerProtocol) begin() {
 }
 
 func (m *consumerProtocol) beat() {
-	x, s := m.client, m.client.c.s
+	x := m.client
+	s := m.client.c.s
 	if s.now < m.due {
 		return
 	}

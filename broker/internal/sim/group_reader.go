@@ -51,7 +51,8 @@ type groupReader struct {
 
 // live joins with a new process and injects faults into it. After healing the member stays.
 func (m *groupReader) live() {
-	c, s := m.client.c, m.client.c.s
+	c := m.client.c
+	s := m.client.c.s
 	for {
 		r := m.start()
 		for end := s.now + s.between(time.Second, 40*time.Second); (s.now < end || c.healed) && !r.gone; s.sleep(200 * time.Millisecond) {
@@ -89,7 +90,8 @@ func (m *groupReader) live() {
 // pause suspends the process, and ends it soon after it has resumed: a process must do no harm in
 // this time. The successor of a static member may have joined before.
 func (p *readingProcess) pause() {
-	c, s := p.client.c, p.client.c.s
+	c := p.client.c
+	s := p.client.c.s
 	p.life.pause()
 	s.sleep(s.between(100*time.Millisecond, 2*memberSession))
 	wake := func() {

@@ -55,7 +55,8 @@ func (g *guest) run() {
 }
 
 func (g *guest) arrive() {
-	c, n := g.node.c, g.node
+	c := g.node.c
+	n := g.node
 	c.say("node %d joins", n.id)
 	c.stats.hit(nodeAdded)
 	n.disk = vfs.NewMem()
@@ -70,7 +71,8 @@ func (g *guest) usable() bool { return g.stays && !g.drains && g.node.c.newest.A
 
 // leave removes the node, however long that takes.
 func (g *guest) leave() {
-	c, s := g.node.c, g.node.c.s
+	c := g.node.c
+	s := g.node.c.s
 	c.say("node %d is drained", guestID)
 	g.drains = true
 	g.until(g.cordon)

@@ -176,7 +176,8 @@ func (p *process) begin() error {
 }
 
 func (p *process) start() error {
-	c, n := p.node.c, p.node
+	c := p.node.c
+	n := p.node
 	logger := c.logger(n.id)
 	disk := vfs.NewWatched(vfs.NewFaulty(n.disk, n.operate))
 	if c.tightDisks {

@@ -51,7 +51,8 @@ func newNetwork(c *Cluster) *network {
 
 // reaches draws whether a message arrives, and after what time.
 func (n *network) reaches(from, to address) (time.Duration, bool) {
-	s, stats := n.c.s, &n.c.stats
+	s := n.c.s
+	stats := &n.c.stats
 	if n.cut[[2]address{from, to}] {
 		stats.CutMessages++
 		return 0, false

@@ -52,7 +52,8 @@ const probeTimeout = 500 * time.Millisecond
 
 // Probe implements node.Network.
 func (p *process) Probe(to int32) error {
-	c, err := p.node.c, errUnreachable
+	c := p.node.c
+	err := errUnreachable
 	c.stats.BrokersProbed++
 	c.s.park(func(wake func()) {
 		c.outside.after(probeTimeout, wake)

@@ -141,7 +141,8 @@ func TestWholeBatchesCutsTheTail(t *testing.T) {
 	both := append(bytes.Clone(a), b...)
 	for n := range len(both) + 1 {
 		whole, next, err := wholeBatches(both[:n], 10, 1000)
-		wantLen, wantNext := 0, int64(10)
+		wantLen := 0
+		wantNext := int64(10)
 		if n >= len(a) {
 			wantLen = len(a)
 			wantNext = 15

@@ -56,7 +56,8 @@ func TestLargeBatchIsDecodedWithinTheRoom(t *testing.T) {
 				records[i].Timestamp = int64(i)
 			}
 			f := &Fetched{raw: buildBatch(test.codec, 0, records), from: from, next: int64(test.total)}
-			next, passes := int64(from), 0
+			next := int64(from)
+			passes := 0
 			for r := new(Records); !f.Done(); r.Reset() {
 				if f.partial == nil && len(f.pieces) == 0 {
 					passes++

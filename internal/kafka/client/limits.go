@@ -84,7 +84,8 @@ func (l *limits) hasExpired(timestamp int64) bool {
 // countExpired notes the records of a batch if their retention has passed. A cluster deletes a log from its beginning, and a segment only
 // when its newest record is old enough. So old records among or behind new ones are safe.
 func (pp *producerPartition) countExpired(records int32) {
-	t, p := pp.topic, pp.topic.producer
+	t := pp.topic
+	p := pp.topic.producer
 	if p.cfg.Expired == nil || !t.limits.hasExpired(pp.newest) {
 		return
 	}

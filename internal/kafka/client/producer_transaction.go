@@ -68,7 +68,8 @@ func (p *Producer) sendOffsetsOnce(ctx context.Context, g *Group, member string,
 		return p.err
 	}
 	p.txn.begun = true
-	id, epoch := p.id, p.epoch
+	id := p.id
+	epoch := p.epoch
 	addGroup := p.version < 2 && !p.txn.groups
 	p.mu.Unlock()
 	if addGroup {
@@ -143,7 +144,8 @@ func (p *Producer) EndTransaction(ctx context.Context, commit bool) error {
 		return nil
 	}
 	p.txn.ending = true
-	id, epoch := p.id, p.epoch
+	id := p.id
+	epoch := p.epoch
 	p.mu.Unlock()
 	req := kmsg.NewPtrEndTxnRequest()
 	req.TransactionalID = p.cfg.TransactionalID
@@ -201,7 +203,8 @@ func (p *Producer) addPartitions(partitions []*producerPartition) error {
 			missing = append(missing, pp)
 		}
 	}
-	id, epoch := p.id, p.epoch
+	id := p.id
+	epoch := p.epoch
 	p.mu.Unlock()
 	if len(missing) == 0 {
 		return nil

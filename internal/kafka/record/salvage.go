@@ -21,7 +21,8 @@ type Found struct {
 // of data, it corrects one flipped bit in its length or magic, or anywhere in a transaction marker. It
 // changes data for that. The checksum does not cover base offset and leader epoch, so they can be wrong.
 func Find(data []byte) Found {
-	at, mended := 0, false
+	at := 0
+	mended := false
 	if !intact(data) && len(data) >= HeaderSize {
 		// Prefer the length to a search, which could find a batch inside the value of a record.
 		mended = mend(data)

@@ -162,7 +162,8 @@ func (t *Table) Drop(n int, keep bool) {
 		return
 	}
 	for range n {
-		segment, number := t.segments[0], t.first
+		segment := t.segments[0]
+		number := t.first
 		t.segments[0] = nil
 		t.segments = t.segments[1:]
 		t.first++

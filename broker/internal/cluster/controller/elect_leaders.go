@@ -23,7 +23,8 @@ func (c *Controller) electLeaders(request *kmsg.ElectLeadersRequest, response *k
 	if request.ElectionType != preferredElection && request.ElectionType != uncleanElection {
 		return kerr.InvalidRequest
 	}
-	asked, all := request.Topics, request.Topics == nil
+	asked := request.Topics
+	all := request.Topics == nil
 	if all {
 		for t, p := range c.image.Partitions() {
 			if p.ID == 0 {

@@ -68,7 +68,8 @@ func (c *Controller) updateFeatures(request *kmsg.UpdateFeaturesRequest, _ *kmsg
 }
 
 func (c *Controller) checkFeature(u *kmsg.UpdateFeaturesRequestFeatureUpdate) *kerr.Error {
-	level, kind := u.MaxVersionLevel, u.UpgradeType
+	level := u.MaxVersionLevel
+	kind := u.UpgradeType
 	no := func(format string, args ...any) *kerr.Error {
 		return wire.Errorf(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %.100s. %s", level, u.Feature, fmt.Sprintf(format, args...))
 	}

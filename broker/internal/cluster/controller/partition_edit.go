@@ -120,7 +120,8 @@ func (e *partitionEdit) finish() *metadata.PartitionChange {
 	e.completeReassignment()
 	e.followISR()
 	e.electLeader()
-	p, n := e.was, e.next
+	p := e.was
+	n := e.next
 	if len(n.Adding) == 0 {
 		n.MoveRate = 0
 	}

@@ -24,7 +24,8 @@ func (c *Controller) alterQuotas(request *kmsg.AlterClientQuotasRequest, respons
 	var all []metadata.Change
 	response.Entries = make([]kmsg.AlterClientQuotasResponseEntry, len(request.Entries))
 	for i := range request.Entries {
-		entry, result := &request.Entries[i], &response.Entries[i]
+		entry := &request.Entries[i]
+		result := &response.Entries[i]
 		for _, part := range entry.Entity {
 			result.Entity = append(result.Entity, kmsg.AlterClientQuotasResponseEntryEntity(part))
 		}

@@ -68,7 +68,8 @@ func (n *Node) search(request kmsg.Request, attempt time.Duration) kmsg.Response
 	if describe, ok := request.(*kmsg.DescribeQuorumRequest); ok {
 		return n.searchQuorum(describe)
 	}
-	timeout, refusal := controllerTimeout, kerr.NotController
+	timeout := controllerTimeout
+	refusal := kerr.NotController
 	if aboutQuorum(request) {
 		timeout = quorumTimeout(request)
 		attempt, refusal = timeout, kerr.RequestTimedOut

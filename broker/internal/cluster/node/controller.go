@@ -266,7 +266,8 @@ func (c *Controller) propose() {
 		}
 		value = metadata.Encode(changes)
 	}
-	last, generation := c.proposals[n-1].ID, c.generation
+	last := c.proposals[n-1].ID
+	generation := c.generation
 	c.proposals = c.proposals[n:]
 	c.inFlight = true
 	c.quorum.Propose(c.epoch, value, func(offset int64, err error) {

@@ -228,7 +228,8 @@ const assignmentInterval = time.Second
 // postponesAssignment reports whether a later heartbeat must compute the target assignment, so that many
 // joins share that work (KIP-1263). Until then, members follow the old one, and new members get no partitions.
 func (e *edit) postponesAssignment() bool {
-	c, from := e.group.consumer, e.s.cfg.ConsumerBatchFrom
+	c := e.group.consumer
+	from := e.s.cfg.ConsumerBatchFrom
 	return c != nil && from > 0 && len(e.members) >= from && e.now.Sub(c.assigned).Abs() < assignmentInterval
 }
 

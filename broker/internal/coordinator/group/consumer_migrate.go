@@ -165,7 +165,8 @@ func (s *Shard) fenceConsumers(e *edit, ids []string) coordinator.Result {
 		e.fence(ids...)
 		return coordinator.Result{Records: e.records}
 	}
-	g, c := e.group, e.group.consumer
+	g := e.group
+	c := e.group.consumer
 	e.add(c.tombstones(g.id)...)
 	s.becomeClassic(g, ids, e.now)
 	e.add(groupRecord(g, e.now))

@@ -137,7 +137,8 @@ func command(verb string, args ...string) *datadriven.TestData {
 // randomCommand draws a request, most often of a member that exists, with the
 // generation that is the right one.
 func randomCommand(rt *rapid.T, s *script) *datadriven.TestData {
-	id, generation := "", int32(0)
+	id := ""
+	generation := int32(0)
 	if s.shard != nil && s.shard.groups["g"] != nil {
 		g := s.shard.groups["g"]
 		generation = g.generation
@@ -216,7 +217,8 @@ func randomCommand(rt *rapid.T, s *script) *datadriven.TestData {
 // in its epoch.
 func randomBeat(rt *rapid.T, s *script, leaving bool) *datadriven.TestData {
 	id := rapid.SampledFrom([]string{"a-1", "n1", "n2", "n3"}).Draw(rt, "member of the consumer protocol")
-	epoch, instance := int32(0), ""
+	epoch := int32(0)
+	instance := ""
 	if s.shard != nil && s.shard.groups["g"] != nil && s.shard.groups["g"].consumer != nil {
 		if m := s.shard.groups["g"].consumer.members[id]; m != nil {
 			epoch = m.epoch

@@ -155,7 +155,8 @@ func (s *Shard) updateMember(g *group, m *member, r *JoinRequest, now time.Time,
 // replaceStatic gives a restarted static member its old place (KIP-345). If the group is stable and
 // its protocol does not change, the other members do not notice.
 func (s *Shard) replaceStatic(g *group, m *member, id string, r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroupResponse)) coordinator.Result {
-	oldID, wasLeader := m.id, g.leader == m.id
+	oldID := m.id
+	wasLeader := g.leader == m.id
 	g.answerJoin(m, joinError(kerr.FencedInstanceID, oldID))
 	m.answerSync(syncError(kerr.FencedInstanceID))
 	delete(g.members, oldID)

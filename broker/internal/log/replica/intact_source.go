@@ -55,7 +55,8 @@ func (r *Replica) vouch(follower int32) bool {
 		r.beginCheck(&c.requestedCheck)
 		c.told = false
 	}
-	state, problem := c.state, c.problem
+	state := c.state
+	problem := c.problem
 	tell := state != logcheck.Verifying && !c.told
 	c.told = c.told || tell
 	if state == logcheck.Intact {

@@ -204,7 +204,8 @@ func (p *Partition) Become(meta *metadata.Partition, fx *Effects) {
 		p.stepAside(meta, fx)
 		return
 	}
-	was, wasEpoch := p.role, p.leaderEpoch
+	was := p.role
+	wasEpoch := p.leaderEpoch
 	if meta.PartitionEpoch > p.partitionEpoch || meta.LeaderEpoch != wasEpoch {
 		p.proposal = nil // settled by this metadata, or invalid
 	}

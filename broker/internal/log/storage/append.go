@@ -260,7 +260,8 @@ func (l *Log) write(batches []byte, first, next int64) error {
 	}
 	f := s.file.file // pinned
 	position := s.size.Load()
-	hadSyncPoint, before := s.hasSyncPoint, s.allocated
+	hadSyncPoint := s.hasSyncPoint
+	before := s.allocated
 	s.reserve(f, int64(len(batches)), l.config().SegmentBytes, room)
 	if s.hasSyncPoint && (!hadSyncPoint || s.allocated != before) {
 		// The file grew, so the sync point moves to the new end.

@@ -110,7 +110,8 @@ func checkedEntry(fields [][]byte, n int) (string, error) {
 // decodeOffset decodes what encodeOffset wrote. It ignores the name, since the file is in the
 // directory of its partition.
 func decodeOffset(data []byte) (int64, error) {
-	offset, found := int64(0), false
+	offset := int64(0)
+	found := false
 	err := parseCheckpoint(data, func(fields [][]byte) error {
 		if found {
 			return fmt.Errorf("%w: one entry expected", errCheckpoint)

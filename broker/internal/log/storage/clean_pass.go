@@ -58,7 +58,8 @@ func (w *cleanWriter) finish(end int64) error {
 
 // clean rewrites a group of segments and replaces them by the result.
 func (p *cleanPass) clean(group []*segment) (err error) {
-	l, w := p.log, &p.writer
+	l := p.log
+	w := &p.writer
 	p.removedBelow = 0
 	*w, err = l.createCleaned(group[0].base, p.cleaner.out[:0])
 	if err != nil {
@@ -142,7 +143,8 @@ func (p *cleanPass) copy(b record.Batch) (same bool, err error) {
 		w.buffer = append(w.buffer, b...)
 		return true, nil
 	}
-	retained, horizon := 0, int64(-1)
+	retained := 0
+	horizon := int64(-1)
 	if b.IsControl() {
 		retained, horizon, err = p.decideMarker(b)
 	} else if retained, horizon, err = p.decideRecords(b); err != nil {

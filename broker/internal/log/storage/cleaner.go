@@ -246,10 +246,12 @@ func (p *cleanPass) run() (err error) {
 // segment. The last of the given segments is not included.
 func (l *Log) groupSegments(segments []*segment, end int64) [][]*segment {
 	var groups [][]*segment
-	size, entries := int64(0), 0
+	size := int64(0)
+	entries := 0
 	cfg := l.config()
 	for i := 0; i+1 < len(segments) && segments[i].base < end; i++ {
-		s, next := segments[i], segments[i+1].base
+		s := segments[i]
+		next := segments[i+1].base
 		n := len(groups)
 		bytes := s.size.Load()
 		count := s.index.entries()

@@ -184,7 +184,8 @@ func (d *Directory) Commit(requests []CommitRequest) {
 
 // roundOf returns how many of the first entries fit into a round of the journal, but at least one.
 func (d *Directory) roundOf(entries []entry) int {
-	head, size := 0, int64(0)
+	head := 0
+	size := int64(0)
 	for n := range entries {
 		head += entrySize(path.Base(entries[n].log.dir))
 		size += entries[n].size

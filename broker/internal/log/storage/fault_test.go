@@ -292,7 +292,8 @@ func TestUnreadableIsNotDamaged(t *testing.T) {
 	refused := 0
 	for fail := 1; ; fail++ {
 		disk := mem.Crash(newAll())
-		reads, opening := 0, true
+		reads := 0
+		opening := true
 		faulty := vfs.NewFaulty(disk, func(o vfs.Operation) error {
 			if opening && (o.Kind == vfs.KindRead || o.Kind == vfs.KindOpen) {
 				reads++

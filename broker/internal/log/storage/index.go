@@ -366,7 +366,8 @@ func validIndex(entries []byte, size, offsets int64) error {
 
 // validTimes is validIndex for a time index.
 func validTimes(entries []byte, offsets int64) error {
-	previousTime, previousOffset := int64(-1), int32(-1)
+	previousTime := int64(-1)
+	previousOffset := int32(-1)
 	for i := 0; i+timeEntrySize <= len(entries); i += timeEntrySize {
 		timestamp, offset := timeEntry(entries[i:])
 		if timestamp <= previousTime || offset <= previousOffset || int64(offset) >= offsets {

@@ -228,7 +228,8 @@ func (j *journal) room(size int64) (*journalFile, error) {
 				Msg("more partitions are being written than can stay open, so the disk has much more to write. Raise the limit of open files (ulimit -n)")
 		}
 	}
-	next, first := j.current, env.JournalBytes
+	next := j.current
+	first := env.JournalBytes
 	if f.file != nil {
 		next = 1 - next
 	}
@@ -250,7 +251,8 @@ func (j *journal) room(size int64) (*journalFile, error) {
 
 // prepare makes a file ready for new rounds, if possible with size bytes. It reports false if there is none.
 func (j *journal) prepare(n int, size int64) bool {
-	d, f := j.directory, &j.files[n]
+	d := j.directory
+	f := &j.files[n]
 	if now := d.env.Now(); f.size < size && now.After(j.retry) {
 		if err := j.enlarge(f, path.Join(d.root, journalNames[n]), size); err != nil {
 			j.retry = now.Add(journalRetry)

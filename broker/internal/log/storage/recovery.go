@@ -29,7 +29,9 @@ func scan(f io.ReaderAt, position, size int64, visit func(b record.Batch, positi
 	scratch := scanBuffers.Get().(*[]byte)
 	defer scanBuffers.Put(scratch)
 	buffer := *scratch
-	start, valid := position, 0 // buffer[:valid] has the bytes of the file from start on
+	// buffer[:valid] has the bytes of the file from start on
+	start := position
+	valid := 0
 	for position < size {
 		left := size - position
 		if left < record.HeaderSize {
@@ -200,7 +202,8 @@ func (l *Log) positionOf(s *segment, f io.ReaderAt, offset, size int64) (int64, 
 	if err != nil {
 		return 0, err
 	}
-	keep, position := 0, int64(0)
+	keep := 0
+	position := int64(0)
 	for ; keep < len(entries)/indexEntrySize; keep++ {
 		relative, at := indexEntry(entries[keep*indexEntrySize:])
 		if s.base+int64(relative) >= offset {

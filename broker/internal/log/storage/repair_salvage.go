@@ -134,7 +134,8 @@ func (w *salvageWalk) segment(data []byte, end int64, last bool) error {
 		if len(skipped) == 0 {
 			skipped = found.Skipped
 		}
-		b, mended := found.Batch, found.Mended
+		b := found.Batch
+		mended := found.Mended
 		if b == nil {
 			return w.reach(end, skipped, last)
 		}

@@ -182,7 +182,8 @@ func (l *Log) indexedByTime(s *segment, after func(timestamp, offset int64) bool
 			timestamp, relative := timeEntry(e)
 			return after(timestamp, s.base+int64(relative))
 		})
-		timestamp, relative := int64(0), int32(0)
+		timestamp := int64(0)
+		relative := int32(0)
 		if ok {
 			timestamp, relative = timeEntry(entry)
 		}

@@ -81,7 +81,8 @@ func (c *contents) resize(size int64) {
 
 // take copies a block from another file.
 func (c *contents) take(n int64, from *contents) {
-	to, b := &c.blocks[n], from.blocks[n].bytes
+	to := &c.blocks[n]
+	b := from.blocks[n].bytes
 	if to.shared || len(b) > cap(to.bytes) {
 		*to = block{bytes: make([]byte, 0, cap(b))}
 	}

@@ -26,7 +26,8 @@ func (o *output) sendFile(chunk *wire.Chunk) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	offset, left := chunk.Position, chunk.Size
+	offset := chunk.Position
+	left := chunk.Size
 	for left > 0 {
 		if err := o.extendDeadline(); err != nil {
 			return false, err
