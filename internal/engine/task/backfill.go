@@ -1,7 +1,7 @@
 package task
 
 import (
-	"fmt"
+	"errors"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -9,94 +9,118 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// deploys is the part of a task that follows the deploys of its app, see deploy.go in package plan.
+// deploys tracks how far a task has caught up with its app's deploys.
 //
-// A task does its backfills before it reads any input, and its watermarks stand still meanwhile. So the new operators get each row once,
-// and before its first update.
+// If a deploy adds operators downstream of a table, the task backfills them with the table's rows. It does so before it
+// reads any input, and its watermarks stand still meanwhile. So the new operators get each row once, and before the
+// row's first update.
 type deploys struct {
-	// deployed is the present state, and settledDeployed that of the last commit. begun is set once a source has had one.
-	deployed, settledDeployed checkpoint.Deployed
-	begun                     bool
-	// backfills are those that the task has yet to finish.
+	current   checkpoint.Deployed
+	committed checkpoint.Deployed
+	// hasCommitted is set once mergeCommitted has been called.
+	hasCommitted bool
+	// backfills are the unfinished backfills. The first one is in progress.
 	backfills []plan.Backfill
 }
 
-// beginDeployed takes the metadata of a source. Its sources differ if a deploy has merged two tasks. Then the one that is behind counts.
-func (t *Task) beginDeployed(q *queue, n *checkpoint.Checkpoint) {
-	q.committedDeployed = n.Work.Deployed
-	if n.Task.Commits == 0 || q.source.Redrive {
-		return
+func (d *deploys) isBackfilling() bool { return len(d.backfills) > 0 }
+
+// mergeCommitted takes the state from one source's checkpoint. The sources disagree if a deploy has merged two tasks.
+// Backfills then continue from the source that is furthest behind.
+func (d *deploys) mergeCommitted(saved checkpoint.Deployed) {
+	c := &d.committed
+	fields := max(c.Fields, saved.Fields)
+	switch {
+	case !d.hasCommitted || saved.Backfilled < c.Backfilled:
+		*c = saved
+	case saved.Backfilled == c.Backfilled && saved.Table != c.Table:
+		*c = checkpoint.Deployed{Backfilled: c.Backfilled}
 	}
-	d := &t.settledDeployed
-	fields := max(d.Fields, n.Work.Deployed.Fields)
-	if !t.begun || n.Work.Deployed.Backfilled < d.Backfilled {
-		*d = n.Work.Deployed
-	} else if n.Work.Deployed.Backfilled == d.Backfilled && n.Work.Deployed.Table != d.Table {
-		d.Table, d.Next = 0, ""
-	}
-	d.Fields, t.begun = fields, true
+	c.Fields = fields
+	d.hasCommitted = true
 }
 
-// startDeployed finds the backfills that the last commit has left.
-func (t *Task) startDeployed() error {
-	t.deployed, t.backfills = t.settledDeployed, nil
+// beginNextBackfill records that only d.backfills remain to reach a generation, and that none of them has started.
+func (d *deploys) beginNextBackfill(generation int64) {
+	d.current.Table = 0
+	d.current.Next = ""
+	if d.isBackfilling() {
+		d.current.Table = d.backfills[0].ID()
+		generation = d.backfills[0].Generation - 1
+	}
+	d.current.Backfilled = max(d.current.Backfilled, generation)
+}
+
+var errWouldEraseFields = errors.New("a later program has added fields to the values in its stores, and this one would " +
+	"erase them: replace this process by that program, or see docs/guides/change.md for a rollback")
+
+// startBackfills finds the backfills that were unfinished at the last commit.
+func (t *Task) startBackfills() error {
+	d := &t.deploys
+	d.current = d.committed
+	d.backfills = nil
 	deployment := t.cfg.Deployment
 	if deployment == nil {
 		return nil
 	}
-	if t.deployed.Fields > deployment.Generation {
-		return fmt.Errorf("a later program has added fields to the values in its stores, and this one would erase them: " +
-			"replace this process by that program, or see docs/guides/change.md for a rollback")
+	if d.current.Fields > deployment.Generation {
+		return errWouldEraseFields
 	}
-	t.backfills = slices.DeleteFunc(deployment.BackfillsOf(t.cfg.Sub), func(b plan.Backfill) bool { return b.Generation <= t.deployed.Backfilled })
-	if at := slices.IndexFunc(t.backfills, func(b plan.Backfill) bool { return b.ID() == t.deployed.Table }); at >= 0 {
-		t.backfills = t.backfills[at:]
+
+	isFinished := func(b plan.Backfill) bool { return b.Generation <= d.current.Backfilled }
+	isInProgress := func(b plan.Backfill) bool { return b.ID() == d.current.Table }
+	d.backfills = slices.DeleteFunc(deployment.BackfillsOf(t.cfg.Sub), isFinished)
+	if i := slices.IndexFunc(d.backfills, isInProgress); i >= 0 {
+		d.backfills = d.backfills[i:]
 	} else {
-		t.nextBackfill()
+		d.beginNextBackfill(deployment.Generation)
 	}
-	t.dirty = t.dirty || slices.ContainsFunc(t.queues, func(q queue) bool { return q.reads && q.committedDeployed != t.deployed })
+	for _, s := range t.merge.sources {
+		if s.committed.Work.Deployed != d.current {
+			t.markDirty()
+		}
+	}
 	return nil
 }
 
-// nextBackfill notes that the task has done all but those in t.backfills.
-func (t *Task) nextBackfill() {
-	d, done := &t.deployed, t.cfg.Deployment.Generation
-	if d.Table, d.Next = 0, ""; len(t.backfills) > 0 {
-		d.Table, done = t.backfills[0].ID(), t.backfills[0].Generation-1
-	}
-	d.Backfilled = max(d.Backfilled, done)
-}
-
-// Backfilling returns the store whose rows the task is passing to new operators, or "".
+// Backfilling returns the name of the store whose rows the task is passing to new operators, or "".
 func (t *Task) Backfilling() string {
-	if len(t.backfills) == 0 {
+	if !t.deploys.isBackfilling() {
 		return ""
 	}
-	return t.backfills[0].Store
+	return t.deploys.backfills[0].Store
 }
 
-// backfill is [Task.Process] while the task has backfills.
+// backfill passes up to budget rows to the new operators. Its results are those of [Task.Process].
 func (t *Task) backfill(budget int) (rows int, err error) {
 	defer t.recoverTo(&err)
 	if t.blocked > 0 {
 		return 0, nil
 	}
-	t.dirty, t.running = true, nil
-	rows, next, err := t.processor.(plan.Backfiller).Backfill(&t.backfills[0], []byte(t.deployed.Next), min(max(1, budget), maxRun))
+	t.markDirty()
+	t.running = nil
+	d := &t.deploys
+	limit := min(max(1, budget), maxRun)
+	rows, next, err := t.processor.(plan.Backfiller).Backfill(&d.backfills[0], []byte(d.current.Next), limit)
 	if err != nil {
 		return rows, t.wrap(err)
 	}
-	if t.deployed.Next = string(next); next == nil || mutant.Is(mutant.BackfillEndsEarly) {
-		t.backfills = t.backfills[1:]
-		t.nextBackfill()
+	d.current.Next = string(next)
+	if next == nil || mutant.Is(mutant.BackfillEndsEarly) {
+		d.backfills = d.backfills[1:]
+		d.beginNextBackfill(t.cfg.Deployment.Generation)
 	}
 	return max(1, rows), nil
 }
 
-// Wrote tells the task that the next commit changes its stores. From then on these can have the fields of this program.
+// Wrote tells the task that the next commit changes its stores. From then on, stored values can have the fields that
+// this program has added.
 func (t *Task) Wrote() {
-	for i := 0; i < len(t.cfg.Sub.Stores) && t.cfg.Deployment != nil; i++ {
-		t.deployed.Fields = max(t.deployed.Fields, t.cfg.Deployment.Fields[t.cfg.Sub.Stores[i].Name])
+	if t.cfg.Deployment == nil {
+		return
+	}
+	for _, spec := range t.cfg.Sub.Stores {
+		t.deploys.current.Fields = max(t.deploys.current.Fields, t.cfg.Deployment.Fields[spec.Name])
 	}
 }
 

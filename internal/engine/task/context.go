@@ -24,7 +24,7 @@ func (c taskContext) App() string { return c.t.cfg.App }
 func (c taskContext) Tasks() int32 { return c.t.Tasks() }
 
 // TopicName implements plan.Context.
-func (c taskContext) TopicName(source int) string { return c.t.queues[source].topic }
+func (c taskContext) TopicName(source int) string { return c.t.sources[source].topic }
 
 // Store implements plan.Context.
 func (c taskContext) Store(name string) state.Store {
@@ -44,95 +44,62 @@ func (c taskContext) Global(topic string) state.Reader {
 	return g
 }
 
-// Emit implements plan.Context.
-func (c taskContext) Emit(i int, r *plan.Record) error {
-	t := c.t
-	s := &t.sinks[i]
-	partition := s.sticky
-	if r.Key != nil {
-		partition = t.cfg.PartitionOf(r.Key, s.partitions)
-	}
-	t.emitted++
-	headers := r.Headers
-	if s.letters {
-		headers = append(headers[:len(headers):len(headers)], plan.Header{Key: plan.HeaderApp, Value: []byte(t.cfg.App)})
-	}
-	err := t.mark(i, partition)
-	if err == nil {
-		err = s.out.Append(partition, r.Timestamp, r.Key, r.Value, headers)
-	}
-	if err != nil {
-		return fmt.Errorf("sink %q, topic %q: %w", t.cfg.Sub.Sinks[i].Operator, t.cfg.Sub.Sinks[i].FullName(t.cfg.App), err)
-	}
-	return nil
-}
-
 // Reads implements plan.Context.
-func (c taskContext) Reads(source int) bool { return c.t.queues[source].reads }
+func (c taskContext) Reads(source int) bool { return c.t.Reads(source) }
 
 // Advance implements plan.Context.
 func (c taskContext) Advance(r *plan.Record, eventTime int64) plan.Stamp {
-	stamp := c.t.stamp(r, eventTime)
-	c.t.streamTime = max(c.t.streamTime, stamp.Time)
+	t := c.t
+	stamp := t.running.input.stamp(r, eventTime)
+	t.time.streamTime = max(t.time.streamTime, stamp.Time)
 	return stamp
 }
 
 // Approach implements plan.Context.
 func (c taskContext) Approach(r *plan.Record, eventTime int64) plan.Turn {
-	t, q := c.t, c.t.running
-	var turn plan.Turn
-	switch {
-	case !q.source.Ordered, !q.source.Internal && r.Offset < q.loaded:
-		return plan.Turn{Time: plan.NoTime}
-	case q.unsorted != nil:
-		turn = q.sortedStamp().Turn
-	case q.source.Internal:
-		turn = plan.StampOf(r).Turn
-	default:
-		after, _ := q.readTime().After(eventTime, r.Timestamp, q.source.Guards)
-		turn = q.turnAt(q.afterInherited(after.Time).Time, r)
+	s := c.t.running
+	if !s.spec.Ordered {
+		return noTurn
 	}
-	t.reach(&turn)
+	turn := s.orderedInput().turnOf(r, eventTime)
+	c.t.time.reach(&turn)
 	return turn
 }
 
 // Passed implements plan.Context.
-func (c taskContext) Passed(time int64) { c.t.reach(&plan.Turn{Time: time, Rank: plan.LastRank}) }
+func (c taskContext) Passed(time int64) { c.t.time.reach(&plan.Turn{Time: time, Rank: plan.LastRank}) }
 
 // Marks implements plan.Context.
 func (c taskContext) Marks(n int) []int64 {
-	if c.t.marks == nil {
-		c.t.marks = slices.Repeat([]int64{plan.NoTime}, n)
-		copy(c.t.marks, c.t.settledMarks)
+	t := c.t
+	if t.time.marks == nil {
+		t.time.marks = slices.Repeat([]int64{plan.NoTime}, n)
+		copy(t.time.marks, t.committed.Marks)
 	}
-	return c.t.marks
+	return t.time.marks
 }
 
 // Latest implements plan.Context.
 func (c taskContext) Latest() plan.Turn {
-	if q := c.t.running; q != nil && q.source.Ordered {
-		return c.t.latest
+	if s := c.t.running; s != nil && s.spec.Ordered {
+		return c.t.time.latestTurn
 	}
-	return plan.Turn{Time: plan.NoTime}
+	return noTurn
 }
 
 // Watermark implements plan.Context.
 func (c taskContext) Watermark(source int) plan.Watermark {
-	switch t, q := c.t, &c.t.queues[source]; {
-	case len(t.backfills) > 0:
+	if c.t.deploys.isBackfilling() {
 		return plan.Watermark{Time: plan.NoTime, Busy: true}
-	case t.cfg.Drain:
-		return t.atHorizon(q, q.watermark())
-	default:
-		return q.watermark()
 	}
+	return c.t.sources[source].input.watermark(c.t.drain.horizon)
 }
 
 // StreamTime implements plan.Context.
-func (c taskContext) StreamTime() int64 { return c.t.streamTime }
+func (c taskContext) StreamTime() int64 { return c.t.time.streamTime }
 
 // Commits implements plan.Context.
-func (c taskContext) Commits() int64 { return c.t.commits }
+func (c taskContext) Commits() int64 { return c.t.committed.Commits }
 
 // WallTime implements plan.Context.
 func (c taskContext) WallTime() int64 { return c.t.cfg.WallTime() }
@@ -146,22 +113,17 @@ func (c taskContext) Dropped(operator string, reason plan.DropReason, err error)
 }
 
 // Interrupted implements plan.Context.
-func (c taskContext) Interrupted() bool {
-	return c.t.cfg.Interrupt.Load() || c.t.blocked > 0 || c.t.Full()
-}
+func (c taskContext) Interrupted() bool { return c.t.isInterrupted() }
 
 // Isolating implements plan.Context.
-func (c taskContext) Isolating() bool { return c.t.isolating }
+func (c taskContext) Isolating() bool { return c.t.failures.isolating }
 
 // Attempts implements plan.Context.
 func (c taskContext) Attempts(behindStore bool) int {
-	switch {
-	case behindStore:
-		return c.t.again
-	case c.t.isolated.running:
-		return c.t.isolated.attempts
+	if behindStore {
+		return c.t.failures.ofTask
 	}
-	return 0
+	return c.t.failures.attemptsOfRunning()
 }
 
 // RowSize implements plan.Context.
@@ -181,11 +143,7 @@ func (c taskContext) Streak(operator string) *plan.Streak {
 }
 
 // Warn implements plan.Context.
-func (c taskContext) Warn(operator string, err error) {
-	if c.t.cfg.Warn != nil {
-		c.t.cfg.Warn(operator, err)
-	}
-}
+func (c taskContext) Warn(operator string, err error) { c.t.warn(operator, err) }
 
 // CacheBytes implements plan.Context.
 func (c taskContext) CacheBytes() int { return c.t.cfg.CacheBytes }
@@ -194,7 +152,7 @@ func (c taskContext) CacheBytes() int { return c.t.cfg.CacheBytes }
 func (c taskContext) Tracer() report.Tracer { return c.t.cfg.Tracer }
 
 // Changed implements plan.Context.
-func (c taskContext) Changed() { c.t.dirty = true }
+func (c taskContext) Changed() { c.t.markDirty() }
 
 // PartitionOf implements plan.PartitionContext.
 func (c taskContext) PartitionOf(operator string, key []byte) (int32, bool) {
@@ -210,7 +168,7 @@ func (c taskContext) PartitionOf(operator string, key []byte) (int32, bool) {
 func (c taskContext) TaskOf(key []byte) int32 { return c.t.cfg.PartitionOf(key, c.Tasks()) }
 
 // IsShared implements plan.PartitionContext.
-func (c taskContext) IsShared(offset int64) bool { return c.t.queues[0].shares(offset) }
+func (c taskContext) IsShared(offset int64) bool { return c.t.sources[0].isShared(offset) }
 
 // Rewound implements plan.PartitionContext.
-func (c taskContext) Rewound() int64 { return c.t.rewound }
+func (c taskContext) Rewound() int64 { return c.t.committed.Rewound }

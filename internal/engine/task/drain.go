@@ -6,82 +6,65 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// This file lets a task stop at the horizon of an app that drains. progress.Snapshot.Draining explains the design.
+// drain is a task's part in draining an app: finishing the records in flight while reading as little input as possible.
+//
+// An order from 12:00 may wait in a repartition topic while the price from 11:59 is still unread. So the joining task
+// asks for a horizon just after 12:00, and all tasks process their input up to that horizon and postpone the rest.
+// Watermarks stop there too. Otherwise they would close more windows, whose results would need more input, and so on
+// to the end of the backlog. progress.Snapshot.Draining computes the horizon from the tasks' checkpoints.
+type drain struct {
+	active bool
+	// horizon is the time of the first turn that is not processed. It only grows.
+	horizon int64
+	// wanted is the greatest horizon that this task has asked for.
+	wanted int64
+}
 
-// noHorizon is the horizon of a task that does not drain.
-const noHorizon = math.MaxInt64
+const (
+	// closedHorizon is the horizon until some task asks for one. No input is processed.
+	closedHorizon = 0
+	// noHorizon is the horizon of an app that isn't draining.
+	noHorizon = math.MaxInt64
+)
 
-// followHorizon takes the horizon of the latest progress.
-func (t *Task) followHorizon(horizon int64) {
-	if !t.cfg.Drain || horizon <= t.horizon {
-		return
-	}
-	t.horizon = horizon
-	for i := range t.queues {
-		t.queues[i].proof = plan.Progress{} // it has left out the records that were postponed
+// resetHorizon returns to the horizon with which a task starts.
+func (d *drain) resetHorizon() {
+	d.horizon = noHorizon
+	if d.active {
+		d.horizon = closedHorizon
 	}
 }
 
-// isBeyond reports whether a turn is not before the horizon.
-func (t *Task) isBeyond(time int64) bool { return t.horizon == 0 || time >= t.horizon }
+// leavesUnread reports whether the drain needs no record at all from an input topic.
+func (d *drain) leavesUnread(spec *plan.Source) bool {
+	return d.horizon == closedHorizon || !spec.Timed
+}
 
-// postpones reports whether the next record of a queue, which the task has peeked at, has to wait for the next run of the app.
-func (t *Task) postpones(q *queue) bool {
-	time := q.turn.Time
-	switch {
-	case q.source.Redrive:
+// awaitHorizon implements postponeHead for a record in flight, which the drain must finish. If the record needs order
+// and is beyond the horizon, it asks for a later horizon. Asking for the upstream watermark at once saves a round trip
+// for each further record.
+func (p *partition) awaitHorizon(time, upstreamWatermark int64) bool {
+	isWithin := p.drain.horizon != closedHorizon && time < p.drain.horizon
+	if isWithin || !p.spec.Ordered {
 		return false
-	case !q.source.Internal && (t.horizon == 0 || !q.source.Timed):
-		return true
-	case q.source.Internal, q.inherits: // inherited records hold back the watermark until the last of them is processed
-		if !q.source.Ordered || !t.isBeyond(time) {
-			return false
-		}
-		t.want(max(1, time+1, q.writers.Time))
-		return true
-	case q.unsorted != nil:
-		if time >= t.horizon {
-			t.postpone(q, min(time, q.unsorted.promise()))
-		}
-		return time >= t.horizon
-	case !q.source.Ordered:
-		time = q.promise
 	}
-	t.postpone(q, time)
-	return time >= t.horizon
+	if wanted := max(closedHorizon+1, time+1, upstreamWatermark); wanted > p.drain.wanted {
+		p.drain.wanted = wanted
+		p.host.markDirty()
+	}
+	p.host.hurry()
+	return true
 }
 
-// postpone notes that an input has no further record before a time, if that is beyond the horizon.
-func (t *Task) postpone(q *queue, time int64) {
-	if time < t.horizon || q.postponed >= t.horizon && (!q.source.Follows || q.unsorted != nil || q.followed >= t.horizon) {
-		return
-	}
-	if q.postponed, t.dirty, t.wake = time, true, 0; q.source.Follows && q.unsorted == nil {
-		q.followed = max(q.followed, t.horizon)
-	}
+// announcePostponed tells other tasks, through the next commit, that the partition has no unprocessed record before a
+// time. They then stop waiting for it.
+func (p *partition) announcePostponed(time int64) {
+	p.postponed = time
+	p.host.markDirty()
+	p.host.punctuateSoon()
 }
 
-// want asks for a horizon.
-func (t *Task) want(horizon int64) {
-	if horizon > t.wants {
-		t.wants, t.dirty = horizon, true
-	}
-	if t.cfg.Hurry != nil {
-		t.cfg.Hurry()
-	}
-}
-
-// atHorizon returns the watermark of an input as it is while the app drains. One that passed the horizon would close further windows, whose
-// results would need further input, and so on to the end of the backlog.
-func (t *Task) atHorizon(q *queue, w plan.Watermark) plan.Watermark {
-	switch {
-	case q.source.Internal:
-	case q.unsorted != nil:
-		w.Time = min(w.Time, t.horizon)
-	case q.postponed > 0 && q.postponed >= t.horizon:
-		w.Time = max(q.time.Time, q.followed, t.horizon)
-	default:
-		w.Time = max(q.time.Time, q.followed, min(w.Time, t.horizon))
-	}
-	return w
+// isPostponedAt reports whether the partition has announced that it has no unprocessed record before a horizon.
+func (p *partition) isPostponedAt(horizon int64) bool {
+	return p.postponed > 0 && p.postponed >= horizon
 }

@@ -2,91 +2,138 @@ package task
 
 import (
 	"errors"
-	"sort"
+	"fmt"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Record identifies a record of a task.
+// Record identifies one of a task's input records.
 type Record struct {
-	// Source is the index of its source.
+	// Source is the index of the record's source.
 	Source int
 	Offset int64
 }
 
-// isolated is a record that runs alone because it has failed. The owner first commits everything before it, so that no
-// other record runs again if it fails once more.
-type isolated struct {
-	set      bool
-	record   Record
-	attempts int  // number of failures
-	reached  bool // it is the next record
+// failures is the state with which the owner finds a failing record and retries it alone. Rewind clears it.
+type failures struct {
+	// isolating is [plan.Context.Isolating].
+	isolating bool
+	// isolated is the record given to Isolate until that record has run, and otherwise nil.
+	isolated *isolatedRecord
+	// ofTask counts the failures since the last commit that belong to no single record.
+	ofTask int
+	// last is the last processed record. It is valid if hasLast is set.
+	last    Record
+	hasLast bool
+}
+
+// isolatedRecord is a record that runs in its own transaction because it has failed. If it fails again, no other record
+// has to be repeated.
+type isolatedRecord struct {
+	Record
+	attempts int
+	isNext   bool
 	running  bool
 }
 
-// stops reports whether the next record of a queue is the one that runs alone.
-func (a *isolated) stops(source int, q *queue) bool {
-	if !a.set || source != a.record.Source {
+func (f *failures) noteProcessed(r Record) {
+	f.last = r
+	f.hasLast = true
+}
+
+// stopBefore reports whether the merge has chosen the isolated record. chosen can be nil.
+func (f *failures) stopBefore(chosen *source) bool {
+	r := f.isolated
+	if r == nil {
 		return false
 	}
-	a.reached = q.head()[0].Offset == a.record.Offset
-	if q.position() > a.record.Offset {
-		*a = isolated{} // it is not in the log any more
+	r.isNext = false
+	if chosen == nil || chosen.index != r.Source {
+		return false
 	}
-	return a.reached
+	if chosen.input.position() > r.Offset { // retention or compaction has removed the record
+		f.isolated = nil
+		return false
+	}
+	r.isNext = chosen.input.head(1)[0].Offset == r.Offset
+	return r.isNext
 }
 
-// bound returns the next records of a source without the one that runs alone, unless that is the first.
-func (a *isolated) bound(source int, records []plan.Record) []plan.Record {
-	if !a.set || source != a.record.Source {
-		return records
+// cutBeforeIsolated ends a batch before the isolated record. The batch keeps at least its head.
+func (f *failures) cutBeforeIsolated(s *source, batch []plan.Record) []plan.Record {
+	if f.isolated == nil || f.isolated.Source != s.index {
+		return batch
 	}
-	return records[:max(1, sort.Search(len(records), func(n int) bool { return records[n].Offset >= a.record.Offset }))]
+	return batch[:max(1, len(recordsBefore(batch, f.isolated.Offset)))]
 }
 
-// Isolate makes Process stop before a record. failed is the number of its failures.
+// attemptsOfRunning returns how often the record that is being processed has failed before.
+func (f *failures) attemptsOfRunning() int {
+	if f.isolated == nil || !f.isolated.running {
+		return 0
+	}
+	return f.isolated.attempts
+}
+
+// Isolate makes Process stop before a record that has failed the given number of times.
 func (t *Task) Isolate(r Record, failed int) {
-	t.isolated = isolated{set: true, record: r, attempts: failed}
+	t.failures.isolated = &isolatedRecord{Record: r, attempts: failed}
 }
 
-// RunAgain sets the number of failures since the last commit that belong to no single record. See [plan.Context] Attempts.
-func (t *Task) RunAgain(failed int) { t.again = failed }
+// Isolates reports whether the record given to Isolate has yet to run.
+func (t *Task) Isolates() bool { return t.failures.isolated != nil }
 
-// FailedAtIdleness reports whether the last error came from work that was due because a partition had become idle. A task finds that
-// out anew after Rewind, and can commit meanwhile. So a commit at the same offsets does not show that it has got past the failure.
-func (t *Task) FailedAtIdleness() bool { return t.passingIdle }
+// AtIsolated reports whether the record given to Isolate is the next one.
+func (t *Task) AtIsolated() bool { return t.Isolates() && t.failures.isolated.isNext }
 
-// Isolates reports whether the record of Isolate has not run yet.
-func (t *Task) Isolates() bool { return t.isolated.set }
-
-// AtIsolated reports whether the record of Isolate is the next one.
-func (t *Task) AtIsolated() bool { return t.isolated.reached }
-
-// ProcessIsolated processes the record of Isolate. Commit before and after it, so that no other record runs again if one
-// of them fails. If the timers before the record have used up the turn, Isolates still reports true.
+// ProcessIsolated processes the isolated record, once AtIsolated reports true. Commit before and after it. If the task
+// is interrupted while it fires the timers that precede the record, Isolates still reports true afterwards.
 func (t *Task) ProcessIsolated() error {
+	r := t.failures.isolated
 	before := t.records
-	t.isolated.running = true
-	err := t.run(t.isolated.record.Source, 1)
-	if t.isolated.running = false; err == nil && t.records > before {
-		t.isolated = isolated{}
+	r.running = true
+	err := t.run(t.sources[r.Source], 1)
+	r.running = false
+	if err == nil && t.records > before {
+		t.failures.isolated = nil
 	}
 	return err
 }
 
-// Last returns the last processed record. It returns false if there was none since the last Rewind.
-func (t *Task) Last() (Record, bool) { return t.last, t.last.Offset >= 0 }
+// RunAgain sets the number of failures since the last commit that belong to no single record, see
+// [plan.Context.Attempts].
+func (t *Task) RunAgain(failed int) { t.failures.ofTask = failed }
 
-// Blame returns the record that caused an error of the task. It returns false if the error belongs to no single record.
+// FailedAtIdleness reports whether the last error came from work that an offset snapshot had made due, such as closing
+// windows after a partition became idle. After Rewind, the task can commit before it attempts that work again. So such
+// a commit doesn't show that the failure is over.
+func (t *Task) FailedAtIdleness() bool { return t.snapshots.punctuationFailed }
+
+// Last returns the last processed record. It returns false if there was none since the last Rewind.
+func (t *Task) Last() (Record, bool) { return t.failures.last, t.failures.hasLast }
+
+// Blame returns the record that caused one of the task's errors. It returns false if no single record did.
 func (t *Task) Blame(err error) (Record, bool) {
 	var failed *plan.OperatorError
 	if !errors.As(err, &failed) || failed.Offset < 0 {
 		return Record{}, false
 	}
-	for i := range t.queues {
-		if t.queues[i].topic == failed.Topic {
-			return Record{Source: i, Offset: failed.Offset}, true
+	for _, s := range t.sources {
+		if s.topic == failed.Topic {
+			return Record{Source: s.index, Offset: failed.Offset}, true
 		}
 	}
 	return Record{}, false
+}
+
+// recoverTo turns a panic into an error. Defer it.
+func (t *Task) recoverTo(err *error) {
+	value := recover()
+	if value == nil {
+		return
+	}
+	*err = t.wrap(plan.Recovered(value))
+	if !t.failures.isolating {
+		*err = fmt.Errorf("%w (%w)", *err, plan.ErrUnattributed)
+	}
 }

@@ -71,7 +71,7 @@ func TestPanicIsAnError(t *testing.T) {
 	f := newFixture(t, 1, 0)
 	f.processor = new(panicking)
 	for _, isolating := range []bool{false, true} {
-		f.isolating = isolating
+		f.failures.isolating = isolating
 		f.Add(0, records(0, 10), 1, 0)
 		_, process := f.Process(1)
 		for what, err := range map[string]error{"process": process, "flush": f.Prepare(), "punctuate": f.Punctuate()} {
@@ -80,6 +80,6 @@ func TestPanicIsAnError(t *testing.T) {
 				t.Errorf("%s, isolating %v: %v", what, isolating, err)
 			}
 		}
-		f.queues[0].empty(0)
+		f.sources[0].buffer.records = nil
 	}
 }

@@ -45,12 +45,11 @@ type arrival struct {
 
 // take removes a task's incoming results, and returns them in processing order.
 func (p *Provisional) take(t *Task) (list []arrival) {
-	for _, source := range t.inputs {
-		q := &t.queues[source]
-		to := destination{q.source.Operator, q.topic, t.cfg.ID.Partition}
+	for _, s := range t.merge.sources {
+		to := destination{s.spec.Operator, s.topic, s.number}
 		for _, r := range p.records[to] {
-			a := arrival{source, plan.Turn{Time: plan.NoTime}, [1]plan.Record{r}}
-			if q.source.Ordered {
+			a := arrival{s.index, noTurn, [1]plan.Record{r}}
+			if s.spec.Ordered {
 				a.turn = plan.StampOf(&r).Turn
 			}
 			list = append(list, a)

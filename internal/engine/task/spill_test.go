@@ -8,29 +8,55 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/watermark"
 	"github.com/leatlog/leat/state"
 )
 
-// fill returns a sorter with n records, and their entries in the order of their turns. It checks the memory.
-func fill(t *testing.T, r *room, n int64, timeOf func(offset int64) int64) (s *sorter, want []*waiting) {
-	s = newSorter(r, first, 0)
+// fill adds n records to a sorter, checks its memory, and returns copies of the entries in sorted order.
+func fill(t *testing.T, s *sorter, n int64, timeOf func(offset int64) int64) (want []entry, err error) {
 	for offset := range n {
 		record := plan.Record{Offset: offset, Timestamp: offset % 7, Value: fmt.Append([]byte{}, offset)[:offset%2]}
 		if offset%3 == 0 {
-			record.Key, record.Headers = []byte("key"), []plan.Header{{Key: "null"}, {Key: "h", Value: []byte("v")}}
+			record.Key = []byte("key")
+			record.Headers = []plan.Header{{Key: "null"}, {Key: "h", Value: []byte("v")}}
 		}
-		p := turn{plan.Turn{Time: timeOf(offset), Rank: 2, Partition: plan.HandedOver, Offset: offset % 5, Path: "path"[:offset%4]}, offset}
-		w := copyOf(&record, p)
-		w.origin, w.oldest = plan.Exempt, age{offset, p.Time, watermark.Input{PartitionTime: watermark.NoRecords, Promise: offset, Disorder: 9, Behind: offset%2 == 0}}
-		if s.take(&record, p, w.origin, w.oldest.before); s.bytes > r.limit && r.err == nil {
-			t.Fatalf("the sorter has %d bytes, want at most %d", s.bytes, r.limit)
+		turn := plan.Turn{Time: timeOf(offset), Rank: 2, Partition: plan.HandedOver, Offset: offset % 5, Path: "path"[:offset%4]}
+		before := watermark.Input{PartitionTime: watermark.NoRecords, Promise: offset, Disorder: 9, Behind: offset%2 == 0}
+		e := newEntry(&record, checkpoint.SortKey{Turn: turn, Offset: offset}, plan.Exempt, restartPoint{offset, turn.Time, before})
+		want = append(want, *e)
+		if err := s.add(e); err != nil {
+			return nil, err
 		}
-		want = append(want, w)
+		if s.bytes > s.memory.limit {
+			t.Fatalf("the sorter has %d bytes, want at most %d", s.bytes, s.memory.limit)
+		}
 	}
-	slices.SortFunc(want, func(a, b *waiting) int { return a.compare(&b.turn) })
-	return s, want
+	slices.SortFunc(want, func(a, b entry) int { return a.key.Compare(&b.key) })
+	return want, nil
+}
+
+// expectEntries empties a sorter, and checks its earliest record, its oldest record and its memory at each step.
+func expectEntries(t *testing.T, s *sorter, want []entry) {
+	wantOldest := make([]restartPoint, len(want))
+	for i, e := range slices.Backward(want) {
+		wantOldest[i] = e.oldest
+		if i+1 < len(want) && wantOldest[i+1].offset < e.key.Offset {
+			wantOldest[i] = wantOldest[i+1]
+		}
+	}
+	for i := range want {
+		got := *s.earliest()
+		got.offsetIndex = 0
+		oldest, _ := s.oldest()
+		if !reflect.DeepEqual(got, want[i]) || *oldest != wantOldest[i] || s.bytes > s.memory.limit {
+			t.Fatalf("record %d is %+v, the oldest %+v, with %d bytes; want %+v and %+v", i, got, oldest, s.bytes, want[i], wantOldest[i])
+		}
+		if err := s.removeEarliest(); err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 func TestSpilledRecordsComeBackInOrderAtLinearCost(t *testing.T) {
@@ -44,22 +70,14 @@ func TestSpilledRecordsComeBackInOrderAtLinearCost(t *testing.T) {
 		var written []int64
 		for _, n := range []int64{5000, 20_000} {
 			spill := &MemorySpill{}
-			s, want := fill(t, &room{limit: 64 << 10, spill: spill}, n, timeOf)
-			oldest := make([]age, n) // of the records from this place on
-			for i, w := range slices.Backward(want) {
-				if oldest[i] = w.oldest; i+1 < len(want) && oldest[i+1].offset < w.offset {
-					oldest[i] = oldest[i+1]
-				}
+			s := &sorter{memory: sortMemory{limit: 64 << 10, spill: spill}}
+			want, err := fill(t, s, n, timeOf)
+			if err != nil {
+				t.Fatal(err)
 			}
-			for i, w := range want {
-				got := *s.heap[0]
-				if got.index = 0; !reflect.DeepEqual(&got, w) || s.ages[0].oldest != oldest[i] || s.bytes > s.room.limit {
-					t.Fatalf("%s: record %d is %+v, the oldest %+v, with %d bytes; want %+v and %+v", name, i, got, s.ages[0].oldest, s.bytes, w, oldest[i])
-				}
-				s.release()
-			}
-			if len(s.heap)+len(spill.blocks)+s.bytes != 0 {
-				t.Errorf("%s: %d entries, %d blocks and %d bytes are left", name, len(s.heap), len(spill.blocks), s.bytes)
+			expectEntries(t, s, want)
+			if len(s.byTurn)+len(spill.blocks)+s.bytes != 0 {
+				t.Errorf("%s: %d entries, %d blocks and %d bytes are left", name, len(s.byTurn), len(spill.blocks), s.bytes)
 			}
 			written = append(written, spill.Written/n)
 		}
@@ -73,9 +91,19 @@ type fullSpill struct{ MemorySpill }
 
 func (*fullSpill) Put([]byte) (int64, error) { return 0, state.ErrNoSpace }
 
-func TestSorterKeepsTheErrorOfItsSpill(t *testing.T) {
-	r := &room{limit: 4 << 10, spill: &fullSpill{}}
-	if fill(t, r, 100, func(offset int64) int64 { return offset }); !errors.Is(r.err, state.ErrNoSpace) {
-		t.Errorf("the error is %v", r.err)
+func TestSorterReturnsTheErrorOfItsSpill(t *testing.T) {
+	s := &sorter{memory: sortMemory{limit: 4 << 10, spill: &fullSpill{}}}
+	if _, err := fill(t, s, 100, func(offset int64) int64 { return offset }); !errors.Is(err, state.ErrNoSpace) {
+		t.Errorf("the error is %v", err)
+	}
+}
+
+func TestTruncatedBlockIsAnError(t *testing.T) {
+	record := plan.Record{Key: []byte("key"), Headers: []plan.Header{{Key: "h", Value: []byte("v")}}}
+	block := new(blockEncoder).encode([]*entry{newEntry(&record, checkpoint.SortKey{}, plan.Read, restartPoint{})})
+	for n := 1; n < len(block); n++ {
+		if err := decodeBlock(block[:n], func(*entry) {}); !errors.Is(err, state.ErrDamaged) {
+			t.Errorf("with %d of %d bytes, the error is %v", n, len(block), err)
+		}
 	}
 }

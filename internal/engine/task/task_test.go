@@ -247,8 +247,8 @@ func TestBeginSettlesTheStart(t *testing.T) {
 	}
 	f.Begin(0, 50, true, savedAt(1000, 7))
 	f.Begin(0, 50, true, checkpoint.Initial())
-	if f.StreamTime() != 1234 || f.commits != 7 {
-		t.Errorf("stream time = %d after %d commits", f.StreamTime(), f.commits)
+	if f.StreamTime() != 1234 || f.committed.Commits != 7 {
+		t.Errorf("stream time = %d after %d commits", f.StreamTime(), f.committed.Commits)
 	}
 }
 

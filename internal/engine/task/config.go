@@ -1,0 +1,88 @@
+package task
+
+import (
+	"sync/atomic"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
+)
+
+// Output writes to one topic.
+type Output interface {
+	// Partitions returns the number of partitions of the topic.
+	Partitions() int32
+	// Append copies and writes a record. timestamp is in milliseconds since the epoch. After an error, the output cannot be used.
+	Append(partition int32, timestamp int64, key, value []byte, headers []plan.Header) error
+}
+
+// Config configures a task.
+type Config struct {
+	// App is the app's ID, which is the prefix of its internal topics.
+	App string
+	// Sub is the sub-topology that the task runs. ID says for which partition.
+	Sub *plan.SubTopology
+	ID  plan.TaskID
+	// Partitions has each source topic's partition count. The task skips sources that lack its partition.
+	Partitions []int32
+	// TopicIDs has each source topic's ID, or is nil if the IDs are unknown.
+	TopicIDs [][16]byte
+	// Outputs has one output for each sink, in the order of Sub.Sinks.
+	Outputs []Output
+	// Stores has one store for each of Sub.Stores, in their order. The task closes them.
+	Stores []Store
+	// Deployment describes the app's deploys. It can be nil.
+	Deployment *plan.Deployment
+	// Drain is set if the app drains. The task then processes its inputs only up to [plan.Progress.Horizon].
+	Drain bool
+	// Replay is set if the input is recorded, see [plan.AgentContext].
+	Replay bool
+	// Globals are the global tables by topic.
+	Globals map[string]state.Reader
+	// PartitionOf returns the partition of a key among n.
+	PartitionOf func(key []byte, n int32) int32
+	// WallTime returns the current time in milliseconds since the epoch.
+	WallTime func() int64
+	// Progress returns what the latest offset snapshot proves about the sub-topology. If Progress is nil, no partition
+	// becomes idle and no proof ends a wait.
+	Progress func() plan.Progress
+	// Sparing limits what watermarks cost the cluster.
+	Sparing Sparing
+	// Hurry is called while records wait for a proof of order, see [plan.InputProgress]. The owner then reads a snapshot
+	// more often. It can be nil.
+	Hurry func()
+	// SortBytes limits the memory for sorting each source, or is 0 for no limit. Further records go to Spill, which
+	// defaults to a [MemorySpill].
+	SortBytes int
+	Spill     Spill
+	// OutOfOrder is called for each ordered record that is processed after its turn. It can be nil.
+	OutOfOrder func(topic string)
+	// CacheBytes is the size of the write-back caches of all operators together.
+	CacheBytes int
+	// Dropped is called for each record that an operator drops.
+	Dropped func(operator string, reason plan.DropReason, err error)
+	// Warn is called for problems that do not stop an operator. It can be nil.
+	Warn func(operator string, err error)
+	// Tracer is nil unless the app continues traces.
+	Tracer report.Tracer
+	// Interrupt makes Process return after the current record. If it is nil, nothing interrupts Process.
+	Interrupt *atomic.Bool
+	// RowSize returns the size of a row in a changelog, see [plan.Context]. If it is nil, there is no limit.
+	RowSize func(store string, row []byte) (size, limit int)
+	// Call receives the operators' asynchronous calls. The owner runs them and passes their results to Finish. It
+	// discards unfinished calls before Rewind and Close.
+	Call func(plan.Call)
+}
+
+// Store is a state store whose changes stay pending until the task commits.
+type Store interface {
+	state.Store
+	// Commit applies the changes since the last Commit. The changelog must have them.
+	Commit() error
+	// Unlogged keeps the changes out of the changelog until the next Abort.
+	Unlogged()
+	// Abort discards the changes since the last Commit.
+	Abort()
+	// Close discards the changes since the last Commit and closes the store.
+	Close() error
+}

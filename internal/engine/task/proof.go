@@ -1,0 +1,110 @@
+package task
+
+import "github.com/leatlog/leat/internal/engine/plan"
+
+// An empty buffer doesn't show that a source is quiet: a slow fetch, a lagging upstream task and an open transaction
+// all look the same from here. So the merge relies on proofs of order, which package progress derives from snapshots
+// of the cluster's offsets. A proof has two offsets for each ordered partition, see [plan.InputProgress]:
+//
+//   - Due: the records below this offset have waited for the allowance, 100 ms by default.
+//   - Needed: everything that was written to the app's input by the end of that allowance, and leads to this
+//     partition, has arrived below this offset.
+//
+// Suppose that Due is 40 for the orders and Needed is 7 for the prices. Once the task has examined the prices up to
+// offset 7, the orders below 40 no longer wait for prices. Order 40 needs a newer proof.
+
+// isProvenQuiet reports whether no record that could precede a time is on its way to an ordered source.
+func (m *merge) isProvenQuiet(s *source, time int64) bool {
+	if !m.hasDueRecord(&s.proof) || !s.hasExaminedNeeded(&s.proof) {
+		return false
+	}
+	// The remaining checks wait for things that happen when input becomes idle. At the end of a replay, it never does.
+	if s.proof.Draining {
+		return true
+	}
+
+	// A proof covers the records that were in topics, but not the results that upstream operators still hold.
+	progress := &s.proof.Inputs[s.index]
+	withheld := s.orderedInput().withheld().Merge(progress.Withheld)
+	windowsMayClose := s.spec.Held && withheld.Busy
+	if windowsMayClose || withheld.Expects {
+		return false
+	}
+	holdsEarlierResult := withheld.Due != 0 && withheld.Due-1 <= time
+	if !holdsEarlierResult {
+		return true
+	}
+
+	// An upstream operator with idle input follows the time of its leaders, which can be this task's own sources. If a
+	// leader has reached the time at which the held result is due, then the result will come.
+	lead := max(progress.Lead, m.publishLead(withheld.Due))
+	return lead < withheld.Due
+}
+
+// hasDueRecord reports whether any unprocessed ordered record is due according to a proof. If so, the earliest head
+// counts as due as well, because it has to run first.
+func (m *merge) hasDueRecord(proof *plan.Progress) bool {
+	if len(proof.Inputs) == 0 {
+		return false
+	}
+	for _, s := range m.ordered {
+		dueOffsets := proof.Inputs[s.index].Due
+		if s.inherits() && len(dueOffsets) > 0 {
+			return true // inherited records are older than any proof
+		}
+		if due, ok := s.offsetIn(dueOffsets); ok && s.input.position() < due {
+			return true
+		}
+	}
+	return false
+}
+
+// hasExaminedNeeded reports whether an ordered source has reached the Needed offset of a proof.
+func (s *source) hasExaminedNeeded(proof *plan.Progress) bool {
+	examined, ok := s.orderedInput().examinedUntil()
+	if !ok || len(proof.Inputs) == 0 {
+		return false
+	}
+	needed, ok := s.offsetIn(proof.Inputs[s.index].Needed)
+	return ok && examined >= needed
+}
+
+// publishLead returns the greatest time that the task has seen in sources that lead others, and asks for a commit if
+// upstream tasks don't know that time yet. due is the time that they wait for.
+func (m *merge) publishLead(due int64) (lead int64) {
+	for _, s := range m.ordered {
+		leader, ok := s.input.(externalInput)
+		if !ok || !s.spec.Leads {
+			continue
+		}
+		published := s.committed.Input.Seen
+		if published < due {
+			leader.seeAhead() // so that one commit releases the results for a whole chunk
+		}
+		seen := leader.greatestSeen()
+		if seen != published {
+			m.host.markDirty()
+		}
+		lead = max(lead, seen)
+	}
+	return lead
+}
+
+// offerProof gives the latest proof to each ordered source that can use it at once, or whose own proof is used up. The
+// other sources keep theirs, because a source that is always a little behind would never reach the latest one.
+func (m *merge) offerProof(latest *plan.Progress) {
+	for _, s := range m.ordered {
+		if s.proof.Snapshots == latest.Snapshots {
+			continue
+		}
+		if s.hasExaminedNeeded(latest) || !m.hasDueRecord(&s.proof) {
+			s.proof = *latest
+		}
+	}
+}
+
+func (m *merge) discardProofs() {
+	for _, s := range m.ordered {
+		s.proof = plan.Progress{}
+	}
+}

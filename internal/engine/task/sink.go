@@ -1,0 +1,131 @@
+package task
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// sink is one of the sub-topology's sinks in this task.
+type sink struct {
+	spec       *plan.Sink
+	topic      string
+	out        Output
+	partitions int32
+	// sticky is the partition for records without a key.
+	sticky int32
+
+	// hasWatermark is set if the topic's readers need a watermark from this sink. If several such sinks write one
+	// topic, the first of them commits a watermark for all, and has promises set.
+	hasWatermark bool
+	promises     bool
+	// sinceWatermarkRecord counts the records written since the last watermark record.
+	sinceWatermarkRecord int
+
+	// progress is what the last snapshot says about all of the topic's writers.
+	progress plan.OutputProgress
+	// trafficAtComplete is the number of records that the task had read and written when progress.Complete last
+	// changed. trafficAtPreviousComplete is the same for the change before.
+	trafficAtComplete         uint64
+	trafficAtPreviousComplete uint64
+}
+
+// WriteTo replaces the outputs of a task that has not started.
+func (t *Task) WriteTo(outputs []Output) {
+	t.sinks = t.sinks[:0]
+	promised := map[string]bool{}
+	for i, out := range outputs {
+		spec := &t.cfg.Sub.Sinks[i]
+		s := sink{
+			spec:         spec,
+			topic:        spec.FullName(t.cfg.App),
+			out:          out,
+			partitions:   out.Partitions(),
+			hasWatermark: slices.ContainsFunc(spec.Feeds, t.Reads),
+			progress:     plan.OutputProgress{Watermark: plan.NoTime},
+		}
+		s.sticky = t.cfg.ID.Partition % s.partitions
+		if s.hasWatermark && !promised[s.topic] {
+			s.promises = true
+			promised[s.topic] = true
+		}
+		t.sinks = append(t.sinks, s)
+	}
+}
+
+// committed picks up new partitions, and moves keyless records to the next partition unless they must stay in order.
+func (s *sink) committed() {
+	s.partitions = s.out.Partitions()
+	if !s.spec.OrdersKeyless {
+		s.sticky = (s.sticky + 1) % s.partitions
+	}
+}
+
+// Emit implements plan.Context.
+func (c taskContext) Emit(sink int, r *plan.Record) error {
+	t := c.t
+	s := &t.sinks[sink]
+	partition := s.sticky
+	if r.Key != nil {
+		partition = t.cfg.PartitionOf(r.Key, s.partitions)
+	}
+	headers := r.Headers
+	if s.spec.DeadLetter {
+		headers = append(slices.Clip(headers), plan.Header{Key: plan.HeaderApp, Value: []byte(t.cfg.App)})
+	}
+	t.emitted++
+	err := s.writeWatermarkIfDue(partition, t.cfg.Sparing.RecordsPerMark)
+	if err == nil {
+		err = s.out.Append(partition, r.Timestamp, r.Key, r.Value, headers)
+	}
+	if err != nil {
+		return fmt.Errorf("sink %q, topic %q: %w", s.spec.Operator, s.topic, err)
+	}
+	return nil
+}
+
+// writeWatermarkIfDue writes a watermark record at every nth call, see [Sparing.RecordsPerMark].
+func (s *sink) writeWatermarkIfDue(partition int32, n int) error {
+	if !s.promises || s.spec.HandsOver || n == 0 {
+		return nil
+	}
+	s.sinceWatermarkRecord++
+	time := s.progress.Watermark
+	if s.sinceWatermarkRecord < n || time == plan.NoTime {
+		return nil
+	}
+	s.sinceWatermarkRecord = 0
+	return s.out.Append(partition, time, nil, nil, plan.WatermarkHeaders(time))
+}
+
+// observe takes the latest progress of the topic. traffic is the number of records that the task has read and written.
+func (s *sink) observe(p plan.OutputProgress, traffic uint64) {
+	if p.Complete != s.progress.Complete {
+		s.trafficAtPreviousComplete = s.trafficAtComplete
+		s.trafficAtComplete = traffic
+	}
+	s.progress = p
+}
+
+// A task tells downstream apps that it is quiet, so that they need not wait for stragglers, if two things hold. The app
+// had processed all of its input at most quietMS and two snapshots ago. And the task has since handled at most
+// quietRecords, which ends the quiet as soon as a backlog arrives, even before a snapshot shows it.
+const (
+	quietMS      = 3000
+	quietRecords = 200
+)
+
+var _ plan.HandoverContext = taskContext{}
+
+// Promise implements plan.HandoverContext.
+func (c taskContext) Promise(sink int) (watermark int64, quiet bool) {
+	t := c.t
+	s := &t.sinks[sink]
+	recentTraffic := t.records + t.emitted - s.trafficAtPreviousComplete
+	if recentTraffic > quietRecords || s.progress.Complete == 0 {
+		return s.progress.Watermark, false
+	}
+	sinceComplete := t.cfg.WallTime() - s.progress.Complete
+	return s.progress.Watermark, sinceComplete <= quietMS+2*t.snapshots.pauseMS
+}
