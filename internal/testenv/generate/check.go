@@ -27,15 +27,12 @@ func (c Case) Events() []model.Event {
 	if c.events != nil {
 		return c.events
 	}
-	events, end := slices.Clone(c.Input), int64(0)
-	for _, e := range events {
-		end = max(end, e.Time)
-	}
+	events := slices.Clone(c.Input)
 	for id, s := range c.Program {
 		if s.Op != model.From || s.LoadFirst || s.How.Quiet {
 			continue
 		}
-		last := model.Event{Source: id, Value: "end", Time: end + c.Tail}
+		last := model.Event{Source: id, Value: "end", Time: c.endTime()}
 		for s.MovesTime && !s.Accepts(c.written(last).Value) {
 			last.Value += "."
 		}
@@ -49,6 +46,17 @@ func (c Case) Events() []model.Event {
 		events[i] = c.written(e)
 	}
 	return events
+}
+
+// endTime returns the time of the records that end the input.
+func (c Case) endTime() int64 {
+	var latest int64
+	for _, e := range c.Input {
+		if !HasWrongDate(e.Value) {
+			latest = max(latest, e.Time)
+		}
+	}
+	return latest + c.Tail
 }
 
 // written returns an event with its real partition and value.
@@ -79,21 +87,26 @@ type Write struct {
 // Writes returns the records of the input by the times of their partitions. If a producer writes them in this order, and those
 // with the same time at once, none comes after its turn.
 func (c Case) Writes() (writes []Write) {
-	unsorted := slices.Clone(c.Program)
-	for id := range unsorted {
-		unsorted[id].Disorder = 0
-	}
 	bytes := func(s string) []byte {
 		if s == "" {
 			return nil
 		}
 		return []byte(s)
 	}
-	for _, t := range model.Turns(unsorted, c.Events()) {
+	for _, t := range c.inWriteOrder() {
 		r, s := plan.Record{Key: bytes(t.Key), Value: bytes(t.Value), Timestamp: t.Time - t.Ahead}, &c.Program[t.Source]
 		writes = append(writes, Write{r, t.Source, t.Partition, t.At, s.Op == model.Global || s.LoadFirst})
 	}
 	return writes
+}
+
+// inWriteOrder returns the input by partition time, which keeps the order within each partition.
+func (c Case) inWriteOrder() []model.Turn {
+	unsorted := slices.Clone(c.Program)
+	for id := range unsorted {
+		unsorted[id].Disorder = 0
+	}
+	return model.Turns(unsorted, c.Events())
 }
 
 // ErrRefused is wrapped by the error of [Case.Check] if Build refuses the program. That is allowed, if it is rare.
@@ -212,9 +225,9 @@ func (c Case) checkRefusals() error {
 	return nil
 }
 
-// mayCount reports whether records can miss their turn: producers pause, or a record waits for a jump that is not confirmed yet.
+// mayCount reports whether the run may count records as out of order.
 func (c Case) mayCount() bool {
-	return c.Pace == schedule.Paused || slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Jump > 0 })
+	return c.Pace == schedule.Paused || c.hasUnrefutedJump()
 }
 
 // Compare returns an error unless the topics have the results of the model. read returns the records that a To has written, with

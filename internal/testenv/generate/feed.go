@@ -32,9 +32,7 @@ type Place struct {
 // NewFeed returns the feed of a case from [ForLife].
 func NewFeed(c Case) *Feed {
 	f := &Feed{c: c, rest: c.Events(), partitions: map[int]int32{}, reached: -1}
-	for _, e := range c.Input {
-		f.end = max(f.end, e.Time+c.Tail)
-	}
+	f.end = c.endTime()
 	for id, s := range c.Program {
 		if s.Op == model.From {
 			f.partitions[id] = c.PartitionsOf(id)

@@ -61,6 +61,7 @@ func New(seed uint64) Case {
 		c.Input = input[:min(n, len(input))]
 	}
 	c.addLife(seed)
+	c.addWrongDates(seed, g.unit)
 	return c
 }
 
@@ -74,7 +75,9 @@ func ForCluster(seed uint64, suits func(Case) bool) Case {
 			if s.How.Sink = false; s.Op == model.From {
 				s.How.Form = 0 // it keeps the idle time of the app
 			}
-			s.Jump = 0 // see Case.mayCount: if a fetch ends with a jump, the task cannot see that the next record refutes it
+			if !hasWrongDates(c.Input, id) {
+				s.Jump = 0 // the ordinary gaps in the input would be confirmed jumps, see Case.hasUnrefutedJump
+			}
 			// JoinTableWithin also gives up by the clock, and a declared disorder is waited for only until the input is idle.
 			suitable = suitable && (s.Op != model.JoinTableWithin || s.Span >= time.Hour.Milliseconds()) && s.Disorder == 0
 			suitable = suitable && s.Op != model.Cut // such a run has one app

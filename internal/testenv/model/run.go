@@ -45,6 +45,8 @@ func Run(p Program, input []Event) [][]Record {
 type Turn struct {
 	Event
 	At int64
+	// Jumps is set if the record's time is too far ahead to count at once.
+	Jumps bool
 }
 
 // Turns returns the input in the order in which it is processed: by the time of its partition, then tables before the streams
@@ -60,9 +62,10 @@ func Turns(p Program, input []Event) []Turn {
 		if clocks[of] == nil {
 			clocks[of] = &clock{time: noTime, jump: noTime}
 		}
-		turns[i] = Turn{e, noTime}
+		turns[i] = Turn{Event: e, At: noTime}
 		if s.Op == From && !s.LoadFirst {
 			turns[i].At = clocks[of].read(s, e)
+			turns[i].Jumps = clocks[of].jump == e.Time
 		}
 	}
 	// A step is deeper than those that it leads to, if one of them looks it up.

@@ -1,0 +1,71 @@
+package generate
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/schedule"
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// wrongDatePrefix begins the value of each record that addWrongDates has dated far ahead.
+const wrongDatePrefix = "wrong"
+
+// addWrongDates gives some cases a producer whose date is far ahead. Each of its records comes between two good ones in
+// the same partition, so the jump is always refuted, and the run must give exactly the model's results.
+func (c *Case) addWrongDates(seed uint64, unit int64) {
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 50)), unit: unit}
+	if !g.oneIn(6) {
+		return
+	}
+	guard := 3000 * unit // longer than any gap in the input
+	var input []model.Event
+	for _, e := range c.Input {
+		input = append(input, e)
+		s := &c.Program[e.Source]
+		movesTime := s.Op == model.From && !s.LoadFirst && !s.MovesTime && e.Ahead == 0
+		hasFixedPartition := e.Key != "" && !s.How.Scattered // also after a rescale
+		if !movesTime || !hasFixedPartition || !g.oneIn(6) {
+			continue
+		}
+		s.Jump = guard
+		wrong := e
+		wrong.Value = wrongDatePrefix + e.Value
+		wrong.Time += 2 * guard
+		refutation := e
+		refutation.Value = "again" + e.Value
+		input = append(input, wrong, refutation)
+	}
+	c.Input = input
+}
+
+// HasWrongDate reports whether an input record with this value comes from the producer with the wrong date.
+func HasWrongDate(value string) bool { return strings.HasPrefix(value, wrongDatePrefix) }
+
+func hasWrongDates(input []model.Event, source int) bool {
+	return slices.ContainsFunc(input, func(e model.Event) bool { return e.Source == source && HasWrongDate(e.Value) })
+}
+
+// hasUnrefutedJump reports whether a task can find a jump in event time without a following record that refutes it.
+//
+// The model runs such a record at the previous partition time. A task that merges inputs holds it until its own time
+// instead, which is right for a table that rarely changes, and counts it as out of order if others have overtaken it.
+func (c Case) hasUnrefutedJump() bool {
+	jumps := map[Place]model.Turn{}
+	for _, turn := range c.inWriteOrder() {
+		place := Place{turn.Source, turn.Partition}
+		if jump, ok := jumps[place]; ok {
+			confirms := turn.At >= jump.Time
+			isWrittenLater := c.Pace != schedule.Backlog && turn.At > jump.At
+			if confirms || isWrittenLater {
+				return true
+			}
+			delete(jumps, place)
+		}
+		if turn.Jumps {
+			jumps[place] = turn
+		}
+	}
+	return len(jumps) > 0
+}
