@@ -215,7 +215,7 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 	})
 	encodable[K, V](g.out)
 	g.aggregations, g.out.t.windows[rows.node] = append(g.aggregations, rows.node), g.windows
-	return table{out: rows, hasStore: true, windows: &tableWindows{g.windows, spec.Key, o.onClose}}
+	return table{out: rows, hasStore: true, windows: &tableWindows{g.windows, spec.Key}}
 }
 
 // mergerOf returns the function that combines two aggregates. It returns nil if the aggregation has none.

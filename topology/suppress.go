@@ -117,7 +117,7 @@ func (t table) suppress(name string, rule Suppression, o *options) (*operator, f
 	if t.versioned {
 		s.t.mistake(name, "%q is versioned and cannot be suppressed: make a ToTable of its stream, and suppress that", s.name())
 	}
-	if t.windows != nil && t.windows.final {
+	if t.isFinal() {
 		s.t.mistake(name, "%q emits each window only once, when it closes, so there is nothing to suppress: remove Suppress", s.name())
 	}
 	op := s.stateful(graph.Node{

@@ -34,6 +34,9 @@ type table struct {
 	computed any
 }
 
+// isFinal reports whether the table emits each row once, when the row's window closes.
+func (t table) isFinal() bool { return t.out.t.graph.EmitsFinalRows(t.out.node) }
+
 // Stream returns every update of the table, in the order of time: one for each record that changes a row. The value is null if a
 // key was removed. So a filter for the tenth purchase of a customer sees exactly one record.
 //
@@ -143,7 +146,7 @@ func transformTable[K, V, V2 any](from table, kind graph.Kind, given bool, f fun
 	op, to := from.out.stateless(pureStep(kind, prop.SameKeys, prop.MappedRows), given, opts), from
 	op.node.Tables = []int{from.out.node}
 	op.node.Optional = from.whyNotQueryable() == nil // a query can use the result, also after Build
-	to.out = results[K, V2](from.out, op.add(tables.Transform(inputOf[K, V](from.out, op.policy), f)))
+	to.out = results[K, V2](from.out, op.add(tables.Transform(inputOf[K, V](from.out, op.policy), f, from.isFinal())))
 	to.hasStore, to.computed = false, func() (Rows[K, V2], error) {
 		rows, err := rowsOf[K, V](from)
 		return Rows[K, V2]{statekey.MapRows(rows.sealedRows, f)}, err

@@ -89,7 +89,7 @@ func (t table) checkTop(name string, n int, given bool) {
 	if n < 1 {
 		top.mistake(name, "it keeps the top %d: keep at least 1", n)
 	}
-	if !t.windows.final {
+	if !t.isFinal() {
 		top.mistake(name, "it ranks the results of closed windows: give the aggregation before it the option OnWindowClose")
 	}
 	if t.windows.kind != timeWindows {

@@ -17,8 +17,6 @@ type tableWindows struct {
 	Windows
 	// key is the Serde[K] of the keys without their windows.
 	key run.Format
-	// final is set if the table emits each value once, when its window closes.
-	final bool
 }
 
 // Stream returns every update of the table, see [Table.Stream]. The value is null if a key was removed, as when two sessions are merged. The
@@ -32,7 +30,8 @@ func (t *WindowedTable[K, V]) To(topic Topic[WindowedKey[K], V], opts ...Option)
 	writeTo(updatesOf[WindowedKey[K], V](t.table, true), &topic, opts)
 }
 
-// Filter is [Table.Filter] for a table with windows.
+// Filter is [Table.Filter] for a table with windows. With [OnWindowClose], it emits nothing for a rejected result, because
+// there is no earlier value to remove.
 func (t *WindowedTable[K, V]) Filter(f func(V) bool, opts ...Option) *WindowedTable[K, V] {
 	accept := func(_ WindowedKey[K], v V) (V, bool) { return v, f(v) }
 	return &WindowedTable[K, V]{transformTable(t.table, "filter-table", f != nil, accept, opts)}
@@ -78,7 +77,7 @@ func (t table) checkRewindow(outer Windows) {
 	inner, top, name := t.windows, t.out.t, t.out.name()
 	switch {
 	case inner.complaint() != "" || outer.complaint() != "": // the aggregations report that
-	case !inner.final:
+	case !t.isFinal():
 		top.mistake(name, "Rewindow would add up every update of a window: give the aggregation the option OnWindowClose")
 	case outer.kind != timeWindows:
 		top.mistake(name, "Rewindow needs tumbling, hopping or calendar windows, but has %v: use DropWindow and GroupByKey for other windows", outer)

@@ -281,7 +281,7 @@ func byKeys(records []model.Record, from shape) map[string][]model.Record {
 		switch key := model.Name(r.Key, r.Window); {
 		case from.kind == aStream:
 			keys[key] = append(keys[key], model.Record{Value: r.Value, Time: r.Time})
-		case r.Value == "":
+		case r.Value == "" && !from.windows.OnClose: // among final results, a tombstone is a difference
 			delete(keys, key)
 		default:
 			keys[key] = []model.Record{{Value: r.Value, Time: -1}}

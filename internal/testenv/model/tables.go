@@ -73,7 +73,7 @@ func (n *node) versionedTable() func(int, Record) {
 }
 
 // computedTable has no rows. It applies its function to each update and each lookup. So it cannot know whether a row that it
-// leaves out was there before, and always emits a removal.
+// leaves out was there before, and emits a removal. The final result of a window replaces nothing, so it needs no removal.
 func (n *node) computedTable() func(int, Record) {
 	compute := func(key, value string) string {
 		switch {
@@ -87,7 +87,12 @@ func (n *node) computedTable() func(int, Record) {
 		return value
 	}
 	n.lookup = func(key string, time int64) string { return compute(key, n.in[0].lookup(key, time)) }
-	return func(_ int, r Record) { n.emit(r.with(r.Key, compute(Name(r.Key, r.Window), r.Value))) }
+	return func(_ int, r Record) {
+		value := compute(Name(r.Key, r.Window), r.Value)
+		if value != "" || !n.windowsOfKeys().OnClose {
+			n.emit(r.with(r.Key, value))
+		}
+	}
 }
 
 // suppress holds the first update of a key until time has advanced by the limit from its event time. Later ones replace it.

@@ -339,6 +339,16 @@ func (g *Graph) redirect(readers []int, from, to int) {
 	}
 }
 
+// EmitsFinalRows reports whether a table emits each row only once, when the row's window closes. A table that maps or
+// filters such rows inherits the property.
+func (g *Graph) EmitsFinalRows(table int) bool {
+	n := g.Nodes[table]
+	if n.Emits == prop.MappedRows {
+		return g.EmitsFinalRows(n.Inputs[0])
+	}
+	return n.Emits == prop.Rows && n.Final()
+}
+
 // Readers returns the nodes that read a node, in the order in which they get its records.
 func (g *Graph) Readers(id int) []int {
 	var readers []int

@@ -88,8 +88,12 @@ func (t transformedTable[K, V, R]) Lookup(key K, at int64) (result R, found bool
 
 // Transform computes a table from the table that its node looks up. f returns false for rows that it leaves out.
 //
+// The operator has no store, so it can't know whether it has emitted a row before, and emits a tombstone for each row
+// that it leaves out. If the input rows are final, there is no earlier row to remove, so it emits no tombstones.
+//
 //go:noinline
-func Transform[K, V, R any](spec run.Input[K, V], f func(K, V) (R, bool)) run.Compile {
+func Transform[K, V, R any](spec run.Input[K, V], f func(K, V) (R, bool), final bool) run.Compile {
+	nulls := run.NullCheck[R]()
 	return func(i *run.Instance, n *graph.Node) any {
 		i.Tables[n.ID] = transformedTable[K, V, R]{i, n.Tables[0], f}
 		updates, in := stores.NewUpdates[K, R](i, n), run.NewInlet(i, n, spec)
@@ -99,7 +103,8 @@ func Transform[K, V, R any](spec run.Input[K, V], f func(K, V) (R, bool)) run.Co
 			if found {
 				result, found = f(r.Key, r.Value)
 			}
-			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, true)
+			found = found && !nulls.IsNull(result)
+			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, !final)
 		})
 	}
 }
