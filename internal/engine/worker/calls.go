@@ -13,17 +13,21 @@ type calls struct {
 	// queued has the calls that begin with the next time slice of the task. So a paused task begins none.
 	queued   []plan.Call
 	returned []callResult
+	// successors has the calls in flight that had to wait for another call of their operator, because they have the same
+	// key or because of the concurrency limit. Each commit clears the set, so a call that hangs delays only one commit.
+	successors map[plan.Work]bool
 }
 
 type callResult struct {
-	work plan.Work
-	err  error
+	work     plan.Work
+	operator string
+	err      error
 }
 
 // queueCall implements task.Config.Call.
 func (t *Task) queueCall(call plan.Call) {
 	if t.calls == nil {
-		t.calls = &calls{}
+		t.calls = &calls{successors: map[plan.Work]bool{}}
 		t.calls.ctx, t.calls.cancel = context.WithCancel(context.Background())
 	}
 	t.calls.queued = append(t.calls.queued, call)
@@ -51,6 +55,7 @@ func (t *Task) discardCalls() {
 type lastingCall struct {
 	// work is what runs. heir gets the result, and is nil from a rewind until the new operators start the call.
 	work, heir plan.LastingWork
+	operator   string
 	cancel     context.CancelFunc
 	returned   bool
 	err        error
@@ -61,7 +66,7 @@ func (t *Task) beginLasting(call plan.Call, work plan.LastingWork) {
 	l := t.lasting[work.ID()]
 	if l == nil {
 		ctx, cancel := context.WithCancel(context.Background())
-		l = &lastingCall{work: work, cancel: cancel}
+		l = &lastingCall{work: work, operator: call.Operator, cancel: cancel}
 		t.lasting[work.ID()] = l
 		t.worker.host.Call(ctx, call, func(err error) {
 			cancel()
@@ -82,7 +87,7 @@ func (t *Task) passOn(l *lastingCall) {
 		l.heir.Inherit(l.work)
 	}
 	delete(t.lasting, l.work.ID())
-	t.calls.returned = append(t.calls.returned, callResult{l.heir, l.err})
+	t.calls.returned = append(t.calls.returned, callResult{l.heir, l.operator, l.err})
 }
 
 // cancelLasting cancels the lasting calls, after discardCalls.
@@ -102,7 +107,7 @@ func (t *Task) advanceCalls() (worked bool, err error) {
 	for len(c.returned) > 0 && (!worked || !t.worker.yield.Load()) {
 		result := c.returned[0]
 		c.returned, worked = c.returned[1:], true
-		if err := t.Operators.Finish(result.work, result.err); err != nil {
+		if err := t.finishCall(result); err != nil {
 			return true, err
 		}
 	}
@@ -111,8 +116,28 @@ func (t *Task) advanceCalls() (worked bool, err error) {
 			t.beginLasting(call, work)
 			continue
 		}
-		t.worker.host.Call(c.ctx, call, func(err error) { c.returned = append(c.returned, callResult{call.Work, err}) })
+		t.worker.host.Call(c.ctx, call, func(err error) { c.returned = append(c.returned, callResult{call.Work, call.Operator, err}) })
 	}
 	c.queued = nil
 	return worked, nil
 }
+
+// finishCall passes a result to its operator, and notes which calls have waited for that result.
+func (t *Task) finishCall(result callResult) error {
+	c := t.calls
+	delete(c.successors, result.work)
+	before := len(c.queued)
+	if err := t.Operators.Finish(result.work, result.err); err != nil {
+		return err
+	}
+	for _, call := range c.queued[before:] {
+		isRetry := call.Work == result.work
+		if call.Operator == result.operator && !isRetry {
+			c.successors[call.Work] = true
+		}
+	}
+	return nil
+}
+
+// hasCallBacklog reports whether the task is working through records that wait for their calls to begin, see pace.go.
+func (t *Task) hasCallBacklog() bool { return t.calls != nil && len(t.calls.successors) > 0 }

@@ -144,6 +144,9 @@ func (w *Worker) apply(committed []*Task) error {
 	var failed []error
 	for _, t := range committed {
 		t.logged = false
+		if t.calls != nil {
+			clear(t.calls.successors)
+		}
 		failed = append(failed, t.Operators.Committed())
 		if r := w.recoveries[t.ID]; r != nil {
 			r.committed(t.position())

@@ -37,6 +37,11 @@ import (
 //   - It has not processed anything for a moment. Its backlog may be waiting for this commit.
 //   - The sender of a command waits, or a task is recovering from a failure.
 //
+// Records that wait for asynchronous calls are a backlog too, although the worker sleeps most of the time. Suppose that 400 records
+// have the same key, a call takes 2 ms, and a commit 100 ms. The worker begins each call when the previous one returns, which it
+// can't do during a commit. If it committed whenever it had nothing to process, the records would take 40 s instead of 0.8 s. So
+// while calls follow each other, the worker counts as busy: it doesn't commit early, and it postpones commits as described above.
+//
 // The rejected design is to process the next records during a commit. Each store would need two sets of uncommitted writes, and a
 // failed commit would have to undo both.
 const (
@@ -59,11 +64,27 @@ func (w *Worker) schedule(dirty bool) {
 
 // postpone moves a commit that is due to a later time, if the worker has a backlog.
 func (w *Worker) postpone() {
-	interval := w.cfg.CommitInterval
-	if w.now.Before(w.nextCommit) || !w.now.Before(w.latestCommit) || w.now.Sub(w.lastWorked) > interval/4 ||
-		w.cfg.UncommittedBytes == 0 || !w.cfg.ExactlyOnce || w.state != Normal || len(w.recoveries) > 0 ||
-		!slices.ContainsFunc(w.tasks, (*Task).awaitsRecords) || slices.ContainsFunc(w.tasks, (*Task).owesReplies) {
+	if w.now.Before(w.nextCommit) || slices.ContainsFunc(w.tasks, (*Task).owesReplies) {
 		return
+	}
+	interval := w.cfg.CommitInterval
+	calling := slices.ContainsFunc(w.tasks, (*Task).hasCallBacklog)
+	reading := w.now.Sub(w.lastWorked) <= interval/4 && slices.ContainsFunc(w.tasks, (*Task).awaitsRecords)
+	hasBacklog := calling || reading
+	switch {
+	case hasBacklog && w.mayPostpone():
+		w.nextCommit = w.now.Add(min(interval, w.latestCommit.Sub(w.now)))
+		w.sliceDeadline = w.nextCommit
+	case calling:
+		w.nextCommit = w.sliceDeadline // like a busy task, calls get a whole interval, however long the last commit took
+	}
+}
+
+// mayPostpone reports whether the current transaction may become longer than the commit interval.
+func (w *Worker) mayPostpone() bool {
+	recovering := w.state != Normal || len(w.recoveries) > 0
+	if recovering || !w.cfg.ExactlyOnce || !w.now.Before(w.latestCommit) {
+		return false
 	}
 	uncommitted := 0
 	w.eachRunning(func(t *Task) {
@@ -71,10 +92,7 @@ func (w *Worker) postpone() {
 			uncommitted += s.UncommittedBytes()
 		}
 	})
-	if uncommitted < w.cfg.UncommittedBytes {
-		w.nextCommit = w.now.Add(min(interval, w.latestCommit.Sub(w.now)))
-		w.sliceDeadline = w.nextCommit
-	}
+	return uncommitted < w.cfg.UncommittedBytes
 }
 
 // idleCommit returns the time of the next commit if no task has anything to do until then.
@@ -83,7 +101,7 @@ func (w *Worker) idleCommit() time.Time {
 	case w.state != Normal:
 	case slices.ContainsFunc(w.tasks, (*Task).owesReplies):
 		return w.now
-	case w.earliestCommit.Before(w.nextCommit) && !slices.ContainsFunc(w.tasks, (*Task).awaitsRecords):
+	case w.earliestCommit.Before(w.nextCommit) && !slices.ContainsFunc(w.tasks, (*Task).hasBacklog):
 		return w.earliestCommit
 	}
 	return w.nextCommit
@@ -91,6 +109,9 @@ func (w *Worker) idleCommit() time.Time {
 
 // owesReplies reports whether the task has decided about commands since the last commit.
 func (t *Task) owesReplies() bool { return t.Dirty() && t.Sub.Answers() }
+
+// hasBacklog reports whether the task will have more to process even if no new input is written.
+func (t *Task) hasBacklog() bool { return t.awaitsRecords() || t.hasCallBacklog() }
 
 // awaitsRecords reports whether a source of the task has further records, which are on their way.
 func (t *Task) awaitsRecords() bool { return slices.Contains(t.behind, true) }
