@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 )
@@ -23,6 +24,10 @@ type Report struct {
 	Offsets
 	// Next describes the next snapshot.
 	Next Step
+	// Allowance is how long the sender may need to read the next snapshot. Receivers wait that much longer for the next report.
+	// Otherwise, on a slow cluster, they would alternate between reports and their own snapshots, and never find a
+	// partition idle, see [Receiver.Take].
+	Allowance time.Duration
 }
 
 // Offsets has a value for each partition of the topics that tasks read. The fields are all nil if the lag was not measured.

@@ -273,6 +273,10 @@ func (d idleness) update(s plan.Source) {
 	} else if d.Ended {
 		wait = min(wait, d.limits.Order.Milliseconds())
 	}
+	quietSince := now
+	if !s.Internal {
+		quietSince = max(now, d.available) // this snapshot may have begun during an outage, when producers couldn't write
+	}
 	partitions := make([]quiet, len(d.snapshot.Topics[topic]))
 	copy(partitions, d.quiet[topic])
 	for i, p := range d.snapshot.Topics[topic] {
@@ -280,7 +284,7 @@ func (d idleness) update(s plan.Source) {
 		sorted := in.Unsorted != nil && in.ReadUntil() > p.Committed && in.ReadUntil() == p.End // the remaining records wait for this idleness
 		q, drained := &partitions[i], (sorted || !p.Behind(p.End) && p.Unread != Postponed) && p.Calling == 0
 		if !drained || !q.drained || q.end != p.End {
-			*q = quiet{end: p.End, drained: drained, since: now}
+			*q = quiet{end: p.End, drained: drained, since: quietSince}
 		}
 		if q.idle = drained && !fed && now-q.since >= wait; drained && !fed && !q.idle {
 			d.idleAt = plan.EarlierDue(d.idleAt, q.since+wait)

@@ -63,6 +63,13 @@ func TestIdleTimeBeginsAgain(t *testing.T) {
 	expect(9000, Partition{Committed: 2, End: 2}, false)
 	expect(9999, Partition{Committed: 2, End: 2}, false)
 	expect(10000, Partition{Committed: 2, End: 2}, true)
+
+	tracker.Fail()
+	acrossOutage := snapshotAt(11000, Partition{Committed: 2, End: 2}, Partition{})
+	acrossOutage.Ended = 50000
+	tracker.Observe(acrossOutage)
+	expect(50999, Partition{Committed: 2, End: 2}, false)
+	expect(51000, Partition{Committed: 2, End: 2}, true)
 }
 
 // twoRepartitions is chain with a further repartition, and the tracker of the sub-topology behind that.

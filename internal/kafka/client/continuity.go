@@ -23,7 +23,7 @@ import (
 // one for this purpose, the sentinel.
 
 const (
-	// sentinelTimeout is the time after which the sentinel counts as closed. A mistake only costs a comparison.
+	// sentinelTimeout is the least time after which the sentinel counts as closed. A mistake only costs a comparison.
 	sentinelTimeout = time.Second
 	// leaderPatience is how long a comparison waits for the last partitions after the first one has answered. A partition that stays
 	// offline must not keep the client from the others.
@@ -44,6 +44,8 @@ type continuity struct {
 	// opened has the connections that wait for a check.
 	opened   chan opening
 	sentinel net.Conn // only for the goroutine; nil before the first check
+	// Only the goroutine uses the timeouts. If they were fixed, the client could open no connection to a slow cluster.
+	pingTimeout, compareTimeout AdaptiveTimeout
 
 	mu   sync.Mutex
 	seen map[Partition]reach
@@ -135,7 +137,7 @@ func (n *continuity) replaceSentinel(conn net.Conn) {
 
 // check returns nil if the cluster is still the one that the client knows. A broker at address has just accepted a connection.
 func (n *continuity) check(ctx context.Context, address string) error {
-	if n.sentinel != nil && answers(ctx, n.sentinel) {
+	if n.sentinel != nil && n.pingTimeout.Try(ctx, sentinelTimeout, n.pingSentinel) == nil {
 		return nil
 	}
 	n.replaceSentinel(nil)
@@ -158,15 +160,14 @@ func (n *continuity) check(ctx context.Context, address string) error {
 	return err
 }
 
-// answers reports whether the broker at a connection answers a request. Otherwise the connection must not be used again.
-func answers(ctx context.Context, conn net.Conn) bool {
-	ctx, cancel := context.WithTimeout(ctx, sentinelTimeout)
-	defer cancel()
+// pingSentinel sends a request on the sentinel. After an error, that connection must not be used again.
+func (n *continuity) pingSentinel(ctx context.Context) error {
+	conn := n.sentinel
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version = 4
 	req.Topics = []kmsg.MetadataRequestTopic{}
-	return exchange(conn, req, kmsg.NewPtrMetadataResponse()) == nil
+	return exchange(conn, req, kmsg.NewPtrMetadataResponse())
 }
 
 // compare asks with another client whether the partitions still reach as far as this one has seen.
@@ -176,7 +177,12 @@ func (n *continuity) compare(ctx context.Context, unchecked *Client) error {
 	n.mu.Unlock()
 	var firstAnswer time.Time
 	for patience := unchecked.endlessPatience(); len(left) > 0; {
-		answered, shorter, err := n.compareOnce(ctx, unchecked, left)
+		var answered bool
+		var shorter []Partition
+		err := n.compareTimeout.Try(ctx, leaderPatience, func(ctx context.Context) (err error) {
+			answered, shorter, err = n.compareOnce(ctx, unchecked, left)
+			return err
+		})
 		if len(shorter) > 0 {
 			err = n.confirm(ctx, unchecked, left, shorter)
 		}
@@ -201,8 +207,6 @@ func (n *continuity) compare(ctx context.Context, unchecked *Client) error {
 // compareOnce removes the partitions from left that are long enough, and returns those that seem too short. answered is set if the cluster
 // has said anything about a partition, if only that it does not exist.
 func (n *continuity) compareOnce(ctx context.Context, c *Client, left map[Partition]reach) (answered bool, shorter []Partition, err error) {
-	ctx, cancel := context.WithTimeout(ctx, leaderPatience)
-	defer cancel()
 	topics, err := c.topics(ctx, false, byTopic(maps.Keys(left)).Topics())
 	if err != nil {
 		return false, nil, err

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// timeout ends a read, which would otherwise wait for ever for a partition that has just lost its leader. The next read leaves
-	// that partition out, so it delays only those who need it.
-	timeout = 5 * time.Second
+	// shortestTimeout ends a read, which could otherwise wait forever for a partition that has just lost its leader. The next
+	// read leaves that partition out, so only callers that need it are delayed. The timeout grows on a slow cluster.
+	shortestTimeout = 5 * time.Second
 	// retryPause is the time between two reads while a partition has no leader.
 	retryPause = 100 * time.Millisecond
 )
@@ -39,6 +39,7 @@ type Poller struct {
 // New returns the poller of an app. It sends requests only while a caller waits.
 func New(c *client.Client, app string, now func() time.Time) *Poller {
 	p := &Poller{queries: map[*plantopic.Query]bool{}}
+	var timeout client.AdaptiveTimeout
 	p.reads = coalesce.New(0, func(ctx context.Context) (*progress.Snapshot, error) {
 		all := plantopic.Query{SkipOffline: true}
 		p.mu.Lock()
@@ -46,9 +47,11 @@ func New(c *client.Client, app string, now func() time.Time) *Poller {
 			all.Ends, all.Lag = append(all.Ends, q.Ends...), append(all.Lag, q.Lag...)
 		}
 		p.mu.Unlock()
-		ctx, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
-		s, err := plantopic.ReadSnapshot(ctx, c, app, all, now)
+		var s *progress.Snapshot
+		err := timeout.Try(ctx, shortestTimeout, func(ctx context.Context) (err error) {
+			s, err = plantopic.ReadSnapshot(ctx, c, app, all, now)
+			return err
+		})
 		if err == nil && p.Complete != nil {
 			s = p.Complete(s)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // This file finds out how far the app is, for the tasks and for the metric of the lag.
@@ -23,7 +24,7 @@ import (
 // permission, and a deploy in which two programs run.
 
 const (
-	// outageAfter is the time after which a snapshot that has not arrived counts as an outage.
+	// outageAfter is the time after which a snapshot that has not arrived counts as an outage. It grows on a slow cluster.
 	outageAfter = 5 * time.Second
 	// reportsLateAfter is how long a process waits for a report beyond the time at which that is due.
 	reportsLateAfter = 2 * time.Second
@@ -89,12 +90,16 @@ type meter struct {
 	pace               *progress.Pace
 	last               *progress.Snapshot
 	measuredAt, readAt time.Time
+	// A probe needs fewer requests than a complete snapshot, so each has its own timeout.
+	probeTimeout, readTimeout client.AdaptiveTimeout
 
 	// reports is nil until the app has run in several processes. The next report is overdue at lateAt. heeds has the signs of which
 	// its sender wants to know, and aloneSince is the time since which this process has had to do without reports, or zero.
 	reports            *reports
 	lateAt, aloneSince time.Time
 	heeds              progress.Signs
+	// allowance is the last received [progress.Report.Allowance].
+	allowance time.Duration
 }
 
 // MeasureProgress measures the lag, and the progress of the sub-topologies that need it, until ctx ends. It calls changed when
@@ -193,7 +198,7 @@ func (t *meter) ring() {
 		t.signs.clear()
 		t.reports.ring(signs)
 		t.heeds.Committed, t.heeds.Hurried = false, t.heeds.Hurried && !signs.Hurried
-		if due := time.Now().Add(progress.LagInterval + reportsLateAfter); due.Before(t.lateAt) {
+		if due := time.Now().Add(progress.LagInterval + t.allowance + reportsLateAfter); due.Before(t.lateAt) {
 			t.lateAt = due
 		}
 	}
@@ -202,7 +207,10 @@ func (t *meter) ring() {
 // receive takes the report of another process.
 func (t *meter) receive(r *progress.Report) {
 	if shares, leads := t.role(); shares && !leads {
-		t.lateAt, t.aloneSince, t.heeds = time.Now().Add(r.Next.Pause+reportsLateAfter), time.Time{}, r.Next.Heeds
+		t.allowance = min(r.Allowance, client.LongestAdaptiveTimeout)
+		t.lateAt = time.Now().Add(r.Next.Pause + t.allowance + reportsLateAfter)
+		t.aloneSince = time.Time{}
+		t.heeds = r.Next.Heeds
 		t.signs.hurried.Store(false) // tasks that still wait say so again
 		t.watched.follow(r.Topics)
 		t.take(r)
@@ -250,6 +258,7 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 		t.pace.Fail()
 		return nil
 	}
+	r.Allowance = t.readTimeout.Allowance()
 	t.pace.Observe(s)
 	t.noticeAdded(s, layout)
 	if r.Next = t.pace.Next(progress.Signs{}); r.Next.Probe { // all is processed, so the lag needs no request
@@ -262,13 +271,18 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 
 // read returns the next snapshot, and whether that has the lag.
 func (t *meter) read(ctx context.Context, layout *assign.Layout, probe bool) (s *progress.Snapshot, withLag bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, outageAfter)
-	defer cancel()
 	if probe && time.Since(t.readAt) < probesFor {
-		if s, err = plantopic.Probe(ctx, t.client, t.last, t.pace.Inputs, t.cfg.Now); s != nil && !t.findsIdle(s) {
-			return s, false, nil
-		} else if err != nil && ctx.Err() != nil {
+		timedOut := false
+		err = t.probeTimeout.Try(ctx, outageAfter, func(ctx context.Context) (err error) {
+			s, err = plantopic.Probe(ctx, t.client, t.last, t.pace.Inputs, t.cfg.Now)
+			timedOut = err != nil && ctx.Err() != nil
+			return err
+		})
+		if timedOut {
 			return nil, false, err
+		}
+		if s != nil && !t.findsIdle(s) {
+			return s, false, nil
 		}
 	}
 	q := plantopic.Query{Ends: topicNames(t.Reads(layout, layout.Tasks...))}
@@ -278,7 +292,11 @@ func (t *meter) read(ctx context.Context, layout *assign.Layout, probe bool) (s 
 	if t.readAt, withLag = time.Now(), time.Since(t.lagAt) >= progress.LagInterval; withLag {
 		q.Lag = q.Ends
 	}
-	s, err = t.cfg.Poller.Try(ctx, q)
+	// The poller's own timeout would miss an outage that passes while this call waits behind another caller's read.
+	err = t.readTimeout.Try(ctx, outageAfter, func(ctx context.Context) (err error) {
+		s, err = t.cfg.Poller.Try(ctx, q)
+		return err
+	})
 	return s, withLag, err
 }
 
