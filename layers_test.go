@@ -11,6 +11,9 @@ package main
 // fits, insert a new one. A layer's name only hints at its main packages. A path that ends in "/..." covers a directory
 // and everything below it.
 var layers = []layer{
+	{"reflection", []entry{
+		{"internal/jsonfield", pure},
+	}},
 	{"foundations", []entry{
 		{"broker/filesystem", pure},
 		{"broker/internal/access/audit", impure},

@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/jsonfield"
 )
 
 // encoding/json ignores fields that it does not know. After Amount was renamed to Cents, it would read every old deposit as one of 0, and
@@ -111,37 +113,9 @@ func isPlain(t reflect.Type, seen map[reflect.Type]bool) bool {
 	case kind == reflect.Pointer, kind == reflect.Slice, kind == reflect.Map:
 		return isPlain(t.Elem(), seen)
 	case kind == reflect.Struct:
-		return !slices.ContainsFunc(fieldsOf(t, nil), func(f field) bool { return !isPlain(f.goType, seen) })
+		return !slices.ContainsFunc(jsonfield.Visible(t), func(f jsonfield.Field) bool { return !isPlain(f.Go.Type, seen) })
 	}
 	return t.Kind() != reflect.Array && t.Kind() != reflect.Interface
-}
-
-// field is a field of a struct, with its name in JSON.
-type field struct {
-	name   string
-	goType reflect.Type
-}
-
-// fieldsOf returns the fields of a struct, and then those of the structs that it embeds. outer has the structs that embed it.
-func fieldsOf(t reflect.Type, outer []reflect.Type) (fields []field) {
-	var embedded []field
-	for f := range t.Fields() {
-		tag, inner := f.Tag.Get("json"), f.Type
-		if inner.Kind() == reflect.Pointer {
-			inner = inner.Elem()
-		}
-		name, _, _ := strings.Cut(tag, ",")
-		switch embeds := f.Anonymous && inner.Kind() == reflect.Struct; {
-		case tag == "-" || !f.IsExported() && !embeds:
-		case name != "":
-			fields = append(fields, field{name, f.Type})
-		case !embeds:
-			fields = append(fields, field{f.Name, f.Type})
-		case inner != t && !slices.Contains(outer, inner):
-			embedded = append(embedded, fieldsOf(inner, append(slices.Clip(outer), t))...)
-		}
-	}
-	return append(fields, embedded...)
 }
 
 // check returns an error if a type, which has decoded some JSON without an error, has no place for a part of it. path leads to that JSON.
@@ -168,25 +142,25 @@ func (s *strictness) check(t reflect.Type, tree any, path string) error {
 			}
 		}
 	case kind == reflect.Struct:
-		return s.checkFields(fieldsOf(t, nil), object, path)
+		return s.checkFields(jsonfield.Visible(t), object, path)
 	}
 	return nil
 }
 
-func (s *strictness) checkFields(fields []field, object map[string]any, path string) (err error) {
+func (s *strictness) checkFields(fields []jsonfield.Field, object map[string]any, path string) (err error) {
 	filled := make([]bool, len(fields))
 	for _, name := range slices.Sorted(maps.Keys(object)) {
-		i := slices.IndexFunc(fields, func(f field) bool { return f.name == name })
+		i := slices.IndexFunc(fields, func(f jsonfield.Field) bool { return f.Name == name })
 		if i < 0 {
-			i = slices.IndexFunc(fields, func(f field) bool { return strings.EqualFold(f.name, name) })
+			i = slices.IndexFunc(fields, func(f jsonfield.Field) bool { return strings.EqualFold(f.Name, name) })
 		}
 		switch {
 		case i < 0:
 			err = s.unknown(join(path, name))
 		case filled[i]:
-			err = fmt.Errorf("it has the field %q twice", join(path, fields[i].name))
+			err = fmt.Errorf("it has the field %q twice", join(path, fields[i].Name))
 		default:
-			filled[i], err = true, s.check(fields[i].goType, object[name], join(path, name))
+			filled[i], err = true, s.check(fields[i].Go.Type, object[name], join(path, name))
 		}
 		if err != nil {
 			return err

@@ -10,8 +10,9 @@ import (
 	"fmt"
 	"math/big"
 	"reflect"
-	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/jsonfield"
 )
 
 // Check returns an error if a serde is known to decode other values than it has encoded. It calls the method
@@ -186,23 +187,25 @@ func (c *jsonCheck) promoted(path string, t reflect.Type) {
 func (c *jsonCheck) fields(path string, t reflect.Type, addressable bool, names map[string]string, embedded map[reflect.Type]bool) (needsPlain bool) {
 	embedded[t] = true
 	defer delete(embedded, t)
-	for f := range t.Fields() {
-		tagged, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		name, place, inner := cmp.Or(tagged, f.Name), path+"."+f.Name, withoutPointer(f.Type)
-		embeds, pointer := f.Anonymous && inner.Kind() == reflect.Struct, inner != f.Type
+	for declared := range t.Fields() {
+		f := jsonfield.Parse(declared, "json")
+		place := path + "." + declared.Name
+		pointer := declared.Type.Kind() == reflect.Pointer
+		unsettable := pointer && !declared.IsExported() // the decoder can't allocate such an embedded struct
+		storedAsMessage := c.exact && embedsMessage(f)
 		switch {
-		case isLeftOut(f):
-		case !f.IsExported() && isMessage(t): // the caches of generated code
-		case !f.IsExported() && (!embeds || pointer):
+		case isLeftOut(declared):
+		case !declared.IsExported() && isMessage(t): // the caches of generated code
+		case f.Ignored() || unsettable:
 			c.lose("%s is not exported, so JSON leaves it out: export it, or tag it with `json:\"-\"` if it may be lost", place)
-		case embeds && tagged == "" && !embedded[inner] && !(c.exact && isMessage(inner)):
-			needsPlain = c.fields(place, inner, addressable || pointer, names, embedded) || needsPlain
-		case names[name] != "":
-			c.lose("%s and %s are both called %q in JSON, which stores at most one of them: rename one with a tag", names[name], place, name)
+		case f.Promotes() && !embedded[f.Embedded] && !storedAsMessage:
+			needsPlain = c.fields(place, f.Embedded, addressable || pointer, names, embedded) || needsPlain
+		case names[f.Name] != "":
+			c.lose("%s and %s are both called %q in JSON, which stores at most one of them: rename one with a tag", names[f.Name], place, f.Name)
 		default:
-			names[name] = place
-			needsPlain = needsPlain || omitsFloat(f) || embeds && isMessage(inner)
-			c.value(place, f.Type, addressable)
+			names[f.Name] = place
+			needsPlain = needsPlain || omitsFloat(f) || embedsMessage(f)
+			c.value(place, declared.Type, addressable)
 		}
 	}
 	return needsPlain
@@ -210,7 +213,7 @@ func (c *jsonCheck) fields(path string, t reflect.Type, addressable bool, names 
 
 // isLeftOut reports whether a field has nothing that should be stored.
 func isLeftOut(f reflect.StructField) bool {
-	return f.Tag.Get("json") == "-" || f.Name == "_" || f.Type.Size() == 0
+	return jsonfield.Parse(f, "json").Excluded || f.Name == "_" || f.Type.Size() == 0
 }
 
 func withoutPointer(t reflect.Type) reflect.Type {

@@ -1,7 +1,6 @@
 package serde
 
 import (
-	"cmp"
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
 	"errors"
@@ -11,6 +10,8 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/leatlog/leat/internal/jsonfield"
 )
 
 // Some types tell encoding/json to do what a store must not. An UnmarshalText that turns the "P" of a producer into "paid" would be
@@ -69,10 +70,14 @@ func isMessage(t reflect.Type) bool {
 	return found && len(f.Index) == 1
 }
 
+func embedsMessage(f jsonfield.Field) bool { return f.Embedded != nil && isMessage(f.Embedded) }
+
 // omitsFloat reports whether encoding/json would leave out a -0 in a field.
-func omitsFloat(f reflect.StructField) bool {
-	return strings.Contains(f.Tag.Get("json"), ",omit") && reflect.Zero(f.Type).CanFloat()
+func omitsFloat(f jsonfield.Field) bool {
+	return slices.ContainsFunc(f.Options, isOmitOption) && reflect.Zero(f.Go.Type).CanFloat()
 }
+
+func isOmitOption(option string) bool { return strings.HasPrefix(option, "omit") }
 
 // plainType returns the plain type for a type. outer has the structs that embed it.
 func plainType(t reflect.Type, outer ...reflect.Type) reflect.Type {
@@ -101,24 +106,25 @@ func plainType(t reflect.Type, outer ...reflect.Type) reflect.Type {
 }
 
 // plainField returns a field that is exported and not embedded, because reflect.StructOf supports no others. Its tag makes up for that.
-func plainField(f reflect.StructField, outer []reflect.Type) reflect.StructField {
-	tag, inner := f.Tag.Get("json"), withoutPointer(f.Type)
-	name, _, _ := strings.Cut(tag, ",")
-	options, embeds := tag[len(name):], f.Anonymous && inner.Kind() == reflect.Struct
+func plainField(declared reflect.StructField, outer []reflect.Type) reflect.StructField {
+	f := jsonfield.Parse(declared, "json")
 	if omitsFloat(f) {
-		options = strings.NewReplacer(",omitempty", "", ",omitzero", "").Replace(options)
+		f.Options = slices.DeleteFunc(f.Options, isOmitOption)
 	}
+	plain := reflect.StructField{Name: fmt.Sprint("F", declared.Index[0]), Type: declared.Type}
+	tag := declared.Tag.Get("json")
 	switch {
-	case tag == "-" || !f.IsExported() && !embeds:
+	case f.Ignored():
 		tag = "-"
-	case embeds && name == "" && !isMessage(inner) && !slices.Contains(outer, inner):
-		plain := plainType(inner, outer...)
-		if inner != f.Type {
-			plain = reflect.PointerTo(plain)
+	case f.Promotes() && !embedsMessage(f) && !slices.Contains(outer, f.Embedded):
+		tag = ",embed"
+		plain.Type = plainType(f.Embedded, outer...)
+		if declared.Type.Kind() == reflect.Pointer {
+			plain.Type = reflect.PointerTo(plain.Type)
 		}
-		f.Type, tag = plain, ",embed"
-	case !strings.Contains(options, ",embed"):
-		tag = cmp.Or(name, f.Name) + options
+	case !slices.Contains(f.Options, "embed"):
+		tag = strings.Join(append([]string{f.Name}, f.Options...), ",")
 	}
-	return reflect.StructField{Name: fmt.Sprint("F", f.Index[0]), Type: f.Type, Tag: reflect.StructTag(fmt.Sprintf("json:%q", tag))}
+	plain.Tag = reflect.StructTag(fmt.Sprintf("json:%q", tag))
+	return plain
 }

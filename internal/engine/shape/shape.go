@@ -6,7 +6,6 @@
 package shape
 
 import (
-	"cmp"
 	"encoding"
 	"encoding/json/v2"
 	"fmt"
@@ -19,6 +18,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/leatlog/leat/internal/jsonfield"
 )
 
 // Shape is the structure of a type. The zero value means that the name of the serde says all that is known.
@@ -121,7 +122,7 @@ func (d *describer) structure(t reflect.Type) string {
 		if t.Name() == "" {
 			name = "struct"
 		}
-		return d.define(t, name, func() []Field { return d.fields(t, nil) })
+		return d.define(t, name, func() []Field { return d.fields(t) })
 	}
 	if t.Name() != "" { // only a named type can contain itself, as in "type Tree map[string]Tree"
 		if d.open[t] {
@@ -179,41 +180,23 @@ func (d *describer) define(id any, name string, fields func() []Field) string {
 	return unique
 }
 
-// fields returns the stored fields of a struct. outer has the structs that embed it.
-func (d *describer) fields(t reflect.Type, outer []reflect.Type) (fields []Field) {
-	for f := range t.Fields() {
-		tag, inner := f.Tag.Get(d.format), f.Type
-		if inner.Kind() == reflect.Pointer {
-			inner = inner.Elem()
+// fields returns the stored fields of a struct.
+func (d *describer) fields(t reflect.Type) (fields []Field) {
+	for _, f := range jsonfield.Declared(t, d.format) {
+		field := Field{Name: f.Name, Type: d.describe(f.Go.Type)}
+		if inJSON := jsonfield.Parse(f.Go, "json").Name; !f.Named && inJSON != f.Name {
+			field.Name += "/" + inJSON // the serde may use either name
 		}
-		name, list, _ := strings.Cut(tag, ",")
-		embeds := f.Anonymous && inner.Kind() == reflect.Struct
-		switch {
-		case tag == "-" || !f.IsExported() && !embeds:
-		case embeds && name == "":
-			if inner != t && !slices.Contains(outer, inner) {
-				fields = append(fields, d.fields(inner, append(slices.Clip(outer), t))...)
+		for _, option := range f.Options {
+			if option == "string" {
+				field.Type = "quoted " + field.Type
+			} else if strings.HasPrefix(option, "omit") {
+				field.Omit += option
 			}
-		default:
-			field := Field{Name: cmp.Or(name, d.untaggedName(f)), Type: d.describe(f.Type)}
-			for option := range strings.SplitSeq(list, ",") {
-				if option == "string" {
-					field.Type = "quoted " + field.Type
-				} else if strings.HasPrefix(option, "omit") {
-					field.Omit += option
-				}
-			}
-			fields = append(fields, field)
 		}
+		fields = append(fields, field)
 	}
 	return fields
-}
-
-func (d *describer) untaggedName(f reflect.StructField) string {
-	if inJSON, _, _ := strings.Cut(f.Tag.Get("json"), ","); inJSON != "" && inJSON != f.Name {
-		return f.Name + "/" + inJSON
-	}
-	return f.Name
 }
 
 func (d *describer) message(m protoreflect.MessageDescriptor) string {

@@ -2,11 +2,12 @@ package exact
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json/jsontext"
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/leatlog/leat/internal/jsonfield"
 )
 
 // SimilarNames reports whether two names differ at most in case, underscores and hyphens, such as CustomerID and customer_id.
@@ -119,11 +120,8 @@ func FieldsOf(t reflect.Type) Fields {
 	if decodesItself(reflect.New(t).Interface()) {
 		return fields
 	}
-	for _, f := range reflect.VisibleFields(t) {
-		tagged, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if f.IsExported() && f.Tag.Get("json") != "-" {
-			fields[cmp.Or(tagged, f.Name)] = f.Type
-		}
+	for _, f := range jsonfield.Visible(t) {
+		fields[f.Name] = f.Go.Type
 	}
 	return fields
 }

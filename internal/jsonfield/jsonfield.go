@@ -1,0 +1,121 @@
+// Package jsonfield lists the fields of a struct by the rules of encoding/json.
+//
+// There are three views, each built on the one before: [Parse] reads one field's tag, [Declared] replaces embedded
+// structs by their fields, and [Visible] resolves conflicts between fields with the same name.
+//
+// The package doesn't look at marshal methods, and takes a malformed name in a tag as it is written. Avro is not a
+// user, because its tags, embedding and conflicts follow other rules.
+package jsonfield
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// Field is a struct field with its parsed tag.
+type Field struct {
+	// Go is the field's declaration.
+	Go reflect.StructField
+	// Name is the name in the encoding. Named is set if it comes from the tag.
+	Name  string
+	Named bool
+	// Options are the parts of the tag after the name, such as "omitempty".
+	Options []string
+	// Excluded is set by the tag "-".
+	Excluded bool
+	// Embedded is the struct type if the field embeds a struct or a pointer to a struct. Otherwise it is nil.
+	Embedded reflect.Type
+
+	depth int // the number of embedded structs that enclose the field
+}
+
+// Parse reads a field's tag. key is "json", or the tag key of a format that follows the same rules.
+func Parse(f reflect.StructField, key string) Field {
+	tag := f.Tag.Get(key)
+	parts := strings.Split(tag, ",")
+	field := Field{Go: f, Name: cmp.Or(parts[0], f.Name), Named: parts[0] != "", Options: parts[1:], Excluded: tag == "-"}
+	if f.Anonymous {
+		field.Embedded = structOf(f.Type)
+	}
+	return field
+}
+
+// structOf returns the struct type that t is or points to, or nil.
+func structOf(t reflect.Type) reflect.Type {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	if t.Kind() != reflect.Struct {
+		return nil
+	}
+	return t
+}
+
+// Ignored reports whether the encoding leaves the field out. An unexported embedded struct is not ignored, because it
+// can have exported fields.
+func (f Field) Ignored() bool {
+	reachable := f.Go.IsExported() || f.Embedded != nil
+	return f.Excluded || !reachable
+}
+
+// Promotes reports whether the field is an embedded struct whose fields are encoded as fields of the outer struct.
+func (f Field) Promotes() bool { return f.Embedded != nil && !f.Named }
+
+// Declared returns a struct's fields in declaration order, with promoted fields in place of their embedded struct. It
+// includes fields that are hidden by another field with the same name, and doesn't interpret the option "embed".
+//
+// The shapes of stored types are made from this list. If it changes, apps will refuse the data that they have stored.
+func Declared(t reflect.Type, key string) []Field { return flatten(t, key, Field.Promotes, nil) }
+
+// flatten lists the fields of t, and descends into the structs that inline accepts. outer has the structs that embed t.
+func flatten(t reflect.Type, key string, inline func(Field) bool, outer []reflect.Type) (fields []Field) {
+	if slices.Contains(outer, t) {
+		return nil
+	}
+	for declared := range t.Fields() {
+		f := Parse(declared, key)
+		f.depth = len(outer)
+		switch {
+		case f.Ignored():
+		case inline(f):
+			fields = append(fields, flatten(structOf(declared.Type), key, inline, append(slices.Clip(outer), t))...)
+		default:
+			fields = append(fields, f)
+		}
+	}
+	return fields
+}
+
+// Visible returns the fields that encoding/json reads and writes. The outermost come first, which is the order in which
+// the decoder tries them if a name matches only when case is ignored. A map with the option "embed", which collects
+// unknown members, is listed like an ordinary field.
+func Visible(t reflect.Type) (visible []Field) {
+	all := flatten(t, "json", Field.inlined, nil)
+	slices.SortStableFunc(all, func(a, b Field) int { return cmp.Compare(a.depth, b.depth) })
+	for i, f := range all {
+		if !slices.ContainsFunc(all[:i], f.hiddenBy) && !slices.ContainsFunc(all[i+1:], f.hiddenBy) {
+			visible = append(visible, f)
+		}
+	}
+	return visible
+}
+
+// inlined is Promotes, but also accepts a struct field with the option "embed".
+func (f Field) inlined() bool {
+	byOption := !f.Named && slices.Contains(f.Options, "embed") && structOf(f.Go.Type) != nil
+	return f.Promotes() || byOption
+}
+
+// hiddenBy reports whether f loses its name to another field. The outer field wins, and then the field that is named by
+// its tag. In a tie, both lose.
+func (f Field) hiddenBy(other Field) bool {
+	switch {
+	case other.Name != f.Name:
+		return false
+	case other.depth != f.depth:
+		return other.depth < f.depth
+	}
+	return other.Named || !f.Named
+}
