@@ -1,10 +1,6 @@
 package plan
 
-import (
-	"encoding/binary"
-	"fmt"
-	"time"
-)
+import "encoding/binary"
 
 // Handover passes time from the app that writes a topic to the apps that read it. The tasks of the writer fill a partition at
 // different speeds, so its timestamps say little about how far the writer is. Package watermark explains the design.
@@ -124,52 +120,4 @@ func (s *Source) Sorts(r *Record) bool {
 type HandoverContext interface {
 	// Promise returns [Handover.Watermark] and [Handover.Quiet] for the next record of a sink with [Sink.HandsOver].
 	Promise(sink int) (watermark int64, quiet bool)
-}
-
-// OutputProgress is what is proven about all tasks that write the topic of a sink with [Sink.Feeds].
-type OutputProgress struct {
-	// Watermark is the least one that they have committed, without those that are idle. All records that it covers are in the topic
-	// already, so it holds for any record that is appended from now on.
-	Watermark int64
-	// Complete is [Progress.Complete] for all of them. It is known only for a sink with [Sink.HandsOver].
-	Complete int64
-}
-
-// DisorderError is the warning for a record whose place in its partition has changed results. Apps count these.
-type DisorderError struct {
-	Kind DisorderKind
-	// Time is that of the record, and Reached the later time that had been dealt with before it.
-	Time, Reached int64
-}
-
-// DisorderKind says what a record has come too late for.
-type DisorderKind uint8
-
-// The kinds.
-const (
-	// BeyondBound: it is further behind than its source has declared.
-	BeyondBound DisorderKind = iota
-	// BehindPromise: the app that wrote it is behind what the partition had been told, see [Handover.Watermark].
-	BehindPromise
-	// AfterLookup: it is a version of a table, and a join has looked up a time at which it is valid.
-	AfterLookup
-	// HeldBack: it has a turn before its timestamp, and meets another input then, see [Source.Meets].
-	HeldBack
-)
-
-// Error implements error.
-func (e *DisorderError) Error() string {
-	at, reached, more := TimeText(e.Time), TimeText(e.Reached), time.Duration(e.Reached-e.Time)*time.Millisecond
-	switch e.Kind {
-	case BeyondBound:
-		return fmt.Sprintf("a record of %s came when its partition was sorted up to %s: give the source a Disorder that is %v longer", at, reached, more)
-	case HeldBack:
-		return fmt.Sprintf("a record of %s meets the other inputs at %s, because the app that wrote it has a table or a processor behind a window "+
-			"or a join, and hands its results over in their order: combine the inputs in that app, or give its topic the option WithoutTimeHeader", reached, at)
-	case BehindPromise:
-		return fmt.Sprintf("another app has written a record of %s when the partition had reached %s: the topic has several writers, or its writer "+
-			"was reset or had an idle input: give each writer its own topic, or give the source the option Disorder", at, reached)
-	}
-	return fmt.Sprintf("a version of %s came when its partition had reached %s, so a join may have used the version before it: "+
-		"give the source of the table the option topology.Disorder, with %v more than it has", at, reached, more)
 }

@@ -18,3 +18,10 @@ func MarkProvisional(headers []Header) []Header {
 	}
 	return slices.Concat([]Header{{Key: HeaderProvisional, Value: []byte("true")}}, headers)
 }
+
+// ProvisionalContext is the [Context] of a processor that computes provisional results at the end of the input. It gets the
+// provisional results of earlier tasks, and then Processor.EmitOpen. The task discards its changes to the stores.
+type ProvisionalContext interface {
+	Context
+	Provisional()
+}

@@ -112,3 +112,6 @@ func parseBytes(text string) []byte {
 	}
 	return []byte(text)
 }
+
+// TimeText returns a time in milliseconds since the Unix epoch as text for a message.
+func TimeText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano) }

@@ -1,37 +1,10 @@
 package plan
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/prop"
 )
-
-// TTL is the time-to-live of the rows of a key-value store. The zero value keeps them forever.
-type TTL struct {
-	MS int64 `json:"ms"`
-	// Wall is set if rows expire by the clock, and not by event time.
-	Wall bool `json:"wall,omitempty"`
-}
-
-// Some stores have a second one with their rows in another order: by timestamp for a time-to-live, and by key for sessions
-// and sliding windows. That of a store with slices has what was merged of them. IndexSuffix follows the name of the first store in
-// its name, and IndexFormat is the format of its keys.
-const (
-	IndexSuffix = "-index"
-	IndexFormat = "index"
-)
-
-// String returns a description such as "1h0m0s of event time".
-func (t TTL) String() string {
-	switch {
-	case t.MS == 0:
-		return "unlimited"
-	case t.Wall:
-		return fmt.Sprintf("%v of wall time", duration(t.MS))
-	}
-	return fmt.Sprintf("%v of event time", duration(t.MS))
-}
 
 // Progress lets operators tell a source without records from one whose records have not reached them yet.
 // Its times are wall times in milliseconds since the Unix epoch, or 0 if nothing is known.
@@ -89,61 +62,18 @@ type Writers struct {
 	Slowest int32
 }
 
+// OutputProgress is what is proven about all tasks that write the topic of a sink with [Sink.Feeds].
+type OutputProgress struct {
+	// Watermark is the least one that they have committed, without those that are idle. All records that it covers are in the topic
+	// already, so it holds for any record that is appended from now on.
+	Watermark int64
+	// Complete is [Progress.Complete] for all of them. It is known only for a sink with [Sink.HandsOver].
+	Complete int64
+}
+
 // NeedsProgress reports whether the tasks of the sub-topology depend on [Progress]: an operator follows the clock, or a source has a
 // watermark, which must pass it when it is without records.
 func (s *SubTopology) NeedsProgress() bool {
 	return slices.ContainsFunc(s.Sources, func(source Source) bool { return source.Timed }) ||
 		slices.ContainsFunc(s.Operators, func(o Operator) bool { return o.Clock == prop.ClockWhenIdle })
-}
-
-// FlowOrder returns the ids of the sub-topologies. The writers of a repartition topic come before its reader, unless they
-// form a cycle.
-func (p *Physical) FlowOrder() (order []int) {
-	seen := map[int]bool{}
-	var visit func(id int)
-	visit = func(id int) {
-		if seen[id] {
-			return
-		}
-		seen[id] = true
-		feeds := func(sink Sink) bool {
-			return sink.Internal && slices.ContainsFunc(p.SubTopologies[id].Sources, func(s Source) bool { return s.Internal && s.Name == sink.Name })
-		}
-		for _, s := range p.SubTopologies {
-			if slices.ContainsFunc(s.Sinks, feeds) {
-				visit(s.ID)
-			}
-		}
-		order = append(order, id)
-	}
-	for id := range p.SubTopologies {
-		visit(id)
-	}
-	return order
-}
-
-// Upstream returns the full names of the topics whose records can reach a sub-topology, grouped by the
-// sub-topology that reads them. The groups are in the order in which records pass them, so its own sources
-// come last. It follows only those of its own sources that through accepts.
-func (p *Physical) Upstream(app string, last int, through func(Source) bool) (stages [][]string) {
-	seen := map[int]bool{}
-	var visit func(id int)
-	visit = func(id int) {
-		seen[id] = true
-		var topics []string
-		for _, source := range p.SubTopologies[id].Sources {
-			if !source.Redrive && (id != last || through(source)) {
-				topics = append(topics, source.FullName(app))
-			}
-		}
-		feeds := func(sink Sink) bool { return slices.Contains(topics, sink.FullName(app)) }
-		for _, s := range p.SubTopologies {
-			if !seen[s.ID] && slices.ContainsFunc(s.Sinks, feeds) {
-				visit(s.ID)
-			}
-		}
-		stages = append(stages, topics)
-	}
-	visit(last)
-	return stages
 }

@@ -6,11 +6,33 @@ import (
 	"time"
 )
 
-// ErrTemporary is documented at topology.ErrTemporary.
-var ErrTemporary = errors.New("temporary failure")
+// DropReason is the reason for which an operator drops a record.
+type DropReason string
 
-// ErrPaused is wrapped by the errors of [PausedError].
-var ErrPaused = errors.New("paused")
+// The reasons.
+const (
+	// DropLate: the source partition of the record had passed its windows, or the record is before the history of a
+	// versioned table.
+	DropLate DropReason = "late"
+	// DropClosed: the record is not late, but its windows have closed, because its partition was idle or by the clock.
+	DropClosed DropReason = "window-closed"
+	// DropError: a function or serde failed, and the error policy of the operator is to skip the record.
+	DropError DropReason = "error"
+	// DropDeadLetter: like DropError, but the record was written to the dead-letter topic.
+	DropDeadLetter DropReason = "dead-letter"
+	// DropNullKey: the record has no key, but the operator needs one.
+	DropNullKey DropReason = "null-key"
+	// DropNullValue: the record has no value, but the operator needs one.
+	DropNullValue DropReason = "null-value"
+	// DropDuplicate: a record with the same key has passed recently.
+	DropDuplicate DropReason = "duplicate"
+	// DropUnmatched: an inner join has found no row of its table for the record, or the record has waited in vain for one, or for a partner in another stream.
+	DropUnmatched DropReason = "unmatched"
+	// DropProvisional: the record is a provisional result, which operators with state do not get. See [HeaderProvisional].
+	DropProvisional DropReason = "provisional"
+	// DropPartial: the result would lack records, because its window had begun before a deploy added the operator. See [deploy.Start].
+	DropPartial DropReason = "partial-window"
+)
 
 const (
 	// LongStreak is the number of consecutive dropped records at which an operator reports a problem.
@@ -43,6 +65,9 @@ type StreakContext interface {
 	// Streak returns the streak of an operator, which the operator updates.
 	Streak(operator string) *Streak
 }
+
+// ErrPaused is wrapped by the errors of [PausedError].
+var ErrPaused = errors.New("paused")
 
 // PausedError reports that an operator keeps a record because so many have failed before it.
 func PausedError(length int, err error) error {

@@ -1,6 +1,10 @@
 package plan
 
-import "github.com/leatlog/leat/internal/engine/shape"
+import (
+	"fmt"
+
+	"github.com/leatlog/leat/internal/engine/shape"
+)
 
 // StoredType is one of the user's types in a store or an internal topic. A store can have several, such as the keys and the values
 // of both streams of a join.
@@ -41,3 +45,29 @@ func MigratedFormat(serde string) string { return "migrated(" + serde + ")" }
 // RowsFormat returns the name of the serde that reads the columns of a database table into a Go type. A new field of another stored type
 // starts as zero. But a column has a value in the database, and a row that never changes again would never get it.
 func RowsFormat(goType string) string { return "debezium(" + goType + ")" }
+
+// TTL is the time-to-live of the rows of a key-value store. The zero value keeps them forever.
+type TTL struct {
+	MS int64 `json:"ms"`
+	// Wall is set if rows expire by the clock, and not by event time.
+	Wall bool `json:"wall,omitempty"`
+}
+
+// String returns a description such as "1h0m0s of event time".
+func (t TTL) String() string {
+	switch {
+	case t.MS == 0:
+		return "unlimited"
+	case t.Wall:
+		return fmt.Sprintf("%v of wall time", duration(t.MS))
+	}
+	return fmt.Sprintf("%v of event time", duration(t.MS))
+}
+
+// Some stores have a second one with their rows in another order: by timestamp for a time-to-live, and by key for sessions
+// and sliding windows. That of a store with slices has what was merged of them. IndexSuffix follows the name of the first store in
+// its name, and IndexFormat is the format of its keys.
+const (
+	IndexSuffix = "-index"
+	IndexFormat = "index"
+)

@@ -1,0 +1,35 @@
+package plan
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/leatlog/leat/state"
+)
+
+// ValidName reports whether a name has only letters, digits, '.', '_' and '-'. The names of apps, operators
+// and stores are parts of topic names.
+func ValidName(s string) bool {
+	return strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") == ""
+}
+
+// TransactionalID returns a transactional id of an app. With an empty name, it is the prefix of all of them. The id of an app cannot
+// contain the colon, so a permission for the prefix of the app "shop" does not cover the app "shop-eu".
+func TransactionalID(app, name string) string { return app + ":" + name }
+
+// RepartitionTopic returns the name of an internal repartition topic.
+func RepartitionTopic(app, name string) string { return app + "-" + name + "-repartition" }
+
+// ChangelogTopic returns the name of the changelog topic of a store.
+func ChangelogTopic(app string, store state.Spec) string {
+	return cmp.Or(store.Topic, app+"-"+store.Name+"-changelog")
+}
+
+// SinkTopic returns the name of the internal topic in which records wait for the target of a sink.
+func SinkTopic(app, name string) string { return app + "-" + name + "-sink" }
+
+// ManifestTopicName returns the name of the compacted topic with the manifest of an app.
+func ManifestTopicName(app string) string { return app + "-plan" }
+
+// ProgressTopic returns the name of the topic in which the processes of an app tell each other how far it is.
+func ProgressTopic(app string) string { return ManifestTopicName(app) + "-progress" }
