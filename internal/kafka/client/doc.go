@@ -9,4 +9,7 @@
 //
 // kgo provides connections and retries of single requests, kadm most of the administration. docs/contributing/decisions/own-client.md
 // explains why the rest of kgo is not used. Package record contains the format of batches.
+//
+// Each fetcher has its own connections and a fetch session (KIP-227) with each broker. On a shared connection, tasks
+// would have to wait behind the long poll of an idle standby.
 package client

@@ -4,6 +4,9 @@
 //
 // It also shortens the time for which the tasks of a dead process have no owner. It removes such a process from the group
 // and aborts its transactions, instead of waiting for their timeouts. See docs/contributing/decisions/failover.md.
+//
+// A worker's transactional id is <app>:<process>-<worker>. The state directory keeps the process id, so a restarted
+// process aborts its previous transactions at once.
 package member
 
 import (

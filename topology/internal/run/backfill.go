@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// This file has what operators need when a deploy adds them to an app that has already processed records. See deploy.go in package plan.
+// This file has what operators need when a deploy adds them to an app that has already processed records. See package deploy.
 
 // RowSource is a table that can pass its rows on once more.
 type RowSource interface {

@@ -3,6 +3,8 @@
 // Each API has a rule (rules.go) that runs before its handler. A rule refuses the whole request, or removes the items
 // that the client may not use and filters the response. So most handlers know nothing about ACLs. The few that need more
 // than the request to decide, or that must not allocate, ask a [Caller] about each resource themselves.
+//
+// The node that receives a request checks it, and nodes trust each other. If an API has no rule, the broker won't start.
 package authorize
 
 import (

@@ -8,4 +8,7 @@
 //   - [WindowCache] has one value for each key and window, and an [EventClock] that says which windows have expired.
 //
 // Other operators find a table through [Lookup]. [Migrated] converts the values that an earlier version of the program has stored.
+//
+// The caches themselves aren't generic, so that programs compile faster. Each entry points to a cell that holds the
+// typed key and value, and a few typed closures read and update that cell.
 package stores
