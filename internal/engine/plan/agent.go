@@ -2,19 +2,20 @@ package plan
 
 import "github.com/leatlog/leat/internal/engine/entityinfo"
 
-// An Agent is the part of a library's processor that acts without a record. That of package eventsource fires timeouts, tries parked
-// messages again and makes calls. It keeps its work in one store, and each [Processor] of a task has a new one.
+// An Agent is the part of a library's processor that acts without an input record. For example, the agent in package
+// eventsource fires timeouts, retries parked messages and makes calls. An agent keeps its pending work in one store,
+// and every new [Processor] gets a new agent.
 //
-// The methods that report whether they have worked take one small step, so that the task can commit between any two. The task calls them
-// until they report false. Any error stops the task.
+// Approach and Punctuate take one small step per call, so that the task can commit between any two steps. The task
+// repeats the call until worked is false. Any error stops the task.
 type Agent interface {
-	// Approach does what has to come before the record of the processor's topic that has this timestamp.
+	// Approach does the work that must precede an input record with this timestamp.
 	Approach(timestamp int64) (worked bool, err error)
-	// Punctuate does what is due by the clock. The first call follows the start of the task.
+	// Punctuate does the work that is due by wall time. It is first called right after the task starts.
 	Punctuate() (worked bool, err error)
-	// Flush precedes each commit. It reports whether work waits in the store.
+	// Flush is called before each commit. It reports whether work is pending in the store.
 	Flush() (holds bool, err error)
-	// Figures describes that work.
+	// Figures describes the pending work.
 	Figures() AgentFigures
 	// TakeDecisions returns what the processor has decided since the last call, or nil.
 	TakeDecisions() entityinfo.Decisions
@@ -23,7 +24,7 @@ type Agent interface {
 // AgentContext is the [Context] of an [Agent].
 type AgentContext interface {
 	CallContext
-	// Replaying reports whether the task runs over recorded input. The agent must not act on the world then.
+	// Replaying reports whether the task runs over recorded input. If so, the agent must have no side effects.
 	Replaying() bool
 }
 
@@ -32,8 +33,8 @@ type AgentFigures struct {
 	Operator string
 	// Parked is the number of messages that wait because their key has failed.
 	Parked int
-	// Waiting counts the calls that are not running now, and Failing all those that have failed several times.
+	// Waiting counts the calls that aren't in flight. Failing counts the calls that have failed several times.
 	Waiting, Failing int
-	// WhyParked and WhyFailing are examples of their errors.
+	// WhyParked and WhyFailing each hold one example error.
 	WhyParked, WhyFailing string
 }

@@ -5,46 +5,49 @@ import (
 	"time"
 )
 
-// CallContext is the [Context] of operators that make calls outside of their task, or have timers. A task
-// that runs such operators must implement it.
+// CallContext is the [Context] for operators that make asynchronous calls or have timers. A task that runs such
+// operators must implement it.
 type CallContext interface {
 	Context
-	// Calling reports, during a flush, the wall time at which the oldest record without a result arrived, or since
-	// which timers have been due.
+	// Calling tells the task, during a flush, that work is unfinished. since is the wall time at which the oldest
+	// record without a result arrived, or since which timers have been due.
 	Calling(since int64)
-	// Start passes a call to the owner of the task. The owner discards it when the Processor is closed.
+	// Start hands a call to the task's worker. The worker discards the call when the Processor is closed.
 	Start(Call)
-	// Block stops the input of the task after the current record, or lets it continue. Each operator
-	// alternates between true and false. Commits, timers and calls continue.
+	// Block applies backpressure: true pauses the task's input after the current record, and false resumes it. Each
+	// operator must alternate between the two. Commits, timers and calls continue meanwhile.
 	Block(blocked bool)
-	// WakeAt asks for a call of Processor.Punctuate at a wall time, or earlier. Each punctuation clears all such requests.
+	// WakeAt requests a call to Processor.Punctuate no later than a wall time. Each punctuation clears all requests.
 	WakeAt(wall int64)
 }
 
-// Call is an attempt to do some work outside of the task.
+// Call is one attempt to do some work outside the task's goroutine.
 type Call struct {
 	Work
 	// Operator is the name of the operator.
 	Operator string
-	// Delay is the pause before Run, and Timeout the time after which its context ends.
+	// Delay is the pause before Run starts. Timeout is how long Run may take before its context is canceled.
 	Delay, Timeout time.Duration
 }
 
 // Work is what a [Call] does.
 type Work interface {
-	// Run can block, and runs on any goroutine. It does not use the task.
+	// Run may block, and may run on any goroutine. It must not touch the task.
 	Run(context.Context) error
-	// Finish gets the result of Run on the goroutine of the task. It is like a method of [Processor]:
-	// it can use the task, and its error stops the task.
+	// Finish receives Run's result on the task's goroutine. Like a [Processor] method, it may use the task, and an
+	// error stops the task.
 	Finish(error) error
 }
 
-// LastingWork is the [Work] of a call whose cause is committed, so that the operators start it again after the task has returned to its
-// last commit. It continues meanwhile. Otherwise a task that fails every ten seconds would keep all longer calls of its worker from ending.
+// LastingWork is [Work] that keeps running when its task rewinds to the last commit. Otherwise a task that fails every
+// ten seconds would keep every longer call on the same worker from finishing.
+//
+// The call's cause must already be committed, so that the new Processor starts the same call again.
 type LastingWork interface {
 	Work
-	// ID tells the call from the others of its task.
+	// ID identifies the call within its task.
 	ID() string
-	// Inherit is called in place of Run if earlier operators have started a call with the same id. It gets their work, whose Run has returned.
+	// Inherit replaces Run if a previous Processor started a call with the same ID. It receives that call's work after
+	// its Run has returned.
 	Inherit(earlier LastingWork)
 }

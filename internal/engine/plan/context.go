@@ -11,22 +11,24 @@ import (
 // Header is the header of a record.
 type Header = record.Header
 
-// Record is an encoded record. It is valid only during the call that gets it.
+// Record is an encoded record. Its memory is reused after the call that receives it returns.
 type Record = record.Record
 
-// TaskID is declared where users can read it.
+// TaskID identifies a task by sub-topology and partition. It is declared in a public package because users see it.
 type TaskID = report.TaskID
 
-// Context gives the operators access to their task. Only the goroutine of the task uses it, during
-// SubTopology.New and the methods of [Processor]. Timestamps are in milliseconds since the Unix epoch.
+// Context is what a task provides to its operators. Operators may use it only on the task's goroutine, during
+// SubTopology.New and the [Processor] methods.
+//
+// A source argument is an index into SubTopology.Sources, and a sink argument is an index into SubTopology.Sinks. Times
+// are in milliseconds since the Unix epoch.
 type Context interface {
 	// Task returns the id of the task.
 	Task() TaskID
-	// App returns the id of the app, and Tasks the number of tasks of the sub-topology.
+	// App returns the app id. Tasks returns the sub-topology's task count.
 	App() string
 	Tasks() int32
-	// TopicName returns the name in the cluster of the topic of a source, an index into
-	// SubTopology.Sources.
+	// TopicName returns the full name of a source's topic.
 	TopicName(source int) string
 	// Store returns a store of the sub-topology, which is already restored. It panics if there is no
 	// store with this name.
@@ -34,59 +36,62 @@ type Context interface {
 	// Global returns the global table of a topic in Physical.Globals. The table changes while the task
 	// runs. Global panics if there is no such table.
 	Global(topic string) state.Reader
-	// Emit writes a record to a sink, an index into SubTopology.Sinks, and copies the record. It chooses
-	// the partition of a key like Kafka's Java client. Records without a key go to all partitions in turn,
-	// in batches. ErrRejected concerns only this record, and any other error the task.
+	// Emit copies a record to a sink. It partitions by key like Kafka's Java client, and spreads records without a key
+	// round-robin, in batches. [ErrRejected] concerns only this record. Any other error fails the task.
 	Emit(sink int, r *Record) error
-	// Reads reports whether the topic of a source has the partition of the task.
+	// Reads reports whether the task reads a source. It doesn't if the topic has too few partitions to include the
+	// task's.
 	Reads(source int) bool
-	// Advance returns the stamp of a record, and moves the time of its partition and of the task. The processor calls it
-	// for each record, before the operators get the record. eventTime is [NoTime] if the record must not move time.
+	// Advance stamps a record, and advances partition time and stream time. The processor calls it for each record
+	// before passing the record to the operators. eventTime is [NoTime] if the record must not advance time.
 	Advance(r *Record, eventTime int64) Stamp
-	// Approach returns the turn that Advance will return for a record, and moves no time. The processor calls it to fire the
-	// timers before the record. A record with an earlier turn is out of order from then on. The time of the result is [NoTime] if
-	// the record must fire no timers, because the task does not merge its source with the others.
+	// Approach returns the turn that Advance will give a record, without advancing time. The processor uses it to fire
+	// the timers that precede the record. From then on, a record with an earlier turn is out of order.
+	//
+	// If the task doesn't merge the record's source with the others, the record must fire no timers, and the turn's
+	// Time is [NoTime].
 	Approach(r *Record, eventTime int64) Turn
-	// Passed tells the task that the watermark has fired a timer of this time. A record up to that time is out of order from then on.
+	// Passed tells the task that the watermark has fired a timer at this time. From then on, a record at or before this
+	// time is out of order.
 	Passed(time int64)
-	// Latest returns the latest turn that the task has reached among the sources that it merges with the current one, also before a restart.
-	// It is after that of the current record only if this is out of order. Its time is [NoTime] if the task does not merge that source.
+	// Latest returns the latest turn reached in the task's merged sources, and survives restarts. It is after the
+	// current record's turn only if that record is out of order. If the current source isn't merged, its Time is
+	// [NoTime].
 	Latest() Turn
 	// Watermark returns the watermark of a source. It is valid between records.
 	Watermark(source int) Watermark
-	// StreamTime returns the greatest time of the stamps so far, or [NoTime]. It continues after a restart.
+	// StreamTime returns the greatest stamp time so far, or [NoTime]. It survives restarts.
 	StreamTime() int64
-	// Marks returns the first n times that the task commits for operators without a store. Each is [NoTime] at first, and may only
-	// grow. The operators change them in place, and all must ask for the same n.
+	// Marks returns n times that the task checkpoints on behalf of operators without a store. Each starts at [NoTime]
+	// and may only increase. Operators update the slice in place, and must all pass the same n.
 	Marks(n int) []int64
-	// Commits returns the number of completed commits of the task, over all its runs.
+	// Commits returns how many commits the task has completed, across restarts.
 	Commits() int64
 	// WallTime returns the current time.
 	WallTime() int64
-	// Progress returns how far the app has processed the input that leads to the task. It is measured only
-	// if SubTopology.NeedsProgress reports true.
+	// Progress returns how far the app has processed the input upstream of the task. It is measured only if
+	// SubTopology.NeedsProgress reports true.
 	Progress() Progress
 	// Dropped counts a record that an operator drops. err is the cause, or nil if the reason says it all.
 	Dropped(operator string, reason DropReason, err error)
 	// Changed tells the task that Processor.Punctuate has changed something, so that a commit is
 	// necessary even without new records.
 	Changed()
-	// CacheBytes returns the size of the write-back caches of all operators of the task together. When
-	// they are full, the operators flush early.
+	// CacheBytes returns the memory budget that the task's write-back caches share. When the caches are full, the
+	// operators flush early.
 	CacheBytes() int
 	// Interrupted reports whether the task has something else to do, such as a commit. Process calls it
 	// after each record, so it must be fast.
 	Interrupted() bool
-	// Isolating reports whether the task processes records again to find the one that made a flush fail or
-	// a function panic. The operators then check each result at once, so that the error policy applies to
-	// the right record. The value is constant for a Processor.
+	// Isolating reports whether the task is reprocessing records to find the one that caused a failed flush or a panic.
+	// Operators then check each result at once, so that the error policy applies to the right record. The value never
+	// changes during a Processor's life.
 	Isolating() bool
-	// Attempts returns how often the current record has failed before. If behindStore is set, it returns
-	// how often the task has failed behind a store since the last commit, because results of a store do
-	// not belong to one record.
+	// Attempts returns how often the current record has already failed. Downstream of a store, a result doesn't belong
+	// to a single record. With behindStore set, Attempts therefore counts all such failures since the last commit.
 	Attempts(behindStore bool) int
-	// RowSize returns the compressed size of a row in the changelog of a store, and the maximum size, or 0
-	// if there is none. Both are in bytes.
+	// RowSize returns a row's compressed size in a store's changelog and the size limit, in bytes. A limit of 0 means
+	// no limit.
 	RowSize(store string, row []byte) (size, limit int)
 	// Warn reports a problem that will become an error, such as a row that approaches its limit. The task
 	// limits how often it logs this.
@@ -95,13 +100,15 @@ type Context interface {
 
 // PartitionContext is a [Context] that knows where its records go.
 type PartitionContext interface {
-	// PartitionOf returns the partition to which the sink or repartition with a name writes a key. It returns false if the task has none.
+	// PartitionOf returns the partition to which the named sink or repartition writes a key. It returns false if the
+	// task has no such operator.
 	PartitionOf(operator string, key []byte) (int32, bool)
 	// TaskOf returns the partition of the task that gets the records with a key.
 	TaskOf(key []byte) int32
 	// IsShared reports whether other tasks also get the record at an offset, see [Routing.SharesInput].
 	IsShared(offset int64) bool
-	// Rewound returns checkpoint.Task.Rewound of the last commit.
+	// Rewound returns the greatest event time for which the app had written results before a reset or restore, as
+	// recorded in the last checkpoint. It is 0 if the task has no such rewind to catch up on.
 	Rewound() int64
 }
 

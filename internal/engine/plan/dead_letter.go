@@ -19,28 +19,30 @@ const (
 	HeaderElement   = "leat.element"
 	HeaderApp       = "leat.app"
 
-	// HeaderInput is set if the letter has the input of an operator instead of a source record. It names that input.
-	// HeaderKeyFormat and HeaderValueFormat are then the names of the serdes.
+	// HeaderInput is set if the dead letter holds an operator's input instead of the source record, and names that
+	// input. HeaderKeyFormat and HeaderValueFormat then name the serdes.
 	HeaderInput       = "leat.input"
 	HeaderKeyFormat   = "leat.key.format"
 	HeaderValueFormat = "leat.value.format"
-	// HeaderVia leads such a letter back to its task, see [Via].
+	// HeaderVia routes such a dead letter back to its task. See [Via].
 	HeaderVia = "leat.via"
-	// HeaderOverwrites lists the places in which a redrive can replace a newer value: "table prices,topic totals,sink orders".
+	// HeaderOverwrites lists the places in which a redrive can replace a newer value: "table prices,topic totals,sink
+	// orders".
 	HeaderOverwrites = "leat.overwrites"
-	// HeaderExpires says from which watermark on the record comes too late for some operators, as JSON: {"counts":1700000060000}.
+	// HeaderExpires maps operators to the watermark at which a redrive becomes too late for them. It is JSON, such as
+	// {"counts":1700000060000}.
 	HeaderExpires = "leat.expires"
-	// HeaderExpired is set if a redrive has come too late for the operator of the letter. It cannot be redriven again.
+	// HeaderExpired is set if a redrive came too late for the operator. The dead letter can't be redriven again.
 	HeaderExpired = "leat.expired"
-	// HeaderID is set for the letters of sinks, which are not written in a transaction. Letters with the same id are copies.
+	// HeaderID identifies a sink's dead letter. Sinks write outside transactions, so they can write duplicates.
 	HeaderID = "leat.id"
 )
 
 // Via returns the value of [HeaderVia] for a partition of a source that the task reads.
 func Via(topic string, partition int32) string { return topic + ":" + strconv.Itoa(int(partition)) }
 
-// RouteOf returns the partition of a source through whose redrive topic a letter returns to its task. added is the result of
-// [SplitDeadLetter]. ok is false if the letter cannot be redriven.
+// RouteOf returns the source partition through whose redrive topic a dead letter returns to its task. added comes from
+// [SplitDeadLetter]. ok is false if the dead letter can't be redriven.
 func RouteOf(added map[string][]byte) (topic string, partition int32, ok bool) {
 	topic, number := string(added[HeaderTopic]), string(added[HeaderPartition])
 	if via := added[HeaderVia]; via != nil {
@@ -50,8 +52,8 @@ func RouteOf(added map[string][]byte) (topic string, partition int32, ok bool) {
 	return topic, int32(n), err == nil && added[HeaderRedrives] != nil && added[HeaderExpired] == nil
 }
 
-// WithRedrives adds to the headers of a record how often it was redriven, unless that is 0. The record can then wait in a store
-// or in the topic of a sink, and its next dead letter still has the count.
+// WithRedrives appends a record's redrive count to its headers, unless the count is 0. The count then survives while
+// the record waits in a store or a sink's topic, and appears in the record's next dead letter.
 func WithRedrives(headers []Header, redrives int) []Header {
 	if redrives == 0 {
 		return headers
@@ -59,7 +61,7 @@ func WithRedrives(headers []Header, redrives int) []Header {
 	return append(slices.Clip(headers), Header{Key: HeaderRedrives, Value: strconv.AppendInt(nil, int64(redrives), 10)})
 }
 
-// CutRedrives is the reverse of [WithRedrives].
+// CutRedrives removes the redrive count from the headers and returns it, or 0 if there is none.
 func CutRedrives(headers []Header) (own []Header, redrives int) {
 	last := len(headers) - 1
 	if last < 0 || headers[last].Key != HeaderRedrives {
@@ -69,8 +71,8 @@ func CutRedrives(headers []Header) (own []Header, redrives int) {
 	return headers[:last:last], redrives
 }
 
-// SplitDeadLetter returns the headers of the source record of a dead letter, and the added headers by key. added
-// is nil if the record is not a dead letter.
+// SplitDeadLetter separates a dead letter's original headers from the ones that Leat added. added is nil if the record
+// isn't a dead letter.
 func SplitDeadLetter(headers []Header) (own []Header, added map[string][]byte) {
 	// The source record may be a dead letter of another app.
 	for i := len(headers) - 1; i >= 0; i-- {
@@ -86,11 +88,11 @@ func SplitDeadLetter(headers []Header) (own []Header, added map[string][]byte) {
 	return headers, nil
 }
 
-// RedriveTopic returns the name of the topic from which an app processes dead letters again. source is the full
-// name of the topic of their source records.
+// RedriveTopic returns the topic from which an app reprocesses dead letters. source is the full name of the topic that
+// the failed records came from.
 func RedriveTopic(app, source string) string {
-	// A repartition topic already begins with the id of the app. An input can do so too, but other apps may read it as well:
-	// "shop" and "shop-eu" must not share a topic because both read "shop-eu-orders".
+	// A repartition topic already begins with the id of the app. An input can do so too, but other apps may read it as
+	// well: "shop" and "shop-eu" must not share a topic because both read "shop-eu-orders".
 	if strings.HasPrefix(source, app+"-") && strings.HasSuffix(source, "-repartition") {
 		return source + "-redrive"
 	}

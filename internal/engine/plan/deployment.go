@@ -7,33 +7,35 @@ import (
 	"slices"
 )
 
-// Deployment is what the tasks of a program need to know about the deploys of its app. The zero value is that of an app that has
-// never changed. It is immutable.
+// Deployment is what tasks need to know about their app's deploy history. Package deploy computes it from the manifest.
+// It is immutable, and the zero value describes an app that has never changed.
 type Deployment struct {
-	// Generation is that of the program.
+	// Generation identifies the running program. It counts the deploys that added a store, an output or a field.
 	Generation int64
-	// Backfills are those that some task may not have done, in the order in which a task does them.
+	// Backfills lists the backfills that some task may not have finished, in the order in which tasks run them.
 	Backfills []Backfill
-	// Began has the [deploy.Start.Time] of the stores with windows that a deploy has added, by their names.
+	// Began maps each windowed store that a deploy added to the event time at which the store started.
 	Began map[string]int64
-	// Fields has the last generation that has added a field to the values of a store, by its name.
+	// Fields maps each store to the last generation that added a field to its values.
 	Fields map[string]int64
 	// Ranks are sorted by Number.
 	Ranks []Rank
 }
 
-// Backfill passes the rows of a table to the operators that one deploy has added behind it.
+// Backfill sends a table's existing rows to the operators that one deploy added downstream of the table.
 type Backfill struct {
 	Generation int64
-	// Store is the store of the table.
+	// Store names the table's store.
 	Store string
-	// Receivers has the operators that get the rows. Those with the value false were there before, and only pass them on.
+	// Receivers holds the operators that receive the rows. The value is false for an existing operator that only
+	// forwards them.
 	Receivers map[string]bool
-	// Unreached has new operators behind the table that cannot get its rows, because these would pass a topic that older ones read too.
+	// Unreached lists new operators that can't be backfilled, because the rows would pass through a topic that existing
+	// operators read too. The deploy is then refused.
 	Unreached []string
 }
 
-// ID returns a name for checkpoint.Deployed.Table.
+// ID identifies the backfill in a task's checkpoint.
 func (b *Backfill) ID() uint32 { return crc32.ChecksumIEEE(fmt.Append(nil, b.Generation, b.Store)) }
 
 // BackfillsOf returns the backfills of a sub-topology.
@@ -43,7 +45,7 @@ func (d *Deployment) BackfillsOf(sub *SubTopology) []Backfill {
 	})
 }
 
-// DeployedContext is the [Context] of a task that knows the deploys of its app.
+// DeployedContext is a [Context] that knows its app's deploy history.
 type DeployedContext interface {
 	// Deployment does not change while the task runs.
 	Deployment() *Deployment
@@ -51,17 +53,21 @@ type DeployedContext interface {
 
 // Backfiller is a [Processor] with tables.
 type Backfiller interface {
-	// Backfill passes on the rows of a table whose encoded keys are not before from. It stops after limit rows, or earlier if
-	// Context.Interrupted reports true. next is the argument for the following call, or nil if no row is left.
+	// Backfill emits a table's rows, starting at the encoded key from. It stops after limit rows, or when
+	// Context.Interrupted reports true. next is the key at which to resume, or nil if no rows are left.
 	Backfill(b *Backfill, from []byte, limit int) (rows int, next []byte, err error)
 }
 
-// RankGap is the distance between two ranks of a new app. It has room for ten deploys that each add something at the same place.
+// RankGap is the distance between adjacent ranks in a new app. It leaves room for ten deploys that each insert a source
+// or timer at the same position.
 const RankGap = 1 << 10
 
-// Rank is the [Turn.Rank] of a source, or of the timers of an operator.
+// Rank assigns a [Turn.Rank] to a source or to an operator's timers.
+//
+// The compiler numbers sources and timers from 0, so adding one can renumber the others. Records in flight would then
+// compare wrongly with new ones. Turns therefore use ranks, which stay stable across deploys.
 type Rank struct {
-	// Name is `topic NAME` for a source. For an operator it is the name of its store, or else its own.
+	// Name is `topic NAME` for a source. For timers it is the operator's store name, or else the operator's name.
 	Name string `json:"name"`
 	// Number is the [Operator.Rank] in the program.
 	Number int32 `json:"number"`
@@ -71,7 +77,8 @@ type Rank struct {
 // FirstRank returns the rank for a number in an app that has never changed.
 func FirstRank(number int32) int32 { return (number + 1) * RankGap }
 
-// Rank returns the [Turn.Rank] for the [Source.Rank] or the [Operator.Rank] of the program. d is nil for an app that has never changed.
+// Rank translates a compiler-assigned [Source.Rank] or [Operator.Rank] into a [Turn.Rank]. d may be nil for an app that
+// has never changed.
 func (d *Deployment) Rank(number int32) int32 {
 	switch {
 	case number == LastRank:

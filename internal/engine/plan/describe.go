@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Describe implements topology.Plan.Describe.
+// Describe returns the plan as text. topology.Plan.Describe documents the format.
 func (p *Physical) Describe() string {
 	var b strings.Builder
 	for i := range p.SubTopologies {
@@ -50,7 +50,7 @@ func (o *Operator) indented() string {
 	return o.KindLabel
 }
 
-// facts returns the description of an operator behind its name.
+// facts returns the text that follows the operator's name in a description.
 func (o *Operator) facts() string {
 	var facts []string
 	if len(o.Inputs) > 0 {

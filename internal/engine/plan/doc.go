@@ -1,7 +1,7 @@
 // Package plan defines the physical plan of a topology, and the contract between operators and tasks.
 //
-// Package topology compiles a user's program into operators. Package task feeds those operators with records and commits
-// their results. Neither imports the other: both depend on this package.
+// Package topology compiles a user's program into operators. Package task feeds those operators with records and
+// commits their results. Neither imports the other: both depend on this package.
 //
 // # The physical plan
 //
@@ -22,8 +22,8 @@
 //
 // # The contract
 //
-// A task implements [Context], and passes itself to SubTopology.New to get a [Processor]. From then on the two call each
-// other, always on the task's goroutine:
+// A task implements [Context], and passes itself to SubTopology.New to get a [Processor]. From then on the two call
+// each other, always on the task's goroutine:
 //
 //	the task calls   and the processor
 //	Process          stamps each record (Context.Advance), runs the operators and writes results (Context.Emit)
@@ -31,9 +31,9 @@
 //	Flush            empties its caches into the stores and sinks, so that the task can commit
 //	Close            releases its resources, without flushing
 //
-// The task decides which record comes next and when to commit, and sees only bytes. The processor knows the user's types
-// and functions, and nothing about fetches or transactions. Capabilities that only some operators need are separate
-// interfaces, such as [CallContext] and [Backfiller], which the other side finds by type assertion.
+// The task decides which record comes next and when to commit, and sees only bytes. The processor knows the user's
+// types and functions, and nothing about fetches or transactions. Capabilities that only some operators need are
+// separate interfaces, such as [CallContext] and [Backfiller], which the other side finds by type assertion.
 //
 // Start with context.go and processor.go, and continue with:
 //
@@ -56,6 +56,6 @@
 //
 // # Related packages
 //
-// Package watermark explains how turns and watermarks make results deterministic. Package checkpoint defines what a task
-// commits with its offsets. Package deploy compares a plan with the one that ran before.
+// Package watermark explains how turns and watermarks make results deterministic. Package checkpoint defines what a
+// task commits with its offsets. Package deploy compares a plan with the one that ran before.
 package plan

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// DOT implements topology.Plan.DOT.
+// DOT returns the plan as a Graphviz graph.
 func (p *Physical) DOT() string {
 	return "digraph topology {\n  rankdir=LR\n  node [shape=box, style=rounded]\n" + p.draw(&language{
 		topic: "%s [label=%s, shape=cylinder]", store: "%s [label=%s, shape=folder]", operator: "%s [label=%s]",
@@ -17,7 +17,7 @@ func (p *Physical) DOT() string {
 	}) + "}\n"
 }
 
-// Mermaid implements topology.Plan.Mermaid.
+// Mermaid returns the plan as a Mermaid flowchart.
 func (p *Physical) Mermaid() string {
 	return "flowchart LR\n" + p.draw(&language{
 		topic: "%s[(%s)]", store: "%s[[%s]]", operator: "%s[%s]", part: `subgraph s%[1]d["sub-topology %[1]d"]`, partEnd: "end",
@@ -35,7 +35,8 @@ func mermaidText(lines ...string) string {
 	return `"` + strings.Join(escaped, "<br/>") + `"`
 }
 
-// language has the formats of a language for graphs. Nodes have an id and a text, and arrows two ids.
+// language holds the format strings of a graph language. A node's format takes an id and a label, and an arrow's format
+// takes two ids.
 type language struct {
 	topic, store, operator, part, partEnd, arrow, toStore, toDeadLetters string
 

@@ -11,26 +11,28 @@ type DropReason string
 
 // The reasons.
 const (
-	// DropLate: the source partition of the record had passed its windows, or the record is before the history of a
-	// versioned table.
+	// DropLate means that partition time had passed the record's windows, or that the record is older than a versioned
+	// table's history.
 	DropLate DropReason = "late"
-	// DropClosed: the record is not late, but its windows have closed, because its partition was idle or by the clock.
+	// DropClosed means that the record isn't late, but its windows closed while its partition was idle, or by wall
+	// time.
 	DropClosed DropReason = "window-closed"
-	// DropError: a function or serde failed, and the error policy of the operator is to skip the record.
+	// DropError means that a function or serde failed, and the operator's error policy skips the record.
 	DropError DropReason = "error"
-	// DropDeadLetter: like DropError, but the record was written to the dead-letter topic.
+	// DropDeadLetter means that a function or serde failed, and the record went to the dead-letter topic.
 	DropDeadLetter DropReason = "dead-letter"
-	// DropNullKey: the record has no key, but the operator needs one.
+	// DropNullKey means that the operator needs a key, and the record has none.
 	DropNullKey DropReason = "null-key"
-	// DropNullValue: the record has no value, but the operator needs one.
+	// DropNullValue means that the operator needs a value, and the record has none.
 	DropNullValue DropReason = "null-value"
-	// DropDuplicate: a record with the same key has passed recently.
+	// DropDuplicate means that a record with the same key passed recently.
 	DropDuplicate DropReason = "duplicate"
-	// DropUnmatched: an inner join has found no row of its table for the record, or the record has waited in vain for one, or for a partner in another stream.
+	// DropUnmatched means that an inner join found no table row or stream partner for the record, even after any wait.
 	DropUnmatched DropReason = "unmatched"
-	// DropProvisional: the record is a provisional result, which operators with state do not get. See [HeaderProvisional].
+	// DropProvisional means that a provisional result reached a stateful operator. See [HeaderProvisional].
 	DropProvisional DropReason = "provisional"
-	// DropPartial: the result would lack records, because its window had begun before a deploy added the operator. See [deploy.Start].
+	// DropPartial means that the result would be incomplete, because its window began before a deploy added the
+	// operator.
 	DropPartial DropReason = "partial-window"
 )
 
@@ -41,7 +43,8 @@ const (
 	StreakPause = 10 * time.Second
 )
 
-// Streak is a run of consecutive records that an operator has dropped after errors, in one task or one partition of a sink.
+// Streak is a run of consecutive records that an operator has dropped after errors, in one task or one partition of a
+// sink.
 type Streak struct {
 	Operator string
 	// Length is the number of records. It returns to 0 when a record succeeds.
@@ -60,7 +63,7 @@ func (s *Streak) Extend(cause error) error {
 		"fix it, and use topology.Temporary or PauseAfter to keep such records: %w", s.Length, cause)
 }
 
-// StreakContext is a [Context] that keeps counts for operators while it replaces their [Processor].
+// StreakContext is a [Context] that keeps the operators' streaks when the task replaces its [Processor].
 type StreakContext interface {
 	// Streak returns the streak of an operator, which the operator updates.
 	Streak(operator string) *Streak
@@ -69,7 +72,7 @@ type StreakContext interface {
 // ErrPaused is wrapped by the errors of [PausedError].
 var ErrPaused = errors.New("paused")
 
-// PausedError reports that an operator keeps a record because so many have failed before it.
+// PausedError reports that an operator has paused instead of dropping another record, because too many failed in a row.
 func PausedError(length int, err error) error {
 	return fmt.Errorf("%w after %d records in a row have failed: fix the cause, or restart the process to drop further records: %w", ErrPaused, length, err)
 }

@@ -11,22 +11,22 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// OperatorError is declared where users can read it.
+// OperatorError is an operator's failure on a record. It is declared in a public package because users see it.
 type OperatorError = report.OperatorError
 
-// ErrTemporary is documented at topology.ErrTemporary.
+// ErrTemporary marks a failure that isn't the record's fault, such as an outage. Users see it as topology.ErrTemporary.
 var ErrTemporary = errors.New("temporary failure")
 
-// ErrUnattributed is the error of a flush that fails because of an unknown record: a cache combines the results
-// of many records. The task finds the record by processing those since the last commit again, see
-// Context.Isolating.
+// ErrUnattributed means that a flush failed and the responsible record is unknown, because a cache entry combines many
+// records. The task finds the record by reprocessing everything since the last commit. See Context.Isolating.
 var ErrUnattributed = errors.New("the cause is one of the records since the last commit")
 
 // ErrRejected is the error for a record that is too large for its topic or has a timestamp that the topic does not
 // accept.
 var ErrRejected = errors.New("the cluster rejects the record")
 
-// ErrStray is the error of a serde for a record that is known not to belong in its topic. A source drops it under every error policy.
+// ErrStray is returned by a serde for a record that is known not to belong in its topic. The source drops the record,
+// whatever the error policy is.
 var ErrStray = errors.New("the record does not belong in this topic")
 
 // PanicError is the panic of a user function.
@@ -40,8 +40,8 @@ type PanicError struct {
 // Error implements error.
 func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v (%s)", e.Value, e.Where) }
 
-// Recovered returns the error for a result of recover. Call it directly in the deferred function, because it finds
-// the place of the panic on the stack.
+// Recovered converts the result of recover into an error. Call it directly in the deferred function, because it reads
+// the panic's location from the stack.
 func Recovered(value any) *PanicError {
 	e := &PanicError{Value: value, Where: "unknown place"}
 	var callers [64]uintptr
@@ -80,25 +80,25 @@ func (e *LateError) Error() string {
 		record, TimeText(e.Timestamp), TimeText(e.Stamp.Time), e.Missing)
 }
 
-// DisorderError is the warning for a record whose place in its partition has changed results. Apps count these.
+// DisorderError warns that a record's position in its partition has affected results. Apps count these warnings.
 type DisorderError struct {
 	Kind DisorderKind
-	// Time is that of the record, and Reached the later time that had been dealt with before it.
+	// Time is the record's time. Reached is the later time that had already been processed.
 	Time, Reached int64
 }
 
-// DisorderKind says what a record has come too late for.
+// DisorderKind says in what way a record was out of order.
 type DisorderKind uint8
 
 // The kinds.
 const (
-	// BeyondBound: it is further behind than its source has declared.
+	// BeyondBound means that the record exceeds its source's disorder bound.
 	BeyondBound DisorderKind = iota
-	// BehindPromise: the app that wrote it is behind what the partition had been told, see [Handover.Watermark].
+	// BehindPromise means that the record is older than a [Handover.Watermark] earlier in its partition.
 	BehindPromise
-	// AfterLookup: it is a version of a table, and a join has looked up a time at which it is valid.
+	// AfterLookup means that a table version arrived after a join had looked up a time at which the version is valid.
 	AfterLookup
-	// HeldBack: it has a turn before its timestamp, and meets another input then, see [Source.Meets].
+	// HeldBack means that the record is merged with another input at a turn before its timestamp. See [Source.Meets].
 	HeldBack
 )
 

@@ -2,23 +2,26 @@ package plan
 
 import "encoding/binary"
 
-// Handover passes time from the app that writes a topic to the apps that read it. The tasks of the writer fill a partition at
-// different speeds, so its timestamps say little about how far the writer is. Package watermark explains the design.
+// Handover carries event time from the app that writes a topic to the apps that read it. The writer's tasks fill each
+// partition at different speeds, so record timestamps alone say little about the writer's progress. Package watermark
+// explains the design.
 //
-// Both times are event times: the results of an hourly window have the time from which windows are still open, and not their turn.
+// Time and Watermark are event times, not turns. For example, an hourly window's results carry the time from which
+// windows are still open.
 type Handover struct {
-	// Time stands in for the partition time of the record.
+	// Time replaces the record's partition time in the reader.
 	Time int64
-	// Watermark is the least Time of the records that follow in the partition, or NoTime.
+	// Watermark is a lower bound for the Time of all later records in the partition, or NoTime.
 	Watermark int64
 	// Exempt is set if the record is never late, see [Origin].
 	Exempt bool
-	// Quiet is set if the writer had caught up and had few records. Readers then wait for it no longer than for any other producer.
+	// Quiet is set if the writer had caught up and had little traffic. Readers then wait for it no longer than for an
+	// ordinary producer.
 	Quiet bool
-	// Early is set if the writer has held the record back, and Time is therefore before its timestamp. InSequence is set if the records of
-	// its key must stay in their order all the same, whatever their timestamps are. See [Source.Meets].
+	// Early is set if the writer held the record back, so that Time is before the record's timestamp. InSequence is set
+	// if records with this key must still keep their order, whatever their timestamps are. See [Source.Meets].
 	Early, InSequence bool
-	// Order orders the records with the same Time. It has the rest of the turn that the record had in the writer.
+	// Order breaks ties between records with the same Time. It encodes the rest of the record's turn in the writer.
 	Order []byte
 }
 
@@ -26,8 +29,8 @@ type Handover struct {
 //
 //	| flags (1) | check (2) | Time minus the timestamp (varint) | Time minus Watermark (varint, if there is one) | Order |
 //
-// The check is a remainder of the timestamp. It exposes a header that was copied to a record with another timestamp, and a timestamp
-// that the broker has replaced.
+// The check is the timestamp modulo a prime. It detects that the header was copied to a record with a different
+// timestamp, or that the broker replaced the timestamp.
 const HeaderHandover = "leat.turn"
 
 const (
@@ -42,12 +45,13 @@ const (
 // longestOrder limits the size of a turn, which grows with each app that a record passes.
 const longestOrder = 512
 
-// HandedOver is the [Turn.Partition] of a record with a handover. Its place in the input of the writer is in the path.
+// HandedOver is the [Turn.Partition] of a record with a handover. The record's position in the writer's input is in
+// [Turn.Path].
 const HandedOver = -1
 
 func checkOf(timestamp int64) uint16 { return uint16(timestamp % 65521) }
 
-// Append appends the value of the header for a record with this timestamp.
+// Append appends the [HeaderHandover] value for a record with this timestamp.
 func (h *Handover) Append(dst []byte, timestamp int64) []byte {
 	var flags byte
 	for bit, set := range [...]bool{h.Watermark != NoTime, h.Exempt, h.Quiet, h.Early, h.InSequence} {
@@ -62,7 +66,7 @@ func (h *Handover) Append(dst []byte, timestamp int64) []byte {
 	return append(dst, h.Order[:min(len(h.Order), longestOrder)]...)
 }
 
-// AppendOrder appends [Handover.Order] for a turn that has the event time at. The bytes compare as the turns do.
+// AppendOrder appends the [Handover.Order] for a record with turn t and event time at. The encoding preserves order.
 func AppendOrder(dst []byte, t *Turn, at int64) []byte {
 	for _, n := range [...]int64{max(0, t.Time-at), int64(t.Rank), int64(t.Partition) - HandedOver, t.Offset} {
 		dst = AppendStep(dst, uint64(n))
@@ -75,7 +79,7 @@ func HasHandover(headers []Header) bool {
 	return len(headers) > 0 && headers[len(headers)-1].Key == HeaderHandover
 }
 
-// WithoutHandover returns the headers that the writer's program has given a record.
+// WithoutHandover returns the headers without a trailing [HeaderHandover].
 func WithoutHandover(headers []Header) []Header {
 	switch last := len(headers) - 1; {
 	case !HasHandover(headers):
@@ -86,7 +90,8 @@ func WithoutHandover(headers []Header) []Header {
 	return nil
 }
 
-// HandoverOf returns the handover of a record, and false if it has none that belongs to it.
+// HandoverOf returns a record's handover. ok is false if the header is missing, malformed or copied from a record with
+// a different timestamp. Any producer can write such a header, so none of these cases is an error.
 func HandoverOf(r *Record) (h Handover, ok bool) {
 	if !HasHandover(r.Headers) {
 		return h, false
@@ -111,7 +116,7 @@ func HandoverOf(r *Record) (h Handover, ok bool) {
 	return h, ok && len(rest) <= longestOrder && min(h.Time, h.Watermark) >= NoTime && max(h.Time, h.Watermark) < latest
 }
 
-// Sorts reports whether a record of the source can have an earlier turn than those before it in its partition.
+// Sorts reports whether r needs sorting, because its turn may precede the turns of earlier records in its partition.
 func (s *Source) Sorts(r *Record) bool {
 	return s.DisorderMS > 0 || s.TakesOver && s.Timed && HasHandover(r.Headers)
 }

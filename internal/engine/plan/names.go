@@ -13,8 +13,8 @@ func ValidName(s string) bool {
 	return strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") == ""
 }
 
-// TransactionalID returns a transactional id of an app. With an empty name, it is the prefix of all of them. The id of an app cannot
-// contain the colon, so a permission for the prefix of the app "shop" does not cover the app "shop-eu".
+// TransactionalID returns one of an app's transactional ids, or their common prefix if name is empty. App ids can't
+// contain a colon, so an ACL for the prefix of "shop" doesn't cover "shop-eu".
 func TransactionalID(app, name string) string { return app + ":" + name }
 
 // RepartitionTopic returns the name of an internal repartition topic.
@@ -28,8 +28,8 @@ func ChangelogTopic(app string, store state.Spec) string {
 // SinkTopic returns the name of the internal topic in which records wait for the target of a sink.
 func SinkTopic(app, name string) string { return app + "-" + name + "-sink" }
 
-// ManifestTopicName returns the name of the compacted topic with the manifest of an app.
+// ManifestTopicName returns the name of the compacted topic that stores an app's manifest.
 func ManifestTopicName(app string) string { return app + "-plan" }
 
-// ProgressTopic returns the name of the topic in which the processes of an app tell each other how far it is.
+// ProgressTopic returns the name of the topic through which an app's processes share progress reports.
 func ProgressTopic(app string) string { return ManifestTopicName(app) + "-progress" }

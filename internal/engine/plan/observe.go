@@ -7,28 +7,29 @@ import (
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
 )
 
-// Observable is a [Processor] that tells what its operators do. Only the goroutine of the task uses it, between the other
-// methods of the Processor.
+// Observable is a [Processor] that reports what its operators are doing. Only the task's goroutine may use it, between
+// calls to the Processor's other methods.
 type Observable interface {
 	// Observe makes each operator examine its next few records. All other records are only counted.
 	Observe(Observation)
 	// Operators calls f with the figures of each operator since the last call.
 	Operators(f func(OperatorFigures))
-	// Watermarks calls f with the watermark at the input of each operator, as of the last Punctuate or Flush. It can call f
-	// for each input of an operator that merges several.
+	// Watermarks calls f with the watermark at the input of each operator, as of the last Punctuate or Flush. It can
+	// call f for each input of an operator that merges several.
 	Watermarks(f func(OperatorWatermark))
 }
 
-// OperatorWatermark is the watermark of an operator in one task. That of a repartition belongs to the task that reads it.
+// OperatorWatermark is an operator's watermark in one task. For a repartition, the reading task reports it.
 type OperatorWatermark struct {
 	Operator string
 	// Time is in milliseconds since the Unix epoch, or NoTime.
 	Time int64
-	// Needed is set if results depend on it, in this operator or a later one.
+	// Needed is set if results depend on the watermark, here or downstream.
 	Needed bool
 	// Idle is set if all partitions that feed the operator in this task are idle.
 	Idle bool
-	// Writer is the partition of the task for which a repartition waits, or -1. The task sets it.
+	// Writer is the partition of the upstream task that holds back a repartition's watermark, or -1. The task fills it
+	// in.
 	Writer int32
 }
 
@@ -40,27 +41,27 @@ type Observation struct {
 	Sampled []string
 }
 
-// OperatorFigures is what an operator has done in one task during some time.
+// OperatorFigures are an operator's statistics in one task since the previous report.
 type OperatorFigures struct {
 	Operator string
 	// In and Out are exact numbers of records. A repartition has In where it is written, and Out where it is read.
 	In, Out uint64
 	// Unmatched is the part of Out that a left or outer join has emitted without a match.
 	Unmatched uint64
-	// Spent is the time for the Timed records that were examined, without the time of the operators behind this one.
+	// Timed counts the examined records. Spent is the time they took, excluding downstream operators.
 	Timed int
 	Spent time.Duration
-	// Decoding is the time in which encoding/json has decoded the values of Decoded records of a topic. It is a part of Spent, unless
-	// the task has decoded them ahead, to sort them.
+	// Decoded counts the values whose decoding by encoding/json was timed, and Decoding is the time they took. Spent
+	// includes Decoding, unless the task decoded the records in advance to sort them.
 	Decoded  int
 	Decoding time.Duration
 	// Keys has the key of each examined record if the operator works by key.
 	Keys []string
 	// Samples are results, see Observation.Sampled.
 	Samples []Sample
-	// Rollup is the present state of a metrics rollup, or nil for other operators. It never changes.
+	// Rollup is an immutable snapshot of a metrics rollup, or nil for other operators.
 	Rollup *rollupinfo.Figures
-	// Decisions are those of an event-sourced entity.
+	// Decisions counts the messages that an event-sourced entity has handled.
 	Decisions entityinfo.Decisions
 }
 
@@ -74,7 +75,7 @@ type Sample struct {
 	Partition int32 `json:"partition"`
 }
 
-// CacheFigures has the metrics of the write-back cache of a store since the start of its task.
+// CacheFigures are the metrics of a store's write-back cache since its task started.
 type CacheFigures struct {
 	// Store is the name of the store.
 	Store string
@@ -90,7 +91,7 @@ type CacheFigures struct {
 type Cached interface {
 	// Caches calls f for each cache. Only the goroutine of the task calls it.
 	Caches(f func(CacheFigures))
-	// ReadBack makes the caches decode each value that they write, and continue with the result. A test then shows at once
-	// what a serde loses, which an app would show only after a restart.
+	// ReadBack makes the caches decode every value they write and keep the decoded copy. A test then sees at once what
+	// a serde loses, which an app would notice only after a restart.
 	ReadBack()
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
 )
 
-// Operator describes an operator.
+// Operator describes one node of the topology. It is only a description: the running code is inside the [Processor].
 type Operator struct {
 	// Name is unique in the topology.
 	Name string `json:"name"`
@@ -14,34 +14,35 @@ type Operator struct {
 	prop.Properties `json:"properties"`
 	// Inputs are the names of the operators that it reads.
 	Inputs []string `json:"inputs"`
-	// Lookups is how many of the last Inputs do not send it their results.
+	// Lookups is the number of trailing Inputs that the operator only looks up, without receiving their records.
 	Lookups int `json:"-"`
 	// Topic is the topic that a source reads or a sink writes, or "".
 	Topic string `json:"topic,omitempty"`
 	// Store is the name of its store, or "".
 	Store string `json:"store,omitempty"`
-	// Layout names the layout of the rows in its store. Operators with the same layout can continue with each other's rows.
+	// Layout names the layout of the rows in its store. Operators with the same layout can continue with each other's
+	// rows.
 	Layout string `json:"-"`
-	// Fold names what the rows of its store are if the DSL defines them, such as "count" or "max". It is "" if a function of the user does.
+	// Fold names the built-in aggregate in the store, such as "count" or "max". It is "" for a user-defined function.
 	Fold string `json:"-"`
-	// CopyOf is the store of the table of which the operator is a copy in a later stage, or "".
+	// CopyOf names the original table's store if this operator is a copy of that table in a later stage.
 	CopyOf string `json:"-"`
-	// StoreSuffix is what the name of its store has behind the name that the user chose, or "".
+	// StoreSuffix is what Leat appends to the user's name to form the store name, or "".
 	StoreSuffix string `json:"-"`
 	// Detail is a description of its settings, such as the windows, or "".
 	Detail string `json:"detail,omitempty"`
-	// Rules are those of a metrics rollup.
+	// Rules describes a metrics rollup's rules, so that a deploy can compare them.
 	Rules []rollupinfo.Rule `json:"-"`
-	// Windows are its windows, or nil.
+	// Windows is nil unless the operator is windowed.
 	Windows *Windows `json:"-"`
-	// WaitMS is how long it can keep a record or an update that is in no window, in event time.
+	// WaitMS is how long, in event time, the operator can hold a record or update that isn't in a window.
 	WaitMS int64 `json:"-"`
-	// Rank is that of its [Source], or the corresponding number for its timers.
+	// Rank is the compiler's number for the operator's source or timers. See [Rank].
 	Rank int32 `json:"-"`
-	// TTL is the time-to-live of the rows of its store.
+	// TTL is the time-to-live for the store's rows.
 	TTL TTL `json:"ttl,omitzero"`
-	// Formerly is the name of its store or internal topic in the cluster, or "" if that is Name.
+	// Formerly is a renamed operator's previous name, which its store or internal topic keeps, or "".
 	Formerly string `json:"-"`
-	// Chain is the name of the first operator of its chain. The operators of a chain call each other.
+	// Chain names the first operator in this operator's chain. Operators in a chain call each other directly.
 	Chain string `json:"chain"`
 }

@@ -14,17 +14,17 @@ type Physical struct {
 	SubTopologies []SubTopology
 	// Globals are the topics of global tables. Every process reads them completely.
 	Globals []string
-	// Declared is how the program wants its external topics to be created, by name. It also has topics that the
+	// Declared holds the program's settings for creating external topics, by name. It may include topics that the
 	// topology neither reads nor writes.
 	Declared map[string]TopicSettings
-	// Schemas are the serdes that need a Schema Registry, and Registry is the one of [Physical.Using].
+	// Schemas lists the serdes that need a Schema Registry. [Physical.Using] sets Registry.
 	Schemas  []TopicSchema
 	Registry *serde.Registry
-	// Entities are the event-sourced entities that it runs.
+	// Entities are the topology's event-sourced entities.
 	Entities []entityinfo.Entity
 	// Exceptions describes the ways in which two runs over the same input can differ.
 	Exceptions []string
-	// Recoders has the functions behind [Physical.Recoder], by topic.
+	// Recoders holds the [Recoder] constructors for global tables, by topic.
 	Recoders map[string]func(*serde.Registry) Recoder
 }
 
@@ -44,34 +44,33 @@ func Open[P interface{ content() *Physical }](p *P) *Physical {
 	return (*p).content()
 }
 
-// SubTopology is a part of the topology that is connected without an internal topic. Each of its tasks
-// processes one partition of its sources.
+// SubTopology is a connected part of the topology with no repartition topic inside it. It runs as one task per
+// partition: task n processes partition n of every source.
 type SubTopology struct {
 	// ID is its index in Physical.SubTopologies.
 	ID int
 	// Sources are the topics that it reads. It has as many tasks as the largest of them has partitions.
 	Sources []Source
-	// Copartitioned has groups of indexes into Sources. The sources of a group must have the same number
-	// of partitions, because one operator by key reads them all. The app checks this at its start. An
-	// internal topic gets the number of the others.
+	// Copartitioned holds groups of indexes into Sources. One keyed operator reads all sources in a group, so they must
+	// have the same partition count. The app checks this at startup, and sizes internal topics to match.
 	Copartitioned [][]int
 	// Sinks are the topics that it writes.
 	Sinks []Sink
-	// Stores are its stores.
+	// Stores are the stores that each of its tasks opens.
 	Stores []state.Spec
-	// RowFormats has the formats of the stores of tables and processors by name, see [SubTopology.RowFormat].
+	// RowFormats says how to display the rows of tables and processor stores, by store name.
 	RowFormats map[string]*RowFormat
-	// Types has the user's types in each store, by its name.
+	// Types lists the user's types in each store, by store name.
 	Types map[string][]StoredType
-	// Routings has what the operators have declared about their stores, by name, see [SubTopology.RoutingOf].
+	// Routings says how a rescale redistributes each store, by store name. Read it through [SubTopology.RoutingOf].
 	Routings map[string]Routing
-	// Operators describes its operators in the order of the records.
+	// Operators lists the operators from upstream to downstream.
 	Operators []Operator
-	// Graces is a checksum of the graces in the whole plan, or 0 if it has none. See grace.go.
+	// Graces is a checksum of all grace periods in the plan. See [GracesOf].
 	Graces uint32
 	// New creates the processor of a task. It is safe for concurrent use.
 	New func(Context) (Processor, error)
-	// NewUsing is New with a registry, for [Physical.Using].
+	// NewUsing creates a processor whose serdes use a Schema Registry. [Physical.Using] binds it to New.
 	NewUsing func(Context, *serde.Registry) (Processor, error)
 }
 
@@ -80,7 +79,7 @@ func (s *SubTopology) Logged() []state.Spec {
 	return slices.DeleteFunc(slices.Clone(s.Stores), func(spec state.Spec) bool { return spec.NoChangelog })
 }
 
-// Answers reports whether the sub-topology records events, so that the sender of a command waits for its commit.
+// Answers reports whether the sub-topology records events, in which case senders of commands wait for its commits.
 func (s *SubTopology) Answers() bool {
 	return slices.ContainsFunc(s.Stores, func(spec state.Spec) bool { return spec.Kind == state.Events })
 }

@@ -6,73 +6,77 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// Progress lets operators tell a source without records from one whose records have not reached them yet.
-// Its times are wall times in milliseconds since the Unix epoch, or 0 if nothing is known.
+// Progress tells a task what the app has proven from snapshots of its offsets. On its own, a task can't distinguish an
+// empty input from one whose records are still upstream or on the broker. Package progress computes these facts.
+//
+// Complete and Available are wall times in milliseconds since the Unix epoch, or 0 if unknown.
 type Progress struct {
-	// Complete is a time before which all input is processed and committed, also in the sub-topologies
-	// that lead to this one.
+	// Complete is a time before which all input has been processed and committed, here and upstream.
 	Complete int64
-	// Available is the time from which the input topics were available, at least until Complete.
+	// Available is the time since which the input topics have been reachable, at least until Complete.
 	Available int64
-	// Snapshots is the number of offset snapshots so far. Each has begun after the end of the one before it.
+	// Snapshots counts the offset snapshots so far. Each snapshot starts after the previous one has finished.
 	Snapshots int64
-	// PauseMS is the longest time until the next one, if all goes well.
+	// PauseMS is the longest expected wait for the next snapshot.
 	PauseMS int64
-	// Draining is set at the end of a replay. No partition becomes idle then, and no window closes by the clock, so ordered tasks do not
-	// wait for that.
+	// Draining is set at the end of a replay. From then on, no partition becomes idle and no window closes by wall
+	// time, so ordered tasks wait for neither.
 	Draining bool
-	// Horizon is the time of the first turn that an app which drains does not process, or 0 if it processes no input. See
-	// progress.Snapshot.Horizon.
+	// Horizon limits a drain: the app processes only turns before this time. If it is 0, a draining app processes no
+	// input. See progress.Snapshot.Horizon.
 	Horizon int64
-	// Ended is set if the input has ended. No partition waits for the idle time then.
+	// Ended is set once the input has ended. Partitions then become idle without waiting for the idle timeout.
 	Ended bool
-	// Inputs has an element for each source, or none before the first snapshot.
+	// Inputs is indexed by source. It is empty before the first snapshot.
 	Inputs []InputProgress
-	// Outputs has an element for each sink, or none if nothing is known.
+	// Outputs is indexed by sink. It is empty if nothing is known.
 	Outputs []OutputProgress
 }
 
-// InputProgress is what is proven about a source. Due, Needed, Ends and Idle have an element for each partition.
+// InputProgress is the [Progress] of one source. Due, Needed, Ends and Idle are indexed by partition.
 type InputProgress struct {
-	// Due and Needed are the latest proof of order, or nil. The records below Due have waited long enough. Once a task has
-	// read all ordered sources up to Needed, it has all records that they have to wait for.
+	// Due and Needed are the offsets of the latest proof of order, or nil. Once a task has read all of its ordered
+	// sources up to Needed, it has every record that could precede the records below Due. It may then process the
+	// records below Due without waiting for a watermark.
 	Due, Needed []int64
-	// Withheld says what that proof leaves out: the results that operators before a repartition topic were holding. Its Time means nothing.
+	// Withheld describes what the proof doesn't cover: results that operators upstream of a repartition topic were
+	// still holding. Its Time is unused.
 	Withheld Watermark
-	// Ends are the ends at the last snapshot, and Idle is set for the partitions that were idle then.
+	// Ends are the end offsets in the last snapshot. Idle marks the partitions that were idle in that snapshot.
 	Ends []int64
 	Idle []bool
-	// Writers describes the tasks that write a repartition topic. It holds for a task that has read its partition up to Ends.
+	// Writers describes the tasks that write a repartition topic. A task may rely on it only after reading its
+	// partition up to Ends.
 	Writers Writers
-	// Reached is the watermark of the whole topic of a source with [Source.Follows]: the least that the tasks of its active
-	// partitions have committed, or the greatest of all if none is active. In that case it is at least Lead.
+	// Reached is the topic-wide watermark of a source with [Source.Follows]. It is the minimum committed watermark over
+	// the active partitions. If all partitions are idle, it is the maximum instead, and at least Lead.
 	Reached int64
-	// Lead is the greatest time that tasks have seen in the topics of [Source.Leaders]. Rising is set if these have unread records.
+	// Lead is the greatest event time seen in the [Source.Leaders]. Rising is set if the leaders have unread records.
 	Lead   int64
 	Rising bool
 }
 
 // Writers combines the watermarks that the writers of a topic have committed.
 type Writers struct {
-	// Watermark has the least time of those that are not idle.
+	// Watermark has the minimum time over the writers that aren't idle.
 	Watermark
-	// Greatest is the greatest time of all. The watermark moves there when the others are idle.
+	// Greatest is the maximum time over all writers. The watermark advances to it once the other writers are idle.
 	Greatest int64
-	// Slowest is the partition of the writer for which the watermark waits, or -1.
+	// Slowest is the partition of the writer that holds back the watermark, or -1.
 	Slowest int32
 }
 
-// OutputProgress is what is proven about all tasks that write the topic of a sink with [Sink.Feeds].
+// OutputProgress is the [Progress] of all tasks that write a sink with [Sink.Feeds].
 type OutputProgress struct {
-	// Watermark is the least one that they have committed, without those that are idle. All records that it covers are in the topic
-	// already, so it holds for any record that is appended from now on.
+	// Watermark is the minimum committed watermark over the writers that aren't idle. Every earlier record is already
+	// in the topic, so the watermark holds for any record appended from now on.
 	Watermark int64
-	// Complete is [Progress.Complete] for all of them. It is known only for a sink with [Sink.HandsOver].
+	// Complete is [Progress.Complete] across all writers. It is known only for a sink with [Sink.HandsOver].
 	Complete int64
 }
 
-// NeedsProgress reports whether the tasks of the sub-topology depend on [Progress]: an operator follows the clock, or a source has a
-// watermark, which must pass it when it is without records.
+// NeedsProgress reports whether the sub-topology's tasks depend on [Progress]. They do if an operator follows wall time
+// while idle, or if a watermark must be able to advance past an idle source.
 func (s *SubTopology) NeedsProgress() bool {
 	return slices.ContainsFunc(s.Sources, func(source Source) bool { return source.Timed }) ||
 		slices.ContainsFunc(s.Operators, func(o Operator) bool { return o.Clock == prop.ClockWhenIdle })

@@ -2,8 +2,8 @@ package plan
 
 import "slices"
 
-// HeaderProvisional marks the result of a window that was still open at the end of the input. The final result follows in a later
-// run. The value is "true".
+// HeaderProvisional marks the result of a window that was still open at the end of the input. The final result follows
+// in a later run. The value is "true".
 const HeaderProvisional = "leat.provisional"
 
 // IsProvisional reports whether a record has [HeaderProvisional].
@@ -19,8 +19,9 @@ func MarkProvisional(headers []Header) []Header {
 	return slices.Concat([]Header{{Key: HeaderProvisional, Value: []byte("true")}}, headers)
 }
 
-// ProvisionalContext is the [Context] of a processor that computes provisional results at the end of the input. It gets the
-// provisional results of earlier tasks, and then Processor.EmitOpen. The task discards its changes to the stores.
+// ProvisionalContext marks the [Context] of a processor that computes provisional results at the end of the input. The
+// processor receives the provisional results of upstream tasks, followed by a call to EmitOpen. The task then discards
+// the processor's store writes.
 type ProvisionalContext interface {
 	Context
 	Provisional()

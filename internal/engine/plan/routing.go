@@ -10,17 +10,18 @@ import (
 // A rescale splits each task into several. This file has what operators and tasks contribute to that. Package
 // stream/internal/rescale explains the design.
 
-// Owner says to which tasks a row of a store belongs after a rescale.
+// Owner says which tasks receive a store's row in a rescale.
 type Owner struct {
-	// Key is the encoded key of the records that use the row. The row goes to their task. If Key is nil, the row stays where it is.
+	// Key is the encoded key of the records that use the row. The row goes to their task. If Key is nil, the row stays
+	// where it is.
 	Key []byte
-	// All is set if each of the new tasks needs a copy. That is so for rows that describe the whole task, such as its event time.
+	// All is set if every new task needs a copy, as for a row that holds the task's event time.
 	All bool
 }
 
-// RowOwner returns the owner of a row. key is that in the store, and row is nil for a deletion. The result may share their memory.
+// RowOwner returns a row's owner. key is the store key, and row is nil for a tombstone. The result may alias both.
 //
-// All rows that ever have the same key must have the same owner. A deletion whose key does not tell the owner belongs to All.
+// A store key must always map to the same owner. If a tombstone's key doesn't reveal the owner, set [Owner.All].
 type RowOwner func(key, row []byte) (Owner, error)
 
 // ErrRowLayout is the error of a [RowOwner] for a row that its operator cannot have written.
@@ -31,10 +32,11 @@ type Routing struct {
 	// Owner is nil if the rows cannot be redistributed. Refusal then says why, and what to do.
 	Owner   RowOwner
 	Refusal string
-	// IfWaiting is set if Refusal applies only while records wait in the store. Otherwise it has nothing to move.
+	// IfWaiting is set if Refusal applies only while records wait in the store, because an empty store has nothing to
+	// move.
 	IfWaiting bool
-	// SharesInput is set if a record of the input has parts for several tasks. Each of the new tasks then gets all unread records of
-	// its parent, and the operator takes its own parts.
+	// SharesInput is set if one input record holds data for several tasks. Each new task then reads all of its parent's
+	// unread records, and the operator picks out its own share.
 	SharesInput bool
 }
 
@@ -59,7 +61,8 @@ func (s *SubTopology) RoutingOf(spec state.Spec) Routing {
 	}
 }
 
-// SharesInput reports whether a store has [Routing.SharesInput]. Its operator is then the only reader of the only source.
+// SharesInput reports whether a store has [Routing.SharesInput]. Its operator is then the only reader of the only
+// source.
 func (s *SubTopology) SharesInput() bool {
 	for _, r := range s.Routings {
 		if r.SharesInput {

@@ -12,22 +12,23 @@ import (
 
 // This file connects a plan with a Schema Registry.
 //
-// A record in the format of a registry begins with the id of its schema. So the same key has other bytes after its schema got a new
-// version, and no such record can be decoded while the registry is down. Neither may reach the state of an app. The rule is that
-// schema ids exist only in the user's topics:
+// In the registry's format, a key or value begins with its schema id. The same key therefore encodes differently once
+// its schema has a new version, and decoding depends on the registry being up. To keep both problems out of an app's
+// state, schema ids exist only in the user's topics:
 //
 //   - A source decodes with the serde that is bound to its topic. From there on, keys and values have the default serde of their
 //     Go type (see serde.Place). Stores, internal topics, restores and queries never need the registry.
 //   - Producers hash the id with the key, so one key can be in several partitions. A source with such keys counts as one with an
-//     unknown partitioner, and operators by key read it through a repartition topic.
+//     unknown partitioner, and keyed operators read it through a repartition topic.
 //   - A global table stores its keys in the default encoding, see [Recoder].
 //   - The header with a schema id is removed when a record is decoded. Readers prefer it to the prefix, so it would make them
 //     decode a result with the schema of the input.
 //
-// The rejected design is to use the format of the registry everywhere, as Kafka Streams does. It saves a repartition as long as no
-// key schema ever changes. After a change, joins miss and aggregates begin again at zero, and nothing reports that.
+// The rejected design is to use the format of the registry everywhere, as Kafka Streams does. It saves a repartition as
+// long as no key schema ever changes. After a change, joins miss and aggregates begin again at zero, and nothing
+// reports that.
 
-// TopicSchema is a serde of the keys or values of a topic that needs a registry.
+// TopicSchema describes a topic's key or value serde that needs a registry.
 type TopicSchema struct {
 	Topic string
 	Key   bool
@@ -36,8 +37,8 @@ type TopicSchema struct {
 	Schema  serde.Schema
 }
 
-// NeedsRegistry reports whether all records need the registry. A serde that also reads a format without schema ids has the method
-// RegistryIsOptional.
+// NeedsRegistry reports whether all records need the registry. A serde that also reads a format without schema ids has
+// the method RegistryIsOptional.
 func (s TopicSchema) NeedsRegistry() bool {
 	_, optional := s.Schema.(interface{ RegistryIsOptional() })
 	return !optional
@@ -50,7 +51,7 @@ var ErrNoRegistry = errors.New("the address of the Schema Registry is missing: "
 // Offline stands in for a registry in tests. The user's topics then have the same encoding as internal topics.
 var Offline = new(serde.Registry)
 
-// PlaceOf returns the place of the keys or values of one of the user's topics.
+// PlaceOf returns the serde.Place to which an external topic's key or value serde is bound.
 func PlaceOf(registry *serde.Registry, topic string, key bool) serde.Place {
 	if registry == Offline {
 		return serde.Place{}
@@ -58,7 +59,7 @@ func PlaceOf(registry *serde.Registry, topic string, key bool) serde.Place {
 	return serde.Place{Topic: topic, Key: key, Registry: registry}
 }
 
-// Using returns the plan with processors that use a registry.
+// Using returns a plan whose processors use the registry. It doesn't modify p.
 func (p *Physical) Using(registry *serde.Registry) *Physical {
 	if len(p.Schemas) == 0 {
 		return p
@@ -71,13 +72,13 @@ func (p *Physical) Using(registry *serde.Registry) *Physical {
 	return &out
 }
 
-// The headers in which Confluent's serializers can write what is otherwise the prefix of a key or value.
+// Confluent's serializers can put the schema id in these headers instead of prefixing the key or value with it.
 const (
 	HeaderKeySchemaID   = "__key_schema_id"
 	HeaderValueSchemaID = "__value_schema_id"
 )
 
-// SchemaIDs deals with the headers that have schema ids. It reuses its memory, so it is not safe for concurrent use.
+// SchemaIDs moves schema ids out of record headers. It reuses its buffers, so it isn't safe for concurrent use.
 type SchemaIDs struct {
 	// Key and Value select the parts of a record that have a schema.
 	Key, Value bool
@@ -99,8 +100,8 @@ func (s *SchemaIDs) selects(h Header) bool {
 	return s.Key && h.Key == HeaderKeySchemaID || s.Value && h.Key == HeaderValueSchemaID
 }
 
-// Prefixed returns the record with the ids in front of its key and value, and not in headers. It does not change r. The result is
-// valid until the next call. s can be nil.
+// Prefixed returns the record with the ids in front of its key and value, and not in headers. It does not change r. The
+// result is valid until the next call. s can be nil.
 func (s *SchemaIDs) Prefixed(r *Record) *Record {
 	if s == nil || !slices.ContainsFunc(r.Headers, s.selects) {
 		return r
@@ -121,8 +122,8 @@ func (s *SchemaIDs) Prefixed(r *Record) *Record {
 	return &s.record
 }
 
-// Without returns the headers without those that have ids. It does not change them. The result is valid until the next call. s can
-// be nil.
+// Without returns the headers minus the schema id headers, and doesn't modify its argument. The result is valid until
+// the next call. s can be nil.
 func (s *SchemaIDs) Without(headers []Header) []Header {
 	if s == nil || !slices.ContainsFunc(headers, s.selects) {
 		return headers
@@ -131,13 +132,13 @@ func (s *SchemaIDs) Without(headers []Header) []Header {
 	return s.headers
 }
 
-// Recoder prepares a record for a table that finds its rows by the bytes of their keys and keeps no headers. It gives the key its
-// default encoding, and the value its schema id as a prefix. After an error the record is unchanged. It is not safe for
-// concurrent use.
+// Recoder normalizes a record for a table that looks rows up by key bytes and stores no headers. It re-encodes the key
+// in the default encoding, and prefixes the value with its schema id. After an error, the record is unchanged. A
+// Recoder isn't safe for concurrent use.
 type Recoder func(*Record) error
 
-// Deleter is a serde.Schema with values that stand for null, such as Debezium's event for a delete. A Recoder makes them null. If
-// Deletes fails for good, the value stays, and fails again when it is looked up.
+// Deleter is a serde.Schema in which some values mean deletion, such as Debezium's delete events. A [Recoder] replaces
+// those values with tombstones. If Deletes fails permanently, the value is kept, and fails again when it is looked up.
 type Deleter interface {
 	Deletes(at serde.Place, value []byte) (bool, error)
 }
@@ -187,8 +188,9 @@ func (p *Physical) Recoder(topic string) Recoder {
 	return nil
 }
 
-// SchemaDecoder returns the JSON for a key or value that begins with a schema id. It returns nil without an error if the data has no
-// id that the registry knows. Its error wraps [ErrTemporary] if the registry does not answer. It waits for at most a second.
+// SchemaDecoder returns the JSON for a key or value that begins with a schema id. It returns nil without an error if
+// the data has no id that the registry knows. Its error wraps [ErrTemporary] if the registry does not answer. It waits
+// for at most a second.
 type SchemaDecoder func(data []byte) (json []byte, err error)
 
 // SchemaConverter converts between records and JSON with a registry. Without one, its functions are nil.
@@ -198,8 +200,8 @@ type SchemaConverter struct {
 	Encode func(ctx context.Context, subject string, json []byte) ([]byte, error)
 }
 
-// SchemaConverter returns the converter for a registry if the plan has schemas. It comes from a serde, so that the console
-// links the libraries of the formats only in programs that use them anyway.
+// SchemaConverter returns the converter for a registry if the plan has schemas. It comes from a serde, so that the
+// console links the libraries of the formats only in programs that use them anyway.
 func (p *Physical) SchemaConverter(registry *serde.Registry) SchemaConverter {
 	type converts interface {
 		Converter(*serde.Registry) SchemaConverter

@@ -1,27 +1,27 @@
 package plan
 
-// NoTime is the event time or watermark of something that has had no record yet. It is before all other times.
+// NoTime is the event time or watermark before the first record. It sorts before all other times.
 const NoTime = -1
 
-// Stamp decides when a record has its turn in an ordered task, and whether it is late. Operators pass it on with the record.
-// Package watermark explains the design.
+// Stamp decides when an ordered task processes a record, and whether the record is late. The stamp is assigned at the
+// source and travels with the record. Package watermark explains the design.
 type Stamp struct {
 	Turn
 	Origin Origin
-	// Redriven is set for a dead letter that is processed again, and for its results. They must not be dropped for their age.
+	// Redriven is set for a reprocessed dead letter and its results, which must not be dropped for their age.
 	Redriven bool
 }
 
-// Origin says by which time a record can be late.
+// Origin says where a record came from, which decides whether it can be late.
 type Origin uint8
 
 // The origins.
 const (
-	// Read is a record of a source. It is late by the time of its turn, which is its partition time.
+	// Read marks a source record. Its lateness is judged against its turn's time, which is the partition time.
 	Read Origin = iota
-	// Created is a result of a window, a join of streams or a timer. The operators behind these wait for their results.
+	// Created marks the result of a window, a stream join or a timer. Downstream operators wait for such results.
 	Created
-	// Exempt is never late, because its turn says nothing about its partition: it is a redriven dead letter, a partial
-	// aggregate, or a record that was moved behind another one.
+	// Exempt marks a record that is never late, because its turn says nothing about its partition. Examples are
+	// redriven dead letters, partial aggregates, and records that were reordered to follow another record.
 	Exempt
 )

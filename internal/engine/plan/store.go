@@ -6,15 +6,15 @@ import (
 	"github.com/leatlog/leat/internal/engine/shape"
 )
 
-// StoredType is one of the user's types in a store or an internal topic. A store can have several, such as the keys and the values
-// of both streams of a join.
+// StoredType is one of the user's types in a store or an internal topic. A store can have several, such as the keys and
+// the values of both streams of a join.
 type StoredType struct {
 	// Role is unique in the store or topic, and names the type in messages: "keys", "values" and so on.
 	Role string `json:"role"`
 	// Key is set for keys. Their bytes decide the partition and the row, so they must not change at all.
 	Key bool `json:"key,omitempty"`
-	// Versions are those that the program can read, the oldest first. It writes the last one. Without migrations, a type has only
-	// version 1. Any of them can be in a store, because a row changes its version only when it is written again.
+	// Versions lists the versions that the program can read, oldest first. The program writes the last one. Without
+	// migrations there is only version 1. Rows are upgraded only when they are rewritten, so a store can hold any mix.
 	Versions []TypeVersion `json:"versions"`
 	// Serde is the serde that reads all versions. It is nil in a manifest that was decoded.
 	Serde any `json:"-"`
@@ -39,11 +39,13 @@ func (t StoredType) Current() TypeVersion {
 	return t.Versions[len(t.Versions)-1]
 }
 
-// MigratedFormat returns the name of the serde that adds the tag of a version to the values of another one.
+// MigratedFormat returns the name of the serde that wraps another serde and tags each value with its version.
 func MigratedFormat(serde string) string { return "migrated(" + serde + ")" }
 
-// RowsFormat returns the name of the serde that reads the columns of a database table into a Go type. A new field of another stored type
-// starts as zero. But a column has a value in the database, and a row that never changes again would never get it.
+// RowsFormat returns the name of the serde that reads a database table's columns into a Go type.
+//
+// Deploys treat these types specially. Normally an added field starts at zero. But an added column already has values
+// in the database, and a stored row that never changes again would never receive its value.
 func RowsFormat(goType string) string { return "debezium(" + goType + ")" }
 
 // TTL is the time-to-live of the rows of a key-value store. The zero value keeps them forever.
@@ -64,9 +66,10 @@ func (t TTL) String() string {
 	return fmt.Sprintf("%v of event time", duration(t.MS))
 }
 
-// Some stores have a second one with their rows in another order: by timestamp for a time-to-live, and by key for sessions
-// and sliding windows. That of a store with slices has what was merged of them. IndexSuffix follows the name of the first store in
-// its name, and IndexFormat is the format of its keys.
+// Some stores have an index: a second store that orders the same rows differently. A TTL needs them by timestamp, while
+// session and sliding windows need them by key. For sliced windows, the index holds merged slices.
+//
+// An index is named after its store, followed by IndexSuffix. IndexFormat is the format of its keys.
 const (
 	IndexSuffix = "-index"
 	IndexFormat = "index"

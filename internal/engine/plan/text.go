@@ -15,8 +15,8 @@ import (
 // longestText is the number of bytes after which [Text] cuts its result.
 const longestText = 2048
 
-// Text formats a key or value for display: strings as they are, binary data as "0x" and hex digits, and other types as JSON.
-// The result is valid UTF-8 and shares no memory with v. If it was cut, it ends with "…".
+// Text formats a key or value for display: strings as they are, binary data as "0x" and hex digits, and other types as
+// JSON. The result is valid UTF-8 and shares no memory with v. If it was cut, it ends with "…".
 func Text(v any) (text string) {
 	defer func() {
 		if recover() != nil { // looking at a record must not stop its task
@@ -57,7 +57,7 @@ func printable(s string) string {
 
 // RowFormat converts between the encoded keys and values of a store and [Text]. It is safe for concurrent use.
 type RowFormat struct {
-	// Key and Value show the bytes if they cannot decode them. Value is nil if the rows have a layout of the operator.
+	// Key and Value fall back to raw bytes if decoding fails. Value is nil if the operator uses its own row layout.
 	Key, Value func([]byte) string
 	// ParseKey is the inverse of Key. It takes strings literally, because many ids begin with "0x".
 	ParseKey func(string) ([]byte, error)
@@ -105,7 +105,7 @@ func decodedText[T any](s serde.Serde[T]) func([]byte) string {
 	}
 }
 
-// parseBytes is the inverse of printable.
+// parseBytes decodes text that shows binary data as "0x" and hex digits. It takes any other text literally.
 func parseBytes(text string) []byte {
 	if b, err := hex.DecodeString(strings.TrimPrefix(text, "0x")); err == nil && printable(string(b)) == text {
 		return b

@@ -2,9 +2,10 @@ package plan
 
 import "encoding/binary"
 
-// HeaderTime is the key of the last header of watermark records, and of all other records in repartition topics, which carry a stamp or are
-// partial aggregates. A watermark record has neither key nor value. The value of the header is a kind and three varints. A stamp
-// continues with a varint for its rank, and with its path. If it is redriven, its kind has 8 added:
+// HeaderTime is the last header of every record in a repartition topic. It holds a stamp, or marks the record as a
+// watermark or a partial aggregate. A watermark record has neither key nor value. The value of the header is a kind and
+// three varints. A stamp continues with a varint for its rank, and with its path. For a redriven record, 8 is added to
+// the kind:
 //
 //	stamp     | its Origin, 0 to 2 | Time minus the timestamp of the record | partition | offset | rank | path |
 //	watermark | 3                  | Time                                   | 0         | 0      |
@@ -17,7 +18,8 @@ const (
 	kindRedriven = 8
 )
 
-// AppendStamp appends the value of the header for a record with this timestamp. It ends with the path, so the caller can append steps.
+// AppendStamp appends the [HeaderTime] value for a record with this timestamp. The path comes last, so the caller can
+// append more steps.
 func AppendStamp(dst []byte, s *Stamp, timestamp int64) []byte {
 	kind := byte(s.Origin)
 	if s.Redriven {
@@ -27,8 +29,8 @@ func AppendStamp(dst []byte, s *Stamp, timestamp int64) []byte {
 	return append(binary.AppendVarint(dst, int64(s.Rank)), s.Path...)
 }
 
-// StampOf returns the stamp of a record in a repartition topic. A record without the header, which no task writes, counts as in order: its
-// partition time is its own timestamp.
+// StampOf returns the stamp of a record in a repartition topic. Tasks always write the header. If another producer's
+// record lacks it, the record's timestamp serves as its partition time.
 func StampOf(r *Record) Stamp {
 	kind, n, rest, ok := parseTimeHeader(r)
 	switch {
@@ -41,13 +43,13 @@ func StampOf(r *Record) Stamp {
 	return Stamp{Turn{r.Timestamp + n[0], int32(rank), int32(n[1]), n[2], string(rest[max(0, size):])}, Origin(kind &^ kindRedriven), kind&kindRedriven != 0}
 }
 
-// AppendPartial appends the value of the header for a record whose value is the aggregate of a number of records. They were all
-// in time, so the record is never late. time is the latest of their stamps, and timestamp that of the record.
+// AppendPartial appends the [HeaderTime] value for a partial aggregate of several records. None of them was late, so
+// the aggregate is never late either. time is their latest stamp time, and timestamp is the aggregate's own timestamp.
 func AppendPartial(dst []byte, records, time, timestamp int64) []byte {
 	return appendTimeHeader(dst, kindPartial, time-timestamp, records, 0)
 }
 
-// PartialOf returns the number of records of which a record in a repartition topic is the aggregate, or 0 for other records.
+// PartialOf returns how many records a partial aggregate covers, or 0 if r isn't a partial aggregate.
 func PartialOf(r *Record) int64 {
 	if kind, n, _, ok := parseTimeHeader(r); ok && kind == kindPartial {
 		return max(0, n[1])
@@ -55,8 +57,8 @@ func PartialOf(r *Record) int64 {
 	return 0
 }
 
-// WatermarkHeaders returns the headers of a watermark record. That tells the reader of a repartition topic that all further records of
-// the partition have stamps of at least this time, whichever task writes them.
+// WatermarkHeaders returns the headers for a watermark record. The record promises that all later records in its
+// partition have a stamp time of at least time, whichever task writes them.
 func WatermarkHeaders(time int64) []Header {
 	return []Header{{Key: HeaderTime, Value: appendTimeHeader(nil, kindWatermark, time, 0, 0)}}
 }

@@ -15,18 +15,18 @@ type Topic struct {
 	Name string
 	// Internal is set if the app creates and owns the topic.
 	Internal bool
-	// Partitions is the number of partitions that the program sets for an internal topic. If it is 0, the
-	// topic has as many as the sub-topology that writes it.
+	// Partitions is the partition count that the program sets for an internal topic. If it is 0, the topic has one
+	// partition per writing task.
 	Partitions int32
 	// KeyFormat and ValueFormat are the names of the serdes, or "" if they are not known, as for dead letters.
 	KeyFormat, ValueFormat string
 	// Types are the user's types in the records of an internal topic.
 	Types []StoredType
-	// Partials describes the aggregation that merges the partial aggregates in a repartition topic, or is "". Combined is set if
-	// this plan writes such records.
+	// Partials describes the aggregation that merges a repartition topic's partial aggregates, or is "". Combined is
+	// set if this plan pre-aggregates, and so writes partial aggregates to the topic.
 	Partials string
 	Combined bool
-	// Target gets the records of an internal topic that no sub-topology reads. It is nil for other topics.
+	// Target is the external system that consumes this internal topic, or nil. No sub-topology reads such a topic.
 	Target *Target
 	// NewCodec returns a codec for the records of an input, an output or the topic of a Target.
 	NewCodec func(*serde.Registry) *Codec
@@ -53,44 +53,49 @@ type Source struct {
 	// IdleTimeout is the time without unread records after which a partition stops holding back watermarks. 0 is the
 	// default of the app.
 	IdleTimeout time.Duration
-	// Guards protect the time of its partitions from wrong clocks.
+	// Guards protect partition time from producers with wrong clocks.
 	Guards Guards
 	// DisorderMS is the bound within which the records of a partition are sorted by event time, or 0.
 	DisorderMS int64
-	// TakesOver is set if its records get their time from a [Handover] if they have one. Written is set if the app itself writes the topic.
+	// TakesOver is set if the source honors [Handover] headers. Written is set if this app also writes the topic.
 	TakesOver, Written bool
-	// Meets is set if an ordered operator gets its records together with those of another source. A record that is [Handover.Early] then
-	// has the turn of its timestamp. Otherwise the result of an hour would find the prices from the beginning of that hour.
+	// Meets is set if an ordered operator merges this source with another one. A record marked [Handover.Early] then
+	// takes its turn at its timestamp. Otherwise the result for 12:00 to 13:00 would join against the prices of 12:00.
 	Meets bool
-	// LoadFirst is set if the records that the topic has at the first start come before all others.
+	// LoadFirst is set if the records that exist when the app first starts are processed before all other input.
 	LoadFirst bool
-	// Timed is set if an operator depends on its watermark or on the turns of its records, in this sub-topology or a later one.
+	// Timed is set if any downstream operator, even in another sub-topology, depends on the source's watermark or
+	// turns.
 	Timed bool
-	// Ordered is set if the task merges it with its other ordered sources, and waits for it.
+	// Ordered is set if the task merges this source by turn with the other ordered sources, and waits for it.
 	Ordered bool
-	// Held is set for a repartition topic if an operator before it keeps results until its watermark passes them, as
-	// windows and timers do. While its writers are busy, such results can follow although no record is unread.
+	// Held is set for a repartition topic downstream of an operator that holds results until the watermark passes them,
+	// such as a window or a timer. While the writers are busy, more results can arrive even though no input is unread.
 	Held bool
-	// Follows is set for an input topic if windows or timers in this sub-topology wait for its watermark, or if it has Leaders. An idle
-	// partition then follows the time of the others, see [InputProgress.Reached].
+	// Follows is set for an input topic whose idle partitions follow the time of the other partitions. That is needed
+	// if windows or timers in this sub-topology wait for its watermark, or if it has Leaders. See
+	// [InputProgress.Reached].
 	Follows bool
-	// Leaders are the input topics whose time an input topic follows when all its partitions are idle, because their records meet the
-	// results of its windows and timers. A repartition topic that is Ordered and Held has the leaders that its inputs have on its account.
-	// Leads is set for such topics.
+	// Leaders lists the input topics whose time this topic follows once all of its own partitions are idle. Suppose
+	// that hourly averages of prices are joined with orders. If prices stop, the orders' time must close the last
+	// window, so orders is a leader of prices. For an Ordered and Held repartition topic, Leaders lists the leaders
+	// that its upstream inputs follow because of this topic.
+	//
+	// Leads is set if this topic is another topic's leader.
 	Leaders []string
 	Leads   bool
-	// Rank is the number for the [Turn.Rank] of the records of an input topic, see [Deployment.Rank]. For a repartition topic it is the least one
-	// that its records can have.
+	// Rank is the compiler's number for an input topic, which [Deployment.Rank] translates into a [Turn.Rank]. For a
+	// repartition topic, it is the lowest number that its records can have.
 	Rank int32
-	// Fields are those that its type reads from the JSON values of an input topic.
+	// Fields lists the JSON fields that the program reads from an input topic's values.
 	Fields []shape.Path
 	// Partitioner is the partitioner of the producers.
 	Partitioner Partitioner
-	// Keyed is set if an operator by key reads the topic without a repartition, so that it relies on the
-	// partitions that the producers chose.
+	// Keyed is set if a keyed operator reads the topic without a repartition, and so relies on the producers'
+	// partitioning.
 	Keyed bool
-	// Redrive is set if the topic has dead letters of another source that are to be processed again. The app
-	// owns the topic, which may not exist.
+	// Redrive is set if the topic holds another source's dead letters for reprocessing. The app owns the topic, which
+	// might not exist yet.
 	Redrive bool
 }
 
@@ -105,12 +110,11 @@ const (
 	Latest
 )
 
-// Guards are the limits beyond which an event time does not move the time of its partition. They are in milliseconds, and 0
-// is no limit.
+// Guards limit which event times may advance partition time. Both limits are in milliseconds, and 0 means no limit.
 type Guards struct {
-	// AheadMS is how far it may be after the Kafka timestamp of its record.
+	// AheadMS is how far an event time may be ahead of the record's Kafka timestamp.
 	AheadMS int64
-	// JumpMS is how far it may be after the partition time, unless the next record confirms it.
+	// JumpMS is how far an event time may be ahead of partition time, unless the next record confirms the jump.
 	JumpMS int64
 }
 
@@ -132,20 +136,21 @@ const (
 // Sink is a topic that a sub-topology writes.
 type Sink struct {
 	Topic
-	// Operator is the name of the operator, or of the first one that writes to a dead-letter topic.
+	// Operator names the writing operator. For a dead-letter topic, it names the first of them.
 	Operator string
 	// DeadLetter is set for a dead-letter topic.
 	DeadLetter bool
 	// HandsOver is set for an output topic whose records have a [Handover].
 	HandsOver bool
-	// Feeds is set for such a topic, and for a repartition topic that needs watermarks. It has the sources whose records reach the
-	// sink, as indexes into SubTopology.Sources.
+	// Feeds lists the sources whose records reach the sink, as indexes into SubTopology.Sources. It is set only if
+	// readers need the sink's watermark: with HandsOver, and for some repartition topics.
 	Feeds []int
-	// SkipsUpdates is set if it gets the updates of a table, and only the last one of each key is the same in all runs.
+	// SkipsUpdates is set if the sink receives a table's updates, and only each key's last update is deterministic.
 	SkipsUpdates bool
 	// Overwrites is set if a record that reaches the Target late can replace a newer one with the same key.
 	Overwrites bool
-	// OrdersKeyless is set if a task writes all records without a key to the same partition, so that they keep their order.
+	// OrdersKeyless is set if a task writes all records without a key to the same partition, so that they keep their
+	// order.
 	OrdersKeyless bool
 }
 
@@ -159,7 +164,7 @@ type Target struct {
 	// Serdes is a topology.Topic with the serdes of the records.
 	Serdes any
 
-	// Skip drops a rejected record after Attempts. Backoff is the first pause between them.
+	// Skip drops a rejected record after Attempts tries. Backoff is the pause before the first retry.
 	Skip     bool
 	Attempts int
 	Backoff  time.Duration
@@ -169,13 +174,13 @@ type Target struct {
 	DeadLetter string
 }
 
-// Codec decodes the records of a source or a sink outside of a task, with the serdes and the functions of the program. It is
-// too slow for the engine, because it allocates for each record.
+// Codec decodes a source's or sink's records outside a task, using the program's serdes and functions. It allocates for
+// every record, so the engine doesn't use it.
 type Codec struct {
 	// Decode returns the key and the value of a record. Null gives the zero value of the type.
 	Decode func(*Record) (key, value any, err error)
-	// Time returns the event time of a record, and whether it can move the time of its partition. It is nil for a sink.
+	// Time returns a record's event time, and whether that time may advance partition time. It is nil for a sink.
 	Time func(*Record) (eventTime int64, moves bool, err error)
-	// Windowed is set if the keys are windows or have one.
+	// Windowed is set if each key is a window or contains one.
 	Windowed bool
 }

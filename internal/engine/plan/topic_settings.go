@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// TopicSettings are settings for the creation of a topic. A zero value takes the default of the cluster.
+// TopicSettings say how to create a topic. Zero fields take the cluster's defaults.
 type TopicSettings struct {
 	Partitions int32
 	Retention  time.Duration // math.MaxInt64 keeps records forever
 	Compacted  bool
-	// AppendTime is set if the cluster must set the timestamps. An app enforces that for a topic that exists, too.
+	// AppendTime makes the broker assign timestamps. An app also enforces this on an existing topic.
 	AppendTime bool
 }
 
 // minSegment is the shortest segment.ms that is common on managed clusters.
 const minSegment = 10 * time.Minute
 
-// Config returns the settings, apart from the partitions, with the names that Kafka has for them.
+// Config returns the settings as Kafka topic configs. The partition count isn't one of them.
 func (s TopicSettings) Config() map[string]string {
 	config := map[string]string{}
 	switch {
@@ -47,8 +47,8 @@ func (s TopicSettings) Config() map[string]string {
 	return config
 }
 
-// CreateCommand returns the command that creates a topic with these settings. Every message about a missing topic uses it,
-// because users copy the command, and a topic with other settings breaks joins or loses rows.
+// CreateCommand returns the command that creates a topic with these settings. Every message about a missing topic uses
+// it, because users copy the command, and a topic with other settings breaks joins or loses rows.
 func (s TopicSettings) CreateCommand(topic string, bootstrap ...string) string {
 	command := "leat topic create " + topic
 	if len(bootstrap) > 0 {
@@ -64,8 +64,8 @@ func (s TopicSettings) CreateCommand(topic string, bootstrap ...string) string {
 	return command
 }
 
-// ExternalTopics returns the topics that must exist for a program: those that the app reads or writes, except its own, in the
-// order of the sub-topologies, and then those that are only declared.
+// ExternalTopics returns the topics that must exist before the app starts. Inputs and outputs come first, in
+// sub-topology order, followed by global tables and topics that are only declared.
 func (p *Physical) ExternalTopics() []string {
 	var names []string
 	add := func(t Topic) {
@@ -87,9 +87,9 @@ func (p *Physical) ExternalTopics() []string {
 	return names
 }
 
-// SettingsOf returns the settings with which a missing topic should be created. If the program has not declared its partitions,
-// it gets those of the topics that it is joined with, because the default of the cluster would not fit them. existing has the
-// partitions of the topics that exist.
+// SettingsOf returns the settings for creating a missing topic. If the program declares no partition count, the topic
+// takes the count of the topics it is joined with, because the cluster's default might not match. existing holds the
+// partition counts of the topics that exist.
 func (p *Physical) SettingsOf(topic string, existing map[string]int32) TopicSettings {
 	settings := p.Declared[topic]
 	if settings.Partitions > 0 {
@@ -109,7 +109,8 @@ func (p *Physical) SettingsOf(topic string, existing map[string]int32) TopicSett
 	return settings
 }
 
-// copartitionedWith returns the topics that need as many partitions as an external topic, also through further joins.
+// copartitionedWith returns the topics that must have the same partition count as an external topic, following joins
+// transitively.
 func (p *Physical) copartitionedWith(topic string) []Topic {
 	found := []Topic{{Name: topic}}
 	known := func(t Topic) bool {

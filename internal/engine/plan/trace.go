@@ -6,9 +6,9 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// A trace travels with a record in the headers of W3C Trace Context, as it does with other clients of Kafka. Headers pass through
-// operators, repartition topics and the stores of waiting records anyway, also in an app that has no tracer. An app with a tracer
-// replaces them by those of its own spans.
+// A trace travels with its record in the W3C Trace Context headers, as with other Kafka clients. Headers pass through
+// operators, repartition topics and stores of waiting records, so even an app without a tracer propagates traces. An
+// app with a tracer replaces the headers to point at its own spans.
 const (
 	HeaderTraceParent = "traceparent"
 	HeaderTraceState  = "tracestate"
@@ -17,7 +17,7 @@ const (
 // maxTraceState is the length up to which a trace state is passed on. The standard asks for at least this.
 const maxTraceState = 512
 
-// TracerOf returns the tracer of the app of a task, or nil. task is a [Context] or one of its extensions.
+// TracerOf returns the app's tracer, or nil. task is a [Context] or one of its extensions.
 func TracerOf(task any) report.Tracer {
 	if t, ok := task.(interface{ Tracer() report.Tracer }); ok {
 		return t.Tracer()
@@ -25,7 +25,8 @@ func TracerOf(task any) report.Tracer {
 	return nil
 }
 
-// TraceCarrier is a value that has its trace in itself. The event of an entity is one, because it is a row of a store, and so has no headers.
+// TraceCarrier is a value that embeds its own trace context. An entity's event does so, because store rows have no
+// headers.
 type TraceCarrier interface {
 	Trace() report.TraceContext
 }
@@ -35,7 +36,8 @@ func IsSampled(parent string) bool {
 	return len(parent) > lastFlagDigit && isOdd(parent[lastFlagDigit])
 }
 
-// The value of traceparent is VERSION-TRACE-SPAN-FLAGS in hexadecimal digits. The lowest flag is set if the trace is sampled.
+// The value of traceparent is VERSION-TRACE-SPAN-FLAGS in hexadecimal digits. The lowest flag is set if the trace is
+// sampled.
 const lastFlagDigit = 54
 
 func isOdd(digit byte) bool { return strings.IndexByte("13579bdf", digit) >= 0 }
@@ -53,7 +55,7 @@ func TraceOf(headers []Header) (t report.TraceContext) {
 	return t
 }
 
-// SampledTraceOf is [TraceOf] for traces that are being recorded. It allocates nothing for other records.
+// SampledTraceOf returns the trace context in headers if the trace is sampled. It allocates nothing for other records.
 func SampledTraceOf(headers []Header) (t report.TraceContext, sampled bool) {
 	for i := len(headers) - 1; i >= 0; i-- {
 		if h := &headers[i]; h.Key == HeaderTraceParent {
@@ -66,7 +68,7 @@ func SampledTraceOf(headers []Header) (t report.TraceContext, sampled bool) {
 	return t, false
 }
 
-// WithTrace returns a copy of headers that has a trace context in place of their own.
+// WithTrace returns a copy of headers with their trace context replaced by t.
 func WithTrace(headers []Header, t report.TraceContext) []Header {
 	result := make([]Header, 0, len(headers)+2)
 	own, redrives := CutRedrives(headers) // that header must stay the last one
@@ -82,7 +84,7 @@ func WithTrace(headers []Header, t report.TraceContext) []Header {
 	return WithRedrives(result, redrives)
 }
 
-// WithDefaultTrace is [WithTrace] for headers that have no trace context. It returns others as they are.
+// WithDefaultTrace adds the trace context t to a copy of headers. If they already have one, it returns them unchanged.
 func WithDefaultTrace(headers []Header, t report.TraceContext) []Header {
 	for _, h := range headers {
 		if h.Key == HeaderTraceParent {

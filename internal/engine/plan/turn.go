@@ -8,9 +8,10 @@ import (
 	"strings"
 )
 
-// Turn is the place of a record in the one order that the model of a topology defines: a single thread takes the source records
-// and timers by time, and passes each through the whole graph, depth first. A record carries its turn from task to task, so each
-// task can put its input into that order without asking another. Package watermark explains the design.
+// Turn is a record's position in the processing order. The reference model defines that order: one thread takes the
+// source records and timers by time, and passes each through the whole graph, depth first. A record carries its turn
+// from task to task, so each task can sort its input without coordinating with other tasks. Package watermark explains
+// the design.
 //
 // Turns compare field by field:
 //
@@ -18,19 +19,20 @@ import (
 //	source record     partition time   of the source  its own     its own             steps
 //	result of a timer when it fires    of the timer   0           set by the timer    what fired, then steps
 //
-// A step is added at each topic that the record passes. It counts what the task has emitted for the record that it was
-// processing. So if one record takes two ways through the graph, the results of the first way come first.
+// Path orders the results of one source record. Suppose that a task splits the line at offset 7 into "to" and "be", and
+// repartitions the words. Both keep the line's Time, Rank, Partition and Offset. The task numbers its outputs and
+// appends that number to Path as a step, so "to" sorts before "be". Every further topic adds another step.
 type Turn struct {
 	// Time is in milliseconds since the Unix epoch.
 	Time int64 `cbor:"1,keyasint,omitzero" unit:"time"`
-	// Rank puts tables before streams, sources before timers, and timers in the order of their operators. See ranks.go.
+	// Rank breaks ties in Time: tables before streams, sources before timers, and timers in operator order. See [Rank].
 	Rank      int32  `cbor:"2,keyasint,omitzero"`
 	Partition int32  `cbor:"3,keyasint,omitzero"`
 	Offset    int64  `cbor:"4,keyasint,omitzero" unit:"number"`
 	Path      string `cbor:"5,keyasint,omitzero"`
 }
 
-// LastRank is the rank of records that have no place in the model, such as those that the clock releases.
+// LastRank is the rank of records that have no position in the reference model, such as records released by wall time.
 const LastRank = math.MaxInt32
 
 // Compare returns a negative number if t comes before u, a positive one if it comes after it, and otherwise 0.
@@ -48,7 +50,7 @@ func (t *Turn) Compare(u *Turn) int {
 	return strings.Compare(t.Path, u.Path)
 }
 
-// AppendStep appends a number to a [Turn.Path]. The bytes compare as the numbers do, and small numbers take one byte.
+// AppendStep appends a number to a [Turn.Path]. The encoding preserves order, and small numbers take one byte.
 func AppendStep(path []byte, n uint64) []byte {
 	const short = 248
 	if n < short {
@@ -63,8 +65,8 @@ func AppendStep(path []byte, n uint64) []byte {
 // longestKeyInPath limits the size of a turn, which a task commits with its offsets.
 const longestKeyInPath = 128
 
-// AppendKey appends the key of a timer in the task of a partition to a [Turn.Path]. The bytes compare as the keys do. Keys that
-// differ only after 128 bytes compare by their partitions.
+// AppendKey appends a timer's key and its task's partition to a [Turn.Path]. The encoding preserves key order, except
+// that keys which differ only after 128 bytes are ordered by partition.
 func AppendKey(path []byte, key string, partition int32) []byte {
 	for _, b := range []byte(key[:min(len(key), longestKeyInPath)]) {
 		if path = append(path, b); b == 0 {
@@ -78,7 +80,7 @@ func AppendKey(path []byte, key string, partition int32) []byte {
 	return AppendStep(append(path, 0, end), uint64(partition))
 }
 
-// AppendTurn appends the turn at which a record began to wait to a [Turn.Path]. The bytes compare as the turns do.
+// AppendTurn appends the turn at which a record began to wait to a [Turn.Path]. The encoding preserves order.
 func AppendTurn(path []byte, t *Turn) []byte {
 	for _, n := range [...]int64{t.Time - NoTime, int64(t.Rank), int64(t.Partition) - HandedOver, t.Offset} {
 		path = AppendStep(path, uint64(n))

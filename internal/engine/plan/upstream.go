@@ -4,8 +4,8 @@ import (
 	"slices"
 )
 
-// FlowOrder returns the ids of the sub-topologies. The writers of a repartition topic come before its reader, unless they
-// form a cycle.
+// FlowOrder returns the sub-topology ids in topological order: a repartition topic's writers come before its reader,
+// unless they form a cycle.
 func (p *Physical) FlowOrder() (order []int) {
 	seen := map[int]bool{}
 	var visit func(id int)
@@ -30,9 +30,8 @@ func (p *Physical) FlowOrder() (order []int) {
 	return order
 }
 
-// Upstream returns the full names of the topics whose records can reach a sub-topology, grouped by the
-// sub-topology that reads them. The groups are in the order in which records pass them, so its own sources
-// come last. It follows only those of its own sources that through accepts.
+// Upstream returns the full names of the topics whose records can reach sub-topology last, grouped by the sub-topology
+// that reads them. The groups run from upstream to downstream. through selects which of last's own sources to follow.
 func (p *Physical) Upstream(app string, last int, through func(Source) bool) (stages [][]string) {
 	seen := map[int]bool{}
 	var visit func(id int)

@@ -1,25 +1,26 @@
 package plan
 
-// Watermark is the promise of an input or operator that its next records have a [Stamp.Time] of at least Time.
+// Watermark is a promise by an input or operator that all of its future records have a stamp time of at least Time.
 type Watermark struct {
 	Time int64 `cbor:"1,keyasint,omitzero" unit:"time"`
-	// Busy is set while results can follow without more input: they wait for the clock, or for an earlier partition to
-	// become idle. Such an input is never idle.
+	// Busy is set while results can still appear without new input, because they wait for wall time or for an upstream
+	// partition to become idle. A busy input is never idle.
 	Busy bool `cbor:"2,keyasint,omitzero"`
-	// Expects is set while an input partition before it is likely to get records from Time on, although it has none now: its source
-	// has declared its disorder, or the app that writes it is catching up. No proof of order replaces such a watermark. It is also Busy.
+	// Expects is set while an upstream input partition has no unread records, but is likely to receive some as old as
+	// Time. That happens if the source has a disorder bound, or if the app that writes it is catching up. A proof of
+	// order (see [InputProgress]) can't override such a watermark. Expects implies Busy.
 	Expects bool `cbor:"3,keyasint,omitzero"`
-	// Due is the first time that makes an operator before it emit a result that it holds, or 0 if none holds any. That result has
-	// its turn 1 ms earlier. Readers never pass it, even if all input is idle.
+	// Due is the lowest time that will make an upstream operator emit a held result, or 0 if nothing is held. The
+	// result's turn is 1 ms before Due. Readers never advance past it, even if all input is idle.
 	Due int64 `cbor:"4,keyasint,omitzero" unit:"time"`
 }
 
-// Merge returns the watermark of the records behind both.
+// Merge returns the watermark of the union of two inputs.
 func (w Watermark) Merge(other Watermark) Watermark {
 	return Watermark{min(w.Time, other.Time), w.Busy || other.Busy, w.Expects || other.Expects, EarlierDue(w.Due, other.Due)}
 }
 
-// EarlierDue returns the earlier of two values of [Watermark.Due].
+// EarlierDue returns the earlier of two [Watermark.Due] values, ignoring a 0.
 func EarlierDue(a, b int64) int64 {
 	if a == 0 || b == 0 {
 		return max(a, b)

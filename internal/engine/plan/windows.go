@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// Windows are the windows of an operator. Times are in milliseconds. Fields that a kind of windows does not need
-// are 0.
+// Windows describes an operator's windows. Times are in milliseconds. Fields that don't apply to the Kind are 0.
 type Windows struct {
 	// Kind is "tumbling", "hopping", "sliding" or "session", or "join" for a join of streams. For calendar
 	// windows it is the result of [Calendar.String].
@@ -23,8 +22,8 @@ type Windows struct {
 	GapMS int64 `json:"gap_ms,omitempty"`
 	// GraceMS is how long after its end a window accepts late records.
 	GraceMS int64 `json:"grace_ms"`
-	// OnClose is set if results are emitted once, when their window closes. For a join it concerns the
-	// records without a partner.
+	// OnClose is set if each result is emitted once, when its window closes. In a join, this applies to unmatched
+	// records.
 	OnClose bool `json:"on_close,omitempty"`
 	// Sliced is set if the store has slices of time, from which the windows are merged. See package slicing.
 	Sliced bool `json:"sliced,omitempty"`
@@ -59,12 +58,15 @@ func (w *Windows) String() string {
 	return fmt.Sprintf("%s %v", w.Kind, duration(w.SizeMS))
 }
 
-// PartialUntil returns the last start of the windows that lack records, for a store that has begun at a time.
+// PartialUntil returns the latest window start that may be missing records, for a store that a deploy added at event
+// time began.
 func (w *Windows) PartialUntil(began int64) int64 {
 	return began + max(w.GapMS, w.BeforeMS, w.AfterMS)
 }
 
-// GracesOf returns [SubTopology.Graces] for the sub-topologies of a plan.
+// GracesOf returns a checksum of all grace periods in a plan, or 0 if there are none. A committed watermark is valid
+// only for the grace periods it was computed with, so tasks checkpoint this checksum. grace.go in package deploy has an
+// example.
 func GracesOf(subs []SubTopology) (sum uint32) {
 	for _, sub := range subs {
 		for _, o := range sub.Operators {
