@@ -40,9 +40,12 @@ func (c *Calendar) Window(timestamp int64) serde.Window {
 	months, days := 0, 1
 	switch c.Unit {
 	case Weeks:
-		day, days = day-int(local.Weekday()-c.First+7)%7, 7
+		day -= int(local.Weekday()-c.First+7) % 7
+		days = 7
 	case Months:
-		day, months, days = 1, 1, 0
+		day = 1
+		months = 1
+		days = 0
 	}
 	date := time.Date(year, month, day, 0, 0, 0, 0, time.UTC)
 	w := serde.Window{End: c.startOf(date)}

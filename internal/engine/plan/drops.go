@@ -55,7 +55,8 @@ type Streak struct {
 
 // Extend adds a record. After each LongStreak records it returns an error to report, and otherwise nil.
 func (s *Streak) Extend(cause error) error {
-	if s.Length++; s.Length%LongStreak != 0 {
+	s.Length++
+	if s.Length%LongStreak != 0 {
 		return nil
 	}
 	s.Example = cause.Error()

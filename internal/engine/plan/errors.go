@@ -104,7 +104,9 @@ const (
 
 // Error implements error.
 func (e *DisorderError) Error() string {
-	at, reached, more := TimeText(e.Time), TimeText(e.Reached), time.Duration(e.Reached-e.Time)*time.Millisecond
+	at := TimeText(e.Time)
+	reached := TimeText(e.Reached)
+	more := time.Duration(e.Reached-e.Time) * time.Millisecond
 	switch e.Kind {
 	case BeyondBound:
 		return fmt.Sprintf("a record of %s came when its partition was sorted up to %s: give the source a Disorder that is %v longer", at, reached, more)

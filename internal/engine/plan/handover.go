@@ -59,7 +59,9 @@ func (h *Handover) Append(dst []byte, timestamp int64) []byte {
 			flags |= 1 << bit
 		}
 	}
-	dst = binary.AppendVarint(binary.BigEndian.AppendUint16(append(dst, flags), checkOf(timestamp)), h.Time-timestamp)
+	dst = append(dst, flags)
+	dst = binary.BigEndian.AppendUint16(dst, checkOf(timestamp))
+	dst = binary.AppendVarint(dst, h.Time-timestamp)
 	if h.Watermark != NoTime {
 		dst = binary.AppendVarint(dst, h.Time-h.Watermark)
 	}
@@ -81,13 +83,10 @@ func HasHandover(headers []Header) bool {
 
 // WithoutHandover returns the headers without a trailing [HeaderHandover].
 func WithoutHandover(headers []Header) []Header {
-	switch last := len(headers) - 1; {
-	case !HasHandover(headers):
+	if !HasHandover(headers) {
 		return headers
-	case last > 0:
-		return headers[:last:last]
 	}
-	return nil
+	return withoutLast(headers)
 }
 
 // HandoverOf returns a record's handover. ok is false if the header is missing, malformed or copied from a record with
@@ -100,25 +99,32 @@ func HandoverOf(r *Record) (h Handover, ok bool) {
 	if len(value) < 3 || value[0] > knownFlags || binary.BigEndian.Uint16(value[1:]) != checkOf(r.Timestamp) {
 		return h, false
 	}
-	flags, rest := value[0], value[3:]
-	ok = true
-	next := func() int64 {
-		n, size := binary.Varint(rest)
-		ok, rest = ok && size > 0, rest[max(0, size):]
-		return n
+	flags := value[0]
+	in := varintReader{rest: value[3:]}
+	h = Handover{
+		Time:       r.Timestamp + in.next(),
+		Watermark:  NoTime,
+		Exempt:     flags&isExempt != 0,
+		Quiet:      flags&isQuiet != 0,
+		Early:      flags&isEarly != 0,
+		InSequence: flags&isInSequence != 0,
 	}
-	h = Handover{Time: r.Timestamp + next(), Watermark: NoTime, Exempt: flags&isExempt != 0, Quiet: flags&isQuiet != 0}
-	if h.Early, h.InSequence = flags&isEarly != 0, flags&isInSequence != 0; flags&hasWatermark != 0 {
-		h.Watermark = h.Time - next()
+	if flags&hasWatermark != 0 {
+		h.Watermark = h.Time - in.next()
 	}
+	h.Order = in.rest
+
 	const latest = 1 << 48 // after the year 9999
-	h.Order = rest
-	return h, ok && len(rest) <= longestOrder && min(h.Time, h.Watermark) >= NoTime && max(h.Time, h.Watermark) < latest
+	timesInRange := min(h.Time, h.Watermark) >= NoTime && max(h.Time, h.Watermark) < latest
+	return h, !in.failed && timesInRange && len(h.Order) <= longestOrder
 }
 
 // Sorts reports whether r needs sorting, because its turn may precede the turns of earlier records in its partition.
 func (s *Source) Sorts(r *Record) bool {
-	return s.DisorderMS > 0 || s.TakesOver && s.Timed && HasHandover(r.Headers)
+	if s.DisorderMS > 0 {
+		return true
+	}
+	return s.TakesOver && s.Timed && HasHandover(r.Headers)
 }
 
 // HandoverContext is a [Context] whose task hands time over to other apps.

@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// A rescale splits each task into several. This file has what operators and tasks contribute to that. Package
+// A rescale splits each task into several. Here operators declare where their rows must go. Package
 // stream/internal/rescale explains the design.
 
 // Owner says which tasks receive a store's row in a rescale.

@@ -65,7 +65,8 @@ func (p *Physical) Using(registry *serde.Registry) *Physical {
 		return p
 	}
 	out := *p
-	out.Registry, out.SubTopologies = registry, slices.Clone(p.SubTopologies)
+	out.Registry = registry
+	out.SubTopologies = slices.Clone(p.SubTopologies)
 	for i, s := range p.SubTopologies {
 		out.SubTopologies[i].New = func(ctx Context) (Processor, error) { return s.NewUsing(ctx, registry) }
 	}
@@ -171,7 +172,8 @@ func NewRecoder[K any](registry *serde.Registry, topic string, keys serde.Serde[
 				return fmt.Errorf("the value at offset %d of topic %q: %w", r.Offset, topic, err)
 			}
 		}
-		if r.Key = key; deletes {
+		r.Key = key
+		if deletes {
 			r.Value = nil
 		} else if prefixed != r {
 			r.Value = bytes.Clone(prefixed.Value)

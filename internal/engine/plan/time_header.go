@@ -32,15 +32,23 @@ func AppendStamp(dst []byte, s *Stamp, timestamp int64) []byte {
 // StampOf returns the stamp of a record in a repartition topic. Tasks always write the header. If another producer's
 // record lacks it, the record's timestamp serves as its partition time.
 func StampOf(r *Record) Stamp {
-	kind, n, rest, ok := parseTimeHeader(r)
-	switch {
-	case ok && kind == kindPartial:
-		return Stamp{Turn: Turn{Time: r.Timestamp + n[0]}, Origin: Exempt}
-	case !ok || kind&^kindRedriven > byte(Exempt):
+	h, ok := parseTimeHeader(r)
+	if ok && h.kind == kindPartial {
+		return Stamp{Turn: Turn{Time: r.Timestamp + h.time}, Origin: Exempt}
+	}
+	origin := Origin(h.kind &^ kindRedriven)
+	if !ok || origin > Exempt {
 		return Stamp{Turn: Turn{Time: r.Timestamp}}
 	}
-	rank, size := binary.Varint(rest)
-	return Stamp{Turn{r.Timestamp + n[0], int32(rank), int32(n[1]), n[2], string(rest[max(0, size):])}, Origin(kind &^ kindRedriven), kind&kindRedriven != 0}
+	rank, size := binary.Varint(h.rest)
+	turn := Turn{
+		Time:      r.Timestamp + h.time,
+		Rank:      int32(rank),
+		Partition: int32(h.partitionOrCount),
+		Offset:    h.offset,
+		Path:      string(h.rest[max(0, size):]),
+	}
+	return Stamp{Turn: turn, Origin: origin, Redriven: h.kind&kindRedriven != 0}
 }
 
 // AppendPartial appends the [HeaderTime] value for a partial aggregate of several records. None of them was late, so
@@ -51,8 +59,8 @@ func AppendPartial(dst []byte, records, time, timestamp int64) []byte {
 
 // PartialOf returns how many records a partial aggregate covers, or 0 if r isn't a partial aggregate.
 func PartialOf(r *Record) int64 {
-	if kind, n, _, ok := parseTimeHeader(r); ok && kind == kindPartial {
-		return max(0, n[1])
+	if h, ok := parseTimeHeader(r); ok && h.kind == kindPartial {
+		return max(0, h.partitionOrCount)
 	}
 	return 0
 }
@@ -68,8 +76,8 @@ func WatermarkRecordOf(r *Record) (time int64, ok bool) {
 	if r.Key != nil || r.Value != nil {
 		return 0, false
 	}
-	kind, n, _, ok := parseTimeHeader(r)
-	return n[0], ok && kind == kindWatermark
+	h, ok := parseTimeHeader(r)
+	return h.time, ok && h.kind == kindWatermark
 }
 
 // HasTimeHeader reports whether the last header is [HeaderTime].
@@ -79,34 +87,69 @@ func HasTimeHeader(headers []Header) bool {
 
 // WithoutStamp returns the headers that a record had before it was written to a repartition topic.
 func WithoutStamp(headers []Header) []Header {
-	switch last := len(headers) - 1; {
-	case !HasTimeHeader(headers):
+	if !HasTimeHeader(headers) {
 		return headers
-	case last > 0:
-		return headers[:last:last]
 	}
-	return nil
+	return withoutLast(headers)
 }
 
-func appendTimeHeader(dst []byte, kind byte, a, b, c int64) []byte {
-	return binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(append(dst, kind), a), b), c)
+// withoutLast drops the last header. Appending to the result won't overwrite the dropped header.
+func withoutLast(headers []Header) []Header {
+	last := len(headers) - 1
+	if last == 0 {
+		return nil
+	}
+	return headers[:last:last]
 }
 
-func parseTimeHeader(r *Record) (kind byte, numbers [3]int64, rest []byte, ok bool) {
+// timeHeader is a decoded [HeaderTime] value. The table there gives each field's meaning by kind.
+type timeHeader struct {
+	kind             byte
+	time             int64
+	partitionOrCount int64
+	offset           int64
+	rest             []byte // a stamp's rank and path
+}
+
+func appendTimeHeader(dst []byte, kind byte, time, partitionOrCount, offset int64) []byte {
+	dst = append(dst, kind)
+	dst = binary.AppendVarint(dst, time)
+	dst = binary.AppendVarint(dst, partitionOrCount)
+	return binary.AppendVarint(dst, offset)
+}
+
+func parseTimeHeader(r *Record) (h timeHeader, ok bool) {
 	if !HasTimeHeader(r.Headers) {
-		return 0, numbers, nil, false
+		return h, false
 	}
 	value := r.Headers[len(r.Headers)-1].Value
 	if len(value) == 0 {
-		return 0, numbers, nil, false
+		return h, false
 	}
-	kind, value = value[0], value[1:]
-	for i := range numbers {
-		n, size := binary.Varint(value)
-		if size <= 0 {
-			return 0, numbers, nil, false
-		}
-		numbers[i], value = n, value[size:]
+	in := varintReader{rest: value[1:]}
+	h.kind = value[0]
+	h.time = in.next()
+	h.partitionOrCount = in.next()
+	h.offset = in.next()
+	h.rest = in.rest
+	if in.failed {
+		return timeHeader{}, false
 	}
-	return kind, numbers, value, true
+	return h, true
+}
+
+// varintReader reads consecutive varints. Check failed after the last one.
+type varintReader struct {
+	rest   []byte
+	failed bool
+}
+
+func (r *varintReader) next() int64 {
+	n, size := binary.Varint(r.rest)
+	if size <= 0 {
+		r.failed = true
+		return 0
+	}
+	r.rest = r.rest[size:]
+	return n
 }

@@ -69,7 +69,8 @@ const longestKeyInPath = 128
 // that keys which differ only after 128 bytes are ordered by partition.
 func AppendKey(path []byte, key string, partition int32) []byte {
 	for _, b := range []byte(key[:min(len(key), longestKeyInPath)]) {
-		if path = append(path, b); b == 0 {
+		path = append(path, b)
+		if b == 0 {
 			path = append(path, 0xff)
 		}
 	}

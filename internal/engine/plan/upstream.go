@@ -15,7 +15,8 @@ func (p *Physical) FlowOrder() (order []int) {
 		}
 		seen[id] = true
 		feeds := func(sink Sink) bool {
-			return sink.Internal && slices.ContainsFunc(p.SubTopologies[id].Sources, func(s Source) bool { return s.Internal && s.Name == sink.Name })
+			readsSink := func(s Source) bool { return s.Internal && s.Name == sink.Name }
+			return sink.Internal && slices.ContainsFunc(p.SubTopologies[id].Sources, readsSink)
 		}
 		for _, s := range p.SubTopologies {
 			if slices.ContainsFunc(s.Sinks, feeds) {

@@ -17,7 +17,12 @@ type Watermark struct {
 
 // Merge returns the watermark of the union of two inputs.
 func (w Watermark) Merge(other Watermark) Watermark {
-	return Watermark{min(w.Time, other.Time), w.Busy || other.Busy, w.Expects || other.Expects, EarlierDue(w.Due, other.Due)}
+	return Watermark{
+		Time:    min(w.Time, other.Time),
+		Busy:    w.Busy || other.Busy,
+		Expects: w.Expects || other.Expects,
+		Due:     EarlierDue(w.Due, other.Due),
+	}
 }
 
 // EarlierDue returns the earlier of two [Watermark.Due] values, ignoring a 0.
