@@ -78,7 +78,7 @@ func (h *appHost) start() *appProcess {
 		CacheBytes:         func() int { return 256 << s.random.IntN(8) },  // small caches also overflow
 		SortBytes:          func() int { return 2048 << s.random.IntN(8) }, // and so do small sorters
 		Spill:              func() apptask.Spill { return &faultySpill{p: p} },
-		Sparing:            apptask.Sparing{PausePerTask: apptask.DefaultSparing.PausePerTask, RecordsPerMark: 1 << s.random.IntN(8)},
+		Sparing:            apptask.Sparing{PausePerTask: apptask.DefaultSparing.PausePerTask, RecordsPerWatermark: 1 << s.random.IntN(8)},
 		Alignment:          &worker.Alignment{Lead: 16 << s.random.IntN(8)},
 		Standby:            p.promote,
 		Failpoint: func(step string) {

@@ -92,6 +92,15 @@ type Unsorted struct {
 	// OldestTime is the turn time of the record at the committed offset, or plan.NoTime. If a restarted task computes
 	// a different time, the program's EventTime function has changed, and the task refuses to continue.
 	OldestTime int64 `cbor:"8,keyasint,omitzero" unit:"time"`
+	// LastPromise is the promise that applied to the last record read. It is set only along with [Sorter]. A restarted
+	// task can't always compute it again, because compaction may have removed the record that raised it.
+	LastPromise PromiseFrom `cbor:"9,keyasint,omitzero"`
+}
+
+// PromiseFrom says that the records from Offset on have turns at Time or later.
+type PromiseFrom struct {
+	Offset int64 `cbor:"1,keyasint,omitzero" unit:"offset"`
+	Time   int64 `cbor:"2,keyasint,omitzero" unit:"time"`
 }
 
 // Sorter tells which records past the committed offset are already processed.

@@ -37,6 +37,7 @@ func (in Input) translate(partition int32, to Copy) Input {
 	if in.Unsorted != nil {
 		in.Unsorted = new(*in.Unsorted)
 		in.Unsorted.ChangeAt = to.bound(partition, in.Unsorted.ChangeAt)
+		in.Unsorted.LastPromise.Offset = to.bound(partition, in.Unsorted.LastPromise.Offset)
 	}
 	if in.Sorter != nil {
 		in.Sorter = new(*in.Sorter)

@@ -14,7 +14,10 @@ type Processor interface {
 	Process(source int, records []Record) (int, error)
 	// EventTime returns the time that Process will pass to Context.Advance for an input topic's record, or [NoTime] if
 	// the record is invalid. If that record is the source's next one to be processed, it is decoded only once.
-	EventTime(source int, r *Record) int64
+	//
+	// After a temporary failure it returns NoTime and false. The next call of Process for that source will then return
+	// the error without processing anything.
+	EventTime(source int, r *Record) (time int64, ok bool)
 	// Watermark returns the watermark of a sink with Feeds after the last Flush or Punctuate.
 	Watermark(sink int) Watermark
 	// SkipIdle advances the operators' watermarks past their idle sources, and reports whether any watermark moved.

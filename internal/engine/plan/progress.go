@@ -19,9 +19,9 @@ type Progress struct {
 	Snapshots int64
 	// PauseMS is the longest expected wait for the next snapshot.
 	PauseMS int64
-	// Draining is set at the end of a replay. From then on, no partition becomes idle and no window closes by wall
+	// ReplayEnded is set at the end of a replay. From then on, no partition becomes idle and no window closes by wall
 	// time, so ordered tasks wait for neither.
-	Draining bool
+	ReplayEnded bool
 	// Horizon limits a drain: the app processes only turns before this time. If it is 0, a draining app processes no
 	// input. See progress.Snapshot.Horizon.
 	Horizon int64

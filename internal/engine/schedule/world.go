@@ -77,7 +77,7 @@ func NewWorld(p *plan.Physical, partitions map[string]int32, seed uint64, opts O
 		crashOdds: pick(random, 6, 20, math.MaxInt32), commitOdds: pick(random, 1, 2, 5), yieldOdds: pick(random, 2, 10, math.MaxInt32),
 		chunk: pick(random, 1, 4, 30, 1000),
 	}
-	w.sparing = task.Sparing{PausePerTask: pick(random, 0, 10*time.Millisecond, 30*time.Millisecond), RecordsPerMark: pick(random, 0, 1, 5)}
+	w.sparing = task.Sparing{PausePerTask: pick(random, 0, 10*time.Millisecond, 30*time.Millisecond), RecordsPerWatermark: pick(random, 0, 1, 5)}
 	if opts.Calm {
 		w.CacheBytes, w.SortBytes = 1<<20, 0
 	}

@@ -187,7 +187,8 @@ func (t *Task) latestTurnToSave() plan.Turn {
 	hasUnordered := slices.ContainsFunc(t.merge.sources, func(s *source) bool { return !s.spec.Ordered && !s.spec.Redrive })
 
 	if !hasOrdered && time != plan.NoTime && t.repartitionsUpdates() {
-		// The updates sent so far can have any turn within that millisecond, and later updates must sort after them.
+		// Suppose that this run has sent count 5 downstream with some turn in this millisecond, and a deploy makes the
+		// task ordered. Count 6 must not sort before count 5, so the whole millisecond counts as passed.
 		return plan.Turn{Time: time, Rank: plan.LastRank, Partition: math.MaxInt32}
 	}
 	// Unordered sources can push the stream time far ahead of the ordered ones.

@@ -167,7 +167,7 @@ func (c taskContext) PartitionOf(operator string, key []byte) (int32, bool) {
 // TaskOf implements plan.PartitionContext.
 func (c taskContext) TaskOf(key []byte) int32 { return c.t.cfg.PartitionOf(key, c.Tasks()) }
 
-// IsShared implements plan.PartitionContext.
+// IsShared implements plan.PartitionContext. A sub-topology with [plan.Routing.SharesInput] has only one source.
 func (c taskContext) IsShared(offset int64) bool { return c.t.sources[0].isShared(offset) }
 
 // Rewound implements plan.PartitionContext.

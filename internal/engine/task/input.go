@@ -14,9 +14,12 @@ import (
 //	turns come from                      offered in offset order    sorted by turn
 //	the partition time                   topicInput                 (offset order is turn order)
 //	the parent partition's time          inheritedInput             (offset order is turn order)
-//	a disorder bound, or another app     unsortedInput              sortedInput
-//	the upstream task's stamps           repartitionInput           sortedRepartitionInput
+//	a disorder bound, or another app     stampingInput              sortingInput
+//	the upstream task's stamps           repartitionInput           sortingRepartitionInput
 //	nowhere: redriven dead letters       redriveInput
+//
+// A kind that sorts embeds a [sortedQueue], whose methods take precedence over the defaults in [partition]. Kinds that
+// read input topics also implement [externalInput], and kinds that read repartition topics implement [internalInput].
 //
 // An input is created from a checkpoint by [openInput], and save is the reverse. To rewind, the task opens a new input.
 type input interface {
@@ -25,7 +28,8 @@ type input interface {
 	// readAhead reads from the buffer until the head is known. It returns the input to use from now on, which is the
 	// receiver unless the partition has turned out to need another kind.
 	readAhead() (input, error)
-	// peek returns the turn for which the head waits, or false if there is no head.
+	// peek returns the turn for which the head waits, or false if there is no head. To find that turn, it may
+	// decode records and ask for the next chunk.
 	peek() (plan.Turn, bool)
 	// head returns the head, followed by any records that could run in one batch with it, up to limit in total.
 	head(limit int) []plan.Record
@@ -41,7 +45,8 @@ type input interface {
 	// observe applies what the latest offset snapshot says about the source. It reports whether the watermark may
 	// have changed.
 	observe(p *plan.InputProgress) bool
-	// postponeHead reports whether a draining app must leave the head unprocessed for now. time is from peek.
+	// postponeHead decides whether a draining app must leave the head unprocessed for now, and records in the next
+	// checkpoint what other tasks need to know about that. time is from peek.
 	postponeHead(time int64) bool
 
 	// save returns the state to commit.
@@ -63,8 +68,9 @@ type orderedInput interface {
 
 	// canBatch reports whether the records are certain to be in order if the task has no other source.
 	canBatch() bool
-	// peekedTurn returns the head's turn, or false if peek hasn't computed one.
-	peekedTurn() (plan.Turn, bool)
+	// turnInModel returns the turn by which the head counts as in or out of order, or false before peek has computed
+	// it. It equals the result of peek, except while a [topicInput] holds back a jump.
+	turnInModel() (plan.Turn, bool)
 	// turnOf returns the turn that stamp will give to a record, without advancing any time.
 	turnOf(r *plan.Record, eventTime int64) plan.Turn
 }
@@ -87,10 +93,10 @@ func openInput(p *partition, saved *checkpoint.Input) input {
 
 // host is what inputs and the merge need from their task.
 type host interface {
-	// headEventTime decodes a source's head, and returns its event time or plan.NoTime. The decoded record is kept
-	// for the operators. eventTime does the same for any record, and keeps nothing.
-	headEventTime(source int, r *plan.Record) int64
-	eventTime(source int, r *plan.Record) int64
+	// headEventTime and eventTime call [plan.Processor.EventTime]. The first is for a source's head, and keeps the
+	// decoded record for the operators. The second is for any record.
+	headEventTime(source int, r *plan.Record) (int64, bool)
+	eventTime(source int, r *plan.Record) (int64, bool)
 	StreamTime() int64
 	// markDirty asks for a commit, punctuateSoon for a punctuation, and hurry for more frequent offset snapshots.
 	markDirty()

@@ -124,7 +124,12 @@ func (t *Task) warnOfStaleProducer(s *source, r *plan.Record, heir int32) {
 
 // skipHead skips a shared record that another task processes. The record still advances the partition time.
 func (t *Task) skipHead(s *source) error {
-	r := &s.input.head(1)[0]
-	s.input.stamp(r, t.eventTime(s.index, r))
+	head := s.input.head(1)
+	eventTime, ok := t.eventTime(s.index, &head[0])
+	if !ok {
+		_, err := t.processor.Process(s.index, head) // only returns the error
+		return err
+	}
+	s.input.stamp(&head[0], eventTime)
 	return s.input.consume(1)
 }

@@ -41,7 +41,7 @@ func openRepartition(p *partition, saved *checkpoint.Input) input {
 	clock := &writersClock{partition: p, writers: writers}
 	// A deploy may have removed the need for order. The saved sorter still says which records are already processed.
 	if p.spec.Ordered || saved.Sorter != nil {
-		return &sortedRepartitionInput{clock, openSortedQueue(p, saved.Sorter)}
+		return &sortingRepartitionInput{clock, openSortedQueue(p, saved.Sorter)}
 	}
 	return &repartitionInput{clock}
 }
@@ -142,22 +142,22 @@ func (in *repartitionInput) watermark(int64) plan.Watermark { return in.writersW
 
 func (in *repartitionInput) observe(p *plan.InputProgress) bool { return in.followWriters(p, 0) }
 
-// sortedRepartitionInput reads a repartition topic for ordered operators. Several tasks write the partition, each at
+// sortingRepartitionInput reads a repartition topic for ordered operators. Several tasks write the partition, each at
 // its own pace, so records wait in a sorter until the slowest writer has passed them.
-type sortedRepartitionInput struct {
+type sortingRepartitionInput struct {
 	*writersClock
 	*sortedQueue
 }
 
-var _ orderedInput = (*sortedRepartitionInput)(nil)
+var _ orderedInput = (*sortingRepartitionInput)(nil)
 
-func (in *sortedRepartitionInput) save() checkpoint.Input {
+func (in *sortingRepartitionInput) save() checkpoint.Input {
 	saved := in.saveClock()
 	saved.Sorter = in.saveSorter()
 	return saved
 }
 
-func (in *sortedRepartitionInput) readAhead() (input, error) {
+func (in *sortingRepartitionInput) readAhead() (input, error) {
 	in.resetIfEmpty()
 	for in.shouldRead(in.writers.Time) && !in.isRetiring() {
 		if in.readWatermarkRecord() {
@@ -176,22 +176,22 @@ func (in *sortedRepartitionInput) readAhead() (input, error) {
 }
 
 // isRetiring reports whether the input only finishes the records that a previous, ordered program left waiting.
-func (in *sortedRepartitionInput) isRetiring() bool { return !in.spec.Ordered && !in.isRecovering() }
+func (in *sortingRepartitionInput) isRetiring() bool { return !in.spec.Ordered && !in.isRecovering() }
 
-func (in *sortedRepartitionInput) mayPrecede(turn plan.Turn, _ bool) bool {
+func (in *sortingRepartitionInput) mayPrecede(turn plan.Turn, _ bool) bool {
 	if in.hasOverdue() {
 		return false
 	}
 	return in.isRecovering() || in.mayPrecedeFrom(in.writers.Time, turn)
 }
 
-func (in *sortedRepartitionInput) withheld() plan.Watermark { return in.writers.Watermark }
+func (in *sortingRepartitionInput) withheld() plan.Watermark { return in.writers.Watermark }
 
-func (in *sortedRepartitionInput) turnOf(*plan.Record, int64) plan.Turn { return in.headStamp().Turn }
+func (in *sortingRepartitionInput) turnOf(*plan.Record, int64) plan.Turn { return in.headStamp().Turn }
 
-func (in *sortedRepartitionInput) stamp(r *plan.Record, _ int64) plan.Stamp { return plan.StampOf(r) }
+func (in *sortingRepartitionInput) stamp(r *plan.Record, _ int64) plan.Stamp { return plan.StampOf(r) }
 
-func (in *sortedRepartitionInput) watermark(int64) plan.Watermark {
+func (in *sortingRepartitionInput) watermark(int64) plan.Watermark {
 	w := in.writersWatermark()
 	if in.isRecovering() {
 		w.Time = plan.NoTime // the saved watermark doesn't cover the records that are being read again
@@ -201,6 +201,6 @@ func (in *sortedRepartitionInput) watermark(int64) plan.Watermark {
 	return w
 }
 
-func (in *sortedRepartitionInput) observe(p *plan.InputProgress) bool {
+func (in *sortingRepartitionInput) observe(p *plan.InputProgress) bool {
 	return in.followWriters(p, in.recoverUntil)
 }

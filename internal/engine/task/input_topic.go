@@ -20,6 +20,10 @@ import (
 //     must wait for June, or April's orders would join against June's price.
 //   - If the following record hasn't been fetched, the input asks for it. Meanwhile the head waits for June, but nothing
 //     may overtake it without a proof that the partition has no further record.
+//
+// Only the directly following record is consulted. If it has no event time, or if the head is the last inherited record,
+// nothing confirms the jump, and the head runs now. A head that has waited keeps its stamp from March, so it is counted
+// as out of order if other records have overtaken it.
 type topicInput struct {
 	*externalPartition
 	// time is the partition time after the last stamped record.
@@ -101,9 +105,10 @@ func (in *topicInput) peek() (plan.Turn, bool) {
 	return in.turnAt(in.afterHead.Jump, head), true
 }
 
-// examine computes afterHead.
+// examine computes afterHead. A head that can't be decoded has no event time, so it runs next and reports its error.
 func (in *topicInput) examine(head *plan.Record) headState {
-	after, doubt := in.time.After(in.host.headEventTime(in.index, head), head.Timestamp, in.spec.Guards)
+	eventTime, _ := in.host.headEventTime(in.index, head)
+	after, doubt := in.time.After(eventTime, head.Timestamp, in.spec.Guards)
 	in.afterHead = after
 	in.seen = max(in.seen, after.Time)
 	if doubt == watermark.Unconfirmed && in.spec.Ordered {
@@ -115,7 +120,7 @@ func (in *topicInput) examine(head *plan.Record) headState {
 // decideJump looks at the record that follows the head, or asks for it.
 func (in *topicInput) decideJump() headState {
 	if len(in.buffer.records) == 1 {
-		if in.buffer.reachedLimit() { // the last inherited record, which nothing can confirm
+		if in.buffer.reachedLimit() {
 			return ordinary
 		}
 		in.buffer.retainLast()
@@ -129,11 +134,12 @@ func (in *topicInput) decideJump() headState {
 
 // timeAfter returns the partition time to which a record other than the head would lead.
 func (in *topicInput) timeAfter(before watermark.PartitionTime, r *plan.Record) int64 {
-	after, _ := before.After(in.host.eventTime(in.index, r), r.Timestamp, in.spec.Guards)
+	eventTime, _ := in.host.eventTime(in.index, r)
+	after, _ := before.After(eventTime, r.Timestamp, in.spec.Guards)
 	return after.Time
 }
 
-func (in *topicInput) peekedTurn() (plan.Turn, bool) {
+func (in *topicInput) turnInModel() (plan.Turn, bool) {
 	if in.headState == unexamined {
 		return plan.Turn{}, false
 	}
@@ -145,12 +151,15 @@ func (in *topicInput) mayPrecede(turn plan.Turn, isOwn bool) bool {
 	case in.buffer.isEmpty():
 		return in.mayPrecedeFrom(in.time.Time, turn)
 	case in.headState == undecidedJump && !isOwn:
+		// A refutation would move the head back to the partition time. That matters only to other inputs' heads: if
+		// this head is the earliest even at the time of its jump, it runs next either way.
 		return in.mayPrecedeFrom(in.afterHead.Time, turn)
 	default:
 		return false // further records queue up behind the head
 	}
 }
 
+// examinedUntil includes an undecided jump, so that a proof can show that no record follows it.
 func (in *topicInput) examinedUntil() (int64, bool) {
 	if in.buffer.retained {
 		return in.buffer.end, true
@@ -253,6 +262,8 @@ func (in *topicInput) postponeHead(time int64) bool {
 	case in.headState == undecidedJump && !in.buffer.caughtUp:
 		return true // but don't tell other tasks yet, because the next chunk may move the head before the horizon
 	}
+	// The topic's idle partitions follow this one, and their windows must close up to the horizon too. So the checkpoint
+	// has to show each new horizon as reached.
 	mustFollow := in.spec.Follows && in.followed < horizon
 	if mustFollow {
 		in.followed = horizon

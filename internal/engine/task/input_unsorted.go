@@ -15,7 +15,9 @@ func openUnsorted(p *partition, saved *checkpoint.Input) input {
 		return inputWithClock(clock)
 	}
 	// A deploy may have removed the need for order. The saved sorter still says which records are already processed.
-	in := &sortedInput{unsortedClock: clock, sortedQueue: openSortedQueue(p, saved.Sorter)}
+	// The input then sorts for the rest of this run, which is harmless because an unordered head never waits.
+	in := &sortingInput{unsortedClock: clock, sortedQueue: openSortedQueue(p, saved.Sorter)}
+	in.lastPromise = saved.Unsorted.LastPromise
 	in.released.Turn.Rank = p.rank // a deploy can change the rank, and records get the new one when they are read again
 	if time := saved.Unsorted.OldestTime; time != plan.NoTime {
 		in.sample = &turnSample{offset: p.buffer.offset(), time: time}
@@ -36,51 +38,51 @@ func switchToUnsorted(from *topicInput) input {
 
 func inputWithClock(clock *unsortedClock) input {
 	if clock.spec.Ordered {
-		return newSortedInput(clock)
+		return newSortingInput(clock)
 	}
-	return &unsortedInput{clock}
+	return &stampingInput{clock}
 }
 
-// unsortedInput stamps the records of an unsorted partition and passes them on as they are, because no operator in
+// stampingInput stamps the records of an unsorted partition and passes them on as they are, because no operator in
 // this task needs them in order. A downstream task may still sort them by their stamps.
-type unsortedInput struct{ *unsortedClock }
+type stampingInput struct{ *unsortedClock }
 
-func (in *unsortedInput) save() checkpoint.Input {
+func (in *stampingInput) save() checkpoint.Input {
 	return in.saveClock(in.time, in.watermark(noHorizon))
 }
 
-func (in *unsortedInput) readAhead() (input, error) {
+func (in *stampingInput) readAhead() (input, error) {
 	// A drain must process exactly the records before its horizon, and these are mixed with later ones.
 	if in.drain.active && !in.drain.leavesUnread(in.spec) {
-		return newSortedInput(in.unsortedClock).readAhead()
+		return newSortingInput(in.unsortedClock).readAhead()
 	}
 	in.adoptDeclaredDisorder(in.time.Disorder, in.buffer.offset())
 	return in, nil
 }
 
 // peek returns an estimate, which is enough to keep the task's sources close to each other in event time.
-func (in *unsortedInput) peek() (plan.Turn, bool) {
+func (in *stampingInput) peek() (plan.Turn, bool) {
 	return plan.Turn{Time: in.time.Time, Rank: in.rank}, !in.buffer.isEmpty()
 }
 
-func (in *unsortedInput) head(limit int) []plan.Record { return in.buffer.first(limit) }
+func (in *stampingInput) head(limit int) []plan.Record { return in.buffer.first(limit) }
 
-func (in *unsortedInput) stamp(r *plan.Record, eventTime int64) plan.Stamp {
+func (in *stampingInput) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 	in.countEventTime(r, eventTime)
 	stamp, after := in.read(r, eventTime, true)
 	in.time = after
 	return stamp
 }
 
-func (in *unsortedInput) watermark(horizon int64) plan.Watermark {
+func (in *stampingInput) watermark(horizon int64) plan.Watermark {
 	return in.watermarkAt(in.leastUnread(), horizon)
 }
 
-// sortedInput sorts the records of an unsorted partition by turn.
+// sortingInput sorts the records of an unsorted partition by turn.
 //
 // Unlike in a repartition topic, the records don't carry their turns: each turn depends on the records before it. So
 // the checkpoint has the clock as it was before the oldest waiting record, and the next run computes the same turns.
-type sortedInput struct {
+type sortingInput struct {
 	*unsortedClock
 	*sortedQueue
 	// afterOverdue is the time after the overdue record, if there is one. It takes effect when that record is consumed.
@@ -88,20 +90,29 @@ type sortedInput struct {
 	// sample is the record that was the oldest waiting one in the checkpoint, or nil. It shows whether this program
 	// really computes the same turns.
 	sample *turnSample
+	// lastPromise is the clock's promise before the last record read, and the offset from which it has applied.
+	lastPromise checkpoint.PromiseFrom
 }
 
-var _ orderedInput = (*sortedInput)(nil)
+var _ orderedInput = (*sortingInput)(nil)
 
 // turnSample is a record's offset and the time of its turn.
 type turnSample struct{ offset, time int64 }
 
-func newSortedInput(clock *unsortedClock) *sortedInput {
-	return &sortedInput{unsortedClock: clock, sortedQueue: openSortedQueue(clock.partition, nil)}
+func newSortingInput(clock *unsortedClock) *sortingInput {
+	return &sortingInput{
+		unsortedClock: clock,
+		sortedQueue:   openSortedQueue(clock.partition, nil),
+		lastPromise:   checkpoint.PromiseFrom{Time: plan.NoTime},
+	}
 }
 
-func (in *sortedInput) save() checkpoint.Input {
+func (in *sortingInput) save() checkpoint.Input {
 	saved := in.saveClock(in.timeAtPosition(), in.watermark(noHorizon))
 	saved.Sorter = in.saveSorter()
+	if saved.Sorter != nil {
+		saved.Unsorted.LastPromise = in.lastPromise
+	}
 	if oldest, ok := in.waiting.oldest(); ok {
 		saved.Unsorted.OldestTime = oldest.time
 	} else if in.isSample(in.position()) {
@@ -110,24 +121,30 @@ func (in *sortedInput) save() checkpoint.Input {
 	return saved
 }
 
-func (in *sortedInput) isSample(offset int64) bool {
+func (in *sortingInput) isSample(offset int64) bool {
 	return in.sample != nil && in.sample.offset == offset
 }
 
 // timeAtPosition returns the time before the oldest unprocessed record.
-func (in *sortedInput) timeAtPosition() watermark.Input {
+func (in *sortingInput) timeAtPosition() watermark.Input {
 	if oldest, ok := in.waiting.oldest(); ok {
 		return oldest.before
 	}
 	return in.time
 }
 
-func (in *sortedInput) readAhead() (input, error) {
+func (in *sortingInput) readAhead() (input, error) {
 	in.adoptDeclaredDisorder(in.timeAtPosition().Disorder, in.readUntil())
 	in.resetIfEmpty()
 	for in.shouldRead(in.leastUnread()) {
 		r := &in.buffer.records[0]
-		stamp, after := in.read(r, in.host.eventTime(in.index, r), !in.isRecovering())
+		eventTime, ok := in.host.eventTime(in.index, r)
+		if !ok {
+			in.stopAtNext()
+			break
+		}
+		in.keepPromise(r.Offset)
+		stamp, after := in.read(r, eventTime, !in.isRecovering())
 		if in.isSample(r.Offset) && stamp.Time != in.sample.time {
 			return nil, in.changedEventTimeError(stamp.Time)
 		}
@@ -144,48 +161,64 @@ func (in *sortedInput) readAhead() (input, error) {
 	return in, nil
 }
 
-func (in *sortedInput) changedEventTimeError(time int64) error {
+// keepPromise is called before a record is read. It tracks lastPromise, or applies it if the record is read again.
+//
+// With a bound of 3, a record at time 20 raises the promise to 17, and a following record at time 15 gets turn 17. If
+// compaction then removes the first record, a recovery would give the second one turn 15, and could mistake it for
+// processed. The last promise is enough to prevent that, because the input reads on only after it has released all
+// records with earlier turns.
+func (in *sortingInput) keepPromise(offset int64) {
+	if in.time.Promise > in.lastPromise.Time {
+		in.lastPromise = checkpoint.PromiseFrom{Offset: offset, Time: in.time.Promise}
+	} else if offset >= in.lastPromise.Offset {
+		in.time.Promise = in.lastPromise.Time
+	}
+}
+
+func (in *sortingInput) changedEventTimeError(time int64) error {
 	return fmt.Errorf("the record at %s-%d@%d has the time %s, but had %s when the last commit left it waiting to be "+
 		"sorted, so the task cannot tell which records it has processed: "+
 		"run the program with its former EventTime and --until-end, and change it then",
 		in.topic, in.number, in.sample.offset, plan.TimeText(time), plan.TimeText(in.sample.time))
 }
 
-func (in *sortedInput) mayPrecede(turn plan.Turn, isOwn bool) bool {
+func (in *sortingInput) mayPrecede(turn plan.Turn, isOwn bool) bool {
 	if in.hasOverdue() {
 		return false
 	}
 	least := in.leastUnread()
 	if isOwn && turn.Partition != plan.HandedOver {
-		least++ // an unread record with the same time has a greater offset, and so a later turn
+		// An unread record with the same time has a greater offset, and so a later turn. That isn't true of handed-over
+		// records, whose ties are broken by the order in the writing app.
+		least++
 	}
 	return in.isRecovering() || in.mayPrecedeFrom(least, turn)
 }
 
-func (in *sortedInput) withheld() plan.Watermark {
+func (in *sortingInput) withheld() plan.Watermark {
 	return plan.Watermark{Expects: in.expectsStragglers()}
 }
 
-func (in *sortedInput) turnOf(r *plan.Record, _ int64) plan.Turn {
+func (in *sortingInput) turnOf(r *plan.Record, _ int64) plan.Turn {
 	if in.isLoadedFirst(r) {
 		return noTurn
 	}
 	return in.headStamp().Turn
 }
 
-func (in *sortedInput) stamp(r *plan.Record, eventTime int64) plan.Stamp {
+func (in *sortingInput) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 	in.countEventTime(r, eventTime)
 	return in.headStamp()
 }
 
-func (in *sortedInput) consume(n int) error {
+func (in *sortingInput) consume(n int) error {
 	if in.hasOverdue() {
 		in.time = in.afterOverdue
 	}
 	return in.sortedQueue.consume(n)
 }
 
-func (in *sortedInput) watermark(horizon int64) plan.Watermark {
+func (in *sortingInput) watermark(horizon int64) plan.Watermark {
 	least := in.leastUnread()
 	if in.isRecovering() {
 		least = in.time.Promise // the saved floor doesn't cover the records that are being read again
@@ -195,7 +228,7 @@ func (in *sortedInput) watermark(horizon int64) plan.Watermark {
 	return w
 }
 
-func (in *sortedInput) observe(p *plan.InputProgress) bool {
+func (in *sortingInput) observe(p *plan.InputProgress) bool {
 	if in.isRecovering() {
 		return false
 	}

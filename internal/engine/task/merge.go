@@ -120,7 +120,7 @@ func (m *merge) mayRun(c *candidate) bool {
 		return false
 	}
 	for _, s := range m.ordered {
-		if s.orderedInput().mayPrecede(c.turn, s == c.source) && !m.isProvenQuiet(s, c.turn.Time) {
+		if s.orderedInput().mayPrecede(c.turn, s == c.source) && !m.tryProof(s, c.turn.Time) {
 			m.awaited = s
 			m.host.hurry()
 			return false

@@ -83,8 +83,13 @@ func (t *Task) punctuateForSnapshot() error {
 // Suppose that a file is loaded into two idle topics, and the task has already read from the first. A snapshot from
 // before the load still shows the second topic as idle, and using it would close that topic's windows too early. So an
 // idle step only advances to the watermarks of the previous step, and needs a snapshot that was taken after those
-// records were written. The task doesn't know a snapshot's age, because another process may have taken it. But a
-// snapshot is recent enough if its predecessor already covered these records.
+// records were written. The task doesn't know a snapshot's age, because another process may have taken it. So it goes
+// by offsets:
+//
+//  1. At an idle step, the task has fetched the first topic up to offset 50.
+//  2. Snapshot 7 has 40 as that topic's end. It is too old.
+//  3. Snapshot 8 has 50, so it covers the step. But it may have read the second topic's end before the load began.
+//  4. Snapshot 9 began after snapshot 8 had finished. If it shows the second topic as idle, the task takes the next step.
 func (t *Task) stepPastIdle(p *plan.Progress) (moved bool) {
 	if t.snapshots.coveredIdleStep && t.coversIdleStep(p) {
 		for _, s := range t.merge.sources {

@@ -16,13 +16,13 @@ type Sparing struct {
 	// times the sub-topology's number of tasks, up to 5 s, so that more tasks don't cause more such commits. The delay
 	// is hardly noticed, because it only affects a task that has had no record for that long.
 	PausePerTask time.Duration
-	// RecordsPerMark is the number of records between two watermark records in a repartition topic. Without watermark
+	// RecordsPerWatermark is the number of records between two watermark records in a repartition topic. Without watermark
 	// records, a reader with a long backlog would get no watermark until it had read all of it.
-	RecordsPerMark int
+	RecordsPerWatermark int
 }
 
 // DefaultSparing is what apps use.
-var DefaultSparing = Sparing{PausePerTask: 10 * time.Millisecond, RecordsPerMark: 1000}
+var DefaultSparing = Sparing{PausePerTask: 10 * time.Millisecond, RecordsPerWatermark: 1000}
 
 const longestPause = 5 * time.Second
 
@@ -77,7 +77,7 @@ func (t *Task) owesWatermarks() bool {
 	case atOnce:
 		return true
 	case afterPause:
-		return p.Ended || p.Draining || t.hasPausedEnough()
+		return p.Ended || p.ReplayEnded || t.hasPausedEnough()
 	default:
 		return false
 	}

@@ -13,13 +13,14 @@ import "github.com/leatlog/leat/internal/engine/plan"
 // Suppose that Due is 40 for the orders and Needed is 7 for the prices. Once the task has examined the prices up to
 // offset 7, the orders below 40 no longer wait for prices. Order 40 needs a newer proof.
 
-// isProvenQuiet reports whether no record that could precede a time is on its way to an ordered source.
-func (m *merge) isProvenQuiet(s *source, time int64) bool {
+// tryProof reports whether no record that could precede a time is on its way to an ordered source. If a
+// result is held upstream, it may ask for a commit to get that result released.
+func (m *merge) tryProof(s *source, time int64) bool {
 	if !m.hasDueRecord(&s.proof) || !s.hasExaminedNeeded(&s.proof) {
 		return false
 	}
 	// The remaining checks wait for things that happen when input becomes idle. At the end of a replay, it never does.
-	if s.proof.Draining {
+	if s.proof.ReplayEnded {
 		return true
 	}
 
@@ -30,15 +31,18 @@ func (m *merge) isProvenQuiet(s *source, time int64) bool {
 	if windowsMayClose || withheld.Expects {
 		return false
 	}
-	holdsEarlierResult := withheld.Due != 0 && withheld.Due-1 <= time
+	// The first held result is released when the upstream watermark reaches this time. Its turn is 1 ms earlier.
+	releaseTime := withheld.Due
+	holdsEarlierResult := releaseTime != 0 && releaseTime-1 <= time
 	if !holdsEarlierResult {
 		return true
 	}
 
-	// An upstream operator with idle input follows the time of its leaders, which can be this task's own sources. If a
-	// leader has reached the time at which the held result is due, then the result will come.
-	lead := max(progress.Lead, m.publishLead(withheld.Due))
-	return lead < withheld.Due
+	// An upstream operator with idle input follows the time of its leaders, which can be this task's own sources. If no
+	// leader has reached the release time, waiting would be in vain.
+	lead := max(progress.Lead, m.publishLead(releaseTime))
+	willBeReleased := lead >= releaseTime
+	return !willBeReleased
 }
 
 // hasDueRecord reports whether any unprocessed ordered record is due according to a proof. If so, the earliest head
@@ -70,15 +74,15 @@ func (s *source) hasExaminedNeeded(proof *plan.Progress) bool {
 }
 
 // publishLead returns the greatest time that the task has seen in sources that lead others, and asks for a commit if
-// upstream tasks don't know that time yet. due is the time that they wait for.
-func (m *merge) publishLead(due int64) (lead int64) {
+// upstream tasks don't know that time yet. releaseTime is the time that they wait for.
+func (m *merge) publishLead(releaseTime int64) (lead int64) {
 	for _, s := range m.ordered {
 		leader, ok := s.input.(externalInput)
 		if !ok || !s.spec.Leads {
 			continue
 		}
 		published := s.committed.Input.Seen
-		if published < due {
+		if published < releaseTime {
 			leader.seeAhead() // so that one commit releases the results for a whole chunk
 		}
 		seen := leader.greatestSeen()

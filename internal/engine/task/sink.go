@@ -75,7 +75,7 @@ func (c taskContext) Emit(sink int, r *plan.Record) error {
 		headers = append(slices.Clip(headers), plan.Header{Key: plan.HeaderApp, Value: []byte(t.cfg.App)})
 	}
 	t.emitted++
-	err := s.writeWatermarkIfDue(partition, t.cfg.Sparing.RecordsPerMark)
+	err := s.writeWatermarkIfDue(partition, t.cfg.Sparing.RecordsPerWatermark)
 	if err == nil {
 		err = s.out.Append(partition, r.Timestamp, r.Key, r.Value, headers)
 	}
@@ -85,7 +85,7 @@ func (c taskContext) Emit(sink int, r *plan.Record) error {
 	return nil
 }
 
-// writeWatermarkIfDue writes a watermark record at every nth call, see [Sparing.RecordsPerMark].
+// writeWatermarkIfDue writes a watermark record at every nth call, see [Sparing.RecordsPerWatermark].
 func (s *sink) writeWatermarkIfDue(partition int32, n int) error {
 	if !s.promises || s.spec.HandsOver || n == 0 {
 		return nil

@@ -106,11 +106,16 @@ func (q *sortedQueue) sortNext(stamp plan.Stamp, before watermark.Input) error {
 	return nil
 }
 
+// stopAtNext makes the first unread record the head because its turn can't be computed, for example during an outage of
+// the schema registry. Processing the record will fail, and the owner will retry it. Sorting it with a guessed turn
+// would break the invariant, because the next run would compute a different one.
+func (q *sortedQueue) stopAtNext() { q.overdue = &plan.Stamp{Turn: noTurn} }
+
 func (q *sortedQueue) hasHead() bool {
-	if q.isRecovering() {
-		return false
+	if q.hasOverdue() {
+		return true
 	}
-	return q.hasOverdue() || !q.waiting.isEmpty()
+	return !q.isRecovering() && !q.waiting.isEmpty()
 }
 
 // headStamp returns the turn and origin of the head, which must exist.
@@ -131,7 +136,7 @@ func (q *sortedQueue) peek() (plan.Turn, bool) {
 	return q.headStamp().Turn, true
 }
 
-func (q *sortedQueue) peekedTurn() (plan.Turn, bool) { return q.peek() }
+func (q *sortedQueue) turnInModel() (plan.Turn, bool) { return q.peek() }
 
 func (q *sortedQueue) examinedUntil() (int64, bool) { return q.unread.offset(), !q.isRecovering() }
 

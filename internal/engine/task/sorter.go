@@ -43,7 +43,7 @@ type entry struct {
 // restartPoint is what a checkpoint needs to know about the oldest waiting record.
 type restartPoint struct {
 	offset int64
-	// time is the time of the record's turn, and before is the partition's time before the record. Only [sortedInput]
+	// time is the time of the record's turn, and before is the partition's time before the record. Only [sortingInput]
 	// uses them.
 	time   int64
 	before watermark.Input

@@ -133,8 +133,8 @@ func (t *Task) CaughtUp(source int) { t.sources[source].buffer.caughtUp = true }
 // Position returns the offset of a source's oldest unprocessed record, in the task's own partition.
 func (t *Task) Position(source int) int64 { return t.sources[source].ownPosition() }
 
-// Progress returns a number that grows as a source's records are processed, whether or not they are inherited.
-func (t *Task) Progress(source int) int64 {
+// Consumed returns a number that grows as a source's records are processed, whether or not they are inherited.
+func (t *Task) Consumed(source int) int64 {
 	s := t.sources[source]
 	if s.inherits() {
 		return s.input.position() + s.start

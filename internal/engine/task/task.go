@@ -251,7 +251,7 @@ func (t *Task) runBatch(s *source, limit int) (int, error) {
 
 // checkOrder counts an ordered source's head, which has just been processed, if it has missed its turn.
 func (t *Task) checkOrder(s *source) {
-	turn, ok := s.orderedInput().peekedTurn()
+	turn, ok := s.orderedInput().turnInModel()
 	if !ok || turn.Time == plan.NoTime {
 		return
 	}
@@ -328,17 +328,17 @@ func (t *Task) wrap(err error) error {
 // StreamTime returns the greatest time of any stamp so far, in milliseconds since the epoch, or -1.
 func (t *Task) StreamTime() int64 { return t.time.streamTime }
 
-func (t *Task) headEventTime(source int, r *plan.Record) int64 {
+func (t *Task) headEventTime(source int, r *plan.Record) (int64, bool) {
 	return t.processor.EventTime(source, r)
 }
 
 // eventTime decodes a copy, because the processor recognizes the record that it has decoded last by its address. A
 // later chunk could put a different record at the address r.
-func (t *Task) eventTime(source int, r *plan.Record) int64 {
+func (t *Task) eventTime(source int, r *plan.Record) (int64, bool) {
 	t.scratch = *r
-	time := t.processor.EventTime(source, &t.scratch)
+	time, ok := t.processor.EventTime(source, &t.scratch)
 	t.scratch = plan.Record{}
-	return time
+	return time, ok
 }
 
 func (t *Task) markDirty() { t.dirty = true }

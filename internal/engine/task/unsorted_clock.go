@@ -19,7 +19,7 @@ type unsortedClock struct {
 	idle bool
 	// floor is the time to which idleness has advanced the watermark. It never affects turns.
 	floor int64
-	// disorderMS is the bound for the records from the offset changeAt on. Earlier records keep the bound in time,
+	// disorderMS is the bound for the records from the offset changeAt on. Earlier records keep time.Disorder,
 	// because they must get the same turns if they are read again.
 	disorderMS int64
 	changeAt   int64
@@ -111,7 +111,8 @@ func (c *unsortedClock) read(r *plan.Record, eventTime int64, isNew bool) (plan.
 // up with the same time keep the order that they had in the writer. If the writer has promised a sequence, the record
 // can't be moved, and is reported instead.
 func delayEarlyRecord(reading *watermark.Reading, h *plan.Handover, timestamp int64) {
-	h.Order = append(plan.AppendStep(nil, uint64(h.Time-plan.NoTime)), h.Order...)
+	writerTime := uint64(h.Time + 1) // never negative, even for plan.NoTime
+	h.Order = append(plan.AppendStep(nil, writerTime), h.Order...)
 	if !h.Early {
 		return
 	}

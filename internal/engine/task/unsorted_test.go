@@ -1,6 +1,7 @@
 package task_test
 
 import (
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // sorting copies a topic whose values are event times, after it has added shift to them and sorted them.
@@ -72,5 +74,68 @@ func TestOtherEventTimeIsRefusedWhileRecordsWait(t *testing.T) {
 	w.settle(2 * idleTime)
 	if got, want := w.values("out"), []string{"10", "12", "14", "18", "20"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// The record at time 20 decides the turns of the following two, and compaction removes it while one of them still waits.
+func TestCompactionWhileRecordsWaitLosesNothing(t *testing.T) {
+	for steps := 1; steps <= 12; steps++ {
+		w := newWorld(t, sorting(3*ms, 0), rand.New(rand.NewPCG(1, 1)))
+		writeTimes(w, 18, 16, 20, 15, 14)
+		p := w.tasks[0]
+		w.fetch(p, 0, 100)
+		for range steps {
+			w.run(p, 1)
+		}
+		w.commit(p)
+
+		p = restartWith(w, sorting(3*ms, 0))
+		compacted := slices.Delete(slices.Clone(w.log[partition{"events", 0}]), 2, 3)
+		p.Add(0, compacted, 5, -1)
+		p.next[0] = 5
+		w.settle(2 * idleTime)
+		if got, want := w.values("out"), []string{"14", "15", "16", "18"}; !slices.Equal(got, want) {
+			t.Errorf("with a commit after %d steps: got %q, want %q", steps, got, want)
+		}
+	}
+}
+
+// unavailable is a serde that can't decode one value, as if its schema had to come from a registry that is down.
+type unavailable struct {
+	topology.Serde[string]
+	value string
+}
+
+func (u unavailable) Decode(data []byte) (string, error) {
+	if string(data) == u.value {
+		return "", topology.Temporary(errors.New("the registry is down"))
+	}
+	return u.Serde.Decode(data)
+}
+
+func TestOutageOfASerdeWhileRecordsWait(t *testing.T) {
+	for _, value := range []string{"20", "14", "18"} {
+		w := halfSorted(t)
+		top := topology.New()
+		events := topology.NewTopic[string, string]("events", serde.String, unavailable{serde.String, value})
+		top.From(events, topology.Disorder(5*ms)).To(topic("out"))
+		p := restartWith(w, top)
+		w.fetch(p, 0, 100)
+		_, err := p.Process(100)
+		record, blamed := p.Blame(err)
+		if !errors.Is(err, topology.ErrTemporary) || !blamed {
+			t.Fatalf("record %s: the error is %v, want a temporary one for that record", value, err)
+		}
+
+		// A worker commits everything before the record, and then waits before its next attempt.
+		p = restartWith(w, top)
+		p.Isolate(record, 1)
+		w.settle(2 * idleTime)
+
+		restartWith(w, sorting(5*ms, 0))
+		w.settle(2 * idleTime)
+		if got, want := w.values("out"), []string{"10", "12", "14", "18", "20"}; !slices.Equal(got, want) {
+			t.Errorf("record %s: got %q, want %q", value, got, want)
+		}
 	}
 }

@@ -110,7 +110,7 @@ func (w *world) start(p *process) {
 		App: app, Sub: p.sub, ID: p.id, PartitionOf: client.PartitionOf, CacheBytes: w.cacheBytes, SortBytes: w.sortBytes,
 		WallTime: func() int64 { return w.now }, Progress: func() plan.Progress { return w.progress[p.sub.ID] },
 		Interrupt: &w.interrupt, Call: func(c plan.Call) { p.calls = append(p.calls, c) }, OutOfOrder: func(string) { w.surprises++ },
-		Warn: w.warn, Sparing: task.Sparing{RecordsPerMark: 10}, Deployment: w.deployment,
+		Warn: w.warn, Sparing: task.Sparing{RecordsPerWatermark: 10}, Deployment: w.deployment,
 		Dropped: func(_ string, reason plan.DropReason, _ error) {
 			if reason == plan.DropClosed {
 				w.surprises++

@@ -180,7 +180,7 @@ func (t *Task) fill(source int) error {
 func (t *Task) position() (sum int64) {
 	for i := range t.Sources {
 		if t.Operators.Reads(i) {
-			sum += t.Operators.Progress(i)
+			sum += t.Operators.Consumed(i)
 		}
 	}
 	return sum

@@ -42,7 +42,7 @@ const (
 	reading phase = iota
 	// ending: those are idle too.
 	ending
-	// draining: ordered tasks stop waiting for windows that only the clock would close, see plan.Progress.Draining.
+	// draining: ordered tasks stop waiting for windows that only the clock would close, see plan.Progress.ReplayEnded.
 	draining
 	// provisional: the tasks emit the windows that are still open.
 	provisional
@@ -311,7 +311,7 @@ func (e *engine) poll() {
 		}
 		proven := tracker.Observe(snapshot)
 		// The input has not stopped, the replay just ends. So no window closes and no row expires by the clock.
-		proven.Complete, proven.Draining = 0, e.phase >= draining
+		proven.Complete, proven.ReplayEnded = 0, e.phase >= draining
 		e.proven[sub] = proven
 	}
 }

@@ -56,7 +56,7 @@ type Instance struct {
 // sourceFuncs has the functions for Process and EventTime of a source.
 type sourceFuncs struct {
 	process   func([]plan.Record) (int, error)
-	eventTime func(*plan.Record) int64
+	eventTime func(*plan.Record) (int64, bool)
 }
 
 // New compiles the operators of a sub-topology, from the last to the first, because an operator

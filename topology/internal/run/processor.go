@@ -25,7 +25,9 @@ func (i *Instance) Process(source int, records []plan.Record) (processed int, er
 }
 
 // EventTime implements plan.Processor.
-func (i *Instance) EventTime(source int, r *plan.Record) int64 { return i.sources[source].eventTime(r) }
+func (i *Instance) EventTime(source int, r *plan.Record) (int64, bool) {
+	return i.sources[source].eventTime(r)
+}
 
 // Watermark implements plan.Processor.
 func (i *Instance) Watermark(sink int) plan.Watermark {

@@ -153,16 +153,16 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 		defer RecoverTo(&err)
 		return read(record)
 	}
-	peek := func(record *plan.Record) int64 {
+	peek := func(record *plan.Record) (int64, bool) {
 		s.decoded = nil
 		if err := guarded(record); err != nil || r.Time.UnixMilli() > s.latest() {
 			if errors.Is(err, plan.ErrTemporary) {
 				s.postponed = err
 			}
-			return plan.NoTime // Process finds the error again, and applies the policy
+			return plan.NoTime, s.postponed == nil // Process finds the error again, and applies the policy
 		}
 		s.decoded = record
-		return info.eventTime
+		return info.eventTime, true
 	}
 	process := func(records []plan.Record) (int, error) {
 		i.source = s.index
