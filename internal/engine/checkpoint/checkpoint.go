@@ -111,6 +111,8 @@ type Deployed struct {
 type Reset struct {
 	// FedState means that deleted state was computed from this input, so the app must read it from its start.
 	FedState bool `cbor:"1,keyasint,omitzero"`
+	// Continues means that this input feeds an entity or a Permanent store, so its offset must stay where it is.
+	Continues bool `cbor:"2,keyasint,omitzero"`
 }
 
 // Commit is a committed offset with its metadata decoded.

@@ -68,6 +68,12 @@ func Decode(metadata string) (Checkpoint, error) {
 	return c.addToTimes(c.Task.StreamTime), nil
 }
 
+// MayHaveSorter reports whether an input topic's unreadable checkpoint could contain a [Sorter]. If it can't, the
+// offset alone tells which records are processed. Only format 2, which was plain text, lets us rule that out.
+func MayHaveSorter(unreadable string) bool {
+	return !strings.HasPrefix(unreadable, "leat2:") || strings.Contains(unreadable, ":read=")
+}
+
 // addToTimes shifts the two times that usually equal the stream time. They are stored relative to the stream time, so
 // they usually take no space. This only saves bytes, and new fields don't have to take part.
 func (c Checkpoint) addToTimes(delta int64) Checkpoint {

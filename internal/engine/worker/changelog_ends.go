@@ -38,7 +38,7 @@ func (t *Task) changelogEnds() (ends checkpoint.ChangelogEnds) {
 	return ends
 }
 
-// committedEnds returns the ends in the newest commit metadata of a task.
+// committedEnds returns the ends in the newest checkpoint of a task.
 func committedEnds(sources []client.Partition, positions map[client.Partition]Position) (ends checkpoint.ChangelogEnds) {
 	if mutant.Is(mutant.RestoreTrustsEnd) {
 		return nil

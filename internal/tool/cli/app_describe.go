@@ -37,6 +37,8 @@ type appJSON struct {
 	Problems  []status.Problem `json:"problems"`
 	Processes []processJSON    `json:"processes"`
 	Sources   []sourceJSON     `json:"sources"`
+	// Checkpoints has all checkpoints with --checkpoints, and otherwise only the first unreadable one.
+	Checkpoints []checkpointJSON `json:"checkpoints,omitempty"`
 }
 
 // processJSON is a process of an app. Health is nil if the process does not answer queries.
@@ -136,7 +138,8 @@ func (s *session) isApp(ctx context.Context, name string) (bool, error) {
 }
 
 func appDescribe(c *connection) *cobra.Command {
-	return &cobra.Command{
+	var checkpoints bool
+	cmd := &cobra.Command{
 		Use:   "describe APP",
 		Short: "Show an app's problems, processes, versions, tasks, lag and restores",
 		Long: `Show an app's problems, processes, versions, tasks, lag and restores. Problems and restores come from the
@@ -155,9 +158,15 @@ LEAT_QUERY_TRUSTSTORE.`,
 			if err != nil {
 				return err
 			}
+			app.Checkpoints, err = s.readCheckpoints(ctx, args[0], checkpoints)
+			if err != nil {
+				return err
+			}
 			return s.print(app, func(w io.Writer) { printApp(w, app) })
 		}),
 	}
+	cmd.Flags().BoolVar(&checkpoints, "checkpoints", false, "also show what the tasks have committed with each offset")
+	return cmd
 }
 
 func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error) {
@@ -315,6 +324,9 @@ func printApp(w io.Writer, app *appJSON) {
 	}
 	for i := range app.Processes {
 		printProcess(w, &app.Processes[i])
+	}
+	for _, c := range app.Checkpoints {
+		printCheckpoint(w, c)
 	}
 }
 
