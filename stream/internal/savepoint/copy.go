@@ -346,7 +346,14 @@ func (r *restore) rewindLetters(ctx context.Context, t *topic) error {
 			return err
 		}
 		key, unchanged := redrivenKey(a.ID, t.Name), len(ends) == len(t.Parts)
-		before, now := redriven(a.Notes[key], t.id(), len(ends)), redriven(notes[key], t.id(), len(ends))
+		before, err := redriven(a.Notes[key], t, len(ends))
+		if err != nil {
+			return err
+		}
+		now, err := redriven(notes[key], t, len(ends))
+		if err != nil {
+			return err
+		}
 		for i, p := range t.Parts {
 			unchanged = unchanged && p.End == ends[t.partition(i)] && before[i] == now[i]
 		}

@@ -411,7 +411,11 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 	}
 	for _, t := range s.index.Topics {
 		if t.Kind == letters || slices.ContainsFunc(m.Topics, func(mt deploy.ManifestTopic) bool { return mt.Topic == t.Name && mt.Role == "sink" && mt.Value == "" }) {
-			for i, offset := range redriven(a.Notes[redrivenKey(a.ID, t.Name)], t.id(), len(t.Parts)) {
+			offsets, err := redriven(a.Notes[redrivenKey(a.ID, t.Name)], t, len(t.Parts))
+			if err != nil {
+				return err
+			}
+			for i, offset := range offsets {
 				t.Parts[i].Unread = max(t.Parts[i].Start, min(t.Parts[i].Unread, offset))
 			}
 		}

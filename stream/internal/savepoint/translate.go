@@ -1,8 +1,10 @@
 package savepoint
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -115,7 +117,13 @@ func (x *index) translateNotes(a *app, c copies) error {
 		var fields map[string]json.RawMessage
 		var b plantopic.Beginning
 		id, copied := c.ids[name]
-		if !copied || json.Unmarshal(note, &fields) != nil || json.Unmarshal(note, &b) != nil || b.ID != plantopic.TopicID(x.topic(name).id()) {
+		if !copied {
+			return note, nil
+		}
+		if err := cmp.Or(json.Unmarshal(note, &fields), json.Unmarshal(note, &b)); err != nil {
+			return nil, fmt.Errorf("the stored position of app %q in topic %s is damaged: %w", a.ID, name, err)
+		}
+		if b.ID != plantopic.TopicID(x.topic(name).id()) {
 			return note, nil
 		}
 		fields["id"], _ = json.Marshal(plantopic.TopicID(id))
@@ -151,11 +159,17 @@ func (x *index) translateNotes(a *app, c copies) error {
 func redrivenKey(app, topic string) string { return app + "/redriven/" + topic }
 
 // redriven returns the offsets of the first dead letters that wait, according to such a note.
-func redriven(note string, topic [16]byte, partitions int) []int64 {
+func redriven(note string, t *topic, partitions int) ([]int64, error) {
 	offsets := make([]int64, partitions)
+	if note == "" {
+		return offsets, nil
+	}
 	var progress plantopic.Beginning
-	if json.Unmarshal([]byte(note), &progress) == nil && progress.ID == plantopic.TopicID(topic) {
+	if err := json.Unmarshal([]byte(note), &progress); err != nil {
+		return nil, fmt.Errorf("the stored progress of redrives from topic %s is damaged: %w", t.Name, err)
+	}
+	if progress.ID == plantopic.TopicID(t.id()) {
 		copy(offsets, progress.Offsets)
 	}
-	return offsets
+	return offsets, nil
 }
