@@ -70,6 +70,7 @@ type reset struct {
 	options  ResetOptions
 	manifest *deploy.Manifest // what the app ran last; nil when it leaves nothing durable
 	offsets  plantopic.Offsets
+	obsolete []client.Partition // committed partitions of the topics to delete
 	report   ResetReport
 }
 
@@ -88,6 +89,9 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	committed := plantopic.SalvageOffsets(fetched)
 	if r.manifest == nil && !committed.HasCheckpoint() {
 		return stream.ErrNoApp
+	}
+	if err := r.checkPermanent(ctx, fetched, committed); err != nil {
+		return err
 	}
 	own := map[string]bool{plan.ManifestTopicName(r.cfg.AppID): true, plan.ProgressTopic(r.cfg.AppID): true}
 	inputs := make(map[string]bool)
@@ -108,6 +112,11 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	topics, err := r.client.Topics(ctx)
 	if err != nil {
 		return err
+	}
+	for p := range committed {
+		if t := topics[p.Topic]; own[p.Topic] && t != nil && int(p.Partition) < len(t.Partitions) {
+			r.obsolete = append(r.obsolete, p)
+		}
 	}
 	var partitions []client.Partition
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
@@ -158,6 +167,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 			if o.Unreadable != nil {
 				o.Checkpoint = fresh
 			}
+			o.Checkpoint.Reset.Continues = true
 		} else {
 			before := o.Checkpoint
 			input.Feeds = state[p.Topic]
@@ -180,11 +190,6 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 		r.report.Outputs = r.manifest.Outputs()
 	}
 	return r.findResized(ctx, topics)
-}
-
-// continues reports whether an offset must stay where it is, because its topic feeds an entity or a Permanent store.
-func (r *reset) continues(o checkpoint.Commit, t *client.Topic) bool {
-	return r.manifest != nil && r.manifest.Continues(t.Name) && !o.Checkpoint.IsForOtherTopic(t.ID)
 }
 
 // findState returns the operators whose state each input feeds. It also reports the topics of sinks in which records wait.
@@ -326,19 +331,26 @@ func (r *reset) steps() []func(context.Context) error {
 			}
 			return err
 		},
+		r.deleteOffsets,
 		func(ctx context.Context) error {
 			return offline.DeleteTopics(ctx, r.client, slices.DeleteFunc(slices.Clone(r.report.Deleted), func(name string) bool { return name == planTopic })...)
-		},
-		func(ctx context.Context) error { // with the offsets of the topics that are gone
-			err := r.client.DeleteGroups(ctx, r.cfg.AppID)
-			if errors.Is(err, client.ErrUnknownGroup) {
-				err = nil
-			}
-			return err
 		},
 		commit,
 		func(ctx context.Context) error { return offline.DeleteTopics(ctx, r.client, planTopic) },
 	}
+}
+
+// deleteOffsets deletes the app's group with all of its offsets. But if an input continues, the group must stay: after
+// an interruption, the next attempt would otherwise rewind that input.
+func (r *reset) deleteOffsets(ctx context.Context) error {
+	if r.keepsOffsets() {
+		return r.client.DeleteOffsets(ctx, r.cfg.AppID, r.obsolete)
+	}
+	err := r.client.DeleteGroups(ctx, r.cfg.AppID)
+	if errors.Is(err, client.ErrUnknownGroup) {
+		return nil
+	}
+	return err
 }
 
 // setResetting records in the plan whether a reset is in progress.

@@ -335,9 +335,33 @@ func (m *Manifest) RedriveTopics() (topics []string) {
 	return topics
 }
 
-// Continues reports whether a topic is the input of a permanent store, so that a reset leaves its offsets as they are.
+// Continues reports whether a topic feeds a permanent store, directly or through repartitions, or shares a task with
+// one. A reset leaves the offsets of such an input as they are.
 func (m *Manifest) Continues(topic string) bool {
-	return slices.ContainsFunc(m.Stores, func(s ManifestStore) bool { return s.Permanent && slices.Contains(s.Sources, topic) })
+	sharesTask := func(s ManifestStore) bool { return s.Permanent && slices.Contains(s.Sources, topic) }
+	reads := func(o *ManifestOperator) bool { return o.Role == prop.Source && o.Topic == topic }
+	return slices.ContainsFunc(m.Stores, sharesTask) || slices.ContainsFunc(m.beforePermanent(), reads)
+}
+
+// beforePermanent returns the operators that are upstream of a permanent store.
+func (m *Manifest) beforePermanent() []*ManifestOperator {
+	var writers []string
+	for _, s := range m.Stores {
+		if o := find(m.Operators, s.Operator); s.Permanent && o != nil {
+			writers = append(writers, slices.Concat(m.writersOf(o)...)...)
+		}
+	}
+	return m.walk(writers, (*ManifestOperator).senders)
+}
+
+// PlacesBeforePermanent returns the places that a reset deletes, and in which records can wait on their way to a
+// permanent store.
+func (m *Manifest) PlacesBeforePermanent() []Place {
+	upstream := m.beforePermanent()
+	return slices.DeleteFunc(m.Places(), func(p Place) bool {
+		survives := p.Store != nil && p.Store.Permanent
+		return survives || !slices.Contains(upstream, find(m.Operators, p.Operator))
+	})
 }
 
 // Encode returns the manifest as JSON on one line. Equal manifests give equal bytes.

@@ -127,7 +127,7 @@ func (s *site) command(ctx context.Context, app string, arguments ...string) err
 }
 
 // start starts the apps, and returns the function that stops them.
-func (s *site) start() (stop func()) {
+func (s *site) start(apps ...string) (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup
 	for _, app := range apps {
@@ -142,7 +142,7 @@ func (s *site) start() (stop func()) {
 
 // begin writes the first half of the input, and waits until the apps have processed it.
 func (s *site) begin() {
-	defer s.start()()
+	defer s.start(apps...)()
 	s.awaitResults(10, 90, `job:requests_total:total1m{job="api"} 60: 100`)
 	write(s, customers, 0, "ann", "Oslo")
 	write(s, customers, 0, "bob", "Rome")
@@ -157,7 +157,6 @@ func (s *site) begin() {
 
 // finish writes the rest of the input. Each result needs the state from the first half.
 func (s *site) finish() {
-	t := s.t
 	write(s, orders, 52, "3", Order{"ann", 3}) // a duplicate
 	write(s, payments, 53, "2", "card")
 	write(s, orders, 55, "4", Order{"ann", 4000})
@@ -166,9 +165,17 @@ func (s *site) finish() {
 		write(s, payments, 130, key, "card")
 		write(s, orders, 130, "late "+key, Order{key, 1})
 	}
-	defer s.start()()
+	defer s.start(apps...)()
 	s.awaitReports("2 paid 20", "ann spent 4103", "ann visit 3", "bob visit 1", "Oslo minute 4103", "Rome minute 20", "1 reminded 100", "3 reminded 3")
 
+	s.finishDeposits()
+
+	s.awaitResults(100, 130, `job:requests_total:total1m{job="api"} 120: 220`, `job:requests_total:increase2m{job="api"} 120: 220`,
+		`gauges:queue_length:max1m{job="api"} 120: 930`)
+}
+
+func (s *site) finishDeposits() {
+	t := s.t
 	s.deposit("second", Deposit{Cents: 7}, 2, 12) // a retry
 	s.deposit("third", Deposit{Cents: 30}, 3, 42)
 	accounts := newAccounts(forever).Client(s.config, nil)
@@ -176,9 +183,6 @@ func (s *site) finish() {
 	if account, _, err := accounts.StateAt(t.Context(), "ann", 1); err != nil || account.Balance != 5 {
 		t.Errorf("the first version is %+v, %v", account, err)
 	}
-
-	s.awaitResults(100, 130, `job:requests_total:total1m{job="api"} 120: 220`, `job:requests_total:increase2m{job="api"} 120: 220`,
-		`gauges:queue_length:max1m{job="api"} 120: 930`)
 }
 
 func write[V any](s *site, topic topology.Topic[string, V], second int, key string, value V) {
