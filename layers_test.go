@@ -71,6 +71,8 @@ var layers = []layer{
 	}},
 	{"event time", []entry{
 		{"internal/engine/watermark", pure},
+	}},
+	{"checkpoints", []entry{
 		{"internal/engine/checkpoint", pure},
 	}},
 	{"deploys", []entry{

@@ -21,6 +21,8 @@ var appModules = []string{
 	"go.opentelemetry.io/otel/trace",
 	// Stores in memory.
 	"github.com/google/btree",
+	// Checkpoints.
+	"github.com/fxamacker/cbor/v2", "github.com/x448/float16",
 	// Metrics and logs.
 	"github.com/prometheus/client_golang", "github.com/prometheus/client_model", "github.com/prometheus/common", "github.com/prometheus/procfs",
 	"github.com/beorn7/perks", "github.com/munnerz/goautoneg", "github.com/rs/zerolog", "github.com/mattn/go-colorable", "github.com/mattn/go-isatty",
