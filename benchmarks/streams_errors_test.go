@@ -44,7 +44,8 @@ func TestKafkaStreamsRejectedRecords(t *testing.T) {
 			defer client.Close()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			now, large := time.Now(), make([]byte, 50_000)
+			now := time.Now()
+			large := make([]byte, 50_000)
 			_, _ = rand.Read(large) // which no codec makes smaller
 			for _, r := range []struct {
 				key, value string
@@ -87,7 +88,10 @@ func createCopied(t *testing.T, address string) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	admin, hour, ever, small := kadm.NewClient(client), "3600000", "9223372036854775807", "10000"
+	admin := kadm.NewClient(client)
+	hour := "3600000"
+	ever := "9223372036854775807"
+	small := "10000"
 	if _, err := admin.CreateTopic(t.Context(), 1, 1, map[string]*string{"message.timestamp.after.max.ms": &ever}, "in"); err != nil {
 		t.Fatal(err)
 	}

@@ -179,7 +179,8 @@ func comparisons() []comparison {
 func (c comparison) records(seed uint64, n int) []sent {
 	random := rand.New(rand.NewPCG(seed, 11))
 	var list []sent
-	now, there := c.from, map[string]bool{}
+	now := c.from
+	there := map[string]bool{}
 	for range n {
 		now += random.Int64N(2*c.step + 1)
 		r := sent{topic: "in", key: string(rune('a' + random.IntN(4))), value: string(rune('p' + random.IntN(3))), at: now}
@@ -270,7 +271,8 @@ func parse(t *testing.T, lines []string, n int) (results [][]came, rest []string
 		}
 		r := came{key: words[0], value: words[1], at: at}
 		if r.value == `\N` {
-			r.value, r.null = "", true
+			r.value = ""
+			r.null = true
 		}
 		results[i] = append(results[i], r)
 	}
@@ -364,7 +366,7 @@ func (c comparison) compare(t *testing.T, seed uint64, records []sent, got, want
 	if c.late {
 		a, b := texts(got), texts(want)
 		total = len(a)
-		if len(without(a, b)) > 0 || !c.more && len(a) != len(b) {
+		if len(without(a, b)) > 0 || (!c.more && len(a) != len(b)) {
 			t.Fatalf("seed %d: only Leat has\n\t%s\nonly Kafka Streams has\n\t%s", seed, strings.Join(without(a, b), "\n\t"), strings.Join(without(b, a), "\n\t"))
 		}
 	}
@@ -421,7 +423,8 @@ func TestKafkaStreamsOutOfRangeTimestamps(t *testing.T) {
 			top := topology.New(topology.OnError(topology.Skip()))
 			c.build(top)
 			d := streamtest.New(t, top)
-			input, output := d.Input(in), d.Output(out)
+			input := d.Input(in)
+			output := d.Output(out)
 			counts := make([]int, len(records))
 			for i, r := range records {
 				input.Send(r.key, r.value, time.UnixMilli(r.at))

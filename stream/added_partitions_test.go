@@ -40,7 +40,9 @@ func TestWriterFollowsAddedPartitions(t *testing.T) {
 func TestTablesOfATopicWithAddedPartitions(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	rows, in, out := textTopic(c.topic("rows", 3)), c.topic("in", 1), c.topic("out", 1)
+	rows := textTopic(c.topic("rows", 3))
+	in := c.topic("in", 1)
+	out := c.topic("out", 1)
 	want := map[string]string{}
 	write := func(timestamp int64, value func(i int) []byte) {
 		w, err := c.client.NewWriter(rows.Name, 0)
@@ -50,8 +52,10 @@ func TestTablesOfATopicWithAddedPartitions(t *testing.T) {
 		defer w.Close()
 		records := keyed(0, 60)
 		for i := range records {
-			records[i].Timestamp, records[i].Value = timestamp, value(i)
-			if want[fmt.Sprint(i)] = string(value(i)); value(i) == nil {
+			records[i].Timestamp = timestamp
+			records[i].Value = value(i)
+			want[fmt.Sprint(i)] = string(value(i))
+			if value(i) == nil {
 				delete(want, fmt.Sprint(i))
 			}
 		}

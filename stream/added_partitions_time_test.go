@@ -29,8 +29,10 @@ type growing struct {
 // newGrowing gives the app a second input if its tasks are to exist before the partitions do.
 func newGrowing(t *testing.T, merged bool) *growing {
 	g := &growing{cluster: newCluster(t), want: map[string]int{}}
-	top, out := topology.New(), g.topic("out", 1)
-	g.in, g.out = g.topic("in", 2), g.reader(out)
+	top := topology.New()
+	out := g.topic("out", 1)
+	g.in = g.topic("in", 2)
+	g.out = g.reader(out)
 	records := top.From(textTopic(g.in))
 	if merged {
 		g.other = g.topic("other", 4)
@@ -48,7 +50,8 @@ func (g *growing) run(processes int) {
 	g.apps = nil
 	for range processes {
 		g.apps = append(g.apps, g.start(g.plan, func(cfg *stream.Config) {
-			cfg.IdleTimeout, cfg.Logger = time.Hour, zerolog.New(&g.log).Level(zerolog.WarnLevel)
+			cfg.IdleTimeout = time.Hour
+			cfg.Logger = zerolog.New(&g.log).Level(zerolog.WarnLevel)
 		}))
 	}
 	for _, app := range g.apps {
@@ -72,7 +75,8 @@ func (g *growing) seconds(from, to int, partitions ...int32) {
 		})
 		for second := from; second < to; second++ {
 			for _, n := range partitions {
-				if g.want[fmt.Sprint(second)]++; records.Append(n, int64(second)*1000, []byte("k"), []byte("v"), nil) != nil {
+				g.want[fmt.Sprint(second)]++
+				if records.Append(n, int64(second)*1000, []byte("k"), []byte("v"), nil) != nil {
 					g.t.Fatal("a record was not written")
 				}
 			}

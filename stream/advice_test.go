@@ -143,10 +143,13 @@ var remedies = map[string]func(a *advised){
 		}
 		a.round(tumbling(time.Minute, "n"), 1).stopped()
 		a.says(a.start(tumbling(time.Hour, "n"), nil).wait(), "give the new store another name, or stop the app and delete topic "+a.prefix+"app-n-changelog")
-		a.counts, a.hour = newCounts(), 1 // a new operator leaves out the window that has begun before it
+		// a new operator leaves out the window that has begun before it
+		a.counts = newCounts()
+		a.hour = 1
 		a.round(tumbling(time.Hour, "other"), 1).stopped()
 		a.deleted(a.prefix + "app-n-changelog")
-		a.counts, a.hour = newCounts(), 2
+		a.counts = newCounts()
+		a.hour = 2
 		a.round(tumbling(time.Minute, "n"), 1)
 	},
 	"a rescale for added partitions": func(a *advised) {
@@ -286,7 +289,8 @@ func TestAdviceWorks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a := &advised{cluster: newWatchedCluster(t), counts: newCounts()}
-			a.in, a.out = a.topic("in", 2), a.topic("out", 1)
+			a.in = a.topic("in", 2)
+			a.out = a.topic("out", 1)
 			a.results = a.reader(a.out)
 			follow(a)
 		})

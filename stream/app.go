@@ -74,7 +74,8 @@ func New(compiled *topology.Plan, cfg Config) (*App, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.monitor, a.rebalanced = m, make(chan struct{}, 1)
+	a.monitor = m
+	a.rebalanced = make(chan struct{}, 1)
 	return a, nil
 }
 
@@ -107,7 +108,8 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	a.writers.close()
 	a.monitor.Close()
-	if end(err != nil); err != nil {
+	end(err != nil)
+	if err != nil {
 		err = fmt.Errorf("stream: app %q: %w", a.cfg.AppID, err)
 		if errors.Is(err, client.ErrNotAuthorized) {
 			err = fmt.Errorf("%w: `leat topology acls` prints the permissions that the app needs", err)

@@ -72,7 +72,8 @@ func TestWordCountOverFourPartitions(t *testing.T) {
 	app := c.start(wordCount(t, in, out), func(cfg *stream.Config) { cfg.Metrics = registry })
 	app.reach(stream.Running)
 	c.produce(in, lines("wN and", 1000)...)
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	got.reach(r, 1000, "and")
 	got.reach(r, 100, tenWords...)
 	// The cache combines updates: far fewer results than words.
@@ -97,7 +98,8 @@ func TestSmallestSettings(t *testing.T) {
 	c := newCluster(t)
 	in, out := c.topic("lines", 2), c.topic("counts", 2)
 	app := c.start(wordCount(t, in, out), func(cfg *stream.Config) {
-		cfg.MemoryBytes, cfg.Compression = 16<<20, "none"
+		cfg.MemoryBytes = 16 << 20
+		cfg.Compression = "none"
 	})
 	c.produce(in, lines("wN", 10)...)
 	newCounts().reach(c.reader(out), 1, tenWords...)
@@ -124,7 +126,8 @@ func TestTwoProcessesShareTasksAndOneLeaves(t *testing.T) {
 	p := wordCount(t, in, out)
 	first := c.start(p, nil)
 	first.reach(stream.Running)
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	c.produce(in, lines("wN", 100)...)
 	got.reach(r, 10, tenWords...)
 
@@ -153,7 +156,8 @@ func TestRestartGoesOnFromDisk(t *testing.T) {
 	in, out := c.topic("lines", 2), c.topic("counts", 2)
 	p := wordCount(t, in, out)
 	dir := t.TempDir()
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	for round := range int64(3) {
 		var restored int64
 		app := c.start(p, func(cfg *stream.Config) {
@@ -180,7 +184,8 @@ func TestLostDiskIsRestoredFromTheChangelog(t *testing.T) {
 	c := newCluster(t)
 	in, out := c.topic("lines", 2), c.topic("counts", 2)
 	p := wordCount(t, in, out)
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	for round := range int64(2) {
 		app := c.start(p, func(cfg *stream.Config) { cfg.StateDir = t.TempDir() })
 		c.produce(in, lines("wN", 100)...)
@@ -245,7 +250,8 @@ func TestKillKeepsTheGuarantee(t *testing.T) {
 	in, out := c.topic("lines", 4), c.topic("counts", 4)
 	p := wordCount(t, in, out)
 	dir := t.TempDir()
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	onDisk := func(cfg *stream.Config) { cfg.StateDir = dir; cfg.InstanceID = "static" }
 	app := c.start(p, onDisk)
 	app.reach(stream.Running)
@@ -294,7 +300,8 @@ func TestOperatorErrorStopsTheApp(t *testing.T) {
 	}
 	var reported error
 	app := c.start(p, func(cfg *stream.Config) {
-		cfg.OnError, cfg.RestartTask = func(err error) { reported = err }, stream.RestartFor(0)
+		cfg.OnError = func(err error) { reported = err }
+		cfg.RestartTask = stream.RestartFor(0)
 	})
 	c.produce(in, lines("wN", 5)...)
 	err = app.wait()

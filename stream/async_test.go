@@ -30,7 +30,8 @@ type asyncJob struct {
 
 func newAsyncJob(c *cluster, count int, call func(ctx context.Context, n int) error, opts ...topology.AsyncOption) *asyncJob {
 	in, out := c.topic("in", 1), c.topic("out", 1)
-	j, top := &asyncJob{results: c.reader(out)}, topology.New()
+	j := &asyncJob{results: c.reader(out)}
+	top := topology.New()
 	numbers := top.From(topology.NewTopic(in, serde.String, serde.String)).MapValuesRecord(func(r *topology.Record[string, string]) (int64, error) {
 		n, err := strconv.ParseInt(r.Value, 10, 64)
 		j.entered.Store(max(n, j.entered.Load()))
@@ -66,7 +67,8 @@ func TestAsyncCallOutlastsTheTransactionTimeout(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	const timeout = 2 * time.Second
-	c, answer := newCluster(t), make(chan struct{})
+	c := newCluster(t)
+	answer := make(chan struct{})
 	j := newAsyncJob(c, 100, func(ctx context.Context, n int) error {
 		if n == 0 {
 			select {
@@ -103,7 +105,10 @@ func TestAsyncCallsOutliveTheirProcess(t *testing.T) {
 		return ctx.Err()
 	}, topology.Concurrency(concurrency), topology.InMemory())
 	dir := t.TempDir()
-	static := func(cfg *stream.Config) { cfg.InstanceID, cfg.StateDir = "static", dir }
+	static := func(cfg *stream.Config) {
+		cfg.InstanceID = "static"
+		cfg.StateDir = dir
+	}
 	app := c.start(j.plan, static)
 	j.expect(t, answered)
 	const last = answered + 16*concurrency - 1

@@ -15,7 +15,8 @@ func TestAppOutlivesItsBroker(t *testing.T) {
 	in, out := c.topic("lines", 4), c.topic("counts", 4)
 	app := c.start(wordCount(t, in, out), func(cfg *stream.Config) { cfg.Dialer = b.Dial })
 	app.reach(stream.Running)
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	for round := range int64(3) {
 		c.produce(in, lines("wN", 500)...)
 		if round < 2 {

@@ -37,14 +37,18 @@ func row(key, value string, second int64) plan.Record {
 func TestAddOperatorsToARunningApp(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	customers, copies, cities, minutes := c.topic("customers", 2), c.topic("copies", 1), c.topic("cities", 1), c.topic("minutes", 1)
+	customers := c.topic("customers", 2)
+	copies := c.topic("copies", 1)
+	cities := c.topic("cities", 1)
+	minutes := c.topic("minutes", 1)
 	text := func(n int64) string { return fmt.Sprint(n) }
 	var moves *topology.WindowedTable[string, int64]
 	version := func(second bool) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
 			s := from(customers)
 			table := s.ToTable("customers")
-			if table.To(textTopic(copies)); second {
+			table.To(textTopic(copies))
+			if second {
 				table.GroupBy("by-city", func(name, city string) (string, string) { return city, name }).Count("cities").MapValues(text).To(textTopic(cities))
 				moves = s.GroupByKey().Window(topology.Tumbling(time.Minute)).Count("moves")
 				moves.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
@@ -81,7 +85,8 @@ func TestAddOperatorsToARunningApp(t *testing.T) {
 	for _, second := range []bool{false, true, false} { // the stores miss nothing, so they continue
 		app = c.start(version(second), nil)
 		app.reach(stream.Running)
-		if app.stopped(); second {
+		app.stopped()
+		if second {
 			c.drain(version(true))
 		}
 	}
@@ -160,7 +165,8 @@ func totalsPlan[V any](t *testing.T, in, out string, add func(V, string) V) *top
 func TestStoreWithAnotherMeaning(t *testing.T) {
 	t.Parallel()
 	type program = func(from func(string) texts)
-	same, length := func(v string) string { return v }, func(v string) int64 { return int64(len(v)) }
+	same := func(v string) string { return v }
+	length := func(v string) int64 { return int64(len(v)) }
 	join := func(first, second string) program {
 		return func(from func(string) texts) {
 			from(first).Join("pairs", from(second), topology.Within(time.Minute), func(a, _ string) string { return a })
@@ -189,7 +195,8 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 	}
 	foreign := func(left bool) program {
 		return func(from func(string) texts) {
-			if a, b := from("a").ToTable("a"), from("b").ToTable("b"); left {
+			a, b := from("a").ToTable("a"), from("b").ToTable("b")
+			if left {
 				a.LeftJoinForeign("join", b, same, func(v, _ string, _ bool) string { return v })
 			} else {
 				a.JoinForeign("join", b, same, func(v, _ string) string { return v })
@@ -251,7 +258,8 @@ func TestWindowsBehindANewJoin(t *testing.T) {
 	manifest := func(joins bool) *deploy.Manifest {
 		return deploy.NewManifest(plan.Open(planOf(t, func(from func(string) texts) {
 			a, b := from("a"), from("b")
-			if a.Merge(b).GroupByKey().Count("n"); joins {
+			a.Merge(b).GroupByKey().Count("n")
+			if joins {
 				a.Join("pairs", b, topology.Within(time.Minute), func(v, _ string) string { return v }).GroupByKey().Window(topology.Tumbling(time.Second)).Count("seconds")
 			}
 		})), "app", nil)

@@ -21,7 +21,8 @@ func (a *App) Check(ctx context.Context) (err error) {
 			err = fmt.Errorf("stream: app %q: %w", a.cfg.AppID, err)
 		}
 	}()
-	if p.client, err = newClient(a.cfg); err != nil {
+	p.client, err = newClient(a.cfg)
+	if err != nil {
 		return err
 	}
 	p.atEnd(p.client.Close)

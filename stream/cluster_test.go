@@ -51,7 +51,8 @@ func clusterAt(t *testing.T, addr string) *cluster {
 	c := &cluster{t: t, addr: addr}
 	c.prefix = fmt.Sprintf("t%d-%d-", time.Now().UnixNano(), prefixes.Add(1))
 	var err error
-	if c.client, err = client.New(client.Config{Bootstrap: []string{c.addr}}); err != nil {
+	c.client, err = client.New(client.Config{Bootstrap: []string{c.addr}})
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.client.Close)
@@ -191,7 +192,8 @@ func (c *cluster) start(p *topology.Plan, change func(*stream.Config)) *running 
 		change(&cfg)
 	}
 	var err error
-	if r.App, err = stream.New(p, cfg); err != nil {
+	r.App, err = stream.New(p, cfg)
+	if err != nil {
 		c.t.Fatal(err)
 	}
 	r.SetFormerTimeout(10 * time.Second)
@@ -208,7 +210,8 @@ func (c *cluster) start(p *topology.Plan, change func(*stream.Config)) *running 
 	go func() { r.done <- r.Run(ctx) }()
 	c.t.Cleanup(func() {
 		stop()
-		if err := r.wait(); c.t.Failed() {
+		err := r.wait()
+		if c.t.Failed() {
 			c.t.Logf("an app ended with error %v and these warnings:\n%s", err, warnings.String())
 		}
 	})

@@ -33,7 +33,8 @@ func compressedTopic(t *testing.T, c *cluster, name string, partitions int32, ea
 	for p := range partitions {
 		for i := range each {
 			r := like
-			r.Partition, r.Timestamp = p, time.UnixMilli(int64(i+1))
+			r.Partition = p
+			r.Timestamp = time.UnixMilli(int64(i + 1))
 			producer.Produce(t.Context(), &r, nil)
 		}
 		if err := producer.Flush(t.Context()); err != nil {
@@ -76,12 +77,14 @@ func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
 		},
 		"merge": func(t *testing.T, c *cluster, top *topology.Topology) *topology.Stream[string, string] {
 			slow.Test(t)
-			a, b := compressedTopic(t, c, "a", partitions/2, each, plain), compressedTopic(t, c, "b", partitions/2, each, plain)
+			a := compressedTopic(t, c, "a", partitions/2, each, plain)
+			b := compressedTopic(t, c, "b", partitions/2, each, plain)
 			return top.From(a).Merge(top.From(b))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, top := newCluster(t), topology.New()
+			c := newCluster(t)
+			top := topology.New()
 			in := input(t, c, top)
 			var seen, most, total atomic.Int64
 			runtime.GC() // pools keep the buffers of the producer until the second collection
@@ -96,7 +99,9 @@ func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
 				}
 			})
 			app := c.start(build(t, top), func(cfg *stream.Config) {
-				cfg.MemoryBytes, cfg.Workers, cfg.CommitInterval = budget, 1, 5*time.Millisecond
+				cfg.MemoryBytes = budget
+				cfg.Workers = 1
+				cfg.CommitInterval = 5 * time.Millisecond
 			})
 			await.True(t, "the app processes all records", func() bool { return seen.Load() >= partitions*each })
 			app.stopped()
@@ -115,7 +120,8 @@ func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
 // Not even the last record of each task stays in memory. The test measures the heap, so it is not parallel.
 func TestIdleTasksKeepNoRecords(t *testing.T) {
 	const partitions, size = 8, 5 << 20
-	c, top := newCluster(t), topology.New()
+	c := newCluster(t)
+	top := topology.New()
 	var seen atomic.Int64
 	top.From(compressedTopic(t, c, "in", partitions, 1, kgo.Record{Value: make([]byte, size)})).Peek(func(string) { seen.Add(1) })
 	runtime.GC()
@@ -152,7 +158,8 @@ func (s *slowTarget) Write(_ context.Context, b sink.Batch[string, string]) erro
 func (s *slowTarget) add(records, bytes int) (total int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.records, s.bytes = s.records+records, s.bytes+bytes
+	s.records += records
+	s.bytes += bytes
 	s.most = max(s.most, s.bytes)
 	return s.records
 }

@@ -21,7 +21,8 @@ func TestCopiesOfAStateDirectory(t *testing.T) {
 	c := newCluster(t)
 	in, out := c.topic("lines", 4), c.topic("counts", 4)
 	p := wordCount(t, in, out)
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	dirs := []string{t.TempDir(), filepath.Join(t.TempDir(), "copy"), filepath.Join(t.TempDir(), "copy")}
 	var reported atomic.Int64
 	start := func(dir string) *running {

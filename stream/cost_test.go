@@ -51,8 +51,10 @@ type pageViews struct {
 
 func newPageViews(t *testing.T, partitions int32, ordered bool) *pageViews {
 	v := &pageViews{cluster: newCluster(t)}
-	top, out := topology.New(), v.topic("out", 1)
-	v.in, v.out = v.topic("in", partitions), v.reader(out)
+	top := topology.New()
+	out := v.topic("out", 1)
+	v.in = v.topic("in", partitions)
+	v.out = v.reader(out)
 	pages := top.From(topology.NewTopic(v.in, serde.String, serde.String)).GroupBy("by-page", func(page string) string { return page })
 	if ordered {
 		pages.Reduce("last", func(_, page string) string { return page }).To(topology.NewTopic(out, serde.String, serde.String))
@@ -111,7 +113,8 @@ func TestRecordCostsTheSameWithMorePartitions(t *testing.T) {
 				each[partitions] = (v.entries() - before) / records
 				app.stopped()
 			}
-			if t.Logf("entries in the log for each record, by the number of partitions: %v", each); each[64] > 2*each[2] {
+			t.Logf("entries in the log for each record, by the number of partitions: %v", each)
+			if each[64] > 2*each[2] {
 				t.Error("want at most twice as many")
 			}
 		})
@@ -122,14 +125,17 @@ func TestRecordCostsTheSameWithMorePartitions(t *testing.T) {
 func TestIdleAppReadsNoCommittedOffsets(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
-	v, asked := newPageViews(t, 2, false), &requests{}
+	v := newPageViews(t, 2, false)
+	asked := &requests{}
 	v.start(v.plan, func(cfg *stream.Config) { cfg.Dialer = asked.dial })
 	v.pass(10)
 	var fetches, lists int64
 	var since time.Time
 	await.True(t, "three snapshots in a row without committed offsets", func() bool {
 		if n := asked[kmsg.OffsetFetch].Load(); n != fetches {
-			fetches, lists, since = n, asked[kmsg.ListOffsets].Load(), time.Now()
+			fetches = n
+			lists = asked[kmsg.ListOffsets].Load()
+			since = time.Now()
 		}
 		return asked[kmsg.ListOffsets].Load() >= lists+5 // two can belong to the last complete one
 	})
@@ -147,7 +153,10 @@ func TestOneProcessReadsTheOffsetsForAll(t *testing.T) {
 	var asked []*requests
 	start := func(idle time.Duration) {
 		r := &requests{}
-		apps, asked = append(apps, v.start(v.plan, func(cfg *stream.Config) { cfg.Dialer, cfg.IdleTimeout = r.dial, idle })), append(asked, r)
+		apps, asked = append(apps, v.start(v.plan, func(cfg *stream.Config) {
+			cfg.Dialer = r.dial
+			cfg.IdleTimeout = idle
+		})), append(asked, r)
 	}
 	// readers waits until records pass the app while this many processes ask for offsets, and returns the first of these.
 	readers := func(want int) (first int) {
@@ -172,7 +181,8 @@ func TestOneProcessReadsTheOffsetsForAll(t *testing.T) {
 	}
 	leader := readers(1)
 	apps[leader].stopped()
-	apps, asked = slices.Delete(apps, leader, leader+1), slices.Delete(asked, leader, leader+1)
+	apps = slices.Delete(apps, leader, leader+1)
+	asked = slices.Delete(asked, leader, leader+1)
 	readers(1)
 	start(time.Hour) // it would draw other conclusions
 	apps[0].stopped()
@@ -184,7 +194,8 @@ func TestOneProcessReadsTheOffsetsForAll(t *testing.T) {
 func TestTasksOfANewAppShareTheirCheck(t *testing.T) {
 	t.Parallel()
 	const tasks = 256
-	v, asked := newPageViews(t, tasks/2, false), &requests{}
+	v := newPageViews(t, tasks/2, false)
+	asked := &requests{}
 	app := v.start(v.plan, func(cfg *stream.Config) { cfg.Dialer = asked.dial })
 	await.True(t, "all tasks", func() bool { return len(ranTasks(app)) == tasks })
 	if n := asked[kmsg.OffsetFetch].Load(); n >= 2*tasks {

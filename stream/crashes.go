@@ -40,7 +40,8 @@ func (a *App) markRunning() (end func(crashed bool)) {
 	if text, err := os.ReadFile(path); err == nil {
 		_, _ = fmt.Sscan(string(text), &crashes, &seconds) // a crash can leave the file empty
 		lived := time.Duration(seconds) * time.Second
-		if crashes++; lived >= longLife {
+		crashes++
+		if lived >= longLife {
 			crashes = 1
 		}
 		a.monitor.StartedAfterCrash(crashes, lived)
@@ -61,7 +62,8 @@ func (a *App) markRunning() (end func(crashed bool)) {
 		}
 	})
 	return func(crashed bool) {
-		if stop(); !crashed {
+		stop()
+		if !crashed {
 			succeeds(os.Remove(path))
 		}
 	}

@@ -68,7 +68,8 @@ func (d *damaged) over(backend func(zerolog.Logger) state.Backend, change func(*
 	logger := zerolog.New(log).Level(zerolog.DebugLevel)
 	app := d.start(d.plan, func(cfg *stream.Config) {
 		d.backend = backend(logger)
-		cfg.Logger, cfg.Stores = logger, d.backend
+		cfg.Logger = logger
+		cfg.Stores = d.backend
 		if change != nil {
 			change(cfg)
 		}
@@ -277,7 +278,7 @@ func TestDamagedDisk(t *testing.T) {
 		if strings.Contains(text, warning) != c.warns {
 			t.Errorf("%s: whether the log warns is not %v: %s", c.name, c.warns, text)
 		}
-		if n, all := strings.Count(text, c.reason), strings.Count(text, "restoring a store"); n != all || n == 0 && c.reason == rebuilt {
+		if n, all := strings.Count(text, c.reason), strings.Count(text, "restoring a store"); n != all || (n == 0 && c.reason == rebuilt) {
 			t.Errorf("%s: %d of %d restores began %s: %s", c.name, n, all, c.reason, text)
 		}
 	}
@@ -484,7 +485,8 @@ func TestDamageInTheCommitBeforeTasksMove(t *testing.T) {
 	awaitTasks(t, first, 2)
 	first.stopped()
 	c.produce(in, lines("wN", 100)...)
-	got, keys := newCounts(), []string{}
+	got := newCounts()
+	keys := []string{}
 	for i := range 100 {
 		keys = append(keys, fmt.Sprint("k", i))
 	}

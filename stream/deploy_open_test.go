@@ -20,7 +20,9 @@ func TestDeployKeepsResultsOfOpenWindows(t *testing.T) {
 			counted.GroupByKey().Window(topology.Tumbling(time.Second)).Count("counts", opts...)
 		})
 	}
-	onClose, onUpdate, want := count(topology.OnWindowClose()), count(), []string{"counts"}
+	onClose := count(topology.OnWindowClose())
+	onUpdate := count()
+	want := []string{"counts"}
 	app := c.start(onClose, nil)
 	app.reach(stream.Running)
 	if got := c.losses(onUpdate, "the app is running"); !slices.Equal(got, want) {

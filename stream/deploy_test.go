@@ -94,7 +94,8 @@ func TestDeployKeepsUnfinishedRecords(t *testing.T) {
 		}
 		return errors.New("down")
 	}
-	target, retry := &sinktest.Target[string, string]{Fail: func(sink.Batch[string, string]) error { return outage() }}, topology.OnError(topology.Retry(1000, time.Millisecond))
+	target := &sinktest.Target[string, string]{Fail: func(sink.Batch[string, string]) error { return outage() }}
+	retry := topology.OnError(topology.Retry(1000, time.Millisecond))
 	before := planOf(t, func(from func(string) texts) {
 		s := from(in)
 		s.ToSink("db", target)
@@ -172,7 +173,9 @@ func TestDeployFindsRecordsThatWaitForATime(t *testing.T) {
 func TestDrainReadsOnlyTheInputThatRecordsNeed(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	orders, prices, out := c.topic("orders", 1), c.topic("prices", 1), c.topic("out", 1)
+	orders := c.topic("orders", 1)
+	prices := c.topic("prices", 1)
+	out := c.topic("out", 1)
 	p := planOf(t, func(from func(string) texts) {
 		from(orders).Repartition("spread").JoinTable(from(prices).ToTable("prices"), func(_, price string) string { return price }).To(textTopic(out))
 	})
@@ -196,7 +199,8 @@ func TestResetReadsAgainWhatFedTheState(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	want := map[string]int64{"orders": 2, "called": 2, "customers": 0, "counted": 0, "processed": 0, "delayed": 0}
-	name, out := map[string]string{}, c.topic("out", 1)
+	name := map[string]string{}
+	out := c.topic("out", 1)
 	for topic := range want {
 		name[topic] = c.topic(topic, 1)
 		c.produce(name[topic], keyed(0, 3)...)

@@ -66,10 +66,12 @@ func (s *cities) version(add func(customers, regions textTable)) *topology.Plan 
 // runUntil runs a program until a topic has some rows, and then drains it.
 func (s *cities) runUntil(p *topology.Plan, topic string, want map[string]string) {
 	s.t.Helper()
-	app, got := s.start(p, nil), map[string]string{}
+	app := s.start(p, nil)
+	got := map[string]string{}
 	reader := s.reader(topic)
 	reader.until(fmt.Sprint("the rows ", want), func(r plan.Record) bool {
-		if got[string(r.Key)] = string(r.Value); r.Value == nil || string(r.Value) == "0" {
+		got[string(r.Key)] = string(r.Value)
+		if r.Value == nil || string(r.Value) == "0" {
 			delete(got, string(r.Key))
 		}
 		return maps.Equal(got, want)
@@ -93,7 +95,8 @@ func inRegions(customers, regions textTable, name string) textTable {
 // Each of these deploys has to give the second topic the counts of all customers, if need be by following the advice of its refusal.
 func TestDerivedStoresBeginTogether(t *testing.T) {
 	t.Parallel()
-	byCity, byRegion := map[string]string{"oslo": "2", "rome": "1"}, map[string]string{"north": "2", "south": "1"}
+	byCity := map[string]string{"oslo": "2", "rome": "1"}
+	byRegion := map[string]string{"north": "2", "south": "1"}
 	for name, test := range map[string]struct {
 		after           func(s *cities, customers, regions textTable)
 		delete, refusal string
@@ -208,7 +211,9 @@ func TestDeployKeepsRedrivenLetters(t *testing.T) {
 		t.Run(fmt.Sprint("state ", withState), func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t)
-			in, out, dead := c.topic("in", 1), c.topic("out", 1), c.topic("dead", 1)
+			in := c.topic("in", 1)
+			out := c.topic("out", 1)
+			dead := c.topic("dead", 1)
 			var mended atomic.Bool
 			version := func(spread bool, opts ...topology.Option) *topology.Plan {
 				return planOf(t, func(from func(string) texts) {
@@ -222,7 +227,8 @@ func TestDeployKeepsRedrivenLetters(t *testing.T) {
 						}
 						return r.Value, nil
 					}, append(opts, topology.Named("check"))...)
-					if s.To(textTopic(out)); withState {
+					s.To(textTopic(out))
+					if withState {
 						s.GroupByKey().Count("n")
 					}
 				})

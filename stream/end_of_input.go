@@ -94,7 +94,8 @@ func (a *App) awaitProcessed(ctx context.Context, p *process, atRest func() bool
 
 // reportOpenTransactions names the partitions in which the same open transaction keeps hiding the end, until ctx ends.
 func (a *App) reportOpenTransactions(ctx context.Context, p *process) {
-	topics, before := progress.NewEndOfInput(a.plan, a.cfg.AppID).Inputs, map[client.Partition]int64{}
+	topics := progress.NewEndOfInput(a.plan, a.cfg.AppID).Inputs
+	before := map[client.Partition]int64{}
 	for pause.For(ctx, time.Second) {
 		s, err := p.poller.Try(ctx, plantopic.Query{Ends: topics, Lag: topics})
 		if err != nil {

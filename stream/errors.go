@@ -42,7 +42,7 @@ func defaultRestart(p *plan.Physical) func(TaskFailure) bool {
 	for i := range p.SubTopologies {
 		hasEntities = hasEntities || p.SubTopologies[i].Answers()
 	}
-	return func(f TaskFailure) bool { return f.For < time.Minute || hasEntities && !p.Of(f.Task).Answers() }
+	return func(f TaskFailure) bool { return f.For < time.Minute || (hasEntities && !p.Of(f.Task).Answers()) }
 }
 
 var (

@@ -20,7 +20,10 @@ import (
 const never = 10 * time.Minute
 
 // withoutTimeouts makes a test fail if the app waits for the end of a session or of a transaction.
-func withoutTimeouts(cfg *stream.Config) { cfg.SessionTimeout, cfg.TransactionTimeout = never, never }
+func withoutTimeouts(cfg *stream.Config) {
+	cfg.SessionTimeout = never
+	cfg.TransactionTimeout = never
+}
 
 // failover is a test of an app whose input flows all the time.
 type failover struct {
@@ -41,7 +44,8 @@ func newFailover(t *testing.T) *failover {
 // startVictim starts a process. kill ends it with SIGKILL while it has an open transaction with output and offsets.
 func (f *failover) startVictim() (kill func()) {
 	v := f.victims[0]
-	v.Dynamic, v.Step = true, "after offsets"
+	v.Dynamic = true
+	v.Step = "after offsets"
 	p := f.ledger.start(f.t, v)
 	f.poll(f.t, "the process runs tasks", func() bool { return f.ledger.has(v.Instance) })
 	return func() {
@@ -65,7 +69,8 @@ func (f *failover) observe(change func(*stream.Config)) *observed {
 	o.running = f.start(copyAndCount(f.t, f.in, f.copied, f.counts), func(cfg *stream.Config) {
 		withoutTimeouts(cfg)
 		o.log.follow(cfg)
-		cfg.Metrics, cfg.CommitInterval = o.metrics, 100*time.Millisecond
+		cfg.Metrics = o.metrics
+		cfg.CommitInterval = 100 * time.Millisecond
 		if change != nil {
 			change(cfg)
 		}
@@ -109,7 +114,10 @@ func TestRestartReplacesTheFormerMember(t *testing.T) {
 	kill := f.startVictim()
 	kill()
 	// The victim had two workers, so one transactional id has no successor.
-	app := f.observe(func(cfg *stream.Config) { cfg.StateDir, cfg.Workers = f.victims[0].Dir, 1 })
+	app := f.observe(func(cfg *stream.Config) {
+		cfg.StateDir = f.victims[0].Dir
+		cfg.Workers = 1
+	})
 	app.awaitMetric("removed_processes_total", 1)
 	f.finish(app)
 	if !strings.Contains(app.log.String(), "removed the former member") {
@@ -124,7 +132,8 @@ func TestRestartWithAnotherTopology(t *testing.T) {
 	for _, in := range []string{"old", "new"} {
 		app := c.start(wordCount(t, c.topic(in, 1), out), func(cfg *stream.Config) {
 			withoutTimeouts(cfg)
-			cfg.StateDir, cfg.AcceptIncompatiblePlan = dir, true
+			cfg.StateDir = dir
+			cfg.AcceptIncompatiblePlan = true
 		})
 		app.reach(stream.Running)
 		app.kill()
@@ -189,7 +198,10 @@ func TestCopyOfARunningProcess(t *testing.T) {
 			t.Parallel()
 			f := newFailover(t)
 			dirs := []string{t.TempDir(), t.TempDir()}
-			original := f.observe(func(cfg *stream.Config) { cfg.StateDir, cfg.LivenessListen = dirs[0], listen })
+			original := f.observe(func(cfg *stream.Config) {
+				cfg.StateDir = dirs[0]
+				cfg.LivenessListen = listen
+			})
 			original.reach(stream.Running)
 			for _, name := range []string{"process.id", "member.json"} {
 				content, err := os.ReadFile(filepath.Join(dirs[0], name))

@@ -85,7 +85,8 @@ func testRetry(t *testing.T, guarantee stream.Guarantee) {
 	r := c.reader(out)
 	slow := client.PartitionOf([]byte("k0"), 2)
 	r.until("all records", func(rec plan.Record) bool {
-		value, n := string(rec.Value), len(at)
+		value := string(rec.Value)
+		n := len(at)
 		if _, again := at[value]; !again {
 			at[value] = n
 		} else if guarantee == stream.ExactlyOnce {
@@ -106,7 +107,9 @@ func testRetry(t *testing.T, guarantee stream.Guarantee) {
 func TestFailuresDuringARestore(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	calls, in, counts := c.topic("calls", 1), c.topic("in", 1), c.topic("counts", 1)
+	calls := c.topic("calls", 1)
+	in := c.topic("in", 1)
+	counts := c.topic("counts", 1)
 	failures := 0
 	top := topology.New()
 	top.From(topology.NewTopic(calls, serde.String, serde.String)).PeekRecord(func(*topology.Record[string, string]) error {
@@ -205,7 +208,8 @@ func TestPolicyFindsTheRecordAtFault(t *testing.T) {
 		if s == nil {
 			s = &sum{}
 		}
-		s.Sum, s.N = s.Sum+v, s.N+1
+		s.Sum += v
+		s.N++
 		return s
 	})
 	numbers.MapValues(func(v float64) string {
@@ -257,7 +261,8 @@ func TestRecordThatTakesLongerThanATransaction(t *testing.T) {
 	}).To(topology.NewTopic(out, serde.String, serde.String))
 	var told reports
 	app := c.start(build(t, top), func(cfg *stream.Config) {
-		cfg.TransactionTimeout, cfg.OnError = time.Second, told.add
+		cfg.TransactionTimeout = time.Second
+		cfg.OnError = told.add
 	})
 	c.produce(in, numbered(10)...)
 	n := 0
@@ -289,9 +294,13 @@ func TestSlowFunctionsAreCommitted(t *testing.T) {
 	})
 	n := slow.GroupBy("by-value", func(v string) string { return v }).Count("n")
 	n.Stream().Peek(func(int64) { time.Sleep(5 * time.Millisecond) }).To(topology.NewTopic(out, serde.String, serde.Int64))
-	app := c.start(build(t, top), func(cfg *stream.Config) { cfg.Workers, cfg.TransactionTimeout = 1, time.Second })
+	app := c.start(build(t, top), func(cfg *stream.Config) {
+		cfg.Workers = 1
+		cfg.TransactionTimeout = time.Second
+	})
 	c.produce(in, numbered(1000)...)
-	got, first := make(map[string]bool), int64(0)
+	got := make(map[string]bool)
+	first := int64(0)
 	c.reader(out).until("all counts", func(r plan.Record) bool {
 		if first == 0 {
 			first = ran.Load()
@@ -358,7 +367,9 @@ func TestClusterRefusesARecord(t *testing.T) {
 	large.To(topology.NewTopic(out, serde.String, serde.String), topology.Named("write"), topology.OnError(topology.Skip()))
 	registry := prometheus.NewRegistry()
 	app := c.start(build(t, top), func(cfg *stream.Config) { cfg.Metrics = registry })
-	records, r, n := numbered(400), c.reader(out), 0
+	records := numbered(400)
+	r := c.reader(out)
+	n := 0
 	c.produce(in, records[:100]...)
 	r.until("the first records", func(plan.Record) bool { n++; return n == 100 })
 	for i, limit := range []string{"2000", "1000"} {
@@ -455,7 +466,8 @@ func TestResultsFromTheFutureAreWritten(t *testing.T) {
 	var told reports
 	app := c.start(build(t, top), func(cfg *stream.Config) { cfg.OnError = told.add })
 	now := time.Now()
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	for i, at := range []time.Time{now, now.Add(5 * time.Hour), now} {
 		c.produce(in, plan.Record{Timestamp: at.UnixMilli(), Key: []byte("k"), Value: []byte("v")})
 		got.reach(r, int64(i+1), "k")
@@ -487,7 +499,8 @@ func TestFunctionsThatFailInTurns(t *testing.T) {
 		if r.Key == "k3" {
 			return errors.New("not this key")
 		}
-		if failed[r.Key]++; len(r.Key) > 2 && failed[r.Key] < 3 {
+		failed[r.Key]++
+		if len(r.Key) > 2 && failed[r.Key] < 3 {
 			return errors.New("not yet")
 		}
 		return nil
@@ -495,7 +508,8 @@ func TestFunctionsThatFailInTurns(t *testing.T) {
 	app := c.start(build(t, top), nil)
 	app.reach(stream.Running)
 	c.produce(in, numbered(100)...)
-	got, r := newCounts(), c.reader(out)
+	got := newCounts()
+	r := c.reader(out)
 	got.reach(r, 10, "k0", "k9")
 	for _, later := range []string{"later1", "later2"} {
 		c.produce(in, plan.Record{Timestamp: 1, Key: []byte(later), Value: []byte("v")})
@@ -538,7 +552,8 @@ func TestTasksMoveWithAResultThatDoesNotEncode(t *testing.T) {
 		sums := numbers.GroupByKey().Aggregate("sums", func(s sum, v float64) sum { return sum{s.Sum + v, s.N + 1} })
 		sums.To(topology.NewTopic(out, serde.String, serde.JSON[sum]()))
 		return c.start(build(t, top), func(cfg *stream.Config) { // they move before they commit
-			cfg.CommitInterval, cfg.TransactionTimeout = 4*time.Second, 30*time.Second
+			cfg.CommitInterval = 4 * time.Second
+			cfg.TransactionTimeout = 30 * time.Second
 		})
 	}
 	first := start()
@@ -589,7 +604,10 @@ func TestFailureBehindAStoreHoldsUpNobodyElse(t *testing.T) {
 		return nil
 	}, topology.OnError(topology.Retry(topology.Unlimited, time.Millisecond)))
 	called.To(topology.NewTopic(out, serde.String, serde.Int64))
-	app := c.start(build(t, top), func(cfg *stream.Config) { cfg.Workers, cfg.CommitInterval = 1, 300*time.Millisecond })
+	app := c.start(build(t, top), func(cfg *stream.Config) {
+		cfg.Workers = 1
+		cfg.CommitInterval = 300 * time.Millisecond
+	})
 	app.reach(stream.Running)
 	c.produce(in, numbered(100)...)
 	var healthy, all []string
@@ -600,7 +618,8 @@ func TestFailureBehindAStoreHoldsUpNobodyElse(t *testing.T) {
 			healthy = append(healthy, key)
 		}
 	}
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	got.reach(r, 10, healthy...)
 	down.Store(false)
 	got.reach(r, 10, all...)

@@ -16,7 +16,9 @@ import (
 func TestGlobalTableOfTwoProcesses(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	names, in, out := c.topic("names", 3), c.topic("in", 4), c.topic("out", 1)
+	names := c.topic("names", 3)
+	in := c.topic("in", 4)
+	out := c.topic("out", 1)
 	top := topology.New()
 	table := top.Global(topology.NewTopic(names, serde.String, serde.String))
 	joined := top.From(topology.NewTopic(in, serde.String, serde.String)).LeftJoinGlobal(table,

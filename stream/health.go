@@ -97,7 +97,8 @@ func (a *App) addHealth(h *monitor.Health) {
 	if p == nil {
 		return
 	}
-	h.MissingTopics, h.Sinks = p.topics.Missing(), p.sinks.Health()
+	h.MissingTopics = p.topics.Missing()
+	h.Sinks = p.sinks.Health()
 	h.Standbys, _ = p.standbys.Following()
 }
 

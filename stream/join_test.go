@@ -20,7 +20,10 @@ import (
 func TestJoinOutlivesItsProcess(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	users, clicks, seen, out := c.topic("users", 2), c.topic("clicks", 2), c.topic("seen", 2), c.topic("joined", 2)
+	users := c.topic("users", 2)
+	clicks := c.topic("clicks", 2)
+	seen := c.topic("seen", 2)
+	out := c.topic("joined", 2)
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
@@ -37,7 +40,9 @@ func TestJoinOutlivesItsProcess(t *testing.T) {
 	record := func(key int, value string) plan.Record {
 		return plan.Record{Key: fmt.Appendf(nil, "user-%d", key), Value: []byte(value), Timestamp: 1}
 	}
-	names, updates, results := make([]plan.Record, n), c.reader(seen), c.reader(out)
+	names := make([]plan.Record, n)
+	updates := c.reader(seen)
+	results := c.reader(out)
 	for i := range n {
 		names[i] = record(i, fmt.Sprint("name-", i))
 	}
@@ -77,7 +82,9 @@ func TestJoinOutlivesItsProcess(t *testing.T) {
 func TestStreamJoinOutlivesItsProcess(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	shown, clicked, out := c.topic("shown", 2), c.topic("clicked", 2), c.topic("outcomes", 2)
+	shown := c.topic("shown", 2)
+	clicked := c.topic("clicked", 2)
+	out := c.topic("outcomes", 2)
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
@@ -96,7 +103,8 @@ func TestStreamJoinOutlivesItsProcess(t *testing.T) {
 		}
 		return list
 	}
-	results, got := c.reader(out), map[string]string{}
+	results := c.reader(out)
+	got := map[string]string{}
 	expect := func(what string, count int) {
 		t.Helper()
 		results.until(what, func(r plan.Record) bool {
@@ -143,7 +151,10 @@ func TestStreamJoinOutlivesItsProcess(t *testing.T) {
 func TestForeignKeyJoinOutlivesItsProcess(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	orders, customers, out, counts := c.topic("orders", 2), c.topic("customers", 3), c.topic("named", 2), c.topic("counts", 1)
+	orders := c.topic("orders", 2)
+	customers := c.topic("customers", 3)
+	out := c.topic("named", 2)
+	counts := c.topic("counts", 1)
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
@@ -202,7 +213,9 @@ func TestStreamJoinOfAHotKey(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
-	shown, clicked, out := c.topic("shown", 1), c.topic("clicked", 1), c.topic("outcomes", 1)
+	shown := c.topic("shown", 1)
+	clicked := c.topic("clicked", 1)
+	out := c.topic("outcomes", 1)
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}

@@ -112,7 +112,8 @@ func (a *assassin) arm(cfg *stream.Config, stores func() state.Backend) {
 	}
 	switch a.point.name {
 	case beforeApply, afterApply, beforeSync, afterCheckpoint, syncedOnly:
-		cfg.Stores, cfg.StateDir = watchedBackend{stores(), a}, ""
+		cfg.Stores = watchedBackend{stores(), a}
+		cfg.StateDir = ""
 	}
 }
 

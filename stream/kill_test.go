@@ -180,7 +180,8 @@ func (l *ledger) start(t *testing.T, v victim) *process {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if p.stdin, err = p.cmd.StdinPipe(); err != nil {
+	p.stdin, err = p.cmd.StdinPipe()
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := p.cmd.Start(); err != nil {
@@ -212,7 +213,8 @@ func TestKilledAtEveryStepOfACommit(t *testing.T) {
 		t.Skip("it runs processes")
 	}
 	c := newCluster(t)
-	rounds, seed := slow.Size(1, 4), uint64(1)
+	rounds := slow.Size(1, 4)
+	seed := uint64(1)
 	if s := os.Getenv("LEAT_KILLS"); s != "" {
 		rounds, _ = strconv.Atoi(s)
 	}
@@ -245,7 +247,9 @@ func newKilling(t *testing.T, c *cluster, seed uint64) *killing {
 		cluster: c, random: rand.New(rand.NewPCG(seed, 5)), ledger: &ledger{ran: make(map[string]bool), log: log},
 		want: make(map[string]int64),
 	}
-	k.in, k.copied, k.counts = c.topic("in", 8), c.topic("copy", 8), c.topic("counts", 8)
+	k.in = c.topic("in", 8)
+	k.copied = c.topic("copy", 8)
+	k.counts = c.topic("counts", 8)
 	dir := t.TempDir()
 	for i := range k.victims {
 		k.victims[i] = victim{
@@ -327,7 +331,8 @@ func (k *killing) run(t *testing.T, rounds int) {
 		i := k.random.IntN(2)
 		v := k.victims[i]
 		point := killPoints[order[round%len(order)]]
-		v.Step, v.Nth = point.name, 1+k.random.IntN(point.often)
+		v.Step = point.name
+		v.Nth = 1 + k.random.IntN(point.often)
 		k.running[i].kill() // at any moment
 		if k.random.IntN(10) == 0 {
 			k.awaitGroup(t, 1) // it stays away until the other has its tasks

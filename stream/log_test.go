@@ -18,12 +18,16 @@ func TestLogOfStartsAndResets(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 3), c.topic("counts", 1)
-	p, app := wordCount(t, in, out), c.prefix+"app"
+	p := wordCount(t, in, out)
+	app := c.prefix + "app"
 	r := c.reader(out)
 	run := func(dir string, count int64) string {
 		t.Helper()
 		var log syncBuffer
-		running := c.start(p, func(cfg *stream.Config) { cfg.StateDir, cfg.Logger = dir, zerolog.New(&log).Level(zerolog.InfoLevel) })
+		running := c.start(p, func(cfg *stream.Config) {
+			cfg.StateDir = dir
+			cfg.Logger = zerolog.New(&log).Level(zerolog.InfoLevel)
+		})
 		running.reach(stream.Running)
 		c.produce(in, lines("w", 1)...)
 		newCounts().reach(r, count, "w")

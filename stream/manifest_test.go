@@ -117,9 +117,13 @@ func TestRenamedOperatorsKeepTheirState(t *testing.T) {
 	c := newCluster(t)
 	before := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
 	after := before
-	after.group, after.groupWas = "by-term", []topology.RepartitionOption{topology.Formerly("by-word")}
-	after.store, after.storeOption = "terms", []topology.AggregateOption{topology.Formerly("counts")}
-	dir, r, got := t.TempDir(), c.reader(before.out), newCounts()
+	after.group = "by-term"
+	after.groupWas = []topology.RepartitionOption{topology.Formerly("by-word")}
+	after.store = "terms"
+	after.storeOption = []topology.AggregateOption{topology.Formerly("counts")}
+	dir := t.TempDir()
+	r := c.reader(before.out)
+	got := newCounts()
 	for round, start := range []struct {
 		plan     *topology.Plan
 		stateDir string
@@ -148,7 +152,8 @@ func TestRenamedOperatorWithoutFormerly(t *testing.T) {
 	app.stopped()
 
 	program.store = "counts"
-	app, r := c.start(program.plan(t), nil), c.reader(program.out)
+	app = c.start(program.plan(t), nil)
+	r := c.reader(program.out)
 	c.produce(program.in, words(10)...)
 	newCounts().reach(r, 10, tenWords...)
 	app.stopped()
@@ -181,7 +186,8 @@ func TestStartThatWouldMisreadState(t *testing.T) {
 	app.stopped()
 
 	other := first
-	other.values, other.group = serde.WithName("other", serde.Int64), "by-term"
+	other.values = serde.WithName("other", serde.Int64)
+	other.group = "by-term"
 	compared, err := admin.ComparePlan(t.Context(), other.plan(t), stream.Config{AppID: c.prefix + "app", Bootstrap: []string{c.addr}})
 	if err != nil || compared.Compatible() || !strings.Contains(compared.String(), `repartition topic `+c.prefix+"app-by-term-repartition is new") {
 		t.Errorf("compared: %v, error %v", compared, err)
@@ -211,7 +217,8 @@ func TestStartThatWouldMisreadState(t *testing.T) {
 
 	var log syncBuffer
 	app = c.start(other.plan(t), func(cfg *stream.Config) {
-		cfg.AcceptIncompatiblePlan, cfg.Logger = true, zerolog.New(&log)
+		cfg.AcceptIncompatiblePlan = true
+		cfg.Logger = zerolog.New(&log)
 	})
 	app.reach(stream.Running)
 	app.stopped()
@@ -272,12 +279,14 @@ func TestRollingUpgrade(t *testing.T) {
 	more := c.topic("more", 2)
 	old := c.start(counted.plan(t), nil)
 	old.reach(stream.Running)
-	r, got := c.reader(counted.out), newCounts()
+	r := c.reader(counted.out)
+	got := newCounts()
 	c.produce(counted.in, words(10)...)
 	got.reach(r, 10, tenWords...)
 
 	renamed := counted
-	renamed.store, renamed.storeOption = "terms", []topology.AggregateOption{topology.Formerly("counts")}
+	renamed.store = "terms"
+	renamed.storeOption = []topology.AggregateOption{topology.Formerly("counts")}
 	same := c.start(renamed.plan(t), nil)
 	same.reach(stream.Running)
 	c.produce(counted.in, words(10)...)

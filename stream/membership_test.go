@@ -78,7 +78,8 @@ func TestRebalanceLeavesOtherTasksAlone(t *testing.T) {
 	first := c.start(p, log.follow)
 	started := awaitTasks(t, first, 8)
 	c.produce(in, lines("wN", 100)...)
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	got.reach(r, 10, tenWords...)
 	second := c.start(p, nil)
 	kept := awaitTasks(t, first, 4)
@@ -115,7 +116,9 @@ func TestStaticMemberReturnsUnnoticed(t *testing.T) {
 			var log told
 			start := func(i int, follow func(*stream.Config)) *running {
 				return c.start(p, func(cfg *stream.Config) {
-					cfg.InstanceID, cfg.StateDir, cfg.SessionTimeout = fmt.Sprint("process-", i), dirs[i], 30*time.Second
+					cfg.InstanceID = fmt.Sprint("process-", i)
+					cfg.StateDir = dirs[i]
+					cfg.SessionTimeout = 30 * time.Second
 					if follow != nil {
 						follow(cfg)
 					}
@@ -127,9 +130,11 @@ func TestStaticMemberReturnsUnnoticed(t *testing.T) {
 			awaitTasks(t, stays, 4)
 			before := awaitTasks(t, returns, 4)
 			c.produce(in, lines("wN", 100)...)
-			r, got := c.reader(out), newCounts()
+			r := c.reader(out)
+			got := newCounts()
 			got.reach(r, 10, tenWords...)
-			ran, took := log.count("the task runs"), log.count("applied the assignment")[""]
+			ran := log.count("the task runs")
+			took := log.count("applied the assignment")[""]
 			if how == "stopped" {
 				returns.stopped()
 			} else {
@@ -174,7 +179,10 @@ func TestStaticMemberDiesAsItGivesUpTasks(t *testing.T) {
 	c := newCluster(t)
 	in, out := c.topic("lines", 4), c.topic("counts", 4)
 	p := wordCount(t, in, out)
-	static := func(cfg *stream.Config) { cfg.InstanceID, cfg.SessionTimeout = "process-0", 30*time.Second }
+	static := func(cfg *stream.Config) {
+		cfg.InstanceID = "process-0"
+		cfg.SessionTimeout = 30 * time.Second
+	}
 	var dies *running
 	ready, gaveUp := make(chan struct{}), make(chan struct{})
 	dies = c.start(p, func(cfg *stream.Config) {

@@ -39,7 +39,8 @@ func TestRollingMigration(t *testing.T) {
 	before := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
 	after := before
 	after.storeOption = []topology.AggregateOption{topology.Migrate(2, func(n int64) int64 { return 100 * n })}
-	r, got := c.reader(before.out), newCounts()
+	r := c.reader(before.out)
+	got := newCounts()
 
 	old := c.start(before.plan(t), nil)
 	old.reach(stream.Running)
@@ -111,7 +112,8 @@ func TestRedriveAfterAMigration(t *testing.T) {
 		}
 		return nil
 	}}
-	letters, options := c.reader(dead), []topology.SinkOption{topology.OnError(topology.DeadLetter(dead))}
+	letters := c.reader(dead)
+	options := []topology.SinkOption{topology.OnError(topology.DeadLetter(dead))}
 	rejectOne := func(value string) *running {
 		app := c.start(planOf(t, func(from func(string) texts) { from(in).ToSink("db", target, options...) }), nil)
 		c.produce(in, plan.Record{Timestamp: 1, Key: []byte("k"), Value: []byte(value)})

@@ -115,7 +115,8 @@ func newOutageCluster(t *testing.T) (*brokertest.Broker, *cluster) {
 	b := brokertest.Start(t, brokertest.InMemoryNetwork())
 	c := &cluster{t: t, addr: b.Addr(), prefix: "t-"}
 	var err error
-	if c.client, err = client.New(client.Config{Bootstrap: []string{b.Addr()}, Dialer: b.Dial}); err != nil {
+	c.client, err = client.New(client.Config{Bootstrap: []string{b.Addr()}, Dialer: b.Dial})
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.client.Close)
@@ -143,7 +144,8 @@ func TestAppOutlivesAnOutage(t *testing.T) {
 			in, out := c.topic("lines", 1), c.topic("counts", 1)
 			first := c.start(wordCount(t, in, out), func(cfg *stream.Config) { cfg.Dialer = b.Dial })
 			first.reach(stream.Running)
-			r, got := c.reader(out), newCounts()
+			r := c.reader(out)
+			got := newCounts()
 			c.produce(in, lines("wN", 500)...)
 			got.reach(r, 50, tenWords...)
 			if !when.joins {
@@ -153,7 +155,8 @@ func TestAppOutlivesAnOutage(t *testing.T) {
 
 			o := newOutage(b)
 			app := c.start(wordCount(t, in, out), func(cfg *stream.Config) {
-				cfg.Dialer, cfg.Logger = o.at(when.request, b.Dial), zerolog.New(o).Level(zerolog.InfoLevel).With().Timestamp().Logger()
+				cfg.Dialer = o.at(when.request, b.Dial)
+				cfg.Logger = zerolog.New(o).Level(zerolog.InfoLevel).With().Timestamp().Logger()
 				cfg.StartTimeout = time.Second // less than it takes until the log says so
 				cfg.SessionTimeout = 2 * time.Second
 			})
@@ -182,13 +185,15 @@ func TestAppOnACluster(t *testing.T) {
 	nodes := brokertest.StartCluster(t, 3)
 	c := &cluster{t: t, prefix: "t-"}
 	var err error
-	if c.client, err = client.New(client.Config{Bootstrap: nodes.Addrs()}); err != nil {
+	c.client, err = client.New(client.Config{Bootstrap: nodes.Addrs()})
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.client.Close)
 	in, out := c.topic("lines", 2), c.topic("counts", 1)
 	app := c.start(wordCount(t, in, out), func(cfg *stream.Config) { cfg.Bootstrap = nodes.Addrs() })
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	for i := range slow.Size(1, nodes.Size()) {
 		c.produce(in, lines("wN", 500)...)
 		nodes.Kill(i)
@@ -206,7 +211,8 @@ func TestStopEndsTheWaitForBrokers(t *testing.T) {
 	first, second := newOutage(b), newOutage(b)
 	first.loses = true
 	app := c.start(wordCount(t, c.topic("lines", 1), c.topic("counts", 1)), func(cfg *stream.Config) {
-		cfg.Dialer, cfg.Logger = second.at(initRequest, first.at(syncRequest, b.Dial)), zerolog.New(first).Level(zerolog.InfoLevel)
+		cfg.Dialer = second.at(initRequest, first.at(syncRequest, b.Dial))
+		cfg.Logger = zerolog.New(first).Level(zerolog.InfoLevel)
 		stream.Tune(cfg).StopTimeout = 300 * time.Millisecond
 	})
 	<-first.began
@@ -220,7 +226,8 @@ func TestStopEndsTheWaitForBrokers(t *testing.T) {
 	app.stop()
 	select {
 	case err := <-app.done:
-		if app.done <- err; err != nil {
+		app.done <- err
+		if err != nil {
 			t.Errorf("nothing was left to be committed: %v", err)
 		}
 	case <-time.After(30 * time.Second):
@@ -236,7 +243,10 @@ func TestAppStartsBeforeItsBroker(t *testing.T) {
 	c.produce(in, lines("wN", 500)...)
 	o := newOutage(b)
 	o.start()
-	app := c.start(wordCount(t, in, out), func(cfg *stream.Config) { cfg.Dialer, cfg.Logger = b.Dial, zerolog.New(o) })
+	app := c.start(wordCount(t, in, out), func(cfg *stream.Config) {
+		cfg.Dialer = b.Dial
+		cfg.Logger = zerolog.New(o)
+	})
 	o.await(t)
 	b.Restart()
 	newCounts().reach(c.reader(out), 50, tenWords...)

@@ -66,7 +66,8 @@ func customers(n int) []plan.Record {
 func TestJoinOfOtherPartitionersDoesNotBegin(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	out, topics := c.topic("out", 1), map[string]string{}
+	out := c.topic("out", 1)
+	topics := map[string]string{}
 	for name, by := range map[string]sarama.PartitionerConstructor{
 		"kafka": sarama.NewMurmur2Partitioner, "sarama": sarama.NewHashPartitioner, "librdkafka": sarama.NewConsistentCRCHashPartitioner,
 		"own": sarama.NewCustomHashPartitioner(fnv.New32),
@@ -107,7 +108,9 @@ func TestKeysOfOtherPartitioners(t *testing.T) {
 	}{{topology.SaramaHash, sarama.NewHashPartitioner}, {topology.LibrdkafkaHash, sarama.NewConsistentCRCHashPartitioner}} {
 		t.Run(string(test.by), func(t *testing.T) {
 			c := newCluster(t)
-			in, names, out := c.topic("orders", 4), c.topic("customers", 4), c.topic("out", 1)
+			in := c.topic("orders", 4)
+			names := c.topic("customers", 4)
+			out := c.topic("out", 1)
 			c.produce(names, customers(200)...)
 
 			told := make(chan error, 100)

@@ -59,19 +59,23 @@ func newPositioned(t *testing.T) *positioned {
 	p := &positioned{cluster: newCluster(t)}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*await.Timeout)
 	t.Cleanup(cancel)
-	p.ctx, p.in = ctx, topology.NewTopic(p.topic("in", positionedPartitions), serde.String, serde.String)
+	p.ctx = ctx
+	p.in = topology.NewTopic(p.topic("in", positionedPartitions), serde.String, serde.String)
 	top := topology.New()
 	in := top.From(p.in)
 	p.near = in.GroupByKey().Count("near")
 	p.versions = in.ToVersionedTable("versions", time.Hour)
 	byKey := in.Map(func(k, v string) (string, string) { return v, k }).Repartition("swapped").GroupBy("back", strings.ToLower)
-	p.far, p.windows = byKey.Count("far"), byKey.Window(topology.Tumbling(time.Hour).Grace(time.Hour)).Count("windows")
+	p.far = byKey.Count("far")
+	p.windows = byKey.Window(topology.Tumbling(time.Hour).Grace(time.Hour)).Count("windows")
 	p.far.ToSink("rows", &p.target)
 	var err error
-	if p.plan, err = top.Build(); err != nil {
+	p.plan, err = top.Build()
+	if err != nil {
 		t.Fatal(err)
 	}
-	if p.writer, err = stream.NewWriter(stream.Config{Bootstrap: []string{p.addr}}, p.in); err != nil {
+	p.writer, err = stream.NewWriter(stream.Config{Bootstrap: []string{p.addr}}, p.in)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(p.writer.Close)
@@ -151,7 +155,8 @@ func TestReadYourWritesUnderLoadAndRebalances(t *testing.T) {
 		},
 		func(key string, at stream.Position, n int64) (bool, error) {
 			for e, err := range app.WindowedTable(p.windows).Fetch(p.ctx, key, time.Unix(0, 0), time.Now(), stream.After(at)) {
-				if n -= e.Value; err != nil {
+				n -= e.Value
+				if err != nil {
 					return false, err
 				}
 			}
@@ -227,7 +232,8 @@ func TestAfterWaitsUntilTheStoreHasTheCommit(t *testing.T) {
 	first := p.write("a", "")
 	p.expect(app, counts, "a", first, 1)
 
-	second, release := first, make(chan struct{})
+	second := first
+	release := make(chan struct{})
 	second.Offset++
 	released := sync.OnceFunc(func() { close(release) })
 	defer released()
@@ -258,7 +264,10 @@ func TestAfterIgnoresAnOwnerThatHasLostItsTask(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	p := newPositioned(t)
-	quick := func(c *stream.Config) { c.SessionTimeout, c.TransactionTimeout = 6*time.Second, 6*time.Second }
+	quick := func(c *stream.Config) {
+		c.SessionTimeout = 6 * time.Second
+		c.TransactionTimeout = 6 * time.Second
+	}
 	zombie, app := p.start(p.plan, quick), p.start(p.plan, quick)
 	var key string
 	await.True(t, "the other process has a key", func() bool {
@@ -312,7 +321,8 @@ func TestPositionBehindOpenAndAbortedTransactions(t *testing.T) {
 func TestInvalidPositions(t *testing.T) {
 	t.Parallel()
 	p := newPositioned(t)
-	w, good := p.waiter(nil), p.write("a", "")
+	w := p.waiter(nil)
+	good := p.write("a", "")
 	if err := w.Await(p.ctx, good); !errors.Is(err, stream.ErrNoApp) {
 		t.Errorf("before the first start: got %v", err)
 	}
@@ -367,7 +377,8 @@ func TestWaitersShareTheirRequests(t *testing.T) {
 		return countedConn{conn, &requests}, err
 	})
 	const waiters = 2000
-	at, began := p.write("a", ""), time.Now()
+	at := p.write("a", "")
+	began := time.Now()
 	var waiting sync.WaitGroup
 	for range waiters {
 		waiting.Go(func() {

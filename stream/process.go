@@ -100,7 +100,8 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.atEnd(p.budget.Enforce(a.monitor.Log))
 	connection := a.cfg.client()
 	connection.Continuity = &client.Continuity{Group: a.cfg.AppID, Broken: a.clusterWentBack}
-	if p.client, err = client.New(connection); err != nil {
+	p.client, err = client.New(connection)
+	if err != nil {
 		return err
 	}
 	p.atEnd(p.client.Close)
@@ -183,7 +184,8 @@ func (a *App) openBackends(p *process) error {
 
 // createParts creates the parts that need the topics and the backends.
 func (a *App) createParts(ctx context.Context, p *process) (err error) {
-	cfg, m := &a.cfg, a.monitor
+	cfg := &a.cfg
+	m := a.monitor
 	// Aborted records are never input.
 	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
 	engine := a.workerConfig(p)
@@ -198,7 +200,8 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	}
 	p.closers = append(p.closers, globals.Close)
 	damages.Started()
-	if p.member, err = member.New(a.memberConfig(p)); err != nil {
+	p.member, err = member.New(a.memberConfig(p))
+	if err != nil {
 		return err
 	}
 	p.atEnd(p.member.Close)
@@ -207,9 +210,12 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 		Rejoin: p.member.Group.Rejoin, AcceptableLag: cfg.tuning.AcceptableLag,
 	})
 	p.atEnd(p.standbys.Close)
-	engine.Globals, engine.Standby = globals.Readers(), p.standbys.Claim
+	engine.Globals = globals.Readers()
+	engine.Standby = p.standbys.Claim
 
-	committed.AwaitTopics, committed.Moved, committed.TotalBytes = true, m.Lost, p.budget.Fetch()
+	committed.AwaitTopics = true
+	committed.Moved = m.Lost
+	committed.TotalBytes = p.budget.Fetch()
 	fetcher := p.client.NewFetcher(committed)
 	p.atEnd(fetcher.Close)
 	m.Seen = fetcher.Seen
@@ -218,15 +224,17 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 		Tracer: cfg.Tracer,
 		Codec:  cfg.codec(), Now: cfg.tuning.Now, StopTimeout: cfg.tuning.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords, Damages: damages,
 	})
-	if p.closers = append(p.closers, p.sinks.Close); err != nil {
+	p.closers = append(p.closers, p.sinks.Close)
+	if err != nil {
 		return err
 	}
 	p.included = included.New(cfg.AppID, p.topics.Manifest().Flow(), p.poller.Ends)
 	p.atEnd(p.included.Close)
-	if p.queries, err = query.Start(query.Config{
+	p.queries, err = query.Start(query.Config{
 		App: cfg.AppID, Plan: a.plan, Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,
 		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Static: cfg.InstanceID != "", Process: p.member.Process, Health: a.monitor.Health,
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 	p.atEnd(p.queries.Close)
@@ -254,7 +262,8 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 }
 
 func (a *App) workerConfig(p *process) *worker.Config {
-	cfg, m := &a.cfg, a.monitor
+	cfg := &a.cfg
+	m := a.monitor
 	return &worker.Config{
 		App: cfg.AppID, Plan: a.plan, ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,

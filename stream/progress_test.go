@@ -20,7 +20,9 @@ func TestClockWaitsForBacklogAfterRestart(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
-	in, daily, totals := c.topic("in", 1), c.topic("daily", 1), c.topic("totals", 1)
+	in := c.topic("in", 1)
+	daily := c.topic("daily", 1)
+	totals := c.topic("totals", 1)
 	var released atomic.Bool
 	top := topology.New()
 	grouped := top.From(topology.NewTopic(in, serde.String, serde.String)).MapRecord(

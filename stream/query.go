@@ -169,7 +169,8 @@ func (v *WindowView[K, V]) Fetch(ctx context.Context, key K, from, to time.Time,
 			return
 		}
 		req := v.span(from, to)
-		req.Key, req.OneKey = query.KeyPart(v.rows.Kind(), stored), true
+		req.Key = query.KeyPart(v.rows.Kind(), stored)
+		req.OneKey = true
 		v.scan(ctx, req, queryOptionsOf(opts), yield)
 	})
 }
@@ -293,9 +294,11 @@ func (v *storeView[K, V]) get(ctx context.Context, key K, opts []QueryOption) (e
 	if err != nil {
 		return e, false, err
 	}
-	req.To, req.Limit = append(slices.Clip(req.From), 0), 1
+	req.To = append(slices.Clip(req.From), 0)
+	req.Limit = 1
 	if v.rows.Kind() == state.Window { // the store may have slices
-		req.Key, req.OneKey = query.KeyPart(state.Window, req.From), true
+		req.Key = query.KeyPart(state.Window, req.From)
+		req.OneKey = true
 	}
 	for r, err := range q.Rows(ctx, req, []int32{req.Task.Partition}) {
 		if err != nil {
@@ -322,11 +325,16 @@ func (v *storeView[K, V]) scan(ctx context.Context, req query.Request, o queryOp
 		return
 	}
 	var err error
-	if req.After, err = arrive(ctx, q, v.sub, o.after); err != nil {
+	req.After, err = arrive(ctx, q, v.sub, o.after)
+	if err != nil {
 		fail(err)
 		return
 	}
-	req.Store, req.Reverse, req.MaxStaleness, req.Here, req.Limit = v.rows.Store(), o.reverse, o.staleness, o.here, query.PageRows
+	req.Store = v.rows.Store()
+	req.Reverse = o.reverse
+	req.MaxStaleness = o.staleness
+	req.Here = o.here
+	req.Limit = query.PageRows
 	var partitions []int32
 	switch {
 	case o.partition >= 0:

@@ -51,7 +51,9 @@ func TestSecuredQueryPort(t *testing.T) {
 			in := c.topic("lines", 2)
 			q := newQueried(t, in)
 			secure := func(cfg *stream.Config) {
-				cfg.Query.Token, cfg.Query.KeyStore, cfg.Query.TrustStore = test.app.Token, test.app.KeyStore, test.app.TrustStore
+				cfg.Query.Token = test.app.Token
+				cfg.Query.KeyStore = test.app.KeyStore
+				cfg.Query.TrustStore = test.app.TrustStore
 			}
 			apps := []*running{c.start(q.plan, secure), c.start(q.plan, secure)}
 			p := c.processes(2)[0]
@@ -63,7 +65,8 @@ func TestSecuredQueryPort(t *testing.T) {
 				ports := portClient(t, with)
 				for _, path := range []string{"/rows", "/health", "/status", "/samples", "/store"} {
 					if resp, err := ports.Do(t.Context(), "GET", p.Address, path, nil); err == nil {
-						if _ = resp.Body.Close(); resp.StatusCode != http.StatusUnauthorized {
+						_ = resp.Body.Close()
+						if resp.StatusCode != http.StatusUnauthorized {
 							t.Errorf("%s with %+v: %s", path, with, resp.Status)
 						}
 					}
@@ -88,9 +91,12 @@ func TestQueryPortChecksHostAndOrigin(t *testing.T) {
 		want                int
 	}{{"", "", queryToken, 200}, {"", "", strings.ToUpper(queryToken), 401}, {"evil.example", "", queryToken, 403}, {"", "http://evil.example", queryToken, 403}} {
 		r := must(http.NewRequest("GET", "http://"+app.QueryAddress()+"/status", nil))(t)
-		r.Host, r.Close, r.Header = test.host, true, http.Header{"Origin": {test.origin}, "Authorization": {"Bearer " + test.token}}
+		r.Host = test.host
+		r.Close = true
+		r.Header = http.Header{"Origin": {test.origin}, "Authorization": {"Bearer " + test.token}}
 		resp := must(http.DefaultClient.Do(r))(t)
-		if _ = resp.Body.Close(); resp.StatusCode != test.want {
+		_ = resp.Body.Close()
+		if resp.StatusCode != test.want {
 			t.Errorf("%+v: %s", test, resp.Status)
 		}
 	}
@@ -99,7 +105,8 @@ func TestQueryPortChecksHostAndOrigin(t *testing.T) {
 func TestDefaultQueryPortWithholdsRecords(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	in, top := c.topic("lines", 1), topology.New()
+	in := c.topic("lines", 1)
+	top := topology.New()
 	top.From(topology.NewTopic(in, serde.String, serde.String)).
 		PeekRecord(func(r *topology.Record[string, string]) error { return errors.New(r.Value) }).ToTable("table")
 	app := c.start(must(top.Build())(t), c.overTLS)
@@ -112,7 +119,7 @@ func TestDefaultQueryPortWithholdsRecords(t *testing.T) {
 	for path, allowed := range map[string]bool{"/status": true, "/health": true, "/rows": false, "/samples": false, "/store": false} {
 		var body json.RawMessage
 		err := ports.Get(t.Context(), p, path, nil, &body)
-		wrongError := (err == nil) != allowed || err != nil && !strings.Contains(err.Error(), "set Config.Query.Token")
+		wrongError := (err == nil) != allowed || (err != nil && !strings.Contains(err.Error(), "set Config.Query.Token"))
 		if strings.Contains(string(body), "secret") || wrongError {
 			t.Errorf("%s: %s, %v", path, body, err)
 		}

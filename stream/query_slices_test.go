@@ -19,7 +19,8 @@ func TestQueriesOfSlices(t *testing.T) {
 	t.Parallel()
 	type entry = stream.Entry[topology.WindowedKey[string], int64]
 	c := newCluster(t)
-	in, top := c.topic("lines", 2), topology.New()
+	in := c.topic("lines", 2)
+	top := topology.New()
 	byKey := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey()
 	var sliced, whole []*topology.WindowedTable[string, int64]
 	for i, w := range []topology.Windows{topology.Hopping(25*time.Second, 2*time.Second), topology.Sliding(20 * time.Second).Grace(5 * time.Second)} {
@@ -27,7 +28,8 @@ func TestQueriesOfSlices(t *testing.T) {
 		sliced = append(sliced, byKey.Window(w).Count(fmt.Sprint("sliced-", i), opts...))
 		whole = append(whole, byKey.Window(w).Aggregate(fmt.Sprint("whole-", i), func(n int64, _ string) int64 { return n + 1 }, opts...))
 	}
-	random, keys := rand.New(rand.NewPCG(1, 1)), []string{"k", "k\x00", "k\x01"}
+	random := rand.New(rand.NewPCG(1, 1))
+	keys := []string{"k", "k\x00", "k\x01"}
 	var records []plan.Record
 	for i := range int64(120) {
 		records = append(records, says(max(0, i-random.Int64N(2)*random.Int64N(30)), keys[random.IntN(3)]))
@@ -36,7 +38,8 @@ func TestQueriesOfSlices(t *testing.T) {
 		}
 	}
 	c.produce(in, records...)
-	app, ctx := c.start(must(top.Build())(t), nil), t.Context()
+	app := c.start(must(top.Build())(t), nil)
+	ctx := t.Context()
 	format := func(e entry) string { return fmt.Sprint(e.Key, e.Value, e.Time.Unix()) }
 	eventually(t, func() error {
 		for i := range sliced {

@@ -46,7 +46,8 @@ func portClient(t *testing.T, with status.Credentials) *status.Client {
 func TestStatusWithoutConfiguration(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	in, top := c.topic("in", 2), topology.New()
+	in := c.topic("in", 2)
+	top := topology.New()
 	s := top.From(topology.NewTopic(in, serde.String, serde.String))
 	s.Filter(func(v string) bool { return v == "wait" }).MapValuesAsync("call", func(ctx context.Context, r *topology.Record[string, string]) (string, error) {
 		<-ctx.Done()
@@ -57,7 +58,8 @@ func TestStatusWithoutConfiguration(t *testing.T) {
 	built := must(top.Build())(t)
 	c.start(built, nil)
 	c.start(built, nil)
-	processes, ports := c.processes(2), portClient(t, status.Credentials{})
+	processes := c.processes(2)
+	ports := portClient(t, status.Credentials{})
 	record := func(value string, at int64) plan.Record {
 		return plan.Record{Key: []byte("k"), Value: []byte(value), Timestamp: at}
 	}
@@ -68,7 +70,9 @@ func TestStatusWithoutConfiguration(t *testing.T) {
 	var calls int64
 	ask := func() {
 		time.Sleep(50 * time.Millisecond) // saves CPU
-		g, samples, calls = status.Graph{}, nil, 0
+		g = status.Graph{}
+		samples = nil
+		calls = 0
 		for _, p := range processes {
 			var answer status.Status
 			var some []status.Sample
@@ -96,7 +100,9 @@ func TestStatusWithoutConfiguration(t *testing.T) {
 	})
 	eventually(t, func() error {
 		ask()
-		n, moved, source := g.Operator("n"), g.Operator("by.repartition"), g.Operator(in)
+		n := g.Operator("n")
+		moved := g.Operator("by.repartition")
+		source := g.Operator(in)
 		if moved.In != sent || moved.Out != sent || n.In != sent || n.Dropped["late"] != 1 || source.Watermark == nil || g.Store("n").CacheHits == 0 || calls != 1 {
 			return fmt.Errorf("after %d records: %d calls, %+v", sent, calls, g)
 		}
@@ -107,7 +113,8 @@ func TestStatusWithoutConfiguration(t *testing.T) {
 func TestBrowseStores(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	in, top := c.topic("in", 3), topology.New()
+	in := c.topic("in", 3)
+	top := topology.New()
 	s := top.From(topology.NewTopic(in, serde.String, serde.String))
 	s.ToTable("table")
 	s.ToVersionedTable("versions", time.Hour)
@@ -129,7 +136,8 @@ func TestBrowseStores(t *testing.T) {
 				}
 				rows = append(rows, text)
 			}
-			if parameters.Set("cursor", page.Next); err != nil || page.Next == "" {
+			parameters.Set("cursor", page.Next)
+			if err != nil || page.Next == "" {
 				return rows, err
 			}
 		}
@@ -137,7 +145,8 @@ func TestBrowseStores(t *testing.T) {
 	for store, want := range map[string]int{"table": 120, "versions": 121, "windows": 121, "sessions": 121} {
 		eventually(t, func() error {
 			rows, err := browse("name=" + store)
-			if slices.Sort(rows); err != nil || len(rows) != want || len(slices.Compact(rows)) != want {
+			slices.Sort(rows)
+			if err != nil || len(rows) != want || len(slices.Compact(rows)) != want {
 				return fmt.Errorf("%s has %d rows: %q: %v", store, len(rows), rows, err)
 			}
 			return nil

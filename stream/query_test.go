@@ -40,7 +40,8 @@ func newQueried(t *testing.T, in string) *queried {
 	}
 	q.text = q.counts.Filter(func(n int64) bool { return n > 1 }).MapRows(func(k string, n int64) (string, bool) { return fmt.Sprint(k, "=", n), true })
 	var err error
-	if q.plan, err = top.Build(); err != nil {
+	q.plan, err = top.Build()
+	if err != nil {
 		t.Fatal(err)
 	}
 	return q
@@ -140,7 +141,8 @@ func TestQueriesOfOneProcess(t *testing.T) {
 		}
 		apart = append(apart, rows...)
 	}
-	if slices.Sort(apart); !slices.Equal(apart, []string{"a:1", "b:5", "c:1", "d:1", "e:1"}) {
+	slices.Sort(apart)
+	if !slices.Equal(apart, []string{"a:1", "b:5", "c:1", "d:1", "e:1"}) {
 		t.Errorf("partitions one by one: %q", apart)
 	}
 	for e, err := range counts.Range(ctx, "b", "c") {
@@ -211,7 +213,10 @@ func TestQueriesBesideProcessing(t *testing.T) {
 	c := newCluster(t)
 	in := c.topic("lines", 2)
 	q := newQueried(t, in)
-	app := c.start(q.plan, func(cfg *stream.Config) { cfg.StateDir, cfg.Query.Listen = t.TempDir(), "off" })
+	app := c.start(q.plan, func(cfg *stream.Config) {
+		cfg.StateDir = t.TempDir()
+		cfg.Query.Listen = "off"
+	})
 	counts := app.Table(q.counts)
 	app.reach(stream.Running)
 	ctx := t.Context()

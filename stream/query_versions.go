@@ -122,7 +122,7 @@ func (v *VersionView[K, V]) backward(ctx context.Context, rows *query.Reader, ne
 			return err
 		}
 		version.To = next.time()
-		if found && !yield(version, nil) || row.from <= first {
+		if (found && !yield(version, nil)) || row.from <= first {
 			return nil
 		}
 		next = row

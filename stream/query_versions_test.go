@@ -142,7 +142,8 @@ func between(ctx context.Context, versions *stream.VersionView[string, string], 
 // Each kind of store has its method, which the others name.
 func TestQueriesNameTheRightFunction(t *testing.T) {
 	t.Parallel()
-	q, plain := newVersioned(t, "in"), newQueried(t, "lines")
+	q := newVersioned(t, "in")
+	plain := newQueried(t, "lines")
 	app := must(stream.New(q.plan, stream.Config{AppID: "idle", Bootstrap: []string{"nobody:1"}}))(t)
 	other := must(stream.New(plain.plan, stream.Config{AppID: "idle", Bootstrap: []string{"nobody:1"}}))(t)
 	_, _, asTable := app.Table(q.table).Get(t.Context(), "a")

@@ -58,7 +58,8 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 			return
 		}
 		defer c.Close()
-		topic, waiting := topic.Using(config.SchemaRegistry), outage.Log(config.Logger)
+		topic := topic.Using(config.SchemaRegistry)
+		waiting := outage.Log(config.Logger)
 		wrap := func(err error) error { return fmt.Errorf("stream: read topic %q: %w", topic.Name, err) }
 		err = readTopic(ctx, c, topic.Name, o, func(partition int32, records []plan.Record, err error) error {
 			if err != nil && !yield(nil, wrap(err)) {

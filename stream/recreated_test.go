@@ -183,7 +183,8 @@ func TestRecreatedInputIsReported(t *testing.T) {
 			}
 		}
 	}
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	for round := range int64(3) {
 		app := c.start(p, change)
 		c.produce(in, lines("w", 5)...)
@@ -203,14 +204,18 @@ func TestRecreatedInputIsReported(t *testing.T) {
 func TestRecreatedInputHasNoForgottenOffsets(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	in, out, top := c.topic("in", 1), c.topic("out", 1), topology.New()
+	in := c.topic("in", 1)
+	out := c.topic("out", 1)
+	top := topology.New()
 	top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey().Reduce("all", func(a, b string) string { return a + b }).
 		Stream().To(topology.NewTopic(out, serde.String, serde.String))
-	p, r := must(top.Build())(t), c.reader(out)
+	p := must(top.Build())(t)
+	r := c.reader(out)
 	runAndLoseOffsets := func(value, want string) {
 		t.Helper()
 		app := c.start(p, nil)
-		if app.reach(stream.Running); value != "" {
+		app.reach(stream.Running)
+		if value != "" {
 			c.produce(in, values(value)...)
 			r.until(want, func(rec plan.Record) bool { return string(rec.Value) == want })
 		}
@@ -238,7 +243,8 @@ func TestStateOfADeletedChangelogIsNotUsed(t *testing.T) {
 	changelog := c.prefix + "app-word-counts-changelog"
 	p.start(0)
 	p.start(1)
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	c.produce(in, lines("w", 50)...)
 	got.reach(r, 50, "w")
 	eventually(t, func() error {
@@ -278,7 +284,8 @@ func TestChangelogIsRecreatedWhileTheAppRuns(t *testing.T) {
 			}
 		}
 	})
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	c.produce(in, lines("w", 5)...)
 	got.reach(r, 5, "w")
 	changelog := c.prefix + "app-word-counts-changelog"
@@ -303,7 +310,9 @@ func TestChangelogIsRecreatedWhileTheAppRuns(t *testing.T) {
 func TestRecreatedGlobalTable(t *testing.T) {
 	t.Parallel()
 	c := newWatchedCluster(t)
-	names, in, out := c.topic("names", 1), c.topic("in", 1), c.topic("out", 1)
+	names := c.topic("names", 1)
+	in := c.topic("in", 1)
+	out := c.topic("out", 1)
 	top := topology.New()
 	table := top.Global(topology.NewTopic(names, serde.String, serde.String))
 	joined := top.From(topology.NewTopic(in, serde.String, serde.String)).LeftJoinGlobal(table,
@@ -353,7 +362,8 @@ func TestStateDirectoryOfAnother(t *testing.T) {
 		}
 		in, out := c.topic("lines", 1), c.topic("counts", 1)
 		app := c.start(wordCount(t, in, out), func(cfg *stream.Config) { cfg.StateDir = dir })
-		r, got := c.reader(out), newCounts()
+		r := c.reader(out)
+		got := newCounts()
 		for n := range int64(3) { // about as many changelog records in each round
 			c.produce(in, lines("w", 1)...)
 			got.reach(r, n+1, "w")

@@ -55,7 +55,9 @@ func TestRedriveOfExpiredRecords(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cl := newWatchedCluster(t)
-			in, out, dead := cl.topic("in", 1), cl.topic("out", 1), cl.topic("dead", 1)
+			in := cl.topic("in", 1)
+			out := cl.topic("out", 1)
+			dead := cl.topic("dead", 1)
 			var mended atomic.Bool
 			top := topology.New()
 			all := top.From(textTopic(in))
@@ -67,7 +69,9 @@ func TestRedriveOfExpiredRecords(t *testing.T) {
 			}, topology.Named("check"), topology.OnError(topology.DeadLetter(dead)))
 			checked.To(textTopic(out))
 			c.add(checked, all)
-			p, results, letters := build(t, top), cl.reader(out), cl.reader(dead)
+			p := build(t, top)
+			results := cl.reader(out)
+			letters := cl.reader(dead)
 			cl.produce(in, valueFrom(0, "k", "a"), valueFrom(1, "k", "bad 1"), valueFrom(100, "k", "b"), valueFrom(101, "k", "bad 101"), valueFrom(103, "k", "c"))
 			app := cl.start(p, nil)
 			results.values("a", "b", "c")

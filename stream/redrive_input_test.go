@@ -74,7 +74,8 @@ func TestRedriveOfCallsRetriesAndSinks(t *testing.T) {
 	})
 	c.produce(in, keyed(0, 5)...)
 	c.start(p, nil)
-	reader, got := c.reader(dead), map[string]int{}
+	reader := c.reader(dead)
+	got := map[string]int{}
 	awaitLetters := func(want map[string]int) {
 		reader.until(fmt.Sprint("the letters ", want), func(r plan.Record) bool {
 			_, about := plan.SplitDeadLetter(r.Headers)
@@ -95,7 +96,8 @@ func TestRedriveOfCallsRetriesAndSinks(t *testing.T) {
 	for _, r := range target.Records() {
 		stored = append(stored, fmt.Sprintf("%s=%s@%d", r.Key, r.Value, r.Time.UnixMilli()))
 	}
-	if slices.Sort(stored); !slices.Equal(stored, []string{"0=v+@0", "1=v+@1", "2=v+@2", "3=v+@3", "4=v+@4"}) {
+	slices.Sort(stored)
+	if !slices.Equal(stored, []string{"0=v+@0", "1=v+@1", "2=v+@2", "3=v+@3", "4=v+@4"}) {
 		t.Errorf("the target has %q", stored)
 	}
 }
@@ -104,7 +106,9 @@ func TestRedriveOfCallsRetriesAndSinks(t *testing.T) {
 func TestRedriveToARemovedInput(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	former, in, dead := c.topic("former", 1), c.topic("in", 1), c.topic("dead", 1)
+	former := c.topic("former", 1)
+	in := c.topic("in", 1)
+	dead := c.topic("dead", 1)
 	app := c.start(planOf(t, func(from func(string) texts) { from(in).ToTable("rows") }), nil)
 	app.reach(stream.Running)
 	c.produce(dead, plan.Record{Timestamp: 1, Headers: []plan.Header{

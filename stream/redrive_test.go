@@ -60,7 +60,10 @@ func TestRedrive(t *testing.T) {
 
 func testRedrive(t *testing.T, repartition bool) {
 	c := newWatchedCluster(t)
-	in, out, copied, dead := c.topic("orders", 3), c.topic("prices", 2), c.topic("copies", 1), c.topic("dead", 2)
+	in := c.topic("orders", 3)
+	out := c.topic("prices", 2)
+	copied := c.topic("copies", 1)
+	dead := c.topic("dead", 2)
 	id := c.prefix + "app"
 	var want seen
 	send := func(first int) {
@@ -82,7 +85,9 @@ func testRedrive(t *testing.T, repartition bool) {
 	}
 	var broken atomic.Bool
 	broken.Store(true)
-	letters, results, copies := c.reader(dead), c.reader(out), c.reader(copied)
+	letters := c.reader(dead)
+	results := c.reader(out)
+	copies := c.reader(copied)
 	met := 0
 	again := func(redrives string, total int) func(plan.Record) bool {
 		return func(r plan.Record) bool {
@@ -147,7 +152,8 @@ func TestRedriveThatFails(t *testing.T) {
 		keys = append(keys, string(r.Key))
 		return len(keys) >= 4
 	})
-	if slices.Sort(keys); !slices.Equal(keys, []string{"0", "1", "2", "3"}) {
+	slices.Sort(keys)
+	if !slices.Equal(keys, []string{"0", "1", "2", "3"}) {
 		t.Errorf("letters %q", keys)
 	}
 }

@@ -21,15 +21,19 @@ import (
 func TestQueryWaitsForInheritedRecords(t *testing.T) {
 	t.Parallel()
 	must := func(err error) {
-		if t.Helper(); err != nil {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	c, key := newCluster(t), "k"
+	c := newCluster(t)
+	key := "k"
 	for client.PartitionOf([]byte(key), 2) != 1 {
 		key += "k"
 	}
-	in, top, armed := c.topic("in", 1), topology.New(), make(chan struct{})
+	in := c.topic("in", 1)
+	top := topology.New()
+	armed := make(chan struct{})
 	table := top.From(topology.NewTopic(in, serde.String, serde.String)).Filter(func(v string) bool {
 		if v == "new" {
 			<-armed
@@ -54,7 +58,8 @@ func TestQueryWaitsForInheritedRecords(t *testing.T) {
 	app = c.start(built, oneWorker)
 	held, release := context.WithCancel(t.Context())
 	defer release()
-	reached, heir := make(chan struct{}), client.Partition{Topic: in, Partition: 1}
+	reached := make(chan struct{})
+	heir := client.Partition{Topic: in, Partition: 1}
 	reach := sync.OnceFunc(func() { close(reached) })
 	hold := func(step string) {
 		if step != "before store apply" {

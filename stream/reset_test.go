@@ -110,7 +110,8 @@ func interruptReset(t *testing.T, cfg stream.Config, options admin.ResetOptions,
 	defer cancel()
 	cfg.Logger = zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
 		if message == "finished a step of the reset" {
-			if steps--; steps == 0 {
+			steps--
+			if steps == 0 {
 				cancel()
 			}
 		}
@@ -150,7 +151,9 @@ func TestForgottenOffsetsEndTheApp(t *testing.T) {
 func TestRepeatedResetStillReadsWhatFedTheState(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	counted, stored, target := c.topic("counted", 1), c.topic("stored", 1), &sinktest.Target[string, string]{
+	counted := c.topic("counted", 1)
+	stored := c.topic("stored", 1)
+	target := &sinktest.Target[string, string]{
 		Fail: func(sink.Batch[string, string]) error { return errors.New("the database is down") },
 	}
 	c.produce(counted, keyed(0, 3)...)

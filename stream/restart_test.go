@@ -10,7 +10,8 @@ import (
 
 func TestFailingStreamDoesNotEndEntities(t *testing.T) {
 	entity := plan.SubTopology{ID: 1, Stores: []state.Spec{{Kind: state.Events}}}
-	alone, both := &plan.Physical{SubTopologies: []plan.SubTopology{{}}}, &plan.Physical{SubTopologies: []plan.SubTopology{{}, entity}}
+	alone := &plan.Physical{SubTopologies: []plan.SubTopology{{}}}
+	both := &plan.Physical{SubTopologies: []plan.SubTopology{{}, entity}}
 	restarts := func(p *plan.Physical, sub int, after time.Duration) bool {
 		return defaultRestart(p)(TaskFailure{Task: plan.TaskID{SubTopology: sub}, For: after})
 	}

@@ -17,7 +17,8 @@ import (
 func TestSinkDeletesWrittenRecords(t *testing.T) {
 	t.Parallel()
 	slow.Test(t)
-	c, to := newCluster(t), &sinktest.Target[string, string]{}
+	c := newCluster(t)
+	to := &sinktest.Target[string, string]{}
 	in := c.topic("lines", 1)
 	top := topology.New()
 	top.From(topology.NewTopic(in, serde.String, serde.String)).ToSink("out", to)

@@ -59,7 +59,8 @@ func TestAppWaitsWhileTheDiskIsFull(t *testing.T) {
 	var mu sync.Mutex
 	var told []error
 	app := d.start(d.plan, func(cfg *stream.Config) {
-		cfg.StateDir, cfg.Metrics = filepath.Join(disk, "state"), registry
+		cfg.StateDir = filepath.Join(disk, "state")
+		cfg.Metrics = registry
 		cfg.OnError = func(err error) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -129,7 +130,8 @@ func TestAppEndsWhenTheDiskStaysFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	app := d.start(d.plan, func(cfg *stream.Config) {
-		cfg.StateDir, stream.Tune(cfg).DiskTimeout = filepath.Join(disk, "state"), 300*time.Millisecond
+		cfg.StateDir = filepath.Join(disk, "state")
+		stream.Tune(cfg).DiskTimeout = 300 * time.Millisecond
 	})
 	if err := app.wait(); !errors.Is(err, state.ErrNoSpace) || !strings.Contains(err.Error(), "the disk was full for 300ms") {
 		t.Fatalf("the app ended with %v", err)

@@ -33,7 +33,8 @@ func newPair(t *testing.T, c *cluster, p *topology.Plan, change func(*stream.Con
 func (p *pair) start(i int) {
 	p.t.Helper()
 	p.apps[i] = p.cluster.start(p.plan, func(cfg *stream.Config) {
-		cfg.StateDir, cfg.StandbyReplicas = p.dirs[i], 1
+		cfg.StateDir = p.dirs[i]
+		cfg.StandbyReplicas = 1
 		cfg.OnRestore = func(r stream.RestoreProgress) {
 			if r.Restored == 0 { // its begin
 				p.begun.Add(r.Total)
@@ -101,7 +102,8 @@ func TestStandbysTakeOver(t *testing.T) {
 	changelog := c.prefix + "app-word-counts-changelog"
 	p.start(0)
 	p.start(1)
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	c.produce(in, distinct(4000)...)
 	r.until("all words", func(rec plan.Record) bool { got.see(rec); return len(got.latest) == 4000 })
 	sent := int64(0)
@@ -141,10 +143,13 @@ func TestTasksMoveWhenTheirCopiesAreWarm(t *testing.T) {
 	c := newCluster(t)
 	in, out := c.topic("lines", 4), c.topic("counts", 4)
 	p := newPair(t, c, wordCount(t, in, out), func(cfg *stream.Config) {
-		cfg.StandbyReplicas, stream.Tune(cfg).AcceptableLag, stream.Tune(cfg).WarmUps = 0, 100, 1
+		cfg.StandbyReplicas = 0
+		stream.Tune(cfg).AcceptableLag = 100
+		stream.Tune(cfg).WarmUps = 1
 	})
 	p.start(0)
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	c.produce(in, distinct(4000)...)
 	r.until("all words", func(rec plan.Record) bool { got.see(rec); return len(got.latest) == 4000 })
 	p.restored()
@@ -169,7 +174,8 @@ func TestStandbysInMemory(t *testing.T) {
 	p := newPair(t, c, wordCount(t, in, out), func(cfg *stream.Config) { cfg.StateDir = "" })
 	p.start(0)
 	p.start(1)
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	c.produce(in, distinct(1000)...)
 	r.until("all words", func(rec plan.Record) bool { got.see(rec); return len(got.latest) == 1000 })
 	p.settled(c.prefix+"app-word-counts-changelog", 1, 1)

@@ -68,7 +68,8 @@ func (j *randomJob) addStep(s *numbers, name string) *numbers {
 		policy = topology.Retry(2, time.Millisecond).Then(policy)
 	}
 	add := func(kind string, model func(string, int64) (string, int64, bool)) {
-		j.steps, j.model = append(j.steps, kind), append(j.model, model)
+		j.steps = append(j.steps, kind)
+		j.model = append(j.model, model)
 	}
 	dropsSome := func(key string, value int64) (string, int64, bool) { return key, value, value%n != 0 }
 	switch j.random.IntN(5) {
@@ -140,7 +141,8 @@ func TestStreamtestEqualsAnApp(t *testing.T) {
 	for seed := range slow.Size[uint64](2, 12) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			c, partitions := newCluster(t), int32(1+seed%3)
+			c := newCluster(t)
+			partitions := int32(1 + seed%3)
 			j := newRandomJob(c, seed, partitions)
 			t.Log(j.steps)
 			var input []plan.Record
@@ -175,7 +177,8 @@ func TestStreamtestEqualsAnApp(t *testing.T) {
 				}
 			}()
 			await.True(t, "the app has the results of streamtest", read)
-			if app.stopped(); !read() {
+			app.stopped()
+			if !read() {
 				t.Error("the app has written more results")
 			}
 		})
@@ -213,7 +216,8 @@ func (j *randomJob) runInStreamtest(t *testing.T, input []plan.Record, partition
 func (j *randomJob) checkCopies(t *testing.T, input []plan.Record, results finalResults) {
 	want, got := finalResults{}, maps.Clone(results)
 	for _, r := range input {
-		key, passes := string(r.Key), true
+		key := string(r.Key)
+		passes := true
 		value, _ := serde.Int64.Decode(r.Value)
 		for _, step := range j.model {
 			if passes {

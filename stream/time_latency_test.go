@@ -86,7 +86,8 @@ func TestLatencyOfAWindowWithQuietPartitions(t *testing.T) {
 	send(begin)
 	out.until("the window", func(plan.Record) bool { return true })
 	took := time.Since(begin).Round(time.Millisecond)
-	if t.Logf("the window has closed after %v", took); took > progress.DefaultLimits.Idle+2*time.Second {
+	t.Logf("the window has closed after %v", took)
+	if took > progress.DefaultLimits.Idle+2*time.Second {
 		t.Error("that is more than two seconds after the idle time")
 	}
 

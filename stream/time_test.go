@@ -23,7 +23,9 @@ func TestReplayEqualsTheBatch(t *testing.T) {
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(c.topic(name, 4), serde.String, serde.String)
 	}
-	orders, prices, out := text("orders"), text("prices"), text("out")
+	orders := text("orders")
+	prices := text("prices")
+	out := text("out")
 	top := topology.New()
 	byProduct := func(name string, topic topology.Topic[string, string]) *topology.Stream[string, string] {
 		s := top.From(topic, topology.EventTime(func(v string) time.Time {
@@ -76,7 +78,9 @@ func TestJoinWaitsForAnOpenTransaction(t *testing.T) {
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(c.topic(name, 1), serde.String, serde.String)
 	}
-	orders, prices, out := text("orders"), text("prices"), text("out")
+	orders := text("orders")
+	prices := text("prices")
+	out := text("out")
 	top := topology.New()
 	top.From(orders).LeftJoinTable(top.From(prices).ToTable("table"),
 		func(_, price string, _ bool) string { return price }).To(out)
@@ -98,7 +102,8 @@ func TestJoinWaitsForAnOpenTransaction(t *testing.T) {
 	c.produce(orders.Name, plan.Record{Key: []byte("tea"), Value: []byte("order"), Timestamp: 2})
 
 	app := c.start(p, func(cfg *stream.Config) {
-		cfg.OrderDelay, cfg.IdleTimeout = time.Nanosecond, time.Nanosecond
+		cfg.OrderDelay = time.Nanosecond
+		cfg.IdleTimeout = time.Nanosecond
 	})
 	await.True(t, "the task waits for the prices", func() bool {
 		tasks := app.Health().Tasks
@@ -122,7 +127,9 @@ func TestTimeCrossesApps(t *testing.T) {
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(c.topic(name, 4), serde.String, serde.String)
 	}
-	sales, byShop, counts := text("sales"), text("by-shop"), text("counts")
+	sales := text("sales")
+	byShop := text("by-shop")
+	counts := text("counts")
 	start := func(name string, program func(*topology.Topology)) *running {
 		top := topology.New()
 		program(top)
@@ -130,7 +137,10 @@ func TestTimeCrossesApps(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return c.start(p, func(cfg *stream.Config) { cfg.AppID, cfg.IdleTimeout = cfg.AppID+name, time.Hour })
+		return c.start(p, func(cfg *stream.Config) {
+			cfg.AppID += name
+			cfg.IdleTimeout = time.Hour
+		})
 	}
 	const (
 		begin = 1_700_000_040_000
@@ -149,7 +159,9 @@ func TestTimeCrossesApps(t *testing.T) {
 	first := start("-key", func(top *topology.Topology) {
 		top.From(sales).SelectKey(func(shop string) string { return shop }).To(byShop)
 	})
-	written, promised, between := 0, map[string]bool{}, c.reader(byShop.Name)
+	written := 0
+	promised := map[string]bool{}
+	between := c.reader(byShop.Name)
 	for len(promised) < shops { // until the writer has told all partitions that the hour is complete
 		sell(shops)
 		between.until("the sales by shop", func(r plan.Record) bool {

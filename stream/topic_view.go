@@ -68,7 +68,8 @@ func OpenTopicView[K, V any](ctx context.Context, config Config, topic topology.
 		f.close()
 		return nil, fmt.Errorf("stream: view of topic %q: %w", topic.Name, howToCreate(err, topic.CreateCommand(config.Bootstrap...)))
 	}
-	keys, values := serde.Bind(topic.Key, serde.Place{}), topic.Using(config.SchemaRegistry).Value
+	keys := serde.Bind(topic.Key, serde.Place{})
+	values := topic.Using(config.SchemaRegistry).Value
 	rows := statekey.ReaderOf(statekey.NewRows(state.Spec{Name: topic.Name}, keys, values))
 	return &TopicView[K, V]{rows, f.table.Reader(), f}, nil
 }
@@ -122,7 +123,8 @@ func (v *TopicView[K, V]) Close() { v.follower.close() }
 
 // open reads the topic up to its end and starts to follow it.
 func (f *follower) open(ctx context.Context) (err error) {
-	if f.table, err = task.NewGlobal(ctx, memory.New(), f.topic); err != nil {
+	f.table, err = task.NewGlobal(ctx, memory.New(), f.topic)
+	if err != nil {
 		return err
 	}
 	if err := f.load(ctx); err != nil {
@@ -190,7 +192,8 @@ func (f *follower) apply(ctx context.Context, partition int32, records []plan.Re
 	var waited *error
 	defer func() { f.problem.CompareAndSwap(waited, nil) }()
 	waiting := func(err error) {
-		if outage.Log(f.log)(err); f.problem.CompareAndSwap(waited, &err) {
+		outage.Log(f.log)(err)
+		if f.problem.CompareAndSwap(waited, &err) {
 			waited = &err
 		}
 	}

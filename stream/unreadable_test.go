@@ -101,7 +101,10 @@ func TestUnreadableBatches(t *testing.T) {
 			top.From(topology.NewTopic(in, serde.String, serde.String), topology.OnError(policy)).To(topology.NewTopic(out, serde.String, serde.String))
 			network := &spoiler{}
 			network.left.Store(1 << 40)
-			app := c.start(build(t, top), func(cfg *stream.Config) { cfg.Dialer, cfg.RestartTask = network.dial, stream.RestartFor(0) })
+			app := c.start(build(t, top), func(cfg *stream.Config) {
+				cfg.Dialer = network.dial
+				cfg.RestartTask = stream.RestartFor(0)
+			})
 			id, skip := awaitDamage(t, app)
 			if skip != (plantopic.Skip{Topic: in, First: 2, Last: 3}) {
 				t.Fatalf("the app suggests to skip %+v", skip)
@@ -144,9 +147,13 @@ func TestUnreadableChangelog(t *testing.T) {
 		top := topology.New()
 		joined := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey().Reduce("joined", func(a, b string) string { return a + " " + b })
 		joined.To(topology.NewTopic(out, serde.String, serde.String))
-		return c.start(build(t, top), func(cfg *stream.Config) { cfg.Dialer, cfg.AcceptLostRecords = network.dial, true })
+		return c.start(build(t, top), func(cfg *stream.Config) {
+			cfg.Dialer = network.dial
+			cfg.AcceptLostRecords = true
+		})
 	}
-	app, r := start(), c.reader(out)
+	app := start()
+	r := c.reader(out)
 	for _, v := range []string{"before", "spoiled", "after"} {
 		c.produce(in, plan.Record{Timestamp: 1, Key: []byte(v), Value: []byte(v)})
 		r.until(v, func(plan.Record) bool { return true })
@@ -172,7 +179,8 @@ func TestViewDoesNotOpenWithoutABatch(t *testing.T) {
 	c := newCluster(t)
 	name := c.topic("rows", 1)
 	c.produce(name, plan.Record{Timestamp: 1, Key: []byte("k"), Value: []byte("spoiled")})
-	network, config := &spoiler{}, c.config()
+	network := &spoiler{}
+	config := c.config()
 	network.left.Store(1 << 40)
 	config.Dialer = network.dial
 	view, err := stream.OpenTopicView(t.Context(), config, topology.NewTopic(name, serde.String, serde.String))
@@ -206,7 +214,10 @@ func TestUnreadableBatchOfASinkAndAGlobalTable(t *testing.T) {
 			values.ToSink("db", &target, topology.OnError(topology.Skip()))
 			network := &spoiler{}
 			network.left.Store(1 << 40)
-			app := c.start(build(t, top), func(cfg *stream.Config) { cfg.Dialer, cfg.AcceptLostRecords = network.dial, true })
+			app := c.start(build(t, top), func(cfg *stream.Config) {
+				cfg.Dialer = network.dial
+				cfg.AcceptLostRecords = true
+			})
 			id, skip := awaitDamage(t, app)
 			c.produce(in, plan.Record{Timestamp: 1, Key: []byte("k"), Value: []byte("after")})
 			if target.add(0, 0) > 0 {

@@ -21,7 +21,10 @@ func TestVersionedJoinOutlivesItsProcess(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
-	prices, orders, seen, out := c.topic("prices", 2), c.topic("orders", 2), c.topic("seen", 2), c.topic("priced", 2)
+	prices := c.topic("prices", 2)
+	orders := c.topic("orders", 2)
+	seen := c.topic("seen", 2)
+	out := c.topic("priced", 2)
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}

@@ -15,11 +15,14 @@ import (
 func TestWaitingEndsWithoutInput(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
-	c, top := newCluster(t), topology.New()
+	c := newCluster(t)
+	top := topology.New()
 	topic := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(c.topic(name, 1), serde.String, serde.String)
 	}
-	orders, customers, out := topic("orders"), topic("customers"), topic("out")
+	orders := topic("orders")
+	customers := topic("customers")
+	out := topic("out")
 	rows := top.From(customers).MapValuesAsync("slow", func(context.Context, *topology.Record[string, string]) (string, error) {
 		time.Sleep(2500 * time.Millisecond)
 		return " to Oslo", nil

@@ -118,7 +118,9 @@ func TestAddedPartitionsAreRead(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	c := newWatchedCluster(t)
-	a, b, out := c.topic("a", 1), c.topic("b", 2), c.topic("out", 1)
+	a := c.topic("a", 1)
+	b := c.topic("b", 2)
+	out := c.topic("out", 1)
 	p := copies(t, out, a, b)
 	for range 2 {
 		app := c.start(p, nil)
@@ -144,7 +146,8 @@ func TestStateBehindARepartitionOutlivesAddedPartitions(t *testing.T) {
 	c := newWatchedCluster(t)
 	in, out := c.topic("lines", 2), c.topic("counts", 1)
 	p := wordCount(t, in, out)
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	dir := t.TempDir()
 	for round := range int64(3) {
 		app := c.start(p, func(cfg *stream.Config) { cfg.StateDir = dir })
@@ -193,7 +196,8 @@ func TestStateOfATopicWithAddedPartitionsIsRefused(t *testing.T) {
 	for i := range keys {
 		keys[i] = fmt.Sprintf("k%d", i)
 	}
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	c.produce(in, lines("N", 10)...)
 	got.reach(r, 1, keys...)
 	c.grow(in, 3)
@@ -224,7 +228,9 @@ func TestLatestIsSettledAtTheFirstStart(t *testing.T) {
 	p := build(t, top)
 	c.write(in, "old %d", 0, 1)
 	app := c.start(p, func(cfg *stream.Config) {
-		cfg.InstanceID, cfg.CommitInterval, cfg.TransactionTimeout = "one", time.Minute, 3*time.Minute
+		cfg.InstanceID = "one"
+		cfg.CommitInterval = time.Minute
+		cfg.TransactionTimeout = 3 * time.Minute
 	})
 	app.reach(stream.Running)
 	c.write(in, "new %d", 0, 1)
@@ -244,7 +250,9 @@ func TestLatestIsSettledAtTheFirstStart(t *testing.T) {
 func TestDeletedTopicIsReportedAndReadAgain(t *testing.T) {
 	t.Parallel()
 	c := newWatchedCluster(t)
-	a, b, out := c.topic("a", 2), c.topic("b", 2), c.topic("out", 1)
+	a := c.topic("a", 2)
+	b := c.topic("b", 2)
+	out := c.topic("out", 1)
 	told := newErrorLog()
 	app := c.start(copies(t, out, a, b), func(cfg *stream.Config) { cfg.OnError = told.add })
 	app.reach(stream.Running)
@@ -311,8 +319,12 @@ func TestLostInputIsReported(t *testing.T) {
 	if err := c.client.DeleteRecords(t.Context(), map[client.Partition]int64{at: 4}); err != nil {
 		t.Fatal(err)
 	}
-	told, registry := newErrorLog(), prometheus.NewRegistry()
-	app = c.start(p, func(cfg *stream.Config) { cfg.OnError, cfg.Metrics = told.add, registry })
+	told := newErrorLog()
+	registry := prometheus.NewRegistry()
+	app = c.start(p, func(cfg *stream.Config) {
+		cfg.OnError = told.add
+		cfg.Metrics = registry
+	})
 	r.values("kept 0")
 	var lost *stream.LostRecordsError
 	if len(told.list) != 1 || !errors.As(told.list[0], &lost) || *lost != (stream.LostRecordsError{Topic: in, From: 1, To: 4}) {
@@ -331,7 +343,8 @@ func TestLostRecordsOfInternalTopicsEndTheApp(t *testing.T) {
 	in, out := c.topic("lines", 1), c.topic("counts", 1)
 	p := wordCount(t, in, out)
 	app := c.start(p, nil)
-	r, got := c.reader(out), newCounts()
+	r := c.reader(out)
+	got := newCounts()
 	c.produce(in, lines("wN", 100)...)
 	got.reach(r, 10, tenWords...)
 	app.stopped()
@@ -354,7 +367,10 @@ func TestLostRecordsOfInternalTopicsEndTheApp(t *testing.T) {
 			t.Errorf("%s: the app ended with %v", topic, err)
 		}
 		told := newErrorLog()
-		app := c.start(p, func(cfg *stream.Config) { cfg.AcceptLostRecords, cfg.OnError = true, told.add })
+		app := c.start(p, func(cfg *stream.Config) {
+			cfg.AcceptLostRecords = true
+			cfg.OnError = told.add
+		})
 		app.reach(stream.Running)
 		c.produce(in, lines("new", 1)...)
 		r.until("a count", func(r plan.Record) bool { return string(r.Key) == "new" })
@@ -369,7 +385,9 @@ func TestLostRecordsOfInternalTopicsEndTheApp(t *testing.T) {
 func TestAddedPartitionsOfAGlobalTable(t *testing.T) {
 	t.Parallel()
 	c := newWatchedCluster(t)
-	names, in, out := c.topic("names", 1), c.topic("in", 1), c.topic("out", 1)
+	names := c.topic("names", 1)
+	in := c.topic("in", 1)
+	out := c.topic("out", 1)
 	top := topology.New()
 	table := top.Global(topology.NewTopic(names, serde.String, serde.String))
 	joined := top.From(topology.NewTopic(in, serde.String, serde.String)).JoinGlobal(table,

@@ -16,7 +16,10 @@ import (
 func TestWindowsOutliveTheirProcess(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	visits, updates, out, slid := c.topic("visits", 2), c.topic("updates", 2), c.topic("sessions", 2), c.topic("slid", 2)
+	visits := c.topic("visits", 2)
+	updates := c.topic("updates", 2)
+	out := c.topic("sessions", 2)
+	slid := c.topic("slid", 2)
 	top := topology.New()
 	byUser := top.From(topology.NewTopic(visits, serde.String, serde.String)).GroupByKey()
 	sessions := byUser.Window(topology.Session(30 * time.Second))

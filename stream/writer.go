@@ -185,7 +185,8 @@ func (w *Writer[K, V]) WriteRecords(ctx context.Context, records ...*topology.Re
 	raw := make([]plan.Record, len(records))
 	for i, r := range records {
 		var err error
-		if raw[i], err = w.encode(ctx, r); err != nil {
+		raw[i], err = w.encode(ctx, r)
+		if err != nil {
 			return w.explain(err)
 		}
 	}

@@ -26,7 +26,8 @@ func TestZombiesWakeInACommit(t *testing.T) {
 		slow.Test(t)
 	}
 	c := newCluster(t)
-	rounds, seed := 2, uint64(1)
+	rounds := 2
+	seed := uint64(1)
 	if s := os.Getenv("LEAT_ZOMBIES"); s != "" {
 		rounds, _ = strconv.Atoi(s)
 	}
@@ -44,8 +45,11 @@ func TestZombiesWakeInACommit(t *testing.T) {
 	order := k.random.Perm(len(points))
 	for round := range rounds {
 		i := k.random.IntN(2)
-		v, point := k.victims[i], points[order[round%len(order)]]
-		v.Step, v.Nth, v.Stops = point.name, 1+k.random.IntN(point.often), true
+		v := k.victims[i]
+		point := points[order[round%len(order)]]
+		v.Step = point.name
+		v.Nth = 1 + k.random.IntN(point.often)
+		v.Stops = true
 		k.running[i].kill()
 		k.ledger.note("round %d: %s stops at %q, time %d", round, v.Instance, v.Step, v.Nth)
 		k.running[i] = k.ledger.start(t, v)

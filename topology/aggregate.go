@@ -169,7 +169,8 @@ func (s flow) aggregation(name string, a traits, aggregates run.Format, o *optio
 	kind := a.kind
 	s.t.needs(a.given, name, kind)
 	rows := flow{t: s.t, key: s.key, value: aggregates}.stored(name, o)
-	mergeable, order := a.ready || o.merger != nil, prop.TimeOrder
+	mergeable := a.ready || o.merger != nil
+	order := prop.TimeOrder
 	if mergeable || kind == "count-table" || kind == "top" {
 		order = prop.AnyOrder
 	}
@@ -187,8 +188,10 @@ func (s flow) aggregation(name string, a traits, aggregates run.Format, o *optio
 		op.node.Order = prop.TimeOrder
 	}
 	s.t.setOrder(&op.node, o)
-	op.node.Mergeable, op.node.Drops = mergeable, kind != graph.Count && op.policy.Skip
-	op.node.IgnoresValues, op.node.HasMerger = kind == graph.Count, !a.ready && o.merger != nil
+	op.node.Mergeable = mergeable
+	op.node.Drops = kind != graph.Count && op.policy.Skip
+	op.node.IgnoresValues = kind == graph.Count
+	op.node.HasMerger = !a.ready && o.merger != nil
 	op.node.Lossy = kind != graph.Count && op.node.Mergeable && (stores.OmitsField(s.key) || stores.OmitsField(s.value))
 	return op, rows
 }
@@ -214,7 +217,8 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 		Rows:    format,
 	})
 	encodable[K, V](g.out)
-	g.aggregations, g.out.t.windows[rows.node] = append(g.aggregations, rows.node), g.windows
+	g.aggregations = append(g.aggregations, rows.node)
+	g.out.t.windows[rows.node] = g.windows
 	return table{out: rows, hasStore: true, windows: &tableWindows{g.windows, spec.Key}}
 }
 
@@ -247,7 +251,8 @@ func (t *Topology) checkMerger(name string, a traits, w Windows, o *options, fit
 
 // aggregation is [flow.aggregation] in windows. It also returns them for the runtime.
 func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format, o *options) (*operator, flow, aggregate.Windows) {
-	t, w := g.out.t, g.windows
+	t := g.out.t
+	w := g.windows
 	op, rows := g.out.aggregation(name, a, aggregates, o)
 	if complaint := w.complaint(); complaint != "" {
 		t.complain(name, complaint)
@@ -256,28 +261,40 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 	if o.retention != 0 && o.retention < w.retention() {
 		t.mistake(name, "the retention is %v: it must be at least %v", o.retention, w.retentionText())
 	}
-	n, retention := &op.node, max(o.retention, w.retention())
+	n := &op.node
+	retention := max(o.retention, w.retention())
 	timing := w.run(retention)
 	sliced := n.Mergeable && o.onClose && w.kind != sessionWindows && w.advance < w.size
 	n.Mergeable = n.Mergeable && w.kind == timeWindows // the bounds of other windows depend on each record
-	n.Behind, n.Expires = timing.Behind, timing.Expires
-	n.Past, n.Time = prop.InWindows, prop.Watermark
-	n.Windows, n.Detail = w.plan(o.onClose), w.String()+", emits on update"
+	n.Behind = timing.Behind
+	n.Expires = timing.Expires
+	n.Past = prop.InWindows
+	n.Time = prop.Watermark
+	n.Windows = w.plan(o.onClose)
+	n.Detail = w.String() + ", emits on update"
 	if o.onClose {
-		n.Holds, n.Detail = prop.HoldsWindows, w.String()+", emits on close"
+		n.Holds = prop.HoldsWindows
+		n.Detail = w.String() + ", emits on close"
 	}
 	if idle := t.idleOf(name, o); idle > 0 {
 		timing.BehindClock = slices.ContainsFunc(t.upstream(g.out.node), releasesByTheClock)
-		timing.Idle, n.Windows.IdleMS, n.Clock = idle, idle, prop.ClockWhenIdle
+		timing.Idle = idle
+		n.Windows.IdleMS = idle
+		n.Clock = prop.ClockWhenIdle
 		n.Detail += " or when idle for " + o.idle.String()
 	}
-	n.Store.Kind, n.Store.WindowSize, n.Store.Retention = state.Window, w.size, retention
+	n.Store.Kind = state.Window
+	n.Store.WindowSize = w.size
+	n.Store.Retention = retention
 	if w.kind == sessionWindows {
-		n.Store.Kind, n.Store.WindowSize = state.Session, 0
+		n.Store.Kind = state.Session
+		n.Store.WindowSize = 0
 	}
 	n.Routing.Owner = stores.TableOwner(n.Store.Kind)
 	if sliced {
-		n.Windows.Sliced, n.Layout, n.Routing.Owner = true, "slices", window.SliceOwner
+		n.Windows.Sliced = true
+		n.Layout = "slices"
+		n.Routing.Owner = window.SliceOwner
 		n.Store.Retention = run.Total(retention, time.Duration(slicing.Reach(n.Windows))*time.Millisecond)
 	}
 	return op, rows, timing

@@ -46,11 +46,13 @@ func TestMaxAhead(t *testing.T) {
 		if out != "out: a#100=#2 @101" || d.tasks[0].streamTime != 6000 {
 			t.Errorf("output %q at stream time %d", d.output, d.tasks[0].streamTime)
 		}
-		if c.want = d.output[0]; len(d.output) > 1 && !strings.HasPrefix(c.want, "future: a= @5000 leat.operator=in") {
+		c.want = d.output[0]
+		if len(d.output) > 1 && !strings.HasPrefix(c.want, "future: a= @5000 leat.operator=in") {
 			t.Errorf("dead letter %q", c.want)
 		}
 		d.wallTime = 5001
-		d.output, d.dropped = nil, nil
+		d.output = nil
+		d.dropped = nil
 		d.send("in", rec("a", "", 6001))
 		d.expect()
 	}

@@ -19,7 +19,8 @@ func aggregateTopology[A any](f func(A, string) A) *topology.Topology {
 // The first case of each group is the one to compare the others with. Sketches get 100 different values for each key.
 // With "ttl-expiring", each record finds its row expired.
 func BenchmarkWindowsAndExpiry(b *testing.B) {
-	day, onClose := topology.Tumbling(24*time.Hour), topology.OnWindowClose()
+	day := topology.Tumbling(24 * time.Hour)
+	onClose := topology.OnWindowClose()
 	for _, c := range []struct {
 		name string
 		keys int

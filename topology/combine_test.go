@@ -83,7 +83,8 @@ func TestCombiningChangesNoResult(t *testing.T) {
 				hours: rapid.IntRange(-6, 2).Draw(rt, "hours"), then: rapid.IntRange(0, 15).Draw(rt, "then"),
 			}
 		}), 20, 60).Draw(rt, "steps")
-		single, combined := runWords(streamtest.New(t, countWords(windows, false), options...), steps), runWords(streamtest.New(t, countWords(windows, true), options...), steps)
+		single := runWords(streamtest.New(t, countWords(windows, false), options...), steps)
+		combined := runWords(streamtest.New(t, countWords(windows, true), options...), steps)
 		if !maps.Equal(single, combined) {
 			rt.Fatalf("single records give\n%v\npartial aggregates give\n%v", single, combined)
 		}
@@ -97,7 +98,8 @@ type wordStep struct {
 }
 
 func runWords(d *streamtest.Driver, steps []wordStep) map[string]string {
-	in, out := d.Input(words), d.Output(totals)
+	in := d.Input(words)
+	out := d.Output(totals)
 	for n, s := range steps {
 		in.Send(s.key, s.word, time.UnixMilli(0).Add(max(0, time.Duration(n+2*s.hours)*30*time.Minute)))
 		switch s.then {
@@ -201,7 +203,8 @@ func TestPartialAggregatesOfAFormerProgram(t *testing.T) {
 	d.send("initials", repartitioned(t, former, "ax", "ay")...)
 	d.send("words", rec("", "az", 20))
 	d.commit()
-	if d.expect("totals: a=az @20", "counts: a=#3 @20"); refused(extended) {
+	d.expect("totals: a=az @20", "counts: a=#3 @20")
+	if refused(extended) {
 		t.Error("a second aggregation needs an empty topic")
 	}
 
@@ -234,7 +237,8 @@ func TestPartialAggregateOfAClosedWindow(t *testing.T) {
 
 // The aggregation gets a record on which its function fails as it is, and names it in the error.
 func TestFailingRecordIsNotCombined(t *testing.T) {
-	top, join := topology.New(), func(a, b string) string { return a + b }
+	top := topology.New()
+	join := func(a, b string) string { return a + b }
 	top.From(words).GroupBy("initials", initial).AggregateRecord("all", func(all string, r *topology.Record[string, string]) (string, error) {
 		if r.Value == "a!" {
 			return all, errors.New("bad word")
@@ -274,14 +278,16 @@ func TestRedriveOfAPartialAggregate(t *testing.T) {
 	if n, err := d.tasks[1].processor.Process(1, d.letters); n != 1 || err != nil || len(d.dropped) != 2 {
 		t.Fatal(n, err, d.dropped)
 	}
-	d.output, d.dropped = nil, nil
+	d.output = nil
+	d.dropped = nil
 	d.commit()
 	d.expect("totals: a=axayaz @10")
 }
 
 // A full cache passes results on while a partial aggregate is being merged. Those are ordinary records.
 func TestLateBehindACombinedCount(t *testing.T) {
-	top, late := topology.New(), topology.NewTopic("late", serde.String, serde.Int64)
+	top := topology.New()
+	late := topology.NewTopic("late", serde.String, serde.Int64)
 	updates := top.From(words).GroupBy("initials", initial).Count("n").Stream().GroupByKey().Window(topology.Tumbling(time.Minute))
 	updates.Count("updates")
 	updates.Late().To(late)

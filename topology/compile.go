@@ -45,7 +45,8 @@ func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 				if keys == nil || k < 0 {
 					continue
 				}
-				partner, remedy := g.Nodes[part.Sources[group[k]]], "repartition with KeySerde and the key serde of that topic"
+				partner := g.Nodes[part.Sources[group[k]]]
+				remedy := "repartition with KeySerde and the key serde of that topic"
 				if own.Role != prop.Repartition {
 					if partner.Role == prop.Repartition || group[k] > j { // the partner reports it
 						continue
@@ -76,7 +77,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			leaders = append(leaders, g.Nodes[leader].Topic)
 		}
 		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(g, n), Operator: n.Name, Start: start, IdleTimeout: n.IdleTimeout,
-			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed || n.ReadsTurns && n.Role == prop.Source, Ordered: n.Merged,
+			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed || (n.ReadsTurns && n.Role == prop.Source), Ordered: n.Merged,
 			Held: n.Held, Follows: n.Role == prop.Source && (n.Awaited || len(leaders) > 0), Leaders: leaders, Leads: n.Leads, Rank: n.Rank,
 			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, Written: pass.IsWritten(g, n), Meets: pass.Meets(g, n)})
 		if topic := t.code[n.Origin].Topic; n.Role == prop.Source && topic != nil {
@@ -86,7 +87,8 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	sinks := map[int]int{}
 	for _, sink := range part.Sinks {
 		n := g.Nodes[sink]
-		sinks[sink], n.Compacted = len(s.Sinks), n.Role == prop.Sink && t.declared[n.Topic].Compacted
+		sinks[sink] = len(s.Sinks)
+		n.Compacted = n.Role == prop.Sink && t.declared[n.Topic].Compacted
 		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(g, n), Operator: n.Name, Feeds: feedsOf(g, part, n), Overwrites: run.Overwrites(g, t.code, sink) != "",
 			SkipsUpdates: pass.SkipsUpdates(g, n), HandsOver: n.Handover, OrdersKeyless: g.Nodes[n.Origin].OrdersKeyless})
 	}
@@ -154,7 +156,8 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 		}
 	}
 	if target := t.targets[n.Origin]; target != nil {
-		topic.Internal, topic.Target = true, target
+		topic.Internal = true
+		topic.Target = target
 	}
 	if types, added := t.topicTypes[n.Origin]; added {
 		topic.Types = types
@@ -163,7 +166,8 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 	}
 	if n.Aggregation != graph.None {
 		a := g.Nodes[n.Aggregation]
-		topic.Partials, topic.Combined = fmt.Sprintf("%s (%v)", a.Store.Name, a.Windows), n.Combined
+		topic.Partials = fmt.Sprintf("%s (%v)", a.Store.Name, a.Windows)
+		topic.Combined = n.Combined
 		aggregates := a.Types[len(a.Types)-1]
 		aggregates.Role = plan.PartialsRole
 		topic.Types = append(slices.Clip(topic.Types), aggregates)
@@ -175,20 +179,30 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 // of two sub-topologies: one writes its topic, the other one reads it.
 func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator {
 	o := plan.Operator{Name: n.Name, KindLabel: string(n.Kind), Topic: n.Topic, Detail: n.Detail, Windows: n.Windows, TTL: n.TTL, Formerly: n.Formerly, Chain: g.Nodes[n.Chain].Name}
-	o.Properties, o.Lookups, o.WaitMS, o.Rules, o.Rank = n.Properties, n.Lookups, n.Wait.Milliseconds(), n.Rules, n.Rank
+	o.Properties = n.Properties
+	o.Lookups = n.Lookups
+	o.WaitMS = n.Wait.Milliseconds()
+	o.Rules = n.Rules
+	o.Rank = n.Rank
 	for _, input := range n.Inputs {
 		o.Inputs = append(o.Inputs, g.Nodes[input].Name)
 	}
 	if n.Store != nil {
-		o.Store, o.StoreSuffix, o.Layout = n.Store.Name, n.StoreSuffix, cmp.Or(n.Layout, string(n.Kind))
-		o.Fold, o.CopyOf = n.Fold, n.CopyOf
+		o.Store = n.Store.Name
+		o.StoreSuffix = n.StoreSuffix
+		o.Layout = cmp.Or(n.Layout, string(n.Kind))
+		o.Fold = n.Fold
+		o.CopyOf = n.CopyOf
 	}
 	if n.Role == prop.Repartition {
-		if o.Detail = "write"; n.Combined {
+		o.Detail = "write"
+		if n.Combined {
 			o.Detail = "write partial aggregates"
 		}
 		if n.SubTopology != id {
-			o.Detail, o.Inputs, o.Chain = "read", nil, n.Name
+			o.Detail = "read"
+			o.Inputs = nil
+			o.Chain = n.Name
 		}
 	}
 	if topics := slices.Compact(n.DeadLetters()); len(topics) > 0 {

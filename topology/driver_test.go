@@ -87,7 +87,8 @@ func (d *driver) restart() {
 	for _, task := range d.tasks {
 		task.streamTime = task.committed
 		var err error
-		if task.processor, err = task.part.New(task); err != nil {
+		task.processor, err = task.part.New(task)
+		if err != nil {
 			d.t.Fatal(err)
 		}
 	}
@@ -164,7 +165,8 @@ func (d *driver) commit() {
 func (d *driver) expect(want ...string) {
 	d.t.Helper()
 	got := append(d.output, d.dropped...)
-	d.output, d.dropped = nil, nil
+	d.output = nil
+	d.dropped = nil
 	if !slices.Equal(got, want) {
 		d.t.Errorf("got\n\t%s\nwant\n\t%s", strings.Join(got, "\n\t"), strings.Join(want, "\n\t"))
 	}

@@ -47,7 +47,8 @@ func (s *EncodedStore) declare(t *Topology) int {
 	if _, known := t.stores[s]; !known {
 		n := graph.Node{Name: s.spec.Name, Kind: "store", Properties: processorStoreProperties, Routing: s.routing}
 		if s.waits {
-			n.Holds, n.Clock = prop.HoldsTimers, prop.WallTimers
+			n.Holds = prop.HoldsTimers
+			n.Clock = prop.WallTimers
 		}
 		n = t.withStore(n, &options{inMemory: s.spec.InMemory, permanent: s.spec.Topic}, s.spec)
 		t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords})

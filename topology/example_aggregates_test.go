@@ -47,7 +47,8 @@ func ExampleGrouped_Sum() {
 }
 
 func ExampleGrouped_Max() {
-	least, most := topology.NewTopic("least", serde.String, serde.Int64), topology.NewTopic("most", serde.String, serde.Int64)
+	least := topology.NewTopic("least", serde.String, serde.Int64)
+	most := topology.NewTopic("most", serde.String, serde.Int64)
 
 	t := topology.New()
 	shops := t.From(receipts).GroupBy("by-shop", shopOfReceipt)

@@ -53,7 +53,7 @@ func optionsOutsideOfModel(n *graph.Node) []string {
 			options = append(options, option)
 		}
 	}
-	add(n.Clock != prop.NoClock && n.Role != prop.Store || n.TTL.Wall, "the clock")
+	add((n.Clock != prop.NoClock && n.Role != prop.Store) || n.TTL.Wall, "the clock")
 	add(n.Calls == prop.ForAnswers, "answers of calls")
 	add(n.Calls == prop.GlobalLookup, "a global table")
 	add(n.LoadFirst, "LoadFirst")

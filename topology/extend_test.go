@@ -13,7 +13,8 @@ import (
 func TestBuildRejectsUndeclaredProperties(t *testing.T) {
 	e := run.Extension[string, string, string]{Name: "new", Kind: "gadget", Format: "bytes", Key: serde.String, Value: serde.String}
 	e.Properties = prop.Pure(prop.Step, prop.ByKey, prop.Records)
-	e.Properties.Holds, e.Properties.Clock = "", ""
+	e.Properties.Holds = ""
+	e.Properties.Clock = ""
 	top := topology.New()
 	topology.Extend(top.From(topology.NewTopic("in", serde.String, serde.String)), e)
 	const want = "this gadget does not declare its Holds, Clock, Routing"

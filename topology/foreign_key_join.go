@@ -31,8 +31,11 @@ func (t *Table[K, V]) LeftJoinForeign[FK, B, R any](name string, other *Table[FK
 
 func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second table, foreignKey func(A) FK, given bool,
 	f func(A, B, bool) R, opts []StoreOption) *Table[K, R] {
-	t, o := first.out.t, collect(opts)
-	a, b, out := first.out, second.out, results[K, R](first.out, first.out.node)
+	t := first.out.t
+	o := collect(opts)
+	a := first.out
+	b := second.out
+	out := results[K, R](first.out, first.out.node)
 	t.needs(given && foreignKey != nil, name, kind)
 	t.checkSerde(name, a.key)
 	t.settleSerdes(name, o, &b.key, &a.value, &out.value)
@@ -46,11 +49,17 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 	encodable[FK, B](b)
 	// part returns a node with a store, or a grouping if store is nil. Its name begins with that of the join.
 	part := func(suffix string, n graph.Node, store *state.Spec) graph.Node {
-		n.Name, n.Durable, n.DeadLetter = name+suffix, true, policy.DeadLetter
-		if n.Store = store; store != nil {
-			store.Name, store.InMemory, n.StoreSuffix = n.Name, o.inMemory, suffix
+		n.Name = name + suffix
+		n.Durable = true
+		n.DeadLetter = policy.DeadLetter
+		n.Store = store
+		if store != nil {
+			store.Name = n.Name
+			store.InMemory = o.inMemory
+			n.StoreSuffix = suffix
 		} else {
-			n.Kind, n.Properties = graph.GroupBy, grouping
+			n.Kind = graph.GroupBy
+			n.Properties = grouping
 		}
 		if o.formerly != nil {
 			t.formerly(&n, *o.formerly+suffix)
@@ -58,7 +67,9 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 		return n
 	}
 	step := graph.PlainTables
-	step.Keys, step.Emits, step.Past = prop.ByKeyNewKeys, prop.Changes, prop.AllPast
+	step.Keys = prop.ByKeyNewKeys
+	step.Emits = prop.Changes
+	step.Past = prop.AllPast
 	foreignKeys := stores.KeyType("foreign keys", b.key)
 	leftRows := append(a.types(), foreignKeys)
 
@@ -74,8 +85,11 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 	}, &state.Spec{KeyFormat: "foreign-key(" + b.key.Name() + "," + a.key.Name() + ")", ValueFormat: a.value.Name()})
 	subscribers.Name = name // for the mistakes that joins reports
 	a.joins(second, &subscribers)
-	subscribers.Name, subscribers.Durable = t.defaultName(name+".subscribers"), false // the topic has the name of its store
-	joined, resultRows := inputOf[K, R](out, policy), append(out.types(), foreignKeys)
+	// the topic has the name of its store
+	subscribers.Name = t.defaultName(name + ".subscribers")
+	subscribers.Durable = false
+	joined := inputOf[K, R](out, policy)
+	resultRows := append(out.types(), foreignKeys)
 	responses := t.add(part("-responses", graph.Node{Inputs: []int{t.add(subscribers, run.Code{Compile: spec.Subscribers})}, Types: resultRows}, nil),
 		groupingCode(run.Input[K, join.Response[R]]{Policy: policy, Key: spec.Key, Value: join.ResponseSerde[R]{Result: spec.Result}}))
 	step.Keys = prop.ByKey

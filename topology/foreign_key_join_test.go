@@ -113,10 +113,16 @@ func TestForeignKeyJoinAgainstModel(t *testing.T) {
 		d.restart()
 		orders, customers := map[string]string{}, map[string]string{}
 		for n := range 300 {
-			topic, rows, key, text := "left", orders, fmt.Sprint("o", random.IntN(6)), fmt.Sprintf("c%d item-%d", random.IntN(4), n)
+			topic := "left"
+			rows := orders
+			key := fmt.Sprint("o", random.IntN(6))
+			text := fmt.Sprintf("c%d item-%d", random.IntN(4), n)
 			switch random.IntN(8) {
 			case 0, 1, 2:
-				topic, rows, key, text = "people", customers, fmt.Sprint("c", random.IntN(4)), fmt.Sprint("C", n)
+				topic = "people"
+				rows = customers
+				key = fmt.Sprint("c", random.IntN(4))
+				text = fmt.Sprint("C", n)
 			case 3:
 				text = fmt.Sprint(" item-", n)
 			}

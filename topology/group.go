@@ -27,7 +27,10 @@ func (s flow) regroup(n graph.Node, o *options) (*operator, flow) {
 		s.t.mistake(n.Name, "Partitions is %d: it must be at least 1", o.partitions)
 	}
 	policy := s.t.policyOf(n.Name, o)
-	n.Durable, n.Inputs, n.Partitions, n.DeadLetter = true, []int{s.node}, o.partitions, policy.DeadLetter
+	n.Durable = true
+	n.Inputs = []int{s.node}
+	n.Partitions = o.partitions
+	n.DeadLetter = policy.DeadLetter
 	s.t.setFormerName(&n, o)
 	s = s.stored(n.Name, o)
 	n.Types = s.types()

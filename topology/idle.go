@@ -16,7 +16,10 @@ import (
 // again when a task starts and after an outage of the cluster. Nor is it idle while an earlier operator has windows
 // with this option open, or records that wait in [Stream.JoinTableWithin].
 func OnWindowCloseOrIdle(idle time.Duration) WindowOption {
-	return option(func(o *options) { o.onClose, o.idle = true, &idle })
+	return option(func(o *options) {
+		o.onClose = true
+		o.idle = &idle
+	})
 }
 
 // idleOf returns the time of [OnWindowCloseOrIdle] in milliseconds, or 0.

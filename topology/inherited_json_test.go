@@ -30,7 +30,8 @@ func (p *legacyPrice) UnmarshalJSON(data []byte) error {
 
 // passState sends a record through a repartition topic and a store, and returns the values that come out, as text.
 func passState[V any](t *testing.T, values topology.Serde[V], record string, change func(V) V, opts ...topology.RepartitionOption) []string {
-	from, top := topology.NewTopic("from", serde.String, values), topology.New()
+	from := topology.NewTopic("from", serde.String, values)
+	top := topology.New()
 	top.From(from).MapValues(change).Repartition("again", opts...).
 		Delay("later", func(r *topology.Record[string, V]) time.Time { return r.Time.Add(time.Second) }).
 		MapValues(func(v V) string { return fmt.Sprintf("%v", v) }).To(out)

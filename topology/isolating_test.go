@@ -30,7 +30,9 @@ func TestResultThatGrowsTooLarge(t *testing.T) {
 	if !errors.Is(err, plan.ErrUnattributed) || !errors.As(err, &failed) || failed.Operator != "all" || failed.Key != `"large"` {
 		t.Fatalf("err = %v", err)
 	}
-	d.isolating, d.output, d.dropped = true, nil, nil
+	d.isolating = true
+	d.output = nil
+	d.dropped = nil
 	d.restart()
 	d.send("in", rec("large", chunk, 4), rec("large", chunk, 5), rec("small", "s", 6))
 	d.commit()

@@ -52,7 +52,7 @@ func (t *Topology) checkWindowsFit(operator string, node int, key any) {
 	n := t.graph.Nodes[node]
 	w, made := t.windows[node]
 	switch {
-	case !fixed || made && w.allLast(size):
+	case !fixed || (made && w.allLast(size)):
 	case made:
 		fits := fmt.Sprintf("give serde.Windowed the size %v, or use serde.Calendar for windows of several sizes", w.size)
 		if w.calendar != nil {

@@ -107,7 +107,8 @@ func TestWindowsMustFitTheSerde(t *testing.T) {
 	topic := func(name string, keys topology.Serde[key]) topology.Topic[key, int64] {
 		return topology.NewTopic(name, keys, serde.Int64)
 	}
-	byMinute, byHour := topic("minutes", serde.Windowed(serde.String, time.Minute)), topic("hours", serde.Windowed(serde.String, time.Hour))
+	byMinute := topic("minutes", serde.Windowed(serde.String, time.Minute))
+	byHour := topic("hours", serde.Windowed(serde.String, time.Hour))
 	byDay := topic("days", serde.Windowed(serde.String, 24*time.Hour))
 	minutes := g.Window(topology.Tumbling(time.Minute)).Count("per-minute", topology.OnWindowClose())
 	hours := minutes.Rewindow(topology.Tumbling(time.Hour)).Count("per-hour")

@@ -18,8 +18,10 @@ func chainOf(t *testing.T, steps string) *deploy.Manifest {
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
-	s, rows := top.From(in), top.From(text("rows")).ToTable("table")
-	source, all := s, func(string) bool { return true }
+	s := top.From(in)
+	rows := top.From(text("rows")).ToTable("table")
+	source := s
+	all := func(string) bool { return true }
 	for step := range strings.FieldsSeq(steps) {
 		switch kind, name, _ := strings.Cut(step, ":"); kind {
 		case "filter":
@@ -164,7 +166,8 @@ func TestOutputOfATableStaysTheSameWhenItsWayChanges(t *testing.T) {
 			if found := deploy.Compare(old, next); deploy.ClassOf(found) == deploy.Incompatible {
 				t.Errorf("from %q to %q: %v", was, now, found)
 			}
-			if next.Succeed(old, nil); len(next.Deployment().Backfills) > 0 {
+			next.Succeed(old, nil)
+			if len(next.Deployment().Backfills) > 0 {
 				t.Errorf("from %q to %q: backfills %v", was, now, next.Deployment().Backfills)
 			}
 		}
@@ -178,7 +181,8 @@ func TestOutputCannotGetTheTableInFrontOfItsOwn(t *testing.T) {
 }
 
 func TestStoreCannotGetOtherKeysFromSelectKey(t *testing.T) {
-	one, other := chainOf(t, "repartition:r last to:a"), chainOf(t, "key repartition:r last to:a")
+	one := chainOf(t, "repartition:r last to:a")
+	other := chainOf(t, "key repartition:r last to:a")
 	if deploy.ClassOf(deploy.Compare(one, other)) != deploy.Incompatible || deploy.ClassOf(deploy.Compare(other, one)) != deploy.Incompatible {
 		t.Errorf("differences %v", deploy.Compare(one, other))
 	}

@@ -72,13 +72,19 @@ func (t *Topology) settleSerdes(operator string, o *options, key *run.Format, va
 		*value = forState(*value)
 	}
 	for _, chosen := range o.serdes {
-		option, what, places, used := "ValueSerde", "values", values, false
+		option := "ValueSerde"
+		what := "values"
+		places := values
+		used := false
 		if chosen.ofKeys {
-			option, what, places = "KeySerde", "keys", []*run.Format{key}
+			option = "KeySerde"
+			what = "keys"
+			places = []*run.Format{key}
 		}
 		for _, place := range places {
 			if chosen.serde != nil && chosen.replaces(*place) {
-				*place, used = chosen.serde, true
+				*place = chosen.serde
+				used = true
 			}
 		}
 		switch {
@@ -162,24 +168,30 @@ func (s flow) stateless(n graph.Node, given bool, opts []Option) *operator {
 
 // withoutStore is stateless for an operator that applies [AnyOrder] itself.
 func (s flow) withoutStore(n graph.Node, given bool, o *options) *operator {
-	n.Name, n.Named = o.nameOr(s.t, s.name()+"."+string(n.Kind)), o.name != ""
+	n.Name = o.nameOr(s.t, s.name()+"."+string(n.Kind))
+	n.Named = o.name != ""
 	s.t.needs(given, n.Name, n.Kind)
 	policy := s.t.policyOf(n.Name, o)
-	n.Inputs, n.DeadLetter = []int{s.node}, policy.DeadLetter
+	n.Inputs = []int{s.node}
+	n.DeadLetter = policy.DeadLetter
 	return &operator{s.t, n, policy}
 }
 
 // stateful returns an operator that reads s and has a store. n has its name, kind and properties, and describes its rows.
 func (s flow) stateful(n graph.Node, o *options, store state.Spec) *operator {
 	policy := s.t.policyOf(n.Name, o)
-	n.Inputs, n.DeadLetter = []int{s.node}, policy.DeadLetter
+	n.Inputs = []int{s.node}
+	n.DeadLetter = policy.DeadLetter
 	return &operator{s.t, s.t.withStore(n, o, store), policy}
 }
 
 // withStore returns a node with a store of the same name.
 func (t *Topology) withStore(n graph.Node, o *options, store state.Spec) graph.Node {
-	store.Name, store.InMemory, store.Topic = n.Name, o.inMemory, o.permanent
-	n.Durable, n.Store = true, &store
+	store.Name = n.Name
+	store.InMemory = o.inMemory
+	store.Topic = o.permanent
+	n.Durable = true
+	n.Store = &store
 	t.setFormerName(&n, o)
 	t.setTTL(&n, o)
 	return n
@@ -187,7 +199,8 @@ func (t *Topology) withStore(n graph.Node, o *options, store state.Spec) graph.N
 
 // forward adds an operator that passes on records of a node, and returns its own node. It is named after that node and suffix.
 func (t *Topology) forward(node int, suffix string, n graph.Node, compile run.Compile) int {
-	n.Name, n.Inputs = t.defaultName(t.graph.Nodes[node].Name+"."+suffix), []int{node}
+	n.Name = t.defaultName(t.graph.Nodes[node].Name + "." + suffix)
+	n.Inputs = []int{node}
 	return t.add(n, run.Code{Compile: compile})
 }
 

@@ -39,7 +39,8 @@ func (t *Topology) setOrder(n *graph.Node, o *options) {
 	case n.Time == prop.EventTimers, n.Time == prop.TaskTime:
 		t.mistake(n.Name, "it has timers or a time-to-live, which need the records in the order of time: remove AnyOrder")
 	default:
-		n.Order, n.OutsideOfModel = prop.ArrivalOrder, []string{"AnyOrder"}
+		n.Order = prop.ArrivalOrder
+		n.OutsideOfModel = []string{"AnyOrder"}
 	}
 }
 
@@ -63,7 +64,8 @@ func encodable[K, V any](s flow) {
 
 // forTopic returns s with the serdes for a topic. It returns false if they would lose data, or if the node has a topic already.
 func (s flow) forTopic() (flow, bool) {
-	if s.value = forState(s.value); s.value == nil || s.t.code[s.node].Topic != nil || serde.Check(s.key) != nil || serde.Check(s.value) != nil {
+	s.value = forState(s.value)
+	if s.value == nil || s.t.code[s.node].Topic != nil || serde.Check(s.key) != nil || serde.Check(s.value) != nil {
 		return s, false
 	}
 	s.value = stores.Untagged(s.value)

@@ -53,7 +53,8 @@ func Retry(attempts int, backoff time.Duration) ErrorPolicy {
 // Then returns the policy of [Retry] with the policy that applies after the last attempt: [Fail],
 // [Skip] or [DeadLetter].
 func (p ErrorPolicy) Then(last ErrorPolicy) ErrorPolicy {
-	last.policy.Attempts, last.policy.Backoff = p.policy.Attempts, p.policy.Backoff
+	last.policy.Attempts = p.policy.Attempts
+	last.policy.Backoff = p.policy.Backoff
 	last.policy.PauseAfter = cmp.Or(last.policy.PauseAfter, p.policy.PauseAfter)
 	return last
 }
@@ -85,10 +86,10 @@ func Temporary(err error) error {
 
 // complaint returns what is wrong with the policy, or "".
 func (p ErrorPolicy) complaint() string {
-	if attempts, backoff := p.policy.Attempts, p.policy.Backoff; attempts < 0 || attempts > 0 && backoff < time.Millisecond {
+	if attempts, backoff := p.policy.Attempts, p.policy.Backoff; attempts < 0 || (attempts > 0 && backoff < time.Millisecond) {
 		return fmt.Sprintf("Retry has %d attempts and pauses of %v: use at least 1 attempt and 1ms", attempts, backoff)
 	}
-	if n := p.policy.PauseAfter; n < 0 || n > 0 && !p.policy.Skip {
+	if n := p.policy.PauseAfter; n < 0 || (n > 0 && !p.policy.Skip) {
 		return fmt.Sprintf("PauseAfter(%d) needs a positive number, and a policy that drops records: call it on Skip or DeadLetter", n)
 	}
 	return ""

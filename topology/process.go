@@ -80,7 +80,8 @@ func process[K, V any](s flow, second *flow, n graph.Node, p Processor[K, V], op
 	encodable[K, V](s)
 	out := &Processed{outputs: p.Outputs}
 	for _, output := range p.Outputs {
-		parts.Outputs, parts.KeepsKeys = append(parts.Outputs, output), parts.KeepsKeys || output != nil && output.keepsKeys()
+		parts.Outputs = append(parts.Outputs, output)
+		parts.KeepsKeys = parts.KeepsKeys || (output != nil && output.keepsKeys())
 	}
 	parts.OutputNodes = &out.nodes
 	out.out = s.at(op.add(compile(processor.Processor[ProcessorContext, K, V]{Input: inputOf[K, V](s, op.policy), F: innerProcess(p.Process), Parts: parts})))
@@ -97,25 +98,30 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 	}}
 	for _, store := range stores {
 		if store != nil {
-			parts.Stores, parts.StoreNodes = append(parts.Stores, store.runtime()), append(parts.StoreNodes, store.declare(s.t))
+			parts.Stores = append(parts.Stores, store.runtime())
+			parts.StoreNodes = append(parts.StoreNodes, store.declare(s.t))
 		}
 	}
 	for _, id := range parts.StoreNodes {
-		n.State, n.Keys = prop.FromInputs, prop.ByKey
+		n.State = prop.FromInputs
+		n.Keys = prop.ByKey
 		if store := s.t.graph.Nodes[id]; store.HasTimers() {
 			addTimers(&n, store.Clock == prop.WallTimers)
 		}
 	}
 	var timers []string
 	for _, timer := range punctuations {
-		parts.Punctuations, timers = append(parts.Punctuations, timer.timer), append(timers, timer.String())
+		parts.Punctuations = append(parts.Punctuations, timer.timer)
+		timers = append(timers, timer.String())
 		addTimers(&n, timer.timer.Wall)
 		n.Punctuates = n.Punctuates || !timer.timer.Wall
 	}
 	if n.State == prop.FromInputs || n.HasTimers() {
-		n.Past, n.Order = prop.AllPast, prop.TimeOrder
+		n.Past = prop.AllPast
+		n.Order = prop.TimeOrder
 	}
-	n.Detail, n.Lookups = strings.Join(timers, ", "), len(parts.StoreNodes)
+	n.Detail = strings.Join(timers, ", ")
+	n.Lookups = len(parts.StoreNodes)
 	n.Optional = true // its function can have effects
 	o := collect(opts)
 	op := s.withoutStore(n, given, o)

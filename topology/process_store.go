@@ -32,8 +32,10 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 	if id, known := t.stores[s]; known {
 		return id
 	}
-	spec, kind := d.spec, graph.Kind("store")
-	spec.KeyFormat, spec.ValueFormat = d.key.Name(), d.value.Name()
+	spec := d.spec
+	kind := graph.Kind("store")
+	spec.KeyFormat = d.key.Name()
+	spec.ValueFormat = d.value.Name()
 	if spec.Kind == state.Versioned {
 		kind = "versioned-store"
 	}
@@ -78,7 +80,8 @@ type KeyValueStore[K, V any] struct {
 // NewKeyValueStore returns a store. Its changelog is <app>-<name>-changelog. A nil serde means the default one.
 func NewKeyValueStore[K, V any](name string, key Serde[K], value Serde[V], opts ...TableOption) *KeyValueStore[K, V] {
 	o := collect(opts)
-	key, value = serdeOf[K](key), o.migrated(serdeOf[V](value)).(Serde[V])
+	key = serdeOf[K](key)
+	value = o.migrated(serdeOf[V](value)).(Serde[V])
 	return &KeyValueStore[K, V]{
 		processorStore[K, V]{state.Spec{Name: name}, key, value, *o}, processor.KeyValueStore[K, V]{Name: name, Key: key, Value: value},
 	}
@@ -142,7 +145,8 @@ type VersionedStore[K, V any] struct {
 // is <app>-<name>-changelog.
 func NewVersionedStore[K, V any](name string, key Serde[K], value Serde[V], history time.Duration, opts ...StoreOption) *VersionedStore[K, V] {
 	o := collect(opts)
-	key, value = serdeOf[K](key), o.migrated(serdeOf[V](value)).(Serde[V])
+	key = serdeOf[K](key)
+	value = o.migrated(serdeOf[V](value)).(Serde[V])
 	return &VersionedStore[K, V]{
 		processorStore[K, V]{state.Spec{Name: name, Kind: state.Versioned, Retention: history}, key, value, *o},
 		processor.VersionedStore[K, V]{Name: name, Key: key, Value: value},

@@ -17,7 +17,8 @@ import (
 func counting(opts ...topology.Option) *topology.Topology {
 	top := topology.New()
 	counts := topology.NewKeyValueStore("counts", serde.String, serde.Int64)
-	pairs, nulls := topology.NewOutput("pairs", serde.String, serde.String), topology.NewOutput("nulls", serde.String, serde.String)
+	pairs := topology.NewOutput("pairs", serde.String, serde.String)
+	nulls := topology.NewOutput("nulls", serde.String, serde.String)
 	report := func(label string) func(*topology.ProcessorContext, time.Time) error {
 		return func(c *topology.ProcessorContext, now time.Time) error {
 			var all []string
@@ -111,8 +112,10 @@ func TestProcessErrors(t *testing.T) {
 // The task stops if an operator behind a processor or a timer fails, or if the processor uses an
 // undeclared store. Neither the policy nor the code of the processor can prevent that.
 func TestProcessDoesNotHideFailures(t *testing.T) {
-	store, other := topology.NewKeyValueStore("known", serde.String, serde.String), topology.NewKeyValueStore("other", serde.String, serde.String)
-	out, unknown := topology.NewOutput("out", serde.String, serde.String), topology.NewOutput("unknown", serde.String, serde.String)
+	store := topology.NewKeyValueStore("known", serde.String, serde.String)
+	other := topology.NewKeyValueStore("other", serde.String, serde.String)
+	out := topology.NewOutput("out", serde.String, serde.String)
+	unknown := topology.NewOutput("unknown", serde.String, serde.String)
 	for what, f := range map[string]func(*topology.ProcessorContext) error{
 		`operator "strict" failed`: func(c *topology.ProcessorContext) error { return out.Forward(c, "k", "v") },
 		`operator "code" failed in partition 0: it uses the store "other"`:      func(c *topology.ProcessorContext) error { return other.Put(c, "k", "v") },
@@ -160,7 +163,7 @@ func TestProcessValuesAndSharedStore(t *testing.T) {
 				return nil
 			}
 			before, found, err := seen.Get(c, r.Key)
-			if err != nil || found && before == r.Value {
+			if err != nil || (found && before == r.Value) {
 				return err
 			}
 			for range 2 {
@@ -212,7 +215,8 @@ func TestScanOfManyRows(t *testing.T) {
 			if r.Value != "clear" {
 				return store.Put(c, r.Key, r.Value)
 			}
-			n, last := 0, ""
+			n := 0
+			last := ""
 			var failed error
 			err := store.Scan(c, func(key, _ string) bool {
 				if key <= last {
@@ -259,7 +263,8 @@ func TestProcessDescribes(t *testing.T) {
 func TestProcessMistakes(t *testing.T) {
 	top := topology.New()
 	s := top.From(in)
-	store, out := topology.NewKeyValueStore[string, string]("half", serde.String, nil, topology.OnError(topology.Skip())), topology.NewOutput("out", serde.String, serde.String)
+	store := topology.NewKeyValueStore[string, string]("half", serde.String, nil, topology.OnError(topology.Skip()))
+	out := topology.NewOutput("out", serde.String, serde.String)
 	same := topology.NewOutput("out", serde.String, serde.String)
 	p := s.Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{store, store}, Outputs: []topology.ProcessorOutput{out, same, nil},

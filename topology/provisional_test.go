@@ -30,7 +30,8 @@ func TestEmitOpen(t *testing.T) {
 				t.Fatalf("output %q, error %v", d.output, err)
 			}
 			provisional := slices.Clone(d.output)
-			d.output, d.tasks[0].stores = nil, stores
+			d.output = nil
+			d.tasks[0].stores = stores
 			d.restart()
 			d.send("in", rec("z", "1", 1000))
 			d.commit()

@@ -187,7 +187,8 @@ func totalling[K, V any, N Number](kind graph.Kind, f func(V) N) aggregator[K, V
 //go:noinline
 func picking[K, V any](s flow, name string, kind graph.Kind, o *options) aggregator[K, V, aggregate.Timed[V]] {
 	values := s.stored(name, o).value.(Serde[V])
-	o.serdes, o.migrations = nil, nil
+	o.serdes = nil
+	o.migrations = nil
 	a := aggregator[K, V, aggregate.Timed[V]]{traits: traits{kind: kind, given: true, ready: true}, serde: aggregate.TimedSerde[V]{Values: values}}
 	a.stepIn, a.merge = aggregate.Pick[K, V](kind == "last")
 	return a

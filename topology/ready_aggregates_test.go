@@ -35,7 +35,8 @@ func computeSlowly(kind string, all []reading) string {
 	var numbers []int64
 	sum := int64(0)
 	for _, r := range all {
-		numbers, sum = append(numbers, r.N), sum+r.N
+		numbers = append(numbers, r.N)
+		sum += r.N
 	}
 	all = slices.SortedStableFunc(slices.Values(all), func(a, b reading) int { return int(a.At - b.At) })
 	return fmt.Sprint(map[string]any{
@@ -86,7 +87,8 @@ func readyByWindow(g *topology.WindowedGroup[string, reading], kind string) *top
 func lastRows[K any](d *streamtest.Driver, topic topology.Topic[K, string]) map[string]string {
 	rows := map[string]string{}
 	for _, r := range d.Output(topic).Read() {
-		if rows[fmt.Sprint(r.Key)] = r.Value; r.Value == "" {
+		rows[fmt.Sprint(r.Key)] = r.Value
+		if r.Value == "" {
 			delete(rows, fmt.Sprint(r.Key))
 		}
 	}
@@ -105,18 +107,21 @@ func TestReadyAggregatesEqualAnOrderedReduce(t *testing.T) {
 		{topology.Sliding(3 * ms), serde.Windowed(serde.String, 3*ms)},
 	}
 	rapid.Check(t, func(rt *rapid.T) {
-		kind, top := rapid.SampledFrom(readyKinds).Draw(rt, "kind"), topology.New()
+		kind := rapid.SampledFrom(readyKinds).Draw(rt, "kind")
+		top := topology.New()
 		in := top.From(readings)
 		if rapid.Bool().Draw(rt, "two ways") { // the copy takes longer, but comes first in the model
 			in = in.MapValues(func(r reading) reading { r.ID = -r.ID; return r }).Repartition("detour").Merge(in.Filter(func(reading) bool { return true }))
 		}
 		ready := in.GroupBy("ready", reading.sensor)
 		lists := in.MapValues(func(r reading) []reading { return []reading{r} }).GroupBy("lists", func(r []reading) string { return r[0].Sensor })
-		join, compute := func(a, b []reading) []reading { return slices.Concat(a, b) }, func(all []reading) string { return computeSlowly(kind, all) }
+		join := func(a, b []reading) []reading { return slices.Concat(a, b) }
+		compute := func(all []reading) string { return computeSlowly(kind, all) }
 		var rows func(d *streamtest.Driver) (got, want map[string]string)
 		if n := rapid.IntRange(0, len(kindsOfWindows)).Draw(rt, "windows"); n < len(kindsOfWindows) {
 			w := kindsOfWindows[n]
-			got, want := topology.NewTopic("got", w.keys, serde.String), topology.NewTopic("want", w.keys, serde.String)
+			got := topology.NewTopic("got", w.keys, serde.String)
+			want := topology.NewTopic("want", w.keys, serde.String)
 			readyByWindow(ready.Window(w.Grace(2*ms)), kind).To(got)
 			lists.Window(w.Grace(2*ms)).Reduce("b", join).MapValues(compute).To(want)
 			rows = func(d *streamtest.Driver) (_, _ map[string]string) { return lastRows(d, got), lastRows(d, want) }

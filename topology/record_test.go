@@ -10,7 +10,8 @@ import (
 
 // The package takes pointers to one of the types for pointers to the other.
 func TestRecordHasTheLayoutOfTheRuntime(t *testing.T) {
-	outer, inner := reflect.TypeFor[Record[byte, string]](), reflect.TypeFor[run.Record[byte, string]]()
+	outer := reflect.TypeFor[Record[byte, string]]()
+	inner := reflect.TypeFor[run.Record[byte, string]]()
 	if outer.NumField() != inner.NumField() {
 		t.Fatalf("Record has %d fields, and run.Record %d", outer.NumField(), inner.NumField())
 	}

@@ -147,7 +147,8 @@ func TestRedriveBehindStateEqualsARunWithoutFailures(t *testing.T) {
 	for name, add := range failuresBehindState {
 		t.Run(name, func(t *testing.T) {
 			run := func(broken bool) []string {
-				f, top := &flaky{broken}, topology.New(topology.OnError(topology.DeadLetter("dead")))
+				f := &flaky{broken}
+				top := topology.New(topology.OnError(topology.DeadLetter("dead")))
 				add(f, top.From(in), top.From(topology.NewTopic("other", serde.String, serde.String)))
 				d := newDriver(t, top)
 				d.isolating = true // as after a panic
@@ -180,13 +181,18 @@ func TestRedriveBehindStateEqualsARunWithoutFailures(t *testing.T) {
 }
 
 func TestRedriveDoesNotPeekAgain(t *testing.T) {
-	f, peeked, top := &flaky{true}, 0, topology.New(topology.OnError(topology.DeadLetter("dead")))
+	f := &flaky{true}
+	peeked := 0
+	top := topology.New(topology.OnError(topology.DeadLetter("dead")))
 	output(f, top.From(in).Peek(func(string) { peeked++ }))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "7", 1))
-	f.broken, d.output, d.dropped = false, nil, nil
+	f.broken = false
+	d.output = nil
+	d.dropped = nil
 	d.redriveAll()
-	if d.expect("out: a=7 @1"); peeked != 1 {
+	d.expect("out: a=7 @1")
+	if peeked != 1 {
 		t.Errorf("Peek has seen the record %d times", peeked)
 	}
 }

@@ -66,7 +66,8 @@ func (t *Topology) routing(g *graph.Graph, n *graph.Node, owner plan.RowOwner) p
 			}
 		}
 		for _, source := range g.SourcesOf(user) {
-			topic, same := t.topicOf(g, g.Nodes[source]), false
+			topic := t.topicOf(g, g.Nodes[source])
+			same := false
 			if suffix, same = windowBytes(n.Routing.KeyFormat, topic.KeyFormat); !same {
 				return plan.Routing{Refusal: fmt.Sprintf("its keys are encoded as %s, but those of topic %s as %s, so a row does not tell its partition: %s",
 					n.Routing.KeyFormat, topic.Name, topic.KeyFormat, repartition)}
@@ -90,9 +91,11 @@ func (t *Topology) routing(g *graph.Graph, n *graph.Node, owner plan.RowOwner) p
 func windowBytes(stored, topic string) (n int, same bool) {
 	for stored != topic {
 		if inner, ok := strings.CutPrefix(stored, "session("); ok {
-			stored, n = strings.TrimSuffix(inner, ")"), n+statekey.SessionSpanSize
+			stored = strings.TrimSuffix(inner, ")")
+			n += statekey.SessionSpanSize
 		} else if inner, ok := strings.CutPrefix(stored, "windowed("); ok && strings.Contains(inner, ",") {
-			stored, n = inner[:strings.LastIndex(inner, ",")], n+statekey.WindowStartSize
+			stored = inner[:strings.LastIndex(inner, ",")]
+			n += statekey.WindowStartSize
 		} else {
 			return 0, false
 		}

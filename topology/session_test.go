@@ -284,7 +284,8 @@ func testSessionsAgainstModel(t *testing.T, seed uint64) {
 	onClose := newDriver(t, sessionTopology(windows, topology.OnWindowClose()))
 	onUpdate := newDriver(t, sessionTopology(windows))
 	for i := range 600 {
-		key, at := fmt.Sprintf("k%d", random.IntN(4)), int64(max(0, i-random.IntN(30)))
+		key := fmt.Sprintf("k%d", random.IntN(4))
+		at := int64(max(0, i-random.IntN(30)))
 		m.send(key, at)
 		action, cacheBytes := random.IntN(24), []int{0, 700, 1 << 20}[random.IntN(3)]
 		for _, d := range []*driver{onClose, onUpdate} {
@@ -335,7 +336,7 @@ func testSessionsAgainstModel(t *testing.T, seed uint64) {
 			t.Errorf("%d late records, want %d", len(d.dropped), m.late)
 		}
 	}
-	if m.late == 0 && m.grace < 5 || len(m.closed) < 20 {
+	if (m.late == 0 && m.grace < 5) || len(m.closed) < 20 {
 		t.Errorf("%d late records and %d sessions: the test tests too little", m.late, len(m.closed))
 	}
 }

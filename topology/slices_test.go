@@ -28,7 +28,8 @@ func costsOf(t *testing.T, w topology.Windows, records []plan.Record) (c sliceCo
 		d.commit()
 	}
 	for _, s := range d.tasks[0].stores {
-		c.writes, c.bytes = c.writes+s.puts+s.deletes, c.bytes+s.bytes
+		c.writes = c.writes + s.puts + s.deletes
+		c.bytes += s.bytes
 	}
 	return c
 }
@@ -62,12 +63,14 @@ func TestCostDoesNotGrowWithWindows(t *testing.T) {
 // letters collects the values of each window. With a Merger, that changes both of its arguments.
 func letters(w topology.Windows, sliced bool, opts ...topology.WindowOption) *topology.Topology {
 	top := topology.New()
-	if opts = append(opts, topology.OnWindowClose()); sliced {
+	opts = append(opts, topology.OnWindowClose())
+	if sliced {
 		opts = append(opts, topology.Merger(func(a, b *sum) *sum {
 			if slices.Contains(a.Values, "x") && slices.Contains(b.Values, "y") {
 				panic("x and y")
 			}
-			a.Values, b.Values[0] = append(a.Values, b.Values...), "?"
+			a.Values = append(a.Values, b.Values...)
+			b.Values[0] = "?"
 			return a
 		}))
 	}
@@ -83,7 +86,9 @@ func TestSlicesAgainstWholeWindows(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		size := time.Duration(5+random.IntN(60)) * ms
 		w := []topology.Windows{topology.Hopping(size, ms), topology.Hopping(size, 4*ms), topology.Sliding(size)}[seed%3].Grace(time.Duration(random.IntN(20)) * ms)
-		whole, sliced, now := newDriver(t, letters(w, false)), newDriver(t, letters(w, true)), 0
+		whole := newDriver(t, letters(w, false))
+		sliced := newDriver(t, letters(w, true))
+		now := 0
 		for range 150 {
 			now += []int{0, 1, 1, 3, 3, 40}[random.IntN(6)]
 			key := []string{"", "k", "k", "k\x00", "k\x01", "l"}[random.IntN(6)]
@@ -92,7 +97,8 @@ func TestSlicesAgainstWholeWindows(t *testing.T) {
 			sliced.interrupted = random.IntN(3) == 0
 			sliced.send("in", r)
 			if action := random.IntN(8); action < 3 {
-				if sliced.commit(); action < 2 {
+				sliced.commit()
+				if action < 2 {
 					sliced.cacheBytes = []int{0, 2000, 8000, 1 << 20}[random.IntN(4)]
 					sliced.restart()
 				}
@@ -103,7 +109,8 @@ func TestSlicesAgainstWholeWindows(t *testing.T) {
 			d.send("in", rec("end", "a", 100_000))
 			d.commit()
 		}
-		if sliced.expect(append(whole.output, whole.dropped...)...); t.Failed() {
+		sliced.expect(append(whole.output, whole.dropped...)...)
+		if t.Failed() {
 			t.Fatalf("seed %d, %v", seed, w)
 		}
 		if stores := sliced.tasks[0].stores; len(stores["s"].rows()) != 1 || len(stores["s-index"].keys) != 1 {
@@ -113,7 +120,8 @@ func TestSlicesAgainstWholeWindows(t *testing.T) {
 }
 
 func TestSlicesThatCannotBeMerged(t *testing.T) {
-	w, input := topology.Hopping(30*ms, 10*ms), []plan.Record{rec("k", "x", 100), rec("k", "y", 110), rec("k", "z", 120)}
+	w := topology.Hopping(30*ms, 10*ms)
+	input := []plan.Record{rec("k", "x", 100), rec("k", "y", 110), rec("k", "z", 120)}
 	d := newDriver(t, letters(w, true, topology.OnError(topology.Skip())))
 	d.send("in", input...)
 	d.commit()
@@ -140,7 +148,8 @@ func TestOneOfTheStoresOfSlicesIsDeleted(t *testing.T) {
 		d.commit()
 		d.expect("out: k[80,110]=a @100")
 		task := d.tasks[0]
-		if task.stores[deleted] = newFakeStore(); deleted == "s" {
+		task.stores[deleted] = newFakeStore()
+		if deleted == "s" {
 			d.restart()
 			d.send("in", rec("end", "", 200))
 			d.expect()

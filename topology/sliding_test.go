@@ -206,7 +206,8 @@ func TestSlidingAgainstModel(t *testing.T) {
 	for seed := range uint64(40) {
 		random := rand.New(rand.NewPCG(seed, 5))
 		windows := topology.Sliding(10 * ms).Grace(40 * ms)
-		onUpdate, onClose := newDriver(t, texts(windows)), newDriver(t, texts(windows, topology.OnWindowClose()))
+		onUpdate := newDriver(t, texts(windows))
+		onClose := newDriver(t, texts(windows, topology.OnWindowClose()))
 		var all []plan.Record
 		for i := range 150 {
 			r := rec(fmt.Sprintf("k%d", random.IntN(3)), string(rune('a'+random.IntN(26))), int64(max(0, i-random.IntN(30))))

@@ -34,8 +34,10 @@ func (t *Topology) From[K, V any](topic Topic[K, V], opts ...SourceOption) *Stre
 	if serde.SchemaOf(topic.Key) != nil && o.partitioner == "" {
 		o.partitioner = OtherHash // the partition of a key depends on the version of its schema
 	}
-	key, value := serdeOf[K](topic.Key), serdeOf[V](topic.Value)
-	op, s := t.source(name, topic.Name, o), flow{t: t, key: serde.Bind(key, serde.Place{}), value: serde.Bind(value, serde.Place{})}
+	key := serdeOf[K](topic.Key)
+	value := serdeOf[V](topic.Value)
+	op := t.source(name, topic.Name, o)
+	s := flow{t: t, key: serde.Bind(key, serde.Place{}), value: serde.Bind(value, serde.Place{})}
 	// The times of a writer include the records that MovesTime and MaxAhead are there to keep out. In a loop, it would wait for itself.
 	op.node.Handover = !topic.noHandover && o.movesTime == nil && o.ahead == nil && !o.feedback
 	op.node.Types = s.types() // for the repartition behind PartitionedBy
@@ -63,8 +65,10 @@ func (t *Topology) source(name, topic string, o *options) *operator {
 		IdleTimeout: o.idleTimeout, Guards: t.guardsOf(name, o), LoadFirst: o.loadFirst, Feedback: o.feedback,
 		Disorder: t.disorderOf(name, o),
 	}
-	if t.complain(name, o.ahead.complaint()); o.ahead != nil {
-		n.AheadDeadLetter, n.OutsideOfModel = o.ahead.policy.policy.DeadLetter, []string{"MaxAhead"}
+	t.complain(name, o.ahead.complaint())
+	if o.ahead != nil {
+		n.AheadDeadLetter = o.ahead.policy.policy.DeadLetter
+		n.OutsideOfModel = []string{"MaxAhead"}
 	}
 	return &operator{t, n, policy}
 }

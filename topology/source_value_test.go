@@ -60,7 +60,8 @@ func TestValuesThatAreOnlyCountedAreNotDecoded(t *testing.T) {
 }
 
 func TestCountsOfValuesThatAreNotDecoded(t *testing.T) {
-	top, counts := topology.New(), topology.NewTopic("out", serde.String, serde.Int64)
+	top := topology.New()
+	counts := topology.NewTopic("out", serde.String, serde.Int64)
 	top.From(parcelTopic).GroupByKey().Count("n").To(counts)
 	d := newDriver(t, top)
 	p := d.tasks[0].processor.(plan.Observable)
@@ -159,7 +160,8 @@ func TestSourceBytesThatMustNotBeCopied(t *testing.T) {
 
 func TestJoinsKeepTheBytesOfTheirInputAndOutputsDoNot(t *testing.T) {
 	top := topology.New()
-	a, b := top.From(parcelTopic), top.From(topology.NewTopic("other", serde.String, parcelTopic.Value))
+	a := top.From(parcelTopic)
+	b := top.From(topology.NewTopic("other", serde.String, parcelTopic.Value))
 	a.To(topology.NewTopic("copy", serde.String, parcelTopic.Value))
 	heavier := b.MapValues(func(p parcel) parcel { p.Weight = 5; return p })
 	a.Join("j", heavier, topology.Within(time.Second), func(a, b parcel) int64 { return int64(a.Weight + b.Weight) }).
@@ -207,7 +209,8 @@ func TestPointersAndOtherSerdesAreEncodedAgain(t *testing.T) {
 
 // The letter enters behind the source, so the latest source record has nothing to do with it.
 func TestRedrivenValuesAreEncodedAgain(t *testing.T) {
-	top, broken := topology.New(topology.OnError(topology.DeadLetter("dead"))), true
+	top := topology.New(topology.OnError(topology.DeadLetter("dead")))
+	broken := true
 	s := top.From(parcelTopic)
 	s.Merge(s).Filter(func(parcel) bool {
 		if broken {
@@ -219,7 +222,9 @@ func TestRedrivenValuesAreEncodedAgain(t *testing.T) {
 	d.isolating = true
 	d.restart()
 	d.send("in", rec("k", reordered, 1))
-	d.output, d.dropped, broken = nil, nil, false
+	d.output = nil
+	d.dropped = nil
+	broken = false
 	d.redrive()
 	d.expect("out: k="+reencoded+" @1", "out: k="+reencoded+" @1")
 }

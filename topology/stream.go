@@ -33,7 +33,8 @@ func (s flow) sink(topic string, opts []Option) *operator {
 	s.t.refuseAnyOrder(name, o)
 	policy := s.t.policyOf(name, o)
 	n := graph.Node{Name: name, Kind: graph.Sink, Properties: prop.Pure(prop.Sink, prop.SameKeys, prop.OneEach), Topic: topic}
-	n.Inputs, n.DeadLetter = []int{s.node}, policy.DeadLetter
+	n.Inputs = []int{s.node}
+	n.DeadLetter = policy.DeadLetter
 	return &operator{s.t, n, policy}
 }
 
@@ -88,7 +89,8 @@ func (s *Stream[K, V]) filter(n graph.Node, given bool, f func(*Record[K, V]) (b
 // without it.
 func (s *Stream[K, V]) InOrder[_ onUse]() *Stream[K, V] {
 	op := s.out.stateless(keepingValues(pureStep("in-order", prop.SameKeys, prop.Records)), true, nil)
-	op.node.Order, op.node.Sorts = prop.TimeOrder, true
+	op.node.Order = prop.TimeOrder
+	op.node.Sorts = true
 	encodable[K, V](s.out)
 	return &Stream[K, V]{s.out.at(op.add(run.Forward[K, V]()))}
 }
@@ -107,7 +109,8 @@ func (s *Stream[K, V]) Merge[_ onUse](others ...*Stream[K, V]) *Stream[K, V] {
 
 func (s flow) merge() *operator {
 	n := keepingValues(pureStep("merge", prop.SameKeys, prop.Records))
-	n.Name, n.Inputs = s.t.defaultName(s.name()+".merge"), []int{s.node}
+	n.Name = s.t.defaultName(s.name() + ".merge")
+	n.Inputs = []int{s.node}
 	return &operator{t: s.t, node: n}
 }
 

@@ -105,10 +105,13 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	t.needs(given, name, kind)
 	t.complain(name, within.complaint())
 	t.settleSerdes(name, o, &a.key, &a.value, &b.value)
-	spec.Before, spec.After, spec.Grace = within.before.Milliseconds(), within.after.Milliseconds(), within.grace.Milliseconds()
+	spec.Before = within.before.Milliseconds()
+	spec.After = within.after.Milliseconds()
+	spec.Grace = within.grace.Milliseconds()
 	bucket := time.Duration(spec.Bucket()) * time.Millisecond
 	types := append(a.types(), stores.ValueTypes("values of the second stream", b.value)...)
-	holds, follows := prop.HoldsNothing, prop.Watermark
+	holds := prop.HoldsNothing
+	follows := prop.Watermark
 	if spec.OnlyA != nil { // each record without a partner is a timer
 		holds, follows = prop.HoldsWindows, prop.EventTimers
 	}
@@ -123,7 +126,10 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 		Kind: state.Window, WindowSize: bucket, Retention: run.Total(bucket, max(within.before, 0), max(within.after, 0), within.grace),
 		KeyFormat: a.key.Name(), ValueFormat: "joined(" + a.value.Name() + "," + b.value.Name() + ")",
 	})
-	spec.Policy, spec.Key, spec.A, spec.B = op.policy, a.key.(Serde[K]), a.value.(Serde[A]), b.value.(Serde[B])
+	spec.Policy = op.policy
+	spec.Key = a.key.(Serde[K])
+	spec.A = a.value.(Serde[A])
+	spec.B = b.value.(Serde[B])
 	a.also(b, &op.node)
 	encodable[K, A](a)
 	encodable[K, B](b)

@@ -145,7 +145,8 @@ func (m *joinModel) take(r *modelRecord) {
 		for _, kind := range []string{"inner", "left-join", "outer"} {
 			m.emit(kind, r.key, a.value, b.value, max(a.at, b.at))
 		}
-		a.joined, b.joined = true, true
+		a.joined = true
+		b.joined = true
 	}
 	m.kept = append(m.kept, r)
 }
@@ -176,7 +177,8 @@ func TestStreamStreamJoinsAgainstModel(t *testing.T) {
 		d := newDriver(t, streamsTopology(topology.Within(time.Duration(m.before)*ms).After(time.Duration(m.after)*ms).Grace(time.Duration(m.grace)*ms)))
 		d.cacheBytes = 1 << (4 + random.IntN(14))
 		d.restart()
-		at, tail := int64(0), "."
+		at := int64(0)
+		tail := "."
 		if seed%6 == 0 {
 			tail = strings.Repeat(".", 20<<10) // no two in a row of the store
 		}

@@ -106,7 +106,8 @@ func suppress[K, V any](t table, name string, s Suppression, opts []StoreOption)
 		op.node.OutsideOfModel = []string{"EmitEarly"}
 	}
 	rule := window.Suppression{Limit: s.limit.Milliseconds(), Records: s.records, Bytes: s.bytes, Early: s.early}
-	t.out, t.suppressed = held.at(op.add(window.Suppress(inputOf[K, V](held, op.policy), rule))), true
+	t.out = held.at(op.add(window.Suppress(inputOf[K, V](held, op.policy), rule)))
+	t.suppressed = true
 	return t
 }
 

@@ -94,7 +94,8 @@ func tableOf[K, V any](s flow, name string, kind graph.Kind, store state.Spec, c
 		Compile: func(i *run.Instance, n *graph.Node) any { return compile(spec, i, n) },
 		Rows:    plan.NewRowFormat(spec.Key, spec.Value),
 	})
-	if encodable[K, V](rows); store.Kind != state.Versioned {
+	encodable[K, V](rows)
+	if store.Kind != state.Versioned {
 		copyable[K, V](rows)
 	}
 	return table{out: rows, hasStore: true, versioned: store.Kind == state.Versioned}
@@ -105,7 +106,8 @@ func (s flow) toTable(name string, kind graph.Kind, store state.Spec, o *options
 	s = s.stored(name, o)
 	s.t.refuseAnyOrder(name, o)
 	s.t.checkWindowsFit(name, s.node, s.key)
-	store.KeyFormat, store.ValueFormat = s.key.Name(), s.value.Name()
+	store.KeyFormat = s.key.Name()
+	store.ValueFormat = s.value.Name()
 	op := s.stateful(graph.Node{
 		Name: name, Kind: kind, Types: s.types(), Layout: valueRows, Routing: routedBy(stores.TableOwner(store.Kind), s.key),
 		Properties: graph.PlainTables,
@@ -118,7 +120,8 @@ func (s flow) toTable(name string, kind graph.Kind, store state.Spec, o *options
 func (t *Topology) setHistory(n *graph.Node) {
 	if n.Store.Kind == state.Versioned {
 		t.complain(n.Name, millisecondsComplaint("history", n.Store.Retention))
-		n.Layout, n.Detail = "", fmt.Sprintf("history %v", n.Store.Retention)
+		n.Layout = ""
+		n.Detail = fmt.Sprintf("history %v", n.Store.Retention)
 		history := n.Store.Retention.Milliseconds()
 		n.Expires = func(timestamp int64, _ int) int64 { return timestamp + history + 1 }
 	}
@@ -143,11 +146,13 @@ func (t *Table[K, V]) MapRows[V2 any](f func(K, V) (value V2, keep bool), opts .
 
 //go:noinline
 func transformTable[K, V, V2 any](from table, kind graph.Kind, given bool, f func(K, V) (V2, bool), opts []Option) table {
-	op, to := from.out.stateless(pureStep(kind, prop.SameKeys, prop.MappedRows), given, opts), from
+	op := from.out.stateless(pureStep(kind, prop.SameKeys, prop.MappedRows), given, opts)
+	to := from
 	op.node.Tables = []int{from.out.node}
 	op.node.Optional = from.whyNotQueryable() == nil // a query can use the result, also after Build
 	to.out = results[K, V2](from.out, op.add(tables.Transform(inputOf[K, V](from.out, op.policy), f, from.isFinal())))
-	to.hasStore, to.computed = false, func() (Rows[K, V2], error) {
+	to.hasStore = false
+	to.computed = func() (Rows[K, V2], error) {
 		rows, err := rowsOf[K, V](from)
 		return Rows[K, V2]{statekey.MapRows(rows.sealedRows, f)}, err
 	}

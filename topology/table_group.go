@@ -52,7 +52,8 @@ func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o 
 			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls,
 		},
 	}, o, state.Spec{KeyFormat: s.key.Name(), ValueFormat: spec.Format()})
-	rows.Name, rows.Durable = s.t.defaultName(name+".rows"), false
+	rows.Name = s.t.defaultName(name + ".rows")
+	rows.Durable = false
 	encodable[K, V](s)
 	op.node.Inputs = []int{s.t.add(rows, run.Code{Compile: spec.Compile})}
 	out.value = tables.ChangeSerde[V2]{Value: value}

@@ -28,7 +28,8 @@ func peopleTopology() *topology.Topology {
 	write := func(name string, table *topology.Table[string, int64]) {
 		table.MapValues(func(n int64) string { return fmt.Sprint(n) }).To(topology.NewTopic(name, serde.String, serde.String))
 	}
-	add, subtract := func(a, b int64) int64 { return a + b }, func(a, b int64) int64 { return a - b }
+	add := func(a, b int64) int64 { return a + b }
+	subtract := func(a, b int64) int64 { return a - b }
 	write("count", byCity.Count("people-per-city"))
 	write("sum", byCity.Reduce("ages-per-city", add, subtract))
 	write("weight", byCity.Aggregate("weight-per-city", func(a, b int64) int64 { return cmp.Or(a, 1000) + b }, subtract))
@@ -85,7 +86,8 @@ func TestTableAggregationAgainstModel(t *testing.T) {
 		d := newDriver(t, peopleTopology())
 		d.cacheBytes = 1 << (4 + random.IntN(14))
 		d.restart()
-		rows, last := map[string]plan.Record{}, map[string]string{}
+		rows := map[string]plan.Record{}
+		last := map[string]string{}
 		see := func() {
 			for _, line := range d.output {
 				line, _, _ = strings.Cut(line, " @")
@@ -119,7 +121,8 @@ func TestTableAggregationAgainstModel(t *testing.T) {
 		count, sum := map[string]int{}, map[string]int{}
 		for name := range last {
 			if _, city, ok := strings.Cut(name, "count: "); ok {
-				count[city], sum[city] = 0, 0
+				count[city] = 0
+				sum[city] = 0
 			}
 		}
 		for _, r := range rows {

@@ -31,7 +31,8 @@ func (s *Stream[K, V]) joinTable[T, R any](table *Table[K, T], kind graph.Kind, 
 	op := s.out.stateless(pureStep(kind, prop.ByKey, prop.Records), given, opts)
 	op.node.Order = prop.TimeOrder // it finds the row of its time
 	if s.out.joins(table.table, &op.node) {
-		op.node.Lookups, op.node.Enriches = 1, true
+		op.node.Lookups = 1
+		op.node.Enriches = true
 	}
 	encodable[K, V](s.out)
 	compile := join.JoinTable(inputOf[K, V](s.out, op.policy), kind == "left-join-table", f)
@@ -126,7 +127,8 @@ func (s *Stream[K, V]) LeftJoinGlobal[G, T, R any](table *GlobalTable[G, T], key
 func (s *Stream[K, V]) joinGlobal[G, T, R any](table *GlobalTable[G, T], kind graph.Kind, key func(V) G, given bool, f func(V, T, bool) R, opts []Option) *Stream[K, R] {
 	topic := table.topic
 	op := s.out.stateless(pureStep(kind, prop.SameKeys, prop.Records), given && key != nil, opts)
-	op.node.Calls, op.node.Detail = prop.GlobalLookup, "global table of "+topic.Name
+	op.node.Calls = prop.GlobalLookup
+	op.node.Detail = "global table of " + topic.Name
 	if table.t != s.out.t {
 		s.out.t.mistake(op.node.Name, "it joins with a global table of another topology: declare both in one")
 	}

@@ -122,7 +122,7 @@ func TestTableJoinsAgainstModel(t *testing.T) {
 			a, hasA := sides["left"][key]
 			b, hasB := sides["right"][key]
 			check := func(table, want string, there bool) {
-				if got, ok := results[table][key]; ok != there || there && got != want {
+				if got, ok := results[table][key]; ok != there || (there && got != want) {
 					t.Fatalf("seed %d: %s of %s is %q %v, want %q %v", seed, table, key, got, ok, want, there)
 				}
 			}

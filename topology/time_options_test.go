@@ -22,7 +22,8 @@ func TestIdleTimeBeginsAgain(t *testing.T) {
 	d := newDriver(t, windowTopology(topology.Tumbling(10*ms), 10*ms, topology.OnWindowCloseOrIdle(100*ms)))
 	at := func(now int64, want ...string) {
 		t.Helper()
-		d.wallTime, d.progress.Complete = now, now
+		d.wallTime = now
+		d.progress.Complete = now
 		d.commit()
 		d.expect(want...)
 	}

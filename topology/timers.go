@@ -85,7 +85,8 @@ func (t *Topology) declareTimers(store ProcessorStore, name string, o *options, 
 	}
 	n := t.processorStoreNode(name, "timers", o, scheduleStore("timers", wall, key, value), key, value)
 	n.Holds = prop.HoldsTimers
-	n.Detail, n.Routing = clockText(wall), processorRouting(o.sameKeys, timers.IndexOwner, key)
+	n.Detail = clockText(wall)
+	n.Routing = processorRouting(o.sameKeys, timers.IndexOwner, key)
 	addTimers(&n, wall)
 	t.stores[store] = t.add(n, run.Code{Compile: run.NoRecords}) // its processor opens it
 	return t.stores[store]
@@ -96,7 +97,8 @@ func addTimers(n *graph.Node, wall bool) {
 	if wall {
 		n.Clock = prop.WallTimers
 	} else { // whether a record comes before a timer depends on the order of the records
-		n.Time, n.Order = prop.EventTimers, prop.TimeOrder
+		n.Time = prop.EventTimers
+		n.Order = prop.TimeOrder
 	}
 }
 

@@ -55,7 +55,8 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Sink
 	typed := typedTarget[K, V]{target, NewTopic(name, in.Key, in.Value)}
 	n := graph.Node{Name: name, Durable: true, Kind: graph.Sink, Topic: name, Inputs: []int{s.node}, DeadLetter: policy.DeadLetter}
 	n.Properties = prop.Pure(prop.Sink, prop.SameKeys, prop.OneEach)
-	n.Calls, n.Types = prop.ForEffects, storedTypes(in.Key, in.Value)
+	n.Calls = prop.ForEffects
+	n.Types = storedTypes(in.Key, in.Value)
 	if u, ok := target.(sink.Upserter); ok {
 		n.Upserts = u.Upserts()
 	}

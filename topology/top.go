@@ -41,7 +41,8 @@ func (t *WindowedTable[K, V]) TopBy[G any, R []KeyValue[K, V]](name string, n in
 // there, in windows that last from that start to the start of the next window. The watermark behind the table is the start of
 // its first open window. So each window of the aggregation closes as soon as all tasks have emitted the same window of the table.
 func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group func(K) G, compare func(a, b V) int, resultKey func(WindowedKey[G]) W, o *options) flow {
-	s, windows := t.out.stored(name, o), t.windows.Windows
+	s := t.out.stored(name, o)
+	windows := t.windows.Windows
 	t.checkTop(name, n, group != nil && compare != nil)
 	ranking := aggregate.Ranking[K, V, KeyValue[K, V]]{Key: t.windows.key.(Serde[K]), Value: s.value.(Serde[V]), Size: n, Compare: compare}
 
@@ -51,7 +52,9 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 		return group(key), KeyValue[K, V]{key, value}
 	}))
 
-	o.serdes, o.migrations, o.onClose = nil, nil, true
+	o.serdes = nil
+	o.migrations = nil
+	o.onClose = true
 	if before := s.t.upstream(s.node); slices.ContainsFunc(before, closesWhenIdle) {
 		o.idle = new(time.Duration(before[slices.IndexFunc(before, closesWhenIdle)].Windows.IdleMS) * time.Millisecond)
 	}

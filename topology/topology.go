@@ -152,7 +152,8 @@ func (t *Topology) Build(opts ...BuildOption) (*Plan, error) {
 	g := t.graph.Clone()
 	for id, code := range t.code {
 		if code.Topic != nil {
-			g.Nodes[id].Encodes, g.Nodes[id].TopicDeadLetter = true, code.Topic.DeadLetter()
+			g.Nodes[id].Encodes = true
+			g.Nodes[id].TopicDeadLetter = code.Topic.DeadLetter()
 		}
 	}
 	var trace func(string, *graph.Graph)
@@ -166,7 +167,8 @@ func (t *Topology) Build(opts ...BuildOption) (*Plan, error) {
 	if len(problems) == 0 {
 		problems = append(t.checkKeySerdes(g), t.checkRecoded(g)...)
 	}
-	if problems = append(problems, t.checkUnused()...); len(problems) > 0 {
+	problems = append(problems, t.checkUnused()...)
+	if len(problems) > 0 {
 		return nil, errorOf(problems)
 	}
 	return &Plan{plan.Seal(t.plan(g))}, nil
@@ -210,7 +212,8 @@ func (t *Topology) add(n graph.Node, c run.Code) int {
 			}
 		}
 	}
-	t.names[n.Name], n.Site = true, callSite()
+	t.names[n.Name] = true
+	n.Site = callSite()
 	t.code = append(t.code, c)
 	return t.graph.Add(n)
 }

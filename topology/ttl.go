@@ -37,7 +37,8 @@ func (t *Topology) setTTL(n *graph.Node, o *options) {
 	case o.ttl.d < time.Millisecond:
 		t.mistake(n.Name, "the time-to-live is %v: it must be at least 1ms", o.ttl.d)
 	default:
-		n.Order, n.Time = prop.TimeOrder, prop.TaskTime
+		n.Order = prop.TimeOrder
+		n.Time = prop.TaskTime
 		n.TTL = plan.TTL{MS: o.ttl.d.Milliseconds(), Wall: o.ttl.wall}
 		if o.ttl.wall {
 			n.Clock = prop.ClockWhenIdle

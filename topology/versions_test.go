@@ -339,7 +339,7 @@ func (m *versionModel) asOf(key string, at int64) string {
 			found = max(found, from)
 		}
 	}
-	if found < 0 || found < latest && at < m.observed-m.history {
+	if found < 0 || (found < latest && at < m.observed-m.history) {
 		return ""
 	}
 	return m.keys[key][found]
@@ -374,7 +374,8 @@ func TestVersionedTableAgainstModel(t *testing.T) {
 		}
 		for n := range 600 {
 			now += int64(random.IntN(4))
-			key, at := fmt.Sprint("k", random.IntN(6), strings.Repeat("\x00", random.IntN(2))), max(0, now-int64(random.IntN(60)))
+			key := fmt.Sprint("k", random.IntN(6), strings.Repeat("\x00", random.IntN(2)))
+			at := max(0, now-int64(random.IntN(60)))
 			switch random.IntN(3) {
 			case 0: // look up, in any order and before any history
 				d.output = slices.DeleteFunc(d.output, func(line string) bool { return !strings.HasPrefix(line, "updates") })
@@ -395,7 +396,8 @@ func TestVersionedTableAgainstModel(t *testing.T) {
 				value := fmt.Sprint("v", n)
 				record := rec(key, value, at)
 				if random.IntN(4) == 0 {
-					value, record = "", gone(key, at)
+					value = ""
+					record = gone(key, at)
 				}
 				m.put(key, value, at)
 				d.send("users", record)

@@ -36,7 +36,8 @@ func benchmarkWaiting(b *testing.B, name string, declare func(s *textStream) *te
 			}
 			_, err := p.Process(0, run)
 			err = errors.Join(err, p.Punctuate(), task.finishCalls())
-			if done += len(run); done%100_000 == 0 {
+			done += len(run)
+			if done%100_000 == 0 {
 				err = errors.Join(err, p.Flush())
 				ctx.commits++
 			}

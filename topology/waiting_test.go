@@ -45,18 +45,22 @@ func keepFirst(a, _ string) string { return a }
 func TestWaitingRecordsLeaveTheStore(t *testing.T) {
 	top := topology.New()
 	top.From(in).MapValuesAsync("calls", echoCall, topology.OnError(topology.Skip()))
-	part, store, d := &content(t, top).SubTopologies[0], newFakeStore(), &driver{t: t, rowLimit: 5000}
+	part := &content(t, top).SubTopologies[0]
+	store := newFakeStore()
+	d := &driver{t: t, rowLimit: 5000}
 	task := &fakeTask{d: d, part: part, stores: map[string]*fakeStore{"calls": store}}
 	w := &waitingTask{Context: task}
 	var err error
-	if task.processor, err = part.New(w); err != nil {
+	task.processor, err = part.New(w)
+	if err != nil {
 		t.Fatal(err)
 	}
 	d.tasks = append(d.tasks, task)
 	d.send("in", rec("a", "1", 1), rec("a", strings.Repeat("x", 5000), 2))
 	d.expect("dropped by calls: error: the record has 5060 bytes, but the changelog accepts 5000: make it smaller before this operator")
 	for commit, want := range []int{1, 0} { // waiting, deleted
-		if d.commit(); len(store.keys) != want {
+		d.commit()
+		if len(store.keys) != want {
 			t.Errorf("%d rows after commit %d, want %d", len(store.keys), commit, want)
 		}
 		if err := w.finishCalls(); err != nil {

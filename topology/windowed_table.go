@@ -74,7 +74,9 @@ func (t *WindowedTable[K, V]) Rewindow[_ onUse](w Windows) *WindowedGroup[K, V] 
 }
 
 func (t table) checkRewindow(outer Windows) {
-	inner, top, name := t.windows, t.out.t, t.out.name()
+	inner := t.windows
+	top := t.out.t
+	name := t.out.name()
 	switch {
 	case inner.complaint() != "" || outer.complaint() != "": // the aggregations report that
 	case !t.isFinal():

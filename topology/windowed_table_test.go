@@ -36,7 +36,8 @@ func TestRewindowAndDropWindow(t *testing.T) {
 }
 
 func TestMistakesOfRewindowsAndRankings(t *testing.T) {
-	india, hour := time.FixedZone("IST", 5*3600+1800), topology.Tumbling(time.Hour)
+	india := time.FixedZone("IST", 5*3600+1800)
+	hour := topology.Tumbling(time.Hour)
 	for want, declare := range map[string]func(*topology.Topology){
 		"Rewindow would add up every update": func(top *topology.Topology) { top.From(in).GroupByKey().Window(hour).Count("n").Rewindow(hour) },
 		"ranks the results of closed": func(top *topology.Topology) {
@@ -54,7 +55,7 @@ func TestMistakesOfRewindowsAndRankings(t *testing.T) {
 	} {
 		top := topology.New()
 		declare(top)
-		if _, err := top.Build(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if _, err := top.Build(); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

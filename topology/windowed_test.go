@@ -154,7 +154,9 @@ func TestHoppingAgainstModel(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		d := newDriver(t, windowTopology(topology.Hopping(10*ms, 3*ms).Grace(4*ms), 10*ms, topology.OnWindowClose()))
-		model, late, streamTime := map[string]int{}, 0, int64(-1)
+		model := map[string]int{}
+		late := 0
+		streamTime := int64(-1)
 		for i := range 400 {
 			r := rec(fmt.Sprintf("k%d", random.IntN(4)), "", int64(max(0, i/3-random.IntN(25))))
 			streamTime = max(streamTime, r.Timestamp)
@@ -234,7 +236,9 @@ func TestOnCloseAgainstModel(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		d := newDriver(t, windowTopology(topology.Tumbling(10*ms).Grace(5*ms), 10*ms, topology.OnWindowClose()))
-		model, late, streamTime := map[string]int{}, 0, int64(-1)
+		model := map[string]int{}
+		late := 0
+		streamTime := int64(-1)
 		for i := range 500 {
 			r := rec(fmt.Sprintf("k%d", random.IntN(5)), "", int64(max(0, i/3-random.IntN(25))))
 			streamTime = max(streamTime, r.Timestamp)

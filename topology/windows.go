@@ -161,7 +161,10 @@ func (w Windows) plan(onClose bool) *plan.Windows {
 		p.SizeMS = 0
 	}
 	if w.calendar != nil {
-		p.Kind, p.SizeMS, p.AdvanceMS, p.Calendar = w.calendar.String(), 0, 0, w.calendar
+		p.Kind = w.calendar.String()
+		p.SizeMS = 0
+		p.AdvanceMS = 0
+		p.Calendar = w.calendar
 	}
 	return p
 }

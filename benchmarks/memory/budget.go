@@ -41,7 +41,8 @@ type usage struct {
 
 // since formats the speed and the costs after an earlier moment.
 func (p totals) since(earlier totals) string {
-	n, written := float64(p.records-earlier.records), p.written-earlier.written
+	n := float64(p.records - earlier.records)
+	written := p.written - earlier.written
 	return fmt.Sprintf("%10.0f%7.0f s%11.0f%9.1f µs%7d MiB", n, (p.took - earlier.took).Seconds(), n/(p.took-earlier.took).Seconds(),
 		(p.cpu-earlier.cpu).Seconds()*1e6/n, written>>20)
 }
@@ -60,7 +61,8 @@ func checkBudget(scale float64, duration time.Duration, names []string) error {
 		if len(names) > 0 && !slices.Contains(names, l.name) {
 			continue
 		}
-		l.records, l.keys = max(1, int(float64(l.records)*scale)), int(float64(l.keys)*scale)
+		l.records = max(1, int(float64(l.records)*scale))
+		l.keys = int(float64(l.keys) * scale)
 		u, err := runLoad(l, duration)
 		if err != nil {
 			return fmt.Errorf("%s: %w", l.name, err)
@@ -69,7 +71,8 @@ func checkBudget(scale float64, duration time.Duration, names []string) error {
 		if l.idles {
 			fmt.Printf(", then %.1f %% of a core", 100*u.idle)
 		}
-		if fmt.Println(); u.grown.records > 0 && u.grown.records < u.records {
+		fmt.Println()
+		if u.grown.records > 0 && u.grown.records < u.records {
 			fmt.Printf("%-14s%s\n%-14s%s\n", "  new keys", u.grown.since(totals{}), "  known keys", u.since(u.grown))
 		}
 		if u.memory > limit {
@@ -125,11 +128,13 @@ func runLoad(l load, duration time.Duration) (u usage, err error) {
 
 // watchLoad measures the process of an app, and feeds it for a duration. It returns when the app has committed all of its input.
 func watchLoad(f *feeder, pid int, duration time.Duration) (u usage, err error) {
-	begin, stop := time.Now(), watchMemory(pid)
+	begin := time.Now()
+	stop := watchMemory(pid)
 	defer func() { u.memory = stop() }()
 	for u.records < f.written {
 		time.Sleep(200 * time.Millisecond)
-		if u.totals, err = f.totals(pid, begin); err != nil {
+		u.totals, err = f.totals(pid, begin)
+		if err != nil {
 			return u, err
 		}
 		if f.load.keys > 0 && u.grown.records == 0 && u.records >= f.load.keys {
@@ -159,7 +164,8 @@ func (f *feeder) totals(pid int, begin time.Time) (p totals, err error) {
 		return p, err
 	}
 	_, committed, err := f.cluster.committed()
-	p.records, p.took = committed/len(f.load.inputs), time.Since(begin)
+	p.records = committed / len(f.load.inputs)
+	p.took = time.Since(begin)
 	if err == nil {
 		p.cpu, err = cpuTime(pid)
 	}

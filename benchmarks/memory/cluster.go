@@ -24,17 +24,21 @@ type cluster struct {
 
 func startCluster(partitions int32) (c *cluster, err error) {
 	c = &cluster{partitions: partitions}
-	if c.dir, err = os.MkdirTemp("", "leat-memory-"); err != nil {
+	c.dir, err = os.MkdirTemp("", "leat-memory-")
+	if err != nil {
 		return nil, err
 	}
-	ctx, config := context.Background(), broker.Config{DataDir: filepath.Join(c.dir, "broker"), Listen: "127.0.0.1:0"}
+	ctx := context.Background()
+	config := broker.Config{DataDir: filepath.Join(c.dir, "broker"), Listen: "127.0.0.1:0"}
 	if err := config.Set("group.initial.rebalance.delay.ms", "0"); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(c.dir))
 	}
-	if c.broker, err = broker.Start(ctx, config); err != nil {
+	c.broker, err = broker.Start(ctx, config)
+	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(c.dir))
 	}
-	if c.admin, err = client.New(client.Config{Bootstrap: []string{c.broker.Addr()}}); err != nil {
+	c.admin, err = client.New(client.Config{Bootstrap: []string{c.broker.Addr()}})
+	if err != nil {
 		return nil, errors.Join(err, c.broker.Close(), os.RemoveAll(c.dir))
 	}
 	for _, name := range []string{input.Name, rows.Name, output.Name} {
@@ -75,7 +79,8 @@ func (c *cluster) committed() (offsets map[client.Partition]int64, sum int, err 
 	offsets = map[client.Partition]int64{}
 	for p, at := range all {
 		if at.Offset > 0 {
-			offsets[p], sum = at.Offset, sum+int(at.Offset)
+			offsets[p] = at.Offset
+			sum += int(at.Offset)
 		}
 	}
 	return offsets, sum, err

@@ -88,7 +88,8 @@ func (f *feeder) refill(committed int) error {
 		return err
 	}
 	offsets, _, err := f.cluster.committed()
-	if f.trimmed = time.Now(); err != nil || len(offsets) == 0 {
+	f.trimmed = time.Now()
+	if err != nil || len(offsets) == 0 {
 		return err
 	}
 	return f.cluster.admin.DeleteRecords(context.Background(), offsets)

@@ -17,7 +17,8 @@ type heap struct{ app, badger float64 }
 // watchHeap samples the heap until stop is called, which returns the greatest size of each part.
 func watchHeap() (stop func() heap) {
 	runtime.MemProfileRate = 64 << 10
-	done, result := make(chan struct{}), make(chan heap)
+	done := make(chan struct{})
+	result := make(chan heap)
 	go func() {
 		var peak heap
 		inBadger := map[[32]uintptr]bool{}

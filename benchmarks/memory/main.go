@@ -56,7 +56,8 @@ func main() {
 		withBudget := flag.Bool("budget", false, "run the loads that must stay within their budget")
 		scale := flag.Float64("scale", 1, "factor for the numbers of records and keys of a load")
 		duration := flag.Duration("for", 0, "keep a load busy for this time, instead of writing a fixed number of records")
-		if flag.Parse(); *withBudget {
+		flag.Parse()
+		if *withBudget {
 			err = checkBudget(*scale, *duration, flag.Args())
 		} else {
 			err = compare(*records, flag.Args())
@@ -90,7 +91,8 @@ func compare(records int, names []string) error {
 			heaps[i] = peak.app
 			fmt.Printf(" %4.0f + %3.0f MiB %5.1f s", peak.app, peak.badger, cpu.Seconds())
 		}
-		if fmt.Println(); heaps[1] > heaps[0]+allowedGrowth {
+		fmt.Println()
+		if heaps[1] > heaps[0]+allowedGrowth {
 			grown = append(grown, fmt.Errorf("%s: the heap has grown from %.0f to %.0f MiB", c.name, heaps[0], heaps[1]))
 		}
 	}
@@ -138,13 +140,15 @@ func writeInput(address string, c replay, records int) error {
 	var batch []*record
 	keys := []string{keyOfPartition(0), keyOfPartition(1)}
 	for n := 0; n < records+2 && err == nil; n++ {
-		value, at := strconv.Itoa(n), c.time(n)
+		value := strconv.Itoa(n)
+		at := c.time(n)
 		if n >= records {
 			value, at = last, c.end
 		}
 		batch = append(batch, &record{Key: keys[n%2], Value: value, Time: time.UnixMilli(start).Add(at)})
 		if len(batch) == 10_000 || n == records+1 {
-			err, batch = w.WriteRecords(context.Background(), batch...), batch[:0]
+			err = w.WriteRecords(context.Background(), batch...)
+			batch = batch[:0]
 		}
 	}
 	return err
@@ -164,7 +168,10 @@ func runApp(name, address, dir string) error {
 	run := func(build func(*topology.Topology) *textStream, memory int64, workers int, flags ...string) error {
 		top := topology.New()
 		build(top).To(output)
-		p := program.New(appID, top, program.Configure(func(config *stream.Config) { config.MemoryBytes, config.Workers = memory, workers }))
+		p := program.New(appID, top, program.Configure(func(config *stream.Config) {
+			config.MemoryBytes = memory
+			config.Workers = workers
+		}))
 		p.Args = append([]string{"--bootstrap", address, "--data-dir", dir, "--http", ""}, flags...)
 		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 		defer stop()

@@ -83,7 +83,8 @@ func batchQ3(events []Event) (lines []string) {
 }
 
 func batchQ4(events []Event) (lines []string) {
-	auctions, winning := auctionsOf(events), map[int64]int64{}
+	auctions := auctionsOf(events)
+	winning := map[int64]int64{}
 	eachBid(events, func(b Bid) string {
 		if a, found := auctions[b.Auction]; found && b.Time >= a.Time && b.Time <= a.Expires {
 			winning[b.Auction] = max(winning[b.Auction], b.Price)

@@ -108,7 +108,8 @@ func (g *Generator) person(at int64) *Person {
 	p.Name = first + " " + last
 	p.Email = fmt.Sprintf("%s@%s.com", g.text(7), g.text(5))
 	p.CreditCard = fmt.Sprintf("%04d %04d %04d %04d", g.random.IntN(10000), g.random.IntN(10000), g.random.IntN(10000), g.random.IntN(10000))
-	p.City, p.State = g.one(cities), g.one(states)
+	p.City = g.one(cities)
+	p.State = g.one(states)
 	p.Extra = g.extra(personBytes, 16+len(p.Name)+len(p.Email)+len(p.CreditCard)+len(p.City)+len(p.State))
 	return p
 }
@@ -125,7 +126,8 @@ func (g *Generator) auction(at int64) *Auction {
 	// On average, openAuctions auctions are open at a time.
 	horizon := g.timeOf(g.n+openAuctions*eventsOf50/auctionsOf50) - at
 	a.Expires = at + 1 + g.random.Int64N(max(2*horizon, 1))
-	a.Item, a.Description = g.text(20), g.text(100)
+	a.Item = g.text(20)
+	a.Description = g.text(100)
 	a.Extra = g.extra(auctionBytes, 56+len(a.Item)+len(a.Description))
 	return a
 }
@@ -138,7 +140,8 @@ func (g *Generator) bid(at int64) *Bid {
 	if g.random.IntN(hotBidderRatio) > 0 {
 		b.Bidder = g.lastPerson()/hotEvery*hotEvery + 1
 	}
-	b.Auction, b.Bidder = b.Auction+firstAuction, b.Bidder+firstPerson
+	b.Auction += firstAuction
+	b.Bidder += firstPerson
 	if g.random.IntN(hotChannelRatio) > 0 {
 		b.Channel = g.one(hotChannels)
 		b.URL = "https://www.nexmark.com/" + strings.ToLower(b.Channel) + "/item.htm?query=1"

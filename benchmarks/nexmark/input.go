@@ -83,7 +83,8 @@ func (e Event) record() (topic string, r plan.Record, err error) {
 
 func record[K, V any](topic topology.Topic[K, V], key K, value V, at int64) (r plan.Record, err error) {
 	r.Timestamp = at
-	if r.Key, err = topic.Key.Append(nil, key); err == nil {
+	r.Key, err = topic.Key.Append(nil, key)
+	if err == nil {
 		r.Value, err = topic.Value.Append(nil, value)
 	}
 	return r, err
@@ -113,7 +114,9 @@ func (in *Input) Play(r *Run, commitEvery int) (read int64, err error) {
 			return read, err
 		}
 		n := len(run.records)
-		read, sinceStep, sinceCommit = read+int64(n), sinceStep+n, sinceCommit+n
+		read += int64(n)
+		sinceStep += n
+		sinceCommit += n
 		if sinceStep >= stepRecords {
 			sinceStep = 0
 			if err := r.Step(); err != nil {

@@ -23,7 +23,8 @@ func BenchmarkLongWindows(b *testing.B) {
 		return float64(usage.Utime.Nano()+usage.Stime.Nano()) / 1e3
 	}
 	var calls int
-	add, plus := func(n int64, _ string) int64 { calls++; return n + 1 }, func(a, b int64) int64 { calls++; return a + b }
+	add := func(n int64, _ string) int64 { calls++; return n + 1 }
+	plus := func(a, b int64) int64 { calls++; return a + b }
 	for _, c := range []struct {
 		windows topology.Windows
 		// minutes is the length of the input without a Merger.
@@ -34,15 +35,18 @@ func BenchmarkLongWindows(b *testing.B) {
 	} {
 		for _, merger := range []bool{false, true} {
 			b.Run(fmt.Sprintf("%v/merger=%v", c.windows, merger), func(b *testing.B) {
-				records, opts := c.minutes*perMinute, []topology.WindowOption{topology.OnWindowClose()}
+				records := c.minutes * perMinute
+				opts := []topology.WindowOption{topology.OnWindowClose()}
 				if merger {
-					records, opts = 120*perMinute, append(opts, topology.Merger(plus))
+					records = 120 * perMinute
+					opts = append(opts, topology.Merger(plus))
 				}
 				top := topology.New()
 				top.From(topology.NewTopic("in", serde.String, serde.String)).GroupByKey().Window(c.windows).Aggregate("a", add, opts...)
 				for b.Loop() {
 					r, err := NewRun(top, 64<<20, nil)
-					began, batch := cpu(), make([]plan.Record, perCommit)
+					began := cpu()
+					batch := make([]plan.Record, perCommit)
 					calls = 0
 					for i := 0; i < records && err == nil; i++ {
 						batch[i%perCommit] = plan.Record{Key: []byte{'0' + byte(i%10)}, Value: []byte{}, Timestamp: 1e9 + int64(i*50)}

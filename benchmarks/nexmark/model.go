@@ -81,7 +81,8 @@ type reader struct {
 func (r *reader) integer() int64 {
 	v, n := binary.Varint(r.rest)
 	if n <= 0 {
-		r.failed, r.rest = true, nil
+		r.failed = true
+		r.rest = nil
 		return 0
 	}
 	r.rest = r.rest[n:]
@@ -92,7 +93,8 @@ func (r *reader) integer() int64 {
 func (r *reader) bytes() []byte {
 	size := r.integer()
 	if size < 0 || size > int64(len(r.rest)) {
-		r.failed, r.rest = true, nil
+		r.failed = true
+		r.rest = nil
 		return nil
 	}
 	b := r.rest[:size]

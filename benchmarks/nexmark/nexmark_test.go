@@ -98,7 +98,8 @@ func (in *Input) slower(times int64) (*Input, error) {
 		case e.Person != nil:
 			e.Person.Time = stretch(e.Person.Time)
 		case e.Auction != nil:
-			e.Auction.Time, e.Auction.Expires = stretch(e.Auction.Time), stretch(e.Auction.Expires)
+			e.Auction.Time = stretch(e.Auction.Time)
+			e.Auction.Expires = stretch(e.Auction.Expires)
 		default:
 			e.Bid.Time = stretch(e.Bid.Time)
 		}
@@ -117,7 +118,8 @@ func results(t *testing.T, q Query, in *Input, cache, commit int) []string {
 		if err != nil || topic != q.Name {
 			t.Fatalf("%s: %v", topic, err)
 		}
-		if last[key] = line; !isTable {
+		last[key] = line
+		if !isTable {
 			all = append(all, line)
 		}
 	})
@@ -148,7 +150,8 @@ func difference(got, want []string) string {
 		}
 		var lines []string
 		for _, l := range a {
-			if has[l]--; has[l] < 0 && len(lines) < 5 {
+			has[l]--
+			if has[l] < 0 && len(lines) < 5 {
 				lines = append(lines, l)
 			}
 		}

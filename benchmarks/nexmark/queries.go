@@ -199,7 +199,10 @@ func (s Statistics) bid(b Bid) Statistics {
 	default:
 		s.High++
 	}
-	s.Bids, s.Sum, s.Min, s.Max = s.Bids+1, s.Sum+b.Price, min(s.Min, b.Price), max(s.Max, b.Price)
+	s.Bids++
+	s.Sum += b.Price
+	s.Min = min(s.Min, b.Price)
+	s.Max = max(s.Max, b.Price)
 	return s
 }
 

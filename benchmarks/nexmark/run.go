@@ -49,7 +49,8 @@ func NewRun(top *topology.Topology, cacheBytes int, out func(topic string, r *pl
 		for range t.part.Sources {
 			t.arrived = append(t.arrived, &queue{})
 		}
-		if t.processor, err = t.part.New(t); err != nil {
+		t.processor, err = t.part.New(t)
+		if err != nil {
 			return nil, err
 		}
 		r.tasks = append(r.tasks, t)
@@ -254,7 +255,8 @@ func (t *task) Global(topic string) state.Reader { panic("no global table of " +
 type changeCounter struct{ run *Run }
 
 func (c changeCounter) Append(_ int64, key, value []byte) error {
-	c.run.Changes, c.run.ChangedBytes = c.run.Changes+1, c.run.ChangedBytes+int64(len(key)+len(value))
+	c.run.Changes++
+	c.run.ChangedBytes += int64(len(key) + len(value))
 	return nil
 }
 

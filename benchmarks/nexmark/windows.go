@@ -138,7 +138,8 @@ var sellerSerde = binarySerde[Seller]{"Seller", func(dst []byte, s *Seller) []by
 }, func(r *reader, s *Seller) { r.integers(&s.Came, &s.Auctions); r.text(&s.Name) }}
 
 func (s Seller) comes(p Person) Seller {
-	s.Came, s.Name = s.Came+1, p.Name
+	s.Came++
+	s.Name = p.Name
 	return s
 }
 

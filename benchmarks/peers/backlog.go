@@ -90,7 +90,8 @@ func (j *job) process(ctx context.Context, inputs []input) (sample, error) {
 			return sample{}, 0, err
 		}
 		var rates []float64
-		from, since := j.fed-records, start
+		from := j.fed - records
+		since := start
 		endQuarter := func(offsets int64, now time.Time) {
 			rates = append(rates, float64(offsets-from)/now.Sub(since).Seconds())
 			from, since = offsets, now

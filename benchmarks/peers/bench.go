@@ -78,13 +78,15 @@ func (b *bench) compare(ctx context.Context, selected []workload) error {
 
 // tryAll runs one trial after the other. One that fails does not stop the others.
 func (b *bench) tryAll(ctx context.Context, attempts []attempt) error {
-	start, last := time.Now(), ""
+	start := time.Now()
+	last := ""
 	for _, a := range attempts {
 		if !slices.Contains(b.wanted, family(a.system)) {
 			continue
 		}
 		if a.name != last {
-			b.data, last = nil, a.name
+			b.data = nil
+			last = a.name
 		}
 		if !slices.Contains(a.systems, kafka) && a.point.Broker != kafkaBroker { // even an idle broker needs some CPU time
 			if err := b.kafkaScope.reset(); err != nil {
@@ -136,8 +138,12 @@ func (b *bench) try(ctx context.Context, a attempt) error {
 
 // save adds a sample or an error of the current row, and writes all results.
 func (t *trial) save(r result) error {
-	r.Row, r.System, r.point, r.Setup = t.row, t.system, t.point, t.setup
-	if t.taken = append(t.taken, r); t.samples > 1 {
+	r.Row = t.row
+	r.System = t.system
+	r.point = t.point
+	r.Setup = t.setup
+	t.taken = append(t.taken, r)
+	if t.samples > 1 {
 		r = t.taken.median(r)
 	}
 	t.results.add(r)

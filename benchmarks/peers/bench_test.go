@@ -95,7 +95,8 @@ func TestSampleOfACompilingJVMIsRefused(t *testing.T) {
 	compiling := func(row string, percents ...float64) workload {
 		return workload{row, func(ctx context.Context, t *trial) error {
 			return t.warmAndRecord(ctx, nil, func(context.Context, time.Duration) (s sample, _ error) {
-				s, percents = sample{Value: 100 - percents[0], JIT: percents[0]}, percents[1:]
+				s = sample{Value: 100 - percents[0], JIT: percents[0]}
+				percents = percents[1:]
 				return s, nil
 			})
 		}, []string{kafkaStreams}}

@@ -34,7 +34,8 @@ func (t *trial) startBroker(ctx context.Context, fsync bool) (_ *broker, err err
 	case t.system == leat:
 		return t.startLeat(ctx, "flush=os")
 	case t.kafka == nil || t.kafka.err() != nil:
-		if t.kafka, err = t.startKafka(ctx, 1, nil); err != nil {
+		t.kafka, err = t.startKafka(ctx, 1, nil)
+		if err != nil {
 			return nil, err
 		}
 		t.cold = true
@@ -82,7 +83,8 @@ func (t *trial) startLeatCluster(ctx context.Context, nodes int, n *network, set
 	for _, p := range b.nodes {
 		stop := context.AfterFunc(ctx, p.kill)
 		_, err := bufio.NewReader(p.out).ReadString('\n') // it is ready
-		if stop(); err != nil {
+		stop()
+		if err != nil {
 			p.kill()
 			return nil, p.err()
 		}
@@ -177,7 +179,8 @@ func (b *bench) startKafka(ctx context.Context, nodes int, n *network) (*broker,
 
 // connect waits until all nodes serve clients.
 func (b *broker) connect(ctx context.Context, s *scope) (err error) {
-	if b.client, err = client.New(client.Config{Bootstrap: []string{b.address}, ClientID: generatorID}); err != nil {
+	b.client, err = client.New(client.Config{Bootstrap: []string{b.address}, ClientID: generatorID})
+	if err != nil {
 		return err
 	}
 	b.process = b.nodes[0]

@@ -17,11 +17,13 @@ import (
 
 // build builds the competitors that the workloads need. It skips those that it cannot build.
 func (b *bench) build(ctx context.Context, selected []workload) (err error) {
-	if b.root, err = output(ctx, "", "go", "list", "-m", "-f", "{{.Dir}}", "github.com/leatlog/leat"); err != nil {
+	b.root, err = output(ctx, "", "go", "list", "-m", "-f", "{{.Dir}}", "github.com/leatlog/leat")
+	if err != nil {
 		return fmt.Errorf("%w: run this command in the repository of Leat", err)
 	}
 	commit, _ := output(ctx, b.root, "git", "describe", "--always", "--dirty")
-	versions, built := []string{fmt.Sprintf("Leat %s (%s)", commit, runtime.Version())}, []string{}
+	versions := []string{fmt.Sprintf("Leat %s (%s)", commit, runtime.Version())}
+	built := []string{}
 	for _, name := range b.wanted {
 		needed := slices.ContainsFunc(selected, func(w workload) bool {
 			return slices.ContainsFunc(w.systems, func(s string) bool { return family(s) == name })
@@ -36,7 +38,8 @@ func (b *bench) build(ctx context.Context, selected []workload) (err error) {
 		}
 		built, versions = append(built, name), append(versions, version)
 	}
-	b.wanted, b.setup.Versions = built, list(versions...)
+	b.wanted = built
+	b.setup.Versions = list(versions...)
 	return nil
 }
 
@@ -111,7 +114,9 @@ func (b *bench) java(project, options string, args ...string) []string {
 func output(ctx context.Context, dir string, command ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Dir, cmd.Stderr, cmd.SysProcAttr = dir, &stderr, dieWithParent()
+	cmd.Dir = dir
+	cmd.Stderr = &stderr
+	cmd.SysProcAttr = dieWithParent()
 	out, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("%s: %w %s%s", command[0], err, out, &stderr)

@@ -78,7 +78,9 @@ func (p panel) draw(found results) string {
 		highest = max(highest, p.figure(r.sample))
 	}
 	for i, r := range found {
-		y, width, label := 56+i*lineHeight, barWidth*p.figure(r.sample)/highest, number(p.figure(r.sample))
+		y := 56 + i*lineHeight
+		width := barWidth * p.figure(r.sample) / highest
+		label := number(p.figure(r.sample))
 		if r.Error != "" {
 			label = "failed"
 		} else if r.Unsteady {

@@ -57,7 +57,8 @@ func (c *checker) expect(in input) {
 			c.sessions[p.user] = s
 		}
 		c.expected -= s.checksum()
-		s.end, s.amount = in.timestamp, s.amount+p.amount
+		s.end = in.timestamp
+		s.amount += p.amount
 		c.expected += s.checksum()
 	}
 }
@@ -76,7 +77,8 @@ func (c *checker) matches(ctx context.Context, out *topic, ends []int64) (bool, 
 			}
 			part := c.ofUpdate(r.Key, r.Value)
 			read.checksum += part - read.latest[key]
-			if read.latest[key] = part; part == 0 {
+			read.latest[key] = part
+			if part == 0 {
 				delete(read.latest, key)
 			}
 		})

@@ -93,11 +93,14 @@ func (w commands) record(ctx context.Context, t *trial, store eventStore, profil
 // send lets each caller send commands for a time, but at least one.
 func (w commands) send(ctx context.Context, store eventStore, d time.Duration) ([]call, error) {
 	group, ctx := errgroup.WithContext(ctx)
-	start, calls := time.Now(), make([][]call, w.callers)
+	start := time.Now()
+	calls := make([][]call, w.callers)
 	for n := range calls {
 		group.Go(func() (err error) {
 			for c := (call{}); err == nil && c.ended <= d; calls[n] = append(calls[n], c) {
-				c.key, c.id, c.amount = "account-"+strconv.Itoa(mathrand.IntN(w.keys)), rand.Text(), 1+mathrand.Int64N(1000)
+				c.key = "account-" + strconv.Itoa(mathrand.IntN(w.keys))
+				c.id = rand.Text()
+				c.amount = 1 + mathrand.Int64N(1000)
 				c.began = time.Since(start)
 				c.version, err = store.deposit(ctx, c.key, c.id, deposit{c.amount})
 				c.ended = time.Since(start)
@@ -122,7 +125,8 @@ func summarize(calls []call, latency bool) sample {
 	}
 	var medians, rates []float64
 	for _, latencies := range quarters {
-		if rates = append(rates, float64(4*len(latencies))/took.Seconds()); len(latencies) > 0 {
+		rates = append(rates, float64(4*len(latencies))/took.Seconds())
+		if len(latencies) > 0 {
 			medians = append(medians, quantile(latencies, 0.5))
 		}
 	}
@@ -151,7 +155,8 @@ func checkEvents(ctx context.Context, store eventStore, calls []call) error {
 	var wrong error
 	versions, balances := map[string]int64{}, map[string]int64{}
 	err := store.events(ctx, func(e storedDeposit) {
-		if versions[e.key]++; wrong == nil && (!missing[e] || e.version != versions[e.key]) {
+		versions[e.key]++
+		if wrong == nil && (!missing[e] || e.version != versions[e.key]) {
 			wrong = fmt.Errorf("%w: unexpected event %+v", errWrongOutput, e)
 		}
 		balances[e.key] += e.amount

@@ -66,7 +66,7 @@ func (s eventTable) deposit(ctx context.Context, key, id string, c deposit) (ver
 func tryDeposit(ctx context.Context, conn *pgx.Conn, load, key, id string, c deposit) (int64, error) {
 	var a account
 	var version, first int64
-	if err := conn.QueryRow(ctx, load, key, id).Scan(&version, &a, &first); first > 0 || err != nil && !errors.Is(err, pgx.ErrNoRows) {
+	if err := conn.QueryRow(ctx, load, key, id).Scan(&version, &a, &first); first > 0 || (err != nil && !errors.Is(err, pgx.ErrNoRows)) {
 		return first, err
 	}
 	e, err := a.decide(c)
@@ -126,7 +126,8 @@ func (t *trial) startEventTable(ctx context.Context) (eventStore, *process, erro
 	}
 	command := func(name string, args ...string) *exec.Cmd {
 		cmd := exec.Command(postgresProgram(name), append(args, "-D", dir)...)
-		cmd.Dir, cmd.SysProcAttr = dir, attributes
+		cmd.Dir = dir
+		cmd.SysProcAttr = attributes
 		return cmd
 	}
 	if out, err := command("initdb", "-U", "postgres", "-E", "UTF8", "--no-locale", "--no-sync").CombinedOutput(); err != nil {

@@ -119,9 +119,14 @@ func (c *conn) readAck() error {
 // fetch returns the number of records and of bytes in the whole batches of one response.
 func (c *conn) fetch(ctx context.Context, t *topic, partition, offset, maxBytes int) (records, size int, err error) {
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = int32(partition), int64(offset), int32(maxBytes)
+	p.Partition = int32(partition)
+	p.FetchOffset = int64(offset)
+	p.PartitionMaxBytes = int32(maxBytes)
 	r := kmsg.NewPtrFetchRequest()
-	r.Version, r.ReplicaID, r.MaxWaitMillis, r.MinBytes = fetchVersion, -1, 500, 1
+	r.Version = fetchVersion
+	r.ReplicaID = -1
+	r.MaxWaitMillis = 500
+	r.MinBytes = 1
 	r.Topics = []kmsg.FetchRequestTopic{{Topic: t.name, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	response, err := r.RequestWith(ctx, c)
 	if err == nil {
@@ -149,7 +154,8 @@ func randomBatch(size int) record.Batch {
 	const overhead = 10 // of a record
 	records := max(1, size>>10)
 	value := make([]byte, (size-record.HeaderSize)/records-overhead)
-	b, now := record.NewBuilder(record.CodecNone), time.Now().UnixMilli()
+	b := record.NewBuilder(record.CodecNone)
+	now := time.Now().UnixMilli()
 	for range records {
 		rand.Read(value)
 		b.Append(now, nil, value, nil)

@@ -55,7 +55,8 @@ func (c *crashingJob) revive(ctx context.Context) (err error) {
 		if p != nil {
 			continue
 		}
-		if c.engine, err = c.scope.start(c.engineCommand(c.system)...); err != nil {
+		c.engine, err = c.scope.start(c.engineCommand(c.system)...)
+		if err != nil {
 			return err
 		}
 		c.running[i] = c.engine
@@ -162,14 +163,16 @@ func (a *arrivals) add(partition int, timestamp int64) {
 	defer a.mu.Unlock()
 	now := time.Now()
 	a.longestPause = max(a.longestPause, now.Sub(a.last[partition]))
-	a.last[partition], a.timestamps[partition] = now, max(a.timestamps[partition], timestamp)
+	a.last[partition] = now
+	a.timestamps[partition] = max(a.timestamps[partition], timestamp)
 }
 
 // takeLongestPause returns the longest pause that has ended since the last call.
 func (a *arrivals) takeLongestPause() (pause time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	pause, a.longestPause = a.longestPause, 0
+	pause = a.longestPause
+	a.longestPause = 0
 	return pause
 }
 

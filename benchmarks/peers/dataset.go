@@ -66,7 +66,8 @@ func newDataset(job string, batchRecords, keys int) *dataset {
 			}
 			for topic, builder := range builders {
 				batch = builder.Build(batch[:0])
-				b.batches[topic][p], d.bytes = bytes.Clone(batch), d.bytes+len(batch)
+				b.batches[topic][p] = bytes.Clone(batch)
+				d.bytes += len(batch)
 				builder.Reset()
 			}
 		}

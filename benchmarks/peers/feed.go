@@ -32,7 +32,8 @@ func (j *job) begin(ctx context.Context) (*transaction, error) {
 		if err != nil {
 			return err
 		}
-		tx.producer, tx.epoch = id.ProducerID, id.ProducerEpoch
+		tx.producer = id.ProducerID
+		tx.epoch = id.ProducerEpoch
 		add := kmsg.AddPartitionsToTxnRequest{TransactionalID: tx.id, ProducerID: tx.producer, ProducerEpoch: tx.epoch}
 		for _, in := range j.in {
 			add.Topics = append(add.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: in.name, Partitions: in.partitions})
@@ -65,13 +66,15 @@ func (j *job) feed(ctx context.Context, tx *transaction, inputs []input) error {
 	if err := j.broker.write(ctx, tx, j.in, inputs); err != nil {
 		return err
 	}
-	j.fed, j.records = 0, j.records+int64(len(inputs)*j.data.records)
+	j.fed = 0
+	j.records += int64(len(inputs) * j.data.records)
 	for _, to := range j.in {
 		ends, err := to.ends(ctx, written)
 		if err != nil {
 			return err
 		}
-		j.ends[to.name], j.fed = ends, j.fed+sum(ends)
+		j.ends[to.name] = ends
+		j.fed += sum(ends)
 	}
 	return nil
 }
@@ -96,7 +99,8 @@ func (b *broker) write(ctx context.Context, tx *transaction, topics []*topic, in
 						stamp(batches[k], inputs[n].timestamp, tx, sequence)
 						request.Topics[0].Partitions[k] = kmsg.ProduceRequestTopicPartition{Partition: p, Records: batches[k]}
 					}
-					if sequence += record.Batch(batches[0]).Count(); tx != nil {
+					sequence += record.Batch(batches[0]).Count()
+					if tx != nil {
 						request.TransactionID = &tx.id
 					}
 					frame = formatter.AppendRequest(frame[:0], request, 0)

@@ -68,7 +68,8 @@ func (t *trial) startJob(ctx context.Context, name string) (*job, error) {
 	if err != nil {
 		return nil, err
 	}
-	if j.engine, err = t.startEngine(t.system, 0); err != nil {
+	j.engine, err = t.startEngine(t.system, 0)
+	if err != nil {
 		return nil, err
 	}
 	return j, j.start(ctx, j.engine, 0)
@@ -99,7 +100,8 @@ func (t *trial) startEngine(system string, number int) (_ *process, err error) {
 		if p, err = t.engineScope.start(command...); err != nil {
 			return nil, err
 		}
-		t.engineJVMs[key], t.cold = p, true
+		t.engineJVMs[key] = p
+		t.cold = true
 	}
 	t.jvms = append(t.jvms, p)
 	t.scope.onReset(func() {
@@ -153,7 +155,9 @@ func (j *job) await(ctx context.Context, patience time.Duration, progress func(o
 			return changed, err
 		}
 		if newOffsets != offsets || !slices.Equal(newOutput, output) {
-			offsets, output, changed = newOffsets, newOutput, time.Now()
+			offsets = newOffsets
+			output = newOutput
+			changed = time.Now()
 			progress(offsets)
 			continue
 		}

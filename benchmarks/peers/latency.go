@@ -43,7 +43,8 @@ func latency(ctx context.Context, t *trial) error {
 
 // singleEvents returns n encoded produce requests with one event each.
 func (j *job) singleEvents(g *generator, n int) (requests [][]byte) {
-	batch, now := record.NewBuilder(record.CodecNone), time.Now().UnixMilli()
+	batch := record.NewBuilder(record.CodecNone)
+	now := time.Now().UnixMilli()
 	for i := range int64(n) {
 		key := appendKey(nil, g.random.Int32N(100_000))
 		batch.Reset()
@@ -67,7 +68,8 @@ func (j *job) latencies(ctx context.Context, requests [][]byte, interval time.Du
 		return sample{}, err
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	start, sent := time.Now(), make([]atomic.Int64, len(requests))
+	start := time.Now()
+	sent := make([]atomic.Int64, len(requests))
 	var queued time.Duration
 	group.Go(func() error {
 		defer func() { queued = time.Since(start) - d }()
@@ -77,7 +79,8 @@ func (j *job) latencies(ctx context.Context, requests [][]byte, interval time.Du
 			return requests[i]
 		})
 	})
-	latencies, missing := make([]float64, len(requests)), len(requests)
+	latencies := make([]float64, len(requests))
+	missing := len(requests)
 	group.Go(func() error {
 		config := client.FetcherConfig{MaxWait: 500 * time.Millisecond, ReadCommitted: true}
 		return j.broker.client.Read(ctx, config, client.ResetEarliest, from, func(_ client.Partition, records *client.Records) error {
@@ -106,6 +109,7 @@ func (j *job) latencies(ctx context.Context, requests [][]byte, interval time.Du
 		medians = append(medians, quantile(quarter, 0.5))
 	}
 	s := spread(quantile(latencies, 0.5), medians, d)
-	s.P99, s.queued = quantile(latencies, 0.99), queued
+	s.P99 = quantile(latencies, 0.99)
+	s.queued = queued
 	return s, nil
 }

@@ -68,7 +68,8 @@ type summary struct {
 }
 
 func leatTopology(job string, number int) *topology.Topology {
-	t, decoder := topology.New(), serde.JSON[event]()
+	t := topology.New()
+	decoder := serde.JSON[event]()
 	job, fast := strings.CutSuffix(job, fastSuffix)
 	if fast {
 		decoder = fastjson.Serde[event]()
@@ -103,8 +104,10 @@ func leatTopology(job string, number int) *topology.Topology {
 	eventsIn := func(name string) topology.Topic[string, event] {
 		return topology.NewTopic(name, serde.String, decoder)
 	}
-	events, summaries := t.From(eventsIn("events")), topology.NewTopic("out", serde.String, serde.JSON[summary]())
-	page, amount := func(e event) string { return e.Page }, func(e event) int64 { return e.Amount }
+	events := t.From(eventsIn("events"))
+	summaries := topology.NewTopic("out", serde.String, serde.JSON[summary]())
+	page := func(e event) string { return e.Page }
+	amount := func(e event) int64 { return e.Amount }
 	switch job {
 	case filterJob:
 		events.Filter(func(e event) bool { return e.Type != "view" }).

@@ -71,12 +71,16 @@ func (t *trial) metered(p *process, work func() (sample, float64, error)) (sampl
 		}
 		peak <- highest
 	}()
-	from, jit := p.pid().usage(), t.watchJIT()
+	from := p.pid().usage()
+	jit := t.watchJIT()
 	s, amount, err := work()
 	stop()
-	s.Memory, s.JIT = <-peak, jit()
-	if to := p.pid().usage(); amount > 0 {
-		s.CPU, s.Written = (to.cpu-from.cpu)*1e6/amount, (to.written-from.written)/amount
+	s.Memory = <-peak
+	s.JIT = jit()
+	to := p.pid().usage()
+	if amount > 0 {
+		s.CPU = (to.cpu - from.cpu) * 1e6 / amount
+		s.Written = (to.written - from.written) / amount
 	}
 	return s, err
 }
@@ -84,7 +88,8 @@ func (t *trial) metered(p *process, work func() (sample, float64, error)) (sampl
 // watchJIT returns a function that tells the percentage of its CPU time that the coldest JVM of the trial has spent on compiling since
 // the call. The time that has passed counts if that is longer, because a JVM with little to do goes on compiling a method now and then.
 func (t *trial) watchJIT() func() float64 {
-	start, before := time.Now(), map[*process]usage{}
+	start := time.Now()
+	before := map[*process]usage{}
 	for _, jvm := range t.jvms {
 		before[jvm] = jvm.pid().usage()
 	}
@@ -105,7 +110,9 @@ func (t *trial) meteredTogether(work func() (sample, float64, error)) (sample, e
 	s, amount, err := work()
 	s.JIT = jit()
 	after, memory := t.totalUsage()
-	s.CPU, s.Written, s.Memory = (after.cpu-before.cpu)*1e6/max(1, amount), (after.written-before.written)/max(1, amount), memory
+	s.CPU = (after.cpu - before.cpu) * 1e6 / max(1, amount)
+	s.Written = (after.written - before.written) / max(1, amount)
+	s.Memory = memory
 	return s, err
 }
 

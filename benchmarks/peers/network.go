@@ -117,7 +117,7 @@ func readRequest(from *bufio.Reader) ([]byte, error) {
 
 // countRequest reports whether the request counts. Its header has the length, the API, the version, the correlation id and the client id.
 func (n *network) countRequest(frame []byte) bool {
-	if len(frame) < 14 || int(binary.BigEndian.Uint16(frame[12:])) == len(generatorID) && bytes.HasPrefix(frame[14:], []byte(generatorID)) {
+	if len(frame) < 14 || (int(binary.BigEndian.Uint16(frame[12:])) == len(generatorID) && bytes.HasPrefix(frame[14:], []byte(generatorID))) {
 		return false
 	}
 	n.mu.Lock()

@@ -48,10 +48,12 @@ func (s *scope) startCommand(cmd *exec.Cmd) (*process, error) {
 	defer log.Close()
 	p := &process{cmd: cmd, log: log.Name(), ended: make(chan struct{})}
 	p.cmd.Stderr = log
-	if p.in, err = p.cmd.StdinPipe(); err != nil {
+	p.in, err = p.cmd.StdinPipe()
+	if err != nil {
 		return nil, err
 	}
-	if p.out, err = p.cmd.StdoutPipe(); err != nil {
+	p.out, err = p.cmd.StdoutPipe()
+	if err != nil {
 		return nil, err
 	}
 	if err := p.cmd.Start(); err != nil {
@@ -137,7 +139,8 @@ func freeAddresses(n int) (addresses []string, err error) {
 		if err != nil {
 			continue
 		}
-		if addresses = append(addresses, l.Addr().String()); l.Close() == nil && len(addresses) == n {
+		addresses = append(addresses, l.Addr().String())
+		if l.Close() == nil && len(addresses) == n {
 			return addresses, nil
 		}
 	}

@@ -25,7 +25,8 @@ func (t *trial) measureBroker(b *broker, slice time.Duration, f transfer) measur
 					return sample{}, 0, err
 				}
 				rates = append(rates, float64(bytes)/1e6/took.Seconds())
-				megabytes, total = megabytes+float64(bytes)/1e6, total+took
+				megabytes += float64(bytes) / 1e6
+				total += took
 			}
 			return spread(megabytes/total.Seconds(), rates, total), megabytes * 1e3, nil
 		})

@@ -113,7 +113,8 @@ func weakPoints(all results) (text string) {
 	for _, row := range rows {
 		found := all.of(row.name)
 		for _, other := range found {
-			own, points := found[0], []string{}
+			own := found[0]
+			points := []string{}
 			ratio := lead(own, other, row.unit)
 			if ratio == 0 {
 				continue

@@ -94,7 +94,8 @@ func (s *sample) refusal(longestQueue time.Duration) string {
 func spread(value float64, parts []float64, took time.Duration) sample {
 	s := sample{Value: value, Seconds: took.Seconds()}
 	if len(parts) > 1 {
-		s.Low, s.High = slices.Min(parts), slices.Max(parts)
+		s.Low = slices.Min(parts)
+		s.High = slices.Max(parts)
 	}
 	return s
 }
@@ -112,8 +113,11 @@ func (all results) median(last result) result {
 	}
 	slices.SortFunc(samples, func(a, b result) int { return cmp.Compare(a.Value, b.Value) })
 	r := samples[len(samples)/2]
-	if r.Low, r.High = samples[0].Value, samples[len(samples)-1].Value; len(samples) == 1 {
-		r.Low, r.High = 0, 0
+	r.Low = samples[0].Value
+	r.High = samples[len(samples)-1].Value
+	if len(samples) == 1 {
+		r.Low = 0
+		r.High = 0
 	}
 	if len(samples) < last.Setup.Samples {
 		r.Note = list(r.Note, fmt.Sprintf("%d of %d samples", len(samples), last.Setup.Samples))

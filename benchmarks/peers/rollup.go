@@ -70,7 +70,9 @@ func (c *counter) request() (method, path, status string) {
 
 // newScrapes returns the samples of counters with eight labels. The last round is at end.
 func newScrapes(series int, end time.Time, otlp bool) *scrapes {
-	all, random, encode := scrapes{otlp: otlp}, rand.New(rand.NewPCG(1, 2)), encodeRemoteWrite
+	all := scrapes{otlp: otlp}
+	random := rand.New(rand.NewPCG(1, 2))
+	encode := encodeRemoteWrite
 	if otlp {
 		encode = encodeOTLP
 	}
@@ -185,7 +187,8 @@ func post(ctx context.Context, url, encoding string, body []byte) error {
 		return err
 	}
 	defer response.Body.Close()
-	if answer, _ := io.ReadAll(response.Body); response.StatusCode/100 != 2 {
+	answer, _ := io.ReadAll(response.Body)
+	if response.StatusCode/100 != 2 {
 		return fmt.Errorf("%s: %s", response.Status, answer)
 	}
 	return nil
@@ -264,7 +267,8 @@ func (l rollupLoad) run(ctx context.Context, t *trial) error {
 			}
 			return spread(samples/time.Since(began).Seconds(), nil, time.Since(began)), samples, err
 		})
-		if s.Note = number(s.Memory*(1<<20)/float64(series)) + " B of memory per series"; t.system == leat {
+		s.Note = number(s.Memory*(1<<20)/float64(series)) + " B of memory per series"
+		if t.system == leat {
 			s.Note += fmt.Sprintf(", %s B per sample in its topic and %s B in all topics",
 				number((t.logBytes("*-samples-*")-samplesBefore)/samples), number((t.logBytes("*")-allBefore)/samples))
 		}
@@ -282,7 +286,8 @@ func (t *trial) logBytes(partitions string) (size float64) {
 			if length == header || length > len(data) {
 				break
 			}
-			size, data = size+float64(length), data[length:]
+			size += float64(length)
+			data = data[length:]
 		}
 	}
 	return size
@@ -341,7 +346,8 @@ func awaitCount(ctx context.Context, broker string, samples int) error {
 		if err != nil {
 			return fmt.Errorf("the results count %d of %d samples: %w", counted, samples, err)
 		}
-		if counted += int(s.Value); counted >= samples {
+		counted += int(s.Value)
+		if counted >= samples {
 			break
 		}
 	}

@@ -91,7 +91,8 @@ func Scale(args []string) error {
 		return err
 	}
 	return o.run(func(ctx context.Context, b *bench) error {
-		b.report, b.wanted = saveScale, []string{family(leat)}
+		b.report = saveScale
+		b.wanted = []string{family(leat)}
 		if slices.Contains(m.systems, family(kafka)) || slices.Contains(m.brokers, family(kafka)) {
 			b.wanted = append(b.wanted, family(kafka))
 		}
@@ -163,12 +164,14 @@ func (t *trial) startCluster(ctx context.Context) (b *broker, err error) {
 		return t.startLeatCluster(ctx, t.point.Nodes, n, fmt.Sprint("group.initial.rebalance.delay.ms=", 300*(t.point.Processes-1)))
 	}
 	if t.kafka == nil || t.kafka.err() != nil || len(t.kafka.nodes) != t.point.Nodes {
-		if t.kafka, err = t.startKafka(ctx, t.point.Nodes, newNetwork()); err != nil {
+		t.kafka, err = t.startKafka(ctx, t.point.Nodes, newNetwork())
+		if err != nil {
 			return nil, err
 		}
 		t.cold = true
 	}
-	b, t.jvms = t.kafka, append(t.jvms, t.kafka.nodes...)
+	b = t.kafka
+	t.jvms = append(t.jvms, t.kafka.nodes...)
 	b.network.roundTrip.Store(0)
 	return b, retry(ctx, func() error { return b.deleteTopics(ctx) }, b.nodes...)
 }
@@ -252,7 +255,8 @@ func (j *job) askAll(ctx context.Context, command string) ([]int64, error) {
 	replies := make([]int64, len(j.engines))
 	for i, p := range j.engines {
 		var err error
-		if replies[i], err = p.ask(ctx, command); err != nil {
+		replies[i], err = p.ask(ctx, command)
+		if err != nil {
 			return nil, err
 		}
 	}

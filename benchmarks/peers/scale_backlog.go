@@ -24,7 +24,8 @@ func catchUp(factor int) func(context.Context, *trial) error {
 		records, random := factor*t.records, rand.New(rand.NewPCG(1, 2))
 		var checksum uint64
 		err = j.fill(ctx, records, func(i int) (timestamp int64, key, value []byte) {
-			if key = strconv.AppendInt(nil, int64(i), 10); random.IntN(2) == 0 {
+			key = strconv.AppendInt(nil, int64(i), 10)
+			if random.IntN(2) == 0 {
 				key = []byte("hot")
 			}
 			value = fmt.Append(nil, random.Uint64(), random.Uint64())
@@ -56,10 +57,13 @@ func hopping(windows int) func(context.Context, *trial) error {
 			return err
 		}
 		const perSecond = 10 * partitions
-		keys, seconds := keyForEachPartition(partitions), t.records/perSecond
-		records, start := seconds*perSecond, j.now/1000*1000
+		keys := keyForEachPartition(partitions)
+		seconds := t.records / perSecond
+		records := seconds * perSecond
+		start := j.now / 1000 * 1000
 		err = j.fill(ctx, records+partitions, func(i int) (timestamp int64, key, value []byte) {
-			if timestamp = start + int64(i)*1000/perSecond; i >= records {
+			timestamp = start + int64(i)*1000/perSecond
+			if i >= records {
 				timestamp += 1000 * int64(windows)
 			}
 			return timestamp, keys[i%partitions], []byte("payment")
@@ -126,7 +130,8 @@ func (j *job) drain(ctx context.Context, results int, visit func(*record.Record)
 			for i := range records.Records {
 				visit(&records.Records[i])
 			}
-			if stuck.Reset(j.patience); len(records.Records) >= results {
+			stuck.Reset(j.patience)
+			if len(records.Records) >= results {
 				return io.EOF
 			}
 			results -= len(records.Records)

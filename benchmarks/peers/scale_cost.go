@@ -50,18 +50,24 @@ func (j *job) costed(ctx context.Context, work func() (sample, error)) (sample, 
 	if err != nil {
 		return sample{}, err
 	}
-	app, brokers, jit := cpuOf(j.engines), cpuOf(b.nodes), j.watchJIT()
-	start, from := time.Now(), b.network.traffic()
+	app := cpuOf(j.engines)
+	brokers := cpuOf(b.nodes)
+	jit := j.watchJIT()
+	start := time.Now()
+	from := b.network.traffic()
 	s, err := work()
 	if err != nil {
 		return s, err
 	}
-	to, seconds := b.network.traffic(), time.Since(start).Seconds()
+	to := b.network.traffic()
+	seconds := time.Since(start).Seconds()
 	c := &cost{
 		Network: float64(to.sent+to.received-from.sent-from.received) / 1e3 / seconds, Requests: map[string]float64{},
 		App: 100 * (cpuOf(j.engines) - app) / seconds, Brokers: 100 * (cpuOf(b.nodes) - brokers) / seconds,
 	}
-	s.Cost, s.JIT, s.Seconds = c, jit(), seconds
+	s.Cost = c
+	s.JIT = jit()
+	s.Seconds = seconds
 	for api, n := range to.requests {
 		if n > from.requests[api] {
 			c.Requests[api] = float64(n-from.requests[api]) / seconds

@@ -59,7 +59,8 @@ func plots(all results) string {
 		for column, processes := range slices.Sorted(maps.Keys(byProcesses)) {
 			fmt.Fprintf(&svg, "<g transform=\"translate(%d,%d)\">\n%s</g>\n", margin+column*panelWidth, y, p.draw(byProcesses[processes], measured))
 		}
-		if columns = max(columns, len(byProcesses)); len(measured) > 0 {
+		columns = max(columns, len(byProcesses))
+		if len(measured) > 0 {
 			y += plotHeight
 		}
 	}
@@ -69,9 +70,13 @@ func plots(all results) string {
 // draw returns the curves of some results with the same number of processes. The axes have room for all.
 func (p plot) draw(some, all results) string {
 	height := func(r result) float64 { return math.Log10(max(0.1, p.figure(r.sample))) }
-	low, high, ticks := math.Inf(1), math.Inf(-1), map[int]bool{}
+	low := math.Inf(1)
+	high := math.Inf(-1)
+	ticks := map[int]bool{}
 	for _, r := range all {
-		low, high, ticks[r.Partitions] = min(low, math.Floor(height(r))), max(high, math.Floor(height(r))+1), true
+		low = min(low, math.Floor(height(r)))
+		high = max(high, math.Floor(height(r))+1)
+		ticks[r.Partitions] = true
 	}
 	counts := slices.Sorted(maps.Keys(ticks))
 	x := func(partitions int) float64 {

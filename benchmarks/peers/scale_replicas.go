@@ -53,7 +53,8 @@ func replicatedCommands(ctx context.Context, t *trial) error {
 		if err := (commands{callers: 1, keys: 10_000}).record(ctx, t, s, s.engine, &all); err != nil {
 			return err
 		}
-		t.row, t.cold = "commands-8", false
+		t.row = "commands-8"
+		t.cold = false
 		if err := (commands{callers: 8, keys: 10_000}).record(ctx, t, s, s.engine, &all); err != nil {
 			return err
 		}

@@ -60,7 +60,8 @@ type figures struct {
 }
 
 func (f figures) find(row string, at point, figure func(sample) float64) float64 {
-	at.Broker, at.Processes = f.broker, f.processes
+	at.Broker = f.broker
+	at.Processes = f.processes
 	switch i := slices.IndexFunc(f.all, func(r result) bool { return r.Row == row && r.System == f.system && r.point == at }); {
 	case i < 0:
 		return math.NaN()

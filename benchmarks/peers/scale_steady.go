@@ -45,7 +45,8 @@ func scaleStandbys(ctx context.Context, t *trial) error {
 // runSteady counts what a job costs when it has little to do, and then measures its latency with 1,000 records per second.
 func (t *trial) runSteady(ctx context.Context, name string, latency bool) (err error) {
 	j := &steadyJob{generator: generator{random: mathrand.New(mathrand.NewPCG(1, 1))}, windows: map[pageWindow]*page{}}
-	if j.job, err = t.newScaleJob(ctx, name); err != nil {
+	j.job, err = t.newScaleJob(ctx, name)
+	if err != nil {
 		return err
 	}
 	j.users = keyForEachPartition(t.point.Partitions)
@@ -80,9 +81,12 @@ func keyForEachPartition(partitions int) [][]byte {
 // gets a new price.
 func (j *steadyJob) send(ctx context.Context, events int, interval time.Duration) (sample, error) {
 	var requests [][]byte
-	first, start, builder := j.events, time.Now(), record.NewBuilder(record.CodecNone)
+	first := j.events
+	start := time.Now()
+	builder := record.NewBuilder(record.CodecNone)
 	for i := range int64(events) {
-		now, p := start.Add(time.Duration(i)*interval).UnixMilli(), int(j.events)%len(j.users)
+		now := start.Add(time.Duration(i) * interval).UnixMilli()
+		p := int(j.events) % len(j.users)
 		batch := func(key, value []byte) []byte {
 			builder.Reset()
 			builder.Append(now, key, value, nil)
@@ -90,7 +94,8 @@ func (j *steadyJob) send(ctx context.Context, events int, interval time.Duration
 		}
 		e := j.event(j.users[p])
 		request := produceRequest(j.in[0].name, p, batch(j.users[p], toJSON(e)))
-		if key := []byte(e.Page); j.name != pricesJob {
+		key := []byte(e.Page)
+		if j.name != pricesJob {
 			w := pageWindow{e.Page, minute(now)}
 			if j.windows[w] == nil {
 				j.windows[w] = new(page)
@@ -124,7 +129,8 @@ func (j *steadyJob) matchCount(r *record.Record) ([]int64, bool) {
 		return nil, false
 	}
 	answered := p.waiting[:n]
-	p.counted, p.waiting = p.counted+n, p.waiting[n:]
+	p.counted += n
+	p.waiting = p.waiting[n:]
 	return answered, true
 }
 

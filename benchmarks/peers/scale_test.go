@@ -19,7 +19,8 @@ import (
 func TestScaleRunsWithLeat(t *testing.T) {
 	slow.Test(t)
 	b := smallBench(t)
-	b.report, b.records = saveScale, 400
+	b.report = saveScale
+	b.records = 400
 	var attempts []attempt
 	for _, w := range scaleWorkloads {
 		if w.name != "catch-up-long" && w.name != "hopping-3600" && w.name != "standbys" { // they run the code of others
@@ -48,7 +49,8 @@ func TestNetworkDelaysAndCounts(t *testing.T) {
 	for _, id := range []string{generatorID, "shop"} {
 		c, err := dial(t.Context(), address)
 		must(t, err)
-		start, request := time.Now(), kmsg.NewRequestFormatter(kmsg.FormatterClientID(id)).AppendRequest(nil, &kmsg.MetadataRequest{Version: 9}, 0)
+		start := time.Now()
+		request := kmsg.NewRequestFormatter(kmsg.FormatterClientID(id)).AppendRequest(nil, &kmsg.MetadataRequest{Version: 9}, 0)
 		must(t, c.send(request))
 		must(t, c.readFrame())
 		if took := time.Since(start); took < 20*time.Millisecond {

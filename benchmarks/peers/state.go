@@ -24,7 +24,8 @@ type largeJob struct {
 func largeState(ctx context.Context, t *trial) (err error) {
 	t.row = "state-load"
 	j := &largeJob{}
-	if j.job, err = t.startJob(ctx, profilesJob); err != nil {
+	j.job, err = t.startJob(ctx, profilesJob)
+	if err != nil {
 		return err
 	}
 	for _, b := range t.data.blocks {
@@ -58,7 +59,9 @@ func (j *largeJob) load(ctx context.Context, _ time.Duration) (sample, error) {
 			if s, err = j.process(ctx, inputs); err != nil {
 				return s, 0, err
 			}
-			j.missing, rates, seconds = j.missing[len(inputs):], append(rates, s.Value), seconds+s.Seconds
+			j.missing = j.missing[len(inputs):]
+			rates = append(rates, s.Value)
+			seconds += s.Seconds
 			if seconds >= j.loadTime.Seconds() {
 				break
 			}
@@ -76,12 +79,14 @@ func (j *largeJob) load(ctx context.Context, _ time.Duration) (sample, error) {
 }
 
 func (j *largeJob) update(ctx context.Context) error {
-	j.row, j.cold = "state-update", false
+	j.row = "state-update"
+	j.cold = false
 	backlogs := j.measureBacklogs(j.loadRate / 2)
 	return j.warmAndRecord(ctx, j.engine, func(ctx context.Context, d time.Duration) (sample, error) {
 		s, err := backlogs(ctx, d)
 		if len(j.missing) > 0 { // RocksDB may still be compacting, so this is not its steady state
-			s.Note, s.Unsteady = "right after a restore, so not comparable", true
+			s.Note = "right after a restore, so not comparable"
+			s.Unsteady = true
 		}
 		return s, err
 	})

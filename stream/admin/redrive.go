@@ -57,7 +57,8 @@ func Redrive(ctx context.Context, cfg stream.Config, topic string, options Redri
 	}
 	defer c.Close()
 	if cfg.AppID == "" {
-		if cfg.AppID, err = redrive.WriterOf(ctx, c, topic); err != nil {
+		cfg.AppID, err = redrive.WriterOf(ctx, c, topic)
+		if err != nil {
 			return nil, fmt.Errorf("stream: redrive topic %q: %w", topic, err)
 		}
 	}

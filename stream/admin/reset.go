@@ -79,7 +79,8 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	if err := offline.CheckStopped(ctx, r.client, r.cfg.AppID); err != nil {
 		return err
 	}
-	if r.manifest, err = plantopic.ReadManifest(ctx, r.client, r.cfg.AppID); err != nil {
+	r.manifest, err = plantopic.ReadManifest(ctx, r.client, r.cfg.AppID)
+	if err != nil {
 		return err
 	}
 	fetched, err := r.client.CommittedOffsets(ctx, r.cfg.AppID, nil)
@@ -212,7 +213,8 @@ func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map
 	sinks := map[string]bool{}
 	for i, t := range slices.Concat(r.manifest.Repartitions, r.manifest.RetiredRepartitions) {
 		retired := i >= len(r.manifest.Repartitions)
-		if sinks[t.Topic] = t.Role == "sink"; sinks[t.Topic] && retired {
+		sinks[t.Topic] = t.Role == "sink"
+		if sinks[t.Topic] && retired {
 			places = append(places, deploy.Place{Topic: t.Topic})
 		}
 	}
@@ -279,7 +281,8 @@ func (r *reset) targets(ctx context.Context, partitions []client.Partition, stat
 	for _, p := range partitions {
 		to := r.options.Offset
 		if !r.options.Time.IsZero() {
-			if to = at[p]; to < 0 { // no record is that late
+			to = at[p]
+			if to < 0 { // no record is that late
 				to = ends[p]
 			}
 		}
@@ -355,8 +358,10 @@ func (r *reset) deleteOffsets(ctx context.Context) error {
 
 // setResetting records in the plan whether a reset is in progress.
 func (r *reset) setResetting(ctx context.Context, resetting bool) error {
-	if r.manifest.Resetting = resetting; !resetting {
-		r.manifest.ResetFeeds, r.manifest.ResetFrom = nil, 0
+	r.manifest.Resetting = resetting
+	if !resetting {
+		r.manifest.ResetFeeds = nil
+		r.manifest.ResetFrom = 0
 	}
 	r.manifest.Format = deploy.ManifestFormat
 	encoded, err := r.manifest.Encode()

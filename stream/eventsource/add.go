@@ -59,7 +59,8 @@ func newOperator(d *definition, all []*definition) *operator {
 		def: d, outcomes: outcomesStore(d.name), decided: decidedStore(d.name), replies: topology.NewOutput[string, reply]("replies", nil, nil),
 		snapshotSerde: newSnapshotSerde(d),
 	}
-	op.snapshots, op.pending = topology.NewKeyValueStore[string, *snapshot](d.name+"-states", serde.String, op.snapshotSerde), op.pendingStore()
+	op.snapshots = topology.NewKeyValueStore[string, *snapshot](d.name+"-states", serde.String, op.snapshotSerde)
+	op.pending = op.pendingStore()
 	for _, other := range all {
 		if other.hasHandlerFor(d, kindEvent) || other.hasHandlerFor(d, kindOutcome) || d.hasHandlerFor(other, kindOutcome) ||
 			other == d { // for ticks, the results of calls, and the outcomes of commands that cannot be sent

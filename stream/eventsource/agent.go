@@ -70,7 +70,8 @@ func pendingTopic(entity string) string { return entity + "-pending" }
 
 // pendingStore returns the store of the agent.
 func (op *operator) pendingStore() *topology.EncodedStore {
-	name, waits := pendingTopic(op.def.name), false
+	name := pendingTopic(op.def.name)
+	waits := false
 	for r := range op.def.handlers {
 		waits = waits || r.kind == kindTimeout || r.kind == kindResult
 	}
@@ -79,7 +80,8 @@ func (op *operator) pendingStore() *topology.EncodedStore {
 
 func (op *operator) newAgent(c *topology.ProcessorContext, ctx plan.AgentContext) (_ plan.Agent, err error) {
 	a := &agent{operator: op, c: c, ctx: ctx, tracer: plan.TracerOf(ctx), due: newIndex("due"), unloadable: map[string]error{}}
-	if a.store, err = op.pending.In(c); err != nil {
+	a.store, err = op.pending.In(c)
+	if err != nil {
 		return nil, err
 	}
 	if err := a.openParking(); err != nil {
@@ -178,14 +180,16 @@ func (a *agent) tick() error {
 		a.ctx.WakeAt(at)
 		return nil
 	}
-	a.tickID, a.tickedAt = strconv.FormatInt(now, 10), now
+	a.tickID = strconv.FormatInt(now, 10)
+	a.tickedAt = now
 	return a.send(a.def.name, next.key, message{Kind: kindTick, ID: a.tickID}) // any key of the partition would do
 }
 
 // ticked notes that a tick has come back. If it was too early, the clock of the app is ahead, and the next one waits longer.
 func (a *agent) ticked(id string, appended time.Time) {
 	if id == a.tickID {
-		a.tickID, a.lead = "", max(min(0, appended.UnixMilli()-a.tickedAt), appended.UnixMilli()-a.ctx.WallTime())
+		a.tickID = ""
+		a.lead = max(min(0, appended.UnixMilli()-a.tickedAt), appended.UnixMilli()-a.ctx.WallTime())
 	}
 }
 

@@ -54,7 +54,8 @@ func TestAwait(t *testing.T) {
 	}
 	for want, reached := range map[int]bool{http.StatusOK: true, http.StatusAccepted: false} {
 		ctx, cancel := context.WithCancel(c.ctx)
-		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil)
+		w := httptest.NewRecorder()
+		r := httptest.NewRequestWithContext(ctx, "GET", "/", nil)
 		r.SetPathValue("key", "ann")
 		accounts.AwaitHandler(func(Account) bool { cancel(); return reached }).ServeHTTP(w, r)
 		if w.Code != want || w.Header().Get("ETag") != `"4"` {

@@ -16,7 +16,8 @@ func (h *handling) backUp(s *snapshot) {
 		return
 	}
 	if encoded, err := h.snapshotSerde.Append(nil, s); err == nil { // the store reports an error
-		s.backup, s.backupVersion = encoded, s.Version
+		s.backup = encoded
+		s.backupVersion = s.Version
 	}
 }
 
@@ -24,7 +25,8 @@ func (h *handling) backUp(s *snapshot) {
 func (h *handling) restore(spoiled *snapshot) error {
 	s, err := h.snapshotSerde.Decode(spoiled.backup) // without a copy it is the empty one
 	if err == nil {
-		s.backup, s.backupVersion = spoiled.backup, spoiled.backupVersion
+		s.backup = spoiled.backup
+		s.backupVersion = spoiled.backupVersion
 		if err = s.catchUp(h.def, h.history, h.key); err == nil && s.Version > 0 {
 			s.current = true
 			return h.snapshots.Put(h.c, h.key, s)

@@ -78,7 +78,8 @@ func (a Account) Noted(e Noted) Account {
 	if a.Notes == nil {
 		a.Notes = map[string]int{}
 	}
-	if a.Notes[e.Text]++; e.Text == "panic in evolve" {
+	a.Notes[e.Text]++
+	if e.Text == "panic in evolve" {
 		panic("a bug")
 	}
 	return a

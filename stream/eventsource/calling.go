@@ -79,8 +79,10 @@ func (l *lane) limits() *callType {
 }
 
 func (a *agent) countCall(row *pendingRow, n int) {
-	if a.calls += n; row.Attempts >= failingAttempts {
-		a.failingCalls, a.whyFailing = a.failingCalls+n, row.Error
+	a.calls += n
+	if row.Attempts >= failingAttempts {
+		a.failingCalls += n
+		a.whyFailing = row.Error
 	}
 }
 
@@ -103,10 +105,12 @@ func (row *pendingRow) entry(key string) entry {
 // askForCall stores the call of a decision.
 func (h *handling) askForCall(m message) error {
 	h.showCommitted()
-	row, l := &pendingRow{Message: m, Due: h.c.WallTime()}, h.lane(m.Type)
+	row := &pendingRow{Message: m, Due: h.c.WallTime()}
+	l := h.lane(m.Type)
 	err := h.addCall(h.key, row)
 	l.hide(row.entry(h.key))
-	h.uncommitted, h.askedAt = append(h.uncommitted, queuedCall{l, row.entry(h.key)}), h.ctx.Commits()
+	h.uncommitted = append(h.uncommitted, queuedCall{l, row.entry(h.key)})
+	h.askedAt = h.ctx.Commits()
 	return err
 }
 
@@ -163,7 +167,8 @@ func (a *agent) beginAttempt(l *lane, e entry) error {
 	if err != nil || row == nil {
 		return cmp.Or(err, l.remove(a, e))
 	}
-	now, limits := a.c.WallTime(), l.limits()
+	now := a.c.WallTime()
+	limits := l.limits()
 	timeout := min(limits.attemptTimeout, limits.giveUpAfter)
 	if left := limits.giveUpAfter - max(0, now.Sub(cmp.Or(row.Since, now))); left > 0 { // otherwise the app was stopped, and tries once more
 		timeout = min(timeout, left)
@@ -184,7 +189,8 @@ func (x *attempt) Run(ctx context.Context) error {
 }
 
 func (x *attempt) run(ctx context.Context) error {
-	l, m := x.lane, &x.row.Message
+	l := x.lane
+	m := &x.row.Message
 	if l.handler == nil {
 		return fmt.Errorf("this program has no function for the call %q: deploy one that has", m.Type)
 	}
@@ -192,7 +198,8 @@ func (x *attempt) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if x.understood = true; l.abandoned.Load() >= maxAbandoned {
+	x.understood = true
+	if l.abandoned.Load() >= maxAbandoned {
 		return fmt.Errorf("%d earlier attempts still run: make the function return when its context ends", maxAbandoned)
 	}
 	var answer *reply
@@ -201,7 +208,8 @@ func (x *attempt) run(ctx context.Context) error {
 	go func() {
 		var err error
 		answer, err = l.handler.call.invoke(ctx, Request[any]{m.ID, x.key, x.row.Attempts + 1, data})
-		if done <- err; ended.Swap(true) {
+		done <- err
+		if ended.Swap(true) {
 			l.abandoned.Add(-1)
 		}
 	}()
@@ -224,12 +232,16 @@ func (x *attempt) ID() string { return x.row.Message.ID }
 // Inherit implements [plan.LastingWork].
 func (x *attempt) Inherit(earlier plan.LastingWork) {
 	ran := earlier.(*attempt)
-	x.began, x.answer, x.understood, x.metadata = ran.began, ran.answer, ran.understood, ran.metadata
+	x.began = ran.began
+	x.answer = ran.answer
+	x.understood = ran.understood
+	x.metadata = ran.metadata
 }
 
 // Finish implements [plan.Work].
 func (x *attempt) Finish(err error) error {
-	x.failure, x.agent.returned = err, append(x.agent.returned, x)
+	x.failure = err
+	x.agent.returned = append(x.agent.returned, x)
 	x.agent.ctx.WakeAt(0)
 	return nil
 }
@@ -246,7 +258,9 @@ func (a *agent) endAttempt(x *attempt) error {
 		answered.Message.Metadata = x.metadata
 		return a.endCall(x.key, &answered, x.answer)
 	}
-	m, now, next := &row.Message, a.c.WallTime(), *row
+	m := &row.Message
+	now := a.c.WallTime()
+	next := *row
 	next.Attempts++
 	next.Error = shorten(fmt.Sprintf("call %s %q for key %q: attempt %d: %v", m.Type, m.ID, x.key, next.Attempts, x.failure))
 	pause := min(firstCallPause<<min(row.Attempts, 10), longestCallPause)

@@ -97,7 +97,10 @@ func (e *Entity[S]) Call[C, R any](call func(context.Context, Request[C]) (R, er
 
 func (d *definition) addCall(h *handler, c *callType, options []CallOption) {
 	c.value.strictness = d.strictnessOf(c.value.goType)
-	h.call, c.attemptTimeout, c.giveUpAfter, c.concurrency = c, 30*time.Second, time.Hour, 64
+	h.call = c
+	c.attemptTimeout = 30 * time.Second
+	c.giveUpAfter = time.Hour
+	c.concurrency = 64
 	for _, option := range options {
 		option(c)
 	}

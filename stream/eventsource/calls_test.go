@@ -63,7 +63,8 @@ func (p *payments) count(card string) (requests, ids int) {
 	seen := map[string]bool{}
 	for _, r := range p.requests {
 		if r.Data.Card == card {
-			requests, seen[r.ID] = requests+1, true
+			requests++
+			seen[r.ID] = true
 		}
 	}
 	return requests, len(seen)
@@ -127,13 +128,15 @@ func TestCallFollowsTheCommit(t *testing.T) {
 		committed = append(committed, len(d.Output(entity.Events()).Read()))
 		return struct{}{}, nil
 	}, func([]string, *eventsource.Decision, eventsource.Result[Charge, struct{}]) error { return nil })
-	top, cards := topology.New(), topology.NewTopic("cards", serde.String, serde.String)
+	top := topology.New()
+	cards := topology.NewTopic("cards", serde.String, serde.String)
 	eventsource.Add(top, entity)
 	top.From(cards).FlatMapValues(func(card string) []eventsource.Command {
 		return append([]eventsource.Command{{ID: "1", Data: Pay{card}}}, slices.Repeat([]eventsource.Command{{ID: "2", Data: Pay{}}}, 13_000)...)
 	}).To(entity.Commands())
 	d = streamtest.New(t, top)
-	if d.Input(cards).Send("a", "good", d.Now()); fmt.Sprint(committed) != "[1]" {
+	d.Input(cards).Send("a", "good", d.Now())
+	if fmt.Sprint(committed) != "[1]" {
 		t.Errorf("the calls have seen %v committed events", committed)
 	}
 }
@@ -263,7 +266,8 @@ func TestCallsSurviveSavepointsAndAreNotReplayed(t *testing.T) {
 	eventsource.Add(top, entity)
 	replay := program.New("bank", top)
 	replay.Args = []string{"--bootstrap", c.config.Bootstrap[0], "--data-dir", t.TempDir(), "--replay", "start..end"}
-	replay.Stdout, replay.Stderr = io.Discard, io.Discard
+	replay.Stdout = io.Discard
+	replay.Stderr = io.Discard
 	c.must(replay.Run(c.ctx))
 	if requests, _ := p.count("hangs"); requests != 1 {
 		t.Fatal("the replay has made a call")
@@ -273,7 +277,8 @@ func TestCallsSurviveSavepointsAndAreNotReplayed(t *testing.T) {
 	c.must(err)
 	_, err = admin.Save(c.ctx, c.config, late, admin.SaveOptions{Retire: true})
 	c.must(err)
-	c.config.Bootstrap, c.config.StateDir = []string{brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}, t.TempDir()
+	c.config.Bootstrap = []string{brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}
+	c.config.StateDir = t.TempDir()
 	_, err = admin.Restore(c.ctx, c.config, late, admin.RestoreOptions{})
 	c.must(err)
 	client, _ = c.start(entity)

@@ -79,11 +79,13 @@ func (c *connection) send(ctx context.Context, key string, data any, options []S
 	if err != nil {
 		return result, err
 	}
-	if result.Version = a.Version; a.Error != nil {
+	result.Version = a.Version
+	if a.Error != nil {
 		return result, a.Error.err()
 	}
 	result.Position = stream.Position{Topic: c.def.name + "-events", Partition: a.Partition, Offset: a.end}
-	if result.Events, err = c.def.eventsOfReply(a.Events); err != nil {
+	result.Events, err = c.def.eventsOfReply(a.Events)
+	if err != nil {
 		return result, fmt.Errorf("%w: this program cannot read its reply: %w", ErrUnknownOutcome, err)
 	}
 	return result, nil

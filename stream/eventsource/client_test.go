@@ -172,7 +172,8 @@ func TestSendReturnsEventsOrTypedErrors(t *testing.T) {
 func TestUnknownOutcomeCanBeRetried(t *testing.T) {
 	c := newCluster(t)
 	entity := newAccounts(Account.Deposited)
-	first, ended := c.client(entity, nil), make(chan error)
+	first := c.client(entity, nil)
+	ended := make(chan error)
 	var reply eventsource.Reply
 	go func() {
 		var err error
@@ -206,7 +207,8 @@ func TestRebuildsDecideNothingAgain(t *testing.T) {
 	c.expectState(accounts, "ann", 60, 2)
 	reset := func() {
 		report, err := admin.Reset(c.ctx, c.config, admin.ResetOptions{})
-		if c.must(err); len(report.Warnings()) > 0 || strings.Contains(fmt.Sprint(report.Deleted), "events") {
+		c.must(err)
+		if len(report.Warnings()) > 0 || strings.Contains(fmt.Sprint(report.Deleted), "events") {
 			t.Errorf("the report is %+v", report)
 		}
 	}
@@ -219,10 +221,14 @@ func TestRebuildsDecideNothingAgain(t *testing.T) {
 		{func() {}, newAccounts(Account.Deposited, eventsource.Version(2)), 30},
 		{reset, newAccounts(buggy, eventsource.Version(2)), 60},
 		{func() { c.must(c.admin.DeleteGroups(c.ctx, "bank")); reset() }, newAccounts(Account.Deposited), 30},
-		{func() { c.config.AppID, c.config.StateDir = "other", t.TempDir() }, newAccounts(Account.Deposited, eventsource.FormerApp("bank")), 30},
+		{func() {
+			c.config.AppID = "other"
+			c.config.StateDir = t.TempDir()
+		}, newAccounts(Account.Deposited, eventsource.FormerApp("bank")), 30},
 		{func() {
 			c.must(c.admin.DeleteTopics(c.ctx, "accounts-outcomes"))
-			c.config.AppID, c.config.StateDir = "restored", t.TempDir()
+			c.config.AppID = "restored"
+			c.config.StateDir = t.TempDir()
 		}, newAccounts(Account.Deposited), 30},
 	} {
 		stop()
@@ -243,7 +249,8 @@ func TestSecondAppIsRefused(t *testing.T) {
 	c := newCluster(t)
 	accounts, _ := c.start(newAccounts(Account.Deposited))
 	c.send(accounts, "ann", Deposit{10})
-	c.config.AppID, c.config.StateDir = "second", t.TempDir()
+	c.config.AppID = "second"
+	c.config.StateDir = t.TempDir()
 	c.policy = topology.Skip() // which would remove the timeouts of the first app from their topic
 	if err := c.newApp(newAccounts(Account.Deposited)).Run(c.ctx); !strings.Contains(fmt.Sprint(err), `FormerApp("bank")`) {
 		t.Errorf("the error is %v", err)
@@ -286,7 +293,8 @@ func expectVersions(t *testing.T, events iter.Seq2[eventsource.Event, error], fi
 		if err != nil || e.Version != first {
 			t.Fatalf("got version %d, want %d (%v)", e.Version, first, err)
 		}
-		if first++; first > last {
+		first++
+		if first > last {
 			return
 		}
 	}
@@ -295,7 +303,8 @@ func expectVersions(t *testing.T, events iter.Seq2[eventsource.Event, error], fi
 
 func TestHistoryAndEarlierStates(t *testing.T) {
 	c := newCluster(t)
-	entity, begin := newAccounts(Account.Deposited), time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
+	entity := newAccounts(Account.Deposited)
+	begin := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	c.createTopic("accounts-events", forEver)
 	const count = 3000 // several pages
 	for _, key := range []string{"an", "ann", "anna"} {

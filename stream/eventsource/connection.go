@@ -56,7 +56,8 @@ func newConnection(d *definition, config stream.Config, app *stream.App) *connec
 		c.err = &topology.Error{Mistakes: mistakes}
 		return c
 	}
-	if c.writer, c.err = stream.NewWriter(config, d.messagesTopic()); c.err != nil {
+	c.writer, c.err = stream.NewWriter(config, d.messagesTopic())
+	if c.err != nil {
 		return c
 	}
 	c.kafka, c.err = client.New(client.Config{
@@ -136,18 +137,21 @@ func (c *connection) takeReplies(records []plan.Record) {
 		}
 		call := string(r.Headers[0].Value)
 		var a answer
-		if a.err = json.Unmarshal(r.Value, &a.reply); a.err != nil || a.Error != nil || call[len(call)-1:] != needsEnd {
+		a.err = json.Unmarshal(r.Value, &a.reply)
+		if a.err != nil || a.Error != nil || call[len(call)-1:] != needsEnd {
 			c.replies.publish(call, a)
 			continue
 		}
-		waiting[call], partitions[client.Partition{Topic: c.live.topic, Partition: a.Partition}] = a, true
+		waiting[call] = a
+		partitions[client.Partition{Topic: c.live.topic, Partition: a.Partition}] = true
 	}
 	for p := range partitions {
 		c.running.Go(func() { // a partition without a leader must not delay the others
 			ends, err := c.kafka.ListOffsets(c.ctx, []client.Partition{p}, client.LatestOffset, false)
 			for call, a := range waiting {
 				if a.Partition == p.Partition {
-					a.end, a.err = ends[p], err
+					a.end = ends[p]
+					a.err = err
 					c.replies.publish(call, a)
 				}
 			}

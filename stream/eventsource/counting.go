@@ -23,14 +23,19 @@ func (h *handling) countMessage(m *message, why *refusal) {
 	default:
 		return
 	}
-	d, reason := entityinfo.Decision{Kind: string(cmp.Or(m.Kind, entityinfo.CommandKind)), Type: "unknown", Result: entityinfo.Accepted}, ""
+	d := entityinfo.Decision{Kind: string(cmp.Or(m.Kind, entityinfo.CommandKind)), Type: "unknown", Result: entityinfo.Accepted}
+	reason := ""
 	if h.def.handlers[r] != nil {
 		d.Type = m.Type
 	}
 	if why != nil {
-		d.Result, d.Error, reason = why.Code, why.Type, why.Reason
+		d.Result = why.Code
+		d.Error = why.Type
+		reason = why.Reason
 	} else if m.Kind == kindResult && m.Outcome.Error != nil {
-		d.Result, d.Error, reason = entityinfo.CallFailed, m.Outcome.Error.Type, m.Outcome.Error.Reason
+		d.Result = entityinfo.CallFailed
+		d.Error = m.Outcome.Error.Type
+		reason = m.Outcome.Error.Reason
 	}
 	if h.decisions == nil {
 		h.decisions = entityinfo.Decisions{}

@@ -98,9 +98,13 @@ func (d *Decision) Send(key string, command any) {
 		return
 	}
 	m, err := target.commandMessage(Command{ID: d.nextID(), Cause: d.CommandID, Data: command})
-	m.Entity, m.Key = d.def.name, d.Key
+	m.Entity = d.def.name
+	m.Key = d.Key
 	if invalid := m.check(key); invalid != nil { // the saga sends the outcome to itself
-		m.Kind, m.Entity, m.Key, m.Outcome = kindOutcome, target.name, shorten(key), &reply{Error: refuse(codeInvalid, "%s", invalid)}
+		m.Kind = kindOutcome
+		m.Entity = target.name
+		m.Key = shorten(key)
+		m.Outcome = &reply{Error: refuse(codeInvalid, "%s", invalid)}
 	}
 	d.add(effect{value: Sent{key, command}, message: m}, err)
 }
@@ -142,10 +146,12 @@ func (d *Decision) add(e effect, err error) {
 	if e.encoded == nil {
 		e.message.Metadata = d.metadata
 	}
-	if d.size += len(e.encoded) + len(e.message.Data) + e.message.Metadata.size(); err == nil && d.size > maxDecisionBytes {
+	d.size += len(e.encoded) + len(e.message.Data) + e.message.Metadata.size()
+	if err == nil && d.size > maxDecisionBytes {
 		err = fmt.Errorf("the decision has more than %d bytes: keep large data elsewhere, and record its address", maxDecisionBytes)
 	}
-	if d.mistake = cmp.Or(d.mistake, err); d.mistake == nil {
+	d.mistake = cmp.Or(d.mistake, err)
+	if d.mistake == nil {
 		d.effects = append(d.effects, e)
 	}
 }
@@ -158,13 +164,15 @@ func (d *definition) input(m *message) (h *handler, input any, err error) {
 	r := m.route()
 	for _, reaction := range d.reactions {
 		if m.Kind == kindEvent && reaction.source.name == m.Entity { // a deploy may have added an upgrade since it was sent
-			if r.name, input, err = reaction.source.decodeData(m.Type, m.Data); err != nil {
+			r.name, input, err = reaction.source.decodeData(m.Type, m.Data)
+			if err != nil {
 				return nil, nil, err
 			}
 			break
 		}
 	}
-	switch h = d.handlers[r]; {
+	h = d.handlers[r]
+	switch {
 	case h == nil:
 		return nil, nil, unclear("%s has no function for the %s %q", d.name, cmp.Or(m.Kind, "command"), shorten(m.Type))
 	case m.Kind == kindEvent:
@@ -183,7 +191,8 @@ func (d *definition) input(m *message) (h *handler, input any, err error) {
 // decide runs a handler, and applies the recorded events to the snapshot. After a rejection the snapshot is unchanged. After a failure it
 // must not be used any more.
 func (d *Decision) decide(h *handler, input any, s *snapshot) (rejection, failure error) {
-	d.Version, d.version = s.Version, s.Version
+	d.Version = s.Version
+	d.version = s.Version
 	if d.Time.Before(s.Time) {
 		d.Time = s.Time
 	}

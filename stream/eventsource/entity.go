@@ -162,7 +162,8 @@ func (e *Entity[S]) Event[E any](evolve func(S, E) S) *Entity[S] {
 // histories and projections only deal with the new type. The topic keeps the old event. New can be the Old of another upgrade.
 func (e *Entity[S]) Upgrade[Old, New any](f func(Old) New) *Entity[S] {
 	t := e.def.addEvent(reflect.TypeFor[Old](), f != nil)
-	t.upgrade, t.newer = func(old any) any { return f(old.(Old)) }, e.def.typeOf(reflect.TypeFor[New]())
+	t.upgrade = func(old any) any { return f(old.(Old)) }
+	t.newer = e.def.typeOf(reflect.TypeFor[New]())
 	return e
 }
 

@@ -124,7 +124,8 @@ func reject(err error) *refusal {
 		r.innermost = passedOn.innermost
 		return r
 	}
-	r.Type, r.Text = errorName(reflect.TypeOf(err)), shorten(err.Error())
+	r.Type = errorName(reflect.TypeOf(err))
+	r.Text = shorten(err.Error())
 	if data, err := marshal(err); r.Type != "" && err == nil && len(data) <= maxReasonBytes {
 		r.Data = data
 	}

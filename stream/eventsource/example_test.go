@@ -60,7 +60,8 @@ func run(t *topology.Topology, f func(context.Context, *program.Running) error) 
 		defer stop()
 		return f(ctx, r)
 	}))
-	p.Args, p.Stderr = []string{"--data-dir", dir, "--http", ""}, io.Discard
+	p.Args = []string{"--data-dir", dir, "--http", ""}
+	p.Stderr = io.Discard
 	if err := p.Run(ctx); err != nil {
 		fmt.Println(err)
 	}

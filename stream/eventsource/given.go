@@ -80,7 +80,9 @@ func (s *Scenario[S]) When(input any) *Scenario[S] {
 	if failure != nil {
 		s.t.Fatalf("when %s: %v", describe(input), failure)
 	}
-	if s.effects, s.rejection = nil, rejection; rejection != nil {
+	s.effects = nil
+	s.rejection = rejection
+	if rejection != nil {
 		return s
 	}
 	for _, effect := range d.effects {

@@ -44,7 +44,8 @@ func TestGivenFindsDifferences(t *testing.T) {
 		"panic: a bug":             func(s scenario) { s.When(Misbehave{"panic"}) },
 	} {
 		var f failures
-		if check(eventsource.Given(&f, newAccounts(Account.Deposited), Deposited{10})); !strings.Contains(f.String(), want) {
+		check(eventsource.Given(&f, newAccounts(Account.Deposited), Deposited{10}))
+		if !strings.Contains(f.String(), want) {
 			t.Errorf("the failure lacks %q: %q", want, f.String())
 		}
 	}

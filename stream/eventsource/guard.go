@@ -140,11 +140,14 @@ func (c code) Normalize(event []byte) (n entityinfo.EncodedEvent, err error) {
 	if e.Version < 1 || e.Time.UnixMilli() <= 0 {
 		return n, errors.New("the event needs a version from 1 on, and a time after 1970")
 	}
-	if e.Time, e.Data = e.Time.UTC(), data; len(data) == 0 {
+	e.Time = e.Time.UTC()
+	e.Data = data
+	if len(data) == 0 {
 		e.Data = nil
 	}
 	n = entityinfo.EncodedEvent{Key: e.Key, Version: e.Version, Time: e.Time}
-	if n.JSON, err = json.Marshal((*eventFields)(&e)); len(n.JSON) > maxDecisionBytes {
+	n.JSON, err = json.Marshal((*eventFields)(&e))
+	if len(n.JSON) > maxDecisionBytes {
 		err = fmt.Errorf("the event has %d bytes: use at most %d", len(n.JSON), maxDecisionBytes)
 	}
 	return n, err

@@ -28,7 +28,8 @@ func ExampleEntity_Removed() {
 
 // This copies the events of an entity to another cluster.
 func ExampleEntity_Import() {
-	ctx, accounts := context.Background(), newAccounts(Account.Deposited)
+	ctx := context.Background()
+	accounts := newAccounts(Account.Deposited)
 	file, err := os.Create("accounts.jsonl")
 	if err != nil {
 		log.Fatal(err)

@@ -67,7 +67,8 @@ func (c *cluster) runTopology(top *topology.Topology, args ...string) (string, e
 	var out, log strings.Builder
 	p := program.New(c.config.AppID, top)
 	p.Args = append([]string{"--bootstrap", c.config.Bootstrap[0], "--data-dir", c.t.TempDir(), "--http", "127.0.0.1:0"}, args...)
-	p.Stdout, p.Stderr = &out, &log
+	p.Stdout = &out
+	p.Stderr = &log
 	err := p.Run(c.ctx)
 	return out.String(), err
 }
@@ -111,7 +112,8 @@ func TestProgramThatWouldMisreadEventsDoesNotStart(t *testing.T) {
 	_, err := admin.Reset(c.ctx, c.config, admin.ResetOptions{})
 	c.must(err)
 	c.expectRefusal(wallets(cents), `field "Amount" was removed or renamed`)
-	c.config.AppID, c.config.StateDir = "other", t.TempDir()
+	c.config.AppID = "other"
+	c.config.StateDir = t.TempDir()
 	c.expectRefusal(wallets(cents, eventsource.FormerApp("bank")), `field "Amount" was removed or renamed`)
 	c.must(c.admin.DeleteTopics(c.ctx, "accounts-catalog"))
 	c.expectRefusal(wallets(cents), `unknown field`)
@@ -188,7 +190,8 @@ func TestOnlyOneOfSeveralAppsStarts(t *testing.T) {
 	const apps = 3
 	ended := make(chan error, apps)
 	for i := range apps {
-		c.config.AppID, c.config.StateDir = fmt.Sprint("app", i), t.TempDir()
+		c.config.AppID = fmt.Sprint("app", i)
+		c.config.StateDir = t.TempDir()
 		app := c.newApp(plainWallets())
 		go func() { ended <- app.Run(ctx) }()
 	}
@@ -207,7 +210,8 @@ func TestEntityMovesOnlyFromAStoppedApp(t *testing.T) {
 	client, stop := c.start(plainWallets())
 	c.pay(client, 1, Paid{1})
 	former := c.config
-	c.config.AppID, c.config.StateDir = "next", t.TempDir()
+	c.config.AppID = "next"
+	c.config.StateDir = t.TempDir()
 	c.expectRefusal(plainWallets(eventsource.FormerApp("bank")), `the app "bank" still runs`)
 	stop()
 	c.use(plainWallets(eventsource.FormerApp("bank")), 1)
@@ -223,7 +227,8 @@ func TestSavepointKeepsTheTypesAndDropsStrayRecords(t *testing.T) {
 	dir := t.TempDir() + "/saved"
 	_, err := admin.Save(c.ctx, c.config, dir, admin.SaveOptions{})
 	c.must(err)
-	c.config.Bootstrap, c.config.StateDir = []string{brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}, t.TempDir()
+	c.config.Bootstrap = []string{brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}
+	c.config.StateDir = t.TempDir()
 	_, err = admin.Restore(c.ctx, c.config, dir, admin.RestoreOptions{})
 	c.must(err)
 	c.expectRefusal(wallets(func(e PaidCents) int { return e.Cents }), `field "Amount" was removed or renamed`)
@@ -253,7 +258,7 @@ func TestDiffComparesStates(t *testing.T) {
 		`fails: event 1 of key "w"`:                         wallets(func(e PaidCents) int { return e.Cents }),
 	} {
 		out, err := c.run(entity, "--replay", "start..end", "--diff")
-		wrongError := want == "" && err != nil || want != "" && !errors.Is(err, program.ErrDifferent)
+		wrongError := (want == "" && err != nil) || (want != "" && !errors.Is(err, program.ErrDifferent))
 		if wrongError || !strings.Contains(out, want) {
 			t.Errorf("want %q, got %v:\n%s", want, err, out)
 		}

@@ -140,7 +140,8 @@ func TestStateCannotChangeAnEvent(t *testing.T) {
 	var got []string
 	s := scriptOf(t, accounts, eventsource.New[int]("audit").
 		React(accounts, func(key string, _ Listed) string { return key }, func(_ int, _ *eventsource.Decision, e Listed) error { got = e.Items; return nil }))
-	if s.sendRaw("ann", `{"id":"1","type":"Approve"}`); fmt.Sprint(got) != "[first]" {
+	s.sendRaw("ann", `{"id":"1","type":"Approve"}`)
+	if fmt.Sprint(got) != "[first]" {
 		t.Errorf("the saga has got %v", got)
 	}
 	eventsource.Given(t, accounts).When(Approve{}).Then(Listed{[]string{"first"}}, Noted{"second"})
@@ -163,7 +164,8 @@ func (c *cluster) importRaw(key, event string, everywhere bool) {
 	w, err := stream.NewWriter(c.config, topology.NewTopic("accounts-events", serde.String, serde.String))
 	c.must(err)
 	defer w.Close()
-	if r := (&topology.Record[string, string]{Key: key, Value: event}); everywhere {
+	r := &topology.Record[string, string]{Key: key, Value: event}
+	if everywhere {
 		c.must(w.WriteToAll(c.ctx, r))
 	} else {
 		c.must(w.WriteRecords(c.ctx, r))
@@ -189,7 +191,8 @@ func TestImportWithAnotherPartitionerIsRefused(t *testing.T) {
 	c := newCluster(t)
 	c.createTopic("accounts-events", forEver)
 	c.importRaw("ann", `{"version":1,"key":"ann","type":"Deposited"}`, true)
-	entity, key := newAccounts(Account.Deposited), "a"
+	entity := newAccounts(Account.Deposited)
+	key := "a"
 	for client.PartitionOf([]byte(key), 2) == client.PartitionOf([]byte("ann"), 2) {
 		key += "a"
 	}

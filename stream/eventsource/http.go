@@ -107,7 +107,8 @@ func optionsOf(h http.Header) (options []SendOption, err error) {
 	if id := h.Get("Idempotency-Key"); id != "" {
 		options = append(options, ID(strings.Trim(id, `"`)))
 	}
-	match, noneMatch := strings.Join(h.Values("If-Match"), ","), strings.Join(h.Values("If-None-Match"), ",")
+	match := strings.Join(h.Values("If-Match"), ",")
+	noneMatch := strings.Join(h.Values("If-None-Match"), ",")
 	switch version, err := strconv.ParseUint(strings.Trim(match, `"`), 10, 63); {
 	case match == "" && noneMatch == "":
 		return options, nil
@@ -133,26 +134,38 @@ func optionsOf(h http.Header) (options []SendOption, err error) {
 //	503  unavailable      any other error; nothing has changed
 //	504  unknown-outcome  ErrUnknownOutcome; repeat the request with the Idempotency-Key of the response
 func WriteError(w http.ResponseWriter, err error) {
-	code, body := http.StatusServiceUnavailable, refusal{Code: "unavailable", Reason: err.Error()}
+	code := http.StatusServiceUnavailable
+	body := refusal{Code: "unavailable", Reason: err.Error()}
 	switch rejection, rejected := errors.AsType[*Rejection](err); {
 	case rejected:
-		code, body.Code, body.Type, body.Data = http.StatusUnprocessableEntity, codeRejected, rejection.innermost.Type, rejection.innermost.Data
+		code = http.StatusUnprocessableEntity
+		body.Code = codeRejected
+		body.Type = rejection.innermost.Type
+		body.Data = rejection.innermost.Data
 	case errors.Is(err, ErrInvalid), errors.Is(err, stream.ErrInvalidPosition):
-		code, body.Code = http.StatusBadRequest, codeInvalid
+		code = http.StatusBadRequest
+		body.Code = codeInvalid
 	case errors.Is(err, ErrIDReused):
-		code, body.Code = http.StatusConflict, codeReused
+		code = http.StatusConflict
+		body.Code = codeReused
 	case errors.Is(err, entityinfo.ErrErased):
-		code, body.Code = http.StatusGone, "erased"
+		code = http.StatusGone
+		body.Code = "erased"
 	case errors.Is(err, ErrConflict):
-		code, body.Code = http.StatusPreconditionFailed, codeConflict
+		code = http.StatusPreconditionFailed
+		body.Code = codeConflict
 	case errors.Is(err, ErrParked):
-		body.Code, body.Reason = codeParked, "the key takes no commands for now: see the log of the app"
+		body.Code = codeParked
+		body.Reason = "the key takes no commands for now: see the log of the app"
 	case errors.Is(err, ErrNotUnderstood):
 		body.Code = codeNotUnderstood
 	case errors.Is(err, ErrFailed), errors.Is(err, ErrExpired):
-		code, body.Code, body.Reason = http.StatusInternalServerError, codeFailed, "the request has failed: see the log of the app"
+		code = http.StatusInternalServerError
+		body.Code = codeFailed
+		body.Reason = "the request has failed: see the log of the app"
 	case errors.Is(err, ErrUnknownOutcome):
-		code, body.Code = http.StatusGatewayTimeout, codeUnknown
+		code = http.StatusGatewayTimeout
+		body.Code = codeUnknown
 	}
 	writeJSON(w, code, body)
 }
@@ -209,7 +222,8 @@ func stateHandler(read func(context.Context, *http.Request) (answer any, version
 }
 
 func (c *Client[S]) stateFor(ctx context.Context, r *http.Request) (state S, version int64, err error) {
-	key, query := r.PathValue("key"), r.URL.Query()
+	key := r.PathValue("key")
+	query := r.URL.Query()
 	version, versionErr := strconv.ParseInt(query.Get("version"), 10, 64)
 	at, timeErr := time.Parse(time.RFC3339, query.Get("time"))
 	switch {
@@ -260,7 +274,8 @@ func (c *connection) serveEvents(w http.ResponseWriter, r *http.Request) {
 	}()
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
-	control, ticker := http.NewResponseController(w), time.NewTicker(heartbeat)
+	control := http.NewResponseController(w)
+	ticker := time.NewTicker(heartbeat)
 	defer ticker.Stop()
 	for chunk, open := ":\n\n", true; open; {
 		_ = control.SetWriteDeadline(time.Now().Add(requestTimeout)) // not every writer has deadlines

@@ -140,7 +140,8 @@ func (s *subscription[T]) cancel() {
 	h := s.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.subscribers[s.name] = slices.DeleteFunc(h.subscribers[s.name], func(other *subscription[T]) bool { return other == s }); len(h.subscribers[s.name]) == 0 {
+	h.subscribers[s.name] = slices.DeleteFunc(h.subscribers[s.name], func(other *subscription[T]) bool { return other == s })
+	if len(h.subscribers[s.name]) == 0 {
 		delete(h.subscribers, s.name)
 	}
 	if h.stopsIdle && len(h.subscribers) == 0 && h.run != nil {

@@ -87,6 +87,7 @@ func (x *index) show(e entry) {
 		x.head = slices.Insert(x.head, at, key)
 	}
 	if len(x.head) > 2*headEntries {
-		x.bound, x.head = x.head[headEntries], x.head[:headEntries]
+		x.bound = x.head[headEntries]
+		x.head = x.head[:headEntries]
 	}
 }

@@ -131,7 +131,8 @@ func newTrial(ctx context.Context, t *testing.T, startBrokers func(*testing.T) (
 func (r *trial) until(what string, check func() error) {
 	r.t.Helper()
 	for err := check(); err != nil; err = check() {
-		if r.must(r.died()); r.ctx.Err() != nil || r.t.Failed() {
+		r.must(r.died())
+		if r.ctx.Err() != nil || r.t.Failed() {
 			r.t.Fatalf("gave up waiting until %s: %v", what, err)
 		}
 		time.Sleep(200 * time.Millisecond)
@@ -215,22 +216,26 @@ func (r *trial) disturb(random *rand.Rand, duration time.Duration) map[string]in
 	}
 	counts := map[string]int{}
 	progress()
-	schedule, longest := procs.Schedule(random, duration, faults), 2*sessionTimeout
+	schedule := procs.Schedule(random, duration, faults)
+	longest := 2 * sessionTimeout
 	if duration == 0 {
-		schedule, longest = slices.All(faults[:2]), sessionTimeout
+		schedule = slices.All(faults[:2])
+		longest = sessionTimeout
 	}
 	for _, f := range schedule {
 		r.must(r.died())
 		victims := slices.Concat(some(r.brokers, f.brokers), some(r.apps, f.apps))
 		for _, p := range victims {
 			r.t.Logf("%v: %s: %s", time.Since(r.start).Round(time.Millisecond), f.name, p.Name)
-			if p.Signal(syscall.SIGSTOP); f.kills {
+			p.Signal(syscall.SIGSTOP)
+			if f.kills {
 				p.Kill()
 			}
 		}
 		time.Sleep(time.Duration(random.Int64N(int64(longest))))
 		for _, p := range victims {
-			if p.Signal(syscall.SIGCONT); f.kills {
+			p.Signal(syscall.SIGCONT)
+			if f.kills {
 				r.must(p.Start())
 			}
 		}

@@ -68,7 +68,8 @@ func (c *connection) pending(ctx context.Context, prefix string) (list []StoredM
 	rows := map[string]StoredMessage{}
 	err = c.readAll(ctx, pendingTopic(c.def.name), func(r *plan.Record) error {
 		parts := strings.Split(string(r.Key), "\t")
-		if delete(rows, string(r.Key)); parts[0] != prefix || len(parts) != 3 || r.Value == nil {
+		delete(rows, string(r.Key))
+		if parts[0] != prefix || len(parts) != 3 || r.Value == nil {
 			return nil
 		}
 		var row pendingRow
@@ -90,7 +91,8 @@ func (c *connection) refused(ctx context.Context) (list []StoredMessage, err err
 			return nil
 		}
 		if id := rowKey(row.Refused.Key, row.Refused.Message.ID, row.Fingerprint); !seen[id] {
-			seen[id], list = true, append(list, storedMessage(row.Refused.Key, &row.Refused.Message, row.Refused.Since, row.Error.err().Error()))
+			seen[id] = true
+			list = append(list, storedMessage(row.Refused.Key, &row.Refused.Message, row.Refused.Since, row.Error.err().Error()))
 		}
 		return nil
 	})

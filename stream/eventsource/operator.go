@@ -42,7 +42,8 @@ type handling struct {
 func (a *agent) begin(key string, m *message, now time.Time) (h *handling, err error) {
 	m.correlate(a.def.name, key)
 	h = &handling{agent: a, key: key, message: m, now: now}
-	if h.history, err = a.def.history.In(a.c); err != nil {
+	h.history, err = a.def.history.In(a.c)
+	if err != nil {
 		return nil, err
 	}
 	store, err := a.outcomes.In(a.c)
@@ -116,7 +117,8 @@ func (h *handling) report(err error) { h.c.Drop(h.explain(err)) }
 func (h *handling) dismiss(code string, err error) error {
 	why := refuse(code, "%s", err)
 	h.report(err)
-	if h.count(why); h.fromStream() { // its key and its id can be anything, so its trace has others
+	h.count(why)
+	if h.fromStream() { // its key and its id can be anything, so its trace has others
 		m := message{ID: shorten(h.message.ID), Type: shorten(h.message.Type)}
 		if len(h.message.Data) <= maxCommandBytes {
 			m.Data = h.message.Data
@@ -139,7 +141,8 @@ func (h *handling) answerCaller(r reply) error {
 	if h.message.Entity != "" || h.message.Kind == kindTimeout {
 		return nil
 	}
-	r.ID, r.Partition = shorten(h.message.ID), h.c.Task().Partition
+	r.ID = shorten(h.message.ID)
+	r.Partition = h.c.Task().Partition
 	record := &topology.Record[string, reply]{Key: shorten(h.key), Value: r, Time: h.c.WallTime()}
 	if h.call != nil {
 		record.Headers = []topology.Header{{Key: callHeader, Value: h.call}}
@@ -177,7 +180,8 @@ func (h *handling) repeat() (done bool, err error) {
 	m := h.message
 	fingerprint, notUnderstood := h.def.fingerprint(m)
 	h.fingerprint = fingerprint
-	if h.first, err = h.findOutcome(); err != nil {
+	h.first, err = h.findOutcome()
+	if err != nil {
 		return false, err
 	}
 	switch first, notUnderstood := h.first, cmp.Or(notUnderstood, h.wasRefused()); {
@@ -190,13 +194,15 @@ func (h *handling) repeat() (done bool, err error) {
 		return false, nil
 	case first.Fingerprint != fingerprint:
 		r := reply{Error: refuse(codeReused, "key %q has had another command with the id %q: give each command its own id", h.key, m.ID)}
-		if h.count(r.Error); h.fromStream() { // its trace needs a row of its own
+		h.count(r.Error)
+		if h.fromStream() { // its trace needs a row of its own
 			err = h.rememberOutcome(ownID(m.ID, fingerprint), r)
 		}
 		return true, cmp.Or(err, h.answerCaller(r))
 	}
 	r := reply{Version: h.first.Version, Error: h.first.Error}
-	if r.Events, err = h.events(r.Version-h.first.Events+1, r.Version, 2*maxDecisionBytes); err != nil {
+	r.Events, err = h.events(r.Version-h.first.Events+1, r.Version, 2*maxDecisionBytes)
+	if err != nil {
 		return true, h.dismiss(codeFailed, err)
 	}
 	h.count(&refusal{Code: entityinfo.Repeated})
@@ -216,7 +222,8 @@ func (h *handling) attempt() (failure, err error) {
 		end(cmp.Or(failure, err))
 	}()
 	r, effects, failure := h.decide()
-	if h.version = r.Version; failure != nil {
+	h.version = r.Version
+	if failure != nil {
 		return failure, nil
 	}
 	return nil, h.conclude(r, effects)
@@ -225,7 +232,8 @@ func (h *handling) attempt() (failure, err error) {
 // conclude writes the effects of a decision, remembers its outcome, and passes that to the sender of the message.
 func (h *handling) conclude(r reply, effects []effect) error {
 	m := h.message
-	if h.count(r.Error); m.Kind == kindTimeout {
+	h.count(r.Error)
+	if m.Kind == kindTimeout {
 		if err := h.delete(timeoutKey(h.key, m.Name)); err != nil {
 			return err
 		}
@@ -368,7 +376,7 @@ func (h *handling) write(e effect, awaits bool, r *reply) error {
 // load returns the state of the key after all its events.
 func (h *handling) load() (*snapshot, error) {
 	s, found, err := h.snapshots.Get(h.c, h.key)
-	if err != nil || found && s.current {
+	if err != nil || (found && s.current) {
 		return s, err
 	}
 	if !found {
@@ -398,11 +406,13 @@ func (h *handling) read() error {
 	switch m := h.message; {
 	case m.State && s.Version > 0:
 		r.Shape = h.def.stateShape
-		if r.State, err = marshal(s.State); len(r.State) > maxDecisionBytes {
+		r.State, err = marshal(s.State)
+		if len(r.State) > maxDecisionBytes {
 			err = fmt.Errorf("the state has %d bytes, but a reply can have %d: use StateAt or a projection", len(r.State), maxDecisionBytes)
 		}
 	case m.From > 0:
-		if r.Events, err = h.events(m.From, s.Version, pageBytes); err == nil {
+		r.Events, err = h.events(m.From, s.Version, pageBytes)
+		if err == nil {
 			err = checkPage(r.Events)
 		}
 	}
@@ -430,7 +440,8 @@ func (h *handling) events(from, to int64, limit int) (events []json.RawMessage, 
 		if err != nil || !found {
 			return nil, cmp.Or(err, h.def.missing(h.key, version))
 		}
-		events, limit = append(events, encoded), limit-len(encoded)
+		events = append(events, encoded)
+		limit -= len(encoded)
 	}
 	return events, nil
 }

@@ -58,7 +58,8 @@ func (s *script) expectEvents(entity string, want ...string) {
 	for _, r := range s.events[entity].Read() {
 		got = append(got, fmt.Sprintf("%s %d %s%v", r.Key, r.Value.Version, r.Value.Type, r.Value.Data))
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		s.t.Fatalf("events of %s\n got: %q\nwant: %q", entity, got, want)
 	}
 }
@@ -114,7 +115,8 @@ func TestNoRecordIsDecidedTwice(t *testing.T) {
 			s.sendAt(again.at, "ann", again.id, Deposit{1})
 		}
 		s.expectEvents("accounts", fmt.Sprintf("ann %d Deposited{1}", step+1))
-		if s.Advance(19 * time.Minute); step%7 == 0 {
+		s.Advance(19 * time.Minute)
+		if step%7 == 0 {
 			s.Crash()
 		}
 	}

@@ -129,12 +129,14 @@ func openOutcomes(d *definition, c *topology.ProcessorContext, store state.Store
 			o.previous = max(o.previous, e.Time.UnixMilli()+1)
 			return misplaced == nil
 		})
-		if o.current = o.previous; err != nil || misplaced != nil {
+		o.current = o.previous
+		if err != nil || misplaced != nil {
 			return o, cmp.Or(err, misplaced)
 		}
 		return o, o.writeMetadata()
 	}
-	o.previous, o.current = int64(binary.BigEndian.Uint64(row)), int64(binary.BigEndian.Uint64(row[8:]))
+	o.previous = int64(binary.BigEndian.Uint64(row))
+	o.current = int64(binary.BigEndian.Uint64(row[8:]))
 	return o, nil
 }
 
@@ -152,7 +154,8 @@ func (o *outcomes) advance(sent time.Time, remember time.Duration) error {
 	if sent.UnixMilli()-o.current < remember.Milliseconds() {
 		return nil
 	}
-	o.previous, o.current = o.current, sent.UnixMilli()
+	o.previous = o.current
+	o.current = sent.UnixMilli()
 	if err := o.store.DeleteBefore(statekey.WindowKey(nil, o.previous, nil)); err != nil {
 		return err
 	}
@@ -167,7 +170,7 @@ func outcomeKey(generation int64, key, id string) []byte {
 func (o *outcomes) find(key, id string) (*outcome, error) {
 	for i, window := range []int64{o.current, o.previous} {
 		row, found, err := o.store.Get(nil, outcomeKey(window, key, id))
-		missing := !found || i == 1 && mutant.Is(mutant.PreviousOutcomesIgnored)
+		missing := !found || (i == 1 && mutant.Is(mutant.PreviousOutcomesIgnored))
 		if err == nil && missing {
 			continue
 		}

@@ -16,7 +16,8 @@ func TestAppReadsItsOwnEventsAfterARestart(t *testing.T) {
 	c := newCluster(t)
 	c.createTopic("accounts-events", forEver)
 	for start := int64(1); start <= 3; start++ {
-		entity, top := newAccounts(Account.Deposited), topology.New()
+		entity := newAccounts(Account.Deposited)
+		top := topology.New()
 		eventsource.Add(top, entity)
 		counts := top.From(entity.Events()).GroupByKey().Count("counts")
 		plan, err := top.Build()

@@ -17,7 +17,8 @@ import (
 // the limit. The messages of a parked key are only in the store, and do not count. So one busy key never stops the others.
 func MaxParked(keys int) Option {
 	return func(d *definition) {
-		if d.maxParked = keys; keys < 1 {
+		d.maxParked = keys
+		if keys < 1 {
 			d.mistake("MaxParked has %d: use at least 1", keys)
 		}
 	}
@@ -53,7 +54,8 @@ const firstParkedPause, longestParkedPause = time.Second, time.Minute
 func parkedRowKey(key string, number int64) string { return rowKey("parked", key, sortable(number)) }
 
 func (a *agent) openParking() error {
-	a.parked, a.retryAt = map[string]*parkedKey{}, never
+	a.parked = map[string]*parkedKey{}
+	a.retryAt = never
 	return a.each("parked", func(parts []string, row *pendingRow) {
 		key := parts[1]
 		number, _ := strconv.ParseInt(parts[2], 10, 64)
@@ -69,14 +71,17 @@ func (a *agent) openParking() error {
 
 // retryBy sets the time at which a key is tried again.
 func (a *agent) retryBy(key string, at int64) {
-	if a.parked[key].retryAt = at; at < a.retryAt {
-		a.retryAt, a.retryKey = at, key
+	a.parked[key].retryAt = at
+	if at < a.retryAt {
+		a.retryAt = at
+		a.retryKey = key
 	}
 }
 
 // park parks the message. failure is nil if its key is parked already.
 func (h *handling) park(failure error) error {
-	k, row := h.parked[h.key], &pendingRow{Message: *h.message, Since: h.now}
+	k := h.parked[h.key]
+	row := &pendingRow{Message: *h.message, Since: h.now}
 	if k == nil && len(h.parked) >= h.def.maxParked && h.message.Kind != kindTimeout { // a timeout has been in the store before
 		return fmt.Errorf("%w: the partition has %d parked keys and cannot park key %q too: "+
 			"deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked; it cannot read a request to discard before that", topology.ErrTemporary, len(h.parked), h.key, h.def.name)
@@ -95,7 +100,8 @@ func (h *handling) park(failure error) error {
 
 // postpone reports the failure of the first message of a parked key, and returns its text. Keys that are due in the same second share a tick.
 func (h *handling) postpone(k *parkedKey, failure error) string {
-	k.reason, k.pause = shorten(h.explain(failure).Error()), min(max(2*k.pause, firstParkedPause), longestParkedPause)
+	k.reason = shorten(h.explain(failure).Error())
+	k.pause = min(max(2*k.pause, firstParkedPause), longestParkedPause)
 	h.retryBy(h.key, h.now.Add(k.pause).Truncate(time.Second).UnixMilli())
 	h.ctx.Warn(h.def.name, fmt.Errorf("a key is parked, and continues after a deploy with a fix: %s", k.reason))
 	return k.reason
@@ -105,7 +111,8 @@ func (h *handling) postpone(k *parkedKey, failure error) string {
 func (a *agent) unpark(key string, number int64) error {
 	k := a.parked[key]
 	a.parkedMessages--
-	if k.messages--; k.messages == 0 {
+	k.messages--
+	if k.messages == 0 {
 		delete(a.parked, key)
 	}
 	return a.delete(parkedRowKey(key, number))
@@ -173,12 +180,14 @@ func (h *handling) discard() error {
 	found, err := h.discardCall()
 	rows := map[int64]*pendingRow{} // a stream can have sent a command twice
 	err = cmp.Or(err, h.each(rowKey("parked", h.key), func(parts []string, row *pendingRow) {
-		if number, _ := strconv.ParseInt(parts[2], 10, 64); row.Message.ID == h.message.ID {
+		number, _ := strconv.ParseInt(parts[2], 10, 64)
+		if row.Message.ID == h.message.ID {
 			rows[number] = row
 		}
 	}))
 	for _, number := range slices.Sorted(maps.Keys(rows)) {
-		found, err = true, cmp.Or(err, h.discardParked(number, &rows[number].Message))
+		found = true
+		err = cmp.Or(err, h.discardParked(number, &rows[number].Message))
 	}
 	switch {
 	case err != nil:

@@ -43,7 +43,8 @@ func TestParkedKeyContinuesInOrderAfterAFix(t *testing.T) {
 		d.expect("a:set", "b:other")
 		d.expectParked("accounts", 6, "a bug in bad")
 
-		if bug = "none"; restart {
+		bug = "none"
+		if restart {
 			d.Crash()
 		} else {
 			d.Advance(time.Minute)
@@ -122,17 +123,20 @@ func TestBusyParkedKeyDoesNotStopItsPartition(t *testing.T) {
 }
 
 func TestFailuresCostNoRebuild(t *testing.T) {
-	folded, poison := 0, "panic"
+	folded := 0
+	poison := "panic"
 	entity := eventsource.New[map[string]int]("accounts").
 		Command(func(_ map[string]int, d *eventsource.Decision, c Deposit) error {
 			return d.Record(slices.Repeat([]any{Noted{"ok"}}, int(c.Amount))...)
 		}).
 		Command(func(_ map[string]int, d *eventsource.Decision, _ Approve) error { return d.Record(Noted{"panic"}) }).
 		Event(func(counts map[string]int, e Noted) map[string]int {
-			if folded++; counts == nil {
+			folded++
+			if counts == nil {
 				counts = map[string]int{}
 			}
-			if counts[e.Text]++; e.Text == poison {
+			counts[e.Text]++
+			if e.Text == poison {
 				panic("a bug")
 			}
 			return counts
@@ -144,7 +148,8 @@ func TestFailuresCostNoRebuild(t *testing.T) {
 		s.sendRaw("a", fmt.Sprintf(`{"id":"%d","type":"Approve"}`, n))
 	}
 	s.replies.Read()
-	if s.expectState("a", `{"ok":1000}`); folded != 5 {
+	s.expectState("a", `{"ok":1000}`)
+	if folded != 5 {
 		t.Errorf("%d events were applied", folded)
 	}
 }
@@ -152,7 +157,7 @@ func TestFailuresCostNoRebuild(t *testing.T) {
 func TestOperatorListsAndDiscards(t *testing.T) {
 	c := newCluster(t)
 	var fixed atomic.Bool
-	entity := newDiary(func(text string) bool { return text == "hopeless" || text == "bad" && !fixed.Load() })
+	entity := newDiary(func(text string) bool { return text == "hopeless" || (text == "bad" && !fixed.Load()) })
 	client, stop := c.start(entity)
 	_, _, err := client.State(c.ctx, "a") // the app has set up its topics
 	c.must(err)

@@ -85,7 +85,8 @@ func startProcess(t *testing.T, name string, command func() *exec.Cmd) *procs.Pr
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if p.Kill(); t.Failed() {
+		p.Kill()
+		if t.Failed() {
 			log, _ := os.ReadFile(p.Log)
 			t.Logf("the log of %s:\n%s", name, log[max(0, len(log)-6000):])
 		}

@@ -32,7 +32,8 @@ func (r *reading) take(encoded []byte) (inOrder bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if r.version++; !r.yield(e) {
+	r.version++
+	if !r.yield(e) {
 		return false, errEnough
 	}
 	return true, nil

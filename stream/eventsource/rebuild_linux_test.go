@@ -50,9 +50,14 @@ type folded struct {
 func TestRebuildSurvivesKills(t *testing.T) {
 	slow.Test(t)
 	c := newCluster(t)
-	keys, short, long := 100, 1000, 4000
+	keys := 100
+	short := 1000
+	long := 4000
 	if os.Getenv("LEAT_TEST_FULL_SIZE") != "" {
-		keys, short, long, c.ctx = 10_000, 200_000, 1_000_000, t.Context()
+		keys = 10_000
+		short = 200_000
+		long = 1_000_000
+		c.ctx = t.Context()
 	}
 	entity := newAccounts(Account.Deposited)
 	want := c.importRandomDeposits(entity, keys, short, long)
@@ -61,7 +66,9 @@ func TestRebuildSurvivesKills(t *testing.T) {
 		c.must(err)
 		return ends
 	}
-	before, accounts, args := ends(), c.client(entity, nil), append([]string{t.TempDir()}, c.config.Bootstrap...)
+	before := ends()
+	accounts := c.client(entity, nil)
+	args := append([]string{t.TempDir()}, c.config.Bootstrap...)
 
 	app := startProcess(t, "the app", child("1 0", args...))
 	c.must(compareStates(c.ctx, t, accounts, want, 1))
@@ -97,17 +104,22 @@ func (c *cluster) importRandomDeposits(entity *eventsource.Entity[Account], keys
 	w, err := stream.NewWriter(c.config, entity.Events())
 	c.must(err)
 	defer w.Close()
-	want, random, at := map[string]folded{}, rand.New(rand.NewPCG(1, 1)), time.Now().Add(-time.Hour)
+	want := map[string]folded{}
+	random := rand.New(rand.NewPCG(1, 1))
+	at := time.Now().Add(-time.Hour)
 	var batch []*topology.Record[string, eventsource.Event]
 	for left := short + long; left > 0; left-- {
-		key, amount := "long", random.Int64N(1000)
+		key := "long"
+		amount := random.Int64N(1000)
 		if random.IntN(left) < short {
-			key, short = fmt.Sprint("key", random.IntN(keys)), short-1
+			key = fmt.Sprint("key", random.IntN(keys))
+			short--
 		}
 		f := want[key]
 		want[key] = folded{f.events + 1, [3]int64{1: 3*f.balances[1] + amount, 2: 5*f.balances[2] + amount}}
 		e := eventsource.Event{Version: f.events + 1, Key: key, Type: "Deposited", Time: at, Data: Deposited{amount}}
-		if batch = append(batch, &topology.Record[string, eventsource.Event]{Key: key, Value: e}); len(batch) == 10_000 || left == 1 {
+		batch = append(batch, &topology.Record[string, eventsource.Event]{Key: key, Value: e})
+		if len(batch) == 10_000 || left == 1 {
 			c.must(w.WriteRecords(c.ctx, batch...))
 			batch = batch[:0]
 		}

@@ -35,7 +35,8 @@ type snapshotSerde struct {
 }
 
 func newSnapshotSerde(d *definition) snapshotSerde {
-	model, conversions := fmt.Sprintf("%d/%08x", d.version, d.stateShape), []string{}
+	model := fmt.Sprintf("%d/%08x", d.version, d.stateShape)
+	conversions := []string{}
 	for name, e := range d.events {
 		if e.upgrade != nil || len(e.removed) > 0 {
 			conversions = append(conversions, fmt.Sprint(name, " ", e.newer.name, slices.Sorted(slices.Values(e.removed))))
@@ -76,7 +77,8 @@ func (s *snapshot) apply(d *definition, e Event) (err error) {
 		return d.missing(e.Key, s.Version+1)
 	}
 	s.State, err = d.evolve(s.State, e)
-	s.Version, s.Time = e.Version, e.Time
+	s.Version = e.Version
+	s.Time = e.Time
 	return err
 }
 

@@ -67,7 +67,8 @@ func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (s
 	}
 	var err error
 	if row.Version == 0 {
-		if row.State, err = marshal(reflect.Zero(d.state).Interface()); err != nil {
+		row.State, err = marshal(reflect.Zero(d.state).Interface())
+		if err != nil {
 			return row, err
 		}
 	}
@@ -80,11 +81,14 @@ func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (s
 		return row, err
 	}
 	next := stateRow{Version: e.Version, Last: last}
-	if next.State, err = marshal(state); err == nil {
+	next.State, err = marshal(state)
+	if err == nil {
 		_, err = d.decodeState(next.State)
 	}
 	if err != nil && len(row.Later) < maxLater {
-		next.State, next.Later, err = row.State, append(slices.Clip(row.Later), encoded), nil
+		next.State = row.State
+		next.Later = append(slices.Clip(row.Later), encoded)
+		err = nil
 	}
 	return next, err
 }

@@ -18,7 +18,8 @@ import (
 
 // The function for Noted changes a map in place. The count must still take each account out of its former group.
 func TestStatesCanBeAggregated(t *testing.T) {
-	accounts, top := newAccounts(Account.Deposited), topology.New()
+	accounts := newAccounts(Account.Deposited)
+	top := topology.New()
 	eventsource.Add(top, accounts)
 	accounts.States("all", top.From(accounts.Events())).
 		GroupBy("by-notes", func(key string, a Account) (int64, string) { return int64(a.Notes["x"]), key }).Count("counts")
@@ -36,11 +37,14 @@ func TestStatesCanBeAggregated(t *testing.T) {
 
 // runReport runs an app that only reads the events, until f has returned. It returns the error of the app.
 func (c *cluster) runReport(build func(*topology.Topology), f func(context.Context, *stream.App)) error {
-	top, config := topology.New(topology.OnError(topology.Skip())), c.config
+	top := topology.New(topology.OnError(topology.Skip()))
+	config := c.config
 	build(top)
 	plan, err := top.Build()
 	c.must(err)
-	config.AppID, config.StateDir, config.RestartTask = "report", "", func(stream.TaskFailure) bool { return false }
+	config.AppID = "report"
+	config.StateDir = ""
+	config.RestartTask = func(stream.TaskFailure) bool { return false }
 	app, err := stream.New(plan, config)
 	c.must(err)
 	ctx, stop := context.WithCancel(c.ctx)
@@ -82,7 +86,8 @@ func TestStatesAreRightOrRefused(t *testing.T) {
 	plan, err := top.Build()
 	c.must(err)
 	rescaled, err := admin.Rescale(c.ctx, plan, config, admin.RescaleOptions{Partitions: 4, AddToInputs: true})
-	if c.must(err); len(rescaled.Topics) > 0 || !strings.Contains(strings.Join(rescaled.Warnings, ""), "has the events of an entity") {
+	c.must(err)
+	if len(rescaled.Topics) > 0 || !strings.Contains(strings.Join(rescaled.Warnings, ""), "has the events of an entity") {
 		t.Fatalf("the rescale reports %+v", *rescaled)
 	}
 

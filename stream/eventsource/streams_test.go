@@ -33,7 +33,8 @@ func newRatings() *eventsource.Entity[rating] {
 }
 
 func TestCommandOfAStreamIsDecidedOnceForEver(t *testing.T) {
-	top, ratings := topology.New(), newRatings()
+	top := topology.New()
+	ratings := newRatings()
 	eventsource.Add(top, ratings)
 	d := streamtest.New(t, top)
 	for hour := range 8 {
@@ -59,7 +60,8 @@ func TestInvalidCommandOfAStreamIsListed(t *testing.T) {
 }
 
 func TestInvalidKeyOfAReactionStopsNothing(t *testing.T) {
-	top, ratings := topology.New(), newRatings()
+	top := topology.New()
+	ratings := newRatings()
 	critics := eventsource.New[int]("critics").
 		React(ratings, func(_ string, e Rate) string { return e.By }, func(_ int, d *eventsource.Decision, e Rate) error { return d.Record(e) }).
 		Event(func(n int, _ Rate) int { return n + 1 })
@@ -74,7 +76,8 @@ func TestInvalidKeyOfAReactionStopsNothing(t *testing.T) {
 }
 
 func TestStatesPassThroughOneThatJSONCannotKeep(t *testing.T) {
-	top, ratings := topology.New(), newRatings()
+	top := topology.New()
+	ratings := newRatings()
 	rows := topology.NewTopic("rows", serde.String, serde.JSON[rating]())
 	eventsource.Add(top, ratings)
 	ratings.States("all", top.From(ratings.Events())).To(rows)

@@ -193,7 +193,8 @@ func (s *strictness) checkCustom(t reflect.Type, whole any, path string) error {
 		}
 		return value
 	}
-	value, probes := decode(), 0
+	value := decode()
+	probes := 0
 	again, err := json.Marshal(value)
 	if err != nil {
 		return err
@@ -215,7 +216,8 @@ func (s *strictness) checkCustom(t reflect.Type, whole any, path string) error {
 				err = compare(member, other, join(path, name))
 			} else if lost := s.unknown(join(path, name)); lost != nil && !isEmpty(member) {
 				delete(object, name)
-				if probes++; probes > maxProbes || reflect.DeepEqual(decode(), value) {
+				probes++
+				if probes > maxProbes || reflect.DeepEqual(decode(), value) {
 					err = lost
 				}
 				object[name] = member

@@ -87,7 +87,8 @@ func (a *agent) settleDeadline(key string, tick *message, appended time.Time) er
 	if err := a.due.remove(a, entry{row.Due.UnixMilli(), key, tick.Name}); err != nil {
 		return err
 	}
-	row.Due, row.AtLeastMS = time.UnixMilli(max(row.Due.UnixMilli(), appended.UnixMilli()+row.AtLeastMS)).UTC(), 0
+	row.Due = time.UnixMilli(max(row.Due.UnixMilli(), appended.UnixMilli()+row.AtLeastMS)).UTC()
+	row.AtLeastMS = 0
 	return a.putTimeout(key, row)
 }
 

@@ -99,9 +99,11 @@ func TestNamedTimeouts(t *testing.T) {
 // Memory has only the first timeouts.
 func TestManyTimeoutsFireInOrder(t *testing.T) {
 	d := runDiary(t, newDiary(nil))
-	set, want := waits{}, []string{"a:set"}
+	set := waits{}
+	want := []string{"a:set"}
 	for n := range 1500 {
-		set[fmt.Sprint(n)], want = time.Duration(n+1)*time.Second, append(want, fmt.Sprint("a:", n))
+		set[fmt.Sprint(n)] = time.Duration(n+1) * time.Second
+		want = append(want, fmt.Sprint("a:", n))
 	}
 	d.do("a", Do{Text: "set", Set: set})
 	d.Advance(700 * time.Second)
@@ -151,7 +153,8 @@ func TestSagaThatKeepsUpHasItsExactDeadline(t *testing.T) {
 
 func TestSagaThatBeginsInAnOutageHasTimeForItsFirstStep(t *testing.T) {
 	const wait = 400 * time.Millisecond
-	c, saga := newCluster(t), newImpatient(wait)
+	c := newCluster(t)
+	saga := newImpatient(wait)
 	client, stop := c.start(saga)
 	_, _, err := client.State(c.ctx, "a") // the app has set up its topics
 	c.must(err)
@@ -171,7 +174,8 @@ func TestSagaThatBeginsInAnOutageHasTimeForItsFirstStep(t *testing.T) {
 		times, _, err = client.State(c.ctx, "a")
 		return err != nil || len(times) == 2
 	})
-	if c.must(err); times[0].After(stored) || times[1].Sub(back) < wait/2 {
+	c.must(err)
+	if times[0].After(stored) || times[1].Sub(back) < wait/2 {
 		t.Errorf("the command was stored by %v, the app was back at %v, and it has decided at %v", stored, back, times)
 	}
 }

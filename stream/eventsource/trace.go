@@ -33,7 +33,8 @@ func (m Metadata) withTrace(trace report.TraceContext) Metadata {
 		return m
 	}
 	result := m.with(plan.HeaderTraceParent, trace.Parent)
-	if result[plan.HeaderTraceState] = trace.State; trace.State == "" {
+	result[plan.HeaderTraceState] = trace.State
+	if trace.State == "" {
 		delete(result, plan.HeaderTraceState)
 	}
 	if result.check() != nil {

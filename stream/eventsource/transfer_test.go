@@ -86,7 +86,8 @@ type interrupting struct {
 }
 
 func (r *interrupting) Seek(offset int64, whence int) (int64, error) {
-	if r.seeks++; r.seeks == 2 {
+	r.seeks++
+	if r.seeks == 2 {
 		r.interrupt()
 	}
 	return r.ReadSeeker.Seek(offset, whence)
@@ -137,7 +138,8 @@ func TestStrayRecordsChangeNoEvent(t *testing.T) {
 }
 
 func TestReaderOfEventsSkipsAStrayRecord(t *testing.T) {
-	top, events := topology.New(), plainWallets().Events()
+	top := topology.New()
+	events := plainWallets().Events()
 	copied := topology.NewTopic("copied", serde.String, events.Value)
 	top.From(events).To(copied)
 	d := streamtest.New(t, top)

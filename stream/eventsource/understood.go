@@ -110,7 +110,7 @@ func (h *handling) wasRefused() error {
 
 // refuseForNow answers a caller with an error that is not the outcome of its command.
 func (h *handling) refuseForNow(why *refusal) error {
-	if row := h.first; row == nil || row.Unclear != nil && row.Unclear.Sent <= h.now.UnixMilli() {
+	if row := h.first; row == nil || (row.Unclear != nil && row.Unclear.Sent <= h.now.UnixMilli()) {
 		if err := h.remember.add(h.key, h.message.ID, outcome{Unclear: h.asUnclear()}); err != nil {
 			return err
 		}

@@ -162,7 +162,8 @@ func TestProgramWithANewReactionTakesOverAllKeysAtOnce(t *testing.T) {
 	c.createTopic("saga-replies", nil)
 	var reactions atomic.Int32
 	var waits atomic.Bool
-	c.config.StateDir, c.config.OnError = "", func(err error) { waits.CompareAndSwap(false, strings.Contains(err.Error(), "another topology")) }
+	c.config.StateDir = ""
+	c.config.OnError = func(err error) { waits.CompareAndSwap(false, strings.Contains(err.Error(), "another topology")) }
 	entity := newDiary(nil)
 	start := func(reacts bool) (*eventsource.Client[[]string], func()) {
 		saga := eventsource.New[int]("saga").Command(func(int, *eventsource.Decision, Approve) error { return nil })

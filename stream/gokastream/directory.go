@@ -52,7 +52,8 @@ func (d *directory) take() (_ *badger.Backend, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.backend == nil {
-		if d.backend, err = badger.New(d.config); err != nil {
+		d.backend, err = badger.New(d.config)
+		if err != nil {
 			d.backend = nil
 			return nil, err
 		}
@@ -64,7 +65,8 @@ func (d *directory) take() (_ *badger.Backend, err error) {
 func (d *directory) release() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.open--; d.open > 0 {
+	d.open--
+	if d.open > 0 {
 		return nil
 	}
 	backend := d.backend

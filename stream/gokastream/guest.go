@@ -79,7 +79,8 @@ var errRunAgain = errors.New("gokastream: the guest runs in another App: create 
 func (g *Guest) Run(ctx context.Context, host stream.Host) error {
 	config := SaramaConfig(host.Dialer)
 	topics := goka.NewTopicManagerConfig()
-	topics.Table.Replication, topics.Stream.Replication = int(host.ReplicationFactor), int(host.ReplicationFactor)
+	topics.Table.Replication = int(host.ReplicationFactor)
+	topics.Stream.Replication = int(host.ReplicationFactor)
 	options := append([]goka.ProcessorOption{
 		goka.WithClientID(host.AppID), goka.WithLogger(logger{host.Logger}), goka.WithHasher(Hasher()),
 		goka.WithStorageBuilder(storageBuilder(host.Stores.Open, host.Topic)),
@@ -112,7 +113,8 @@ func SaramaConfig(dial func(ctx context.Context, network, address string) (net.C
 	config.Net.MaxOpenRequests = 1 // sarama would reorder idempotent writes
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	if dial != nil {
-		config.Net.Proxy.Enable, config.Net.Proxy.Dialer = true, dialer(dial)
+		config.Net.Proxy.Enable = true
+		config.Net.Proxy.Dialer = dialer(dial)
 	}
 	return config
 }

@@ -96,11 +96,18 @@ func (s *store) Open() error {
 		if err := engine.Clear(); err != nil {
 			return s.wrap("open", errors.Join(err, engine.Close()))
 		}
-		position, found = state.Position{}, false
+		position = state.Position{}
+		found = false
 	}
-	s.engine, s.log, s.pending, s.size = engine, log, map[string][]byte{}, 0
-	s.iterators, s.checkpoint = map[*iterator]struct{}{}, time.Now()
-	s.offset, s.known, s.checkpoints = position.Offset, found, position.Offset
+	s.engine = engine
+	s.log = log
+	s.pending = map[string][]byte{}
+	s.size = 0
+	s.iterators = map[*iterator]struct{}{}
+	s.checkpoint = time.Now()
+	s.offset = position.Offset
+	s.known = found
+	s.checkpoints = position.Offset
 	if !found {
 		s.checkpoints = math.MinInt64
 	}
@@ -225,7 +232,8 @@ func (s *store) SetOffset(offset int64) error {
 	if s.engine == nil {
 		return s.wrap("set the offset", state.ErrClosed)
 	}
-	s.offset, s.known = offset, true
+	s.offset = offset
+	s.known = true
 	if time.Since(s.checkpoint) < checkpointInterval {
 		return nil
 	}
@@ -290,7 +298,9 @@ func (i *iterator) begin(from []byte) {
 		}
 	})
 	i.head, i.some = i.next()
-	i.ahead, i.key, i.value = true, nil, nil
+	i.ahead = true
+	i.key = nil
+	i.value = nil
 }
 
 // Next implements storage.Iterator.
@@ -304,12 +314,14 @@ func (i *iterator) step() bool {
 	if i.ended {
 		return false
 	}
-	pair, ok := i.head, i.some
+	pair := i.head
+	ok := i.some
 	if !i.ahead {
 		pair, ok = i.next()
 	}
 	i.ahead = false
-	i.key, i.value = pair[0], pair[1]
+	i.key = pair[0]
+	i.value = pair[1]
 	return ok
 }
 
@@ -350,6 +362,8 @@ func (i *iterator) end() {
 	defer i.mu.Unlock()
 	if !i.ended {
 		i.stop()
-		i.ended, i.key, i.value = true, nil, nil
+		i.ended = true
+		i.key = nil
+		i.value = nil
 	}
 }

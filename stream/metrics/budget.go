@@ -17,10 +17,11 @@ func (b *budget) take(host string, bytes int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	used, own := b.used+bytes, b.byHost[host]+bytes
-	if used > b.limit || used > b.limit/4*3 && own > b.limit/16 {
+	if used > b.limit || (used > b.limit/4*3 && own > b.limit/16) {
 		return false
 	}
-	b.used, b.byHost[host] = used, own
+	b.used = used
+	b.byHost[host] = own
 	return true
 }
 
@@ -29,7 +30,8 @@ func (b *budget) release(host string, bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.used -= bytes
-	if b.byHost[host] -= bytes; b.byHost[host] == 0 {
+	b.byHost[host] -= bytes
+	if b.byHost[host] == 0 {
 		delete(b.byHost, host)
 	}
 }

@@ -53,7 +53,8 @@ func newClasses(rules []rollup.Rule, pass PassThrough) (*classes, error) {
 		if err != nil {
 			return nil, fmt.Errorf("metrics: rule %s: %w", r.Name, err)
 		}
-		c.selectors, c.ids = append(c.selectors, selector), append(c.ids, metric.RuleID(r.Name))
+		c.selectors = append(c.selectors, selector)
+		c.ids = append(c.ids, metric.RuleID(r.Name))
 	}
 	return c, nil
 }
@@ -65,7 +66,9 @@ func (c *classes) of(labels metric.Labels) class {
 	passes := false
 	for i, s := range c.selectors {
 		if s.Matches(labels) {
-			ids, key, passes = append(ids, c.ids[i]), metric.AppendInts(key, int64(i)), passes || c.keepsInput[i]
+			ids = append(ids, c.ids[i])
+			key = metric.AppendInts(key, int64(i))
+			passes = passes || c.keepsInput[i]
 		}
 	}
 	known, found := c.byKey[string(key)]
@@ -75,7 +78,9 @@ func (c *classes) of(labels metric.Labels) class {
 	case len(c.selectors) == 0, !found && len(c.rules) > math.MaxUint16:
 		return everyRule
 	case !found:
-		known, c.rules, c.passes = class(len(c.rules)), append(c.rules, ids), append(c.passes, passes)
+		known = class(len(c.rules))
+		c.rules = append(c.rules, ids)
+		c.passes = append(c.passes, passes)
 		c.byKey[string(key)] = known
 	}
 	return known
@@ -86,7 +91,8 @@ func (c *classes) rulesOf(points []point) (ids []uint32) {
 	c.seen = append(c.seen[:0], make([]bool, len(c.rules))...)
 	for i := range points {
 		if class := points[i].class; !c.seen[class] {
-			c.seen[class], ids = true, append(ids, c.rules[class]...)
+			c.seen[class] = true
+			ids = append(ids, c.rules[class]...)
 		}
 	}
 	slices.Sort(ids)

@@ -94,7 +94,8 @@ func (t *remoteTarget) write(ctx context.Context, b span, samples []outgoing) (e
 	if !known || p.position != b.from {
 		p = progress{position: b.from, repeatedUntil: b.from + maxRepeated, repeatedAt: time.Now()}
 	}
-	d, all := delivery{remoteTarget: t, span: b, progress: p}, len(samples)
+	d := delivery{remoteTarget: t, span: b, progress: p}
+	all := len(samples)
 	if len(d.stored) > 0 {
 		samples = slices.DeleteFunc(samples, func(s outgoing) bool { return d.stored[s.place] })
 	}
@@ -121,7 +122,8 @@ func (d *delivery) sendAll(ctx context.Context, samples []outgoing, send func(co
 	for tenant, rest := range d.tenants.split(ctx, samples) {
 		for len(rest) > 0 && err == nil {
 			n := fitIntoRequest(rest)
-			err, rest = send(ctx, tenant, rest[:n]), rest[n:]
+			err = send(ctx, tenant, rest[:n])
+			rest = rest[n:]
 		}
 	}
 	return err
@@ -136,7 +138,8 @@ func (d *delivery) finish(err error) {
 		return
 	}
 	if !errors.Is(err, sink.ErrRejected) {
-		d.repeatedUntil, d.repeatedAt = max(d.repeatedUntil, d.to), time.Now()
+		d.repeatedUntil = max(d.repeatedUntil, d.to)
+		d.repeatedAt = time.Now()
 	}
 	for _, s := range slices.Concat(d.accepted...) {
 		if d.stored == nil {
@@ -151,7 +154,8 @@ func (d *delivery) finish(err error) {
 // fitIntoRequest returns how many of the samples can be in one request. A histogram must not follow the stale marker of its series
 // there. Prometheus 3 would store the histogram first, and then drop the marker without an error.
 func fitIntoRequest(samples []outgoing) int {
-	samples, ended := samples[:min(len(samples), maxRequestSamples)], map[rollup.Labels]bool{}
+	samples = samples[:min(len(samples), maxRequestSamples)]
+	ended := map[rollup.Labels]bool{}
 	for i := range samples {
 		if s := &samples[i]; s.Stale {
 			ended[s.Labels] = true
@@ -179,7 +183,8 @@ func (d *delivery) send(ctx context.Context, tenant string, samples []outgoing) 
 	case d.records > 1:
 		return fmt.Errorf("%w: %w", sink.ErrRejected, err)
 	case !alreadyStored.MatchString(answer.text) || !d.mayBeRepeated(samples):
-		d.rejected, d.reason = d.rejected+len(samples), fmt.Errorf("%.300s: %w", samples[0].Labels.String(), err)
+		d.rejected += len(samples)
+		d.reason = fmt.Errorf("%.300s: %w", samples[0].Labels.String(), err)
 		d.suspect(samples)
 	case !d.toldOfRepeats:
 		d.toldOfRepeats = true
@@ -190,7 +195,7 @@ func (d *delivery) send(ctx context.Context, tenant string, samples []outgoing) 
 
 // shouldSplit reports whether samples that were rejected with an HTTP status should be sent again in two halves.
 func (d *delivery) shouldSplit(status int) bool {
-	return status == http.StatusRequestEntityTooLarge || d.records == 1 && d.maySearch()
+	return status == http.StatusRequestEntityTooLarge || (d.records == 1 && d.maySearch())
 }
 
 func (p *progress) mayBeRepeated(samples []outgoing) bool {
@@ -239,7 +244,8 @@ func (t *remoteTarget) post(ctx context.Context, tenant string, samples []outgoi
 	if !httpguts.ValidHeaderFieldValue(tenant) {
 		return fmt.Errorf("%w: the tenant %.200q cannot be sent in a header", sink.ErrRejected, tenant)
 	}
-	if request.Header = t.header.Clone(); tenant != "" {
+	request.Header = t.header.Clone()
+	if tenant != "" {
 		request.Header.Set(tenantHeader, tenant)
 	}
 	response, err := t.client.Do(request)

@@ -60,8 +60,12 @@ func nativeHistogram(s *rollup.Sample) *writev2.Histogram {
 	} else if addUpTo(slices.Concat(out.PositiveCounts, out.NegativeCounts, []float64{h.ZeroCount}), h.Count) {
 		// Servers store whole numbers in much less space. But they reject them unless they add up, and one observation of NaN, which
 		// is in no bucket, would stay in a running total for ever.
-		out.Count, out.ZeroCount = &writev2.Histogram_CountInt{CountInt: uint64(h.Count)}, &writev2.Histogram_ZeroCountInt{ZeroCountInt: uint64(h.ZeroCount)}
-		out.PositiveDeltas, out.NegativeDeltas, out.PositiveCounts, out.NegativeCounts = deltasOf(out.PositiveCounts), deltasOf(out.NegativeCounts), nil, nil
+		out.Count = &writev2.Histogram_CountInt{CountInt: uint64(h.Count)}
+		out.ZeroCount = &writev2.Histogram_ZeroCountInt{ZeroCountInt: uint64(h.ZeroCount)}
+		out.PositiveDeltas = deltasOf(out.PositiveCounts)
+		out.NegativeDeltas = deltasOf(out.NegativeCounts)
+		out.PositiveCounts = nil
+		out.NegativeCounts = nil
 		return out
 	}
 	// Prometheus 2 rejects a histogram whose buckets add up to more than its count, even by a rounding error. This is its order of adding.
@@ -79,7 +83,8 @@ func sumOf(counts []float64) (sum float64) {
 // addUpTo reports whether counts are whole numbers with a given sum.
 func addUpTo(counts []float64, sum float64) bool {
 	for _, count := range counts {
-		if sum -= count; count != math.Trunc(count) || count >= 1<<53 {
+		sum -= count
+		if count != math.Trunc(count) || count >= 1<<53 {
 			return false
 		}
 	}
@@ -89,7 +94,8 @@ func addUpTo(counts []float64, sum float64) bool {
 func deltasOf(counts []float64) (deltas []int64) {
 	last := 0.0
 	for _, count := range counts {
-		deltas, last = append(deltas, int64(count)-int64(last)), count
+		deltas = append(deltas, int64(count)-int64(last))
+		last = count
 	}
 	return deltas
 }
@@ -102,7 +108,8 @@ func spansOf(buckets []rollup.Bucket) (spans []*writev2.BucketSpan, counts []flo
 			spans = append(spans, &writev2.BucketSpan{Offset: b.Index - next})
 		}
 		spans[len(spans)-1].Length++
-		counts, next = append(counts, b.Count), b.Index+1
+		counts = append(counts, b.Count)
+		next = b.Index + 1
 	}
 	return spans, counts
 }

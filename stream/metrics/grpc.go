@@ -37,7 +37,8 @@ func grpcMessage(body []byte, h http.Header) (message []byte, encoding string, e
 	if len(body) < grpcPrefix || body[0] > 1 || int64(binary.BigEndian.Uint32(body[1:])) != int64(len(body)-grpcPrefix) {
 		return nil, "", errors.New("the body is not one message of gRPC")
 	}
-	if encoding = "identity"; body[0] == 1 {
+	encoding = "identity"
+	if body[0] == 1 {
 		encoding = h.Get("Grpc-Encoding")
 	}
 	if body[0] == 1 && encoding != "gzip" {

@@ -85,7 +85,8 @@ func TestStalledRequestsHoldNoLargeBuffers(t *testing.T) {
 		runtime.ReadMemStats(&stats)
 		return int(stats.HeapAlloc)
 	}
-	bomb, reading := snappy.Encode(nil, bytes.Repeat([]byte{0xff}, size)), make(chan struct{})
+	bomb := snappy.Encode(nil, bytes.Repeat([]byte{0xff}, size))
+	reading := make(chan struct{})
 	before := heap()
 	for range stalled {
 		post(r, writePath, bomb)
@@ -103,7 +104,8 @@ func TestLabelsAreNotLeftOutByMistake(t *testing.T) {
 		r, to := newReceiver(t, Config{})
 		for _, periods := range []int64{1<<16 - 1, 1 << 16, 1 << 20, 1 << 21} {
 			for _, ms := range []int64{1, 1 + periods*metric.LabelPeriod} {
-				if post(r, writePath, v1(sample("x", ms, 1))); !strings.HasPrefix(to.take(), "x{}") {
+				post(r, writePath, v1(sample("x", ms, 1)))
+				if !strings.HasPrefix(to.take(), "x{}") {
 					t.Errorf("the sample for %d has no labels", ms)
 				}
 			}

@@ -121,7 +121,7 @@ func (l serverLog) Write(line []byte) (int, error) {
 func (r *Receiver) authorize(w http.ResponseWriter, request *http.Request) error {
 	scheme, token, _ := strings.Cut(request.Header.Get("Authorization"), " ")
 	got, want := sha256.Sum256([]byte(token)), sha256.Sum256([]byte(r.config.Token))
-	if r.config.Token == "" || strings.EqualFold(scheme, "Bearer") && subtle.ConstantTimeCompare(got[:], want[:]) == 1 {
+	if r.config.Token == "" || (strings.EqualFold(scheme, "Bearer") && subtle.ConstantTimeCompare(got[:], want[:]) == 1) {
 		return nil
 	}
 	w.Header().Set("WWW-Authenticate", "Bearer")
@@ -147,7 +147,8 @@ func (r *Receiver) handler(choose func(contentType string) (protocol, error), en
 		if err == nil {
 			return
 		}
-		status, consequence := http.StatusBadRequest, "a request was refused, and its samples are lost"
+		status := http.StatusBadRequest
+		consequence := "a request was refused, and its samples are lost"
 		if e, ok := errors.AsType[statusError](err); ok {
 			status = e.status
 		} else if errors.Is(err, errTooLarge) {
@@ -191,11 +192,13 @@ func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p proto
 	defer bodies.Put(buffer)
 	body := (*buffer)[:0]
 	for {
-		if body = slices.Grow(body, 16<<10); cap(body) <= pooledBodyBytes {
+		body = slices.Grow(body, 16<<10)
+		if cap(body) <= pooledBodyBytes {
 			*buffer = body
 		}
 		n, err := request.Body.Read(body[len(body):cap(body)])
-		if body = body[:len(body)+n]; len(body) > r.config.MaxRequestBytes {
+		body = body[:len(body)+n]
+		if len(body) > r.config.MaxRequestBytes {
 			return errTooLarge
 		}
 		if err := hold(n); err != nil {
@@ -209,7 +212,8 @@ func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p proto
 	}
 	q := r.newRequest()
 	defer q.release()
-	q.sender, q.tenant = request.RemoteAddr, tenant
+	q.sender = request.RemoteAddr
+	q.tenant = tenant
 	if _, framed := p.(grpc); framed {
 		if body, encoding, err = grpcMessage(body, request.Header); err != nil {
 			return err
@@ -260,7 +264,8 @@ func (q *request) decompress(body []byte, encoding string) (plain []byte, err er
 		if unzipped, err = gzip.NewReader(bytes.NewReader(body)); err == nil {
 			buffer := bytes.NewBuffer(q.plain)
 			_, err = buffer.ReadFrom(io.LimitReader(unzipped, int64(limit)+1))
-			q.plain, size = buffer.Bytes(), buffer.Len()
+			q.plain = buffer.Bytes()
+			size = buffer.Len()
 		}
 	default: // vmagent tries zstd first, and changes to snappy after this status
 		return nil, statusError{http.StatusUnsupportedMediaType, fmt.Errorf("the Content-Encoding is %.50q: use snappy or gzip", encoding)}

@@ -24,7 +24,8 @@ var modelRules = []rollup.Rule{{Name: "r", Match: `{__name__=~"x|up|replicated|l
 func scrapes(random *rand.Rand, from, to, step time.Duration, name string, labels ...string) (all []rollup.Sample) {
 	s := sample(name, 0, 1000, labels...)
 	for at := from; at < to; at += step {
-		s.Time, s.Value = noon.Add(at), s.Value+float64(random.IntN(20))
+		s.Time = noon.Add(at)
+		s.Value += float64(random.IntN(20))
 		all = append(all, s)
 	}
 	return all
@@ -37,17 +38,20 @@ func between(random *rand.Rand, least, most time.Duration) time.Duration {
 // unsteadySeries returns the samples of a counter that appears, restarts, pauses for 5 to 30 minutes and ends, with or without stale
 // markers.
 func unsteadySeries(random *rand.Rand, instance int) (all []rollup.Sample) {
-	step, lost := []time.Duration{10, 15, 60}[random.IntN(3)]*time.Second, 0.0
+	step := []time.Duration{10, 15, 60}[random.IntN(3)] * time.Second
+	lost := 0.0
 	var resumes time.Time
 	for _, s := range scrapes(random, between(random, 0, modelLength/2), modelLength, step, "x", "job", fmt.Sprint(instance%5), "instance", fmt.Sprint(instance)) {
 		if random.IntN(50) == 0 {
 			lost = s.Value - 1
 		}
-		if s.Value -= lost; s.Time.Before(resumes) {
+		s.Value -= lost
+		if s.Time.Before(resumes) {
 			continue
 		}
 		if between(random, 0, 8*time.Minute) < step {
-			resumes, s.Stale = s.Time.Add(between(random, 5*time.Minute, 30*time.Minute)), random.IntN(2) == 0
+			resumes = s.Time.Add(between(random, 5*time.Minute, 30*time.Minute))
+			s.Stale = random.IntN(2) == 0
 		}
 		all = append(all, s)
 	}
@@ -64,7 +68,8 @@ func define(want map[string]float64, series []rollup.Sample) {
 		if s.Stale {
 			continue
 		}
-		end, growth := s.Time.Add(time.Minute-1).Truncate(time.Minute), s.Value-before.Value
+		end := s.Time.Add(time.Minute - 1).Truncate(time.Minute)
+		growth := s.Value - before.Value
 		if before.Time.IsZero() {
 			growth = 0
 		} else if growth < 0 {
@@ -124,7 +129,9 @@ func (m *model) addReplicas() {
 		m.growth += final - series[0].Value
 		for _, s := range series {
 			for replica, name := range []string{"a", "b"} {
-				if s.Labels, s.Value = s.Labels.With("replica", name), min(s.Value, final); replica == 1 || s.Time.Before(gap) || s.Time.Sub(gap) > 20*time.Minute {
+				s.Labels = s.Labels.With("replica", name)
+				s.Value = min(s.Value, final)
+				if replica == 1 || s.Time.Before(gap) || s.Time.Sub(gap) > 20*time.Minute {
 					replicas[replica] = append(replicas[replica], s)
 				}
 			}
@@ -147,13 +154,15 @@ func (m *model) addLateSender() {
 
 // run runs the scenario with crashes, restarts of receivers, and an outage of one partition or of all.
 func (m *model) run() {
-	outage, length := noon.Add(between(m.random, 5*time.Minute, modelLength/2)), between(m.random, 3*time.Minute, 20*time.Minute)
+	outage := noon.Add(between(m.random, 5*time.Minute, modelLength/2))
+	length := between(m.random, 3*time.Minute, 20*time.Minute)
 	down := m.random.IntN(m.partitions + 1)
 	m.isDown = func(partition int) bool {
 		return (down == partition || down == m.partitions) && m.now.After(outage) && m.now.Sub(outage) < length
 	}
 	for commitEvery := 5 + m.random.IntN(200); m.now.Sub(noon) < modelLength+m.behind+5*time.Minute; {
-		if m.tick(); m.random.IntN(commitEvery) == 0 {
+		m.tick()
+		if m.random.IntN(commitEvery) == 0 {
 			m.Commit()
 		}
 		if m.random.IntN(400) == 0 {
@@ -167,7 +176,8 @@ func (m *model) run() {
 }
 
 func (m *model) compare() {
-	got, growth := map[string]float64{}, 0.0
+	got := map[string]float64{}
+	growth := 0.0
 	for _, record := range m.Output(resultsTopic).Read() {
 		s := record.Value
 		key := resultKey(s.Labels, s.Time)

@@ -49,7 +49,8 @@ func (seen instruments) judge(points []point, now time.Time) {
 		if !found {
 			was.first = p.Time
 		}
-		if seen[id] = (sighting{was.first, now.Unix() / 60}); !p.isNew || p.Time-p.Start <= lookback.Milliseconds() {
+		seen[id] = sighting{was.first, now.Unix() / 60}
+		if !p.isNew || p.Time-p.Start <= lookback.Milliseconds() {
 			continue
 		}
 		if known == nil {
@@ -74,7 +75,8 @@ func findKnownSenders(points []point) *knownSenders {
 	known := &knownSenders{map[uint64]bool{}, map[int64]bool{}}
 	for i := range points {
 		if p := &points[i]; p.Start != 0 && !p.isNew && !p.isLeftOut {
-			known.instruments[instrumentOf(p)], known.starts[p.Start/startTolerance] = true, true
+			known.instruments[instrumentOf(p)] = true
+			known.starts[p.Start/startTolerance] = true
 		}
 	}
 	return known

@@ -29,12 +29,14 @@ func TestFirstValuesOfOldProcesses(t *testing.T) {
 	}
 	for minute := range 30 {
 		r.now = noon.Add(time.Duration(minute)*time.Minute + 5*time.Second)
-		old, young := []counter{{"requests", "200", 1000}}, []counter{{"relabeled", "before", 1000}}
+		old := []counter{{"requests", "200", 1000}}
+		young := []counter{{"relabeled", "before", 1000}}
 		if minute >= 20 {
 			old = append(old, counter{"requests", "500", 3}, counter{"errors", "", 5}, counter{"unfiltered", "", 1e6})
 			young = []counter{{"relabeled", "after", 1000}}
 		}
-		if export(noon.Add(-24*time.Hour), old...); minute >= 2 {
+		export(noon.Add(-24*time.Hour), old...)
+		if minute >= 2 {
 			export(noon.Add(90*time.Second), young...)
 		}
 	}

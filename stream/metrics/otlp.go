@@ -141,7 +141,8 @@ func (t *translator) beginResource() {
 	if namespace := take("service_namespace"); namespace != "" {
 		job = namespace + "/" + job
 	}
-	job, instance := cmp.Or(job, take("job")), cmp.Or(take("service_instance_id"), take("instance"))
+	job = cmp.Or(job, take("job"))
+	instance := cmp.Or(take("service_instance_id"), take("instance"))
 	t.resource = appendMerged(t.resource[:0], labels, pair{"instance", instance}, pair{"job", job})
 }
 
@@ -237,8 +238,11 @@ func (t *translator) add(suffix string, value float64, h *metric.Histogram, more
 	t.q.pairs = appendMerged(t.q.pairs, t.labels, append([]pair{{metric.NameLabel, name}}, more...)...)
 	t.q.beginSeries()
 	r := t.reading
-	if r.Value, r.Histogram = value, h; t.stale {
-		r.Value, r.Histogram = metric.StaleMarker(), nil
+	r.Value = value
+	r.Histogram = h
+	if t.stale {
+		r.Value = metric.StaleMarker()
+		r.Histogram = nil
 	}
 	t.q.add(r)
 }
@@ -261,7 +265,8 @@ func (t *translator) addClassicHistogram(p *metricspb.HistogramDataPoint) {
 		t.refuse("a histogram whose bounds do not fit its buckets")
 		return
 	}
-	if t.add("_count", float64(p.Count), nil); p.Sum != nil {
+	t.add("_count", float64(p.Count), nil)
+	if p.Sum != nil {
 		t.add("_sum", *p.Sum, nil)
 	}
 	below := 0.0

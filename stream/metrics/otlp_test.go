@@ -28,7 +28,7 @@ func TestNumbersOfTheFieldsOfDataPoints(t *testing.T) {
 		for name, got := range map[protoreflect.Name]uint32{"attributes": kind.attributes, "exemplars": kind.exemplars, "flags": kind.flags,
 			"start_time_unix_nano": otlpStart, "time_unix_nano": otlpTime} {
 			field := of.Fields().ByName(name)
-			wrongNumber := field == nil && got != 0 || field != nil && got != uint32(field.Number())
+			wrongNumber := (field == nil && got != 0) || (field != nil && got != uint32(field.Number()))
 			if wrongNumber {
 				t.Errorf("%s of %s does not have the number %d", name, of.Name(), got)
 			}
@@ -75,7 +75,8 @@ func TestGRPC(t *testing.T) {
 		must(t, err)
 		_, _ = io.Copy(io.Discard, response.Body)
 		response.Body.Close()
-		status, written := response.Header.Get("Grpc-Status")+response.Trailer.Get("Grpc-Status"), strings.Contains(to.take(), " 2 0.5")
+		status := response.Header.Get("Grpc-Status") + response.Trailer.Get("Grpc-Status")
+		written := strings.Contains(to.take(), " 2 0.5")
 		if response.StatusCode != http.StatusOK || status != c.status || written != (status == "0") {
 			t.Errorf("request %d gets %s and the status %s %s; written: %v", i, response.Status, status, response.Header.Get("Grpc-Message"), written)
 		}

@@ -67,7 +67,8 @@ func protobufOfJSON(body []byte, room int) ([]byte, error) {
 
 // count counts a message. It fails if the request is too large.
 func (t *translator) count() error {
-	if t.messages--; t.messages < 0 {
+	t.messages--
+	if t.messages < 0 {
 		return errTooLarge
 	}
 	return t.q.full()
@@ -143,12 +144,14 @@ func (t *translator) addAttribute(data []byte) error {
 	key, _, keyErr := easyproto.GetString(data, otlpKey)
 	value, _, err := easyproto.GetMessageData(data, otlpValue)
 	var field easyproto.FieldContext
-	text, simple := "", false
+	text := ""
+	simple := false
 	if rest, err := field.NextField(value); err == nil && len(rest) == 0 {
 		if field.FieldNum == otlpAnyText {
 			text, simple = field.String()
 		} else if n, ok := field.Int64(); ok && field.FieldNum == otlpAnyInt {
-			text, simple = strconv.FormatInt(n, 10), true
+			text = strconv.FormatInt(n, 10)
+			simple = true
 		}
 	}
 	if !simple && err == nil {
@@ -183,7 +186,8 @@ func (t *translator) addMetric(data []byte) (err error) {
 	}
 	temporality, _, temporalityErr := easyproto.GetInt64(points, otlpTemporality)
 	grows, _, growsErr := easyproto.GetBool(points, otlpGrows)
-	if m.Type = kind.kind; grows && m.Type == otlptranslator.MetricTypeNonMonotonicCounter {
+	m.Type = kind.kind
+	if grows && m.Type == otlptranslator.MetricTypeNonMonotonicCounter {
 		m.Type = otlptranslator.MetricTypeMonotonicCounter
 	}
 	t.name, _ = (&otlptranslator.MetricNamer{WithMetricSuffixes: true}).Build(m) // without a name, the series is refused
@@ -192,7 +196,8 @@ func (t *translator) addMetric(data []byte) (err error) {
 }
 
 func (t *translator) addPoint(data []byte, kind *otlpKind) (err error) {
-	t.own, t.rest = t.own[:0], t.rest[:0]
+	t.own = t.own[:0]
+	t.rest = t.rest[:0]
 	var start, time uint64
 	var flags uint32
 	var field easyproto.FieldContext

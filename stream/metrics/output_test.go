@@ -32,7 +32,8 @@ func TestPage(t *testing.T) {
 	var p Page
 	now := time.Now().UnixMilli()
 	ended, histogram := sample("x", now, 0, "a", "ended"), sample("h", now, 0)
-	ended.Stale, histogram.Histogram = true, &rollup.Histogram{Schema: -53, Bounds: []float64{1, 2}, Count: 3, Sum: 5, Positive: []rollup.Bucket{{Index: 1, Count: 3}}}
+	ended.Stale = true
+	histogram.Histogram = &rollup.Histogram{Schema: -53, Bounds: []float64{1, 2}, Count: 3, Sum: 5, Positive: []rollup.Bucket{{Index: 1, Count: 3}}}
 	for _, s := range []rollup.Sample{sample("x", now-1, 1, "a", "b"), sample("x", now, 2, "a", "b"), sample("x", now-1, 1, "a", "ended"), ended, sample("old", 1, 1), histogram} {
 		p.set(s)
 	}

@@ -52,7 +52,8 @@ func (p *Page) set(s rollup.Sample) {
 	if p.latest == nil {
 		p.latest = map[rollup.Labels]rollup.Sample{}
 	}
-	if p.latest[s.Labels] = s; s.Stale {
+	p.latest[s.Labels] = s
+	if s.Stale {
 		delete(p.latest, s.Labels)
 	}
 }
@@ -100,7 +101,8 @@ func exposed(s rollup.Sample) (*dto.Metric, dto.MetricType) {
 	}
 	m.Histogram = &dto.Histogram{SampleCountFloat: &h.Count, SampleSum: &h.Sum}
 	if h.Schema == metric.CustomSchema {
-		below, buckets := 0.0, h.Positive
+		below := 0.0
+		buckets := h.Positive
 		for i, bound := range h.Bounds {
 			if len(buckets) > 0 && int(buckets[0].Index) == i {
 				below, buckets = below+buckets[0].Count, buckets[1:]
@@ -117,7 +119,9 @@ func exposed(s rollup.Sample) (*dto.Metric, dto.MetricType) {
 		}
 		return out, counts
 	}
-	m.Histogram.Schema, m.Histogram.ZeroThreshold, m.Histogram.ZeroCountFloat = &h.Schema, &h.ZeroThreshold, &h.ZeroCount
+	m.Histogram.Schema = &h.Schema
+	m.Histogram.ZeroThreshold = &h.ZeroThreshold
+	m.Histogram.ZeroCountFloat = &h.ZeroCount
 	m.Histogram.PositiveSpan, m.Histogram.PositiveCount = side(h.Positive)
 	m.Histogram.NegativeSpan, m.Histogram.NegativeCount = side(h.Negative)
 	return m, dto.MetricType_HISTOGRAM

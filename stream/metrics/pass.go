@@ -44,7 +44,8 @@ func (r *Receiver) TakeOver(from *Receiver) {
 	if r.config.Pass.Writer == nil {
 		return
 	}
-	now, was := r.now(), from.config
+	now := r.now()
+	was := from.config
 	former := slices.DeleteFunc(slices.Clone(from.series.former), func(f formerPass) bool { return now.After(f.until) })
 	if was.Pass.Unselected || len(was.Pass.Rules) > 0 {
 		classes, _ := newClasses(was.Rollup.Rules, was.Pass) // it has worked before, and from may still use its own
@@ -64,7 +65,8 @@ func (q *request) endPassing(p *point, former []formerPass) {
 	}
 	if !p.Delta && slices.ContainsFunc(former, hasPassed) {
 		marker := p.Point
-		marker.Value, marker.Histogram = metric.StaleMarker(), nil
+		marker.Value = metric.StaleMarker()
+		marker.Histogram = nil
 		q.passing = append(q.passing, marker)
 	}
 }
@@ -72,7 +74,8 @@ func (q *request) endPassing(p *point, former []formerPass) {
 // pass notes a point that passes through. It still has its labels.
 func (q *request) pass(p *point) {
 	if !p.Delta {
-		q.passing, p.Passed = append(q.passing, p.Point), true
+		q.passing = append(q.passing, p.Point)
+		p.Passed = true
 		return
 	}
 	q.refuseLazily(deltaPassing, func() error {
@@ -95,15 +98,20 @@ func (r *Receiver) writePassing(ctx context.Context, q *request) error {
 		if *part == nil {
 			*part = make([]metric.Point, 0, len(q.passing)/passKeys*5/4)
 		}
-		p.Series, p.Start, p.Replica = 0, 0, 0 // they are not sent, and zeros take less space
+		// they are not sent, and zeros take less space
+		p.Series = 0
+		p.Start = 0
+		p.Replica = 0
 		*part = append(*part, p)
 	}
 	var records []*topology.Record[string, rollup.Batch]
 	for key, points := range byKey {
 		for len(points) > 0 {
-			n, record := fitting(points), &topology.Record[string, rollup.Batch]{Key: strconv.Itoa(key), Time: q.now}
+			n := fitting(points)
+			record := &topology.Record[string, rollup.Batch]{Key: strconv.Itoa(key), Time: q.now}
 			*metric.ContentsOf(&record.Value) = metric.Contents{Partitions: passKeys, Newest: q.newest, Points: points[:n]}
-			records, points = append(records, record), points[n:]
+			records = append(records, record)
+			points = points[n:]
 		}
 	}
 	return r.config.Pass.Writer.WriteRecords(ctx, records...)

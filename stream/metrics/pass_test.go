@@ -19,7 +19,8 @@ func TestWhatPassesThrough(t *testing.T) {
 	r, _ := newReceiver(t, Config{ReplicaLabel: "replica", MaxSeries: 3, Pass: PassThrough{Writer: passed, Unselected: true, Rules: []string{"keeps"}},
 		Rollup: rollup.Config{Rules: []rollup.Rule{{Name: "consumes", Match: `{__name__=~"both|consumed"}`}, {Name: "keeps", Match: "both"}}}})
 	for ms := range int64(3) { // the receiver knows the series from the second request on
-		samples, want := []rollup.Sample{sample("both", 1+ms, 1, "replica", "a"), sample("consumed", 1+ms, 1)}, []string{fmt.Sprint(`both{__tenant__="red",replica="a"} `, 1+ms, " 1")}
+		samples := []rollup.Sample{sample("both", 1+ms, 1, "replica", "a"), sample("consumed", 1+ms, 1)}
+		want := []string{fmt.Sprint(`both{__tenant__="red",replica="a"} `, 1+ms, " 1")}
 		for i := range 5 { // more than MaxSeries
 			samples, want = append(samples, sample(fmt.Sprint("other", i), 1+ms, 2)), append(want, fmt.Sprint("other", i, `{__tenant__="red"} `, 1+ms, " 2"))
 		}
@@ -56,7 +57,8 @@ func TestSeriesThatStopPassingEnd(t *testing.T) {
 	edit("a", true)
 	edit(`{__name__=~"a|b"}`, true)
 	edit(`{__name__=~"b|a"}`, true) // before the next sample
-	if passed.failure = errors.New("no leader"); send(1) != http.StatusServiceUnavailable {
+	passed.failure = errors.New("no leader")
+	if send(1) != http.StatusServiceUnavailable {
 		t.Fatal("the request has not failed")
 	}
 	passed.failure = nil
@@ -94,7 +96,9 @@ func rejectBad(lines []string) int {
 
 func TestForwardLosesOnlyRejectedSamples(t *testing.T) {
 	s := newStore(t, rejectBad)
-	target, first, second := Forward(s.url), recordOf("a", "b"), recordOf("c", "bad", "d", "e", "bad")
+	target := Forward(s.url)
+	first := recordOf("a", "b")
+	second := recordOf("c", "bad", "d", "e", "bad")
 	if err := target.Write(t.Context(), batchOf(0, first, second)); !errors.Is(err, sink.ErrRejected) {
 		t.Fatalf("got %v", err)
 	}
@@ -109,22 +113,27 @@ func TestForwardLosesOnlyRejectedSamples(t *testing.T) {
 
 func TestSearchForRejectedSamplesIsLimited(t *testing.T) {
 	const samples = 5000
-	s, began := newStore(t, rejectBad), time.Now()
+	s := newStore(t, rejectBad)
+	began := time.Now()
 	err := Forward(s.url).Write(t.Context(), batchOf(0, recordOf(slices.Repeat([]string{"bad"}, samples)...)))
-	if s.want(t); !strings.Contains(fmt.Sprint(err), "5000 of") || s.requests > 2*int((searchCredit+time.Since(began))/searchPause)+20 {
+	s.want(t)
+	if !strings.Contains(fmt.Sprint(err), "5000 of") || s.requests > 2*int((searchCredit+time.Since(began))/searchPause)+20 {
 		t.Errorf("after %d requests: %v", s.requests, err)
 	}
 }
 
 func TestSenderThatIsAlwaysRejectedCostsFewRequests(t *testing.T) {
 	s := newStore(t, rejectBad)
-	target, stored := Forward(s.url), []string{}
+	target := Forward(s.url)
+	stored := []string{}
 	records := make([]rollup.Batch, 400)
 	for i := range records {
 		records[i] = recordOf("bad")
 		bad := &metric.ContentsOf(&records[i]).Points[0]
-		if bad.Labels = bad.Labels.With(metric.TenantLabel, "a"); i%2 == 0 {
-			records[i], stored = recordOf(fmt.Sprint("good", i)), append(stored, fmt.Sprintf("- good%d{} 1", i))
+		bad.Labels = bad.Labels.With(metric.TenantLabel, "a")
+		if i%2 == 0 {
+			records[i] = recordOf(fmt.Sprint("good", i))
+			stored = append(stored, fmt.Sprintf("- good%d{} 1", i))
 		}
 	}
 	skipped := 0
@@ -134,14 +143,16 @@ func TestSenderThatIsAlwaysRejectedCostsFewRequests(t *testing.T) {
 		case err == nil:
 		case to-from == 1:
 			empty := batchOf[rollup.Batch](int64(from))
-			empty.To, skipped = int64(to), skipped+1
+			empty.To = int64(to)
+			skipped++
 			must(t, target.Write(t.Context(), empty))
 		default:
 			write(from, (from+to)/2)
 			write((from+to)/2, to)
 		}
 	}
-	if write(0, len(records)); skipped != 200 || s.requests > 60 {
+	write(0, len(records))
+	if skipped != 200 || s.requests > 60 {
 		t.Errorf("%d records were skipped, after %d requests", skipped, s.requests)
 	}
 	s.want(t, stored...)

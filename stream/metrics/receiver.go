@@ -116,7 +116,7 @@ type lastRecord struct {
 // passed, or because the sender is behind and windows have to wait for it.
 func (l lastRecord) needsUpdate(q *request, rules []uint32) bool {
 	return q.now.Sub(l.time).Abs() >= heartbeat || q.newest < l.newest-heartbeat.Milliseconds() ||
-		q.newest < q.now.Add(-time.Second).UnixMilli() && !slices.Equal(rules, l.rules)
+		(q.newest < q.now.Add(-time.Second).UnixMilli() && !slices.Equal(rules, l.rules))
 }
 
 const (
@@ -138,7 +138,8 @@ func NewReceiver(w Writer, config Config) (*Receiver, error) {
 	if config.MaxRequestBytes < 0 || config.MaxSeries < 0 {
 		return nil, errors.New("metrics: MaxRequestBytes and MaxSeries must not be negative: use 0 for the default")
 	}
-	config.MaxRequestBytes, config.MaxSeries = cmp.Or(config.MaxRequestBytes, 16<<20), cmp.Or(config.MaxSeries, int(max(1, cmp.Or(config.MemoryBytes, budgets.Default())/bytesPerSeries)))
+	config.MaxRequestBytes = cmp.Or(config.MaxRequestBytes, 16<<20)
+	config.MaxSeries = cmp.Or(config.MaxSeries, int(max(1, cmp.Or(config.MemoryBytes, budgets.Default())/bytesPerSeries)))
 	classes, err := newClasses(config.Rollup.Rules, config.Pass)
 	if err != nil {
 		return nil, err
@@ -179,7 +180,8 @@ func (r *Receiver) Write(ctx context.Context, samples ...rollup.Sample) error {
 		q.beginSeries()
 		reading := metric.Reading{Time: s.Time.UnixMilli(), Value: s.Value, Histogram: (*metric.Histogram)(s.Histogram)}
 		if s.Stale {
-			reading.Value, reading.Histogram = metric.StaleMarker(), nil
+			reading.Value = metric.StaleMarker()
+			reading.Histogram = nil
 		}
 		q.add(reading)
 	}
@@ -238,7 +240,8 @@ func (r *Receiver) write(ctx context.Context, q *request) error {
 func (r *Receiver) noteWriting(change int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.writing, r.requested = r.writing+change, r.now()
+	r.writing += change
+	r.requested = r.now()
 }
 
 // ReportIdle tells the rollup when no requests come, until ctx ends. Without that, the results of a single sender wait for its next
@@ -258,8 +261,10 @@ func (r *Receiver) idlePeriod() time.Duration {
 // window can be waiting for the last request.
 func (r *Receiver) reportIdle(ctx context.Context) {
 	r.mu.Lock()
-	now, keys := r.now(), r.keys
-	idle, writing := now.Sub(r.requested), r.writing
+	now := r.now()
+	keys := r.keys
+	idle := now.Sub(r.requested)
+	writing := r.writing
 	r.mu.Unlock()
 	useful := cmp.Or(r.config.Rollup.Grace, rollup.DefaultGrace) + metric.ClosingDelay + 4*r.idlePeriod()
 	if writing > 0 || r.failing.Load() || idle < r.idlePeriod() || idle > useful {
@@ -291,7 +296,8 @@ func (r *Receiver) findPartitions(ctx context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.keys == nil {
-		r.keys, r.written = keys, make([]lastRecord, len(keys))
+		r.keys = keys
+		r.written = make([]lastRecord, len(keys))
 	}
 	return nil
 }
@@ -309,7 +315,8 @@ func partitionKeys(ctx context.Context, w Writer) ([]string, error) {
 	for number, missing := 0, n; missing > 0; number++ {
 		key := strconv.Itoa(number)
 		if p := client.PartitionOf([]byte(key), int32(n)); keys[p] == "" {
-			keys[p], missing = key, missing-1
+			keys[p] = key
+			missing--
 		}
 	}
 	return keys, nil
@@ -340,7 +347,8 @@ func (r *Receiver) pack(q *request, rules []uint32, failing bool) (records []*to
 	}
 	if err := q.refusal(); err != nil {
 		first := metric.ContentsOf(&records[0].Value)
-		first.Refused, first.Refusal = q.refusedSamples(), err.Error()
+		first.Refused = q.refusedSamples()
+		first.Refusal = err.Error()
 	}
 	return records
 }
@@ -349,7 +357,8 @@ func (r *Receiver) pack(q *request, rules []uint32, failing bool) (records []*to
 func fitting(points []metric.Point) int {
 	size := 0
 	for i := range points {
-		if size += points[i].Size(); size > batchBytes && i > 0 {
+		size += points[i].Size()
+		if size > batchBytes && i > 0 {
 			return i
 		}
 	}

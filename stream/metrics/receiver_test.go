@@ -142,7 +142,8 @@ func v1(samples ...rollup.Sample) []byte {
 
 // post sends a request with pairs of header and value.
 func post(r *Receiver, path string, body []byte, headers ...string) *httptest.ResponseRecorder {
-	request, response := httptest.NewRequest(http.MethodPost, path, bytes.NewReader(body)), httptest.NewRecorder()
+	request := httptest.NewRequest(http.MethodPost, path, bytes.NewReader(body))
+	response := httptest.NewRecorder()
 	for pair := range slices.Chunk(headers, 2) {
 		request.Header.Set(pair[0], pair[1])
 	}
@@ -276,7 +277,8 @@ func TestAllPartitionsLearnTheTime(t *testing.T) {
 }
 
 func TestRefusedSamples(t *testing.T) {
-	now, good := time.Now(), sample("good", 1, 1)
+	now := time.Now()
+	good := sample("good", 1, 1)
 	histogram := sample("h", 1, 0)
 	histogram.Histogram = &rollup.Histogram{Count: math.NaN()}
 	for want, bad := range map[string]rollup.Sample{
@@ -362,9 +364,11 @@ func TestOneHostCannotTakeAllMemory(t *testing.T) {
 	if answer := post(r, writePath, v1(sample("x", 1, 1))); answer.Code != http.StatusNoContent {
 		t.Errorf("another host gets %d %s", answer.Code, answer.Body)
 	}
-	request, answer := httptest.NewRequest(http.MethodPost, writePath, bytes.NewReader(v1(sample("x", 2, 1)))), httptest.NewRecorder()
+	request := httptest.NewRequest(http.MethodPost, writePath, bytes.NewReader(v1(sample("x", 2, 1))))
+	answer := httptest.NewRecorder()
 	request.RemoteAddr = heavy + ":1"
-	if r.Handler().ServeHTTP(answer, request); answer.Code != http.StatusServiceUnavailable {
+	r.Handler().ServeHTTP(answer, request)
+	if answer.Code != http.StatusServiceUnavailable {
 		t.Errorf("the heavy host gets %d %s", answer.Code, answer.Body)
 	}
 }

@@ -125,22 +125,32 @@ type v1TimeSeries struct {
 
 // add adds a message. Its key is a hash of its labels if they come first, as with all known encoders. Otherwise it is 0.
 func (p *v1Pending) add(message []byte, q *request) (err error) {
-	s, labelBytes, others, labelsFirst := v1TimeSeries{message: message}, 0, 0, true
+	s := v1TimeSeries{message: message}
+	labelBytes := 0
+	others := 0
+	labelsFirst := true
 	var field easyproto.FieldContext
 	for rest := message; len(rest) > 0; {
 		if rest, err = field.NextField(rest); err != nil {
 			return err
 		}
 		if field.FieldNum == v1Label {
-			labelBytes, labelsFirst = len(message)-len(rest), others == 0
-		} else if others++; others == 1 && len(rest) == 0 && field.FieldNum == v1Sample {
-			s.sample, _ = field.MessageData() // decodeV1Series reports a wrong type
+			labelBytes = len(message) - len(rest)
+			labelsFirst = others == 0
+		} else {
+			others++
+			if others == 1 && len(rest) == 0 && field.FieldNum == v1Sample {
+				s.sample, _ = field.MessageData() // decodeV1Series reports a wrong type
+			}
 		}
 	}
-	if p.series[p.count], p.entries[p.count] = s, (knownSeries{}); labelsFirst {
+	p.series[p.count] = s
+	p.entries[p.count] = knownSeries{}
+	if labelsFirst {
 		p.entries[p.count].key = (keyOfBytes(message[:labelBytes]) ^ p.tenant) | 1
 	}
-	if p.count++; p.count < v1Lookups {
+	p.count++
+	if p.count < v1Lookups {
 		return nil
 	}
 	return p.flush(q)
@@ -227,7 +237,8 @@ func decodeV2(body []byte, q *request) error {
 		if number == v1Series {
 			return errors.New("it is a request of version 1.0: remove proto=io.prometheus.write.v2.Request from its Content-Type")
 		}
-		symbols, q.room = append(symbols, string(symbol)), q.room-16
+		symbols = append(symbols, string(symbol))
+		q.room -= 16
 		return q.full()
 	})
 	if err != nil {
@@ -297,7 +308,8 @@ func bucketsOf(spans []*writev2.BucketSpan, deltas []int64, counts []float64) (b
 	}
 	var index int64
 	for _, span := range spans {
-		if index += int64(span.Offset); int64(span.Length) > int64(len(counts)) || index < math.MinInt32 || index+int64(span.Length) > math.MaxInt32 {
+		index += int64(span.Offset)
+		if int64(span.Length) > int64(len(counts)) || index < math.MinInt32 || index+int64(span.Length) > math.MaxInt32 {
 			return nil, errSpans
 		}
 		for _, count := range counts[:span.Length] {

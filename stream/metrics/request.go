@@ -126,14 +126,19 @@ func (q *request) beginSeries() {
 		at, _ := slices.BinarySearchFunc(q.pairs, metric.TenantLabel, func(p pair, name string) int { return strings.Compare(p.name, name) })
 		q.pairs = slices.Insert(q.pairs, at, pair{metric.TenantLabel, q.tenant})
 	}
-	pairs, size := q.pairs, 0
-	q.pairs, q.current, q.invalid = q.pairs[:0], point{}, nil
-	ascending, longest := true, 0
+	pairs := q.pairs
+	size := 0
+	q.pairs = q.pairs[:0]
+	q.current = point{}
+	q.invalid = nil
+	ascending := true
+	longest := 0
 	for i, p := range pairs {
 		size, longest = size+len(p.name)+len(p.value)+4, max(longest, len(p.name), len(p.value))
 		ascending = ascending && (i == 0 || pairs[i-1].name < p.name)
 	}
-	if q.room -= size; size > metric.MaxLabelBytes {
+	q.room -= size
+	if size > metric.MaxLabelBytes {
 		q.invalid = fmt.Errorf("the labels of a series have %d bytes: shorten them to %d", size, metric.MaxLabelBytes)
 		return
 	}
@@ -143,7 +148,9 @@ func (q *request) beginSeries() {
 	if cap(q.labels)-len(q.labels) < size { // growing the slice would copy labels that earlier points do not use from there
 		q.labels = make([]byte, 0, max(64<<10, min(2*cap(q.labels), 4<<20)))
 	}
-	start, named, problem := len(q.labels), false, ""
+	start := len(q.labels)
+	named := false
+	problem := ""
 	for i, p := range pairs {
 		duplicate := !ascending && i > 0 && p.name == pairs[i-1].name
 		switch {
@@ -153,10 +160,12 @@ func (q *request) beginSeries() {
 			q.setReplica(p.value)
 			continue
 		}
-		q.labels, named = metric.AppendLabel(q.labels, p.name, p.value), named || p.name == metric.NameLabel && p.value != ""
+		q.labels = metric.AppendLabel(q.labels, p.name, p.value)
+		named = named || (p.name == metric.NameLabel && p.value != "")
 	}
 	encoded := q.labels[start:]
-	q.current.Series, q.current.Labels = xxhash.Sum64(encoded), metric.Labels(unsafe.String(unsafe.SliceData(encoded), len(encoded)))
+	q.current.Series = xxhash.Sum64(encoded)
+	q.current.Labels = metric.Labels(unsafe.String(unsafe.SliceData(encoded), len(encoded)))
 	q.current.key = keyOf(q.current.Series, q.current.Replica)
 	// Short lengths are encoded as ASCII, so one check is enough for all labels.
 	mayBeInvalid := longest >= utf8.RuneSelf || !utf8.Valid(encoded) || !utf8.ValidString(q.replicas[q.current.Replica])
@@ -176,7 +185,8 @@ func (q *request) beginSeries() {
 }
 
 func (q *request) setReplica(value string) {
-	if q.current.Replica = uint32(xxhash.Sum64String(value)); q.config.Pass.Writer == nil {
+	q.current.Replica = uint32(xxhash.Sum64String(value))
+	if q.config.Pass.Writer == nil {
 		return
 	}
 	if q.replicas == nil {
@@ -225,7 +235,8 @@ func (q *request) add(r metric.Reading) {
 		if q.config.Pass.Writer != nil { // the other topic can get the labels with each sample
 			q.room -= p.Size() + len(q.replicas[p.Replica])
 		}
-		q.points, q.room = append(q.points, p), q.room-2*(p.Size()-len(p.Labels))
+		q.points = append(q.points, p)
+		q.room -= 2 * (p.Size() - len(p.Labels))
 	}
 }
 
@@ -236,14 +247,16 @@ func (q *request) addKnown(e *knownSeries, time int64, value float64) bool {
 		return false
 	}
 	p := point{Point: metric.Point{Series: e.series, Reading: metric.Reading{Time: time, Value: value, Replica: e.replica}}, key: e.key, class: e.class}
-	q.points, q.room = append(q.points, p), q.room-2*p.Size()
+	q.points = append(q.points, p)
+	q.room -= 2 * p.Size()
 	return true
 }
 
 // count computes the figures of the admitted samples.
 func (q *request) count() {
 	for i := range q.points {
-		if q.newest = max(q.newest, q.points[i].Time); q.points[i].Histogram != nil {
+		q.newest = max(q.newest, q.points[i].Time)
+		if q.points[i].Histogram != nil {
 			q.histograms++
 		}
 	}
@@ -253,17 +266,20 @@ func (q *request) count() {
 // split returns the points of each partition, in their order.
 func (q *request) split(partitions int) [][]metric.Point {
 	partitionOf := func(i int) int { return metric.PartitionOf(q.points[i].Series, partitions) }
-	counts, parts := make([]int, partitions), make([][]metric.Point, partitions)
+	counts := make([]int, partitions)
+	parts := make([][]metric.Point, partitions)
 	for i := range q.points {
 		counts[partitionOf(i)]++
 	}
 	q.sorted = slices.Grow(q.sorted[:0], len(q.points))
 	start := 0
 	for partition, count := range counts {
-		parts[partition], start = q.sorted[start:start], start+count
+		parts[partition] = q.sorted[start:start]
+		start += count
 	}
 	for i := range q.points {
-		if part := &parts[partitionOf(i)]; !q.points[i].isLeftOut {
+		part := &parts[partitionOf(i)]
+		if !q.points[i].isLeftOut {
 			*part = append(*part, q.points[i].Point)
 		}
 	}

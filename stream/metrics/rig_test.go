@@ -77,7 +77,8 @@ func (r *rig) startReceiver(i int) {
 	receiver, err := NewReceiver(r, Config{ReplicaLabel: "replica", Rollup: r.rollup})
 	must(r.t, err)
 	skew := time.Duration(r.random.IntN(2000)-1000) * time.Millisecond
-	r.receivers[i], receiver.now = receiver, func() time.Time { return r.now.Add(skew) }
+	r.receivers[i] = receiver
+	receiver.now = func() time.Time { return r.now.Add(skew) }
 }
 
 func (r *rig) Partitions(context.Context) (int, error) { return r.partitions, nil }
@@ -96,7 +97,7 @@ func (r *rig) WriteRecords(_ context.Context, records ...*topology.Record[string
 			err = errors.New("no answer from the cluster")
 		}
 		switch fate := r.random.IntN(3); {
-		case r.isDown(raw.partition) || fails && fate == 0:
+		case r.isDown(raw.partition) || (fails && fate == 0):
 		case fails && fate == 1:
 			r.delayed = append(r.delayed, raw)
 		default:
@@ -114,7 +115,8 @@ func (r *rig) append(record rawRecord) {
 func (r *rig) tick() {
 	r.now = r.now.Add(time.Second)
 	delayed := r.delayed
-	r.delayed, r.due = nil, slices.DeleteFunc(slices.Clone(r.senders), func(s *sender) bool { return s.next.After(r.now) })
+	r.delayed = nil
+	r.due = slices.DeleteFunc(slices.Clone(r.senders), func(s *sender) bool { return s.next.After(r.now) })
 	for len(r.due) > 0 {
 		r.sendNext()
 	}
@@ -146,9 +148,12 @@ func (r *rig) sendNext() {
 		if s.pending < s.most {
 			s.next = r.now.Add(5 * time.Second)
 		}
-		s.queue, s.pending, s.failures = s.queue[s.pending:], 0, 0
+		s.queue = s.queue[s.pending:]
+		s.pending = 0
+		s.failures = 0
 	case http.StatusServiceUnavailable:
-		s.next, s.failures = r.now.Add(min(time.Second<<min(s.failures, 10), s.backoff)), s.failures+1
+		s.next = r.now.Add(min(time.Second<<min(s.failures, 10), s.backoff))
+		s.failures++
 	default:
 		r.t.Fatalf("%d %s", answer.Code, answer.Body)
 	}

@@ -96,7 +96,9 @@ func (t *seriesTable) inherit(from *seriesTable) {
 	t.swept = from.swept
 	for slot, e := range from.entries {
 		if use := from.uses[slot]; e.key != 0 && use.class != noRule {
-			e.period, use.class = 0, inherited // so its next sample has the labels
+			// so its next sample has the labels
+			e.period = 0
+			use.class = inherited
 			t.put(e, use)
 		}
 	}
@@ -173,7 +175,9 @@ func (t *seriesTable) admit(q *request) (rules []uint32) {
 			q.endPassing(p, t.former)
 		}
 		if e == nil && p.class == noRule {
-			refusedKey, refusedClass, p.isLeftOut = p.key, p.class, true
+			refusedKey = p.key
+			refusedClass = p.class
+			p.isLeftOut = true
 			q.leftOut++
 			continue
 		}
@@ -181,11 +185,14 @@ func (t *seriesTable) admit(q *request) (rules []uint32) {
 			q.refuseLazily(tooManySeries, func() error {
 				return fmt.Errorf("series %.300s is beyond the limit of %d series: send fewer, or raise max_series", p.Labels.String(), t.limit)
 			})
-			refusedKey, refusedClass, p.key = p.key, p.class, 0
+			refusedKey = p.key
+			refusedClass = p.class
+			p.key = 0
 			continue
 		}
 		period := periodOf(p.Series, p.Time)
-		p.isNew, p.needsLabels = e.period == 0, period != e.period && (period != lastPeriod || p.key != lastKey)
+		p.isNew = e.period == 0
+		p.needsLabels = period != e.period && (period != lastPeriod || p.key != lastKey)
 		lastKey, lastPeriod = p.key, period
 	}
 	if q.refused[tooManySeries] != nil {
@@ -218,18 +225,21 @@ func (t *seriesTable) add(p *point) *seriesEntry {
 
 // isFullFor reports whether a job may not add a series while the table exceeds its limit by over series.
 func (t *seriesTable) isFullFor(job uint8, over int) bool {
-	return over >= t.limit/4 || over >= 0 && t.byJob[job] >= slices.Max(t.byJob[:])/2
+	return over >= t.limit/4 || (over >= 0 && t.byJob[job] >= slices.Max(t.byJob[:])/2)
 }
 
 // put adds an entry, whatever the limit.
 func (t *seriesTable) put(e seriesEntry, use seriesUse) *seriesEntry {
 	slot := int32(len(t.entries))
 	if last := len(t.free) - 1; last >= 0 {
-		slot, t.free = t.free[last], t.free[:last]
+		slot = t.free[last]
+		t.free = t.free[:last]
 	} else {
-		t.entries, t.uses = append(t.entries, seriesEntry{}), append(t.uses, seriesUse{})
+		t.entries = append(t.entries, seriesEntry{})
+		t.uses = append(t.uses, seriesUse{})
 	}
-	t.entries[slot], t.uses[slot] = e, use
+	t.entries[slot] = e
+	t.uses[slot] = use
 	t.index.Add(e.key, slot)
 	t.count(int(slot), 1)
 	return &t.entries[slot]
@@ -263,11 +273,14 @@ func (t *seriesTable) sweep(now time.Time) {
 	if elapsed <= 0 && elapsed > -seriesMinutes { // a slow request can be from an earlier minute
 		return
 	}
-	t.swept, t.free = t.swept+elapsed, t.free[:0]
+	t.swept += elapsed
+	t.free = t.free[:0]
 	t.instruments.sweep(t.swept)
 	for slot := len(t.entries) - 1; slot >= 0; slot-- {
-		e, use := &t.entries[slot], &t.uses[slot]
-		if use.idle += uint8(min(max(elapsed, 0), seriesMinutes+1)); e.key != 0 && use.idle > seriesMinutes {
+		e := &t.entries[slot]
+		use := &t.uses[slot]
+		use.idle += uint8(min(max(elapsed, 0), seriesMinutes+1))
+		if e.key != 0 && use.idle > seriesMinutes {
 			t.index.Remove(e.key)
 			t.count(slot, -1)
 			e.key = 0

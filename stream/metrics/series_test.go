@@ -23,7 +23,8 @@ func TestKnownSeriesOfRemoteWrite1(t *testing.T) {
 	of := func(replica string, ms int64) rollup.Sample { return sample("x", ms, 1, "replica", replica) }
 	post(r, writePath, v1(of("a", 1), of("b", 1)))
 	first := to.takeWithoutLabels()
-	if post(r, writePath, v1(of("a", 1), of("b", 1))); to.takeWithoutLabels() != first {
+	post(r, writePath, v1(of("a", 1), of("b", 1)))
+	if to.takeWithoutLabels() != first {
 		t.Error("the series or their replicas have changed")
 	}
 	post(r, writePath, v1(of("a", 2)))
@@ -108,7 +109,8 @@ func TestResultsOfASingleSenderFollowTheGrace(t *testing.T) {
 	rule := rollup.Rule{Name: "r", Match: "x", Every: []time.Duration{2 * time.Minute}, Outputs: []rollup.Output{rollup.Count}}
 	r := newRig(t, rand.New(rand.NewPCG(1, 2)), 2, 1, []rollup.Rule{rule})
 	for r.now.Sub(noon) < 2*time.Minute+30*time.Second {
-		if r.tick(); r.now.Second() == 5 {
+		r.tick()
+		if r.now.Second() == 5 {
 			must(t, r.receivers[0].Write(t.Context(), sample("x", r.now.UnixMilli(), 1)))
 		}
 	}

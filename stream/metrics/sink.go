@@ -123,7 +123,8 @@ func newRemoteTarget(address string, opts []RemoteWriteOption) *remoteTarget {
 	}
 	client := *t.client
 	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse } // a login page would answer 200
-	t.client, t.tenants.fixed = &client, t.header.Get(tenantHeader)
+	t.client = &client
+	t.tenants.fixed = t.header.Get(tenantHeader)
 	return t
 }
 

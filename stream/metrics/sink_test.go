@@ -25,7 +25,8 @@ func TestAnswersOfTheServer(t *testing.T) {
 	answers := make(chan func(http.ResponseWriter), 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { (<-answers)(w) }))
 	defer server.Close()
-	target, position := RemoteWrite(strings.Replace(server.URL, "//", "//user:secret@", 1)), int64(0)
+	target := RemoteWrite(strings.Replace(server.URL, "//", "//user:secret@", 1))
+	position := int64(0)
 	for i, c := range []struct {
 		records, status int
 		text, want      string
@@ -57,7 +58,8 @@ func TestAnswersOfTheServer(t *testing.T) {
 			http.Error(w, c.text, c.status)
 		}
 		b := batchOf(position, make([]rollup.Sample, c.records)...)
-		got, err := "failed", target.Write(t.Context(), b)
+		got := "failed"
+		err := target.Write(t.Context(), b)
 		if err == nil {
 			got, position = "stored", b.To
 		} else if errors.Is(err, sink.ErrRejected) {
@@ -143,7 +145,8 @@ func TestLargeRequestsAreSplitAndNotRepeated(t *testing.T) {
 		}
 		return 0
 	})
-	target, b := RemoteWrite(s.url), batchOf(5, sample("x", 1, 1), sample("x", 2, 2), sample("x", 3, 3), sample("x", 4, 4))
+	target := RemoteWrite(s.url)
+	b := batchOf(5, sample("x", 1, 1), sample("x", 2, 2), sample("x", 3, 3), sample("x", 4, 4))
 	if err := target.Write(t.Context(), b); err == nil || errors.Is(err, sink.ErrRejected) {
 		t.Errorf("got %v", err)
 	}
@@ -192,7 +195,8 @@ func TestTenantsStayApartInTheTarget(t *testing.T) {
 		var log strings.Builder
 		s := newStore(t, acceptAll)
 		must(t, RemoteWrite(s.url, c.option).Write(zerolog.New(&log).WithContext(t.Context()), b))
-		if s.want(t, c.want...); strings.Contains(log.String(), "tenant_label") != c.warns {
+		s.want(t, c.want...)
+		if strings.Contains(log.String(), "tenant_label") != c.warns {
 			t.Errorf("the log has %q", &log)
 		}
 	}

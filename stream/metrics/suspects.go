@@ -32,7 +32,8 @@ func (d *delivery) suspect(samples []outgoing) {
 		return
 	}
 	if s.rejections == nil {
-		s.rejections, s.since = map[uint64]uint8{}, time.Now()
+		s.rejections = map[uint64]uint8{}
+		s.since = time.Now()
 	}
 	for _, sample := range samples {
 		s.rejections[sample.series] = min(s.rejections[sample.series]+1, 2)
@@ -50,7 +51,8 @@ func (d *delivery) setAside(samples []outgoing) (others, aside []outgoing) {
 	}
 	others = slices.DeleteFunc(samples, func(sample outgoing) bool {
 		if reason := s.refused[sample.place]; reason != nil {
-			d.rejected, d.reason = d.rejected+1, reason
+			d.rejected++
+			d.reason = reason
 		} else if s.rejections[sample.series] == 2 {
 			aside = append(aside, sample)
 		} else {
@@ -74,7 +76,8 @@ func (d *delivery) sendSuspects(ctx context.Context, tenant string, samples []ou
 	case answer.status == http.StatusRequestEntityTooLarge:
 		return d.send(ctx, tenant, samples)
 	}
-	d.rejected, d.reason = d.rejected+len(samples), fmt.Errorf("%.300s: %w", samples[0].Labels.String(), err)
+	d.rejected += len(samples)
+	d.reason = fmt.Errorf("%.300s: %w", samples[0].Labels.String(), err)
 	if d.suspects.refused == nil {
 		d.suspects.refused = map[place]error{}
 	}

@@ -60,7 +60,8 @@ func (t *tenants) split(ctx context.Context, samples []outgoing) map[string][]ou
 		byTenant[tenant] = append(byTenant[tenant], samples[i])
 	}
 	for tenant := range byTenant {
-		if t.first.CompareAndSwap(nil, &tenant); *t.first.Load() != tenant && !t.settled.Swap(true) {
+		t.first.CompareAndSwap(nil, &tenant)
+		if *t.first.Load() != tenant && !t.settled.Swap(true) {
 			zerolog.Ctx(ctx).Warn().Strs("tenants", []string{*t.first.Load(), tenant}).
 				Msg("the target gets several tenants in the header X-Scope-OrgID; if it ignores that header, as Prometheus does, their series are mixed: " +
 					"set tenant_label for it, or multi_tenant if it keeps them apart")
@@ -83,10 +84,12 @@ func (t *tenants) take(s *outgoing) string {
 		}
 		for name := "exported_" + t.label; own != ""; name = "exported_" + name {
 			displaced := s.Labels.Get(name)
-			s.Labels, own = s.Labels.With(name, own), displaced
+			s.Labels = s.Labels.With(name, own)
+			own = displaced
 		}
 	case tenant != "" && (t.fixed == "" || t.fixed == tenant):
-		if s.Labels = s.Labels.With(metric.TenantLabel, ""); t.fixed == "" {
+		s.Labels = s.Labels.With(metric.TenantLabel, "")
+		if t.fixed == "" {
 			return tenant
 		}
 	}

@@ -101,7 +101,8 @@ func (k *keys) apply(r *plan.Record) error {
 	case p.erased:
 		k.discard(name)
 	case len(p.records) == 0:
-		p.secret, p.records = secret(r.Value), []string{name}
+		p.secret = secret(r.Value)
+		p.records = []string{name}
 	case !slices.Contains(p.records, name):
 		p.records = append(p.records, name)
 	}

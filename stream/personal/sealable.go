@@ -32,7 +32,7 @@ func encode(pointer any) ([]byte, error) {
 	same := json.Unmarshal(plain, back) == nil
 	again, _ := json.Marshal(back)
 	sameJSON := same && bytes.Equal(again, plain)
-	if !sameJSON || hasAny(t) && !reflect.DeepEqual(back, pointer) {
+	if !sameJSON || (hasAny(t) && !reflect.DeepEqual(back, pointer)) {
 		return nil, fmt.Errorf("personal: this %v would not come back from JSON as it is: use concrete types in place of any, "+
 			"and marshal methods that fit each other", t)
 	}

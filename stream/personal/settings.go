@@ -43,7 +43,8 @@ func (s schedule) settings() map[string]string {
 	settings := map[string]string{"cleanup.policy": "compact"}
 	maps.Copy(settings, required)
 	limits := s.limits()
-	limits["min.compaction.lag.ms"], limits["file.delete.delay.ms"] = 0, min(limits["file.delete.delay.ms"], time.Minute.Milliseconds())
+	limits["min.compaction.lag.ms"] = 0
+	limits["file.delete.delay.ms"] = min(limits["file.delete.delay.ms"], time.Minute.Milliseconds())
 	for name, ms := range limits {
 		settings[name] = strconv.FormatInt(ms, 10)
 	}
@@ -53,7 +54,8 @@ func (s schedule) settings() map[string]string {
 // check returns an error if the settings of a topic cannot keep the schedule. Those that the cluster does not show count as right.
 func (s schedule) check(topic string, found map[string]client.ConfigEntry) error {
 	var wrong, fixes []string
-	settings, limits := s.settings(), s.limits()
+	settings := s.settings()
+	limits := s.limits()
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		e, shown := found[name]
 		limit, limited := limits[name]

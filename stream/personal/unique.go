@@ -25,7 +25,8 @@ type Unique[T any] struct {
 // The vault remembers which key belongs to the value until all people who have sealed it are erased. From then on, not even the owner of the vault
 // can test a guess, as is possible with a hash. If the value is sealed again later, it gets another key.
 func (v *Vault) SealUnique[T any](ctx context.Context, person string, value T) (u Unique[T], err error) {
-	if u.Data, err = v.Seal(ctx, person, value); err == nil {
+	u.Data, err = v.Seal(ctx, person, value)
+	if err == nil {
 		u.Key, err = v.useKey(ctx, person, &value)
 	}
 	if err != nil {
@@ -115,7 +116,8 @@ func (k *keys) keyOf(hash valueHash) (key string, voids []plan.Record) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	for _, u := range k.values[hash] {
-		if key = k.values[hash][0].key; u.key != key {
+		key = k.values[hash][0].key
+		if u.key != key {
 			voids = append(voids, plan.Record{Key: []byte(u.name), Value: []byte(voidValue)})
 		}
 	}
@@ -141,7 +143,7 @@ func (k *keys) handOut(person string, hash valueHash, name string) string {
 func (k *keys) applyUse(name string, value []byte) error {
 	_, id, _ := strings.Cut(strings.TrimPrefix(name, uniquePrefix), "/")
 	void := string(value) == voidValue
-	if id == "" || !void && len(value) <= sha256.Size {
+	if id == "" || (!void && len(value) <= sha256.Size) {
 		return errForeign
 	}
 	if p := k.people[id]; p != nil && p.erased {
@@ -156,7 +158,8 @@ func (k *keys) applyUse(name string, value []byte) error {
 	case i < 0:
 		u := &use{name: name, hash: valueHash(value), key: string(value[sha256.Size:])}
 		u.lost = slices.ContainsFunc(k.values[u.hash], func(earlier *use) bool { return earlier.key != u.key })
-		k.uses[id], k.values[u.hash] = append(k.uses[id], u), append(k.values[u.hash], u)
+		k.uses[id] = append(k.uses[id], u)
+		k.values[u.hash] = append(k.values[u.hash], u)
 	}
 	return nil
 }
@@ -171,7 +174,8 @@ func (k *keys) eraseUses(person string) {
 }
 
 func (k *keys) dropUse(u *use) {
-	if k.values[u.hash] = slices.DeleteFunc(k.values[u.hash], func(other *use) bool { return other == u }); len(k.values[u.hash]) == 0 {
+	k.values[u.hash] = slices.DeleteFunc(k.values[u.hash], func(other *use) bool { return other == u })
+	if len(k.values[u.hash]) == 0 {
 		delete(k.values, u.hash)
 	}
 	*u = use{name: u.name, lost: true}

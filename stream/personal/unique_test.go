@@ -42,7 +42,8 @@ func TestKeyOfUniqueValueIsErased(t *testing.T) {
 		t.Errorf("a late retry: got %v", err)
 	}
 
-	p, left := client.Partition{Topic: "people"}, map[string]bool{}
+	p := client.Partition{Topic: "people"}
+	left := map[string]bool{}
 	end, err := v.topic.Client.ListOffset(t.Context(), p, client.LatestOffset)
 	must(t, err)
 	must(t, v.topic.Client.ReadRange(t.Context(), p, 0, end, false, func(r *plan.Record) error {
@@ -82,7 +83,8 @@ func TestVaultsAgreeOnNewKeys(t *testing.T) {
 		for i, v := range vaults {
 			wait.Go(func() {
 				u, err := v.SealUnique(t.Context(), fmt.Sprint(n, "-", i), n)
-				if keys[n][i] = u.Key; err != nil {
+				keys[n][i] = u.Key
+				if err != nil {
 					t.Error(err)
 				}
 			})

@@ -92,10 +92,11 @@ func OpenVault(ctx context.Context, config stream.Config, topic string, options 
 		return nil, fmt.Errorf("personal: EraseWithin is %v: use at least one second", d)
 	}
 	var err error
-	if v.topic, err = follow.Open(ctx, follow.Config{
+	v.topic, err = follow.Open(ctx, follow.Config{
 		Cluster: config, Name: topic, Settings: v.schedule.settings(), Apply: v.keys.apply,
 		Check: func(found map[string]client.ConfigEntry) error { return v.schedule.check(topic, found) },
-	}); err != nil {
+	})
+	if err != nil {
 		return nil, fmt.Errorf("personal: open the vault: %w", err)
 	}
 	v.heartbeats = coalesce.New(0, v.heartbeat)
@@ -267,7 +268,8 @@ func (v *Vault) insist(ctx context.Context, write func(context.Context) error) {
 	for wait := retryPause; ctx.Err() == nil; wait = min(2*wait, time.Minute) {
 		attempt, cancel := context.WithTimeout(ctx, writeTimeout)
 		err := write(attempt)
-		if cancel(); err == nil || ctx.Err() != nil {
+		cancel()
+		if err == nil || ctx.Err() != nil {
 			return
 		}
 		v.log.Warn().Err(err).Msg("writing to the topic of the vault failed and is repeated; until then, erased keys stay on the disks of the brokers")

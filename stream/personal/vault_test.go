@@ -77,7 +77,8 @@ func TestOpenLosesNoField(t *testing.T) {
 		Name string
 		Rest jsontext.Value `json:",embed"`
 	}
-	v, ada := open(t, inMemory(t)), profile{"Ada", address{"London", "Piccadilly"}, 1<<60 + 1}
+	v := open(t, inMemory(t))
+	ada := profile{"Ada", address{"London", "Piccadilly"}, 1<<60 + 1}
 	sealed, err := v.Seal(t.Context(), "c1", ada)
 	must(t, err)
 	got, err := v.Open(t.Context(), Data[withoutStreet]{text: sealed.text})
@@ -87,7 +88,8 @@ func TestOpenLosesNoField(t *testing.T) {
 
 	opened, err := v.Open(t.Context(), Data[tolerant]{text: sealed.text})
 	must(t, err)
-	opened.Name, ada.Name = "Ada King", "Ada King"
+	opened.Name = "Ada King"
+	ada.Name = "Ada King"
 	again, err := v.Seal(t.Context(), "c1", opened)
 	must(t, err)
 	if back, err := v.Open(t.Context(), Data[profile]{text: again.text}); back != ada || err != nil {
@@ -144,7 +146,8 @@ func TestVaultsRace(t *testing.T) {
 	for i := range vaults {
 		wait.Go(func() { vaults[i], _ = OpenVault(t.Context(), config, "people") })
 	}
-	if wait.Wait(); slices.Contains(vaults[:], nil) {
+	wait.Wait()
+	if slices.Contains(vaults[:], nil) {
 		t.Fatal("vaults cannot create their topic at the same time")
 	}
 	for i, v := range vaults {
@@ -153,7 +156,8 @@ func TestVaultsRace(t *testing.T) {
 			wait.Go(func() {
 				d, err := v.Seal(t.Context(), fmt.Sprint(n), n)
 				got := n
-				if sealed[i][n] = d; err == nil {
+				sealed[i][n] = d
+				if err == nil {
 					got, err = vaults[(i+1)%len(vaults)].Open(t.Context(), d)
 				}
 				if erased := n%2 == 1 && errors.Is(err, ErrErased); !erased && (err != nil || got != n) {
@@ -270,7 +274,8 @@ func filesWith(t *testing.T, dir string, s secret) (names []string) {
 			}
 			return err
 		})
-		if complete = !errors.Is(err, fs.ErrNotExist); complete {
+		complete = !errors.Is(err, fs.ErrNotExist)
+		if complete {
 			must(t, err)
 		}
 	}
@@ -290,7 +295,8 @@ func eraseFromDisk(t *testing.T, address, topicDir string, within time.Duration,
 	sealed()
 	for _, person := range []string{"ada", "bob"} {
 		s, err := v.keys.of(person)
-		if secrets = append(secrets, s); err != nil || len(filesWith(t, topicDir, s)) == 0 {
+		secrets = append(secrets, s)
+		if err != nil || len(filesWith(t, topicDir, s)) == 0 {
 			t.Fatalf("the search does not find the key of %s: %v", person, err)
 		}
 	}

@@ -35,14 +35,16 @@ func TestBackUpARunningProgram(t *testing.T) {
 		}
 		return backup.Fetch(ctx, r.DataDir, &archive)
 	}))
-	p.Args, p.Stderr = []string{"--data-dir", t.TempDir(), "--http", "", "--listen", "127.0.0.1:0"}, io.Discard
+	p.Args = []string{"--data-dir", t.TempDir(), "--http", "", "--listen", "127.0.0.1:0"}
+	p.Stderr = io.Discard
 	if err := p.Run(ctx); err != nil {
 		t.Fatal(err)
 	}
 
 	restored := t.TempDir()
 	extract := exec.Command("tar", "-xf", "-")
-	extract.Dir, extract.Stdin = filepath.Join(restored, "broker"), &archive
+	extract.Dir = filepath.Join(restored, "broker")
+	extract.Stdin = &archive
 	if err := os.Mkdir(extract.Dir, 0o700); err != nil {
 		t.Fatal(err)
 	}

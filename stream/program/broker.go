@@ -31,7 +31,8 @@ func (c *cluster) startBroker(ctx context.Context, o *options) error {
 		address = "127.0.0.1:0"
 	}
 	var err error
-	if config.Listener, err = listen(address, o.given["listen"]); err != nil {
+	config.Listener, err = listen(address, o.given["listen"])
+	if err != nil {
 		return fmt.Errorf("--listen %s: %w", address, err)
 	}
 	b, err := broker.Start(ctx, config)
@@ -43,7 +44,8 @@ func (c *cluster) startBroker(ctx context.Context, o *options) error {
 		log.Warn().Err(err).Msg(backup.Unavailable)
 		stopBackups = func() {}
 	}
-	c.broker, c.config.Bootstrap = ownBroker{b, stopBackups}, []string{b.Addr()}
+	c.broker = ownBroker{b, stopBackups}
+	c.config.Bootstrap = []string{b.Addr()}
 	// With a fixed instance a restart after a crash continues at once, and does not wait until the old session ends.
 	c.config.InstanceID = c.config.AppID
 	c.log.Info().Str("address", b.Addr()).Str("data", c.dir).Msg("started a broker for this program")

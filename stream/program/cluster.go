@@ -44,7 +44,8 @@ func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.
 	ownBroker := o.bootstrap == "" && to.File == "" && os.Getenv("KAFKA_BOOTSTRAP_SERVERS") == ""
 	c := &cluster{log: log, metrics: prometheus.NewRegistry()}
 	c.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	if c.dir, c.remove, err = o.openDataDir(name, ownBroker); err != nil {
+	c.dir, c.remove, err = o.openDataDir(name, ownBroker)
+	if err != nil {
 		return nil, err
 	}
 	c.config = stream.Config{AppID: name, Bootstrap: to.Bootstrap, TLS: to.TLS, SASL: to.SASL, StateDir: filepath.Join(c.dir, "state"),
@@ -123,7 +124,7 @@ func listen(address string, exactly bool) (net.Listener, error) {
 // fileName turns an address into the name of a file.
 func fileName(address string) string {
 	return strings.Map(func(r rune) rune {
-		letter := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z'
+		letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
 		digit := r >= '0' && r <= '9'
 		if letter || digit || r == '.' || r == '-' {
 			return r

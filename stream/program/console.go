@@ -22,7 +22,7 @@ const defaultConsole = console.DefaultAddress
 // serveConsole serves the web console until stop is called. It has its own port, because the address of --http can be
 // public, and because the pages of the program must not share an origin with it.
 func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), err error) {
-	if o.console == "" || o.batch && !o.given["console"] {
+	if o.console == "" || (o.batch && !o.given["console"]) {
 		return func() {}, nil
 	}
 	if (r.Config.TLS != nil || r.Config.SASL != nil) && !o.given["console"] {

@@ -17,7 +17,10 @@ func TestConsole(t *testing.T) {
 	address := brokertest.FreeAddress(t)
 	input, w := io.Pipe()
 	p := program.New("words", countWords(), program.ReadLines(lines))
-	p.Args, p.Stdin, p.Stdout, p.Stderr = []string{"--console", address}, io.MultiReader(strings.NewReader("be be\n"), input), io.Discard, io.Discard
+	p.Args = []string{"--console", address}
+	p.Stdin = io.MultiReader(strings.NewReader("be be\n"), input)
+	p.Stdout = io.Discard
+	p.Stderr = io.Discard
 	done := make(chan error)
 	go func() { done <- p.Run(t.Context()) }()
 	defer func() {

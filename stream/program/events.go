@@ -19,7 +19,8 @@ func (f *eventFile) set(value string) error {
 	if f.entity != "" {
 		return errors.New("run the program once for each entity")
 	}
-	if f.entity, f.path, _ = strings.Cut(value, "="); f.entity == "" || f.path == "" {
+	f.entity, f.path, _ = strings.Cut(value, "=")
+	if f.entity == "" || f.path == "" {
 		return errors.New("give an entity and a file, as in accounts=accounts.jsonl")
 	}
 	return nil

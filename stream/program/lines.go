@@ -60,7 +60,8 @@ func ReadLines[K any](topic topology.Topic[K, string]) Part {
 // scan returns the lines of a file until ctx ends, and then an error or nil. It cannot interrupt a read, so its goroutine can
 // outlive ctx.
 func scan(ctx context.Context, file io.Reader) (<-chan string, <-chan error) {
-	lines, failed := make(chan string, 4096), make(chan error, 1)
+	lines := make(chan string, 4096)
+	failed := make(chan error, 1)
 	go func() {
 		defer close(lines)
 		s := bufio.NewScanner(file)

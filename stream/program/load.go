@@ -99,8 +99,10 @@ func load[K, V any](topic topology.Topic[K, V], file *string, key func(V) K, dec
 		err = readFile(*file, func(in io.Reader) error {
 			return decode(in, func(value V) (err error) {
 				n++
-				if batch = append(batch, &topology.Record[K, V]{Key: key(value), Value: value}); len(batch) == loadBatch {
-					err, batch = w.WriteRecords(ctx, batch...), nil
+				batch = append(batch, &topology.Record[K, V]{Key: key(value), Value: value})
+				if len(batch) == loadBatch {
+					err = w.WriteRecords(ctx, batch...)
+					batch = nil
 				}
 				return err
 			})

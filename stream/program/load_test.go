@@ -45,9 +45,11 @@ func TestLoad(t *testing.T) {
 		top.From(sales).GroupByKey().Aggregate("sums", add).To(sums)
 		p := program.New("sales", top, load(sales, &file, func(s sale) string { return s.Product }), program.Print(sums))
 		var printed strings.Builder
-		p.Args, p.Stdout, p.Stderr = []string{"--http", "", "--listen", "127.0.0.1:0", "--data-dir", dir}, &printed, io.Discard
+		p.Args = []string{"--http", "", "--listen", "127.0.0.1:0", "--data-dir", dir}
+		p.Stdout = &printed
+		p.Stderr = io.Discard
 		err := p.Run(t.Context())
-		wrongError := (err != nil) != (c.err != "") || err != nil && !strings.Contains(err.Error(), c.err)
+		wrongError := (err != nil) != (c.err != "") || (err != nil && !strings.Contains(err.Error(), c.err))
 		if wrongError || printed.String() != c.printed {
 			t.Errorf("%s: printed %q and returned %v, want %q and an error with %q", c.name, &printed, err, c.printed, c.err)
 		}
@@ -58,14 +60,17 @@ func TestLoad(t *testing.T) {
 func TestUntilEnd(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)
-	in, out := topology.NewTopic("in", serde.String, serde.String), topology.NewTopic("out", serde.String, serde.Int64)
+	in := topology.NewTopic("in", serde.String, serde.String)
+	out := topology.NewTopic("out", serde.String, serde.Int64)
 	run := func(parts ...program.Part) string {
 		top := topology.New()
 		all := top.From(in).GroupBy("all", func(word string) string { return word })
 		all.Count("counts").To(out)
 		p := program.New("app", top, parts...)
 		var printed strings.Builder
-		p.Args, p.Stdout, p.Stderr = []string{"--http", "", "--bootstrap", b.Addr(), "--data-dir", t.TempDir(), "--until-end"}, &printed, io.Discard
+		p.Args = []string{"--http", "", "--bootstrap", b.Addr(), "--data-dir", t.TempDir(), "--until-end"}
+		p.Stdout = &printed
+		p.Stderr = io.Discard
 		if err := p.Run(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -20,7 +20,8 @@ func TestLoggerGetsTheWholeLog(t *testing.T) {
 			defer interrupt()
 			return r.AwaitReady(ctx)
 		}))
-	p.Args, p.Stderr = []string{"--data-dir", t.TempDir(), "--listen=127.0.0.1:0", "--http=", "--console=127.0.0.1:0"}, &stderr
+	p.Args = []string{"--data-dir", t.TempDir(), "--listen=127.0.0.1:0", "--http=", "--console=127.0.0.1:0"}
+	p.Stderr = &stderr
 	if err := p.Run(ctx); err != nil || stderr.Len() > 0 {
 		t.Errorf("%v; the standard error has %q", err, &stderr)
 	}

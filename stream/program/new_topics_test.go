@@ -51,7 +51,8 @@ func laggingCluster(t *testing.T, denials int) string {
 		}
 		denials--
 		answer := r.ResponseKind().(*kmsg.MetadataResponse)
-		answer.Brokers, answer.ControllerID = []kmsg.MetadataResponseBroker{broker}, broker.NodeID
+		answer.Brokers = []kmsg.MetadataResponseBroker{broker}
+		answer.ControllerID = broker.NodeID
 		for _, topic := range asked {
 			answer.Topics = append(answer.Topics, kmsg.MetadataResponseTopic{Topic: topic.Topic, ErrorCode: kerr.UnknownTopicOrPartition.Code})
 		}
@@ -88,11 +89,13 @@ func TestFirstStartOnKafka(t *testing.T) {
 	for round := range 15 {
 		var processes sync.WaitGroup
 		for range 4 {
-			name, top := fmt.Sprint("app", round), topology.New()
+			name := fmt.Sprint("app", round)
+			top := topology.New()
 			top.From(topology.NewTopic(name+"-in", serde.String, serde.String, topology.Partitions(4))).GroupBy("by-word", strings.ToLower).
 				Count("counts").To(topology.NewTopic(name+"-out", serde.String, serde.Int64))
 			p := program.New(name, top)
-			p.Args, p.Stderr = []string{"--bootstrap", address, "--data-dir", t.TempDir(), "--http", "", "--until-end"}, io.Discard
+			p.Args = []string{"--bootstrap", address, "--data-dir", t.TempDir(), "--http", "", "--until-end"}
+			p.Stderr = io.Discard
 			processes.Go(func() {
 				if err := p.Run(t.Context()); err != nil {
 					t.Error(err)

@@ -121,7 +121,8 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.Func("import-events", "check the JSON lines in a file, add them to the events of an entity of the stopped app, and end; the value is `ENTITY=FILE`", o.events.set)
 	f.Func("rescale", "move the state of the stopped app to `N` partitions first, a multiple of the present number", func(value string) error {
 		n, err := strconv.ParseInt(value, 10, 32)
-		if o.rescale = int32(n); err != nil || n < 1 {
+		o.rescale = int32(n)
+		if err != nil || n < 1 {
 			return errors.New("give the number of partitions that the app will have")
 		}
 		return nil
@@ -171,8 +172,8 @@ func (o *options) settle(p *Program) error {
 	if o.rescale > 0 && (o.reset || o.plan != "") {
 		return errors.New("--rescale moves the state of the app: leave out --reset and --plan")
 	}
-	o.batch = reads && !terminal.Is(p.Stdin) || !reads && loads
-	o.untilEnd = o.untilEnd || !reads && loads
+	o.batch = (reads && !terminal.Is(p.Stdin)) || (!reads && loads)
+	o.untilEnd = o.untilEnd || (!reads && loads)
 	return nil
 }
 

@@ -62,7 +62,7 @@ func (p *pending) expect(parts []Part) {
 // complete reports whether a page that is missing now will not be added.
 func (p *pending) complete() bool {
 	since := p.readySince.Load()
-	return p.serving.Load() == 0 && (p.going.Load() == 0 || since != 0 && time.Since(time.Unix(0, since)) > pagesGrace)
+	return p.serving.Load() == 0 && (p.going.Load() == 0 || (since != 0 && time.Since(time.Unix(0, since)) > pagesGrace))
 }
 
 // runPart runs a part that pending.expect has counted.

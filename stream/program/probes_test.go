@@ -26,8 +26,11 @@ type probed struct {
 }
 
 func startProbed(t *testing.T, top *topology.Topology, bootstrap string, parts ...program.Part) *probed {
-	running, p := &probed{t: t}, program.New("words", top, parts...)
-	p.Args, p.Stdout, p.Stderr = []string{"--bootstrap", bootstrap, "--http", "127.0.0.1:0", "--data-dir", t.TempDir()}, io.Discard, &running.log
+	running := &probed{t: t}
+	p := program.New("words", top, parts...)
+	p.Args = []string{"--bootstrap", bootstrap, "--http", "127.0.0.1:0", "--data-dir", t.TempDir()}
+	p.Stdout = io.Discard
+	p.Stderr = &running.log
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- p.Run(ctx); close(done) }()
@@ -152,7 +155,8 @@ func TestAPartOfGoMayAddPages(t *testing.T) {
 func TestAProgramThatStopsAnswersItsOpenRequests(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("group.initial.rebalance.delay.ms", "0"))
-	arrived, portClosed := make(chan string), make(chan struct{})
+	arrived := make(chan string)
+	portClosed := make(chan struct{})
 	p := startProbed(t, countWords(), b.Addr(), program.Serve(func(ctx context.Context, r *program.Running) error {
 		r.Mux.HandleFunc("GET /order", func(w http.ResponseWriter, request *http.Request) {
 			arrived <- request.Host

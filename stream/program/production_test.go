@@ -30,7 +30,8 @@ func TestProductionBuild(t *testing.T) {
 		{[]string{cluster}, "be 2\n", false},
 	} {
 		run := exec.CommandContext(t.Context(), wordcount, append(c.arguments, "--data-dir", t.TempDir())...)
-		run.Stdin, run.Env = strings.NewReader("be be"), append(os.Environ(), "KAFKA_BOOTSTRAP_SERVERS=")
+		run.Stdin = strings.NewReader("be be")
+		run.Env = append(os.Environ(), "KAFKA_BOOTSTRAP_SERVERS=")
 		if out, err := run.CombinedOutput(); (err != nil) != c.fails || !strings.Contains(string(out), c.want) {
 			t.Errorf("%q: %v, and the output should have %q:\n%s", c.arguments, err, c.want, out)
 		}

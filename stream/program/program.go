@@ -253,7 +253,8 @@ func (p *Program) build() (*topology.Plan, error) {
 
 // watchState makes the app close ready, and call onState unless that is nil.
 func (r *Running) watchState(onState func(from, to stream.State)) {
-	r.ready, r.pending = make(chan struct{}), &pending{}
+	r.ready = make(chan struct{})
+	r.pending = &pending{}
 	ready := sync.OnceFunc(func() {
 		r.pending.readySince.Store(time.Now().UnixNano())
 		close(r.ready)
@@ -323,7 +324,8 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	}
 	r.Config.Drain = r.Config.Drain || o.drain
 	r.Config.AcceptIncompatiblePlan = r.Config.AcceptIncompatiblePlan || o.acceptPlan
-	if r.App, err = stream.New(built, r.Config); err != nil {
+	r.App, err = stream.New(built, r.Config)
+	if err != nil {
 		return err
 	}
 	if o.rescale > 0 {

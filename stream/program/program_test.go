@@ -41,7 +41,10 @@ func run(t *testing.T, input string, t2 *topology.Topology, arguments []string, 
 	t.Helper()
 	var out, log bytes.Buffer
 	p := program.New("words", t2, append(parts, program.ReadLines(lines), program.Print(counts))...)
-	p.Args, p.Stdin, p.Stdout, p.Stderr = arguments, strings.NewReader(input), &out, &log
+	p.Args = arguments
+	p.Stdin = strings.NewReader(input)
+	p.Stdout = &out
+	p.Stderr = &log
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	err := p.Run(ctx)
@@ -73,7 +76,10 @@ func TestInterruptedInput(t *testing.T) {
 		interrupt()
 		return err
 	}))
-	p.Args, p.Stdin, p.Stdout, p.Stderr = []string{}, input, io.Discard, io.Discard
+	p.Args = []string{}
+	p.Stdin = input
+	p.Stdout = io.Discard
+	p.Stderr = io.Discard
 	if err := p.Run(ctx); err == nil || !strings.Contains(err.Error(), "stopped before the end of the input") {
 		t.Errorf("the error is %v", err)
 	}
@@ -250,7 +256,10 @@ func TestService(t *testing.T) {
 			}
 			return os.WriteFile(filepath.Join(r.DataDir, "mine"), nil, 0o600)
 		}))
-	p.Args, p.Stdin, p.Stdout, p.Stderr = []string{"--data-dir", dir, "--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"}, strings.NewReader(""), &out, io.Discard
+	p.Args = []string{"--data-dir", dir, "--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"}
+	p.Stdin = strings.NewReader("")
+	p.Stdout = &out
+	p.Stderr = io.Discard
 	if err := p.Run(ctx); err != nil {
 		t.Error(err)
 	}

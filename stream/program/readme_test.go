@@ -44,7 +44,8 @@ func TestReadmeProgram(t *testing.T) {
 		}
 	}
 	run := exec.CommandContext(t.Context(), "go", "run", "-mod=mod", ".")
-	run.Dir, run.Stdin = dir, strings.NewReader(shown[1])
+	run.Dir = dir
+	run.Stdin = strings.NewReader(shown[1])
 	out, err := run.CombinedOutput()
 	if want := strings.ReplaceAll(shown[2], "    ", ""); err != nil || string(out) != want {
 		t.Errorf("%v: the program printed %q, want %q", err, out, want)

@@ -46,7 +46,8 @@ type version struct {
 
 // run runs one version after the other, until ctx ends or one fails for good. r has the app of the first.
 func (l *reloader) run(ctx context.Context, o *options, current version, r *Running, c *cluster, w *web) error {
-	l.log, l.successful = c.log, prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_program_last_reload_successful",
+	l.log = c.log
+	l.successful = prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_program_last_reload_successful",
 		Help: "0 if the last reload has failed, so that the former topology still runs, and otherwise 1."})
 	l.successful.Set(1)
 	if err := c.metrics.Register(l.successful); err != nil {
@@ -88,21 +89,24 @@ func (l *reloader) run(ctx context.Context, o *options, current version, r *Runn
 func (l *reloader) runUntilReload(ctx context.Context, o *options, v version, r *Running, c *cluster, reloaded bool) (next *version, err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	ended, ready := make(chan error, 1), r.ready
+	ended := make(chan error, 1)
+	ready := r.ready
 	go func() { ended <- v.runApp(ctx, o, r) }()
 	for {
 		select {
 		case err := <-ended:
 			return nil, err
 		case <-ready:
-			if ready = nil; reloaded {
+			ready = nil
+			if reloaded {
 				l.successful.Set(1)
 				l.log.Info().Msg("reloaded: the new topology is running")
 			}
 		case <-l.signals:
 			l.log.Info().Msg("reloading")
 			loaded := version{}
-			if loaded.Program, err = l.load(); err == nil {
+			loaded.Program, err = l.load()
+			if err == nil {
 				loaded.built, err = loaded.build()
 			}
 			if err == nil {
@@ -126,7 +130,10 @@ func (l *reloader) fail(err error) {
 // with returns the surroundings of another version, without an app.
 func (r *Running) with(v version, c *cluster) *Running {
 	next := *r
-	next.App, next.Config, next.Mux, next.plan = nil, c.lasting, http.NewServeMux(), plan.Open(v.built)
+	next.App = nil
+	next.Config = c.lasting
+	next.Mux = http.NewServeMux()
+	next.plan = plan.Open(v.built)
 	next.watchState(c.config.OnState)
 	return &next
 }
@@ -136,7 +143,8 @@ func (r *Running) newApp(ctx context.Context, v version, c *cluster, w *web) (er
 	if err := c.endLastSession(ctx); err != nil {
 		return err
 	}
-	if r.App, err = stream.New(v.built, r.Config); err != nil {
+	r.App, err = stream.New(v.built, r.Config)
+	if err != nil {
 		return err
 	}
 	w.addPages(r, c)

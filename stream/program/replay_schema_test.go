@@ -51,7 +51,8 @@ func writeOne[K, V any](c *recorded, registry string, topic topology.Topic[K, V]
 }
 
 func TestReplayOfTopicsWithSchemas(t *testing.T) {
-	c, registry := newRecorded(t), srfake.New()
+	c := newRecorded(t)
+	registry := srfake.New()
 	defer registry.Close()
 	writeOne(c, registry.URL(), avroPrices, "tea", "3")
 	writeOne(c, registry.URL(), avroSales, "ann", purchase{"tea", 999_997_210})

@@ -93,7 +93,9 @@ func (c *recorded) write(topic string, commit bool, records ...string) {
 func (c *recorded) run(ctx context.Context, t *topology.Topology, arguments ...string) (stdout, stderr string, err error) {
 	var out, log bytes.Buffer
 	p := program.New("app", t)
-	p.Args, p.Stdout, p.Stderr = append(arguments, "--bootstrap", c.addr, "--data-dir", c.dir, "--http", ""), &out, &log
+	p.Args = append(arguments, "--bootstrap", c.addr, "--data-dir", c.dir, "--http", "")
+	p.Stdout = &out
+	p.Stderr = &log
 	err = p.Run(ctx)
 	if left, _ := filepath.Glob(filepath.Join(c.dir, "replay-*")); len(left) > 0 {
 		c.t.Errorf("the replay has left %s", left)
@@ -129,8 +131,11 @@ func hasTexts(t *testing.T, got string, texts ...string) {
 
 // manyOperators has an output for each way in which a result can depend on event times.
 func manyOperators() *topology.Topology {
-	t, grace := topology.New(), 10*time.Second
-	a, b, rows := t.From(text("a")), t.From(text("b")), t.From(text("rows")).ToTable("rows-table")
+	t := topology.New()
+	grace := 10 * time.Second
+	a := t.From(text("a"))
+	b := t.From(text("b"))
+	rows := t.From(text("rows")).ToTable("rows-table")
 	both := func(x, y string, _ bool) string { return x + y }
 	a.Filter(func(v string) bool { return v != "0" }).To(text("filtered"))
 	a.LeftJoin("pairs", b, topology.Within(4*time.Second).Grace(grace), both).To(text("paired"))
@@ -161,7 +166,8 @@ func disordered(random *rand.Rand, from, to int) (records []string) {
 
 // The same program never differs, wherever the range begins and ends and the deployed app has stopped.
 func TestReplayOfTheSameProgram(t *testing.T) {
-	c, random := newRecorded(t), rand.New(rand.NewPCG(1, 2))
+	c := newRecorded(t)
+	random := rand.New(rand.NewPCG(1, 2))
 	for _, topic := range []string{"a", "b", "rows"} {
 		c.write(topic, true, disordered(random, 20, 600)...)
 		c.write(topic, false, "100 k1 aborted")
@@ -254,7 +260,8 @@ func TestReplayOfAnAppThatReadsItsOutput(t *testing.T) {
 func TestReplayLoadsTablesAsTheDeployedAppDid(t *testing.T) {
 	c := newRecorded(t)
 	app := func() *topology.Topology {
-		t, both := topology.New(), func(x, y string, _ bool) string { return x + y }
+		t := topology.New()
+		both := func(x, y string, _ bool) string { return x + y }
 		in := t.From(text("in"))
 		in.LeftJoinTable(t.From(text("rows"), topology.LoadFirst()).ToTable("table"), both).To(text("joined"))
 		in.LeftJoinGlobal(t.Global(text("global")), strings.ToLower, both).To(text("looked-up"))
@@ -287,9 +294,10 @@ func TestReplayPrintsAndHasNoEffects(t *testing.T) {
 	c := newRecorded(t)
 	c.write("in", true, "10 a x", "20 a bad", "30 a flaky", "70 a x")
 	var attempts, calls atomic.Int32
-	top, target := topology.New(), &sinktest.Target[string, string]{}
+	top := topology.New()
+	target := &sinktest.Target[string, string]{}
 	in := top.From(text("in")).MapValuesRecord(func(r *topology.Record[string, string]) (string, error) {
-		if r.Value == "bad" || r.Value == "flaky" && attempts.Add(1) == 1 {
+		if r.Value == "bad" || (r.Value == "flaky" && attempts.Add(1) == 1) {
 			return "", errors.New("no good")
 		}
 		return r.Value, nil
@@ -354,7 +362,8 @@ func TestReplayExitStatus(t *testing.T) {
 	for want, run := range map[int][2]string{0: {"", ".."}, 1: {"", "never.."}, 2: {"!", ".."}, 3: {"", "1h.."}} {
 		command := exec.CommandContext(t.Context(), os.Args[0], "--bootstrap", c.addr, "--data-dir", c.dir, "--diff", "--replay", run[1])
 		command.Env = append(os.Environ(), "REPLAY_TEST_SUFFIX="+run[0])
-		if out, _ := command.CombinedOutput(); command.ProcessState.ExitCode() != want {
+		out, _ := command.CombinedOutput()
+		if command.ProcessState.ExitCode() != want {
 			t.Errorf("%q: %v, want the status %d:\n%s", run, command.ProcessState, want, out)
 		}
 	}
@@ -363,7 +372,8 @@ func TestReplayExitStatus(t *testing.T) {
 // The app has no plan topic, and has never met the batches.
 func TestReplaySkipsOnlyWhatTheAppMay(t *testing.T) {
 	c := newRecorded(t, brokertest.Set("batch.validation.enable", "false"))
-	ctx, partition := t.Context(), client.PartitionOf([]byte("a"), 2)
+	ctx := t.Context()
+	partition := client.PartitionOf([]byte("a"), 2)
 	app := func() *topology.Topology { return copying(strings.Fields) }
 	c.write("in", true, "1 a before")
 	c.deploy(app())

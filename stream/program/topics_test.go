@@ -32,7 +32,8 @@ func TestTopicsOfHandlers(t *testing.T) {
 		for _, failed[1] = range stream.Read(ctx, config, topic, stream.UntilEnd()) {
 		}
 		view, err := stream.OpenTopicView(ctx, config, topic)
-		if failed[2] = err; err == nil {
+		failed[2] = err
+		if err == nil {
 			view.Close()
 		}
 		return failed
@@ -62,7 +63,8 @@ func TestTopicsOfHandlers(t *testing.T) {
 
 func TestExistingTopicWithOtherSettingsIsLogged(t *testing.T) {
 	t.Parallel()
-	b, dir := brokertest.Start(t), t.TempDir()
+	b := brokertest.Start(t)
+	dir := t.TempDir()
 	logOf := func(partitions int32, retention time.Duration) string {
 		var log bytes.Buffer
 		top := countWords()

@@ -21,7 +21,8 @@ import (
 // results returns the values of a topic, sorted.
 func (c *recorded) results(topic topology.Topic[string, string]) (final, provisional []string) {
 	for r, err := range stream.Read(c.t.Context(), stream.Config{Bootstrap: []string{c.addr}}, topic, stream.UntilEnd()) {
-		if c.must(err); plan.IsProvisional(r.Headers) {
+		c.must(err)
+		if plan.IsProvisional(r.Headers) {
 			provisional = append(provisional, r.Value)
 		} else {
 			final = append(final, r.Value)
@@ -34,7 +35,8 @@ func (c *recorded) results(topic topology.Topic[string, string]) (final, provisi
 
 // The payments stop after the first second. Their partitions must hold back neither the join, nor the windows behind a repartition.
 func TestUntilEndPassesQuietPartitions(t *testing.T) {
-	c, target := newRecorded(t), new(sinktest.Target[string, string])
+	c := newRecorded(t)
+	target := new(sinktest.Target[string, string])
 	unpaidPerMinute := func() *topology.Topology {
 		top := topology.New()
 		unpaid := top.From(text("orders")).LeftJoin("paid", top.From(text("payments")), topology.Within(time.Second), func(order, _ string, _ bool) string { return order })
@@ -98,7 +100,9 @@ func TestUntilEndNamesAnOpenTransactionAndFailsIfStopped(t *testing.T) {
 	defer stop()
 	log := slog.New(slog.NewTextHandler(onText{"an open transaction of a producer", stop}, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	p := program.New("app", copying(strings.Fields), program.Logger(log))
-	p.Args, p.Stdout, p.Stderr = []string{"--until-end", "--bootstrap", c.addr, "--data-dir", c.dir, "--http", ""}, io.Discard, io.Discard
+	p.Args = []string{"--until-end", "--bootstrap", c.addr, "--data-dir", c.dir, "--http", ""}
+	p.Stdout = io.Discard
+	p.Stderr = io.Discard
 	if err := p.Run(ctx); err == nil || !strings.Contains(err.Error(), "stopped before the end of the input") {
 		t.Errorf("the error is %v", err)
 	}

@@ -42,7 +42,9 @@ func TestOpenWindowsAtTheEndOfInput(t *testing.T) {
 		var printed strings.Builder
 		p := program.New("file", top, program.ReadLines(in), program.Print(out))
 		p.Args = []string{"--http", "", "--data-dir", dir}
-		p.Stdin, p.Stdout, p.Stderr = strings.NewReader(input), &printed, io.Discard
+		p.Stdin = strings.NewReader(input)
+		p.Stdout = &printed
+		p.Stderr = io.Discard
 		if err := p.Run(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -95,7 +95,8 @@ func ExampleSink() {
 
 // A program that does not run the projection waits for the app of a version.
 func Example_anotherProgram() {
-	ctx, position := context.Background(), stream.Position{Topic: "payments", Partition: 3, Offset: 1042}
+	ctx := context.Background()
+	position := stream.Position{Topic: "payments", Partition: 3, Offset: 1042}
 
 	waiter, err := stream.NewWaiter(stream.Config{AppID: "report-v2", Bootstrap: []string{"127.0.0.1:9092"}})
 	if err != nil {

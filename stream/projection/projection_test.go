@@ -63,7 +63,8 @@ func newWorld(t *testing.T) *world {
 	w.writer, err = stream.NewWriter(w.config, payments)
 	must(t, err)
 	t.Cleanup(func() {
-		if w.writer.Close(); t.Failed() {
+		w.writer.Close()
+		if t.Failed() {
 			t.Log(w.log.String())
 		}
 	})
@@ -110,7 +111,7 @@ func (w *world) pay() stream.Position {
 func (w *world) version(p *projection.Projection[string, int64]) int {
 	w.t.Helper()
 	n, _, err := p.Get(w.ctx, "Oslo", stream.After(w.pay()))
-	if err != nil || n != w.paid && n != 100*w.paid {
+	if err != nil || (n != w.paid && n != 100*w.paid) {
 		w.t.Fatalf("after %d payments: got %d, %v", w.paid, n, err)
 	}
 	if n == w.paid {
@@ -237,13 +238,16 @@ func TestSinkTakesOverWithAllRows(t *testing.T) {
 
 // runProgram runs a program with a broker of its own and fixed ports, until two pages show these texts.
 func runProgram(t *testing.T, dir, result, metric string, versions ...projection.Version[string, int64]) {
-	main, cities, address := topology.New(), projection.New("cities", versions...), brokertest.FreeAddress(t)
+	main := topology.New()
+	cities := projection.New("cities", versions...)
+	address := brokertest.FreeAddress(t)
 	main.From(payments).GroupByKey().Count("per-customer")
 	p := program.New("shop", main, program.Go(func(ctx context.Context, r *program.Running) error {
 		r.Mux.Handle("GET /cities/{city}", showCity(cities))
 		return errors.Join(r.App.Writer(payments).Write(ctx, "ada", Payment{"Oslo", 100}), cities.Run(ctx, r.Config))
 	}))
-	p.Args, p.Stderr = []string{"--data-dir", dir, "--listen", "127.0.0.1:0", "--http", address, "--query-listen", brokertest.FreeAddress(t)}, t.Output()
+	p.Args = []string{"--data-dir", dir, "--listen", "127.0.0.1:0", "--http", address, "--query-listen", brokertest.FreeAddress(t)}
+	p.Stderr = t.Output()
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- p.Run(ctx) }()
@@ -293,7 +297,9 @@ func TestStatesOfAnEntityThatChanges(t *testing.T) {
 		top := topology.New()
 		eventsource.Add(top, purses)
 		app := program.New("purses", top)
-		app.Args, app.Stdout, app.Stderr = []string{"--bootstrap", w.config.Bootstrap[0], "--data-dir", t.TempDir(), "--create-topics"}, io.Discard, io.Discard
+		app.Args = []string{"--bootstrap", w.config.Bootstrap[0], "--data-dir", t.TempDir(), "--create-topics"}
+		app.Stdout = io.Discard
+		app.Stderr = io.Discard
 		ctx, cancel := context.WithCancel(w.ctx)
 		ended := make(chan error, 1)
 		go func() { ended <- app.Run(ctx) }()

@@ -85,13 +85,15 @@ func newInstance(name string, d definition, t *topology.Topology, config stream.
 			}
 		}
 	}
-	if i.config, err = d.config(name, config); err != nil {
+	i.config, err = d.config(name, config)
+	if err != nil {
 		return nil, err
 	}
 	if i.config.RestartTask == nil { // the end of a projection usually ends its program, which may also take commands
 		i.config.RestartTask = func(stream.TaskFailure) bool { return true }
 	}
-	ready, onState := sync.OnceFunc(func() { close(i.ready) }), i.config.OnState
+	ready := sync.OnceFunc(func() { close(i.ready) })
+	onState := i.config.OnState
 	i.config.OnState = func(from, to stream.State) {
 		if to == stream.Running {
 			ready()
@@ -283,7 +285,8 @@ func (r *runner) awaitEvents(i *instance) {
 func (r *runner) supervise(ctx context.Context, fail func(error)) {
 	for known := 0; ctx.Err() == nil; {
 		r.mu.Lock()
-		current, changed := r.number, r.changed
+		current := r.number
+		changed := r.changed
 		r.mu.Unlock()
 		if current > known {
 			known = current
@@ -354,7 +357,11 @@ func (r *runner) ask(ctx context.Context, query func(context.Context, *instance)
 func (r *runner) answering(ctx context.Context) (*instance, error) {
 	for synced := false; ; {
 		r.mu.Lock()
-		current, started, ended, changed, wait := r.number, r.started, r.ended, r.changed, startTime-time.Since(r.since)
+		current := r.number
+		started := r.started
+		ended := r.ended
+		changed := r.changed
+		wait := startTime - time.Since(r.since)
 		r.mu.Unlock()
 		var i *instance
 		var ready <-chan struct{}
@@ -375,7 +382,8 @@ func (r *runner) answering(ctx context.Context) (*instance, error) {
 			i = r.instance(current)
 		}
 		if i != nil {
-			if ready = i.ready; wait <= 0 || isClosed(ready) {
+			ready = i.ready
+			if wait <= 0 || isClosed(ready) {
 				return i, nil
 			}
 		} else if wait <= 0 {

@@ -73,16 +73,23 @@ func (d *definition) config(name string, c stream.Config) (stream.Config, error)
 		c.StateDir = filepath.Join(c.StateDir, "projections", id)
 	}
 	if c.Query.Advertise != "" { // it names one port
-		c.Query.Listen, c.Query.Advertise = "", ""
+		c.Query.Listen = ""
+		c.Query.Advertise = ""
 	}
-	c.Query.Listen, c.LivenessListen = withFreePort(c.Query.Listen), withFreePort(c.LivenessListen)
-	c.Guests, c.OnState, c.OnRestore, c.Drain = nil, nil, nil, false
+	c.Query.Listen = withFreePort(c.Query.Listen)
+	c.LivenessListen = withFreePort(c.LivenessListen)
+	c.Guests = nil
+	c.OnState = nil
+	c.OnRestore = nil
+	c.Drain = false
 	shared := c.Stores != nil
-	c.AppID, c.Stores = id, nil
+	c.AppID = id
+	c.Stores = nil
 	if d.configure != nil {
 		d.configure(&c)
 	}
-	if c.AppID = id; shared && c.Stores == nil && c.StateDir == "" {
+	c.AppID = id
+	if shared && c.Stores == nil && c.StateDir == "" {
 		return c, errors.New("apps cannot share Config.Stores: set Stores or StateDir with Version.Configure")
 	}
 	return c, nil

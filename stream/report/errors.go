@@ -137,9 +137,13 @@ type PartitionerError struct {
 
 // Error implements error.
 func (e *PartitionerError) Error() string {
-	clients, option, setting := "sarama and goka", "SaramaHash", "sarama.NewMurmur2Partitioner"
+	clients := "sarama and goka"
+	option := "SaramaHash"
+	setting := "sarama.NewMurmur2Partitioner"
 	if e.Partitioner == "librdkafka" {
-		clients, option, setting = "librdkafka and clients based on it", "LibrdkafkaHash", "partitioner=murmur2_random"
+		clients = "librdkafka and clients based on it"
+		option = "LibrdkafkaHash"
+		setting = "partitioner=murmur2_random"
 	}
 	return fmt.Sprintf("topic %q has its keys in the partitions that %s choose by default, not in those of Kafka's clients, "+
 		"so joins with topics of other producers miss most matches, and queries by key miss most keys: "+

@@ -71,14 +71,18 @@ func TestCalendarWindowsAgainstBatch(t *testing.T) {
 			return from.UnixMilli()
 		}
 		trials(t, windows.String(), countWindows(windows.Grace(grace), topology.OnWindowClose()), func(t *testing.T, r trial) {
-			in, want := r.Driver.Input(lines), map[topology.WindowedKey[string]]int64{}
-			now, latest := time.Date(2026, time.Month(3+7*r.IntN(2)), 20, 0, 0, 0, 0, berlin), int64(0)
+			in := r.Driver.Input(lines)
+			want := map[topology.WindowedKey[string]]int64{}
+			now := time.Date(2026, time.Month(3+7*r.IntN(2)), 20, 0, 0, 0, 0, berlin)
+			latest := int64(0)
 			for range 150 {
 				now = now.Add(time.Duration(r.IntN(6)) * time.Hour)
-				key, at := fmt.Sprint(r.IntN(5)), now.Add(-time.Duration(r.IntN(20))*time.Hour)
+				key := fmt.Sprint(r.IntN(5))
+				at := now.Add(-time.Duration(r.IntN(20)) * time.Hour)
 				in.Send(key, "", at)
 				w := topology.Window{Start: bound(at, -time.Hour), End: bound(at.Add(time.Hour), time.Hour)}
-				if latest = max(latest, at.UnixMilli()); latest < w.End+grace.Milliseconds() {
+				latest = max(latest, at.UnixMilli())
+				if latest < w.End+grace.Milliseconds() {
 					want[topology.WindowedKey[string]{Key: key, Window: w}]++
 				}
 				r.disturb()

@@ -34,7 +34,8 @@ func TestDistinct(t *testing.T) {
 }
 
 func TestDistinctSkipsInvalidKeys(t *testing.T) {
-	top, in := topology.New(), topology.NewTopic("in", serde.JSON[float64](), serde.String)
+	top := topology.New()
+	in := topology.NewTopic("in", serde.JSON[float64](), serde.String)
 	nan := top.From(in).ProcessValues(topology.ValuesProcessor[float64, string, string]{
 		Process: func(_ *topology.ProcessorContext, r *topology.Record[float64, string], forward func(string) error) error {
 			r.Key = math.NaN() // JSON cannot encode it, so it cannot come from the topic
@@ -51,13 +52,18 @@ func TestDistinctSkipsInvalidKeys(t *testing.T) {
 
 func TestDistinctAgainstModel(t *testing.T) {
 	compareWithBatch(t, distinctEvents, func(s *scenario, random *rand.Rand, disturb func()) map[string][]string {
-		want, until, now := map[string][]string{}, map[string]int{}, 0
+		want := map[string][]string{}
+		until := map[string]int{}
+		now := 0
 		for i := range 300 {
-			key, at := fmt.Sprint(random.IntN(12)), i/2+i/100*50+random.IntN(25)
+			key := fmt.Sprint(random.IntN(12))
+			at := i/2 + i/100*50 + random.IntN(25)
 			s.events.Send(key, fmt.Sprint(i), atSecond(at))
 			disturb()
-			if now = max(now, at); now >= until[key] {
-				want[key], until[key] = append(want[key], fmt.Sprint(i)), now+10
+			now = max(now, at)
+			if now >= until[key] {
+				want[key] = append(want[key], fmt.Sprint(i))
+				until[key] = now + 10
 			}
 		}
 		return want

@@ -134,7 +134,9 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 	for _, o := range options {
 		o(d)
 	}
-	d.plan, d.began, d.sent = d.plan.Using(d.registry), d.now, map[string][][]plan.Record{}
+	d.plan = d.plan.Using(d.registry)
+	d.began = d.now
+	d.sent = map[string][][]plan.Record{}
 	readBack(d.plan)
 	d.createTopics()
 	d.cluster.Poll(d.now) // the idle time of empty partitions begins
@@ -331,7 +333,8 @@ func (d *Driver) settle(punctuate bool) error {
 		return fmt.Errorf("the topology has failed before: call Crash to start it again: %w", d.err)
 	}
 	if punctuate {
-		if d.err = d.punctuate(); d.err != nil {
+		d.err = d.punctuate()
+		if d.err != nil {
 			return d.err
 		}
 	}

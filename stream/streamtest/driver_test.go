@@ -44,7 +44,8 @@ func expect(t *testing.T, got []string, want ...string) {
 
 func TestWordCountOverPartitions(t *testing.T) {
 	d := streamtest.New(t, wordCount(), streamtest.Partitions(4))
-	in, out := d.Input(lines), d.Output(counts)
+	in := d.Input(lines)
+	out := d.Output(counts)
 	in.Send("a", "to be or not", at(1))
 	expect(t, out.ReadStrings(), "to: 1 @ 2026-01-01T00:00:01Z", "be: 1 @ 2026-01-01T00:00:01Z",
 		"or: 1 @ 2026-01-01T00:00:01Z", "not: 1 @ 2026-01-01T00:00:01Z")
@@ -65,7 +66,8 @@ func TestWordCountOverPartitions(t *testing.T) {
 
 func TestRestartRestoresFromTheChangelog(t *testing.T) {
 	d := streamtest.New(t, wordCount(), streamtest.Partitions(3))
-	in, out := d.Input(lines), d.Output(counts)
+	in := d.Input(lines)
+	out := d.Output(counts)
 	in.Send("a", "x y x", at(1))
 	out.Read()
 	d.Restart()
@@ -78,7 +80,8 @@ func TestRestartRestoresFromTheChangelog(t *testing.T) {
 
 func TestCrashDropsWhatIsNotCommitted(t *testing.T) {
 	d := streamtest.New(t, wordCount(), streamtest.ManualCommit())
-	in, out := d.Input(lines), d.Output(counts)
+	in := d.Input(lines)
+	out := d.Output(counts)
 	in.Send("a", "x", at(1))
 	d.Commit()
 	expect(t, out.ReadStrings(), "x: 1 @ 2026-01-01T00:00:01Z")
@@ -118,7 +121,8 @@ func perMinute() (*topology.Topology, topology.Topic[topology.WindowedKey[string
 func TestWindowsCloseOnceOverARestart(t *testing.T) {
 	top, results := perMinute()
 	d := streamtest.New(t, top)
-	in, out := d.Input(lines), d.Output(results)
+	in := d.Input(lines)
+	out := d.Output(results)
 	in.Send("a", "1", at(5))
 	in.Send("a", "2", at(50))
 	in.Send("a", "3", at(65))
@@ -159,7 +163,8 @@ func TestErrorsStopTheTopologyUntilCrash(t *testing.T) {
 	}, topology.Named("parse"))
 	mapped.To(counts)
 	d := streamtest.New(t, top)
-	in, out := d.Input(lines), d.Output(counts)
+	in := d.Input(lines)
+	out := d.Output(counts)
 	in.Send("a", "four", at(1))
 	err := in.TrySend("a", "bad", at(2))
 	var operator *plan.OperatorError

@@ -30,7 +30,8 @@ var endingOutputs = []string{"tens", "twenties", "sessions", "slides", "unpaid",
 // holdingBack has an output for each way in which a result can wait for event time.
 func holdingBack() *topology.Topology {
 	const ms = time.Millisecond
-	top, onClose := topology.New(), topology.OnWindowClose()
+	top := topology.New()
+	onClose := topology.OnWindowClose()
 	a, b := top.From(endingTopic("a")), top.From(endingTopic("b"))
 	byValue := a.GroupBy("by-value", strings.ToUpper)
 	tens := byValue.Window(topology.Tumbling(10*ms)).Count("count-tens", onClose)
@@ -56,7 +57,8 @@ func runEnder(d *streamtest.Driver) func() (final, provisional []string) {
 		d.EndInput()
 		for topic, out := range outputs {
 			for _, r := range out.Read() {
-				if text := fmt.Sprint(topic, ":", r.Key, ":", r.Value, "@", r.Time.UnixMilli()); plan.IsProvisional(r.Headers) {
+				text := fmt.Sprint(topic, ":", r.Key, ":", r.Value, "@", r.Time.UnixMilli())
+				if plan.IsProvisional(r.Headers) {
 					provisional = append(provisional, text)
 				} else {
 					final = append(final, text)
@@ -70,14 +72,16 @@ func runEnder(d *streamtest.Driver) func() (final, provisional []string) {
 // Runs that each end their input have the same final results together as one run. The last one also has the same provisional ones.
 func TestEndsOfTheInputChangeNoFinalResult(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		whole, parts := streamtest.New(t, holdingBack(), streamtest.Partitions(1)), streamtest.New(t, holdingBack(), streamtest.Partitions(1))
+		whole := streamtest.New(t, holdingBack(), streamtest.Partitions(1))
+		parts := streamtest.New(t, holdingBack(), streamtest.Partitions(1))
 		ofWhole, ofParts := runEnder(whole), runEnder(parts)
 		var earlier []string
 		now := time.UnixMilli(100)
 		for range rapid.IntRange(5, 25).Draw(rt, "records") {
 			now = now.Add(time.Duration(rapid.IntRange(1, 6).Draw(rt, "step")) * time.Millisecond)
 			topic := endingTopic(rapid.SampledFrom([]string{"a", "a", "b"}).Draw(rt, "topic"))
-			key, value := rapid.SampledFrom([]string{"k", "l", "m", "n"}).Draw(rt, "key"), rapid.SampledFrom([]string{"x", "y"}).Draw(rt, "value")
+			key := rapid.SampledFrom([]string{"k", "l", "m", "n"}).Draw(rt, "key")
+			value := rapid.SampledFrom([]string{"x", "y"}).Draw(rt, "value")
 			whole.Input(topic).Send(key, value, now)
 			parts.Input(topic).Send(key, value, now)
 			if rapid.IntRange(0, 5).Draw(rt, "then") == 0 {

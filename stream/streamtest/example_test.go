@@ -21,7 +21,8 @@ func Example() {
 	byPage.Count("page-visits").To(pages)
 
 	d := streamtest.New(t, top, streamtest.Partitions(3))
-	in, out := d.Input(visits), d.Output(pages)
+	in := d.Input(visits)
+	out := d.Output(pages)
 	noon := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 	in.Send("ann", "/home", noon)
 	d.Restart()

@@ -54,7 +54,8 @@ func brief(out *streamtest.Output[string, int64]) []string {
 
 func TestGlobalTableJoins(t *testing.T) {
 	d := streamtest.New(t, sales(topology.Fail()), streamtest.Partitions(2, "sales"), streamtest.Partitions(3, "prices"))
-	prices, in := d.Input(pricesTopic), d.Input(salesTopic)
+	prices := d.Input(pricesTopic)
+	in := d.Input(salesTopic)
 	sold, all := d.Output(soldTopic), d.Output(allTopic)
 
 	in.Send("k", "apple", at(100))
@@ -115,7 +116,8 @@ func TestGlobalTableJoins(t *testing.T) {
 
 func TestGlobalTableWithBadRows(t *testing.T) {
 	d := streamtest.New(t, sales(topology.Skip()))
-	prices, in := d.Input(pricesTopic), d.Input(salesTopic)
+	prices := d.Input(pricesTopic)
+	in := d.Input(salesTopic)
 	if err := prices.SendRaw([]byte("apple"), []byte("no number"), at(1)); err != nil {
 		t.Fatal(err)
 	}

@@ -50,7 +50,9 @@ func graceCases() map[string]graceCase {
 	} {
 		variant := func(how string, once bool, count func(*topology.WindowedGroup[string, string]) *topology.WindowedTable[string, int64]) {
 			c := w.graceCase
-			c.once, c.late, c.add = once, true, func(in *topology.Stream[string, string], grace time.Duration) {
+			c.once = once
+			c.late = true
+			c.add = func(in *topology.Stream[string, string], grace time.Duration) {
 				windows := in.GroupByKey().Window(w.Grace(grace))
 				writeCounts(count(windows))
 				windows.Late().To(graceLate)
@@ -142,7 +144,10 @@ func TestTheGraceChanges(t *testing.T) {
 				graces := []int{0, 2, 7, 25, 40}
 				grace := graces[random.IntN(len(graces))]
 				d, reference := streamtest.New(t, c.topology(grace)), streamtest.New(t, c.topology(200))
-				now, closed, late, history := 50, 0, 0, []string{fmt.Sprint("grace ", grace)}
+				now := 50
+				closed := 0
+				late := 0
+				history := []string{fmt.Sprint("grace ", grace)}
 				lacks := map[string]int{} // the hopping windows that had closed when a record came for the next one
 				for n := range 80 {
 					if n > 0 && random.IntN(6) == 0 {
@@ -151,7 +156,8 @@ func TestTheGraceChanges(t *testing.T) {
 							t.Fatal(err)
 						}
 						d.Commit()
-						closed, history = max(closed, now-grace), append(history, fmt.Sprint("grace ", grace))
+						closed = max(closed, now-grace)
+						history = append(history, fmt.Sprint("grace ", grace))
 					}
 					when := now + random.IntN(4)
 					if n > 0 && random.IntN(2) == 0 {
@@ -160,7 +166,8 @@ func TestTheGraceChanges(t *testing.T) {
 					now = max(now, when)
 					closed = max(closed, now-grace)
 					key := string("ab"[random.IntN(2)])
-					value, at := fmt.Sprint(key, string("lr"[random.IntN(2)]), n), time.Unix(0, 0).Add(time.Duration(when)*c.unit)
+					value := fmt.Sprint(key, string("lr"[random.IntN(2)]), n)
+					at := time.Unix(0, 0).Add(time.Duration(when) * c.unit)
 					history = append(history, fmt.Sprint(value, "@", when))
 					d.Input(lines).Send(key, value, at)
 					last := when // the last moment of its last window
@@ -180,7 +187,8 @@ func TestTheGraceChanges(t *testing.T) {
 				for window, records := range lacks {
 					var all int
 					_, _ = fmt.Sscan(want[window], &all)
-					if want[window] = fmt.Sprint(all - records); all == records {
+					want[window] = fmt.Sprint(all - records)
+					if all == records {
 						delete(want, window)
 					}
 				}
@@ -229,7 +237,8 @@ func TestALongerGraceKeepsTheRetention(t *testing.T) {
 
 // The limit 0 is the way to empty a suppression. An update that still waits must not come after a later one of its key.
 func TestSuppressionGetsTheLimitZero(t *testing.T) {
-	in, out := topology.NewTopic("in", serde.String, serde.String), topology.NewTopic("out", serde.String, serde.String)
+	in := topology.NewTopic("in", serde.String, serde.String)
+	out := topology.NewTopic("out", serde.String, serde.String)
 	version := func(limit time.Duration) *topology.Topology {
 		top := topology.New()
 		top.From(in).ToTable("rows").Suppress("calm", topology.UntilTimeLimit(limit)).To(out)
@@ -246,7 +255,8 @@ func TestSuppressionGetsTheLimitZero(t *testing.T) {
 	for _, r := range d.Output(out).Read() {
 		got = append(got, r.Value)
 	}
-	if slices.Sort(got); !slices.Equal(got, []string{"new", "other"}) {
+	slices.Sort(got)
+	if !slices.Equal(got, []string{"new", "other"}) {
 		t.Errorf("the updates are %q", got)
 	}
 }

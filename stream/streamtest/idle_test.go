@@ -23,7 +23,8 @@ func TestIdleWindowsAgainstBatch(t *testing.T) {
 			batch := streamtest.New(t, countWindows(w, topology.OnWindowClose()))
 			in, batchIn := r.Driver.Input(lines), batch.Input(lines)
 			for range 60 {
-				key, at := fmt.Sprint(r.IntN(3)), r.Now().Add(-time.Duration(r.IntN(5))*s)
+				key := fmt.Sprint(r.IntN(3))
+				at := r.Now().Add(-time.Duration(r.IntN(5)) * s)
 				in.Send(key, "", at)
 				batchIn.Send(key, "", at)
 				if r.IntN(3) == 0 {

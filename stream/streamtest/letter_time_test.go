@@ -12,7 +12,8 @@ import (
 )
 
 func TestDeadLettersHaveTheTimeOfTheFailure(t *testing.T) {
-	in, letters := topology.NewTopic("in", serde.String, serde.String), topology.NewTopic("letters", serde.String, serde.Bytes)
+	in := topology.NewTopic("in", serde.String, serde.String)
+	letters := topology.NewTopic("letters", serde.String, serde.Bytes)
 	refuse := func(*topology.Record[string, string]) error { return errors.New("refused") }
 	top := topology.New(topology.OnError(topology.DeadLetter(letters.Name)))
 	s := top.From(in)

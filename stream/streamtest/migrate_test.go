@@ -151,7 +151,8 @@ func (p paymentDeploy) topology(k keeping) *topology.Topology {
 // run returns the results after the deploy. The first program counts in the given unit, and the second one in cents.
 func (p paymentDeploy) run(t *testing.T, unit int64, migration topology.SerdeOption) (*streamtest.Driver, []string) {
 	d := streamtest.New(t, p.topology(keeping{option: noMigration}), streamtest.ManualCommit())
-	in, out := d.Input(paymentsTopic), d.Output(paidTopic)
+	in := d.Input(paymentsTopic)
+	out := d.Output(paidTopic)
 	send := func(key string, second, unit int64) {
 		in.Send(key, payment{second * unit}, time.Unix(second, 0))
 	}
@@ -170,7 +171,8 @@ func (p paymentDeploy) run(t *testing.T, unit int64, migration topology.SerdeOpt
 	}
 	for i, key := range []string{"a", "a", "a", "c", "b", "a"} {
 		send(key, int64(i+6), 100)
-		if d.Commit(); i == 2 {
+		d.Commit()
+		if i == 2 {
 			d.Restart() // with values of both versions
 		}
 	}
@@ -254,7 +256,8 @@ func tallying[A any](add func(A) A, options ...topology.AggregateOption) *topolo
 func TestSeveralMigrations(t *testing.T) {
 	toV2 := topology.Migrate(2, func(n int64) tallyV2 { return tallyV2{n} })
 	toV3 := topology.Migrate(3, func(old tallyV2) tally { return tally{Payments: old.Count} })
-	addV2, add := func(a tallyV2) tallyV2 { a.Count++; return a }, func(a tally) tally { a.Payments++; return a }
+	addV2 := func(a tallyV2) tallyV2 { a.Count++; return a }
+	add := func(a tally) tally { a.Payments++; return a }
 	d := streamtest.New(t, tallying(func(n int64) int64 { return n + 1 }))
 	step := func(next *topology.Topology, keys ...string) {
 		t.Helper()

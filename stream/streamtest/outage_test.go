@@ -30,7 +30,8 @@ func outageTest(t *testing.T, policy topology.ErrorPolicy, test func(t *testing.
 			peek := func(s texts) texts {
 				return s.PeekRecord(func(r *topology.Record[string, string]) error { return call(r.Value) })
 			}
-			in, out := topology.NewTopic("in", serde.String, serde.String), topology.NewTopic("out", serde.String, serde.String)
+			in := topology.NewTopic("in", serde.String, serde.String)
+			out := topology.NewTopic("out", serde.String, serde.String)
 			top := topology.New(topology.OnError(policy))
 			var s texts
 			switch kind {
@@ -48,7 +49,8 @@ func outageTest(t *testing.T, policy topology.ErrorPolicy, test func(t *testing.
 			s.To(out)
 			d := streamtest.New(t, top)
 			input := d.Input(in)
-			results, letters := d.Output(out), d.Output(topology.NewTopic("letters", serde.String, serde.String))
+			results := d.Output(out)
+			letters := d.Output(topology.NewTopic("letters", serde.String, serde.String))
 			test(t, &service, func(values ...string) {
 				for _, v := range values {
 					input.Send("k", v, d.Now())

@@ -12,7 +12,8 @@ import (
 
 // Keys lie where the topology says that their producers put them, and a join finds them all.
 func TestInputOfAnotherPartitioner(t *testing.T) {
-	ordersTopic, customersTopic := topology.NewTopic("orders", serde.String, serde.String), topology.NewTopic("customers", serde.String, serde.String)
+	ordersTopic := topology.NewTopic("orders", serde.String, serde.String)
+	customersTopic := topology.NewTopic("customers", serde.String, serde.String)
 	out := topology.NewTopic("out", serde.String, serde.String)
 	for _, by := range []topology.Partitioner{topology.SaramaHash, topology.LibrdkafkaHash, topology.OtherHash} {
 		top := topology.New()
@@ -22,7 +23,9 @@ func TestInputOfAnotherPartitioner(t *testing.T) {
 		joined.To(out)
 		orders.To(topology.NewTopic("copy", serde.String, serde.String))
 		d := streamtest.New(t, top, streamtest.Partitions(4))
-		names, sent, got := d.Input(customersTopic), d.Input(ordersTopic), d.Output(out)
+		names := d.Input(customersTopic)
+		sent := d.Input(ordersTopic)
+		got := d.Output(out)
 		at := time.Unix(1e9, 0)
 		for i := range 50 {
 			names.Send(fmt.Sprint(i), "somebody", at)

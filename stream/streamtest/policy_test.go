@@ -18,7 +18,8 @@ func (m mean) add(v float64) mean {
 	if v == 666 {
 		panic("a number that nobody likes")
 	}
-	m.Sum, m.N = m.Sum+v, m.N+1
+	m.Sum += v
+	m.N++
 	m.Mean = m.Sum / m.N
 	return m
 }
@@ -91,7 +92,8 @@ func TestPolicyCoversEveryOperator(t *testing.T) {
 			top := topology.New(topology.OnError(topology.Skip()))
 			declare(top, top.From(in))
 			d := streamtest.New(t, top, streamtest.ManualCommit())
-			numbers, means := d.Input(in), d.Output(out)
+			numbers := d.Input(in)
+			means := d.Output(out)
 			for i, v := range []float64{1, math.NaN(), 2, 666, math.Inf(1), 3} {
 				numbers.Send("a", v, at.Add(time.Duration(i)*time.Millisecond))
 			}
@@ -99,7 +101,8 @@ func TestPolicyCoversEveryOperator(t *testing.T) {
 			if dropped := d.Dropped("op", "error") + d.Dropped("op-values", "error"); dropped < 3 {
 				t.Errorf("%d records were left out, want 3 or more", dropped)
 			}
-			want, found := mean{6, 3, 2}, false
+			want := mean{6, 3, 2}
+			found := false
 			if name == "to-table" {
 				want = mean{3, 1, 3}
 			}
@@ -121,20 +124,23 @@ func toAny[K any](s *topology.Stream[K, mean], out topology.Topic[[]byte, mean])
 
 // A record with the policy Retry runs again when the clock says so.
 func TestRetryFollowsTheClock(t *testing.T) {
-	in, out := topology.NewTopic("in", serde.String, serde.String), topology.NewTopic("out", serde.String, serde.String)
+	in := topology.NewTopic("in", serde.String, serde.String)
+	out := topology.NewTopic("out", serde.String, serde.String)
 	calls := 0
 	top := topology.New()
 	top.From(in).PeekRecord(func(r *topology.Record[string, string]) error {
 		if r.Value != "b" {
 			return nil
 		}
-		if calls++; calls < 4 {
+		calls++
+		if calls < 4 {
 			return fmt.Errorf("call %d failed", calls)
 		}
 		return nil
 	}, topology.OnError(topology.Retry(3, time.Second).Then(topology.Skip())), topology.Named("call")).To(out)
 	d := streamtest.New(t, top)
-	texts, got := d.Input(in), d.Output(out)
+	texts := d.Input(in)
+	got := d.Output(out)
 	for _, v := range []string{"a", "b", "c"} {
 		texts.Send("k", v, d.Now())
 	}

@@ -14,7 +14,8 @@ var creditsTopic = topology.NewTopic("credits", serde.String, serde.Int64)
 // prepaid lets an event pass for each credit of its key.
 func prepaid() *topology.Topology {
 	top := topology.New()
-	left, paid := topology.NewKeyValueStore("left", serde.String, serde.Int64), topology.NewOutput("paid", serde.String, serde.String)
+	left := topology.NewKeyValueStore("left", serde.String, serde.Int64)
+	paid := topology.NewOutput("paid", serde.String, serde.String)
 	p := top.From(creditsTopic).ProcessPair(top.From(eventsTopic), topology.PairProcessor[string, int64, string]{
 		Stores: []topology.ProcessorStore{left}, Outputs: []topology.ProcessorOutput{paid},
 		First: func(c *topology.ProcessorContext, r *topology.Record[string, int64]) error {
@@ -37,7 +38,9 @@ func prepaid() *topology.Topology {
 
 func TestProcessPairAgainstModel(t *testing.T) {
 	compareWithBatch(t, prepaid, func(s *scenario, random *rand.Rand, disturb func()) map[string][]string {
-		credits, left, want := s.Driver.Input(creditsTopic), map[string]int64{}, map[string][]string{}
+		credits := s.Driver.Input(creditsTopic)
+		left := map[string]int64{}
+		want := map[string][]string{}
 		for at := range 300 {
 			disturb()
 			key := fmt.Sprint(random.IntN(8))
@@ -47,7 +50,8 @@ func TestProcessPairAgainstModel(t *testing.T) {
 				continue
 			}
 			s.events.Send(key, fmt.Sprint(at), atSecond(at))
-			if left[key]--; left[key] >= 0 {
+			left[key]--
+			if left[key] >= 0 {
 				want[key] = append(want[key], fmt.Sprint(at))
 			}
 		}

@@ -13,7 +13,8 @@ import (
 // delayed holds records back for a minute of the clock.
 func delayed() (*topology.Topology, topology.Topic[string, string], topology.Topic[string, string]) {
 	top := topology.New()
-	in, out := topology.NewTopic("in", serde.String, serde.String), topology.NewTopic("out", serde.String, serde.String)
+	in := topology.NewTopic("in", serde.String, serde.String)
+	out := topology.NewTopic("out", serde.String, serde.String)
 	held := topology.NewKeyValueStore("held", serde.String, serde.String)
 	since := topology.NewKeyValueStore("since", serde.String, serde.Int64)
 	released := topology.NewOutput("released", serde.String, serde.String)
@@ -53,7 +54,8 @@ func TestTimersOverRestartsAndCrashes(t *testing.T) {
 	for _, cache := range []int{0, 1 << 20} {
 		top, in, out := delayed()
 		d := streamtest.New(t, top, streamtest.Partitions(3), streamtest.CacheBytes(cache))
-		input, output := d.Input(in), d.Output(out)
+		input := d.Input(in)
+		output := d.Output(out)
 		for _, key := range []string{"a", "b", "c", "d"} {
 			input.Send(key, "of "+key, d.Now())
 		}

@@ -15,7 +15,8 @@ import (
 // One function always fails for one record, and another one, behind a store, always fails for one key. Each policy must
 // end, and the other keys must get their counts.
 func TestBothRetriesEnd(t *testing.T) {
-	in, out := topology.NewTopic("in", serde.String, serde.String), topology.NewTopic("out", serde.String, serde.Int64)
+	in := topology.NewTopic("in", serde.String, serde.String)
+	out := topology.NewTopic("out", serde.String, serde.Int64)
 	retry := topology.OnError(topology.Retry(3, 10*time.Millisecond).Then(topology.Skip()))
 	var recordFailures, keyFailures int
 	top := topology.New()

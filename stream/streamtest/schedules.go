@@ -46,7 +46,8 @@ func (d *Driver) compareSchedules(n int) error {
 	}
 	want := resultsOf(d.plan, calm)
 	for seed := range uint64(n) {
-		options.Calm, options.Pace = false, []schedule.Pace{schedule.Backlog, schedule.Live}[seed%2]
+		options.Calm = false
+		options.Pace = []schedule.Pace{schedule.Backlog, schedule.Live}[seed%2]
 		other, err := schedule.Run(d.plan, input, seed, options)
 		if err != nil {
 			return err
@@ -114,7 +115,8 @@ func merged(a, b results) results {
 
 // resultsOf returns the results of a run in topics, sinks and stores.
 func resultsOf(p *plan.Physical, run *schedule.Outcome) results {
-	all, sinks := results{}, map[string]plan.Sink{}
+	all := results{}
+	sinks := map[string]plan.Sink{}
 	for _, sub := range p.SubTopologies {
 		for _, s := range sub.Sinks {
 			if topic := s.FullName(appID); s.NewCodec != nil && !sinks[topic].SkipsUpdates {
@@ -145,13 +147,15 @@ func (all results) add(sink plan.Sink, codec *plan.Codec, records []plan.Record)
 		if err != nil {
 			key, value = r.Key, r.Value
 		}
-		place, row := fmt.Sprintf("output %q, key %s", sink.Name, plan.Text(key)), result{0, "=" + string(r.Value), plan.Text(value)}
+		place := fmt.Sprintf("output %q, key %s", sink.Name, plan.Text(key))
+		row := result{0, "=" + string(r.Value), plan.Text(value)}
 		if r.Value == nil {
 			row = result{text: "null"}
 		}
 		switch {
 		case !sink.SkipsUpdates:
-			row.time, row.text = r.Timestamp, row.text+" at "+plan.TimeText(r.Timestamp)
+			row.time = r.Timestamp
+			row.text = row.text + " at " + plan.TimeText(r.Timestamp)
 			all[place] = append(all[place], row)
 		case r.Value == nil:
 			delete(all, place)
@@ -172,7 +176,8 @@ func difference(a, b []result) (first, second string) {
 	for len(a) > 0 && len(b) > 0 && a[0].compare(b[0]) == 0 {
 		a, b = a[1:], b[1:]
 	}
-	switch first, second = text(a), text(b); {
+	first, second = text(a), text(b)
+	switch {
 	case len(a)+len(b) == 0:
 		return "", ""
 	case first == second:

@@ -23,11 +23,13 @@ func (l *fatalLog) Fatalf(format string, args ...any) { l.text = fmt.Sprintf(for
 
 func TestCheckSchedules(t *testing.T) {
 	type stream = *topology.Stream[string, string]
-	words, texts := topology.NewTopic("words", serde.String, serde.String), topology.NewTopic("texts", serde.String, serde.String)
+	words := topology.NewTopic("words", serde.String, serde.String)
+	texts := topology.NewTopic("texts", serde.String, serde.String)
 	byLetter := func(s stream) *topology.Grouped[string, string] {
 		return s.GroupBy("by-letter", func(word string) string { return word[:1] })
 	}
-	join, longest := func(a, b string) string { return a + b }, func(a, b string) string { return max(a, b) }
+	join := func(a, b string) string { return a + b }
+	longest := func(a, b string) string { return max(a, b) }
 	calls := 0
 	for name, c := range map[string]struct {
 		build func(stream)
@@ -49,13 +51,15 @@ func TestCheckSchedules(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			top, log := topology.New(), &fatalLog{TB: t}
+			top := topology.New()
+			log := &fatalLog{TB: t}
 			c.build(top.From(words))
 			d := streamtest.New(log, top, streamtest.Partitions(3))
 			for n := range 30 {
 				d.Input(words).Send(fmt.Sprint(n), fmt.Sprintf("%c%d", 'a'+n%2, n), time.UnixMilli(int64(n)))
 			}
-			if d.CheckSchedules(20); c.want == nil && log.text != "" {
+			d.CheckSchedules(20)
+			if c.want == nil && log.text != "" {
 				t.Error(log.text)
 			}
 			for _, want := range c.want {
@@ -72,7 +76,8 @@ func TestPunctuationsDoNotDependOnTheSchedule(t *testing.T) {
 	topic := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
-	top, ticks := topology.New(), topology.NewOutput("ticks", serde.String, serde.String)
+	top := topology.New()
+	ticks := topology.NewOutput("ticks", serde.String, serde.String)
 	events := top.From(topic("events"))
 	events.Merge(top.From(topic("others"))).To(topic("all"))
 	events.Process(topology.Processor[string, string]{
@@ -96,8 +101,10 @@ func TestPunctuationsDoNotDependOnTheSchedule(t *testing.T) {
 // A processor with AnyOrder gets the results of calls after records with later turns. The table behind it sorts its input, and must
 // still end with what the processor has forwarded last.
 func TestResultsOfAnUnorderedProcessorKeepTheirOrder(t *testing.T) {
-	top, words := topology.New(), topology.NewTopic("words", serde.String, serde.String)
-	counts, rows := topology.NewKeyValueStore("counts", serde.String, serde.Int64), topology.NewTopic("rows", serde.String, serde.Int64)
+	top := topology.New()
+	words := topology.NewTopic("words", serde.String, serde.String)
+	counts := topology.NewKeyValueStore("counts", serde.String, serde.Int64)
+	rows := topology.NewTopic("rows", serde.String, serde.Int64)
 	count := topology.ValuesProcessor[string, string, int64]{
 		Stores: []topology.ProcessorStore{counts},
 		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string], forward func(int64) error) error {

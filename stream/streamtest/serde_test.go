@@ -17,7 +17,8 @@ type forgetful struct{ serde.Serde[int64] }
 func (forgetful) Decode([]byte) (int64, error) { return 0, nil }
 
 func TestStatePassesItsSerde(t *testing.T) {
-	in, out := topology.NewTopic("in", serde.String, serde.Int64), topology.NewTopic("out", serde.String, serde.Int64)
+	in := topology.NewTopic("in", serde.String, serde.Int64)
+	out := topology.NewTopic("out", serde.String, serde.Int64)
 	add := func(sum, n int64) int64 { return sum + n }
 	lossy := serde.Serde[int64](forgetful{serde.Int64})
 	type numbers = *topology.Stream[string, int64]

@@ -23,7 +23,8 @@ func TestExpiredWindowsOfSlices(t *testing.T) {
 		d.Input(in).Send("k", "", time.Unix(second, 0))
 	}
 	for range 2 {
-		store, got := d.WindowStore("n", serde.String, serde.Int64), ""
+		store := d.WindowStore("n", serde.String, serde.Int64)
+		got := ""
 		for _, e := range store.All() {
 			got += fmt.Sprintf("%d:%d ", e.Window.Start/1000, e.Value)
 		}

@@ -88,9 +88,11 @@ func (v view[K, V]) get(key K) (V, bool) {
 	v.driver.t.Helper()
 	return findKey(v, key, func(s *changelog.Store, raw []byte) (value V, found bool, err error) {
 		stored, found, err := s.Get(nil, raw)
-		if start, _, _ := statekey.SplitWindowKey(raw); v.slices != nil {
+		start, _, _ := statekey.SplitWindowKey(raw)
+		if v.slices != nil {
 			err = v.eachWindow(s, start, start, func(key, row []byte) bool {
-				stored, found = row, bytes.Equal(key, raw)
+				stored = row
+				found = bytes.Equal(key, raw)
 				return !found
 			})
 		}
@@ -115,7 +117,8 @@ func (v view[K, V]) scan(f func(raw []byte, key K, value V, timestamp int64, fou
 		var failed error
 		each := func(raw, stored []byte) bool {
 			key, value, timestamp, found, err := v.rows.Decode(raw, stored)
-			if failed = err; err == nil {
+			failed = err
+			if err == nil {
 				f(raw, key, value, timestamp, found)
 			}
 			return err == nil

@@ -21,7 +21,8 @@ func (d *Driver) EndInput() {
 	d.t.Helper()
 	d.cluster.Ended = true
 	for rounds := 0; rounds == 0 || slices.ContainsFunc(d.hosts, func(h *memcluster.Host) bool { return !h.AtRest() }); rounds++ {
-		if d.Commit(); rounds == maxEndRounds {
+		d.Commit()
+		if rounds == maxEndRounds {
 			d.t.Fatal("streamtest: the input cannot end, because records wait for the clock, for example for a retry: call Advance first")
 		}
 	}
@@ -81,7 +82,8 @@ func (d *Driver) Watermark(operator string) Watermark {
 			})
 		}
 	}
-	switch g.FindHolders(); {
+	g.FindHolders()
+	switch {
 	case o.Watermark == nil:
 		return Watermark{}
 	case o.Watermark.HeldBy == nil:

@@ -73,7 +73,8 @@ func (m *timerModel) fireBefore(limit int64) {
 	for key := range maps.Clone(m.pending) {
 		for t, set := m.pending[key]; set && t[0] < limit; t, set = m.pending[key] {
 			m.fired = append(m.fired, fmt.Sprint(t[0], " ", key, " ", t[1]))
-			if delete(m.pending, key); t[1]%2 == 1 {
+			delete(m.pending, key)
+			if t[1]%2 == 1 {
 				m.pending[key] = [2]int64{t[0] + 1, t[1] + 1}
 			}
 		}
@@ -83,29 +84,36 @@ func (m *timerModel) fireBefore(limit int64) {
 // TestTimersAgainstAModel sets, replaces and cancels timers, with crashes, live and as a backlog.
 func TestTimersAgainstAModel(t *testing.T) {
 	for seed := range slow.Size[uint64](6, 60) {
-		random, wall, backlog := rand.New(rand.NewPCG(seed, 0)), seed%3 == 0, seed%3 == 1
+		random := rand.New(rand.NewPCG(seed, 0))
+		wall := seed%3 == 0
+		backlog := seed%3 == 1
 		options := []streamtest.Option{streamtest.Partitions(1 + int32(seed%4))}
 		if backlog {
 			options = append(options, streamtest.ManualCommit())
 		}
 		d := streamtest.New(t, timerTopology(wall, nil), options...)
-		in, m := d.Input(timerCommands), timerModel{pending: map[string][2]int64{}}
+		in := d.Input(timerCommands)
+		m := timerModel{pending: map[string][2]int64{}}
 		now := d.Now()
 		for range 150 {
 			step := time.Duration(random.IntN(3)) * time.Second
-			if now = now.Add(step); wall {
+			now = now.Add(step)
+			if wall {
 				d.Advance(step)
 				m.fireBefore(now.Unix() + 1)
 			}
 			m.fireBefore(now.Unix())
-			key, value := fmt.Sprint("k", random.IntN(8)), random.Int64N(12)
+			key := fmt.Sprint("k", random.IntN(8))
+			value := random.Int64N(12)
 			if value == 0 {
 				value = -1
 			}
-			if m.pending[key] = [2]int64{now.Unix() + value, value}; value < 0 {
+			m.pending[key] = [2]int64{now.Unix() + value, value}
+			if value < 0 {
 				delete(m.pending, key)
 			}
-			if in.Send(key, value, now); random.IntN(20) == 0 {
+			in.Send(key, value, now)
+			if random.IntN(20) == 0 {
 				d.Crash()
 			}
 		}
@@ -119,13 +127,15 @@ func TestTimersAgainstAModel(t *testing.T) {
 		var got []string
 		last := map[int32]time.Time{}
 		for _, r := range d.Output(timerResults).Read() {
-			if got = append(got, fmt.Sprint(r.Time.Unix(), " ", r.Key, " ", r.Value)); r.Time.Before(last[r.Partition]) {
+			got = append(got, fmt.Sprint(r.Time.Unix(), " ", r.Key, " ", r.Value))
+			if r.Time.Before(last[r.Partition]) {
 				t.Errorf("seed %d: %v fired after a timer of %v", seed, r, last[r.Partition])
 			}
 			last[r.Partition] = r.Time
 		}
 		slices.Sort(got)
-		if slices.Sort(m.fired); !slices.Equal(got, m.fired) || len(got) < 20 {
+		slices.Sort(m.fired)
+		if !slices.Equal(got, m.fired) || len(got) < 20 {
 			t.Fatalf("seed %d: fired\n%v\nwant\n%v", seed, got, m.fired)
 		}
 	}
@@ -212,14 +222,18 @@ func TestDelay(t *testing.T) {
 		all := delayed.GroupBy("all", func(int64) string { return "all" })
 		all.Window(topology.Tumbling(time.Second)).Count("counts")
 		d := streamtest.New(t, top)
-		in, random, now := d.Input(timerCommands), rand.New(rand.NewPCG(2, 2)), d.Now()
+		in := d.Input(timerCommands)
+		random := rand.New(rand.NewPCG(2, 2))
+		now := d.Now()
 		var want []streamtest.Record[string, int64]
 		for i := range 200 {
 			d.Advance(time.Second)
 			now = now.Add(time.Second)
-			key, value := fmt.Sprint(i), 1+random.Int64N(30)
+			key := fmt.Sprint(i)
+			value := 1 + random.Int64N(30)
 			want = append(want, streamtest.Record[string, int64]{Key: key, Value: value, Time: now.Add(time.Duration(value) * time.Second)})
-			if in.Send(key, value, now, topology.Header{Key: "h", Value: []byte(key)}); i%50 == 0 {
+			in.Send(key, value, now, topology.Header{Key: "h", Value: []byte(key)})
+			if i%50 == 0 {
 				d.Restart()
 			}
 		}

@@ -21,7 +21,8 @@ func TestTopBy(t *testing.T) {
 		TopBy("top", 2, func(key string) string { return key[:1] }, cmp.Compare).
 		To(rankings)
 	d := streamtest.New(t, top)
-	in, out := d.Input(lines), d.Output(rankings)
+	in := d.Input(lines)
+	out := d.Output(rankings)
 	expect := func(want ...string) {
 		t.Helper()
 		var got []string
@@ -48,7 +49,8 @@ func TestTopBy(t *testing.T) {
 func TestOperatorsBehindIdleWindows(t *testing.T) {
 	rankings := topology.NewTopic("rankings", serde.JSON[topology.Window](), serde.JSON[[]topology.KeyValue[string, int64]]())
 	daily := topology.NewTopic("daily", serde.Windowed(serde.String, 24*time.Hour), serde.Int64)
-	idle, add := topology.OnWindowCloseOrIdle(30*time.Second), func(a, b int64) int64 { return a + b }
+	idle := topology.OnWindowCloseOrIdle(30 * time.Second)
+	add := func(a, b int64) int64 { return a + b }
 	top := topology.New()
 	minutes := top.From(lines).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).Count("minutes", idle)
 	minutes.Top("top", 9, cmp.Compare).To(rankings)

@@ -175,12 +175,14 @@ func (out *Output[K, V]) decode(partition int32, raw *plan.Record) Record[K, V] 
 	}
 	var err error
 	if !r.NullKey {
-		if r.Key, err = out.topic.Key.Decode(raw.Key); err != nil {
+		r.Key, err = out.topic.Key.Decode(raw.Key)
+		if err != nil {
 			d.t.Fatalf("streamtest: key of %s-%d@%d: %v", out.topic.Name, partition, raw.Offset, err)
 		}
 	}
 	if !r.Null {
-		if r.Value, err = out.topic.Value.Decode(raw.Value); err != nil {
+		r.Value, err = out.topic.Value.Decode(raw.Value)
+		if err != nil {
 			d.t.Fatalf("streamtest: value of %s-%d@%d: %v", out.topic.Name, partition, raw.Offset, err)
 		}
 	}

@@ -41,7 +41,10 @@ func TestTTLAgainstBatch(t *testing.T) {
 	for name, option := range map[string]topology.TableOption{"event": topology.TTL(ttl * time.Second), "wall": topology.WallTTL(ttl * time.Second)} {
 		trials(t, name, expiringCounts(option), func(t *testing.T, r trial) {
 			in := r.Driver.Input(lines)
-			want, written, clock, now := map[string]int64{}, map[string]int{}, 0, -ttl
+			want := map[string]int64{}
+			written := map[string]int{}
+			clock := 0
+			now := -ttl
 			reach := func(second int) {
 				now = max(now, second)
 				maps.DeleteFunc(want, func(key string, _ int64) bool { return written[key]+ttl <= now })
@@ -49,14 +52,17 @@ func TestTTLAgainstBatch(t *testing.T) {
 			for range 30 {
 				pause := r.IntN(15)
 				r.Advance(time.Duration(pause) * time.Second)
-				if clock += pause; name == "wall" {
+				clock += pause
+				if name == "wall" {
 					reach(clock)
 				}
 				for range r.IntN(10) {
-					key, second := fmt.Sprint(r.IntN(8)), max(0, clock-r.IntN(ttl+5))
+					key := fmt.Sprint(r.IntN(8))
+					second := max(0, clock-r.IntN(ttl+5))
 					in.Send(key, "", at(second))
 					reach(second)
-					want[key], written[key] = want[key]+1, max(written[key], second)
+					want[key]++
+					written[key] = max(written[key], second)
 					reach(second)
 					r.disturb()
 				}
@@ -78,7 +84,8 @@ func expectCounts(t *testing.T, d *streamtest.Driver, want map[string]int64) {
 	}
 	all["output"] = map[string]int64{}
 	for _, r := range d.Output(counts).Read() {
-		if all["output"][r.Key] = r.Value; r.Null {
+		all["output"][r.Key] = r.Value
+		if r.Null {
 			delete(all["output"], r.Key)
 		}
 	}

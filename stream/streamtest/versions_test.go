@@ -15,7 +15,8 @@ import (
 // What a versioned table knows comes back after restarts and crashes, and so
 // does what it does not know any more.
 func TestVersionedTableOverRestartsAndCrashes(t *testing.T) {
-	prices, orders := topology.NewTopic("prices", serde.String, serde.Int64), topology.NewTopic("orders", serde.String, serde.Int64)
+	prices := topology.NewTopic("prices", serde.String, serde.Int64)
+	orders := topology.NewTopic("orders", serde.String, serde.Int64)
 	amounts := topology.NewTopic("amounts", serde.String, serde.Int64)
 	top := topology.New()
 	table := top.From(prices).ToVersionedTable("history", time.Minute)
@@ -25,7 +26,9 @@ func TestVersionedTableOverRestartsAndCrashes(t *testing.T) {
 	for name, crash := range crashes {
 		for _, cache := range []int{0, 1 << 20} {
 			d := streamtest.New(t, top, streamtest.Partitions(3), streamtest.ManualCommit(), streamtest.CacheBytes(cache))
-			price, order, out := d.Input(prices), d.Input(orders), d.Output(amounts)
+			price := d.Input(prices)
+			order := d.Input(orders)
+			out := d.Output(amounts)
 			store := d.VersionedStore("history", serde.String, serde.Int64)
 			price.Send("tea", 30, at(30))
 			price.Send("tea", 10, at(10))

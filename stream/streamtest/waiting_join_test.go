@@ -88,12 +88,15 @@ func TestWaitingJoinCountsUnreadRecords(t *testing.T) {
 
 func TestWaitingJoinAgainstModel(t *testing.T) {
 	compareWithBatch(t, waitingJoin, func(s *scenario, random *rand.Rand, disturb func()) map[string][]string {
-		rows, rowAt, events := s.Driver.Input(rowsTopic), map[string]int{}, map[string][]int{}
+		rows := s.Driver.Input(rowsTopic)
+		rowAt := map[string]int{}
+		events := map[string][]int{}
 		for at := 1; at < 300; at++ {
 			key := fmt.Sprint(at/10 + random.IntN(4))
 			s.events.Send(key, fmt.Sprint(at), atSecond(at))
 			events[key] = append(events[key], at)
-			if key = fmt.Sprint(at/10 + random.IntN(4)); rowAt[key] == 0 && random.IntN(5) == 0 {
+			key = fmt.Sprint(at/10 + random.IntN(4))
+			if rowAt[key] == 0 && random.IntN(5) == 0 {
 				rows.Send(key, "row", atSecond(at).Add(time.Millisecond))
 				rowAt[key] = at
 			}

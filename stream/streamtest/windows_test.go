@@ -27,7 +27,8 @@ func seconds(k topology.WindowedKey[string]) [2]int {
 func TestSessionsOverRestartsAndCrashes(t *testing.T) {
 	top, results := sessions()
 	d := streamtest.New(t, top, streamtest.Partitions(3), streamtest.ManualCommit())
-	in, out := d.Input(lines), d.Output(results)
+	in := d.Input(lines)
+	out := d.Output(results)
 	in.Send("a", "1", at(5))
 	in.Send("b", "1", at(6))
 	in.Send("a", "2", at(40))
@@ -62,7 +63,8 @@ func TestOnWindowCloseLosesNothing(t *testing.T) {
 	table.To(results)
 	for n, crash := range []func(*streamtest.Driver){(*streamtest.Driver).Crash, (*streamtest.Driver).Restart} {
 		d := streamtest.New(t, top, streamtest.ManualCommit(), streamtest.CacheBytes(200))
-		in, out := d.Input(lines), d.Output(results)
+		in := d.Input(lines)
+		out := d.Output(results)
 		in.Send("a", "1", at(5))
 		in.Send("b", "1", at(6))
 		crash(d)

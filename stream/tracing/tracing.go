@@ -115,7 +115,8 @@ func (t *Tracer) Handler(next http.Handler) http.Handler {
 	notingPanics := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		returned := false
 		defer func() {
-			if span := trace.SpanFromContext(r.Context()); !returned { // otelhttp describes only requests whose handlers return
+			span := trace.SpanFromContext(r.Context())
+			if !returned { // otelhttp describes only requests whose handlers return
 				span.SetStatus(codes.Error, "the handler has panicked")
 				if path := strings.IndexByte(r.Pattern, '/'); path >= 0 {
 					span.SetName(r.Method + " " + r.Pattern[path:])

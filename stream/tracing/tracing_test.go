@@ -88,7 +88,8 @@ func (r *rig) request(key, value string) trace.TraceID {
 func (r *rig) awaitPath(id trace.TraceID, names ...string) (path []sdk.ReadOnlySpan) {
 	r.Helper()
 	await.True(r, "the trace has the spans "+strings.Join(names, ", "), func() bool {
-		all, parent := r.spans.Ended(), trace.SpanID{}
+		all := r.spans.Ended()
+		parent := trace.SpanID{}
 		path = nil
 		for _, name := range names {
 			i := slices.IndexFunc(all, func(s sdk.ReadOnlySpan) bool {
@@ -111,7 +112,8 @@ func (r *rig) awaitTotals(n int) map[string]string {
 	parents := map[string]string{}
 	for result, err := range stream.Read(ctx, r.config, totals) {
 		r.must(err)
-		if parents[result.Key] = string(result.Header("traceparent")); len(parents) == n {
+		parents[result.Key] = string(result.Header("traceparent"))
+		if len(parents) == n {
 			break
 		}
 	}
@@ -183,7 +185,8 @@ func TestAnUpdateForSeveralTracesLinksThem(t *testing.T) {
 	if i < 0 {
 		t.Fatal("no update has a span")
 	}
-	own, links := slices.Index(ids, all[i].SpanContext().TraceID()), all[i].Links()
+	own := slices.Index(ids, all[i].SpanContext().TraceID())
+	links := all[i].Links()
 	r.awaitPath(ids[own], "request", "send orders", "process orders", "update counts", "write rows")
 	if len(links) == 0 || links[len(links)-1].SpanContext.TraceID() != ids[own-1] {
 		t.Errorf("the update has the links %v, want one to the order before its own", links)
@@ -282,7 +285,8 @@ func TestARecordThatCannotBeDecodedHasASpan(t *testing.T) {
 func TestARequestKeepsItsBaggageAndItsPanic(t *testing.T) {
 	otel.SetTextMapPropagator(propagation.Baggage{})
 	defer otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator())
-	spans, pages := tracetest.NewSpanRecorder(), http.NewServeMux()
+	spans := tracetest.NewSpanRecorder()
+	pages := http.NewServeMux()
 	pages.HandleFunc("GET /orders/{key}", func(_ http.ResponseWriter, r *http.Request) {
 		panic(baggage.FromContext(r.Context()).Member("tenant").Value())
 	})

@@ -58,7 +58,8 @@ import (
 // Two more changes are errors, because the table would become wrong: a TRUNCATE, and an update for which PostgreSQL has left out a
 // large column of Row.
 func Topic[K, Row any](name string, opts ...topology.TopicOption) topology.Topic[K, *Row] {
-	keys, rows := newFormat(reflect.TypeFor[K](), true), newFormat(reflect.TypeFor[Row](), false)
+	keys := newFormat(reflect.TypeFor[K](), true)
+	rows := newFormat(reflect.TypeFor[Row](), false)
 	return topology.NewTopic[K, *Row](name, &typed[K]{format: keys}, &typed[*Row]{format: rows}, opts...)
 }
 

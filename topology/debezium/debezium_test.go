@@ -99,7 +99,8 @@ func load(t *testing.T) (r recording, registry *serde.Registry) {
 func read[K, V any](t *testing.T, registry *serde.Registry, r rawRecord) (text string) {
 	await.True(t, "an answer of the registry", func() bool {
 		decoded, err := debezium.Topic[K, V]("t").Using(registry).Decode(r.Key, r.Value, time.Now(), nil)
-		if text = fmt.Sprint(err); err == nil {
+		text = fmt.Sprint(err)
+		if err == nil {
 			encoded, _ := json.Marshal([]any{decoded.Key, decoded.Value})
 			text = string(encoded)
 		}
@@ -134,7 +135,8 @@ func TestRecordedColumns(t *testing.T) {
 			if variant == "avro" { // the converter writes the default of a column for NULL
 				row = strings.Replace(row, `"none"`, "null", 1)
 			}
-			if changes = append(changes, id); row == "null" {
+			changes = append(changes, id)
+			if row == "null" {
 				changes[len(changes)-1] += " deleted"
 			} else if want := rows[id[len(id)-1:]]; row != want {
 				t.Errorf("%s: row %s is\n%s\nwant\n%s", variant, id, row, want)
@@ -163,7 +165,8 @@ func TestRecordedChangesThatCannotBeRead(t *testing.T) {
 		if len(records) != 2 {
 			t.Fatalf("%s has %d records", variant, len(records))
 		}
-		update, large := records[0], "REPLICA IDENTITY FULL"
+		update := records[0]
+		large := "REPLICA IDENTITY FULL"
 		for got, want := range map[string]string{
 			read[oddKey, struct{ Until, Since string }](t, registry, update):    `[{"Shop":"a","ID":1},{"Until":"infinity","Since":"-infinity"}]`,
 			read[oddKey, struct{ Until time.Time }](t, registry, update):        `field "until" is infinity`,
@@ -268,7 +271,9 @@ func TestReadingAnotherColumnNeedsAllRowsAgain(t *testing.T) {
 	t.Parallel()
 	type former struct{ Name string }
 	type current struct{ Name, City string }
-	first, second, migrated := topology.New(), topology.New(), topology.New()
+	first := topology.New()
+	second := topology.New()
+	migrated := topology.New()
 	first.From(debezium.Topic[int64, former]("customers")).ToTable("customers")
 	second.From(debezium.Topic[int64, current]("customers")).ToTable("customers")
 	migrated.From(debezium.Topic[int64, current]("customers")).ToTable("customers",
@@ -300,7 +305,8 @@ func TestColumnsThatCouldBeTakenForOthers(t *testing.T) {
 	type tagged struct {
 		ID string `db:"user_id"`
 	}
-	audit, twins := map[string]string{"op": "d", "after": "{}", "source": "shop"}, withSchema(map[string]string{"user_id": "a", "userid": "b"})
+	audit := map[string]string{"op": "d", "after": "{}", "source": "shop"}
+	twins := withSchema(map[string]string{"user_id": "a", "userid": "b"})
 	plain, _ := json.Marshal(audit)
 	for _, c := range [][2]string{
 		{read[int, struct{ Op string }](t, nil, withSchema(audit)), `[1,{"Op":"d"}]`},
@@ -318,7 +324,8 @@ func TestColumnsThatCouldBeTakenForOthers(t *testing.T) {
 func TestThePolicyOfATopologyHandlesWhatCannotBeStored(t *testing.T) {
 	t.Parallel()
 	type row struct{ Score float64 }
-	scores, top := debezium.Topic[int64, row]("scores"), topology.New(topology.OnError(topology.Skip()))
+	scores := debezium.Topic[int64, row]("scores")
+	top := topology.New(topology.OnError(topology.Skip()))
 	top.From(scores).ToTable("scores")
 	d := streamtest.New(t, top, streamtest.SchemaRegistry(nil))
 	must(t, d.Input(scores).SendRaw([]byte(`{"id":1}`), []byte(`{"score":"NaN"}`), d.Now()))
@@ -333,7 +340,8 @@ func TestADeleteIsNull(t *testing.T) {
 	t.Parallel()
 	type city struct{ At time.Time }
 	cities := debezium.Topic[int64, city]("cities")
-	lookups, found := topology.NewTopic("lookups", serde.String, serde.Int64), topology.NewTopic("found", serde.String, serde.Bool)
+	lookups := topology.NewTopic("lookups", serde.String, serde.Int64)
+	found := topology.NewTopic("found", serde.String, serde.Bool)
 	top := topology.New()
 	top.From(debezium.Topic[int64, city]("timed"), topology.EventTime(func(c *city) time.Time { return c.At }),
 		topology.MovesTime(func(c *city) bool { return !c.At.IsZero() })).ToTable("timed")
@@ -352,7 +360,8 @@ func TestADeleteIsNull(t *testing.T) {
 func TestTheGuideHasTheTestedSettings(t *testing.T) {
 	guide, err := os.ReadFile("../../docs/guides/debezium.md")
 	settings, otherErr := os.ReadFile("testdata/connector.properties")
-	if must(t, cmp.Or(err, otherErr)); !bytes.Contains(guide, settings) {
+	must(t, cmp.Or(err, otherErr))
+	if !bytes.Contains(guide, settings) {
 		t.Error("the guide has other settings than testdata/connector.properties")
 	}
 }

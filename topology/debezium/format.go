@@ -53,9 +53,11 @@ func (r *record) part(name string) (part record, err error) {
 
 // decode sets the key, or the pointer to a row, to which to points.
 func (f *format) decode(registry *serde.Registry, src []byte, to any) error {
-	read, goType := f.keyOf, f.goType
+	read := f.keyOf
+	goType := f.goType
 	if !f.options.Key {
-		read, goType = f.rowOf, reflect.PointerTo(goType)
+		read = f.rowOf
+		goType = reflect.PointerTo(goType)
 	}
 	r, err := read(registry, src)
 	if err == nil && r != nil {
@@ -131,7 +133,8 @@ var errNoRow = errors.New(`the change has no row in its field "after"`)
 
 // isEnvelope tells a change from a row without an envelope. The row of an audit table can have columns with the same names, but its source is not a record.
 func (r *record) isEnvelope() bool {
-	source, isRecord := r.Field("source"), func(t *avro.Type) bool { return t.Kind == avro.Record }
+	source := r.Field("source")
+	isRecord := func(t *avro.Type) bool { return t.Kind == avro.Record }
 	hasFields := r.Field("op") != nil && r.Field("after") != nil && source != nil
 	return hasFields && (isRecord(source.Type) || slices.ContainsFunc(source.Type.Branches, isRecord))
 }
@@ -197,7 +200,8 @@ func (f *format) openWithoutSchema(text []byte, top members) (*record, error) {
 		if hasRow, err := checkOperation(strings.Trim(string(top["op"]), `"`)); !hasRow {
 			return nil, err
 		}
-		if text, top = top["after"], nil; jsonv2.Unmarshal(text, &top) != nil || top == nil {
+		text, top = top["after"], nil
+		if jsonv2.Unmarshal(text, &top) != nil || top == nil {
 			return nil, errNoRow
 		}
 	} else if strings.Trim(string(top[deletedField]), `"`) == "true" {

@@ -167,7 +167,8 @@ func file(t *testing.T, name string) string {
 // run runs the program of the guide for a variant until the test ends. It also copies the table kinds.
 func run(t *testing.T, config stream.Config, name, url string) {
 	defer func(c topology.Topic[int64, *Customer], o topology.Topic[int64, *Order]) { customers, orders = c, o }(customers, orders)
-	customers.Name, orders.Name = name+".public.customers", name+".public.orders"
+	customers.Name = name + ".public.customers"
+	orders.Name = name + ".public.orders"
 	top := topology.New()
 	sales(top).ToSink("report", salesTable(url+" search_path="+name))
 	type row struct {
@@ -179,7 +180,9 @@ func run(t *testing.T, config stream.Config, name, url string) {
 	}
 	built, err := top.Build()
 	must(t, err)
-	config.AppID, config.StateDir, config.OnError = name, t.TempDir(), func(err error) { t.Log(name, ": ", err) }
+	config.AppID = name
+	config.StateDir = t.TempDir()
+	config.OnError = func(err error) { t.Log(name, ": ", err) }
 	if name != "avro" {
 		config.SchemaRegistry = nil
 	}

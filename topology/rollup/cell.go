@@ -33,7 +33,8 @@ func (c *cell) hasSeries() bool { return c.count > 0 || c.series > 0 || c.histog
 
 // takeBack removes growth that was added.
 func (c *cell) takeBack(g *growth) {
-	if c.increase = max(0, c.increase-g.value); c.histogram != nil && g.histogram != nil && g.histogram.Count > 0 {
+	c.increase = max(0, c.increase-g.value)
+	if c.histogram != nil && g.histogram != nil && g.histogram.Count > 0 {
 		c.histogram = metric.Increase(g.histogram, c.histogram)
 	}
 }
@@ -44,9 +45,13 @@ var noObservations = &metric.Histogram{}
 // addValue adds a sample that is a number.
 func (c *cell) addValue(value float64, quantiles bool) {
 	if c.count == 0 {
-		c.min, c.max = value, value
+		c.min = value
+		c.max = value
 	}
-	c.count, c.sum, c.min, c.max = c.count+1, c.sum+value, min(c.min, value), max(c.max, value)
+	c.count++
+	c.sum += value
+	c.min = min(c.min, value)
+	c.max = max(c.max, value)
 	if quantiles {
 		_ = c.quantiles.Add(value) // quantiles leave out infinite values
 	}
@@ -55,7 +60,8 @@ func (c *cell) addValue(value float64, quantiles bool) {
 // addSeries adds a series that exists at the end of the window.
 func (c *cell) addSeries(s *series) {
 	c.bounds |= s.kind & bounds
-	if c.series++; s.kind&isHistogram != 0 {
+	c.series++
+	if s.kind&isHistogram != 0 {
 		c.histogram = cmp.Or(c.histogram, noObservations)
 	} else {
 		c.last += s.value
@@ -65,15 +71,22 @@ func (c *cell) addSeries(s *series) {
 // merge adds the samples of another cell, and its series if both windows have the same end.
 func (c *cell) merge(other *cell) {
 	if c.count == 0 {
-		c.min, c.max = other.min, other.max
+		c.min = other.min
+		c.max = other.max
 	} else if other.count > 0 {
-		c.min, c.max = min(c.min, other.min), max(c.max, other.max)
+		c.min = min(c.min, other.min)
+		c.max = max(c.max, other.max)
 	}
 	if c.end == other.end {
-		c.series, c.last = c.series+other.series, c.last+other.last
+		c.series += other.series
+		c.last += other.last
 	}
-	c.count, c.sum, c.bounds, c.regrouped = c.count+other.count, c.sum+other.sum, c.bounds|other.bounds, c.regrouped || other.regrouped
-	c.increase, c.histogram = c.increase+other.increase, metric.Add(c.histogram, other.histogram)
+	c.count += other.count
+	c.sum += other.sum
+	c.bounds |= other.bounds
+	c.regrouped = c.regrouped || other.regrouped
+	c.increase += other.increase
+	c.histogram = metric.Add(c.histogram, other.histogram)
 	if other.quantiles.Count() > 0 {
 		c.quantiles = c.quantiles.Merged(other.quantiles)
 	}
@@ -97,7 +110,8 @@ func readCell(d *metric.Decoder) cell {
 	if text := d.Text(); len(text) > 0 && c.quantiles.UnmarshalText(text) != nil {
 		d.Fail()
 	}
-	c.due, c.histogram = c.due+c.end, readOptional(d)
+	c.due += c.end
+	c.histogram = readOptional(d)
 	return c
 }
 
@@ -110,7 +124,8 @@ func flag(set bool) int64 {
 
 // appendOptional appends a histogram that can be nil.
 func appendOptional(dst []byte, h *metric.Histogram) []byte {
-	if dst = metric.AppendInts(dst, flag(h != nil)); h == nil {
+	dst = metric.AppendInts(dst, flag(h != nil))
+	if h == nil {
 		return dst
 	}
 	return metric.AppendHistogram(dst, h)
@@ -155,7 +170,8 @@ func (cs cells) first() int64 {
 // take removes and returns the first cell.
 func (cs *cells) take() cell {
 	c := (*cs)[0]
-	if *cs = slices.Delete(*cs, 0, 1); cap(*cs) > 4*len(*cs)+8 { // after a backlog
+	*cs = slices.Delete(*cs, 0, 1)
+	if cap(*cs) > 4*len(*cs)+8 { // after a backlog
 		*cs = slices.Clone(*cs)
 	}
 	return c

@@ -47,7 +47,8 @@ func (r *collectedRule) countLabels(labels metric.Labels) {
 
 // recount notes that series were removed. Their values cannot be taken out of the counts, so it counts again when a tenth has gone.
 func (c *collector) recount(removed int) error {
-	if c.census.removed += removed; c.census.removed <= c.slots.Len()/10 {
+	c.census.removed += removed
+	if c.census.removed <= c.slots.Len()/10 {
 		return nil
 	}
 	c.census.removed = 0
@@ -63,10 +64,13 @@ func (c *collector) recount(removed int) error {
 
 // takeCensus notes what the rules wait for, after each has got a new promise.
 func (c *collector) takeCensus() {
-	c.census.figures, c.census.held, c.census.heldAt = nil, nil, never
+	c.census.figures = nil
+	c.census.held = nil
+	c.census.heldAt = never
 	for _, r := range c.rules {
 		if at := slices.Min(r.Promises); at < c.census.heldAt && at > 0 {
-			c.census.held, c.census.heldAt = r, at
+			c.census.held = r
+			c.census.heldAt = at
 		}
 		r.presence.note(c.head.Clock, r.slowest != 0)
 		// The last value and the total do not depend on how many samples a window has. Intervals vary a little.
@@ -106,7 +110,8 @@ func (p *presence) note(now int64, hasSeries bool) {
 		if !p.seen || p.gone {
 			p.since = now
 		}
-		p.seen, p.until = true, now
+		p.seen = true
+		p.until = now
 	}
 	p.gone = !hasSeries
 }
@@ -160,7 +165,8 @@ func (m *merger) doubt(r *mergedRule) string {
 	alike := 0
 	for _, report := range m.reports {
 		if own := report.rules[r.id]; own != nil && own.Version == r.version {
-			all, alike = findings{all.Settled && own.Settled, all.Series + own.Series, all.Labels | own.Labels, max(all.Step, own.Step), max(all.Twin, own.Twin)}, alike+1
+			all = findings{all.Settled && own.Settled, all.Series + own.Series, all.Labels | own.Labels, max(all.Step, own.Step), max(all.Twin, own.Twin)}
+			alike++
 		}
 	}
 	if alike < len(m.reports) {
@@ -193,19 +199,24 @@ func (m *merger) doubt(r *mergedRule) string {
 
 // Rollup returns the figures for the console, and continues a survey that it has asked for.
 func (c *collector) Rollup() *rollupinfo.Figures {
-	if c.continueSurvey(); c.census.figures != nil {
+	c.continueSurvey()
+	if c.census.figures != nil {
 		return c.census.figures
 	}
 	f := &rollupinfo.Figures{Series: int64(c.slots.Len()), Resets: c.census.resets, Survey: c.census.surveyor.ask}
 	for _, r := range c.rules {
 		rule := rollupinfo.RuleFigures{Name: r.Name, Text: r.text(), In: r.series, Since: r.Since}
 		if len(r.Promises) > 0 {
-			if rule.HeldAt = slices.Min(r.Promises); r.slowest != 0 && r.slowestAt < rule.HeldAt+lookback {
+			rule.HeldAt = slices.Min(r.Promises)
+			if r.slowest != 0 && r.slowestAt < rule.HeldAt+lookback {
 				rule.HeldBy = c.nameOf(r.slowest)
 			}
 		}
 		if r == c.census.held {
-			f.HeldRule, f.HeldBy, f.HeldAt, f.Delayed = r.Name, rule.HeldBy, c.census.heldAt, c.isDelayed()
+			f.HeldRule = r.Name
+			f.HeldBy = rule.HeldBy
+			f.HeldAt = c.census.heldAt
+			f.Delayed = c.isDelayed()
 		}
 		for _, l := range r.labels {
 			rule.Labels = append(rule.Labels, rollupinfo.LabelFigures{Name: l.Name, Kept: l.Kept, Hashes: slices.Clone(l.Hashes)})

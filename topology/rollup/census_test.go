@@ -21,7 +21,8 @@ func TestWhenTheSeriesOfARuleHaveEnded(t *testing.T) {
 		got := []byte(c.minutes)
 		for i, minute := range c.minutes {
 			now := int64(i) * time.Minute.Milliseconds()
-			if p.note(now, minute == 'x'); p.hasEnded(now) {
+			p.note(now, minute == 'x')
+			if p.hasEnded(now) {
 				got[i] = 'E'
 			} else if minute == 'E' {
 				got[i] = '.'

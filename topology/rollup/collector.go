@@ -93,7 +93,10 @@ type collectedRule struct {
 }
 
 // close notes that the windows up to an end are closed.
-func (r *collectedRule) close(end int64) { r.Closed, r.due = end, r.windowEnd(end+1) }
+func (r *collectedRule) close(end int64) {
+	r.Closed = end
+	r.due = r.windowEnd(end + 1)
+}
 
 // group is the series of a partition that a rule aggregates together.
 type group struct {
@@ -132,7 +135,8 @@ func (l *groupList) all(yield func(*group) bool) {
 // newCollector returns a collector that sends its cells through the repartition with a name.
 func newCollector(i *run.Instance, n *graph.Node, repartition string, rules []*rule, l limits) *collector {
 	c := &collector{i: i, operator: n.Name, limits: l, configured: rules, relabeled: map[int32]map[int32]metric.Labels{}}
-	c.out, c.journal.store = outbox{i: i, next: run.Next[string, []byte](i, n), repartition: repartition}, i.Ctx.Store(n.Store.Name)
+	c.out = outbox{i: i, next: run.Next[string, []byte](i, n), repartition: repartition}
+	c.journal.store = i.Ctx.Store(n.Store.Name)
 	i.Register(c)
 	return c
 }
@@ -154,7 +158,8 @@ func (c *collector) all() iter.Seq2[int32, *series] {
 
 // process takes a record of the topic of samples.
 func (c *collector) process(r *run.Record[string, Batch]) error {
-	b, h := metric.ContentsOf(&r.Value), &c.head
+	b := metric.ContentsOf(&r.Value)
+	h := &c.head
 	if !r.HasValue() {
 		c.i.Ctx.Dropped(c.operator, plan.DropNullValue, nil)
 		return nil
@@ -171,7 +176,8 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 		h.First = r.Time.UnixMilli() + metric.LabelPeriod
 	}
 	if b.Partitions > h.Partitions {
-		h.Partitions, c.reported = b.Partitions, 0
+		h.Partitions = b.Partitions
+		c.reported = 0
 	}
 	h.receive(r.Time.UnixMilli(), b, c.limits)
 	c.noteRequest(b)
@@ -188,7 +194,8 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 		if reason := c.take(&b.Points[i]); reason != "" {
 			at := slices.IndexFunc(dropped, func(d droppedSamples) bool { return d.reason == reason })
 			if at < 0 {
-				at, dropped = len(dropped), append(dropped, droppedSamples{reason: reason, example: &b.Points[i]})
+				at = len(dropped)
+				dropped = append(dropped, droppedSamples{reason: reason, example: &b.Points[i]})
 			}
 			dropped[at].count++
 		}
@@ -322,8 +329,10 @@ func (g *group) add(s *series, r *metric.Reading, v *verdict, isNew bool) (late 
 	if hasNoValue(r) || isLeftOut || due <= rule.Closed { // the last happens while the journal is applied
 		return false
 	}
-	cell, counts := g.cells.at(due, end), !v.first || rule.FromZero && isNew
-	switch cell.bounds |= s.kind & bounds; {
+	cell := g.cells.at(due, end)
+	counts := !v.first || (rule.FromZero && isNew)
+	cell.bounds |= s.kind & bounds
+	switch {
 	case v.histogram != nil && counts:
 		cell.histogram = metric.Add(cell.histogram, v.histogram)
 	case v.histogram != nil:
@@ -369,7 +378,9 @@ func (c *collector) join(s *series, labels metric.Labels) {
 		var bound string
 		c.groupKey, bound = r.appendGroup(c.groupKey[:0], input)
 		g := r.group(c.groupKey)
-		r.members, g.members, s.groups = r.members+1, g.members+1, s.groups.with(g)
+		r.members++
+		g.members++
+		s.groups = s.groups.with(g)
 		if bound != "" {
 			s.kind = s.kind&^bounds | hasOtherBound
 			if g.bound == "" || bound < g.bound {
@@ -388,9 +399,11 @@ func (c *collector) join(s *series, labels metric.Labels) {
 // leave takes a series out of its groups.
 func (s *series) leave() {
 	for g := range s.groups.all {
-		g.members, g.rule.members = g.members-1, g.rule.members-1
+		g.members--
+		g.rule.members--
 	}
-	s.groups, s.kind = nil, s.kind&^fromLabels
+	s.groups = nil
+	s.kind = s.kind &^ fromLabels
 }
 
 // group returns the group with these encoded labels, and adds it if it is missing.
@@ -425,7 +438,8 @@ func (c *collector) closeWindows() error {
 			r.close(max(r.Closed, r.lastEnd(r.Watermark)))
 		}
 		c.logClosing()
-		c.reported, c.census.figures = 0, nil
+		c.reported = 0
+		c.census.figures = nil
 	}
 	if minute := max(1, c.head.Watermark/time.Minute.Milliseconds()); minute != c.reported {
 		c.reported = minute
@@ -466,11 +480,13 @@ func (c *collector) closeAt(end int64) error {
 
 // sendCells sends the cells of a rule that are due at the end of a window.
 func (c *collector) sendCells(r *collectedRule, end int64) error {
-	r.next, r.series = never, 0
+	r.next = never
+	r.series = 0
 	for labels, g := range r.groups {
 		for g.cells.first() <= end {
 			cell := g.cells.take()
-			if r.next = end + r.every[0]; cell.end == end {
+			r.next = end + r.every[0]
+			if cell.end == end {
 				r.series += cell.series
 			}
 			if err := c.out.add(r.id, labels, g.bound, &cell); err != nil {
@@ -512,7 +528,9 @@ func (c *collector) forget(slot int32) {
 	s := c.at(slot)
 	s.leave()
 	c.slots.Remove(s.id)
-	*s, c.free, c.journal.outdated = series{}, append(c.free, slot), true
+	*s = series{}
+	c.free = append(c.free, slot)
+	c.journal.outdated = true
 	c.pages[slot/pageSize].changed = true
 	c.relabel(slot, "")
 }

@@ -45,7 +45,8 @@ func (p *page) holders(now *eventTime, l limits) []holder {
 	if !p.changed && !slices.ContainsFunc(p.held, func(h holder) bool { return !now.isAlive(h.time, h.heard, l) || !h.rule.waitsFor(h.time) }) {
 		return p.held
 	}
-	p.held, p.changed = p.held[:0], false
+	p.held = p.held[:0]
+	p.changed = false
 	for i := range p.series {
 		s := &p.series[i]
 		if s.groups == nil || s.kind&isStale != 0 || !now.isAlive(s.time, s.heard, l) {
@@ -57,11 +58,16 @@ func (p *page) holders(now *eventTime, l limits) []holder {
 			}
 			at := slices.IndexFunc(p.held, func(h holder) bool { return h.rule == g.rule })
 			if at < 0 {
-				at, p.held = len(p.held), append(p.held, holder{rule: g.rule, promise: never})
+				at = len(p.held)
+				p.held = append(p.held, holder{rule: g.rule, promise: never})
 			}
 			h := &p.held[at]
-			if h.step = max(h.step, s.step); s.promise() < h.promise {
-				h.id, h.promise, h.time, h.heard = s.id, s.promise(), s.time, s.heard
+			h.step = max(h.step, s.step)
+			if s.promise() < h.promise {
+				h.id = s.id
+				h.promise = s.promise()
+				h.time = s.time
+				h.heard = s.heard
 			}
 		}
 	}
@@ -146,12 +152,14 @@ func (c *collector) readClosed(d *metric.Decoder) {
 }
 
 func (c *collector) logRecord() {
-	c.journal.changes, c.lastSlot = metric.AppendInts(c.journal.changes, recordEntry, c.head.Clock, c.head.Watermark), 0
+	c.journal.changes = metric.AppendInts(c.journal.changes, recordEntry, c.head.Clock, c.head.Watermark)
+	c.lastSlot = 0
 }
 
 func (c *collector) logSample(slot int32, s *series, r *metric.Reading) {
 	expected := s.expected()
-	c.journal.changes, c.lastSlot = r.Append(binary.AppendVarint(c.journal.changes, 2*int64(slot-c.lastSlot)), "", &expected), slot
+	c.journal.changes = r.Append(binary.AppendVarint(c.journal.changes, 2*int64(slot-c.lastSlot)), "", &expected)
+	c.lastSlot = slot
 }
 
 // Flush implements run.Stateful.
@@ -191,7 +199,8 @@ func (c *collector) appendSnapshot(dst []byte) []byte {
 	dst = metric.AppendInts(c.appendClosed(dst), c.head.Newest, c.head.Clock, int64(c.slots.Len()))
 	last := int32(0)
 	for slot, s := range c.all() {
-		dst, last = s.append(metric.AppendInts(dst, int64(slot-last)), &c.head.eventTime), slot
+		dst = s.append(metric.AppendInts(dst, int64(slot-last)), &c.head.eventTime)
+		last = slot
 	}
 	for _, r := range c.rules {
 		for labels, g := range r.groups {
@@ -261,7 +270,8 @@ func (c *collector) addRule(r *rule, times ruleTimes) {
 
 // slot reads the distance to the next slot. It returns nil if there is no such slot.
 func (c *collector) slot(d *metric.Decoder, slot *int64, distance int64) *series {
-	if *slot += distance; *slot < 0 || *slot >= int64(len(c.pages))*pageSize {
+	*slot += distance
+	if *slot < 0 || *slot >= int64(len(c.pages))*pageSize {
 		d.Fail()
 		return nil
 	}
@@ -270,14 +280,18 @@ func (c *collector) slot(d *metric.Decoder, slot *int64, distance int64) *series
 
 func (c *collector) loadSnapshot(d *metric.Decoder) error {
 	c.readClosed(d)
-	then, slot := eventTime{Newest: d.Int(), Clock: d.Int()}, int64(0)
+	then := eventTime{Newest: d.Int(), Clock: d.Int()}
+	slot := int64(0)
 	for range d.Count() {
 		if s := c.slot(d, &slot, d.Int()); s != nil {
 			s.read(d, &then)
 		}
 	}
 	for d.More() {
-		if r, labels, cells := c.byID[uint32(d.Int())], d.Text(), readCells(d); r != nil {
+		r := c.byID[uint32(d.Int())]
+		labels := d.Text()
+		cells := readCells(d)
+		if r != nil {
 			r.group(labels).cells = slices.DeleteFunc(cells, func(c cell) bool { return c.due <= r.Closed })
 		}
 	}
@@ -285,10 +299,13 @@ func (c *collector) loadSnapshot(d *metric.Decoder) error {
 }
 
 func (c *collector) replay(d *metric.Decoder) error {
-	then, slot := c.head.eventTime, int64(0)
+	then := c.head.eventTime
+	slot := int64(0)
 	for d.More() {
 		if entry := d.Int(); entry == recordEntry {
-			then.Clock, then.Watermark, slot = d.Int(), d.Int(), 0
+			then.Clock = d.Int()
+			then.Watermark = d.Int()
+			slot = 0
 		} else if entry == closingEntry {
 			c.readClosed(d)
 		} else if s := c.slot(d, &slot, entry/2); s != nil {

@@ -118,20 +118,22 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 		v.first = !isAllNew(r, p, isRecent)
 		s.endDoubt()
 	case s.isForeign(r):
-		if s.endDoubt(); !isRecent { // the series may have followed this sender before
+		s.endDoubt()
+		if !isRecent { // the series may have followed this sender before
 			v.growth = nothingOf(r)
 		}
 	case r.Start > s.valueTime && r.Start < r.Time, s.hasOtherStart(r) && amountOf(r) < s.value:
 		v.reset = true // it may have passed its former value already
 		s.endDoubt()
 	default:
-		if v.growth, v.reset = since(s.last(), r); s.kind&isCounter != 0 && (s.isInDoubt() || s.isSuspect(r, &v)) {
+		v.growth, v.reset = since(s.last(), r)
+		if s.kind&isCounter != 0 && (s.isInDoubt() || s.isSuspect(r, &v)) {
 			s.examine(r, &v)
 		}
 	}
 	// One absurd value must not make a running total infinite for ever.
 	isSane := func(f float64) bool { return math.Abs(f) < 1e200 }
-	if !isSane(v.value) || !r.Delta && !isSane(s.value) {
+	if !isSane(v.value) || (!r.Delta && !isSane(s.value)) {
 		v.value = 0
 		s.endDoubt()
 	}
@@ -140,7 +142,8 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 		v.histogram.Sum = 0
 	}
 	_, exponent := math.Frexp(v.amount())
-	if s.grew = uint8(min(max(exponent, 0), 255)); v.first {
+	s.grew = uint8(min(max(exponent, 0), 255))
+	if v.first {
 		s.grew = 0
 	}
 	return v
@@ -155,7 +158,7 @@ func isAllNew(r *metric.Reading, p *eventTime, isRecent bool) bool {
 		return true
 	}
 	// The counter has started while the collector was watching.
-	return r.Start > p.Forgotten && (isRecent || r.Start > p.First && r.Start < r.Time)
+	return r.Start > p.Forgotten && (isRecent || (r.Start > p.First && r.Start < r.Time))
 }
 
 func (g *growth) amount() float64 {
@@ -218,7 +221,7 @@ func (s *series) isSuspect(r *metric.Reading, v *verdict) bool {
 		return false
 	}
 	// A second sender can come just before the first one is due. Only the next sample is early then.
-	return s.isOffBeat(r) || gain >= largeCounter && s.kind&isStale == 0
+	return s.isOffBeat(r) || (gain >= largeCounter && s.kind&isStale == 0)
 }
 
 // examine corrects the verdict about a suspect sample, or one that follows it.
@@ -228,12 +231,17 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 	if !s.isInDoubt() || isGreaterJump {
 		s.beginDoubt(r, v)
 	}
-	d, now := s.more.doubt, amountOf(r)
-	peak, wasBelow := d.peak.amount(), s.valueTime != d.peak.time
+	d := s.more.doubt
+	now := amountOf(r)
+	peak := d.peak.amount()
+	wasBelow := s.valueTime != d.peak.time
 	beyond, isBelow := since(d.peak, r)
-	isConfirmed, isFirstFall, hasReturned := false, v.reset && d.isOnlyJump(s), wasBelow && !isBelow
-	d.samples, d.uneven = d.samples+1, d.uneven || s.isUneven(r)
-	isFirstEvidence := len(d.counted) == 1 || len(d.counted) > 1 && isFirstFall
+	isConfirmed := false
+	isFirstFall := v.reset && d.isOnlyJump(s)
+	hasReturned := wasBelow && !isBelow
+	d.samples++
+	d.uneven = d.uneven || s.isUneven(r)
+	isFirstEvidence := len(d.counted) == 1 || (len(d.counted) > 1 && isFirstFall)
 	switch {
 	case d.colliding:
 	case len(d.counted) == 1 && !v.reset && !wasBelow && 16*d.jump < d.base, // a busy counter that simply goes on
@@ -241,37 +249,46 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 		s.endDoubt()
 		return
 	case v.reset:
-		d.low, isConfirmed = now, d.hasTwoBeats() && now >= d.base && 4*(now-d.base) < d.jump
+		d.low = now
+		isConfirmed = d.hasTwoBeats() && now >= d.base && 4*(now-d.base) < d.jump
 	case hasReturned && !d.hasTwoBeats():
 		d.returns = 0
 	case hasReturned:
 		// A young counter can also climb to its peak. But with three senders, the last step is not the whole way either.
 		step, over := now-s.value, now-peak
 		isClose := step >= 100*max(over, 1)
-		if d.returns++; 4*(peak-s.value) >= 3*(peak-d.low) {
+		d.returns++
+		if 4*(peak-s.value) >= 3*(peak-d.low) {
 			d.returns++
-			isClose = s.value == d.low && 4*over <= peak || step >= 10*over
+			isClose = (s.value == d.low && 4*over <= peak) || step >= 10*over
 		}
-		returnsOften := d.returns >= 6 && float64(d.returns)*peak >= 2*largeCounter || d.returns >= 16
-		isConfirmed = peak >= largeCounter && isClose || returnsOften
+		returnsOften := (d.returns >= 6 && float64(d.returns)*peak >= 2*largeCounter) || d.returns >= 16
+		isConfirmed = (peak >= largeCounter && isClose) || returnsOften
 	}
 	if isConfirmed {
-		v.mistaken, v.colliding, d.counted, d.colliding = d.counted, true, nil, true
+		v.mistaken = d.counted
+		v.colliding = true
+		d.counted = nil
+		d.colliding = true
 	}
 	returnedOnTwoBeats := hasReturned && d.hasTwoBeats()
 	if isConfirmed || isFirstFall || returnedOnTwoBeats {
 		d.since = r.Time
 	}
 	if hasReturned {
-		d.samples, d.uneven = 0, false
+		d.samples = 0
+		d.uneven = false
 	}
 	switch {
 	case !d.colliding:
 		d.counted = append(d.counted, v.growth)
 	case isBelow:
-		v.growth, v.reset, v.colliding = nothingOf(r), false, true
+		v.growth = nothingOf(r)
+		v.reset = false
+		v.colliding = true
 	default:
-		v.growth, v.reset = beyond, false
+		v.growth = beyond
+		v.reset = false
 	}
 	if !isBelow {
 		d.peak = growth{r.Time, r.Value, r.Histogram}
@@ -282,9 +299,11 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 }
 
 func (s *series) beginDoubt(r *metric.Reading, v *verdict) {
-	d, isNear := &doubt{peak: s.last(), base: s.value, since: r.Time}, v.reset && 2*amountOf(r) >= s.value
+	d := &doubt{peak: s.last(), base: s.value, since: r.Time}
+	isNear := v.reset && 2*amountOf(r) >= s.value
 	// Replicas scrape the same counter. So if the series changes to one that has a little less, the clocks differ.
-	if d.colliding = isNear && r.Replica != s.replica; !v.reset {
+	d.colliding = isNear && r.Replica != s.replica
+	if !v.reset {
 		d.jump = v.amount()
 	}
 	switch {
@@ -302,7 +321,8 @@ func (s *series) endDoubt() {
 	if !s.isInDoubt() {
 		return
 	}
-	if s.more.doubt = nil; s.more.histogram == nil && s.more.deltas == nil {
+	s.more.doubt = nil
+	if s.more.histogram == nil && s.more.deltas == nil {
 		s.more = nil
 	}
 }

@@ -46,8 +46,11 @@ func sameRules(a, b []*rule) bool {
 
 // edit changes to the rules of the program.
 func (c *collector) edit() error {
-	former, regrouping := c.byID, map[*collectedRule]bool{}
-	c.rules, c.byID, c.journal.outdated = nil, map[uint32]*collectedRule{}, true
+	former := c.byID
+	regrouping := map[*collectedRule]bool{}
+	c.rules = nil
+	c.byID = map[uint32]*collectedRule{}
+	c.journal.outdated = true
 	latest := max(c.head.Latest, c.head.Watermark, 0)
 	added := map[*collectedRule]int64{} // the newest sample that each new rule has missed
 	for _, r := range c.configured {
@@ -57,12 +60,14 @@ func (c *collector) edit() error {
 			added[c.byID[r.id]] = max(min(latest, c.head.Received), c.head.Watermark, 0) // a clock that is ahead counts only for its own rules
 			continue
 		}
-		if regrouping[kept] = kept.version != r.version; regrouping[kept] {
+		regrouping[kept] = kept.version != r.version
+		if regrouping[kept] {
 			kept.Edited = c.head.Clock
 		}
 		kept.change(r, max(latest, kept.Closed))
 		clear(kept.labels)
-		c.rules, c.byID[r.id] = append(c.rules, kept), kept
+		c.rules = append(c.rules, kept)
+		c.byID[r.id] = kept
 	}
 	for _, id := range slices.Sorted(maps.Keys(former)) {
 		if c.byID[id] == nil && former[id].has(Total) {
@@ -118,7 +123,8 @@ func (r *collectedRule) change(to *rule, latest int64) {
 		r.QuantilesSince = min(r.QuantilesSince, latest)
 	}
 	if r.Version != to.version {
-		r.Version, r.VersionSince = to.version, max(latest, r.Closed+1)
+		r.Version = to.version
+		r.VersionSince = max(latest, r.Closed+1)
 	}
 }
 
@@ -131,20 +137,25 @@ func greatestDivisor(a, b int64) int64 {
 
 // edit changes to the rules of the program.
 func (m *merger) edit() {
-	former, since := m.rules, m.head.Since
-	m.rules, m.head.Since, m.journal.outdated = nil, map[uint32]map[int64]int64{}, true
+	former := m.rules
+	since := m.head.Since
+	m.rules = nil
+	m.head.Since = map[uint32]map[int64]int64{}
+	m.journal.outdated = true
 	for _, to := range m.configured {
 		r := newMergedRule(to)
 		// The merger has ignored the cells of a new rule if a collector has had it first. A removed rule can have had the same series.
 		begins := m.head.Latest + min(m.head.Latest, 1)
 		if i := slices.IndexFunc(former, func(was *mergedRule) bool { return was.id == to.id }); i >= 0 {
 			m.carryOver(former[i], r)
-			former, begins = slices.Delete(former, i, i+1), r.closed
+			former = slices.Delete(former, i, i+1)
+			begins = r.closed
 			for _, earlier := range since[to.id] {
 				begins = max(begins, earlier)
 			}
 		}
-		m.rules, m.head.Since[to.id] = append(m.rules, r), map[int64]int64{}
+		m.rules = append(m.rules, r)
+		m.head.Since[to.id] = map[int64]int64{}
 		for _, every := range to.every {
 			if time, known := since[to.id][every]; known {
 				m.head.Since[to.id][every] = time
@@ -163,14 +174,17 @@ func (m *merger) edit() {
 
 // carryOver moves the groups of a rule to its new definition, and ends the series that this does not have.
 func (m *merger) carryOver(was, r *mergedRule) {
-	r.closed, r.written, r.groups = was.closed, was.written, was.groups
+	r.closed = was.closed
+	r.written = was.written
+	r.groups = was.groups
 	if len(r.every) > 0 && was.next != never {
 		r.next = r.windowEnd(r.closed + 1)
 	}
 	for group, g := range r.groups {
 		levels := make([]level, len(r.every))
 		for i, every := range r.every {
-			if levels[i].before = g.total; slices.Contains(was.every, every) {
+			levels[i].before = g.total
+			if slices.Contains(was.every, every) {
 				levels[i] = g.levels[slices.Index(was.every, every)]
 				levels[i].shown = 0
 			}
@@ -216,14 +230,17 @@ type completeness struct {
 }
 
 func (m *merger) completeness(r *mergedRule) *completeness {
-	c, since := &completeness{}, int64(0)
+	c := &completeness{}
+	since := int64(0)
 	for _, report := range m.reports {
 		own := report.rules[r.id]
 		if own == nil {
 			since = never
 			break
 		}
-		since, c.quantiles, c.version = max(since, own.Since), max(c.quantiles, own.QuantilesSince), max(c.version, own.VersionSince)
+		since = max(since, own.Since)
+		c.quantiles = max(c.quantiles, own.QuantilesSince)
+		c.version = max(c.version, own.VersionSince)
 		c.totals = max(c.totals, own.TotalsSince)
 		if first := m.reports[0].rules[r.id]; first != nil && first.Version != own.Version {
 			c.version = never

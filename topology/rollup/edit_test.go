@@ -35,7 +35,8 @@ func TestEdits(t *testing.T) {
 		"only a longer window": {func(r *rollup.Rule) { r.Every = seconds(120) }, "no longer has increase1m",
 			[]string{endedIncrease, `increase2m{env="p"} 240:120 360:120`, endedTotal, `total2m{env="p"} 120:110 240:230 360:350`}},
 		"other outputs": {func(r *rollup.Rule) {
-			r.Outputs, r.Quantiles = []rollup.Output{rollup.Count, rollup.Total}, []float64{1}
+			r.Outputs = []rollup.Output{rollup.Count, rollup.Total}
+			r.Quantiles = []float64{1}
 		}, "adds count1m",
 			[]string{`count1m{env="p"} 180:6 240:6 300:6 360:6`, endedIncrease, `quantile1m{env="p",quantile="1"} 240:242.289 300:301.913 360:361.458`, total}},
 		"other names": {func(r *rollup.Rule) { r.As = "{metric}_{output}" }, "adds x_increase",
@@ -48,7 +49,8 @@ func TestEdits(t *testing.T) {
 			[]string{endedIncrease + " 240:60 300:60 360:60", `total1m{env="p"} 0:0 60:50 120:110 120:140 120:stale 180:0 240:90 300:150 360:210`}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			after, series := before, []string{"x,env=p,job=a,i=1", "x,env=q,job=b,i=2", "x,env=p,job=b,i=3"}
+			after := before
+			series := []string{"x,env=p,job=a,i=1", "x,env=q,job=b,i=2", "x,env=p,job=b,i=3"}
 			c.edit(&after)
 			r := newRig(t, 3, rollup.Config{Rules: []rollup.Rule{before}})
 			r.scrape(10, 150, series...)
@@ -104,7 +106,8 @@ func TestResultsReplaceWhatNoLongerPasses(t *testing.T) {
 			for at := 10.0; at <= 400; at += 10 {
 				p := point("x,pod=1", at, at)
 				p.Passed = at <= passesUntil
-				switch r.live(p); at {
+				r.live(p)
+				switch at {
 				case 150:
 					r.deploy(other, rollup.Rule{Name: "r", Match: "x", Without: []string{"pod"}, Every: seconds(60), Outputs: []rollup.Output{output}, As: "{metric}"})
 				case 170, 240:
@@ -119,7 +122,8 @@ func TestResultsReplaceWhatNoLongerPasses(t *testing.T) {
 
 func TestResultsThatComeBackDoNotCount(t *testing.T) {
 	rule := rollup.Rule{Name: "r", Match: "x", Without: []string{"pod"}, Every: seconds(60), Outputs: []rollup.Output{rollup.Total}, As: "{metric}"}
-	r, last := newRig(t, 2, rollup.Config{Rules: []rollup.Rule{rule}}), 0.0
+	r := newRig(t, 2, rollup.Config{Rules: []rollup.Rule{rule}})
+	last := 0.0
 	output := r.Output(results)
 	for at := 10.0; at <= 630; at += 10 {
 		r.live(point("x,pod=1", at, at))

@@ -107,7 +107,8 @@ func (p *eventTime) moveClock(timestamp int64, l limits) {
 	switch {
 	case timestamp >= p.Received:
 	case p.Lagging == 0 || timestamp < p.Lagging-l.silence:
-		p.Lagging, p.Lagged = timestamp, max(0, p.Lagged-step)
+		p.Lagging = timestamp
+		p.Lagged = max(0, p.Lagged-step)
 	case timestamp > p.Lagging:
 		p.Lagged += min(timestamp-p.Lagging, step)
 		p.Lagging = timestamp
@@ -119,7 +120,9 @@ func (p *eventTime) moveClock(timestamp int64, l limits) {
 		p.OutageEnds = p.Clock + l.silence
 	}
 	p.Clock += min(max(0, timestamp-p.Received), step)
-	p.Received, p.Lagging, p.Lagged = timestamp, 0, 0
+	p.Received = timestamp
+	p.Lagging = 0
+	p.Lagged = 0
 }
 
 // isAlive reports whether windows can wait for a series, by its fields with these names.
@@ -139,7 +142,8 @@ func (c *collector) noteRequest(b *metric.Contents) {
 		}
 	}
 	for _, id := range b.Rules {
-		if note(c.byID[id]); id == metric.EveryRule {
+		note(c.byID[id])
+		if id == metric.EveryRule {
 			for _, r := range c.rules {
 				note(r)
 			}
@@ -149,19 +153,22 @@ func (c *collector) noteRequest(b *metric.Contents) {
 
 // advance moves the watermarks after a record. Finding the least promises can take long, so it happens only eight times within the grace.
 func (c *collector) advance() {
-	p, l := &c.head.eventTime, c.limits
+	p := &c.head.eventTime
+	l := c.limits
 	if elapsed := p.now() - p.Promised; elapsed >= l.grace/8 {
 		for i := range p.Ages {
 			p.Ages[i] += min(elapsed, l.grace/2) // half of the grace is left after an outage
 		}
-		p.Ages, p.Promised = append(p.Ages, 0), p.now()
+		p.Ages = append(p.Ages, 0)
+		p.Promised = p.now()
 		for len(p.Ages) > 1 && p.Ages[1] >= l.grace {
 			p.Ages = p.Ages[1:]
 		}
 		c.findSlowest()
 		for _, r := range c.rules {
 			r.Promises = append(r.Promises, min(r.slowestAt, cmp.Or(r.Behind, never), p.Newest))
-			r.Promises, r.Behind = r.Promises[max(0, len(r.Promises)-len(p.Ages)):], 0
+			r.Promises = r.Promises[max(0, len(r.Promises)-len(p.Ages)):]
+			r.Behind = 0
 			if p.Ages[0] >= l.grace && p.Clock >= p.OutageEnds && len(r.Promises) == len(p.Ages) {
 				r.Watermark = max(r.Watermark, slices.Min(r.Promises))
 			}
@@ -179,13 +186,16 @@ func (c *collector) advance() {
 // findSlowest finds the series with the least promise for each rule.
 func (c *collector) findSlowest() {
 	for _, r := range c.rules {
-		r.slowest, r.slowestAt, r.step = 0, never, 0
+		r.slowest = 0
+		r.slowestAt = never
+		r.step = 0
 	}
 	for i := range c.pages {
 		for _, h := range c.pages[i].holders(&c.head.eventTime, c.limits) {
 			h.rule.step = max(h.rule.step, int64(h.step))
 			if h.promise < h.rule.slowestAt {
-				h.rule.slowest, h.rule.slowestAt = h.id, h.promise
+				h.rule.slowest = h.id
+				h.rule.slowestAt = h.promise
 			}
 		}
 	}

@@ -100,7 +100,8 @@ func TestCollidingSendersInventNothing(t *testing.T) {
 				for _, s := range senders {
 					for at := 1 + s.offset; at < 300; at += cmp.Or(s.every, 15) {
 						p := point("x", at+s.ahead, s.value+at)
-						if p.Replica = s.replica; s.started != 0 {
+						p.Replica = s.replica
+						if s.started != 0 {
 							p.Start = noon + s.started*second
 						}
 						if asHistogram {
@@ -112,7 +113,8 @@ func TestCollidingSendersInventNothing(t *testing.T) {
 				slices.SortStableFunc(points, func(a, b metric.Point) int { return cmp.Compare(a.Time, b.Time) })
 				r := newRig(t, 1, oneRule(rollup.Total))
 				for i, p := range points {
-					if r.live(p); i < 6 {
+					r.live(p)
+					if i < 6 {
 						r.Restart()
 					}
 				}
@@ -165,11 +167,14 @@ func TestUnpunctualSendersLoseNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, 2))
-			r, values, want := newRig(t, 1, oneRule(rollup.Total)), make([]float64, 500*seeds(t, 2)), 0.0
+			r := newRig(t, 1, oneRule(rollup.Total))
+			values := make([]float64, 500*seeds(t, 2))
+			want := 0.0
 			for scrape := range 60 {
 				var points []metric.Point
 				for i, last := range values {
-					if values[i] = sender.next(random, scrape, last); values[i] < last {
+					values[i] = sender.next(random, scrape, last)
+					if values[i] < last {
 						last = 0
 					}
 					if scrape > 0 {
@@ -197,7 +202,8 @@ func TestCollisionDuringAnEarlierDoubt(t *testing.T) {
 	for joins := 60.0; joins < 240; joins += 30 {
 		r := newRig(t, 1, oneRule(rollup.Total))
 		for at := 1.0; at < 400; at += 30 {
-			if r.live(point("x", at, 50*at)); at > joins {
+			r.live(point("x", at, 50*at))
+			if at > joins {
 				r.live(point("x", at+26, 1e6))
 			}
 		}
@@ -225,8 +231,10 @@ func TestChangeOfReplicaIsNoReset(t *testing.T) {
 	r := newRig(t, 1, oneRule(rollup.Total))
 	for at := 1.0; at < 200; at += 5 {
 		p := point("x", at, 1e6+at)
-		if p.Replica = 1; at > 100 { // the clock of the second replica is 20 seconds ahead
-			p.Replica, p.Value = 2, p.Value-20
+		p.Replica = 1
+		if at > 100 { // the clock of the second replica is 20 seconds ahead
+			p.Replica = 2
+			p.Value -= 20
 		}
 		r.live(p)
 	}
@@ -251,34 +259,46 @@ func generateSender(random *rand.Rand, name string) (s generatedSender) {
 	if random.IntN(3) == 0 {
 		clock = (random.Int64N(45) - 40) * minute
 	}
-	outage, length := random.Int64N(growthLength/2), random.Int64N(1+random.Int64N(growthLength/2))
-	keeps, tellsStart, isDelta := random.IntN(2) == 0, random.IntN(2) == 0, random.IntN(4) == 0
+	outage := random.Int64N(growthLength / 2)
+	length := random.Int64N(1 + random.Int64N(growthLength/2))
+	keeps := random.IntN(2) == 0
+	tellsStart := random.IntN(2) == 0
+	isDelta := random.IntN(4) == 0
 	s.mayLose = length-clock > growthMemory-5*minute
 	var queue []metric.Point
 	var value, unsent float64
 	for now, reset := random.Int64N(10*minute)+1, int64(0); now < growthLength-20*minute; now += 30 * second {
-		isAway, gain := now > outage && now < outage+length, float64(random.IntN(500))
-		isDropped := random.IntN(20) == 0 || isAway && !keeps
+		isAway := now > outage && now < outage+length
+		gain := float64(random.IntN(500))
+		isDropped := random.IntN(20) == 0 || (isAway && !keeps)
 		if started == 0 {
-			started, value, gain = noon-24*60*minute, 1e6, 0
+			started = noon - 24*60*minute
+			value = 1e6
+			gain = 0
 		} else if !isDropped && unsent == 0 && now-reset > 10*minute && random.IntN(30) == 0 { // what was not scraped before a reset is lost anywhere
-			started, value, reset = noon+now+clock-second, 0, now
+			started = noon + now + clock - second
+			value = 0
+			reset = now
 		}
-		if value, unsent = value+gain, unsent+gain; !isDropped {
+		value, unsent = value+gain, unsent+gain
+		if !isDropped {
 			p := point(name, float64(now+clock)/1000, value)
 			if isDelta {
-				p.Delta, p.Value = true, unsent
+				p.Delta = true
+				p.Value = unsent
 			} else if tellsStart {
 				p.Start = started
 			}
 			if len(s.requests)+len(queue) > 0 || isDelta {
 				s.growth += unsent
 			}
-			queue, unsent = append(queue, p), 0
+			queue = append(queue, p)
+			unsent = 0
 		}
 		// The answer to the last request before an outage is lost, and so is one now and then.
 		if !isAway && len(queue) > 0 {
-			if s.requests = append(s.requests, modelRequest{noon + now, queue}); random.IntN(10) > 0 && (now > outage || now+30*second <= outage) {
+			s.requests = append(s.requests, modelRequest{noon + now, queue})
+			if random.IntN(10) > 0 && (now > outage || now+30*second <= outage) {
 				queue = nil
 			}
 		}
@@ -305,7 +325,8 @@ func TestTotalsGrowLikeTheirCounters(t *testing.T) {
 		}
 		slices.SortStableFunc(requests, func(a, b modelRequest) int { return cmp.Compare(a.received, b.received) })
 		for _, request := range requests {
-			if r.send(request.received, request.points...); random.IntN(20) == 0 {
+			r.send(request.received, request.points...)
+			if random.IntN(20) == 0 {
 				r.Commit()
 			}
 			if random.IntN(200) == 0 {
@@ -316,7 +337,7 @@ func TestTotalsGrowLikeTheirCounters(t *testing.T) {
 		visible := r.visibleGrowth()
 		for name, s := range senders {
 			for every := range strings.FieldsSeq("1m 5m") {
-				if got := visible[fmt.Sprintf(`r:x:total%s{i=%q}`, every, name)]; got > s.growth || got < s.growth && !s.mayLose {
+				if got := visible[fmt.Sprintf(`r:x:total%s{i=%q}`, every, name)]; got > s.growth || (got < s.growth && !s.mayLose) {
 					t.Errorf("seed %d: the total%s of sender %s has grown by %v, and its counter by %v", seed, every, name, got, s.growth)
 				}
 			}

@@ -84,7 +84,8 @@ func (j *journal) read(kind byte, value any) error {
 	if err != nil || !found {
 		return err
 	}
-	if j.saved[kind], err = decompress(nil, row); err != nil {
+	j.saved[kind], err = decompress(nil, row)
+	if err != nil {
 		return err
 	}
 	return json.Unmarshal(j.saved[kind], value)
@@ -107,7 +108,9 @@ func (j *journal) load(head any) (rules []*rule, snapshot, changes []byte, err e
 		var invalid error
 		err = j.store.Scan([]byte{kind}, []byte{kind + 1}, false, func(_, row []byte) bool {
 			plain, invalid = decompress(plain, row)
-			data, size.rows, size.bytes = append(data, plain...), size.rows+1, size.bytes+len(row)
+			data = append(data, plain...)
+			size.rows++
+			size.bytes += len(row)
 			return invalid == nil
 		})
 		return data, cmp.Or(err, invalid)
@@ -141,7 +144,10 @@ func (j *journal) flush(head any, rules []Rule, snapshot func([]byte) []byte, no
 		return j.extend(journalRow, &j.logged, changes, now)
 	}
 	former, formerLog := j.snapshot, j.logged
-	j.snapshot, j.logged, j.outdated, j.changes = extent{}, extent{}, false, nil
+	j.snapshot = extent{}
+	j.logged = extent{}
+	j.outdated = false
+	j.changes = nil
 	err = j.extend(snapshotRow, &j.snapshot, snapshot(make([]byte, 0, former.bytes)), now)
 	for row := j.snapshot.rows; row < former.rows && err == nil; row++ {
 		err = j.store.Delete(rowKey(snapshotRow, row), now)
@@ -160,7 +166,8 @@ func (j *journal) extend(kind byte, size *extent, data []byte, now int64) error 
 		if err := j.store.Put(rowKey(kind, size.rows), row, now); err != nil {
 			return err
 		}
-		size.rows, size.bytes = size.rows+1, size.bytes+len(row)
+		size.rows++
+		size.bytes += len(row)
 	}
 	return nil
 }

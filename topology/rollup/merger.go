@@ -95,7 +95,8 @@ type level struct {
 func newMerger(i *run.Instance, n *graph.Node, rules []*rule) *merger {
 	m := &merger{i: i, operator: n.Name, next: run.Next[string, Sample](i, n), configured: rules,
 		reports: map[int64]*report{}, unsaved: map[int64]bool{}, relabeled: map[metric.Labels]bool{}}
-	m.journal.store, m.head.Since = i.Ctx.Store(n.Store.Name), map[uint32]map[int64]int64{}
+	m.journal.store = i.Ctx.Store(n.Store.Name)
+	m.head.Since = map[uint32]map[int64]int64{}
 	i.Register(m)
 	return m
 }
@@ -131,14 +132,16 @@ func (m *merger) process(record *run.Record[string, []byte]) error {
 		if err != nil {
 			return run.Broken(m.i, m.operator, err)
 		}
-		m.reports[report.partition], m.unsaved[report.partition] = report, true
+		m.reports[report.partition] = report
+		m.unsaved[report.partition] = true
 		m.head.Partitions = max(m.head.Partitions, report.partitions)
 		m.follow(report)
 		m.sumUpReports()
 		return m.Punctuate()
 	}
 	r := m.rule(uint32(d.Int()))
-	if m.head.Latest = max(m.head.Latest, record.Time.UnixMilli()); r == nil { // it was removed, or a later version of the program has added it
+	m.head.Latest = max(m.head.Latest, record.Time.UnixMilli())
+	if r == nil { // it was removed, or a later version of the program has added it
 		return nil
 	}
 	m.journal.changes = metric.AppendText(metric.AppendInts(m.journal.changes, cellsEntry), record.Value)
@@ -147,7 +150,9 @@ func (m *merger) process(record *run.Record[string, []byte]) error {
 
 func (r *mergedRule) addCells(d *metric.Decoder) error {
 	for d.More() {
-		g, bound, c := r.group(d.Text()), d.Text(), readCell(d)
+		g := r.group(d.Text())
+		bound := d.Text()
+		c := readCell(d)
 		if len(bound) > 0 && string(bound) != g.otherBound {
 			g.otherBound = string(bound)
 		}
@@ -172,7 +177,8 @@ func (m *merger) sumUpReports() {
 			}
 		}
 		if doubt := m.doubt(r); doubt != r.doubt {
-			if r.doubt = doubt; doubt != "" {
+			r.doubt = doubt
+			if doubt != "" {
 				m.i.Ctx.Warn(m.operator, fmt.Errorf("rule %s: %s", r.Name, doubt))
 			}
 		}
@@ -205,13 +211,15 @@ func (m *merger) Punctuate() error {
 		if r == nil {
 			return false, nil
 		}
-		end, since := r.next, m.completeness(r)
+		end := r.next
+		since := m.completeness(r)
 		m.i.Ctx.Changed()
 		m.journal.changes = since.append(metric.AppendInts(m.journal.changes, closeEntry, int64(r.id), end))
 		if err := m.closeAt(r, end, since); err != nil {
 			return true, err
 		}
-		if m.explainGap(r, since.levels[0]); since.version == never && since.levels[0] != never {
+		m.explainGap(r, since.levels[0])
+		if since.version == never && since.levels[0] != never {
 			m.i.Ctx.Warn(m.operator, fmt.Errorf("the processes have different series for rule %s, so its totals can count too much or too little: "+
 				"give all the same rules", r.Name))
 		}
@@ -244,7 +252,9 @@ func (m *merger) explainGap(r *mergedRule, since int64) {
 
 // closeAt closes the windows of a rule with one end.
 func (m *merger) closeAt(r *mergedRule, end int64, since *completeness) error {
-	r.closed, r.next, r.conflict = end, never, ""
+	r.closed = end
+	r.next = never
+	r.conflict = ""
 	clear(m.relabeled)
 	for i, every := range r.every {
 		if end%every == 0 {
@@ -290,12 +300,15 @@ func (g *mergedGroup) takeCells(every []int64, end, totalsSince int64) (used kin
 			g.addToTotal(&c, end)
 		}
 		g.total.time = end
-		used, g.regrouped = used|c.bounds, g.regrouped || c.regrouped
+		used |= c.bounds
+		g.regrouped = g.regrouped || c.regrouped
 		for i, length := range every {
-			if l, windowEnd := &g.levels[i], (end+length-1)/length*length; c.end > windowEnd-length {
+			l := &g.levels[i]
+			windowEnd := (end + length - 1) / length * length
+			if c.end > windowEnd-length {
 				l.cell.end = windowEnd
 				l.cell.merge(&c)
-			} else if c.increase > 0 || c.histogram != nil && c.histogram.Count > 0 {
+			} else if c.increase > 0 || (c.histogram != nil && c.histogram.Count > 0) {
 				l.grown = true
 			}
 		}
@@ -330,7 +343,9 @@ func (g *mergedGroup) addToTotal(c *cell, end int64) {
 // lower its resolution for ever. PromQL takes a finer layout for a reset. That loses the observations since the last result, so it
 // waits until the longest window has shown all of them.
 func (g *mergedGroup) regainsResolution(c *cell) bool {
-	h, total, longest := c.histogram, g.total.histogram, &g.levels[len(g.levels)-1]
+	h := c.histogram
+	total := g.total.histogram
+	longest := &g.levels[len(g.levels)-1]
 	isShown := !longest.grown && (longest.cell.histogram == nil || longest.cell.histogram.Count == 0)
 	return h != nil && total != nil && h.Count > 0 && isFiner(h, total) && c.due-g.needed > forgetAfter && isShown
 }

@@ -22,7 +22,7 @@ const (
 
 // Flush implements run.Stateful.
 func (m *merger) Flush() error {
-	if err := m.Punctuate(); err != nil || m.head.Partitions == 0 && len(m.journal.changes) == 0 { // a watermark can arrive without a record
+	if err := m.Punctuate(); err != nil || (m.head.Partitions == 0 && len(m.journal.changes) == 0) { // a watermark can arrive without a record
 		return err
 	}
 	now := m.i.Ctx.WallTime()
@@ -72,7 +72,8 @@ func (m *merger) restore() error {
 	if err == nil {
 		err = m.replay(metric.NewDecoder(changes))
 	}
-	if m.split(); err == nil && !sameRules(former, m.configured) {
+	m.split()
+	if err == nil && !sameRules(former, m.configured) {
 		m.edit()
 	}
 	m.sumUpReports()
@@ -94,10 +95,17 @@ func (m *merger) loadReports() error {
 
 func (m *merger) loadSnapshot(d *metric.Decoder) error {
 	for _, r := range m.rules {
-		r.closed, r.next, r.written = d.Int(), d.Int(), d.Int()
+		r.closed = d.Int()
+		r.next = d.Int()
+		r.written = d.Int()
 		for range d.Count() {
 			g := r.group(d.Text())
-			g.bound, g.otherBound, g.cells, g.total, g.needed, g.regrouped = string(d.Text()), string(d.Text()), readCells(d), readGrowth(d), d.Int(), d.Int() != 0
+			g.bound = string(d.Text())
+			g.otherBound = string(d.Text())
+			g.cells = readCells(d)
+			g.total = readGrowth(d)
+			g.needed = d.Int()
+			g.regrouped = d.Int() != 0
 			for i := range g.levels {
 				g.levels[i] = level{readCell(d), readGrowth(d), d.Int() != 0, outputSet(d.Int())}
 			}
@@ -110,7 +118,8 @@ func (m *merger) replay(d *metric.Decoder) (err error) {
 	m.replaying = true
 	defer func() { m.replaying = false }()
 	for d.More() && err == nil {
-		entry, kind := d, d.Int()
+		entry := d
+		kind := d.Int()
 		if kind == cellsEntry {
 			entry = metric.NewDecoder(d.Text())
 			entry.Int()

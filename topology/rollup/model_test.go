@@ -62,14 +62,17 @@ func modelSeries(random *rand.Rand) (all [][]metric.Point) {
 			to = min(modelLength, from+random.Int64N(20*minute))
 		}
 		var points []metric.Point
-		name, step, value := fmt.Sprintf("%c,job=%d,instance=%d", "cg"[i%2], i%3, i), []int64{5, 15, 30}[random.IntN(3)]*second, 1000.0
+		name := fmt.Sprintf("%c,job=%d,instance=%d", "cg"[i%2], i%3, i)
+		step := []int64{5, 15, 30}[random.IntN(3)] * second
+		value := 1000.0
 		for at := from + 500*random.Int64N(10) + 500; at < to; at += step {
 			p := point(name, float64(at)/1000, 0)
-			if value += float64(random.IntN(20)); i%2 == 1 || random.IntN(30) == 0 {
+			value += float64(random.IntN(20))
+			if i%2 == 1 || random.IntN(30) == 0 {
 				value = float64(random.IntN(100)) / 4
 			}
 			p.Value = value
-			goesStale := i >= 8 && (random.IntN(50) == 0 || at+step >= to && i%4 < 2)
+			goesStale := i >= 8 && (random.IntN(50) == 0 || (at+step >= to && i%4 < 2))
 			if goesStale {
 				p.Value = stale
 			}
@@ -96,7 +99,8 @@ func modelRequests(random *rand.Rand, series [][]metric.Point) (requests []model
 			queue = append(queue, series[i]...)
 		}
 		slices.SortStableFunc(queue, func(a, b metric.Point) int { return cmp.Compare(a.Time, b.Time) })
-		back, most := outage+10*minute+random.Int64N(5*second), 30+random.IntN(300)
+		back := outage + 10*minute + random.Int64N(5*second)
+		most := 30 + random.IntN(300)
 		for now := noon + random.Int64N(second); len(queue) > 0; now += 2 * second {
 			if now >= outage && now < back {
 				now = back
@@ -108,7 +112,8 @@ func modelRequests(random *rand.Rand, series [][]metric.Point) (requests []model
 			if n == 0 {
 				continue
 			}
-			if requests = append(requests, modelRequest{now, queue[:n]}); random.IntN(20) > 0 {
+			requests = append(requests, modelRequest{now, queue[:n]})
+			if random.IntN(20) > 0 {
 				queue = queue[n:]
 			}
 		}
@@ -131,17 +136,22 @@ func (w *modelWindow) add(points []metric.Point, start, end int64) {
 		if p.Time > end {
 			break
 		}
-		if latest = p; math.IsNaN(p.Value) {
+		latest = p
+		if math.IsNaN(p.Value) {
 			continue
 		}
 		growth := 0.0
 		if before != nil {
-			if growth = p.Value - before.Value; growth < 0 {
+			growth = p.Value - before.Value
+			if growth < 0 {
 				growth = p.Value
 			}
 		}
-		if w.total, before = w.total+growth, p; p.Time > start {
-			w.values, w.increase = append(w.values, p.Value), w.increase+growth
+		w.total += growth
+		before = p
+		if p.Time > start {
+			w.values = append(w.values, p.Value)
+			w.increase += growth
 		}
 	}
 	if latest != nil && latest == before && end-latest.Time < 5*minute {
@@ -158,13 +168,20 @@ func (w *modelWindow) outputs(seconds float64) map[rollup.Output]float64 {
 	}
 	out := map[rollup.Output]float64{}
 	if n := float64(len(w.values)); n > 0 {
-		out["sum"], out["count"], out["min"], out["max"], out["avg"] = sum(w.values), n, slices.Min(w.values), slices.Max(w.values), sum(w.values)/n
+		out["sum"] = sum(w.values)
+		out["count"] = n
+		out["min"] = slices.Min(w.values)
+		out["max"] = slices.Max(w.values)
+		out["avg"] = sum(w.values) / n
 	}
 	if len(w.last) > 0 {
-		out["last"], out["series"] = sum(w.last), float64(len(w.last))
+		out["last"] = sum(w.last)
+		out["series"] = float64(len(w.last))
 	}
 	if len(out) > 0 {
-		out["increase"], out["rate"], out["total"] = w.increase, w.increase/seconds, w.total
+		out["increase"] = w.increase
+		out["rate"] = w.increase / seconds
+		out["total"] = w.total
 	}
 	return out
 }
@@ -182,10 +199,14 @@ func modelResults(series [][]metric.Point, rules []rollup.Rule) map[modelKey]flo
 		}
 		join := func(rule string, group rollup.Labels) { groups[rule][group] = append(groups[rule][group], points) }
 		labels := rollup.Labels(points[0].Labels)
-		if join("job", labels.With("instance", "")); labels.Name() == "g" {
+		join("job", labels.With("instance", ""))
+		if labels.Name() == "g" {
 			join("each", labels)
-		} else if join("growth", labels.With("instance", "")); labels.Get("job") != "1" {
-			join("all", rollup.NewLabels("c", nil))
+		} else {
+			join("growth", labels.With("instance", ""))
+			if labels.Get("job") != "1" {
+				join("all", rollup.NewLabels("c", nil))
+			}
 		}
 	}
 	want := map[modelKey]float64{}
@@ -222,7 +243,8 @@ func TestEqualsTheDefinition(t *testing.T) {
 		commitEvery := []int{5, 100, len(requests)}[seed%3]
 		r := newRig(t, 1+random.IntN(4), rollup.Config{Rules: editedRules[1], MaxDelay: 20 * time.Minute}, streamtest.ManualCommit())
 		for _, request := range requests {
-			if r.send(request.received, request.points...); random.IntN(commitEvery) == 0 {
+			r.send(request.received, request.points...)
+			if random.IntN(commitEvery) == 0 {
 				r.Commit()
 			}
 			if random.IntN(150) == 0 && commitEvery < len(requests) {
@@ -240,7 +262,8 @@ func TestEqualsTheDefinition(t *testing.T) {
 
 func compareWithModel(t *testing.T, seed uint64, r *rig, want, allowed map[modelKey]float64) {
 	r.wantDropped(t, "colliding-sample", 0)
-	last, compared := map[string]rollup.Sample{}, 0
+	last := map[string]rollup.Sample{}
+	compared := 0
 	for _, record := range r.Output(results).Read() {
 		s, before := record.Value, last[record.Key]
 		key := modelKey{record.Key, s.Time.UnixMilli()}
@@ -262,7 +285,8 @@ func compareWithModel(t *testing.T, seed uint64, r *rig, want, allowed map[model
 	if compared != len(want) || compared < 1000 {
 		t.Errorf("seed %d: got %d of %d results", seed, compared, len(want))
 	}
-	if r.wantDropped(t, "late-sample", 0); r.Dropped("r-series", "duplicate") == 0 {
+	r.wantDropped(t, "late-sample", 0)
+	if r.Dropped("r-series", "duplicate") == 0 {
 		t.Errorf("seed %d: no sample was repeated", seed)
 	}
 }

@@ -122,7 +122,8 @@ func (m *merger) rival(r *mergedRule, group metric.Labels) *mergedRule {
 	}
 	isEarlier := true
 	for _, other := range m.rules {
-		if isEarlier = isEarlier && other != r; other.every[0] > r.every[0] || other.every[0] == r.every[0] && !isEarlier {
+		isEarlier = isEarlier && other != r
+		if other.every[0] > r.every[0] || (other.every[0] == r.every[0] && !isEarlier) {
 			continue
 		}
 		g := other.groups[group]

@@ -43,7 +43,8 @@ func (o *outbox) add(rule uint32, labels metric.Labels, bound string, c *cell) e
 	if len(m) == 0 {
 		m = metric.AppendInts(m, cellsMessage, int64(rule))
 	}
-	if m = c.append(metric.AppendText(metric.AppendText(m, labels), bound)); len(m) < rowBytes {
+	m = c.append(metric.AppendText(metric.AppendText(m, labels), bound))
+	if len(m) < rowBytes {
 		o.messages[key] = m
 		return nil
 	}
@@ -54,7 +55,8 @@ func (o *outbox) add(rule uint32, labels metric.Labels, bound string, c *cell) e
 // flush sends the remaining cells of the window with an end.
 func (o *outbox) flush(end int64) error {
 	for key, m := range o.messages {
-		if o.messages[key] = nil; len(m) > 0 {
+		o.messages[key] = nil
+		if len(m) > 0 {
 			if err := o.send(key, m, end); err != nil {
 				return err
 			}
@@ -100,10 +102,12 @@ func (r *report) append(dst []byte) []byte {
 func readReport(d *metric.Decoder) (*report, error) {
 	r := &report{d.Int(), d.Int(), d.Int(), map[uint32]*ruleReport{}}
 	for d.More() {
-		id, x := uint32(d.Int()), &ruleReport{closed: d.Int()}
+		id := uint32(d.Int())
+		x := &ruleReport{closed: d.Int()}
 		x.coverage = coverage{d.Int(), d.Int(), d.Int(), d.Int(), d.Int(), uint64(d.Int()), d.Int(), d.Int()}
 		x.findings = findings{d.Int() != 0, d.Int(), uint64(d.Int()), d.Int(), string(d.Text())}
-		if r.rules[id] = x; x.Length <= 0 || x.FormerLength <= 0 {
+		r.rules[id] = x
+		if x.Length <= 0 || x.FormerLength <= 0 {
 			d.Fail()
 		}
 	}
@@ -126,7 +130,8 @@ func (o *outbox) report(r *report) error {
 
 // findMergers sets everyMerger. It takes all keys if their partitions are not known.
 func (o *outbox) findMergers() {
-	ctx, reached := o.i.Ctx, map[int32]bool{}
+	ctx := o.i.Ctx
+	reached := map[int32]bool{}
 	for key := range messageKeys {
 		if ctx, ok := ctx.(plan.PartitionContext); ok {
 			partition, known := ctx.PartitionOf(o.repartition, []byte(strconv.Itoa(key)))

@@ -11,7 +11,8 @@ import (
 // of returns a result of a window, other than the total. It returns false if there is none, such as the average of no samples. If a
 // group has both numbers and histograms, the histograms count.
 func (r *result) of(c *cell) (s Sample, exists bool) {
-	o, seconds := r.output, r.every.Seconds()
+	o := r.output
+	seconds := r.every.Seconds()
 	switch o {
 	case "":
 		return c.quantile(r.quantile)
@@ -61,8 +62,11 @@ const (
 
 // emitWindow emits the results of a group for the window of a level that has just closed.
 func (m *merger) emitWindow(r *mergedRule, level int, group metric.Labels, g *mergedGroup, since *completeness) error {
-	l, start := &g.levels[level], r.closed-r.every[level]
-	c, former, isComplete := &l.cell, l.shown, start >= since.levels[level]
+	l := &g.levels[level]
+	start := r.closed - r.every[level]
+	c := &l.cell
+	former := l.shown
+	isComplete := start >= since.levels[level]
 	l.shown = 0
 	hasResults := isComplete && (c.hasSeries() || l.grown)
 	if former == 0 && !hasResults {
@@ -86,8 +90,11 @@ func (m *merger) emitWindow(r *mergedRule, level int, group metric.Labels, g *me
 			exists = exists && groupComplete && quantilesComplete
 		}
 		wasShown := former&result.bit() != 0
-		if exists = exists && isComplete; exists {
-			l.shown, r.emitted[level], r.written = l.shown|result.bit(), r.emitted[level]+1, r.closed
+		exists = exists && isComplete
+		if exists {
+			l.shown |= result.bit()
+			r.emitted[level]++
+			r.written = r.closed
 		} else if wasShown {
 			s = Sample{Stale: true}
 		} else {
@@ -142,7 +149,8 @@ func (m *merger) send(labels metric.Labels, s Sample, time, at int64) error {
 	if labels == "" {
 		return nil
 	}
-	s.Labels, s.Time = Labels(labels), run.At(time)
+	s.Labels = Labels(labels)
+	s.Time = run.At(time)
 	key := labels.String()
 	m.recent.note(key, &s)
 	return emit(m.i, m.next, key, s, at)

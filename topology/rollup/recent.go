@@ -45,7 +45,8 @@ const (
 func (r *recent) note(text string, s *Sample) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	labels, point := metric.Labels(s.Labels), rollupinfo.ResultPoint{Time: s.Time.UnixMilli(), Value: s.Value}
+	labels := metric.Labels(s.Labels)
+	point := rollupinfo.ResultPoint{Time: s.Time.UnixMilli(), Value: s.Value}
 	if s.Stale {
 		r.forget(labels)
 		return
@@ -56,13 +57,15 @@ func (r *recent) note(text string, s *Sample) {
 			return
 		}
 		if r.series == nil {
-			r.series, r.names = map[metric.Labels]*rollupinfo.ResultSeries{}, map[string]int{}
+			r.series = map[metric.Labels]*rollupinfo.ResultSeries{}
+			r.names = map[string]int{}
 		}
 		kept = &rollupinfo.ResultSeries{Labels: clip(text, 2000)}
 		r.series[labels] = kept
 		r.names[labels.Name()]++
 	}
-	if kept.Histogram = s.Histogram != nil; kept.Histogram {
+	kept.Histogram = s.Histogram != nil
+	if kept.Histogram {
 		point.Value = s.Histogram.Count
 	}
 	if metric.IsFinite(point.Value) {
@@ -72,7 +75,7 @@ func (r *recent) note(text string, s *Sample) {
 
 // admits reports whether a further series is kept.
 func (r *recent) admits(labels metric.Labels, time int64) bool {
-	if len(r.series) < firstSeries || len(r.series) < 2*firstSeries && r.names[labels.Name()] < seriesPerName {
+	if len(r.series) < firstSeries || (len(r.series) < 2*firstSeries && r.names[labels.Name()] < seriesPerName) {
 		return true
 	}
 	r.wishes = slices.DeleteFunc(r.wishes, func(w wish) bool { return w.series <= 0 || w.until < time })
@@ -81,7 +84,8 @@ func (r *recent) admits(labels metric.Labels, time int64) bool {
 		return false
 	}
 	r.wishes[i].series--
-	if r.granted = append(r.granted, labels); len(r.granted) > maxGranted {
+	r.granted = append(r.granted, labels)
+	if len(r.granted) > maxGranted {
 		r.forget(r.granted[0])
 		r.granted = slices.Delete(r.granted, 0, 1)
 	}
@@ -93,7 +97,8 @@ func (r *recent) forget(labels metric.Labels) {
 		return
 	}
 	delete(r.series, labels)
-	if r.names[labels.Name()]--; r.names[labels.Name()] == 0 {
+	r.names[labels.Name()]--
+	if r.names[labels.Name()] == 0 {
 		delete(r.names, labels.Name())
 	}
 }

@@ -49,8 +49,10 @@ var (
 
 func newRelabeler(steps []Relabel) (r relabeler, err error) {
 	for i, s := range steps {
-		s.Action, s.Regex = strings.ToLower(cmp.Or(s.Action, "replace")), cmp.Or(s.Regex, "(.*)")
-		s.Separator, s.Replacement = cmp.Or(s.Separator, new(";")), cmp.Or(s.Replacement, new("$1"))
+		s.Action = strings.ToLower(cmp.Or(s.Action, "replace"))
+		s.Regex = cmp.Or(s.Regex, "(.*)")
+		s.Separator = cmp.Or(s.Separator, new(";"))
+		s.Replacement = cmp.Or(s.Replacement, new("$1"))
 		step := relabelStep{Relabel: s}
 		if _, err = regexp.Compile(s.Regex); err == nil { // alone, so that the error shows only what the user wrote
 			step.pattern, err = regexp.Compile("^(?s:" + s.Regex + ")$")
@@ -98,7 +100,8 @@ func (r relabeler) apply(labels metric.Labels) metric.Labels {
 		}
 		maps.DeleteFunc(m, func(name, value string) bool { return name == "" || value == "" })
 	}
-	if m[metric.TenantLabel] = labels.Get(metric.TenantLabel); m[metric.NameLabel] == "" {
+	m[metric.TenantLabel] = labels.Get(metric.TenantLabel)
+	if m[metric.NameLabel] == "" {
 		return ""
 	}
 	return metric.FromMap(m)

@@ -41,7 +41,8 @@ func (m *merger) retire(was *mergedRule) {
 		return
 	}
 	totals := was.Rule
-	totals.Outputs, totals.Quantiles = []Output{Total}, nil
+	totals.Outputs = []Output{Total}
+	totals.Quantiles = nil
 	r := newMergedRule(newRule(totals))
 	m.carryOver(was, r)
 	if len(m.reports) > 0 { // a server may refuse an old sample, and windows can be long
@@ -63,7 +64,8 @@ func (m *merger) endRetired() error {
 			continue
 		}
 		m.i.Ctx.Changed()
-		m.retired, m.journal.outdated = slices.Delete(m.retired, i, i+1), true
+		m.retired = slices.Delete(m.retired, i, i+1)
+		m.journal.outdated = true
 		for labels, g := range r.groups {
 			if err := m.endTotals(r, labels, g); err != nil {
 				return err
@@ -81,7 +83,8 @@ func (m *merger) endTotals(r *mergedRule, group metric.Labels, g *mergedGroup) e
 	}
 	for i := range g.levels {
 		l, labels := &g.levels[i], r.labelsOf(&r.results[i][0], g.spelled(group))
-		l.cell, l.grown = cell{}, true
+		l.cell = cell{}
+		l.grown = true
 		now, before, _ := g.totalOf(l)
 		samples := []Sample{before, now, {Stale: true}}
 		if l.shown != 0 {

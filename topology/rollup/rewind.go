@@ -35,7 +35,8 @@ func (c *collector) rewind(until, newest int64) {
 			since = r.windowEnd(newest + c.limits.silence)
 		}
 		if since > r.TotalsSince {
-			r.TotalsSince, c.reported = since, 0
+			r.TotalsSince = since
+			c.reported = 0
 			if r.has(Total) && c.head.Task == 0 {
 				c.i.Ctx.Warn(c.operator, fmt.Errorf("the totals of rule %s have no results until %s and then start again at zero, "+
 					"because their servers can have higher ones from before the reset or the restore", r.Name, plan.TimeText(since)))

@@ -55,7 +55,8 @@ func (r *rig) deploy(rules ...rollup.Rule) {
 
 // send writes a request that was received at a time.
 func (r *rig) send(received int64, points ...metric.Point) {
-	batches, newest := make([]metric.Contents, r.partitions), int64(0)
+	batches := make([]metric.Contents, r.partitions)
+	newest := int64(0)
 	var rules []uint32
 	for _, rule := range r.config.Rules {
 		selector, _ := metric.ParseSelector(rule.Match)
@@ -64,7 +65,8 @@ func (r *rig) send(received int64, points ...metric.Point) {
 		}
 	}
 	for _, p := range points {
-		p.Series, newest = xxhash.Sum64String(string(p.Labels)), max(newest, p.Time)
+		p.Series = xxhash.Sum64String(string(p.Labels))
+		newest = max(newest, p.Time)
 		if period := metric.PeriodOf(p.Series, p.Time); r.periods[p.Series] == period {
 			p.Labels = ""
 		} else {
@@ -74,7 +76,9 @@ func (r *rig) send(received int64, points ...metric.Point) {
 		b.Points = append(b.Points, p)
 	}
 	for i, b := range batches {
-		b.Partitions, b.Newest, b.Rules = r.partitions, newest, rules
+		b.Partitions = r.partitions
+		b.Newest = newest
+		b.Rules = rules
 		var batch rollup.Batch
 		*metric.ContentsOf(&batch) = b
 		r.Input(samples).Partition(int32(i)).Send("", batch, time.UnixMilli(received))
@@ -83,7 +87,8 @@ func (r *rig) send(received int64, points ...metric.Point) {
 
 // point returns a sample of a series such as "x,job=a", some seconds after noon.
 func point(series string, seconds, value float64) metric.Point {
-	parts, labels := strings.Split(series, ","), map[string]string{}
+	parts := strings.Split(series, ",")
+	labels := map[string]string{}
 	for _, pair := range parts[1:] {
 		name, value, _ := strings.Cut(pair, "=")
 		labels[name] = value

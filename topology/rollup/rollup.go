@@ -120,7 +120,8 @@ func (sampleSerde) Name() string { return "sample" }
 func (sampleSerde) Append(dst []byte, s Sample) ([]byte, error) {
 	r := metric.Reading{Time: s.Time.UnixMilli(), Value: s.Value, Histogram: (*metric.Histogram)(s.Histogram)}
 	if s.Stale {
-		r.Value, r.Histogram = metric.StaleMarker(), nil
+		r.Value = metric.StaleMarker()
+		r.Histogram = nil
 	}
 	return r.Append(metric.AppendText(dst, s.Labels), "", &metric.Reading{}), nil
 }

@@ -63,7 +63,8 @@ func TestTotalGrowsAgainAfterAnAbsurdValue(t *testing.T) {
 		r := newRig(t, 1, oneRule(rollup.Total))
 		for i, sum := range []float64{underflow, 3, 4} {
 			p := point("x", float64(10+60*i), 0)
-			p.Delta, p.Histogram = true, &metric.Histogram{Count: 1, ZeroCount: 1, Sum: sum}
+			p.Delta = true
+			p.Histogram = &metric.Histogram{Count: 1, ZeroCount: 1, Sum: sum}
 			r.live(p)
 		}
 		r.live(point("x", 135, stale))
@@ -76,7 +77,8 @@ func TestTotalGrowsAgainAfterAnAbsurdValue(t *testing.T) {
 
 func TestFromZeroSparesTheFirstMinutes(t *testing.T) {
 	config := oneRule(rollup.Total)
-	config.Rules[0].FromZero, config.Rules[0].Every = true, []time.Duration{5 * time.Minute}
+	config.Rules[0].FromZero = true
+	config.Rules[0].Every = []time.Duration{5 * time.Minute}
 	r := newRig(t, 1, config)
 	r.live(point("x,i=old", 10, 5000))
 	r.pass(15, 400)
@@ -87,7 +89,8 @@ func TestFromZeroSparesTheFirstMinutes(t *testing.T) {
 
 func TestFromZeroSparesOldCounters(t *testing.T) {
 	config := oneRule(rollup.Increase)
-	config.Rules[0].FromZero, config.Rules[0].Every = true, []time.Duration{30 * time.Minute}
+	config.Rules[0].FromZero = true
+	config.Rules[0].Every = []time.Duration{30 * time.Minute}
 	t.Run("after a long outage of the sender", func(t *testing.T) {
 		r := newRig(t, 1, config)
 		r.live(point("x,i=1", 10, 5000), point("x,i=2", 11, 5000))
@@ -128,7 +131,8 @@ func TestDeltasBeyondTheMemoryAreTooOld(t *testing.T) {
 	var points []metric.Point
 	for i := range int64(2000) {
 		p := point("x", 1, 1)
-		p.Time, p.Delta = p.Time+i, true
+		p.Time += i
+		p.Delta = true
 		points = append(points, p)
 	}
 	r.send(noon+3*second, points...)
@@ -142,7 +146,8 @@ func TestReplicasCountOnce(t *testing.T) {
 	r := newRig(t, 1, oneRule(rollup.Count, rollup.Increase, rollup.Series))
 	for at := 1.0; at < 280; at += 10 {
 		a, b := point("x", at, at), point("x", at+4, at+4)
-		a.Replica, b.Replica = 1, 2
+		a.Replica = 1
+		b.Replica = 2
 		if at == 41 {
 			b.Value = stale // only the scrape of b fails
 		}
@@ -173,7 +178,8 @@ func TestWaitingEnds(t *testing.T) {
 	t.Run("at the greatest delay", func(t *testing.T) {
 		r := newRig(t, 1, config)
 		for at := 5.0; at <= 700; at += 5 {
-			if r.send(noon+int64(at)*second, point("clock", at, 0), point("x", at/100, 1)); at == 600 {
+			r.send(noon+int64(at)*second, point("clock", at, 0), point("x", at/100, 1))
+			if at == 600 {
 				r.want(t)
 			}
 		}
@@ -196,7 +202,8 @@ func TestWindowsWaitForNewSeriesOfASlowSender(t *testing.T) {
 		r := newRig(t, 3, oneRule(rollup.Count))
 		for at := 5.0; at <= 400; at += 5 {
 			r.live(point("clock", at, 0))
-			if r.send(noon+int64(at)*second, point("x,i=ended", at/4, stale)); at == 200 {
+			r.send(noon+int64(at)*second, point("x,i=ended", at/4, stale))
+			if at == 200 {
 				r.send(noon+int64(at)*second, point("x", 50, 1), point("x", 51, stale))
 			}
 		}
@@ -233,7 +240,8 @@ func TestClockThatIsSetBackIsNotTakenForRetries(t *testing.T) {
 
 func TestReplicasWithALongIntervalCountOnce(t *testing.T) {
 	config := oneRule(rollup.Count)
-	config.Silence, config.Rules[0].Every = 5*time.Minute, []time.Duration{10 * time.Minute}
+	config.Silence = 5 * time.Minute
+	config.Rules[0].Every = []time.Duration{10 * time.Minute}
 	r := newRig(t, 1, config)
 	for i := range 14 {
 		p := point("x", float64(1+60*i), 1)
@@ -251,7 +259,8 @@ func TestReplicasCountOnceAfterTheirIntervalHasGrown(t *testing.T) {
 	r := newRig(t, 1, config)
 	scrape := func(at, offset float64) {
 		a, b := point("x", at, 1), point("x", at+offset, 1)
-		a.Replica, b.Replica = 1, 2
+		a.Replica = 1
+		b.Replica = 2
 		r.live(a, b)
 	}
 	for at := 541.0; at < 600; at += 15 {
@@ -266,7 +275,8 @@ func TestReplicasCountOnceAfterTheirIntervalHasGrown(t *testing.T) {
 // With a longer wait, the collector would forget the series in between, and then lack its labels.
 func TestReplicaTakesOverWithinFiveMinutes(t *testing.T) {
 	config := oneRule(rollup.Count)
-	config.Silence, config.Rules[0].Every = time.Hour, []time.Duration{10 * time.Minute}
+	config.Silence = time.Hour
+	config.Rules[0].Every = []time.Duration{10 * time.Minute}
 	r := newRig(t, 1, config)
 	for i := range 14 {
 		p := point("x", float64(1+60*i), 1)
@@ -382,8 +392,10 @@ func TestTotalRegainsItsResolution(t *testing.T) {
 	r := newRig(t, 1, config)
 	for i := range 42 {
 		p := point("x", float64(30+60*i), 0)
-		p.Delta, p.Histogram = true, &metric.Histogram{Schema: int32(min(i, 1)), Count: 1, Positive: []rollup.Bucket{{Index: 1, Count: 1}}}
-		if r.live(p); i%5 == 0 {
+		p.Delta = true
+		p.Histogram = &metric.Histogram{Schema: int32(min(i, 1)), Count: 1, Positive: []rollup.Bucket{{Index: 1, Count: 1}}}
+		r.live(p)
+		if i%5 == 0 {
 			r.Restart()
 		}
 	}
@@ -411,10 +423,12 @@ func TestClassicHistogramsKeepTheirBuckets(t *testing.T) {
 
 func TestQuantilesOfGauges(t *testing.T) {
 	config := oneRule()
-	config.Rules[0].Quantiles, config.Rules[0].Every = []float64{0.9}, []time.Duration{10 * time.Second, 2 * time.Minute}
+	config.Rules[0].Quantiles = []float64{0.9}
+	config.Rules[0].Every = []time.Duration{10 * time.Second, 2 * time.Minute}
 	r := newRig(t, 3, config)
 	for i := 1.0; i <= 100; i++ {
-		if r.live(point(fmt.Sprint("x,i=", int(i)%7), i, i)); i == 55 {
+		r.live(point(fmt.Sprint("x,i=", int(i)%7), i, i))
+		if i == 55 {
 			r.Restart()
 		}
 	}
@@ -433,7 +447,8 @@ func TestSelectors(t *testing.T) {
 		`{"x"}`: "1 2 3", `{a="p", 'x' }`: "1", `{"y", "a"="q"}`: "4",
 	} {
 		config := oneRule(rollup.Max)
-		config.Rules[0].Match, config.Rules[0].By = selector, []string{"i"}
+		config.Rules[0].Match = selector
+		config.Rules[0].By = []string{"i"}
 		r := newRig(t, 1, config)
 		r.live(point("x,a=p,i=1", 1, 1), point("x,a=pp,i=2", 2, 2), point("x,i=3", 3, 3), point("y,a=q,i=4", 4, 4))
 		r.pass(5, 150)
@@ -505,7 +520,9 @@ func TestRulesWaitOnlyForTheirOwnSeries(t *testing.T) {
 func TestNamesAndRelabeling(t *testing.T) {
 	config := oneRule(rollup.Last)
 	rule := &config.Rules[0]
-	rule.Match, rule.By, rule.As = `{__name__=~"x|y"}`, []string{"app", "shard"}, "{metric}"
+	rule.Match = `{__name__=~"x|y"}`
+	rule.By = []string{"app", "shard"}
+	rule.As = "{metric}"
 	rule.RelabelInput = []rollup.Relabel{
 		{Action: "drop", SourceLabels: []string{"pod", "env"}, Regex: ".*;test"},
 		{SourceLabels: []string{"pod"}, Regex: "(?P<app>.+)-[0-9]+", TargetLabel: "app", Replacement: new("${app}")},
@@ -527,9 +544,12 @@ func TestNamesAndRelabeling(t *testing.T) {
 
 func TestResultsMustHaveDifferentNames(t *testing.T) {
 	for want, change := range map[string]func(*rollup.Config){
-		"add {output}":        func(c *rollup.Config) { c.Rules[0].Outputs = []rollup.Output{rollup.Min, rollup.Max} },
-		"add {interval}":      func(c *rollup.Config) { c.Rules[0].Every = []time.Duration{time.Minute, time.Hour} },
-		"add {metric}":        func(c *rollup.Config) { c.Rules[0].Match, c.Rules[0].As = `{job="a"}`, "all" },
+		"add {output}":   func(c *rollup.Config) { c.Rules[0].Outputs = []rollup.Output{rollup.Min, rollup.Max} },
+		"add {interval}": func(c *rollup.Config) { c.Rules[0].Every = []time.Duration{time.Minute, time.Hour} },
+		"add {metric}": func(c *rollup.Config) {
+			c.Rules[0].Match = `{job="a"}`
+			c.Rules[0].As = "all"
+		},
 		"unknown placeholder": func(c *rollup.Config) { c.Rules[0].As = "{name}" },
 		"would be the same series": func(c *rollup.Config) {
 			c.Rules[0].RelabelResults = []rollup.Relabel{{Action: "labeldrop", Regex: "pod"}}
@@ -537,17 +557,21 @@ func TestResultsMustHaveDifferentNames(t *testing.T) {
 		"no target label": func(c *rollup.Config) { c.Rules[0].RelabelInput = []rollup.Relabel{{}} },
 		"rule r has results with the name x": func(c *rollup.Config) {
 			c.Rules = append(c.Rules, c.Rules[0])
-			c.Rules[1].Name, c.Rules[1].Match = "second", `x{job="a"}`
+			c.Rules[1].Name = "second"
+			c.Rules[1].Match = `x{job="a"}`
 		},
 		"[]": func(c *rollup.Config) { // the label tells their results apart
-			c.Rules[0].Match, c.Rules[0].By = `x{job="a"}`, []string{"job"}
+			c.Rules[0].Match = `x{job="a"}`
+			c.Rules[0].By = []string{"job"}
 			c.Rules = append(c.Rules, c.Rules[0])
-			c.Rules[1].Name, c.Rules[1].Match = "second", `x{job!="a"}`
+			c.Rules[1].Name = "second"
+			c.Rules[1].Match = `x{job!="a"}`
 		},
 	} {
 		config := oneRule(rollup.Total)
 		config.Rules[0].As = "{metric}"
-		if change(&config); !strings.Contains(fmt.Sprint(config.Check()), want) {
+		change(&config)
+		if !strings.Contains(fmt.Sprint(config.Check()), want) {
 			t.Errorf("the mistakes lack %q: %v", want, config.Check())
 		}
 	}
@@ -556,7 +580,9 @@ func TestResultsMustHaveDifferentNames(t *testing.T) {
 func TestOverlappingRulesDoNotMixTheirResults(t *testing.T) {
 	rule := rollup.Rule{Name: "all", Match: `{__name__=~"x|y"}`, Without: []string{"pod"}, Every: seconds(120), Outputs: []rollup.Output{rollup.Total}, As: "{metric}"}
 	part := rule
-	part.Name, part.Match, part.Every = "part", `x{pod="eu"}`, seconds(60)
+	part.Name = "part"
+	part.Match = `x{pod="eu"}`
+	part.Every = seconds(60)
 	r := newRig(t, 2, rollup.Config{Rules: []rollup.Rule{rule, part}})
 	r.scrape(10, 280, "x,pod=eu", "x,pod=us")
 	r.want(t, "x{} 0:0 60:50 120:110 180:170 240:230")

@@ -141,7 +141,8 @@ func (c Config) Check() (mistakes []Mistake) {
 			complain("Name", "an earlier rule is called %q too: give each its own name", r.Name)
 		}
 		before := len(mistakes)
-		if r.check(complain); len(mistakes) == before {
+		r.check(complain)
+		if len(mistakes) == before {
 			valid = append(valid, newRule(r))
 			valid[len(valid)-1].checkNames(valid[:len(valid)-1], complain)
 		}
@@ -240,7 +241,8 @@ func newRule(r Rule) *rule {
 	c.inputs, _ = newRelabeler(r.RelabelInput)
 	c.renaming, _ = newRelabeler(r.RelabelResults)
 	for _, d := range r.Every {
-		c.every, c.results = append(c.every, d.Milliseconds()), append(c.results, r.resultsOf(d))
+		c.every = append(c.every, d.Milliseconds())
+		c.results = append(c.results, r.resultsOf(d))
 	}
 	sorted := func(names []string) []string { return slices.Sorted(slices.Values(names)) }
 	c.version = xxhash.Sum64(fmt.Appendf(nil, "%q %q %t %q %q", c.selector, c.inputs, r.By == nil, sorted(r.By), sorted(r.Without)))

@@ -122,7 +122,7 @@ func (m *seriesMore) refusesDelta(r *metric.Reading, isKept bool) plan.DropReaso
 	switch at, found := slices.BinarySearchFunc(m.deltas, delta{r.Time, r.Start}, compareDeltas); {
 	case found:
 		return plan.DropDuplicate
-	case !isKept || at == 0 && len(m.deltas) == maxDeltas:
+	case !isKept || (at == 0 && len(m.deltas) == maxDeltas):
 		return rollupinfo.DropOldSample
 	}
 	return ""
@@ -137,7 +137,8 @@ func (s *series) remember(r *metric.Reading, clock, watermark int64) {
 	if s.more == nil && (r.Delta || r.Histogram != nil) {
 		s.more = &seriesMore{}
 	}
-	if s.heard = uint32(clock); r.Delta {
+	s.heard = uint32(clock)
+	if r.Delta {
 		at, _ := slices.BinarySearchFunc(s.more.deltas, delta{r.Time, r.Start}, compareDeltas)
 		deltas := slices.Insert(s.more.deltas, at, delta{r.Time, r.Start})
 		old, _ := slices.BinarySearchFunc(deltas, delta{end: min(watermark+1, max(s.time, r.Time))}, compareDeltas)
@@ -146,7 +147,8 @@ func (s *series) remember(r *metric.Reading, clock, watermark int64) {
 	if r.Time <= s.time {
 		return
 	}
-	if s.kind &^= wasEarly | hasPassed; s.time != 0 && s.isEarly(r) {
+	s.kind &^= wasEarly | hasPassed
+	if s.time != 0 && s.isEarly(r) {
 		s.kind |= wasEarly
 	}
 	if r.Passed {
@@ -161,15 +163,22 @@ func (s *series) remember(r *metric.Reading, clock, watermark int64) {
 		// turns for ever. The next sample of the new replica corrects the step.
 		s.step = int32(min(2*int64(s.step), lookback))
 	}
-	if s.time, s.replica = r.Time, r.Replica; hasNoValue(r) {
-		if s.kind |= isStale; s.isInDoubt() && !s.more.doubt.colliding { // the target was down, which explains its resets
+	s.time = r.Time
+	s.replica = r.Replica
+	if hasNoValue(r) {
+		s.kind |= isStale
+		if s.isInDoubt() && !s.more.doubt.colliding { // the target was down, which explains its resets
 			s.endDoubt()
 		}
 		return // the value stays, because a counter continues after a failed scrape
 	}
-	s.valueTime, s.value, s.start, s.kind = r.Time, amountOf(r), startCode(r.Start), s.kind&^(isStale|isHistogram)
+	s.valueTime = r.Time
+	s.value = amountOf(r)
+	s.start = startCode(r.Start)
+	s.kind = s.kind &^ (isStale | isHistogram)
 	if r.Histogram != nil {
-		s.kind, s.more.histogram = s.kind|isHistogram, r.Histogram
+		s.kind |= isHistogram
+		s.more.histogram = r.Histogram
 	}
 }
 
@@ -189,23 +198,32 @@ func (s *series) expected() metric.Reading {
 // append appends the series for a snapshot. The id and the groups follow from the labels.
 func (s *series) append(dst []byte, p *eventTime) []byte {
 	dst = metric.AppendInts(dst, p.Newest-s.time, s.silence(p), s.time-s.valueTime, int64(s.replica), int64(s.step), int64(s.kind&^fromLabels), int64(s.grew), int64(s.start))
-	if dst = metric.AppendInts(metric.AppendFloat(dst, s.value, 0), flag(s.more != nil)); s.more == nil {
+	dst = metric.AppendInts(metric.AppendFloat(dst, s.value, 0), flag(s.more != nil))
+	if s.more == nil {
 		return dst
 	}
 	dst = metric.AppendInts(appendOptional(dst, s.more.histogram), int64(len(s.more.deltas)))
 	for _, d := range s.more.deltas {
 		dst = metric.AppendInts(dst, s.time-d.end, d.end-d.start)
 	}
-	if dst = metric.AppendInts(dst, flag(s.isInDoubt())); s.isInDoubt() {
+	dst = metric.AppendInts(dst, flag(s.isInDoubt()))
+	if s.isInDoubt() {
 		dst = s.more.doubt.append(dst)
 	}
 	return dst
 }
 
 func (s *series) read(d *metric.Decoder, p *eventTime) {
-	s.time, s.heard = p.Newest-d.Int(), uint32(p.Clock-d.Int())
-	s.valueTime, s.replica, s.step, s.kind = s.time-d.Int(), uint32(d.Int()), int32(d.Int()), s.kind&fromLabels|kind(d.Int())
-	if s.grew, s.start, s.value = uint8(d.Int()), uint16(d.Int()), d.Float(0); d.Int() != 0 {
+	s.time = p.Newest - d.Int()
+	s.heard = uint32(p.Clock - d.Int())
+	s.valueTime = s.time - d.Int()
+	s.replica = uint32(d.Int())
+	s.step = int32(d.Int())
+	s.kind = s.kind&fromLabels | kind(d.Int())
+	s.grew = uint8(d.Int())
+	s.start = uint16(d.Int())
+	s.value = d.Float(0)
+	if d.Int() != 0 {
 		s.more = &seriesMore{histogram: readOptional(d)}
 		for range d.Count() {
 			end := s.time - d.Int()

@@ -22,7 +22,8 @@ type place struct{ Task, Tasks int32 }
 
 // move sets the place to that of a task, and returns the former one if the number of tasks has changed.
 func (p *place) move(ctx plan.Context) (former place, moved bool) {
-	former, *p = *p, place{ctx.Task().Partition, ctx.Tasks()}
+	former = *p
+	*p = place{ctx.Task().Partition, ctx.Tasks()}
 	return former, former.Tasks != 0 && former.Tasks != p.Tasks
 }
 
@@ -36,7 +37,8 @@ func (c *collector) split() error {
 	if !moved {
 		return nil
 	}
-	c.head.Partitions, c.journal.outdated = int(c.head.Tasks), true
+	c.head.Partitions = int(c.head.Tasks)
+	c.journal.outdated = true
 	before := c.slots.Len()
 	for slot, s := range c.all() {
 		if !c.head.owns(s.id) {

@@ -73,12 +73,14 @@ func (c *collector) continueSurvey() {
 		return
 	}
 	result := c.census.survey.result(c.head.Partitions)
-	if c.census.survey = nil; err != nil {
+	c.census.survey = nil
+	if err != nil {
 		result = &rollupinfo.Survey{Time: wanted, Error: err.Error()}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last, s.wanted = result, 0
+	s.last = result
+	s.wanted = 0
 }
 
 // survey is a rollupinfo.Survey in progress.
@@ -152,7 +154,8 @@ func (v *survey) count(labels metric.Labels, delay, age int64) {
 			instance = value
 		}
 	}
-	if v.Series++; v.names[name] != nil {
+	v.Series++
+	if v.names[name] != nil {
 		*v.names[name]++
 	} else if len(v.names) < maxSurveyedNames {
 		v.names[strings.Clone(name)] = new(int64(1))
@@ -177,7 +180,10 @@ func (v *survey) count(labels metric.Labels, delay, age int64) {
 // chooseMetrics begins the second pass.
 func (v *survey) chooseMetrics() {
 	names := slices.SortedFunc(maps.Keys(v.names), func(a, b string) int { return cmp.Or(cmp.Compare(*v.names[b], *v.names[a]), cmp.Compare(a, b)) })
-	v.page, v.names, v.metrics, v.More = 0, nil, map[string]*metricTally{}, v.More || len(names) > rollupinfo.SurveyedMetrics
+	v.page = 0
+	v.names = nil
+	v.metrics = map[string]*metricTally{}
+	v.More = v.More || len(names) > rollupinfo.SurveyedMetrics
 	for _, name := range names[:min(len(names), rollupinfo.SurveyedMetrics)] {
 		v.metrics[name] = &metricTally{SurveyedMetric: rollupinfo.SurveyedMetric{Name: name, Tasks: 1}, index: map[string]int{}}
 	}
@@ -210,11 +216,13 @@ func (v *survey) examine(labels metric.Labels, s *series) {
 				continue
 			}
 			// The series so far have lacked the label.
-			i, m.Labels = len(m.Labels), append(m.Labels, rollupinfo.SurveyedLabel{Name: strings.Clone(name), Without: m.All.With(rollupinfo.LabelSets{})})
+			i = len(m.Labels)
+			m.Labels = append(m.Labels, rollupinfo.SurveyedLabel{Name: strings.Clone(name), Without: m.All.With(rollupinfo.LabelSets{})})
 			m.index[m.Labels[i].Name] = i
 		}
 		m.Labels[i].Values.Add(uint32(ofValue))
-		parts[i].whole, parts[i].pooled = hash, ofPooled
+		parts[i].whole = hash
+		parts[i].pooled = ofPooled
 	}
 	add := func(to *rollupinfo.LabelSets, whole, pooled uint64) {
 		to.Whole.Add(uint32(mix(whole)))
@@ -224,8 +232,9 @@ func (v *survey) examine(labels metric.Labels, s *series) {
 	for i := range m.Labels {
 		add(&m.Labels[i].Without, whole-parts[i].whole, pooled-parts[i].pooled)
 	}
-	m.Series, m.Selected = m.Series+1, m.Selected+flag(s.groups != nil)
-	m.Grows = m.Grows || s.kind&isHistogram != 0 || s.more != nil && len(s.more.deltas) > 0
+	m.Series++
+	m.Selected += flag(s.groups != nil)
+	m.Grows = m.Grows || s.kind&isHistogram != 0 || (s.more != nil && len(s.more.deltas) > 0)
 	for g := range s.groups.all {
 		m.AddRule(g.rule.Name)
 	}

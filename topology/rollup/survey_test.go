@@ -103,7 +103,8 @@ func TestSurveyIsBounded(t *testing.T) {
 	}
 	s := surveyOf(all, 1, 1)
 	text, err := json.Marshal(s)
-	if t.Logf("%d bytes", len(text)); err != nil || len(text) > 2<<20 {
+	t.Logf("%d bytes", len(text))
+	if err != nil || len(text) > 2<<20 {
 		t.Errorf("the survey has %d bytes, which a console refuses: %v", len(text), err)
 	}
 	var read rollupinfo.Survey
@@ -145,7 +146,8 @@ func TestChartOfAnyResult(t *testing.T) {
 	if len(r.series) != firstSeries+maxGranted {
 		t.Errorf("it keeps %d series", len(r.series))
 	}
-	if window(100, true); len(r.series)+len(r.names) > 0 {
+	window(100, true)
+	if len(r.series)+len(r.names) > 0 {
 		t.Error("it keeps series that have ended")
 	}
 }

@@ -90,7 +90,8 @@ func (c *jsonCheck) value(path string, t reflect.Type, addressable bool) {
 		c.lose("%s is a big.Float, which returns from JSON rounded to 64 bits: use a *big.Rat", path)
 	}
 	if c.exact && isMessage(t) {
-		c.substitutes[t], c.ownForm = nil, true
+		c.substitutes[t] = nil
+		c.ownForm = true
 		return
 	}
 	if c.methods(path, t, addressable) {
@@ -112,7 +113,9 @@ func (c *jsonCheck) value(path string, t reflect.Type, addressable bool) {
 			c.substitutes[t] = plainType(t)
 		}
 	case reflect.Interface:
-		if c.dynamic, c.hasAny = true, true; t.NumMethod() > 0 {
+		c.dynamic = true
+		c.hasAny = true
+		if t.NumMethod() > 0 {
 			c.lose("%s is the interface %v, and JSON does not store which type it holds: use a struct with one field for each type", path, t)
 		}
 	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer:
@@ -125,7 +128,8 @@ func (c *jsonCheck) key(path string, t reflect.Type) {
 	switch {
 	case t.Kind() != reflect.String || !implements[encoding.TextUnmarshaler](reflect.PointerTo(t)):
 	case c.exact:
-		c.substitutes[t], c.ownForm = plainType(t), true
+		c.substitutes[t] = plainType(t)
+		c.ownForm = true
 	default:
 		c.value(path, t, true)
 	}
@@ -133,21 +137,24 @@ func (c *jsonCheck) key(path string, t reflect.Type) {
 
 func isJSONKey(t reflect.Type) bool {
 	zero := reflect.Zero(t)
-	writes, reads := implements[encoding.TextMarshaler](t), implements[encoding.TextUnmarshaler](reflect.PointerTo(t))
+	writes := implements[encoding.TextMarshaler](t)
+	reads := implements[encoding.TextUnmarshaler](reflect.PointerTo(t))
 	isInteger := zero.CanInt() || zero.CanUint()
-	return t.Kind() == reflect.String || writes == reads && (writes || isInteger)
+	return t.Kind() == reflect.String || (writes == reads && (writes || isInteger))
 }
 
 // methods checks the methods with which a type encodes and decodes itself, and reports whether it has both.
 func (c *jsonCheck) methods(path string, t reflect.Type, addressable bool) bool {
 	writes, reads := marshals(reflect.PointerTo(t)), unmarshals(reflect.PointerTo(t))
 	if writes != reads && c.exact {
-		c.substitutes[t], c.ownForm = plainType(t), true
+		c.substitutes[t] = plainType(t)
+		c.ownForm = true
 		return false
 	}
 	if writes && !addressable && !marshals(t) {
 		err := fmt.Errorf("%s has a %v in the values of a map, where encoding/json does not call its marshal method: store pointers in the map", path, t)
-		c.lost, c.garbled = cmp.Or(c.lost, err), cmp.Or(c.garbled, err)
+		c.lost = cmp.Or(c.lost, err)
+		c.garbled = cmp.Or(c.garbled, err)
 	}
 	if writes != reads {
 		if text, err := marshalZero(t); err == nil && unmarshalNew(t, text) != nil {

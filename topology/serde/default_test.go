@@ -107,7 +107,8 @@ type (
 )
 
 func (c *code) UnmarshalText(text []byte) error {
-	if *c = "unknown"; string(text) == "P" {
+	*c = "unknown"
+	if string(text) == "P" {
 		*c = "paid"
 	}
 	return nil

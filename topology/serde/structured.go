@@ -43,13 +43,15 @@ type jsonFormat struct {
 func newJSON(t reflect.Type, exact bool) *jsonFormat {
 	checked := checkJSON(t, exact)
 	f := &jsonFormat{"json(" + t.String() + ")", checked.lost, checked.garbled, json.DefaultOptionsV1(), nil}
-	if f.forState = f; !exact {
+	f.forState = f
+	if !exact {
 		if other := checkJSON(t, true); other.lost == nil && (other.hasAny || other.ownForm) {
 			f.forState = newJSON(t, true)
 		}
 	}
 	if exact && (checked.dynamic || checked.ownForm) {
-		f.name, f.options = "typed("+f.name+")", withTypes
+		f.name = "typed(" + f.name + ")"
+		f.options = withTypes
 	} else if exact && checked.hasTime {
 		f.options = withTimes
 	} else if exact {

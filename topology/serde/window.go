@@ -125,7 +125,8 @@ func (s sessionSerde[K]) Decode(src []byte) (v WindowedKey[K], err error) {
 	if err != nil {
 		return v, err
 	}
-	v.End, v.Start = int64(binary.BigEndian.Uint64(bounds)), int64(binary.BigEndian.Uint64(bounds[8:]))
+	v.End = int64(binary.BigEndian.Uint64(bounds))
+	v.Start = int64(binary.BigEndian.Uint64(bounds[8:]))
 	if v.Start < 0 || v.End < v.Start {
 		return v, fmt.Errorf("%w: %s: invalid session from %d to %d", ErrFormat, s.Name(), v.Start, v.End)
 	}

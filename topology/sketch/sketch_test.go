@@ -51,9 +51,11 @@ func TestSketchesAgainstBatch(t *testing.T) {
 
 func compare(t *testing.T, got Stats, all []Request) {
 	var millis []float64
-	users, missed := map[string]bool{}, map[string]int{}
+	users := map[string]bool{}
+	missed := map[string]int{}
 	for _, r := range all {
-		millis, users[r.User] = append(millis, r.Millis), true
+		millis = append(millis, r.Millis)
+		users[r.User] = true
 		missed[r.Page]++
 	}
 	slices.Sort(millis)

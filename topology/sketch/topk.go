@@ -49,7 +49,8 @@ func (t *TopK) makeRoom() {
 	}
 	slices.Sort(counts)
 	for value, count := range t.counts {
-		if *count -= counts[kept]; *count <= 0 {
+		*count -= counts[kept]
+		if *count <= 0 {
 			delete(t.counts, value)
 		}
 	}

@@ -58,13 +58,18 @@ func check(err error) {
 func withSarama(address, topic string, j job) {
 	c := sarama.NewConfig()
 	c.Version = sarama.V3_6_0_0
-	c.Producer.Return.Successes, c.Producer.MaxMessageBytes, c.Producer.Flush.Frequency = true, maxBatch, linger
+	c.Producer.Return.Successes = true
+	c.Producer.MaxMessageBytes = maxBatch
+	c.Producer.Flush.Frequency = linger
 	check(c.Producer.Compression.UnmarshalText([]byte(j.Codec)))
 	if j.Level != 0 {
 		c.Producer.CompressionLevel = j.Level
 	}
 	if j.TransactionID != "" {
-		c.Producer.Transaction.ID, c.Producer.Idempotent, c.Producer.RequiredAcks, c.Net.MaxOpenRequests = j.TransactionID, true, sarama.WaitForAll, 1
+		c.Producer.Transaction.ID = j.TransactionID
+		c.Producer.Idempotent = true
+		c.Producer.RequiredAcks = sarama.WaitForAll
+		c.Net.MaxOpenRequests = 1
 	}
 	p, err := sarama.NewSyncProducer([]string{address}, c)
 	check(err)

@@ -260,11 +260,13 @@ func (a *assignment) keepOwned() {
 			counts[t.SubTopology]++
 		}
 		for len(owned) > m.target {
-			drop, dropWarm := 0, false
+			drop := 0
+			dropWarm := false
 			for i, t := range owned {
-				warm, more := a.warmElsewhere(t), counts[t.SubTopology]-counts[owned[drop].SubTopology]
+				warm := a.warmElsewhere(t)
+				more := counts[t.SubTopology] - counts[owned[drop].SubTopology]
 				winsTie := warm || !dropWarm
-				if more > 0 || more == 0 && winsTie {
+				if more > 0 || (more == 0 && winsTie) {
 					drop, dropWarm = i, warm // on a full tie, the last task is dropped
 				}
 			}

@@ -181,15 +181,18 @@ func TestMessagesRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		tasks := drawTasks(t)
 		m := drawMembers(t, tasks)[0]
-		m.Standbys, m.Asked = tasks, rapid.Uint64().Draw(t, "asked")
-		m.Address, m.Process = rapid.StringN(0, 20, 80).Draw(t, "address"), rapid.StringN(0, 20, 80).Draw(t, "process")
+		m.Standbys = tasks
+		m.Asked = rapid.Uint64().Draw(t, "asked")
+		m.Address = rapid.StringN(0, 20, 80).Draw(t, "address")
+		m.Process = rapid.StringN(0, 20, 80).Draw(t, "process")
 		m.Liveness = Endpoint{Address: "host:2", Token: rapid.StringN(0, 20, 80).Draw(t, "token")}
 		got, err := DecodeMember(AppendMember(nil, m))
 		m.ID = ""
 		if err != nil || !reflect.DeepEqual(got, m) {
 			t.Errorf("member %+v, %v; want %+v", got, err, m)
 		}
-		m.ID, m.Address = "m", "host:1"
+		m.ID = "m"
+		m.Address = "host:1"
 		shares := []Share{{Member: "m", Tasks: tasks, Standbys: []Standby{{plan.TaskID{Partition: 99}, true}, {plan.TaskID{SubTopology: 300}, false}}}, {Member: "silent", Tasks: tasks}}
 		owners := Owners(shares, []Member{m, {ID: "silent"}})
 		if len(owners) != 1 || owners[0].Address != "host:1" || len(owners[0].Standbys) != 2 {

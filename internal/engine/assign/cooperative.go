@@ -225,7 +225,8 @@ func (a *assignment) newStandbyPlaces() *standbyPlaces {
 	for _, t := range a.tasks {
 		if a.stateful(t) {
 			s.tasks = append(s.tasks, t)
-			s.missing[t], s.taken[t] = a.goal.Standbys, make(map[*load]bool)
+			s.missing[t] = a.goal.Standbys
+			s.taken[t] = make(map[*load]bool)
 			copies += a.goal.Standbys
 		}
 	}

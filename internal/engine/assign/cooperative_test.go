@@ -59,7 +59,8 @@ func (f *fleet) assign(t *rapid.T) (moving int) {
 			if given[task] {
 				t.Fatalf("%v is given twice", task)
 			}
-			given[task], here[task] = true, true
+			given[task] = true
+			here[task] = true
 			if o := owner[task]; o != "" && o != s.Member {
 				t.Fatalf("%v goes to %s while %s runs it", task, s.Member, o)
 			}
@@ -102,7 +103,8 @@ func (f *fleet) takeUp(m *Member, s Share, held map[plan.TaskID]uint64) {
 			held[task] = f.goal.Ends[task]
 		}
 	}
-	m.Owned, m.Standbys = s.Tasks, nil
+	m.Owned = s.Tasks
+	m.Standbys = nil
 	for _, task := range s.Tasks {
 		held[task] = Current
 	}
@@ -147,7 +149,8 @@ func TestCooperativeConverges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := drawFleet(t)
 		f.settle(t)
-		capacity, copies := 0, make(map[plan.TaskID]int)
+		capacity := 0
+		copies := make(map[plan.TaskID]int)
 		for _, m := range f.members {
 			capacity += m.Capacity
 		}
@@ -185,7 +188,8 @@ func TestJoiningAndLeavingMoveNoMoreThanNeeded(t *testing.T) {
 			if owner == before[task] {
 				continue
 			}
-			if moved++; owner != "new" {
+			moved++
+			if owner != "new" {
 				t.Errorf("%v went from %s to %s when another joined", task, before[task], owner)
 			}
 		}
@@ -226,8 +230,10 @@ func TestTasksWaitForWarmCopies(t *testing.T) {
 	a := Member{ID: "a"}
 	for p := range int32(4) {
 		task := plan.TaskID{Partition: p}
-		goal.Tasks, goal.Ends[task] = append(goal.Tasks, task), 1000
-		a.Owned, a.Restored = append(a.Owned, task), append(a.Restored, Restored{task, Current})
+		goal.Tasks = append(goal.Tasks, task)
+		goal.Ends[task] = 1000
+		a.Owned = append(a.Owned, task)
+		a.Restored = append(a.Restored, Restored{task, Current})
 	}
 	b := Member{ID: "b"}
 	step := func(want string) []Share {
@@ -258,7 +264,8 @@ func TestTasksGoToTheirCopies(t *testing.T) {
 	b := Member{ID: "b"}
 	for p := range int32(4) {
 		task := plan.TaskID{Partition: p}
-		goal.Tasks, goal.Ends[task] = append(goal.Tasks, task), 1000
+		goal.Tasks = append(goal.Tasks, task)
+		goal.Ends[task] = 1000
 		b.Restored = append(b.Restored, Restored{task, 998})
 	}
 	shares, moving := Cooperative(goal, []Member{b, {ID: "c"}})
@@ -285,7 +292,8 @@ func TestStateIsSpreadThoughOneHasABitMoreOfIt(t *testing.T) {
 	goal := Goal{Ends: map[plan.TaskID]uint64{}, AcceptableLag: 10_000}
 	ahead, behind := Member{ID: "a", Capacity: 2}, Member{ID: "b", Capacity: 2}
 	for p := range int32(8) {
-		stateless, stateful := plan.TaskID{SubTopology: 0, Partition: p}, plan.TaskID{SubTopology: 1, Partition: p}
+		stateless := plan.TaskID{SubTopology: 0, Partition: p}
+		stateful := plan.TaskID{SubTopology: 1, Partition: p}
 		goal.Tasks = append(goal.Tasks, stateless, stateful)
 		goal.Ends[stateful] = 1000
 		ahead.Restored = append(ahead.Restored, Restored{stateful, 900})
@@ -312,7 +320,8 @@ func TestStateStaysWhereMostOfItIs(t *testing.T) {
 	members := []Member{{ID: "a"}, {ID: "b"}}
 	for p := range int32(8) {
 		task := plan.TaskID{SubTopology: 1, Partition: p}
-		goal.Tasks, goal.Ends[task] = append(goal.Tasks, task), 1000
+		goal.Tasks = append(goal.Tasks, task)
+		goal.Ends[task] = 1000
 		for i := range members {
 			at := uint64(800)
 			if (p < 4) == (i == 1) {

@@ -209,7 +209,8 @@ func (l *Layout) check(p *plan.Physical, app string) error {
 }
 
 func (l *Layout) checkGroup(s *plan.SubTopology, group []int, app string) error {
-	list, equal := "", true
+	list := ""
+	equal := true
 	var first int32
 	for k, i := range group {
 		name := s.Sources[i].FullName(app)

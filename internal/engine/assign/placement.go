@@ -13,7 +13,9 @@ import (
 // moving is the number of tasks that wait for their owner to give them up.
 func Lead(goal Goal, members []Member) (told map[string]Told, moving int) {
 	shares, moving := Cooperative(goal, members)
-	owners, peers, copies := Owners(shares, members), Peers(members), Copies(members)
+	owners := Owners(shares, members)
+	peers := Peers(members)
+	copies := Copies(members)
 	told = make(map[string]Told, len(shares))
 	for _, s := range shares {
 		t := Told{GivesUp: s.GivesUp, Tasks: s.Tasks, Standbys: s.Standbys, Owners: owners, Peers: peers}

@@ -104,7 +104,8 @@ func Topic(entity string, replication int16) client.NewTopic {
 // Replace makes next the entry after last, and returns it with its number. The topic must exist. The error is [ErrChanged] if last was no
 // longer in effect.
 func Replace(ctx context.Context, c *client.Client, entity string, last, next Entry) (Entry, error) {
-	next.Number, next.Writer = last.Number+1, rand.Text()
+	next.Number = last.Number + 1
+	next.Writer = rand.Text()
 	short := next
 	if samePrograms(last.Program, next.Program) {
 		short.Program = nil

@@ -94,7 +94,7 @@ func (g *Guard) Claim(ctx context.Context, accept bool) ([]deploy.Difference, er
 			return nil, err
 		}
 		program, found, err := g.Succeed(ctx, last, members <= 1)
-		if err != nil || len(found) > 0 && !accept {
+		if err != nil || (len(found) > 0 && !accept) {
 			return found, err
 		}
 		if lost && last.App == g.App && samePrograms(last.Program, program) { // another process of the app has written the same
@@ -121,7 +121,7 @@ func (g *Guard) checkWriter(ctx context.Context, last Entry) error {
 	case takesOver && members > 0:
 		return refusal(fmt.Sprintf("the app %q still runs the entity %s, and two apps would record different events with the same versions: "+
 			"stop it first (a process that was killed, or has a Config.InstanceID, counts until its session ends)", last.App, name))
-	case takesOver || err != nil && !errors.Is(err, client.ErrNotAuthorized):
+	case takesOver || (err != nil && !errors.Is(err, client.ErrNotAuthorized)):
 		return err
 	case members == 0 && err == nil: // an app that has lost the topics of the entity has nothing to continue with
 		if topics, err := g.Client.Topics(ctx, name+"-outcomes"); err != nil || len(topics) == 0 {
@@ -151,7 +151,8 @@ func (g *Guard) Succeed(ctx context.Context, last Entry, alone bool) (next *Prog
 		case t.Kind != entityinfo.EventKind:
 			messages = append(messages, t)
 		case i < len(last.Program.Types):
-			events, since = append(events, t), &Program{}
+			events = append(events, t)
+			since = &Program{}
 		case !slices.ContainsFunc(events, func(other entityinfo.Type) bool { return sameTypes(t, other) }):
 			events = append(events, t)
 		}
@@ -163,7 +164,9 @@ func (g *Guard) Succeed(ctx context.Context, last Entry, alone bool) (next *Prog
 			return nil, nil, err
 		}
 		if !alone && len(found) == 0 {
-			next.Earlier, next.Checked, next.CheckedIn = events, ends, id
+			next.Earlier = events
+			next.Checked = ends
+			next.CheckedIn = id
 		}
 	}
 	waiting, err := g.checkMessages(ctx, messages, last.App)
@@ -177,7 +180,8 @@ func (g *Guard) checkPartitions(ctx context.Context, last, next *Program) error 
 	if err != nil || topics[name] == nil {
 		return err
 	}
-	next.Partitions, next.CommandsID = len(topics[name].Partitions), plantopic.TopicID(topics[name].ID)
+	next.Partitions = len(topics[name].Partitions)
+	next.CommandsID = plantopic.TopicID(topics[name].ID)
 	if last != nil && last.Partitions != 0 && last.CommandsID == next.CommandsID && last.Partitions != next.Partitions {
 		return refusal(fmt.Sprintf("topic %s had %d partitions and has %d, so keys would not find their events: export the events, delete the topics "+
 			"of the entity, and import the events", name, last.Partitions, next.Partitions))
@@ -201,7 +205,8 @@ func (g *Guard) checkEvents(ctx context.Context, types []entityinfo.Type, since 
 		return "", nil, nil, err
 	}
 	id = plantopic.TopicID(topics[name].ID)
-	search, from := fmt.Sprint(id, types), since.Checked
+	search := fmt.Sprint(id, types)
+	from := since.Checked
 	if g.passed[search] != nil || since.CheckedIn != id {
 		from = g.passed[search]
 	}
@@ -220,7 +225,8 @@ func (g *Guard) checkEvents(ctx context.Context, types []entityinfo.Type, since 
 			if !isEvent || r.Key == nil || failed[h.Type] || otherType {
 				return nil
 			}
-			what, misread := fmt.Sprintf("it does not understand the events of the type %.100q", h.Type), error(nil)
+			what := fmt.Sprintf("it does not understand the events of the type %.100q", h.Type)
+			var misread error
 			if i < 0 && g.Entity.Code != nil {
 				misread = g.Entity.Code.CheckEvent(r.Value)
 			}
@@ -283,11 +289,13 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 		var h head
 		_ = json.Unmarshal(message, &h) // then it has none of the types
 		i := slices.IndexFunc(types, func(t entityinfo.Type) bool { return t.Name == h.Type })
-		if delete(misread, place); i < 0 {
+		delete(misread, place)
+		if i < 0 {
 			return
 		}
 		err := g.Entity.CheckStored(types[i], message)
-		if what, _ := g.Entity.Change(types[i]); err != nil {
+		what, _ := g.Entity.Change(types[i])
+		if err != nil {
 			misread[place] = deploy.Difference{Class: deploy.Incompatible, Operator: g.Entity.Name, What: what, Do: fmt.Sprintf(
 				"one is waiting in %s (%v): keep the type and its function until none is left, or declare a field that is no longer needed with Removed", place, err)}
 		}

@@ -30,7 +30,8 @@ func (x *Index) find(r *plan.Record) (version int64, i int, found bool) {
 
 // Add adds the next record of the partition.
 func (x *Index) Add(r *plan.Record) {
-	if x.Records++; x.keys == nil {
+	x.Records++
+	if x.keys == nil {
 		x.keys = map[string][]indexed{}
 	}
 	switch version, i, found := x.find(r); {

@@ -155,7 +155,8 @@ func (c *comparison) stores() {
 			continue
 		}
 		before := len(c.found)
-		if c.store(was, now); !now.Permanent && ClassOf(c.found[before:]) != Incompatible {
+		c.store(was, now)
+		if !now.Permanent && ClassOf(c.found[before:]) != Incompatible {
 			c.found = c.found[:before]
 			c.returned(was, now)
 		}
@@ -286,7 +287,7 @@ func (m *Manifest) readsDirectly(operator, topic string, seen map[string]bool) b
 		return false
 	}
 	seen[operator] = true
-	return o.Role == prop.Source && o.Topic == topic ||
+	return (o.Role == prop.Source && o.Topic == topic) ||
 		slices.ContainsFunc(o.Inputs, func(input string) bool { return m.readsDirectly(input, topic, seen) })
 }
 
@@ -309,8 +310,9 @@ func (c *comparison) repartitions() {
 		case now.Role == "sink": // no state lies behind it, but a later record of a key can be in another partition than one that waits
 			c.partitions(Safe, name, now.Topic, was, &now, "")
 			d := &c.found[len(c.found)-1]
-			d.forgetsWaiting, d.noDrain = true, "later records of their keys could reach the target first: stop all processes. "+
-				"If records wait then, accept that order with --accept-incompatible-plan (Config.AcceptIncompatiblePlan), "+
+			d.forgetsWaiting = true
+			d.noDrain = "later records of their keys could reach the target first: stop all processes. " +
+				"If records wait then, accept that order with --accept-incompatible-plan (Config.AcceptIncompatiblePlan), " +
 				fmt.Sprintf("or start the app over with `leat app reset %s`", c.new.App)
 		default:
 			c.partitions(Incompatible, name, now.Topic, was, &now, c.resizedRepartition(now.Topic, was.Partitions, now.Partitions))
@@ -366,8 +368,10 @@ func (c *comparison) topics() {
 				what += ", beginning with the rows of " + listOf("store", tables)
 			}
 			c.add(New, now.Operator, "", what, "")
-			if d := &c.found[len(c.found)-1]; now.Role == "source" {
-				d.input, d.fills = now.Topic, c.needAllOf(now.Operator)
+			d := &c.found[len(c.found)-1]
+			if now.Role == "source" {
+				d.input = now.Topic
+				d.fills = c.needAllOf(now.Operator)
 			}
 		}
 	}

@@ -67,23 +67,36 @@ func TestCompare(t *testing.T) {
 		{"value serde", store(totals, func(s *deploy.ManifestStore) { s.Value = "string" }), []string{`incompatible: operator "totals": store "totals": the serde of its values`}},
 		{"store kind", store(totals, func(s *deploy.ManifestStore) { s.Kind = "window" }), []string{`incompatible: operator "totals": store "totals": its kind changed from key-value to window`}},
 		{"versioned now", store(totals, func(s *deploy.ManifestStore) {
-			s.Kind, s.KindLabel, s.Layout, s.RetentionMS = "versioned", "to-versioned-table", "versions", 60_000
+			s.Kind = "versioned"
+			s.KindLabel = "to-versioned-table"
+			s.Layout = "versions"
+			s.RetentionMS = 60_000
 		}), []string{`incompatible: operator "totals": store "totals": the kind of its operator changed from count to to-versioned-table`,
 			`incompatible: operator "totals": store "totals": its kind changed from key-value to versioned`}},
 		{"longer history", func(old, new *deploy.Manifest) {
-			old.Stores[totals].Kind, old.Stores[totals].RetentionMS = "versioned", 60_000
-			new.Stores[totals].Kind, new.Stores[totals].RetentionMS = "versioned", 90_000
+			old.Stores[totals].Kind = "versioned"
+			old.Stores[totals].RetentionMS = 60_000
+			new.Stores[totals].Kind = "versioned"
+			new.Stores[totals].RetentionMS = 90_000
 		}, []string{`safe: operator "totals": store "totals": the history changed from 1m0s to 1m30s: versions before the old history are already deleted`}},
 		{"shorter history", func(old, new *deploy.Manifest) {
-			old.Stores[totals].Kind, old.Stores[totals].RetentionMS = "versioned", 60_000
-			new.Stores[totals].Kind, new.Stores[totals].RetentionMS = "versioned", 30_000
+			old.Stores[totals].Kind = "versioned"
+			old.Stores[totals].RetentionMS = 60_000
+			new.Stores[totals].Kind = "versioned"
+			new.Stores[totals].RetentionMS = 30_000
 		}, []string{`safe: operator "totals": store "totals": the history changed from 1m0s to 30s`}},
 		{"operator kind of the same layout", store(totals, func(s *deploy.ManifestStore) { s.KindLabel = "aggregate" }), []string{`safe: operator "totals": store "totals": the kind of its operator`}},
-		{"operator kind of another layout", store(totals, func(s *deploy.ManifestStore) { s.KindLabel, s.Layout = "suppress", "suppress" }), []string{`incompatible: operator "totals": store "totals": the kind of its operator`}},
+		{"operator kind of another layout", store(totals, func(s *deploy.ManifestStore) {
+			s.KindLabel = "suppress"
+			s.Layout = "suppress"
+		}), []string{`incompatible: operator "totals": store "totals": the kind of its operator`}},
 		{"partitions", store(totals, func(s *deploy.ManifestStore) { s.Partitions = 8 }), []string{`incompatible: operator "totals": store "totals": the number of its partitions changed from 4 to 8`}},
 		{"partitions not known", store(totals, func(s *deploy.ManifestStore) { s.Partitions = 0 }), nil},
 		{"no changelog any more", store(totals, func(s *deploy.ManifestStore) { s.Changelog = "" }), []string{`incompatible: operator "totals": store "totals": its changelog changed from shop-totals-changelog to none`}},
-		{"window size", store(rate, func(s *deploy.ManifestStore) { s.Windows.SizeMS, s.WindowSizeMS = 30_000, 30_000 }),
+		{"window size", store(rate, func(s *deploy.ManifestStore) {
+			s.Windows.SizeMS = 30_000
+			s.WindowSizeMS = 30_000
+		}),
 			[]string{`incompatible: operator "rate": store "rate": its windows changed from hopping 1m0s every 10s to hopping 30s every 10s`}},
 		{"window advance", store(rate, func(s *deploy.ManifestStore) { s.Windows.AdvanceMS = 60_000 }), []string{`incompatible: operator "rate": store "rate": its windows`}},
 		{"window kind", store(rate, func(s *deploy.ManifestStore) { s.Windows = &plan.Windows{Kind: "session", GapMS: 1000} }),
@@ -95,7 +108,9 @@ func TestCompare(t *testing.T) {
 		{"no windows any more", store(rate, func(s *deploy.ManifestStore) { s.Windows = nil }), []string{"incompatible: "}},
 		{"grace on close", store(rate, func(s *deploy.ManifestStore) { s.Windows.GraceMS = 0 }), []string{`safe: operator "rate": store "rate": the grace changed from 5s to 0s`}},
 		{"grace on update", func(old, new *deploy.Manifest) {
-			old.Stores[rate].Windows.OnClose, new.Stores[rate].Windows.OnClose, new.Stores[rate].Windows.GraceMS = false, false, 0
+			old.Stores[rate].Windows.OnClose = false
+			new.Stores[rate].Windows.OnClose = false
+			new.Stores[rate].Windows.GraceMS = 0
 		}, []string{`safe: operator "rate": store "rate": the grace`}},
 		{"emission", store(rate, func(s *deploy.ManifestStore) { s.Windows.OnClose = false }), []string{`safe: operator "rate": store "rate": it no longer emits windows when they close`}},
 		{"longer retention", store(rate, func(s *deploy.ManifestStore) { s.RetentionMS++ }), []string{`safe: operator "rate": store "rate": the retention changed from 1m5s to 1m5.001s`}},
@@ -103,50 +118,82 @@ func TestCompare(t *testing.T) {
 		{"join windows", store(joined, func(s *deploy.ManifestStore) { s.Windows.AfterMS = 2000 }), []string{`safe: operator "joined": store "joined": its windows changed from join within 1s before and 1s after to join within 1s before and 2s after`}},
 		{"join windows with other rows", store(joined, func(s *deploy.ManifestStore) { s.WindowSizeMS = 750 }), nil},
 		{"left join windows", func(old, new *deploy.Manifest) {
-			old.Stores[joined].Windows.OnClose, new.Stores[joined].Windows.OnClose, new.Stores[joined].Windows.AfterMS = true, true, 2000
+			old.Stores[joined].Windows.OnClose = true
+			new.Stores[joined].Windows.OnClose = true
+			new.Stores[joined].Windows.AfterMS = 2000
 		}, []string{`incompatible: operator "joined": store "joined": its windows`}},
 		{"renamed with Formerly", func(_, new *deploy.Manifest) {
-			new.Stores[totals].Operator, new.Operators[6].Name, new.Operators[6].Formerly = "sums", "sums", "totals"
-			new.Repartitions[0].Operator, new.Operators[0].Name, new.Operators[1].Name = "by-customer", "by-customer", "by-customer.repartition"
+			new.Stores[totals].Operator = "sums"
+			new.Operators[6].Name = "sums"
+			new.Operators[6].Formerly = "totals"
+			new.Repartitions[0].Operator = "by-customer"
+			new.Operators[0].Name = "by-customer"
+			new.Operators[1].Name = "by-customer.repartition"
 		}, []string{`safe: operator "sums": store "totals": the operator's name changed from totals to sums`,
 			`safe: operator "by-customer": repartition topic shop-by-user-repartition: the operator's name changed from by-user to by-customer`}},
 		{"renamed without", func(_, new *deploy.Manifest) {
-			new.Stores[totals].Name, new.Stores[totals].Operator, new.Stores[totals].Changelog, new.Operators[6].Name = "sums", "sums", "shop-sums-changelog", "sums"
+			new.Stores[totals].Name = "sums"
+			new.Stores[totals].Operator = "sums"
+			new.Stores[totals].Changelog = "shop-sums-changelog"
+			new.Operators[6].Name = "sums"
 		}, []string{`new: operator "sums": store "sums" is new`, `orphaned: operator "totals": store "totals" is not used any more: if the operator was renamed, give it Formerly("totals"); otherwise delete topic shop-totals-changelog`}},
 		{"second store of a foreign-key join gone", func(old, _ *deploy.Manifest) {
 			old.Stores = append(old.Stores, deploy.ManifestStore{Name: "x-subscriptions", Operator: "x.subscribers", Suffix: "-subscriptions", Changelog: "shop-x-subscriptions-changelog"})
 		}, []string{`orphaned: operator "x.subscribers": store "x-subscriptions" is not used any more: if the operator was renamed, give it Formerly("x");`}},
 		{"a store is back", func(old, _ *deploy.Manifest) {
-			old.RetiredStores, old.Stores = old.Stores[totals:], old.Stores[:totals]
+			old.RetiredStores = old.Stores[totals:]
+			old.Stores = old.Stores[:totals]
 		},
 			[]string{`new: operator "totals": store "totals" is back: it continues with the state that an earlier plan left`}},
 		{"a store is back and is another", func(old, new *deploy.Manifest) {
-			old.RetiredStores, old.Stores, new.Stores[totals].Value = old.Stores[totals:], old.Stores[:totals], "string"
+			old.RetiredStores = old.Stores[totals:]
+			old.Stores = old.Stores[:totals]
+			new.Stores[totals].Value = "string"
 		}, []string{`incompatible: operator "totals": store "totals": the serde of its values`}},
-		{"repartition serdes", func(_, new *deploy.Manifest) { new.Repartitions[0].Key, new.Repartitions[0].Value = "int64", "bytes" },
+		{"repartition serdes", func(_, new *deploy.Manifest) {
+			new.Repartitions[0].Key = "int64"
+			new.Repartitions[0].Value = "bytes"
+		},
 			[]string{`incompatible: operator "by-user": repartition topic shop-by-user-repartition: the serde of its keys changed from string to int64`, "incompatible: "}},
 		{"repartition partitions", func(_, new *deploy.Manifest) { new.Repartitions[0].Partitions = 5 },
 			[]string{`incompatible: operator "by-user": repartition topic shop-by-user-repartition: the number of its partitions changed from 4 to 5`}},
-		{"a repartition less", func(_, new *deploy.Manifest) { new.Repartitions, new.Operators = nil, new.Operators[2:] },
+		{"a repartition less", func(_, new *deploy.Manifest) {
+			new.Repartitions = nil
+			new.Operators = new.Operators[2:]
+		},
 			[]string{`orphaned: operator "by-user": repartition topic shop-by-user-repartition is not used any more`}},
-		{"a repartition more", func(old, _ *deploy.Manifest) { old.Repartitions, old.Operators = nil, old.Operators[2:] },
+		{"a repartition more", func(old, _ *deploy.Manifest) {
+			old.Repartitions = nil
+			old.Operators = old.Operators[2:]
+		},
 			[]string{`new: operator "by-user": repartition topic shop-by-user-repartition is new`}},
 		{"a repartition is back and is another", func(old, new *deploy.Manifest) {
-			old.RetiredRepartitions, old.Repartitions, new.Repartitions[0].Value = old.Repartitions, nil, "bytes"
+			old.RetiredRepartitions = old.Repartitions
+			old.Repartitions = nil
+			new.Repartitions[0].Value = "bytes"
 		}, []string{`incompatible: operator "by-user": repartition topic`}},
-		{"a topic less", func(_, new *deploy.Manifest) { new.Topics, new.Operators = new.Topics[:1], new.Operators[:7] },
+		{"a topic less", func(_, new *deploy.Manifest) {
+			new.Topics = new.Topics[:1]
+			new.Operators = new.Operators[:7]
+		},
 			[]string{`safe: operator "totals-out": topic totals is no longer written`}},
 		{"a topic more", func(old, _ *deploy.Manifest) {
-			old.Topics, old.Operators = old.Topics[1:], slices.Delete(old.Operators, 4, 5)
+			old.Topics = old.Topics[1:]
+			old.Operators = slices.Delete(old.Operators, 4, 5)
 		},
 			[]string{`new: operator "orders": topic orders is now read`}},
-		{"a topic's serde and partitions", func(_, new *deploy.Manifest) { new.Topics[0].Value, new.Topics[0].Partitions = "bytes", 8 },
+		{"a topic's serde and partitions", func(_, new *deploy.Manifest) {
+			new.Topics[0].Value = "bytes"
+			new.Topics[0].Partitions = 8
+		},
 			[]string{`safe: operator "orders": topic orders: the serde of its values`, `safe: operator "orders": topic orders: the number of its partitions changed from 4 to 8`}},
 		{"another partitioner", func(old, new *deploy.Manifest) {
-			old.Operators[6].Inputs, new.Topics[0].Partitioner = []string{"big"}, plan.SaramaHash
+			old.Operators[6].Inputs = []string{"big"}
+			new.Topics[0].Partitioner = plan.SaramaHash
 		}, []string{`incompatible: operator "totals": store "totals" has its rows in the partitions that the producers of topic orders chose`}},
 		{"another partitioner before a repartition", func(old, new *deploy.Manifest) {
-			old.Operators[6].Inputs, new.Topics[0].Partitioner = []string{"by-user.repartition"}, plan.SaramaHash
+			old.Operators[6].Inputs = []string{"by-user.repartition"}
+			new.Topics[0].Partitioner = plan.SaramaHash
 		}, nil},
 		{"a filter more", func(old, _ *deploy.Manifest) { old.Operators = slices.Delete(old.Operators, 2, 3) }, []string{`new: operator "big": this filter is new and has no durable state`}},
 		{"a filter less", func(_, new *deploy.Manifest) { new.Operators = slices.Delete(new.Operators, 2, 3) }, []string{`safe: operator "big": this filter was removed`}},
@@ -194,10 +241,12 @@ func TestClassOf(t *testing.T) {
 // What a plan takes out of use stays known until its topics are deleted.
 func TestSucceedAndForget(t *testing.T) {
 	first, second := running(), running()
-	second.Stores, second.Repartitions = second.Stores[:2], nil
+	second.Stores = second.Stores[:2]
+	second.Repartitions = nil
 	second.Succeed(first, nil)
 	third := running()
-	third.Stores, third.Repartitions = third.Stores[1:2], nil
+	third.Stores = third.Stores[1:2]
+	third.Repartitions = nil
 	third.Succeed(second, nil)
 	names := func(m *deploy.Manifest) (names []string) {
 		for _, s := range m.RetiredStores {

@@ -35,7 +35,10 @@ func NewComparison(running, program *Manifest) *Comparison {
 }
 
 // Refuse sets the Refusal.
-func (c *Comparison) Refuse(why string) { c.Class, c.Refusal = Incompatible, why }
+func (c *Comparison) Refuse(why string) {
+	c.Class = Incompatible
+	c.Refusal = why
+}
 
 // String returns the differences as text, and whether the program can start.
 func (c *Comparison) String() string {

@@ -116,7 +116,8 @@ func (m *Manifest) Translate(before, after Commits) {
 		r.Sum ^= before.sum(r.Topics) ^ after.sum(r.Topics)
 		return &r
 	}
-	m.RetiredStores, m.RetiredOutputs = slices.Clone(m.RetiredStores), slices.Clone(m.RetiredOutputs)
+	m.RetiredStores = slices.Clone(m.RetiredStores)
+	m.RetiredOutputs = slices.Clone(m.RetiredOutputs)
 	for i, s := range m.RetiredStores {
 		if s.Retired != nil {
 			m.RetiredStores[i].Retired = translate(*s.Retired)
@@ -175,8 +176,10 @@ func (m *Manifest) addedBefore(o *ManifestOperator, old *Manifest) []*ManifestOp
 func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	m.retire(old, commits)
 	m.retireOutputs(old, commits)
-	m.Renewed, m.Ranks = slices.Clone(old.Renewed), keepRanks(m.Ranks, old.Ranks)
-	m.Generation, m.Backfilled = old.Generation, old.backfilled(commits)
+	m.Renewed = slices.Clone(old.Renewed)
+	m.Ranks = keepRanks(m.Ranks, old.Ranks)
+	m.Generation = old.Generation
+	m.Backfilled = old.backfilled(commits)
 	for _, partitions := range commits { // they can outlast the manifest, in a reset or a restore
 		for _, c := range partitions {
 			m.Generation = max(m.Generation, c.Checkpoint.Work.Deployed.Backfilled, c.Checkpoint.Work.Deployed.Fields)
@@ -318,16 +321,18 @@ func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int
 				isNew, isOld := false, false
 				for _, later := range m.reached(o.Name, func(o *ManifestOperator) bool { return o.Store != "" && !o.onlyHolds() && added(o) >= generation }) {
 					if m.place(later) != "" {
-						isNew, isOld = isNew || added(later) == generation && later.Past != prop.InWindows, isOld || added(later) < generation
+						isNew, isOld = isNew || (added(later) == generation && later.Past != prop.InWindows), isOld || added(later) < generation
 					}
 				}
 				switch {
 				case isNew && !isOld:
 					for _, later := range m.behind(o.Name) {
-						b.Receivers[later.Name], wanted = true, true
+						b.Receivers[later.Name] = true
+						wanted = true
 					}
 				case isNew && o.passesRows() && follow(o.Name):
-					b.Receivers[o.Name], wanted = false, true
+					b.Receivers[o.Name] = false
+					wanted = true
 				case isNew && o.Role == prop.Repartition && find(m.Operators, from).Emits != prop.Updates:
 					b.Unreached = append(b.Unreached, m.newBehindRows(o.Name, func(o *ManifestOperator) bool { return added(o) == generation })...)
 				}
@@ -447,6 +452,9 @@ const missedRecords = ", but has missed the records since then"
 // Resumes accepts a store or an output that is back, if the app has processed no record for it since it was removed. The app must not be running.
 func (d *Difference) Resumes(commits Commits) {
 	if d.retired != nil && commits.sum(d.retired.Topics) == d.retired.Sum {
-		d.Class, d.What, d.Do, d.leftovers = New, strings.TrimSuffix(d.What, missedRecords), "", nil
+		d.Class = New
+		d.What = strings.TrimSuffix(d.What, missedRecords)
+		d.Do = ""
+		d.leftovers = nil
 	}
 }

@@ -20,7 +20,7 @@ import (
 
 // keepsRows reports whether the store of an operator has something for each row of a table.
 func (o *ManifestOperator) keepsRows() bool {
-	return o.hasRows() && !o.Final() || o.Emits == prop.Changes
+	return (o.hasRows() && !o.Final()) || o.Emits == prop.Changes
 }
 
 // derivedFrom returns the operators from whose stores that of one is derived directly, and the repartitions on the way from each.
@@ -61,9 +61,11 @@ func (m *Manifest) beginTogether(first *ManifestOperator) (together []*ManifestO
 				case has && hasFrom:
 					topics = append(topics, between...)
 				case hasFrom:
-					together, grown = append(together, o), true
+					together = append(together, o)
+					grown = true
 				case has && from.Emits == prop.Changes:
-					together, grown = append(together, from), true
+					together = append(together, from)
+					grown = true
 				}
 			}
 		}
@@ -207,14 +209,17 @@ func (c *comparison) staleOutputs() {
 		if o.Role != prop.Sink || c.backfilledFrom(o.Name) == nil {
 			continue
 		}
-		topic, d := c.new.topicOf(*o), Difference{Class: Incompatible, Operator: o.Name}
-		place, isSink := c.new.place(o), find(c.new.Repartitions, topic) != nil
+		topic := c.new.topicOf(*o)
+		d := Difference{Class: Incompatible, Operator: o.Name}
+		place := c.new.place(o)
+		isSink := find(c.new.Repartitions, topic) != nil
 		hasTopic := cmp.Or(find(c.old.Repartitions, topic), find(c.old.RetiredRepartitions, topic)) != nil
 		switch was := find(c.old.RetiredOutputs, place); {
 		case was != nil && len(c.new.addedBefore(o, c.old)) > 0:
 			d.What = "its output is back, and gets all rows of a table that starts over"
 		case was != nil:
-			d.What, d.retired = "its output is back, and gets all rows of its table again"+missedRecords, &was.Retirement
+			d.What = "its output is back, and gets all rows of its table again" + missedRecords
+			d.retired = &was.Retirement
 		case !c.old.hasPlace(place), isSink && !hasTopic:
 			continue
 		case lacks(c.new.tablesIn(place), c.old.tablesIn(place)):
@@ -226,7 +231,8 @@ func (c *comparison) staleOutputs() {
 			d.What = "its output gets all rows of a table that starts over"
 		}
 		const orKeep = "; or set Config.AcceptIncompatiblePlan to keep these rows"
-		switch d.Do = "it can have rows that the table lacks now: "; {
+		d.Do = "it can have rows that the table lacks now: "
+		switch {
 		case !isSink:
 			d.Do += fmt.Sprintf("delete topic %s and create it again", topic) + orKeep
 			d.leftovers = []Place{{o.Name, topic, &ManifestStore{}}} // as in a changelog, all of its records count
@@ -258,10 +264,12 @@ func (d *Difference) Rereads(app string, commits Commits) {
 	if d.input == "" || !slices.ContainsFunc(commits[d.input], func(c checkpoint.Commit) bool { return c.Checkpoint.Task.Commits > 0 && c.Offset > 0 }) {
 		return
 	}
-	if d.What += ", from where an earlier plan has stopped"; d.fills == nil {
+	d.What += ", from where an earlier plan has stopped"
+	if d.fills == nil {
 		return
 	}
-	d.Class, d.What = Incompatible, fmt.Sprintf("%s, so the new %s would lack its earlier records", d.What, listOf("store", d.fills))
+	d.Class = Incompatible
+	d.What = fmt.Sprintf("%s, so the new %s would lack its earlier records", d.What, listOf("store", d.fills))
 	d.Do = fmt.Sprintf("stop the app and run `leat group reset-offsets %s --topic %s --to start`, after which outputs get the results of these records again; "+
 		"or set Config.AcceptIncompatiblePlan to continue without them", app, d.input)
 }

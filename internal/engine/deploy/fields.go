@@ -34,8 +34,10 @@ func (m *Manifest) noteFields(old *Manifest) (grown bool) {
 	}
 	for _, d := range Compare(old, m) {
 		for _, f := range d.fields {
-			if delete(m.Fields, f.key); !f.dropped {
-				m.Fields[f.key], grown = m.Generation+1, true
+			delete(m.Fields, f.key)
+			if !f.dropped {
+				m.Fields[f.key] = m.Generation + 1
+				grown = true
 			}
 		}
 	}
@@ -57,7 +59,11 @@ func DropFields(differences []Difference, names []string) {
 	for i := range differences {
 		d := &differences[i]
 		if paths := d.dropped(); paths != nil && !slices.ContainsFunc(paths, func(path string) bool { return !slices.Contains(names, path) }) {
-			d.Class, d.Do, d.Topics, d.forgetsWaiting, d.instead = Safe, fmt.Sprintf("Config.DropFields gives up %s", listOf("field", paths)), nil, false, ""
+			d.Class = Safe
+			d.Do = fmt.Sprintf("Config.DropFields gives up %s", listOf("field", paths))
+			d.Topics = nil
+			d.forgetsWaiting = false
+			d.instead = ""
 		}
 	}
 }
@@ -75,7 +81,8 @@ func Former(recorded, program *Manifest, differences []Difference) (generation i
 			if !known || !f.dropped {
 				return 0, false
 			}
-			generation, is = min(generation, added-1), true
+			generation = min(generation, added-1)
+			is = true
 		}
 	}
 	return generation, is && recorded.Structure() == program.Structure()
@@ -84,7 +91,10 @@ func Former(recorded, program *Manifest, differences []Difference) (generation i
 // AsFormer returns the deployment of the recorded manifest for a program of an earlier generation with the same structure.
 func (m *Manifest) AsFormer(program *Manifest, generation int64) *plan.Deployment {
 	own := *program
-	own.Generation, own.Starts, own.Backfilled, own.Fields = generation, m.Starts, m.Backfilled, map[string]int64{}
+	own.Generation = generation
+	own.Starts = m.Starts
+	own.Backfilled = m.Backfilled
+	own.Fields = map[string]int64{}
 	own.Ranks = keepRanks(program.Ranks, m.Ranks)
 	for key, added := range m.Fields {
 		if added <= generation {

@@ -15,7 +15,8 @@ type Flow map[string][]string
 // Flow returns the flow of the app. It follows operators and not sub-topologies, because these can form a loop where no record
 // does, as in a foreign-key join.
 func (m *Manifest) Flow() Flow {
-	flow, readers := Flow{}, map[string][]ManifestOperator{}
+	flow := Flow{}
+	readers := map[string][]ManifestOperator{}
 	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
 		if t.Role == "source" || find(m.Repartitions, t.Topic) != nil {
 			flow[t.Topic] = nil
@@ -73,10 +74,12 @@ func (f Flow) Stages(from string, to []string) (stages [][]string) {
 		next := map[string]bool{}
 		for topic := range steps[len(steps)-1] {
 			for _, result := range f[topic] {
-				next[result], reached[result] = true, true
+				next[result] = true
+				reached[result] = true
 			}
 		}
-		if delete(next, from); len(next) == 0 || len(steps) >= len(reached) {
+		delete(next, from)
+		if len(next) == 0 || len(steps) >= len(reached) {
 			break
 		}
 		steps = append(steps, next)

@@ -46,7 +46,8 @@ func (m *Manifest) leadsTo(from, to string) bool {
 			if slices.Contains(o.Inputs, from) {
 				return true
 			}
-			seen[o.Name], next = true, append(next, o.Inputs...)
+			seen[o.Name] = true
+			next = append(next, o.Inputs...)
 		}
 	}
 	return false

@@ -206,7 +206,8 @@ func (m *Manifest) addTopic(t plan.Topic, operator, role string, partitions map[
 	case t.Target != nil:
 		list = &m.Repartitions
 	case t.Internal:
-		list, topic.Role = &m.Repartitions, ""
+		list = &m.Repartitions
+		topic.Role = ""
 		topic.Operator = strings.TrimSuffix(operator, repartitionSuffix)
 	}
 	same := func(other ManifestTopic) bool { return other.Topic == topic.Topic && other.Role == topic.Role }
@@ -222,7 +223,8 @@ func (m *Manifest) addOperators(s *plan.SubTopology) {
 	for _, o := range s.Operators {
 		if known := find(m.Operators, o.Name); known != nil { // a repartition belongs to the two sub-topologies that write and read it
 			if len(o.Inputs) > 0 {
-				known.Inputs, known.Lookups = o.Inputs, o.Lookups
+				known.Inputs = o.Inputs
+				known.Lookups = o.Lookups
 			}
 			continue
 		}
@@ -255,10 +257,19 @@ func (m *Manifest) addStores(s *plan.SubTopology, partitions map[string]int32) {
 		}
 		for _, o := range s.Operators {
 			if o.Store == spec.Name {
-				store.Operator, store.KindLabel, store.Windows, store.TTL = o.Name, o.KindLabel, o.Windows, o.TTL
-				store.Layout, store.Holds, store.Suffix, store.Fold = o.Layout, o.Holds, o.StoreSuffix, o.Fold
+				store.Operator = o.Name
+				store.KindLabel = o.KindLabel
+				store.Windows = o.Windows
+				store.TTL = o.TTL
+				store.Layout = o.Layout
+				store.Holds = o.Holds
+				store.Suffix = o.StoreSuffix
+				store.Fold = o.Fold
 			} else if spec.KeyFormat == plan.IndexFormat && o.Store+plan.IndexSuffix == spec.Name {
-				store.Operator, store.KindLabel, store.Layout, store.Holds = o.Name, plan.IndexFormat, plan.IndexFormat, prop.HoldsNothing
+				store.Operator = o.Name
+				store.KindLabel = plan.IndexFormat
+				store.Layout = plan.IndexFormat
+				store.Holds = prop.HoldsNothing
 			}
 		}
 		m.Stores = append(m.Stores, store)

@@ -98,7 +98,7 @@ func (m *Manifest) feedOf(names ...string) (f feed) {
 		}
 	}
 	for _, o := range m.walk(names, func(o *ManifestOperator) []string {
-		if o.passesRows() && o.Emits != prop.Updates || o.Role == prop.Repartition {
+		if (o.passesRows() && o.Emits != prop.Updates) || o.Role == prop.Repartition {
 			return o.senders()
 		}
 		return nil
@@ -123,7 +123,8 @@ func (m *Manifest) feedOf(names ...string) (f feed) {
 			keys = append(keys, otherKeys)
 		}
 	}
-	if keys = slices.Compact(keys); len(keys) == 1 {
+	keys = slices.Compact(keys)
+	if len(keys) == 1 {
 		f.keys = keys[0]
 	}
 	slices.Sort(f.topics)
@@ -169,7 +170,7 @@ func (m *Manifest) tablesBefore(place string) (tables []string) {
 	for i := range m.Operators {
 		if sink := &m.Operators[i]; sink.Role == prop.Sink && m.place(sink) == place {
 			for _, o := range m.walk(sink.senders(), func(o *ManifestOperator) []string {
-				if o.Emits == prop.Updates || o.Store != "" && !o.onlyHolds() {
+				if o.Emits == prop.Updates || (o.Store != "" && !o.onlyHolds()) {
 					return nil
 				}
 				return o.senders()
@@ -240,7 +241,9 @@ func (c *comparison) meaning(was, now *ManifestStore, startOver string) {
 	recompute := startOver + " and gets all rows; to change only the rows that get an update, set Config.AcceptIncompatiblePlan"
 	before, after := c.old.feedsOf(was), c.new.feedsOf(now)
 	for i := range min(len(before), len(after)) {
-		a, b, part := before[i], after[i], "its input"
+		a := before[i]
+		b := after[i]
+		part := "its input"
 		if len(after) > 1 {
 			part = fmt.Sprintf("its input %d", i+1)
 		}

@@ -92,7 +92,8 @@ func (c *comparison) grownInput(was, now *ManifestStore) string {
 
 // resizedRepartition returns the advice for a repartition topic that is to get another number of partitions.
 func (c *comparison) resizedRepartition(topic string, from, to int32) string {
-	do, more := fmt.Sprintf("give the repartition the option Partitions(%d)", from), c.new.MorePartitions(topic, from, to)
+	do := fmt.Sprintf("give the repartition the option Partitions(%d)", from)
+	more := c.new.MorePartitions(topic, from, to)
 	if more.NoRescale == "" && !more.Permanent {
 		do = more.Rescale() + ", or " + do
 	}

@@ -52,7 +52,7 @@ func (p passage) inputs() []string { return p.feedOf(p.names()...).topics }
 
 // aggregates reports whether the place has results of its own, and not the records that it got.
 func (p passage) aggregates() bool {
-	return p.operators[0].Final() && p.operators[0].Emits == prop.Rows || p.operators[0].Holds == prop.HoldsSamples
+	return (p.operators[0].Final() && p.operators[0].Emits == prop.Rows) || p.operators[0].Holds == prop.HoldsSamples
 }
 
 // movedOperators finds the places of both plans whose records would skip an operator, pass it twice, or reach the wrong one.

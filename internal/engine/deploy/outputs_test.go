@@ -22,7 +22,8 @@ func TestOutputsKnowEachWriterOfATopic(t *testing.T) {
 	if got := m.Outputs(); !slices.Equal(got, []string{"topic commands"}) {
 		t.Errorf("the outputs are %q", got)
 	}
-	if m.Operators = m.Operators[:2]; m.Outputs() != nil {
+	m.Operators = m.Operators[:2]
+	if m.Outputs() != nil {
 		t.Errorf("without the stream the outputs are %q", m.Outputs())
 	}
 }

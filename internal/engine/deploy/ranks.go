@@ -39,7 +39,10 @@ func keepRanks(program, earlier []plan.Rank) []plan.Rank {
 	if len(earlier) == 0 {
 		return program
 	}
-	ranks, last, open := slices.Clone(program), int32(0), 0 // those from open on have no rank yet
+	// those from open on have no rank yet
+	ranks := slices.Clone(program)
+	last := int32(0)
+	open := 0
 	spread := func(end int, step int32) {
 		for ; open < end; open++ {
 			last += step

@@ -26,7 +26,8 @@ func TestDeploysKeepRanks(t *testing.T) {
 		{"orders prices", map[string]int32{"orders": 2048, "prices": 3072}}, // the order of the program wins
 	} {
 		ranks = keepRanks(program(deploy.names), ranks)
-		got, d := map[string]int32{}, &plan.Deployment{Ranks: ranks}
+		got := map[string]int32{}
+		d := &plan.Deployment{Ranks: ranks}
 		for number, name := range strings.Fields(deploy.names) {
 			got[name] = d.Rank(int32(number))
 		}
@@ -40,7 +41,7 @@ func TestDeploysKeepRanks(t *testing.T) {
 		names = string(rune('A'+i)) + " " + names
 		ranks = keepRanks(program(names), ranks)
 		for j, r := range ranks {
-			if r.Rank <= 0 || j > 0 && r.Rank <= ranks[j-1].Rank {
+			if r.Rank <= 0 || (j > 0 && r.Rank <= ranks[j-1].Rank) {
 				t.Fatalf("the ranks are not in order: %v", ranks)
 			}
 		}

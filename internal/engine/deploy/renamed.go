@@ -63,7 +63,8 @@ func (c *comparison) couldContinue(was, now *ManifestStore) bool {
 	if !c.old.isIrreplaceable(was) || !c.new.isIrreplaceable(now) {
 		return false
 	}
-	before, after := c.old.topicsBefore(find(c.old.Operators, was.Operator)), c.new.topicsBefore(find(c.new.Operators, now.Operator))
+	before := c.old.topicsBefore(find(c.old.Operators, was.Operator))
+	after := c.new.topicsBefore(find(c.new.Operators, now.Operator))
 	sameFormat := was.Kind == now.Kind && was.Layout == now.Layout
 	windowsFit := was.Windows.String() == now.Windows.String() || areOfJoin(was.Windows)
 	return sameFormat && windowsFit &&
@@ -76,7 +77,8 @@ func areOfJoin(w *plan.Windows) bool { return w != nil && w.Kind == plan.JoinWin
 func DropStores(differences []Difference, names []string) {
 	for i := range differences {
 		if d := &differences[i]; d.leaves != "" && slices.Contains(names, d.leaves) {
-			d.Class, d.Do = Safe, "Config.DropStores gives it up"
+			d.Class = Safe
+			d.Do = "Config.DropStores gives it up"
 		}
 	}
 }

@@ -74,7 +74,8 @@ func (m *Manifest) Rewound(from Commits) (time int64) {
 	}
 	for topic, partitions := range from {
 		for _, c := range partitions {
-			if time = max(time, c.Checkpoint.Task.Rewound); find(m.Repartitions, topic) != nil { // inputs are further than the results
+			time = max(time, c.Checkpoint.Task.Rewound)
+			if find(m.Repartitions, topic) != nil { // inputs are further than the results
 				time = max(time, c.Checkpoint.Task.StreamTime)
 			}
 		}

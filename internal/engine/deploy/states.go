@@ -16,7 +16,8 @@ func (c *comparison) statesTable(now *ManifestStore) bool {
 	if !entityinfo.IsStatesFormat(now.Value) {
 		return false
 	}
-	was, what := find(c.old.Stores, now.Name), ""
+	was := find(c.old.Stores, now.Name)
+	what := ""
 	switch retired := find(c.old.RetiredStores, now.Name); {
 	case was != nil && was.Value != now.Value, retired != nil && retired.Value != now.Value:
 		what = "has rows from another Version of the entity, from other upgrades of its events, or from a state with other fields"

@@ -106,7 +106,8 @@ func (c typeComparison) misreads(what, do string) {
 	}
 	c.add(Safe, c.operator, c.topic, c.name+": "+what, "the app starts only if it was stopped and the topic has no unread records")
 	d := &c.found[len(c.found)-1]
-	d.forgetsWaiting, d.instead = true, do
+	d.forgetsWaiting = true
+	d.instead = do
 }
 
 func (c typeComparison) keys(was, now plan.TypeVersion, role string) {
@@ -120,7 +121,10 @@ func (c typeComparison) keys(was, now plan.TypeVersion, role string) {
 
 // values checks that the program can read each version that may be stored.
 func (c typeComparison) values(was, now plan.StoredType) {
-	role, last, next, before := now.Role, was.Current().Number, now.Current().Number, len(c.found)
+	role := now.Role
+	last := was.Current().Number
+	next := now.Current().Number
+	before := len(c.found)
 	if next < last {
 		c.misreads(fmt.Sprintf("its %s can have version %d, but this program knows only versions up to %d", role, last, next),
 			fmt.Sprintf("keep the option Migrate(%d, ...), and to return to an earlier type, add Migrate(%d, ...) that converts back", last, last+1))

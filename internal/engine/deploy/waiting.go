@@ -82,7 +82,9 @@ func (d *Difference) Loses(p Place, why string) {
 	} else {
 		do += "; to lose their results instead, set Config.AcceptIncompatiblePlan"
 	}
-	d.Class, d.What, d.Do = Incompatible, d.What+", but "+why, do
+	d.Class = Incompatible
+	d.What = d.What + ", but " + why
+	d.Do = do
 }
 
 // StateByInput returns, for each input topic, the operators whose state is computed from it. Records that wait in a queue or an
@@ -106,7 +108,8 @@ func (m *Manifest) inputsReadAgain(operator string) (topics []string) {
 	seen := map[string]bool{}
 	for next := []string{operator}; len(next) > 0; next = next[1:] {
 		if from := find(m.Operators, next[0]); from != nil && !seen[from.Name] {
-			seen[from.Name], next = true, append(next, from.Inputs...)
+			seen[from.Name] = true
+			next = append(next, from.Inputs...)
 			if from.Role == prop.Source && !m.Continues(from.Topic) {
 				topics = append(topics, from.Topic)
 			}
@@ -119,7 +122,7 @@ func (m *Manifest) inputsReadAgain(operator string) (topics []string) {
 func (m *Manifest) Outputs() (outputs []string) {
 	for _, t := range m.Topics {
 		writesAgain := func(o ManifestOperator) bool { // t names only one of its writers
-			return (o.Name == t.Operator || o.Role == prop.Sink && o.Topic == t.Topic) && len(m.inputsReadAgain(o.Name)) > 0
+			return (o.Name == t.Operator || (o.Role == prop.Sink && o.Topic == t.Topic)) && len(m.inputsReadAgain(o.Name)) > 0
 		}
 		if t.Role == "sink" && slices.ContainsFunc(m.Operators, writesAgain) {
 			outputs = append(outputs, "topic "+t.Topic)

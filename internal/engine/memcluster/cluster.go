@@ -64,7 +64,9 @@ func New(p *plan.Physical, app string, layout *assign.Layout, partitions map[str
 func (c *Cluster) View(limits progress.Limits) *Cluster {
 	view := *c
 	view.limits = limits
-	view.Commits, view.trackers, view.progress = 0, make(map[int]*progress.Tracker), make(map[int]plan.Progress)
+	view.Commits = 0
+	view.trackers = make(map[int]*progress.Tracker)
+	view.progress = make(map[int]plan.Progress)
 	for _, s := range c.plan.SubTopologies {
 		if s.NeedsProgress() {
 			view.trackers[s.ID] = progress.NewTracker(c.plan, c.app, s.ID, limits)
@@ -95,12 +97,14 @@ func (c *Cluster) Poll(now time.Time) bool {
 	if len(c.trackers) == 0 {
 		return false
 	}
-	snapshot, horizon := c.Snapshot(now), int64(0)
+	snapshot := c.Snapshot(now)
+	horizon := int64(0)
 	if c.Drain {
 		snapshot, horizon = snapshot.Draining(c.plan, c.app)
 	}
 	for sub, tracker := range c.trackers {
-		if tracker.Ended = c.Ended; c.Drain {
+		tracker.Ended = c.Ended
+		if c.Drain {
 			c.progress[sub] = tracker.ObserveDraining(snapshot, horizon)
 		} else {
 			c.progress[sub] = tracker.Observe(snapshot)
@@ -137,7 +141,8 @@ func (c *Cluster) Offsets() deploy.Commits {
 
 // Succeed makes the cluster continue with the offsets of the former plan of its app.
 func (c *Cluster) Succeed(former *Cluster, d *plan.Deployment) {
-	c.committed, c.Deployment = former.committed, d
+	c.committed = former.committed
+	c.Deployment = d
 }
 
 // Positions implements worker.Topics, as do the methods after it.

@@ -33,7 +33,8 @@ func (c *Cluster) OpenGlobals(p *plan.Physical, backend state.Backend) (*Globals
 		if err != nil {
 			return all, err
 		}
-		all.tables[topic], all.Readers[topic] = &global{g, make([]int64, len(c.Log[topic]))}, g.Reader()
+		all.tables[topic] = &global{g, make([]int64, len(c.Log[topic]))}
+		all.Readers[topic] = g.Reader()
 	}
 	return all, all.Follow()
 }

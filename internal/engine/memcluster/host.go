@@ -81,7 +81,8 @@ func (h *Host) Calls() int {
 // RunCall runs one of the [Host.Calls], if it is due. Otherwise it returns how long it has yet to wait.
 func (h *Host) RunCall(i int) (wait time.Duration) {
 	call := h.calls[i]
-	if wait = call.at.Sub(h.now()); wait > 0 {
+	wait = call.at.Sub(h.now())
+	if wait > 0 {
 		return wait
 	}
 	h.calls = slices.Delete(h.calls, i, i+1)

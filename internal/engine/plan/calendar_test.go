@@ -31,7 +31,8 @@ func TestCalendarOnUnusualDays(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		days, end := plan.Calendar{Unit: plan.Days, Zone: zone}, start.Add(time.Duration(c.hours*float64(time.Hour)))
+		days := plan.Calendar{Unit: plan.Days, Zone: zone}
+		end := start.Add(time.Duration(c.hours * float64(time.Hour)))
 		for _, at := range []time.Time{start, start.Add(30 * time.Minute), end.Add(-time.Millisecond)} {
 			if w := days.Window(at.UnixMilli()); !w.StartTime().Equal(start) || !w.EndTime().Equal(end) {
 				t.Errorf("%s: %v is in %v, want %v to %v", c.what, at, w, start, end)

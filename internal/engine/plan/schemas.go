@@ -98,7 +98,7 @@ func SchemaIDsOf(key, value interface{ Name() string }) *SchemaIDs {
 }
 
 func (s *SchemaIDs) selects(h Header) bool {
-	return s.Key && h.Key == HeaderKeySchemaID || s.Value && h.Key == HeaderValueSchemaID
+	return (s.Key && h.Key == HeaderKeySchemaID) || (s.Value && h.Key == HeaderValueSchemaID)
 }
 
 // Prefixed returns the record with the ids in front of its key and value, and not in headers. It does not change r. The
@@ -152,10 +152,12 @@ func NewRecoder[K any](registry *serde.Registry, topic string, keys serde.Serde[
 	if ids == nil {
 		return nil
 	}
-	from, to := serde.Bind(keys, PlaceOf(registry, topic, true)), serde.Bind(keys, serde.Place{})
+	from := serde.Bind(keys, PlaceOf(registry, topic, true))
+	to := serde.Bind(keys, serde.Place{})
 	deleter, _ := serde.SchemaOf(values).(Deleter)
 	return func(r *Record) error {
-		prefixed, key := ids.Prefixed(r), r.Key
+		prefixed := ids.Prefixed(r)
+		key := r.Key
 		if ids.Key && key != nil {
 			decoded, err := from.Decode(prefixed.Key)
 			if err == nil {

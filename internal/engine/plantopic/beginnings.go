@@ -69,7 +69,8 @@ func Settle(ctx context.Context, c *client.Client, app string, ids map[string]st
 		}
 		begins := Beginning{ID: id} // after it was deleted and created again, all of its records count
 		if !ok {
-			if begins.Offsets, err = first(topic); err != nil {
+			begins.Offsets, err = first(topic)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -68,7 +68,8 @@ func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.C
 		return err
 	}
 	for i := range compared.Differences {
-		if compared.Differences[i].Rereads(running.App, commits); !runs {
+		compared.Differences[i].Rereads(running.App, commits)
+		if !runs {
 			compared.Differences[i].Resumes(commits)
 		}
 	}
@@ -93,7 +94,8 @@ func areEmpty(ctx context.Context, c *client.Client, app string, places []deploy
 
 // findRedriven adds a difference for each topic in which redriven dead letters wait that the program would not read.
 func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
-	app, program := compared.App, compared.Program
+	app := compared.App
+	program := compared.Program
 	var sources []string
 	if compared.Running != nil {
 		sources = compared.Running.Redrives
@@ -112,7 +114,7 @@ func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Compar
 			continue
 		}
 		found, err := c.Topics(ctx, name)
-		if errors.Is(err, client.ErrNotAuthorized) || err == nil && len(found) == 0 { // only an app with dead letters has the permission
+		if errors.Is(err, client.ErrNotAuthorized) || (err == nil && len(found) == 0) { // only an app with dead letters has the permission
 			continue
 		}
 		empty := false

@@ -124,6 +124,7 @@ func Describe(app string, replication int16) client.NewTopic {
 func DescribeProgress(app string, replication int16) client.NewTopic {
 	const tenMinutes = "600000"
 	config := Config("delete")
-	config["retention.ms"], config["message.timestamp.type"] = tenMinutes, "LogAppendTime"
+	config["retention.ms"] = tenMinutes
+	config["message.timestamp.type"] = "LogAppendTime"
 	return client.NewTopic{Name: plan.ProgressTopic(app), Partitions: 1, Replication: replication, Config: config}
 }

@@ -105,10 +105,11 @@ func ReadHistory(ctx context.Context, c *client.Client, app string) (h History, 
 	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
 		i := slices.IndexFunc(r.Headers, func(h plan.Header) bool { return h.Key == headerHome })
 		atHome := i >= 0 && string(r.Headers[i].Value) == TopicID(topics[name].ID)
-		h.Copied = h.Copied || i >= 0 && !atHome
+		h.Copied = h.Copied || (i >= 0 && !atHome)
 		switch string(r.Key) {
 		case app:
-			h.AtHome, h.manifest = h.AtHome || atHome, slices.Clone(r.Value)
+			h.AtHome = h.AtHome || atHome
+			h.manifest = slices.Clone(r.Value)
 		case markKey(app):
 			h.Mark = Mark{}
 			if err := json.Unmarshal(r.Value, &h.Mark); err != nil {
@@ -213,7 +214,8 @@ func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program
 		}
 	}
 	for _, p := range slices.SortedFunc(maps.Keys(committed), client.Partition.Compare) {
-		n, t := committed[p].Checkpoint, topics[p.Topic]
+		n := committed[p].Checkpoint
+		t := topics[p.Topic]
 		if t == nil || int(p.Partition) >= len(t.Partitions) || committed[p].Foreign {
 			continue
 		}

@@ -40,7 +40,8 @@ func ReadIntent(ctx context.Context, c *client.Client, app string) (intent Inten
 	}
 	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
 		if string(r.Key) == intentKey(app) {
-			intent, at = Intent(r.Value), time.UnixMilli(r.Timestamp)
+			intent = Intent(r.Value)
+			at = time.UnixMilli(r.Timestamp)
 		}
 		return nil
 	})

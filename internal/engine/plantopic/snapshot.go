@@ -66,14 +66,17 @@ func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, no
 		counts[p.Topic] = max(counts[p.Topic], p.Partition+1)
 	}
 	for name, t := range topics {
-		s.IDs[name], counts[name] = t.ID, int32(len(t.Partitions))
+		s.IDs[name] = t.ID
+		counts[name] = int32(len(t.Partitions))
 	}
 	for name, count := range counts {
 		for n := range count {
 			p := client.Partition{Topic: name, Partition: n}
 			added := s.Add(name, committed[p].Offset, committed.Checkpoint(p), offsetOrUnknown(ends, p))
 			_, claimed := committed[p]
-			added.Start, added.Stable, added.Unclaimed = starts[p], offsetOrUnknown(stable, p), !claimed
+			added.Start = starts[p]
+			added.Stable = offsetOrUnknown(stable, p)
+			added.Unclaimed = !claimed
 		}
 	}
 	s.Ended = now().UnixMilli()

@@ -49,7 +49,8 @@ func ReadStalls(ctx context.Context, c *client.Client, app string, now time.Time
 		if string(r.Key) != stallsKey(app) {
 			return nil
 		}
-		if stalls = nil; now.Sub(time.UnixMilli(r.Timestamp)) > stallLife || json.Unmarshal(r.Value, &stalls) != nil {
+		stalls = nil
+		if now.Sub(time.UnixMilli(r.Timestamp)) > stallLife || json.Unmarshal(r.Value, &stalls) != nil {
 			stalls = nil
 		}
 		return nil

@@ -37,7 +37,8 @@ func FirstWritten(ctx context.Context, c *client.Client, app string, names []str
 		return "", err
 	}
 	s = s.Edit(names, func(topic string, i int, p *progress.Partition) {
-		if p.Committed = 0; i < len(from[topic]) {
+		p.Committed = 0
+		if i < len(from[topic]) {
 			p.Committed = from[topic][i]
 		}
 	})

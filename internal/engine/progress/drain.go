@@ -42,15 +42,19 @@ func (s *Snapshot) HasRecords(topic string) bool {
 //     rest of its partition. But that never becomes idle: a window that closed now would miss the postponed records.
 func (s *Snapshot) Draining(p *plan.Physical, app string) (_ *Snapshot, horizon int64) {
 	var inputs []string
-	wanted, reached, timed := int64(0), int64(0), map[string]bool{}
+	wanted := int64(0)
+	reached := int64(0)
+	timed := map[string]bool{}
 	for _, sub := range p.SubTopologies {
 		for _, source := range sub.Sources {
 			topic := source.FullName(app)
 			if !source.Internal && !source.Redrive {
-				inputs, timed[topic] = append(inputs, topic), source.Timed
+				inputs = append(inputs, topic)
+				timed[topic] = source.Timed
 			}
 			for i := range s.Topics[topic] {
-				if m := &s.Topics[topic][i].Checkpoint; source.Timed {
+				m := &s.Topics[topic][i].Checkpoint
+				if source.Timed {
 					wanted, reached = max(wanted, m.Work.WantedHorizon), max(reached, m.Task.StreamTime+1)
 				}
 			}
@@ -62,7 +66,8 @@ func (s *Snapshot) Draining(p *plan.Physical, app string) (_ *Snapshot, horizon 
 	return s.Edit(inputs, func(topic string, i int, p *Partition) {
 		unread := horizon == 0 || !timed[topic]
 		if unread && p.Checkpoint.Input.Split.Inherits(int32(i)) {
-			p.Calling, p.Unread = p.Checkpoint.Work.CallingSince, Postponed
+			p.Calling = p.Checkpoint.Work.CallingSince
+			p.Unread = Postponed
 		} else if p.Committed < p.End && (unread || p.Checkpoint.Input.Postponed >= horizon || mutant.Is(mutant.DrainSkipsInput)) {
 			p.Unread = Postponed
 		}
@@ -80,7 +85,7 @@ func (s *Snapshot) Drained(m *deploy.Manifest) (waiting []deploy.Place, drained 
 func (s *Snapshot) readsNoMore(m *deploy.Manifest) bool {
 	return !slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t deploy.ManifestTopic) bool {
 		return t.Role != "sink" && slices.ContainsFunc(s.Topics[t.Topic], func(p Partition) bool {
-			return p.Calling != 0 || t.Role == "source" && (p.End == Unknown || p.Behind(p.End))
+			return p.Calling != 0 || (t.Role == "source" && (p.End == Unknown || p.Behind(p.End)))
 		})
 	})
 }
@@ -88,7 +93,9 @@ func (s *Snapshot) readsNoMore(m *deploy.Manifest) bool {
 // ObserveDraining is [Tracker.Observe] for the results of [Snapshot.Draining].
 func (t *Tracker) ObserveDraining(s *Snapshot, horizon int64) plan.Progress {
 	if horizon != t.progress.Horizon { // the proofs so far have left out records that count now
-		t.progress.Horizon, t.progress.Inputs, t.rounds = horizon, nil, nil
+		t.progress.Horizon = horizon
+		t.progress.Inputs = nil
+		t.rounds = nil
 	}
 	p := t.Observe(s)
 	p.Complete = 0 // the clock must not stand in for postponed records

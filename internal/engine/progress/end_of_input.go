@@ -39,12 +39,14 @@ func NewEndOfInput(p *plan.Physical, app string) *EndOfInput {
 	var written []string
 	for _, sub := range p.SubTopologies {
 		for _, source := range sub.Sources {
-			if e.Topics = append(e.Topics, source.FullName(app)); source.Redrive {
+			e.Topics = append(e.Topics, source.FullName(app))
+			if source.Redrive {
 				e.redrives = append(e.redrives, source.Name)
 			}
 		}
 		for _, sink := range sub.Sinks {
-			if written = append(written, sink.FullName(app)); sink.Target != nil {
+			written = append(written, sink.FullName(app))
+			if sink.Target != nil {
 				e.Topics = append(e.Topics, sink.FullName(app))
 			}
 		}
@@ -58,7 +60,7 @@ func NewEndOfInput(p *plan.Physical, app string) *EndOfInput {
 // That saves waiting for a commit that would only pass transaction markers.
 func (e *EndOfInput) Observe(s *Snapshot, atRest bool, inspect func(*Snapshot) (*Snapshot, error)) (bool, error) {
 	unknown := func(topic string) bool {
-		return !s.Exists(topic) && !slices.Contains(e.redrives, topic) || s.Offline(topic)
+		return (!s.Exists(topic) && !slices.Contains(e.redrives, topic)) || s.Offline(topic)
 	}
 	if slices.ContainsFunc(e.Topics, unknown) {
 		return false, nil // a broker may not know a new topic yet
@@ -84,7 +86,8 @@ func (e *EndOfInput) Observe(s *Snapshot, atRest bool, inspect func(*Snapshot) (
 			return moved(topic) || !slices.EqualFunc(goal.Topics[topic], s.Topics[topic], samePromises)
 		}
 		rested, newInput := atRest && e.committed, slices.ContainsFunc(e.Inputs, moved)
-		switch e.committed = true; {
+		e.committed = true
+		switch {
 		case e.roundsLeft == 0:
 			return true, nil
 		case !slices.ContainsFunc(e.Topics, changed):
@@ -107,7 +110,9 @@ func (e *EndOfInput) inspectSometimes(inspect func(*Snapshot) (*Snapshot, error)
 		}
 	}
 	if left != e.left {
-		if e.left, e.inspectAt = left, s.Began+pauseMS; most <= 1 {
+		e.left = left
+		e.inspectAt = s.Began + pauseMS
+		if most <= 1 {
 			e.inspectAt = s.Began
 		}
 	}
@@ -119,7 +124,9 @@ func (e *EndOfInput) inspectSometimes(inspect func(*Snapshot) (*Snapshot, error)
 }
 
 func (e *EndOfInput) begin(s *Snapshot, newInput bool) {
-	e.round, e.committed, e.left = &round{first: s, stages: [][]string{e.Topics}, targets: s}, false, -1
+	e.round = &round{first: s, stages: [][]string{e.Topics}, targets: s}
+	e.committed = false
+	e.left = -1
 	if newInput {
 		e.roundsLeft--
 	}

@@ -15,7 +15,9 @@ type Freshness struct {
 // time up to which all records are committed, or zero.
 func (f *Freshness) Observe(p Partition, seen time.Time) time.Time {
 	if !p.Behind(f.goal) && seen.After(f.goalAt) {
-		f.reached, f.goal, f.goalAt = f.goalAt, p.End, seen
+		f.reached = f.goalAt
+		f.goal = p.End
+		f.goalAt = seen
 	}
 	if !p.Behind(f.goal) {
 		f.reached = f.goalAt

@@ -81,24 +81,39 @@ func NewPace(p *plan.Physical, app string, limits Limits) *Pace {
 }
 
 // Fail records that a snapshot could not be read, and Forget that none is read for a while.
-func (p *Pace) Fail()   { p.last, p.failed = nil, true }
-func (p *Pace) Forget() { p.last, p.failed = nil, false }
+func (p *Pace) Fail() {
+	p.last = nil
+	p.failed = true
+}
+func (p *Pace) Forget() {
+	p.last = nil
+	p.failed = false
+}
 
 // Observe takes the next snapshot, which must have the ends of all topics that tasks read.
 func (p *Pace) Observe(s *Snapshot) {
-	before, changed := cmp.Or(p.last, &Snapshot{Began: s.Began}), 0
-	p.last, p.partitions, p.inputs, p.waits, p.behind = s, 0, 0, false, false
+	before := cmp.Or(p.last, &Snapshot{Began: s.Began})
+	changed := 0
+	p.last = s
+	p.partitions = 0
+	p.inputs = 0
+	p.waits = false
+	p.behind = false
 	for topic := range s.IDs {
-		partitions, earlier, ordered := s.Topics[topic], before.Topics[topic], slices.Contains(p.ordered, topic)
-		if p.partitions += len(partitions); slices.Contains(p.Inputs, topic) {
+		partitions := s.Topics[topic]
+		earlier := before.Topics[topic]
+		ordered := slices.Contains(p.ordered, topic)
+		p.partitions += len(partitions)
+		if slices.Contains(p.Inputs, topic) {
 			p.inputs += len(partitions)
 		}
 		for i := range partitions {
 			now := &partitions[i]
 			if i >= len(earlier) || now.End != earlier[i].End || now.Committed != earlier[i].Committed || now.Checkpoint.Task.Commits != earlier[i].Checkpoint.Task.Commits {
-				changed, p.changedAt = changed+1, s.Began
+				changed++
+				p.changedAt = s.Began
 			}
-			p.waits = p.waits || ordered && now.Behind(now.End)
+			p.waits = p.waits || (ordered && now.Behind(now.End))
 			p.behind = p.behind || now.Behind(now.End) || now.End == Unknown || now.Calling != 0
 		}
 	}

@@ -38,7 +38,8 @@ func TestPauseFollowsWhatHappens(t *testing.T) {
 				for i := range c.partitions {
 					p := offsets{topic: topic}
 					if now > 0 && i < c.changed {
-						p.committed, p.end = 1, 1
+						p.committed = 1
+						p.end = 1
 					}
 					if topic == c.unread && i == 0 {
 						p.end++
@@ -49,7 +50,8 @@ func TestPauseFollowsWhatHappens(t *testing.T) {
 			pace.Observe(snapshotOf(now, all...))
 		}
 		got := pace.Next(c.signs)
-		if got.Pause = got.Pause.Round(ms); got != c.want {
+		got.Pause = got.Pause.Round(ms)
+		if got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}
 	}

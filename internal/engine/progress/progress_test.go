@@ -82,7 +82,7 @@ func TestSelectOverlooksNoPartition(t *testing.T) {
 		fails bool
 	}{{"a", 2, false}, {"a", 1, false}, {"a", 3, true}, {"b", 1, true}, {"deleted", 1, true}} {
 		part, err := s.Select([]string{c.topic}, map[string]int32{c.topic: c.count})
-		if (err != nil) != c.fails || err == nil && len(part.Topics[c.topic]) != 2 { // also if the caller knows only one
+		if (err != nil) != c.fails || (err == nil && len(part.Topics[c.topic]) != 2) { // also if the caller knows only one
 			t.Errorf("%+v: %v, %v", c, part, err)
 		}
 	}
@@ -117,7 +117,8 @@ func TestDrainIgnoresUnreadInputButIsNotIdle(t *testing.T) {
 	var p plan.Progress
 	for _, now := range []int64{1000, 5000, 9000} {
 		s := snapshotOf(now, offsets{topic: "in", committed: 2, end: 50}, offsets{topic: between, committed: 4, end: 4})
-		if p = tracker.ObserveDraining(s.Draining(tracker.plan, tracker.app)); s.Topics["in"][0].Unread != Records {
+		p = tracker.ObserveDraining(s.Draining(tracker.plan, tracker.app))
+		if s.Topics["in"][0].Unread != Records {
 			t.Fatal("the snapshot, which others share, has changed")
 		}
 	}
@@ -150,7 +151,8 @@ func TestEndOfInput(t *testing.T) {
 			}
 		}
 	}
-	e, damage := NewEndOfInput(chain().plan, "app"), errors.New("damaged")
+	e := NewEndOfInput(chain().plan, "app")
+	damage := errors.New("damaged")
 	if done, _ := e.Observe(snapshotOf(0, offsets{topic: "in"}), true, asItIs); done {
 		t.Error("done although a topic is not known yet")
 	}
@@ -188,7 +190,8 @@ func TestWait(t *testing.T) {
 	} {
 		w := NewWait(flow, Position{Topic: "in", Offset: 42}, c.to)
 		for i, step := range c.steps {
-			n, got := step.n, ""
+			n := step.n
+			got := ""
 			if lacking, done := w.Observe(snapshotOf(int64(i), offsets{topic: "in", committed: n[0], end: n[1]},
 				offsets{topic: between, committed: n[2], end: n[3]}, offsets{topic: "sink", committed: n[4], end: n[5]})); !done {
 				got = fmt.Sprint(lacking)
@@ -262,7 +265,8 @@ func TestWaitIncludesTheWindowsThatARecordCloses(t *testing.T) {
 }
 
 func TestEndOfInputDoesNotFetchTheBacklog(t *testing.T) {
-	e, inspections := NewEndOfInput(chain().plan, "app"), 0
+	e := NewEndOfInput(chain().plan, "app")
+	inspections := 0
 	count := func(s *Snapshot) (*Snapshot, error) { inspections++; return s, nil }
 	for now := int64(0); now < 10_000; now += 25 { // the app commits twice a second, and is stuck after seven seconds
 		s := snapshotOf(now, offsets{topic: "in", committed: min(now/500, 14), end: 100}, offsets{topic: between})

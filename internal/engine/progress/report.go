@@ -54,11 +54,14 @@ func Fingerprint(p *plan.Physical, limits Limits) uint64 {
 
 // SetLag adds the lag of the topics in a snapshot.
 func (r *Report) SetLag(s *Snapshot) {
-	r.Ends, r.Stable, r.Lag = map[string][]int64{}, map[string][]int64{}, map[string][]int64{}
+	r.Ends = map[string][]int64{}
+	r.Stable = map[string][]int64{}
+	r.Lag = map[string][]int64{}
 	for topic := range s.IDs {
 		for _, p := range s.Topics[topic] {
 			r.Ends[topic] = append(r.Ends[topic], max(p.End, p.Stable))
-			r.Stable[topic], r.Lag[topic] = append(r.Stable[topic], p.Stable), append(r.Lag[topic], p.Lag())
+			r.Stable[topic] = append(r.Stable[topic], p.Stable)
+			r.Lag[topic] = append(r.Lag[topic], p.Lag())
 		}
 	}
 }
@@ -101,18 +104,22 @@ type Receiver struct {
 // A task passes an idle partition only with a snapshot that has begun after the previous one. That is not known of the first report from
 // another sender, so it finds no partition idle.
 func (c *Receiver) Take(r *Report, set func(sub int, p plan.Progress)) {
-	if c.count++; c.last == nil {
+	c.count++
+	if c.last == nil {
 		c.last = map[int]plan.Progress{}
 	}
 	for sub, p := range r.Progress {
-		if p.Snapshots, p.PauseMS = c.count, r.Next.Pause.Milliseconds(); r.From != c.from {
+		p.Snapshots = c.count
+		p.PauseMS = r.Next.Pause.Milliseconds()
+		if r.From != c.from {
 			p.Inputs = slices.Clone(p.Inputs)
 			for i := range p.Inputs {
 				p.Inputs[i].Idle = nil
 			}
 		}
 		if p.Complete == 0 { // a new sender has yet to prove that
-			p.Complete, p.Available = c.last[sub].Complete, c.last[sub].Available
+			p.Complete = c.last[sub].Complete
+			p.Available = c.last[sub].Available
 		}
 		c.last[sub] = p
 		set(sub, p)

@@ -64,7 +64,7 @@ func (p *Partition) Behind(offset int64) bool { return p.Committed < offset && p
 
 // HasRecords reports whether the partition may have records that the app has not processed.
 func (p *Partition) HasRecords() bool {
-	return p.End == Unknown || p.Committed < p.End && p.Unread == Records
+	return p.End == Unknown || (p.Committed < p.End && p.Unread == Records)
 }
 
 // Lag returns the number of offsets that the app has not committed. It includes those behind an open transaction, which it cannot read
@@ -98,12 +98,14 @@ func (s *Snapshot) Add(topic string, committed int64, saved checkpoint.Checkpoin
 // Promised returns the watermarks that the writers of a topic have committed for it. Each task has committed them with an offset of one of
 // the sources. A commit has only the offsets that have changed, so the newest one counts.
 func (s *Snapshot) Promised(topic string, sources []string, writers int) []plan.Watermark {
-	promised, commits := slices.Repeat([]plan.Watermark{{Time: plan.NoTime}}, writers), make([]int64, writers)
+	promised := slices.Repeat([]plan.Watermark{{Time: plan.NoTime}}, writers)
+	commits := make([]int64, writers)
 	for _, source := range sources {
 		for i := range min(writers, len(s.Topics[source])) {
 			if m := &s.Topics[source][i].Checkpoint; m.Task.Commits > commits[i] {
 				if w, found := m.Task.Promises.For(topic); found {
-					promised[i], commits[i] = w, m.Task.Commits
+					promised[i] = w
+					commits[i] = m.Task.Commits
 				}
 			}
 		}
@@ -136,7 +138,8 @@ func (s *Snapshot) Offline(topic string) bool {
 func (s *Snapshot) Select(topics []string, partitions map[string]int32) (*Snapshot, error) {
 	part := &Snapshot{Began: s.Began, Ended: s.Ended, Topics: make(map[string][]Partition, len(topics)), IDs: s.IDs}
 	for _, topic := range topics {
-		all, n := s.Topics[topic], int(partitions[topic])
+		all := s.Topics[topic]
+		n := int(partitions[topic])
 		if s.Exists(topic) {
 			n = max(n, len(all))
 		}

@@ -108,7 +108,9 @@ func (t *Tracker) Topics() []string {
 // Fail records that a snapshot could not be read. Producers may have been unable to write, so the idle time begins again.
 func (t *Tracker) Fail() {
 	clear(t.quiet)
-	t.complete, t.rounds, t.available = nil, nil, 0
+	t.complete = nil
+	t.rounds = nil
+	t.available = 0
 }
 
 // FindsIdle reports whether a snapshot in which nothing has changed would make a further partition idle. That moves watermarks, so it
@@ -121,7 +123,9 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 	if snapshot.Began < t.last { // the clock was set back, and proofs must not wait until it has caught up
 		t.Fail()
 	}
-	if t.last, t.idleAt = snapshot.Ended, 0; t.available == 0 {
+	t.last = snapshot.Ended
+	t.idleAt = 0
+	if t.available == 0 {
 		t.available = snapshot.Ended // not Began, which may be during the outage
 	}
 	if t.complete != nil {
@@ -138,13 +142,18 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 		if !s.Timed {
 			continue
 		}
-		in, topic := &inputs[i], s.FullName(t.app)
+		in := &inputs[i]
+		topic := s.FullName(t.app)
 		idle.update(s)
-		in.Ends, in.Idle, in.Reached = nil, nil, idle.reached(s)
+		in.Ends = nil
+		in.Idle = nil
+		in.Reached = idle.reached(s)
 		for n, p := range snapshot.Topics[topic] { // a log that has lost offsets ends before the committed one
-			in.Ends, in.Idle = append(in.Ends, max(p.End, p.Committed)), append(in.Idle, t.quiet[topic][n].idle)
+			in.Ends = append(in.Ends, max(p.End, p.Committed))
+			in.Idle = append(in.Idle, t.quiet[topic][n].idle)
 		}
-		if in.Lead, in.Rising = snapshot.lead(s.Leaders); s.Follows && !slices.Contains(in.Idle, false) {
+		in.Lead, in.Rising = snapshot.lead(s.Leaders)
+		if s.Follows && !slices.Contains(in.Idle, false) {
 			in.Reached = max(in.Reached, in.Lead)
 		}
 		if s.Internal {
@@ -153,8 +162,11 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 	}
 	if proven := t.proveOrder(snapshot); proven != nil {
 		for i, s := range t.sub.Sources {
-			if topic := s.FullName(t.app); s.Ordered {
-				inputs[i].Due, inputs[i].Needed, inputs[i].Withheld = proven.first.Ends(topic), snapshot.Ends(topic), t.withheld(proven, s)
+			topic := s.FullName(t.app)
+			if s.Ordered {
+				inputs[i].Due = proven.first.Ends(topic)
+				inputs[i].Needed = snapshot.Ends(topic)
+				inputs[i].Withheld = t.withheld(proven, s)
 			}
 		}
 	}
@@ -166,13 +178,16 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 		}
 	}
 	t.progress.Snapshots++
-	t.progress.Inputs, t.progress.Ended = inputs, t.Ended
+	t.progress.Inputs = inputs
+	t.progress.Ended = t.Ended
 	return t.progress
 }
 
 func (t *Tracker) proveComplete(snapshot *Snapshot) {
 	if r := t.complete; r.advance(snapshot) {
-		t.progress.Complete, t.progress.Available, t.complete = r.first.Began, t.available, nil
+		t.progress.Complete = r.first.Began
+		t.progress.Available = t.available
+		t.complete = nil
 	}
 }
 
@@ -214,8 +229,10 @@ func (t *Tracker) withheld(r *round, source plan.Source) (w plan.Watermark) {
 	own := t.written[source.FullName(t.app)]
 	w = own.Watermark
 	for next := slices.Clone(own.feeds); len(next) > 0; next = next[1:] {
-		if topic := next[0].FullName(t.app); next[0].Internal {
-			w, next = w.Merge(r.withheld[topic]).Merge(t.written[topic].underWay()), append(next, t.written[topic].feeds...)
+		topic := next[0].FullName(t.app)
+		if next[0].Internal {
+			w = w.Merge(r.withheld[topic]).Merge(t.written[topic].underWay())
+			next = append(next, t.written[topic].feeds...)
 		}
 	}
 	w.Time = 0
@@ -238,7 +255,8 @@ func (r *round) advance(snapshot *Snapshot) bool {
 			}
 		}
 		// A committed record can still wait for an asynchronous call.
-		if r.reached = cmp.Or(r.reached, snapshot.Ended); oldestCall != 0 && oldestCall <= r.reached {
+		r.reached = cmp.Or(r.reached, snapshot.Ended)
+		if oldestCall != 0 && oldestCall <= r.reached {
 			return false
 		}
 		r.stages = r.stages[1:]
@@ -266,10 +284,12 @@ func (d idleness) update(s plan.Source) {
 		return
 	}
 	d.done[topic] = true
-	now, fed := d.snapshot.Began, false
+	now := d.snapshot.Began
+	fed := false
 	wait := cmp.Or(s.IdleTimeout.Milliseconds(), max(d.limits.Idle.Milliseconds(), s.DisorderMS))
 	if s.Internal {
-		fed, wait = !d.writers(topic).idle, 0
+		fed = !d.writers(topic).idle
+		wait = 0
 	} else if d.Ended {
 		wait = min(wait, d.limits.Order.Milliseconds())
 	}
@@ -282,11 +302,13 @@ func (d idleness) update(s plan.Source) {
 	for i, p := range d.snapshot.Topics[topic] {
 		in := &p.Checkpoint.Input
 		sorted := in.Unsorted != nil && in.ReadUntil() > p.Committed && in.ReadUntil() == p.End // the remaining records wait for this idleness
-		q, drained := &partitions[i], (sorted || !p.Behind(p.End) && p.Unread != Postponed) && p.Calling == 0
+		q := &partitions[i]
+		drained := (sorted || (!p.Behind(p.End) && p.Unread != Postponed)) && p.Calling == 0
 		if !drained || !q.drained || q.end != p.End {
 			*q = quiet{end: p.End, drained: drained, since: quietSince}
 		}
-		if q.idle = drained && !fed && now-q.since >= wait; drained && !fed && !q.idle {
+		q.idle = drained && !fed && now-q.since >= wait
+		if drained && !fed && !q.idle {
 			d.idleAt = plan.EarlierDue(d.idleAt, q.since+wait)
 		}
 	}
@@ -297,7 +319,8 @@ func (d idleness) update(s plan.Source) {
 func (s *Snapshot) lead(leaders []string) (time int64, rising bool) {
 	for _, topic := range leaders {
 		for _, p := range s.Topics[topic] {
-			time, rising = max(time, p.Checkpoint.Input.Seen), rising || p.Behind(p.End)
+			time = max(time, p.Checkpoint.Input.Seen)
+			rising = rising || p.Behind(p.End)
 		}
 	}
 	return time, rising
@@ -308,7 +331,8 @@ func (d idleness) reached(s plan.Source) int64 {
 	topic := s.FullName(d.app)
 	leastActive, greatest := int64(math.MaxInt64), int64(0)
 	for i, p := range d.snapshot.Topics[topic] {
-		if greatest = max(greatest, p.Checkpoint.Input.Reached); !d.quiet[topic][i].idle {
+		greatest = max(greatest, p.Checkpoint.Input.Reached)
+		if !d.quiet[topic][i].idle {
 			leastActive = min(leastActive, p.Checkpoint.Input.Reached)
 		}
 	}

@@ -74,7 +74,8 @@ func TestIdleTimeBeginsAgain(t *testing.T) {
 
 // twoRepartitions is chain with a further repartition, and the tracker of the sub-topology behind that.
 func twoRepartitions() *Tracker {
-	p, second := chain().plan, plan.Topic{Name: "s", Internal: true}
+	p := chain().plan
+	second := plan.Topic{Name: "s", Internal: true}
 	p.SubTopologies[1].Sinks = []plan.Sink{{Topic: second, Feeds: []int{0}}}
 	p.SubTopologies = append(p.SubTopologies, plan.SubTopology{ID: 2, Sources: []plan.Source{{Topic: second, Timed: true, Ordered: true, Held: true}}})
 	return NewTracker(p, "app", 2, Limits{Idle: time.Second})
@@ -92,10 +93,12 @@ func writer(topic string, applied, promised plan.Watermark) Partition {
 
 // The first task holds a window. It emits that while the second one still works on earlier records, and has never heard of it.
 func TestProofOfOrderNamesResultsThatAnEarlierStageHeld(t *testing.T) {
-	tracker, at10 := twoRepartitions(), plan.Watermark{Time: 10}
+	tracker := twoRepartitions()
+	at10 := plan.Watermark{Time: 10}
 	observe := func(now int64, first plan.Watermark, committed, end int64) plan.InputProgress {
 		second := writer(last, at10, at10)
-		second.Committed, second.End = committed, end
+		second.Committed = committed
+		second.End = end
 		s := snapshotAt(now, writer(between, plan.Watermark{}, first), second)
 		s.Topics[last] = []Partition{{}}
 		return tracker.Observe(s).Inputs[0]
@@ -112,7 +115,8 @@ func TestProofOfOrderNamesResultsThatAnEarlierStageHeld(t *testing.T) {
 func TestWriterIsNotIdleBeforeItHasCommittedItsOwnWatermark(t *testing.T) {
 	promised := plan.Watermark{Time: 50, Due: 60}
 	for applied, want := range map[plan.Watermark]bool{{Time: 10, Due: 60}: false, {Time: 50}: false, promised: true} {
-		tracker, idle := twoRepartitions(), false
+		tracker := twoRepartitions()
+		idle := false
 		for now := int64(1000); now < 5000; now += 1000 {
 			s := snapshotAt(now, writer(between, plan.Watermark{}, promised), writer(last, applied, applied))
 			s.Topics[last] = []Partition{{}}

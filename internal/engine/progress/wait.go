@@ -72,7 +72,10 @@ func (w *Wait) Observe(s *Snapshot) (lacking Position, done bool) {
 		if i := slices.IndexFunc(w.needed, w.owed(s)); i >= 0 {
 			return w.needed[i], false
 		}
-		w.First, w.stages, w.needed, w.watermarks = cmp.Or(w.First, s), w.stages[1:], nil, map[string]int64{}
+		w.First = cmp.Or(w.First, s)
+		w.stages = w.stages[1:]
+		w.needed = nil
+		w.watermarks = map[string]int64{}
 		if len(w.stages) == 0 {
 			break
 		}
@@ -103,19 +106,21 @@ func (w *Wait) watermarkOf(s *Snapshot, topic string) int64 {
 // owed returns a function that reports whether the task of a partition in the present stage has yet to commit the watermark of its
 // topic. That matters only if it makes a result due, in that task or in a later stage.
 func (w *Wait) owed(s *Snapshot) func(Position) bool {
-	later, due := slices.Concat(w.stages[1:]...), int64(0)
+	later := slices.Concat(w.stages[1:]...)
+	due := int64(0)
 	for _, topic := range later {
 		for i := range s.Topics[topic] {
 			due = plan.EarlierDue(due, s.Topics[topic][i].Checkpoint.Input.Due())
 		}
 	}
 	return func(at Position) bool {
-		m, watermark := &s.Topics[at.Topic][at.Partition].Checkpoint, w.watermarks[at.Topic]
+		m := &s.Topics[at.Topic][at.Partition].Checkpoint
+		watermark := w.watermarks[at.Topic]
 		passesOn := func(topic string) bool {
 			_, promises := m.Task.Promises.For(topic)
 			return promises && slices.Contains(w.flow[at.Topic], topic) && s.Topics[topic][0].Checkpoint.Input.Writers != nil
 		}
-		matters := m.Input.Due() != 0 && m.Input.Due() <= watermark || due != 0 && due <= watermark && slices.ContainsFunc(later, passesOn)
+		matters := (m.Input.Due() != 0 && m.Input.Due() <= watermark) || (due != 0 && due <= watermark && slices.ContainsFunc(later, passesOn))
 		return matters && m.Input.Applied().Time < watermark
 	}
 }

@@ -41,11 +41,15 @@ func (t *Tracker) follow(topic string) {
 	w := &written{Writers: plan.Writers{Watermark: plan.Watermark{Time: plan.NoTime}}}
 	t.written[topic] = w
 	for _, id := range t.plan.FlowOrder() {
-		sub, names := &t.plan.SubTopologies[id], writingSub{}
+		sub := &t.plan.SubTopologies[id]
+		names := writingSub{}
 		for _, sink := range sub.Sinks {
 			for _, feed := range sink.Feeds {
-				if source := sub.Sources[feed]; sink.FullName(t.app) == topic {
-					w.feeds, w.handsOver, names.feeds = append(w.feeds, source), sink.HandsOver, append(names.feeds, source.FullName(t.app))
+				source := sub.Sources[feed]
+				if sink.FullName(t.app) == topic {
+					w.feeds = append(w.feeds, source)
+					w.handsOver = sink.HandsOver
+					names.feeds = append(names.feeds, source.FullName(t.app))
 				}
 			}
 		}
@@ -53,7 +57,8 @@ func (t *Tracker) follow(topic string) {
 			names.sources = append(names.sources, source.FullName(t.app))
 		}
 		if names.feeds != nil {
-			w.subs, w.stages = append(w.subs, names), append(w.stages, t.plan.Upstream(t.app, id, func(plan.Source) bool { return true })...)
+			w.subs = append(w.subs, names)
+			w.stages = append(w.stages, t.plan.Upstream(t.app, id, func(plan.Source) bool { return true })...)
 		}
 	}
 	for _, source := range w.feeds {
@@ -117,7 +122,8 @@ func (d idleness) idleWriters(w *written, writers int) []bool {
 	idle := slices.Repeat([]bool{true}, writers)
 	for _, source := range w.feeds {
 		d.update(source)
-		topic, reached := source.FullName(d.app), d.reached(source)
+		topic := source.FullName(d.app)
+		reached := d.reached(source)
 		for i, q := range d.quiet[topic] {
 			m := &d.snapshot.Topics[topic][i].Checkpoint
 			idle[i] = idle[i] && q.idle && m.Input.Reached >= reached &&
@@ -130,7 +136,8 @@ func (d idleness) idleWriters(w *written, writers int) []bool {
 // isIn reports whether a reader that has applied a watermark knows all that the writers have promised, and all that they hold.
 func (w *written) isIn(applied plan.Watermark) bool {
 	known := w.Watermark
-	known.Time, known.Busy = applied.Time, w.Busy || applied.Time < w.Greatest
+	known.Time = applied.Time
+	known.Busy = w.Busy || applied.Time < w.Greatest
 	return applied.Time >= w.Time && applied.Merge(known) == applied
 }
 
@@ -143,14 +150,17 @@ func (w *written) combine(writers []plan.Watermark, idle []bool) {
 	for len(w.remembered) < len(writers) {
 		w.remembered = append(w.remembered, plan.NoTime)
 	}
-	all, active := writers[0], int64(math.MaxInt64)
+	all := writers[0]
+	active := int64(math.MaxInt64)
 	for i, writer := range writers {
-		if all = all.Merge(writer); writer.Busy || !idle[i] {
+		all = all.Merge(writer)
+		if writer.Busy || !idle[i] {
 			active = min(active, w.remembered[i])
 		}
 	}
 	if active == math.MaxInt64 {
-		if active = plan.NoTime; !w.handsOver { // another app does that when it finds the topic idle
+		active = plan.NoTime
+		if !w.handsOver { // another app does that when it finds the topic idle
 			active = slices.Max(w.remembered)
 		}
 	}
@@ -158,9 +168,11 @@ func (w *written) combine(writers []plan.Watermark, idle []bool) {
 		active = min(active, all.Due-1)
 	}
 	all.Time = max(all.Time, active, w.Time)
-	w.Writers, w.idle = plan.Writers{Watermark: all, Greatest: plan.NoTime, Slowest: -1}, !slices.Contains(idle, false)
+	w.Writers = plan.Writers{Watermark: all, Greatest: plan.NoTime, Slowest: -1}
+	w.idle = !slices.Contains(idle, false)
 	for i, writer := range writers {
-		w.remembered[i], w.Greatest = writer.Time, max(w.Greatest, writer.Time)
+		w.remembered[i] = writer.Time
+		w.Greatest = max(w.Greatest, writer.Time)
 		if writer.Time >= w.Time && (w.Slowest < 0 || writer.Time < writers[w.Slowest].Time) {
 			w.Slowest = int32(i)
 		}
@@ -177,7 +189,8 @@ func (w *written) underWay() plan.Watermark {
 
 func (w *written) proveComplete(s *Snapshot) {
 	if r := w.completing; r != nil && r.advance(s) {
-		w.complete, w.completing = r.first.Began, nil
+		w.complete = r.first.Began
+		w.completing = nil
 	}
 	if r := (&round{first: s, stages: w.stages, targets: s}); w.completing == nil && r.advance(s) {
 		w.complete = s.Began

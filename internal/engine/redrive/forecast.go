@@ -23,7 +23,8 @@ type forecast struct {
 func (r *redrive) readForecast(ctx context.Context) (*forecast, error) {
 	f := &forecast{applied: map[string]int64{}, read: map[string]map[int32]int64{}}
 	var err error
-	if f.manifest, err = plantopic.ReadManifest(ctx, r.client, r.report.App); err != nil || f.manifest == nil {
+	f.manifest, err = plantopic.ReadManifest(ctx, r.client, r.report.App)
+	if err != nil || f.manifest == nil {
 		return f, err
 	}
 	committed, err := plantopic.ReadOffsets(ctx, r.client, r.report.App)
@@ -48,7 +49,8 @@ func (r *redrive) tooLateFor(ctx context.Context, header []byte, partition int32
 		return nil, nil // it has no such header
 	}
 	if r.forecast == nil {
-		if r.forecast, err = r.readForecast(ctx); err != nil {
+		r.forecast, err = r.readForecast(ctx)
+		if err != nil {
 			return nil, err
 		}
 	}

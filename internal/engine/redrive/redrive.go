@@ -135,7 +135,8 @@ func partitionsOf(ctx context.Context, c *client.Client, name string) (topic *cl
 	if err != nil {
 		return nil, nil, err
 	}
-	if topic = topics[name]; topic == nil {
+	topic = topics[name]
+	if topic == nil {
 		return nil, nil, client.ErrUnknownTopic
 	}
 	return topic, topic.All(), nil
@@ -333,7 +334,8 @@ func countIn(counts *map[string]int64, name string) {
 	if *counts == nil {
 		*counts = map[string]int64{}
 	}
-	if name = fmt.Sprintf("%.300s", name); (*counts)[name] > 0 || len(*counts) < mostNames {
+	name = fmt.Sprintf("%.300s", name)
+	if (*counts)[name] > 0 || len(*counts) < mostNames {
 		(*counts)[name]++
 	}
 }

@@ -69,31 +69,43 @@ func (f *Figures) Wait() string {
 
 // Add adds the figures of another task. The result shares no memory with them.
 func (f *Figures) Add(other *Figures) {
-	f.Series, f.Resets = f.Series+other.Series, f.Resets+other.Resets
-	takesPrecedence := f.HeldAt == 0 || other.HeldAt < f.HeldAt || other.HeldAt == f.HeldAt && f.HeldBy == ""
+	f.Series += other.Series
+	f.Resets += other.Resets
+	takesPrecedence := f.HeldAt == 0 || other.HeldAt < f.HeldAt || (other.HeldAt == f.HeldAt && f.HeldBy == "")
 	if other.HeldAt != 0 && takesPrecedence {
-		f.HeldRule, f.HeldBy, f.HeldAt, f.Delayed = other.HeldRule, other.HeldBy, other.HeldAt, other.Delayed
+		f.HeldRule = other.HeldRule
+		f.HeldBy = other.HeldBy
+		f.HeldAt = other.HeldAt
+		f.Delayed = other.Delayed
 	}
 	for _, rule := range other.Rules {
 		i := slices.IndexFunc(f.Rules, func(r RuleFigures) bool { return r.Name == rule.Name })
 		if i < 0 {
-			i, f.Rules = len(f.Rules), append(f.Rules, RuleFigures{Name: rule.Name, Text: rule.Text})
+			i = len(f.Rules)
+			f.Rules = append(f.Rules, RuleFigures{Name: rule.Name, Text: rule.Text})
 		}
 		f.Rules[i].add(&rule)
 	}
 }
 
 func (r *RuleFigures) add(other *RuleFigures) {
-	r.In, r.Out, r.Written, r.Since = r.In+other.In, r.Out+other.Out, max(r.Written, other.Written), max(r.Since, other.Since)
-	r.Closed, r.Every, r.Doubt = max(r.Closed, other.Closed), max(r.Every, other.Every), cmp.Or(r.Doubt, other.Doubt)
-	takesPrecedence := r.HeldAt == 0 || other.HeldAt < r.HeldAt || other.HeldAt == r.HeldAt && r.HeldBy == ""
+	r.In += other.In
+	r.Out += other.Out
+	r.Written = max(r.Written, other.Written)
+	r.Since = max(r.Since, other.Since)
+	r.Closed = max(r.Closed, other.Closed)
+	r.Every = max(r.Every, other.Every)
+	r.Doubt = cmp.Or(r.Doubt, other.Doubt)
+	takesPrecedence := r.HeldAt == 0 || other.HeldAt < r.HeldAt || (other.HeldAt == r.HeldAt && r.HeldBy == "")
 	if other.HeldAt != 0 && takesPrecedence {
-		r.HeldBy, r.HeldAt = other.HeldBy, other.HeldAt
+		r.HeldBy = other.HeldBy
+		r.HeldAt = other.HeldAt
 	}
 	for _, label := range other.Labels {
 		i := slices.IndexFunc(r.Labels, func(l LabelFigures) bool { return l.Name == label.Name })
 		if i < 0 {
-			i, r.Labels = len(r.Labels), append(r.Labels, LabelFigures{Name: label.Name, Kept: label.Kept})
+			i = len(r.Labels)
+			r.Labels = append(r.Labels, LabelFigures{Name: label.Name, Kept: label.Kept})
 		}
 		r.Labels[i].Hashes = r.Labels[i].Hashes.With(label.Hashes)
 	}

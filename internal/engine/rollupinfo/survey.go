@@ -96,7 +96,8 @@ type Sender struct {
 // Note adds the series of another sender, apart from their instances.
 func (s *Sender) Note(other *Sender) {
 	if s.Series == 0 || other.Delay > s.Delay {
-		s.Delay, s.Slowest = other.Delay, other.Slowest
+		s.Delay = other.Delay
+		s.Slowest = other.Slowest
 	}
 	if s.Series == 0 || other.Age < s.Age {
 		s.Age = other.Age
@@ -106,7 +107,7 @@ func (s *Sender) Note(other *Sender) {
 
 // Add adds the survey of other tasks, which it does not change.
 func (s *Survey) Add(other *Survey) {
-	if s.Tasks == 0 || other.Tasks > 0 && other.Time < s.Time {
+	if s.Tasks == 0 || (other.Tasks > 0 && other.Time < s.Time) {
 		s.Time = other.Time
 	}
 	// A survey that has all its metrics also covers those that it lacks.
@@ -135,18 +136,25 @@ func (s *Survey) Add(other *Survey) {
 	slices.SortFunc(metrics, func(a, b SurveyedMetric) int {
 		return cmp.Or(cmp.Compare(b.Series, a.Series), cmp.Compare(a.Name, b.Name))
 	})
-	s.Metrics, s.More = metrics[:min(len(metrics), SurveyedMetrics)], s.More || other.More || len(metrics) > SurveyedMetrics
-	s.Tasks, s.Partitions, s.Series, s.Error = s.Tasks+other.Tasks, max(s.Partitions, other.Partitions), s.Series+other.Series, cmp.Or(s.Error, other.Error)
+	s.Metrics = metrics[:min(len(metrics), SurveyedMetrics)]
+	s.More = s.More || other.More || len(metrics) > SurveyedMetrics
+	s.Tasks += other.Tasks
+	s.Partitions = max(s.Partitions, other.Partitions)
+	s.Series += other.Series
+	s.Error = cmp.Or(s.Error, other.Error)
 	for _, sender := range other.Senders {
 		same := func(own Sender) bool {
 			return own.Tenant == sender.Tenant && own.Job == sender.Job && own.Others == sender.Others
 		}
 		if len(s.Senders) >= SurveyedSenders && !slices.ContainsFunc(s.Senders, same) {
-			sender.Tenant, sender.Job, sender.Others = "", "", true
+			sender.Tenant = ""
+			sender.Job = ""
+			sender.Others = true
 		}
 		i := slices.IndexFunc(s.Senders, same)
 		if i < 0 {
-			i, s.Senders = len(s.Senders), append(s.Senders, Sender{Tenant: sender.Tenant, Job: sender.Job, Others: sender.Others})
+			i = len(s.Senders)
+			s.Senders = append(s.Senders, Sender{Tenant: sender.Tenant, Job: sender.Job, Others: sender.Others})
 		}
 		s.Senders[i].Note(&sender)
 		s.Senders[i].Instances = s.Senders[i].Instances.With(sender.Instances)
@@ -200,7 +208,8 @@ func (m *SurveyedMetric) with(other *SurveyedMetric) SurveyedMetric {
 // A hash spreads the series over the partitions, so the tasks that the metric covers are a random sample. If they are a quarter, they have
 // a quarter of the series, but nearly all groups of a hundred series. The estimate assumes that the groups are of equal size.
 func (s *Survey) Estimate(m *SurveyedMetric, sets Sketch) (series, remaining int64) {
-	seen, share := min(sets.Count(), m.Series), float64(m.Tasks)/float64(max(s.Partitions, s.Tasks))
+	seen := min(sets.Count(), m.Series)
+	share := float64(m.Tasks) / float64(max(s.Partitions, s.Tasks))
 	if share >= 1 {
 		return m.Series, seen
 	}
@@ -250,5 +259,6 @@ func (r *Results) Add(other *Results) {
 	r.Names = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Names, other.Names))))
 	r.Series = slices.SortedFunc(slices.Values(slices.Concat(r.Series, other.Series)), func(a, b ResultSeries) int { return cmp.Compare(a.Labels, b.Labels) })
 	r.More = r.More || other.More || len(r.Series) > ShownResults
-	r.Names, r.Series = r.Names[:min(len(r.Names), ShownNames)], r.Series[:min(len(r.Series), ShownResults)]
+	r.Names = r.Names[:min(len(r.Names), ShownNames)]
+	r.Series = r.Series[:min(len(r.Series), ShownResults)]
 }

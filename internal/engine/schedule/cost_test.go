@@ -54,7 +54,8 @@ func TestCostOfARecordWithAHundredProcesses(t *testing.T) {
 		}
 		// A record has a commit in each sub-topology. It is in the input and the repartition topic, and changes its count and the time of its store.
 		commits, written := w.commits-commits, logged()-before
-		if w.Close(); w.err != nil || commits != 2*records || written != 4*records {
+		w.Close()
+		if w.err != nil || commits != 2*records || written != 4*records {
 			t.Errorf("%+v: %d records have caused %d commits and %d records in the log, error %v", size, records, commits, written, w.err)
 		}
 	}

@@ -29,12 +29,14 @@ func TestRowsWithoutForeignKeyEndRight(t *testing.T) {
 	})
 	outOfOrder := 0
 	for seed := range uint64(100) {
-		random, want := rand.New(rand.NewPCG(seed, 0)), map[string]string{}
+		random := rand.New(rand.NewPCG(seed, 0))
+		want := map[string]string{}
 		in := schedule.Input{Records: map[string][][]plan.Record{"orders": make([][]plan.Record, 3), "customers": make([][]plan.Record, 3)}}
 		for n := range int64(20) {
 			partition := random.IntN(3)
 			r := plan.Record{Key: fmt.Append(nil, partition), Value: fmt.Appendf(nil, "%c%d", "---ab"[random.IntN(5)], n), Timestamp: n}
-			if want[string(r.Key)] = string(r.Value); random.IntN(6) == 0 {
+			want[string(r.Key)] = string(r.Value)
+			if random.IntN(6) == 0 {
 				r.Value = nil
 				delete(want, string(r.Key))
 			}
@@ -46,11 +48,13 @@ func TestRowsWithoutForeignKeyEndRight(t *testing.T) {
 		}
 		got := map[string]string{}
 		for _, r := range slices.Concat(o.Topics["out"]...) {
-			if got[string(r.Key)] = string(r.Value); r.Value == nil {
+			got[string(r.Key)] = string(r.Value)
+			if r.Value == nil {
 				delete(got, string(r.Key))
 			}
 		}
-		if outOfOrder += int(o.OutOfOrder); !maps.Equal(got, want) {
+		outOfOrder += int(o.OutOfOrder)
+		if !maps.Equal(got, want) {
 			t.Errorf("seed %d: the rows are %v, want %v", seed, got, want)
 		}
 	}

@@ -29,7 +29,8 @@ func (w *World) restart(change func(*app)) {
 		}
 		return p.app == a
 	})
-	if change(a); w.err == nil {
+	change(a)
+	if w.err == nil {
 		w.startWithRandomWorkers(w.apps[0])
 	}
 }
@@ -53,7 +54,8 @@ func (w *World) drain() {
 		if drained {
 			return
 		}
-		if w.now = w.now.Add(w.idleTime); waits == 20 {
+		w.now = w.now.Add(w.idleTime)
+		if waits == 20 {
 			w.fail(fmt.Errorf("the drain has stalled at the horizon %d, with records in %v", horizon, waiting))
 		}
 	}
@@ -61,7 +63,8 @@ func (w *World) drain() {
 
 // Deploy replaces the plan of the first app. It drains the app first if the new plan would otherwise abandon records.
 func (w *World) Deploy(p *plan.Physical) {
-	if w.restart(func(*app) {}); w.err != nil {
+	w.restart(func(*app) {})
+	if w.err != nil {
 		return
 	}
 	old := w.apps[0]
@@ -86,7 +89,8 @@ func (w *World) Deploy(p *plan.Physical) {
 		}
 		next.manifest.Succeed(old.manifest, old.cluster.Offsets())
 		next.cluster.Succeed(old.cluster, next.manifest.Deployment())
-		w.apps[0], w.Deployed = next, next.manifest
+		w.apps[0] = next
+		w.Deployed = next.manifest
 		w.addTopics(next)
 	})
 }

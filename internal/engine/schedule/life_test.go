@@ -24,7 +24,8 @@ func versions(t *testing.T, program func(top *topology.Topology, added bool)) (f
 func TestAddedOuterJoinInventsNoRecordsWithoutAPartner(t *testing.T) {
 	former, next := versions(t, func(top *topology.Topology, added bool) {
 		orders, payments := top.From(topic("orders")), top.From(topic("payments"))
-		if orders.Merge(payments).To(topic("all")); added {
+		orders.Merge(payments).To(topic("all"))
+		if added {
 			payments.LeftJoin("paid", orders, topology.Within(10*time.Millisecond), func(payment, _ string, _ bool) string { return payment }).To(topic("out"))
 		}
 	})
@@ -45,7 +46,8 @@ func TestAddedOuterJoinInventsNoRecordsWithoutAPartner(t *testing.T) {
 func TestRowsPassASuppressWithoutEnteringIt(t *testing.T) {
 	former, next := versions(t, func(top *topology.Topology, added bool) {
 		calm := top.From(topic("in")).Filter(func(v string) bool { return v != "time" }).ToTable("rows").Suppress("calm", topology.UntilTimeLimit(10*time.Millisecond))
-		if calm.To(topic("earlier")); added {
+		calm.To(topic("earlier"))
+		if added {
 			calm.To(topic("out"))
 		}
 	})
@@ -56,7 +58,8 @@ func TestRowsPassASuppressWithoutEnteringIt(t *testing.T) {
 	w.Deploy(next)
 	w.Write("in", 0, at(100, "", "time"))
 	w.Finish()
-	if expect(t, w, "1"); len(w.Topics["earlier"][0]) != 1 {
+	expect(t, w, "1")
+	if len(w.Topics["earlier"][0]) != 1 {
 		t.Errorf("the earlier output has %d records", len(w.Topics["earlier"][0]))
 	}
 }
@@ -64,7 +67,8 @@ func TestRowsPassASuppressWithoutEnteringIt(t *testing.T) {
 // A commit has only the beginning of the key at which a backfill continues.
 func TestEachRowPassesOnceDespiteCrashes(t *testing.T) {
 	former, next := versions(t, func(top *topology.Topology, added bool) {
-		if rows := top.From(topic("in")).ToTable("rows"); added {
+		rows := top.From(topic("in")).ToTable("rows")
+		if added {
 			rows.Stream().To(topic("out"))
 		}
 	})
@@ -90,14 +94,16 @@ func TestOperatorThatCannotGetItsRowsIsRefused(t *testing.T) {
 		"would lack its history": func(top *topology.Topology, added bool) {
 			prices := top.From(topic("prices")).ToVersionedTable("prices", time.Hour)
 			priced := top.From(topic("orders")).JoinTable(prices, first)
-			if priced.To(topic("priced")); added {
+			priced.To(topic("priced"))
+			if added {
 				priced.SelectKey(keyOf).Repartition("by-item").JoinTable(prices, first).To(topic("out"))
 			}
 		},
 		"only through a topic whose other readers have had them": func(top *topology.Topology, added bool) {
 			rows := top.From(topic("rows")).ToTable("rows")
 			joined := rows.Join(rows.JoinForeign("parents", rows, keyOf, first), first)
-			if joined.To(topic("joined")); added {
+			joined.To(topic("joined"))
+			if added {
 				joined.To(topic("out"))
 			}
 		},

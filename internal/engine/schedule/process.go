@@ -61,7 +61,8 @@ func (w *World) startApp(a *app, processes, workers int, order []int) {
 	for i := range workers {
 		p := w.processes[first+i%processes]
 		k := &Worker{process: p, observer: observer{world: w, tasks: tasks[i]}, slowness: pick(w.random, 1, 1, 2, 6)}
-		p.workers, w.workers = append(p.workers, k), append(w.workers, k)
+		p.workers = append(p.workers, k)
+		w.workers = append(w.workers, k)
 	}
 	for _, p := range w.processes[first:] {
 		p.start()
@@ -70,15 +71,21 @@ func (w *World) startApp(a *app, processes, workers int, order []int) {
 
 // start starts the process with empty disks.
 func (p *process) start() {
-	w, backend := p.world, memory.New()
-	p.Cluster, p.known = p.app.cluster.View(progress.DefaultLimits), make([]plan.Progress, len(p.app.plan.SubTopologies))
-	p.inbox, p.receiver, p.identity, p.follows = nil, progress.Receiver{}, w.random.Uint64(), p != p.app.leader && !w.oneIn(3) && !p.Drain
+	w := p.world
+	backend := memory.New()
+	p.Cluster = p.app.cluster.View(progress.DefaultLimits)
+	p.known = make([]plan.Progress, len(p.app.plan.SubTopologies))
+	p.inbox = nil
+	p.receiver = progress.Receiver{}
+	p.identity = w.random.Uint64()
+	p.follows = p != p.app.leader && !w.oneIn(3) && !p.Drain
 	alignment := &worker.Alignment{Lead: pick(w.random, 0, 20, math.MaxInt32)}
 	var err error
 	p.globals, err = p.OpenGlobals(p.app.plan, backend)
 	w.fail(err)
 	for _, k := range p.workers {
-		k.dropped, k.started = nil, nil
+		k.dropped = nil
+		k.started = nil
 		k.Host = p.NewHost(&worker.Config{
 			App: p.app.id, Plan: p.app.plan, ExactlyOnce: !w.opts.AtLeastOnce, Topics: p, Observer: &k.observer, Globals: p.globals.Readers,
 			CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never,
@@ -90,7 +97,8 @@ func (p *process) start() {
 			CacheBytes:  func() int { return w.CacheBytes },
 			SortBytes:   func() int { return w.SortBytes },
 		})
-		k.Fetch, k.Appended = k.fetch, k.mayYield
+		k.Fetch = k.fetch
+		k.Appended = k.mayYield
 		k.Open(k.tasks)
 	}
 }
@@ -109,9 +117,11 @@ func (p *process) Progress(sub int) plan.Progress { return p.known[sub] }
 func (p *process) poll(late bool) {
 	w := p.world
 	if p.follows && !w.settling && w.oneIn(100) { // as if the reports had stopped
-		p.follows, p.inbox = false, nil
+		p.follows = false
+		p.inbox = nil
 	}
-	if w.fail(p.globals.Follow()); !p.follows && p.Poll(w.now) {
+	w.fail(p.globals.Follow())
+	if !p.follows && p.Poll(w.now) {
 		r := &progress.Report{From: p.identity, Progress: map[int]plan.Progress{}}
 		for sub := range p.known {
 			if measured := p.Cluster.Progress(sub); measured.Snapshots > 0 {
@@ -122,7 +132,7 @@ func (p *process) poll(late bool) {
 			}
 		}
 		for _, to := range w.processes {
-			if to == p || to.follows && to.app.leader == p {
+			if to == p || (to.follows && to.app.leader == p) {
 				to.inbox = append(to.inbox, r)
 			}
 		}
@@ -156,7 +166,8 @@ func (k *Worker) giveTask(to *Worker) {
 	moved := []plan.TaskID{k.tasks[i]}
 	k.Revoke(background, moved)
 	to.Open(moved)
-	k.tasks, to.tasks = slices.Delete(k.tasks, i, i+1), append(to.tasks, moved...)
+	k.tasks = slices.Delete(k.tasks, i, i+1)
+	to.tasks = append(to.tasks, moved...)
 	k.world.moves++
 }
 
@@ -168,7 +179,8 @@ func (k *Worker) fetch(p client.Partition) int {
 	if w.slowness[p] == 0 {
 		w.slowness[p] = pick(w.random, 1, 1, 1, 3, 20)
 	}
-	if k.mayYield(); !w.oneIn(w.slowness[p]) || w.oneIn(6) {
+	k.mayYield()
+	if !w.oneIn(w.slowness[p]) || w.oneIn(6) {
 		return 0
 	}
 	return 1 + w.random.IntN(w.chunk)
@@ -183,7 +195,8 @@ func (k *Worker) mayYield() {
 // act lets the worker do a little, unless it is too slow.
 func (k *Worker) act() {
 	w := k.world
-	if k.starved--; k.starved >= 0 || !w.oneIn(k.slowness) {
+	k.starved--
+	if k.starved >= 0 || !w.oneIn(k.slowness) {
 		return
 	}
 	for steps, worked := 1+w.random.IntN(2*len(k.tasks)+2), true; steps > 0 && worked; steps-- {
@@ -202,16 +215,19 @@ func (k *Worker) act() {
 
 // drain lets the worker do all that it can and commit. It reports whether it has committed, or has to wait for a retry.
 func (k *Worker) drain() bool {
-	w, commits := k.world, k.world.commits
+	w := k.world
+	commits := k.world.commits
 	var wait time.Duration
 	for steps, worked := 0, true; worked && w.err == nil; steps++ {
 		if steps == 1_000_000 {
 			w.fail(errSpins)
 		}
-		worked, wait = k.step(), 0
+		worked = k.step()
+		wait = 0
 		for n := k.Calls(); n > 0; n-- {
 			due := k.RunCall(w.random.IntN(k.Calls()))
-			worked, wait = worked || due == 0, max(wait, due)
+			worked = worked || due == 0
+			wait = max(wait, due)
 		}
 	}
 	k.commit()
@@ -248,7 +264,8 @@ type observer struct {
 func (o *observer) OutOfOrder(string) { o.world.OutOfOrder++ }
 
 func (o *observer) Dropped(operator string, reason plan.DropReason, _ error) {
-	if o.dropped = append(o.dropped, Drop{operator, reason}); reason == plan.DropClosed {
+	o.dropped = append(o.dropped, Drop{operator, reason})
+	if reason == plan.DropClosed {
 		o.world.Closed++
 	}
 }

@@ -167,7 +167,8 @@ func (w *World) readStores() {
 				rows := statekey.ReaderOf(statekey.NewRows(spec, serde.String, serde.String))
 				w.fail(t.Stores[i].Scan(nil, nil, false, func(raw, stored []byte) bool {
 					key, value, _, found, err := rows.Decode(raw, stored)
-					if w.fail(err); found {
+					w.fail(err)
+					if found {
 						w.Stores[spec.Name][key] = []byte(value)
 					}
 					return true

@@ -90,7 +90,8 @@ func TestOnlyPausedProducersChangeResults(t *testing.T) {
 }
 
 func TestSeedDecidesTheRun(t *testing.T) {
-	p, schedules := build(t, pricesPerWindow), map[string]bool{}
+	p := build(t, pricesPerWindow)
+	schedules := map[string]bool{}
 	for seed := range uint64(30) {
 		opts := schedule.Options{Pace: schedule.Pace(seed % 3)}
 		first, again := run(t, p, seed, opts), run(t, p, seed, opts)

@@ -39,7 +39,8 @@ func start(t *testing.T, partitions map[string]int32, p *plan.Physical, chain ..
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if w.Close(); w.Err() != nil {
+		w.Close()
+		if w.Err() != nil {
 			t.Error(w.Err())
 		}
 	})
@@ -100,16 +101,19 @@ func TestRecordsWaitForTheirBoundOrForIdleness(t *testing.T) {
 	write(10, 14, 12)
 	expect(t, w, "10")
 	write(20, 18)
-	if expect(t, w, "10 12 14"); len(w.Warnings) > 0 {
+	expect(t, w, "10 12 14")
+	if len(w.Warnings) > 0 {
 		t.Fatalf("warnings: %q", w.Warnings)
 	}
 	write(15)
-	if expect(t, w, "10 12 14 15"); len(w.Warnings) != 1 || !warns(&w.Outcome, "a Disorder that is 2ms longer") {
+	expect(t, w, "10 12 14 15")
+	if len(w.Warnings) != 1 || !warns(&w.Outcome, "a Disorder that is 2ms longer") {
 		t.Fatalf("a record beyond the bound has the warnings %q", w.Warnings)
 	}
 	w.Settle(idleTime)
 	expect(t, w, "10 12 14 15 18 20")
-	if write(19); w.OutOfOrder != 1 {
+	write(19)
+	if w.OutOfOrder != 1 {
 		t.Errorf("%d records count as out of order after the partition was idle, want 1", w.OutOfOrder)
 	}
 	expect(t, w, "10 12 14 15 18 20 19")
@@ -151,7 +155,8 @@ func TestReaderFollowsAWriterThatCatchesUp(t *testing.T) {
 	in := schedule.Input{Records: map[string][][]plan.Record{"in": make([][]plan.Record, 4)}}
 	var want []string
 	for n := range int64(90) { // one partition stays empty
-		in.Records["in"][n%3], want = append(in.Records["in"][n%3], at(n, "any", fmt.Sprint(n))), append(want, fmt.Sprint(n))
+		in.Records["in"][n%3] = append(in.Records["in"][n%3], at(n, "any", fmt.Sprint(n)))
+		want = append(want, fmt.Sprint(n))
 	}
 	silent := topology.NewTopic("between", topic("").Key, topic("").Value, topology.WithoutTimeHeader())
 	for seed := range uint64(40) {

@@ -79,7 +79,8 @@ func NewWorld(p *plan.Physical, partitions map[string]int32, seed uint64, opts O
 	}
 	w.sparing = task.Sparing{PausePerTask: pick(random, 0, 10*time.Millisecond, 30*time.Millisecond), RecordsPerWatermark: pick(random, 0, 1, 5)}
 	if opts.Calm {
-		w.CacheBytes, w.SortBytes = 1<<20, 0
+		w.CacheBytes = 1 << 20
+		w.SortBytes = 0
 	}
 	for topic, n := range partitions {
 		w.Topics[topic] = make([][]plan.Record, max(1, n))
@@ -109,7 +110,8 @@ func (w *World) newApp(id string, p *plan.Physical) (*app, error) {
 	for _, sub := range p.SubTopologies {
 		for _, s := range sub.Sources {
 			add(s.Topic)
-			a.sources, a.idleTime = append(a.sources, s), max(a.idleTime, s.IdleTimeout, time.Duration(s.DisorderMS)*time.Millisecond)
+			a.sources = append(a.sources, s)
+			a.idleTime = max(a.idleTime, s.IdleTimeout, time.Duration(s.DisorderMS)*time.Millisecond)
 		}
 		for _, s := range sub.Sinks {
 			add(s.Topic)
@@ -123,7 +125,8 @@ func (w *World) newApp(id string, p *plan.Physical) (*app, error) {
 		return nil, err
 	}
 	maps.Copy(sizes, layout.Partitions)
-	a.cluster, a.manifest = memcluster.New(p, id, layout, sizes), deploy.NewManifest(p, id, layout.Partitions)
+	a.cluster = memcluster.New(p, id, layout, sizes)
+	a.manifest = deploy.NewManifest(p, id, layout.Partitions)
 	return a, nil
 }
 
@@ -134,7 +137,8 @@ func (w *World) addTopics(a *app) {
 			w.Topics[topic] = partitions
 		}
 	}
-	a.cluster.Log, w.idleTime = w.Topics, max(w.idleTime, a.idleTime)
+	a.cluster.Log = w.Topics
+	w.idleTime = max(w.idleTime, a.idleTime)
 }
 
 // Start starts the apps, with random numbers of processes and workers.
@@ -195,7 +199,8 @@ func (w *World) Round() {
 	if len(w.workers) == 0 || w.err != nil {
 		return
 	}
-	switch k := pick(w.random, w.workers...); {
+	k := pick(w.random, w.workers...)
+	switch {
 	case w.oneIn(w.crashOdds):
 		k.Crash()
 	case w.oneIn(w.crashOdds):
@@ -255,12 +260,14 @@ func (w *World) Finish() {
 	w.settling = true
 	w.rest(nil)
 	for before := -1; len(w.apps) > 1 && before != w.commits && w.err == nil; { // a reader with a longer idle time must see all of the first app
-		before, w.now = w.commits, w.now.Add(w.apps[0].idleTime)
+		before = w.commits
+		w.now = w.now.Add(w.apps[0].idleTime)
 		w.rest(nil)
 	}
 	// Records can wait for an idle partition, and an app can write the input of another. Then the idle time begins again.
 	for before, rounds := -1, 0; before != w.commits && w.err == nil; rounds++ {
-		if before = w.commits; rounds == 100 {
+		before = w.commits
+		if rounds == 100 {
 			w.fail(errors.New("the apps never come to rest, although all partitions have been idle"))
 		}
 		w.now = w.now.Add(w.idleTime)

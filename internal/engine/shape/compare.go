@@ -69,8 +69,9 @@ func (c *comparison) types(path, was, now string) {
 	wasFields, wasStruct := c.old.Structs[wasBase]
 	nowFields, nowStruct := c.new.Structs[nowBase]
 	opaque := strings.HasSuffix(wasPrefix, custom) && len(wasFields) == 0
-	nameCounts := !wasStruct || opaque && !c.renamed
-	if outer := c.sealed; strings.Contains(wasPrefix, sealed) {
+	nameCounts := !wasStruct || (opaque && !c.renamed)
+	outer := c.sealed
+	if strings.Contains(wasPrefix, sealed) {
 		c.sealed = true
 		defer func() { c.sealed = outer }()
 	}
@@ -149,7 +150,8 @@ func indexOf(fields []Field, like Field) int {
 func Summarize(changes []Change) (text string, misreads bool) {
 	texts := make([]string, len(changes))
 	for i, change := range changes {
-		texts[i], misreads = change.Text, misreads || change.Misreads
+		texts[i] = change.Text
+		misreads = misreads || change.Misreads
 	}
 	return strings.Join(texts, ", "), misreads
 }

@@ -103,7 +103,7 @@ func (d *describer) describe(t reflect.Type) string {
 		d.format = "json"
 		return sealed + d.describe(t.Field(0).Type.Elem().Elem())
 	}
-	if d.encodesItself(t) || d.decodes && decodesItself(t) {
+	if d.encodesItself(t) || (d.decodes && decodesItself(t)) {
 		return custom + d.structure(t) // most such methods encode the exported fields in some way
 	}
 	return d.structure(t)
@@ -172,7 +172,8 @@ func (d *describer) define(id any, name string, fields func() []Field) string {
 	for n := 2; d.structs[unique] != nil; n++ {
 		unique = fmt.Sprintf("%s#%d", name, n)
 	}
-	d.names[id], d.structs[unique] = unique, []Field{}
+	d.names[id] = unique
+	d.structs[unique] = []Field{}
 	open := d.open
 	d.open = map[reflect.Type]bool{} // the name of the struct ends a recursion that passes through it
 	d.structs[unique] = append(d.structs[unique], fields()...)
@@ -205,7 +206,8 @@ func (d *describer) message(m protoreflect.MessageDescriptor) string {
 			f := m.Fields().Get(i)
 			field := Field{Name: string(f.Name()), Number: int(f.Number())}
 			if f.IsMap() {
-				field.Type, f = "map["+f.MapKey().Kind().String()+"]", f.MapValue()
+				field.Type = "map[" + f.MapKey().Kind().String() + "]"
+				f = f.MapValue()
 			} else if f.IsList() {
 				field.Type = "[]"
 			}

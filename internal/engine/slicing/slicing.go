@@ -113,11 +113,14 @@ func (q *Query) Add(rows []Row, retained int64) error {
 // in the order of their starts and keys, or in the opposite one. An error ends them.
 func (q *Query) Between(from, to int64, reverse bool) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
-		first, last, step := int64(math.MaxInt64), int64(-1), Step(q.Windows)
+		first := int64(math.MaxInt64)
+		last := int64(-1)
+		step := Step(q.Windows)
 		for _, p := range q.parts {
 			first, last = min(first, max(p.first, p.retained)), max(last, p.last)
 		}
-		if from, to = max(from, first), min(to, last); from > to {
+		from, to = max(from, first), min(to, last)
+		if from > to {
 			return
 		}
 		slices.SortStableFunc(q.parts, func(a, b part) int {
@@ -126,7 +129,8 @@ func (q *Query) Between(from, to int64, reverse bool) iter.Seq2[Row, error] {
 			}
 			return cmp.Compare(a.key, b.key)
 		})
-		if from, to = (from+step-1)/step*step, to/step*step; from <= to {
+		from, to = (from+step-1)/step*step, to/step*step
+		if from <= to {
 			q.walk(q.parts, from, to, reverse, yield)
 		}
 	}
@@ -138,14 +142,16 @@ func (q *Query) walk(parts []part, from, to int64, reverse bool, yield func(Row,
 	step := Step(q.Windows)
 	var rest []part
 	for len(parts) > 0 {
-		whole, kept, changes := part{key: parts[0].key, first: -1, last: math.MaxInt64 - step, retained: parts[0].retained}, len(rest), false
+		whole := part{key: parts[0].key, first: -1, last: math.MaxInt64 - step, retained: parts[0].retained}
+		kept := len(rest)
+		changes := false
 		for ; len(parts) > 0 && parts[0].key == whole.key; parts = parts[1:] {
 			p := parts[0]
 			if p.first > to || p.last+step < from {
 				continue
 			}
 			changes = changes || p.first >= from || p.last < to
-			if p.last < to || p.first >= from && from < to {
+			if p.last < to || (p.first >= from && from < to) {
 				rest = append(rest, p)
 			} else if err := q.mergeInto(&whole, p.row); err != nil {
 				yield(Row{}, err)
@@ -180,7 +186,8 @@ func (q *Query) mergeInto(p *part, row []byte) error {
 	const size = statekey.TimestampSize
 	timestamp := max(binary.BigEndian.Uint64(p.row), binary.BigEndian.Uint64(row))
 	value, err := q.merge(p.row[size:], row[size:])
-	if p.row = nil; value != nil {
+	p.row = nil
+	if value != nil {
 		p.row = append(binary.BigEndian.AppendUint64(nil, timestamp), value...)
 	}
 	return err

@@ -6,7 +6,8 @@ import "bytes"
 func PrefixEnd(prefix []byte) []byte {
 	end := bytes.Clone(prefix)
 	for n := len(end) - 1; n >= 0; n-- {
-		if end[n]++; end[n] != 0 {
+		end[n]++
+		if end[n] != 0 {
 			return end[:n+1]
 		}
 	}

@@ -50,11 +50,13 @@ func SplitVersionKey(dst []byte, versionKey []byte) (key []byte, time int64, ok 
 		if b != 0 {
 			continue
 		}
-		if i++; i == split || versionKey[i] != versionEscape {
+		i++
+		if i == split || versionKey[i] != versionEscape {
 			return dst, 0, false
 		}
 	}
-	if time = int64(binary.BigEndian.Uint64(versionKey[split+1:])); time < 0 {
+	time = int64(binary.BigEndian.Uint64(versionKey[split+1:]))
+	if time < 0 {
 		return dst, 0, false
 	}
 	return key, time, true
@@ -98,7 +100,8 @@ func VersionAfter(r state.Reader, key []byte, time int64) (next int64, found boo
 		from = from[:len(from)-1]
 	}
 	err = r.Scan(from, to, false, func(row, _ []byte) bool {
-		next, found = int64(binary.BigEndian.Uint64(row[len(row)-versionTimeLen:])), true
+		next = int64(binary.BigEndian.Uint64(row[len(row)-versionTimeLen:]))
+		found = true
 		return false
 	})
 	return next, found, err

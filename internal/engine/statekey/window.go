@@ -56,7 +56,8 @@ func SplitSessionKey(sessionKey []byte) (start, end int64, key []byte, ok bool) 
 	if len(sessionKey) < SessionSpanSize {
 		return 0, 0, nil, false
 	}
-	end, start = int64(binary.BigEndian.Uint64(sessionKey)), int64(binary.BigEndian.Uint64(sessionKey[8:]))
+	end = int64(binary.BigEndian.Uint64(sessionKey))
+	start = int64(binary.BigEndian.Uint64(sessionKey[8:]))
 	return start, end, sessionKey[SessionSpanSize:], true
 }
 

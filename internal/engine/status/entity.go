@@ -126,7 +126,8 @@ var sealed = regexp.MustCompile(`sealed1\.[\w-]+\.?`)
 
 // shown returns a text without the ciphertexts of personal data, and cut after about limit bytes.
 func shown(text string, limit int) string {
-	if text = sealed.ReplaceAllLiteralString(text, "sealed data of "); len(text) > limit {
+	text = sealed.ReplaceAllLiteralString(text, "sealed data of ")
+	if len(text) > limit {
 		text = text[:limit] + "…"
 	}
 	return strings.ToValidUTF8(text, "")
@@ -150,7 +151,8 @@ func ParseEvent(key string, value []byte) Event {
 		Data                 json.RawMessage
 	}
 	if json.Unmarshal(value, &e) != nil || e.Type == "" {
-		e.Type, e.Data = "", value
+		e.Type = ""
+		e.Data = value
 	}
 	out := Event{
 		Key: identifier(key), Version: e.Version, Type: identifier(e.Type), Time: milliseconds(e.Time), Command: identifier(e.Command), Cause: identifier(e.Cause),
@@ -162,7 +164,8 @@ func ParseEvent(key string, value []byte) Event {
 			out.Metadata[name] = identifier(e.Metadata[name])
 		} else if room > 0 && len(out.Metadata) < metadataEntries {
 			value := shown(e.Metadata[name], nameBytes)
-			out.Metadata[identifier(name)], room = value, room-len(name)-len(value)
+			out.Metadata[identifier(name)] = value
+			room = room - len(name) - len(value)
 		}
 	}
 	return out

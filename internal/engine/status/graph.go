@@ -19,8 +19,10 @@ func NewGraph(p *plan.Physical, app string) Graph {
 			g.addOperator(o)
 		}
 		for _, source := range s.Sources {
-			if name := source.FullName(app); !source.Redrive {
-				g.Sources, g.Topics = append(g.Sources, Source{Operator: source.Operator, Topic: name}), append(g.Topics, name)
+			name := source.FullName(app)
+			if !source.Redrive {
+				g.Sources = append(g.Sources, Source{Operator: source.Operator, Topic: name})
+				g.Topics = append(g.Topics, name)
 			}
 		}
 		for _, sink := range s.Sinks {
@@ -28,7 +30,8 @@ func NewGraph(p *plan.Physical, app string) Graph {
 				g.DeadLetters = append(g.DeadLetters, sink.Name)
 				continue
 			}
-			g.Operator(sink.Operator).Topic, g.Topics = sink.FullName(app), append(g.Topics, sink.FullName(app))
+			g.Operator(sink.Operator).Topic = sink.FullName(app)
+			g.Topics = append(g.Topics, sink.FullName(app))
 			if sink.Target != nil && sink.Target.DeadLetter != "" {
 				g.DeadLetters = append(g.DeadLetters, sink.Target.DeadLetter)
 			}
@@ -40,7 +43,8 @@ func NewGraph(p *plan.Physical, app string) Graph {
 			}
 		}
 	}
-	g.Topics, g.DeadLetters = union(g.Topics, g.DeadLetters), union(g.DeadLetters, nil)
+	g.Topics = union(g.Topics, g.DeadLetters)
+	g.DeadLetters = union(g.DeadLetters, nil)
 	return g
 }
 
@@ -87,10 +91,13 @@ func (g *Graph) Add(other *Graph) {
 	}
 	for _, s := range other.Stores {
 		sum := findOrAdd(&g.Stores, Store{Name: s.Name, Kind: s.Kind, KeyFormat: s.KeyFormat, ValueFormat: s.ValueFormat}, storeName)
-		sum.Bytes, sum.CacheBytes = sum.Bytes+s.Bytes, sum.CacheBytes+s.CacheBytes
-		sum.CacheHits, sum.CacheMisses = sum.CacheHits+s.CacheHits, sum.CacheMisses+s.CacheMisses
+		sum.Bytes += s.Bytes
+		sum.CacheBytes += s.CacheBytes
+		sum.CacheHits += s.CacheHits
+		sum.CacheMisses += s.CacheMisses
 	}
-	g.Topics, g.DeadLetters = union(g.Topics, other.Topics), union(g.DeadLetters, other.DeadLetters)
+	g.Topics = union(g.Topics, other.Topics)
+	g.DeadLetters = union(g.DeadLetters, other.DeadLetters)
 }
 
 // maxHotKeys is the number of hot keys of an operator.
@@ -112,14 +119,19 @@ func (o *Operator) Add(other Operator) {
 	o.HotKeys = o.HotKeys[:min(len(o.HotKeys), maxHotKeys)]
 
 	o.DecodingJSON += other.DecodingJSON
-	o.In, o.Out, o.InRate, o.OutRate = o.In+other.In, o.Out+other.Out, o.InRate+other.InRate, o.OutRate+other.OutRate
+	o.In += other.In
+	o.Out += other.Out
+	o.InRate += other.InRate
+	o.OutRate += other.OutRate
 	o.Busy += other.Busy
 	for reason, n := range other.Dropped {
 		o.Drop(reason, n)
 	}
 	for _, d := range other.Decisions {
 		sum := findOrAdd(&o.Decisions, DecisionRate{Decision: d.Decision}, func(d *DecisionRate) entityinfo.Decision { return d.Decision })
-		sum.Messages, sum.Rate, sum.Reason = sum.Messages+d.Messages, sum.Rate+d.Rate, cmp.Or(sum.Reason, d.Reason)
+		sum.Messages += d.Messages
+		sum.Rate += d.Rate
+		sum.Reason = cmp.Or(sum.Reason, d.Reason)
 	}
 	if other.Rollup != nil {
 		o.Rollup = cmp.Or(o.Rollup, &rollupinfo.Figures{})

@@ -56,7 +56,8 @@ type leasedBody struct {
 func (b *leasedBody) Read(p []byte) (int, error) {
 	n, err := b.body.Read(p)
 	commas := bytes.Count(p[:n], []byte(","))
-	if b.commas += commas; b.commas > maxCommas {
+	b.commas += commas
+	if b.commas > maxCommas {
 		return 0, errors.New("it has too many elements")
 	}
 	if !b.lease.acquire(int64(n*byteCost + commas*commaCost)) {

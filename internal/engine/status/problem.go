@@ -207,7 +207,8 @@ func Explain(problems []Problem) []Problem {
 	sums := []Problem{}
 	for _, p := range sorted {
 		if last := len(sums) - 1; last >= 0 && sums[last].Kind == p.Kind && sums[last].Subject == p.Subject {
-			sums[last].Count, sums[last].Ending = sums[last].Count+p.Count, sums[last].Ending && p.Ending
+			sums[last].Count += p.Count
+			sums[last].Ending = sums[last].Ending && p.Ending
 		} else {
 			sums = append(sums, p)
 		}
@@ -238,7 +239,8 @@ func explain(p *Problem) {
 	if p.Count != 1 {
 		count += "s"
 	}
-	p.Severity, p.Next = k.Severity, k.Next
+	p.Severity = k.Severity
+	p.Next = k.Next
 	p.Title = strings.NewReplacer("{count}", count, "{subject}", fmt.Sprintf("%.300s", p.Subject)).Replace(k.Title)
 }
 

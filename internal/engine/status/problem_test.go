@@ -118,7 +118,8 @@ func TestAlertRulesAreUpToDate(t *testing.T) {
           description: %q
 `, name, k.Kind, wait, k.Severity, summary, k.Next)
 	}
-	if want += otherAlerts; os.Getenv("LEAT_UPDATE_DOCS") != "" {
+	want += otherAlerts
+	if os.Getenv("LEAT_UPDATE_DOCS") != "" {
 		if err := os.WriteFile(alertsFile, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}

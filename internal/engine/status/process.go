@@ -25,7 +25,10 @@ type Process struct {
 func ProcessOf(app string, m client.GroupMember) Process {
 	p := Process{App: app, ID: m.ID, Host: strings.TrimPrefix(m.Host, "/"), Tasks: []string{}, Standbys: []string{}}
 	if joined, err := assign.DecodeMember(m.Joined); err == nil {
-		p.ID, p.Address, p.Workers, p.Version = joined.Process, joined.Address, joined.Capacity, joined.Version
+		p.ID = joined.Process
+		p.Address = joined.Address
+		p.Workers = joined.Capacity
+		p.Version = joined.Version
 	}
 	if told, err := assign.DecodeTold(m.Assigned); err == nil {
 		for _, id := range told.Tasks {

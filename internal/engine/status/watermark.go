@@ -44,7 +44,8 @@ func NewWatermark(w plan.OperatorWatermark, partition int32) Watermark {
 
 // AddWatermark includes the watermark of another task or input.
 func (o *Operator) AddWatermark(w Watermark) {
-	if w.HeldBy = nil; w.replaces(o.Watermark) {
+	w.HeldBy = nil
+	if w.replaces(o.Watermark) {
 		o.Watermark = &w
 	}
 }
@@ -97,7 +98,8 @@ type holderSearch struct {
 }
 
 func (s *holderSearch) holder(operator string) (h *Holder) {
-	source, writer := s.slowestAt(operator), int32(-1)
+	source := s.slowestAt(operator)
+	writer := int32(-1)
 	for range s.topics { // the graph of a process is untrusted, and can have a cycle
 		if source == nil || source.Watermark.Idle {
 			break
@@ -105,12 +107,14 @@ func (s *holderSearch) holder(operator string) (h *Holder) {
 		w := source.Watermark
 		h = &Holder{s.topics[source.Name], w.Partition, w.Behind}
 		if writer >= 0 && writer != w.Partition { // the slowest partition is idle, which only the reader knows
-			h.Partition, h.Behind = writer, false
+			h.Partition = writer
+			h.Behind = false
 		}
 		if h.Behind {
 			break
 		}
-		source, writer = s.slowestBefore(source.Name), w.Writer
+		source = s.slowestBefore(source.Name)
+		writer = w.Writer
 	}
 	return h
 }

@@ -50,13 +50,16 @@ func (e *Entity) Observe(now time.Time, patience time.Duration, decisions entity
 		if !slices.Contains([]string{entityinfo.CommandKind, entityinfo.TimeoutKind, entityinfo.ResultKind}, d.Kind) || d.Result == entityinfo.Repeated || d.Result == entityinfo.Parked {
 			continue // a retry says nothing new, and parked messages are a problem of their own
 		}
-		switch t := e.typeOf(d, patience); {
+		t := e.typeOf(d, patience)
+		switch {
 		case d.Result == entityinfo.Cancelled, d.Kind == entityinfo.ResultKind && d.Result != entityinfo.CallFailed:
 			good[t] += count.Messages
 		case d.Result == entityinfo.Accepted && d.Kind == entityinfo.CommandKind:
-			good[t], accepted = good[t]+count.Messages, accepted+count.Messages
+			good[t] += count.Messages
+			accepted += count.Messages
 		default:
-			bad[t], t.reason = bad[t]+count.Messages, cmp.Or(count.Reason, d.Result)
+			bad[t] += count.Messages
+			t.reason = cmp.Or(count.Reason, d.Result)
 			t.keys |= count.Keys
 		}
 	}
@@ -78,7 +81,8 @@ func (e *Entity) Observe(now time.Time, patience time.Duration, decisions entity
 func (e *Entity) typeOf(d entityinfo.Decision, patience time.Duration) *messageType {
 	i := slices.IndexFunc(e.types, func(t *messageType) bool { return t.kind == d.Kind && t.name == d.Type })
 	if i < 0 {
-		i, e.types = len(e.types), append(e.types, &messageType{kind: d.Kind, name: d.Type, passage: Passage{patience: patience}})
+		i = len(e.types)
+		e.types = append(e.types, &messageType{kind: d.Kind, name: d.Type, passage: Passage{patience: patience}})
 	}
 	return e.types[i]
 }

@@ -43,11 +43,14 @@ func NewExpectedFields(paths []shape.Path, patience time.Duration) *ExpectedFiel
 func (e *ExpectedFields) Add(now time.Time, names []string) {
 	for i := range e.fields {
 		f := &e.fields[i]
-		if f.fresh.In++; !slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, f.Name) }) {
+		f.fresh.In++
+		if !slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, f.Name) }) {
 			f.run = 0
 			continue
 		}
-		if f.fresh.Out, f.run = f.fresh.Out+1, f.run+1; f.first.IsZero() {
+		f.fresh.Out++
+		f.run++
+		if f.first.IsZero() {
 			f.first = now
 		}
 	}
@@ -65,13 +68,15 @@ func (e *ExpectedFields) Observe(now time.Time, change Change) (why string) {
 		case samples == 0, !nearlyAll(p.passed, p.got), f.Optional && p.reason == "", e.replaced(f):
 		case len(missing) > 0 && strings.HasPrefix(f.Name, missing[len(missing)-1]+"/"): // the object around it is missing
 		default:
-			missing, renamed = append(missing, f.Name), max(renamed, p.reason)
+			missing = append(missing, f.Name)
+			renamed = max(renamed, p.reason)
 		}
 	}
 	if len(missing) == 0 {
 		return ""
 	}
-	if why = fmt.Sprintf("its type reads %s, and gets the zero value", strings.Join(missing, ", ")); renamed != "" {
+	why = fmt.Sprintf("its type reads %s, and gets the zero value", strings.Join(missing, ", "))
+	if renamed != "" {
 		why += "; " + renamed
 	}
 	return why

@@ -39,7 +39,8 @@ func (f *Fields) Add(now time.Time, topic string, names []string) {
 	isNew := func(name string) bool { return !slices.Contains(f.seen, name) }
 	gone, added := slices.IndexFunc(f.always, isGone), slices.IndexFunc(names, isNew)
 	if f.samples >= enoughSamples && gone >= 0 && added >= 0 && len(f.seen) < mostFields {
-		if f.confirmed++; f.confirmed == 1 {
+		f.confirmed++
+		if f.confirmed == 1 {
 			f.suspect = Change{now, fmt.Sprintf("the values of topic %s have the field %.100q, and no longer %.100q", topic, names[added], f.always[gone])}
 		}
 		if f.confirmed == enoughSamples {
@@ -47,10 +48,12 @@ func (f *Fields) Add(now time.Time, topic string, names []string) {
 		}
 		return
 	}
-	if f.samples++; f.samples == 1 {
+	f.samples++
+	if f.samples == 1 {
 		f.always = slices.Clone(names)
 	}
-	f.always, f.confirmed = slices.DeleteFunc(f.always, isGone), 0
+	f.always = slices.DeleteFunc(f.always, isGone)
+	f.confirmed = 0
 	for _, name := range names {
 		if len(f.seen) < mostFields && isNew(name) {
 			f.seen = append(f.seen, name)

@@ -32,7 +32,9 @@ func (l *Losses) Observe(now time.Time, patience time.Duration, got, lost uint64
 	if l.got == 0 && l.lost == 0 {
 		l.since = now
 	}
-	if l.got, l.lost = l.got+got, l.lost+lost; lost > 0 {
+	l.got += got
+	l.lost += lost
+	if lost > 0 {
 		l.lastAt = now
 	}
 	if now.Sub(l.since) >= patience/shortPeriod {
@@ -40,8 +42,11 @@ func (l *Losses) Observe(now time.Time, patience time.Duration, got, lost uint64
 		if l.periods >= shortPeriod {
 			oneIn = recovered
 		}
-		if l.periods, l.inRow = l.periods+1, l.inRow+l.lost; l.got == 0 || all < l.got-l.got/oneIn {
-			l.periods, l.inRow = 0, 0
+		l.periods++
+		l.inRow += l.lost
+		if l.got == 0 || all < l.got-l.got/oneIn {
+			l.periods = 0
+			l.inRow = 0
 		}
 		l.early = min(l.got, max(all, l.got)-l.got)
 		l.got = 0

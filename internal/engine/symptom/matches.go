@@ -37,7 +37,9 @@ type periodsOfJoin struct {
 }
 
 func (p *periodsOfJoin) add(other periodsOfJoin) {
-	p.periods, p.got, p.matched = p.periods+other.periods, p.got+other.got, p.matched+other.matched
+	p.periods += other.periods
+	p.got += other.got
+	p.matched += other.matched
 }
 
 // NewMatches returns the Matches of an operator, or nil if it does not join a stream with a table.
@@ -58,7 +60,8 @@ func (m *Matches) Observe(now time.Time, flow Flow) (missed uint64, why string) 
 		m.endPeriod(now)
 	}
 	if now.Sub(m.poorSince) > time.Duration(min(forgetAfter, trustedFor*m.usual.periods))*m.patience && m.poor.periods > 0 {
-		m.usual, m.poor = m.poor, periodsOfJoin{}
+		m.usual = m.poor
+		m.poor = periodsOfJoin{}
 	}
 	if m.poor.periods < poorPeriods || m.stopped {
 		return 0, ""
@@ -69,7 +72,9 @@ func (m *Matches) Observe(now time.Time, flow Flow) (missed uint64, why string) 
 
 func (m *Matches) endPeriod(now time.Time) {
 	p := m.present
-	p.periods, m.present, m.stopped = 1, periodsOfJoin{}, p.matched == 0
+	p.periods = 1
+	m.present = periodsOfJoin{}
+	m.stopped = p.matched == 0
 	switch {
 	case p.matched >= p.got-p.got/missedAtMost:
 		m.usual.add(p)

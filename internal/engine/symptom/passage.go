@@ -77,13 +77,15 @@ func NewPassage(app *plan.Physical, o *plan.Operator, patience time.Duration) *P
 	case o.Role != prop.Step || !emitsStream:
 		return nil
 	case o.State == prop.Stateless:
-		p.joins, p.Loops = looksUp(o), loopsOf(app, o.Name)
+		p.joins = looksUp(o)
+		p.Loops = loopsOf(app, o.Name)
 	case o.State == prop.FromInputs && o.Past == prop.AllPast && !o.Final(): // a processor
 		p.Loops = loopsOf(app, o.Name)
 	case o.Past == prop.OwnResults:
 		p.hint = "; now all are duplicates: check whether the producer repeats its records or its keys"
 	case o.Past == prop.InWindows && len(o.Inputs) == 2: // a record can meet its partner until the end of the window
-		p.joins, p.delay = true, reach(o)
+		p.joins = true
+		p.delay = reach(o)
 	default:
 		return nil
 	}
@@ -115,7 +117,8 @@ func loopsOf(app *plan.Physical, operator string) (loops []string) {
 			for _, input := range o.Inputs[:max(0, len(o.Inputs)-o.Lookups)] {
 				readers[input] = append(readers[input], o.Name)
 			}
-			switch topic := "topic " + o.Topic; o.Role {
+			topic := "topic " + o.Topic
+			switch o.Role {
 			case prop.Source:
 				readers[topic] = append(readers[topic], o.Name)
 			case prop.Sink:
@@ -160,11 +163,13 @@ func (p *Passage) Observe(now time.Time, flow Flow, change Change) (ended uint64
 	in, out := flow.In, flow.Out-min(flow.Out, flow.Unmatched+flow.Returned)
 	p.keepsUnmatched = p.keepsUnmatched || flow.Unmatched > 0
 	if in > 0 && now.Sub(p.fedAt) >= p.patience {
-		p.fed, p.fedAt = p.fed+1, now
+		p.fed++
+		p.fedAt = now
 	}
 	if out > 0 {
 		if p.fruitfulAt != p.fedAt {
-			p.fruitful, p.fruitfulAt = p.fruitful+1, p.fedAt
+			p.fruitful++
+			p.fruitfulAt = p.fedAt
 		}
 		p.steady = p.fruitful >= steadyPeriods && 2*p.fruitful > p.fed
 		p.got += p.dry + in
@@ -174,9 +179,11 @@ func (p *Passage) Observe(now time.Time, flow Flow, change Change) (ended uint64
 		return 0, ""
 	}
 	if p.dry == 0 {
-		p.drySince, p.reason = now, ""
+		p.drySince = now
+		p.reason = ""
 	}
-	if p.dry += in; change.What != "" && change.At.Sub(p.drySince).Abs() < p.patience {
+	p.dry += in
+	if change.What != "" && change.At.Sub(p.drySince).Abs() < p.patience {
 		p.reason = change.What
 	}
 	lasted := now.Sub(p.drySince) - p.delay

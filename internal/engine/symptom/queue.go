@@ -30,11 +30,14 @@ type history struct {
 
 // observe takes the state of a queue after some more time, and reports whether it is stuck.
 func (h *history) observe(q *queue, elapsed time.Duration) bool {
-	if h.still += elapsed; q.moves != h.moves {
-		h.moves, h.still = q.moves, 0
+	h.still += elapsed
+	if q.moves != h.moves {
+		h.moves = q.moves
+		h.still = 0
 	}
 	if q.others != 0 && q.others != h.others {
-		h.others, h.still = q.others, 0
+		h.others = q.others
+		h.still = 0
 	}
 	return h.still >= q.patience
 }
@@ -94,13 +97,16 @@ func (t trend) grows(scale int) bool {
 	if len(t) < periods*period {
 		return false
 	}
-	excused, before, done := 0, int64(-1), int64(-1)
+	excused := 0
+	before := int64(-1)
+	done := int64(-1)
 	recent := t[len(t)-periods*period:]
 	var leasts []int64
 	for samples := range slices.Chunk(recent, period) {
 		least := samples[0].lag
 		for _, s := range samples {
-			if least = min(least, s.lag); s.excused[scale] {
+			least = min(least, s.lag)
+			if s.excused[scale] {
 				excused++
 			}
 		}
@@ -108,7 +114,9 @@ func (t trend) grows(scale int) bool {
 		if least <= before || last.done() <= done {
 			return false
 		}
-		before, done, leasts = least, last.done(), append(leasts, least)
+		before = least
+		done = last.done()
+		leasts = append(leasts, least)
 	}
 	betweenSamples := (recent[len(recent)-1].end - recent[0].end) / int64(len(recent)-1)
 	return 2*excused < periods*period && leasts[periods-1]-leasts[1] > betweenSamples
@@ -116,6 +124,7 @@ func (t trend) grows(scale int) bool {
 
 // shrinks reports whether the backlog is smaller than in all of some samples before.
 func (t trend) shrinks(samples int) bool {
-	now, earlier := t[len(t)-1], t[max(0, len(t)-1-samples):len(t)-1]
+	now := t[len(t)-1]
+	earlier := t[max(0, len(t)-1-samples) : len(t)-1]
 	return !slices.ContainsFunc(earlier, func(s sample) bool { return s.lag <= now.lag })
 }

@@ -11,8 +11,10 @@ import (
 func fallsBehindAt(step func(second int64) (end, done int64)) int64 {
 	var h history
 	for second := range int64(3600) {
-		if end, done := step(second); second%10 == 0 {
-			if h.trend.add(sample{end: end, lag: end - done}); h.fallsBehind() {
+		end, done := step(second)
+		if second%10 == 0 {
+			h.trend.add(sample{end: end, lag: end - done})
+			if h.fallsBehind() {
 				return second
 			}
 		}
@@ -26,7 +28,9 @@ func TestReaderWithSlowStepsThatKeepsUpDoesNotFallBehind(t *testing.T) {
 		var done, writing, until int64
 		if at := fallsBehindAt(func(second int64) (int64, int64) {
 			if second >= until { // each write takes all records that have arrived
-				done, writing, until = writing, 10*second, second+takes+random.Int64N(3)
+				done = writing
+				writing = 10 * second
+				until = second + takes + random.Int64N(3)
 			}
 			return 10 * second, done
 		}); at > 0 {

@@ -83,7 +83,8 @@ func NewStalls(p *plan.Physical, limits Limits) *Stalls {
 	s := &Stalls{limits: limits, topics: map[string]*trend{}, transactions: transactions{patience: limits.Patience}}
 	for _, sub := range p.SubTopologies {
 		for _, source := range sub.Sources {
-			if s.limits.Idle = max(s.limits.Idle, source.IdleTimeout); !source.Internal {
+			s.limits.Idle = max(s.limits.Idle, source.IdleTimeout)
+			if !source.Internal {
 				s.inputs = append(s.inputs, source.Name)
 			}
 		}
@@ -103,12 +104,14 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 	// If the whole process was suspended, its work has had no chance to advance.
 	elapsed := min(now.Sub(s.observed), s.limits.Patience/6)
 	samples := now.Sub(s.sampled) >= s.limits.Patience/shortPeriod
-	if s.observed = now; samples {
+	s.observed = now
+	if samples {
 		s.sampled = now
 		s.sampleTopics(p.Offsets.Topics)
 	}
 	s.forTransactions = s.transactions.observe(now, elapsed, s.openTransactions(now, p))
-	queues, explained := map[Stall]*history{}, map[plan.TaskID]bool{}
+	queues := map[Stall]*history{}
+	explained := map[plan.TaskID]bool{}
 	for _, q := range s.queuesOf(now, p) {
 		if !q.waits {
 			continue
@@ -118,7 +121,8 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 		if h == nil {
 			h = &history{moves: q.moves, still: -elapsed}
 		}
-		if queues[id] = h; samples && q.backlog != nil {
+		queues[id] = h
+		if samples && q.backlog != nil {
 			h.trend.add(sample{q.backlog.End, q.backlog.Lag, [...]bool{q.excused || s.catchesUp[0], q.excused || s.catchesUp[1]}})
 		}
 		switch stuck := h.observe(&q, elapsed); {
@@ -129,7 +133,8 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 		case q.backlog != nil && h.fallsBehind():
 			samples := periods * scales[slices.Index(h.behind[:], true)] // over a shorter time, the backlog may not have grown
 			earlier := h.trend[len(h.trend)-samples]
-			q.Behind, q.Why = true, fmt.Sprintf("the lag of partition %d is %d offsets; in the last %v, %d have arrived and %d were processed", q.partition,
+			q.Behind = true
+			q.Why = fmt.Sprintf("the lag of partition %d is %d offsets; in the last %v, %d have arrived and %d were processed", q.partition,
 				q.backlog.Lag, time.Duration(samples-1)*s.limits.Patience/shortPeriod, q.backlog.End-earlier.end, q.backlog.Done()-earlier.done())
 			stalls = append(stalls, q.Stall)
 		}
@@ -181,18 +186,20 @@ func (s *Stalls) sampleTopics(topics map[string][]Partition) {
 	for name, partitions := range topics {
 		var sum sample
 		for _, p := range partitions {
-			sum.end, sum.lag = sum.end+p.End, sum.lag+p.Lag
+			sum.end += p.End
+			sum.lag += p.Lag
 		}
 		if sum.lag == 0 {
 			continue
 		}
-		if trends[name] = s.topics[name]; trends[name] == nil {
+		trends[name] = s.topics[name]
+		if trends[name] == nil {
 			trends[name] = &trend{}
 		}
 		t := trends[name]
 		t.add(sum)
 		for scale, period := range scales {
-			s.catchesUp[scale] = s.catchesUp[scale] || t.old() && t.shrinks(period)
+			s.catchesUp[scale] = s.catchesUp[scale] || (t.old() && t.shrinks(period))
 		}
 	}
 	s.topics = trends
@@ -205,7 +212,8 @@ func (s *Stalls) queuesOf(now time.Time, p *Process) []queue {
 	var queues []queue
 	for _, topic := range slices.Sorted(maps.Keys(p.Globals)) {
 		for n, offsets := range p.Globals[topic] {
-			if loaded += offsets.Done(); offsets.Lag > 0 {
+			loaded += offsets.Done()
+			if offsets.Lag > 0 {
 				q := queue{waits: true, moves: offsets.Done(), patience: patience + s.forTransactions}
 				q.Stall = Stall{Place: InInput, Subject: topic, Task: NoTask, partition: int32(n), Why: "the global table " + waitsAt(int32(n), offsets, offsets.Done())}
 				q.Why += ": look for an open transaction with `leat txn list`, and for errors in the log"
@@ -214,8 +222,9 @@ func (s *Stalls) queuesOf(now time.Time, p *Process) []queue {
 		}
 	}
 	current := now.Sub(p.Offsets.At) < offsetsLast
-	own := queue{Stall: Stall{Place: InProcess, Task: NoTask}, waits: p.Joining || len(p.Tasks) > 0 && !current, moves: loaded, patience: patience + s.limits.Session}
-	if own.Why = withError("it cannot read the offsets of the app from the cluster", p.Offsets.Err); p.Joining {
+	own := queue{Stall: Stall{Place: InProcess, Task: NoTask}, waits: p.Joining || (len(p.Tasks) > 0 && !current), moves: loaded, patience: patience + s.limits.Session}
+	own.Why = withError("it cannot read the offsets of the app from the cluster", p.Offsets.Err)
+	if p.Joining {
 		own.Why = withError("it has not got its tasks from the group", p.Offsets.Err)
 	}
 	if p.Joining && len(queues) > 0 { // it loads its global tables first
@@ -274,7 +283,8 @@ func (s *Stalls) failingPatience() time.Duration { return s.limits.Patience / 6 
 func (s *Stalls) ofFailure(now time.Time, t *Task, offsets *Offsets) queue {
 	q := queue{Stall: Stall{Place: InFailure, Task: t.ID}, moves: offsets.done(t), patience: s.failingPatience()}
 	if f := t.Failure; f != nil { // the worker remembers a failure for a while after the task has continued
-		q.waits, q.Why = now.Before(f.RetryAt.Add(s.failingPatience()/2)), f.Error
+		q.waits = now.Before(f.RetryAt.Add(s.failingPatience() / 2))
+		q.Why = f.Error
 	}
 	return q
 }
@@ -291,9 +301,11 @@ func (s *Stalls) ofWorker(t *Task) queue {
 		r := t.Restores[incomplete]
 		why = fmt.Sprintf("waits for the changelog of store %q after %d of %d offsets: look for an open transaction or a partition without a leader", r.Store, r.Restored, r.Total)
 	case len(t.Restores) > 0: // that reports no progress, and takes minutes for a large store
-		why, q.patience = "writes its restored stores to disk", 20*s.limits.Patience
+		why = "writes its restored stores to disk"
+		q.patience = 20 * s.limits.Patience
 	default:
-		why, q.patience = "waits for its committed offsets, its stores or its worker", 2*s.limits.Patience
+		why = "waits for its committed offsets, its stores or its worker"
+		q.patience = 2 * s.limits.Patience
 	}
 	for _, r := range t.Restores {
 		q.moves += 1 + r.Restored
@@ -305,7 +317,8 @@ func (s *Stalls) ofWorker(t *Task) queue {
 func (s *Stalls) ofCalls(t *Task) (queues []queue) {
 	for _, c := range t.Standing.Calls {
 		q := queue{Stall: Stall{Place: InCalls, Subject: c.Operator, Task: t.ID}, waits: true, moves: c.Oldest, patience: s.limits.Patience}
-		if q.Why = withError(fmt.Sprintf("task %s repeats a call", t.ID), c.Err); c.Err == "" {
+		q.Why = withError(fmt.Sprintf("task %s repeats a call", t.ID), c.Err)
+		if c.Err == "" {
 			q.patience = max(c.Timeout, q.patience+c.Timeout) // the sum can overflow
 			q.Why = fmt.Sprintf("a call of task %s ignores its timeout of %v: return when the context ends", t.ID, c.Timeout)
 		}
@@ -326,24 +339,31 @@ func (s *Stalls) ofInput(t *Task, in Input, offsets Partition, done, everything 
 	if !q.waits {
 		return q
 	}
-	why, standing := waitsAt(t.ID.Partition, offsets, in.Read), t.Standing
+	why := waitsAt(t.ID.Partition, offsets, in.Read)
+	standing := t.Standing
 	switch starves := !in.Holds && in.Read < offsets.End; {
 	case offsets.End < 0:
 		q.backlog = nil
 	case starves && !standing.Ahead:
-		if q.excused = standing.Awaits != ""; q.excused { // what it reads then waits in its sorter
+		q.excused = standing.Awaits != ""
+		if q.excused { // what it reads then waits in its sorter
 			q.others = in.Read
 		}
 	case standing.Blocked, standing.Backfills:
-		q.others, q.excused = t.Standings, standing.Backfills
+		q.others = t.Standings
+		q.excused = standing.Backfills
 	case standing.Awaits != "", standing.Ahead, in.Sorts:
 		// Records can wait for their turn as long as the app gets or processes others, and then for the idle time.
-		q.others, q.patience, q.excused = everything, q.patience+s.limits.Idle, standing.Awaits != "" || standing.Ahead
-		if why = fmt.Sprintf("has records of partition %d that wait for their turn", t.ID.Partition); standing.Awaits != "" {
+		q.others = everything
+		q.patience += s.limits.Idle
+		q.excused = standing.Awaits != "" || standing.Ahead
+		why = fmt.Sprintf("has records of partition %d that wait for their turn", t.ID.Partition)
+		if standing.Awaits != "" {
 			why += ", because topic " + standing.Awaits + " may get earlier ones"
 		}
 	default: // another input can have the earlier records
-		q.others, why = done, fmt.Sprintf("has the records of partition %d from offset %d on, and does not get past them", t.ID.Partition, offsets.Done())
+		q.others = done
+		why = fmt.Sprintf("has the records of partition %d from offset %d on, and does not get past them", t.ID.Partition, offsets.Done())
 	}
 	q.Why = t.explain(why)
 	return q
@@ -360,10 +380,13 @@ func (s *Stalls) ofTime(now time.Time, t *Task, in Input, arrivals map[Stall]arr
 	if last.read != in.Read {
 		last = arrival{in.Read, now}
 	}
-	if arrivals[id], q.waits = last, now.Sub(last.at) < s.limits.Patience; !q.waits {
+	arrivals[id] = last
+	q.waits = now.Sub(last.at) < s.limits.Patience
+	if !q.waits {
 		return q
 	}
-	if q.Why = fmt.Sprintf("partition %d of topic %s gets records, but has no event time yet", t.ID.Partition, in.Topic); in.Watermark >= 0 {
+	q.Why = fmt.Sprintf("partition %d of topic %s gets records, but has no event time yet", t.ID.Partition, in.Topic)
+	if in.Watermark >= 0 {
 		q.Why = fmt.Sprintf("partition %d of topic %s gets records, but its event time stays at %s", t.ID.Partition, in.Topic, plan.TimeText(in.Watermark))
 	}
 	if time, offset := in.Times.Reached(); time == in.Watermark && time > now.UnixMilli() {
@@ -382,7 +405,9 @@ func (s *Stalls) ofSink(h report.SinkHealth) queue {
 		waits: h.Lag > 0, moves: h.Position, patience: 2*s.limits.Patience + 2*s.limits.Commit, backlog: &Partition{End: h.Position + h.Lag, Lag: h.Lag},
 	}
 	if h.Failure != nil {
-		q.waits, q.patience, q.Why = true, s.failingPatience(), h.Failure.Error
+		q.waits = true
+		q.patience = s.failingPatience()
+		q.Why = h.Failure.Error
 	} else if q.waits {
 		q.Why = fmt.Sprintf("%d offsets wait in partition %d, and the target has not answered", h.Lag, h.Partition)
 	}
@@ -402,7 +427,8 @@ func waitsAt(partition int32, p Partition, offset int64) string {
 }
 
 func (t *Task) explain(why string) string {
-	if why = "task " + t.ID.String() + " " + why; t.Failure != nil {
+	why = "task " + t.ID.String() + " " + why
+	if t.Failure != nil {
 		return withError(why, t.Failure.Error)
 	}
 	return why

@@ -27,14 +27,18 @@ type Times struct {
 }
 
 // Reach notes that the record at an offset has moved the time of the partition.
-func (t *Times) Reach(time, offset int64) { t.reached, t.reachedBy = time, offset }
+func (t *Times) Reach(time, offset int64) {
+	t.reached = time
+	t.reachedBy = offset
+}
 
 // Reached returns the arguments of the last call of Reach. If that record is from the future, it makes the next ones late.
 func (t *Times) Reached() (time, offset int64) { return t.reached, t.reachedBy }
 
 // Add adds a record.
 func (t *Times) Add(eventTime, timestamp int64) {
-	if t.records++; eventTime != timestamp || t.doubts > 0 {
+	t.records++
+	if eventTime != timestamp || t.doubts > 0 {
 		t.compare(eventTime, timestamp)
 	}
 }
@@ -43,7 +47,9 @@ func (t *Times) compare(eventTime, timestamp int64) {
 	nearUnixEpoch := eventTime < year && timestamp > 30*year
 	tooFarAhead := t.AheadMS > 0 && timestamp >= 0 && eventTime-timestamp > t.AheadMS
 	if nearUnixEpoch || tooFarAhead {
-		t.doubts, t.doubted, t.doubtedRecord = min(t.doubts+1, mostDoubts), eventTime, timestamp
+		t.doubts = min(t.doubts+1, mostDoubts)
+		t.doubted = eventTime
+		t.doubtedRecord = timestamp
 	} else if t.doubts > 0 {
 		t.doubts--
 	}

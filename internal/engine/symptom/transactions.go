@@ -42,16 +42,19 @@ func (t *transactions) observe(now time.Time, elapsed time.Duration, offsets map
 	}
 	for p, before := range t.open {
 		if offset, still := offsets[p]; (!still || offset != before.offset) && 2*before.age > t.longest {
-			t.longest, t.endedAt = max(t.longest, before.age), now
+			t.longest = max(t.longest, before.age)
+			t.endedAt = now
 		}
 	}
-	open, oldest := make(map[inputPartition]openTransaction, len(offsets)), time.Duration(0)
+	open := make(map[inputPartition]openTransaction, len(offsets))
+	oldest := time.Duration(0)
 	for p, offset := range offsets {
 		next := openTransaction{offset: offset}
 		if before, known := t.open[p]; known && before.offset == offset {
 			next.age = before.age + elapsed
 		}
-		open[p], oldest = next, max(oldest, next.age)
+		open[p] = next
+		oldest = max(oldest, next.age)
 	}
 	t.open = open
 	learned := min(2*t.longest, longestTransaction*t.patience)

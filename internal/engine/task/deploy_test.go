@@ -27,7 +27,11 @@ func (w *world) deploy(top *topology.Topology) {
 	}
 	next.manifest.Succeed(w.manifest, commits)
 	w.manifest, w.deployment = next.manifest, next.manifest.Deployment()
-	w.plan, w.layout, w.trackers, w.progress, w.tasks = next.plan, next.layout, next.trackers, next.progress, next.tasks
+	w.plan = next.plan
+	w.layout = next.layout
+	w.trackers = next.trackers
+	w.progress = next.progress
+	w.tasks = next.tasks
 	for _, p := range w.tasks {
 		w.start(p)
 	}
@@ -98,7 +102,8 @@ func TestUnreadUpdatesStayInFrontWhenSortingBegins(t *testing.T) {
 		top := topology.New()
 		counts := top.From(topic("events")).GroupBy("keys", keyOf).Aggregate("counts", func(n, _ string) string { return n + "i" }, topology.AnyOrder())
 		updates := counts.Stream().Repartition("updates")
-		if updates.To(withoutTimeHeader("out")); sorts {
+		updates.To(withoutTimeHeader("out"))
+		if sorts {
 			updates.ToTable("latest")
 		}
 		return top
@@ -127,7 +132,8 @@ func TestSortingEndsAfterARollback(t *testing.T) {
 	program := func(sorts bool) *topology.Topology {
 		top := topology.New()
 		events := top.From(topic("events")).SelectKey(keyOf).Repartition("events")
-		if events.To(withoutTimeHeader("out")); sorts {
+		events.To(withoutTimeHeader("out"))
+		if sorts {
 			events.ToTable("latest")
 		}
 		return top
@@ -147,7 +153,8 @@ func TestSortingEndsAfterARollback(t *testing.T) {
 	w.fetch(reader, 0, 50)
 	for w.run(reader, 1000) > 0 && !reader.Needs(0) {
 	}
-	if w.commit(reader); len(w.values("out")) != 50 {
+	w.commit(reader)
+	if len(w.values("out")) != 50 {
 		t.Errorf("the task needs another fetch after it has processed %d of 50 records", len(w.values("out")))
 	}
 }
@@ -156,7 +163,8 @@ func TestSortingEndsAfterARollback(t *testing.T) {
 func (w *world) expectKeyOrder(run, topic string, arrange func([]plan.Record) []plan.Record) {
 	w.t.Helper()
 	for n := range int32(partitions) {
-		records, last := w.log[partition{topic, n}], map[string]string{}
+		records := w.log[partition{topic, n}]
+		last := map[string]string{}
 		if arrange != nil {
 			records = arrange(records)
 		}

@@ -68,7 +68,8 @@ func (g *Global) Apply(partition int32, records []plan.Record) error {
 func (g *Global) isLatest(partition int32, r *plan.Record) bool {
 	hash := fnv.New64a()
 	hash.Write(r.Key)
-	key, now := hash.Sum64(), origin{r.Timestamp, partition}
+	key := hash.Sum64()
+	now := origin{r.Timestamp, partition}
 	old, known := g.rows[key]
 	if !known {
 		old, known = g.deleted[key]
@@ -97,7 +98,9 @@ func (g *Global) CaughtUp() {
 // BeginAnew starts a new table for a topic that was deleted and created again. Readers see the old table until Replace.
 func (g *Global) BeginAnew() {
 	g.batch.Reset()
-	g.anew, g.rows, g.deleted = true, map[uint64]origin{}, map[uint64]origin{}
+	g.anew = true
+	g.rows = map[uint64]origin{}
+	g.deleted = map[uint64]origin{}
 }
 
 // Replace replaces the old table with the one since BeginAnew. It does nothing without BeginAnew.
@@ -120,7 +123,8 @@ func (g *Global) Replace() error {
 			b.Delete(key)
 		}
 	}
-	g.anew, g.batch = false, state.Batch{}
+	g.anew = false
+	g.batch = state.Batch{}
 	return g.engine.Apply(&b)
 }
 

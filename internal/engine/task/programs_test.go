@@ -27,7 +27,8 @@ func keyOf(value string) string { key, _, _ := strings.Cut(value, "/"); return k
 
 // randomInput returns records for the first partitions of both topics, by the times of their partitions. Some are late.
 func randomInput(seed uint64, used int32) (all []event) {
-	random, reached := rand.New(rand.NewPCG(seed, 32)), map[event]int64{}
+	random := rand.New(rand.NewPCG(seed, 32))
+	reached := map[event]int64{}
 	for _, name := range []string{"rows", "events"} {
 		for n := range used {
 			pace, latest := 5+random.Int64N(40), int64(0)
@@ -37,10 +38,12 @@ func randomInput(seed uint64, used int32) (all []event) {
 					e.At -= random.Int64N(40)
 				}
 				latest = max(latest, e.At)
-				all, reached[e] = append(all, e), latest
+				all = append(all, e)
+				reached[e] = latest
 			}
 			end := event{name, n, "end", endOfInput}
-			all, reached[end] = append(all, end), endOfInput
+			all = append(all, end)
+			reached[end] = endOfInput
 		}
 	}
 	slices.SortStableFunc(all, func(a, b event) int { return cmp.Compare(reached[a], reached[b]) })
@@ -54,7 +57,8 @@ func undisturbed(t *testing.T, top *topology.Topology, input []event) []string {
 	for _, e := range input {
 		w.send(e)
 	}
-	if w.settle(3 * idleTime); len(w.values("out")) == 0 || w.surprises > 0 {
+	w.settle(3 * idleTime)
+	if len(w.values("out")) == 0 || w.surprises > 0 {
 		t.Fatalf("an undisturbed run has %d results and %d records out of order", len(w.values("out")), w.surprises)
 	}
 	return w.values("out")

@@ -115,10 +115,11 @@ func TestRunsOverPartsOfTheInput(t *testing.T) {
 					for _, e := range part {
 						w.send(e)
 					}
-					if provisional := w.emitOpen(); len(w.warnings) > 0 || len(provisional) == 0 && part[len(part)-1].Value != "end" {
+					if provisional := w.emitOpen(); len(w.warnings) > 0 || (len(provisional) == 0 && part[len(part)-1].Value != "end") {
 						t.Errorf("%s: %d provisional results, warnings %q", name, len(provisional), w.warnings)
 					}
-					if p := w.tasks[w.IntN(len(w.tasks))]; seed%2 == 0 {
+					p := w.tasks[w.IntN(len(w.tasks))]
+					if seed%2 == 0 {
 						w.start(p)
 					}
 				}
@@ -170,8 +171,9 @@ func TestLimitsOfProvisionalResults(t *testing.T) {
 		c.build(top)
 		w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
 		w.send(event{Topic: "events", Value: "a", At: 10})
-		output, warnings := strings.Join(w.emitOpen(w.tasks[1:]...), " "), strings.Join(w.warnings, "\n")
-		if output != c.output || !strings.Contains(warnings, c.warning) || c.warning == "" && warnings != "" {
+		output := strings.Join(w.emitOpen(w.tasks[1:]...), " ")
+		warnings := strings.Join(w.warnings, "\n")
+		if output != c.output || !strings.Contains(warnings, c.warning) || (c.warning == "" && warnings != "") {
 			t.Errorf("output %q and warnings %q, want %q and %q", output, warnings, c.output, c.warning)
 		}
 	}

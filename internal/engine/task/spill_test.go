@@ -81,7 +81,8 @@ func TestSpilledRecordsComeBackInOrderAtLinearCost(t *testing.T) {
 			}
 			written = append(written, spill.Written/n)
 		}
-		if t.Logf("%s: bytes for each record: %v", name, written); written[1] > 2*written[0] {
+		t.Logf("%s: bytes for each record: %v", name, written)
+		if written[1] > 2*written[0] {
 			t.Errorf("%s: want at most one more pass for four times the backlog", name)
 		}
 	}

@@ -243,7 +243,8 @@ func (t *Task) runBatch(s *source, limit int) (int, error) {
 	if s.spec.Ordered {
 		t.checkOrder(s)
 	}
-	if consumeErr := s.input.consume(n); err == nil {
+	consumeErr := s.input.consume(n)
+	if err == nil {
 		err = consumeErr
 	}
 	return n, err

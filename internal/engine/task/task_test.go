@@ -191,7 +191,9 @@ func TestPartitionsOfOutputs(t *testing.T) {
 	f := newFixture(t, 1, 0)
 	f.script.emit = true
 	in := records(0, 1, 2, 3)
-	in[0].Key, in[1].Key, in[2].Key = nil, []byte{1}, []byte{2}
+	in[0].Key = nil
+	in[1].Key = []byte{1}
+	in[2].Key = []byte{2}
 	f.Add(0, in, 3, 1)
 	f.process(t, 10)
 	if err := f.Committed(); err != nil {

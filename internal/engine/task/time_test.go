@@ -38,7 +38,8 @@ func (w *world) expect(want []string) {
 func TestBacklogIsNeverIdleness(t *testing.T) {
 	for name, build := range map[string]func(events, rows func() *stream) *stream{"windows": finalCounts, "table": lookUp} {
 		t.Run(name, func(t *testing.T) {
-			top, input := byKey(build), randomInput(1, partitions)
+			top := byKey(build)
+			input := randomInput(1, partitions)
 			w := newWorld(t, top, rand.New(rand.NewPCG(1, 32)))
 			w.settle(2 * idleTime)
 			for _, e := range input {
@@ -55,7 +56,8 @@ func TestBacklogIsNeverIdleness(t *testing.T) {
 // Tasks learn at different times that a partition is idle. One that has not learned it yet still has to close its windows, so
 // the next task must wait for it, although it has no unread records.
 func TestTaskThatHasNotPassedAnIdlePartitionIsNotIdle(t *testing.T) {
-	top, input := byKey(windowsOfWindows), randomInput(1, partitions-1)
+	top := byKey(windowsOfWindows)
+	input := randomInput(1, partitions-1)
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 32)))
 	for _, e := range input {
 		w.send(e)
@@ -70,14 +72,16 @@ func TestTaskThatHasNotPassedAnIdlePartitionIsNotIdle(t *testing.T) {
 // A record that waits for the watermark of an earlier task is still on its way. A join must not take that input for empty
 // while the watermark waits for an idle partition.
 func TestJoinWaitsForResultsThatAnIdlePartitionHoldsBack(t *testing.T) {
-	top, input := byKey(delayedLookUp), randomInput(1, partitions-1)
+	top := byKey(delayedLookUp)
+	input := randomInput(1, partitions-1)
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 32)))
 	for _, e := range input {
 		w.send(e)
 	}
 	w.settle(time.Second)
 	w.settle(2 * idleTime)
-	if w.expect(undisturbed(t, top, input)); w.surprises > 0 {
+	w.expect(undisturbed(t, top, input))
+	if w.surprises > 0 {
 		t.Errorf("%d records were out of order", w.surprises)
 	}
 }
@@ -91,7 +95,8 @@ func TestOutOfOrderAfterARestart(t *testing.T) {
 		w.start(p)
 	}
 	w.send(event{Topic: "rows", Value: "k/price", At: 10})
-	if w.settle(time.Second); w.surprises != 1 {
+	w.settle(time.Second)
+	if w.surprises != 1 {
 		t.Errorf("%d records were out of order, want 1", w.surprises)
 	}
 }
@@ -113,11 +118,13 @@ func TestQuietPartitionsDelayResults(t *testing.T) {
 	w.settle(2 * time.Second)
 	w.expect([]string{"k 0 1"})
 	written := fmt.Sprint(w.log, w.committed)
-	if w.settle(time.Hour); fmt.Sprint(w.log, w.committed) != written {
+	w.settle(time.Hour)
+	if fmt.Sprint(w.log, w.committed) != written {
 		t.Error("an idle app has written something")
 	}
 	w.send(event{Topic: "events", Partition: 1, Value: "k/3", At: 20})
-	if w.settle(time.Second); w.surprises != 1 {
+	w.settle(time.Second)
+	if w.surprises != 1 {
 		t.Errorf("%d records have found their window closed, want 1", w.surprises)
 	}
 }
@@ -129,7 +136,8 @@ func TestJumpsOfTime(t *testing.T) {
 	w := newWorld(t, byKey(finalCounts), rand.New(rand.NewPCG(1, 1)))
 	for n := range int32(partitions) {
 		for _, e := range []event{{Value: "k/1", At: 10}, {Value: "end", At: 100 * month}, {Value: "k/2", At: 20}, {Value: "end", At: 100}} {
-			e.Topic, e.Partition = "events", n
+			e.Topic = "events"
+			e.Partition = n
 			w.send(e)
 			w.settle(0)
 		}
@@ -181,7 +189,8 @@ func TestLoadFirst(t *testing.T) {
 			w.start(p)
 		}
 		w.settle(time.Second)
-		if w.expect([]string{"k/1+k/imported", "k/2+k/imported", "k/3+k/changed"}); w.surprises > 0 {
+		w.expect([]string{"k/1+k/imported", "k/2+k/imported", "k/3+k/changed"})
+		if w.surprises > 0 {
 			t.Errorf("%d records were out of order", w.surprises)
 		}
 	}
@@ -241,7 +250,8 @@ func TestOutOfOrderAfterARestartWithUnorderedInput(t *testing.T) {
 			w.start(p)
 		}
 		w.send(event{Topic: "others", Value: "k/next", At: int64(step.at)})
-		if w.settle(time.Second); w.surprises != step.surprises {
+		w.settle(time.Second)
+		if w.surprises != step.surprises {
 			t.Errorf("after a record of %d ms, %d records were out of order, want %d", step.at, w.surprises, step.surprises)
 		}
 	}

@@ -129,7 +129,8 @@ func TestUnfinishedBurstIsInTheCheckpoint(t *testing.T) {
 			w.run(p, 1000)
 			w.commit(p)
 		}
-		if fired = len(w.values("out")); fired > 0 && fired < 60 && !busy() || round > 100 {
+		fired = len(w.values("out"))
+		if (fired > 0 && fired < 60 && !busy()) || round > 100 {
 			t.Fatalf("%d timers have fired after %d rounds, and the commits report work: %v", fired, round, busy())
 		}
 	}
@@ -140,7 +141,8 @@ func (w *world) rows(store string) (count int) {
 	for n := range int32(partitions) {
 		present := map[string]bool{}
 		for _, r := range w.log[partition{plan.ChangelogTopic(app, state.Spec{Name: store}), n}] {
-			if present[string(r.Key)] = true; r.Value == nil {
+			present[string(r.Key)] = true
+			if r.Value == nil {
 				delete(present, string(r.Key))
 			}
 		}
@@ -160,17 +162,20 @@ func TestWaitingRecordsOverCrashes(t *testing.T) {
 		}), random)
 		var want []string
 		for _, e := range randomInput(seed, partitions) {
-			if w.send(e); e.Topic == "events" && e.Value != "end" {
+			w.send(e)
+			if e.Topic == "events" && e.Value != "end" {
 				want = append(want, e.Value)
 			}
 		}
 		for range 10_000 {
-			if w.step(); random.IntN(20) == 0 {
+			w.step()
+			if random.IntN(20) == 0 {
 				w.start(w.tasks[random.IntN(len(w.tasks))])
 			}
 		}
 		w.settle(2 * idleTime)
-		if slices.Sort(want); !slices.Equal(w.values("out"), want) || w.rows("table") > 0 {
+		slices.Sort(want)
+		if !slices.Equal(w.values("out"), want) || w.rows("table") > 0 {
 			t.Errorf("seed %d: %d of %d records have left, and %d rows are left", seed, len(w.values("out")), len(want), w.rows("table"))
 		}
 	}
@@ -240,18 +245,21 @@ func TestManyWindowsCloseInSteps(t *testing.T) {
 		for round, closed := 0, 0; closed < records && round < 1000; round++ {
 			for _, p := range w.tasks {
 				w.fetch(p, 0, 100)
-				if w.run(p, 100); round%4 == 3 {
+				w.run(p, 100)
+				if round%4 == 3 {
 					w.start(p)
 				}
 				before := closed
 				w.commit(p)
-				if closed = len(w.log[partition{"out", 0}]) + len(w.log[partition{"out", 1}]) + len(w.log[partition{"out", 2}]); closed > before+records*9/10 {
+				closed = len(w.log[partition{"out", 0}]) + len(w.log[partition{"out", 1}]) + len(w.log[partition{"out", 2}])
+				if closed > before+records*9/10 {
 					t.Fatalf("%s: one commit closes %d windows", name, closed-before)
 				}
 			}
 		}
 		w.interrupt.Store(false)
-		if w.settle(0); len(w.values("out")) != records || len(slices.Compact(w.values("out"))) != records {
+		w.settle(0)
+		if len(w.values("out")) != records || len(slices.Compact(w.values("out"))) != records {
 			t.Errorf("%s: %d results, want %d different ones", name, len(w.values("out")), records)
 		}
 	}

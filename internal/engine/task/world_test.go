@@ -105,7 +105,9 @@ func check(t *testing.T, err error) {
 
 // start starts a task at its last commit, and restores its stores from their changelogs.
 func (w *world) start(p *process) {
-	p.next, p.written, p.calls = make([]int64, len(p.sub.Sources)), map[partition][]plan.Record{}, nil
+	p.next = make([]int64, len(p.sub.Sources))
+	p.written = map[partition][]plan.Record{}
+	p.calls = nil
 	cfg := task.Config{
 		App: app, Sub: p.sub, ID: p.id, PartitionOf: client.PartitionOf, CacheBytes: w.cacheBytes, SortBytes: w.sortBytes,
 		WallTime: func() int64 { return w.now }, Progress: func() plan.Progress { return w.progress[p.sub.ID] },
@@ -177,7 +179,7 @@ func (c changelogOutput) Append(timestamp int64, key, value []byte) error {
 		stored, _ := statekey.StoreKey([]byte{}, c.spec.Kind, key)
 		owner, err := ownerOf(stored, value)
 		byKey := !slices.ContainsFunc(c.p.sub.Sources, func(s plan.Source) bool { return !s.Internal }) // tests put their input anywhere
-		if err != nil || byKey && !owner.All && client.PartitionOf(owner.Key, partitions) != c.n {
+		if err != nil || (byKey && !owner.All && client.PartitionOf(owner.Key, partitions) != c.n) {
 			c.w.t.Fatalf("row %q of %s-%d has the owner %+v, %v", stored, c.topic, c.n, owner, err)
 		}
 	}
@@ -219,7 +221,8 @@ func (w *world) fetch(p *process, source, limit int) {
 	rest := w.log[partition{p.sub.Sources[source].FullName(app), p.id.Partition}][p.next[source]:]
 	n := min(limit, len(rest))
 	p.next[source] += int64(n)
-	if p.Add(source, rest[:n], p.next[source], -1); n == len(rest) {
+	p.Add(source, rest[:n], p.next[source], -1)
+	if n == len(rest) {
 		p.CaughtUp(source)
 	}
 }
@@ -237,7 +240,8 @@ func (w *world) run(p *process, budget int) (done int) {
 }
 
 func (w *world) commit(p *process) {
-	if check(w.t, p.Punctuate()); !p.Dirty() && len(p.written) == 0 {
+	check(w.t, p.Punctuate())
+	if !p.Dirty() && len(p.written) == 0 {
 		return
 	}
 	check(w.t, p.Prepare())

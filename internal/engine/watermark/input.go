@@ -32,21 +32,27 @@ type Reading struct {
 func (in *Input) Read(eventTime, written int64, g plan.Guards, h *plan.Handover) (r Reading) {
 	own, bound := eventTime, int64(0)
 	if h == nil {
-		if in.PartitionTime, r.Doubt = in.After(eventTime, written, g); r.Doubt != NoDoubt {
+		in.PartitionTime, r.Doubt = in.After(eventTime, written, g)
+		if r.Doubt != NoDoubt {
 			own = plan.NoTime
 		}
-		if bound = max(in.Promise, in.Time-in.Disorder); own != plan.NoTime {
-			in.Promise, in.Behind = bound, false
+		bound = max(in.Promise, in.Time-in.Disorder)
+		if own != plan.NoTime {
+			in.Promise = bound
+			in.Behind = false
 		}
 		r.Time = max(own, bound, 0)
 	} else {
 		own, bound = min(own, h.Time), h.Time-in.Disorder
 		wanted := max(own, bound, 0)
-		if r.Time, r.HandedOver = max(wanted, in.Promise), wanted >= in.Promise; !r.HandedOver {
+		r.Time = max(wanted, in.Promise)
+		r.HandedOver = wanted >= in.Promise
+		if !r.HandedOver {
 			r.Disorder = plan.DisorderError{Kind: plan.BehindPromise, Time: wanted, Reached: in.Promise}
 		}
 		in.PartitionTime = PartitionTime{max(in.Time, h.Time, h.Watermark), plan.NoTime}
-		in.Promise, in.Behind = max(in.Promise, h.Watermark-in.Disorder), !h.Quiet
+		in.Promise = max(in.Promise, h.Watermark-in.Disorder)
+		in.Behind = !h.Quiet
 	}
 	if in.Disorder > 0 && own != plan.NoTime && own < bound {
 		r.Disorder = plan.DisorderError{Kind: plan.BeyondBound, Time: own, Reached: r.Time}

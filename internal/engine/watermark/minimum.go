@@ -52,10 +52,17 @@ func (m *Minimum) Set(part int, w plan.Watermark) {
 	if w == m.parts[part] {
 		return
 	}
-	m.parts[part], m.greatest = w, max(m.greatest, w.Time)
-	least, busy, expects, due := w.Time, false, false, int64(0)
+	m.parts[part] = w
+	m.greatest = max(m.greatest, w.Time)
+	least := w.Time
+	busy := false
+	expects := false
+	due := int64(0)
 	for _, p := range m.parts {
-		least, busy, expects, due = min(least, p.Time), busy || p.Busy, expects || p.Expects, plan.EarlierDue(due, p.Due)
+		least = min(least, p.Time)
+		busy = busy || p.Busy
+		expects = expects || p.Expects
+		due = plan.EarlierDue(due, p.Due)
 	}
 	if mutant.Is(mutant.GreatestWatermark) {
 		least = w.Time

@@ -19,7 +19,8 @@ func TestPartitionTime(t *testing.T) {
 		"a jump and a smaller one": {[]int64{10, 900, 300, 310}, []int64{10, 10, 10, 310}},
 		"records that do not move": {[]int64{10, 500, plan.NoTime, 500}, []int64{10, 10, 10, 500}},
 	} {
-		p, got := NoRecords, []int64(nil)
+		p := NoRecords
+		var got []int64
 		for _, at := range c.events {
 			p, _ = p.After(at, written, plan.Guards{AheadMS: 10, JumpMS: 100})
 			got = append(got, p.Time)
@@ -34,7 +35,8 @@ func TestMinimumSkipsOnlyWhatItRemembers(t *testing.T) {
 	m := NewMinimum(plan.NoTime, 3)
 	expect := func(want int64, idle ...int) {
 		t.Helper()
-		if m.SkipIdle(func(part int) bool { return slices.Contains(idle, part) }); m.Value().Time != want {
+		m.SkipIdle(func(part int) bool { return slices.Contains(idle, part) })
+		if m.Value().Time != want {
 			t.Errorf("the minimum is %d, want %d", m.Value().Time, want)
 		}
 	}

@@ -94,7 +94,8 @@ func (w *Worker) align() {
 	var own map[int]rear
 	takesPart := func(t *Task) bool { return t.aligns && t.phase == running && t.awaitsRecords() }
 	for _, t := range w.tasks {
-		if t.pauses = false; !takesPart(t) || w.now.Sub(t.workedAt).Abs() >= rearLasts {
+		t.pauses = false
+		if !takesPart(t) || w.now.Sub(t.workedAt).Abs() >= rearLasts {
 			continue
 		}
 		if own == nil {
@@ -120,6 +121,7 @@ func (t *Task) noteWork() {
 	t.workedAt = t.worker.cfg.Now()
 	half := t.worker.cfg.Alignment.Lead / 2 / int(t.Operators.Tasks())
 	if records := t.Operators.Records(); records-t.records >= uint64(half) {
-		t.times, t.records = [2]int64{t.times[1], t.Operators.StreamTime()}, records
+		t.times = [2]int64{t.times[1], t.Operators.StreamTime()}
+		t.records = records
 	}
 }

@@ -45,7 +45,8 @@ func (t *Task) discardCalls() {
 		t.calls = nil
 	}
 	for id, l := range t.lasting {
-		if l.heir = nil; l.returned { // no operator has asked for it since the previous rewind
+		l.heir = nil
+		if l.returned { // no operator has asked for it since the previous rewind
 			delete(t.lasting, id)
 		}
 	}
@@ -70,7 +71,8 @@ func (t *Task) beginLasting(call plan.Call, work plan.LastingWork) {
 		t.lasting[work.ID()] = l
 		t.worker.host.Call(ctx, call, func(err error) {
 			cancel()
-			l.returned, l.err = true, err
+			l.returned = true
+			l.err = err
 			t.passOn(l)
 		})
 	}
@@ -106,7 +108,8 @@ func (t *Task) advanceCalls() (worked bool, err error) {
 	}
 	for len(c.returned) > 0 && (!worked || !t.worker.yield.Load()) {
 		result := c.returned[0]
-		c.returned, worked = c.returned[1:], true
+		c.returned = c.returned[1:]
+		worked = true
 		if err := t.finishCall(result); err != nil {
 			return true, err
 		}

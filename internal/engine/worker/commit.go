@@ -75,7 +75,8 @@ func (w *Worker) commit(ctx context.Context) error {
 	for p, o := range offsets {
 		w.cfg.Topics.Processed(p, o.Offset)
 	}
-	w.restarts, w.slow = restarts{}, nil
+	w.restarts = restarts{}
+	w.slow = nil
 	w.cfg.Observer.Committed(dirty, offsets, w.cfg.Now().Sub(begin))
 	w.failpoint("before checkpoint")
 	defer w.failpoint("after checkpoint")
@@ -85,7 +86,8 @@ func (w *Worker) commit(ctx context.Context) error {
 // flush writes the caches of a task. If the operators behind its stores are slow, fewer results may wait for the next
 // flush, so that a commit takes less time than a transaction may.
 func (w *Worker) flush(t *Task) error {
-	waiting, begin := t.Operators.Pending(), w.cfg.Now()
+	waiting := t.Operators.Pending()
+	begin := w.cfg.Now()
 	if err := t.Operators.Prepare(); err != nil {
 		return err
 	}

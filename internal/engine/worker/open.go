@@ -78,7 +78,8 @@ func (t *Task) lookUp(ctx context.Context) (err error) {
 	for _, topic := range t.layout.Reads(cfg.Plan, cfg.App, t.ID) {
 		read = append(read, client.Partition{Topic: topic, Partition: t.ID.Partition})
 	}
-	if t.found.positions, err = cfg.Topics.Positions(ctx, t.ID, read); err != nil {
+	t.found.positions, err = cfg.Topics.Positions(ctx, t.ID, read)
+	if err != nil {
 		return err
 	}
 	var copies []*changelog.Store
@@ -224,7 +225,9 @@ func (t *Task) create() (err error) {
 	if w.cfg.Deployment != nil {
 		cfg.Deployment = w.cfg.Deployment()
 	}
-	cfg.Hurry, cfg.Sparing, cfg.Drain = w.cfg.Hurry, w.cfg.Sparing, w.cfg.Drain
+	cfg.Hurry = w.cfg.Hurry
+	cfg.Sparing = w.cfg.Sparing
+	cfg.Drain = w.cfg.Drain
 	for _, p := range t.Sources {
 		cfg.Partitions = append(cfg.Partitions, t.layout.Partitions[p.Topic])
 		cfg.TopicIDs = append(cfg.TopicIDs, t.found.positions[p].Topic)
@@ -235,12 +238,15 @@ func (t *Task) create() (err error) {
 			s.WriteTo(changelogWriter{t, i})
 		}
 	}
-	if t.Operators, err = task.New(cfg); err != nil {
+	t.Operators, err = task.New(cfg)
+	if err != nil {
 		return err
 	}
-	t.Stores, t.phase = t.found.stores, restoring
+	t.Stores = t.found.stores
+	t.phase = restoring
 	for i, p := range t.Sources {
-		if at := t.found.positions[p]; t.Operators.Reads(i) {
+		at := t.found.positions[p]
+		if t.Operators.Reads(i) {
 			t.Operators.Begin(i, at.Offset, at.Committed, at.Checkpoint)
 		}
 	}

@@ -53,8 +53,10 @@ const (
 
 // schedule sets the times of the next commit, after one that has begun at w.now. dirty reports whether that had anything to commit.
 func (w *Worker) schedule(dirty bool) {
-	end, interval := w.cfg.Now(), w.cfg.CommitInterval
-	w.nextCommit, w.sliceDeadline = w.now.Add(interval), end.Add(interval)
+	end := w.cfg.Now()
+	interval := w.cfg.CommitInterval
+	w.nextCommit = w.now.Add(interval)
+	w.sliceDeadline = end.Add(interval)
 	if dirty {
 		w.earliestCommit = w.now.Add(max(interval/earlyCommitsPerInterval, end.Sub(w.now)*3/2, time.Duration(w.written.count)*pausePerPartition))
 	}

@@ -56,7 +56,8 @@ func (r *recovery) fail(to taskState, record *task.Record, now time.Time) *failu
 	r.state = to
 	if to == isolating {
 		if r.record == nil || *r.record != *record {
-			r.record, r.ofRecord = record, failures{}
+			r.record = record
+			r.ofRecord = failures{}
 		}
 		return &r.ofRecord
 	}
@@ -103,7 +104,8 @@ func (r *recovery) canEndBackOff(now time.Time) bool {
 
 // processed is called when the isolated record is committed.
 func (r *recovery) processed() {
-	r.record, r.ofRecord = nil, failures{}
+	r.record = nil
+	r.ofRecord = failures{}
 	if r.state == isolating {
 		r.state = healthy
 	}
@@ -112,9 +114,10 @@ func (r *recovery) processed() {
 // committed is called after the task has committed up to a position, and resets the attempts if the task has made progress.
 // A commit just before an isolated record doesn't count, because the timers that precede the record have yet to fire.
 func (r *recovery) committed(position int64) {
-	madeProgress := position > r.furthest && r.state != backingOff || position == r.furthest && r.state == healthy
+	madeProgress := (position > r.furthest && r.state != backingOff) || (position == r.furthest && r.state == healthy)
 	if madeProgress {
-		r.ofTask.attempts, r.furthest = 0, 0
+		r.ofTask.attempts = 0
+		r.furthest = 0
 	}
 }
 
@@ -144,7 +147,8 @@ func (w *Worker) taskFailed(f *failure, to taskState) bool {
 		return false
 	}
 	if to == backingOff && t.phase == running {
-		if r.furthest = max(r.furthest, t.position()); t.Operators.FailedAtIdleness() {
+		r.furthest = max(r.furthest, t.position())
+		if t.Operators.FailedAtIdleness() {
 			r.furthest = max(r.furthest, t.position()+1)
 		}
 	}

@@ -43,7 +43,8 @@ func TestRecovery(t *testing.T) {
 	} {
 		c := &recovery{}
 		for i, s := range steps {
-			to, now := backingOff, start.Add(s.at)
+			to := backingOff
+			now := start.Add(s.at)
 			if s.known {
 				to = isolating
 			}

@@ -36,7 +36,9 @@ func (r *restore) done() bool {
 
 // beginRestore starts to fetch the changelog of a store, unless the store is complete.
 func (t *Task) beginRestore(store int) {
-	w, s, spec := t.worker, t.Stores[store], t.Sub.Stores[store]
+	w := t.worker
+	s := t.Stores[store]
+	spec := t.Sub.Stores[store]
 	next, end, reason := s.RestoreFrom()
 	if next >= end {
 		return
@@ -127,7 +129,8 @@ func (t *Task) report(r *restore) {
 	} else if w.now.Sub(r.reported) < reportInterval {
 		return
 	} else if w.now.Sub(r.logged) >= logInterval {
-		r.logged, r.level = w.now, zerolog.InfoLevel
+		r.logged = w.now
+		r.level = zerolog.InfoLevel
 		w.log.Info().Stringer("task", t.ID).Str("store", r.name).Int64("restored", next-r.begin).Int64("of", end-r.begin).Msg("restoring a store")
 	}
 	r.reported = w.now

@@ -125,7 +125,8 @@ func (w *world) start(t *testing.T, exactlyOnce, acceptLoss bool) {
 			w.now = w.now.Add(w.latency)
 		}
 		if next := w.faults[request]; len(next) > 0 {
-			err, w.faults[request] = next[0], next[1:]
+			err = next[0]
+			w.faults[request] = next[1:]
 		}
 		if err != nil {
 			w.say("request %q fails", request)
@@ -255,7 +256,8 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 			w.say("output %s=%s", records[w.shown[p]].Key, records[w.shown[p]].Value)
 		}
 	}
-	if w.say("state %v", w.host.State()); err != nil {
+	w.say("state %v", w.host.State())
+	if err != nil {
 		w.say("error: %v", err)
 	}
 	defer w.out.Reset()

@@ -67,7 +67,8 @@ func newTask(w *Worker, id plan.TaskID) *Task {
 		t.Sources = append(t.Sources, client.Partition{Topic: s.FullName(w.cfg.App), Partition: id.Partition})
 	}
 	t.aligns = w.cfg.Alignment != nil && feedsSorter(w.cfg.Plan, t.Sub)
-	t.feeds, t.behind = make([]Feed, len(t.Sources)), make([]bool, len(t.Sources))
+	t.feeds = make([]Feed, len(t.Sources))
+	t.behind = make([]bool, len(t.Sources))
 	return t
 }
 
@@ -141,7 +142,8 @@ func (t *Task) process() (worked bool, err error) {
 		}
 		done += n
 		worked = true
-		if t.noteWork(); t.worker.yield.Load() {
+		t.noteWork()
+		if t.worker.yield.Load() {
 			t.worker.noteSlow(t)
 			break
 		}
@@ -168,7 +170,8 @@ func (t *Task) fill(source int) error {
 		}
 		if chunk != nil {
 			t.Operators.Add(source, chunk.Records, chunk.Next, chunk.LeaderEpoch)
-			if t.behind[source] = !chunk.CaughtUp; chunk.CaughtUp {
+			t.behind[source] = !chunk.CaughtUp
+			if chunk.CaughtUp {
 				t.Operators.CaughtUp(source)
 			}
 		}
@@ -209,7 +212,8 @@ func (t *Task) run() {
 
 // fetch begins to read a source at the position of the task.
 func (t *Task) fetch(source int) {
-	p, topic := t.Sources[source], t.found.positions[t.Sources[source]].Topic
+	p := t.Sources[source]
+	topic := t.found.positions[t.Sources[source]].Topic
 	var from int64
 	p.Partition, from = t.Operators.Reading(source)
 	if rescaled, ok := t.worker.cluster.(RescaledCluster); ok && p != t.Sources[source] {
@@ -224,7 +228,8 @@ func (t *Task) halt() {
 	for i, f := range t.feeds {
 		if f != nil {
 			f.Close()
-			t.feeds[i], t.behind[i] = nil, false
+			t.feeds[i] = nil
+			t.behind[i] = false
 		}
 	}
 	t.discardCalls()

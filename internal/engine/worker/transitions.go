@@ -232,14 +232,18 @@ func (w *Worker) mayRetry(row transition, f *failure) bool {
 
 // enter changes the state, or stays longer in the present one.
 func (w *Worker) enter(s State) {
-	w.state, w.stateUntil = s, w.cfg.Now().Add(searchFor)
+	w.state = s
+	w.stateUntil = w.cfg.Now().Add(searchFor)
 	if s == Deferring {
 		w.stateUntil = w.cfg.Now().Add(deferFor)
 	}
 }
 
 // stop makes the worker fail.
-func (w *Worker) stop(err error) { w.state, w.fatal = Failed, err }
+func (w *Worker) stop(err error) {
+	w.state = Failed
+	w.fatal = err
+}
 
 // rewind aborts the transaction and returns all tasks to their last commit.
 func (w *Worker) rewind() {

@@ -187,7 +187,8 @@ func (w *Worker) Step(ctx context.Context) (worked bool, err error) {
 		if err != nil {
 			return err
 		}
-		if w.now = w.cfg.Now(); ran {
+		w.now = w.cfg.Now()
+		if ran {
 			w.lastWorked = w.now
 		}
 		resumed, err := w.runDue(!ran)
@@ -246,7 +247,8 @@ func (w *Worker) attempt(ctx context.Context, work func() error) error {
 		}
 		return w.fatal
 	}
-	w.ctx, w.now = ctx, w.cfg.Now()
+	w.ctx = ctx
+	w.now = w.cfg.Now()
 	w.began = w.now
 	switch err := work(); {
 	case err == nil:
@@ -267,14 +269,15 @@ func (w *Worker) runTasks() (worked bool, err error) {
 	for range w.tasks {
 		w.slicesRun++
 		t := w.tasks[w.slicesRun%len(w.tasks)]
-		if t.phase == running && w.paused.Load() || w.recoveries[t.ID].is(backingOff) {
+		if (t.phase == running && w.paused.Load()) || w.recoveries[t.ID].is(backingOff) {
 			continue
 		}
 		did, err := w.timed(t, t.runSlice)
 		if err != nil {
 			return false, err
 		}
-		if worked = worked || did; did && w.yield.Load() {
+		worked = worked || did
+		if did && w.yield.Load() {
 			break // the next step begins with the next task
 		}
 	}

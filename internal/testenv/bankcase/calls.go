@@ -68,12 +68,15 @@ func NewCaller(name string, random *rand.Rand) *Caller {
 func (c *Caller) Next() Call {
 	c.count++
 	account := func() string { return accountKeys[c.random.IntN(len(accountKeys))] }
-	call, amount := Call{Entity: Accounts, Key: account(), ID: fmt.Sprint(c.name, "-", c.count)}, 1+c.random.Int64N(100)
+	call := Call{Entity: Accounts, Key: account(), ID: fmt.Sprint(c.name, "-", c.count)}
+	amount := 1 + c.random.Int64N(100)
 	switch n := c.random.IntN(100); {
 	case n < 15 && c.last.ID != "":
 		return c.last
 	case n < 35 && c.transfer != "":
-		call.Entity, call.Key, call.Command = Transfers, c.transfer, Approve{}
+		call.Entity = Transfers
+		call.Key = c.transfer
+		call.Command = Approve{}
 	case n < 40 && c.transfer != "":
 		return Call{Entity: Transfers, Key: c.transfer}
 	case n < 50:

@@ -82,9 +82,11 @@ func firstOutcomes(calls []Call) (merged []Call, err error) {
 		i, repeated := index[c.ID]
 		switch {
 		case !repeated || c.ID == "":
-			index[c.ID], merged = len(merged), append(merged, c)
+			index[c.ID] = len(merged)
+			merged = append(merged, c)
 		case merged[i].Result == Unknown:
-			merged[i].Outcome, merged[i].Ended = c.Outcome, c.Ended
+			merged[i].Outcome = c.Outcome
+			merged[i].Ended = c.Ended
 		case c.Result != Unknown && c.Outcome != merged[i].Outcome:
 			err = fmt.Errorf("command %s had the outcome %+v, and then %+v", c.ID, merged[i].Outcome, c.Outcome)
 		}
@@ -118,7 +120,7 @@ func (all Events) checkOnce(calls []Call) error {
 	for _, c := range calls {
 		events := caused[c.ID]
 		hasItsEvent := len(events) == 1 && events[0].Key == c.Key && events[0].Data == eventOf(c.Command)
-		matchesOutcome := hasItsEvent && (c.Result == Unknown || c.Result == Accepted && c.Version == events[0].Version)
+		matchesOutcome := hasItsEvent && (c.Result == Unknown || (c.Result == Accepted && c.Version == events[0].Version))
 		switch {
 		case c.ID == "":
 			continue
@@ -211,9 +213,11 @@ func (all Events) checkSum(final []Call) error {
 // No caller has seen the work of sagas, or what became of a command with an unknown outcome. These are taken from the events, and can take
 // effect at any time after the command or the transfer has begun.
 func (all Events) checkLinearizable(calls []Call) error {
-	histories, byID := map[string][]porcupine.Operation{}, map[string]Call{}
+	histories := map[string][]porcupine.Operation{}
+	byID := map[string]Call{}
 	for _, c := range calls {
-		if byID[c.ID] = c; c.Result != Unknown && c.Result != Failed {
+		byID[c.ID] = c
+		if c.Result != Unknown && c.Result != Failed {
 			histories[c.Key] = append(histories[c.Key], porcupine.Operation{Input: c, Call: int64(c.Began), Return: int64(c.Ended)})
 		}
 	}
@@ -260,7 +264,8 @@ func step(now Outcome, input any) (bool, Outcome) {
 }
 
 func after(o Outcome, event any) Outcome {
-	switch o.Version++; e := event.(type) {
+	o.Version++
+	switch e := event.(type) {
 	case booked:
 		o.State.Balance += e.Amount
 	case started:

@@ -44,7 +44,8 @@ var load = sync.OnceValues(func() (all []log, err error) {
 	for line := range strings.Lines(string(expected)) {
 		name, want, _ := strings.Cut(strings.TrimSpace(line), " ")
 		l := log{name: name}
-		if l.data, err = os.ReadFile(filepath.Join("testdata", name+".batches")); err != nil {
+		l.data, err = os.ReadFile(filepath.Join("testdata", name+".batches"))
+		if err != nil {
 			return nil, err
 		}
 		for rest := l.data; len(rest) > 0; {
@@ -54,7 +55,8 @@ var load = sync.OnceValues(func() (all []log, err error) {
 			}
 			l.batches = append(l.batches, b)
 		}
-		if l.records = committed(l.data); digest(l.records) != want {
+		l.records = committed(l.data)
+		if digest(l.records) != want {
 			return nil, fmt.Errorf("%s: franz-go reads %s, but the Java consumer has read %s", name, digest(l.records), want)
 		}
 		all = append(all, l)
@@ -131,7 +133,8 @@ func serve(t *testing.T, topics ...client.NewTopic) *cluster {
 	must(t, err)
 	t.Cleanup(c.client.Close)
 	for _, topic := range topics {
-		topic.Partitions, topic.Replication = int32(len(c.logs)), 1
+		topic.Partitions = int32(len(c.logs))
+		topic.Replication = 1
 		must(t, c.client.CreateTopics(t.Context(), topic))
 		_, err := c.client.ListOffsets(t.Context(), c.partitions(topic.Name), client.LatestOffset, false) // waits for the directories
 		must(t, err)
@@ -150,7 +153,8 @@ func serve(t *testing.T, topics ...client.NewTopic) *cluster {
 func (l log) withForeignProducers() (data []byte) {
 	const producerIDAt = 43
 	for _, b := range l.batches {
-		if b = bytes.Clone(b); b.ProducerID() >= 0 {
+		b = bytes.Clone(b)
+		if b.ProducerID() >= 0 {
 			binary.BigEndian.PutUint64(b[producerIDAt:], uint64(b.ProducerID()+1<<20))
 			b.SetCRC()
 		}

@@ -21,7 +21,8 @@ func FuzzDecompressAsFranz(f *testing.F) {
 			}
 		}
 	}
-	header, franz := logs(f)[0].batches[0][:record.HeaderSize], kgo.DefaultDecompressor()
+	header := logs(f)[0].batches[0][:record.HeaderSize]
+	franz := kgo.DefaultDecompressor()
 	f.Fuzz(func(t *testing.T, number byte, packed []byte) {
 		const limit = 4 << 20
 		codec := record.Codec(number % 5)

@@ -98,7 +98,9 @@ func (c *cluster) run(top *topology.Topology, args ...string) string {
 	c.t.Helper()
 	var out, log bytes.Buffer
 	p := program.New("app", top)
-	p.Args, p.Stdout, p.Stderr = append(args, "--bootstrap", c.Addr(), "--data-dir", c.t.TempDir(), "--http", ""), &out, &log
+	p.Args = append(args, "--bootstrap", c.Addr(), "--data-dir", c.t.TempDir(), "--http", "")
+	p.Stdout = &out
+	p.Stderr = &log
 	ctx, cancel := context.WithTimeout(c.t.Context(), await.Timeout)
 	defer cancel()
 	if err := p.Run(ctx); err != nil || ctx.Err() != nil {
@@ -127,7 +129,8 @@ func TestLogDump(t *testing.T) {
 				Offset     *int64
 				Key, Value any
 			}
-			if must(t, json.Unmarshal([]byte(line), &r)); r.Offset != nil {
+			must(t, json.Unmarshal([]byte(line), &r))
+			if r.Offset != nil {
 				dumped[*r.Offset] = fmt.Sprint(r.Key, r.Value)
 			}
 		}
@@ -222,7 +225,8 @@ func TestCompaction(t *testing.T) {
 			}
 			seen := map[string]bool{}
 			for _, r := range records {
-				done, seen[string(r.Key)] = done && !seen[string(r.Key)], true
+				done = done && !seen[string(r.Key)]
+				seen[string(r.Key)] = true
 			}
 		}
 		return done
@@ -245,14 +249,16 @@ func TestAppAndReplay(t *testing.T) {
 	for _, l := range c.logs {
 		for _, r := range l.records {
 			r.Offset = 0
-			if want = append(want, digest([]record.Record{r})); len(r.Value) > 0 {
+			want = append(want, digest([]record.Record{r}))
+			if len(r.Value) > 0 {
 				wantHashes = append(wantHashes, hash(r.Value))
 			}
 		}
 	}
 	same := func(reader string, got, want []string) {
 		slices.Sort(got)
-		if slices.Sort(want); !slices.Equal(got, want) {
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
 			t.Errorf("%s has read %d of %d records, or other ones", reader, len(got), len(want))
 		}
 	}
@@ -289,7 +295,8 @@ func TestGlobalTableAndRestore(t *testing.T) {
 	must(t, c.client.CommitOffsets(t.Context(), "app", offsets))
 	top := topology.New()
 	global := top.Global(topic("corpus"))
-	restored, in := top.From(topic("in")).ToTable("rows"), top.From(topic("keys"))
+	restored := top.From(topic("in")).ToTable("rows")
+	in := top.From(topic("keys"))
 	describe := func(row []byte, found bool) string { return fmt.Sprintf("%v %x", found, sha256.Sum256(row)) }
 	joined := topology.NewTopic("joined", serde.String, serde.String)
 	in.LeftJoinGlobal(global, func(key []byte) string { return string(key) }, func(_, row []byte, found bool) string { return describe(row, found) }).To(joined)
@@ -333,10 +340,12 @@ func TestGlobalTableAndRestore(t *testing.T) {
 	}
 	leat(t, keys.String(), "produce", "keys", "--key-separator", ":", "--bootstrap", c.Addr())
 	for r, err := range stream.Read(ctx, config, joined) {
-		if must(t, err); r.Value != lookups[r.Key] {
+		must(t, err)
+		if r.Value != lookups[r.Key] {
 			t.Fatalf("the global table has %s for key %s, want %s", r.Value, r.Key, lookups[r.Key])
 		}
-		if delete(lookups, r.Key); len(lookups) == 0 {
+		delete(lookups, r.Key)
+		if len(lookups) == 0 {
 			break
 		}
 	}

@@ -39,7 +39,8 @@ const firstTime = 1_700_000_000_000
 func jobsOf(log string, transactions bool) []job {
 	jobs := []job{{Codec: "none"}, {Codec: "gzip", Level: 1}, {Codec: "gzip", Level: 9}, {Codec: "snappy"}, {Codec: "lz4"},
 		{Codec: "lz4", Level: 12}, {Codec: "zstd", Level: 1}, {Codec: "zstd"}, {Codec: "zstd", Level: 22}}
-	source, now := rand.NewChaCha8([32]byte{}), int64(firstTime)
+	source := rand.NewChaCha8([32]byte{})
+	now := int64(firstTime)
 	random := rand.New(source)
 	batchOf := func(n int, value func(i int) []byte) (b batch) {
 		for i := range n {
@@ -103,14 +104,16 @@ func TestRecord(t *testing.T) {
 	logs := []string{"java", "librdkafka", "sarama", "franz-go", "kafka-go", "compacted"}
 	for _, log := range logs {
 		topic := client.NewTopic{Name: log, Partitions: 1, Replication: 1}
-		jobs, command := jobsOf(log, log != "kafka-go"), []string{"go", "-C", "../../../benchmarks/competitors", "run", "./corpus", log}
+		jobs := jobsOf(log, log != "kafka-go")
+		command := []string{"go", "-C", "../../../benchmarks/competitors", "run", "./corpus", log}
 		switch log {
 		case "java":
 			command = java("write")
 		case "librdkafka":
 			command = []string{thirdparty.Python(t), "testdata/producers/librdkafka.py"}
 		case "compacted":
-			command, topic.Config = java("write"), map[string]string{"cleanup.policy": "compact"}
+			command = java("write")
+			topic.Config = map[string]string{"cleanup.policy": "compact"}
 			// The second producer replaces the only record of the first, whose batch stays without records. The last record
 			// begins a new segment, so that Kafka compacts the others.
 			for _, at := range []int64{firstTime + 60_000, firstTime + 61_000, time.Now().Add(30 * time.Minute).UnixMilli()} {
@@ -148,7 +151,8 @@ func run(t *testing.T, input []byte, command []string) []byte {
 	t.Helper()
 	var log strings.Builder
 	c := exec.CommandContext(t.Context(), command[0], command[1:]...)
-	c.Stdin, c.Stderr = bytes.NewReader(input), &log
+	c.Stdin = bytes.NewReader(input)
+	c.Stderr = &log
 	out, err := c.Output()
 	if err != nil {
 		t.Fatalf("%v: %v\n%s", command, err, &log)

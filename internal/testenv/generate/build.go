@@ -101,7 +101,8 @@ func (s *step) topic() topology.Topic[string, string] {
 func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option), toSink func(string, sink.Target[K, V], ...topology.SinkOption),
 	key topology.Serde[K], value topology.Serde[V],
 ) {
-	switch name := s.topic().Name; {
+	name := s.topic().Name
+	switch {
 	case s.How.Sink:
 		toSink(name, targetOf(s, key, value), topology.ValueSerde(value))
 	case s.choose(4) == 1:
@@ -196,7 +197,8 @@ func (s *step) repartitionOptions() (list []topology.RepartitionOption) {
 func (s *step) build() {
 	switch {
 	case s.Op == model.From:
-		if s.stream = s.top.From(s.topic(), s.sourceOptions()...); s.Spread {
+		s.stream = s.top.From(s.topic(), s.sourceOptions()...)
+		if s.Spread {
 			s.stream = s.stream.Repartition(s.name)
 		}
 	case s.Op == model.Global:
@@ -297,8 +299,10 @@ func (s *step) onStream(in *stream) *stream {
 	case model.GroupByKey:
 		s.group = in.GroupByKey()
 	case model.ToTable:
-		opts, next := storeOptions[topology.TableOption](s), 3
-		switch same := func(v string) string { return v }; s.choose(10) {
+		opts := storeOptions[topology.TableOption](s)
+		next := 3
+		same := func(v string) string { return v }
+		switch s.choose(10) {
 		case 1:
 			opts = append(opts, topology.Migrate(2, same))
 		case 2:
@@ -325,7 +329,8 @@ const history = 10 * 365 * 24 * time.Hour
 
 // transform builds the operators without state. Most have a second form whose function gets the record.
 func (s *step) transform(in *stream) *stream {
-	plain, opts := s.choose(2) == 0, s.options()
+	plain := s.choose(2) == 0
+	opts := s.options()
 	switch op := s.Op; {
 	case op == model.Filter && plain:
 		return in.Filter(s.accepts, opts...)
@@ -378,7 +383,8 @@ func (s *step) joinStream(in *stream) *stream {
 	case op == model.JoinGlobal:
 		return in.JoinGlobal(other.global, s.key, s.join, s.options()...)
 	}
-	within, opts := topology.Within(0).Before(ms(s.Before)).After(ms(s.After)).Grace(ms(s.Grace)), storeOptions[topology.StoreOption](s)
+	within := topology.Within(0).Before(ms(s.Before)).After(ms(s.After)).Grace(ms(s.Grace))
+	opts := storeOptions[topology.StoreOption](s)
 	switch {
 	case s.Outer:
 		return in.OuterJoin(s.name, other.stream, within, s.outerJoin, opts...)

@@ -99,7 +99,8 @@ func (s *step) process(in *stream) *stream {
 		}
 	}
 	var processed *topology.Processed
-	if outputs := []topology.ProcessorOutput{p.outputs[0], p.outputs[1]}; len(s.In) == 1 {
+	outputs := []topology.ProcessorOutput{p.outputs[0], p.outputs[1]}
+	if len(s.In) == 1 {
 		processed = in.Process(topology.Processor[string, string]{Process: port(0), Stores: stores, Outputs: outputs}, s.options()...)
 	} else {
 		pair := topology.PairProcessor[string, string, string]{First: port(0), Second: port(1), Stores: stores, Outputs: outputs}
@@ -132,7 +133,8 @@ func (c *call) Get() string {
 
 func (c *call) Put(value string) {
 	var err error
-	switch at := time.UnixMilli(1); {
+	at := time.UnixMilli(1)
+	switch {
 	case c.rows == nil && value == "":
 		_, err = c.versions.Delete(c.c, c.key, at)
 	case c.rows == nil:
@@ -157,7 +159,8 @@ func (c *call) Cancel(timers int) { c.keep(c.timers[timers].Cancel(c.c, c.key)) 
 
 func (c *call) When(timers int) int64 {
 	at, set, err := c.timers[timers].When(c.c, c.key)
-	if c.keep(err); !set {
+	c.keep(err)
+	if !set {
 		return -1
 	}
 	return at.UnixMilli()

@@ -89,7 +89,8 @@ func keysOf(w model.Windows, ofSink bool) topology.Serde[windowedKey] {
 func (s *step) windows() (w topology.Windows) {
 	switch of := s.Windows; of.Kind {
 	case model.Hopping:
-		if w = topology.Hopping(ms(of.Size), ms(of.Advance)); of.Size == of.Advance {
+		w = topology.Hopping(ms(of.Size), ms(of.Advance))
+		if of.Size == of.Advance {
 			w = topology.Tumbling(ms(of.Size))
 		}
 	case model.Session:
@@ -108,7 +109,8 @@ func (s *step) windows() (w topology.Windows) {
 
 // fold is the function of an Aggregate, and foldSecond that for the second group of a Cogroup.
 func (s *step) fold(a, v string) string {
-	if s.must(v); s.Fold == model.Total {
+	s.must(v)
+	if s.Fold == model.Total {
 		return model.Text(model.Parse(a) + s.Number(v))
 	}
 	return s.Value(a, v)
@@ -131,7 +133,8 @@ type tally struct{ Sum string }
 
 // take changes both of its arguments, so an aggregate that two windows share gives wrong results.
 func (t *tally) take(other *tally) *tally {
-	t.Sum, other.Sum = plus(t.Sum, other.Sum), "1000000"
+	t.Sum = plus(t.Sum, other.Sum)
+	other.Sum = "1000000"
 	return t
 }
 
@@ -143,9 +146,10 @@ func (s *step) foldInPlace(t *tally, r *record) (_ *tally, err error) {
 
 func (s *step) aggregate() {
 	var opts []any
-	kind, cogroup := s.Windows.Kind, len(s.In) > 1
+	kind := s.Windows.Kind
+	cogroup := len(s.In) > 1
 	allowed := (kind != model.Sliding || s.Windows.OnClose) && (kind != "" || !cogroup)
-	hasMerger := s.Fold == model.Total && (kind == model.Session || allowed && s.choose(4) < 3)
+	hasMerger := s.Fold == model.Total && (kind == model.Session || (allowed && s.choose(4) < 3))
 	if hasMerger {
 		s.inPlace = (kind == model.Hopping || kind == model.Sliding) && !cogroup && s.choose(2) == 0
 		if s.inPlace {
@@ -162,7 +166,8 @@ func (s *step) aggregate() {
 		return
 	}
 	forTable := func() []topology.TableOption { return storeOptions[topology.TableOption](s, opts...) }
-	switch g := s.from(0).group; {
+	g := s.from(0).group
+	switch {
 	case cogroup:
 		s.rows = g.Cogroup(s.fold).Cogroup(s.from(1).group, s.foldSecond).Aggregate(s.name, forTable()...)
 	case s.Fold == model.Count:
@@ -197,7 +202,8 @@ func (s *step) aggregateInWindows(more []any) {
 	if s.choose(5) == 1 {
 		more = append(more, topology.Retention(history))
 	}
-	opts, in := storeOptions[topology.WindowOption](s, more...), s.from(0)
+	opts := storeOptions[topology.WindowOption](s, more...)
+	in := s.from(0)
 	if len(s.In) > 1 {
 		s.windowedRows = in.group.Cogroup(s.fold).Cogroup(s.from(1).group, s.foldSecond).AggregateIn(s.name, s.windows(), opts...)
 		return
@@ -208,7 +214,8 @@ func (s *step) aggregateInWindows(more []any) {
 	} else {
 		g = in.windowedTable().Rewindow(s.windows())
 	}
-	switch s.side = g.Late; {
+	s.side = g.Late
+	switch {
 	case s.inPlace:
 		t := g.AggregateRecord(s.name, s.foldInPlace, opts...)
 		s.windowedNumbers = &numbers[*windowedTable]{text: func() *windowedTable { return t.MapValues(func(t *tally) string { return t.Sum }) }}
@@ -270,7 +277,8 @@ func (s *step) onTable() {
 		n.write(s)
 		return
 	}
-	switch in := s.from(0).table(); s.Op {
+	in := s.from(0).table()
+	switch s.Op {
 	case model.To:
 		write(s, in.To, in.ToSink[struct{}], serde.String, serde.String)
 	case model.Updates:
@@ -309,7 +317,8 @@ func (s *step) onWindowedTable() {
 		n.write(s)
 		return
 	}
-	switch in := s.from(0).windowedTable(); s.Op {
+	in := s.from(0).windowedTable()
+	switch s.Op {
 	case model.To:
 		write(s, in.To, in.ToSink[struct{}], keysOf(s.shapes[s.id].windows, false), serde.String)
 	case model.Updates:

@@ -37,7 +37,8 @@ func (c Case) Events() []model.Event {
 			last.Value += "."
 		}
 		for ; last.Partition < c.PartitionsOf(id) && (last.Partition == 0 || !c.Uneven); last.Partition++ {
-			if events = append(events, last); s.Jump > 0 {
+			events = append(events, last)
+			if s.Jump > 0 {
 				events = append(events, last) // it confirms the jump
 			}
 		}
@@ -61,8 +62,10 @@ func (c Case) endTime() int64 {
 
 // written returns an event with its real partition and value.
 func (c Case) written(e model.Event) model.Event {
-	how, n := c.Program[e.Source].How, c.PartitionsOf(e.Source)
-	if e.Partition %= n; e.Key != "" && !how.Scattered {
+	how := c.Program[e.Source].How
+	n := c.PartitionsOf(e.Source)
+	e.Partition %= n
+	if e.Key != "" && !how.Scattered {
 		e.Partition = client.PartitionOf([]byte(e.Key), n)
 	}
 	if how.EventTime && e.Value != "" {
@@ -94,7 +97,8 @@ func (c Case) Writes() (writes []Write) {
 		return []byte(s)
 	}
 	for _, t := range c.inWriteOrder() {
-		r, s := plan.Record{Key: bytes(t.Key), Value: bytes(t.Value), Timestamp: t.Time - t.Ahead}, &c.Program[t.Source]
+		r := plan.Record{Key: bytes(t.Key), Value: bytes(t.Value), Timestamp: t.Time - t.Ahead}
+		s := &c.Program[t.Source]
 		writes = append(writes, Write{r, t.Source, t.Partition, t.At, s.Op == model.Global || s.LoadFirst})
 	}
 	return writes
@@ -144,7 +148,8 @@ func (c Case) Check() (err error) {
 
 // run runs the apps of the case under its schedule, and compares their output with the model.
 func (c Case) run(plans []*plan.Physical) error {
-	in, writes := schedule.Input{Partitions: map[string]int32{}, Records: map[string][][]plan.Record{}}, c.Writes()
+	in := schedule.Input{Partitions: map[string]int32{}, Records: map[string][][]plan.Record{}}
+	writes := c.Writes()
 	for id, s := range c.Program {
 		if s.Op == model.From || s.Op == model.Global {
 			in.Records[c.Topic(id)] = make([][]plan.Record, c.PartitionsOf(id))
@@ -159,7 +164,8 @@ func (c Case) run(plans []*plan.Physical) error {
 	}
 	writes = c.addCut(in, writes)
 	var former *plan.Physical
-	if before := c; c.added() != nil {
+	before := c
+	if c.added() != nil {
 		before.Former = true
 		plans, err := before.plans()
 		if err != nil {
@@ -181,7 +187,8 @@ func (c Case) run(plans []*plan.Physical) error {
 	}
 	counted := out.OutOfOrder+out.Closed+out.BehindPromise > 0
 	mayBeStuck := len(plans) > 1 && c.Pace == schedule.Live // a writer that has been quiet can get stuck
-	if c.outOfOrder = counted && (c.mayCount() || mayBeStuck); c.outOfOrder && former != nil {
+	c.outOfOrder = counted && (c.mayCount() || mayBeStuck)
+	if c.outOfOrder && former != nil {
 		return ErrCounted
 	}
 	c.Deployed = out.Deployed
@@ -236,7 +243,9 @@ func (c Case) mayCount() bool {
 // Streams must have the same keys, values and times. The order within a key counts if the DSL promises it. Of a table only the
 // final rows count.
 func (c Case) Compare(read func(step int) []plan.Record) error {
-	emitted, shapes, certain := model.Run(c.Program, c.Events()), shapes(c.Program), c.known()
+	emitted := model.Run(c.Program, c.Events())
+	shapes := shapes(c.Program)
+	certain := c.known()
 	for id, s := range c.Program {
 		if s.Op != model.To || certain[id] == unknown {
 			continue
@@ -260,7 +269,8 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 			written = append(written, r)
 		}
 		if c.outOfOrder && certain[id] == finalGroups {
-			written, emitted[id] = withoutEmptyGroups(written), withoutEmptyGroups(emitted[id])
+			written = withoutEmptyGroups(written)
+			emitted[id] = withoutEmptyGroups(emitted[id])
 		}
 		got, want := byKeys(written, from), byKeys(emitted[id], from)
 		keys := maps.Clone(got)
@@ -278,7 +288,8 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 func byKeys(records []model.Record, from shape) map[string][]model.Record {
 	keys := map[string][]model.Record{}
 	for _, r := range records {
-		switch key := model.Name(r.Key, r.Window); {
+		key := model.Name(r.Key, r.Window)
+		switch {
 		case from.kind == aStream:
 			keys[key] = append(keys[key], model.Record{Value: r.Value, Time: r.Time})
 		case r.Value == "" && !from.windows.OnClose: // among final results, a tombstone is a difference

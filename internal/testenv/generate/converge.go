@@ -13,7 +13,8 @@ import (
 
 // inAnyOrder returns what is known about the results of each step if the partitions are read in any order.
 func (c Case) inAnyOrder() []certainty {
-	all, shapes := make([]certainty, len(c.Program)), shapes(c.Program)
+	all := make([]certainty, len(c.Program))
+	shapes := shapes(c.Program)
 	for id, s := range c.Program {
 		inputs := func(certain certainty) bool {
 			return s.TTL == 0 && !slices.ContainsFunc(s.In, func(in int) bool { return all[in] != certain })

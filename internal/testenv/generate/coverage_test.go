@@ -71,7 +71,8 @@ func TestGeneratorUsesTheWholeDSL(t *testing.T) {
 // usesOfDSL returns package topology, and the functions and methods that this package uses.
 func usesOfDSL(t *testing.T) (dsl *types.Package, used map[*types.Func]bool) {
 	must := func(err error) {
-		if t.Helper(); err != nil {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -114,8 +115,11 @@ func TestEachOperatorHasResults(t *testing.T) {
 	for seed := range uint64(1000) {
 		c := New(seed)
 		for id, records := range model.Run(c.Program, c.Events()) {
-			if s := c.Program[id]; len(records) > 0 {
-				seen[string(s.Op)], seen[string(s.Fold)], seen[string(s.Windows.Kind)] = true, true, true
+			s := c.Program[id]
+			if len(records) > 0 {
+				seen[string(s.Op)] = true
+				seen[string(s.Fold)] = true
+				seen[string(s.Windows.Kind)] = true
 			}
 		}
 	}

@@ -44,7 +44,7 @@ func cutBehind(p model.Program, id int) model.Program {
 		s := &cut[i]
 		s.In = slices.Clone(s.In)
 		for port, in := range s.In {
-			if in > id || in == id && s.Op != model.Side {
+			if in > id || (in == id && s.Op != model.Side) {
 				s.In[port]++
 			}
 		}
@@ -65,7 +65,8 @@ func isBehindCut(p model.Program, id int) bool {
 // The second app has only the event time of the stream. Behind operators that hold records back, that is earlier than their turns, so
 // timers would fire at other moments, and a record that was not held back would be late less often.
 func fitsCut(p model.Program, id int) bool {
-	s, behind := &p[id], isBehindCut(p, id)
+	s := &p[id]
+	behind := isBehindCut(p, id)
 	cut := slices.IndexFunc(p, func(s model.Step) bool { return s.Op == model.Cut })
 	usesWindows := s.Windows.Kind != "" || s.Op == model.JoinStreams
 	switch {
@@ -85,7 +86,7 @@ func fitsCut(p model.Program, id int) bool {
 
 // dependsOnTurns reports whether a step's results depend on when its timers fire between its records.
 func dependsOnTurns(s *model.Step) bool {
-	return hasTimers(s) && !s.Windows.OnClose || s.Op == model.Distinct
+	return (hasTimers(s) && !s.Windows.OnClose) || s.Op == model.Distinct
 }
 
 // lags reports whether the event time of a step can be earlier than the turns of its records.
@@ -101,7 +102,7 @@ func passesAtOnce(p model.Program, id int) bool {
 	if s.Op == model.Side {
 		s = &model.Step{In: p[s.In[0]].In}
 	}
-	return s.Op == model.From || s.Windows.Kind == "" && slices.ContainsFunc(s.In, func(in int) bool { return passesAtOnce(p, in) })
+	return s.Op == model.From || (s.Windows.Kind == "" && slices.ContainsFunc(s.In, func(in int) bool { return passesAtOnce(p, in) }))
 }
 
 // The second app learns the time only from records, but its timers must get as far as those of the model. So if it has any, the
@@ -135,7 +136,8 @@ func (c Case) addCut(in schedule.Input, writes []Write) []Write {
 		return writes
 	}
 	n := c.Partitions + shapes(c.Program)[id].extra
-	if in.Partitions[c.Topic(id)] = n; !c.needsTicks() {
+	in.Partitions[c.Topic(id)] = n
+	if !c.needsTicks() {
 		return writes
 	}
 	in.Records[ticks] = make([][]plan.Record, 1)
@@ -143,7 +145,8 @@ func (c Case) addCut(in schedule.Input, writes []Write) []Write {
 	for i, partition := 0, int32(0); partition < n; i++ {
 		if key := fmt.Append(nil, ticks, i); client.PartitionOf(key, n) == partition {
 			in.Records[ticks][0] = append(in.Records[ticks][0], plan.Record{Offset: int64(len(writes)), Key: key, Value: key, Timestamp: end})
-			writes, partition = append(writes, Write{Reached: end}), partition+1
+			writes = append(writes, Write{Reached: end})
+			partition++
 		}
 	}
 	return writes

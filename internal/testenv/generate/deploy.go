@@ -23,7 +23,8 @@ func (c *Case) addLife(seed uint64) {
 	if c.Pace != schedule.Backlog && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Disorder > 0 }) {
 		return
 	}
-	if c.Drains = random.IntN(4) == 0; random.IntN(4) > 0 {
+	c.Drains = random.IntN(4) == 0
+	if random.IntN(4) > 0 {
 		return
 	}
 	for id, s := range c.Program {
@@ -40,12 +41,13 @@ func (c Case) added() []bool {
 			lacks := s.How.Added || slices.ContainsFunc(s.In, func(in int) bool { return added[in] })
 			isRead := s.Op == model.To || s.Op == model.ToTable || s.Op == model.Aggregate || s.Op == model.JoinForeign
 			for other, o := range c.Program {
-				sharesStore := o.Shares == id && id > 0 || s.Shares == other && other > 0
-				lacks = lacks || added[other] && sharesStore
-				isRead = isRead || !added[other] && slices.Contains(o.In, id)
+				sharesStore := (o.Shares == id && id > 0) || (s.Shares == other && other > 0)
+				lacks = lacks || (added[other] && sharesStore)
+				isRead = isRead || (!added[other] && slices.Contains(o.In, id))
 			}
 			if !added[id] && (lacks || !isRead) {
-				added[id], changed = true, true
+				added[id] = true
+				changed = true
 			}
 		}
 	}
@@ -76,23 +78,25 @@ const (
 
 // certainties returns the certainty of each step.
 func (c Case) certainties() []certainty {
-	added, shapes, all := c.added(), shapes(c.Program), make([]certainty, len(c.Program))
+	added := c.added()
+	shapes := shapes(c.Program)
+	all := make([]certainty, len(c.Program))
 	// These give records a later time than the app has reached.
 	ahead := slices.ContainsFunc(c.Program, func(s model.Step) bool {
 		return s.Op == model.Retime || s.Ahead > 0 || s.Jump > 0 || s.MovesTime || s.How.EventTime || s.LoadFirst
 	})
 	var isNew func(id int) bool
 	isNew = func(id int) bool {
-		shared := c.Program[id].Shares > 0 || id > 0 && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Shares == id })
+		shared := c.Program[id].Shares > 0 || (id > 0 && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Shares == id }))
 		return added[id] && !shared && !slices.ContainsFunc(c.Program[id].In, func(in int) bool { return !isNew(in) })
 	}
 	for id, s := range c.Program {
 		inputs := func(k kind, certain certainty) bool {
 			return !slices.ContainsFunc(s.In, func(in int) bool {
-				return shapes[in].kind != k || shapes[in].suppressed || all[in] != whole && all[in] != certain
+				return shapes[in].kind != k || shapes[in].suppressed || (all[in] != whole && all[in] != certain)
 			})
 		}
-		passesRowsOn := s.Op == model.To || s.Op == model.MapTable && !s.Fails
+		passesRowsOn := s.Op == model.To || (s.Op == model.MapTable && !s.Fails)
 		switch {
 		case added == nil, !added[id], isNew(id):
 			all[id] = whole
@@ -125,13 +129,14 @@ func (c Case) certainties() []certainty {
 
 // expected returns the records of the model that an output must have with a certainty, and the keys that it may lack.
 func (c Case) expected(to int, emitted []model.Record, certain certainty, deployed *deploy.Manifest) (_ []model.Record, optional map[string]bool) {
-	from, reached := c.Program[to].In[0], int64(plan.NoTime)
+	from := c.Program[to].In[0]
+	reached := int64(plan.NoTime)
 	for _, s := range deployed.Starts {
 		reached = max(reached, s.Time)
 	}
 	optional = map[string]bool{}
 	for _, r := range emitted {
-		optional[model.Name(r.Key, r.Window)] = certain == finalGroups && r.Value == "0" || certain == retainedRows && r.Window.End <= reached
+		optional[model.Name(r.Key, r.Window)] = (certain == finalGroups && r.Value == "0") || (certain == retainedRows && r.Window.End <= reached)
 	}
 	for _, s := range deployed.Stores {
 		began, added := deployed.Deployment().Began[s.Name]

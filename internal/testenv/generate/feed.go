@@ -47,7 +47,8 @@ func (f *Feed) events() (events []model.Event) {
 	seen := map[Place]int{}
 	for _, e := range f.written {
 		at := Place{e.Source, e.Partition}
-		if seen[at]++; seen[at] > f.skipped[at] {
+		seen[at]++
+		if seen[at] > f.skipped[at] {
 			events = append(events, e)
 		}
 	}
@@ -78,13 +79,14 @@ func (f *Feed) take(more func(n int, w Write) bool) []Write {
 	for ; n < len(writes) && more(n, writes[n]); n++ {
 		f.reached = max(f.reached, writes[n].Reached)
 	}
-	f.written, f.rest = append(f.written, f.rest[:n]...), f.rest[n:]
+	f.written = append(f.written, f.rest[:n]...)
+	f.rest = f.rest[n:]
 	return writes[:n]
 }
 
 // Next returns up to n records to write, and all that must be there before the app starts. It keeps those with the last time.
 func (f *Feed) Next(n int) []Write {
-	return f.take(func(i int, w Write) bool { return w.AtStart || i < n && w.Reached < f.end })
+	return f.take(func(i int, w Write) bool { return w.AtStart || (i < n && w.Reached < f.end) })
 }
 
 // Ties returns the remaining records with the time of the last one.
@@ -131,7 +133,8 @@ func (f *Feed) Skip(last map[Place]int) {
 	}
 	var changed []int
 	for at := range f.skipped {
-		if f.skipped[at] -= last[at]; f.skipped[at] != before[at] {
+		f.skipped[at] -= last[at]
+		if f.skipped[at] != before[at] {
 			changed = append(changed, at.Step)
 		}
 	}
@@ -154,7 +157,8 @@ func (f *Feed) Return(m Mark, lose bool) {
 	if !lose && maps.Equal(f.skipped, m.skipped) {
 		return
 	}
-	if f.skipped = m.skipped; lose {
+	f.skipped = m.skipped
+	if lose {
 		f.written = f.written[:m.written]
 	}
 	f.align(slices.Sorted(maps.Keys(f.partitions))...)
@@ -165,7 +169,8 @@ func (f *Feed) Return(m Mark, lose bool) {
 func (f *Feed) align(steps ...int) {
 	var ticks []model.Event
 	for _, id := range steps {
-		s, tick := &f.c.Program[id], model.Event{Source: id, Value: "tick", Time: f.reached + 1}
+		s := &f.c.Program[id]
+		tick := model.Event{Source: id, Value: "tick", Time: f.reached + 1}
 		if s.LoadFirst {
 			continue
 		}

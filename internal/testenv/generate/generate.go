@@ -46,14 +46,16 @@ func New(seed uint64) Case {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 47)), unit: 1}
 	g.start = pick(g, 0, 1000, time.Date(2024, 3, 20, 0, 0, 0, 0, time.UTC).UnixMilli())
 	if g.oneIn(12) { // for calendar windows, around the day on which the clocks change
-		g.unit, g.start = 3*time.Hour.Milliseconds(), time.Date(2024, 3, 20, 23, 0, 0, 0, time.UTC).UnixMilli()
+		g.unit = 3 * time.Hour.Milliseconds()
+		g.start = time.Date(2024, 3, 20, 23, 0, 0, 0, time.UTC).UnixMilli()
 	}
 	for len(g.p) == 0 { // nothing is left of a program whose results the model does not define
 		g.program()
 	}
 	g.sortAndCut(seed)
 	c := Case{Program: g.p, Partitions: pick[int32](g, 1, 2, 2, 3, 3, 4), Tail: g.span(0, 1, 7, 30, 500, 500)}
-	c.Pace, c.Schedule = pick(g, schedule.Backlog, schedule.Backlog, schedule.Live, schedule.Live, schedule.Paused), 1+g.Uint64N(1e6)
+	c.Pace = pick(g, schedule.Backlog, schedule.Backlog, schedule.Live, schedule.Live, schedule.Paused)
+	c.Schedule = 1 + g.Uint64N(1e6)
 	c.Uneven = g.oneIn(4)
 	// Joins can multiply records, so the input grows only while the results are few.
 	input := g.input()
@@ -69,10 +71,12 @@ func New(seed uint64) Case {
 // run must give the results of the model however long they pause. suits can be nil, or refuse further cases.
 func ForCluster(seed uint64, suits func(Case) bool) Case {
 	for random := rand.New(rand.NewPCG(seed, 1)); ; {
-		c, suitable := New(random.Uint64()), true
+		c := New(random.Uint64())
+		suitable := true
 		for id := range c.Program {
 			s := &c.Program[id]
-			if s.How.Sink = false; s.Op == model.From {
+			s.How.Sink = false
+			if s.Op == model.From {
 				s.How.Form = 0 // it keeps the idle time of the app
 			}
 			if !hasWrongDates(c.Input, id) {
@@ -82,7 +86,7 @@ func ForCluster(seed uint64, suits func(Case) bool) Case {
 			suitable = suitable && (s.Op != model.JoinTableWithin || s.Span >= time.Hour.Milliseconds()) && s.Disorder == 0
 			suitable = suitable && s.Op != model.Cut // such a run has one app
 		}
-		if !suitable || suits != nil && !suits(c) {
+		if !suitable || (suits != nil && !suits(c)) {
 			continue
 		}
 		if _, err := c.Build("").Build(); err == nil {
@@ -152,9 +156,10 @@ func (g *generator) program() {
 	}
 	for id := range len(g.p) {
 		op := g.p[id].Op
-		readsSideOutput := op == model.Branch && g.oneIn(2) || op == model.Aggregate && g.oneIn(8)
+		readsSideOutput := (op == model.Branch && g.oneIn(2)) || (op == model.Aggregate && g.oneIn(8))
 		if readsSideOutput {
-			if g.push(model.Step{Op: model.Side, In: []int{id}}); shapes(g.p) == nil {
+			g.push(model.Step{Op: model.Side, In: []int{id}})
+			if shapes(g.p) == nil {
 				g.p = g.p[:len(g.p)-1]
 			}
 		}
@@ -162,7 +167,8 @@ func (g *generator) program() {
 	for id := range len(g.p) {
 		read := slices.ContainsFunc(g.p, func(s model.Step) bool { return s.Op != model.Side && slices.Contains(s.In, id) })
 		if !read || g.oneIn(8) {
-			if g.push(model.Step{Op: model.To, In: []int{id}, How: model.How{Sink: g.oneIn(10)}}); shapes(g.p) == nil {
+			g.push(model.Step{Op: model.To, In: []int{id}, How: model.How{Sink: g.oneIn(10)}})
+			if shapes(g.p) == nil {
 				g.p = g.p[:len(g.p)-1]
 			}
 		}
@@ -172,7 +178,8 @@ func (g *generator) program() {
 
 // push adds a step with random functions and a random form.
 func (g *generator) push(s model.Step) int {
-	s.Salt, s.How.Form = g.IntN(1000), g.IntN(1_000_000)
+	s.Salt = g.IntN(1000)
+	s.How.Form = g.IntN(1_000_000)
 	g.p = append(g.p, s)
 	return len(g.p) - 1
 }
@@ -262,50 +269,68 @@ func (g *generator) add(op model.Op) int {
 	case model.Side:
 		in(g.IntN(len(g.p)))
 	case model.Filter, model.MapValues, model.Async, model.FlatMapValues, model.SelectKey, model.Map, model.FlatMap:
-		s.In, s.Fails = []int{g.stream()}, g.oneIn(6)
+		s.In = []int{g.stream()}
+		s.Fails = g.oneIn(6)
 	case model.Peek, model.Branch, model.InOrder:
 		in(g.stream())
 	case model.Repartition, model.GroupBy:
-		s.In, s.How.Partitions = []int{g.stream()}, pick[int32](g, 0, 0, 0, 0, 0, 0, 1, 2)
+		s.In = []int{g.stream()}
+		s.How.Partitions = pick[int32](g, 0, 0, 0, 0, 0, 0, 1, 2)
 	case model.Merge:
 		for range pick(g, 2, 2, 2, 3) {
 			s.In = append(s.In, g.stream())
 		}
 	case model.Delay:
-		s.In, s.Span = []int{g.stream()}, g.span(1, 5, 20)
+		s.In = []int{g.stream()}
+		s.Span = g.span(1, 5, 20)
 	case model.Retime:
-		s.In, s.Span = []int{g.stream()}, g.span(-12, -1, 1, 12)
+		s.In = []int{g.stream()}
+		s.Span = g.span(-12, -1, 1, 12)
 	case model.Distinct:
-		s.In, s.Span = []int{g.keyed()}, g.span(1, 5, 20)
+		s.In = []int{g.keyed()}
+		s.Span = g.span(1, 5, 20)
 	case model.Process:
 		s = g.process()
 	case model.GroupByKey, model.ToVersionedTable:
 		in(g.keyed())
 	case model.ToTable:
-		s.In, s.TTL = []int{g.keyed()}, g.sometimes(4, 1, 8, 25)
+		s.In = []int{g.keyed()}
+		s.TTL = g.sometimes(4, 1, 8, 25)
 	case model.Aggregate:
 		s = g.aggregate(!g.oneIn(3))
 	case model.Updates, model.FilterTable, model.MapTable, model.MapRows:
 		in(g.table(aTable, aTable, aWindowedTable))
 	case model.Suppress:
-		s.In, s.Span = []int{g.table(aTable, aTable, aWindowedTable)}, g.span(0, 1, 6, 20)
+		s.In = []int{g.table(aTable, aTable, aWindowedTable)}
+		s.Span = g.span(0, 1, 6, 20)
 	case model.Regroup:
-		s.In, s.Fold, s.How.Partitions = []int{g.table(aTable, aTable, aWindowedTable)}, pick(g, model.Count, model.Total), pick[int32](g, 0, 0, 0, 2)
+		s.In = []int{g.table(aTable, aTable, aWindowedTable)}
+		s.Fold = pick(g, model.Count, model.Total)
+		s.How.Partitions = pick[int32](g, 0, 0, 0, 2)
 	case model.DropWindow:
 		in(g.table(aWindowedTable))
 	case model.Top, model.TopBy:
-		s.In, s.N = []int{g.table(aWindowedTable)}, 1+g.IntN(3)
+		s.In = []int{g.table(aWindowedTable)}
+		s.N = 1 + g.IntN(3)
 	case model.JoinTable:
-		s.In, s.Left = []int{g.keyed(), g.table(aTable)}, g.oneIn(2)
+		s.In = []int{g.keyed(), g.table(aTable)}
+		s.Left = g.oneIn(2)
 	case model.JoinTableWithin:
-		s.In, s.Span = []int{g.keyed(), g.table(aTable)}, g.span(1, 6, 20)
+		s.In = []int{g.keyed(), g.table(aTable)}
+		s.Span = g.span(1, 6, 20)
 	case model.JoinGlobal:
-		s.In, s.Left = []int{g.stream(), g.push(model.Step{Op: model.Global})}, g.oneIn(2)
+		s.In = []int{g.stream(), g.push(model.Step{Op: model.Global})}
+		s.Left = g.oneIn(2)
 	case model.JoinStreams:
-		s.In, s.Left = []int{g.keyed(), g.keyed()}, !g.oneIn(3)
-		s.Outer, s.Before, s.After, s.Grace = s.Left && g.oneIn(2), g.span(0, 3, 10), g.span(0, 3, 10), g.span(0, 0, 4, 15)
+		s.In = []int{g.keyed(), g.keyed()}
+		s.Left = !g.oneIn(3)
+		s.Outer = s.Left && g.oneIn(2)
+		s.Before = g.span(0, 3, 10)
+		s.After = g.span(0, 3, 10)
+		s.Grace = g.span(0, 0, 4, 15)
 	case model.JoinTables, model.JoinForeign:
-		s.In, s.Left = []int{g.table(aTable), g.table(aTable)}, g.oneIn(2)
+		s.In = []int{g.table(aTable), g.table(aTable)}
+		s.Left = g.oneIn(2)
 		s.Outer = s.Left && op == model.JoinTables && g.oneIn(2)
 	}
 	return g.push(s)
@@ -329,7 +354,8 @@ func (g *generator) process() model.Step {
 		s.In = append(s.In, g.keyed())
 	}
 	if other := slices.IndexFunc(g.p, func(s model.Step) bool { return s.Op == model.Process }); other > 0 && g.oneIn(5) {
-		s.Shares, s.TTL = other, 0
+		s.Shares = other
+		s.TTL = 0
 	}
 	return s
 }
@@ -345,11 +371,13 @@ func (g *generator) aggregate(windowed bool) model.Step {
 		s.In = []int{g.group()}
 	}
 	if s.Fold == model.Chain || s.Fold == model.Total {
-		if s.Fails = g.oneIn(8); !s.Fails && g.oneIn(4) {
+		s.Fails = g.oneIn(8)
+		if !s.Fails && g.oneIn(4) {
 			s.In = append(s.In, g.group())
 		}
 	}
-	if s.How.AnyOrder = s.Fold == model.Total && g.oneIn(6); !windowed {
+	s.How.AnyOrder = s.Fold == model.Total && g.oneIn(6)
+	if !windowed {
 		s.TTL = g.sometimes(5, 1, 8, 25)
 		return s
 	}
@@ -366,7 +394,8 @@ func (g *generator) aggregate(windowed bool) model.Step {
 			w.Size *= 7
 		}
 	}
-	s.Windows, s.Grace = w, g.span(0, 0, 4, 15)
+	s.Windows = w
+	s.Grace = g.span(0, 0, 4, 15)
 	return s
 }
 
@@ -380,7 +409,10 @@ func (g *generator) input() (events []model.Event) {
 		}
 	}
 	keys := pick(g, model.Keys, model.Keys, model.Keys[:2], append([]string{"a", "a", "a", "a", "a", "a"}, model.Keys...))
-	step, disorder, deletes, partitions := pick[int64](g, 2, 4, 9), pick[int64](g, 0, 0, 5, 25), pick(g, 5, 12, 1000), pick(g, 1, 2, 60, 60)
+	step := pick[int64](g, 2, 4, 9)
+	disorder := pick[int64](g, 0, 0, 5, 25)
+	deletes := pick(g, 5, 12, 1000)
+	partitions := pick(g, 1, 2, 60, 60)
 	now, count := g.start, pick(g, 15, 40, 80)
 	for n := range count {
 		now += g.unit*g.Int64N(step) + g.sometimes(30, 30, 60)

@@ -40,7 +40,8 @@ func TestPrograms(t *testing.T) {
 	for seed := from; seed < to; seed++ {
 		switch err := New(seed).Check(); {
 		case errors.Is(err, ErrRefused):
-			if refused++; *describe {
+			refused++
+			if *describe {
 				t.Logf("seed %d: %v", seed, err)
 			}
 		case errors.Is(err, ErrCounted):
@@ -59,15 +60,18 @@ func TestPrograms(t *testing.T) {
 
 // report shrinks failures, and prints the smallest one for each set of operators.
 func report(t *testing.T, failed []uint64) {
-	groups, small := map[string][]uint64{}, map[uint64]Case{}
+	groups := map[string][]uint64{}
+	small := map[uint64]Case{}
 	for _, seed := range failed[:min(len(failed), *shrinks)] {
 		c := New(seed).Shrink()
-		small[seed], groups[c.Operators()] = c, append(groups[c.Operators()], seed)
+		small[seed] = c
+		groups[c.Operators()] = append(groups[c.Operators()], seed)
 	}
 	for _, operators := range slices.Sorted(maps.Keys(groups)) {
 		size := func(seed uint64) int { return 10*len(small[seed].Program) + len(small[seed].Input) }
 		seed := slices.MinFunc(groups[operators], func(a, b uint64) int { return size(a) - size(b) })
-		c, plan := small[seed], ""
+		c := small[seed]
+		plan := ""
 		if *describe {
 			plan, _ = c.Build("").Describe()
 		}

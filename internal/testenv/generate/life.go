@@ -57,8 +57,11 @@ const (
 // ForLife is [ForCluster] for an app with sinks. Most such cases have state.
 func ForLife(seed uint64, needs Needs) Case {
 	adapt := func(c Case) Case {
-		c.Program, c.Partitions, c.Sinks = slices.Clone(c.Program), min(c.Partitions, 3), Sinks{}
-		if c.Former = needs&Added != 0; needs&Growth != 0 {
+		c.Program = slices.Clone(c.Program)
+		c.Partitions = min(c.Partitions, 3)
+		c.Sinks = Sinks{}
+		c.Former = needs&Added != 0
+		if needs&Growth != 0 {
 			c.Partitions = min(c.Partitions, 2)
 		}
 		for id := range c.Program {
@@ -82,7 +85,8 @@ func ForLife(seed uint64, needs Needs) Case {
 			return false
 		}
 		first, err := c.plans()
-		if c.Former = false; err != nil {
+		c.Former = false
+		if err != nil {
 			return false
 		}
 		all, err := c.plans()
@@ -99,7 +103,7 @@ func (c Case) addsOnlyOperators(known bool) (found bool) {
 			return false
 		}
 		addsOutput := added && c.Program[id].Op == model.To
-		found = found || addsOutput && (!known || certain[id] != unknown)
+		found = found || (addsOutput && (!known || certain[id] != unknown))
 	}
 	return found
 }
@@ -121,9 +125,11 @@ func (c Case) known() []certainty {
 			certain[id] = unknown
 		}
 	}
-	behind, shapes := map[int]bool{}, shapes(c.Program)
+	behind := map[int]bool{}
+	shapes := shapes(c.Program)
 	for id, s := range c.Program { // what lies behind a rebuilt table gets its rows once more, which only tables can take
-		if behind[id] = slices.Contains(c.Rebuilt, id) || slices.ContainsFunc(s.In, func(in int) bool { return behind[in] }); !behind[id] {
+		behind[id] = slices.Contains(c.Rebuilt, id) || slices.ContainsFunc(s.In, func(in int) bool { return behind[in] })
+		if !behind[id] {
 			continue
 		}
 		lacksGroups := slices.ContainsFunc(s.In, func(in int) bool { return certain[in] == finalGroups })
@@ -159,7 +165,7 @@ func (c Case) Derived() (steps []int) {
 // BelongsTo reports whether a step has created the store with this name.
 func BelongsTo(store string, step int) bool {
 	rest, found := strings.CutPrefix(store, stepName(step))
-	return found && (rest == "" || rest[0] == '-' && !strings.HasPrefix(rest, "-for-"))
+	return found && (rest == "" || (rest[0] == '-' && !strings.HasPrefix(rest, "-for-")))
 }
 
 // OtherGraces returns the programs in which one step has another grace, and which have the same results. The model has no deploys, but
@@ -167,12 +173,13 @@ func BelongsTo(store string, step int) bool {
 func (c Case) OtherGraces() (programs []model.Program) {
 	emitted := model.Run(c.Program, c.Events())
 	for id, s := range c.Program {
-		if s.Windows.Kind == "" && s.Op != model.JoinStreams || c.turnsMatterBehind(id) {
+		if (s.Windows.Kind == "" && s.Op != model.JoinStreams) || c.turnsMatterBehind(id) {
 			continue
 		}
 		for _, grace := range []int64{0, s.Grace / 2, s.Grace + 3, 2*s.Grace + 20} {
 			p := slices.Clone(c.Program)
-			if p[id].Grace = grace; grace != s.Grace && reflect.DeepEqual(model.Run(p, c.Events()), emitted) {
+			p[id].Grace = grace
+			if grace != s.Grace && reflect.DeepEqual(model.Run(p, c.Events()), emitted) {
 				programs = append(programs, p)
 			}
 		}
@@ -236,7 +243,8 @@ func (t *target[K, V]) Write(ctx context.Context, b sink.Batch[K, V]) (err error
 	stored := t.stored
 	for _, r := range b.Records {
 		raw := plan.Record{Timestamp: r.Time.UnixMilli(), Offset: r.Offset}
-		if raw.Key, err = t.key.Append(nil, r.Key); err == nil && !r.Null {
+		raw.Key, err = t.key.Append(nil, r.Key)
+		if err == nil && !r.Null {
 			raw.Value, err = t.value.Append(nil, r.Value)
 		}
 		if err != nil {
@@ -290,7 +298,9 @@ func (s *step) migrations(first int) (list []topology.SerdeOption) {
 // CompareSoFar is [Case.Compare] for a run that has not finished. It returns an error if a stream has a record that the model lacks, or
 // has it too often. The intermediate updates of tables are not defined.
 func (c Case) CompareSoFar(read func(step int) []plan.Record) error {
-	emitted, shapes, certain := model.Run(c.Program, c.Events()), shapes(c.Program), c.known()
+	emitted := model.Run(c.Program, c.Events())
+	shapes := shapes(c.Program)
+	certain := c.known()
 	for id, s := range c.Program {
 		if s.Op != model.To || certain[id] != whole || shapes[s.In[0]].kind != aStream {
 			continue
@@ -302,7 +312,8 @@ func (c Case) CompareSoFar(read func(step int) []plan.Record) error {
 		all := maps.Clone(left)
 		for _, raw := range read(id) {
 			r := model.Record{Key: string(raw.Key), Value: string(raw.Value), Time: raw.Timestamp}
-			if left[r]--; left[r] < 0 {
+			left[r]--
+			if left[r] < 0 {
 				return fmt.Errorf("step %d, key %q: the model has %s %d times, and the engine more often", id, r.Key, list([]model.Record{r}), all[r])
 			}
 		}

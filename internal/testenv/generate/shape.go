@@ -77,7 +77,7 @@ func shapes(p model.Program) []shape {
 		}
 		out.unfinished = hasTimers(s) && !out.ends
 		for port, from := range in {
-			out.unfinished = out.unfinished || from.unfinished && (s.Op != model.JoinTable || port == 0)
+			out.unfinished = out.unfinished || (from.unfinished && (s.Op != model.JoinTable || port == 0))
 		}
 		if out.unfinished && out.ends {
 			finishes := s.Op == model.JoinStreams || (s.Windows.OnClose && isPlainlyMerged(p, s))
@@ -107,7 +107,7 @@ func mayRead(p model.Program, s *model.Step, port int, from *model.Step) bool {
 	case from.LoadFirst:
 		return s.Op == model.ToTable && s.TTL == 0
 	case isOrDerives(p, from, hasAnyOrder):
-		return s.Op == model.To || derivesTable(s) || s.Op == model.Side && from.How.AnyOrder
+		return s.Op == model.To || derivesTable(s) || (s.Op == model.Side && from.How.AnyOrder)
 	case isOrDerives(p, from, isLoadedFirst):
 		looksUp := port == 1 && (s.Op == model.JoinTable || s.Op == model.JoinTableWithin)
 		return s.Op == model.To || derivesTable(s) || looksUp
@@ -129,7 +129,7 @@ func derivesTable(s *model.Step) bool {
 
 // isOrDerives reports whether a step is of a kind, or is a table that is derived from such a step.
 func isOrDerives(p model.Program, s *model.Step, kind func(model.Program, *model.Step) bool) bool {
-	return kind(p, s) || derivesTable(s) && slices.ContainsFunc(s.In, func(in int) bool { return isOrDerives(p, &p[in], kind) })
+	return kind(p, s) || (derivesTable(s) && slices.ContainsFunc(s.In, func(in int) bool { return isOrDerives(p, &p[in], kind) }))
 }
 
 // hasTimers reports whether the results of a step depend on the time at which its input ends.
@@ -150,9 +150,10 @@ func shapeOf(p model.Program, s *model.Step, in []shape) (out shape, ok bool) {
 	case model.From:
 		out = shape{kind: aStream, placement: byKey, extra: max(0, s.How.Partitions-1), inOrder: true, ends: !s.LoadFirst && !s.How.Quiet}
 		if s.How.Scattered {
-			out.placement, out.inOrder = declared, false
+			out.placement = declared
+			out.inOrder = false
 		}
-		return out, !s.LoadFirst || !s.How.Scattered && !s.MovesTime && s.Disorder == 0
+		return out, !s.LoadFirst || (!s.How.Scattered && !s.MovesTime && s.Disorder == 0)
 	case model.Global:
 		return shape{kind: aGlobal}, true
 	}
@@ -160,9 +161,11 @@ func shapeOf(p model.Program, s *model.Step, in []shape) (out shape, ok bool) {
 	if s.Op != model.JoinTable && s.Op != model.JoinTableWithin {
 		out.ends = slices.ContainsFunc(in, func(s shape) bool { return s.ends })
 	}
-	switch from := &p[s.In[0]]; {
+	from := &p[s.In[0]]
+	switch {
 	case s.Op == model.To:
-		ok, out.kind = out.kind == aStream || out.kind == aTable || out.kind == aWindowedTable, nothing
+		ok = out.kind == aStream || out.kind == aTable || out.kind == aWindowedTable
+		out.kind = nothing
 		return out, ok
 	case s.Op == model.Side:
 		hasLateOutput := from.Op == model.Aggregate && from.Windows.Kind != "" && len(from.In) == 1
@@ -188,7 +191,9 @@ func all(in []shape, k kind) bool {
 
 // moved returns the shape behind a repartition.
 func (s shape) moved(step *model.Step) shape {
-	if s.placement, s.rekeyed = byKey, false; step.How.Partitions > 0 {
+	s.placement = byKey
+	s.rekeyed = false
+	if step.How.Partitions > 0 {
 		s.extra = step.How.Partitions - 1
 	}
 	return s
@@ -196,7 +201,8 @@ func (s shape) moved(step *model.Step) shape {
 
 func streamShape(s *model.Step, in []shape, out shape) (shape, bool) {
 	keyed := out
-	keyed.placement, keyed.inOrder = byKey, true
+	keyed.placement = byKey
+	keyed.inOrder = true
 	switch s.Op {
 	case model.Filter, model.Peek, model.Branch, model.MapValues, model.Async, model.FlatMapValues, model.Retime:
 		return out, true
@@ -206,11 +212,15 @@ func streamShape(s *model.Step, in []shape, out shape) (shape, bool) {
 	case model.JoinGlobal:
 		return out, in[1].kind == aGlobal
 	case model.SelectKey, model.Map, model.FlatMap:
-		out.placement, out.rekeyed, out.inOrder = anywhere, true, false
+		out.placement = anywhere
+		out.rekeyed = true
+		out.inOrder = false
 		return out, true
 	case model.Merge:
 		for _, other := range in {
-			out.placement, out.extra, out.inOrder = min(out.placement, other.placement), max(out.extra, other.extra), false
+			out.placement = min(out.placement, other.placement)
+			out.extra = max(out.extra, other.extra)
+			out.inOrder = false
 			out.rekeyed = out.rekeyed || other.rekeyed
 		}
 		if !together(in, anywhere) {
@@ -237,7 +247,8 @@ func streamShape(s *model.Step, in []shape, out shape) (shape, bool) {
 		keyed.kind = aGroup
 		return keyed, together(in, declared)
 	case model.ToTable, model.ToVersionedTable:
-		keyed.kind, keyed.versioned = aTable, s.Op == model.ToVersionedTable
+		keyed.kind = aTable
+		keyed.versioned = s.Op == model.ToVersionedTable
 		return keyed, together(in, declared)
 	}
 	return out, false
@@ -245,7 +256,8 @@ func streamShape(s *model.Step, in []shape, out shape) (shape, bool) {
 
 func tableShape(s *model.Step, in []shape, out shape) (shape, bool) {
 	plain := shape{kind: aStream, placement: byKey, extra: out.extra, inOrder: true, ends: out.ends}
-	windowed, w := out.kind == aWindowedTable, out.windows
+	windowed := out.kind == aWindowedTable
+	w := out.windows
 	switch s.Op {
 	case model.FilterTable, model.MapTable, model.MapRows:
 		return out, true
@@ -280,7 +292,7 @@ func aggregateShape(s *model.Step, in []shape, from shape) (shape, bool) {
 		out.kind = aWindowedTable
 	}
 	ownFunction := s.Fold == model.Chain || s.Fold == model.Total
-	needsOrder := s.TTL > 0 || s.Fold != model.Total && s.Fold != model.Count
+	needsOrder := s.TTL > 0 || (s.Fold != model.Total && s.Fold != model.Count)
 	switch {
 	case w.Kind != "" && s.TTL > 0, w.Kind == model.Session && s.Fold == model.Chain,
 		len(in) > 1 && !ownFunction, s.Fails && (!ownFunction || len(in) > 1),
@@ -300,5 +312,5 @@ func fitsInto(inner, outer model.Windows) bool {
 	case inner.Kind == model.Hopping:
 		return outer.Kind == model.Hopping && inner.Size == inner.Advance && outer.Size%inner.Size == 0 && outer.Advance%inner.Size == 0
 	}
-	return inner.Kind == model.Session || inner.Kind == model.Days && outer.Kind != model.Hopping
+	return inner.Kind == model.Session || (inner.Kind == model.Days && outer.Kind != model.Hopping)
 }

@@ -38,10 +38,12 @@ func (c Case) shrink(fails func(Case) bool) Case {
 				at := 0
 				again = false
 				for next := range changes(c) {
-					if at++; at <= done {
+					at++
+					if at <= done {
 						continue
 					}
-					if again = shapes(next.Program) != nil && try(next); again {
+					again = shapes(next.Program) != nil && try(next)
+					if again {
 						changed = true
 						break
 					}
@@ -57,8 +59,10 @@ func (c Case) shrink(fails func(Case) bool) Case {
 func (c Case) edits(yield func(Case) bool, edits ...func(*Case)) bool {
 	for _, edit := range edits {
 		next := c
-		next.Program, next.Input = slices.Clone(c.Program), slices.Clone(c.Input)
-		if edit(&next); !reflect.DeepEqual(next, c) && !yield(next) {
+		next.Program = slices.Clone(c.Program)
+		next.Input = slices.Clone(c.Input)
+		edit(&next)
+		if !reflect.DeepEqual(next, c) && !yield(next) {
 			return false
 		}
 	}
@@ -68,7 +72,10 @@ func (c Case) edits(yield func(Case) bool, edits ...func(*Case)) bool {
 func (c Case) calmer() iter.Seq[Case] {
 	return func(yield func(Case) bool) {
 		c.edits(yield,
-			func(c *Case) { c.Pace, c.Schedule = schedule.Backlog, 0 },
+			func(c *Case) {
+				c.Pace = schedule.Backlog
+				c.Schedule = 0
+			},
 			func(c *Case) { c.Pace = schedule.Backlog },
 			func(c *Case) { c.Schedule = 0 },
 			func(c *Case) { c.Uneven = false },
@@ -136,7 +143,8 @@ func bypass(p model.Program, id, with int) {
 func pruned(p model.Program) (kept model.Program, ids map[int]int) {
 	used := map[int]bool{}
 	for id, s := range slices.Backward(p) {
-		if used[id] = used[id] || s.Op == model.To; used[id] {
+		used[id] = used[id] || s.Op == model.To
+		if used[id] {
 			for _, in := range s.In {
 				used[in] = true
 			}
@@ -174,16 +182,28 @@ func (c Case) fewerOptions() iter.Seq[Case] {
 		func(s *model.Step) { s.How.Form = 0 },
 		func(s *model.Step) { s.How.Partitions = 0 },
 		func(s *model.Step) { s.How.Scattered = false },
-		func(s *model.Step) { s.How.EventTime, s.Ahead = false, 0 },
+		func(s *model.Step) {
+			s.How.EventTime = false
+			s.Ahead = 0
+		},
 		func(s *model.Step) { s.How.AnyOrder = false },
 		func(s *model.Step) { s.How.Added = false },
-		func(s *model.Step) { s.How.Quiet, s.How.Sink = false, false },
+		func(s *model.Step) {
+			s.How.Quiet = false
+			s.How.Sink = false
+		},
 		func(s *model.Step) { s.Fails = false },
 		func(s *model.Step) { s.TTL = 0 },
-		func(s *model.Step) { s.Left, s.Outer = s.Outer, false },
+		func(s *model.Step) {
+			s.Left = s.Outer
+			s.Outer = false
+		},
 		func(s *model.Step) { s.Grace = 0 },
 		func(s *model.Step) { s.Shares = 0 },
-		func(s *model.Step) { s.LoadFirst, s.MovesTime = false, false },
+		func(s *model.Step) {
+			s.LoadFirst = false
+			s.MovesTime = false
+		},
 		func(s *model.Step) { s.Jump = 0 },
 		func(s *model.Step) { s.Disorder = 0 },
 		func(s *model.Step) { s.Windows.Size = cmp.Or(s.Windows.Advance, s.Windows.Size) },

@@ -37,8 +37,10 @@ func TestAnswersOfDuckDB(t *testing.T) {
 		return func(args ...string) string { return strings.Split(args[0], ",")[n] }
 	}
 	withWeather := func(args ...string) string {
-		flight, weather := strings.Split(args[0], ","), "unknown"
-		if report := strings.Split(args[1], ","); args[1] != "" {
+		flight := strings.Split(args[0], ",")
+		weather := "unknown"
+		report := strings.Split(args[1], ",")
+		if args[1] != "" {
 			rain, _ := strconv.ParseFloat(report[2], 64)
 			weather = fmt.Sprintf("%s %.2f", report[0], rain)
 		}

@@ -108,7 +108,8 @@ func (s *Step) OnRecord(p Processor, port int, value string, time int64) {
 	}
 	state := s.Value(p.Get(), value+strings.Repeat("'", port))
 	p.Put(state)
-	if timers := s.Pick(2, value); s.Span > 0 {
+	timers := s.Pick(2, value)
+	if s.Span > 0 {
 		switch s.Pick(5, value) {
 		case 0:
 			p.Cancel(timers)

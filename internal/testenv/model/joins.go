@@ -9,7 +9,7 @@ import (
 // joined returns the result of a join for two values, of which one or both can be missing. It returns "" if there is none.
 func (n *node) joined(a, b string) string {
 	matched := a != "" && b != ""
-	keptUnmatched := a != "" && n.Left || b != "" && n.Outer
+	keptUnmatched := (a != "" && n.Left) || (b != "" && n.Outer)
 	if matched || keptUnmatched {
 		return n.Value(a, b)
 	}
@@ -45,7 +45,8 @@ func (n *node) joinTableWithin() func(int, Record) {
 				return
 			}
 			queues[key] = queues[key][1:]
-			if n.cancel(first.giveUp); value != "" {
+			n.cancel(first.giveUp)
+			if value != "" {
 				n.emit(first.with(key, value))
 			} else {
 				n.emitSide(first.Record)
@@ -79,9 +80,13 @@ func (n *node) joinStreams() func(int, Record) {
 	}
 	var sides [2][]kept
 	return func(port int, r Record) {
-		before, after, result := n.Before, n.After, func(partner string) string { return n.joined(r.Value, partner) }
+		before := n.Before
+		after := n.After
+		result := func(partner string) string { return n.joined(r.Value, partner) }
 		if port == 1 {
-			before, after, result = n.After, n.Before, func(partner string) string { return n.joined(partner, r.Value) }
+			before = n.After
+			after = n.Before
+			result = func(partner string) string { return n.joined(partner, r.Value) }
 		}
 		alone := result("")
 		if r.Key == "" && alone != "" {
@@ -98,7 +103,8 @@ func (n *node) joinStreams() func(int, Record) {
 			}
 		}
 		k := kept{Record: r}
-		if closes := r.Time + max(after, 0) + n.Grace + 1; alone != "" {
+		closes := r.Time + max(after, 0) + n.Grace + 1
+		if alone != "" {
 			k.alone = n.set(timer{at: n.closing(closes), rank: [3]int64{closes, r.Time, int64(port)}, key: r.Key, fire: func() {
 				n.emit(Record{Key: r.Key, Value: alone, Time: r.Time, created: true})
 			}})
@@ -115,7 +121,8 @@ func (n *node) joinTables() func(int, Record) {
 	}
 	return func(port int, r Record) {
 		var values [2]string
-		values[port], values[1-port] = r.Value, n.in[1-port].lookup(r.Key, latest)
+		values[port] = r.Value
+		values[1-port] = n.in[1-port].lookup(r.Key, latest)
 		if value := n.joined(values[0], values[1]); value != "" || r.Value == "" {
 			n.emit(r.with(r.Key, value))
 		}
@@ -125,7 +132,8 @@ func (n *node) joinTables() func(int, Record) {
 // joinForeign keeps the rows of the first table and its results. An update of the first table changes one result. An update of the
 // second changes those of the rows that refer to it, in the order of their keys.
 func (n *node) joinForeign() func(int, Record) {
-	write, rows := n.store(), map[string]string{}
+	write := n.store()
+	rows := map[string]string{}
 	return func(port int, r Record) {
 		if port == 0 {
 			rows[r.Key] = r.Value

@@ -56,9 +56,11 @@ func Turns(p Program, input []Event) []Turn {
 		source int
 		number int32
 	}
-	clocks, turns := map[partition]*clock{}, make([]Turn, len(input))
+	clocks := map[partition]*clock{}
+	turns := make([]Turn, len(input))
 	for i, e := range input {
-		s, of := &p[e.Source], partition{e.Source, e.Partition}
+		s := &p[e.Source]
+		of := partition{e.Source, e.Partition}
 		if clocks[of] == nil {
 			clocks[of] = &clock{time: noTime, jump: noTime}
 		}
@@ -94,14 +96,17 @@ type clock struct {
 // read moves the clock by a record, and returns the time of its turn.
 func (c *clock) read(s *Step, e Event) int64 {
 	own := int64(noTime)
-	moves := !s.MovesTime || e.Value != "" && s.Accepts(e.Value)
+	moves := !s.MovesTime || (e.Value != "" && s.Accepts(e.Value))
 	if moves && (s.Ahead == 0 || e.Ahead <= s.Ahead) {
 		tooFar := func() bool { return s.Jump > 0 && c.time != noTime && e.Time-c.time > s.Jump }
 		if tooFar() && c.jump != noTime && c.jump-e.Time <= s.Jump {
 			c.time = c.jump // this record confirms it
 		}
-		if c.jump = e.Time; !tooFar() {
-			c.time, c.jump, own = max(c.time, e.Time), noTime, e.Time
+		c.jump = e.Time
+		if !tooFar() {
+			c.time = max(c.time, e.Time)
+			c.jump = noTime
+			own = e.Time
 		}
 	}
 	// A source that declares its disorder sorts its records by event time, as far as they are within that bound.
@@ -194,7 +199,8 @@ func (n *node) emitSide(r Record) {
 
 // set adds a timer. One in the past counts as the present.
 func (n *node) set(t timer) *timer {
-	t.at, t.step = max(t.at, n.now), n.id
+	t.at = max(t.at, n.now)
+	t.step = n.id
 	n.timers = append(n.timers, &t)
 	return &t
 }
@@ -202,7 +208,8 @@ func (n *node) set(t timer) *timer {
 // eventTime returns how far the input of the node is complete when the time is now. Behind sources that is now. It is earlier
 // behind an operator that can still emit older records: at 12:40, the results of hourly windows are complete up to 12:00.
 func (n *node) eventTime(now int64) int64 {
-	flows, time := n.in, now
+	flows := n.in
+	time := now
 	if n.Op == JoinTable || n.Op == JoinTableWithin || n.Op == JoinGlobal {
 		flows = flows[:1] // the table is only looked up
 	}

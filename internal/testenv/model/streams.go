@@ -2,7 +2,8 @@ package model
 
 // with returns the record with another key and value.
 func (r Record) with(key, value string) Record {
-	r.Key, r.Value = key, value
+	r.Key = key
+	r.Value = value
 	return r
 }
 
@@ -13,7 +14,8 @@ func (n *node) stateless(_ int, r Record) {
 	case From, To, Merge, Peek, Repartition, InOrder, Cut:
 		n.emit(r)
 	case Updates:
-		r.Key, r.Window = Name(r.Key, r.Window), Window{}
+		r.Key = Name(r.Key, r.Window)
+		r.Window = Window{}
 		n.emit(r)
 	case Retime:
 		r.Time = max(0, r.Time+n.Span)
@@ -55,7 +57,8 @@ func (n *node) transform(r Record) {
 			n.emit(r.with(n.Key(value), value))
 		}
 	case GroupByKey, DropWindow:
-		if r.Window = (Window{}); r.Key != "" {
+		r.Window = Window{}
+		if r.Key != "" {
 			n.emit(r)
 		}
 	default:
@@ -80,7 +83,8 @@ func (n *node) distinct() func(int, Record) {
 // delay emits each record at the time that it asks for, which becomes its event time.
 func (n *node) delay(_ int, r Record) {
 	n.set(timer{at: n.Until(r.Value, r.Time), fire: func() {
-		r.Time, r.created = n.now, true
+		r.Time = n.now
+		r.created = true
 		n.emit(r)
 	}})
 }
@@ -119,7 +123,8 @@ func (c call) Put(value string) {
 }
 
 func (c call) Forward(output int, value string) {
-	if r := c.current.with(c.current.Key, value); output == 0 {
+	r := c.current.with(c.current.Key, value)
+	if output == 0 {
 		c.n.emit(r)
 	} else {
 		c.n.emitSide(r)
@@ -129,12 +134,14 @@ func (c call) Forward(output int, value string) {
 // Set replaces the timer of the key. A timer cannot set one for its own time, because time would then never pass.
 func (c call) Set(timers int, at int64, value string) {
 	key := c.current.Key
-	if c.Cancel(timers); c.inTimer {
+	c.Cancel(timers)
+	if c.inTimer {
 		at = max(at, c.n.now+1)
 	}
 	c.timers[timers][key] = c.n.set(timer{at: at, rank: [3]int64{int64(timers)}, key: key, fire: func() {
 		delete(c.timers[timers], key)
-		c.current, c.inTimer = Record{Key: key, Time: c.n.now, created: true}, true
+		c.current = Record{Key: key, Time: c.n.now, created: true}
+		c.inTimer = true
 		c.n.OnTimer(c, value, c.n.now)
 	}})
 }

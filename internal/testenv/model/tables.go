@@ -52,7 +52,8 @@ func (n *node) table() func(int, Record) {
 
 // versionedTable keeps all records. A record that is older than the latest one of its key changes the past, and is no update.
 func (n *node) versionedTable() func(int, Record) {
-	write, versions := n.store(), map[string][]Record{}
+	write := n.store()
+	versions := map[string][]Record{}
 	asOf := func(key string, time int64) (found Record) {
 		for _, v := range versions[key] {
 			if v.Time <= time && v.Time >= found.Time {
@@ -66,7 +67,8 @@ func (n *node) versionedTable() func(int, Record) {
 		if r.Key == "" {
 			return
 		}
-		if versions[r.Key] = append(versions[r.Key], r); asOf(r.Key, latest).Time == r.Time {
+		versions[r.Key] = append(versions[r.Key], r)
+		if asOf(r.Key, latest).Time == r.Time {
 			write(r)
 		}
 	}
@@ -130,9 +132,13 @@ func (n *node) encoded(r Record) string {
 // fold returns the aggregate of some records, in their order. It has the greatest of their times.
 func (n *node) fold(records []Record) Record {
 	result := records[len(records)-1]
-	value, numbers, total := "", []int64{}, int64(0)
+	value := ""
+	numbers := []int64{}
+	total := int64(0)
 	for i, r := range records {
-		result.Time, numbers, total = max(result.Time, r.Time), append(numbers, n.Number(r.Value)), total+n.Number(r.Value)
+		result.Time = max(result.Time, r.Time)
+		numbers = append(numbers, n.Number(r.Value))
+		total += n.Number(r.Value)
 		switch {
 		case n.Fold == Reduce && i == 0:
 			value = r.Value
@@ -170,7 +176,8 @@ func marked(port int, r Record) Record {
 
 // aggregate has the aggregate of the records of each key. It begins again when a row has expired.
 func (n *node) aggregate() func(int, Record) {
-	write, records := n.store(), map[string][]Record{}
+	write := n.store()
+	records := map[string][]Record{}
 	return func(port int, r Record) {
 		if n.FailsOn(r.Value) {
 			return
@@ -185,7 +192,8 @@ func (n *node) aggregate() func(int, Record) {
 
 // regroup has the count or the total of the present rows of each group. A row that changes its group updates the old group first.
 func (n *node) regroup() func(int, Record) {
-	write, values := n.store(), map[string]string{}
+	write := n.store()
+	values := map[string]string{}
 	update := func(group string, r Record) {
 		var total int64
 		for _, value := range values {

@@ -21,12 +21,16 @@ func (w Windows) containing(at int64) (windows []Window) {
 		return windows
 	}
 	t := time.UnixMilli(at).In(Zone)
-	day, months, days := t.Day(), 0, 1
+	day := t.Day()
+	months := 0
+	days := 1
 	switch w.Kind {
 	case Weeks:
 		day, days = day-int(t.Weekday()+6)%7, 7
 	case Months:
-		day, months, days = 1, 1, 0
+		day = 1
+		months = 1
+		days = 0
 	}
 	start := time.Date(t.Year(), t.Month(), day, 0, 0, 0, 0, Zone)
 	return []Window{{max(0, start.UnixMilli()), start.AddDate(0, months, days).UnixMilli()}}
@@ -71,9 +75,11 @@ func (n *node) aggregateInWindows() func(int, Record) {
 		key := r.Key
 		switch n.Op {
 		case Top:
-			key, r.Time = "", r.Window.Start
+			key = ""
+			r.Time = r.Window.Start
 		case TopBy:
-			key, r.Time = n.Key(r.Key), r.Window.Start
+			key = n.Key(r.Key)
+			r.Time = r.Window.Start
 		}
 		if a.open[key] == nil {
 			a.open[key] = map[Window][]Record{}
@@ -121,7 +127,8 @@ func (a *windowed) late(r Record) bool {
 func (a *windowed) update(key string, w Window, records []Record) {
 	isNew := a.open[key][w] == nil
 	a.open[key][w] = records
-	switch closes := a.closes(w); {
+	closes := a.closes(w)
+	switch {
 	case !a.OnClose:
 		a.emitWindow(key, w)
 	case isNew:
@@ -158,7 +165,8 @@ func (a *windowed) addToSession(key string, r Record) {
 	joined := Window{r.Time, r.Time}
 	for _, w := range slices.SortedFunc(maps.Keys(a.open[key]), byStart) {
 		if w.Start-a.Size <= r.Time && r.Time <= w.End+a.Size {
-			near, joined = append(near, w), Window{min(joined.Start, w.Start), max(joined.End, w.End)}
+			near = append(near, w)
+			joined = Window{min(joined.Start, w.Start), max(joined.End, w.End)}
 		}
 	}
 	var records []Record
@@ -171,7 +179,8 @@ func (a *windowed) addToSession(key string, r Record) {
 		if w == joined {
 			continue
 		}
-		if delete(a.open[key], w); !a.OnClose {
+		delete(a.open[key], w)
+		if !a.OnClose {
 			a.emit(Record{Key: key, Window: w, Time: w.End, created: true})
 		}
 	}

@@ -82,7 +82,8 @@ func (s *Server) prepare(t *testing.T) {
 	}
 	s.Dir, err = os.MkdirTemp("/tmp", "leat-postgres-") // another user must reach it
 	must(t, err)
-	s.bin, s.URL = filepath.Dir(found[0]), "user=postgres dbname=postgres port=5432 host="+s.Dir
+	s.bin = filepath.Dir(found[0])
+	s.URL = "user=postgres dbname=postgres port=5432 host=" + s.Dir
 	if os.Getuid() == 0 {
 		u, err := user.Lookup("postgres")
 		must(t, err)
@@ -102,7 +103,8 @@ func (s *Server) run(t *testing.T, name string, arguments ...string) {
 // Command returns a command for a program of PostgreSQL.
 func (s *Server) Command(name string, arguments ...string) *exec.Cmd {
 	cmd := exec.Command(filepath.Join(s.bin, name), arguments...)
-	cmd.Dir, cmd.Env = s.Dir, []string{"TZ=UTC"}
+	cmd.Dir = s.Dir
+	cmd.Env = []string{"TZ=UTC"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.user, Pdeathsig: syscall.SIGQUIT}
 	return cmd
 }
@@ -115,7 +117,8 @@ func (s *Server) Start(t *testing.T) {
 		cmd.Args = append(cmd.Args, s.settings...)
 		must(t, cmd.Start())
 		ended := make(chan struct{})
-		s.process, s.ended = cmd.Process, ended
+		s.process = cmd.Process
+		s.ended = ended
 		go func() { _ = cmd.Wait(); close(ended) }()
 	}
 	launch()

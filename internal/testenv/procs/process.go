@@ -37,13 +37,15 @@ func (p *Process) Start() error {
 	}
 	defer log.Close()
 	cmd := p.Command()
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
 	ended := make(chan struct{})
-	p.cmd, p.ended = cmd, ended
+	p.cmd = cmd
+	p.ended = ended
 	go func() {
 		defer close(ended)
 		_ = cmd.Wait() // State has the result
@@ -88,7 +90,7 @@ func (p *Process) Stop() (status int, err error) {
 	state := p.cmd.ProcessState
 	p.cmd = nil
 	killed := state.Sys().(syscall.WaitStatus)
-	if killed.ExitStatus() > 1 || killed.Signaled() && killed.Signal() != syscall.SIGTERM { // SIGTERM kills a process that has just started
+	if killed.ExitStatus() > 1 || (killed.Signaled() && killed.Signal() != syscall.SIGTERM) { // SIGTERM kills a process that has just started
 		return 0, fmt.Errorf("%s ended with %v: see %s", p.Name, state, p.Log)
 	}
 	return killed.ExitStatus(), nil
@@ -165,7 +167,8 @@ func FillDisk(dir string, left int) (free func() error, err error) {
 // Schedule yields random elements of list, with a count from 0, until the time is over. Each element appears once
 // before any of them is repeated.
 func Schedule[T any](random *rand.Rand, duration time.Duration, list []T) iter.Seq2[int, T] {
-	end, list := time.Now().Add(duration), slices.Clone(list)
+	end := time.Now().Add(duration)
+	list = slices.Clone(list)
 	return func(yield func(int, T) bool) {
 		for i := 0; time.Now().Before(end); i++ {
 			if i%len(list) == 0 {

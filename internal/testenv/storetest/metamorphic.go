@@ -120,7 +120,8 @@ func (m *machine) load(t *rapid.T) {
 }
 
 func (m *machine) checkpoint(*rapid.T) {
-	m.offset, m.recorded = m.offset+1, maps.Clone(m.model)
+	m.offset++
+	m.recorded = maps.Clone(m.model)
 	m.position = &state.Position{Log: state.LogID{Cluster: "c", Topic: [16]byte{byte(m.offset)}}, Offset: m.offset, LeaderEpoch: int32(m.offset % 3)}
 	m.check(m.engine.Checkpoint(*m.position))
 }
@@ -141,7 +142,9 @@ func (m *machine) scan(t *rapid.T) {
 		}
 		return []byte(keys.Draw(t, "bound"))
 	})
-	from, to, reverse := bound.Draw(t, "from"), bound.Draw(t, "to"), rapid.Bool().Draw(t, "reverse")
+	from := bound.Draw(t, "from")
+	to := bound.Draw(t, "to")
+	reverse := rapid.Bool().Draw(t, "reverse")
 	got, err := Scan(m.engine, from, to, reverse)
 	m.check(err)
 	if want := m.model.Scan(from, to, reverse); !slices.Equal(got, want) {
@@ -153,11 +156,12 @@ func (m *machine) reopen(t *rapid.T) {
 	m.check(m.engine.Close())
 	m.open()
 	if m.durability == Volatile || m.position == nil {
-		m.recorded, m.position = Model{}, nil
+		m.recorded = Model{}
+		m.position = nil
 	}
 	m.model = maps.Clone(m.recorded)
 	position, ok := m.engine.Position()
-	if ok != (m.position != nil) || ok && position != *m.position {
+	if ok != (m.position != nil) || (ok && position != *m.position) {
 		t.Fatalf("position after reopening = %v %v, want %v", position, ok, m.position)
 	}
 	m.equal()

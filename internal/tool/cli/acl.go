@@ -73,14 +73,17 @@ func (f *aclFlags) filters(pattern kmsg.ACLResourcePatternType, permission kmsg.
 	var list []metadata.ACLFilter
 	resource := func(kind kmsg.ACLResourceType, name string) {
 		one := base
-		one.ResourceType, one.ResourceName, one.ResourcePatternType = kind, &name, pattern
+		one.ResourceType = kind
+		one.ResourceName = &name
+		one.ResourcePatternType = pattern
 		list = append(list, one)
 	}
 	if f.cluster {
 		resource(kmsg.ACLResourceTypeCluster, metadata.ClusterResource)
 	}
 	if f.prefixed {
-		pattern, base.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed, kmsg.ACLResourcePatternTypePrefixed
+		pattern = kmsg.ACLResourcePatternTypePrefixed
+		base.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
 	}
 	for _, flag := range slices.Sorted(maps.Keys(f.names)) {
 		kind, _ := kmsg.ParseACLResourceType(flag)
@@ -94,7 +97,8 @@ func (f *aclFlags) filters(pattern kmsg.ACLResourcePatternType, permission kmsg.
 	var err error
 	list = combine(list, f.hosts, func(x *metadata.ACLFilter, host string) { x.Host = &host })
 	list = combine(list, f.principals, func(x *metadata.ACLFilter, principal string) {
-		if x.Principal = &principal; !strings.Contains(principal, ":") {
+		x.Principal = &principal
+		if !strings.Contains(principal, ":") {
 			err = fmt.Errorf("invalid principal %q: use User:%s", principal, principal)
 		}
 	})
@@ -235,7 +239,8 @@ func (s *session) removeACLs(ctx context.Context, filters []metadata.ACLFilter) 
 	for _, r := range response.Results {
 		err = cmp.Or(err, inspect.AnswerError("remove ACLs", r.ErrorCode, r.ErrorMessage))
 		for _, a := range r.MatchingACLs {
-			if err = cmp.Or(err, inspect.AnswerError("remove an ACL", a.ErrorCode, a.ErrorMessage)); a.ErrorCode == 0 {
+			err = cmp.Or(err, inspect.AnswerError("remove an ACL", a.ErrorCode, a.ErrorMessage))
+			if a.ErrorCode == 0 {
 				acls = append(acls, metadata.DeletedACL(&a))
 			}
 		}

@@ -11,7 +11,8 @@ import (
 func TestACLAndQuotaCommands(t *testing.T) {
 	t.Parallel()
 	l := &leat{t: t, addr: brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Configure(func(c *broker.Config) {
-		c.NodeID, c.ACLs = 1, broker.ACLSettings{Enable: true, SuperUsers: "User:other; User:ANONYMOUS"}
+		c.NodeID = 1
+		c.ACLs = broker.ACLSettings{Enable: true, SuperUsers: "User:other; User:ANONYMOUS"}
 	})).Addr()}
 	for _, step := range [][2]string{ // a command, and the end of its output or of its error
 		{"acl add --principal User:CN=a,O=b --operation read,describe-configs --topic orders",

@@ -50,7 +50,8 @@ If a reset was interrupted, run the command again. The app does not start before
 			if err != nil {
 				return err
 			}
-			options.DryRun, options.Partial = dryRun, partial
+			options.DryRun = dryRun
+			options.Partial = partial
 			return c.run(cmd, func(ctx context.Context, s *session) error { return s.resetApp(ctx, args[0], options, yes) })
 		},
 	}
@@ -71,7 +72,8 @@ func (s *session) resetApp(ctx context.Context, app string, options admin.ResetO
 		if err != nil {
 			return err
 		}
-		if out := s.cmd.ErrOrStderr(); len(report.Warnings()) > 0 {
+		out := s.cmd.ErrOrStderr()
+		if len(report.Warnings()) > 0 {
 			printResetNotes(out, report)
 			if !terminal.Confirm(ctx, s.cmd.InOrStdin(), out, "Reset the app?") {
 				return fmt.Errorf("nothing was changed, because %s: use --yes to reset the app anyway", report.Warnings()[0])
@@ -117,7 +119,8 @@ func printReset(w io.Writer, report *admin.ResetReport, dryRun, withNotes bool) 
 	for _, in := range report.Inputs {
 		row(w, in.Topic, in.Partition, known(in.From), in.To)
 	}
-	deleted, result := "DELETED TOPIC", "app "+report.App+" is reset and starts with empty state"
+	deleted := "DELETED TOPIC"
+	result := "app " + report.App + " is reset and starts with empty state"
 	if dryRun {
 		deleted, result = "TOPIC TO DELETE", "nothing was changed"
 	}

@@ -177,7 +177,8 @@ func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error
 	}
 	group, err := s.DescribeGroup(ctx, name)
 	if errors.Is(err, client.ErrUnknownGroup) {
-		group, err = &client.GroupDescription{}, nil
+		group = &client.GroupDescription{}
+		err = nil
 	} else if err == nil {
 		err = app.addSources(ctx, s)
 	}
@@ -191,14 +192,16 @@ func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error
 	defer ports.Close()
 	for _, m := range group.Members {
 		p := describeProcess(ctx, ports, name, m)
-		if app.Processes = append(app.Processes, p); p.Health != nil {
+		app.Processes = append(app.Processes, p)
+		if p.Health != nil {
 			app.Problems = append(app.Problems, p.Health.Problems...)
 		}
 	}
 	for _, stall := range stored.stalls {
 		app.Problems = append(app.Problems, status.Problem{Kind: status.UnreadableBatch, Subject: stall.Topic, Count: 1, Detail: stall.Detail})
 	}
-	switch app.Problems = status.Explain(app.Problems); {
+	app.Problems = status.Explain(app.Problems)
+	switch {
 	case stored.mark.State == plantopic.Retired:
 		app.State = "retired"
 	case stored.mark.State == plantopic.Restoring:
@@ -268,7 +271,8 @@ func (a *appJSON) addSources(ctx context.Context, s *session) error {
 		source.Lag += *o.Lag
 		a.Lag += *o.Lag
 		if *o.Lag > furthest {
-			furthest, source.Furthest = *o.Lag, o.Partition
+			furthest = *o.Lag
+			source.Furthest = o.Partition
 		}
 	}
 	return nil

@@ -25,7 +25,9 @@ func TestDeadLettersAreAProblemWhileTheyWait(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	l := newLeat(t)
-	id, in, dead := name("shop"), name("in"), name("dead")
+	id := name("shop")
+	in := name("in")
+	dead := name("dead")
 	for _, topic := range []string{in, dead} {
 		l.run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1")
 	}
@@ -53,7 +55,7 @@ func TestDeadLettersAreAProblemWhileTheyWait(t *testing.T) {
 		t.Helper()
 		await.True(t, "the health has the problem "+want, func() bool {
 			got := app.Health().Problems
-			return len(got) == 0 && want == "" || len(got) == 1 && got[0].Title == want
+			return (len(got) == 0 && want == "") || (len(got) == 1 && got[0].Title == want)
 		})
 		text := l.run("", "app", "describe", id)
 		series, err := testutil.GatherAndCount(metrics, "leat_stream_problem")

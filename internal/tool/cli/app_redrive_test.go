@@ -14,7 +14,9 @@ import (
 func TestRedriveCommand(t *testing.T) {
 	t.Parallel()
 	l := newLeat(t)
-	id, in, dead := name("shop"), name("in"), name("dead")
+	id := name("shop")
+	in := name("in")
+	dead := name("dead")
 	for _, topic := range []string{in, dead} {
 		l.run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1")
 	}

@@ -89,15 +89,18 @@ If a restore was interrupted, run the command again. The app does not start befo
 		Example: "  leat app restore before-deploy --dry-run\n  leat app restore moving --bootstrap kafka:9092",
 		Args:    cobra.ExactArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) (err error) {
-			cfg, asked := s.app(""), 0
+			cfg := s.app("")
+			asked := 0
 			cfg.AcceptLostRecords = acceptLost
 			var report *admin.RestoreReport
 			if dryRun || !yes {
 				report, err = admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{DryRun: true})
 			}
-			if out := s.cmd.ErrOrStderr(); err == nil && !dryRun && !yes && len(report.Warnings) > 0 {
+			out := s.cmd.ErrOrStderr()
+			if err == nil && !dryRun && !yes && len(report.Warnings) > 0 {
 				printWarnings(out, report.Warnings)
-				if asked = len(report.Warnings); !terminal.Confirm(ctx, s.cmd.InOrStdin(), out, "Restore the app?") {
+				asked = len(report.Warnings)
+				if !terminal.Confirm(ctx, s.cmd.InOrStdin(), out, "Restore the app?") {
 					return fmt.Errorf("nothing was changed, because %s: use --yes to restore the app anyway", report.Warnings[0])
 				}
 			}
@@ -128,7 +131,8 @@ func printRestore(w io.Writer, report *admin.RestoreReport, dryRun bool, confirm
 	for _, name := range report.Mirrored {
 		fmt.Fprintf(w, "note: topic %s has the records of the savepoint, and the app continues at the verified position\n", name)
 	}
-	if printWarnings(w, report.Warnings[min(confirmed, len(report.Warnings)):]); dryRun {
+	printWarnings(w, report.Warnings[min(confirmed, len(report.Warnings)):])
+	if dryRun {
 		fmt.Fprintln(w, "nothing was changed")
 	} else {
 		fmt.Fprintf(w, "restored %s as of %s\n", strings.Join(report.Apps, ", "), report.Saved.Format("2006-01-02T15:04:05Z"))

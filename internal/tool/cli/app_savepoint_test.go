@@ -9,7 +9,8 @@ import (
 
 func TestAppSaveAndRestore(t *testing.T) {
 	t.Parallel()
-	l, dir := newLeat(t), t.TempDir()
+	l := newLeat(t)
+	dir := t.TempDir()
 	id, in := name("shop"), name("in")
 	l.refused("leat app list", "app", "save", id, dir)
 	l.refused("there is no complete savepoint", "app", "restore", dir)

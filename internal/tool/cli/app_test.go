@@ -70,7 +70,9 @@ func (l *leat) refused(want string, args ...string) {
 func TestApp(t *testing.T) {
 	t.Parallel()
 	l := newLeat(t)
-	id, in, group := name("shop"), name("in"), name("consumers")
+	id := name("shop")
+	in := name("in")
+	group := name("consumers")
 	l.refused("leat app list", "app", "reset", id)
 	l.refused("leat app list", "app", "describe", id)
 	l.run("", "topic", "create", in, "--partitions", "2", "--replication-factor", "1")

@@ -158,7 +158,7 @@ func applyFlags(config *broker.Config, c *cobra.Command, given bool) error {
 		if list, ok := flag.Value.(interface{ GetSlice() []string }); ok {
 			value = strings.Join(list.GetSlice(), ",")
 		}
-		if flag.Changed != given || !given && value == "" {
+		if flag.Changed != given || (!given && value == "") {
 			continue
 		}
 		if err := config.Set(s.setting, value); err != nil {

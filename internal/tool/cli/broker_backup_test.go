@@ -17,7 +17,8 @@ func TestBackupCommand(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the path is too long for a socket")
 	}
-	dir, file := filepath.Join(t.TempDir(), strings.Repeat("long", 30)), filepath.Join(t.TempDir(), "backup.tar")
+	dir := filepath.Join(t.TempDir(), strings.Repeat("long", 30))
+	file := filepath.Join(t.TempDir(), "backup.tar")
 	backUp := func(refusal string) { runLocally(t, brokerCommand(), refusal, "backup", "--data-dir", dir, file) }
 	backUp("no broker answers")
 	b, err := broker.Start(t.Context(), broker.Config{DataDir: dir, Listen: "127.0.0.1:0"})

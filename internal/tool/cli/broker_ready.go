@@ -25,7 +25,9 @@ which has no other program that could ask.`,
 			status, answer, err := probe(ctx, "http://"+admin)
 			if err != nil || status == http.StatusBadRequest { // a port with TLS does one or the other
 				if s, a, tlsErr := probe(ctx, "https://"+admin); tlsErr == nil {
-					status, answer, err = s, a, nil
+					status = s
+					answer = a
+					err = nil
 				}
 			}
 			switch {

@@ -21,7 +21,7 @@ func runLocally(t *testing.T, c *cobra.Command, refusal string, args ...string) 
 	c.SetArgs(args)
 	c.SetOut(io.Discard)
 	c.SetErr(io.Discard)
-	if err := c.ExecuteContext(t.Context()); (err != nil) != (refusal != "") || err != nil && !strings.Contains(err.Error(), refusal) {
+	if err := c.ExecuteContext(t.Context()); (err != nil) != (refusal != "") || (err != nil && !strings.Contains(err.Error(), refusal)) {
 		t.Fatalf("%v: %v, want %q", args, err, refusal)
 	}
 }

@@ -139,7 +139,7 @@ func (c *connection) run(cmd *cobra.Command, do func(ctx context.Context, s *ses
 		err = fmt.Errorf("no broker answers at %s: start one with `leat broker`, or name another with --bootstrap: %w",
 			strings.Join(c.cluster.Bootstrap, ", "), errors.Unwrap(err))
 	}
-	if err == nil || ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+	if err == nil || (ctx.Err() != nil && errors.Is(err, ctx.Err())) {
 		return nil
 	}
 	return plainError{err}

@@ -133,12 +133,15 @@ func (s *session) cordon(ctx context.Context, id int32, on bool) error {
 		return errors.New("no broker is in service")
 	}
 	config := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	config.Name, config.Op = cordonSetting, kmsg.IncrementalAlterConfigOpDelete
+	config.Name = cordonSetting
+	config.Op = kmsg.IncrementalAlterConfigOpDelete
 	if on {
-		config.Op, config.Value = kmsg.IncrementalAlterConfigOpSet, kmsg.StringPtr("*")
+		config.Op = kmsg.IncrementalAlterConfigOpSet
+		config.Value = kmsg.StringPtr("*")
 	}
 	resource := kmsg.NewIncrementalAlterConfigsRequestResource()
-	resource.ResourceType, resource.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))
+	resource.ResourceType = kmsg.ConfigResourceTypeBroker
+	resource.ResourceName = strconv.Itoa(int(id))
 	resource.Configs = append(resource.Configs, config)
 	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	request.Resources = append(request.Resources, resource)

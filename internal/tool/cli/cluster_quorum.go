@@ -30,7 +30,9 @@ node has caught up. A voter whose disk was replaced doesn't need this command: i
 		Args: cobra.ExactArgs(1),
 		RunE: c.changeVoter("observer", "now a voter", func(s *session, m inspect.QuorumMember) kmsg.Request {
 			request := kmsg.NewPtrAddRaftVoterRequest()
-			request.VoterID, request.VoterDirectoryID, request.TimeoutMillis = m.Node, m.DirectoryID, int32(s.timeout.Milliseconds())
+			request.VoterID = m.Node
+			request.VoterDirectoryID = m.DirectoryID
+			request.TimeoutMillis = int32(s.timeout.Milliseconds())
 			return request
 		}),
 	}, &cobra.Command{

@@ -57,7 +57,8 @@ func TestQuorumCommands(t *testing.T) {
 	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	address := c.Addrs()[0]
 	joined := brokertest.Start(t, brokertest.Configure(func(b *broker.Config) {
-		b.Gossip, b.Join = "127.0.0.1:0", []string{c.Node(2).Running().GossipAddr()}
+		b.Gossip = "127.0.0.1:0"
+		b.Join = []string{c.Node(2).Running().GossipAddr()}
 	}))
 	roles := quorumOf(t, address, func(roles map[int32]string) bool { return roles[4] == "observer" })
 	if len(roles) != 4 || count(roles, "leader") != 1 || count(roles, "voter") != 2 {

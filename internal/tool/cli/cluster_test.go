@@ -32,7 +32,8 @@ func startBroker(t *testing.T) string {
 
 func runCluster(args ...string) (string, error) {
 	c := clusterCommand()
-	c.SilenceErrors, c.SilenceUsage = true, true
+	c.SilenceErrors = true
+	c.SilenceUsage = true
 	var out bytes.Buffer
 	c.SetOut(&out)
 	c.SetErr(&out)

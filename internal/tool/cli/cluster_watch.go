@@ -23,7 +23,8 @@ type watchedChange struct {
 }
 
 func clusterWatch(c *connection) *cobra.Command {
-	from, limit := "end", 0
+	from := "end"
+	limit := 0
 	cmd := &cobra.Command{
 		Use:   "watch",
 		Short: "Print each change of topics, partitions, brokers and settings",
@@ -54,7 +55,8 @@ The log begins at the last checkpoint, so older changes are not shown.`,
 							if err := s.printChange(change); err != nil {
 								return err
 							}
-							if left--; left == 0 {
+							left--
+							if left == 0 {
 								return io.EOF
 							}
 						}

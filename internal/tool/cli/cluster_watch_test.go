@@ -20,10 +20,12 @@ func watchCluster(t *testing.T, args ...string) (lines <-chan string, ended <-ch
 	ctx, cancel := context.WithCancel(t.Context())
 	r, w := io.Pipe()
 	c := clusterCommand()
-	c.SilenceErrors, c.SilenceUsage = true, true
+	c.SilenceErrors = true
+	c.SilenceUsage = true
 	c.SetOut(w)
 	c.SetArgs(append([]string{"watch"}, args...))
-	list, done := make(chan string, 1000), make(chan error, 1)
+	list := make(chan string, 1000)
+	done := make(chan error, 1)
 	go func() {
 		err := c.ExecuteContext(ctx)
 		w.Close()

@@ -71,7 +71,7 @@ func configGet(c *connection) *cobra.Command {
 					}
 				}
 				views := settingViews(slices.DeleteFunc(entries, func(e client.ConfigEntry) bool {
-					return changed && e.Default || len(names) > 0 && !slices.Contains(names, e.Name)
+					return (changed && e.Default) || (len(names) > 0 && !slices.Contains(names, e.Name))
 				}))
 				return s.print(views, func(w io.Writer) {
 					row(w, "SETTING", "VALUE", "FROM")

@@ -13,7 +13,8 @@ import (
 func TestCommandsPrintTheAddressOfTheirConsole(t *testing.T) {
 	t.Parallel()
 	start := func(c *cobra.Command, args ...string) (line string) {
-		out, done := &output{line: make(chan string, 10)}, make(chan error, 1)
+		out := &output{line: make(chan string, 10)}
+		done := make(chan error, 1)
 		c.SetOut(out)
 		c.SetErr(io.Discard)
 		c.SetArgs(args)

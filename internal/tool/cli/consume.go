@@ -105,7 +105,8 @@ func (f *consumeFlags) consume(ctx context.Context, s *session, topic string, la
 	}
 	if f.untilEnd {
 		maps.DeleteFunc(begin, func(p client.Partition, offset int64) bool { return offset >= ends[p] })
-		if c.left = len(begin); c.left == 0 {
+		c.left = len(begin)
+		if c.left == 0 {
 			return nil
 		}
 	}
@@ -202,13 +203,15 @@ func (c *consumer) write(p client.Partition, records *client.Records) error {
 		if _, err := c.out.Write(c.line); err != nil {
 			return err
 		}
-		if c.written++; c.written == c.flags.count {
+		c.written++
+		if c.written == c.flags.count {
 			return io.EOF
 		}
 	}
 	if end := c.ends[p]; c.flags.untilEnd && records.Next >= end && end >= 0 {
 		c.ends[p] = -1 // counted
-		if c.left--; c.left == 0 {
+		c.left--
+		if c.left == 0 {
 			return io.EOF
 		}
 	}

@@ -16,7 +16,8 @@ import (
 func TestEntityCommands(t *testing.T) {
 	t.Parallel()
 	type Order struct{ Seats int }
-	l, orders := newLeat(t), name("orders")
+	l := newLeat(t)
+	orders := name("orders")
 	for _, topic := range []string{"-commands", "-replies"} {
 		l.run("", "topic", "create", orders+topic, "--partitions", "1", "--replication-factor", "1")
 	}
@@ -41,7 +42,8 @@ func TestEntityCommands(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- app.Run(ctx) }()
 	defer func() {
-		if cancel(); <-ended != nil {
+		cancel()
+		if <-ended != nil {
 			t.Error("the app has failed")
 		}
 	}()

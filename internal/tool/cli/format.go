@@ -56,7 +56,8 @@ func parseFormat(s string) (*format, error) {
 		if err != nil {
 			return nil, fmt.Errorf(`--format %q: invalid escape %.4q: use \n \t \r \0 \\ or \xHH`, s, rest)
 		}
-		if rest = tail; multibyte {
+		rest = tail
+		if multibyte {
 			text = utf8.AppendRune(text, char)
 		} else {
 			text = append(text, byte(char))

@@ -87,7 +87,8 @@ func (w *walk) again() {
 	for _, n := range w.running() {
 		w.kill(n)
 	}
-	w.nodes, w.dir = nil, w.t.TempDir()
+	w.nodes = nil
+	w.dir = w.t.TempDir()
 	w.choosePorts()
 }
 

@@ -38,7 +38,8 @@ running.`,
 					fmt.Fprintf(out, "%s\n", path)
 				}
 				err := dumpFile(out, path, options)
-				if flushed := out.Flush(); err == nil {
+				flushed := out.Flush()
+				if err == nil {
 					err = flushed
 				}
 				if err != nil {
@@ -85,7 +86,8 @@ you can run it on every broker that has kept some, and again after an interrupti
 			case truncated == nil:
 				return broker.RepairLog(args[0], options, cmd.OutOrStdout())
 			}
-			if truncated.describe(cmd.OutOrStdout()); options.DryRun {
+			truncated.describe(cmd.OutOrStdout())
+			if options.DryRun {
 				return nil
 			}
 			return c.run(cmd, func(ctx context.Context, s *session) error { return truncated.restore(ctx, s, yes) })

@@ -90,10 +90,12 @@ func (t *truncatedLog) count() error {
 	}
 	open := map[int64]transaction{} // by producer
 	return eachBatch(t.dir, func(b record.Batch) error {
-		if t.last = b.LastOffset(); t.first < 0 {
+		t.last = b.LastOffset()
+		if t.first < 0 {
 			t.first = b.BaseOffset()
 		}
-		txn, count := open[b.ProducerID()], int64(b.Count())
+		txn := open[b.ProducerID()]
+		count := int64(b.Count())
 		switch {
 		case !b.IsTransactional():
 			t.records += count
@@ -149,7 +151,7 @@ func (t *truncatedLog) eachRecord(visit func(*record.Record) error) error {
 		}
 	}
 	return eachBatch(t.dir, func(b record.Batch) error {
-		if b.IsControl() || b.IsTransactional() && !t.committed[b.BaseOffset()] {
+		if b.IsControl() || (b.IsTransactional() && !t.committed[b.BaseOffset()]) {
 			return nil
 		}
 		return b.Iterate(visit)

@@ -176,7 +176,8 @@ type movePlan struct {
 }
 
 func (p *placement) planRebalance() (movePlan, error) {
-	brokers, partitions := p.candidates(), p.partitions()
+	brokers := p.candidates()
+	partitions := p.partitions()
 	var plan movePlan
 	for _, x := range partitions {
 		for _, id := range x.Replicas {

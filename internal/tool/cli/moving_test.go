@@ -62,7 +62,7 @@ func TestMovingFromKafkaAsWritten(t *testing.T) {
 		}
 		old := slices.DeleteFunc(slices.Clone(got), func(r *kgo.Record) bool { return r.Offset < offsets["orders"][r.Partition].At })
 		t.Logf("group %s reads %d of the %d old records, and had not read %d", group, len(old), len(got), least)
-		if len(old) < least || group == "billing" && len(old) > 0 {
+		if len(old) < least || (group == "billing" && len(old) > 0) {
 			t.Errorf("group %s has the offsets %v", group, offsets)
 		}
 		for _, r := range fresh {
@@ -135,7 +135,8 @@ func committedRecords(t *testing.T, address string, count int) (records []*kgo.R
 	ctx, cancel := context.WithTimeout(t.Context(), guidePatience)
 	defer cancel()
 	for len(records) < count {
-		if records = append(records, c.PollFetches(ctx).Records()...); ctx.Err() != nil {
+		records = append(records, c.PollFetches(ctx).Records()...)
+		if ctx.Err() != nil {
 			t.Fatalf("%s has %d of %d records", address, len(records), count)
 		}
 	}
@@ -204,7 +205,8 @@ func (g *guide) write(name, text string) {
 
 func (g *guide) command(script string) *exec.Cmd {
 	c := exec.CommandContext(g.t.Context(), "sh", "-ec", script)
-	c.Dir, c.SysProcAttr = g.dir, noOrphans()
+	c.Dir = g.dir
+	c.SysProcAttr = noOrphans()
 	c.Env = append(os.Environ(), "PATH="+filepath.Join(g.dir, "bin")+string(os.PathListSeparator)+os.Getenv("PATH"))
 	return c
 }
@@ -213,12 +215,14 @@ func (g *guide) command(script string) *exec.Cmd {
 func (g *guide) start(line string) *exec.Cmd {
 	var out strings.Builder
 	c := g.command("exec " + line)
-	c.Stdout, c.Stderr = &out, &out
+	c.Stdout = &out
+	c.Stderr = &out
 	if err := c.Start(); err != nil {
 		g.t.Fatal(err)
 	}
 	g.t.Cleanup(func() {
-		if _ = c.Wait(); g.t.Failed() { // the context has killed it
+		_ = c.Wait()
+		if g.t.Failed() { // the context has killed it
 			g.t.Logf("%s:\n%s", line, out.String()[max(0, out.Len()-5000):])
 		}
 	})

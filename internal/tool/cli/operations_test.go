@@ -179,7 +179,8 @@ func (w *walk) start(n *walkNode) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	n.said, n.ended = make(chan string, 1), make(chan struct{})
+	n.said = make(chan string, 1)
+	n.ended = make(chan struct{})
 	if err := n.cmd.Start(); err != nil {
 		w.t.Fatal(err)
 	}
@@ -267,7 +268,8 @@ func (w *walk) ask(n *walkNode, input, line string) ([]byte, error) {
 	defer cancel()
 	args := append(strings.Fields(line)[1:], "--bootstrap", n.addr, "--timeout", "60s")
 	c := exec.CommandContext(ctx, w.program, args...)
-	c.Dir, c.Stdin = w.dir, strings.NewReader(input)
+	c.Dir = w.dir
+	c.Stdin = strings.NewReader(input)
 	return c.CombinedOutput()
 }
 
@@ -279,7 +281,8 @@ func (w *walk) shows(want, line string) {
 	pattern := regexp.MustCompile(want)
 	var out string
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
-		if out = w.run("", line); pattern.MatchString(out) {
+		out = w.run("", line)
+		if pattern.MatchString(out) {
 			return
 		}
 		if !strings.HasSuffix(line, "describe") || time.Now().After(deadline) {

@@ -194,7 +194,9 @@ func (v *verification) apply(ctx context.Context, action logcheck.Action, replic
 				return err
 			}
 		}
-		if action, replicas = logcheck.Show, v.in(busy); len(replicas) == 0 {
+		action = logcheck.Show
+		replicas = v.in(busy)
+		if len(replicas) == 0 {
 			return nil
 		}
 		select {
@@ -216,11 +218,15 @@ func (v *verification) ask(ctx context.Context, action logcheck.Action, r *verif
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
 		return fmt.Errorf("%w: the command needs the permission to alter the cluster", client.ErrNotAuthorized)
 	case err != nil:
-		r.State, r.Problem = unreachable, err.Error()
+		r.State = unreachable
+		r.Problem = err.Error()
 	case len(report.Replicas) == 0:
-		r.State, r.Problem = unreachable, "the broker has no such replica"
+		r.State = unreachable
+		r.Problem = "the broker has no such replica"
 	default:
-		r.State, r.Bytes, r.Problem = report.Replicas[0].State, report.Replicas[0].Bytes, report.Replicas[0].Problem
+		r.State = report.Replicas[0].State
+		r.Bytes = report.Replicas[0].Bytes
+		r.Problem = report.Replicas[0].Problem
 	}
 	return nil
 }

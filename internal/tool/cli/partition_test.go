@@ -194,7 +194,8 @@ func TestConsumeSaysWhyItWaits(t *testing.T) {
 	noError(t, os.Truncate(r.path(leader, "orders-0/00000000000000000000.log"), 0))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	notes := output{line: make(chan string, 10)}
-	cmd, done := consumeCommand(), make(chan error)
+	cmd := consumeCommand()
+	done := make(chan error)
 	cmd.SetErr(&notes)
 	cmd.SetArgs([]string{"orders", "--bootstrap", r.addr})
 	go func() { done <- cmd.ExecuteContext(ctx) }()

@@ -212,7 +212,8 @@ func (l *lineWriter) parse(line []byte) (r plan.Record, partition int32, err err
 			if !ok {
 				return r, 0, fmt.Errorf("missing key separator %q", l.flags.separator)
 			}
-			r.Key, r.Value = key, value
+			r.Key = key
+			r.Value = value
 		}
 		if l.flags.null && len(r.Value) == 0 {
 			r.Value = nil

@@ -63,7 +63,8 @@ options, and docs/reference/rollup-file.md all keys.`,
 			signal.Notify(hangups, syscall.SIGHUP)
 			defer signal.Stop(hangups)
 			p := file.Reloading(hangups)
-			p.Args, p.Stderr = args[1:], cmd.ErrOrStderr()
+			p.Args = args[1:]
+			p.Stderr = cmd.ErrOrStderr()
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
 			context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once

@@ -85,7 +85,8 @@ func (f *schemaFlags) load(ctx context.Context, s *session) (err error) {
 		}
 		return nil
 	}
-	subject, version := f.subject, schemas.Latest
+	subject := f.subject
+	version := schemas.Latest
 	if i := strings.LastIndexByte(subject, ':'); i > 0 { // the name of a context is between colons, too
 		if n, err := strconv.Atoi(subject[i+1:]); err == nil {
 			subject, version = subject[:i], n
@@ -93,7 +94,8 @@ func (f *schemaFlags) load(ctx context.Context, s *session) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	if f.encode, err = schemas.Of((*serde.Registry)(s.cluster.Registry)).Encoder(ctx, subject, version, f.name); err != nil {
+	f.encode, err = schemas.Of((*serde.Registry)(s.cluster.Registry)).Encoder(ctx, subject, version, f.name)
+	if err != nil {
 		return fmt.Errorf("--%s-schema %s: %w", f.part, f.subject, err)
 	}
 	return nil
@@ -104,7 +106,8 @@ func (f *schemaFlags) apply(data *[]byte) (err error) {
 	if f.encode == nil || *data == nil {
 		return nil
 	}
-	if *data, err = f.encode(*data); err != nil {
+	*data, err = f.encode(*data)
+	if err != nil {
 		return fmt.Errorf("the %s does not fit the schema: %w", f.part, err)
 	}
 	return nil

@@ -23,7 +23,9 @@ func TestProduceAndConsumeWithSchemas(t *testing.T) {
 	if err := os.WriteFile(file, []byte("schema.registry.url="+registry.URL()+"\nbasic.auth.user.info=ada:secret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l, topic, config := newLeat(t), name("schemas"), "--command-config="+file
+	l := newLeat(t)
+	topic := name("schemas")
+	config := "--command-config=" + file
 	l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
 	produce := []string{"produce", topic, "--key-separator", "|", "--key-schema", "k", "--value-schema", "v:1", "--value-type", "B", "--null-value"}
 	if _, err := l.try(t.Context(), "", produce...); err == nil || !strings.Contains(err.Error(), "set schema.registry.url") {

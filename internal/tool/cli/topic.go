@@ -26,7 +26,8 @@ func topicCreate(c *connection) *cobra.Command {
 		Example: "  leat topic create orders --partitions 6 --config retention.ms=86400000 --config cleanup.policy=delete",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) (err error) {
-			if t.Config, err = parseSettings(settings); err != nil {
+			t.Config, err = parseSettings(settings)
+			if err != nil {
 				return err
 			}
 			return c.run(cmd, func(ctx context.Context, s *session) error {
@@ -86,7 +87,8 @@ func topicView(t *client.Topic, sizes map[client.Partition]int64) topicJSON {
 	for i, p := range t.Partitions {
 		partition := partitionJSON{Partition: int32(i), Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR}
 		if size, known := sizes[client.Partition{Topic: t.Name, Partition: int32(i)}]; known {
-			partition.Size, v.Size = &size, &total
+			partition.Size = &size
+			v.Size = &total
 			total += size
 		}
 		v.Partitions = append(v.Partitions, partition)

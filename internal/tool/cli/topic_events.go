@@ -34,7 +34,7 @@ func (d database) refusal(advice string) error {
 // isEndangeredBy reports whether a change of settings can make the cluster delete its records.
 func (d database) isEndangeredBy(set map[string]string, remove []string) bool {
 	for name, keeping := range d.keeping {
-		if value, changed := set[name]; changed && value != keeping || slices.Contains(remove, name) {
+		if value, changed := set[name]; (changed && value != keeping) || slices.Contains(remove, name) {
 			return true
 		}
 	}

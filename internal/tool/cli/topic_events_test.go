@@ -12,7 +12,9 @@ import (
 
 func TestCommandsProtectEvents(t *testing.T) {
 	l := newLeat(t)
-	app, commands, events := name("bank"), name("commands"), name("events")
+	app := name("bank")
+	commands := name("commands")
+	events := name("events")
 	l.run("", "topic", "create", commands, events, "--partitions", "2", "--replication-factor", "1")
 	m := &deploy.Manifest{Format: deploy.ManifestFormat, App: app, Stores: []deploy.ManifestStore{
 		{Name: "history", Kind: "events", Changelog: events, Permanent: true, Sources: []string{commands}},
@@ -41,7 +43,9 @@ func TestCommandsProtectEvents(t *testing.T) {
 // Neither is in the plan of an app: a vault never, and an entity not after a reset.
 func TestCommandsProtectVaultsAndEntitiesWithoutAPlan(t *testing.T) {
 	l := newLeat(t)
-	vault, entity, table := name("people"), name("accounts"), name("table")
+	vault := name("people")
+	entity := name("accounts")
+	table := name("table")
 	l.run("", "topic", "create", vault, table, "--partitions", "1", "--replication-factor", "1",
 		"--config", "cleanup.policy=compact", "--config", "message.timestamp.type=LogAppendTime")
 	l.run("", "topic", "create", entity+"-events", entity+"-catalog", "--partitions", "1", "--replication-factor", "1")

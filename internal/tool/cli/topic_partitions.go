@@ -103,7 +103,8 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 
 // printWaysOut prints how an app can continue if its input gets more partitions.
 func printWaysOut(out io.Writer, r appReader, from, to int) {
-	switch multiple := (to/from + 1) * from; {
+	multiple := (to/from + 1) * from
+	switch {
 	case r.more.NoRescale == "":
 		fmt.Fprintf(out, "  To move the state, add the partitions, %s.\n", r.more.Rescale())
 	case r.rescales:

@@ -16,7 +16,9 @@ import (
 func TestAddPartitionsWarnsOfStreamApps(t *testing.T) {
 	l := newLeat(t)
 	orders, clicks := name("orders"), name("clicks")
-	direct, behind, stateless := name("direct"), name("behind"), name("stateless")
+	direct := name("direct")
+	behind := name("behind")
+	stateless := name("stateless")
 	l.run("", "topic", "create", orders, clicks, "--partitions", "2", "--replication-factor", "1")
 	for app, group := range map[string]func(*topology.Stream[string, string]) *topology.Grouped[string, string]{
 		direct: func(s *topology.Stream[string, string]) *topology.Grouped[string, string] { return s.GroupByKey() },

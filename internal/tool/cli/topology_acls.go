@@ -102,7 +102,9 @@ type permission struct {
 // permissionsOf returns what a program with this plan needs, according to the authorizer of Kafka. An admin can also reset or rescale
 // the app, and redrive its dead letters.
 func permissionsOf(m *deploy.Manifest, also others) []permission {
-	inputs, outputs, letters := slices.Clone(m.Globals), []string(nil), []string(nil)
+	inputs := slices.Clone(m.Globals)
+	var outputs []string
+	var letters []string
 	for _, t := range m.Topics {
 		switch {
 		case t.Role == "source":
@@ -227,7 +229,8 @@ func (s *session) acls(m *deploy.Manifest, principal string, also others) error 
 			fmt.Fprint(s.out, " --resource-pattern-type ", p.Pattern)
 		}
 		for _, name := range p.Names {
-			if fmt.Fprint(s.out, " --", p.Type); p.Type != "cluster" { // there is only one cluster
+			fmt.Fprint(s.out, " --", p.Type)
+			if p.Type != "cluster" { // there is only one cluster
 				fmt.Fprint(s.out, " ", name)
 			}
 		}
@@ -239,7 +242,7 @@ func (s *session) acls(m *deploy.Manifest, principal string, also others) error 
 // quote quotes an argument for a shell, if that is necessary.
 func quote(argument string) string {
 	if strings.ContainsFunc(argument, func(r rune) bool {
-		letter := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z'
+		letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
 		digit := r >= '0' && r <= '9'
 		return !(letter || digit || strings.ContainsRune("-_./:=,@+", r))
 	}) {

@@ -68,7 +68,8 @@ func (l *leat) startSecured() (settings func(user string) string, audit string) 
 	}
 	l.addr = brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"),
 		brokertest.Set("sasl.initial.users.file", users), brokertest.Set("transaction.state.log.num.partitions", "1"), brokertest.Configure(func(c *broker.Config) {
-			c.ACLs, c.AuditLog = broker.ACLSettings{Enable: true, SuperUsers: "User:admin"}, audit
+			c.ACLs = broker.ACLSettings{Enable: true, SuperUsers: "User:admin"}
+			c.AuditLog = audit
 		})).Addr()
 	settings = func(user string) string {
 		name := filepath.Join(t.TempDir(), user+".properties")
@@ -186,7 +187,8 @@ func TestTopologyACLs(t *testing.T) {
 // checkWhatTheUserOfAnAppMayNotDo needs the stopped app shop, which has run the plan p with the permissions of the user app.
 func checkWhatTheUserOfAnAppMayNotDo(l *leat, p *topology.Plan, settings func(user string) string) {
 	t := l.t
-	asApp, asAdmin := "--command-config="+settings("app"), "--command-config="+settings("admin")
+	asApp := "--command-config=" + settings("app")
+	asAdmin := "--command-config=" + settings("admin")
 	config, err := stream.LoadProperties(settings("app"))
 	if err != nil {
 		t.Fatal(err)
@@ -194,7 +196,8 @@ func checkWhatTheUserOfAnAppMayNotDo(l *leat, p *topology.Plan, settings func(us
 	config.AppID = "shop"
 
 	// The user may delete only some of the topics. A reset or a restore that began would leave an app that cannot start.
-	savepoint, topics := filepath.Join(t.TempDir(), "savepoint"), l.run("", "topic", "list", "--json", asAdmin)
+	savepoint := filepath.Join(t.TempDir(), "savepoint")
+	topics := l.run("", "topic", "list", "--json", asAdmin)
 	l.run("", "app", "save", "shop", savepoint, asApp)
 	const refusal = "nothing was changed: not authorized to delete the topics shop-counts-changelog"
 	l.refused(refusal, "app", "reset", "shop", "--yes", asApp)
@@ -218,7 +221,8 @@ func checkWhatTheUserOfAnAppMayNotDo(l *leat, p *topology.Plan, settings func(us
 	}
 
 	// Another app gets no permissions for the events of shop, unless it takes them over.
-	other, file := deploy.NewManifest(plan.Open(p), "shop-eu", nil), filepath.Join(t.TempDir(), "plan.json")
+	other := deploy.NewManifest(plan.Open(p), "shop-eu", nil)
+	file := filepath.Join(t.TempDir(), "plan.json")
 	grant := func() []string {
 		data, err := other.Encode()
 		if err = errors.Join(err, os.WriteFile(file, data, 0o600)); err != nil {
@@ -241,7 +245,9 @@ func checkWhatTheUserOfAnAppMayNotDo(l *leat, p *topology.Plan, settings func(us
 // The command leat rollup also uses its topics outside its topology.
 func TestTopologyACLsOfARollup(t *testing.T) {
 	t.Parallel()
-	l, dir, address := &leat{t: t}, t.TempDir(), brokertest.FreeAddress(t)
+	l := &leat{t: t}
+	dir := t.TempDir()
+	address := brokertest.FreeAddress(t)
 	settings, audit := l.startSecured()
 	asAdmin := "--command-config=" + settings("admin")
 	text := fmt.Sprintf("rules: [{name: r, match: up, by: [job], every: 30s, outputs: sum}]\nreceive: {listen: %q}\nsamples: {partitions: 1}\n"+
@@ -259,7 +265,9 @@ func TestTopologyACLsOfARollup(t *testing.T) {
 			return err
 		}
 		p := loaded.Program()
-		p.Args, p.Stdout, p.Stderr = append(args, "--data-dir", dir, "--http="), out, io.Discard
+		p.Args = append(args, "--data-dir", dir, "--http=")
+		p.Stdout = out
+		p.Stderr = io.Discard
 		return p.Run(ctx)
 	}
 	var out bytes.Buffer
@@ -279,7 +287,8 @@ func TestTopologyACLsOfARollup(t *testing.T) {
 	l.run("", "topology", "acls", "--file", exported, "--principal", "User:app", "--apply", asAdmin)
 
 	ctx, stop := context.WithCancel(t.Context())
-	ended, asApp := make(chan error, 1), "--command-config="+settings("app")
+	ended := make(chan error, 1)
+	asApp := "--command-config=" + settings("app")
 	go func() { ended <- rollup(ctx, io.Discard, "--create-topics=false", asApp) }()
 	defer func() {
 		stop()

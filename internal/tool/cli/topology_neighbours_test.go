@@ -49,7 +49,8 @@ func TestPermissionsOfNeighboursOnKafka(t *testing.T) {
 
 // checkNeighbours runs the apps "shop" and "shop-eu" with their generated permissions. The user of the first must reach nothing of the second.
 func checkNeighbours(t *testing.T, address, mechanism string) {
-	l, dir := &leat{t: t, addr: address}, t.TempDir()
+	l := &leat{t: t, addr: address}
+	dir := t.TempDir()
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -82,7 +83,8 @@ func checkNeighbours(t *testing.T, address, mechanism string) {
 			To(topology.NewTopic(app+"-totals", serde.String, serde.Int64))
 		p, err := top.Build()
 		must(err)
-		manifest, file := deploy.NewManifest(plan.Open(p), app, nil), filepath.Join(dir, "plan.json")
+		manifest := deploy.NewManifest(plan.Open(p), app, nil)
+		file := filepath.Join(dir, "plan.json")
 		encoded, err := manifest.Encode()
 		must(errors.Join(err, os.WriteFile(file, encoded, 0o600)))
 		return p, manifest, file
@@ -119,7 +121,8 @@ func checkNeighbours(t *testing.T, address, mechanism string) {
 		}
 	}
 	listed, err := connect("eu").Admin().ListTransactions(t.Context(), nil, nil)
-	if must(err); len(listed) < 2 {
+	must(err)
+	if len(listed) < 2 {
 		t.Fatalf("the transactional ids of shop-eu are %v", listed)
 	}
 	for id := range listed {

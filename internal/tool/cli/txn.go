@@ -158,7 +158,8 @@ func (s *session) printTransaction(d kadm.DescribedTransaction) error {
 	started, openFor := "-", "-"
 	if at := startOf(d); !at.IsZero() {
 		open := time.Since(at)
-		view.Started, view.OpenFor = new(at.UnixMilli()), new(open.Milliseconds())
+		view.Started = new(at.UnixMilli())
+		view.OpenFor = new(open.Milliseconds())
 		started, openFor = at.Format(time.RFC3339), open.Round(time.Millisecond).String()
 	}
 	return s.print(view, func(w io.Writer) {
@@ -330,14 +331,17 @@ func (s *session) fence(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID, req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = &id, d.TimeoutMillis, -1, -1
+	req.TransactionalID = &id
+	req.TransactionTimeoutMillis = d.TimeoutMillis
+	req.ProducerID = -1
+	req.ProducerEpoch = -1
 	for {
 		resp, err := req.RequestWith(ctx, s)
 		if err == nil {
 			err = kerr.ErrorForCode(resp.ErrorCode)
 		}
 		// CONCURRENT_TRANSACTIONS means that the abort is in progress.
-		if err == nil || !errors.Is(err, kerr.ConcurrentTransactions) && !kerr.IsRetriable(err) {
+		if err == nil || (!errors.Is(err, kerr.ConcurrentTransactions) && !kerr.IsRetriable(err)) {
 			return err
 		}
 		select {
@@ -398,7 +402,8 @@ func (s *session) endTransaction(ctx context.Context, p producerJSON, commit boo
 		CoordinatorEpoch: max(0, p.CoordinatorEpoch), Topics: topics}) // -1: no coordinator has ended a transaction here
 	if err == nil {
 		result, ok := written[p.ProducerID].Topics[p.Topic].Partitions[p.Partition]
-		if err = result.Err; !ok {
+		err = result.Err
+		if !ok {
 			err = errors.New("the broker did not answer for the partition")
 		}
 	}

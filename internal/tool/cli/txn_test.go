@@ -54,7 +54,9 @@ func read[T any](l *leat, args ...string) T {
 
 func TestShowTransactions(t *testing.T) {
 	l := newLeat(t)
-	topic, open, ended := name("t"), name("open"), name("ended")
+	topic := name("t")
+	open := name("open")
+	ended := name("ended")
 	l.run("", "topic", "create", topic, "--partitions", "3", "--replication-factor", "1")
 	if err := l.openTransaction(ended, topic, 1).EndTransaction(t.Context(), true); err != nil {
 		t.Fatal(err)
@@ -62,7 +64,8 @@ func TestShowTransactions(t *testing.T) {
 	// The client gets the response before the markers are written.
 	deadline := time.Now().Add(time.Minute)
 	for state := ""; state != "CompleteCommit"; time.Sleep(10 * time.Millisecond) {
-		if state = read[txnDescriptionJSON](l, "txn", "describe", ended).State; time.Now().After(deadline) {
+		state = read[txnDescriptionJSON](l, "txn", "describe", ended).State
+		if time.Now().After(deadline) {
 			t.Fatalf("the transaction stays in %s", state)
 		}
 	}

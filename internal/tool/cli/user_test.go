@@ -14,7 +14,8 @@ func TestUser(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("node.id", "1"), brokertest.Set("login.max.cpu.percent", "100"),
 		brokertest.Set("listeners", "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"))
-	admin, user := &leat{t: t, addr: b.Addr()}, &leat{t: t, addr: b.Running().ListenerAddr("SASL_PLAINTEXT")}
+	admin := &leat{t: t, addr: b.Addr()}
+	user := &leat{t: t, addr: b.Running().ListenerAddr("SASL_PLAINTEXT")}
 	check := func(bits int, password string, want bool) {
 		t.Helper()
 		file := filepath.Join(t.TempDir(), "client.properties")

@@ -132,19 +132,23 @@ func (s *session) loadApp(ctx context.Context, ports *status.Lease, g groupRow) 
 	}
 	if len(a.answering()) == 0 {
 		var hidden bool
-		if a.plan, hidden, err = s.storedPlan(ctx, a.App); err != nil {
+		a.plan, hidden, err = s.storedPlan(ctx, a.App)
+		if err != nil {
 			return nil, err
 		}
-		if topics = topicsOf(a.plan); hidden {
+		topics = topicsOf(a.plan)
+		if hidden {
 			topics.Topics = []string{plan.ManifestTopicName(a.App)} // everyone may read an empty list of topics
 		}
 	}
 	if len(a.processes) == 0 {
-		if a.absence, err = s.absenceOf(ctx, g, a.plan != nil); err != nil {
+		a.absence, err = s.absenceOf(ctx, g, a.plan != nil)
+		if err != nil {
 			return nil, err
 		}
 	}
-	if a.Access, err = s.accessTo(ctx, topics.Topics); err != nil {
+	a.Access, err = s.accessTo(ctx, topics.Topics)
+	if err != nil {
 		return nil, err
 	}
 	a.graph.Add(topics)
@@ -152,7 +156,8 @@ func (s *session) loadApp(ctx context.Context, ports *status.Lease, g groupRow) 
 	a.graph.FindHolders()
 	a.EntityNames = a.findEntities()
 	a.addUpProblems()
-	a.State, a.HasRollups = a.stateIn(group.State), hasRollups(&a.graph)
+	a.State = a.stateIn(group.State)
+	a.HasRollups = hasRollups(&a.graph)
 	return a, nil
 }
 
@@ -192,16 +197,19 @@ func (p *processRow) ask(ctx context.Context, ports *status.Lease) error {
 func plausible(g *status.Graph) bool {
 	parts := len(g.Operators) + len(g.Edges) + len(g.Sources) + len(g.Stores) + len(g.Topics) + len(g.DeadLetters)
 	for _, o := range g.Operators {
-		if parts += len(o.HotKeys) + len(o.Dropped); min(o.InRate, o.OutRate, o.Busy, o.DecodingJSON) < 0 || max(o.InRate, o.OutRate, o.Busy, o.DecodingJSON) > 1e15 {
+		parts += len(o.HotKeys) + len(o.Dropped)
+		if min(o.InRate, o.OutRate, o.Busy, o.DecodingJSON) < 0 || max(o.InRate, o.OutRate, o.Busy, o.DecodingJSON) > 1e15 {
 			return false
 		}
-		if parts += len(o.Decisions); slices.ContainsFunc(o.Decisions, func(d status.DecisionRate) bool { return d.Rate < 0 || d.Rate > 1e15 }) {
+		parts += len(o.Decisions)
+		if slices.ContainsFunc(o.Decisions, func(d status.DecisionRate) bool { return d.Rate < 0 || d.Rate > 1e15 }) {
 			return false
 		}
 		if o.Rollup == nil {
 			continue
 		}
-		if parts += len(o.Rollup.Rules); slices.ContainsFunc(o.Rollup.Rules, func(r rollupinfo.RuleFigures) bool { return len(r.Labels) > rollupinfo.KeptLabels }) {
+		parts += len(o.Rollup.Rules)
+		if slices.ContainsFunc(o.Rollup.Rules, func(r rollupinfo.RuleFigures) bool { return len(r.Labels) > rollupinfo.KeptLabels }) {
 			return false
 		}
 	}
@@ -223,11 +231,13 @@ func (a *app) answering() []processRow {
 // storedPlan returns the plan that an app ran last. It is nil if there is none that the visitor can read. hidden reports
 // that an ACL or an exclusion is the reason.
 func (s *session) storedPlan(ctx context.Context, name string) (m *deploy.Manifest, hidden bool, err error) {
-	if hidden = s.console.excludes(plan.ManifestTopicName(name)); hidden || !plan.ValidName(name) {
+	hidden = s.console.excludes(plan.ManifestTopicName(name))
+	if hidden || !plan.ValidName(name) {
 		return nil, hidden, nil
 	}
 	m, err = plantopic.ReadManifest(ctx, s.client, name)
-	if hidden = errors.Is(err, client.ErrNotAuthorized); hidden || errors.Is(err, deploy.ErrManifest) {
+	hidden = errors.Is(err, client.ErrNotAuthorized)
+	if hidden || errors.Is(err, deploy.ErrManifest) {
 		return nil, hidden, nil
 	}
 	return m, false, err
@@ -240,7 +250,8 @@ func topicsOf(m *deploy.Manifest) *status.Graph {
 		return g
 	}
 	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
-		if g.Topics = append(g.Topics, t.Topic); t.Role == "sink" && t.Value == "" { // only dead letters have no serde
+		g.Topics = append(g.Topics, t.Topic)
+		if t.Role == "sink" && t.Value == "" { // only dead letters have no serde
 			g.DeadLetters = append(g.DeadLetters, t.Topic)
 		}
 	}
@@ -277,7 +288,9 @@ func (a *app) combine() {
 		if a.Access != seeRecords {
 			p.status.Withhold()
 		}
-		if p.State, p.LastError = p.status.State, p.status.LastError; p.LastError != "" {
+		p.State = p.status.State
+		p.LastError = p.status.LastError
+		if p.LastError != "" {
 			p.LastErrorTime = p.status.LastErrorTime.UnixMilli()
 		}
 		if p.status.Paused {
@@ -299,7 +312,8 @@ func (a *app) combine() {
 	// Only Topics were checked, and any member can name a dead-letter topic.
 	a.graph.DeadLetters = slices.DeleteFunc(a.graph.DeadLetters, func(name string) bool { return !slices.Contains(a.graph.Topics, name) })
 	if a.Access == seeTasks {
-		a.graph, a.plan = status.Graph{}, nil
+		a.graph = status.Graph{}
+		a.plan = nil
 	}
 }
 
@@ -329,8 +343,11 @@ func (a *app) catchUp() (sum *report.CatchUp) {
 	shrinks := true
 	for _, p := range a.answering() {
 		if r := p.status.CatchUp; r != nil {
-			sum, shrinks = cmp.Or(sum, &report.CatchUp{}), shrinks && r.SecondsLeft > 0
-			sum.Total, sum.Left, sum.SecondsLeft = sum.Total+r.Total, sum.Left+r.Left, max(sum.SecondsLeft, r.SecondsLeft)
+			sum = cmp.Or(sum, &report.CatchUp{})
+			shrinks = shrinks && r.SecondsLeft > 0
+			sum.Total += r.Total
+			sum.Left += r.Left
+			sum.SecondsLeft = max(sum.SecondsLeft, r.SecondsLeft)
 		}
 	}
 	if !shrinks {

@@ -37,7 +37,8 @@ func (*heavy) UnmarshalJSON([]byte) error {
 
 func TestAppThatMostlyDecodes(t *testing.T) {
 	t.Parallel()
-	f, top := newFixture(t), topology.New()
+	f := newFixture(t)
+	top := topology.New()
 	f.topic("clicks", 1)
 	f.produce("clicks", 100_000, func(int) (int, record.Record) { return 0, record.Record{Key: []byte("k"), Value: []byte("{}")} })
 	top.From(topology.NewTopic("clicks", serde.String, serde.JSON[heavy]())).ToTable("last-click")

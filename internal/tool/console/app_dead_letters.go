@@ -97,17 +97,20 @@ func lettersPage(ctx context.Context, r *request) (any, error) {
 			return nil, err
 		}
 		t.sortGroups()
-		t.Warnings, t.Expiries = report.OverwriteWarnings(), report.ExpiryWarnings()
+		t.Warnings = report.OverwriteWarnings()
+		t.Expiries = report.ExpiryWarnings()
 		d.Topics = append(d.Topics, t)
 	}
 	return d, nil
 }
 
 func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool, formats map[string]recordFormats) error {
-	if t.More = t.Waiting == countedDeadLetters; t.More {
+	t.More = t.Waiting == countedDeadLetters
+	if t.More {
 		return errEnoughDeadLetters
 	}
-	if t.Waiting++; incomplete {
+	t.Waiting++
+	if incomplete {
 		t.Incomplete++
 	}
 	_, about := plan.SplitDeadLetter(letter.Headers)
@@ -134,19 +137,24 @@ func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool,
 		format = recordFormats{Key: string(about[plan.HeaderKeyFormat]), Value: string(about[plan.HeaderValueFormat])}
 	}
 	one.Example = t.schemas.newRecordRow(client.Partition{Topic: t.Topic, Partition: partition}, letter, format, cellBytes)
-	if groups = append(groups, one); len(groups) > maxVariants {
+	groups = append(groups, one)
+	if len(groups) > maxVariants {
 		for _, variant := range groups[1:] {
 			groups[0].add(variant)
 		}
-		groups, groups[0].Similar = groups[:1], true
+		groups = groups[:1]
+		groups[0].Similar = true
 	}
 	t.causes[key] = groups
 	return nil
 }
 
 func (g *letterGroup) add(other letterGroup) {
-	g.Count, g.Incomplete, g.Redrives = g.Count+other.Count, g.Incomplete+other.Incomplete, max(g.Redrives, other.Redrives)
-	g.First, g.Last = min(g.First, other.First), max(g.Last, other.Last)
+	g.Count += other.Count
+	g.Incomplete += other.Incomplete
+	g.Redrives = max(g.Redrives, other.Redrives)
+	g.First = min(g.First, other.First)
+	g.Last = max(g.Last, other.Last)
 }
 
 func (t *letterTopic) sortGroups() {

@@ -79,9 +79,11 @@ func fold(operators []operatorRow, arrows []arrow) ([]operatorRow, []arrow) {
 		passes := true
 		for i, a := range arrows {
 			if a.To == o.Name {
-				in, passes = append(in, i), passes && a.Carries != ""
+				in = append(in, i)
+				passes = passes && a.Carries != ""
 			} else if a.From == o.Name {
-				out, passes = append(out, i), passes && a.Carries != a.To && a.Carries != ""
+				out = append(out, i)
+				passes = passes && a.Carries != a.To && a.Carries != ""
 			}
 		}
 		if !passes || len(in) != 1 || len(out) == 0 || !o.unnamed() || o.Store != "" || o.Topic != "" || o.Role == prop.Repartition || o.Loses() {
@@ -91,7 +93,9 @@ func fold(operators []operatorRow, arrows []arrow) ([]operatorRow, []arrow) {
 		before := arrows[in[0]]
 		for _, i := range out {
 			steps := slices.Concat(before.steps, []string{o.step()}, arrows[i].steps)
-			arrows[i].From, arrows[i].steps = before.From, steps[:min(len(steps), 99)] // a hostile graph must not need quadratic memory
+			// a hostile graph must not need quadratic memory
+			arrows[i].From = before.From
+			arrows[i].steps = steps[:min(len(steps), 99)]
 		}
 		arrows = slices.Delete(arrows, in[0], in[0]+1)
 	}
@@ -100,14 +104,16 @@ func fold(operators []operatorRow, arrows []arrow) ([]operatorRow, []arrow) {
 
 // Drawing returns the picture, or nil if the topology is too large for one.
 func (d topologyData) Drawing() *drawing {
-	out, byName := &drawing{}, map[string]operatorRow{}
+	out := &drawing{}
+	byName := map[string]operatorRow{}
 	for _, o := range d.Operators {
 		byName[o.Name] = o
 	}
 	for _, e := range d.Edges {
 		a := arrow{Edge: e}
 		if o, flows := byName[e.Carries]; flows {
-			a.Rate, a.Link = shortRate(o.OutRate), o.Link
+			a.Rate = shortRate(o.OutRate)
+			a.Link = o.Link
 		}
 		out.Arrows = append(out.Arrows, a)
 	}
@@ -121,12 +127,15 @@ func (d topologyData) Drawing() *drawing {
 	index := map[string]int{}
 	for i, o := range operators {
 		b := d.boxOf(o)
-		out.Boxes, heights, index[o.Name] = append(out.Boxes, b), append(heights, b.Height), i
+		out.Boxes = append(out.Boxes, b)
+		heights = append(heights, b.Height)
+		index[o.Name] = i
 	}
 	for _, a := range out.Arrows {
 		edges = append(edges, layoutEdge{From: index[a.From], To: index[a.To], LabelWidth: a.Width()})
 	}
-	if out.Layout = newLayout(heights, edges); out.Layout == nil {
+	out.Layout = newLayout(heights, edges)
+	if out.Layout == nil {
 		return nil
 	}
 	for i := range out.Boxes {
@@ -148,13 +157,18 @@ func (d topologyData) boxOf(o operatorRow) box {
 	case o.unnamed() && o.Store == "" && o.Topic == "" && !o.Loses(): // a problem names its operator
 		b.Title = o.step()
 	}
-	if b.Title = lastRunes(b.Title, 25); o.Loses() {
+	b.Title = lastRunes(b.Title, 25)
+	if o.Loses() {
 		b.Height += stripHeight
 	}
 	if at := slices.IndexFunc(d.Stores, func(s storeRow) bool { return s.Name == o.Store }); at >= 0 {
-		b.Stored, b.StoreY, b.Height = &d.Stores[at], b.Height, b.Height+stripHeight
+		b.Stored = &d.Stores[at]
+		b.StoreY = b.Height
+		b.Height += stripHeight
 	} else if at := slices.IndexFunc(d.Entities, func(e entityRow) bool { return e.Link == o.Link }); at >= 0 {
-		b.Entity, b.StoreY, b.Height = &d.Entities[at], b.Height, b.Height+stripHeight
+		b.Entity = &d.Entities[at]
+		b.StoreY = b.Height
+		b.Height += stripHeight
 	}
 	return b
 }

@@ -159,7 +159,8 @@ func newAppShowcase(t *testing.T) (*fixture, []showcase) {
 				i++
 				r := &topology.Record[string, sale]{Key: fmt.Sprint("sale-", 100_000+i), Time: time.Now(), Value: sale{countries[i*7%13], int64(i * 7919 % 45_000), "EUR"}}
 				if i%997 == 0 {
-					r.Value.Country, r.Value.Currency = "JP", "JPY"
+					r.Value.Country = "JP"
+					r.Value.Currency = "JPY"
 				} else if i%41 == 0 {
 					r.Time = r.Time.Add(-2 * time.Minute)
 				}

@@ -145,7 +145,8 @@ func operatorPage(ctx context.Context, r *request) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
 	defer cancel()
-	if err = errAppRecords; a.Access == seeRecords {
+	err = errAppRecords
+	if a.Access == seeRecords {
 		d.Samples, err = a.samples(ctx, r.ports, sampled)
 	}
 	if err != nil {

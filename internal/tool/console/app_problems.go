@@ -55,7 +55,9 @@ func (s *session) absenceOf(ctx context.Context, g groupRow, hasPlan bool) (abse
 	if s.isReplaced(ctx, g.Name) {
 		return harmless, nil
 	}
-	intent, since, err := plantopic.NoIntent, time.Time{}, error(nil)
+	intent := plantopic.NoIntent
+	since := time.Time{}
+	var err error
 	if hasPlan {
 		intent, since, err = plantopic.ReadIntent(ctx, s.client, g.Name)
 	}
@@ -135,7 +137,8 @@ func (a *app) advice() []problem {
 	var busy, decoding float64
 	var most status.Operator
 	for _, o := range a.graph.Operators {
-		if busy, decoding = busy+o.Busy, decoding+o.DecodingJSON; o.DecodingJSON > most.DecodingJSON {
+		busy, decoding = busy+o.Busy, decoding+o.DecodingJSON
+		if o.DecodingJSON > most.DecodingJSON {
 			most = o
 		}
 	}
@@ -177,7 +180,8 @@ func (a *app) pageOf(p status.Problem) (path, text string) {
 func (a *app) problemsAt(path string, others bool) []problem {
 	problems := slices.DeleteFunc(append(a.problems(), a.advice()...), func(p problem) bool { return !others && p.Link != path })
 	for i := range problems {
-		if problems[i].App = ""; problems[i].Link == path {
+		problems[i].App = ""
+		if problems[i].Link == path {
 			problems[i].Link = ""
 		}
 	}
@@ -189,10 +193,12 @@ func appProblems(apps []appRow, most int) (problems []problem) {
 	for _, row := range apps {
 		problems = append(problems, row.Problems...)
 	}
-	if problems = bySeverity(problems); len(problems) > most {
+	problems = bySeverity(problems)
+	if len(problems) > most {
 		more := problem{Severity: problems[most].Severity, Title: "Apps have " + count(len(problems)-most, "more problem"), Action: "The page of each app lists all of its own."}
 		if most < listedProblems {
-			more.Link, more.LinkText = "/apps", "Show apps"
+			more.Link = "/apps"
+			more.LinkText = "Show apps"
 		}
 		return append(problems[:most], more)
 	}

@@ -55,10 +55,14 @@ type resultChart struct {
 
 // Chart returns the chart of a series, whose line is empty if it has no point. The scale includes zero.
 func (resultsData) Chart(points []rollupinfo.ResultPoint) (c resultChart) {
-	if points = points[max(0, len(points)-rollupinfo.ShownPoints):]; len(points) == 0 {
+	points = points[max(0, len(points)-rollupinfo.ShownPoints):]
+	if len(points) == 0 {
 		return c
 	}
-	first, last, low, high := points[0], points[len(points)-1], 0.0, 0.0
+	first := points[0]
+	last := points[len(points)-1]
+	low := 0.0
+	high := 0.0
 	for _, p := range points {
 		low, high = min(low, p.Value), max(high, p.Value)
 	}

@@ -95,7 +95,9 @@ func rollupsPage(ctx context.Context, r *request) (any, error) {
 			d.Dropped[reason] += n
 		}
 	}
-	d.Series, d.HeldBy, d.HeldAt = all.Series, all.HeldBy, all.HeldAt
+	d.Series = all.Series
+	d.HeldBy = all.HeldBy
+	d.HeldAt = all.HeldAt
 	taken := map[string]bool{}
 	for _, rule := range all.Rules {
 		taken[rule.Name] = true
@@ -105,7 +107,8 @@ func rollupsPage(ctx context.Context, r *request) (any, error) {
 		}
 		d.Rules = append(d.Rules, row)
 	}
-	d.Metrics, d.Senders = []metricRow{}, []senderRow{}
+	d.Metrics = []metricRow{}
+	d.Senders = []senderRow{}
 	for _, o := range a.graph.Operators {
 		if a.Access != seeRecords || o.Rollup == nil || o.Rollup.Series == 0 {
 			continue
@@ -115,7 +118,7 @@ func rollupsPage(ctx context.Context, r *request) (any, error) {
 			d.Problems = append(d.Problems, problem{Severity: warning, Title: "The metrics and senders are incomplete", Action: quoted(errorText(err)) + "."})
 		}
 		d.add(survey, taken)
-		d.Counting = d.Counting || !complete && err == nil
+		d.Counting = d.Counting || (!complete && err == nil)
 	}
 	return d, nil
 }

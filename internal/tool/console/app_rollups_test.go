@@ -35,7 +35,8 @@ func startRollup(t *testing.T, options ...brokertest.Option) (*fixture, *metrics
 		{Name: "job", Match: "http_requests_total", By: []string{"status"}, Every: every, Outputs: []rollup.Output{rollup.Rate}},
 		{Name: "queues", Match: "queue_length", By: []string{"job"}, Every: every, Outputs: []rollup.Output{rollup.Last}},
 	}}
-	top, samples := topology.New(), rollup.NewTopic("samples")
+	top := topology.New()
+	samples := rollup.NewTopic("samples")
 	rollup.Aggregate(top.From(samples), "rules", config).To(topology.NewTopic("results", serde.String, serde.JSON[rollup.Sample]()))
 	app, _ := f.runApp("metrics", top)
 	receiver, err := metrics.NewReceiver(app.Writer(samples), metrics.Config{Rollup: config})
@@ -99,7 +100,8 @@ func TestRollupShowsWhatToCut(t *testing.T) {
 		"go_gc_duration_seconds[] 5 [] 0 false", "queue_length[queues] 1 [] 0 false",
 		"billing: 1 instances, 1 series, 2 min", "shop: 5 instances, 65 series, 0 min", "cart: 2 instances, 30 series, 0 min",
 	}
-	if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(want))) || !strings.HasPrefix(d.Rules[1].HeldBy, "queue_length{") {
+	slices.Sort(got)
+	if !slices.Equal(got, slices.Sorted(slices.Values(want))) || !strings.HasPrefix(d.Rules[1].HeldBy, "queue_length{") {
 		t.Errorf("got %q, and the rule waits for %s", got, d.Rules[1].HeldBy)
 	}
 	f.until("/", "without: [user_id]")

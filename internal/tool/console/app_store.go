@@ -22,7 +22,8 @@ type storeData struct {
 // Window formats the window of a row. It does not repeat the day.
 func (storeData) Window(r status.Row) string {
 	const clock = "15:04:05.999"
-	start, end := time.UnixMilli(orZero(r.WindowStart)).UTC(), time.UnixMilli(orZero(r.WindowEnd)).UTC()
+	start := time.UnixMilli(orZero(r.WindowStart)).UTC()
+	end := time.UnixMilli(orZero(r.WindowEnd)).UTC()
 	text := start.Format(time.DateOnly+" "+clock) + " – "
 	if day := end.Format(time.DateOnly); day != start.Format(time.DateOnly) {
 		text += day + " "

@@ -112,7 +112,8 @@ func (r *request) survey(ctx context.Context, a *app, operator string) (sum *rol
 
 // add adds the survey of an operator. taken has the names of the rules that exist.
 func (d *surveyData) add(s *rollupinfo.Survey, taken map[string]bool) {
-	if d.Live += s.Series; s.Tasks > 0 {
+	d.Live += s.Series
+	if s.Tasks > 0 {
 		d.Counted = min(cmp.Or(d.Counted, s.Time), s.Time)
 	}
 	for i := range s.Metrics[:min(len(s.Metrics), shownMetrics)] {
@@ -150,7 +151,9 @@ func newMetricRow(s *rollupinfo.Survey, m *rollupinfo.SurveyedMetric, taken map[
 	case without == nil:
 		row.NoRule = "Removing one label would save less than a third of its series."
 	default:
-		row.Without, row.Rule, row.Exact = without, ruleText(m.Name, without, row.Counter, taken), sets.IsExact() && !row.Estimated
+		row.Without = without
+		row.Rule = ruleText(m.Name, without, row.Counter, taken)
+		row.Exact = sets.IsExact() && !row.Estimated
 	}
 	if row.Rule == "" {
 		row.Remaining = 0
@@ -177,7 +180,9 @@ func bestCut(m *rollupinfo.SurveyedMetric) (without []string, sets rollupinfo.Sk
 	least := 2*m.Series/3 + 1 // a smaller saving could be an error of the estimate
 	try := func(labels []string, remaining rollupinfo.Sketch) {
 		if len(labels) > 0 && remaining.Count() < least {
-			without, sets, least = labels, remaining, remaining.Count()
+			without = labels
+			sets = remaining
+			least = remaining.Count()
 		}
 	}
 	try(process, m.All.Pooled)
@@ -209,7 +214,8 @@ func ruleText(metric string, without []string, counter bool, taken map[string]bo
 	if !plainName.MatchString(metric) {
 		metric = "{" + strconv.Quote(metric) + "}"
 	}
-	output, labels := "last", []string{}
+	output := "last"
+	labels := []string{}
 	if counter {
 		output = "total"
 	}

@@ -28,7 +28,7 @@ func (a *revenueApp) hides(text string) {
 	a.t.Helper()
 	for _, page := range revenuePages {
 		for _, path := range []string{"/apps/revenue" + page, "/api/apps/revenue" + page} {
-			if status, body := a.send(path, nil); strings.Contains(body, text) || status != http.StatusOK && status != http.StatusForbidden {
+			if status, body := a.send(path, nil); strings.Contains(body, text) || (status != http.StatusOK && status != http.StatusForbidden) {
 				a.t.Errorf("%s must not show %q: %d %s", path, text, status, body)
 			}
 		}

@@ -57,7 +57,8 @@ func topologyPage(ctx context.Context, r *request) (any, error) {
 		appRow: a.row(), Operators: a.operators(), Edges: append([]status.Edge{}, a.graph.Edges...), Sources: []sourceRow{}, Stores: []storeRow{},
 		Entities: a.entityRows(), Unfolded: r.FormValue("operators") == "all",
 	}
-	d.appHistory, d.Problems = r.history.addApp(time.Now(), d.appRow), a.problemsAt(link("apps", a.App), true)
+	d.appHistory = r.history.addApp(time.Now(), d.appRow)
+	d.Problems = a.problemsAt(link("apps", a.App), true)
 	for _, s := range a.graph.Sources {
 		d.Sources = append(d.Sources, sourceRow{s, operatorRow{Operator: orZero(a.graph.Operator(s.Operator))}})
 	}

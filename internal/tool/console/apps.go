@@ -41,7 +41,8 @@ func (a *app) row() appRow {
 		row.Tasks += len(p.Tasks)
 	}
 	for _, o := range a.operators() {
-		switch add(&row.Dropped, new(int64(o.AllDropped()))); o.Role {
+		add(&row.Dropped, new(int64(o.AllDropped())))
+		switch o.Role {
 		case prop.Source:
 			add(&row.In, &o.InRate)
 		case prop.Sink:
@@ -86,13 +87,15 @@ type appSurvey struct {
 func (s *session) apps(ctx context.Context, now *snapshot) []appRow {
 	v := &s.appSurvey
 	v.mu.Lock()
-	if v.done == nil || !v.ended.IsZero() && time.Since(v.ended) > s.console.refresh/2 {
-		v.done, v.ended = make(chan struct{}), time.Time{}
+	if v.done == nil || (!v.ended.IsZero() && time.Since(v.ended) > s.console.refresh/2) {
+		v.done = make(chan struct{})
+		v.ended = time.Time{}
 		go func() {
 			rows := s.surveyApps(now)
 			v.mu.Lock()
 			defer v.mu.Unlock()
-			v.rows, v.ended = rows, time.Now()
+			v.rows = rows
+			v.ended = time.Now()
 			close(v.done)
 		}()
 	}

@@ -27,7 +27,8 @@ func newChart(points []point) chart { return chartIn("", points) }
 
 // newDurationChart returns the chart of values in milliseconds, in a unit that fits the greatest one.
 func newDurationChart(points []point) chart {
-	unit, ms := " s", 1e3
+	unit := " s"
+	ms := 1e3
 	for _, p := range points {
 		switch {
 		case p.Value >= 10*864e5:
@@ -49,7 +50,9 @@ func chartIn(unit string, points []point) chart {
 	if len(points) < 2 {
 		return chart{}
 	}
-	first, last, highest := points[0], points[len(points)-1], 0.0
+	first := points[0]
+	last := points[len(points)-1]
+	highest := 0.0
 	for _, p := range points {
 		highest = max(highest, p.Value)
 	}

@@ -30,7 +30,8 @@ func TestAllPages(t *testing.T) {
 	if address == "" {
 		address = brokertest.Start(t, brokertest.InMemoryDisk()).Addr()
 	}
-	f, name := fixtureOn(t, address), fmt.Sprint("pages-", time.Now().UnixNano())
+	f := fixtureOn(t, address)
+	name := fmt.Sprint("pages-", time.Now().UnixNano())
 	f.topic(name, 4, "retention.ms=259200000")
 	f.produce(name, 2000, sampleOrder)
 	f.commit(name, name, 1, 2, 3, 4)
@@ -127,7 +128,8 @@ func TestOtherSitesAndHostsAreRefused(t *testing.T) {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.IPv6loopback}), "GET", "/api/token", nil)
 		r.RemoteAddr = remote
-		if f.console.ServeHTTP(w, r); w.Code != want || !strings.HasPrefix(w.Header().Get("Content-Security-Policy"), "default-src 'none'") {
+		f.console.ServeHTTP(w, r)
+		if w.Code != want || !strings.HasPrefix(w.Header().Get("Content-Security-Policy"), "default-src 'none'") {
 			t.Errorf("%s: got %d, %v", remote, w.Code, w.Header())
 		}
 	}
@@ -181,7 +183,8 @@ func TestWorksOnlyForVisitors(t *testing.T) {
 	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	var opened, closed atomic.Int32
 	f := fixtureWith(t, []string{b.Addr()}, func(c *Console) {
-		c.refresh, c.linger = 10*time.Millisecond, 0
+		c.refresh = 10 * time.Millisecond
+		c.linger = 0
 		c.cfg.Visitor = Anonymous(client.Config{Bootstrap: []string{b.Addr()}, Dialer: func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := b.Dial(ctx, network, address)
 			if err != nil {
@@ -196,7 +199,8 @@ func TestWorksOnlyForVisitors(t *testing.T) {
 		defer f.console.mu.Unlock()
 		return len(f.console.sessions) == 0 && opened.Load() == closed.Load()
 	}
-	if f.send("/favicon.ico", nil); !idle() || opened.Load() > 0 {
+	f.send("/favicon.ico", nil)
+	if !idle() || opened.Load() > 0 {
 		t.Error("the console works without a visitor")
 	}
 	for range 2 {
@@ -222,10 +226,12 @@ func TestOverviewOfALargeCluster(t *testing.T) {
 	}
 	for range 5 {
 		t.Run("load", func(t *testing.T) {
-			cold, start := fixtureOn(t, f.bootstrap...), time.Now()
+			cold := fixtureOn(t, f.bootstrap...)
+			start := time.Now()
 			page := cold.text("/")
 			took := time.Since(start)
-			if t.Log(took); took > 500*time.Millisecond {
+			t.Log(took)
+			if took > 500*time.Millisecond {
 				t.Error("the overview took more than half a second")
 			}
 			if !strings.Contains(page, "Groups<dd>1,000") || strings.Contains(page, "could not load") {

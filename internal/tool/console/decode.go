@@ -55,10 +55,12 @@ func decodeAs(format string, b []byte, limit int) (v decodedValue, ok bool) {
 		for n < len(b) && !utf8.RuneStart(b[n]) {
 			n--
 		}
-		v.Text, v.Truncated = string(b[:n]), n < len(b)
+		v.Text = string(b[:n])
+		v.Truncated = n < len(b)
 	case name == "hex":
 		n := min(len(b), limit/3)
-		v.Text, v.Truncated = fmt.Sprintf("% x", b[:n]), n < len(b)
+		v.Text = fmt.Sprintf("% x", b[:n])
+		v.Truncated = n < len(b)
 	case name == "bool" && len(b) == 1 && b[0] <= 1:
 		v.Text = strconv.FormatBool(b[0] == 1)
 	case name == "int32" && len(b) == 4:
@@ -77,12 +79,15 @@ func decodeAs(format string, b []byte, limit int) (v decodedValue, ok bool) {
 
 // decodeWrapped decodes the formats that add something to an inner format.
 func decodeWrapped(name, inner string, b []byte, limit int) (v decodedValue, ok bool) {
-	n, note := len(b), ""
+	n := len(b)
+	note := ""
 	switch {
 	case name == "pointer", name == "typed":
 	case name == "migrated":
 		version, value := statekey.CutTag(b)
-		if b, note = value, fmt.Sprint("version ", version, " of the type"); version == 1 {
+		b = value
+		note = fmt.Sprint("version ", version, " of the type")
+		if version == 1 {
 			inner = "" // the serde may have changed with the type
 		}
 	case name == "windowed" && n >= 8:
@@ -101,7 +106,8 @@ func decodeWrapped(name, inner string, b []byte, limit int) (v decodedValue, ok 
 		if !ok {
 			return v, false
 		}
-		b, note = key, "version from "+exactTimeText(from)
+		b = key
+		note = "version from " + exactTimeText(from)
 	case name == "version" && n == 1 && b[0] == statekey.RemovedVersion:
 		b, note = nil, "removed"
 	case name == "version" && n >= 1 && b[0] == statekey.ValueVersion:

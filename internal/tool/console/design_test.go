@@ -98,7 +98,9 @@ func (f *fixture) trade(billing, shipping *kgo.Client) {
 //	LEAT_TEST_SCREENSHOTS=DIR   write all screenshots there
 //	LEAT_UPDATE_DOCS=1          write the screenshots of docs/operations/console.md
 func TestDesign(t *testing.T) {
-	axe, all, docs := os.Getenv("LEAT_TEST_AXE"), os.Getenv("LEAT_TEST_SCREENSHOTS"), os.Getenv("LEAT_UPDATE_DOCS")
+	axe := os.Getenv("LEAT_TEST_AXE")
+	all := os.Getenv("LEAT_TEST_SCREENSHOTS")
+	docs := os.Getenv("LEAT_UPDATE_DOCS")
 	if axe+all+docs == "" {
 		t.Skip("set LEAT_TEST_AXE, LEAT_TEST_SCREENSHOTS or LEAT_UPDATE_DOCS")
 	}

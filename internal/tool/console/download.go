@@ -59,7 +59,8 @@ func (f *recordFile) flush(least int) error {
 	f.w.Header().Set("Content-Type", "application/jsonl")
 	f.w.Header().Set("Content-Disposition", fmt.Sprintf("attachment; filename=%q", f.topic.Name+".jsonl"))
 	err := write(f.w, f.lines)
-	f.lines, f.started = f.lines[:0], true
+	f.lines = f.lines[:0]
+	f.started = true
 	return err
 }
 

@@ -66,7 +66,8 @@ func (a *app) entityRow(name string) entityRow {
 		if d.Kind != "command" {
 			continue
 		}
-		if row.Commands += d.Rate; d.Result == entityinfo.Rejected {
+		row.Commands += d.Rate
+		if d.Result == entityinfo.Rejected {
 			row.Rejected += d.Rate
 		}
 	}
@@ -150,11 +151,14 @@ func entityPage(ctx context.Context, r *request) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
 	defer cancel()
-	if d.Latest, err = r.latestEvents(ctx, name); err != nil {
+	d.Latest, err = r.latestEvents(ctx, name)
+	if err != nil {
 		d.Problems = append(d.Problems, problem{Severity: warning, Title: "Some of the latest events are missing", Action: quoted(errorText(err)) + "."})
 	}
 	keys, err := r.askEntity(ctx, a, name, url.Values{})
-	if d.ParkedKeys, d.CallingKeys = keys.Parked, keys.Calls; err != nil {
+	d.ParkedKeys = keys.Parked
+	d.CallingKeys = keys.Calls
+	if err != nil {
 		d.Problems = append(d.Problems, problem{Severity: warning, Title: "Rates, parked messages and calls can be missing", Action: quoted(errorText(err)) + "."})
 	}
 	return d, nil
@@ -162,7 +166,8 @@ func entityPage(ctx context.Context, r *request) (any, error) {
 
 // byType adds up the decisions for each type, with commands first, and returns those that were refusals.
 func byType(decisions []status.DecisionRate) (types []typeRow, refusals []status.DecisionRate) {
-	types, refusals = []typeRow{}, []status.DecisionRate{}
+	types = []typeRow{}
+	refusals = []status.DecisionRate{}
 	decisions = slices.SortedFunc(slices.Values(decisions), func(a, b status.DecisionRate) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Type, b.Type), cmp.Compare(a.Result, b.Result), cmp.Compare(a.Error, b.Error))
 	})
@@ -171,11 +176,13 @@ func byType(decisions []status.DecisionRate) (types []typeRow, refusals []status
 			types = append(types, typeRow{Kind: d.Kind, Type: d.Type})
 		}
 		row := &types[len(types)-1]
-		switch row.Rate += d.Rate; d.Result {
+		row.Rate += d.Rate
+		switch d.Result {
 		case entityinfo.Accepted:
 			row.Accepted += d.Messages
 		case entityinfo.Rejected:
-			row.Rejected, row.RejectedRate = row.Rejected+d.Messages, row.RejectedRate+d.Rate
+			row.Rejected += d.Messages
+			row.RejectedRate += d.Rate
 		default:
 			row.Other += d.Messages
 		}
@@ -244,7 +251,8 @@ func keyPage(ctx context.Context, r *request) (any, error) {
 		return nil, invalid("the key is missing: enter one on the page of the entity")
 	}
 	d.EntityKey, err = r.askEntity(ctx, a, name, url.Values{"key": {d.Key}, "before": {r.FormValue("before")}})
-	if d.Stopped = errors.Is(err, errNoProcess) && !wantsJSON(r.Request); d.Stopped {
+	d.Stopped = errors.Is(err, errNoProcess) && !wantsJSON(r.Request)
+	if d.Stopped {
 		return d, nil
 	}
 	slices.SortStableFunc(d.Timeouts.First, func(a, b status.Pending) int { return cmp.Compare(a.Due, b.Due) })

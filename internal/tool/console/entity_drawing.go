@@ -48,7 +48,8 @@ func (d topologyData) joinEntities(byName map[string]operatorRow, arrows []arrow
 		}
 		return ""
 	}
-	dropped, rates := map[string]*status.Operator{}, map[[2]string]float64{}
+	dropped := map[string]*status.Operator{}
+	rates := map[[2]string]float64{}
 	for _, o := range d.Operators {
 		entity := parts[o.Name]
 		if to := entityWith(o.Topic, status.CommandsSuffix); to != "" && o.Role == prop.Sink && to != entity {
@@ -65,13 +66,18 @@ func (d topologyData) joinEntities(byName map[string]operatorRow, arrows []arrow
 	}
 	for _, e := range d.Entities {
 		if o, ok := byName[e.Entity]; ok {
-			o.KindLabel, o.Detail, o.Link, o.Dropped = "entity", "", e.Link, orZero(dropped[e.Entity]).Dropped
+			o.KindLabel = "entity"
+			o.Detail = ""
+			o.Link = e.Link
+			o.Dropped = orZero(dropped[e.Entity]).Dropped
 			operators = append(operators, o)
 		}
 	}
 	var kept []arrow
 	for _, a := range arrows {
-		if a.From, a.To = cmp.Or(parts[a.From], a.From), cmp.Or(parts[a.To], a.To); a.From != a.To {
+		a.From = cmp.Or(parts[a.From], a.From)
+		a.To = cmp.Or(parts[a.To], a.To)
+		if a.From != a.To {
 			kept = append(kept, a)
 		}
 	}
@@ -81,7 +87,8 @@ func (d topologyData) joinEntities(byName map[string]operatorRow, arrows []arrow
 // connect adds an arrow for each pair with a rate. Both directions between two entities share one, because each command has an outcome.
 // The layout needs a graph without circles, so an arrow that would close one points upwards.
 func (d topologyData) connect(arrows []arrow, rates map[[2]string]float64, parts map[string]string) []arrow {
-	below, peers := map[string][]string{}, map[string]int{}
+	below := map[string][]string{}
+	peers := map[string]int{}
 	for _, a := range arrows {
 		below[a.From] = append(below[a.From], a.To)
 	}
@@ -102,10 +109,16 @@ func (d topologyData) connect(arrows []arrow, rates map[[2]string]float64, parts
 		back, both := rates[[2]string{to, from}]
 		delete(rates, [2]string{to, from})
 		a := arrow{Rate: shortRate(perSecond + back), Up: both, Topic: true, Link: link("apps", d.App, "entities", cmp.Or(parts[to], from))}
-		if a.From, a.To = from, to; reaches(below, to, from, map[string]bool{}) {
-			a.From, a.To, a.Up, a.OnlyUp = to, from, true, !both
+		a.From = from
+		a.To = to
+		if reaches(below, to, from, map[string]bool{}) {
+			a.From = to
+			a.To = from
+			a.Up = true
+			a.OnlyUp = !both
 		}
-		arrows, below[a.From] = append(arrows, a), append(below[a.From], a.To)
+		arrows = append(arrows, a)
+		below[a.From] = append(below[a.From], a.To)
 	}
 	return arrows
 }

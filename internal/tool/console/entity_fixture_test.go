@@ -134,7 +134,8 @@ type shopApp struct {
 
 // shopTopology also has a stream that reads the events of the orders and sends commands to the seats, which closes a circle.
 func shopTopology(options ...eventsource.Option) *topology.Topology {
-	t, seats := topology.New(), newSeats(options...)
+	t := topology.New()
+	seats := newSeats(options...)
 	orders := newOrders(seats)
 	eventsource.Add(t, seats, orders)
 	events := t.From(orders.Events())
@@ -148,7 +149,8 @@ func (f *fixture) newShop() *shopApp {
 		f.topic(name, 2)
 	}
 	f.topic("orders-events", 2, "retention.ms=-1")
-	seats, config := newSeats(), stream.Config{Bootstrap: f.bootstrap}
+	seats := newSeats()
+	config := stream.Config{Bootstrap: f.bootstrap}
 	s := &shopApp{f, seats.Client(config, nil), newOrders(seats).Client(config, nil)}
 	f.t.Cleanup(s.seats.Close)
 	f.t.Cleanup(s.orders.Close)

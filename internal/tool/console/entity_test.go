@@ -35,7 +35,8 @@ func TestAnEntityIsOneBox(t *testing.T) {
 	var got []string
 	title := map[string]string{}
 	for _, b := range picture.Boxes {
-		if title[b.Name] = b.Title; b.Loses() != (b.Name == "seats") {
+		title[b.Name] = b.Title
+		if b.Loses() != (b.Name == "seats") {
 			t.Errorf("%s has the drops %v", b.Name, b.Dropped)
 		}
 	}
@@ -47,7 +48,8 @@ func TestAnEntityIsOneBox(t *testing.T) {
 	if strings.Join(got, ", ") != want || len(picture.Boxes) != 5 {
 		t.Errorf("got %d boxes with %q", len(picture.Boxes), got)
 	}
-	if d.Unfolded = true; len(d.Drawing().Boxes) != len(d.Operators) {
+	d.Unfolded = true
+	if len(d.Drawing().Boxes) != len(d.Operators) {
 		t.Error("the unfolded picture lacks operators")
 	}
 }
@@ -93,7 +95,8 @@ func steps(d sagaData) string {
 func (s *shopApp) awaitSteps(correlation, want string) (d sagaData) {
 	s.t.Helper()
 	for start := time.Now(); steps(d) != want; time.Sleep(50 * time.Millisecond) {
-		if d = get[sagaData](s.fixture, sagaLink("shop", correlation, 0)); time.Since(start) > await.Timeout {
+		d = get[sagaData](s.fixture, sagaLink("shop", correlation, 0))
+		if time.Since(start) > await.Timeout {
 			s.t.Fatalf("the steps of %s are\n%s, want\n%s", correlation, steps(d), want)
 		}
 	}
@@ -208,7 +211,8 @@ func TestDiscardingWhatWaits(t *testing.T) {
 // Anyone who may write commands chooses their types, ids and causes.
 func TestHostileCommandsInMetricsAndSagas(t *testing.T) {
 	t.Parallel()
-	s, registry := newFixture(t).newShop(), prometheus.NewRegistry()
+	s := newFixture(t).newShop()
+	registry := prometheus.NewRegistry()
 	s.metrics = registry
 	s.run("shop", shopTopology())
 	const n = 30
@@ -274,7 +278,7 @@ func TestACLsGuardTheKeysOfEntities(t *testing.T) {
 	s.until("/api/apps/shop", `"access": "figures"`)
 	s.until("/apps/shop/entities/seats", "SeatTaken")
 	for _, path := range []string{"/apps/shop", "/apps/shop/entities/seats", "/apps/shop/entities/orders", keyLink("shop", "seats", "A-1"), sagaLink("shop", "Atlantis", 0), discard} {
-		if status, body := s.send("/api"+path, nil); strings.Contains(body, "Atlantis") || status != http.StatusOK && status != http.StatusForbidden {
+		if status, body := s.send("/api"+path, nil); strings.Contains(body, "Atlantis") || (status != http.StatusOK && status != http.StatusForbidden) {
 			t.Errorf("%s: got %d: %s", path, status, body)
 		}
 	}
@@ -302,7 +306,8 @@ func TestLongHistories(t *testing.T) {
 	path := keyLink("shop", "seats", "A-1")
 	s.until(path, "has not computed it yet")
 	first := get[keyData](s.fixture, path)
-	second, last := get[keyData](s.fixture, fmt.Sprint(path, "&before=", first.Older)), get[keyData](s.fixture, path+"&before=51")
+	second := get[keyData](s.fixture, fmt.Sprint(path, "&before=", first.Older))
+	last := get[keyData](s.fixture, path+"&before=51")
 	if first.Events[0].Version != 3000 || first.Events[49].Version != 2951 || second.Events[0].Version != 2950 || len(last.Events) != 50 || last.Older != 0 {
 		t.Errorf("the pages begin with %+v, %+v and %+v", first.Events[0], second.Events[0], last.Events[0])
 	}

@@ -58,7 +58,8 @@ type filterParser struct {
 }
 
 func (p *filterParser) fail(format string, args ...any) {
-	if p.tokens = nil; p.err == nil {
+	p.tokens = nil
+	if p.err == nil {
 		p.err = fmt.Errorf("invalid filter: "+format, args...)
 	}
 }
@@ -114,7 +115,8 @@ func (p *filterParser) condition() recordFilter {
 	}
 	want, quoted := p.literal()
 	if name == "timestamp" {
-		want, quoted = p.milliseconds(want), false
+		want = p.milliseconds(want)
+		quoted = false
 	}
 	if operator == "!=" {
 		equal := p.comparison(get, "==", want, quoted)
@@ -129,7 +131,8 @@ func (p *filterParser) literal() (text string, quoted bool) {
 		p.fail("it ends too early: add a value or a condition")
 		return "", false
 	}
-	text, p.tokens = p.tokens[0], p.tokens[1:]
+	text = p.tokens[0]
+	p.tokens = p.tokens[1:]
 	switch {
 	case text == `"` || text == "'":
 		p.fail("a quote is not closed: add `%s`", text)
@@ -194,7 +197,8 @@ func (p *filterParser) pattern(text string) *regexp.Regexp {
 		p.fail("%v", err)
 		return nil
 	}
-	if p.instructions += instructions(parsed); p.instructions > maxInstructions {
+	p.instructions += instructions(parsed)
+	if p.instructions > maxInstructions {
 		p.fail("the regular expression is too complex: use smaller repetitions")
 		return nil
 	}

@@ -73,7 +73,8 @@ func TestMatchCanBeCanceled(t *testing.T) {
 	}
 	for _, canceled := range []bool{false, true} {
 		r := sampleFilterInput()
-		r.Value, r.Canceled = []byte(strings.Repeat("a", 64<<10)+"b"), func() bool { return canceled }
+		r.Value = []byte(strings.Repeat("a", 64<<10) + "b")
+		r.Canceled = func() bool { return canceled }
 		if reachedEnd := f(r); reachedEnd == canceled {
 			t.Errorf("canceled: %v, read to the end: %v", canceled, reachedEnd)
 		}

@@ -59,7 +59,9 @@ func fixtureWith(t *testing.T, bootstrap []string, configure func(*Console)) *fi
 	c, err := New(Config{Visitor: Anonymous(cfg), ExcludeTopics: []string{"secret-*"}, Apps: status.Credentials{Token: appToken}})
 	must(t, err)
 	c.refresh = 400 * time.Millisecond
-	c.partTimeout, c.searchLimits.time = loadTimeout, loadTimeout // a slow machine must not cause gaps in pages
+	// a slow machine must not cause gaps in pages
+	c.partTimeout = loadTimeout
+	c.searchLimits.time = loadTimeout
 	configure(c)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

@@ -54,7 +54,8 @@ func (s *session) declared(now *snapshot) declarations {
 	if !maps.Equal(plans, f.plans) {
 		ctx, cancel := context.WithTimeout(s.ctx, s.console.partTimeout)
 		defer cancel()
-		f.plans, f.declarations = plans, declarations{map[string]recordFormats{}, map[string]string{}}
+		f.plans = plans
+		f.declarations = declarations{map[string]recordFormats{}, map[string]string{}}
 		for _, app := range slices.Sorted(maps.Keys(plans)) {
 			if m, _ := plantopic.ReadManifest(ctx, s.client, app); m != nil {
 				maps.Copy(f.formats, declaredFormats(m))

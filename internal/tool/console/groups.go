@@ -97,14 +97,19 @@ func groupPage(ctx context.Context, r *request) (any, error) {
 			continue
 		}
 		row := offsetRow{GroupOffset: o, Reader: readers[o.Member]}
-		if d.Offsets = append(d.Offsets, row); o.End != nil {
+		d.Offsets = append(d.Offsets, row)
+		if o.End != nil {
 			led = append(led, row.partition())
 		}
 	}
 	starts, stable, err := inspect.KnownBounds(ctx, r.client, led, true)
 	for i := range d.Offsets {
-		o, p := &d.Offsets[i], d.Offsets[i].partition()
-		o.Start, o.Stable, o.Written, o.Consumed = lookUp(starts, p), lookUp(stable, p), s.writeRate(p), s.consumeRate(g.Group, p)
+		o := &d.Offsets[i]
+		p := d.Offsets[i].partition()
+		o.Start = lookUp(starts, p)
+		o.Stable = lookUp(stable, p)
+		o.Written = s.writeRate(p)
+		o.Consumed = s.consumeRate(g.Group, p)
 		o.stuck = s.stuckFor(g.Group, p, orZero(o.Committed))
 		add(&d.Lag, o.Lag)
 		add(&d.Written, o.Written)

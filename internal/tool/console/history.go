@@ -63,7 +63,8 @@ func (h *history) add(s *snapshot) {
 	defer h.mu.Unlock()
 	at := s.at.UnixMilli()
 	if s.written != nil {
-		h.written, h.consumed = extend(h.written, point{at, *s.written}), extend(h.consumed, point{at, *s.consumed})
+		h.written = extend(h.written, point{at, *s.written})
+		h.consumed = extend(h.consumed, point{at, *s.consumed})
 	}
 	lag := make(map[string][]point, len(s.groups))
 	for _, g := range s.groups {
@@ -81,9 +82,11 @@ func (h *history) add(s *snapshot) {
 func (h *history) addApp(now time.Time, row appRow) appHistory {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	a, at := h.apps[row.App], now.UnixMilli()
+	a := h.apps[row.App]
+	at := now.UnixMilli()
 	if row.Access == seeTasks { // it can have changed
-		a.Input, a.Watermark = nil, nil
+		a.Input = nil
+		a.Watermark = nil
 	}
 	if row.In != nil {
 		a.Input = extend(a.Input, point{at, *row.In})

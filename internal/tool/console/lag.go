@@ -18,7 +18,7 @@ func (d *groupData) explainLag(observed time.Duration) []problem {
 		return []problem{{Severity: warning, Title: "The group has no members",
 			Action: "Start its consumers. If it is no longer used, delete it with `leat group delete`."}}
 	}
-	behind := slices.DeleteFunc(slices.Clone(d.Offsets), func(o offsetRow) bool { return o.Lag == nil || !lagging(o.Lag, o.Written) && o.stuck < rateSpan })
+	behind := slices.DeleteFunc(slices.Clone(d.Offsets), func(o offsetRow) bool { return o.Lag == nil || (!lagging(o.Lag, o.Written) && o.stuck < rateSpan) })
 	if len(behind) == 0 {
 		if !lagging(d.Lag, d.Written) {
 			return nil
@@ -32,24 +32,30 @@ func (d *groupData) explainLag(observed time.Duration) []problem {
 	p := problem{Severity: warning, Link: worst.Next(), LinkText: "Show the next record"}
 	switch {
 	case d.State != "Stable" && d.State != "Empty":
-		p.Title, p.Link = "The group is rebalancing", ""
+		p.Title = "The group is rebalancing"
+		p.Link = ""
 		p.Action = "If this lasts, look for a member that restarts, or needs more than `max.poll.interval.ms` for its records."
 	case worst.Member == "" && len(d.Members) > 0:
-		p.Title, p.Action = "No member reads "+name, "Check that the consumers still subscribe to this topic."
+		p.Title = "No member reads " + name
+		p.Action = "Check that the consumers still subscribe to this topic."
 	case worst.Committed != nil && orZero(worst.Stable) < orZero(worst.End) && uint64(orZero(worst.Stable)-*worst.Committed) <= 1: // or a marker lies between
-		p.Title, p.Link = "An open transaction blocks "+name, ""
+		p.Title = "An open transaction blocks " + name
+		p.Link = ""
 		p.Action = "Consumers of committed records wait until it ends. Find it with `leat txn list`."
 	case worst.stuck >= commitSpan:
 		p.Title = fmt.Sprintf("Partition %s is stuck at offset %s", name, number(worst.Committed))
 		p.Action = fmt.Sprintf("The offset has not moved for at least %s. Read the log of %s, which may fail on the next record.", duration(worst.stuck), reader)
 	case measured && gain > orZero(d.Written)/10:
-		p.Severity, p.Title, p.Link = info, "The group is catching up", ""
+		p.Severity = info
+		p.Title = "The group is catching up"
+		p.Link = ""
 		p.Action = "At this rate it needs about " + duration(1000*float64(*d.Lag)/gain) + "."
 	case len(d.Offsets) > 1 && *worst.Lag >= *d.Lag/4*3:
 		p.Title = fmt.Sprintf("Partition %s has %d%% of the lag", name, *worst.Lag*100 / *d.Lag)
 		p.Action = fmt.Sprintf("More consumers will not help. Look for a hot key, or for a record on which %s fails.", reader)
 	case measured:
-		p.Title, p.Link = "The consumers are too slow to catch up", ""
+		p.Title = "The consumers are too slow to catch up"
+		p.Link = ""
 		p.Action = "Each partition has its own member, so make the consumers faster or add partitions."
 		if d.isApp { // added partitions can stop an app, and for an entity they cannot be undone
 			p.Action = "Make the operators faster, or give the app more workers. For more tasks, run its program with `--rescale`, which lists the necessary steps."
@@ -57,7 +63,9 @@ func (d *groupData) explainLag(observed time.Duration) []problem {
 			p.Action = fmt.Sprintf("Add consumers: the group has %s for %s.", count(len(d.Members), "member"), count(len(d.Offsets), "partition"))
 		}
 	default:
-		p.Severity, p.Title, p.Link = info, "Measuring the speed of the consumers", ""
+		p.Severity = info
+		p.Title = "Measuring the speed of the consumers"
+		p.Link = ""
 		p.Action = "This takes " + duration(commitSpan) + " after their first commit."
 	}
 	return []problem{p}

@@ -56,9 +56,11 @@ func newLayout(heights []int, edges []layoutEdge) *Layout {
 	if len(ranks) == 0 {
 		return nil
 	}
-	layers, vertices := make([][]*vertex, slices.Max(ranks)+1), []*vertex{}
+	layers := make([][]*vertex, slices.Max(ranks)+1)
+	vertices := []*vertex{}
 	add := func(p *vertex) *vertex {
-		layers[p.layer], vertices = append(layers[p.layer], p), append(vertices, p)
+		layers[p.layer] = append(layers[p.layer], p)
+		vertices = append(vertices, p)
 		return p
 	}
 	for n, height := range heights {
@@ -70,11 +72,13 @@ func newLayout(heights []int, edges []layoutEdge) *Layout {
 		for layer := ranks[e.From] + 1; layer < ranks[e.To]; layer++ {
 			way = append(way, add(&vertex{layer: layer, width: nodeGap}))
 		}
-		if way = append(way, vertices[e.To]); len(vertices) > maxPlaces {
+		way = append(way, vertices[e.To])
+		if len(vertices) > maxPlaces {
 			return nil
 		}
 		for j, p := range way[1:] {
-			way[j].below, p.above = append(way[j].below, p), append(p.above, way[j])
+			way[j].below = append(way[j].below, p)
+			p.above = append(p.above, way[j])
 		}
 		ways[i] = way
 	}
@@ -95,7 +99,8 @@ func newLayout(heights []int, edges []layoutEdge) *Layout {
 	right := l.Width
 	for i, r := range l.Routes {
 		half := edges[i].LabelWidth/2 + layoutMargin
-		l.Left, right = min(l.Left, r.Label.X-half), max(right, r.Label.X+half)
+		l.Left = min(l.Left, r.Label.X-half)
+		right = max(right, r.Label.X+half)
 	}
 	l.Width = right - l.Left
 	return l
@@ -136,7 +141,8 @@ func descend(ranks []int, edges []layoutEdge) bool {
 		moved := false
 		for _, e := range edges {
 			if ranks[e.To] <= ranks[e.From] {
-				ranks[e.To], moved = ranks[e.From]+1, true
+				ranks[e.To] = ranks[e.From] + 1
+				moved = true
 			}
 		}
 		if !moved {
@@ -151,9 +157,11 @@ func descend(ranks []int, edges []layoutEdge) bool {
 func arrange(layers [][]*vertex) int {
 	const sweeps = 9 // the last one goes down, which makes chains straight
 	for sweep := range sweeps {
-		order, neighbors := slices.All(layers), func(p *vertex) []*vertex { return p.above }
+		order := slices.All(layers)
+		neighbors := func(p *vertex) []*vertex { return p.above }
 		if sweep%2 == 1 {
-			order, neighbors = slices.Backward(layers), func(p *vertex) []*vertex { return p.below }
+			order = slices.Backward(layers)
+			neighbors = func(p *vertex) []*vertex { return p.below }
 		}
 		for _, layer := range order {
 			for _, p := range layer {
@@ -184,9 +192,11 @@ func spread(vertices []*vertex, gap float64) {
 	for _, p := range vertices {
 		packed := end + p.width/2
 		b := block{p.x - packed, 1}
-		p.x, end = packed, end+p.width+gap
+		p.x = packed
+		end = end + p.width + gap
 		for last := len(blocks) - 1; last >= 0 && blocks[last].sum/blocks[last].n > b.sum/b.n; last-- {
-			b, blocks = block{b.sum + blocks[last].sum, b.n + blocks[last].n}, blocks[:last]
+			b = block{b.sum + blocks[last].sum, b.n + blocks[last].n}
+			blocks = blocks[:last]
 		}
 		blocks = append(blocks, b)
 	}
@@ -200,12 +210,16 @@ func spread(vertices []*vertex, gap float64) {
 
 // routeEdges draws the edges. They bend only between layers, so they cross no node.
 func routeEdges(edges []layoutEdge, ways [][]*vertex, tops []int) []Route {
-	routes, labels, byLayer := make([]Route, len(ways)), make([]vertex, len(ways)), make([][]*vertex, len(tops))
+	routes := make([]Route, len(ways))
+	labels := make([]vertex, len(ways))
+	byLayer := make([][]*vertex, len(tops))
 	for i, way := range ways {
 		first := way[0]
 		path := fmt.Appendf(nil, "M%.0f %d", first.port(first.below, way[1]), tops[first.layer]+first.height)
 		for j, to := range way[1:] {
-			x0, x1, y := way[j].port(way[j].below, to), to.port(to.above, way[j]), tops[to.layer]
+			x0 := way[j].port(way[j].below, to)
+			x1 := to.port(to.above, way[j])
+			y := tops[to.layer]
 			path = fmt.Appendf(path, "V%dC%.0f %d %.0f %d %.0f %dV%d", y-layerGap, x0, y-layerGap*2/5, x1, y-layerGap*3/4, x1, y-6, y)
 			if j == 0 {
 				labels[i] = vertex{layer: to.layer, x: (x0 + x1) / 2, width: float64(edges[i].LabelWidth + layoutMargin)}

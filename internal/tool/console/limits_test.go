@@ -114,7 +114,8 @@ func TestStatusOfAnAppIsLimited(t *testing.T) {
 	must(t, err)
 	defer c.Close()
 	a := &app{processes: []processRow{{Process: status.Process{Address: liar}}}}
-	if a.ask(t.Context(), c, c.ports.Lease()); len(a.answering()) > 0 {
+	a.ask(t.Context(), c, c.ports.Lease())
+	if len(a.answering()) > 0 {
 		t.Error("the console keeps a huge plan")
 	}
 }

@@ -22,7 +22,8 @@ func paginate[T any](r *request, rows []T) ([]T, listing) {
 	}
 	page, _ := strconv.Atoi(r.FormValue("page")) // the default is the first one
 	l := listing{Pages: (len(rows)-1)/rowsPerPage + 1}
-	if l.Page = min(max(page, 1), l.Pages); l.Page > 1 {
+	l.Page = min(max(page, 1), l.Pages)
+	if l.Page > 1 {
 		l.Previous = strconv.Itoa(l.Page - 1)
 	}
 	if l.Page < l.Pages {

@@ -25,8 +25,11 @@ func secured(t *testing.T) []brokertest.Option {
 		must(t, err)
 		c.partTimeout = loadTimeout
 		t.Cleanup(c.Close)
-		cfg.Listen, cfg.Admin, cfg.AdminHandler = "SASL_PLAINTEXT://"+cfg.Listen, "127.0.0.1:0", c
-		cfg.ACLs.Enable, cfg.SASL.InitialUsers = true, users
+		cfg.Listen = "SASL_PLAINTEXT://" + cfg.Listen
+		cfg.Admin = "127.0.0.1:0"
+		cfg.AdminHandler = c
+		cfg.ACLs.Enable = true
+		cfg.SASL.InitialUsers = users
 	})}
 }
 
@@ -94,7 +97,8 @@ func TestOpenAdminPortIsNoWayAroundTheLogin(t *testing.T) {
 func TestPollingCausesNoDenials(t *testing.T) {
 	t.Parallel()
 	address := brokertest.Start(t, secured(t)...).Running().AdminAddr()
-	admin, alice := &fixture{t: t, url: "http://admin:admin-password@" + address}, &fixture{t: t, url: "http://alice:alice-password@" + address}
+	admin := &fixture{t: t, url: "http://admin:admin-password@" + address}
+	alice := &fixture{t: t, url: "http://alice:alice-password@" + address}
 	alice.until("/api/", `"state": "up"`)
 	admin.until("/api/", `"controller": true`)
 	if !strings.Contains(admin.text("/metrics"), "\nleat_authorization_denied_total 0\n") {

@@ -38,7 +38,8 @@ func overviewPage(ctx context.Context, r *request) (any, error) {
 	apps := r.apps(waiting, s)
 	d.Problems = bySeverity(s.problems, s.gaps, appProblems(apps, overviewProblems), s.lagProblems())
 	slices.SortStableFunc(apps, func(a, b appRow) int { return cmp.Compare(a.urgency(), b.urgency()) })
-	d.Apps, d.AllApps = apps[:min(len(apps), overviewApps)], len(apps)
+	d.Apps = apps[:min(len(apps), overviewApps)]
+	d.AllApps = len(apps)
 	d.WrittenHistory, d.ConsumedHistory = r.history.throughput()
 	if s.quorum != nil && s.quorum.HasLeader() {
 		d.Controller = &s.quorum.Leader

@@ -59,9 +59,11 @@ func clusterProblems(cluster *inspect.Cluster) (problems []problem) {
 		p := problem{Severity: found.Severity, Title: found.Title, Detail: found.Detail, Action: found.Action}
 		switch found.Cause {
 		case inspect.DiskSpace:
-			p.Link, p.LinkText = "/topics?sort=size", "Largest topics"
+			p.Link = "/topics?sort=size"
+			p.LinkText = "Largest topics"
 		case inspect.Replication:
-			p.Link, p.LinkText = "/topics?sort=health", "Show topics"
+			p.Link = "/topics?sort=health"
+			p.LinkText = "Show topics"
 		}
 		problems = append(problems, p)
 	}

@@ -42,17 +42,32 @@ func TestOverviewReportsAFailedBroker(t *testing.T) {
 
 func TestReasonsForLag(t *testing.T) {
 	for want, change := range map[string]func(d *groupData, o *offsetRow){
-		"too slow":                   func(*groupData, *offsetRow) {},
-		"":                           func(d *groupData, o *offsetRow) { *o.Written, *d.Offsets[1].Written, *d.Written = 500, 500, 1000 },
-		"no members":                 func(d *groupData, _ *offsetRow) { d.Members, d.Consumed = nil, nil },
-		"rebalancing":                func(d *groupData, _ *offsetRow) { d.State = "PreparingRebalance" },
-		"No member reads t-0":        func(_ *groupData, o *offsetRow) { o.Member = "" },
-		"transaction blocks t-0":     func(_ *groupData, o *offsetRow) { o.Stable = o.Committed },
-		"t-0 is stuck at offset 100": func(d *groupData, o *offsetRow) { *o.Lag, *d.Offsets[1].Lag, *d.Lag, o.stuck = 5, 9, 14, rateSpan },
-		"catching up":                func(d *groupData, _ *offsetRow) { *d.Consumed = 100 },
-		"t-0 has 90%":                func(d *groupData, o *offsetRow) { *o.Lag, *d.Lag = 45_000, 50_000 },
-		"Measuring":                  func(_ *groupData, o *offsetRow) { o.Consumed = nil },
-		"deleted before":             func(_ *groupData, o *offsetRow) { o.Start = new(int64(101)) },
+		"too slow": func(*groupData, *offsetRow) {},
+		"": func(d *groupData, o *offsetRow) {
+			*o.Written = 500
+			*d.Offsets[1].Written = 500
+			*d.Written = 1000
+		},
+		"no members": func(d *groupData, _ *offsetRow) {
+			d.Members = nil
+			d.Consumed = nil
+		},
+		"rebalancing":            func(d *groupData, _ *offsetRow) { d.State = "PreparingRebalance" },
+		"No member reads t-0":    func(_ *groupData, o *offsetRow) { o.Member = "" },
+		"transaction blocks t-0": func(_ *groupData, o *offsetRow) { o.Stable = o.Committed },
+		"t-0 is stuck at offset 100": func(d *groupData, o *offsetRow) {
+			*o.Lag = 5
+			*d.Offsets[1].Lag = 9
+			*d.Lag = 14
+			o.stuck = rateSpan
+		},
+		"catching up": func(d *groupData, _ *offsetRow) { *d.Consumed = 100 },
+		"t-0 has 90%": func(d *groupData, o *offsetRow) {
+			*o.Lag = 45_000
+			*d.Lag = 50_000
+		},
+		"Measuring":      func(_ *groupData, o *offsetRow) { o.Consumed = nil },
+		"deleted before": func(_ *groupData, o *offsetRow) { o.Start = new(int64(101)) },
 	} {
 		d := &groupData{Group: &inspect.Group{State: "Stable", Members: make([]inspect.Member, 1)}, Lag: new(int64(10_000)), Written: new(20.0), Consumed: new(10.0)}
 		for i := range int32(2) {
@@ -61,7 +76,7 @@ func TestReasonsForLag(t *testing.T) {
 		}
 		change(d, &d.Offsets[0])
 		got := bySeverity(d.explainLag(rateSpan), d.explainOffsets())
-		if (len(got) == 0) != (want == "") || len(got) > 0 && !strings.Contains(got[0].Title, want) {
+		if (len(got) == 0) != (want == "") || (len(got) > 0 && !strings.Contains(got[0].Title, want)) {
 			t.Errorf("got %+v, want %q", got, want)
 		}
 	}
@@ -74,7 +89,8 @@ func TestOneStuckPartitionMakesABusyGroupLag(t *testing.T) {
 			map[string]map[client.Partition]client.Offset{"g": {busy: {Offset: 900 * second}, stuck: {Offset: 7}}}}
 	}
 	s := snapshot{offsetSample: at(30), before: []offsetSample{at(10)}, groups: []groupRow{{Name: "g"}}}
-	if s.summarize(); len(s.lagProblems()) != 1 || s.stuckFor("g", stuck, 7) != 20*time.Second || s.stuckFor("g", busy, 27_000) != 0 {
+	s.summarize()
+	if len(s.lagProblems()) != 1 || s.stuckFor("g", stuck, 7) != 20*time.Second || s.stuckFor("g", busy, 27_000) != 0 {
 		t.Errorf("got %+v", s.groups)
 	}
 }

@@ -90,12 +90,14 @@ func (r *request) enteredRecord(ctx context.Context, topic string) (entered reco
 		return encode(format, text)
 	}
 	if text := r.FormValue("key"); text != "" {
-		if entered.Key, err = encodePart("key", text); err != nil {
+		entered.Key, err = encodePart("key", text)
+		if err != nil {
 			return entered, invalid("invalid key: %v", err)
 		}
 	}
 	// Browsers send every line break as CR LF.
-	if entered.Value, err = encodePart("value", strings.ReplaceAll(r.FormValue("value"), "\r\n", "\n")); err != nil {
+	entered.Value, err = encodePart("value", strings.ReplaceAll(r.FormValue("value"), "\r\n", "\n"))
+	if err != nil {
 		return entered, invalid("invalid value: %v", err)
 	}
 	for line := range strings.FieldsFuncSeq(r.FormValue("headers"), func(c rune) bool { return c == '\r' || c == '\n' }) {
@@ -113,7 +115,8 @@ func encode(format, text string) (b []byte, err error) {
 		n int64
 		f float64
 	)
-	switch word := strings.TrimSpace(text); format {
+	word := strings.TrimSpace(text)
+	switch format {
 	case "", "string":
 		return []byte(text), nil
 	case "json":

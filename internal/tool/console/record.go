@@ -109,7 +109,8 @@ func recordPage(ctx context.Context, r *request) (any, error) {
 		}
 	}
 	if err = r.withRecord(ctx, at, fill); err != nil && statusOf(err) == http.StatusNotFound {
-		at.Uncommitted, d.Uncommitted = true, true
+		at.Uncommitted = true
+		d.Uncommitted = true
 		err = r.withRecord(ctx, at, fill)
 	}
 	return d, err

@@ -66,16 +66,23 @@ func (d *recordsData) search(r *request, s *selection) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), limit)
 	defer cancel()
-	d.Total, d.Searching = s.unread(), true
+	d.Total = s.unread()
+	d.Searching = true
 	var shown time.Time
 	rows, err := s.take(ctx, func(rows []recordRow) error {
 		if r.show == nil || time.Since(shown) < progressInterval {
 			return nil
 		}
-		shown, d.Records, d.Scanned = time.Now(), rows, d.Total-s.unread()
+		shown = time.Now()
+		d.Records = rows
+		d.Scanned = d.Total - s.unread()
 		return r.show(d)
 	})
-	d.Records, d.Scanned, d.Cursor, d.Skipped, d.Searching = rows, d.Total-s.unread(), s.cursor(), s.skipped, false
+	d.Records = rows
+	d.Scanned = d.Total - s.unread()
+	d.Cursor = s.cursor()
+	d.Skipped = s.skipped
+	d.Searching = false
 	if err != nil && ctx.Err() != nil {
 		d.Searching = limit != maxScan
 		return r.Context().Err()
@@ -97,7 +104,8 @@ func (d *recordsData) follow(r *request, s *selection) error {
 			return err
 		}
 		rows = append(rows, d.Records...)
-		d.Records, d.Skipped = rows[:min(len(rows), recordsPerPage)], s.skipped
+		d.Records = rows[:min(len(rows), recordsPerPage)]
+		d.Skipped = s.skipped
 		if err := r.show(d); err != nil {
 			return err
 		}

@@ -24,7 +24,8 @@ func (f *fixture) values(path string) (values []string) {
 		for _, r := range d.Records {
 			values = append(values, r.Value.Text)
 		}
-		if cursor = d.Cursor; cursor == "" {
+		cursor = d.Cursor
+		if cursor == "" {
 			return values
 		}
 	}

@@ -119,7 +119,7 @@ func reset(ctx context.Context, r *request) (result any, next string, err error)
 		if r.console.excludes(m.Topic) || m.To < 0 {
 			return nil, "", invalid("invalid plan: send the one of a preview")
 		}
-		if o, ok := committed[client.Partition{Topic: m.Topic, Partition: m.Partition}]; ok != (m.From >= 0) || ok && o.Offset != m.From {
+		if o, ok := committed[client.Partition{Topic: m.Topic, Partition: m.Partition}]; ok != (m.From >= 0) || (ok && o.Offset != m.From) {
 			return nil, "", statusError{http.StatusConflict, "the offsets of the group have changed since the preview: preview the reset again"}
 		}
 	}

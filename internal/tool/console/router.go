@@ -142,7 +142,7 @@ func serveEvents(w http.ResponseWriter, r *request, name string, load loader) {
 			err = r.show(data)
 		}
 		r.ports.Release()
-		if r.Context().Err() != nil || err != nil && send("problem", errorText(err)) != nil {
+		if r.Context().Err() != nil || (err != nil && send("problem", errorText(err)) != nil) {
 			return
 		}
 		if r.final {

@@ -87,7 +87,9 @@ func sagaPage(ctx context.Context, r *request) (any, error) {
 		return d, err
 	}
 	d.From, d.To = s.span()
-	d.Records, d.Gaps, d.CommandsDeleted = s.records, s.gaps, s.deleted
+	d.Records = s.records
+	d.Gaps = s.gaps
+	d.CommandsDeleted = s.deleted
 	d.Complete = d.From == 0 && d.To == 0 && len(d.Gaps) == 0
 	d.Steps = stepsOf(s.messages, s.events, d.Complete && !d.CommandsDeleted)
 	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
@@ -128,11 +130,13 @@ func stepsOf(messages []foundMessage, events []foundEvent, allMessages bool) []s
 		place
 		id string
 	}
-	steps, index := []sagaStep{}, map[identity]int{}
+	steps := []sagaStep{}
+	index := map[identity]int{}
 	step := func(at place, time int64, m status.Message) *sagaStep {
 		i, found := index[identity{at, m.ID}]
 		if !found {
-			i, steps = len(steps), append(steps, sagaStep{Entity: at.entity, Key: at.key, Time: time, Message: m, Events: []status.Event{}})
+			i = len(steps)
+			steps = append(steps, sagaStep{Entity: at.entity, Key: at.key, Time: time, Message: m, Events: []status.Event{}})
 			index[identity{at, m.ID}] = i
 		}
 		return &steps[i]
@@ -148,7 +152,8 @@ func stepsOf(messages []foundMessage, events []foundEvent, allMessages bool) []s
 			m.Kind = "timeout"
 		}
 		s := step(e.place, e.Time, m)
-		s.Events, s.Outcome = append(s.Events, e.Event), &status.Outcome{Result: entityinfo.Accepted}
+		s.Events = append(s.Events, e.Event)
+		s.Outcome = &status.Outcome{Result: entityinfo.Accepted}
 	}
 	byID := map[string]int{}
 	for i, s := range steps {
@@ -170,14 +175,16 @@ func stepsOf(messages []foundMessage, events []foundEvent, allMessages bool) []s
 func (d *sagaData) askKeys(ctx context.Context, r *request, a *app) (err error) {
 	places := placesOf(d.Steps)
 	if len(places) > askedKeys {
-		places, err = places[:askedKeys], fmt.Errorf("the console asks the app only about the first %d keys", askedKeys)
+		places = places[:askedKeys]
+		err = fmt.Errorf("the console asks the app only about the first %d keys", askedKeys)
 	}
 	for _, at := range places {
 		var open []*sagaStep
 		parameters := url.Values{"key": {at.key}, "before": {"1"}}
 		for i := range d.Steps {
 			if s := &d.Steps[i]; s.Outcome == nil && at == (place{s.Entity, s.Key}) {
-				if open = append(open, s); len(open) <= status.ListedOutcomes {
+				open = append(open, s)
+				if len(open) <= status.ListedOutcomes {
 					parameters.Add("id", s.Message.ID)
 				}
 			}

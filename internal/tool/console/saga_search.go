@@ -97,8 +97,10 @@ func (s *sagaSearch) open(ctx context.Context, entity, suffix string) error {
 		earlier := front{Peek: p, entity: entity, events: suffix == status.EventsSuffix, step: firstStep, distance: -1}
 		later := earlier
 		earlier.To = min(max(middle, p.From), p.To)
-		later.From, later.forward = earlier.To, true
-		s.fronts, s.deleted = append(s.fronts, &earlier, &later), s.deleted || p.From > 0 && !earlier.events
+		later.From = earlier.To
+		later.forward = true
+		s.fronts = append(s.fronts, &earlier, &later)
+		s.deleted = s.deleted || (p.From > 0 && !earlier.events)
 	}
 	return err
 }
@@ -122,7 +124,8 @@ func (s *sagaSearch) run(ctx context.Context) error {
 				nearest = f
 			}
 		}
-		if err := s.advance(ctx, nearest); ctx.Err() != nil {
+		err := s.advance(ctx, nearest)
+		if ctx.Err() != nil {
 			return nil
 		} else if err != nil {
 			return err
@@ -137,19 +140,22 @@ func (s *sagaSearch) exhausted() bool {
 
 // advance reads one step of a front. The front moves only if it has read all of it.
 func (s *sagaSearch) advance(ctx context.Context, f *front) (err error) {
-	p, step := f.Peek, min(f.step, f.To-f.From)
+	p := f.Peek
+	step := min(f.step, f.To-f.From)
 	if f.forward {
 		p.To = p.From + step
 	} else {
 		p.From = p.To - step
 	}
-	seen, furthest := 0, int64(0)
+	seen := 0
+	furthest := int64(0)
 	for p.From < p.To {
 		if s.exhausted() {
 			return nil
 		}
 		p.From, err = s.peek(ctx, p, func(r *record.Record) bool {
-			if seen++; f.forward || seen == 1 {
+			seen++
+			if f.forward || seen == 1 {
 				furthest = r.Timestamp
 			}
 			s.examine(f, r)
@@ -163,7 +169,8 @@ func (s *sagaSearch) advance(ctx context.Context, f *front) (err error) {
 	}
 	distance := s.around - furthest
 	if f.forward {
-		f.From, distance = f.From+step, -distance
+		f.From += step
+		distance = -distance
 	} else {
 		f.To -= step
 	}
@@ -178,7 +185,8 @@ func (s *sagaSearch) advance(ctx context.Context, f *front) (err error) {
 }
 
 func (s *sagaSearch) examine(f *front, r *record.Record) {
-	s.records, s.bytes = s.records+1, s.bytes+len(r.Key)+len(r.Value)
+	s.records++
+	s.bytes = s.bytes + len(r.Key) + len(r.Value)
 	at := place{f.entity, fmt.Sprintf("%.512s", r.Key)}
 	if !f.events {
 		if m, ok := status.ParseMessage(at.entity, at.key, r.Value, s.correlation); ok {

@@ -46,7 +46,7 @@ func (s *selection) first() (first *lane) {
 		case at == nil:
 			return l
 		}
-		comesFirst := s.forward && *at < best || !s.forward && *at > best
+		comesFirst := (s.forward && *at < best) || (!s.forward && *at > best)
 		if first == nil || comesFirst {
 			first, best = l, *at
 		}
@@ -60,7 +60,8 @@ func (s *selection) take(ctx context.Context, progress func([]recordRow) error) 
 	rows = []recordRow{}
 	for l := s.first(); l != nil && len(rows) < recordsPerPage && err == nil; l = s.first() {
 		if len(l.found) > 0 {
-			rows, l.found = append(rows, l.found[0]), l.found[1:]
+			rows = append(rows, l.found[0])
+			l.found = l.found[1:]
 		} else if err = progress(rows); err == nil {
 			err = s.advance(ctx, l, recordsPerPage-len(rows))
 		}
@@ -80,7 +81,8 @@ func (s *selection) advance(ctx context.Context, l *lane, want int) (err error) 
 		seen, furthest int64
 	)
 	note := func(r *record.Record) {
-		if seen++; s.forward || seen == 1 {
+		seen++
+		if s.forward || seen == 1 {
 			furthest = r.Timestamp
 		}
 	}
@@ -99,16 +101,19 @@ func (s *selection) advance(ctx context.Context, l *lane, want int) (err error) 
 		}
 	}
 	if !s.forward {
-		if next = from; len(found) == want {
+		next = from
+		if len(found) == want {
 			next = found[0].Offset
 		}
 		slices.Reverse(found)
 	}
 	s.seek(l, next)
-	if l.found = found; seen > 0 {
+	l.found = found
+	if seen > 0 {
 		l.reached = &furthest
 	}
-	if l.step = min(step, 4*maxStep); seen < maxStep {
+	l.step = min(step, 4*maxStep)
+	if seen < maxStep {
 		l.step = 4 * step
 	}
 	return nil

@@ -34,7 +34,8 @@ func (s schemas) plain(topic string, r *record.Record, formats recordFormats) pl
 	if s == nil || strings.HasPrefix(topic, "__") {
 		return p
 	}
-	ids, decoded := plan.SchemaIDs{Key: true, Value: true}, *r
+	ids := plan.SchemaIDs{Key: true, Value: true}
+	decoded := *r
 	prefixed := ids.Prefixed(r)
 	p.keyErr = s.decodePart(prefixed.Key, &decoded.Key, &p.formats.Key)
 	p.valueErr = s.decodePart(prefixed.Value, &decoded.Value, &p.formats.Value)
@@ -61,10 +62,12 @@ func (s schemas) decodePart(data []byte, part *[]byte, format *string) error {
 	if text == nil {
 		return err
 	}
-	*part, *format = text, "json"
+	*part = text
+	*format = "json"
 	var unquoted string
 	if text[0] == '"' && json.Unmarshal(text, &unquoted) == nil {
-		*part, *format = append([]byte{}, unquoted...), "string"
+		*part = append([]byte{}, unquoted...)
+		*format = "string"
 	}
 	return nil
 }
@@ -72,7 +75,8 @@ func (s schemas) decodePart(data []byte, part *[]byte, format *string) error {
 // shown returns a key or value for a page. size is that of its bytes in the topic.
 func shown(format string, data []byte, size int, err error, limit int) decodedValue {
 	v := decodeBytes(format, data, limit)
-	if v.Size = size; err != nil {
+	v.Size = size
+	if err != nil {
 		v.Note = fmt.Sprintf("not decoded: %.300s", err)
 	}
 	return v

@@ -37,7 +37,8 @@ func (r *request) selection(ctx context.Context, t *client.Topic) (_ *selection,
 	if order := r.FormValue("order"); !slices.Contains([]string{"", "newest", "oldest", "live"}, order) {
 		return nil, invalid("invalid order %q: use newest, oldest or live", order)
 	}
-	if s.filter, err = parseFilter(r.FormValue("filter")); err != nil {
+	s.filter, err = parseFilter(r.FormValue("filter"))
+	if err != nil {
 		return nil, invalid("%v", err)
 	}
 	s.searches = s.key != "" || r.FormValue("filter") != ""
@@ -65,7 +66,8 @@ func (r *request) selection(ctx context.Context, t *client.Topic) (_ *selection,
 		if _, known := ends[l.partition]; !known {
 			s.skip(fmt.Sprintf("partition %s has no leader that answers", l.partition))
 		}
-		l.from, l.to = starts[l.partition], max(starts[l.partition], ends[l.partition])
+		l.from = starts[l.partition]
+		l.to = max(starts[l.partition], ends[l.partition])
 	}
 	if r.FormValue("order") == "live" {
 		return s, nil
@@ -120,7 +122,8 @@ func (s *selection) startAt(ctx context.Context, led []client.Partition, from st
 
 // seek moves the side of a lane at which the selection reads.
 func (s *selection) seek(l *lane, offset int64) {
-	if offset = min(max(offset, l.from), l.to); s.forward {
+	offset = min(max(offset, l.from), l.to)
+	if s.forward {
 		l.from = offset
 	} else {
 		l.to = offset

@@ -68,7 +68,9 @@ func (c *Console) enter(r *http.Request) (*session, error) {
 	case s == nil && c.fullLocked(key.user), s != nil && s.requests >= maxRequests:
 		return nil, statusError{http.StatusTooManyRequests, "too many pages of the console are open: close some, or try again later"}
 	case s == nil:
-		visitor.Cluster.ClientID, visitor.Cluster.RetryTimeout, visitor.Cluster.Logger = "leat-console", c.partTimeout, zerolog.Nop()
+		visitor.Cluster.ClientID = "leat-console"
+		visitor.Cluster.RetryTimeout = c.partTimeout
+		visitor.Cluster.Logger = zerolog.Nop()
 		visitor.Cluster.Inspect = true
 		cl, err := client.New(visitor.Cluster)
 		if err != nil {

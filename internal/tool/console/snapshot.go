@@ -163,13 +163,15 @@ func (s *snapshot) findAppsWithoutOffsets(ctx context.Context, c *client.Client)
 	for i := range s.groups {
 		if g := &s.groups[i]; g.State != "Empty" && len(s.committed[g.Name]) == 0 && asked < maxDescribedGroups {
 			described, err := c.DescribeGroup(ctx, g.Name)
-			g.App, asked = err == nil && strings.HasPrefix(described.Protocol, assign.ProtocolPrefix), asked+1
+			g.App = err == nil && strings.HasPrefix(described.Protocol, assign.ProtocolPrefix)
+			asked++
 		}
 	}
 }
 
 func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client) (err error) {
-	if s.clusterID, err = c.ClusterID(ctx); err != nil {
+	s.clusterID, err = c.ClusterID(ctx)
+	if err != nil {
 		return err
 	}
 	cluster, err := inspect.DescribeCluster(ctx, c, s.topics)
@@ -194,7 +196,8 @@ func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client) (err error
 // summarize computes the sums of brokers, of groups and of the cluster.
 func (s *snapshot) summarize() {
 	if len(s.before) > 0 {
-		s.written, s.consumed = new(0.0), new(0.0)
+		s.written = new(0.0)
+		s.consumed = new(0.0)
 	}
 	byLeader := map[int32]float64{}
 	for _, t := range s.topics {
@@ -220,7 +223,8 @@ func (s *snapshot) summarize() {
 		for p, o := range s.committed[g.Name] {
 			if end, ok := s.ends[p]; ok {
 				g.Topics = append(g.Topics, p.Topic)
-				lag, written := new(max(0, end-o.Offset)), s.writeRate(p)
+				lag := new(max(0, end-o.Offset))
+				written := s.writeRate(p)
 				g.Lagging = g.Lagging || lagging(lag, written)
 				add(&g.Lag, lag)
 				add(&g.Written, written)

@@ -154,7 +154,8 @@ func (b *tab) press(key string) {
 		event["modifiers"] = 2
 	}
 	if key == "Enter" {
-		event["text"], event["windowsVirtualKeyCode"] = "\r", 13
+		event["text"] = "\r"
+		event["windowsVirtualKeyCode"] = 13
 	}
 	b.call("Input.dispatchKeyEvent", event, nil)
 }

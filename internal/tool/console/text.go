@@ -56,7 +56,7 @@ func duration(ms any) string {
 			name string
 			ms   float64
 		}{{"days", 864e5}, {"h", 36e5}, {"min", 6e4}, {"s", 1e3}} {
-			if n >= 2*unit.ms || n == unit.ms && unit.name != "days" {
+			if n >= 2*unit.ms || (n == unit.ms && unit.name != "days") {
 				return number(math.Round(n/unit.ms)) + " " + unit.name
 			}
 		}
@@ -105,7 +105,8 @@ func highlight(text string) (spans []span) {
 			continue
 		case '{', '[':
 			if strings.HasPrefix(text, "{}") || strings.HasPrefix(text, "[]") {
-				n, s.Text = 2, text[:2]
+				n = 2
+				s.Text = text[:2]
 				break
 			}
 			depth++
@@ -124,11 +125,13 @@ func highlight(text string) (spans []span) {
 				}
 			}
 			n = min(n+1, len(text))
-			if s = (span{"string", text[:n]}); strings.HasPrefix(strings.TrimSpace(text[n:]), ":") {
+			s = span{"string", text[:n]}
+			if strings.HasPrefix(strings.TrimSpace(text[n:]), ":") {
 				s.Class = ""
 			}
 		default:
-			if n = strings.IndexAny(text, ",]} \t\r\n"); n < 0 {
+			n = strings.IndexAny(text, ",]} \t\r\n")
+			if n < 0 {
 				n = len(text)
 			}
 			s = span{"literal", text[:n]}

@@ -57,7 +57,8 @@ func topicsPage(_ context.Context, r *request) (any, error) {
 	owners := r.declared(s).owners
 	for _, name := range slices.Sorted(maps.Keys(s.topics)) {
 		row := s.topicRow(s.topics[name])
-		switch row.App = owners[name]; {
+		row.App = owners[name]
+		switch {
 		case !r.asksFor(name):
 		case row.Internal:
 			internal = append(internal, row)
@@ -89,8 +90,11 @@ func sumByApp(rows []topicRow) (sums []topicRow) {
 			sums = append(sums, topicRow{App: row.App})
 		}
 		sum := &sums[len(sums)-1]
-		sum.Summed, sum.Count, sum.Replication = sum.Summed+1, sum.Count+row.Count, max(sum.Replication, row.Replication)
-		sum.Offline, sum.UnderReplicated = sum.Offline+row.Offline, sum.UnderReplicated+row.UnderReplicated
+		sum.Summed++
+		sum.Count += row.Count
+		sum.Replication = max(sum.Replication, row.Replication)
+		sum.Offline += row.Offline
+		sum.UnderReplicated += row.UnderReplicated
 		add(&sum.Size, row.Size)
 		add(&sum.Rate, row.Rate)
 	}

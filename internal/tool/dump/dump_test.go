@@ -120,10 +120,14 @@ func TestDamage(t *testing.T) {
 func TestState(t *testing.T) {
 	offsetKey := kmsg.OffsetCommitKey{Version: 1, Group: "billing", Topic: "orders", Partition: 3}
 	offset := kmsg.NewOffsetCommitValue()
-	offset.Version, offset.Offset, offset.CommitTimestamp = 3, 42, 1000
+	offset.Version = 3
+	offset.Offset = 42
+	offset.CommitTimestamp = 1000
 	groupKey := kmsg.GroupMetadataKey{Version: 2, Group: "billing"}
 	group := kmsg.NewGroupMetadataValue()
-	group.Version, group.Generation, group.ProtocolType = 3, 8, "consumer"
+	group.Version = 3
+	group.Generation = 8
+	group.ProtocolType = "consumer"
 	group.Members = append(group.Members, kmsg.GroupMetadataValueMember{MemberID: "m-1"})
 	offsets := segment(batch(record.CodecNone, offsetKey.AppendTo(nil), offset.AppendTo(nil), groupKey.AppendTo(nil), group.AppendTo(nil),
 		offsetKey.AppendTo(nil), nil, groupKey.AppendTo(nil), nil, []byte("strange"), []byte("x")))
@@ -244,7 +248,8 @@ func FuzzFile(f *testing.F) {
 	names := []string{"a-0/0.log", "__consumer_offsets-0/0.log", "__transaction_state-0/0.log", "__cluster_metadata-0/0.log", "0.index", "0.timeindex", "0.txnindex", "0.snapshot"}
 	f.Add(uint8(1), segment(batch(record.CodecGzip, []byte{0, 1, 0, 1, 'g'}, []byte{0, 3})))
 	value := kmsg.NewTxnMetadataValue()
-	value.Version, value.Topics = 1, []kmsg.TxnMetadataValueTopic{{Topic: "t", Partitions: []int32{1}}}
+	value.Version = 1
+	value.Topics = []kmsg.TxnMetadataValueTopic{{Topic: "t", Partitions: []int32{1}}}
 	f.Add(uint8(2), segment(batch(record.CodecNone, (&kmsg.TxnMetadataKey{TransactionalID: "x"}).AppendTo(nil), value.AppendTo(nil))))
 	f.Add(uint8(7), []byte{0, 1, 0, 0, 0, 0, 0, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, which uint8, b []byte) {

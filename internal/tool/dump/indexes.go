@@ -44,7 +44,8 @@ func abortedEntries(p *printer, file io.ReaderAt, size int64) error {
 	if err := entries(p, file, size, width, 0, abortedEntry); err != nil {
 		return err
 	}
-	sum, stored := crc32.New(crc32.MakeTable(crc32.Castagnoli)), make([]byte, crc32.Size)
+	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
+	stored := make([]byte, crc32.Size)
 	if _, err := io.Copy(sum, io.NewSectionReader(file, 0, size)); err != nil {
 		return err
 	}

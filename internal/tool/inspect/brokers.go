@@ -56,7 +56,8 @@ func Brokers(brokers []client.BrokerInfo, topics map[string]*client.Topic, dirs 
 		} else if b.Absent {
 			v.State = stateUnreachable
 		}
-		views, byID[b.ID] = append(views, v), v
+		views = append(views, v)
+		byID[b.ID] = v
 	}
 	for _, t := range topics {
 		for _, p := range t.Partitions {
@@ -79,9 +80,11 @@ func Brokers(brokers []client.BrokerInfo, topics map[string]*client.Topic, dirs 
 }
 
 func (v *Broker) add(d kadm.DescribedLogDir) {
-	dir, state := LogDir{Path: d.Dir}, ""
+	dir := LogDir{Path: d.Dir}
+	state := ""
 	if d.Err != nil {
-		dir.Error, state = d.Err.Error(), ", disk failed"
+		dir.Error = d.Err.Error()
+		state = ", disk failed"
 	} else {
 		dir.Data = new(d.Size())
 	}
@@ -89,7 +92,8 @@ func (v *Broker) add(d kadm.DescribedLogDir) {
 		state = ", cordoned"
 	}
 	if d.UsableBytes >= 0 && d.TotalBytes >= 0 {
-		dir.Free, dir.Disk = &d.UsableBytes, &d.TotalBytes
+		dir.Free = &d.UsableBytes
+		dir.Disk = &d.TotalBytes
 	}
 	if !strings.Contains(v.State, state) {
 		v.State += state
@@ -106,7 +110,9 @@ func (v *Broker) Sizes() (data, free, disk *int64) {
 		return new(*sum + *n)
 	}
 	for _, d := range v.Directories {
-		data, free, disk = add(data, d.Data), add(free, d.Free), add(disk, d.Disk)
+		data = add(data, d.Data)
+		free = add(free, d.Free)
+		disk = add(disk, d.Disk)
 	}
 	return data, free, disk
 }

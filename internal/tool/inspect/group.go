@@ -67,7 +67,8 @@ func groupOffsets(ctx context.Context, c *client.Client, group *client.GroupDesc
 	if err != nil {
 		return nil, err
 	}
-	all, topics := maps.Clone(reader), make(map[string]bool)
+	all := maps.Clone(reader)
+	topics := make(map[string]bool)
 	for p := range committed {
 		all[p] = reader[p]
 	}
@@ -106,7 +107,8 @@ func groupOffsets(ctx context.Context, c *client.Client, group *client.GroupDesc
 		start := starts[p]
 		o, isCommitted := committed[p]
 		if isCommitted {
-			r.Committed, start = &o.Offset, o.Offset
+			r.Committed = &o.Offset
+			start = o.Offset
 		}
 		if end, ok := ends[p]; ok {
 			r.End = &end

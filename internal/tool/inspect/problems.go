@@ -140,7 +140,9 @@ func (c *Cluster) replicationProblems() []Problem {
 	for _, b := range c.Brokers {
 		unreachable[b.ID] = b.State == stateUnreachable
 	}
-	offline, cutOff, under := health.Partitions{}, health.Partitions{}, health.Partitions{}
+	offline := health.Partitions{}
+	cutOff := health.Partitions{}
+	under := health.Partitions{}
 	behind := map[string]bool{}
 	for name, t := range c.Topics {
 		for _, p := range t.Partitions {

@@ -64,7 +64,8 @@ var panels = []panel{
 func dashboardRules(store *server, edited bool) string {
 	var metric, rule string
 	if edited {
-		metric, rule = "|jobs_total", "- {name: added, match: queue_length, by: [], every: 30s, outputs: max, keep_input: true}"
+		metric = "|jobs_total"
+		rule = "- {name: added, match: queue_length, by: [], every: 30s, outputs: max, keep_input: true}"
 	}
 	return fmt.Sprintf(`wait: {grace: 100ms, silence: 10m}
 send: {pass_through: true, remote_write: {url: "http://%s/api/v1/write"}}
@@ -83,7 +84,9 @@ func TestDashboardsInPrometheus(t *testing.T) {
 	needPrometheus(t)
 	t.Parallel()
 	f := newFleet(time.Now().Add(-30 * time.Minute).Truncate(time.Minute))
-	raw, truth, store := newPrometheus(t, "raw", "{}").start(), newPrometheus(t, "truth", "{}").start(), newPrometheus(t, "store", "{}").start()
+	raw := newPrometheus(t, "raw", "{}").start()
+	truth := newPrometheus(t, "truth", "{}").start()
+	store := newPrometheus(t, "store", "{}").start()
 	must(t, raw.send(slices.Concat(f.scrapes...)...))
 	must(t, truth.send(f.counted...))
 	var expected []expectation
@@ -103,7 +106,8 @@ func TestDashboardsInPrometheus(t *testing.T) {
 		1290: func() { kill(processes[0]) },
 	}
 	for round, samples := range f.scrapes {
-		second, to := (round+1)*scrapeSeconds, processes[round%2]
+		second := (round + 1) * scrapeSeconds
+		to := processes[round%2]
 		await.True(t, "the receiver takes the samples", func() bool { return to.send(samples...) == nil })
 		if event := events[second]; event != nil {
 			event()
@@ -188,7 +192,9 @@ type pod struct {
 
 // work returns the growth of the counters of a pod in a second. A pod gets no requests just before it stops, because no scrape would show them.
 func (p pod) work(second int) map[rollup.Labels]float64 {
-	requests, errors, slow := 20.0, 0.0, 0.0
+	requests := 20.0
+	errors := 0.0
+	slow := 0.0
 	aboutToRestart := second <= p.restart && second > p.restart-scrapeSeconds
 	switch {
 	case second <= scrapeSeconds || second > p.to-scrapeSeconds || aboutToRestart:
@@ -204,10 +210,12 @@ func (p pod) work(second int) map[rollup.Labels]float64 {
 	add := func(name, label, value string, n float64) {
 		growth[rollup.NewLabels(name, map[string]string{"service": p.service, label: value})] = n
 	}
-	if add("http_requests_total", "status", "200", requests-errors); errors > 0 { // the series appears with the first error
+	add("http_requests_total", "status", "200", requests-errors)
+	if errors > 0 { // the series appears with the first error
 		add("http_requests_total", "status", "500", errors)
 	}
-	if fast := requests - slow; p.service != "batch" {
+	fast := requests - slow
+	if p.service != "batch" {
 		for bound, n := range map[string]float64{"0.1": fast * 3 / 4, "1": fast, "2.5": fast + slow/2, "10": requests, "+Inf": requests} {
 			add("http_duration_seconds_bucket", "le", bound, n)
 		}
@@ -230,13 +238,17 @@ func newFleet(start time.Time) *fleet {
 	}
 	for number, p := range []pod{{"api", 0, ever, 500, 0}, {"api", 0, 600, 0, 0}, {"api", 0, 690, 0, 0}, {"api", 571, ever, 1100, 0}, {"api", 655, ever, 0, 0},
 		{"web", 0, ever, 0, 0}, {"web", 0, ever, 0, 950}, {"batch", 722, 1020, 0, 0}} {
-		counters, unseen, shown := map[rollup.Labels]float64{}, map[rollup.Labels]float64{}, map[rollup.Labels]float64{}
+		counters := map[rollup.Labels]float64{}
+		unseen := map[rollup.Labels]float64{}
+		shown := map[rollup.Labels]float64{}
 		for second := p.from + 1; second < min(p.to, lastSecond)+scrapeSeconds; second++ {
 			if second == p.restart {
 				clear(counters)
 			}
 			for group, n := range p.work(second) {
-				if counters[group], unseen[group] = counters[group]+n, unseen[group]+n; second == 1 {
+				counters[group] += n
+				unseen[group] += n
+				if second == 1 {
 					counters[group] = 1e6 // the pod is older than the rollup
 				}
 				note(counted, group, second, n)
@@ -250,7 +262,9 @@ func newFleet(start time.Time) *fleet {
 			page := map[rollup.Labels]float64{}
 			if second <= p.to && (second > p.fails || second <= p.fails-scrapeSeconds) {
 				page = maps.Clone(counters)
-				page[gauge("up")], page[gauge("http_in_flight")], page[gauge("queue_length")] = 1, float64(second%17), float64(second-number)
+				page[gauge("up")] = 1
+				page[gauge("http_in_flight")] = float64(second % 17)
+				page[gauge("queue_length")] = float64(second - number)
 				page[gauge("process_resident_memory_bytes")] = float64((200 + (second-p.from)/3) << 20)
 				page[gauge("process_cpu_seconds_total")] = float64(second * (number + 1))
 				for group := range counters {
@@ -274,7 +288,8 @@ func newFleet(start time.Time) *fleet {
 	for group := range counted {
 		var all, seen float64
 		for second := range lastSecond + 1 {
-			if all, seen = all+counted[group][second], seen+scraped[group][second]; second%5 == 0 {
+			all, seen = all+counted[group][second], seen+scraped[group][second]
+			if second%5 == 0 {
 				f.counted = append(f.counted, rollup.Sample{Labels: group, Time: f.at(second), Value: all})
 			}
 			key := result{group.String(), f.at(second).UnixMilli()}
@@ -292,7 +307,8 @@ func (f *fleet) awaitWindow(end int, process, store *server) {
 	want := map[result]bool{}
 	for _, s := range f.scrapes[end/scrapeSeconds-1] {
 		if isRolledUp(s.Labels.Name()) {
-			s.Labels, s.Time = s.Labels.With("pod", "").With("instance", ""), f.at(end)
+			s.Labels = s.Labels.With("pod", "").With("instance", "")
+			s.Time = f.at(end)
 		}
 		if !s.Stale {
 			want[result{s.Labels.String(), s.Time.UnixMilli()}] = true
@@ -405,13 +421,17 @@ func (e expectation) check(t *testing.T, f *fleet, got map[result]value) {
 		}
 		// The raw samples decide too, wherever PromQL finds the true growth in them.
 		r, w := e.raw[key][""], want[key][""]
-		if !fits(want) || math.Abs(r-w) <= 1e-9*w && !fits(e.raw) {
-			if low, high := e.bounds(want, key); mistakes < 3 {
+		if !fits(want) || (math.Abs(r-w) <= 1e-9*w && !fits(e.raw)) {
+			low, high := e.bounds(want, key)
+			if mistakes < 3 {
 				t.Errorf("%s: %s is %v at second %d, want %v to %v; raw samples give %v", e.query, key.series, n, (key.time-f.start.UnixMilli())/1000, low, high, r)
 			}
 			mistakes++
 		}
-		top, fromRaw, fromWanted, rawFromWanted = max(top, w), max(fromRaw, math.Abs(n-r)), max(fromWanted, math.Abs(n-w)), max(rawFromWanted, math.Abs(r-w))
+		top = max(top, w)
+		fromRaw = max(fromRaw, math.Abs(n-r))
+		fromWanted = max(fromWanted, math.Abs(n-w))
+		rawFromWanted = max(rawFromWanted, math.Abs(r-w))
 	}
 	if top == 0 {
 		t.Errorf("%s shows nothing", e.query)

@@ -146,7 +146,8 @@ func (d *disk) tidy(ctx context.Context, f *File) error {
 		failed = append(failed, d.configure(ctx, name, queues[name], f.maxBytes/int64(8*len(partitions))))
 	}
 	if time.Since(d.expired) >= min(f.retention/10, time.Minute) {
-		d.expired, failed = time.Now(), append(failed, d.expire(ctx, queues, partitions))
+		d.expired = time.Now()
+		failed = append(failed, d.expire(ctx, queues, partitions))
 	}
 	return errors.Join(append(failed, d.makeRoom(ctx, f.maxBytes, queues, partitions))...)
 }
@@ -155,7 +156,8 @@ func (d *disk) tidy(ctx context.Context, f *File) error {
 func (d *disk) configure(ctx context.Context, topic string, q queue, segmentBytes int64) error {
 	set := map[string]string{"segment.bytes": strconv.FormatInt(min(max(segmentBytes, smallestSegment), largestSegment), 10)}
 	if !q.ofSink {
-		set["retention.ms"], set["retention.bytes"] = "-1", "-1"
+		set["retention.ms"] = "-1"
+		set["retention.bytes"] = "-1"
 		set["segment.ms"] = strconv.FormatInt(max(q.keep/4, time.Second).Milliseconds(), 10)
 	}
 	if maps.Equal(set, d.settings[topic]) {
@@ -179,7 +181,8 @@ func (d *disk) extents(ctx context.Context, queues map[string]queue, partitions 
 	if err := errors.Join(startErr, endErr); err != nil {
 		return nil, err
 	}
-	extents, committed := map[client.Partition]extent{}, map[string]plantopic.Offsets{}
+	extents := map[client.Partition]extent{}
+	committed := map[string]plantopic.Offsets{}
 	for _, p := range partitions {
 		e := extent{starts[p], ends[p], ends[p]}
 		for _, app := range queues[p.Topic].readers {
@@ -203,7 +206,8 @@ func (d *disk) extents(ctx context.Context, queues map[string]queue, partitions 
 // readUntil returns the offset before which an app needs no record of a partition, which is 0 if it has not begun. After a rescale, the
 // tasks of added partitions read the former ones first.
 func readUntil(committed plantopic.Offsets, p client.Partition) int64 {
-	offset, own := committed[p].Offset, committed[p].Checkpoint.Input.Split
+	offset := committed[p].Offset
+	own := committed[p].Checkpoint.Input.Split
 	for heir := p.Partition + own.From; p.Partition < own.From && heir < own.To; heir += own.From {
 		if split := committed[client.Partition{Topic: p.Topic, Partition: heir}].Checkpoint.Input.Split; split.Inherits(heir) {
 			offset = min(offset, split.Next)
@@ -218,9 +222,11 @@ func (d *disk) expire(ctx context.Context, queues map[string]queue, partitions [
 	if err != nil {
 		return err
 	}
-	byKeep, before := map[time.Duration][]client.Partition{}, map[client.Partition]int64{}
+	byKeep := map[time.Duration][]client.Partition{}
+	before := map[client.Partition]int64{}
 	for p, e := range extents {
-		if keep := queues[p.Topic].keep; e.read > e.start {
+		keep := queues[p.Topic].keep
+		if e.read > e.start {
 			byKeep[keep] = append(byKeep[keep], p)
 		}
 	}
@@ -264,7 +270,8 @@ func (d *disk) makeRoom(ctx context.Context, limit int64, queues map[string]queu
 				before[p] = e.start + n
 			}
 		}
-		if failed = d.client.DeleteRecords(ctx, before); len(before) > 0 {
+		failed = d.client.DeleteRecords(ctx, before)
+		if len(before) > 0 {
 			d.seldom(d.log.Info(), "the topics are near samples.max_bytes, so processed samples are deleted before their retention ends")
 		}
 	}
@@ -276,7 +283,8 @@ func (d *disk) sizes(ctx context.Context, partitions []client.Partition) (sizes 
 	for _, dir := range inspect.LogDirs(ctx, d.client, partitions) {
 		for _, replica := range dir.Topics.Sorted() {
 			p := client.Partition{Topic: replica.Topic, Partition: replica.Partition}
-			sum, sizes[p] = sum+max(0, replica.Size-sizes[p]), max(sizes[p], replica.Size)
+			sum += max(0, replica.Size-sizes[p])
+			sizes[p] = max(sizes[p], replica.Size)
 		}
 	}
 	return sizes, sum
@@ -285,11 +293,14 @@ func (d *disk) sizes(ctx context.Context, partitions []client.Partition) (sizes 
 // decide sets full. Only a backlog stops the senders, because it can shrink. The last segment of a partition, which can be large if it is
 // from before the limit, is freed only after further records have come.
 func (d *disk) decide(used, limit int64, sizes map[client.Partition]int64, extents map[client.Partition]extent) {
-	waiting, byTopic, largest := int64(0), map[string]int64{}, ""
+	waiting := int64(0)
+	byTopic := map[string]int64{}
+	largest := ""
 	for p, e := range extents {
 		if e.read < e.end {
 			waiting += sizes[p]
-			if byTopic[p.Topic] += sizes[p]; byTopic[p.Topic] > byTopic[largest] {
+			byTopic[p.Topic] += sizes[p]
+			if byTopic[p.Topic] > byTopic[largest] {
 				largest = p.Topic
 			}
 		}

@@ -75,7 +75,8 @@ func TestFullDiskStopsSendersAndLosesNothing(t *testing.T) {
 		}
 		samples[i].Labels = rollup.NewLabels("x", labels)
 	}
-	at, accepted := time.Now().Add(-10*time.Hour).Truncate(time.Second), 0
+	at := time.Now().Add(-10 * time.Hour).Truncate(time.Second)
+	accepted := 0
 	send := func() error {
 		for i := range samples {
 			samples[i].Time = at.Add(time.Duration(accepted) * time.Second)

@@ -86,7 +86,8 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 	if f.passes() && len(f.remotes) == 0 {
 		r.complain(cmp.Or(top.values["send"], root), "samples can pass through only to servers: add remote_write to send, or remove pass_through and keep_input")
 	}
-	if least := f.leastMaxBytes(); f.maxBytes == 0 {
+	least := f.leastMaxBytes()
+	if f.maxBytes == 0 {
 		f.maxBytes = max(defaultMaxBytes, least)
 	} else if f.maxBytes < least && !samples.faulty {
 		r.complain(samples.values["max_bytes"], "the limit is too low for so many partitions and targets: use at least %dMiB", least>>20)
@@ -101,7 +102,7 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 		}
 		// A value that could not be read, or a misspelled key, has been reported already.
 		at := in.values[key]
-		unreported := at != nil && !r.failed[at] || at == nil && !in.faulty
+		unreported := (at != nil && !r.failed[at]) || (at == nil && !in.faulty)
 		if unreported {
 			r.complain(cmp.Or(at, in.node), "%s", m.Message)
 		}
@@ -136,7 +137,8 @@ func (f *File) readRule(r *reader, n node) section {
 		names := []string{}
 		for _, item := range r.list(n) {
 			name := r.text(item)
-			if names = append(names, name); strings.ContainsAny(name, ", ()") {
+			names = append(names, name)
+			if strings.ContainsAny(name, ", ()") {
 				r.complain(item, "%q is not the name of a label: write the labels in square brackets, like [job, status]", name)
 			}
 		}
@@ -161,7 +163,8 @@ func (f *File) readRule(r *reader, n node) section {
 		"keep_input":      func(n node) { keepInput = r.flag(n) },
 		"backfill":        func(n node) { backfill = r.flag(n) },
 	})
-	if f.rollup.Rules = append(f.rollup.Rules, rule); backfill {
+	f.rollup.Rules = append(f.rollup.Rules, rule)
+	if backfill {
 		f.backfill = append(f.backfill, rule.Name)
 	}
 	if keepInput && rule.As == "{metric}" && len(rule.RelabelResults) == 0 {

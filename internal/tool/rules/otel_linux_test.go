@@ -19,7 +19,8 @@ import (
 // TestWithOpenTelemetry compares the results with the observations that a program has passed to the SDK for Python. The process is
 // killed twice meanwhile.
 func TestWithOpenTelemetry(t *testing.T) {
-	python, b := thirdparty.Python(t), brokertest.Start(t)
+	python := thirdparty.Python(t)
+	b := brokertest.Start(t)
 	process := startRollup(t, "the process", b.Addr(), `wait: {grace: 1s}
 rules: [{name: r, match: '{job="shop"}', by: [], every: 1s, outputs: increase}]`)
 	sdk := exec.CommandContext(t.Context(), python, "testdata/otel.py", "http://"+process.address+"/v1/metrics")
@@ -27,7 +28,9 @@ rules: [{name: r, match: '{job="shop"}', by: [], every: 1s, outputs: increase}]`
 	out, err := sdk.StdoutPipe()
 	must(t, err)
 	must(t, sdk.Start())
-	observed, end := map[int64][]float64{}, int64(0) // by the end of the window
+	// by the end of the window
+	observed := map[int64][]float64{}
+	end := int64(0)
 	for exports, n := json.NewDecoder(out), 0; exports.More(); n++ {
 		var export struct {
 			Time     int64
@@ -56,13 +59,15 @@ rules: [{name: r, match: '{job="shop"}', by: [], every: 1s, outputs: increase}]`
 		window := s.Time.UnixMilli()
 		values := observed[window]
 		delete(observed, window)
-		h, base := value{"count": float64(len(values))}, math.Exp2(math.Exp2(-float64(s.Histogram.Schema)))
+		h := value{"count": float64(len(values))}
+		base := math.Exp2(math.Exp2(-float64(s.Histogram.Schema)))
 		for _, v := range values {
 			h["sum"] += v
 			h[boundKey(math.Pow(base, math.Ceil(math.Log(v)/math.Log(base))))]++
 		}
 		if window <= end {
-			want[result{orders, window}], want[result{duration, window}] = value{"": float64(len(values))}, h
+			want[result{orders, window}] = value{"": float64(len(values))}
+			want[result{duration, window}] = h
 		}
 	}
 	for window := range observed {

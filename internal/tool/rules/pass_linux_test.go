@@ -51,7 +51,8 @@ func TestPassThroughEndsWithoutLoss(t *testing.T) {
 
 func TestSeriesThatStopPassingEndAfterARestart(t *testing.T) {
 	t.Parallel()
-	to, broker := startTarget(t, func(http.ResponseWriter, string) bool { return false }), brokertest.Start(t)
+	to := startTarget(t, func(http.ResponseWriter, string) bool { return false })
+	broker := brokertest.Start(t)
 	run := func(match string) *server {
 		process := startRollup(t, "the process for "+match, broker.Addr(),
 			fmt.Sprintf("rules: {name: r, match: %s, every: 1h, outputs: last}\nsend: {pass_through: true, remote_write: {url: %s}}", match, to.url))
@@ -125,7 +126,8 @@ func TestPassThroughToPrometheus(t *testing.T) {
 		await.True(t, "the receiver takes the samples", func() bool { return process.send(samples...) == nil })
 	}
 	for round := range rounds {
-		if send(round); round == rounds/2 {
+		send(round)
+		if round == rounds/2 {
 			holding.Store(true)
 			up.Store(true)
 			<-held

@@ -48,7 +48,8 @@ func (f *File) encodePassing() []byte {
 
 // recentPassing returns the settings that a process may have had lately, the newest last. There is always one, which can be nil.
 func (f *File) recentPassing(ctx context.Context, c *client.Client) ([][]byte, error) {
-	recent, topic := [][]byte{nil}, plan.ManifestTopicName(f.name)
+	recent := [][]byte{nil}
+	topic := plan.ManifestTopicName(f.name)
 	if found, err := c.Topics(ctx, topic); err != nil || found[topic] == nil {
 		return recent, err
 	}

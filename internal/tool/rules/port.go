@@ -68,7 +68,8 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 	defer watching.Wait()
 	defer stop()
 	watching.Go(func() { disk.run(ctx) })
-	p.samples, p.passing = limited{writer, disk}, limited{passing, disk}
+	p.samples = limited{writer, disk}
+	p.passing = limited{passing, disk}
 	// This receiver only has the connections. The first one would keep its series in memory for ever.
 	server, err := metrics.NewReceiver(p.samples, metrics.Config{KeyStore: current.receiver.KeyStore, Logger: r.Config.Logger})
 	if err != nil {
@@ -115,8 +116,11 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 // follow passes the next requests to a new receiver for a file.
 func (p *port) follow(ctx context.Context, r *program.Running, s *setup, address net.Addr) error {
 	config := s.receiver
-	config.Rollup, config.Logger, config.Metrics = s.rollup, r.Config.Logger, replacing{r.Config.Metrics}
-	config.MemoryBytes, p.hasPassed = r.Config.MemoryBytes, p.hasPassed || s.passes()
+	config.Rollup = s.rollup
+	config.Logger = r.Config.Logger
+	config.Metrics = replacing{r.Config.Metrics}
+	config.MemoryBytes = r.Config.MemoryBytes
+	p.hasPassed = p.hasPassed || s.passes()
 	if p.hasPassed && len(s.remotes) > 0 {
 		config.Pass.Writer = p.passing
 	}
@@ -133,7 +137,8 @@ func (p *port) follow(ctx context.Context, r *program.Running, s *setup, address
 	var reporting sync.WaitGroup
 	reporting.Go(func() { receiver.ReportIdle(ctx) })
 	p.retire = func() { stop(); reporting.Wait() }
-	url, mux := "http://"+address.String(), receiver.Handler()
+	url := "http://" + address.String()
+	mux := receiver.Handler()
 	if config.KeyStore != "" {
 		url = "https://" + address.String()
 	}

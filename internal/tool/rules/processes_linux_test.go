@@ -48,7 +48,8 @@ func newServer(t *testing.T, name string) *server {
 	s := &server{Process: procs.Process{Name: name, Log: filepath.Join(dir, "log")}, t: t, address: brokertest.FreeAddress(t), dir: dir}
 	t.Cleanup(func() {
 		s.Kill()
-		if log, _ := os.ReadFile(s.Log); t.Failed() {
+		log, _ := os.ReadFile(s.Log)
+		if t.Failed() {
 			t.Logf("the log of %s ends with:\n%s", name, log[max(0, len(log)-4000):])
 		}
 	})

@@ -72,7 +72,8 @@ func checkOutages(t *testing.T, startSender func(t *testing.T, number int, to *s
 	if os.Getenv("LEAT_TEST_FULL_SIZE") != "" {
 		p = fullPace
 	}
-	b, store := brokertest.Start(t), newPrometheus(t, "the third Prometheus", "{}").start()
+	b := brokertest.Start(t)
+	store := newPrometheus(t, "the third Prometheus", "{}").start()
 	rules := fmt.Sprintf(`wait: %s
 rules:
   - {name: r, match: demo_queue, by: [zone], every: &every [%vs, %vs], outputs: [sum, count, min, max, last, series]}
@@ -159,7 +160,7 @@ func awaitEqual(t *testing.T, want map[result]value, read func() map[result]valu
 		got = read()
 		maps.DeleteFunc(got, func(key result, v value) bool {
 			zeroIncrease := strings.Contains(key.series, ":increase") && v[""] == 0 && v["count"] == 0
-			return isStart(key, v) || want[key] == nil && zeroIncrease
+			return isStart(key, v) || (want[key] == nil && zeroIncrease)
 		})
 	}
 	compare(t, got, want)
@@ -203,7 +204,8 @@ remote_write:
 func (s *server) serveTargets(number int) {
 	t := s.t
 	var mu sync.Mutex
-	targets, scrapes := map[string]func() http.Handler{}, 0
+	targets := map[string]func() http.Handler{}
+	scrapes := 0
 	var address string
 	list := func(first int) {
 		var groups []string
@@ -216,7 +218,8 @@ func (s *server) serveTargets(number int) {
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		defer mu.Unlock()
-		if scrapes++; scrapes%50 == 0 && t.Context().Err() == nil {
+		scrapes++
+		if scrapes%50 == 0 && t.Context().Err() == nil {
 			list(scrapes / 50)
 		}
 		if targets[r.URL.Path] == nil || rand.N(12) == 0 {
@@ -290,7 +293,8 @@ func (v *timedValue) UnmarshalJSON(text []byte) error {
 		f, _ := strconv.ParseFloat(fmt.Sprint(text), 64)
 		return f
 	}
-	v.time, v.value = int64(math.Round(number(pair[0])*1000)), value{"": number(pair[1])}
+	v.time = int64(math.Round(number(pair[0]) * 1000))
+	v.value = value{"": number(pair[1])}
 	if h, ok := pair[1].(map[string]any); ok {
 		v.value = value{"count": number(h["count"]), "sum": number(h["sum"])}
 		buckets, _ := h["buckets"].([]any)
@@ -376,7 +380,8 @@ func expectedResults(senders []*server, p pace, end time.Time) map[result]value 
 			for _, q := range sender.query(`{__name__=~"demo_(requests|classic|native).*"}[1h]`, end) {
 				var before value
 				for _, v := range slices.Concat(q.Values, q.Histograms) {
-					growth, closes := increase(before, v.value), (v.time+step-1)/step*step
+					growth := increase(before, v.value)
+					closes := (v.time + step - 1) / step * step
 					add(key(q, "c", q.Metric["__name__"], "increase", closes), growth, sum)
 					for ; closes <= end.UnixMilli(); closes += step {
 						add(key(q, "c", q.Metric["__name__"], "total", closes), growth, sum)
@@ -397,7 +402,8 @@ func increase(before, after value) value {
 	}
 	maps.Copy(growth, after)
 	for part, n := range before {
-		if growth[part] -= n; growth[part] < 0 && part != "sum" {
+		growth[part] -= n
+		if growth[part] < 0 && part != "sum" {
 			return after
 		}
 	}
@@ -406,7 +412,8 @@ func increase(before, after value) value {
 
 func compare(t *testing.T, got, want map[result]value) {
 	t.Helper()
-	mistakes, all := 0, maps.Clone(got)
+	mistakes := 0
+	all := maps.Clone(got)
 	maps.Copy(all, want)
 	for key := range all {
 		g, w := got[key], want[key]
@@ -417,11 +424,13 @@ func compare(t *testing.T, got, want map[result]value) {
 		if equal {
 			continue
 		}
-		if mistakes++; mistakes <= 10 {
+		mistakes++
+		if mistakes <= 10 {
 			t.Errorf("%s at %s is %v, want %v", key.series, time.UnixMilli(key.time).Format(time.TimeOnly), g, w)
 		}
 	}
-	if t.Logf("%d of %d results are wrong or missing", mistakes, len(want)); len(want) < 20 {
+	t.Logf("%d of %d results are wrong or missing", mistakes, len(want))
+	if len(want) < 20 {
 		t.Error("there are too few results")
 	}
 }

@@ -34,7 +34,8 @@ type mistake struct {
 }
 
 func (r *reader) complain(n node, format string, arguments ...any) {
-	r.mistakes, r.failed[n] = append(r.mistakes, mistake{n.Line, fmt.Sprintf(format, arguments...)}), true
+	r.mistakes = append(r.mistakes, mistake{n.Line, fmt.Sprintf(format, arguments...)})
+	r.failed[n] = true
 }
 
 // document returns the root of the only document in a text.
@@ -71,7 +72,8 @@ type section struct {
 }
 
 func (r *reader) section(n node, known fields) section {
-	s, before := section{node: n, values: map[string]node{}}, len(r.mistakes)
+	s := section{node: n, values: map[string]node{}}
+	before := len(r.mistakes)
 	for key, value := range r.pairs(n) {
 		switch read := known[key.Value]; {
 		case read == nil:
@@ -81,7 +83,8 @@ func (r *reader) section(n node, known fields) section {
 		default:
 			found := len(r.mistakes)
 			read(value)
-			s.values[key.Value], r.failed[value] = value, len(r.mistakes) > found
+			s.values[key.Value] = value
+			r.failed[value] = len(r.mistakes) > found
 		}
 	}
 	s.faulty = len(r.mistakes) > before

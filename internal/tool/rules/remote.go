@@ -23,7 +23,9 @@ type remote struct {
 func (to remote) passName() string { return to.name + "-pass" }
 
 func (f *File) readRemote(r *reader, n node) {
-	to, client, logins := remote{name: "remote-write"}, config.DefaultHTTPClientConfig, 0
+	to := remote{name: "remote-write"}
+	client := config.DefaultHTTPClientConfig
+	logins := 0
 	option := func(at node, o metrics.RemoteWriteOption) {
 		to.options = append(to.options, o)
 		if err := validateRemote("http://localhost", o); err != nil {
@@ -31,7 +33,8 @@ func (f *File) readRemote(r *reader, n node) {
 		}
 	}
 	header := func(at node, name, value string) {
-		if option(at, metrics.Header(name, value)); http.CanonicalHeaderKey(name) == "Authorization" {
+		option(at, metrics.Header(name, value))
+		if http.CanonicalHeaderKey(name) == "Authorization" {
 			logins++
 		}
 	}
@@ -127,7 +130,8 @@ func (r *reader) addFields(known fields, v reflect.Value) {
 // withVariables returns a copy of a node with the values of environment variables.
 func (r *reader) withVariables(n node) node {
 	out := *n
-	if out.Content = nil; n.Kind == yaml.ScalarNode {
+	out.Content = nil
+	if n.Kind == yaml.ScalarNode {
 		out.Value = r.expanded(n)
 	}
 	for _, inner := range n.Content {

@@ -57,7 +57,8 @@ func TestLogins(t *testing.T) {
 	must(t, err)
 	logins := make(chan string, 1)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
-		if user, password, _ := request.BasicAuth(); request.URL.Path == "/token" {
+		user, password, _ := request.BasicAuth()
+		if request.URL.Path == "/token" {
 			w.Header().Set("Content-Type", "application/json")
 			io.WriteString(w, `{"access_token": "`+user+"-"+password+"-"+request.FormValue("scope")+`"}`)
 		} else {

@@ -49,7 +49,8 @@ remote_write: [{url: "http://%s/api/v1/write", authorization: {credentials: secr
 	// grow lets the counter grow by one with each of the next scrapes.
 	grow := func(by int, phase string) {
 		mu.Lock()
-		toCome, want = by, want+float64(by)
+		toCome = by
+		want += float64(by)
 		mu.Unlock()
 		await.True(t, fmt.Sprint("the total is ", want, " ", phase), func() bool {
 			time.Sleep(200 * time.Millisecond)

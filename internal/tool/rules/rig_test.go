@@ -36,7 +36,9 @@ func start(t *testing.T, file string) *running {
 	log, err := os.Create(filepath.Join(r.dir, "log"))
 	must(t, err)
 	p := f.Reloading(r.hangups)
-	p.Args, p.Stdout, p.Stderr = []string{"--listen", r.bootstrap, "--data-dir", r.dir, "--http", r.web, "--console="}, io.Discard, log
+	p.Args = []string{"--listen", r.bootstrap, "--data-dir", r.dir, "--http", r.web, "--console="}
+	p.Stdout = io.Discard
+	p.Stderr = log
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- p.Run(ctx) }()

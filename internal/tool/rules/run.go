@@ -45,7 +45,8 @@ func TopicsOf(m *deploy.Manifest) (queues, results []string) {
 	if !has(f.samples().Name, hasSamples) {
 		return nil, nil
 	}
-	if queues = []string{f.samples().Name}; has(f.passing().Name, hasSamples) {
+	queues = []string{f.samples().Name}
+	if has(f.passing().Name, hasSamples) {
 		queues = append(queues, f.passing().Name)
 	}
 	if has(f.results().Name, func(t deploy.ManifestTopic) bool { return t.Role != "source" }) {
@@ -56,7 +57,8 @@ func TopicsOf(m *deploy.Manifest) (queues, results []string) {
 
 // topology returns the topology of an app with some of the rules.
 func (f *File) topology(app string, rules []rollup.Rule) *topology.Topology {
-	t, config := topology.New(), f.rollup
+	t := topology.New()
+	config := f.rollup
 	config.Rules = rules
 	results := rollup.Aggregate(t.From(f.samples()), "rules", config)
 	for _, to := range f.remotes {
@@ -124,8 +126,12 @@ const backfillMemory = 256 << 20
 
 // runAlone runs the app of a rule with backfill. config is that of the main app.
 func (f *File) runAlone(ctx context.Context, config stream.Config, rule rollup.Rule) error {
-	config.AppID, config.StateDir = f.name+"."+rule.Name, config.StateDir+"."+rule.Name
-	config.Query.Listen, config.Query.Advertise, config.OnState, config.MemoryBytes = "", "", nil, backfillMemory
+	config.AppID = f.name + "." + rule.Name
+	config.StateDir = config.StateDir + "." + rule.Name
+	config.Query.Listen = ""
+	config.Query.Advertise = ""
+	config.OnState = nil
+	config.MemoryBytes = backfillMemory
 	built, err := f.topology(config.AppID, []rollup.Rule{rule}).Build()
 	if err != nil {
 		return err

@@ -82,14 +82,19 @@ func awaitConsole(t *testing.T, address string) {
 
 func TestChangedFile(t *testing.T) {
 	t.Parallel()
-	b, address, console, dir := brokertest.Start(t), brokertest.FreeAddress(t), brokertest.FreeAddress(t), t.TempDir()
+	b := brokertest.Start(t)
+	address := brokertest.FreeAddress(t)
+	console := brokertest.FreeAddress(t)
+	dir := t.TempDir()
 	start := time.Now().Add(-30 * time.Minute).Truncate(time.Minute)
 	// run runs some rules, and sends ten counters that grow by one each second. It ends when the page has a text.
 	run := func(rules string, from, to int, want ...string) {
 		f, err := parse("rules.yaml", fmt.Appendf(nil, "receive: {listen: %q}\nwait: {grace: 100ms}\nrules:\n%s", address, rules), nil)
 		must(t, err)
 		p := f.Program()
-		p.Args, p.Stdout, p.Stderr = []string{"--bootstrap", b.Addr(), "--data-dir", dir, "--http=", "--console", console}, t.Output(), io.Discard
+		p.Args = []string{"--bootstrap", b.Addr(), "--data-dir", dir, "--http=", "--console", console}
+		p.Stdout = t.Output()
+		p.Stderr = io.Discard
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- p.Run(ctx) }()
@@ -139,7 +144,9 @@ func TestChangedFile(t *testing.T) {
 
 func TestSlowSenderAndDoubtfulRulesAreNamed(t *testing.T) {
 	t.Parallel()
-	b, address, health := brokertest.Start(t), brokertest.FreeAddress(t), brokertest.FreeAddress(t)
+	b := brokertest.Start(t)
+	address := brokertest.FreeAddress(t)
+	health := brokertest.FreeAddress(t)
 	f, err := parse("rules.yaml", fmt.Appendf(nil, `
 receive: {listen: %q}
 wait: {grace: 100ms, silence: 2s}
@@ -153,7 +160,9 @@ rules:
 	must(t, err)
 	defer log.Close()
 	p := f.Program()
-	p.Args, p.Stdout, p.Stderr = []string{"--bootstrap", b.Addr(), "--data-dir", t.TempDir(), "--http", health, "--console="}, t.Output(), log
+	p.Args = []string{"--bootstrap", b.Addr(), "--data-dir", t.TempDir(), "--http", health, "--console="}
+	p.Stdout = t.Output()
+	p.Stderr = log
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- p.Run(ctx) }()
@@ -178,7 +187,9 @@ rules:
 // Forty counters in ten groups grow by one each second. Samples for the former partitions are unread at the rescale.
 func TestRescaleAndMove(t *testing.T) {
 	t.Parallel()
-	cluster, address, dir := brokertest.Start(t, brokertest.InMemoryDisk()).Addr(), brokertest.FreeAddress(t), t.TempDir()
+	cluster := brokertest.Start(t, brokertest.InMemoryDisk()).Addr()
+	address := brokertest.FreeAddress(t)
+	dir := t.TempDir()
 	f, err := parse("rules.yaml", fmt.Appendf(nil, `
 receive: {listen: %q}
 samples: {partitions: 2}
@@ -198,7 +209,9 @@ rules: {name: r, match: x, by: [group], every: [1m, 2m], outputs: [total, count,
 	}
 	command := func(ctx context.Context, arguments ...string) error {
 		p := f.Program()
-		p.Args, p.Stdout, p.Stderr = append([]string{"--bootstrap", cluster, "--data-dir", dir, "--http=", "--console="}, arguments...), io.Discard, t.Output()
+		p.Args = append([]string{"--bootstrap", cluster, "--data-dir", dir, "--http=", "--console="}, arguments...)
+		p.Stdout = io.Discard
+		p.Stderr = t.Output()
 		return p.Run(ctx)
 	}
 	run := func(from, to int, arguments ...string) {
@@ -297,7 +310,9 @@ func TestRewoundTotalsInventNoGrowth(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			cluster, address, dir := brokertest.Start(t, brokertest.InMemoryDisk()).Addr(), brokertest.FreeAddress(t), t.TempDir()
+			cluster := brokertest.Start(t, brokertest.InMemoryDisk()).Addr()
+			address := brokertest.FreeAddress(t)
+			dir := t.TempDir()
 			f, err := parse("rules.yaml", fmt.Appendf(nil, `
 receive: {listen: %q}
 samples: {partitions: 2}
@@ -305,10 +320,13 @@ wait: {grace: 100ms}
 rules: {name: r, match: x, by: [], every: 1m, outputs: total}
 `, address), nil)
 			must(t, err)
-			start, savepoint := time.Now().Add(-30*time.Minute).Truncate(time.Minute), filepath.Join(t.TempDir(), "savepoint")
+			start := time.Now().Add(-30 * time.Minute).Truncate(time.Minute)
+			savepoint := filepath.Join(t.TempDir(), "savepoint")
 			command := func(ctx context.Context, arguments ...string) error {
 				p := f.Program()
-				p.Args, p.Stdout, p.Stderr = append([]string{"--bootstrap", cluster, "--data-dir", dir, "--http=", "--console="}, arguments...), io.Discard, t.Output()
+				p.Args = append([]string{"--bootstrap", cluster, "--data-dir", dir, "--http=", "--console="}, arguments...)
+				p.Stdout = io.Discard
+				p.Stderr = t.Output()
 				return p.Run(ctx)
 			}
 			// run sends a counter that grows by one each second, until its last complete window has a result.
@@ -325,7 +343,7 @@ rules: {name: r, match: x, by: [], every: 1m, outputs: total}
 						from += 10
 						return false
 					}
-					return len(ended) > 0 || from == to && strings.Contains(get("http://"+address+"/rollups"), last)
+					return len(ended) > 0 || (from == to && strings.Contains(get("http://"+address+"/rollups"), last))
 				})
 			}
 			run(10, 150)
@@ -335,7 +353,9 @@ rules: {name: r, match: x, by: [], every: 1m, outputs: total}
 			}
 			had := len(resultsOf(t, cluster)["r:x:total1m{}"])
 			if c.name != "reset" && c.name != "restore" {
-				cluster, dir, had = brokertest.Start(t, brokertest.InMemoryDisk()).Addr(), t.TempDir(), 0
+				cluster = brokertest.Start(t, brokertest.InMemoryDisk()).Addr()
+				dir = t.TempDir()
+				had = 0
 			}
 			if c.name == "reset" {
 				run(c.resumes, 670, "--reset", "--yes")

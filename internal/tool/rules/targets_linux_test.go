@@ -47,7 +47,8 @@ func TestPrometheusAsTarget(t *testing.T) {
 func TestPrometheusKeepsTheEndOfAHistogram(t *testing.T) {
 	needPrometheus(t)
 	t.Parallel()
-	store, start := newPrometheus(t, "Prometheus", "{}").start(), time.Now().Add(-10*time.Minute).Truncate(time.Minute)
+	store := newPrometheus(t, "Prometheus", "{}").start()
+	start := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
 	must(t, store.send(samplesOf(start, 0, 1)...))
 	must(t, store.send(samplesOf(start, 1, 6)...))
 	for minute, want := range map[time.Duration]int{1: 1, 3: 0, 6: 1} {
@@ -95,7 +96,8 @@ scrape_configs: [{job_name: demo, file_sd_configs: [{files: [targets.json]}]}]`,
 
 // newVictoriaMetrics prepares a program of that project. DIR in an argument stands for its directory.
 func newVictoriaMetrics(t *testing.T, program string, arguments ...string) *server {
-	path, s := filepath.Join(thirdparty.Test(t), "monitoring", program), newServer(t, program)
+	path := filepath.Join(thirdparty.Test(t), "monitoring", program)
+	s := newServer(t, program)
 	for i := range arguments {
 		arguments[i] = strings.ReplaceAll(arguments[i], "DIR", s.dir)
 	}
@@ -171,10 +173,12 @@ const steady = `r:steady:last1m{kind="gauge"}`
 // samplesOf returns a sample for each minute in a range. All series but one end in every sixth minute, and return three minutes later.
 func samplesOf(start time.Time, from, to int) (samples []rollup.Sample) {
 	for minute := from; minute < to; minute++ {
-		n, at := float64(minute+1), start.Add(time.Duration(minute)*time.Minute+30*time.Second)
+		n := float64(minute + 1)
+		at := start.Add(time.Duration(minute)*time.Minute + 30*time.Second)
 		add := func(name, kind string, h *rollup.Histogram) {
 			s := rollup.Sample{Labels: rollup.NewLabels(name, map[string]string{"kind": kind}), Time: at, Value: n / 3, Histogram: h}
-			if s.Stale = name != "steady" && minute%6 == 1; name == "steady" || minute%6 != 2 && minute%6 != 3 {
+			s.Stale = name != "steady" && minute%6 == 1
+			if name == "steady" || (minute%6 != 2 && minute%6 != 3) {
 				samples = append(samples, s)
 			}
 		}
@@ -198,10 +202,12 @@ func (s *server) send(samples ...rollup.Sample) error {
 
 // eachMinute returns what a graph shows for the series of some results. Without its stale marker, a series would go on after its end.
 func (s *server) eachMinute(results map[result]value) map[result]value {
-	names, last := map[string]bool{}, int64(0)
+	names := map[string]bool{}
+	last := int64(0)
 	for key := range results {
 		name, _, _ := strings.Cut(key.series, "{")
-		names[name], last = true, max(last, key.time/1000)
+		names[name] = true
+		last = max(last, key.time/1000)
 	}
 	shown := map[result]value{}
 	for name := range names {

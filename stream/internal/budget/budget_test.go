@@ -57,7 +57,8 @@ func TestCollectorFollowsTheBudgets(t *testing.T) {
 	if ownLimit() > 0 {
 		t.Skip("GOMEMLIMIT is set")
 	}
-	limit, log := func() int64 { return debug.SetMemoryLimit(-1) }, make(lines, 1)
+	limit := func() int64 { return debug.SetMemoryLimit(-1) }
+	log := make(lines, 1)
 	stop := Budget(64 << 20).Enforce(zerolog.New(log))
 	stopOther := Budget(32 << 20).Enforce(zerolog.Nop())
 	if limit() != 96<<20 {
@@ -73,7 +74,8 @@ func TestCollectorFollowsTheBudgets(t *testing.T) {
 	runtime.KeepAlive(table)
 	runtime.GC()
 	await.True(t, "the limit returns to the budget", func() bool { return limit() == 64<<20 })
-	if stop(); limit() != math.MaxInt64 {
+	stop()
+	if limit() != math.MaxInt64 {
 		t.Errorf("without an app, the limit is %d", limit())
 	}
 }

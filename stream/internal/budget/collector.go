@@ -61,7 +61,8 @@ func adjust(change int64) (total, limit int64) {
 	enforced.Lock()
 	defer enforced.Unlock()
 	enforced.total += change
-	if limit = math.MaxInt64; enforced.total > 0 {
+	limit = math.MaxInt64
+	if enforced.total > 0 {
 		live, overhead := inUse()
 		limit = limitFor(enforced.total, live, overhead)
 	}

@@ -72,12 +72,14 @@ func (r *Requests[T]) run() {
 	for {
 		r.mu.Lock()
 		next := r.next
-		r.next, r.running = nil, next != nil
+		r.next = nil
+		r.running = next != nil
 		r.mu.Unlock()
 		if next == nil {
 			return
 		}
-		if next.value, next.err = r.request(r.ctx); r.ctx.Err() != nil {
+		next.value, next.err = r.request(r.ctx)
+		if r.ctx.Err() != nil {
 			next.err = ErrClosed
 		}
 		close(next.known)

@@ -64,7 +64,8 @@ func (l *Log) Export(ctx context.Context, to io.Writer) (events int64, err error
 	var line bytes.Buffer
 	for _, p := range partitions {
 		if err := l.Each(ctx, p, func(r *plan.Record) error {
-			if line.Reset(); json.Compact(&line, r.Value) != nil { // it only begins like an event, and an import will name it
+			line.Reset()
+			if json.Compact(&line, r.Value) != nil { // it only begins like an event, and an import will name it
 				line.Write(bytes.ReplaceAll(r.Value, []byte("\n"), []byte(" ")))
 			}
 			events++
@@ -163,7 +164,9 @@ func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.Rea
 			if err != nil && h.problem == nil {
 				h.problem = fmt.Errorf("its event at offset %d of %v is damaged: %w: export the events, correct them, and import them into a new topic", r.Offset, p, err)
 			}
-			h.sums, h.stored, h.time = append(h.sums, maphash.Bytes(im.seed, e.JSON)), h.stored+1, e.Time
+			h.sums = append(h.sums, maphash.Bytes(im.seed, e.JSON))
+			h.stored++
+			h.time = e.Time
 			return nil
 		}); err != nil {
 			return nil, err
@@ -171,7 +174,8 @@ func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.Rea
 	}
 	now := time.Now()
 	return program, im.eachLine(ctx, lines, func(e entityinfo.EncodedEvent) error {
-		h, sum := im.history(e.Key), maphash.Bytes(im.seed, e.JSON)
+		h := im.history(e.Key)
+		sum := maphash.Bytes(im.seed, e.JSON)
 		switch known := int64(len(h.sums)); {
 		case h.problem != nil:
 			return fmt.Errorf("key %q: %w", e.Key, h.problem)
@@ -184,7 +188,8 @@ func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.Rea
 		case e.Time.Before(h.time) || e.Time.After(now):
 			return fmt.Errorf("event %d of key %q is earlier than the one before, or in the future: correct its time", e.Version, e.Key)
 		}
-		h.sums, h.time = append(h.sums, sum), e.Time
+		h.sums = append(h.sums, sum)
+		h.time = e.Time
 		return im.Entity.Code.CheckEvent(e.JSON)
 	})
 }
@@ -204,7 +209,8 @@ func (im *importing) eachLine(ctx context.Context, lines io.ReadSeeker, each fun
 	if _, err := lines.Seek(0, io.SeekStart); err != nil {
 		return fmt.Errorf("the lines are read twice, so they must be in a file: %w", err)
 	}
-	s, number := bufio.NewScanner(lines), 1
+	s := bufio.NewScanner(lines)
+	number := 1
 	for s.Buffer(nil, maxLineBytes); s.Scan(); number++ {
 		if len(bytes.TrimSpace(s.Bytes())) == 0 {
 			continue
@@ -263,7 +269,8 @@ func (im *importing) write(ctx context.Context, w *offline.Writer, lines io.Read
 			return nil
 		}
 		r := &plan.Record{Key: []byte(e.Key), Value: e.JSON, Timestamp: e.Time.UnixMilli()}
-		h.stored, added = e.Version, added+1
+		h.stored = e.Version
+		added++
 		if err := w.Write(ctx, im.topic(), r, r.Value, client.PartitionOf(r.Key, partitions)); err != nil || !w.IsFullAfter(r) {
 			return err
 		}

@@ -98,10 +98,12 @@ func (t *Topic) open(ctx context.Context) error {
 			return err
 		}
 	}
-	if t.writer, err = t.Client.NewWriter(t.cfg.Name, record.CodecNone); err != nil {
+	t.writer, err = t.Client.NewWriter(t.cfg.Name, record.CodecNone)
+	if err != nil {
 		return err
 	}
-	if t.next, err = t.Client.ListOffset(ctx, t.partition, client.EarliestOffset); err != nil {
+	t.next, err = t.Client.ListOffset(ctx, t.partition, client.EarliestOffset)
+	if err != nil {
 		return t.explain(err)
 	}
 	t.Client.Outlast()
@@ -157,7 +159,10 @@ func (t *Topic) apply(_ client.Partition, records *client.Records) error {
 			return fmt.Errorf("offset %d: %w", r.Offset, err)
 		}
 	}
-	t.update(func() { t.next, t.problem = max(t.next, records.Next), nil })
+	t.update(func() {
+		t.next = max(t.next, records.Next)
+		t.problem = nil
+	})
 	return nil
 }
 

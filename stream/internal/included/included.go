@@ -163,7 +163,8 @@ func (t *Tracker) follow(ctx context.Context, at progress.Position, to []string)
 func untilNextRead(began, now time.Time) time.Duration {
 	step := longestPause
 	for step > now.Sub(began)/16 {
-		if step /= 2; step <= readGap {
+		step /= 2
+		if step <= readGap {
 			return 0
 		}
 	}

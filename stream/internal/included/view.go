@@ -77,7 +77,8 @@ func (t *Tracker) readFlow(ctx context.Context) error {
 		return t.flowWithoutPlan(ctx)
 	}
 	now := planVersion{id: topics[name].ID}
-	if now.end, err = t.client.ListOffset(ctx, client.Partition{Topic: name}, client.LatestOffset); err != nil || now == t.version && now.end > 0 {
+	now.end, err = t.client.ListOffset(ctx, client.Partition{Topic: name}, client.LatestOffset)
+	if err != nil || (now == t.version && now.end > 0) {
 		return err
 	}
 	manifest, err := plantopic.ReadManifest(ctx, t.client, t.app)
@@ -87,7 +88,8 @@ func (t *Tracker) readFlow(ctx context.Context) error {
 	if manifest == nil || manifest.Resetting || len(manifest.Flow()) == 0 {
 		return fmt.Errorf("%w: app %q is starting for the first time, or is being reset: try again when it runs", ErrNoApp, t.app)
 	}
-	t.flow, t.version = manifest.Flow(), now
+	t.flow = manifest.Flow()
+	t.version = now
 	return nil
 }
 

@@ -116,18 +116,22 @@ func (f *Feed) Next() (*worker.Chunk, error) {
 // meetDamage skips the batch that cannot be read, or fetches it again later. In both cases it drops what was fetched behind the
 // batch. That also renews the list of aborted transactions, because the batch can be the marker that ends one.
 func (f *Feed) meetDamage() (*worker.Chunk, error) {
-	in, damage := f.intake, f.unreadable
+	in := f.intake
+	damage := f.unreadable
 	f.next = max(f.next, f.records.Next)
 	skip, err := in.judge.Unreadable(f, damage)
 	if err != nil {
 		return nil, err
 	}
 	f.discard()
-	if f.pause = min(max(2*f.pause, firstPause), longestPause); skip {
-		f.next, f.pause = damage.Last+1, 0
+	f.pause = min(max(2*f.pause, firstPause), longestPause)
+	if skip {
+		f.next = damage.Last + 1
+		f.pause = 0
 	}
 	f.cursor = f.cursor.Reopen(f.next, f.pause)
-	if in.feeds[f.cursor] = f; !skip {
+	in.feeds[f.cursor] = f
+	if !skip {
 		return nil, nil
 	}
 	f.chunk = worker.Chunk{Next: f.next, LeaderEpoch: -1}
@@ -194,7 +198,8 @@ func (f *Feed) Release() {
 	if f.records != nil {
 		f.records.Reset()
 		spareRecords.Put(f.records)
-		f.records, f.chunk = nil, worker.Chunk{}
+		f.records = nil
+		f.chunk = worker.Chunk{}
 	}
 	f.hold()
 	for _, used := range f.inUse {
@@ -215,6 +220,7 @@ func (f *Feed) Close() {
 func (f *Feed) discard() {
 	delete(f.intake.feeds, f.cursor)
 	f.unreadable = nil
-	f.inUse, f.backlog = append(f.inUse, f.backlog...), nil
+	f.inUse = append(f.inUse, f.backlog...)
+	f.backlog = nil
 	f.Release()
 }

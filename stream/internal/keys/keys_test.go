@@ -43,10 +43,12 @@ var keyKinds = map[string]func(r *rand.Rand, i int) []byte{
 // barcode returns an EAN-13. The sum of its digits is always even, and so is the FNV hash of
 // all of them, or odd.
 func barcode(r *rand.Rand) []byte {
-	b, sum := make([]byte, 13), 0
+	b := make([]byte, 13)
+	sum := 0
 	for i := range 12 {
 		digit := r.IntN(10)
-		b[i], sum = byte('0'+digit), sum+digit*(1+i%2*2)
+		b[i] = byte('0' + digit)
+		sum += digit * (1 + i%2*2)
 	}
 	b[12] = byte('0' + (10-sum%10)%10)
 	return b

@@ -80,7 +80,8 @@ func (o *Oldest) misplaced() (moved, strays int) {
 			if seen[hash] || hash%o.partitions == int32(p) {
 				continue
 			}
-			if seen[hash] = true; fitsFewer(hash, int32(p), o.partitions) {
+			seen[hash] = true
+			if fitsFewer(hash, int32(p), o.partitions) {
 				moved++
 			} else {
 				strays++

@@ -11,7 +11,8 @@ import (
 
 // oldestOf returns the sample of a topic with n partitions. place gets the number of each key, too.
 func oldestOf(keys [][]byte, n int32, place func(i int, key []byte) int32) *Oldest {
-	o, complete := NewOldest(n), make([]bool, n)
+	o := NewOldest(n)
+	complete := make([]bool, n)
 	for i, key := range keys {
 		if p := place(i, key); !complete[p] {
 			complete[p] = o.Add(key, p)
@@ -55,7 +56,8 @@ func TestOtherPartitionersAreNoAddedPartitions(t *testing.T) {
 	} {
 		for _, kind := range []string{"numbered", "integers", "addresses", "barcodes"} {
 			for range slow.Size(10, 50) {
-				n, count := 2+r.Int32N(30), 1+r.IntN(700)
+				n := 2 + r.Int32N(30)
+				count := 1 + r.IntN(700)
 				if oldestOf(population(r, kind, count), n, func(i int, key []byte) int32 { return place(i, key, n) }).IsResized() {
 					t.Errorf("%s: a false alarm for %d keys of kind %s in %d partitions", name, count, kind, n)
 				}

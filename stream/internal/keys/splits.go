@@ -49,12 +49,13 @@ func (s *splits) add(now time.Time, partition, partitions int32, records []plan.
 		was, known := s.places[hash]
 		newlySplit := was.partition != partition && !was.split
 		switch {
-		case len(key) == 0 || !known && len(s.places) >= maxKeys:
+		case len(key) == 0 || (!known && len(s.places) >= maxKeys):
 			continue
 		case !known:
 			was.partition = partition
 		case newlySplit && (isStray(key, partition, partitions) || isStray(key, was.partition, partitions)):
-			was.split, s.found = true, s.found+1
+			was.split = true
+			s.found++
 			proven = s.found == fewSplits
 		}
 		was.recent = true
@@ -64,7 +65,8 @@ func (s *splits) add(now time.Time, partition, partitions int32, records []plan.
 }
 
 func (s *splits) sweep(now time.Time) {
-	if s.swept = now; s.places == nil {
+	s.swept = now
+	if s.places == nil {
 		s.places = map[uint64]place{}
 	}
 	maps.DeleteFunc(s.places, func(_ uint64, p place) bool { return !p.recent })

@@ -66,7 +66,7 @@ func (w *Watch) conclude(now time.Time) {
 		w.others = 0
 	}
 	// When a topic gets more partitions, producers may use them before the app knows them.
-	if by == plan.KafkaHash || by == plan.OtherHash && w.others < 2 {
+	if by == plan.KafkaHash || (by == plan.OtherHash && w.others < 2) {
 		return
 	}
 	w.next.Store(math.MaxInt64)

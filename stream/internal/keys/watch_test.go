@@ -21,7 +21,8 @@ func TestKeyWatch(t *testing.T) {
 	records := func(by func(key []byte) int32, partition int32) (out []plan.Record) {
 		for len(out) < 600 {
 			k := fmt.Appendf(nil, "key-%d", key)
-			if key++; by(k) == partition {
+			key++
+			if by(k) == partition {
 				out = append(out, plan.Record{Key: k})
 			}
 		}

@@ -35,7 +35,8 @@ var keepsAll = map[string]string{"message.timestamp.type": "CreateTime", "retent
 
 // newCluster starts a broker, unless kafka has an address.
 func (l *life) newCluster(kafka string) cluster {
-	c, disk := cluster{address: kafka}, brokertest.InMemoryDisk()
+	c := cluster{address: kafka}
+	disk := brokertest.InMemoryDisk()
 	if kafka == "" {
 		if l.onDisk {
 			c.data = l.newPath("broker")
@@ -148,7 +149,8 @@ func (l *life) expire() {
 			}
 		}
 		for id, state := range l.openTransactions() {
-			if done = false; state == "Ongoing" {
+			done = false
+			if state == "Ongoing" {
 				l.must(l.client.Fence(ctx, id, timeout))
 			}
 		}

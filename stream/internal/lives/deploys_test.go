@@ -40,7 +40,8 @@ func (l *life) planUnchanged() (check func()) {
 
 // roll replaces one process after the other. The error is the refusal of the first new one.
 func (l *life) roll(next generate.Case) error {
-	former, unchanged := slices.Clone(l.processes), l.planUnchanged()
+	former := slices.Clone(l.processes)
+	unchanged := l.planUnchanged()
 	for i, old := range former {
 		if _, err := l.tryStart(next, l.newDir()); err != nil && i == 0 {
 			l.refused(err)
@@ -74,14 +75,16 @@ func (l *life) followAdvice(next generate.Case, refusal error) error {
 		for _, advice := range outputsToEmpty.FindAllStringSubmatch(fmt.Sprint(refusal), -1) {
 			topics = append(topics, advice[1])
 		}
-		if slices.Sort(topics); topics == nil {
+		slices.Sort(topics)
+		if topics == nil {
 			break
 		}
 		l.deleteTopics(slices.Compact(topics)...)
 		l.createTopics()
 		for id := range l.whole.Program {
 			if slices.Contains(topics, plan.SinkTopic(l.app, l.topic(id))) {
-				l.past[id], l.since.stored[id] = nil, len(l.whole.Sinks[id].Stored())
+				l.past[id] = nil
+				l.since.stored[id] = len(l.whole.Sinks[id].Stored())
 			} else if slices.Contains(topics, l.topic(id)) {
 				l.past[id] = nil
 				maps.DeleteFunc(l.since.offsets, func(p client.Partition, _ int64) bool { return p.Topic == l.topic(id) })
@@ -115,8 +118,12 @@ func (l *life) deploy(next generate.Case) error {
 
 // drain drains the stopped app, and checks that nothing waits in its topics afterwards.
 func (l *life) drain() {
-	drains := func(cfg *stream.Config) { cfg.Drain, cfg.IdleTimeout = true, shortIdleTime } // it can wait for a quiet partition
-	if l.expire(); l.oneIn(2) {
+	drains := func(cfg *stream.Config) {
+		cfg.Drain = true
+		cfg.IdleTimeout = shortIdleTime
+	} // it can wait for a quiet partition
+	l.expire()
+	if l.oneIn(2) {
 		p := l.launch(l.program, l.dirs[0], 1+l.IntN(20), drains)
 		l.await(p.name+" has drained or is dead", p.ended)
 		l.kill(p)
@@ -128,7 +135,8 @@ func (l *life) drain() {
 	l.expire()
 	if manifest := l.manifest(); manifest != nil {
 		waiting, err := plantopic.Waiting(l.t.Context(), l.client, l.app, manifest.Places())
-		if l.must(err); slices.ContainsFunc(waiting, deploy.Place.Drains) {
+		l.must(err)
+		if slices.ContainsFunc(waiting, deploy.Place.Drains) {
 			l.t.Fatalf("after a drain, records wait in %v", waiting)
 		}
 	}
@@ -165,10 +173,13 @@ func changeGraph(l *life) {
 		return
 	}
 	next := l.program
-	if next.Former = false; l.deploy(next) != nil {
+	next.Former = false
+	if l.deploy(next) != nil {
 		return
 	}
-	l.mixed, l.program.Deployed = true, cmp.Or(l.manifest(), &deploy.Manifest{}) // an app without state has no plan
+	// an app without state has no plan
+	l.mixed = true
+	l.program.Deployed = cmp.Or(l.manifest(), &deploy.Manifest{})
 }
 
 // rollBack deploys the program without the added steps. It is refused if records wait for a time in one of them.
@@ -181,7 +192,9 @@ func rollBack(l *life) {
 		return
 	}
 	next := l.program
-	next.Former, next.Returned, l.mixed = true, true, true
+	next.Former = true
+	next.Returned = true
+	l.mixed = true
 	if err := l.deploy(next); says(err, "--drain") {
 		l.t.Fatal(err)
 	}
@@ -190,7 +203,8 @@ func rollBack(l *life) {
 // canary starts one process of a program that cannot share the tasks, and removes it again. The running program must be able to restart.
 func canary(l *life) {
 	next := l.program
-	if next.Former = !next.Former; l.oneIn(2) {
+	next.Former = !next.Former
+	if l.oneIn(2) {
 		next.Migrations++
 	}
 	unchanged := l.planUnchanged()
@@ -221,6 +235,7 @@ func rebuildTable(l *life) {
 	step := steps[l.IntN(len(steps))]
 	stores := slices.DeleteFunc(l.manifest().Stores, func(s deploy.ManifestStore) bool { return !generate.BelongsTo(s.Name, step) })
 	l.deleteTopics(stores[l.IntN(len(stores))].Changelog)
-	l.program.Rebuilt, l.mixed = append(slices.Clip(l.program.Rebuilt), step), true
+	l.program.Rebuilt = append(slices.Clip(l.program.Rebuilt), step)
+	l.mixed = true
 	l.must(l.followAdvice(l.program, l.tryStartAll(l.program)))
 }

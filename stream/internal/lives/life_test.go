@@ -68,16 +68,22 @@ type outputs struct {
 
 func newLife(t *testing.T, seed uint64, kafka string, chosen []step) *life {
 	l := &life{t: t, Rand: rand.New(rand.NewPCG(seed, 3)), prefix: fmt.Sprintf("life%d-", seed), dir: t.TempDir(), began: time.Now()}
-	l.past, l.since.stored = map[int][]generate.Stored{}, map[int]int{}
+	l.past = map[int][]generate.Stored{}
+	l.since.stored = map[int]int{}
 	var needs generate.Needs
 	for _, s := range chosen {
 		needs |= s.needs
-		if l.onDisk = l.onDisk || s.name == "broker-from-backup"; s.name == "move" && kafka != "" {
-			l.kafka, kafka = kafka, ""
+		l.onDisk = l.onDisk || s.name == "broker-from-backup"
+		if s.name == "move" && kafka != "" {
+			l.kafka = kafka
+			kafka = ""
 		}
 	}
 	l.whole = generate.ForLife(seed, needs)
-	l.app, l.program, l.feed, l.partitions = l.prefix+"app", l.whole, generate.NewFeed(l.whole), l.whole.Partitions
+	l.app = l.prefix + "app"
+	l.program = l.whole
+	l.feed = generate.NewFeed(l.whole)
+	l.partitions = l.whole.Partitions
 	l.portion = 1 + l.feed.Left()/(3*len(chosen)+1)
 	l.settings = stream.Config{
 		Workers: 1 + l.IntN(2), StandbyReplicas: l.IntN(4) / 3, MemoryBytes: 256 << 20, Query: stream.QueryPort{Listen: "off"},
@@ -94,7 +100,8 @@ func newLife(t *testing.T, seed uint64, kafka string, chosen []step) *life {
 	}))
 	t.Cleanup(func() {
 		l.must(log.Close())
-		if text, _ := os.ReadFile(log.Name()); t.Failed() || os.Getenv("LEAT_TEST_LOG") != "" {
+		text, _ := os.ReadFile(log.Name())
+		if t.Failed() || os.Getenv("LEAT_TEST_LOG") != "" {
 			t.Logf("the last comparison: %v\nthe life, with %d workers, %d standbys and an idle time of %v at the end:\n%s\n%sthe end of the log:\n%s",
 				l.differs, l.settings.Workers, l.settings.StandbyReplicas, l.settings.IdleTimeout, strings.Join(l.story, "\n"),
 				l.feed.Into(l.program).Listing(), text[max(0, len(text)-30_000):])
@@ -110,7 +117,8 @@ const shortIdleTime = 100 * time.Millisecond
 func (l *life) oneIn(n int) bool { return l.IntN(n) == 0 }
 
 func (l *life) must(err error) {
-	if l.t.Helper(); err != nil {
+	l.t.Helper()
+	if err != nil {
 		l.t.Fatal(err)
 	}
 }
@@ -135,7 +143,8 @@ func (l *life) leaveOut(why string) {
 func (l *life) await(what string, condition func() bool) {
 	l.t.Helper()
 	for began := time.Now(); !condition(); time.Sleep(2*time.Millisecond + time.Since(began)/8) {
-		if l.checkProcesses(); time.Since(began) > await.Timeout {
+		l.checkProcesses()
+		if time.Since(began) > await.Timeout {
 			for _, p := range l.processes {
 				l.say("the health of %s: %+v", p.name, p.Health())
 			}
@@ -185,7 +194,8 @@ func (l *life) begin() {
 // countFromNow replaces the results so far by past. The app must be stopped.
 func (l *life) countFromNow(past map[int][]generate.Stored) {
 	l.expire()
-	l.past, l.since = past, outputs{l.ends(), map[int]int{}}
+	l.past = past
+	l.since = outputs{l.ends(), map[int]int{}}
 	for id, target := range l.whole.Sinks {
 		l.since.stored[id] = len(target.Stored())
 	}
@@ -255,7 +265,8 @@ func (l *life) end() {
 	l.settle()
 	final := l.feed.Into(l.program)
 	l.await("the results are those of the model", func() bool {
-		if l.differs = final.Compare(l.results); l.differs != nil {
+		l.differs = final.Compare(l.results)
+		if l.differs != nil {
 			l.checkSoFar()
 		}
 		return l.differs == nil

@@ -62,7 +62,8 @@ func (n *line) dial(ctx context.Context, network, address string) (net.Conn, err
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.conns = append(n.conns, c); n.isCut() {
+	n.conns = append(n.conns, c)
+	if n.isCut() {
 		_ = c.Close() // its first use fails
 	}
 	return &conn{Conn: c, line: n}, nil

@@ -42,7 +42,8 @@ func number(t *testing.T, variable string, standard int) uint64 {
 
 // runLives runs lives on a cluster, or each on a broker of its own if kafka is "".
 func runLives(t *testing.T, lives int, kafka string) {
-	allowed, counts := steps, &counts{of: map[string]*count{}}
+	allowed := steps
+	counts := &counts{of: map[string]*count{}}
 	if names := os.Getenv("LEAT_TEST_STEPS"); names != "" {
 		allowed = nil
 		for name := range strings.SplitSeq(names, ",") {
@@ -60,7 +61,8 @@ func runLives(t *testing.T, lives int, kafka string) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			// The seed also names one step directly, so that a few consecutive lives have all of them.
-			random, chosen := rand.New(rand.NewPCG(seed, 2)), []step{allowed[seed%uint64(len(allowed))]}
+			random := rand.New(rand.NewPCG(seed, 2))
+			chosen := []step{allowed[seed%uint64(len(allowed))]}
 			for range 1 + random.IntN(4) {
 				chosen = slices.Insert(chosen, random.IntN(len(chosen)+1), allowed[random.IntN(len(allowed))])
 			}
@@ -68,7 +70,8 @@ func runLives(t *testing.T, lives int, kafka string) {
 			l.begin()
 			for n, s := range chosen {
 				// Timing decides how many numbers a step draws. That must not change the next one.
-				l.Rand, l.step = rand.New(rand.NewPCG(seed, uint64(10+n))), count{}
+				l.Rand = rand.New(rand.NewPCG(seed, uint64(10+n)))
+				l.step = count{}
 				l.say("== %s", s.name)
 				l.write()
 				s.run(l)

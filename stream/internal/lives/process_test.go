@@ -41,7 +41,10 @@ func (p *process) ended() bool {
 // config returns the configuration of a process or a command.
 func (l *life) config(name string, n *line) stream.Config {
 	cfg := l.settings
-	cfg.AppID, cfg.Bootstrap, cfg.Dialer, cfg.Logger = l.app, []string{l.address}, n.dial, l.log.With().Str("who", name).Logger()
+	cfg.AppID = l.app
+	cfg.Bootstrap = []string{l.address}
+	cfg.Dialer = n.dial
+	cfg.Logger = l.log.With().Str("who", name).Logger()
 	return cfg
 }
 
@@ -128,13 +131,15 @@ func (l *life) forget(p *process) {
 // process which has refused to start.
 func (l *life) tryStart(c generate.Case, dir string) (*process, error) {
 	launch := func(fuse int) *process {
-		p, alone := l.launch(c, dir, fuse), len(l.processes) == 0
-		l.await(p.name+" has started", func() bool { return p.ended() || p.State() == stream.Running || !alone && p.joined.Load() })
+		p := l.launch(c, dir, fuse)
+		alone := len(l.processes) == 0
+		l.await(p.name+" has started", func() bool { return p.ended() || p.State() == stream.Running || (!alone && p.joined.Load()) })
 		return p
 	}
 	if l.oneIn(4) {
 		p := launch(1 + l.IntN(16))
-		if l.killSoon(p); len(l.processes) == 0 {
+		l.killSoon(p)
+		if len(l.processes) == 0 {
 			l.expire()
 		}
 	}
@@ -157,7 +162,8 @@ func (l *life) start(dir string) {
 func (l *life) stop(p *process) {
 	l.t.Helper()
 	l.checkProcesses()
-	switch l.forget(p); l.IntN(5) {
+	l.forget(p)
+	switch l.IntN(5) {
 	case 0, 1:
 		p.fuse.Store(int64(1 + l.IntN(8)))
 		l.write()
@@ -173,7 +179,8 @@ func (l *life) stop(p *process) {
 func (l *life) askToStop(p *process) {
 	l.t.Helper()
 	p.stop()
-	if l.await(p.name+" has stopped", p.ended); p.isCut() {
+	l.await(p.name+" has stopped", p.ended)
+	if p.isCut() {
 		l.kill(p)
 		return
 	}
@@ -236,7 +243,8 @@ func (l *life) command(name string, requests int, run func(context.Context, stre
 		n.countsAll = name == "save" // it changes a directory, and hardly the cluster
 		err := run(n.dead, l.config(name, n))
 		killed := n.isCut()
-		if n.cut(); !killed {
+		n.cut()
+		if !killed {
 			return err
 		}
 		l.say("it is killed")

@@ -22,7 +22,8 @@ import (
 
 // save writes a savepoint of the stopped app, and returns its directory. Unless it retires the app, that changes nothing.
 func (l *life) save(options admin.SaveOptions) string {
-	dir, unchanged := l.newPath("savepoint"), l.unchanged()
+	dir := l.newPath("savepoint")
+	unchanged := l.unchanged()
 	l.say("the options of the save are %+v", options)
 	saved := false
 	l.must(l.command("save", 60, func(ctx context.Context, cfg stream.Config) (err error) {
@@ -57,7 +58,12 @@ func (l *life) restore(dir string) *admin.RestoreReport {
 func undoWithSavepoint(l *life) {
 	l.stopAll()
 	dir := l.save(admin.SaveOptions{WholeTopics: l.oneIn(4)})
-	kept, ends, program, mark, resets, partitions := l.allStored(), l.ends(), l.program, l.feed.Mark(), l.resets, l.partitions
+	kept := l.allStored()
+	ends := l.ends()
+	program := l.program
+	mark := l.feed.Mark()
+	resets := l.resets
+	partitions := l.partitions
 	l.countFromNow(kept)
 	atSave, offsets := l.since, l.committed()
 
@@ -93,13 +99,15 @@ func undoWithSavepoint(l *life) {
 		}
 	}
 	announced := l.restore(dir)
-	if l.program = program; l.resets == resets {
+	l.program = program
+	if l.resets == resets {
 		l.checkAnnounced(announced.Outputs, kept)
 	}
 	l.countFromNow(kept)
 	l.feed.Return(mark, false)
 	l.mixed = true
-	if l.write(); l.partitions == partitions {
+	l.write()
+	if l.partitions == partitions {
 		l.startAll()
 	} else {
 		l.startWithPartitions(l.partitions)
@@ -110,7 +118,8 @@ func undoWithSavepoint(l *life) {
 func move(l *life) {
 	l.stopAll()
 	whole := l.oneIn(2)
-	dir, results := l.save(admin.SaveOptions{Retire: true, WholeTopics: whole}), l.allStored()
+	dir := l.save(admin.SaveOptions{Retire: true, WholeTopics: whole})
+	results := l.allStored()
 	if err := l.tryStartAll(l.program); !errors.As(err, new(*stream.HistoryError)) {
 		l.t.Fatalf("the start of the retired app has ended with %v", err)
 	}
@@ -121,7 +130,8 @@ func move(l *life) {
 			outputs[l.topic(id)] = len(l.read(l.topic(id), nil))
 		}
 	}
-	l.cluster, l.kafka = l.newCluster(l.kafka), ""
+	l.cluster = l.newCluster(l.kafka)
+	l.kafka = ""
 	l.restore(dir)
 	l.expire()
 	for topic, want := range outputs {
@@ -178,8 +188,10 @@ func (l *life) meetRestoredBroker(running []*process) {
 	l.write()
 	l.dirs = nil
 	for _, p := range running {
-		if l.await(p.name+" has ended or continues", func() bool { return p.ended() || l.hasProcessed(p) }); p.ended() {
-			if l.refused(p.err); !errors.As(p.err, new(*stream.HistoryError)) {
+		l.await(p.name+" has ended or continues", func() bool { return p.ended() || l.hasProcessed(p) })
+		if p.ended() {
+			l.refused(p.err)
+			if !errors.As(p.err, new(*stream.HistoryError)) {
 				l.t.Fatal(p.err)
 			}
 		}
@@ -200,8 +212,10 @@ func (l *life) continueAfterLoss() {
 	l.write()
 	l.settings.IdleTimeout = shortIdleTime
 	p := l.launch(l.program, l.dirs[0], 0)
-	if l.await(p.name+" has ended or continues", func() bool { return p.ended() || l.hasProcessed(p) }); p.ended() {
-		if l.refused(p.err); !says(p.err, "--accept-lost-records") {
+	l.await(p.name+" has ended or continues", func() bool { return p.ended() || l.hasProcessed(p) })
+	if p.ended() {
+		l.refused(p.err)
+		if !says(p.err, "--accept-lost-records") {
 			l.t.Fatal(p.err)
 		}
 	}

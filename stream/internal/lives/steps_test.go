@@ -68,7 +68,7 @@ func restartWithoutState(l *life) {
 }
 
 func moreOrFewerProcesses(l *life) {
-	if n := len(l.processes); n == 1 || n == 2 && l.oneIn(2) {
+	if n := len(l.processes); n == 1 || (n == 2 && l.oneIn(2)) {
 		l.start(l.newDir())
 	} else {
 		l.stop(l.processes[l.IntN(n)])
@@ -111,11 +111,13 @@ func (l *life) tryRescale(next generate.Case, options admin.RescaleOptions) erro
 	})
 	if err == nil {
 		l.say("rescaled: %+v", *report)
-		l.program, l.partitions = next, options.Partitions
+		l.program = next
+		l.partitions = options.Partitions
 		return nil
 	}
 	l.refused(err)
-	if unchanged(); !says(err, "nothing was changed") && !errors.Is(err, stream.ErrNoApp) {
+	unchanged()
+	if !says(err, "nothing was changed") && !errors.Is(err, stream.ErrNoApp) {
 		l.t.Fatal(err)
 	}
 	if !says(err, "redrive or discard them") {
@@ -187,7 +189,9 @@ func (l *life) startWithPartitions(to int32) {
 		return
 	}
 	l.say("the sources get a Repartition")
-	if l.program.Spread, l.program.Overtakes = true, true; l.tryStartAll(l.program) != nil {
+	l.program.Spread = true
+	l.program.Overtakes = true
+	if l.tryStartAll(l.program) != nil {
 		l.startOver(0) // the compiler had put repartitions of its own there
 	}
 }
@@ -264,8 +268,13 @@ func (l *life) startOver(offset int64) {
 		return err
 	}))
 	l.countFromNow(map[int][]generate.Stored{})
-	l.resets, l.mixed, l.program.Deployed, l.program.Returned, l.program.Rebuilt = l.resets+1, true, nil, false, nil
-	last, from := map[generate.Place]int{}, map[client.Partition]int64{}
+	l.resets++
+	l.mixed = true
+	l.program.Deployed = nil
+	l.program.Returned = false
+	l.program.Rebuilt = nil
+	last := map[generate.Place]int{}
+	from := map[client.Partition]int64{}
 	for _, in := range announced.Inputs {
 		from[client.Partition{Topic: in.Topic, Partition: in.Partition}] = in.To
 	}
@@ -279,7 +288,8 @@ func (l *life) startOver(offset int64) {
 	}
 	l.feed.Skip(last)
 	if l.inputsHaveGrown() { // a key can then be in two partitions, see "Reading the input again" in docs/guides/rescale.md
-		l.program.Spread, l.program.Overtakes = true, true
+		l.program.Spread = true
+		l.program.Overtakes = true
 	}
 	l.write()
 	l.startAll()
@@ -310,7 +320,8 @@ func replayAndDiff(l *life) {
 	if !l.oneIn(3) { // otherwise many results are not processed yet
 		l.settle()
 	}
-	stopped, unchanged := l.oneIn(3), func() {}
+	stopped := l.oneIn(3)
+	unchanged := func() {}
 	if stopped {
 		l.stopAll()
 		unchanged = l.unchanged()

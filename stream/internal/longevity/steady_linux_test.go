@@ -94,7 +94,8 @@ func checkLevels(t *testing.T, figures map[string][]float64) {
 			medians = append(medians, slices.Sorted(slices.Values(part))[len(part)/2])
 		}
 		t.Logf("%-56s %8.1f", name, medians)
-		n, slack := len(medians), 2.0
+		n := len(medians)
+		slack := 2.0
 		if strings.HasSuffix(name, "_fds") || strings.HasSuffix(name, "_goroutines") { // clients close idle connections, and open them again
 			slack = 10
 		}
@@ -161,7 +162,9 @@ func startSteady(t *testing.T) *steady {
 	start("rollup", leat, "--http", "/readyz", "rollup", writeRules(t, s.receiver, "2m", "{max_delay: 5m}"), "--bootstrap", bootstrap, "--console=")
 
 	s.config = stream.Config{Bootstrap: []string{bootstrap}}
-	s.orders, s.payments, s.customers = newWriter(t, s.config, orders), newWriter(t, s.config, payments), newWriter(t, s.config, customers)
+	s.orders = newWriter(t, s.config, orders)
+	s.payments = newWriter(t, s.config, payments)
+	s.customers = newWriter(t, s.config, customers)
 	s.accounts = newAccounts(time.Minute).Client(s.config, nil)
 	t.Cleanup(s.accounts.Close)
 	must(t, s.deposit(t.Context(), 0)) // the broker has its internal topics afterwards

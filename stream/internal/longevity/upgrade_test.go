@@ -56,7 +56,8 @@ func TestUpgrade(t *testing.T) {
 		})
 		t.Run(filepath.Base(file)+"/savepoints", func(t *testing.T) {
 			t.Parallel()
-			dir, s := extract(t, file), newSite(t, t.TempDir())
+			dir := extract(t, file)
+			s := newSite(t, t.TempDir())
 			for _, app := range apps {
 				must(t, s.command(t.Context(), app, "--restore", filepath.Join(dir, "savepoints", app), "--yes"))
 			}
@@ -122,7 +123,8 @@ func (s *site) command(ctx context.Context, app string, arguments ...string) err
 		p = file.Program()
 	}
 	p.Args = append([]string{"--bootstrap", s.broker.Addr(), "--data-dir", filepath.Join(s.dir, "apps", app), "--http=", "--console="}, arguments...)
-	p.Stdout, p.Stderr = io.Discard, s.t.Output()
+	p.Stdout = io.Discard
+	p.Stderr = s.t.Output()
 	return p.Run(ctx)
 }
 
@@ -198,7 +200,8 @@ func (s *site) deposit(id string, command Deposit, version, balance int64) {
 	reply, err := accounts.Send(s.t.Context(), "ann", command, eventsource.ID(id))
 	must(s.t, err)
 	account, _, err := accounts.State(s.t.Context(), "ann")
-	if must(s.t, err); reply.Version != version || account != (Account{Balance: balance}) {
+	must(s.t, err)
+	if reply.Version != version || account != (Account{Balance: balance}) {
 		s.t.Fatalf("the %s deposit gives version %d and %+v, want version %d and a balance of %d", id, reply.Version, account, version, balance)
 	}
 }
@@ -218,7 +221,8 @@ func (s *site) awaitResults(from, to int, want ...string) {
 				batch.Records = append(batch.Records, sink.Record[string, rollup.Sample]{Value: sample})
 			}
 		}
-		err, isLast := metrics.RemoteWrite("http://"+s.receiver+"/api/v1/write").Write(s.t.Context(), batch), from == to
+		err := metrics.RemoteWrite("http://"+s.receiver+"/api/v1/write").Write(s.t.Context(), batch)
+		isLast := from == to
 		if err == nil && !isLast {
 			from += 10
 		}
@@ -238,7 +242,8 @@ func awaitLines[V any](s *site, topic topology.Topic[string, V], want []string, 
 		}
 	}()
 	await.True(s.t, fmt.Sprintf("topic %s has %q", topic.Name, want), func() bool {
-		if lines = nil; !step() {
+		lines = nil
+		if !step() {
 			return false
 		}
 		for r, err := range stream.Read(s.t.Context(), s.config, topic, stream.UntilEnd()) {

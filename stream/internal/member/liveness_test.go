@@ -30,7 +30,8 @@ func TestWatchNoticesTheEnd(t *testing.T) {
 
 // The address first belongs to another listener, and then refuses connections.
 func TestAddressThatNeverAnsweredProvesNothing(t *testing.T) {
-	other, elsewhere := listen(t), listen(t).Endpoint()
+	other := listen(t)
+	elsewhere := listen(t).Endpoint()
 	elsewhere.Address = other.Endpoint().Address
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -40,7 +41,8 @@ func TestAddressThatNeverAnsweredProvesNothing(t *testing.T) {
 			t.Error("another listener was accepted")
 		}
 		other.Close()
-		if tries++; tries == 4 {
+		tries++
+		if tries == 4 {
 			cancel()
 		}
 	}) {

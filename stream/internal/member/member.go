@@ -98,7 +98,8 @@ type Member struct {
 // New determines the id of this process and opens its liveness port. It does not join the group yet.
 func New(cfg Config) (m *Member, err error) {
 	m = &Member{cfg: cfg, log: cfg.Monitor.Log, watched: make(map[assign.Peer]context.CancelFunc)}
-	if m.process, err = m.processID(); err != nil {
+	m.process, err = m.processID()
+	if err != nil {
 		return nil, err
 	}
 	if err := m.listenForPeers(); err != nil {
@@ -120,7 +121,8 @@ func New(cfg Config) (m *Member, err error) {
 // Run joins the group and applies its assignments until ctx ends. Then it leaves the group, so that other processes get
 // the tasks without a delay. It passes an error that ends the membership to the monitor.
 func (m *Member) Run(ctx context.Context, parts Parts) {
-	m.parts, m.running = parts, ctx
+	m.parts = parts
+	m.running = ctx
 	err := m.Group.Run(ctx)
 	if ctx.Err() == nil {
 		m.cfg.Monitor.Fail(err)

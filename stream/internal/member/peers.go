@@ -22,7 +22,8 @@ func (m *Member) listenForPeers() error {
 		return nil
 	}
 	host, port, _ := net.SplitHostPort(cmp.Or(m.cfg.LivenessListen, ":0")) // the configuration was checked
-	if host = cmp.Or(host, m.cfg.Client.LocalHost()); host == "" {
+	host = cmp.Or(host, m.cfg.Client.LocalHost())
+	if host == "" {
 		m.log.Debug().Msg("no liveness port, because the connections to brokers do not use TCP")
 		return nil
 	}

@@ -96,7 +96,7 @@ func (m *Member) transactionalIDOf(process string, worker int) string {
 
 // NotInName reports whether a character is not allowed in the ids of apps and processes, which become parts of topic names.
 func NotInName(r rune) bool {
-	letter := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z'
+	letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
 	digit := r >= '0' && r <= '9'
 	return !(letter || digit || r == '.' || r == '_' || r == '-')
 }

@@ -159,7 +159,9 @@ func (m *Member) userData() []byte {
 		Capacity: m.cfg.Workers, Address: m.parts.Address, Liveness: m.endpoint(), Generation: m.cfg.Topics.Deployment().Generation, Version: m.version(),
 	}
 	m.mu.Lock()
-	self.Process, self.Asked, self.Owned = m.process, m.asked, m.placement.Tasks()
+	self.Process = m.process
+	self.Asked = m.asked
+	self.Owned = m.placement.Tasks()
 	m.mu.Unlock()
 	self.Standbys, self.Restored = m.held()
 	return assign.AppendMember(nil, self)
@@ -170,7 +172,8 @@ func (m *Member) lead(ctx context.Context, joined []client.Member) ([]client.Ass
 	members := make([]assign.Member, len(joined))
 	for i, j := range joined {
 		var err error
-		if members[i], err = assign.DecodeMember(j.UserData); err != nil {
+		members[i], err = assign.DecodeMember(j.UserData)
+		if err != nil {
 			return nil, fmt.Errorf("member %q of group %q: %w", j.ID, m.cfg.App, err)
 		}
 		members[i].ID = j.ID
@@ -183,10 +186,13 @@ func (m *Member) lead(ctx context.Context, joined []client.Member) ([]client.Ass
 	if _, err := m.cfg.Topics.Refresh(soon); err != nil {
 		m.cfg.Monitor.Fail(err)
 	}
-	layout, goal := m.cfg.Topics.Layout(), m.cfg.Goal
-	goal.Tasks, goal.Ends = layout.Tasks, m.changelogEnds(ctx, members)
+	layout := m.cfg.Topics.Layout()
+	goal := m.cfg.Goal
+	goal.Tasks = layout.Tasks
+	goal.Ends = m.changelogEnds(ctx, members)
 	fields, err := m.cfg.Topics.Fields(ctx)
-	if goal.Fields = fields; err != nil {
+	goal.Fields = fields
+	if err != nil {
 		return nil, err
 	}
 	told, moving := assign.Lead(goal, members)

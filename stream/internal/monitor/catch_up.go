@@ -37,7 +37,8 @@ func (r *catchUp) observe(now time.Time, lag int64, behind bool) bool {
 		return false
 	}
 	if r.recent == nil {
-		r.began, r.logged = now, now
+		r.began = now
+		r.logged = now
 	}
 	for r.recent = append(r.recent, lagAt{now, lag}); len(r.recent) > 2 && now.Sub(r.recent[1].at) >= speedSpan; {
 		r.recent = slices.Delete(r.recent, 0, 1)
@@ -65,7 +66,8 @@ func (r *catchUp) current() *report.CatchUp {
 func (m *Monitor) ObserveLag(now time.Time, lag int64) {
 	behind := slices.ContainsFunc(m.Owned(), func(id plan.TaskID) bool { return m.Task(id).behind(now) })
 	m.mu.Lock()
-	due, progress := m.catchUp.observe(now, lag, behind), m.catchUp.progress
+	due := m.catchUp.observe(now, lag, behind)
+	progress := m.catchUp.progress
 	m.mu.Unlock()
 	if due {
 		m.Log.Info().Int64("lag", lag).Msg("catching up: " + progress.String())

@@ -43,7 +43,8 @@ func TestAppIsMeantToRunUntilItsLastProcessIsStopped(t *testing.T) {
 			got, _, err := plantopic.ReadIntent(r.ctx, r.client, "app")
 			return err == nil && got == want
 		}
-		if r.must(r.runFor(10 * second)); !is(plantopic.Stopped) {
+		r.must(r.runFor(10 * second))
+		if !is(plantopic.Stopped) {
 			r.Error("the only process was stopped, but the app is meant to run")
 		}
 		r.start()
@@ -54,7 +55,8 @@ func TestAppIsMeantToRunUntilItsLastProcessIsStopped(t *testing.T) {
 
 func TestProcessThatKeepsCrashingIsNeverHealthy(t *testing.T) {
 	inVirtualTime(t, func(r *rig) {
-		r.cfg.StateDir, r.cfg.RestartTask = t.TempDir(), func(stream.TaskFailure) bool { return false }
+		r.cfg.StateDir = t.TempDir()
+		r.cfg.RestartTask = func(stream.TaskFailure) bool { return false }
 		var fixed atomic.Bool
 		r.From(in).PeekRecord(func(*text) error {
 			if fixed.Load() || !r.sleep(20*second) {

@@ -56,7 +56,8 @@ func (w *watch) setbacks(now time.Time) (problems []status.Problem) {
 		for d, counted := range o.decisions {
 			if counted.total > counted.watched {
 				recent[d] = entityinfo.DecisionCount{Messages: counted.total - counted.watched, Reason: status.ShortReason(counted.reason), Keys: counted.keys}
-				counted.watched, counted.keys = counted.total, 0
+				counted.watched = counted.total
+				counted.keys = 0
 			}
 		}
 		if w.entities[id] == nil {

@@ -50,7 +50,8 @@ func (m *Monitor) SampleValue(topic string, value []byte) {
 	if len(value) == 0 || value[0] != '{' || len(value) > largestValue {
 		return
 	}
-	f, now := &m.fields, time.Now()
+	f := &m.fields
+	now := time.Now()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	t := f.topics[topic]
@@ -59,7 +60,8 @@ func (m *Monitor) SampleValue(topic string, value []byte) {
 	}
 	t.sampled = now
 	names := fieldsOf(value)
-	if t.Add(now, topic, names); t.Last.At.After(f.last.At) {
+	t.Add(now, topic, names)
+	if t.Last.At.After(f.last.At) {
 		f.last = t.Last
 	}
 	for _, expected := range t.expected {
@@ -91,7 +93,7 @@ func (f *fields) missing(now time.Time) (problems []status.Problem) {
 func fieldsOf(value []byte) (paths []string) {
 	for d := jsontext.NewDecoder(bytes.NewReader(value)); ; {
 		var err error
-		if next := d.PeekKind(); next == '[' || next == '{' && d.StackDepth() == shape.Deepest {
+		if next := d.PeekKind(); next == '[' || (next == '{' && d.StackDepth() == shape.Deepest) {
 			err = d.SkipValue()
 		} else {
 			_, err = d.ReadToken()

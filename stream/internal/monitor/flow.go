@@ -82,9 +82,11 @@ type meter struct {
 func (m *meter) add(now time.Time, n uint64) {
 	s := &m.seconds[now.Unix()%int64(len(m.seconds))]
 	if s.at != now.Unix() {
-		s.at, s.n = now.Unix(), 0
+		s.at = now.Unix()
+		s.n = 0
 	}
-	s.n, m.total = s.n+n, m.total+n
+	s.n += n
+	m.total += n
 }
 
 // rate leaves out the current second, which is not complete.
@@ -115,9 +117,11 @@ func (f *flow) collect(now time.Time, task plan.TaskID, operators plan.Observabl
 			o.rollups[task.Partition] = figures.Rollup
 		}
 		f.addDecisions(now, id.name, o, figures.Decisions)
-		if o.add(now, figures); due {
+		o.add(now, figures)
+		if due {
 			if hot := o.findHotKey(now, f.shares[sub]); hot != "" {
-				o.hot, o.hotAt = hot, now
+				o.hot = hot
+				o.hotAt = now
 			}
 		}
 		if s := f.sampled[figures.Operator]; s != nil {
@@ -152,8 +156,10 @@ func (o *operatorFlow) add(now time.Time, figures plan.OperatorFigures) {
 	if o.timed >= recentRecords {
 		o.scale(0.5)
 	}
-	o.spent, o.timed = o.spent+figures.Spent.Seconds(), o.timed+float64(figures.Timed)
-	o.decoding, o.decoded = o.decoding+figures.Decoding.Seconds(), o.decoded+float64(figures.Decoded)
+	o.spent += figures.Spent.Seconds()
+	o.timed += float64(figures.Timed)
+	o.decoding += figures.Decoding.Seconds()
+	o.decoded += float64(figures.Decoded)
 	for _, key := range figures.Keys {
 		// Each task examines the same number of records, so those of a busy task stand for more.
 		weight := float64(figures.In) / float64(len(figures.Keys))
@@ -169,8 +175,12 @@ func (o *operatorFlow) add(now time.Time, figures plan.OperatorFigures) {
 
 // scale changes the weight of the records that were examined so far.
 func (o *operatorFlow) scale(by float64) {
-	o.spent, o.timed, o.keyed, o.examined = o.spent*by, o.timed*by, o.keyed*by, o.examined*by
-	o.decoding, o.decoded = o.decoding*by, o.decoded*by
+	o.spent = o.spent * by
+	o.timed = o.timed * by
+	o.keyed = o.keyed * by
+	o.examined = o.examined * by
+	o.decoding = o.decoding * by
+	o.decoded = o.decoded * by
 	for key := range o.keys {
 		o.keys[key] *= by
 	}
@@ -203,7 +213,8 @@ func (f *flow) addTo(now time.Time, g *status.Graph) {
 
 // Samples returns the latest samples of an operator, the newest first, and starts or extends the sampling.
 func (m *Monitor) Samples(operator string) []status.Sample {
-	f, now := &m.flow, time.Now()
+	f := &m.flow
+	now := time.Now()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.asked = now

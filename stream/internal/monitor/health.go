@@ -43,14 +43,17 @@ func (m *Monitor) Health() Health {
 
 func (m *Monitor) taskHealth(id plan.TaskID) report.TaskHealth {
 	m.mu.RLock()
-	t, r := report.TaskHealth{Task: id.String(), Failure: m.failures[id]}, m.running[id]
+	t := report.TaskHealth{Task: id.String(), Failure: m.failures[id]}
+	r := m.running[id]
 	t.Stuck = slices.ContainsFunc(m.stalls, func(s symptom.Stall) bool { return s.Task == id && s.Place == symptom.InTask })
 	for _, store := range slices.Sorted(maps.Keys(m.restores[id])) {
 		t.Restores = append(t.Restores, m.restores[id][store])
 	}
 	m.mu.RUnlock()
 	if r != nil {
-		t.Running, t.AsOf, t.Inputs = true, r.AsOf(), r.inputs()
+		t.Running = true
+		t.AsOf = r.AsOf()
+		t.Inputs = r.inputs()
 		standing, _ := r.lastStanding()
 		t.WaitsFor = standing.Awaits
 	}

@@ -16,7 +16,8 @@ import (
 func TestRecordsBehindAnOpenTransaction(t *testing.T) {
 	inVirtualTime(t, func(r *rig) {
 		source := r.From(in)
-		table, counts := source.ToTable("table"), source.GroupBy("by-value", topology.Identity).Count("counts")
+		table := source.ToTable("table")
+		counts := source.GroupBy("by-value", topology.Identity).Count("counts")
 		app := r.start()
 		r.sleep(10 * second)
 		end := r.openTransaction("in")
@@ -160,7 +161,8 @@ func TestDeletionsThatCompactionMayHaveRemoved(t *testing.T) {
 				app := r.start()
 				r.sleep(20 * second)
 				_, stale, err := app.Table(table).Get(r.ctx, "k99")
-				if r.must(err); stale != c.reported || r.has("missed-deletions in", "compaction has removed records") != c.reported {
+				r.must(err)
+				if stale != c.reported || r.has("missed-deletions in", "compaction has removed records") != c.reported {
 					t.Errorf("the deleted row is there: %v; the problems are %q", stale, r.problems())
 				}
 			})

@@ -150,7 +150,10 @@ func (m *Metrics) addTo(s *status.Status) error {
 			}
 			value := metric.GetCounter().GetValue() + metric.GetGauge().GetValue()
 			// A dead letter can name an operator that the plan does not have any more, and redrive topics are not sources.
-			switch operator, source, store := s.Operator(labels["operator"]), s.Source(labels["topic"]), s.Store(labels["store"]); {
+			operator := s.Operator(labels["operator"])
+			source := s.Source(labels["topic"])
+			store := s.Store(labels["store"])
+			switch {
 			case name == "pending_calls":
 				calls[labels["task"]] = int64(value)
 			case name == "dropped_records_total" && operator != nil:

@@ -94,7 +94,8 @@ func New(cfg Config) (*Monitor, error) {
 		flow:   flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
 	}
 	var err error
-	if m.Metrics, err = newMetrics(cfg.Metrics, cfg.App, m.Health, &m.flow); err != nil {
+	m.Metrics, err = newMetrics(cfg.Metrics, cfg.App, m.Health, &m.flow)
+	if err != nil {
 		return nil, err
 	}
 	m.flow.decided = m.Metrics.decided
@@ -169,7 +170,8 @@ func (m *Monitor) Seldom(what string, tell func(times int)) {
 	}
 	n.times++
 	now := time.Now()
-	due, times := now.Sub(n.at) >= 10*time.Second, n.times
+	due := now.Sub(n.at) >= 10*time.Second
+	times := n.times
 	if due {
 		*n = noted{at: now}
 	}

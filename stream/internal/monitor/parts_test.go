@@ -134,7 +134,8 @@ func (r *rig) readOrders(before string, after time.Duration, then maker) {
 
 // emitChanges lets a processor pass on a value if it differs from the last one of its key.
 func (r *rig) emitChanges() {
-	last, changes := topology.NewKeyValueStore("last", serde.String, serde.String), topology.NewOutput("changes", serde.String, serde.String)
+	last := topology.NewKeyValueStore("last", serde.String, serde.String)
+	changes := topology.NewOutput("changes", serde.String, serde.String)
 	processed := r.From(in).Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{last}, Outputs: []topology.ProcessorOutput{changes},
 		Process: func(c *topology.ProcessorContext, t *text) error {

@@ -102,16 +102,19 @@ func (t *tally) add(now time.Time, records int64, cause error) {
 	t.records += records
 	replace := cause != nil && now.Sub(t.exampleAt) >= time.Second
 	if late, ok := errors.AsType[*plan.LateError](cause); ok {
-		replace, t.missing = late.Missing > t.missing, max(t.missing, late.Missing)
+		replace = late.Missing > t.missing
+		t.missing = max(t.missing, late.Missing)
 		if replace && (late.Stamp.Time != t.reached.Time || late.Stamp.Partition != t.reached.Partition) {
-			t.reached, t.blamed = plan.Turn{Time: late.Stamp.Time, Partition: late.Stamp.Partition}, ""
+			t.reached = plan.Turn{Time: late.Stamp.Time, Partition: late.Stamp.Partition}
+			t.blamed = ""
 		}
 		if at, found := slices.BinarySearch(t.partitions, late.Stamp.Partition); !found && late.Stamp.Partition != plan.HandedOver {
 			t.partitions = slices.Insert(t.partitions, at, late.Stamp.Partition)
 		}
 	}
 	if replace { // not later, because the error of a user function can refer to the memory of its record
-		t.example, t.exampleAt = cause.Error(), now
+		t.example = cause.Error()
+		t.exampleAt = now
 	}
 }
 
@@ -170,8 +173,9 @@ func (m *Monitor) logSummaries(now time.Time, all bool) {
 	m.incidents.mu.Lock()
 	defer m.incidents.mu.Unlock()
 	for key, i := range m.incidents.of {
-		t, summary := i.unlogged, summaries[key.kind]
-		if t.records == 0 || !all && now.Sub(i.logged) < summaryInterval {
+		t := i.unlogged
+		summary := summaries[key.kind]
+		if t.records == 0 || (!all && now.Sub(i.logged) < summaryInterval) {
 			continue
 		}
 		line := m.Log.Warn().Str(summary.subject, key.subject).Int64("records", t.records)
@@ -186,7 +190,8 @@ func (m *Monitor) logSummaries(now time.Time, all bool) {
 			line.Str("example", t.example)
 		}
 		line.Msg(summary.message)
-		i.unlogged, i.logged = tally{}, now
+		i.unlogged = tally{}
+		i.logged = now
 	}
 }
 
@@ -194,14 +199,16 @@ func (m *Monitor) logSummaries(now time.Time, all bool) {
 func (m *Monitor) PartitionsAdded(topic string) {
 	m.incidents.mu.Lock()
 	defer m.incidents.mu.Unlock()
-	m.incidents.grown, m.incidents.grownAt = topic, time.Now()
+	m.incidents.grown = topic
+	m.incidents.grownAt = time.Now()
 }
 
 // SetDeadLetters sets the problem of a dead-letter topic, or removes it if p is nil.
 func (m *Monitor) SetDeadLetters(topic string, p *status.Problem) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if delete(m.letters, topic); p != nil {
+	delete(m.letters, topic)
+	if p != nil {
 		m.letters[topic] = *p
 	}
 }
@@ -258,7 +265,8 @@ func (m *Monitor) noteAgents(task string, agents []plan.AgentFigures) (waiting i
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if delete(m.streaks, "agents of "+task); problems != nil {
+	delete(m.streaks, "agents of "+task)
+	if problems != nil {
 		m.streaks["agents of "+task] = problems
 	}
 	return waiting
@@ -272,7 +280,9 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	m.mu.RLock()
 	letters := slices.Collect(maps.Values(m.letters))
 	streaks := slices.Concat(slices.Collect(maps.Values(m.streaks))...)
-	unreadable, symptoms, crashes := m.unreadable, m.symptoms, m.crashes
+	unreadable := m.unreadable
+	symptoms := m.symptoms
+	crashes := m.crashes
 	m.mu.RUnlock()
 	if tasks := m.ownerless.Load(); tasks > 0 {
 		recent = append(recent, status.Problem{Kind: status.OwnerlessTasks, Count: tasks})
@@ -309,7 +319,8 @@ func (h *Health) standstills() (problems []status.Problem) {
 		}
 	}
 	for _, t := range h.Tasks {
-		if addPause(t.Failure); h.Paused {
+		addPause(t.Failure)
+		if h.Paused {
 			add(status.PausedTasks, "", 1, "")
 		}
 	}

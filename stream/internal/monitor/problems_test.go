@@ -63,7 +63,9 @@ func TestLateRecordsAreSummedUp(t *testing.T) {
 func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 	m, _ := newMonitor(t, func(h *Health) {
 		paused := &report.FailureHealth{Error: "down", PausedBy: "db"}
-		h.Paused, h.MissingTopics, h.State = true, []string{"gone"}, report.OutOfSpace
+		h.Paused = true
+		h.MissingTopics = []string{"gone"}
+		h.State = report.OutOfSpace
 		h.Tasks = []report.TaskHealth{{}, {}, {}}
 		h.Sinks = []report.SinkHealth{{Sink: "db", Failure: paused}, {Sink: "db", Failure: paused}, {Sink: "files"}}
 	})
@@ -95,12 +97,14 @@ func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 	families, err := m.Metrics.registry.Gather()
 	for _, family := range families {
 		for _, metric := range family.GetMetric() {
-			if l := metric.GetLabel(); family.GetName() == "leat_stream_problem" {
+			l := metric.GetLabel()
+			if family.GetName() == "leat_stream_problem" {
 				exported = append(exported, fmt.Sprint(l[0].GetValue(), l[1].GetValue(), l[2].GetValue(), l[3].GetValue()))
 			}
 		}
 	}
-	if slices.Sort(listed); err != nil || !slices.Equal(exported, listed) {
+	slices.Sort(listed)
+	if err != nil || !slices.Equal(exported, listed) {
 		t.Errorf("the metrics have %q, and the health has %q: %v", exported, listed, err)
 	}
 }
@@ -127,7 +131,8 @@ func TestAFewRecordsOutOfOrderAreOnlyLogged(t *testing.T) {
 	for range fewestOutOfOrder - 1 {
 		m.OutOfOrder("orders")
 	}
-	if m.logSummaries(time.Now(), false); len(m.Health().Problems) > 0 || !strings.Contains(log.String(), "records arrived after later ones") {
+	m.logSummaries(time.Now(), false)
+	if len(m.Health().Problems) > 0 || !strings.Contains(log.String(), "records arrived after later ones") {
 		t.Errorf("the problems are %+v, and the log is %s", m.Health().Problems, log)
 	}
 	m.OutOfOrder("orders")
@@ -138,7 +143,8 @@ func TestAFewRecordsOutOfOrderAreOnlyLogged(t *testing.T) {
 
 func TestProblemsDoNotFlap(t *testing.T) {
 	s := steady{lasts: 45 * time.Second, last: map[incidentKey]lastSeen{}}
-	stuck, paused := status.Problem{Kind: status.StuckSink, Subject: "db"}, status.Problem{Kind: status.PausedTasks}
+	stuck := status.Problem{Kind: status.StuckSink, Subject: "db"}
+	paused := status.Problem{Kind: status.PausedTasks}
 	ending := stuck
 	ending.Ending = true
 	for _, step := range []struct {
@@ -200,7 +206,8 @@ func TestCatchUpLogsItsProgress(t *testing.T) {
 		!strings.Contains(lines[len(lines)-1], "40% of 1000000 waiting records processed, and the lag is not shrinking") {
 		t.Errorf("the log has\n%s", log)
 	}
-	if m.ObserveLag(time.Unix(602, 0), 10); m.Health().CatchUp != nil {
+	m.ObserveLag(time.Unix(602, 0), 10)
+	if m.Health().CatchUp != nil {
 		t.Error("the backlog does not end")
 	}
 	var fast catchUp

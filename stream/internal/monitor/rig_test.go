@@ -75,7 +75,8 @@ func inVirtualTime(t *testing.T, test func(*rig)) {
 }
 
 func (r *rig) must(err error) {
-	if r.Helper(); err != nil {
+	r.Helper()
+	if err != nil {
 		r.Fatal(err)
 	}
 }
@@ -106,7 +107,8 @@ func (r *rig) start() *stream.App {
 	r.must(err)
 	app, err := stream.New(built, r.cfg)
 	r.must(err)
-	r.apps, r.cfg.Metrics = append(r.apps, app), nil
+	r.apps = append(r.apps, app)
+	r.cfg.Metrics = nil
 	r.background.Go(func() {
 		if err := app.Run(r.ctx); err != nil && r.ctx.Err() == nil {
 			r.Errorf("the app has ended: %v", err)

@@ -43,7 +43,8 @@ func (s *steady) hold(now time.Time, present []status.Problem) []status.Problem 
 	gone := maps.Clone(s.last)
 	for _, p := range present {
 		key := incidentKey{p.Kind, p.Subject}
-		if delete(gone, key); slices.Contains(measured, p.Kind) {
+		delete(gone, key)
+		if slices.Contains(measured, p.Kind) {
 			s.last[key] = lastSeen{p, now}
 		}
 	}

@@ -60,7 +60,8 @@ func (w *watch) look(now time.Time) {
 		implausibleTimes(work), w.misplacedKeys())
 	found = slices.DeleteFunc(found, w.expects)
 	w.mu.Lock()
-	w.stalls, w.symptoms = stalls, found
+	w.stalls = stalls
+	w.symptoms = found
 	w.mu.Unlock()
 	w.logChanges(found, w.Health().Problems) // which also lets steady see each problem, however rarely others ask
 }
@@ -131,8 +132,10 @@ func (w *watch) followTasks() {
 	if w.passages != nil && slices.Equal(owned, w.tasks) {
 		return
 	}
-	w.tasks, w.entities = owned, map[operatorID]*symptom.Entity{}
-	w.passages, w.matches = map[operatorID]*symptom.Passage{}, map[operatorID]*symptom.Matches{}
+	w.tasks = owned
+	w.entities = map[operatorID]*symptom.Entity{}
+	w.passages = map[operatorID]*symptom.Passage{}
+	w.matches = map[operatorID]*symptom.Matches{}
 	w.fields.restart(w.cfg.Plan, w.patience)
 	for _, sub := range w.cfg.Plan.SubTopologies {
 		for _, o := range sub.Operators {
@@ -148,13 +151,15 @@ func (w *watch) followTasks() {
 
 // stoppedOperators also returns the number of records that each operator has got since the last call.
 func (w *watch) stoppedOperators(now time.Time) (problems []status.Problem, got map[string]uint64) {
-	change, got := w.fields.lastChange(), map[string]uint64{}
+	change := w.fields.lastChange()
+	got = map[string]uint64{}
 	w.flow.mu.Lock()
 	defer w.flow.mu.Unlock()
 	flows := map[operatorID]symptom.Flow{}
 	for id, o := range w.flow.operators {
 		got[id.name] += o.unwatched.In
-		flows[id], o.unwatched = o.unwatched, symptom.Flow{}
+		flows[id] = o.unwatched
+		o.unwatched = symptom.Flow{}
 	}
 	for id, passage := range w.passages {
 		flow := flows[id]
@@ -191,7 +196,8 @@ func (w *watch) losingOperators(now time.Time, got map[string]uint64) (problems 
 		case reason != plan.DropLate && reason != plan.DropClosed, w.readsLate(drop.operator):
 			continue
 		}
-		if lost[key] += n; w.losses[key] == nil {
+		lost[key] += n
+		if w.losses[key] == nil {
 			w.losses[key] = &symptom.Losses{}
 		}
 	}
@@ -251,7 +257,8 @@ func (w *watch) logChanges(found, problems []status.Problem) {
 			continue
 		}
 		level := zerolog.WarnLevel
-		if w.logged[key] = p.Title; p.Severity == status.Critical {
+		w.logged[key] = p.Title
+		if p.Severity == status.Critical {
 			level = zerolog.ErrorLevel
 		}
 		w.Log.WithLevel(level).Str("kind", p.Kind).Str("problem", p.Title).Str("detail", p.Detail).Str("do", p.Next).Msg("the app has a problem")

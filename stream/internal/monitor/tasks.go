@@ -44,7 +44,8 @@ type RunningTask struct {
 func (r *RunningTask) noteStanding(s *symptom.Standing) {
 	r.telling.Lock()
 	defer r.telling.Unlock()
-	r.standing, r.standings = s, r.standings+1
+	r.standing = s
+	r.standings++
 }
 
 func (r *RunningTask) lastStanding() (s *symptom.Standing, count int64) {
@@ -98,7 +99,9 @@ func (m *Monitor) Started(t *worker.Task) {
 }
 
 func (m *Monitor) Sample(t *worker.Task) {
-	operators, r, now := t.Operators.Observable(), m.Task(t.ID), time.Now()
+	operators := t.Operators.Observable()
+	r := m.Task(t.ID)
+	now := time.Now()
 	if operators == nil || r == nil {
 		return
 	}
@@ -110,11 +113,16 @@ func (m *Monitor) Sample(t *worker.Task) {
 }
 
 func (m *Monitor) Measure(t *worker.Task) {
-	x, r, ops, name := m.Metrics, m.Task(t.ID), t.Operators, t.ID.String()
+	x := m.Metrics
+	r := m.Task(t.ID)
+	ops := t.Operators
+	name := t.ID.String()
 	x.records.WithLabelValues(name).Add(float64(ops.Records() - r.records))
 	x.emitted.WithLabelValues(name).Add(float64(ops.Emitted() - r.emitted))
 	x.busy.WithLabelValues(name).Add(max(0, t.Busy-r.busy).Seconds())
-	r.records, r.emitted, r.busy = ops.Records(), ops.Emitted(), t.Busy
+	r.records = ops.Records()
+	r.emitted = ops.Emitted()
+	r.busy = t.Busy
 	r.noteStanding(t.Standing())
 	m.SetStreaks(name, ops.Streaks()...)
 	m.logSummaries(time.Now(), false)

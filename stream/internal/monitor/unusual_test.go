@@ -185,7 +185,8 @@ var unusualApps = []struct {
 		steady(r)
 	}},
 	{"a commit interval of a minute", func(r *rig) {
-		r.cfg.CommitInterval, r.cfg.TransactionTimeout = minute, 3*minute
+		r.cfg.CommitInterval = minute
+		r.cfg.TransactionTimeout = 3 * minute
 		r.From(in).GroupBy("by-value", topology.Identity).Count("counts")
 		steady(r)
 	}},

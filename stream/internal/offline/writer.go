@@ -80,7 +80,8 @@ func (w *Writer) Commit(ctx context.Context) error {
 	if !w.written {
 		return nil
 	}
-	w.written, w.bytes = false, 0
+	w.written = false
+	w.bytes = 0
 	err := w.producer.Flush(ctx)
 	if err == nil {
 		err = w.failpoint()

@@ -44,7 +44,8 @@ func New(c *client.Client, app string, now func() time.Time) *Poller {
 		all := plantopic.Query{SkipOffline: true}
 		p.mu.Lock()
 		for q := range p.queries {
-			all.Ends, all.Lag = append(all.Ends, q.Ends...), append(all.Lag, q.Lag...)
+			all.Ends = append(all.Ends, q.Ends...)
+			all.Lag = append(all.Lag, q.Lag...)
 		}
 		p.mu.Unlock()
 		var s *progress.Snapshot

@@ -45,7 +45,8 @@ func TestCallersShareReadsAndGetTheirOwnTopics(t *testing.T) {
 		callers.Go(func() {
 			topic := topics[i%len(topics)]
 			s, err := p.Ends(t.Context(), []string{topic, "missing"})
-			if snapshots[i] = s; err != nil || !s.Exists(topic) || s.Offline(topic) || s.Exists("missing") {
+			snapshots[i] = s
+			if err != nil || !s.Exists(topic) || s.Offline(topic) || s.Exists("missing") {
 				t.Errorf("the snapshot for topic %s is %+v: %v", topic, s, err)
 			}
 		})

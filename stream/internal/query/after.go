@@ -63,7 +63,7 @@ func hold(ctx context.Context, t *monitor.RunningTask, req Request) error {
 // of its inputs, see [checkpoint.Split].
 func (q *Service) mayRead(task plan.TaskID, at progress.Position) bool {
 	isInput := func(s plan.Source) bool { return !s.Internal && s.Name == at.Topic }
-	return at.Partition == task.Partition || at.Partition < task.Partition && slices.ContainsFunc(q.cfg.Plan.Of(task).Sources, isInput)
+	return at.Partition == task.Partition || (at.Partition < task.Partition && slices.ContainsFunc(q.cfg.Plan.Of(task).Sources, isInput))
 }
 
 // patientPage repeats a request with positions until the store includes them, also while its task moves or is restored.
@@ -85,7 +85,8 @@ func (q *Service) patientPage(ctx context.Context, req Request) (Page, error) {
 		case req.Here, time.Since(answered) > ownerPatience, !errors.Is(err, report.ErrNotOwner) && !errors.Is(err, ErrUnreachable):
 			return p, err
 		}
-		if last = err; !pause.For(ctx, wait) {
+		last = err
+		if !pause.For(ctx, wait) {
 			return p, fmt.Errorf("%w: %w", last, ctx.Err())
 		}
 	}

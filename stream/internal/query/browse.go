@@ -92,7 +92,8 @@ func newBrowsing(p *plan.Physical, parameters url.Values) (*browsing, error) {
 func (b *browsing) parse(parameters url.Values) (err error) {
 	for name, limit := range map[string]*int64{"from": &b.from, "to": &b.to} {
 		if text := parameters.Get(name); text != "" {
-			if *limit, err = strconv.ParseInt(text, 10, 63); err != nil || *limit < 0 {
+			*limit, err = strconv.ParseInt(text, 10, 63)
+			if err != nil || *limit < 0 {
 				return fmt.Errorf("%s is %q: use milliseconds since 1970", name, text)
 			}
 		}
@@ -115,8 +116,11 @@ func (b *browsing) narrow() {
 	req := Request{Store: b.spec.Name, Limit: PageRows, LatestStart: b.to}
 	switch kind := b.spec.Kind; {
 	case kind.Expires(): // the latest windows first
-		req.Reverse, req.OneKey, req.Key = true, b.key != nil, b.key
-		req.From, req.To = statekey.WindowKey(nil, max(0, b.from-b.spec.WindowSize.Milliseconds()), nil), statekey.WindowKey(nil, b.to+1, nil)
+		req.Reverse = true
+		req.OneKey = b.key != nil
+		req.Key = b.key
+		req.From = statekey.WindowKey(nil, max(0, b.from-b.spec.WindowSize.Milliseconds()), nil)
+		req.To = statekey.WindowKey(nil, b.to+1, nil)
 		if b.slices != nil {
 			req.From, req.To = b.slices.Range(b.from, b.to)
 		}
@@ -124,13 +128,17 @@ func (b *browsing) narrow() {
 			req.To = statekey.WindowKey(nil, math.MaxInt64, nil)
 		}
 	case b.key != nil && kind == state.Versioned:
-		req.From, req.To = statekey.VersionKey(nil, b.key, b.from), statekey.VersionKey(nil, b.key, b.to+1)
+		req.From = statekey.VersionKey(nil, b.key, b.from)
+		req.To = statekey.VersionKey(nil, b.key, b.to+1)
 	case b.key != nil && kind == state.Events:
-		req.From, req.To = statekey.VersionKey(nil, b.key, 0), statekey.VersionKey(nil, b.key, math.MaxInt64)
+		req.From = statekey.VersionKey(nil, b.key, 0)
+		req.To = statekey.VersionKey(nil, b.key, math.MaxInt64)
 	case b.key != nil:
-		req.From, req.To = b.key, append(slices.Clip(b.key), 0)
+		req.From = b.key
+		req.To = append(slices.Clip(b.key), 0)
 	case b.prefix != "" && b.spec.KeyFormat == "string":
-		req.From, req.To = []byte(b.prefix), statekey.PrefixEnd([]byte(b.prefix))
+		req.From = []byte(b.prefix)
+		req.To = statekey.PrefixEnd([]byte(b.prefix))
 	}
 	b.request = req
 }
@@ -180,9 +188,12 @@ func (b *browsing) read(ctx context.Context, q *Service) (status.Rows, error) {
 
 // show returns a row as text, and reports whether it matches the request.
 func (b *browsing) show(r Row) (out status.Row, matches bool) {
-	key, value, valid := r.Key, r.Value, true
+	key := r.Key
+	value := r.Value
+	valid := true
 	if b.format.Value != nil && b.spec.Kind != state.Versioned && len(value) >= statekey.TimestampSize {
-		out.Timestamp, value = new(int64(binary.BigEndian.Uint64(value))), value[statekey.TimestampSize:]
+		out.Timestamp = new(int64(binary.BigEndian.Uint64(value)))
+		value = value[statekey.TimestampSize:]
 	}
 	// The row covers the times from first to last.
 	first, last := *cmp.Or(out.Timestamp, &b.from), *cmp.Or(out.Timestamp, &b.to)
@@ -197,14 +208,19 @@ func (b *browsing) show(r Row) (out status.Row, matches bool) {
 			_, first, key, valid = slicing.SplitKey(r.Key)
 			end = first + slicing.Step(b.slices.Windows)
 		}
-		out.WindowStart, out.WindowEnd, last = &first, &end, end-1
+		out.WindowStart = &first
+		out.WindowEnd = &end
+		last = end - 1
 	case state.Session:
 		first, last, key, valid = statekey.SplitSessionKey(key)
-		out.WindowStart, out.WindowEnd = &first, &last
+		out.WindowStart = &first
+		out.WindowEnd = &last
 	case state.Versioned:
 		key, first, valid = statekey.SplitVersionKey(nil, key)
 		removed = !bytes.HasPrefix(value, []byte{statekey.ValueVersion})
-		out.Timestamp, last, value = &first, first, value[min(1, len(value)):]
+		out.Timestamp = &first
+		last = first
+		value = value[min(1, len(value)):]
 	case state.Events:
 		var event struct{ Time time.Time }
 		key, out.Version, valid = statekey.SplitVersionKey(nil, key)
@@ -216,7 +232,8 @@ func (b *browsing) show(r Row) (out status.Row, matches bool) {
 	if !valid || last < b.from || first > b.to {
 		return out, false
 	}
-	out.Key, out.Partition = b.format.Key(key), r.partition
+	out.Key = b.format.Key(key)
+	out.Partition = r.partition
 	switch {
 	case !strings.HasPrefix(out.Key, b.prefix):
 		return out, false

@@ -36,7 +36,8 @@ func (q *Service) entity(w http.ResponseWriter, r *http.Request) {
 }
 
 func (q *Service) readEntity(ctx context.Context, parameters url.Values) (out status.EntityKey, err error) {
-	e, key := entityReader{Service: q, name: parameters.Get("name")}, parameters.Get("key")
+	e := entityReader{Service: q, name: parameters.Get("name")}
+	key := parameters.Get("key")
 	for i := range q.cfg.Plan.SubTopologies {
 		sub := &q.cfg.Plan.SubTopologies[i]
 		if slices.ContainsFunc(sub.Stores, func(s state.Spec) bool { return s.Name == e.name+status.HistorySuffix && s.Kind == state.Events }) {
@@ -54,7 +55,8 @@ func (q *Service) readEntity(ctx context.Context, parameters url.Values) (out st
 	case len(parameters["id"]) > status.ListedOutcomes:
 		return out, fmt.Errorf("%w: ask for at most %d ids", errParameter, status.ListedOutcomes)
 	case key == "":
-		if out.Parked, err = e.keysWith(ctx, "parked"); err == nil {
+		out.Parked, err = e.keysWith(ctx, "parked")
+		if err == nil {
 			out.Calls, err = e.keysWith(ctx, "call")
 		}
 		return out, err
@@ -68,7 +70,8 @@ func (q *Service) readEntity(ctx context.Context, parameters url.Values) (out st
 
 // rows returns the first req.Limit rows of the store with a suffix.
 func (e entityReader) rows(ctx context.Context, suffix string, partition int32, req Request) (rows []Row, err error) {
-	req.Store, req.Task = e.name+suffix, plan.TaskID{SubTopology: e.sub.ID, Partition: partition}
+	req.Store = e.name + suffix
+	req.Task = plan.TaskID{SubTopology: e.sub.ID, Partition: partition}
 	for readers := []*Reader{e.Reader(req)}; len(rows) < req.Limit; {
 		row, found, err := NextRow(ctx, readers, req.Reverse)
 		if err != nil || !found {
@@ -81,7 +84,8 @@ func (e entityReader) rows(ctx context.Context, suffix string, partition int32, 
 
 func (e entityReader) readEvents(ctx context.Context, partition int32, key string, before int64, out *status.EntityKey) error {
 	read := func(before int64, limit int) (events []status.Event, err error) {
-		from, to := statekey.VersionKey(nil, []byte(key), 0), statekey.VersionKey(nil, []byte(key), before)
+		from := statekey.VersionKey(nil, []byte(key), 0)
+		to := statekey.VersionKey(nil, []byte(key), before)
 		rows, err := e.rows(ctx, status.HistorySuffix, partition, Request{From: from, To: to, Reverse: true, Limit: limit})
 		for _, row := range rows {
 			event := status.ParseEvent(key, row.Value)
@@ -103,10 +107,12 @@ func (e entityReader) readState(ctx context.Context, partition int32, key string
 	if len(rows) == 0 || len(rows[0].Value) < statekey.TimestampSize {
 		return err
 	}
-	value, format := rows[0].Value[statekey.TimestampSize:], e.sub.RowFormat(e.name+status.StatesSuffix)
+	value := rows[0].Value[statekey.TimestampSize:]
+	format := e.sub.RowFormat(e.name + status.StatesSuffix)
 	// The serde reads the state of another program as the empty one, because the entity has to compute it again.
 	if text, version, model := status.ParseState(value); format.Value != nil && strings.Contains(format.Value(value), strconv.Quote(model)) {
-		out.State, out.StateVersion = text, version
+		out.State = text
+		out.StateVersion = version
 	}
 	return nil
 }
@@ -149,13 +155,15 @@ func (e entityReader) keysWith(ctx context.Context, kind string) (list status.Pe
 	for partition := range e.counts[e.sub.ID] {
 		for from := kind + "\t"; ; {
 			rows, err := e.rows(ctx, status.PendingSuffix, partition, Request{From: []byte(from), To: []byte(kind + "\n"), Limit: 1})
-			if list.More = len(rows) > 0 && len(list.First) == status.ListedPending; err != nil || list.More {
+			list.More = len(rows) > 0 && len(list.First) == status.ListedPending
+			if err != nil || list.More {
 				return list, err
 			} else if len(rows) == 0 {
 				break
 			}
 			key, _, _ := strings.Cut(strings.TrimPrefix(string(rows[0].Key), kind+"\t"), "\t")
-			list.First, from = append(list.First, status.ParsePending(key, rows[0].Value)), max(kind+"\t"+key+"\n", string(rows[0].Key)+"\x00")
+			list.First = append(list.First, status.ParsePending(key, rows[0].Value))
+			from = max(kind+"\t"+key+"\n", string(rows[0].Key)+"\x00")
 		}
 	}
 	return list, nil

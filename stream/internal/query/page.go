@@ -142,7 +142,8 @@ func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
 				return false
 			}
 			if !req.wants(kind, key) {
-				if passed++; passed < seekAfter || !req.OneKey {
+				passed++
+				if passed < seekAfter || !req.OneKey {
 					return true
 				}
 				// Continue at the next position that the key can have, in this window or the next one.
@@ -166,7 +167,8 @@ func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
 	}
 	if p.More {
 		last := p.Rows[len(p.Rows)-1].Key
-		if p.Next = last; !req.Reverse {
+		p.Next = last
+		if !req.Reverse {
 			p.Next = append(last[:len(last):len(last)], 0)
 		}
 	}
@@ -180,7 +182,8 @@ func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
 // split returns the time at the start of a key of the store, and what follows it of the user's key.
 func (req *Request) split(kind state.Kind, key []byte) (time, part []byte) {
 	part = KeyPart(kind, key)
-	if time = key[:len(key)-len(part)]; req.slices != nil {
+	time = key[:len(key)-len(part)]
+	if req.slices != nil {
 		part, _ = statekey.VersionPrefix(part)
 	}
 	return time, part
@@ -201,7 +204,8 @@ func (req *Request) wants(kind state.Kind, key []byte) bool {
 // seek returns the limit at which to continue after a row of another key.
 func (req *Request) seek(kind state.Kind, key []byte) []byte {
 	time, part := req.split(kind, key)
-	at, order := bytes.Clone(time), bytes.Compare(part, req.Key)
+	at := bytes.Clone(time)
+	order := bytes.Compare(part, req.Key)
 	switch {
 	case req.Reverse && order > 0 && req.slices != nil: // behind the times that follow the key
 		return append(append(at, req.Key...), 0x80)
@@ -269,7 +273,8 @@ func (r *Reader) head(ctx context.Context) (Row, bool, error) {
 		if err != nil {
 			return Row{}, false, err
 		}
-		r.page, r.begun = p, true
+		r.page = p
+		r.begun = true
 	}
 	return r.page.Rows[0], true, nil
 }
@@ -286,7 +291,7 @@ func NextRow(ctx context.Context, readers []*Reader, reverse bool) (best Row, fo
 			continue
 		}
 		order := bytes.Compare(head.Key, best.Key)
-		comesFirst := order < 0 && !reverse || order > 0 && reverse
+		comesFirst := (order < 0 && !reverse) || (order > 0 && reverse)
 		if from == nil || comesFirst {
 			best, from = head, r
 		}

@@ -73,10 +73,12 @@ func TestPagesAgainstAllRows(t *testing.T) {
 		}
 		req := Request{LatestStart: rapid.Int64Range(0, spread+2).Draw(t, "latest start"), Reverse: rapid.Bool().Draw(t, "reverse"), Limit: rapid.IntRange(1, 5).Draw(t, "limit")}
 		if kind != state.KeyValue && kind != state.Versioned && rapid.Bool().Draw(t, "one key") {
-			req.OneKey, req.Key = true, []byte(keys.Draw(t, "of key"))
+			req.OneKey = true
+			req.Key = []byte(keys.Draw(t, "of key"))
 		}
 		if rapid.Bool().Draw(t, "bounded") {
-			req.From, req.To = stored{start: 1, end: 1}.raw(kind), stored{start: spread, end: spread, key: "b"}.raw(kind)
+			req.From = stored{start: 1, end: 1}.raw(kind)
+			req.To = stored{start: spread, end: spread, key: "b"}.raw(kind)
 		}
 		var want []string
 		slices.SortFunc(rows, bytes.Compare)
@@ -105,7 +107,8 @@ func TestPagesAgainstAllRows(t *testing.T) {
 				}
 				got = append(got, string(r.Key))
 			}
-			if more = p.More; req.Reverse {
+			more = p.More
+			if req.Reverse {
 				req.To = p.Next
 			} else {
 				req.From = p.Next

@@ -12,7 +12,8 @@ const maxMatch = 2000
 
 // survey answers with the rollupinfo.Survey of the tasks that have one, and asks them for the next.
 func (q *Service) survey(w http.ResponseWriter, r *http.Request) {
-	sum, now := &rollupinfo.Survey{}, time.Now().UnixMilli()
+	sum := &rollupinfo.Survey{}
+	now := time.Now().UnixMilli()
 	for _, task := range q.cfg.Monitor.Rollups()[r.FormValue("operator")] {
 		if task.Survey == nil {
 			continue
@@ -26,7 +27,9 @@ func (q *Service) survey(w http.ResponseWriter, r *http.Request) {
 
 // results answers with the rollupinfo.Results of all rollups.
 func (q *Service) results(w http.ResponseWriter, r *http.Request) {
-	sum, now, match := &rollupinfo.Results{}, time.Now().UnixMilli(), r.FormValue("match")
+	sum := &rollupinfo.Results{}
+	now := time.Now().UnixMilli()
+	match := r.FormValue("match")
 	if len(match) > maxMatch {
 		q.refuse(w, http.StatusBadRequest, "invalid", "the selector is too long: leave out some labels")
 		return

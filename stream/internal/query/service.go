@@ -90,7 +90,8 @@ func Start(cfg Config) (q *Service, err error) {
 	for i := range cfg.Plan.SubTopologies {
 		q.counts = append(q.counts, cfg.Topics.TaskCount(i))
 	}
-	if q.client, err = status.NewClient(cfg.Port.credentials(), cfg.Monitor.Log); err != nil {
+	q.client, err = status.NewClient(cfg.Port.credentials(), cfg.Monitor.Log)
+	if err != nil {
 		return nil, err
 	}
 	listener, err := q.openQueryPort()

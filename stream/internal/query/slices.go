@@ -70,8 +70,10 @@ func (q *Service) windows(ctx context.Context, s *slicing.Store, req Request, pa
 		if len(key) == 0 {
 			to--
 		}
-		read, all := req, slicing.Query{Store: s}
-		read.Reverse, read.Limit = false, PageRows
+		read := req
+		all := slicing.Query{Store: s}
+		read.Reverse = false
+		read.Limit = PageRows
 		read.From, read.To = s.Range(from, to)
 		for _, read.Task.Partition = range partitions {
 			if err := q.readSlices(ctx, read, &all); err != nil {
@@ -100,7 +102,8 @@ func (q *Service) readSlices(ctx context.Context, req Request, into *slicing.Que
 		for _, r := range p.Rows {
 			rows = append(rows, slicing.Row{Key: r.Key, Value: r.Value})
 		}
-		if req.From = p.Next; !p.More {
+		req.From = p.Next
+		if !p.More {
 			return into.Add(rows, p.Retained)
 		}
 	}

@@ -20,7 +20,8 @@ func (q *Service) status(w http.ResponseWriter, _ *http.Request) {
 		out.SinkLag += s.Lag
 	}
 	if e := h.LastError; e != nil {
-		out.LastError, out.LastErrorTime = shortError(e.Message), e.Time
+		out.LastError = shortError(e.Message)
+		out.LastErrorTime = e.Time
 	}
 	if err := q.cfg.Monitor.AddFigures(out); err != nil {
 		q.fail(w, err)
@@ -43,10 +44,13 @@ func taskStatus(h *monitor.Health) []status.Task {
 			task.State = status.TaskRestoring
 		}
 		if f := t.Failure; f != nil {
-			task.State, task.Failure, task.Attempts = status.TaskFailing, shortError(f.Error), f.Attempts
+			task.State = status.TaskFailing
+			task.Failure = shortError(f.Error)
+			task.Attempts = f.Attempts
 		}
 		for _, r := range t.Restores {
-			task.Restored, task.ToRestore = task.Restored+r.Restored, task.ToRestore+r.Total
+			task.Restored += r.Restored
+			task.ToRestore += r.Total
 		}
 		tasks = append(tasks, task)
 	}

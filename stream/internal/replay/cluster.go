@@ -43,7 +43,8 @@ func (e *engine) Positions(_ context.Context, id plan.TaskID, partitions []clien
 				position.Checkpoint = e.deployed.committed.Checkpoint(p).ForReplay()
 			}
 		}
-		at[p], e.committed[p] = position, checkpoint.Commit{Offset: position.Offset, Checkpoint: checkpoint.Initial()}
+		at[p] = position
+		e.committed[p] = checkpoint.Commit{Offset: position.Offset, Checkpoint: checkpoint.Initial()}
 	}
 	return at, nil
 }
@@ -89,7 +90,8 @@ func (f *inputFeed) Next() (*worker.Chunk, error) {
 		return &worker.Chunk{Next: f.end, LeaderEpoch: -1, CaughtUp: true}, nil
 	}
 	c, err := f.fetched.Next()
-	if f.waits = c == nil; errors.Is(err, client.ErrOffsetOutOfRange) {
+	f.waits = c == nil
+	if errors.Is(err, client.ErrOffsetOutOfRange) {
 		return nil, fmt.Errorf("%w: retention has deleted input during the replay: choose a later FROM", err)
 	} else if c == nil {
 		return nil, explainAccess(f.topic, err)
@@ -110,7 +112,8 @@ func (f *inputFeed) Close() {
 	if f.fetched != nil {
 		f.fetched.Close()
 	}
-	f.fetched, f.waits = nil, false
+	f.fetched = nil
+	f.waits = false
 }
 
 // ReplaceProducer aborts the transaction.
@@ -211,7 +214,8 @@ type returnedCall struct {
 }
 
 func (e *engine) finish(c returnedCall) {
-	if c.done(c.err); c.err == nil {
+	c.done(c.err)
+	if c.err == nil {
 		e.moved = time.Now()
 	} else {
 		e.problem = c.err

@@ -45,7 +45,8 @@ func (r *replay) examine(ctx context.Context, o *output) (err error) {
 			return err
 		}
 	}
-	c.summary.table, c.summary.doubts = o.table, o.doubts()
+	c.summary.table = o.table
+	c.summary.doubts = o.doubts()
 	replayed, err := r.scratch.newRows(ctx, o.table)
 	if err != nil {
 		return err
@@ -92,7 +93,7 @@ func (c *comparison) readSettings(ctx context.Context) error {
 
 // keeps reports whether a record can matter for the results in the range. A later record of a table replaces an earlier one.
 func (c *comparison) keeps(r *plan.Record) bool {
-	return c.table || r.Timestamp >= c.Range.From && r.Timestamp < c.Range.To
+	return c.table || (r.Timestamp >= c.Range.From && r.Timestamp < c.Range.To)
 }
 
 func (c *comparison) readReplayed(ctx context.Context, into *rows) error {
@@ -123,7 +124,9 @@ func (c *comparison) readDeployed(ctx context.Context, into *rows) error {
 		return err
 	}
 	n := int(c.layout.Partitions[c.topic])
-	c.written, c.closed, c.deleted = slices.Repeat([]int64{earliest}, n), slices.Repeat([]int64{earliest}, n), slices.Repeat([]int64{earliest}, n)
+	c.written = slices.Repeat([]int64{earliest}, n)
+	c.closed = slices.Repeat([]int64{earliest}, n)
+	c.deleted = slices.Repeat([]int64{earliest}, n)
 	// A join of streams emits its pairs at once, so they do not show how far it has emitted the records without a partner.
 	waits := c.extent(0, nil).closes > 0 && all(upstream(c.writers...), func(n *node) bool {
 		return n.Holds != prop.HoldsUnmatched && !(n.Holds == prop.HoldsWindows && n.Emits == prop.Records)
@@ -133,7 +136,8 @@ func (c *comparison) readDeployed(ctx context.Context, into *rows) error {
 			continue
 		}
 		if err := c.read(ctx, p, from[p], c.deployed.ends[p], func(r *plan.Record) error {
-			if c.written[i] = max(c.written[i], r.Timestamp); waits {
+			c.written[i] = max(c.written[i], r.Timestamp)
+			if waits {
 				c.closed[i] = max(c.closed[i], c.extentOf(r).closes)
 			}
 			if !c.keeps(r) {
@@ -161,7 +165,8 @@ func (c *comparison) findDeleted(ctx context.Context) error {
 		}
 		c.deleted[p.Partition] = latest
 		if err := c.read(ctx, p, start, c.deployed.ends[p], func(r *plan.Record) error {
-			c.deleted[p.Partition], bound = r.Timestamp, max(bound, r.Timestamp)
+			c.deleted[p.Partition] = r.Timestamp
+			bound = max(bound, r.Timestamp)
 			return io.EOF
 		}); err != nil {
 			return err
@@ -197,7 +202,7 @@ func (c *comparison) extentOf(r *plan.Record) extent {
 // row of a table that has got its first records in the range, and its last one later.
 func (c *comparison) place(r *row, replayed bool) (_ outcome, inside bool) {
 	e := c.extentOf(&r.Record)
-	inside = r.Timestamp >= c.Range.From && (r.Timestamp < c.Range.To || replayed && e.first < c.Range.To)
+	inside = r.Timestamp >= c.Range.From && (r.Timestamp < c.Range.To || (replayed && e.first < c.Range.To))
 	switch {
 	case e.cut:
 		return cutAtStart, inside
@@ -205,7 +210,7 @@ func (c *comparison) place(r *row, replayed bool) (_ outcome, inside bool) {
 		return cutAtEnd, inside
 	case max(e.last, e.closes-1) >= c.deployed.horizon:
 		return unprocessed, inside
-	case r.provisional || e.closes > 0 && e.closes > e.newest:
+	case r.provisional || (e.closes > 0 && e.closes > e.newest):
 		return stillOpen, inside
 	}
 	return equal, inside
@@ -213,11 +218,13 @@ func (c *comparison) place(r *row, replayed bool) (_ outcome, inside bool) {
 
 // count counts a result. One of the rows can be nil.
 func (c *comparison) count(old, replay *row) {
-	result, counts := equal, false
+	result := equal
+	counts := false
 	for _, r := range []*row{old, replay} {
 		if r != nil {
 			reason, inside := c.place(r, r == replay)
-			result, counts = cmp.Or(result, reason), counts || inside && r.exists()
+			result = cmp.Or(result, reason)
+			counts = counts || (inside && r.exists())
 		}
 	}
 	if !counts {
@@ -227,7 +234,8 @@ func (c *comparison) count(old, replay *row) {
 		result = c.judge(old, replay)
 	}
 	s := c.summary
-	if s.counts[result]++; result.isDifference() && s.counts[result] <= int64(c.Examples) {
+	s.counts[result]++
+	if result.isDifference() && s.counts[result] <= int64(c.Examples) {
 		s.examples = append(s.examples, example{result, c.keyText(cmp.Or(replay, old)), c.valueText(old), c.valueText(replay)})
 	}
 }
@@ -243,12 +251,17 @@ func (c *comparison) judge(old, replay *row) outcome {
 		return missing
 	}
 	// A record without a key can be in any partition.
-	written, closed, deleted := slices.Max(c.written), slices.Max(c.closed), slices.Max(c.deleted)
+	written := slices.Max(c.written)
+	closed := slices.Max(c.closed)
+	deleted := slices.Max(c.deleted)
 	if replay.Key != nil {
 		p := client.PartitionOf(replay.Key, int32(len(c.written)))
-		written, closed, deleted = c.written[p], c.closed[p], c.deleted[p]
+		written = c.written[p]
+		closed = c.closed[p]
+		deleted = c.deleted[p]
 	}
-	e, start := c.extentOf(&replay.Record), replay.Timestamp
+	e := c.extentOf(&replay.Record)
+	start := replay.Timestamp
 	if e.closes > 0 && e.first > earliest/2 {
 		start = e.first // the results of a window are written together
 	}

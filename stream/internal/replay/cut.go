@@ -43,11 +43,16 @@ func (c *cutter) add(r *plan.Record, eventTime int64, moves bool) {
 	if moves {
 		c.time, _ = c.time.After(eventTime, r.Timestamp, c.guards)
 	}
-	if c.begun = c.begun || eventTime >= c.times.From; !c.begun && c.time.Time > before {
-		c.begin, c.skipped, c.since = r.Offset, c.seen, 0
+	c.begun = c.begun || eventTime >= c.times.From
+	if !c.begun && c.time.Time > before {
+		c.begin = r.Offset
+		c.skipped = c.seen
+		c.since = 0
 	}
-	if c.since++; eventTime < c.times.To || before < c.until {
-		c.end, c.records = r.Offset+1, c.since
+	c.since++
+	if eventTime < c.times.To || before < c.until {
+		c.end = r.Offset + 1
+		c.records = c.since
 	}
 	if r.Offset < c.processed {
 		c.passed = c.time.Time
@@ -55,7 +60,8 @@ func (c *cutter) add(r *plan.Record, eventTime int64, moves bool) {
 		c.unprocessed = min(c.unprocessed, eventTime)
 	}
 	if !c.seen {
-		c.seen, c.first = true, eventTime
+		c.seen = true
+		c.first = eventTime
 	}
 }
 
@@ -71,6 +77,7 @@ func (in *input) add(c *cutter, from int64, skipped, truncated bool) {
 		in.since = max(in.since, c.first+1)
 	}
 	if c.seen || skipped || truncated { // the deployed app does not wait for a partition that never had a record
-		in.newest, in.passed = max(in.newest, c.time.Time), min(in.passed, c.passed)
+		in.newest = max(in.newest, c.time.Time)
+		in.passed = min(in.passed, c.passed)
 	}
 }

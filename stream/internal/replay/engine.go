@@ -221,7 +221,8 @@ func (e *engine) settle(ctx context.Context) error {
 		if waits != "" && !worked && time.Since(e.moved) > e.Timeout {
 			return errors.Join(fmt.Errorf("the tasks have waited for %s for %v without progress: remove the cause, or raise --replay-timeout", waits, e.Timeout), e.problem)
 		}
-		switch quiet++; {
+		quiet++
+		switch {
 		case worked:
 			quiet = 0
 		case quiet < quietPolls:
@@ -311,7 +312,8 @@ func (e *engine) poll() {
 		}
 		proven := tracker.Observe(snapshot)
 		// The input has not stopped, the replay just ends. So no window closes and no row expires by the clock.
-		proven.Complete, proven.ReplayEnded = 0, e.phase >= draining
+		proven.Complete = 0
+		proven.ReplayEnded = e.phase >= draining
 		e.proven[sub] = proven
 	}
 }

@@ -74,7 +74,8 @@ func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error 
 	if err != nil {
 		return err
 	}
-	events, states := e.Name+entityinfo.EventsSuffix, plan.ChangelogTopic(r.App, state.Spec{Name: s.name})
+	events := e.Name + entityinfo.EventsSuffix
+	states := plan.ChangelogTopic(r.App, state.Spec{Name: s.name})
 	if deployed.App != "" {
 		states = plan.ChangelogTopic(deployed.App, state.Spec{Name: s.name})
 	}
@@ -104,7 +105,8 @@ func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error 
 			if keys[string(event.Key)] == nil {
 				keys[string(event.Key)] = &folding{}
 			}
-			if r.report.records++; r.report.records%4096 == 0 {
+			r.report.records++
+			if r.report.records%4096 == 0 {
 				r.progress().Stringer("partition", p).Int64("offset", event.Offset).Msg("the replay computes states")
 			}
 			keys[string(event.Key)].add(e.Code, event.Value)
@@ -128,7 +130,8 @@ func (f *folding) add(code entityinfo.Code, event []byte) {
 		return
 	}
 	f.state, f.err = code.Evolve(f.state, event)
-	if f.folded++; f.err == nil && f.folded == f.Version {
+	f.folded++
+	if f.err == nil && f.folded == f.Version {
 		f.replayed, f.err = code.EncodeState(f.state)
 	}
 }
@@ -137,7 +140,9 @@ func (r *replay) countState(s *summary, key string, f *folding) {
 	if f.err == nil && f.folded < f.Version {
 		f.err = errors.New("its last events are missing")
 	}
-	result, deployed, replayed := different, plan.Text([]byte(f.State)), plan.Text(f.replayed)
+	result := different
+	deployed := plan.Text([]byte(f.State))
+	replayed := plan.Text(f.replayed)
 	switch {
 	case f.err != nil:
 		replayed = "fails: " + f.err.Error()
@@ -146,7 +151,8 @@ func (r *replay) countState(s *summary, key string, f *folding) {
 	case tolerance(r.Tolerance).equal(parseJSON(f.State), parseJSON(f.replayed), 0):
 		result = equal
 	}
-	if s.counts[result]++; result == different && s.counts[result] <= int64(r.Examples) {
+	s.counts[result]++
+	if result == different && s.counts[result] <= int64(r.Examples) {
 		s.examples = append(s.examples, example{
 			result, printable.String(fmt.Sprintf("%s at version %d", key, f.Version)), printable.String(deployed), printable.String(replayed),
 		})

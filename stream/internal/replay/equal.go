@@ -12,7 +12,7 @@ import (
 type tolerance float64
 
 func (t tolerance) equalFloats(a, b float64) bool {
-	if a == b || math.IsNaN(a) && math.IsNaN(b) {
+	if a == b || (math.IsNaN(a) && math.IsNaN(b)) {
 		return true
 	}
 	return !math.IsInf(a, 0) && !math.IsInf(b, 0) && math.Abs(a-b) <= float64(t)*max(1, math.Abs(a), math.Abs(b))

@@ -62,7 +62,8 @@ type output struct {
 }
 
 func newGraph(p *plan.Physical, app string) *graph {
-	g, nodes := &graph{writers: map[string][]*node{}}, map[string]*node{}
+	g := &graph{writers: map[string][]*node{}}
+	nodes := map[string]*node{}
 	for _, s := range p.SubTopologies {
 		for _, o := range s.Operators {
 			if nodes[o.Name] == nil || len(o.Inputs) > 0 { // the reader of a repartition has it too, without its inputs
@@ -80,7 +81,8 @@ func newGraph(p *plan.Physical, app string) *graph {
 	}
 	for _, s := range p.SubTopologies {
 		for _, source := range s.Sources {
-			if n := nodes[source.Operator]; !source.Internal {
+			n := nodes[source.Operator]
+			if !source.Internal {
 				n.input = &input{Source: source, codec: source.NewCodec(p.Registry), node: n, since: earliest, newest: earliest, passed: latest}
 				g.inputs = append(g.inputs, n.input)
 			}
@@ -95,7 +97,8 @@ func newGraph(p *plan.Physical, app string) *graph {
 		n.markInputs()
 	}
 	for _, o := range g.outputs {
-		o.writers, o.codec = g.writers[o.topic], o.NewCodec(p.Registry)
+		o.writers = g.writers[o.topic]
+		o.codec = o.NewCodec(p.Registry)
 		o.table = p.Declared[o.topic].Compacted || all(o.writers, func(n *node) bool { return n.hasRows(o.codec.Windowed) })
 	}
 	slices.SortFunc(g.outputs, func(a, b *output) int { return strings.Compare(a.name, b.name) })
@@ -141,12 +144,14 @@ func (g *graph) keep(names []string) error {
 func (n *node) markInputs() {
 	for _, before := range upstream(n.tables...) {
 		if in := before.input; in != nil {
-			in.table, in.pastEnd = true, true
+			in.table = true
+			in.pastEnd = true
 		}
 	}
 	for _, before := range upstream(n) {
 		if in := before.input; in != nil {
-			in.table, in.pastEnd = in.table || n.Past == prop.LatestRow, in.pastEnd || len(n.stores) > 0 || n.Past == prop.OwnResults
+			in.table = in.table || n.Past == prop.LatestRow
+			in.pastEnd = in.pastEnd || len(n.stores) > 0 || n.Past == prop.OwnResults
 		}
 	}
 }
@@ -182,7 +187,8 @@ func (g *graph) isLoop(topic string) bool {
 
 // feed notes that an input gets the results of the replay, and no recorded ones.
 func (g *graph) feed(in *input) {
-	if in.node.input = nil; !g.isLoop(in.Name) {
+	in.node.input = nil
+	if !g.isLoop(in.Name) {
 		in.node.flows = g.writers[in.Name]
 	}
 	g.inputs = slices.DeleteFunc(g.inputs, func(other *input) bool { return other == in })
@@ -200,7 +206,7 @@ func (n *node) leavesTable() bool { return n.Emits == prop.Updates || n.Emits ==
 
 // isFinal reports whether the operator, which belongs to a table, emits each row once.
 func (n *node) isFinal() bool {
-	return n.Final() || n.Emits == prop.MappedRows && n.flows[0].isFinal()
+	return n.Final() || (n.Emits == prop.MappedRows && n.flows[0].isFinal())
 }
 
 // hasRows reports whether a record of the operator replaces the earlier ones with its key. That holds for the updates of a table.
@@ -208,7 +214,7 @@ func (n *node) isFinal() bool {
 func (n *node) hasRows(windowed bool) bool {
 	switch {
 	case n.leavesTable():
-		return windowed && n.Emits == prop.Updates || !n.flows[0].isFinal()
+		return (windowed && n.Emits == prop.Updates) || !n.flows[0].isFinal()
 	case n.Emits == prop.OneEach || n.Emits == prop.Subset:
 		return n.flows[0].hasRows(windowed && !n.ChangesKey()) // with new keys, several rows can get the same one
 	}
@@ -223,7 +229,7 @@ func (o *output) comesFromEntity() bool {
 // mixesKeys reports whether records with the same key can reach the output on different ways.
 func (o *output) mixesKeys() bool {
 	return len(o.writers) > 1 || slices.ContainsFunc(upstream(o.writers...), func(n *node) bool {
-		return n.ChangesKey() || len(n.flows) > 1 || n.input != nil && n.input.Partitioner != plan.KafkaHash
+		return n.ChangesKey() || len(n.flows) > 1 || (n.input != nil && n.input.Partitioner != plan.KafkaHash)
 	})
 }
 

@@ -23,7 +23,8 @@ func ParseRange(text string, now time.Time) (Range, error) {
 	if !found {
 		return Range{}, errors.New("write two times as FROM..TO, such as 2026-03-01..2026-03-02, 24h..1h or start..end")
 	}
-	r, err := Range{earliest, latest}, error(nil)
+	r := Range{earliest, latest}
+	var err error
 	if from != "" && from != "start" {
 		r.From, err = parseTime(from, now)
 	}

@@ -188,7 +188,8 @@ func (r *replay) partitions(topic string) []client.Partition {
 func (r *replay) read(ctx context.Context, p client.Partition, from, to int64, each func(*plan.Record) error) error {
 	records := 0
 	return explainAccess(p.Topic, r.readRange(ctx, p, from, to, true, func(record *plan.Record) error {
-		if records++; records%4096 == 0 {
+		records++
+		if records%4096 == 0 {
 			r.progress().Stringer("partition", p).Int64("offset", record.Offset).Int64("end", to).Msg("the replay reads a topic")
 		}
 		return cmp.Or(each(record), r.unavailable)

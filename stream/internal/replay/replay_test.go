@@ -75,7 +75,8 @@ func TestTolerance(t *testing.T) {
 	}
 	type cycle struct{ next *cycle }
 	a, b := &cycle{}, &cycle{}
-	a.next, b.next = a, b
+	a.next = a
+	b.next = b
 	for _, c := range []struct {
 		a, b any
 		want bool
@@ -153,7 +154,9 @@ func TestScratchLog(t *testing.T) {
 func TestOnlyResultsOfTimersWaitForTheWatermark(t *testing.T) {
 	for time, closes := range map[prop.Time]int64{prop.Timeless: 0, prop.EventTimers: 8} {
 		n := &node{Operator: plan.Operator{Detail: "dead letters to bad", Properties: prop.Pure(prop.Step, prop.SameKeys, prop.Records)}}
-		n.stores, n.Past, n.Time = []*node{{}}, prop.AllPast, time
+		n.stores = []*node{{}}
+		n.Past = prop.AllPast
+		n.Time = time
 		if s := n.widen(span{first: 7, last: 7}); s.first != earliest || s.closes != closes {
 			t.Errorf("with time %q the span is %+v, want it to close at %d", time, s, closes)
 		}

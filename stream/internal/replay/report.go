@@ -98,9 +98,11 @@ func (r *Report) Verdict() (differs bool, unknown string) {
 	var compared, missing int64
 	var reasons []string
 	for _, s := range r.outputs {
-		differs, compared, missing = differs || s.sum(different, cutAtStart) > 0, compared+s.counts[equal], missing+s.counts[uncomputed]
+		differs = differs || s.sum(different, cutAtStart) > 0
+		compared += s.counts[equal]
+		missing += s.counts[uncomputed]
 		switch {
-		case s.obstacle != "" || s.counts[equal] == 0 && s.sum(cutAtStart, numOutcomes) > 0:
+		case s.obstacle != "" || (s.counts[equal] == 0 && s.sum(cutAtStart, numOutcomes) > 0):
 			reasons = append(reasons, fmt.Sprintf("no result of %q is comparable", s.name))
 		case s.counts[unwritten] > 0:
 			reasons = append(reasons, fmt.Sprintf("the deployed app lacks the last results of %q", s.name))
@@ -134,7 +136,8 @@ func (r *Report) String() string {
 		if s.table {
 			kind = "table"
 		}
-		if fmt.Fprintf(table, "%s\t%s\t%d\t", s.name, kind, s.counts[equal]); r.diff {
+		fmt.Fprintf(table, "%s\t%s\t%d\t", s.name, kind, s.counts[equal])
+		if r.diff {
 			fmt.Fprintf(table, "%d\t%d\t%d\t", s.counts[different], s.counts[missing], s.counts[added])
 		}
 		fmt.Fprintln(table, s.sum(cutAtStart, numOutcomes))
@@ -185,7 +188,8 @@ func (s *summary) details(diff bool) string {
 				continue
 			}
 			left--
-			if fmt.Fprintf(&b, "  %s: %s\n", outcomes[o].name, e.key); o != added {
+			fmt.Fprintf(&b, "  %s: %s\n", outcomes[o].name, e.key)
+			if o != added {
 				fmt.Fprintf(&b, "    deployed  %s\n", e.deployed)
 			}
 			if o != missing {

@@ -54,7 +54,8 @@ func (s *scratch) newRows(ctx context.Context, table bool) (*rows, error) {
 }
 
 func (s *rows) add(r *plan.Record, provisional bool) error {
-	if s.count++; s.table && r.Key != nil {
+	s.count++
+	if s.table && r.Key != nil {
 		s.key = append(append(s.key[:0], 0), r.Key...)
 	} else {
 		s.key = binary.BigEndian.AppendUint64(append(s.key[:0], 1), uint64(r.Timestamp))
@@ -67,7 +68,8 @@ func (s *rows) add(r *plan.Record, provisional bool) error {
 	s.builder.Reset()
 	s.builder.Append(r.Timestamp, r.Key, r.Value, r.Headers)
 	s.value = s.builder.Build(append(s.value[:0], flag(provisional)))
-	if s.batch.Put(s.key, s.value); s.batch.Bytes() < batchBytes {
+	s.batch.Put(s.key, s.value)
+	if s.batch.Bytes() < batchBytes {
 		return nil
 	}
 	return s.flush()
@@ -90,11 +92,13 @@ func (s *rows) all() iter.Seq[*row] {
 	return func(yield func(*row) bool) {
 		err := s.store.Scan(nil, nil, false, func(key, value []byte) bool {
 			var records []plan.Record
-			if records, s.err = appendRecords(nil, bytes.Clone(value[1:])); s.err != nil {
+			records, s.err = appendRecords(nil, bytes.Clone(value[1:]))
+			if s.err != nil {
 				return false
 			}
 			r := &row{Record: records[0], provisional: value[0] == 1, id: bytes.Clone(key)}
-			if r.group = r.id; !r.ofTable() {
+			r.group = r.id
+			if !r.ofTable() {
 				r.group = r.id[:len(key)-sequenceSize-hashSize]
 				r.id = r.id[:len(key)-sequenceSize]
 			}
@@ -129,17 +133,19 @@ func match(deployed, replayed iter.Seq[*row], equal func(a, b *row) bool, pair f
 	b, _ := nextNew()
 	for a != nil || b != nil {
 		var old, replay *row
-		if b == nil || a != nil && bytes.Compare(a.id, b.id) <= 0 {
+		if b == nil || (a != nil && bytes.Compare(a.id, b.id) <= 0) {
 			old = a
 		}
-		if a == nil || b != nil && bytes.Compare(b.id, a.id) <= 0 {
+		if a == nil || (b != nil && bytes.Compare(b.id, a.id) <= 0) {
 			replay = b
 		}
 		if next := cmp.Or(old, replay).group; !bytes.Equal(next, group) || max(len(olds), len(news)) >= maxUnmatched {
 			if err := matchRest(olds, news, equal, pair); err != nil {
 				return err
 			}
-			group, olds, news = next, nil, nil
+			group = next
+			olds = nil
+			news = nil
 		}
 		switch {
 		case old == nil:

@@ -75,7 +75,8 @@ type log struct {
 func offsetKey(offset int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(offset)) }
 
 func (l *log) append(timestamp int64, key, value []byte, headers []plan.Header) error {
-	if l.next.Append(timestamp, key, value, headers); l.next.Size() < batchBytes {
+	l.next.Append(timestamp, key, value, headers)
+	if l.next.Size() < batchBytes {
 		return nil
 	}
 	return l.write()
@@ -100,7 +101,8 @@ func (l *log) commit() error {
 
 // abort removes the records since the last commit.
 func (l *log) abort() error {
-	if l.next.Reset(); l.written == l.committed {
+	l.next.Reset()
+	if l.written == l.committed {
 		return nil
 	}
 	var b state.Batch
@@ -131,13 +133,17 @@ func (l *log) feed(from int64) *logFeed {
 }
 
 func (f *logFeed) Next() (*worker.Chunk, error) {
-	c, end := &f.chunk, f.chunk.Next
-	if c.Records, c.CaughtUp = c.Records[:0], true; c.Next >= f.log.committed {
+	c := &f.chunk
+	end := f.chunk.Next
+	c.Records = c.Records[:0]
+	c.CaughtUp = true
+	if c.Next >= f.log.committed {
 		return c, nil
 	}
 	f.batch = f.batch[:0]
 	if err := f.log.store.Scan(offsetKey(c.Next+1), nil, false, func(key, value []byte) bool {
-		end, f.batch = int64(binary.BigEndian.Uint64(key)), append(f.batch, value...)
+		end = int64(binary.BigEndian.Uint64(key))
+		f.batch = append(f.batch, value...)
 		return false
 	}); err != nil {
 		return nil, err
@@ -150,7 +156,8 @@ func (f *logFeed) Next() (*worker.Chunk, error) {
 		records[i].Offset = end - int64(len(records)-i)
 	}
 	c.Records = records[c.Next-records[0].Offset:]
-	c.Next, c.CaughtUp = end, end == f.log.committed
+	c.Next = end
+	c.CaughtUp = end == f.log.committed
 	return c, nil
 }
 

@@ -30,7 +30,8 @@ type deployed struct {
 
 // survey finds the offsets to process and the progress of the deployed app. The package comment explains the order.
 func (r *replay) survey(ctx context.Context) error {
-	r.cuts, r.deployed = map[client.Partition]cut{}, deployed{horizon: latest, watermark: latest, ends: map[client.Partition]int64{}}
+	r.cuts = map[client.Partition]cut{}
+	r.deployed = deployed{horizon: latest, watermark: latest, ends: map[client.Partition]int64{}}
 	if err := r.Client.Reach(ctx); err != nil {
 		return err
 	}
@@ -63,7 +64,8 @@ func (r *replay) survey(ctx context.Context) error {
 
 // findTopics looks up the topics, decides which inputs get the results of the replay, and lays out the tasks.
 func (r *replay) findTopics(ctx context.Context) (err error) {
-	r.topics, r.own = map[string]*client.Topic{}, map[string]bool{}
+	r.topics = map[string]*client.Topic{}
+	r.own = map[string]bool{}
 	read, written, changelogs := r.Plan.Topics(r.App)
 	needed := slices.Clone(r.Plan.Globals)
 	for _, in := range r.graph.inputs {
@@ -81,14 +83,15 @@ func (r *replay) findTopics(ctx context.Context) (err error) {
 			return explainAccess(name, err)
 		}
 		if t := found[name]; t != nil {
-			r.topics[name], partitions[name] = t, int32(len(t.Partitions))
+			r.topics[name] = t
+			partitions[name] = int32(len(t.Partitions))
 		}
 	}
 	for _, in := range slices.Clone(r.graph.inputs) {
 		if r.Diff && r.takesCommands(in) { // see entities.go
 			r.own[in.Name] = true
 			r.graph.feed(in)
-		} else if slices.Contains(written, in.Name) || slices.Contains(changelogs, in.Name) && r.topics[in.Name] != nil {
+		} else if slices.Contains(written, in.Name) || (slices.Contains(changelogs, in.Name) && r.topics[in.Name] != nil) {
 			if err := r.chooseRecords(ctx, in); err != nil {
 				return err
 			}
@@ -145,7 +148,8 @@ func (r *replay) setting(ctx context.Context, topic, name string) (string, error
 // findDeployed looks up the committed offsets and then the ends of the outputs, and finds the records in repartition topics.
 func (r *replay) findDeployed(ctx context.Context) (err error) {
 	d := &r.deployed
-	switch d.committed, err = plantopic.ReadOffsets(ctx, r.Client, r.App); {
+	d.committed, err = plantopic.ReadOffsets(ctx, r.Client, r.App)
+	switch {
 	case errors.Is(err, client.ErrNotAuthorized):
 		r.note("It is not known how far the deployed app has got, because that needs the permission Describe on group %q.", r.App)
 	case err != nil:
@@ -216,7 +220,7 @@ func (r *replay) surveyInput(ctx context.Context, in *input, until int64) error 
 	if err != nil {
 		return err
 	}
-	in.compacted = strings.Contains(policy, "compact") || policy == "" && r.Plan.Declared[in.Name].Compacted
+	in.compacted = strings.Contains(policy, "compact") || (policy == "" && r.Plan.Declared[in.Name].Compacted)
 	starts, truncated, err := r.beginnings(ctx, in)
 	if err != nil {
 		return err
@@ -254,7 +258,8 @@ func (r *replay) surveyInput(ctx context.Context, in *input, until int64) error 
 		}); err != nil {
 			return err
 		}
-		r.cuts[p], r.deployed.horizon = c.cut, min(r.deployed.horizon, c.unprocessed)
+		r.cuts[p] = c.cut
+		r.deployed.horizon = min(r.deployed.horizon, c.unprocessed)
 		r.report.records += c.records
 		in.add(c, times.From, from > starts[p], truncated[p] && policy != "compact")
 	}
@@ -280,7 +285,8 @@ func (r *replay) beginnings(ctx context.Context, in *input) (starts map[client.P
 	}
 	truncated = map[client.Partition]bool{}
 	for p, start := range starts {
-		starts[p], truncated[p] = max(start, begins[p]), start > 0 && begins[p] <= start
+		starts[p] = max(start, begins[p])
+		truncated[p] = start > 0 && begins[p] <= start
 	}
 	return starts, truncated, nil
 }

@@ -45,9 +45,13 @@ func (o *output) extent(timestamp int64, window *serde.Window) extent {
 func (n *node) trace(s span, flows bool, e *extent) {
 	s = n.widen(s)
 	if in := n.input; in != nil {
-		e.cut, e.last = e.cut || max(s.first, earliest) < in.since, max(e.last, s.last)
+		e.cut = e.cut || max(s.first, earliest) < in.since
+		e.last = max(e.last, s.last)
 		if flows {
-			e.first, e.closes, e.newest, e.passed = min(e.first, s.first), max(e.closes, s.closes), max(e.newest, in.newest), min(e.passed, in.passed)
+			e.first = min(e.first, s.first)
+			e.closes = max(e.closes, s.closes)
+			e.newest = max(e.newest, in.newest)
+			e.passed = min(e.passed, in.passed)
 		}
 	}
 	if len(n.stores) > 0 { // a processor behind any other input can have written them
@@ -87,30 +91,41 @@ func (n *node) widen(s span) span {
 }
 
 func widenByWindows(s span, w *plan.Windows) span {
-	waits, key := w.OnClose || s.closes > 0, s.window
+	waits := w.OnClose || s.closes > 0
+	key := s.window
 	switch {
 	case w.Kind == plan.SessionWindows:
-		if s.first = earliest; key != nil { // a session can be of any length
-			s.first, s.last = key.Start-w.GapMS, key.End
+		s.first = earliest
+		if key != nil { // a session can be of any length
+			s.first = key.Start - w.GapMS
+			s.last = key.End
 		}
-		s.last, s.closes = s.last+w.GapMS, s.closes+w.GapMS
+		s.last += w.GapMS
+		s.closes += w.GapMS
 	case w.Kind == plan.SlidingWindows && key != nil && key.End-key.Start == w.SizeMS:
 		// The window exists because of a record at its end, or one just before its start.
-		s.first, s.last, s.closes = key.Start-1, key.End, s.closes+w.SizeMS
+		s.first = key.Start - 1
+		s.last = key.End
+		s.closes += w.SizeMS
 	case w.Kind == plan.SlidingWindows, w.Kind == plan.JoinWindows:
 		reach := max(w.SizeMS+1, w.BeforeMS, w.AfterMS)
-		s.first, s.last, s.closes = s.first-reach, s.last+reach, s.closes+reach
+		s.first -= reach
+		s.last += reach
+		s.closes += reach
 	default:
 		if key != nil && key.End-key.Start == w.SizeMS && key.Start <= s.first && s.last < key.End { // it is one of several hopping windows
-			s.first, s.last = key.Start, key.End-1
+			s.first = key.Start
+			s.last = key.End - 1
 		} else {
-			s.first, s.last = firstStart(w, s.first), lastEnd(w, s.last)-1
+			s.first = firstStart(w, s.first)
+			s.last = lastEnd(w, s.last) - 1
 		}
 		if s.closes > 0 {
 			s.closes = lastEnd(w, s.closes-1)
 		}
 	}
-	if s.closes = max(s.closes, s.last+1) + w.GraceMS; !waits {
+	s.closes = max(s.closes, s.last+1) + w.GraceMS
+	if !waits {
 		s.closes = 0
 	}
 	return s

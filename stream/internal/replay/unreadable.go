@@ -14,7 +14,8 @@ import (
 // cannot be read.
 func (r *replay) findSkips(ctx context.Context) {
 	skips, err := plantopic.ReadSkips(ctx, r.Client, r.App)
-	r.skips, r.skipsUnknown = skips, explainAccess(plan.ManifestTopicName(r.App), err)
+	r.skips = skips
+	r.skipsUnknown = explainAccess(plan.ManifestTopicName(r.App), err)
 }
 
 // Unreadable implements intake.Judge. A replay skips what the app may skip. It does not wait for a repair.

@@ -143,7 +143,8 @@ func TestAppDoesNotBeginWithAddedPartitions(t *testing.T) {
 		t.Helper()
 		r.build(directly)
 		compared, err := admin.ComparePlan(t.Context(), r.plan, r.config)
-		if r.must(err); compared.Compatible() {
+		r.must(err)
+		if compared.Compatible() {
 			t.Errorf("the comparison is %v", compared)
 		}
 		app, err := stream.New(r.plan, r.config)
@@ -184,7 +185,9 @@ func TestStandbysFollowARescale(t *testing.T) {
 		return table.Stream()
 	})
 	r.config.StandbyReplicas = 1
-	dirs, apps, stops := [2]string{t.TempDir(), t.TempDir()}, [2]*stream.App{}, [2]func(){}
+	dirs := [2]string{t.TempDir(), t.TempDir()}
+	apps := [2]*stream.App{}
+	stops := [2]func(){}
 	start := func(i int) {
 		r.config.StateDir = dirs[i]
 		apps[i], stops[i] = r.start()

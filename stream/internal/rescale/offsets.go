@@ -22,15 +22,18 @@ func (r *rescale) noteOffsets(ctx context.Context) error {
 	}
 	r.work.Since = r.Now().UnixMilli()
 	for _, s := range r.work.Stores {
-		if s.Ends, err = r.ends(ctx, partitionsOf(s.Topic, 0, s.From)); err != nil {
+		s.Ends, err = r.ends(ctx, partitionsOf(s.Topic, 0, s.From))
+		if err != nil {
 			return err
 		}
 	}
 	for _, s := range r.work.Sources {
-		if s.Before, err = r.offsetsOf(ctx, s, committed); err != nil {
+		s.Before, err = r.offsetsOf(ctx, s, committed)
+		if err != nil {
 			return err
 		}
-		if s.Ends, err = r.ends(ctx, partitionsOf(s.Topic, 0, s.From)); err != nil {
+		s.Ends, err = r.ends(ctx, partitionsOf(s.Topic, 0, s.From))
+		if err != nil {
 			return err
 		}
 		s.After = make([]client.Offset, r.work.To)
@@ -118,7 +121,8 @@ func (r *rescale) shareInput(ctx context.Context, s *source, parent int32) error
 			ends[p] = record.Offset + 1
 		}
 		if heir := r.heir(s.From, parent, record.Key); heir != parent {
-			ends[heir], ends[parent] = record.Offset+1, record.Offset+1
+			ends[heir] = record.Offset + 1
+			ends[parent] = record.Offset + 1
 		}
 		return nil
 	})

@@ -63,18 +63,21 @@ func TestRefusalsChangeNothing(t *testing.T) {
 	for _, test := range refusals {
 		t.Run(test.want, func(t *testing.T) {
 			r := newRig(t)
-			if r.build(table); test.operators != nil {
+			r.build(table)
+			if test.operators != nil {
 				r.build(test.operators(r))
 			}
 			r.write(round("events", "a", 1, before)...)
-			if r.runInput(0); test.prepare != nil {
+			r.runInput(0)
+			if test.prepare != nil {
 				test.prepare(r)
 			}
 			if test.to == 0 {
 				test.to = after
 			}
 			r.grow(int(test.to), "events")
-			ends, committed := r.ends(), r.committed()
+			ends := r.ends()
+			committed := r.committed()
 			_, err := r.tryRescale(test.to)
 			r.wantError(err, test.want)
 			if !maps.Equal(ends, r.ends()) || !reflect.DeepEqual(committed, r.committed()) {
@@ -103,7 +106,8 @@ func TestOnlyOneAtATime(t *testing.T) {
 	// The first rescale is suspended in the middle, and wakes up after the app has continued.
 	failpoints := 0
 	err := r.rescaleWith(func() error {
-		if failpoints++; failpoints == 8 {
+		failpoints++
+		if failpoints == 8 {
 			_, err := r.tryRescale(2 * after)
 			r.wantError(err, "a rescale to 6 partitions is not complete")
 			r.rescale(after)

@@ -128,7 +128,8 @@ func (r *rescale) run(ctx context.Context) (err error) {
 		return err
 	}
 	if !r.DryRun {
-		if r.out, err = r.newWriter(ctx); err != nil {
+		r.out, err = r.newWriter(ctx)
+		if err != nil {
 			return err
 		}
 		defer r.out.Close()
@@ -155,8 +156,10 @@ func (r *rescale) workKey() string { return r.App + "/rescale" }
 
 // prepare reads the work that is in progress, or finds out what to do.
 func (r *rescale) prepare(ctx context.Context) (err error) {
-	r.work, r.warnings = work{To: r.Partitions}, nil
-	switch r.manifest, err = plantopic.ReadManifest(ctx, r.Client, r.App); {
+	r.work = work{To: r.Partitions}
+	r.warnings = nil
+	r.manifest, err = plantopic.ReadManifest(ctx, r.Client, r.App)
+	switch {
 	case err != nil:
 		return err
 	case r.manifest == nil:
@@ -214,7 +217,8 @@ func (r *rescale) runSteps(ctx context.Context) error {
 		r.Log.Info().Int("step", r.work.Done+1).Int("of", len(steps)).Msg("rescale: " + s.what)
 		err := s.run(ctx)
 		if err == nil {
-			r.work.Done, r.work.Next = r.work.Done+1, cursor{}
+			r.work.Done++
+			r.work.Next = cursor{}
 			err = r.save(ctx, nil)
 		}
 		if err != nil {
@@ -303,8 +307,12 @@ func (r *rescale) commitOffsets(ctx context.Context) error {
 // finish writes the new numbers to the manifest and clears the flag. That is not a transaction, because the app can start as soon as the
 // record exists, and an abort must not bring the flag back.
 func (r *rescale) finish(ctx context.Context) error {
-	m, split := *r.manifest, r.work.topics()
-	m.Rescaling, m.Topics, m.Repartitions, m.Stores = 0, slices.Clone(m.Topics), slices.Clone(m.Repartitions), slices.Clone(m.Stores)
+	m := *r.manifest
+	split := r.work.topics()
+	m.Rescaling = 0
+	m.Topics = slices.Clone(m.Topics)
+	m.Repartitions = slices.Clone(m.Repartitions)
+	m.Stores = slices.Clone(m.Stores)
 	for _, list := range [][]deploy.ManifestTopic{m.Topics, m.Repartitions} {
 		for i := range list {
 			if slices.Contains(split, list[i].Topic) {

@@ -34,13 +34,14 @@ func eachOperator(t *testing.T, nth uint64, thorough []string, test func(r *rig,
 		name := names[seed%uint64(len(names))]
 		everywhere := err == nil || slices.Contains(thorough, name)
 		sampled := everywhere || seed%nth == 0
-		if !sampled || !slow.Enabled() && name != thorough[0] {
+		if !sampled || (!slow.Enabled() && name != thorough[0]) {
 			continue
 		}
 		t.Run(fmt.Sprint(seed, " ", name), func(t *testing.T) {
 			r := newRig(t)
 			// Records wait for their turn as long as it takes, so the app stops with some that it has read but not processed.
-			r.config.OrderDelay, r.config.IdleTimeout = time.Hour, time.Hour
+			r.config.OrderDelay = time.Hour
+			r.config.IdleTimeout = time.Hour
 			test(r, seed, name, func() {
 				if everywhere {
 					r.interruptEverywhere()
@@ -57,8 +58,11 @@ func TestStateBehindRepartitions(t *testing.T) {
 		if name == "records" { // the other programs have state, which needs transactions
 			r.config.Guarantee = stream.AtLeastOnce
 		}
-		p, h := newProgram(name, true), &history{Rand: rand.New(rand.NewPCG(seed, 7)), now: 100}
-		early, middle, later := h.until(600, before, 0), h.until(800, before, 0), h.until(endOfInput, before, before)
+		p := newProgram(name, true)
+		h := &history{Rand: rand.New(rand.NewPCG(seed, 7)), now: 100}
+		early := h.until(600, before, 0)
+		middle := h.until(800, before, 0)
+		later := h.until(endOfInput, before, before)
 		r.use(p.topology(r.prefix))
 		// One partition is behind, so the others wait for it in the repartition topics.
 		isBehind := func(e event) bool { return e.Partition == 0 }
@@ -89,7 +93,8 @@ type history struct {
 // until returns records up to a time for n partitions, some of them late. Then all partitions reach that time.
 func (h *history) until(end int64, n int32, ticks int32) (events []event) {
 	for ; h.now < min(end, 1000); h.now += h.Int64N(6) {
-		key, at := fmt.Sprint("k", h.IntN(16)), h.now/2*2
+		key := fmt.Sprint("k", h.IntN(16))
+		at := h.now / 2 * 2
 		if h.IntN(4) == 0 {
 			at -= h.Int64N(40)
 		}
@@ -111,8 +116,11 @@ func TestStateOfInputs(t *testing.T) {
 		if seed%8 == 1 {
 			r.config.StateDir = r.t.TempDir() // it stays, with the rows of all keys
 		}
-		p, h := newProgram(name, false), &history{Rand: rand.New(rand.NewPCG(seed, 7)), now: 100}
-		read, unread, later := h.until(400, before, before), h.until(700, before, after), h.until(endOfInput, after, after)
+		p := newProgram(name, false)
+		h := &history{Rand: rand.New(rand.NewPCG(seed, 7)), now: 100}
+		read := h.until(400, before, before)
+		unread := h.until(700, before, after)
+		later := h.until(endOfInput, after, after)
 		r.use(p.topology(r.prefix))
 		r.write(read...)
 		r.runInput(1)
@@ -177,7 +185,8 @@ func TestOrderOfKeysOverTwoRescales(t *testing.T) {
 			r.build(func(events, _ func() *text) *text { return operators(events()) })
 			r.write(round("events", "a", 10, before)...)
 			r.runInput(0)
-			want, at := "a", int64(10)
+			want := "a"
+			at := int64(10)
 			for _, n := range [][2]int32{{before, after}, {after, 2 * after}} {
 				at += 100
 				r.write(round("events", "b", at, n[0])...)
@@ -200,7 +209,8 @@ func TestOrderOfKeysOverTwoRescales(t *testing.T) {
 // next rescale. The following records of their keys must not overtake them.
 func TestOrderOfKeysThatWaitAtASecondRescale(t *testing.T) {
 	r := newRig(t)
-	r.config.OrderDelay, r.config.IdleTimeout = time.Hour, time.Hour
+	r.config.OrderDelay = time.Hour
+	r.config.IdleTimeout = time.Hour
 	r.build(func(events, _ func() *text) *text {
 		return events().Repartition("again").InOrder().GroupByKey().Reduce("all", join).Stream()
 	})
@@ -273,7 +283,8 @@ func TestForeignKeyJoinAndSink(t *testing.T) {
 		return orders[slices.IndexFunc(orders, func(e event) bool { return e.Key == key })].Value
 	}
 	for i, grown := range []string{"", "rows", "events"} {
-		name, partitions := fmt.Sprint(" name", i), []int32{before, before, after}[i]
+		name := fmt.Sprint(" name", i)
+		partitions := []int32{before, before, after}[i]
 		r.write(round("rows", name, int64(i), partitions)...)
 		if grown != "" {
 			r.grow(after, grown)

@@ -80,7 +80,8 @@ func newRig(t *testing.T) *rig {
 }
 
 func (r *rig) must(err error) {
-	if r.t.Helper(); err != nil {
+	r.t.Helper()
+	if err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -167,7 +168,8 @@ func (r *rig) refusesToStart(want string) {
 }
 
 func (r *rig) wantError(err error, want string) {
-	if r.t.Helper(); err == nil || !strings.Contains(err.Error(), want) {
+	r.t.Helper()
+	if err == nil || !strings.Contains(err.Error(), want) {
 		r.t.Fatalf("got error %v, want one with %q", err, want)
 	}
 }
@@ -237,7 +239,8 @@ func (r *rig) verify(want []string) {
 	defer cancel()
 	seen := 0
 	for _, err := range stream.Read(ctx, r.config, r.topic("out")) {
-		if seen++; err != nil || seen >= len(want) {
+		seen++
+		if err != nil || seen >= len(want) {
 			break
 		}
 	}
@@ -253,7 +256,8 @@ func (r *rig) verify(want []string) {
 func (r *rig) same(got, want []string) {
 	r.t.Helper()
 	slices.Sort(got)
-	if slices.Sort(want); !slices.Equal(got, want) || len(want) == 0 {
+	slices.Sort(want)
+	if !slices.Equal(got, want) || len(want) == 0 {
 		r.t.Errorf("%d results, want %d and at least one:\n%q\n%q", len(got), len(want), got, want)
 	}
 }
@@ -285,7 +289,8 @@ var errInterrupted = errors.New("interrupted by the test")
 func (r *rig) interrupt(n int) bool {
 	r.t.Helper()
 	err := r.rescaleWith(func() error {
-		if n--; n == 0 {
+		n--
+		if n == 0 {
 			return errInterrupted
 		}
 		return nil
@@ -307,7 +312,8 @@ func (r *rig) interruptEverywhere() {
 		Done int
 		Next struct{ Partition, Offset int }
 	}
-	interruptions, last := 0, savedStep{}
+	interruptions := 0
+	last := savedStep{}
 	for n := 1; r.interrupt(n); n++ {
 		interruptions++
 		values, _, err := plantopic.Values(r.t.Context(), r.client, r.config.AppID, r.config.AppID+"/rescale", 0)

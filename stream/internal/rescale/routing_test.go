@@ -70,7 +70,8 @@ func TestSameKeysRejectsOtherKeys(t *testing.T) {
 	rows := topology.NewKeyValueStore("rows", serde.String, serde.String).SameKeys()
 	versions := topology.NewVersionedStore("versions", serde.String, serde.String, time.Hour).SameKeys()
 	timers := topology.NewTimers("timers", serde.String, serde.String, func(*topology.ProcessorContext, *record) error { return nil }).SameKeys()
-	top, calls := topology.New(), 0
+	top := topology.New()
+	calls := 0
 	top.From(input).Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{rows, versions, timers},
 		Process: func(c *topology.ProcessorContext, r *record) error {
@@ -86,7 +87,8 @@ func TestSameKeysRejectsOtherKeys(t *testing.T) {
 	})
 	in := streamtest.New(t, top).Input(input)
 	in.Send("ann", "ann", time.UnixMilli(1))
-	if in.Send("ann", "bob", time.UnixMilli(1)); calls < 2 {
+	in.Send("ann", "bob", time.UnixMilli(1))
+	if calls < 2 {
 		t.Errorf("the processor was called %d times", calls)
 	}
 }

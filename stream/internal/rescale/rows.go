@@ -33,7 +33,8 @@ func (r *rescale) rowsOf(s *store) *rows {
 // ownerOf returns the owner of a record, which is valid until the next call.
 func (s *rows) ownerOf(p client.Partition, record *plan.Record) (owner plan.Owner, err error) {
 	var ok bool
-	switch s.key, ok = statekey.StoreKey(s.key[:0], s.kind, record.Key); {
+	s.key, ok = statekey.StoreKey(s.key[:0], s.kind, record.Key)
+	switch {
 	case s.routing.Owner == nil:
 		err = fmt.Errorf("it cannot be redistributed, because %s", s.routing.Refusal) // the program has changed since the check
 	case !ok:
@@ -49,7 +50,8 @@ func (s *rows) ownerOf(p client.Partition, record *plan.Record) (owner plan.Owne
 
 // eachRow calls each with the records that the parents had before the rescale, from where the last attempt has stopped.
 func (r *rescale) eachRow(ctx context.Context, s *store, each func(parent int32, record *plan.Record, owner plan.Owner) error) error {
-	rows, next := r.rowsOf(s), &r.work.Next
+	rows := r.rowsOf(s)
+	next := &r.work.Next
 	if rows.routing.IfWaiting {
 		return nil // nothing waits
 	}
@@ -80,7 +82,8 @@ func (r *rescale) copyRows(ctx context.Context, s *store) error {
 		if err := r.deleteCopies(ctx, s); err != nil {
 			return err
 		}
-		r.work.Since, r.work.Next = now, cursor{}
+		r.work.Since = now
+		r.work.Next = cursor{}
 	}
 	return r.eachRow(ctx, s, func(parent int32, record *plan.Record, owner plan.Owner) error {
 		switch heir := r.heir(s.From, parent, owner.Key); {

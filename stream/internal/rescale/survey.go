@@ -160,7 +160,8 @@ func (r *rescale) checkSource(s plan.Source, from int32, n sizes) error {
 func (r *rescale) surveySingly(ctx context.Context, sub *plan.SubTopology, sources []plan.Source, n sizes) error {
 	var refusals []error
 	for _, s := range sources {
-		if name := s.FullName(r.App); s.Internal {
+		name := s.FullName(r.App)
+		if s.Internal {
 			n.ran[name] = n.now[name] // such tasks follow added partitions while they run
 			refusals = append(refusals, r.surveyTogether(sub, []plan.Source{s}, n))
 		} else {

@@ -58,7 +58,8 @@ func (d *Disk) countWaiting(change int, full error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	m := d.Monitor
-	switch d.waiting += change; {
+	d.waiting += change
+	switch {
 	case d.waiting == 1 && change > 0:
 		m.Metrics.OutOfSpace.Set(1)
 		m.Log.Warn().Err(full).Dur("at_most", d.Timeout).Msg("the disk is full; tasks with state wait for free space")

@@ -91,7 +91,8 @@ func (r *restore) fill(ctx context.Context, t *topic, partition int) (err error)
 		return err
 	}
 	defer saved.close()
-	next, written := int64(0), false
+	next := int64(0)
+	written := false
 	if !t.Kind.isOwn() && r.found[t.Name] != nil {
 		if next, err = r.Client.ListOffset(ctx, p, client.EarliestOffset); err != nil {
 			return err
@@ -177,12 +178,15 @@ func (r *restore) formerOf(t *topic, p client.Partition) (former checkpoint.Sink
 
 // findInMirror translates the places of a partition that another program has copied.
 func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) error {
-	p, at := t.partition(partition), t.Parts[partition]
+	p := t.partition(partition)
+	at := t.Parts[partition]
 	var tail []uint64 // the fingerprints of the last records
 	for b := at.Before; len(b) >= 8; b = b[8:] {
 		tail = append(tail, binary.BigEndian.Uint64(b))
 	}
-	processed, unread, since := 0, 0, at.Since
+	processed := 0
+	unread := 0
+	since := at.Since
 	if err := eachSaved(r.Dir, t, partition, func(record *plan.Record) error {
 		if record.Offset < at.Unread {
 			processed++
@@ -191,7 +195,8 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 		if len(tail) == 0 {
 			since = record.Timestamp
 		}
-		tail, unread = append(tail[max(0, len(tail)+1-contextRecords):], record.Fingerprint()), unread+1
+		tail = append(tail[max(0, len(tail)+1-contextRecords):], record.Fingerprint())
+		unread++
 		return nil
 	}); err != nil {
 		return err
@@ -227,12 +232,14 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 	if err != nil {
 		return err
 	}
-	if skip -= unread; skip < 0 {
+	skip -= unread
+	if skip < 0 {
 		return errors.New("it lacks records that the app has not read")
 	}
 	next := from
 	if err := offline.EachRecord(ctx, r.Client, p, from, offline.ToEnd, func(record *plan.Record) error {
-		if skip--; skip < 0 {
+		skip--
+		if skip < 0 {
 			return errEnough
 		}
 		next = record.Offset + 1
@@ -268,7 +275,8 @@ type search struct {
 }
 
 func (s *search) add(fingerprint uint64) {
-	s.recent, s.read = append(s.recent[max(0, len(s.recent)+1-len(s.tail)):], fingerprint), s.read+1
+	s.recent = append(s.recent[max(0, len(s.recent)+1-len(s.tail)):], fingerprint)
+	s.read++
 	if fingerprint != s.tail[len(s.tail)-1] {
 		return
 	}
@@ -295,7 +303,8 @@ func (s *search) end() (int, error) {
 // missingKeys returns the keys of the saved records that a vault lacks. A person must not get a second key, so it returns an error if the
 // vault also has keys that the savepoint lacks.
 func (r *restore) missingKeys(ctx context.Context, t *topic) (map[string]bool, error) {
-	missing, foreign := map[string]bool{}, false
+	missing := map[string]bool{}
+	foreign := false
 	if err := eachSaved(r.Dir, t, 0, func(record *plan.Record) error {
 		missing[string(record.Key)] = true
 		return nil
@@ -304,7 +313,7 @@ func (r *restore) missingKeys(ctx context.Context, t *topic) (map[string]bool, e
 	}
 	err := offline.EachRecord(ctx, r.Client, t.partition(0), 0, offline.ToEnd, func(record *plan.Record) error {
 		_, saved := missing[string(record.Key)]
-		foreign = foreign || !saved && slices.ContainsFunc(record.Headers, func(h plan.Header) bool { return h.Key == entityinfo.HeaderSecret })
+		foreign = foreign || (!saved && slices.ContainsFunc(record.Headers, func(h plan.Header) bool { return h.Key == entityinfo.HeaderSecret }))
 		missing[string(record.Key)] = false
 		return nil
 	})
@@ -345,7 +354,8 @@ func (r *restore) rewindLetters(ctx context.Context, t *topic) error {
 		if err != nil {
 			return err
 		}
-		key, unchanged := redrivenKey(a.ID, t.Name), len(ends) == len(t.Parts)
+		key := redrivenKey(a.ID, t.Name)
+		unchanged := len(ends) == len(t.Parts)
 		before, err := redriven(a.Notes[key], t, len(ends))
 		if err != nil {
 			return err

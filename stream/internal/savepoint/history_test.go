@@ -144,9 +144,11 @@ func TestSinkIsAheadOfARestoredBroker(t *testing.T) {
 	for _, name := range []string{"at once", "after a run without the target", "before the first write", "before the first start", "while the app runs", "with a reset"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c, to := newBackedUp(t), &switchable{}
+			c := newBackedUp(t)
+			to := &switchable{}
 			c.send("ab")
-			if to.down.Store(name == "before the first write"); to.down.Load() {
+			to.down.Store(name == "before the first write")
+			if to.down.Load() {
 				c.until(to.topology(), "the input is read", c.hasRead)
 			} else if name != "before the first start" {
 				c.run(to.topology())
@@ -176,7 +178,8 @@ func TestSinkIsAheadOfARestoredBroker(t *testing.T) {
 			switch name {
 			case "with a reset":
 				c.reset()
-				to, want = &switchable{}, "a b e f g h i j k l m n o"
+				to = &switchable{}
+				want = "a b e f g h i j k l m n o"
 			case "before the first write", "before the first start":
 				want = "a b c d a b e f g h i j k l m n o"
 				fallthrough
@@ -192,7 +195,8 @@ func TestSinkIsAheadOfARestoredBroker(t *testing.T) {
 
 func TestBackupIsOlderThanAReset(t *testing.T) {
 	t.Parallel()
-	c, to := newBackedUp(t), &switchable{}
+	c := newBackedUp(t)
+	to := &switchable{}
 	c.send("a")
 	c.run(to.topology())
 	c.backUp()
@@ -210,7 +214,8 @@ func TestBackupIsOlderThanAReset(t *testing.T) {
 // After the restore, another process writes the changelog beyond the checkpoint of the first one.
 func TestStateDirectoryIsAheadOfARestoredBroker(t *testing.T) {
 	t.Parallel()
-	c, dir := newBackedUp(t), t.TempDir()
+	c := newBackedUp(t)
+	dir := t.TempDir()
 	run := func(stateDir string, keys ...string) {
 		for _, key := range keys {
 			c.write(client.Partition{Topic: in.Name}, record(key, "x", 1))
@@ -304,7 +309,8 @@ func TestOffsetsOfAnotherProgram(t *testing.T) {
 // A group forgets the offsets of a topic that has been quiet for a week, unless its members have subscribed to that.
 func TestGroupKeepsThePositionOfASink(t *testing.T) {
 	t.Parallel()
-	c, to := newCluster(t).create(1, in.Name), &target{}
+	c := newCluster(t).create(1, in.Name)
+	to := &target{}
 	c.send("a")
 	c.start(copied(to))
 	await.True(t, "the target has the record", func() bool { return len(to.Records()) > 0 })

@@ -25,12 +25,17 @@ func storeKey(name string) string { return "store " + name }
 // a store, or with calls that react to the topic of one. Merely reading that topic does not count, so projections are rewound.
 func findKept(plans ...*deploy.Manifest) kept {
 	links := map[string][]string{}
-	link := func(a, b string) { links[a], links[b] = append(links[a], b), append(links[b], a) }
+	link := func(a, b string) {
+		links[a] = append(links[a], b)
+		links[b] = append(links[b], a)
+	}
 	var facts, commands, events, calls []string
 	for _, m := range plans {
 		for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
 			if s.Permanent {
-				facts, commands, events = append(facts, storeKey(s.Name)), append(commands, s.Sources...), append(events, s.Changelog)
+				facts = append(facts, storeKey(s.Name))
+				commands = append(commands, s.Sources...)
+				events = append(events, s.Changelog)
 			} else if s.Changelog != "" {
 				link(storeKey(s.Name), s.Changelog)
 			}
@@ -69,7 +74,8 @@ func findKept(plans ...*deploy.Manifest) kept {
 		reached := kept{}
 		for next := slices.Clone(from); len(next) > 0; next = next[1:] {
 			if !reached[next[0]] {
-				reached[next[0]], next = true, append(next, links[next[0]]...)
+				reached[next[0]] = true
+				next = append(next, links[next[0]]...)
 			}
 		}
 		return reached
@@ -81,10 +87,14 @@ func findKept(plans ...*deploy.Manifest) kept {
 // merge returns the manifest of an app whose kept parts are those of the present plan, and whose other parts are those of the saved one.
 func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 	m := *saved
-	m.Topics, m.Stores, m.RetiredStores = slices.Clone(m.Topics), slices.Clone(m.Stores), slices.Clone(m.RetiredStores)
-	m.Repartitions, m.RetiredRepartitions = slices.Clone(m.Repartitions), slices.Clone(m.RetiredRepartitions)
+	m.Topics = slices.Clone(m.Topics)
+	m.Stores = slices.Clone(m.Stores)
+	m.RetiredStores = slices.Clone(m.RetiredStores)
+	m.Repartitions = slices.Clone(m.Repartitions)
+	m.RetiredRepartitions = slices.Clone(m.RetiredRepartitions)
 	if len(k) > 0 {
-		m.Generation, m.Fields = max(m.Generation, present.Generation), maps.Clone(m.Fields)
+		m.Generation = max(m.Generation, present.Generation)
+		m.Fields = maps.Clone(m.Fields)
 	}
 	for field, generation := range present.Fields {
 		if topic, _, _ := strings.Cut(field, " "); k[topic] && m.Fields == nil {
@@ -105,7 +115,8 @@ func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 		found := false
 		for _, list := range [][]deploy.ManifestStore{m.Stores, m.RetiredStores} {
 			if i := slices.IndexFunc(list, func(s deploy.ManifestStore) bool { return s.Name == now.Name }); i >= 0 {
-				list[i], found = now, true
+				list[i] = now
+				found = true
 			}
 		}
 		if !found {
@@ -120,7 +131,8 @@ func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 		for _, list := range [][]deploy.ManifestTopic{m.Topics, m.Repartitions, m.RetiredRepartitions} {
 			if i := slices.IndexFunc(list, func(t deploy.ManifestTopic) bool { return t.Topic == now.Topic && t.Role == now.Role }); i >= 0 {
 				now.Operator = list[i].Operator
-				list[i], found = now, true
+				list[i] = now
+				found = true
 			}
 		}
 		if !found {

@@ -74,7 +74,8 @@ func halfway(t *testing.T, to *target) *cluster {
 
 func TestMoveKeepsTheResults(t *testing.T) {
 	t.Parallel()
-	reference, want := newCluster(t).create(2, in.Name, out.Name), &target{}
+	reference := newCluster(t).create(2, in.Name, out.Name)
+	want := &target{}
 	reference.feed(0, 300)
 	reference.run(sorted(want))
 	for name, move := range map[string]func(old, c *cluster){
@@ -170,7 +171,10 @@ func (f *forgetful) Write(ctx context.Context, b sink.Batch[string, string]) err
 
 func TestSinkGetsEachRecordOnceInAMove(t *testing.T) {
 	t.Parallel()
-	old, between, c, to := newCluster(t).create(1, in.Name), newCluster(t), newCluster(t), &forgetful{}
+	old := newCluster(t).create(1, in.Name)
+	between := newCluster(t)
+	c := newCluster(t)
+	to := &forgetful{}
 	top := func() *topology.Topology {
 		t := topology.New()
 		t.From(in).ToSink("rows", to)
@@ -220,7 +224,8 @@ func TestWrongMirrorsAreRefused(t *testing.T) {
 
 func TestRefusalsOfAMove(t *testing.T) {
 	t.Parallel()
-	old, c := newCluster(t).create(1, in.Name, out.Name), newCluster(t).create(1, in.Name, out.Name)
+	old := newCluster(t).create(1, in.Name, out.Name)
+	c := newCluster(t).create(1, in.Name, out.Name)
 	save := func(dir string) error {
 		_, err := admin.Save(t.Context(), old.config, dir, admin.SaveOptions{})
 		return err
@@ -276,7 +281,8 @@ func TestVaultMovesWithoutErasedKeys(t *testing.T) {
 		return v
 	}
 	v := open(old)
-	ada, alan := get(v.Seal(t.Context(), "ada", "Ada"))(t), get(v.Seal(t.Context(), "alan", "Alan"))(t)
+	ada := get(v.Seal(t.Context(), "ada", "Ada"))(t)
+	alan := get(v.Seal(t.Context(), "alan", "Alan"))(t)
 	old.must(v.Erase(t.Context(), "alan"))
 	dir := t.TempDir()
 	report := get(admin.Save(t.Context(), old.config, dir, admin.SaveOptions{}))(t)

@@ -19,7 +19,8 @@ import (
 // This file decides what a restore does with each topic, and finds all reasons against it. It changes nothing.
 
 func (r *restore) prepare(ctx context.Context) (err error) {
-	if r.index, err = readIndex(r.Dir); err != nil {
+	r.index, err = readIndex(r.Dir)
+	if err != nil {
 		return err
 	}
 	if first := r.Apps[0].ID; r.App != "" && r.App != first {
@@ -28,14 +29,18 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 	if err := r.verify(ctx, r.Dir); err != nil {
 		return err
 	}
-	if r.cluster, err = r.Client.ClusterID(ctx); err != nil {
+	r.cluster, err = r.Client.ClusterID(ctx)
+	if err != nil {
 		return err
 	}
-	if r.found, err = r.Client.Topics(ctx); err != nil {
+	r.found, err = r.Client.Topics(ctx)
+	if err != nil {
 		return err
 	}
-	r.report.Saved, r.report.Moved = r.Time, !r.isSameCluster()
-	if r.apps = r.Apps; !r.report.Moved && !r.Retired {
+	r.report.Saved = r.Time
+	r.report.Moved = !r.isSameCluster()
+	r.apps = r.Apps
+	if !r.report.Moved && !r.Retired {
 		r.apps = r.Apps[:1]
 	}
 	for _, a := range r.apps {
@@ -51,7 +56,8 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 	}
 	r.mark = plantopic.Mark{State: plantopic.Restoring, Savepoint: r.ID, Dir: r.Dir, Rewound: map[string]int64{}}
 	if last := r.present[r.apps[0].ID].Mark; last.State == plantopic.Restoring && last.Savepoint == r.ID {
-		r.mark.Created, r.mark.Filled = last.Created, last.Filled
+		r.mark.Created = last.Created
+		r.mark.Filled = last.Filled
 	}
 	if err := r.noteSinks(); err != nil {
 		return err
@@ -106,27 +112,32 @@ func (r *restore) isSameCluster() bool {
 // readPresent reads what the cluster has of an app, and refuses to replace another app with the same id.
 func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 	now := &present{}
-	if now.History, err = plantopic.ReadHistory(ctx, r.Client, a.ID); err != nil {
+	now.History, err = plantopic.ReadHistory(ctx, r.Client, a.ID)
+	if err != nil {
 		return err
 	}
 	if now.Copied {
 		now.Mark = plantopic.Mark{}
 	}
 	isOurs := now.Mark.Savepoint == r.ID && now.Mark.State == plantopic.Restored
-	if r.report.Repeated = r.report.Moved && isOurs && a == r.apps[0]; r.report.Repeated {
+	r.report.Repeated = r.report.Moved && isOurs && a == r.apps[0]
+	if r.report.Repeated {
 		return nil
 	}
 	if err := offline.CheckStopped(ctx, r.Client, a.ID); err != nil {
 		return fmt.Errorf("app %q: %w", a.ID, err)
 	}
-	if now.offsets, err = r.Client.CommittedOffsets(ctx, a.ID, nil); err != nil {
+	now.offsets, err = r.Client.CommittedOffsets(ctx, a.ID, nil)
+	if err != nil {
 		return err
 	}
-	if now.manifest, err = plantopic.ReadManifest(ctx, r.Client, a.ID); err != nil {
+	now.manifest, err = plantopic.ReadManifest(ctx, r.Client, a.ID)
+	if err != nil {
 		return err
 	}
 	ran := now.manifest != nil && now.AtHome && !now.Copied
-	if r.present[a.ID] = now; now.manifest == nil {
+	r.present[a.ID] = now
+	if now.manifest == nil {
 		now.manifest = &deploy.Manifest{App: a.ID}
 	}
 	now.decoded = plantopic.SalvageOffsets(now.offsets)
@@ -150,7 +161,8 @@ func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 // announce reports what is written again, and what is kept.
 func (r *restore) announce() {
 	for _, a := range r.apps {
-		now, advanced := r.present[a.ID], r.report.Moved && !r.Retired
+		now := r.present[a.ID]
+		advanced := r.report.Moved && !r.Retired
 		saved := map[client.Partition]string{}
 		for _, o := range a.Offsets {
 			saved[o.partition()] = fmt.Sprint(o.Offset, o.Metadata)
@@ -160,12 +172,13 @@ func (r *restore) announce() {
 		}
 		for p, was := range saved {
 			o := now.offsets[p]
-			advanced = advanced || !r.report.Moved && !r.kept[p.Topic] && was != fmt.Sprint(o.Offset, o.Metadata)
+			advanced = advanced || (!r.report.Moved && !r.kept[p.Topic] && was != fmt.Sprint(o.Offset, o.Metadata))
 		}
 		if advanced {
 			r.mark.Rewound[a.ID] = max(now.Mark.Rewound[a.ID], a.plan().Rewound(now.decoded.ByTopic()))
 		}
-		if outputs := r.kept.outputs(a.plan()); advanced && len(a.plan().Operators) == 0 {
+		outputs := r.kept.outputs(a.plan())
+		if advanced && len(a.plan().Operators) == 0 {
 			r.report.Outputs = append(r.report.Outputs, "all outputs of app "+a.ID)
 		} else if advanced {
 			r.report.Outputs = append(r.report.Outputs, outputs...)
@@ -239,7 +252,8 @@ func (r *restore) prepareTopic(ctx context.Context, t *topic) error {
 	switch isDatabase := t.Kind == permanent || t.Kind == vault; {
 	case t.Kind.isOwn():
 		if r.present[t.App] != nil && !r.kept[t.Name] {
-			r.replaced, r.report.Written = append(r.replaced, t), append(r.report.Written, t.report())
+			r.replaced = append(r.replaced, t)
+			r.report.Written = append(r.report.Written, t.report())
 		}
 		return nil
 	case r.report.Moved:
@@ -312,7 +326,8 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 	records, _ := t.size()
 	positioned := t.Kind != other && t.Kind != vault
 	fill := func() error {
-		r.filled, r.report.Written = append(r.filled, t), append(r.report.Written, t.report())
+		r.filled = append(r.filled, t)
+		r.report.Written = append(r.report.Written, t.report())
 		if !slices.Contains(r.mark.Filled, t.Name) {
 			r.mark.Filled = append(r.mark.Filled, t.Name)
 		}
@@ -366,7 +381,8 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 				t.partition(i), err, remove)
 		}
 	}
-	r.ids[t.Name], r.report.Mirrored = now.ID, append(r.report.Mirrored, t.Name)
+	r.ids[t.Name] = now.ID
+	r.report.Mirrored = append(r.report.Mirrored, t.Name)
 	return nil
 }
 

@@ -55,7 +55,8 @@ func appendBytes(dst, b []byte) []byte {
 }
 
 func (w *partWriter) add(p *part, r *plan.Record) error {
-	if p.Records++; p.Records == 1 {
+	p.Records++
+	if p.Records == 1 {
 		p.At = w.written
 		w.sum.Reset()
 		w.encoder.Reset(w)
@@ -77,7 +78,8 @@ func (w *partWriter) end(p *part) error {
 		return nil
 	}
 	err := w.encoder.Close()
-	p.Bytes, p.Sum = w.written-p.At, w.sum.Sum(nil)
+	p.Bytes = w.written - p.At
+	p.Sum = w.sum.Sum(nil)
 	return err
 }
 
@@ -96,7 +98,8 @@ func (x *index) verify(ctx context.Context, dir string) error {
 			return fmt.Errorf("the savepoint is not complete: copy it again: %w", err)
 		}
 		for i := 0; i < len(t.Parts) && err == nil; i++ {
-			p, sum := t.Parts[i], sha256.New()
+			p := t.Parts[i]
+			sum := sha256.New()
 			if _, err = io.Copy(sum, io.NewSectionReader(file, p.At, p.Bytes)); err == nil && p.Records > 0 && !bytes.Equal(sum.Sum(nil), p.Sum) {
 				err = errDamaged(t.File)
 			}
@@ -120,13 +123,16 @@ type partReader struct {
 
 func openPart(dir string, t *topic, partition int) (r *partReader, err error) {
 	p := t.Parts[partition]
-	if r = (&partReader{left: p.Records}); p.Records == 0 {
+	r = &partReader{left: p.Records}
+	if p.Records == 0 {
 		return r, nil
 	}
-	if r.file, err = t.open(dir); err != nil {
+	r.file, err = t.open(dir)
+	if err != nil {
 		return nil, err
 	}
-	if r.decoder, err = zstd.NewReader(io.NewSectionReader(r.file, p.At, p.Bytes), zstd.WithDecoderConcurrency(1)); err != nil {
+	r.decoder, err = zstd.NewReader(io.NewSectionReader(r.file, p.At, p.Bytes), zstd.WithDecoderConcurrency(1))
+	if err != nil {
 		return nil, errors.Join(err, r.file.Close())
 	}
 	r.in = bufio.NewReader(r.decoder)
@@ -155,7 +161,8 @@ func (r *partReader) next() (*plan.Record, error) {
 	rest := r.buffer
 	number := func() int64 {
 		n, size := binary.Varint(rest)
-		valid, rest = valid && size > 0, rest[max(0, size):]
+		valid = valid && size > 0
+		rest = rest[max(0, size):]
 		return n
 	}
 	field := func() (b []byte) {

@@ -162,7 +162,8 @@ func (r *restore) writeTopic(ctx context.Context, t *topic) error {
 			return err
 		}
 	}
-	if r.ids[t.Name] = now.ID; t.Kind == vault {
+	r.ids[t.Name] = now.ID
+	if t.Kind == vault {
 		return r.fillVault(ctx, t)
 	}
 	for i := range t.Parts {
@@ -184,7 +185,7 @@ func (t *topic) firstSettings() map[string]string {
 			b, _ := strconv.Atoi(first)
 			return a > b
 		}
-		keepsSaved := known && (t.Kind.isOwn() || name == "max.message.bytes" && larger())
+		keepsSaved := known && (t.Kind.isOwn() || (name == "max.message.bytes" && larger()))
 		if keepsSaved {
 			settings[name] = saved
 		}
@@ -195,7 +196,8 @@ func (t *topic) firstSettings() map[string]string {
 // applySettings gives the topics that the restore has created the settings that they had.
 func (r *restore) applySettings(ctx context.Context) error {
 	for _, name := range r.mark.Created {
-		t, resource := r.topic(name), client.TopicResource(name)
+		t := r.topic(name)
+		resource := client.TopicResource(name)
 		supported, err := r.Client.TopicConfigs(ctx, name)
 		if err != nil {
 			return err
@@ -261,7 +263,8 @@ func (r *restore) commit(ctx context.Context) error {
 
 // commitOffsets replaces all offsets of an app that are not kept.
 func (r *restore) commitOffsets(ctx context.Context, a *app) error {
-	offsets, rewound := map[client.Partition]client.Offset{}, r.mark.Rewound[a.ID]
+	offsets := map[client.Partition]client.Offset{}
+	rewound := r.mark.Rewound[a.ID]
 	for _, o := range a.Offsets {
 		if t := r.topic(o.Topic); rewound > 0 && t != nil && !t.Kind.isOwn() {
 			saved := o.saved

@@ -63,7 +63,8 @@ func newCluster(t *testing.T, options ...brokertest.Option) *cluster {
 
 func get[T any](v T, err error) func(testing.TB) T {
 	return func(t testing.TB) T {
-		if t.Helper(); err != nil {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 		return v
@@ -71,13 +72,15 @@ func get[T any](v T, err error) func(testing.TB) T {
 }
 
 func (c *cluster) must(err error) {
-	if c.Helper(); err != nil {
+	c.Helper()
+	if err != nil {
 		c.Fatal(err)
 	}
 }
 
 func (c *cluster) wantError(err error, want string) {
-	if c.Helper(); err == nil || !strings.Contains(err.Error(), want) {
+	c.Helper()
+	if err == nil || !strings.Contains(err.Error(), want) {
 		c.Fatalf("got error %v, want one with %q", err, want)
 	}
 }
@@ -181,7 +184,8 @@ func (c *cluster) until(top *topology.Topology, what string, holds func(*process
 	p := c.start(top)
 	held := false
 	await.True(c, what, func() bool { held = holds(p); return held || p.ctx.Err() != nil })
-	if c.must(p.stop()); !held {
+	c.must(p.stop())
+	if !held {
 		c.Fatalf("the app has ended before %s", what)
 	}
 }
@@ -254,16 +258,19 @@ func (c *cluster) interrupt(do func(context.Context, stream.Config) error, after
 	c.Helper()
 	for steps := 1; ; steps++ {
 		ctx, cancel := context.WithCancel(c.Context())
-		cfg, left := c.config, steps
+		cfg := c.config
+		left := steps
 		cfg.Logger = zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
 			if strings.HasPrefix(message, "save: ") || strings.HasPrefix(message, "restore: ") {
-				if left--; left == 0 {
+				left--
+				if left == 0 {
 					cancel()
 				}
 			}
 		}))
 		err := do(ctx, cfg)
-		if cancel(); err == nil && steps > 3 {
+		cancel()
+		if err == nil && steps > 3 {
 			return
 		} else if !errors.Is(err, context.Canceled) {
 			c.Fatalf("after %d steps: %v", steps, err)
@@ -286,7 +293,8 @@ func (c *cluster) same(what string, got, want map[string][]string) {
 
 // expect checks the values of the key "k".
 func (c *cluster) expect(got map[string][]string, want string) {
-	if c.Helper(); strings.Join(got["k"], " ") != want {
+	c.Helper()
+	if strings.Join(got["k"], " ") != want {
 		c.Fatalf("got %v, want [%s]", got["k"], want)
 	}
 }

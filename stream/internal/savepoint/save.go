@@ -132,7 +132,8 @@ func (s *save) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.Log.Info().Msg("save: writing the index"); ctx.Err() != nil {
+	s.Log.Info().Msg("save: writing the index")
+	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	return s.index.write(s.Dir)
@@ -145,7 +146,8 @@ func (s *save) inspectDir() (complete *index, leftovers []string, err error) {
 		return nil, nil, err
 	}
 	for _, e := range entries {
-		if leftovers = append(leftovers, e.Name()); strings.HasSuffix(e.Name(), partSuffix) || e.Name() == indexFile+".new" {
+		leftovers = append(leftovers, e.Name())
+		if strings.HasSuffix(e.Name(), partSuffix) || e.Name() == indexFile+".new" {
 			continue
 		}
 		if complete, err = readIndex(s.Dir); err == nil && s.isSameAs(complete) {
@@ -175,7 +177,8 @@ func (s *save) copyTopic(ctx context.Context, w *partWriter, number int) (err er
 	s.Log.Info().Str("topic", t.Name).Msg("save: copying a topic")
 	if slices.ContainsFunc(t.Parts, func(p *part) bool { return p.From < p.End }) {
 		t.File = fmt.Sprintf("%03d-%.200s%s", number, t.Name, partSuffix)
-		if w.file, err = createFile(filepath.Join(s.Dir, t.File)); err != nil {
+		w.file, err = createFile(filepath.Join(s.Dir, t.File))
+		if err != nil {
 			return err
 		}
 		w.written = 0
@@ -208,7 +211,7 @@ func (s *save) copyPart(ctx context.Context, w *partWriter, t *topic, i int, p *
 	}
 	if err == nil {
 		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error {
-			if erased[string(r.Key)] || s.events[t.Name] && !events.Counts(r) {
+			if erased[string(r.Key)] || (s.events[t.Name] && !events.Counts(r)) {
 				return nil
 			}
 			return w.add(p, r)
@@ -244,7 +247,8 @@ const contextRecords = 128
 
 // noteBefore sets Before and Since. Of a compacted topic it takes only the last record, because a mirror is compacted at other times.
 func (s *save) noteBefore(ctx context.Context, t *topic, partition int) error {
-	p, wanted := t.Parts[partition], contextRecords
+	p := t.Parts[partition]
+	wanted := contextRecords
 	if strings.Contains(t.Settings["cleanup.policy"], "compact") {
 		wanted = 1
 	}
@@ -259,7 +263,8 @@ func (s *save) noteBefore(ctx context.Context, t *topic, partition int) error {
 		}
 	}
 	for i, w := range last {
-		if p.Before = binary.BigEndian.AppendUint64(p.Before, w.Fingerprint); i == 0 {
+		p.Before = binary.BigEndian.AppendUint64(p.Before, w.Fingerprint)
+		if i == 0 {
 			p.Since = w.Timestamp
 		}
 	}

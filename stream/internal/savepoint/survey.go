@@ -22,10 +22,12 @@ import (
 
 // survey fills the index, apart from what only the records tell.
 func (s *save) survey(ctx context.Context) (err error) {
-	if s.Cluster, err = s.Client.ClusterID(ctx); err != nil {
+	s.Cluster, err = s.Client.ClusterID(ctx)
+	if err != nil {
 		return err
 	}
-	if s.found, err = s.Client.Topics(ctx); err != nil {
+	s.found, err = s.Client.Topics(ctx)
+	if err != nil {
 		return err
 	}
 	ids, err := s.findApps(ctx)
@@ -98,7 +100,8 @@ func (s *save) readApp(ctx context.Context, id string) (a *app, h plantopic.Hist
 		return nil, h, err
 	}
 	a = &app{ID: id}
-	if a.Manifest, err = plantopic.ReadManifest(ctx, s.Client, id); err != nil {
+	a.Manifest, err = plantopic.ReadManifest(ctx, s.Client, id)
+	if err != nil {
 		return nil, h, err
 	}
 	for _, p := range slices.SortedFunc(maps.Keys(committed), client.Partition.Compare) {
@@ -134,7 +137,8 @@ func (a *app) sources() (names []string) {
 		}
 	}
 	for _, store := range m.RetiredStores {
-		if names = append(names, store.Sources...); store.Retired != nil {
+		names = append(names, store.Sources...)
+		if store.Retired != nil {
 			names = append(names, store.Retired.Topics...)
 		}
 	}
@@ -190,7 +194,9 @@ func (s *save) addApp(ctx context.Context, id string) error {
 		return err
 	}
 	skips, err := plantopic.ReadSkips(ctx, s.Client, id)
-	s.index.Apps, s.marks[id], s.skips = append(s.index.Apps, a), h.Mark, append(s.skips, skips...)
+	s.index.Apps = append(s.index.Apps, a)
+	s.marks[id] = h.Mark
+	s.skips = append(s.skips, skips...)
 	for _, store := range slices.Concat(m.Stores, m.RetiredStores) {
 		if store.Changelog == "" {
 			s.warn("store %q has no changelog, so it is empty after a restore", store.Name)
@@ -255,7 +261,8 @@ func (s *save) add(name string, k kind, app string, whole bool) {
 		t.App = app
 	}
 	if slices.Index(kinds, k) < slices.Index(kinds, t.Kind) {
-		t.Kind, t.App = k, app
+		t.Kind = k
+		t.App = app
 	}
 	s.whole[name] = (s.whole[name] || whole) && t.Kind != queue && t.Kind != sink
 }
@@ -310,7 +317,7 @@ func (s *save) noteSettings(ctx context.Context) error {
 		t.Settings = map[string]string{}
 		for name, e := range all[t.Name] {
 			aboutBrokers := name == "min.insync.replicas" || strings.HasSuffix(name, ".throttled.replicas") || strings.HasPrefix(name, "remote.")
-			if slices.Contains(essential, name) || !e.Default && !aboutBrokers {
+			if slices.Contains(essential, name) || (!e.Default && !aboutBrokers) {
 				t.Settings[name] = e.Value
 			}
 		}
@@ -348,7 +355,8 @@ func (s *save) noteRanges(ctx context.Context) error {
 	for _, t := range s.index.Topics {
 		isTable := t.Kind == input && strings.Contains(t.Settings["cleanup.policy"], "compact")
 		for _, p := range t.Parts {
-			if p.From = p.Unread; s.whole[t.Name] || isTable {
+			p.From = p.Unread
+			if s.whole[t.Name] || isTable {
 				p.From = p.Start
 			}
 		}
@@ -358,7 +366,8 @@ func (s *save) noteRanges(ctx context.Context) error {
 
 // noteUnread lowers part.Unread to the positions of an app. It refuses an app that would not start because it has lost records.
 func (s *save) noteUnread(ctx context.Context, a *app) error {
-	m, positions := a.plan(), map[client.Partition]int64{}
+	m := a.plan()
+	positions := map[client.Partition]int64{}
 	lost := func(p client.Partition) error {
 		if s.AcceptLostRecords {
 			return nil
@@ -381,13 +390,14 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 		}
 	}
 	for _, o := range a.Offsets {
-		p, t := o.partition(), s.topic(o.Topic)
+		p := o.partition()
+		t := s.topic(o.Topic)
 		if t.Kind == sink && !o.sink.IsFor(t.id()) {
 			continue
 		}
 		positions[p] = o.Offset
 		gone, err := plantopic.CheckInput(ctx, s.Client, p, o.commit())
-		if err == nil && (gone != nil || t.Kind.isOwn() && o.Offset < t.Parts[o.Partition].Start) {
+		if err == nil && (gone != nil || (t.Kind.isOwn() && o.Offset < t.Parts[o.Partition].Start)) {
 			err = lost(p)
 		}
 		if err != nil {

@@ -43,7 +43,9 @@ func (x *index) translate(a *app, c copies) (*app, error) {
 		return out, err
 	}
 	m := *a.Manifest
-	out.Manifest, m.Topics, m.EndsAtRecreation = &m, slices.Clone(m.Topics), maps.Clone(m.EndsAtRecreation)
+	out.Manifest = &m
+	m.Topics = slices.Clone(m.Topics)
+	m.EndsAtRecreation = maps.Clone(m.EndsAtRecreation)
 	for i := range m.Topics {
 		t := &m.Topics[i]
 		if id, copied := c.ids[t.Topic]; copied && t.ID == base64.RawURLEncoding.EncodeToString(x.topic(t.Topic).ID) {

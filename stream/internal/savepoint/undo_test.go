@@ -19,11 +19,14 @@ import (
 
 func TestRestoreUndoesADeploy(t *testing.T) {
 	t.Parallel()
-	c, to := newCluster(t).create(1, in.Name, out.Name), &target{}
+	c := newCluster(t).create(1, in.Name, out.Name)
+	to := &target{}
 	c.config.StateDir = t.TempDir()
 	version := func(bad bool) *topology.Topology {
-		t, join := topology.New(), func(a, b string) string { return a + b }
-		grouped, options := t.From(in).GroupByKey(), []topology.AggregateOption{}
+		t := topology.New()
+		join := func(a, b string) string { return a + b }
+		grouped := t.From(in).GroupByKey()
+		options := []topology.AggregateOption{}
 		if bad {
 			options = append(options, topology.Migrate(2, strings.ToUpper))
 			grouped.Count("added")
@@ -91,7 +94,8 @@ func TestRestoreUndoesARescale(t *testing.T) {
 
 func TestAppThatReadsItsOutput(t *testing.T) {
 	t.Parallel()
-	c, to := newCluster(t).create(1, in.Name, out.Name), &target{}
+	c := newCluster(t).create(1, in.Name, out.Name)
+	to := &target{}
 	top := func() *topology.Topology {
 		t := copied(nil)
 		t.From(out).GroupByKey().Reduce("joined", func(a, b string) string { return a + b }).Stream().ToSink("rows", to)
@@ -198,7 +202,8 @@ func TestEntitiesAreNotRewound(t *testing.T) {
 			dir := c.save(admin.SaveOptions{})
 			run("b", 2)
 			report := c.restore(dir)
-			want, outputs := "1 12 12 123", []string{"topic out"}
+			want := "1 12 12 123"
+			outputs := []string{"topic out"}
 			if calls {
 				want, outputs = "1 12 123", nil
 			}
@@ -207,7 +212,7 @@ func TestEntitiesAreNotRewound(t *testing.T) {
 			}
 			run("c", len(strings.Fields(want)))
 			c.expect(c.values(out.Name), want)
-			if commands := c.values("counters-commands")["k"]; len(commands) != 3 || calls && seen.Load() != 3 {
+			if commands := c.values("counters-commands")["k"]; len(commands) != 3 || (calls && seen.Load() != 3) {
 				t.Errorf("there were %d calls, and the commands %q", seen.Load(), commands)
 			}
 		})
@@ -217,7 +222,8 @@ func TestEntitiesAreNotRewound(t *testing.T) {
 // The target gets the waiting records after the save. The first restore deletes the offset that shows this.
 func TestRepeatedRestoreKnowsWhatTheTargetHas(t *testing.T) {
 	t.Parallel()
-	c, to := newCluster(t).create(1, in.Name), &switchable{}
+	c := newCluster(t).create(1, in.Name)
+	to := &switchable{}
 	to.down.Store(true)
 	c.send("ab")
 	c.until(to.topology(), "the input is read", c.hasRead)

@@ -66,7 +66,8 @@ func (s *share) awaitPermit(ctx context.Context) error {
 // hold sets the memory in use, and releases the permit if the process can afford that memory.
 func (s *share) hold(bytes int) {
 	s.fetcher.Hold(bytes - s.bytes)
-	if s.bytes = bytes; s.hasPermit && (bytes <= s.fetcher.Share() || !s.fetcher.Crowded()) {
+	s.bytes = bytes
+	if s.hasPermit && (bytes <= s.fetcher.Share() || !s.fetcher.Crowded()) {
 		s.hasPermit = false
 		<-s.permits
 	}
@@ -184,7 +185,9 @@ func (w *writer) drop(ctx context.Context, r plan.Record, to int64, cause error)
 // letter returns the dead letter of a record. A redrive passes it to the operator of the sink, which writes it to the end of the
 // topic of the sink again.
 func (w *writer) letter(r plan.Record, cause error) plan.Record {
-	r.Key, r.Value = slices.Clone(r.Key), slices.Clone(r.Value) // the writer can keep them after an error
+	// the writer can keep them after an error
+	r.Key = slices.Clone(r.Key)
+	r.Value = slices.Clone(r.Value)
 	own, redrives := plan.CutRedrives(r.Headers)
 	r.Headers = plan.CloneHeaders(own)
 	add := func(key string, value any) {
@@ -234,7 +237,8 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 		}
 		return err
 	}
-	if w.size.stored(len(records)); len(records) > 0 {
+	w.size.stored(len(records))
+	if len(records) > 0 {
 		w.endStreak()
 		w.metadata.Last = checkpoint.WitnessOf(&records[len(records)-1])
 	}

@@ -36,7 +36,8 @@ func (w *writer) readCommitted(ctx context.Context, topic [16]byte) (int64, chec
 // findPosition returns the offset at which the writer continues. It fails the app if it cannot tell which records the target has.
 func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 	w.formers = map[string]int64{}
-	if _, w.metadata, err = w.readCommitted(ctx, w.topic); err != nil {
+	_, w.metadata, err = w.readCommitted(ctx, w.topic)
+	if err != nil {
 		return 0, err
 	}
 	w.id = sink.Partition{Topic: w.partition.Topic, TopicID: w.metadata.ID(), Number: w.partition.Partition}
@@ -66,7 +67,8 @@ func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 	}
 	m := &w.metadata
 	*m = checkpoint.Sink{Topic: m.Topic, Limit: shared, Branch: "-" + rand.Text()[:8], Begin: shared, Others: m.Others + 1, Former: m.Reached(position)}
-	w.id.TopicID, w.purgeTo = m.ID(), 0
+	w.id.TopicID = m.ID()
+	w.purgeTo = 0
 	return shared, nil
 }
 
@@ -75,7 +77,8 @@ func (w *writer) sharedUntil(ctx context.Context, position int64) (int64, error)
 	if position == w.metadata.Begin {
 		return position, nil
 	}
-	last, found := w.metadata.Last, uint64(0)
+	last := w.metadata.Last
+	found := uint64(0)
 	end, err := w.cfg.Client.ListOffset(ctx, w.partition, client.LatestOffset)
 	if err == nil && last != (checkpoint.Witness{}) && last.Offset < position {
 		found, err = w.cfg.Client.FingerprintAt(ctx, w.partition, last.Offset)
@@ -117,14 +120,16 @@ func (w *writer) checkOthers(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	ids, err := w.Target.TopicIDs(limited, w.id)
-	others, lost := 0, &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition}
+	others := 0
+	lost := &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition}
 	for i := 0; i < len(ids) && err == nil; i++ {
 		if ids[i] == w.id.TopicID {
 			continue
 		}
 		var position int64
 		if position, err = w.formerPosition(ctx, ids[i]); position > 0 {
-			others, lost.From = others+1, position
+			others++
+			lost.From = position
 		}
 	}
 	isSuccessor := w.metadata.Limit == 0 && (w.replaced || w.cfg.Topics.IsRenewed(w.partition.Topic))
@@ -155,7 +160,8 @@ func (w *writer) announce(ctx context.Context, limit int64) error {
 	if limit <= w.metadata.Limit {
 		return nil
 	}
-	if w.metadata.Limit = limit; w.inGroup {
+	w.metadata.Limit = limit
+	if w.inGroup {
 		return nil
 	}
 	return w.commit(ctx)
@@ -185,7 +191,8 @@ func (w *writer) dropWritten(ctx context.Context, records []plan.Record) ([]plan
 			if err != nil {
 				return nil, err
 			}
-			r.Headers, written = headers, written || at.Offset < position
+			r.Headers = headers
+			written = written || at.Offset < position
 		}
 		if !written {
 			rest = append(rest, r)

@@ -73,7 +73,8 @@ func Open(cfg Config) (s *Sinks, err error) {
 			t := &sinkTopic{Sink: sink, sub: sub.ID, permits: make(chan struct{}, max(4, runtime.GOMAXPROCS(0)))}
 			s.all = append(s.all, t)
 			if name := sink.Target.DeadLetter; name != "" {
-				if t.letters, err = cfg.Client.NewWriter(name, cfg.Codec); err != nil {
+				t.letters, err = cfg.Client.NewWriter(name, cfg.Codec)
+				if err != nil {
 					return s, err
 				}
 			}
@@ -133,7 +134,8 @@ func (s *Sinks) owned() map[client.Partition]*sinkTopic {
 	ours := s.cfg.Tasks()
 	owned := make(map[client.Partition]*sinkTopic)
 	for _, t := range s.all {
-		name, tasks := t.FullName(s.cfg.App), s.cfg.Topics.TaskCount(t.sub)
+		name := t.FullName(s.cfg.App)
+		tasks := s.cfg.Topics.TaskCount(t.sub)
 		for p := range s.cfg.Topics.Layout().Partitions[name] {
 			if _, ok := ours[plan.TaskID{SubTopology: t.sub, Partition: p % tasks}]; ok {
 				owned[client.Partition{Topic: name, Partition: p}] = t
@@ -186,7 +188,8 @@ func (s *Sinks) drain() {
 			h = w.health()
 		}
 		w.stop()
-		if h = w.health(); h.Position > w.committed {
+		h = w.health()
+		if h.Position > w.committed {
 			_ = w.commit(ctx) // the next writer commits it, too
 		}
 		if h.Lag > 0 || err != nil {

@@ -15,7 +15,8 @@ func (w *writer) writeTraced(ctx context.Context, from, to int64, records []plan
 	if w.cfg.Tracer == nil {
 		return w.Target.Write(ctx, w.id, from, to, records)
 	}
-	inSpan, seen := ctx, map[report.TraceContext]bool{}
+	inSpan := ctx
+	seen := map[report.TraceContext]bool{}
 	for i := range records {
 		parent, sampled := plan.SampledTraceOf(records[i].Headers)
 		if !sampled || seen[parent] {

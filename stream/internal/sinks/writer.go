@@ -162,7 +162,8 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 	if err != nil {
 		return topic, err
 	}
-	if topic = current.Topic; topic == [16]byte{} {
+	topic = current.Topic
+	if topic == [16]byte{} {
 		return topic, fmt.Errorf("topic %q has no id: it was deleted, or the cluster is older than Kafka 2.8", name)
 	}
 	if w.topic != [16]byte{} && w.topic != topic {
@@ -170,7 +171,8 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 		w.cfg.Monitor.Reset(name, w.explain(fmt.Errorf("%w: records that were waiting in it are lost", client.ErrTopicRecreated)))
 	}
 	if w.topic != topic {
-		w.topic, w.purgeTo = topic, 0
+		w.topic = topic
+		w.purgeTo = 0
 	}
 	w.tasks = w.cfg.Topics.TaskCount(w.sub)
 	position, err := w.findPosition(ctx)
@@ -187,7 +189,8 @@ func (w *writer) stored(ctx context.Context) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	position, err := w.Target.Position(ctx, w.id)
-	if w.inGroup = errors.Is(err, sink.ErrNoPosition); w.inGroup {
+	w.inGroup = errors.Is(err, sink.ErrNoPosition)
+	if w.inGroup {
 		position, _, err = w.readCommitted(ctx, w.topic)
 	}
 	return max(position, w.metadata.Begin), err
@@ -211,7 +214,8 @@ func (w *writer) commit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if w.committed = position; !w.isOwner() {
+	w.committed = position
+	if !w.isOwner() {
 		return errMoved
 	}
 	return nil
@@ -235,7 +239,8 @@ func (w *writer) check(ctx context.Context) error {
 	}
 	if now := w.cfg.Now(); now.After(w.purgeAt) {
 		w.purge(ctx, min(w.purgeTo, position))
-		w.purgeTo, w.purgeAt = position, now.Add(retention)
+		w.purgeTo = position
+		w.purgeAt = now.Add(retention)
 	}
 	return nil
 }
@@ -259,7 +264,8 @@ func (w *writer) purge(ctx context.Context, before int64) {
 func (w *writer) handleLoss(ctx context.Context, err error) error {
 	lost := &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition, From: w.position.Load()}
 	if outside, ok := errors.AsType[*client.OffsetError](err); ok {
-		if w.beyondEnd = outside.Offset > outside.End && !w.inGroup; w.beyondEnd {
+		w.beyondEnd = outside.Offset > outside.End && !w.inGroup
+		if w.beyondEnd {
 			return err // findPosition deals with it
 		}
 		lost.To = min(max(outside.Offset, outside.Start), outside.End)

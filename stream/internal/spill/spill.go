@@ -61,18 +61,21 @@ func (s *Files) Put(block []byte) (at int64, err error) {
 		return 0, s.explain(err)
 	}
 	at = s.last<<32 + f.size
-	f.size, f.blocks = f.size+int64(len(s.buffer)), f.blocks+1
+	f.size += int64(len(s.buffer))
+	f.blocks++
 	s.count(int64(len(block)))
 	return at, nil
 }
 
 func (s *Files) Take(at int64) ([]byte, error) {
-	f, position := s.files[at>>32], at&(1<<32-1)
+	f := s.files[at>>32]
+	position := at & (1<<32 - 1)
 	var header [headerSize]byte
 	_, err := f.ReadAt(header[:], position)
 	length := int(min(int64(binary.BigEndian.Uint32(header[:])), f.size-position))
 	block := slices.Grow(s.buffer[:0], length)[:length]
-	if s.buffer = block; err == nil {
+	s.buffer = block
+	if err == nil {
 		_, err = f.ReadAt(block, position+headerSize)
 	}
 	if err == nil && (length == 0 || crc32.Checksum(block, castagnoli) != binary.BigEndian.Uint32(header[4:])) {
@@ -81,7 +84,8 @@ func (s *Files) Take(at int64) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: temporary file %s: %w", state.ErrDamaged, f.Name(), err)
 	}
-	if f.blocks--; f.blocks == 0 {
+	f.blocks--
+	if f.blocks == 0 {
 		s.close(at >> 32)
 	}
 	s.count(-int64(length))
@@ -96,7 +100,8 @@ func (s *Files) Clear() {
 }
 
 func (s *Files) count(bytes int64) {
-	if s.bytes += bytes; s.Count != nil {
+	s.bytes += bytes
+	if s.Count != nil {
 		s.Count(float64(bytes))
 	}
 }
@@ -106,7 +111,8 @@ func (s *Files) create() (*file, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.last++; s.files == nil {
+	s.last++
+	if s.files == nil {
 		s.files = map[int64]*file{}
 	}
 	s.files[s.last] = &file{File: created, named: os.Remove(created.Name()) != nil}
@@ -116,10 +122,12 @@ func (s *Files) create() (*file, error) {
 // close ignores errors, because nothing in the file is needed any more.
 func (s *Files) close(number int64) {
 	f := s.files[number]
-	if _ = f.Close(); f.named {
+	_ = f.Close()
+	if f.named {
 		_ = os.Remove(f.Name())
 	}
-	if delete(s.files, number); len(s.files) == 0 {
+	delete(s.files, number)
+	if len(s.files) == 0 {
 		s.buffer = nil
 	}
 }

@@ -18,7 +18,8 @@ func TestFilesGoWithTheirBlocks(t *testing.T) {
 	var places []int64
 	for i := range 100 {
 		at, err := s.Put(block(i))
-		if places = append(places, at); err != nil {
+		places = append(places, at)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -33,7 +34,8 @@ func TestFilesGoWithTheirBlocks(t *testing.T) {
 	if len(s.files) != 1 || total != 10*100<<10+945 {
 		t.Errorf("%d files with %.0f bytes are left", len(s.files), total)
 	}
-	if s.Clear(); len(s.files) > 0 || total != 0 {
+	s.Clear()
+	if len(s.files) > 0 || total != 0 {
 		t.Errorf("%d files with %.0f bytes are left after Clear", len(s.files), total)
 	}
 }

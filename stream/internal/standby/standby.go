@@ -211,7 +211,8 @@ func (b *standby) run(ctx context.Context) {
 		b.whole = false
 		b.set.closeStores(b.takeStores())
 		b.mu.Lock()
-		b.held, b.health.Following = 0, false
+		b.held = 0
+		b.health.Following = false
 		b.mu.Unlock()
 		wait := min(longestStandbyRetry, standbyRetry<<min(b.attempt, 10))
 		b.attempt++
@@ -326,7 +327,8 @@ func (b *standby) keepDue(now time.Time) error {
 func (b *standby) tell() {
 	cfg := b.set.cfg
 	h := report.StandbyHealth{Task: b.id.String(), WarmUp: b.warmUp.Load(), Following: b.whole}
-	held, warm := uint64(0), b.whole
+	held := uint64(0)
+	warm := b.whole
 	for _, f := range b.stores {
 		lag := f.end() - f.next
 		h.Lag += lag
@@ -336,7 +338,8 @@ func (b *standby) tell() {
 		warm = warm && !f.keptAt.IsZero()
 	}
 	b.mu.Lock()
-	b.health, b.held = h, held
+	b.health = h
+	b.held = held
 	b.mu.Unlock()
 	if warm && h.WarmUp && h.Lag <= cfg.AcceptableLag && time.Since(b.asked) >= askAgain {
 		b.asked = time.Now()
@@ -354,7 +357,8 @@ func (s *Set) Following() (health []report.StandbyHealth, reached map[plan.TaskI
 	for _, id := range slices.SortedFunc(maps.Keys(copies), assign.CompareTasks) {
 		b := copies[id]
 		b.mu.Lock()
-		health, reached[id] = append(health, b.health), b.held
+		health = append(health, b.health)
+		reached[id] = b.held
 		b.mu.Unlock()
 	}
 	return health, reached

@@ -79,7 +79,8 @@ func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail,
 // add begins to read the next partition.
 func (t *Tail) add(start, end int64) {
 	p := client.Partition{Topic: t.topic, Partition: int32(len(t.offsets))}
-	t.offsets, t.ends = append(t.offsets, start), append(t.ends, end)
+	t.offsets = append(t.offsets, start)
+	t.ends = append(t.ends, end)
 	t.fetcher.OpenOf(t.id, p, start, client.ResetFail, t.inbox)
 	t.partitions.Add(1)
 }

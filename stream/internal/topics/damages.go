@@ -64,7 +64,8 @@ func (d *Damages) Started() { d.started.Store(true) }
 // Unreadable implements intake.Judge.
 func (d *Damages) Unreadable(reader any, damage *client.UnreadableError) (skip bool, err error) {
 	d.mu.Lock()
-	if skip = d.skips.Allow(damage); !skip {
+	skip = d.skips.Allow(damage)
+	if !skip {
 		d.waiting[reader] = damage
 	}
 	d.mu.Unlock()
@@ -136,7 +137,8 @@ func (d *Damages) noteStalls(explained map[client.Partition]error) {
 		})
 		return
 	}
-	d.stalls, d.noted = stalls, now
+	d.stalls = stalls
+	d.noted = now
 }
 
 // readSkips first creates the plan topic if the app has none, because `leat app skip` needs it.

@@ -20,7 +20,8 @@ func (m *Manager) checkEntities(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		m.guards, found = append(m.guards, g), append(found, differences...)
+		m.guards = append(m.guards, g)
+		found = append(found, differences...)
 	}
 	if len(found) > 0 && !m.cfg.AcceptIncompatiblePlan {
 		return refusal(found)

@@ -39,7 +39,8 @@ func (m *Manager) checkSetByOthers(ctx context.Context) error {
 	// replaced returns an input for each operator that has only foreign offsets.
 	replaced := func() (map[string]string, error) {
 		committed, err := m.client.CommittedSoFar(ctx, m.app, nil)
-		foreign, own := map[string]string{}, map[string]bool{}
+		foreign := map[string]string{}
+		own := map[string]bool{}
 		for p, o := range committed {
 			for _, operator := range feeds[p.Topic] {
 				foreign[operator], own[operator] = max(foreign[operator], p.Topic), own[operator] || checkpoint.IsCheckpoint(o.Metadata)
@@ -55,7 +56,7 @@ func (m *Manager) checkSetByOthers(ctx context.Context) error {
 		}
 		var changelogs []string
 		for _, s := range mine.Stores { // the stores of a processor are among its inputs
-			belongsToOperator := s.Operator == o.Name || o.Store == "" && slices.Contains(o.Inputs, s.Operator)
+			belongsToOperator := s.Operator == o.Name || (o.Store == "" && slices.Contains(o.Inputs, s.Operator))
 			if s.Changelog != "" && !s.Permanent && belongsToOperator {
 				changelogs = append(changelogs, s.Changelog)
 			}
@@ -116,7 +117,8 @@ func (m *Manager) continueInput(ctx context.Context, p client.Partition, at work
 	for try := 1; at.Committed; try++ {
 		done := m.admit(ctx)
 		lost, err := plantopic.CheckInput(ctx, m.client, p, checkpoint.Commit{Offset: at.Offset, Checkpoint: at.Checkpoint})
-		if done(); err != nil && !errors.Is(err, client.ErrUnknownTopic) { // the task waits for a deleted topic
+		done()
+		if err != nil && !errors.Is(err, client.ErrUnknownTopic) { // the task waits for a deleted topic
 			return at, err
 		}
 		if lost == nil {
@@ -129,7 +131,10 @@ func (m *Manager) continueInput(ctx context.Context, p client.Partition, at work
 			return at, errors.Join(ctx.Err(), plantopic.RefuseInput(m.Manifest(), lost))
 		}
 		m.monitor.Lost(p, lost.From, lost.To)
-		at.Offset, at.Committed, from.Last = lost.To, false, checkpoint.Witness{} // the task commits it even without new records
+		// the task commits it even without new records
+		at.Offset = lost.To
+		at.Committed = false
+		from.Last = checkpoint.Witness{}
 	}
 	if at.Committed && from.At > 0 {
 		m.checkDeletions(ctx, p, at.Offset, time.Unix(from.At, 0))

@@ -24,7 +24,8 @@ type topicIDs struct {
 
 // lookUpIDs looks up the ids of the cluster and of all topics of the app.
 func (m *Manager) lookUpIDs(ctx context.Context) (err error) {
-	if m.ids.cluster, err = m.client.ClusterID(ctx); err != nil {
+	m.ids.cluster, err = m.client.ClusterID(ctx)
+	if err != nil {
 		return err
 	}
 	m.watched.ids, err = m.lookUpAll(ctx)
@@ -57,7 +58,8 @@ func (t *topicIDs) note(topics map[string]*client.Topic) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.latest == nil {
-		t.first, t.latest = make(map[string]state.LogID), make(map[string]state.LogID)
+		t.first = make(map[string]state.LogID)
+		t.latest = make(map[string]state.LogID)
 	}
 	for name, topic := range topics {
 		id := state.LogID{Cluster: t.cluster, Topic: topic.ID}

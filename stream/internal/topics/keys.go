@@ -106,7 +106,7 @@ func keyedSources(sub *plan.SubTopology) (groups [][]plan.Source) {
 // nextKeys returns a sample of the keys that a source would read next.
 func (m *Manager) nextKeys(ctx context.Context, s plan.Source, commits []checkpoint.Commit) *keys.Oldest {
 	partitions := m.Layout().Partitions[s.Name]
-	if partitions < 2 || s.Start == plan.Latest && commits == nil {
+	if partitions < 2 || (s.Start == plan.Latest && commits == nil) {
 		return keys.NewOldest(partitions)
 	}
 	next, err := OldestKeys(ctx, m.client, s.Name, partitions, func(p client.Partition) int64 {

@@ -52,7 +52,8 @@ func withLag(r *progress.Report, partitions []client.Partition) (map[client.Part
 	found := make(map[client.Partition]lag, len(partitions))
 	for _, p := range partitions {
 		if stable := r.Stable[p.Topic]; int(p.Partition) < len(stable) {
-			if found[p] = (lag{stable[p.Partition], r.Lag[p.Topic][p.Partition]}); found[p].stable == progress.Unknown {
+			found[p] = lag{stable[p.Partition], r.Lag[p.Topic][p.Partition]}
+			if found[p].stable == progress.Unknown {
 				return nil, false
 			}
 		}
@@ -78,11 +79,14 @@ func (m *lagMeter) reportLag(own map[client.Partition]lag) {
 // countRecent counts the new records of each partition. At first all records are new, which also suits a replay.
 func (m *lagMeter) countRecent(all map[client.Partition]lag) {
 	const decay = 0.75
-	stable, recent := make(map[client.Partition]int64, len(all)), make(map[client.Partition]float64, len(all))
+	stable := make(map[client.Partition]int64, len(all))
+	recent := make(map[client.Partition]float64, len(all))
 	for p, lag := range all {
-		stable[p], recent[p] = lag.stable, decay*m.recent[p]+float64(max(0, lag.stable-m.stable[p]))
+		stable[p] = lag.stable
+		recent[p] = decay*m.recent[p] + float64(max(0, lag.stable-m.stable[p]))
 	}
-	m.stable, m.recent = stable, recent
+	m.stable = stable
+	m.recent = recent
 }
 
 // reportShares estimates which part of the input of each sub-topology goes to this process. A process sees only the keys of its own
@@ -97,7 +101,8 @@ func (m *lagMeter) reportShares(layout *assign.Layout, owned []plan.TaskID) {
 	shares := make(map[int]float64)
 	for sub := range m.plan.SubTopologies {
 		ofOthers := func(id plan.TaskID) bool { return id.SubTopology != sub }
-		all, own := slices.DeleteFunc(slices.Clone(layout.Tasks), ofOthers), slices.DeleteFunc(slices.Clone(owned), ofOthers)
+		all := slices.DeleteFunc(slices.Clone(layout.Tasks), ofOthers)
+		own := slices.DeleteFunc(slices.Clone(owned), ofOthers)
 		switch total := records(all); {
 		case len(all) < 2: // no distribution of keys would be better
 		case len(own) == len(all):

@@ -59,7 +59,7 @@ func (m *Manager) Compare(ctx context.Context) (*deploy.Comparison, error) {
 func (m *Manager) missingOutputs(ctx context.Context) ([]string, error) {
 	read, written, _ := m.plan.Topics(m.app)
 	outputs := slices.DeleteFunc(m.plan.ExternalTopics(), func(name string) bool {
-		return slices.Contains(read, name) || !slices.Contains(written, name) && !slices.Contains(m.plan.Globals, name)
+		return slices.Contains(read, name) || (!slices.Contains(written, name) && !slices.Contains(m.plan.Globals, name))
 	})
 	if len(outputs) == 0 {
 		return nil, nil
@@ -187,7 +187,8 @@ func (m *Manager) judge(ctx context.Context, found [][]byte, commits deploy.Comm
 	if err := m.noteSources(ctx, mine); err != nil {
 		return v, err
 	}
-	if v.manifest = mine; len(found) > 0 {
+	v.manifest = mine
+	if len(found) > 0 {
 		v.recorded = found[len(found)-1]
 	}
 	old, err := plantopic.Latest(found)
@@ -199,7 +200,8 @@ func (m *Manager) judge(ctx context.Context, found [][]byte, commits deploy.Comm
 	}
 	if old == nil {
 		old, err = m.withoutPlan(ctx, &v)
-		if v.restructures = true; err == nil && (len(found) > 0 || commits.FollowReset()) { // a restore or a reset has removed the manifest
+		v.restructures = true
+		if err == nil && (len(found) > 0 || commits.FollowReset()) { // a restore or a reset has removed the manifest
 			old.Renew(mine.SinkTopics()...)
 		}
 	} else {
@@ -228,7 +230,8 @@ func (m *Manager) withoutPlan(ctx context.Context, v *verdict) (*deploy.Manifest
 	if err != nil {
 		return nil, err
 	}
-	if v.differences = compared.Differences; compared.Class == deploy.Incompatible && !m.cfg.AcceptIncompatiblePlan {
+	v.differences = compared.Differences
+	if compared.Class == deploy.Incompatible && !m.cfg.AcceptIncompatiblePlan {
 		return nil, refusal(v.differences)
 	}
 	if own := m.Manifest().OwnTopics(); len(own) > 0 {
@@ -241,7 +244,9 @@ func (m *Manager) withoutPlan(ctx context.Context, v *verdict) (*deploy.Manifest
 
 // judgeChange is judge for an app with a plan. It sets the deployment only for a program that runs without recording its own.
 func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, commits deploy.Commits, admitted bool, v *verdict) error {
-	mine, structure, stores := v.manifest, old.Structure(), len(old.Stores)+len(old.Repartitions)
+	mine := v.manifest
+	structure := old.Structure()
+	stores := len(old.Stores) + len(old.Repartitions)
 	switch {
 	case old.Resetting:
 		return fmt.Errorf("a reset of the app is not complete: run `leat app reset %s` again before you start the app", m.app)
@@ -255,21 +260,26 @@ func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, commits
 	}
 	m.ids.ranWith(old)
 	// The user has accepted what the start has found, and not what others deploy later.
-	accepts, options := !m.hasRun && structure == m.structureAtStart, plantopic.CompareOptions{Admitted: admitted}
+	accepts := !m.hasRun && structure == m.structureAtStart
+	options := plantopic.CompareOptions{Admitted: admitted}
 	if accepts {
-		options.DropFields, options.DropStores = m.cfg.DropFields, m.cfg.DropStores
+		options.DropFields = m.cfg.DropFields
+		options.DropStores = m.cfg.DropStores
 	}
 	compared, err := plantopic.Compare(ctx, m.client, old, mine, options)
 	if err != nil {
 		return err
 	}
-	v.differences, v.restructures = compared.Differences, structure != mine.Structure() || len(old.Stores)+len(old.Repartitions) < stores
+	v.differences = compared.Differences
+	v.restructures = structure != mine.Structure() || len(old.Stores)+len(old.Repartitions) < stores
 	overridden := accepts && m.cfg.AcceptIncompatiblePlan && !deploy.IsFinal(v.differences)
 	if compared.Class != deploy.Incompatible || overridden {
 		return nil
 	}
 	if generation, is := deploy.Former(old, mine, v.differences); is && (admitted || m.hasTasksLeft(ctx, commits, generation)) {
-		v.encoded, v.differences, v.deployment = v.recorded, nil, old.AsFormer(mine, generation)
+		v.encoded = v.recorded
+		v.differences = nil
+		v.deployment = old.AsFormer(mine, generation)
 		return nil
 	}
 	return refusal(v.differences)
@@ -298,7 +308,8 @@ func (m *Manager) Fields(ctx context.Context) (map[plan.TaskID]int64, error) {
 }
 
 func (m *Manager) fieldsIn(commits deploy.Commits) map[plan.TaskID]int64 {
-	fields, layout := map[plan.TaskID]int64{}, m.Layout()
+	fields := map[plan.TaskID]int64{}
+	layout := m.Layout()
 	for _, id := range layout.Tasks {
 		if generation := commits.Fields(layout.Reads(m.plan, m.app, id), id.Partition); generation > 0 {
 			fields[id] = generation

@@ -94,7 +94,8 @@ func (m *Manager) firstOffset(p client.Partition, start plan.Offset) int64 {
 func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (at map[client.Partition]worker.Position, err error) {
 	done := m.admit(ctx)
 	fetched, err := m.client.CommittedOffsets(ctx, m.app, partitions)
-	if done(); err != nil {
+	done()
+	if err != nil {
 		return nil, err
 	}
 	committed, err := plantopic.DecodeOffsets(m.app, fetched)
@@ -118,9 +119,10 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 		o, ok := committed[p]
 		// Some brokers delete committed offsets together with the topic, others keep them.
 		committedIn := state.LogID{Topic: o.Checkpoint.TopicID}
-		if ok && !committedIn.Matches(ids[p.Topic]) || !ok && m.ids.changed(p.Topic) {
+		if (ok && !committedIn.Matches(ids[p.Topic])) || (!ok && m.ids.changed(p.Topic)) {
 			m.monitor.Reset(p.Topic, fmt.Errorf("%s: %w: reading the new topic from its beginning", p, client.ErrTopicRecreated))
-			o, ok = checkpoint.Commit{}, false
+			o = checkpoint.Commit{}
+			ok = false
 		}
 		if !ok {
 			o.Checkpoint = checkpoint.Initial()
@@ -140,10 +142,12 @@ func (m *Manager) Bounds(ctx context.Context, p client.Partition) (b changelog.B
 	b.TombstoneRetention = m.tombstones[p.Topic]
 	m.tombstonesMu.Unlock()
 	done := m.admit(ctx)
-	if b.Start, err = m.client.ListOffset(ctx, p, client.EarliestOffset); err == nil {
+	b.Start, err = m.client.ListOffset(ctx, p, client.EarliestOffset)
+	if err == nil {
 		b.End, err = m.client.ListOffset(ctx, p, client.LatestOffset)
 	}
-	if done(); err != nil {
+	done()
+	if err != nil {
 		return b, err
 	}
 	// Look up the id last. If the topic was deleted and created again in the meantime, the store has the new id and the

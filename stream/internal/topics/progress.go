@@ -142,7 +142,8 @@ func (t *meter) step(ctx context.Context) time.Duration {
 	if shares && t.reports == nil {
 		t.reports = t.openReports(t.program, t.identity)
 	}
-	if t.pace.Ended = t.ending.Load() > 0; t.reports != nil {
+	t.pace.Ended = t.ending.Load() > 0
+	if t.reports != nil {
 		t.reports.leads.Store(leads)
 	}
 	if !shares || leads || !time.Now().Before(t.lateAt) {
@@ -150,7 +151,8 @@ func (t *meter) step(ctx context.Context) time.Duration {
 	}
 	switch {
 	case len(t.monitor.Owned()) == 0:
-		if t.forget(); time.Since(t.lagAt) >= progress.LagInterval {
+		t.forget()
+		if time.Since(t.lagAt) >= progress.LagInterval {
 			t.observeLag(&progress.Report{})
 		}
 		return roleInterval
@@ -172,7 +174,8 @@ func (t *meter) step(ctx context.Context) time.Duration {
 		return wait
 	}
 	if r := t.measure(ctx, next.Probe); r != nil {
-		if t.take(r); leads {
+		t.take(r)
+		if leads {
 			t.reports.send(r)
 		}
 	}
@@ -193,11 +196,12 @@ func (t *meter) forget() {
 // ring passes on the signs that would bring the next report forward.
 func (t *meter) ring() {
 	signs := t.signs.peek()
-	urgent := signs.Committed && t.heeds.Committed || signs.Hurried && t.heeds.Hurried
+	urgent := (signs.Committed && t.heeds.Committed) || (signs.Hurried && t.heeds.Hurried)
 	if urgent {
 		t.signs.clear()
 		t.reports.ring(signs)
-		t.heeds.Committed, t.heeds.Hurried = false, t.heeds.Hurried && !signs.Hurried
+		t.heeds.Committed = false
+		t.heeds.Hurried = t.heeds.Hurried && !signs.Hurried
 		if due := time.Now().Add(progress.LagInterval + t.allowance + reportsLateAfter); due.Before(t.lateAt) {
 			t.lateAt = due
 		}
@@ -235,14 +239,17 @@ func (t *meter) observeLag(r *progress.Report) {
 
 // measure reads a snapshot. It returns nil if that fails.
 func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
-	layout, ended := t.Layout(), t.ending.Load() > 0
+	layout := t.Layout()
+	ended := t.ending.Load() > 0
 	t.signs.clear()
 	s, withLag, err := t.read(ctx, layout, probe)
-	if t.measuredAt = time.Now(); ctx.Err() != nil {
+	t.measuredAt = time.Now()
+	if ctx.Err() != nil {
 		return nil
 	}
 	r := &progress.Report{Program: t.program, From: t.identity, Topics: t.watched.sum.Load(), Progress: map[int]plan.Progress{}}
-	seen, horizon := s, int64(0)
+	seen := s
+	horizon := int64(0)
 	if t.cfg.Drain && err == nil {
 		seen, horizon = s.Draining(t.plan, t.app)
 	}
@@ -252,7 +259,8 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 			r.Progress[sub] = p
 		}
 	}
-	if t.last = s; err != nil {
+	t.last = s
+	if err != nil {
 		t.log.Debug().Err(err).Msg("reading the offsets of the app failed; trying again")
 		t.monitor.OffsetsFailed(err)
 		t.pace.Fail()
@@ -261,7 +269,8 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 	r.Allowance = t.readTimeout.Allowance()
 	t.pace.Observe(s)
 	t.noticeAdded(s, layout)
-	if r.Next = t.pace.Next(progress.Signs{}); r.Next.Probe { // all is processed, so the lag needs no request
+	r.Next = t.pace.Next(progress.Signs{})
+	if r.Next.Probe { // all is processed, so the lag needs no request
 		r.SetLag(s.Edit(topicNames(t.Reads(layout, layout.Tasks...)), func(_ string, _ int, p *progress.Partition) { p.Stable = p.End }))
 	} else if withLag {
 		r.SetLag(s)
@@ -289,7 +298,9 @@ func (t *meter) read(ctx context.Context, layout *assign.Layout, probe bool) (s 
 	for _, tracker := range t.trackers {
 		q.Ends = append(q.Ends, tracker.Topics()...)
 	}
-	if t.readAt, withLag = time.Now(), time.Since(t.lagAt) >= progress.LagInterval; withLag {
+	t.readAt = time.Now()
+	withLag = time.Since(t.lagAt) >= progress.LagInterval
+	if withLag {
 		q.Lag = q.Ends
 	}
 	// The poller's own timeout would miss an outage that passes while this call waits behind another caller's read.

@@ -16,7 +16,8 @@ type purge struct {
 
 // Processed implements worker.Topics.
 func (m *Manager) Processed(p client.Partition, before int64) {
-	if m.signs.give(&m.signs.committed); m.repartition[p.Topic] {
+	m.signs.give(&m.signs.committed)
+	if m.repartition[p.Topic] {
 		m.Expired(p, before)
 	}
 }

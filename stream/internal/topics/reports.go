@@ -88,7 +88,8 @@ func replace(to chan *progress.Report, report *progress.Report) {
 func (r *reports) run(ctx context.Context) {
 	for wait := time.Duration(0); pause.For(ctx, wait); {
 		err := r.connect(ctx)
-		if wait = time.Second; ctx.Err() != nil {
+		wait = time.Second
+		if ctx.Err() != nil {
 			return
 		}
 		if !errors.Is(err, client.ErrNotAuthorized) {

@@ -9,7 +9,8 @@ import (
 
 func TestReportWithoutOffsetsKeepsThoseThatItReplaces(t *testing.T) {
 	of := func(offset int64) map[string][]int64 { return map[string][]int64{"t": {offset}} }
-	queue, want := make(chan *progress.Report, 1), progress.Offsets{Ends: of(9), Stable: of(7), Lag: of(4)}
+	queue := make(chan *progress.Report, 1)
+	want := progress.Offsets{Ends: of(9), Stable: of(7), Lag: of(4)}
 	replace(queue, &progress.Report{From: 1, Offsets: want})
 	replace(queue, &progress.Report{From: 2})
 	if got := <-queue; got.From != 2 || !reflect.DeepEqual(got.Offsets, want) {

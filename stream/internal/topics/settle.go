@@ -87,7 +87,8 @@ func (m *Manager) compareAtStart(ctx context.Context) (v verdict, err error) {
 		return v, err
 	}
 	misplaced := m.misplacedKeys(ctx, commits)
-	if v.differences = append(v.differences, misplaced...); misplaced != nil && !m.cfg.AcceptIncompatiblePlan {
+	v.differences = append(v.differences, misplaced...)
+	if misplaced != nil && !m.cfg.AcceptIncompatiblePlan {
 		return v, refusal(v.differences)
 	}
 	return v, nil
@@ -123,7 +124,8 @@ func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error
 		}
 	} else if !ran { // or the brokers have no ids
 		found, err := m.client.Topics(ctx, plan.ManifestTopicName(m.app))
-		if ran = len(found) > 0; err != nil {
+		ran = len(found) > 0
+		if err != nil {
 			return err
 		}
 	}
@@ -139,12 +141,14 @@ func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error
 	m.deployment.Store(v.deployment)
 	now := settled{endsAtRecreation: v.manifest.EndsAtRecreation, renewed: v.manifest.Renewed}
 	if before != nil {
-		now.beginnings, now.resets = before.beginnings, before.resets
+		now.beginnings = before.beginnings
+		now.resets = before.resets
 	} else if err := m.settleTopics(ctx, ran, &now); err != nil {
 		return err
 	}
 	m.hasRun = m.hasRun || hasTasks
-	if m.settled.Store(&now); before == nil {
+	m.settled.Store(&now)
+	if before == nil {
 		m.client.Outlast() // The addresses are right, so any broker that does not answer from now on will return.
 		close(m.ready)
 	}
@@ -153,7 +157,8 @@ func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error
 
 // settleTopics is the part of Settle that runs once. ran reports whether the plan topic was there before.
 func (m *Manager) settleTopics(ctx context.Context, ran bool, now *settled) (err error) {
-	if now.beginnings, err = m.settleBeginnings(ctx); err != nil {
+	now.beginnings, err = m.settleBeginnings(ctx)
+	if err != nil {
 		return err
 	}
 	wanted := m.internalTopics()
@@ -166,7 +171,8 @@ func (m *Manager) settleTopics(ctx context.Context, ran bool, now *settled) (err
 	if err := m.settleAppendTime(ctx); err != nil {
 		return err
 	}
-	if m.watched.ids, err = m.lookUpAll(ctx); err != nil {
+	m.watched.ids, err = m.lookUpAll(ctx)
+	if err != nil {
 		return err
 	}
 	now.resets, err = m.findReset(ctx, ran)

@@ -207,7 +207,8 @@ func (m *Manager) internalTopics() []client.NewTopic {
 		byName[name] = client.NewTopic{Name: name, Partitions: partitions, Replication: m.cfg.ReplicationFactor, Config: config}
 	}
 	repartition := func(t plan.Topic) {
-		if name := t.FullName(m.app); t.Internal {
+		name := t.FullName(m.app)
+		if t.Internal {
 			// Records are never deleted by age, because a late reader needs all of them. See Purge.
 			add(name, m.Layout().Partitions[name], plantopic.Config("delete"))
 		}

@@ -53,7 +53,8 @@ func (g *Graph) timeInputs(id int) []int {
 // lagOfResults returns the event time behind a node for that of its input, which can be nil.
 func (n *Node) lagOfResults(input func(int64) int64) func(int64) int64 {
 	return func(now int64) int64 {
-		if now -= n.Wait.Milliseconds(); input != nil {
+		now -= n.Wait.Milliseconds()
+		if input != nil {
 			now = input(now)
 		}
 		if n.Behind != nil {

@@ -265,8 +265,13 @@ type Graph struct {
 // Add adds a node, sets its ID and Origin and clears its facts.
 func (g *Graph) Add(n Node) int {
 	n.ID = len(g.Nodes)
-	n.Origin, n.Place = n.ID, n.ID
-	n.MergedInto, n.KeyChangedBy, n.Aggregation, n.Chain, n.SubTopology = None, None, None, None, None
+	n.Origin = n.ID
+	n.Place = n.ID
+	n.MergedInto = None
+	n.KeyChangedBy = None
+	n.Aggregation = None
+	n.Chain = None
+	n.SubTopology = None
 	g.Nodes = append(g.Nodes, &n)
 	return n.ID
 }
@@ -276,7 +281,8 @@ func (g *Graph) Clone() *Graph {
 	clone := &Graph{Nodes: make([]*Node, len(g.Nodes)), SubTopologies: slices.Clone(g.SubTopologies)}
 	for i, n := range g.Nodes {
 		c := *n
-		c.Inputs, c.Tables = slices.Clone(n.Inputs), slices.Clone(n.Tables)
+		c.Inputs = slices.Clone(n.Inputs)
+		c.Tables = slices.Clone(n.Tables)
 		clone.Nodes[i] = &c
 	}
 	return clone
@@ -313,7 +319,8 @@ func (n *Node) IndexStore() *state.Spec {
 
 // Insert adds n between a node and some of its readers.
 func (g *Graph) Insert(node int, readers []int, n Node) int {
-	n.Inputs, n.Site = []int{node}, g.Nodes[node].Site
+	n.Inputs = []int{node}
+	n.Site = g.Nodes[node].Site
 	id := g.Add(n)
 	if len(readers) > 0 {
 		g.Nodes[id].Place = g.Nodes[readers[0]].Place

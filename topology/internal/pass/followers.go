@@ -28,7 +28,9 @@ func findLeaders(g *graph.Graph) []Problem {
 			follower := g.Nodes[id]
 			for _, leader := range leaders {
 				if leader != id && !slices.Contains(follower.Leaders, leader) {
-					follower.Leaders, follower.Timed, g.Nodes[leader].Leads = append(follower.Leaders, leader), true, true
+					follower.Leaders = append(follower.Leaders, leader)
+					follower.Timed = true
+					g.Nodes[leader].Leads = true
 				}
 			}
 		}
@@ -53,7 +55,8 @@ func nodesBefore(g *graph.Graph, ids []int, byTimers bool) (found []int) {
 			continue
 		}
 		n := g.Nodes[next[0]]
-		if found, next = append(found, n.ID), append(next, n.Senders()...); byTimers && firesTimers(n) {
+		found, next = append(found, n.ID), append(next, n.Senders()...)
+		if byTimers && firesTimers(n) {
 			next = append(next, mergedWith(g, n)...)
 		}
 	}

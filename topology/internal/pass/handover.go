@@ -25,13 +25,15 @@ func trackHandovers(g *graph.Graph) []Problem {
 		n := g.Nodes[id]
 		if n.Role == prop.Sink {
 			n.Handover = n.Handover && !without[n.Topic]
-			if leads[id] = n.Handover; n.Handover {
+			leads[id] = n.Handover
+			if n.Handover {
 				n.InSequence, n.AsArrived = followsState(g, n, paces)
 			}
 			n.ByTimestamp = n.Handover && sortsByTimestamp(g, n)
 		}
 		if leads[id] {
-			n.TimedForOthers, n.Timed = !n.Timed, true
+			n.TimedForOthers = !n.Timed
+			n.Timed = true
 			for _, input := range n.Senders() {
 				leads[input] = true
 			}
@@ -59,7 +61,8 @@ func Meets(g *graph.Graph, source *graph.Node) bool {
 		n := g.Nodes[id]
 		other[id] = n.Role == prop.Source && n != source && !n.LoadFirst
 		for _, input := range n.Inputs {
-			own[id], other[id] = own[id] || own[input], other[id] || other[input]
+			own[id] = own[id] || own[input]
+			other[id] = other[id] || other[input]
 		}
 		if n.Ordered && own[id] && other[id] {
 			return source.Role == prop.Source

@@ -80,7 +80,8 @@ func checkCycles(g *graph.Graph) (problems []Problem) {
 			for _, n := range g.Nodes {
 				unvisited := !seen[n.ID] && n.MergedInto == graph.None
 				if unvisited && (slices.Contains(n.Inputs, next[0]) || feeds(g.Nodes[next[0]], n)) {
-					seen[n.ID], next = true, append(next, n.ID)
+					seen[n.ID] = true
+					next = append(next, n.ID)
 				}
 			}
 		}
@@ -128,7 +129,8 @@ func insertStages(g *graph.Graph) []Problem {
 		if reader == nil {
 			return trackKeys(g)
 		}
-		if s.cut(reader, input, s.reason(reader, input)); len(s.problems) > 0 {
+		s.cut(reader, input, s.reason(reader, input))
+		if len(s.problems) > 0 {
 			return s.problems
 		}
 	}
@@ -151,7 +153,8 @@ type copyOf struct {
 
 // nextCut returns the first node that must not be in one task with one of its inputs, and that input. It returns nil if there is none.
 func (s *stager) nextCut() (reader *graph.Node, input int) {
-	s.paces, s.parts = pacesOf(s.g), newUnion(2*len(s.g.Nodes))
+	s.paces = pacesOf(s.g)
+	s.parts = newUnion(2 * len(s.g.Nodes))
 	for _, id := range orderThroughTopics(s.g) {
 		n := s.g.Nodes[id]
 		for _, input := range n.Inputs {
@@ -213,17 +216,19 @@ func (s *stager) feedsOtherInput(n *graph.Node, input int) bool {
 	if len(n.Inputs) == 1 {
 		return false
 	}
-	start, reached := s.partOf(input), map[int]bool{}
+	start := s.partOf(input)
+	reached := map[int]bool{}
 	for next := []int{start}; len(next) > 0; next = next[1:] {
 		for _, from := range s.g.Nodes {
-			if from.Role != prop.Repartition && from.Role != prop.Sink || s.parts.find(from.ID) != next[0] {
+			if (from.Role != prop.Repartition && from.Role != prop.Sink) || s.parts.find(from.ID) != next[0] {
 				continue
 			}
 			for _, to := range s.g.Nodes {
 				part := s.partOf(to.ID)
-				downstream := to == from && to.Role == prop.Repartition || feeds(from, to)
+				downstream := (to == from && to.Role == prop.Repartition) || feeds(from, to)
 				if downstream && !reached[part] {
-					reached[part], next = true, append(next, part)
+					reached[part] = true
+					next = append(next, part)
 				}
 			}
 		}
@@ -233,16 +238,20 @@ func (s *stager) feedsOtherInput(n *graph.Node, input int) bool {
 
 // cut puts a topic between a node and one of its inputs, and gives it a copy if it looks that input up.
 func (s *stager) cut(n *graph.Node, input int, reason string) {
-	g, flows := s.g, slices.Contains(n.Flows(), input)
+	g := s.g
+	flows := slices.Contains(n.Flows(), input)
 	name := s.nameBefore(input) + "-for-" + reason
 	if slices.Contains(n.Tables, input) {
 		table := s.copy(n, input, reason)
 		replace(n.Tables, input, table)
-		if n.Ordered, name = true, name+"-updates"; !flows { // it must get an update after the copy has
+		n.Ordered = true
+		name += "-updates"
+		if !flows { // it must get an update after the copy has
 			replace(n.Inputs, input, table)
 			return
 		}
-		n.Inputs, n.Lookups = append(n.Inputs, table), n.Lookups+1
+		n.Inputs = append(n.Inputs, table)
+		n.Lookups++
 	}
 	if from := g.Nodes[input]; !g.Nodes[from.Origin].Encodes && from.Role == prop.Step && from.Keys == prop.ByKey && from.State == prop.Stateless &&
 		from.Emits != prop.Rows && from.Lookups == 0 {
@@ -283,7 +292,7 @@ func (s *stager) topic(reader *graph.Node, from int, name string) *graph.Node {
 	case complaint != "":
 		s.problems = append(s.problems, At(reader, fmt.Sprintf(why, name, "that name "+complaint, remedy)))
 	case slices.ContainsFunc(s.g.Nodes, func(n *graph.Node) bool {
-		return n.Role == prop.Repartition && n.Topic == name || n.Store != nil && n.Store.Name == name
+		return (n.Role == prop.Repartition && n.Topic == name) || (n.Store != nil && n.Store.Name == name)
 	}):
 		s.problems = append(s.problems, At(reader, fmt.Sprintf(why, name, "another operator needs a topic or store of that name", remedy)))
 	}
@@ -302,17 +311,23 @@ func (s *stager) copy(reader *graph.Node, id int, reason string) int {
 	}
 	table := s.g.Nodes[id]
 	n := *table
-	n.Name, n.Durable, n.Formerly, n.Ordered, n.Tables = table.Name+"-for-"+reason, false, "", false, nil
+	n.Name = table.Name + "-for-" + reason
+	n.Durable = false
+	n.Formerly = ""
+	n.Ordered = false
+	n.Tables = nil
 	switch {
 	case table.Store == nil: // it is computed from other tables at each lookup, and so is its copy
 		for _, from := range table.Tables {
 			n.Tables = append(n.Tables, s.copy(reader, from, reason))
 		}
-		n.Inputs, n.Lookups = slices.Clone(n.Tables), len(n.Tables)
+		n.Inputs = slices.Clone(n.Tables)
+		n.Lookups = len(n.Tables)
 	case table.Store.Kind == state.Versioned: // its updates lack the versions that change only the past, so the copy gets its input
 		n.Name = table.Store.Name + "-for-" + reason
 		topic := s.topic(reader, table.Inputs[0], n.Name)
-		topic.Place, n.Inputs = table.Place, []int{topic.ID}
+		topic.Place = table.Place
+		n.Inputs = []int{topic.ID}
 	default:
 		name := table.Store.Name + "-for-" + reason
 		topic := s.topic(reader, id, name)
@@ -333,7 +348,8 @@ func (s *stager) copy(reader *graph.Node, id int, reason string) int {
 		n.StoreSuffix = ""
 	}
 	added := s.g.Nodes[s.g.Add(n)]
-	added.Origin, s.copies[copyOf{id, reason}] = table.Origin, added.ID
+	added.Origin = table.Origin
+	s.copies[copyOf{id, reason}] = added.ID
 	return added.ID
 }
 

@@ -19,7 +19,8 @@ func rank(g *graph.Graph) []Problem {
 	for _, id := range slices.Backward(g.Order()) {
 		n := g.Nodes[id]
 		for port, input := range n.Inputs {
-			if depth[input] = max(depth[input], depth[id]); n.Enriches && port > 0 && !mutant.Is(mutant.TableRankedAsStream) {
+			depth[input] = max(depth[input], depth[id])
+			if n.Enriches && port > 0 && !mutant.Is(mutant.TableRankedAsStream) {
 				depth[input] = max(depth[input], depth[id]+1)
 			}
 		}
@@ -28,7 +29,8 @@ func rank(g *graph.Graph) []Problem {
 		}
 	}
 	for _, n := range g.Nodes {
-		if n.Rank = int32(len(sources) + n.ID); n.Role == prop.Store { // the timers of processors still find a row in its last millisecond
+		n.Rank = int32(len(sources) + n.ID)
+		if n.Role == prop.Store { // the timers of processors still find a row in its last millisecond
 			n.Rank = plan.LastRank
 		}
 	}
@@ -54,16 +56,16 @@ func findOrdered(g *graph.Graph) {
 	for _, id := range slices.Backward(g.Order()) {
 		n := g.Nodes[id]
 		updates := n.Emits == prop.Rows && seen[id] && !n.Final()
-		n.Eager = updates && n.Store != nil || n.Holds == prop.HoldsUpdates
+		n.Eager = (updates && n.Store != nil) || n.Holds == prop.HoldsUpdates
 		lookupsNeedOrder := n.Emits == prop.Rows && lookedUp[id]
 		updatesNeedOrder := updates && (n.Order == prop.AnyOrder || sorted[id])
 		n.Ordered = n.Ordered || n.Order == prop.TimeOrder || lookupsNeedOrder || updatesNeedOrder
 		sees := !n.SkipsUpdates
-		if n.Emits == prop.MappedRows || n.Emits == prop.Rows && n.Store == nil {
+		if n.Emits == prop.MappedRows || (n.Emits == prop.Rows && n.Store == nil) {
 			sees = seen[id] // it only passes on the updates of a table
 		}
 		for _, input := range n.Flows() {
-			seen[input] = seen[input] || sees && !(mutant.Is(mutant.ViewHidesUpdates) && n.Emits == prop.MappedRows)
+			seen[input] = seen[input] || (sees && !(mutant.Is(mutant.ViewHidesUpdates) && n.Emits == prop.MappedRows))
 			sorted[input] = sorted[input] || n.Ordered || sorted[id]
 		}
 		for _, table := range n.Tables {
@@ -78,10 +80,11 @@ func trackOrder(g *graph.Graph) (problems []Problem) {
 	needed, sorted := map[int]bool{}, map[int]bool{}
 	for _, id := range g.Order() {
 		n := g.Nodes[id]
-		sorted[id] = n.Sorts || n.State != prop.FromInputs && slices.ContainsFunc(n.Senders(), func(input int) bool { return sorted[input] })
+		sorted[id] = n.Sorts || (n.State != prop.FromInputs && slices.ContainsFunc(n.Senders(), func(input int) bool { return sorted[input] }))
 	}
 	for _, id := range slices.Backward(g.Order()) {
-		n, inputs := g.Nodes[id], g.Nodes[id].Inputs
+		n := g.Nodes[id]
+		inputs := g.Nodes[id].Inputs
 		switch {
 		case n.Role == prop.Source || n.Role == prop.Repartition:
 			n.Merged = (needed[id] || sorted[id] || n.Disorder > 0) && !n.Feedback
@@ -90,7 +93,7 @@ func trackOrder(g *graph.Graph) (problems []Problem) {
 			inputs = g.Nodes[inputs[0]].Inputs
 		}
 		for _, input := range inputs {
-			needed[input] = needed[input] || n.Ordered || needed[id] && !n.Final()
+			needed[input] = needed[input] || n.Ordered || (needed[id] && !n.Final())
 		}
 	}
 	paces := pacesOf(g)
@@ -119,7 +122,7 @@ func followsState(g *graph.Graph, repartition *graph.Node, paces map[int]pace) (
 	inOrder := inStep && !slices.ContainsFunc(sources, func(id int) bool { return !g.Nodes[id].Merged && !g.Nodes[id].Feedback })
 	for next := slices.Clone(repartition.Inputs); len(next) > 0; next = next[1:] {
 		n := g.Nodes[next[0]]
-		stateful := n.State == prop.FromInputs || n.Emits == prop.Rows && len(n.Tables) > 1
+		stateful := n.State == prop.FromInputs || (n.Emits == prop.Rows && len(n.Tables) > 1)
 		switch {
 		case n.Role == prop.Repartition, n.Final() && !inStep:
 		case n.Role == prop.LateOutput:
@@ -181,13 +184,15 @@ func trackTime(g *graph.Graph) []Problem {
 	leastRank := map[int]int32{}
 	for _, id := range g.Order() {
 		n := g.Nodes[id]
-		n.HoldsResults = n.Holds == prop.HoldsWindows || firesTimers(n) && (n.Emits != prop.Rows || n.Eager)
+		n.HoldsResults = n.Holds == prop.HoldsWindows || (firesTimers(n) && (n.Emits != prop.Rows || n.Eager))
 		n.Held = n.Final() || n.HoldsResults
-		if leastRank[id] = plan.LastRank; n.Role == prop.Source {
+		leastRank[id] = plan.LastRank
+		if n.Role == prop.Source {
 			leastRank[id] = n.Rank
 		}
 		for _, input := range n.Senders() {
-			n.Held, leastRank[id] = n.Held || g.Nodes[input].Held, min(leastRank[id], leastRank[input])
+			n.Held = n.Held || g.Nodes[input].Held
+			leastRank[id] = min(leastRank[id], leastRank[input])
 		}
 		if n.Role == prop.Repartition {
 			n.Rank = leastRank[id]
@@ -204,8 +209,9 @@ func trackTime(g *graph.Graph) []Problem {
 		for _, input := range n.Senders() {
 			before := g.Nodes[input]
 			before.Awaited = before.Awaited || n.Awaited
-			before.Timed, before.ReadsTurns = before.Timed || n.Timed, before.ReadsTurns || n.ReadsTurns
-			before.BeforeIdleWindows = before.BeforeIdleWindows || n.BeforeIdleWindows || n.Windows != nil && n.Clock == prop.ClockWhenIdle
+			before.Timed = before.Timed || n.Timed
+			before.ReadsTurns = before.ReadsTurns || n.ReadsTurns
+			before.BeforeIdleWindows = before.BeforeIdleWindows || n.BeforeIdleWindows || (n.Windows != nil && n.Clock == prop.ClockWhenIdle)
 		}
 	}
 	return nil
@@ -213,5 +219,5 @@ func trackTime(g *graph.Graph) []Problem {
 
 // firesTimers reports whether an ordered node does something between two records, when event time reaches a certain point.
 func firesTimers(n *graph.Node) bool {
-	return n.Time == prop.EventTimers || n.Time == prop.TaskTime && !n.TTL.Wall
+	return n.Time == prop.EventTimers || (n.Time == prop.TaskTime && !n.TTL.Wall)
 }

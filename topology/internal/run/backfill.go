@@ -50,9 +50,12 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 			}
 		}
 		// The rows come before all records, and one after the other.
-		i.Stamp, i.steps = i.Time.Unordered(), 0
-		i.Stamp.Time, i.Stamp.Rank = plan.NoTime, 0
-		rows, last = rows+1, append(last[:0], key...)
+		i.Stamp = i.Time.Unordered()
+		i.steps = 0
+		i.Stamp.Time = plan.NoTime
+		i.Stamp.Rank = 0
+		rows++
+		last = append(last[:0], key...)
 		return false
 	})
 	return rows, next, err

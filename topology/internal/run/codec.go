@@ -15,7 +15,8 @@ type newCodec = func(registry *serde.Registry, topic string) *plan.Codec
 func codecs[K, V any](keys Serde[K], values Serde[V]) newCodec {
 	_, windowed := any(new(K)).(interface{ StartTime() time.Time })
 	return func(registry *serde.Registry, topic string) *plan.Codec {
-		keys, values := serde.Bind(keys, plan.PlaceOf(registry, topic, true)), serde.Bind(values, plan.PlaceOf(registry, topic, false))
+		keys := serde.Bind(keys, plan.PlaceOf(registry, topic, true))
+		values := serde.Bind(values, plan.PlaceOf(registry, topic, false))
 		return &plan.Codec{Windowed: windowed, Decode: func(in *plan.Record) (key, value any, err error) {
 			defer RecoverTo(&err)
 			r, err := Decode(keys, values, in)
@@ -35,7 +36,7 @@ func sourceCodecs[V any](t *Topic, withoutTime newCodec, eventTime func(V) time.
 		c := withoutTime(registry, topic)
 		movesTime, _ := t.MovesTime.(func(V) bool)
 		c.Time = func(in *plan.Record) (timestamp int64, moves bool, err error) {
-			if in.Value == nil || eventTime == nil && movesTime == nil {
+			if in.Value == nil || (eventTime == nil && movesTime == nil) {
 				return in.Timestamp, movesTime == nil, nil
 			}
 			defer RecoverTo(&err)
@@ -47,7 +48,8 @@ func sourceCodecs[V any](t *Topic, withoutTime newCodec, eventTime func(V) time.
 			if NullCheck[V]().IsNull(value) {
 				return in.Timestamp, movesTime == nil, nil
 			}
-			if timestamp = in.Timestamp; eventTime != nil {
+			timestamp = in.Timestamp
+			if eventTime != nil {
 				timestamp, err = TimestampOf(eventTime(value))
 			}
 			return timestamp, movesTime == nil || movesTime(value), err

@@ -31,7 +31,8 @@ func (l *deadLetter) addNumber(key string, n int64) { l.add(key, strconv.FormatI
 // deadLetter returns the dead letter for the record. Its timestamp is the time of the failure. With that of an old record, the
 // retention of the topic would delete the dead letter within minutes.
 func (f *failure) deadLetter() *plan.Record {
-	i, l := f.I, new(deadLetter)
+	i := f.I
+	l := new(deadLetter)
 	l.add(plan.HeaderOperator, f.Operator)
 	l.add(plan.HeaderError, shorten(f.err.Error(), longestError))
 	l.addNumber(plan.HeaderPartition, int64(i.Ctx.Task().Partition))
@@ -39,7 +40,8 @@ func (f *failure) deadLetter() *plan.Record {
 	knowsSource := i.record != nil && !f.lags
 	if knowsSource {
 		from := i.part.Sources[i.source]
-		l.record, path = *i.record, redriver{i}.pathTo(f.node, from)
+		l.record = *i.record
+		path = redriver{i}.pathTo(f.node, from)
 		if i.Graph.Nodes[from].Role == prop.Repartition && plan.PartialOf(i.record) == 0 {
 			l.record.Headers = plan.WithoutStamp(l.record.Headers)
 		}
@@ -58,7 +60,8 @@ func (f *failure) deadLetter() *plan.Record {
 	}
 	f.addExpiry(l)
 	l.addNumber(plan.HeaderTimestamp, l.record.Timestamp)
-	l.record.Headers, l.record.Timestamp = append(slices.Clip(l.record.Headers), l.added...), i.Ctx.WallTime()
+	l.record.Headers = append(slices.Clip(l.record.Headers), l.added...)
+	l.record.Timestamp = i.Ctx.WallTime()
 	return &l.record
 }
 

@@ -26,25 +26,32 @@ func NewDecoder[K, V any](keys Serde[K], values Serde[V]) func(*plan.Record, *Re
 //
 //go:noinline
 func recordDecoder[K, V any](key func([]byte) (K, error), value func([]byte) (V, error), eventTime func(V) time.Time) func(*plan.Record, *Record[K, V]) error {
-	nullKey, nullValue := NullCheck[K](), NullCheck[V]()
+	nullKey := NullCheck[K]()
+	nullValue := NullCheck[V]()
 	return func(in *plan.Record, r *Record[K, V]) (err error) {
 		*r = Record[K, V]{Time: At(in.Timestamp), Headers: plan.WithoutHandover(in.Headers)}
 		if in.Key == nil {
 			r.NullKey = !nullKey.Possible()
-		} else if r.Key, err = key(in.Key); err != nil {
-			return Wrap("key", err)
+		} else {
+			r.Key, err = key(in.Key)
+			if err != nil {
+				return Wrap("key", err)
+			}
 		}
 		if in.Value == nil {
 			r.NullValue = !nullValue.Possible()
-		} else if r.Value, err = value(in.Value); err != nil {
-			return Wrap("value", err)
-		} else if eventTime != nil && !nullValue.IsNull(r.Value) { // a serde can decode a delete to nil
-			timestamp, err := TimestampOf(eventTime(r.Value))
+		} else {
+			r.Value, err = value(in.Value)
 			if err != nil {
-				return Wrap("EventTime", err)
+				return Wrap("value", err)
+			} else if eventTime != nil && !nullValue.IsNull(r.Value) { // a serde can decode a delete to nil
+				timestamp, err := TimestampOf(eventTime(r.Value))
+				if err != nil {
+					return Wrap("EventTime", err)
+				}
+				r.Time = At(timestamp)
+				return nil
 			}
-			r.Time = At(timestamp)
-			return nil
 		}
 		return checkTimestamp(in.Timestamp)
 	}

@@ -61,7 +61,8 @@ func (at *site) encodeAny(s Format, encode func() ([]byte, error), pointer any) 
 		}
 	}
 	asJSON := tryEncoding(jsonFormat(pointer), func() ([]byte, error) { return json.Marshal(pointer) })
-	if asJSON.lost = cmp.Or(serde.CheckJSON(reflect.TypeOf(pointer).Elem()), asJSON.lost); asJSON.lost == nil || own.bytes == nil {
+	asJSON.lost = cmp.Or(serde.CheckJSON(reflect.TypeOf(pointer).Elem()), asJSON.lost)
+	if asJSON.lost == nil || own.bytes == nil {
 		return asJSON
 	}
 	return own

@@ -70,7 +70,8 @@ func (e *EventTime) Rank(n *graph.Node) int32 { return e.deployment.Rank(n.Rank)
 func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]int) {
 	add := func(source int, from []*stage, operators []Stateful) *stage {
 		s := &stage{source: source, from: from, in: watermark.NewMinimum(plan.NoTime, len(from)), out: plan.Watermark{Time: plan.NoTime}, operators: operators}
-		if s.origin = source; len(from) > 0 && !slices.ContainsFunc(from, func(f *stage) bool { return f.origin != from[0].origin }) {
+		s.origin = source
+		if len(from) > 0 && !slices.ContainsFunc(from, func(f *stage) bool { return f.origin != from[0].origin }) {
 			s.origin = from[0].origin
 		}
 		for _, o := range operators {
@@ -83,8 +84,10 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 	}
 	var merged []*stage
 	for index, id := range part.Sources {
-		if n := all.byID[id]; e.ctx.Reads(index) {
-			if n.stages = []*stage{add(index, nil, nil)}; n.Merged {
+		n := all.byID[id]
+		if e.ctx.Reads(index) {
+			n.stages = []*stage{add(index, nil, nil)}
+			if n.Merged {
 				merged = append(merged, n.stages[0])
 			}
 		}
@@ -118,7 +121,8 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 			n.stages = []*stage{add(-1, from, n.stateful)}
 		}
 		for _, s := range e.stages[added:] {
-			s.takesDue, s.addsDue = n.Timed && !n.TimedForOthers, n.HoldsResults
+			s.takesDue = n.Timed && !n.TimedForOthers
+			s.addsDue = n.HoldsResults
 		}
 	}
 }
@@ -158,11 +162,14 @@ func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful
 				return err
 			}
 		}
-		expects, due := w.Expects, w.Due
+		expects := w.Expects
+		due := w.Due
 		for _, t := range s.timed {
 			w.Due = 0
-			if w = t.Hold(w); s.addsDue {
-				due, e.due = plan.EarlierDue(due, w.Due), plan.EarlierDue(e.due, w.Due)
+			w = t.Hold(w)
+			if s.addsDue {
+				due = plan.EarlierDue(due, w.Due)
+				e.due = plan.EarlierDue(e.due, w.Due)
 			}
 		}
 		s.out = plan.Watermark{Time: max(s.out.Time, w.Time), Busy: w.Busy || expects, Expects: expects, Due: due}

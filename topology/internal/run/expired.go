@@ -66,7 +66,8 @@ func expiring(g *graph.Graph, n *graph.Node) (found []*graph.Node) {
 
 // keep writes the dead letter of an expired record, to the topic from which it came if the task knows that.
 func (f *failure) keep() error {
-	i, g := f.I, f.I.Graph
+	i := f.I
+	g := f.I.Graph
 	topics := append(KeepsExpiredIn(g, g.Nodes[f.node]), slices.Sorted(maps.Keys(i.deadLetters))...)
 	if r := i.Redrive; r != nil && r.deadLetter != nil {
 		topics = append(g.Nodes[r.operator].DeadLetters(), topics...)
@@ -81,7 +82,9 @@ func (f *failure) addExpiry(l *deadLetter) {
 		l.add(plan.HeaderExpired, "true")
 		return
 	}
-	g, timestamp, expires := f.I.Graph, f.eventTime(), map[string]int64{}
+	g := f.I.Graph
+	timestamp := f.eventTime()
+	expires := map[string]int64{}
 	if timestamp < 0 || timestamp > maxTimestamp {
 		return
 	}
@@ -109,7 +112,8 @@ func (f *failure) addExpiry(l *deadLetter) {
 
 // eventTime returns that of the record, or plan.NoTime. If it is in a value that cannot be decoded, that of the records before it stands in.
 func (f *failure) eventTime() int64 {
-	i, n := f.I, f.I.Graph.Nodes[f.node]
+	i := f.I
+	n := f.I.Graph.Nodes[f.node]
 	switch {
 	case f.encode != nil:
 		return f.time

@@ -108,9 +108,11 @@ func (f *failure) failed(err error) *plan.OperatorError {
 	ctx := f.I.Ctx
 	e := &plan.OperatorError{Operator: f.Operator, Partition: ctx.Task().Partition, Offset: -1, Err: err}
 	if f.I.record != nil && !f.lags {
-		e.Topic, e.Offset = ctx.TopicName(f.I.source), f.I.record.Offset
+		e.Topic = ctx.TopicName(f.I.source)
+		e.Offset = f.I.record.Offset
 		if r := f.I.Redrive; r != nil { // the task must repeat the dead letter, and count its attempts
-			e.Topic, e.Offset = ctx.TopicName(len(f.I.sources)+f.I.source), r.deadLetter.Offset
+			e.Topic = ctx.TopicName(len(f.I.sources) + f.I.source)
+			e.Offset = r.deadLetter.Offset
 		}
 	}
 	switch {

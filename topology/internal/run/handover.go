@@ -35,7 +35,8 @@ func (s *stamper) handOver(r *plan.Record, stamp *plan.Stamp, step uint64) {
 	at := max(0, h.lag.At(stamp.Time)) // as the reader counts it
 	h.order = plan.AppendStep(plan.AppendOrder(h.order[:0], &stamp.Turn, at), step)
 	value := plan.Handover{Time: at, Exempt: stamp.Origin == plan.Exempt, Order: h.order}
-	value.Early, value.InSequence = at < r.Timestamp && r.Timestamp <= stamp.Time, !h.byTimestamp
+	value.Early = at < r.Timestamp && r.Timestamp <= stamp.Time
+	value.InSequence = !h.byTimestamp
 	value.Watermark, value.Quiet = h.ctx.Promise(h.sink)
 	s.value = value.Append(s.value[:0], r.Timestamp)
 	s.headers = append(append(s.headers[:0], r.Headers...), plan.Header{Key: plan.HeaderHandover, Value: s.value})

@@ -50,10 +50,12 @@ func NewInlet[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, 
 // addPort adds the next input of an operator. It returns its name, and a function that returns its sink once it is compiled.
 func addPort(i *Instance, n *node, in anyInlet) (name string, to func() any) {
 	port := len(n.inlets)
-	if name = n.Name; port > 0 {
+	name = n.Name
+	if port > 0 {
 		name += "/" + strconv.Itoa(port)
 	}
-	n.inlets, i.entries[name] = append(n.inlets, in), entry{n.ID, in}
+	n.inlets = append(n.inlets, in)
+	i.entries[name] = entry{n.ID, in}
 	return name, func() any { return n.sink(port) }
 }
 
@@ -63,7 +65,8 @@ func addPort(i *Instance, n *node, in anyInlet) (name string, to func() any) {
 //go:noinline
 func NewOwnInlet[K, V any](i *Instance, n *graph.Node, name string, spec Input[K, V], process Sink[K, V]) *Inlet[K, V] {
 	in := NewUnguardedInlet(i, n, spec)
-	in.name, in.to = n.Name+"/"+name, func() any { return process }
+	in.name = n.Name + "/" + name
+	in.to = func() any { return process }
 	i.entries[in.name] = entry{n.ID, in}
 	return in
 }
@@ -107,8 +110,11 @@ func (in *Inlet[K, V]) Settle(err error, r *Record[K, V]) error {
 func (in *Inlet[K, V]) Handle(err error, r *Record[K, V]) error {
 	f := failure{site: in.site, err: err}
 	if r != nil {
-		f.key, f.hasKey, f.time = r.Key, !r.NullKey, r.Time.UnixMilli()
-		if f.encode = in.I.standIns[r]; f.encode == nil {
+		f.key = r.Key
+		f.hasKey = !r.NullKey
+		f.time = r.Time.UnixMilli()
+		f.encode = in.I.standIns[r]
+		if f.encode == nil {
 			f.encode = func() encodedInput { return in.encode(r) }
 		}
 	}
@@ -121,7 +127,8 @@ func (in *Inlet[K, V]) encode(r *Record[K, V]) encodedInput {
 
 func (in *Inlet[K, V]) decode(from *encodedInput) (send func() error, err error) {
 	r := &Record[K, V]{Time: At(from.timestamp), Headers: from.headers}
-	r.NullKey, r.NullValue = from.key.bytes == nil && !in.nullKey.Possible(), from.value.bytes == nil && !in.nullValue.Possible()
+	r.NullKey = from.key.bytes == nil && !in.nullKey.Possible()
+	r.NullValue = from.value.bytes == nil && !in.nullValue.Possible()
 	if err = decodeField(in.Key, from.key, &r.Key); err == nil {
 		err = decodeField(in.Value, from.value, &r.Value)
 	}

@@ -76,7 +76,8 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	for _, id := range slices.Backward(part.Nodes) {
 		if n := i.nodes.byID[id]; n.Role != prop.Source {
 			i.compiling = n
-			n.input, n.compiled = i.compile(n.Node), true
+			n.input = i.compile(n.Node)
+			n.compiled = true
 		}
 	}
 	i.Time.connect(i.nodes, part, sinks)

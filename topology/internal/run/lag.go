@@ -44,7 +44,8 @@ func (l *Lag) When(eventTime int64) int64 {
 		for !enough(bound) {
 			bound *= 2
 		}
-		l.asked, l.answer = eventTime, eventTime+int64(sort.Search(bound, enough))
+		l.asked = eventTime
+		l.answer = eventTime + int64(sort.Search(bound, enough))
 	}
 	return l.answer
 }

@@ -70,7 +70,9 @@ func (all nodes) readersOf(g *graph.Graph, id int) (ids []int, sinks []any, inle
 			if port < len(reader.inlets) {
 				inlet = reader.inlets[port]
 			}
-			ids, sinks, inlets = append(ids, readerID), append(sinks, reader.sink(port)), append(inlets, inlet)
+			ids = append(ids, readerID)
+			sinks = append(sinks, reader.sink(port))
+			inlets = append(inlets, inlet)
 		}
 	}
 	return ids, sinks, inlets

@@ -45,13 +45,16 @@ type observer struct {
 
 // Observe implements plan.Observable.
 func (o *observer) Observe(with plan.Observation) {
-	o.elapsed, o.reading = with.Elapsed, time.Microsecond
+	o.elapsed = with.Elapsed
+	o.reading = time.Microsecond
 	for range 4 {
 		begin := o.elapsed()
 		o.reading = min(o.reading, o.elapsed()-begin)
 	}
 	for _, n := range o.all.ordered {
-		n.left, n.leftToDecode, n.sampled = recordsPerObservation, recordsPerObservation, slices.Contains(with.Sampled, n.Name)
+		n.left = recordsPerObservation
+		n.leftToDecode = recordsPerObservation
+		n.sampled = slices.Contains(with.Sampled, n.Name)
 	}
 	o.interceptAll()
 }
@@ -68,11 +71,13 @@ func (o *observer) interceptAll() {
 type measurement struct{ begin, others time.Duration }
 
 func (o *observer) enter() measurement {
-	if o.depth++; o.depth == 1 {
+	o.depth++
+	if o.depth == 1 {
 		o.interceptAll() // otherwise the time of later operators would count for this one
 	}
 	m := measurement{others: o.others}
-	o.others, m.begin = 0, o.elapsed()
+	o.others = 0
+	m.begin = o.elapsed()
 	return m
 }
 
@@ -133,7 +138,8 @@ func timedDecoder[V any](o *observer, n *node, decode func([]byte) (V, error)) f
 		begin := o.elapsed()
 		v, err := decode(src)
 		n.figures.Decoding += max(0, o.elapsed()-begin-o.reading)
-		n.figures.Decoded, n.leftToDecode = n.figures.Decoded+1, n.leftToDecode-1
+		n.figures.Decoded++
+		n.leftToDecode--
 		return v, err
 	}
 }
@@ -144,7 +150,8 @@ func (o *observer) examineSource(ctx plan.Context, n *node, process func([]plan.
 	left := n.left
 	done, err := process(records[:min(left, len(records))])
 	o.leave(n, m)
-	n.figures.Timed, n.left = n.figures.Timed+done, left-done
+	n.figures.Timed += done
+	n.left = left - done
 	if err != nil || done == len(records) || ctx.Interrupted() {
 		return done, err
 	}
@@ -170,7 +177,8 @@ func (o *observer) Operators(tell func(plan.OperatorFigures)) {
 			n.figures.In += n.passed
 			n.passed = n.figures.In
 		}
-		if n.figures.Out = n.passed; n.Role == prop.Sink {
+		n.figures.Out = n.passed
+		if n.Role == prop.Sink {
 			n.figures.Out = n.figures.In
 		}
 	}

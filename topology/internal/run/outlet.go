@@ -35,7 +35,8 @@ func (o *Outlet[K, V]) Send(r *Record[K, V]) error {
 }
 
 func (o *Outlet[K, V]) take() (sent uint64) {
-	sent, o.taken = o.sent-o.taken, o.sent
+	sent = o.sent - o.taken
+	o.taken = o.sent
 	return sent
 }
 
@@ -72,10 +73,13 @@ func Next[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
 				return nil
 			}
 		}
-		direct[j], examined[j] = to, measured(i, id, to)
+		direct[j] = to
+		examined[j] = measured(i, id, to)
 	}
 	o := &Outlet[K, V]{observer: &i.observer, node: i.nodes.byID[n.ID], direct: fanOut(i, n, direct, ids), examined: fanOut(i, n, examined, ids)}
-	o.To, o.examining, o.node.outlet = o.direct, o.examine, o
+	o.To = o.direct
+	o.examining = o.examine
+	o.node.outlet = o
 	return o
 }
 

@@ -30,7 +30,7 @@ func Overwrites(g *graph.Graph, code []Code, operator int) string {
 	for next, j := []int{operator}, 0; j < len(next); j++ {
 		switch n := g.Nodes[next[j]]; {
 		case isTable(n):
-			if update || n.Past == prop.LatestRow && n.Store.Kind == state.KeyValue {
+			if update || (n.Past == prop.LatestRow && n.Store.Kind == state.KeyValue) {
 				places = append(places, "table "+n.Name)
 			}
 		case n.Role != prop.Sink:

@@ -116,7 +116,8 @@ func (i *Instance) takesProvisional(node int) bool {
 
 // sendProvisional passes the current record of a source, which is a provisional result, to the operators that take it.
 func (s *source) sendProvisional(send func() error) error {
-	i, n := s.I, s.I.Graph.Nodes[s.node]
+	i := s.I
+	n := s.I.Graph.Nodes[s.node]
 	p := passageBehind(i.Graph, n)
 	if p.refused && !s.internal {
 		i.Ctx.Dropped(n.Name, plan.DropProvisional, nil)

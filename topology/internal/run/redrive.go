@@ -41,7 +41,8 @@ func RedrivesThrough(g *graph.Graph, n *graph.Node) (topics []string) {
 	}
 	for next, j := []*graph.Node{n}, 0; j < len(next); j++ {
 		for _, reader := range g.Receivers(next[j].ID) {
-			if topics = append(topics, reader.DeadLetters()...); reader.State == prop.Stateless && !slices.Contains(next, reader) {
+			topics = append(topics, reader.DeadLetters()...)
+			if reader.State == prop.Stateless && !slices.Contains(next, reader) {
 				next = append(next, reader)
 			}
 		}
@@ -92,7 +93,8 @@ func (r redriver) open(source int, deadLetter *plan.Record) (process func() (int
 	}
 	r.Redrive = &Redrive{operator: id, redrives: redrives + 1, deadLetter: deadLetter}
 	record := *deadLetter
-	record.Headers, record.Timestamp = own, timestamp
+	record.Headers = own
+	record.Timestamp = timestamp
 	if about[plan.HeaderInput] != nil {
 		return r.enterInput(&record, about)
 	}
@@ -102,10 +104,12 @@ func (r redriver) open(source int, deadLetter *plan.Record) (process func() (int
 // enterSource is the rest of open for a dead letter with a source record.
 func (r redriver) enterSource(source int, record *plan.Record, about map[string][]byte) (process func() (int, error), err error) {
 	redrive := r.Redrive
-	if record.Offset, err = strconv.ParseInt(string(about[plan.HeaderOffset]), 10, 64); err != nil {
+	record.Offset, err = strconv.ParseInt(string(about[plan.HeaderOffset]), 10, 64)
+	if err != nil {
 		return nil, fmt.Errorf("the headers of the dead letter are damaged: %w", err)
 	}
-	if redrive.path = r.pathTo(redrive.operator, r.part.Sources[source]); redrive.path == nil {
+	redrive.path = r.pathTo(redrive.operator, r.part.Sources[source])
+	if redrive.path == nil {
 		return nil, fmt.Errorf("operator %q, which failed on the record before, does not get the records of this topic any more, "+
 			"or only through operators that would count the record twice: redrive it with the earlier version of the program", about[plan.HeaderOperator])
 	}
@@ -121,7 +125,8 @@ func (r redriver) enterSource(source int, record *plan.Record, about map[string]
 
 // enterInput is the rest of open for a dead letter with the input of an operator.
 func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (process func() (int, error), err error) {
-	redrive, input := r.Redrive, r.entries[string(about[plan.HeaderInput])]
+	redrive := r.Redrive
+	input := r.entries[string(about[plan.HeaderInput])]
 	if input.inlet != nil {
 		redrive.path = r.pathTo(redrive.operator, input.node)
 	}
@@ -143,7 +148,8 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 	})
 	return func() (int, error) {
 		r.nodes.byID[input.node].streak.entered++
-		r.record, r.Stamp = nil, r.Ctx.Advance(record, plan.NoTime)
+		r.record = nil
+		r.Stamp = r.Ctx.Advance(record, plan.NoTime)
 		return 1, send()
 	}, err
 }
@@ -152,8 +158,10 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 // reason as its error.
 func (r redriver) giveBack(deadLetter *plan.Record, reason error) error {
 	own, about := plan.SplitDeadLetter(deadLetter.Headers)
-	operator, returned := string(about[plan.HeaderOperator]), *deadLetter
-	returned.Headers, returned.Timestamp = own[:len(own):len(own)], r.Ctx.WallTime()
+	operator := string(about[plan.HeaderOperator])
+	returned := *deadLetter
+	returned.Headers = own[:len(own):len(own)]
+	returned.Timestamp = r.Ctx.WallTime()
 	for _, h := range deadLetter.Headers[len(own):] {
 		switch h.Key {
 		case plan.HeaderApp: // the task adds it
@@ -184,12 +192,14 @@ func (r redriver) pathTo(operator, from int) map[int]bool {
 		}
 		path[id] = false
 		for _, input := range r.Graph.Nodes[id].Flows() {
-			if visit(input); path[input] {
+			visit(input)
+			if path[input] {
 				path[id] = true
 			}
 		}
 	}
-	if visit(operator); !path[operator] {
+	visit(operator)
+	if !path[operator] {
 		return nil
 	}
 	for id, onPath := range path {
@@ -204,11 +214,12 @@ func (r redriver) pathTo(operator, from int) map[int]bool {
 // if it has state, if it is a processor, which may send any number of records, or if the path forks behind it.
 func (r redriver) canRepeat(n *graph.Node, first bool, path map[int]bool) bool {
 	own := r.nodes.byID[n.ID]
-	hasState := n.State != prop.Stateless || own != nil && len(own.stateful) > 0
+	hasState := n.State != prop.Stateless || (own != nil && len(own.stateful) > 0)
 	if hasState || r.Tables[n.ID] != nil {
 		return false
 	}
-	readers, onPath := r.Graph.Readers(n.ID), 0
+	readers := r.Graph.Readers(n.ID)
+	onPath := 0
 	if !first && (n.Role == prop.Repartition || !slices.Contains(r.part.Nodes, n.ID)) {
 		return len(readers) == 1 // a deploy has put a topic into the path, and the task behind it does not know the path
 	}

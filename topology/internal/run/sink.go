@@ -15,7 +15,9 @@ import (
 //go:noinline
 func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 	key, value := make([]byte, 0, 64), make([]byte, 0, 256)
-	ctx, out, appendValue := in.I.Ctx, new(plan.Record), in.Value.Append
+	ctx := in.I.Ctx
+	out := new(plan.Record)
+	appendValue := in.Value.Append
 	if stamps != nil && stamps.handover == nil {
 		appendValue = ValueEncoder(in.I, stamps.node.Inputs[0], in.Value)
 	}
@@ -89,8 +91,10 @@ func newStamper(i *Instance, n *graph.Node) *stamper {
 // add adds the header. A record in a repartition topic gets its stamp even if this program has no use for it, because the next one may: a deploy
 // can add an operator that sorts the unread records, or a window that begins at the time which their reader has reached.
 func (s *stamper) add(r *plan.Record) {
-	stamp, step := s.i.Stamp, s.i.steps
-	if s.i.steps++; s.node.InSequence {
+	stamp := s.i.Stamp
+	step := s.i.steps
+	s.i.steps++
+	if s.node.InSequence {
 		step = s.keepSequence(&stamp, step)
 	}
 	if s.handover != nil {
@@ -108,18 +112,22 @@ func (s *stamper) add(r *plan.Record) {
 // in front of theirs, a table there would keep the wrong row for ever.
 func (s *stamper) keepSequence(stamp *plan.Stamp, step uint64) uint64 {
 	if behind, late := s.i.Time.BehindLatest(); late && s.latest.Compare(&behind) < 0 { // unlike s.latest, this outlasts a restart
-		s.latest, s.latestStep = behind, 0
+		s.latest = behind
+		s.latestStep = 0
 	}
 	last := s.latest
 	if stamp.Offset == last.Offset && len(stamp.Path) > len(last.Path) { // it may have branched off before that step, as for a call
 		last.Path = string(plan.AppendStep([]byte(last.Path), s.latestStep))
 	}
 	if order := stamp.Compare(&last); order < 0 {
-		stamp.Turn, stamp.Origin, step = s.latest, plan.Exempt, s.latestStep+1
+		stamp.Turn = s.latest
+		stamp.Origin = plan.Exempt
+		step = s.latestStep + 1
 	} else if order == 0 {
 		step = max(step, s.latestStep+1)
 	}
-	s.latest, s.latestStep = stamp.Turn, step
+	s.latest = stamp.Turn
+	s.latestStep = step
 	return step
 }
 
@@ -131,7 +139,8 @@ func emitNow(at *site, to int, out *plan.Record, rejected error) bool {
 	if !at.lags || out.Timestamp == now {
 		return false
 	}
-	if out.Timestamp = now; ctx.Emit(to, out) != nil {
+	out.Timestamp = now
+	if ctx.Emit(to, out) != nil {
 		return false
 	}
 	ctx.Warn(at.Operator, fmt.Errorf("the topic rejected the timestamp of a result, which was written with the current time: %w", rejected))

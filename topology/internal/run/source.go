@@ -38,7 +38,8 @@ type source struct {
 
 func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
 	s := &source{site: newSite(i, n, t.policy), index: index, blockSize: statelessBlock, internal: n.Role == prop.Repartition}
-	s.before, s.isolating = i.before[n.ID], i.Ctx.Isolating()
+	s.before = i.before[n.ID]
+	s.isolating = i.Ctx.Isolating()
 	s.lags = false // the records of a topic are source records
 	if len(i.part.Stores) > 0 {
 		s.blockSize = statefulBlock
@@ -46,8 +47,10 @@ func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
 	if s.internal {
 		return s
 	}
-	if s.movesTime = t.MovesTime; t.Ahead != nil {
-		s.ahead, s.aheadLimit = newSite(i, n, t.Ahead.Policy), t.Ahead.Limit
+	s.movesTime = t.MovesTime
+	if t.Ahead != nil {
+		s.ahead = newSite(i, n, t.Ahead.Policy)
+		s.aheadLimit = t.Ahead.Limit
 		s.ahead.lags = false
 	}
 	return s
@@ -75,7 +78,8 @@ func (s *source) latest() int64 {
 // aggregate, that is only its key, and combined is the number of records for which it stands.
 func (s *source) forSerdes(r *plan.Record) (_ *plan.Record, combined int64) {
 	if s.internal {
-		if combined = plan.PartialOf(r); combined > 0 {
+		combined = plan.PartialOf(r)
+		if combined > 0 {
 			s.keyOnly = plan.Record{Key: r.Key, Timestamp: r.Timestamp}
 			r = &s.keyOnly
 		}
@@ -192,7 +196,9 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 						return j, err
 					}
 				}
-				if i.Stamp, i.steps = i.Ctx.Advance(i.record, info.eventTime), 0; info.combined > 0 {
+				i.Stamp = i.Ctx.Advance(i.record, info.eventTime)
+				i.steps = 0
+				if info.combined > 0 {
 					err = s.merge(info.combined, merge)
 				} else if info.provisional {
 					err = s.sendProvisional(send)
@@ -223,7 +229,8 @@ var errNoMerger = errors.New("no aggregation of this program can merge it: proce
 // merge passes the current record of a repartition topic, which is a partial aggregate of some records, to its aggregation. send
 // calls that operator with the key and the time of the record.
 func (s *source) merge(records int64, send func(to any) error) error {
-	i, n := s.I, s.I.Graph.Nodes[s.node]
+	i := s.I
+	n := s.I.Graph.Nodes[s.node]
 	if n.Aggregation == graph.None {
 		return s.undecodable(fmt.Errorf("the record is an aggregate of %d records, but %w", records, errNoMerger))
 	}

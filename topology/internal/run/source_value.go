@@ -80,7 +80,8 @@ const (
 //
 //go:noinline
 func ValueEncoder[V any](i *Instance, from int, values Serde[V]) func([]byte, V) ([]byte, error) {
-	t, format := reflect.TypeFor[V](), values.Name()
+	t := reflect.TypeFor[V]()
+	format := values.Name()
 	if t.Kind() != reflect.Struct || !strings.HasPrefix(format, "json(") || !hasSourceValues(i, from, format) || decodesItself(t, map[reflect.Type]bool{}) {
 		return values.Append
 	}

@@ -84,10 +84,16 @@ func (s *TimerService) Fire(q TimerQueue) error { return s.Aside(q.Fire) }
 // Aside runs work that does not belong to the current record.
 func (s *TimerService) Aside(work func() error) error {
 	at := s.at
-	stamp, record, redrive := at.Stamp, at.record, at.Redrive
-	at.record, at.Redrive = nil, nil // neither errors nor results belong to the current record
+	stamp := at.Stamp
+	record := at.record
+	redrive := at.Redrive
+	// neither errors nor results belong to the current record
+	at.record = nil
+	at.Redrive = nil
 	err := work()
-	at.Stamp, at.record, at.Redrive = stamp, record, redrive
+	at.Stamp = stamp
+	at.record = record
+	at.Redrive = redrive
 	return err
 }
 
@@ -100,7 +106,7 @@ func (s *TimerService) fireBefore(r *plan.Record, eventTime int64) (done bool, e
 		if err != nil {
 			return false, err
 		}
-		if time := s.next - 1; time > turn.Time || time == turn.Time && first.rank > turn.Rank {
+		if time := s.next - 1; time > turn.Time || (time == turn.Time && first.rank > turn.Rank) {
 			break
 		}
 		if fired && s.ctx.Interrupted() {
@@ -155,7 +161,8 @@ func HoldForTimers(q TimerQueue, w plan.Watermark) plan.Watermark {
 	if err != nil { // the next punctuation reports it
 		return plan.Watermark{Time: plan.NoTime, Busy: true}
 	}
-	if w = (plan.Watermark{Time: min(w.Time, due-1), Busy: w.Busy || due <= w.Time}); due != Never {
+	w = plan.Watermark{Time: min(w.Time, due-1), Busy: w.Busy || due <= w.Time}
+	if due != Never {
 		w.Due = max(1, due)
 	}
 	return w
@@ -177,7 +184,8 @@ func (s *TimerService) WorkOff(step func() (worked bool, err error)) error {
 
 // ContinueLater asks for a punctuation, because work is left that is due.
 func (s *TimerService) ContinueLater() {
-	if s.yielded = true; s.unfinishedSince == 0 {
+	s.yielded = true
+	if s.unfinishedSince == 0 {
 		s.unfinishedSince = max(1, s.ctx.WallTime())
 	}
 	s.ctx.(plan.CallContext).WakeAt(0)

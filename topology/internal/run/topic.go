@@ -45,13 +45,15 @@ type Ahead struct {
 //go:noinline
 func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 	t := NewWrittenTopic(spec)
-	t.NewCodec, t.timeInValue = sourceCodecs(t, t.NewCodec, eventTime), eventTime != nil
+	t.NewCodec = sourceCodecs(t, t.NewCodec, eventTime)
+	t.timeInValue = eventTime != nil
 	t.read = func(s *source, n *graph.Node) sourceFuncs {
 		eventTime := eventTime
 		if s.internal { // the repartition of a source: its records have their event time as the timestamp
 			eventTime = nil
 		}
-		keys, values := serde.Bind(spec.Key, placeOf(s.I, n, true)), serde.Bind(spec.Value, placeOf(s.I, n, false))
+		keys := serde.Bind(spec.Key, placeOf(s.I, n, true))
+		values := serde.Bind(spec.Value, placeOf(s.I, n, false))
 		s.ids = plan.SchemaIDsOf(keys, values)
 		decode := recordDecoder(decodeFunc(keys, s.blockSize), valueDecoder(s, values, eventTime != nil), eventTime)
 		return readTopic(s, decode, Next[K, V](s.I, n))

@@ -27,7 +27,8 @@ func (s *source) sendTraced(headers *[]plan.Header, value any, send func() error
 	parent, sampled := plan.SampledTraceOf(*headers)
 	if carrier, ok := value.(plan.TraceCarrier); ok {
 		if own := carrier.Trace(); own.Parent != "" {
-			parent, sampled = own, plan.IsSampled(own.Parent)
+			parent = own
+			sampled = plan.IsSampled(own.Parent)
 		}
 	}
 	if !sampled {
@@ -40,11 +41,14 @@ func (s *source) sendTraced(headers *[]plan.Header, value any, send func() error
 	if trace.Parent == "" { // the header is not valid
 		return send()
 	}
-	*headers, i.Trace, i.dropped = plan.WithTrace(*headers, trace), &trace, nil
+	*headers = plan.WithTrace(*headers, trace)
+	i.Trace = &trace
+	i.dropped = nil
 	failure := errPanicked
 	defer func() {
 		end(failure)
-		i.Trace, i.dropped = nil, nil
+		i.Trace = nil
+		i.dropped = nil
 	}()
 	err = send()
 	failure = errors.Join(err, i.dropped)
@@ -66,7 +70,8 @@ func (i *Instance) Resume(headers []plan.Header) (former *report.TraceContext) {
 	if i.Tracer == nil {
 		return nil
 	}
-	former, i.Trace = i.Trace, nil
+	former = i.Trace
+	i.Trace = nil
 	if trace, sampled := plan.SampledTraceOf(headers); sampled {
 		i.Trace = &trace
 	}

@@ -174,12 +174,14 @@ func randomJSON(r *rand.Rand, t reflect.Type, depth int) string {
 // agrees checks that encoding/json accepts what the fast decoder accepts, with the same value.
 func agrees(t *testing.T, typ reflect.Type, src []byte) {
 	t.Helper()
-	got, want, reused := reflect.New(typ).Interface(), reflect.New(typ).Interface(), bytes.Clone(src)
+	got := reflect.New(typ).Interface()
+	want := reflect.New(typ).Interface()
+	reused := bytes.Clone(src)
 	if !decode(reused, got) {
 		return
 	}
 	clear(reused) // as the engine does
-	if err := json.Unmarshal(src, want); err != nil || !reflect.DeepEqual(got, want) && !repeatsAField(src) {
+	if err := json.Unmarshal(src, want); err != nil || (!reflect.DeepEqual(got, want) && !repeatsAField(src)) {
 		t.Errorf("%v: decoding %.300q gave %+v, want %+v, %v", typ, src, reflect.ValueOf(got).Elem(), reflect.ValueOf(want).Elem(), err)
 	}
 }
@@ -194,9 +196,11 @@ func repeatsAField(src []byte) bool {
 // FuzzDecode compares the fast decoder with encoding/json, for many types.
 func FuzzDecode(f *testing.F) {
 	f.Add(uint16(0), []byte(eventJSON))
-	r, types := rand.New(rand.NewPCG(1, 2)), make([]reflect.Type, 512)
+	r := rand.New(rand.NewPCG(1, 2))
+	types := make([]reflect.Type, 512)
 	for n := range types {
-		if types[n] = typeNumber(n); n < 64 {
+		types[n] = typeNumber(n)
+		if n < 64 {
 			f.Add(uint16(n), []byte(randomJSON(r, types[n], 4)))
 		}
 	}
@@ -206,13 +210,15 @@ func FuzzDecode(f *testing.F) {
 func TestAgreesForRandomTypes(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for n := range 600 {
-		typ, inputs := typeNumber(n), 20
+		typ := typeNumber(n)
+		inputs := 20
 		if n < len(declaredTypes) {
 			inputs = 1000
 		}
 		for range inputs {
 			src := randomJSON(r, typ, 4)
-			if at := r.IntN(len(src) + 1); r.IntN(4) == 0 {
+			at := r.IntN(len(src) + 1)
+			if r.IntN(4) == 0 {
 				src = src[:at] + pick(r, oddJSON...) + src[min(at+r.IntN(3), len(src)):]
 			}
 			agrees(t, typ, []byte(src))

@@ -125,14 +125,16 @@ func TestApicurioAndJava(t *testing.T) {
 	}
 	line := thirdparty.Java(thirdparty.ApicurioJars(t), "testdata/Writer.java")
 	java := exec.CommandContext(t.Context(), line[0], line[1:]...)
-	java.Stdin, java.Stderr = &jobs, t.Output()
+	java.Stdin = &jobs
+	java.Stderr = t.Output()
 	out, err := java.Output()
 	must(t, err)
 	for i, answer := range strings.Split(strings.TrimSpace(string(out)), "\n") {
 		if javaCases[i].format == sr.TypeProtobuf {
 			answer = "00" + answer // the first message
 		}
-		if records[i].Data, err = hex.AppendDecode(records[i].Data, []byte(answer)); err != nil {
+		records[i].Data, err = hex.AppendDecode(records[i].Data, []byte(answer))
+		if err != nil {
 			t.Errorf("%s: Java cannot write it: %.300s", javaCases[i].name, answer)
 		}
 	}
@@ -165,9 +167,11 @@ func TestRecordedApicurioAndJava(t *testing.T) {
 func checkJavaRecords(r *registry, records []javaRecord) {
 	t, client := r.t, schemas.Of(r.to)
 	for i, c := range javaCases {
-		read, want := readsJSON(schema.Avro[placed](), false), `{"ID":"a"}`
+		read := readsJSON(schema.Avro[placed](), false)
+		want := `{"ID":"a"}`
 		if c.format == sr.TypeProtobuf {
-			read, want = readsJSON(schema.Protobuf[Customer](), false), `{"name":"a"}`
+			read = readsJSON(schema.Protobuf[Customer](), false)
+			want = `{"name":"a"}`
 		}
 		if got, err := read(r, records[i].Data); got != want || err != nil {
 			t.Errorf("%s: a serde reads %s with %v", c.name, got, err)

@@ -68,7 +68,8 @@ func TestAnOutageMakesEveryPolicyWait(t *testing.T) {
 		}
 	}
 	encode := c.add("customers", sr.TypeAvro, avroRecord("Customer", nameField))
-	out, top := topology.NewTopic("out", serde.String, serde.String), topology.New()
+	out := topology.NewTopic("out", serde.String, serde.String)
+	top := topology.New()
 	top.From(topology.NewTopic("plain", serde.String, serde.String)).To(out)
 	for name, policy := range policies {
 		top.From(topology.NewTopic(name, serde.String, schema.Avro[customer]()), topology.OnError(policy)).
@@ -98,7 +99,8 @@ func TestAnOutageMakesEveryPolicyWait(t *testing.T) {
 	for _, r := range awaitRecords(c, out, func(all []*topology.Record[string, string]) bool { return len(all) == 5 }) {
 		got = append(got, r.Value)
 	}
-	if slices.Sort(got[1:]); !slices.Equal(got, []string{"plain", "fail", "letter", "retry", "skip"}) {
+	slices.Sort(got[1:])
+	if !slices.Equal(got, []string{"plain", "fail", "letter", "retry", "skip"}) {
 		t.Errorf("the output is %q", got)
 	}
 	if letters := all(c, topology.NewTopic("dead", serde.Bytes, serde.Bytes)); len(letters) > 0 || changes.Load() > 0 {
@@ -111,7 +113,8 @@ func TestTheStartChecksTheOutput(t *testing.T) {
 	c := newCluster(t, 1, "in", "good", "bad")
 	c.add("bad-value", sr.TypeAvro, avroRecord("Customer", `{"name":"name","type":"long"}`))
 	good := topology.NewTopic("good", serde.String, schema.Avro[customer](schema.Register()))
-	in, top := topology.NewTopic("in", serde.String, serde.JSON[customer]()), topology.New()
+	in := topology.NewTopic("in", serde.String, serde.JSON[customer]())
+	top := topology.New()
 	customers := top.From(in)
 	customers.To(good)
 	built, err := top.Build()
@@ -163,7 +166,8 @@ func TestTheStartChecksTheOutput(t *testing.T) {
 // inHeader moves the schema ids of a record to its headers.
 func inHeader(r rawRecord) rawRecord {
 	r.Headers = []record.Header{{Key: plan.HeaderKeySchemaID, Value: r.Key[:5]}, {Key: plan.HeaderValueSchemaID, Value: r.Value[:5]}}
-	r.Key, r.Value = r.Key[5:], r.Value[5:]
+	r.Key = r.Key[5:]
+	r.Value = r.Value[5:]
 	return r
 }
 
@@ -182,7 +186,8 @@ func TestTablesOfWholeTopicsFindEveryVersionOfAKey(t *testing.T) {
 		rawRecord{"homes", 0, 6, now(`{"name":"cyd"}`), nil, nil},
 		rawRecord{Topic: "visits", Value: []byte("ada")}, rawRecord{Topic: "visits", Value: []byte("cyd")}, rawRecord{Topic: "visits", Value: []byte("bob")},
 	)
-	homes, out := topology.NewTopic("homes", schema.Avro[customer](), schema.JSON[address]()), topology.NewTopic("out", serde.String, serde.String)
+	homes := topology.NewTopic("homes", schema.Avro[customer](), schema.JSON[address]())
+	out := topology.NewTopic("out", serde.String, serde.String)
 	top := topology.New()
 	top.From(topology.NewTopic("visits", serde.String, serde.String)).
 		LeftJoinGlobal(top.Global(homes), func(name string) customer { return customer{name} }, func(name string, a address, _ bool) string { return name + ":" + a.City }).
@@ -192,7 +197,8 @@ func TestTablesOfWholeTopicsFindEveryVersionOfAKey(t *testing.T) {
 	for _, r := range awaitRecords(c, out, func(all []*topology.Record[string, string]) bool { return len(all) == 3 }) {
 		got = append(got, r.Value)
 	}
-	if slices.Sort(got); !slices.Equal(got, []string{"ada:Lima", "bob:Rome", "cyd:"}) {
+	slices.Sort(got)
+	if !slices.Equal(got, []string{"ada:Lima", "bob:Rome", "cyd:"}) {
 		t.Errorf("the output is %q", got)
 	}
 	await.True(t, "the invalid key is a problem", func() bool {
@@ -213,8 +219,10 @@ func TestAJoinMeetsEveryVersionOfAKey(t *testing.T) {
 	r := newRegistry(t)
 	old := r.add("homes-key", sr.TypeAvro, avroRecord("Customer", nameField))
 	now := r.add("visits-key", sr.TypeAvro, avroRecord("Visitor", regionField+","+nameField))
-	homes, visits := topology.NewTopic("homes", schema.Avro[customer](), serde.String), topology.NewTopic("visits", schema.Avro[customer](), serde.String)
-	out, top := topology.NewTopic("out", serde.JSON[customer](), serde.String), topology.New(topology.OnError(topology.DeadLetter("dead")))
+	homes := topology.NewTopic("homes", schema.Avro[customer](), serde.String)
+	visits := topology.NewTopic("visits", schema.Avro[customer](), serde.String)
+	out := topology.NewTopic("out", serde.JSON[customer](), serde.String)
+	top := topology.New(topology.OnError(topology.DeadLetter("dead")))
 	top.From(visits).JoinTable(top.From(homes).ToTable("homes"), func(visit, home string) string { return home }).To(out)
 	for _, key := range [][]byte{old(`{"name":""}`), now(`{"name":""}`)} { // streamtest does not wait for a slow registry
 		_, err := patiently(t, func() (customer, error) { return homes.Using(r.to).Key.Decode(key) })
@@ -280,7 +288,8 @@ func TestAShortOutageKeepsTheOrder(t *testing.T) {
 	now := time.Now().UnixMilli()
 	c.produce(rawRecord{"early", 0, now - 2000, nil, []byte("1"), nil}, rawRecord{"early", 0, now - 1000, nil, []byte("2"), nil},
 		rawRecord{"late", 0, now, nil, []byte("3"), nil})
-	out, top := topology.NewTopic("out", serde.String, serde.String), topology.New()
+	out := topology.NewTopic("out", serde.String, serde.String)
+	top := topology.New()
 	top.From(topology.NewTopic("early", serde.String, serde.String)).
 		Merge(top.From(topology.NewTopic[string, string]("late", serde.String, flaky{serde.String, new(atomic.Bool)}))).InOrder().To(out)
 	c.run(top)
@@ -323,7 +332,8 @@ func TestMistakesOfTheProgram(t *testing.T) {
 // A reader prefers the header to the prefix, so the id of the input must not stay on a result.
 func TestResultsLoseTheSchemaHeadersOfTheirInput(t *testing.T) {
 	t.Parallel()
-	out, top := topology.NewTopic("out", serde.String, schema.Avro[string](schema.Register())), topology.New()
+	out := topology.NewTopic("out", serde.String, schema.Avro[string](schema.Register()))
+	top := topology.New()
 	c := newCluster(t, 1, "in", "out")
 	c.produce(inHeader(rawRecord{Topic: "in", Key: []byte("12345key"), Value: []byte("12345value")}))
 	top.From(topology.NewTopic("in", serde.String, serde.String)).To(out)

@@ -68,8 +68,10 @@ func Avro[T any](opts ...Option) serde.Serde[T] {
 		if o.definition != "" {
 			return c, c.define(o)
 		}
-		if c.own, c.underivable = avroOf[T](o.name); c.underivable != nil {
-			o.name, c.underivable = cmp.Or(o.name, c.goType.Name()), fmt.Errorf("%w: correct the type, or give the serde a schema.Definition", c.underivable)
+		c.own, c.underivable = avroOf[T](o.name)
+		if c.underivable != nil {
+			o.name = cmp.Or(o.name, c.goType.Name())
+			c.underivable = fmt.Errorf("%w: correct the type, or give the serde a schema.Definition", c.underivable)
 			if o.register {
 				return nil, c.underivable
 			}
@@ -110,7 +112,8 @@ type avroCodec struct {
 }
 
 func (c *avroCodec) define(o *options) (err error) {
-	if c.own, err = strict.Parse(o.definition); err == nil {
+	c.own, err = strict.Parse(o.definition)
+	if err == nil {
 		c.defined, err = avro.Parse(o.definition)
 	}
 	if err != nil {

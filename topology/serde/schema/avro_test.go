@@ -64,7 +64,8 @@ func checkWrites(t *testing.T, format sr.SchemaType, cases []writeCase) {
 			r := newRegistry(t)
 			r.add("t-value", format, c.text)
 			got, err := c.write(r)
-			if wantError(t, err, c.err); got != c.want {
+			wantError(t, err, c.err)
+			if got != c.want {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
 		})
@@ -90,9 +91,13 @@ func TestAvroUnionsOfRecords(t *testing.T) {
 	type Refund struct {
 		ID string `avro:"id"`
 	}
-	charge, refund, fee := avroRecord("Charge", idField), avroRecord("Refund", idField), avroRecord("Fee", nameField)
-	alike, distinct := holding(`["null",`+charge+`,`+refund+`]`), holding(`["null",`+fee+`,`+charge+`]`)
-	byName, byFields := readsJSON(heldAs[*Refund](), false), readsJSON(heldAs[*placed](), false)
+	charge := avroRecord("Charge", idField)
+	refund := avroRecord("Refund", idField)
+	fee := avroRecord("Fee", nameField)
+	alike := holding(`["null",` + charge + `,` + refund + `]`)
+	distinct := holding(`["null",` + fee + `,` + charge + `]`)
+	byName := readsJSON(heldAs[*Refund](), false)
+	byFields := readsJSON(heldAs[*placed](), false)
 	checkReads(t, sr.TypeAvro, []readCase{
 		{"the branch with the name", alike, `{"v":{"shop.Refund":{"id":"1"}}}`, byName, `{"V":{"ID":"1"}}`, ""},
 		{"a branch with another name", alike, `{"v":{"shop.Charge":{"id":"1"}}}`, byName, "", `field "v" is a "shop.Charge"`},
@@ -185,7 +190,8 @@ func TestAvroKeysDoNotMerge(t *testing.T) {
 		Next *chain `avro:"next"`
 	}
 	wide := avroRecord("customer", nameField+","+regionField)
-	key, defined := readsJSON(schema.Avro[customer](), true), readsJSON(schema.Avro[customer](schema.Definition(wide)), true)
+	key := readsJSON(schema.Avro[customer](), true)
+	defined := readsJSON(schema.Avro[customer](schema.Definition(wide)), true)
 	with := func(field string) string { return avroRecord("C", nameField+`,{"name":"x",`+field+`}`) }
 	checkReads(t, sr.TypeAvro, []readCase{
 		{"below an alias", holding(wide), `{"v":{"name":"a","region":"us"}}`, readsJSON(schema.Avro[renamed](), true), "", `a value in field "v.region"`},
@@ -224,7 +230,8 @@ func TestAvroUnitsOfTime(t *testing.T) {
 
 func TestADefinitionMustFitItsGoType(t *testing.T) {
 	t.Parallel()
-	short, long := avroRecord("cancelled", idField), avroRecord("placed", idField+","+nameField)
+	short := avroRecord("cancelled", idField)
+	long := avroRecord("placed", idField+","+nameField)
 	checkWrites(t, sr.TypeAvro, []writeCase{
 		{"it lacks a field", short, writes(schema.Avro[cancelled](schema.Definition(short)), false, cancelled{"1", "late"}), "", `field "reason" of the Go type is not in`},
 		{"the Go type lacks a field", long, writes(schema.Avro[placed](schema.Definition(long)), false, placed{"1"}), "", `start: schema_test.placed in subject "t-value"`},
@@ -236,7 +243,8 @@ func TestAvroValuesSurviveARepartition(t *testing.T) {
 	r := newRegistry(t)
 	encode := r.add("in-value", sr.TypeAvro, holding(`["long","bytes",{"type":"fixed","name":"D","size":2,"logicalType":"decimal","precision":4,"scale":2}]`))
 	var seen []string
-	in, top := topology.NewTopic("in", serde.String, heldAs[any]()), topology.New()
+	in := topology.NewTopic("in", serde.String, heldAs[any]())
+	top := topology.New()
 	top.From(in).Repartition("again").Peek(func(h holder[any]) { seen = append(seen, fmt.Sprintf("%T %v", h.V, h.V)) })
 	d := streamtest.New(t, top, streamtest.SchemaRegistry(r.to))
 	for _, text := range []string{`9007199254740993`, `"\u00ff"`, `12.5`} {

@@ -147,7 +147,9 @@ func (c *cluster) output() (records []rawRecord) {
 		if r.Topic == "events-copy" {
 			name += string(r.Value)
 		}
-		if r.Timestamp, r.Headers = 0, plan.WithoutHandover(r.Headers); len(r.Headers) == 0 {
+		r.Timestamp = 0
+		r.Headers = plan.WithoutHandover(r.Headers)
+		if len(r.Headers) == 0 {
 			r.Headers = nil
 		}
 		last[name] = r
@@ -172,7 +174,8 @@ func TestApicurioAndConfluentPython(t *testing.T) {
 }
 
 func exchangeWithPython(c *cluster, record bool) {
-	t, interpreter := c.t, thirdparty.Python(c.t)
+	t := c.t
+	interpreter := thirdparty.Python(c.t)
 	python := func(command string, more ...string) string {
 		cmd := exec.CommandContext(t.Context(), interpreter, append([]string{"-B", "testdata/confluent.py", command, c.config.Bootstrap[0], c.to.URLs[0]}, more...)...)
 		cmd.Stderr = t.Output()
@@ -229,7 +232,8 @@ func TestRecordedConfluentPython(t *testing.T) {
 	for _, topic := range shopInputs[:3] {
 		partitions := map[string]bool{}
 		for _, r := range recorded.Input {
-			if i := slices.IndexFunc([]string{"ada", "bob", "cyd"}, func(name string) bool { return bytes.Contains(r.Key, []byte(name)) }); r.Topic == topic {
+			i := slices.IndexFunc([]string{"ada", "bob", "cyd"}, func(name string) bool { return bytes.Contains(r.Key, []byte(name)) })
+			if r.Topic == topic {
 				partitions[fmt.Sprint(i, r.Partition)] = true
 			}
 		}

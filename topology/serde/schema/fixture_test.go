@@ -31,7 +31,7 @@ func must(t testing.TB, err error) {
 // wantError checks that err contains a text, or that it is nil if the text is "".
 func wantError(t testing.TB, err error, text string) {
 	t.Helper()
-	if (err == nil) != (text == "") || err != nil && !strings.Contains(err.Error(), text) {
+	if (err == nil) != (text == "") || (err != nil && !strings.Contains(err.Error(), text)) {
 		t.Errorf("the error is %v, want %q", err, text)
 	}
 }
@@ -166,7 +166,8 @@ func awaitRecords[K, V any](c *cluster, topic topology.Topic[K, V], done func([]
 	defer cancel()
 	for r, err := range stream.Read(ctx, c.config, topic) {
 		must(c.t, err)
-		if records = append(records, r); done(records) {
+		records = append(records, r)
+		if done(records) {
 			return records
 		}
 	}

@@ -104,7 +104,9 @@ func correctJSONTypes(t reflect.Type, corrected map[reflect.Type]*infer.Schema, 
 	case t.Kind() == reflect.Map:
 		correctJSONTypes(t.Elem(), corrected, seen)
 		if s, err := infer.ForType(t, &infer.ForOptions{TypeSchemas: corrected}); err == nil { // the caller finds the error again
-			s.Type, s.Types, corrected[t] = "", []string{"null", "object"}, s
+			s.Type = ""
+			s.Types = []string{"null", "object"}
+			corrected[t] = s
 		}
 	case t.Kind() == reflect.Struct:
 		for f := range t.Fields() {

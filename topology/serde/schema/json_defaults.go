@@ -63,7 +63,7 @@ type completer struct {
 // value reads a value to which some schemas apply.
 func (c *completer) value(of []*jsonschema.Schema) error {
 	kind := c.PeekKind()
-	if kind != '{' && kind != '[' || len(of) == 0 {
+	if (kind != '{' && kind != '[') || len(of) == 0 {
 		return c.SkipValue()
 	}
 	var items []*jsonschema.Schema
@@ -106,7 +106,9 @@ func (c *completer) members(missing map[string][]*jsonschema.Schema) error {
 		if i := slices.IndexFunc(all, func(s *jsonschema.Schema) bool { return s.Default != nil && *s.Default != nil }); i >= 0 {
 			object, _ := json.Marshal(map[string]any{name: *all[i].Default}) // it was JSON before
 			c.out = append(append(c.out, c.data[c.copied:c.InputOffset()]...), comma...)
-			c.out, c.copied, comma = append(c.out, object[1:len(object)-1]...), c.InputOffset(), ","
+			c.out = append(c.out, object[1:len(object)-1]...)
+			c.copied = c.InputOffset()
+			comma = ","
 		}
 	}
 	return nil

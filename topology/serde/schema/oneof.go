@@ -46,7 +46,9 @@ func (s *set) addTypes(t reflect.Type, types []interface{ Name() string }) error
 			return fmt.Errorf("%s: %w", one.name, one.err)
 		}
 		m := *one.members[0]
-		if m.inOneOf, m.field = true, -1; m.subject == nil {
+		m.inOneOf = true
+		m.field = -1
+		if m.subject == nil {
 			m.subject = TopicRecordName
 		}
 		if slices.ContainsFunc(s.members, func(other *member) bool { return other.name == m.name && other.format == m.format }) {
@@ -96,10 +98,13 @@ func (s *set) decodeField(r *reader, t *schemas.Type, data []byte, to any) error
 
 // chosen returns the member whose field is set in the struct of a OneOf, and the pointer to its value.
 func (s *set) chosen(from any) (chosen *member, pointer any, err error) {
-	fields, count := reflect.ValueOf(from).Elem(), 0
+	fields := reflect.ValueOf(from).Elem()
+	count := 0
 	for _, m := range s.members {
 		if field := fields.Field(m.field); !field.IsNil() {
-			chosen, pointer, count = m, m.pointerIn(field), count+1
+			chosen = m
+			pointer = m.pointerIn(field)
+			count++
 		}
 	}
 	if count != 1 {

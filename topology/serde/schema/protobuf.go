@@ -158,7 +158,8 @@ func matchProto(own, other protoreflect.MessageDescriptor, writes bool) (convert
 			case f.Message() != nil && g.Message() != nil && otherCommonType(f.Message(), g.Message()):
 				return false, fmt.Errorf("field %q is a %s in Go and a %.100s in the schema", f.FullName(), f.Message().FullName(), g.Message().FullName())
 			default:
-				if converts = converts || mayChange(f, g); f.Message() != nil && g.Message() != nil {
+				converts = converts || mayChange(f, g)
+				if f.Message() != nil && g.Message() != nil {
 					next = append(next, pair{f.Message(), g.Message()})
 				}
 			}

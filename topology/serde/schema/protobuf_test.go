@@ -23,7 +23,9 @@ func TestProtobufFieldsThatWouldLoseData(t *testing.T) {
 	message := func(fields string) string {
 		return protoHead + `import "google/type/money.proto"; message M {` + fields + `}`
 	}
-	int32s, int64s, strs := schema.Protobuf[wrapperspb.Int32Value](name), schema.Protobuf[wrapperspb.Int64Value](name), schema.Protobuf[wrapperspb.StringValue](name)
+	int32s := schema.Protobuf[wrapperspb.Int32Value](name)
+	int64s := schema.Protobuf[wrapperspb.Int64Value](name)
+	strs := schema.Protobuf[wrapperspb.StringValue](name)
 	lists := schema.Protobuf[fieldmaskpb.FieldMask](name)
 	checkReads(t, sr.TypeProtobuf, []readCase{
 		{"a wider field, a small number", message(`int64 v = 1;`), `{"v":-7}`, readsJSON(int32s, false), `{"value":-7}`, ""},
@@ -45,8 +47,10 @@ func TestProtobufValuesThatWouldChange(t *testing.T) {
 	t.Parallel()
 	name := schema.Name("shop.M")
 	message := func(fields string) string { return protoHead + `message M {` + fields + `}` }
-	values, fields := readsJSON(schema.Protobuf[structpb.Value](name), false), readsJSON(schema.Protobuf[typepb.Field](name), false)
-	notOneof, shifted := message(`string string_value = 3; bool bool_value = 4;`), message(`enum K { TYPE_UNKNOWN = 0; TYPE_FLOAT = 1; OTHER = 3; } K kind = 1;`)
+	values := readsJSON(schema.Protobuf[structpb.Value](name), false)
+	fields := readsJSON(schema.Protobuf[typepb.Field](name), false)
+	notOneof := message(`string string_value = 3; bool bool_value = 4;`)
+	shifted := message(`enum K { TYPE_UNKNOWN = 0; TYPE_FLOAT = 1; OTHER = 3; } K kind = 1;`)
 	otherDefault := `syntax = "proto2"; package shop; message M { optional int32 value = 1 [default = 5]; }`
 	checkReads(t, sr.TypeProtobuf, []readCase{
 		{"one field of a oneof", notOneof, `{"string_value":"a"}`, values, `"a"`, ""},

@@ -76,7 +76,8 @@ func checkValues(own, other protoreflect.MessageDescriptor, data []byte) error {
 		}
 		_, _, start := protowire.ConsumeTag(data)
 		value := data[start:size]
-		if data = data[size:]; wireType == protowire.BytesType {
+		data = data[size:]
+		if wireType == protowire.BytesType {
 			value, _ = protowire.ConsumeBytes(value)
 		}
 		f, g := own.Fields().ByNumber(number), other.Fields().ByNumber(number)
@@ -96,7 +97,7 @@ func checkValues(own, other protoreflect.MessageDescriptor, data []byte) error {
 		switch {
 		case f.Kind() == protoreflect.MessageKind && wireType == protowire.BytesType:
 			err = checkValues(f.Message(), g.Message(), value)
-		case f.Enum() != nil || f.Kind() != g.Kind() && !isText:
+		case f.Enum() != nil || (f.Kind() != g.Kind() && !isText):
 			err = checkIntegers(f, g, value)
 		}
 		if err != nil {
@@ -136,7 +137,8 @@ func checkIntegers(f, g protoreflect.FieldDescriptor, data []byte) error {
 		switch f.Kind() {
 		case protoreflect.Fixed32Kind, protoreflect.Sfixed32Kind:
 			short, n := protowire.ConsumeFixed32(data)
-			raw, size = uint64(short), n
+			raw = uint64(short)
+			size = n
 		case protoreflect.Fixed64Kind, protoreflect.Sfixed64Kind:
 			raw, size = protowire.ConsumeFixed64(data)
 		}

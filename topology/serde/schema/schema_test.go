@@ -40,7 +40,9 @@ func TestReading(t *testing.T) {
 		Name     string `avro:"name,alias=label"`
 		Children []tree `avro:"children"`
 	}
-	avroKey, jsonKey, protoKey := reads(schema.Avro[customer](), true), reads(schema.JSON[customer](), true), reads(schema.Protobuf[Customer](), true)
+	avroKey := reads(schema.Avro[customer](), true)
+	jsonKey := reads(schema.JSON[customer](), true)
+	protoKey := reads(schema.Protobuf[Customer](), true)
 	withRegion := avroRecord("C", nameField+","+regionField)
 	protoRegion := protoHead + `message Customer { string name = 1; string region = 2; }`
 	union := `[` + avroRecord("cancelled", `{"name":"id","type":"string"}`) + `,` + avroRecord("placed", `{"name":"id","type":"string"}`) + `]`
@@ -108,9 +110,14 @@ func TestWriting(t *testing.T) {
 	type nameless struct {
 		Name *string `avro:"name"`
 	}
-	ada, register := customer{"ada"}, schema.Register()
-	one, two, number := avroRecord("customer", nameField), avroRecord("customer", nameField+","+regionField), avroRecord("customer", `{"name":"name","type":"long"}`)
-	value, jsonValue, protoValue := writes(schema.Avro[customer](), false, ada), writes(schema.JSON[customer](), false, ada), writes(schema.Protobuf[Customer](), false, &Customer{Name: "ada"})
+	ada := customer{"ada"}
+	register := schema.Register()
+	one := avroRecord("customer", nameField)
+	two := avroRecord("customer", nameField+","+regionField)
+	number := avroRecord("customer", `{"name":"name","type":"long"}`)
+	value := writes(schema.Avro[customer](), false, ada)
+	jsonValue := writes(schema.JSON[customer](), false, ada)
+	protoValue := writes(schema.Protobuf[Customer](), false, &Customer{Name: "ada"})
 	byTopic := schema.Subject(schema.TopicName)
 	visits := func(at string) []string {
 		return []string{avroRecord("V", `{"name":"kind","type":{"type":"enum","name":"K","symbols":["A","B"]}},{"name":"at","type":`+at+`},`+regionField)}
@@ -153,7 +160,8 @@ func TestWriting(t *testing.T) {
 			r.add("t-key", c.format, text)
 		}
 		got, err := c.write(r)
-		if wantError(t, err, c.err); got != c.want {
+		wantError(t, err, c.err)
+		if got != c.want {
 			t.Errorf("with %s: got %s, want %s", c.versions, got, c.want)
 		}
 	}

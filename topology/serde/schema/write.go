@@ -55,7 +55,8 @@ func (s *set) Prepare(ctx context.Context, at serde.Place, dryRun bool) (string,
 		if err != nil {
 			return "", err
 		}
-		if descriptions = append(descriptions, w.description); !dryRun {
+		descriptions = append(descriptions, w.description)
+		if !dryRun {
 			s.writers.Put(writerKey{m, at}, w)
 		}
 	}
@@ -85,7 +86,8 @@ func (s *set) writer(c *schemas.Client, key writerKey) (*writer, error) {
 	if w, found := s.writers.Known(key); found {
 		return w, nil
 	}
-	m, at := key.member, key.at
+	m := key.member
+	at := key.at
 	return s.writers.Load(c, key, func(ctx context.Context) (*writer, error) { return m.findWriter(ctx, at, false) })
 }
 
@@ -125,7 +127,8 @@ func (s search) run(ctx context.Context, key bool) (*writer, error) {
 		return nil, errors.New("the subject does not exist: register a schema for it, or give the serde the option schema.Register()")
 	}
 	advice := "change the Go type, register a version that fits, or give the serde the option schema.Register()"
-	if slices.Sort(versions); key {
+	slices.Sort(versions)
+	if key {
 		advice = "change the Go type, or write to a new topic, because a new version would move every key to another partition"
 	} else {
 		slices.Reverse(versions)
@@ -212,7 +215,8 @@ func (s search) add(ctx context.Context, hasVersions bool) (*writer, error) {
 	if found.ID == 0 && s.scratch {
 		return s.writerOf(parsed, s.client.Pretend(parsed))
 	} else if found.ID == 0 {
-		if found.ID, err = s.create(ctx, s.subject, own); err != nil {
+		found.ID, err = s.create(ctx, s.subject, own)
+		if err != nil {
 			return nil, err
 		}
 	}

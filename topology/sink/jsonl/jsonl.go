@@ -94,7 +94,8 @@ func (d *dir) completeFormer(ctx context.Context, id sink.Partition) error {
 	}
 	ids, err := d.TopicIDs(ctx, id)
 	for _, other := range ids {
-		if former := (sink.Partition{Topic: id.Topic, TopicID: other, Number: id.Number}); other != id.TopicID && err == nil {
+		former := sink.Partition{Topic: id.Topic, TopicID: other, Number: id.Number}
+		if other != id.TopicID && err == nil {
 			err = d.partition(former).complete()
 		}
 	}
@@ -142,7 +143,8 @@ type line[K, V any] struct {
 func (t target[K, V]) Write(_ context.Context, b sink.Batch[K, V]) error {
 	var text bytes.Buffer
 	var ends []lineEnd
-	e, name := json.NewEncoder(&text), b.Partition.String()
+	e := json.NewEncoder(&text)
+	name := b.Partition.String()
 	for _, r := range b.Records {
 		l := line[K, V]{ID: fmt.Sprintf("%s.%d", name, r.Offset), Time: r.Time, Key: r.Key, Provisional: r.Provisional}
 		if !r.Null {

@@ -46,7 +46,8 @@ func TestProvisionalResultsAreMarked(t *testing.T) {
 
 // A process is killed, and the next one finds a topic with another id, as after a move or a reset.
 func TestFileOfAFormerTopicIsCompleted(t *testing.T) {
-	dir, second := t.TempDir(), sink.Partition{Topic: first.Topic, TopicID: "other"}
+	dir := t.TempDir()
+	second := sink.Partition{Topic: first.Topic, TopicID: "other"}
 	for _, p := range []sink.Partition{first, {Topic: "t.x", TopicID: "third"}, {Topic: "t", TopicID: "fourth", Number: 10}} {
 		if err := Dir[string, int](dir).Write(t.Context(), sink.Batch[string, int]{Partition: p, To: 1, Records: []sink.Record[string, int]{{Key: "a"}}}); err != nil {
 			t.Fatal(err)
@@ -146,7 +147,8 @@ func TestExactlyOnceAtEveryStep(t *testing.T) {
 			var files []string
 			steps = 0
 			old.failpoint = func() {
-				if steps++; steps != stop {
+				steps++
+				if steps != stop {
 					return
 				}
 				files = take(t, dir)
@@ -181,7 +183,9 @@ func TestExactlyOnceAtEveryStep(t *testing.T) {
 }
 
 func TestShortenedFileIsAnError(t *testing.T) {
-	dir, l, now := t.TempDir(), limits{bytes: 100, age: time.Hour}, time.UnixMilli(0)
+	dir := t.TempDir()
+	l := limits{bytes: 100, age: time.Hour}
+	now := time.UnixMilli(0)
 	p := newPartition(dir, "p", l)
 	if err := errors.Join(p.write(0, 1, []byte("a\n"), []lineEnd{{2, 1}}, now), os.Truncate(filepath.Join(p.private, p.own), 1)); err != nil {
 		t.Fatal(err)

@@ -234,7 +234,8 @@ func (p *partition) store(next checkpoint, text []byte) error {
 	if err = checkSize(f, next.size); err == nil {
 		_, err = f.WriteAt(text, next.size)
 	}
-	if next.size += int64(len(text)); err == nil {
+	next.size += int64(len(text))
+	if err == nil {
 		err = errors.Join(f.Truncate(next.size), f.Sync())
 	}
 	if err := errors.Join(err, f.Close()); err != nil {

@@ -99,7 +99,8 @@ func (w *world) start(name string) *procs.Process {
 	}}
 	must(w.t, p.Start())
 	w.t.Cleanup(func() {
-		if p.Kill(); w.t.Failed() {
+		p.Kill()
+		if w.t.Failed() {
 			w.t.Logf("log of %s:\n%s", name, w.log(p))
 		}
 	})
@@ -155,7 +156,7 @@ func TestSuspendedProcessWritesNothing(t *testing.T) {
 	sleeper.Signal(syscall.SIGCONT)
 	await.True(t, "the process notices that its write has failed, or that it has lost the partition", func() bool {
 		group, err := w.client.DescribeGroup(t.Context(), "app")
-		return err == nil && len(group.Members) == 2 || strings.Contains(w.log(sleeper), "a sink has failed")
+		return (err == nil && len(group.Members) == 2) || strings.Contains(w.log(sleeper), "a sink has failed")
 	})
 	must(t, w.send())
 	w.expectEachNumberOnce()

@@ -96,7 +96,8 @@ func pooler(t *testing.T, s *server) string {
 	must(t, os.WriteFile(config, fmt.Appendf(nil, "[databases]\npostgres = host=%[1]s user=postgres\n[pgbouncer]\nunix_socket_dir = %[1]s\n"+
 		"listen_port = 6432\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 3\nserver_round_robin = 1\n", s.Dir), 0o644))
 	cmd := s.Command("postgres", config)
-	cmd.Path, cmd.Args[0] = program, program
+	cmd.Path = program
+	cmd.Args[0] = program
 	must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
 	await.True(t, "PgBouncer answers", func() bool {
@@ -114,7 +115,8 @@ func TestBehindPgBouncer(t *testing.T) {
 	}
 	var wait sync.WaitGroup
 	for n := range int32(6) {
-		target, p := targets[n%2], sink.Partition{Number: n}
+		target := targets[n%2]
+		p := sink.Partition{Number: n}
 		t.Cleanup(func() { _ = target.(interface{ Close() error }).Close() })
 		wait.Go(func() {
 			for i := range 10 {

@@ -80,14 +80,16 @@ func newTarget[K, V, R any](url, name string, row func(K, V) R, upsert bool, opt
 		t.create = t.create || o.create
 		t.rows.deletes = t.rows.deletes && !o.noDeletes
 	}
-	switch t.table, t.mistake = newTable(name, reflect.TypeFor[R](), t.create); {
+	t.table, t.mistake = newTable(name, reflect.TypeFor[R](), t.create)
+	switch {
 	case t.mistake != nil:
 	case row == nil:
 		t.mistake = errors.New("the function for the rows is nil")
 	case upsert && len(t.table.keys) == 0:
 		t.mistake = fmt.Errorf("%v has no key for Upsert: tag its key fields with `db:\",key\"`", reflect.TypeFor[R]())
 	default:
-		t.rows.keys, t.rows.provisional = t.table.keys, t.table.provisional
+		t.rows.keys = t.table.keys
+		t.rows.provisional = t.table.provisional
 		t.config, t.mistake = parseConfig(url)
 		t.mistake = errors.Join(t.mistake, t.rows.check())
 	}
@@ -124,7 +126,8 @@ func (t *target[K, V, R]) connect(ctx context.Context) (_ *pgxpool.Pool, err err
 		return t.pool, t.mistake
 	}
 	if t.pool == nil {
-		if t.pool, err = pgxpool.NewWithConfig(ctx, t.config.Copy()); err != nil {
+		t.pool, err = pgxpool.NewWithConfig(ctx, t.config.Copy())
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -161,7 +164,8 @@ func (t *target[K, V, R]) Close() error {
 	defer t.mu.Unlock()
 	if t.pool != nil {
 		t.pool.Close()
-		t.pool, t.created = nil, false
+		t.pool = nil
+		t.created = false
 	}
 	return nil
 }

@@ -71,7 +71,8 @@ func TestOneWriterOfABatchSucceeds(t *testing.T) {
 		wait.Go(func() {
 			var err error
 			for target, try := open(), 0; !errors.Is(err, sink.ErrFenced); try++ {
-				if err = write(t, target, 0, record{Value: 7}); try == 100 {
+				err = write(t, target, 0, record{Value: 7})
+				if try == 100 {
 					t.Errorf("got %v, want ErrFenced", err)
 					return
 				}
@@ -91,7 +92,8 @@ func TestOneWriterOfABatchSucceeds(t *testing.T) {
 
 func TestOnlyInvalidRowsAreRejected(t *testing.T) {
 	db := database(t)
-	insert, upsert := postgres.Insert(db.URL, "counts", newCount), postgres.Upsert(db.URL, "counts", newCount)
+	insert := postgres.Insert(db.URL, "counts", newCount)
+	upsert := postgres.Upsert(db.URL, "counts", newCount)
 	if err := write(t, insert, 0, record{}); err == nil || errors.Is(err, sink.ErrRejected) {
 		t.Errorf("missing table: got %v", err)
 	}

@@ -63,7 +63,8 @@ func (types columnTypes) texts(row reflect.Value, of columns) (texts [][]byte, e
 	}()
 	texts = make([][]byte, len(of))
 	for i, c := range of {
-		if texts[i], err = types[c.name].text(row.FieldByIndex(c.field)); err != nil {
+		texts[i], err = types[c.name].text(row.FieldByIndex(c.field))
+		if err != nil {
 			return nil, fmt.Errorf("%w: column %q: %w", sink.ErrRejected, c.name, err)
 		}
 	}
@@ -89,7 +90,8 @@ func (t *target[K, V, R]) store(ctx context.Context, tx pgx.Tx, records []sink.R
 			needed = t.table.keys
 		}
 		changes[i].delete = r.Null
-		if changes[i].values, err = types.texts(row, needed); err != nil {
+		changes[i].values, err = types.texts(row, needed)
+		if err != nil {
 			return err
 		}
 	}

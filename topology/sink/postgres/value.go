@@ -87,7 +87,8 @@ func (c columnType) mismatch(v reflect.Value) error {
 // scalarText returns the text of a value that is not a string. It refuses text that the column would read as something
 // else, such as the number 20260701 as a date.
 func (c columnType) scalarText(v reflect.Value, pointer any) ([]byte, error) {
-	number, toString := v.CanInt() || v.CanUint() || v.CanFloat(), c.category == categoryString
+	number := v.CanInt() || v.CanUint() || v.CanFloat()
+	toString := c.category == categoryString
 	switch p := pointer.(type) {
 	case *time.Time:
 		if c.category == categoryDateTime {
@@ -171,7 +172,8 @@ func (c columnType) withLocale(text string) []byte {
 }
 
 func timeText(t time.Time) []byte {
-	year, era := t.Year(), ""
+	year := t.Year()
+	era := ""
 	if year < 1 { // PostgreSQL has no year 0
 		year, era = 1-year, " BC"
 	}
@@ -179,7 +181,8 @@ func timeText(t time.Time) []byte {
 }
 
 func durationText(d time.Duration) []byte {
-	sign, nanos := "", uint64(d)
+	sign := ""
+	nanos := uint64(d)
 	if d < 0 {
 		sign, nanos = "-", -nanos
 	}
@@ -191,7 +194,8 @@ var arrayEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 
 // arrayText returns an array such as {"1",NULL}. Slices in it are further dimensions, unless they are bytes or JSON.
 func (c columnType) arrayText(v reflect.Value) ([]byte, error) {
-	element, inner := c, v.Type().Elem()
+	element := c
+	inner := v.Type().Elem()
 	element.array = false
 	element.array = (inner.Kind() == reflect.Slice || inner.Kind() == reflect.Array) && !isBytes(inner) && !element.isJSON()
 	array := []byte{'{'}

@@ -52,7 +52,9 @@ func anyText(r *rand.Rand) string {
 }
 
 func anyNumbers(r *rand.Rand) []value {
-	n, u, f := r.Int64()>>r.IntN(64)*int64(1-2*r.IntN(2)), r.Uint64(), r.NormFloat64()*math.Pow10(r.IntN(12)-3)
+	n := r.Int64() >> r.IntN(64) * int64(1-2*r.IntN(2))
+	u := r.Uint64()
+	f := r.NormFloat64() * math.Pow10(r.IntN(12)-3)
 	return []value{
 		{n, fmt.Sprint(n), false}, {&u, fmt.Sprint(u), false}, {big.NewInt(n), fmt.Sprint(n), false}, {f, fmt.Sprint(f), true},
 		{big.NewRat(n|1, 8), big.NewRat(n|1, 8).FloatString(3), true}, {big.NewRat(n, 1), fmt.Sprint(n), false},
@@ -68,7 +70,9 @@ func anyTimes(r *rand.Rand) []value {
 
 // generated returns values by the types of columns.
 func generated(r *rand.Rand) map[string][]value {
-	text, other, span := anyText(r), anyText(r), time.Duration(r.Int64()>>r.IntN(60)-r.Int64N(1e12)).Truncate(time.Microsecond)
+	text := anyText(r)
+	other := anyText(r)
+	span := time.Duration(r.Int64()>>r.IntN(60) - r.Int64N(1e12)).Truncate(time.Microsecond)
 	object := fmt.Sprintf("jsonb_build_object('a', %s::text)", quote(text))
 	values := map[string][]value{
 		"interval": {{span, fmt.Sprintf("'%d microseconds'", span.Microseconds()), false}},

@@ -43,7 +43,8 @@ func (r *replaceable) Write(ctx context.Context, b batch) error {
 }
 
 func TestRecordsWaitForTheTarget(t *testing.T) {
-	r, to := newRig(t), &replaceable{}
+	r := newRig(t)
+	to := &replaceable{}
 	to.Store(&target{Fail: down})
 	r.start(to)
 	r.send("ab")
@@ -65,7 +66,8 @@ func TestRecordsWaitForTheTarget(t *testing.T) {
 }
 
 func TestTargetLosesAnswersAndTransactions(t *testing.T) {
-	r, to := newRig(t), &replaceable{}
+	r := newRig(t)
+	to := &replaceable{}
 	to.Store(&target{})
 	to.loseAnswer.Store(true)
 	r.start(to)
@@ -107,7 +109,7 @@ func TestRejectedRecordsFollowThePolicy(t *testing.T) {
 	to := &target{Fail: func(b batch) error {
 		for _, record := range b.Records {
 			// X is always rejected, and Y until its third attempt.
-			rejected := record.Value == "X" || record.Value == "Y" && (len(b.Records) > 1 || alone.Add(1) < 3)
+			rejected := record.Value == "X" || (record.Value == "Y" && (len(b.Records) > 1 || alone.Add(1) < 3))
 			if rejected {
 				return sink.ErrRejected
 			}
@@ -181,7 +183,8 @@ func TestLongStreaksAreReported(t *testing.T) {
 
 func TestDeletedRecordsOfASinkEndTheApp(t *testing.T) {
 	slow.Test(t)
-	r, to := newRig(t), &target{}
+	r := newRig(t)
+	to := &target{}
 	r.start(to)
 	r.send("a")
 	r.expect(to, "a")
@@ -202,7 +205,8 @@ func TestDeletedRecordsOfASinkEndTheApp(t *testing.T) {
 }
 
 func TestSinkStartsOverAfterAReset(t *testing.T) {
-	r, to := newRig(t), &target{}
+	r := newRig(t)
+	to := &target{}
 	r.start(to)
 	r.send("a")
 	r.expect(to, "a")
@@ -229,7 +233,8 @@ func TestSinkStartsOverAfterAReset(t *testing.T) {
 }
 
 func TestSinkFollowsARecreatedTopic(t *testing.T) {
-	r, to := newRig(t), &target{}
+	r := newRig(t)
+	to := &target{}
 	r.start(to)
 	r.send("ab")
 	r.expect(to, "ab")
@@ -241,7 +246,8 @@ func TestSinkFollowsARecreatedTopic(t *testing.T) {
 }
 
 func TestSinkWritesAddedPartitions(t *testing.T) {
-	r, to := newRig(t), &target{}
+	r := newRig(t)
+	to := &target{}
 	many := strings.Repeat("a", 10_001) // more than a batch
 	r.send(many)
 	r.start(to)
@@ -258,7 +264,8 @@ func TestSinkWritesAddedPartitions(t *testing.T) {
 }
 
 func TestAddedPartitionsDoNotOvertakeWaitingRecords(t *testing.T) {
-	r, to := newRig(t), &target{Fail: down}
+	r := newRig(t)
+	to := &target{Fail: down}
 	r.start(to)
 	r.send("a")
 	r.awaitFailure(errDown.Error())
@@ -276,7 +283,9 @@ func TestAddedPartitionsDoNotOvertakeWaitingRecords(t *testing.T) {
 }
 
 func TestPositionsDoNotHideForgottenOffsets(t *testing.T) {
-	r, to, top := newRig(t), &target{}, topology.New()
+	r := newRig(t)
+	to := &target{}
+	top := topology.New()
 	top.From(input).ToTable("table").ToSink("out", to)
 	r.run(top)
 	r.send("a")

@@ -20,7 +20,9 @@ func Example() {
 	t.From(lines).FlatMapValues(strings.Fields).ToSink("words", &target)
 
 	p := program.New("split", t, program.ReadLines(lines))
-	p.Args, p.Stdin, p.Stderr = []string{"--listen", "127.0.0.1:0"}, strings.NewReader("exactly once"), io.Discard
+	p.Args = []string{"--listen", "127.0.0.1:0"}
+	p.Stdin = strings.NewReader("exactly once")
+	p.Stderr = io.Discard
 	if err := p.Run(context.Background()); err != nil {
 		fmt.Println(err)
 	}

@@ -79,7 +79,8 @@ func (r *rig) run(t *topology.Topology) {
 	go func() { ended <- app.Run(ctx) }()
 	stop := sync.OnceValue(func() error { cancel(); return <-ended })
 	r.Cleanup(func() { _ = stop() })
-	r.app, r.stop = app, stop
+	r.app = app
+	r.stop = stop
 }
 
 // send writes a record for each letter.
@@ -121,7 +122,8 @@ func (r *rig) awaitMetric(name string) {
 		families, err := r.metrics.Gather()
 		r.must(err)
 		for _, f := range families {
-			if m := f.Metric[0]; f.GetName() == "leat_stream_"+name {
+			m := f.Metric[0]
+			if f.GetName() == "leat_stream_"+name {
 				return m.GetCounter().GetValue()+m.GetGauge().GetValue() > 0
 			}
 		}

@@ -91,7 +91,8 @@ func FirstWindow(timestamp, size, advance int64) int64 {
 // Keyed aggregates by key.
 func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) any {
 	spec = ForTask(spec, i, n)
-	t, in := stores.NewKeyedTable(i, n, spec.Key, spec.Aggregate, stores.NewEmitter(run.Next[R, A](i, n), spec.ResultKey)), run.NewInlet(i, n, spec.Input)
+	t := stores.NewKeyedTable(i, n, spec.Key, spec.Aggregate, stores.NewEmitter(run.Next[R, A](i, n), spec.ResultKey))
+	in := run.NewInlet(i, n, spec.Input)
 	return run.Sink[K, V](func(r *run.Record[K, V]) error {
 		e, err := t.Entry(r.Key)
 		if err != nil {
@@ -124,8 +125,10 @@ func ForTask[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *g
 	if !i.Ctx.Isolating() {
 		return spec
 	}
-	copyOf, check := Copier(spec.Aggregate, spec.Mutable), stores.NewValueCheck(i, n, spec.Aggregate)
-	step, merge := spec.Step, spec.Merge
+	copyOf := Copier(spec.Aggregate, spec.Mutable)
+	check := stores.NewValueCheck(i, n, spec.Aggregate)
+	step := spec.Step
+	merge := spec.Merge
 	spec.Step = func(a A, found bool, r *run.Record[K, V]) (result A, err error) {
 		defer run.RecoverTo(&err)
 		if a, err = copyOf(a); err != nil {

@@ -46,7 +46,8 @@ func Combine[K, V, A any](keys run.Serde[K], values run.Serde[A], step Step[K, V
 		if stepIn != nil {
 			step = stepIn(i)
 		}
-		single, null := write.(run.Sink[K, V]), run.NullCheck[A]()
+		single := write.(run.Sink[K, V])
+		null := run.NullCheck[A]()
 		var aggregates []A // by the index of the entry
 		c := newCombiner(i, n, w, int(unsafe.Sizeof(*new(A))))
 		c.encode = func(dst []byte, entry int) ([]byte, error) {
@@ -59,7 +60,8 @@ func Combine[K, V, A any](keys run.Serde[K], values run.Serde[A], step Step[K, V
 		c.forget = func(release bool) { aggregates = emptied(aggregates, release) }
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
 			timestamp := r.Time.UnixMilli()
-			if c.key, err = keys.Append(c.key[:0], r.Key); err != nil || !c.accepts(timestamp) {
+			c.key, err = keys.Append(c.key[:0], r.Key)
+			if err != nil || !c.accepts(timestamp) {
 				return single(r)
 			}
 			entry, found := c.find()
@@ -120,7 +122,8 @@ func newCombiner(i *run.Instance, n *graph.Node, w Windows, aggregateSize int) *
 		out:       plan.Record{Headers: []plan.Header{{Key: plan.HeaderTime}}},
 	}
 	if w.Size == 0 {
-		c.pane, c.closes = run.Window{End: math.MaxInt64}, math.MaxInt64
+		c.pane = run.Window{End: math.MaxInt64}
+		c.closes = math.MaxInt64
 	}
 	i.AfterFlush(c.flush)
 	return c
@@ -131,7 +134,7 @@ func (c *combiner) accepts(timestamp int64) bool {
 	if timestamp < c.pane.Start || timestamp >= c.pane.End {
 		c.pane, c.closes = c.windows.pane(timestamp)
 	}
-	return !c.lag.Reached(c.closes) && !c.i.Stamp.Redriven && c.i.Trace == nil || mutant.Is(mutant.CombinerTakesLateRecord)
+	return (!c.lag.Reached(c.closes) && !c.i.Stamp.Redriven && c.i.Trace == nil) || mutant.Is(mutant.CombinerTakesLateRecord)
 }
 
 // pane returns the span of time around a timestamp in which no window begins or ends. closes is the time at which the first of
@@ -170,7 +173,9 @@ func (c *combiner) find() (entry int, found bool) {
 // added records that an entry has one more record.
 func (c *combiner) added(entry int, timestamp int64) error {
 	e := &c.entries[entry]
-	e.records, e.timestamp, e.time = e.records+1, max(e.timestamp, timestamp), max(e.time, c.i.Stamp.Time)
+	e.records++
+	e.timestamp = max(e.timestamp, timestamp)
+	e.time = max(e.time, c.i.Stamp.Time)
 	if len(c.keys)+len(c.entries)*(c.entrySize+c.valueSize) > c.limit {
 		return c.flush()
 	}
@@ -191,10 +196,12 @@ func (c *combiner) flush() error {
 	}
 	c.valueSize = encoded / len(c.entries)
 	release := len(c.entries) < cap(c.entries)/8 // after a backlog; clearing a large map also takes time
-	if clear(c.index); release {
+	clear(c.index)
+	if release {
 		c.index = map[string]int{}
 	}
-	c.entries, c.keys = emptied(c.entries, release), emptied(c.keys, release)
+	c.entries = emptied(c.entries, release)
+	c.keys = emptied(c.keys, release)
 	c.forget(release)
 	return nil
 }
@@ -205,8 +212,11 @@ func (c *combiner) write(entry int) (err error) {
 	if e.records == 0 {
 		return nil
 	}
-	if c.value, err = c.encode(c.value[:0], entry); err == nil && c.value != nil {
-		c.out.Key, c.out.Value, c.out.Timestamp = e.key, c.value, e.timestamp
+	c.value, err = c.encode(c.value[:0], entry)
+	if err == nil && c.value != nil {
+		c.out.Key = e.key
+		c.out.Value = c.value
+		c.out.Timestamp = e.timestamp
 		c.out.Headers[0].Value = plan.AppendPartial(c.out.Headers[0].Value[:0], e.records, e.time, e.timestamp)
 		if err = c.i.Ctx.Emit(c.i.SinkOf(c.node), &c.out); !errors.Is(err, plan.ErrRejected) {
 			return err

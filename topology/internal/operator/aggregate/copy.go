@@ -11,7 +11,8 @@ import (
 //
 //go:noinline
 func Copier[A any](values run.Serde[A], mutable bool) func(A) (A, error) {
-	assignable, null := !mutable || plain(reflect.TypeFor[A]()), run.NullCheck[A]()
+	assignable := !mutable || plain(reflect.TypeFor[A]())
+	null := run.NullCheck[A]()
 	var buf []byte
 	return func(v A) (_ A, err error) {
 		if assignable || null.IsNull(v) {
@@ -42,6 +43,6 @@ func plain(t reflect.Type) bool {
 		}
 		return true
 	default:
-		return kind >= reflect.Bool && kind <= reflect.Complex128 || kind == reflect.String
+		return (kind >= reflect.Bool && kind <= reflect.Complex128) || kind == reflect.String
 	}
 }

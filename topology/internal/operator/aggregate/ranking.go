@@ -85,13 +85,16 @@ func (s rankingSerde[K, V, E]) Decode(src []byte) (entries []E, err error) {
 			return nil, fmt.Errorf("%w: %s: an entry is cut off", serde.ErrFormat, s.Name())
 		}
 		var e run.Pair[K, V]
-		if e.Key, err = s.Key.Decode(key); err != nil {
+		e.Key, err = s.Key.Decode(key)
+		if err != nil {
 			return nil, err
 		}
-		if e.Value, err = s.Value.Decode(value); err != nil {
+		e.Value, err = s.Value.Decode(value)
+		if err != nil {
 			return nil, err
 		}
-		entries, src = append(entries, E(e)), rest
+		entries = append(entries, E(e))
+		src = rest
 	}
 	return entries, nil
 }

@@ -35,7 +35,8 @@ func (p *position) compare(q *position) int {
 		return cmp.Compare(p.timestamp, q.timestamp)
 	}
 	a, b := p.turn, q.turn
-	a.Path, b.Path = "", ""
+	a.Path = ""
+	b.Path = ""
 	if order := cmp.Or(cmp.Compare(p.timestamp, q.timestamp), a.Compare(&b)); order != 0 {
 		return order
 	}

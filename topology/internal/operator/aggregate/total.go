@@ -46,12 +46,15 @@ func (a int128) plus(b int128) int128 {
 func (t *Total) AddFloat(f float64) {
 	const fractionBits = 52
 	raw := math.Float64bits(f)
-	fraction, exponent := raw&(1<<fractionBits-1), int(raw>>fractionBits&0x7ff)
+	fraction := raw & (1<<fractionBits - 1)
+	exponent := int(raw >> fractionBits & 0x7ff)
 	switch {
 	case math.IsNaN(f):
-		t.count, t.special = t.count+1, hasNaN
+		t.count++
+		t.special = hasNaN
 	case math.IsInf(f, 0):
-		t.count, t.special = t.count+1, t.special|hasPlusInf<<(raw>>63)
+		t.count++
+		t.special |= hasPlusInf << (raw >> 63)
 	case exponent == 0: // subnormal
 		t.add(fraction, 0, f < 0)
 	default:
@@ -68,7 +71,8 @@ func (t *Total) AddInteger(magnitude uint64, negative bool) {
 func (t *Total) add(magnitude uint64, shift int, negative bool) {
 	t.count++
 	for n, digit := range [2]uint64{magnitude << (shift % 64), magnitude >> (64 - shift%64)} {
-		switch place := shift/64 + n; {
+		place := shift/64 + n
+		switch {
 		case digit == 0:
 		case negative:
 			t.addAt(place, int128{math.MaxUint64, -digit})
@@ -89,7 +93,8 @@ func (t *Total) addAt(place int, digits int128) {
 
 // Plus returns the total of the numbers of both.
 func (t Total) Plus(other Total) Total {
-	t.count, t.special = t.count+other.count, t.special|other.special
+	t.count += other.count
+	t.special |= other.special
 	for n, digits := range other.places {
 		t.addAt(int(other.top)-n, digits)
 	}
@@ -114,7 +119,8 @@ func (t *Total) rounded() (fraction float64, exponent int) {
 	var rest int128
 	for n := range t.places {
 		rest = rest.plus(t.places[2-n])
-		words[n], rest = rest.low, int128{uint64(int64(rest.high) >> 63), rest.high}
+		words[n] = rest.low
+		rest = int128{uint64(int64(rest.high) >> 63), rest.high}
 	}
 	words[3] = rest.low
 	sign := 1.0
@@ -126,7 +132,8 @@ func (t *Total) rounded() (fraction float64, exponent int) {
 	}
 	exponent = leastExponent + 64*(int(t.top)+1)
 	for n := 0; n < 3 && words[3] == 0; n++ {
-		words, exponent = [4]uint64{0, words[0], words[1], words[2]}, exponent-64
+		words = [4]uint64{0, words[0], words[1], words[2]}
+		exponent -= 64
 	}
 	zeros := bits.LeadingZeros64(words[3])
 	leading := words[3]<<zeros | words[2]>>(64-zeros)
@@ -175,7 +182,8 @@ func (TotalSerde) Decode(src []byte) (Total, error) {
 func cutVarints(src []byte, numbers []int64) (rest []byte, ok bool) {
 	for i := range numbers {
 		var length int
-		if numbers[i], length = binary.Varint(src); length <= 0 {
+		numbers[i], length = binary.Varint(src)
+		if length <= 0 {
 			return nil, false
 		}
 		src = src[length:]

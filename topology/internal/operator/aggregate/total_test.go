@@ -18,7 +18,8 @@ func totalOf(numbers ...float64) (t Total) {
 func TestTotalDependsOnNoOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		numbers := rapid.SliceOf(rapid.Float64()).Draw(t, "numbers")
-		shuffled, cut := rapid.Permutation(numbers).Draw(t, "shuffled"), rapid.IntRange(0, len(numbers)).Draw(t, "cut")
+		shuffled := rapid.Permutation(numbers).Draw(t, "shuffled")
+		cut := rapid.IntRange(0, len(numbers)).Draw(t, "cut")
 		encoded, _ := TotalSerde{}.Append(nil, totalOf(shuffled[cut:]...))
 		partial, err := TotalSerde{}.Decode(encoded)
 		if got, want := totalOf(shuffled[:cut]...).Plus(partial), totalOf(numbers...); err != nil || got != want {
@@ -30,7 +31,8 @@ func TestTotalDependsOnNoOrder(t *testing.T) {
 func TestTotalIsRoundedOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var total Total
-		exact, least := new(big.Float).SetPrec(4096), rapid.IntRange(-1130, 895).Draw(t, "least exponent")
+		exact := new(big.Float).SetPrec(4096)
+		least := rapid.IntRange(-1130, 895).Draw(t, "least exponent")
 		for range rapid.IntRange(1, 20).Draw(t, "count") {
 			n := math.Ldexp(float64(rapid.Int64Range(-1<<53, 1<<53).Draw(t, "digits")), least+rapid.IntRange(0, 75).Draw(t, "exponent"))
 			total.AddFloat(n)

@@ -16,7 +16,9 @@ import (
 //go:noinline
 func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, V]) time.Time) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next, in, decode := run.Next[K, V](i, n), run.NewInlet(i, n, spec), run.NewDecoder(spec.Key, spec.Value)
+		next := run.Next[K, V](i, n)
+		in := run.NewInlet(i, n, spec)
+		decode := run.NewDecoder(spec.Key, spec.Value)
 		s := timers.NewSchedule(i, n, wall)
 		s.Start(n, 0)
 		s.OnFire = func(due int64, _, row []byte) error {

@@ -79,14 +79,17 @@ func (SubscriptionSerde) Decode(src []byte) (Subscription, error) {
 
 // Rows creates the operator that subscribes the rows of A to their foreign keys. Its store has the foreign key of each row.
 func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) any {
-	next, out, null := run.Next[FK, Subscription](i, n), new(run.Record[FK, Subscription]), run.NullCheck[FK]()
+	next := run.Next[FK, Subscription](i, n)
+	out := new(run.Record[FK, Subscription])
+	null := run.NullCheck[FK]()
 	rows := stores.NewKeyedTable(i, n, spec.Key, serde.Bytes, stores.Discard)
 	in := run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.Value})
 	send := func(foreignKey []byte, s Subscription, r *run.Record[K, A]) (err error) {
 		raw, _, has := stores.CutSized(foreignKey)
 		*out = run.Record[FK, Subscription]{Value: s, Time: r.Time, NullKey: !has && !null.Possible()}
 		if has {
-			if out.Key, err = spec.Foreign.Decode(raw); err != nil {
+			out.Key, err = spec.Foreign.Decode(raw)
+			if err != nil {
 				return run.Broken(i, n.Name, err)
 			}
 		}
@@ -143,7 +146,10 @@ func (spec *ForeignJoin[K, A, FK, B, R]) encode(a A, null run.Nulls[FK]) (foreig
 //
 //	| length of the foreign key (4) | foreign key (n) | key of the row (n) |  ->  | value of the row (n) |
 func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.Node) any {
-	next, out, store, null := run.Next[K, Response[R]](i, n), new(run.Record[K, Response[R]]), i.Ctx.Store(n.Store.Name), run.NullCheck[R]()
+	next := run.Next[K, Response[R]](i, n)
+	out := new(run.Record[K, Response[R]])
+	store := i.Ctx.Store(n.Store.Name)
+	null := run.NullCheck[R]()
 	subscriptions := run.NewInlet(i, n, run.Input[FK, Subscription]{Policy: spec.Policy, Key: spec.Foreign, Value: SubscriptionSerde{spec.Value}})
 	changes := run.NewInlet(i, n, run.Input[FK, B]{Policy: spec.Policy, Key: spec.Foreign})
 	respond := func(foreignKey []byte, s Subscription, b tableValue[B], timestamp int64) error {
@@ -189,7 +195,8 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 			}
 			var b tableValue[B]
 			length := len(prefix)
-			if prefix = append(prefix, r.Value.key...); r.Value.change != rowSet {
+			prefix = append(prefix, r.Value.key...)
+			if r.Value.change != rowSet {
 				err = store.Delete(prefix, r.Time.UnixMilli())
 			} else if err = store.Put(prefix, run.NotNil(r.Value.value), r.Time.UnixMilli()); err == nil {
 				b, err = lookUp[FK, B](i, n.Tables[0], r.Key)

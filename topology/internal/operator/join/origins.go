@@ -54,7 +54,9 @@ func (s ResponseSerde[R]) Decode(src []byte) (r Response[R], err error) {
 	if !ok || len(rest) == 0 || rest[0] > 1 {
 		return r, fmt.Errorf("%w: it has %d bytes", errResponse, len(src))
 	}
-	if r.foreignKey, r.found = bytes.Clone(foreignKey), rest[0] == 1; r.found {
+	r.foreignKey = bytes.Clone(foreignKey)
+	r.found = rest[0] == 1
+	if r.found {
 		r.result, err = s.Result.Decode(rest[1:])
 	}
 	return r, err
@@ -77,7 +79,8 @@ func parseOrigins(row []byte) (o origins, ok bool) {
 	}
 	for o.shown, row, ok = stores.CutSized(row); ok && len(row) > 0; {
 		var r replacedResult
-		if r.foreignKey, row, ok = stores.CutSized(row); ok {
+		r.foreignKey, row, ok = stores.CutSized(row)
+		if ok {
 			r.result, row, ok = stores.CutSized(row)
 		}
 		o.replaced = append(o.replaced, r)
@@ -99,7 +102,8 @@ func (o *origins) encode() (row []byte) {
 
 // Origins creates the operator that passes the responses to the table of results, which is its only reader.
 func (spec *ForeignJoin[K, A, FK, B, R]) Origins(i *run.Instance, n *graph.Node) any {
-	results, table := stores.NewUpdates[K, R](i, n), i.Graph.Readers(n.ID)[0]
+	results := stores.NewUpdates[K, R](i, n)
+	table := i.Graph.Readers(n.ID)[0]
 	rows := stores.NewKeyedTable(i, n, spec.Key, serde.Bytes, stores.Discard)
 	in := run.NewInlet(i, n, run.Input[K, Response[R]]{Policy: spec.Policy, Key: spec.Key, Value: ResponseSerde[R]{spec.Result}})
 	// apply changes the origins of a row, and returns what the table gets. It gets nothing if that has no foreign key.
@@ -122,7 +126,9 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Origins(i *run.Instance, n *graph.Node)
 			o.shown = nil
 		default:
 			last := o.replaced[len(o.replaced)-1]
-			o.shown, o.replaced, r.found = last.foreignKey, o.replaced[:len(o.replaced)-1], true
+			o.shown = last.foreignKey
+			o.replaced = o.replaced[:len(o.replaced)-1]
+			r.found = true
 			r.result, err = spec.Result.Decode(last.result)
 		}
 		return r, err

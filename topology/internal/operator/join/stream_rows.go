@@ -97,12 +97,14 @@ func (s joinRowsSerde[A, B]) Decode(src []byte) (*joinRows[A, B], error) {
 	rows := &joinRows[A, B]{size: len(src)}
 	var err error
 	for range count {
-		if rows.a, src, err = decodeJoinRecord(rows.a, src, s.a); err != nil {
+		rows.a, src, err = decodeJoinRecord(rows.a, src, s.a)
+		if err != nil {
 			return nil, err
 		}
 	}
 	for len(src) > 0 {
-		if rows.b, src, err = decodeJoinRecord(rows.b, src, s.b); err != nil {
+		rows.b, src, err = decodeJoinRecord(rows.b, src, s.b)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -132,7 +134,8 @@ func decodeJoinRecord[V any](list []joinRecord[V], src []byte, value run.Serde[V
 		return nil, nil, errJoinRow
 	}
 	var err error
-	if r.value, err = value.Decode(encoded); err != nil {
+	r.value, err = value.Decode(encoded)
+	if err != nil {
 		return nil, nil, fmt.Errorf("a stored record of a join: %w", err)
 	}
 	r.encoded = bytes.Clone(encoded)
@@ -145,7 +148,8 @@ func withoutPartner(row []byte) (first, second int) {
 	if len(row) < 4 {
 		return 0, 0
 	}
-	ofFirst, rest := int(binary.BigEndian.Uint32(row)), row[4:]
+	ofFirst := int(binary.BigEndian.Uint32(row))
+	rest := row[4:]
 	for n, ok := 0, true; ok && len(rest) >= joinRecordHeader; n++ {
 		if alone := rest[8] == 0; alone && n < ofFirst {
 			first++
@@ -169,7 +173,7 @@ type dueRecord struct {
 
 func (d dueRecord) Before(other dueRecord) bool {
 	if order := cmp.Or(cmp.Compare(d.deadline, other.deadline), cmp.Compare(d.timestamp, other.timestamp)); order != 0 || d.second != other.second {
-		return order < 0 || order == 0 && other.second
+		return order < 0 || (order == 0 && other.second)
 	}
 	return cmp.Or(strings.Compare(d.raw, other.raw), cmp.Compare(d.start, other.start)) < 0
 }

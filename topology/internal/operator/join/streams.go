@@ -119,7 +119,8 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 			theirs: func(rows *joinRows[A, B]) []joinRecord[A] { return rows.a },
 		},
 	}
-	if i.Register(j); spec.OnlyA != nil {
+	i.Register(j)
+	if spec.OnlyA != nil {
 		i.Timers.Add(j, n, 0)
 	}
 	return run.Ports{
@@ -134,7 +135,8 @@ func (s *joinSide[K, A, B, X, Y, R]) deadline(timestamp, grace int64) int64 {
 }
 
 func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) error {
-	i, closes := j.cache.I, r.Time.UnixMilli()+j.spec.Grace+1
+	i := j.cache.I
+	closes := r.Time.UnixMilli() + j.spec.Grace + 1
 	switch {
 	case s.NoValue(r):
 		return s.Drop(plan.DropNullValue)
@@ -154,7 +156,8 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 		j.cache.Clock.CountMissed(r.Time.UnixMilli())
 	}
 	var err error
-	if j.raw, err = j.spec.Key.Append(j.raw[:0], r.Key); err != nil {
+	j.raw, err = j.spec.Key.Append(j.raw[:0], r.Key)
+	if err != nil {
 		return s.Handle(run.Wrap("key", err), r)
 	}
 	j.spare.Key = r.Key
@@ -167,7 +170,8 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 		i.Stamp.Origin = plan.Created
 	}
 	joined, missed, err := joinPartners(j, s, r)
-	if i.Stamp = stamp; err == nil && missed && i.KeepsExpired() {
+	i.Stamp = stamp
+	if err == nil && missed && i.KeepsExpired() {
 		err = s.Handle(run.Expired(r.Time.UnixMilli(), "a partner had been emitted without it"), r)
 	}
 	if err != nil {
@@ -258,7 +262,9 @@ func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*stores.En
 
 // joinPartners emits the results of a record with its partners. It reports whether there are any, and whether it has come too late for one.
 func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) (joined, missed bool, err error) {
-	from, to, now := max(0, r.Time.UnixMilli()-s.before), r.Time.UnixMilli()+s.after, j.cache.Clock.Time
+	from := max(0, r.Time.UnixMilli()-s.before)
+	to := r.Time.UnixMilli() + s.after
+	now := j.cache.Clock.Time
 	if mutant.Is(mutant.JoinWindowExclusive) {
 		from++
 	}
@@ -287,7 +293,8 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 					missed = true // it is emitted without a partner
 					continue
 				}
-				partner.joined, changed = true, true
+				partner.joined = true
+				changed = true
 			}
 			joined = true
 			j.out = run.Record[K, R]{Key: r.Key, Value: s.both(r.Value, partner.value), Time: run.At(max(r.Time.UnixMilli(), partner.timestamp)), Headers: r.Headers}
@@ -387,7 +394,8 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 			return err
 		}
 	}
-	key, rows := j.cell(e).Key, j.cell(e).Value
+	key := j.cell(e).Key
+	rows := j.cell(e).Value
 	if rows == nil {
 		return nil
 	}

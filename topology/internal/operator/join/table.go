@@ -30,8 +30,11 @@ type finder[K, V, T any] func(r *run.Record[K, V]) (value T, found, noKey bool, 
 //go:noinline
 func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R, find func(*run.Instance, *graph.Node, *run.Inlet[K, V]) finder[K, V, T]) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next, in, out := run.Next[K, R](i, n), run.NewInlet(i, n, spec), new(run.Record[K, R])
-		find, unmatched := find(i, n, in), i.Unmatched(n)
+		next := run.Next[K, R](i, n)
+		in := run.NewInlet(i, n, spec)
+		out := new(run.Record[K, R])
+		find := find(i, n, in)
+		unmatched := i.Unmatched(n)
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			if in.NoValue(r) {
 				return in.Drop(plan.DropNullValue)
@@ -78,8 +81,11 @@ func JoinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 //go:noinline
 func JoinGlobal[K, V, G, T, R any](spec run.Input[K, V], topic string, keys run.Serde[G], values run.Serde[T], left bool, key func(V) G, f func(V, T, bool) R) run.Compile {
 	return joinTable(spec, left, f, func(i *run.Instance, _ *graph.Node, in *run.Inlet[K, V]) finder[K, V, T] {
-		rows, null := i.Ctx.Global(topic), run.NullCheck[G]()
-		keys, values := serde.Bind(keys, serde.Place{}), serde.Bind(values, plan.PlaceOf(i.Registry, topic, false)) // see plan.Recoder
+		rows := i.Ctx.Global(topic)
+		null := run.NullCheck[G]()
+		// see plan.Recoder
+		keys := serde.Bind(keys, serde.Place{})
+		values := serde.Bind(values, plan.PlaceOf(i.Registry, topic, false))
 		var raw, stored []byte
 		return func(r *run.Record[K, V]) (value T, found, noKey bool, err error) {
 			k := key(r.Value)
@@ -109,7 +115,7 @@ type TableJoin[K, A, B, R any] struct {
 
 func (spec TableJoin[K, A, B, R]) result(a tableValue[A], b tableValue[B]) (result R, found bool) {
 	bothMissing := !a.found && !b.found
-	neededMissing := !a.found && spec.NeedA || !b.found && spec.NeedB
+	neededMissing := (!a.found && spec.NeedA) || (!b.found && spec.NeedB)
 	if bothMissing || neededMissing {
 		return result, false
 	}
@@ -140,7 +146,9 @@ func (j joinedTables[K, A, B, R]) Lookup(key K, _ int64) (result R, found bool, 
 func (spec TableJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any {
 	joined := joinedTables[K, A, B, R]{spec, i, n}
 	i.Tables[n.ID] = joined
-	updates, nullA, nullB := stores.NewUpdates[K, R](i, n), run.NullCheck[A](), run.NullCheck[B]()
+	updates := stores.NewUpdates[K, R](i, n)
+	nullA := run.NullCheck[A]()
+	nullB := run.NullCheck[B]()
 	stores.OnLateCopy(i, n, func(key K, timestamp int64) error {
 		result, found, err := joined.Lookup(key, stores.Latest)
 		if err != nil {

@@ -64,7 +64,8 @@ func (j *waitingJoiner[K, V, T, R]) release(key K) (waits bool, err error) {
 	if j.Empty() {
 		return false, nil
 	}
-	if j.raw, err = j.in.Key.Append(j.raw[:0], key); err != nil {
+	j.raw, err = j.in.Key.Append(j.raw[:0], key)
+	if err != nil {
 		return false, nil // such a key cannot wait
 	}
 	first, err := j.First(j.raw)
@@ -139,9 +140,11 @@ func (j *waitingJoiner[K, V, T, R]) emitQueue(w *backlog.Queued, giveUp bool) (w
 		former := i.Resume(j.waiting.Headers)
 		done, err := j.joinWaiting(&j.waiting)
 		if !done && giveUp {
-			done, err = true, j.unmatched.Send(&j.waiting)
+			done = true
+			err = j.unmatched.Send(&j.waiting)
 		}
-		if i.Trace = former; !done || err != nil {
+		i.Trace = former
+		if !done || err != nil {
 			return true, err
 		}
 		if more, err := j.Remove(w); !more || err != nil {
@@ -173,7 +176,7 @@ func (j *waitingJoiner[K, V, T, R]) Follow(int64) {}
 // Hold implements run.Timed. Windows that close by the clock must wait for the records that the clock releases here.
 func (j *waitingJoiner[K, V, T, R]) Hold(w plan.Watermark) plan.Watermark {
 	w = run.HoldForTimers(j, w)
-	w.Busy = w.Busy || j.node.BeforeIdleWindows && j.oldestWaits()
+	w.Busy = w.Busy || (j.node.BeforeIdleWindows && j.oldestWaits())
 	return w
 }
 

@@ -70,8 +70,12 @@ func (a *agentRunner) step(f func() (bool, error)) (worked bool, err error) {
 	c := a.c
 	err = c.i.Timers.Aside(func() (err error) {
 		c.i.Stamp = c.i.Time.Unordered()
-		c.key, c.now, c.headers, c.changed = nil, c.WallTime(), nil, false
-		if worked, err = f(); c.changed {
+		c.key = nil
+		c.now = c.WallTime()
+		c.headers = nil
+		c.changed = false
+		worked, err = f()
+		if c.changed {
 			c.i.Ctx.Changed()
 		}
 		_ = c.Fail(err) // it sets c.failed, unless an earlier error has

@@ -139,8 +139,11 @@ func (spec *Processor[C, K, V]) start(i *run.Instance, n *graph.Node) *processin
 	for j, t := range spec.Punctuations {
 		if t.Wall {
 			p.due[j] = i.Ctx.WallTime() + t.Interval.Milliseconds()
-		} else if p.punctuated = i.MarkOf(n); *p.punctuated >= 0 {
-			p.due[j] = t.after(*p.punctuated)
+		} else {
+			p.punctuated = i.MarkOf(n)
+			if *p.punctuated >= 0 {
+				p.due[j] = t.after(*p.punctuated)
+			}
 		}
 	}
 	p.schedule()
@@ -167,7 +170,9 @@ func processorSink[C, K, V, X any](p *processing[C, K, V], in *run.Inlet[K, X], 
 	key := new(K) // a copy, because f could change that of the record
 	return func(r *run.Record[K, X]) error {
 		*key = r.Key
-		p.c.key, p.c.now, p.c.headers = key, r.Time, r.Headers
+		p.c.key = key
+		p.c.now = r.Time
+		p.c.headers = r.Headers
 		err := f(p.context, r)
 		p.c.headers = nil
 		switch {
@@ -214,9 +219,13 @@ func (p *processing[C, K, V]) runPunctuations(wall bool) error {
 		if wall {
 			p.due[j] = now + t.Interval.Milliseconds()
 		} else {
-			p.due[j], *p.punctuated = t.after(now), now
+			p.due[j] = t.after(now)
+			*p.punctuated = now
 		}
-		p.c.key, p.c.now, p.c.headers, p.c.changed = nil, run.At(now), nil, false
+		p.c.key = nil
+		p.c.now = run.At(now)
+		p.c.headers = nil
+		p.c.changed = false
 		err := t.F(p.context, p.c.now)
 		switch {
 		case p.c.failed != nil:
@@ -271,7 +280,9 @@ func SendNow[K, V any](c *Context, output any, name string, key K, value V) erro
 // SendNull is [SendNow] with a null value.
 func SendNull[K, V any](c *Context, output any, name string, key K) error {
 	r := run.NullRecord[K, V]()
-	r.Key, r.Time, r.Headers = key, c.now, c.headers
+	r.Key = key
+	r.Time = c.now
+	r.Headers = c.headers
 	return Send(c, output, name, &r)
 }
 

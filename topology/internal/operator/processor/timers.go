@@ -44,7 +44,9 @@ func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
 			return t.Fire(context.(*C), r)
 		}
 		fire := run.Sink[K, V](func(r *run.Record[K, V]) error {
-			c.key, c.now, c.headers = new(r.Key), r.Time, nil
+			c.key = new(r.Key)
+			c.now = r.Time
+			c.headers = nil
 			if err := call(r); c.failed == nil && err != nil {
 				return in.Handle(err, r)
 			}

@@ -15,9 +15,11 @@ import (
 //go:noinline
 func Filter[K, V any](spec run.Input[K, V], f func(*run.Record[K, V]) (bool, error)) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next, in, peeks := run.Next[K, V](i, n), run.NewInlet(i, n, spec), n.Calls == prop.ForEffects
+		next := run.Next[K, V](i, n)
+		in := run.NewInlet(i, n, spec)
+		peeks := n.Calls == prop.ForEffects
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
-			if r.NullValue || peeks && i.Redrive.HasPassed(n.ID) { // a redrive must not repeat its effect
+			if r.NullValue || (peeks && i.Redrive.HasPassed(n.ID)) { // a redrive must not repeat its effect
 				return next.Send(r)
 			}
 			keep, err := f(r)
@@ -37,16 +39,20 @@ func Filter[K, V any](spec run.Input[K, V], f func(*run.Record[K, V]) (bool, err
 //go:noinline
 func Map[K, V, K2, V2 any](spec run.Input[K, V], f func(*run.Record[K, V]) (K2, V2, error)) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next, in, out := run.Next[K2, V2](i, n), run.NewInlet(i, n, spec), new(run.Record[K2, V2])
+		next := run.Next[K2, V2](i, n)
+		in := run.NewInlet(i, n, spec)
+		out := new(run.Record[K2, V2])
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			if r.NullValue {
 				return in.Drop(plan.DropNullValue)
 			}
 			var err error
-			if out.Key, out.Value, err = f(r); err != nil {
+			out.Key, out.Value, err = f(r)
+			if err != nil {
 				return in.Handle(err, r)
 			}
-			out.Time, out.Headers = r.Time, r.Headers
+			out.Time = r.Time
+			out.Headers = r.Headers
 			return next.Send(out)
 		})
 	}
@@ -57,7 +63,9 @@ func Map[K, V, K2, V2 any](spec run.Input[K, V], f func(*run.Record[K, V]) (K2, 
 //go:noinline
 func MapValues[K, V, V2 any](spec run.Input[K, V], f func(*run.Record[K, V]) (V2, error)) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next, in, out := run.Next[K, V2](i, n), run.NewInlet(i, n, spec), new(run.Record[K, V2])
+		next := run.Next[K, V2](i, n)
+		in := run.NewInlet(i, n, spec)
+		out := new(run.Record[K, V2])
 		null := run.NullRecord[K, V2]()
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			if r.NullValue {
@@ -67,9 +75,13 @@ func MapValues[K, V, V2 any](spec run.Input[K, V], f func(*run.Record[K, V]) (V2
 				if err != nil {
 					return in.Handle(err, r)
 				}
-				out.Value, out.NullValue = value, false
+				out.Value = value
+				out.NullValue = false
 			}
-			out.Key, out.NullKey, out.Time, out.Headers = r.Key, r.NullKey, r.Time, r.Headers
+			out.Key = r.Key
+			out.NullKey = r.NullKey
+			out.Time = r.Time
+			out.Headers = r.Headers
 			return next.Send(out)
 		})
 	}
@@ -83,19 +95,25 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 	Value V2
 }](spec run.Input[K, V], f func(K, V) []P) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next, in, out, at := run.Next[K2, V2](i, n), run.NewInlet(i, n, spec), new(run.Record[K2, V2]), i.Element(n)
+		next := run.Next[K2, V2](i, n)
+		in := run.NewInlet(i, n, spec)
+		out := new(run.Record[K2, V2])
+		at := i.Element(n)
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			if r.NullValue {
 				return in.Drop(plan.DropNullValue)
 			}
 			pairs := f(r.Key, r.Value)
-			out.Time, out.Headers = r.Time, r.Headers
+			out.Time = r.Time
+			out.Headers = r.Headers
 			for j := range pairs {
-				if *at = j; i.Redrive.Skips(n.ID, j) {
+				*at = j
+				if i.Redrive.Skips(n.ID, j) {
 					continue
 				}
 				p := run.Pair[K2, V2](pairs[j])
-				out.Key, out.Value = p.Key, p.Value
+				out.Key = p.Key
+				out.Value = p.Value
 				if err := next.Send(out); err != nil {
 					return err
 				}
@@ -110,15 +128,22 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 //go:noinline
 func FlatMapValues[K, V, V2 any](spec run.Input[K, V], f func(V) []V2) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next, in, out, at := run.Next[K, V2](i, n), run.NewInlet(i, n, spec), new(run.Record[K, V2]), i.Element(n)
+		next := run.Next[K, V2](i, n)
+		in := run.NewInlet(i, n, spec)
+		out := new(run.Record[K, V2])
+		at := i.Element(n)
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			if r.NullValue {
 				return in.Drop(plan.DropNullValue)
 			}
 			values := f(r.Value)
-			out.Key, out.NullKey, out.Time, out.Headers = r.Key, r.NullKey, r.Time, r.Headers
+			out.Key = r.Key
+			out.NullKey = r.NullKey
+			out.Time = r.Time
+			out.Headers = r.Headers
 			for j := range values {
-				if *at = j; i.Redrive.Skips(n.ID, j) {
+				*at = j
+				if i.Redrive.Skips(n.ID, j) {
 					continue
 				}
 				out.Value = values[j]
@@ -160,7 +185,8 @@ func Split[K, V any](spec run.Input[K, V], predicates []func(V) bool) run.Compil
 //go:noinline
 func GroupByKey[K, V any](spec run.Input[K, V]) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next, in := run.Next[K, V](i, n), run.NewUnguardedInlet(i, n, spec)
+		next := run.Next[K, V](i, n)
+		in := run.NewUnguardedInlet(i, n, spec)
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			switch {
 			case in.NoKey(r):
@@ -178,7 +204,10 @@ func GroupByKey[K, V any](spec run.Input[K, V]) run.Compile {
 //go:noinline
 func GroupBy[K, V, K2 any](spec run.Input[K, V], f func(V) K2) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next, in, out, nullKey := run.Next[K2, V](i, n), run.NewInlet(i, n, spec), new(run.Record[K2, V]), run.NullCheck[K2]()
+		next := run.Next[K2, V](i, n)
+		in := run.NewInlet(i, n, spec)
+		out := new(run.Record[K2, V])
+		nullKey := run.NullCheck[K2]()
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			if in.NoValue(r) {
 				return in.Drop(plan.DropNullValue)
@@ -198,7 +227,9 @@ func GroupBy[K, V, K2 any](spec run.Input[K, V], f func(V) K2) run.Compile {
 //go:noinline
 func DropWindow[K, V any](spec run.Input[serde.WindowedKey[K], V]) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next, in, out := run.Next[K, V](i, n), run.NewUnguardedInlet(i, n, spec), new(run.Record[K, V])
+		next := run.Next[K, V](i, n)
+		in := run.NewUnguardedInlet(i, n, spec)
+		out := new(run.Record[K, V])
 		return run.Sink[serde.WindowedKey[K], V](func(r *run.Record[serde.WindowedKey[K], V]) error {
 			if in.NoValue(r) {
 				return nil
@@ -215,7 +246,9 @@ func DropWindow[K, V any](spec run.Input[serde.WindowedKey[K], V]) run.Compile {
 //go:noinline
 func ByWindow[K, V, G, E any](spec run.Input[serde.WindowedKey[K], V], f func(K, V) (G, E)) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next, in, out := run.Next[G, E](i, n), run.NewInlet(i, n, spec), new(run.Record[G, E])
+		next := run.Next[G, E](i, n)
+		in := run.NewInlet(i, n, spec)
+		out := new(run.Record[G, E])
 		return run.Sink[serde.WindowedKey[K], V](func(r *run.Record[serde.WindowedKey[K], V]) error {
 			if in.NoValue(r) {
 				return nil
@@ -233,7 +266,9 @@ func ByWindow[K, V, G, E any](spec run.Input[serde.WindowedKey[K], V], f func(K,
 //go:noinline
 func Into[K, V, U any](spec run.Input[K, V], newUpdate func(current **run.Record[K, V]) U) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next, in, out := run.Next[K, U](i, n), run.NewInlet(i, n, spec), new(run.Record[K, U])
+		next := run.Next[K, U](i, n)
+		in := run.NewInlet(i, n, spec)
+		out := new(run.Record[K, U])
 		current := new(*run.Record[K, V])
 		run.StandIn(in, out, current)
 		update := newUpdate(current)

@@ -51,9 +51,10 @@ func (s ChangeSerde[V]) Decode(src []byte) (c Change[V], err error) {
 	if len(src) == 0 || src[0] < 1 || src[0] > 3 {
 		return c, fmt.Errorf("%w: invalid flags", errChange)
 	}
-	c.HasOld, c.HasNew = src[0]&1 != 0, src[0]&2 != 0
+	c.HasOld = src[0]&1 != 0
+	c.HasNew = src[0]&2 != 0
 	old, rest, ok := stores.CutSized(src[1:])
-	if !ok || !c.HasOld && len(old) > 0 {
+	if !ok || (!c.HasOld && len(old) > 0) {
 		return c, fmt.Errorf("%w: invalid length of the old value", errChange)
 	}
 	if c.HasOld {
@@ -91,7 +92,8 @@ func (s contributionSerde[K, V]) encode(c *contribution[K, V]) error {
 	if err != nil {
 		return fmt.Errorf("new key: %w", err)
 	}
-	if c.encoded, err = s.value.Append(encoded, c.value); err != nil {
+	c.encoded, err = s.value.Append(encoded, c.value)
+	if err != nil {
 		return fmt.Errorf("new value: %w", err)
 	}
 	return nil
@@ -115,7 +117,8 @@ func (s contributionSerde[K, V]) Decode(src []byte) (*contribution[K, V], error)
 		return nil, fmt.Errorf("%w: the key of the group is truncated", errChange)
 	}
 	var err error
-	if c.key, err = s.key.Decode(key); err == nil {
+	c.key, err = s.key.Decode(key)
+	if err == nil {
 		c.value, err = s.value.Decode(value)
 	}
 	return c, err
@@ -137,10 +140,13 @@ func (spec *Grouping[K, V, K2, V2]) Format() string {
 // Compile creates the operator, which turns changes of rows into changes of groups. It gets and emits every update, because
 // a group exists even if a row has only passed through it.
 func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any {
-	next, in, out := run.Next[K2, Change[V2]](i, n), run.NewInlet(i, n, spec.Input), new(run.Record[K2, Change[V2]])
+	next := run.Next[K2, Change[V2]](i, n)
+	in := run.NewInlet(i, n, spec.Input)
+	out := new(run.Record[K2, Change[V2]])
 	serde := contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}
 	rows := stores.NewKeyedTable[K, *contribution[K2, V2]](i, n, spec.Key, serde, stores.Discard)
-	nullKey, nullValue := run.NullCheck[K2](), run.NullCheck[V2]()
+	nullKey := run.NullCheck[K2]()
+	nullValue := run.NullCheck[V2]()
 	emit := func(key K2, c Change[V2], r *run.Record[K, V]) error {
 		*out = run.Record[K2, Change[V2]]{Key: key, Value: c, Time: r.Time}
 		return next.Send(out)

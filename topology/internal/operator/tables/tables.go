@@ -11,7 +11,8 @@ import (
 
 // Table keeps the last value of each key.
 func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
-	t, in := stores.NewKeyedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K])), run.NewInlet(i, n, spec)
+	t := stores.NewKeyedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K]))
+	in := run.NewInlet(i, n, spec)
 	return run.Sink[K, V](func(r *run.Record[K, V]) error {
 		if in.NoKey(r) {
 			return in.Drop(plan.DropNullKey)
@@ -41,7 +42,8 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 
 // Versioned keeps the values of each key by event time.
 func Versioned[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
-	v, in := stores.NewVersionedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K])), run.NewInlet(i, n, spec)
+	v := stores.NewVersionedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K]))
+	in := run.NewInlet(i, n, spec)
 	return run.Sink[K, V](func(r *run.Record[K, V]) error {
 		if in.NoKey(r) {
 			return in.Drop(plan.DropNullKey)
@@ -96,7 +98,8 @@ func Transform[K, V, R any](spec run.Input[K, V], f func(K, V) (R, bool), final 
 	nulls := run.NullCheck[R]()
 	return func(i *run.Instance, n *graph.Node) any {
 		i.Tables[n.ID] = transformedTable[K, V, R]{i, n.Tables[0], f}
-		updates, in := stores.NewUpdates[K, R](i, n), run.NewInlet(i, n, spec)
+		updates := stores.NewUpdates[K, R](i, n)
+		in := run.NewInlet(i, n, spec)
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			var result R
 			found := !in.NoValue(r)

@@ -48,10 +48,12 @@ func (s *storedWindows) split(key []byte) (w run.Window, raw []byte, isWindow bo
 		w.Start, w.End, raw, isWindow = statekey.SplitSessionKey(key)
 		return w, raw, isWindow && w.Start >= 0 && w.End >= 0
 	}
-	if w.Start, raw, isWindow = statekey.SplitWindowKey(key); !isWindow || w.Start < 0 {
+	w.Start, raw, isWindow = statekey.SplitWindowKey(key)
+	if !isWindow || w.Start < 0 {
 		return w, nil, false
 	}
-	if w.End = w.Start + s.windows.Size; s.windows.Calendar != nil {
+	w.End = w.Start + s.windows.Size
+	if s.windows.Calendar != nil {
 		w.End = s.windows.Calendar.Window(w.Start).End
 	}
 	return w, raw, true

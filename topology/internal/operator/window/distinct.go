@@ -24,7 +24,8 @@ type distinct struct {
 //go:noinline
 func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next, in := run.Next[K, V](i, n), run.NewInlet(i, n, spec)
+		next := run.Next[K, V](i, n)
+		in := run.NewInlet(i, n, spec)
 		clock, admit := newDistinct(i, n, within)
 		var raw []byte
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {

@@ -163,14 +163,16 @@ func (a *windowedAggregation) failed(err error) error {
 
 // Follow implements run.Timed.
 func (a *windowedAggregation) Follow(watermark int64) {
-	if a.watermark = a.cache.Clock.At(watermark); !a.onClose {
+	a.watermark = a.cache.Clock.At(watermark)
+	if !a.onClose {
 		a.cache.Clock.SkipTo(a.watermark)
 	}
 }
 
 // Hold implements run.Timed.
 func (a *windowedAggregation) Hold(w plan.Watermark) plan.Watermark {
-	w.Time, w.Busy = a.cache.Clock.Hold(w.Time), w.Busy || a.idle > 0 && len(a.cache.Pages) > 0
+	w.Time = a.cache.Clock.Hold(w.Time)
+	w.Busy = w.Busy || (a.idle > 0 && len(a.cache.Pages) > 0)
 	if !a.onClose && len(a.cache.Dirty) > 0 {
 		w.Time = plan.NoTime
 	}
@@ -274,7 +276,8 @@ func (a *windowedAggregation) emitStored(p *stores.Page) error {
 func (a *windowedAggregation) emitEntry(e *stores.Entry) error {
 	start := e.Page.Start
 	a.emitted++
-	if i := a.cache.I; a.onClose {
+	i := a.cache.I
+	if a.onClose {
 		defer func(current plan.Stamp) { i.Stamp = current }(i.Stamp)
 		i.Stamp = a.cache.Clock.Closing(a.end(start)+a.grace, e.Raw)
 	}

@@ -80,8 +80,12 @@ func (f *fold) fail(err error) error {
 // Windowed aggregates by key and window.
 func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) any {
 	spec = aggregate.ForTask(spec, i, n)
-	in, late := run.NewInlet(i, n, spec.Input), run.LateSink[K, V](i, n)
-	step, merge, copyOf, null := spec.Step, spec.Merge, aggregate.Copier(spec.Aggregate, spec.Mutable), run.NullCheck[A]()
+	in := run.NewInlet(i, n, spec.Input)
+	late := run.LateSink[K, V](i, n)
+	step := spec.Step
+	merge := spec.Merge
+	copyOf := aggregate.Copier(spec.Aggregate, spec.Mutable)
+	null := run.NullCheck[A]()
 	var r *run.Record[K, V]
 	var key stores.Cell[K, A]
 	var clock *stores.EventClock
@@ -125,7 +129,8 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 		},
 		move: func(to, from stores.AnyCell) bool {
 			target, source := to.(*stores.Cell[K, A]), from.(*stores.Cell[K, A])
-			target.Value, source.Value = source.Value, *new(A)
+			target.Value = source.Value
+			source.Value = *new(A)
 			return !null.IsNull(target.Value)
 		},
 		handle: func(err error) error { return in.Handle(err, r) },

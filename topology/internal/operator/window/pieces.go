@@ -109,9 +109,11 @@ func (q *pieceQueue) push(p *piece) error {
 	}
 	q.heap.Push(p)
 	if p.storedAt == notStored {
-		p.pending, q.pending = len(q.pending), append(q.pending, p)
+		p.pending = len(q.pending)
+		q.pending = append(q.pending, p)
 	}
-	if q.bytes += p.weight(); q.bytes > q.limit && len(q.heap) > 1 {
+	q.bytes += p.weight()
+	if q.bytes > q.limit && len(q.heap) > 1 {
 		return q.spill()
 	}
 	return nil
@@ -124,8 +126,10 @@ func (q *pieceQueue) pop() (*piece, error) {
 	if p.storedAt == notStored {
 		last := len(q.pending) - 1
 		moved := q.pending[last]
-		q.pending[p.pending], moved.pending = moved, p.pending
-		q.pending[last], q.pending = nil, q.pending[:last]
+		q.pending[p.pending] = moved
+		moved.pending = p.pending
+		q.pending[last] = nil
+		q.pending = q.pending[:last]
 	}
 	if len(q.heap) == 0 && q.horizon != nil {
 		return p, q.load(q.horizon)
@@ -194,7 +198,8 @@ func (q *pieceQueue) load(from *piece) error {
 			q.horizon = p
 			return false
 		}
-		q.heap, q.bytes = append(q.heap, p), q.bytes+p.weight()
+		q.heap = append(q.heap, p)
+		q.bytes += p.weight()
 		return true
 	})
 }
@@ -229,7 +234,9 @@ type currentPieces struct {
 func currentKey(key string) []byte { return append([]byte{currentRow}, key...) }
 
 func (c *currentPieces) open() error {
-	c.known, c.isChanged, c.complete = map[string]*piece{}, map[string]bool{}, true
+	c.known = map[string]*piece{}
+	c.isChanged = map[string]bool{}
+	c.complete = true
 	if err := c.ends.load(&piece{}); err != nil {
 		return err
 	}
@@ -257,20 +264,24 @@ func (c *currentPieces) get(key string) (*piece, error) {
 // replace replaces the piece that get has returned. Either can be nil.
 func (c *currentPieces) replace(key string, old, p *piece) error {
 	if _, changed := c.isChanged[key]; !changed {
-		c.changed, c.isChanged[key] = append(c.changed, key), old != nil
+		c.changed = append(c.changed, key)
+		c.isChanged[key] = old != nil
 		c.bytes += pieceBytes + len(key)
 	}
 	if cached := c.known[key]; cached != nil {
 		c.bytes -= cached.weight()
 	}
-	if c.known[key] = p; p != nil {
+	c.known[key] = p
+	if p != nil {
 		c.bytes += p.weight()
 	}
 	if c.bytes <= c.limit {
 		return nil
 	}
 	err := c.write()
-	c.known, c.complete, c.bytes = map[string]*piece{}, false, 0
+	c.known = map[string]*piece{}
+	c.complete = false
+	c.bytes = 0
 	return err
 }
 
@@ -280,8 +291,11 @@ func (c *currentPieces) write() (err error) {
 		c.bytes -= pieceBytes + len(key)
 		if p := c.known[key]; p != nil {
 			err = store.Put(currentKey(key), append(timers.AppendNumber(nil, p.last), p.row...), now)
-		} else if delete(c.known, key); c.isChanged[key] {
-			err = store.Delete(currentKey(key), now)
+		} else {
+			delete(c.known, key)
+			if c.isChanged[key] {
+				err = store.Delete(currentKey(key), now)
+			}
 		}
 		if err != nil {
 			return err

@@ -71,11 +71,12 @@ func (a *sessionAggregation) join(raw []byte, timestamp int64) run.Window {
 		if a.spans.closed(p.window, now) {
 			continue
 		}
-		if p.window.End < timestamp-a.gap || mutant.Is(mutant.SessionGapExclusive) && p.window.End == timestamp-a.gap {
+		if p.window.End < timestamp-a.gap || (mutant.Is(mutant.SessionGapExclusive) && p.window.End == timestamp-a.gap) {
 			break // open sessions do not overlap, so those before it end earlier
 		}
 		a.joined = append(a.joined, p)
-		w.Start, w.End = min(w.Start, p.window.Start), max(w.End, p.window.End)
+		w.Start = min(w.Start, p.window.Start)
+		w.End = max(w.End, p.window.End)
 	}
 	slices.Reverse(a.joined)
 	return w

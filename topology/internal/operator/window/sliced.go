@@ -114,14 +114,16 @@ func (a *slicedAggregation) readPosition() (err error) {
 	if a.cache.Clock.Stored < 0 {
 		return a.clearIndex()
 	}
-	if a.position, _, err = a.index.Get(nil, []byte{positionRow}); err != nil {
+	a.position, _, err = a.index.Get(nil, []byte{positionRow})
+	if err != nil {
 		return err
 	}
 	if len(a.position) < 16 {
 		return fmt.Errorf("its second store, whose name ends with %s, is empty, so open windows would lack records: "+
 			"delete the changelog of its first store as well, or start the app over with `leat app reset`", plan.IndexSuffix)
 	}
-	a.serial, a.latest = binary.BigEndian.Uint64(a.position), piece{first: timers.NumberAt(a.position, 8), key: string(a.position[16:])}
+	a.serial = binary.BigEndian.Uint64(a.position)
+	a.latest = piece{first: timers.NumberAt(a.position, 8), key: string(a.position[16:])}
 	return nil
 }
 
@@ -150,7 +152,8 @@ func (a *slicedAggregation) openPieces() error {
 	behind := &piece{first: a.latest.first, key: a.latest.key, last: math.MaxInt64}
 	var moved []*piece
 	err := a.pieces.scan([]byte{pieceRow}, a.pieces.rowKey(behind, behind.first), func(p *piece) bool {
-		if p.first = a.latest.first; p.key <= a.latest.key {
+		p.first = a.latest.first
+		if p.key <= a.latest.key {
 			p.first += a.advance
 		}
 		moved = append(moved, p)
@@ -169,7 +172,8 @@ func (a *slicedAggregation) openPieces() error {
 
 func (a *slicedAggregation) Figures() plan.CacheFigures {
 	f := a.cache.Figures()
-	if f.Bytes += int64(a.pieces.bytes); a.current != nil {
+	f.Bytes += int64(a.pieces.bytes)
+	if a.current != nil {
 		f.Bytes += int64(a.current.bytes + a.current.ends.bytes)
 	}
 	return f
@@ -177,7 +181,8 @@ func (a *slicedAggregation) Figures() plan.CacheFigures {
 
 func (a *slicedAggregation) process(raw []byte, timestamp int64) error {
 	clock := &a.cache.Clock
-	own, last := aggregate.FirstWindow(timestamp, a.size, a.advance), timestamp-timestamp%a.advance
+	own := aggregate.FirstWindow(timestamp, a.size, a.advance)
+	last := timestamp - timestamp%a.advance
 	late := a.closes(last)
 	if a.current != nil {
 		late = timestamp + a.grace + 1
@@ -208,8 +213,11 @@ func (a *slicedAggregation) process(raw []byte, timestamp int64) error {
 	present, err := a.step(e.Cell, from)
 	if err != nil {
 		err = a.fail(err)
-	} else if a.cache.Changed(e, present, timestamp); first > own {
-		err = a.missed(clock, timestamp)
+	} else {
+		a.cache.Changed(e, present, timestamp)
+		if first > own {
+			err = a.missed(clock, timestamp)
+		}
 	}
 	if err != nil || !a.cache.Full() {
 		return err
@@ -240,7 +248,8 @@ func (a *slicedAggregation) next() int64 {
 // Hold implements run.Timed.
 func (a *slicedAggregation) Hold(w plan.Watermark) plan.Watermark {
 	clock := &a.cache.Clock
-	w.Time, w.Busy = clock.Hold(w.Time), w.Busy || a.idle > 0 && a.HasOpen()
+	w.Time = clock.Hold(w.Time)
+	w.Busy = w.Busy || (a.idle > 0 && a.HasOpen())
 	if a.HasOpen() {
 		w.Due = clock.When(a.closes(a.next()))
 		w.Time = min(w.Time, w.Due-1) // it may have yielded to a commit between two keys
@@ -277,7 +286,8 @@ func (a *slicedAggregation) closeSome() (more bool, err error) {
 			return true, nil
 		}
 		clock.SkipTo(a.closes(start))
-		if a.group = a.group[:0]; page != nil && page.Start == start {
+		a.group = a.group[:0]
+		if page != nil && page.Start == start {
 			err = a.finish(page)
 		} else {
 			err = a.closeKey(start, a.pieces.head().key)
@@ -286,7 +296,8 @@ func (a *slicedAggregation) closeSome() (more bool, err error) {
 			return false, err
 		}
 	}
-	if clock.SkipTo(a.watermark); a.current != nil {
+	clock.SkipTo(a.watermark)
+	if a.current != nil {
 		more, err = a.current.dropEnded(a.firstOpen(clock.Time), closedAtOnce)
 	}
 	return more, a.cache.Broken(err)
@@ -296,7 +307,8 @@ func (a *slicedAggregation) closeSome() (more bool, err error) {
 func (a *slicedAggregation) finish(page *stores.Page) error {
 	add := func(raw, row []byte) error {
 		key, last, ok := statekey.SplitVersionKey(a.keyBuf[:0], raw)
-		if a.keyBuf = key; !ok {
+		a.keyBuf = key
+		if !ok {
 			return a.cache.Broken(plan.ErrRowLayout)
 		}
 		return a.cache.Broken(a.pieces.push(a.newPiece(page.Start, string(key), last, bytes.Clone(row))))
@@ -310,10 +322,12 @@ func (a *slicedAggregation) finish(page *stores.Page) error {
 			return err
 		}
 	}
-	if a.cache.DropFirst(); page.Complete {
+	a.cache.DropFirst()
+	if page.Complete {
 		return nil
 	}
-	from, to := statekey.WindowKey(nil, page.Start, nil), statekey.WindowKey(nil, page.Start+1, nil)
+	from := statekey.WindowKey(nil, page.Start, nil)
+	to := statekey.WindowKey(nil, page.Start+1, nil)
 	return stores.EachRow(a.cache.I, a.cache.Operator, a.cache.Store, from, to, func(key, row []byte) error {
 		return add(key[statekey.WindowStartSize:], row)
 	})
@@ -327,7 +341,8 @@ func (a *slicedAggregation) newPiece(first int64, key string, last int64, row []
 // closeKey emits the result of a key, and replaces the pieces that begin with its window.
 func (a *slicedAggregation) closeKey(start int64, key string) error {
 	a.cache.I.Ctx.Changed()
-	a.latest.first, a.latest.key = start, key
+	a.latest.first = start
+	a.latest.key = key
 	total := sum{cell: a.spare(0)}
 	if err := a.cells.DecodeKey(total.cell, append(a.keyBuf[:0], key...)); err != nil {
 		return a.cache.Broken(run.Wrap("stored key", err))
@@ -335,7 +350,8 @@ func (a *slicedAggregation) closeKey(start int64, key string) error {
 	if err := a.cut(start, key, &total); err != nil {
 		return a.cache.Broken(err)
 	}
-	i, w := a.cache.I, run.Window{Start: start, End: start + a.size}
+	i := a.cache.I
+	w := run.Window{Start: start, End: start + a.size}
 	if a.current != nil {
 		w.End--
 	}
@@ -396,7 +412,8 @@ func (a *slicedAggregation) cut(start int64, key string, total *sum) (err error)
 		if err != nil {
 			return err
 		}
-		if next := a.newPiece(first, key, p.last, row); a.current == nil || p.last > a.group[0].last {
+		next := a.newPiece(first, key, p.last, row)
+		if a.current == nil || p.last > a.group[0].last {
 			err = a.pieces.push(next)
 		} else {
 			return a.keepCurrent(current, next)
@@ -446,12 +463,15 @@ func (a *slicedAggregation) add(s *sum, row []byte) error {
 		into = a.spare(1)
 	}
 	timestamp, err := a.cache.Decode(into, row)
-	if s.timestamp = max(s.timestamp, timestamp); err != nil || !s.present {
-		s.present, s.row = true, row
+	s.timestamp = max(s.timestamp, timestamp)
+	if err != nil || !s.present {
+		s.present = true
+		s.row = row
 		return err
 	}
 	s.row = nil
-	if s.present, err = a.mergeInto(s.cell, into); err != nil {
+	s.present, err = a.mergeInto(s.cell, into)
+	if err != nil {
 		return a.failed(s, &run.RowError{Key: a.cells.KeyText(s.cell), Err: run.Wrap("merge the slices of a window", err)})
 	}
 	return nil
@@ -467,7 +487,8 @@ func (a *slicedAggregation) mergeInto(later, earlier stores.AnyCell) (present bo
 func (a *slicedAggregation) encode(s *sum) ([]byte, error) {
 	if s.failure == nil && s.present && s.row == nil {
 		row, err := a.cache.Encode(s.cell, s.timestamp)
-		if s.row = bytes.Clone(row); err != nil {
+		s.row = bytes.Clone(row)
+		if err != nil {
 			if err := a.failed(s, err); err != nil {
 				return nil, err
 			}
@@ -503,7 +524,8 @@ func (a *slicedAggregation) flushPieces() error {
 	}
 	position := append(timers.AppendNumber(binary.BigEndian.AppendUint64(nil, a.serial), a.latest.first), a.latest.key...)
 	if err == nil && a.cache.Clock.Time >= 0 && !bytes.Equal(position, a.position) {
-		a.position, err = position, a.index.Put([]byte{positionRow}, position, a.cache.I.Ctx.WallTime())
+		a.position = position
+		err = a.index.Put([]byte{positionRow}, position, a.cache.I.Ctx.WallTime())
 	}
 	return a.cache.Broken(err)
 }

@@ -60,7 +60,8 @@ func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
 		return err
 	}
 	a.findNear(raw, timestamp)
-	origin, right := a.originOfRight(timestamp), a.spare(0)
+	origin := a.originOfRight(timestamp)
+	right := a.spare(0)
 	if origin != nil {
 		if err := a.copyOf(right, origin); err != nil {
 			return err
@@ -201,7 +202,8 @@ func (a *slidingAggregation) leftOf(timestamp int64) (start, previous int64) {
 	if start < 0 {
 		start = 0
 		if held := a.near.holding; len(held) > 0 && held[len(held)-1].window.Start == 0 {
-			before, start = held[len(held)-1], -1
+			before = held[len(held)-1]
+			start = -1
 		}
 	} else if a.near.exact != nil {
 		before, start = a.near.exact, -1

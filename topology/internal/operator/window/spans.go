@@ -104,7 +104,8 @@ func newSpans(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) *spa
 		Rows: stores.NewRows(i, n, f.cells, reflect.TypeFor[span]().Size()), fold: f, idle: w.Idle, kind: n.Store.Kind,
 		grace: w.Grace, closing: w.Closing, keep: w.Keep, retention: w.Retention, keys: map[string]*spansOf{},
 	}
-	s.spilledSpans, s.watermark = newSpilledSpans(i.Ctx.Store(n.IndexStore().Name), s.Limit), plan.NoTime
+	s.spilledSpans = newSpilledSpans(i.Ctx.Store(n.IndexStore().Name), s.Limit)
+	s.watermark = plan.NoTime
 	s.clock = stores.NewEventClock(i, n, s.Store, slices.Clone(s.rowKey(run.Window{Start: stores.ClockRowStart, End: stores.ClockRowStart}, "")))
 	s.clock.Retention = w.Retention
 	i.Register(s)
@@ -139,7 +140,8 @@ func (s *spans) catchUp() { s.clock.SkipTo(min(s.watermark, s.horizon+s.closing)
 
 // Hold implements run.Timed.
 func (s *spans) Hold(w plan.Watermark) plan.Watermark {
-	w.Time, w.Busy = s.clock.Hold(w.Time), w.Busy || s.idle > 0 && (len(s.due) > 0 || s.horizon != noHorizon)
+	w.Time = s.clock.Hold(w.Time)
+	w.Busy = w.Busy || (s.idle > 0 && (len(s.due) > 0 || s.horizon != noHorizon))
 	if !s.fold.onClose && len(s.dirty) > 0 {
 		w.Time = plan.NoTime
 	}
@@ -191,13 +193,17 @@ func (s *spans) openRow(row, value []byte) (*span, error) {
 		}
 	}
 	p := s.insert(raw, key, w)
-	p.timestamp, p.size, p.row, p.stored = int64(binary.BigEndian.Uint64(value)), len(value), w, true
+	p.timestamp = int64(binary.BigEndian.Uint64(value))
+	p.size = len(value)
+	p.row = w
+	p.stored = true
 	return p, nil
 }
 
 // enqueue puts a span before the horizon into due or old.
 func (s *spans) enqueue(p *span) {
-	if p.closed = s.closed(p.window, s.clock.Stored); p.closed {
+	p.closed = s.closed(p.window, s.clock.Stored)
+	if p.closed {
 		s.old = append(s.old, p)
 	} else {
 		s.due.Push(dueSpan{p.window, p})
@@ -215,7 +221,9 @@ func (s *spans) insert(raw []byte, key stores.AnyCell, w run.Window) *span {
 	}
 	p := s.fold.newSpan()
 	s.count++
-	p.of, p.window, p.timestamp = of, w, -1
+	p.of = of
+	p.window = w
+	p.timestamp = -1
 	s.Cells.CopyKey(p.cell, key)
 	of.list = slices.Insert(of.list, len(of.until(w.Start)), p)
 	return p
@@ -233,7 +241,8 @@ func (s *spans) add(raw []byte, w run.Window) *span {
 
 // hold records that the aggregate of a span is in memory.
 func (s *spans) hold(p *span) {
-	p.loaded, p.used = true, true
+	p.loaded = true
+	p.used = true
 	s.loaded = append(s.loaded, p)
 	s.Bytes += s.weight(p)
 	s.held++
@@ -424,7 +433,9 @@ func (s *spans) flushDirty() error {
 			return s.Broken(err)
 		}
 		s.Bytes += size - p.size
-		p.size, p.stored, p.row = size, true, p.window
+		p.size = size
+		p.stored = true
+		p.row = p.window
 		if s.fold.onClose {
 			continue
 		}

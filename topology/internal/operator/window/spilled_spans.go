@@ -101,7 +101,7 @@ func (s *spans) prepare(raw []byte, minEnd, maxStart int64) error {
 			return err
 		}
 	}
-	if s.horizon == noHorizon || s.difference > 0 && maxStart+s.difference < s.horizon {
+	if s.horizon == noHorizon || (s.difference > 0 && maxStart+s.difference < s.horizon) {
 		return nil
 	}
 	minEnd = max(minEnd, s.horizon)
@@ -114,7 +114,8 @@ func (s *spans) prepare(raw []byte, minEnd, maxStart int64) error {
 // search loads spilled spans. The open spans of a key have the same order by end and by start.
 func (s *spans) search(raw string, minEnd, maxStart int64) error {
 	var found []run.Window
-	searched, from := searchedRange{minEnd, noHorizon}, boundsKey(raw, run.Window{End: minEnd})
+	searched := searchedRange{minEnd, noHorizon}
+	from := boundsKey(raw, run.Window{End: minEnd})
 	err := s.index.Scan(from, boundsKey(raw, run.Window{End: noHorizon}), false, func(key, _ []byte) bool {
 		start, end, _, _ := statekey.SplitSessionKey(key[len(from)-statekey.SessionSpanSize:])
 		if start > maxStart {
@@ -185,7 +186,8 @@ func (s *spans) forgetSpilled() {
 	s.dropOld()
 	for raw, of := range s.keys {
 		of.list = slices.DeleteFunc(of.list, func(p *span) bool {
-			if p.gone = s.isSpilled(p.window); p.gone {
+			p.gone = s.isSpilled(p.window)
+			if p.gone {
 				s.count--
 				s.release(p)
 			}
@@ -212,7 +214,8 @@ func (s *spans) raiseHorizon() error {
 	s.forgetSpilled()
 	var loaded []*span
 	var failed error
-	from, horizon := s.horizonRow(), int64(noHorizon)
+	from := s.horizonRow()
+	horizon := int64(noHorizon)
 	err := s.Store.Scan(from, s.clock.Key, false, func(key, value []byte) bool {
 		if n := len(loaded); n > s.budget/4 && !bytes.HasPrefix(s.rowKey(loaded[n-1].window, ""), key[:statekey.WindowStartSize]) {
 			horizon = loaded[n-1].window.End + 1

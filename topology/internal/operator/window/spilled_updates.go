@@ -42,7 +42,8 @@ func (s *suppressor) readHorizon() error {
 // setHorizon moves the horizon to an update, or removes it.
 func (s *suppressor) setHorizon(h *heldUpdate) error {
 	s.i.Ctx.Changed()
-	if s.horizon = nil; h == nil {
+	s.horizon = nil
+	if h == nil {
 		return s.broken(s.store.Delete([]byte{horizonRow}, s.i.Ctx.WallTime()))
 	}
 	s.horizon = &heldUpdate{due: h.due, raw: h.raw}

@@ -92,7 +92,9 @@ type suppressor struct {
 //go:noinline
 func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		in, updates, s := run.NewInlet(i, n, spec), stores.NewUpdates[K, V](i, n), newSuppressor(i, n, rule)
+		in := run.NewInlet(i, n, spec)
+		updates := stores.NewUpdates[K, V](i, n)
+		s := newSuppressor(i, n, rule)
 		s.decodeKey = func(raw []byte) (any, error) {
 			key, err := in.Key.Decode(raw)
 			return &key, err
@@ -108,7 +110,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 		}
 		var raw []byte
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
-			if s.Limit == 0 && s.count == 0 || i.PassesRows(n) {
+			if (s.Limit == 0 && s.count == 0) || i.PassesRows(n) {
 				return updates.Emit(r.Key, r.Time.UnixMilli(), r.Value, !in.NoValue(r), true)
 			}
 			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
@@ -173,7 +175,8 @@ func (s *suppressor) Due() (int64, error) {
 
 // Fire implements run.TimerQueue.
 func (s *suppressor) Fire() error {
-	if s.i.Ctx.Changed(); len(s.due) > 0 {
+	s.i.Ctx.Changed()
+	if len(s.due) > 0 {
 		s.i.Stamp = s.i.Time.WithKey(s.i.Time.Timer(s.node, s.due[0].due-1, 0), s.due[0].raw)
 	}
 	return s.emitNext()
@@ -183,7 +186,10 @@ func (s *suppressor) Fire() error {
 func (s *suppressor) update(h *heldUpdate, encoded []byte, null bool, timestamp int64) error {
 	s.heldBytes += int64(len(encoded) - h.size)
 	growth := len(encoded) - len(h.encoded)
-	h.encoded, h.size, h.null, h.timestamp = encoded, len(encoded), null, timestamp
+	h.encoded = encoded
+	h.size = len(encoded)
+	h.null = null
+	h.timestamp = timestamp
 	if !s.isSpilled(h) {
 		s.memory += growth
 		s.soil(h)
@@ -195,7 +201,8 @@ func (s *suppressor) update(h *heldUpdate, encoded []byte, null bool, timestamp 
 
 // hold adds an update.
 func (s *suppressor) hold(h *heldUpdate) {
-	s.count, s.heldBytes = s.count+1, s.heldBytes+int64(len(h.raw)+h.size)
+	s.count++
+	s.heldBytes += int64(len(h.raw) + h.size)
 	if !s.isSpilled(h) {
 		s.held[h.raw] = h
 		s.due.Push(h)
@@ -204,7 +211,8 @@ func (s *suppressor) hold(h *heldUpdate) {
 
 // remember puts an update from the store into memory.
 func (s *suppressor) remember(h *heldUpdate) (err error) {
-	if h.key, err = s.decodeKey([]byte(h.raw)); err != nil {
+	h.key, err = s.decodeKey([]byte(h.raw))
+	if err != nil {
 		return s.broken(run.Wrap("stored key", err))
 	}
 	s.held[h.raw] = h
@@ -248,7 +256,7 @@ func (s *suppressor) bound() error {
 
 // over reports whether a limit of the suppression is exceeded.
 func (s *suppressor) over() bool {
-	return s.Records > 0 && s.count > s.Records || s.Bytes > 0 && s.heldBytes > s.Bytes
+	return (s.Records > 0 && s.count > s.Records) || (s.Bytes > 0 && s.heldBytes > s.Bytes)
 }
 
 func (s *suppressor) soil(h *heldUpdate) {
@@ -261,7 +269,8 @@ func (s *suppressor) soil(h *heldUpdate) {
 // remove removes an update from memory.
 func (s *suppressor) remove(h *heldUpdate) {
 	delete(s.held, h.raw)
-	s.count, s.heldBytes = s.count-1, s.heldBytes-int64(len(h.raw)+h.size)
+	s.count--
+	s.heldBytes -= int64(len(h.raw) + h.size)
 	s.memory -= len(h.encoded)
 }
 
@@ -325,7 +334,8 @@ func (s *suppressor) write() error {
 		if err := s.writeRow(h); err != nil {
 			return s.broken(err)
 		}
-		h.dirty, h.stored = false, true
+		h.dirty = false
+		h.stored = true
 	}
 	clear(s.dirty)
 	s.dirty = s.dirty[:0]
@@ -359,7 +369,8 @@ func (s *suppressor) Open() error {
 		if err != nil {
 			return s.broken(err)
 		}
-		s.count, s.heldBytes = s.count+1, s.heldBytes+int64(len(h.raw)+h.size)
+		s.count++
+		s.heldBytes += int64(len(h.raw) + h.size)
 		if s.isSpilled(h) {
 			return nil
 		}

@@ -68,7 +68,8 @@ func (b *Backlog[K, V]) broken(err error) error { return run.Broken(b.In.I, b.In
 
 // Add adds a record. It returns a [run.RecordError] if the store cannot keep it.
 func (b *Backlog[K, V]) Add(r *run.Record[K, V]) (w *Waiter, err error) {
-	if b.buf, err = AppendRow(b.buf[:0], b.In, r, b.watermark); err != nil {
+	b.buf, err = AppendRow(b.buf[:0], b.In, r, b.watermark)
+	if err != nil {
 		return nil, run.RecordError{Err: err}
 	}
 	if err := b.In.I.CheckRowSize(b.storeName, b.buf); err != nil {
@@ -81,7 +82,8 @@ func (b *Backlog[K, V]) Add(r *run.Record[K, V]) (w *Waiter, err error) {
 	w = b.enqueue(b.sequence, &parsed)
 	b.sequence++
 	w.row = bytes.Clone(b.buf)
-	if b.memory += len(w.row); b.memory > b.share {
+	b.memory += len(w.row)
+	if b.memory > b.share {
 		return w, b.Flush()
 	}
 	return w, nil
@@ -98,7 +100,8 @@ func (b *Backlog[K, V]) enqueue(sequence uint64, r *Row) *Waiter {
 	}
 	first := w
 	if q, found := b.Queues[w.Raw]; found {
-		first, q.last.Behind = q.First, w
+		first = q.First
+		q.last.Behind = w
 	}
 	b.Queues[w.Raw] = waitQueue{first, w}
 	return w
@@ -126,7 +129,8 @@ func (b *Backlog[K, V]) Read(w *Waiter, r *run.Record[K, V]) (err error) {
 			return b.broken(err)
 		}
 	}
-	if b.parsed, err = ParseRow(row); err != nil {
+	b.parsed, err = ParseRow(row)
+	if err != nil {
 		return b.broken(err)
 	}
 	return b.broken(b.decode(&b.parsed.Record, r))

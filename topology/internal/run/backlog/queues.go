@@ -117,7 +117,8 @@ func (q *Queues) First(key []byte) (*Queued, error) {
 	if err != nil {
 		return nil, err
 	}
-	if w.Row, err = ParseRow(row); err != nil {
+	w.Row, err = ParseRow(row)
+	if err != nil {
 		return nil, q.index.Broken(err)
 	}
 	return w, nil

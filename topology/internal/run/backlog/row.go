@@ -70,8 +70,11 @@ func ParseRow(row []byte) (r Row, err error) {
 		return r, errRow
 	}
 	number := func(j int) int64 { return int64(binary.BigEndian.Uint64(row[8*j:])) }
-	r.wallTime, r.watermark, r.Record.Timestamp = number(0), number(1), number(2)
-	rest, ok := row[rowHeader:], true
+	r.wallTime = number(0)
+	r.watermark = number(1)
+	r.Record.Timestamp = number(2)
+	rest := row[rowHeader:]
+	ok := true
 	field := func() (f []byte) {
 		switch {
 		case len(rest) == 0:
@@ -83,7 +86,8 @@ func ParseRow(row []byte) (r Row, err error) {
 		}
 		return f
 	}
-	r.Record.Key, r.Record.Value = field(), field()
+	r.Record.Key = field()
+	r.Record.Value = field()
 	for len(rest) > 0 {
 		r.Record.Headers = append(r.Record.Headers, plan.Header{Key: string(field()), Value: field()})
 	}

@@ -47,10 +47,11 @@ func NewPage(start int64, complete bool) *Page {
 
 // shrink releases the memory of a page that has lost most of its entries. Neither a map nor a list does that by itself.
 func (p *Page) shrink() {
-	if len(p.List) >= cap(p.List)/8 && len(p.List) > 0 || cap(p.List) == 0 {
+	if (len(p.List) >= cap(p.List)/8 && len(p.List) > 0) || cap(p.List) == 0 {
 		return
 	}
-	p.List, p.Entries = append([]*Entry(nil), p.List...), make(map[string]*Entry, len(p.List))
+	p.List = append([]*Entry(nil), p.List...)
+	p.Entries = make(map[string]*Entry, len(p.List))
 	for _, e := range p.List {
 		p.Entries[e.Raw] = e
 	}
@@ -126,11 +127,15 @@ func (c *cache) Add(p *Page, raw []byte, key AnyCell) (*Entry, error) {
 func (c *cache) newEntry(p *Page, raw []byte, key AnyCell) (e *Entry) {
 	last := len(c.free) - 1
 	if last >= 0 {
-		e, c.free[last], c.free = c.free[last], nil, c.free[:last]
+		e = c.free[last]
+		c.free[last] = nil
+		c.free = c.free[:last]
 	} else {
 		e = c.Cells.NewEntry()
 	}
-	e.Timestamp, e.used, e.Page = -1, true, p
+	e.Timestamp = -1
+	e.used = true
+	e.Page = p
 	switch s := c.Cells.CopyKey(e.Cell, key); {
 	case s == nil || *s != string(raw):
 		e.Raw = string(raw)
@@ -169,10 +174,13 @@ func (c *cache) read(e *Entry) error {
 
 // Fill sets an entry to a stored row.
 func (c *cache) Fill(e *Entry, stored []byte) (err error) {
-	if e.Timestamp, err = c.Decode(e.Cell, stored); err != nil {
+	e.Timestamp, err = c.Decode(e.Cell, stored)
+	if err != nil {
 		return err
 	}
-	e.size, e.Present, e.stored = int32(len(stored)), true, true
+	e.size = int32(len(stored))
+	e.Present = true
+	e.stored = true
 	return nil
 }
 
@@ -196,7 +204,8 @@ func (c *cache) resize(e *Entry, size int) {
 // Changed records that the cell of an entry has a new value, which is null unless present is set. The entry keeps the latest
 // timestamp of its inputs.
 func (c *cache) Changed(e *Entry, present bool, timestamp int64) {
-	e.Present, e.Timestamp = present, max(e.Timestamp, timestamp)
+	e.Present = present
+	e.Timestamp = max(e.Timestamp, timestamp)
 	if c.I.Trace != nil {
 		c.noteTrace(e)
 	}
@@ -296,7 +305,9 @@ func (c *cache) evictAll(p *Page) {
 	}
 	c.Bytes = 0
 	clear(p.List)
-	p.Entries, p.List, p.Complete = make(map[string]*Entry, len(p.List)), p.List[:0], false
+	p.Entries = make(map[string]*Entry, len(p.List))
+	p.List = p.List[:0]
+	p.Complete = false
 }
 
 // drop removes a page.
@@ -304,5 +315,6 @@ func (c *cache) drop(p *Page) {
 	for _, e := range p.List {
 		c.Bytes -= c.weight(e)
 	}
-	p.Entries, p.List = nil, nil
+	p.Entries = nil
+	p.List = nil
 }

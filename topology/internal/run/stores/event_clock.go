@@ -58,7 +58,11 @@ const clockRowSize = 3 * TimestampSize
 // NewEventClock returns a clock that keeps its time under a key of a store. The operator must call Open and Flush.
 func NewEventClock(i *run.Instance, n *graph.Node, store state.Store, key []byte) EventClock {
 	c := EventClock{Lag: i.LagOf(n), i: i, node: n, store: store, Key: key, quietSince: i.Ctx.WallTime()}
-	c.Time, c.Stored, c.Actual, c.storedActual, c.cutoff = -1, -1, -1, -1, -1
+	c.Time = -1
+	c.Stored = -1
+	c.Actual = -1
+	c.storedActual = -1
+	c.cutoff = -1
 	if n.Windows != nil {
 		c.grace = n.Windows.GraceMS
 	}
@@ -75,9 +79,11 @@ func (c *EventClock) Open() error {
 		return run.Broken(c.i, c.node.Name, err)
 	}
 	number := func(n int) int64 { return int64(binary.BigEndian.Uint64(row[n*TimestampSize:])) }
-	c.Time, c.cutoff = max(0, number(1)+c.grace), number(2)
+	c.Time = max(0, number(1)+c.grace)
+	c.cutoff = number(2)
 	c.Actual = min(number(0), c.Time)
-	c.Stored, c.storedActual = c.Time, c.Actual
+	c.Stored = c.Time
+	c.storedActual = c.Actual
 	return nil
 }
 
@@ -111,7 +117,8 @@ func (c *EventClock) DropLate(timestamp, closed int64) {
 // DeleteRestored deletes the expired rows that a restore has brought back, which are those before a time. If there are any,
 // it asks for a commit, so that queries do not see them while the task is idle.
 func (c *EventClock) DeleteRestored(before int64) error {
-	bound, found := statekey.WindowKey(nil, max(0, before), nil), false
+	bound := statekey.WindowKey(nil, max(0, before), nil)
+	found := false
 	err := c.store.Scan(nil, bound, false, func(_, _ []byte) bool {
 		found = true
 		return false
@@ -124,7 +131,10 @@ func (c *EventClock) DeleteRestored(before int64) error {
 }
 
 // Observe moves the time for a record that reaches the operator.
-func (c *EventClock) Observe(time int64) { c.Time, c.Actual = max(c.Time, time), max(c.Actual, time) }
+func (c *EventClock) Observe(time int64) {
+	c.Time = max(c.Time, time)
+	c.Actual = max(c.Actual, time)
+}
 
 // SkipTo moves the time without a record. The watermark does that in all tasks at once, however few records there are. So it is worth a
 // commit only if it lets rows expire. Closing a window needs none by itself: either a result is emitted, or a new run closes it again.
@@ -134,7 +144,8 @@ func (c *EventClock) SkipTo(time int64) {
 	}
 	step := max(1, c.Step, c.Retention/16)
 	kept := func(time int64) int64 { return max(0, time-c.Retention+step) / step }
-	if c.Observe(time); kept(time) > kept(c.storedActual) && c.storedActual-c.Retention-step <= c.i.Ctx.StreamTime() {
+	c.Observe(time)
+	if kept(time) > kept(c.storedActual) && c.storedActual-c.Retention-step <= c.i.Ctx.StreamTime() {
 		c.i.Ctx.Changed()
 	}
 }
@@ -177,7 +188,9 @@ func (c *EventClock) Flush() error {
 		c.i.Ctx.Warn(c.node.Name, fmt.Errorf("a record moved the event time to %s, which is ahead of the clock: earlier records are late now; if the clock of a producer is wrong, use MaxAhead at the source",
 			time.UnixMilli(c.Actual).UTC().Format(time.RFC3339)))
 	}
-	c.Stored, c.storedActual, c.cutoff = c.Time, c.Actual, c.Cutoff()
+	c.Stored = c.Time
+	c.storedActual = c.Actual
+	c.cutoff = c.Cutoff()
 	row := make([]byte, 0, clockRowSize)
 	for _, number := range [...]int64{c.Actual, c.Time - c.grace, c.cutoff} {
 		row = binary.BigEndian.AppendUint64(row, uint64(number))
@@ -197,11 +210,12 @@ func (c *EventClock) Arrived() { c.active = true }
 // every task has emitted its minutes. Until then the watermark of the input is busy. A longer idle time for the hours would only
 // make that race less likely.
 func (c *EventClock) IdleLimit(idle int64) int64 {
-	if idle == 0 || c.BehindClock && c.i.Time.InputBusy {
+	if idle == 0 || (c.BehindClock && c.i.Time.InputBusy) {
 		return -1
 	}
 	if c.active {
-		c.active, c.quietSince = false, c.i.Ctx.WallTime()
+		c.active = false
+		c.quietSince = c.i.Ctx.WallTime()
 	}
 	progress := c.i.Ctx.Progress()
 	if limit := progress.Complete - idle; limit >= max(c.quietSince, progress.Available) {

@@ -47,13 +47,16 @@ func (x *expiry) expired(timestamp int64) bool {
 	if x.ttl.Wall {
 		return timestamp <= max(min(x.cache.I.Time.Now(), x.wall), x.complete)-x.ttl.MS
 	}
-	now, fires := &x.cache.I.Stamp, timestamp+x.ttl.MS-1
-	return fires < now.Time || fires == now.Time && x.cache.I.Time.Rank(x.node) < now.Rank && now.Rank != plan.LastRank
+	now := &x.cache.I.Stamp
+	fires := timestamp + x.ttl.MS - 1
+	return fires < now.Time || (fires == now.Time && x.cache.I.Time.Rank(x.node) < now.Rank && now.Rank != plan.LastRank)
 }
 
 func (x *expiry) readClock() {
-	if ctx := x.cache.I.Ctx; x.ttl.Wall {
-		x.wall, x.complete = ctx.WallTime(), ctx.Progress().Complete
+	ctx := x.cache.I.Ctx
+	if x.ttl.Wall {
+		x.wall = ctx.WallTime()
+		x.complete = ctx.Progress().Complete
 	}
 }
 
@@ -88,8 +91,10 @@ func (x *expiry) track(raw string, timestamp int64) error {
 		x.cache.I.Timers.Announce(due + x.ttl.MS)
 	}
 	const perKey = 64
-	if x.knownBytes += len(raw) + perKey; x.knownBytes > x.cache.Limit/2 {
-		x.known, x.knownBytes = map[string]int64{}, 0
+	x.knownBytes += len(raw) + perKey
+	if x.knownBytes > x.cache.Limit/2 {
+		x.known = map[string]int64{}
+		x.knownBytes = 0
 	}
 	x.known[strings.Clone(raw)] = due // raw can keep a whole block alive, see decode.go in package run
 	return err
@@ -148,7 +153,7 @@ func (x *expiry) Fire() error {
 	case err != nil:
 		return err
 	case !e.Present:
-	case e.Timestamp <= timestamp || x.ttl.Wall && x.expired(e.Timestamp):
+	case e.Timestamp <= timestamp || (x.ttl.Wall && x.expired(e.Timestamp)):
 		if !x.ttl.Wall {
 			c.I.Stamp = c.I.Time.WithKey(c.I.Time.Timer(x.node, timestamp+x.ttl.MS-1, 0), e.Raw)
 		}
@@ -177,11 +182,14 @@ const rowsPerStep = 4096
 
 // readRows adds the next unread rows of the table to the index.
 func (x *expiry) readRows() error {
-	c, from, read := x.cache, x.unread, 0
+	c := x.cache
+	from := x.unread
+	read := 0
 	var failed error
 	x.unread = nil
 	err := c.Store.Scan(from, nil, false, func(key, row []byte) bool {
-		switch read++; {
+		read++
+		switch {
 		case read > rowsPerStep:
 			x.unread = bytes.Clone(key)
 		case len(row) < TimestampSize:
@@ -191,7 +199,8 @@ func (x *expiry) readRows() error {
 		}
 		return failed == nil && x.unread == nil
 	})
-	if c.I.Timers.Announce(0); failed != nil {
+	c.I.Timers.Announce(0)
+	if failed != nil {
 		return failed
 	}
 	return c.Broken(err)

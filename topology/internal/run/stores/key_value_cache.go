@@ -67,7 +67,7 @@ func (c *KeyValueCache) beforeLookup() {
 
 // lookedUp notes that an operator has seen an entry. A row that is added and removed between two flushes is usually no update. But if
 // a join of tables has found it meanwhile, the result of that join stays until the removal is emitted.
-func (c *KeyValueCache) lookedUp(e *Entry) { e.stored = e.stored || e.Present && c.hasReceivers }
+func (c *KeyValueCache) lookedUp(e *Entry) { e.stored = e.stored || (e.Present && c.hasReceivers) }
 
 // Open finds out whether the store is empty. If it is, the cache never needs to read it.
 func (c *KeyValueCache) Open() error {
@@ -122,7 +122,8 @@ func (c *KeyValueCache) emitEntry(e *Entry) error {
 		return err
 	}
 	c.Cells.ClearValue(e.Cell)
-	e.Present, e.Timestamp = false, e.Timestamp+c.expiry.ttl.MS
+	e.Present = false
+	e.Timestamp += c.expiry.ttl.MS
 	if _, err := c.Write(e); err != nil {
 		return c.Broken(err)
 	}
@@ -185,7 +186,8 @@ func (c *KeyValueCache) scan(from, to []byte, reverse bool, last func(key []byte
 		if len(rows) < scanChunk {
 			return nil
 		}
-		if end := rows[len(rows)-1][0]; reverse {
+		end := rows[len(rows)-1][0]
+		if reverse {
 			to = end
 		} else {
 			from = append(end, 0)

@@ -40,6 +40,7 @@ func (u *Updates[K, V]) Emit(key K, timestamp int64, result V, found, removed bo
 	default:
 		return nil
 	}
-	u.out.Key, u.out.Time = key, run.At(timestamp)
+	u.out.Key = key
+	u.out.Time = run.At(timestamp)
 	return u.next.Send(&u.out)
 }

@@ -210,9 +210,11 @@ func ValueTypes(role string, s run.Format) []plan.StoredType {
 	if c, ok := s.(composite); ok {
 		return c.StoredTypes()
 	}
-	t, current := plan.StoredType{Role: role, Serde: s}, 1
+	t := plan.StoredType{Role: role, Serde: s}
+	current := 1
 	for _, step := range Migrations(s) {
-		t.Versions, current = append(t.Versions, typeVersion(step.Version-1, step.Old)), step.Version
+		t.Versions = append(t.Versions, typeVersion(step.Version-1, step.Old))
+		current = step.Version
 	}
 	t.Versions = append(t.Versions, typeVersion(current, Untagged(s)))
 	return []plan.StoredType{t}

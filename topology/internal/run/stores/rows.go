@@ -73,7 +73,8 @@ func (r *Rows) Encode(c AnyCell, timestamp int64) (row []byte, err error) {
 	if row, err = r.Cells.appendValue(binary.BigEndian.AppendUint64(r.ValueBuf[:0], uint64(timestamp)), c); err != nil {
 		return nil, &run.RowError{Key: r.Cells.KeyText(c), Err: run.Wrap("the result does not encode", err)}
 	}
-	if r.ValueBuf = row; len(row) >= run.LargeRow {
+	r.ValueBuf = row
+	if len(row) >= run.LargeRow {
 		err = r.checkSize(row, c)
 	}
 	return row, err
@@ -149,7 +150,9 @@ func tooLarge(size, limit int) error {
 //
 //go:noinline
 func NewValueCheck[V any](i *run.Instance, n *graph.Node, values run.Serde[V]) func(V) error {
-	isolating, null, row := i.Ctx.Isolating(), run.NullCheck[V](), make([]byte, TimestampSize)
+	isolating := i.Ctx.Isolating()
+	null := run.NullCheck[V]()
+	row := make([]byte, TimestampSize)
 	return func(v V) error {
 		if !isolating || null.IsNull(v) {
 			return nil

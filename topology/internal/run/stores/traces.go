@@ -18,7 +18,7 @@ func (c *cache) noteTrace(e *Entry) {
 		c.traces = map[*Entry][]report.TraceContext{}
 	}
 	traces := c.traces[e]
-	if n := len(traces); n > maxLinks || n > 0 && traces[n-1] == *c.I.Trace {
+	if n := len(traces); n > maxLinks || (n > 0 && traces[n-1] == *c.I.Trace) {
 		traces = traces[:n-1]
 	}
 	c.traces[e] = append(traces, *c.I.Trace)
@@ -27,7 +27,8 @@ func (c *cache) noteTrace(e *Entry) {
 // emitTraced calls emit with the trace of an entry as the current one. A full cache is flushed in the middle of a record, whose trace
 // has nothing to do with the other entries.
 func (c *cache) emitTraced(e *Entry, emit func(*Entry) error) (err error) {
-	i, traces := c.I, c.traces[e]
+	i := c.I
+	traces := c.traces[e]
 	defer func(former *report.TraceContext) { i.Trace = former }(i.Trace)
 	switch last := len(traces) - 1; last {
 	case -1:

@@ -90,7 +90,8 @@ func (s *versionSweeper) chunk(limit int, horizon int64) (looked int, err error)
 			row.whole = bytes.Compare(row.prefix, s.cursor) >= 0
 			s.judge(last, nil, horizon)
 		}
-		if last = row; first.key == nil {
+		last = row
+		if first.key == nil {
 			first = row
 		}
 		full = looked == limit

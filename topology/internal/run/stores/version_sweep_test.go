@@ -37,7 +37,10 @@ func (s engineStore) DeleteBefore(bound []byte) error {
 func (s engineStore) asOf(t *testing.T, key string, at int64) (value string, from int64) {
 	t.Helper()
 	from = -1
-	_, err := statekey.VersionAsOf(s, []byte(key), at, func(time int64, row []byte) { value, from = string(row[1:]), time })
+	_, err := statekey.VersionAsOf(s, []byte(key), at, func(time int64, row []byte) {
+		value = string(row[1:])
+		from = time
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

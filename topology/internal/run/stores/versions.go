@@ -48,7 +48,8 @@ func newVersions(n *graph.Node, latest *KeyValueCache) *versions {
 	v := &versions{KeyValueCache: latest, history: n.Store.Retention.Milliseconds(), ownTimes: n.Role == prop.Store}
 	v.load = v.loadLatest
 	v.clock = NewEventClock(v.I, n, v.Store, statekey.VersionClockKey())
-	v.sweeper.store, v.lookups = v.Store, newLookups(v.I, n)
+	v.sweeper.store = v.Store
+	v.lookups = newLookups(v.I, n)
 	v.I.Register(v)
 	v.I.AddRowSource(n, v)
 	return v
@@ -72,7 +73,8 @@ func (v *versions) decodeVersion(to AnyCell, row []byte) (present bool, err erro
 func (v *versions) loadLatest(e *Entry) error {
 	var failed error
 	_, err := statekey.VersionAsOf(v.Store, []byte(e.Raw), math.MaxInt64, func(from int64, row []byte) {
-		e.Timestamp, e.size = from, int32(len(row))
+		e.Timestamp = from
+		e.size = int32(len(row))
 		e.Present, failed = v.decodeVersion(e.Cell, row)
 		e.stored = e.Present
 	})
@@ -162,7 +164,8 @@ func (v *versions) each(e *Entry, first, last int64, to AnyCell, f func(from, un
 		_, at, _ := statekey.SplitVersionKey(nil, key)
 		return at
 	}
-	low, high := statekey.VersionKey(nil, raw, 0), append(statekey.VersionKey(nil, raw, last), 0)
+	low := statekey.VersionKey(nil, raw, 0)
+	high := append(statekey.VersionKey(nil, raw, last), 0)
 	return v.scan(low, high, true, func(key []byte) bool { return since(key) <= first }, func(key, row []byte) (bool, error) {
 		present, err := v.decodeVersion(to, row)
 		if err != nil {
@@ -226,7 +229,8 @@ func (v *VersionedTable[K, V]) Put(key K, value V, null bool, at int64) (stored 
 	}
 	var version AnyCell
 	if !null {
-		t.spare.Value, version = value, &t.spare
+		t.spare.Value = value
+		version = &t.spare
 	}
 	latest, err := v.versions.putVersion(e, t.raw, version, at)
 	if latest && null {

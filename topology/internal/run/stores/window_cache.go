@@ -36,7 +36,10 @@ func NewWindowCache(i *run.Instance, n *graph.Node, cells *CellType, retention, 
 
 // Keep sets Retention and Advance. Call it before OpenClock.
 func (c *WindowCache) Keep(retention, advance int64) {
-	c.Retention, c.Advance, c.Clock.Retention, c.Clock.Step = retention, advance, retention, advance
+	c.Retention = retention
+	c.Advance = advance
+	c.Clock.Retention = retention
+	c.Clock.Step = advance
 }
 
 // PageOrder compares a page with the start of a window, for a binary search.
@@ -69,7 +72,8 @@ func (c *WindowCache) ForgetPages() {
 		}
 		return len(p.List) == 0
 	})
-	c.Pages, c.last = c.Pages[:keep+len(rest)], nil
+	c.Pages = c.Pages[:keep+len(rest)]
+	c.last = nil
 }
 
 // First returns the page of the first open window, or nil. It looks in the store for the windows without a page.
@@ -89,11 +93,13 @@ func (c *WindowCache) First() (*Page, error) {
 
 // list adds pages for the first unlisted windows. It stops within a large window, which the next call skips.
 func (c *WindowCache) list() error {
-	next, rows := int64(AllListed), 0
+	next := int64(AllListed)
+	rows := 0
 	err := c.Store.Scan(statekey.WindowKey(nil, c.Unlisted, nil), c.Clock.Key, false, func(key, _ []byte) bool {
 		start, _, _ := statekey.SplitWindowKey(key)
 		c.PageAt(start)
-		if rows++; rows >= min(c.keptPages(), 256) {
+		rows++
+		if rows >= min(c.keptPages(), 256) {
 			next = start + 1
 		}
 		return next == AllListed
@@ -106,7 +112,8 @@ func (c *WindowCache) list() error {
 func (c *WindowCache) Settle(e *Entry) (row []byte, err error) {
 	switch {
 	case e.Dirty:
-		if _, err = c.Write(e); e.Present {
+		_, err = c.Write(e)
+		if e.Present {
 			row = c.ValueBuf
 		}
 	case e.Present:
@@ -118,7 +125,8 @@ func (c *WindowCache) Settle(e *Entry) (row []byte, err error) {
 // DropFirst removes the first page, whose window is closed.
 func (c *WindowCache) DropFirst() {
 	p := c.Pages[0]
-	c.Pages[0], c.Pages = nil, c.Pages[1:]
+	c.Pages[0] = nil
+	c.Pages = c.Pages[1:]
 	if c.last == p {
 		c.last = nil
 	}

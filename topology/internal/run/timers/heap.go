@@ -24,8 +24,10 @@ func (h *MinHeap[T]) Push(item T) {
 func (h *MinHeap[T]) Pop() T {
 	list := *h
 	var none T
-	first, last := list[0], len(list)-1
-	list[0], list[last] = list[last], none
+	first := list[0]
+	last := len(list) - 1
+	list[0] = list[last]
+	list[last] = none
 	list = list[:last]
 	*h = list
 	for at := 0; ; {

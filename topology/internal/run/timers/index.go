@@ -119,7 +119,8 @@ func (x *Index) Add(due int64, id, row []byte) error {
 	}
 	if len(x.head) > 2*headKeys {
 		slices.Sort(x.head) // a sorted list is a heap
-		if x.head = slices.Compact(x.head); len(x.head) > headKeys {
+		x.head = slices.Compact(x.head)
+		if len(x.head) > headKeys {
 			x.bound = x.head[headKeys]
 			x.head = slices.Delete(x.head, headKeys, len(x.head))
 		}
@@ -133,7 +134,8 @@ func (x *Index) Remove(due int64, id []byte) error { return x.Put(keyOfPending(d
 // Next returns the time of the first key of the head, or run.Never. No entry is earlier, but the key can be that of a removed one.
 func (x *Index) Next() (int64, error) {
 	if len(x.head) == 0 && x.bound != afterPending {
-		head, bound := x.head, afterPending
+		head := x.head
+		bound := afterPending
 		err := x.store.Scan([]byte(x.bound), []byte(afterPending), false, func(key, _ []byte) bool {
 			if len(head) == headKeys {
 				bound = pendingKey(key)
@@ -145,7 +147,8 @@ func (x *Index) Next() (int64, error) {
 		if err != nil {
 			return 0, x.Broken(err)
 		}
-		x.head, x.bound = head, bound
+		x.head = head
+		x.bound = bound
 	}
 	if len(x.head) == 0 {
 		return run.Never, nil

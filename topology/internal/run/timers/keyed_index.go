@@ -17,7 +17,7 @@ func (x KeyedIndex) Find(id []byte) (due int64, found bool, err error) {
 // Set adds or replaces the entry with an id, or removes it if row is nil.
 func (x KeyedIndex) Set(due int64, id, row []byte) error {
 	old, found, err := x.Find(id)
-	if err != nil || row == nil && !found {
+	if err != nil || (row == nil && !found) {
 		return err
 	}
 	return x.Replace(old, found, due, id, row)

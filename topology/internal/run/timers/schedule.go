@@ -28,7 +28,8 @@ func NewSchedule(i *run.Instance, n *graph.Node, wall bool) *Schedule {
 
 // Start lets the task run the schedule for an operator. If that has several, group is the place of this one among them.
 func (s *Schedule) Start(owner *graph.Node, group int64) {
-	s.owner, s.group = owner, group
+	s.owner = owner
+	s.group = group
 	s.i.Register(s)
 	if !s.Wall {
 		s.i.Timers.Add(s, owner, group)
@@ -43,7 +44,8 @@ func (s *Schedule) Arm(at int64) int64 {
 		s.i.Ctx.(plan.CallContext).WakeAt(at)
 		return at
 	}
-	if at = max(at, s.i.Stamp.Time); at == s.i.Stamp.Time && s.i.Stamp.Rank >= s.i.Time.Rank(s.owner) {
+	at = max(at, s.i.Stamp.Time)
+	if at == s.i.Stamp.Time && s.i.Stamp.Rank >= s.i.Time.Rank(s.owner) {
 		at++ // the timers of this operator and time are firing already, so its turn could be over
 	}
 	s.i.Timers.Announce(at + 1)
@@ -65,7 +67,8 @@ func (s *Schedule) Fire() error {
 	if err != nil || row == nil {
 		return err
 	}
-	if s.i.Stamp = s.i.Time.Timer(s.owner, due, s.group); s.Wall {
+	s.i.Stamp = s.i.Time.Timer(s.owner, due, s.group)
+	if s.Wall {
 		s.i.Stamp = s.i.Time.Unordered()
 	}
 	return s.OnFire(due, id, row)
