@@ -160,7 +160,8 @@ func (s *strictness) checkFields(fields []jsonfield.Field, object map[string]any
 		case filled[i]:
 			err = fmt.Errorf("it has the field %q twice", join(path, fields[i].Name))
 		default:
-			filled[i], err = true, s.check(fields[i].Go.Type, object[name], join(path, name))
+			filled[i] = true
+			err = s.check(fields[i].Go.Type, object[name], join(path, name))
 		}
 		if err != nil {
 			return err

@@ -103,8 +103,8 @@ func (w *Wait) watermarkOf(s *Snapshot, topic string) int64 {
 	return slices.MinFunc(promised, func(a, b plan.Watermark) int { return cmp.Compare(a.Time, b.Time) }).Time
 }
 
-// owed returns a function that reports whether the task of a partition in the present stage has yet to commit the watermark of its
-// topic. That matters only if it makes a result due, in that task or in a later stage.
+// owed returns a function that reports whether a task in the current stage has yet to commit its input topic's watermark.
+// The watermark matters only if it makes a result due, either in that task or downstream.
 func (w *Wait) owed(s *Snapshot) func(Position) bool {
 	later := slices.Concat(w.stages[1:]...)
 	due := int64(0)
@@ -120,7 +120,9 @@ func (w *Wait) owed(s *Snapshot) func(Position) bool {
 			_, promises := m.Task.Promises.For(topic)
 			return promises && slices.Contains(w.flow[at.Topic], topic) && s.Topics[topic][0].Checkpoint.Input.Writers != nil
 		}
-		matters := (m.Input.Due() != 0 && m.Input.Due() <= watermark) || (due != 0 && due <= watermark && slices.ContainsFunc(later, passesOn))
+		dueHere := m.Input.Due() != 0 && m.Input.Due() <= watermark
+		dueDownstream := due != 0 && due <= watermark
+		matters := dueHere || (dueDownstream && slices.ContainsFunc(later, passesOn))
 		return matters && m.Input.Applied().Time < watermark
 	}
 }

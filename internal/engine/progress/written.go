@@ -116,8 +116,9 @@ func (d idleness) revoke(promised []plan.Watermark, sub writingSub) {
 	}
 }
 
-// idleWriters returns which writers of a topic are idle: those whose partitions of all feeding sources are. A task that has yet to
-// commit the time of other partitions, or the watermark of its own writers, is not, because that can close its windows and fire its timers.
+// idleWriters reports which of a topic's writers are idle. A writer is idle if its partition of every upstream source is idle.
+// It must also have committed the time that other partitions have reached, and its upstream watermark, because either one
+// can still close its windows and fire its timers.
 func (d idleness) idleWriters(w *written, writers int) []bool {
 	idle := slices.Repeat([]bool{true}, writers)
 	for _, source := range w.feeds {
@@ -126,8 +127,8 @@ func (d idleness) idleWriters(w *written, writers int) []bool {
 		reached := d.reached(source)
 		for i, q := range d.quiet[topic] {
 			m := &d.snapshot.Topics[topic][i].Checkpoint
-			idle[i] = idle[i] && q.idle && m.Input.Reached >= reached &&
-				(!source.Internal || d.written[topic].isIn(m.Input.Applied()))
+			caughtUp := q.idle && m.Input.Reached >= reached
+			idle[i] = idle[i] && caughtUp && (!source.Internal || d.written[topic].isIn(m.Input.Applied()))
 		}
 	}
 	return idle

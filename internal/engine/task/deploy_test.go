@@ -26,7 +26,8 @@ func (w *world) deploy(top *topology.Topology) {
 		commits.Add(p.topic, p.n, o.Offset, o.Checkpoint)
 	}
 	next.manifest.Succeed(w.manifest, commits)
-	w.manifest, w.deployment = next.manifest, next.manifest.Deployment()
+	w.manifest = next.manifest
+	w.deployment = next.manifest.Deployment()
 	w.plan = next.plan
 	w.layout = next.layout
 	w.trackers = next.trackers
@@ -41,7 +42,11 @@ func (w *world) deploy(top *topology.Topology) {
 // the other one has written. The output that was there all the time must get those of each key in their order, and a lookup
 // must find the rows of a table that is older than their partitions. Another app must keep that order, too, if it sorts an added output.
 func TestDeploysThatBeginAndEndSorting(t *testing.T) {
-	const once, twice, twiceWithCalls = 0, 1, 2
+	const (
+		once = iota
+		twice
+		twiceWithCalls
+	)
 	program := func(looksUp bool, repartitions uint64) *topology.Topology {
 		top := topology.New()
 		events := top.From(topic("events"))

@@ -173,7 +173,8 @@ func TestLimitsOfProvisionalResults(t *testing.T) {
 		w.send(event{Topic: "events", Value: "a", At: 10})
 		output := strings.Join(w.emitOpen(w.tasks[1:]...), " ")
 		warnings := strings.Join(w.warnings, "\n")
-		if output != c.output || !strings.Contains(warnings, c.warning) || (c.warning == "" && warnings != "") {
+		unexpectedWarning := c.warning == "" && warnings != ""
+		if output != c.output || !strings.Contains(warnings, c.warning) || unexpectedWarning {
 			t.Errorf("output %q and warnings %q, want %q and %q", output, warnings, c.output, c.warning)
 		}
 	}

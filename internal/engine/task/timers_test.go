@@ -130,7 +130,8 @@ func TestUnfinishedBurstIsInTheCheckpoint(t *testing.T) {
 			w.commit(p)
 		}
 		fired = len(w.values("out"))
-		if (fired > 0 && fired < 60 && !busy()) || round > 100 {
+		unreportedWork := fired > 0 && fired < 60 && !busy()
+		if unreportedWork || round > 100 {
 			t.Fatalf("%d timers have fired after %d rounds, and the commits report work: %v", fired, round, busy())
 		}
 	}

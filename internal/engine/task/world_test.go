@@ -179,7 +179,8 @@ func (c changelogOutput) Append(timestamp int64, key, value []byte) error {
 		stored, _ := statekey.StoreKey([]byte{}, c.spec.Kind, key)
 		owner, err := ownerOf(stored, value)
 		byKey := !slices.ContainsFunc(c.p.sub.Sources, func(s plan.Source) bool { return !s.Internal }) // tests put their input anywhere
-		if err != nil || (byKey && !owner.All && client.PartitionOf(owner.Key, partitions) != c.n) {
+		misplaced := err == nil && byKey && !owner.All && client.PartitionOf(owner.Key, partitions) != c.n
+		if err != nil || misplaced {
 			c.w.t.Fatalf("row %q of %s-%d has the owner %+v, %v", stored, c.topic, c.n, owner, err)
 		}
 	}

@@ -28,7 +28,8 @@ func NewMinimum(time int64, parts int) Minimum {
 // Grow adds parts until there are n. The minimum stands still until they have caught up.
 func (m *Minimum) Grow(n int) {
 	for len(m.parts) < n {
-		m.parts, m.remembered = append(m.parts, plan.Watermark{Time: plan.NoTime}), append(m.remembered, plan.NoTime)
+		m.parts = append(m.parts, plan.Watermark{Time: plan.NoTime})
+		m.remembered = append(m.remembered, plan.NoTime)
 	}
 }
 

@@ -102,7 +102,9 @@ func (o Options) fieldsOf(t reflect.Type) []goField {
 	all := o.collect(withoutPointers(t), nil, nil)
 	return slices.DeleteFunc(slices.Clone(all), func(f goField) bool {
 		return slices.ContainsFunc(all, func(g goField) bool {
-			return g.name == f.name && ((g.tagged && !f.tagged) || (g.tagged == f.tagged && len(g.index) < len(f.index)))
+			winsByTag := g.tagged && !f.tagged
+			winsByDepth := g.tagged == f.tagged && len(g.index) < len(f.index)
+			return g.name == f.name && (winsByTag || winsByDepth)
 		})
 	})
 }
@@ -115,9 +117,12 @@ func (o Options) collect(t reflect.Type, index []int, outer []reflect.Type) (fie
 	for sf := range t.Fields() {
 		name, options, _ := strings.Cut(sf.Tag.Get(key), ",")
 		f := goField{name: cmp.Or(name, sf.Name), tagged: name != "", index: slices.Concat(index, sf.Index), goType: sf.Type}
-		switch inner := withoutPointers(sf.Type); {
+		inner := withoutPointers(sf.Type)
+		inlined := name == "" && (sf.Anonymous || options == "inline")
+		settable := sf.IsExported() || (sf.Anonymous && inner == sf.Type)
+		switch {
 		case name == "-":
-		case name == "" && (sf.Anonymous || options == "inline") && IsStruct(inner) && (sf.IsExported() || (sf.Anonymous && inner == sf.Type)):
+		case inlined && IsStruct(inner) && settable:
 			if inner != t && !slices.Contains(outer, inner) {
 				fields = append(fields, o.collect(inner, f.index, append(slices.Clip(outer), t))...)
 			}

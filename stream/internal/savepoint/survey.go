@@ -397,7 +397,8 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 		}
 		positions[p] = o.Offset
 		gone, err := plantopic.CheckInput(ctx, s.Client, p, o.commit())
-		if err == nil && (gone != nil || (t.Kind.isOwn() && o.Offset < t.Parts[o.Partition].Start)) {
+		inputLost := err == nil && (gone != nil || (t.Kind.isOwn() && o.Offset < t.Parts[o.Partition].Start))
+		if inputLost {
 			err = lost(p)
 		}
 		if err != nil {

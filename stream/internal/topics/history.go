@@ -43,7 +43,8 @@ func (m *Manager) checkSetByOthers(ctx context.Context) error {
 		own := map[string]bool{}
 		for p, o := range committed {
 			for _, operator := range feeds[p.Topic] {
-				foreign[operator], own[operator] = max(foreign[operator], p.Topic), own[operator] || checkpoint.IsCheckpoint(o.Metadata)
+				foreign[operator] = max(foreign[operator], p.Topic)
+				own[operator] = own[operator] || checkpoint.IsCheckpoint(o.Metadata)
 			}
 		}
 		maps.DeleteFunc(foreign, func(operator, _ string) bool { return own[operator] })

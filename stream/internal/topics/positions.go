@@ -119,7 +119,8 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 		o, ok := committed[p]
 		// Some brokers delete committed offsets together with the topic, others keep them.
 		committedIn := state.LogID{Topic: o.Checkpoint.TopicID}
-		if (ok && !committedIn.Matches(ids[p.Topic])) || (!ok && m.ids.changed(p.Topic)) {
+		recreated := (ok && !committedIn.Matches(ids[p.Topic])) || (!ok && m.ids.changed(p.Topic))
+		if recreated {
 			m.monitor.Reset(p.Topic, fmt.Errorf("%s: %w: reading the new topic from its beginning", p, client.ErrTopicRecreated))
 			o = checkpoint.Commit{}
 			ok = false
