@@ -142,7 +142,9 @@ func TestAddedPartitionGetsNoOffsetOfItsParent(t *testing.T) {
 func TestWorstCaseFits(t *testing.T) {
 	const (
 		// These limits of one sub-topology are stated in docs/limits.md.
-		stores, outputs, punctuators = 32, 16, 16
+		stores      = 32
+		outputs     = 16
+		punctuators = 16
 
 		backfillKey = 200 // longestCursor in topology/internal/run
 		latestPath  = 300 // longestPath in package task

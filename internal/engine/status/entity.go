@@ -34,7 +34,10 @@ const (
 	ListedPending  = 20
 	ListedOutcomes = 8
 
-	nameBytes, dataBytes, stateBytes, metadataEntries = 512, 2 << 10, 64 << 10, 33
+	nameBytes       = 512
+	dataBytes       = 2 << 10
+	stateBytes      = 64 << 10
+	metadataEntries = 33
 )
 
 // DecisionRate counts the messages of an entity with the same type and result.

@@ -11,7 +11,9 @@ const (
 	year = 365 * 24 * 3600 * 1000
 	// A single wrong time is a bad record. The times of a partition are implausible once the wrong ones outnumber the others by enoughDoubts,
 	// or if its first fewDoubts are all wrong.
-	fewDoubts, enoughDoubts, mostDoubts = 3, 10, 100
+	fewDoubts    = 3
+	enoughDoubts = 10
+	mostDoubts   = 100
 )
 
 // Times compares the event times of a partition with the timestamps of its records. It needs no clock, so old records are as plausible

@@ -184,10 +184,12 @@ func largestZstdWindow(src []byte) (window uint64) {
 // isPlainLZ4 reports whether src is exactly one LZ4 frame with independent blocks and no dictionary.
 func isPlainLZ4(src []byte) bool {
 	const (
-		magic                                       = 0x184d2204
-		version1, independent                       = 0x40, 0x20
-		blockChecksum, contentSize, contentChecksum = 0x10, 0x08, 0x04
-		blockSizeBits                               = 0x70
+		magic                 = 0x184d2204
+		version1, independent = 0x40, 0x20
+		blockChecksum         = 0x10
+		contentSize           = 0x08
+		contentChecksum       = 0x04
+		blockSizeBits         = 0x70
 	)
 	if len(src) < 7 || binary.LittleEndian.Uint32(src) != magic ||
 		src[4]&^(blockChecksum|contentSize|contentChecksum) != version1|independent || src[5]&^blockSizeBits != 0 {
