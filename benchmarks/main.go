@@ -1,11 +1,11 @@
 // Command benchmarks measures the broker and the stream engine on this machine.
 //
-//	go run ./benchmarks
-//	go run ./benchmarks peers [FLAGS]
-//	go run ./benchmarks peers report RESULTS.json...
-//	go run ./benchmarks scale [FLAGS]
-//	go run ./benchmarks scale report RESULTS.json...
-//	go run ./benchmarks nexmark [EVENTS]
+//	go run -C benchmarks .
+//	go run -C benchmarks . peers [FLAGS]
+//	go run -C benchmarks . peers report RESULTS.json...
+//	go run -C benchmarks . scale [FLAGS]
+//	go run -C benchmarks . scale report RESULTS.json...
+//	go run -C benchmarks . nexmark [EVENTS]
 //
 // Without arguments it prints the cost of operators and of the start of a broker. peers compares Leat with its competitors, and scale
 // measures what partitions, processes and a network cost. With report, both put their results into docs/benchmarks.md. nexmark runs the
@@ -49,7 +49,7 @@ func run(args []string) error {
 	case len(args) > 0 && len(args) <= 2 && args[0] == "nexmark":
 		return printNexmark(args[1:])
 	case len(args) > 0:
-		return errors.New("usage: go run ./benchmarks [peers [FLAGS] | scale [FLAGS] | nexmark [EVENTS]]")
+		return errors.New("usage: go run -C benchmarks . [peers [FLAGS] | scale [FLAGS] | nexmark [EVENTS]]")
 	}
 	fmt.Printf("%s %s/%s, %d processors\n", runtime.Version(), runtime.GOOS, runtime.GOARCH, runtime.NumCPU())
 	if err := printEngine(); err != nil {

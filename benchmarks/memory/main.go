@@ -1,7 +1,7 @@
 // Command memory measures the memory of apps.
 //
-//	go run ./benchmarks/memory [-records N] [CASE...]
-//	go run ./benchmarks/memory -budget [-scale F] [-for DURATION] [LOAD...]
+//	go run -C benchmarks ./memory [-records N] [CASE...]
+//	go run -C benchmarks ./memory -budget [-scale F] [-for DURATION] [LOAD...]
 //
 // The first form checks that the heap does not grow with the length of a replay.
 // For each case it writes N records, and then four times as many, to a broker in this process. A second process runs the app

@@ -49,7 +49,7 @@ func (o *options) define(flags *flag.FlagSet, workloads []workload, sample time.
 	flags.DurationVar(&o.warmUp, "warm-up", time.Minute, "Warm up a JVM for at most this time, and a new JVM three times as long.")
 	flags.DurationVar(&o.timeout, "timeout", 15*time.Minute, "Give up on a system if it needs longer for one workload.")
 	flags.StringVar(&o.parent, "data", os.TempDir(), "Keep the data below this `directory`, which must be on a disk.")
-	flags.StringVar(&o.out, "out", "benchmarks/results", "Write the results to this `directory`.")
+	flags.StringVar(&o.out, "out", "results", "Write the results to this `directory`.")
 	flags.StringVar(&o.profiles, "profile", "", "Write a CPU and a heap profile of each sample of Leat to this `directory`.")
 	flags.BoolVar(&o.verbose, "verbose", false, "Also print the samples of the warm-up.")
 }
@@ -97,7 +97,7 @@ func (o options) run(f func(context.Context, *bench) error) error {
 }
 
 // document is the page with the results.
-const document = "docs/benchmarks.md"
+const document = "../docs/benchmarks.md"
 
 // Main runs the command with the arguments that follow "peers".
 func Main(args []string) error {
