@@ -99,7 +99,13 @@ func (m *Manager) isChanging(ctx context.Context, recorded []byte) bool {
 	if group, err := m.client.DescribeGroup(ctx, m.app); err == nil && len(group.Members) > 0 && group.State != "Stable" {
 		return true
 	}
-	found, _, err := m.lastManifests(ctx, true)
+	// A new app has no plan topic, and reading it would wait for the topic to appear.
+	name := m.planTopic().Name
+	topics, err := m.client.Topics(ctx, name)
+	if err != nil {
+		return false
+	}
+	found, _, err := m.lastManifests(ctx, topics[name] != nil)
 	return err == nil && len(found) > 0 && !bytes.Equal(found[len(found)-1], recorded)
 }
 
