@@ -8,5 +8,6 @@ package topology
 // is compiled only where it is called.
 //
 // So give "[_ onUse]" to each method without type parameters that adds an operator with state, or that leads from a stream to
-// groups, windows or tables. TestExamplesCompileFewFunctions notices if one is missing.
+// groups, windows or tables. Stream.Branch and Table.Filter have it too, because they are large and few record types use them.
+// TestExamplesCompileFewFunctions notices if one is missing.
 type onUse interface{ struct{} }

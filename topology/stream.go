@@ -54,27 +54,28 @@ func keepingValues(n graph.Node) graph.Node {
 
 // Filter keeps the records whose value f accepts.
 func (s *Stream[K, V]) Filter(f func(V) bool, opts ...Option) *Stream[K, V] {
-	return s.filter(keepingValues(filterNode), f != nil, func(r *Record[K, V]) (bool, error) { return f(r.Value), nil }, opts)
+	return filterStream(s, keepingValues(filterNode), f != nil, func(r *Record[K, V]) (bool, error) { return f(r.Value), nil }, opts)
 }
 
 // FilterRecord is [Stream.Filter] for a function of the record that can fail.
 func (s *Stream[K, V]) FilterRecord(f func(*Record[K, V]) (bool, error), opts ...Option) *Stream[K, V] {
-	return s.filter(filterNode, f != nil, f, opts)
+	return filterStream(s, filterNode, f != nil, f, opts)
 }
 
 // Peek calls f for every value and passes the record on unchanged. After a failure, a record can be processed
 // again, so f can see a value several times.
 func (s *Stream[K, V]) Peek(f func(V), opts ...Option) *Stream[K, V] {
-	return s.filter(peekNode, f != nil, func(r *Record[K, V]) (bool, error) { f(r.Value); return true, nil }, opts)
+	return filterStream(s, peekNode, f != nil, func(r *Record[K, V]) (bool, error) { f(r.Value); return true, nil }, opts)
 }
 
 // PeekRecord is [Stream.Peek] for a function of the record that can fail.
 func (s *Stream[K, V]) PeekRecord(f func(*Record[K, V]) error, opts ...Option) *Stream[K, V] {
-	return s.filter(peekNode, f != nil, func(r *Record[K, V]) (bool, error) { return true, f(r) }, opts)
+	return filterStream(s, peekNode, f != nil, func(r *Record[K, V]) (bool, error) { return true, f(r) }, opts)
 }
 
 //go:noinline
-func (s *Stream[K, V]) filter(n graph.Node, given bool, f func(*Record[K, V]) (bool, error), opts []Option) *Stream[K, V] {
+//go:noinline
+func filterStream[K, V any](s *Stream[K, V], n graph.Node, given bool, f func(*Record[K, V]) (bool, error), opts []Option) *Stream[K, V] {
 	op := s.out.stateless(n, given, opts)
 	return &Stream[K, V]{s.out.at(op.add(stateless.Filter(inputOf[K, V](s.out, op.policy), innerFunc(f))))}
 }
@@ -119,7 +120,7 @@ func (s flow) merge() *operator {
 //
 //	branches := payments.Branch(Payment.IsCard, Payment.IsTransfer)
 //	cards, transfers, others := branches[0], branches[1], branches[2]
-func (s *Stream[K, V]) Branch(predicates ...func(V) bool) []*Stream[K, V] {
+func (s *Stream[K, V]) Branch[_ onUse](predicates ...func(V) bool) []*Stream[K, V] {
 	given := !slices.ContainsFunc(predicates, func(p func(V) bool) bool { return p == nil })
 	op := s.out.stateless(keepingValues(pureStep("split", prop.SameKeys, prop.Records)), given, nil)
 	id := op.add(stateless.Split(inputOf[K, V](s.out, op.policy), predicates))

@@ -129,7 +129,7 @@ func (t *Topology) setHistory(n *graph.Node) {
 
 // Filter returns the table with the rows whose value f accepts. If f stops accepting a row, its key is removed. The result
 // has no store: f runs for each update and again for each lookup. The result of a versioned table is versioned.
-func (t *Table[K, V]) Filter(f func(V) bool, opts ...Option) *Table[K, V] {
+func (t *Table[K, V]) Filter[_ onUse](f func(V) bool, opts ...Option) *Table[K, V] {
 	return &Table[K, V]{transformTable(t.table, "filter-table", f != nil, func(_ K, v V) (V, bool) { return v, f(v) }, opts)}
 }
 

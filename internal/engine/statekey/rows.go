@@ -32,10 +32,13 @@ type Rows[K, V any] struct {
 // Reader decodes the rows of a store. It is immutable.
 type Reader[K, V any] Rows[K, V]
 
-func (r Rows[K, V]) reader() Reader[K, V] { return Reader[K, V](r) }
+// unseal does not return a Reader, because every table would then compile all of the Reader's methods.
+func (r Rows[K, V]) unseal() Rows[K, V] { return r }
 
 // ReaderOf returns the reader for [Rows] or a topology.Rows.
-func ReaderOf[K, V any](rows interface{ reader() Reader[K, V] }) Reader[K, V] { return rows.reader() }
+func ReaderOf[K, V any](rows interface{ unseal() Rows[K, V] }) Reader[K, V] {
+	return Reader[K, V](rows.unseal())
+}
 
 // NewRows returns the rows of a store.
 //
