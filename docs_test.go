@@ -162,11 +162,15 @@ func anchors(document string) (list []string) {
 
 func TestDocsHaveNoBrokenLinks(t *testing.T) {
 	documents := filesWithSuffix(t, ".md")
+	headings := map[string][]string{}
+	for name, document := range documents {
+		headings[name] = anchors(document)
+	}
 	for name, document := range documents {
 		for _, l := range links(name, document) {
 			if _, err := os.Stat(l.file); err != nil {
 				t.Errorf("%s: broken link: %v", name, err)
-			} else if l.anchor != "" && !slices.Contains(anchors(documents[l.file]), l.anchor) {
+			} else if l.anchor != "" && !slices.Contains(headings[l.file], l.anchor) {
 				t.Errorf("%s: broken link: %s has no heading #%s", name, l.file, l.anchor)
 			}
 		}

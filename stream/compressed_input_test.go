@@ -166,6 +166,7 @@ func (s *slowTarget) add(records, bytes int) (total int) {
 
 func TestMemoryOfASinkDoesNotGrowWithItsPartitions(t *testing.T) {
 	t.Parallel()
+	slow.Test(t)
 	const size = 500_000
 	allowed := max(4, runtime.GOMAXPROCS(0)) + 4 // the permits, and what fits into the budget
 	partitions := 4 * allowed

@@ -92,6 +92,7 @@ func (v *pageViews) entries() (n int64) {
 // Each record moves the watermark of all tasks behind the repartition. Neither a record for each of them may follow, nor a commit.
 func TestRecordCostsTheSameWithMorePartitions(t *testing.T) {
 	t.Parallel()
+	slow.Test(t)
 	for _, ordered := range []bool{false, true} {
 		t.Run(fmt.Sprint("ordered=", ordered), func(t *testing.T) {
 			t.Parallel()

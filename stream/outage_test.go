@@ -207,6 +207,7 @@ func TestAppOnACluster(t *testing.T) {
 // An app whose group has dropped it waits for a new producer. It can be stopped nevertheless.
 func TestStopEndsTheWaitForBrokers(t *testing.T) {
 	t.Parallel()
+	slow.Test(t)
 	b, c := newOutageCluster(t)
 	first, second := newOutage(b), newOutage(b)
 	first.loses = true

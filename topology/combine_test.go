@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -68,6 +69,7 @@ func countWords(windows *topology.Windows, combined bool) *topology.Topology {
 
 // The final results, their timestamps and the late records are the same with and without partial aggregates.
 func TestCombiningChangesNoResult(t *testing.T) {
+	slow.Checks(t, 10, 100)
 	rapid.Check(t, func(rt *rapid.T) {
 		const hour = time.Hour
 		kinds := []topology.Windows{topology.Tumbling(5 * hour), topology.Hopping(9*hour, 3*hour), topology.Hopping(7*hour, 3*hour), topology.Days(time.UTC)}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -106,7 +107,7 @@ func TestForeignKeySelfJoin(t *testing.T) {
 // The last update of each row is the join of the current rows, whatever changes in either table,
 // with caches of any size and over restarts.
 func TestForeignKeyJoinAgainstModel(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range slow.Size[uint64](8, 40) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		d := newDriver(t, ordersTopology())
 		d.cacheBytes = 1 << (4 + random.IntN(14))

@@ -4,11 +4,14 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // Users compile their package after every edit, and the time for that follows the number of functions in it. See onUse.
 func TestExamplesCompileFewFunctions(t *testing.T) {
 	t.Parallel()
+	slow.Test(t)
 	run := func(arguments ...string) string {
 		out, err := exec.Command("go", arguments...).Output()
 		if err != nil {

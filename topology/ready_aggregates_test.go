@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -106,6 +107,7 @@ func TestReadyAggregatesEqualAnOrderedReduce(t *testing.T) {
 		{topology.Days(time.UTC), serde.Calendar(serde.String)}, {topology.Session(1 * ms), serde.Session(serde.String)},
 		{topology.Sliding(3 * ms), serde.Windowed(serde.String, 3*ms)},
 	}
+	slow.Checks(t, 10, 100)
 	rapid.Check(t, func(rt *rapid.T) {
 		kind := rapid.SampledFrom(readyKinds).Draw(rt, "kind")
 		top := topology.New()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -43,7 +44,8 @@ func TestCostDoesNotGrowWithWindows(t *testing.T) {
 		"quiet keys":    func(i int) plan.Record { return rec(fmt.Sprint(i), "", int64(1000+i)) },
 		"disorder":      func(i int) plan.Record { return rec("k", "", int64(1000+i-random.IntN(10))) },
 	}
-	for _, input := range []string{"one busy key", "ten busy keys", "quiet keys", "disorder"} {
+	names := []string{"one busy key", "ten busy keys", "quiet keys", "disorder"}
+	for _, input := range slow.Size(names[:1], names) {
 		var records []plan.Record
 		for i := range count {
 			records = append(records, inputs[input](i))
@@ -82,7 +84,7 @@ func letters(w topology.Windows, sliced bool, opts ...topology.WindowOption) *to
 
 // With late records, restarts, small caches and commits between any two results, slices give the output of whole windows.
 func TestSlicesAgainstWholeWindows(t *testing.T) {
-	for seed := range uint64(150) {
+	for seed := range slow.Size[uint64](20, 150) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		size := time.Duration(5+random.IntN(60)) * ms
 		w := []topology.Windows{topology.Hopping(size, ms), topology.Hopping(size, 4*ms), topology.Sliding(size)}[seed%3].Grace(time.Duration(random.IntN(20)) * ms)

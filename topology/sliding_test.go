@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -203,7 +204,7 @@ func slidingModel(records []plan.Record, difference int64) []string {
 // With random records, commits, restarts and small caches, the windows are those of the model, on
 // update and on close.
 func TestSlidingAgainstModel(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range slow.Size[uint64](10, 40) {
 		random := rand.New(rand.NewPCG(seed, 5))
 		windows := topology.Sliding(10 * ms).Grace(40 * ms)
 		onUpdate := newDriver(t, texts(windows))

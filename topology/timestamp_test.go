@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -40,7 +41,7 @@ func TestExtremeTimestamps(t *testing.T) {
 	}
 	for name, build := range operators {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(20) {
+			for seed := range slow.Size[uint64](5, 20) {
 				// What comes out with times relative to base, and with wrong timestamps in between.
 				run := func(base int64, wrong bool) []string {
 					random, noise := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2))

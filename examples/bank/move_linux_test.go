@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/moving"
 	"github.com/leatlog/leat/internal/testenv/pgtest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -21,6 +22,7 @@ func TestMoveToKafka(t *testing.T) { move(t, moving.Kafka(t)) }
 
 // move sends the same requests to a bank that stays on its own broker, and to one that moves to a cluster after half of them.
 func move(t *testing.T, cluster string) {
+	slow.Test(t)
 	db := pgtest.New(t)
 	dir := t.TempDir()
 	withTable := func(table string) *topology.Topology {

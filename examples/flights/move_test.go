@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/moving"
 	"github.com/leatlog/leat/internal/testenv/pgtest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -25,6 +26,7 @@ func TestMoveToKafka(t *testing.T) { move(t, moving.Kafka(t)) }
 // move runs the first half of the week on the program's own broker, and the rest on a cluster. The results must be those of the batch
 // query, as in a run that never moves, also in a table that gets a row for each departure.
 func move(t *testing.T, cluster string) {
+	slow.Test(t)
 	db := pgtest.New(t)
 	dir := t.TempDir()
 	address := brokertest.FreeAddress(t)

@@ -67,7 +67,7 @@ func TestConformance(t *testing.T) {
 
 func TestMetamorphic(t *testing.T) {
 	// A check opens a dozen databases; the long run is -rapid.checks=1000.
-	storetest.SetChecks(t, slow.Size(3, 12))
+	slow.Checks(t, 3, 12)
 	t.Parallel()
 	rapid.Check(t, storetest.Metamorphic(func(rt *rapid.T) (state.Backend, func()) {
 		dir, err := os.MkdirTemp(t.TempDir(), "")

@@ -18,9 +18,7 @@ func TestConformance(t *testing.T) {
 }
 
 func TestMetamorphic(t *testing.T) {
-	if !slow.Enabled() {
-		storetest.SetChecks(t, 10)
-	}
+	slow.Checks(t, 10, 100)
 	rapid.Check(t, storetest.Metamorphic(func(*rapid.T) (state.Backend, func()) { return New(), func() {} }, storetest.Volatile))
 }
 

@@ -215,7 +215,8 @@ func (m *model) compare() {
 func TestReceiversAndRollupAgree(t *testing.T) {
 	seeds, err := strconv.Atoi(os.Getenv("LEAT_SEEDS"))
 	if err != nil {
-		seeds = slow.Size(1, 3)
+		slow.Test(t)
+		seeds = 3
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -59,7 +59,7 @@ func TestLoad(t *testing.T) {
 // With --until-end, a program ends although others keep writing its input, and it has processed at least what was there at its start.
 func TestUntilEnd(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t)
+	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	in := topology.NewTopic("in", serde.String, serde.String)
 	out := topology.NewTopic("out", serde.String, serde.Int64)
 	run := func(parts ...program.Part) string {

@@ -121,7 +121,7 @@ func TestChangedTopology(t *testing.T) {
 
 func TestMissingTopics(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t)
+	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	arguments := []string{"--bootstrap", b.Addr(), "--data-dir", t.TempDir()}
 	_, err := run(t, "", countWords(), append(arguments, "--create-topics=false"))
 	for _, command := range []string{
@@ -169,7 +169,7 @@ func TestThePlanNamesAllMissingTopics(t *testing.T) {
 // The topology knows the topic of its dead letters by name only. The part that prints it has the declaration.
 func TestTopicOfDeadLetters(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t)
+	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	invalid := topology.NewTopic("invalid", serde.String, serde.String, topology.Retention(topology.Unlimited))
 	parse := topology.New()
 	numbers := parse.From(lines).MapRecord(func(r *topology.Record[string, string]) (string, int64, error) {

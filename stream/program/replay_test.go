@@ -39,7 +39,7 @@ type recorded struct {
 func newRecorded(t *testing.T, options ...brokertest.Option) *recorded {
 	t.Parallel()
 	options = append(options, brokertest.InMemoryDisk(), brokertest.Set("log.retention.ms", "-1"))
-	c := &recorded{t: t, addr: brokertest.Start(t, options...).Addr(), dir: t.TempDir()}
+	c := &recorded{t: t, addr: brokertest.Start(t, append(options, brokertest.InMemoryDisk())...).Addr(), dir: t.TempDir()}
 	var err error
 	c.client, err = client.New(client.Config{Bootstrap: []string{c.addr}})
 	c.must(err)

@@ -18,7 +18,7 @@ import (
 // Declare creates topics that the topology does not use. Without it, each error has the command for the declared settings.
 func TestTopicsOfHandlers(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t)
+	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	plain := topology.NewTopic("plain", serde.String, serde.String)
 	audit := topology.NewTopic("audit", serde.String, serde.String, topology.Partitions(3), topology.Compacted(), topology.Retention(time.Hour))
 	config := stream.Config{Bootstrap: []string{b.Addr()}}
@@ -63,7 +63,7 @@ func TestTopicsOfHandlers(t *testing.T) {
 
 func TestExistingTopicWithOtherSettingsIsLogged(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t)
+	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	dir := t.TempDir()
 	logOf := func(partitions int32, retention time.Duration) string {
 		var log bytes.Buffer

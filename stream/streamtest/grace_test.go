@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -139,7 +140,7 @@ func (c graceCase) results(t *testing.T, d *streamtest.Driver) map[string]string
 func TestTheGraceChanges(t *testing.T) {
 	for name, c := range graceCases() {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(3) {
+			for seed := range slow.Size[uint64](1, 3) {
 				random := rand.New(rand.NewPCG(seed, 0))
 				graces := []int{0, 2, 7, 25, 40}
 				grace := graces[random.IntN(len(graces))]

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -122,5 +123,5 @@ func TestResultsOfAnUnorderedProcessorKeepTheirOrder(t *testing.T) {
 	if all := d.Output(rows).Read(); all[len(all)-1].Value != 10 {
 		t.Errorf("the last row is %v, want 10", all[len(all)-1])
 	}
-	d.CheckSchedules(300)
+	d.CheckSchedules(slow.Size(30, 300))
 }

@@ -143,6 +143,7 @@ func TestTimersAgainstAModel(t *testing.T) {
 
 // TestManyTimers has more timers than a task keeps in memory, in random order.
 func TestManyTimers(t *testing.T) {
+	slow.Test(t)
 	const n = 20_000
 	d := streamtest.New(t, timerTopology(true, nil), streamtest.ManualCommit())
 	in := d.Input(timerCommands)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology/rollup"
 )
@@ -36,6 +37,7 @@ func (r *rig) visibleGrowth() map[string]float64 {
 }
 
 func TestTotalShowsItsStart(t *testing.T) {
+	slow.Test(t)
 	r := newRig(t, 2, oneRule(rollup.Total))
 	for run := range 3 { // each job runs for ten minutes, and reports once
 		at := float64(1800*run + 630)
@@ -68,6 +70,7 @@ func TestLateGrowthGoesIntoOpenWindows(t *testing.T) {
 }
 
 func TestCollidingSendersInventNothing(t *testing.T) {
+	slow.Test(t)
 	// A counter grows by one each second. It is scraped at an offset, by a server whose clock can be ahead.
 	type sender struct {
 		value, offset, every, ahead float64

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/schedule"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -129,7 +130,7 @@ func TestSortingSurvivesCrashes(t *testing.T) {
 	for n := range int64(64) {
 		records, want = append(records, at(n^7, "k", fmt.Sprint(n^7))), append(want, fmt.Sprint(n))
 	}
-	for seed := range uint64(100) {
+	for seed := range slow.Size[uint64](20, 100) {
 		o, err := schedule.Run(p, schedule.Input{Records: map[string][][]plan.Record{"in": {records}}}, seed, schedule.Options{Pace: schedule.Pace(seed % 2)})
 		if err != nil {
 			t.Fatal(err)

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 func TestExplainAddsUpProcesses(t *testing.T) {
@@ -137,6 +139,7 @@ func TestAlertRulesAreUpToDate(t *testing.T) {
 
 // Two processes report a problem for 20 minutes. That is one alert, which begins after a delay and ends with the problem.
 func TestAlertRulesWithPromtool(t *testing.T) {
+	slow.Test(t)
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
 		t.Skip("promtool, a part of Prometheus, is not installed")

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -66,7 +67,7 @@ func TestDeploysThatBeginAndEndSorting(t *testing.T) {
 		return top
 	}
 	const keys = 2 * partitions
-	for seed := range uint64(120) {
+	for seed := range slow.Size[uint64](18, 120) {
 		w := newWorld(t, program(false, seed%3), rand.New(rand.NewPCG(seed, 2)))
 		for n := range keys {
 			key := fmt.Append(nil, n)

@@ -43,7 +43,7 @@ func address(t *testing.T) string {
 	if a, ok := addresses.Load(name); ok {
 		return a.(string)
 	}
-	a := brokertest.Start(t).Addr()
+	a := brokertest.Start(t, brokertest.InMemoryDisk()).Addr()
 	addresses.Store(name, a)
 	t.Cleanup(func() { addresses.Delete(name) })
 	return a

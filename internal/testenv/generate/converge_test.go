@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // A pause of a producer lets records miss their turn. Few random programs have that together with the shapes below, so these get many schedules.
@@ -41,7 +42,7 @@ func TestJoinsOfTablesEndRightAfterRecordsOutOfOrder(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			counted := 0
-			for seed := range uint64(300) {
+			for seed := range slow.Size[uint64](10, 300) {
 				c := Case{Partitions: 3, Pace: schedule.Paused, Schedule: 1 + seed, Program: append(tables[:4:4], steps...)}
 				random := rand.New(rand.NewPCG(seed, 0))
 				for n := range int64(12) {

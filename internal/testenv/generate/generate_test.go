@@ -9,10 +9,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 var (
-	seeds    = flag.String("seeds", "0-400", "Run the programs of these seeds, such as 17 or 0-100000.")
+	seeds    = flag.String("seeds", "", "Run the programs of these seeds, such as 17 or 0-100000. Default: 0-100, or 0-400 with LEAT_TEST_SLOW.")
 	shrinks  = flag.Int("shrink", 20, "Shrink at most this many failures. The others are only listed.")
 	describe = flag.Bool("describe", false, "Print the plan of each failure, and why programs are refused.")
 )
@@ -30,7 +32,8 @@ func check(t *testing.T, c Case) {
 }
 
 func TestPrograms(t *testing.T) {
-	var from, to uint64
+	var from uint64
+	to := slow.Size[uint64](100, 400)
 	if n, _ := fmt.Sscanf(*seeds, "%d-%d", &from, &to); n == 1 {
 		to = from + 1
 	}

@@ -3,7 +3,9 @@
 package slow
 
 import (
+	"flag"
 	"os"
+	"strconv"
 	"testing"
 )
 
@@ -27,4 +29,17 @@ func Size[T any](quick, full T) T {
 		return full
 	}
 	return quick
+}
+
+// Checks is like [Size] for the number of cases that rapid.Check tries, unless -rapid.checks chooses another number than
+// its default. The number applies to all later tests of the package, so call Checks before t.Parallel.
+func Checks(t testing.TB, quick, full int) {
+	t.Helper()
+	checks := flag.Lookup("rapid.checks")
+	if checks.Value.String() != checks.DefValue {
+		return
+	}
+	if err := checks.Value.Set(strconv.Itoa(Size(quick, full))); err != nil {
+		t.Fatal(err)
+	}
 }

@@ -2,11 +2,8 @@ package storetest
 
 import (
 	"context"
-	"flag"
 	"maps"
 	"slices"
-	"strconv"
-	"testing"
 
 	"pgregory.net/rapid"
 
@@ -23,17 +20,6 @@ const (
 	// Durable engines have the rows and the position of their last checkpoint when reopened.
 	Durable
 )
-
-// SetChecks sets the number of checks of [rapid.Check] for all tests of the package, unless -rapid.checks has another
-// value than its default. Call it before t.Parallel.
-func SetChecks(t *testing.T, n int) {
-	t.Helper()
-	if f := flag.Lookup("rapid.checks"); f.Value.String() == f.DefValue {
-		if err := f.Value.Set(strconv.Itoa(n)); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
 
 // Metamorphic does random operations to an engine and a model and compares
 // every answer. open returns a fresh backend and a function that removes it.

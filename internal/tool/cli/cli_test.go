@@ -29,7 +29,7 @@ func newLeat(t *testing.T) *leat {
 	t.Helper()
 	l := &leat{t: t, addr: os.Getenv("LEAT_TEST_KAFKA")}
 	if l.addr == "" {
-		l.addr = brokertest.Start(t).Addr()
+		l.addr = brokertest.Start(t, brokertest.InMemoryDisk()).Addr()
 	}
 	return l
 }

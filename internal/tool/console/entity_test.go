@@ -299,6 +299,7 @@ func (s *shopApp) importEvents(key string, n int, correlation func(version int) 
 
 func TestLongHistories(t *testing.T) {
 	t.Parallel()
+	slow.Test(t)
 	const limit = 500
 	s := fixtureWith(t, []string{brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}, func(c *Console) { c.searchLimits.records = limit }).newShop()
 	timeOf := s.importEvents("A-1", 3000, func(version int) string { return fmt.Sprint("saga-", version%100) })

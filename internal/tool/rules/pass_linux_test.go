@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/rollup"
 )
 
@@ -51,6 +52,7 @@ func TestPassThroughEndsWithoutLoss(t *testing.T) {
 
 func TestSeriesThatStopPassingEndAfterARestart(t *testing.T) {
 	t.Parallel()
+	slow.Test(t)
 	to := startTarget(t, func(http.ResponseWriter, string) bool { return false })
 	broker := brokertest.Start(t)
 	run := func(match string) *server {

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/metrics"
 	"github.com/leatlog/leat/topology/rollup"
@@ -82,7 +83,7 @@ func awaitConsole(t *testing.T, address string) {
 
 func TestChangedFile(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t)
+	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	address := brokertest.FreeAddress(t)
 	console := brokertest.FreeAddress(t)
 	dir := t.TempDir()
@@ -144,7 +145,8 @@ func TestChangedFile(t *testing.T) {
 
 func TestSlowSenderAndDoubtfulRulesAreNamed(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t)
+	slow.Test(t)
+	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	address := brokertest.FreeAddress(t)
 	health := brokertest.FreeAddress(t)
 	f, err := parse("rules.yaml", fmt.Appendf(nil, `
@@ -178,8 +180,8 @@ rules:
 		lines, _ := os.ReadFile(log.Name())
 		problems := get("http://" + health + "/health")
 		lacks := func(want string) bool { return !strings.Contains(problems, want) }
-		const slow = `the windows of rule r wait for x{i=\"slow\"}`
-		return strings.Contains(string(lines), slow) && !slices.ContainsFunc([]string{slow, "no series matches xx", "has the label pdo"}, lacks) &&
+		const slowSender = `the windows of rule r wait for x{i=\"slow\"}`
+		return strings.Contains(string(lines), slowSender) && !slices.ContainsFunc([]string{slowSender, "no series matches xx", "has the label pdo"}, lacks) &&
 			strings.Contains(get("http://"+health+"/metrics"), `leat_stream_rollup_result_age_seconds{app="rollup",operator="rules",rule="r",task="1_0"} 18`)
 	})
 }

@@ -208,6 +208,7 @@ func TestOrderOfKeysOverTwoRescales(t *testing.T) {
 // A new task has inherited records with a later time than its own partition has, and they still wait in a sorted repartition at the
 // next rescale. The following records of their keys must not overtake them.
 func TestOrderOfKeysThatWaitAtASecondRescale(t *testing.T) {
+	slow.Test(t)
 	r := newRig(t)
 	r.config.OrderDelay = time.Hour
 	r.config.IdleTimeout = time.Hour

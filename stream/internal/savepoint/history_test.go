@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -53,6 +54,9 @@ func TestCopyOfAnAppDoesNotStart(t *testing.T) {
 		for j, advice := range []string{"restore", "reset"} {
 			t.Run(strings.Join(append(parts, advice), " "), func(t *testing.T) {
 				t.Parallel()
+				if i > 0 {
+					slow.Test(t)
+				}
 				var c *cluster
 				if (i+j)%2 == 0 {
 					c = twin(t)
@@ -144,6 +148,9 @@ func TestSinkIsAheadOfARestoredBroker(t *testing.T) {
 	for _, name := range []string{"at once", "after a run without the target", "before the first write", "before the first start", "while the app runs", "with a reset"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if name != "at once" && name != "while the app runs" {
+				slow.Test(t)
+			}
 			c := newBackedUp(t)
 			to := &switchable{}
 			c.send("ab")
@@ -238,6 +245,7 @@ func TestStateDirectoryIsAheadOfARestoredBroker(t *testing.T) {
 // Only the input goes back, as after an unclean election. The test gets there by committing the later offsets again.
 func TestInputHasLostProcessedRecords(t *testing.T) {
 	t.Parallel()
+	slow.Test(t)
 	for name, test := range map[string]struct{ after, want string }{"it is shorter": {"", "a z"}, "it has other records": {"efghijkl", "a e f g h i j k l z"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
@@ -50,6 +51,7 @@ func unavailable(w http.ResponseWriter, _ *http.Request) {
 
 func TestAnOutageMakesEveryPolicyWait(t *testing.T) {
 	t.Parallel()
+	slow.Test(t)
 	policies := map[string]topology.ErrorPolicy{
 		"fail": topology.Fail(), "skip": topology.Skip(), "letter": topology.DeadLetter("dead"),
 		"retry": topology.Retry(1, 50*time.Millisecond).Then(topology.DeadLetter("dead")),

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
 )
@@ -67,7 +68,7 @@ func newEngineStore(t *testing.T) engineStore {
 // Sweeps of any size and horizon keep all versions that queries can find. After a complete round
 // all others are gone.
 func TestSweepKeepsWhatCanBeAskedFor(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range slow.Size[uint64](30, 200) {
 		random := rand.New(rand.NewPCG(seed, 3))
 		store := newEngineStore(t)
 		sweeper := versionSweeper{store: store}
