@@ -147,7 +147,7 @@ func TestWorstCaseFits(t *testing.T) {
 		punctuators = 16
 
 		backfillKey = 200 // longestCursor in topology/internal/run
-		latestPath  = 300 // longestPath in package task
+		latestPath  = 300 // maxSavedPath in package task
 		// A path begins with up to 512 bytes from another app, or with a shorter timer key. Each upstream repartition
 		// adds 1 to 9 bytes, and each operator in which the record has waited adds about 20.
 		releasedPath = 512 + 200

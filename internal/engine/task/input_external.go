@@ -112,7 +112,8 @@ func (e *externalPartition) warnOfClock(r *plan.Record, eventTime int64, doubt w
 		jump := time.Duration(e.spec.Guards.JumpMS) * time.Millisecond
 		reason = fmt.Sprintf("more than %v after the time of the partition, and the next record has to confirm it", jump)
 	}
-	e.host.warn(e.spec.Operator, fmt.Errorf("the event time %s at %s-%d@%d closes no windows, because it is %s: "+
-		"if such times are right, change TimeGuards at the source",
+	e.host.warn(e.spec.Operator, fmt.Errorf("the event time %s at %s-%d@%d closes no windows, because it is %s; "+
+		"the record is ordered by its partition's previous time, so it can run too early: "+
+		"if such times are right, change TimeGuards at the source, and if not, reject them with MaxAhead",
 		plan.TimeText(eventTime), e.topic, e.fetchedPartition(), r.Offset, reason))
 }
