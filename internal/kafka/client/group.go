@@ -35,7 +35,8 @@ type GroupConfig struct {
 	Joining func(ctx context.Context, member string)
 	// UserData is called before every join.
 	UserData func() []byte
-	// Assign is called on the leader with all members, ordered by id.
+	// Assign is called on the leader with all members, ordered by id. Heartbeats continue, so it can take up to
+	// RebalanceTimeout.
 	Assign func(ctx context.Context, members []Member) ([]Assignment, error)
 	// Assigned is called with each new assignment of this member, while heartbeats continue. The member joins
 	// again at once if it returns true, for example after it has given up a task.
@@ -179,7 +180,13 @@ func (g *Group) generationOnce(ctx context.Context) error {
 	if !g.enter(join) {
 		return errRejoin
 	}
+	joined := time.Now()
 	userData, err := g.sync(ctx, join)
+	if errors.Is(err, kerr.UnknownMemberID) {
+		return fmt.Errorf("removed after waiting %v for the assignment: check whether the cluster is slow, "+
+			"because each heartbeat must arrive within SessionTimeout (%v) and the assignment within %v: %w",
+			time.Since(joined).Round(time.Millisecond), g.cfg.SessionTimeout, g.cfg.RebalanceTimeout, err)
+	}
 	if err != nil {
 		return err
 	}
@@ -357,7 +364,7 @@ func (g *Group) lead(ctx context.Context, joined []kmsg.JoinGroupResponseMember)
 		members = append(members, m)
 	}
 	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
-	assignments, err := g.cfg.Assign(ctx, members)
+	assignments, err := g.assign(ctx, members)
 	if err != nil {
 		return nil, fmt.Errorf("assign: %w", err)
 	}
@@ -379,6 +386,20 @@ func (g *Group) lead(ctx context.Context, joined []kmsg.JoinGroupResponseMember)
 		out = append(out, sa)
 	}
 	return out, nil
+}
+
+// assign calls Assign and sends heartbeats meanwhile. On a slow cluster, Assign's requests can outlast the session.
+func (g *Group) assign(ctx context.Context, members []Member) ([]Assignment, error) {
+	var beating sync.WaitGroup
+	defer beating.Wait()
+	beat, stop := context.WithCancel(ctx)
+	defer stop()
+	beating.Go(func() {
+		// The session must also survive the start of another rebalance. SyncGroup will report that, and any other error.
+		for errors.Is(g.heartbeat(beat), errRejoin) {
+		}
+	})
+	return g.cfg.Assign(ctx, members)
 }
 
 // heartbeatInterval is much shorter than sessions require, because members learn about a rebalance from heartbeats. A

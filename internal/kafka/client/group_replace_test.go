@@ -90,3 +90,31 @@ func TestStaticMemberThatMissesARebalanceLosesItsPartitions(t *testing.T) {
 		t.Errorf("the members got %q, want %q", got, want)
 	}
 }
+
+func TestLeaderKeepsItsSessionWhileItAssigns(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.Set("group.min.session.timeout.ms", "100"))
+	c, err := client.New(client.Config{Bootstrap: []string{b.Addr()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	ctx, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	const session = time.Second
+	assigned := client.ErrClosed // Run would retry other errors
+	err = c.NewGroup(client.GroupConfig{
+		Group: "g", Protocol: "p", SessionTimeout: session,
+		UserData: func() []byte { return nil },
+		Assign: func(context.Context, []client.Member) ([]client.Assignment, error) {
+			began := time.Now()
+			await.True(t, "a silent session would have expired", func() bool { return time.Since(began) > 2*session })
+			return nil, nil
+		},
+		Assigned: func([]byte) (bool, error) { return false, assigned },
+		Lost:     cancel,
+	}).Run(ctx)
+	if !errors.Is(err, assigned) {
+		t.Fatal(err, context.Cause(ctx))
+	}
+}
