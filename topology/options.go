@@ -163,8 +163,9 @@ func Retention(d time.Duration) RetentionOption { return option(func(o *options)
 func InMemory() StoreOption { return option(func(o *options) { o.inMemory = true }) }
 
 // Permanent keeps the changelog of a store in a topic that does not belong to one app. It is for facts that cannot be computed
-// again from the input. A reset of the app keeps the topic, and continues the inputs of the store where they were. Its other
-// stores begin empty nevertheless, so do not compute anything else from these inputs. The app creates the topic if it is missing.
+// again from the input. A reset of the app keeps the topic, and continues the inputs of the store where they were. Other
+// stores can't be recomputed from these inputs, so a reset will be refused unless you accept that they lose their history.
+// The app creates the topic if it is missing.
 //
 // The store's inputs include those upstream of a repartition. A reset will be refused while records are on their way to the store.
 func Permanent(topic string) StoreOption { return option(func(o *options) { o.permanent = topic }) }

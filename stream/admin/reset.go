@@ -39,6 +39,9 @@ type ResetOptions struct {
 //
 // Event-sourced entities keep their events, and continue with the next command. Only their states are computed again.
 //
+// The inputs of a Permanent store keep their offsets too, so other stores can't be recomputed from those inputs. If the app has
+// such stores, Reset is refused unless cfg.AcceptLostRecords is set.
+//
 // Repeat a Reset that has failed or was interrupted. The app does not start before that. State directories can stay: the app
 // ignores what they have of deleted topics.
 //
@@ -91,9 +94,6 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	if r.manifest == nil && !committed.HasCheckpoint() {
 		return stream.ErrNoApp
 	}
-	if err := r.checkPermanent(ctx, fetched, committed); err != nil {
-		return err
-	}
 	own := map[string]bool{plan.ManifestTopicName(r.cfg.AppID): true, plan.ProgressTopic(r.cfg.AppID): true}
 	inputs := make(map[string]bool)
 	if r.manifest != nil {
@@ -131,7 +131,10 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 			}
 		}
 	}
-	return r.chooseOffsets(ctx, partitions, topics, committed)
+	if err := r.chooseOffsets(ctx, partitions, topics, committed); err != nil {
+		return err
+	}
+	return r.checkPermanent(ctx, fetched, committed)
 }
 
 // chooseOffsets decides where the app begins in the partitions of its inputs, and reports the consequences.
@@ -165,10 +168,13 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 			input.From = o.Offset
 		}
 		if isCommitted && r.continues(o, topic) {
-			if o.Unreadable != nil {
+			if o.Unreadable != nil || o.Foreign {
 				o.Checkpoint = fresh
 			}
 			o.Checkpoint.Reset.Continues = true
+			if o.Offset > 0 {
+				input.Emptied = r.emptiedStores(p.Topic)
+			}
 		} else {
 			before := o.Checkpoint
 			input.Feeds = state[p.Topic]

@@ -3,8 +3,10 @@ package admin
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
@@ -46,28 +48,79 @@ func (r *reset) keepsOffsets() bool {
 	return false
 }
 
-// checkPermanent refuses a reset if the kept offsets don't tell which records have reached a Permanent store. Records
-// before an offset may still be on their way, in a topic or a store that the reset deletes. And if an input is sorted,
-// only its checkpoint knows which records after the offset are already processed.
+// emptiedStores returns the names of the stores that the reset deletes, but can't recompute from a kept input.
+func (r *reset) emptiedStores(topic string) (names []string) {
+	if r.manifest == nil {
+		return nil
+	}
+	for _, s := range r.manifest.StoresOfKeptInput(topic) {
+		if !s.Permanent {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+// checkPermanent refuses a reset if keeping the offsets could leave a store wrong. A single option accepts all of the
+// risks, so the error lists them all.
 func (r *reset) checkPermanent(ctx context.Context, fetched map[client.Partition]client.Offset, committed plantopic.Offsets) error {
 	if r.manifest == nil || r.manifest.Resetting || r.cfg.AcceptLostRecords {
 		return nil
 	}
+	risks := r.report.lostHistory()
+	for _, t := range r.manifest.Topics {
+		if t.Role == "source" && committed.HasForeign(t.Topic) && len(r.manifest.StoresOfKeptInput(t.Topic)) > 0 {
+			risks = append(risks, fmt.Sprintf("another program has set the offsets of topic %s and a reset keeps them, "+
+				"so a Permanent store could count records twice or not at all", t.Topic))
+		}
+	}
+	unfinished, err := r.unfinished(ctx, fetched, committed)
+	if err != nil {
+		return err
+	}
+	for _, place := range unfinished {
+		risk := fmt.Sprintf("%s may have unfinished records for a Permanent store, which a reset would lose or repeat", place)
+		if isInput := place.Operator == ""; isInput {
+			risk += " (this can only happen if its source has had the option Disorder, or if a Leat app writes the topic)"
+		}
+		risks = append(risks, risk)
+	}
+	if len(risks) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s: %s", strings.Join(risks, "; "), resetRemedy(len(unfinished) > 0, committed))
+}
+
+// resetRemedy returns the advice for a refused reset. It only suggests running the app if the app can start.
+func resetRemedy(unfinished bool, committed plantopic.Offsets) string {
+	const accept = "run the program with --reset --accept-lost-records (Config.AcceptLostRecords)"
+	var damaged, unreadable bool
+	for _, o := range committed {
+		damaged = damaged || errors.Is(o.Unreadable, checkpoint.ErrDamaged)
+		unreadable = unreadable || o.Unreadable != nil
+	}
+	switch {
+	case !unfinished || damaged:
+		return "to accept that, " + accept
+	case unreadable:
+		return "if you can, finish those records with --until-end and the version of Leat that wrote the checkpoints; then " + accept
+	}
+	return "first run the app's last version with --until-end; or, to accept that, " + accept
+}
+
+// unfinished returns the places for which the kept offsets don't tell which records have reached a Permanent store.
+// Records before an offset may still be on their way, in a topic or a store that the reset deletes. And if an input is
+// sorted, only its checkpoint knows which records after the offset are already processed.
+func (r *reset) unfinished(ctx context.Context, fetched map[client.Partition]client.Offset, committed plantopic.Offsets) ([]deploy.Place, error) {
 	places := r.manifest.PlacesBeforePermanent()
 	for p, o := range committed {
 		lostSorter := o.Unreadable != nil && checkpoint.MayHaveSorter(fetched[p].Metadata)
-		input := deploy.Place{Topic: p.Topic}
-		if lostSorter && r.manifest.Continues(p.Topic) && !r.hasCommands(p.Topic) && !slices.Contains(places, input) {
-			places = append(places, input)
+		listed := slices.ContainsFunc(places, func(place deploy.Place) bool { return place.Topic == p.Topic })
+		if lostSorter && r.manifest.Continues(p.Topic) && !r.hasCommands(p.Topic) && !listed {
+			places = append(places, deploy.Place{Topic: p.Topic})
 		}
 	}
-	waiting, err := r.waiting(ctx, places, committed)
-	if err != nil || len(waiting) == 0 {
-		return err
-	}
-	return fmt.Errorf("%s may have unfinished records for a Permanent store, which a reset would lose or repeat: "+
-		"first run the app's last version with --until-end; or, to accept that, run the program with "+
-		"--reset --accept-lost-records (Config.AcceptLostRecords)", waiting[0])
+	return r.waiting(ctx, places, committed)
 }
 
 // hasCommands reports whether a topic has the commands of an entity, which are never sorted.

@@ -30,6 +30,9 @@ type ResetInput struct {
 	// Feeds are the operators whose state is computed from the topic. If there are any, it is read from its start, unless it is
 	// in ResetOptions.Partial.
 	Feeds []string `json:"feeds,omitempty"`
+	// Emptied are the stores that lose what they have computed from the partition. The app won't read those records again,
+	// because they also feed a Permanent store.
+	Emptied []string `json:"emptied,omitempty"`
 	// Resized is set if the topic is known to have got more partitions. Its older records are still in the former ones.
 	Resized bool `json:"resized,omitempty"`
 	// Cut is set if a [Restore] has brought only the unread records of the partition to this cluster.
@@ -58,8 +61,20 @@ func (r *ResetReport) Warnings() (warnings []string) {
 				"and the state of %s will be wrong unless the program has a Repartition behind that source", in.Topic, strings.Join(in.Feeds, ", ")))
 		}
 	}
+	warnings = append(warnings, r.lostHistory()...)
 	for _, name := range r.Unwritten {
 		warnings = append(warnings, "the reset deletes records in "+name+" that may not have reached the target of the sink")
 	}
 	return slices.Compact(warnings)
+}
+
+// lostHistory describes [ResetInput.Emptied], with one sentence per topic.
+func (r *ResetReport) lostHistory() (losses []string) {
+	for _, in := range r.Inputs {
+		if len(in.Emptied) > 0 {
+			losses = append(losses, fmt.Sprintf("the stores %q will lose their history, because topic %s also feeds "+
+				"a Permanent store and won't be read again", in.Emptied, in.Topic))
+		}
+	}
+	return slices.Compact(losses)
 }

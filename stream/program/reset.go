@@ -42,6 +42,6 @@ func (r *Running) reset(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.log.Info().Strs("deleted", report.Deleted).Msg("reset: the state is deleted, and all input is processed again")
+	r.log.Info().Strs("deleted", report.Deleted).Msg("reset: the state is deleted, and the app starts over")
 	return nil
 }

@@ -354,6 +354,38 @@ func (m *Manifest) Continues(topic string) bool {
 	return slices.ContainsFunc(m.Stores, sharesTask) || slices.ContainsFunc(m.beforePermanent(), reads)
 }
 
+// StoresOfKeptInput returns the stores whose state comes from a topic, if a reset keeps that topic's offsets. Such state
+// can't be recomputed. The stores of entities are left out, because an entity recognizes repeated commands and
+// recomputes its states from its events.
+func (m *Manifest) StoresOfKeptInput(topic string) (stores []ManifestStore) {
+	if !m.Continues(topic) {
+		return nil
+	}
+	reads := func(o *ManifestOperator) bool { return o.Role == prop.Source && o.Topic == topic }
+	inputs := func(o *ManifestOperator) []string { return o.Inputs }
+	for _, s := range m.Stores {
+		var writers []string
+		for _, o := range m.Operators {
+			isEntity := slices.ContainsFunc(m.Entities, func(e entityinfo.Entity) bool { return e.Name == o.Name })
+			if o.State == prop.FromInputs && !isEntity && m.writes(o, s) {
+				writers = append(writers, o.Name)
+			}
+		}
+		if slices.ContainsFunc(m.walk(writers, inputs), reads) {
+			stores = append(stores, s)
+		}
+	}
+	return stores
+}
+
+// writes reports whether an operator owns a store, or is a processor that declares the store.
+func (m *Manifest) writes(o ManifestOperator, s ManifestStore) bool {
+	if owner := find(m.Operators, s.Operator); owner != nil && owner.Role == prop.Store {
+		return slices.Contains(o.Inputs, owner.Name)
+	}
+	return o.Name == s.Operator
+}
+
 // beforePermanent returns the operators that are upstream of a permanent store.
 func (m *Manifest) beforePermanent() []*ManifestOperator {
 	var writers []string

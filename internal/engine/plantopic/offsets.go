@@ -97,6 +97,16 @@ func (o Offsets) HasCheckpoint() bool {
 	return false
 }
 
+// HasForeign reports whether another program has set one of an input topic's offsets.
+func (o Offsets) HasForeign(topic string) bool {
+	for p, commit := range o {
+		if p.Topic == topic && commit.Foreign {
+			return true
+		}
+	}
+	return false
+}
+
 // ByTopic returns the offsets by topic and partition.
 func (o Offsets) ByTopic() deploy.Commits {
 	commits := deploy.Commits{}

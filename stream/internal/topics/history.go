@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -31,9 +33,15 @@ func (m *Manager) checkHistory(ctx context.Context) error {
 // checkSetByOthers returns an error if another program, such as kafka-consumer-groups.sh, has replaced the offsets from which an operator has
 // got its state. It may set them before there is any: a task then commits its own ones before that state, or together with it.
 func (m *Manager) checkSetByOthers(ctx context.Context) error {
+	if m.cfg.AcceptLostRecords {
+		return nil
+	}
+	if err := m.checkKeptInputs(ctx); err != nil {
+		return err
+	}
 	mine := m.Manifest()
 	feeds := mine.StateByInput(nil)
-	if len(feeds) == 0 || m.cfg.AcceptLostRecords {
+	if len(feeds) == 0 {
 		return nil
 	}
 	// replaced returns an input for each operator that has only foreign offsets.
@@ -76,6 +84,61 @@ func (m *Manager) checkSetByOthers(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// checkKeptInputs returns an error if another program has set an offset in the input of a Permanent store. A reset can't
+// repair that, because it keeps both the store and the offset.
+func (m *Manager) checkKeptInputs(ctx context.Context) error {
+	mine := m.Manifest()
+	for _, input := range mine.Topics {
+		if input.Role != "source" {
+			continue
+		}
+		var names, changelogs []string
+		for _, s := range mine.StoresOfKeptInput(input.Topic) {
+			if s.Changelog != "" {
+				names = append(names, s.Name)
+				changelogs = append(changelogs, s.Changelog)
+			}
+		}
+		replaced, err := m.offsetReplaced(ctx, input.Topic, changelogs)
+		if err != nil {
+			return err
+		}
+		if replaced {
+			return &report.HistoryError{
+				What: fmt.Sprintf("another program has set the offsets of topic %s, which feeds the stores %q, "+
+					"and a reset can't recompute a Permanent store", input.Topic, names),
+				Do: "set the offsets back to where the app stopped if you can, then start once with --accept-lost-records " +
+					"(Config.AcceptLostRecords); the stores keep their contents, so an earlier offset will count records twice, " +
+					"and a later one will skip records",
+			}
+		}
+	}
+	return nil
+}
+
+// offsetReplaced reports whether a topic has another program's offset although one of the changelogs has records.
+func (m *Manager) offsetReplaced(ctx context.Context, topic string, changelogs []string) (bool, error) {
+	if len(changelogs) == 0 {
+		return false, nil
+	}
+	committed, err := plantopic.ReadOffsets(ctx, m.client, m.app)
+	if err != nil || !committed.HasForeign(topic) {
+		return false, err
+	}
+	written, err := plantopic.FirstWritten(ctx, m.client, m.app, changelogs, nil)
+	if err != nil || written == "" {
+		return false, err
+	}
+	// Other programs can only set the offsets of a stopped app. So a running process has passed this check with the same
+	// offsets, and some of its tasks just haven't committed yet.
+	group, err := m.client.DescribeGroup(ctx, m.app)
+	if err != nil {
+		return false, err
+	}
+	running := len(group.Members) > 0 && strings.HasPrefix(group.Protocol, assign.Protocol)
+	return !running, nil
 }
 
 // checkMark returns an error if the app has moved away or is being restored since the process has started.
