@@ -316,6 +316,9 @@ func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int
 		var follow func(from string) bool
 		follow = func(from string) (wanted bool) {
 			for _, o := range m.receivers(from) {
+				if o.Role == prop.LateOutput { // it gets the table's late input, and never its rows
+					continue
+				}
 				// The operators of a stream cannot tell a row from a record. So they get one only if nothing behind them has had it. What
 				// lies behind a new store gets the results of that, which are new in any case, unless that store only holds them for a while.
 				isNew, isOld := false, false

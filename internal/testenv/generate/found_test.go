@@ -363,3 +363,20 @@ func TestUnreadRecordsKeepTheirOrderWhenSortingBegins(t *testing.T) {
 		t.Run(name, func(t *testing.T) { check(t, c) })
 	}
 }
+
+// A deploy added an output for late records. That started a backfill, whose rows went to the table's existing reader.
+func TestAddedLateOutputRepeatsNoResults(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Pace: schedule.Backlog,
+		Program: model.Program{
+			0: {Op: "From", Salt: 482},
+			1: {Op: "GroupByKey", In: []int{0}, Salt: 429},
+			2: {Op: "Aggregate", In: []int{1}, Salt: 927, Fold: "Reduce", Windows: model.Windows{Kind: "Hopping", Size: 5, Advance: 5}},
+			3: {Op: "DropWindow", In: []int{2}, Salt: 557},
+			4: {Op: "Side", In: []int{2}, Salt: 934, How: model.How{Added: true}},
+			5: {Op: "To", In: []int{3}, Salt: 564},
+			6: {Op: "To", In: []int{4}, Salt: 440},
+		},
+		Input: []model.Event{{Key: "a", Value: "v14", Time: 1215}},
+	})
+}
