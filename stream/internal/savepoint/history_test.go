@@ -314,6 +314,18 @@ func TestOffsetsOfAnotherProgram(t *testing.T) {
 	c.expect(c.values(out.Name), "b a ab abd")
 }
 
+func TestAnotherProgramRewindsOnePartition(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(2, in.Name).create(1, out.Name)
+	c.send("a")
+	c.run(joined())
+	c.must(c.client.CommitOffsets(t.Context(), "shop", map[client.Partition]client.Offset{{Topic: in.Name}: {LeaderEpoch: -1}}))
+	c.refuses(joined(), "another program has set the offsets of topic in", "`leat app reset shop`")
+	c.reset()
+	c.run(joined())
+	c.expect(c.values(out.Name), "a a")
+}
+
 // A group forgets the offsets of a topic that has been quiet for a week, unless its members have subscribed to that.
 func TestGroupKeepsThePositionOfASink(t *testing.T) {
 	t.Parallel()

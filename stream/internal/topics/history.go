@@ -30,8 +30,8 @@ func (m *Manager) checkHistory(ctx context.Context) error {
 	return m.checkSetByOthers(ctx)
 }
 
-// checkSetByOthers returns an error if another program, such as kafka-consumer-groups.sh, has replaced the offsets from which an operator has
-// got its state. It may set them before there is any: a task then commits its own ones before that state, or together with it.
+// checkSetByOthers returns an error if another program, such as kafka-consumer-groups.sh, has replaced any offset of an
+// input that feeds a store. Setting offsets is allowed while the stores are still empty.
 func (m *Manager) checkSetByOthers(ctx context.Context) error {
 	if m.cfg.AcceptLostRecords {
 		return nil
@@ -44,46 +44,44 @@ func (m *Manager) checkSetByOthers(ctx context.Context) error {
 	if len(feeds) == 0 {
 		return nil
 	}
-	// replaced returns an input for each operator that has only foreign offsets.
-	replaced := func() (map[string]string, error) {
-		committed, err := m.client.CommittedSoFar(ctx, m.app, nil)
-		foreign := map[string]string{}
-		own := map[string]bool{}
-		for p, o := range committed {
-			for _, operator := range feeds[p.Topic] {
-				foreign[operator] = max(foreign[operator], p.Topic)
-				own[operator] = own[operator] || checkpoint.IsCheckpoint(o.Metadata)
-			}
-		}
-		maps.DeleteFunc(foreign, func(operator, _ string) bool { return own[operator] })
-		return foreign, err
+	committed, err := plantopic.ReadOffsets(ctx, m.client, m.app)
+	if err != nil {
+		return err
 	}
-	suspects, err := replaced()
-	for _, o := range mine.Operators {
-		if suspects[o.Name] == "" || err != nil {
+	for _, topic := range slices.Sorted(maps.Keys(feeds)) {
+		if !committed.HasForeign(topic) {
 			continue
 		}
-		var changelogs []string
-		for _, s := range mine.Stores { // the stores of a processor are among its inputs
-			belongsToOperator := s.Operator == o.Name || (o.Store == "" && slices.Contains(o.Inputs, s.Operator))
-			if s.Changelog != "" && !s.Permanent && belongsToOperator {
-				changelogs = append(changelogs, s.Changelog)
-			}
+		replaced, err := m.offsetReplaced(ctx, topic, recomputableChangelogs(mine, feeds[topic]))
+		if err != nil {
+			return err
 		}
-		var written string
-		if written, err = plantopic.FirstWritten(ctx, m.client, m.app, changelogs, nil); err == nil && written != "" {
-			suspects, err = replaced() // another process may have made the first commit since
-		}
-		if err == nil && written != "" && suspects[o.Name] != "" {
+		if replaced {
 			return &report.HistoryError{
-				What: fmt.Sprintf("another program has set the offsets of topic %s, from which operator %q has got its state, "+
-					"so records could count twice or not at all", suspects[o.Name], o.Name),
+				What: fmt.Sprintf("another program has set the offsets of topic %s, which feeds the state of %q, "+
+					"so records could count twice or not at all", topic, feeds[topic]),
 				Do: fmt.Sprintf("start the app over with `leat app reset %s`; to continue there with the present state, start once with "+
 					"--accept-lost-records (Config.AcceptLostRecords)", m.app),
 			}
 		}
 	}
-	return err
+	return nil
+}
+
+// recomputableChangelogs returns the changelogs of some operators' stores, except for Permanent ones.
+func recomputableChangelogs(m *deploy.Manifest, operators []string) (changelogs []string) {
+	owners := slices.Clone(operators)
+	for _, o := range m.Operators {
+		if o.Store == "" && slices.Contains(operators, o.Name) {
+			owners = append(owners, o.Inputs...) // a processor's stores are among its inputs
+		}
+	}
+	for _, s := range m.Stores {
+		if s.Changelog != "" && !s.Permanent && slices.Contains(owners, s.Operator) {
+			changelogs = append(changelogs, s.Changelog)
+		}
+	}
+	return changelogs
 }
 
 // checkKeptInputs returns an error if another program has set an offset in the input of a Permanent store. A reset can't
@@ -109,7 +107,8 @@ func (m *Manager) checkKeptInputs(ctx context.Context) error {
 			return &report.HistoryError{
 				What: fmt.Sprintf("another program has set the offsets of topic %s, which feeds the stores %q, "+
 					"and a reset can't recompute a Permanent store", input.Topic, names),
-				Do: "set the offsets back to where the app stopped if you can, then start once with --accept-lost-records " +
+				Do: "if you know their previous values, set the offsets back with the program that changed them; " +
+					"then start once with --accept-lost-records " +
 					"(Config.AcceptLostRecords); the stores keep their contents, so an earlier offset will count records twice, " +
 					"and a later one will skip records",
 			}
