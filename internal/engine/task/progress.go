@@ -50,6 +50,9 @@ func (t *Task) followProgress() error {
 	if !isNew {
 		return nil
 	}
+	if !t.punctuated {
+		t.punctuateSoon() // new operators have no watermarks yet, so idle steps would have no effect
+	}
 	t.dirty = t.dirty || t.owesWatermarks()
 	if t.stepPastIdle(&p) {
 		t.markDirty()

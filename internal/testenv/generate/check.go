@@ -208,7 +208,7 @@ func (c Case) run(plans []*plan.Physical) error {
 		err = errors.Join(fmt.Errorf("%d records count as out of order and %d as behind a closed window, but no producer has paused", out.OutOfOrder, out.Closed), err)
 	}
 	if err != nil {
-		return fmt.Errorf("%w\n(%s)", err, out.Schedule)
+		return fmt.Errorf("%w\n(%s; %d out of order)", err, out.Schedule, out.OutOfOrder)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package generate
 
 import (
+	"regexp"
 	"slices"
 	"testing"
 
@@ -379,4 +380,73 @@ func TestAddedLateOutputRepeatsNoResults(t *testing.T) {
 		},
 		Input: []model.Event{{Key: "a", Value: "v14", Time: 1215}},
 	})
+}
+
+// The same with sessions.
+func TestAddedLateOutputRepeatsNoSessions(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 7,
+		Program: model.Program{
+			0: {Op: "From", Salt: 203},
+			1: {Op: "GroupBy", In: []int{0}, Salt: 715},
+			2: {Op: "Aggregate", In: []int{1}, Salt: 163, Fold: "Reduce", Windows: model.Windows{Kind: "Session", Size: 10}},
+			3: {Op: "DropWindow", In: []int{2}, Salt: 434},
+			4: {Op: "Side", In: []int{2}, Salt: 988, How: model.How{Added: true}},
+			5: {Op: "To", In: []int{3}, Salt: 939},
+			6: {Op: "To", In: []int{4}, Salt: 280},
+		},
+	})
+}
+
+// A timer's result failed after a partition had become idle. The rewound task didn't pass the idle partition again until
+// its next periodic punctuation.
+func TestTimerFiresAgainAfterRewindWhileIdle(t *testing.T) {
+	check(t, Case{
+		Partitions: 4, Tail: 0, Uneven: true,
+		Program: model.Program{
+			0: {Op: "From", Salt: 821},
+			1: {Op: "From", Salt: 964, How: model.How{Quiet: true}},
+			2: {Op: "SelectKey", In: []int{0}, Salt: 396},
+			3: {Op: "Repartition", In: []int{2}, Salt: 797},
+			4: {Op: "Process", In: []int{3}, Salt: 121, Span: 5},
+			5: {Op: "Process", In: []int{4, 1}, Salt: 319, Span: 5},
+			6: {Op: "Filter", In: []int{5}, Salt: 591, Fails: true},
+			7: {Op: "To", In: []int{4}, Salt: 936},
+			8: {Op: "To", In: []int{6}, Salt: 312},
+		},
+		Input: []model.Event{
+			{Source: 1, Key: "a", Value: "v3", Time: 1017},
+			{Source: 1, Key: "a", Time: 1021},
+			{Key: "b", Value: "v10", Time: 1105},
+			{Partition: 2, Key: "ab", Value: "v12", Time: 1113},
+		},
+	})
+}
+
+// A deploy adds a source with a backlog to a task that is already far ahead. This still differs from the model, see
+// "A known difference" in docs/contributing/generator.md. It must at least be counted.
+func TestBacklogOfAddedSourceIsRightOrCounted(t *testing.T) {
+	c := Case{
+		Partitions: 1, Tail: 500,
+		Program: model.Program{
+			0:  {Op: "From", Salt: 355},
+			1:  {Op: "From", Salt: 484},
+			2:  {Op: "GroupByKey", In: []int{1}, Salt: 955},
+			3:  {Op: "Aggregate", In: []int{2}, Salt: 414, Fold: "Chain", How: model.How{Added: true}},
+			4:  {Op: "ToVersionedTable", In: []int{0}, Salt: 501},
+			5:  {Op: "JoinTables", In: []int{3, 4}, Salt: 929},
+			6:  {Op: "Updates", In: []int{3}, Salt: 922},
+			7:  {Op: "Repartition", In: []int{1}, Salt: 639},
+			8:  {Op: "Process", In: []int{6, 7}, Salt: 333},
+			9:  {Op: "To", In: []int{4}, Salt: 831},
+			10: {Op: "To", In: []int{5}, Salt: 660},
+			11: {Op: "To", In: []int{8}, Salt: 329},
+		},
+		Input: []model.Event{
+			{Source: 1, Key: "e", Value: "v29", Time: 1215},
+		},
+	}
+	if err := c.Check(); err != nil && !regexp.MustCompile(`; [1-9]\d* out of order`).MatchString(err.Error()) {
+		t.Fatal(err)
+	}
 }
