@@ -52,6 +52,8 @@ type Difference struct {
 	fields []fieldChange
 	// leaves is the name of a store whose state the program may leave behind by mistake, see renamed.go.
 	leaves string
+	// missesPast is set if a new store is refused only because it would miss records that the app has processed.
+	missesPast bool
 	// retired is set for a store or an output that is back.
 	retired *Retirement
 	// leftovers is the result of Leftovers.

@@ -373,12 +373,14 @@ func (c *comparison) added(now *ManifestStore) {
 	if o != nil && o.CopyOf != "" && now.Kind == "versioned" && find(c.old.Stores, o.CopyOf) != nil {
 		c.add(Incompatible, now.Operator, "", fmt.Sprintf("store %q is a new copy of the versioned table %q for a later lookup, and would lack its history", now.Name, o.CopyOf),
 			fmt.Sprintf("start the app over with `leat app reset %s`", c.new.App))
+		c.found[len(c.found)-1].missesPast = true
 		return
 	}
 	if first := c.newDelay(o); first != nil && c.new.hasWindows(now) {
 		c.add(Incompatible, now.Operator, "", fmt.Sprintf("store %q is new, and so is %q, which would have delayed earlier records into its first windows", now.Name, first.Name),
 			fmt.Sprintf("add the windows in a later deploy, when %q has run for longer than its delays; or set Config.AcceptIncompatiblePlan "+
 				"if these windows may be incomplete", first.Name))
+		c.found[len(c.found)-1].missesPast = true
 		return
 	}
 	do := ""
@@ -387,6 +389,10 @@ func (c *comparison) added(now *ManifestStore) {
 	}
 	c.add(New, now.Operator, now.Changelog, fmt.Sprintf("store %q is new: %s", now.Name, what), do)
 }
+
+// MissesNothing reports whether a difference is void because the app has never committed. That happens if its first
+// start was killed after recording the manifest and before creating the changelogs, so that all stores look new.
+func (d Difference) MissesNothing(commits Commits) bool { return d.missesPast && len(commits) == 0 }
 
 // newDelay returns a new operator in front of another one that passes records on at times which only its function knows, or nil.
 func (c *comparison) newDelay(o *ManifestOperator) *ManifestOperator {

@@ -274,5 +274,5 @@ func (d *Difference) Rereads(app string, commits Commits) {
 		"or set Config.AcceptIncompatiblePlan to continue without them", app, d.input)
 }
 
-// NeedsCommits reports whether [Difference.Resumes] or [Difference.Rereads] can change the difference.
-func (d Difference) NeedsCommits() bool { return d.retired != nil || d.input != "" }
+// NeedsCommits reports whether [Difference.Resumes], [Difference.Rereads] or [Difference.MissesNothing] applies.
+func (d Difference) NeedsCommits() bool { return d.missesPast || d.retired != nil || d.input != "" }

@@ -62,7 +62,7 @@ func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.C
 		if left := d.Leftovers(); left != nil && err == nil {
 			harmless, err = areEmpty(ctx, c, running.App, left)
 		}
-		return harmless
+		return harmless || d.MissesNothing(commits)
 	})
 	if err != nil {
 		return err
