@@ -151,17 +151,26 @@ func (d *delivery) finish(err error) {
 	}
 }
 
-// fitIntoRequest returns how many of the samples can be in one request. A histogram must not follow the stale marker of its series
-// there. Prometheus 3 would store the histogram first, and then drop the marker without an error.
+// fitIntoRequest returns how many of the samples can go into one request. A request ends where a histogram series
+// changes its sample type.
+//
+// Prometheus stores a request's samples type by type, and silently drops those that are then out of order. Suppose
+// that a series has histograms at 12:01 and 12:02, and a stale marker at 12:03. If Prometheus treats the marker as a
+// float, it stores the marker first and loses both histograms. Which type it gives a marker depends on its version and
+// on the series' previous sample.
 func fitIntoRequest(samples []outgoing) int {
 	samples = samples[:min(len(samples), maxRequestSamples)]
-	ended := map[rollup.Labels]bool{}
+	if !slices.ContainsFunc(samples, func(s outgoing) bool { return s.Histogram != nil }) {
+		return len(samples)
+	}
+	types := map[rollup.Labels]sampleType{}
 	for i := range samples {
-		if s := &samples[i]; s.Stale {
-			ended[s.Labels] = true
-		} else if s.Histogram != nil && ended[s.Labels] {
+		s := &samples[i].Sample
+		current := sampleTypeOf(s)
+		if previous, seen := types[s.Labels]; seen && previous != current {
 			return i
 		}
+		types[s.Labels] = current
 	}
 	return len(samples)
 }

@@ -2,7 +2,6 @@ package metrics
 
 import (
 	"math"
-	"slices"
 
 	writev2 "github.com/prometheus/client_golang/exp/api/remote/genproto/v2"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -10,6 +9,25 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology/rollup"
 )
+
+// sampleType says how a request encodes a sample.
+type sampleType int
+
+const (
+	floatSample sampleType = iota // includes stale markers
+	integerHistogram
+	floatHistogram
+)
+
+func sampleTypeOf(s *rollup.Sample) sampleType {
+	switch {
+	case s.Histogram == nil || s.Stale:
+		return floatSample
+	case !s.Histogram.Gauge && hasExactCounts(s.Histogram):
+		return integerHistogram
+	}
+	return floatHistogram
+}
 
 // encodeV1 returns a WriteRequest. The marshaler of easyproto would first build a tree of all fields, which takes longer than
 // receiving the samples.
@@ -27,7 +45,7 @@ func encodeV1(samples []outgoing) []byte {
 			inner = appendField(appendField(inner[:0], v1Name, name), v1Text, value)
 			series = appendField(series, v1Label, inner)
 		}
-		if s.Histogram != nil && !s.Stale {
+		if sampleTypeOf(s) != floatSample {
 			encoded, _ := nativeHistogram(s).MarshalVT() // it cannot fail
 			series = appendField(series, v1Histogram, encoded)
 		} else {
@@ -57,9 +75,8 @@ func nativeHistogram(s *rollup.Sample) *writev2.Histogram {
 	out.NegativeSpans, out.NegativeCounts = spansOf(h.Negative)
 	if h.Gauge {
 		out.ResetHint = writev2.Histogram_RESET_HINT_GAUGE
-	} else if addUpTo(slices.Concat(out.PositiveCounts, out.NegativeCounts, []float64{h.ZeroCount}), h.Count) {
-		// Servers store whole numbers in much less space. But they reject them unless they add up, and one observation of NaN, which
-		// is in no bucket, would stay in a running total for ever.
+	}
+	if sampleTypeOf(s) == integerHistogram {
 		out.Count = &writev2.Histogram_CountInt{CountInt: uint64(h.Count)}
 		out.ZeroCount = &writev2.Histogram_ZeroCountInt{ZeroCountInt: uint64(h.ZeroCount)}
 		out.PositiveDeltas = deltasOf(out.PositiveCounts)
@@ -80,15 +97,22 @@ func sumOf(counts []float64) (sum float64) {
 	return sum
 }
 
-// addUpTo reports whether counts are whole numbers with a given sum.
-func addUpTo(counts []float64, sum float64) bool {
-	for _, count := range counts {
-		sum -= count
-		if count != math.Trunc(count) || count >= 1<<53 {
-			return false
+// hasExactCounts reports whether a histogram's buckets hold whole numbers that add up to its count.
+//
+// Servers store whole numbers in much less space, but reject them unless they add up. An observation of NaN is in no
+// bucket, so after one of those, a running total will never add up again.
+func hasExactCounts(h *rollup.Histogram) bool {
+	isWhole := func(count float64) bool { return count == math.Trunc(count) && count < 1<<53 }
+	rest := h.Count - h.ZeroCount
+	for _, buckets := range [][]rollup.Bucket{h.Positive, h.Negative} {
+		for _, b := range buckets {
+			if !isWhole(b.Count) {
+				return false
+			}
+			rest -= b.Count
 		}
 	}
-	return sum == 0
+	return isWhole(h.ZeroCount) && rest == 0
 }
 
 func deltasOf(counts []float64) (deltas []int64) {

@@ -58,6 +58,51 @@ func TestPrometheusKeepsTheEndOfAHistogram(t *testing.T) {
 	}
 }
 
+// Prometheus stores the floats, the integer histograms and the float histograms of a request separately. This test sends
+// every sequence of three sample types, with the last two in one batch.
+func TestPrometheusKeepsSamplesOfMixedTypes(t *testing.T) {
+	needPrometheus(t)
+	t.Parallel()
+	store := newPrometheus(t, "Prometheus", "{}").start()
+	start := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
+	histogram := func(count float64) *rollup.Histogram {
+		return &rollup.Histogram{Count: count, Positive: []rollup.Bucket{{Count: count}}}
+	}
+	types := map[string]rollup.Sample{
+		"stale":   {Stale: true},
+		"integer": {Histogram: histogram(2)},
+		"float":   {Histogram: histogram(2.5)},
+	}
+	check := func(sequence ...string) {
+		name := strings.Join(sequence, "_")
+		var samples []rollup.Sample
+		for i, sampleType := range sequence {
+			s := types[sampleType]
+			s.Labels = rollup.NewLabels(name, nil)
+			s.Time = start.Add(time.Duration(i) * time.Minute)
+			samples = append(samples, s)
+		}
+		must(t, store.send(samples[0]))
+		must(t, store.send(samples[1:]...))
+		for i, s := range samples {
+			query, want := name, 0
+			if !s.Stale {
+				query, want = fmt.Sprintf("histogram_count(%s) == %v", name, s.Histogram.Count), 1
+			}
+			if got := store.query(query, s.Time); len(got) != want {
+				t.Errorf("at sample %d, %s has %d series, want %d", i, query, len(got), want)
+			}
+		}
+	}
+	for first := range types {
+		for second := range types {
+			for third := range types {
+				check(first, second, third)
+			}
+		}
+	}
+}
+
 // TestVictoriaMetricsAsTarget is like [TestPrometheusAsTarget], with the option that the guide asks for.
 func TestVictoriaMetricsAsTarget(t *testing.T) {
 	store := newVictoriaMetrics(t, "victoria-metrics", "-storageDataPath=DIR/data", "-dedup.minScrapeInterval=1ms", "-search.disableCache").start()
