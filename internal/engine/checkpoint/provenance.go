@@ -13,6 +13,17 @@ type Provenance struct {
 	Last Witness `cbor:"3,keyasint,omitzero"`
 	// Cut means that a move to this cluster has left the input's earlier records behind.
 	Cut bool `cbor:"4,keyasint,omitzero"`
+	// Offset repeats the offset that a task committed with this checkpoint. It is nil if a restore or a rescale has
+	// computed the offset.
+	Offset *int64 `cbor:"5,keyasint,omitzero" unit:"offset"`
+}
+
+// SetByOthers reports whether another program has set the offset. Some programs replace the checkpoint, and others
+// leave it in place. A checkpoint that was left in place still tells where the offset came from, but a task must not
+// continue with it.
+func (c Commit) SetByOthers() bool {
+	own := c.Checkpoint.Provenance.Offset
+	return c.Foreign || (own != nil && *own != c.Offset)
 }
 
 // Witness identifies a record that a reader has seen. The zero value stands for no record.

@@ -99,6 +99,7 @@ func (r Rescale) SplitInput(parent Commit, heir int32, end int64) Commit {
 	c.Input.Clock = &Clock{Time: watermark.PartitionTime{Time: parentTime.Time, Jump: plan.NoTime}}
 	c.Input.Unsorted = nil
 	c.Input.Sorter = nil
+	c.Provenance.Offset = nil
 	c.Provenance.Last = Witness{}
 	c.Work.CallingSince = LongAgo
 	return Commit{Offset: 0, LeaderEpoch: -1, Checkpoint: c}

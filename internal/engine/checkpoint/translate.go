@@ -23,6 +23,7 @@ func (c Checkpoint) Translate(partition int32, to Copy) Checkpoint {
 	c.Changelogs = nil // the changelogs are copied too, so their previous ends mean nothing
 	c.Provenance.Cluster = SumOf(to.Cluster)
 	c.Provenance.Cut = c.Provenance.Cut || to.Cut
+	c.Provenance.Offset = nil
 	c.Provenance.Last.Offset = -1 // the fingerprint can still tell a copy of the topic from an unrelated topic
 	return c
 }

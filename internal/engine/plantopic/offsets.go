@@ -100,7 +100,7 @@ func (o Offsets) HasCheckpoint() bool {
 // HasForeign reports whether another program has set one of an input topic's offsets.
 func (o Offsets) HasForeign(topic string) bool {
 	for p, commit := range o {
-		if p.Topic == topic && commit.Foreign {
+		if p.Topic == topic && commit.SetByOthers() {
 			return true
 		}
 	}

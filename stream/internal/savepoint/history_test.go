@@ -326,6 +326,21 @@ func TestAnotherProgramRewindsOnePartition(t *testing.T) {
 	c.expect(c.values(out.Name), "a a")
 }
 
+func TestAnotherProgramRewindsAndKeepsTheMetadata(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.send("ab")
+	c.run(joined())
+	p := client.Partition{Topic: in.Name}
+	rewound := c.committed()[p]
+	rewound.Offset = 0
+	c.must(c.client.CommitOffsets(t.Context(), "shop", map[client.Partition]client.Offset{p: rewound}))
+	c.refuses(joined(), "another program has set the offsets of topic in", "`leat app reset shop`")
+	c.reset()
+	c.run(joined())
+	c.expect(c.values(out.Name), "a ab a ab")
+}
+
 // A group forgets the offsets of a topic that has been quiet for a week, unless its members have subscribed to that.
 func TestGroupKeepsThePositionOfASink(t *testing.T) {
 	t.Parallel()

@@ -251,6 +251,7 @@ func (m *Manager) Provenance(p client.Partition, offset int64) checkpoint.Proven
 		}
 		in.fetched = slices.Delete(in.fetched, 0, n)
 		from = in.provenance
+		from.Offset = &offset
 		from.At = m.cfg.Now().Unix()
 	}
 	from.Cluster = checkpoint.SumOf(m.ids.cluster)

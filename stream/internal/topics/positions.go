@@ -125,13 +125,16 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 			o = checkpoint.Commit{}
 			ok = false
 		}
-		if !ok {
+		setByOthers := o.SetByOthers()
+		if !ok || setByOthers {
 			o.Checkpoint = checkpoint.Initial()
+		}
+		if !ok {
 			o.Offset, err = m.beginAt(ctx, p, s.Start)
 		}
 		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Checkpoint: o.Checkpoint}
 		if err == nil && !m.Internal(p.Topic) {
-			at[p], err = m.continueInput(ctx, p, at[p], o.Foreign)
+			at[p], err = m.continueInput(ctx, p, at[p], setByOthers)
 		}
 	}
 	return at, err
