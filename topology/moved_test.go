@@ -191,7 +191,7 @@ func TestStoreCannotGetOtherKeysFromSelectKey(t *testing.T) {
 func TestQueueCanComeBackIfItWasEmpty(t *testing.T) {
 	for holding, want := range map[string]deploy.Class{"": deploy.New, "call": deploy.Incompatible} {
 		with, without := chainOf(t, "call to:a"), chainOf(t, "to:a")
-		work := checkpoint.Work{Holding: checkpoint.StoresNamed(strings.Fields(holding))}
+		work := checkpoint.Work{Holding: checkpoint.SetOf(strings.Fields(holding))}
 		without.Succeed(with, deploy.Commits{"in": {{Offset: 1, Checkpoint: checkpoint.Checkpoint{Work: work}}}})
 		if found := deploy.Compare(without, with); deploy.ClassOf(found) != want {
 			t.Errorf("differences %v, want %s", found, want)

@@ -153,6 +153,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 		return err
 	}
 	r.offsets = make(plantopic.Offsets, len(partitions))
+	pastSinks := deploy.PastSinks(r.manifest, committed.ByTopic())
 	var rewound int64
 	if r.manifest != nil {
 		rewound = r.manifest.Rewound(committed.ByTopic())
@@ -168,7 +169,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 			input.From = o.Offset
 		}
 		if isCommitted && r.continues(o, topic) {
-			if o.Unreadable != nil || o.Foreign {
+			if o.Unreadable != nil || o.SetByOthers() {
 				o.Checkpoint = fresh
 			}
 			o.Checkpoint.Reset.Continues = true
@@ -185,6 +186,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 			fresh.Reset.FedState = len(input.Feeds) > 0
 			o = checkpoint.Commit{Offset: targets[p], LeaderEpoch: -1, Checkpoint: fresh}
 		}
+		o.Checkpoint.Reset.Renewed = pastSinks
 		input.To = o.Offset
 		r.offsets[p] = o
 		r.report.Inputs = append(r.report.Inputs, input)

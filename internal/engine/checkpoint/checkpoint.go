@@ -68,7 +68,7 @@ type Work struct {
 	CallingSince int64 `cbor:"1,keyasint,omitzero" unit:"time"`
 	// Holding lists the stores that contain records, timers or windows whose results are still to come. A deploy must
 	// not drop these stores.
-	Holding StoreSet `cbor:"2,keyasint,omitzero"`
+	Holding NameSet `cbor:"2,keyasint,omitzero"`
 	// WantedHorizon is set only while the app drains. The task has a record that can't run until the app has
 	// processed its inputs up to this event time. See progress.Snapshot.Draining.
 	WantedHorizon int64    `cbor:"3,keyasint,omitzero" unit:"time"`
@@ -106,13 +106,15 @@ type Deployed struct {
 	Fields int64 `cbor:"4,keyasint,omitzero" unit:"number"`
 }
 
-// Reset is what a reset has found out about an input. A reset deletes the app's manifest, so a repeated reset couldn't
-// find it out again. The task's next commit in the partition clears it.
+// Reset holds the facts that must outlive the app's manifest, which a reset deletes. A repeated reset and the next start
+// need them. The task's next commit in the partition clears them.
 type Reset struct {
 	// FedState means that deleted state was computed from this input, so the app must read it from its start.
 	FedState bool `cbor:"1,keyasint,omitzero"`
 	// Continues means that this input feeds an entity or a Permanent store, so its offset must stay where it is.
 	Continues bool `cbor:"2,keyasint,omitzero"`
+	// Renewed lists the sink topics that were deleted on purpose. The next start moves them to the new manifest.
+	Renewed NameSet `cbor:"3,keyasint,omitzero"`
 }
 
 // Commit is a committed offset with its metadata decoded.

@@ -51,7 +51,7 @@ func typical() []example {
 
 	windowed := base
 	windowed.Task.LatestTurn = plan.Turn{Time: noon, Rank: 2048, Partition: 200, Offset: 123456, Path: "\x01"}
-	windowed.Work.Holding = StoresNamed([]string{"minutes"})
+	windowed.Work.Holding = SetOf([]string{"minutes"})
 	windowed.Input.Writers = &Writers{Applied: plan.Watermark{Time: noon}, Due: noon + 60_000}
 	windowed.Changelogs = ChangelogEnds{}.With("minutes", 200, state.LogID{}, 54321)
 

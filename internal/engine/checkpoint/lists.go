@@ -16,12 +16,12 @@ type NameSum uint32
 // SumOf returns the checksum of a name. The checksum of the empty name is 0.
 func SumOf(name string) NameSum { return NameSum(crc32.ChecksumIEEE([]byte(name))) }
 
-// StoreSet is a set of stores. The empty set is nil.
-type StoreSet []NameSum
+// NameSet is a set of stores or topics. The empty set is nil.
+type NameSet []NameSum
 
-// StoresNamed returns the set of the stores with these names.
-func StoresNamed(names []string) StoreSet {
-	var set StoreSet
+// SetOf returns the set of some names.
+func SetOf(names []string) NameSet {
+	var set NameSet
 	for _, name := range names {
 		set = append(set, SumOf(name))
 	}
@@ -29,8 +29,15 @@ func StoresNamed(names []string) StoreSet {
 	return set
 }
 
-// Contains reports whether a store is in the set.
-func (s StoreSet) Contains(name string) bool { return slices.Contains(s, SumOf(name)) }
+// Union returns the names that are in either set.
+func (s NameSet) Union(other NameSet) NameSet {
+	union := slices.Concat(s, other)
+	slices.Sort(union)
+	return slices.Compact(union)
+}
+
+// Contains reports whether a name is in the set.
+func (s NameSet) Contains(name string) bool { return slices.Contains(s, SumOf(name)) }
 
 // Promises holds one watermark for each topic through which a task feeds other tasks or apps. It is nil if there is
 // no such topic. Downstream tasks use the minimum over all of the topic's writers.

@@ -65,6 +65,16 @@ func (c Commits) FollowReset() bool {
 	return false
 }
 
+// renewed returns the sink topics that a reset or a restore has noted in the checkpoints.
+func (c Commits) renewed() (topics checkpoint.NameSet) {
+	for _, partitions := range c {
+		for _, commit := range partitions {
+			topics = topics.Union(commit.Checkpoint.Reset.Renewed)
+		}
+	}
+	return topics
+}
+
 // reached returns the greatest event time that the readers of some topics have reached, or NoTime.
 func (c Commits) reached(topics []string) int64 {
 	time := int64(plan.NoTime)
@@ -176,7 +186,7 @@ func (m *Manifest) addedBefore(o *ManifestOperator, old *Manifest) []*ManifestOp
 func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	m.retire(old, commits)
 	m.retireOutputs(old, commits)
-	m.Renewed = slices.Clone(old.Renewed)
+	m.Renewed = old.Renewed.Union(commits.renewed())
 	m.Ranks = keepRanks(m.Ranks, old.Ranks)
 	m.Generation = old.Generation
 	m.Backfilled = old.backfilled(commits)

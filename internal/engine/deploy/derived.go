@@ -174,7 +174,7 @@ func (m *Manifest) retireOutputs(old *Manifest, commits Commits) {
 
 // Replace notes the outputs of a later plan in the manifest of a savepoint that takes its place. They keep what they have got meanwhile.
 func (m *Manifest) Replace(later *Manifest) {
-	m.Renew(slices.Concat(m.SinkTopics(), later.SinkTopics(), later.Renewed)...)
+	m.Renewed = PastSinks(m, nil).Union(PastSinks(later, nil))
 	saved := m.RetiredOutputs
 	m.retireOutputs(later, nil)
 	for i := range m.RetiredOutputs {

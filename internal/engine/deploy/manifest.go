@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
@@ -57,8 +58,9 @@ type Manifest struct {
 	RetiredRepartitions []ManifestTopic `json:"retired_repartitions,omitempty"`
 	// RetiredOutputs are the outputs of earlier plans that this plan lacks.
 	RetiredOutputs []RetiredOutput `json:"retired_outputs,omitempty"`
-	// Renewed has the topics of sinks that were deleted on purpose, as in a reset. So their targets can have records from earlier ones.
-	Renewed []string `json:"renewed,omitempty"`
+	// Renewed lists the sink topics that were deleted on purpose, as in a reset. That explains why their targets have
+	// records of which the cluster knows nothing.
+	Renewed checkpoint.NameSet `json:"renewed,omitempty"`
 	// Generation counts the deploys that have added a store, an output or a field. Starts has the points at which these stores and
 	// outputs have begun, and Backfilled is the generation up to which all tasks have got the rows for them. See deploy.go.
 	Generation int64   `json:"generation,omitempty"`
@@ -285,8 +287,10 @@ func (m *Manifest) sortOwn() {
 	slices.SortStableFunc(m.RetiredRepartitions, topics)
 }
 
-// Durable reports whether the app has state that a later plan could misread.
-func (m *Manifest) Durable() bool { return len(m.Stores) > 0 || len(m.Repartitions) > 0 }
+// Durable reports whether the manifest has anything that a later plan needs to know.
+func (m *Manifest) Durable() bool {
+	return len(m.Stores) > 0 || len(m.Repartitions) > 0 || len(m.Renewed) > 0
+}
 
 // Forget removes the stores and repartitions whose topics do not exist any more. Users delete these topics
 // to start with empty state.
@@ -307,7 +311,15 @@ func (m *Manifest) Forget(exists func(topic string) bool) {
 
 // Renew adds topics to Renewed.
 func (m *Manifest) Renew(topics ...string) {
-	m.Renewed = slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.Renewed, topics))))
+	m.Renewed = m.Renewed.Union(checkpoint.SetOf(topics))
+}
+
+// PastSinks returns the topics of all sinks that an app has ever had. m is nil if the app has no manifest.
+func PastSinks(m *Manifest, commits Commits) checkpoint.NameSet {
+	if m == nil {
+		return commits.renewed()
+	}
+	return commits.renewed().Union(m.Renewed).Union(checkpoint.SetOf(m.SinkTopics()))
 }
 
 // SinkTopics returns the topics of the sinks, including the retired ones.

@@ -92,7 +92,7 @@ func TestWaiting(t *testing.T) {
 	topic := deploy.Place{Topic: between}
 	store := deploy.Place{Topic: "changelog", Store: &deploy.ManifestStore{Name: "calls", Sources: []string{"in"}}}
 	holding := func(store string, id byte) checkpoint.Checkpoint {
-		return checkpoint.Checkpoint{Work: checkpoint.Work{Holding: checkpoint.StoresNamed([]string{store})}, TopicID: [16]byte{id}}
+		return checkpoint.Checkpoint{Work: checkpoint.Work{Holding: checkpoint.SetOf([]string{store})}, TopicID: [16]byte{id}}
 	}
 	for name, c := range map[string]struct {
 		partitions []offsets

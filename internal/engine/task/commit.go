@@ -99,7 +99,7 @@ func (t *Task) Prepare() (err error) {
 		if err != nil {
 			return t.wrap(err)
 		}
-		t.holding = checkpoint.StoresNamed(stores)
+		t.holding = checkpoint.SetOf(stores)
 	}
 	return nil
 }

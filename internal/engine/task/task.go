@@ -58,7 +58,7 @@ type operatorStatus struct {
 	calls   calls
 	// calling and holding are CallingSince and Holding of [checkpoint.Work], as of the last flush.
 	calling int64
-	holding checkpoint.StoreSet
+	holding checkpoint.NameSet
 	// streaks has each operator's consecutive failures.
 	streaks map[string]*plan.Streak
 }

@@ -265,9 +265,16 @@ func (r *restore) commit(ctx context.Context) error {
 func (r *restore) commitOffsets(ctx context.Context, a *app) error {
 	offsets := map[client.Partition]client.Offset{}
 	rewound := r.mark.Rewound[a.ID]
+	var pastSinks checkpoint.NameSet
+	if len(a.plan().Operators) == 0 { // otherwise the restored manifest will list them
+		present := r.present[a.ID]
+		pastSinks = deploy.PastSinks(present.manifest, present.decoded.ByTopic())
+	}
+	amendsInputs := rewound > 0 || len(pastSinks) > 0
 	for _, o := range a.Offsets {
-		if t := r.topic(o.Topic); rewound > 0 && t != nil && !t.Kind.isOwn() {
+		if t := r.topic(o.Topic); amendsInputs && t != nil && !t.Kind.isOwn() {
 			saved := o.saved
+			saved.Reset.Renewed = saved.Reset.Renewed.Union(pastSinks)
 			saved.Task.Rewound = max(saved.Task.Rewound, rewound)
 			if err := o.setCheckpoint(saved); err != nil {
 				return err

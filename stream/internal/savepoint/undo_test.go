@@ -236,3 +236,33 @@ func TestRepeatedRestoreKnowsWhatTheTargetHas(t *testing.T) {
 	c.run(to.topology())
 	c.expect(valuesIn(&to.target), "a b c")
 }
+
+// A reset or a restore can delete the manifest. The app must still know that it has written to the target before.
+func TestSinkReturnsAfterTheManifestWasDeleted(t *testing.T) {
+	withoutSink := func() *topology.Topology {
+		top := topology.New()
+		top.From(in).To(out)
+		return top
+	}
+	for name, startOver := range map[string]func(c *cluster, savepoint string){
+		"reset":   func(c *cluster, _ string) { c.reset() },
+		"restore": func(c *cluster, savepoint string) { c.restore(savepoint) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t).create(1, in.Name, out.Name)
+			to := &target{}
+			c.send("a")
+			c.run(withoutSink())
+			savepoint := c.save(admin.SaveOptions{})
+			c.send("b")
+			c.run(copied(to))
+			startOver(c, savepoint)
+			startOver(c, savepoint)
+			c.run(withoutSink())
+			c.send("c")
+			c.run(copied(to))
+			c.expect(valuesIn(to), "b c")
+		})
+	}
+}

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
@@ -27,7 +27,7 @@ type settled struct {
 	// endsAtRecreation is that of the manifest.
 	endsAtRecreation map[string][]int64
 	resets           ResetTopics
-	renewed          []string // that of the manifest
+	renewed          checkpoint.NameSet // that of the manifest
 }
 
 const (
@@ -215,5 +215,5 @@ func (m *Manager) FromReset(topic state.LogID) bool { return m.lastSettled().res
 
 // IsRenewed reports whether the topic of a sink has replaced an earlier one on purpose, see deploy.Manifest.Renewed.
 func (m *Manager) IsRenewed(topic string) bool {
-	return slices.Contains(m.lastSettled().renewed, topic)
+	return m.lastSettled().renewed.Contains(topic)
 }
