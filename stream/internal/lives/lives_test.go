@@ -24,12 +24,18 @@ func TestMain(m *testing.M) {
 }
 
 // LEAT_TEST_LIVES is the number of lives, LEAT_SEED the seed of the first one, and LEAT_TEST_STEPS limits the steps to a list of names.
-func TestLives(t *testing.T) { runLives(t, slow.Size(4, len(steps)), "") }
+func TestLives(t *testing.T) { runLives(t, seeds(t, slow.Size(4, len(steps))), "") }
+
+// Each of these seeds has failed once.
+func TestFoundLives(t *testing.T) {
+	slow.Test(t)
+	runLives(t, []uint64{9012, 9116, 9366}, "")
+}
 
 func TestLivesOnKafka(t *testing.T) {
 	address := brokertest.FreeAddress(t)
 	thirdparty.StartKafka(t, address, brokertest.FreeAddress(t), "group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false")
-	runLives(t, 30, address)
+	runLives(t, seeds(t, 30), address)
 }
 
 func number(t *testing.T, variable string, standard int) uint64 {
@@ -40,8 +46,17 @@ func number(t *testing.T, variable string, standard int) uint64 {
 	return n
 }
 
+// seeds returns the seeds that the environment asks for, or else a number of seeds from 0 on.
+func seeds(t *testing.T, standard int) (list []uint64) {
+	first := number(t, "LEAT_SEED", 0)
+	for i := range number(t, "LEAT_TEST_LIVES", standard) {
+		list = append(list, first+i)
+	}
+	return list
+}
+
 // runLives runs lives on a cluster, or each on a broker of its own if kafka is "".
-func runLives(t *testing.T, lives int, kafka string) {
+func runLives(t *testing.T, seeds []uint64, kafka string) {
 	allowed := steps
 	counts := &counts{of: map[string]*count{}}
 	if names := os.Getenv("LEAT_TEST_STEPS"); names != "" {
@@ -55,9 +70,7 @@ func runLives(t *testing.T, lives int, kafka string) {
 		}
 	}
 	t.Cleanup(func() { t.Logf("the steps of these lives:\n%v", counts) })
-	first := number(t, "LEAT_SEED", 0)
-	for i := range number(t, "LEAT_TEST_LIVES", lives) {
-		seed := first + i
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			// The seed also names one step directly, so that a few consecutive lives have all of them.
