@@ -1,0 +1,132 @@
+package deploy
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// Loss says which records an input topic no longer has. The zero value means that the topic is complete.
+type Loss struct {
+	// Beginning is set if retention or a move to another cluster has removed the oldest records.
+	Beginning bool
+	// Compacted is set if the topic only promises to keep each key's latest record.
+	Compacted bool
+}
+
+// Gap is a store or an output that can't be recomputed exactly, because an input has lost records.
+type Gap struct {
+	Operator string
+	// Store is "" if the operator writes an output.
+	Store string
+	// Topic is the input, and Why is a clause such as "topic orders has lost its oldest records".
+	Topic, Why string
+}
+
+// Gaps returns the stores and outputs that would be wrong if they were recomputed from what the inputs still have.
+// They are sorted by topic and then by operator.
+//
+// Results that are merely absent are no gap. So an hourly count can be recomputed from a topic that has lost its
+// beginning, as long as the caller makes it leave out the first windows.
+func (m *Manifest) Gaps(losses map[string]Loss) (gaps []Gap) {
+	for _, topic := range slices.Sorted(maps.Keys(losses)) {
+		var truncated, compacted map[string]bool
+		if losses[topic].Beginning {
+			truncated = m.wrongOperators(topic, lacksOldest)
+		}
+		if losses[topic].Compacted {
+			compacted = m.wrongOperators(topic, lacksReplaced)
+		}
+		for _, o := range m.Operators {
+			switch {
+			case m.place(&o) == "":
+			case truncated[o.Name]:
+				gaps = append(gaps, Gap{o.Name, o.Store, topic, "topic " + topic + " has lost its oldest records"})
+			case compacted[o.Name]:
+				why := "topic " + topic + " is compacted and keeps only each key's latest record"
+				gaps = append(gaps, Gap{o.Name, o.Store, topic, why})
+			}
+		}
+	}
+	return gaps
+}
+
+// defect says how an operator's recomputed results differ from those over the complete input.
+type defect int
+
+const (
+	lacksOldest   defect = iota // the results are complete from some event time on
+	lacksReplaced               // the stream has at least each key's latest record
+	lacksUpdates                // the table ends with the right rows, but skips some of their earlier values
+	lacksAny                    // each result is right, but any of them may be missing
+	wrongResults
+)
+
+// wrongOperators follows an input's defect downstream, and returns the operators that would compute wrong results.
+func (m *Manifest) wrongOperators(topic string, initial defect) map[string]bool {
+	type visit struct {
+		operator string
+		defect   defect
+	}
+	seen := map[visit]bool{}
+	wrong := map[string]bool{}
+	var follow func(from *ManifestOperator, d defect)
+	follow = func(from *ManifestOperator, d defect) {
+		if seen[visit{from.Name, d}] {
+			return
+		}
+		seen[visit{from.Name, d}] = true
+		if d == wrongResults {
+			wrong[from.Name] = true
+		}
+		for i := range m.Operators {
+			to := &m.Operators[i]
+			isWritten := to.Role == prop.Store && slices.Contains(from.Inputs, to.Name)
+			if isWritten || slices.Contains(to.Inputs, from.Name) {
+				follow(to, d.after(to))
+			}
+		}
+	}
+	for i := range m.Operators {
+		if o := &m.Operators[i]; o.Role == prop.Source && o.Topic == topic {
+			follow(o, initial)
+		}
+	}
+	return wrong
+}
+
+// after returns the defect in an operator's results if one of its inputs has the defect d.
+func (d defect) after(o *ManifestOperator) defect {
+	switch d {
+	case wrongResults:
+		return wrongResults
+	case lacksOldest:
+		if o.Past == prop.InWindows && o.Windows != nil && o.Windows.Kind == plan.SessionWindows {
+			return lacksAny // a session that is left out can end at any time
+		}
+		if o.Past == prop.NoPast || o.Past == prop.InWindows {
+			return lacksOldest
+		}
+	case lacksReplaced:
+		if o.Past == prop.LatestRow {
+			return lacksUpdates
+		}
+		if o.Emits == prop.OneEach && !o.ChangesKey() {
+			return lacksReplaced
+		}
+	case lacksUpdates:
+		if o.Emits == prop.Updates {
+			return lacksReplaced
+		}
+		if o.Emits == prop.Records && o.Role != prop.Grouping { // a stream looks the table up
+			return wrongResults
+		}
+		return lacksUpdates
+	}
+	if o.Past == prop.NoPast || o.State == prop.Queue {
+		return lacksAny
+	}
+	return wrongResults
+}
