@@ -227,7 +227,7 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 			from("a").GroupBy("by-town", same, topology.Formerly("by-city")).Count("n")
 		}, ""},
 		{count("by-city", "a"), func(from func(string) texts) { from("a").GroupBy("by-city", same).Sum("n", length) }, "has the results of count"},
-		{count("by-city", "a"), count("by-country", "a"), "another name and start once with --drop-stores n,"},
+		{count("by-city", "a"), count("by-country", "a"), `another name and add t.Dropped("n") to the topology,`},
 		{count("by-city", "a"), func(from func(string) texts) {
 			from("a").GroupBy("by-city", same).Sum("n", length, topology.Migrate(2, func(n int64) int64 { return n }))
 		}, ""},
@@ -237,11 +237,11 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 		{regroup(0), filtered("by-value", "n"), "delete topics app-by-value-changelog and app-n-changelog and app-by-value-repartition"},
 		{filtered("by-value", "n"), regroup(0), "had the rows of filter-table(a), and now has those of a"},
 		{regroup(0), filtered("by-value-2", "n-2"), ""},
-		{counted("a", "n"), counted("a", "m"), "--drop-stores n"},
-		{counted("a", "m", topology.Formerly("n")), counted("a", "m"), `give it Formerly("n"); otherwise start once`},
+		{counted("a", "n"), counted("a", "m"), `t.Dropped("n")`},
+		{counted("a", "m", topology.Formerly("n")), counted("a", "m"), `give it Formerly("n"); otherwise add t.Dropped("n")`},
 		{counted("a", "n"), counted("b", "m"), ""},
 		{counted("a", "n"), windowed("m", time.Hour), ""},
-		{windowed("n", time.Hour), windowed("m", time.Hour), "--drop-stores n"},
+		{windowed("n", time.Hour), windowed("m", time.Hour), `t.Dropped("n")`},
 		{windowed("n", time.Hour), windowed("m", time.Minute), ""},
 	} {
 		manifest := func(p program) *deploy.Manifest { return deploy.NewManifest(plan.Open(planOf(t, p)), "app", nil) }

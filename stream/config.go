@@ -155,11 +155,6 @@ type Config struct {
 	// "address.city". That is needed to roll back a deploy which has added them. The error of the refused start names them.
 	DropFields []string
 
-	// DropStores names stores that this program lacks, and whose state it is meant to leave behind. That is needed only if it also
-	// has a new store of the same kind, because the operator may just have been renamed, see [topology.Formerly]. The error of the
-	// refused start names them. Their changelogs are not deleted.
-	DropStores []string
-
 	// Drain prepares the deploy of a topology that removes an operator in which records wait. The app finishes the records in its
 	// repartition topics, asynchronous calls and sinks, and then Run returns nil. It reads only as much input as these need for their
 	// order, so the results are the same as without a drain. It does not wait for timers and windows. Stop all other processes of

@@ -30,7 +30,8 @@ type counting struct {
 	storeOption []topology.AggregateOption
 	values      topology.Serde[int64]
 	// more is another topic to be read, by a sub-topology of its own, "" for none.
-	more string
+	more    string
+	dropped []string
 }
 
 func (c counting) plan(t *testing.T) *topology.Plan {
@@ -45,6 +46,9 @@ func (c counting) plan(t *testing.T) *topology.Plan {
 		c.values = serde.Int64
 	}
 	top := topology.New()
+	for _, store := range c.dropped {
+		top.Dropped(store)
+	}
 	if c.more != "" {
 		top.From(topology.NewTopic(c.more, serde.String, serde.String), topology.Named("more-lines")).ToTable("more")
 	}
@@ -160,15 +164,17 @@ func TestRenamedOperatorWithoutFormerly(t *testing.T) {
 
 	program.store = "terms"
 	for _, dropped := range [][]string{nil, {"unused"}} {
-		err := c.start(program.plan(t), func(cfg *stream.Config) { cfg.DropStores = dropped }).wait()
+		program.dropped = dropped
+		err := c.start(program.plan(t), nil).wait()
 		if _, refused := errors.AsType[*stream.PlanError](err); !refused ||
-			!strings.Contains(err.Error(), `give it Formerly("counts"); otherwise start once with --drop-stores counts`) {
-			t.Fatalf("with DropStores %q: %v", dropped, err)
+			!strings.Contains(err.Error(), `give it Formerly("counts"); otherwise add t.Dropped("counts")`) {
+			t.Fatalf("with Dropped %q: %v", dropped, err)
 		}
 	}
 	got := newCounts()
-	for round, dropped := range [][]string{{"counts"}, nil} {
-		app = c.start(program.plan(t), func(cfg *stream.Config) { cfg.DropStores = dropped })
+	for round, dropped := range [][]string{{"counts"}, {"counts"}, nil} {
+		program.dropped = dropped
+		app = c.start(program.plan(t), nil)
 		c.produce(program.in, words(3)...)
 		got.reach(r, int64(3*(round+1)), tenWords...)
 		app.stopped()

@@ -144,7 +144,7 @@ func (a *App) newTopics(c *client.Client, snapshots *poller.Poller) *topics.Mana
 	return topics.New(topics.Config{
 		App: a.cfg.AppID, Plan: a.plan, Client: c, Poller: snapshots, Monitor: a.monitor,
 		Now: a.cfg.tuning.Now, ReplicationFactor: a.cfg.ReplicationFactor, AcceptIncompatiblePlan: a.cfg.AcceptIncompatiblePlan, Drain: a.cfg.Drain,
-		DropFields: a.cfg.DropFields, DropStores: a.cfg.DropStores, StateDir: a.cfg.StateDir, AcceptLostRecords: a.cfg.AcceptLostRecords,
+		DropFields: a.cfg.DropFields, StateDir: a.cfg.StateDir, AcceptLostRecords: a.cfg.AcceptLostRecords,
 	})
 }
 

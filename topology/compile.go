@@ -19,7 +19,7 @@ import (
 // plan returns the physical plan of a graph that the passes have compiled.
 func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 	p := &plan.Physical{Globals: slices.Clone(t.globalTopics), Declared: maps.Clone(t.declared), Entities: slices.Clone(t.entities),
-		Schemas: slices.Clone(t.schemas), Recoders: maps.Clone(t.recoders), Exceptions: exceptionsOf(g)}
+		Schemas: slices.Clone(t.schemas), Recoders: maps.Clone(t.recoders), Exceptions: exceptionsOf(g), Dropped: t.droppedNames()}
 	for id := range g.SubTopologies {
 		p.SubTopologies = append(p.SubTopologies, t.subTopology(g, id))
 	}

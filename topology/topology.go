@@ -103,6 +103,7 @@ type Topology struct {
 	declared     map[string]plan.TopicSettings
 	targets      map[int]*plan.Target // by node
 	entities     []entityinfo.Entity
+	dropped      []droppedStore
 	// keyTypes has the types of the keys of sources and repartitions, by node.
 	keyTypes map[int]reflect.Type
 	// topicTypes has the types in the topic that the compiler may insert behind a node, see [encodable].
@@ -167,7 +168,7 @@ func (t *Topology) Build(opts ...BuildOption) (*Plan, error) {
 	if len(problems) == 0 {
 		problems = append(t.checkKeySerdes(g), t.checkRecoded(g)...)
 	}
-	problems = append(problems, t.checkUnused()...)
+	problems = slices.Concat(problems, t.checkUnused(), t.checkDropped(g))
 	if len(problems) > 0 {
 		return nil, errorOf(problems)
 	}

@@ -98,9 +98,6 @@ func init() {
 			c.Workers = 1
 			c.SessionTimeout = 6 * time.Second
 			c.TransactionTimeout = 6 * time.Second
-			for earlier := range 100 { // the new store is not meant to continue theirs
-				c.DropStores = append(c.DropStores, fmt.Sprint("events-", earlier))
-			}
 		}))
 	}
 }
@@ -108,6 +105,11 @@ func init() {
 func shopBuild(build, database string) *topology.Topology {
 	t := shop(database)
 	t.From(seats.Events()).GroupByKey().Count("events-" + build)
+	for other := range 100 { // the new store is not meant to continue theirs
+		if fmt.Sprint(other) != build {
+			t.Dropped(fmt.Sprint("events-", other))
+		}
+	}
 	return t
 }
 

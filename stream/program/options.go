@@ -27,7 +27,7 @@ type options struct {
 	reset, createTopics, untilEnd     bool
 	finished                          bool // the program has reached the end of its input
 	yes, drain, acceptPlan            bool
-	dropFields, dropStores            []string
+	dropFields                        []string
 	acceptLost, retire                bool
 	save, restore                     string // directories of savepoints
 	events                            eventFile
@@ -129,10 +129,6 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	})
 	f.BoolVar(&o.drain, "drain", false, "finish the records that wait in the app, with only the input that they need, and end; a topology that removes their operators can then start")
 	f.BoolVar(&o.acceptPlan, "accept-incompatible-plan", false, "start even if the topology misreads or loses what the app has left in the cluster (Config.AcceptIncompatiblePlan)")
-	f.Func("drop-stores", "leave the state in `STORE,...` behind, although a new store could continue it (Config.DropStores)", func(value string) error {
-		o.dropStores = append(o.dropStores, strings.Split(value, ",")...)
-		return nil
-	})
 	f.Func("drop-fields", "give up the contents of the stored `FIELD,...` that this program lacks, as in a rollback (Config.DropFields)", func(value string) error {
 		o.dropFields = append(o.dropFields, strings.Split(value, ",")...)
 		return nil

@@ -318,7 +318,6 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 		return err
 	}
 	r.Config.DropFields = slices.Concat(r.Config.DropFields, o.dropFields)
-	r.Config.DropStores = slices.Concat(r.Config.DropStores, o.dropStores)
 	if o.plan != "" {
 		return showPlan(ctx, o.plan, built, r.Config, p.Stdout)
 	}

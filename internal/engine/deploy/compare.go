@@ -37,6 +37,8 @@ type Difference struct {
 	Do string `json:"do,omitempty"`
 	// Topics are the internal topics that it concerns.
 	Topics []string `json:"topics,omitempty"`
+	// Dropped is set for a removed store that the program declares as dropped. Its waiting records may be abandoned.
+	Dropped bool `json:"dropped,omitempty"`
 
 	// forgetsWaiting is set if the new plan keeps a store or topic, but cannot continue with all that waits in it.
 	forgetsWaiting bool
@@ -50,8 +52,6 @@ type Difference struct {
 	final bool
 	// fields has the fields that the program adds to a type or lacks, unless it would misread the type in another way.
 	fields []fieldChange
-	// leaves is the name of a store whose state the program may leave behind by mistake, see renamed.go.
-	leaves string
 	// missesPast is set if a new store is refused only because it would miss records that the app has processed.
 	missesPast bool
 	// retired is set for a store or an output that is back.
@@ -168,16 +168,7 @@ func (c *comparison) stores() {
 			continue
 		}
 		c.told = append(c.told, was.Operator)
-		do := ""
-		if was.Permanent {
-			do = fmt.Sprintf("topic %s stays, because it has facts that cannot be computed again", was.Changelog)
-		} else if was.Changelog != "" && was.Layout == plan.IndexFormat {
-			do = fmt.Sprintf("delete topic %s when no earlier program needs it", was.Changelog)
-		} else if was.Changelog != "" {
-			do = fmt.Sprintf("if the operator was renamed, give it Formerly(%q); otherwise delete topic %s when no earlier program needs it",
-				was.durableName(), was.Changelog)
-		}
-		c.add(Orphaned, was.Operator, was.Changelog, fmt.Sprintf("store %q is not used any more", was.Name), do)
+		c.removed(&was)
 	}
 }
 
@@ -189,10 +180,7 @@ func (m *Manifest) hasOtherStore(s *ManifestStore) bool {
 
 // store compares a store with its former state.
 func (c *comparison) store(was, now *ManifestStore) {
-	reset := fmt.Sprintf("give the new store %s, or stop the app and delete %s, so that the store begins empty", c.anotherName(was, now), listOf("topic", c.toDelete(was, now)))
-	if was.Permanent {
-		reset = fmt.Sprintf("undo the change, because topic %s has facts that cannot be computed again", was.Changelog)
-	}
+	reset := c.startOverAdvice(was, now)
 	changed := func(class Class, what string, a, b any, do string) {
 		topic := ""
 		if class == Incompatible {
@@ -336,7 +324,7 @@ func (c *comparison) repartitions() {
 			}
 			c.add(Orphaned, was.Operator, was.Topic,
 				was.internalName()+" is not used any more",
-				"if the operator was renamed, "+rename+"; otherwise delete the topic when no earlier program needs it")
+				"if the operator was renamed, "+rename+"; otherwise "+c.pruneAdvice(was.Topic))
 		}
 	}
 }

@@ -40,7 +40,7 @@ func running() *deploy.Manifest {
 			{Name: "rate", Operator: "rate", KindLabel: "aggregate", Kind: "window", Key: "string", Value: "json(main.Rate)",
 				WindowSizeMS: 60_000, RetentionMS: 65_000, Windows: windows(), Changelog: "shop-rate-changelog", Partitions: 4},
 			{Name: "totals", Operator: "totals", KindLabel: "count", Kind: "key-value", Key: "string", Value: "int64",
-				Changelog: "shop-totals-changelog", Partitions: 4},
+				Holds: prop.HoldsNothing, Changelog: "shop-totals-changelog", Partitions: 4},
 		},
 		Repartitions: []deploy.ManifestTopic{{Topic: "shop-by-user-repartition", Operator: "by-user", Key: "string", Value: "json(main.Order)", Partitions: 4}},
 	}

@@ -50,6 +50,8 @@ type Manifest struct {
 	Repartitions []ManifestTopic `json:"repartitions"`
 	// Entities are the event-sourced entities that the app runs.
 	Entities []entityinfo.Entity `json:"entities,omitempty"`
+	// Dropped lists the stores that the program declares as dropped.
+	Dropped []string `json:"dropped,omitempty"`
 	// Redrives are the topics whose tasks also process redriven dead letters. Compare ignores them.
 	Redrives []string `json:"redrives,omitempty"`
 	// RetiredStores and RetiredRepartitions are those of earlier plans that this plan does not use.
@@ -166,6 +168,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 	m := &Manifest{
 		Format: ManifestFormat, App: app, Topics: []ManifestTopic{}, Operators: []ManifestOperator{},
 		Stores: []ManifestStore{}, Repartitions: []ManifestTopic{}, Globals: p.Globals, Entities: p.Entities, Ranks: firstRanks(p),
+		Dropped: p.Dropped,
 	}
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]

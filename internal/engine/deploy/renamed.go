@@ -11,13 +11,13 @@ import (
 
 // The name of an operator identifies its store. If a refactoring renames "totals" to "sums", the plans show only that one store is gone
 // and another one is new, and all totals would begin at zero. A program that replaces one aggregation by another looks the same. So
-// such a program has to say which it means: with Formerly, or with Config.DropStores.
+// such a program has to say which it means: with Formerly, or with Dropped.
 
 // renamedStores refuses to leave a store behind if a new one could be the same under another name.
 func (c *comparison) renamedStores() {
 	for i := range c.old.Stores {
 		was := &c.old.Stores[i]
-		if find(c.new.Stores, was.Name) != nil {
+		if find(c.new.Stores, was.Name) != nil || c.new.drops(was) {
 			continue
 		}
 		at := slices.IndexFunc(c.new.Stores, func(now ManifestStore) bool { return c.isNew(&now) && c.couldContinue(was, &now) })
@@ -26,10 +26,9 @@ func (c *comparison) renamedStores() {
 		}
 		now := &c.new.Stores[at]
 		c.found = append(c.found, Difference{
-			Class: Incompatible, Operator: now.Operator, leaves: was.durableName(), leftovers: []Place{{was.Operator, was.Changelog, was}},
+			Class: Incompatible, Operator: now.Operator, leftovers: []Place{{was.Operator, was.Changelog, was}},
 			What: fmt.Sprintf("store %q would begin empty, and the state in store %q would be left behind", now.Name, was.Name),
-			Do: fmt.Sprintf("if the operator was renamed, give it Formerly(%q); otherwise start once with --drop-stores %s (Config.DropStores)",
-				was.durableName(), was.durableName()),
+			Do:   fmt.Sprintf("if the operator was renamed, give it Formerly(%q); otherwise %s", was.durableName(), was.dropAdvice()),
 		})
 	}
 }
@@ -55,7 +54,7 @@ func (c *comparison) anotherName(was, now *ManifestStore) string {
 	if !c.couldContinue(was, now) {
 		return "another name"
 	}
-	return "another name and start once with --drop-stores " + was.durableName()
+	return "another name and " + was.dropAdvice()
 }
 
 // couldContinue reports whether a store would miss the rows of a former one, and could use them, if need be with a migration.
@@ -72,13 +71,3 @@ func (c *comparison) couldContinue(was, now *ManifestStore) bool {
 }
 
 func areOfJoin(w *plan.Windows) bool { return w != nil && w.Kind == plan.JoinWindows }
-
-// DropStores makes those differences safe in which the program leaves one of the named stores behind.
-func DropStores(differences []Difference, names []string) {
-	for i := range differences {
-		if d := &differences[i]; d.leaves != "" && slices.Contains(names, d.leaves) {
-			d.Class = Safe
-			d.Do = "Config.DropStores gives it up"
-		}
-	}
-}

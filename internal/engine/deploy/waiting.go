@@ -60,31 +60,68 @@ func (d Difference) Abandons(p Place) bool {
 	return dropsContents && !d.movesWaiting && slices.Contains(d.Topics, p.Topic)
 }
 
-// Loses turns a difference that abandons a place into a refusal. why is the reason: records wait there, or soon may.
+// neverEmpties reports whether records can wait in a store for as long as its operator has input. In contrast, a drain
+// finishes calls, and a time limit of zero releases suppressed updates.
+func (s *ManifestStore) neverEmpties() bool {
+	return s.Holds != prop.HoldsNothing && s.Holds != prop.HoldsCalls && s.Holds != prop.HoldsUpdates
+}
+
+// Loses turns a difference that abandons a place into a refusal, or into a warning if the store is declared as dropped.
+// why is the reason: records wait there, or soon may.
 func (d *Difference) Loses(p Place, why string) {
-	do := "stop the app, and run the former program with --drain (Config.Drain) until it ends"
-	if p.Store != nil && p.Store.Holds == prop.HoldsUpdates {
-		do = "they wait for a time, so first deploy a program that keeps the operator with UntilTimeLimit(0), and run it until their former limit has passed"
-	} else if !p.Drains() {
-		do = "they wait for a time, so first deploy a program that keeps the operator but passes it no new records"
+	if d.Dropped {
+		d.What += ", although " + why + ", whose results will never be written"
+		return
 	}
-	if d.Class == Orphaned && p.Store != nil {
-		do = fmt.Sprintf("if the operator was renamed, give it Formerly(%q); otherwise %s", p.Store.Name, do)
-	} else if d.Class == Orphaned {
-		do = "if the operator was renamed, keep the name of its topic (see Formerly); otherwise " + do
-	}
-	if d.noDrain != "" {
-		do = d.noDrain
-	} else if d.instead != "" {
-		do = d.instead + "; or " + do
-	} else if d.Class == Incompatible {
-		do += "; then " + d.Do
+	if d.Class == Orphaned {
+		d.Do = p.removalAdvice()
 	} else {
-		do += "; to lose their results instead, set Config.AcceptIncompatiblePlan"
+		d.Do = d.changeAdvice(p)
 	}
 	d.Class = Incompatible
-	d.What = d.What + ", but " + why
-	d.Do = do
+	d.What += ", but " + why
+}
+
+// finishAdvice says how to get the results of the records that wait in a place.
+func (p Place) finishAdvice() string {
+	switch {
+	case p.Drains():
+		return "stop the app, and run the former program with --drain (Config.Drain) until it ends"
+	case p.Store.neverEmpties():
+		return p.Store.replaceAdvice()
+	}
+	return "they wait for a time, so first deploy a program that keeps the operator with UntilTimeLimit(0), " +
+		"and run it until their former limit has passed"
+}
+
+const orAcceptLoss = "; to lose their results instead, set Config.AcceptIncompatiblePlan"
+
+// removalAdvice lists the ways to remove a place in which records wait.
+func (p Place) removalAdvice() string {
+	if p.Store == nil {
+		return "if the operator was renamed, keep the name of its topic (see Formerly); otherwise " + p.finishAdvice() + orAcceptLoss
+	}
+	renamed := fmt.Sprintf("if the operator was renamed, give it Formerly(%q)", p.Store.durableName())
+	giveUp := "to give up the waiting records, " + p.Store.dropAdvice()
+	if p.Store.neverEmpties() {
+		return renamed + "; " + giveUp + "; to replace the operator without a gap, " + p.finishAdvice()
+	}
+	return renamed + "; otherwise " + p.finishAdvice() + "; " + giveUp
+}
+
+// changeAdvice lists the ways to change a place in which records wait.
+func (d *Difference) changeAdvice(p Place) string {
+	switch {
+	case d.noDrain != "":
+		return d.noDrain
+	case d.instead != "":
+		return d.instead + "; or " + p.finishAdvice()
+	case d.Class != Incompatible:
+		return p.finishAdvice() + orAcceptLoss
+	case p.Store != nil && p.Store.neverEmpties():
+		return d.Do // startOverAdvice has allowed for the waiting records
+	}
+	return p.finishAdvice() + "; then " + d.Do
 }
 
 // StateByInput returns, for each input topic, the operators whose state is computed from it. Records that wait in a queue or an

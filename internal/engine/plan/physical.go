@@ -22,6 +22,8 @@ type Physical struct {
 	Registry *serde.Registry
 	// Entities are the topology's event-sourced entities.
 	Entities []entityinfo.Entity
+	// Dropped lists the stores of earlier programs that this one gives up, in sorted order.
+	Dropped []string
 	// Exceptions describes the ways in which two runs over the same input can differ.
 	Exceptions []string
 	// Recoders holds the [Recoder] constructors for global tables, by topic.

@@ -13,8 +13,8 @@ import (
 
 // CompareOptions are the options of [Compare].
 type CompareOptions struct {
-	// DropFields and DropStores are those of stream.Config.
-	DropFields, DropStores []string
+	// DropFields is stream.Config.DropFields.
+	DropFields []string
 	// Admitted is set if the caller is a member of the group. The other members then do not count as a former program.
 	Admitted bool
 }
@@ -43,7 +43,6 @@ func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.C
 		return nil
 	}
 	deploy.DropFields(compared.Differences, o.DropFields)
-	deploy.DropStores(compared.Differences, o.DropStores)
 	runs := false
 	if !o.Admitted {
 		group, err := c.DescribeGroup(ctx, running.App)

@@ -76,7 +76,7 @@ func (w *World) Deploy(p *plan.Physical) {
 	compared := deploy.NewComparison(old.manifest, next.manifest)
 	abandons := func() bool {
 		return slices.ContainsFunc(old.cluster.Snapshot(w.now).Waiting(old.manifest.Places()), func(p deploy.Place) bool {
-			return slices.ContainsFunc(compared.Differences, func(d deploy.Difference) bool { return d.Abandons(p) })
+			return slices.ContainsFunc(compared.Differences, func(d deploy.Difference) bool { return d.Abandons(p) && !d.Dropped })
 		})
 	}
 	if compared.Class != deploy.Incompatible && abandons() {

@@ -38,7 +38,7 @@ func (m *Manager) AwaitDrained(ctx context.Context, rest, resume func()) bool {
 				line.Msg("the app finishes the records that wait in it, and reads only the input that they need")
 			})
 		case len(waiting) > 0:
-			m.log.Warn().Str("waiting", fmt.Sprint(waiting)).Msg("the app is drained, except for records that wait for a time; the next program must keep their operators")
+			m.log.Warn().Str("waiting", fmt.Sprint(waiting)).Msg("the app is drained, except for records that wait for a time; the next program must keep their operators or declare them as dropped")
 			return true
 		default:
 			m.log.Info().Msg("the app is drained")

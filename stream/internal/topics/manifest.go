@@ -30,7 +30,7 @@ func (m *Manager) Compare(ctx context.Context) (*deploy.Comparison, error) {
 	if err != nil {
 		return nil, err
 	}
-	compared, err := plantopic.Compare(ctx, m.client, running, m.Manifest(), plantopic.CompareOptions{DropFields: m.cfg.DropFields, DropStores: m.cfg.DropStores})
+	compared, err := plantopic.Compare(ctx, m.client, running, m.Manifest(), plantopic.CompareOptions{DropFields: m.cfg.DropFields})
 	if err == nil {
 		err = catalog.Compare(ctx, m.client, compared)
 	}
@@ -264,7 +264,6 @@ func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, commits
 	options := plantopic.CompareOptions{Admitted: admitted}
 	if accepts {
 		options.DropFields = m.cfg.DropFields
-		options.DropStores = m.cfg.DropStores
 	}
 	compared, err := plantopic.Compare(ctx, m.client, old, mine, options)
 	if err != nil {

@@ -39,7 +39,7 @@ type Config struct {
 	Now                           func() time.Time
 	ReplicationFactor             int16
 	AcceptIncompatiblePlan, Drain bool
-	DropFields, DropStores        []string
+	DropFields                    []string
 	StateDir                      string
 	AcceptLostRecords             bool
 }

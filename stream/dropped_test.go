@@ -1,0 +1,75 @@
+package stream_test
+
+import (
+	"fmt"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/topology"
+)
+
+// A Count becomes an Aggregate while a window is open. Following the advice yields every minute, and no partial one.
+func TestReplaceOperatorWithOpenWindows(t *testing.T) {
+	t.Parallel()
+	a := &advised{cluster: newCluster(t)}
+	in := a.topic("in", 1)
+	oldOut := a.topic("old", 1)
+	newOut := a.topic("new", 1)
+	type names struct{ count, aggregate, dropped string }
+	program := func(n names) *topology.Plan {
+		top := topology.New()
+		minutes := top.From(textTopic(in)).GroupByKey().Window(topology.Tumbling(time.Minute))
+		format := func(k topology.WindowedKey[string], count int64) (string, string) {
+			return "", fmt.Sprintf("minute %d: %d", k.StartTime().Unix()/60, count)
+		}
+		if n.count != "" {
+			minutes.Count(n.count, topology.OnWindowClose()).Stream().Map(format).To(textTopic(oldOut))
+		}
+		if n.aggregate != "" {
+			add := func(count int64, _ string) int64 { return count + 1 }
+			minutes.Aggregate(n.aggregate, add, topology.OnWindowClose()).Stream().Map(format).To(textTopic(newOut))
+		}
+		if n.dropped != "" {
+			top.Dropped(n.dropped)
+		}
+		return build(t, top)
+	}
+	var log syncBuffer
+	var second int64
+	runUntil := func(end int64, n names) *running {
+		var records []plan.Record
+		for ; second < end; second++ {
+			records = append(records, valueFrom(second, "k", "v"))
+		}
+		a.produce(in, records...)
+		app := a.start(program(n), func(cfg *stream.Config) { cfg.Logger = zerolog.New(&log) })
+		a.awaitOffset(in, end)
+		return app
+	}
+	compare := func(n names) *admin.PlanComparison {
+		return must(admin.ComparePlan(t.Context(), program(n), a.appConfig()))(t)
+	}
+
+	runUntil(100, names{count: "old"}).stopped()
+	a.says(compare(names{aggregate: "old"}), "refuses to start", "run the new one beside it", `t.Dropped("old")`, "!delete topic")
+
+	app := runUntil(200, names{count: "old", aggregate: "new"})
+	a.reader(oldOut).values("minute 0: 60", "minute 1: 60", "minute 2: 60")
+	final := names{aggregate: "new", dropped: "old"}
+	a.says(compare(names{aggregate: "new"}), "refuses to start", `to give up the waiting records, add t.Dropped("old")`)
+	a.says(compare(final), "!refuses to start", "will never be written", "leat app prune")
+	app.stopped()
+
+	runUntil(250, final)
+	a.reader(newOut).values("minute 2: 60", "minute 3: 60")
+	if !regexp.MustCompile(`"level":"warn".*is dropped, although unfinished records wait`).MatchString(log.String()) {
+		t.Errorf("no warning about the open window:\n%s", log.String())
+	}
+	a.says(compare(final), "is the one that ran last")
+}
