@@ -148,7 +148,8 @@ type Config struct {
 
 	// AcceptIncompatiblePlan starts the app even if its plan would misread or lose data that an earlier plan
 	// left in the cluster. Otherwise Run fails with a [PlanError]. The app logs the differences. It never
-	// starts if an internal topic has the wrong number of partitions.
+	// starts if an internal topic has the wrong number of partitions, or if a new input's keys are in the wrong
+	// partitions: declare that with [topology.PartitionedBy].
 	AcceptIncompatiblePlan bool
 
 	// DropFields names fields of stored values that this program lacks, and whose contents may be lost, such as "Cups" or

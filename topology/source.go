@@ -172,7 +172,8 @@ const (
 	// LibrdkafkaHash is the default partitioner of librdkafka and of clients that use it, such as
 	// confluent-kafka-go and the clients for Python and .NET.
 	LibrdkafkaHash Partitioner = "librdkafka"
-	// OtherHash stands for any other partitioner, and for topics whose producers use several.
+	// OtherHash stands for any other partitioner, for topics whose producers use several, and for topics that still
+	// have records from before partitions were added.
 	OtherHash Partitioner = "other"
 )
 

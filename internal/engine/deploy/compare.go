@@ -109,6 +109,12 @@ func IsFinal(differences []Difference) bool {
 	return slices.ContainsFunc(differences, func(d Difference) bool { return d.final || d.movesWaiting })
 }
 
+// AsFinal returns the difference as one that no option can accept.
+func (d Difference) AsFinal() Difference {
+	d.final = true
+	return d
+}
+
 type comparison struct {
 	old, new  *Manifest
 	found     []Difference

@@ -162,9 +162,11 @@ func TestAppDoesNotBeginWithAddedPartitions(t *testing.T) {
 	r.write(round("events", "b", 2, after)...)
 	refuses()
 
-	for _, r.config.AcceptIncompatiblePlan = range []bool{true, false} { // once it has begun, it continues
-		r.runInput(0)
-	}
+	r.build(func(events, _ func() *text) *text { return events() })
+	r.runInput(0)
+	r.build(directly) // once it has begun, it continues
+	r.write(round("events", tick, 3, after)...)
+	r.runInput(0)
 	reset()
 	refuses()
 
@@ -317,4 +319,16 @@ func TestReplayKnowsOfInheritedRecords(t *testing.T) {
 	if differs, _ := report.Verdict(); differs || !strings.Contains(report.String(), "has not processed all records from "+plan.TimeText(20)) {
 		t.Errorf("the replay does not know how far the app is behind:\n%v", report)
 	}
+}
+
+func TestPartitionedByReadsAnInputWithAddedPartitions(t *testing.T) {
+	r := newRig(t)
+	r.write(round("events", "a", 1, before)...)
+	r.grow(after, "events")
+	r.write(round("events", "b", 2, after)...)
+	top := topology.New()
+	top.From(r.topic("events"), topology.PartitionedBy(topology.OtherHash)).GroupByKey().Reduce("all", join).To(r.topic("out"))
+	r.use(top)
+	r.start()
+	r.awaitRows(func(string) string { return "ab" })
 }

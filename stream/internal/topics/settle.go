@@ -88,7 +88,7 @@ func (m *Manager) compareAtStart(ctx context.Context) (v verdict, err error) {
 	}
 	misplaced := m.misplacedKeys(ctx, commits)
 	v.differences = append(v.differences, misplaced...)
-	if misplaced != nil && !m.cfg.AcceptIncompatiblePlan {
+	if misplaced != nil {
 		return v, refusal(v.differences)
 	}
 	return v, nil
