@@ -5,6 +5,7 @@
 //   - [Reset] deletes the state of a stopped app, and sets the offsets at which it continues.
 //   - [Rescale] gives a stopped app more partitions.
 //   - [Save] writes a savepoint of a stopped app, and [Restore] starts the app from it, also on another cluster.
+//   - [Prune] deletes the internal topics that an app no longer uses.
 //   - [Redrive] makes an app process its dead letters again.
 //
 // Each function takes the [stream.Config] of the app, and makes a connection of its own. The option DryRun returns the

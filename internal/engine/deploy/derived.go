@@ -155,6 +155,8 @@ func (d *Difference) Leftovers() []Place { return d.leftovers }
 type RetiredOutput struct {
 	// Place is that of a [Start].
 	Place string `json:"place"`
+	// Table is set if the output received a table's rows.
+	Table bool `json:"table,omitempty"`
 	Retirement
 }
 
@@ -166,7 +168,11 @@ func (m *Manifest) retireOutputs(old *Manifest, commits Commits) {
 	for i := range old.Operators {
 		if o := &old.Operators[i]; o.Role == prop.Sink && find(all, old.place(o)) == nil {
 			before := old.topicsBefore(o)
-			all = append(all, RetiredOutput{old.place(o), Retirement{Topics: before, Sum: commits.sum(before)}})
+			all = append(all, RetiredOutput{
+				Place:      old.place(o),
+				Table:      len(old.tablesBefore(old.place(o))) > 0,
+				Retirement: Retirement{Topics: before, Sum: commits.sum(before)},
+			})
 		}
 	}
 	m.RetiredOutputs = slices.DeleteFunc(all, func(retired RetiredOutput) bool { return m.hasPlace(retired.Place) })

@@ -23,6 +23,10 @@ type CompareOptions struct {
 // what is left of the earlier plan. It removes from that what was deleted, and refuses a plan that would abandon waiting records.
 func Compare(ctx context.Context, c *client.Client, running, program *deploy.Manifest, o CompareOptions) (*deploy.Comparison, error) {
 	if running != nil {
+		// This check comes first, so that forgetDeleted notices every deletion by a prune that has just finished.
+		if err := checkNotPruning(ctx, c, program); err != nil {
+			return nil, err
+		}
 		if err := forgetDeleted(ctx, c, running); err != nil {
 			return nil, err
 		}

@@ -37,6 +37,8 @@ type appJSON struct {
 	Problems  []status.Problem `json:"problems"`
 	Processes []processJSON    `json:"processes"`
 	Sources   []sourceJSON     `json:"sources"`
+	// UnusedTopics are the internal topics that earlier versions of the app have left behind.
+	UnusedTopics []string `json:"unused_topics,omitempty"`
 	// Checkpoints has all checkpoints with --checkpoints, and otherwise only the first unreadable one.
 	Checkpoints []checkpointJSON `json:"checkpoints,omitempty"`
 }
@@ -175,6 +177,7 @@ func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error
 	if err := s.tolerateOutage(err, "it is unknown whether app "+name+" is retired, or being reset, rescaled or restored"); err != nil {
 		return nil, err
 	}
+	app.UnusedTopics = stored.unused
 	group, err := s.DescribeGroup(ctx, name)
 	if errors.Is(err, client.ErrUnknownGroup) {
 		group = &client.GroupDescription{}
@@ -231,6 +234,7 @@ type storedState struct {
 	manifest *deploy.Manifest // nil if there is none that this version can read
 	stalls   []plantopic.Stall
 	mark     plantopic.Mark
+	unused   []string // topics
 }
 
 func (s *session) readPlanTopic(ctx context.Context, app string) (stored storedState, err error) {
@@ -247,7 +251,12 @@ func (s *session) readPlanTopic(ctx context.Context, app string) (stored storedS
 		return stored, err
 	}
 	stored.mark = history.Mark
-	return stored, nil
+	stored.unused, err = plantopic.UnusedTopics(ctx, s.Client, stored.manifest)
+	if errors.Is(err, client.ErrNotAuthorized) { // the user can't see which of them still exist
+		stored.unused = stored.manifest.UnusedTopics()
+		return stored, nil
+	}
+	return stored, err
 }
 
 // addSources adds the topics that the app reads, with their lag.
@@ -325,6 +334,12 @@ func printApp(w io.Writer, app *appJSON) {
 			furthest = fmt.Sprintf("partition %d", s.Furthest)
 		}
 		row(w, s.Topic, s.Partitions, s.Lag, furthest)
+	}
+	if len(app.UnusedTopics) > 0 {
+		fmt.Fprintf(w, "\nunused topics (see `leat app prune %s --dry-run`):\n", printable.String(app.App))
+	}
+	for _, topic := range app.UnusedTopics {
+		fmt.Fprintf(w, "  %s\n", printable.String(topic))
 	}
 	for i := range app.Processes {
 		printProcess(w, &app.Processes[i])

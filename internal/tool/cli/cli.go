@@ -43,7 +43,7 @@ func Commands() []*cobra.Command {
 		group("txn", "List, describe and end transactions", txnList, txnDescribe, txnAbort, txnCommit),
 		group("topology", "Inspect the topologies of stream apps, and the permissions that they need", topologyPlan, topologyACLs),
 		group("app", "List, describe, reset, save and restore stream apps, and redrive their dead letters",
-			appList, appDescribe, appReset, appSave, appRestore, appRedrive, appSkip),
+			appList, appDescribe, appReset, appPrune, appSave, appRestore, appRedrive, appSkip),
 		group("entity", "List and discard the messages that an event-sourced entity has parked or refused", entityParked, entityDiscard, entityRefused),
 	})
 }

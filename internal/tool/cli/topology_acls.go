@@ -78,7 +78,7 @@ Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 	cmd.Flags().StringVar(&file, "file", "", "use the plan of a program in `FILE`")
 	cmd.Flags().StringVar(&principal, "principal", "", "`USER` of the app, such as User:orders")
 	cmd.Flags().BoolVar(&apply, "apply", false, "add the permissions to the cluster instead of printing commands")
-	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow the commands \"leat app reset\", \"leat app restore\" and \"leat app redrive\", and the options --rescale and --import-events of the program")
+	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow the commands \"leat app reset\", \"leat app prune\", \"leat app restore\" and \"leat app redrive\", and the options --rescale and --import-events of the program")
 	cmd.Flags().StringSliceVar(&also.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
 	cmd.Flags().StringSliceVar(&also.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
 	return cmd
@@ -167,7 +167,7 @@ func permissionsOf(m *deploy.Manifest, also others) []permission {
 		{"share how far the app is between processes", with("Create Read Write DescribeConfigs", "Delete"), topic, literal, []string{plan.ProgressTopic(m.App)}},
 		{"keep events and other permanent state, which a reset does not delete", with(own, ""), topic, literal, permanent},
 		{"keep repartition topics, sinks and windows, and delete processed and expired records", with(own+" Delete", "Alter"), topic, literal, purged},
-		{"look for the state of earlier plans", with("Describe", "Delete"), topic, literal, retired},
+		{"look for the state of earlier plans", with("Describe", "Read Delete"), topic, literal, retired},
 		{"share the work between processes", with("Read", "Delete"), "group", literal, []string{m.App}},
 		{"write in transactions", with("Write", ""), "transactional-id", "prefixed", []string{plan.TransactionalID(m.App, "")}},
 		{"check that the former app of an entity has stopped", with("Describe", ""), "group", literal, formerApps},

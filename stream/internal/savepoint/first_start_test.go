@@ -18,6 +18,9 @@ func TestStartAfterInterruptedFirstStart(t *testing.T) {
 	top.From(in).Delay("later", func(r *topology.Record[string, string]) time.Time { return r.Time }).
 		GroupByKey().Window(topology.Tumbling(time.Minute)).Count("counts")
 	c := newCluster(t).create(1, in.Name, out.Name)
+	if err := plantopic.Create(t.Context(), c.client, plantopic.Describe("shop", -1)); err != nil {
+		t.Fatal(err)
+	}
 	physical := plan.Open(get(top.Build())(c))
 	isRefused := func() bool {
 		recorded := deploy.NewManifest(physical, "shop", nil)

@@ -157,7 +157,7 @@ func readNotes(ctx context.Context, c *client.Client, id string) (map[string]str
 	err := offline.EachRecord(ctx, c, client.Partition{Topic: plan.ManifestTopicName(id)}, 0, offline.ToEnd, func(r *plan.Record) error {
 		name, ok := strings.CutPrefix(string(r.Key), id+"/")
 		switch name, _, _ = strings.Cut(name, "/"); {
-		case !ok, name == "savepoint", name == "rescale", name == "stalls", name == "intent", name == "skip":
+		case !ok, name == "savepoint", name == "rescale", name == "stalls", name == "intent", name == "skip", name == "pruning":
 		case r.Value == nil:
 			delete(notes, string(r.Key))
 		default:

@@ -154,7 +154,10 @@ func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v
 		if before == 0 {
 			// Prepare has checked this too. But of two apps that start together, only now is one sure to see the plan of the other.
 			err := plantopic.CheckNeighbours(ctx, m.client, m.Manifest())
-			if errors.Is(err, plantopic.ErrSharedTopic) {
+			if err == nil {
+				err = plantopic.CheckNotPrunedSince(ctx, m.client, v.manifest, end)
+			}
+			if errors.Is(err, plantopic.ErrSharedTopic) || errors.Is(err, plantopic.ErrPruning) {
 				err = errors.Join(err, write(v.recorded))
 			} else if err == nil {
 				m.logStarts(v.manifest)

@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+func TestAppPrune(t *testing.T) {
+	t.Parallel()
+	l := newLeat(t)
+	id := name("shop")
+	l.refused("leat app list", "app", "prune", id)
+	unused := id + "-totals-changelog"
+	events := id + "-events"
+	input := id + "-read-changelog"
+	manifest := deploy.Manifest{
+		Format: deploy.ManifestFormat, App: id, Topics: []deploy.ManifestTopic{{Topic: input, Role: "source"}},
+		RetiredStores: []deploy.ManifestStore{{Changelog: unused}, {Changelog: events, Permanent: true}, {Changelog: input}},
+	}
+	encoded, err := manifest.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, topic := range []string{plan.ManifestTopicName(id), unused, events, input} {
+		l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
+	}
+	l.run(id+"="+string(encoded)+"\n", "produce", plan.ManifestTopicName(id), "--key-separator", "=")
+
+	if text := l.run("", "app", "describe", id); !strings.Contains(text, unused) || strings.Contains(text, events) {
+		t.Errorf("describe prints:\n%s", text)
+	}
+	if text := l.run("", "app", "prune", id, "--dry-run"); text != "would delete topic "+unused+"\n" {
+		t.Errorf("the dry run prints:\n%s", text)
+	}
+	if text := l.run("", "app", "prune", id); text != "deleted topic "+unused+"\n" {
+		t.Errorf("the prune prints:\n%s", text)
+	}
+	if left := l.describeApp(id).UnusedTopics; len(left) > 0 {
+		t.Errorf("after the prune, describe lists %q", left)
+	}
+}
