@@ -23,17 +23,17 @@ func (a *App) VersionedTable[K, V any](of topology.Queryable[K, V]) *VersionView
 }
 
 // Get returns the latest version of a key. found is false if the key does not exist or was deleted.
-func (v *VersionView[K, V]) Get(ctx context.Context, key K, opts ...QueryOption) (version topology.Version[V], found bool, err error) {
+func (v *VersionView[K, V]) Get(ctx context.Context, key K, opts ...QueryOption) (version topology.VersionedValue[V], found bool, err error) {
 	return v.asOf(ctx, key, math.MaxInt64, opts)
 }
 
 // GetAsOf returns the version of a key that was valid at a time, in milliseconds precision. found is false if the key
 // had no value then.
-func (v *VersionView[K, V]) GetAsOf(ctx context.Context, key K, at time.Time, opts ...QueryOption) (version topology.Version[V], found bool, err error) {
+func (v *VersionView[K, V]) GetAsOf(ctx context.Context, key K, at time.Time, opts ...QueryOption) (version topology.VersionedValue[V], found bool, err error) {
 	return v.asOf(ctx, key, at.UnixMilli(), opts)
 }
 
-func (v *VersionView[K, V]) asOf(ctx context.Context, key K, at int64, opts []QueryOption) (version topology.Version[V], found bool, err error) {
+func (v *VersionView[K, V]) asOf(ctx context.Context, key K, at int64, opts []QueryOption) (version topology.VersionedValue[V], found bool, err error) {
 	k, err := v.key(ctx, key, opts)
 	if err != nil || at < 0 {
 		return version, false, err
@@ -49,9 +49,9 @@ func (v *VersionView[K, V]) asOf(ctx context.Context, key K, at int64, opts []Qu
 	next, more, err := k.head(ctx, k.behind(at))
 	switch {
 	case err != nil:
-		return topology.Version[V]{}, false, err
+		return topology.VersionedValue[V]{}, false, err
 	case more && at < v.rows.Horizon(next.clock):
-		return topology.Version[V]{}, false, nil
+		return topology.VersionedValue[V]{}, false, nil
 	case more:
 		version.To = next.time()
 	}
@@ -60,20 +60,20 @@ func (v *VersionView[K, V]) asOf(ctx context.Context, key K, at int64, opts []Qu
 
 // Versions yields the versions of a key that were valid between from and to, inclusive, the oldest first. An error ends
 // the range.
-func (v *VersionView[K, V]) Versions(ctx context.Context, key K, from, to time.Time, opts ...QueryOption) iter.Seq2[topology.Version[V], error] {
-	return func(yield func(topology.Version[V], error) bool) {
+func (v *VersionView[K, V]) Versions(ctx context.Context, key K, from, to time.Time, opts ...QueryOption) iter.Seq2[topology.VersionedValue[V], error] {
+	return func(yield func(topology.VersionedValue[V], error) bool) {
 		k, err := v.key(ctx, key, opts)
 		if err == nil {
 			err = v.show(ctx, k, max(0, from.UnixMilli()), to.UnixMilli(), queryOptionsOf(opts).reverse, yield)
 		}
 		if err != nil {
-			yield(topology.Version[V]{}, err)
+			yield(topology.VersionedValue[V]{}, err)
 		}
 	}
 }
 
 // show yields the versions that were valid between first and last, inclusive.
-func (v *VersionView[K, V]) show(ctx context.Context, k *versionedKey, first, last int64, reverse bool, yield func(topology.Version[V], error) bool) error {
+func (v *VersionView[K, V]) show(ctx context.Context, k *versionedKey, first, last int64, reverse bool, yield func(topology.VersionedValue[V], error) bool) error {
 	if first > last {
 		return nil
 	}
@@ -111,7 +111,7 @@ func (v *VersionView[K, V]) show(ctx context.Context, k *versionedKey, first, la
 
 // backward yields versions, the newest first, down to the one that was valid at first. next is the version after them,
 // if there is one.
-func (v *VersionView[K, V]) backward(ctx context.Context, rows *query.Reader, next versionHead, first int64, yield func(topology.Version[V], error) bool) error {
+func (v *VersionView[K, V]) backward(ctx context.Context, rows *query.Reader, next versionHead, first int64, yield func(topology.VersionedValue[V], error) bool) error {
 	for {
 		row, more, err := takeVersion(ctx, rows)
 		if err != nil || !more {
@@ -130,7 +130,7 @@ func (v *VersionView[K, V]) backward(ctx context.Context, rows *query.Reader, ne
 }
 
 // forward yields versions, the oldest first, up to the one that was valid at last.
-func (v *VersionView[K, V]) forward(ctx context.Context, rows *query.Reader, last int64, yield func(topology.Version[V], error) bool) error {
+func (v *VersionView[K, V]) forward(ctx context.Context, rows *query.Reader, last int64, yield func(topology.VersionedValue[V], error) bool) error {
 	row, more, err := takeVersion(ctx, rows)
 	for more && err == nil && row.from <= last {
 		version, found, failed := v.version(row)
@@ -148,12 +148,12 @@ func (v *VersionView[K, V]) forward(ctx context.Context, rows *query.Reader, las
 	return err
 }
 
-func (v *VersionView[K, V]) version(head versionHead) (version topology.Version[V], found bool, err error) {
+func (v *VersionView[K, V]) version(head versionHead) (version topology.VersionedValue[V], found bool, err error) {
 	e, found, err := v.entry(head.row)
 	if err != nil || !found {
 		return version, false, err
 	}
-	return topology.Version[V]{Value: e.Value, From: e.Time}, true, nil
+	return topology.VersionedValue[V]{Value: e.Value, From: e.Time}, true, nil
 }
 
 // versionedKey requests the versions of a key, which are all in one partition.

@@ -40,7 +40,7 @@ func valueFrom(second int64, key, value string) plan.Record {
 	return r
 }
 
-func span(v topology.Version[string]) string {
+func span(v topology.VersionedValue[string]) string {
 	text := fmt.Sprint(v.Value, " ", v.From.Unix(), "-")
 	if !v.To.IsZero() {
 		text += fmt.Sprint(v.To.Unix())

@@ -121,8 +121,8 @@ func (s *KeyValueStore[K, V]) Range(c *ProcessorContext, from, to K, f func(K, V
 	return s.run.Range(&c.run, from, to, f)
 }
 
-// Version is a value that a key had for some time.
-type Version[V any] struct {
+// VersionedValue is a value that a key had for some time.
+type VersionedValue[V any] struct {
 	Value V
 	// From is the time, in UTC, from which the key had the value.
 	From time.Time
@@ -175,18 +175,18 @@ func (s *VersionedStore[K, V]) Delete(c *ProcessorContext, key K, at time.Time) 
 }
 
 // Get returns the latest version of a key. found is false if the key has no value.
-func (s *VersionedStore[K, V]) Get(c *ProcessorContext, key K) (version Version[V], found bool, err error) {
+func (s *VersionedStore[K, V]) Get(c *ProcessorContext, key K) (version VersionedValue[V], found bool, err error) {
 	return s.get(c, key, stores.Latest)
 }
 
 // GetAsOf returns the version of a key that was valid at a time. found is false if the key had no
 // value. For a time before the history of the store, GetAsOf finds only versions that are still the
 // latest.
-func (s *VersionedStore[K, V]) GetAsOf(c *ProcessorContext, key K, at time.Time) (version Version[V], found bool, err error) {
+func (s *VersionedStore[K, V]) GetAsOf(c *ProcessorContext, key K, at time.Time) (version VersionedValue[V], found bool, err error) {
 	return s.get(c, key, at.UnixMilli())
 }
 
-func (s *VersionedStore[K, V]) get(c *ProcessorContext, key K, at int64) (version Version[V], found bool, err error) {
+func (s *VersionedStore[K, V]) get(c *ProcessorContext, key K, at int64) (version VersionedValue[V], found bool, err error) {
 	version.Value, version.From, version.To, found, err = s.run.Get(&c.run, key, at)
 	return version, found, err
 }
@@ -194,6 +194,6 @@ func (s *VersionedStore[K, V]) get(c *ProcessorContext, key K, at int64) (versio
 // Versions calls f for the versions of a key that were valid between from and to, both included,
 // until f returns false. The newest version comes first. Versions that ended before the history of
 // the store are left out. f can change the store. Versions may or may not see versions that f adds.
-func (s *VersionedStore[K, V]) Versions(c *ProcessorContext, key K, from, to time.Time, f func(Version[V]) bool) error {
-	return s.run.Versions(&c.run, key, from, to, func(value V, from, to time.Time) bool { return f(Version[V]{value, from, to}) })
+func (s *VersionedStore[K, V]) Versions(c *ProcessorContext, key K, from, to time.Time, f func(VersionedValue[V]) bool) error {
+	return s.run.Versions(&c.run, key, from, to, func(value V, from, to time.Time) bool { return f(VersionedValue[V]{value, from, to}) })
 }

@@ -21,7 +21,7 @@ func remembering(history time.Duration) *topology.Topology {
 		n, _ := strconv.ParseInt(text, 10, 64)
 		return time.UnixMilli(n)
 	}
-	show := func(v topology.Version[string]) string {
+	show := func(v topology.VersionedValue[string]) string {
 		text := fmt.Sprint(v.Value, " ", v.From.UnixMilli(), "-")
 		if !v.To.IsZero() {
 			text += fmt.Sprint(v.To.UnixMilli())
@@ -50,13 +50,13 @@ func remembering(history time.Duration) *topology.Topology {
 		Stores: []topology.ProcessorStore{store}, Outputs: []topology.ProcessorOutput{out},
 		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
 			var all []string
-			var v topology.Version[string]
+			var v topology.VersionedValue[string]
 			var found bool
 			var err error
 			from, to, several := strings.Cut(r.Value, "..")
 			switch {
 			case several:
-				err = store.Versions(c, r.Key, at(from), at(to), func(v topology.Version[string]) bool {
+				err = store.Versions(c, r.Key, at(from), at(to), func(v topology.VersionedValue[string]) bool {
 					all = append(all, show(v))
 					return true
 				})

@@ -23,20 +23,20 @@ func (d *Driver) VersionedStore[K, V any](name string, key topology.Serde[K], va
 }
 
 // Get returns the latest version of a key. It returns false if the key has no value.
-func (s *VersionedStore[K, V]) Get(key K) (topology.Version[V], bool) {
+func (s *VersionedStore[K, V]) Get(key K) (topology.VersionedValue[V], bool) {
 	s.driver.t.Helper()
 	return s.asOf(key, math.MaxInt64)
 }
 
 // GetAsOf returns the version of a key that was valid at a time, in whole milliseconds. It returns false if the key had no value.
-func (s *VersionedStore[K, V]) GetAsOf(key K, at time.Time) (topology.Version[V], bool) {
+func (s *VersionedStore[K, V]) GetAsOf(key K, at time.Time) (topology.VersionedValue[V], bool) {
 	s.driver.t.Helper()
 	return s.asOf(key, at.UnixMilli())
 }
 
-func (s *VersionedStore[K, V]) asOf(key K, at int64) (topology.Version[V], bool) {
+func (s *VersionedStore[K, V]) asOf(key K, at int64) (topology.VersionedValue[V], bool) {
 	s.driver.t.Helper()
-	return findKey(s.view, key, func(store *changelog.Store, raw []byte) (version topology.Version[V], found bool, err error) {
+	return findKey(s.view, key, func(store *changelog.Store, raw []byte) (version topology.VersionedValue[V], found bool, err error) {
 		var failed error
 		_, err = statekey.VersionAsOf(store, raw, at, func(from int64, row []byte) {
 			version.From = time.UnixMilli(from).UTC()
@@ -58,7 +58,7 @@ func (s *VersionedStore[K, V]) asOf(key K, at int64) (topology.Version[V], bool)
 // VersionEntry is a key of a store with one of its versions.
 type VersionEntry[K, V any] struct {
 	Key K
-	topology.Version[V]
+	topology.VersionedValue[V]
 }
 
 // All returns all versions, partition by partition, in the order of the encoded keys and then of time. They include versions that
@@ -75,7 +75,7 @@ func (s *VersionedStore[K, V]) All() (list []VersionEntry[K, V]) {
 		last = nil
 		if found {
 			last = bytes.Clone(prefix)
-			list = append(list, VersionEntry[K, V]{key, topology.Version[V]{Value: value, From: from}})
+			list = append(list, VersionEntry[K, V]{key, topology.VersionedValue[V]{Value: value, From: from}})
 		}
 	})
 	return list
