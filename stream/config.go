@@ -165,7 +165,7 @@ type Config struct {
 	// AcceptLostRecords lets the app continue after records of its internal topics were lost, or records
 	// that it had processed or written to a sink, as after the restore of a broker from a backup. Results
 	// may be wrong from then on. Otherwise Run fails with a [LostRecordsError]. It does not apply to
-	// a batch that cannot be read, see [UnreadableError].
+	// a batch that cannot be read, see [UnreadableError]. It also allows a reset whose results can't be recomputed exactly.
 	AcceptLostRecords bool
 
 	// RestartTask reports whether a failed task starts again from its last commit, after a pause that

@@ -43,7 +43,9 @@ func TestLogOfStartsAndResets(t *testing.T) {
 	first, second := t.TempDir(), t.TempDir()
 	expect(run(first, 1), "all tasks are running")
 	expect(run(second, 2), "the app has stopped")
-	if _, err := admin.Reset(t.Context(), stream.Config{AppID: app, Bootstrap: []string{c.addr}}, admin.ResetOptions{Offset: 1 << 60, Partial: []string{in}}); err != nil {
+	c.deleteAllRecords(in)
+	cfg := stream.Config{AppID: app, Bootstrap: []string{c.addr}, AcceptLostRecords: true}
+	if _, err := admin.Reset(t.Context(), cfg, admin.ResetOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	expect(run(first, 1), "the app was reset")

@@ -27,12 +27,11 @@ func TestReset(t *testing.T) {
 	c := newCluster(t)
 	in, out := c.topic("lines", 1), c.topic("counts", 1)
 	p := wordCount(t, in, out)
-	cfg := stream.Config{AppID: c.prefix + "app", Bootstrap: []string{c.addr}}
-	end := admin.ResetOptions{Offset: 1 << 60, Partial: []string{in}}
+	cfg := stream.Config{AppID: c.prefix + "app", Bootstrap: []string{c.addr}, AcceptLostRecords: true}
 	onDisk := func(dir string) func(*stream.Config) {
 		return func(cfg *stream.Config) { cfg.StateDir = dir }
 	}
-	if _, err := admin.Reset(t.Context(), cfg, end); !errors.Is(err, stream.ErrNoApp) {
+	if _, err := admin.Reset(t.Context(), cfg, admin.ResetOptions{}); !errors.Is(err, stream.ErrNoApp) {
 		t.Errorf("before the app has run: %v", err)
 	}
 	if err := c.client.CreateTopics(t.Context(), client.NewTopic{Name: plan.RedriveTopic(cfg.AppID, in), Partitions: 1, Replication: -1}); err != nil {
@@ -46,16 +45,17 @@ func TestReset(t *testing.T) {
 		got := newCounts()
 		c.produce(in, lines("w", 50)...)
 		got.reach(r, 50, "w")
-		if _, err := admin.Reset(t.Context(), cfg, end); !errors.Is(err, client.ErrGroupNotEmpty) || !strings.Contains(err.Error(), "127.0.0.1") {
+		if _, err := admin.Reset(t.Context(), cfg, admin.ResetOptions{}); !errors.Is(err, client.ErrGroupNotEmpty) || !strings.Contains(err.Error(), "127.0.0.1") {
 			t.Fatalf("while the app runs: %v", err)
 		}
 		app.stopped()
 
-		planned, err := admin.Reset(t.Context(), cfg, admin.ResetOptions{Offset: 1 << 60, Partial: []string{in}, DryRun: true})
+		c.deleteAllRecords(in) // so that any count above the new records must come from stale state
+		planned, err := admin.Reset(t.Context(), cfg, admin.ResetOptions{DryRun: true})
 		if err != nil || len(planned.Inputs) != 1 || planned.Inputs[0].To != planned.Inputs[0].From || len(planned.Deleted) != deleted {
 			t.Fatalf("planned %+v, %v", planned, err)
 		}
-		interrupted = interruptReset(t, cfg, end, steps)
+		interrupted = interruptReset(t, cfg, admin.ResetOptions{}, steps)
 		if steps == 1 && !interrupted {
 			t.Fatal("the reset was not interrupted")
 		}
@@ -63,7 +63,7 @@ func TestReset(t *testing.T) {
 			if err := c.start(p, onDisk(mine)).wait(); err == nil || !strings.Contains(err.Error(), "leat app reset") {
 				t.Fatalf("after %d steps the app ended with %v", steps, err)
 			}
-			if _, err := admin.Reset(t.Context(), cfg, end); err != nil {
+			if _, err := admin.Reset(t.Context(), cfg, admin.ResetOptions{}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -78,28 +78,32 @@ func TestReset(t *testing.T) {
 		c.produce(in, lines("w", 1)...)
 		got.reach(r, 2, "w")
 		app.stopped()
-		if _, err := admin.Reset(t.Context(), cfg, end); err != nil {
+		c.deleteAllRecords(in)
+		if _, err := admin.Reset(t.Context(), cfg, admin.ResetOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	// From the start, and from a time: the records of lines are as many milliseconds old as
-	// their number, 0 to 49 and 0.
-	for _, test := range []struct {
-		options admin.ResetOptions
-		from    int64
-	}{{admin.ResetOptions{}, 0}, {admin.ResetOptions{Time: time.UnixMilli(40), Partial: []string{in}}, 40}} {
-		report, err := admin.Reset(t.Context(), cfg, test.options)
-		if err != nil || len(report.Inputs) != 1 || report.Inputs[0].To != test.from {
-			t.Fatalf("%+v: %+v, %v", test.options, report, err)
+	// The count needs all retained records, even if the options name a later time.
+	start := must(c.client.ListOffset(t.Context(), client.Partition{Topic: in}, client.EarliestOffset))(t)
+	c.produce(in, lines("w", 50)...)
+	for _, options := range []admin.ResetOptions{{}, {Time: time.UnixMilli(40)}} {
+		report, err := admin.Reset(t.Context(), cfg, options)
+		if err != nil || len(report.Inputs) != 1 || report.Inputs[0].To != start {
+			t.Fatalf("%+v: %+v, %v", options, report, err)
 		}
 		app := c.start(p, onDisk(mine))
-		all, err := c.client.ListOffset(t.Context(), client.Partition{Topic: in}, client.LatestOffset)
-		if err != nil {
-			t.Fatal(err)
-		}
-		newCounts().reach(r, all-test.from, "w")
+		newCounts().reach(r, 50, "w")
 		app.stopped()
+	}
+}
+
+// deleteAllRecords empties a topic, as retention would.
+func (c *cluster) deleteAllRecords(topic string) {
+	partitions := must(c.client.Partitions(c.t.Context(), topic))(c.t)
+	ends := must(c.client.ListOffsets(c.t.Context(), partitions, client.LatestOffset, false))(c.t)
+	if err := c.client.DeleteRecords(c.t.Context(), ends); err != nil {
+		c.t.Fatal(err)
 	}
 }
 

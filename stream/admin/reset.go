@@ -27,8 +27,6 @@ type ResetOptions struct {
 	Time time.Time
 	// Offset begins each partition at this offset, or at the nearest one that exists.
 	Offset int64
-	// Partial names inputs to which Time and Offset apply although they feed state. That state then lacks their earlier records.
-	Partial []string
 	// DryRun only returns the report.
 	DryRun bool
 }
@@ -41,6 +39,9 @@ type ResetOptions struct {
 //
 // The inputs of a Permanent store keep their offsets too, so other stores can't be recomputed from those inputs. If the app has
 // such stores, Reset is refused unless cfg.AcceptLostRecords is set.
+//
+// If an input has lost its oldest records, windowed operators will leave out the windows that may lack some of them. If other
+// results depend on records that retention or compaction has removed, Reset is also refused unless cfg.AcceptLostRecords is set.
 //
 // Repeat a Reset that has failed or was interrupted. The app does not start before that. State directories can stay: the app
 // ignores what they have of deleted topics.
@@ -134,16 +135,14 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	if err := r.chooseOffsets(ctx, partitions, topics, committed); err != nil {
 		return err
 	}
-	return r.checkPermanent(ctx, fetched, committed)
+	if err := r.findInexact(ctx, topics, committed); err != nil {
+		return err
+	}
+	return r.checkRisks(ctx, fetched, committed)
 }
 
 // chooseOffsets decides where the app begins in the partitions of its inputs, and reports the consequences.
 func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition, topics map[string]*client.Topic, committed plantopic.Offsets) error {
-	for _, name := range r.options.Partial {
-		if !slices.Contains(partitions, client.Partition{Topic: name}) {
-			return fmt.Errorf("topic %q cannot be read partially, because it is not an input of the app: check its name", name)
-		}
-	}
 	state, err := r.findState(ctx, committed)
 	if err != nil {
 		return err
@@ -184,6 +183,9 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 			fresh.Task.Rewound = max(rewound, before.Task.Rewound)
 			fresh.Provenance.Cut = input.Cut
 			fresh.Reset.FedState = len(input.Feeds) > 0
+			if fresh.Reset.FedState {
+				fresh.Provenance.LostUntil = lostUntil(o, topic, targets[p])
+			}
 			o = checkpoint.Commit{Offset: targets[p], LeaderEpoch: -1, Checkpoint: fresh}
 		}
 		o.Checkpoint.Reset.Renewed = pastSinks
@@ -294,7 +296,7 @@ func (r *reset) targets(ctx context.Context, partitions []client.Partition, stat
 				to = ends[p]
 			}
 		}
-		if len(state[p.Topic]) > 0 && !slices.Contains(r.options.Partial, p.Topic) {
+		if len(state[p.Topic]) > 0 {
 			to = 0
 		}
 		at[p] = min(max(to, starts[p]), ends[p])
@@ -351,10 +353,10 @@ func (r *reset) steps() []func(context.Context) error {
 	}
 }
 
-// deleteOffsets deletes the app's group with all of its offsets. But if an input continues, the group must stay: after
-// an interruption, the next attempt would otherwise rewind that input.
+// deleteOffsets deletes the app's group with all of its offsets. But the group must stay if an input continues or has
+// lost records: after an interruption, the next attempt would otherwise rewind that input, or forget the loss.
 func (r *reset) deleteOffsets(ctx context.Context) error {
-	if r.keepsOffsets() {
+	if r.needsCheckpoints() {
 		return r.client.DeleteOffsets(ctx, r.cfg.AppID, r.obsolete)
 	}
 	err := r.client.DeleteGroups(ctx, r.cfg.AppID)

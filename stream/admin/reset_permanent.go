@@ -38,10 +38,11 @@ func (r *reset) ranWithOtherTopic(t *client.Topic) bool {
 	})
 }
 
-// keepsOffsets reports whether any input continues.
-func (r *reset) keepsOffsets() bool {
+// needsCheckpoints reports whether any input continues or has lost records.
+func (r *reset) needsCheckpoints() bool {
 	for _, o := range r.offsets {
-		if o.Checkpoint.Reset.Continues {
+		from := o.Checkpoint.Provenance
+		if o.Checkpoint.Reset.Continues || from.Cut || from.LostUntil != 0 {
 			return true
 		}
 	}
@@ -61,9 +62,9 @@ func (r *reset) emptiedStores(topic string) (names []string) {
 	return names
 }
 
-// checkPermanent refuses a reset if keeping the offsets could leave a store wrong. A single option accepts all of the
-// risks, so the error lists them all.
-func (r *reset) checkPermanent(ctx context.Context, fetched map[client.Partition]client.Offset, committed plantopic.Offsets) error {
+// checkRisks refuses a reset if missing history or kept offsets could leave a store wrong. A single option accepts all
+// of the risks, so the error lists them all.
+func (r *reset) checkRisks(ctx context.Context, fetched map[client.Partition]client.Offset, committed plantopic.Offsets) error {
 	if r.manifest == nil || r.manifest.Resetting || r.cfg.AcceptLostRecords {
 		return nil
 	}
@@ -93,7 +94,7 @@ func (r *reset) checkPermanent(ctx context.Context, fetched map[client.Partition
 
 // resetRemedy returns the advice for a refused reset. It only suggests running the app if the app can start.
 func resetRemedy(unfinished bool, committed plantopic.Offsets) string {
-	const accept = "run the program with --reset --accept-lost-records (Config.AcceptLostRecords)"
+	const accept = "repeat the reset with --accept-lost-records (Config.AcceptLostRecords)"
 	var damaged, unreadable bool
 	for _, o := range committed {
 		damaged = damaged || errors.Is(o.Unreadable, checkpoint.ErrDamaged)

@@ -18,6 +18,8 @@ type ResetReport struct {
 	// Outputs get results a second time, such as "topic totals" and "sink orders". The cluster does not know the outputs of an
 	// app without state, so they are described as "all of its outputs".
 	Outputs []string `json:"outputs,omitempty"`
+	// Inexact has one sentence for each input that has lost records which stores or outputs depend on.
+	Inexact []string `json:"inexact,omitempty"`
 }
 
 // ResetInput is a partition that an app reads.
@@ -27,8 +29,7 @@ type ResetInput struct {
 	// From is the committed offset, -1 if there is none. To is the new one.
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
-	// Feeds are the operators whose state is computed from the topic. If there are any, it is read from its start, unless it is
-	// in ResetOptions.Partial.
+	// Feeds are the operators whose state is computed from the topic. If there are any, it is read from its start.
 	Feeds []string `json:"feeds,omitempty"`
 	// Emptied are the stores that lose what they have computed from the partition. The app won't read those records again,
 	// because they also feed a Permanent store.
@@ -51,8 +52,8 @@ func (r *ResetReport) Warnings() (warnings []string) {
 	}
 	for _, in := range r.Inputs {
 		if len(in.Feeds) > 0 && (in.To > 0 || in.Cut) {
-			warnings = append(warnings, fmt.Sprintf("the state of %s will lack the first records of topic %s, which are deleted or left out",
-				strings.Join(in.Feeds, ", "), in.Topic))
+			warnings = append(warnings, fmt.Sprintf("the state of %s will lack the first records of topic %s, "+
+				"and windows that may be incomplete will be left out", strings.Join(in.Feeds, ", "), in.Topic))
 		}
 	}
 	for _, in := range r.Inputs {
@@ -68,7 +69,7 @@ func (r *ResetReport) Warnings() (warnings []string) {
 	return slices.Compact(warnings)
 }
 
-// lostHistory describes [ResetInput.Emptied], with one sentence per topic.
+// lostHistory describes [ResetInput.Emptied] and [ResetReport.Inexact], with one sentence per topic.
 func (r *ResetReport) lostHistory() (losses []string) {
 	for _, in := range r.Inputs {
 		if len(in.Emptied) > 0 {
@@ -76,5 +77,5 @@ func (r *ResetReport) lostHistory() (losses []string) {
 				"a Permanent store and won't be read again", in.Emptied, in.Topic))
 		}
 	}
-	return slices.Compact(losses)
+	return append(slices.Compact(losses), r.Inexact...)
 }

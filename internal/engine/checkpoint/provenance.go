@@ -16,6 +16,9 @@ type Provenance struct {
 	// Offset repeats the offset that a task committed with this checkpoint. It is nil if a restore or a rescale has
 	// computed the offset.
 	Offset *int64 `cbor:"5,keyasint,omitzero" unit:"offset"`
+	// LostUntil is an event time that none of the records exceeds which the partition had lost by the last reset. It is
+	// 0 if no such record is known.
+	LostUntil int64 `cbor:"6,keyasint,omitzero" unit:"time"`
 }
 
 // SetByOthers reports whether another program has set the offset. Some programs replace the checkpoint, and others

@@ -27,7 +27,8 @@ import (
 // former program can commit no more. Each such deploy has a number, its generation. With its offsets, a task commits up to which
 // generation it has done its backfills, see [checkpoint.Deployed]. So a crash neither skips nor repeats a row.
 
-// Start is the point at which a store or an output has begun, if a deploy has added it.
+// Start is the point at which a store or an output has begun, if a deploy has added it. After a reset, a windowed store
+// has one if its input has lost records; see truncated.go.
 type Start struct {
 	// Place is `store NAME` or `topic NAME`.
 	Place      string `json:"place"`

@@ -53,6 +53,12 @@ func (m *Manifest) Gaps(losses map[string]Loss) (gaps []Gap) {
 	return gaps
 }
 
+// GetsRecordsOf reports whether the records of one of the topics reach an operator. Looking up a table doesn't count.
+func (m *Manifest) GetsRecordsOf(operator string, topics []string) bool {
+	o := find(m.Operators, operator)
+	return o != nil && slices.ContainsFunc(m.topicsBefore(o), func(topic string) bool { return slices.Contains(topics, topic) })
+}
+
 // defect says how an operator's recomputed results differ from those over the complete input.
 type defect int
 

@@ -32,7 +32,7 @@ const (
 	// DropProvisional means that a provisional result reached a stateful operator. See [HeaderProvisional].
 	DropProvisional DropReason = "provisional"
 	// DropPartial means that the result would be incomplete, because its window began before a deploy added the
-	// operator.
+	// operator, or before the oldest input that a reset could read.
 	DropPartial DropReason = "partial-window"
 )
 

@@ -64,6 +64,25 @@ func (w *Windows) PartialUntil(began int64) int64 {
 	return began + max(w.GapMS, w.BeforeMS, w.AfterMS)
 }
 
+// Reach returns the last millisecond of the last window that contains an event time. A session can grow beyond it.
+func (w *Windows) Reach(eventTime int64) int64 {
+	switch {
+	case w.Calendar != nil:
+		return w.Calendar.Window(eventTime).End - 1
+	case w.AdvanceMS > 0:
+		return eventTime - eventTime%w.AdvanceMS + w.SizeMS - 1
+	}
+	return w.PartialUntil(eventTime) + w.SizeMS
+}
+
+// AcceptsUntil returns the greatest partition time at which a record with an event time isn't late.
+func (w *Windows) AcceptsUntil(eventTime int64) int64 {
+	if isFixed := w.Calendar != nil || w.AdvanceMS > 0; isFixed {
+		return w.Reach(eventTime) + w.GraceMS
+	}
+	return eventTime + w.GraceMS
+}
+
 // GracesOf returns a checksum of all grace periods in a plan, or 0 if there are none. A committed watermark is valid
 // only for the grace periods it was computed with, so tasks checkpoint this checksum. grace.go in package deploy has an
 // example.

@@ -108,6 +108,22 @@ func (c Case) addsOnlyOperators(known bool) (found bool) {
 	return found
 }
 
+// AfterReset returns the case without the windows that an app leaves out because its input was truncated. first is the
+// manifest that the app has recorded after its reset.
+func (c Case) AfterReset(first *deploy.Manifest) Case {
+	c.Program = slices.Clone(c.Program)
+	began := first.Deployment().Began
+	for id := range c.Program {
+		c.Program[id].CompleteFrom = 0
+		for _, s := range first.Stores {
+			if at, found := began[s.Name]; found && s.Operator == stepName(id) {
+				c.Program[id].CompleteFrom = s.Windows.PartialUntil(at) + 1
+			}
+		}
+	}
+	return c
+}
+
 // Has reports whether Build includes a step.
 func (c Case) Has(step int) bool { return !c.Former || !c.added()[step] }
 

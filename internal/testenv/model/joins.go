@@ -104,7 +104,7 @@ func (n *node) joinStreams() func(int, Record) {
 		}
 		k := kept{Record: r}
 		closes := r.Time + max(after, 0) + n.Grace + 1
-		if alone != "" {
+		if alone != "" && r.Time >= n.CompleteFrom {
 			k.alone = n.set(timer{at: n.closing(closes), rank: [3]int64{closes, r.Time, int64(port)}, key: r.Key, fire: func() {
 				n.emit(Record{Key: r.Key, Value: alone, Time: r.Time, created: true})
 			}})

@@ -93,6 +93,9 @@ type Step struct {
 	Before, After, Grace int64
 	Fold                 Fold
 	Windows              Windows
+	// CompleteFrom is set after a reset over truncated input. Windows that start earlier have no results, and neither
+	// do a join's earlier unmatched records.
+	CompleteFrom int64
 	// N is the length of a ranking.
 	N int
 	// Shares is an earlier Process whose store a Process uses, or 0.

@@ -140,6 +140,7 @@ func (a *windowed) emitWindow(key string, w Window) {
 	records := a.open[key][w]
 	switch {
 	case records == nil: // a longer session has replaced it
+	case w.Start < a.CompleteFrom:
 	case a.Op == Aggregate:
 		result := a.fold(records)
 		a.emit(Record{Key: key, Window: w, Value: result.Value, Time: result.Time, created: true})
@@ -180,7 +181,7 @@ func (a *windowed) addToSession(key string, r Record) {
 			continue
 		}
 		delete(a.open[key], w)
-		if !a.OnClose {
+		if !a.OnClose && w.Start >= a.CompleteFrom {
 			a.emit(Record{Key: key, Window: w, Time: w.End, created: true})
 		}
 	}

@@ -25,9 +25,8 @@ func (c *connection) app(id string) stream.Config {
 
 func appReset(c *connection) *cobra.Command {
 	var (
-		to          string
-		partial     []string
-		dryRun, yes bool
+		to                      string
+		dryRun, yes, acceptLost bool
 	)
 	cmd := &cobra.Command{
 		Use:   "reset APP",
@@ -40,7 +39,10 @@ output can appear twice. The command names these outputs and asks before it chan
 for the first record at or after it, or the end if there is none.
 
 An input that feeds state, such as a table or a count, is read from its start whatever --to says, so that
-the state is complete again. Name it with --partial if the state may lack the records before --to.
+the state is complete again.
+
+If an input has lost its oldest records, the app will leave out the windows that may be incomplete. If other
+results depend on records that retention or compaction has removed, the reset is refused.
 
 If a reset was interrupted, run the command again. The app does not start before the reset is complete.`,
 		Example: "  leat app reset orders --dry-run\n  leat app reset orders --to 2026-01-31",
@@ -51,24 +53,27 @@ If a reset was interrupted, run the command again. The app does not start before
 				return err
 			}
 			options.DryRun = dryRun
-			options.Partial = partial
-			return c.run(cmd, func(ctx context.Context, s *session) error { return s.resetApp(ctx, args[0], options, yes) })
+			return c.run(cmd, func(ctx context.Context, s *session) error {
+				cfg := s.app(args[0])
+				cfg.AcceptLostRecords = acceptLost
+				return s.resetApp(ctx, cfg, options, yes)
+			})
 		},
 	}
 	cmd.Flags().StringVar(&to, "to", "start", "where to read the inputs from: start, offset, time, or time ago")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
-	cmd.Flags().StringSliceVar(&partial, "partial", nil, "apply --to to this input `TOPIC` although it feeds state")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask, even if results are written again or state stays incomplete")
+	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "reset the app although its state can't be recomputed exactly")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask, even if results are written again")
 	return cmd
 }
 
 // resetApp resets an app. If that has consequences, it shows them and asks first.
-func (s *session) resetApp(ctx context.Context, app string, options admin.ResetOptions, yes bool) error {
+func (s *session) resetApp(ctx context.Context, cfg stream.Config, options admin.ResetOptions, yes bool) error {
 	asked := false
 	if !options.DryRun && !yes {
 		dry := options
 		dry.DryRun = true
-		report, err := admin.Reset(ctx, s.app(app), dry)
+		report, err := admin.Reset(ctx, cfg, dry)
 		if err != nil {
 			return err
 		}
@@ -81,7 +86,7 @@ func (s *session) resetApp(ctx context.Context, app string, options admin.ResetO
 			asked = true
 		}
 	}
-	report, err := admin.Reset(ctx, s.app(app), options)
+	report, err := admin.Reset(ctx, cfg, options)
 	if err != nil && ctx.Err() != nil { // other commands end without an error then, but half a reset keeps the app from starting
 		return errors.New("the reset was interrupted: run it again")
 	} else if err != nil {
@@ -94,7 +99,7 @@ func (s *session) resetApp(ctx context.Context, app string, options admin.ResetO
 func printResetNotes(w io.Writer, report *admin.ResetReport) {
 	for _, in := range report.Inputs {
 		if in.Partition == 0 && len(in.Feeds) > 0 {
-			fmt.Fprintf(w, "note: topic %s feeds the state of %s, so --to applies to it only with --partial\n", in.Topic, strings.Join(in.Feeds, ", "))
+			fmt.Fprintf(w, "note: topic %s feeds the state of %s, so --to doesn't apply to it\n", in.Topic, strings.Join(in.Feeds, ", "))
 		}
 	}
 	printWarnings(w, report.Warnings())
@@ -144,7 +149,7 @@ func (s *session) refuseState(ctx context.Context, groups []string) error {
 	for _, group := range groups {
 		// Other errors are of groups that are not apps, or appear again when the group is deleted.
 		if manifest, err := plantopic.ReadManifest(ctx, s.Client, group); manifest != nil || errors.Is(err, deploy.ErrManifest) {
-			refused = append(refused, fmt.Errorf("group %q belongs to a stream app that has state: run `leat app reset %s` first to delete it", group, group))
+			refused = append(refused, fmt.Errorf("group %q belongs to a stream app that has state: run `leat app reset %s --accept-lost-records` first to delete it", group, group))
 		}
 	}
 	return errors.Join(refused...)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -67,6 +68,27 @@ func (l *leat) refused(want string, args ...string) {
 	}
 }
 
+// deleteOneRecord deletes the first record of one of a topic's two partitions.
+func (l *leat) deleteOneRecord(topic string) {
+	l.t.Helper()
+	c, err := client.New(client.Config{Bootstrap: strings.Split(l.addr, ",")})
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	defer c.Close()
+	p := client.Partition{Topic: topic}
+	end, err := c.ListOffset(l.t.Context(), p, client.LatestOffset)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	if end == 0 {
+		p.Partition = 1
+	}
+	if err := c.DeleteRecords(l.t.Context(), map[client.Partition]int64{p: 1}); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
 func TestApp(t *testing.T) {
 	t.Parallel()
 	l := newLeat(t)
@@ -122,13 +144,15 @@ func TestApp(t *testing.T) {
 	}
 	l.refused("to topic "+in+"-counts: use --yes", "app", "reset", id)
 	l.refused("will write results again", "app", "reset", id, "--to", "100") // the count needs all records
-	l.refused("state of words will lack the first records", "app", "reset", id, "--to", "100", "--partial", in)
-	l.refused("not an input", "app", "reset", id, "--partial", "other", "--yes")
-	done := l.run("", "app", "reset", id, "--yes")
+	l.deleteOneRecord(in)
+	l.refused("topic "+in+` has lost its oldest records, so `, "app", "reset", id, "--yes")
+	l.refused(`store "words"`, "app", "reset", id, "--yes")
+	l.refused("repeat the reset with --accept-lost-records", "app", "reset", id, "--dry-run")
+	done := l.run("", "app", "reset", id, "--yes", "--accept-lost-records")
 	if !strings.Contains(done, "is reset") {
 		t.Errorf("reset says\n%s", done)
 	}
-	if app := l.describeApp(id); app.Lag != 3 || app.State != "stopped" {
+	if app := l.describeApp(id); app.Lag != 2 || app.State != "stopped" {
 		t.Errorf("after the reset: %+v", app)
 	}
 	topics := l.run("", "topic", "list")

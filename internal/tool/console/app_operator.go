@@ -96,7 +96,7 @@ var dropReasons = map[plan.DropReason]dropReason{
 	plan.DropNullKey:     {Name: "No key", Severity: warning, Advice: "The operator needs a key. Set one in the producer, or use `GroupBy`."},
 	plan.DropNullValue:   {Name: "No value", Advice: "The operator needs a value, so it leaves out tombstones."},
 	plan.DropProvisional: {Name: "Provisional", Advice: "The result of a window that was still open. Operators with state wait for the final one."},
-	plan.DropPartial:     {Name: "Partial window", Advice: "Their window had begun before a deploy added the operator, so they would lack records."},
+	plan.DropPartial:     {Name: "Partial window", Advice: "Their window had begun before a deploy added the operator, or before the oldest input that a reset could read, so they would lack records."},
 	plan.DropDuplicate:   {Name: "Duplicate", Advice: "A record with the same key had passed shortly before."},
 	plan.DropUnmatched:   {Name: "Unmatched", Advice: "The other side had nothing for their key. To keep them, use a left or outer join, or let them wait longer."},
 }

@@ -52,6 +52,8 @@ type life struct {
 	partitions int32
 	// mixed is set once the outputs have results that a run of the present program over the whole input would not write.
 	mixed bool
+	// truncated is set once a move has left processed input behind.
+	truncated bool
 
 	step    count
 	began   time.Time

@@ -144,6 +144,7 @@ func move(l *life) {
 	l.createTopics() // those that only another version of the program uses
 	l.countFromNow(results)
 	l.mixed = l.mixed || !whole
+	l.truncated = l.truncated || !whole
 	l.write()
 	l.startAll()
 }

@@ -254,7 +254,13 @@ func (l *life) startOver(offset int64) {
 	}
 	options := admin.ResetOptions{Offset: offset, DryRun: true}
 	unchanged := l.unchanged()
-	announced, err := admin.Reset(l.t.Context(), l.config("dry-run", newLine(0)), options)
+	dryRun := l.config("dry-run", newLine(0))
+	announced, err := admin.Reset(l.t.Context(), dryRun, options)
+	if l.truncated && err != nil && says(err, "has lost its oldest records") {
+		l.refused(err)
+		dryRun.AcceptLostRecords = true
+		announced, err = admin.Reset(l.t.Context(), dryRun, options)
+	}
 	l.must(err)
 	unchanged()
 	l.say("announced: %+v", *announced)
@@ -264,6 +270,7 @@ func (l *life) startOver(offset int64) {
 
 	options.DryRun = false
 	l.must(l.command("reset", 8, func(ctx context.Context, cfg stream.Config) error {
+		cfg.AcceptLostRecords = dryRun.AcceptLostRecords
 		_, err := admin.Reset(ctx, cfg, options)
 		return err
 	}))
@@ -293,6 +300,9 @@ func (l *life) startOver(offset int64) {
 	}
 	l.write()
 	l.startAll()
+	if manifest := l.manifest(); l.truncated && manifest != nil {
+		l.program = l.program.AfterReset(manifest)
+	}
 }
 
 func (l *life) inputsHaveGrown() bool {

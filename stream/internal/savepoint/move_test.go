@@ -83,7 +83,10 @@ func TestMoveKeepsTheResults(t *testing.T) {
 			dir := old.save(admin.SaveOptions{Retire: true})
 			c.mirror(old, out.Name)
 			c.restore(dir)
-			planned := get(admin.Reset(c.Context(), c.config, admin.ResetOptions{DryRun: true}))(c)
+			c.wantError(c.tryReset(0), "topic in has lost its oldest records")
+			accepting := c.config
+			accepting.AcceptLostRecords = true
+			planned := get(admin.Reset(c.Context(), accepting, admin.ResetOptions{DryRun: true}))(c)
 			c.wantError(errors.New(strings.Join(planned.Warnings(), "\n")), "will lack the first records of topic in")
 		},
 		"with a mirror": func(old, c *cluster) {

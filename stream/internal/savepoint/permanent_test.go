@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-const acceptReset = "run the program with --reset --accept-lost-records"
+const acceptReset = "repeat the reset with --accept-lost-records"
 
 // resetAccepting follows the advice acceptReset, and returns the reset's warnings.
 func (c *cluster) resetAccepting(top *topology.Topology) string {

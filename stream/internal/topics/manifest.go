@@ -219,6 +219,11 @@ func (m *Manager) judge(ctx context.Context, found [][]byte, commits deploy.Comm
 		}
 	}
 	mine.Succeed(old, commits)
+	if admitted {
+		if err := m.leaveOutTruncated(ctx, old, mine, commits); err != nil {
+			return v, err
+		}
+	}
 	if err := m.noteRecreation(ctx, old, mine); err != nil {
 		return v, err
 	}

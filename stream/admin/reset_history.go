@@ -1,0 +1,100 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// findInexact fills in [ResetReport.Inexact].
+func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic, committed plantopic.Offsets) error {
+	if r.manifest == nil {
+		return nil
+	}
+	var reread []string
+	for _, in := range r.report.Inputs {
+		mayBeForgotten := in.From < 0 && !r.manifest.Continues(in.Topic) // the cluster expires unused offsets
+		if len(in.Feeds) > 0 || in.To < in.From || mayBeForgotten {
+			reread = append(reread, in.Topic)
+		}
+	}
+	reread = slices.Compact(reread)
+	losses, err := plantopic.ReadLosses(ctx, r.client, reread, committed.ByTopic())
+	if err != nil {
+		return err
+	}
+	for _, topic := range slices.Sorted(maps.Keys(losses)) {
+		loss := losses[topic]
+		gaps := slices.DeleteFunc(r.manifest.Gaps(map[string]deploy.Loss{topic: loss}), func(gap deploy.Gap) bool {
+			return !r.manifest.GetsRecordsOf(gap.Operator, reread)
+		})
+		if len(gaps) > 0 && !r.isIntact(ctx, topics[topic], committed) {
+			r.report.Inexact = append(r.report.Inexact, describeGaps(gaps))
+		}
+	}
+	return ctx.Err()
+}
+
+// isIntact reports whether a topic provably still has every record, as when compaction has had nothing to remove.
+// A topic that can't be read proves nothing. That is no error, because it must remain possible to reset its readers.
+func (r *reset) isIntact(ctx context.Context, topic *client.Topic, committed plantopic.Offsets) bool {
+	for _, p := range topic.All() {
+		saved := committed.Checkpoint(p)
+		wasCopied := saved.Provenance.Cut || saved.Input.Shift > 0 // a copy closes the gaps between offsets
+		if wasCopied || r.offsets[p].Offset > 0 {
+			return false
+		}
+		end, err := r.client.ListOffset(ctx, p, client.LatestOffset)
+		if err != nil {
+			return false
+		}
+		all := client.Peek{Topic: topic, Partition: p.Partition, To: end}
+		if gap, err := r.client.FirstGap(ctx, all, time.UnixMilli(math.MaxInt64)); err != nil || gap >= 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// describeGaps describes the gaps that one topic causes.
+func describeGaps(gaps []deploy.Gap) string {
+	var reasons, places []string
+	for _, gap := range gaps {
+		if !slices.Contains(reasons, gap.Why) {
+			reasons = append(reasons, gap.Why)
+		}
+		if gap.Store != "" {
+			places = append(places, fmt.Sprintf("store %q", gap.Store))
+		} else {
+			places = append(places, fmt.Sprintf("output %q", gap.Operator))
+		}
+	}
+	return fmt.Sprintf("%s, so %s can't be recomputed exactly, and wrong results may replace correct ones",
+		strings.Join(reasons, " and "), strings.Join(places, ", "))
+}
+
+// lostUntil returns [checkpoint.Provenance.LostUntil] for a partition that the app will read again from offset start.
+// last is the partition's commit before the reset.
+func lostUntil(last checkpoint.Commit, topic *client.Topic, start int64) int64 {
+	saved := last.Checkpoint
+	if start == 0 && !saved.Provenance.Cut {
+		return 0
+	}
+	isValid := last.Unreadable == nil && !last.SetByOthers() && !saved.IsForOtherTopic(topic.ID)
+	if !isValid || last.Offset < start { // all we know about the lost records is that they were written by now
+		return time.Now().UnixMilli()
+	}
+	if saved.Input.Clock == nil {
+		return saved.Provenance.LostUntil
+	}
+	return max(saved.Provenance.LostUntil, saved.Input.Clock.Time.Time)
+}

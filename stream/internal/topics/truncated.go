@@ -1,0 +1,110 @@
+package topics
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/watermark"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// leaveOutTruncated makes an app that was reset leave out the windows whose input is partly gone. The reset can't do
+// this itself, because only the program can read a record's event time.
+func (m *Manager) leaveOutTruncated(ctx context.Context, old, mine *deploy.Manifest, commits deploy.Commits) error {
+	lost := map[string][]deploy.Truncation{}
+	for _, sub := range m.plan.SubTopologies {
+		for _, source := range sub.Sources {
+			if source.Internal || source.Redrive || !mine.FeedsAddedWindows(old, source.Name) {
+				continue
+			}
+			found, err := m.truncations(ctx, &source, commits[source.Name])
+			if err != nil {
+				return fmt.Errorf("find the time from which topic %s is complete: %w", source.Name, err)
+			}
+			lost[source.Name] = found
+		}
+	}
+	for _, o := range mine.LeaveOutTruncated(old, lost) {
+		until := o.Windows.PartialUntil(mine.Deployment().Began[o.Store])
+		m.log.Warn().Str("operator", o.Name).Str("until", plan.TimeText(until)).
+			Msg("an input has lost its oldest records, so the windows that begin until this time are left out and keep their previous results")
+	}
+	return nil
+}
+
+// truncations describes the partitions of an input that a reset has rewound and that have lost their beginning.
+func (m *Manager) truncations(ctx context.Context, source *plan.Source, commits []checkpoint.Commit) (found []deploy.Truncation, err error) {
+	var rewound []client.Partition
+	for i, commit := range commits {
+		if commit.Checkpoint.Reset.FedState {
+			rewound = append(rewound, client.Partition{Topic: source.Name, Partition: int32(i)})
+		}
+	}
+	if len(rewound) == 0 {
+		return nil, nil
+	}
+	starts, err := m.client.ListOffsets(ctx, rewound, client.EarliestOffset, false)
+	if err != nil {
+		return nil, err
+	}
+	ends, err := m.client.ListOffsets(ctx, rewound, client.LatestOffset, true)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range rewound {
+		provenance := commits[p.Partition].Checkpoint.Provenance
+		if starts[p] == 0 && !provenance.Cut {
+			continue
+		}
+		retained, err := m.oldestTime(ctx, source, p, starts[p], ends[p])
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, deploy.Truncation{LostUntil: cmp.Or(provenance.LostUntil, plan.NoTime), Retained: retained})
+	}
+	return found, nil
+}
+
+// oldestTime returns [deploy.Truncation.Retained] for a partition.
+//
+// Whether a record was late depends on the records before it, which are gone. The very first record may be a straggler
+// from hours earlier, so this takes the greatest time in a sample of the oldest records. The windows that the sample
+// covers won't be recomputed, which is why it is only a small share of the partition.
+func (m *Manager) oldestTime(ctx context.Context, source *plan.Source, p client.Partition, start, end int64) (int64, error) {
+	const (
+		share  = 20
+		fewest = 2
+		most   = 10_000
+	)
+	left := min(max((end-start)/share, fewest), most)
+	codec := source.NewCodec(m.plan.Registry)
+	clock := watermark.NoRecords
+	err := m.client.ReadRange(ctx, p, start, end, true, func(r *plan.Record) error {
+		eventTime, moves, err := codec.Time(r)
+		if errors.Is(err, plan.ErrTemporary) {
+			return err
+		}
+		if err != nil || !moves { // the task will apply the source's error policy
+			return nil
+		}
+		clock, _ = clock.After(eventTime, r.Timestamp, source.Guards)
+		left--
+		if left == 0 {
+			return io.EOF
+		}
+		return nil
+	})
+	if _, unreadable := errors.AsType[*client.UnreadableError](err); unreadable { // the task will report or skip the batch
+		err = nil
+	}
+	if clock.Time == plan.NoTime {
+		return plan.NoTime, err
+	}
+	return clock.Time + source.DisorderMS, err
+}
