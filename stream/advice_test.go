@@ -119,7 +119,10 @@ var remedies = map[string]func(a *advised){
 			})
 		}
 		idle := func(cfg *stream.Config) { cfg.IdleTimeout = 200 * time.Millisecond }
-		app := a.start(program(time.Minute), idle)
+		app := a.start(program(time.Minute), func(cfg *stream.Config) {
+			idle(cfg)
+			drainsPatiently(cfg)
+		})
 		a.produce(a.in, valueFrom(5, "k", ""), valueFrom(15, "k", ""), valueFrom(55, "k", ""), valueFrom(85, "k", ""))
 		await.True(a.t, "the later windows have the watermark", func() bool {
 			for _, o := range must(plantopic.ReadOffsets(a.t.Context(), a.client, a.prefix+"app"))(a.t) {
@@ -129,9 +132,9 @@ var remedies = map[string]func(a *advised){
 			}
 			return false
 		})
-		a.says(a.start(program(0), nil).wait(), "whose grace has become shorter", "stop the app, and run the former program with --drain")
+		compared := must(admin.ComparePlan(a.t.Context(), program(0), a.appConfig()))(a.t)
+		a.says(errors.New(compared.String()), "whose grace has become shorter", "until the running processes have drained and stopped")
 		app.stopped()
-		a.drain(program(time.Minute))
 		a.start(program(0), idle)
 		a.counts.reach(a.results, 3, "all")
 	},

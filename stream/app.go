@@ -97,6 +97,9 @@ func (a *App) onState(from, to State) {
 
 // Run runs the App until ctx ends, or until it has drained with Config.Drain. Then it commits, which may take up to 30
 // seconds, leaves the group and returns nil. After an error, records that were not committed are processed again at the next start.
+//
+// Unless it is paused, the app's last process first finishes the records in flight, as Config.Drain does. It gives up
+// after 3 seconds without progress, or 15 seconds in total.
 func (a *App) Run(ctx context.Context) error {
 	if !a.ran.CompareAndSwap(false, true) {
 		return ErrRunAgain
@@ -187,6 +190,9 @@ func (a *App) run(ctx context.Context) (err error) {
 	case err = <-a.monitor.Fatal():
 	}
 	a.monitor.SetState(Stopping)
+	if err == nil {
+		err = a.drainAtStop(p)
+	}
 	p.member.Stopping()
 	return err
 }

@@ -159,7 +159,7 @@ type Config struct {
 	// Drain prepares the deploy of a topology that removes an operator in which records wait. The app finishes the records in its
 	// repartition topics, asynchronous calls and sinks, and then Run returns nil. It reads only as much input as these need for their
 	// order, so the results are the same as without a drain. It does not wait for timers and windows. Stop all other processes of
-	// the app first.
+	// the app first. You need Drain only if the last process has crashed, or has given up its own drain, see [App.Run].
 	Drain bool
 
 	// AcceptLostRecords lets the app continue after records of its internal topics were lost, or records
@@ -228,6 +228,8 @@ type tuning struct {
 	Now func() time.Time
 	// DiskTimeout is the time that tasks wait for free space, and StopTimeout limits the last commit.
 	DiskTimeout, StopTimeout time.Duration
+	// DrainPatience is how long the drain at a stop may make no progress. In total, it may take half of StopTimeout.
+	DrainPatience time.Duration
 	// AcceptableLag is the number of changelog records that a copy of a task's state may lack to count as caught up. A task
 	// moves at once to a process that has caught up. Any other process restores the state first.
 	AcceptableLag int64
@@ -239,6 +241,7 @@ type tuning struct {
 
 var defaultTuning = tuning{
 	Now: time.Now, DiskTimeout: 10 * time.Minute, StopTimeout: 30 * time.Second, AcceptableLag: 10_000, WarmUps: 2, Patience: symptom.DefaultPatience,
+	DrainPatience: 3 * time.Second,
 }
 
 // LoadProperties reads how to connect from a client.properties file of Apache Kafka. It sets Bootstrap, TLS, SASL and SchemaRegistry.

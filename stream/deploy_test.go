@@ -105,14 +105,19 @@ func TestDeployKeepsUnfinishedRecords(t *testing.T) {
 	after := planOf(t, func(from func(string) texts) { from(in).To(textTopic(out)) })
 	all := []string{"call", "db", "spread"}
 
-	app := c.start(before, nil)
+	app := c.start(before, func(cfg *stream.Config) { stream.Tune(cfg).DrainPatience = 200 * time.Millisecond })
 	app.reach(stream.Running)
-	if got := c.losses(after, "the app is running"); !slices.Equal(got, all) {
-		t.Errorf("while the app runs, the plan is refused for %q", got)
+	compared := must(admin.ComparePlan(t.Context(), after, c.appConfig()))(t)
+	if !compared.Compatible() || strings.Count(compared.String(), "have drained and stopped") != len(all) {
+		t.Errorf("while the app runs, the comparison is:\n%s", compared)
 	}
+	successor := c.startWaiting(after)
 	c.produce(in, keyed(0, 10)...)
 	c.awaitOffset(in, 10)
-	app.stopped()
+	app.stopped() // its drain makes no progress
+	if err := successor.wait(); !strings.Contains(fmt.Sprint(err), "--drain") || len(c.manifests()) != 1 {
+		t.Fatalf("the waiting process ended with %v, and the app has %d plans", err, len(c.manifests()))
+	}
 	if got := c.losses(after, "unfinished records wait"); !slices.Equal(got, all) {
 		t.Errorf("after the stop, the plan is refused for %q", got)
 	}
@@ -182,7 +187,7 @@ func TestDrainReadsOnlyTheInputThatRecordsNeed(t *testing.T) {
 	c.produce(orders, row("tea", "order", 5))
 	app := c.start(p, func(cfg *stream.Config) { cfg.OrderDelay = time.Hour })
 	c.awaitOffset(orders, 1)
-	app.stopped()
+	app.stoppedWithoutDrain()
 	c.produce(orders, row("tea", "order", 6))
 	c.produce(prices, row("tea", "3", 4), row("tea", "4", 6))
 	c.drain(p)

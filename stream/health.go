@@ -23,7 +23,7 @@ const (
 	Restoring = report.Restoring
 	// Running means that all tasks of this process run.
 	Running = report.Running
-	// Stopping means that the App makes its last commit.
+	// Stopping means that the App finishes the records in flight and makes its last commit.
 	Stopping = report.Stopping
 	// Stopped means that Run has returned without an error.
 	Stopped = report.Stopped

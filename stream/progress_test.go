@@ -44,7 +44,7 @@ func TestClockWaitsForBacklogAfterRestart(t *testing.T) {
 	app := c.start(p, func(*stream.Config) {})
 	newCounts().reach(c.reader(totals), 1, "all")
 	time.Sleep(1200 * time.Millisecond) // a punctuation that must do nothing
-	app.stopped()
+	app.stoppedWithoutDrain()
 
 	released.Store(true)
 	app = c.start(p, func(*stream.Config) {})

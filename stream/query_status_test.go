@@ -56,8 +56,9 @@ func TestStatusWithoutConfiguration(t *testing.T) {
 	last := func(_, v string) string { return v } // a count would get partial aggregates, and have no hot key
 	s.GroupBy("by", strings.ToUpper).Window(topology.Tumbling(time.Second)).Reduce("n", last, topology.AnyOrder())
 	built := must(top.Build())(t)
-	c.start(built, nil)
-	c.start(built, nil)
+	for range 2 {
+		defer c.start(built, nil).stoppedWithoutDrain() // the call never returns
+	}
 	processes := c.processes(2)
 	ports := portClient(t, status.Credentials{})
 	record := func(value string, at int64) plan.Record {

@@ -54,10 +54,26 @@ func (m *Manifest) Places() (places []Place) {
 	return places
 }
 
+// DrainablePlaces returns the places that a drain empties.
+func (m *Manifest) DrainablePlaces() []Place {
+	return slices.DeleteFunc(m.Places(), func(p Place) bool { return !p.Drains() })
+}
+
 // Abandons reports whether the new plan does not continue with the contents of a place.
 func (d Difference) Abandons(p Place) bool {
 	dropsContents := d.Class == Orphaned || d.Class == Incompatible || d.forgetsWaiting
 	return dropsContents && !d.movesWaiting && slices.Contains(d.Topics, p.Topic)
+}
+
+// CanAwaitDrain reports whether a drain of the old program is all that a difference needs to abandon a place safely.
+func (d Difference) CanAwaitDrain(p Place) bool {
+	return p.Drains() && d.Class != Incompatible && d.noDrain == "" && !d.Dropped
+}
+
+// AwaitsDrain tells the user that a place will be checked after the old processes have left.
+func (d *Difference) AwaitsDrain(p Place) {
+	d.What += fmt.Sprintf("; the program will wait until the running processes have drained and stopped, "+
+		"and will refuse to start if records remain in %s", p)
 }
 
 // neverEmpties reports whether records can wait in a store for as long as its operator has input. In contrast, a drain

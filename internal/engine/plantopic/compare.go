@@ -22,6 +22,8 @@ type CompareOptions struct {
 // Compare compares the plan of a program with the one that its app ran last, or nil. Unlike [deploy.NewComparison], it asks the cluster
 // what is left of the earlier plan. It removes from that what was deleted, and refuses a plan that would abandon waiting records.
 func Compare(ctx context.Context, c *client.Client, running, program *deploy.Manifest, o CompareOptions) (*deploy.Comparison, error) {
+	// The running processes still have the structure from before any topics were deleted.
+	restructures := running != nil && running.Structure() != program.Structure()
 	if running != nil {
 		// This check comes first, so that forgetDeleted notices every deletion by a prune that has just finished.
 		if err := checkNotPruning(ctx, c, program); err != nil {
@@ -32,7 +34,7 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 		}
 	}
 	compared := deploy.NewComparison(running, program)
-	err := settleDifferences(ctx, c, compared, o)
+	err := settleDifferences(ctx, c, compared, o, restructures)
 	if err == nil {
 		err = findRedriven(ctx, c, compared)
 	}
@@ -41,19 +43,17 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 }
 
 // settleDifferences decides about the differences that depend on the offsets and the records of the app.
-func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.Comparison, o CompareOptions) (err error) {
+func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.Comparison, o CompareOptions, restructures bool) (err error) {
 	running := compared.Running
 	if len(compared.Differences) == 0 {
 		return nil
 	}
 	deploy.DropFields(compared.Differences, o.DropFields)
-	runs := false
+	former := formerStopped
 	if !o.Admitted {
-		group, err := c.DescribeGroup(ctx, running.App)
-		if err != nil && !errors.Is(err, client.ErrUnknownGroup) {
+		if former, err = findFormer(ctx, c, running.App, restructures); err != nil {
 			return err
 		}
-		runs = err == nil && len(group.Members) > 0
 	}
 	var commits deploy.Commits
 	if slices.ContainsFunc(compared.Differences, deploy.Difference.NeedsCommits) {
@@ -72,11 +72,41 @@ func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.C
 	}
 	for i := range compared.Differences {
 		compared.Differences[i].Rereads(running.App, commits)
-		if !runs {
+		if former == formerStopped {
 			compared.Differences[i].Resumes(commits)
 		}
 	}
-	return findLosses(ctx, c, running, compared.Differences, runs)
+	return findLosses(ctx, c, running, compared.Differences, former)
+}
+
+// formerProgram says what a new program can expect from the processes of the old one.
+type formerProgram int
+
+const (
+	// formerStopped means that the old program can commit nothing more.
+	formerStopped formerProgram = iota
+	// formerWillDrain means that the old program will try to drain before the group admits the new one.
+	formerWillDrain
+	// formerRuns means that the new program would get tasks without a drain.
+	formerRuns
+)
+
+// findFormer looks at the app's group. restructures says whether the group will keep the new program waiting.
+func findFormer(ctx context.Context, c *client.Client, app string, restructures bool) (formerProgram, error) {
+	group, err := c.DescribeGroup(ctx, app)
+	if errors.Is(err, client.ErrUnknownGroup) {
+		return formerStopped, nil
+	}
+	if err != nil || len(group.Members) == 0 {
+		return formerStopped, err
+	}
+	// Only a process with all tasks drains, and a static member keeps its tasks after it has stopped.
+	isStatic := func(m client.GroupMember) bool { return m.InstanceID != "" }
+	lastGetsAllTasks := len(group.Members) == 1 || !slices.ContainsFunc(group.Members, isStatic)
+	if restructures && lastGetsAllTasks {
+		return formerWillDrain, nil
+	}
+	return formerRuns, nil
 }
 
 // areEmpty reports whether the stores among some places have no records, and the other places no unread ones.
@@ -169,8 +199,9 @@ func ReadCommits(ctx context.Context, c *client.Client, app string, final bool) 
 }
 
 // findLosses makes those differences incompatible that abandon a place of the old plan in which records wait. While the old
-// program runs, that is true of every place: it may be empty now, but not at the moment when the program stops.
-func findLosses(ctx context.Context, c *client.Client, old *deploy.Manifest, differences []deploy.Difference, running bool) error {
+// program runs, that is true of every place: it may be empty now, but not at the moment when the program stops. The exception is
+// a place that the old program will drain. The new program checks that place when it compares the plans again after its admission.
+func findLosses(ctx context.Context, c *client.Client, old *deploy.Manifest, differences []deploy.Difference, former formerProgram) error {
 	first := func(p deploy.Place) int {
 		return slices.IndexFunc(differences, func(d deploy.Difference) bool { return d.Abandons(p) })
 	}
@@ -184,9 +215,11 @@ func findLosses(ctx context.Context, c *client.Client, old *deploy.Manifest, dif
 	}
 	for _, p := range abandoned {
 		switch d := &differences[first(p)]; {
+		case former == formerWillDrain && d.CanAwaitDrain(p):
+			d.AwaitsDrain(p)
 		case slices.Contains(waiting, p):
 			d.Loses(p, "unfinished records wait in it")
-		case running && d.Class != deploy.Incompatible:
+		case former != formerStopped && d.Class != deploy.Incompatible:
 			d.Loses(p, "the app is running and can leave unfinished records in it (a process counts until its session ends)")
 		}
 	}

@@ -47,3 +47,20 @@ func ReadIntent(ctx context.Context, c *client.Client, app string) (intent Inten
 	})
 	return intent, at, err
 }
+
+// AnnounceStop records that a member of the app's group is stopping, and returns the members that have announced their
+// stop before it. Announcements matter only for seconds, so they share one key and compaction removes them.
+func AnnounceStop(ctx context.Context, c *client.Client, app, member string, now time.Time) (earlier []string, err error) {
+	key := intentKey(app) + "/stopping"
+	if err := Write(ctx, c, app, key, []byte(member), now); err != nil {
+		return nil, err
+	}
+	announced, _, err := Values(ctx, c, app, key, 0)
+	for _, id := range announced {
+		if string(id) == member {
+			break
+		}
+		earlier = append(earlier, string(id))
+	}
+	return earlier, err
+}

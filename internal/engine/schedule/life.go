@@ -35,14 +35,29 @@ func (w *World) restart(change func(*app)) {
 	}
 }
 
-// Drain stops the first app, lets it drain, and starts it as usual.
+// Drain lets the first app drain, and restarts it as usual.
 func (w *World) Drain() {
 	w.drain()
 	w.restart(func(a *app) { a.cluster.Drain = false })
 }
 
+// beginDrain switches a single process to draining, as its stop does. Several processes restart, as for Config.Drain.
+func (w *World) beginDrain() {
+	a := w.apps[0]
+	if slices.ContainsFunc(w.processes, func(p *process) bool { return p.app == a && p != a.leader }) {
+		w.restart(func(a *app) { a.cluster.Drain = true })
+		return
+	}
+	for _, k := range a.leader.workers {
+		k.commit()
+		w.fail(k.BeginDrain(background))
+	}
+	a.cluster.Drain = true
+	a.leader.Drain = true
+}
+
 func (w *World) drain() {
-	w.restart(func(a *app) { a.cluster.Drain = true })
+	w.beginDrain()
 	a := w.apps[0]
 	for rounds := w.random.IntN(40); rounds > 0 && w.err == nil; rounds-- {
 		w.Round()

@@ -27,6 +27,17 @@ const (
 	noHorizon = math.MaxInt64
 )
 
+// BeginDrain makes the task behave as if it had been created with Config.Drain. If the task has already started, the
+// owner must call [Task.Rewind] next.
+func (t *Task) BeginDrain() {
+	t.drain.active = true
+	t.merge.draining = true
+	for _, s := range t.sources {
+		// The checkpoint may be from an interrupted drain. Withdrawing its request would move the app's horizon back.
+		t.drain.wanted = max(t.drain.wanted, s.committed.Work.WantedHorizon)
+	}
+}
+
 // resetHorizon returns to the horizon with which a task starts.
 func (d *drain) resetHorizon() {
 	d.horizon = noHorizon

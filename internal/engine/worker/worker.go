@@ -37,6 +37,7 @@ type Worker struct {
 	producer  Producer // nil if the next step has to replace it
 	tasks     []*Task  // ordered by id
 	slicesRun int      // number of time slices so far; it chooses the next task
+	draining  bool     // set by BeginDrain
 
 	state      State
 	stateUntil time.Time       // when the worker can return to Normal
@@ -203,6 +204,21 @@ func (w *Worker) Punctuate(ctx context.Context) error { return w.attempt(ctx, w.
 
 // Commit commits now, instead of at NextCommit. It handles errors as Step does.
 func (w *Worker) Commit(ctx context.Context) error { return w.attempt(ctx, w.commitDue) }
+
+// BeginDrain returns the tasks to their last commit, from where they continue as if Config.Drain were set. Their stores
+// stay open. It handles errors as Step does.
+func (w *Worker) BeginDrain(ctx context.Context) error {
+	w.draining = true
+	return w.attempt(ctx, func() error {
+		for _, t := range w.tasks {
+			if t.phase != opening {
+				t.Operators.BeginDrain()
+			}
+		}
+		w.rewind()
+		return nil
+	})
+}
 
 // AtRest reports whether all tasks run, and are at rest after the end of their input. See [task.Task.AtRest].
 func (w *Worker) AtRest() bool {

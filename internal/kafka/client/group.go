@@ -92,6 +92,13 @@ func (c *Client) NewGroup(cfg GroupConfig) *Group {
 	return g
 }
 
+// MemberID returns the ID that the group has given to this member, or "" if it has none.
+func (g *Group) MemberID() string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.member
+}
+
 // Rejoin requests a new assignment, for example because topics have changed.
 func (g *Group) Rejoin() {
 	select {

@@ -38,7 +38,8 @@ func (l *life) planUnchanged() (check func()) {
 	}
 }
 
-// roll replaces one process after the other. The error is the refusal of the first new one.
+// roll replaces one process after the other. The error is the new program's refusal. That comes either at once, or after
+// the last old process has left records in flight. In the second case, the old program is started again.
 func (l *life) roll(next generate.Case) error {
 	former := slices.Clone(l.processes)
 	unchanged := l.planUnchanged()
@@ -51,13 +52,37 @@ func (l *life) roll(next generate.Case) error {
 			l.t.Fatal(err)
 		}
 		l.write()
-		l.stop(old)
+		if i < len(former)-1 {
+			l.stop(old)
+		}
 	}
-	l.program = next
-	l.await("the new processes run", func() bool {
-		return !slices.ContainsFunc(l.processes, func(p *process) bool { return p.State() != stream.Running })
+	last := former[len(former)-1]
+	l.checkProcesses()
+	l.forget(last)
+	successors := l.processes
+	l.processes = nil // from now on, they may end by themselves
+	l.stop(last)
+	l.await("the new processes run or have ended", func() bool {
+		return !slices.ContainsFunc(successors, func(p *process) bool { return !p.ended() && p.State() != stream.Running })
 	})
-	return nil
+	if !slices.ContainsFunc(successors, (*process).ended) {
+		l.processes = successors
+		l.program = next
+		return nil
+	}
+	for _, p := range successors {
+		l.await(p.name+" is refused", p.ended)
+		if !says(p.err, "unfinished records wait") || !says(p.err, "--drain") {
+			l.t.Fatalf("%s has ended by itself: %v", p.name, p.err)
+		}
+	}
+	l.refused(successors[0].err)
+	unchanged()
+	l.expire()
+	for _, old := range former {
+		l.start(old.dir)
+	}
+	return successors[0].err
 }
 
 var (

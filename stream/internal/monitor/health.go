@@ -62,3 +62,15 @@ func (m *Monitor) taskHealth(id plan.TaskID) report.TaskHealth {
 	}
 	return t
 }
+
+// RestoredOffsets returns the number of changelog offsets that the restores in progress have applied.
+func (m *Monitor) RestoredOffsets() (sum int64) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, stores := range m.restores {
+		for _, restore := range stores {
+			sum += restore.Restored
+		}
+	}
+	return sum
+}

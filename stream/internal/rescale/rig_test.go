@@ -152,7 +152,11 @@ func (r *rig) start() (app *stream.App, stop func()) {
 			r.t.Error(err)
 		}
 	})
-	stop = func() { cancel(); running.Wait() }
+	stop = func() {
+		app.Pause() // prevents the drain, so that rescales find records in flight
+		cancel()
+		running.Wait()
+	}
 	r.t.Cleanup(stop)
 	return app, stop
 }

@@ -189,6 +189,15 @@ func (r *Runner) Rest() (wait func()) {
 	})
 }
 
+// BeginDrain runs [worker.Worker.BeginDrain].
+func (r *Runner) BeginDrain() (wait func()) {
+	return r.do(func() {
+		if err := r.worker.BeginDrain(r.context()); err != nil {
+			r.cfg.Monitor.Fail(err)
+		}
+	})
+}
+
 // Revoke commits and closes tasks.
 func (r *Runner) Revoke(ids []plan.TaskID) (wait func()) {
 	return r.do(func() {

@@ -173,7 +173,11 @@ func (c *cluster) start(top *topology.Topology) *process {
 	ctx, cancel := context.WithTimeout(context.Background(), await.Timeout)
 	ended := make(chan error, 1)
 	go func() { ended <- app.Run(ctx); cancel() }()
-	p := &process{app, ctx, sync.OnceValue(func() error { cancel(); return <-ended })}
+	p := &process{app, ctx, sync.OnceValue(func() error {
+		app.Pause() // prevents the drain, so that savepoints find records in flight
+		cancel()
+		return <-ended
+	})}
 	c.Cleanup(func() { _ = p.stop() })
 	return p
 }

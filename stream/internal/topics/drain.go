@@ -59,3 +59,40 @@ func (m *Manager) lookAtDrain(ctx context.Context) (waiting []deploy.Place, hori
 	waiting, drained = s.Drained(manifest)
 	return waiting, horizon, drained && ctx.Err() == nil, nil
 }
+
+// BeginDrain makes [Manager.MeasureProgress] continue as if Config.Drain were set. All tasks must already be draining.
+func (m *Manager) BeginDrain() {
+	m.drainBegun.Store(true)
+	m.Hurry()
+}
+
+func (m *Manager) isDraining() bool { return m.cfg.Drain || m.drainBegun.Load() }
+
+// InFlight describes the records that a drain has yet to finish.
+type InFlight struct {
+	// Places are the places that have such records.
+	Places []deploy.Place
+	// Progress is a sum of offsets that changes when the app reads a record or finishes a call.
+	Progress int64
+}
+
+// InFlight looks for records in flight, in the same way as the start of a changed program does.
+func (m *Manager) InFlight(ctx context.Context) (InFlight, error) {
+	places := m.Manifest().DrainablePlaces()
+	s, err := m.cfg.Poller.Ends(ctx, deploy.TopicsOf(places))
+	if err != nil {
+		return InFlight{}, err
+	}
+	found := InFlight{Places: plantopic.InspectPlaces(ctx, m.client, s, places).Waiting(places)}
+	for _, partitions := range s.Topics {
+		for _, p := range partitions {
+			found.Progress += p.Committed + max(p.Committed, p.Checkpoint.Input.ReadUntil())
+		}
+	}
+	for _, topic := range deploy.TopicsOf(places) {
+		for _, end := range s.Ends(topic) {
+			found.Progress += end
+		}
+	}
+	return found, ctx.Err()
+}

@@ -132,7 +132,7 @@ func (m *Manager) MeasureProgress(ctx context.Context, limits progress.Limits, c
 // input has ended, draws other conclusions than they do, and keeps to itself.
 func (t *meter) role() (shares, leads bool) {
 	owned, all := t.monitor.Owned(), t.Layout().Tasks
-	shares = len(owned) > 0 && len(owned) < len(all) && !t.cfg.Drain && t.ending.Load() == 0
+	shares = len(owned) > 0 && len(owned) < len(all) && !t.isDraining() && t.ending.Load() == 0
 	return shares, shares && slices.Contains(owned, all[0])
 }
 
@@ -241,6 +241,7 @@ func (t *meter) observeLag(r *progress.Report) {
 func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 	layout := t.Layout()
 	ended := t.ending.Load() > 0
+	draining := t.isDraining()
 	t.signs.clear()
 	s, withLag, err := t.read(ctx, layout, probe)
 	t.measuredAt = time.Now()
@@ -250,12 +251,12 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 	r := &progress.Report{Program: t.program, From: t.identity, Topics: t.watched.sum.Load(), Progress: map[int]plan.Progress{}}
 	seen := s
 	horizon := int64(0)
-	if t.cfg.Drain && err == nil {
+	if draining && err == nil {
 		seen, horizon = s.Draining(t.plan, t.app)
 	}
 	for sub, tracker := range t.trackers {
 		tracker.Ended = ended
-		if p, ok := t.track(tracker, seen, horizon, err); ok {
+		if p, ok := t.track(tracker, seen, draining, horizon, err); ok {
 			r.Progress[sub] = p
 		}
 	}
@@ -330,7 +331,7 @@ func (t *meter) noticeAdded(s *progress.Snapshot, layout *assign.Layout) {
 }
 
 // track passes a snapshot, or the failure to read it, to the tracker of a sub-topology.
-func (m *Manager) track(tracker *progress.Tracker, s *progress.Snapshot, horizon int64, err error) (p plan.Progress, ok bool) {
+func (m *Manager) track(tracker *progress.Tracker, s *progress.Snapshot, draining bool, horizon int64, err error) (p plan.Progress, ok bool) {
 	if err == nil {
 		s, err = s.Select(tracker.Topics(), m.Layout().Partitions)
 	}
@@ -341,7 +342,7 @@ func (m *Manager) track(tracker *progress.Tracker, s *progress.Snapshot, horizon
 			m.log.Warn().Err(err).Msg("reading the offsets of the app failed; windows and ordered operators wait until it succeeds")
 		})
 		return p, false
-	case m.cfg.Drain:
+	case draining:
 		return tracker.ObserveDraining(s, horizon), true
 	}
 	return tracker.Observe(s), true

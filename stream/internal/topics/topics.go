@@ -81,8 +81,9 @@ type Manager struct {
 		Fresh(context.Context) (struct{}, error)
 		Close()
 	}
-	lookups chan struct{}
-	ending  atomic.Int32 // counts the calls of EndInput that have not resumed
+	lookups    chan struct{}
+	ending     atomic.Int32 // counts the calls of EndInput that have not resumed
+	drainBegun atomic.Bool  // set by BeginDrain
 	// Each of these has a lock. That of watched is taken first, and the others are never held together.
 	watched watched
 	ids     topicIDs

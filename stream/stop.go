@@ -1,0 +1,143 @@
+package stream
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/topics"
+)
+
+// The last process of an app drains at a clean stop, because the next program may lack an operator in which records
+// are in flight. The process stays in the group meanwhile, which keeps a waiting successor out.
+//
+// Nothing depends on this drain's success. Unfinished records stay where they are, and a successor that can't process
+// them refuses to start. So one rule covers failing operators, hung calls and an unreachable cluster: the process gives
+// up as soon as the drain stops making progress.
+
+// stopDrainInterval is how long the tasks run between two searches for records in flight.
+const stopDrainInterval = 50 * time.Millisecond
+
+// drainAtStop finishes the records in flight if this is the app's last process. It returns an error only if the app
+// fails meanwhile.
+func (a *App) drainAtStop(p *process) error {
+	if !p.topics.IsSettled() || a.cfg.Drain || len(p.topics.Manifest().DrainablePlaces()) == 0 {
+		return nil
+	}
+	ctx, giveUp := context.WithTimeout(context.Background(), a.cfg.tuning.StopTimeout/2)
+	defer giveUp()
+	d := &stopDrain{app: a, process: p, stalled: time.AfterFunc(a.cfg.tuning.DrainPatience, giveUp)}
+	defer d.stalled.Stop()
+
+	ended := make(chan error)
+	go func() { ended <- d.run(ctx) }()
+	select {
+	case err := <-a.monitor.Fatal():
+		giveUp()
+		<-ended
+		return err
+	case err := <-ended:
+		if err != nil {
+			a.monitor.Log.Warn().Err(err).Str("waiting", fmt.Sprint(d.inFlight.Places)).
+				Msg("the app stops without draining; its next start will finish any records in flight, or run it with --drain")
+		}
+		return nil
+	}
+}
+
+// stopDrain is the state of [App.drainAtStop].
+type stopDrain struct {
+	app     *App
+	process *process
+	// stalled ends the drain. Any progress resets it.
+	stalled *time.Timer
+	// inFlight and restored are the latest measurements of progress.
+	inFlight topics.InFlight
+	restored int64
+	// begun is set once the tasks have switched to draining.
+	begun bool
+}
+
+// run returns nil if this process has nothing more to drain. The workers may be paused afterwards.
+func (d *stopDrain) run(ctx context.Context) error {
+	p := d.process
+	isLast, err := p.member.AwaitLast(ctx, d.app.cfg.tuning.Now())
+	if err != nil || !isLast {
+		return err
+	}
+	sinks := p.topics.Manifest().SinkTopics()
+	needsTasks := func(place deploy.Place) bool { return !slices.Contains(sinks, place.Topic) }
+	for !d.app.Paused() {
+		if err := d.measure(ctx); err != nil || len(d.inFlight.Places) == 0 {
+			return err
+		}
+		// If another process has just left, its tasks arrive with the next assignment.
+		if len(p.member.Tasks()) == len(p.topics.Layout().Tasks) {
+			if !slices.ContainsFunc(d.inFlight.Places, needsTasks) {
+				return nil // the sinks catch up after the last commit, as at every stop
+			}
+			if err := d.resume(ctx); err != nil {
+				return err
+			}
+		}
+		if !pause.For(ctx, stopDrainInterval) {
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// measure looks for records in flight. It first pauses the workers and commits, so that the result stays true.
+func (d *stopDrain) measure(ctx context.Context) error {
+	if err := awaitWorkers(ctx, d.process.restWorkers); err != nil {
+		return err
+	}
+	inFlight, err := d.process.topics.InFlight(ctx)
+	if err != nil {
+		return err
+	}
+	restored := d.app.monitor.RestoredOffsets()
+	if inFlight.Progress != d.inFlight.Progress || restored != d.restored {
+		d.stalled.Reset(d.app.cfg.tuning.DrainPatience)
+	}
+	d.inFlight = inFlight
+	d.restored = restored
+	return nil
+}
+
+// resume lets the paused workers continue. The first call switches them to draining.
+func (d *stopDrain) resume(ctx context.Context) error {
+	p := d.process
+	if !d.begun {
+		d.begun = true
+		d.app.monitor.Log.Info().Str("waiting", fmt.Sprint(d.inFlight.Places)).Msg("draining the app before it stops")
+		p.member.Stopping() // a process that joins now wouldn't drain, so it must not take any of the tasks
+		for _, r := range p.runners {
+			if err := awaitWorkers(ctx, r.BeginDrain()); err != nil {
+				return err
+			}
+		}
+		p.topics.BeginDrain()
+	}
+	d.app.applyPause()
+	return nil
+}
+
+// awaitWorkers calls a function that waits for workers. It returns early if ctx ends, because a worker can be stuck in
+// a user function or a request. The function then returns when the workers are stopped.
+func awaitWorkers(ctx context.Context, wait func()) error {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		wait()
+	}()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
