@@ -153,6 +153,7 @@ var layers = []layer{
 		{"internal/engine/memcluster", pure},
 		{"stream/internal/intake", impure},
 		{"stream/internal/monitor", impure},
+		{"stream/internal/rebuild", impure},
 		{"stream/internal/tail", impure},
 		{"topology", pure},
 	}},

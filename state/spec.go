@@ -54,8 +54,11 @@ var ErrSpec = errors.New("state: store specification is not valid")
 
 // Spec describes a store of a topology. Each task has one instance of it.
 type Spec struct {
-	// Name is unique in the topology. The changelog topic is <app>-<Name>-changelog, unless Topic is set.
+	// Name is unique in the topology. The changelog topic is <app>-<Name>-changelog, unless Topic or Rebuild is set.
 	Name string
+	// Rebuild is set by the app if a deploy has recomputed the store. The changelog topic is then
+	// <app>-rebuild-<Rebuild>-<Name>-changelog.
+	Rebuild string
 	// Topic is the changelog of a permanent store, or "". Such a store has facts that cannot be computed again, so a reset of
 	// the app keeps it.
 	Topic string

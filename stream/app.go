@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/internal/rebuild"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -29,6 +30,8 @@ type App struct {
 	ran     atomic.Bool
 	process atomic.Pointer[process] // nil unless the App is connected
 	writers sharedWriters
+	// follower is nil unless this App is the rebuild of another one.
+	follower *rebuild.Follower
 	// rebalanced gets a value at the end of a rebalance.
 	rebalanced chan struct{}
 
@@ -65,6 +68,11 @@ func New(compiled *topology.Plan, cfg Config) (*App, error) {
 	if cfg.SchemaRegistry != nil && cfg.SchemaRegistry.Scratch {
 		return nil, errors.New("stream: Config.SchemaRegistry.Scratch is set, so no other program could read the output: remove it")
 	}
+	return newApp(p, cfg)
+}
+
+// newApp returns an App for a configuration that is complete and checked.
+func newApp(p *plan.Physical, cfg Config) (*App, error) {
 	a := &App{plan: redrive.WithSources(p.Using(cfg.SchemaRegistry), cfg.AppID), cfg: cfg, formerTimeout: formerTimeout, watchInterval: watchInterval}
 	m, err := monitor.New(monitor.Config{
 		App: cfg.AppID, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(), Metrics: cfg.Metrics,
@@ -154,7 +162,11 @@ func (a *App) run(ctx context.Context) (err error) {
 			}
 		})()
 	}
+	defer start(func(ctx context.Context) { a.runRebuild(ctx, p) })()
 	defer start(func(ctx context.Context) {
+		if !p.awaitCatchUp(ctx) {
+			return
+		}
 		p.member.Run(ctx, member.Parts{
 			Runners: p.runners, Standbys: p.standbys, Address: a.cfg.queryPort().Published(p.queries.Address()), SetOwners: p.queries.SetOwners,
 		})
@@ -190,7 +202,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	case err = <-a.monitor.Fatal():
 	}
 	a.monitor.SetState(Stopping)
-	if err == nil {
+	if err == nil && a.follower == nil { // a rebuild simply resumes
 		err = a.drainAtStop(p)
 	}
 	p.member.Stopping()

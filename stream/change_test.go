@@ -245,7 +245,7 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 		{windowed("n", time.Hour), windowed("m", time.Minute), ""},
 	} {
 		manifest := func(p program) *deploy.Manifest { return deploy.NewManifest(plan.Open(planOf(t, p)), "app", nil) }
-		compared := deploy.NewComparison(manifest(test.before), manifest(test.after))
+		compared := deploy.NewComparison(manifest(test.before), manifest(test.after), nil)
 		if refused := compared.Class == deploy.Incompatible; refused != (test.refusal != "") || !strings.Contains(compared.String(), test.refusal) {
 			t.Errorf("want the refusal %q, but %v", test.refusal, compared)
 		}

@@ -76,6 +76,8 @@ type process struct {
 	sinks        *sinks.Sinks
 	included     *included.Tracker
 	queries      *query.Service
+	// rebuild is nil unless the process has started with stores to rebuild.
+	rebuild *rebuildRun
 	// closers close what connect has opened, the last one first.
 	closers []func() error
 }
@@ -127,7 +129,10 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	if err := a.openBackends(p); err != nil {
 		return err
 	}
-	return a.createParts(ctx, p)
+	if err := a.createParts(ctx, p); err != nil {
+		return err
+	}
+	return a.prepareRebuild(p)
 }
 
 // clusterWentBack ends the process. What it has in memory, from stores to watermarks, can stem from records that no longer exist.
@@ -142,7 +147,7 @@ func (a *App) clusterWentBack(p client.Partition, seen, end int64) {
 
 func (a *App) newTopics(c *client.Client, snapshots *poller.Poller) *topics.Manager {
 	return topics.New(topics.Config{
-		App: a.cfg.AppID, Plan: a.plan, Client: c, Poller: snapshots, Monitor: a.monitor,
+		App: a.cfg.AppID, Plan: a.plan, Client: c, Poller: snapshots, Monitor: a.monitor, Follower: a.follower,
 		Now: a.cfg.tuning.Now, ReplicationFactor: a.cfg.ReplicationFactor, AcceptIncompatiblePlan: a.cfg.AcceptIncompatiblePlan, Drain: a.cfg.Drain,
 		DropFields: a.cfg.DropFields, StateDir: a.cfg.StateDir, AcceptLostRecords: a.cfg.AcceptLostRecords,
 	})
@@ -220,7 +225,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.atEnd(fetcher.Close)
 	m.Seen = fetcher.Seen
 	p.sinks, err = sinks.Open(sinks.Config{
-		App: cfg.AppID, Plan: a.plan, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m, Tasks: p.member.Tasks,
+		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m, Tasks: p.member.Tasks,
 		Tracer: cfg.Tracer,
 		Codec:  cfg.codec(), Now: cfg.tuning.Now, StopTimeout: cfg.tuning.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords, Damages: damages,
 	})
@@ -231,7 +236,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.included = included.New(cfg.AppID, p.topics.Manifest().Flow(), p.poller.Ends)
 	p.atEnd(p.included.Close)
 	p.queries, err = query.Start(query.Config{
-		App: cfg.AppID, Plan: a.plan, Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,
+		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,
 		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Static: cfg.InstanceID != "", Process: p.member.Process, Health: a.monitor.Health,
 	})
 	if err != nil {
@@ -243,6 +248,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 		Worker: engine, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m,
 		Codec: cfg.codec(), StopTimeout: cfg.tuning.StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
 		Keys: keys.Watches(a.plan, m.FoundPartitioner, m.FoundSplitKeys), ProduceBytes: p.budget.Produce(cfg.Workers), Damages: damages,
+		Follower: a.follower,
 	}
 	for i := range cfg.Workers {
 		r, err := runner.New(ctx, shared, i)
@@ -265,7 +271,7 @@ func (a *App) workerConfig(p *process) *worker.Config {
 	cfg := &a.cfg
 	m := a.monitor
 	return &worker.Config{
-		App: cfg.AppID, Plan: a.plan, ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
+		App: cfg.AppID, Plan: p.topics.Plan(), ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
 		Now: cfg.tuning.Now, Pause: pause.For, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry, FromReset: p.topics.FromReset,
 		Drain: cfg.Drain, Deployment: p.topics.Deployment, Tracer: cfg.Tracer,
@@ -290,7 +296,7 @@ func (a *App) workerConfig(p *process) *worker.Config {
 func (a *App) memberConfig(p *process) member.Config {
 	cfg := &a.cfg
 	return member.Config{
-		App: cfg.AppID, Plan: a.plan, Client: p.client, Topics: p.topics, Monitor: a.monitor, Disk: p.disk, FormerTimeout: a.formerTimeout,
+		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: a.monitor, Disk: p.disk, FormerTimeout: a.formerTimeout,
 		Goal:       assign.Goal{Standbys: cfg.StandbyReplicas, AcceptableLag: uint64(cfg.tuning.AcceptableLag), WarmUps: cfg.tuning.WarmUps},
 		InstanceID: cfg.InstanceID, StateDir: cfg.StateDir, LivenessListen: cfg.LivenessListen, Workers: cfg.Workers,
 		SessionTimeout: cfg.SessionTimeout, TransactionTimeout: cfg.TransactionTimeout, ExactlyOnce: cfg.Guarantee == ExactlyOnce,

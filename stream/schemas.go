@@ -17,6 +17,9 @@ func (a *App) prepareSchemas(ctx context.Context, dryRun bool) error {
 		a.monitor.Report(err)
 	}
 	var failed []error
+	if a.follower != nil { // a rebuild writes no outputs, so it must not register their schemas
+		return nil
+	}
 	for _, s := range a.plan.Schemas {
 		if !s.Written {
 			continue

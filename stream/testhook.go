@@ -21,7 +21,11 @@ func (a *App) kill(cut func()) {
 			r.Kill()
 		}
 	}
-	cut()
+	if p != nil && p.rebuild != nil {
+		p.rebuild.app.kill(cut)
+	} else {
+		cut()
+	}
 	if p != nil && p.member.Liveness != nil {
 		p.member.Liveness.Close()
 	}

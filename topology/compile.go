@@ -27,6 +27,7 @@ func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 	for id := range p.SubTopologies {
 		p.SubTopologies[id].Graces = graces
 	}
+	p.ForRebuild = func(operators []string) *plan.Physical { return t.planRebuild(g, operators) }
 	return p
 }
 
@@ -82,6 +83,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, Written: pass.IsWritten(g, n), Meets: pass.Meets(g, n)})
 		if topic := t.code[n.Origin].Topic; n.Role == prop.Source && topic != nil {
 			s.Sources[len(s.Sources)-1].Fields = stores.FieldsOf(topic.Value)
+			s.Sources[len(s.Sources)-1].LimitsAhead = topic.Ahead != nil
 		}
 	}
 	sinks := map[int]int{}
@@ -95,7 +97,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	deadLetters := map[string]int{}
 	letters := func(n *graph.Node) {
 		for _, topic := range slices.Concat(n.DeadLetters(), run.KeepsExpiredIn(g, n), run.RedrivesThrough(g, n)) {
-			if _, known := deadLetters[topic]; !known {
+			if _, known := deadLetters[topic]; !known && !g.WithoutEffects {
 				deadLetters[topic] = len(s.Sinks)
 				s.Sinks = append(s.Sinks, plan.Sink{Topic: plan.Topic{Name: topic}, Operator: n.Name, DeadLetter: true})
 			}
@@ -184,6 +186,7 @@ func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator
 	o.WaitMS = n.Wait.Milliseconds()
 	o.Rules = n.Rules
 	o.Rank = n.Rank
+	o.Version = n.Version
 	for _, input := range n.Inputs {
 		o.Inputs = append(o.Inputs, g.Nodes[input].Name)
 	}

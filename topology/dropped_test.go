@@ -41,7 +41,7 @@ func TestDroppedStoreInAnExportedPlan(t *testing.T) {
 		return m
 	}
 	for dropped, want := range map[string]deploy.Class{"old": deploy.Orphaned, "older": deploy.Incompatible} {
-		if got := deploy.NewComparison(export("old", "older"), export("new", dropped)); got.Class != want {
+		if got := deploy.NewComparison(export("old", "older"), export("new", dropped), nil); got.Class != want {
 			t.Errorf("with Dropped(%q): %v", dropped, got)
 		}
 	}

@@ -77,6 +77,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 		Kind: "foreign-keys", Properties: step, Inputs: []int{a.node}, Types: []plan.StoredType{stores.KeyType("keys", a.key), foreignKeys},
 		Routing: routedBy(stores.TableOwner(state.KeyValue), a.key),
 	}, &state.Spec{KeyFormat: a.key.Name(), ValueFormat: "foreign-key(" + b.key.Name() + ")"}), run.Code{Compile: spec.Rows})
+	t.setVersion(t.graph.Nodes[rows], o)
 	requests := t.add(part("-subscriptions", graph.Node{Inputs: []int{rows}, Types: leftRows, OrdersKeyless: true}, nil),
 		groupingCode(run.Input[FK, join.Subscription]{Policy: policy, Key: spec.Foreign, Value: join.SubscriptionSerde{Value: a.value}}))
 

@@ -32,6 +32,7 @@ func (s flow) regroup(n graph.Node, o *options) (*operator, flow) {
 	n.Partitions = o.partitions
 	n.DeadLetter = policy.DeadLetter
 	s.t.setFormerName(&n, o)
+	s.t.setVersion(&n, o)
 	s = s.stored(n.Name, o)
 	n.Types = s.types()
 	if !n.ChangesKey() {

@@ -170,6 +170,7 @@ func (s flow) stateless(n graph.Node, given bool, opts []Option) *operator {
 func (s flow) withoutStore(n graph.Node, given bool, o *options) *operator {
 	n.Name = o.nameOr(s.t, s.name()+"."+string(n.Kind))
 	n.Named = o.name != ""
+	s.t.setVersion(&n, o)
 	s.t.needs(given, n.Name, n.Kind)
 	policy := s.t.policyOf(n.Name, o)
 	n.Inputs = []int{s.node}
@@ -194,6 +195,7 @@ func (t *Topology) withStore(n graph.Node, o *options, store state.Spec) graph.N
 	n.Store = &store
 	t.setFormerName(&n, o)
 	t.setTTL(&n, o)
+	t.setVersion(&n, o)
 	return n
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // Each family of operators takes its own type of options, so an option that does not fit an operator does not compile.
-// An option that fits several families has a type that embeds theirs.
+// An option that fits several families has a type that embeds theirs. [Version] fits every operator.
 type (
 	// TopicOption is an option of [NewTopic]: [Partitions], [Retention], [Compacted], [AppendTime], [WithoutTimeHeader].
 	TopicOption interface{ ofTopic() }
@@ -67,6 +67,7 @@ func (option) ofSink()        {}
 type options struct {
 	name        string
 	formerly    *string
+	version     *int
 	policy      *ErrorPolicy
 	eventTime   any
 	movesTime   any

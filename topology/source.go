@@ -65,6 +65,7 @@ func (t *Topology) source(name, topic string, o *options) *operator {
 		IdleTimeout: o.idleTimeout, Guards: t.guardsOf(name, o), LoadFirst: o.loadFirst, Feedback: o.feedback,
 		Disorder: t.disorderOf(name, o),
 	}
+	t.setVersion(&n, o)
 	t.complain(name, o.ahead.complaint())
 	if o.ahead != nil {
 		n.AheadDeadLetter = o.ahead.policy.policy.DeadLetter

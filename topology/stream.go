@@ -35,6 +35,7 @@ func (s flow) sink(topic string, opts []Option) *operator {
 	n := graph.Node{Name: name, Kind: graph.Sink, Properties: prop.Pure(prop.Sink, prop.SameKeys, prop.OneEach), Topic: topic}
 	n.Inputs = []int{s.node}
 	n.DeadLetter = policy.DeadLetter
+	s.t.setVersion(&n, o)
 	return &operator{s.t, n, policy}
 }
 

@@ -56,6 +56,7 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Sink
 	n := graph.Node{Name: name, Durable: true, Kind: graph.Sink, Topic: name, Inputs: []int{s.node}, DeadLetter: policy.DeadLetter}
 	n.Properties = prop.Pure(prop.Sink, prop.SameKeys, prop.OneEach)
 	n.Calls = prop.ForEffects
+	s.t.setVersion(&n, o)
 	n.Types = storedTypes(in.Key, in.Value)
 	if u, ok := target.(sink.Upserter); ok {
 		n.Upserts = u.Upserts()

@@ -120,8 +120,12 @@ func New(opts ...ErrorOption) *Topology {
 	t := &Topology{names: map[string]bool{}, stores: map[ProcessorStore]int{}, globals: map[string]bool{},
 		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{}, keyTypes: map[int]reflect.Type{},
 		topicTypes: map[int][]plan.StoredType{}, windows: map[int]Windows{}, recoders: map[string]func(*serde.Registry) plan.Recoder{}}
-	if o := collect(opts); o.policy != nil {
+	o := collect(opts)
+	if o.policy != nil {
 		t.policy = *o.policy
+	}
+	if o.version != nil {
+		t.mistake("", "New has a Version: give it to the operator that has changed")
 	}
 	return t
 }

@@ -147,6 +147,12 @@ func (p prune) survey(ctx context.Context, manifest *deploy.Manifest) (*PruneRep
 
 // reasonToKeep returns why an unused topic must stay, or "" if it can be deleted.
 func (p prune) reasonToKeep(ctx context.Context, manifest *deploy.Manifest, topic string) (string, error) {
+	if manifest.CorrectsWith(topic) {
+		commits, err := plantopic.ReadCommits(ctx, p.client, p.cfg.AppID, false)
+		if err != nil || manifest.IsCuttingOver(commits) {
+			return "the app is still comparing it with a rebuilt store: run the app, and prune again later", err
+		}
+	}
 	if !slices.Contains(manifest.SinkTopics(), topic) {
 		return "", nil
 	}

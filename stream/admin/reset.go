@@ -87,6 +87,9 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := plantopic.CheckNotAdopted(ctx, r.client, r.cfg.AppID); err != nil {
+		return err
+	}
 	fetched, err := r.client.CommittedOffsets(ctx, r.cfg.AppID, nil)
 	if err != nil {
 		return err

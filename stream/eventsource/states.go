@@ -19,8 +19,8 @@ import (
 // The table is computed from events with the functions of the entity, so it works in any app, whether or not that runs the entity. events must be
 // all of [Entity.Events], from their start. A missing event stops the task under every error policy. name is the name of the store.
 //
-// The rows, and all that was computed from them, fit only the functions that have computed them. So an app that has the table refuses to start
-// after a change of [Version] or of the fields of the state, until it is reset. In a projection, add a version instead.
+// If you raise [Version] or change the state's fields, the next deploy will rebuild the table and the stores downstream
+// of it, while the previous program keeps running. See [topology.Version].
 func (e *Entity[S]) States(name string, events *topology.Stream[string, Event]) *topology.Table[string, S] {
 	return e.def.states(name, events).MapValues(func(row stateRow) S {
 		state, err := e.def.decodeState(row.State)

@@ -92,17 +92,27 @@ func TestStatesAreRightOrRefused(t *testing.T) {
 	}
 
 	doubled := newAccounts(func(a Account, e Deposited) Account { a.Balance += 2 * e.Amount; return a }, eventsource.Version(2))
-	_, raised := balanceWith(doubled, "all")
-	_, renamed := balanceWith(doubled, "other")
+	for _, name := range []string{"all", "renamed"} {
+		if balance, err := balanceWith(doubled, name); balance != 9 || err != nil {
+			t.Errorf("after the rebuild of %s, the balance is %d: %v", name, balance, err)
+		}
+	}
 	type wider struct{ Balance, Limit int64 }
 	reshaped := c.runReport(func(t *topology.Topology) {
 		entity := eventsource.New[wider]("accounts")
 		entity.States("all", t.From(entity.Events()))
 	}, func(ctx context.Context, _ *stream.App) { <-ctx.Done() })
-	for _, err := range []error{raised, renamed, reshaped} {
-		if err == nil || !strings.Contains(err.Error(), "compute it from all events with `leat app reset report`") {
-			t.Errorf("the start has ended with %v", err)
-		}
+	if reshaped == nil || !strings.Contains(reshaped.Error(), "the rebuild has failed") {
+		t.Errorf("without functions for the events, the start has ended with %v", reshaped)
+	}
+	if balance, err := balanceWith(doubled, "renamed"); balance != 9 || err != nil {
+		t.Errorf("after the failed rebuild, the balance is %d: %v", balance, err)
+	}
+	unrebuildable := c.runReport(func(t *topology.Topology) {
+		first.States("renamed", t.From(first.Events(), topology.StartLatest()))
+	}, func(ctx context.Context, _ *stream.App) { <-ctx.Done() })
+	if unrebuildable == nil || !strings.Contains(unrebuildable.Error(), "compute it from all events with `leat app reset report`") {
+		t.Errorf("the start has ended with %v", unrebuildable)
 	}
 	_, err = admin.Reset(c.ctx, config, admin.ResetOptions{})
 	c.must(err)

@@ -20,7 +20,7 @@ func (d *Driver) Deploy(top *topology.Topology) error {
 	built, err := top.Build()
 	d.must(err)
 	next := plan.Open(built).Using(d.registry)
-	compared := deploy.NewComparison(deploy.NewManifest(d.plan, appID, nil), deploy.NewManifest(next, appID, nil))
+	compared := deploy.NewComparison(deploy.NewManifest(d.plan, appID, nil), deploy.NewManifest(next, appID, nil), nil)
 	compared.Amend(d.misreadEvents(next))
 	if compared.Class == deploy.Incompatible {
 		return errors.New(compared.String())

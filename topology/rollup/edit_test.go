@@ -67,7 +67,7 @@ func TestEdits(t *testing.T) {
 				}
 				return deploy.NewManifest(plan.Open(built).Using(nil), "app", nil)
 			}
-			if got := deploy.NewComparison(manifest(before), manifest(after)).String(); !strings.Contains(got, c.plan) {
+			if got := deploy.NewComparison(manifest(before), manifest(after), nil).String(); !strings.Contains(got, c.plan) {
 				t.Errorf("the plan does not say %q:\n%s", c.plan, got)
 			}
 		})

@@ -20,6 +20,8 @@ const (
 	Safe Class = "safe"
 	// New: something starts empty.
 	New Class = "new"
+	// Rebuilt: a store is recomputed from the input, or an output receives its rows again.
+	Rebuilt Class = "rebuild"
 	// Orphaned: the app does not use a topic any more. The topic stays until it is deleted.
 	Orphaned Class = "orphaned"
 	// Incompatible: the app would misread or lose state, records or results.
@@ -77,12 +79,17 @@ func (d Difference) String() string {
 // partitions are compared only if both manifests have them.
 func Compare(old, new *Manifest) []Difference {
 	c := &comparison{old: old, new: new}
+	return c.differences()
+}
+
+func (c *comparison) differences() []Difference {
 	c.findBackfills()
 	c.stores()
 	c.renamedStores()
 	c.entities()
 	c.mixedStores()
 	c.staleOutputs()
+	c.rewrittenOutputs()
 	c.partitioners()
 	c.repartitions()
 	c.shorterGraces()
@@ -96,7 +103,7 @@ func Compare(old, new *Manifest) []Difference {
 
 // ClassOf returns the most severe class of the differences, or Safe if there are none.
 func ClassOf(differences []Difference) Class {
-	order := []Class{Safe, New, Orphaned, Incompatible}
+	order := []Class{Safe, New, Rebuilt, Orphaned, Incompatible}
 	worst := 0
 	for _, d := range differences {
 		worst = max(worst, slices.Index(order, d.Class))
@@ -120,6 +127,9 @@ type comparison struct {
 	found     []Difference
 	told      []string        // operators whose differences are complete
 	backfills []plan.Backfill // of the new plan
+	// history is nil if no store can be rebuilt. obstacles says, by store, why a rebuild isn't possible.
+	history   *History
+	obstacles map[string]string
 }
 
 // add adds a difference. topic is the internal topic that it concerns, or "".
@@ -145,6 +155,12 @@ func (c *comparison) stores() {
 		if now.Layout == plan.IndexFormat && !c.old.hasOtherStore(now) {
 			continue // it follows the first store of its operator
 		}
+		if c.new.isRebuilt(now.Name, c.old) {
+			c.rebuilt(now)
+			continue
+		}
+		c.notRebuilt(now)
+		c.replacedChangelog(now)
 		if c.statesTable(now) {
 			continue
 		}
@@ -210,7 +226,7 @@ func (c *comparison) store(was, now *ManifestStore) {
 	c.meaning(was, now, reset)
 	changed(Incompatible, "its kind", was.Kind, now.Kind, reset)
 	typeComparison{comparison: c, operator: now.Operator, topic: was.Changelog, name: fmt.Sprintf("store %q", now.Name), startOver: reset}.
-		compare(contents{was.Key, was.Value, was.Types}, contents{now.Key, now.Value, now.Types})
+		compare(was.contents(), now.contents())
 	switch {
 	case was.Kind != now.Kind:
 	case now.Kind == "versioned":

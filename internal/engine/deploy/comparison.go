@@ -16,22 +16,40 @@ type Comparison struct {
 	Differences []Difference `json:"differences"`
 	// Refusal says why no program can continue with what the cluster has of the app, and what to do. It is usually "".
 	Refusal string `json:"refusal,omitempty"`
+	// Rebuild is nil unless the deploy recomputes stores.
+	Rebuild *Rebuild `json:"rebuild,omitempty"`
 	// Missing has the commands that create the outputs and global tables of the program which do not exist yet.
 	Missing []string `json:"missing,omitempty"`
 	// Running is nil if the app has not run yet or has no durable state.
 	Running *Manifest `json:"running"`
-	// Program has no RetiredStores and RetiredRepartitions.
+	// Program has the changelogs that the program will use, and no RetiredStores and RetiredRepartitions.
 	Program *Manifest `json:"program"`
 }
 
-// NewComparison compares the plan of a program with the one that ran last, or nil.
-func NewComparison(running, program *Manifest) *Comparison {
-	c := &Comparison{App: program.App, Class: Safe, Differences: []Difference{}, Running: running, Program: program}
-	if running != nil {
-		c.Differences = append(c.Differences, Compare(running, program)...)
-		c.Class = ClassOf(c.Differences)
+// NewComparison compares the plan of a program with the one that ran last, or nil. If history is nil, a deploy that needs
+// a rebuild is refused.
+func NewComparison(running, program *Manifest, history *History) *Comparison {
+	program = program.withChangelogsOf(running)
+	result := &Comparison{App: program.App, Class: Safe, Differences: []Difference{}, Running: running, Program: program}
+	if running == nil {
+		return result
 	}
-	return c
+	c := &comparison{old: running, new: program, history: history}
+	if history != nil {
+		result.Rebuild = c.planRebuild()
+	}
+	if result.Rebuild != nil {
+		c.needsDrain(result.Rebuild)
+	}
+	result.Differences = append(result.Differences, c.differences()...)
+	result.Class = ClassOf(result.Differences)
+	return result
+}
+
+// RefuseRebuild adds a reason against the rebuild, which no option overrides.
+func (c *Comparison) RefuseRebuild(operator, why, do string) {
+	what := why + ", and a rebuild would count their records twice"
+	c.Amend([]Difference{{Class: Incompatible, Operator: operator, What: what, Do: do, final: true}})
 }
 
 // Refuse sets the Refusal.

@@ -127,6 +127,10 @@ func (m *Manifest) Translate(before, after Commits) {
 		r.Sum ^= before.sum(r.Topics) ^ after.sum(r.Topics)
 		return &r
 	}
+	if m.Cutover != nil {
+		m.Cutover = new(*m.Cutover)
+		m.Cutover.Retirement = *translate(m.Cutover.Retirement)
+	}
 	m.RetiredStores = slices.Clone(m.RetiredStores)
 	m.RetiredOutputs = slices.Clone(m.RetiredOutputs)
 	for i, s := range m.RetiredStores {
@@ -162,10 +166,10 @@ func (m *Manifest) topicsBefore(o *ManifestOperator) (topics []string) {
 }
 
 // isAdded reports whether an operator has a store or an output that an earlier plan has left nothing of. An output also counts if it
-// gets another table than before.
+// gets another table than before. A rebuilt store doesn't count, because it is as complete as if it had always existed.
 func (m *Manifest) isAdded(o *ManifestOperator, old *Manifest) bool {
 	if o.Store != "" {
-		return find(old.Stores, o.Store) == nil && find(old.RetiredStores, o.Store) == nil
+		return old.anyStore(o.Store) == nil && !m.isRebuilt(o.Store, old)
 	}
 	place := m.place(o)
 	return place != "" && (!old.hasPlace(place) || lacks(old.tablesBefore(place), m.tablesIn(place)))
@@ -200,7 +204,7 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	for i := range m.Operators {
 		o := &m.Operators[i]
 		switch place, was := m.place(o), find(old.Starts, m.place(o)); {
-		case find(added, place) != nil, find(m.Starts, place) != nil:
+		case find(added, place) != nil, find(m.Starts, place) != nil, m.isRebuilt(o.Store, old):
 		case m.isAdded(o, old):
 			added = append(added, m.startOf(o, old, commits))
 		case was != nil:
@@ -212,7 +216,8 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 			m.Starts = append(m.Starts, *was)
 		}
 	}
-	if len(old.Stores) == 0 && !slices.ContainsFunc(added, func(s Start) bool { return s.Time != plan.NoTime }) {
+	cutsOver := m.cutOver(old, commits)
+	if len(old.Stores) == 0 && !cutsOver && !slices.ContainsFunc(added, func(s Start) bool { return s.Time != plan.NoTime }) {
 		added = nil // the app begins as a whole
 	}
 	for i := 0; i < len(m.Starts) && len(added) > 0; i++ {
@@ -220,7 +225,7 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	}
 	m.Starts = append(m.Starts, added...)
 	slices.SortFunc(m.Starts, func(a, b Start) int { return strings.Compare(a.Place, b.Place) })
-	if grown := m.noteFields(old); grown || len(added) > 0 {
+	if grown := m.noteFields(old); grown || cutsOver || len(added) > 0 {
 		m.Generation++
 	}
 }
@@ -295,6 +300,12 @@ func (m *Manifest) Deployment() *plan.Deployment {
 			return cmp.Or(find(m.Starts, m.place(o)), &Start{}).Generation
 		})...)
 	}
+	for _, c := range m.Corrections {
+		if b, needed := c.backfill(m); needed {
+			d.Backfills = append(d.Backfills, b)
+		}
+	}
+	slices.SortStableFunc(d.Backfills, func(a, b plan.Backfill) int { return cmp.Compare(a.Generation, b.Generation) })
 	for _, s := range m.Stores {
 		if start := find(m.Starts, "store "+s.Name); start != nil && m.hasWindows(&s) && start.Time != plan.NoTime {
 			d.Began[s.Name] = start.Time

@@ -220,8 +220,9 @@ func (c *comparison) staleOutputs() {
 		place := c.new.place(o)
 		isSink := find(c.new.Repartitions, topic) != nil
 		hasTopic := cmp.Or(find(c.old.Repartitions, topic), find(c.old.RetiredRepartitions, topic)) != nil
+		isRebuilt := slices.ContainsFunc(c.backfilledFrom(o.Name), func(store string) bool { return c.new.isRebuilt(store, c.old) })
 		switch was := find(c.old.RetiredOutputs, place); {
-		case was != nil && len(c.new.addedBefore(o, c.old)) > 0:
+		case was != nil && (isRebuilt || len(c.new.addedBefore(o, c.old)) > 0):
 			d.What = "its output is back, and gets all rows of a table that starts over"
 		case was != nil:
 			d.What = "its output is back, and gets all rows of its table again" + missedRecords

@@ -93,6 +93,8 @@ func (m *Manifest) AsFormer(program *Manifest, generation int64) *plan.Deploymen
 	own := *program
 	own.Generation = generation
 	own.Starts = m.Starts
+	own.Corrections = m.Corrections
+	own.RetiredStores = m.RetiredStores
 	own.Backfilled = m.Backfilled
 	own.Fields = map[string]int64{}
 	own.Ranks = keepRanks(program.Ranks, m.Ranks)

@@ -68,6 +68,9 @@ type Manifest struct {
 	Generation int64   `json:"generation,omitempty"`
 	Starts     []Start `json:"starts,omitempty"`
 	Backfilled int64   `json:"backfilled,omitempty"`
+	// Cutover and Corrections describe what is unfinished after a rebuild. See cutover.go.
+	Cutover     *Cutover     `json:"cutover,omitempty"`
+	Corrections []Correction `json:"corrections,omitempty"`
 	// Ranks order records with the same time, see ranks.go. Compare ignores them.
 	Ranks []plan.Rank `json:"ranks,omitempty"`
 	// Fields has the generations in which fields were added to stored values. Its keys have the topic, the role of the type and the
@@ -109,6 +112,8 @@ type ManifestTopic struct {
 	ID string `json:"id,omitempty"`
 	// Partitioner is the partitioner of the producers of a source.
 	Partitioner plan.Partitioner `json:"partitioner,omitempty"`
+	// SkipsByClock is set if the time at which a source runs decides which records it takes.
+	SkipsByClock bool `json:"skips_by_clock,omitempty"`
 }
 
 // ManifestOperator is an operator.
@@ -122,7 +127,8 @@ type ManifestOperator struct {
 	Formerly        string        `json:"formerly,omitempty"`
 	Windows         *plan.Windows `json:"windows,omitempty"`
 	Detail          string        `json:"detail,omitempty"`
-	// Rules, Lookups and CopyOf are those of [plan.Operator].
+	// Version, Rules, Lookups and CopyOf are those of [plan.Operator].
+	Version int               `json:"version,omitempty"`
 	Rules   []rollupinfo.Rule `json:"rules,omitempty"`
 	Lookups int               `json:"lookups,omitempty"`
 	CopyOf  string            `json:"copy_of,omitempty"`
@@ -158,6 +164,10 @@ type ManifestStore struct {
 	Types []plan.StoredType `json:"types,omitempty"`
 	// Fold is that of its [plan.Operator].
 	Fold string `json:"fold,omitempty"`
+	// Versions has the versions above 1 of its operator and of the operators that feed it.
+	Versions []int `json:"versions,omitempty"`
+	// Rebuild is the ID of the rebuild that has created its changelog, or "".
+	Rebuild string `json:"rebuild,omitempty"`
 	// Retired is set for a store that a deploy has removed.
 	Retired *Retirement `json:"retired,omitempty"`
 }
@@ -181,7 +191,9 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 			}
 			m.addTopic(source.Topic, source.Operator, "source", partitions)
 			if !source.Internal { // a topology reads each topic once, so addTopic has added it
-				m.Topics[len(m.Topics)-1].Partitioner = source.Partitioner
+				input := &m.Topics[len(m.Topics)-1]
+				input.Partitioner = source.Partitioner
+				input.SkipsByClock = source.Start == plan.Latest || source.LimitsAhead
 			}
 		}
 		for _, sink := range s.Sinks {
@@ -194,6 +206,10 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 		return strings.Compare(a.Topic+" "+a.Role, b.Topic+" "+b.Role)
 	})
 	slices.SortStableFunc(m.Operators, func(a, b ManifestOperator) int { return strings.Compare(a.Name, b.Name) })
+	for i := range m.Stores {
+		s := &m.Stores[i]
+		s.Versions = versionsOf(m.walk([]string{s.Operator}, m.feeders))
+	}
 	m.sortOwn()
 	return m
 }
@@ -235,7 +251,7 @@ func (m *Manifest) addOperators(s *plan.SubTopology) {
 		}
 		m.Operators = append(m.Operators, ManifestOperator{
 			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
-			Windows: o.Windows, Detail: o.Detail, Rules: o.Rules, Lookups: o.Lookups, CopyOf: o.CopyOf,
+			Windows: o.Windows, Detail: o.Detail, Rules: o.Rules, Lookups: o.Lookups, CopyOf: o.CopyOf, Version: o.Version,
 		})
 	}
 }
@@ -254,7 +270,7 @@ func (m *Manifest) addStores(s *plan.SubTopology, partitions map[string]int32) {
 		store := ManifestStore{
 			Name: spec.Name, Kind: spec.Kind.String(), Key: spec.KeyFormat, Value: spec.ValueFormat,
 			WindowSizeMS: spec.WindowSize.Milliseconds(), RetentionMS: spec.Retention.Milliseconds(), Partitions: tasks, Sources: sources,
-			Permanent: spec.Topic != "", Types: s.Types[spec.Name],
+			Permanent: spec.Topic != "", Types: s.Types[spec.Name], Rebuild: spec.Rebuild,
 		}
 		store.Immovable = s.RoutingOf(spec).Refuses()
 		if !spec.NoChangelog {

@@ -304,14 +304,14 @@ func (m *Manifest) Structure() uint64 {
 	for i := range m.Stores {
 		s := &m.Stores[i]
 		windows, _ := json.Marshal(s.Windows)
-		lines = append(lines, fmt.Sprint("store ", s.Name, s.Layout, s.Fold, s.Kind, string(windows), m.feedsOf(s)))
+		lines = append(lines, fmt.Sprint("store ", s.Name, s.Layout, s.Fold, s.Kind, string(windows), m.feedsOf(s), s.Versions, s.Rebuild))
 	}
 	for _, t := range m.Repartitions {
 		lines = append(lines, fmt.Sprint("topic ", t.Topic, t.Partials, t.Combined))
 	}
 	for _, o := range m.Operators {
 		if o.Role == prop.Source || o.Role == prop.Sink {
-			lines = append(lines, fmt.Sprint(o.Role, " ", o.Topic, m.tablesIn(m.place(&o))))
+			lines = append(lines, fmt.Sprint(o.Role, " ", o.Topic, m.tablesIn(m.place(&o)), m.outputVersions(m.place(&o))))
 		}
 	}
 	for _, e := range m.Entities {

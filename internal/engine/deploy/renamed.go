@@ -46,6 +46,9 @@ func (m *Manifest) isIrreplaceable(s *ManifestStore) bool {
 
 // isNew reports whether no earlier program had a store. The former plan still has the operator of one whose changelog the user has deleted.
 func (c *comparison) isNew(s *ManifestStore) bool {
+	if c.new.isRebuilt(s.Name, c.old) {
+		return false
+	}
 	return find(c.old.RetiredStores, s.Name) == nil && !slices.ContainsFunc(c.old.Operators, func(o ManifestOperator) bool { return o.Store == s.Name })
 }
 

@@ -132,6 +132,8 @@ func (d *Difference) changeAdvice(p Place) string {
 		return d.noDrain
 	case d.instead != "":
 		return d.instead + "; or " + p.finishAdvice()
+	case d.Class != Incompatible && d.final:
+		return p.finishAdvice()
 	case d.Class != Incompatible:
 		return p.finishAdvice() + orAcceptLoss
 	case p.Store != nil && p.Store.neverEmpties():

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+
+	"github.com/leatlog/leat/state"
 )
 
 // Deployment is what tasks need to know about their app's deploy history. Package deploy computes it from the manifest.
@@ -22,7 +24,8 @@ type Deployment struct {
 	Ranks []Rank
 }
 
-// Backfill sends a table's existing rows to the operators that one deploy added downstream of the table.
+// Backfill sends a table's existing rows to the operators that one deploy added downstream of the table, or to
+// the outputs that the deploy has to correct.
 type Backfill struct {
 	Generation int64
 	// Store names the table's store.
@@ -33,10 +36,16 @@ type Backfill struct {
 	// Unreached lists new operators that can't be backfilled, because the rows would pass through a topic that existing
 	// operators read too. The deploy is then refused.
 	Unreached []string
+	// Corrects is set if the receivers are existing outputs, whose rows a deploy has made outdated.
+	Corrects bool
+	// Previous is the table's store from before a rebuild, or nil. If it is set, only the differences are sent.
+	Previous *state.Spec
 }
 
 // ID identifies the backfill in a task's checkpoint.
-func (b *Backfill) ID() uint32 { return crc32.ChecksumIEEE(fmt.Append(nil, b.Generation, b.Store)) }
+func (b *Backfill) ID() uint32 {
+	return crc32.ChecksumIEEE(fmt.Append(nil, b.Generation, b.Store, b.Corrects, b.Previous != nil))
+}
 
 // BackfillsOf returns the backfills of a sub-topology.
 func (d *Deployment) BackfillsOf(sub *SubTopology) []Backfill {

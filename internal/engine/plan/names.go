@@ -22,6 +22,9 @@ func RepartitionTopic(app, name string) string { return app + "-" + name + "-rep
 
 // ChangelogTopic returns the name of the changelog topic of a store.
 func ChangelogTopic(app string, store state.Spec) string {
+	if store.Rebuild != "" {
+		app = RebuildApp(app, store.Rebuild)
+	}
 	return cmp.Or(store.Topic, app+"-"+store.Name+"-changelog")
 }
 

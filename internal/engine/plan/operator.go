@@ -43,6 +43,8 @@ type Operator struct {
 	TTL TTL `json:"ttl,omitzero"`
 	// Formerly is a renamed operator's previous name, which its store or internal topic keeps, or "".
 	Formerly string `json:"-"`
+	// Version is the number in topology.Version, or 0 for the first version.
+	Version int `json:"-"`
 	// Chain names the first operator in this operator's chain. Operators in a chain call each other directly.
 	Chain string `json:"chain"`
 }

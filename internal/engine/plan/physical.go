@@ -28,6 +28,9 @@ type Physical struct {
 	Exceptions []string
 	// Recoders holds the [Recoder] constructors for global tables, by topic.
 	Recoders map[string]func(*serde.Registry) Recoder
+	// ForRebuild returns a new plan with only the named operators, which must include everything upstream of them. That
+	// plan skips Peek and writes no dead letters.
+	ForRebuild func(operators []string) *Physical
 }
 
 // Sealed is embedded in topology.Plan. It has no exported fields or methods, so only [Open] reaches its content.

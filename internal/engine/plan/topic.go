@@ -55,6 +55,8 @@ type Source struct {
 	IdleTimeout time.Duration
 	// Guards protect partition time from producers with wrong clocks.
 	Guards Guards
+	// LimitsAhead is set if the source rejects records that are too far ahead of the wall clock.
+	LimitsAhead bool
 	// DisorderMS is the bound within which the records of a partition are sorted by event time, or 0.
 	DisorderMS int64
 	// TakesOver is set if the source honors [Handover] headers. Written is set if this app also writes the topic.

@@ -22,9 +22,9 @@ type CompareOptions struct {
 // Compare compares the plan of a program with the one that its app ran last, or nil. Unlike [deploy.NewComparison], it asks the cluster
 // what is left of the earlier plan. It removes from that what was deleted, and refuses a plan that would abandon waiting records.
 func Compare(ctx context.Context, c *client.Client, running, program *deploy.Manifest, o CompareOptions) (*deploy.Comparison, error) {
-	// The running processes still have the structure from before any topics were deleted.
-	restructures := running != nil && running.Structure() != program.Structure()
+	var structure uint64
 	if running != nil {
+		structure = running.Structure() // the running processes have it from before any topics were deleted
 		// This check comes first, so that forgetDeleted notices every deletion by a prune that has just finished.
 		if err := checkNotPruning(ctx, c, program); err != nil {
 			return nil, err
@@ -33,8 +33,16 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 			return nil, err
 		}
 	}
-	compared := deploy.NewComparison(running, program)
-	err := settleDifferences(ctx, c, compared, o, restructures)
+	var history *deploy.History
+	if running != nil && deploy.NeedsHistory(running, program) {
+		var err error
+		history, err = readRebuildHistory(ctx, c, running, program, o.Admitted)
+		if err != nil {
+			return nil, err
+		}
+	}
+	compared := deploy.NewComparison(running, program, history)
+	err := settleDifferences(ctx, c, compared, o, structure != compared.Program.Structure())
 	if err == nil {
 		err = findRedriven(ctx, c, compared)
 	}

@@ -35,6 +35,9 @@ func CheckNeighbours(ctx context.Context, c *client.Client, m *deploy.Manifest) 
 		if !isPlan || app == m.App || !slices.ContainsFunc(mine, func(topic string) bool { return strings.HasPrefix(topic, app+"-") }) {
 			continue
 		}
+		if owner, _ := plan.RebuildOwner(app); owner == m.App { // the app adopts the changelogs of its rebuilds
+			continue
+		}
 		other, err := ReadManifest(ctx, c, app)
 		if err != nil && !errors.Is(err, client.ErrNotAuthorized) && !errors.Is(err, deploy.ErrManifest) {
 			return fmt.Errorf("check that app %q has other topics: %w", app, err)

@@ -52,7 +52,7 @@ type Config struct {
 	Holds func(ctx context.Context, p client.Partition, r state.RecordID) (bool, error)
 	// Provenance returns the provenance of an offset that is about to be committed. It may be nil.
 	Provenance func(p client.Partition, offset int64) checkpoint.Provenance
-	// FromReset reports whether a topic has replaced an older one because the app was reset. Stores of the older one are then no loss.
+	// FromReset reports whether a topic has replaced an older one in a reset or a rebuild. Stores of the older one are then no loss.
 	FromReset func(state.LogID) bool
 	// Deployment returns task.Config.Deployment for a task that opens now.
 	Deployment func() *plan.Deployment

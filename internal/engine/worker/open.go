@@ -18,8 +18,11 @@ import (
 // found is the result of the jobs of a task.
 type found struct {
 	positions map[client.Partition]Position
-	stores    []*changelog.Store
-	err       error
+	// sub lists the stores that the task needs for the deployment, and stores has those that are open.
+	deployment *plan.Deployment
+	sub        *plan.SubTopology
+	stores     []*changelog.Store
+	err        error
 }
 
 // background starts work as the job of the task, unless it has started before. It reports whether the work is done. Then
@@ -88,7 +91,11 @@ func (t *Task) lookUp(ctx context.Context) (err error) {
 	}
 	defer func() { closeAll(copies) }()
 	committed := committedEnds(read, t.found.positions)
-	for _, spec := range t.Sub.Stores {
+	if cfg.Deployment != nil {
+		t.found.deployment = cfg.Deployment()
+	}
+	t.found.sub = t.withPreviousStores(t.found.deployment, t.found.positions)
+	for _, spec := range t.found.sub.Stores {
 		var copied *changelog.Store
 		if !spec.NoChangelog && len(copies) > 0 {
 			copied, copies = copies[0], copies[1:]
@@ -209,6 +216,7 @@ func (c *Config) CheckpointIntervalOf(id plan.TaskID) time.Duration {
 func (t *Task) create() (err error) {
 	w := t.worker
 	observer := w.cfg.Observer
+	t.Sub = t.found.sub
 	cfg := task.Config{
 		App: w.cfg.App, Sub: t.Sub, ID: t.ID, PartitionOf: client.PartitionOf, Outputs: t.connect(), RowSize: t.rowSize,
 		WallTime:   func() int64 { return w.now.UnixMilli() },
@@ -222,9 +230,7 @@ func (t *Task) create() (err error) {
 	if w.cfg.Spill != nil {
 		cfg.Spill = w.cfg.Spill()
 	}
-	if w.cfg.Deployment != nil {
-		cfg.Deployment = w.cfg.Deployment()
-	}
+	cfg.Deployment = t.found.deployment
 	cfg.Hurry = w.cfg.Hurry
 	cfg.Sparing = w.cfg.Sparing
 	cfg.Drain = w.cfg.Drain || w.draining
@@ -234,7 +240,7 @@ func (t *Task) create() (err error) {
 	}
 	for i, s := range t.found.stores {
 		cfg.Stores = append(cfg.Stores, s)
-		if !t.Sub.Stores[i].NoChangelog {
+		if t.writesChangelog(i) {
 			s.WriteTo(changelogWriter{t, i})
 		}
 	}

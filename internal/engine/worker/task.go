@@ -135,7 +135,7 @@ func (t *Task) process() (worked bool, err error) {
 		table := t.Operators.Backfilling()
 		n, err := t.Operators.Process(budget)
 		if table != "" && t.Operators.Backfilling() == "" {
-			t.worker.log.Info().Stringer("task", t.ID).Msg("the new operators have the rows of their tables; the task reads its input")
+			t.worker.log.Info().Stringer("task", t.ID).Msg("the task has passed on the rows of its tables, and reads its input")
 		}
 		if err != nil || n == 0 {
 			return worked, err
@@ -205,7 +205,7 @@ func (t *Task) run() {
 		}
 	}
 	if table := t.Operators.Backfilling(); table != "" {
-		w.log.Info().Stringer("task", t.ID).Str("store", table).Msg("the task passes the rows of its tables to new operators; its input waits meanwhile")
+		w.log.Info().Stringer("task", t.ID).Str("store", table).Msg("the task passes the rows of its tables to new operators or outdated outputs; its input waits meanwhile")
 	}
 	w.cfg.Observer.Started(t)
 }
@@ -266,7 +266,7 @@ func (t *Task) connect() []task.Output {
 	w := t.worker
 	t.changelogs = make([]Output, len(t.Sub.Stores))
 	for i, spec := range t.Sub.Stores {
-		if !spec.NoChangelog {
+		if t.writesChangelog(i) {
 			t.changelogs[i] = w.output(w.cfg.Changelog(t.ID, spec).Topic)
 		}
 	}

@@ -151,9 +151,9 @@ func (s *step) policy() topology.ErrorOption {
 // options returns the options of an operator that takes no name.
 func (s *step) options() []topology.Option {
 	if s.choose(2) == 1 {
-		return []topology.Option{s.policy(), topology.Named(s.name)}
+		return []topology.Option{s.policy(), s.version(), topology.Named(s.name)}
 	}
-	return []topology.Option{s.policy()}
+	return []topology.Option{s.policy(), s.version()}
 }
 
 // storeOptions returns the options of an operator with a store, as options of the type O.
@@ -175,7 +175,7 @@ func storeOptions[O any](s *step, more ...any) (list []O) {
 			more = append(more, m)
 		}
 	}
-	for _, option := range more {
+	for _, option := range append(more, s.version()) {
 		list = append(list, option.(O))
 	}
 	return list
@@ -217,7 +217,7 @@ func (s *step) build() {
 }
 
 func (s *step) sourceOptions() []topology.SourceOption {
-	list := []topology.SourceOption{topology.TimeGuards(ms(s.Ahead), ms(s.Jump))}
+	list := []topology.SourceOption{topology.TimeGuards(ms(s.Ahead), ms(s.Jump)), s.version()}
 	if s.How.EventTime {
 		list = append(list, topology.EventTime(func(v string) time.Time {
 			_, at, _ := strings.Cut(v, "@")

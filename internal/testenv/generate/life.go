@@ -35,6 +35,8 @@ type Life struct {
 	Deployed         *deploy.Manifest
 	// Rebuilt has the steps of [Case.Derived] whose stores have started over.
 	Rebuilt []int
+	// Raised has a step once for each time that its version was raised.
+	Raised []int
 
 	// events replaces the result of Case.Events.
 	events []model.Event
@@ -52,6 +54,8 @@ const (
 	Added
 	// Derived asks for a result of [Case.Derived].
 	Derived
+	// Rebuildable asks for a result of [Case.Rebuildable].
+	Rebuildable
 )
 
 // ForLife is [ForCluster] for an app with sinks. Most such cases have state.
@@ -81,7 +85,8 @@ func ForLife(seed uint64, needs Needs) Case {
 			needs&Growth != 0 && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.LoadFirst }),
 			c.Former && !c.addsOnlyOperators(seed%4 > 0),
 			needs&Derived != 0 && c.Derived() == nil,
-			needs&Grace != 0 && c.OtherGraces() == nil:
+			needs&Grace != 0 && c.OtherGraces() == nil,
+			needs&Rebuildable != 0 && c.Rebuildable() == nil:
 			return false
 		}
 		first, err := c.plans()

@@ -32,7 +32,7 @@ func topologyPlan(c *connection) *cobra.Command {
 		Short: "Show the plan of an app, or compare another plan with it",
 		Long: `Show the plan that an app runs or ran last: its topics, stores and serdes.
 
-With --file, compare the plan of a program with it. Each difference is safe, new, orphaned or
+With --file, compare the plan of a program with it. Each difference is safe, new, rebuild, orphaned or
 incompatible. The exit status is 2 if the program would refuse to start.
 
 A program gets the contents of the file from admin.ComparePlan and Export. The examples write it with

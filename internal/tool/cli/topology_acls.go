@@ -178,11 +178,25 @@ func permissionsOf(m *deploy.Manifest, also others) []permission {
 		{"write topics outside the topology", with("Write DescribeConfigs", ""), topic, literal, also.write},
 		{"read topics outside the topology", with("Read", ""), topic, literal, also.read},
 	}
+	all = append(all, rebuildPermissions(m)...)
 	for i := range all {
 		slices.Sort(all[i].Names)
 		all[i].Names = slices.DeleteFunc(slices.Compact(all[i].Names), func(name string) bool { return name == "" })
 	}
 	return slices.DeleteFunc(all, func(p permission) bool { return len(p.Names) == 0 })
+}
+
+// rebuildPermissions returns what a program needs to rebuild stores, unless it has no rebuilt ones.
+func rebuildPermissions(m *deploy.Manifest) []permission {
+	if len(m.Rebuilds()) == 0 {
+		return nil
+	}
+	prefix := []string{plan.RebuildApp(m.App, "")}
+	return []permission{
+		{"keep the state of rebuilds", strings.Fields("Create Read Write DescribeConfigs AlterConfigs Delete"), "topic", "prefixed", prefix},
+		{"share the work of rebuilds", []string{"Read", "Delete"}, "group", "prefixed", prefix},
+		{"rebuild in transactions", []string{"Write"}, "transactional-id", "prefixed", prefix},
+	}
 }
 
 // checkOthers returns an error if the permissions for a plan would cover topics of another app.

@@ -22,7 +22,8 @@ import (
 func (l *life) planUnchanged() (check func()) {
 	describe := func() string {
 		partitions := slices.DeleteFunc(slices.SortedFunc(maps.Keys(l.ends()), client.Partition.Compare), func(p client.Partition) bool {
-			return p.Topic == plan.ProgressTopic(l.app) // the running processes create it when they need it
+			// The running processes create the progress topic when they need it, and a waiting one can run a rebuild.
+			return p.Topic == plan.ProgressTopic(l.app) || strings.HasPrefix(p.Topic, plan.RebuildApp(l.app, ""))
 		})
 		if m := l.manifest(); m != nil {
 			return fmt.Sprint("structure ", m.Structure(), " of generation ", m.Generation, " with ", partitions)
@@ -263,4 +264,22 @@ func rebuildTable(l *life) {
 	l.program.Rebuilt = append(slices.Clip(l.program.Rebuilt), step)
 	l.mixed = true
 	l.must(l.followAdvice(l.program, l.tryStartAll(l.program)))
+}
+
+// newVersion raises the version of a step, so that its stores and those downstream are rebuilt.
+func newVersion(l *life) {
+	steps := l.program.Rebuildable()
+	if steps == nil {
+		l.leaveOut("no store can be rebuilt")
+		return
+	}
+	step := steps[l.IntN(len(steps))]
+	l.say("step %d gets a new version", step)
+	err := l.deploy(l.program.WithNewVersion(step))
+	for _, obstacle := range []string{"has lost its oldest records", "a rescale has left", "dead letters are waiting", "different partition counts"} {
+		if says(err, obstacle) {
+			return
+		}
+	}
+	l.must(err)
 }

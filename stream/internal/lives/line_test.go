@@ -1,6 +1,7 @@
 package lives
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"net"
@@ -22,7 +23,7 @@ type line struct {
 	fuse atomic.Int64
 	// countsAll makes the fuse count requests that only read, too.
 	countsAll bool
-	// joined is set when the group has answered the process.
+	// joined is set when the app's own group has answered the process.
 	joined atomic.Bool
 
 	mu    sync.Mutex
@@ -82,7 +83,7 @@ func (c *conn) Write(request []byte) (int, error) {
 		if (c.line.countsAll || slices.Contains(changing, key)) && c.line.fuse.Add(-1) == 0 {
 			c.last.Store(true)
 		}
-		if key == kmsg.JoinGroup {
+		if key == kmsg.JoinGroup && !bytes.Contains(request, []byte("-rebuild-")) {
 			c.joining.Store(true)
 		}
 	}

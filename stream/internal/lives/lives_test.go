@@ -24,18 +24,19 @@ func TestMain(m *testing.M) {
 }
 
 // LEAT_TEST_LIVES is the number of lives, LEAT_SEED the seed of the first one, and LEAT_TEST_STEPS limits the steps to a list of names.
-func TestLives(t *testing.T) { runLives(t, seeds(t, slow.Size(4, len(steps))), "") }
+func TestLives(t *testing.T) { runLives(t, seeds(t, slow.Size(4, len(steps))), steps, "") }
 
-// Each of these seeds has failed once.
+// Each of these seeds has failed once, with the steps that existed then.
 func TestFoundLives(t *testing.T) {
 	slow.Test(t)
-	runLives(t, []uint64{9012, 9116, 9366}, "")
+	runLives(t, []uint64{9012, 9116, 9366}, steps[:19], "")
+	runLives(t, []uint64{143}, steps[19:20], "")
 }
 
 func TestLivesOnKafka(t *testing.T) {
 	address := brokertest.FreeAddress(t)
 	thirdparty.StartKafka(t, address, brokertest.FreeAddress(t), "group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false")
-	runLives(t, seeds(t, 30), address)
+	runLives(t, seeds(t, 30), steps, address)
 }
 
 func number(t *testing.T, variable string, standard int) uint64 {
@@ -56,8 +57,7 @@ func seeds(t *testing.T, standard int) (list []uint64) {
 }
 
 // runLives runs lives on a cluster, or each on a broker of its own if kafka is "".
-func runLives(t *testing.T, seeds []uint64, kafka string) {
-	allowed := steps
+func runLives(t *testing.T, seeds []uint64, allowed []step, kafka string) {
 	counts := &counts{of: map[string]*count{}}
 	if names := os.Getenv("LEAT_TEST_STEPS"); names != "" {
 		allowed = nil

@@ -25,6 +25,7 @@ type step struct {
 	needs generate.Needs
 }
 
+// Add new steps at the end, so that the seeds in TestFoundLives keep their meaning.
 var steps = []step{
 	{name: "restart", run: restart},
 	{name: "restart-without-state", run: restartWithoutState},
@@ -45,6 +46,7 @@ var steps = []step{
 	{name: "move", run: move},
 	{name: "broker-from-backup", run: restoreBroker},
 	{name: "stall", run: stall},
+	{name: "new-version", run: newVersion, needs: generate.Rebuildable},
 }
 
 func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }

@@ -43,6 +43,9 @@ func (r *rescale) check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if r.manifest.IsCuttingOver(committed.ByTopic()) {
+		return fmt.Errorf("the app hasn't finished switching to its rebuilt stores: %s", r.runFirst("run it until all of its tasks read input"))
+	}
 	var found []error
 	for _, s := range r.work.Sources {
 		if s.Internal {

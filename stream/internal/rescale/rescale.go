@@ -159,6 +159,7 @@ func (r *rescale) prepare(ctx context.Context) (err error) {
 	r.work = work{To: r.Partitions}
 	r.warnings = nil
 	r.manifest, err = plantopic.ReadManifest(ctx, r.Client, r.App)
+	r.Plan = r.Plan.WithRebuilds(r.manifest.Rebuilds())
 	switch {
 	case err != nil:
 		return err

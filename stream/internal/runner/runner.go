@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/keys"
 	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/rebuild"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
 
@@ -42,6 +43,8 @@ type Config struct {
 	TransactionalID func(worker int) string
 	// Fenced is called when a worker has closed its tasks, because the group has refused its offsets.
 	Fenced func()
+	// Follower is nil unless the app is a rebuild.
+	Follower *rebuild.Follower
 }
 
 // Runner runs one worker. It is safe for concurrent use.

@@ -14,11 +14,15 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/rebuild"
 	"github.com/leatlog/leat/stream/report"
 )
 
 // Compare compares the plan with the one that the app ran last, as Prepare would. It changes nothing.
 func (m *Manager) Compare(ctx context.Context) (*deploy.Comparison, error) {
+	if err := m.useRecordedChangelogs(ctx); err != nil {
+		return nil, err
+	}
 	missing, err := m.missingOutputs(ctx)
 	if err != nil {
 		return nil, err
@@ -31,6 +35,9 @@ func (m *Manager) Compare(ctx context.Context) (*deploy.Comparison, error) {
 		return nil, err
 	}
 	compared, err := plantopic.Compare(ctx, m.client, running, m.Manifest(), plantopic.CompareOptions{DropFields: m.cfg.DropFields})
+	if err == nil {
+		err = m.refuseDeadLetters(ctx, compared)
+	}
 	if err == nil {
 		err = catalog.Compare(ctx, m.client, compared)
 	}
@@ -93,6 +100,8 @@ type verdict struct {
 	differences  []deploy.Difference
 	manifest     *deploy.Manifest
 	deployment   *plan.Deployment
+	// rebuild must be complete before the manifest is recorded. It is usually nil.
+	rebuild *deploy.Rebuild
 }
 
 // lastManifests returns the manifests in the plan topic, the oldest first, and the end of that.
@@ -126,6 +135,14 @@ func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v
 			if written { // the other program was first, so its manifest has to be the last one
 				err = errors.Join(err, write(found[len(found)-1]))
 			}
+			return v, err
+		}
+		if err := m.awaitRebuild(ctx, v); errors.Is(err, rebuild.ErrOver) { // another process has recorded its plan meanwhile
+			if found, end, err = m.lastManifests(ctx, true); err != nil {
+				return v, err
+			}
+			continue
+		} else if err != nil {
 			return v, err
 		}
 		canWait := !hasTasks && !v.restructures
@@ -277,6 +294,11 @@ func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, commits
 	if err != nil {
 		return err
 	}
+	if err := m.refuseDeadLetters(ctx, compared); err != nil {
+		return err
+	}
+	mine.Stores = compared.Program.Stores
+	v.rebuild = compared.Rebuild
 	v.differences = compared.Differences
 	v.restructures = structure != mine.Structure() || len(old.Stores)+len(old.Repartitions) < stores
 	overridden := accepts && m.cfg.AcceptIncompatiblePlan && !deploy.IsFinal(v.differences)

@@ -132,6 +132,10 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 		if !ok {
 			o.Offset, err = m.beginAt(ctx, p, s.Start)
 		}
+		startsRebuild := !ok && m.cfg.Follower != nil
+		if err == nil && startsRebuild && s.LoadFirst {
+			o.Checkpoint, err = m.cfg.Follower.FirstCheckpoint(ctx, p)
+		}
 		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Checkpoint: o.Checkpoint}
 		if err == nil && !m.Internal(p.Topic) {
 			at[p], err = m.continueInput(ctx, p, at[p], setByOthers)

@@ -90,6 +90,8 @@ type meter struct {
 	pace               *progress.Pace
 	last               *progress.Snapshot
 	measuredAt, readAt time.Time
+	// endedAtCut is set if the last snapshot of a rebuild ended at the cut.
+	endedAtCut bool
 	// A probe needs fewer requests than a complete snapshot, so each has its own timeout.
 	probeTimeout, readTimeout client.AdaptiveTimeout
 
@@ -253,6 +255,9 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 	horizon := int64(0)
 	if draining && err == nil {
 		seen, horizon = s.Draining(t.plan, t.app)
+	}
+	if t.cfg.Follower != nil && err == nil && len(t.trackers) > 0 {
+		seen = t.endAtCut(ctx, seen)
 	}
 	for sub, tracker := range t.trackers {
 		tracker.Ended = ended

@@ -61,12 +61,17 @@ func (m *Manager) Prepare(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		m.atStart = v
+		m.plan = m.plan.WithRebuilds(v.manifest.Rebuilds())
 		m.deployment.Store(v.deployment)
 		return m.lookUpIDs(ctx)
 	}
 }
 
 func (m *Manager) compareAtStart(ctx context.Context) (v verdict, err error) {
+	if err := m.useRecordedChangelogs(ctx); err != nil {
+		return v, err
+	}
 	ran, err := m.layOut(ctx)
 	if err != nil {
 		return v, m.explainLayout(ctx, err)
@@ -210,8 +215,10 @@ func (m *Manager) lastSettled() *settled {
 	return s
 }
 
-// FromReset reports whether a topic has replaced that of a store in the state directory, because the app was reset.
-func (m *Manager) FromReset(topic state.LogID) bool { return m.lastSettled().resets.Has(topic) }
+// FromReset reports whether a topic has replaced that of a store in the state directory, in a reset or a rebuild.
+func (m *Manager) FromReset(topic state.LogID) bool {
+	return m.lastSettled().resets.Has(topic) || m.isRebuilt(topic)
+}
 
 // IsRenewed reports whether the topic of a sink has replaced an earlier one on purpose, see deploy.Manifest.Renewed.
 func (m *Manager) IsRenewed(topic string) bool {

@@ -25,6 +25,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/internal/poller"
+	"github.com/leatlog/leat/stream/internal/rebuild"
 )
 
 // Config configures a [Manager].
@@ -35,6 +36,8 @@ type Config struct {
 	Monitor *monitor.Monitor
 	// Poller is needed only to measure progress and to drain.
 	Poller *poller.Poller
+	// Follower is nil unless the app is a rebuild.
+	Follower *rebuild.Follower
 	// These are those of stream.Config.
 	Now                           func() time.Time
 	ReplicationFactor             int16
@@ -49,6 +52,8 @@ type Manager struct {
 	// Checked gets the topics after each check, and those that were deleted and created again since the last one. Set it
 	// before Watch and Refresh. It must not block.
 	Checked func(found map[string]*client.Topic, recreated []*client.Topic)
+	// AwaitRebuild waits until the [Manager.PendingRebuild] is complete. If there is one, set this before Settle.
+	AwaitRebuild func(context.Context) error
 
 	cfg     Config
 	app     string
@@ -70,6 +75,8 @@ type Manager struct {
 	structureAtStart uint64
 	hasRun           bool
 	guards           []*catalog.Guard
+	// atStart is what Prepare has found.
+	atStart verdict
 	// restore is that of the plantopic.Mark. It does not change after the first Settle.
 	restore [16]byte
 

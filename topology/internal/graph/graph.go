@@ -81,6 +81,8 @@ type Node struct {
 	Named bool
 	// Formerly is the name of the store or internal topic in the cluster, or "" if it is Name.
 	Formerly string
+	// Version is plan.Operator.Version.
+	Version int
 	// Topic is the topic that a Source reads or a Sink writes.
 	Topic string
 	// Partitioner is the partitioner of the producers of a Source, or "" for that of Kafka's Java client.
@@ -169,7 +171,7 @@ type Node struct {
 	// Facts, set by the passes.
 
 	// MergedInto is the node that replaces this one, or None. A merged node has no readers, and
-	// Order leaves it out.
+	// Order leaves it out. A node that was removed without a replacement has its own ID here.
 	MergedInto int
 	// KeyChangedBy is the node that changed the keys, so that records can be in the wrong partition, or None.
 	KeyChangedBy int
@@ -260,6 +262,8 @@ type Graph struct {
 	Nodes []*Node
 	// SubTopologies are set by a pass.
 	SubTopologies []SubTopology
+	// WithoutEffects is set for a rebuild, which skips Peek and writes no dead letters.
+	WithoutEffects bool
 }
 
 // Add adds a node, sets its ID and Origin and clears its facts.

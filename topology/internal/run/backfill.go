@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -14,6 +15,13 @@ type RowSource interface {
 	// EmitRows emits the rows whose encoded keys are not before from, in order. Before each, it calls stop with the key, and
 	// returns if that reports true.
 	EmitRows(from []byte, stop func(key []byte) bool) error
+}
+
+// RebuiltTable is a [RowSource] that can compare itself with its store from before a rebuild.
+type RebuiltTable interface {
+	// EmitDifferences is like EmitRows, but emits only the rows that are new or have changed, and a removal for each
+	// key that only the previous store has. It calls stop for every key in either store.
+	EmitDifferences(previous state.Store, from []byte, stop func(key []byte) bool) error
 }
 
 // AddRowSource tells the instance how the table of a node passes on its rows, while that is compiled.
@@ -42,22 +50,28 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 	}
 	var last []byte
 	i.record = nil
-	err = table.EmitRows(from, func(key []byte) bool {
+	stop := func(key []byte) bool {
 		if rows > 0 && (rows >= limit || i.Ctx.Interrupted()) {
 			if cursor := shortestAfter(last, key); len(cursor) <= longestCursor {
 				next = cursor
 				return true
 			}
 		}
-		// The rows come before all records, and one after the other.
-		i.Stamp = i.Time.Unordered()
+		i.Stamp = i.Time.Unordered() // a correction must sort after the updates that it replaces
 		i.steps = 0
-		i.Stamp.Time = plan.NoTime
-		i.Stamp.Rank = 0
+		if !b.Corrects { // a new operator gets its rows before all records
+			i.Stamp.Time = plan.NoTime
+			i.Stamp.Rank = 0
+		}
 		rows++
 		last = append(last[:0], key...)
 		return false
-	})
+	}
+	if b.Previous != nil {
+		err = table.(RebuiltTable).EmitDifferences(i.Ctx.Store(b.Previous.Name), from, stop)
+	} else {
+		err = table.EmitRows(from, stop)
+	}
 	return rows, next, err
 }
 

@@ -65,7 +65,7 @@ func (f *failure) handle() error {
 	if paused := f.extendStreak(); paused != nil {
 		return paused
 	}
-	if f.Policy.DeadLetter == "" {
+	if f.Policy.DeadLetter == "" || f.I.Graph.WithoutEffects {
 		f.I.Drop(f.Operator, plan.DropError, err)
 		return nil
 	}

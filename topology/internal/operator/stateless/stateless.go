@@ -18,6 +18,9 @@ func Filter[K, V any](spec run.Input[K, V], f func(*run.Record[K, V]) (bool, err
 		next := run.Next[K, V](i, n)
 		in := run.NewInlet(i, n, spec)
 		peeks := n.Calls == prop.ForEffects
+		if peeks && i.Graph.WithoutEffects {
+			return run.Sink[K, V](next.Send)
+		}
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			if r.NullValue || (peeks && i.Redrive.HasPassed(n.ID)) { // a redrive must not repeat its effect
 				return next.Send(r)

@@ -1,0 +1,71 @@
+package rebuild
+
+import (
+	"maps"
+	"time"
+
+	"github.com/leatlog/leat/stream/report"
+)
+
+const (
+	// PollInterval is the pause between two calls of [Follower.Poll].
+	PollInterval = 250 * time.Millisecond
+	// closePolls is how far a rebuild may trail the serving app and still count as caught up. It counts polls instead of
+	// seconds, so that it grows on a slow cluster.
+	closePolls = 12
+)
+
+// CatchUp decides when a rebuild has nearly caught up. The zero value is ready for use.
+//
+// A rebuild never reaches the cut of a busy app, and a fixed number of records would mean milliseconds for one app and
+// minutes for another. So CatchUp measures laps. Each lap ends when the rebuild reaches the targets from the lap's start,
+// and a short lap means that the cutover will be short too.
+type CatchUp struct {
+	last Status
+	// targets end the current lap, which has taken lapPolls so far.
+	targets  Offsets
+	lapPolls int
+	// stillPolls counts the polls since the serving app or the rebuild last moved.
+	stillPolls int
+
+	// The rebuild was furthest behind at peakAt, by peak offsets.
+	peak   int64
+	peakAt time.Time
+}
+
+// Observe takes the next status, and reports whether the process should now ask to join the app's group.
+func (c *CatchUp) Observe(s Status, now time.Time) bool {
+	if left := s.Behind(s.Targets); left > c.peak {
+		c.peak = left
+		c.peakAt = now
+	}
+	c.stillPolls++
+	if !maps.Equal(s.Cut, c.last.Cut) || !maps.Equal(s.Committed, c.last.Committed) {
+		c.stillPolls = 0
+	}
+	c.last = s
+
+	c.lapPolls++
+	wasShortLap := false
+	if s.Behind(c.targets) == 0 {
+		wasShortLap = c.targets != nil && c.lapPolls <= closePolls
+		c.targets = s.Targets
+		c.lapPolls = 0
+	}
+	// If the serving app was killed with records in flight, the rebuild can't finish. Joining leads to the refusal that
+	// says so.
+	isStranded := !s.Drained && c.stillPolls >= closePolls
+	return s.Complete || wasShortLap || isStranded
+}
+
+// IsAtRest reports whether the serving app is drained, and nothing has moved since the previous poll.
+func (c *CatchUp) IsAtRest() bool { return c.last.Drained && c.stillPolls > 0 }
+
+// Progress returns how much work is left, with an estimate of its duration.
+func (c *CatchUp) Progress(now time.Time) report.CatchUp {
+	progress := report.CatchUp{Total: c.peak, Left: c.last.Behind(c.last.Targets)}
+	if done := progress.Total - progress.Left; done > 0 {
+		progress.SecondsLeft = 1 + int64(now.Sub(c.peakAt).Seconds()*float64(progress.Left)/float64(done))
+	}
+	return progress
+}

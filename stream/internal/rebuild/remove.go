@@ -1,0 +1,35 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/offline"
+)
+
+// Remove deletes an adopted rebuild's group and topics, except for the changelogs that now belong to the app. It fails
+// while the rebuild still has processes, and can be repeated after any failure.
+func Remove(ctx context.Context, c *client.Client, app, id string) error {
+	rebuildApp := plan.RebuildApp(app, id)
+	scratch, err := plantopic.ReadManifest(ctx, c, rebuildApp)
+	if err != nil || scratch == nil {
+		return err
+	}
+	owner, err := plantopic.ReadManifest(ctx, c, app)
+	if err != nil || owner == nil {
+		return err
+	}
+	if err := c.DeleteGroups(ctx, rebuildApp); err != nil && !errors.Is(err, client.ErrUnknownGroup) {
+		return err
+	}
+	adopted := owner.OwnTopics()
+	topics := slices.DeleteFunc(scratch.OwnTopics(), func(topic string) bool { return slices.Contains(adopted, topic) })
+	if err := offline.DeleteTopics(ctx, c, append(topics, plan.ProgressTopic(rebuildApp))...); err != nil {
+		return err
+	}
+	return offline.DeleteTopics(ctx, c, plan.ManifestTopicName(rebuildApp)) // last, because it lists the others
+}

@@ -1,0 +1,110 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/engine/redrive"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+)
+
+// Plan returns the plan with the changelogs that the process will use. It doesn't change after Prepare.
+func (m *Manager) Plan() *plan.Physical { return m.plan }
+
+// PendingRebuild returns the rebuild that Prepare has found necessary, or nil, and the manifest that was recorded then.
+func (m *Manager) PendingRebuild() (*deploy.Rebuild, *deploy.Manifest, error) {
+	if m.atStart.rebuild == nil {
+		return nil, nil, nil
+	}
+	serving, err := deploy.DecodeManifest(m.atStart.recorded)
+	return m.atStart.rebuild, serving, err
+}
+
+// AdoptedRebuilds returns the IDs of the rebuilds whose changelogs the app has. Call it after Settle.
+func (m *Manager) AdoptedRebuilds() []string {
+	return slices.Compact(slices.Sorted(maps.Values(m.atStart.manifest.Rebuilds())))
+}
+
+// useRecordedChangelogs gives the plan the changelogs that earlier rebuilds have left to the app.
+func (m *Manager) useRecordedChangelogs(ctx context.Context) error {
+	recorded, err := plantopic.ReadManifest(ctx, m.client, m.app)
+	if err != nil && !errors.Is(err, deploy.ErrManifest) { // the comparison reports that one
+		return err
+	}
+	m.plan = m.plan.WithRebuilds(recorded.Rebuilds())
+	return nil
+}
+
+// awaitRebuild waits until the changelogs in a verdict are complete, so that the app can adopt them.
+func (m *Manager) awaitRebuild(ctx context.Context, v verdict) error {
+	inUse := &deploy.Manifest{Stores: v.manifest.Stores}
+	isUnexpected := v.rebuild != nil && m.atStart.rebuild == nil
+	if isUnexpected || !maps.Equal(inUse.Rebuilds(), m.Manifest().Rebuilds()) {
+		return errors.New("the app has changed since this process started, and now needs a different rebuild: start the process again")
+	}
+	if v.rebuild == nil {
+		return nil
+	}
+	return m.AwaitRebuild(ctx)
+}
+
+// refuseDeadLetters refuses a rebuild while dead letters wait. The rebuild reads their records again, so a redrive would
+// count them twice.
+func (m *Manager) refuseDeadLetters(ctx context.Context, compared *deploy.Comparison) error {
+	if compared.Rebuild == nil {
+		return nil
+	}
+	for _, t := range compared.Running.Topics {
+		if t.Role != "sink" || t.Value != "" { // dead letters have no serde
+			continue
+		}
+		letters := redrive.Counter{App: m.app, Topic: t.Topic}
+		if err := letters.Update(ctx, m.client); err != nil && !errors.Is(err, client.ErrUnknownTopic) {
+			return fmt.Errorf("look for dead letters before the rebuild: %w", err)
+		}
+		if letters.Waiting > 0 {
+			compared.RefuseRebuild(t.Operator, "dead letters are waiting in topic "+t.Topic,
+				fmt.Sprintf("process them with `leat app redrive %s`, or give them up with its option --discard", t.Topic))
+		}
+	}
+	var redrives []deploy.Place
+	for _, source := range compared.Running.Redrives {
+		redrives = append(redrives, deploy.Place{Operator: source, Topic: plan.RedriveTopic(m.app, source)})
+	}
+	waiting, err := plantopic.Waiting(ctx, m.client, m.app, redrives)
+	for _, p := range waiting {
+		compared.RefuseRebuild(p.Operator, "redriven dead letters are waiting in topic "+p.Topic, "let the previous program process them")
+	}
+	return err
+}
+
+// isRebuilt reports whether a changelog was written by a rebuild.
+func (m *Manager) isRebuilt(changelog state.LogID) bool {
+	for _, s := range m.Manifest().Stores {
+		if s.Rebuild != "" && m.LastID(s.Changelog) == changelog {
+			return true
+		}
+	}
+	return false
+}
+
+// endAtCut returns a snapshot as the tasks of a rebuild have to see it.
+func (t *meter) endAtCut(ctx context.Context, s *progress.Snapshot) *progress.Snapshot {
+	s, endsAtCut := t.cfg.Follower.EndAtCut(ctx, s)
+	if endsAtCut && !t.endedAtCut {
+		// The proofs in progress are about records up to the real ends. A snapshot that hides some must not finish them.
+		for _, tracker := range t.trackers {
+			tracker.Fail()
+		}
+	}
+	t.endedAtCut = endsAtCut
+	return s
+}

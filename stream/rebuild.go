@@ -1,0 +1,218 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/internal/rebuild"
+)
+
+const (
+	// rebuildDirectory is the subdirectory of Config.StateDir for the stores of rebuilds.
+	rebuildDirectory = "rebuilds"
+	// rebuildLogInterval is the time between two log lines about a rebuild's progress.
+	rebuildLogInterval = 5 * time.Second
+	// cutoverPoll is how often a process checks the rebuild while the app's output is paused for it.
+	cutoverPoll = 50 * time.Millisecond
+)
+
+// rebuildRun is a process's part in a rebuild. Package rebuild explains the design.
+type rebuildRun struct {
+	// app recomputes the stores.
+	app      *App
+	follower *rebuild.Follower
+	log      zerolog.Logger
+	// caughtUp ends when the process may join the serving app's group. A process that waits for that group reports
+	// ready, and a rolling update will then stop a serving process.
+	caughtUp    context.Context
+	setCaughtUp context.CancelFunc
+}
+
+// prepareRebuild sets p.rebuild if the deploy needs a rebuild.
+func (a *App) prepareRebuild(p *process) error {
+	pending, serving, err := p.topics.PendingRebuild()
+	if err != nil || pending == nil {
+		return err
+	}
+	pruned := a.rebuildPlan(pending, p.topics.Layout().Partitions)
+	follower := rebuild.New(rebuild.Config{Client: p.client, Serving: serving, Rebuild: pending, Plan: pruned})
+	app, err := newApp(pruned, a.rebuildConfig(follower.App()))
+	if err != nil {
+		return err
+	}
+	app.follower = follower
+	r := &rebuildRun{app: app, follower: follower}
+	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
+	r.caughtUp, r.setCaughtUp = context.WithCancel(context.Background())
+	p.rebuild = r
+	p.topics.AwaitRebuild = r.awaitComplete
+	return nil
+}
+
+// rebuildPlan returns the plan for a rebuild. Its repartition topics get the same partition counts as the app's, so that
+// each row ends up in the right changelog partition.
+func (a *App) rebuildPlan(r *deploy.Rebuild, partitions map[string]int32) *plan.Physical {
+	p := a.plan.ForRebuild(r.Operators)
+	for _, sub := range p.SubTopologies {
+		for i := range sub.Sources {
+			source := &sub.Sources[i]
+			if source.Internal {
+				source.Partitions = partitions[source.FullName(a.cfg.AppID)]
+			}
+		}
+	}
+	return p
+}
+
+// rebuildConfig returns the App's configuration without the parts that two apps in one process can't share.
+func (a *App) rebuildConfig(id string) Config {
+	cfg := a.cfg
+	cfg.AppID = id
+	cfg.InstanceID = ""
+	cfg.StandbyReplicas = 0
+	cfg.Drain = false
+	cfg.AcceptLostRecords = false
+	cfg.Guests = nil
+	cfg.Tracer = nil
+	cfg.OnState = nil
+	cfg.OnRestore = nil
+	cfg.Stores = nil
+	if cfg.StateDir != "" {
+		cfg.StateDir = filepath.Join(cfg.StateDir, rebuildDirectory, id)
+	}
+	cfg.Query.Advertise = ""
+	if cfg.Query.Listen != query.Off {
+		cfg.Query.Listen = ""
+	}
+	if cfg.LivenessListen != member.LivenessOff {
+		cfg.LivenessListen = ""
+	}
+	return cfg
+}
+
+// runRebuild runs the process's rebuild, if it has one. Once the app has started, it removes what rebuilds have left.
+func (a *App) runRebuild(ctx context.Context, p *process) {
+	if p.rebuild != nil {
+		if err := p.rebuild.run(ctx); err != nil && ctx.Err() == nil {
+			a.monitor.Fail(fmt.Errorf("the rebuild has failed, and the app's stores are unchanged: %w", err))
+			return
+		}
+	}
+	if !p.topics.AwaitSettled(ctx) {
+		return
+	}
+	for wait := rebuild.PollInterval; ; wait *= 2 {
+		err := a.removeRebuilds(ctx, p)
+		if err == nil || !pause.For(ctx, wait) {
+			return
+		}
+		if wait > a.cfg.SessionTimeout { // until then, the rebuild's group may still have members
+			a.monitor.Log.Warn().Err(err).Msg("deleting the scratch data of a finished rebuild failed; trying again")
+		}
+	}
+}
+
+func (a *App) removeRebuilds(ctx context.Context, p *process) error {
+	var failed []error
+	for _, id := range p.topics.AdoptedRebuilds() {
+		failed = append(failed, rebuild.Remove(ctx, p.client, a.cfg.AppID, id))
+	}
+	if a.cfg.StateDir != "" {
+		failed = append(failed, os.RemoveAll(filepath.Join(a.cfg.StateDir, rebuildDirectory)))
+	}
+	return errors.Join(failed...)
+}
+
+// awaitCatchUp waits until the process may join its group, and reports whether that happened before ctx ended.
+func (p *process) awaitCatchUp(ctx context.Context) bool {
+	if p.rebuild == nil {
+		return true
+	}
+	select {
+	case <-p.rebuild.caughtUp.Done():
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// run runs the rebuild until the serving program has been replaced, or until ctx ends.
+func (r *rebuildRun) run(ctx context.Context) error {
+	r.log.Info().Msg("rebuilding stores from the input; processes of the previous version can keep running")
+	ended := make(chan error, 1)
+	defer start(func(ctx context.Context) { ended <- r.app.Run(ctx) })()
+
+	var catchUp rebuild.CatchUp
+	var failure error
+	logged := time.Now()
+	for {
+		status, err := r.follower.Poll(ctx)
+		switch {
+		case errors.Is(err, rebuild.ErrOver): // a failure no longer matters, and the adoption may have caused it
+			r.setCaughtUp()
+			return nil
+		case failure != nil:
+			return failure
+		case errors.As(err, new(*rebuild.AheadError)):
+			return err
+		case err == nil && catchUp.Observe(status, time.Now()) && r.caughtUp.Err() == nil:
+			r.log.Info().Msg("the rebuild has nearly caught up; the app will switch to it when the previous version has left")
+			r.setCaughtUp()
+		}
+		if r.caughtUp.Err() == nil && time.Since(logged) >= rebuildLogInterval {
+			logged = time.Now()
+			r.log.Info().Err(err).Msg("rebuilding: " + catchUp.Progress(logged).String())
+		}
+
+		resume := r.wake(catchUp.IsAtRest() && !status.Complete)
+		select {
+		case <-time.After(rebuild.PollInterval):
+		case failure = <-ended:
+		case <-ctx.Done():
+			return nil
+		}
+		resume()
+	}
+}
+
+// wake tells the rebuild's tasks that the cut may have moved. If inputEnded is set, they don't wait for the idle time
+// until resume is called.
+func (r *rebuildRun) wake(inputEnded bool) (resume func()) {
+	p := r.app.process.Load()
+	if p != nil {
+		p.wakeWorkers()
+	}
+	if p != nil && inputEnded {
+		return p.topics.EndInput()
+	}
+	return func() {}
+}
+
+// awaitComplete waits until the rebuild has processed exactly the input that the previous program has committed.
+func (r *rebuildRun) awaitComplete(ctx context.Context) error {
+	for {
+		status, err := r.follower.Poll(ctx)
+		switch {
+		case err != nil:
+			return fmt.Errorf("wait for the rebuild: %w", err)
+		case status.Complete:
+			r.log.Info().Msg("the rebuild is complete; switching to the rebuilt stores")
+			return nil
+		}
+		r.wake(false)
+		if !pause.For(ctx, cutoverPoll) {
+			return ctx.Err()
+		}
+	}
+}

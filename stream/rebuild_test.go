@@ -1,0 +1,363 @@
+package stream_test
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/offline"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// rebuilding is an app that reads in, and writes a table to rows and a stream to events.
+type rebuilding struct {
+	*cluster
+	in, rows, events string
+	// seen counts the records of each output that expect has checked.
+	seen map[string]int
+}
+
+func newRebuilding(t *testing.T) *rebuilding {
+	t.Parallel()
+	c := newCluster(t)
+	return &rebuilding{c, c.topic("in", 2), c.topic("rows", 1), c.topic("events", 1), map[string]int{}}
+}
+
+func concatenate(all, next string) string { return all + next }
+
+// concatenating returns a program that concatenates each key's values, except for those in skipped.
+func (r *rebuilding) concatenating(version int, skipped string) *topology.Plan {
+	return planOf(r.t, func(from func(string) texts) {
+		in := from(r.in)
+		in.To(textTopic(r.events))
+		in.Filter(func(v string) bool { return !strings.Contains(skipped, v) }, topology.Version(version)).
+			GroupByKey().Reduce("all", concatenate).To(textTopic(r.rows))
+	})
+}
+
+// finish lets a process finish its input, and stops it.
+func (r *rebuilding) finish(app *running) {
+	r.t.Helper()
+	app.reach(stream.Running)
+	if err := app.EndInput(r.t.Context()); err != nil {
+		r.t.Fatal(err)
+	}
+	app.stopped()
+}
+
+func (r *rebuilding) run(p *topology.Plan) {
+	r.t.Helper()
+	r.finish(r.start(p, nil))
+}
+
+// written returns the records that an output has received since the last call, as sorted texts of the form key=value.
+func (r *rebuilding) written(topic string) (records []string) {
+	err := offline.EachRecord(r.t.Context(), r.client, client.Partition{Topic: topic}, 0, offline.ToEnd, func(record *plan.Record) error {
+		records = append(records, fmt.Sprintf("%s=%s", record.Key, record.Value))
+		return nil
+	})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	records = records[r.seen[topic]:]
+	r.seen[topic] += len(records)
+	slices.Sort(records)
+	return records
+}
+
+func (r *rebuilding) expect(topic, want string) {
+	r.t.Helper()
+	if got := strings.Join(r.written(topic), " "); got != want {
+		r.t.Fatalf("topic %s has received %q, want %q", topic, got, want)
+	}
+}
+
+// rebuildTopics returns the topics whose names come from a rebuild.
+func (r *rebuilding) rebuildTopics() []string {
+	return slices.DeleteFunc(must(r.client.TopicNames(r.t.Context()))(r.t), func(name string) bool {
+		return !strings.HasPrefix(name, plan.RebuildApp(r.prefix+"app", ""))
+	})
+}
+
+func (r *rebuilding) awaitReady(app *running) {
+	r.t.Helper()
+	await.True(r.t, "the process is ready", func() bool { return app.Ready() == nil })
+}
+
+func TestRebuildWritesOnlyDifferences(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, row("same", "a", 1), row("changed", "a", 2), row("changed", "x", 3), row("removed", "x", 4), row("added", "y", 5))
+	r.run(r.concatenating(1, "y"))
+	r.written(r.rows)
+	r.written(r.events)
+
+	compared := must(admin.ComparePlan(t.Context(), r.concatenating(2, "x"), r.appConfig()))(t)
+	if !compared.Compatible() || !strings.Contains(compared.String(), `store "all" is recomputed`) || len(r.rebuildTopics()) > 0 {
+		t.Fatalf("the comparison has created %v, and says:\n%v", r.rebuildTopics(), compared)
+	}
+	r.produce(r.in, row("unread", "a", 6))
+	app := r.start(r.concatenating(2, "x"), nil)
+	await.True(t, "only the adopted changelog is left", func() bool { return app.State() == stream.Running && len(r.rebuildTopics()) == 1 })
+	r.finish(app)
+	r.expect(r.rows, "added=y changed=a removed= unread=a")
+	r.expect(r.events, "unread=a")
+
+	pruned := must(admin.Prune(t.Context(), r.appConfig(), admin.PruneOptions{}))(t)
+	if want := []string{r.prefix + "app-all-changelog"}; !slices.Equal(pruned.Deleted, want) {
+		t.Fatalf("the prune has deleted %v, want %v", pruned.Deleted, want)
+	}
+	r.produce(r.in, row("changed", "b", 7))
+	r.run(r.concatenating(2, "x"))
+	r.expect(r.rows, "changed=ab")
+
+	r.run(r.concatenating(1, "y")) // a rollback
+	r.expect(r.rows, "added= changed=axb removed=x")
+}
+
+// The keys move to other partitions, and the aggregate depends on the order of its records.
+func TestRollingRebuildUnderLoad(t *testing.T) {
+	r := newRebuilding(t)
+	var peeked atomic.Int64
+	program := func(version int) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			in := from(r.in).Peek(func(string) { peeked.Add(1) })
+			in.To(textTopic(r.events))
+			in.GroupBy("by-digit", func(v string) string { return v[len(v)-1:] }).
+				Aggregate("all", func(all, v string) string { return fmt.Sprint(all, " ", version, ":", v) }, topology.Version(version)).
+				To(textTopic(r.rows))
+		})
+	}
+	want := map[string]string{}
+	records := 0
+	writeUntil := func(what string, done func() bool) {
+		await.True(t, what, func() bool {
+			records++
+			v := strconv.Itoa(records)
+			want[v[len(v)-1:]] += " 2:" + v
+			r.produce(r.in, row(v, v, int64(records)))
+			return done()
+		})
+	}
+	old := []*running{r.start(program(1), nil), r.start(program(1), nil)}
+	writeUntil("the first version has a past", func() bool { return peeked.Load() >= 30 && old[0].Ready() == nil && old[1].Ready() == nil })
+	var next *running
+	for _, leaving := range old {
+		next = r.start(program(2), nil)
+		writeUntil("the next process is ready", func() bool { return next.Ready() == nil })
+		leaving.stop()
+		writeUntil("the old process has stopped", func() bool { return leaving.State() == stream.Stopped })
+	}
+	writeUntil("the second version runs", func() bool { return next.State() == stream.Running })
+	r.awaitRows(r.rows, want)
+	if events := r.written(r.events); len(events) != records {
+		t.Errorf("the stream has %d records, want %d", len(events), records)
+	}
+}
+
+func TestRebuildResumesAndLeavesTheServingVersionAlone(t *testing.T) {
+	r := newRebuilding(t)
+	var peeked, firstRebuilt atomic.Int64
+	blocked := make(chan struct{})
+	unblock := sync.OnceFunc(func() { close(blocked) })
+	defer unblock()
+	program := func(version int, f func(string) string) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).Peek(func(string) { peeked.Add(1) }).MapValues(f, topology.Version(version)).
+				GroupByKey().Reduce("all", concatenate).To(textTopic(r.rows))
+		})
+	}
+	second := program(2, func(v string) string {
+		if v == "a" {
+			firstRebuilt.Add(1)
+		}
+		<-blocked
+		return strings.ToUpper(v)
+	})
+	r.produce(r.in, row("k", "a", 1))
+	old := r.start(program(1, strings.ToLower), nil)
+	r.awaitRows(r.rows, map[string]string{"k": "a"})
+
+	dir := t.TempDir()
+	onDisk := func(cfg *stream.Config) { cfg.StateDir = dir }
+	canary := r.start(second, onDisk)
+	await.True(t, "the rebuild runs", func() bool { return firstRebuilt.Load() > 0 })
+	r.produce(r.in, row("k", "b", 2))
+	r.awaitRows(r.rows, map[string]string{"k": "ab"})
+	if canary.Ready() == nil {
+		t.Fatal("the process is ready although its rebuild is behind")
+	}
+	unblock()
+	r.awaitReady(canary)
+	canary.kill()
+	_ = canary.wait() // it was killed
+	r.produce(r.in, row("k", "c", 3))
+	r.awaitRows(r.rows, map[string]string{"k": "abc"})
+	old.stopped()
+
+	r.written(r.rows)
+	peeked.Store(0)
+	firstRebuilt.Store(0)
+	r.finish(r.start(second, onDisk))
+	r.expect(r.rows, "k=ABC")
+	if peeked.Load() > 0 || firstRebuilt.Load() > 0 {
+		t.Errorf("Peek has run %d times, and the first record was rebuilt again %d times", peeked.Load(), firstRebuilt.Load())
+	}
+}
+
+func TestCorrectionsSurviveAKill(t *testing.T) {
+	r := newRebuilding(t)
+	const keys = 1000 // more than one chunk of a scan
+	var want []string
+	records := keyed(0, keys)
+	for i := range records {
+		records[i].Value = []byte{"axy"[i%3]}
+		if i%3 > 0 {
+			want = append(want, fmt.Sprintf("%d=%s", i, strings.Trim(string(records[i].Value), "x")))
+		}
+	}
+	slices.Sort(want)
+	r.produce(r.in, records...)
+	r.run(r.concatenating(1, "y"))
+	r.written(r.rows)
+
+	dir := t.TempDir()
+	onDisk := func(cfg *stream.Config) { cfg.StateDir = dir }
+	app := r.start(r.concatenating(2, "x"), onDisk)
+	app.atStep.Store(new(func(step string) {
+		if step == "after offsets" {
+			app.cutOff()
+		}
+	}))
+	await.True(t, "the first commit is cut off", app.cut.Load)
+	app.kill()
+	_ = app.wait() // it was killed
+	if pruned := must(admin.Prune(t.Context(), r.appConfig(), admin.PruneOptions{}))(t); len(pruned.Deleted) > 0 {
+		t.Fatalf("the prune has deleted %v, which the corrections need", pruned.Deleted)
+	}
+	r.finish(r.start(r.concatenating(2, "x"), onDisk))
+	r.expect(r.rows, strings.Join(want, " "))
+}
+
+// A suspended process records its plan, although the previous program has processed another record meanwhile.
+func TestLateCutoverIsRebuiltAgain(t *testing.T) {
+	r := newRebuilding(t)
+	app := r.prefix + "app"
+	readManifest := func() []byte { return must(must(plantopic.ReadManifest(t.Context(), r.client, app))(t).Encode())(t) }
+	writeManifest := func(encoded []byte) {
+		if err := plantopic.Write(t.Context(), r.client, app, app, encoded, time.Now()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r.produce(r.in, row("k", "a", 1), row("k", "x", 2))
+	r.run(r.concatenating(1, "y"))
+	before := readManifest()
+	offsets := must(r.client.CommittedOffsets(t.Context(), app, nil))(t)
+	r.run(r.concatenating(2, "x"))
+	adopted := readManifest()
+
+	writeManifest(before)
+	if err := r.client.CommitOffsets(t.Context(), app, offsets); err != nil {
+		t.Fatal(err)
+	}
+	r.produce(r.in, row("k", "b", 3))
+	r.run(r.concatenating(1, "y"))
+	writeManifest(adopted)
+	r.run(r.concatenating(2, "x"))
+	r.awaitRows(r.rows, map[string]string{"k": "ab"})
+}
+
+func TestVersionBeforeAnOutputWritesAllRows(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(version int, f func(string) string) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).ToTable("table").MapValues(f, topology.Version(version)).To(textTopic(r.rows))
+		})
+	}
+	r.produce(r.in, row("k", "a", 1), row("l", "b", 2))
+	r.run(program(1, strings.ToLower))
+	r.expect(r.rows, "k=a l=b")
+	r.run(program(2, strings.ToUpper))
+	r.expect(r.rows, "k=A l=B")
+	if topics := r.rebuildTopics(); len(topics) > 0 {
+		t.Errorf("the unchanged store was rebuilt into %v", topics)
+	}
+}
+
+// lookingUp returns a program that looks up the customer of each record, and counts the matches.
+func lookingUp[Customer any](r *rebuilding, customers, table string) *topology.Plan {
+	top := topology.New()
+	rows := top.From(topology.NewTopic(customers, serde.String, serde.JSON[Customer]())).ToTable(table)
+	joined := top.From(textTopic(r.in)).JoinTable(rows, func(_ string, c Customer) string { return fmt.Sprint(c) })
+	joined.GroupByKey().Reduce("matches", concatenate).To(textTopic(r.rows))
+	return must(top.Build())(r.t)
+}
+
+func TestTableOfATopicIsRebuiltWithoutAVersion(t *testing.T) {
+	type before struct{ Name string }
+	type after struct{ Name, City string }
+	for _, table := range []string{"customers", "renamed"} {
+		t.Run(table, func(t *testing.T) {
+			r := newRebuilding(t)
+			customers := r.topicWith("customers", 2, map[string]string{"cleanup.policy": "compact"})
+			r.produce(customers, row("k", `{"Name":"Ann","City":"Oslo"}`, 1))
+			r.produce(r.in, row("k", "order", 2))
+			r.run(lookingUp[before](r, customers, "customers"))
+			r.produce(r.in, row("k", "order", 3))
+			r.run(lookingUp[after](r, customers, table))
+			r.expect(r.rows, "k={Ann} k={Ann}{Ann Oslo}") // the earlier lookup isn't repeated
+		})
+	}
+}
+
+func TestRebuildIsRefusedWithoutTheWholeInput(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, row("k", "a", 1), row("k", "x", 2))
+	r.run(r.concatenating(1, "y"))
+	first := client.Partition{Topic: r.in, Partition: client.PartitionOf([]byte("k"), 2)}
+	if err := r.client.DeleteRecords(t.Context(), map[client.Partition]int64{first: 1}); err != nil {
+		t.Fatal(err)
+	}
+	r.refusal(r.concatenating(2, "x"), "has lost its oldest records: keep the previous Version")
+	if topics := r.rebuildTopics(); len(topics) > 0 {
+		t.Fatalf("the refused deploy has created %v", topics)
+	}
+	r.produce(r.in, row("k", "x", 3), row("k", "y", 4))
+	r.run(r.concatenating(1, "x"))
+	r.awaitRows(r.rows, map[string]string{"k": "axy"})
+}
+
+func TestRebuildIsRefusedWhileDeadLettersWait(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(version int, bad string) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			check := func(record *topology.Record[string, string]) (bool, error) {
+				if strings.Contains(bad, record.Value) {
+					return false, strconv.ErrSyntax
+				}
+				return true, nil
+			}
+			from(r.in).FilterRecord(check, topology.Version(version), topology.OnError(topology.DeadLetter(r.events))).
+				GroupByKey().Reduce("all", concatenate).To(textTopic(r.rows))
+		})
+	}
+	r.produce(r.in, row("k", "x", 1), row("k", "y", 2), row("k", "a", 3))
+	r.run(program(1, "xy"))
+	r.expect(r.events, "k=x k=y")
+	r.refusal(program(2, "y"), "--discard")
+	must(admin.Redrive(t.Context(), r.appConfig(), r.events, admin.RedriveOptions{Discard: true}))(t)
+	r.run(program(2, "y"))
+	r.expect(r.rows, "k=a k=xa")
+	r.expect(r.events, "")
+}
