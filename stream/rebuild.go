@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,8 @@ type rebuildRun struct {
 	app      *App
 	follower *rebuild.Follower
 	log      zerolog.Logger
+	// check is topics.Manager.CheckRebuild.
+	check func(context.Context) error
 	// caughtUp ends when the process may join the serving app's group. A process that waits for that group reports
 	// ready, and a rolling update will then stop a serving process.
 	caughtUp    context.Context
@@ -52,7 +55,7 @@ func (a *App) prepareRebuild(p *process) error {
 		return err
 	}
 	app.follower = follower
-	r := &rebuildRun{app: app, follower: follower}
+	r := &rebuildRun{app: app, follower: follower, check: p.topics.CheckRebuild}
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
 	r.caughtUp, r.setCaughtUp = context.WithCancel(context.Background())
 	p.rebuild = r
@@ -166,13 +169,20 @@ func (r *rebuildRun) run(ctx context.Context) error {
 			return failure
 		case errors.As(err, new(*rebuild.AheadError)):
 			return err
-		case err == nil && catchUp.Observe(status, time.Now()) && r.caughtUp.Err() == nil:
-			r.log.Info().Msg("the rebuild has nearly caught up; the app will switch to it when the previous version has left")
-			r.setCaughtUp()
 		}
-		if r.caughtUp.Err() == nil && time.Since(logged) >= rebuildLogInterval {
+		isClose := err == nil && catchUp.Observe(status, time.Now())
+		if r.caughtUp.Err() == nil && (isClose || time.Since(logged) >= rebuildLogInterval) {
 			logged = time.Now()
-			r.log.Info().Err(err).Msg("rebuilding: " + catchUp.Progress(logged).String())
+			err = cmp.Or(err, r.check(ctx))
+			switch {
+			case errors.As(err, new(*PlanError)):
+				return err
+			case isClose && err == nil:
+				r.log.Info().Msg("the rebuild has nearly caught up; the app will switch to it when the previous version has left")
+				r.setCaughtUp()
+			default:
+				r.log.Info().Err(err).Msg("rebuilding: " + catchUp.Progress(logged).String())
+			}
 		}
 
 		resume := r.wake(catchUp.IsAtRest() && !status.Complete)

@@ -361,3 +361,67 @@ func TestRebuildIsRefusedWhileDeadLettersWait(t *testing.T) {
 	r.expect(r.rows, "k=a k=xa")
 	r.expect(r.events, "")
 }
+
+func TestRebuildIsRefusedIfTheInputsDoNotExplainAStore(t *testing.T) {
+	t.Run("removed input", func(t *testing.T) {
+		r := newRebuilding(t)
+		former := r.topic("former", 2)
+		r.produce(former, row("k", "a", 1))
+		r.run(planOf(t, func(from func(string) texts) {
+			from(r.in).Merge(from(former)).GroupByKey().Reduce("all", concatenate).To(textTopic(r.rows))
+		}))
+		r.run(r.concatenating(1, "y"))
+		r.refusal(r.concatenating(2, "y"), "removed or recreated topic "+former)
+	})
+	t.Run("recreated input", func(t *testing.T) {
+		r := newRebuilding(t)
+		r.produce(r.in, row("k", "a", 1))
+		r.run(r.concatenating(1, "y"))
+		r.deleted(r.in)
+		r.topic("in", 2)
+		r.refusal(r.concatenating(2, "y"), "removed or recreated topic "+r.in)
+		r.run(r.concatenating(1, "y"))
+		r.refusal(r.concatenating(2, "y"), "removed or recreated topic "+r.in)
+	})
+	t.Run("store that began late", func(t *testing.T) {
+		r := newRebuilding(t)
+		program := func(upstream, downstream int) *topology.Plan {
+			return planOf(t, func(from func(string) texts) {
+				from(r.in).GroupByKey().Reduce("late", concatenate, topology.Version(upstream)).
+					Stream().ToTable("copy", topology.Version(downstream)).To(textTopic(r.rows))
+			})
+		}
+		r.produce(r.in, row("k", "a", 1))
+		r.run(planOf(t, func(from func(string) texts) { from(r.in).To(textTopic(r.events)) }))
+		r.produce(r.in, row("k", "b", 2))
+		r.run(program(1, 1))
+		r.refusal(program(1, 2), "need a new Version too")
+		r.run(program(2, 2))
+		r.expect(r.rows, "k=ab k=b")
+	})
+}
+
+func TestRebuildFailsBeforeItIsReadyIfInputExpires(t *testing.T) {
+	r := newRebuilding(t)
+	reached, expired := make(chan struct{}), make(chan struct{})
+	wait := sync.OnceFunc(func() { close(reached); <-expired })
+	program := func(version int, before func()) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).MapValues(func(v string) string { before(); return v }, topology.Version(version)).ToTable("table")
+		})
+	}
+	r.produce(r.in, row("k", "a", 1))
+	r.run(program(1, func() {}))
+	r.start(program(1, func() {}), nil).reach(stream.Running)
+	next := r.start(program(2, wait), nil)
+	<-reached
+	first := client.Partition{Topic: r.in, Partition: client.PartitionOf([]byte("k"), 2)}
+	err := r.client.DeleteRecords(t.Context(), map[client.Partition]int64{first: 1})
+	close(expired)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := next.wait(); !strings.Contains(fmt.Sprint(err), "has lost its oldest records") {
+		t.Fatalf("the process has ended with %v", err)
+	}
+}

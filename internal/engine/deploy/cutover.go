@@ -33,7 +33,8 @@ func (c *Cutover) isPending(commits Commits) bool {
 	for _, partitions := range commits {
 		for _, commit := range partitions {
 			deployed := commit.Checkpoint.Work.Deployed
-			if deployed.Backfilled >= c.Generation || deployed.Table != 0 {
+			isCorrecting := deployed.Backfilled == c.Generation-1 && deployed.Table != 0
+			if deployed.Backfilled >= c.Generation || isCorrecting {
 				return false
 			}
 		}
@@ -213,7 +214,7 @@ func (m *Manifest) statelessPathTo(sink *ManifestOperator) []*ManifestOperator {
 }
 
 // outputVersions returns the versions of the stateless operators through which tables reach an output.
-func (m *Manifest) outputVersions(place string) []int {
+func (m *Manifest) outputVersions(place string) []string {
 	var operators []*ManifestOperator
 	for i := range m.Operators {
 		if o := &m.Operators[i]; o.Role == prop.Sink && m.place(o) == place {

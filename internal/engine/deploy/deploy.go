@@ -191,6 +191,11 @@ func (m *Manifest) addedBefore(o *ManifestOperator, old *Manifest) []*ManifestOp
 func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	m.retire(old, commits)
 	m.retireOutputs(old, commits)
+	for i := range m.Operators {
+		if s := find(m.Stores, m.Operators[i].Store); s != nil {
+			s.FormerInputs = m.formerInputs(&m.Operators[i], old)
+		}
+	}
 	m.Renewed = old.Renewed.Union(commits.renewed())
 	m.Ranks = keepRanks(m.Ranks, old.Ranks)
 	m.Generation = old.Generation

@@ -58,6 +58,11 @@ func (c *comparison) startOverAdvice(was, now *ManifestStore) string {
 	case inUse && was.neverEmpties():
 		return was.replaceAdvice()
 	}
-	return fmt.Sprintf("give the new store %s, or stop the app and delete %s, so that the store begins empty",
+	advice := fmt.Sprintf("give the new store %s, or stop the app and delete %s, so that the store begins empty",
 		c.anotherName(was, now), listOf("topic", c.toDelete(was, now)))
+	mayBeRebuilt := inUse && was.isPlain() && now.isPlain() && !c.hasOtherKeys(was, now)
+	if mayBeRebuilt && c.whyOutdated(now) == "" {
+		return "raise the operator's topology.Version to recompute the store from the input; or " + advice
+	}
+	return advice
 }

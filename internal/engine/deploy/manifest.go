@@ -165,7 +165,10 @@ type ManifestStore struct {
 	// Fold is that of its [plan.Operator].
 	Fold string `json:"fold,omitempty"`
 	// Versions has the versions above 1 of its operator and of the operators that feed it.
-	Versions []int `json:"versions,omitempty"`
+	Versions []string `json:"versions,omitempty"`
+	// FormerInputs are the topics that have fed it, and have since been removed from its inputs or recreated. A rebuild
+	// would lose their records.
+	FormerInputs []string `json:"former_inputs,omitempty"`
 	// Rebuild is the ID of the rebuild that has created its changelog, or "".
 	Rebuild string `json:"rebuild,omitempty"`
 	// Retired is set for a store that a deploy has removed.

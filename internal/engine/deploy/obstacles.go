@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/state"
 )
@@ -17,7 +18,7 @@ func (c *comparison) obstacle(rebuilt []*ManifestOperator) string {
 	}
 	var found []string
 	for _, o := range c.new.walk(names, c.new.dependencies) {
-		found = append(found, c.new.whyNotReplayable(o), c.whyUnordered(o))
+		found = append(found, c.new.whyNotReplayable(o), c.whyUnordered(o), c.whyNotReproducible(o, slices.Contains(rebuilt, o)))
 		if o.Role == prop.Source {
 			found = append(found, c.whyNotRereadable(o.Topic))
 		}
@@ -54,6 +55,55 @@ func (m *Manifest) whyNotReplayable(o *ManifestOperator) string {
 // isPlain reports whether a store has one row for each key, and no waiting records.
 func (s *ManifestStore) isPlain() bool {
 	return s.Kind == state.KeyValue.String() && s.Holds == prop.HoldsNothing
+}
+
+// whyNotReproducible checks that the present inputs account for what an operator's existing store holds.
+//
+// A store that isn't adopted must also match its scratch copy. Suppose that a count was added late and holds 5, while
+// the whole input gives 100. A rebuilt sum of such counts would include 100, and would drop by 94 at the next update.
+func (c *comparison) whyNotReproducible(o *ManifestOperator, isAdopted bool) string {
+	was := find(c.old.Stores, o.Store)
+	if was == nil {
+		return ""
+	}
+	if former := c.new.formerInputs(o, c.old); len(former) > 0 {
+		return fmt.Sprintf("store %q includes records of the removed or recreated %s", was.Name, listOf("topic", former))
+	}
+	start := find(c.old.Starts, "store "+was.Name)
+	beganLate := start != nil && start.Time != plan.NoTime && len(c.new.derivedFrom(o)) == 0
+	if beganLate && !isAdopted && c.whyOutdated(find(c.new.Stores, o.Store)) == "" {
+		return fmt.Sprintf("store %q was added later and lacks the earlier records, so it would need a new Version too", was.Name)
+	}
+	return ""
+}
+
+// formerInputs returns [ManifestStore.FormerInputs] for an operator's store after a deploy from old to m.
+func (m *Manifest) formerInputs(o *ManifestOperator, old *Manifest) []string {
+	was := old.anyStore(o.Store)
+	if was == nil {
+		return nil
+	}
+	former := slices.Clone(was.FormerInputs)
+	before := find(old.Operators, was.Operator)
+	if before == nil || before.Store != was.Name { // the store was retired
+		return former
+	}
+	present := m.inputsFeeding(o)
+	for _, topic := range old.inputsFeeding(before) {
+		if !slices.Contains(present, topic) || m.isRecreated(topic, old) {
+			former = append(former, topic)
+		}
+	}
+	slices.Sort(former)
+	return slices.Compact(former)
+}
+
+// isRecreated reports whether an input is known to have a different ID than in an earlier manifest.
+func (m *Manifest) isRecreated(topic string, old *Manifest) bool {
+	input := ManifestTopic{Topic: topic, Role: "source"}
+	was := cmp.Or(old.topic(input), &input).ID
+	now := cmp.Or(m.topic(input), &input).ID
+	return was != "" && now != "" && was != now
 }
 
 // whyUnordered checks that the previous program stops at a point from which an operator can continue in order.
@@ -147,7 +197,5 @@ func (c *comparison) hasOtherKeys(was, now *ManifestStore) bool {
 		}
 		return keys
 	}
-	scratch := &comparison{old: c.old, new: c.new}
-	typeComparison{comparison: scratch}.compare(keysOf(was), keysOf(now))
-	return len(scratch.found) > 0
+	return len(c.typeDifferences(keysOf(was), keysOf(now))) > 0
 }

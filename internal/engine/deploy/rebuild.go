@@ -60,7 +60,7 @@ func (c *comparison) whyOutdated(now *ManifestStore) string {
 		return "an earlier program has processed more input since its rebuild"
 	case !c.new.mirrorsTopic(now):
 		return ""
-	case !c.old.hasPlace("store " + now.Name):
+	case !c.old.hasPlace("store " + now.Name): // includes a retired store, but not one whose changelog the user has deleted
 		if c.readsOldInput(find(c.new.Operators, now.Operator)) {
 			return "it is new, and the app has already read its topic"
 		}
@@ -90,12 +90,15 @@ func (m *Manifest) mirrorsTopic(s *ManifestStore) bool {
 
 // hasOtherType reports whether a stored type has changed without a migration.
 func (c *comparison) hasOtherType(was, now *ManifestStore) bool {
-	if migrates(was.Types, now.Types) {
-		return false
-	}
+	isChange := func(d Difference) bool { return d.Class == Incompatible || d.fields != nil }
+	return !migrates(was.Types, now.Types) && slices.ContainsFunc(c.typeDifferences(was.contents(), now.contents()), isChange)
+}
+
+// typeDifferences compares stored types without reporting the differences.
+func (c *comparison) typeDifferences(was, now contents) []Difference {
 	scratch := &comparison{old: c.old, new: c.new}
-	typeComparison{comparison: scratch}.compare(was.contents(), now.contents())
-	return slices.ContainsFunc(scratch.found, func(d Difference) bool { return d.Class == Incompatible || d.fields != nil })
+	typeComparison{comparison: scratch}.compare(was, now)
+	return scratch.found
 }
 
 // planRebuild gives new changelogs to the stores that will be rebuilt, and returns the rebuild or nil. It notes an
@@ -166,11 +169,10 @@ func (c *comparison) rebuiltWith(first *ManifestOperator) []*ManifestOperator {
 			if o.Store == "" || slices.Contains(together, o) {
 				continue
 			}
-			isAffected := slices.Contains(upstream, o)
-			if c.old.anyStore(o.Store) != nil {
-				isAffected = slices.Contains(m.walk([]string{o.Name}, m.feeders), rebuilt)
-			}
-			if isAffected || slices.Contains(partners, o) {
+			exists := c.old.anyStore(o.Store) != nil
+			isExistingDownstream := exists && slices.Contains(m.walk([]string{o.Name}, m.feeders), rebuilt)
+			isNewUpstream := !exists && slices.Contains(upstream, o)
+			if isExistingDownstream || isNewUpstream || slices.Contains(partners, o) {
 				together = append(together, o)
 			}
 		}
@@ -203,12 +205,12 @@ func (m *Manifest) feeders(o *ManifestOperator) []string {
 	})
 }
 
-// versionsOf returns the versions above 1 that some operators have. It leaves out their names, because the default name
-// of an operator changes when another operator is added.
-func versionsOf(operators []*ManifestOperator) (versions []int) {
+// versionsOf returns the versions above 1 that some operators have, such as "filter 2". A stateless operator appears
+// with its kind, because its default name changes when another operator is added.
+func versionsOf(operators []*ManifestOperator) (versions []string) {
 	for _, o := range operators {
 		if o.Version > 1 && o.CopyOf == "" {
-			versions = append(versions, o.Version)
+			versions = append(versions, fmt.Sprint(cmp.Or(o.Store, o.KindLabel), " ", o.Version))
 		}
 	}
 	slices.Sort(versions)
@@ -295,12 +297,21 @@ func (c *comparison) notRebuilt(now *ManifestStore) {
 			c.add(New, now.Operator, "", what, "")
 		}
 	case !slices.Equal(was.Versions, now.Versions):
-		c.add(Incompatible, now.Operator, "", what, "keep the previous Version, so that the change applies only to new records")
-	case entityinfo.IsStatesFormat(now.Value): // no migration can stand in for the events, see statesTable
-		c.add(Incompatible, now.Operator, "", what, "")
-	default:
-		c.add(Incompatible, now.Operator, "", what, "to keep the stored rows, convert them with the option topology.Migrate")
+		c.found = append(c.found, Difference{
+			Class: Incompatible, Operator: now.Operator, What: what, final: true,
+			Do: "keep the previous Version, so that the change applies only to new records",
+		})
+	case !c.hasOtherType(was, now): // a table of states, or a missed cutover
+		c.add(Incompatible, now.Operator, "", what, fmt.Sprintf("start the app over with `leat app reset %s`", c.new.App))
+	case slices.ContainsFunc(c.typeDifferences(was.contents(), now.contents()), Difference.addsField):
+		c.add(Incompatible, now.Operator, "", what, "to keep the stored rows, fill in the new field with the option topology.Migrate")
+	default: // the comparison of the types refuses the deploy, and names the ways out
+		c.add(Safe, now.Operator, "", what, "")
 	}
+}
+
+func (d Difference) addsField() bool {
+	return slices.ContainsFunc(d.fields, func(f fieldChange) bool { return !f.dropped })
 }
 
 // needsDrain adds a difference for each topic that must be empty at the cutover of a rebuild.

@@ -20,7 +20,10 @@ func (c *comparison) renamedStores() {
 		if find(c.new.Stores, was.Name) != nil || c.new.drops(was) {
 			continue
 		}
-		at := slices.IndexFunc(c.new.Stores, func(now ManifestStore) bool { return c.isNew(&now) && c.couldContinue(was, &now) })
+		at := slices.IndexFunc(c.new.Stores, func(now ManifestStore) bool {
+			getsAllRows := c.new.isRebuilt(now.Name, c.old) && len(was.FormerInputs) == 0
+			return c.isNew(&now) && !getsAllRows && c.couldContinue(was, &now)
+		})
 		if at < 0 {
 			continue
 		}
@@ -46,9 +49,6 @@ func (m *Manifest) isIrreplaceable(s *ManifestStore) bool {
 
 // isNew reports whether no earlier program had a store. The former plan still has the operator of one whose changelog the user has deleted.
 func (c *comparison) isNew(s *ManifestStore) bool {
-	if c.new.isRebuilt(s.Name, c.old) {
-		return false
-	}
 	return find(c.old.RetiredStores, s.Name) == nil && !slices.ContainsFunc(c.old.Operators, func(o ManifestOperator) bool { return o.Store == s.Name })
 }
 

@@ -276,7 +276,7 @@ func newVersion(l *life) {
 	step := steps[l.IntN(len(steps))]
 	l.say("step %d gets a new version", step)
 	err := l.deploy(l.program.WithNewVersion(step))
-	for _, obstacle := range []string{"has lost its oldest records", "a rescale has left", "dead letters are waiting", "different partition counts"} {
+	for _, obstacle := range []string{"has lost its oldest records", "a rescale has left", "dead letters are waiting", "different partition counts", "was added later"} {
 		if says(err, obstacle) {
 			return
 		}

@@ -25,8 +25,8 @@ type CatchUp struct {
 	// targets end the current lap, which has taken lapPolls so far.
 	targets  Offsets
 	lapPolls int
-	// stillPolls counts the polls since the serving app or the rebuild last moved.
-	stillPolls int
+	// isStill is set if neither the serving app nor the rebuild has moved since the previous poll.
+	isStill bool
 
 	// The rebuild was furthest behind at peakAt, by peak offsets.
 	peak   int64
@@ -39,10 +39,7 @@ func (c *CatchUp) Observe(s Status, now time.Time) bool {
 		c.peak = left
 		c.peakAt = now
 	}
-	c.stillPolls++
-	if !maps.Equal(s.Cut, c.last.Cut) || !maps.Equal(s.Committed, c.last.Committed) {
-		c.stillPolls = 0
-	}
+	c.isStill = maps.Equal(s.Cut, c.last.Cut) && maps.Equal(s.Committed, c.last.Committed)
 	c.last = s
 
 	c.lapPolls++
@@ -52,14 +49,11 @@ func (c *CatchUp) Observe(s Status, now time.Time) bool {
 		c.targets = s.Targets
 		c.lapPolls = 0
 	}
-	// If the serving app was killed with records in flight, the rebuild can't finish. Joining leads to the refusal that
-	// says so.
-	isStranded := !s.Drained && c.stillPolls >= closePolls
-	return s.Complete || wasShortLap || isStranded
+	return s.Complete || wasShortLap
 }
 
 // IsAtRest reports whether the serving app is drained, and nothing has moved since the previous poll.
-func (c *CatchUp) IsAtRest() bool { return c.last.Drained && c.stillPolls > 0 }
+func (c *CatchUp) IsAtRest() bool { return c.last.Drained && c.isStill }
 
 // Progress returns how much work is left, with an estimate of its duration.
 func (c *CatchUp) Progress(now time.Time) report.CatchUp {

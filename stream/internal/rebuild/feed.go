@@ -42,6 +42,7 @@ func (f *limitedFeed) Next() (*worker.Chunk, error) {
 		f.rest = nil
 		return rest, nil
 	}
+	// A fresh chunk yields a part even if that is empty, because CaughtUp tells the task not to wait for the rest.
 	if limit == f.next && !isFresh {
 		return nil, nil
 	}

@@ -34,7 +34,11 @@ func (m *Manager) Compare(ctx context.Context) (*deploy.Comparison, error) {
 	if err != nil {
 		return nil, err
 	}
-	compared, err := plantopic.Compare(ctx, m.client, running, m.Manifest(), plantopic.CompareOptions{DropFields: m.cfg.DropFields})
+	program := m.Manifest()
+	if err := m.noteSources(ctx, program); err != nil {
+		return nil, err
+	}
+	compared, err := plantopic.Compare(ctx, m.client, running, program, plantopic.CompareOptions{DropFields: m.cfg.DropFields})
 	if err == nil {
 		err = m.refuseDeadLetters(ctx, compared)
 	}
@@ -277,7 +281,7 @@ func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, commits
 		return fmt.Errorf("a reset of the app is not complete: run `leat app reset %s` again before you start the app", m.app)
 	case old.Rescaling != 0:
 		return errRescaling(old)
-	case !admitted:
+	case !admitted && m.atStart.manifest == nil:
 		m.structureAtStart = structure
 	case m.hasRun && structure != mine.Structure():
 		return errors.New("a program with other stores, outputs or migrations has taken over the app while this process was not in the group: " +

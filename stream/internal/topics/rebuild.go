@@ -43,6 +43,25 @@ func (m *Manager) useRecordedChangelogs(ctx context.Context) error {
 	return nil
 }
 
+// CheckRebuild returns a [report.PlanError] if the deploy would be refused by now, for example because a dead letter
+// has arrived during the rebuild. A process should find that out before it lets the serving processes go. Call it between
+// Prepare and Settle.
+func (m *Manager) CheckRebuild(ctx context.Context) error {
+	commits, err := plantopic.ReadCommits(ctx, m.client, m.app, false)
+	if err != nil {
+		return err
+	}
+	found, _, err := m.lastManifests(ctx, true)
+	if err != nil {
+		return err
+	}
+	v, err := m.judge(ctx, found, commits, false)
+	if err != nil && m.isChanging(ctx, v.recorded) { // as in Prepare
+		return errors.New("the app's group or plan is changing")
+	}
+	return err
+}
+
 // awaitRebuild waits until the changelogs in a verdict are complete, so that the app can adopt them.
 func (m *Manager) awaitRebuild(ctx context.Context, v verdict) error {
 	inUse := &deploy.Manifest{Stores: v.manifest.Stores}
