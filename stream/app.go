@@ -123,7 +123,7 @@ func (a *App) Run(ctx context.Context) error {
 	if err != nil {
 		err = fmt.Errorf("stream: app %q: %w", a.cfg.AppID, err)
 		if errors.Is(err, client.ErrNotAuthorized) {
-			err = fmt.Errorf("%w: `leat topology acls` prints the permissions that the app needs", err)
+			err = fmt.Errorf("%w: `leat topology acls` prints the permissions that the app needs; after a change, pass it the new plan with --file", err)
 		}
 		a.monitor.Report(err)
 		a.monitor.SetState(Failed)

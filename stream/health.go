@@ -67,8 +67,17 @@ type RestoreProgress = report.RestoreProgress
 // State returns the present state.
 func (a *App) State() State { return a.monitor.State() }
 
-// Health returns the current health of the App in this process.
-func (a *App) Health() Health { return Health(a.monitor.Health()) }
+// Health returns the current health of the App in this process. While the process rebuilds stores, that includes the
+// rebuild's problems and progress.
+func (a *App) Health() Health {
+	h := Health(a.monitor.Health())
+	if rebuild := a.runningRebuild(); rebuild != nil {
+		inner := rebuild.Health()
+		h.Problems = append(inner.Problems, h.Problems...)
+		h.CatchUp = inner.CatchUp
+	}
+	return h
+}
 
 // Live returns an error if only a restart of the process can help, which is when Run has failed. Use it for a liveness probe. Lag, problems
 // and an outage of the cluster are no reason: the App recovers from these by itself, and a restart would only add a restore.
@@ -83,7 +92,11 @@ func (a *App) Live() error {
 //
 // A process has started when all of its tasks run, or when it waits for the processes of another version to leave. These leave only if
 // the deploy continues. It then stays ready until it stops, also during rebalances, which concern all processes at once.
+// A process that has to rebuild stores begins to wait only when the rebuild has nearly caught up.
 func (a *App) Ready() error {
+	if a.runningRebuild() != nil && !a.monitor.WasReady() {
+		return errors.New("stream: the app is not ready: it is rebuilding stores")
+	}
 	if state := a.State(); !a.monitor.WasReady() || state == Stopping || state == Stopped || state == Failed {
 		return fmt.Errorf("stream: the app is not ready: its state is %s", state)
 	}

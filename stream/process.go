@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/keys"
 	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/internal/poller"
 	"github.com/leatlog/leat/stream/internal/query"
@@ -132,7 +133,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	if err := a.createParts(ctx, p); err != nil {
 		return err
 	}
-	return a.prepareRebuild(p)
+	return a.prepareRebuild(ctx, p)
 }
 
 // clusterWentBack ends the process. What it has in memory, from stores to watermarks, can stem from records that no longer exist.
@@ -237,7 +238,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.atEnd(p.included.Close)
 	p.queries, err = query.Start(query.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,
-		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Static: cfg.InstanceID != "", Process: p.member.Process, Health: a.monitor.Health,
+		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Static: cfg.InstanceID != "", Process: p.member.Process, Health: func() monitor.Health { return monitor.Health(a.Health()) },
 	})
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/internal/query"
@@ -34,6 +35,8 @@ type rebuildRun struct {
 	app      *App
 	follower *rebuild.Follower
 	log      zerolog.Logger
+	// earlier has the IDs of the rebuilds that existed before the cutover. The app can adopt none of them afterwards.
+	earlier []string
 	// check is topics.Manager.CheckRebuild.
 	check func(context.Context) error
 	// caughtUp ends when the process may join the serving app's group. A process that waits for that group reports
@@ -43,19 +46,26 @@ type rebuildRun struct {
 }
 
 // prepareRebuild sets p.rebuild if the deploy needs a rebuild.
-func (a *App) prepareRebuild(p *process) error {
+func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 	pending, serving, err := p.topics.PendingRebuild()
 	if err != nil || pending == nil {
 		return err
 	}
 	pruned := a.rebuildPlan(pending, p.topics.Layout().Partitions)
 	follower := rebuild.New(rebuild.Config{Client: p.client, Serving: serving, Rebuild: pending, Plan: pruned})
+	earlier, err := rebuild.List(ctx, p.client, a.cfg.AppID)
+	if err != nil {
+		return err
+	}
+	if _, err := follower.Poll(ctx); err != nil { // the list may be from after the cutover
+		earlier = nil
+	}
 	app, err := newApp(pruned, a.rebuildConfig(follower.App()))
 	if err != nil {
 		return err
 	}
 	app.follower = follower
-	r := &rebuildRun{app: app, follower: follower, check: p.topics.CheckRebuild}
+	r := &rebuildRun{app: app, follower: follower, earlier: earlier, check: p.topics.CheckRebuild}
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
 	r.caughtUp, r.setCaughtUp = context.WithCancel(context.Background())
 	p.rebuild = r
@@ -128,13 +138,26 @@ func (a *App) runRebuild(ctx context.Context, p *process) {
 
 func (a *App) removeRebuilds(ctx context.Context, p *process) error {
 	var failed []error
-	for _, id := range p.topics.AdoptedRebuilds() {
+	ids := p.topics.AdoptedRebuilds()
+	if p.rebuild != nil {
+		ids = append(ids, p.rebuild.earlier...)
+	}
+	for _, id := range ids {
 		failed = append(failed, rebuild.Remove(ctx, p.client, a.cfg.AppID, id))
 	}
 	if a.cfg.StateDir != "" {
 		failed = append(failed, os.RemoveAll(filepath.Join(a.cfg.StateDir, rebuildDirectory)))
 	}
 	return errors.Join(failed...)
+}
+
+// runningRebuild returns the App that is rebuilding this one's stores, or nil.
+func (a *App) runningRebuild() *App {
+	p := a.process.Load()
+	if p == nil || p.rebuild == nil || p.topics.IsSettled() {
+		return nil
+	}
+	return p.rebuild.app
 }
 
 // awaitCatchUp waits until the process may join its group, and reports whether that happened before ctx ended.
@@ -167,7 +190,7 @@ func (r *rebuildRun) run(ctx context.Context) error {
 			return nil
 		case failure != nil:
 			return failure
-		case errors.As(err, new(*rebuild.AheadError)):
+		case errors.As(err, new(*rebuild.AheadError)), errors.Is(err, client.ErrNotAuthorized):
 			return err
 		}
 		isClose := err == nil && catchUp.Observe(status, time.Now())

@@ -329,7 +329,7 @@ func TestRebuildIsRefusedWithoutTheWholeInput(t *testing.T) {
 	if err := r.client.DeleteRecords(t.Context(), map[client.Partition]int64{first: 1}); err != nil {
 		t.Fatal(err)
 	}
-	r.refusal(r.concatenating(2, "x"), "has lost its oldest records: keep the previous Version")
+	r.refusal(r.concatenating(2, "x"), "has lost its oldest records: keep the deployed versions (all 1)")
 	if topics := r.rebuildTopics(); len(topics) > 0 {
 		t.Fatalf("the refused deploy has created %v", topics)
 	}
@@ -424,4 +424,34 @@ func TestRebuildFailsBeforeItIsReadyIfInputExpires(t *testing.T) {
 	if err := next.wait(); !strings.Contains(fmt.Sprint(err), "has lost its oldest records") {
 		t.Fatalf("the process has ended with %v", err)
 	}
+}
+
+func TestNewStoreWithAVersionIncludesThePast(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(withAggregate bool) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			grouped := from(r.in).GroupByKey()
+			grouped.Count("kept")
+			if withAggregate {
+				grouped.Reduce("all", concatenate, topology.Version(2)).To(textTopic(r.rows))
+			}
+		})
+	}
+	r.produce(r.in, row("k", "a", 1), row("k", "b", 2))
+	r.run(program(false))
+	r.run(program(true))
+	r.expect(r.rows, "k=ab")
+}
+
+func TestNextRebuildRemovesAnAbandonedOne(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, row("k", "a", 1))
+	old := r.start(r.concatenating(1, "x"), nil)
+	r.awaitRows(r.rows, map[string]string{"k": "a"})
+	canary := r.start(r.concatenating(2, "x"), nil)
+	r.awaitReady(canary)
+	canary.stopped()
+	old.stopped()
+	r.start(r.concatenating(3, "x"), nil).reach(stream.Running)
+	await.True(t, "only the adopted changelog is left", func() bool { return len(r.rebuildTopics()) == 1 })
 }

@@ -48,7 +48,8 @@ func (r *ResetReport) ReadsAgain() bool {
 // Warnings returns the consequences of the reset that a user should confirm, each as a sentence.
 func (r *ResetReport) Warnings() (warnings []string) {
 	if len(r.Outputs) > 0 {
-		warnings = append(warnings, "the app will write results again that it has written before, to "+strings.Join(r.Outputs, ", "))
+		warnings = append(warnings, "outdated results will stay in the outputs, and "+
+			"the app will write results again that it has written before, to "+strings.Join(r.Outputs, ", "))
 	}
 	for _, in := range r.Inputs {
 		if len(in.Feeds) > 0 && (in.To > 0 || in.Cut) {

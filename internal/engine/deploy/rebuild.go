@@ -53,17 +53,20 @@ func NeedsHistory(running, program *Manifest) bool {
 // whyOutdated returns the reason for rebuilding a store, or "" if the store itself gives none.
 func (c *comparison) whyOutdated(now *ManifestStore) string {
 	was := c.old.anyStore(now.Name)
+	owner := find(c.new.Operators, now.Operator)
+	isNew := !c.old.hasPlace("store " + now.Name) // includes a retired store, but not one whose changelog the user has deleted
+	missesPast := isNew && owner != nil && owner.Store == now.Name && c.readsOldInput(owner)
 	switch {
 	case was != nil && !slices.Equal(was.Versions, now.Versions):
 		return "its Version, or one upstream, has changed"
 	case was != nil && c.history != nil && c.old.Cutover.missed(was, c.history.Commits):
 		return "an earlier program has processed more input since its rebuild"
+	case missesPast && owner.Version > 1:
+		return "it is new and has a Version"
 	case !c.new.mirrorsTopic(now):
 		return ""
-	case !c.old.hasPlace("store " + now.Name): // includes a retired store, but not one whose changelog the user has deleted
-		if c.readsOldInput(find(c.new.Operators, now.Operator)) {
-			return "it is new, and the app has already read its topic"
-		}
+	case missesPast:
+		return "it is new, and the app has already read its topic"
 	case was != nil && entityinfo.IsStatesFormat(now.Value) && was.Value != now.Value:
 		return "the state or the Version of its entity has changed"
 	case was != nil && c.hasOtherType(was, now):
@@ -299,7 +302,8 @@ func (c *comparison) notRebuilt(now *ManifestStore) {
 	case !slices.Equal(was.Versions, now.Versions):
 		c.found = append(c.found, Difference{
 			Class: Incompatible, Operator: now.Operator, What: what, final: true,
-			Do: "keep the previous Version, so that the change applies only to new records",
+			Do: fmt.Sprintf("keep the deployed versions (%s), so that the change applies only to new records",
+				cmp.Or(strings.Join(was.Versions, ", "), "all 1")),
 		})
 	case !c.hasOtherType(was, now): // a table of states, or a missed cutover
 		c.add(Incompatible, now.Operator, "", what, fmt.Sprintf("start the app over with `leat app reset %s`", c.new.App))

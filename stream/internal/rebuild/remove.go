@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
@@ -11,7 +12,19 @@ import (
 	"github.com/leatlog/leat/stream/internal/offline"
 )
 
-// Remove deletes an adopted rebuild's group and topics, except for the changelogs that now belong to the app. It fails
+// List returns the IDs of an app's rebuilds that haven't been removed.
+func List(ctx context.Context, c *client.Client, app string) (ids []string, err error) {
+	topics, err := c.TopicNames(ctx)
+	for _, topic := range topics {
+		id, isPlan := strings.CutSuffix(topic, plan.ManifestTopicName(""))
+		if owner, _ := plan.RebuildOwner(id); isPlan && owner == app {
+			ids = append(ids, strings.TrimPrefix(id, plan.RebuildApp(app, "")))
+		}
+	}
+	return ids, err
+}
+
+// Remove deletes a rebuild's group and topics, except for the changelogs that the app has adopted. It fails
 // while the rebuild still has processes, and can be repeated after any failure.
 func Remove(ctx context.Context, c *client.Client, app, id string) error {
 	rebuildApp := plan.RebuildApp(app, id)
