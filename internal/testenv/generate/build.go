@@ -33,6 +33,9 @@ func (c Case) BuildAll(prefix string) []*topology.Topology {
 	added := c.added()
 	for id := range c.Program {
 		if c.Former && added[id] {
+			if c.Returned && c.Program[id].Salt%2 == 0 { // a rollback gives up the waiting records of some steps
+				b.top.Dropped(stepName(id))
+			}
 			continue
 		}
 		s := &step{builder: b, Step: &c.Program[id], id: id, name: stepName(id), form: c.Program[id].How.Form, result: &b.built[id]}

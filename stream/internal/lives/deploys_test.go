@@ -208,7 +208,7 @@ func changeGraph(l *life) {
 	l.program.Deployed = cmp.Or(l.manifest(), &deploy.Manifest{})
 }
 
-// rollBack deploys the program without the added steps. It is refused if records wait for a time in one of them.
+// rollBack deploys the program without the added steps. It is refused if records wait for a time in one that it doesn't drop.
 func rollBack(l *life) {
 	if l.program.Former {
 		changeGraph(l)
