@@ -295,10 +295,10 @@ func TestVersionBeforeAnOutputWritesAllRows(t *testing.T) {
 	}
 }
 
-// lookingUp returns a program that looks up the customer of each record, and counts the matches.
-func lookingUp[Customer any](r *rebuilding, customers, table string) *topology.Plan {
+// lookingUp returns a program that looks up the customer of each record, and concatenates the matches.
+func lookingUp[Customer any](r *rebuilding, customers, table string, options ...topology.TableOption) *topology.Plan {
 	top := topology.New()
-	rows := top.From(topology.NewTopic(customers, serde.String, serde.JSON[Customer]())).ToTable(table)
+	rows := top.From(topology.NewTopic(customers, serde.String, serde.JSON[Customer]())).ToTable(table, options...)
 	joined := top.From(textTopic(r.in)).JoinTable(rows, func(_ string, c Customer) string { return fmt.Sprint(c) })
 	joined.GroupByKey().Reduce("matches", concatenate).To(textTopic(r.rows))
 	return must(top.Build())(r.t)
@@ -454,4 +454,60 @@ func TestNextRebuildRemovesAnAbandonedOne(t *testing.T) {
 	old.stopped()
 	r.start(r.concatenating(3, "x"), nil).reach(stream.Running)
 	await.True(t, "only the adopted changelog is left", func() bool { return len(r.rebuildTopics()) == 1 })
+}
+
+func TestResetOfARebuildAbandonsIt(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, row("k", "a", 1))
+	r.start(r.concatenating(1, "x"), nil)
+	r.awaitRows(r.rows, map[string]string{"k": "a"})
+	canary := r.start(r.concatenating(2, "y"), nil)
+	r.awaitReady(canary)
+	canary.stopped()
+
+	cfg := r.appConfig()
+	cfg.AppID = strings.TrimSuffix(slices.Min(r.rebuildTopics()), "-all-changelog")
+	cfg.AcceptLostRecords = true
+	must(admin.Reset(t.Context(), cfg, admin.ResetOptions{}))(t)
+	if err := r.client.DeleteGroups(t.Context(), cfg.AppID); err != nil {
+		t.Fatal(err)
+	}
+	if topics := r.rebuildTopics(); len(topics) > 0 {
+		t.Errorf("the reset has left %v", topics)
+	}
+	r.produce(r.in, row("k", "y", 2))
+	r.awaitRows(r.rows, map[string]string{"k": "ay"})
+}
+
+func TestVersionAllowsAnotherKindOfAggregate(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, row("k", "a", 1), row("k", "b", 2))
+	r.run(planOf(t, func(from func(string) texts) { from(r.in).GroupByKey().Count("all") }))
+	reducing := func(version int) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).GroupByKey().Reduce("all", concatenate, topology.Version(version)).To(textTopic(r.rows))
+		})
+	}
+	r.refusal(reducing(1), "raise the operator's topology.Version")
+	r.run(reducing(2))
+	r.expect(r.rows, "k=ab")
+}
+
+func TestMigrationFillsInAFieldIfATableCannotBeRebuilt(t *testing.T) {
+	type before struct{ Name string }
+	type after struct{ Name, City string }
+	r := newRebuilding(t)
+	customers := r.topic("customers", 2)
+	r.produce(customers, row("k", `{"Name":"Ann","City":"Oslo"}`, 1))
+	r.run(lookingUp[before](r, customers, "customers"))
+	first := client.Partition{Topic: customers, Partition: client.PartitionOf([]byte("k"), 2)}
+	if err := r.client.DeleteRecords(t.Context(), map[client.Partition]int64{first: 1}); err != nil {
+		t.Fatal(err)
+	}
+	r.refusal(lookingUp[after](r, customers, "customers"), "fill in the new field with the option topology.Migrate")
+
+	r.produce(r.in, row("k", "order", 2))
+	addCity := topology.Migrate(2, func(c before) after { return after{c.Name, "unknown"} })
+	r.run(lookingUp[after](r, customers, "customers", addCity))
+	r.expect(r.rows, "k={Ann unknown}")
 }
