@@ -158,7 +158,7 @@ func (l *life) start(dir string) {
 	l.must(err)
 }
 
-// stop ends a process in one of three ways: cleanly, by a kill while it works, or by a kill during its stop.
+// stop ends a process: cleanly with or without a drain, by a kill while it works, or by a kill during its stop.
 func (l *life) stop(p *process) {
 	l.t.Helper()
 	l.checkProcesses()
@@ -171,6 +171,8 @@ func (l *life) stop(p *process) {
 		return
 	case 2:
 		p.fuse.Store(int64(1 + l.IntN(3)))
+	case 3:
+		p.Pause() // prevents the drain, so the next step can meet records in repartition topics
 	}
 	l.askToStop(p)
 }
