@@ -88,7 +88,7 @@ func (f *Follower) advance(ctx context.Context) (*cut, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The manifest is read second. If it is unchanged even now, the offsets can't be those of the next program.
+	// The manifest is read second. If it is unchanged even now, the next program can't have committed these offsets.
 	if err := f.checkServing(ctx); err != nil {
 		return nil, err
 	}
