@@ -69,7 +69,7 @@ var onlyIn = map[string][]string{
 var public = []string{
 	"broker", "broker/brokertest", "broker/filesystem", "state", "state/badger", "state/memory", "state/statetest",
 	"stream", "stream/awslogin", "stream/eventsource", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
-	"stream/admin", "stream/personal", "stream/projection", "stream/report", "stream/tracing",
+	"stream/admin", "stream/personal", "stream/report", "stream/tracing",
 	"topology/serde/fastjson", "topology/serde/schema", "topology/debezium",
 	"topology/sketch",
 	"topology/rollup", "stream/metrics",

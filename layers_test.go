@@ -196,7 +196,6 @@ var layers = []layer{
 		{"internal/testenv/bankcase", impure},
 		{"stream/personal", impure},
 		{"stream/program", impure},
-		{"stream/projection", impure},
 	}},
 	{"the simulator", []entry{
 		{"broker/internal/sim", impure},

@@ -407,8 +407,8 @@ groups:
           description: "More processes do not help with one key. Choose a finer key, or aggregate in two steps."
       - alert: LeatAppDown
         expr: >-
-          max by (app) (last_over_time(leat_stream_start_time_seconds[1d])) unless on (app) leat_stream_start_time_seconds
-          unless on (app) last_over_time(leat_projection_replaced[1d])
+          max by (app) (last_over_time(leat_stream_start_time_seconds{app!~".+-rebuild-[0-9a-f]{8}"}[1d]))
+          unless on (app) leat_stream_start_time_seconds
         for: 2m
         keep_firing_for: 3m # a process that keeps crashing answers now and then
         labels:

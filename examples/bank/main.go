@@ -11,7 +11,6 @@ import (
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/personal"
 	"github.com/leatlog/leat/stream/program"
-	"github.com/leatlog/leat/stream/projection"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -21,9 +20,18 @@ func bank() *topology.Topology {
 	return t
 }
 
-func main() { program.Main("bank", bank(), program.Serve(serve)) }
+func main() {
+	t := bank()
+	program.Main("bank", t, api(t.From(accounts.Events())))
+}
 
-func serve(ctx context.Context, p *program.Running) error {
+// api computes each account's turnover from the events, and returns the HTTP API.
+func api(events *topology.Stream[string, eventsource.Event]) program.Part {
+	turnover := events.GroupByKey().Aggregate("turnover", Turnover.add)
+	return program.Serve(func(ctx context.Context, p *program.Running) error { return serve(ctx, p, p.App.Table(turnover)) })
+}
+
+func serve(ctx context.Context, p *program.Running, turnover *stream.View[string, Turnover]) error {
 	vault, err := personal.OpenVault(ctx, p.Config, "bank-keys")
 	if err != nil {
 		return err
@@ -33,9 +41,6 @@ func serve(ctx context.Context, p *program.Running) error {
 	transfer := transfers.Client(p.Config, p.App)
 	defer account.Close()
 	defer transfer.Close()
-	turnover := projection.New("turnover", projection.Table(1, func(t *topology.Topology) *topology.Table[string, Turnover] {
-		return t.From(accounts.Events()).GroupByKey().Aggregate("totals", Turnover.add)
-	}))
 
 	// The client has handlers for the usual requests.
 	p.Mux.Handle("GET /accounts/{key}", account.StateHandler())
@@ -70,7 +75,8 @@ func serve(ctx context.Context, p *program.Running) error {
 		return err
 	}
 	fmt.Fprintln(p.Stdout, "The bank is open at", p.URL)
-	return turnover.Run(ctx, p.Config)
+	<-ctx.Done() // the handlers need the vault and the clients
+	return nil
 }
 
 // answer returns a handler that answers with the result of f as JSON.

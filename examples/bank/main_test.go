@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/streamtest"
-	"github.com/leatlog/leat/topology"
 )
 
 func TestWithdraw(t *testing.T) {
@@ -52,8 +51,7 @@ type running struct {
 	stop func()
 }
 
-func start(t *testing.T, top *topology.Topology, arguments ...string) *running {
-	p := program.New("bank", top, program.Serve(serve))
+func start(t *testing.T, p *program.Program, arguments ...string) *running {
 	output, stdout := io.Pipe()
 	p.Args = append([]string{"--data-dir", t.TempDir(), "--http", "127.0.0.1:0"}, arguments...)
 	p.Stdout = stdout
@@ -101,7 +99,8 @@ func (b *running) expect(request, body, want string) string {
 }
 
 func TestAPI(t *testing.T) {
-	b := start(t, bank())
+	top := bank()
+	b := start(t, program.New("bank", top, api(top.From(accounts.Events()))))
 	call := b.call
 	expect := b.expect
 	expect("PUT /accounts/1001", `{"owner":"Ada"}`, `"version":1`)

@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/program"
-	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/sink/postgres"
 )
 
@@ -25,17 +24,18 @@ func move(t *testing.T, cluster string) {
 	slow.Test(t)
 	db := pgtest.New(t)
 	dir := t.TempDir()
-	withTable := func(table string) *topology.Topology {
+	withTable := func(table string) *program.Program {
 		type row struct {
 			Account, Type   string
 			Version, Amount int64
 		}
 		top := bank()
-		top.From(accounts.Events()).ToSink("bookings", postgres.Insert(db.URL, table, func(key string, e eventsource.Event) row {
+		events := top.From(accounts.Events())
+		events.ToSink("bookings", postgres.Insert(db.URL, table, func(key string, e eventsource.Event) row {
 			withdrawn, _ := e.Data.(Withdrawn)
 			return row{key, e.Type, e.Version, withdrawn.Amount}
 		}, postgres.CreateTable()))
-		return top
+		return program.New("bank", top, api(events))
 	}
 	results := func(b *running, table string) string {
 		text := b.secondHalf()
@@ -58,7 +58,7 @@ func move(t *testing.T, cluster string) {
 	guide := moving.Read(t, dir, cluster)
 	var log strings.Builder
 	for _, arguments := range [][]string{guide.Save, guide.Restore} {
-		p := program.New("bank", withTable("moves"), program.Serve(serve))
+		p := withTable("moves")
 		p.Args = append([]string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0"}, arguments...)
 		p.Stdout = &log
 		p.Stderr = &log
@@ -66,7 +66,7 @@ func move(t *testing.T, cluster string) {
 			t.Fatal(err)
 		}
 	}
-	for _, text := range []string{"the keys of vault bank-keys", "restored bank, turnover-v1"} {
+	for _, text := range []string{"the keys of vault bank-keys", "restored bank"} {
 		if !strings.Contains(log.String(), text) {
 			t.Errorf("the output lacks %q:\n%s", text, &log)
 		}

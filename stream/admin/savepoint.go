@@ -18,7 +18,7 @@ type SaveOptions struct {
 	Retire bool
 	// WholeTopics adds the records of the inputs that the app has read, and those of its outputs and dead letters.
 	WholeTopics bool
-	// Apps names further apps that move together with this one, such as its projections.
+	// Apps names further apps that move together with this one, such as those that read its outputs.
 	Apps []string
 	// Topics names further topics, which are saved with all their records.
 	Topics []string

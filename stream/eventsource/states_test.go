@@ -3,8 +3,10 @@ package eventsource_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -14,6 +16,7 @@ import (
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
 // The function for Noted changes a map in place. The count must still take each account out of its former group.
@@ -127,5 +130,99 @@ func TestStatesAreRightOrRefused(t *testing.T) {
 	}, func(ctx context.Context, _ *stream.App) { <-ctx.Done() })
 	if err == nil || errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), `event 1 of key "ann" has not reached the table`) {
 		t.Errorf("without the first event, the app has ended with %v", err)
+	}
+}
+
+// wallet is the state of the second version in TestStateGainsAFieldInARollingDeploy, and the row type of both versions.
+type wallet struct{ Balance, Deposits int64 }
+
+// walletProcess is a process that runs an entity, and writes its table of states to a sink.
+type walletProcess[S any] struct {
+	app    *stream.App
+	client *eventsource.Client[S]
+	states *stream.View[string, S]
+	stop   func()
+}
+
+func (c *cluster) startWallets[S any](rows *sinktest.Target[string, wallet], apply func(S, Deposited) S, toRow func(S) wallet) walletProcess[S] {
+	entity := eventsource.New[S]("accounts").
+		Command(func(_ S, d *eventsource.Decision, c Deposit) error { return d.Record(Deposited{Amount: c.Amount}) }).
+		Event(apply)
+	top := topologyOf(entity)
+	states := entity.States("all", top.From(entity.Events()))
+	states.MapValues(toRow).ToSink("rows", rows)
+	plan, err := top.Build()
+	c.must(err)
+	config := c.config
+	config.StateDir = c.t.TempDir()
+	app, err := stream.New(plan, config)
+	c.must(err)
+	client, stop := c.startApp(entity, app)
+	return walletProcess[S]{app, client, app.Table(states), stop}
+}
+
+// deposit deposits 10, and returns the table's row once the sink has received it too.
+func (p walletProcess[S]) deposit(c *cluster, key string) S {
+	c.t.Helper()
+	await.True(c.t, "the process runs", func() bool { return p.app.State() == stream.Running })
+	reply, err := p.client.Send(c.ctx, key, Deposit{10})
+	c.must(err)
+	c.must(p.app.Await(c.ctx, reply.Position))
+	state, _, err := p.states.Get(c.ctx, key, stream.After(reply.Position))
+	c.must(err)
+	return state
+}
+
+func TestStateGainsAFieldInARollingDeploy(t *testing.T) {
+	c := newCluster(t)
+	c.createTopic("accounts-events", map[string]string{"retention.ms": "-1"})
+	rows := &sinktest.Target[string, wallet]{}
+	type narrow struct{ Balance int64 }
+	old := c.startWallets(rows,
+		func(s narrow, e Deposited) narrow { return narrow{s.Balance + e.Amount} },
+		func(s narrow) wallet { return wallet{Balance: s.Balance} })
+	for _, key := range []string{"ann", "bob", "ann", "bob"} {
+		old.deposit(c, key)
+	}
+
+	var rebuilds atomic.Bool
+	held, release := context.WithCancel(c.ctx)
+	defer release()
+	next := c.startWallets(rows, func(s wallet, e Deposited) wallet {
+		rebuilds.Store(true)
+		<-held.Done()
+		return wallet{s.Balance + e.Amount, s.Deposits + 1}
+	}, func(s wallet) wallet { return s })
+	await.True(t, "the rebuild runs", rebuilds.Load)
+	if got := old.deposit(c, "ann"); got.Balance != 30 {
+		t.Errorf("during the rebuild, the previous version answers %+v", got)
+	}
+	if next.app.Ready() == nil {
+		t.Error("the new process is ready although its rebuild is behind")
+	}
+
+	release()
+	await.True(t, "the new process is ready", func() bool { return next.app.Ready() == nil })
+	old.stop()
+	if got := next.deposit(c, "ann"); got != (wallet{40, 4}) {
+		t.Errorf("after the cutover, the new version answers %+v", got)
+	}
+	for key, want := range map[string][]wallet{
+		"ann": {{10, 0}, {20, 0}, {30, 0}, {30, 3}, {40, 4}},
+		"bob": {{10, 0}, {20, 0}, {20, 2}},
+	} {
+		var got []wallet
+		await.True(t, "the sink has the last row of "+key, func() bool {
+			got = nil
+			for _, r := range rows.Records() {
+				if r.Key == key {
+					got = append(got, r.Value)
+				}
+			}
+			return slices.Contains(got, want[len(want)-1])
+		})
+		if !slices.Equal(got, want) {
+			t.Errorf("the sink has received %v for %s, want %v", got, key, want)
+		}
 	}
 }

@@ -37,7 +37,7 @@ func (o *options) runSavepoint(ctx context.Context, c *cluster, r *Running, out 
 			err = errors.New("the program was interrupted: run it again with the same options")
 		}
 	}()
-	if c.broker != nil { // the sessions of the last run have not ended yet, also those of its projections
+	if c.broker != nil { // the sessions of the last run have not ended yet, also those of other apps that used Running.Config
 		groups, err := c.client.Groups(ctx)
 		for i := 0; i < len(groups) && err == nil; i++ {
 			err = c.client.RemoveInstance(ctx, groups[i].Group, r.Config.InstanceID, "the program has stopped")

@@ -36,10 +36,11 @@ groups:
 `
 
 // otherAlerts are those without a kind of problem. A process that is down has no metrics, so the first looks for apps that have had some.
+// It leaves out rebuilds, which are meant to end.
 const otherAlerts = `      - alert: LeatAppDown
         expr: >-
-          max by (app) (last_over_time(leat_stream_start_time_seconds[1d])) unless on (app) leat_stream_start_time_seconds
-          unless on (app) last_over_time(leat_projection_replaced[1d])
+          max by (app) (last_over_time(leat_stream_start_time_seconds{app!~".+-rebuild-[0-9a-f]{8}"}[1d]))
+          unless on (app) leat_stream_start_time_seconds
         for: 2m
         keep_firing_for: 3m # a process that keeps crashing answers now and then
         labels:
@@ -186,15 +187,14 @@ func TestAlertRulesWithPromtool(t *testing.T) {
 		{"behind", "a", "behind_seconds", "0+40x29 0x10"}, {"behind", "a", "lag_records", "0+500x29 0x10"},
 		{"stays-behind", "a", "behind_seconds", "900x29 0x10"}, {"stays-behind", "a", "lag_records", "70x29 0x10"},
 		{"deployed", "a", "start_time_seconds", "1x9 stale"}, {"deployed", "b", "start_time_seconds", "_x11 2x30"},
-		{"cities-v1", "a", "start_time_seconds", "1x9 stale"},
+		{"deployed-rebuild-0123abcd", "a", "start_time_seconds", "1x9 stale"},
 		{"scaled-down", "a", "start_time_seconds", "1x40"}, {"scaled-down", "b", "start_time_seconds", "1x9 stale"},
 		{"replays", "a", "behind_seconds", "0+60x40"}, {"replays", "a", "lag_records", "900000-1000x40"},
 		{"busy", "a", "behind_seconds", "1x40"}, {"busy", "a", "lag_records", "50000+100x40"},
 	} {
 		tests += fmt.Sprintf("      - {series: 'leat_stream_%s{app=%q,instance=%q}', values: %s}\n", s[2], s[0], s[1], s[3])
 	}
-	tests += `      - {series: 'leat_projection_replaced{app="cities-v1",projection="cities"}', values: _x9 1x5 stale}
-    promql_expr_test:
+	tests += `    promql_expr_test:
       - expr: count by (alertname, app) (count_over_time(ALERTS{alertstate="firing"}[1h]))
         eval_time: 40m
         exp_samples:

@@ -56,7 +56,7 @@ If a save was interrupted, run the command again.`,
 	f.BoolVar(&options.Retire, "retire", false, "keep the app from starting on this cluster again, because it moves")
 	f.BoolVar(&options.WholeTopics, "whole-topics", false, "also save the input that the app has read, and its outputs")
 	f.BoolVar(&options.WholeCluster, "whole-cluster", false, "also save all other apps and topics")
-	f.StringSliceVar(&options.Apps, "with-app", nil, "also save this `APP`, such as a projection")
+	f.StringSliceVar(&options.Apps, "with-app", nil, "also save this `APP`, such as a downstream app")
 	f.StringSliceVar(&options.Topics, "topic", nil, "also save all records of this `TOPIC`")
 	f.BoolVar(&acceptLost, "accept-lost-records", false, "save the app although the cluster has lost records that it needs")
 	f.BoolVar(&options.DryRun, "dry-run", false, "only show which topics would be saved")

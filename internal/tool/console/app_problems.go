@@ -2,17 +2,12 @@ package console
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/status"
-	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 const (
@@ -41,7 +36,7 @@ func (a *app) addUpProblems() {
 type absence int
 
 const (
-	harmless absence = iota // it has one, it was replaced, or nothing has waited for long
+	harmless absence = iota // it has one, or nothing has waited for long
 	awaited                 // records wait
 	missed                  // more and more records wait, and it is not known to have been stopped on purpose
 	crashed
@@ -52,9 +47,6 @@ const deployTime = time.Minute
 
 // absenceOf judges an app without processes. One that has no plan cannot say how it has ended, so the age of its lag has to do.
 func (s *session) absenceOf(ctx context.Context, g groupRow, hasPlan bool) (absence, error) {
-	if s.isReplaced(ctx, g.Name) {
-		return harmless, nil
-	}
 	intent := plantopic.NoIntent
 	since := time.Time{}
 	var err error
@@ -72,33 +64,6 @@ func (s *session) absenceOf(ctx context.Context, g groupRow, hasPlan bool) (abse
 		return harmless, err
 	}
 	return missed, err
-}
-
-// projectionApp matches the name of an app that can be a version of a projection.
-var projectionApp = regexp.MustCompile(`^(.+)-v(\d+)$`)
-
-// isReplaced reports whether an app is a version of a projection, and a later version has taken over. Package projection records each takeover in
-// a topic, with the number of the version as the key and its app as the value. If that cannot be read, the app is judged like any other.
-func (s *session) isReplaced(ctx context.Context, app string) (replaced bool) {
-	match := projectionApp.FindStringSubmatch(app)
-	if match == nil || !plan.ValidName(app) {
-		return false
-	}
-	name := match[1] + "-versions"
-	own, _ := strconv.Atoi(match[2])
-	topics, err := s.client.Topics(ctx, name)
-	if err != nil || topics[name] == nil || s.console.excludes(name) {
-		return false
-	}
-	_, _ = s.client.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
-		number, err := strconv.Atoi(string(r.Key))
-		if err != nil || string(r.Value) != match[1]+"-v"+string(r.Key) {
-			return errors.New("the topic has another purpose, and may be large")
-		}
-		replaced = replaced || number > own
-		return nil
-	})
-	return replaced
 }
 
 // problems returns what is wrong with the app.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -254,22 +253,4 @@ func TestLagOfAnAppIncludesItsSinks(t *testing.T) {
 		d := get[overviewData](f, "/")
 		return len(d.Apps) == 1 && orZero(d.Apps[0].Lag) == 43
 	})
-}
-
-func TestReplacedVersionOfAProjectionIsNoProblem(t *testing.T) {
-	a := newFixture(t).newRevenue("out")
-	a.sell("Atlantis", "EUR", time.Now())
-	a.run("invoices-v2", failingTopology())()
-	must(t, plantopic.WriteIntent(t.Context(), a.client, "invoices-v2", plantopic.Running, time.Now()))
-	a.topic("invoices-versions", 1)
-	for _, number := range []string{"1", "2", "10"} {
-		a.produce("invoices-versions", 1, func(int) (int, record.Record) {
-			return 0, record.Record{Key: []byte(number), Value: []byte("invoices-v" + number)}
-		})
-		await.True(t, "only a later version excuses it, after the takeover of "+number, func() bool {
-			return slices.ContainsFunc(get[overviewData](a.fixture, "/").Apps, func(row appRow) bool {
-				return row.App == "invoices-v2" && row.State == map[bool]string{false: "down", true: "stopped"}[number == "10"]
-			})
-		})
-	}
 }
