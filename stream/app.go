@@ -32,6 +32,8 @@ type App struct {
 	writers sharedWriters
 	// follower is nil unless this App is the rebuild of another one.
 	follower *rebuild.Follower
+	// rebuildStanding is the result of the follower's last successful poll, or nil.
+	rebuildStanding atomic.Pointer[rebuild.Standing]
 	// rebalanced gets a value at the end of a rebalance.
 	rebalanced chan struct{}
 

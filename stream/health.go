@@ -42,6 +42,8 @@ type Health struct {
 	Problems []Problem `json:"problems"`
 	// CatchUp is the progress with a backlog that has lasted for some seconds, or nil.
 	CatchUp *report.CatchUp `json:"catch_up,omitempty"`
+	// Rebuild is the progress of the rebuild in which this process takes part, or nil.
+	Rebuild *report.Rebuild `json:"rebuild,omitempty"`
 	// WaitsForOthers reports whether the process gets no tasks until the processes of another version of the program have left.
 	WaitsForOthers bool `json:"waits_for_others,omitempty"`
 	// Paused reports whether [App.Pause] stops the tasks.
@@ -74,7 +76,7 @@ func (a *App) Health() Health {
 	if rebuild := a.runningRebuild(); rebuild != nil {
 		inner := rebuild.Health()
 		h.Problems = append(inner.Problems, h.Problems...)
-		h.CatchUp = inner.CatchUp
+		h.Rebuild = inner.Rebuild
 	}
 	return h
 }
@@ -106,6 +108,10 @@ func (a *App) Ready() error {
 // addHealth adds what the monitor does not know.
 func (a *App) addHealth(h *monitor.Health) {
 	h.Paused = a.Paused()
+	if s := a.rebuildStanding.Load(); s != nil {
+		h.Rebuild = new(s.Report)
+		h.CatchUp = nil // it would include the records beyond the cut
+	}
 	p := a.process.Load()
 	if p == nil {
 		return
@@ -121,6 +127,12 @@ func (a *App) addWork(work *symptom.Process) {
 	p := a.process.Load()
 	if p == nil {
 		return
+	}
+	if p.rebuild != nil && p.rebuild.caughtUp.Err() == nil {
+		work.Joining = false // the process hasn't asked to join yet
+	}
+	if s := a.rebuildStanding.Load(); s != nil {
+		work.Offsets.Topics = s.UpToCut(work.Offsets.Topics)
 	}
 	work.Sinks = p.sinks.Health()
 	for _, r := range p.runners {

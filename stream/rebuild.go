@@ -34,6 +34,7 @@ type rebuildRun struct {
 	// app recomputes the stores.
 	app      *App
 	follower *rebuild.Follower
+	stores   []string
 	log      zerolog.Logger
 	// earlier has the IDs of the rebuilds that existed before the cutover. The app can adopt none of them afterwards.
 	earlier []string
@@ -65,7 +66,7 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 		return err
 	}
 	app.follower = follower
-	r := &rebuildRun{app: app, follower: follower, earlier: earlier, check: p.topics.CheckRebuild}
+	r := &rebuildRun{app: app, follower: follower, stores: pending.Stores, earlier: earlier, check: p.topics.CheckRebuild}
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
 	r.caughtUp, r.setCaughtUp = context.WithCancel(context.Background())
 	p.rebuild = r
@@ -207,6 +208,7 @@ func (r *rebuildRun) run(ctx context.Context) error {
 				r.log.Info().Err(err).Msg("rebuilding: " + catchUp.Progress(logged).String())
 			}
 		}
+		r.app.rebuildStanding.Store(catchUp.Standing(r.stores, r.caughtUp.Err() != nil, time.Now()))
 
 		resume := r.wake(catchUp.IsAtRest() && !status.Complete)
 		select {

@@ -96,6 +96,25 @@ func (r CatchUp) String() string {
 	return done + fmt.Sprintf("about %v left", time.Duration(min(r.SecondsLeft, math.MaxInt32))*time.Second)
 }
 
+// Rebuild is the progress of a rebuild. It covers the work of all processes.
+type Rebuild struct {
+	// Stores names the stores that are being recomputed.
+	Stores []string `json:"stores"`
+	// Progress counts offsets up to the previous version's position. Its estimate uses the average speed so far.
+	Progress CatchUp `json:"progress"`
+	// CaughtUp reports whether the rebuild is close enough to that position for the cutover.
+	CaughtUp bool `json:"caught_up"`
+}
+
+// String returns a text such as "totals: 40% of 5000 waiting records processed, about 1m30s left".
+func (r Rebuild) String() string {
+	stores := strings.Join(r.Stores, ", ")
+	if r.CaughtUp {
+		return stores + ": caught up; the app will switch when the previous version has stopped"
+	}
+	return stores + ": " + r.Progress.String()
+}
+
 // HealthError is an error of an App.
 type HealthError struct {
 	Time    time.Time `json:"time"`

@@ -40,6 +40,7 @@ type Status struct {
 	LastErrorTime time.Time       `json:"last_error_time,omitzero"`
 	Problems      []Problem       `json:"problems"`
 	CatchUp       *report.CatchUp `json:"catch_up,omitempty"`
+	Rebuild       *report.Rebuild `json:"rebuild,omitempty"`
 	// SinkLag is the number of offsets that wait for the targets of sinks.
 	SinkLag int64 `json:"sink_lag,omitempty"`
 	Graph

@@ -30,13 +30,16 @@ import (
 // appJSON is a described app in JSON output.
 type appJSON struct {
 	App string `json:"app"`
-	// State is running, failing, rebalancing, restoring, stopped, retired, or resetting, rescaling or half-restored if that is incomplete.
+	// State is running, failing, rebalancing, restoring, rebuilding, stopped or retired.
+	// It is resetting, rescaling or half-restored if that is incomplete.
 	State string `json:"state"`
 	Lag   int64  `json:"lag"`
 	// Problems are those of all processes that answer.
 	Problems  []status.Problem `json:"problems"`
 	Processes []processJSON    `json:"processes"`
 	Sources   []sourceJSON     `json:"sources"`
+	// Rebuilds are those that the app hasn't adopted yet.
+	Rebuilds []rebuildJSON `json:"rebuilds,omitempty"`
 	// UnusedTopics are the internal topics that earlier versions of the app have left behind.
 	UnusedTopics []string `json:"unused_topics,omitempty"`
 	// Checkpoints has all checkpoints with --checkpoints, and otherwise only the first unreadable one.
@@ -77,6 +80,9 @@ func appList(c *connection) *cobra.Command {
 			}
 			apps := []*appJSON{}
 			for _, name := range names {
+				if owner, isRebuild := plan.RebuildOwner(name); isRebuild && slices.Contains(names, owner) {
+					continue
+				}
 				app, err := s.describeApp(ctx, name)
 				if err == nil {
 					apps = append(apps, app)
@@ -91,7 +97,7 @@ func appList(c *connection) *cobra.Command {
 					for _, p := range app.Processes {
 						tasks += len(p.Tasks)
 					}
-					row(w, app.App, app.State, len(app.Processes), tasks, app.Lag, len(app.Problems))
+					row(w, app.App, app.stateWithProgress(), len(app.Processes), tasks, app.Lag, len(app.Problems))
 				}
 			})
 		}),
@@ -226,7 +232,8 @@ func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error
 			}
 		}
 	}
-	return app, nil
+	err = app.addRebuilds(ctx, s, stored.manifest)
+	return app, s.tolerateOutage(err, "it is unknown whether app "+name+" is rebuilding stores")
 }
 
 // storedState is what an app's plan topic says about its state.
@@ -315,6 +322,9 @@ func printApp(w io.Writer, app *appJSON) {
 	}
 	if app.State == "rescaling" {
 		fmt.Fprintln(w, "a rescale is incomplete: if it is not running, start the program with the same --rescale again")
+	}
+	for _, r := range app.Rebuilds {
+		printRebuild(w, app, r)
 	}
 	for _, p := range app.Problems {
 		fmt.Fprintf(w, "\n%s: %s\n", p.Severity, printable.String(p.Title))

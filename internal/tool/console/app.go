@@ -40,10 +40,11 @@ const (
 // appHead is the part of an app that all its pages show.
 type appHead struct {
 	App string `json:"app"`
-	// State is stopped, down, failing, paused, unreachable, or the state of a process.
+	// State is stopped, down, failing, paused, rebuilding, unreachable, or the state of a process.
 	State        string `json:"state"`
 	Access       string `json:"access"`
 	ProblemCount int    `json:"-"`
+	HasProcesses bool   `json:"-"`
 	HasRollups   bool   `json:"-"`
 	// EntityNames are those of its event-sourced entities, in order.
 	EntityNames []string `json:"-"`
@@ -56,6 +57,7 @@ type app struct {
 	lagging   bool // see groupRow
 	absence   absence
 	processes []processRow
+	rebuilds  []rebuildRow
 	graph     status.Graph
 	// reported has the problems of all processes.
 	reported []status.Problem
@@ -141,7 +143,12 @@ func (s *session) loadApp(ctx context.Context, ports *status.Lease, g groupRow) 
 			topics.Topics = []string{plan.ManifestTopicName(a.App)} // everyone may read an empty list of topics
 		}
 	}
-	if len(a.processes) == 0 {
+	a.rebuilds, err = s.loadRebuilds(ctx, ports, g)
+	if err != nil {
+		return nil, err
+	}
+	a.HasProcesses = len(a.processes) > 0
+	if !a.HasProcesses && len(a.rebuilds) == 0 {
 		a.absence, err = s.absenceOf(ctx, g, a.plan != nil)
 		if err != nil {
 			return nil, err
@@ -157,6 +164,10 @@ func (s *session) loadApp(ctx context.Context, ports *status.Lease, g groupRow) 
 	a.EntityNames = a.findEntities()
 	a.addUpProblems()
 	a.State = a.stateIn(group.State)
+	isUneventful := a.State == "running" || a.State == "stopped"
+	if len(a.rebuilds) > 0 && isUneventful {
+		a.State = "rebuilding"
+	}
 	a.HasRollups = hasRollups(&a.graph)
 	return a, nil
 }

@@ -90,7 +90,7 @@ func (a *app) problems() (problems []problem) {
 		shown.Link, shown.LinkText = a.pageOf(p)
 		problems = append(problems, shown)
 	}
-	return problems
+	return append(problems, a.rebuildProblems()...)
 }
 
 // busyFrom is the number of seconds that the operators of a process must work each second for it to count as busy. Fetches, flushes

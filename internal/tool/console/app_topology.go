@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/stream/report"
 )
 
 type topologyData struct {
@@ -92,8 +93,14 @@ func (d topologyData) Hot() []operatorRow {
 // Waiting returns the operators whose results depend on their watermark.
 func (d topologyData) Waiting() []operatorRow { return waitingForTime(d.Operators) }
 
-// Processed returns the number of offsets of a backlog that are processed.
-func (d topologyData) Processed() int64 { return d.CatchUp.Total - d.CatchUp.Left }
+// Bar returns the progress with the backlog. CatchUp must not be nil.
+func (d topologyData) Bar() progressBar { return progressBar(*d.CatchUp) }
 
-// TimeLeft returns the estimated time for the rest of a backlog.
-func (d topologyData) TimeLeft() string { return duration(1000 * float64(d.CatchUp.SecondsLeft)) }
+// progressBar shows the progress of a backlog or a rebuild.
+type progressBar report.CatchUp
+
+// Processed returns the number of offsets that are processed.
+func (b progressBar) Processed() int64 { return b.Total - b.Left }
+
+// TimeLeft returns the estimated time for the rest.
+func (b progressBar) TimeLeft() string { return duration(1000 * float64(b.SecondsLeft)) }

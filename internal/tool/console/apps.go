@@ -30,6 +30,7 @@ type appRow struct {
 	// WatermarkAge is how far the earliest watermark is behind the clock, in milliseconds.
 	WatermarkAge *int64          `json:"watermark_age_ms"`
 	CatchUp      *report.CatchUp `json:"catch_up"`
+	Rebuilds     []rebuildRow    `json:"rebuilds,omitempty"`
 	Problems     []problem       `json:"problems"`
 
 	parts []searchResult
@@ -37,6 +38,7 @@ type appRow struct {
 
 func (a *app) row() appRow {
 	row := appRow{appHead: a.appHead, Processes: len(a.processes), Lag: a.lag, WatermarkAge: a.watermarkAge(), CatchUp: a.catchUp(), Problems: bySeverity(a.problems())}
+	row.Rebuilds = a.rebuilds
 	for _, p := range a.processes {
 		row.Tasks += len(p.Tasks)
 	}
@@ -109,7 +111,7 @@ func (s *session) apps(ctx context.Context, now *snapshot) []appRow {
 	defer v.mu.Unlock()
 	rows := slices.Clone(v.rows)
 	for _, g := range now.groups {
-		if g.App && v.rows == nil { // the first survey has not ended
+		if g.isListedApp() && v.rows == nil { // the first survey has not ended
 			rows = append(rows, appRow{appHead: appHead{App: g.Name, State: loading, Access: seeTasks}, Lag: g.Lag})
 		}
 	}
@@ -122,7 +124,7 @@ const loading = "loading"
 func (s *session) surveyApps(now *snapshot) []appRow {
 	ctx, cancel := context.WithTimeout(s.ctx, loadTimeout-defaultPartTimeout)
 	defer cancel()
-	groups := slices.DeleteFunc(slices.Clone(now.groups), func(g groupRow) bool { return !g.App })
+	groups := slices.DeleteFunc(slices.Clone(now.groups), func(g groupRow) bool { return !g.isListedApp() })
 	rows := make([]appRow, len(groups))
 	var loading errgroup.Group
 	loading.SetLimit(askedAtOnce)
@@ -152,7 +154,7 @@ func (s *session) surveyApps(now *snapshot) []appRow {
 // appResults returns the apps, their entities and their stores for the search.
 func (s *session) appResults(ctx context.Context, now *snapshot) (all []searchResult) {
 	for _, g := range now.groups {
-		if g.App {
+		if g.isListedApp() {
 			all = append(all, searchResult{"app", g.Name, "", link("apps", g.Name)})
 		}
 	}

@@ -70,6 +70,10 @@ type groupRow struct {
 	Consumed *float64 `json:"consumed_per_second"`
 	// Lagging reports whether the lag of the group, or of one of its partitions, is a problem.
 	Lagging bool `json:"lagging"`
+
+	// rebuilds names the groups of an app's rebuilds, in which isRebuild is set.
+	rebuilds  []string
+	isRebuild bool
 }
 
 // snapshot returns a recent snapshot. Requests share it, so it does not depend on the context of one.
@@ -236,6 +240,7 @@ func (s *snapshot) summarize() {
 		g.Topics = slices.Compact(g.Topics)
 		add(&s.consumed, g.Consumed)
 	}
+	s.attachRebuilds()
 }
 
 // writeRate returns the offsets per second by which a partition grows.

@@ -17,6 +17,7 @@ type Health struct {
 	State          report.State           `json:"state"`
 	Problems       []status.Problem       `json:"problems"`
 	CatchUp        *report.CatchUp        `json:"catch_up,omitempty"`
+	Rebuild        *report.Rebuild        `json:"rebuild,omitempty"`
 	WaitsForOthers bool                   `json:"waits_for_others,omitempty"`
 	Paused         bool                   `json:"paused"`
 	MissingTopics  []string               `json:"missing_topics,omitempty"`

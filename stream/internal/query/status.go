@@ -13,7 +13,7 @@ import (
 func (q *Service) status(w http.ResponseWriter, _ *http.Request) {
 	h := q.cfg.Health()
 	out := &status.Status{
-		App: h.App, Process: q.cfg.Process(), State: h.State.String(), Paused: h.Paused, Problems: h.Problems, CatchUp: h.CatchUp,
+		App: h.App, Process: q.cfg.Process(), State: h.State.String(), Paused: h.Paused, Problems: h.Problems, CatchUp: h.CatchUp, Rebuild: h.Rebuild,
 		Graph: status.NewGraph(q.cfg.Plan, h.App), Tasks: taskStatus(&h), Plan: q.cfg.Topics.Manifest(),
 	}
 	for _, s := range h.Sinks {

@@ -1,0 +1,63 @@
+package console
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+func TestRebuildIsPartOfItsApp(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.topic("sales", 1)
+	f.produce("sales", 3, func(int) (int, record.Record) { return 0, record.Record{Key: []byte("k"), Value: []byte("v")} })
+	held, release := context.WithCancel(t.Context())
+	defer release()
+	counting := func(version int) *topology.Topology {
+		top := topology.New()
+		top.From(topology.NewTopic("sales", serde.String, serde.String)).Filter(func(string) bool {
+			if version == 2 {
+				<-held.Done()
+			}
+			return true
+		}).GroupByKey().Count("totals", topology.Version(version))
+		return top
+	}
+	expect := func(state string, processes int) {
+		t.Helper()
+		await.True(t, "the only app is "+state+" without problems", func() bool {
+			d := get[appsData](f, "/apps")
+			return len(d.Apps) == 1 && d.Apps[0].State == state && d.Apps[0].Processes == processes && len(d.Problems) == 0
+		})
+	}
+	old, stopOld := f.runApp("shop", counting(1))
+	must(t, old.EndInput(t.Context()))
+	f.run("shop", counting(2))
+	f.until("/apps/shop", "0 of 3 waiting records")
+	expect("rebuilding", 1)
+
+	stopOld()
+	f.until("/apps/shop", "the output is paused")
+	expect("rebuilding", 0)
+	release()
+	expect("running", 1)
+}
+
+func TestAppShowsTheEstimateAndProblemsOfItsRebuild(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.pretend("shop", "old", fakePort(t, `{"state": "running"}`))
+	f.pretend("shop-rebuild-0123abcd", "new", fakePort(t, `{"state": "running", "problems": [{"kind": "failing-tasks", "count": 1}],
+		"rebuild": {"stores": ["totals"], "progress": {"total": 500, "left": 300, "seconds_left": 20}}}`))
+	page := f.until("/apps/shop", "Rebuilding totals.")
+	for _, want := range []string{"200 of 500 waiting records", "About " + duration(20_000) + " left", "Rebuild: Errors have stopped 1 task"} {
+		if !strings.Contains(page, want) {
+			t.Errorf("the page lacks %q:\n%s", want, page)
+		}
+	}
+}
