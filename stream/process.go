@@ -272,11 +272,15 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 func (a *App) workerConfig(p *process) *worker.Config {
 	cfg := &a.cfg
 	m := a.monitor
+	var cut func() *task.Cut
+	if a.follower != nil {
+		cut = a.follower.Cut
+	}
 	return &worker.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
 		Now: cfg.tuning.Now, Pause: pause.For, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry, FromReset: p.topics.FromReset,
-		Drain: cfg.Drain, Deployment: p.topics.Deployment, Tracer: cfg.Tracer,
+		Drain: cfg.Drain, Cut: cut, Deployment: p.topics.Deployment, Tracer: cfg.Tracer,
 		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning.DiskTimeout},
 		UncommittedBytes: p.budget.Uncommitted(cfg.Workers),
 		CacheBytes:       func() int { return p.budget.Cache(a.plan, m.Owned()) },

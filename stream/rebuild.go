@@ -53,7 +53,7 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 		return err
 	}
 	pruned := a.rebuildPlan(pending, p.topics.Layout().Partitions)
-	follower := rebuild.New(rebuild.Config{Client: p.client, Serving: serving, Rebuild: pending, Plan: pruned})
+	follower := rebuild.New(rebuild.Config{Client: p.client, Serving: serving, Rebuild: pending, Plan: pruned, IdleTimeout: a.cfg.IdleTimeout})
 	earlier, err := rebuild.List(ctx, p.client, a.cfg.AppID)
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 		return err
 	}
 	app.follower = follower
-	r := &rebuildRun{app: app, follower: follower, stores: pending.Stores, earlier: earlier, check: p.topics.CheckRebuild}
+	r := &rebuildRun{app: app, follower: follower, stores: pending.Stores, earlier: append(earlier, pending.ID), check: p.topics.CheckRebuild}
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
 	r.caughtUp, r.setCaughtUp = context.WithCancel(context.Background())
 	p.rebuild = r
@@ -210,28 +210,21 @@ func (r *rebuildRun) run(ctx context.Context) error {
 		}
 		r.app.rebuildStanding.Store(catchUp.Standing(r.stores, r.caughtUp.Err() != nil, time.Now()))
 
-		resume := r.wake(catchUp.IsAtRest() && !status.Complete)
+		r.wake()
 		select {
 		case <-time.After(rebuild.PollInterval):
 		case failure = <-ended:
 		case <-ctx.Done():
 			return nil
 		}
-		resume()
 	}
 }
 
-// wake tells the rebuild's tasks that the cut may have moved. If inputEnded is set, they don't wait for the idle time
-// until resume is called.
-func (r *rebuildRun) wake(inputEnded bool) (resume func()) {
-	p := r.app.process.Load()
-	if p != nil {
+// wake tells the rebuild's tasks that the cut may have moved.
+func (r *rebuildRun) wake() {
+	if p := r.app.process.Load(); p != nil {
 		p.wakeWorkers()
 	}
-	if p != nil && inputEnded {
-		return p.topics.EndInput()
-	}
-	return func() {}
 }
 
 // awaitComplete waits until the rebuild has processed exactly the input that the previous program has committed.
@@ -241,11 +234,13 @@ func (r *rebuildRun) awaitComplete(ctx context.Context) error {
 		switch {
 		case err != nil:
 			return fmt.Errorf("wait for the rebuild: %w", err)
+		case status.Complete && status.Gap != nil:
+			return status.Gap
 		case status.Complete:
 			r.log.Info().Msg("the rebuild is complete; switching to the rebuilt stores")
 			return nil
 		}
-		r.wake(false)
+		r.wake()
 		if !pause.For(ctx, cutoverPoll) {
 			return ctx.Err()
 		}

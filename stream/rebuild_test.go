@@ -62,10 +62,12 @@ func (r *rebuilding) run(p *topology.Plan) {
 	r.finish(r.start(p, nil))
 }
 
-// written returns the records that an output has received since the last call, as sorted texts of the form key=value.
+// written returns the final records that an output has received since the last call, sorted and in the form key=value.
 func (r *rebuilding) written(topic string) (records []string) {
 	err := offline.EachRecord(r.t.Context(), r.client, client.Partition{Topic: topic}, 0, offline.ToEnd, func(record *plan.Record) error {
-		records = append(records, fmt.Sprintf("%s=%s", record.Key, record.Value))
+		if !slices.ContainsFunc(record.Headers, func(h plan.Header) bool { return h.Key == plan.HeaderProvisional }) {
+			records = append(records, fmt.Sprintf("%s=%s", record.Key, record.Value))
+		}
 		return nil
 	})
 	if err != nil {
@@ -104,7 +106,7 @@ func TestRebuildWritesOnlyDifferences(t *testing.T) {
 	r.written(r.events)
 
 	compared := must(admin.ComparePlan(t.Context(), r.concatenating(2, "x"), r.appConfig()))(t)
-	if !compared.Compatible() || !strings.Contains(compared.String(), `store "all" is recomputed`) || len(r.rebuildTopics()) > 0 {
+	if !compared.Compatible() || !strings.Contains(compared.String(), "rebuild  all  version changed; reads 5 records") || len(r.rebuildTopics()) > 0 {
 		t.Fatalf("the comparison has created %v, and says:\n%v", r.rebuildTopics(), compared)
 	}
 	r.produce(r.in, row("unread", "a", 6))
@@ -321,21 +323,71 @@ func TestTableOfATopicIsRebuiltWithoutAVersion(t *testing.T) {
 	}
 }
 
-func TestRebuildIsRefusedWithoutTheWholeInput(t *testing.T) {
+func TestWaysOutIfTheInputIsIncomplete(t *testing.T) {
+	for advice, test := range map[string]struct {
+		version topology.VersionOption
+		want    string
+	}{
+		"keep the deployed versions":         {topology.Version(1), "abC"},
+		"topology.Version(2).FromRetained()": {topology.Version(2).FromRetained(), "BC"},
+		"topology.Version(2).FromNow()":      {topology.Version(2).FromNow(), "C"},
+	} {
+		t.Run(test.want, func(t *testing.T) {
+			r := newRebuilding(t)
+			program := func(f func(string) string, version topology.VersionOption) *topology.Plan {
+				return planOf(t, func(from func(string) texts) {
+					from(r.in).MapValues(f).GroupByKey().Reduce("all", concatenate, version).To(textTopic(r.rows))
+				})
+			}
+			r.produce(r.in, row("0", "a", 1), row("0", "b", 2))
+			r.run(program(strings.ToLower, topology.Version(1)))
+			r.expire(1)
+			r.refusal(program(strings.ToUpper, topology.Version(2)), advice)
+			if topics := r.rebuildTopics(); len(topics) > 0 {
+				t.Fatalf("the refused deploy has created %v", topics)
+			}
+			r.produce(r.in, row("0", "c", 3))
+			r.run(program(strings.ToUpper, test.version))
+			r.produce(r.in, row("0", "d", 4))
+			r.run(program(strings.ToUpper, test.version))
+			r.awaitRows(r.rows, map[string]string{"0": test.want + "D"})
+
+			// The choice has expired, so it doesn't cover a further change.
+			r.refusal(planOf(t, func(from func(string) texts) { from(r.in).GroupByKey().Count("all", test.version) }), "has lost its oldest records")
+		})
+	}
+}
+
+func TestRenamedTableCorrectsItsOutput(t *testing.T) {
 	r := newRebuilding(t)
-	r.produce(r.in, row("k", "a", 1), row("k", "x", 2))
-	r.run(r.concatenating(1, "y"))
-	first := client.Partition{Topic: r.in, Partition: client.PartitionOf([]byte("k"), 2)}
-	if err := r.client.DeleteRecords(t.Context(), map[client.Partition]int64{first: 1}); err != nil {
-		t.Fatal(err)
-	}
-	r.refusal(r.concatenating(2, "x"), "has lost its oldest records: keep the deployed versions (all 1)")
-	if topics := r.rebuildTopics(); len(topics) > 0 {
-		t.Fatalf("the refused deploy has created %v", topics)
-	}
-	r.produce(r.in, row("k", "x", 3), row("k", "y", 4))
+	r.produce(r.in, row("same", "a", 1), row("removed", "x", 2))
+	r.run(planOf(t, func(from func(string) texts) {
+		from(r.in).GroupByKey().Reduce("former", concatenate).To(textTopic(r.rows))
+	}))
+	r.written(r.rows)
 	r.run(r.concatenating(1, "x"))
-	r.awaitRows(r.rows, map[string]string{"k": "axy"})
+	r.expect(r.rows, "removed=")
+}
+
+func TestFilterBeforeAnOutputDeletesRows(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, row("same", "a", 1), row("removed", "x", 2))
+	r.run(planOf(t, func(from func(string) texts) { from(r.in).ToTable("table").To(textTopic(r.rows)) }))
+	r.written(r.rows)
+	r.run(planOf(t, func(from func(string) texts) {
+		from(r.in).ToTable("table").Filter(func(v string) bool { return v != "x" }).To(textTopic(r.rows))
+	}))
+	r.expect(r.rows, "removed= same=a")
+}
+
+func TestFirstStoreOfAnAppIncludesThePast(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, row("k", "a", 1), row("k", "b", 2))
+	r.run(planOf(t, func(from func(string) texts) { from(r.in).To(textTopic(r.events)) }))
+	r.expectPlan(r.concatenating(1, "x"), "rebuild  all  new")
+	r.run(r.concatenating(1, "x"))
+	r.expect(r.rows, "k=ab")
+	r.expect(r.events, "k=a k=b")
 }
 
 func TestRebuildIsRefusedWhileDeadLettersWait(t *testing.T) {
@@ -385,18 +437,18 @@ func TestRebuildIsRefusedIfTheInputsDoNotExplainAStore(t *testing.T) {
 	})
 	t.Run("store that began late", func(t *testing.T) {
 		r := newRebuilding(t)
-		program := func(upstream, downstream int) *topology.Plan {
+		program := func(upstream topology.VersionOption, downstream int) *topology.Plan {
 			return planOf(t, func(from func(string) texts) {
-				from(r.in).GroupByKey().Reduce("late", concatenate, topology.Version(upstream)).
+				from(r.in).GroupByKey().Reduce("late", concatenate, upstream).
 					Stream().ToTable("copy", topology.Version(downstream)).To(textTopic(r.rows))
 			})
 		}
 		r.produce(r.in, row("k", "a", 1))
 		r.run(planOf(t, func(from func(string) texts) { from(r.in).To(textTopic(r.events)) }))
 		r.produce(r.in, row("k", "b", 2))
-		r.run(program(1, 1))
-		r.refusal(program(1, 2), "need a new Version too")
-		r.run(program(2, 2))
+		r.run(program(topology.Version(1).FromNow(), 1))
+		r.refusal(program(topology.Version(1).FromNow(), 2), "raise the version of that store too")
+		r.run(program(topology.Version(2), 2))
 		r.expect(r.rows, "k=ab k=b")
 	})
 }
@@ -426,14 +478,14 @@ func TestRebuildFailsBeforeItIsReadyIfInputExpires(t *testing.T) {
 	}
 }
 
-func TestNewStoreWithAVersionIncludesThePast(t *testing.T) {
+func TestNewStoreIncludesThePast(t *testing.T) {
 	r := newRebuilding(t)
 	program := func(withAggregate bool) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
 			grouped := from(r.in).GroupByKey()
 			grouped.Count("kept")
 			if withAggregate {
-				grouped.Reduce("all", concatenate, topology.Version(2)).To(textTopic(r.rows))
+				grouped.Reduce("all", concatenate).To(textTopic(r.rows))
 			}
 		})
 	}
@@ -479,20 +531,6 @@ func TestResetOfARebuildAbandonsIt(t *testing.T) {
 	r.awaitRows(r.rows, map[string]string{"k": "ay"})
 }
 
-func TestVersionAllowsAnotherKindOfAggregate(t *testing.T) {
-	r := newRebuilding(t)
-	r.produce(r.in, row("k", "a", 1), row("k", "b", 2))
-	r.run(planOf(t, func(from func(string) texts) { from(r.in).GroupByKey().Count("all") }))
-	reducing := func(version int) *topology.Plan {
-		return planOf(t, func(from func(string) texts) {
-			from(r.in).GroupByKey().Reduce("all", concatenate, topology.Version(version)).To(textTopic(r.rows))
-		})
-	}
-	r.refusal(reducing(1), "raise the operator's topology.Version")
-	r.run(reducing(2))
-	r.expect(r.rows, "k=ab")
-}
-
 func TestMigrationFillsInAFieldIfATableCannotBeRebuilt(t *testing.T) {
 	type before struct{ Name string }
 	type after struct{ Name, City string }
@@ -504,7 +542,7 @@ func TestMigrationFillsInAFieldIfATableCannotBeRebuilt(t *testing.T) {
 	if err := r.client.DeleteRecords(t.Context(), map[client.Partition]int64{first: 1}); err != nil {
 		t.Fatal(err)
 	}
-	r.refusal(lookingUp[after](r, customers, "customers"), "fill in the new field with the option topology.Migrate")
+	r.refusal(lookingUp[after](r, customers, "customers"), "add topology.Migrate(2, ")
 
 	r.produce(r.in, row("k", "order", 2))
 	addCity := topology.Migrate(2, func(c before) after { return after{c.Name, "unknown"} })

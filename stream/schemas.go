@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/stream/internal/outage"
@@ -17,11 +18,10 @@ func (a *App) prepareSchemas(ctx context.Context, dryRun bool) error {
 		a.monitor.Report(err)
 	}
 	var failed []error
-	if a.follower != nil { // a rebuild writes no outputs, so it must not register their schemas
-		return nil
-	}
+	_, written, _ := a.plan.Topics(a.cfg.AppID)
 	for _, s := range a.plan.Schemas {
-		if !s.Written {
+		skippedByRebuild := a.follower != nil && !slices.Contains(written, s.Topic)
+		if !s.Written || skippedByRebuild {
 			continue
 		}
 		part, description := "values", ""

@@ -187,6 +187,9 @@ func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator
 	o.Rules = n.Rules
 	o.Rank = n.Rank
 	o.Version = n.Version
+	o.VersionPast = n.VersionPast
+	o.WithHistory = n.WithHistory
+	o.AppendOnly = n.AppendOnly
 	for _, input := range n.Inputs {
 		o.Inputs = append(o.Inputs, g.Nodes[input].Name)
 	}

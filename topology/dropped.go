@@ -10,7 +10,8 @@ import (
 )
 
 // Dropped declares that you have removed a store on purpose, and give up its contents. Without the declaration, a
-// deploy is refused if records still wait in the store, or if a new store looks like the same one under another name.
+// deploy is refused if Leat couldn't rebuild the store, or if records still wait in it. You can also name a removed sink
+// or repartition whose records you can't drain.
 // The results of the waiting records will never be written, and the app logs a warning about that.
 //
 // A store has its operator's name, or the name in the operator's [Formerly] option. The declaration has no effect once

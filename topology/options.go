@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -68,6 +69,8 @@ type options struct {
 	name        string
 	formerly    *string
 	version     *int
+	versionPast plan.Past
+	withHistory bool
 	policy      *ErrorPolicy
 	eventTime   any
 	movesTime   any

@@ -60,6 +60,7 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Sink
 	n.Types = storedTypes(in.Key, in.Value)
 	if u, ok := target.(sink.Upserter); ok {
 		n.Upserts = u.Upserts()
+		n.AppendOnly = !n.Upserts
 	}
 	if f, ok := target.(sink.FinalOnly); ok {
 		n.FinalOnly = f.FinalOnly()

@@ -124,6 +124,9 @@ func New(opts ...ErrorOption) *Topology {
 	if o.policy != nil {
 		t.policy = *o.policy
 	}
+	if o.withHistory {
+		t.mistake("", "New has WithHistory: give it to To")
+	}
 	if o.version != nil {
 		t.mistake("", "New has a Version: give it to the operator that has changed")
 	}

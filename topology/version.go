@@ -15,6 +15,28 @@ type VersionOption interface {
 	RepartitionOption
 	StoreOption
 	SinkOption
+
+	// FromNow skips the rebuild. The operator's store starts empty, as do the tables that are computed from it, and
+	// table outputs lose the rows that the store had. Windows that have already begun are left out.
+	//
+	// The choice applies only to the deploy that adds the store or raises the version to this number.
+	FromNow() VersionOption
+	// FromRetained rebuilds the stores from the records that the inputs still have. An all-time count will then count
+	// only those, and lookups in a compacted table will find only its current rows, each from its own timestamp on.
+	//
+	// The choice applies only to the deploy that adds the store or raises the version to this number.
+	FromRetained() VersionOption
+}
+
+func (version option) FromNow() VersionOption { return version.withPast(plan.FromNow) }
+
+func (version option) FromRetained() VersionOption { return version.withPast(plan.FromRetained) }
+
+func (version option) withPast(past plan.Past) option {
+	return func(o *options) {
+		version(o)
+		o.versionPast = past
+	}
 }
 
 // Version sets an operator's version, which is 1 by default. Leat can't see inside your functions, so raise the version
@@ -26,12 +48,26 @@ type VersionOption interface {
 // The previous program keeps running meanwhile. Table outputs then receive the rows that have changed, while streams
 // repeat nothing. Any other number triggers a rebuild, so a rollback works in the same way.
 //
-// If a store can't be rebuilt exactly, for example because its input has expired, the deploy is refused. See
-// docs/guides/change.md.
+// If a store can't be rebuilt exactly, for example because its input has expired, the deploy is refused, unless
+// you choose [VersionOption.FromRetained] or [VersionOption.FromNow]. See docs/guides/change.md.
 func Version(number int) VersionOption { return option(func(o *options) { o.version = &number }) }
 
-// setVersion applies [Version] to a node.
+// WithHistory is an option of To. If a deploy adds the output, it first receives the results of all retained input, and
+// then continues with new records. Use it to give corrected results to a downstream app:
+//
+//	hours.Stream().To(hoursV2, topology.WithHistory())
+//
+// The topic must be empty, and the deploy is refused if the results can't be recomputed exactly. Windows whose input has
+// partly expired are left out. The option has no effect on later deploys.
+func WithHistory() Option { return option(func(o *options) { o.withHistory = true }) }
+
+// setVersion applies [Version] and [WithHistory] to a node.
 func (t *Topology) setVersion(n *graph.Node, o *options) {
+	n.WithHistory = o.withHistory
+	n.VersionPast = o.versionPast
+	if writesTopic := n.Role == prop.Sink && n.Calls == prop.NoCalls; o.withHistory && !writesTopic {
+		t.mistake(n.Name, "WithHistory works only for an output to a topic: give it to To")
+	}
 	if o.version == nil {
 		return
 	}

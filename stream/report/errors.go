@@ -177,16 +177,10 @@ func (e *NotOwnerError) Is(target error) bool { return target == ErrNotOwner }
 type PlanError struct {
 	// Differences has a text for each difference, which says what to do about it. Incompatible ones come first.
 	Differences []string
-	// Final is set if Config.AcceptIncompatiblePlan does not help, because state would have to be in other partitions, or would not fit other state.
-	Final bool
 }
 
 // Error implements error.
 func (e *PlanError) Error() string {
-	anyway := ", or set Config.AcceptIncompatiblePlan to start anyway"
-	if e.Final {
-		anyway = ""
-	}
 	return "the topology would misread or lose data in the cluster, so the start is refused. " +
-		"Follow the advice below" + anyway + ":\n\t" + strings.Join(e.Differences, "\n\t")
+		"Follow the advice below:\n\t" + strings.Join(e.Differences, "\n\t")
 }

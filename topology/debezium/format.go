@@ -33,7 +33,7 @@ type format struct {
 }
 
 func newFormat(goType reflect.Type, key bool) *format {
-	f := &format{name: plan.RowsFormat(goType.String()), goType: goType, options: avro.Options{Columns: true, Key: key}}
+	f := &format{name: "debezium(" + goType.String() + ")", goType: goType, options: avro.Options{Columns: true, Key: key}}
 	if !key {
 		f.options.Check = checkAvailable
 	}

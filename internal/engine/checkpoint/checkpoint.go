@@ -58,6 +58,8 @@ type Task struct {
 	// Graces is the [plan.SubTopology.Graces] checksum of the program that committed. Watermarks depend on grace
 	// periods, so a program with a different checksum must ignore Promises and [Input.Writers].
 	Graces uint32 `cbor:"7,keyasint,omitzero"`
+	// Closed says how far the task has closed its windows. A rebuild must close exactly as many.
+	Closed ClosedWindows `cbor:"8,keyasint,omitzero"`
 }
 
 // Work describes the task's unfinished work that its offsets don't show. When it changes, the commit rewrites all of
@@ -101,9 +103,6 @@ type Deployed struct {
 	Table uint32 `cbor:"2,keyasint,omitzero"`
 	// Next is the binary store key at which that backfill continues.
 	Next string `cbor:"3,keyasint,omitzero"`
-	// Fields is the last generation that has added fields to the values in the task's stores. An earlier program must
-	// not run the task, because it would erase those fields.
-	Fields int64 `cbor:"4,keyasint,omitzero" unit:"number"`
 }
 
 // Reset holds the facts that must outlive the app's manifest, which a reset deletes. A repeated reset and the next start

@@ -36,6 +36,27 @@ type Input struct {
 	Shift int64 `cbor:"8,keyasint,omitzero" unit:"number"`
 	// Split is set if a rescale has added partitions to the input topic.
 	Split Split `cbor:"9,keyasint,omitzero"`
+	// Step is set only in a rebuild. It is the last step that the task has completed for this partition.
+	Step Step `cbor:"10,keyasint,omitzero"`
+}
+
+// Step is a point on a rebuild's way to a cut. Package cut describes the steps.
+type Step struct {
+	// Cut is the cut's number, which grows with each of the serving program's commits.
+	Cut int64 `cbor:"1,keyasint,omitzero" unit:"number"`
+	// Finished lists the stores whose event time has advanced to the cut.
+	Finished NameSet `cbor:"2,keyasint,omitzero"`
+	// Rests means that the task will change nothing until it receives a record or a later cut.
+	Rests bool `cbor:"3,keyasint,omitzero"`
+}
+
+// Includes reports whether a task that has completed s has also completed another step.
+func (s Step) Includes(other Step) bool {
+	if s.Cut != other.Cut {
+		return s.Cut > other.Cut
+	}
+	hasAllStores := len(s.Finished.Union(other.Finished)) == len(s.Finished)
+	return s.Rests || (hasAllStores && !other.Rests)
 }
 
 // Equal reports whether all fields are equal. It compares the values behind pointers.

@@ -66,6 +66,27 @@ func (p Promises) For(topic string) (plan.Watermark, bool) {
 	return plan.Watermark{Time: plan.NoTime}, false
 }
 
+// ClosedWindows has an entry for each of a task's stores that has closed a window.
+type ClosedWindows []ClosedWindow
+
+// ClosedWindow is the end of the last window that a store has closed.
+type ClosedWindow struct {
+	_     struct{} `cbor:",toarray"`
+	Store NameSum
+	End   int64 `unit:"time"`
+}
+
+// Of returns the end of a store's last closed window, or plan.NoTime.
+func (c ClosedWindows) Of(store string) int64 {
+	sum := SumOf(store)
+	for _, entry := range c {
+		if entry.Store == sum {
+			return entry.End
+		}
+	}
+	return plan.NoTime
+}
+
 // ChangelogEnds records how far a task had written its changelogs at a commit. The task's next owner won't restore
 // its stores from a broker that reports earlier ends.
 type ChangelogEnds []ChangelogEnd

@@ -50,19 +50,14 @@ type Difference struct {
 	noDrain string
 	// movesWaiting is set if the way out keeps what waits, although the difference is incompatible.
 	movesWaiting bool
-	// final is set if no option can accept the difference.
-	final bool
-	// fields has the fields that the program adds to a type or lacks, unless it would misread the type in another way.
-	fields []fieldChange
-	// missesPast is set if a new store is refused only because it would miss records that the app has processed.
-	missesPast bool
-	// retired is set for a store or an output that is back.
+	// store names the store whose [Decision] the difference repeats or can turn into a refusal, or is "".
+	store string
+	// isRoutine is set if the difference is worth showing only as a refusal.
+	isRoutine bool
+	// retired is set for an output that is back.
 	retired *Retirement
 	// leftovers is the result of Leftovers.
 	leftovers []Place
-	// input is set for a topic that is now read, and fills has the new stores that need all of its records.
-	input string
-	fills []string
 }
 
 // String returns the difference on one line.
@@ -78,23 +73,19 @@ func (d Difference) String() string {
 // Stores come first, then repartition topics, other topics and operators, each by name. Numbers of
 // partitions are compared only if both manifests have them.
 func Compare(old, new *Manifest) []Difference {
-	c := &comparison{old: old, new: new}
-	return c.differences()
+	return NewComparison(old, new, nil).Differences
 }
 
+// differences describes the decisions, and compares everything other than stores.
 func (c *comparison) differences() []Difference {
 	c.findBackfills()
 	c.stores()
-	c.renamedStores()
 	c.entities()
-	c.mixedStores()
 	c.staleOutputs()
-	c.rewrittenOutputs()
-	c.partitioners()
+	c.correctedOutputs()
 	c.repartitions()
-	c.shorterGraces()
+	c.recordsInFlight()
 	c.movedOperators()
-	c.newCopies()
 	c.topics()
 	c.operators()
 	c.rollupRules()
@@ -111,25 +102,16 @@ func ClassOf(differences []Difference) Class {
 	return order[worst]
 }
 
-// IsFinal reports whether no option can accept one of the differences: state would be in the wrong partitions, or would not fit other state.
-func IsFinal(differences []Difference) bool {
-	return slices.ContainsFunc(differences, func(d Difference) bool { return d.final || d.movesWaiting })
-}
-
-// AsFinal returns the difference as one that no option can accept.
-func (d Difference) AsFinal() Difference {
-	d.final = true
-	return d
-}
-
 type comparison struct {
 	old, new  *Manifest
 	found     []Difference
 	told      []string        // operators whose differences are complete
 	backfills []plan.Backfill // of the new plan
-	// history is nil if no store can be rebuilt. obstacles says, by store, why a rebuild isn't possible.
-	history   *History
-	obstacles map[string]string
+	// history is nil if no store can be rebuilt.
+	history *History
+	// decisions is by store. republished has the outputs that the rebuild writes.
+	decisions   map[string]*Decision
+	republished []*ManifestOperator
 }
 
 // add adds a difference. topic is the internal topic that it concerns, or "".
@@ -148,161 +130,6 @@ func (c *comparison) changed(class Class, operator, topic, what string, was, now
 	}
 }
 
-func (c *comparison) stores() {
-	for i := range c.new.Stores {
-		now := &c.new.Stores[i]
-		c.told = append(c.told, now.Operator)
-		if now.Layout == plan.IndexFormat && !c.old.hasOtherStore(now) {
-			continue // it follows the first store of its operator
-		}
-		if c.new.isRebuilt(now.Name, c.old) {
-			c.rebuilt(now)
-			continue
-		}
-		c.notRebuilt(now)
-		c.replacedChangelog(now)
-		if c.statesTable(now) {
-			continue
-		}
-		if was := find(c.old.Stores, now.Name); was != nil {
-			c.told = append(c.told, was.Operator)
-			c.store(was, now)
-			continue
-		}
-		was := find(c.old.RetiredStores, now.Name)
-		if was == nil && now.Permanent {
-			c.add(New, now.Operator, "", fmt.Sprintf("store %q is new: it begins with what topic %s has", now.Name, now.Changelog), "")
-			continue
-		}
-		if was == nil {
-			c.added(now)
-			continue
-		}
-		before := len(c.found)
-		c.store(was, now)
-		if !now.Permanent && ClassOf(c.found[before:]) != Incompatible {
-			c.found = c.found[:before]
-			c.returned(was, now)
-		}
-	}
-	for _, was := range c.old.Stores {
-		if find(c.new.Stores, was.Name) != nil {
-			continue
-		}
-		c.told = append(c.told, was.Operator)
-		c.removed(&was)
-	}
-}
-
-// hasOtherStore reports whether a store with another layout has had the name of a store.
-func (m *Manifest) hasOtherStore(s *ManifestStore) bool {
-	was := cmp.Or(find(m.Stores, s.Name), find(m.RetiredStores, s.Name))
-	return was != nil && was.Layout != s.Layout
-}
-
-// store compares a store with its former state.
-func (c *comparison) store(was, now *ManifestStore) {
-	reset := c.startOverAdvice(was, now)
-	changed := func(class Class, what string, a, b any, do string) {
-		topic := ""
-		if class == Incompatible {
-			topic = was.Changelog
-		}
-		c.changed(class, now.Operator, topic, fmt.Sprintf("store %q: %s", now.Name, what), a, b, do)
-	}
-	changed(Safe, "the operator's name", was.Operator, now.Operator, "")
-	switch {
-	case was.Layout == now.Layout && was.Fold != now.Fold: // see meaning
-	case was.Layout == now.Layout:
-		changed(Safe, "the kind of its operator", was.KindLabel, now.KindLabel, "")
-	case was.Windows != nil && now.Windows != nil && was.Windows.Sliced != now.Windows.Sliced:
-		rows := map[bool]string{false: "whole windows", true: "slices of time"}
-		changed(Incompatible, "the content of its rows", rows[was.Windows.Sliced], rows[now.Windows.Sliced],
-			"hopping and sliding windows are stored as slices if they have OnWindowClose and a Merger or a ready aggregate: undo the change, "+reset)
-	default:
-		c.add(Incompatible, now.Operator, was.Changelog,
-			fmt.Sprintf("store %q: the kind of its operator changed from %s to %s", now.Name, was.KindLabel, now.KindLabel), reset)
-	}
-	c.meaning(was, now, reset)
-	changed(Incompatible, "its kind", was.Kind, now.Kind, reset)
-	typeComparison{comparison: c, operator: now.Operator, topic: was.Changelog, name: fmt.Sprintf("store %q", now.Name), startOver: reset}.
-		compare(was.contents(), now.contents())
-	switch {
-	case was.Kind != now.Kind:
-	case now.Kind == "versioned":
-		do := ""
-		if was.RetentionMS < now.RetentionMS {
-			do = "versions before the old history are already deleted, and later ones are kept longer"
-		}
-		changed(Safe, "the history", duration(was.RetentionMS), duration(now.RetentionMS), do)
-	default:
-		storeWindows(was, now, reset, changed)
-	}
-	if was.Windows != nil && now.Windows != nil && was.Windows.OnClose && !now.Windows.OnClose && !was.Windows.Sliced {
-		c.add(Safe, now.Operator, was.Changelog, fmt.Sprintf("store %q: it no longer emits windows when they close", now.Name),
-			"an open window that gets no further record would never be emitted, so the app starts only if no window is open")
-		c.found[len(c.found)-1].forgetsWaiting = true
-	}
-	changed(Safe, "the time-to-live", was.TTL, now.TTL, "this also applies to the rows that it has")
-	changed(Incompatible, "its changelog", cmp.Or(was.Changelog, "none"), cmp.Or(now.Changelog, "none"), reset)
-	if was.Partitions != 0 && now.Partitions != 0 && was.Partitions != now.Partitions {
-		changed(Incompatible, "the number of its partitions", was.Partitions, now.Partitions, c.grownInput(was, now))
-		c.found[len(c.found)-1].movesWaiting = true
-	}
-}
-
-// storeWindows compares the windows of a store that has the same kind as before.
-func storeWindows(was, now *ManifestStore, reset string, changed func(class Class, what string, a, b any, do string)) {
-	a, b := was.Windows, now.Windows
-	if a == nil || b == nil {
-		changed(Incompatible, "its windows", a.String(), b.String(), reset)
-		return
-	}
-	onClose := a.OnClose && b.OnClose
-	if a.Kind == plan.JoinWindows && b.Kind == plan.JoinWindows && !onClose {
-		changed(Safe, "its windows", a.String(), b.String(), "")
-	} else {
-		changed(Incompatible, "its windows", a.String(), b.String(), reset)
-	}
-	if !a.OnClose { // see comparison.store for the other direction
-		changed(Safe, "emission on close", a.OnClose, b.OnClose, "")
-	}
-	changed(Safe, "the idle time", duration(a.IdleMS), duration(b.IdleMS), "")
-	changed(Safe, "the grace", duration(a.GraceMS), duration(b.GraceMS), "it applies to the windows that are still open")
-	if a.Sliced == b.Sliced { // slices are kept longer than windows
-		changed(Safe, "the retention", duration(was.RetentionMS), duration(now.RetentionMS), "")
-	}
-}
-
-// partitioners finds stores whose rows are in the partitions that producers with another partitioner chose.
-// With the new plan, the keys are in the partitions that Kafka's partitioner chooses.
-func (c *comparison) partitioners() {
-	for _, input := range c.new.Topics {
-		was := c.old.topic(input)
-		if input.Role != "source" || input.Partitioner == plan.KafkaHash || was == nil || was.Partitioner != plan.KafkaHash {
-			continue
-		}
-		for _, store := range c.old.Stores {
-			if now := find(c.new.Stores, store.Name); now != nil && c.old.readsDirectly(store.Operator, was.Topic, map[string]bool{}) {
-				c.add(Incompatible, store.Operator, store.Changelog,
-					fmt.Sprintf("store %q has its rows in the partitions that the producers of topic %s chose, and PartitionedBy moves the keys to others", store.Name, input.Topic),
-					fmt.Sprintf("start the app over with `leat app reset %s`, or give the store %s", c.new.App, c.anotherName(&store, now)))
-			}
-		}
-	}
-}
-
-// readsDirectly reports whether records of a topic reach an operator without a repartition.
-func (m *Manifest) readsDirectly(operator, topic string, seen map[string]bool) bool {
-	o := find(m.Operators, operator)
-	if o == nil || seen[operator] || o.Role == prop.Repartition {
-		return false
-	}
-	seen[operator] = true
-	return (o.Role == prop.Source && o.Topic == topic) ||
-		slices.ContainsFunc(o.Inputs, func(input string) bool { return m.readsDirectly(input, topic, seen) })
-}
-
 func (c *comparison) repartitions() {
 	for _, now := range c.new.Repartitions {
 		c.told = append(c.told, now.Operator)
@@ -314,8 +141,7 @@ func (c *comparison) repartitions() {
 		c.told = append(c.told, was.Operator)
 		name := now.internalName()
 		c.changed(Safe, now.Operator, now.Topic, name+": the operator's name", was.Operator, now.Operator, "")
-		startOver := fmt.Sprintf("stop the app and delete topic %s with the records in it", now.Topic)
-		typeComparison{comparison: c, operator: now.Operator, topic: now.Topic, name: name, startOver: startOver, drains: true}.
+		typeComparison{comparison: c, operator: now.Operator, topic: now.Topic, prefix: name + ": ", drains: true, takesNewFields: true}.
 			compare(was.contents(&now), contents{now.Key, now.Value, now.Types})
 		switch {
 		case was.Partitions == 0 || now.Partitions == 0 || was.Partitions == now.Partitions:
@@ -324,8 +150,7 @@ func (c *comparison) repartitions() {
 			d := &c.found[len(c.found)-1]
 			d.forgetsWaiting = true
 			d.noDrain = "later records of their keys could reach the target first: stop all processes. " +
-				"If records wait then, accept that order with --accept-incompatible-plan (Config.AcceptIncompatiblePlan), " +
-				fmt.Sprintf("or start the app over with `leat app reset %s`", c.new.App)
+				fmt.Sprintf("If records wait then, start the app over with `leat app reset %s`", c.new.App)
 		default:
 			c.partitions(Incompatible, name, now.Topic, was, &now, c.resizedRepartition(now.Topic, was.Partitions, now.Partitions))
 			c.found[len(c.found)-1].movesWaiting = true
@@ -347,6 +172,7 @@ func (c *comparison) repartitions() {
 			c.add(Orphaned, was.Operator, was.Topic,
 				was.internalName()+" is not used any more",
 				"if the operator was renamed, "+rename+"; otherwise "+c.pruneAdvice(was.Topic))
+			c.found[len(c.found)-1].Dropped = slices.Contains(c.new.Dropped, was.Operator)
 		}
 	}
 }
@@ -379,12 +205,10 @@ func (c *comparison) topics() {
 			if tables := c.backfilledFrom(now.Operator); tables != nil && find(c.new.Operators, now.Operator).Role == prop.Sink {
 				what += ", beginning with the rows of " + listOf("store", tables)
 			}
-			c.add(New, now.Operator, "", what, "")
-			d := &c.found[len(c.found)-1]
-			if now.Role == "source" {
-				d.input = now.Topic
-				d.fills = c.needAllOf(now.Operator)
+			if now.Role == "source" && c.hasRead(now.Topic) {
+				what += ", from where an earlier program has stopped"
 			}
+			c.add(New, now.Operator, "", what, "")
 		}
 	}
 	for _, was := range c.old.Topics {

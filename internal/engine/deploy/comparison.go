@@ -3,8 +3,10 @@ package deploy
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
+	"text/tabwriter"
 )
 
 // Comparison compares the plan of a program with the one that its app ran last.
@@ -12,6 +14,8 @@ type Comparison struct {
 	App string `json:"app"`
 	// Class is the most severe class of the differences.
 	Class Class `json:"class"`
+	// Decisions has an entry for each store of either program, sorted by name.
+	Decisions []Decision `json:"decisions,omitempty"`
 	// Differences are the result of [Compare]. There are none if the app has not run yet.
 	Differences []Difference `json:"differences"`
 	// Refusal says why no program can continue with what the cluster has of the app, and what to do. It is usually "".
@@ -35,21 +39,26 @@ func NewComparison(running, program *Manifest, history *History) *Comparison {
 		return result
 	}
 	c := &comparison{old: running, new: program, history: history}
-	if history != nil {
-		result.Rebuild = c.planRebuild()
-	}
-	if result.Rebuild != nil {
-		c.needsDrain(result.Rebuild)
-	}
+	c.decide()
+	result.Rebuild = c.replaceChangelogs()
 	result.Differences = append(result.Differences, c.differences()...)
+	for _, store := range slices.Sorted(maps.Keys(c.decisions)) {
+		result.Decisions = append(result.Decisions, *c.decisions[store])
+	}
 	result.Class = ClassOf(result.Differences)
 	return result
 }
 
-// RefuseRebuild adds a reason against the rebuild, which no option overrides.
+// MayReplay reports whether the rebuild may process the records that failed in one of the previous program's operators.
+func (c *Comparison) MayReplay(operator string) bool {
+	mayBeRenamed := find(c.Program.Operators, operator) == nil
+	return mayBeRenamed || slices.Contains(c.Rebuild.Operators, operator)
+}
+
+// RefuseRebuild adds a reason against the rebuild.
 func (c *Comparison) RefuseRebuild(operator, why, do string) {
 	what := why + ", and a rebuild would count their records twice"
-	c.Amend([]Difference{{Class: Incompatible, Operator: operator, What: what, Do: do, final: true}})
+	c.Amend([]Difference{{Class: Incompatible, Operator: operator, What: what, Do: do}})
 }
 
 // Refuse sets the Refusal.
@@ -69,14 +78,23 @@ func (c *Comparison) String() string {
 	default:
 		fmt.Fprintf(&b, "app %q: the program's plan differs from the one that ran last:\n", c.App)
 	}
-	width := 0
-	for _, d := range c.Differences {
-		width = max(width, len(d.Class))
+	lines := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	for _, d := range c.Decisions {
+		isRefusal := func(other Difference) bool { return other.store == d.Store && other.Class == Incompatible }
+		if slices.ContainsFunc(c.Differences, isRefusal) {
+			d.Action = Refuse
+			d.Why = "see below"
+		}
+		fmt.Fprintf(lines, "  %s\t%s\t%s\n", d.Action, d.Store, d.Why)
 	}
+	_ = lines.Flush() // it writes to memory
 	for _, d := range c.Differences {
-		fmt.Fprintf(&b, "  %-*s  operator %q: %s\n", width, d.Class, d.Operator, d.What)
+		if isCovered := d.store != "" || d.isRoutine; isCovered && d.Class != Incompatible {
+			continue
+		}
+		fmt.Fprintf(&b, "%s: operator %q: %s\n", d.Class, d.Operator, d.What)
 		if d.Do != "" {
-			fmt.Fprintf(&b, "  %-*s  -> %s\n", width, "", d.Do)
+			fmt.Fprintf(&b, "  -> %s\n", strings.ReplaceAll(d.Do, "; to ", "\n  -> to "))
 		}
 	}
 	if len(c.Missing) > 0 {

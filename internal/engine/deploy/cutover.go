@@ -3,10 +3,8 @@ package deploy
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/state"
 )
 
@@ -44,15 +42,17 @@ func (c *Cutover) isPending(commits Commits) bool {
 
 // missed reports whether a store lacks records that the previous program has processed after the cutover.
 func (c *Cutover) missed(s *ManifestStore, commits Commits) bool {
-	return c.isPending(commits) && s.Rebuild == c.Rebuild && commits.sum(c.Topics) != c.Sum
+	return c.isPending(commits) && s.Rebuild == c.Rebuild && c.isOutdated(commits)
 }
 
-// Correction says that a table's outputs may have outdated rows. Each task corrects them before it reads input.
+// Correction says that an output may have outdated rows of a table. Each task corrects them before it reads input.
 type Correction struct {
 	Generation int64  `json:"generation"`
 	Store      string `json:"store"`
-	// Previous names the retired store from before a rebuild. The outputs receive the rows that differ from it. If
-	// Previous is "", a Version between the table and an output has changed, and the outputs receive all rows.
+	// Output is the [Start.Place] of the output.
+	Output string `json:"output"`
+	// Previous names the retired store whose rows the output has. The output receives the rows that differ from it. If
+	// Previous is "", the output receives all rows.
 	Previous string `json:"previous,omitempty"`
 }
 
@@ -109,29 +109,25 @@ func (m *Manifest) cutOver(old *Manifest, commits Commits) (needsGeneration bool
 		}
 	}
 
-	generation := m.Generation + 1
-	cutover := &Cutover{Generation: generation}
+	cutover := &Cutover{Generation: m.Generation + 1}
+	for _, c := range m.corrections(old) {
+		c.Generation = cutover.Generation
+		m.Corrections = append(m.Corrections, c)
+		needsGeneration = true
+	}
 	for _, s := range m.Stores {
-		o := find(m.Operators, s.Operator)
-		if o == nil || o.Store != s.Name {
-			continue
-		}
-		if len(m.outputsWithNewVersions(o, old)) > 0 {
-			m.Corrections = append(m.Corrections, Correction{Generation: generation, Store: s.Name})
+		if was := old.anyStore(s.Name); was != nil && m.isReplaced(s.Name) {
+			previous := *was
+			previous.Name = m.retiredName(was)
+			m.RetiredStores = append(m.RetiredStores, previous)
 			needsGeneration = true
 		}
-		if !m.isRebuilt(s.Name, old) {
-			continue
-		}
-		cutover.Rebuild = s.Rebuild
-		cutover.Topics = append(cutover.Topics, m.inputsFeeding(o)...)
-		if was := old.anyStore(s.Name); was != nil {
-			previous := *was
-			previous.Name = fmt.Sprintf("%s.before-%s", s.Name, s.Rebuild)
-			m.RetiredStores = append(m.RetiredStores, previous)
-			m.Corrections = append(m.Corrections, Correction{generation, s.Name, previous.Name})
+		if m.isRebuilt(s.Name) {
+			cutover.Rebuild = s.Rebuild
+			cutover.Topics = append(cutover.Topics, m.inputsFeeding(find(m.Operators, s.Operator))...)
 		}
 	}
+	m.sortOwn()
 	if cutover.Rebuild == "" {
 		return needsGeneration
 	}
@@ -139,7 +135,6 @@ func (m *Manifest) cutOver(old *Manifest, commits Commits) (needsGeneration bool
 	cutover.Topics = slices.Compact(cutover.Topics)
 	cutover.Sum = commits.sum(cutover.Topics)
 	m.Cutover = cutover
-	m.sortOwn()
 	return true
 }
 
@@ -148,120 +143,42 @@ func (m *Manifest) inputsFeeding(o *ManifestOperator) []string {
 	return m.feedOf(slices.Concat(m.writersOf(o)...)...).topics
 }
 
-// backfill returns the backfill that carries out a correction, or false if no output needs the correction.
+// retiredName returns the name under which this deploy retires an earlier program's store.
+func (m *Manifest) retiredName(was *ManifestStore) string {
+	if now := find(m.Stores, was.Name); now != nil {
+		return fmt.Sprintf("%s.before-%s", now.Name, now.Rebuild)
+	}
+	return was.Name
+}
+
+// backfill returns the backfill that carries out a correction, or false if the store or the output is gone.
 func (c Correction) backfill(m *Manifest) (plan.Backfill, bool) {
-	b := plan.Backfill{Generation: c.Generation, Store: c.Store, Corrects: true, Receivers: map[string]bool{}}
+	b := plan.Backfill{Generation: c.Generation, Store: c.Store, Corrects: c.Output, Receivers: map[string]bool{}}
 	s := find(m.Stores, c.Store)
 	if s == nil {
 		return b, false
 	}
 	if previous := find(m.RetiredStores, c.Previous); previous != nil {
-		b.Previous = &state.Spec{Name: previous.Name, Topic: previous.Changelog}
+		b.Previous = previous.spec()
+		b.PreviousWindows = previous.Windows
 	}
-	for _, sink := range m.outputsOf(find(m.Operators, s.Operator)).tables {
-		start := find(m.Starts, m.place(sink))
-		if start != nil && start.Generation >= c.Generation {
-			continue // the output is new, so it receives all rows anyway
-		}
-		for _, o := range m.statelessPathTo(sink) {
-			b.Receivers[o.Name] = true
+	for _, sink := range m.correctableOutputs(find(m.Operators, s.Operator)) {
+		if m.place(sink) == c.Output {
+			for _, o := range m.pathTo(sink) {
+				b.Receivers[o.Name] = true
+			}
 		}
 	}
 	return b, len(b.Receivers) > 0
 }
 
-// tableOutputs are the sinks that a table's updates reach without passing another store.
-type tableOutputs struct {
-	// tables receive the rows, perhaps filtered, mapped or joined with other tables. For streams, stream operators have
-	// turned the updates into events, which must not be repeated.
-	tables, streams []*ManifestOperator
-	// viaRepartition is set if a repartition lies on the way to one of the tables.
-	viaRepartition bool
-}
-
-// outputsOf returns the outputs of an operator's store. There are none unless the store holds a table.
-func (m *Manifest) outputsOf(table *ManifestOperator) (outputs tableOutputs) {
-	if table == nil || !table.hasRows() || table.Final() {
-		return outputs
-	}
-	isRepartition := func(o *ManifestOperator) bool { return o.Role == prop.Repartition }
-	emitsUpdates := func(name string) bool {
-		o := find(m.Operators, name)
-		return o != nil && o.Emits == prop.Updates
-	}
-	for _, sink := range m.reached(table.Name, func(o *ManifestOperator) bool { return o != table && o.Store != "" }) {
-		switch {
-		case sink.Role != prop.Sink:
-		case slices.ContainsFunc(sink.Inputs, emitsUpdates):
-			outputs.tables = append(outputs.tables, sink)
-			outputs.viaRepartition = outputs.viaRepartition || slices.ContainsFunc(m.statelessPathTo(sink), isRepartition)
-		default:
-			outputs.streams = append(outputs.streams, sink)
+// spec returns what a task needs to restore a retired store.
+func (s *ManifestStore) spec() *state.Spec {
+	spec := &state.Spec{Name: s.Name, Topic: s.Changelog, WindowSize: duration(s.WindowSizeMS), Retention: duration(s.RetentionMS)}
+	for _, kind := range []state.Kind{state.Window, state.Session} {
+		if kind.String() == s.Kind {
+			spec.Kind = kind
 		}
 	}
-	return outputs
-}
-
-// statelessPathTo returns a sink and the operators between it and the nearest stores upstream.
-func (m *Manifest) statelessPathTo(sink *ManifestOperator) []*ManifestOperator {
-	hasStore := func(o *ManifestOperator) bool { return o.Store != "" }
-	return slices.DeleteFunc(m.walk([]string{sink.Name}, func(o *ManifestOperator) []string {
-		if hasStore(o) {
-			return nil
-		}
-		return o.senders()
-	}), hasStore)
-}
-
-// outputVersions returns the versions of the stateless operators through which tables reach an output.
-func (m *Manifest) outputVersions(place string) []string {
-	var operators []*ManifestOperator
-	for i := range m.Operators {
-		if o := &m.Operators[i]; o.Role == prop.Sink && m.place(o) == place {
-			operators = append(operators, m.statelessPathTo(o)...)
-		}
-	}
-	return versionsOf(operators)
-}
-
-// outputsWithNewVersions returns a table's existing outputs for which a Version on the way has changed.
-func (m *Manifest) outputsWithNewVersions(table *ManifestOperator, old *Manifest) []*ManifestOperator {
-	return slices.DeleteFunc(m.outputsOf(table).tables, func(sink *ManifestOperator) bool {
-		place := m.place(sink)
-		return !old.hasPlace(place) || slices.Equal(old.outputVersions(place), m.outputVersions(place))
-	})
-}
-
-// rewrittenOutputs describes the outputs that will receive all rows of their tables again.
-func (c *comparison) rewrittenOutputs() {
-	for i := range c.new.Operators {
-		table := &c.new.Operators[i]
-		if len(c.new.outputsWithNewVersions(table, c.old)) == 0 {
-			continue
-		}
-		outputs := c.new.outputsOf(table)
-		what := fmt.Sprintf("a Version between store %q and an output has changed", table.Store)
-		if outputs.viaRepartition {
-			c.found = append(c.found, Difference{
-				Class: Incompatible, Operator: table.Name, final: true,
-				What: what + ", but its rows can't pass a repartition again",
-				Do:   "keep the previous Version, so that the change applies only to new updates",
-			})
-			continue
-		}
-		c.add(Rebuilt, table.Name, "", what, "all rows will be written to "+c.new.describeOutputs(outputs.tables))
-	}
-}
-
-// describeOutputs returns a text such as "topic totals and sink rows".
-func (m *Manifest) describeOutputs(sinks []*ManifestOperator) string {
-	var names []string
-	for _, sink := range sinks {
-		if sink.Calls == prop.ForEffects {
-			names = append(names, "sink "+sink.Name)
-		} else {
-			names = append(names, m.place(sink))
-		}
-	}
-	return strings.Join(names, " and ")
+	return spec
 }

@@ -54,6 +54,22 @@ func (c Commits) Add(topic string, partition int32, offset int64, saved checkpoi
 	c[topic][partition] = checkpoint.Commit{Offset: offset, Checkpoint: saved}
 }
 
+// HasRead reports whether a task has committed in a topic since the last reset.
+func (c Commits) HasRead(topic string) bool {
+	return slices.ContainsFunc(c[topic], func(one checkpoint.Commit) bool { return one.Checkpoint.Task.Commits > 0 })
+}
+
+// OfTask returns the latest checkpoint of the task that reads one partition of some topics.
+func (c Commits) OfTask(topics []string, partition int) checkpoint.Checkpoint {
+	latest := checkpoint.Initial()
+	for _, topic := range topics {
+		if partition < len(c[topic]) && c[topic][partition].Checkpoint.Task.Commits > latest.Task.Commits {
+			latest = c[topic][partition].Checkpoint
+		}
+	}
+	return latest
+}
+
 // FollowReset reports whether a reset has committed some of the offsets, and no task has replaced them yet.
 func (c Commits) FollowReset() bool {
 	for _, partitions := range c {
@@ -121,6 +137,9 @@ type Retirement struct {
 	Held bool `json:"held,omitempty"`
 }
 
+// isOutdated reports whether the app has processed records since the retirement.
+func (r *Retirement) isOutdated(commits Commits) bool { return commits.sum(r.Topics) != r.Sum }
+
 // Translate replaces each [Retirement] by an equivalent one for other offsets of the same records.
 func (m *Manifest) Translate(before, after Commits) {
 	translate := func(r Retirement) *Retirement { // the sums differ by as much as before
@@ -165,14 +184,20 @@ func (m *Manifest) topicsBefore(o *ManifestOperator) (topics []string) {
 	return topics
 }
 
-// isAdded reports whether an operator has a store or an output that an earlier plan has left nothing of. An output also counts if it
-// gets another table than before. A rebuilt store doesn't count, because it is as complete as if it had always existed.
+// isAdded reports whether an operator's store starts empty, or whether its output is new or gets another table. What a
+// rebuild computes doesn't count, because it is as complete as if it had always existed.
 func (m *Manifest) isAdded(o *ManifestOperator, old *Manifest) bool {
 	if o.Store != "" {
-		return old.anyStore(o.Store) == nil && !m.isRebuilt(o.Store, old)
+		return (old.anyStore(o.Store) == nil || m.isReplaced(o.Store)) && !m.isRebuilt(o.Store)
 	}
-	place := m.place(o)
-	return place != "" && (!old.hasPlace(place) || lacks(old.tablesBefore(place), m.tablesIn(place)))
+	switch place := m.place(o); {
+	case place == "", m.previousTable(place, old) != nil:
+		return false
+	case !old.hasPlace(place):
+		return !o.WithHistory
+	default:
+		return lacks(old.tablesBefore(place), m.tablesIn(place))
+	}
 }
 
 func (m *Manifest) hasPlace(place string) bool {
@@ -202,14 +227,18 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	m.Backfilled = old.backfilled(commits)
 	for _, partitions := range commits { // they can outlast the manifest, in a reset or a restore
 		for _, c := range partitions {
-			m.Generation = max(m.Generation, c.Checkpoint.Work.Deployed.Backfilled, c.Checkpoint.Work.Deployed.Fields)
+			m.Generation = max(m.Generation, c.Checkpoint.Work.Deployed.Backfilled)
 		}
 	}
 	var added []Start
 	for i := range m.Operators {
 		o := &m.Operators[i]
 		switch place, was := m.place(o), find(old.Starts, m.place(o)); {
-		case find(added, place) != nil, find(m.Starts, place) != nil, m.isRebuilt(o.Store, old):
+		case find(added, place) != nil, find(m.Starts, place) != nil:
+		case m.isRebuilt(o.Store):
+			if missing := find(m.Stores, o.Store).replacement.missingUntil; missing != plan.NoTime {
+				m.Starts = append(m.Starts, Start{Place: place, Time: missing})
+			}
 		case m.isAdded(o, old):
 			added = append(added, m.startOf(o, old, commits))
 		case was != nil:
@@ -230,7 +259,7 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	}
 	m.Starts = append(m.Starts, added...)
 	slices.SortFunc(m.Starts, func(a, b Start) int { return strings.Compare(a.Place, b.Place) })
-	if grown := m.noteFields(old); grown || cutsOver || len(added) > 0 {
+	if cutsOver || len(added) > 0 {
 		m.Generation++
 	}
 }
@@ -293,7 +322,12 @@ func isRedriveTopic(m *Manifest, topic string) bool {
 
 // Deployment returns the deployment for a manifest after [Manifest.Succeed].
 func (m *Manifest) Deployment() *plan.Deployment {
-	d := &plan.Deployment{Generation: m.Generation, Began: map[string]int64{}, Fields: map[string]int64{}, Ranks: m.Ranks}
+	d := &plan.Deployment{Generation: m.Generation, Began: map[string]int64{}, Ranks: m.Ranks}
+	for _, c := range m.Corrections { // first, because they read past the caches that a backfill can fill
+		if b, needed := c.backfill(m); needed {
+			d.Backfills = append(d.Backfills, b)
+		}
+	}
 	generations := map[int64]bool{}
 	for _, s := range m.Starts {
 		if s.Generation > m.Backfilled {
@@ -305,20 +339,10 @@ func (m *Manifest) Deployment() *plan.Deployment {
 			return cmp.Or(find(m.Starts, m.place(o)), &Start{}).Generation
 		})...)
 	}
-	for _, c := range m.Corrections {
-		if b, needed := c.backfill(m); needed {
-			d.Backfills = append(d.Backfills, b)
-		}
-	}
 	slices.SortStableFunc(d.Backfills, func(a, b plan.Backfill) int { return cmp.Compare(a.Generation, b.Generation) })
 	for _, s := range m.Stores {
 		if start := find(m.Starts, "store "+s.Name); start != nil && m.hasWindows(&s) && start.Time != plan.NoTime {
 			d.Began[s.Name] = start.Time
-		}
-		for field, generation := range m.Fields {
-			if strings.HasPrefix(field, fieldPrefix(s.Changelog)) {
-				d.Fields[s.Name] = max(d.Fields[s.Name], generation)
-			}
 		}
 	}
 	return d
@@ -388,57 +412,6 @@ func (m *Manifest) newBehindRows(table string, isNew func(*ManifestOperator) boo
 	return names
 }
 
-// added describes a store that is new.
-func (c *comparison) added(now *ManifestStore) {
-	o := find(c.new.Operators, now.Operator)
-	what := "it begins empty and gets only records that the app has not processed yet"
-	if tables := c.backfilledFrom(now.Operator); tables != nil {
-		what = "it begins with the rows of " + listOf("store", tables)
-	} else if c.new.hasWindows(now) {
-		what += ", and leaves out the windows that have already begun"
-	}
-	if o != nil && o.CopyOf != "" && now.Kind == "versioned" && find(c.old.Stores, o.CopyOf) != nil {
-		c.add(Incompatible, now.Operator, "", fmt.Sprintf("store %q is a new copy of the versioned table %q for a later lookup, and would lack its history", now.Name, o.CopyOf),
-			fmt.Sprintf("start the app over with `leat app reset %s`", c.new.App))
-		c.found[len(c.found)-1].missesPast = true
-		return
-	}
-	if first := c.newDelay(o); first != nil && c.new.hasWindows(now) {
-		c.add(Incompatible, now.Operator, "", fmt.Sprintf("store %q is new, and so is %q, which would have delayed earlier records into its first windows", now.Name, first.Name),
-			fmt.Sprintf("add the windows in a later deploy, when %q has run for longer than its delays; or set Config.AcceptIncompatiblePlan "+
-				"if these windows may be incomplete", first.Name))
-		c.found[len(c.found)-1].missesPast = true
-		return
-	}
-	do := ""
-	if o != nil && o.Past == prop.LatestRow && c.backfilledFrom(o.Name) == nil && c.readsOldInput(o) {
-		do = fmt.Sprintf("if it needs the rows in earlier records, start the app over with `leat app reset %s`", c.new.App)
-	}
-	c.add(New, now.Operator, now.Changelog, fmt.Sprintf("store %q is new: %s", now.Name, what), do)
-}
-
-// MissesNothing reports whether a difference is void because the app has never committed. That happens if its first
-// start was killed after recording the manifest and before creating the changelogs, so that all stores look new.
-func (d Difference) MissesNothing(commits Commits) bool { return d.missesPast && len(commits) == 0 }
-
-// newDelay returns a new operator in front of another one that passes records on at times which only its function knows, or nil.
-func (c *comparison) newDelay(o *ManifestOperator) *ManifestOperator {
-	if o == nil {
-		return nil
-	}
-	for _, first := range c.new.addedBefore(o, c.old) {
-		if (first.Holds == prop.HoldsRecords || first.Holds == prop.HoldsTimers) && c.readsOldInput(first) {
-			return first
-		}
-	}
-	return nil
-}
-
-// readsOldInput reports whether an operator gets the records of a topic that the old plan has read too.
-func (c *comparison) readsOldInput(o *ManifestOperator) bool {
-	return slices.ContainsFunc(c.new.topicsBefore(o), func(topic string) bool { return c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) != nil })
-}
-
 // backfilledFrom returns the tables whose rows a new operator gets.
 func (c *comparison) backfilledFrom(operator string) (stores []string) {
 	for _, b := range c.backfills {
@@ -460,37 +433,7 @@ func (c *comparison) findBackfills() {
 	for _, b := range c.backfills {
 		for _, operator := range b.Unreached {
 			c.add(Incompatible, operator, "", fmt.Sprintf("it is new, but the rows of store %q reach it only through a topic whose other readers have had them", b.Store),
-				fmt.Sprintf("put it behind a join of its own, with the option Named; or start the app over with `leat app reset %s`", c.new.App))
+				"put it behind a join of its own, with the option Named")
 		}
-	}
-}
-
-// returned describes a store that an earlier program removed and the new program re-adds. See [Difference.Resumes].
-func (c *comparison) returned(was, now *ManifestStore) {
-	what := fmt.Sprintf("store %q is back: it continues with the state that an earlier plan left", now.Name)
-	o := find(c.new.Operators, now.Operator)
-	wasEmptyQueue := was.Retired != nil && o != nil && o.onlyHolds() && !was.Retired.Held
-	if was.Retired == nil || was.Changelog == "" || wasEmptyQueue { // an empty queue has missed nothing
-		c.add(New, now.Operator, now.Changelog, what, "")
-		return
-	}
-	topics := c.toDelete(was, now)
-	c.found = append(c.found, Difference{
-		Class: Incompatible, Operator: now.Operator, Topics: topics[:1], retired: was.Retired,
-		What: what + missedRecords,
-		Do: fmt.Sprintf("delete %s, so that it begins like a new store; or set Config.AcceptIncompatiblePlan to continue without these records",
-			listOf("topic", topics)),
-	})
-}
-
-const missedRecords = ", but has missed the records since then"
-
-// Resumes accepts a store or an output that is back, if the app has processed no record for it since it was removed. The app must not be running.
-func (d *Difference) Resumes(commits Commits) {
-	if d.retired != nil && commits.sum(d.retired.Topics) == d.retired.Sum {
-		d.Class = New
-		d.What = strings.TrimSuffix(d.What, missedRecords)
-		d.Do = ""
-		d.leftovers = nil
 	}
 }

@@ -9,7 +9,8 @@
 //     then records where the added operators begin, and the process writes the new manifest.
 //  3. [Manifest.Deployment] tells the tasks what they have to do, such as backfilling an added operator.
 //
-// If stores have to be recomputed, [NewComparison] also returns a [Rebuild], which runs between steps 1 and 2.
+// [NewComparison] makes one [Decision] for each store; start reading at decide.go. If stores have to be recomputed, it
+// also returns a [Rebuild], which runs between steps 1 and 2.
 //
 // This package is pure. Package plantopic reads and writes manifests, and checks the differences that depend on the
 // contents of the cluster.

@@ -3,33 +3,56 @@ package deploy
 import (
 	"fmt"
 	"slices"
+	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
 // drops reports whether the program declares a store of an earlier program as dropped.
 func (m *Manifest) drops(s *ManifestStore) bool { return slices.Contains(m.Dropped, s.durableName()) }
 
-// removed describes a store that the new program lacks.
+// durableName returns the name that the program has given to the operator of a store, or to its Formerly.
+func (s *ManifestStore) durableName() string { return strings.TrimSuffix(s.Name, s.Suffix) }
+
+// removed describes a store that the new program lacks, and refuses to leave it behind by accident.
 func (c *comparison) removed(was *ManifestStore) {
-	dropped := c.new.drops(was)
-	what := fmt.Sprintf("store %q is not used any more", was.Name)
-	if dropped {
-		what = fmt.Sprintf("store %q is dropped", was.Name)
+	var leftover string
+	if was.Permanent {
+		leftover = fmt.Sprintf("topic %s stays, because it has facts that cannot be computed again", was.Changelog)
+	} else if was.Changelog != "" {
+		leftover = c.pruneAdvice(was.Changelog)
 	}
-	do := ""
-	switch {
-	case was.Permanent:
-		do = fmt.Sprintf("topic %s stays, because it has facts that cannot be computed again", was.Changelog)
-	case was.Changelog == "":
-	case dropped, was.Layout == plan.IndexFormat:
-		do = c.pruneAdvice(was.Changelog)
-	default:
-		do = fmt.Sprintf("if the operator was renamed, give it Formerly(%q); otherwise %s",
-			was.durableName(), c.pruneAdvice(was.Changelog))
+	d := c.addForStore(Orphaned, was, "removed", leftover)
+	d.Topics = TopicsOf([]Place{{Topic: was.Changelog}})
+	d.Dropped = c.new.drops(was)
+	o := find(c.old.Operators, was.Operator)
+	if o == nil || o.Store != was.Name {
+		return
 	}
-	c.add(Orphaned, was.Operator, was.Changelog, what, do)
-	c.found[len(c.found)-1].Dropped = dropped
+	c.decisions[was.Name] = &Decision{Action: Drop, Store: was.Name, Why: clauses("removed", leftover)}
+	if why := c.whyIrreplaceable(o); why != "" && !d.Dropped {
+		d = c.addForStore(Incompatible, was, "it was removed, but couldn't be rebuilt later, because "+why,
+			fmt.Sprintf("if the operator was renamed, give it Formerly(%q); to give up the state, %s", was.durableName(), was.dropAdvice()))
+		d.leftovers = []Place{{was.Operator, was.Changelog, was}}
+	}
+}
+
+// whyIrreplaceable says why the previous program couldn't get an operator's store back, or returns "". For records that
+// wait in the store, see [Difference.Loses].
+func (c *comparison) whyIrreplaceable(o *ManifestOperator) string {
+	// An entity's stores come back with the entity, because nothing deletes their topics.
+	isEntity := slices.ContainsFunc(c.old.Entities, func(e entityinfo.Entity) bool { return c.old.isUsedBy(o, e.Name) })
+	if o.onlyHolds() || o.CopyOf != "" || c.old.canBeFilled(o) || isEntity || find(c.old.Stores, o.Store).Changelog == "" {
+		return ""
+	}
+	previous := &comparison{old: c.old, new: c.old, history: c.history}
+	return previous.obstacleFor([]*ManifestOperator{o}).why
+}
+
+// isUsedBy reports whether a store belongs to the operator with a name.
+func (m *Manifest) isUsedBy(store *ManifestOperator, operator string) bool {
+	user := find(m.Operators, operator)
+	return user != nil && m.owns(user, store)
 }
 
 // pruneAdvice says how to get rid of a topic that the new program doesn't use.
@@ -47,22 +70,4 @@ func (s *ManifestStore) dropAdvice() string {
 func (s *ManifestStore) replaceAdvice() string {
 	return "keep the old operator unchanged, and run the new one beside it, with a new name and its own output; " +
 		"once readers have switched to that output, remove the old operator and " + s.dropAdvice()
-}
-
-// startOverAdvice says what to do if the new program can't continue with a store's contents.
-func (c *comparison) startOverAdvice(was, now *ManifestStore) string {
-	inUse := find(c.old.Stores, was.Name) != nil
-	switch {
-	case was.Permanent:
-		return fmt.Sprintf("undo the change, because topic %s has facts that cannot be computed again", was.Changelog)
-	case inUse && was.neverEmpties():
-		return was.replaceAdvice()
-	}
-	advice := fmt.Sprintf("give the new store %s, or stop the app and delete %s, so that the store begins empty",
-		c.anotherName(was, now), listOf("topic", c.toDelete(was, now)))
-	mayBeRebuilt := inUse && was.isPlain() && now.isPlain() && !c.hasOtherKeys(was, now)
-	if mayBeRebuilt && c.whyOutdated(now) == "" {
-		return "raise the operator's topology.Version to recompute the store from the input; or " + advice
-	}
-	return advice
 }

@@ -63,7 +63,7 @@ type Manifest struct {
 	// Renewed lists the sink topics that were deleted on purpose, as in a reset. That explains why their targets have
 	// records of which the cluster knows nothing.
 	Renewed checkpoint.NameSet `json:"renewed,omitempty"`
-	// Generation counts the deploys that have added a store, an output or a field. Starts has the points at which these stores and
+	// Generation counts the deploys that have added or replaced a store or an output. Starts has the points at which these stores and
 	// outputs have begun, and Backfilled is the generation up to which all tasks have got the rows for them. See deploy.go.
 	Generation int64   `json:"generation,omitempty"`
 	Starts     []Start `json:"starts,omitempty"`
@@ -73,9 +73,6 @@ type Manifest struct {
 	Corrections []Correction `json:"corrections,omitempty"`
 	// Ranks order records with the same time, see ranks.go. Compare ignores them.
 	Ranks []plan.Rank `json:"ranks,omitempty"`
-	// Fields has the generations in which fields were added to stored values. Its keys have the topic, the role of the type and the
-	// field, with spaces in between. See fields.go.
-	Fields map[string]int64 `json:"fields,omitempty"`
 	// EndsAtRecreation is set if the committed offsets of the app were deleted together with an input. It has the ends that the
 	// partitions of each changelog had then. The state before them does not come from the present input. Compare ignores it.
 	EndsAtRecreation map[string][]int64 `json:"ends_at_recreation,omitempty"`
@@ -114,6 +111,8 @@ type ManifestTopic struct {
 	Partitioner plan.Partitioner `json:"partitioner,omitempty"`
 	// SkipsByClock is set if the time at which a source runs decides which records it takes.
 	SkipsByClock bool `json:"skips_by_clock,omitempty"`
+	// DisorderMS is a source's disorder bound.
+	DisorderMS int64 `json:"disorder_ms,omitempty"`
 }
 
 // ManifestOperator is an operator.
@@ -127,11 +126,14 @@ type ManifestOperator struct {
 	Formerly        string        `json:"formerly,omitempty"`
 	Windows         *plan.Windows `json:"windows,omitempty"`
 	Detail          string        `json:"detail,omitempty"`
-	// Version, Rules, Lookups and CopyOf are those of [plan.Operator].
-	Version int               `json:"version,omitempty"`
-	Rules   []rollupinfo.Rule `json:"rules,omitempty"`
-	Lookups int               `json:"lookups,omitempty"`
-	CopyOf  string            `json:"copy_of,omitempty"`
+	// The remaining fields are those of [plan.Operator].
+	VersionPast plan.Past         `json:"version_past,omitempty"`
+	WithHistory bool              `json:"with_history,omitempty"`
+	AppendOnly  bool              `json:"append_only,omitempty"`
+	Version     int               `json:"version,omitempty"`
+	Rules       []rollupinfo.Rule `json:"rules,omitempty"`
+	Lookups     int               `json:"lookups,omitempty"`
+	CopyOf      string            `json:"copy_of,omitempty"`
 }
 
 // ManifestStore is a store. Its name is unique in the app.
@@ -165,14 +167,18 @@ type ManifestStore struct {
 	// Fold is that of its [plan.Operator].
 	Fold string `json:"fold,omitempty"`
 	// Versions has the versions above 1 of its operator and of the operators that feed it.
-	Versions []string `json:"versions,omitempty"`
+	Versions []Version `json:"versions,omitempty"`
 	// FormerInputs are the topics that have fed it, and have since been removed from its inputs or recreated. A rebuild
 	// would lose their records.
 	FormerInputs []string `json:"former_inputs,omitempty"`
-	// Rebuild is the ID of the rebuild that has created its changelog, or "".
+	// Rebuild identifies its changelog if a deploy has replaced the original one, and is otherwise "".
 	Rebuild string `json:"rebuild,omitempty"`
 	// Retired is set for a store that a deploy has removed.
 	Retired *Retirement `json:"retired,omitempty"`
+
+	// replacement passes a decision from [NewComparison] to [Manifest.Succeed]. It is nil unless this deploy gives the
+	// store a new changelog.
+	replacement *replacement
 }
 
 // NewManifest returns the manifest of a plan for an app. partitions has the numbers of partitions of its
@@ -196,6 +202,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 			if !source.Internal { // a topology reads each topic once, so addTopic has added it
 				input := &m.Topics[len(m.Topics)-1]
 				input.Partitioner = source.Partitioner
+				input.DisorderMS = source.DisorderMS
 				input.SkipsByClock = source.Start == plan.Latest || source.LimitsAhead
 			}
 		}
@@ -255,6 +262,7 @@ func (m *Manifest) addOperators(s *plan.SubTopology) {
 		m.Operators = append(m.Operators, ManifestOperator{
 			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
 			Windows: o.Windows, Detail: o.Detail, Rules: o.Rules, Lookups: o.Lookups, CopyOf: o.CopyOf, Version: o.Version,
+			VersionPast: o.VersionPast, WithHistory: o.WithHistory, AppendOnly: o.AppendOnly,
 		})
 	}
 }
@@ -311,11 +319,11 @@ func (m *Manifest) sortOwn() {
 
 // Durable reports whether the manifest has anything that a later plan needs to know.
 func (m *Manifest) Durable() bool {
-	return len(m.Stores) > 0 || len(m.Repartitions) > 0 || len(m.Renewed) > 0
+	hasHistory := slices.ContainsFunc(m.Operators, func(o ManifestOperator) bool { return o.WithHistory })
+	return len(m.Stores) > 0 || len(m.Repartitions) > 0 || len(m.Renewed) > 0 || hasHistory
 }
 
-// Forget removes the stores and repartitions whose topics do not exist any more. Users delete these topics
-// to start with empty state.
+// Forget removes the stores and repartitions whose topics do not exist any more, as after a prune.
 func (m *Manifest) Forget(exists func(topic string) bool) {
 	gone := func(s ManifestStore) bool { return s.Changelog != "" && !s.Permanent && !exists(s.Changelog) }
 	goneTopic := func(t ManifestTopic) bool { return !exists(t.Topic) }

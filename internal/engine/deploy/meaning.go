@@ -2,13 +2,10 @@ package deploy
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
-	"hash/fnv"
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 )
@@ -217,70 +214,6 @@ func (m *Manifest) feedsOf(store *ManifestStore) (feeds []feed) {
 	return feeds
 }
 
-// meaning compares what a store that both plans have stands for. startOver is the advice for continuing without its contents.
-func (c *comparison) meaning(was, now *ManifestStore, startOver string) {
-	o := find(c.new.Operators, now.Operator)
-	isQueue := o != nil && o.State == prop.Queue // it stands for nothing once it is empty
-	add := func(class Class, what, do string) {
-		if class == Incompatible && isQueue {
-			c.needsEmpty(Place{now.Operator, was.Changelog, was}, now.Operator, what, "undo that change")
-			return
-		}
-		topic := ""
-		if class == Incompatible {
-			topic = was.Changelog
-		}
-		c.add(class, now.Operator, topic, fmt.Sprintf("store %q: %s", now.Name, what), do)
-	}
-	if was.Layout == now.Layout && was.Fold != now.Fold && !migrates(was.Types, now.Types) {
-		add(Incompatible, fmt.Sprintf("it has the results of %s, and would continue them as those of %s", was.KindLabel, now.KindLabel),
-			"if they mean the same, give the operator the option Migrate, from their type to itself; otherwise "+startOver)
-		return
-	}
-	isDerived := o != nil && o.Store == now.Name && len(c.new.derivedFrom(o)) > 0
-	recompute := startOver + " and gets all rows; to change only the rows that get an update, set Config.AcceptIncompatiblePlan"
-	before, after := c.old.feedsOf(was), c.new.feedsOf(now)
-	for i := range min(len(before), len(after)) {
-		a := before[i]
-		b := after[i]
-		part := "its input"
-		if len(after) > 1 {
-			part = fmt.Sprintf("its input %d", i+1)
-		}
-		moved := func(topic string) bool {
-			return !slices.Contains(a.topics, topic) && slices.ContainsFunc(before, func(other feed) bool { return slices.Contains(other.topics, topic) }) &&
-				slices.ContainsFunc(a.topics, func(own string) bool { return !slices.Contains(b.topics, own) })
-		}
-		kept := slices.ContainsFunc(a.topics, func(topic string) bool { return slices.Contains(b.topics, topic) })
-		from := fmt.Sprintf("%s came from %s, and now comes from %s", part, listOf("topic", a.topics), listOf("topic", b.topics))
-		switch {
-		case a.tables != nil && b.tables != nil && !slices.Equal(a.tables, b.tables):
-			add(Incompatible, fmt.Sprintf("%s had the rows of %s, and now has those of %s", part, listOf("store", a.tables), listOf("store", b.tables)),
-				"if a table was renamed, give it Formerly; otherwise "+startOver)
-		case a.tables != nil && b.tables != nil && a.rows != b.rows && isDerived:
-			add(Incompatible, fmt.Sprintf("%s had the rows of %s, and now has those of %s", part, a.rows, b.rows), recompute)
-		case a.tables != nil && b.tables != nil: // the stores of those tables have differences of their own
-			continue
-		case slices.ContainsFunc(b.topics, moved):
-			add(Incompatible, from, "its rows would be read as those of the other input: keep the order of the inputs, or "+startOver)
-		case !kept && a.topics != nil && b.topics != nil:
-			add(Incompatible, from, "if the new topic continues the former one, first deploy a program that reads both with Merge; otherwise "+startOver)
-		case a.keys != b.keys && a.keys != "" && b.keys != "" && !isQueue:
-			unless := "if a GroupBy was renamed, give it Formerly"
-			if a.keys == otherKeys || b.keys == otherKeys {
-				unless = "if these are the same keys, set Config.AcceptIncompatiblePlan"
-			}
-			add(Incompatible, fmt.Sprintf("it has %s, and would get %s", a.keys, b.keys), unless+"; otherwise "+startOver)
-		case !slices.Equal(a.topics, b.topics):
-			add(Safe, from, "")
-			continue
-		default:
-			continue
-		}
-		return
-	}
-}
-
 // migrates reports whether a program converts some stored values to a later version.
 func migrates(was, now []plan.StoredType) bool {
 	return slices.ContainsFunc(now, func(t plan.StoredType) bool {
@@ -294,38 +227,4 @@ func listOf(noun string, names []string) string {
 		noun += "s"
 	}
 	return noun + " " + strings.Join(names, " and ")
-}
-
-// Structure returns a number that is the same for two programs only if they can share the tasks of an app. Their functions can differ,
-// and the fields of their values. But if one had a store or an output that the other lacks, that would get records only while its task
-// is in the right process. If they had it on different sides of a repartition, it would get some records twice and others never.
-func (m *Manifest) Structure() uint64 {
-	lines := m.passages()
-	for i := range m.Stores {
-		s := &m.Stores[i]
-		windows, _ := json.Marshal(s.Windows)
-		lines = append(lines, fmt.Sprint("store ", s.Name, s.Layout, s.Fold, s.Kind, string(windows), m.feedsOf(s), s.Versions, s.Rebuild))
-	}
-	for _, t := range m.Repartitions {
-		lines = append(lines, fmt.Sprint("topic ", t.Topic, t.Partials, t.Combined))
-	}
-	for _, o := range m.Operators {
-		if o.Role == prop.Source || o.Role == prop.Sink {
-			lines = append(lines, fmt.Sprint(o.Role, " ", o.Topic, m.tablesIn(m.place(&o)), m.outputVersions(m.place(&o))))
-		}
-	}
-	for _, e := range m.Entities {
-		for _, t := range e.Types {
-			if t.Kind == entityinfo.ReactionKind { // the process that records an event passes it on, so a reaction is like an output
-				lines = append(lines, fmt.Sprint("entity ", e.Name, " ", t))
-			}
-		}
-	}
-	for name, version := range m.TypeVersions() { // the program before a migration cannot read the values after it
-		lines = append(lines, fmt.Sprint(name, version))
-	}
-	slices.Sort(lines)
-	h := fnv.New64a()
-	fmt.Fprint(h, slices.Compact(lines))
-	return h.Sum64()
 }

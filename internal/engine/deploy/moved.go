@@ -9,12 +9,12 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// A record that waits in a repartition topic has passed the operators in front of it, and has yet to pass those behind it. Suppose that a
-// deploy moves an output from in front of the topic to behind it. The waiting records are then written a second time. If it moves the
-// output the other way, they are never written. The same is true of a filter, an aggregation, and a store in which records wait.
+// A record that waits for a time, as in a Delay, has passed the operators upstream and has yet to pass those downstream.
+// Suppose that a deploy moves an output from before the Delay to after it. The waiting records are then written a second
+// time. If it moves the output the other way, they are never written.
 //
-// So a place must be empty if an operator changes sides. Adding or removing an operator needs no such care: that applies to the
-// records which have not passed it yet.
+// No drain empties such a store, so this file looks for operators that change sides. Adding or removing an operator needs
+// no such care: that applies to the records which have not passed it yet.
 
 // passage is a place of a plan with the operators that pass on its records. Only timers can have several of them.
 type passage struct {
@@ -61,6 +61,10 @@ func (c *comparison) movedOperators() {
 		return
 	}
 	for _, p := range c.old.Places() {
+		isDrained := p.Drains() && !p.isPermanent() // see recordsInFlight
+		if isDrained || c.new.isReplaced(p.Store.Name) {
+			continue
+		}
 		was, now := c.old.passageOf(p), c.new.passageOf(p)
 		if was.operators == nil || now.operators == nil {
 			continue
@@ -87,7 +91,7 @@ func divertedInput(was, now passage) (why, instead string) {
 	for _, topic := range was.inputs() {
 		if !now.aggregates() && !slices.Contains(now.inputs(), topic) && lacks(was.placesFedBy(topic), now.placesFedBy(topic)) {
 			return fmt.Sprintf("the records of topic %s now take another way, and those in it would not", topic),
-				"set Config.AcceptIncompatiblePlan if they may keep their former way"
+				"keep the former way until they have left it"
 		}
 	}
 	return "", ""
@@ -234,8 +238,7 @@ func (p passage) functions(other *Manifest) (front, behind []function) {
 	leading := p.leadingTo(other)
 	describe := func(operators []*ManifestOperator) (list []function) {
 		for _, o := range operators {
-			isFunction := (o.Role == prop.Step || o.Role == prop.Grouping) && o.Store == "" && !slices.Contains(p.operators, o)
-			if isFunction && o.Calls != prop.ForEffects && slices.Contains(leading, o) {
+			if o.isFunction() && !slices.Contains(p.operators, o) && slices.Contains(leading, o) {
 				list = append(list, function{name: o.Name, KindLabel: o.KindLabel, tables: p.rowsOf(o.Inputs[len(o.senders()):])})
 			}
 		}
@@ -270,51 +273,4 @@ func (m *Manifest) leadingTo(other *Manifest) []*ManifestOperator {
 // onlyHolds reports whether the store of an operator has nothing but records or updates that it is going to pass on.
 func (o *ManifestOperator) onlyHolds() bool {
 	return o.State == prop.Queue || o.Holds == prop.HoldsUpdates
-}
-
-// passages describes the inputs of each place and what lies behind it, for [Manifest.Structure].
-func (m *Manifest) passages() (lines []string) {
-	for _, p := range m.Places() {
-		if p.Store != nil && p.Store.Permanent {
-			continue // that of an entity is a place only while it has a timeout or a call, which a rolling deploy may add
-		}
-		passage := m.passageOf(p)
-		lines = append(lines, fmt.Sprint(p, " from ", passage.inputs()))
-		for _, o := range passage.operators {
-			for _, later := range m.placesBehind(o.Name) {
-				lines = append(lines, fmt.Sprint(p, " before ", later))
-			}
-		}
-	}
-	return lines
-}
-
-// newCopies finds the places in front of a lookup whose table is a new copy of an old one. The copy begins with the rows that the
-// table has now. Records that have waited on their way to the lookup are older, and would get rows from their future.
-func (c *comparison) newCopies() {
-	for i := range c.new.Operators {
-		table := &c.new.Operators[i]
-		if table.CopyOf == "" || !c.new.isAdded(table, c.old) || find(c.old.Stores, table.CopyOf) == nil {
-			continue
-		}
-		var senders []string
-		for _, rows := range c.new.behind(table.Name) {
-			for _, o := range c.new.Operators {
-				streams := o.senders()
-				if o.Holds == prop.HoldsUnmatched { // it also gets the updates of its table
-					streams = streams[:1]
-				}
-				if slices.Contains(o.Inputs[len(streams):], rows.Name) {
-					senders = append(senders, streams...)
-				}
-			}
-		}
-		inFront := c.new.walk(senders, (*ManifestOperator).senders)
-		for _, p := range c.old.Places() {
-			if now := c.new.passageOf(p).operators; p.Drains() && now != nil && slices.Contains(inFront, now[0]) {
-				c.needsEmpty(p, table.Name, fmt.Sprintf("a new lookup would give its records the rows that store %q has now", table.CopyOf),
-					"set Config.AcceptIncompatiblePlan if these rows will do")
-			}
-		}
-	}
 }

@@ -3,84 +3,171 @@ package deploy
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/state"
 )
 
-// obstacle returns a clause that says why the stores of some operators can't be rebuilt exactly, or "" if they can.
-func (c *comparison) obstacle(rebuilt []*ManifestOperator) string {
+// obstacle is a reason why some stores can't be rebuilt exactly. The zero value stands for none.
+type obstacle struct {
+	// why is a clause, and remedy says how to remove the obstacle, or is "".
+	why, remedy string
+	// isLoss is set if records are missing and nothing else is wrong, so that FromRetained would help.
+	isLoss bool
+}
+
+func because(format string, arguments ...any) obstacle {
+	return obstacle{why: fmt.Sprintf(format, arguments...)}
+}
+
+func (o obstacle) unless(remedy string) obstacle {
+	o.remedy = remedy
+	return o
+}
+
+// obstacleFor returns the first obstacle to rebuilding the stores and outputs of some operators together.
+func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
+	if c.history == nil {
+		return because("this comparison has no access to the input topics").unless("use the program's --plan")
+	}
 	var names []string
 	for _, o := range rebuilt {
 		names = append(names, o.Name)
 	}
-	var found []string
-	for _, o := range c.new.walk(names, c.new.dependencies) {
-		found = append(found, c.new.whyNotReplayable(o), c.whyUnordered(o), c.whyNotReproducible(o, slices.Contains(rebuilt, o)))
+	replayed := c.new.walk(names, c.new.dependencies)
+	var found []obstacle
+	for _, o := range replayed {
+		found = append(found, c.new.checkReplayable(o))
+	}
+	for _, o := range replayed {
+		if d := c.decisions[o.Store]; d != nil && d.Action == StartEmpty {
+			found = append(found, because("store %q starts from now", o.Store))
+		}
 		if o.Role == prop.Source {
-			found = append(found, c.whyNotRereadable(o.Topic))
+			found = append(found, c.checkRereadable(o.Topic))
 		}
 	}
-	for _, o := range rebuilt {
-		found = append(found, c.whyNotAdoptable(o))
-	}
-	for _, gap := range c.new.Gaps(c.history.Losses) {
-		if slices.Contains(names, gap.Operator) {
-			found = append(found, gap.Why)
+	for _, o := range c.new.walk(names, c.new.feeders) {
+		found = append(found, c.new.checkExpiry(o))
+		if !slices.Contains(rebuilt, o) {
+			found = append(found, c.checkScratchCopy(o))
+		} else if o.Store != "" {
+			found = append(found, c.checkAdoptable(o), c.checkFinalResults(o, rebuilt))
 		}
+	}
+	usesRetained := func(o *ManifestOperator) bool { return len(c.choosers(o, plan.FromRetained)) > 0 }
+	if !slices.ContainsFunc(rebuilt, usesRetained) {
+		loss := c.checkComplete(rebuilt, replayed)
+		loss.isLoss = loss.why != ""
+		found = append(found, loss)
 	}
 	return cmp.Or(found...)
 }
 
-// whyNotReplayable checks that an operator's results depend on nothing but its input records.
-func (m *Manifest) whyNotReplayable(o *ManifestOperator) string {
+// checkReplayable checks that an operator's results depend on nothing but its input records.
+func (m *Manifest) checkReplayable(o *ManifestOperator) obstacle {
 	s := find(m.Stores, o.Store)
 	switch {
-	case s != nil && (s.Permanent || s.Changelog == ""):
-		return fmt.Sprintf("store %q holds facts that don't come from the input", s.Name)
+	case s != nil && !s.isReplaceable():
+		return because("store %q holds facts that don't come from the input", s.Name)
 	case o.Calls == prop.ForAnswers:
-		return fmt.Sprintf("operator %q would repeat its calls", o.Name)
+		return because("operator %q would repeat its calls", o.Name)
 	case o.Calls == prop.GlobalLookup:
-		return fmt.Sprintf("operator %q looks up a global table, whose past rows are unknown", o.Name)
-	case o.Clock != prop.NoClock || o.HasTimers():
-		return fmt.Sprintf("operator %q uses timers or the clock", o.Name)
-	case o.Time != prop.Timeless, o.Holds != prop.HoldsNothing, s != nil && !s.isPlain():
-		return fmt.Sprintf("operator %q has windows or rows that expire, which Leat can't rebuild", o.Name)
+		return because("operator %q looks up a global table, whose past rows are unknown", o.Name)
+	case o.Clock != prop.NoClock:
+		return because("operator %q uses the clock", o.Name)
+	case o.Holds == prop.HoldsWindows:
+		return obstacle{}
+	case o.Holds == prop.HoldsSamples:
+		return because("operator %q is a rollup", o.Name)
+	case o.HasTimers() || o.Holds != prop.HoldsNothing:
+		return because("operator %q uses timers or delays", o.Name)
 	}
-	return ""
+	return obstacle{}
 }
 
-// isPlain reports whether a store has one row for each key, and no waiting records.
-func (s *ManifestStore) isPlain() bool {
-	return s.Kind == state.KeyValue.String() && s.Holds == prop.HoldsNothing
+// checkExpiry checks that nothing but a table output sees a table's rows expire. A row can expire in the rebuild shortly
+// before or after it does in the app. A table output is corrected anyway, but anything else would see that twice or never.
+func (m *Manifest) checkExpiry(o *ManifestOperator) obstacle {
+	if o.Time != prop.TaskTime || o.Role == prop.Store {
+		return obstacle{}
+	}
+	isOtherStore := func(later *ManifestOperator) bool { return later != o && later.Store != "" }
+	if slices.ContainsFunc(m.behind(o.Name), isOtherStore) || len(m.outputsOf(o).streams) > 0 {
+		return because("the rows of store %q expire by timers, which other operators see", o.Store)
+	}
+	return obstacle{}
 }
 
-// whyNotReproducible checks that the present inputs account for what an operator's existing store holds.
+// checkScratchCopy checks that a kept store matches the copy that a rebuild computes of it.
 //
-// A store that isn't adopted must also match its scratch copy. Suppose that a count was added late and holds 5, while
-// the whole input gives 100. A rebuilt sum of such counts would include 100, and would drop by 94 at the next update.
-func (c *comparison) whyNotReproducible(o *ManifestOperator, isAdopted bool) string {
-	was := find(c.old.Stores, o.Store)
-	if was == nil {
-		return ""
+// Suppose that a count started from now and holds 5, while the whole input gives 100. A rebuilt sum of such counts would
+// include 100, and would drop by 94 at the next update.
+func (c *comparison) checkScratchCopy(o *ManifestOperator) obstacle {
+	start := find(c.old.Starts, "store "+o.Store)
+	if start == nil || start.Time == plan.NoTime || o.Past == prop.InWindows || c.new.canBeFilled(o) {
+		return obstacle{}
 	}
-	if former := c.new.formerInputs(o, c.old); len(former) > 0 {
-		return fmt.Sprintf("store %q includes records of the removed or recreated %s", was.Name, listOf("topic", former))
+	return because("store %q lacks its earlier records", o.Store).unless("raise the version of that store too")
+}
+
+// checkComplete checks that the inputs still have all records that the rebuilt operators need.
+func (c *comparison) checkComplete(rebuilt, replayed []*ManifestOperator) obstacle {
+	for _, o := range replayed {
+		if former := c.new.formerInputs(o, c.old); len(former) > 0 {
+			return because("store %q includes records of the removed or recreated %s", o.Store, listOf("topic", former))
+		}
 	}
-	start := find(c.old.Starts, "store "+was.Name)
-	beganLate := start != nil && start.Time != plan.NoTime && len(c.new.derivedFrom(o)) == 0
-	if beganLate && !isAdopted && c.whyOutdated(find(c.new.Stores, o.Store)) == "" {
-		return fmt.Sprintf("store %q was added later and lacks the earlier records, so it would need a new Version too", was.Name)
+	for _, gap := range c.new.Gaps(c.history.Losses) {
+		if slices.Contains(rebuilt, find(c.new.Operators, gap.Operator)) {
+			return obstacle{why: gap.Why}
+		}
 	}
-	return ""
+	for _, o := range rebuilt {
+		was := find(c.old.Stores, o.Store)
+		missing := c.missingUntil(o)
+		if was == nil || missing == plan.NoTime {
+			continue
+		}
+		if lastAffected := o.Windows.Reach(missing) + max(0, o.Windows.AfterMS, o.Windows.BeforeMS); lastAffected >= c.closedUntil(was) {
+			return because("the input may have lost records until %s, which open windows of store %q need", plan.TimeText(missing), o.Store)
+		}
+	}
+	return obstacle{}
+}
+
+// missingUntil returns the latest event time at which the rebuild of a windowed store may lack a record, or plan.NoTime.
+func (c *comparison) missingUntil(o *ManifestOperator) int64 {
+	if o.Past != prop.InWindows || o.Windows == nil {
+		return plan.NoTime
+	}
+	return c.new.latestMissing(o, c.history.Truncations)
+}
+
+// closedUntil returns the end of the last window that an existing store has closed in all partitions that have windows.
+func (c *comparison) closedUntil(was *ManifestStore) int64 {
+	commits := c.history.Commits
+	if !c.old.hasWindows(was) {
+		return commits.reached(was.Sources)
+	}
+	furthest := int64(plan.NoTime)
+	slowest := int64(math.MaxInt64)
+	for partition := range int(was.Partitions) {
+		task := commits.OfTask(was.Sources, partition).Task
+		furthest = max(furthest, task.Closed.Of(was.Name))
+		if task.StreamTime != plan.NoTime && task.StreamTime >= task.Closed.Of(was.Name) {
+			slowest = min(slowest, task.Closed.Of(was.Name))
+		}
+	}
+	return min(slowest, furthest)
 }
 
 // formerInputs returns [ManifestStore.FormerInputs] for an operator's store after a deploy from old to m.
 func (m *Manifest) formerInputs(o *ManifestOperator, old *Manifest) []string {
 	was := old.anyStore(o.Store)
-	if was == nil {
+	if was == nil || m.isReplaced(o.Store) {
 		return nil
 	}
 	former := slices.Clone(was.FormerInputs)
@@ -106,87 +193,78 @@ func (m *Manifest) isRecreated(topic string, old *Manifest) bool {
 	return was != "" && now != "" && was != now
 }
 
-// whyUnordered checks that the previous program stops at a point from which an operator can continue in order.
-//
-// Suppose that a Count becomes an Aggregate. The Count didn't need order, so it may stop with one partition at 12:40
-// and another at 12:05. The rebuilt Aggregate would then receive 12:06 after 12:40. If the previous program has merged
-// the same topics in order, that can't happen.
-func (c *comparison) whyUnordered(o *ManifestOperator) string {
-	topics := c.new.topicsNeededBy(o)
-	followsTables := o.passesRows() || len(c.new.derivedFrom(o)) > 0 // their final rows are right in any order
-	if o.Order != prop.TimeOrder || len(topics) < 2 || followsTables {
-		return ""
-	}
-	for i := range c.old.Operators {
-		was := &c.old.Operators[i]
-		if was.Order == prop.TimeOrder && !lacks(c.old.topicsNeededBy(was), topics) {
-			return ""
-		}
-	}
-	return fmt.Sprintf("operator %q needs %s in time order, which the previous program didn't keep", o.Name, listOf("topic", topics))
-}
-
-// topicsNeededBy returns the inputs and repartition topics upstream of an operator, including those of its lookups.
-func (m *Manifest) topicsNeededBy(o *ManifestOperator) (topics []string) {
-	for _, from := range m.walk(o.Inputs, m.dependencies) {
-		if topic := m.topicOf(*from); topic != "" {
-			topics = append(topics, topic)
-		}
-	}
-	return topics
-}
-
-// whyNotRereadable checks that an input's records below the committed offsets are the ones that the app has processed,
+// checkRereadable checks that an input's records below the committed offsets are the ones that the app has processed,
 // and that they would reach the same tasks.
-func (c *comparison) whyNotRereadable(topic string) string {
-	was := c.old.topic(ManifestTopic{Topic: topic, Role: "source"})
+func (c *comparison) checkRereadable(topic string) obstacle {
 	now := c.new.topic(ManifestTopic{Topic: topic, Role: "source"})
 	switch {
-	case was == nil:
-		return fmt.Sprintf("the previous program didn't read topic %s", topic)
+	case c.old.topic(*now) == nil && !c.hasRead(topic):
+		return because("the previous program didn't read topic %s", topic)
 	case now.SkipsByClock:
-		return fmt.Sprintf("topic %s is read with StartLatest or MaxAhead, so its records count depending on the clock", topic)
+		return because("topic %s is read with StartLatest or MaxAhead, so its records count depending on the clock", topic)
 	}
 	for _, commit := range c.history.Commits[topic] {
 		input := commit.Checkpoint.Input
 		if input.Split.From > 0 {
-			return fmt.Sprintf("a rescale has left the older records of topic %s in other partitions than their keys", topic)
+			return because("a rescale has left the older records of topic %s in other partitions than their keys", topic)
 		}
-		if input.Unsorted != nil && (c.history.Running || input.Sorter != nil) {
-			return fmt.Sprintf("the app sorts topic %s, so the previous program must first be stopped and run with --until-end", topic)
+		if input.Unsorted != nil && input.Unsorted.DisorderMS != now.DisorderMS {
+			return because("the Disorder of topic %s has changed too", topic).unless("change the Disorder in a separate deploy")
 		}
 	}
-	return ""
+	return obstacle{}
 }
 
-// whyNotAdoptable checks that the app can switch to an operator's rebuilt store, and can correct the store's outputs.
-func (c *comparison) whyNotAdoptable(o *ManifestOperator) string {
+// checkAdoptable checks that the rebuild's partitions are the app's.
+func (c *comparison) checkAdoptable(o *ManifestOperator) obstacle {
 	now := find(c.new.Stores, o.Store)
-	for _, t := range slices.Concat(c.new.Topics, c.new.Repartitions) {
-		if slices.Contains(now.Sources, t.Topic) && t.Partitions != now.Partitions {
-			return fmt.Sprintf("the tasks of store %q read topics with different partition counts", now.Name)
+	upstream := c.new.walk([]string{o.Name}, c.new.dependencies)
+	var tasks int32
+	for _, from := range upstream {
+		if topic := c.new.topicOf(*from); slices.Contains(now.Sources, topic) {
+			tasks = max(tasks, c.new.partitionsOf(topic))
 		}
 	}
-	was := c.old.anyStore(o.Store)
-	if was == nil {
-		return ""
+	if was := c.old.anyStore(o.Store); was != nil && was.Permanent {
+		return because("store %q was Permanent", o.Store)
 	}
-	outputs := c.new.outputsOf(o)
-	written := slices.DeleteFunc(outputs.tables, func(sink *ManifestOperator) bool { return !c.old.hasPlace(c.new.place(sink)) })
-	switch {
-	case was.Permanent || !was.isPlain():
-		return fmt.Sprintf("the previous store %q is Permanent, or has windows or waiting records", was.Name)
-	case was.Partitions != now.Partitions:
-		return fmt.Sprintf("store %q has a different partition count now", now.Name)
-	case outputs.viaRepartition:
-		return fmt.Sprintf("the rows of store %q reach an output through a repartition, so the output can't be corrected", now.Name)
-	case len(written) > 0 && c.hasOtherKeys(was, now):
-		return fmt.Sprintf("its key type has changed, so it needs a new output instead of %s", c.new.describeOutputs(written))
+	if tasks != now.Partitions {
+		return because("the tasks of store %q read topics with different partition counts", now.Name)
 	}
-	return ""
+	return obstacle{}
 }
 
-// hasOtherKeys reports whether a program can't read a store's previous keys.
+// checkFinalResults checks that a rebuilt store will emit every result that the previous store still owes.
+func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
+	was := find(c.old.Stores, o.Store)
+	if was == nil || was.Holds == prop.HoldsNothing {
+		return obstacle{}
+	}
+	if c.old.Pins(c.new, o.Store) == nil || closesEarlier(was.Windows, o.Windows) {
+		return because("some records that wait in store %q would never get a result", o.Store).unless(was.replaceAdvice())
+	}
+	// If a join upstream is widened, its results come later than before, and can belong to a window that has been emitted.
+	// The window's output is unaffected, but a store downstream would be rebuilt from an incomplete window.
+	feedsRebuilt := slices.ContainsFunc(c.new.behind(o.Name)[1:], func(later *ManifestOperator) bool { return slices.Contains(rebuilt, later) })
+	for _, from := range c.new.walk(o.senders(), (*ManifestOperator).senders) {
+		before := find(c.old.Stores, from.Store)
+		if feedsRebuilt && from.Final() && (before == nil || before.Windows.String() != from.Windows.String()) {
+			return because("the new windows of %q could reach store %q after it has closed its own", from.Name, o.Store).unless(was.replaceAdvice())
+		}
+	}
+	return obstacle{}
+}
+
+// closesEarlier reports whether new windows would already have closed for records that the previous ones still hold. A
+// rebuild can keep fixed windows open, but sessions and joins close for each record separately.
+func closesEarlier(was, now *plan.Windows) bool {
+	if areOfJoin(was) {
+		return now.BeforeMS < was.BeforeMS || now.AfterMS < was.AfterMS || now.GraceMS < was.GraceMS
+	}
+	return now.GapMS < was.GapMS
+}
+
+// hasOtherKeys reports whether a store's keys have another type than before, which includes their windows.
 func (c *comparison) hasOtherKeys(was, now *ManifestStore) bool {
 	keysOf := func(s *ManifestStore) contents {
 		keys := contents{key: s.Key}
@@ -197,5 +275,7 @@ func (c *comparison) hasOtherKeys(was, now *ManifestStore) bool {
 		}
 		return keys
 	}
-	return len(c.typeDifferences(keysOf(was), keysOf(now))) > 0
+	keys := &comparison{old: c.old, new: c.new}
+	typeComparison{comparison: keys}.compare(keysOf(was), keysOf(now))
+	return len(keys.found) > 0 || was.Windows.String() != now.Windows.String()
 }

@@ -61,16 +61,20 @@ func (t *ManifestTopic) contents(later *ManifestTopic) contents {
 // typeComparison compares the contents of one store or internal topic.
 type typeComparison struct {
 	*comparison
-	// name begins the messages about the place. startOver says how to continue without its contents.
-	operator, topic, name, startOver string
+	// prefix begins the messages about the place.
+	operator, topic, prefix string
 	// drains is set for a topic, in which no record is read twice.
 	drains bool
+	// takesNewFields is set if an added field may be zero in what is stored.
+	takesNewFields bool
 }
 
 func (c typeComparison) compare(was, now contents) {
 	changed := func(what, a, b string) {
-		c.changed(Incompatible, c.operator, c.topic, c.name+": the serde of its "+what, a, b,
-			"if only the name of the serde has changed, give it its old name with serde.WithName; otherwise "+c.startOver)
+		if a != b {
+			c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", what, a, b),
+				"if only the name of the serde has changed, give it its old name with serde.WithName")
+		}
 	}
 	if len(was.types) == 0 || len(now.types) == 0 { // a library lays out the rows itself
 		changed("keys", was.key, now.key)
@@ -101,10 +105,10 @@ func (c typeComparison) compare(was, now contents) {
 // records, which package plantopic finds out.
 func (c typeComparison) misreads(what, do string) {
 	if !c.drains {
-		c.add(Incompatible, c.operator, c.topic, c.name+": "+what, do+"; or "+c.startOver)
+		c.add(Incompatible, c.operator, c.topic, c.prefix+what, do)
 		return
 	}
-	c.add(Safe, c.operator, c.topic, c.name+": "+what, "the app starts only if it was stopped and the topic has no unread records")
+	c.add(Safe, c.operator, c.topic, c.prefix+what, "the app starts only if it was stopped and the topic has no unread records")
 	d := &c.found[len(c.found)-1]
 	d.forgetsWaiting = true
 	d.instead = do
@@ -112,7 +116,7 @@ func (c typeComparison) misreads(what, do string) {
 
 func (c typeComparison) keys(was, now plan.TypeVersion, role string) {
 	if encoding(was.Serde) != encoding(now.Serde) {
-		c.changed(Incompatible, c.operator, c.topic, c.name+": the serde of its "+role, was.Serde, now.Serde, c.startOver)
+		c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", role, was.Serde, now.Serde), "keep the former serde")
 	} else if text, _ := shape.Summarize(shape.Compare(was.Shape, now.Shape, false)); text != "" {
 		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
 			"the bytes of a key decide its partition and its row, so keys cannot be migrated: keep the former type for them")
@@ -139,7 +143,7 @@ func (c typeComparison) values(was, now plan.StoredType) {
 			fmt.Sprintf("give the operator the option Migrate(%d, ...), which converts them", old.Number+1))
 	}
 	if next > last && !slices.ContainsFunc(c.found[before:], func(d Difference) bool { return d.Class != Safe || d.forgetsWaiting }) {
-		c.add(Safe, c.operator, "", fmt.Sprintf("%s: its %s are migrated from version %d to %d when they are read", c.name, role, last, next),
+		c.add(Safe, c.operator, "", fmt.Sprintf("%sits %s are migrated from version %d to %d", c.prefix, role, last, next),
 			"the former program cannot start again afterwards")
 	}
 }
@@ -150,7 +154,7 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 	migrated := now.Number < current
 	changes := shape.Compare(was.Shape, now.Shape, migrated)
 	text, misreads := shape.Summarize(changes)
-	fields := c.fieldChanges(role, changes)
+	addsField := slices.ContainsFunc(changes, func(change shape.Change) bool { return change.Field != "" && !change.Misreads })
 	switch otherSerde := encoding(was.Serde) != encoding(now.Serde); {
 	case otherSerde && migrated:
 		c.misreads(fmt.Sprintf("version %d of its %s was written as %s, but the migration reads it as %s", now.Number, role, was.Serde, now.Serde),
@@ -161,38 +165,11 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 	case misreads && migrated:
 		c.misreads(fmt.Sprintf("the old type in Migrate(%d, ...) is not the one that has written version %d of its %s: %s", now.Number+1, now.Number, role, text),
 			"give that type the fields that it had then")
-	case !migrated && !c.drains && c.new.readsRowsAs(now.Serde) && slices.ContainsFunc(changes, func(c shape.Change) bool { return c.Field != "" && !c.Misreads }):
-		c.add(Incompatible, c.operator, c.topic,
-			fmt.Sprintf("%s: its %s are rows of a database table, and the stored ones lack a column that the program now reads: %s", c.name, role, text),
-			fmt.Sprintf("stop the app and run `leat app reset %s`, so that it reads all rows again; or if the column has the same value in all of them, "+
-				"set it with the option topology.Migrate(%d, func(old *Former) *Current {...})", c.new.App, current+1))
-	case misreads:
-		do := fmt.Sprintf("keep a copy of the former type, and give the operator the option topology.Migrate(%d, func(old Former) Current {...})", current+1)
-		if lacks := (&Difference{fields: fields}).dropped(); lacks != nil {
-			do += fmt.Sprintf("; or give up the contents with --drop-fields %s (Config.DropFields)", strings.Join(lacks, ","))
-		}
-		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text), do)
-		c.found[len(c.found)-1].fields = fields
-	case text != "" && !migrated:
-		c.add(Safe, c.operator, "", fmt.Sprintf("%s: the type of its %s has changed, but can read what is stored: %s", c.name, role, text), "")
-		c.found[len(c.found)-1].fields = fields
+	case migrated:
+	case misreads || (addsField && !c.takesNewFields):
+		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
+			fmt.Sprintf("to keep the state, copy the previous type and add topology.Migrate(%d, func(old Previous) Current {...})", current+1))
+	case text != "":
+		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe type of its %s has changed, but can read what is stored: %s", c.prefix, role, text), "")
 	}
-}
-
-// readsRowsAs reports whether a serde is for a Go type that a source reads in the [plan.RowsFormat], or for a pointer to it.
-func (m *Manifest) readsRowsAs(serde string) bool {
-	goType := strings.TrimLeft(strings.TrimRight(serde[strings.LastIndexByte(serde, '(')+1:], ")"), "*")
-	return slices.ContainsFunc(m.Topics, func(t ManifestTopic) bool { return t.Value == plan.RowsFormat(goType) })
-}
-
-// fieldChanges returns [Difference.fields].
-func (c typeComparison) fieldChanges(role string, changes []shape.Change) (fields []fieldChange) {
-	for _, change := range changes {
-		if change.Field != "" {
-			fields = append(fields, fieldChange{fieldPrefix(c.topic) + role + " " + change.Field, change.Field, change.Misreads})
-		} else if change.Misreads {
-			return nil
-		}
-	}
-	return fields
 }

@@ -40,6 +40,8 @@ func (p Place) String() string {
 // Drains reports whether the place becomes empty without further input and without waiting for a time.
 func (p Place) Drains() bool { return p.Store == nil || p.Store.Holds == prop.HoldsCalls }
 
+func (p Place) isPermanent() bool { return p.Store != nil && p.Store.Permanent }
+
 // Places returns the places of the plan in which records can wait.
 func (m *Manifest) Places() (places []Place) {
 	for _, t := range m.Repartitions {
@@ -86,6 +88,7 @@ func (s *ManifestStore) neverEmpties() bool {
 // why is the reason: records wait there, or soon may.
 func (d *Difference) Loses(p Place, why string) {
 	if d.Dropped {
+		d.store = "" // the decision doesn't include the warning
 		d.What += ", although " + why + ", whose results will never be written"
 		return
 	}
@@ -110,12 +113,11 @@ func (p Place) finishAdvice() string {
 		"and run it until their former limit has passed"
 }
 
-const orAcceptLoss = "; to lose their results instead, set Config.AcceptIncompatiblePlan"
-
 // removalAdvice lists the ways to remove a place in which records wait.
 func (p Place) removalAdvice() string {
 	if p.Store == nil {
-		return "if the operator was renamed, keep the name of its topic (see Formerly); otherwise " + p.finishAdvice() + orAcceptLoss
+		return "if the operator was renamed, keep the name of its topic (see Formerly); otherwise " + p.finishAdvice() +
+			fmt.Sprintf("; to give up the records, add t.Dropped(%q) to the topology", p.Operator)
 	}
 	renamed := fmt.Sprintf("if the operator was renamed, give it Formerly(%q)", p.Store.durableName())
 	giveUp := "to give up the waiting records, " + p.Store.dropAdvice()
@@ -132,14 +134,8 @@ func (d *Difference) changeAdvice(p Place) string {
 		return d.noDrain
 	case d.instead != "":
 		return d.instead + "; or " + p.finishAdvice()
-	case d.Class != Incompatible && d.final:
-		return p.finishAdvice()
-	case d.Class != Incompatible:
-		return p.finishAdvice() + orAcceptLoss
-	case p.Store != nil && p.Store.neverEmpties():
-		return d.Do // startOverAdvice has allowed for the waiting records
 	}
-	return p.finishAdvice() + "; then " + d.Do
+	return p.finishAdvice()
 }
 
 // StateByInput returns, for each input topic, the operators whose state is computed from it. Records that wait in a queue or an

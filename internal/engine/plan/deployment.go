@@ -12,14 +12,12 @@ import (
 // Deployment is what tasks need to know about their app's deploy history. Package deploy computes it from the manifest.
 // It is immutable, and the zero value describes an app that has never changed.
 type Deployment struct {
-	// Generation identifies the running program. It counts the deploys that added a store, an output or a field.
+	// Generation identifies the running program. It counts the deploys that added or replaced a store or an output.
 	Generation int64
 	// Backfills lists the backfills that some task may not have finished, in the order in which tasks run them.
 	Backfills []Backfill
 	// Began maps each windowed store that a deploy added to the event time at which the store started.
 	Began map[string]int64
-	// Fields maps each store to the last generation that added a field to its values.
-	Fields map[string]int64
 	// Ranks are sorted by Number.
 	Ranks []Rank
 }
@@ -36,10 +34,11 @@ type Backfill struct {
 	// Unreached lists new operators that can't be backfilled, because the rows would pass through a topic that existing
 	// operators read too. The deploy is then refused.
 	Unreached []string
-	// Corrects is set if the receivers are existing outputs, whose rows a deploy has made outdated.
-	Corrects bool
+	// Corrects names an existing output whose rows a deploy has made outdated, or is "" if the receivers are new.
+	Corrects string
 	// Previous is the table's store from before a rebuild, or nil. If it is set, only the differences are sent.
-	Previous *state.Spec
+	Previous        *state.Spec
+	PreviousWindows *Windows
 }
 
 // ID identifies the backfill in a task's checkpoint.

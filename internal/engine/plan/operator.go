@@ -45,6 +45,12 @@ type Operator struct {
 	Formerly string `json:"-"`
 	// Version is the number in topology.Version, or 0 for the first version.
 	Version int `json:"-"`
+	// VersionPast says how the deploy that introduces Version treats earlier records.
+	VersionPast Past `json:"-"`
+	// WithHistory is set for an output that asks for the results of earlier records when a deploy adds it.
+	WithHistory bool `json:"-"`
+	// AppendOnly is set for a sink whose target says that it can't replace or delete rows.
+	AppendOnly bool `json:"-"`
 	// Chain names the first operator in this operator's chain. Operators in a chain call each other directly.
 	Chain string `json:"chain"`
 }

@@ -32,5 +32,42 @@ func (p *Physical) WithRebuilds(ids map[string]string) *Physical {
 			sub.Stores[j].Rebuild = ids[sub.Stores[j].Name]
 		}
 	}
+	graces := GracesOf(out.SubTopologies)
+	for i := range out.SubTopologies {
+		out.SubTopologies[i].Graces = graces
+	}
 	return &out
+}
+
+// Past is the user's choice of what a new version does about earlier records.
+type Past string
+
+// The choices.
+const (
+	// Exactly rebuilds the stores from all earlier records, or else refuses the deploy.
+	Exactly Past = ""
+	// FromRetained rebuilds the stores from the records that the inputs still have.
+	FromRetained Past = "retained"
+	// FromNow lets the operator's store start empty.
+	FromNow Past = "now"
+)
+
+// Bounds ties an operator's event time in a rebuild to the serving program. Package cut explains why.
+type Bounds struct {
+	// Pinned is set if the serving program has a windowed store with the same name. Closed is then the end of the last
+	// window that it has closed in this partition, or NoTime. The operator must keep all later windows open.
+	Pinned bool
+	Closed int64
+	// Finish is set once the operator has received all of its records. It then advances to Watermark without waiting
+	// for its own watermark. If it is pinned and emits final results, it also closes the windows up to Closed.
+	Finish    bool
+	Watermark int64
+}
+
+// Clocked is a [Processor] whose stores can depend on event time.
+type Clocked interface {
+	// Closed calls tell with the end of the last closed window, for each store that has closed one.
+	Closed(tell func(store string, end int64))
+	// Bound sets a store's bounds. They apply from the next punctuation on.
+	Bound(store string, b Bounds)
 }

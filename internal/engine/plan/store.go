@@ -42,12 +42,6 @@ func (t StoredType) Current() TypeVersion {
 // MigratedFormat returns the name of the serde that wraps another serde and tags each value with its version.
 func MigratedFormat(serde string) string { return "migrated(" + serde + ")" }
 
-// RowsFormat returns the name of the serde that reads a database table's columns into a Go type.
-//
-// Deploys treat these types specially. Normally an added field starts at zero. But an added column already has values
-// in the database, and a stored row that never changes again would never receive its value.
-func RowsFormat(goType string) string { return "debezium(" + goType + ")" }
-
 // TTL is the time-to-live of the rows of a key-value store. The zero value keeps them forever.
 type TTL struct {
 	MS int64 `json:"ms"`

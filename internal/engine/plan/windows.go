@@ -83,14 +83,47 @@ func (w *Windows) AcceptsUntil(eventTime int64) int64 {
 	return eventTime + w.GraceMS
 }
 
-// GracesOf returns a checksum of all grace periods in a plan, or 0 if there are none. A committed watermark is valid
-// only for the grace periods it was computed with, so tasks checkpoint this checksum. grace.go in package deploy has an
-// example.
+// LastEnd returns the greatest window end that isn't after a time. Sessions, sliding windows and joins can end at any time.
+func (w *Windows) LastEnd(time int64) int64 {
+	switch {
+	case time < 0:
+		return NoTime
+	case w.Calendar != nil:
+		return w.Calendar.Window(time).Start
+	case w.AdvanceMS == 0:
+		return time
+	case time < w.SizeMS:
+		return NoTime
+	}
+	return time - (time-w.SizeMS)%w.AdvanceMS
+}
+
+// NextEnd returns the least window end after a time.
+func (w *Windows) NextEnd(time int64) int64 {
+	switch {
+	case w.Calendar != nil:
+		return w.Calendar.Window(max(0, time)).End
+	case w.AdvanceMS == 0:
+		return time + 1
+	}
+	return max(w.SizeMS, w.LastEnd(time)+w.AdvanceMS)
+}
+
+// GracesOf returns a checksum of what decides when a plan's windows close, or 0 for a plan without grace periods and
+// rebuilt windows. Tasks ignore watermarks that were committed with a different checksum.
+//
+// Suppose that minutes with a grace of 30 minutes are added up to hours in another task. At the watermark 13:10, only the
+// minutes until 12:40 have been emitted. To a program without grace, that watermark would mean that the hour is complete.
+// Likewise, a rebuilt store can have open windows that the app's watermark has already passed.
 func GracesOf(subs []SubTopology) (sum uint32) {
 	for _, sub := range subs {
+		rebuilds := map[string]string{}
+		for _, spec := range sub.Stores {
+			rebuilds[spec.Name] = spec.Rebuild
+		}
 		for _, o := range sub.Operators {
-			if o.Windows != nil && o.Windows.GraceMS != 0 {
-				sum += crc32.ChecksumIEEE(fmt.Append(nil, o.Store, " ", o.Windows.GraceMS))
+			if o.Windows != nil && (o.Windows.GraceMS != 0 || rebuilds[o.Store] != "") {
+				sum += crc32.ChecksumIEEE(fmt.Append(nil, o.Store, " ", o.Windows.GraceMS, rebuilds[o.Store]))
 			}
 		}
 	}

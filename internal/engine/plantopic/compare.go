@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -13,8 +14,9 @@ import (
 
 // CompareOptions are the options of [Compare].
 type CompareOptions struct {
-	// DropFields is stream.Config.DropFields.
-	DropFields []string
+	// Truncations describes the partitions of an input that have lost their oldest records. It is nil if the caller
+	// lacks the program's code, without which event times can't be read.
+	Truncations func(ctx context.Context, topic string, commits []checkpoint.Commit) ([]deploy.Truncation, error)
 	// Admitted is set if the caller is a member of the group. The other members then do not count as a former program.
 	Admitted bool
 }
@@ -36,7 +38,7 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 	var history *deploy.History
 	if running != nil && deploy.NeedsHistory(running, program) {
 		var err error
-		history, err = readRebuildHistory(ctx, c, running, program, o.Admitted)
+		history, err = readRebuildHistory(ctx, c, running, program, o)
 		if err != nil {
 			return nil, err
 		}
@@ -45,6 +47,9 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 	err := settleDifferences(ctx, c, compared, o, structure != compared.Program.Structure())
 	if err == nil {
 		err = findRedriven(ctx, c, compared)
+	}
+	if err == nil {
+		err = checkHistoryOutputs(ctx, c, compared)
 	}
 	compared.Class = deploy.ClassOf(compared.Differences)
 	return compared, err
@@ -56,7 +61,6 @@ func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.C
 	if len(compared.Differences) == 0 {
 		return nil
 	}
-	deploy.DropFields(compared.Differences, o.DropFields)
 	former := formerStopped
 	if !o.Admitted {
 		if former, err = findFormer(ctx, c, running.App, restructures); err != nil {
@@ -73,13 +77,12 @@ func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.C
 		if left := d.Leftovers(); left != nil && err == nil {
 			harmless, err = areEmpty(ctx, c, running.App, left)
 		}
-		return harmless || d.MissesNothing(commits)
+		return harmless
 	})
 	if err != nil {
 		return err
 	}
 	for i := range compared.Differences {
-		compared.Differences[i].Rereads(running.App, commits)
 		if former == formerStopped {
 			compared.Differences[i].Resumes(commits)
 		}
@@ -138,7 +141,7 @@ func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Compar
 	app := compared.App
 	program := compared.Program
 	var sources []string
-	if compared.Running != nil {
+	if compared.Running != nil && len(compared.Running.Operators) > 0 {
 		sources = compared.Running.Redrives
 	} else if found, err := c.Topics(ctx, plan.ManifestTopicName(app)); err != nil || len(found) == 0 { // a redrive creates it
 		return err

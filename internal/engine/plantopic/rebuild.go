@@ -2,44 +2,90 @@ package plantopic
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// readRebuildHistory reads the facts that decide whether an app's stores can be rebuilt. admitted is
-// [CompareOptions.Admitted].
-func readRebuildHistory(ctx context.Context, c *client.Client, running, program *deploy.Manifest, admitted bool) (*deploy.History, error) {
+// readRebuildHistory reads the facts that decide whether an app's stores can be rebuilt.
+func readRebuildHistory(ctx context.Context, c *client.Client, running, program *deploy.Manifest, o CompareOptions) (*deploy.History, error) {
 	app := running.App
-	h := &deploy.History{}
-	if !admitted {
-		group, err := c.DescribeGroup(ctx, app)
-		if err != nil && !errors.Is(err, client.ErrUnknownGroup) {
-			return nil, err
-		}
-		h.Running = err == nil && len(group.Members) > 0
-	}
-	var err error
-	previousHasLeft := admitted && running.Structure() != program.Structure()
-	h.Commits, err = ReadCommits(ctx, c, app, previousHasLeft)
+	previousHasLeft := o.Admitted && running.Structure() != program.Structure()
+	commits, err := ReadCommits(ctx, c, app, previousHasLeft)
 	if err != nil {
 		return nil, err
 	}
+	h := &deploy.History{Commits: commits, Truncations: map[string][]deploy.Truncation{}}
 	var inputs []string
-	for _, t := range running.Topics {
-		if t.Role == "source" {
+	for _, t := range slices.Concat(running.Topics, program.Topics) {
+		if t.Role == "source" && !slices.Contains(inputs, t.Topic) {
 			inputs = append(inputs, t.Topic)
 		}
 	}
-	h.Losses, err = ReadLosses(ctx, c, inputs, h.Commits)
+	h.Losses, err = ReadLosses(ctx, c, inputs, commits)
 	if err != nil {
 		return nil, err
 	}
-	h.Incarnation, err = readIncarnation(ctx, c, app)
+	for topic, loss := range h.Losses {
+		if loss.Beginning && o.Truncations != nil {
+			if h.Truncations[topic], err = o.Truncations(ctx, topic, commits[topic]); err != nil {
+				return nil, fmt.Errorf("find the time from which topic %s is complete: %w", topic, err)
+			}
+		}
+	}
+	h.Records, err = countProcessed(ctx, c, inputs, commits)
+	if err != nil {
+		return nil, err
+	}
+	if len(running.Operators) > 0 { // otherwise the app has no plan, and its plan topic appears during the deploy
+		h.Incarnation, err = readIncarnation(ctx, c, app)
+	}
 	return h, err
+}
+
+// countProcessed returns [deploy.History.Records].
+func countProcessed(ctx context.Context, c *client.Client, inputs []string, commits deploy.Commits) (map[string]int64, error) {
+	topics, err := c.Topics(ctx, inputs...)
+	if err != nil {
+		return nil, err
+	}
+	records := map[string]int64{}
+	for name, topic := range topics {
+		starts, err := c.ListOffsets(ctx, topic.All(), client.EarliestOffset, false)
+		if err != nil {
+			return nil, err
+		}
+		for p, start := range starts {
+			if int(p.Partition) < len(commits[name]) {
+				records[name] += max(0, commits[name][p.Partition].Offset-start)
+			}
+		}
+	}
+	return records, nil
+}
+
+// checkHistoryOutputs refuses to write an output's history on top of records that aren't from the same rebuild.
+func checkHistoryOutputs(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
+	r := compared.Rebuild
+	if r == nil || len(r.Outputs) == 0 {
+		return nil
+	}
+	written, err := FirstWritten(ctx, c, compared.App, r.Outputs, nil)
+	if err != nil || written == "" {
+		return err
+	}
+	begun, err := ReadManifest(ctx, c, plan.RebuildApp(compared.App, r.ID))
+	if err == nil && begun == nil {
+		compared.Amend([]deploy.Difference{{
+			Class: deploy.Incompatible, Operator: written,
+			What: fmt.Sprintf("topic %s asks for its history, but already has records, which that could repeat", written),
+			Do:   "write to a new topic, or remove WithHistory",
+		}})
+	}
+	return err
 }
 
 // readIncarnation returns [deploy.History.Incarnation]. A reset replaces the plan topic, and a restore replaces its mark.
@@ -50,7 +96,7 @@ func readIncarnation(ctx context.Context, c *client.Client, app string) (string,
 		return "", err
 	}
 	if topics[name] == nil {
-		return "", fmt.Errorf("topic %q: %w", name, client.ErrUnknownTopic)
+		return "", nil
 	}
 	h, err := ReadHistory(ctx, c, app)
 	return fmt.Sprint(topics[name].ID, h.Mark.Restore), err

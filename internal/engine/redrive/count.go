@@ -16,6 +16,8 @@ type Counter struct {
 	// Waiting is the number of letters, and Example the operator and the error of the one that was read last.
 	Waiting int64
 	Example string
+	// Operators lists the operators that the letters came from.
+	Operators []string
 
 	// The count covers the offsets from begin to before next, by partition, of the topic with this id.
 	id          [16]byte
@@ -38,6 +40,9 @@ func (c *Counter) Update(ctx context.Context, cl *client.Client) error {
 		c.next[partition] = letter.Offset + 1
 		if _, about := plan.SplitDeadLetter(letter.Headers); string(about[plan.HeaderApp]) == c.App {
 			c.Waiting++
+			if operator := string(about[plan.HeaderOperator]); !slices.Contains(c.Operators, operator) {
+				c.Operators = append(c.Operators, operator)
+			}
 			c.Example = fmt.Sprintf("%.300s: %.1000s", about[plan.HeaderOperator], about[plan.HeaderError])
 		}
 		return nil

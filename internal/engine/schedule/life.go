@@ -89,6 +89,7 @@ func (w *World) Deploy(p *plan.Physical) {
 		return
 	}
 	compared := deploy.NewComparison(old.manifest, next.manifest, nil)
+	next.manifest = compared.Program
 	abandons := func() bool {
 		return slices.ContainsFunc(old.cluster.Snapshot(w.now).Waiting(old.manifest.Places()), func(p deploy.Place) bool {
 			return slices.ContainsFunc(compared.Differences, func(d deploy.Difference) bool { return d.Abandons(p) && !d.Dropped })

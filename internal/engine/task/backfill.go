@@ -1,7 +1,6 @@
 package task
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -29,14 +28,12 @@ func (d *deploys) isBackfilling() bool { return len(d.backfills) > 0 }
 // Backfills then continue from the source that is furthest behind.
 func (d *deploys) mergeCommitted(saved checkpoint.Deployed) {
 	c := &d.committed
-	fields := max(c.Fields, saved.Fields)
 	switch {
 	case !d.hasCommitted || saved.Backfilled < c.Backfilled:
 		*c = saved
 	case saved.Backfilled == c.Backfilled && saved.Table != c.Table:
 		*c = checkpoint.Deployed{Backfilled: c.Backfilled}
 	}
-	c.Fields = fields
 	d.hasCommitted = true
 }
 
@@ -51,22 +48,15 @@ func (d *deploys) beginNextBackfill(generation int64) {
 	d.current.Backfilled = max(d.current.Backfilled, generation)
 }
 
-var errWouldEraseFields = errors.New("a later program has added fields to the values in its stores, and this one would " +
-	"erase them: replace this process by that program, or see docs/guides/change.md for a rollback")
-
 // startBackfills finds the backfills that were unfinished at the last commit.
-func (t *Task) startBackfills() error {
+func (t *Task) startBackfills() {
 	d := &t.deploys
 	d.current = d.committed
 	d.backfills = nil
 	deployment := t.cfg.Deployment
 	if deployment == nil {
-		return nil
+		return
 	}
-	if d.current.Fields > deployment.Generation {
-		return errWouldEraseFields
-	}
-
 	isFinished := func(b plan.Backfill) bool { return b.Generation <= d.current.Backfilled }
 	isInProgress := func(b plan.Backfill) bool { return b.ID() == d.current.Table }
 	d.backfills = slices.DeleteFunc(deployment.BackfillsOf(t.cfg.Sub), isFinished)
@@ -80,7 +70,6 @@ func (t *Task) startBackfills() error {
 			t.markDirty()
 		}
 	}
-	return nil
 }
 
 // Backfilling returns the name of the store whose rows the task is passing to new operators, or "".
@@ -111,17 +100,6 @@ func (t *Task) backfill(budget int) (rows int, err error) {
 		d.beginNextBackfill(t.cfg.Deployment.Generation)
 	}
 	return max(1, rows), nil
-}
-
-// Wrote tells the task that the next commit changes its stores. From then on, stored values can have the fields that
-// this program has added.
-func (t *Task) Wrote() {
-	if t.cfg.Deployment == nil {
-		return
-	}
-	for _, spec := range t.cfg.Sub.Stores {
-		t.deploys.current.Fields = max(t.deploys.current.Fields, t.cfg.Deployment.Fields[spec.Name])
-	}
 }
 
 // Deployment implements plan.DeployedContext.

@@ -66,6 +66,7 @@ func (t *Task) mergeCommitted(saved *checkpoint.Task) {
 	if saved.Commits > c.Commits {
 		c.Commits = saved.Commits
 		c.Promises = saved.Promises
+		c.Closed = saved.Closed
 	}
 	c.StreamTime = max(c.StreamTime, saved.StreamTime)
 	c.Rewound = max(c.Rewound, saved.Rewound)
@@ -82,11 +83,11 @@ func (t *Task) mergeCommitted(saved *checkpoint.Task) {
 }
 
 // Dirty reports whether there is something to commit.
-func (t *Task) Dirty() bool { return t.dirty }
+func (t *Task) Dirty() bool { return t.dirty && !t.rebuild.resting }
 
 // Prepare flushes the operators' caches. Afterwards the stores, changelogs and outputs reflect all processed records.
 func (t *Task) Prepare() (err error) {
-	if t.processor == nil {
+	if t.processor == nil || t.rebuild.resting {
 		return nil
 	}
 	defer t.recoverTo(&err)
@@ -101,6 +102,7 @@ func (t *Task) Prepare() (err error) {
 		}
 		t.holding = checkpoint.SetOf(stores)
 	}
+	t.completeStep()
 	return nil
 }
 
@@ -140,6 +142,7 @@ func (t *Task) saveTask() checkpoint.Task {
 		LatestTurn: t.latestTurnToSave(),
 		Marks:      slices.Clone(t.time.marks),
 		Promises:   t.promises(),
+		Closed:     t.closedWindows(),
 	}
 	hasCaughtUp := t.records > 0 && t.time.streamTime >= t.committed.Rewound
 	if !hasCaughtUp {
@@ -234,6 +237,7 @@ func (t *Task) Committed() error {
 	}
 	t.failures.ofTask = 0
 	t.dirty = false
+	t.restIfCommitted()
 	return errors.Join(failed...)
 }
 

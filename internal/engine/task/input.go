@@ -121,6 +121,9 @@ type partition struct {
 	shift int64
 	// postponed is the time from which a drain has left the records unprocessed, or 0.
 	postponed int64
+	// cut is the zero value unless the task belongs to a rebuild. step is the last step towards it that is complete.
+	cut  partitionCut
+	step checkpoint.Step
 	// times has statistics for diagnosis. No result depends on them.
 	times symptom.Times
 
@@ -141,7 +144,7 @@ func (p *partition) consume(n int) error {
 func (p *partition) position() int64 { return p.buffer.offset() }
 
 func (p *partition) save() checkpoint.Input {
-	return checkpoint.Input{Split: p.split, Shift: p.shift, Postponed: p.postponed}
+	return checkpoint.Input{Split: p.split, Shift: p.shift, Postponed: p.postponed, Step: p.step}
 }
 
 // mayPrecedeFrom reports whether a record from this partition can come before a turn, given the least time that the

@@ -52,8 +52,10 @@ func (in *stampingInput) save() checkpoint.Input {
 }
 
 func (in *stampingInput) readAhead() (input, error) {
-	// A drain must process exactly the records before its horizon, and these are mixed with later ones.
-	if in.drain.active && !in.drain.leavesUnread(in.spec) {
+	// A drain must process exactly the records before its horizon, and these are mixed with later ones. The same
+	// goes for a rebuild and its cut.
+	drainsToHorizon := in.drain.active && !in.drain.leavesUnread(in.spec)
+	if drainsToHorizon || in.cut.isSorted() {
 		return newSortingInput(in.unsortedClock).readAhead()
 	}
 	in.adoptDeclaredDisorder(in.time.Disorder, in.buffer.offset())

@@ -64,7 +64,7 @@ func (m *merge) next() (*source, error) {
 
 // canBatch reports whether there is nothing to merge, so that whole batches can run without a look at their turns.
 func (m *merge) canBatch() bool {
-	if len(m.sources) != 1 || m.draining {
+	if len(m.sources) != 1 || m.draining || m.sources[0].cut.isSorted() {
 		return false
 	}
 	return len(m.ordered) == 0 || m.ordered[0].orderedInput().canBatch()
@@ -74,7 +74,7 @@ func (m *merge) canBatch() bool {
 type candidate struct {
 	source *source
 	turn   plan.Turn
-	// postponed is set if the head is beyond the horizon of a drain.
+	// postponed is set if the head is beyond the horizon of a drain, or beyond the cut of a rebuild.
 	postponed bool
 }
 
@@ -96,7 +96,7 @@ func (m *merge) earliest() *source {
 			}
 			continue
 		}
-		c := candidate{source: s, turn: turn}
+		c := candidate{source: s, turn: turn, postponed: s.isBeyondCut(turn)}
 		if m.draining {
 			c.postponed = s.input.postponeHead(turn.Time)
 		}

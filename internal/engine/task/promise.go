@@ -1,6 +1,7 @@
 package task
 
 import (
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -79,8 +80,26 @@ func (t *Task) owesWatermarks() bool {
 	case afterPause:
 		return p.Ended || p.ReplayEnded || t.hasPausedEnough()
 	default:
-		return false
+		return t.owesClosedWindows()
 	}
+}
+
+// closedWindows returns how far the operators have closed their windows.
+func (t *Task) closedWindows() (closed checkpoint.ClosedWindows) {
+	clocked, ok := t.processor.(plan.Clocked)
+	if !ok {
+		return t.committed.Closed
+	}
+	clocked.Closed(func(store string, end int64) {
+		closed = append(closed, checkpoint.ClosedWindow{Store: checkpoint.SumOf(store), End: end})
+	})
+	return closed
+}
+
+// owesClosedWindows reports whether the task has to commit just because empty windows have closed. Only a rebuild reads
+// that, so it can wait. But if it were never committed, a rebuild that fills these windows would emit them as new.
+func (t *Task) owesClosedWindows() bool {
+	return t.cfg.WallTime()-t.committedAt >= longestPause.Milliseconds() && !slices.Equal(t.closedWindows(), t.committed.Closed)
 }
 
 func (t *Task) hasPausedEnough() bool {

@@ -19,8 +19,9 @@ func (m *merge) tryProof(s *source, time int64) bool {
 	if !m.hasDueRecord(&s.proof) || !s.hasExaminedNeeded(&s.proof) {
 		return false
 	}
-	// The remaining checks wait for things that happen when input becomes idle. At the end of a replay, it never does.
-	if s.proof.ReplayEnded {
+	// The remaining checks wait for things that happen when input becomes idle. At the end of a replay or at a cut, it
+	// never does.
+	if s.proof.ReplayEnded || s.hasAllBeforeCut() {
 		return true
 	}
 

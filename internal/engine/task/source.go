@@ -61,6 +61,7 @@ func (s *source) reopen() {
 	s.split = s.committed.Input.Split
 	s.shift = s.committed.Input.Shift
 	s.postponed = 0
+	s.step = s.committed.Input.Step
 	s.proof = plan.Progress{}
 	s.fetchedAtIdleStep = 0
 	s.mustRefetch = false

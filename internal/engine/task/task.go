@@ -34,6 +34,7 @@ type Task struct {
 	snapshots snapshots
 	drain     drain
 	deploys   deploys
+	rebuild   rebuild
 	failures  failures
 	operatorStatus
 
@@ -142,14 +143,13 @@ func (t *Task) Start(isolating bool) (err error) {
 			t.committed.Promises = nil // they were made without this partition
 		}
 	}
-	if err := t.startBackfills(); err != nil {
-		return t.wrap(err)
-	}
+	t.startBackfills()
 	processor, err := t.cfg.Sub.New(taskContext{t})
 	if err != nil {
 		return t.wrap(err)
 	}
 	t.processor = processor
+	t.startRebuild()
 	return nil
 }
 
@@ -163,6 +163,13 @@ func (t *Task) Process(budget int) (int, error) {
 		return t.backfill(budget)
 	}
 	t.effort = effort{}
+	if t.cfg.Cut != nil {
+		t.followCut()
+		if t.rebuild.resting {
+			return 0, nil
+		}
+		defer t.noticeStep()
+	}
 	if err := t.followProgress(); err != nil {
 		return 0, err
 	}
@@ -278,6 +285,10 @@ func (t *Task) WaitsUntil() (int64, bool) {
 
 // Punctuate runs the timers that are due.
 func (t *Task) Punctuate() (err error) {
+	if t.rebuild.resting {
+		t.wake = math.MaxInt64
+		return nil
+	}
 	defer t.recoverTo(&err)
 	before := t.emitted
 	if err := t.punctuate(); err != nil {

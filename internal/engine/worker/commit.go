@@ -111,9 +111,6 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 	encoded := make(map[client.Partition]client.Offset)
 	offsets := make(map[client.Partition]checkpoint.Commit)
 	for _, t := range tasks {
-		if t.logged {
-			t.Operators.Wrote()
-		}
 		for i, o := range t.Operators.Offsets(nil) {
 			p := client.Partition{Topic: o.Topic, Partition: t.ID.Partition}
 			if i == 0 {

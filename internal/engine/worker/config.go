@@ -24,8 +24,10 @@ type Config struct {
 	// These have the meaning of the fields of stream.Config with the same names, but no defaults.
 	CommitInterval, TransactionTimeout, CheckpointInterval time.Duration
 	AcceptLostRecords, Drain                               bool
-	RestartTask                                            func(report.TaskFailure) bool
-	Tracer                                                 report.Tracer
+	// Cut is nil unless the app is a rebuild, see [task.Config].
+	Cut         func() *task.Cut
+	RestartTask func(report.TaskFailure) bool
+	Tracer      report.Tracer
 
 	// Now returns the wall time.
 	Now      func() time.Time

@@ -234,6 +234,7 @@ func (t *Task) create() (err error) {
 	cfg.Hurry = w.cfg.Hurry
 	cfg.Sparing = w.cfg.Sparing
 	cfg.Drain = w.cfg.Drain || w.draining
+	cfg.Cut = w.cfg.Cut
 	for _, p := range t.Sources {
 		cfg.Partitions = append(cfg.Partitions, t.layout.Partitions[p.Topic])
 		cfg.TopicIDs = append(cfg.TopicIDs, t.found.positions[p].Topic)

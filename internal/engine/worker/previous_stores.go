@@ -15,7 +15,7 @@ func (t *Task) withPreviousStores(deployment *plan.Deployment, positions map[cli
 	}
 	sub := *t.Sub
 	for _, b := range deployment.BackfillsOf(t.Sub) {
-		if b.Previous != nil && !t.hasBackfilled(b.Generation, positions) {
+		if b.Previous != nil && !t.hasBackfilled(b.Generation, positions) && !slices.Contains(sub.Stores, *b.Previous) {
 			sub.Stores = append(slices.Clip(sub.Stores), *b.Previous)
 		}
 	}

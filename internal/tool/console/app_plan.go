@@ -65,7 +65,7 @@ func planPage(ctx context.Context, r *request) (any, error) {
 	case uploaded == nil || uploaded.id != id || uploaded.manifest.App != d.App:
 		d.Mistake, err = r.mistake(invalid("the console does not have this plan any more: send it again"))
 	default:
-		d.Comparison = deploy.NewComparison(d.Running, uploaded.manifest, nil)
+		d.Comparison = deploy.NewComparison(d.Running, uploaded.manifest, &deploy.History{})
 	}
 	return d, err
 }
@@ -97,5 +97,5 @@ func comparePlan(ctx context.Context, r *request) (result any, next string, err 
 	}
 	uploaded := &uploadedPlan{rand.Text(), m}
 	r.uploadedPlan.Store(uploaded)
-	return deploy.NewComparison(d.Running, m, nil), link("apps", d.App, "plan") + "?new=" + uploaded.id, nil
+	return deploy.NewComparison(d.Running, m, &deploy.History{}), link("apps", d.App, "plan") + "?new=" + uploaded.id, nil
 }

@@ -190,11 +190,6 @@ func (m *Member) lead(ctx context.Context, joined []client.Member) ([]client.Ass
 	goal := m.cfg.Goal
 	goal.Tasks = layout.Tasks
 	goal.Ends = m.changelogEnds(ctx, members)
-	fields, err := m.cfg.Topics.Fields(ctx)
-	goal.Fields = fields
-	if err != nil {
-		return nil, err
-	}
 	told, moving := assign.Lead(goal, members)
 	out := make([]client.Assignment, len(joined))
 	standbys := 0

@@ -1,7 +1,6 @@
 package rebuild
 
 import (
-	"maps"
 	"time"
 
 	"github.com/leatlog/leat/stream/report"
@@ -25,9 +24,6 @@ type CatchUp struct {
 	// targets end the current lap, which has taken lapPolls so far.
 	targets  Offsets
 	lapPolls int
-	// isStill is set if neither the serving app nor the rebuild has moved since the previous poll.
-	isStill bool
-
 	// The rebuild was furthest behind at peakAt, by peak offsets.
 	peak   int64
 	peakAt time.Time
@@ -39,7 +35,6 @@ func (c *CatchUp) Observe(s Status, now time.Time) bool {
 		c.peak = left
 		c.peakAt = now
 	}
-	c.isStill = maps.Equal(s.Cut, c.last.Cut) && maps.Equal(s.Committed, c.last.Committed)
 	c.last = s
 
 	c.lapPolls++
@@ -51,9 +46,6 @@ func (c *CatchUp) Observe(s Status, now time.Time) bool {
 	}
 	return s.Complete || wasShortLap
 }
-
-// IsAtRest reports whether the serving app is drained, and nothing has moved since the previous poll.
-func (c *CatchUp) IsAtRest() bool { return c.last.Drained && c.isStill }
 
 // Progress returns how much work is left, with an estimate of its duration.
 func (c *CatchUp) Progress(now time.Time) report.CatchUp {

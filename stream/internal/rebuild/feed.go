@@ -15,7 +15,7 @@ type Feed interface {
 
 // Limit returns a feed that holds back an input partition's records from the cut on. from is the feed's first offset.
 func (f *Follower) Limit(fetched Feed, p client.Partition, from int64) worker.Feed {
-	return &limitedFeed{Feed: fetched, next: from, limit: func() int64 { return f.cut.Load().offsets[p] }}
+	return &limitedFeed{Feed: fetched, next: from, limit: func() int64 { return f.Cut().ReadUntil(p.Topic, p.Partition) }}
 }
 
 type limitedFeed struct {

@@ -4,23 +4,25 @@
 // past the offsets that the serving app has committed. Those offsets are called the cut. When the serving app stops, the
 // rebuild therefore ends with exactly the records that the app has processed.
 //
-// docs/contributing/decisions/rebuilds.md describes the whole mechanism.
+// Package cut makes the decisions, and docs/contributing/decisions/rebuilds.md describes the whole mechanism.
 package rebuild
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/cut"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -34,83 +36,91 @@ type Config struct {
 	Serving *deploy.Manifest
 	Rebuild *deploy.Rebuild
 	// Plan is the rebuild's own plan.
-	Plan *plan.Physical
+	Plan        *plan.Physical
+	IdleTimeout time.Duration
 }
 
 // Follower keeps track of the cut, and of how far the rebuild is behind it. It is safe for concurrent use.
 type Follower struct {
-	cfg Config
-	// app is the rebuild's app ID, and repartitions are its own repartition topics.
-	app          string
-	repartitions []deploy.Place
-	cut          atomic.Pointer[cut]
-
+	cfg     Config
+	app     string
+	rebuild *cut.Rebuild
+	cut     atomic.Pointer[task.Cut]
 	// reading is held while the cut is read, so that the cut never goes back.
 	reading sync.Mutex
 	// planRead is the offset up to which the serving app's plan topic has shown no new structure.
 	planRead int64
 }
 
-// cut holds the serving app's committed input offsets. It is immutable.
-type cut struct {
-	offsets Offsets
-	// drained is set if no records were in flight to the rebuilt stores. The serving app has then processed all records
-	// below the offsets in their turn, so the rebuild needn't wait for any record beyond them.
-	drained bool
-}
-
 // Offsets has an offset for each of some partitions.
 type Offsets map[client.Partition]int64
 
-// New returns a follower whose cut is at offset 0 until the first [Follower.Poll].
+// New returns a follower that has no cut until the first [Follower.Poll].
 func New(cfg Config) *Follower {
 	f := &Follower{cfg: cfg, app: plan.RebuildApp(cfg.Serving.App, cfg.Rebuild.ID)}
-	f.repartitions = deploy.NewManifest(cfg.Plan, f.app, nil).Places()
-	f.cut.Store(&cut{})
+	f.rebuild = cut.New(cfg.Serving, cfg.Plan, f.app, cfg.IdleTimeout)
 	return f
 }
 
 // App returns the rebuild's app ID.
 func (f *Follower) App() string { return f.app }
 
-// FirstCheckpoint returns the checkpoint with which the rebuild starts in an input that has [plan.Source.LoadFirst]. The
-// rebuild will load the same records first as the serving app did.
+// Cut implements [task.Config.Cut].
+func (f *Follower) Cut() *task.Cut { return f.cut.Load() }
+
+// FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition. With it, the rebuild loads
+// the same records first as the serving app did, and gives them the same turns.
 func (f *Follower) FirstCheckpoint(ctx context.Context, p client.Partition) (checkpoint.Checkpoint, error) {
 	serving, err := plantopic.ReadOffsets(ctx, f.cfg.Client, f.cfg.Serving.App)
-	return serving.Checkpoint(p).ForReplay(), err
+	first := serving.Checkpoint(p).ForReplay()
+	first.Input.Shift = serving.Checkpoint(p).Input.Shift
+	return first, err
 }
 
-// advance reads the cut, and lets the rebuild's tasks read up to it.
-func (f *Follower) advance(ctx context.Context) (*cut, error) {
+// ServingCommits returns the serving app's committed offsets.
+func (f *Follower) ServingCommits(ctx context.Context) (deploy.Commits, error) {
+	return plantopic.ReadCommits(ctx, f.cfg.Client, f.cfg.Serving.App, false)
+}
+
+// advance reads the cut, and gives the rebuild's tasks their next step. It also returns the rebuild's snapshot.
+func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapshot, error) {
 	f.reading.Lock()
 	defer f.reading.Unlock()
-	s, drained, err := f.snapshot(ctx, f.cfg.Serving.App, f.cfg.Rebuild.Repartitions)
+	// The rebuild's offsets are read first. So they can only be past the cut if the serving app has gone back.
+	own, err := f.snapshot(ctx, f.app, f.rebuild.OwnTopics)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	// The manifest is read second. If it is unchanged even now, the next program can't have committed these offsets.
+	served, err := f.snapshot(ctx, f.cfg.Serving.App, f.rebuild.ServingTopics)
+	if err != nil {
+		return nil, nil, err
+	}
+	// The manifest is read last. If it is unchanged even now, the next program can't have committed these offsets.
 	if err := f.checkServing(ctx); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	c := &cut{offsets: offsetsIn(s, f.cfg.Rebuild.Inputs, committed), drained: drained}
-	f.cut.Store(c)
-	return c, nil
+	position := f.rebuild.At(own, served)
+	f.cut.Store(position.Cut)
+	return position, own, nil
 }
 
-// snapshot reads an app's offsets, and reports whether some of its repartition topics are empty.
-func (f *Follower) snapshot(ctx context.Context, app string, repartitions []deploy.Place) (_ *progress.Snapshot, drained bool, err error) {
-	query := plantopic.Query{Ends: slices.Concat(f.cfg.Rebuild.Inputs, deploy.TopicsOf(repartitions))}
-	s, err := plantopic.ReadSnapshot(ctx, f.cfg.Client, app, query, time.Now)
+func (f *Follower) snapshot(ctx context.Context, app string, needed func() ([]string, []deploy.Place)) (*progress.Snapshot, error) {
+	topics, places := needed()
+	s, err := plantopic.ReadSnapshot(ctx, f.cfg.Client, app, plantopic.Query{Ends: topics}, time.Now)
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
-	waiting := plantopic.InspectPlaces(ctx, f.cfg.Client, s, repartitions).Waiting(repartitions)
-	return s, len(waiting) == 0, nil
+	return plantopic.InspectPlaces(ctx, f.cfg.Client, s, places), nil
 }
 
 // checkServing returns [ErrOver] unless the serving program's structure is still the recorded one.
 func (f *Follower) checkServing(ctx context.Context) error {
 	app := f.cfg.Serving.App
+	if f.planRead == 0 { // an app without state has no plan topic
+		if found, err := f.cfg.Client.Topics(ctx, plan.ManifestTopicName(app)); err != nil || len(found) == 0 {
+			return err
+		}
+	}
 	manifests, end, err := plantopic.Values(ctx, f.cfg.Client, app, app, f.planRead)
 	if err != nil {
 		return err
@@ -120,7 +130,7 @@ func (f *Follower) checkServing(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if recorded == nil || recorded.Structure() != f.cfg.Serving.Structure() {
+		if cmp.Or(recorded, &deploy.Manifest{}).Structure() != f.cfg.Serving.Structure() {
 			return ErrOver
 		}
 	}
@@ -133,26 +143,24 @@ func (f *Follower) checkServing(ctx context.Context) error {
 //
 // It reads the cut again, because the snapshot can include the results of another process that had a newer cut.
 func (f *Follower) EndAtCut(ctx context.Context, s *progress.Snapshot) (*progress.Snapshot, bool) {
-	c, err := f.advance(ctx)
-	if err != nil || !c.drained { // Poll reports the error
+	position, _, err := f.advance(ctx)
+	if err != nil || !position.Cut.Drained { // Poll reports the error
 		return s, false
 	}
-	return s.Edit(f.cfg.Rebuild.Inputs, func(topic string, i int, p *progress.Partition) {
-		end := c.offsets[client.Partition{Topic: topic, Partition: int32(i)}]
-		p.End = min(p.End, max(end, p.Committed))
-	}), true
+	return position.EndAtCut(s), true
 }
 
 // Status says how far a rebuild is.
 type Status struct {
-	// Cut has the serving app's input offsets. Drained is set if the app has no records in flight to the rebuilt stores.
-	Cut     Offsets
-	Drained bool
+	// Cut has the serving app's input offsets.
+	Cut Offsets
 	// Targets has the cut, and the ends of the rebuild's own repartition topics. Committed has the rebuild's offsets in
 	// the same partitions.
 	Targets, Committed Offsets
 	// Complete is set if the rebuilt changelogs hold the results of all records below the cut.
 	Complete bool
+	// Gap is the result of [cut.Position.CheckSeamless].
+	Gap error
 }
 
 // Behind returns how many offsets the rebuild has yet to commit in order to reach some targets.
@@ -165,32 +173,27 @@ func (s Status) Behind(targets Offsets) (offsets int64) {
 
 // Poll advances the cut and returns the rebuild's status.
 func (f *Follower) Poll(ctx context.Context) (Status, error) {
-	// The rebuild's offsets are read first. So they can only be past the cut if the serving app has gone back.
-	own, ownDrained, err := f.snapshot(ctx, f.app, f.repartitions)
+	position, own, err := f.advance(ctx)
 	if err != nil {
 		return Status{}, err
 	}
-	c, err := f.advance(ctx)
-	if err != nil {
-		return Status{}, err
-	}
-	repartitions := deploy.TopicsOf(f.repartitions)
-	s := Status{
-		Cut: c.offsets, Drained: c.drained, Complete: ownDrained,
-		Targets:   offsetsIn(own, repartitions, func(p progress.Partition) int64 { return p.End }),
-		Committed: offsetsIn(own, slices.Concat(f.cfg.Rebuild.Inputs, repartitions), committed),
-	}
-	for p, end := range c.offsets {
-		s.Targets[p] = end
-		if int(p.Partition) >= len(own.Topics[p.Topic]) {
-			s.Complete = false // the partition has just been added
-			continue
+	s := Status{Cut: Offsets{}, Targets: Offsets{}, Committed: Offsets{}, Complete: position.Complete(), Gap: position.CheckSeamless()}
+	topics, _ := f.rebuild.OwnTopics()
+	for _, topic := range topics {
+		served := position.Cut.Inputs[topic]
+		for i, at := range own.Topics[topic] {
+			p := client.Partition{Topic: topic, Partition: int32(i)}
+			s.Committed[p] = at.Committed
+			s.Targets[p] = at.End
+			if i >= len(served) {
+				continue
+			}
+			s.Cut[p] = served[i].Offset
+			s.Targets[p] = served[i].Offset
+			if last := at.Checkpoint.Provenance.Last; last.Fingerprint != 0 && last.Offset >= position.Cut.ReadUntil(topic, p.Partition) {
+				return s, &AheadError{App: f.app, Partition: p}
+			}
 		}
-		at := own.Topics[p.Topic][p.Partition]
-		if last := at.Checkpoint.Provenance.Last; last.Fingerprint != 0 && last.Offset >= end {
-			return s, &AheadError{App: f.app, Partition: p}
-		}
-		s.Complete = s.Complete && !at.Unclaimed && at.Committed >= end
 	}
 	return s, nil
 }
@@ -203,16 +206,4 @@ type AheadError struct {
 
 func (e *AheadError) Error() string {
 	return fmt.Sprintf("the app's offset in %s has moved back behind the rebuild: run `leat app reset %s` to start the rebuild over", e.Partition, e.App)
-}
-
-func committed(p progress.Partition) int64 { return p.Committed }
-
-func offsetsIn(s *progress.Snapshot, topics []string, offset func(progress.Partition) int64) Offsets {
-	offsets := Offsets{}
-	for _, topic := range topics {
-		for i, p := range s.Topics[topic] {
-			offsets[client.Partition{Topic: topic, Partition: int32(i)}] = offset(p)
-		}
-	}
-	return offsets
 }

@@ -2,9 +2,7 @@ package savepoint
 
 import (
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -94,14 +92,6 @@ func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 	m.RetiredRepartitions = slices.Clone(m.RetiredRepartitions)
 	if len(k) > 0 {
 		m.Generation = max(m.Generation, present.Generation)
-		m.Fields = maps.Clone(m.Fields)
-	}
-	for field, generation := range present.Fields {
-		if topic, _, _ := strings.Cut(field, " "); k[topic] && m.Fields == nil {
-			m.Fields = map[string]int64{field: generation}
-		} else if k[topic] {
-			m.Fields[field] = generation
-		}
 	}
 	for _, start := range present.Starts { // the place of a store is its storeKey
 		if k[start.Place] && !slices.ContainsFunc(m.Starts, func(s deploy.Start) bool { return s.Place == start.Place }) {

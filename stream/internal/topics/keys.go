@@ -126,7 +126,7 @@ func resizedInput(s plan.Source) deploy.Difference {
 		Class: deploy.Incompatible, Operator: s.Operator,
 		What: fmt.Sprintf("topic %s has records from before it got more partitions, so two tasks would each have a part of the state of a key", s.Name),
 		Do:   "put a Repartition behind this source, or add topology.PartitionedBy(topology.OtherHash) to its From",
-	}.AsFinal()
+	}
 }
 
 // partitionerNames has the names of the constants in package topology.
@@ -150,7 +150,7 @@ func (m *Manager) otherPartitioners(group []plan.Source, partitioners map[string
 			What: fmt.Sprintf("the producers of topic %s use another partitioner than those of topic %s, so most records with the same key would not meet",
 				s.Name, group[at].FullName(m.app)),
 			Do: fmt.Sprintf("add topology.PartitionedBy(topology.%s) to this From", partitionerNames[by]),
-		}.AsFinal())
+		})
 	}
 	return found
 }

@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/catalog"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -38,10 +36,14 @@ func (m *Manager) Compare(ctx context.Context) (*deploy.Comparison, error) {
 	if err := m.noteSources(ctx, program); err != nil {
 		return nil, err
 	}
-	compared, err := plantopic.Compare(ctx, m.client, running, program, plantopic.CompareOptions{DropFields: m.cfg.DropFields})
-	if err == nil {
-		err = m.refuseDeadLetters(ctx, compared)
+	commits, err := plantopic.ReadCommits(ctx, m.client, m.app, false)
+	if err == nil && running == nil {
+		running, err = m.statelessPredecessor(ctx, commits)
 	}
+	if err != nil {
+		return nil, err
+	}
+	compared, err := m.comparePlans(ctx, running, program, false)
 	if err == nil {
 		err = catalog.Compare(ctx, m.client, compared)
 	}
@@ -51,10 +53,6 @@ func (m *Manager) Compare(ctx context.Context) (*deploy.Comparison, error) {
 			err = nil
 		}
 	}
-	if err != nil {
-		return nil, err
-	}
-	commits, err := plantopic.ReadCommits(ctx, m.client, m.app, false)
 	if err != nil {
 		return nil, err
 	}
@@ -155,10 +153,8 @@ func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v
 		if !written && skipsWrite {
 			return v, nil
 		}
-		if !topicExists {
-			if err := m.createInternal(ctx, []client.NewTopic{m.planTopic()}); err != nil {
-				return v, err
-			}
+		if err := m.createBeforeManifest(ctx, v.manifest, topicExists); err != nil {
+			return v, err
 		}
 		if err := write(v.encoded); err != nil {
 			return v, err
@@ -223,15 +219,15 @@ func (m *Manager) judge(ctx context.Context, found [][]byte, commits deploy.Comm
 		m.log.Warn().Err(err).Msg("starting without a comparison: the plan that the app ran last cannot be read")
 	}
 	if old == nil {
-		old, err = m.withoutPlan(ctx, &v)
+		old, err = m.withoutPlan(ctx, commits, admitted, &v)
 		v.restructures = true
 		if err == nil && (len(found) > 0 || commits.FollowReset()) { // a restore or a reset has removed the manifest
 			old.Renew(mine.SinkTopics()...)
 		}
 	} else {
-		err = m.judgeChange(ctx, old, commits, admitted, &v)
+		err = m.judgeChange(ctx, old, admitted, &v)
 	}
-	if err != nil || v.deployment != nil {
+	if err != nil {
 		return v, err
 	}
 	if v.restructures && admitted && mine.Durable() {
@@ -253,26 +249,80 @@ func (m *Manager) judge(ctx context.Context, found [][]byte, commits deploy.Comm
 	return v, err
 }
 
-// withoutPlan returns the manifest that stands for an app which has recorded none. That app had no state, unless its plan is lost.
-func (m *Manager) withoutPlan(ctx context.Context, v *verdict) (*deploy.Manifest, error) {
-	compared, err := plantopic.Compare(ctx, m.client, nil, v.manifest, plantopic.CompareOptions{})
+// createBeforeManifest creates the topics that must exist when a manifest is recorded. Without its new changelog, a
+// replaced store would look deleted to the next process that starts.
+func (m *Manager) createBeforeManifest(ctx context.Context, next *deploy.Manifest, planTopicExists bool) error {
+	wanted := slices.DeleteFunc(m.internalTopics(), func(t client.NewTopic) bool { return !slices.Contains(next.ReplacedChangelogs(), t.Name) })
+	if !planTopicExists {
+		wanted = append(wanted, m.planTopic())
+	}
+	return m.createInternal(ctx, wanted)
+}
+
+// comparePlans is [plantopic.Compare] with the checks that need the program's code.
+func (m *Manager) comparePlans(ctx context.Context, old, program *deploy.Manifest, admitted bool) (*deploy.Comparison, error) {
+	compared, err := plantopic.Compare(ctx, m.client, old, program, plantopic.CompareOptions{Admitted: admitted, Truncations: m.truncationsOf})
 	if err != nil {
 		return nil, err
 	}
+	return compared, m.refuseDeadLetters(ctx, compared)
+}
+
+// take applies a comparison to the verdict, and returns an error if the program must not run.
+func (v *verdict) take(compared *deploy.Comparison) error {
+	v.manifest.Stores = compared.Program.Stores
+	v.rebuild = compared.Rebuild
 	v.differences = compared.Differences
-	if compared.Class == deploy.Incompatible && !m.cfg.AcceptIncompatiblePlan {
-		return nil, refusal(v.differences)
+	if compared.Class == deploy.Incompatible {
+		return refusal(v.differences)
 	}
-	if own := m.Manifest().OwnTopics(); len(own) > 0 {
-		if found, err := m.client.Topics(ctx, own...); err != nil || len(found) > 0 {
-			return m.Manifest(), err
-		}
+	return nil
+}
+
+// withoutPlan is judge for an app that has recorded no plan. It returns the manifest that stands for that app.
+func (m *Manager) withoutPlan(ctx context.Context, commits deploy.Commits, admitted bool, v *verdict) (*deploy.Manifest, error) {
+	stateless, err := m.statelessPredecessor(ctx, commits)
+	if err != nil {
+		return nil, err
+	}
+	compared, err := m.comparePlans(ctx, stateless, v.manifest, admitted)
+	if err != nil {
+		return nil, err
+	}
+	if err := v.take(compared); err != nil {
+		return nil, err
+	}
+	if isLost, err := m.hasOwnTopics(ctx); err != nil || isLost {
+		return m.Manifest(), err
 	}
 	return &deploy.Manifest{App: m.app}, nil
 }
 
-// judgeChange is judge for an app with a plan. It sets the deployment only for a program that runs without recording its own.
-func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, commits deploy.Commits, admitted bool, v *verdict) error {
+// statelessPredecessor returns an empty manifest if the program adds the first state to an app that has already read
+// input, and otherwise nil. Such an app has recorded no plan.
+func (m *Manager) statelessPredecessor(ctx context.Context, commits deploy.Commits) (*deploy.Manifest, error) {
+	read, _, _ := m.plan.Topics(m.app)
+	if !m.Manifest().Durable() || !slices.ContainsFunc(read, commits.HasRead) {
+		return nil, nil
+	}
+	if isLost, err := m.hasOwnTopics(ctx); err != nil || isLost {
+		return nil, err
+	}
+	return &deploy.Manifest{App: m.app}, nil
+}
+
+// hasOwnTopics reports whether some of the program's internal topics exist, apart from those of a rebuild.
+func (m *Manager) hasOwnTopics(ctx context.Context) (bool, error) {
+	own := deploy.NewManifest(m.plan.WithRebuilds(nil), m.app, nil).OwnTopics()
+	if len(own) == 0 {
+		return false, nil
+	}
+	found, err := m.client.Topics(ctx, own...)
+	return len(found) > 0, err
+}
+
+// judgeChange is judge for an app with a plan.
+func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, admitted bool, v *verdict) error {
 	mine := v.manifest
 	structure := old.Structure()
 	stores := len(old.Stores) + len(old.Repartitions)
@@ -281,79 +331,22 @@ func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, commits
 		return fmt.Errorf("a reset of the app is not complete: run `leat app reset %s` again before you start the app", m.app)
 	case old.Rescaling != 0:
 		return errRescaling(old)
-	case !admitted && m.atStart.manifest == nil:
-		m.structureAtStart = structure
 	case m.hasRun && structure != mine.Structure():
 		return errors.New("a program with other stores, outputs or migrations has taken over the app while this process was not in the group: " +
 			"replace the process by that program")
 	}
 	m.ids.ranWith(old)
-	// The user has accepted what the start has found, and not what others deploy later.
-	accepts := !m.hasRun && structure == m.structureAtStart
-	options := plantopic.CompareOptions{Admitted: admitted}
-	if accepts {
-		options.DropFields = m.cfg.DropFields
-	}
-	compared, err := plantopic.Compare(ctx, m.client, old, mine, options)
+	compared, err := m.comparePlans(ctx, old, mine, admitted)
 	if err != nil {
 		return err
 	}
-	if err := m.refuseDeadLetters(ctx, compared); err != nil {
-		return err
-	}
-	mine.Stores = compared.Program.Stores
-	v.rebuild = compared.Rebuild
-	v.differences = compared.Differences
-	v.restructures = structure != mine.Structure() || len(old.Stores)+len(old.Repartitions) < stores
-	overridden := accepts && m.cfg.AcceptIncompatiblePlan && !deploy.IsFinal(v.differences)
-	if compared.Class != deploy.Incompatible || overridden {
-		return nil
-	}
-	if generation, is := deploy.Former(old, mine, v.differences); is && (admitted || m.hasTasksLeft(ctx, commits, generation)) {
-		v.encoded = v.recorded
-		v.differences = nil
-		v.deployment = old.AsFormer(mine, generation)
-		return nil
-	}
-	return refusal(v.differences)
-}
-
-// hasTasksLeft reports whether a former program may still start: its successor has not written to any store, or is still being rolled out. Otherwise
-// this is a rollback, and the process would replace one that can run the tasks by one that cannot.
-func (m *Manager) hasTasksLeft(ctx context.Context, commits deploy.Commits, generation int64) bool {
-	if !slices.ContainsFunc(slices.Collect(maps.Values(m.fieldsIn(commits))), func(fields int64) bool { return fields > generation }) {
-		return true
-	}
-	group, err := m.client.DescribeGroup(ctx, m.app)
-	return err == nil && slices.ContainsFunc(group.Members, func(other client.GroupMember) bool {
-		described, err := assign.DecodeMember(other.Joined)
-		return err == nil && described.Generation <= generation
-	})
-}
-
-// Fields returns [assign.Goal.Fields].
-func (m *Manager) Fields(ctx context.Context) (map[plan.TaskID]int64, error) {
-	if len(m.Manifest().Stores) == 0 {
-		return nil, nil
-	}
-	commits, err := plantopic.ReadCommits(ctx, m.client, m.app, false)
-	return m.fieldsIn(commits), err
-}
-
-func (m *Manager) fieldsIn(commits deploy.Commits) map[plan.TaskID]int64 {
-	fields := map[plan.TaskID]int64{}
-	layout := m.Layout()
-	for _, id := range layout.Tasks {
-		if generation := commits.Fields(layout.Reads(m.plan, m.app, id), id.Partition); generation > 0 {
-			fields[id] = generation
-		}
-	}
-	return fields
+	v.restructures = structure != compared.Program.Structure() || len(old.Stores)+len(old.Repartitions) < stores
+	return v.take(compared)
 }
 
 // refusal returns the error for a start with these differences.
 func refusal(differences []deploy.Difference) error {
-	e := &report.PlanError{Final: deploy.IsFinal(differences)}
+	e := &report.PlanError{}
 	for _, incompatible := range []bool{true, false} {
 		for _, d := range differences {
 			if (d.Class == deploy.Incompatible) == incompatible {

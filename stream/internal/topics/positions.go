@@ -133,7 +133,7 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 			o.Offset, err = m.beginAt(ctx, p, s.Start)
 		}
 		startsRebuild := !ok && m.cfg.Follower != nil
-		if err == nil && startsRebuild && s.LoadFirst {
+		if err == nil && startsRebuild && !s.Internal {
 			o.Checkpoint, err = m.cfg.Follower.FirstCheckpoint(ctx, p)
 		}
 		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Checkpoint: o.Checkpoint}

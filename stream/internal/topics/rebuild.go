@@ -24,6 +24,9 @@ func (m *Manager) PendingRebuild() (*deploy.Rebuild, *deploy.Manifest, error) {
 	if m.atStart.rebuild == nil {
 		return nil, nil, nil
 	}
+	if m.atStart.recorded == nil { // see statelessPredecessor
+		return m.atStart.rebuild, &deploy.Manifest{App: m.app}, nil
+	}
 	serving, err := deploy.DecodeManifest(m.atStart.recorded)
 	return m.atStart.rebuild, serving, err
 }
@@ -51,7 +54,11 @@ func (m *Manager) CheckRebuild(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	found, _, err := m.lastManifests(ctx, true)
+	planTopics, err := m.client.Topics(ctx, m.planTopic().Name)
+	if err != nil {
+		return err
+	}
+	found, _, err := m.lastManifests(ctx, len(planTopics) > 0)
 	if err != nil {
 		return err
 	}
@@ -81,7 +88,7 @@ func (m *Manager) refuseDeadLetters(ctx context.Context, compared *deploy.Compar
 	if compared.Rebuild == nil {
 		return nil
 	}
-	for _, t := range compared.Running.Topics {
+	for _, t := range slices.Concat(compared.Running.Topics, compared.Program.Topics) {
 		if t.Role != "sink" || t.Value != "" { // dead letters have no serde
 			continue
 		}
@@ -89,7 +96,7 @@ func (m *Manager) refuseDeadLetters(ctx context.Context, compared *deploy.Compar
 		if err := letters.Update(ctx, m.client); err != nil && !errors.Is(err, client.ErrUnknownTopic) {
 			return fmt.Errorf("look for dead letters before the rebuild: %w", err)
 		}
-		if letters.Waiting > 0 {
+		if slices.ContainsFunc(letters.Operators, compared.MayReplay) {
 			compared.RefuseRebuild(t.Operator, "dead letters are waiting in topic "+t.Topic,
 				fmt.Sprintf("process them with `leat app redrive %s`, or give them up with its option --discard", t.Topic))
 		}

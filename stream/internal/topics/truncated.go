@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
@@ -14,13 +15,23 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// leaveOutTruncated makes an app that was reset leave out the windows whose input is partly gone. The reset can't do
+// leaveOutTruncated makes a rebuild, or an app that was reset, leave out the windows whose input is partly gone. The reset can't do
 // this itself, because only the program can read a record's event time.
 func (m *Manager) leaveOutTruncated(ctx context.Context, old, mine *deploy.Manifest, commits deploy.Commits) error {
+	if m.cfg.Follower != nil {
+		var err error
+		if commits, err = m.cfg.Follower.ServingCommits(ctx); err != nil {
+			return err
+		}
+	}
 	lost := map[string][]deploy.Truncation{}
 	for _, sub := range m.plan.SubTopologies {
 		for _, source := range sub.Sources {
 			if source.Internal || source.Redrive || !mine.FeedsAddedWindows(old, source.Name) {
+				continue
+			}
+			rewound := func(commit checkpoint.Commit) bool { return commit.Checkpoint.Reset.FedState }
+			if m.cfg.Follower == nil && !slices.ContainsFunc(commits[source.Name], rewound) {
 				continue
 			}
 			found, err := m.truncations(ctx, &source, commits[source.Name])
@@ -38,35 +49,49 @@ func (m *Manager) leaveOutTruncated(ctx context.Context, old, mine *deploy.Manif
 	return nil
 }
 
-// truncations describes the partitions of an input that a reset has rewound and that have lost their beginning.
-func (m *Manager) truncations(ctx context.Context, source *plan.Source, commits []checkpoint.Commit) (found []deploy.Truncation, err error) {
-	var rewound []client.Partition
-	for i, commit := range commits {
-		if commit.Checkpoint.Reset.FedState {
-			rewound = append(rewound, client.Partition{Topic: source.Name, Partition: int32(i)})
+// truncationsOf implements [plantopic.CompareOptions.Truncations].
+func (m *Manager) truncationsOf(ctx context.Context, topic string, commits []checkpoint.Commit) ([]deploy.Truncation, error) {
+	for _, sub := range m.plan.SubTopologies {
+		for _, source := range sub.Sources {
+			if source.Name == topic && source.Timed && !source.Internal && !source.Redrive {
+				return m.truncations(ctx, &source, commits)
+			}
 		}
 	}
-	if len(rewound) == 0 {
-		return nil, nil
+	return nil, nil
+}
+
+// truncations describes the partitions of an input that have lost their beginning.
+func (m *Manager) truncations(ctx context.Context, source *plan.Source, commits []checkpoint.Commit) (found []deploy.Truncation, err error) {
+	var partitions []client.Partition
+	for i := range m.Layout().Partitions[source.Name] {
+		partitions = append(partitions, client.Partition{Topic: source.Name, Partition: i})
 	}
-	starts, err := m.client.ListOffsets(ctx, rewound, client.EarliestOffset, false)
+	starts, err := m.client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
 	if err != nil {
 		return nil, err
 	}
-	ends, err := m.client.ListOffsets(ctx, rewound, client.LatestOffset, true)
+	ends, err := m.client.ListOffsets(ctx, partitions, client.LatestOffset, true)
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range rewound {
-		provenance := commits[p.Partition].Checkpoint.Provenance
-		if starts[p] == 0 && !provenance.Cut {
+	for _, p := range partitions {
+		var commit checkpoint.Commit
+		if int(p.Partition) < len(commits) {
+			commit = commits[p.Partition]
+		}
+		if starts[p] == 0 && !commit.Checkpoint.Provenance.Cut {
 			continue
 		}
 		retained, err := m.oldestTime(ctx, source, p, starts[p], ends[p])
 		if err != nil {
 			return nil, err
 		}
-		found = append(found, deploy.Truncation{LostUntil: cmp.Or(provenance.LostUntil, plan.NoTime), Retained: retained})
+		lostUntil := cmp.Or(commit.Checkpoint.Provenance.LostUntil, plan.NoTime)
+		if clock := commit.Checkpoint.Input.Clock; clock != nil { // the app has seen the lost records
+			lostUntil = max(lostUntil, clock.Time.Time)
+		}
+		found = append(found, deploy.Truncation{LostUntil: lostUntil, Retained: retained})
 	}
 	return found, nil
 }

@@ -81,8 +81,10 @@ type Node struct {
 	Named bool
 	// Formerly is the name of the store or internal topic in the cluster, or "" if it is Name.
 	Formerly string
-	// Version is plan.Operator.Version.
-	Version int
+	// These are described in [plan.Operator].
+	Version                 int
+	VersionPast             plan.Past
+	WithHistory, AppendOnly bool
 	// Topic is the topic that a Source reads or a Sink writes.
 	Topic string
 	// Partitioner is the partitioner of the producers of a Source, or "" for that of Kafka's Java client.

@@ -15,13 +15,15 @@ type RowSource interface {
 	// EmitRows emits the rows whose encoded keys are not before from, in order. Before each, it calls stop with the key, and
 	// returns if that reports true.
 	EmitRows(from []byte, stop func(key []byte) bool) error
+	// EmitDifferences is like EmitRows, but emits only the rows that differ from the store before a rebuild, and a
+	// removal for each key that only that store has. It calls stop for every key in either store.
+	EmitDifferences(previous Previous, from []byte, stop func(key []byte) bool) error
 }
 
-// RebuiltTable is a [RowSource] that can compare itself with its store from before a rebuild.
-type RebuiltTable interface {
-	// EmitDifferences is like EmitRows, but emits only the rows that are new or have changed, and a removal for each
-	// key that only the previous store has. It calls stop for every key in either store.
-	EmitDifferences(previous state.Store, from []byte, stop func(key []byte) bool) error
+// Previous is an operator's store from before a rebuild, with the windows that the operator had then.
+type Previous struct {
+	state.Store
+	Windows *plan.Windows
 }
 
 // AddRowSource tells the instance how the table of a node passes on its rows, while that is compiled.
@@ -59,7 +61,7 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 		}
 		i.Stamp = i.Time.Unordered() // a correction must sort after the updates that it replaces
 		i.steps = 0
-		if !b.Corrects { // a new operator gets its rows before all records
+		if b.Corrects == "" { // a new operator gets its rows before all records
 			i.Stamp.Time = plan.NoTime
 			i.Stamp.Rank = 0
 		}
@@ -68,7 +70,7 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 		return false
 	}
 	if b.Previous != nil {
-		err = table.(RebuiltTable).EmitDifferences(i.Ctx.Store(b.Previous.Name), from, stop)
+		err = table.EmitDifferences(Previous{i.Ctx.Store(b.Previous.Name), b.PreviousWindows}, from, stop)
 	} else {
 		err = table.EmitRows(from, stop)
 	}

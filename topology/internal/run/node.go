@@ -22,6 +22,9 @@ type node struct {
 	stateful []Stateful
 	// rows is nil unless its store has the rows of a table.
 	rows RowSource
+	// bounds and clock are nil unless the operator follows event time, see bounds.go.
+	bounds *Bounds
+	clock  *int64
 	// stages are the nearest stages at or before it.
 	stages []*stage
 	// element is nil unless it makes several records of one. Then it points to the index of the current one.

@@ -35,6 +35,8 @@ type TimerService struct {
 	// queues is in the order in which timers of the same time fire. No timer is due before next.
 	queues []rankedQueue
 	next   int64
+	// isBounded is set if a queue has bounds.
+	isBounded bool
 	// unfinishedSince is the wall time since which work has waited that is due, or 0. yielded is set if the last
 	// punctuation has left any.
 	unfinishedSince int64
@@ -50,11 +52,14 @@ type rankedQueue struct {
 	TimerQueue
 	rank  int32
 	group int64
+	node  int
+	// bounds is nil outside of a rebuild.
+	bounds *Bounds
 }
 
 // Add adds a queue in event time while its operator is compiled.
 func (s *TimerService) Add(q TimerQueue, n *graph.Node, group int64) {
-	s.queues = append(s.queues, rankedQueue{q, s.time.Rank(n), group})
+	s.queues = append(s.queues, rankedQueue{TimerQueue: q, rank: s.time.Rank(n), group: group, node: n.ID})
 	slices.SortStableFunc(s.queues, func(a, b rankedQueue) int { return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.group, b.group)) })
 	s.Announce(0) // its store may have timers
 }
@@ -119,17 +124,46 @@ func (s *TimerService) fireBefore(r *plan.Record, eventTime int64) (done bool, e
 	return true, nil
 }
 
+// bound gives bounds to the queues of a node.
+func (s *TimerService) bound(node int, b *Bounds) {
+	for j := range s.queues {
+		if s.queues[j].node == node {
+			s.queues[j].bounds = b
+			s.isBounded = true
+		}
+	}
+}
+
+// firstPassed returns the queue with the first timer that a watermark has passed, or nil, and that timer's due time.
+func (s *TimerService) firstPassed(watermark int64) (first *rankedQueue, firstDue int64, err error) {
+	if s.next > watermark && !s.isBounded {
+		return nil, Never, nil
+	}
+	next := int64(Never)
+	firstDue = Never
+	for j := range s.queues {
+		q := &s.queues[j]
+		due, err := q.Due()
+		if err != nil {
+			return nil, Never, err
+		}
+		next = min(next, due)
+		if due < firstDue && due <= q.bounds.clamp(watermark) {
+			first, firstDue = q, due
+		}
+	}
+	s.next = next
+	return first, firstDue, nil
+}
+
 // fireUntil fires the timers that a watermark has passed.
 func (s *TimerService) fireUntil(watermark int64) error {
 	return s.WorkOff(func() (bool, error) {
-		if s.next > watermark {
-			return false, nil
-		}
-		first, err := s.earliest()
-		if err != nil || s.next > watermark {
+		first, due, err := s.firstPassed(watermark)
+		if first == nil {
 			return false, err
 		}
-		s.ctx.Passed(s.next - 1)
+		s.ctx.Passed(due - 1)
 		return true, s.Fire(first.TimerQueue)
 	})
 }
@@ -145,11 +179,10 @@ func (s *TimerService) FireIfPassed(q TimerQueue) (bool, error) {
 }
 
 // noticeDue is fireUntil for a flush, which fires nothing. But the watermark may just have passed some timers.
-func (s *TimerService) noticeDue(watermark int64) (err error) {
-	if s.next <= watermark {
-		if _, err = s.earliest(); err == nil && s.next <= watermark {
-			s.ContinueLater()
-		}
+func (s *TimerService) noticeDue(watermark int64) error {
+	first, _, err := s.firstPassed(watermark)
+	if first != nil {
+		s.ContinueLater()
 	}
 	return err
 }

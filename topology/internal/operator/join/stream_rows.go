@@ -142,23 +142,32 @@ func decodeJoinRecord[V any](list []joinRecord[V], src []byte, value run.Serde[V
 	return append(list, r), rest, nil
 }
 
-// withoutPartner counts the records of each stream in an encoded row that have found no partner. It does not decode their values, and
-// stops where a row is truncated.
+// withoutPartner counts the records of each stream in an encoded row that have found no partner.
 func withoutPartner(row []byte) (first, second int) {
+	eachWithoutPartner(row, func(_ int64, isSecond bool) {
+		if isSecond {
+			second++
+		} else {
+			first++
+		}
+	})
+	return first, second
+}
+
+// eachWithoutPartner visits the records in an encoded row that have found no partner. It does not decode their values,
+// and stops where a row is truncated.
+func eachWithoutPartner(row []byte, visit func(timestamp int64, isSecond bool)) {
 	if len(row) < 4 {
-		return 0, 0
+		return
 	}
 	ofFirst := int(binary.BigEndian.Uint32(row))
 	rest := row[4:]
 	for n, ok := 0, true; ok && len(rest) >= joinRecordHeader; n++ {
-		if alone := rest[8] == 0; alone && n < ofFirst {
-			first++
-		} else if alone {
-			second++
+		if alone := rest[8] == 0; alone {
+			visit(int64(binary.BigEndian.Uint64(rest)), n >= ofFirst)
 		}
 		_, rest, ok = stores.CutSized(rest[9:])
 	}
-	return first, second
 }
 
 // dueRecord stands for the records of a key, a stream and a timestamp that are emitted without a partner

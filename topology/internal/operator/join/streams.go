@@ -122,6 +122,7 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 	i.Register(j)
 	if spec.OnlyA != nil {
 		i.Timers.Add(j, n, 0)
+		i.AddRowSource(n, j)
 	}
 	return run.Ports{
 		run.Sink[K, A](func(r *run.Record[K, A]) error { return processJoin(j, &j.first, r) }),
@@ -215,7 +216,7 @@ func (j *streamJoiner[K, A, B, R]) Figures() plan.CacheFigures { return j.cache.
 
 // Follow implements run.Timed. The clock says which records have been emitted without a partner, so it never passes one that waits.
 func (j *streamJoiner[K, A, B, R]) Follow(watermark int64) {
-	time := j.cache.Clock.At(watermark)
+	time := j.cache.Clock.TimeAt(watermark)
 	if len(j.due) > 0 {
 		time = min(time, j.due[0].deadline)
 	}

@@ -1,6 +1,7 @@
 package window
 
 import (
+	"bytes"
 	"cmp"
 
 	"github.com/leatlog/leat/internal/engine/statekey"
@@ -40,6 +41,32 @@ func (s *storedWindows) EmitRows(from []byte, stop func(key []byte) bool) error 
 		return failed == nil
 	})
 	return cmp.Or(failed, s.Broken(err))
+}
+
+// EmitDifferences implements [run.RowSource]. It skips the windows that either store has expired, so an output keeps them.
+func (s *storedWindows) EmitDifferences(previous run.Previous, from []byte, stop func(key []byte) bool) error {
+	clockKey := statekey.WindowKey(nil, stores.ClockRowStart, nil)
+	if s.sessions {
+		clockKey = statekey.WindowKey(clockKey, stores.ClockRowStart, nil)
+	}
+	for _, store := range []state.Store{previous, s.Store} {
+		clock, _, err := stores.ReadClockRow(store, clockKey)
+		if err != nil {
+			return s.Broken(err)
+		}
+		if firstKept := statekey.WindowKey(nil, s.firstKept(clock.Cutoff), nil); bytes.Compare(from, firstKept) < 0 {
+			from = firstKept
+		}
+	}
+	return stores.Differences{Rows: &s.Rows, Previous: previous, Split: s.split, Emit: s.emit}.EmitFrom(from, stop)
+}
+
+// firstKept returns the least time at the front of a store key that hasn't expired at a cutoff.
+func (s *storedWindows) firstKept(cutoff int64) int64 {
+	if s.sessions || s.windows.Sliding {
+		return max(0, cutoff)
+	}
+	return max(0, cutoff+1)
 }
 
 // split returns the window and the key of a row. It reports false for that of the clock.

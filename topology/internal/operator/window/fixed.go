@@ -163,7 +163,7 @@ func (a *windowedAggregation) failed(err error) error {
 
 // Follow implements run.Timed.
 func (a *windowedAggregation) Follow(watermark int64) {
-	a.watermark = a.cache.Clock.At(watermark)
+	a.watermark = a.cache.Clock.TimeAt(watermark)
 	if !a.onClose {
 		a.cache.Clock.SkipTo(a.watermark)
 	}

@@ -231,7 +231,7 @@ func (a *slicedAggregation) process(raw []byte, timestamp int64) error {
 }
 
 // Follow implements run.Timed.
-func (a *slicedAggregation) Follow(watermark int64) { a.watermark = a.cache.Clock.At(watermark) }
+func (a *slicedAggregation) Follow(watermark int64) { a.watermark = a.cache.Clock.TimeAt(watermark) }
 
 // next returns the start of the first window that is not emitted yet, or noHorizon.
 func (a *slicedAggregation) next() int64 {

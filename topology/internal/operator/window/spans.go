@@ -132,7 +132,7 @@ func (s *spans) lateAt(timestamp int64) int64 { return timestamp + s.grace + 1 }
 
 // Follow implements run.Timed.
 func (s *spans) Follow(watermark int64) {
-	s.watermark = s.clock.At(watermark)
+	s.watermark = s.clock.TimeAt(watermark)
 	s.catchUp()
 }
 

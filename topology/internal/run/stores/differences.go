@@ -9,50 +9,69 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// EmitDifferences implements [run.RebuiltTable]. It compares bytes, because the program may no longer be able to decode
-// the previous rows.
-func (c *KeyValueCache) EmitDifferences(previous state.Store, from []byte, stop func(key []byte) bool) error {
-	cell := c.Cells.NewEntry().Cell
-	before := rowCursor{store: previous, from: from}
-	after := rowCursor{store: c.Store, from: from}
+// EmitDifferences implements [run.RowSource].
+func (c *KeyValueCache) EmitDifferences(previous run.Previous, from []byte, stop func(key []byte) bool) error {
+	wholeKey := func(key []byte) (run.Window, []byte, bool) { return run.Window{}, run.NotNil(key), true }
+	return Differences{Rows: &c.Rows, Previous: previous, Split: wholeKey, Emit: c.emitRow}.EmitFrom(from, stop)
+}
+
+// Differences emits the rows in which a table differs from its store before a rebuild. It compares bytes, because the
+// program may no longer be able to decode the previous rows.
+type Differences struct {
+	*Rows
+	Previous state.Store
+	// Split returns the window and the user's key in a store key, or false for a row that isn't part of the table.
+	Split func(key []byte) (_ run.Window, raw []byte, isRow bool)
+	Emit  Emitter
+}
+
+// EmitFrom has the arguments of [run.RowSource.EmitRows].
+func (d Differences) EmitFrom(from []byte, stop func(key []byte) bool) error {
+	cell := d.Cells.NewEntry().Cell
+	before := rowCursor{store: d.Previous, from: from}
+	after := rowCursor{store: d.Store, from: from}
 	for {
 		if err := cmp.Or(before.fill(), after.fill()); err != nil {
-			return c.Broken(err)
+			return d.Broken(err)
 		}
 		key, found := leastKey(&before, &after)
 		if !found || stop(key) {
 			return nil
 		}
-		if err := c.emitDifference(cell, key, before.take(key), after.take(key)); err != nil {
+		if err := d.emitOne(cell, key, before.take(key), after.take(key)); err != nil {
 			return err
 		}
 	}
 }
 
-// emitDifference emits a key's row or its removal, unless the value is unchanged. A missing row is nil.
-func (c *KeyValueCache) emitDifference(cell AnyCell, key, was, now []byte) error {
+// emitOne emits a key's row or its removal, unless the value is unchanged. A missing row is nil.
+func (d Differences) emitOne(cell AnyCell, key, was, now []byte) error {
+	window, raw, isRow := d.Split(key)
+	if !isRow {
+		return nil
+	}
 	var timestamp int64 // a correction must not look older than the row that it replaces
 	for _, row := range [][]byte{was, now} {
 		if row == nil {
 			continue
 		}
 		if len(row) < TimestampSize {
-			return c.Broken(ErrTooShort)
+			return d.Broken(ErrTooShort)
 		}
 		timestamp = max(timestamp, int64(binary.BigEndian.Uint64(row)))
 	}
 	if was != nil && now != nil && bytes.Equal(was[TimestampSize:], now[TimestampSize:]) {
 		return nil
 	}
-	if err := c.Cells.DecodeKey(cell, run.NotNil(key)); err != nil {
-		return c.Broken(run.Wrap("stored key", err))
+	if err := d.Cells.DecodeKey(cell, raw); err != nil {
+		return d.Broken(run.Wrap("stored key", err))
 	}
 	if now != nil {
-		if _, err := c.Decode(cell, now); err != nil {
-			return c.Broken(err)
+		if _, err := d.Decode(cell, now); err != nil {
+			return d.Broken(err)
 		}
 	}
-	return c.emitRow(cell, run.Window{}, now != nil, timestamp)
+	return d.Emit(cell, window, now != nil, timestamp)
 }
 
 // rowCursor reads a store in key order, one chunk at a time.

@@ -32,8 +32,9 @@ const ClockRowStart = -1
 //
 // The changelog record of the row has the cutoff as its timestamp. A restore learns from it which windows have expired.
 type EventClock struct {
-	// Lag translates watermarks and turns into the time of the clock.
+	// Lag translates turns into the time of the clock, and Bounds translates watermarks.
 	run.Lag
+	*run.Bounds
 	i     *run.Instance
 	node  *graph.Node
 	store state.Store
@@ -57,7 +58,7 @@ const clockRowSize = 3 * TimestampSize
 
 // NewEventClock returns a clock that keeps its time under a key of a store. The operator must call Open and Flush.
 func NewEventClock(i *run.Instance, n *graph.Node, store state.Store, key []byte) EventClock {
-	c := EventClock{Lag: i.LagOf(n), i: i, node: n, store: store, Key: key, quietSince: i.Ctx.WallTime()}
+	c := EventClock{Lag: i.LagOf(n), Bounds: i.BoundsOf(n), i: i, node: n, store: store, Key: key, quietSince: i.Ctx.WallTime()}
 	c.Time = -1
 	c.Stored = -1
 	c.Actual = -1
@@ -69,19 +70,32 @@ func NewEventClock(i *run.Instance, n *graph.Node, store state.Store, key []byte
 	return c
 }
 
-// Open reads the row.
-func (c *EventClock) Open() error {
-	row, found, err := c.store.Get(nil, c.Key)
+// ClockRow is the decoded row of an [EventClock].
+type ClockRow struct{ Actual, Closed, Cutoff int64 }
+
+// ReadClockRow reads a clock's row from a store. If there is none, all times are plan.NoTime.
+func ReadClockRow(store state.Store, key []byte) (_ ClockRow, found bool, err error) {
+	row, found, err := store.Get(nil, key)
 	if found && err == nil && len(row) != clockRowSize {
 		err = fmt.Errorf("the clock row of a store has %d bytes, want %d", len(row), clockRowSize)
 	}
 	if err != nil || !found {
-		return run.Broken(c.i, c.node.Name, err)
+		return ClockRow{plan.NoTime, plan.NoTime, plan.NoTime}, false, err
 	}
 	number := func(n int) int64 { return int64(binary.BigEndian.Uint64(row[n*TimestampSize:])) }
-	c.Time = max(0, number(1)+c.grace)
-	c.cutoff = number(2)
-	c.Actual = min(number(0), c.Time)
+	return ClockRow{Actual: number(0), Closed: number(1), Cutoff: number(2)}, true, nil
+}
+
+// Open reads the row.
+func (c *EventClock) Open() error {
+	c.i.AddClock(c.node, &c.Time)
+	row, found, err := ReadClockRow(c.store, c.Key)
+	if !found {
+		return run.Broken(c.i, c.node.Name, err)
+	}
+	c.Time = max(0, row.Closed+c.grace)
+	c.cutoff = row.Cutoff
+	c.Actual = min(row.Actual, c.Time)
 	c.Stored = c.Time
 	c.storedActual = c.Actual
 	return nil

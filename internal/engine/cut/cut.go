@@ -1,0 +1,266 @@
+package cut
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/task"
+)
+
+// Rebuild describes a rebuild and the program that it follows. It is immutable.
+type Rebuild struct {
+	serving, own *deploy.Manifest
+	inputs       []string
+	// idleMS has each input's idle time.
+	idleMS map[string]int64
+	// timed has the stores that depend on event time. feeds is by the name of such a store, or of a repartition topic.
+	timed []*deploy.ManifestStore
+	feeds map[string]feed
+}
+
+// feed lists the topics and the timed stores that are upstream of a store or a topic.
+type feed struct{ topics, stores []string }
+
+// New describes a rebuild that runs a plan under an app ID. idle is the app's idle time.
+func New(serving *deploy.Manifest, p *plan.Physical, app string, idle time.Duration) *Rebuild {
+	r := &Rebuild{serving: serving, own: deploy.NewManifest(p, app, nil), idleMS: map[string]int64{}, feeds: map[string]feed{}}
+	for _, sub := range p.SubTopologies {
+		for _, source := range sub.Sources {
+			if !source.Internal {
+				r.inputs = append(r.inputs, source.Name)
+				r.idleMS[source.Name] = cmp.Or(source.IdleTimeout.Milliseconds(), max(idle.Milliseconds(), source.DisorderMS))
+			}
+		}
+	}
+	for _, o := range r.own.Operators {
+		topics, stores := r.own.Upstream(o.Name)
+		if o.Role == prop.Repartition {
+			r.feeds[plan.RepartitionTopic(app, o.Topic)] = feed{topics, stores}
+		} else if o.Store != "" && o.Time != prop.Timeless {
+			i := slices.IndexFunc(r.own.Stores, func(s deploy.ManifestStore) bool { return s.Name == o.Store })
+			r.timed = append(r.timed, &r.own.Stores[i])
+			r.feeds[o.Store] = feed{topics, stores}
+		}
+	}
+	return r
+}
+
+// ServingTopics returns the topics that a snapshot of the serving program must have. Those in places must be inspected.
+func (r *Rebuild) ServingTopics() (topics []string, places []deploy.Place) {
+	places = r.serving.RepartitionPlaces()
+	topics = slices.Concat(r.inputs, deploy.TopicsOf(places))
+	for _, s := range r.timed {
+		if was := r.serving.Pins(r.own, s.Name); was != nil {
+			topics = append(topics, was.Sources...)
+		}
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics), places
+}
+
+// OwnTopics is ServingTopics for a snapshot of the rebuild.
+func (r *Rebuild) OwnTopics() (topics []string, places []deploy.Place) {
+	places = r.own.RepartitionPlaces()
+	return slices.Concat(r.inputs, deploy.TopicsOf(places)), places
+}
+
+// Position compares a snapshot of the rebuild with a later snapshot of the serving program.
+type Position struct {
+	// Cut tells the tasks what to do next.
+	Cut *task.Cut
+
+	*Rebuild
+	served, rebuilt *progress.Snapshot
+	// commits are the serving program's.
+	commits deploy.Commits
+}
+
+// At returns the rebuild's position.
+func (r *Rebuild) At(rebuilt, served *progress.Snapshot) *Position {
+	topics, places := r.ServingTopics()
+	cut := &task.Cut{
+		Inputs: map[string][]checkpoint.Commit{}, Bounds: map[string][]plan.Bounds{}, Ends: map[string][]int64{},
+		Step: checkpoint.Step{Cut: 1}, Drained: len(served.Waiting(places)) == 0,
+	}
+	p := &Position{Cut: cut, Rebuild: r, served: served, rebuilt: rebuilt, commits: commitsIn(served, topics)}
+	for _, partitions := range p.commits {
+		for _, commit := range partitions {
+			cut.Step.Cut += commit.Offset + commit.Checkpoint.Task.Commits
+		}
+	}
+	for _, topic := range r.inputs {
+		cut.Inputs[topic] = p.commits[topic]
+		for partition := 0; cut.Drained && partition < len(p.commits[topic]); partition++ {
+			cut.Ends[topic] = append(cut.Ends[topic], cut.ReadUntil(topic, int32(partition)))
+		}
+	}
+	all, repartitions := r.OwnTopics()
+	for _, topic := range deploy.TopicsOf(repartitions) {
+		if p.hasEnded(r.feeds[topic]) {
+			cut.Ends[topic] = rebuilt.Ends(topic)
+		}
+	}
+	var timed, finishing []string
+	for _, s := range r.timed {
+		finishes := p.hasEnded(r.feeds[s.Name])
+		cut.Bounds[s.Name] = p.bounds(s, finishes)
+		timed = append(timed, s.Name)
+		if finishes {
+			finishing = append(finishing, s.Name)
+		}
+	}
+	cut.Step.Finished = checkpoint.SetOf(finishing)
+	cut.Step.Rests = p.hasEnded(feed{all, timed})
+	return p
+}
+
+func commitsIn(s *progress.Snapshot, topics []string) deploy.Commits {
+	commits := deploy.Commits{}
+	for _, topic := range topics {
+		for i, p := range s.Topics[topic] {
+			commits.Add(topic, int32(i), p.Committed, p.Checkpoint)
+		}
+	}
+	return commits
+}
+
+// hasEnded reports whether a feed has delivered everything that belongs to the cut.
+func (p *Position) hasEnded(f feed) bool {
+	for _, topic := range f.topics {
+		hasUnread := !slices.Contains(p.inputs, topic) && p.rebuilt.HasRecords(topic)
+		if hasUnread || !p.hasConfirmed(topic, checkpoint.Step{}) {
+			return false
+		}
+	}
+	for _, s := range p.timed {
+		if slices.Contains(f.stores, s.Name) && !p.isFinished(s) {
+			return false
+		}
+	}
+	return p.Cut.Drained
+}
+
+func (p *Position) isFinished(s *deploy.ManifestStore) bool {
+	finished := checkpoint.Step{Finished: checkpoint.SetOf([]string{s.Name})}
+	return !slices.ContainsFunc(p.feeds[s.Name].topics, func(topic string) bool {
+		return slices.Contains(s.Sources, topic) && !p.hasConfirmed(topic, finished)
+	})
+}
+
+// hasConfirmed reports whether all readers of a topic have completed a step towards the cut, and have no work left.
+func (p *Position) hasConfirmed(topic string, step checkpoint.Step) bool {
+	step.Cut = p.Cut.Step.Cut
+	partitions := p.rebuilt.Topics[topic]
+	isBehind := func(at progress.Partition) bool { return at.Calling != 0 || !at.Checkpoint.Input.Step.Includes(step) }
+	return len(partitions) >= max(1, len(p.Cut.Inputs[topic])) && !slices.ContainsFunc(partitions, isBehind)
+}
+
+// Complete reports whether the rebuilt changelogs hold exactly the results of the cut, and will stay as they are.
+func (p *Position) Complete() bool {
+	topics, _ := p.OwnTopics()
+	return p.Cut.Step.Rests && !slices.ContainsFunc(topics, func(topic string) bool { return !p.hasConfirmed(topic, p.Cut.Step) })
+}
+
+// bounds returns a store's bounds for each partition.
+func (p *Position) bounds(s *deploy.ManifestStore, finishes bool) []plan.Bounds {
+	was := p.serving.Pins(p.own, s.Name)
+	common := plan.Bounds{Pinned: was != nil, Finish: finishes}
+	if finishes {
+		common.Watermark = p.watermark(p.feeds[s.Name])
+	}
+	tasks := 0
+	for _, topic := range s.Sources {
+		tasks = max(tasks, len(p.rebuilt.Topics[topic]))
+	}
+	if was == nil {
+		return slices.Repeat([]plan.Bounds{common}, tasks)
+	}
+	bounds := slices.Repeat([]plan.Bounds{common}, max(tasks, int(was.Partitions))) // the topics may not exist yet
+	for i := range bounds {
+		bounds[i].Closed = p.commits.OfTask(was.Sources, i).Task.Closed.Of(s.Name)
+	}
+	return bounds
+}
+
+// watermark returns a watermark that a feed has at the cut. It is the least time of the active input partitions, or the
+// greatest time if all are idle. Windows that a pinned store keeps open hold it back.
+func (p *Position) watermark(f feed) int64 {
+	least := int64(math.MaxInt64)
+	greatest := int64(plan.NoTime)
+	for _, topic := range f.topics {
+		if !slices.Contains(p.inputs, topic) {
+			continue
+		}
+		for i, served := range p.served.Topics[topic] {
+			time := partitionWatermark(p.rebuilt.Topics[topic][i].Checkpoint.Input)
+			greatest = max(greatest, time)
+			quietMS := p.served.Began - (served.Checkpoint.Provenance.At+1)*1000
+			if isIdle := !served.HasRecords() && (time == plan.NoTime || quietMS >= p.idleMS[topic]); !isIdle {
+				least = min(least, time)
+			}
+		}
+	}
+	for _, s := range p.timed {
+		if slices.Contains(f.stores, s.Name) && s.Holds == prop.HoldsWindows && p.serving.Pins(p.own, s.Name) != nil {
+			for _, b := range p.bounds(s, false) {
+				least = min(least, b.Closed+s.Windows.GraceMS)
+			}
+		}
+	}
+	return min(least, greatest)
+}
+
+func partitionWatermark(in checkpoint.Input) int64 {
+	switch {
+	case in.Unsorted != nil:
+		return in.Unsorted.Promise
+	case in.Clock != nil:
+		return in.Clock.Time.Time
+	}
+	return plan.NoTime
+}
+
+// CheckSeamless returns an error if adopting a complete rebuild would skip final results. That has two rare causes. The
+// serving program may have been killed while it emitted a sliced window. Or a record that only the new program passes
+// to an outer join has moved that join's time beyond the serving program's.
+func (p *Position) CheckSeamless() error {
+	for _, s := range p.timed {
+		was := p.serving.Pins(p.own, s.Name)
+		if was == nil || was.Holds == prop.HoldsNothing {
+			continue
+		}
+		own := commitsIn(p.rebuilt, s.Sources)
+		for i, b := range p.Cut.Bounds[s.Name] {
+			served := p.commits.OfTask(was.Sources, i)
+			wasInterrupted := was.Windows.Sliced && served.Work.CallingSince != 0
+			isAhead := own.OfTask(s.Sources, i).Task.Closed.Of(s.Name) > max(b.Closed, served.Task.LatestTurn.Time-was.Windows.GraceMS)
+			if served.Work.Holding.Contains(s.Name) && (wasInterrupted || isAhead) {
+				return fmt.Errorf("the previous program has stopped before store %q had emitted all results that were due: "+
+					"run that program with --until-end, and then start this one again", s.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// EndAtCut returns a snapshot of the rebuild in which the inputs end at a drained cut, so that proofs of order don't wait
+// for later records. A partition that has such records never counts as idle, because they may belong to open windows.
+func (p *Position) EndAtCut(s *progress.Snapshot) *progress.Snapshot {
+	return s.Edit(p.inputs, func(topic string, i int, at *progress.Partition) {
+		end := max(p.Cut.ReadUntil(topic, int32(i)), at.Committed)
+		isAtCut := at.Committed >= end || at.Checkpoint.Input.Step.Cut >= p.Cut.Step.Cut
+		if isAtCut && at.Committed < at.End {
+			at.Unread = progress.Postponed
+		}
+		at.End = min(at.End, end)
+		at.Checkpoint.Input.Sorter = nil // a partition whose sorter has all records would become idle
+	})
+}

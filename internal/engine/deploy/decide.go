@@ -1,0 +1,239 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/state"
+)
+
+// Action is what a deploy does with a store.
+type Action string
+
+// The actions.
+const (
+	// Keep continues with the store's contents, and Migrate also converts each value when it is read.
+	Keep    Action = "keep"
+	Migrate Action = "migrate"
+	// Replay recomputes the store from the input, see [Rebuild].
+	Replay Action = "rebuild"
+	// StartEmpty begins with an empty store. If the store is computed from tables, a backfill then brings their rows.
+	StartEmpty Action = "start"
+	// Drop leaves the store's changelog behind.
+	Drop Action = "drop"
+	// Refuse means that the user has to choose.
+	Refuse Action = "refuse"
+)
+
+// Decision says what a deploy does with one store.
+type Decision struct {
+	Action Action `json:"action"`
+	Store  string `json:"store"`
+	// Why has the reason and the consequences.
+	Why string `json:"why"`
+
+	// obstacle is the zero value unless the store should have been rebuilt, but can't be.
+	obstacle obstacle
+}
+
+// decide sets c.decisions for all of the program's stores. A store is kept unless it is outdated, or has to be replaced
+// together with an outdated one.
+func (c *comparison) decide() {
+	c.decisions = map[string]*Decision{}
+	var outdated []*ManifestOperator
+	for _, o := range c.new.storeOperators() {
+		why := c.whyOutdated(o)
+		c.decisions[o.Store] = &Decision{Action: Keep, Store: o.Store, Why: why}
+		if why != "" {
+			outdated = append(outdated, o)
+		}
+	}
+	// The user's choices come first, because a rebuild can't depend on a store that starts from now.
+	for _, o := range outdated {
+		if partners := c.new.beginTogether(o); c.startsFromNow(o) && c.areReplaceable(partners) {
+			c.assign(StartEmpty, partners)
+		}
+	}
+	for _, o := range outdated {
+		if c.decisions[o.Store].Action == Keep && c.needsReplay(o) {
+			c.decisions[o.Store].obstacle = c.tryReplay(o)
+		}
+	}
+	for _, o := range c.new.addedHistoryOutputs(c.old) {
+		c.decideHistory(o)
+	}
+	for _, o := range outdated {
+		if c.decisions[o.Store].Action == Keep {
+			c.decideWithoutReplay(o)
+		}
+	}
+}
+
+// storeOperators returns the operators that have a store. An index isn't a store of its own here: it follows its operator.
+func (m *Manifest) storeOperators() (operators []*ManifestOperator) {
+	for _, s := range m.Stores {
+		if o := find(m.Operators, s.Operator); o != nil && o.Store == s.Name {
+			operators = append(operators, o)
+		}
+	}
+	return operators
+}
+
+// whyOutdated says why the cluster doesn't have the contents that an operator's store should have, or returns "".
+func (c *comparison) whyOutdated(o *ManifestOperator) string {
+	now := find(c.new.Stores, o.Store)
+	was := c.old.anyStore(o.Store)
+	if was == nil {
+		return "new"
+	}
+	if change, found := c.redefinition(was, now); found {
+		return change.What
+	}
+	heldRecords := was.Retired != nil && was.Retired.Held
+	switch {
+	case heldRecords && now.isReplaceable():
+		return "re-added"
+	case o.onlyHolds(), !now.isReplaceable(): // nothing upstream can make them outdated
+		if !o.onlyHolds() && o.version().isRaisedFrom(was.Versions) {
+			return "version changed"
+		}
+		return ""
+	case find(c.old.Stores, o.Store) == nil:
+		return "re-added"
+	case c.hasNewVersion(was, now):
+		return "version changed"
+	case c.history != nil && c.old.Cutover.missed(was, c.history.Commits):
+		return "an earlier program has processed more input since its rebuild"
+	}
+	return ""
+}
+
+// isReplaceable reports whether a deploy may give the store a new changelog.
+func (s *ManifestStore) isReplaceable() bool { return s.Changelog != "" && !s.Permanent }
+
+// areReplaceable reports whether the stores of some operators are all either new or replaceable.
+func (c *comparison) areReplaceable(operators []*ManifestOperator) bool {
+	return !slices.ContainsFunc(operators, func(o *ManifestOperator) bool {
+		was := c.old.anyStore(o.Store)
+		return was != nil && (was.Permanent || !find(c.new.Stores, o.Store).isReplaceable())
+	})
+}
+
+// needsReplay reports whether an outdated store would be wrong if it simply started empty.
+func (c *comparison) needsReplay(o *ManifestOperator) bool {
+	switch {
+	case o.onlyHolds():
+		return false
+	case slices.ContainsFunc(c.new.beginTogether(o), c.existed):
+		return true
+	}
+	return c.hasMissedInput(o) && !c.new.canBeFilled(o)
+}
+
+func (c *comparison) existed(o *ManifestOperator) bool { return c.old.anyStore(o.Store) != nil }
+
+// hasMissedInput reports whether the app has already read from a topic that feeds an operator.
+func (c *comparison) hasMissedInput(o *ManifestOperator) bool {
+	return slices.ContainsFunc(c.new.inputsFeeding(o), c.hasRead)
+}
+
+func (c *comparison) hasRead(topic string) bool {
+	if c.history == nil || c.history.Commits == nil {
+		return c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) != nil
+	}
+	return c.history.Commits.HasRead(topic)
+}
+
+// canBeFilled reports whether the current rows of other tables determine an operator's store.
+func (m *Manifest) canBeFilled(o *ManifestOperator) bool {
+	isDerived := o.CopyOf != "" || len(m.derivedFrom(o)) > 0
+	return isDerived && !find(m.Stores, o.Store).isVersioned()
+}
+
+func (s *ManifestStore) isVersioned() bool { return s.Kind == state.Versioned.String() }
+
+// tryReplay decides to rebuild an operator and all that must be rebuilt with it, or returns why that isn't possible.
+func (c *comparison) tryReplay(o *ManifestOperator) obstacle {
+	together := c.rebuiltWith(o)
+	found := c.obstacleFor(together)
+	if found.why == "" {
+		c.assign(Replay, together)
+	}
+	return found
+}
+
+// assign gives an action to the stores of some operators. The first operator is the reason for the others.
+func (c *comparison) assign(action Action, operators []*ManifestOperator) {
+	for _, o := range operators {
+		if d := c.decisions[o.Store]; d != nil {
+			d.Action = action
+			d.Why = cmp.Or(d.Why, fmt.Sprintf("follows %q", operators[0].Name))
+		}
+	}
+}
+
+// decideWithoutReplay handles an outdated store that won't be rebuilt. It starts empty if nothing is lost that way.
+func (c *comparison) decideWithoutReplay(o *ManifestOperator) {
+	d := c.decisions[o.Store]
+	partners := c.new.beginTogether(o)
+	switch {
+	case !slices.ContainsFunc(partners, c.hasMissedRecords):
+		d.Why += "; it has missed no records"
+	case !c.areReplaceable(partners), slices.ContainsFunc(partners, c.hasSomethingToLose):
+		d.Action = Refuse
+	default:
+		c.assign(StartEmpty, partners)
+	}
+}
+
+// hasMissedRecords is false for a store that is re-added unchanged, if the app has processed nothing for it meanwhile.
+func (c *comparison) hasMissedRecords(o *ManifestOperator) bool {
+	was := find(c.old.RetiredStores, o.Store)
+	if was == nil || was.Retired == nil || c.history == nil {
+		return true
+	}
+	now := find(c.new.Stores, o.Store)
+	_, isRedefined := c.redefinition(was, now)
+	return isRedefined || c.hasNewVersion(was, now) || was.Retired.isOutdated(c.history.Commits)
+}
+
+// hasSomethingToLose reports whether starting an operator's store empty would lose state or give wrong results.
+func (c *comparison) hasSomethingToLose(o *ManifestOperator) bool {
+	now := find(c.new.Stores, o.Store)
+	if find(c.old.Stores, o.Store) == nil {
+		needsWholePast := entityinfo.IsStatesFormat(now.Value) || (o.CopyOf != "" && find(c.old.Stores, o.CopyOf) != nil && now.isVersioned())
+		return needsWholePast && c.hasMissedInput(o)
+	}
+	// While a table is filled, its outputs would see the rows vanish and return.
+	isRefilledUnseen := c.new.canBeFilled(o) && len(c.existingOutputs(o)) == 0
+	return !o.onlyHolds() && !isRefilledUnseen
+}
+
+// addedHistoryOutputs returns the outputs with topology.WithHistory that an earlier program lacks.
+func (m *Manifest) addedHistoryOutputs(old *Manifest) (outputs []*ManifestOperator) {
+	for i := range m.Operators {
+		if o := &m.Operators[i]; o.WithHistory && !old.hasPlace(m.place(o)) {
+			outputs = append(outputs, o)
+		}
+	}
+	return outputs
+}
+
+// decideHistory makes an output part of the rebuild, or refuses it.
+func (c *comparison) decideHistory(output *ManifestOperator) {
+	if !c.hasMissedInput(output) {
+		return
+	}
+	if found := c.tryReplay(output); found.why != "" {
+		do := "remove WithHistory, so that the output begins with the next record"
+		if found.isLoss {
+			do += "; or add topology.Version(1).FromRetained() beside it, to use the records that are left"
+		}
+		c.add(Incompatible, output.Name, "", "its history can't be recomputed, because "+found.why, do)
+		return
+	}
+	c.republished = append(c.republished, output)
+	c.add(Rebuilt, output.Name, "", fmt.Sprintf("topic %s first receives the results of all retained input", output.Topic), "")
+}

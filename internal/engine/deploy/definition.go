@@ -1,0 +1,145 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// This file compares two definitions of a store. Here, Incompatible only means that the store can't be kept as it is,
+// and Do says how it could be kept. decide.go chooses what happens then.
+
+// redefinition returns the first change after which a store can't be kept.
+func (c *comparison) redefinition(was, now *ManifestStore) (Difference, bool) {
+	for _, d := range c.storeChanges(was, now) {
+		if d.Class == Incompatible {
+			return d, true
+		}
+	}
+	return Difference{}, false
+}
+
+// storeChanges returns all differences between two definitions of a store, the most fundamental one first.
+func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
+	changes := &comparison{old: c.old, new: c.new}
+	changed := func(class Class, what string, a, b any, do string) {
+		changes.changed(class, now.Operator, "", what, a, b, do)
+	}
+	o := find(c.new.Operators, now.Operator)
+
+	changed(Safe, "the operator's name", was.Operator, now.Operator, "")
+	if was.Layout == now.Layout && (was.Fold == now.Fold || migrates(was.Types, now.Types)) {
+		changed(Safe, "the operator", was.KindLabel, now.KindLabel, "")
+	} else if was.Layout == now.Layout {
+		changed(Incompatible, "the operator", was.KindLabel, now.KindLabel, was.migrateAdvice())
+	} else {
+		changed(Incompatible, "the operator", was.KindLabel, now.KindLabel, "")
+	}
+	changed(Incompatible, "the window", was.Windows.String(), now.Windows.String(), "")
+	changed(Incompatible, "the layout", was.Layout, now.Layout, "")
+	changed(Incompatible, "the kind", was.Kind, now.Kind, "")
+	if entityinfo.IsStatesFormat(now.Value) && was.Value != now.Value {
+		changes.add(Incompatible, now.Operator, "", "the state or the Version of its entity has changed", "")
+	}
+	changes.inputs(was, now)
+	if topic := c.repartitionedInput(was); topic != "" {
+		changes.add(Incompatible, now.Operator, "", "PartitionedBy moves the keys of topic "+topic+" to other partitions", "")
+	}
+	// A queue or a Permanent store isn't computed from the input, so zero is the right value for a field that is added.
+	typeComparison{comparison: changes, operator: now.Operator, takesNewFields: o.onlyHolds() || !now.isReplaceable()}.
+		compare(was.contents(), now.contents())
+
+	if a, b := was.Windows, now.Windows; a != nil && b != nil {
+		if a.OnClose {
+			changed(Incompatible, "emission on close", a.OnClose, b.OnClose, "")
+		} else {
+			changed(Safe, "emission on close", a.OnClose, b.OnClose, "")
+		}
+		changed(Safe, "the idle time", duration(a.IdleMS), duration(b.IdleMS), "")
+		changed(Safe, "the grace", duration(a.GraceMS), duration(b.GraceMS), "it applies to the windows that are still open")
+		changed(Safe, "the retention", duration(was.RetentionMS), duration(now.RetentionMS), "")
+	}
+	if now.isVersioned() {
+		changed(Safe, "the history", duration(was.RetentionMS), duration(now.RetentionMS), "versions that have been deleted won't return")
+	}
+	changed(Safe, "the time-to-live", was.TTL, now.TTL, "this also applies to the rows that it has")
+	if !was.isReplaceable() || !now.isReplaceable() {
+		changed(Incompatible, "its changelog", cmp.Or(was.Changelog, "none"), cmp.Or(now.Changelog, "none"), "")
+	}
+	return changes.found
+}
+
+// migrateAdvice shows the line of code that keeps a store's state, or is "" if the store's values can't be migrated.
+func (s *ManifestStore) migrateAdvice() string {
+	for _, t := range s.Types {
+		if !t.Key {
+			return fmt.Sprintf("to keep the state, add topology.Migrate(%d, func(old Previous) Current {...})", t.Current().Number+1)
+		}
+	}
+	return ""
+}
+
+// inputs compares what feeds a store. With a migration, the user says that the state still fits the new inputs.
+func (c *comparison) inputs(was, now *ManifestStore) {
+	o := find(c.new.Operators, now.Operator)
+	redefined := func(what, do string) { c.add(Incompatible, now.Operator, "", what, do) }
+	isVouchedFor := migrates(was.Types, now.Types)
+	before, after := c.old.feedsOf(was), c.new.feedsOf(now)
+	for i := range min(len(before), len(after)) {
+		a := before[i]
+		b := after[i]
+		part := "its input"
+		if len(after) > 1 {
+			part = fmt.Sprintf("its input %d", i+1)
+		}
+		// A topic that is new to the app will be read from its start, so the store misses nothing.
+		gainsReadTopic := slices.ContainsFunc(b.topics, func(topic string) bool { return !slices.Contains(a.topics, topic) && c.hasRead(topic) })
+		keepsTopic := slices.ContainsFunc(a.topics, func(topic string) bool { return slices.Contains(b.topics, topic) })
+		topicsDiffer := (gainsReadTopic && !o.onlyHolds() && now.isReplaceable()) || (!keepsTopic && a.topics != nil && b.topics != nil)
+		keysDiffer := a.keys != b.keys && a.keys != "" && b.keys != "" && o.State != prop.Queue
+		areTables := a.tables != nil && b.tables != nil
+		from := fmt.Sprintf("%s came from %s, and now comes from %s", part, listOf("topic", a.topics), listOf("topic", b.topics))
+		switch {
+		case areTables && !slices.Equal(a.tables, b.tables):
+			redefined(fmt.Sprintf("%s had the rows of %s, and now has those of %s", part, listOf("store", a.tables), listOf("store", b.tables)),
+				"if a table was renamed, give it Formerly")
+		case areTables && a.rows != b.rows && len(c.new.derivedFrom(o)) > 0:
+			redefined(fmt.Sprintf("%s had the rows of %s, and now has those of %s", part, a.rows, b.rows), "")
+		case areTables: // the stores of those tables have differences of their own
+		case topicsDiffer && !isVouchedFor:
+			redefined(from, was.migrateAdvice())
+		case keysDiffer && !isVouchedFor:
+			redefined(fmt.Sprintf("it has %s, and would get %s", a.keys, b.keys), "if a GroupBy was renamed, give it Formerly; "+was.migrateAdvice())
+		case !slices.Equal(a.topics, b.topics):
+			c.add(Safe, now.Operator, "", from, "")
+		}
+	}
+}
+
+// repartitionedInput returns an input whose producers have chosen the partitions of a store's rows, and whose keys the
+// new program moves to the partitions that Kafka's partitioner chooses. It returns "" if there is none.
+func (c *comparison) repartitionedInput(store *ManifestStore) string {
+	for _, input := range c.new.Topics {
+		was := c.old.topic(input)
+		gainsPartitioner := was != nil && was.Partitioner == plan.KafkaHash && input.Partitioner != plan.KafkaHash
+		if gainsPartitioner && c.old.readsDirectly(store.Operator, input.Topic) {
+			return input.Topic
+		}
+	}
+	return ""
+}
+
+// readsDirectly reports whether records of a topic reach an operator without a repartition.
+func (m *Manifest) readsDirectly(operator, topic string) bool {
+	inSameTask := m.walk([]string{operator}, func(o *ManifestOperator) []string {
+		if o.Role == prop.Repartition {
+			return nil
+		}
+		return m.dependencies(o)
+	})
+	return slices.ContainsFunc(inSameTask, func(o *ManifestOperator) bool { return o.Role == prop.Source && o.Topic == topic })
+}

@@ -1,0 +1,200 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// stores explains each store's decision, and adds the differences that follow from it.
+func (c *comparison) stores() {
+	for _, o := range c.new.storeOperators() {
+		c.told = append(c.told, o.Name)
+		now := find(c.new.Stores, o.Store)
+		was := c.old.anyStore(o.Store)
+		switch d := c.decisions[o.Store]; d.Action {
+		case Keep:
+			c.kept(d, was, now)
+		case Replay:
+			c.rebuilt(d, o)
+		case StartEmpty:
+			c.started(d, o)
+		case Refuse:
+			c.refused(d, o)
+		}
+		if was != nil && was.Partitions != 0 && now.Partitions != 0 && was.Partitions != now.Partitions {
+			what := fmt.Sprintf("the number of its partitions changed from %d to %d", was.Partitions, now.Partitions)
+			c.addForStore(Incompatible, now, what, c.grownInput(was, now))
+		}
+	}
+	for i := range c.old.Stores {
+		was := &c.old.Stores[i]
+		c.told = append(c.told, was.Operator)
+		if find(c.new.Stores, was.Name) == nil {
+			c.removed(was)
+		}
+	}
+}
+
+// addForStore adds a difference that concerns a store, and returns it.
+func (c *comparison) addForStore(class Class, s *ManifestStore, what, do string) *Difference {
+	c.found = append(c.found, Difference{Class: class, Operator: s.Operator, What: fmt.Sprintf("store %q: %s", s.Name, what), Do: do, store: s.Name})
+	return &c.found[len(c.found)-1]
+}
+
+// clauses joins the texts that aren't empty.
+func clauses(texts ...string) string {
+	return strings.Join(slices.DeleteFunc(texts, func(text string) bool { return text == "" }), "; ")
+}
+
+func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
+	if find(c.old.Stores, now.Name) == nil {
+		d.Why = cmp.Or(d.Why, "re-added")
+		c.addForStore(New, now, d.Why, "")
+	}
+	for _, change := range c.storeChanges(was, now) {
+		c.addForStore(Safe, now, change.What, change.Do)
+		d.Why = clauses(d.Why, change.What)
+	}
+	d.Why = cmp.Or(d.Why, "unchanged")
+	if migrates(was.Types, now.Types) {
+		d.Action = Migrate
+	}
+}
+
+func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
+	now := find(c.new.Stores, o.Store)
+	var records int64
+	for _, from := range c.new.walk([]string{o.Name}, c.new.dependencies) {
+		if from.Role == prop.Source {
+			records += c.history.Records[from.Topic]
+		}
+	}
+	cost := fmt.Sprintf("reads %d records", records)
+	if records >= 10e6 {
+		cost = fmt.Sprintf("reads %d million records", records/1e6)
+	}
+	if missing := now.replacement.missingUntil; missing != plan.NoTime {
+		cost += ", complete from " + plan.TimeText(o.Windows.PartialUntil(missing)+1)
+	}
+	if len(c.choosers(o, plan.FromRetained)) > 0 {
+		cost += ", without those that are no longer retained"
+	}
+	d.Why = clauses(d.Why, cost, c.effects(o))
+	c.addForStore(Rebuilt, now, "rebuilt: "+d.Why, "")
+}
+
+// effects says what the existing outputs of a rebuilt store will see.
+func (c *comparison) effects(o *ManifestOperator) string {
+	was := find(c.old.Stores, o.Store)
+	if was == nil {
+		return ""
+	}
+	if o.Final() && was.Windows.String() != o.Windows.String() {
+		return "the first results can overlap with those that the previous windows have emitted"
+	}
+	var tables, streams string
+	if written := c.existingOutputs(o); len(written) > 0 {
+		tables = "changed rows go to " + c.new.describeOutputs(written)
+	}
+	if written := c.new.outputsOf(o).streams; len(written) > 0 {
+		streams = "only future results go to " + c.new.describeOutputs(written)
+	}
+	return clauses(tables, streams)
+}
+
+func (c *comparison) started(d *Decision, o *ManifestOperator) {
+	now := find(c.new.Stores, o.Store)
+	var contents string
+	switch tables := c.backfilledFrom(o.Name); {
+	case now.Permanent:
+		contents = "begins with what topic " + now.Changelog + " has"
+	case tables != nil:
+		contents = "begins with the rows of " + listOf("store", tables)
+	case !c.hasMissedInput(o):
+		contents = "begins with its input"
+	case c.new.hasWindows(now):
+		contents = "starts from now, without the windows that have already begun"
+	default:
+		contents = "starts from now"
+	}
+	if d.obstacle.why != "" && c.history != nil && !now.Permanent {
+		contents += ", because " + d.obstacle.why
+	}
+	d.Why = clauses(d.Why, contents)
+	if written := c.existingOutputs(o); len(written) > 0 && c.existed(o) {
+		d.Why += "; its previous rows are deleted from " + c.new.describeOutputs(written)
+	}
+	difference := c.addForStore(New, now, d.Why, "")
+	if was := find(c.old.Stores, o.Store); was != nil {
+		difference.Topics = []string{was.Changelog}
+		difference.forgetsWaiting = true
+		difference.Dropped = c.startsFromNow(o)
+		difference.instead = c.waysOut(d, o)
+	}
+	if first := c.newDelay(o); first != nil && c.new.hasWindows(now) {
+		c.addForStore(Incompatible, now, fmt.Sprintf("it is new, and so is %q, which would have delayed earlier records into its first windows", first.Name),
+			fmt.Sprintf("add the windows in a later deploy, when %q has run for longer than its delays", first.Name))
+	}
+}
+
+// newDelay returns a new operator upstream of another one that passes records on at times which only its function
+// knows, or nil.
+func (c *comparison) newDelay(o *ManifestOperator) *ManifestOperator {
+	for _, first := range c.new.addedBefore(o, c.old) {
+		if (first.Holds == prop.HoldsRecords || first.Holds == prop.HoldsTimers) && c.hasMissedInput(first) {
+			return first
+		}
+	}
+	return nil
+}
+
+func (c *comparison) refused(d *Decision, o *ManifestOperator) {
+	do := c.waysOut(d, o)
+	if d.obstacle.why != "" {
+		d.Why += "; it can't be rebuilt exactly, because " + d.obstacle.why
+	}
+	c.addForStore(Incompatible, find(c.new.Stores, o.Store), d.Why, do)
+}
+
+// waysOut shows a line of code for each way to deploy an outdated store that can't be rebuilt exactly.
+func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
+	now := find(c.new.Stores, o.Store)
+	was := c.old.anyStore(o.Store)
+	var keep, retained, fromNow string
+	if was != nil {
+		change, isRedefined := c.redefinition(was, now)
+		keep = change.Do
+		if !isRedefined {
+			keep = clauses("to apply the change only to new records, keep the deployed versions", c.upstreamAdvice(was, now))
+		}
+	}
+	if d.obstacle.isLoss {
+		retained = fmt.Sprintf("to rebuild it from what is retained, add topology.Version(%d).FromRetained()", c.nextVersion(o))
+	}
+	switch {
+	case !c.areReplaceable(c.new.beginTogether(o)), o.Holds == prop.HoldsSamples:
+		fromNow = "otherwise undo the change, or add the new operator under another name"
+	case c.new.canBeFilled(o):
+		fromNow = fmt.Sprintf("to empty it and its outputs, and refill them from the current rows, add topology.Version(%d).FromNow()", c.nextVersion(o))
+	default:
+		fromNow = fmt.Sprintf("to start from now with an empty store, add topology.Version(%d).FromNow()", c.nextVersion(o))
+	}
+	return clauses(d.obstacle.remedy, keep, retained, fromNow)
+}
+
+// upstreamAdvice says how to keep a store although a version upstream has changed, or is "" if that isn't the case.
+func (c *comparison) upstreamAdvice(was, now *ManifestStore) string {
+	o := find(c.new.Operators, now.Operator)
+	own := func(s *ManifestStore) []Version {
+		return slices.DeleteFunc(slices.Clone(s.Versions), func(v Version) bool { return v.Of != s.Name })
+	}
+	if !slices.Equal(own(was), own(now)) || c.new.canBeFilled(o) {
+		return ""
+	}
+	return was.migrateAdvice()
+}

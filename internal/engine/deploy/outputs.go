@@ -1,0 +1,234 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// This file decides what a deploy sends to the outputs that already have a table's rows.
+
+// storeOutputs are the sinks that a store's results reach without going into another store's state.
+type storeOutputs struct {
+	// tables receive rows, perhaps filtered, mapped or joined with other tables. streams receive events, which must
+	// not be repeated.
+	tables, streams []*ManifestOperator
+}
+
+// hasState reports whether an operator has a store that does more than delay records.
+func (o *ManifestOperator) hasState() bool { return o.Store != "" && !o.onlyHolds() }
+
+func (m *Manifest) outputsOf(store *ManifestOperator) (outputs storeOutputs) {
+	emitsUpdates := func(name string) bool {
+		o := find(m.Operators, name)
+		return o != nil && o.Emits == prop.Updates
+	}
+	isTable := store.hasRows() && !store.Final()
+	for _, sink := range m.reached(store.Name, func(o *ManifestOperator) bool { return o != store && o.hasState() }) {
+		switch {
+		case sink.Role != prop.Sink:
+		case isTable && slices.ContainsFunc(sink.Inputs, emitsUpdates):
+			outputs.tables = append(outputs.tables, sink)
+		default:
+			outputs.streams = append(outputs.streams, sink)
+		}
+	}
+	return outputs
+}
+
+// correctableOutputs returns the sinks that can receive a [Correction]. For an outer join of streams, that consists of
+// the results which the previous store still owed.
+func (m *Manifest) correctableOutputs(store *ManifestOperator) []*ManifestOperator {
+	if areOfJoin(store.Windows) && store.Final() {
+		return m.outputsOf(store).streams
+	}
+	return m.outputsOf(store).tables
+}
+
+// existingOutputs returns the outputs of an operator's table that the previous program has written too.
+func (c *comparison) existingOutputs(table *ManifestOperator) []*ManifestOperator {
+	return slices.DeleteFunc(c.new.outputsOf(table).tables, func(sink *ManifestOperator) bool { return !c.old.hasPlace(c.new.place(sink)) })
+}
+
+// pathTo returns a sink and the operators between it and the nearest state upstream.
+func (m *Manifest) pathTo(sink *ManifestOperator) []*ManifestOperator {
+	return slices.DeleteFunc(m.walk([]string{sink.Name}, func(o *ManifestOperator) []string {
+		if o.hasState() {
+			return nil
+		}
+		return o.senders()
+	}), (*ManifestOperator).hasState)
+}
+
+// pathsTo is pathTo for all sinks that write an output.
+func (m *Manifest) pathsTo(place string) (operators []*ManifestOperator) {
+	for i := range m.Operators {
+		if o := &m.Operators[i]; o.Role == prop.Sink && m.place(o) == place {
+			operators = append(operators, m.pathTo(o)...)
+		}
+	}
+	return operators
+}
+
+func (m *Manifest) outputVersions(place string) []Version { return versionsOf(m.pathsTo(place)) }
+
+// rowFunctions returns the kinds of the operators that filter or map a table's rows on their way to an output.
+func (m *Manifest) rowFunctions(place string) (kinds []string) {
+	for _, o := range m.pathsTo(place) {
+		if o.isFunction() {
+			kinds = append(kinds, o.KindLabel)
+		}
+	}
+	return kinds
+}
+
+// soleTable returns the store whose rows an output receives, or "" if there isn't exactly one.
+func (m *Manifest) soleTable(place string) string {
+	tables := slices.DeleteFunc(m.storeOperators(), func(table *ManifestOperator) bool {
+		return !slices.ContainsFunc(m.outputsOf(table).tables, func(sink *ManifestOperator) bool { return m.place(sink) == place })
+	})
+	if len(tables) != 1 {
+		return ""
+	}
+	return tables[0].Store
+}
+
+// previousTable returns an earlier program's store from which all of an output's rows have come, if the output's table
+// now succeeds that store. Otherwise it returns nil.
+func (m *Manifest) previousTable(place string, old *Manifest) *ManifestStore {
+	table := m.soleTable(place)
+	if output := find(old.RetiredOutputs, place); output != nil { // a rollback re-adds the table and its output
+		was := find(old.RetiredStores, output.Store)
+		wereRemovedTogether := was != nil && was.Retired != nil && was.Retired.Sum == output.Sum
+		if wereRemovedTogether && was.Name == table && m.isReplaced(table) {
+			return was
+		}
+		return nil
+	}
+	was := find(old.Stores, old.soleTable(place))
+	if was == nil || table == "" {
+		return nil
+	}
+	isRenamed := find(m.Stores, was.Name) == nil && old.anyStore(table) == nil
+	isRenamedBack := find(m.Stores, was.Name) == nil && m.isReplaced(table)
+	if was.Name == table || isRenamed || isRenamedBack {
+		return was
+	}
+	return nil
+}
+
+// corrections returns the corrections that the deploy from old to m needs, without their generation.
+func (m *Manifest) corrections(old *Manifest) (list []Correction) {
+	for _, table := range m.storeOperators() {
+		for _, sink := range m.correctableOutputs(table) {
+			previous, needsAllRows := m.outdatedRows(table, sink, old)
+			allRows := Correction{Store: table.Store, Output: m.place(sink)}
+			if previous != nil {
+				differences := allRows
+				differences.Previous = m.retiredName(previous)
+				if !slices.Contains(list, differences) {
+					list = append(list, differences)
+				}
+			}
+			if needsAllRows && !slices.Contains(list, allRows) {
+				list = append(list, allRows)
+			}
+		}
+	}
+	return list
+}
+
+// outdatedRows says how to bring one of a table's outputs up to date. previous is a store with which the table has to be
+// compared, or nil. needsAllRows is set if even unchanged rows may look different in the output now.
+func (m *Manifest) outdatedRows(table, sink *ManifestOperator, old *Manifest) (previous *ManifestStore, needsAllRows bool) {
+	place := m.place(sink)
+	previous = m.previousTable(place, old)
+	if !old.hasPlace(place) || m.isAdded(sink, old) {
+		return previous, false
+	}
+	if table.Final() { // an outer join
+		if m.isRebuilt(table.Store) {
+			previous = old.Pins(m, table.Store)
+		}
+		return previous, false
+	}
+	hasOtherFunctions := previous != nil && !slices.Equal(old.rowFunctions(place), m.rowFunctions(place))
+	needsAllRows = hasOtherFunctions || !slices.Equal(old.outputVersions(place), m.outputVersions(place))
+	previous = cmp.Or(previous, find(old.Stores, table.Store))
+	switch {
+	case previous == nil || previous.Holds != prop.HoldsNothing: // the output hasn't received the stored rows
+		return nil, needsAllRows || m.isRebuilt(table.Store)
+	case previous.Name == table.Store && !m.isReplaced(table.Store):
+		return nil, needsAllRows
+	}
+	return previous, needsAllRows
+}
+
+// correctedOutputs describes the corrections that no store's decision mentions, and refuses the impossible ones.
+func (c *comparison) correctedOutputs() {
+	for _, table := range c.new.storeOperators() {
+		for _, sink := range c.new.correctableOutputs(table) {
+			previous, needsAllRows := c.new.outdatedRows(table, sink, c.old)
+			if (previous == nil && !needsAllRows) || c.decisions[table.Store].Action == Refuse {
+				continue
+			}
+			output := c.new.describeOutputs([]*ManifestOperator{sink})
+			switch why := c.whyNotCorrectable(table, sink, previous); {
+			case why != "":
+				c.add(Incompatible, sink.Name, "", fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, table.Store, why),
+					newOutputAdvice)
+			case needsAllRows:
+				c.add(Rebuilt, sink.Name, "", fmt.Sprintf("all rows of store %q will be written to %s again", table.Store, output), "")
+			case find(c.old.Stores, table.Store) == nil:
+				c.add(Rebuilt, sink.Name, "", fmt.Sprintf("%s will receive the differences between the previous store %q and store %q, including deletes",
+					output, previous.Name, table.Store), "")
+			}
+		}
+	}
+}
+
+// whyNotCorrectable says why an output can't receive a correction, or returns "". previous may be nil.
+func (c *comparison) whyNotCorrectable(table, sink *ManifestOperator, previous *ManifestStore) string {
+	now := find(c.new.Stores, table.Store)
+	// What leaves a repartition topic or a queue goes to all readers, whether or not it is a correction.
+	isShared := func(o *ManifestOperator) bool {
+		isOtherReader := func(later *ManifestOperator) bool {
+			return later != sink && (later.hasState() || later.Role == prop.Sink)
+		}
+		waits := o.Role == prop.Repartition || o.onlyHolds()
+		return waits && slices.Contains(c.new.behind(table.Name), o) && slices.ContainsFunc(c.new.behind(o.Name), isOtherReader)
+	}
+	switch {
+	case slices.ContainsFunc(c.new.pathTo(sink), isShared):
+		return "other operators share a repartition or a queue with it"
+	case table.Final():
+		return ""
+	case sink.AppendOnly:
+		return "its target can't delete rows"
+	case previous == nil:
+		return ""
+	case c.hasOtherKeys(previous, now):
+		return "the key type or the window has changed"
+	case previous.Partitions != now.Partitions || c.repartitionedInput(previous) != "":
+		return "the keys move to other partitions"
+	case previous.isVersioned() || now.isVersioned() || !previous.isReplaceable():
+		return "the table is versioned or Permanent"
+	}
+	return ""
+}
+
+// describeOutputs returns a text such as "topic totals and sink rows".
+func (m *Manifest) describeOutputs(sinks []*ManifestOperator) string {
+	var names []string
+	for _, sink := range sinks {
+		if sink.Calls == prop.ForEffects {
+			names = append(names, "sink "+sink.Name)
+		} else {
+			names = append(names, m.place(sink))
+		}
+	}
+	return strings.Join(names, " and ")
+}

@@ -1,0 +1,156 @@
+package deploy
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// Structure returns a number that is the same for two programs only if they can share an app's tasks. Otherwise the new
+// program waits until the previous one has left. For example, an output that only one of them has would get records only
+// while its task is in the right process, and a program that lacks a field would erase it.
+func (m *Manifest) Structure() uint64 {
+	lines := slices.Concat(m.wiring(m), m.storedTypes())
+	for _, f := range m.functionsBy(m.inFlight(m)) {
+		if f.after != "" {
+			lines = append(lines, fmt.Sprint(f))
+		}
+	}
+	slices.Sort(lines)
+	h := fnv.New64a()
+	fmt.Fprint(h, lines)
+	return h.Sum64()
+}
+
+// wiring describes the inputs, stores and outputs, and how records get from one to the other. Of the places in which
+// records wait, it has only those that another program has too.
+func (m *Manifest) wiring(other *Manifest) (lines []string) {
+	for i := range m.Stores {
+		s := &m.Stores[i]
+		windows, _ := json.Marshal(s.Windows) // plain data
+		lines = append(lines, fmt.Sprint("store ", s.Name, s.Layout, s.Fold, s.Kind, string(windows), m.feedsOf(s), s.Versions, s.Rebuild))
+	}
+	for _, t := range m.Repartitions {
+		if find(other.Repartitions, t.Topic) != nil {
+			lines = append(lines, fmt.Sprint("topic ", t.Topic, t.Partials, t.Combined))
+		}
+	}
+	for _, p := range m.Places() {
+		// An entity's store is a place only while the entity has a timeout or a call, which a rolling deploy may add.
+		if p.isPermanent() || other.passageOf(p).operators == nil {
+			continue
+		}
+		passage := m.passageOf(p)
+		lines = append(lines, fmt.Sprint(p, " from ", passage.inputs()))
+		for _, o := range passage.operators {
+			for _, later := range m.placesBehind(o.Name) {
+				lines = append(lines, fmt.Sprint(p, " before ", later))
+			}
+		}
+	}
+	for _, o := range m.Operators {
+		if o.Role == prop.Source || o.Role == prop.Sink {
+			lines = append(lines, fmt.Sprint(o.Role, " ", o.Topic, m.tablesIn(m.place(&o)), m.outputVersions(m.place(&o))))
+		}
+	}
+	for _, e := range m.Entities {
+		for _, t := range e.Types {
+			if t.Kind == entityinfo.ReactionKind { // the process that records an event passes it on, so a reaction is like an output
+				lines = append(lines, fmt.Sprint("entity ", e.Name, " ", t))
+			}
+		}
+	}
+	slices.Sort(lines)
+	return slices.Compact(lines)
+}
+
+// storedTypes describes the types that the program writes to its stores and internal topics.
+func (m *Manifest) storedTypes() (lines []string) {
+	describe := func(place string, types []plan.StoredType) {
+		for _, t := range types {
+			shape, _ := json.Marshal(t.Current().Shape) // plain data
+			lines = append(lines, fmt.Sprint(place, t.Role, t.Current().Number, encoding(t.Current().Serde), string(shape)))
+		}
+	}
+	for _, s := range m.Stores {
+		describe(s.Name, s.Types)
+	}
+	for _, t := range m.Repartitions {
+		describe(t.Topic, t.Types)
+	}
+	return lines
+}
+
+// RepartitionPlaces returns the repartition topics, without the topics of sinks.
+func (m *Manifest) RepartitionPlaces() []Place {
+	return slices.DeleteFunc(m.Places(), func(p Place) bool { return p.Store != nil || slices.Contains(m.SinkTopics(), p.Topic) })
+}
+
+// inFlight returns the repartition topics and queues of calls that both m and another program have.
+func (m *Manifest) inFlight(other *Manifest) []Place {
+	return slices.DeleteFunc(m.DrainablePlaces(), func(p Place) bool { return p.isPermanent() || other.passageOf(p).operators == nil })
+}
+
+// placedFunction is an operator without a store. after names the places whose records have yet to pass it.
+type placedFunction struct{ kind, name, after string }
+
+func (m *Manifest) functionsBy(places []Place) (functions []placedFunction) {
+	after := map[*ManifestOperator]string{}
+	for _, p := range places {
+		for _, first := range m.passageOf(p).operators {
+			for _, o := range m.behind(first.Name) {
+				after[o] += p.String()
+			}
+		}
+	}
+	for i := range m.Operators {
+		if o := &m.Operators[i]; o.isFunction() {
+			f := placedFunction{kind: o.KindLabel, after: after[o]}
+			if hasDefaultName := strings.Contains(o.Name, "."); !hasDefaultName {
+				f.name = cmp.Or(o.Formerly, o.Name)
+			}
+			functions = append(functions, f)
+		}
+	}
+	return functions
+}
+
+// isFunction reports whether an operator changes records without a store.
+func (o *ManifestOperator) isFunction() bool {
+	return (o.Role == prop.Step || o.Role == prop.Grouping) && o.Store == "" && o.Calls != prop.ForEffects
+}
+
+// recordsInFlight demands that a changed structure cuts over with nothing in flight. A record in a repartition topic has
+// passed the previous program's operators upstream, so it could miss an operator, or be part of a rebuilt store already.
+//
+// A migration needs no drain, and neither does a deploy that only adds or only removes functions. So you can still
+// filter out a record on which the app is stuck.
+func (c *comparison) recordsInFlight() {
+	places := c.old.inFlight(c.new)
+	gained := map[placedFunction]int{}
+	for _, f := range c.old.functionsBy(places) {
+		gained[f]--
+	}
+	for _, f := range c.new.functionsBy(places) {
+		gained[f]++
+	}
+	counts := append(slices.Collect(maps.Values(gained)), 0)
+	mayHaveMoved := slices.Min(counts) < 0 && slices.Max(counts) > 0 && c.old.Structure() != c.new.Structure()
+	if !mayHaveMoved && slices.Equal(c.old.wiring(c.new), c.new.wiring(c.old)) {
+		return
+	}
+	for _, p := range places {
+		c.found = append(c.found, Difference{
+			Class: Safe, Operator: p.Operator, Topics: []string{p.Topic}, forgetsWaiting: true, isRoutine: true,
+			What: fmt.Sprintf("%v must be empty when the structure changes", p),
+		})
+	}
+}

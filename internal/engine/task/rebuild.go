@@ -1,0 +1,168 @@
+package task
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// Cut tells the tasks of a rebuild how far to go. It is immutable. Package cut computes it, and explains the design.
+type Cut struct {
+	// Inputs has the serving program's commits in the input topics.
+	Inputs map[string][]checkpoint.Commit
+	// Bounds limits event time, by store and partition.
+	Bounds map[string][]plan.Bounds
+	// Step is the step that tasks should complete next. Unless Drained is set, only its number is valid, and tasks
+	// just follow the cut.
+	Step    checkpoint.Step
+	Drained bool
+	// Ends has the end offsets of the topics that will receive no further records before the cut.
+	Ends map[string][]int64
+}
+
+// ReadUntil returns the offset from which an input partition has no record that belongs to the cut. c may be nil.
+func (c *Cut) ReadUntil(topic string, partition int32) int64 {
+	if c == nil {
+		return 0
+	}
+	return c.of(topic, partition).readUntil()
+}
+
+func (c *Cut) of(topic string, partition int32) (own partitionCut) {
+	if commits := c.Inputs[topic]; int(partition) < len(commits) {
+		own.offset = commits[partition].Offset
+		own.input = commits[partition].Checkpoint.Input
+	}
+	if ends := c.Ends[topic]; int(partition) < len(ends) {
+		own.end = ends[partition]
+		own.hasEnd = true
+	}
+	return own
+}
+
+// partitionCut is the part of a [Cut] that concerns one source partition.
+type partitionCut struct {
+	// offset and input are from the serving program's commit in an input partition.
+	offset int64
+	input  checkpoint.Input
+	// end is the partition's entry in Cut.Ends.
+	end    int64
+	hasEnd bool
+}
+
+func (c partitionCut) readUntil() int64 { return max(c.offset, c.input.ReadUntil()) }
+
+// isSorted reports whether the serving program has processed only some of the records that it has read.
+func (c *partitionCut) isSorted() bool { return c.input.Sorter != nil }
+
+// isBeyondCut reports whether a source's head, which has the given turn, still waits in the serving program's sorter.
+func (s *source) isBeyondCut(turn plan.Turn) bool {
+	if !s.cut.isSorted() {
+		return false
+	}
+	head := checkpoint.SortKey{Turn: turn, Offset: s.input.head(1)[0].Offset}
+	if released := s.cut.input.Sorter.Released; released != nil {
+		head.Turn.Rank = released.Turn.Rank // the two programs number their sources differently
+	}
+	return head.Offset >= s.cut.offset && !s.cut.input.Processed(head)
+}
+
+// hasAllBeforeCut reports whether an ordered source has examined every record that it will receive before the cut.
+func (s *source) hasAllBeforeCut() bool {
+	examined, ok := s.orderedInput().examinedUntil()
+	return ok && s.cut.hasEnd && examined >= s.cut.end
+}
+
+// isAtCut reports whether a source has processed all input records that belong to the cut.
+func (s *source) isAtCut() bool {
+	if s.input.position() < s.cut.offset {
+		return false
+	}
+	if !s.cut.isSorted() {
+		return true
+	}
+	sorting, ok := s.input.(*sortingInput)
+	if !ok {
+		return false // it hasn't seen its first unsorted record yet
+	}
+	turn, hasHead := sorting.peek()
+	hasReadAll := s.buffer.offset() >= s.cut.readUntil()
+	if !hasHead {
+		return hasReadAll
+	}
+	isEarliest := hasReadAll || sorting.leastUnread() > turn.Time
+	return isEarliest && s.isBeyondCut(turn)
+}
+
+// rebuild is a task's part in a rebuild.
+type rebuild struct {
+	// cut is the one that the sources and operators know, or nil.
+	cut *Cut
+	// resting is set while the task must neither run its operators nor commit, because the app may have adopted its
+	// changelogs. Even without records, a watermark could close a window or expire a row.
+	resting bool
+}
+
+// startRebuild is called with new operators. They wait until followCut has given them their bounds.
+func (t *Task) startRebuild() { t.rebuild = rebuild{resting: t.cfg.Cut != nil} }
+
+// followCut applies the latest cut, and wakes a resting task if it has work.
+func (t *Task) followCut() {
+	r := &t.rebuild
+	if cut := t.cfg.Cut(); cut != r.cut {
+		r.cut = cut
+		partition := t.cfg.ID.Partition
+		for _, s := range t.merge.sources {
+			s.cut = cut.of(s.topic, partition)
+		}
+		for _, spec := range t.cfg.Sub.Stores {
+			if bounds := cut.Bounds[spec.Name]; int(partition) < len(bounds) {
+				t.processor.(plan.Clocked).Bound(spec.Name, bounds[partition])
+			}
+		}
+		t.punctuateSoon()
+	}
+	if r.resting && r.cut != nil && !t.mayRest() {
+		r.resting = false
+		t.punctuateSoon()
+	}
+}
+
+// mayRest reports whether the task has committed that it rests at the cut, and has received no record since.
+func (t *Task) mayRest() bool {
+	rest := checkpoint.Step{Cut: t.rebuild.cut.Step.Cut, Rests: true}
+	hasWork := func(s *source) bool {
+		hasRecords := s.spec.Internal && s.input.position() < s.buffer.end
+		return hasRecords || s.committed.Work.CallingSince != 0 || !s.committed.Input.Step.Includes(rest)
+	}
+	return !slices.ContainsFunc(t.merge.sources, hasWork)
+}
+
+func (t *Task) restIfCommitted() {
+	if t.rebuild.cut != nil {
+		t.rebuild.resting = t.mayRest()
+	}
+}
+
+// owesStep reports whether a source is ready to complete the cut's step.
+func (t *Task) owesStep(s *source) bool {
+	cut := t.rebuild.cut
+	return cut != nil && cut.Drained && !s.step.Includes(cut.Step) && s.isAtCut()
+}
+
+// noticeStep asks for a commit if that would complete a step.
+func (t *Task) noticeStep() {
+	if slices.ContainsFunc(t.merge.sources, t.owesStep) {
+		t.markDirty()
+	}
+}
+
+// completeStep is called after a flush, which has applied the bounds unless it has left work for later.
+func (t *Task) completeStep() {
+	for _, s := range t.merge.sources {
+		if t.calling == 0 && t.owesStep(s) {
+			s.step = t.rebuild.cut.Step
+		}
+	}
+}

@@ -1,0 +1,255 @@
+package stream_test
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+func minute(n int) int64 { return time.Date(2024, 3, 1, 0, n, 0, 0, time.UTC).UnixMilli() }
+
+// eachMinute writes a record for each minute of a range. Its key and value are the minute.
+func (r *rebuilding) eachMinute(from, until int) {
+	var records []plan.Record
+	for m := from; m < until; m++ {
+		records = append(records, row(strconv.Itoa(m), strconv.Itoa(m), minute(m)))
+	}
+	r.produce(r.in, records...)
+}
+
+// expire deletes the input before a minute, as retention does.
+func (r *rebuilding) expire(until int) {
+	starts := map[client.Partition]int64{}
+	for m := range until {
+		starts[client.Partition{Topic: r.in, Partition: client.PartitionOf([]byte(strconv.Itoa(m)), 2)}]++
+	}
+	if err := r.client.DeleteRecords(r.t.Context(), starts); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// expectPlan checks that the output of --plan contains a text.
+func (r *rebuilding) expectPlan(p *topology.Plan, want string) {
+	r.t.Helper()
+	if got := must(admin.ComparePlan(r.t.Context(), p, r.appConfig()))(r.t).String(); !strings.Contains(got, want) {
+		r.t.Fatalf("the plan lacks %q:\n%s", want, got)
+	}
+}
+
+func everything(string) string { return "all" }
+
+func byStart(windows *topology.WindowedTable[string, int64]) texts {
+	return windows.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
+		return k.StartTime().Format("15:04"), fmt.Sprint(n)
+	})
+}
+
+// summing returns a program that emits the final sum of each window, in which each record has a weight.
+func (r *rebuilding) summing(windows topology.Windows, weight int64, version topology.VersionOption) *topology.Plan {
+	return planOf(r.t, func(from func(string) texts) {
+		sums := from(r.in).GroupBy("all", everything).Window(windows).
+			Sum("sums", func(string) int64 { return weight }, topology.OnWindowClose(), version)
+		byStart(sums).To(textTopic(r.events))
+	})
+}
+
+var hourly = topology.Tumbling(time.Hour)
+
+func TestCountBecomesAggregateInAnOpenWindow(t *testing.T) {
+	r := newRebuilding(t)
+	r.eachMinute(0, 100)
+	r.run(planOf(t, func(from func(string) texts) {
+		byStart(from(r.in).GroupBy("all", everything).Window(hourly).Count("hours", topology.OnWindowClose())).To(textTopic(r.events))
+	}))
+	r.eachMinute(100, 200)
+	r.run(planOf(t, func(from func(string) texts) {
+		increment := func(n int64, _ string) int64 { return n + 1 }
+		byStart(from(r.in).GroupBy("all", everything).Window(hourly).Aggregate("hours", increment, topology.OnWindowClose())).To(textTopic(r.events))
+	}))
+	r.expect(r.events, "00:00=60 01:00=60 02:00=60")
+}
+
+func TestNewWindowsContinueAfterTheLastClosedOne(t *testing.T) {
+	for name, test := range map[string]struct {
+		windows topology.Windows
+		want    string
+	}{
+		"shorter": {topology.Tumbling(30 * time.Minute), "01:00=30 01:30=30"},
+		"longer":  {topology.Tumbling(2 * time.Hour), "00:00=120"},
+		"sliced":  {topology.Hopping(time.Hour, 30*time.Minute), "00:30=60 01:00=60"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRebuilding(t)
+			r.eachMinute(0, 100)
+			r.run(r.summing(hourly, 1, topology.Version(1)))
+			r.expect(r.events, "00:00=60")
+			r.eachMinute(100, 130)
+			next := r.summing(test.windows, 1, topology.Version(1))
+			r.expectPlan(next, "rebuild  sums  the window changed from tumbling 1h")
+			r.run(next)
+			r.expect(r.events, test.want)
+		})
+	}
+}
+
+func TestWindowsAreRebuiltFromWhatRetentionHasLeft(t *testing.T) {
+	r := newRebuilding(t)
+	r.eachMinute(0, 250)
+	r.run(r.summing(hourly, 1, topology.Version(1)))
+	r.written(r.events)
+	r.expire(110)
+	r.eachMinute(250, 330)
+	fixed := r.summing(hourly, 2, topology.Version(2))
+	r.expectPlan(fixed, "reads 140 records, complete from 2024-03-01")
+	r.run(fixed)
+	r.expect(r.events, "04:00=120")
+
+	r.expire(310)
+	r.refusal(r.summing(hourly, 3, topology.Version(3)), "topology.Version(3).FromNow()")
+	r.eachMinute(330, 430)
+	r.run(r.summing(hourly, 3, topology.Version(3).FromNow()))
+	r.expect(r.events, "06:00=180")
+}
+
+func TestOuterJoinIsWidened(t *testing.T) {
+	r := newRebuilding(t)
+	payments := r.topic("payments", 2)
+	joining := func(within time.Duration) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).LeftJoin("paid", from(payments), topology.Within(within), func(_, _ string, paid bool) string { return fmt.Sprint(paid) }).
+				To(textTopic(r.events))
+		})
+	}
+	order := func(key string, at int) { r.produce(r.in, row(key, "order", minute(at))) }
+	pay := func(key string, at int) { r.produce(payments, row(key, "payment", minute(at))) }
+	order("long-unpaid", 10)
+	order("paid", 80)
+	pay("prepaid", 80)
+	pay("paid", 85)
+	order("prepaid", 95)
+	order("paid-late", 96)
+	order("unpaid", 100)
+	r.run(joining(10 * time.Minute))
+	r.expect(r.events, "long-unpaid=false paid=true")
+
+	r.refusal(joining(5*time.Minute), "would never get a result")
+	r.expectPlan(joining(20*time.Minute), "overlap")
+	pay("paid-late", 111)
+	order("last", 200)
+	r.run(joining(20 * time.Minute))
+	r.expect(r.events, "paid-late=true prepaid=true unpaid=false")
+}
+
+func TestWindowedTableKeepsTheWindowsThatItsStoreHasExpired(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(size time.Duration, version int, skipped string) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).Filter(func(v string) bool { return v != skipped }, topology.Version(version)).
+				GroupByKey().Window(topology.Tumbling(size)).Reduce("all", concatenate).
+				To(topology.NewTopic(r.rows, serde.Windowed(serde.String, size), serde.String))
+		})
+	}
+	r.produce(r.in, row("k", "x", minute(1)), row("k", "a", minute(61)), row("k", "x", minute(62)), row("gone", "x", minute(63)), row("same", "a", minute(64)))
+	r.run(program(time.Hour, 1, ""))
+	r.written(r.rows)
+	r.run(program(time.Hour, 2, "x"))
+	start := binary.BigEndian.AppendUint64(nil, uint64(minute(60)))
+	r.expect(r.rows, fmt.Sprintf("gone%s= k%[1]s=a", start))
+	r.refusal(program(time.Minute, 2, "x"), "write the table to a new topic")
+}
+
+// Windows close all the time, and a second aggregate needs each of them exactly once and in order.
+func TestRollingRebuildOfFinalWindows(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(version int) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			counts := from(r.in).GroupBy("all", everything).Window(topology.Tumbling(2*time.Minute)).
+				Count("counts", topology.OnWindowClose(), topology.Version(version))
+			starts := counts.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
+				return "all", fmt.Sprint(k.Start, ":", n, " ")
+			})
+			starts.To(textTopic(r.events))
+			starts.GroupBy("again", everything).Reduce("starts", concatenate).To(textTopic(r.rows))
+		})
+	}
+	minutes := 0
+	writeUntil := func(what string, done func() bool) {
+		await.True(t, what, func() bool {
+			r.eachMinute(minutes, minutes+1)
+			minutes++
+			return done()
+		})
+	}
+	old := r.start(program(1), nil)
+	writeUntil("the first version has a past", func() bool { return minutes > 20 && old.State() == stream.Running })
+	next := r.start(program(2), nil)
+	writeUntil("the next process is ready", func() bool { return next.Ready() == nil })
+	old.stop()
+	writeUntil("the second version runs", func() bool { return next.State() == stream.Running })
+	r.finish(next)
+
+	var want string
+	for m := 0; m+2 < minutes; m += 2 {
+		want += fmt.Sprint(minute(m), ":2 ")
+	}
+	if got := strings.ReplaceAll(strings.Join(r.written(r.events), ""), "all=", ""); got != want {
+		t.Errorf("the windows are %q, want %q", got, want)
+	}
+	if got := slices.Max(r.written(r.rows)); got != "all="+want {
+		t.Errorf("the second aggregate has %q, want %q", got, want)
+	}
+}
+
+func TestNewOutputAsksForItsHistory(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(output string) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			sums := from(r.in).GroupBy("all", everything).Window(hourly).
+				Sum("sums", func(string) int64 { return 2 }, topology.OnWindowClose(), topology.Version(2))
+			byStart(sums).To(textTopic(output), topology.WithHistory())
+		})
+	}
+	r.eachMinute(0, 200)
+	r.run(r.summing(hourly, 1, topology.Version(1)))
+	r.expire(10)
+	r.eachMinute(200, 250)
+	used := r.topic("used", 1)
+	r.produce(used, row("k", "v", 1))
+	r.refusal(program(used), "already has records")
+	r.run(program(r.rows))
+	r.run(program(r.rows))
+	r.expect(r.rows, "01:00=120 02:00=120 03:00=120")
+}
+
+// The previous program stops while some records wait in its sorter, and others with greater offsets are processed.
+func TestRebuildOfASortedInput(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(version int, f func(string) string) *topology.Plan {
+		top := topology.New()
+		top.From(textTopic(r.in), topology.Disorder(10*time.Minute)).MapValues(f, topology.Version(version)).
+			GroupByKey().Reduce("all", concatenate).To(textTopic(r.rows))
+		return must(top.Build())(t)
+	}
+	r.produce(r.in, row("k", "d", minute(9)), row("k", "a", minute(1)), row("k", "b", minute(2)), row("k", "e", minute(15)))
+	old := r.start(program(1, strings.ToLower), nil)
+	r.awaitRows(r.rows, map[string]string{"k": "ab"})
+	next := r.start(program(2, strings.ToUpper), nil)
+	r.awaitReady(next)
+	old.stopped()
+	r.awaitRows(r.rows, map[string]string{"k": "AB"})
+	r.produce(r.in, row("k", "c", minute(7)))
+	r.finish(next)
+	r.awaitRows(r.rows, map[string]string{"k": "ABCDE"})
+}
