@@ -18,7 +18,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-func minute(n int) int64 { return time.Date(2024, 3, 1, 0, n, 0, 0, time.UTC).UnixMilli() }
+// minute returns a time in seconds, for [row].
+func minute(n int) int64 { return time.Date(2024, 3, 1, 0, n, 0, 0, time.UTC).Unix() }
 
 // eachMinute writes a record for each minute of a range. Its key and value are the minute.
 func (r *rebuilding) eachMinute(from, until int) {
@@ -165,7 +166,7 @@ func TestWindowedTableKeepsTheWindowsThatItsStoreHasExpired(t *testing.T) {
 	r.run(program(time.Hour, 1, ""))
 	r.written(r.rows)
 	r.run(program(time.Hour, 2, "x"))
-	start := binary.BigEndian.AppendUint64(nil, uint64(minute(60)))
+	start := binary.BigEndian.AppendUint64(nil, uint64(minute(60)*1000))
 	r.expect(r.rows, fmt.Sprintf("gone%s= k%[1]s=a", start))
 	r.refusal(program(time.Minute, 2, "x"), "write the table to a new topic")
 }
@@ -178,7 +179,7 @@ func TestRollingRebuildOfFinalWindows(t *testing.T) {
 			counts := from(r.in).GroupBy("all", everything).Window(topology.Tumbling(2*time.Minute)).
 				Count("counts", topology.OnWindowClose(), topology.Version(version))
 			starts := counts.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
-				return "all", fmt.Sprint(k.Start, ":", n, " ")
+				return "all", fmt.Sprint(k.StartTime().Unix(), ":", n, " ")
 			})
 			starts.To(textTopic(r.events))
 			starts.GroupBy("again", everything).Reduce("starts", concatenate).To(textTopic(r.rows))

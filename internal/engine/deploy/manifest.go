@@ -323,6 +323,9 @@ func (m *Manifest) Durable() bool {
 	return len(m.Stores) > 0 || len(m.Repartitions) > 0 || len(m.Renewed) > 0 || hasHistory
 }
 
+// IsRecorded is false for nil, and for the empty manifest that stands for an app without state.
+func (m *Manifest) IsRecorded() bool { return m != nil && len(m.Operators) > 0 }
+
 // Forget removes the stores and repartitions whose topics do not exist any more, as after a prune.
 func (m *Manifest) Forget(exists func(topic string) bool) {
 	gone := func(s ManifestStore) bool { return s.Changelog != "" && !s.Permanent && !exists(s.Changelog) }

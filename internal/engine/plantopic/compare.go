@@ -25,7 +25,7 @@ type CompareOptions struct {
 // what is left of the earlier plan. It removes from that what was deleted, and refuses a plan that would abandon waiting records.
 func Compare(ctx context.Context, c *client.Client, running, program *deploy.Manifest, o CompareOptions) (*deploy.Comparison, error) {
 	var structure uint64
-	if running != nil {
+	if running.IsRecorded() {
 		structure = running.Structure() // the running processes have it from before any topics were deleted
 		// This check comes first, so that forgetDeleted notices every deletion by a prune that has just finished.
 		if err := checkNotPruning(ctx, c, program); err != nil {
@@ -141,7 +141,7 @@ func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Compar
 	app := compared.App
 	program := compared.Program
 	var sources []string
-	if compared.Running != nil && len(compared.Running.Operators) > 0 {
+	if compared.Running.IsRecorded() {
 		sources = compared.Running.Redrives
 	} else if found, err := c.Topics(ctx, plan.ManifestTopicName(app)); err != nil || len(found) == 0 { // a redrive creates it
 		return err

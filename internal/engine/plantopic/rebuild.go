@@ -40,7 +40,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	if err != nil {
 		return nil, err
 	}
-	if len(running.Operators) > 0 { // otherwise the app has no plan, and its plan topic appears during the deploy
+	if running.IsRecorded() { // otherwise the plan topic appears during the deploy
 		h.Incarnation, err = readIncarnation(ctx, c, app)
 	}
 	return h, err
