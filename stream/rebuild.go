@@ -11,8 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/cut"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/pause"
@@ -52,7 +51,7 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 	if err != nil || pending == nil {
 		return err
 	}
-	pruned := a.rebuildPlan(pending, p.topics.Layout().Partitions)
+	pruned := cut.Plan(a.plan, a.cfg.AppID, pending, p.topics.Layout().Partitions)
 	follower := rebuild.New(rebuild.Config{Client: p.client, Serving: serving, Rebuild: pending, Plan: pruned, IdleTimeout: a.cfg.IdleTimeout})
 	earlier, err := rebuild.List(ctx, p.client, a.cfg.AppID)
 	if err != nil {
@@ -72,21 +71,6 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 	p.rebuild = r
 	p.topics.AwaitRebuild = r.awaitComplete
 	return nil
-}
-
-// rebuildPlan returns the plan for a rebuild. Its repartition topics get the same partition counts as the app's, so that
-// each row ends up in the right changelog partition.
-func (a *App) rebuildPlan(r *deploy.Rebuild, partitions map[string]int32) *plan.Physical {
-	p := a.plan.ForRebuild(r.Operators)
-	for _, sub := range p.SubTopologies {
-		for i := range sub.Sources {
-			source := &sub.Sources[i]
-			if source.Internal {
-				source.Partitions = partitions[source.FullName(a.cfg.AppID)]
-			}
-		}
-	}
-	return p
 }
 
 // rebuildConfig returns the App's configuration without the parts that two apps in one process can't share.

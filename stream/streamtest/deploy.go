@@ -2,37 +2,84 @@ package streamtest
 
 import (
 	"errors"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology"
 )
 
-// Deploy continues with another version of the topology, to test a [topology.Migrate]. Like [Driver.Crash], it discards what was not
-// committed, and restores the stores from their changelogs. With [ManualCommit], call [Driver.Commit] first to keep everything.
+// Deploy continues with another version of the topology. As in an app, each store is kept, migrated or rebuilt from the
+// records that the test has sent, and table outputs receive the differences. If an app would refuse the new version, or
+// if the rebuild fails, Deploy returns the reasons, and the previous version keeps running.
 //
-// If an app would refuse to start the new version, Deploy returns the reasons, and the former version keeps running. It counts
-// repartition topics as drained. The two versions must have the same topics and stores.
+// Like [Driver.Crash], Deploy discards what was not committed. But if the change needs a drain, the previous version
+// first processes and commits all records.
+//
+// Records never expire in a test, and dead letters count as discarded. So an app may refuse a rebuild that succeeds here.
+// A topic counts as compacted only if the topology declares that.
 func (d *Driver) Deploy(top *topology.Topology) error {
 	d.t.Helper()
 	built, err := top.Build()
 	d.must(err)
 	next := plan.Open(built).Using(d.registry)
-	compared := deploy.NewComparison(deploy.NewManifest(d.plan, appID, nil), deploy.NewManifest(next, appID, nil), nil)
-	compared.Amend(d.misreadEvents(next))
-	if compared.Class == deploy.Incompatible {
-		return errors.New(compared.String())
-	}
-	if !slices.Equal(slices.Concat(d.plan.Topics(appID)), slices.Concat(next.Topics(appID))) {
-		d.t.Fatalf("streamtest: Deploy needs a topology with the same topics and stores in the same order: test other changes with a broker\n%v", compared)
-	}
 	readBack(next)
-	d.plan = next
-	d.cluster.Deploy(next)
+	change, err := d.cluster.Compare(next)
+	if err == nil && change.NeedsDrain && d.err == nil {
+		d.Commit()
+		change, err = d.cluster.Compare(next)
+	}
+	if err != nil {
+		return err
+	}
+	change.Amend(d.misreadEvents(next))
+	if err := change.Refusal(); err != nil {
+		return err
+	}
+	if change.Rebuild != nil {
+		if err := d.rebuild(change); err != nil {
+			return fmt.Errorf("the rebuild has failed, and the stores are unchanged: %w", err)
+		}
+	}
+	d.cluster = change.Adopt()
+	d.plan = d.cluster.Plan()
 	d.Crash()
 	return nil
+}
+
+// rebuild runs a deploy's rebuild in a driver of its own, until it can be adopted.
+func (d *Driver) rebuild(change *memcluster.Deploy) error {
+	d.t.Helper()
+	cluster, err := change.StartRebuild()
+	if err != nil {
+		return err
+	}
+	second := &Driver{t: d.t, plan: cluster.Plan(), cluster: cluster, now: d.now, cacheBytes: d.cacheBytes, observer: newObserver()}
+	readBack(second.plan)
+	second.start()
+	err = second.reachCut()
+	second.close()
+	if err != nil {
+		cluster.Rebuild.Discard()
+	}
+	return err
+}
+
+func (d *Driver) reachCut() error {
+	for range maxEndRounds {
+		if err := d.commitAll(); err != nil {
+			return err
+		}
+		if position := d.cluster.Rebuild.Position(d.now); position.Complete() {
+			return position.CheckSeamless()
+		}
+		d.now = d.now.Add(time.Second) // a record may be waiting for its retry
+	}
+	return errors.New("it doesn't reach the end of the input: look for a function that keeps failing under a Retry policy")
 }
 
 // misreadEvents returns a difference for each entity of which another version would misread a recorded event.

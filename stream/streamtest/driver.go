@@ -28,12 +28,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/worker"
@@ -108,6 +106,10 @@ type observer struct {
 	reported   []error
 }
 
+func newObserver() observer {
+	return observer{dropped: make(map[string]int), late: make(map[string][]LateRecord), outOfOrder: make(map[string]int)}
+}
+
 func (o *observer) Dropped(operator string, reason plan.DropReason, cause error) {
 	o.dropped[operator+" "+string(reason)]++
 	if e, ok := errors.AsType[*plan.LateError](cause); ok {
@@ -128,7 +130,7 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 	}
 	d := &Driver{
 		t: t, plan: plan.Open(p), registry: plan.Offline, counts: make(map[string]int32),
-		observer: observer{dropped: make(map[string]int), late: make(map[string][]LateRecord), outOfOrder: make(map[string]int)},
+		observer: newObserver(),
 		now:      time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), partitions: 1, cacheBytes: 1 << 20,
 	}
 	for _, o := range options {
@@ -162,36 +164,21 @@ func readBack(p *plan.Physical) {
 // createTopics creates all topics of the plan.
 func (d *Driver) createTopics() {
 	d.t.Helper()
-	external := make(map[string]int32)
-	add := func(t plan.Topic) {
-		if t.Internal {
-			return
+	external := map[string]bool{}
+	var err error
+	d.cluster, err = memcluster.Launch(d.plan, appID, memcluster.Topics{}, func(topic string) int32 {
+		external[topic] = true
+		if n, ok := d.counts[topic]; ok {
+			return n
 		}
-		external[t.Name] = d.partitions
-		if n, ok := d.counts[t.Name]; ok {
-			external[t.Name] = n
-		}
-	}
-	for _, s := range d.plan.SubTopologies {
-		for _, source := range s.Sources {
-			add(source.Topic)
-		}
-		for _, sink := range s.Sinks {
-			add(sink.Topic)
-		}
-	}
-	for _, topic := range d.plan.Globals {
-		add(plan.Topic{Name: topic})
-	}
+		return d.partitions
+	})
 	for name := range d.counts {
-		if _, ok := external[name]; !ok {
+		if !external[name] {
 			d.t.Fatalf("streamtest: Partitions names topic %q, but the topology neither reads nor writes it", name)
 		}
 	}
-	layout, err := assign.NewLayout(d.plan, appID, external)
 	d.must(err)
-	maps.Copy(external, layout.Partitions)
-	d.cluster = memcluster.New(d.plan, appID, layout, external)
 }
 
 // start opens all tasks at their last commit and restores their stores. Each task has its own worker, so that a
@@ -202,13 +189,13 @@ func (d *Driver) start() {
 	var err error
 	d.globals, err = d.cluster.OpenGlobals(d.plan, d.backend)
 	d.must(err)
-	cfg := &worker.Config{
-		App: appID, Plan: d.plan, ExactlyOnce: !d.atLeastOnce, Now: d.Now, Topics: d.cluster, Observer: &d.observer, Globals: d.globals.Readers,
+	cfg := d.cluster.Configure(&worker.Config{
+		ExactlyOnce: !d.atLeastOnce, Now: d.Now, Topics: d.cluster, Observer: &d.observer, Globals: d.globals.Readers,
 		CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never, SortBytes: func() int { return max(d.cacheBytes, 16<<10) },
 		RestartTask: func(report.TaskFailure) bool { return false },
 		Backend:     func(state.Spec) state.Backend { return d.backend },
 		CacheBytes:  func() int { return d.cacheBytes },
-	}
+	})
 	for _, id := range d.cluster.Layout().Tasks {
 		h := d.cluster.NewHost(cfg)
 		d.hosts = append(d.hosts, h)

@@ -29,6 +29,21 @@ type Rebuild struct {
 // feed lists the topics and the timed stores that are upstream of a store or a topic.
 type feed struct{ topics, stores []string }
 
+// Plan returns the plan that one of an app's rebuilds runs. Its repartition topics get the same partition counts as the
+// app's, so that each row ends up in the right changelog partition.
+func Plan(program *plan.Physical, app string, r *deploy.Rebuild, partitions map[string]int32) *plan.Physical {
+	p := program.ForRebuild(r.Operators)
+	for _, sub := range p.SubTopologies {
+		for i := range sub.Sources {
+			source := &sub.Sources[i]
+			if source.Internal {
+				source.Partitions = partitions[source.FullName(app)]
+			}
+		}
+	}
+	return p
+}
+
 // New describes a rebuild that runs a plan under an app ID. idle is the app's idle time.
 func New(serving *deploy.Manifest, p *plan.Physical, app string, idle time.Duration) *Rebuild {
 	r := &Rebuild{serving: serving, own: deploy.NewManifest(p, app, nil), idleMS: map[string]int64{}, feeds: map[string]feed{}}

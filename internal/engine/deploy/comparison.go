@@ -61,6 +61,15 @@ func (c *Comparison) RefuseRebuild(operator, why, do string) {
 	c.Amend([]Difference{{Class: Incompatible, Operator: operator, What: what, Do: do}})
 }
 
+// RefuseHistory refuses to write an output's history, because its topic isn't empty.
+func (c *Comparison) RefuseHistory(topic string) {
+	c.Amend([]Difference{{
+		Class: Incompatible, Operator: topic,
+		What: fmt.Sprintf("topic %s asks for its history, but already has records, which that could repeat", topic),
+		Do:   "write to a new topic, or remove WithHistory",
+	}})
+}
+
 // Refuse sets the Refusal.
 func (c *Comparison) Refuse(why string) {
 	c.Class = Incompatible

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/state/changelog"
@@ -21,8 +22,11 @@ import (
 
 // Cluster has the topics and the committed offsets of one app. It implements [worker.Topics].
 type Cluster struct {
-	// Log has the committed records by topic and partition. The offset of a record is its index.
-	Log map[string][][]plan.Record
+	Log Topics
+	// Manifest is the one that the app would have recorded. It is nil for the result of [New].
+	Manifest *deploy.Manifest
+	// Rebuild is nil unless the app is a rebuild.
+	Rebuild *Rebuild
 	// Commits is the number of commits so far.
 	Commits int
 	// Backlog makes feeds report that further records are on their way.
@@ -41,6 +45,9 @@ type Cluster struct {
 	// trackers and progress are by sub-topology.
 	trackers map[int]*progress.Tracker
 	progress map[int]plan.Progress
+	follower follower
+	// newPartitions returns the partition count for an input or output that a deploy adds.
+	newPartitions func(topic string) int32
 }
 
 // New returns a cluster with empty topics: those in partitions, which has their sizes, and the changelogs of the plan.
@@ -65,6 +72,7 @@ func (c *Cluster) View(limits progress.Limits) *Cluster {
 	view := *c
 	view.limits = limits
 	view.Commits = 0
+	view.follower = follower{}
 	view.trackers = make(map[int]*progress.Tracker)
 	view.progress = make(map[int]plan.Progress)
 	for _, s := range c.plan.SubTopologies {
@@ -75,10 +83,22 @@ func (c *Cluster) View(limits progress.Limits) *Cluster {
 	return &view
 }
 
-// Deploy continues with another plan that has the same topics and stores.
-func (c *Cluster) Deploy(p *plan.Physical) {
-	c.plan = p
-	*c = *c.View(c.limits)
+// Plan returns the app's plan, with the changelogs that rebuilds have left to it.
+func (c *Cluster) Plan() *plan.Physical { return c.plan }
+
+// Configure fills in the parts of a worker's configuration that describe the app, and returns cfg.
+func (c *Cluster) Configure(cfg *worker.Config) *worker.Config {
+	cfg.App = c.app
+	cfg.Plan = c.plan
+	cfg.Drain = c.Drain
+	cfg.Deployment = func() *plan.Deployment { return c.Deployment }
+	cfg.Provenance = func(client.Partition, int64) checkpoint.Provenance {
+		return checkpoint.Provenance{At: cfg.Now().Unix()}
+	}
+	if c.Rebuild != nil {
+		cfg.Cut = func() *task.Cut { return c.follower.cut }
+	}
+	return cfg
 }
 
 // Committed returns the last commit for a partition, or a zero value.
@@ -92,12 +112,15 @@ func (c *Cluster) Append(to client.Partition, r plan.Record) {
 
 func (c *Cluster) end(p client.Partition) int64 { return int64(len(c.Log[p.Topic][p.Partition])) }
 
-// Poll measures the progress of all sub-topologies. It returns false if none needs that.
+// Poll measures the progress of all sub-topologies, and reads a rebuild's cut. It returns false if neither is needed.
 func (c *Cluster) Poll(now time.Time) bool {
-	if len(c.trackers) == 0 {
+	if len(c.trackers) == 0 && c.Rebuild == nil {
 		return false
 	}
 	snapshot := c.Snapshot(now)
+	if c.Rebuild != nil {
+		snapshot = c.followCut(snapshot, now)
+	}
 	horizon := int64(0)
 	if c.Drain {
 		snapshot, horizon = snapshot.Draining(c.plan, c.app)
@@ -115,19 +138,24 @@ func (c *Cluster) Poll(now time.Time) bool {
 
 // Snapshot returns the offsets of the topics that the app reads.
 func (c *Cluster) Snapshot(now time.Time) *progress.Snapshot {
-	s := progress.NewSnapshot(now.UnixMilli())
 	read, _, changelogs := c.plan.Topics(c.app)
+	s := c.snapshotOf(read, now)
 	for _, topic := range changelogs {
 		s.IDs[topic] = [16]byte{}
 	}
-	for _, topic := range slices.Compact(slices.Sorted(slices.Values(read))) {
+	return s.Backfilling(c.plan, c.app, c.Deployment)
+}
+
+func (c *Cluster) snapshotOf(topics []string, now time.Time) *progress.Snapshot {
+	s := progress.NewSnapshot(now.UnixMilli())
+	for _, topic := range slices.Compact(slices.Sorted(slices.Values(topics))) {
 		s.IDs[topic] = [16]byte{}
 		for p, records := range c.Log[topic] {
 			o := c.position(client.Partition{Topic: topic, Partition: int32(p)})
 			s.Add(topic, o.Offset, o.Checkpoint, int64(len(records)))
 		}
 	}
-	return s.Backfilling(c.plan, c.app, c.Deployment)
+	return s
 }
 
 // Offsets returns all committed offsets.
@@ -139,17 +167,15 @@ func (c *Cluster) Offsets() deploy.Commits {
 	return commits
 }
 
-// Succeed makes the cluster continue with the offsets of the former plan of its app.
-func (c *Cluster) Succeed(former *Cluster, d *plan.Deployment) {
-	c.committed = former.committed
-	c.Deployment = d
-}
-
 // Positions implements worker.Topics, as do the methods after it.
 func (c *Cluster) Positions(_ context.Context, _ plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, error) {
 	at := make(map[client.Partition]worker.Position)
 	for _, p := range partitions {
-		at[p] = c.position(p)
+		position := c.position(p)
+		if c.Rebuild != nil && !position.Committed {
+			position.Checkpoint = c.Rebuild.serving.position(p).Checkpoint.ForReplay()
+		}
+		at[p] = position
 	}
 	return at, nil
 }
@@ -176,11 +202,16 @@ type feed struct {
 	host      *Host
 	partition client.Partition
 	next      int64
+	// endsAtCut is set for a rebuild's input.
+	endsAtCut bool
 }
 
 func (f *feed) Next() (*worker.Chunk, error) {
 	cluster := f.host.cluster
 	rest := cluster.Log[f.partition.Topic][f.partition.Partition][f.next:]
+	if f.endsAtCut {
+		rest = rest[:max(0, cluster.follower.cut.ReadUntil(f.partition.Topic, f.partition.Partition)-f.next)]
+	}
 	n := len(rest)
 	if f.host.Fetch != nil {
 		limit := f.host.Fetch(f.partition)

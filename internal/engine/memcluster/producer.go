@@ -74,6 +74,9 @@ func (p *producer) write() {
 		}
 		p.host.cluster.Append(r.to, r.record)
 	}
+	if rebuild := p.host.cluster.Rebuild; rebuild != nil {
+		rebuild.Written += len(p.records)
+	}
 	p.records = nil
 }
 

@@ -79,11 +79,7 @@ func checkHistoryOutputs(ctx context.Context, c *client.Client, compared *deploy
 	}
 	begun, err := ReadManifest(ctx, c, plan.RebuildApp(compared.App, r.ID))
 	if err == nil && begun == nil {
-		compared.Amend([]deploy.Difference{{
-			Class: deploy.Incompatible, Operator: written,
-			What: fmt.Sprintf("topic %s asks for its history, but already has records, which that could repeat", written),
-			Do:   "write to a new topic, or remove WithHistory",
-		}})
+		compared.RefuseHistory(written)
 	}
 	return err
 }

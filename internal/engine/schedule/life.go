@@ -1,22 +1,26 @@
 package schedule
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // This file has the steps in the life of the first app that need no broker.
 
-// ErrDeployRefused is wrapped by the error of a run in which an app would not have started with its new plan.
-var ErrDeployRefused = errors.New("the deploy is refused")
-
-// restart stops all processes of the first app, some with a last commit. It calls change, and starts the app again.
+// restart stops the first app, calls change, and starts the app again.
 func (w *World) restart(change func(*app)) {
 	a := w.apps[0]
+	w.stopApp(a)
+	change(a)
+	if w.err == nil {
+		w.startWithRandomWorkers(a)
+	}
+}
+
+// stopApp stops all of an app's processes, some with a last commit.
+func (w *World) stopApp(a *app) {
 	w.workers = slices.DeleteFunc(w.workers, func(k *Worker) bool {
 		if k.process.app == a && w.oneIn(2) {
 			k.commit()
@@ -29,10 +33,6 @@ func (w *World) restart(change func(*app)) {
 		}
 		return p.app == a
 	})
-	change(a)
-	if w.err == nil {
-		w.startWithRandomWorkers(w.apps[0])
-	}
 }
 
 // Drain lets the first app drain, and restarts it as usual.
@@ -65,7 +65,7 @@ func (w *World) drain() {
 	for waits := 0; w.err == nil; waits++ {
 		w.Settle(0)
 		s, horizon := a.cluster.Snapshot(w.now).Draining(a.plan, a.id)
-		waiting, drained := s.Drained(a.manifest)
+		waiting, drained := s.Drained(a.cluster.Manifest)
 		if drained {
 			return
 		}
@@ -76,43 +76,11 @@ func (w *World) drain() {
 	}
 }
 
-// Deploy replaces the plan of the first app. It drains the app first if the new plan would otherwise abandon records.
-func (w *World) Deploy(p *plan.Physical) {
-	w.restart(func(*app) {})
-	if w.err != nil {
-		return
-	}
-	old := w.apps[0]
-	next, err := w.newApp(old.id, p)
-	if err != nil {
-		w.fail(fmt.Errorf("%w: %w", ErrDeployRefused, err))
-		return
-	}
-	compared := deploy.NewComparison(old.manifest, next.manifest, nil)
-	next.manifest = compared.Program
-	abandons := func() bool {
-		return slices.ContainsFunc(old.cluster.Snapshot(w.now).Waiting(old.manifest.Places()), func(p deploy.Place) bool {
-			return slices.ContainsFunc(compared.Differences, func(d deploy.Difference) bool { return d.Abandons(p) && !d.Dropped })
-		})
-	}
-	if compared.Class != deploy.Incompatible && abandons() {
-		w.drain()
-	}
-	w.restart(func(*app) {
-		if compared.Class == deploy.Incompatible || abandons() {
-			w.fail(fmt.Errorf("%w: %v", ErrDeployRefused, compared))
-			return
-		}
-		next.manifest.Succeed(old.manifest, old.cluster.Offsets())
-		next.cluster.Succeed(old.cluster, next.manifest.Deployment())
-		w.apps[0] = next
-		w.Deployed = next.manifest
-		w.addTopics(next)
-	})
-}
-
 // live takes the steps of Options that are left, each with a chance of one in odds. p is the plan of [Run].
 func (w *World) live(p *plan.Physical, odds int) {
+	if w.opts.Former != nil && w.rebuild == nil && w.err == nil && w.oneIn(6) {
+		w.prepareDeploy(p)
+	}
 	if w.opts.Former != nil && w.err == nil && w.oneIn(odds) {
 		w.opts.Former = nil
 		w.Deploy(p)

@@ -61,6 +61,7 @@ func (w *World) startApp(a *app, processes, workers int, order []int) {
 	for i := range workers {
 		p := w.processes[first+i%processes]
 		k := &Worker{process: p, observer: observer{world: w, tasks: tasks[i]}, slowness: pick(w.random, 1, 1, 2, 6)}
+		k.rebuilds = a.cluster.Rebuild != nil
 		p.workers = append(p.workers, k)
 		w.workers = append(w.workers, k)
 	}
@@ -86,17 +87,16 @@ func (p *process) start() {
 	for _, k := range p.workers {
 		k.dropped = nil
 		k.started = nil
-		k.Host = p.NewHost(&worker.Config{
-			App: p.app.id, Plan: p.app.plan, ExactlyOnce: !w.opts.AtLeastOnce, Topics: p, Observer: &k.observer, Globals: p.globals.Readers,
+		k.Host = p.NewHost(p.Configure(&worker.Config{
+			ExactlyOnce: !w.opts.AtLeastOnce, Topics: p, Observer: &k.observer, Globals: p.globals.Readers,
 			CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never,
-			Sparing: w.sparing, Alignment: alignment, Drain: p.Drain,
-			Deployment:  func() *plan.Deployment { return p.Deployment },
+			Sparing: w.sparing, Alignment: alignment,
 			Now:         func() time.Time { return w.now },
 			RestartTask: func(report.TaskFailure) bool { return false },
 			Backend:     func(state.Spec) state.Backend { return backend },
 			CacheBytes:  func() int { return w.CacheBytes },
 			SortBytes:   func() int { return w.SortBytes },
-		})
+		}))
 		k.Fetch = k.fetch
 		k.Appended = k.mayYield
 		k.Open(k.tasks)
@@ -121,7 +121,9 @@ func (p *process) poll(late bool) {
 		p.inbox = nil
 	}
 	w.fail(p.globals.Follow())
-	if !p.follows && p.Poll(w.now) {
+	if p.follows {
+		p.ReadCut(w.now)
+	} else if p.Poll(w.now) {
 		r := &progress.Report{From: p.identity, Progress: map[int]plan.Progress{}}
 		for sub := range p.known {
 			if measured := p.Cluster.Progress(sub); measured.Snapshots > 0 {
@@ -254,6 +256,8 @@ func (k *Worker) commit() {
 type observer struct {
 	worker.Unobserved
 	world *World
+	// rebuilds is set in a rebuild, whose drops the serving program has already counted.
+	rebuilds bool
 	// tasks are those of the worker, and started those that run.
 	tasks, started []plan.TaskID
 	// dropped has the drops since the last commit, and retries the times at which failed tasks continue.
@@ -279,10 +283,13 @@ func (o *observer) Warn(operator string, err error) {
 
 func (o *observer) Committed([]*worker.Task, map[client.Partition]checkpoint.Commit, time.Duration) {
 	for _, d := range o.dropped {
-		o.world.Dropped[d]++
+		if !o.rebuilds {
+			o.world.Dropped[d]++
+		}
 	}
 	o.dropped = nil
 	o.world.commits++
+	o.world.watchRebuild()
 }
 
 func (o *observer) Started(t *worker.Task) {

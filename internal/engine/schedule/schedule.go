@@ -8,7 +8,7 @@
 //   - how fast each worker and each partition is, and which of them stand still for a long time
 //   - how many records a fetch returns, after which record a task yields, and when a worker commits
 //   - how much memory caches and sorters have
-//   - when an app drains or is deployed, if the options ask for that
+//   - when an app drains or is deployed, if the options ask for that, and for how long a rebuild runs beside it
 //   - in which order asynchronous calls return
 //   - when a process looks at the progress of the app, and how old that is when its tasks get it
 //
@@ -104,6 +104,8 @@ type Outcome struct {
 	Stores map[string]map[string][]byte
 	// Deployed is the manifest after the deploy of Options.Former, or nil.
 	Deployed *deploy.Manifest
+	// Rebuilt has the stores that this deploy has rebuilt.
+	Rebuilt []string
 	// Schedule describes the run in a sentence.
 	Schedule string
 }
@@ -156,6 +158,9 @@ func Run(p *plan.Physical, in Input, seed uint64, opts Options) (*Outcome, error
 func (w *World) readStores() {
 	w.Stores = map[string]map[string][]byte{}
 	for _, k := range w.workers {
+		if k.rebuilds {
+			continue
+		}
 		for _, t := range k.Tasks() {
 			for i, spec := range t.Sub.Stores {
 				if spec.Kind != state.KeyValue || t.Sub.RowFormats[spec.Name] == nil {

@@ -5,14 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/assign"
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
@@ -37,6 +34,8 @@ type World struct {
 	processes []*process
 	workers   []*Worker
 	err       error
+	// rebuild is the latest one, or nil. Its app isn't among apps.
+	rebuild *rebuild
 
 	// settling is set while nothing is slow and nothing goes wrong.
 	settling bool
@@ -57,9 +56,7 @@ type app struct {
 	id      string
 	plan    *plan.Physical
 	cluster *memcluster.Cluster
-	// manifest is the one that the app would have recorded.
-	manifest *deploy.Manifest
-	sources  []plan.Source
+	sources []plan.Source
 	// leader is the process that sends reports to others.
 	leader *process
 	// idleTime is the longest of its sources.
@@ -86,59 +83,32 @@ func NewWorld(p *plan.Physical, partitions map[string]int32, seed uint64, opts O
 		w.Topics[topic] = make([][]plan.Record, max(1, n))
 	}
 	for n, p := range slices.Concat([]*plan.Physical{p}, opts.Chain) {
-		a, err := w.newApp(AppID(n), p)
+		cluster, err := memcluster.Launch(withRegistry(p), AppID(n), w.Topics, func(string) int32 { return 1 })
 		if err != nil {
 			return nil, err
 		}
-		w.apps = append(w.apps, a)
-		w.addTopics(a)
+		w.apps = append(w.apps, w.newApp(cluster))
 	}
 	return w, nil
 }
 
-func (w *World) newApp(id string, p *plan.Physical) (*app, error) {
+func withRegistry(p *plan.Physical) *plan.Physical {
 	if p.Registry == nil {
-		p = p.Using(plan.Offline)
+		return p.Using(plan.Offline)
 	}
-	a := &app{id: id, plan: p, idleTime: progress.DefaultLimits.Idle}
-	sizes := map[string]int32{}
-	add := func(t plan.Topic) {
-		if name := t.FullName(id); !t.Internal || len(w.Topics[name]) > 0 {
-			sizes[name] = max(1, int32(len(w.Topics[name])))
-		}
-	}
-	for _, sub := range p.SubTopologies {
+	return p
+}
+
+func (w *World) newApp(cluster *memcluster.Cluster) *app {
+	a := &app{id: cluster.Manifest.App, plan: cluster.Plan(), cluster: cluster, idleTime: progress.DefaultLimits.Idle}
+	for _, sub := range a.plan.SubTopologies {
 		for _, s := range sub.Sources {
-			add(s.Topic)
 			a.sources = append(a.sources, s)
 			a.idleTime = max(a.idleTime, s.IdleTimeout, time.Duration(s.DisorderMS)*time.Millisecond)
 		}
-		for _, s := range sub.Sinks {
-			add(s.Topic)
-		}
 	}
-	for _, topic := range p.Globals {
-		add(plan.Topic{Name: topic})
-	}
-	layout, err := assign.NewLayout(p, id, sizes)
-	if err != nil {
-		return nil, err
-	}
-	maps.Copy(sizes, layout.Partitions)
-	a.cluster = memcluster.New(p, id, layout, sizes)
-	a.manifest = deploy.NewManifest(p, id, layout.Partitions)
-	return a, nil
-}
-
-// addTopics creates the topics of an app that are missing.
-func (w *World) addTopics(a *app) {
-	for topic, partitions := range a.cluster.Log {
-		if w.Topics[topic] == nil {
-			w.Topics[topic] = partitions
-		}
-	}
-	a.cluster.Log = w.Topics
 	w.idleTime = max(w.idleTime, a.idleTime)
+	return a
 }
 
 // Start starts the apps, with random numbers of processes and workers.

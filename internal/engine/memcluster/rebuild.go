@@ -1,0 +1,85 @@
+package memcluster
+
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/cut"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/engine/task"
+)
+
+// Rebuild ties a rebuild's cluster to the serving program's. All views of the rebuild's cluster share it.
+type Rebuild struct {
+	// Over must be set when the app adopts the rebuild. Its processes then keep the cuts that they have.
+	Over bool
+	// Written counts the records that the rebuild has committed.
+	Written int
+
+	own, serving *Cluster
+	steering     *cut.Rebuild
+}
+
+// follower is what one of a rebuild's processes knows about the cut.
+type follower struct {
+	// cut is nil until the first poll.
+	cut *task.Cut
+	// endedAtCut is set if the trackers' last snapshot ended at the cut.
+	endedAtCut bool
+}
+
+// StartRebuild returns the cluster for the rebuild's workers. The serving program can keep running.
+func (d *Deploy) StartRebuild() (*Cluster, error) {
+	app := plan.RebuildApp(d.App, d.Rebuild.ID)
+	p := cut.Plan(d.next.plan, d.App, d.Rebuild, d.next.layout.Partitions).Using(d.next.plan.Registry)
+	c, err := Launch(p, app, d.serving.Log, d.serving.newPartitions)
+	if err != nil {
+		return nil, err
+	}
+	c.Rebuild = &Rebuild{own: c, serving: d.serving, steering: cut.New(d.Running, p, app, c.limits.Idle)}
+	return c, nil
+}
+
+// Position compares the rebuild's commits with the serving program's.
+func (r *Rebuild) Position(now time.Time) *cut.Position {
+	topics, _ := r.steering.ServingTopics()
+	return r.steering.At(r.own.Snapshot(now), r.serving.snapshotOf(topics, now))
+}
+
+// Discard deletes the topics of a rebuild that has failed, and empties the outputs that it has written.
+func (r *Rebuild) Discard() {
+	c := r.own
+	_, written, _ := c.plan.Topics(c.app)
+	for _, topic := range written {
+		clear(c.Log[topic])
+	}
+	for _, topic := range c.Manifest.OwnTopics() {
+		delete(c.Log, topic)
+	}
+}
+
+// ReadCut is [Cluster.Poll] for a process that gets its progress from another one.
+func (c *Cluster) ReadCut(now time.Time) {
+	if c.Rebuild != nil && !c.Rebuild.Over {
+		c.follower.cut = c.Rebuild.Position(now).Cut
+	}
+}
+
+// followCut reads the cut, and returns a snapshot as the rebuild's trackers have to see it.
+func (c *Cluster) followCut(s *progress.Snapshot, now time.Time) *progress.Snapshot {
+	if c.Rebuild.Over {
+		return s
+	}
+	position := c.Rebuild.Position(now)
+	endsAtCut := position.Cut.Drained
+	if endsAtCut && !c.follower.endedAtCut { // the proofs in progress are about records up to the real ends
+		for _, tracker := range c.trackers {
+			tracker.Fail()
+		}
+	}
+	c.follower = follower{cut: position.Cut, endedAtCut: endsAtCut}
+	if endsAtCut {
+		return position.EndAtCut(s)
+	}
+	return s
+}

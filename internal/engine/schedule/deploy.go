@@ -1,0 +1,129 @@
+package schedule
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/memcluster"
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// ErrDeployRefused is wrapped by the error of a run in which an app would not have started with its new plan.
+var ErrDeployRefused = errors.New("the deploy is refused")
+
+// maxCutover is how long a rebuild may take once nothing slows it down. It is less than the idle time, because the app's
+// output is paused meanwhile.
+const maxCutover = 10 * time.Second
+
+// rebuild is an app that recomputes some of the first app's stores.
+type rebuild struct {
+	*memcluster.Rebuild
+	id  string
+	app *app
+	// isFinal is set once the serving program has stopped for good.
+	isFinal bool
+	// isComplete is set from the first commit at which the app could have adopted the rebuild. writtenThen is the value
+	// of Written at that commit.
+	isComplete  bool
+	writtenThen int
+}
+
+// Deploy replaces the plan of the first app. If necessary, it drains the app and runs a rebuild first.
+func (w *World) Deploy(p *plan.Physical) {
+	old := w.apps[0]
+	w.stopApp(old)
+	d := w.compare(p)
+	if w.err == nil && d.NeedsDrain {
+		w.startWithRandomWorkers(old)
+		w.drain()
+		w.stopApp(old)
+		d = w.compare(p)
+	}
+	if w.err == nil {
+		w.refuse(d.Refusal())
+	}
+	if w.err != nil {
+		return
+	}
+	w.useRebuild(d)
+	if w.rebuild != nil {
+		w.completeRebuild()
+		w.Rebuilt = d.Rebuild.Stores
+	}
+	if w.err == nil {
+		w.apps[0] = w.newApp(d.Adopt())
+		w.Deployed = d.Program
+		w.startWithRandomWorkers(w.apps[0])
+	}
+}
+
+// prepareDeploy starts the rebuild that a plan needs, if any, beside the running app.
+func (w *World) prepareDeploy(p *plan.Physical) {
+	d := w.compare(p)
+	if w.err == nil && (d.NeedsDrain || d.Class != deploy.Incompatible) {
+		w.useRebuild(d)
+	}
+}
+
+func (w *World) compare(p *plan.Physical) *memcluster.Deploy {
+	d, err := w.apps[0].cluster.Compare(withRegistry(p))
+	w.refuse(err)
+	return d
+}
+
+func (w *World) refuse(reason error) {
+	if reason != nil {
+		w.fail(fmt.Errorf("%w: %w", ErrDeployRefused, reason))
+	}
+}
+
+// useRebuild starts a deploy's rebuild unless it is running, and stops any other one.
+func (w *World) useRebuild(d *memcluster.Deploy) {
+	if w.rebuild != nil && (d.Rebuild == nil || d.Rebuild.ID != w.rebuild.id) {
+		w.stopApp(w.rebuild.app)
+		w.rebuild = nil
+	}
+	if w.rebuild != nil || d.Rebuild == nil {
+		return
+	}
+	cluster, err := d.StartRebuild()
+	if err != nil {
+		w.fail(err)
+		return
+	}
+	w.rebuild = &rebuild{Rebuild: cluster.Rebuild, id: d.Rebuild.ID, app: w.newApp(cluster)}
+	w.startWithRandomWorkers(w.rebuild.app)
+}
+
+// completeRebuild runs the rebuild until the app can adopt it. Its processes then keep running, as if they had missed that.
+func (w *World) completeRebuild() {
+	r := w.rebuild
+	r.isFinal = true
+	w.watchRebuild()
+	for rounds := w.random.IntN(100); rounds > 0 && !r.isComplete && w.err == nil; rounds-- {
+		w.Round()
+	}
+	for waited := time.Duration(0); !r.isComplete && w.err == nil; waited += time.Second {
+		if waited == maxCutover {
+			w.fail(fmt.Errorf("the rebuild has stalled at %+v", r.Position(w.now).Cut.Step))
+		}
+		w.Settle(0)
+		w.now = w.now.Add(time.Second / 2) // Settle has taken the other half
+	}
+	w.refuse(r.Position(w.now).CheckSeamless())
+	r.Over = true
+}
+
+// watchRebuild is called after each commit. It fails the run if a rebuild writes after it was complete.
+func (w *World) watchRebuild() {
+	switch r := w.rebuild; {
+	case r == nil || !r.isFinal:
+	case !r.isComplete:
+		r.isComplete = r.Position(w.now).Complete()
+		r.writtenThen = r.Written
+	case r.Written != r.writtenThen:
+		w.fail(errors.New("the rebuild has written a record after it was complete"))
+	}
+}
