@@ -9,12 +9,12 @@ import (
 )
 
 // runAtLeastOnce runs a program a second time, without transactions. It skips programs that have state.
-func (c Case) runAtLeastOnce(plans []*plan.Physical) error {
+func (c Case) runAtLeastOnce(former *plan.Physical, plans []*plan.Physical) error {
 	if slices.ContainsFunc(plans, needsTransactions) {
 		return nil
 	}
 	c.atLeastOnce = true
-	if err := c.run(plans); err != nil {
+	if err := c.run(former, plans); err != nil {
 		return fmt.Errorf("with at-least-once: %w", err)
 	}
 	return nil

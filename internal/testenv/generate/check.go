@@ -140,14 +140,28 @@ func (c Case) Check() (err error) {
 	if err := c.checkRefusals(); err != nil {
 		return err
 	}
-	if err := c.run(plans); err != nil {
+	var former *plan.Physical
+	if c.added() != nil {
+		before := c
+		before.Former = true
+		plans, err := before.plans()
+		if err != nil {
+			return fmt.Errorf("%w: the former program: %w", ErrRefused, err)
+		}
+		former = plans[0]
+	}
+	if err := c.run(former, plans); err != nil {
 		return err
 	}
-	return c.runAtLeastOnce(plans)
+	if err := c.runWithRebuild(plans[0]); err != nil {
+		return err
+	}
+	return c.runAtLeastOnce(former, plans)
 }
 
-// run runs the apps of the case under its schedule, and compares their output with the model.
-func (c Case) run(plans []*plan.Physical) error {
+// run runs the apps of the case under its schedule, and compares their output with the model. If former isn't nil, the
+// first app begins with that plan.
+func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 	in := schedule.Input{Partitions: map[string]int32{}, Records: map[string][][]plan.Record{}}
 	writes := c.Writes()
 	for id, s := range c.Program {
@@ -163,32 +177,23 @@ func (c Case) run(plans []*plan.Physical) error {
 		partitions[w.Partition] = append(partitions[w.Partition], w.Record)
 	}
 	writes = c.addCut(in, writes)
-	var former *plan.Physical
-	before := c
-	if c.added() != nil {
-		before.Former = true
-		plans, err := before.plans()
-		if err != nil {
-			return fmt.Errorf("%w: the former program: %w", ErrRefused, err)
-		}
-		former = plans[0]
-	}
+	addsSteps := c.added() != nil
 	out, err := schedule.Run(plans[0], in, c.Schedule, schedule.Options{
 		Chain: plans[1:], NoClock: true, Former: former, Drain: c.Drains, AtLeastOnce: c.atLeastOnce,
 		Pace: c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
 	})
-	if errors.Is(err, schedule.ErrDeployRefused) {
+	if errors.Is(err, schedule.ErrDeployRefused) && addsSteps {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	} else if err != nil {
 		return err
 	}
-	if former != nil && !keepsRanks(former, plans[0]) {
+	if addsSteps && !keepsRanks(former, plans[0]) {
 		return nil
 	}
 	counted := out.OutOfOrder+out.Closed+out.BehindPromise > 0
 	mayBeStuck := len(plans) > 1 && c.Pace == schedule.Live // a writer that has been quiet can get stuck
 	c.outOfOrder = counted && (c.mayCount() || mayBeStuck)
-	if c.outOfOrder && former != nil {
+	if c.outOfOrder && addsSteps {
 		return ErrCounted
 	}
 	c.Deployed = out.Deployed
@@ -203,7 +208,7 @@ func (c Case) run(plans []*plan.Physical) error {
 		return ErrCounted
 	}
 	// An added operator can find its inputs at different times, and a duplicate comes after its turn.
-	explained := c.outOfOrder || former != nil || c.atLeastOnce
+	explained := c.outOfOrder || addsSteps || c.atLeastOnce
 	if counted && !explained {
 		err = errors.Join(fmt.Errorf("%d records count as out of order and %d as behind a closed window, but no producer has paused", out.OutOfOrder, out.Closed), err)
 	}

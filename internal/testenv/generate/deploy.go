@@ -25,6 +25,7 @@ func (c *Case) addLife(seed uint64) {
 	}
 	c.Drains = random.IntN(4) == 0
 	if random.IntN(4) > 0 {
+		c.Raises = 1 + random.Uint64N(1000)
 		return
 	}
 	for id, s := range c.Program {
@@ -142,6 +143,11 @@ func (c Case) expected(to int, emitted []model.Record, certain certainty, deploy
 		began, added := deployed.Deployment().Began[s.Name]
 		if w := c.Program[from].Windows; w.Kind == model.Session {
 			began += w.Size
+		}
+		if s.Rebuild != "" && certain == laterWindows && s.Operator == stepName(from) {
+			for _, r := range emitted { // the rebuild may have closed this window before the output began
+				optional[model.Name(r.Key, r.Window)] = r.Window.End <= reached
+			}
 		}
 		if added && certain == laterWindows && s.Operator == stepName(from) && s.Windows != nil {
 			for _, r := range emitted { // such a window exists because of a record just before it, which the operator may not have got

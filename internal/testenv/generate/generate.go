@@ -32,6 +32,8 @@ type Case struct {
 	Life
 	// Drains is set if the app drains once in that run.
 	Drains bool
+	// Raises, unless it is 0, adds a second run in which a deploy raises versions. It is the seed that picks the steps.
+	Raises uint64
 
 	// forgotten is a Repartition that Build leaves out, or 0.
 	forgotten int
