@@ -549,3 +549,30 @@ func TestMigrationFillsInAFieldIfATableCannotBeRebuilt(t *testing.T) {
 	r.run(lookingUp[after](r, customers, "customers", addCity))
 	r.expect(r.rows, "k={Ann unknown}")
 }
+
+func TestFunctionMovesAcrossATable(t *testing.T) {
+	r := newRebuilding(t)
+	exclaim := func(v string) string { return v + "!" }
+	r.produce(r.in, row("k", "a", 1))
+	r.run(planOf(t, func(from func(string) texts) { from(r.in).MapValues(exclaim).ToTable("table").To(textTopic(r.rows)) }))
+	r.run(planOf(t, func(from func(string) texts) { from(r.in).ToTable("table").MapValues(exclaim).To(textTopic(r.rows)) }))
+	if got := slices.Compact(r.written(r.rows)); !slices.Equal(got, []string{"k=a!"}) {
+		t.Errorf("the output has received %q", got)
+	}
+}
+
+func TestCorrectionsPassSuppress(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(version int, f func(string) string) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).MapValues(f, topology.Version(version)).ToTable("table").
+				Suppress("calm", topology.UntilTimeLimit(time.Minute)).To(textTopic(r.rows))
+		})
+	}
+	r.produce(r.in, row("emitted", "a", 1), row("waiting", "b", 1000))
+	r.run(program(1, strings.ToLower))
+	r.expect(r.rows, "emitted=a")
+	r.produce(r.in, row("last", "c", 2000))
+	r.run(program(2, strings.ToUpper))
+	r.expect(r.rows, "emitted=A waiting=B")
+}

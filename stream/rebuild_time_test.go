@@ -254,3 +254,46 @@ func TestRebuildOfASortedInput(t *testing.T) {
 	r.finish(next)
 	r.awaitRows(r.rows, map[string]string{"k": "ABCDE"})
 }
+
+// The first app's hourly sums were twice too high, and the second app adds them up.
+func TestFixReachesADownstreamApp(t *testing.T) {
+	r := newRebuilding(t)
+	runTotal := func(input string, version topology.VersionOption) {
+		total := planOf(t, func(from func(string) texts) {
+			from(input).GroupBy("all", everything).Reduce("total", func(a, b string) string { return a + "+" + b }, version).To(textTopic(r.rows))
+		})
+		r.finish(r.start(total, func(cfg *stream.Config) { cfg.AppID = r.prefix + "downstream" }))
+	}
+	r.eachMinute(0, 130)
+	r.run(r.summing(hourly, 2, topology.Version(1)))
+	runTotal(r.events, topology.Version(1))
+	runTotal(r.events, topology.Version(2))
+	r.awaitRows(r.rows, map[string]string{"all": "120+120"})
+
+	corrected := r.topic("corrected", 1)
+	r.eachMinute(130, 190)
+	r.run(planOf(t, func(from func(string) texts) {
+		byStart(from(r.in).GroupBy("all", everything).Window(hourly).Count("sums", topology.OnWindowClose())).
+			To(textTopic(corrected), topology.WithHistory())
+	}))
+	runTotal(corrected, topology.Version(3).FromNow())
+	r.awaitRows(r.rows, map[string]string{"all": "60+60+60"})
+}
+
+func TestLookupsInACompactedTableAreNotReplayed(t *testing.T) {
+	r := newRebuilding(t)
+	customers := r.topicWith("customers", 2, map[string]string{"cleanup.policy": "compact"})
+	program := func(version topology.VersionOption) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			known := from(r.in).JoinTable(from(customers).ToTable("customers"), concatenate)
+			byStart(known.GroupByKey().Window(hourly).Count("hours", topology.OnWindowClose(), version)).To(textTopic(r.events))
+		})
+	}
+	r.produce(customers, row("k", "Oslo", minute(0)))
+	r.produce(r.in, row("k", "order", minute(1)), row("k", "order", minute(61)))
+	r.run(program(topology.Version(1)))
+	r.refusal(program(topology.Version(2)), "is compacted")
+	r.produce(r.in, row("k", "order", minute(62)), row("k", "order", minute(121)))
+	r.run(program(topology.Version(2).FromRetained()))
+	r.expect(r.events, "00:00=1 01:00=2")
+}

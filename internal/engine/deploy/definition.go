@@ -46,6 +46,10 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 		changes.add(Incompatible, now.Operator, "", "the state or the Version of its entity has changed", "")
 	}
 	changes.inputs(was, now)
+	if c.hasCrossedTable(was, now) {
+		changes.add(Incompatible, now.Operator, "", "a function seems to have moved across it",
+			"if you removed one function and added an unrelated one, deploy these changes one after the other")
+	}
 	if topic := c.repartitionedInput(was); topic != "" {
 		changes.add(Incompatible, now.Operator, "", "PartitionedBy moves the keys of topic "+topic+" to other partitions", "")
 	}
@@ -118,6 +122,37 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 			c.add(Safe, now.Operator, "", from, "")
 		}
 	}
+}
+
+// hasCrossedTable reports whether a table has lost functions on one side and gained some on the other. If a conversion
+// to cents moves from before ToTable to after it, the stored rows would be converted twice.
+func (c *comparison) hasCrossedTable(was, now *ManifestStore) bool {
+	before := find(c.old.Operators, was.Operator)
+	after := find(c.new.Operators, now.Operator)
+	if before == nil || after.Past != prop.LatestRow || after.CopyOf != "" {
+		return false
+	}
+	upstreamBefore, downstreamBefore := c.old.functionsAround(before)
+	upstream, downstream := c.new.functionsAround(after)
+	movedDown := upstream < upstreamBefore && downstream > downstreamBefore
+	movedUp := upstream > upstreamBefore && downstream < downstreamBefore
+	return movedDown || movedUp
+}
+
+// functionsAround counts the functions that records pass before a table stores them, and those that the stored rows pass.
+func (m *Manifest) functionsAround(table *ManifestOperator) (upstream, downstream int) {
+	for _, o := range m.walk(table.senders(), (*ManifestOperator).senders) {
+		if o.isFunction() {
+			upstream++
+		}
+	}
+	keepsTable := func(o *ManifestOperator) bool { return o.isFunction() && o.passesRows() && o.Emits != prop.Updates }
+	for _, o := range m.reached(table.Name, func(o *ManifestOperator) bool { return o != table && !keepsTable(o) }) {
+		if keepsTable(o) {
+			downstream++
+		}
+	}
+	return upstream, downstream
 }
 
 // repartitionedInput returns an input whose producers have chosen the partitions of a store's rows, and whose keys the

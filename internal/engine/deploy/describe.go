@@ -69,9 +69,13 @@ func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
 func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 	now := find(c.new.Stores, o.Store)
 	var records int64
+	var compacted []string
 	for _, from := range c.new.walk([]string{o.Name}, c.new.dependencies) {
 		if from.Role == prop.Source {
 			records += c.history.Records[from.Topic]
+			if c.history.Losses[from.Topic].Compacted {
+				compacted = append(compacted, from.Topic)
+			}
 		}
 	}
 	cost := fmt.Sprintf("reads %d records", records)
@@ -83,6 +87,9 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 	}
 	if len(c.choosers(o, plan.FromRetained)) > 0 {
 		cost += ", without those that are no longer retained"
+	}
+	if compacted != nil {
+		cost += "; if the app lags on the compacted " + listOf("topic", compacted) + ", rows with an unread update can be missing until it catches up"
 	}
 	d.Why = clauses(d.Why, cost, c.effects(o))
 	c.addForStore(Rebuilt, now, "rebuilt: "+d.Why, "")
