@@ -146,17 +146,7 @@ type Config struct {
 	// address may be wrong. A running app waits without a limit. Default: 1 minute.
 	StartTimeout time.Duration
 
-	// AcceptIncompatiblePlan starts the app even if its plan would misread or lose data that an earlier plan
-	// left in the cluster. Otherwise Run fails with a [PlanError]. The app logs the differences. It never
-	// starts if an internal topic has the wrong number of partitions, or if a new input's keys are in the wrong
-	// partitions: declare that with [topology.PartitionedBy].
-	AcceptIncompatiblePlan bool
-
-	// DropFields names fields of stored values that this program lacks, and whose contents may be lost, such as "Cups" or
-	// "address.city". That is needed to roll back a deploy which has added them. The error of the refused start names them.
-	DropFields []string
-
-	// Drain prepares the deploy of a topology that removes an operator in which records wait. The app finishes the records in its
+	// Drain prepares the deploy of a changed topology, which needs nothing to be in flight. The app finishes the records in its
 	// repartition topics, asynchronous calls and sinks, and then Run returns nil. It reads only as much input as these need for their
 	// order, so the results are the same as without a drain. It does not wait for timers and windows. Stop all other processes of
 	// the app first. You need Drain only if the last process has crashed, or has given up its own drain, see [App.Run].

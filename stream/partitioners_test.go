@@ -90,8 +90,7 @@ func TestJoinOfOtherPartitionersDoesNotBegin(t *testing.T) {
 			t.Errorf("%s with %s: %v", test.orders, test.customers, compared)
 		}
 	}
-	override := func(cfg *stream.Config) { cfg.AcceptIncompatiblePlan = true }
-	err := c.start(ordersOf(t, topics["sarama"], topics["kafka"], out), override).wait()
+	err := c.start(ordersOf(t, topics["sarama"], topics["kafka"], out), nil).wait()
 	if _, refused := errors.AsType[*stream.PlanError](err); !refused || !strings.Contains(err.Error(), "PartitionedBy(topology.SaramaHash)") {
 		t.Errorf("the start returns %v", err)
 	}

@@ -149,8 +149,8 @@ func (a *App) clusterWentBack(p client.Partition, seen, end int64) {
 func (a *App) newTopics(c *client.Client, snapshots *poller.Poller) *topics.Manager {
 	return topics.New(topics.Config{
 		App: a.cfg.AppID, Plan: a.plan, Client: c, Poller: snapshots, Monitor: a.monitor, Follower: a.follower,
-		Now: a.cfg.tuning.Now, ReplicationFactor: a.cfg.ReplicationFactor, AcceptIncompatiblePlan: a.cfg.AcceptIncompatiblePlan, Drain: a.cfg.Drain,
-		DropFields: a.cfg.DropFields, StateDir: a.cfg.StateDir, AcceptLostRecords: a.cfg.AcceptLostRecords,
+		Now: a.cfg.tuning.Now, ReplicationFactor: a.cfg.ReplicationFactor, Drain: a.cfg.Drain,
+		StateDir: a.cfg.StateDir, AcceptLostRecords: a.cfg.AcceptLostRecords,
 	})
 }
 

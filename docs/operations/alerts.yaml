@@ -53,14 +53,6 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Records wait in partitions of topic {{ $labels.subject }} and are not processed"
           description: "`leat app describe` says for what they wait. If it is an open transaction, stop its producer or end it with `leat txn abort`."
-      - alert: LeatOwnerlessTasks
-        expr: max by (app, subject) (leat_stream_problem{kind="ownerless-tasks"})
-        for: 2m
-        labels:
-          severity: critical
-        annotations:
-          summary: "App {{ $labels.app }}: No process can run tasks, because a later program has added fields to their stores"
-          description: "Start a process of that program again. To roll back without these fields, start the former one with `--drop-fields`; `--plan` names them."
       - alert: LeatStuckSink
         expr: max by (app, subject) (leat_stream_problem{kind="stuck-sink"})
         for: 2m

@@ -48,7 +48,6 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 		compared, err = topics.New(topics.Config{
 			App: cfg.AppID, Plan: redrive.WithSources(physical, cfg.AppID), Client: c, Monitor: m, Now: time.Now,
 			ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1),
-			DropFields:        cfg.DropFields,
 			AcceptLostRecords: cfg.AcceptLostRecords,
 		}).Compare(ctx)
 	}

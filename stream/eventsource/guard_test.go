@@ -144,14 +144,6 @@ func TestRollbackWorksUntilSomethingNewIsRecorded(t *testing.T) {
 	c.expectRefusal(plainWallets(), `field "Note" was removed or renamed`)
 	c.use(plainWallets(eventsource.Version(2)).Removed[Paid]("Note"), 3)
 	c.expectRefusal(plainWallets(), `field "Note" is no longer declared as removed`)
-
-	c.config.AcceptIncompatiblePlan = true
-	client, _ = c.start(plainWallets(eventsource.Version(3)))
-	if _, err := client.Send(c.ctx, "w", Paid{1}); !errors.Is(err, eventsource.ErrNotUnderstood) {
-		t.Errorf("the key with the field has the error %v", err)
-	}
-	_, err := client.Send(c.ctx, "other", Paid{1})
-	c.must(err)
 }
 
 func TestProgramThatWouldMisreadATimeoutOrACallDoesNotStart(t *testing.T) {

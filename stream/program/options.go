@@ -26,8 +26,7 @@ type options struct {
 	query                             stream.QueryPort
 	reset, createTopics, untilEnd     bool
 	finished                          bool // the program has reached the end of its input
-	yes, drain, acceptPlan            bool
-	dropFields                        []string
+	yes, drain                        bool
 	acceptLost, retire                bool
 	save, restore                     string // directories of savepoints
 	events                            eventFile
@@ -127,12 +126,7 @@ func (o *options) register(f *flag.FlagSet, console string) {
 		}
 		return nil
 	})
-	f.BoolVar(&o.drain, "drain", false, "finish the records that wait in the app, with only the input that they need, and end; a topology that removes their operators can then start")
-	f.BoolVar(&o.acceptPlan, "accept-incompatible-plan", false, "start even if the topology misreads or loses what the app has left in the cluster (Config.AcceptIncompatiblePlan)")
-	f.Func("drop-fields", "give up the contents of the stored `FIELD,...` that this program lacks, as in a rollback (Config.DropFields)", func(value string) error {
-		o.dropFields = append(o.dropFields, strings.Split(value, ",")...)
-		return nil
-	})
+	f.BoolVar(&o.drain, "drain", false, "finish the records that wait in the app, with only the input that they need, and end; a changed topology can then start")
 	f.BoolVar(&o.acceptLost, "accept-lost-records", false, "continue although the cluster has lost records that the app needs or has processed (Config.AcceptLostRecords)")
 	f.BoolVar(&o.untilEnd, "until-end", false, "process what is in the topics now, emit the windows that are still open, wait for the sinks, and end")
 	o.replay.register(f)

@@ -317,12 +317,10 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	if err := c.endLastSession(ctx); err != nil {
 		return err
 	}
-	r.Config.DropFields = slices.Concat(r.Config.DropFields, o.dropFields)
 	if o.plan != "" {
 		return showPlan(ctx, o.plan, built, r.Config, p.Stdout)
 	}
 	r.Config.Drain = r.Config.Drain || o.drain
-	r.Config.AcceptIncompatiblePlan = r.Config.AcceptIncompatiblePlan || o.acceptPlan
 	r.App, err = stream.New(built, r.Config)
 	if err != nil {
 		return err

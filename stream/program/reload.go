@@ -16,7 +16,7 @@ import (
 
 // Reload lets a program change its topology without ending, for example after an edit of a file. At each signal it calls load. It then
 // stops the app and its parts, and starts the topology of the loaded program and its parts of [Go] and [Serve]. The name, the options, the
-// configuration, the broker and the ports stay. Options that allow a loss, such as --accept-incompatible-plan, apply only to the first app.
+// configuration, the broker and the ports stay. Options that allow a loss, such as --accept-lost-records, apply only to the first app.
 //
 // If load fails, or the new app fails before it has run or cannot use the state, the former topology continues. The log then has the
 // error, and the metric leat_program_last_reload_successful is 0. So a part must be able to run again, and must unregister its metrics.

@@ -30,8 +30,6 @@ type Member struct {
 	Process string
 	// Liveness is where other processes can watch it. It is zero if they cannot.
 	Liveness Endpoint
-	// Generation is that of its program, see Goal.Fields.
-	Generation int64
 	// Version is only for people.
 	Version Version
 }

@@ -21,18 +21,6 @@ type Goal struct {
 	// Standbys is how many warm copies there are to be of each task that has state, besides
 	// the stores of the task itself; fewer when there are not as many members.
 	Standbys int
-	// Fields has the [checkpoint.Deployed.Fields] of tasks. A member of an earlier generation would erase fields in their stores.
-	Fields map[plan.TaskID]int64
-}
-
-// ownerless returns the number of tasks that none of the members may run.
-func (g *Goal) ownerless(members []Member) (n int) {
-	for _, fields := range g.Fields {
-		if !slices.ContainsFunc(members, func(m Member) bool { return m.Generation >= fields }) {
-			n++
-		}
-	}
-	return n
 }
 
 // Cooperative assigns tasks and standbys in the spirit of KIP-441, in the steps of
@@ -51,43 +39,10 @@ func Cooperative(goal Goal, members []Member) (shares []Share, moving int) {
 	}
 	a := newAssignment(goal, members)
 	a.balance()
-	a.keepFields()
 	a.waitForState()
 	moving = a.withhold()
 	a.placeStandbys()
 	return a.shares(), moving
-}
-
-// mayRun reports whether the program of a member knows all fields in the stores of a task.
-func (a *assignment) mayRun(m *load, t plan.TaskID) bool { return m.Generation >= a.goal.Fields[t] }
-
-// keepFields takes each task away from a member that may not run it. The task stays with its current owner if the owner
-// may run it, and otherwise goes to the least busy member that may.
-func (a *assignment) keepFields() {
-	for _, m := range a.members {
-		m.tasks = slices.DeleteFunc(m.tasks, func(t plan.TaskID) bool {
-			if a.mayRun(m, t) {
-				return false
-			}
-			var best *load
-			for _, other := range a.members {
-				if !a.mayRun(other, t) {
-					continue
-				}
-				if other == a.owner[t] {
-					best = other
-					break
-				}
-				if best == nil || len(other.tasks)*best.Capacity < len(best.tasks)*other.Capacity {
-					best = other
-				}
-			}
-			if best != nil {
-				best.tasks = append(best.tasks, t)
-			}
-			return true
-		})
-	}
 }
 
 // stateful says whether a task has state to restore.
@@ -141,12 +96,12 @@ func (a *assignment) waitForState() {
 // warmest returns the member that a task runs on while it waits for its own: its owner
 // when that has caught up, or who has least to restore; nil when nobody has caught up.
 func (a *assignment) warmest(t plan.TaskID) *load {
-	if o := a.owner[t]; o != nil && a.caughtUp(o, t) && a.mayRun(o, t) {
+	if o := a.owner[t]; o != nil && a.caughtUp(o, t) {
 		return o
 	}
 	var best *load
 	for _, m := range a.members {
-		if !a.caughtUp(m, t) || !a.mayRun(m, t) {
+		if !a.caughtUp(m, t) {
 			continue
 		}
 		if best == nil {

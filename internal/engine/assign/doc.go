@@ -19,8 +19,7 @@
 //
 //  1. Balance. Each member gets a number of tasks in proportion to its capacity. It keeps the tasks that it runs up to that
 //     number. The other tasks go to members with room, preferably to one that has their state, and otherwise so that each
-//     sub-topology is spread. This is where the tasks should be in the end. But a task whose stores have fields that its member would erase
-//     goes to a member of a later program, or to none (Goal.Fields).
+//     sub-topology is spread. This is where the tasks should be in the end.
 //  2. Wait for state. If the member of a task lags by more than Goal.AcceptableLag and another one does not, the task runs on
 //     that other one for now. The intended member gets a warm-up: a standby that is meant to become the task. Goal.WarmUps limits
 //     their number, because restoring loads the brokers. If no member has the state, there is nothing to wait for.
@@ -62,8 +61,8 @@
 //
 // The members and the leader exchange bytes. Integers are unsigned varints.
 //
-//	joining:   version | capacity | asked | generation | n | n × task | s | s × task | m | m × { task, restored } | address | process | liveness
-//	assigned:  version | copy of | gives up (0, 1) | ownerless | n | n × task | s | s × { task, warm-up (0, 1) } | m | m × { address, n | n × task, s | s × task } | p | p × peer
+//	joining:   version | capacity | asked | n | n × task | s | s × task | m | m × { task, restored } | address | process | liveness
+//	assigned:  version | copy of | gives up (0, 1) | n | n × task | s | s × { task, warm-up (0, 1) } | m | m × { address, n | n × task, s | s × task } | p | p × peer
 //	peer:      member | process | workers | liveness
 //	liveness:  address | token
 //	task:      sub-topology | partition

@@ -10,7 +10,7 @@ import (
 )
 
 // version is the first byte of every message. Messages of other versions are refused.
-const version = 7
+const version = 8
 
 // The group protocol of stream apps has the name of the assignor and the version of its messages.
 const (
@@ -25,7 +25,7 @@ var ErrMessage = errors.New("assign: message is not valid")
 func AppendMember(dst []byte, m Member) []byte {
 	dst = append(dst, version)
 	dst = binary.AppendUvarint(dst, uint64(max(1, m.Capacity)))
-	dst = binary.AppendUvarint(binary.AppendUvarint(dst, m.Asked), uint64(m.Generation))
+	dst = binary.AppendUvarint(dst, m.Asked)
 	dst = appendTasks(appendTasks(dst, m.Owned), m.Standbys)
 	dst = binary.AppendUvarint(dst, uint64(len(m.Restored)))
 	for _, r := range m.Restored {
@@ -43,7 +43,6 @@ func DecodeMember(b []byte) (Member, error) {
 	var m Member
 	m.Capacity = int(d.uvarint(math.MaxInt16))
 	m.Asked = d.uvarint(math.MaxUint64)
-	m.Generation = int64(d.uvarint(math.MaxInt64))
 	m.Owned = d.tasks()
 	m.Standbys = d.tasks()
 	n := d.count()
@@ -71,14 +70,12 @@ type Told struct {
 	Owners []Owner
 	// Peers are the members that can be watched, which may include this one.
 	Peers []Peer
-	// Ownerless is the number of tasks that no member may run, see Goal.Fields. Only one member gets this number.
-	Ownerless int
 }
 
 // AppendTold appends what the leader tells a member.
 func AppendTold(dst []byte, told Told) []byte {
 	dst = appendAddress(append(dst, version), told.CopyOf)
-	dst = appendTasks(binary.AppendUvarint(appendFlag(dst, told.GivesUp), uint64(told.Ownerless)), told.Tasks)
+	dst = appendTasks(appendFlag(dst, told.GivesUp), told.Tasks)
 	dst = binary.AppendUvarint(dst, uint64(len(told.Standbys)))
 	for _, s := range told.Standbys {
 		dst = appendFlag(appendTask(dst, s.Task), s.WarmUp)
@@ -105,7 +102,6 @@ func DecodeTold(b []byte) (Told, error) {
 	d.version()
 	told.CopyOf = d.address()
 	told.GivesUp = d.uvarint(1) == 1
-	told.Ownerless = int(d.uvarint(math.MaxInt32))
 	told.Tasks = d.tasks()
 	for range d.count() {
 		s := Standby{Task: d.task()}

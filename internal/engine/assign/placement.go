@@ -22,9 +22,6 @@ func Lead(goal Goal, members []Member) (told map[string]Told, moving int) {
 		if copies[s.Member] {
 			t.CopyOf = members[slices.IndexFunc(members, func(m Member) bool { return m.ID == s.Member })].Process
 		}
-		if len(told) == 0 {
-			t.Ownerless = goal.ownerless(members)
-		}
 		told[s.Member] = t
 	}
 	return told, moving

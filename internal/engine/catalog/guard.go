@@ -79,8 +79,8 @@ func (g *Guard) Check(ctx context.Context) ([]deploy.Difference, error) {
 }
 
 // Claim is Check that makes the app the writer, and records its types. Call it while the process is a member of its group, and after the
-// topic of the catalog was created. If it returns differences, it has changed nothing. With accept it returns none.
-func (g *Guard) Claim(ctx context.Context, accept bool) ([]deploy.Difference, error) {
+// topic of the catalog was created. If it returns differences, it has changed nothing.
+func (g *Guard) Claim(ctx context.Context) ([]deploy.Difference, error) {
 	for lost := false; ; lost = true {
 		last, err := read(ctx, g.Client, g.Entity.Name, func(Entry) {})
 		if err == nil {
@@ -94,7 +94,7 @@ func (g *Guard) Claim(ctx context.Context, accept bool) ([]deploy.Difference, er
 			return nil, err
 		}
 		program, found, err := g.Succeed(ctx, last, members <= 1)
-		if err != nil || (len(found) > 0 && !accept) {
+		if err != nil || len(found) > 0 {
 			return found, err
 		}
 		if lost && last.App == g.App && samePrograms(last.Program, program) { // another process of the app has written the same

@@ -44,7 +44,6 @@ const (
 	SplitKeys            = "split-keys"
 	MissedDeletions      = "missed-deletions"
 	RejectedCalls        = "rejected-calls"
-	OwnerlessTasks       = "ownerless-tasks"
 	StuckSink            = "stuck-sink"
 	PausedAfterFailures  = "paused-after-failures"
 	FailingRecords       = "failing-records"
@@ -97,8 +96,6 @@ var ProblemKinds = []ProblemKind{
 		"Check the system that it calls. The records wait, and the operator tries again by itself."},
 	{StuckInput, Critical, "Records wait in {count} of topic {subject} and are not processed", "partition",
 		"`leat app describe` says for what they wait. If it is an open transaction, stop its producer or end it with `leat txn abort`."},
-	{OwnerlessTasks, Critical, "No process can run {count}, because a later program has added fields to their stores", "task",
-		"Start a process of that program again. To roll back without these fields, start the former one with `--drop-fields`; `--plan` names them."},
 	{StuckSink, Critical, "Sink {subject} cannot write", "",
 		"Check the target of the sink. Its records wait, and it tries again by itself."},
 	{PausedAfterFailures, Critical, "Operator {subject} has paused {count} after too many failures in a row", "partition",

@@ -36,6 +36,8 @@ type File struct {
 	remotes     []remote
 	page, topic bool
 	files       string
+	// dropped has the names of removed servers whose waiting results may be lost.
+	dropped []string
 }
 
 // Load reads a file. Its error has a line for each mistake. getenv returns the values for ${NAME}.
@@ -208,6 +210,7 @@ var outputs = []string{string(rollup.Sum), string(rollup.Count), string(rollup.M
 func (f *File) readSend(r *reader, n node) {
 	s := r.section(n, fields{
 		"remote_write": r.each(func(n node) { f.readRemote(r, n) }),
+		"dropped":      r.each(func(n node) { f.dropped = append(f.dropped, r.name(n)) }),
 		"pass_through": func(n node) { f.receiver.Pass.Unselected = r.flag(n) },
 		"page":         func(n node) { f.page = r.flag(n) },
 		"topic":        func(n node) { f.topic = r.flag(n) },

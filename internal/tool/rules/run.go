@@ -70,6 +70,10 @@ func (f *File) topology(app string, rules []rollup.Rule) *topology.Topology {
 			passing.ToSink(to.passName(), metrics.Forward(to.url, to.options...), topology.OnError(topology.Skip()))
 		}
 	}
+	for _, name := range f.dropped {
+		t.Dropped(name)
+		t.Dropped(remote{name: name}.passName())
+	}
 	if f.page || f.topic {
 		results.To(f.results())
 	}

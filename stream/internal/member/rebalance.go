@@ -156,7 +156,7 @@ func (m *Member) userData() []byte {
 	}
 	m.cfg.Monitor.SetAssigned(false)
 	self := assign.Member{
-		Capacity: m.cfg.Workers, Address: m.parts.Address, Liveness: m.endpoint(), Generation: m.cfg.Topics.Deployment().Generation, Version: m.version(),
+		Capacity: m.cfg.Workers, Address: m.parts.Address, Liveness: m.endpoint(), Version: m.version(),
 	}
 	m.mu.Lock()
 	self.Process = m.process
@@ -220,7 +220,6 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	if err := m.settle(m.running, len(told.Tasks) > 0); err != nil {
 		return false, err
 	}
-	m.cfg.Monitor.SetOwnerless(told.Ownerless)
 	renamed, err := m.stopSharing(told.CopyOf)
 	if err != nil {
 		return false, err

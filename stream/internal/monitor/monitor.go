@@ -51,7 +51,6 @@ type Monitor struct {
 	incidents incidents
 	steady    steady
 	fatal     chan error
-	ownerless atomic.Int64 // see SetOwnerless
 
 	// listen is held during the calls of the user's listeners, so that they come one at a time and in order. It is taken
 	// before mu, which is not held during the calls. So a listener can ask for the state or the health.

@@ -213,15 +213,6 @@ func (m *Monitor) SetDeadLetters(topic string, p *status.Problem) {
 	}
 }
 
-// SetOwnerless sets the number of tasks that no process may run.
-func (m *Monitor) SetOwnerless(tasks int) {
-	if m.ownerless.Swap(int64(tasks)) != int64(tasks) && tasks > 0 {
-		p := status.Explain([]status.Problem{{Kind: status.OwnerlessTasks, Count: int64(tasks)}})[0]
-		m.Log.Error().Int("tasks", tasks).Str("do", p.Next).Msg("no process can run some tasks, because a later program has added fields to their stores")
-		m.Report(errors.New(p.Title))
-	}
-}
-
 // SetUnreadable replaces the partitions whose readers wait at a batch that cannot be read. The errors name the ways out.
 func (m *Monitor) SetUnreadable(partitions map[client.Partition]error) {
 	var problems []status.Problem
@@ -284,9 +275,6 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	symptoms := m.symptoms
 	crashes := m.crashes
 	m.mu.RUnlock()
-	if tasks := m.ownerless.Load(); tasks > 0 {
-		recent = append(recent, status.Problem{Kind: status.OwnerlessTasks, Count: tasks})
-	}
 	recent = append(recent, crashes.problems(now)...)
 	present := status.Explain(slices.Concat(symptoms, h.standstills(), unreadable, streaks, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
 	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.expects)))

@@ -23,11 +23,8 @@ func (m *Manager) checkEntities(ctx context.Context) error {
 		m.guards = append(m.guards, g)
 		found = append(found, differences...)
 	}
-	if len(found) > 0 && !m.cfg.AcceptIncompatiblePlan {
+	if len(found) > 0 {
 		return refusal(found)
-	}
-	for _, d := range found {
-		m.log.Warn().Str("operator", d.Operator).Str("do", d.Do).Msg("starting although some keys will not work: " + d.What)
 	}
 	return nil
 }
@@ -42,7 +39,7 @@ func (m *Manager) claimEntities(ctx context.Context) error {
 		return err
 	}
 	for _, g := range m.guards {
-		found, err := g.Claim(ctx, m.cfg.AcceptIncompatiblePlan && !m.hasRun)
+		found, err := g.Claim(ctx)
 		if err != nil {
 			return err
 		} else if len(found) > 0 {

@@ -213,10 +213,8 @@ func (m *Manager) judge(ctx context.Context, found [][]byte, commits deploy.Comm
 	}
 	old, err := plantopic.Latest(found)
 	if err != nil {
-		if !m.cfg.AcceptIncompatiblePlan {
-			return v, fmt.Errorf("the plan in topic %q: %w: set Config.AcceptIncompatiblePlan to start anyway", m.planTopic().Name, err)
-		}
-		m.log.Warn().Err(err).Msg("starting without a comparison: the plan that the app ran last cannot be read")
+		return v, fmt.Errorf("the plan in topic %q: %w; if another program has written that record, produce the app's last plan to the topic again, "+
+			"or start over with a new AppID", m.planTopic().Name, err)
 	}
 	if old == nil {
 		old, err = m.withoutPlan(ctx, commits, admitted, &v)

@@ -39,12 +39,11 @@ type Config struct {
 	// Follower is nil unless the app is a rebuild.
 	Follower *rebuild.Follower
 	// These are those of stream.Config.
-	Now                           func() time.Time
-	ReplicationFactor             int16
-	AcceptIncompatiblePlan, Drain bool
-	DropFields                    []string
-	StateDir                      string
-	AcceptLostRecords             bool
+	Now               func() time.Time
+	ReplicationFactor int16
+	Drain             bool
+	StateDir          string
+	AcceptLostRecords bool
 }
 
 // Manager knows the topics of an app. After Prepare it is safe for concurrent use. Its methods for tasks need Settle too.
@@ -71,10 +70,9 @@ type Manager struct {
 	// compile its methods again.
 	ready               chan struct{}
 	settled, deployment atomic.Value
-	// Only Prepare and Settle use these. structureAtStart is that of the recorded plan. hasRun is set once the process has got tasks.
-	structureAtStart uint64
-	hasRun           bool
-	guards           []*catalog.Guard
+	// Only Prepare and Settle use these. hasRun is set once the process has got tasks.
+	hasRun bool
+	guards []*catalog.Guard
 	// atStart is what Prepare has found.
 	atStart verdict
 	// restore is that of the plantopic.Mark. It does not change after the first Settle.
