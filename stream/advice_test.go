@@ -133,32 +133,31 @@ var remedies = map[string]func(a *advised){
 			return false
 		})
 		compared := must(admin.ComparePlan(a.t.Context(), program(0), a.appConfig()))(a.t)
-		a.says(errors.New(compared.String()), "whose grace has become shorter", "until the running processes have drained and stopped")
+		a.says(errors.New(compared.String()), "the grace changed", "!refuses to start")
 		app.stopped()
 		a.start(program(0), idle)
 		a.counts.reach(a.results, 3, "all")
 	},
-	"another name for other windows": func(a *advised) {
-		tumbling := func(size time.Duration, name string) *topology.Plan {
+	"a version for a lost index": func(a *advised) {
+		program := func(version int) *topology.Plan {
 			return planOf(a.t, func(from func(string) texts) {
-				from(a.in).GroupByKey().Window(topology.Tumbling(size)).Count(name).DropWindow().To(topology.NewTopic(a.out, serde.String, serde.Int64))
+				windows := from(a.in).GroupByKey().Window(topology.Hopping(30*time.Second, 10*time.Second))
+				windows.Count("n", topology.OnWindowClose(), topology.Version(version)).DropWindow().To(topology.NewTopic(a.out, serde.String, serde.Int64))
 			})
 		}
-		a.round(tumbling(time.Minute, "n"), 1).stopped()
-		a.says(a.start(tumbling(time.Hour, "n"), nil).wait(), "give the new store another name, or stop the app and delete topic "+a.prefix+"app-n-changelog")
-		// a new operator leaves out the window that has begun before it
-		a.counts = newCounts()
-		a.hour = 1
-		a.round(tumbling(time.Hour, "other"), 1).stopped()
-		a.deleted(a.prefix + "app-n-changelog")
-		a.counts = newCounts()
-		a.hour = 2
-		a.round(tumbling(time.Minute, "n"), 1)
+		app := a.start(program(1), nil)
+		a.produce(a.in, valueFrom(105, "k", ""), valueFrom(115, "k", ""))
+		a.counts.reach(a.results, 1, "k")
+		app.stopped()
+		a.deleted(a.prefix + "app-n-index-changelog")
+		a.says(a.start(program(1), nil).wait(), "raise the operator's topology.Version")
+		a.start(program(2), nil)
+		a.produce(a.in, valueFrom(116, "k", ""), valueFrom(125, "k", ""))
+		a.counts.reach(a.results, 3, "k")
 	},
 	"a rescale for added partitions": func(a *advised) {
 		p := a.counting(directly)
-		a.outgrow(a.round(p, 1), p, 4, "--rescale 4", "!AcceptIncompatiblePlan")
-		a.says(a.start(p, func(cfg *stream.Config) { cfg.AcceptIncompatiblePlan = true }).wait(), "--rescale 4")
+		a.outgrow(a.round(p, 1), p, 4, "--rescale 4")
 		must(a.rescale(p, 4))(a.t)
 		a.round(p, 2)
 	},
@@ -208,14 +207,17 @@ var remedies = map[string]func(a *advised){
 		a.reset()
 		a.round(program(3), 3)
 	},
-	"a reset for another partitioner": func(a *advised) {
+	"a new output for another partitioner": func(a *advised) {
 		a.round(a.counting(directly), 1).stopped()
-		top := topology.New()
-		top.From(textTopic(a.in), topology.PartitionedBy(topology.OtherHash)).GroupByKey().Count("n").To(topology.NewTopic(a.out, serde.String, serde.Int64))
-		p := build(a.t, top)
-		a.says(a.start(p, nil).wait(), "start the app over with `leat app reset")
-		a.reset()
-		a.round(p, 2)
+		program := func(out string) *topology.Plan {
+			top := topology.New()
+			top.From(textTopic(a.in), topology.PartitionedBy(topology.OtherHash)).GroupByKey().Count("n").To(topology.NewTopic(out, serde.String, serde.Int64))
+			return build(a.t, top)
+		}
+		a.refusal(program(a.out), "write the table to a new topic")
+		second := a.topic("second", 1)
+		a.results = a.reader(second)
+		a.round(program(second), 2)
 	},
 	"no partitions for an entity": func(a *advised) {
 		purses := eventsource.New[purse](a.prefix + "purses").
@@ -284,7 +286,7 @@ var remedies = map[string]func(a *advised){
 	},
 }
 
-// The tests of deploys, resets and recreated topics follow further advice: Formerly, Migrate, --drain, AcceptIncompatiblePlan, and
+// The tests of deploys, resets and recreated topics follow further advice: Formerly, Migrate, --drain, FromNow, Dropped, and
 // repeating an interrupted reset or rescale.
 func TestAdviceWorks(t *testing.T) {
 	t.Parallel()

@@ -1,10 +1,8 @@
 package stream_test
 
 import (
-	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,8 +10,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/status"
-	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -75,14 +71,14 @@ func TestAddOperatorsToARunningApp(t *testing.T) {
 	c.awaitRows(cities, map[string]string{"oslo": "3"})
 	c.produce(customers, row("ann", "rome", 30), row("bob", "rome", 70))
 	c.awaitRows(cities, map[string]string{"oslo": "1", "rome": "2"})
-	c.awaitRows(minutes, map[string]string{"bob60": "1"}) // the first minute had begun
+	c.awaitRows(minutes, map[string]string{"ann0": "2", "bob0": "1", "cy0": "1", "bob60": "1"})
 	app.reach(stream.Running)
-	lists(t, app.WindowedTable(moves).FetchAll(t.Context(), time.UnixMilli(0), time.UnixMilli(100_000)),
+	lists(t, app.WindowedTable(moves).FetchAll(t.Context(), time.UnixMilli(60_000), time.UnixMilli(100_000)),
 		func(e stream.Entry[topology.WindowedKey[string], int64]) string { return e.Key.Key }, "bob")
 	app.stopped()
 	c.drain(version(true))
 
-	for _, second := range []bool{false, true, false} { // the stores miss nothing, so they continue
+	for _, second := range []bool{false, true, false} {
 		app = c.start(version(second), nil)
 		app.reach(stream.Running)
 		app.stopped()
@@ -94,13 +90,11 @@ func TestAddOperatorsToARunningApp(t *testing.T) {
 	c.produce(customers, row("cy", "pisa", 80))
 	c.awaitRows(copies, map[string]string{"ann": "rome", "bob": "rome", "cy": "pisa"})
 	app.stopped()
-	c.deleteAdvised(c.refusal(version(true), "has missed the records"))
-	c.recreate(cities)
 	c.start(version(true), nil)
 	c.awaitRows(cities, map[string]string{"pisa": "1", "rome": "2"})
 }
 
-// A program that adds a field shares the tasks with the former one, which never gets back a task that would lose that field.
+// A program that adds a field never shares tasks with one that would erase it. A rollback needs no declaration.
 func TestAddedFieldIsNeverErased(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -111,48 +105,21 @@ func TestAddedFieldIsNeverErased(t *testing.T) {
 	)
 	v1 := totalsPlan(t, in, out, func(v former, _ string) former { return former{v.Sales + 1} })
 	v2 := totalsPlan(t, in, out, func(v current, _ string) current { return current{v.Sales + 1, v.Cups + 1} })
-	owned := func(app *running, n int) {
+	sell := func(want string) {
 		t.Helper()
-		await.True(t, fmt.Sprint("the process runs ", n, " tasks"), func() bool { return app.State() == stream.Running && len(app.Health().Tasks) == n })
-	}
-	sell := func(want int) {
-		t.Helper()
-		c.produce(in, keyed(0, 8)...)
-		got := map[string]bool{}
-		c.reader(out).until("the totals", func(r plan.Record) bool {
-			if strings.HasPrefix(string(r.Value), fmt.Sprint("{", want)) {
-				got[string(r.Key)] = true
-			}
-			return len(got) == 8
-		})
+		c.produce(in, keyed(0, 4)...)
+		c.awaitRows(out, map[string]string{"0": want, "1": want, "2": want, "3": want})
 	}
 	old := c.start(v1, nil)
-	sell(1)
-	canary := c.start(v2, nil)
-	owned(canary, 1)
-	canary.stopped()
-	owned(old, 2) // the canary has written nothing
-
-	canary = c.start(v2, nil)
-	owned(canary, 1)
-	sell(2)
-	canary.stopped()
-	await.True(t, "the app reports the task of the canary", func() bool {
-		return slices.ContainsFunc(old.Health().Problems, func(p stream.Problem) bool { return p.Kind == status.OwnerlessTasks && p.Count == 1 })
-	})
-	owned(old, 1)
-	restarted := c.start(v1, nil) // it is still needed for the other task
-	restarted.reach(stream.Running)
+	sell("{1}")
+	next := c.startWaiting(v2)
+	sell("{2}")
 	old.stopped()
-	owned(restarted, 1)
-	restarted.stopped()
-
-	err := c.start(v1, nil).wait()
-	if _, refused := errors.AsType[*stream.PlanError](err); !refused || !strings.Contains(err.Error(), "--drop-fields Cups") {
-		t.Fatalf("the rollback ended with %v", err)
-	}
-	owned(c.start(v1, func(cfg *stream.Config) { cfg.DropFields = []string{"Cups"} }), 2)
-	sell(3)
+	sell("{3 3}")
+	c.startWaiting(v1)
+	sell("{4 4}")
+	next.stopped()
+	sell("{5}")
 }
 
 func totalsPlan[V any](t *testing.T, in, out string, add func(V, string) V) *topology.Plan {
@@ -161,7 +128,7 @@ func totalsPlan[V any](t *testing.T, in, out string, add func(V, string) V) *top
 	})
 }
 
-// A store keeps its name and its types, but would stand for something else.
+// A store keeps its name and its types, but would stand for something else. It must not be kept.
 func TestStoreWithAnotherMeaning(t *testing.T) {
 	t.Parallel()
 	type program = func(from func(string) texts)
@@ -216,38 +183,38 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 	}
 	for _, test := range []struct {
 		before, after program
-		refusal       string
+		// want is the beginning of a line of --plan.
+		want string
 	}{
-		{join("orders", "payments"), join("payments", "orders"), "keep the order of the inputs"},
-		{count("by-city", "a"), count("by-city", "b"), "came from topic a, and now comes from topic b"},
-		{count("by-city", "a"), count("by-city", "a", "b"), ""},
-		{count("by-city", "a", "b"), count("by-city", "b"), ""},
-		{count("by-city", "a"), count("by-country", "a"), `has the keys of "by-city", and would get the keys of "by-country"`},
+		{join("orders", "payments"), join("payments", "orders"), "rebuild pairs its input 1 came from topic orders"},
+		{count("by-city", "a"), count("by-city", "b"), "refuse n"},
+		{count("by-city", "a"), count("by-city", "a", "b"), "keep n"},
+		{count("by-city", "a", "b"), count("by-city", "b"), "keep n"},
+		{count("by-city", "a"), count("by-country", "a"), `rebuild n it has the keys of "by-city", and would get the keys of "by-country"`},
 		{count("by-city", "a"), func(from func(string) texts) {
 			from("a").GroupBy("by-town", same, topology.Formerly("by-city")).Count("n")
-		}, ""},
-		{count("by-city", "a"), func(from func(string) texts) { from("a").GroupBy("by-city", same).Sum("n", length) }, "has the results of count"},
-		{count("by-city", "a"), count("by-country", "a"), `another name and add t.Dropped("n") to the topology,`},
+		}, "keep n"},
+		{count("by-city", "a"), func(from func(string) texts) { from("a").GroupBy("by-city", same).Sum("n", length) }, "rebuild n"},
 		{count("by-city", "a"), func(from func(string) texts) {
 			from("a").GroupBy("by-city", same).Sum("n", length, topology.Migrate(2, func(n int64) int64 { return n }))
-		}, ""},
-		{foreign(false), foreign(true), "changed from join-foreign to left-join-foreign"},
-		{count("by-city", "a"), delayed, "which would have delayed earlier records"},
-		{regroup(0), regroup(1), "had the rows of store a, and now has those of store b"},
-		{regroup(0), filtered("by-value", "n"), "delete topics app-by-value-changelog and app-n-changelog and app-by-value-repartition"},
-		{filtered("by-value", "n"), regroup(0), "had the rows of filter-table(a), and now has those of a"},
-		{regroup(0), filtered("by-value-2", "n-2"), ""},
-		{counted("a", "n"), counted("a", "m"), `t.Dropped("n")`},
-		{counted("a", "m", topology.Formerly("n")), counted("a", "m"), `give it Formerly("n"); otherwise add t.Dropped("n")`},
-		{counted("a", "n"), counted("b", "m"), ""},
-		{counted("a", "n"), windowed("m", time.Hour), ""},
-		{windowed("n", time.Hour), windowed("m", time.Hour), `t.Dropped("n")`},
-		{windowed("n", time.Hour), windowed("m", time.Minute), ""},
+		}, "migrate n"},
+		{foreign(false), foreign(true), "rebuild join the operator changed from join-foreign to left-join-foreign"},
+		{count("by-city", "a"), delayed, "refuse hours"},
+		{regroup(0), regroup(1), "start by-value its input had the rows of store a, and now has those of store b"},
+		{regroup(0), filtered("by-value", "n"), "rebuild n"},
+		{filtered("by-value", "n"), regroup(0), "rebuild by-value its input had the rows of filter-table(a), and now has those of a"},
+		{regroup(0), filtered("by-value-2", "n-2"), "start n-2 new; begins with the rows of store a"},
+		{counted("a", "n"), counted("a", "m"), "rebuild m"},
+		{counted("a", "m", topology.Formerly("n")), counted("a", "m"), "rebuild m"},
+		{counted("a", "n"), counted("b", "m"), "start m"},
+		{counted("a", "n"), windowed("m", time.Hour), "rebuild m"},
+		{windowed("n", time.Hour), windowed("m", time.Minute), "rebuild m"},
 	} {
 		manifest := func(p program) *deploy.Manifest { return deploy.NewManifest(plan.Open(planOf(t, p)), "app", nil) }
-		compared := deploy.NewComparison(manifest(test.before), manifest(test.after), nil)
-		if refused := compared.Class == deploy.Incompatible; refused != (test.refusal != "") || !strings.Contains(compared.String(), test.refusal) {
-			t.Errorf("want the refusal %q, but %v", test.refusal, compared)
+		compared := deploy.NewComparison(manifest(test.before), manifest(test.after), &deploy.History{})
+		text := strings.Join(strings.Fields(compared.String()), " ")
+		if refused := compared.Class == deploy.Incompatible; refused != strings.HasPrefix(test.want, "refuse") || !strings.Contains(text, test.want) {
+			t.Errorf("want %q, but %v", test.want, compared)
 		}
 	}
 }

@@ -1,17 +1,14 @@
 package stream_test
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 )
@@ -24,21 +21,6 @@ func (c *cluster) refusal(p *topology.Plan, want string) string {
 		c.t.Fatalf("the start has ended with %v, want a refusal with %q", err, want)
 	}
 	return err.Error()
-}
-
-var topicsToDelete = regexp.MustCompile(`delete topics? ([^,;]+), so that`)
-
-// deleteAdvised deletes the topics that a refusal names.
-func (c *cluster) deleteAdvised(refusal string) {
-	done := map[string]bool{}
-	for _, advice := range topicsToDelete.FindAllStringSubmatch(refusal, -1) {
-		for topic := range strings.SplitSeq(advice[1], " and ") {
-			if !done[topic] {
-				c.deleted(topic)
-			}
-			done[topic] = true
-		}
-	}
 }
 
 // cities is an app with a table of customers and one of cities, to which each version adds something.
@@ -92,17 +74,17 @@ func inRegions(customers, regions textTable, name string) textTable {
 	return customers.JoinForeign(name, regions, func(city string) string { return city }, func(_, region string) string { return region })
 }
 
-// Each of these deploys has to give the second topic the counts of all customers, if need be by following the advice of its refusal.
+// Each of these deploys has to give the second topic the counts of all customers.
 func TestDerivedStoresBeginTogether(t *testing.T) {
 	t.Parallel()
 	byCity := map[string]string{"oslo": "2", "rome": "1"}
 	byRegion := map[string]string{"north": "2", "south": "1"}
 	for name, test := range map[string]struct {
-		after           func(s *cities, customers, regions textTable)
-		delete, refusal string
-		want            map[string]string
+		after  func(s *cities, customers, regions textTable)
+		delete string
+		want   map[string]string
 	}{
-		"second aggregation of a group": {refusal: "a GroupBy of its own", want: byCity, after: func(s *cities, customers, _ textTable) {
+		"second aggregation of a group": {want: byCity, after: func(s *cities, customers, _ textTable) {
 			group := byValue(customers, "group")
 			countTo(group, "n", s.out)
 			countTo(group, "m", s.second)
@@ -111,21 +93,21 @@ func TestDerivedStoresBeginTogether(t *testing.T) {
 			countTo(byValue(customers, "group"), "n", s.out)
 			countTo(byValue(customers, "other"), "m", s.second)
 		}},
-		"new names and the same output": {refusal: "its output had the rows of map-table(n)", want: byCity, after: func(s *cities, customers, _ textTable) {
+		"new names and the same output": {want: byCity, after: func(s *cities, customers, _ textTable) {
 			counts := byValue(customers, "other").Count("m").MapValues(func(n int64) string { return fmt.Sprint(n) })
 			counts.To(textTopic(s.out))
 			counts.To(textTopic(s.second))
 		}},
-		"deleted counts": {delete: "n", refusal: "would not fit together", want: byCity, after: func(s *cities, customers, _ textTable) {
+		"deleted counts": {delete: "n", want: byCity, after: func(s *cities, customers, _ textTable) {
 			countTo(byValue(customers, "group"), "n", s.second)
 		}},
-		"deleted group": {delete: "group", refusal: "would not fit together", want: byCity, after: func(s *cities, customers, _ textTable) {
+		"deleted group": {delete: "group", want: byCity, after: func(s *cities, customers, _ textTable) {
 			countTo(byValue(customers, "group"), "n", s.second)
 		}},
-		"join in front": {refusal: "had the rows of store customers", want: byRegion, after: func(s *cities, customers, regions textTable) {
+		"join in front": {want: byRegion, after: func(s *cities, customers, regions textTable) {
 			countTo(byValue(inRegions(customers, regions, "join"), "group"), "n", s.second)
 		}},
-		"filter in front": {refusal: "now has those of filter-table(customers)", want: map[string]string{"rome": "1"}, after: func(s *cities, customers, _ textTable) {
+		"filter in front": {want: map[string]string{"rome": "1"}, after: func(s *cities, customers, _ textTable) {
 			countTo(byValue(customers.Filter(func(city string) bool { return city == "rome" }), "group"), "n", s.second)
 		}},
 	} {
@@ -137,10 +119,6 @@ func TestDerivedStoresBeginTogether(t *testing.T) {
 				s.deleted(s.prefix + "app-" + test.delete + "-changelog")
 			}
 			next := s.version(func(customers, regions textTable) { test.after(s, customers, regions) })
-			if test.refusal != "" {
-				s.deleteAdvised(s.refusal(next, test.refusal))
-				s.recreate(s.out)
-			}
 			s.runUntil(next, s.second, test.want)
 		})
 	}
@@ -185,23 +163,12 @@ func TestJoinInputAndOutputComeBack(t *testing.T) {
 	s.produce(s.regions, row("oslo", "far", 5), plan.Record{Timestamp: 6000, Key: []byte("rome")})
 	s.runUntil(without, s.second, map[string]string{"oslo": "far"})
 
-	s.deleteAdvised(s.refusal(joined, "has missed the records"))
-	s.refusal(joined, "it can have rows that the table lacks now: delete topic "+s.out+" and create it again")
-	s.recreate(s.out)
 	s.runUntil(joined, s.out, map[string]string{"ann": "far", "bob": "far"})
 
 	s.runUntil(without, s.second, map[string]string{"oslo": "far"})
 	s.deleted(s.prefix + "app-customers-changelog")
-	s.deleteAdvised(s.refusal(joined, "`leat group reset-offsets "+s.prefix+"app --topic "+s.customers+" --to start`"))
-	if inspect.RefuseMove(t.Context(), s.client, s.prefix+"app", s.customers, s.regions) == nil {
-		t.Error("the offsets of a topic that the app reads can be moved")
-	}
-	err := inspect.RefuseMove(t.Context(), s.client, s.prefix+"app", s.customers)
-	if err := cmp.Or(err, inspect.Reset(t.Context(), s.client, s.prefix+"app", []inspect.Move{{Topic: s.customers}, {Topic: s.customers, Partition: 1}})); err != nil {
-		t.Fatal(err)
-	}
-	s.recreate(s.out)
-	s.runUntil(joined, s.out, map[string]string{"ann": "far", "bob": "far"})
+	s.produce(s.regions, row("oslo", "near", 7))
+	s.runUntil(joined, s.out, map[string]string{"ann": "near", "bob": "near"})
 }
 
 // Redriven letters wait while a deploy removes the policy, or puts a Repartition in front of the operator.

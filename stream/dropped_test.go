@@ -1,6 +1,7 @@
 package stream_test
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"testing"
@@ -14,7 +15,7 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// A Count becomes an Aggregate while a window is open. Following the advice yields every minute, and no partial one.
+// A new operator runs beside one that has an open window, and then replaces it. Both emit only complete minutes.
 func TestReplaceOperatorWithOpenWindows(t *testing.T) {
 	t.Parallel()
 	a := &advised{cluster: newCluster(t)}
@@ -57,19 +58,53 @@ func TestReplaceOperatorWithOpenWindows(t *testing.T) {
 	}
 
 	runUntil(100, names{count: "old"}).stopped()
-	a.says(compare(names{aggregate: "old"}), "refuses to start", "run the new one beside it", `t.Dropped("old")`, "!delete topic")
 
 	app := runUntil(200, names{count: "old", aggregate: "new"})
 	a.reader(oldOut).values("minute 0: 60", "minute 1: 60", "minute 2: 60")
 	final := names{aggregate: "new", dropped: "old"}
-	a.says(compare(names{aggregate: "new"}), "refuses to start", `to give up the waiting records, add t.Dropped("old")`)
+	a.says(compare(names{aggregate: "new"}), "refuses to start", `to give up the waiting records, add t.Dropped("old")`, "run the new one beside it")
 	a.says(compare(final), "!refuses to start", "will never be written", "leat app prune")
 	app.stopped()
 
 	runUntil(250, final)
-	a.reader(newOut).values("minute 2: 60", "minute 3: 60")
-	if !regexp.MustCompile(`"level":"warn".*is dropped, although unfinished records wait`).MatchString(log.String()) {
+	a.reader(newOut).values("minute 1: 60", "minute 2: 60", "minute 3: 60")
+	if !regexp.MustCompile(`"level":"warn".*removed, although unfinished records wait`).MatchString(log.String()) {
 		t.Errorf("no warning about the open window:\n%s", log.String())
 	}
 	a.says(compare(final), "is the one that ran last")
+}
+
+// If the repartition came back with its unread record, the rebuilt count would include that record twice.
+func TestDroppedRepartitionComesBackUnderANewName(t *testing.T) {
+	t.Parallel()
+	a := &advised{cluster: newCluster(t)}
+	in := a.topic("in", 1)
+	out := a.topic("out", 1)
+	program := func(repartition string, failure error) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			check := func(r *topology.Record[string, string]) (string, error) { return r.Value, failure }
+			checked := from(in).Repartition(repartition).MapValuesRecord(check, topology.OnError(topology.Retry(1000, time.Millisecond)))
+			checked.GroupByKey().Reduce("all", func(a, b string) string { return a + b }).To(textTopic(out))
+		})
+	}
+	a.produce(in, row("k", "a", 1))
+	app := a.start(program("spread", errors.New("stuck")), nil)
+	a.awaitOffset(in, 1)
+	app.stoppedWithoutDrain()
+
+	without := func(dropped string) *topology.Plan {
+		top := topology.New()
+		top.From(textTopic(in))
+		top.Dropped(dropped)
+		return build(t, top)
+	}
+	a.refusal(without("other"), `t.Dropped("spread")`)
+	app = a.start(without("spread"), nil)
+	app.reach(stream.Running)
+	app.stopped()
+
+	a.refusal(program("spread", nil), "give the operator a new name")
+	a.produce(in, row("k", "b", 2))
+	a.start(program("again", nil), nil)
+	a.awaitRows(out, map[string]string{"k": "ab"})
 }

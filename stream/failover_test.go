@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
 )
 
 // never is a timeout that no test outlasts.
@@ -129,11 +130,10 @@ func TestRestartWithAnotherTopology(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	out, dir := c.topic("counts", 1), t.TempDir()
-	for _, in := range []string{"old", "new"} {
-		app := c.start(wordCount(t, c.topic(in, 1), out), func(cfg *stream.Config) {
+	for i, in := range []string{"old", "new"} {
+		app := c.start(wordCount(t, c.topic(in, 1), out, topology.Version(i+1).FromNow()), func(cfg *stream.Config) {
 			withoutTimeouts(cfg)
 			cfg.StateDir = dir
-			cfg.AcceptIncompatiblePlan = true
 		})
 		app.reach(stream.Running)
 		app.kill()

@@ -105,6 +105,14 @@ func (c *cluster) deleted(topic string) {
 	}
 }
 
+// compact turns on compaction for an input, so that counts can no longer be rebuilt from it.
+func (c *cluster) compact(topic string) {
+	c.t.Helper()
+	if err := c.client.AlterConfigs(c.t.Context(), client.TopicResource(topic), map[string]string{"cleanup.policy": "compact"}); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
 func words(n int) (records []plan.Record) {
 	for range n {
 		for _, w := range tenWords {
@@ -146,7 +154,7 @@ func TestRenamedOperatorsKeepTheirState(t *testing.T) {
 	}
 }
 
-// Without Formerly, a renamed operator starts only if there is no state to lose, or if the program gives it up.
+// Without Formerly, a renamed operator whose input is gone starts only if there is no state to lose, or if the program gives it up.
 func TestRenamedOperatorWithoutFormerly(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -162,15 +170,18 @@ func TestRenamedOperatorWithoutFormerly(t *testing.T) {
 	newCounts().reach(r, 10, tenWords...)
 	app.stopped()
 
+	c.compact(program.in)
 	program.store = "terms"
 	for _, dropped := range [][]string{nil, {"unused"}} {
 		program.dropped = dropped
 		err := c.start(program.plan(t), nil).wait()
 		if _, refused := errors.AsType[*stream.PlanError](err); !refused ||
-			!strings.Contains(err.Error(), `give it Formerly("counts"); otherwise add t.Dropped("counts")`) {
+			!strings.Contains(err.Error(), `give it Formerly("counts"); to give up the state, add t.Dropped("counts")`) {
 			t.Fatalf("with Dropped %q: %v", dropped, err)
 		}
 	}
+	program.out = c.topic("second", 2)
+	r = c.reader(program.out)
 	got := newCounts()
 	for round, dropped := range [][]string{{"counts"}, {"counts"}, nil} {
 		program.dropped = dropped
@@ -181,15 +192,16 @@ func TestRenamedOperatorWithoutFormerly(t *testing.T) {
 	}
 }
 
-// A start that would misread a store is refused with everything that differs; it goes
-// through when told so, and when what would be misread was deleted.
+// If a changed store can't be rebuilt, the start is refused until the user chooses a way out.
 func TestStartThatWouldMisreadState(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	first := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
 	app := c.start(first.plan(t), nil)
-	app.reach(stream.Running)
+	c.produce(first.in, words(1)...)
+	newCounts().reach(c.reader(first.out), 1, tenWords...)
 	app.stopped()
+	c.compact(first.in)
 
 	other := first
 	other.values = serde.WithName("other", serde.Int64)
@@ -204,10 +216,10 @@ func TestStartThatWouldMisreadState(t *testing.T) {
 		t.Fatalf("Run returned %v", err)
 	} else {
 		for _, want := range []string{
-			`incompatible: operator "counts": store "counts": the serde of its values changed from int64 to other`,
+			`incompatible: operator "counts": store "counts": it has the keys of "by-word"`,
 			`new: operator "by-term": repartition topic ` + c.prefix + "app-by-term-repartition is new",
 			`orphaned: operator "by-word": repartition topic ` + c.prefix + "app-by-word-repartition",
-			"AcceptIncompatiblePlan", "serde.WithName",
+			"Version(2).FromNow()", "Formerly",
 		} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("the error lacks %q:\n%v", want, err)
@@ -222,8 +234,8 @@ func TestStartThatWouldMisreadState(t *testing.T) {
 	}
 
 	var log syncBuffer
+	other.storeOption = []topology.AggregateOption{topology.Version(2).FromNow()}
 	app = c.start(other.plan(t), func(cfg *stream.Config) {
-		cfg.AcceptIncompatiblePlan = true
 		cfg.Logger = zerolog.New(&log)
 	})
 	app.reach(stream.Running)
@@ -234,7 +246,7 @@ func TestStartThatWouldMisreadState(t *testing.T) {
 	if err := c.start(first.plan(t), nil).wait(); !errors.As(err, &misread) {
 		t.Errorf("the first plan again: %v", err)
 	}
-	c.deleted(c.prefix + "app-counts-changelog")
+	first.storeOption = []topology.AggregateOption{topology.Version(3).FromRetained()}
 	app = c.start(first.plan(t), nil)
 	app.reach(stream.Running)
 	app.stopped()
@@ -354,6 +366,7 @@ func TestPlanThatWasFaster(t *testing.T) {
 				theirs.store = "others"
 			} else {
 				theirs.values = serde.WithName("other", serde.Int64)
+				theirs.in = c.topic("other-words", 2) // so the store can't be rebuilt
 			}
 			faster := func() {
 				app := c.start(theirs.plan(t), nil)
@@ -390,14 +403,15 @@ func TestManifestThatCannotBeRead(t *testing.T) {
 	c := newCluster(t)
 	p := counting{in: c.topic("words", 2), out: c.topic("out", 2)}.plan(t)
 	app := c.prefix + "app"
-	if err := c.client.CreateTopics(t.Context(), client.NewTopic{Name: plan.ManifestTopicName(app), Partitions: 1, Replication: 1}); err != nil {
-		t.Fatal(err)
-	}
+	first := c.start(p, nil)
+	first.reach(stream.Running)
+	first.stopped()
 	c.produce(plan.ManifestTopicName(app), plan.Record{Timestamp: 1, Key: []byte(app), Value: []byte(`{"format":99,"app":"x"}`)})
-	if err := c.start(p, nil).wait(); !errors.Is(err, deploy.ErrManifest) || !strings.Contains(err.Error(), "AcceptIncompatiblePlan") {
+	if err := c.start(p, nil).wait(); !errors.Is(err, deploy.ErrManifest) || !strings.Contains(err.Error(), "produce the app's last plan") {
 		t.Errorf("Run returned %v", err)
 	}
-	accepted := c.start(p, func(cfg *stream.Config) { cfg.AcceptIncompatiblePlan = true })
+	c.produce(plan.ManifestTopicName(app), plan.Record{Timestamp: 2, Key: []byte(app), Value: []byte(c.manifests()[0])})
+	accepted := c.start(p, nil)
 	accepted.reach(stream.Running)
 	accepted.stopped()
 	if m, err := plantopic.ReadManifest(t.Context(), c.client, app); err != nil || m == nil || len(m.Stores) != 1 {

@@ -1,7 +1,6 @@
 package stream_test
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -32,7 +31,7 @@ func (c *cluster) startWaiting(p *topology.Plan) *running {
 	return app
 }
 
-// Programs from before and after a migration never have tasks together, and the former one does not get them back.
+// Programs from before and after a migration never have tasks together.
 func TestRollingMigration(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -64,9 +63,8 @@ func TestRollingMigration(t *testing.T) {
 	c.produce(before.in, words(1)...)
 	got.reach(r, 201, tenWords...)
 	app.stopped()
-	if _, refused := errors.AsType[*stream.PlanError](c.start(before.plan(t), nil).wait()); !refused {
-		t.Error("the former program starts again")
-	}
+	c.start(before.plan(t), nil) // the rollback rebuilds the store
+	got.reach(r, 3, tenWords...)
 }
 
 // The type in a repartition topic can change without a migration, but only if no record can be under way.
@@ -80,14 +78,15 @@ func TestChangedTypeOfARepartition(t *testing.T) {
 	)
 	old := c.start(moving[former](t, in), nil)
 	old.reach(stream.Running)
-	err := c.start(moving[current](t, in), nil).wait()
-	for _, want := range []string{`field "Text" was removed or renamed`, "the app is running", "topology.Migrate(2, ", "--drain"} {
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("the error lacks %q:\n%v", want, err)
-		}
-	}
+	next := c.startWaiting(moving[current](t, in))
 	old.stopped()
-	c.start(moving[current](t, in), nil).reach(stream.Running)
+	next.reach(stream.Running)
+	next.stopped()
+
+	c.produce(c.prefix+"app-moved-repartition", row("k", `{"Word":"unread"}`, 1))
+	for _, want := range []string{`field "Word" was removed or renamed`, "topology.Migrate(2, ", "--drain"} {
+		c.refusal(moving[former](t, in), want)
+	}
 }
 
 func moving[V any](t *testing.T, in string) *topology.Plan {

@@ -12,9 +12,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
-	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 )
@@ -97,9 +98,17 @@ func TestRedriveOfExpiredRecords(t *testing.T) {
 				redrive(admin.RedriveOptions{})
 				cl.produce(in, valueFrom(200, "k", "d"))
 				expired = append(expired, "bad 101")
+				// The offsets hide the redriven letters from the app until the window has closed.
+				redriven := client.Partition{Topic: plan.RedriveTopic(cl.prefix+"app", in)}
+				seek := func(offset int64) {
+					if err := cl.client.CommitOffsets(t.Context(), cl.prefix+"app", map[client.Partition]client.Offset{redriven: {Offset: offset, LeaderEpoch: -1}}); err != nil {
+						t.Fatal(err)
+					}
+				}
+				seek(must(cl.client.ListOffset(t.Context(), redriven, client.LatestOffset))(t))
 				withoutRedrives := topology.New()
 				c.add(withoutRedrives.From(textTopic(in)), nil)
-				app = cl.start(build(t, withoutRedrives), func(cfg *stream.Config) { cfg.AcceptIncompatiblePlan = true })
+				app = cl.start(build(t, withoutRedrives), nil)
 				await.True(t, "the window has closed", func() bool {
 					committed, _ := plantopic.ReadOffsets(t.Context(), cl.client, cl.prefix+"app")
 					return slices.ContainsFunc(slices.Collect(maps.Values(committed)), func(o checkpoint.Commit) bool {
@@ -107,6 +116,7 @@ func TestRedriveOfExpiredRecords(t *testing.T) {
 					})
 				})
 				app.stopped()
+				seek(0)
 				app = cl.start(p, nil)
 			} else {
 				redrive(admin.RedriveOptions{})

@@ -206,8 +206,8 @@ func TestPartialAggregatesOfAFormerProgram(t *testing.T) {
 	d.send("words", rec("", "az", 20))
 	d.commit()
 	d.expect("totals: a=az @20", "counts: a=#3 @20")
-	if refused(extended) {
-		t.Error("a second aggregation needs an empty topic")
+	if !refused(extended) {
+		t.Error("a second aggregation changes the structure, but may start before the topic is empty")
 	}
 
 	replaced := program(func(g *topology.Grouped[string, string]) { g.Reduce("all", join).To(totals) })

@@ -96,30 +96,31 @@ func TestPlaceMustBeEmptyIfAnOperatorMovesAcrossIt(t *testing.T) {
 		share             bool // the two programs have the same structure
 	}{
 		{"to:a repartition:r to:b", "repartition:r to:a to:b", "r", false},
-		{"count repartition:r to:b", "repartition:r count to:b", "r", false},
+		{"count repartition:r to:b", "repartition:r count to:b", "by-value r", false},
 		{"repartition:r repartition:q to:a", "repartition:q repartition:r to:a", "q r", false},
 		{"call key repartition:r to:a", "key repartition:r call to:a", "r call", false},
-		{"call key repartition:r to:a", "key call repartition:r to:a", "call", false},
-		{"filter repartition:r to:a", "repartition:r filter to:a", "r", true},
-		{"named:x repartition:r named:y to:a", "named:y repartition:r named:x to:a", "r", true},
-		{"filter to:a branch repartition:r to:a", "branch repartition:r to:a filter to:a", "r", true},
+		{"call key repartition:r to:a", "key call repartition:r to:a", "r call", false},
+		{"filter repartition:r to:a", "repartition:r filter to:a", "r", false},
+		{"named:x repartition:r named:y to:a", "named:y repartition:r named:x to:a", "r", false},
+		{"filter to:a branch repartition:r to:a", "branch repartition:r to:a filter to:a", "r", false},
 		{"to:a hourly to:b", "hourly to:a to:b", "hourly", false},
 		{"named:x hourly to:b", "hourly named:x to:b", "hourly", true},
 		{"to:a timers to:b", "timers to:a to:b", "timers", false},
 		{"named:x timers to:a", "timers named:x to:a", "timers", true},
 		{"mapped-suppress to:a", "suppress map to:a", "suppress", false},
-		{"filter call to:a", "call map to:a", "call", true},
+		{"filter call to:a", "call map to:a", "call", false},
 		{"call to:a from:x repartition:r to:b", "repartition:r to:a from:x call to:b", "r call", false},
+		{"repartition:r to:a", "repartition:r filter to:a to:b", "r", false},
+		{"filter repartition:r last to:a", "repartition:r last filter to:a", "r", false},
+		{"filter repartition:r to:a", "filter to:b branch filter repartition:r map to:a", "r", false},
+		{"merge:x repartition:r to:a", "repartition:r to:a", "r", false},
 
+		{"repartition:r to:a", "repartition:r filter to:a", "", false},
 		{"repartition:r filter to:a", "filter repartition:r filter to:a", "", true},
-		{"repartition:r to:a", "repartition:r filter to:a to:b", "", false},
 		{"filter key repartition:r to:a", "key filter repartition:r to:a", "", true},
-		{"filter repartition:r last to:a", "repartition:r last filter to:a", "", false},
 		{"to:a hourly to:b", "to:a hourly to:a to:b", "", false},
 		{"filter hourly to:a", "hourly filter to:a", "", true},
-		{"filter repartition:r to:a", "filter to:b branch filter repartition:r map to:a", "", false},
 		{"peek call to:a", "call peek to:a", "", true},
-		{"merge:x repartition:r to:a", "repartition:r to:a", "", false},
 	} {
 		one, other := chainOf(t, c.one), chainOf(t, c.other)
 		for _, got := range []string{placesToDrain(one, other), placesToDrain(other, one)} {
@@ -136,7 +137,7 @@ func TestPlaceMustBeEmptyIfAnOperatorMovesAcrossIt(t *testing.T) {
 // A new lookup behind a repartition gave the unread records there the newest rows of a table that the app had long had.
 func TestPlacesInFrontOfANewCopyOfATableMustBeEmpty(t *testing.T) {
 	old := chainOf(t, "lookup:first key repartition:r call repartition:later to:a")
-	if got := placesToDrain(old, chainOf(t, "lookup:first key repartition:r call lookup:second repartition:later to:a")); got != "r call" {
+	if got := placesToDrain(old, chainOf(t, "lookup:first key repartition:r call lookup:second repartition:later to:a")); got != "later r call" {
 		t.Errorf("drain %q", got)
 	}
 	if got := placesToDrain(old, chainOf(t, "lookup:first lookup:second key repartition:r call repartition:later to:a")); got != "" {
@@ -188,13 +189,13 @@ func TestStoreCannotGetOtherKeysFromSelectKey(t *testing.T) {
 	}
 }
 
-func TestQueueCanComeBackIfItWasEmpty(t *testing.T) {
-	for holding, want := range map[string]deploy.Class{"": deploy.New, "call": deploy.Incompatible} {
+func TestQueueComesBackWithoutItsDroppedRecords(t *testing.T) {
+	for holding, want := range map[string]int{"": 0, "call": 1} {
 		with, without := chainOf(t, "call to:a"), chainOf(t, "to:a")
 		work := checkpoint.Work{Holding: checkpoint.SetOf(strings.Fields(holding))}
 		without.Succeed(with, deploy.Commits{"in": {{Offset: 1, Checkpoint: checkpoint.Checkpoint{Work: work}}}})
-		if found := deploy.Compare(without, with); deploy.ClassOf(found) != want {
-			t.Errorf("differences %v, want %s", found, want)
+		if got := deploy.NewComparison(without, with, nil); got.Class != deploy.New || len(got.Program.ReplacedChangelogs()) != want {
+			t.Errorf("want %d new changelogs: %v", want, got)
 		}
 	}
 }

@@ -142,7 +142,6 @@ func TestSlicesThatCannotBeMerged(t *testing.T) {
 	}
 }
 
-// Users delete the changelog of a store to begin empty, and may not think of the second one.
 func TestOneOfTheStoresOfSlicesIsDeleted(t *testing.T) {
 	for _, deleted := range []string{"s", "s-index"} {
 		d := newDriver(t, letters(topology.Hopping(30*ms, 10*ms), true))
@@ -151,11 +150,7 @@ func TestOneOfTheStoresOfSlicesIsDeleted(t *testing.T) {
 		d.expect("out: k[80,110]=a @100")
 		task := d.tasks[0]
 		task.stores[deleted] = newFakeStore()
-		if deleted == "s" {
-			d.restart()
-			d.send("in", rec("end", "", 200))
-			d.expect()
-		} else if _, err := task.part.New(task); err == nil || !strings.Contains(err.Error(), "open windows would lack records") {
+		if _, err := task.part.New(task); err == nil || !strings.Contains(err.Error(), "open windows would lack records") {
 			t.Errorf("got %v", err)
 		}
 	}
@@ -168,7 +163,7 @@ func TestDeployBetweenSlicesAndWindows(t *testing.T) {
 		}
 		for _, sliced := range []bool{false, true} {
 			found := deploy.Compare(manifest(sliced), manifest(!sliced))
-			if deploy.ClassOf(found) != deploy.Incompatible || !strings.Contains(found[0].What, "slices of time") {
+			if deploy.ClassOf(found) != deploy.Incompatible || !strings.Contains(found[0].What, "the layout changed") {
 				t.Errorf("%v, from slices %v: got %v", w, sliced, found)
 			}
 		}

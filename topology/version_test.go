@@ -1,116 +1,291 @@
 package topology_test
 
 import (
-	"context"
+	"cmp"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/rollup"
 	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
-func TestWhatAVersionRebuilds(t *testing.T) {
-	type texts = *topology.Stream[string, string]
-	out := topology.NewTopic("out", serde.String, serde.String)
-	join := func(a, b string) string { return a + b }
-	swap := func(k, v string) (string, string) { return v, k }
-	for name, test := range map[string]struct {
-		// program gets a complete topic and a compacted one.
-		program          func(complete, compacted texts, version int)
-		rebuilt, refusal string
-	}{
-		"the stores downstream, but not those upstream": {
-			program: func(in, _ texts, version int) {
-				in.ToTable("kept").MapValues(strings.ToUpper, topology.Version(version)).GroupBy("groups", swap).Count("sizes")
-			},
-			rebuilt: "groups sizes",
-		},
-		"a grouping together with its aggregate": {
-			program: func(_, in texts, version int) {
-				in.ToTable("kept").GroupBy("groups", swap).Count("sizes", topology.Version(version))
-			},
-			rebuilt: "groups sizes",
-		},
-		"a table, but not the results of its lookups": {
-			program: func(in, rows texts, version int) {
-				in.JoinTable(rows.ToTable("rows", topology.Version(version)), join).GroupByKey().Count("kept")
-			},
-			rebuilt: "rows",
-		},
-		"no lookups in a compacted table": {
-			program: func(in, rows texts, version int) {
-				in.JoinTable(rows.ToTable("rows"), join).GroupByKey().Count("n", topology.Version(version))
-			},
-			refusal: "is compacted",
-		},
-		"no calls": {
-			program: func(in, _ texts, version int) {
-				echo := func(_ context.Context, r *topology.Record[string, string]) (string, error) { return r.Value, nil }
-				in.MapValuesAsync("call", echo).ToTable("answers", topology.Version(version))
-			},
-			refusal: "would repeat its calls",
-		},
-		"no Permanent store": {
-			program: func(in, _ texts, version int) {
-				in.ToTable("facts", topology.Permanent("facts"), topology.Version(version))
-			},
-			refusal: "holds facts",
-		},
-		"no windows": {
-			program: func(in, _ texts, version int) {
-				in.GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hours", topology.Version(version))
-			},
-			refusal: "has windows",
-		},
-		"no order that the previous program lacked": {
-			program: func(in, _ texts, version int) {
-				grouped := in.GroupBy("groups", strings.ToUpper)
-				if version == 1 {
-					grouped.Count("all")
-				} else {
-					grouped.Reduce("all", join, topology.Version(version))
-				}
-			},
-			refusal: "in time order",
-		},
-		"no other keys for the same output": {
-			program: func(in, _ texts, version int) {
-				if version == 1 {
-					in.GroupBy("groups", strings.ToUpper).Count("n").To(topology.NewTopic("sizes", serde.String, serde.Int64))
-					return
-				}
-				in.GroupBy("lengths", func(v string) int64 { return int64(len(v)) }).Count("n", topology.Version(version)).
-					To(topology.NewTopic("sizes", serde.Int64, serde.Int64))
-			},
-			refusal: "needs a new output",
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			manifest := func(version int) *deploy.Manifest {
-				top := topology.New()
-				complete := top.From(topology.NewTopic("complete", serde.String, serde.String))
-				compacted := top.From(topology.NewTopic("compacted", serde.String, serde.String))
-				complete.Merge(compacted).To(out)
-				test.program(complete, compacted, version)
-				built, err := top.Build()
-				if err != nil {
-					t.Fatal(err)
-				}
-				return deploy.NewManifest(plan.Open(built), "app", nil)
-			}
-			history := &deploy.History{Losses: map[string]deploy.Loss{"compacted": {Compacted: true}}}
-			compared := deploy.NewComparison(manifest(1), manifest(2), history)
-			rebuilt := ""
-			if compared.Rebuild != nil {
-				rebuilt = strings.Join(compared.Rebuild.Stores, " ")
-			}
-			refused := compared.Class == deploy.Incompatible
-			if rebuilt != test.rebuilt || refused != (test.refusal != "") || !strings.Contains(compared.String(), test.refusal) {
-				t.Errorf("rebuilds %q, want %q with the refusal %q:\n%v", rebuilt, test.rebuilt, test.refusal, compared)
-			}
-		})
+// release is a program before or after a deploy.
+type release struct {
+	*topology.Topology
+	// isNext is set after the deploy, and isAdvised once the program also follows a refusal's advice.
+	isNext, isAdvised bool
+	// version is 1 before the deploy and 2 afterwards.
+	version topology.VersionOption
+}
+
+// changed returns the value from before or after the deploy.
+func changed[T any](r release, before, after T) T {
+	if r.isNext {
+		return after
 	}
+	return before
+}
+
+// advised returns the second value if the program follows the advice.
+func advised[T any](r release, refused, accepted T) T {
+	if r.isAdvised {
+		return accepted
+	}
+	return refused
+}
+
+// read reads a topic. [historyOf] gives some of the names a meaning.
+func (r release) read(topic string, opts ...topology.SourceOption) *textStream {
+	return r.From(topology.NewTopic(topic, serde.String, serde.String), opts...)
+}
+
+func (r release) count(s *textStream) { s.GroupByKey().Count("n", r.version) }
+
+func (r release) output() topology.Topic[string, string] {
+	return topology.NewTopic(advised(r, "out", "new-out"), serde.String, serde.String)
+}
+
+// historyOf describes an app that has read all inputs until 10:30, and whose store "n" has closed its windows until 10:00.
+func historyOf(m *deploy.Manifest) *deploy.History {
+	const minute = 60_000
+	h := &deploy.History{
+		Commits: deploy.Commits{},
+		Losses:  map[string]deploy.Loss{"compacted": {Compacted: true}, "truncated": {Beginning: true}, "just-truncated": {Beginning: true}},
+		Truncations: map[string][]deploy.Truncation{
+			"truncated":      {{LostUntil: 90 * minute, Retained: plan.NoTime}},
+			"just-truncated": {{LostUntil: 610 * minute, Retained: plan.NoTime}},
+		},
+	}
+	inputs := map[string]checkpoint.Input{
+		"rescaled": {Split: checkpoint.Split{From: 1, To: 2}},
+		"unsorted": {Unsorted: &checkpoint.Unsorted{DisorderMS: minute}},
+	}
+	task := checkpoint.Task{Commits: 1, StreamTime: 630 * minute, Closed: checkpoint.ClosedWindows{{Store: checkpoint.SumOf("n"), End: 600 * minute}}}
+	for _, t := range m.Topics {
+		if t.Role == "source" {
+			h.Commits.Add(t.Topic, 0, 100, checkpoint.Checkpoint{Task: task, Input: inputs[t.Topic]})
+		}
+	}
+	return h
+}
+
+// decisionCase is a deploy. If it is refused, the test also follows each way out.
+type decisionCase struct {
+	program func(release)
+	// want lists the decisions, and why is a part of their explanation.
+	want, why string
+	// advice is a part of the refusal, which the program follows if release.isAdvised is set.
+	advice string
+	// past adds the traces of earlier deploys to the running program's manifest.
+	past func(*deploy.Manifest)
+}
+
+func (c decisionCase) compare(t *testing.T, next release) *deploy.Comparison {
+	manifest := func(r release) *deploy.Manifest {
+		r.Topology = topology.New()
+		c.program(r)
+		p := content(t, r.Topology)
+		partitions := map[string]int32{}
+		read, _, _ := p.Topics("app")
+		for _, topic := range read {
+			partitions[topic] = 1
+		}
+		partitions["wide"] = 2
+		return deploy.NewManifest(p, "app", partitions)
+	}
+	running := manifest(release{version: topology.Version(1)})
+	if c.past != nil {
+		c.past(running)
+	}
+	next.isNext = true
+	return deploy.NewComparison(running, manifest(next), historyOf(running))
+}
+
+func (c decisionCase) run(t *testing.T) {
+	second := topology.Version(2)
+	compared := c.compare(t, release{version: second})
+	text := compared.String()
+	var decisions []string
+	for _, d := range compared.Decisions {
+		decisions = append(decisions, fmt.Sprint(d.Action, " ", d.Store))
+	}
+	wantsRefusal := c.advice != "" || strings.Contains(c.want, "refuse")
+	isExplained := strings.Contains(text, c.why) && strings.Contains(text, c.advice)
+	if strings.Join(decisions, ", ") != c.want || !isExplained || wantsRefusal != (compared.Class == deploy.Incompatible) {
+		t.Fatalf("want %q because of %q, with the advice %q:\n%s", c.want, c.why, c.advice, text)
+	}
+	for advice, next := range map[string]release{
+		"Version(2).FromNow()":        {version: second.FromNow()},
+		"Version(2).FromRetained()":   {version: second.FromRetained()},
+		"keep the deployed versions":  {version: topology.Version(1)},
+		cmp.Or(c.advice, "no advice"): {version: second, isAdvised: true},
+	} {
+		if !strings.Contains(text, advice) {
+			continue
+		}
+		if again := c.compare(t, next); again.Class == deploy.Incompatible {
+			t.Errorf("the advice %q doesn't help:\n%v", advice, again)
+		}
+	}
+}
+
+func TestDecisions(t *testing.T) {
+	for _, cases := range []map[string]decisionCase{acceptedDeploys, obstacles, uncorrectableOutputs} {
+		for name, c := range cases {
+			t.Run(name, c.run)
+		}
+	}
+}
+
+func swapRow(k, v string) (string, string) { return v, k }
+func keepLeft(v, _ string, _ bool) string  { return v }
+func keepCount(n int64) int64              { return n }
+
+func hoursOf(s *textStream, opts ...topology.WindowOption) {
+	s.GroupByKey().Window(topology.Tumbling(time.Hour)).Count("n", opts...)
+}
+
+var acceptedDeploys = map[string]decisionCase{
+	"nothing changes": {want: "keep n", program: func(r release) { r.read("in").GroupByKey().Count("n") }},
+	"a migration": {want: "migrate n", program: func(r release) {
+		r.read("truncated").GroupByKey().Count("n", changed(r, nil, []topology.TableOption{topology.Migrate(2, keepCount)})...)
+	}},
+	"the stores downstream, but not those upstream": {want: "rebuild groups, keep rows, rebuild sizes", program: func(r release) {
+		r.read("in").ToTable("rows").MapValues(strings.ToUpper, r.version).GroupBy("groups", swapRow).Count("sizes")
+	}},
+	"a grouping together with its aggregate": {want: "rebuild groups, keep rows, rebuild sizes", program: func(r release) {
+		r.read("compacted").ToTable("rows").GroupBy("groups", swapRow).Count("sizes", r.version)
+	}},
+	"a table, but not the results of its lookups": {want: "keep n, rebuild rows", program: func(r release) {
+		r.read("in").JoinTable(r.read("compacted").ToTable("rows", r.version), keepFirst).GroupByKey().Count("n")
+	}},
+	"windows after retention": {want: "rebuild n", why: "complete from", program: func(r release) { hoursOf(r.read("truncated"), r.version) }},
+	"a new name":              {want: "rebuild m, drop n", program: func(r release) { r.read("in").GroupByKey().Count(changed(r, "n", "m")) }},
+	"a new store without its input": {want: "start n", why: "starts from now", program: func(r release) {
+		if s := r.read("truncated"); r.isNext {
+			r.count(s)
+		}
+	}},
+	"a new table of a kept table": {want: "start groups, keep rows, start sizes", why: "the rows of store rows", program: func(r release) {
+		if rows := r.read("truncated").ToTable("rows"); r.isNext {
+			rows.GroupBy("groups", swapRow).Count("sizes")
+		}
+	}},
+	"a choice that has expired": {want: "rebuild n", program: func(r release) {
+		r.read("in").MapValues(strings.ToUpper, r.version).GroupByKey().Count("n", topology.Version(5).FromNow())
+	}},
+}
+
+var obstacles = map[string]decisionCase{
+	"retention":                   {want: "refuse n", why: "lost its oldest records", program: func(r release) { r.count(r.read("truncated")) }},
+	"retention in an open window": {want: "refuse n", why: "open windows", program: func(r release) { hoursOf(r.read("just-truncated"), r.version) }},
+	"a rescale":                   {want: "refuse n", why: "a rescale", program: func(r release) { r.count(r.read("rescaled")) }},
+	"StartLatest":                 {want: "refuse n", why: "StartLatest", program: func(r release) { r.count(r.read("in", topology.StartLatest())) }},
+	"calls":                       {want: "keep call, refuse n", why: "repeat its calls", program: func(r release) { r.count(r.read("in").MapValuesAsync("call", echoCall)) }},
+	"the clock":                   {want: "refuse n", why: "uses the clock", program: func(r release) { r.read("in").ToTable("n", topology.WallTTL(time.Hour), r.version) }},
+	"lookups in a compacted table": {want: "refuse n, keep rows", why: "is compacted", program: func(r release) {
+		r.count(r.read("in").JoinTable(r.read("compacted").ToTable("rows"), keepFirst))
+	}},
+	"a global table": {want: "refuse n", why: "global table", program: func(r release) {
+		r.count(r.read("in").JoinGlobal(r.Global(topology.NewTopic("names", serde.String, serde.String)), strings.ToLower, keepFirst))
+	}},
+	"a delay": {want: "keep later, refuse n", why: "timers or delays", program: func(r release) {
+		r.count(r.read("in").Delay("later", func(record *topology.Record[string, string]) time.Time { return record.Time }))
+	}},
+	"a rollup": {want: "refuse n, keep r-groups, keep r-series", why: `operator "r`, program: func(r release) {
+		rule := rollup.Rule{Name: "all", Match: "x", Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Sum}}
+		rollup.Aggregate(r.From(rollup.NewTopic("in")), "r", rollup.Config{Rules: []rollup.Rule{rule}}).Repartition("by-series").ToTable("n", r.version)
+	}},
+	"a Permanent store": {want: "refuse n", why: "holds facts", program: func(r release) { r.read("in").ToTable("n", topology.Permanent("facts"), r.version) }},
+	"a store that was Permanent": {want: "refuse n", why: "was Permanent", advice: "under another name", program: func(r release) {
+		s := r.read("in")
+		if !r.isNext || r.isAdvised {
+			s.ToTable("n", topology.Permanent("facts"))
+		}
+		if r.isNext {
+			s.ToTable(advised(r, "n", "m"))
+		}
+	}},
+	"expiring rows": {want: "refuse n, keep rows", why: "expire by timers", program: func(r release) {
+		r.count(r.read("in").ToTable("rows", topology.TTL(time.Hour)).Stream())
+	}},
+	"another topic": {want: "refuse n", why: "didn't read topic other", advice: "Migrate(2", program: func(r release) {
+		r.read(changed(r, "in", "other")).GroupByKey().Count("n", advised[topology.TableOption](r, r.version, topology.Migrate(2, keepCount)))
+	}},
+	"a removed topic": {want: "refuse n", why: "removed or recreated topic gone", program: func(r release) { r.count(r.read("in")) },
+		past: func(m *deploy.Manifest) { m.Stores[0].FormerInputs = []string{"gone"} }},
+	"another Disorder": {want: "refuse n", why: "Disorder", advice: "in a separate deploy", program: func(r release) {
+		hoursOf(r.read("unsorted", topology.Disorder(changed(r, time.Minute, advised(r, time.Hour, time.Minute)))), r.version)
+	}},
+	"a store upstream starts from now": {want: "refuse n, start rows", why: `"rows" starts from now`, program: func(r release) {
+		r.count(r.read("in").ToTable("rows", topology.Version(changed(r, 1, 2)).FromNow()).Stream())
+	}},
+	"a store upstream has started from now": {want: "refuse n, keep rows", why: "lacks its earlier records", advice: "raise the version of that store",
+		program: func(r release) { r.count(r.read("in").ToTable("rows", topology.Version(advised(r, 1, 2))).Stream()) },
+		past:    func(m *deploy.Manifest) { m.Starts = []deploy.Start{{Place: "store rows", Time: 1}} }},
+	"tasks with more partitions": {want: "refuse n", why: "different partition counts", program: func(r release) {
+		s := r.read("in")
+		s.Merge(r.read("wide")).To(r.output())
+		r.count(s)
+	}},
+	"a narrower outer join": {want: "refuse n", why: "would never get a result", advice: "run the new one beside it", program: func(r release) {
+		left, right := r.read("in"), r.read("other")
+		left.LeftJoin(advised(r, "n", "m"), right, topology.Within(changed(r, time.Hour, time.Minute)), keepLeft, r.version)
+		if r.isAdvised {
+			left.LeftJoin("n", right, topology.Within(time.Hour), keepLeft)
+		}
+	}},
+	"a wider join before final windows": {want: "refuse join, refuse n, refuse total", why: "after it has closed its own", program: func(r release) {
+		pairs := r.read("in").LeftJoin("join", r.read("other"), topology.Within(changed(r, time.Minute, time.Hour)), keepLeft, r.version)
+		pairs.GroupByKey().Window(topology.Tumbling(time.Hour)).Count("n", topology.OnWindowClose()).DropWindow().GroupByKey().Count("total")
+	}},
+	"a removed store without its input": {want: "drop n", advice: `t.Dropped("n")`, program: func(r release) {
+		if s := r.read("truncated"); !r.isNext {
+			r.count(s)
+		}
+		r.Dropped(advised(r, "other", "n"))
+	}},
+	"history without its input": {want: "keep n", why: "its history can't be recomputed", advice: "Version(1).FromRetained()", program: func(r release) {
+		if s := r.read("truncated").GroupByKey().Reduce("n", keepFirst).Stream(); r.isNext {
+			s.To(r.output(), topology.WithHistory(), advised(r, topology.Version(1), topology.Version(1).FromRetained()))
+		}
+	}},
+}
+
+// appendingTarget can't replace or delete rows.
+type appendingTarget struct {
+	sinktest.Target[string, string]
+}
+
+func (*appendingTarget) Upserts() bool { return false }
+
+var uncorrectableOutputs = map[string]decisionCase{
+	"another key type": {want: "rebuild n", why: "the key type", advice: "a new topic", program: func(r release) {
+		r.From(topology.NewTopic("in", changed(r, serde.String, serde.JSON[string]()), serde.String)).ToTable("n").To(r.output())
+	}},
+	"other windows": {want: "rebuild n", why: "the window has changed", advice: "a new name", program: func(r release) {
+		r.read("in").GroupByKey().Window(topology.Tumbling(changed(r, time.Hour, time.Minute))).Count("n").
+			ToSink(r.output().Name, &sinktest.Target[topology.WindowedKey[string], int64]{})
+	}},
+	"a target that only appends": {want: "rebuild n", why: "can't delete rows", advice: "a new name", program: func(r release) {
+		r.read("in").ToTable("n", r.version).ToSink(r.output().Name, &appendingTarget{})
+	}},
+	"another partitioner": {want: "rebuild n", why: "move to other partitions", advice: "a new topic", program: func(r release) {
+		r.read("in", changed(r, nil, []topology.SourceOption{topology.PartitionedBy(topology.SaramaHash)})...).ToTable("n").To(r.output())
+	}},
+	"a versioned table": {want: "rebuild n", why: "is versioned", advice: "a new topic", program: func(r release) {
+		r.read("in").ToVersionedTable("n", time.Hour, r.version).To(r.output())
+	}},
+	"a shared queue": {want: "rebuild n, keep queue", why: "share a repartition or a queue", advice: "a new topic", program: func(r release) {
+		rows := r.read("in").ToTable("n", r.version).Suppress("queue", topology.UntilTimeLimit(time.Hour))
+		rows.To(r.output())
+		rows.ToSink(r.output().Name+"-copy", &sinktest.Target[string, string]{})
+	}},
 }

@@ -124,6 +124,11 @@ func TestChangesOfWaitingOperators(t *testing.T) {
 		} {
 			found := deploy.Compare(manifest(time.Hour, serde.String, serde.String), changed)
 			found = slices.DeleteFunc(found, func(d deploy.Difference) bool { return d.Operator == "rows" }) // its keys change with those of the stream
+			for _, place := range changed.Places() {
+				if i := slices.IndexFunc(found, func(d deploy.Difference) bool { return d.Abandons(place) }); i >= 0 {
+					found[i].Loses(place, "records wait in it")
+				}
+			}
 			if deploy.ClassOf(found) != want {
 				t.Errorf("%s: differences %v, want %v", name, found, want)
 			}

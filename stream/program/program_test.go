@@ -199,7 +199,7 @@ func TestPlan(t *testing.T) {
 	}
 	other := topology.New()
 	byLength := other.From(lines).GroupBy("by-word", func(line string) int64 { return int64(len(line)) })
-	byLength.Count("counts")
+	byLength.Count("counts").To(topology.NewTopic(counts.Name, serde.Int64, serde.Int64))
 	if out, err := run(t, "", other, []string{dir, "--plan"}); !strings.Contains(out, "incompatible") || !errors.Is(err, program.ErrIncompatiblePlan) {
 		t.Errorf("another program: %q, %v", out, err)
 	}
@@ -282,24 +282,19 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-func TestIncompatiblePlanNeedsTheOption(t *testing.T) {
+func TestChangedProgramNeedsNoOption(t *testing.T) {
 	t.Parallel()
 	dir := "--data-dir=" + t.TempDir()
 	if _, err := run(t, "a", countWords(), []string{dir}); err != nil {
 		t.Fatal(err)
 	}
-	changed := func() *topology.Topology { // its store has another serde for the keys
+	changed := func() *topology.Topology { // its store has other keys
 		top := topology.New()
-		input := top.From(lines)
-		input.GroupBy("by-length", func(line string) int64 { return int64(len(line)) }).Count("counts")
-		input.GroupBy("by-word", strings.ToLower).Count("others").To(counts)
+		top.From(lines).GroupBy("by-line", strings.ToLower).Count("counts").To(counts)
 		return top
 	}
-	if _, err := run(t, "", changed(), []string{dir}); err == nil || !strings.Contains(err.Error(), "AcceptIncompatiblePlan") {
-		t.Errorf("without the option: %v", err)
-	}
-	if _, err := run(t, "", changed(), []string{dir, "--accept-incompatible-plan"}); err != nil {
-		t.Errorf("with the option: %v", err)
+	if out, err := run(t, "a", changed(), []string{dir}); err != nil || !strings.Contains(out, "2") {
+		t.Errorf("the changed program prints %q, error %v", out, err)
 	}
 }
 

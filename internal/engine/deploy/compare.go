@@ -46,8 +46,8 @@ type Difference struct {
 	forgetsWaiting bool
 	// instead says how the new plan could continue with it, or is "".
 	instead string
-	// noDrain replaces the advice to drain the app if the former program has the same difference.
-	noDrain string
+	// needsManualDrain is set if the difference makes the running processes fail, so they won't drain at their stop.
+	needsManualDrain bool
 	// movesWaiting is set if the way out keeps what waits, although the difference is incompatible.
 	movesWaiting bool
 	// store names the store whose [Decision] the difference repeats or can turn into a refusal, or is "".
@@ -149,8 +149,7 @@ func (c *comparison) repartitions() {
 			c.partitions(Safe, name, now.Topic, was, &now, "")
 			d := &c.found[len(c.found)-1]
 			d.forgetsWaiting = true
-			d.noDrain = "later records of their keys could reach the target first: stop all processes. " +
-				fmt.Sprintf("If records wait then, start the app over with `leat app reset %s`", c.new.App)
+			d.needsManualDrain = true
 		default:
 			c.partitions(Incompatible, name, now.Topic, was, &now, c.resizedRepartition(now.Topic, was.Partitions, now.Partitions))
 			c.found[len(c.found)-1].movesWaiting = true

@@ -46,6 +46,11 @@ func running() *deploy.Manifest {
 	}
 }
 
+// compare has no history, so it refuses each rebuild. It leaves out the drain that most changes need.
+func compare(old, new *deploy.Manifest) []deploy.Difference {
+	return slices.DeleteFunc(deploy.Compare(old, new), func(d deploy.Difference) bool { return strings.HasSuffix(d.What, "when the structure changes") })
+}
+
 func TestCompare(t *testing.T) {
 	store := func(i int, change func(*deploy.ManifestStore)) func(old, new *deploy.Manifest) {
 		return func(_, new *deploy.Manifest) { change(&new.Stores[i]) }
@@ -63,33 +68,32 @@ func TestCompare(t *testing.T) {
 	}{
 		{"nothing", func(_, _ *deploy.Manifest) {}, nil},
 		{"key serde", store(totals, func(s *deploy.ManifestStore) { s.Key = "int64" }),
-			[]string{`incompatible: operator "totals": store "totals": the serde of its keys changed from string to int64: if only the name of the serde has changed, give it its old name with serde.WithName; otherwise give the new store another name, or stop the app and delete topic shop-totals-changelog`}},
+			[]string{`incompatible: operator "totals": store "totals": the serde of its keys changed from string to int64`}},
 		{"value serde", store(totals, func(s *deploy.ManifestStore) { s.Value = "string" }), []string{`incompatible: operator "totals": store "totals": the serde of its values`}},
-		{"store kind", store(totals, func(s *deploy.ManifestStore) { s.Kind = "window" }), []string{`incompatible: operator "totals": store "totals": its kind changed from key-value to window`}},
+		{"store kind", store(totals, func(s *deploy.ManifestStore) { s.Kind = "window" }), []string{`incompatible: operator "totals": store "totals": the kind changed from key-value to window`}},
 		{"versioned now", store(totals, func(s *deploy.ManifestStore) {
 			s.Kind = "versioned"
 			s.KindLabel = "to-versioned-table"
 			s.Layout = "versions"
 			s.RetentionMS = 60_000
-		}), []string{`incompatible: operator "totals": store "totals": the kind of its operator changed from count to to-versioned-table`,
-			`incompatible: operator "totals": store "totals": its kind changed from key-value to versioned`}},
+		}), []string{`incompatible: operator "totals": store "totals": the operator changed from count to to-versioned-table`}},
 		{"longer history", func(old, new *deploy.Manifest) {
 			old.Stores[totals].Kind = "versioned"
 			old.Stores[totals].RetentionMS = 60_000
 			new.Stores[totals].Kind = "versioned"
 			new.Stores[totals].RetentionMS = 90_000
-		}, []string{`safe: operator "totals": store "totals": the history changed from 1m0s to 1m30s: versions before the old history are already deleted`}},
+		}, []string{`safe: operator "totals": store "totals": the history changed from 1m0s to 1m30s: versions that have been deleted won't return`}},
 		{"shorter history", func(old, new *deploy.Manifest) {
 			old.Stores[totals].Kind = "versioned"
 			old.Stores[totals].RetentionMS = 60_000
 			new.Stores[totals].Kind = "versioned"
 			new.Stores[totals].RetentionMS = 30_000
 		}, []string{`safe: operator "totals": store "totals": the history changed from 1m0s to 30s`}},
-		{"operator kind of the same layout", store(totals, func(s *deploy.ManifestStore) { s.KindLabel = "aggregate" }), []string{`safe: operator "totals": store "totals": the kind of its operator`}},
+		{"operator kind of the same layout", store(totals, func(s *deploy.ManifestStore) { s.KindLabel = "aggregate" }), []string{`safe: operator "totals": store "totals": the operator`}},
 		{"operator kind of another layout", store(totals, func(s *deploy.ManifestStore) {
 			s.KindLabel = "suppress"
 			s.Layout = "suppress"
-		}), []string{`incompatible: operator "totals": store "totals": the kind of its operator`}},
+		}), []string{`incompatible: operator "totals": store "totals": the operator`}},
 		{"partitions", store(totals, func(s *deploy.ManifestStore) { s.Partitions = 8 }), []string{`incompatible: operator "totals": store "totals": the number of its partitions changed from 4 to 8`}},
 		{"partitions not known", store(totals, func(s *deploy.ManifestStore) { s.Partitions = 0 }), nil},
 		{"no changelog any more", store(totals, func(s *deploy.ManifestStore) { s.Changelog = "" }), []string{`incompatible: operator "totals": store "totals": its changelog changed from shop-totals-changelog to none`}},
@@ -97,14 +101,14 @@ func TestCompare(t *testing.T) {
 			s.Windows.SizeMS = 30_000
 			s.WindowSizeMS = 30_000
 		}),
-			[]string{`incompatible: operator "rate": store "rate": its windows changed from hopping 1m0s every 10s to hopping 30s every 10s`}},
-		{"window advance", store(rate, func(s *deploy.ManifestStore) { s.Windows.AdvanceMS = 60_000 }), []string{`incompatible: operator "rate": store "rate": its windows`}},
+			[]string{`incompatible: operator "rate": store "rate": the window changed from hopping 1m0s every 10s to hopping 30s every 10s`}},
+		{"window advance", store(rate, func(s *deploy.ManifestStore) { s.Windows.AdvanceMS = 60_000 }), []string{`incompatible: operator "rate": store "rate": the window`}},
 		{"window kind", store(rate, func(s *deploy.ManifestStore) { s.Windows = &plan.Windows{Kind: "session", GapMS: 1000} }),
-			[]string{"incompatible: ", "safe: ", "safe: "}},
+			[]string{"incompatible: "}},
 		{"session gap", func(old, new *deploy.Manifest) {
 			old.Stores[rate].Windows = &plan.Windows{Kind: "session", GapMS: 1000}
 			new.Stores[rate].Windows = &plan.Windows{Kind: "session", GapMS: 2000}
-		}, []string{`incompatible: operator "rate": store "rate": its windows changed from session gap 1s to session gap 2s`}},
+		}, []string{`incompatible: operator "rate": store "rate": the window changed from session gap 1s to session gap 2s`}},
 		{"no windows any more", store(rate, func(s *deploy.ManifestStore) { s.Windows = nil }), []string{"incompatible: "}},
 		{"grace on close", store(rate, func(s *deploy.ManifestStore) { s.Windows.GraceMS = 0 }), []string{`safe: operator "rate": store "rate": the grace changed from 5s to 0s`}},
 		{"grace on update", func(old, new *deploy.Manifest) {
@@ -112,16 +116,16 @@ func TestCompare(t *testing.T) {
 			new.Stores[rate].Windows.OnClose = false
 			new.Stores[rate].Windows.GraceMS = 0
 		}, []string{`safe: operator "rate": store "rate": the grace`}},
-		{"emission", store(rate, func(s *deploy.ManifestStore) { s.Windows.OnClose = false }), []string{`safe: operator "rate": store "rate": it no longer emits windows when they close`}},
+		{"emission", store(rate, func(s *deploy.ManifestStore) { s.Windows.OnClose = false }), []string{`incompatible: operator "rate": store "rate": emission on close`}},
 		{"longer retention", store(rate, func(s *deploy.ManifestStore) { s.RetentionMS++ }), []string{`safe: operator "rate": store "rate": the retention changed from 1m5s to 1m5.001s`}},
 		{"shorter retention", store(rate, func(s *deploy.ManifestStore) { s.RetentionMS-- }), []string{`safe: operator "rate": store "rate": the retention`}},
-		{"join windows", store(joined, func(s *deploy.ManifestStore) { s.Windows.AfterMS = 2000 }), []string{`safe: operator "joined": store "joined": its windows changed from join within 1s before and 1s after to join within 1s before and 2s after`}},
+		{"join windows", store(joined, func(s *deploy.ManifestStore) { s.Windows.AfterMS = 2000 }), []string{`incompatible: operator "joined": store "joined": the window changed from join within 1s before and 1s after to join within 1s before and 2s after`}},
 		{"join windows with other rows", store(joined, func(s *deploy.ManifestStore) { s.WindowSizeMS = 750 }), nil},
 		{"left join windows", func(old, new *deploy.Manifest) {
 			old.Stores[joined].Windows.OnClose = true
 			new.Stores[joined].Windows.OnClose = true
 			new.Stores[joined].Windows.AfterMS = 2000
-		}, []string{`incompatible: operator "joined": store "joined": its windows`}},
+		}, []string{`incompatible: operator "joined": store "joined": the window`}},
 		{"renamed with Formerly", func(_, new *deploy.Manifest) {
 			new.Stores[totals].Operator = "sums"
 			new.Operators[6].Name = "sums"
@@ -136,25 +140,27 @@ func TestCompare(t *testing.T) {
 			new.Stores[totals].Operator = "sums"
 			new.Stores[totals].Changelog = "shop-sums-changelog"
 			new.Operators[6].Name = "sums"
-		}, []string{`new: operator "sums": store "sums" is new`, `orphaned: operator "totals": store "totals" is not used any more: if the operator was renamed, give it Formerly("totals"); otherwise delete topic shop-totals-changelog`}},
+			new.Operators[6].Store = "sums"
+		}, []string{`new: operator "sums": store "sums": new`, `orphaned: operator "totals": store "totals": removed`,
+			`incompatible: operator "totals": store "totals": it was removed, but couldn't be rebuilt later`}},
 		{"second store of a foreign-key join gone", func(old, _ *deploy.Manifest) {
 			old.Stores = append(old.Stores, deploy.ManifestStore{Name: "x-subscriptions", Operator: "x.subscribers", Suffix: "-subscriptions", Changelog: "shop-x-subscriptions-changelog"})
-		}, []string{`orphaned: operator "x.subscribers": store "x-subscriptions" is not used any more: if the operator was renamed, give it Formerly("x");`}},
+		}, []string{`orphaned: operator "x.subscribers": store "x-subscriptions": removed`}},
 		{"a store is back", func(old, _ *deploy.Manifest) {
 			old.RetiredStores = old.Stores[totals:]
 			old.Stores = old.Stores[:totals]
 		},
-			[]string{`new: operator "totals": store "totals" is back: it continues with the state that an earlier plan left`}},
+			[]string{`new: operator "totals": store "totals": re-added`}},
 		{"a store is back and is another", func(old, new *deploy.Manifest) {
 			old.RetiredStores = old.Stores[totals:]
 			old.Stores = old.Stores[:totals]
 			new.Stores[totals].Value = "string"
-		}, []string{`incompatible: operator "totals": store "totals": the serde of its values`}},
+		}, []string{`new: operator "totals": store "totals": the serde of its values`}},
 		{"repartition serdes", func(_, new *deploy.Manifest) {
 			new.Repartitions[0].Key = "int64"
 			new.Repartitions[0].Value = "bytes"
 		},
-			[]string{`incompatible: operator "by-user": repartition topic shop-by-user-repartition: the serde of its keys changed from string to int64`, "incompatible: "}},
+			[]string{`safe: operator "by-user": repartition topic shop-by-user-repartition: the serde of its keys changed from string to int64: the app starts only if`, "safe: "}},
 		{"repartition partitions", func(_, new *deploy.Manifest) { new.Repartitions[0].Partitions = 5 },
 			[]string{`incompatible: operator "by-user": repartition topic shop-by-user-repartition: the number of its partitions changed from 4 to 5`}},
 		{"a repartition less", func(_, new *deploy.Manifest) {
@@ -171,7 +177,7 @@ func TestCompare(t *testing.T) {
 			old.RetiredRepartitions = old.Repartitions
 			old.Repartitions = nil
 			new.Repartitions[0].Value = "bytes"
-		}, []string{`incompatible: operator "by-user": repartition topic`}},
+		}, []string{`safe: operator "by-user": repartition topic shop-by-user-repartition: the serde of its values`}},
 		{"a topic less", func(_, new *deploy.Manifest) {
 			new.Topics = new.Topics[:1]
 			new.Operators = new.Operators[:7]
@@ -190,7 +196,7 @@ func TestCompare(t *testing.T) {
 		{"another partitioner", func(old, new *deploy.Manifest) {
 			old.Operators[6].Inputs = []string{"big"}
 			new.Topics[0].Partitioner = plan.SaramaHash
-		}, []string{`incompatible: operator "totals": store "totals" has its rows in the partitions that the producers of topic orders chose`}},
+		}, []string{`incompatible: operator "totals": store "totals": PartitionedBy moves the keys`}},
 		{"another partitioner before a repartition", func(old, new *deploy.Manifest) {
 			old.Operators[6].Inputs = []string{"by-user.repartition"}
 			new.Topics[0].Partitioner = plan.SaramaHash
@@ -202,7 +208,7 @@ func TestCompare(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			old, new := running(), running()
 			test.change(old, new)
-			got := deploy.Compare(old, new)
+			got := compare(old, new)
 			for i := range max(len(got), len(test.want)) {
 				switch {
 				case i >= len(got):
@@ -213,7 +219,7 @@ func TestCompare(t *testing.T) {
 					t.Errorf("got  %s\nwant %s", got[i], test.want[i])
 				}
 			}
-			if again := deploy.Compare(old, new); !reflect.DeepEqual(got, again) {
+			if again := compare(old, new); !reflect.DeepEqual(got, again) {
 				t.Errorf("compared again: %v", again)
 			}
 		})

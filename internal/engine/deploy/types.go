@@ -10,23 +10,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/shape"
 )
 
-// TypeVersions returns the version that the program writes of each stored type, by a name such as `the values of store "totals"`.
-func (m *Manifest) TypeVersions() map[string]int {
-	versions := map[string]int{}
-	add := func(place string, types []plan.StoredType) {
-		for _, t := range types {
-			versions["the "+t.Role+" of "+place] = t.Current().Number
-		}
-	}
-	for _, s := range m.Stores {
-		add(fmt.Sprintf("store %q", s.Name), s.Types)
-	}
-	for _, t := range m.Repartitions {
-		add(t.internalName(), t.Types)
-	}
-	return versions
-}
-
 var goTypeName = regexp.MustCompile(`\b(json|proto)\([^()]*\)`)
 
 // encoding returns the name of a serde without the names of Go types. They do not matter if the shapes are known.
@@ -144,7 +127,7 @@ func (c typeComparison) values(was, now plan.StoredType) {
 	}
 	if next > last && !slices.ContainsFunc(c.found[before:], func(d Difference) bool { return d.Class != Safe || d.forgetsWaiting }) {
 		c.add(Safe, c.operator, "", fmt.Sprintf("%sits %s are migrated from version %d to %d", c.prefix, role, last, next),
-			"the former program cannot start again afterwards")
+			"the previous program can't read them afterwards")
 	}
 }
 

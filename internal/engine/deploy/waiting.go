@@ -69,11 +69,12 @@ func (d Difference) Abandons(p Place) bool {
 
 // CanAwaitDrain reports whether a drain of the old program is all that a difference needs to abandon a place safely.
 func (d Difference) CanAwaitDrain(p Place) bool {
-	return p.Drains() && d.Class != Incompatible && d.noDrain == "" && !d.Dropped
+	return p.Drains() && d.Class != Incompatible && !d.needsManualDrain && !d.Dropped
 }
 
 // AwaitsDrain tells the user that a place will be checked after the old processes have left.
 func (d *Difference) AwaitsDrain(p Place) {
+	d.store = "" // the decision doesn't include this note
 	d.What += fmt.Sprintf("; the program will wait until the running processes have drained and stopped, "+
 		"and will refuse to start if records remain in %s", p)
 }
@@ -130,8 +131,8 @@ func (p Place) removalAdvice() string {
 // changeAdvice lists the ways to change a place in which records wait.
 func (d *Difference) changeAdvice(p Place) string {
 	switch {
-	case d.noDrain != "":
-		return d.noDrain
+	case d.needsManualDrain:
+		return "later records of their keys could reach the target first: " + p.finishAdvice()
 	case d.instead != "":
 		return d.instead + "; or " + p.finishAdvice()
 	}

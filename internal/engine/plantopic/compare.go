@@ -48,6 +48,9 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 	if err == nil {
 		err = findRedriven(ctx, c, compared)
 	}
+	if err == nil && running != nil {
+		err = findAbandoned(ctx, c, compared)
+	}
 	if err == nil {
 		err = checkHistoryOutputs(ctx, c, compared)
 	}
@@ -134,6 +137,31 @@ func areEmpty(ctx context.Context, c *client.Client, app string, places []deploy
 	}
 	waiting, err := Waiting(ctx, c, app, queues)
 	return err == nil && len(waiting) == 0, err
+}
+
+// findAbandoned refuses to re-add a repartition that was dropped with unread records. They would arrive out of order,
+// and a rebuilt store would count them twice. A sink can still write its records, unless their type has changed.
+func findAbandoned(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
+	for _, t := range compared.Running.RetiredRepartitions {
+		place := deploy.Place{Operator: t.Operator, Topic: t.Topic}
+		isChanged := slices.ContainsFunc(compared.Differences, func(d deploy.Difference) bool { return d.Abandons(place) })
+		canContinue := t.Role == "sink" && !isChanged
+		if canContinue || !slices.Contains(compared.Program.OwnTopics(), t.Topic) {
+			continue
+		}
+		empty, err := areEmpty(ctx, c, compared.App, []deploy.Place{place})
+		if err != nil {
+			return err
+		}
+		if !empty {
+			compared.Differences = append(compared.Differences, deploy.Difference{
+				Class: deploy.Incompatible, Operator: t.Operator, Topics: []string{t.Topic},
+				What: fmt.Sprintf("it was re-added, but topic %s still has the records that were dropped with it", t.Topic),
+				Do:   "give the operator a new name",
+			})
+		}
+	}
+	return nil
 }
 
 // findRedriven adds a difference for each topic in which redriven dead letters wait that the program would not read.

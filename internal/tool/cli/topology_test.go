@@ -20,8 +20,9 @@ func TestTopologyPlan(t *testing.T) {
 		return &deploy.Manifest{Format: deploy.ManifestFormat, App: app,
 			Topics:       []deploy.ManifestTopic{{Topic: "orders", Operator: "orders", Role: "source", Key: "string", Value: "string", Partitions: 4}},
 			Repartitions: []deploy.ManifestTopic{{Topic: app + "-by-user-repartition", Operator: "by-user", Key: "string", Value: "string", Partitions: 4}},
+			Operators:    []deploy.ManifestOperator{{Name: "counts", KindLabel: "count", Store: "counts"}},
 			Stores: []deploy.ManifestStore{{Name: "counts", Operator: "counts", KindLabel: "count", Kind: "key-value", Key: "string", Value: value,
-				Changelog: app + "-counts-changelog", Partitions: 4}}}
+				Changelog: app + "-counts-changelog", Partitions: 4, Permanent: true}}}
 	}
 	file := func(m *deploy.Manifest) string {
 		data, err := m.Encode()
@@ -73,7 +74,7 @@ func TestTopologyPlan(t *testing.T) {
 	var incompatible *IncompatiblePlanError
 	out, err := l.try(t.Context(), "", "topology", "plan", "--file", file(manifest("string")))
 	if !errors.As(err, &incompatible) || incompatible.ExitCode() != 2 ||
-		!strings.Contains(out, `incompatible  operator "counts": store "counts": the serde of its values changed from int64 to string`) {
+		!strings.Contains(out, `incompatible: operator "counts": store "counts": the serde of its values changed from int64 to string`) {
 		t.Errorf("error %v with\n%s", err, out)
 	}
 	out, err = l.try(t.Context(), "", "topology", "plan", "--json", "--file", file(manifest("string")))

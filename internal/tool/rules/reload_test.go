@@ -50,6 +50,8 @@ func TestReload(t *testing.T) {
 	check("added:x:count1s{}", "1")
 	r.reload(head+added+"send: {topic: true}", "the reload has failed") // results wait for the server
 	check("added:x:count1s{}", "0")
+	r.reload(head+added+"send: {topic: true, dropped: [remote-write]}", "reloaded")
+	check("added:x:count1s{}", "1")
 	results := resultsOf(t, r.bootstrap)[kept]
 	for i, s := range results {
 		if s.Value != 2 || s.Time.Sub(results[0].Time) != time.Duration(i)*time.Second {

@@ -3,6 +3,7 @@ package topics
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
@@ -95,4 +96,24 @@ func (m *Manager) InFlight(ctx context.Context) (InFlight, error) {
 		}
 	}
 	return found, ctx.Err()
+}
+
+// ignoresAddedPartitions reports whether the app keeps using only a topic's previous partitions. A drain does that for
+// sink topics, so that no record can overtake an earlier one with the same key.
+func (m *Manager) ignoresAddedPartitions(topic string) bool {
+	return m.cfg.Drain && slices.Contains(m.Manifest().SinkTopics(), topic)
+}
+
+// keepSinkPartitions limits the sink topics' partition counts to those in the recorded plan.
+func (m *Manager) keepSinkPartitions(ctx context.Context, counts map[string]int32) error {
+	recorded, err := plantopic.ReadManifest(ctx, m.client, m.app)
+	if err != nil || recorded == nil {
+		return err
+	}
+	for _, t := range recorded.Repartitions {
+		if t.Role == "sink" && counts[t.Topic] > t.Partitions {
+			counts[t.Topic] = t.Partitions
+		}
+	}
+	return nil
 }

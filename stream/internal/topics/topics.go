@@ -163,6 +163,11 @@ func (m *Manager) layOut(ctx context.Context, assumed ...string) (ran bool, err 
 	for _, name := range assumed {
 		counts[name] = max(1, m.plan.SettingsOf(name, counts).Partitions)
 	}
+	if ran && m.cfg.Drain {
+		if err := m.keepSinkPartitions(ctx, counts); err != nil {
+			return ran, err
+		}
+	}
 	m.ids.note(topics)
 	layout, err := assign.NewLayout(m.plan, m.app, counts)
 	m.layout.Store(layout)
@@ -271,7 +276,7 @@ func (m *Manager) createInternal(ctx context.Context, wanted []client.NewTopic) 
 				missing = append(missing, w)
 				continue
 			}
-			if n := int32(len(t.Partitions)); n != w.Partitions {
+			if n := int32(len(t.Partitions)); n != w.Partitions && !m.ignoresAddedPartitions(w.Name) {
 				if spec, permanent := m.permanent(w.Name); permanent {
 					return fmt.Errorf("topic %q has %d partitions, but the input of its store %q has %d, so keys would not find their rows: "+
 						"create the input again with %[2]d partitions", w.Name, n, spec.Name, w.Partitions)

@@ -174,6 +174,9 @@ func (m *Manager) refresh(ctx context.Context, used []string) (changed bool, err
 		if !there {
 			continue // its partitions count until it is back
 		}
+		if int32(len(t.Partitions)) > now[name] && m.ignoresAddedPartitions(name) {
+			continue
+		}
 		// A lower number comes from a broker that does not know the new partitions yet, or from a topic that was deleted
 		// and created again.
 		if n := int32(len(t.Partitions)); n > now[name] || !w.ids[name].Matches(state.LogID{Topic: t.ID}) {
@@ -207,7 +210,7 @@ func (m *Manager) resize(before *assign.Layout, now map[string]int32) (bool, err
 	for _, t := range m.Manifest().Repartitions {
 		if from, to := t.Partitions, now[t.Topic]; t.Role == "sink" && from != to {
 			return false, fmt.Errorf("topic %q had %d partitions and has %d: %w: later records of a key could reach the target of sink %q before "+
-				"those that wait: start the app again when all of its processes have written theirs and ended", t.Topic, from, to, ErrPartitionsAdded, t.Operator)
+				"those that wait: stop all processes, run the program with --drain, and then start it again", t.Topic, from, to, ErrPartitionsAdded, t.Operator)
 		}
 	}
 	layout, err := assign.NewLayout(m.plan, m.app, now)

@@ -277,9 +277,15 @@ func TestAddedPartitionsDoNotOvertakeWaitingRecords(t *testing.T) {
 	if err := r.stop(); !strings.Contains(fmt.Sprint(err), "could reach the target first") {
 		t.Fatalf("the app has ended with %v", err)
 	}
-	r.config.AcceptIncompatiblePlan = true
+	r.send("bcdefghij")
+	r.config.Drain = true
 	r.start(to)
+	await.True(t, "the drain ends", func() bool { return r.app.State() == stream.Stopped })
+	r.must(r.stop())
 	r.expect(to, "a")
+	r.config.Drain = false
+	r.start(to)
+	await.True(t, "the target has all records", func() bool { return len(to.Records()) == 10 })
 }
 
 func TestPositionsDoNotHideForgottenOffsets(t *testing.T) {

@@ -109,37 +109,24 @@ func (a *slicedAggregation) Open() error {
 	return a.cache.Broken(err)
 }
 
-// readPosition also checks that the two stores belong together. Users delete the changelog of the first one to begin empty.
+// readPosition also checks that the two stores belong together, which they don't if only one changelog was lost.
 func (a *slicedAggregation) readPosition() (err error) {
-	if a.cache.Clock.Stored < 0 {
-		return a.clearIndex()
-	}
 	a.position, _, err = a.index.Get(nil, []byte{positionRow})
 	if err != nil {
 		return err
 	}
-	if len(a.position) < 16 {
-		return fmt.Errorf("its second store, whose name ends with %s, is empty, so open windows would lack records: "+
-			"delete the changelog of its first store as well, or start the app over with `leat app reset`", plan.IndexSuffix)
+	hasSlices := a.cache.Clock.Stored >= 0
+	hasIndex := len(a.position) >= 16
+	if hasSlices != hasIndex {
+		return errors.New("one of its two stores has lost its contents, so open windows would lack records: " +
+			"raise the operator's topology.Version to rebuild both stores")
+	}
+	if !hasIndex {
+		return nil
 	}
 	a.serial = binary.BigEndian.Uint64(a.position)
 	a.latest = piece{first: timers.NumberAt(a.position, 8), key: string(a.position[16:])}
 	return nil
-}
-
-func (a *slicedAggregation) clearIndex() error {
-	var keys [][]byte
-	err := a.index.Scan(nil, nil, false, func(key, _ []byte) bool {
-		keys = append(keys, bytes.Clone(key))
-		return true
-	})
-	for _, key := range keys {
-		if err == nil {
-			a.cache.I.Ctx.Changed()
-			err = a.index.Delete(key, a.cache.I.Ctx.WallTime())
-		}
-	}
-	return err
 }
 
 // openPieces fills the queue. Rows before the latest result are pieces that have moved on without a change, see [slicedAggregation.closeKey].
