@@ -78,6 +78,9 @@ var layers = []layer{
 	{"deploys", []entry{
 		{"internal/engine/deploy", pure},
 	}},
+	{"rebuilds", []entry{
+		{"internal/engine/cut", pure},
+	}},
 	{"storage and clients", []entry{
 		{"broker/internal/access/authorize", impure},
 		{"broker/internal/access/limit", impure},

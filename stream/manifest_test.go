@@ -363,7 +363,7 @@ func TestPlanThatWasFaster(t *testing.T) {
 			mine := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
 			theirs := mine
 			if compatible {
-				theirs.store = "others"
+				theirs.more = c.topic("more", 2)
 			} else {
 				theirs.values = serde.WithName("other", serde.Int64)
 				theirs.in = c.topic("other-words", 2) // so the store can't be rebuilt
@@ -386,7 +386,7 @@ func TestPlanThatWasFaster(t *testing.T) {
 				t.Fatal(err)
 			}
 			wrongStores := compatible &&
-				(len(last.RetiredStores) != 1 || last.RetiredStores[0].Name != "others" || last.Stores[0].Name != "counts")
+				(len(last.RetiredStores) != 1 || last.RetiredStores[0].Name != "more" || last.Stores[0].Name != "counts")
 			switch {
 			case wrongStores:
 				t.Errorf("the last manifest is\n%v", last)

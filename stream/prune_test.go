@@ -59,7 +59,7 @@ func TestPruneDuringARollback(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("in", 1)
-	with := planOf(t, func(from func(string) texts) { from(in).GroupByKey().Count("n") })
+	with := planOf(t, func(from func(string) texts) { from(in).Repartition("spread").Peek(func(string) {}) })
 	without := planOf(t, func(from func(string) texts) { from(in) })
 	run := func(p *topology.Plan) {
 		app := c.start(p, nil)

@@ -42,7 +42,7 @@ func (t *Topology) checkDropped(g *graph.Graph) (problems []pass.Problem) {
 			continue
 		}
 		message := fmt.Sprintf("it still uses store %q, which is declared as dropped: "+
-			"remove Dropped(%[1]q) to keep the state, or give the store a new name to begin empty", dropped.name)
+			"remove Dropped(%[1]q) to keep the state, and add a raised Version with FromNow if the store should start empty", dropped.name)
 		problems = append(problems, pass.Problem{Site: dropped.site, Operator: g.Nodes[i].Name, Message: message})
 	}
 	return problems

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// Migrate lets an operator continue with its stored values after their type has changed. Adding a field needs no migration, but
-// an app refuses to start if a field was removed, renamed or given another type. Keep a copy of the former type then, and convert it:
+// Migrate converts an operator's stored values after their type has changed. Without it, a deploy rebuilds the store if you
+// add, remove, rename or retype a field, and is refused if the input for that is gone. Keep a copy of the previous type:
 //
 //	type statsV1 struct{ Count int64 }
 //	type Stats struct{ Flights int64 }

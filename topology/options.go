@@ -206,8 +206,8 @@ type MergerOption interface {
 //
 // With hopping or sliding windows and [OnWindowClose], a record is added once, to its slice of time, and not to each of its windows.
 // A window is merged from slices when it closes, so long windows cost no more than short ones. Count does this by itself, too. If
-// a merge fails and [OnError] drops records, the results of the affected windows are dropped and counted. A deploy cannot change a
-// store from whole windows to slices, or back.
+// a merge fails and [OnError] drops records, the results of the affected windows are dropped and counted. If a store changes
+// from whole windows to slices, or back, the deploy rebuilds it.
 //
 // With sessions, [WindowedGroup.Aggregate] needs it when a record joins two of them. The first argument is then the aggregate of
 // the earlier session.
@@ -263,6 +263,8 @@ type FormerlyOption interface {
 // store or internal topic that exists under that name, in the cluster and on disk. The store and
 // topic are not renamed, so keep the option as long as you need them. If you rename an operator
 // twice, give its first name. No other operator may use the former name.
+//
+// Without Formerly, a deploy treats the renamed store as a new one, and rebuilds it from the input if it can.
 func Formerly(name string) FormerlyOption { return option(func(o *options) { o.formerly = &name }) }
 
 // setFormerName applies [Formerly] to a node.

@@ -37,7 +37,7 @@ import (
 //	`db:",default=EUR"`        the column was added with this default; it must be the last option
 //	`db:"remark,alias=note"`   the column was renamed from note
 //
-// An app that stores rows refuses to start if Row has a new field, because the stored rows lack its column. Reset the app then.
+// If you add a field to Row, the next deploy will rebuild the stored rows from the topic, because they lack that column.
 //
 // A value arrives unchanged, or its record is an error that names the column. The Go types are:
 //

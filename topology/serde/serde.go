@@ -36,8 +36,8 @@ type Serde[T any] interface {
 	// Decode returns the value that src encodes. The value must not share memory with src, which is
 	// overwritten after the call. For invalid bytes Decode must return an error and not panic.
 	Decode(src []byte) (T, error)
-	// Name identifies the encoding, such as "string" or "json(main.Stats)". An app refuses to start
-	// if its state was written by a serde with another name, or if the type has lost a field.
+	// Name identifies the encoding, such as "string" or "json(main.Stats)". A deploy rebuilds a store
+	// that was written by a serde with another name, or whose type has different fields.
 	// Change the name when the encoding changes. If it has the form "avro(main.Stats)", the struct
 	// tags with the key "avro" count as the names of the fields.
 	Name() string

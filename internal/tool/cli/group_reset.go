@@ -41,12 +41,7 @@ Offsets outside of a partition become its start or end.`,
 				return err
 			}
 			return c.run(cmd, func(ctx context.Context, s *session) error {
-				var names []string
-				for _, topic := range topics {
-					name, _, _ := strings.Cut(topic, ":")
-					names = append(names, name)
-				}
-				if err := inspect.RefuseMove(ctx, s.Client, args[0], names...); err != nil {
+				if err := inspect.RefuseMove(ctx, s.Client, args[0]); err != nil {
 					return err
 				}
 				moves, err := s.planOffsets(ctx, args[0], topics, target)

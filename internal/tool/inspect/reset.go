@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
@@ -108,16 +107,9 @@ func Reset(ctx context.Context, c *client.Client, group string, moves []Move) er
 }
 
 // RefuseMove returns an error if a group belongs to a stream app. With other offsets the app would
-// count records twice or leave some out. The exception is a move that names only topics which the present plan of the app does not use.
-func RefuseMove(ctx context.Context, c *client.Client, group string, topics ...string) error {
+// count records twice or leave some out.
+func RefuseMove(ctx context.Context, c *client.Client, group string) error {
 	is, err := plantopic.IsApp(ctx, c, group)
-	if err == nil && is && len(topics) > 0 {
-		var m *deploy.Manifest
-		m, err = plantopic.ReadManifest(ctx, c, group)
-		is = m == nil || slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions, m.RetiredRepartitions), func(t deploy.ManifestTopic) bool {
-			return slices.Contains(topics, t.Topic)
-		}) || slices.ContainsFunc(topics, func(topic string) bool { return strings.HasPrefix(topic, group+"-") })
-	}
 	if err == nil && is {
 		err = fmt.Errorf("group %q belongs to a stream app, whose state depends on its offsets: use `leat app reset %s` to reset both", group, group)
 	}
