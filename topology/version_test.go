@@ -83,6 +83,8 @@ type decisionCase struct {
 	want, why string
 	// advice is a part of the refusal, which the program follows if release.isAdvised is set.
 	advice string
+	// keepsVersion is set if the deploy doesn't raise release.version until it is advised to.
+	keepsVersion bool
 	// past adds the traces of earlier deploys to the running program's manifest.
 	past func(*deploy.Manifest)
 }
@@ -110,7 +112,11 @@ func (c decisionCase) compare(t *testing.T, next release) *deploy.Comparison {
 
 func (c decisionCase) run(t *testing.T) {
 	second := topology.Version(2)
-	compared := c.compare(t, release{version: second})
+	attempt := release{version: second}
+	if c.keepsVersion {
+		attempt.version = topology.Version(1)
+	}
+	compared := c.compare(t, attempt)
 	text := compared.String()
 	var decisions []string
 	for _, d := range compared.Decisions {
@@ -199,7 +205,7 @@ var obstacles = map[string]decisionCase{
 	"a delay": {want: "keep later, refuse n", why: "timers or delays", program: func(r release) {
 		r.count(r.read("in").Delay("later", func(record *topology.Record[string, string]) time.Time { return record.Time }))
 	}},
-	"a rollup": {want: "refuse n, keep r-groups, keep r-series", why: `operator "r`, program: func(r release) {
+	"a rollup": {want: "refuse n, keep r, keep r-series", why: "is a rollup", program: func(r release) {
 		rule := rollup.Rule{Name: "all", Match: "x", Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Sum}}
 		rollup.Aggregate(r.From(rollup.NewTopic("in")), "r", rollup.Config{Rules: []rollup.Rule{rule}}).Repartition("by-series").ToTable("n", r.version)
 	}},
@@ -242,7 +248,7 @@ var obstacles = map[string]decisionCase{
 			left.LeftJoin("n", right, topology.Within(time.Hour), keepLeft)
 		}
 	}},
-	"a wider join before final windows": {want: "refuse join, refuse n, refuse total", why: "after it has closed its own", program: func(r release) {
+	"a wider join before final windows": {want: "refuse join, keep n, keep total", why: "has closed its own", keepsVersion: true, program: func(r release) {
 		pairs := r.read("in").LeftJoin("join", r.read("other"), topology.Within(changed(r, time.Minute, time.Hour)), keepLeft, r.version)
 		pairs.GroupByKey().Window(topology.Tumbling(time.Hour)).Count("n", topology.OnWindowClose()).DropWindow().GroupByKey().Count("total")
 	}},
@@ -253,8 +259,8 @@ var obstacles = map[string]decisionCase{
 		r.Dropped(advised(r, "other", "n"))
 	}},
 	"history without its input": {want: "keep n", why: "its history can't be recomputed", advice: "Version(1).FromRetained()", program: func(r release) {
-		if s := r.read("truncated").GroupByKey().Reduce("n", keepFirst).Stream(); r.isNext {
-			s.To(r.output(), topology.WithHistory(), advised(r, topology.Version(1), topology.Version(1).FromRetained()))
+		if s := r.read("truncated").GroupByKey().Reduce("n", keepFirst); r.isNext {
+			s.Stream().To(r.output(), topology.WithHistory(), advised(r, topology.Version(1), topology.Version(1).FromRetained()))
 		}
 	}},
 }

@@ -240,7 +240,9 @@ func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestO
 	if was == nil || was.Holds == prop.HoldsNothing {
 		return obstacle{}
 	}
-	if c.old.Pins(c.new, o.Store) == nil || closesEarlier(was.Windows, o.Windows) {
+	// Without OnWindowClose, only an update emits a window. A table output gets the open windows as a correction, but a stream doesn't.
+	stopsEmitting := !o.Final() && len(c.new.outputsOf(o).streams) > 0
+	if stopsEmitting || c.old.Pins(c.new, o.Store) == nil || closesEarlier(was.Windows, o.Windows) {
 		return because("some records that wait in store %q would never get a result", o.Store).unless(was.replaceAdvice())
 	}
 	// If a join upstream is widened, its results come later than before, and can belong to a window that has been emitted.
