@@ -213,6 +213,7 @@ func (r *rebuildRun) wake() {
 
 // awaitComplete waits until the rebuild has processed exactly the input that the previous program has committed.
 func (r *rebuildRun) awaitComplete(ctx context.Context) error {
+	logged := time.Now()
 	for {
 		status, err := r.follower.Poll(ctx)
 		switch {
@@ -223,6 +224,11 @@ func (r *rebuildRun) awaitComplete(ctx context.Context) error {
 		case status.Complete:
 			r.log.Info().Msg("the rebuild is complete; switching to the rebuilt stores")
 			return nil
+		}
+		if time.Since(logged) >= rebuildLogInterval {
+			logged = time.Now()
+			r.log.Warn().Int64("offsets_left", status.Behind(status.Targets)).
+				Msg("the output is paused until the rebuild has reached the point at which the previous version stopped")
 		}
 		r.wake()
 		if !pause.For(ctx, cutoverPoll) {

@@ -576,3 +576,25 @@ func TestCorrectionsPassSuppress(t *testing.T) {
 	r.run(program(2, strings.ToUpper))
 	r.expect(r.rows, "emitted=A waiting=B")
 }
+
+func TestRebuildReplacesAStuckRepartition(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(grouping string, f func(all, next string) string, dropped ...string) *topology.Plan {
+		top := topology.New()
+		top.From(textTopic(r.in)).GroupBy(grouping, everything).Aggregate("all", f).To(textTopic(r.rows))
+		for _, name := range dropped {
+			top.Dropped(name)
+		}
+		return must(top.Build())(t)
+	}
+	r.produce(r.in, row("k", "a", 1))
+	stuck := r.start(program("first", func(string, string) string { panic("a bug") }), func(cfg *stream.Config) {
+		cfg.RestartTask = func(stream.TaskFailure) bool { return false }
+	})
+	if stuck.wait() == nil {
+		t.Fatal("the first program hasn't failed")
+	}
+	r.refusal(program("second", concatenate), `t.Dropped("first")`)
+	r.run(program("second", concatenate, "first"))
+	r.expect(r.rows, "all=a")
+}

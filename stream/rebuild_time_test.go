@@ -297,3 +297,38 @@ func TestLookupsInACompactedTableAreNotReplayed(t *testing.T) {
 	r.run(program(topology.Version(2).FromRetained()))
 	r.expect(r.events, "00:00=1 01:00=2")
 }
+
+func TestWindowsStartOverWithANewInput(t *testing.T) {
+	r := newRebuilding(t)
+	r.eachMinute(0, 130)
+	r.run(r.summing(hourly, 2, topology.Version(1)))
+	r.written(r.events)
+	r.in = r.topic("corrected", 2)
+	r.eachMinute(0, 190)
+	r.run(r.summing(hourly, 1, topology.Version(2).FromNow()))
+	r.expect(r.events, "00:00=60 01:00=60 02:00=60")
+}
+
+// The new key's partition has never had a record, so its task has only closed empty windows.
+func TestNewKeysDoNotRepeatClosedWindows(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(version int) *topology.Plan {
+		key := "k"
+		for client.PartitionOf([]byte(key), 2) != int32(version-1) {
+			key += "k"
+		}
+		return planOf(t, func(from func(string) texts) {
+			grouped := from(r.in).GroupBy("one", func(string) string { return key }, topology.Version(version))
+			byStart(grouped.Window(hourly).Count("hours", topology.OnWindowClose())).To(textTopic(r.events))
+		})
+	}
+	r.eachMinute(0, 100)
+	old := r.start(program(1), nil)
+	r.awaitRows(r.events, map[string]string{"00:00": "60"})
+	next := r.start(program(2), nil)
+	r.awaitReady(next)
+	old.stopped()
+	r.eachMinute(100, 130)
+	r.finish(next)
+	r.expect(r.events, "00:00=60 01:00=60")
+}

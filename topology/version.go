@@ -17,7 +17,8 @@ type VersionOption interface {
 	SinkOption
 
 	// FromNow skips the rebuild. The operator's store starts empty, as do the tables that are computed from it, and
-	// table outputs lose the rows that the store had. Windows that have already begun are left out.
+	// table outputs lose the rows that the store had. Windows that have already begun get no further result. Stores
+	// that are computed from the operator's stream are kept.
 	//
 	// The choice applies only to the deploy that adds the store or raises the version to this number.
 	FromNow() VersionOption
@@ -59,6 +60,8 @@ func Version(number int) VersionOption { return option(func(o *options) { o.vers
 //
 // The topic must be empty, and the deploy is refused if the results can't be recomputed exactly. Windows whose input has
 // partly expired are left out. The option has no effect on later deploys.
+//
+// The topic fills while the previous program still runs. If you abandon the deploy, delete the topic.
 func WithHistory() Option { return option(func(o *options) { o.withHistory = true }) }
 
 // setVersion applies [Version] and [WithHistory] to a node.
@@ -88,5 +91,5 @@ func (t *Topology) planRebuild(whole *graph.Graph, operators []string) *plan.Phy
 	})
 	g.WithoutEffects = true
 	p := t.plan(g)
-	return &plan.Physical{SubTopologies: p.SubTopologies, Declared: p.Declared, Schemas: p.Schemas}
+	return &plan.Physical{SubTopologies: p.SubTopologies, Declared: p.Declared, Schemas: p.Schemas, Dropped: p.Dropped}
 }

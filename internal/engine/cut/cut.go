@@ -70,7 +70,8 @@ func New(serving *deploy.Manifest, p *plan.Physical, app string, idle time.Durat
 
 // ServingTopics returns the topics that a snapshot of the serving program must have. Those in places must be inspected.
 func (r *Rebuild) ServingTopics() (topics []string, places []deploy.Place) {
-	places = r.serving.RepartitionPlaces()
+	isDropped := func(p deploy.Place) bool { return slices.Contains(r.own.Dropped, p.Operator) } // it need never drain
+	places = slices.DeleteFunc(r.serving.RepartitionPlaces(), isDropped)
 	topics = slices.Concat(r.inputs, deploy.TopicsOf(places))
 	for _, s := range r.timed {
 		if was := r.serving.Pins(r.own, s.Name); was != nil {
@@ -106,7 +107,7 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot) *Position {
 		Step: checkpoint.Step{Cut: 1}, Drained: len(served.Waiting(places)) == 0,
 	}
 	p := &Position{Cut: cut, Rebuild: r, served: served, rebuilt: rebuilt, commits: commitsIn(served, topics)}
-	for _, partitions := range p.commits {
+	for _, partitions := range p.commits { // each commit raises a term of this sum, and lowers none
 		for _, commit := range partitions {
 			cut.Step.Cut += commit.Offset + commit.Checkpoint.Task.Commits
 		}
@@ -256,6 +257,7 @@ func (p *Position) CheckSeamless() error {
 		for i, b := range p.Cut.Bounds[s.Name] {
 			served := p.commits.OfTask(was.Sources, i)
 			wasInterrupted := was.Windows.Sliced && served.Work.CallingSince != 0
+			// A record fires a join's earlier timers, so nothing is owed before the latest turn either.
 			isAhead := own.OfTask(s.Sources, i).Task.Closed.Of(s.Name) > max(b.Closed, served.Task.LatestTurn.Time-was.Windows.GraceMS)
 			if served.Work.Holding.Contains(s.Name) && (wasInterrupted || isAhead) {
 				return fmt.Errorf("the previous program has stopped before store %q had emitted all results that were due: "+

@@ -9,6 +9,9 @@
 // So each task commits the end of its last closed window, and the rebuild's store of the same name is pinned to that
 // time, see [plan.Bounds]. If the windows change to 30 minutes, the one until 12:30 stays open, even at 12:40.
 //
+// Pins are per partition. If the new program has other keys, and the serving program stopped with a window closed in only
+// some partitions, that window is emitted only for the new keys in the remaining partitions.
+//
 // # Reaching a cut
 //
 // While records are in flight in the serving program, the rebuild only follows the offsets. Once the serving program

@@ -66,7 +66,7 @@ func (c *Comparison) RefuseHistory(topic string) {
 	c.Amend([]Difference{{
 		Class: Incompatible, Operator: topic,
 		What: fmt.Sprintf("topic %s asks for its history, but already has records, which that could repeat", topic),
-		Do:   "write to a new topic, or remove WithHistory",
+		Do:   "write to a new topic",
 	}})
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/state"
 )
 
@@ -39,7 +40,7 @@ type Decision struct {
 }
 
 // decide sets c.decisions for all of the program's stores. A store is kept unless it is outdated, or has to be replaced
-// together with an outdated one.
+// together with an outdated one. So each pass below handles the outdated stores that still have the action Keep.
 func (c *comparison) decide() {
 	c.decisions = map[string]*Decision{}
 	var outdated []*ManifestOperator
@@ -69,6 +70,11 @@ func (c *comparison) decide() {
 			c.decideWithoutReplay(o)
 		}
 	}
+	for store, d := range c.decisions {
+		if d.Action == Keep && migrates(c.old.anyStore(store).Types, find(c.new.Stores, store).Types) {
+			d.Action = Migrate
+		}
+	}
 }
 
 // storeOperators returns the operators that have a store. An index isn't a store of its own here: it follows its operator.
@@ -95,10 +101,9 @@ func (c *comparison) whyOutdated(o *ManifestOperator) string {
 	switch {
 	case heldRecords && now.isReplaceable():
 		return "re-added"
-	case o.onlyHolds(), !now.isReplaceable(): // nothing upstream can make them outdated
-		if !o.onlyHolds() && o.version().isRaisedFrom(was.Versions) {
-			return "version changed"
-		}
+	case o.onlyHolds(): // it holds effects, which stay as they are
+		return ""
+	case !now.isReplaceable() && slices.Equal(was.ownVersions(), now.ownVersions()): // likewise
 		return ""
 	case find(c.old.Stores, o.Store) == nil:
 		return "re-added"
@@ -146,10 +151,15 @@ func (c *comparison) hasRead(topic string) bool {
 	return c.history.Commits.HasRead(topic)
 }
 
-// canBeFilled reports whether the current rows of other tables determine an operator's store.
+// canBeFilled reports whether the current rows of other tables determine an operator's store. That isn't true of a total
+// over windows, because it includes the windows that have expired.
 func (m *Manifest) canBeFilled(o *ManifestOperator) bool {
-	isDerived := o.CopyOf != "" || len(m.derivedFrom(o)) > 0
-	return isDerived && !find(m.Stores, o.Store).isVersioned()
+	tables := m.derivedFrom(o)
+	forgetsRows := func(from *ManifestOperator) bool {
+		return from.Past == prop.InWindows || (from.Emits == prop.Changes && !m.canBeFilled(from))
+	}
+	isDerived := o.CopyOf != "" || len(tables) > 0
+	return isDerived && !slices.ContainsFunc(tables, forgetsRows) && !find(m.Stores, o.Store).isVersioned()
 }
 
 func (s *ManifestStore) isVersioned() bool { return s.Kind == state.Versioned.String() }
@@ -206,8 +216,13 @@ func (c *comparison) hasSomethingToLose(o *ManifestOperator) bool {
 		needsWholePast := entityinfo.IsStatesFormat(now.Value) || (o.CopyOf != "" && find(c.old.Stores, o.CopyOf) != nil && now.isVersioned())
 		return needsWholePast && c.hasMissedInput(o)
 	}
-	// While a table is filled, its outputs would see the rows vanish and return.
-	isRefilledUnseen := c.new.canBeFilled(o) && len(c.existingOutputs(o)) == 0
+	// While a table is filled, its rows vanish and return. Only the tables that are filled with it may see that.
+	partners := c.new.beginTogether(o)
+	wouldNotice := func(later *ManifestOperator) bool {
+		place := c.new.place(later)
+		return place != "" && c.old.hasPlace(place) && !slices.Contains(partners, later)
+	}
+	isRefilledUnseen := c.new.canBeFilled(o) && !slices.ContainsFunc(c.new.behind(o.Name), wouldNotice)
 	return !o.onlyHolds() && !isRefilledUnseen
 }
 

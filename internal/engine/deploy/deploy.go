@@ -33,8 +33,8 @@ type Start struct {
 	// Place is `store NAME` or `topic NAME`.
 	Place      string `json:"place"`
 	Generation int64  `json:"generation"`
-	// Time is the greatest event time that the app had reached in front of it, or NoTime. Behind new joins of streams and
-	// sessions it is later, by the time for which their results are incomplete.
+	// Time is the latest event time at which it may have missed a record, or NoTime. If a join or sessions upstream
+	// began in the same deploy, that includes the results which they leave out.
 	Time int64 `json:"time"`
 	// Offsets has the committed offsets of the inputs that feed it, by topic and partition. They are only for people and tests, and
 	// the next such deploy removes them.
@@ -267,6 +267,9 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 func (m *Manifest) startOf(o *ManifestOperator, old *Manifest, commits Commits) Start {
 	before := m.topicsBefore(o)
 	s := Start{Place: m.place(o), Generation: m.Generation + 1, Time: commits.reached(before), Offsets: map[string][]int64{}}
+	if !slices.ContainsFunc(m.inputsFeeding(o), commits.HasRead) {
+		s.Time = plan.NoTime // it misses nothing, however far a repartition topic on its way has got with earlier inputs
+	}
 	for _, first := range m.addedBefore(o, old) { // a new join lacks the pairs whose first record it has missed
 		if first.Windows != nil && s.Time != plan.NoTime {
 			s.Time = first.Windows.PartialUntil(s.Time)

@@ -137,7 +137,7 @@ func (c *comparison) staleOutputs() {
 		case was != nil && (isRebuilt || len(c.new.addedBefore(o, c.old)) > 0):
 			d.What = "this output was re-added, and will receive every row of a table that starts over"
 		case was != nil:
-			d.What = "its output is back, and gets all rows of its table again" + missedRecords
+			d.What = "this output was re-added, and will receive every row of its table" + missedRecords
 			d.retired = &was.Retirement
 		case !c.old.hasPlace(place), isSink && !hasTopic:
 			continue

@@ -17,7 +17,7 @@ func (c *comparison) stores() {
 		now := find(c.new.Stores, o.Store)
 		was := c.old.anyStore(o.Store)
 		switch d := c.decisions[o.Store]; d.Action {
-		case Keep:
+		case Keep, Migrate:
 			c.kept(d, was, now)
 		case Replay:
 			c.rebuilt(d, o)
@@ -61,9 +61,6 @@ func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
 		d.Why = clauses(d.Why, change.What)
 	}
 	d.Why = cmp.Or(d.Why, "unchanged")
-	if migrates(was.Types, now.Types) {
-		d.Action = Migrate
-	}
 }
 
 func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
@@ -83,7 +80,7 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 		cost = fmt.Sprintf("reads %d million records", records/1e6)
 	}
 	if missing := now.replacement.missingUntil; missing != plan.NoTime {
-		cost += ", complete from " + plan.TimeText(o.Windows.PartialUntil(missing)+1)
+		cost += ", complete from " + plan.TimeText(o.Windows.PartialUntil(missing)+1) + ", so earlier windows get no further result"
 	}
 	if len(c.choosers(o, plan.FromRetained)) > 0 {
 		cost += ", without those that are no longer retained"
@@ -125,7 +122,7 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 	case !c.hasMissedInput(o):
 		contents = "begins with its input"
 	case c.new.hasWindows(now):
-		contents = "starts from now, without the windows that have already begun"
+		contents = "starts from now, so the windows that have already begun get no further result"
 	default:
 		contents = "starts from now"
 	}
@@ -133,8 +130,11 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 		contents += ", because " + d.obstacle.why
 	}
 	d.Why = clauses(d.Why, contents)
-	if written := c.existingOutputs(o); len(written) > 0 && c.existed(o) {
+	if written := c.existingOutputs(o); len(written) > 0 && c.existed(o) && !c.new.hasWindows(now) {
 		d.Why += "; its previous rows are deleted from " + c.new.describeOutputs(written)
+	}
+	if streams := c.new.outputsOf(o).streams; len(streams) > 0 && c.backfilledFrom(o.Name) != nil {
+		d.Why += "; the resulting updates go to " + c.new.describeOutputs(streams)
 	}
 	difference := c.addForStore(New, now, d.Why, "")
 	if was := find(c.old.Stores, o.Store); was != nil {
@@ -197,10 +197,7 @@ func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
 // upstreamAdvice says how to keep a store although a version upstream has changed, or is "" if that isn't the case.
 func (c *comparison) upstreamAdvice(was, now *ManifestStore) string {
 	o := find(c.new.Operators, now.Operator)
-	own := func(s *ManifestStore) []Version {
-		return slices.DeleteFunc(slices.Clone(s.Versions), func(v Version) bool { return v.Of != s.Name })
-	}
-	if !slices.Equal(own(was), own(now)) || c.new.canBeFilled(o) {
+	if !slices.Equal(was.ownVersions(), now.ownVersions()) || c.new.canBeFilled(o) {
 		return ""
 	}
 	return was.migrateAdvice()

@@ -12,6 +12,12 @@
 // [NewComparison] makes one [Decision] for each store; start reading at decide.go. If stores have to be recomputed, it
 // also returns a [Rebuild], which runs between steps 1 and 2.
 //
+// There are three ways to walk upstream from an operator. For a join of orders with a table of customers:
+//
+//   - Its senders are the operators whose records it receives, here the orders.
+//   - Its dependencies must run for it to give results, here the orders and the customers.
+//   - Its feeders make it outdated when they change. These are the senders, and also the stores that a processor uses.
+//
 // This package is pure. Package plantopic reads and writes manifests, and checks the differences that depend on the
 // contents of the cluster.
 package deploy

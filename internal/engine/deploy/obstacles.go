@@ -57,9 +57,8 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 			found = append(found, c.checkAdoptable(o), c.checkFinalResults(o, rebuilt))
 		}
 	}
-	usesRetained := func(o *ManifestOperator) bool { return len(c.choosers(o, plan.FromRetained)) > 0 }
-	if !slices.ContainsFunc(rebuilt, usesRetained) {
-		loss := c.checkComplete(rebuilt, replayed)
+	for _, o := range c.needingAllInput(rebuilt) {
+		loss := c.checkComplete(o)
 		loss.isLoss = loss.why != ""
 		found = append(found, loss)
 	}
@@ -113,29 +112,45 @@ func (c *comparison) checkScratchCopy(o *ManifestOperator) obstacle {
 	return because("store %q lacks its earlier records", o.Store).unless("raise the version of that store too")
 }
 
-// checkComplete checks that the inputs still have all records that the rebuilt operators need.
-func (c *comparison) checkComplete(rebuilt, replayed []*ManifestOperator) obstacle {
-	for _, o := range replayed {
-		if former := c.new.formerInputs(o, c.old); len(former) > 0 {
-			return because("store %q includes records of the removed or recreated %s", o.Store, listOf("topic", former))
+// checkComplete checks that the inputs still have all records that a rebuilt operator needs.
+func (c *comparison) checkComplete(o *ManifestOperator) obstacle {
+	for _, from := range c.new.walk([]string{o.Name}, c.new.dependencies) {
+		if former := c.new.formerInputs(from, c.old); len(former) > 0 {
+			return because("store %q includes records of the removed or recreated %s", from.Store, listOf("topic", former))
 		}
 	}
 	for _, gap := range c.new.Gaps(c.history.Losses) {
-		if slices.Contains(rebuilt, find(c.new.Operators, gap.Operator)) {
+		if gap.Operator == o.Name {
 			return obstacle{why: gap.Why}
 		}
 	}
-	for _, o := range rebuilt {
-		was := find(c.old.Stores, o.Store)
-		missing := c.missingUntil(o)
-		if was == nil || missing == plan.NoTime {
-			continue
-		}
-		if lastAffected := o.Windows.Reach(missing) + max(0, o.Windows.AfterMS, o.Windows.BeforeMS); lastAffected >= c.closedUntil(was) {
-			return because("the input may have lost records until %s, which open windows of store %q need", plan.TimeText(missing), o.Store)
-		}
+	was := find(c.old.Stores, o.Store)
+	missing := c.missingUntil(o)
+	if was == nil || missing == plan.NoTime {
+		return obstacle{}
+	}
+	lastAffected := o.Windows.Reach(missing) + max(0, o.Windows.AfterMS, o.Windows.BeforeMS)
+	if lastAffected >= c.closedUntil(was)-was.keepsClosedMS() {
+		return because("the input may have lost records until %s, which windows in store %q need", plan.TimeText(missing), o.Store)
 	}
 	return obstacle{}
+}
+
+// keepsClosedMS returns for how long a store keeps closed windows for queries.
+func (s *ManifestStore) keepsClosedMS() int64 {
+	w := s.Windows
+	if w == nil || areOfJoin(w) {
+		return 0
+	}
+	needed := s.WindowSizeMS + w.GapMS + w.GraceMS
+	// Sliding and sliced windows also keep what the open windows are computed from.
+	if w.Kind == plan.SlidingWindows {
+		needed += w.SizeMS
+	}
+	if w.Sliced {
+		needed += w.SizeMS + max(1, w.AdvanceMS)
+	}
+	return max(0, s.RetentionMS-needed)
 }
 
 // missingUntil returns the latest event time at which the rebuild of a windowed store may lack a record, or plan.NoTime.
@@ -146,7 +161,8 @@ func (c *comparison) missingUntil(o *ManifestOperator) int64 {
 	return c.new.latestMissing(o, c.history.Truncations)
 }
 
-// closedUntil returns the end of the last window that an existing store has closed in all partitions that have windows.
+// closedUntil returns the end of the last window that an existing store has closed in all partitions with open windows.
+// If no partition has any, the one that is furthest ahead counts.
 func (c *comparison) closedUntil(was *ManifestStore) int64 {
 	commits := c.history.Commits
 	if !c.old.hasWindows(was) {

@@ -31,9 +31,20 @@ func versionsOf(operators []*ManifestOperator) (versions []Version) {
 	return versions
 }
 
-// isRaisedFrom reports whether a version is above all earlier ones of the same store or kind.
-func (v Version) isRaisedFrom(earlier []Version) bool {
-	return v.Number > 1 && !slices.ContainsFunc(earlier, func(was Version) bool { return was.Of == v.Of && was.Number >= v.Number })
+// ownVersions returns those of a store's versions that aren't from upstream.
+func (s *ManifestStore) ownVersions() []Version {
+	return slices.DeleteFunc(slices.Clone(s.Versions), func(v Version) bool { return v.Of != s.Name })
+}
+
+// minus removes one occurrence of each of some versions from a list. Two filters can both have version 2.
+func minus(list []Version, removed ...Version) []Version {
+	list = slices.Clone(list)
+	for _, v := range removed {
+		if i := slices.Index(list, v); i >= 0 {
+			list = slices.Delete(list, i, i+1)
+		}
+	}
+	return list
 }
 
 // choosers returns the operators that have made a choice for an operator's store or output in this deploy. A choice
@@ -41,14 +52,33 @@ func (v Version) isRaisedFrom(earlier []Version) bool {
 func (c *comparison) choosers(o *ManifestOperator, past plan.Past) []*ManifestOperator {
 	was := find(c.old.Stores, o.Store)
 	return slices.DeleteFunc(c.new.walk([]string{o.Name}, c.new.feeders), func(chooser *ManifestOperator) bool {
-		if chooser.VersionPast != past {
+		if chooser.VersionPast != past || c.isLeftover(chooser) {
 			return true
 		}
-		if was != nil {
-			return !chooser.version().isRaisedFrom(was.Versions)
+		if was == nil {
+			return !c.new.owns(chooser, o)
 		}
-		return !c.new.owns(chooser, o)
+		now := find(c.new.Stores, o.Store)
+		v := chooser.version()
+		isRollback := slices.ContainsFunc(minus(was.Versions, now.Versions...), func(gone Version) bool { return gone.Of == v.Of && gone.Number > v.Number })
+		return isRollback || !slices.Contains(minus(now.Versions, was.Versions...), v)
 	})
+}
+
+// isLeftover reports whether the previous program already had an operator's choice, although perhaps under another name.
+func (c *comparison) isLeftover(chooser *ManifestOperator) bool {
+	if chooser.Store != "" && c.old.hasPlace("store "+chooser.Store) {
+		return false // the store's versions tell
+	}
+	count := func(m *Manifest) (n int) {
+		for _, o := range m.Operators {
+			if o.KindLabel == chooser.KindLabel && o.Version == chooser.Version && o.VersionPast == chooser.VersionPast {
+				n++
+			}
+		}
+		return n
+	}
+	return count(c.new) <= count(c.old)
 }
 
 // owns reports whether an operator's options apply to a store: the store is its own, or one that it uses as a processor.
@@ -61,30 +91,54 @@ func (c *comparison) startsFromNow(o *ManifestOperator) bool {
 	return slices.ContainsFunc(c.choosers(o, plan.FromNow), func(chooser *ManifestOperator) bool { return c.new.owns(chooser, o) })
 }
 
-// hasNewVersion reports whether a version of a store's operator, or of one upstream, asks for a rebuild.
+// hasNewVersion reports whether a version of a store's operator, or of one upstream, has changed. A migration makes up
+// for the changes upstream, and so does FromNow on the changed operator.
 func (c *comparison) hasNewVersion(was, now *ManifestStore) bool {
-	o := find(c.new.Operators, now.Operator)
-	isIrrelevant := func(v Version) bool {
-		if v.Of == now.Name {
-			return false
-		}
-		appliesFromNow := slices.ContainsFunc(c.choosers(o, plan.FromNow), func(chooser *ManifestOperator) bool {
-			return chooser.version().Of == v.Of && !c.new.owns(chooser, o)
-		})
-		return appliesFromNow || migrates(was.Types, now.Types)
+	if migrates(was.Types, now.Types) {
+		return !slices.Equal(was.ownVersions(), now.ownVersions())
 	}
-	before := slices.DeleteFunc(slices.Clone(was.Versions), isIrrelevant)
-	after := slices.DeleteFunc(slices.Clone(now.Versions), isIrrelevant)
-	return !slices.Equal(before, after)
+	o := find(c.new.Operators, now.Operator)
+	added := minus(now.Versions, was.Versions...)
+	removed := minus(was.Versions, now.Versions...)
+	for _, chooser := range c.choosers(o, plan.FromNow) {
+		if c.new.owns(chooser, o) {
+			return true
+		}
+		v := chooser.version()
+		added = minus(added, v)
+		if i := slices.IndexFunc(removed, func(previous Version) bool { return previous.Of == v.Of }); i >= 0 {
+			removed = slices.Delete(removed, i, i+1)
+		}
+	}
+	return len(added) > 0 || len(removed) > 0
+}
+
+// needingAllInput returns those of the rebuilt operators that no FromRetained covers. The choice covers the stores
+// downstream, the helper stores that begin together with those, and the new stores, which have nothing to lose.
+func (c *comparison) needingAllInput(rebuilt []*ManifestOperator) []*ManifestOperator {
+	var covered []*ManifestOperator
+	for _, o := range rebuilt {
+		if len(c.choosers(o, plan.FromRetained)) > 0 {
+			covered = append(covered, c.new.beginTogether(o)...)
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(rebuilt), func(o *ManifestOperator) bool {
+		return slices.Contains(covered, o) || (covered != nil && !c.existed(o))
+	})
 }
 
 // nextVersion returns the number that an operator needs in order to make a choice.
 func (c *comparison) nextVersion(o *ManifestOperator) int {
-	next := o.version()
-	if was := find(c.old.Stores, o.Store); was != nil {
-		for !next.isRaisedFrom(was.Versions) {
-			next.Number++
-		}
+	number := o.version().Number
+	was := find(c.old.Stores, o.Store)
+	if was == nil && o.VersionPast == plan.Exactly {
+		return number
 	}
-	return next.Number
+	if was == nil {
+		return number + 1
+	}
+	for _, deployed := range was.ownVersions() {
+		number = max(number, deployed.Number+1)
+	}
+	return max(number, 2)
 }

@@ -102,6 +102,13 @@ func (t *Task) owesClosedWindows() bool {
 	return t.cfg.WallTime()-t.committedAt >= longestPause.Milliseconds() && !slices.Equal(t.closedWindows(), t.committed.Closed)
 }
 
+// PublishClosedWindows asks for a commit if windows have closed since the last one.
+func (t *Task) PublishClosedWindows() {
+	if !slices.Equal(t.closedWindows(), t.committed.Closed) {
+		t.markDirty()
+	}
+}
+
 func (t *Task) hasPausedEnough() bool {
 	pause := min(longestPause, t.cfg.Sparing.PausePerTask*time.Duration(t.Tasks()))
 	waited := t.cfg.WallTime() - t.committedAt

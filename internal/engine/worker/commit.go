@@ -83,6 +83,15 @@ func (w *Worker) commit(ctx context.Context) error {
 	return w.checkpointStores()
 }
 
+// prepareToStop makes the next commit include what tasks would otherwise commit only after a pause.
+func (w *Worker) prepareToStop() {
+	for _, t := range w.tasks {
+		if t.Running() {
+			t.Operators.PublishClosedWindows()
+		}
+	}
+}
+
 // flush writes the caches of a task. If the operators behind its stores are slow, fewer results may wait for the next
 // flush, so that a commit takes less time than a transaction may.
 func (w *Worker) flush(t *Task) error {

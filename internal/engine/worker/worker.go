@@ -169,6 +169,7 @@ func (w *Worker) abandon() []plan.TaskID {
 // Stop makes the last commit and closes all tasks. It returns the error of the commit.
 func (w *Worker) Stop(ctx context.Context) (err error) {
 	if w.state != Failed {
+		w.prepareToStop()
 		err = w.commit(ctx)
 	}
 	w.closeTasks(allTasks, err == nil)
@@ -203,7 +204,10 @@ func (w *Worker) Step(ctx context.Context) (worked bool, err error) {
 func (w *Worker) Punctuate(ctx context.Context) error { return w.attempt(ctx, w.punctuate) }
 
 // Commit commits now, instead of at NextCommit. It handles errors as Step does.
-func (w *Worker) Commit(ctx context.Context) error { return w.attempt(ctx, w.commitDue) }
+func (w *Worker) Commit(ctx context.Context) error {
+	w.prepareToStop()
+	return w.attempt(ctx, w.commitDue)
+}
 
 // BeginDrain returns the tasks to their last commit, from where they continue as if Config.Drain were set. Their stores
 // stay open. It handles errors as Step does.

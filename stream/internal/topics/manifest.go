@@ -338,7 +338,8 @@ func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, admitte
 	if err != nil {
 		return err
 	}
-	v.restructures = structure != compared.Program.Structure() || len(old.Stores)+len(old.Repartitions) < stores
+	lostTopics := len(old.Stores)+len(old.Repartitions) < stores // the comparison removes deleted topics from old
+	v.restructures = structure != compared.Program.Structure() || lostTopics
 	return v.take(compared)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/redrive"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // Plan returns the plan with the changelogs that the process will use. It doesn't change after Prepare.
@@ -66,15 +67,25 @@ func (m *Manager) CheckRebuild(ctx context.Context) error {
 	if err != nil && m.isChanging(ctx, v.recorded) { // as in Prepare
 		return errors.New("the app's group or plan is changing")
 	}
+	if err == nil && !m.hasChangelogsOf(v) {
+		return &report.PlanError{Differences: []string{errOtherRebuild.Error()}}
+	}
 	return err
+}
+
+var errOtherRebuild = errors.New("the app or its input has changed since this process started, and now needs a different rebuild: start the process again")
+
+// hasChangelogsOf reports whether a verdict has the changelogs that the process chose at its start.
+func (m *Manager) hasChangelogsOf(v verdict) bool {
+	inUse := &deploy.Manifest{Stores: v.manifest.Stores}
+	return maps.Equal(inUse.Rebuilds(), m.Manifest().Rebuilds())
 }
 
 // awaitRebuild waits until the changelogs in a verdict are complete, so that the app can adopt them.
 func (m *Manager) awaitRebuild(ctx context.Context, v verdict) error {
-	inUse := &deploy.Manifest{Stores: v.manifest.Stores}
 	isUnexpected := v.rebuild != nil && m.atStart.rebuild == nil
-	if isUnexpected || !maps.Equal(inUse.Rebuilds(), m.Manifest().Rebuilds()) {
-		return errors.New("the app has changed since this process started, and now needs a different rebuild: start the process again")
+	if isUnexpected || !m.hasChangelogsOf(v) {
+		return errOtherRebuild
 	}
 	if v.rebuild == nil {
 		return nil
@@ -98,7 +109,7 @@ func (m *Manager) refuseDeadLetters(ctx context.Context, compared *deploy.Compar
 		}
 		if slices.ContainsFunc(letters.Operators, compared.MayReplay) {
 			compared.RefuseRebuild(t.Operator, "dead letters are waiting in topic "+t.Topic,
-				fmt.Sprintf("process them with `leat app redrive %s`, or give them up with its option --discard", t.Topic))
+				fmt.Sprintf("process them with `leat app redrive %s`; or add --discard, after which only the rebuilt stores will include their records", t.Topic))
 		}
 	}
 	var redrives []deploy.Place
