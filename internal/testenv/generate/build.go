@@ -33,9 +33,6 @@ func (c Case) BuildAll(prefix string) []*topology.Topology {
 	added := c.added()
 	for id := range c.Program {
 		if c.Former && added[id] {
-			if c.Returned && c.Program[id].Salt%2 == 0 { // a rollback gives up the waiting records of some steps
-				b.top.Dropped(stepName(id))
-			}
 			continue
 		}
 		s := &step{builder: b, Step: &c.Program[id], id: id, name: stepName(id), form: c.Program[id].How.Form, result: &b.built[id]}
@@ -108,6 +105,8 @@ func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option),
 	switch {
 	case s.How.Sink:
 		toSink(name, targetOf(s, key, value), topology.ValueSerde(value))
+	case s.How.History:
+		to(topology.NewTopic(name, key, value), topology.WithHistory())
 	case s.choose(4) == 1:
 		to(topology.NewTopic(name, key, value, topology.Compacted(), topology.Retention(topology.Unlimited)))
 	case s.choose(4) == 1:
@@ -151,6 +150,17 @@ func (s *step) policy() topology.ErrorOption {
 	return topology.OnError(topology.Skip())
 }
 
+func (s *step) version() topology.VersionOption {
+	version := topology.Version(max(1, s.How.Version))
+	switch s.How.Past {
+	case model.FromNow:
+		return version.FromNow()
+	case model.FromRetained:
+		return version.FromRetained()
+	}
+	return version
+}
+
 // options returns the options of an operator that takes no name.
 func (s *step) options() []topology.Option {
 	if s.choose(2) == 1 {
@@ -161,7 +171,11 @@ func (s *step) options() []topology.Option {
 
 // storeOptions returns the options of an operator with a store, as options of the type O.
 func storeOptions[O any](s *step, more ...any) (list []O) {
-	switch s.choose(6) {
+	form := s.choose(6)
+	if s.Editable { // an edit can shift the choices, which must not rename the store
+		form = s.id % 7
+	}
+	switch form {
 	case 1, 2:
 		more = append(more, topology.InMemory())
 	case 3:
@@ -199,6 +213,10 @@ func (s *step) repartitionOptions() (list []topology.RepartitionOption) {
 
 func (s *step) build() {
 	switch {
+	case s.Op == model.Absent:
+		for _, store := range s.Dropped[s.id] {
+			s.top.Dropped(store)
+		}
 	case s.Op == model.From:
 		s.stream = s.top.From(s.topic(), s.sourceOptions()...)
 		if s.Spread {
@@ -298,7 +316,7 @@ func (s *step) onStream(in *stream) *stream {
 	case model.Process:
 		return s.process(in)
 	case model.GroupBy:
-		s.group = in.GroupBy(s.name, s.key, s.repartitionOptions()...)
+		s.group = in.GroupBy(s.name, s.key, append(s.repartitionOptions(), s.version())...)
 	case model.GroupByKey:
 		s.group = in.GroupByKey()
 	case model.ToTable:

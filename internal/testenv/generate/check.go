@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -256,8 +255,8 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 			continue
 		}
 		var optional map[string]bool
-		if c.Deployed != nil || c.Rebuilt != nil {
-			emitted[id], optional = c.expected(id, emitted[id], certain[id], cmp.Or(c.Deployed, &deploy.Manifest{}))
+		if c.Deployed != nil {
+			emitted[id], optional = c.expected(id, emitted[id], certain[id], c.Deployed)
 		}
 		from := shapes[s.In[0]]
 		from.inOrder = from.inOrder && !c.Overtakes && !c.outOfOrder

@@ -19,6 +19,7 @@ type Feed struct {
 	written, rest []model.Event
 	skipped       map[Place]int
 	partitions    map[int]int32
+	compacted     []int
 	// reached is the greatest time of a partition so far, and end that of the records which end the input.
 	reached, end int64
 }
@@ -58,7 +59,7 @@ func (f *Feed) events() (events []model.Event) {
 func (f *Feed) sort() {
 	turns := model.Turns(f.c.Program, f.events())
 	for i, t := range turns[len(turns)-len(f.rest):] {
-		f.rest[i] = t.Event
+		f.rest[i] = f.withKey(t.Event)
 	}
 }
 
@@ -183,4 +184,78 @@ func (f *Feed) align(steps ...int) {
 	}
 	f.rest = append(ticks, f.rest...)
 	f.sort()
+}
+
+// Clone returns a feed that continues independently.
+func (f *Feed) Clone() *Feed {
+	clone := *f
+	clone.written = slices.Clone(f.written)
+	clone.rest = slices.Clone(f.rest)
+	clone.partitions = maps.Clone(f.partitions)
+	return &clone
+}
+
+// Fence returns records that bring all partitions to the same time. All further records have later turns.
+func (f *Feed) Fence() []Write {
+	writes := f.Ties()
+	f.align(slices.Sorted(maps.Keys(f.partitions))...)
+	f.reached++
+	return slices.Concat(writes, f.Ties())
+}
+
+// SoFar is [Feed.Into] without the records to come.
+func (f *Feed) SoFar(c Case) Case {
+	events := f.events()
+	c.events = events[:len(events)-len(f.rest)]
+	return c
+}
+
+// Compact gives all further records of a source a key, which a compacted topic demands. The source can't grow afterwards.
+func (f *Feed) Compact(source int) {
+	f.compacted = append(slices.Clip(f.compacted), source)
+	f.sort()
+}
+
+// Compacted returns the sources that were passed to Compact.
+func (f *Feed) Compacted() []int { return f.compacted }
+
+func (f *Feed) withKey(e model.Event) model.Event {
+	for n := int64(0); e.Key == "" && slices.Contains(f.compacted, e.Source); n++ {
+		if key := "k" + model.Text(n); client.PartitionOf([]byte(key), f.partitions[e.Source]) == e.Partition {
+			e.Key = key
+		}
+	}
+	return e
+}
+
+// Facts describes the input so far. read returns the records that a source's topic still has.
+func (f *Feed) Facts(read func(source int) []Stored) Facts {
+	stored := map[int][]Stored{}
+	for source := range f.partitions {
+		stored[source] = read(source)
+	}
+	facts := Facts{Written: f.written, Compacted: f.compacted}
+	for _, e := range slices.Backward(f.written) { // of two equal records, the later one remains
+		i := slices.IndexFunc(stored[e.Source], func(r Stored) bool {
+			return r.Partition == e.Partition && string(r.Key) == e.Key && string(r.Value) == e.Value && r.Timestamp == e.Time-e.Ahead
+		})
+		if i >= 0 {
+			stored[e.Source] = slices.Delete(stored[e.Source], i, i+1)
+		}
+		if i >= 0 || f.c.Program[e.Source].Op == model.Global {
+			facts.Retained = slices.Insert(facts.Retained, 0, e)
+		} else if !slices.Contains(f.compacted, e.Source) {
+			facts.Truncated = append(facts.Truncated, e.Source)
+		}
+	}
+	return f.Extend(facts)
+}
+
+// Extend adds the records that were written since some facts were collected.
+func (f *Feed) Extend(facts Facts) Facts {
+	facts.At = f.reached
+	facts.Retained = slices.Concat(facts.Retained, f.written[len(facts.Written):])
+	facts.Written = slices.Clone(f.written)
+	facts.Processed = f.SoFar(f.c).events
+	return facts
 }

@@ -19,7 +19,7 @@ import (
 
 // This file and feed.go have what an app needs that lives longer than one run, see stream/internal/lives.
 
-// Life has the parts of a [Case] that only such an app has. None of them changes the program of the model.
+// Life has the parts of a [Case] that only such an app has.
 type Life struct {
 	// Sinks keeps the targets of the sinks from one build to the next. Without it, each build has new ones.
 	Sinks Sinks
@@ -29,14 +29,13 @@ type Life struct {
 	Spread bool
 	// Overtakes is set if the records of a key are in two partitions of an input, so that a stream can have them in another order.
 	Overtakes bool
-	// Former makes Build leave out the steps that a deploy adds, see deploy.go. Deployed is the plan that has added them. Returned is set
-	// once a rollback has removed them again, after which nothing is known about their results.
-	Former, Returned bool
-	Deployed         *deploy.Manifest
-	// Rebuilt has the steps of [Case.Derived] whose stores have started over.
-	Rebuilt []int
-	// Raised has a step once for each time that its version was raised.
-	Raised []int
+	// Former makes Build leave out the steps that a deploy adds, see deploy.go. Deployed is the plan that has added them.
+	Former   bool
+	Deployed *deploy.Manifest
+	// Editable is set if the program has room for edits. Dropped has the names of removed stores that it gives up, by step.
+	Editable bool
+	Dropped  map[int][]string
+	History
 
 	// events replaces the result of Case.Events.
 	events []model.Event
@@ -50,12 +49,8 @@ const (
 	Growth Needs = 1 << iota
 	// Grace asks for a result of [Case.OtherGraces].
 	Grace
-	// Added asks for a program that begins without some of its steps, but with all sources.
-	Added
-	// Derived asks for a result of [Case.Derived].
-	Derived
-	// Rebuildable asks for a result of [Case.Rebuildable].
-	Rebuildable
+	// Changes asks for a program that an [Editor] can change, and whose topics all have the same number of partitions.
+	Changes
 )
 
 // ForLife is [ForCluster] for an app with sinks. Most such cases have state.
@@ -64,53 +59,40 @@ func ForLife(seed uint64, needs Needs) Case {
 		c.Program = slices.Clone(c.Program)
 		c.Partitions = min(c.Partitions, 3)
 		c.Sinks = Sinks{}
-		c.Former = needs&Added != 0
+		c.Editable = needs&Changes != 0
 		if needs&Growth != 0 {
 			c.Partitions = min(c.Partitions, 2)
 		}
 		for id := range c.Program {
 			s := &c.Program[id]
 			s.How.Sink = s.Op == model.To && s.Salt%3 == 0
-			s.How.Added = s.How.Added && c.Former
-			if needs&Growth != 0 {
+			s.How.Added = false
+			if needs&(Growth|Changes) != 0 {
 				s.How.Partitions = min(s.How.Partitions, 1)
 			}
 		}
 		return c
 	}
-	return adapt(ForCluster(seed, func(c Case) bool {
+	c := adapt(ForCluster(seed, func(c Case) bool {
 		c = adapt(c)
 		switch {
 		case len(c.Input) < 15,
 			needs&Growth != 0 && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.LoadFirst }),
-			c.Former && !c.addsOnlyOperators(seed%4 > 0),
-			needs&Derived != 0 && c.Derived() == nil,
-			needs&Grace != 0 && c.OtherGraces() == nil,
-			needs&Rebuildable != 0 && c.Rebuildable() == nil:
+			needs&Grace != 0 && c.OtherGraces() == nil:
 			return false
 		}
-		first, err := c.plans()
-		c.Former = false
-		if err != nil {
+		g := graphOf(c.Program)
+		blocksRebuilds := func(id int) bool { return g.isQueue(id) || g.usesTimers(id) || g.is(id, model.Global) }
+		if g.shapes == nil || (c.Editable && seed%3 > 0 && g.all(blocksRebuilds) != nil) {
 			return false
 		}
-		all, err := c.plans()
-		hasState := func(sub plan.SubTopology) bool { return len(sub.Stores) > 0 }
-		return err == nil && keepsRanks(first[0], all[0]) && (seed%10 == 0 || slices.ContainsFunc(all[0].SubTopologies, hasState))
+		_, err := c.plans()
+		return err == nil && (seed%10 == 0 || g.all(g.hasStore) != nil)
 	}))
-}
-
-// addsOnlyOperators reports whether a deploy adds steps, but no source. With known, the model must describe an added output.
-func (c Case) addsOnlyOperators(known bool) (found bool) {
-	certain := c.certainties()
-	for id, added := range c.added() {
-		if added && len(c.Program[id].In) == 0 {
-			return false
-		}
-		addsOutput := added && c.Program[id].Op == model.To
-		found = found || (addsOutput && (!known || certain[id] != unknown))
+	if c.Editable {
+		return c.withRoom()
 	}
-	return found
+	return c
 }
 
 // AfterReset returns the case without the windows that an app leaves out because its input was truncated. first is the
@@ -130,7 +112,7 @@ func (c Case) AfterReset(first *deploy.Manifest) Case {
 }
 
 // Has reports whether Build includes a step.
-func (c Case) Has(step int) bool { return !c.Former || !c.added()[step] }
+func (c Case) Has(step int) bool { return c.Program[step].Op != model.Absent }
 
 // known returns what is known about the results of each step.
 func (c Case) known() []certainty {
@@ -141,52 +123,7 @@ func (c Case) known() []certainty {
 	if c.Deployed != nil {
 		certain = c.certainties()
 	}
-	for id, added := range c.added() {
-		if added && (c.Former || c.Returned) {
-			certain[id] = unknown
-		}
-	}
-	behind := map[int]bool{}
-	shapes := shapes(c.Program)
-	for id, s := range c.Program { // what lies behind a rebuilt table gets its rows once more, which only tables can take
-		behind[id] = slices.Contains(c.Rebuilt, id) || slices.ContainsFunc(s.In, func(in int) bool { return behind[in] })
-		if !behind[id] {
-			continue
-		}
-		lacksGroups := slices.ContainsFunc(s.In, func(in int) bool { return certain[in] == finalGroups })
-		switch {
-		case !takesRowsAgain(s, shapes), lacksGroups && s.Op != model.To, slices.ContainsFunc(s.In, func(in int) bool { return certain[in] == unknown }):
-			certain[id] = unknown
-		case certain[id] != unknown && (lacksGroups || s.Op == model.Regroup):
-			certain[id] = finalGroups
-		}
-	}
 	return certain
-}
-
-// takesRowsAgain reports whether the final rows of a step stay the same if it gets the rows of its tables once more.
-func takesRowsAgain(s model.Step, shapes []shape) bool {
-	ops := []model.Op{model.To, model.FilterTable, model.MapTable, model.MapRows, model.JoinTables, model.JoinForeign, model.Regroup}
-	return slices.Contains(ops, s.Op) && !s.Fails && s.TTL == 0 &&
-		!slices.ContainsFunc(s.In, func(in int) bool { return shapes[in].kind != aTable || shapes[in].suppressed })
-}
-
-// Derived returns the steps whose stores are computed from the rows of tables.
-func (c Case) Derived() (steps []int) {
-	shapes := shapes(c.Program)
-	for id, s := range c.Program {
-		readsRows := s.Op == model.Regroup || s.Op == model.JoinForeign
-		if readsRows && takesRowsAgain(s, shapes) && c.Has(id) {
-			steps = append(steps, id)
-		}
-	}
-	return steps
-}
-
-// BelongsTo reports whether a step has created the store with this name.
-func BelongsTo(store string, step int) bool {
-	rest, found := strings.CutPrefix(store, stepName(step))
-	return found && (rest == "" || (rest[0] == '-' && !strings.HasPrefix(rest, "-for-")))
 }
 
 // OtherGraces returns the programs in which one step has another grace, and which have the same results. The model has no deploys, but
@@ -226,14 +163,28 @@ func (c Case) turnsMatterBehind(first int) bool {
 // Listing returns the program and its input for people, with the options of [Life].
 func (c Case) Listing() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "the program, with %d partitions and %d migrations, spread: %t, former: %t, added: %v\n",
-		c.Partitions, c.Migrations, c.Spread, c.Former, c.added())
-	for id, s := range c.Program {
-		fmt.Fprintf(&b, "\t%d: %s\n", id, literal(reflect.ValueOf(s)))
-	}
+	fmt.Fprintf(&b, "the program, with %d partitions and %d migrations, spread: %t\n", c.Partitions, c.Migrations, c.Spread)
+	b.WriteString(Case{Program: make(model.Program, len(c.Program))}.Changes(c))
 	b.WriteString("its input:\n")
 	for _, t := range model.Turns(c.Program, c.Events()) {
 		fmt.Fprintf(&b, "\tturn %d: %s-%d %q %q at %d\n", t.At, c.Topic(t.Source), t.Partition, t.Key, t.Value, t.Time)
+	}
+	return b.String()
+}
+
+// Changes lists the steps that another program has removed, added or changed.
+func (c Case) Changes(next Case) string {
+	var b strings.Builder
+	for id, s := range next.Program {
+		if reflect.DeepEqual(s, c.Program[id]) {
+			continue
+		}
+		if c.Has(id) {
+			fmt.Fprintf(&b, "\t%d was %s\n", id, literal(reflect.ValueOf(c.Program[id])))
+		}
+		if next.Has(id) {
+			fmt.Fprintf(&b, "\t%d: %s\n", id, literal(reflect.ValueOf(s)))
+		}
 	}
 	return b.String()
 }
@@ -319,11 +270,9 @@ func (s *step) migrations(first int) (list []topology.SerdeOption) {
 // CompareSoFar is [Case.Compare] for a run that has not finished. It returns an error if a stream has a record that the model lacks, or
 // has it too often. The intermediate updates of tables are not defined.
 func (c Case) CompareSoFar(read func(step int) []plan.Record) error {
-	emitted := model.Run(c.Program, c.Events())
-	shapes := shapes(c.Program)
-	certain := c.known()
-	for id, s := range c.Program {
-		if s.Op != model.To || certain[id] != whole || shapes[s.In[0]].kind != aStream {
+	emitted := model.RunDeploys(c.Deploys, c.Program, c.Events()).Emitted
+	for id := range c.Program {
+		if from, _ := c.outputShape(id); from.kind != aStream {
 			continue
 		}
 		left := map[model.Record]int{}

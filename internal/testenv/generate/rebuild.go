@@ -3,6 +3,7 @@ package generate
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -28,7 +29,10 @@ func (c Case) runWithRebuild(serving *plan.Physical) error {
 	}
 	steps := rand.New(rand.NewPCG(c.Raises, 67)).Perm(len(c.Program))
 	for _, step := range steps[:min(len(steps), maxRaiseTries)] {
-		plans, err := c.WithNewVersion(step).plans()
+		raised := c
+		raised.Program = slices.Clone(c.Program)
+		raised.Program[step].How.Version = 2
+		plans, err := raised.plans()
 		if err != nil {
 			return err
 		}

@@ -154,6 +154,8 @@ func shapeOf(p model.Program, s *model.Step, in []shape) (out shape, ok bool) {
 			out.inOrder = false
 		}
 		return out, !s.LoadFirst || (!s.How.Scattered && !s.MovesTime && s.Disorder == 0)
+	case model.Absent:
+		return shape{}, true
 	case model.Global:
 		return shape{kind: aGlobal}, true
 	}

@@ -47,7 +47,7 @@ func (s *Step) Value(args ...string) string {
 	if s.F != nil {
 		return s.F(args...)
 	}
-	if text := "(" + strings.Join(args, " ") + ")"; len(text) <= 32 {
+	if text := "(" + strings.Join(args, " ") + ")" + s.Mark; len(text) <= 32 {
 		return text
 	}
 	return "#" + strconv.FormatInt(int64(s.Pick(1<<30, args...)), 36)

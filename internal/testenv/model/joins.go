@@ -99,7 +99,11 @@ func (n *node) joinStreams() func(int, Record) {
 			if partner.Key == r.Key && r.Time-before <= partner.Time && partner.Time <= r.Time+after {
 				n.cancel(partner.alone)
 				alone = ""
-				n.emit(Record{Key: r.Key, Value: result(partner.Value), Time: max(r.Time, partner.Time), created: true})
+				p := pair{Record: Record{Key: r.Key, Value: result(partner.Value), Time: max(r.Time, partner.Time), created: true}}
+				p.times[port] = r.Time
+				p.times[1-port] = partner.Time
+				n.pairs = append(n.pairs, p)
+				n.emit(p.Record)
 			}
 		}
 		k := kept{Record: r}

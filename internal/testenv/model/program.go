@@ -15,7 +15,9 @@ type Op string
 
 // The operators. Unless a comment says otherwise, one reads a stream and has the name of its method.
 const (
-	From Op = "From"
+	// Absent is the place of a step that only an earlier or later program has.
+	Absent Op = ""
+	From   Op = "From"
 	// Global is the table of a whole topic.
 	Global Op = "Global"
 	// To writes a stream or a table to a topic.
@@ -80,6 +82,8 @@ type Step struct {
 	// predicates, which accept if it returns anything.
 	Salt int
 	F    func(args ...string) string `json:"-"`
+	// Mark is appended to the values that its function returns, so that a changed function shows in the results.
+	Mark string
 	// Fails makes its function fail on some records, which its policy skips.
 	Fails bool
 
@@ -93,7 +97,7 @@ type Step struct {
 	Before, After, Grace int64
 	Fold                 Fold
 	Windows              Windows
-	// CompleteFrom is set after a reset over truncated input. Windows that start earlier have no results, and neither
+	// CompleteFrom is set after a start from now, or a reset over truncated input. Windows that start earlier have no results, and neither
 	// do a join's earlier unmatched records.
 	CompleteFrom int64
 	// N is the length of a ranking.
@@ -126,7 +130,20 @@ type How struct {
 	AnyOrder bool
 	// Added is set for a step that a deploy adds while the app runs, together with those that need it.
 	Added bool
+	// Version and Past are those of the option Version, and History stands for WithHistory. They decide what a [Deploy] does.
+	Version int
+	Past    Past
+	History bool
 }
+
+// Past is a new version's choice about earlier records, or "" for an exact rebuild.
+type Past string
+
+// The choices.
+const (
+	FromNow      Past = "FromNow"
+	FromRetained Past = "FromRetained"
+)
 
 // Fold is the kind of an aggregation.
 type Fold string

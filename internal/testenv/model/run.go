@@ -14,10 +14,26 @@ const noTime = -1
 //
 // The interpreter takes one source record after the other, in the order of [Turns], and passes it through the whole program
 // before the next. A timer at T fires after the records with the time T, and before later ones. Time ends with the last record.
-func Run(p Program, input []Event) [][]Record {
-	m := &machine{now: noTime}
-	for id := range p {
-		n := &node{Step: &p[id], machine: m, id: id, rows: map[string]Record{}}
+func Run(p Program, input []Event) [][]Record { return RunDeploys(nil, p, input).Emitted }
+
+func newMachine(p Program) *machine {
+	m := &machine{now: noTime, nodes: make([]*node, len(p))}
+	m.connect(p)
+	return m
+}
+
+// connect links the nodes as a program says, and creates those that are nil.
+func (m *machine) connect(p Program) {
+	for id, n := range m.nodes {
+		if n == nil {
+			n = &node{id: id, rows: map[string]Record{}, stale: map[string][]string{}}
+			m.nodes[id] = n
+		}
+		n.Step = &p[id]
+		n.machine = m
+		n.in = nil
+		n.readers = nil
+		n.side = nil
 		for port, in := range n.In {
 			n.in = append(n.in, m.nodes[in])
 			if n.Op == Side {
@@ -26,19 +42,18 @@ func Run(p Program, input []Event) [][]Record {
 				m.nodes[in].readers = append(m.nodes[in].readers, reader{n, port})
 			}
 		}
-		n.receive = n.operator()
-		m.nodes = append(m.nodes, n)
+		if n.receive == nil && n.Op != Absent {
+			n.receive = n.operator()
+		}
 	}
-	for _, turn := range Turns(p, input) {
+}
+
+func (m *machine) run(turns []Turn) {
+	for _, turn := range turns {
 		m.fireBefore(turn.At)
 		m.now = turn.At
 		m.nodes[turn.Source].receive(0, Record{Key: turn.Key, Value: turn.Value, Time: turn.Time})
 	}
-	emitted := make([][]Record, len(p))
-	for id, n := range m.nodes {
-		emitted[id] = n.emitted
-	}
-	return emitted
 }
 
 // Turn is a source record with the time at which it is processed.
@@ -119,6 +134,8 @@ type machine struct {
 	// now is the time of the current turn.
 	now    int64
 	timers []*timer
+	// skips is set during a deploy, whose records are only for some of the nodes.
+	skips func(*node) bool
 }
 
 // timer is something that happens by event time: a window closes, a row expires, a delayed record leaves.
@@ -172,6 +189,15 @@ type node struct {
 	// rows has the rows of a table or of the store of a processor.
 	rows    map[string]Record
 	emitted []Record
+	// pairs has the matches of a stream join, and stale is a To's part of [Outcome.Stale].
+	pairs []pair
+	stale map[string][]string
+}
+
+// pair is a stream join's result, with the event times of its two records by port.
+type pair struct {
+	Record
+	times [2]int64
 }
 
 // latest is the time for a lookup of the latest version.
@@ -186,7 +212,9 @@ type reader struct {
 func (n *node) emit(r Record) {
 	n.emitted = append(n.emitted, Record{Key: r.Key, Value: r.Value, Window: r.Window, Time: r.Time})
 	for _, to := range n.readers {
-		to.receive(to.port, r)
+		if n.skips == nil || !n.skips(to.node) {
+			to.receive(to.port, r)
+		}
 	}
 }
 

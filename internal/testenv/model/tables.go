@@ -77,24 +77,25 @@ func (n *node) versionedTable() func(int, Record) {
 // computedTable has no rows. It applies its function to each update and each lookup. So it cannot know whether a row that it
 // leaves out was there before, and emits a removal. The final result of a window replaces nothing, so it needs no removal.
 func (n *node) computedTable() func(int, Record) {
-	compute := func(key, value string) string {
-		switch {
-		case value == "", n.Op != MapTable && !n.Accepts(value):
-			return ""
-		case n.Op == MapTable:
-			return n.Value(value)
-		case n.Op == MapRows:
-			return n.Value(key, value)
-		}
-		return value
-	}
-	n.lookup = func(key string, time int64) string { return compute(key, n.in[0].lookup(key, time)) }
+	n.lookup = func(key string, time int64) string { return n.computedRow(key, n.in[0].lookup(key, time)) }
 	return func(_ int, r Record) {
-		value := compute(Name(r.Key, r.Window), r.Value)
+		value := n.computedRow(Name(r.Key, r.Window), r.Value)
 		if value != "" || !n.windowsOfKeys().OnClose {
 			n.emit(r.with(r.Key, value))
 		}
 	}
+}
+
+func (n *node) computedRow(key, value string) string {
+	switch {
+	case value == "", n.Op != MapTable && !n.Accepts(value):
+		return ""
+	case n.Op == MapTable:
+		return n.Value(value)
+	case n.Op == MapRows:
+		return n.Value(key, value)
+	}
+	return value
 }
 
 // suppress holds the first update of a key until time has advanced by the limit from its event time. Later ones replace it.

@@ -27,7 +27,7 @@ type cluster struct {
 var hostile = []brokertest.Option{
 	brokertest.Set("log.message.timestamp.type", "LogAppendTime"), brokertest.Set("log.retention.ms", "100"),
 	brokertest.Set("log.retention.bytes", "1024"), brokertest.Set("log.retention.check.interval.ms", "500"),
-	brokertest.Set("auto.create.topics.enable", "false"),
+	brokertest.Set("auto.create.topics.enable", "false"), brokertest.Set("log.cleaner.backoff.ms", "200"),
 }
 
 // keepsAll has the settings of the topics of the user.
@@ -140,10 +140,19 @@ func (l *life) expire() {
 	ctx := l.t.Context()
 	l.await("the cluster has no member and no transaction of the app", func() bool {
 		done := true
-		if group, err := l.client.DescribeGroup(ctx, l.app); err == nil {
-			done = group.State != "PreparingRebalance" // it waits for a process that was killed while it joined
+		groups, err := l.client.Groups(ctx)
+		l.must(err)
+		for _, listed := range groups {
+			if !strings.HasPrefix(listed.Group, l.app) { // its rebuilds have groups too
+				continue
+			}
+			group, err := l.client.DescribeGroup(ctx, listed.Group)
+			if err != nil {
+				continue
+			}
+			done = done && group.State != "PreparingRebalance" // it waits for a process that was killed while it joined
 			for _, m := range group.Members {
-				_, err := l.client.RemoveMember(ctx, l.app, m.ID, "its session has ended")
+				_, err := l.client.RemoveMember(ctx, listed.Group, m.ID, "its session has ended")
 				l.must(err)
 				done = false
 			}

@@ -32,11 +32,13 @@ type life struct {
 	kafka  string
 	onDisk bool
 
-	// whole is the generated case, and program the version of it that is deployed.
+	// whole has the steps of all programs so far, and program is the one that is deployed.
 	whole, program generate.Case
 	feed           *generate.Feed
 	// portion is the usual number of records that are written at a time.
 	portion int
+	// holdsInput is set while the app has to stay at a fence.
+	holdsInput bool
 
 	processes []*process
 	// dirs has the state directories of the processes before the last stopAll.
@@ -52,10 +54,12 @@ type life struct {
 	partitions int32
 	// mixed is set once the outputs have results that a run of the present program over the whole input would not write.
 	mixed bool
-	// truncated is set once a move has left processed input behind.
+	// truncated is set once a move or retention has removed processed input.
 	truncated bool
 
-	step    count
+	step count
+	// note counts an event for the summary of all lives.
+	note    func(what string)
 	began   time.Time
 	story   []string
 	log     zerolog.Logger
@@ -165,7 +169,11 @@ func (l *life) checkProcesses() {
 }
 
 // write writes the next part of the input.
-func (l *life) write() { l.produce(l.feed.Next(l.IntN(2*l.portion + 1))) }
+func (l *life) write() {
+	if !l.holdsInput {
+		l.produce(l.feed.Next(l.IntN(2*l.portion + 1)))
+	}
+}
 
 // sources returns the steps that are a From.
 func (l *life) sources() (ids []int) {
@@ -266,15 +274,20 @@ func (l *life) end() {
 	l.produce(l.feed.Rest())
 	l.settle()
 	final := l.feed.Into(l.program)
+	l.awaitResults(final)
+	l.await("no process reports a stall", func() bool { return !l.reports(stalls...) })
+	l.stopAll()
+	l.expire()
+	l.must(final.CompareLife(l.results))
+}
+
+func (l *life) awaitResults(c generate.Case) {
+	l.t.Helper()
 	l.await("the results are those of the model", func() bool {
-		l.differs = final.Compare(l.results)
+		l.differs = c.CompareLife(l.results)
 		if l.differs != nil {
 			l.checkSoFar()
 		}
 		return l.differs == nil
 	})
-	l.await("no process reports a stall", func() bool { return !l.reports(stalls...) })
-	l.stopAll()
-	l.expire()
-	l.must(final.Compare(l.results))
 }

@@ -3,6 +3,7 @@ package lives
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -35,7 +36,8 @@ func TestFoundLives(t *testing.T) {
 
 func TestLivesOnKafka(t *testing.T) {
 	address := brokertest.FreeAddress(t)
-	thirdparty.StartKafka(t, address, brokertest.FreeAddress(t), "group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false")
+	thirdparty.StartKafka(t, address, brokertest.FreeAddress(t), "group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false",
+		"log.cleaner.backoff.ms=200")
 	runLives(t, seeds(t, 30), steps, address)
 }
 
@@ -58,7 +60,7 @@ func seeds(t *testing.T, standard int) (list []uint64) {
 
 // runLives runs lives on a cluster, or each on a broker of its own if kafka is "".
 func runLives(t *testing.T, seeds []uint64, allowed []step, kafka string) {
-	counts := &counts{of: map[string]*count{}}
+	counts := &counts{of: map[string]*count{}, notes: map[string]int{}}
 	if names := os.Getenv("LEAT_TEST_STEPS"); names != "" {
 		allowed = nil
 		for name := range strings.SplitSeq(names, ",") {
@@ -80,6 +82,7 @@ func runLives(t *testing.T, seeds []uint64, allowed []step, kafka string) {
 				chosen = slices.Insert(chosen, random.IntN(len(chosen)+1), allowed[random.IntN(len(allowed))])
 			}
 			l := newLife(t, seed, kafka, chosen)
+			l.note = counts.note
 			l.begin()
 			for n, s := range chosen {
 				// Timing decides how many numbers a step draws. That must not change the next one.
@@ -99,8 +102,15 @@ func runLives(t *testing.T, seeds []uint64, allowed []step, kafka string) {
 type count struct{ chosen, leftOut, killed, refused int }
 
 type counts struct {
-	mu sync.Mutex
-	of map[string]*count
+	mu    sync.Mutex
+	of    map[string]*count
+	notes map[string]int
+}
+
+func (c *counts) note(what string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.notes[what]++
 }
 
 func (c *counts) add(name string, one count) {
@@ -120,5 +130,8 @@ func (c *counts) String() string {
 		}
 	}
 	_ = table.Flush() // it writes to memory
+	for _, what := range slices.Sorted(maps.Keys(c.notes)) {
+		fmt.Fprintf(&b, "%5d  %s\n", c.notes[what], what)
+	}
 	return b.String()
 }

@@ -72,7 +72,7 @@ func undoWithSavepoint(l *life) {
 	l.startAll()
 	l.write()
 	before := l.step
-	[]func(*life){restart, migrate, rescale, reset, changeGraph}[l.IntN(5)](l)
+	[]func(*life){restart, migrate, rescale, reset, change}[l.IntN(5)](l)
 	l.step = before
 	l.say("the step is undone")
 	l.stopAll()
@@ -119,7 +119,7 @@ func undoWithSavepoint(l *life) {
 // move moves the app to a new cluster. The results on both clusters together are those of the model.
 func move(l *life) {
 	l.stopAll()
-	whole := l.oneIn(2)
+	whole := l.oneIn(2) || l.feed.Compacted() != nil
 	dir := l.save(admin.SaveOptions{Retire: true, WholeTopics: whole, Topics: l.topicsToName()})
 	results := l.allStored()
 	if err := l.tryStartAll(l.program); !errors.As(err, new(*stream.HistoryError)) {

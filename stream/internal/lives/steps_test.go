@@ -38,15 +38,15 @@ var steps = []step{
 	{name: "replay", run: replayAndDiff},
 	{name: "drain", run: func(l *life) { l.stopAll(); l.drain(); l.startAll() }},
 	{name: "changed-grace", run: changeGrace, needs: generate.Grace},
-	{name: "changed-graph", run: changeGraph, needs: generate.Added},
-	{name: "rollback", run: rollBack, needs: generate.Added},
-	{name: "canary", run: canary, needs: generate.Added},
-	{name: "rebuilt-table", run: rebuildTable, needs: generate.Derived},
-	{name: "savepoint", run: undoWithSavepoint, needs: generate.Growth},
+	{name: "change", run: change, needs: generate.Changes},
+	{name: "rollback", run: rollBack, needs: generate.Changes},
+	{name: "canary", run: canary, needs: generate.Changes},
+	{name: "change-after-loss", run: changeAfterLoss, needs: generate.Changes},
+	{name: "savepoint", run: undoWithSavepoint, needs: generate.Growth | generate.Changes},
 	{name: "move", run: move},
 	{name: "broker-from-backup", run: restoreBroker},
 	{name: "stall", run: stall},
-	{name: "new-version", run: newVersion, needs: generate.Rebuildable},
+	{name: "new-version", run: newVersion, needs: generate.Changes},
 }
 
 func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }
@@ -82,6 +82,9 @@ const mostPartitions = 8
 
 // morePartitions returns a multiple of the present number. If there is none, it leaves the step out and returns 0.
 func (l *life) morePartitions() int32 {
+	if l.hasCompactedInput() {
+		return 0
+	}
 	for factor := 2 + l.Int32N(3)/2; factor >= 2; factor-- {
 		if factor*l.partitions <= mostPartitions {
 			return factor * l.partitions
@@ -125,12 +128,7 @@ func (l *life) tryRescale(next generate.Case, options admin.RescaleOptions) erro
 	if !says(err, "redrive or discard them") {
 		return err
 	}
-	for id, s := range l.program.Program {
-		if s.Fails {
-			_, err := admin.Redrive(l.t.Context(), l.config("discard", newLine(0)), l.topic(id), admin.RedriveOptions{Discard: true})
-			l.must(err)
-		}
-	}
+	l.discardDeadLetters()
 	if err = l.tryRescale(next, options); says(err, "redrive or discard them") {
 		l.t.Fatal(err)
 	}
@@ -223,7 +221,18 @@ func (l *life) awaitDiscovery() (continues bool) {
 	return false
 }
 
+// hasCompactedInput leaves the step out if so. The model can skip only the beginning of a partition.
+func (l *life) hasCompactedInput() bool {
+	if l.feed.Compacted() != nil {
+		l.leaveOut("an input is compacted")
+	}
+	return l.feed.Compacted() != nil
+}
+
 func reset(l *life) {
+	if l.hasCompactedInput() {
+		return
+	}
 	l.stopAll()
 	l.startOver(int64(l.IntN(2) * l.IntN(6)))
 }
@@ -279,9 +288,7 @@ func (l *life) startOver(offset int64) {
 	l.countFromNow(map[int][]generate.Stored{})
 	l.resets++
 	l.mixed = true
-	l.program.Deployed = nil
-	l.program.Returned = false
-	l.program.Rebuilt = nil
+	l.program = l.program.WithoutHistory()
 	last := map[generate.Place]int{}
 	from := map[client.Partition]int64{}
 	for _, in := range announced.Inputs {

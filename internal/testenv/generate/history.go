@@ -1,0 +1,120 @@
+package generate
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// History has the deploys that an app has gone through since its last reset.
+type History struct {
+	Deploys []model.Deploy
+	// startedLate has the all-time stores that lack their earlier records.
+	startedLate []int
+	// onlyRows has the outputs of Stream().To that have received a correction, so that only their final rows are defined.
+	onlyRows []int
+}
+
+// WithoutHistory returns the case after a reset.
+func (c Case) WithoutHistory() Case {
+	c.History = History{}
+	c.Program = slices.Clone(c.Program)
+	for id := range c.Program {
+		c.Program[id].CompleteFrom = 0
+	}
+	return c
+}
+
+// IsRepeatedBy reports whether next and all programs so far differ only in their versions, and the input is complete. A
+// rebuild then reproduces the present state, so the results don't depend on the moment of the cutover.
+func (c Case) IsRepeatedBy(next Case, facts Facts) bool {
+	isSame := func(p model.Program) bool {
+		return slices.EqualFunc(p, next.Program, func(a, b model.Step) bool {
+			a.How.Version = b.How.Version
+			return a.How.Past == "" && reflect.DeepEqual(a, b)
+		})
+	}
+	isComplete := len(facts.Retained) == len(facts.Written) && len(facts.Processed) == len(facts.Written)
+	return isComplete && isSame(c.Program) && !slices.ContainsFunc(c.Deploys, func(d model.Deploy) bool { return !isSame(d.From) })
+}
+
+// outputShape returns the shape of what a To has written in all programs, or false if none of them has had it.
+func (c Case) outputShape(id int) (from shape, found bool) {
+	inOrder := !c.Overtakes
+	for _, d := range append(slices.Clip(c.Deploys), model.Deploy{From: c.Program}) {
+		if s := d.From[id]; s.Op == model.To {
+			from = shapes(d.From)[s.In[0]]
+			found = true
+			inOrder = inOrder && from.inOrder
+		}
+		for step := range d.Actions { // the pairs that an outer join owes come in no particular order
+			inOrder = inOrder && (d.From[step].Op != model.JoinStreams || !d.From[step].Left)
+		}
+	}
+	from.inOrder = inOrder
+	if from.kind == aStream && slices.Contains(c.onlyRows, id) {
+		from.kind = aTable
+	}
+	return from, found
+}
+
+// CompareLife is [Case.Compare] for a case with a history. Final windows count as a stream, so none may be repeated.
+func (c Case) CompareLife(read func(step int) []plan.Record) error {
+	outcome := model.RunDeploys(c.Deploys, c.Program, c.Events())
+	for id := range c.Program {
+		from, found := c.outputShape(id)
+		if !found {
+			continue
+		}
+		written, err := decodeOutput(read(id), from, c.Sinks[id] != nil)
+		if err != nil {
+			return err
+		}
+		if from.kind == aWindowedTable && from.windows.OnClose {
+			written = asEvents(written, from.windows)
+			outcome.Emitted[id] = asEvents(outcome.Emitted[id], from.windows)
+			from = shape{kind: aStream}
+		}
+		got, want := byKeys(written, from), byKeys(outcome.Emitted[id], from)
+		keys := maps.Clone(got)
+		maps.Copy(keys, want)
+		for _, key := range slices.Sorted(maps.Keys(keys)) {
+			row := append(got[key], model.Record{})[0]
+			if !slices.Equal(got[key], want[key]) && !slices.Contains(outcome.Stale[id][key], row.Value) {
+				return fmt.Errorf("step %d, key %q:\n  engine %s\n  model  %s", id, key, list(got[key]), list(want[key]))
+			}
+		}
+	}
+	return nil
+}
+
+func decodeOutput(stored []plan.Record, from shape, isSink bool) (records []model.Record, err error) {
+	for _, raw := range stored {
+		r := model.Record{Key: string(raw.Key), Value: string(raw.Value), Time: raw.Timestamp}
+		if from.kind == aWindowedTable {
+			k, err := keysOf(from.windows, isSink).Decode(raw.Key)
+			if err != nil {
+				return nil, err
+			}
+			r.Key = k.Key
+			r.Window = model.Window{Start: k.Start, End: k.End}
+		}
+		records = append(records, r)
+	}
+	return records, nil
+}
+
+// asEvents removes the ends of fixed windows. They aren't stored in a key, and a deploy may have changed the size.
+func asEvents(results []model.Record, w model.Windows) (events []model.Record) {
+	for _, r := range results {
+		if w.Kind != model.Session {
+			r.Window.End = 0
+		}
+		events = append(events, r)
+	}
+	return events
+}

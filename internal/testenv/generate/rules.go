@@ -1,0 +1,312 @@
+package generate
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// This file and rules_*.go predict what a deploy does, by the rules in docs/guides/change.md and docs/reference/changes.md.
+// They look only at the model's programs, and must never use package deploy or a compiled plan.
+
+// Facts describe the cluster at a deploy. The lists of numbers have steps.
+type Facts struct {
+	// At is the time of the last turn that the previous program processes.
+	At int64
+	// Processed is the app's input until then. Written also has what a reset has skipped, and Retained is what is left of that.
+	Processed, Written, Retained   []model.Event
+	Truncated, Compacted, Rescaled []int
+	DeadLetters                    []int
+}
+
+// Reason is a kind of refusal. Its value is a part of the message.
+type Reason string
+
+// The reasons.
+const (
+	NotExact      Reason = "it can't be rebuilt exactly"
+	NoHistory     Reason = "its history can't be recomputed"
+	NeedsOutput   Reason = "that can't be corrected"
+	NeedsDropped  Reason = "removed, but"
+	MovedAcross   Reason = "must be empty, because"
+	HasDeadLetter Reason = "dead letters are waiting"
+)
+
+// Prediction says what a deploy must do.
+type Prediction struct {
+	// Next is the case after the deploy.
+	Next Case
+	// Actions lacks the stores that are kept, dropped or refused.
+	Actions map[int]model.Action
+	// Requeued has the queues that return. If they were empty, keeping them is the same as starting them.
+	Requeued []int
+	// Refusals has the steps that each reason applies to.
+	Refusals map[Reason][]int
+	// Exempt says why the model can't predict this deploy, or is "". docs/contributing/generator.md must list each reason.
+	Exempt string
+}
+
+type oracle struct {
+	Prediction
+	Facts
+	running  Case
+	old, new graph
+	// state is the model at the cutover.
+	state     model.Outcome
+	corrected []int
+}
+
+// Predict applies the rules to a deploy from c to next.
+func (c Case) Predict(next Case, facts Facts) Prediction {
+	next.Program = slices.Clone(next.Program)
+	o := &oracle{Facts: facts, running: c, old: graphOf(c.Program), new: graphOf(next.Program)}
+	o.Prediction = Prediction{Next: next, Actions: map[int]model.Action{}, Refusals: map[Reason][]int{}}
+	o.state = model.RunDeploys(c.Deploys, c.Program, facts.Processed)
+	o.decideStores()
+	for _, id := range except(o.old.all(o.old.hasStore), o.new.all(o.new.hasStore)) {
+		o.checkRemoved(id)
+	}
+	for _, id := range o.new.all(o.new.waitsForTime) {
+		o.checkMoves(id)
+	}
+	for _, id := range o.new.all(o.new.isA(model.To)) {
+		o.decideOutput(id)
+	}
+	o.checkDeadLetters()
+	o.record()
+	return o.Prediction
+}
+
+func (o *oracle) refuse(why Reason, id int) { o.Refusals[why] = append(o.Refusals[why], id) }
+
+func (o *oracle) exemptIf(condition bool, why string) {
+	if condition {
+		o.Exempt = why
+	}
+}
+
+func (o *oracle) assign(action model.Action, ids []int) {
+	for _, id := range ids {
+		o.Actions[id] = action
+	}
+}
+
+func (o *oracle) isRebuilt(id int) bool  { return o.Actions[id] == model.Rebuild }
+func (o *oracle) isStarted(id int) bool  { return o.Actions[id] == model.Start }
+func (o *oracle) isReplaced(id int) bool { return o.Actions[id] != model.Keep }
+
+// existed reports whether any program since the last reset has had a step.
+func (o *oracle) existed(id int) bool {
+	return o.old.has(id) || slices.ContainsFunc(o.running.Deploys, func(d model.Deploy) bool { return d.From[id].Op != model.Absent })
+}
+
+// chooses reports whether a step makes a choice that applies to a store. A choice expires with its version number.
+func (o *oracle) chooses(id int, past model.Past, store int) bool {
+	how := o.new.steps[id].How
+	if how.Past != past || !o.old.has(store) {
+		return how.Past == past && id == store
+	}
+	return how.Version > o.old.steps[id].How.Version || !slices.Contains(reach(o.old.senders, store), id)
+}
+
+func (o *oracle) usesRetained(store int) bool {
+	return slices.ContainsFunc(reach(o.new.senders, store), func(id int) bool { return o.chooses(id, model.FromRetained, store) })
+}
+
+func (o *oracle) decideStores() {
+	g := o.new
+	outdated := where(g.all(g.hasStore), o.isOutdated)
+	for _, id := range outdated {
+		if o.chooses(id, model.FromNow, id) {
+			o.assign(model.Start, g.together(id))
+		}
+	}
+	for _, id := range outdated {
+		isFilled := g.isDerived(id) && !slices.ContainsFunc(g.together(id), o.existed)
+		if !o.isReplaced(id) && !g.isQueue(id) && !isFilled {
+			o.tryRebuild(id)
+		}
+	}
+	for _, id := range g.all(func(id int) bool { return g.steps[id].How.History && !o.old.has(id) }) {
+		o.exemptIf(o.existed(id) || len(o.Retained) < len(o.Written), "history for a used topic, or from incomplete input")
+		if !o.tryRebuild(id) {
+			o.refuse(NoHistory, id)
+		}
+	}
+	for _, id := range outdated {
+		switch {
+		case o.isReplaced(id):
+		case slices.ContainsFunc(g.together(id), o.hasSomethingToLose):
+			o.refuse(NotExact, id)
+		default:
+			o.assign(model.Start, g.together(id))
+		}
+	}
+}
+
+// hasSomethingToLose is false for a new store, and for a derived table that can be refilled without an output noticing.
+func (o *oracle) hasSomethingToLose(id int) bool {
+	notices := func(to int) bool { return o.old.has(to) && slices.Contains(o.new.tables(to), id) }
+	return o.old.has(id) && (!o.new.isDerived(id) || slices.ContainsFunc(o.new.all(o.new.isTableOutput), notices))
+}
+
+// isOutdated reports whether a store is new, or has another definition or version.
+func (o *oracle) isOutdated(id int) bool {
+	if !o.old.has(id) {
+		return true
+	}
+	if o.new.isQueue(id) {
+		isSame := slices.Equal(o.old.sources(id), o.new.sources(id)) && !o.hasOtherInputs(id)
+		o.exemptIf(!isSame, "a queue gets other inputs")
+		return false
+	}
+	if o.new.is(id, model.ToTable, model.ToVersionedTable) && o.isCrossed(id) {
+		return true
+	}
+	counts := func(from int) bool { return from == id || !o.chooses(from, model.FromNow, id) }
+	before := o.old.versions(where(reach(o.old.senders, id), counts))
+	after := o.new.versions(where(reach(o.new.senders, id), counts))
+	was, now := o.old.steps[id], o.new.steps[id]
+	return o.hasOtherInputs(id) || o.hasOtherWindows(id) || was.Fold != now.Fold || was.Left != now.Left || !slices.Equal(before, after)
+}
+
+// isCrossed reports whether a table has lost functions on one side and gained some on the other.
+func (o *oracle) isCrossed(id int) bool {
+	before := func(g graph) int {
+		return len(where(g.upstream(id), func(from int) bool { return !g.is(from, model.From, model.Peek, model.Distinct) && !g.isQueue(from) }))
+	}
+	after := func(g graph) int {
+		return len(reach(func(from int) []int {
+			return where(g.receivers(from), g.isA(model.FilterTable, model.MapTable, model.MapRows, model.JoinTables))
+		}, id))
+	}
+	return (before(o.new)-before(o.old))*(after(o.new)-after(o.old)) < 0
+}
+
+func (o *oracle) hasOtherWindows(id int) bool {
+	was, now := o.old.steps[id], o.new.steps[id]
+	if o.new.is(id, model.Top, model.TopBy, model.Regroup, model.Suppress) {
+		o.exemptIf(o.old.shapes[was.In[0]].windows != o.new.shapes[now.In[0]].windows, "other windows upstream of a store")
+	}
+	return was.Windows != now.Windows || was.Before != now.Before || was.After != now.After
+}
+
+func (o *oracle) hasOtherInputs(id int) (differ bool) {
+	for port, now := range o.new.inputs(id) {
+		was := o.old.inputs(id)[port]
+		switch o.new.shapes[now].kind {
+		case aTable:
+			differ = differ || o.old.rows(id) != o.new.rows(id)
+		case aWindowedTable:
+			differ = differ || !slices.Equal(o.old.tables(id), o.new.tables(id)) || o.hasOtherWindows(id)
+		default:
+			before, after := o.old.keys(was), o.new.keys(now)
+			otherKeys := !slices.Equal(before, after) && !o.new.isQueue(id)
+			otherTopics := !slices.Equal(o.old.sources(was), o.new.sources(now))
+			gainsTopic := len(except(o.new.sources(now), o.old.sources(was))) > 0
+			isPair := o.new.is(id, model.Process, model.Aggregate) && len(o.new.inputs(id)) > 1
+			isPartial := (otherKeys && len(before)+len(after) > 2) || (otherTopics && !gainsTopic)
+			differ = differ || otherKeys || otherTopics
+			o.exemptIf(isPartial || (differ && isPair), "a part of a merged input changes")
+		}
+	}
+	return differ
+}
+
+// tryRebuild rebuilds a step, the existing stores downstream and the new ones upstream, if that is possible.
+func (o *oracle) tryRebuild(first int) bool {
+	g := o.new
+	rebuilt := reach(func(id int) []int {
+		follows := func(later int) bool { return o.old.hasState(later) && !o.isStarted(later) }
+		isNew := func(earlier int) bool { return g.hasStore(earlier) && !o.old.has(earlier) }
+		return slices.Concat(g.together(id), where(g.downstream(id), follows), where(reach(g.inputs, id), isNew))
+	}, first)
+	replayed := reach(g.inputs, rebuilt...)
+	if !o.isReplayable(g, rebuilt) || slices.ContainsFunc(replayed, o.isStarted) || slices.ContainsFunc(rebuilt, o.isNarrowed) {
+		return false
+	}
+	if slices.ContainsFunc(rebuilt, o.usesRetained) {
+		o.exemptIf(overlap(reach(g.inputs, where(replayed, g.isWindowed)...), o.Truncated), nearTruncation)
+	} else if slices.ContainsFunc(replayed, o.losesTopic) || !o.hasHistory(g, rebuilt) {
+		return false
+	}
+	o.assign(model.Rebuild, rebuilt)
+	return true
+}
+
+func (o *oracle) losesTopic(id int) bool {
+	return o.old.hasStore(id) && len(except(o.old.sources(id), o.new.sources(id))) > 0
+}
+
+// isNarrowed reports whether an outer join or final sessions would lose results.
+func (o *oracle) isNarrowed(id int) bool {
+	was, now := o.old.steps[id], o.new.steps[id]
+	hasShorterGap := was.Windows.Kind == model.Session && now.Windows.Size < was.Windows.Size
+	return o.old.isFinal(id) && (hasShorterGap || now.Before < was.Before || now.After < was.After || !o.new.isFinal(id))
+}
+
+// isReplayable reports whether the declared properties allow a rebuild of some steps.
+func (o *oracle) isReplayable(g graph, rebuilt []int) bool {
+	for _, id := range reach(g.inputs, rebuilt...) {
+		o.exemptIf(g.sharesStore(id), sharedStore)
+		if g.usesTimers(id) || g.is(id, model.Async, model.JoinGlobal) || slices.Contains(o.Rescaled, id) {
+			return false
+		}
+	}
+	seesExpiry := func(id int) bool { return g.hasStore(id) || (g.is(id, model.To) && !g.isTableOutput(id)) }
+	for _, id := range reach(g.senders, rebuilt...) {
+		if g.steps[id].TTL > 0 && g.isTable(id) && slices.ContainsFunc(g.downstream(id), seesExpiry) {
+			return false
+		}
+	}
+	return !overlap(except(reach(g.senders, rebuilt...), rebuilt), o.running.startedLate)
+}
+
+// checkRemoved refuses to drop a store by accident.
+func (o *oracle) checkRemoved(id int) {
+	g := o.old
+	o.exemptIf(g.sharesStore(id), sharedStore)
+	switch {
+	case len(o.Next.Dropped[id]) > 0, g.isDerived(id), g.is(id, model.Async):
+	case g.waitsForTime(id):
+		o.exemptIf(!o.state.Waits[id], mayBeEmpty)
+		o.refuse(NeedsDropped, id)
+	case !o.isReplayable(g, []int{id}) || !o.hasHistory(g, []int{id}):
+		hasWindows := g.isWindowed(id) && len(o.state.Emitted[id]) > 0
+		o.exemptIf(!o.state.HasRows[id] && !hasWindows, mayBeEmpty)
+		o.refuse(NeedsDropped, id)
+	}
+}
+
+// checkMoves refuses to move a function across a kept store in which records wait.
+func (o *oracle) checkMoves(id int) {
+	if o.isReplaced(id) || !o.old.has(id) {
+		return
+	}
+	check := func(lost, gained []int) {
+		if len(lost) == 0 || len(gained) == 0 {
+			return
+		}
+		isNeighbor := func(g graph, ids []int) bool {
+			return len(ids) == 1 && g.isStreamFunction(ids[0]) && overlap(ids, slices.Concat(g.senders(id), g.receivers(id)))
+		}
+		isMove := isNeighbor(o.old, lost) && isNeighbor(o.new, gained) && o.new.shapes[id].kind == aStream
+		keepsOutputs := slices.Equal(o.old.all(o.old.isA(model.To)), o.new.all(o.new.isA(model.To)))
+		o.exemptIf(!isMove || !keepsOutputs, "several changes on both sides of waiting records")
+		o.exemptIf(!o.state.Waits[id], mayBeEmpty)
+		o.refuse(MovedAcross, id)
+	}
+	check(except(o.old.upstream(id), o.new.upstream(id)), except(o.new.downstream(id), o.old.downstream(id)))
+	check(except(o.old.downstream(id), o.new.downstream(id)), except(o.new.upstream(id), o.old.upstream(id)))
+}
+
+func (o *oracle) checkDeadLetters() {
+	replayed := reach(o.new.inputs, o.new.all(o.isRebuilt)...)
+	isRenumbered := !slices.Equal(o.old.all(o.old.has), o.new.all(o.new.has))
+	for _, id := range o.DeadLetters {
+		o.exemptIf(len(replayed) > 0 && (isRenumbered || len(o.running.Deploys) > 0), "dead letters of an operator whose default name may have changed")
+		if slices.Contains(replayed, id) {
+			o.refuse(HasDeadLetter, id)
+		}
+	}
+}

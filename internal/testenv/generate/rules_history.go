@@ -1,0 +1,78 @@
+package generate
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// hasHistory reports whether retention and compaction have left all records that some steps need.
+func (o *oracle) hasHistory(g graph, rebuilt []int) bool {
+	for _, id := range where(reach(g.inputs, rebuilt...), g.hasState) {
+		if o.suffersFromCompaction(g, id) {
+			return false
+		}
+		isTruncated := func(from int) bool { return overlap(reach(g.inputs, from), o.Truncated) }
+		lacksSessions := func(from int) bool { return g.steps[from].Windows.Kind == model.Session && isTruncated(from) }
+		if isTruncated(id) && (!g.isWindowed(id) || slices.ContainsFunc(g.upstream(id), lacksSessions)) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(where(rebuilt, g.isWindowed), func(id int) bool { return o.lacksOpenWindows(g, id) })
+}
+
+// suffersFromCompaction reports whether a store needs more of a compacted topic than each key's latest record.
+func (o *oracle) suffersFromCompaction(g graph, store int) bool {
+	return slices.ContainsFunc(reach(g.inputs, store), func(id int) bool {
+		needsOnlyLatest := g.is(id, model.From, model.MapValues, model.Peek, model.Repartition, model.ToTable, model.ToVersionedTable,
+			model.Updates, model.FilterTable, model.MapTable, model.MapRows, model.JoinTables, model.JoinForeign, model.Regroup)
+		return !needsOnlyLatest && overlap(reach(g.inputs, id), o.Compacted)
+	})
+}
+
+// lacksOpenWindows reports whether retention has removed records from a store's open windows. Leat has to estimate the
+// times of the lost records, so the answer is certain only if they are very recent or far in the past.
+func (o *oracle) lacksOpenWindows(g graph, id int) bool {
+	if !overlap(g.sources(id), o.Truncated) {
+		return false
+	}
+	var margin int64
+	for _, from := range reach(g.senders, id) {
+		s := g.steps[from]
+		margin += 2*(s.Windows.Size+s.Grace+2*max(s.Before, s.After)) + o.old.steps[from].Windows.Size
+		isCalendar := s.Windows.Kind != "" && s.Windows.Size == 0
+		o.exemptIf(isCalendar || s.MovesTime || g.is(from, model.Top, model.TopBy), nearTruncation)
+	}
+	const sample = 3
+	var lostUntil, sampledUntil int64
+	toSample := map[Place]int{}
+	for _, t := range model.Turns(g.steps, o.Written) {
+		at := Place{t.Source, t.Partition}
+		switch {
+		case !slices.Contains(g.sources(id), t.Source):
+		case !slices.Contains(o.Retained, t.Event):
+			lostUntil = t.At
+			toSample[at] = sample
+		case toSample[at] > 0:
+			toSample[at]--
+			sampledUntil = max(sampledUntil, t.At, t.Time)
+		}
+	}
+	if lostUntil == o.At && o.old.has(id) {
+		return true
+	}
+	o.exemptIf(max(lostUntil, sampledUntil)+margin >= o.At, nearTruncation)
+	return false
+}
+
+// replayed returns the input whose results the rebuilt stores must hold. Retention mustn't show in them unless the
+// program has asked for that.
+func (o *oracle) replayed() []model.Event {
+	needsAll := reach(o.new.inputs, where(o.new.all(o.isRebuilt), o.new.isWindowed)...)
+	accepts := reach(o.new.inputs, where(o.new.all(o.isRebuilt), o.usesRetained)...)
+	o.exemptIf(overlap(except(o.Truncated, except(o.Truncated, needsAll)), accepts), nearTruncation)
+	return slices.DeleteFunc(slices.Clone(o.Written), func(e model.Event) bool {
+		mayLack := !slices.Contains(needsAll, e.Source) || slices.Contains(o.Compacted, e.Source)
+		return mayLack && !slices.Contains(o.Retained, e)
+	})
+}

@@ -1,0 +1,128 @@
+package generate
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// The exemptions that several rules have.
+const (
+	nearTruncation = "windows near the start of a truncated topic"
+	sharedStore    = "a store that processors share"
+	mayBeEmpty     = "a refusal that depends on whether a store is empty"
+	rowsAsStream   = "a table's rows are sent to a stream or through Suppress"
+	otherTable     = "an output gets another table or format"
+)
+
+// decideOutput finds out whether an output receives its table's rows or differences, and whether it can take them.
+func (o *oracle) decideOutput(id int) {
+	g := o.new
+	if o.old.has(id) {
+		was, now := o.old.shapes[o.old.inputs(id)[0]], g.shapes[g.inputs(id)[0]]
+		o.exemptIf(was.kind != now.kind || was.windows.Kind != now.windows.Kind || o.old.isTableOutput(id) != g.isTableOutput(id), otherTable)
+		hasOtherType := o.old.steps[o.old.inputs(id)[0]].Fold != g.steps[g.inputs(id)[0]].Fold || was.windows != now.windows
+		o.exemptIf(g.steps[id].How.Sink && hasOtherType, otherTable)
+	}
+	if o.Exempt != "" {
+		return
+	}
+	if !g.isTableOutput(id) {
+		o.exemptIf(!o.old.has(id) && !o.isRebuilt(id) && o.streamsRows(id), rowsAsStream)
+		return
+	}
+	tables := g.tables(id)
+	getsAllRows := true
+	if o.old.has(id) {
+		before := o.old.tables(id)
+		hasOtherRows := o.old.rows(id) != g.rows(id)
+		isRenamed := !g.has(before[0]) && !o.old.has(tables[0])
+		isJoin := slices.ContainsFunc(g.path(id), g.isA(model.JoinTables)) || len(before) > 1
+		o.exemptIf(hasOtherRows && (isJoin || (before[0] != tables[0] && !isRenamed)), otherTable)
+		getsAllRows = hasOtherRows || !slices.Equal(o.old.versions(except(o.old.path(id), before)), g.versions(except(g.path(id), tables)))
+		replaced := where(tables, o.isReplaced)
+		if len(replaced) == 0 && !getsAllRows {
+			return
+		}
+		hasOtherKeys := o.old.shapes[id].windows != g.shapes[id].windows
+		wasVersioned := isRenamed && o.old.is(before[0], model.ToVersionedTable)
+		if len(replaced) > 0 && (hasOtherKeys || wasVersioned || slices.ContainsFunc(replaced, g.isA(model.ToVersionedTable))) {
+			o.refuse(NeedsOutput, id)
+		}
+	} else if o.existed(id) {
+		returnsWithTable := len(tables) == 1 && !o.old.has(tables[0]) && o.existed(tables[0]) && !g.is(tables[0], model.ToVersionedTable)
+		o.exemptIf(!returnsWithTable, otherTable)
+	}
+	o.exemptIf(slices.ContainsFunc(g.path(id), g.isQueue), rowsAsStream)
+	o.corrected = append(o.corrected, id)
+	if getsAllRows || !o.running.IsRepeatedBy(o.Next, o.Facts) {
+		o.Next.onlyRows = append(slices.Clip(o.Next.onlyRows), id)
+	}
+}
+
+// streamsRows reports whether a backfill could reach a step as a stream. The order of its rows isn't defined.
+func (o *oracle) streamsRows(id int) bool {
+	g := o.new
+	return slices.ContainsFunc(reach(g.senders, id), func(from int) bool {
+		return g.is(from, model.Updates, model.DropWindow, model.Suppress) && g.isTable(g.inputs(from)[0])
+	})
+}
+
+// record adds the deploy to o.Next.
+func (o *oracle) record() {
+	g := o.new
+	o.Next.startedLate = where(o.running.startedLate, func(id int) bool { return !o.isReplaced(id) })
+	for _, id := range g.all(g.hasStore) {
+		g.steps[id].CompleteFrom = 0
+		switch o.Actions[id] {
+		case model.Keep:
+			g.steps[id].CompleteFrom = o.old.steps[id].CompleteFrom
+			o.exemptIf(g.isWindowed(id) && o.hasOtherDelay(id), "other windows upstream of a store")
+		case model.Start:
+			o.recordStart(id)
+		case model.Rebuild:
+			o.exemptIf(o.old.isFinal(id) && o.hasOtherDelay(id), "other windows upstream of a store")
+			mayOwe := o.old.isFinal(id) && (o.hasOtherWindows(id) || (g.is(id, model.JoinStreams) && !o.running.IsRepeatedBy(o.Next, o.Facts)))
+			o.exemptIf(mayOwe && slices.ContainsFunc(g.downstream(id), g.hasStore), "owed results upstream of a store")
+		}
+	}
+	d := model.Deploy{From: o.old.steps, At: o.At, Actions: o.Actions, Replayed: o.replayed(), Corrected: o.corrected}
+	o.Next.Deploys = append(slices.Clip(o.running.Deploys), d)
+}
+
+// hasOtherDelay reports whether a step's event time lags behind the sources by a different amount than before.
+func (o *oracle) hasOtherDelay(id int) bool {
+	delaying := func(g graph) []int {
+		return where(g.upstream(id), func(from int) bool { return g.isWindowed(from) || g.usesTimers(from) })
+	}
+	return !slices.Equal(delaying(o.old), delaying(o.new)) || slices.ContainsFunc(delaying(o.new), o.hasOtherWindows)
+}
+
+func (o *oracle) recordStart(id int) {
+	g := o.new
+	o.exemptIf(g.sharesStore(id), sharedStore)
+	o.exemptIf(o.streamsRows(id), rowsAsStream)
+	o.exemptIf(o.old.waitsForTime(id) && !o.chooses(id, model.FromNow, id), mayBeEmpty)
+	switch {
+	case g.isQueue(id) && o.existed(id):
+		o.Requeued = append(o.Requeued, id)
+	case g.isDerived(id):
+		o.exemptIf(slices.ContainsFunc(g.downstream(id), g.isA(model.Updates, model.Suppress, model.JoinTableWithin)), rowsAsStream)
+		o.exemptIf(slices.ContainsFunc(g.tables(id), g.isWindowed), "a table is filled from windows")
+	case g.isWindowed(id):
+		first := o.At + 1
+		for _, from := range reach(g.senders, id) {
+			s := g.steps[from]
+			isAhead := s.Op == model.Retime || s.Ahead > 0 || s.Jump > 0 || s.MovesTime || g.usesTimers(from)
+			o.exemptIf(isAhead, "windows start from now, and records can be ahead of their turns")
+			if o.isStarted(from) && s.Windows.Kind == model.Session {
+				first += s.Windows.Size
+			} else if o.isStarted(from) {
+				first += max(s.Before, s.After)
+			}
+		}
+		g.steps[id].CompleteFrom = first
+	default:
+		o.Next.startedLate = append(o.Next.startedLate, id)
+	}
+}

@@ -1,0 +1,197 @@
+package model
+
+import (
+	"maps"
+	"slices"
+)
+
+// This file defines the results of an app whose program changes. A step has the same index in all of its programs.
+
+// Action is what a deploy does with a step's state.
+type Action string
+
+// The actions. For a To, Rebuild means that it asks for its history.
+const (
+	Keep    Action = ""
+	Rebuild Action = "rebuild"
+	// Start begins without state. A table that is computed from tables then receives their rows.
+	Start Action = "start"
+)
+
+// Deploy replaces a program after all turns up to the time At.
+type Deploy struct {
+	From    Program
+	At      int64
+	Actions map[int]Action
+	// Replayed is the input from which steps are rebuilt.
+	Replayed []Event
+	// Corrected has the outputs whose rows are replaced by their table's rows.
+	Corrected []int
+}
+
+// Outcome describes an app after its last record. The slices are indexed by step.
+type Outcome struct {
+	// Emitted is like the result of [Run]. For a To, it spans all programs.
+	Emitted [][]Record
+	// Stale has further values that an output may have for a key: a deploy doesn't correct windows that have expired.
+	Stale []map[string][]string
+	// Waits is set if a timer is pending, and HasRows if the step has stored a row.
+	Waits, HasRows []bool
+}
+
+// RunDeploys is [Run] for an app that has reached the program last through some deploys.
+func RunDeploys(deploys []Deploy, last Program, input []Event) Outcome {
+	var programs []Program
+	for _, d := range deploys {
+		programs = append(programs, d.From)
+	}
+	programs = append(programs, last)
+	m := newMachine(programs[0])
+	turns := Turns(last, input)
+	for i, d := range deploys {
+		before := 0
+		for before < len(turns) && turns[before].At <= d.At {
+			before++
+		}
+		m.run(turns[:before])
+		turns = turns[before:]
+		m.deploy(d, programs[i+1])
+	}
+	m.run(turns)
+	var o Outcome
+	for _, n := range m.nodes {
+		o.Emitted = append(o.Emitted, n.emitted)
+		o.Stale = append(o.Stale, n.stale)
+		o.Waits = append(o.Waits, slices.ContainsFunc(m.timers, func(t *timer) bool { return t.step == n.id }))
+		o.HasRows = append(o.HasRows, len(latestRows(slices.Collect(maps.Values(n.rows)))) > 0)
+	}
+	return o
+}
+
+// deploy runs the next program over the replayed input, and takes the rebuilt nodes and their timers from that run.
+func (m *machine) deploy(d Deploy, next Program) {
+	complete := slices.Clone(next)
+	for id := range complete {
+		complete[id].CompleteFrom = 0
+	}
+	scratch := newMachine(complete)
+	scratch.run(Turns(next, d.Replayed))
+	scratch.fireBefore(m.now)
+
+	owed := make([][]Record, len(next))
+	for id, was := range m.nodes {
+		if d.Actions[id] == Rebuild && was.Op != Absent {
+			owed[id] = was.owedBy(scratch.nodes[id])
+		}
+	}
+	m.timers = slices.DeleteFunc(m.timers, func(t *timer) bool { return d.Actions[t.step] != Keep || next[t.step].Op == Absent })
+	m.timers = append(m.timers, slices.DeleteFunc(scratch.timers, func(t *timer) bool { return d.Actions[t.step] != Rebuild })...)
+	for id := range m.nodes {
+		switch {
+		case d.Actions[id] == Rebuild:
+			m.nodes[id] = scratch.nodes[id]
+		case d.Actions[id] == Start:
+			m.nodes[id] = nil
+		}
+	}
+	m.connect(next)
+
+	for id, n := range m.nodes {
+		if d.Actions[id] == Start && (n.Op == Regroup || n.Op == JoinForeign) {
+			n.fill()
+		}
+		m.skips = func(to *node) bool { return n.Op == JoinStreams && d.From[to.id].Op == Absent && to.Op == To }
+		for _, r := range owed[id] {
+			n.emit(r)
+		}
+		m.skips = nil
+	}
+	for _, id := range d.Corrected {
+		m.nodes[id].correct()
+	}
+}
+
+// owedBy returns the results that a rebuilt node has computed in silence, although its predecessor n hadn't emitted them yet.
+func (n *node) owedBy(rebuilt *node) (owed []Record) {
+	for _, p := range rebuilt.pairs {
+		awaitsPartner := func(t *timer) bool {
+			time, port := t.rank[1], t.rank[2]
+			return t.step == n.id && t.key == p.Key && time == p.times[port]
+		}
+		if slices.ContainsFunc(n.timers, awaitsPartner) {
+			owed = append(owed, p.Record)
+		}
+	}
+	if w := n.Windows; w.OnClose && w.Kind == Hopping && w != rebuilt.Windows {
+		lastClosed := int64(noTime)
+		if time := n.eventTime(n.now) - n.Grace; time >= w.Size {
+			lastClosed = time - (time-w.Size)%w.Advance
+		}
+		owed = slices.DeleteFunc(slices.Clone(rebuilt.emitted), func(r Record) bool { return r.Window.End <= lastClosed })
+	}
+	return owed
+}
+
+// fill gives a node the rows of its tables, without telling its readers.
+func (n *node) fill() {
+	if n.windowsOfKeys().OnClose { // final results are a stream
+		return
+	}
+	n.skips = func(*node) bool { return true }
+	for _, r := range n.in[0].tableRows() {
+		n.receive(0, r)
+	}
+}
+
+// correct makes a To write the differences between its rows and its table's.
+func (n *node) correct() {
+	had := latestRows(n.emitted)
+	rows := n.in[0].tableRows()
+	all := maps.Clone(had)
+	maps.Copy(all, rows)
+	table := n
+	for table.Op != Aggregate && len(table.in) > 0 {
+		table = table.in[0]
+	}
+	for name, r := range all {
+		if had[name].Value == rows[name].Value {
+			continue
+		}
+		n.emit(r.with(r.Key, rows[name].Value))
+		windows := windowed{node: table, Windows: table.Windows}
+		if n.windowsOfKeys().Kind != "" && windows.closes(r.Window) <= n.now {
+			n.stale[name] = append(n.stale[name], had[name].Value)
+		}
+	}
+}
+
+// tableRows returns a table's rows by their [Name].
+func (n *node) tableRows() map[string]Record {
+	var rows []Record
+	switch n.Op {
+	case Updates:
+		return n.in[0].tableRows()
+	case FilterTable, MapTable, MapRows:
+		for name, r := range n.in[0].tableRows() {
+			rows = append(rows, r.with(r.Key, n.computedRow(name, r.Value)))
+		}
+	case JoinTables:
+		for _, in := range n.in {
+			for key, r := range in.tableRows() {
+				rows = append(rows, r.with(key, n.lookup(key, latest)))
+			}
+		}
+	default:
+		rows = n.emitted
+	}
+	return latestRows(rows)
+}
+
+func latestRows(updates []Record) map[string]Record {
+	rows := map[string]Record{}
+	for _, r := range updates {
+		rows[Name(r.Key, r.Window)] = r
+	}
+	maps.DeleteFunc(rows, func(_ string, r Record) bool { return r.Value == "" })
+	return rows
+}
