@@ -10,8 +10,13 @@ import (
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 )
+
+func init() {
+	testhook.ClusterOf = func(driver any) any { return driver.(*Driver).cluster }
+}
 
 // Deploy continues with another version of the topology. As in an app, each store is kept, migrated or rebuilt from the
 // records that the test has sent, and table outputs receive the differences. If an app would refuse the new version, or

@@ -81,7 +81,7 @@ func (e *Editor) Result() (Case, bool) {
 	next := e.from
 	next.Program = e.p
 	next.Dropped = nil
-	if e.failed || shapes(e.p) == nil || reflect.DeepEqual(e.p, e.from.Program) || !slices.Equal(sourceOrder(e.p), sourceOrder(e.from.Program)) {
+	if !e.isValid() || reflect.DeepEqual(e.p, e.from.Program) || !slices.Equal(sourceOrder(e.p), sourceOrder(e.from.Program)) {
 		return next, false
 	}
 	before, _ := e.from.storeNames()
@@ -91,6 +91,11 @@ func (e *Editor) Result() (Case, bool) {
 		next.Dropped[id] = before[id]
 	}
 	return next, builds && slices.Equal(before[copies], after[copies]) && next.volume() < 3000
+}
+
+func (e *Editor) isValid() bool {
+	e.failed = e.failed || shapes(e.p) == nil
+	return !e.failed
 }
 
 // sourceOrder returns the order in which a program takes records with equal times.
@@ -135,11 +140,10 @@ func StepOf(store string) (int, bool) {
 
 // Apply makes an edit at a random place, and then removes the steps that lead to no output.
 func (e *Editor) Apply(edit Edit) {
-	g := graphOf(e.p)
-	if e.failed || g.shapes == nil {
-		e.failed = true
+	if !e.isValid() {
 		return
 	}
+	g := graphOf(e.p)
 	isStream := func(id int) bool { return g.shapes[id].kind == aStream }
 	hasInput := func(id int) bool { return len(g.inputs(id)) > 0 && !g.is(id, model.Side) }
 	takesVersion := func(id int) bool {
@@ -207,7 +211,8 @@ func (e *Editor) TakeWaysOut(refused Prediction) {
 
 // ReplaceTableOutputs writes all tables to new outputs.
 func (e *Editor) ReplaceTableOutputs() {
-	if g := graphOf(slices.Clone(e.p)); !e.failed && g.shapes != nil {
+	if e.isValid() {
+		g := graphOf(slices.Clone(e.p))
 		for _, id := range g.all(g.isTableOutput) {
 			e.rename(id)
 		}
@@ -282,7 +287,7 @@ func (e *Editor) isFree(id int) bool {
 
 // place puts a step between two others, and returns its index.
 func (e *Editor) place(s model.Step, after, before int) int {
-	for _, id := range []int{after + 2, after + 1, after + 3, before - 1} {
+	for _, id := range []int{after + 2, after + 1, after + 3, after + 5, after + 6, after + 7} {
 		if after < id && id < before && e.isFree(id) {
 			e.p[id] = s
 			return id

@@ -2,6 +2,7 @@ package generate
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/leatlog/leat/internal/testenv/model"
 )
@@ -52,7 +53,7 @@ type oracle struct {
 	running  Case
 	old, new graph
 	// state is the model at the cutover.
-	state     model.Outcome
+	state     func() model.Outcome
 	corrected []int
 }
 
@@ -61,7 +62,7 @@ func (c Case) Predict(next Case, facts Facts) Prediction {
 	next.Program = slices.Clone(next.Program)
 	o := &oracle{Facts: facts, running: c, old: graphOf(c.Program), new: graphOf(next.Program)}
 	o.Prediction = Prediction{Next: next, Actions: map[int]model.Action{}, Refusals: map[Reason][]int{}}
-	o.state = model.RunDeploys(c.Deploys, c.Program, facts.Processed)
+	o.state = sync.OnceValue(func() model.Outcome { return model.RunDeploys(c.Deploys, c.Program, facts.Processed) })
 	o.decideStores()
 	for _, id := range except(o.old.all(o.old.hasStore), o.new.all(o.new.hasStore)) {
 		o.checkRemoved(id)
@@ -269,11 +270,11 @@ func (o *oracle) checkRemoved(id int) {
 	switch {
 	case len(o.Next.Dropped[id]) > 0, g.isDerived(id), g.is(id, model.Async):
 	case g.waitsForTime(id):
-		o.exemptIf(!o.state.Waits[id], mayBeEmpty)
+		o.exemptIf(!o.state().Waits[id], mayBeEmpty)
 		o.refuse(NeedsDropped, id)
 	case !o.isReplayable(g, []int{id}) || !o.hasHistory(g, []int{id}):
-		hasWindows := g.isWindowed(id) && len(o.state.Emitted[id]) > 0
-		o.exemptIf(!o.state.HasRows[id] && !hasWindows, mayBeEmpty)
+		hasWindows := g.isWindowed(id) && len(o.state().Emitted[id]) > 0
+		o.exemptIf(!o.state().HasRows[id] && !hasWindows, mayBeEmpty)
 		o.refuse(NeedsDropped, id)
 	}
 }
@@ -293,7 +294,7 @@ func (o *oracle) checkMoves(id int) {
 		isMove := isNeighbor(o.old, lost) && isNeighbor(o.new, gained) && o.new.shapes[id].kind == aStream
 		keepsOutputs := slices.Equal(o.old.all(o.old.isA(model.To)), o.new.all(o.new.isA(model.To)))
 		o.exemptIf(!isMove || !keepsOutputs, "several changes on both sides of waiting records")
-		o.exemptIf(!o.state.Waits[id], mayBeEmpty)
+		o.exemptIf(!o.state().Waits[id], mayBeEmpty)
 		o.refuse(MovedAcross, id)
 	}
 	check(except(o.old.upstream(id), o.new.upstream(id)), except(o.new.downstream(id), o.old.downstream(id)))

@@ -24,9 +24,9 @@ type proposal struct {
 }
 
 // propose edits a program until the result is valid and not exempt, or returns nil. edit returns what it has done.
-func (l *life) propose(from model.Program, facts generate.Facts, edit func(e *generate.Editor, try int) []string) *proposal {
+func (l *life) propose(from model.Program, facts generate.Facts, tries int, edit func(e *generate.Editor, try int) []string) *proposal {
 	exempt := map[string]bool{}
-	for try := range 60 {
+	for try := range tries {
 		e := l.program.Editor(l.Rand, from, l.whole.Program)
 		what := edit(e, try)
 		next, ok := e.Result()
@@ -51,7 +51,7 @@ func (l *life) proposeEdits(facts generate.Facts, kinds ...generate.Edit) *propo
 		kinds = []generate.Edit{generate.RaiseVersion, generate.ChangeFunction}
 	}
 	var chosen []generate.Edit
-	return l.propose(l.program.Program, facts, func(e *generate.Editor, try int) (what []string) {
+	return l.propose(l.program.Program, facts, 60, func(e *generate.Editor, try int) (what []string) {
 		if try%6 == 0 {
 			chosen = []generate.Edit{kinds[l.IntN(len(kinds))], kinds[l.IntN(len(kinds))]}[:1+l.IntN(3)/2]
 		}
@@ -100,13 +100,17 @@ func rollBack(l *life) {
 		l.write()
 	}
 	l.fence()
+	l.carryOut(l.proposeRollback(l.facts()))
+}
+
+func (l *life) proposeRollback(facts generate.Facts) *proposal {
 	previous := l.program.Deploys[len(l.program.Deploys)-1].From
-	l.carryOut(l.propose(previous, l.facts(), func(e *generate.Editor, try int) []string {
+	return l.propose(previous, facts, 2, func(e *generate.Editor, try int) []string {
 		if try == 1 {
 			e.ReplaceTableOutputs()
 		}
 		return []string{"rollback"}
-	}))
+	})
 }
 
 // newVersion raises a version. If that can't change any result, the cutover happens under load, with records in flight.
@@ -160,29 +164,36 @@ func canary(l *life) {
 	l.leaveOut("no edit needs another store")
 }
 
+// mostRefusals limits how often a step tries another way out.
+const mostRefusals = 4
+
 // carryOut deploys a proposal to an app that stands at a fence. After a refusal, it takes one of the ways out.
 func (l *life) carryOut(p *proposal) {
 	if p == nil {
 		l.leaveOut("no edit fits")
 	}
-	for round := 0; p != nil && round < 4; round++ {
+	for round := 0; p != nil && round < mostRefusals; round++ {
 		l.checkPlan(p)
 		if len(p.Refusals) == 0 {
 			l.cutOver(p.Prediction)
 			return
 		}
 		l.checkRefused(p.Next)
-		if p.Refusals[generate.MovedAcross] != nil {
-			return
-		}
 		if p.Refusals[generate.HasDeadLetter] != nil {
 			l.discardDeadLetters()
 		}
-		p = l.propose(p.Next.Program, l.facts(), func(e *generate.Editor, _ int) []string {
-			e.TakeWaysOut(p.Prediction)
-			return []string{"way out"}
-		})
+		p = l.proposeWaysOut(p, l.facts())
 	}
+}
+
+func (l *life) proposeWaysOut(refused *proposal, facts generate.Facts) *proposal {
+	if refused.Refusals[generate.MovedAcross] != nil {
+		return nil
+	}
+	return l.propose(refused.Next.Program, facts, 4, func(e *generate.Editor, _ int) []string {
+		e.TakeWaysOut(refused.Prediction)
+		return []string{"way out"}
+	})
 }
 
 // checkRefused checks that a program refuses to start, and changes nothing.
@@ -196,7 +207,7 @@ func (l *life) checkRefused(next generate.Case) {
 	unchanged()
 }
 
-// introduce creates a proposal's topics, and adds it to the story.
+// introduce reserves a proposal's steps and version numbers, and adds it to the story.
 func (l *life) introduce(p *proposal) {
 	l.say("%v should lead to %v and the refusals %v:\n%s", p.what, p.Actions, p.Refusals, l.program.Changes(p.Next))
 	l.whole.Program = slices.Clone(l.whole.Program)
@@ -209,7 +220,6 @@ func (l *life) introduce(p *proposal) {
 			l.whole.Program[id] = s
 		}
 	}
-	l.createTopics()
 	for _, what := range p.what {
 		l.note("edit: " + what)
 	}
@@ -218,14 +228,19 @@ func (l *life) introduce(p *proposal) {
 // checkPlan compares the output of --plan with the prediction.
 func (l *life) checkPlan(p *proposal) {
 	l.introduce(p)
+	l.createTopics()
 	compared, err := admin.ComparePlan(l.t.Context(), l.build(p.Next), l.config("plan", newLine(0)))
 	l.must(err)
-	l.say("%v", compared)
 	encoded, err := json.Marshal(compared)
 	l.must(err)
 	var got deploy.Comparison
 	l.must(json.Unmarshal(encoded, &got))
-	l.must(errors.Join(checkRefusals(&got, p.Prediction), checkActions(&got, p.Prediction)))
+	l.checkComparison(&got, p)
+}
+
+func (l *life) checkComparison(got *deploy.Comparison, p *proposal) {
+	l.say("%v", got)
+	l.must(errors.Join(checkRefusals(got, p.Prediction), checkActions(got, p.Prediction)))
 	for reason := range p.Refusals {
 		l.note("refusal: " + string(reason))
 	}

@@ -13,3 +13,6 @@ var (
 	// SetPatience sets how long work may wait without progress before that is a problem. Call it before Run.
 	SetPatience func(app any, d time.Duration)
 )
+
+// ClusterOf returns the *memcluster.Cluster of a *streamtest.Driver.
+var ClusterOf func(driver any) any
