@@ -239,7 +239,8 @@ func (p passage) functions(other *Manifest) (front, behind []function) {
 	describe := func(operators []*ManifestOperator) (list []function) {
 		for _, o := range operators {
 			if o.isFunction() && !slices.Contains(p.operators, o) && slices.Contains(leading, o) {
-				list = append(list, function{name: o.Name, KindLabel: o.KindLabel, tables: p.rowsOf(o.Inputs[len(o.senders()):])})
+				tables := p.feedOf(o.Inputs[len(o.senders()):]...).tables
+				list = append(list, function{name: o.Name, KindLabel: o.KindLabel, tables: fmt.Sprint(tables)})
 			}
 		}
 		return list

@@ -67,8 +67,8 @@ func (c *comparison) choosers(o *ManifestOperator, past plan.Past) []*ManifestOp
 
 // isLeftover reports whether the previous program already had an operator's choice, although perhaps under another name.
 func (c *comparison) isLeftover(chooser *ManifestOperator) bool {
-	if chooser.Store != "" && c.old.hasPlace("store "+chooser.Store) {
-		return false // the store's versions tell
+	if was := find(c.old.Stores, chooser.Store); was != nil {
+		return slices.Contains(was.Versions, chooser.version())
 	}
 	count := func(m *Manifest) (n int) {
 		for _, o := range m.Operators {

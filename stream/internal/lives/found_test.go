@@ -1,0 +1,56 @@
+package lives
+
+import (
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// This file has small versions of the deploys that went wrong in a life.
+
+func textTopic(name string) topology.Topic[string, string] {
+	return topology.NewTopic(name, serde.String, serde.String)
+}
+
+func concat(a, b string) string { return a + b }
+
+func TestFilteringALookedUpTableIsNoMove(t *testing.T) {
+	program := func(filters bool) *topology.Topology {
+		top := topology.New()
+		prices := top.From(textTopic("prices")).ToTable("prices")
+		if filters {
+			prices = prices.Filter(func(price string) bool { return price != "0" })
+		}
+		inAnHour := func(r *topology.Record[string, string]) time.Time { return r.Time.Add(time.Hour) }
+		top.From(textTopic("orders")).JoinTable(prices, concat).Delay("wait", inAnHour).JoinTable(prices, concat).To(textTopic("out"))
+		return top
+	}
+	d := streamtest.New(t, program(false))
+	d.Input(textTopic("prices")).Send("tea", "3", d.Now())
+	d.Input(textTopic("orders")).Send("tea", "order", d.Now())
+	if err := d.Deploy(program(true)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestEarlierChoiceDoesNotCoverAStoreThatMovesDownstream(t *testing.T) {
+	in := topology.NewTopic("in", serde.String, serde.String, topology.Compacted())
+	program := func(countsUpdates bool) *topology.Topology {
+		top := topology.New()
+		records := top.From(in)
+		latest := records.ToTable("latest", topology.Version(2).FromRetained())
+		if countsUpdates {
+			records = latest.Stream()
+		}
+		records.GroupByKey().Count("count")
+		return top
+	}
+	d := streamtest.New(t, program(false))
+	d.Input(in).Send("a", "1", d.Now())
+	if err := d.Deploy(program(true)); !says(err, "is compacted") {
+		t.Fatalf("the deploy should have been refused, but returned %v", err)
+	}
+}
