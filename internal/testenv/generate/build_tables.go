@@ -199,7 +199,11 @@ func (s *step) aggregateInWindows(more []any) {
 	if s.Windows.OnClose {
 		more = append(more, topology.OnWindowClose())
 	}
-	if s.choose(5) == 1 {
+	keepsAll := s.choose(5) == 1
+	if s.Editable {
+		keepsAll = graph{steps: s.Program}.keepsAllWindows(s.id)
+	}
+	if keepsAll {
 		more = append(more, topology.Retention(history))
 	}
 	opts := storeOptions[topology.WindowOption](s, more...)

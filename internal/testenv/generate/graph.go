@@ -116,6 +116,14 @@ func (g graph) isDerived(id int) bool {
 	return g.is(id, model.Regroup, model.JoinForeign) && g.isTable(g.inputs(id)[0])
 }
 
+// canBeFilled is false for a total over windows, because it includes those that have expired.
+func (g graph) canBeFilled(id int) bool {
+	return g.isDerived(id) && g.shapes[g.inputs(id)[0]].kind == aTable
+}
+
+// keepsAllWindows reports whether a step of an editable program has a long Retention.
+func (g graph) keepsAllWindows(id int) bool { return g.steps[id].Windows.Kind != "" && id%5 == 0 }
+
 // isTableOutput also holds for Stream().To, which is how the DSL defines a table's To.
 func (g graph) isTableOutput(id int) bool {
 	if !g.is(id, model.To) {

@@ -104,10 +104,8 @@ func (o *oracle) existed(id int) bool {
 // chooses reports whether a step makes a choice that applies to a store. A choice expires with its version number.
 func (o *oracle) chooses(id int, past model.Past, store int) bool {
 	how := o.new.steps[id].How
-	if how.Past != past || !o.old.has(store) {
-		return how.Past == past && id == store
-	}
-	return how.Version > o.old.steps[id].How.Version || !slices.Contains(reach(o.old.senders, store), id)
+	isRaised := how.Version > o.old.steps[id].How.Version && !slices.Contains(o.old.versions(o.old.all(o.old.has)), how.Version)
+	return how.Past == past && isRaised && (id == store || o.old.has(store))
 }
 
 func (o *oracle) usesRetained(store int) bool {
@@ -123,7 +121,7 @@ func (o *oracle) decideStores() {
 		}
 	}
 	for _, id := range outdated {
-		isFilled := g.isDerived(id) && !slices.ContainsFunc(g.together(id), o.existed)
+		isFilled := g.canBeFilled(id) && !slices.ContainsFunc(g.together(id), o.existed)
 		if !o.isReplaced(id) && !g.isQueue(id) && !isFilled {
 			o.tryRebuild(id)
 		}
@@ -145,10 +143,11 @@ func (o *oracle) decideStores() {
 	}
 }
 
-// hasSomethingToLose is false for a new store, and for a derived table that can be refilled without an output noticing.
+// hasSomethingToLose is false for a new store, and for a derived table that can be refilled without anyone noticing.
 func (o *oracle) hasSomethingToLose(id int) bool {
-	notices := func(to int) bool { return o.old.has(to) && slices.Contains(o.new.tables(to), id) }
-	return o.old.has(id) && (!o.new.isDerived(id) || slices.ContainsFunc(o.new.all(o.new.isTableOutput), notices))
+	notices := func(later int) bool { return o.old.hasStore(later) || o.old.is(later, model.To) }
+	isNoticed := slices.ContainsFunc(except(o.new.downstream(id), o.new.together(id)), notices)
+	return o.old.has(id) && (!o.new.canBeFilled(id) || isNoticed)
 }
 
 // isOutdated reports whether a store is new, or has another definition or version.
@@ -187,7 +186,7 @@ func (o *oracle) isCrossed(id int) bool {
 func (o *oracle) hasOtherWindows(id int) bool {
 	was, now := o.old.steps[id], o.new.steps[id]
 	if o.new.is(id, model.Top, model.TopBy, model.Regroup, model.Suppress) {
-		o.exemptIf(o.old.shapes[was.In[0]].windows != o.new.shapes[now.In[0]].windows, "other windows upstream of a store")
+		o.exemptIf(o.old.shapes[was.In[0]].windows != o.new.shapes[now.In[0]].windows, otherWindows)
 	}
 	return was.Windows != now.Windows || was.Before != now.Before || was.After != now.After
 }
@@ -195,14 +194,14 @@ func (o *oracle) hasOtherWindows(id int) bool {
 func (o *oracle) hasOtherInputs(id int) (differ bool) {
 	for port, now := range o.new.inputs(id) {
 		was := o.old.inputs(id)[port]
-		switch o.new.shapes[now].kind {
-		case aTable:
+		switch {
+		case o.new.shapes[now].kind == aTable:
 			differ = differ || o.old.rows(id) != o.new.rows(id)
-		case aWindowedTable:
+		case o.new.is(id, model.Regroup, model.Suppress):
 			differ = differ || !slices.Equal(o.old.tables(id), o.new.tables(id)) || o.hasOtherWindows(id)
 		default:
 			before, after := o.old.keys(was), o.new.keys(now)
-			otherKeys := !slices.Equal(before, after) && !o.new.isQueue(id)
+			otherKeys := !slices.Equal(before, after) && !o.new.isQueue(id) && !o.new.is(id, model.Top, model.TopBy)
 			otherTopics := !slices.Equal(o.old.sources(was), o.new.sources(now))
 			gainsTopic := len(except(o.new.sources(now), o.old.sources(was))) > 0
 			isPair := o.new.is(id, model.Process, model.Aggregate) && len(o.new.inputs(id)) > 1
@@ -226,9 +225,12 @@ func (o *oracle) tryRebuild(first int) bool {
 	if !o.isReplayable(g, rebuilt) || slices.ContainsFunc(replayed, o.isStarted) || slices.ContainsFunc(rebuilt, o.isNarrowed) {
 		return false
 	}
-	if slices.ContainsFunc(rebuilt, o.usesRetained) {
+	exact := rebuilt
+	if covered := reach(g.together, where(rebuilt, o.usesRetained)...); covered != nil {
 		o.exemptIf(overlap(reach(g.inputs, where(replayed, g.isWindowed)...), o.Truncated), nearTruncation)
-	} else if slices.ContainsFunc(replayed, o.losesTopic) || !o.hasHistory(g, rebuilt) {
+		exact = where(except(rebuilt, covered), o.existed)
+	}
+	if slices.ContainsFunc(reach(g.inputs, exact...), o.losesTopic) || !o.hasHistory(g, exact) {
 		return false
 	}
 	o.assign(model.Rebuild, rebuilt)
@@ -268,7 +270,7 @@ func (o *oracle) checkRemoved(id int) {
 	g := o.old
 	o.exemptIf(g.sharesStore(id), sharedStore)
 	switch {
-	case len(o.Next.Dropped[id]) > 0, g.isDerived(id), g.is(id, model.Async):
+	case len(o.Next.Dropped[id]) > 0, g.canBeFilled(id), g.is(id, model.Async):
 	case g.waitsForTime(id):
 		o.exemptIf(!o.state().Waits[id], mayBeEmpty)
 		o.refuse(NeedsDropped, id)
@@ -297,8 +299,17 @@ func (o *oracle) checkMoves(id int) {
 		o.exemptIf(!o.state().Waits[id], mayBeEmpty)
 		o.refuse(MovedAcross, id)
 	}
-	check(except(o.old.upstream(id), o.new.upstream(id)), except(o.new.downstream(id), o.old.downstream(id)))
-	check(except(o.old.downstream(id), o.new.downstream(id)), except(o.new.upstream(id), o.old.upstream(id)))
+	// A join of another kind, or with other tables, looks like one that was removed and one that was added.
+	isSame := func(step int) bool {
+		if !o.old.has(step) || !o.new.is(step, model.JoinTable, model.JoinTables) {
+			return true
+		}
+		lookedUp := func(g graph) []int { return where(reach(g.senders, g.inputs(step)[1]), g.hasState) }
+		return o.old.steps[step].Left == o.new.steps[step].Left && slices.Equal(lookedUp(o.old), lookedUp(o.new))
+	}
+	without := func(ids, others []int) []int { return except(ids, where(others, isSame)) }
+	check(without(o.old.upstream(id), o.new.upstream(id)), without(o.new.downstream(id), o.old.downstream(id)))
+	check(without(o.old.downstream(id), o.new.downstream(id)), without(o.new.upstream(id), o.old.upstream(id)))
 }
 
 func (o *oracle) checkDeadLetters() {

@@ -18,7 +18,7 @@ func (o *oracle) hasHistory(g graph, rebuilt []int) bool {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(where(rebuilt, g.isWindowed), func(id int) bool { return o.lacksOpenWindows(g, id) })
+	return !slices.ContainsFunc(where(rebuilt, g.isWindowed), func(id int) bool { return o.lacksWindows(g, id) })
 }
 
 // suffersFromCompaction reports whether a store needs more of a compacted topic than each key's latest record.
@@ -30,11 +30,14 @@ func (o *oracle) suffersFromCompaction(g graph, store int) bool {
 	})
 }
 
-// lacksOpenWindows reports whether retention has removed records from a store's open windows. Leat has to estimate the
+// lacksWindows reports whether retention has removed records from the windows in a store. Leat has to estimate the
 // times of the lost records, so the answer is certain only if they are very recent or far in the past.
-func (o *oracle) lacksOpenWindows(g graph, id int) bool {
+func (o *oracle) lacksWindows(g graph, id int) bool {
 	if !overlap(g.sources(id), o.Truncated) {
 		return false
+	}
+	if o.old.keepsAllWindows(id) {
+		return true
 	}
 	var margin int64
 	for _, from := range reach(g.senders, id) {

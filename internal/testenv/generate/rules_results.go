@@ -9,6 +9,7 @@ import (
 // The exemptions that several rules have.
 const (
 	nearTruncation = "windows near the start of a truncated topic"
+	otherWindows   = "other windows upstream of a store"
 	sharedStore    = "a store that processors share"
 	mayBeEmpty     = "a refusal that depends on whether a store is empty"
 	rowsAsStream   = "a table's rows are sent to a stream or through Suppress"
@@ -77,16 +78,19 @@ func (o *oracle) record() {
 		switch o.Actions[id] {
 		case model.Keep:
 			g.steps[id].CompleteFrom = o.old.steps[id].CompleteFrom
-			o.exemptIf(g.isWindowed(id) && o.hasOtherDelay(id), "other windows upstream of a store")
+			o.exemptIf(g.isWindowed(id) && o.hasOtherDelay(id), otherWindows)
 		case model.Start:
 			o.recordStart(id)
 		case model.Rebuild:
-			o.exemptIf(o.old.isFinal(id) && o.hasOtherDelay(id), "other windows upstream of a store")
-			mayOwe := o.old.isFinal(id) && (o.hasOtherWindows(id) || (g.is(id, model.JoinStreams) && !o.running.IsRepeatedBy(o.Next, o.Facts)))
-			o.exemptIf(mayOwe && slices.ContainsFunc(g.downstream(id), g.hasStore), "owed results upstream of a store")
+			o.exemptIf(o.old.isFinal(id) && o.hasOtherDelay(id), otherWindows)
+			mayOwe := o.old.isFinal(id) && o.hasOtherWindows(id) && !g.is(id, model.JoinStreams)
+			o.exemptIf(mayOwe && slices.ContainsFunc(g.downstream(id), g.hasStore), otherWindows)
 		}
 	}
 	d := model.Deploy{From: o.old.steps, At: o.At, Actions: o.Actions, Replayed: o.replayed(), Corrected: o.corrected}
+	if o.Truncated == nil {
+		d.Unexpired = where(o.old.all(o.old.keepsAllWindows), g.has)
+	}
 	o.Next.Deploys = append(slices.Clip(o.running.Deploys), d)
 }
 

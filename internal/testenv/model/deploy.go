@@ -27,6 +27,8 @@ type Deploy struct {
 	Replayed []Event
 	// Corrected has the outputs whose rows are replaced by their table's rows.
 	Corrected []int
+	// Unexpired has the steps that still store all of their windows.
+	Unexpired []int
 }
 
 // Outcome describes an app after its last record. The slices are indexed by step.
@@ -100,14 +102,18 @@ func (m *machine) deploy(d Deploy, next Program) {
 		if d.Actions[id] == Start && (n.Op == Regroup || n.Op == JoinForeign) {
 			n.fill()
 		}
-		m.skips = func(to *node) bool { return n.Op == JoinStreams && d.From[to.id].Op == Absent && to.Op == To }
+		m.skips = func(to *node) bool { // a join owes its pairs only to the existing outputs
+			isNewOutput := to.Op == To && d.From[to.id].Op == Absent
+			isReplaced := d.Actions[to.id] != Keep && to.Op != Async && to.Op != Delay
+			return n.Op == JoinStreams && (isNewOutput || isReplaced)
+		}
 		for _, r := range owed[id] {
 			n.emit(r)
 		}
 		m.skips = nil
 	}
 	for _, id := range d.Corrected {
-		m.nodes[id].correct()
+		m.nodes[id].correct(d)
 	}
 }
 
@@ -143,8 +149,8 @@ func (n *node) fill() {
 	}
 }
 
-// correct makes a To write the differences between its rows and its table's.
-func (n *node) correct() {
+// correct makes a To write the differences between its rows and its table's. Incomplete windows stay as they are.
+func (n *node) correct(d Deploy) {
 	had := latestRows(n.emitted)
 	rows := n.in[0].tableRows()
 	all := maps.Clone(had)
@@ -153,13 +159,14 @@ func (n *node) correct() {
 	for table.Op != Aggregate && len(table.in) > 0 {
 		table = table.in[0]
 	}
+	hasWindows := n.windowsOfKeys().Kind != ""
 	for name, r := range all {
-		if had[name].Value == rows[name].Value {
+		if had[name].Value == rows[name].Value || (hasWindows && r.Window.Start < table.CompleteFrom) {
 			continue
 		}
 		n.emit(r.with(r.Key, rows[name].Value))
 		windows := windowed{node: table, Windows: table.Windows}
-		if n.windowsOfKeys().Kind != "" && windows.closes(r.Window) <= n.now {
+		if hasWindows && !slices.Contains(d.Unexpired, table.id) && windows.closes(r.Window) <= n.now {
 			n.stale[name] = append(n.stale[name], had[name].Value)
 		}
 	}

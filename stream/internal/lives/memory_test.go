@@ -61,17 +61,23 @@ func (m memoryLife) process(writes []generate.Write) {
 	for _, w := range writes {
 		m.memory().Append(client.Partition{Topic: m.topic(w.Step), Partition: w.Partition}, w.Record)
 	}
-	for range 3 {
-		m.driver.Advance(time.Minute)
+	rounds := 3
+	if m.canFail() { // each retry needs a round
+		rounds = 60
+	}
+	for range rounds {
+		m.driver.Advance(time.Second)
 		m.driver.Commit()
 	}
-	m.must(m.feed.SoFar(m.program).CompareLife(func(step int) []plan.Record {
-		topic := m.topic(step)
-		if m.whole.Program[step].How.Sink {
-			topic = plan.SinkTopic(m.memory().Manifest.App, topic)
-		}
-		return slices.Concat(m.memory().Log[topic]...)
-	}))
+	m.must(m.feed.SoFar(m.program).CompareLife(m.output))
+}
+
+func (m memoryLife) output(step int) []plan.Record {
+	topic := m.topic(step)
+	if m.whole.Program[step].How.Sink {
+		topic = plan.SinkTopic(m.memory().Manifest.App, topic)
+	}
+	return slices.Concat(m.memory().Log[topic]...)
 }
 
 func (m memoryLife) edit() {
