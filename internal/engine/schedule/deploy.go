@@ -3,6 +3,7 @@ package schedule
 import (
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
@@ -30,6 +31,46 @@ type rebuild struct {
 	writtenThen int
 }
 
+// deployMoments has the numbers of committed input records at which a rebuild starts, and at which the app cuts over.
+// A random round would mostly find that the app has processed either nothing or everything.
+type deployMoments struct{ prepare, cutOver int }
+
+func (w *World) chooseMoments(in Input) {
+	records := 0
+	for _, s := range w.apps[0].sources {
+		for _, partition := range in.Records[s.FullName(w.apps[0].id)] {
+			records += len(partition)
+		}
+	}
+	w.moments = deployMoments{prepare: w.random.IntN(records + 1), cutOver: w.random.IntN(records + 1)}
+}
+
+// deployIfDue takes the next step in replacing Options.Former by a plan.
+func (w *World) deployIfDue(p *plan.Physical, isLastChance bool) {
+	committed := 0
+	offsets := w.apps[0].cluster.Offsets()
+	for _, s := range w.apps[0].sources {
+		for _, commit := range offsets[s.Name] {
+			committed += int(commit.Offset)
+		}
+	}
+	if committed >= w.moments.prepare {
+		w.moments.prepare = math.MaxInt
+		w.prepareDeploy(p)
+	}
+	if committed < w.moments.cutOver && !isLastChance {
+		return
+	}
+	if w.oneIn(3) { // all windows close that can, perhaps because partitions become idle
+		w.Settle(0)
+		if w.maySkipIdleTime() && w.oneIn(2) {
+			w.Settle(w.idleTime)
+		}
+	}
+	w.opts.Former = nil
+	w.Deploy(p)
+}
+
 // Deploy replaces the plan of the first app. If necessary, it drains the app and runs a rebuild first.
 func (w *World) Deploy(p *plan.Physical) {
 	old := w.apps[0]
@@ -47,10 +88,12 @@ func (w *World) Deploy(p *plan.Physical) {
 	if w.err != nil {
 		return
 	}
+	if w.oneIn(2) { // these records are beyond the cut
+		w.produce()
+	}
 	w.useRebuild(d)
 	if w.rebuild != nil {
 		w.completeRebuild()
-		w.Rebuilt = d.Rebuild.Stores
 	}
 	if w.err == nil {
 		w.apps[0] = w.newApp(d.Adopt())

@@ -76,14 +76,11 @@ func (w *World) drain() {
 	}
 }
 
-// live takes the steps of Options that are left, each with a chance of one in odds. p is the plan of [Run].
+// live takes the remaining steps of Options that are due. A drain has a chance of one in odds, and with odds of 1, all
+// steps are due. p is the plan of [Run].
 func (w *World) live(p *plan.Physical, odds int) {
-	if w.opts.Former != nil && w.rebuild == nil && w.err == nil && w.oneIn(6) {
-		w.prepareDeploy(p)
-	}
-	if w.opts.Former != nil && w.err == nil && w.oneIn(odds) {
-		w.opts.Former = nil
-		w.Deploy(p)
+	if w.opts.Former != nil && w.err == nil {
+		w.deployIfDue(p, odds == 1)
 	}
 	if w.opts.Drain && w.err == nil && w.oneIn(odds) {
 		w.opts.Drain = false

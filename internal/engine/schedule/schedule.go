@@ -104,8 +104,6 @@ type Outcome struct {
 	Stores map[string]map[string][]byte
 	// Deployed is the manifest after the deploy of Options.Former, or nil.
 	Deployed *deploy.Manifest
-	// Rebuilt has the stores that this deploy has rebuilt.
-	Rebuilt []string
 	// Schedule describes the run in a sentence.
 	Schedule string
 }
@@ -129,9 +127,12 @@ func Run(p *plan.Physical, in Input, seed uint64, opts Options) (*Outcome, error
 		return nil, err
 	}
 	defer w.Close()
-	producers := w.newProducers(p, in.Records)
+	w.producers = w.newProducers(p, in.Records)
+	if opts.Former != nil {
+		w.chooseMoments(in)
+	}
 	w.Start()
-	for w.produce(producers) && w.err == nil {
+	for w.produce() && w.err == nil {
 		w.Round()
 		w.live(p, 12)
 	}
@@ -247,8 +248,8 @@ func (w *World) writeUntil(p *producer, at int64) {
 }
 
 // produce writes the next few records. It returns false if none was left.
-func (w *World) produce(producers []*producer) bool {
-	left := slices.DeleteFunc(slices.Clone(producers), func(p *producer) bool { return len(p.records) == 0 })
+func (w *World) produce() bool {
+	left := slices.DeleteFunc(slices.Clone(w.producers), func(p *producer) bool { return len(p.records) == 0 })
 	if len(left) == 0 {
 		return false
 	}

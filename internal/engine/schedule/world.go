@@ -33,9 +33,11 @@ type World struct {
 	apps      []*app
 	processes []*process
 	workers   []*Worker
+	producers []*producer
 	err       error
 	// rebuild is the latest one, or nil. Its app isn't among apps.
 	rebuild *rebuild
+	moments deployMoments
 
 	// settling is set while nothing is slow and nothing goes wrong.
 	settling bool
@@ -159,11 +161,7 @@ func (w *World) Round() {
 		return
 	}
 	w.now = w.now.Add(time.Duration(w.random.IntN(120)) * time.Millisecond)
-	// If an upstream app is silent for the idle time, its reader may treat it as dead, and will count its later records as
-	// exceptions. The same holds for a producer whose source declares a disorder bound.
-	sorts := slices.ContainsFunc(w.apps[0].sources, func(s plan.Source) bool { return s.DisorderMS > 0 })
-	toleratesSilence := len(w.apps) == 1 && (!sorts || w.opts.Pace == Backlog)
-	if w.oneIn(20) && (toleratesSilence || w.opts.Pace == Paused) {
+	if w.oneIn(20) && w.maySkipIdleTime() {
 		w.now = w.now.Add(w.idleTime)
 	}
 	if len(w.workers) == 0 || w.err != nil {
@@ -185,6 +183,14 @@ func (w *World) Round() {
 			w.processes[n-len(w.workers)].poll(w.oneIn(2))
 		}
 	}
+}
+
+func (w *World) maySkipIdleTime() bool {
+	// If an upstream app is silent for the idle time, its reader may treat it as dead, and will count its later records as
+	// exceptions. The same holds for a producer whose source declares a disorder bound.
+	sorts := slices.ContainsFunc(w.apps[0].sources, func(s plan.Source) bool { return s.DisorderMS > 0 })
+	toleratesSilence := len(w.apps) == 1 && (!sorts || w.opts.Pace == Backlog)
+	return toleratesSilence || w.opts.Pace == Paused
 }
 
 // quietRounds is the number of rounds without a commit after which nothing happens any more without more time. A proof of order

@@ -139,6 +139,9 @@ func (c Case) Check() (err error) {
 	if err := c.checkRefusals(); err != nil {
 		return err
 	}
+	if c.Raises != 0 {
+		return c.runWithRebuild(plans[0])
+	}
 	var former *plan.Physical
 	if c.added() != nil {
 		before := c
@@ -150,9 +153,6 @@ func (c Case) Check() (err error) {
 		former = plans[0]
 	}
 	if err := c.run(former, plans); err != nil {
-		return err
-	}
-	if err := c.runWithRebuild(plans[0]); err != nil {
 		return err
 	}
 	return c.runAtLeastOnce(former, plans)
@@ -238,6 +238,11 @@ func (c Case) checkRefusals() error {
 
 // mayCount reports whether the run may count records as out of order.
 func (c Case) mayCount() bool {
+	// A drain can take the idle time, after which a live source with a disorder bound stops waiting.
+	hasDisorder := slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Disorder > 0 })
+	if c.Raises != 0 && c.Pace == schedule.Live && hasDisorder {
+		return true
+	}
 	return c.Pace == schedule.Paused || c.hasUnrefutedJump()
 }
 
@@ -251,7 +256,7 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 	shapes := shapes(c.Program)
 	certain := c.known()
 	for id, s := range c.Program {
-		if s.Op != model.To || certain[id] == unknown {
+		if s.Op != model.To || certain[id] == unknown || c.repeatsRows(id, shapes) {
 			continue
 		}
 		var optional map[string]bool

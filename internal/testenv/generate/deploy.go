@@ -25,7 +25,6 @@ func (c *Case) addLife(seed uint64) {
 	}
 	c.Drains = random.IntN(4) == 0
 	if random.IntN(4) > 0 {
-		c.Raises = 1 + random.Uint64N(1000)
 		return
 	}
 	for id, s := range c.Program {

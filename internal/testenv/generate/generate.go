@@ -32,7 +32,7 @@ type Case struct {
 	Life
 	// Drains is set if the app drains once in that run.
 	Drains bool
-	// Raises, unless it is 0, adds a second run in which a deploy raises versions. It is the seed that picks the steps.
+	// Raises, unless it is 0, makes a deploy raise some versions in that run. It is the seed that picks the steps.
 	Raises uint64
 
 	// forgotten is a Repartition that Build leaves out, or 0.
@@ -44,8 +44,10 @@ type Case struct {
 }
 
 // New returns the case of a seed.
-func New(seed uint64) Case {
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, 47)), unit: 1}
+func New(seed uint64) Case { return newCase(seed, false) }
+
+func newCase(seed uint64, replayable bool) Case {
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 47)), unit: 1, replayable: replayable}
 	g.start = pick(g, 0, 1000, time.Date(2024, 3, 20, 0, 0, 0, 0, time.UTC).UnixMilli())
 	if g.oneIn(12) { // for calendar windows, around the day on which the clocks change
 		g.unit = 3 * time.Hour.Milliseconds()
@@ -64,7 +66,9 @@ func New(seed uint64) Case {
 	for n := 10; len(c.Input) < len(input) && c.volume() < 350; n += n / 2 {
 		c.Input = input[:min(n, len(input))]
 	}
-	c.addLife(seed)
+	if !replayable {
+		c.addLife(seed)
+	}
 	c.addWrongDates(seed, g.unit)
 	return c
 }
@@ -110,6 +114,8 @@ type generator struct {
 	// start is the first event time. All durations are multiples of unit.
 	start, unit int64
 	p           model.Program
+	// replayable is set if the program should have only operators that a rebuild can run.
+	replayable bool
 }
 
 func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
@@ -142,9 +148,13 @@ func (g *generator) program() {
 	for range pick(g, 1, 1, 2, 2, 3) {
 		g.add(model.From)
 	}
+	offered := operators
+	if g.replayable {
+		offered = replayableOperators
+	}
 	var chosen []model.Op
 	for range pick(g, 3, 6, 20) {
-		chosen = append(chosen, pick(g, operators...))
+		chosen = append(chosen, pick(g, offered...))
 	}
 	joins := func(s model.Step) bool { return s.Op == model.JoinStreams }
 	for left, tries := 1+g.IntN(7), 0; left > 0 && len(g.p) < 18 && tries < 60; tries++ {

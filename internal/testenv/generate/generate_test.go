@@ -41,7 +41,7 @@ func TestPrograms(t *testing.T) {
 	var failed []uint64
 	began := time.Now()
 	for seed := from; seed < to; seed++ {
-		switch err := New(seed).Check(); {
+		switch err := ForMemory(seed).Check(); {
 		case errors.Is(err, ErrRefused):
 			refused++
 			if *describe {
@@ -66,7 +66,7 @@ func report(t *testing.T, failed []uint64) {
 	groups := map[string][]uint64{}
 	small := map[uint64]Case{}
 	for _, seed := range failed[:min(len(failed), *shrinks)] {
-		c := New(seed).Shrink()
+		c := ForMemory(seed).Shrink()
 		small[seed] = c
 		groups[c.Operators()] = append(groups[c.Operators()], seed)
 	}

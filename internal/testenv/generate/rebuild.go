@@ -5,20 +5,36 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/schedule"
+	"github.com/leatlog/leat/internal/testenv/model"
 )
 
-// maxRaiseTries limits the search for a step that can be rebuilt, because each try compiles the program.
-const maxRaiseTries = 6
+// replayableOperators has the operators that a rebuild can run. It favors those that depend on event time.
+var replayableOperators = append(
+	slices.DeleteFunc(slices.Clone(operators), func(op model.Op) bool {
+		return slices.Contains([]model.Op{model.Async, model.Delay, model.Suppress, model.JoinTableWithin, model.JoinGlobal}, op)
+	}),
+	slices.Repeat([]model.Op{model.Aggregate, model.Aggregate, model.JoinStreams}, 6)...)
 
-// runWithRebuild runs a program a second time, and raises one step's version at some moment. No function changes, so the
-// outputs must be exactly the model's. The deploy must not be refused, because an app without records would accept it.
-func (c Case) runWithRebuild(serving *plan.Physical) error {
-	if c.Raises == 0 {
-		return nil
+// ForMemory is [New], except that about a third of the cases rebuild stores in the middle of their run.
+func ForMemory(seed uint64) Case {
+	if seed%3 != 0 {
+		return New(seed)
 	}
+	c := newCase(seed, seed%4 != 0)
+	hasTwoApps := slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Op == model.Cut })
+	if !hasTwoApps && c.added() == nil {
+		c.Raises = 1 + seed%1000
+	}
+	return c
+}
+
+// runWithRebuild raises some versions in the middle of a run. No function changes, so the outputs must be exactly the
+// model's. The deploy must not be refused, because an app without records would accept it.
+func (c Case) runWithRebuild(serving *plan.Physical) error {
 	partitions := map[string]int32{}
 	for id := range c.Program {
 		partitions[c.Topic(id)] = c.PartitionsOf(id)
@@ -27,8 +43,11 @@ func (c Case) runWithRebuild(serving *plan.Physical) error {
 	if err != nil {
 		return err
 	}
-	steps := rand.New(rand.NewPCG(c.Raises, 67)).Perm(len(c.Program))
-	for _, step := range steps[:min(len(steps), maxRaiseTries)] {
+	next := []*plan.Physical{serving}
+	var steps []int
+	var stores []string
+	random := rand.New(rand.NewPCG(c.Raises, 67))
+	for _, step := range random.Perm(len(c.Program)) {
 		raised := c
 		raised.Program = slices.Clone(c.Program)
 		raised.Program[step].How.Version = 2
@@ -43,10 +62,30 @@ func (c Case) runWithRebuild(serving *plan.Physical) error {
 		if d.Rebuild == nil || d.Refusal() != nil {
 			continue
 		}
-		if err := c.run(serving, plans); err != nil {
-			return fmt.Errorf("with a new version of step %d, which rebuilds %v: %w", step, d.Rebuild.Stores, err)
+		c = raised
+		steps = append(steps, step)
+		next = plans
+		stores = d.Rebuild.Stores
+		if random.IntN(3) == 0 {
+			break
 		}
-		break
+	}
+	if err := c.run(serving, next); err != nil {
+		return fmt.Errorf("with new versions of steps %v, which rebuild %v: %w", steps, stores, err)
 	}
 	return nil
+}
+
+// repeatsRows reports whether the deploy has written all of a table's rows to an output that is compared as a stream.
+// That happens to a versioned table's updates if a step between the table and the output has a new version.
+func (c Case) repeatsRows(to int, shapes []shape) bool {
+	from := c.Program[to].In[0]
+	if c.Raises == 0 || c.Deployed == nil || c.Program[from].Op != model.Updates || shapes[from].kind != aStream {
+		return false
+	}
+	topic := c.Topic(to)
+	if c.Program[to].How.Sink {
+		topic = plan.SinkTopic(c.appOf(to), topic)
+	}
+	return slices.ContainsFunc(c.Deployed.Corrections, func(x deploy.Correction) bool { return x.Previous == "" && x.Output == "topic "+topic })
 }

@@ -80,7 +80,7 @@ func huntWithPrograms(first uint64, name mutant.Name) (caught bool) {
 
 // catches returns the error of the program of a seed if it fails with a mutant, and passes without it.
 func catches(seed uint64, name mutant.Name) error {
-	c := generate.New(seed)
+	c := generate.ForMemory(seed)
 	mutant.Set(name)
 	err := c.Check()
 	mutant.Set("")
