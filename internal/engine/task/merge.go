@@ -97,6 +97,11 @@ func (m *merge) earliest() *source {
 			continue
 		}
 		c := candidate{source: s, turn: turn, postponed: s.isBeyondCut(turn)}
+		if c.postponed && s.cut.hasEnd {
+			// This head arrived after the serving program had processed later records of other sources. They belong to
+			// the cut, which may never move again.
+			continue
+		}
 		if m.draining {
 			c.postponed = s.input.postponeHead(turn.Time)
 		}
