@@ -100,7 +100,9 @@ func (p *process) close() error {
 // connect connects to the cluster, compares the plan and creates the parts. It changes nothing there, see [topics.Manager.Settle].
 func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.budget = budget.Budget(a.cfg.MemoryBytes)
-	p.atEnd(p.budget.Enforce(a.monitor.Log))
+	if a.follower == nil { // a rebuild borrows its app's budget, and the app opens no store until the rebuild has stopped
+		p.atEnd(p.budget.Enforce(a.monitor.Log))
+	}
 	connection := a.cfg.client()
 	connection.Continuity = &client.Continuity{Group: a.cfg.AppID, Broken: a.clusterWentBack}
 	p.client, err = client.New(connection)
@@ -306,7 +308,8 @@ func (a *App) memberConfig(p *process) member.Config {
 		Goal:       assign.Goal{Standbys: cfg.StandbyReplicas, AcceptableLag: uint64(cfg.tuning.AcceptableLag), WarmUps: cfg.tuning.WarmUps},
 		InstanceID: cfg.InstanceID, StateDir: cfg.StateDir, LivenessListen: cfg.LivenessListen, Workers: cfg.Workers,
 		SessionTimeout: cfg.SessionTimeout, TransactionTimeout: cfg.TransactionTimeout, ExactlyOnce: cfg.Guarantee == ExactlyOnce,
-		BeforeTasks: func(ctx context.Context) error { return a.prepareSchemas(ctx, false) },
+		BeforeStores: p.awaitHandover,
+		BeforeTasks:  func(ctx context.Context) error { return a.prepareSchemas(ctx, false) },
 	}
 }
 

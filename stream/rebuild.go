@@ -43,6 +43,8 @@ type rebuildRun struct {
 	// ready, and a rolling update will then stop a serving process.
 	caughtUp    context.Context
 	setCaughtUp context.CancelFunc
+	// handedOver is closed by [App.handOver].
+	handedOver chan struct{}
 }
 
 // prepareRebuild sets p.rebuild if the deploy needs a rebuild.
@@ -68,6 +70,7 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 	r := &rebuildRun{app: app, follower: follower, stores: pending.Stores, earlier: append(earlier, pending.ID), check: p.topics.CheckRebuild}
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
 	r.caughtUp, r.setCaughtUp = context.WithCancel(context.Background())
+	r.handedOver = make(chan struct{})
 	p.rebuild = r
 	p.topics.AwaitRebuild = r.awaitComplete
 	return nil
@@ -102,7 +105,10 @@ func (a *App) rebuildConfig(id string) Config {
 // runRebuild runs the process's rebuild, if it has one. Once the app has started, it removes what rebuilds have left.
 func (a *App) runRebuild(ctx context.Context, p *process) {
 	if p.rebuild != nil {
-		if err := p.rebuild.run(ctx); err != nil && ctx.Err() == nil {
+		untilAdopted, stop := context.WithCancel(ctx)
+		defer stop()
+		defer start(p.whenSettled(func(context.Context) { stop() }))()
+		if err := p.rebuild.run(untilAdopted); err != nil && untilAdopted.Err() == nil {
 			a.monitor.Fail(fmt.Errorf("the rebuild has failed, and the app's stores are unchanged: %w", err))
 			return
 		}
@@ -110,6 +116,7 @@ func (a *App) runRebuild(ctx context.Context, p *process) {
 	if !p.topics.AwaitSettled(ctx) {
 		return
 	}
+	a.handOver(ctx, p)
 	for wait := rebuild.PollInterval; ; wait *= 2 {
 		err := a.removeRebuilds(ctx, p)
 		if err == nil || !pause.For(ctx, wait) {

@@ -44,6 +44,8 @@ type Config struct {
 	Goal assign.Goal
 	// FormerTimeout limits the wait for an answer of the last user of StateDir. Its address may no longer exist.
 	FormerTimeout time.Duration
+	// BeforeStores is called for each assignment, after the plan is recorded and before tasks or standbys open their stores.
+	BeforeStores func(context.Context) error
 	// BeforeTasks is called once, before the process runs its first task.
 	BeforeTasks func(context.Context) error
 	// These are those of stream.Config.

@@ -220,6 +220,9 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	if err := m.settle(m.running, len(told.Tasks) > 0); err != nil {
 		return false, err
 	}
+	if err := m.cfg.BeforeStores(m.running); err != nil {
+		return false, err
+	}
 	renamed, err := m.stopSharing(told.CopyOf)
 	if err != nil {
 		return false, err

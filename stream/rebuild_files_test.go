@@ -1,0 +1,31 @@
+package stream_test
+
+import (
+	"testing"
+
+	"github.com/leatlog/leat/stream"
+)
+
+func TestCutoverReusesLocalStores(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, keyed(0, 1000)...)
+	r.produce(r.in, row("k", "a", 2000), row("k", "x", 2001), row("k", "y", 2002))
+	dir := t.TempDir()
+	onDisk := func(cfg *stream.Config) {
+		cfg.StateDir = dir
+		cfg.OnRestore = func(p stream.RestoreProgress) {
+			const markers = 10 // transaction markers can follow a checkpoint
+			if p.Total > markers {
+				t.Errorf("task %s restores %d offsets of store %q", p.Task, p.Total, p.Store)
+			}
+		}
+	}
+	r.finish(r.start(r.concatenating(1, "y"), onDisk))
+	if rows := len(r.written(r.rows)); rows < 1000 {
+		t.Fatalf("the table has only %d rows", rows)
+	}
+	r.finish(r.start(r.concatenating(2, "x"), onDisk))
+	r.expect(r.rows, "k=ay")
+	r.finish(r.start(r.concatenating(3, "xy"), onDisk))
+	r.expect(r.rows, "k=a")
+}
