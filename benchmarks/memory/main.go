@@ -2,6 +2,7 @@
 //
 //	go run -C benchmarks ./memory [-records N] [CASE...]
 //	go run -C benchmarks ./memory -budget [-scale F] [-for DURATION] [LOAD...]
+//	go run -C benchmarks ./memory -rebuild [-scale F]
 //
 // The first form checks that the heap does not grow with the length of a replay.
 // For each case it writes N records, and then four times as many, to a broker in this process. A second process runs the app
@@ -12,6 +13,9 @@
 // the CPU time and the disk space of an idle app with 256 stores. It needs Linux. docs/operations/memory.md has the figures.
 // A load normally has a fixed input, which is written first. With -for, the input is written while the app runs, as fast as the
 // app reads it.
+//
+// The third form processes a backlog, and then rebuilds the resulting table. It fails if the rebuild runs at less than 80 % of
+// the backlog's speed, or exceeds its memory budget by more than a tenth. It needs Linux.
 package main
 
 import (
@@ -25,6 +29,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -54,12 +59,16 @@ func main() {
 	} else {
 		records := flag.Int("records", 50_000, "number of records of the shorter run")
 		withBudget := flag.Bool("budget", false, "run the loads that must stay within their budget")
+		withRebuild := flag.Bool("rebuild", false, "compare a rebuild with a backlog")
 		scale := flag.Float64("scale", 1, "factor for the numbers of records and keys of a load")
 		duration := flag.Duration("for", 0, "keep a load busy for this time, instead of writing a fixed number of records")
 		flag.Parse()
-		if *withBudget {
+		switch {
+		case *withRebuild:
+			err = checkRebuild(*scale)
+		case *withBudget:
 			err = checkBudget(*scale, *duration, flag.Args())
-		} else {
+		default:
 			err = compare(*records, flag.Args())
 		}
 	}
@@ -163,11 +172,15 @@ func keyOfPartition(partition int) string {
 	}
 }
 
+func withOutput(build func(*topology.Topology) *textStream) *topology.Topology {
+	top := topology.New()
+	build(top).To(output)
+	return top
+}
+
 // runApp runs a load until it gets a signal, or a case to the end of its input. For a case it prints the parts of its greatest heap.
 func runApp(name, address, dir string) error {
-	run := func(build func(*topology.Topology) *textStream, memory int64, workers int, flags ...string) error {
-		top := topology.New()
-		build(top).To(output)
+	run := func(top *topology.Topology, memory int64, workers int, flags ...string) error {
 		p := program.New(appID, top, program.Configure(func(config *stream.Config) {
 			config.MemoryBytes = memory
 			config.Workers = workers
@@ -177,8 +190,14 @@ func runApp(name, address, dir string) error {
 		defer stop()
 		return p.Run(ctx)
 	}
+	if name == backlogRun || name == rebuildRun {
+		var added atomic.Int64
+		err := run(summarize(name, &added), rebuildBudget, 0, "--until-end")
+		fmt.Print(added.Load())
+		return err
+	}
 	if i := slices.IndexFunc(loads, func(l load) bool { return l.name == name }); i >= 0 {
-		return run(loads[i].build, budget, 0)
+		return run(withOutput(loads[i].build), budget, 0)
 	}
 	c, err := caseNamed(name)
 	if err != nil {
@@ -186,7 +205,7 @@ func runApp(name, address, dir string) error {
 	}
 	debug.SetMemoryLimit(1 << 40) // the process exceeds so small a budget, and frequent collections would only cost time
 	stop := watchHeap()
-	if err := run(c.build, smallestBudget, 1, "--until-end"); err != nil {
+	if err := run(withOutput(c.build), smallestBudget, 1, "--until-end"); err != nil {
 		return err
 	}
 	peak := stop()
