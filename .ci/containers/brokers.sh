@@ -26,12 +26,12 @@ count_records() { client consume numbers --until-end | wc -l; }
 
 has_more_records_than() { [ "$(count_records)" -gt "$1" ]; }
 
-# count_from NUMBER prints consecutive numbers until the file "stop" appears.
+# count_from NUMBER BATCH prints consecutive numbers, five batches a second, until the file "stop" appears.
 count_from() {
   local number=$1
   until [ -e "$work/stop" ]; do
-    seq "$number" $((number + 19))
-    number=$((number + 20))
+    seq "$number" $((number + $2 - 1))
+    number=$((number + $2))
     sleep 0.2
   done
 }
@@ -41,7 +41,7 @@ under_load() {
   local before producer
   before=$(wc -l <"$work/written")
   rm -f "$work/stop"
-  count_from "$before" | tee --append "$work/written" | client produce numbers --timeout 2m &
+  count_from "$before" 20 | tee --append "$work/written" | client produce numbers --timeout 2m &
   producer=$!
   await has_more_records_than "$before"
   "$@"

@@ -78,14 +78,19 @@ latte_price=400
 cups_sold=0
 
 start_app() {
-  add_volumes 2
   client topic create sales bad-sales large-sales cups-per-minute --partitions 4
   client topic create prices cups revenue --partitions 4 --config cleanup.policy=compact
   echo "latte:$latte_price" | client produce prices --key-separator :
-  kubectl create secret generic orders \
-    --from-literal=client.properties=bootstrap.servers=leat:9092 --from-literal=query-token="$(openssl rand -hex 16)"
+  prepare_app
   deploy_app cafe
   sell_and_check_revenue
+}
+
+# prepare_app creates what the app's manifest refers to.
+prepare_app() {
+  add_volumes 2
+  kubectl create secret generic orders \
+    --from-literal=client.properties=bootstrap.servers=leat:9092 --from-literal=query-token="$(openssl rand -hex 16)"
 }
 
 # deploy_app NAME rolls out a program that build_app has prepared.
@@ -95,9 +100,13 @@ deploy_app() {
   await_rollout orders
 }
 
-restart_app() {
+restart_pods() {
   kubectl rollout restart statefulset orders
   await_rollout orders
+}
+
+restart_app() {
+  restart_pods
   sell_and_check_revenue
 }
 
