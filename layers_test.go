@@ -78,9 +78,6 @@ var layers = []layer{
 	{"deploys", []entry{
 		{"internal/engine/deploy", pure},
 	}},
-	{"rebuilds", []entry{
-		{"internal/engine/cut", pure},
-	}},
 	{"storage and clients", []entry{
 		{"broker/internal/access/authorize", impure},
 		{"broker/internal/access/limit", impure},
@@ -124,6 +121,7 @@ var layers = []layer{
 		{"broker/internal/log/replica", impure},
 		{"broker/internal/net/server", impure},
 		{"internal/engine/catalog", impure},
+		{"internal/engine/cut", pure},
 		{"internal/engine/redrive", impure},
 		{"internal/engine/worker", pure},
 		{"internal/tool/inspect", impure},

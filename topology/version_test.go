@@ -175,12 +175,14 @@ var acceptedDeploys = map[string]decisionCase{
 	"windows after retention": {want: "rebuild n", why: "complete from", program: func(r release) { hoursOf(r.read("truncated"), r.version) }},
 	"a new name":              {want: "rebuild m, drop n", program: func(r release) { r.read("in").GroupByKey().Count(changed(r, "n", "m")) }},
 	"a new store without its input": {want: "start n", why: "starts from now", program: func(r release) {
-		if s := r.read("truncated"); r.isNext {
+		s := r.read("truncated")
+		if r.isNext {
 			r.count(s)
 		}
 	}},
 	"a new table of a kept table": {want: "start groups, keep rows, start sizes", why: "the rows of store rows", program: func(r release) {
-		if rows := r.read("truncated").ToTable("rows"); r.isNext {
+		rows := r.read("truncated").ToTable("rows")
+		if r.isNext {
 			rows.GroupBy("groups", swapRow).Count("sizes")
 		}
 	}},
@@ -253,13 +255,15 @@ var obstacles = map[string]decisionCase{
 		pairs.GroupByKey().Window(topology.Tumbling(time.Hour)).Count("n", topology.OnWindowClose()).DropWindow().GroupByKey().Count("total")
 	}},
 	"a removed store without its input": {want: "drop n", advice: `t.Dropped("n")`, program: func(r release) {
-		if s := r.read("truncated"); !r.isNext {
+		s := r.read("truncated")
+		if !r.isNext {
 			r.count(s)
 		}
 		r.Dropped(advised(r, "other", "n"))
 	}},
 	"history without its input": {want: "keep n", why: "its history can't be recomputed", advice: "Version(1).FromRetained()", program: func(r release) {
-		if s := r.read("truncated").GroupByKey().Reduce("n", keepFirst); r.isNext {
+		s := r.read("truncated").GroupByKey().Reduce("n", keepFirst)
+		if r.isNext {
 			s.Stream().To(r.output(), topology.WithHistory(), advised(r, topology.Version(1), topology.Version(1).FromRetained()))
 		}
 	}},

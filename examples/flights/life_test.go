@@ -43,8 +43,8 @@ func TestLife(t *testing.T) {
 
 	// The field is renamed to "time".
 	l.feed("2013-01-04T13:20:00Z")
-	if status, log := l.try("without-migration"); status != 1 || !strings.Contains(log, `field "observed" was removed or renamed`) {
-		t.Fatalf("without a migration, the program ended with status %d:\n%s", status, log)
+	if status, log := l.try("without-migration", "--plan"); status != 0 || !strings.Contains(log, `field "observed" was removed or renamed`) {
+		t.Fatalf("without a migration, the weather would not be rebuilt, status %d:\n%s", status, log)
 	}
 	if status, log := l.try("killed-in-migration"); status != -1 {
 		t.Fatalf("the program was not killed in its migration, but ended with status %d:\n%s", status, log)
@@ -56,8 +56,8 @@ func TestLife(t *testing.T) {
 	l.start("current")
 	l.awaitDepartures(l.fed)
 	l.stop()
-	if status, log := l.try("first", "--plan"); status != 2 || !strings.Contains(log, "can have version 2") {
-		t.Fatalf("the first release would start again, status %d:\n%s", status, log)
+	if status, log := l.try("first", "--plan"); status != 0 || !strings.Contains(log, "can have version 2") {
+		t.Fatalf("a rollback would not rebuild the weather, status %d:\n%s", status, log)
 	}
 
 	l.rescale()

@@ -105,11 +105,6 @@ func init() {
 func shopBuild(build, database string) *topology.Topology {
 	t := shop(database)
 	t.From(seats.Events()).GroupByKey().Count("events-" + build)
-	for other := range 100 { // the new store is not meant to continue theirs
-		if fmt.Sprint(other) != build {
-			t.Dropped(fmt.Sprint("events-", other))
-		}
-	}
 	return t
 }
 

@@ -74,7 +74,7 @@ func (r *ResetReport) Warnings() (warnings []string) {
 func (r *ResetReport) lostHistory() (losses []string) {
 	for _, in := range r.Inputs {
 		if len(in.Emptied) > 0 {
-			losses = append(losses, fmt.Sprintf("the stores %q will lose their history, because topic %s also feeds "+
+			losses = append(losses, fmt.Sprintf("the stores %q can lose their history, because topic %s also feeds "+
 				"a Permanent store and won't be read again", in.Emptied, in.Topic))
 		}
 	}

@@ -103,7 +103,9 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 		// A topic that is new to the app will be read from its start, so the store misses nothing.
 		gainsReadTopic := slices.ContainsFunc(b.topics, func(topic string) bool { return !slices.Contains(a.topics, topic) && c.hasRead(topic) })
 		keepsTopic := slices.ContainsFunc(a.topics, func(topic string) bool { return slices.Contains(b.topics, topic) })
-		topicsDiffer := (gainsReadTopic && !o.onlyHolds() && now.isReplaceable()) || (!keepsTopic && a.topics != nil && b.topics != nil)
+		missesRecords := gainsReadTopic && !o.onlyHolds() && now.isReplaceable()
+		switchesTopics := !keepsTopic && a.topics != nil && b.topics != nil
+		topicsDiffer := missesRecords || switchesTopics
 		keysDiffer := a.keys != b.keys && a.keys != "" && b.keys != "" && o.State != prop.Queue
 		areTables := a.tables != nil && b.tables != nil
 		from := fmt.Sprintf("%s came from %s, and now comes from %s", part, listOf("topic", a.topics), listOf("topic", b.topics))

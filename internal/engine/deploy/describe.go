@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 )
@@ -172,6 +173,9 @@ func (c *comparison) refused(d *Decision, o *ManifestOperator) {
 func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
 	now := find(c.new.Stores, o.Store)
 	was := c.old.anyStore(o.Store)
+	if entityinfo.IsStatesFormat(now.Value) { // a state that lacks an event would be wrong forever
+		return clauses(d.obstacle.remedy, fmt.Sprintf("undo the change, or compute it from all events with `leat app reset %s`", c.new.App))
+	}
 	var keep, retained, fromNow string
 	if was != nil {
 		change, isRedefined := c.redefinition(was, now)

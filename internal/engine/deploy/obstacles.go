@@ -266,7 +266,8 @@ func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestO
 	feedsRebuilt := slices.ContainsFunc(c.new.behind(o.Name)[1:], func(later *ManifestOperator) bool { return slices.Contains(rebuilt, later) })
 	for _, from := range c.new.walk(o.senders(), (*ManifestOperator).senders) {
 		before := find(c.old.Stores, from.Store)
-		if feedsRebuilt && from.Final() && (before == nil || before.Windows.String() != from.Windows.String()) {
+		hasNewWindows := before == nil || before.Windows.String() != from.Windows.String()
+		if feedsRebuilt && from.Final() && hasNewWindows {
 			return because("the new windows of %q could reach store %q after it has closed its own", from.Name, o.Store).unless(was.replaceAdvice())
 		}
 	}

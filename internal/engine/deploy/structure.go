@@ -100,7 +100,7 @@ func (m *Manifest) inFlight(other *Manifest) []Place {
 }
 
 // placedFunction is an operator without a store. after names the places whose records have yet to pass it.
-type placedFunction struct{ kind, name, after string }
+type placedFunction struct{ KindLabel, name, after string }
 
 func (m *Manifest) functionsBy(places []Place) (functions []placedFunction) {
 	after := map[*ManifestOperator]string{}
@@ -113,7 +113,7 @@ func (m *Manifest) functionsBy(places []Place) (functions []placedFunction) {
 	}
 	for i := range m.Operators {
 		if o := &m.Operators[i]; o.isFunction() {
-			f := placedFunction{kind: o.KindLabel, after: after[o]}
+			f := placedFunction{KindLabel: o.KindLabel, after: after[o]}
 			if hasDefaultName := strings.Contains(o.Name, "."); !hasDefaultName {
 				f.name = cmp.Or(o.Formerly, o.Name)
 			}

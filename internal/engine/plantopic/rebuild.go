@@ -31,7 +31,8 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	}
 	for topic, loss := range h.Losses {
 		if loss.Beginning && o.Truncations != nil {
-			if h.Truncations[topic], err = o.Truncations(ctx, topic, commits[topic]); err != nil {
+			h.Truncations[topic], err = o.Truncations(ctx, topic, commits[topic])
+			if err != nil {
 				return nil, fmt.Errorf("find the time from which topic %s is complete: %w", topic, err)
 			}
 		}

@@ -164,7 +164,10 @@ func TestAppDoesNotBeginWithAddedPartitions(t *testing.T) {
 
 	r.build(func(events, _ func() *text) *text { return events() })
 	r.runInput(0)
-	r.build(directly) // once it has begun, it continues
+	refuses() // the new store would be rebuilt from the same records
+	r.build(func(events, _ func() *text) *text {
+		return events().GroupByKey().Reduce("all", join, topology.Version(1).FromNow()).Stream()
+	})
 	r.write(round("events", tick, 3, after)...)
 	r.runInput(0)
 	reset()

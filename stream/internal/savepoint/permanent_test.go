@@ -61,7 +61,7 @@ func TestResetRefusesToEmptyStoreBesidePermanentOne(t *testing.T) {
 	c.send("a")
 	c.run(both())
 
-	const loss = `the stores ["ordinary"] will lose their history`
+	const loss = `the stores ["ordinary"] can lose their history`
 	err := c.tryReset(0)
 	c.wantError(err, loss)
 	c.wantError(err, acceptReset)
@@ -72,7 +72,7 @@ func TestResetRefusesToEmptyStoreBesidePermanentOne(t *testing.T) {
 	if warnings := c.resetAccepting(both()); !strings.Contains(warnings, loss) {
 		t.Errorf("the warnings are %q, want %q", warnings, loss)
 	}
-	c.expect(c.values(out.Name), "a ab c")
+	c.expect(c.values(out.Name), "a ab ab abc") // the input is complete, so the start rebuilds the store
 }
 
 func TestRemedyForDamagedCheckpointOfPermanentStore(t *testing.T) {

@@ -46,7 +46,8 @@ func TestRestoreUndoesADeploy(t *testing.T) {
 	c.run(version(true))
 
 	planned := get(admin.Restore(t.Context(), c.config, dir, admin.RestoreOptions{DryRun: true}))(t)
-	if !slices.Equal(planned.Outputs, []string{"topic out", "sink rows"}) || !slices.Contains(planned.Deleted, "shop-added-changelog") || planned.Moved {
+	deletesAdded := slices.ContainsFunc(planned.Deleted, func(topic string) bool { return strings.HasSuffix(topic, "-added-changelog") })
+	if !slices.Equal(planned.Outputs, []string{"topic out", "sink rows"}) || !deletesAdded || planned.Moved {
 		t.Errorf("the report is %+v", planned)
 	}
 	c.interrupt(func(ctx context.Context, cfg stream.Config) error {

@@ -52,7 +52,15 @@ func OldestKeys(ctx context.Context, c *client.Client, topic string, partitions 
 }
 
 // misplacedKeys returns a difference for each input that the app would begin to read although its keys are in the wrong partitions.
-func (m *Manager) misplacedKeys(ctx context.Context, commits deploy.Commits) (found []deploy.Difference) {
+// A rebuild, which may be nil, begins at the start of its inputs.
+func (m *Manager) misplacedKeys(ctx context.Context, commits deploy.Commits, rebuild *deploy.Rebuild) []deploy.Difference {
+	if found := m.misplacedKeysOf(ctx, m.plan, commits); found != nil || rebuild == nil {
+		return found
+	}
+	return m.misplacedKeysOf(ctx, m.plan.ForRebuild(rebuild.Operators), nil)
+}
+
+func (m *Manager) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits deploy.Commits) (found []deploy.Difference) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	begins := func(s plan.Source) bool { // a reset commits offsets too, but no task has done so
@@ -60,8 +68,8 @@ func (m *Manager) misplacedKeys(ctx context.Context, commits deploy.Commits) (fo
 			return c.Checkpoint.Task.Commits > 0 || c.Checkpoint.Input.Split.From > 0
 		})
 	}
-	for i := range m.plan.SubTopologies {
-		for _, group := range keyedSources(&m.plan.SubTopologies[i]) {
+	for i := range p.SubTopologies {
+		for _, group := range keyedSources(&p.SubTopologies[i]) {
 			if !slices.ContainsFunc(group, begins) {
 				continue
 			}

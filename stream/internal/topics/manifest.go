@@ -56,7 +56,7 @@ func (m *Manager) Compare(ctx context.Context) (*deploy.Comparison, error) {
 	if err != nil {
 		return nil, err
 	}
-	compared.Amend(m.misplacedKeys(ctx, commits))
+	compared.Amend(m.misplacedKeys(ctx, commits, compared.Rebuild))
 	for _, t := range missing {
 		compared.Missing = append(compared.Missing, m.plan.SettingsOf(t, m.Layout().Partitions).CreateCommand(t))
 	}

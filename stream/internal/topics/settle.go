@@ -91,7 +91,7 @@ func (m *Manager) compareAtStart(ctx context.Context) (v verdict, err error) {
 	if v, err = m.judge(ctx, found, commits, false); err != nil {
 		return v, err
 	}
-	misplaced := m.misplacedKeys(ctx, commits)
+	misplaced := m.misplacedKeys(ctx, commits, v.rebuild)
 	v.differences = append(v.differences, misplaced...)
 	if misplaced != nil {
 		return v, refusal(v.differences)
