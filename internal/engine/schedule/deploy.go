@@ -23,7 +23,7 @@ type rebuild struct {
 	*memcluster.Rebuild
 	id  string
 	app *app
-	// isFinal is set once the serving program has stopped for good.
+	// isFinal is set while the serving program is stopped for the cutover.
 	isFinal bool
 	// isComplete is set from the first commit at which the app could have adopted the rebuild. writtenThen is the value
 	// of Written at that commit.
@@ -94,6 +94,11 @@ func (w *World) Deploy(p *plan.Physical) {
 	w.useRebuild(d)
 	if w.rebuild != nil {
 		w.completeRebuild()
+		if w.err == nil && w.returnsToServing() {
+			w.Deploy(p)
+			return
+		}
+		w.rebuild.Over = true // its processes keep running, as if they had missed the adoption
 	}
 	if w.err == nil {
 		w.apps[0] = w.newApp(d.Adopt())
@@ -140,7 +145,7 @@ func (w *World) useRebuild(d *memcluster.Deploy) {
 	w.startWithRandomWorkers(w.rebuild.app)
 }
 
-// completeRebuild runs the rebuild until the app can adopt it. Its processes then keep running, as if they had missed that.
+// completeRebuild runs the rebuild until the app can adopt it.
 func (w *World) completeRebuild() {
 	r := w.rebuild
 	r.isFinal = true
@@ -155,8 +160,37 @@ func (w *World) completeRebuild() {
 		w.Settle(0)
 		w.now = w.now.Add(time.Second / 2) // Settle has taken the other half
 	}
-	w.refuse(r.Position(w.now).CheckSeamless())
-	r.Over = true
+}
+
+// returnsToServing sometimes runs the serving program again after the rebuild is complete, and reports whether it has.
+// It always does if the adoption is refused because that program was killed with unfinished work, as the refusal advises.
+func (w *World) returnsToServing() bool {
+	r := w.rebuild
+	old := w.apps[0]
+	gap := r.Position(w.now).CheckSeamless()
+	if gap != nil && !old.wasInterrupted() {
+		w.refuse(gap)
+		return false
+	}
+	if gap == nil && (w.opts.Calm || !w.oneIn(8)) {
+		return false
+	}
+	r.isFinal = false
+	r.isComplete = false
+	w.startWithRandomWorkers(old)
+	w.Settle(0)
+	return true
+}
+
+func (a *app) wasInterrupted() bool {
+	for _, commits := range a.cluster.Offsets() {
+		for _, commit := range commits {
+			if commit.Checkpoint.Work.CallingSince != 0 {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // watchRebuild is called after each commit. It fails the run if a rebuild writes after it was complete.

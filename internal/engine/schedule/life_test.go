@@ -26,7 +26,8 @@ func TestAddedOuterJoinInventsNoRecordsWithoutAPartner(t *testing.T) {
 		orders, payments := top.From(topic("orders")), top.From(topic("payments"))
 		orders.Merge(payments).To(topic("all"))
 		if added {
-			payments.LeftJoin("paid", orders, topology.Within(10*time.Millisecond), func(payment, _ string, _ bool) string { return payment }).To(topic("out"))
+			payments.LeftJoin("paid", orders, topology.Within(10*time.Millisecond), func(payment, _ string, _ bool) string { return payment },
+				topology.Version(1).FromNow()).To(topic("out"))
 		}
 	})
 	w := start(t, map[string]int32{"out": 1}, former)
@@ -41,6 +42,27 @@ func TestAddedOuterJoinInventsNoRecordsWithoutAPartner(t *testing.T) {
 	if n := w.Dropped[schedule.Drop{Operator: "paid", Reason: plan.DropPartial}]; n != 1 {
 		t.Errorf("%d results count as left out", n)
 	}
+}
+
+// The payment arrives after its turn, and still waits in the sorter at the cutover. The order belongs to the cut.
+func TestRebuildPassesARecordThatWaitsBeyondTheCut(t *testing.T) {
+	former, next := versions(t, func(top *topology.Topology, raised bool) {
+		version := topology.Version(1)
+		if raised {
+			version = topology.Version(2)
+		}
+		payments := top.From(topic("payments"), topology.Disorder(10*time.Millisecond))
+		payments.Join("paid", top.From(topic("orders")), topology.Within(time.Second), func(payment, _ string) string { return payment }, version).To(topic("out"))
+	})
+	w := start(t, map[string]int32{"out": 1}, former)
+	w.Write("orders", 0, at(200, "a", "order"))
+	w.Settle(idleTime)
+	w.Write("payments", 0, at(100, "a", "payment"))
+	w.Settle(0)
+	expect(t, w, "")
+	w.Deploy(next)
+	w.Finish()
+	expect(t, w, "payment")
 }
 
 func TestRowsPassASuppressWithoutEnteringIt(t *testing.T) {
@@ -91,8 +113,8 @@ func TestEachRowPassesOnceDespiteCrashes(t *testing.T) {
 func TestOperatorThatCannotGetItsRowsIsRefused(t *testing.T) {
 	first := func(a, _ string) string { return a }
 	for want, program := range map[string]func(*topology.Topology, bool){
-		"would lack its history": func(top *topology.Topology, added bool) {
-			prices := top.From(topic("prices")).ToVersionedTable("prices", time.Hour)
+		"is read with StartLatest or MaxAhead": func(top *topology.Topology, added bool) {
+			prices := top.From(topic("prices"), topology.MaxAhead(time.Hour, topology.Skip())).ToVersionedTable("prices", time.Hour)
 			priced := top.From(topic("orders")).JoinTable(prices, first)
 			priced.To(topic("priced"))
 			if added {

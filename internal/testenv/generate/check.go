@@ -256,7 +256,7 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 	shapes := shapes(c.Program)
 	certain := c.known()
 	for id, s := range c.Program {
-		if s.Op != model.To || certain[id] == unknown || c.repeatsRows(id, shapes) {
+		if s.Op != model.To || certain[id] == unknown {
 			continue
 		}
 		var optional map[string]bool
@@ -265,6 +265,9 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 		}
 		from := shapes[s.In[0]]
 		from.inOrder = from.inOrder && !c.Overtakes && !c.outOfOrder
+		if c.correctsUpdates(id) && from.kind == aStream {
+			from.kind = aTable
+		}
 		var written []model.Record
 		for _, raw := range read(id) {
 			r := model.Record{Key: string(raw.Key), Value: string(raw.Value), Time: raw.Timestamp}

@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/testenv/model"
 )
@@ -76,16 +77,19 @@ func (c Case) runWithRebuild(serving *plan.Physical) error {
 	return nil
 }
 
-// repeatsRows reports whether the deploy has written all of a table's rows to an output that is compared as a stream.
-// That happens to a versioned table's updates if a step between the table and the output has a new version.
-func (c Case) repeatsRows(to int, shapes []shape) bool {
-	from := c.Program[to].In[0]
-	if c.Raises == 0 || c.Deployed == nil || c.Program[from].Op != model.Updates || shapes[from].kind != aStream {
+// correctsUpdates reports whether a deploy may have added records to an output of a table's updates, although no function
+// has changed. Only the final rows count then. The output receives all rows again if a step after the table has a new
+// version. And a row with a time-to-live may have expired in only one of the two stores that are compared.
+func (c Case) correctsUpdates(to int) bool {
+	if c.Raises == 0 || c.Deployed == nil || c.Program[c.Program[to].In[0]].Op != model.Updates {
 		return false
 	}
 	topic := c.Topic(to)
 	if c.Program[to].How.Sink {
 		topic = plan.SinkTopic(c.appOf(to), topic)
 	}
-	return slices.ContainsFunc(c.Deployed.Corrections, func(x deploy.Correction) bool { return x.Previous == "" && x.Output == "topic "+topic })
+	return slices.ContainsFunc(c.Deployed.Corrections, func(correction deploy.Correction) bool {
+		expires := func(o deploy.ManifestOperator) bool { return o.Store == correction.Store && o.Time == prop.TaskTime }
+		return correction.Output == "topic "+topic && (correction.Previous == "" || slices.ContainsFunc(c.Deployed.Operators, expires))
+	})
 }
