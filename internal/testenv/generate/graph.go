@@ -150,7 +150,8 @@ func (g graph) rows(id int) (text string) {
 	for _, in := range g.inputs(id) {
 		switch s := g.steps[in]; {
 		case g.hasState(in):
-			text += fmt.Sprint(in, s.Fold, " ")
+			isConverted := slices.Contains([]model.Fold{model.Count, model.Sum, model.Min, model.Max, model.Mean}, s.Fold) // see numbers
+text += fmt.Sprint(in, isConverted, " ")
 		case s.Op == model.Suppress:
 			text += g.rows(in)
 		default:

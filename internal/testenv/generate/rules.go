@@ -136,6 +136,7 @@ func (o *oracle) decideStores() {
 		switch {
 		case o.isReplaced(id):
 		case slices.ContainsFunc(g.together(id), o.hasSomethingToLose):
+o.exemptIf(!o.old.has(id) && o.streamsRows(id), rowsAsStream)
 			o.refuse(NotExact, id)
 		default:
 			o.assign(model.Start, g.together(id))
@@ -166,6 +167,9 @@ func (o *oracle) isOutdated(id int) bool {
 	counts := func(from int) bool { return from == id || !o.chooses(from, model.FromNow, id) }
 	before := o.old.versions(where(reach(o.old.senders, id), counts))
 	after := o.new.versions(where(reach(o.new.senders, id), counts))
+if o.new.versions(where(except(where(o.new.upstream(id), counts), o.old.upstream(id)), o.new.hasStore)) != nil {
+return true // a store's version belongs to its name
+}
 	was, now := o.old.steps[id], o.new.steps[id]
 	return o.hasOtherInputs(id) || o.hasOtherWindows(id) || was.Fold != now.Fold || was.Left != now.Left || !slices.Equal(before, after)
 }

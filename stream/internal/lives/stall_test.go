@@ -32,12 +32,7 @@ func (l *life) problems() (all []stream.Problem) {
 func stall(l *life) {
 	inputs := l.inputs()
 	topic := inputs[l.IntN(len(inputs))]
-	other, err := kgo.NewClient(kgo.SeedBrokers(l.address), kgo.TransactionalID(l.prefix+"importer"),
-		kgo.TransactionTimeout(10*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	l.must(err)
-	defer other.Close()
-	l.must(other.BeginTransaction())
-	l.must(other.ProduceSync(l.t.Context(), &kgo.Record{Topic: topic, Value: []byte("never committed")}).FirstErr())
+abort := l.openTransaction(topic, 1)
 	l.say("a transaction is open in partition 0 of %s", topic)
 	l.write()
 	l.await("a process reports that the input waits for the transaction", func() bool {
@@ -45,5 +40,18 @@ func stall(l *life) {
 			return p.Kind == status.StuckInput && p.Subject == topic
 		})
 	})
-	l.must(other.EndTransaction(l.t.Context(), kgo.TryAbort))
+abort()
+}
+
+// openTransaction lets another producer write a record to each of a topic's first partitions.
+func (l *life) openTransaction(topic string, partitions int32) (abort func()) {
+other, err := kgo.NewClient(kgo.SeedBrokers(l.address), kgo.TransactionalID(l.prefix+"importer"),
+kgo.TransactionTimeout(10*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+l.must(err)
+l.t.Cleanup(other.Close)
+l.must(other.BeginTransaction())
+for p := range partitions {
+l.must(other.ProduceSync(l.t.Context(), &kgo.Record{Topic: topic, Partition: p, Key: []byte("a"), Value: []byte("never committed")}).FirstErr())
+}
+return func() { l.must(other.EndTransaction(l.t.Context(), kgo.TryAbort)) }
 }
