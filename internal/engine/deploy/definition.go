@@ -131,7 +131,7 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 func (c *comparison) hasCrossedTable(was, now *ManifestStore) bool {
 	before := find(c.old.Operators, was.Operator)
 	after := find(c.new.Operators, now.Operator)
-	if before == nil || after.Past != prop.LatestRow || after.CopyOf != "" {
+	if before == nil || after.Past != prop.LatestRow || c.new.canBeFilled(after) || after.CopyOf != "" {
 		return false
 	}
 	upstreamBefore, downstreamBefore := c.old.functionsAround(before)
