@@ -90,8 +90,8 @@ func (e *Editor) Result() (Case, bool) {
 	for _, id := range e.dropped {
 		next.Dropped[id] = before[id]
 	}
-	mayCopyExpiry := before[copies] != nil && slices.ContainsFunc(e.from.Program, func(s model.Step) bool { return s.TTL > 0 })
-	return next, builds && !mayCopyExpiry && slices.Equal(before[copies], after[copies]) && next.volume() < 3000
+	next.hasCopies = after[copies] != nil
+	return next, builds && slices.Equal(before[copies], after[copies]) && next.volume() < 3000
 }
 
 func (e *Editor) isValid() bool {

@@ -197,7 +197,7 @@ func (f *Feed) Clone() *Feed {
 
 // Fence returns records that bring all partitions to the same time. All further records have later turns.
 func (f *Feed) Fence() []Write {
-f.reached = max(f.reached, 0)
+	f.reached = max(f.reached, 0)
 	writes := f.Ties()
 	f.align(slices.Sorted(maps.Keys(f.partitions))...)
 	f.reached++

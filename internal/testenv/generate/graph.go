@@ -151,7 +151,7 @@ func (g graph) rows(id int) (text string) {
 		switch s := g.steps[in]; {
 		case g.hasState(in):
 			isConverted := slices.Contains([]model.Fold{model.Count, model.Sum, model.Min, model.Max, model.Mean}, s.Fold) // see numbers
-text += fmt.Sprint(in, isConverted, " ")
+			text += fmt.Sprint(in, isConverted, " ")
 		case s.Op == model.Suppress:
 			text += g.rows(in)
 		default:

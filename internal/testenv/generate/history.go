@@ -65,6 +65,7 @@ func (c Case) outputShape(id int) (from shape, found bool) {
 // CompareLife is [Case.Compare] for a case with a history. Final windows count as a stream, so none may be repeated.
 func (c Case) CompareLife(read func(step int) []plan.Record) error {
 	outcome := model.RunDeploys(c.Deploys, c.Program, c.Events())
+	most := c.mostResults()
 	for id := range c.Program {
 		from, found := c.outputShape(id)
 		if !found {
@@ -77,19 +78,41 @@ func (c Case) CompareLife(read func(step int) []plan.Record) error {
 		if from.kind == aWindowedTable && from.windows.OnClose {
 			written = asEvents(written, from.windows)
 			outcome.Emitted[id] = asEvents(outcome.Emitted[id], from.windows)
+			most[id] = asEvents(most[id], from.windows)
 			from = shape{kind: aStream}
 		}
 		got, want := byKeys(written, from), byKeys(outcome.Emitted[id], from)
+		allowed := byKeys(most[id], from)
 		keys := maps.Clone(got)
 		maps.Copy(keys, want)
 		for _, key := range slices.Sorted(maps.Keys(keys)) {
 			row := append(got[key], model.Record{})[0]
-			if !slices.Equal(got[key], want[key]) && !slices.Contains(outcome.Stale[id][key], row.Value) {
+			isBetween := isPartOf(want[key], got[key]) && isPartOf(got[key], allowed[key])
+			if !slices.Equal(got[key], want[key]) && !isBetween && !slices.Contains(outcome.Stale[id][key], row.Value) {
 				return fmt.Errorf("step %d, key %q:\n  engine %s\n  model  %s", id, key, list(got[key]), list(want[key]))
 			}
 		}
 	}
 	return nil
+}
+
+// mostResults returns what each step may emit at most, see [model.Deploy.Lagging].
+func (c Case) mostResults() [][]model.Record {
+	deploys := slices.Clone(c.Deploys)
+	for i := range deploys {
+		deploys[i].Lagging = true
+	}
+	return model.RunDeploys(deploys, c.Program, c.Events()).Emitted
+}
+
+// isPartOf reports whether a list has some records in the same order.
+func isPartOf(records, list []model.Record) bool {
+	for _, r := range list {
+		if len(records) > 0 && records[0] == r {
+			records = records[1:]
+		}
+	}
+	return len(records) == 0
 }
 
 func decodeOutput(stored []plan.Record, from shape, isSink bool) (records []model.Record, err error) {

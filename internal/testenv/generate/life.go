@@ -36,6 +36,8 @@ type Life struct {
 	Editable bool
 	Dropped  map[int][]string
 	History
+	// hasCopies is set in an edited case if the compiler copies a table into a later stage.
+	hasCopies bool
 
 	// events replaces the result of Case.Events.
 	events []model.Event
@@ -270,7 +272,7 @@ func (s *step) migrations(first int) (list []topology.SerdeOption) {
 // CompareSoFar is [Case.Compare] for a run that has not finished. It returns an error if a stream has a record that the model lacks, or
 // has it too often. The intermediate updates of tables are not defined.
 func (c Case) CompareSoFar(read func(step int) []plan.Record) error {
-	emitted := model.RunDeploys(c.Deploys, c.Program, c.Events()).Emitted
+	emitted := c.mostResults()
 	for id := range c.Program {
 		if from, _ := c.outputShape(id); from.kind != aStream {
 			continue

@@ -136,7 +136,7 @@ func (o *oracle) decideStores() {
 		switch {
 		case o.isReplaced(id):
 		case slices.ContainsFunc(g.together(id), o.hasSomethingToLose):
-o.exemptIf(!o.old.has(id) && o.streamsRows(id), rowsAsStream)
+			o.exemptIf(!o.old.has(id) && o.streamsRows(id), rowsAsStream)
 			o.refuse(NotExact, id)
 		default:
 			o.assign(model.Start, g.together(id))
@@ -167,9 +167,9 @@ func (o *oracle) isOutdated(id int) bool {
 	counts := func(from int) bool { return from == id || !o.chooses(from, model.FromNow, id) }
 	before := o.old.versions(where(reach(o.old.senders, id), counts))
 	after := o.new.versions(where(reach(o.new.senders, id), counts))
-if o.new.versions(where(except(where(o.new.upstream(id), counts), o.old.upstream(id)), o.new.hasStore)) != nil {
-return true // a store's version belongs to its name
-}
+	if o.new.versions(where(except(where(o.new.upstream(id), counts), o.old.upstream(id)), o.new.hasStore)) != nil {
+		return true // a store's version belongs to its name
+	}
 	was, now := o.old.steps[id], o.new.steps[id]
 	return o.hasOtherInputs(id) || o.hasOtherWindows(id) || was.Fold != now.Fold || was.Left != now.Left || !slices.Equal(before, after)
 }
@@ -198,20 +198,21 @@ func (o *oracle) hasOtherWindows(id int) bool {
 func (o *oracle) hasOtherInputs(id int) (differ bool) {
 	for port, now := range o.new.inputs(id) {
 		was := o.old.inputs(id)[port]
+		otherTopics := !slices.Equal(o.old.sources(was), o.new.sources(now))
+		gainsTopic := len(except(o.new.sources(now), o.old.sources(was))) > 0
+		o.exemptIf(otherTopics && (!gainsTopic || o.new.sharesStore(id)), partialInput)
 		switch {
 		case o.new.shapes[now].kind == aTable:
-			differ = differ || o.old.rows(id) != o.new.rows(id)
+			differ = differ || o.old.rows(id) != o.new.rows(id) || (otherTopics && port == 0) || !slices.Equal(o.old.sources(id), o.new.sources(id))
 		case o.new.is(id, model.Regroup, model.Suppress):
-			differ = differ || !slices.Equal(o.old.tables(id), o.new.tables(id)) || o.hasOtherWindows(id)
+			differ = differ || otherTopics || !slices.Equal(o.old.tables(id), o.new.tables(id)) || o.hasOtherWindows(id)
 		default:
 			before, after := o.old.keys(was), o.new.keys(now)
 			otherKeys := !slices.Equal(before, after) && !o.new.isQueue(id) && !o.new.is(id, model.Top, model.TopBy)
-			otherTopics := !slices.Equal(o.old.sources(was), o.new.sources(now))
-			gainsTopic := len(except(o.new.sources(now), o.old.sources(was))) > 0
 			isPair := o.new.is(id, model.Process, model.Aggregate) && len(o.new.inputs(id)) > 1
-			isPartial := (otherKeys && len(before)+len(after) > 2) || (otherTopics && !gainsTopic)
+			isPartial := otherKeys && len(before)+len(after) > 2
 			differ = differ || otherKeys || otherTopics
-			o.exemptIf(isPartial || (differ && isPair), "a part of a merged input changes")
+			o.exemptIf(isPartial || (differ && isPair), partialInput)
 		}
 	}
 	return differ
@@ -254,8 +255,8 @@ func (o *oracle) isNarrowed(id int) bool {
 
 // isReplayable reports whether the declared properties allow a rebuild of some steps.
 func (o *oracle) isReplayable(g graph, rebuilt []int) bool {
+	o.exemptIf(slices.ContainsFunc(reach(g.inputs, rebuilt...), g.sharesStore), sharedStore)
 	for _, id := range reach(g.inputs, rebuilt...) {
-		o.exemptIf(g.sharesStore(id), sharedStore)
 		if g.usesTimers(id) || g.is(id, model.Async, model.JoinGlobal) || slices.Contains(o.Rescaled, id) {
 			return false
 		}
@@ -265,6 +266,7 @@ func (o *oracle) isReplayable(g graph, rebuilt []int) bool {
 		if g.steps[id].TTL > 0 && g.isTable(id) && slices.ContainsFunc(g.downstream(id), seesExpiry) {
 			return false
 		}
+		o.exemptIf(g.steps[id].TTL > 0 && o.Next.hasCopies, copiedTable)
 	}
 	return !overlap(except(reach(g.senders, rebuilt...), rebuilt), o.running.startedLate)
 }

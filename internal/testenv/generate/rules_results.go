@@ -10,6 +10,8 @@ import (
 const (
 	nearTruncation = "windows near the start of a truncated topic"
 	otherWindows   = "other windows upstream of a store"
+	copiedTable    = "a table that the compiler may have copied"
+	partialInput   = "a part of a merged input changes"
 	sharedStore    = "a store that processors share"
 	mayBeEmpty     = "a refusal that depends on whether a store is empty"
 	rowsAsStream   = "a table's rows are sent to a stream or through Suppress"
@@ -55,6 +57,7 @@ func (o *oracle) decideOutput(id int) {
 		o.exemptIf(!returnsWithTable, otherTable)
 	}
 	o.exemptIf(slices.ContainsFunc(g.path(id), g.isQueue), rowsAsStream)
+	o.exemptIf(o.Next.hasCopies && slices.ContainsFunc(g.path(id), g.isA(model.JoinTables)), copiedTable)
 	o.corrected = append(o.corrected, id)
 	if getsAllRows || !o.running.IsRepeatedBy(o.Next, o.Facts) {
 		o.Next.onlyRows = append(slices.Clip(o.Next.onlyRows), id)
@@ -111,6 +114,7 @@ func (o *oracle) recordStart(id int) {
 	case g.isQueue(id) && o.existed(id):
 		o.Requeued = append(o.Requeued, id)
 	case g.isDerived(id):
+		o.exemptIf(o.Next.hasCopies && slices.ContainsFunc(g.path(id), g.isA(model.JoinTables)), copiedTable)
 		o.exemptIf(slices.ContainsFunc(g.downstream(id), g.isA(model.Updates, model.Suppress, model.JoinTableWithin)), rowsAsStream)
 		o.exemptIf(slices.ContainsFunc(g.tables(id), g.isWindowed), "a table is filled from windows")
 	case g.isWindowed(id):

@@ -29,6 +29,9 @@ type Deploy struct {
 	Corrected []int
 	// Unexpired has the steps that still store all of their windows.
 	Unexpired []int
+	// Lagging gives the most results that the deploy may have. A task doesn't commit just because an empty window has
+	// closed, so a key's last closed window can be as early as its last result.
+	Lagging bool
 }
 
 // Outcome describes an app after its last record. The slices are indexed by step.
@@ -84,6 +87,9 @@ func (m *machine) deploy(d Deploy, next Program) {
 	for id, was := range m.nodes {
 		if d.Actions[id] == Rebuild && was.Op != Absent {
 			owed[id] = was.owedBy(scratch.nodes[id])
+			if d.Lagging {
+				owed[id] = append(owed[id], was.afterLastResults(scratch.nodes[id], owed[id])...)
+			}
 		}
 	}
 	m.timers = slices.DeleteFunc(m.timers, func(t *timer) bool { return d.Actions[t.step] != Keep || next[t.step].Op == Absent })
@@ -102,10 +108,10 @@ func (m *machine) deploy(d Deploy, next Program) {
 		if d.Actions[id] == Start && (n.Op == Regroup || n.Op == JoinForeign) {
 			n.fill()
 		}
-		m.skips = func(to *node) bool { // a join owes its pairs only to the existing outputs
+		m.skips = func(to *node) bool { // rebuilt stores already have these results
 			isNewOutput := to.Op == To && d.From[to.id].Op == Absent
 			isReplaced := d.Actions[to.id] != Keep && to.Op != Async && to.Op != Delay
-			return n.Op == JoinStreams && (isNewOutput || isReplaced)
+			return isReplaced || (n.Op == JoinStreams && isNewOutput && !d.Lagging)
 		}
 		for _, r := range owed[id] {
 			n.emit(r)
@@ -136,6 +142,24 @@ func (n *node) owedBy(rebuilt *node) (owed []Record) {
 		owed = slices.DeleteFunc(slices.Clone(rebuilt.emitted), func(r Record) bool { return r.Window.End <= lastClosed })
 	}
 	return owed
+}
+
+// afterLastResults returns a rebuilt node's final results that are later than all that n has emitted for their keys.
+func (n *node) afterLastResults(rebuilt *node, owed []Record) []Record {
+	finals := func(of *node) []Record {
+		return slices.DeleteFunc(slices.Clone(of.emitted), func(r Record) bool {
+			r.created = true
+			isUnmatched := of.Op == JoinStreams && !slices.ContainsFunc(of.pairs, func(p pair) bool { return p.Record == r })
+			return !isUnmatched && !of.windows().OnClose
+		})
+	}
+	emitted := finals(n)
+	return slices.DeleteFunc(finals(rebuilt), func(r Record) bool {
+		covers := func(last Record) bool {
+			return last.Key == r.Key && max(last.Window.End, last.Time) >= max(r.Window.End, r.Time)
+		}
+		return slices.ContainsFunc(emitted, covers) || slices.Contains(owed, r)
+	})
 }
 
 // fill gives a node the rows of its tables, without telling its readers.

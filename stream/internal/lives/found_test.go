@@ -56,25 +56,25 @@ func TestEarlierChoiceDoesNotCoverAStoreThatMovesDownstream(t *testing.T) {
 }
 
 func TestNoFunctionMovesAcrossAForeignKeyJoin(t *testing.T) {
-in := topology.NewTopic("in", serde.String, serde.String, topology.Compacted()) // so a rebuild would be refused
-same := func(v string) string { return v }
-program := func(isChanged bool) *topology.Topology {
-top := topology.New()
-records := top.From(in)
-if !isChanged {
-records = records.MapValues(same)
-}
-texts := records.GroupByKey().Reduce("texts", concat)
-joined := texts.JoinForeign("joined", top.From(textTopic("other")).ToTable("other"), same, concat)
-if isChanged {
-joined = joined.MapValues(same)
-}
-joined.To(textTopic("out"))
-return top
-}
-d := streamtest.New(t, program(false))
-d.Input(in).Send("a", "1", d.Now())
-if err := d.Deploy(program(true)); err != nil {
-t.Fatal(err)
-}
+	in := topology.NewTopic("in", serde.String, serde.String, topology.Compacted()) // so a rebuild would be refused
+	same := func(v string) string { return v }
+	program := func(isChanged bool) *topology.Topology {
+		top := topology.New()
+		records := top.From(in)
+		if !isChanged {
+			records = records.MapValues(same)
+		}
+		texts := records.GroupByKey().Reduce("texts", concat)
+		joined := texts.JoinForeign("joined", top.From(textTopic("other")).ToTable("other"), same, concat)
+		if isChanged {
+			joined = joined.MapValues(same)
+		}
+		joined.To(textTopic("out"))
+		return top
+	}
+	d := streamtest.New(t, program(false))
+	d.Input(in).Send("a", "1", d.Now())
+	if err := d.Deploy(program(true)); err != nil {
+		t.Fatal(err)
+	}
 }

@@ -77,15 +77,15 @@ func (l *life) loseInput() {
 // truncate deletes each partition's first record, or half of its records, or all of them.
 func (l *life) truncate(source int) {
 	l.fence()
-halves := l.Int64N(3)
-ends := l.ends(l.topic(source))
-before := map[client.Partition]int64{}
-for _, r := range l.read(l.topic(source), nil) {
-p := client.Partition{Topic: l.topic(source), Partition: r.Partition}
-if before[p] == 0 || r.Offset < ends[p]*halves/2 {
-before[p] = r.Offset + 1
-}
-}
+	halves := l.Int64N(3)
+	ends := l.ends(l.topic(source))
+	before := map[client.Partition]int64{}
+	for _, r := range l.read(l.topic(source), nil) {
+		p := client.Partition{Topic: l.topic(source), Partition: r.Partition}
+		if before[p] == 0 || r.Offset < ends[p]*halves/2 {
+			before[p] = r.Offset + 1
+		}
+	}
 	l.say("the records before %v are deleted", before)
 	l.must(l.client.DeleteRecords(l.t.Context(), before))
 	l.truncated = true
@@ -106,10 +106,10 @@ func (l *life) compact(source int) {
 	l.produce(l.feed.Ties())
 	l.feed.Compact(source)
 	configure(map[string]string{"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0", "min.compaction.lag.ms": never})
-replaced := l.ends(topic) // the second fence replaces the records of the first
-l.produce(l.feed.Fence())
-l.fence()
-l.openTransaction(topic, l.feed.Partitions(source))() // its present timestamps close the active segments
+	replaced := l.ends(topic) // the second fence replaces the records of the first
+	l.produce(l.feed.Fence())
+	l.fence()
+	l.openTransaction(topic, l.feed.Partitions(source))() // its present timestamps close the active segments
 	configure(map[string]string{"min.compaction.lag.ms": "0"})
 	l.await("the cleaner has compacted "+topic, func() bool {
 		return !slices.ContainsFunc(l.read(topic, nil), func(r generate.Stored) bool {

@@ -63,10 +63,10 @@ func (m memoryLife) process(writes []generate.Write) {
 	}
 	rounds := 3
 	if m.canFail() { // each retry needs a round
-		rounds = 60
+		rounds = 40
 	}
 	for range rounds {
-		m.driver.Advance(time.Second)
+		m.driver.Advance(time.Minute)
 		m.driver.Commit()
 	}
 	m.must(m.feed.SoFar(m.program).CompareLife(m.output))

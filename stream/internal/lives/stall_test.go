@@ -32,7 +32,7 @@ func (l *life) problems() (all []stream.Problem) {
 func stall(l *life) {
 	inputs := l.inputs()
 	topic := inputs[l.IntN(len(inputs))]
-abort := l.openTransaction(topic, 1)
+	abort := l.openTransaction(topic, 1)
 	l.say("a transaction is open in partition 0 of %s", topic)
 	l.write()
 	l.await("a process reports that the input waits for the transaction", func() bool {
@@ -40,18 +40,18 @@ abort := l.openTransaction(topic, 1)
 			return p.Kind == status.StuckInput && p.Subject == topic
 		})
 	})
-abort()
+	abort()
 }
 
 // openTransaction lets another producer write a record to each of a topic's first partitions.
 func (l *life) openTransaction(topic string, partitions int32) (abort func()) {
-other, err := kgo.NewClient(kgo.SeedBrokers(l.address), kgo.TransactionalID(l.prefix+"importer"),
-kgo.TransactionTimeout(10*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-l.must(err)
-l.t.Cleanup(other.Close)
-l.must(other.BeginTransaction())
-for p := range partitions {
-l.must(other.ProduceSync(l.t.Context(), &kgo.Record{Topic: topic, Partition: p, Key: []byte("a"), Value: []byte("never committed")}).FirstErr())
-}
-return func() { l.must(other.EndTransaction(l.t.Context(), kgo.TryAbort)) }
+	other, err := kgo.NewClient(kgo.SeedBrokers(l.address), kgo.TransactionalID(l.prefix+"importer"),
+		kgo.TransactionTimeout(10*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	l.must(err)
+	l.t.Cleanup(other.Close)
+	l.must(other.BeginTransaction())
+	for p := range partitions {
+		l.must(other.ProduceSync(l.t.Context(), &kgo.Record{Topic: topic, Partition: p, Key: []byte("a"), Value: []byte("never committed")}).FirstErr())
+	}
+	return func() { l.must(other.EndTransaction(l.t.Context(), kgo.TryAbort)) }
 }
