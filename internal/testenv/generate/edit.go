@@ -114,6 +114,7 @@ const copies = -1
 
 // storeNames returns each step's arguments for Topology.Dropped, or false if the program doesn't build.
 func (c Case) storeNames() (map[int][]string, bool) {
+	c.Sinks = nil // a mere proposal must not replace their targets
 	plans, err := c.plans()
 	if err != nil {
 		return nil, false
