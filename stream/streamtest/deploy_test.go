@@ -34,7 +34,8 @@ func expectNewCounts[K any](t *testing.T, out *streamtest.Output[K, int64], want
 	for _, r := range records {
 		got = append(got, r.Value)
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		t.Fatalf("the output has %v, want the counts %v", records, want)
 	}
 }
