@@ -151,7 +151,8 @@ func (g graph) rows(id int) (text string) {
 		switch s := g.steps[in]; {
 		case g.hasState(in):
 			isConverted := slices.Contains([]model.Fold{model.Count, model.Sum, model.Min, model.Max, model.Mean}, s.Fold) // see numbers
-			storesMore := slices.Contains([]model.Fold{model.Mean, model.First, model.Last}, s.Fold)
+			isFloatSum := s.Fold == model.Sum && s.How.Form%2 == 1
+			storesMore := isFloatSum || slices.Contains([]model.Fold{model.Mean, model.First, model.Last}, s.Fold)
 			text += fmt.Sprint(in, isConverted, storesMore, " ")
 		case s.Op == model.Suppress:
 			text += g.rows(in)
