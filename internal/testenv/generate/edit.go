@@ -122,7 +122,8 @@ func (c Case) storeNames() (map[int][]string, bool) {
 	names := map[int][]string{}
 	for _, sub := range plans[0].SubTopologies {
 		for _, o := range sub.Operators {
-			if id, _ := StepOf(o.Store); o.Store != "" {
+			if o.Store != "" {
+				id, _ := StepOf(o.Store)
 				names[id] = append(names[id], strings.TrimSuffix(o.Store, o.StoreSuffix))
 			}
 		}

@@ -85,7 +85,8 @@ func ForLife(seed uint64, needs Needs) Case {
 		}
 		g := graphOf(c.Program)
 		blocksRebuilds := func(id int) bool { return g.isQueue(id) || g.usesTimers(id) || g.is(id, model.Global) }
-		if g.shapes == nil || (c.Editable && seed%3 > 0 && g.all(blocksRebuilds) != nil) {
+		wantsRebuilds := c.Editable && seed%3 > 0
+		if g.shapes == nil || (wantsRebuilds && g.all(blocksRebuilds) != nil) {
 			return false
 		}
 		_, err := c.plans()

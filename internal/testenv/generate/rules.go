@@ -43,6 +43,8 @@ type Prediction struct {
 	Requeued []int
 	// Refusals has the steps that each reason applies to.
 	Refusals map[Reason][]int
+	// Survives names the loss of input despite which a store is rebuilt exactly, or is "".
+	Survives string
 	// Exempt says why the model can't predict this deploy, or is "". docs/contributing/generator.md must list each reason.
 	Exempt string
 }
@@ -203,7 +205,8 @@ func (o *oracle) hasOtherInputs(id int) (differ bool) {
 		o.exemptIf(otherTopics && (!gainsTopic || o.new.sharesStore(id)), partialInput)
 		switch {
 		case o.new.shapes[now].kind == aTable:
-			differ = differ || o.old.rows(id) != o.new.rows(id) || (otherTopics && port == 0) || !slices.Equal(o.old.sources(id), o.new.sources(id))
+			firstHasOtherTopics := otherTopics && port == 0
+			differ = differ || o.old.rows(id) != o.new.rows(id) || firstHasOtherTopics || !slices.Equal(o.old.sources(id), o.new.sources(id))
 		case o.new.is(id, model.Regroup, model.Suppress):
 			differ = differ || otherTopics || !slices.Equal(o.old.tables(id), o.new.tables(id)) || o.hasOtherWindows(id)
 		default:
@@ -238,6 +241,11 @@ func (o *oracle) tryRebuild(first int) bool {
 	if slices.ContainsFunc(reach(g.inputs, exact...), o.losesTopic) || !o.hasHistory(g, exact) {
 		return false
 	}
+	if needed := reach(g.inputs, exact...); overlap(needed, o.Truncated) {
+		o.Survives = "retention"
+	} else if overlap(needed, o.Compacted) {
+		o.Survives = "compaction"
+	}
 	o.assign(model.Rebuild, rebuilt)
 	return true
 }
@@ -250,7 +258,8 @@ func (o *oracle) losesTopic(id int) bool {
 func (o *oracle) isNarrowed(id int) bool {
 	was, now := o.old.steps[id], o.new.steps[id]
 	hasShorterGap := was.Windows.Kind == model.Session && now.Windows.Size < was.Windows.Size
-	return o.old.isFinal(id) && (hasShorterGap || now.Before < was.Before || now.After < was.After || !o.new.isFinal(id))
+	isShorter := hasShorterGap || now.Before < was.Before || now.After < was.After
+	return o.old.isFinal(id) && isShorter
 }
 
 // isReplayable reports whether the declared properties allow a rebuild of some steps.

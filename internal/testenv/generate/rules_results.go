@@ -41,7 +41,8 @@ func (o *oracle) decideOutput(id int) {
 		hasOtherRows := o.old.rows(id) != g.rows(id)
 		isRenamed := !g.has(before[0]) && !o.old.has(tables[0])
 		isJoin := slices.ContainsFunc(g.path(id), g.isA(model.JoinTables)) || len(before) > 1
-		o.exemptIf(hasOtherRows && (isJoin || (before[0] != tables[0] && !isRenamed)), otherTable)
+		isUnrelated := before[0] != tables[0] && !isRenamed
+		o.exemptIf(hasOtherRows && (isJoin || isUnrelated), otherTable)
 		getsAllRows = hasOtherRows || !slices.Equal(o.old.versions(except(o.old.path(id), before)), g.versions(except(g.path(id), tables)))
 		replaced := where(tables, o.isReplaced)
 		if len(replaced) == 0 && !getsAllRows {
@@ -49,7 +50,8 @@ func (o *oracle) decideOutput(id int) {
 		}
 		hasOtherKeys := o.old.shapes[id].windows != g.shapes[id].windows
 		wasVersioned := isRenamed && o.old.is(before[0], model.ToVersionedTable)
-		if len(replaced) > 0 && (hasOtherKeys || wasVersioned || slices.ContainsFunc(replaced, g.isA(model.ToVersionedTable))) {
+		isVersioned := wasVersioned || slices.ContainsFunc(replaced, g.isA(model.ToVersionedTable))
+		if len(replaced) > 0 && (hasOtherKeys || isVersioned) {
 			o.refuse(NeedsOutput, id)
 		}
 	} else if o.existed(id) {

@@ -83,10 +83,19 @@ func change(l *life) {
 }
 
 func changeAfterLoss(l *life) {
-	if l.canEdit() {
-		l.loseInput()
-		l.carryOut(l.proposeEdits(l.facts(), generate.Edits...))
+	if !l.canEdit() {
+		return
 	}
+	l.loseInput()
+	facts := l.facts()
+	p := l.proposeEdits(facts, generate.Edits...)
+	for range 12 * l.IntN(2) { // exact rebuilds from such input are rare, so look for one
+		if other := l.proposeEdits(facts, generate.Edits...); other != nil && other.Survives != "" {
+			p = other
+			break
+		}
+	}
+	l.carryOut(p)
 }
 
 // rollBack deploys the program from before the last change.
@@ -304,6 +313,9 @@ func checkActions(got *deploy.Comparison, want generate.Prediction) error {
 
 // cutOver deploys a program so that it takes over exactly at a fence.
 func (l *life) cutOver(p generate.Prediction) {
+	if p.Survives != "" {
+		l.note("exact rebuild despite " + p.Survives)
+	}
 	l.mixed = true
 	l.holdsInput = true
 	defer func() { l.holdsInput = false }()

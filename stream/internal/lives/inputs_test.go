@@ -77,7 +77,7 @@ func (l *life) loseInput() {
 // truncate deletes each partition's first record, or half of its records, or all of them.
 func (l *life) truncate(source int) {
 	l.fence()
-	halves := l.Int64N(3)
+	halves := max(0, l.Int64N(4)-1)
 	ends := l.ends(l.topic(source))
 	before := map[client.Partition]int64{}
 	for _, r := range l.read(l.topic(source), nil) {
