@@ -193,7 +193,7 @@ var acceptedDeploys = map[string]decisionCase{
 
 var obstacles = map[string]decisionCase{
 	"retention":                   {want: "refuse n", why: "lost its oldest records", program: func(r release) { r.count(r.read("truncated")) }},
-	"retention in an open window": {want: "refuse n", why: "open windows", program: func(r release) { hoursOf(r.read("just-truncated"), r.version) }},
+	"retention in an open window": {want: "refuse n", why: "may have lost records until", program: func(r release) { hoursOf(r.read("just-truncated"), r.version) }},
 	"a rescale":                   {want: "refuse n", why: "a rescale", program: func(r release) { r.count(r.read("rescaled")) }},
 	"StartLatest":                 {want: "refuse n", why: "StartLatest", program: func(r release) { r.count(r.read("in", topology.StartLatest())) }},
 	"calls":                       {want: "keep call, refuse n", why: "repeat its calls", program: func(r release) { r.count(r.read("in").MapValuesAsync("call", echoCall)) }},
