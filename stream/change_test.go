@@ -95,8 +95,7 @@ func TestAddOperatorsToARunningApp(t *testing.T) {
 	c.awaitRows(copies, map[string]string{"ann": "rome", "bob": "rome", "cy": "pisa"})
 	app.stopped()
 	minutes = c.topic("minutes-3", 1)
-	c.start(version(true), nil)
-	c.awaitRows(cities, map[string]string{"oslo": "", "pisa": "1", "rome": "2"})
+	c.runUntil(version(true), cities, map[string]string{"pisa": "1", "rome": "2"})
 }
 
 // A program that adds a field never shares tasks with one that would erase it. A rollback needs no declaration.

@@ -46,11 +46,11 @@ func (s *cities) version(add func(customers, regions textTable)) *topology.Plan 
 }
 
 // runUntil runs a program until a topic has some rows, and then drains it.
-func (s *cities) runUntil(p *topology.Plan, topic string, want map[string]string) {
-	s.t.Helper()
-	app := s.start(p, nil)
+func (c *cluster) runUntil(p *topology.Plan, topic string, want map[string]string) {
+	c.t.Helper()
+	app := c.start(p, nil)
 	got := map[string]string{}
-	reader := s.reader(topic)
+	reader := c.reader(topic)
 	reader.until(fmt.Sprint("the rows ", want), func(r plan.Record) bool {
 		got[string(r.Key)] = string(r.Value)
 		if r.Value == nil || string(r.Value) == "0" {
@@ -59,7 +59,7 @@ func (s *cities) runUntil(p *topology.Plan, topic string, want map[string]string
 		return maps.Equal(got, want)
 	})
 	app.stopped()
-	s.drain(p)
+	c.drain(p)
 }
 
 func byValue(t textTable, name string) *topology.GroupedTable[string, string] {
