@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/generate"
@@ -154,7 +155,18 @@ func (l *life) await(what string, condition func() bool) {
 			for _, p := range l.processes {
 				l.say("the health of %s: %+v", p.name, p.Health())
 			}
+			l.sayCheckpoints()
 			l.t.Fatalf("did not happen within %v: %s", await.Timeout, what)
+		}
+	}
+}
+
+func (l *life) sayCheckpoints() {
+	commits, err := plantopic.ReadCommits(l.t.Context(), l.client, l.app, false)
+	l.must(err)
+	for topic, partitions := range commits {
+		for i, c := range partitions {
+			l.say("the checkpoint of %s-%d at %d: %+v, applied %+v", topic, i, c.Offset, c.Checkpoint.Task, c.Checkpoint.Input.Applied())
 		}
 	}
 }
