@@ -187,6 +187,9 @@ func (t *meter) step(ctx context.Context) time.Duration {
 // forget prepares for a time in which this process reads no snapshots.
 func (t *meter) forget() {
 	if t.last != nil {
+		// Its own snapshots have used up the signs of its commits. A reporting process that only probes the inputs would
+		// not notice those commits, and would hold back watermarks for up to a minute.
+		t.signs.committed.Store(true)
 		t.last = nil
 		t.pace.Forget()
 		for _, tracker := range t.trackers {

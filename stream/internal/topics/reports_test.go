@@ -17,3 +17,13 @@ func TestReportWithoutOffsetsKeepsThoseThatItReplaces(t *testing.T) {
 		t.Errorf("the report is %+v", got)
 	}
 }
+
+func TestProcessThatHasMeasuredAloneRingsForItsCommits(t *testing.T) {
+	m := &meter{Manager: &Manager{}, pace: &progress.Pace{}, last: &progress.Snapshot{}, reports: &reports{}}
+	m.heeds.Committed = true
+	m.forget()
+	m.ring()
+	if !m.reports.rings.peek().Committed {
+		t.Error("the reporting process hasn't been told")
+	}
+}
