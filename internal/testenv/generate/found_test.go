@@ -450,3 +450,25 @@ func TestBacklogOfAddedSourceIsRightOrCounted(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestRebuildKeepsAJoinOpenDownstreamOfWindows(t *testing.T) {
+	check(t, Case{
+		Partitions: 3, Tail: 1, Uneven: true, Pace: 0, Schedule: 30390, Drains: false, Raises: 26,
+		Program: model.Program{
+			0: {Op: "From", Salt: 654},
+			1: {Op: "From", Salt: 218},
+			2: {Op: "GroupByKey", In: []int{0}, Salt: 581},
+			3: {Op: "Aggregate", In: []int{2}, Salt: 666, Fold: "First", Windows: model.Windows{Kind: "Hopping", Size: 10, Advance: 10, OnClose: true}},
+			4: {Op: "TopBy", In: []int{3}, Salt: 983, N: 1},
+			5: {Op: "Repartition", In: []int{4}, Salt: 338},
+			6: {Op: "JoinStreams", In: []int{5, 5}, Salt: 881, Left: true, Before: 10, After: 3, Grace: 15},
+			7: {Op: "JoinStreams", In: []int{6, 1}, Salt: 122, Before: 3},
+			8: {Op: "To", In: []int{7}, Salt: 519},
+		},
+		Input: []model.Event{
+			{Partition: 1, Key: "a", Value: "v28", Time: 1132},
+			{Partition: 2, Key: "b", Value: "v32", Time: 1151},
+			{Partition: 1, Key: "a", Value: "v35", Time: 1162},
+		},
+	})
+}

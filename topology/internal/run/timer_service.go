@@ -134,6 +134,22 @@ func (s *TimerService) bound(node int, b *Bounds) {
 	}
 }
 
+// ClosingQueue is a [TimerQueue] whose timers close windows.
+type ClosingQueue interface {
+	// ClosesAt returns the event time that the operator reaches by firing its first timer, which must exist.
+	ClosesAt() int64
+}
+
+// isBeyondPin reports whether the first timer would close a window that a rebuild must keep open. Its due time can't
+// tell: downstream of hourly windows, all timers within an hour are due at the same watermark.
+func (q *rankedQueue) isBeyondPin() bool {
+	if q.bounds == nil {
+		return false
+	}
+	closing, ok := q.TimerQueue.(ClosingQueue)
+	return ok && closing.ClosesAt() > q.bounds.most
+}
+
 // firstPassed returns the queue with the first timer that a watermark has passed, or nil, and that timer's due time.
 func (s *TimerService) firstPassed(watermark int64) (first *rankedQueue, firstDue int64, err error) {
 	if s.next > watermark && !s.isBounded {
@@ -148,7 +164,7 @@ func (s *TimerService) firstPassed(watermark int64) (first *rankedQueue, firstDu
 			return nil, Never, err
 		}
 		next = min(next, due)
-		if due < firstDue && due <= q.bounds.clamp(watermark) {
+		if due < firstDue && due <= q.bounds.clamp(watermark) && !q.isBeyondPin() {
 			first, firstDue = q, due
 		}
 	}

@@ -360,8 +360,11 @@ func (j *streamJoiner[K, A, B, R]) Due() (int64, error) {
 	if len(j.due) == 0 {
 		return run.Never, nil
 	}
-	return j.cache.Clock.When(j.due[0].deadline + 1), nil
+	return j.cache.Clock.When(j.ClosesAt()), nil
 }
+
+// ClosesAt implements run.ClosingQueue.
+func (j *streamJoiner[K, A, B, R]) ClosesAt() int64 { return j.due[0].deadline + 1 }
 
 // Fire implements run.TimerQueue. It emits all records with the first deadline, because the clock cannot record a part of them.
 func (j *streamJoiner[K, A, B, R]) Fire() error {
