@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
@@ -13,6 +14,10 @@ import (
 
 // ErrDeployRefused is wrapped by the error of a run in which an app would not have started with its new plan.
 var ErrDeployRefused = errors.New("the deploy is refused")
+
+// ErrKeylessMoved is also wrapped if there is a known reason for refusing a complete rebuild. A repartition sends records
+// without a key to any partition, so they can move an outer join's time in another task than in the serving program.
+var ErrKeylessMoved = errors.New("the rebuild has sent records without a key to other partitions")
 
 // maxCutover is how long a rebuild may take once nothing slows it down. It is less than the idle time, because the app's
 // output is paused meanwhile.
@@ -169,6 +174,9 @@ func (w *World) returnsToServing() bool {
 	old := w.apps[0]
 	gap := r.Position(w.now).CheckSeamless()
 	if gap != nil && !old.wasInterrupted() {
+		if w.hasMovedKeyless() {
+			gap = fmt.Errorf("%w: %w", ErrKeylessMoved, gap)
+		}
 		w.refuse(gap)
 		return false
 	}
@@ -180,6 +188,22 @@ func (w *World) returnsToServing() bool {
 	w.startWithRandomWorkers(old)
 	w.Settle(0)
 	return true
+}
+
+func (w *World) hasMovedKeyless() bool {
+	keylessTimes := func(records []plan.Record) (times []int64) {
+		for i := range records {
+			if _, isWatermark := plan.WatermarkRecordOf(&records[i]); records[i].Key == nil && !isWatermark {
+				times = append(times, records[i].Timestamp)
+			}
+		}
+		slices.Sort(times)
+		return times
+	}
+	same := func(a, b []plan.Record) bool { return slices.Equal(keylessTimes(a), keylessTimes(b)) }
+	return slices.ContainsFunc(w.rebuild.app.sources, func(s plan.Source) bool {
+		return !slices.EqualFunc(w.Topics[s.FullName(w.rebuild.app.id)], w.Topics[s.FullName(w.apps[0].id)], same)
+	})
 }
 
 func (a *app) wasInterrupted() bool {

@@ -181,7 +181,8 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 		Chain: plans[1:], NoClock: true, Former: former, Drain: c.Drains, AtLeastOnce: c.atLeastOnce,
 		Pace: c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
 	})
-	if errors.Is(err, schedule.ErrDeployRefused) && addsSteps {
+	mayRefuse := addsSteps || errors.Is(err, schedule.ErrKeylessMoved)
+	if errors.Is(err, schedule.ErrDeployRefused) && mayRefuse {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	} else if err != nil {
 		return err

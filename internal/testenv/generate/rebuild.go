@@ -79,7 +79,8 @@ func (c Case) runWithRebuild(serving *plan.Physical) error {
 
 // correctsUpdates reports whether a deploy may have added records to an output of a table's updates, although no function
 // has changed. Only the final rows count then. The output receives all rows again if a step after the table has a new
-// version. And a row with a time-to-live may have expired in only one of the two stores that are compared.
+// version. A row with a time-to-live may have expired in only one of the two stores that are compared. And First and Last
+// store a tie-breaker that counts writes to topics, of which a rebuild has fewer.
 func (c Case) correctsUpdates(to int) bool {
 	if c.Raises == 0 || c.Deployed == nil || c.Program[c.Program[to].In[0]].Op != model.Updates {
 		return false
@@ -89,7 +90,9 @@ func (c Case) correctsUpdates(to int) bool {
 		topic = plan.SinkTopic(c.appOf(to), topic)
 	}
 	return slices.ContainsFunc(c.Deployed.Corrections, func(correction deploy.Correction) bool {
-		expires := func(o deploy.ManifestOperator) bool { return o.Store == correction.Store && o.Time == prop.TaskTime }
-		return correction.Output == "topic "+topic && (correction.Previous == "" || slices.ContainsFunc(c.Deployed.Operators, expires))
+		mayDiffer := func(o deploy.ManifestOperator) bool {
+			return o.Store == correction.Store && (o.Time == prop.TaskTime || o.KindLabel == "first" || o.KindLabel == "last")
+		}
+		return correction.Output == "topic "+topic && (correction.Previous == "" || slices.ContainsFunc(c.Deployed.Operators, mayDiffer))
 	})
 }
