@@ -171,7 +171,7 @@ func (r *rebuildRun) run(ctx context.Context) error {
 	ended := make(chan error, 1)
 	defer start(func(ctx context.Context) { ended <- r.app.Run(ctx) })()
 
-	var catchUp rebuild.CatchUp
+	catchUp := rebuild.CatchUp{Stages: len(r.app.plan.SubTopologies)}
 	var failure error
 	logged := time.Now()
 	for {

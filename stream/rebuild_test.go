@@ -598,3 +598,37 @@ func TestRebuildReplacesAStuckRepartition(t *testing.T) {
 	r.run(program("second", concatenate, "first"))
 	r.expect(r.rows, "all=a")
 }
+
+func TestRollbackDoesNotEmptyTheOutputOfADroppedStore(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, row("0", "a", 1), row("0", "b", 2))
+	r.run(r.concatenating(1, "x"))
+	r.expire(1)
+	without := topology.New()
+	without.From(textTopic(r.in)).To(textTopic(r.events))
+	without.Dropped("all")
+	r.produce(r.in, row("0", "c", 3))
+	r.run(must(without.Build())(t))
+	r.refusal(r.concatenating(1, "x"), `topology.Version(1).FromRetained() to "all"`)
+	r.run(planOf(t, func(from func(string) texts) {
+		from(r.in).GroupByKey().Reduce("all", concatenate, topology.Version(1).FromRetained()).To(textTopic(r.rows))
+	}))
+	r.awaitRows(r.rows, map[string]string{"0": "bc"})
+}
+
+func TestAggregateOfAKeptTableIsNotRebuiltFromAPart(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(version topology.VersionOption) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).ToTable("kept").GroupBy("all", func(_, v string) (string, string) { return "all", v }).
+				Count("rows", version).MapValues(func(n int64) string { return fmt.Sprint(n) }).To(textTopic(r.rows))
+		})
+	}
+	r.eachMinute(0, 3)
+	r.run(program(topology.Version(1)))
+	r.expire(1)
+	r.refusal(program(topology.Version(2).FromRetained()), "refill them from the current rows")
+	r.eachMinute(3, 4)
+	r.run(program(topology.Version(2).FromNow()))
+	r.awaitRows(r.rows, map[string]string{"all": "4"})
+}

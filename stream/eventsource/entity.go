@@ -92,6 +92,8 @@ type Option func(*definition)
 // Version sets the version of the functions that compute the state, 1 by default. Raise it when you change what an event does to
 // the state. Each state is then computed again from its events, when it is next used. No command is decided again, and no event
 // is written. A change to the fields of the state, a new upgrade and a removed field of an event have the same effect without a new version.
+//
+// After a rollback, use a number that has never been deployed, because states of the withdrawn version may still be stored.
 func Version(n int) Option { return func(d *definition) { d.version = n } }
 
 // Remember sets for how long a command that is sent again with the same id returns its first outcome, 24 hours by default. Later

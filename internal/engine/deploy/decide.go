@@ -214,7 +214,12 @@ func (c *comparison) hasSomethingToLose(o *ManifestOperator) bool {
 	now := find(c.new.Stores, o.Store)
 	if find(c.old.Stores, o.Store) == nil {
 		needsWholePast := entityinfo.IsStatesFormat(now.Value) || (o.CopyOf != "" && find(c.old.Stores, o.CopyOf) != nil && now.isVersioned())
-		return needsWholePast && c.hasMissedInput(o)
+		// A store that a rollback re-adds is like a new one, unless an output still has the rows that it would replace.
+		hasRowsInOutput := c.existed(o) && !c.new.canBeFilled(o) && o.Past != prop.InWindows &&
+			slices.ContainsFunc(c.new.outputsOf(o).tables, func(sink *ManifestOperator) bool {
+				return c.old.hasPlace(c.new.place(sink)) || find(c.old.RetiredOutputs, c.new.place(sink)) != nil
+			})
+		return hasRowsInOutput || (needsWholePast && c.hasMissedInput(o))
 	}
 	// While a table is filled, its rows vanish and return. Only the tables that are filled with it may see that.
 	partners := c.new.beginTogether(o)

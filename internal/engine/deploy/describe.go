@@ -105,6 +105,9 @@ func (c *comparison) effects(o *ManifestOperator) string {
 	var tables, streams string
 	if written := c.existingOutputs(o); len(written) > 0 {
 		tables = "changed rows go to " + c.new.describeOutputs(written)
+		if o.Past == prop.InWindows {
+			tables += ", but only for the windows that the store still holds"
+		}
 	}
 	if written := c.new.outputsOf(o).streams; len(written) > 0 {
 		streams = "only future results go to " + c.new.describeOutputs(written)
@@ -180,20 +183,20 @@ func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
 	if was != nil {
 		change, isRedefined := c.redefinition(was, now)
 		keep = change.Do
-		if !isRedefined {
+		if !isRedefined && was.Retired == nil {
 			keep = clauses("to apply the change only to new records, keep the deployed versions", c.upstreamAdvice(was, now))
 		}
 	}
 	if d.obstacle.isLoss {
-		retained = fmt.Sprintf("to rebuild it from what is retained, add topology.Version(%d).FromRetained()", c.nextVersion(o))
+		retained = fmt.Sprintf("to rebuild it from what is retained, add topology.Version(%d).FromRetained() to %q", c.nextVersion(o), o.Name)
 	}
 	switch {
 	case !c.areReplaceable(c.new.beginTogether(o)), o.Holds == prop.HoldsSamples:
 		fromNow = "otherwise undo the change, or add the new operator under another name"
 	case c.new.canBeFilled(o):
-		fromNow = fmt.Sprintf("to empty it and its outputs, and refill them from the current rows, add topology.Version(%d).FromNow()", c.nextVersion(o))
+		fromNow = fmt.Sprintf("to empty it and its outputs, and refill them from the current rows, add topology.Version(%d).FromNow() to %q", c.nextVersion(o), o.Name)
 	default:
-		fromNow = fmt.Sprintf("to start from now with an empty store, add topology.Version(%d).FromNow()", c.nextVersion(o))
+		fromNow = fmt.Sprintf("to start from now with an empty store, add topology.Version(%d).FromNow() to %q", c.nextVersion(o), o.Name)
 	}
 	return clauses(d.obstacle.remedy, keep, retained, fromNow)
 }

@@ -29,8 +29,12 @@ func (c *comparison) removed(was *ManifestStore) {
 	if o == nil || o.Store != was.Name {
 		return
 	}
+	why := c.whyIrreplaceable(o)
+	if why != "" && !was.Permanent {
+		leftover = "a rollback won't bring its state back, but a savepoint would"
+	}
 	c.decisions[was.Name] = &Decision{Action: Drop, Store: was.Name, Why: clauses("removed", leftover)}
-	if why := c.whyIrreplaceable(o); why != "" && !d.Dropped {
+	if why != "" && !d.Dropped {
 		d = c.addForStore(Incompatible, was, "it was removed, but couldn't be rebuilt later, because "+why,
 			fmt.Sprintf("if the operator was renamed, give it Formerly(%q); to give up the state, %s", was.durableName(), was.dropAdvice()))
 		d.leftovers = []Place{{was.Operator, was.Changelog, was}}

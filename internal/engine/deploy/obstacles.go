@@ -59,7 +59,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 	}
 	for _, o := range c.needingAllInput(rebuilt) {
 		loss := c.checkComplete(o)
-		loss.isLoss = loss.why != ""
+		loss.isLoss = loss.why != "" && !c.followsKeptTable(rebuilt[0], rebuilt)
 		found = append(found, loss)
 	}
 	return cmp.Or(found...)

@@ -29,7 +29,8 @@ type Rebuild struct {
 // History holds the facts from the cluster that decide whether a store can be rebuilt. The zero value describes an app
 // whose inputs are complete.
 type History struct {
-	// Incarnation changes with each reset and restore of the app.
+	// Incarnation changes with each reset and restore of the app, and with each build of the program. A rebuild resumes
+	// only within one incarnation.
 	Incarnation string
 	Commits     Commits
 	// The remaining fields are by input topic. Records counts the retained offsets that the app has processed.

@@ -70,6 +70,9 @@ func (c *comparison) isLeftover(chooser *ManifestOperator) bool {
 	if was := find(c.old.Stores, chooser.Store); was != nil {
 		return slices.Contains(was.Versions, chooser.version())
 	}
+	if c.old.hasPlace("store " + chooser.Store) {
+		return false // the deploy that made the choice hasn't created the changelog yet
+	}
 	count := func(m *Manifest) (n int) {
 		for _, o := range m.Operators {
 			if o.KindLabel == chooser.KindLabel && o.Version == chooser.Version && o.VersionPast == chooser.VersionPast {
@@ -118,13 +121,22 @@ func (c *comparison) hasNewVersion(was, now *ManifestStore) bool {
 func (c *comparison) needingAllInput(rebuilt []*ManifestOperator) []*ManifestOperator {
 	var covered []*ManifestOperator
 	for _, o := range rebuilt {
-		if len(c.choosers(o, plan.FromRetained)) > 0 {
+		if len(c.choosers(o, plan.FromRetained)) > 0 && !c.followsKeptTable(o, rebuilt) {
 			covered = append(covered, c.new.beginTogether(o)...)
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(rebuilt), func(o *ManifestOperator) bool {
 		return slices.Contains(covered, o) || (covered != nil && !c.existed(o))
 	})
+}
+
+// followsKeptTable reports whether a store must agree with the rows of a table that isn't rebuilt with it. It would
+// disagree if it were rebuilt from only a part of that table's input.
+func (c *comparison) followsKeptTable(o *ManifestOperator, rebuilt []*ManifestOperator) bool {
+	isKept := func(from *ManifestOperator) bool {
+		return !slices.Contains(rebuilt, from) || c.followsKeptTable(from, rebuilt)
+	}
+	return c.new.canBeFilled(o) && slices.ContainsFunc(c.new.derivedFrom(o), isKept)
 }
 
 // nextVersion returns the number that an operator needs in order to make a choice.

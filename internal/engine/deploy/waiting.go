@@ -106,7 +106,8 @@ func (d *Difference) Loses(p Place, why string) {
 func (p Place) finishAdvice() string {
 	switch {
 	case p.Drains():
-		return "stop the app, and run the former program with --drain (Config.Drain) until it ends"
+		return "stop the app, and run the former program with --drain (Config.Drain) until it ends " +
+			"(if it fails on a record, first deploy only the fixed function)"
 	case p.Store.neverEmpties():
 		return p.Store.replaceAdvice()
 	}

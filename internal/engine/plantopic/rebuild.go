@@ -3,7 +3,11 @@ package plantopic
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
 	"slices"
+	"sync"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -44,6 +48,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	if running.IsRecorded() { // otherwise the plan topic appears during the deploy
 		h.Incarnation, err = readIncarnation(ctx, c, app)
 	}
+	h.Incarnation += executableSum()
 	return h, err
 }
 
@@ -85,7 +90,26 @@ func checkHistoryOutputs(ctx context.Context, c *client.Client, compared *deploy
 	return err
 }
 
-// readIncarnation returns [deploy.History.Incarnation]. A reset replaces the plan topic, and a restore replaces its mark.
+// executableSum identifies this build of the program. If a user aborts a rebuild, fixes a function and deploys the same
+// version number again, the rebuild must start over. It returns "" if the program may not read its own file.
+var executableSum = sync.OnceValue(func() string {
+	path, err := os.Executable()
+	if err != nil {
+		return ""
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer file.Close()
+	sum := crc32.NewIEEE()
+	if _, err := io.Copy(sum, file); err != nil {
+		return ""
+	}
+	return fmt.Sprint(sum.Sum32())
+})
+
+// readIncarnation identifies the app's past. A reset replaces the plan topic, and a restore replaces its mark.
 func readIncarnation(ctx context.Context, c *client.Client, app string) (string, error) {
 	name := plan.ManifestTopicName(app)
 	topics, err := c.Topics(ctx, name)

@@ -150,7 +150,14 @@ func (o *oracle) decideStores() {
 func (o *oracle) hasSomethingToLose(id int) bool {
 	notices := func(later int) bool { return o.old.hasStore(later) || o.old.is(later, model.To) }
 	isNoticed := slices.ContainsFunc(except(o.new.downstream(id), o.new.together(id)), notices)
-	return o.old.has(id) && (!o.new.canBeFilled(id) || isNoticed)
+	if o.old.has(id) {
+		return !o.new.canBeFilled(id) || isNoticed
+	}
+	// A table that a rollback re-adds may still have its rows in an output.
+	g := o.new
+	direct := reach(func(from int) []int { return except(g.receivers(from), g.all(g.hasState)) }, id)
+	hasRowsInOutput := slices.ContainsFunc(where(where(direct, g.isA(model.To)), g.isTableOutput), o.existed)
+	return o.existed(id) && g.isTable(id) && g.hasState(id) && !g.canBeFilled(id) && !g.isWindowed(id) && hasRowsInOutput
 }
 
 // isOutdated reports whether a store is new, or has another definition or version.
@@ -234,7 +241,12 @@ func (o *oracle) tryRebuild(first int) bool {
 		return false
 	}
 	exact := rebuilt
-	if covered := reach(g.together, where(rebuilt, o.usesRetained)...); covered != nil {
+	var followsKeptTable func(id int) bool
+	followsKeptTable = func(id int) bool {
+		return g.canBeFilled(id) && slices.ContainsFunc(g.tables(id), func(from int) bool { return !slices.Contains(rebuilt, from) || followsKeptTable(from) })
+	}
+	choosers := except(where(rebuilt, o.usesRetained), where(rebuilt, followsKeptTable))
+	if covered := reach(g.together, choosers...); covered != nil {
 		o.exemptIf(overlap(reach(g.inputs, where(replayed, g.isWindowed)...), o.Truncated), nearTruncation)
 		exact = where(except(rebuilt, covered), o.existed)
 	}

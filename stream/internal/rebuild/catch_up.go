@@ -14,12 +14,17 @@ const (
 	closePolls = 12
 )
 
-// CatchUp decides when a rebuild has nearly caught up. The zero value is ready for use.
+// CatchUp decides when a rebuild has nearly caught up.
 //
 // A rebuild never reaches the cut of a busy app, and a fixed number of records would mean milliseconds for one app and
 // minutes for another. So CatchUp measures laps. Each lap ends when the rebuild reaches the targets from the lap's start,
 // and a short lap means that the cutover will be short too.
 type CatchUp struct {
+	// Stages is the number of the rebuild's sub-topologies. A lap only proves that records have advanced by one stage,
+	// so it takes more than that many short laps in a row to show that the last stage can process them.
+	Stages    int
+	shortLaps int
+
 	last Status
 	// targets end the current lap, which has taken lapPolls so far.
 	targets  Offsets
@@ -38,13 +43,18 @@ func (c *CatchUp) Observe(s Status, now time.Time) bool {
 	c.last = s
 
 	c.lapPolls++
-	wasShortLap := false
+	isShort := c.targets != nil && c.lapPolls <= closePolls
+	if !isShort {
+		c.shortLaps = 0
+	}
 	if s.Behind(c.targets) == 0 {
-		wasShortLap = c.targets != nil && c.lapPolls <= closePolls
+		if isShort {
+			c.shortLaps++
+		}
 		c.targets = s.Targets
 		c.lapPolls = 0
 	}
-	return s.Complete || wasShortLap
+	return s.Complete || c.shortLaps > c.Stages
 }
 
 // Progress returns how much work is left, with an estimate of its duration.
