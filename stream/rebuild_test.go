@@ -632,3 +632,19 @@ func TestAggregateOfAKeptTableIsNotRebuiltFromAPart(t *testing.T) {
 	r.run(program(topology.Version(2).FromNow()))
 	r.awaitRows(r.rows, map[string]string{"all": "4"})
 }
+
+func TestLostPlanDoesNotReviveAReplacedStore(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, row("k", "a", 1), row("k", "x", 2))
+	r.run(r.concatenating(1, "y"))
+	r.run(r.concatenating(2, "x"))
+	r.deleted(plan.ManifestTopicName(r.prefix + "app"))
+	r.refusal(r.concatenating(2, "x"), "leat app reset")
+	r.deleted(r.prefix + "app-all-changelog")
+	must(admin.Reset(t.Context(), r.appConfig(), admin.ResetOptions{}))(t)
+	r.produce(r.in, row("k", "b", 3))
+	r.run(r.concatenating(2, "x"))
+	if got := r.written(r.rows); !slices.Contains(got, "k=ab") {
+		t.Errorf("the output has received %q", got)
+	}
+}

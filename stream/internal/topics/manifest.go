@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/engine/catalog"
 	"github.com/leatlog/leat/internal/engine/deploy"
@@ -290,10 +291,25 @@ func (m *Manager) withoutPlan(ctx context.Context, commits deploy.Commits, admit
 	if err := v.take(compared); err != nil {
 		return nil, err
 	}
-	if isLost, err := m.hasOwnTopics(ctx); err != nil || isLost {
-		return m.Manifest(), err
+	isLost, err := m.hasOwnTopics(ctx)
+	if err != nil || !isLost {
+		return &deploy.Manifest{App: m.app}, err
 	}
-	return &deploy.Manifest{App: m.app}, nil
+	return m.Manifest(), m.checkNeverRebuilt(ctx, commits)
+}
+
+// checkNeverRebuilt refuses to continue without a plan if only that plan could tell which changelogs are current.
+func (m *Manager) checkNeverRebuilt(ctx context.Context, commits deploy.Commits) error {
+	if read, _, _ := m.plan.Topics(m.app); !slices.ContainsFunc(read, commits.HasRead) {
+		return nil
+	}
+	names, err := m.client.TopicNames(ctx)
+	if slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, plan.RebuildApp(m.app, "")) }) {
+		return &report.PlanError{Differences: []string{fmt.Sprintf("the plan in topic %s is gone, and only it said which changelogs a rebuild "+
+			"has replaced: restore a savepoint, or start over by deleting those of the topics %v that exist and running `leat app reset %s`",
+			m.planTopic().Name, m.Manifest().OwnTopics(), m.app)}}
+	}
+	return err
 }
 
 // statelessPredecessor returns an empty manifest if the program adds the first state to an app that has already read
