@@ -197,6 +197,9 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 		return ErrCounted
 	}
 	c.Deployed = out.Deployed
+	if c.mayExpireEarly() {
+		return nil
+	}
 	err = c.Compare(func(step int) []plan.Record {
 		topic := c.Topic(step)
 		if c.Program[step].How.Sink {
