@@ -29,8 +29,8 @@ type Deploy struct {
 	Corrected []int
 	// Unexpired has the steps that still store all of their windows.
 	Unexpired []int
-	// Lagging gives the most results that the deploy may have. A task doesn't commit just because an empty window has
-	// closed, so a key's last closed window can be as early as its last result.
+	// Lagging gives the most results that the deploy may have. A task can be killed before it commits that empty windows
+	// have closed, so a key's last closed window can be as early as its last result.
 	Lagging bool
 }
 

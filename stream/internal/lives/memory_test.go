@@ -61,14 +61,15 @@ func (m memoryLife) process(writes []generate.Write) {
 	for _, w := range writes {
 		m.memory().Append(client.Partition{Topic: m.topic(w.Step), Partition: w.Partition}, w.Record)
 	}
-	rounds := 3
-	if m.canFail() { // each retry needs a round
-		rounds = 40
-	}
-	for range rounds {
-		m.driver.Advance(time.Minute)
+	for range 3 {
 		m.driver.Commit()
+		for retry := 0; m.canFail() && retry < 40; retry++ { // each retry of a failing function needs a round
+			m.driver.Advance(10 * time.Millisecond)
+			m.driver.Commit()
+		}
+		m.driver.Advance(time.Minute) // quiet partitions become idle
 	}
+	m.driver.Commit()
 	m.must(m.feed.SoFar(m.program).CompareLife(m.output))
 }
 
