@@ -53,6 +53,8 @@ const (
 	Grace
 	// Changes asks for a program that an [Editor] can change, and whose topics all have the same number of partitions.
 	Changes
+	// ShortWindows asks for a program whose stores all have windows that are much shorter than the input.
+	ShortWindows
 )
 
 // ForLife is [ForCluster] for an app with sinks. Most such cases have state.
@@ -80,6 +82,7 @@ func ForLife(seed uint64, needs Needs) Case {
 		switch {
 		case len(c.Input) < 15,
 			needs&Growth != 0 && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.LoadFirst }),
+			needs&ShortWindows != 0 && !c.hasOnlyShortWindows(),
 			needs&Grace != 0 && c.OtherGraces() == nil:
 			return false
 		}
@@ -96,6 +99,17 @@ func ForLife(seed uint64, needs Needs) Case {
 		return c.withRoom()
 	}
 	return c
+}
+
+func (c Case) hasOnlyShortWindows() bool {
+	g := graph{steps: c.Program}
+	stores := g.all(g.hasStore)
+	span := c.endTime() - c.Tail - c.Input[0].Time
+	return stores != nil && !slices.ContainsFunc(stores, func(id int) bool {
+		s := c.Program[id]
+		size := s.Windows.Size + s.Before + s.After
+		return size == 0 || 10*(size+s.Grace) > span
+	})
 }
 
 // AfterReset returns the case without the windows that an app leaves out because its input was truncated. first is the

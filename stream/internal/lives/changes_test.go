@@ -87,9 +87,31 @@ func changeAfterLoss(l *life) {
 		return
 	}
 	l.loseInput()
+	l.changeDespiteLoss(12 * l.IntN(2))
+}
+
+// changeAfterRetention lets so much time pass after a truncation that windows can be rebuilt exactly.
+func changeAfterRetention(l *life) {
+	if !l.canEdit() || l.hasCompactedInput() {
+		return
+	}
+	l.mixed = true
+	for range 3 { // Leat estimates a partition's start from its first records
+		l.produce(l.feed.Fence())
+	}
+	for _, id := range l.sources() {
+		l.truncate(id, 0)
+	}
+	l.produce(l.feed.Next(l.feed.Left() * 2 / 3))
+	l.fence()
+	l.changeDespiteLoss(12)
+}
+
+// changeDespiteLoss looks for an edit with an exact rebuild from incomplete input, and otherwise takes any.
+func (l *life) changeDespiteLoss(tries int) {
 	facts := l.facts()
 	p := l.proposeEdits(facts, generate.Edits...)
-	for range 12 * l.IntN(2) { // exact rebuilds from such input are rare, so look for one
+	for range tries {
 		if other := l.proposeEdits(facts, generate.Edits...); other != nil && other.Survives != "" {
 			p = other
 			break

@@ -68,16 +68,15 @@ func (l *life) loseInput() {
 	case slices.Contains(l.feed.Compacted(), id), l.whole.Program[id].LoadFirst:
 		l.fence()
 	case l.truncated || l.oneIn(2):
-		l.truncate(id)
+		l.truncate(id, l.Int64N(3))
 	default:
 		l.compact(id)
 	}
 }
 
-// truncate deletes each partition's first record, or half of its records, or all of them.
-func (l *life) truncate(source int) {
+// truncate deletes up to two halves of each partition, but at least its first record.
+func (l *life) truncate(source int, halves int64) {
 	l.fence()
-	halves := max(0, l.Int64N(4)-1)
 	ends := l.ends(l.topic(source))
 	before := map[client.Partition]int64{}
 	for _, r := range l.read(l.topic(source), nil) {

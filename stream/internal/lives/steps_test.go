@@ -47,6 +47,7 @@ var steps = []step{
 	{name: "broker-from-backup", run: restoreBroker},
 	{name: "stall", run: stall},
 	{name: "new-version", run: newVersion, needs: generate.Changes},
+	{name: "change-after-retention", run: changeAfterRetention, needs: generate.Changes | generate.ShortWindows},
 }
 
 func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }
