@@ -99,13 +99,17 @@ func (c Case) correctsUpdates(to int) bool {
 	if c.Raises == 0 || c.Deployed == nil || c.Program[c.Program[to].In[0]].Op != model.Updates {
 		return false
 	}
+	breaksTies := map[string]bool{}
+	for id, s := range c.Program {
+		breaksTies[stepName(id)] = s.Fold == model.First || s.Fold == model.Last
+	}
 	topic := c.Topic(to)
 	if c.Program[to].How.Sink {
 		topic = plan.SinkTopic(c.appOf(to), topic)
 	}
 	return slices.ContainsFunc(c.Deployed.Corrections, func(correction deploy.Correction) bool {
 		mayDiffer := func(o deploy.ManifestOperator) bool {
-			return o.Store == correction.Store && (o.Time == prop.TaskTime || o.KindLabel == "first" || o.KindLabel == "last")
+			return o.Store == correction.Store && (o.Time == prop.TaskTime || breaksTies[o.Name])
 		}
 		return correction.Output == "topic "+topic && (correction.Previous == "" || slices.ContainsFunc(c.Deployed.Operators, mayDiffer))
 	})
