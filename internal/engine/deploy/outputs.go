@@ -164,7 +164,9 @@ func (m *Manifest) outdatedRows(table, sink *ManifestOperator, old *Manifest) (p
 	case previous.Name == table.Store && !m.isReplaced(table.Store):
 		return nil, needsAllRows
 	}
-	return previous, needsAllRows
+	// A Sum of floats and a Mean store the same bytes, and differ only in the function that computes the result.
+	readsRowsDifferently := previous.Fold != find(m.Stores, table.Store).Fold && len(m.rowFunctions(place)) > 0
+	return previous, needsAllRows || readsRowsDifferently
 }
 
 // correctedOutputs describes the corrections that no store's decision mentions, and refuses the impossible ones.

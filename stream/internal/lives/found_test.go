@@ -78,3 +78,22 @@ func TestNoFunctionMovesAcrossAForeignKeyJoin(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestOutputIsCorrectedWhenASumBecomesAMean(t *testing.T) {
+	out := topology.NewTopic("out", serde.String, serde.JSON[float64]())
+	length := func(v string) float64 { return float64(len(v)) }
+	sum := topology.New()
+	sum.From(textTopic("in")).GroupByKey().Sum("lengths", length).To(out)
+	mean := topology.New()
+	mean.From(textTopic("in")).GroupByKey().Mean("lengths", length).To(out)
+
+	d := streamtest.New(t, sum)
+	d.Input(textTopic("in")).Send("a", "x", d.Now())
+	d.Input(textTopic("in")).Send("a", "xxx", d.Now())
+	if err := d.Deploy(mean); err != nil {
+		t.Fatal(err)
+	}
+	if rows := d.Output(out).Read(); rows[len(rows)-1].Value != 2 {
+		t.Fatalf("the output has %v, but should end with the mean 2", rows)
+	}
+}
