@@ -246,7 +246,8 @@ func partitionWatermark(in checkpoint.Input) int64 {
 
 // CheckSeamless returns an error if adopting a complete rebuild would skip final results. That has two rare causes. The
 // serving program may have been killed while it emitted a sliced window. Or a record that only the new program passes
-// to an outer join has moved that join's time beyond the serving program's.
+// to an outer join has moved that join's time beyond the serving program's. A record without a key can do that too,
+// by going to a different partition.
 func (p *Position) CheckSeamless() error {
 	for _, s := range p.timed {
 		was := p.serving.Pins(p.own, s.Name)
