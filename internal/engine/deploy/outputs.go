@@ -166,7 +166,9 @@ func (m *Manifest) outdatedRows(table, sink *ManifestOperator, old *Manifest) (p
 	}
 	// A Sum of floats and a Mean store the same bytes, and differ only in the function that computes the result.
 	readsRowsDifferently := previous.Fold != find(m.Stores, table.Store).Fold && len(m.rowFunctions(place)) > 0
-	return previous, needsAllRows || readsRowsDifferently
+	// A store that started late has rows for its first windows, but has never emitted them.
+	_, hasWithheldRows := old.Deployment().Began[previous.Name]
+	return previous, needsAllRows || readsRowsDifferently || hasWithheldRows
 }
 
 // correctedOutputs describes the corrections that no store's decision mentions, and refuses the impossible ones.

@@ -97,3 +97,24 @@ func TestOutputIsCorrectedWhenASumBecomesAMean(t *testing.T) {
 		t.Fatalf("the output has %v, but should end with the mean 2", rows)
 	}
 }
+
+func TestRebuildSendsTheWindowsThatWereLeftOut(t *testing.T) {
+	out := topology.NewTopic("out", serde.Windowed(serde.String, time.Hour), serde.Int64)
+	program := func(version topology.VersionOption) *topology.Topology {
+		top := topology.New()
+		top.From(textTopic("in")).GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hourly", version).To(out)
+		return top
+	}
+	d := streamtest.New(t, program(topology.Version(1)))
+	d.Input(textTopic("in")).Send("a", "x", d.Now())
+	if err := d.Deploy(program(topology.Version(2).FromNow())); err != nil {
+		t.Fatal(err)
+	}
+	d.Input(textTopic("in")).Send("b", "x", d.Now())
+	if err := d.Deploy(program(topology.Version(3))); err != nil {
+		t.Fatal(err)
+	}
+	if rows := d.Output(out).Read(); rows[len(rows)-1].Key.Key != "b" {
+		t.Fatalf("the output has %v, but lacks the count of b", rows)
+	}
+}
