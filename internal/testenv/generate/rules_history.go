@@ -48,16 +48,15 @@ func (o *oracle) lacksWindows(g graph, id int) bool {
 	}
 	const sample = 3
 	var lostUntil, sampledUntil int64
-	toSample := map[Place]int{}
+	sampled := map[Place]int{} // after a move, even a partition that was empty counts as truncated
 	for _, t := range model.Turns(g.steps, o.Written) {
 		at := Place{t.Source, t.Partition}
 		switch {
-		case !slices.Contains(g.sources(id), t.Source):
+		case !slices.Contains(g.sources(id), t.Source), !slices.Contains(o.Truncated, t.Source):
 		case !slices.Contains(o.Retained, t.Event):
 			lostUntil = t.At
-			toSample[at] = sample
-		case toSample[at] > 0:
-			toSample[at]--
+		case sampled[at] < sample:
+			sampled[at]++
 			sampledUntil = max(sampledUntil, t.At, t.Time)
 		}
 	}
