@@ -205,11 +205,17 @@ func (c *comparison) whyNotCorrectable(table, sink *ManifestOperator, previous *
 		waits := o.Role == prop.Repartition || o.onlyHolds()
 		return waits && slices.Contains(c.new.behind(table.Name), o) && slices.ContainsFunc(c.new.behind(o.Name), isOtherReader)
 	}
+	// After a repartition, a correction would move the next task's time, and so could expire that task's rows early.
+	isRepartition := func(o *ManifestOperator) bool {
+		return o.Role == prop.Repartition && slices.Contains(c.new.behind(table.Name), o)
+	}
 	switch {
 	case slices.ContainsFunc(c.new.pathTo(sink), isShared):
 		return "other operators share a repartition or a queue with it"
 	case table.Final():
 		return ""
+	case slices.ContainsFunc(c.new.pathTo(sink), isRepartition):
+		return "its rows pass a repartition"
 	case sink.AppendOnly:
 		return "its target can't delete rows"
 	case previous == nil:

@@ -197,9 +197,6 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 		return ErrCounted
 	}
 	c.Deployed = out.Deployed
-	if c.mayExpireEarly() {
-		return nil
-	}
 	err = c.Compare(func(step int) []plan.Record {
 		topic := c.Topic(step)
 		if c.Program[step].How.Sink {
@@ -211,7 +208,7 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 		return ErrCounted
 	}
 	// An added operator can find its inputs at different times, and a duplicate comes after its turn.
-	explained := c.outOfOrder || addsSteps || c.atLeastOnce || c.repartitionsCorrections()
+	explained := c.outOfOrder || addsSteps || c.atLeastOnce
 	if counted && !explained {
 		err = errors.Join(fmt.Errorf("%d records count as out of order and %d as behind a closed window, but no producer has paused", out.OutOfOrder, out.Closed), err)
 	}

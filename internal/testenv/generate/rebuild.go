@@ -77,20 +77,6 @@ func (c Case) runWithRebuild(serving *plan.Physical) error {
 	return nil
 }
 
-// repartitionsCorrections reports whether the deploy's corrections pass a repartition topic. Each task sends them at its
-// own time, so they can count as out of order there.
-func (c Case) repartitionsCorrections() bool {
-	return c.Deployed != nil && slices.ContainsFunc(c.Deployed.Deployment().Backfills, func(b plan.Backfill) bool {
-		return slices.ContainsFunc(c.Deployed.Operators, func(o deploy.ManifestOperator) bool { return o.Role == prop.Repartition && b.Receivers[o.Name] })
-	})
-}
-
-// mayExpireEarly reports whether a correction may remove a row whose last millisecond is that of the cutover. After a
-// repartition, the correction ends that millisecond, while the model waits for a later record.
-func (c Case) mayExpireEarly() bool {
-	return c.Raises != 0 && c.repartitionsCorrections() && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.TTL > 0 })
-}
-
 // correctsUpdates reports whether a deploy may have added records to an output of a table's updates, although no function
 // has changed. Only the final rows count then. The output receives all rows again if a step after the table has a new
 // version. A row with a time-to-live may have expired in only one of the two stores that are compared. And First and Last
