@@ -332,3 +332,42 @@ func TestNewKeysDoNotRepeatClosedWindows(t *testing.T) {
 	r.finish(next)
 	r.expect(r.events, "00:00=60 01:00=60")
 }
+
+func TestOpenSessionsAreNotLost(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(skipped string, filterVersion, ownVersion int, output string) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			sessions := from(r.in).Filter(func(v string) bool { return v != skipped }, topology.Version(filterVersion)).GroupBy("all", everything).
+				Window(topology.Session(time.Minute)).Count("sessions", topology.OnWindowClose(), topology.Version(ownVersion))
+			byStart(sessions).To(textTopic(output), topology.WithHistory())
+		})
+	}
+	r.eachMinute(0, 10)
+	r.run(program("", 1, 1, r.events))
+	r.run(program("", 1, 2, r.events))
+	r.refusal(program("3", 2, 2, r.events), "can split open sessions")
+	r.eachMinute(20, 21)
+	r.run(program("3", 2, 2, r.rows))
+	r.expect(r.rows, "00:00=3 00:04=6")
+
+	r.expire(1)
+	r.refusal(program("3", 2, 3, r.rows), "can be of any age")
+}
+
+func TestLongerRetentionCorrectsPastWindows(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(f func(string) string, options ...topology.WindowOption) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).MapValues(f).GroupByKey().Window(hourly).Reduce("all", concatenate, options...).
+				To(topology.NewTopic(r.rows, serde.Windowed(serde.String, time.Hour), serde.String))
+		})
+	}
+	r.produce(r.in, row("k", "a", minute(1)), row("k", "b", minute(61)))
+	r.run(program(strings.ToLower))
+	r.refusal(program(strings.ToUpper, topology.Version(2), topology.OnWindowClose()), "outdated rows of open windows")
+	r.run(program(strings.ToUpper, topology.Version(2), topology.Retention(24*time.Hour)))
+	key := func(start int) string {
+		return string(binary.BigEndian.AppendUint64([]byte("k"), uint64(minute(start)*1000)))
+	}
+	r.awaitRows(r.rows, map[string]string{key(0): "A", key(60): "B"})
+}

@@ -51,8 +51,14 @@ func NewComparison(running, program *Manifest, history *History) *Comparison {
 
 // MayReplay reports whether the rebuild may process the records that failed in one of the previous program's operators.
 func (c *Comparison) MayReplay(operator string) bool {
-	mayBeRenamed := find(c.Program.Operators, operator) == nil
-	return mayBeRenamed || slices.Contains(c.Rebuild.Operators, operator)
+	if find(c.Program.Operators, operator) != nil {
+		return slices.Contains(c.Rebuild.Operators, operator)
+	}
+	// Its default name may have changed, so any similar operator counts.
+	was := find(c.Running.Operators, operator)
+	return slices.ContainsFunc(c.Rebuild.Operators, func(name string) bool {
+		return was == nil || find(c.Program.Operators, name).Properties == was.Properties
+	})
 }
 
 // RefuseRebuild adds a reason against the rebuild.

@@ -58,7 +58,7 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 		compare(was.contents(), now.contents())
 
 	if a, b := was.Windows, now.Windows; a != nil && b != nil {
-		if a.OnClose {
+		if a.OnClose || areSessions(a) { // a growing session deletes its earlier row, but only if it emits updates
 			changed(Incompatible, "emission on close", a.OnClose, b.OnClose, "")
 		} else {
 			changed(Safe, "emission on close", a.OnClose, b.OnClose, "")

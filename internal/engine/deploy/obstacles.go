@@ -129,6 +129,9 @@ func (c *comparison) checkComplete(o *ManifestOperator) obstacle {
 	if was == nil || missing == plan.NoTime {
 		return obstacle{}
 	}
+	if areSessions(o.Windows) {
+		return because("the input has lost its oldest records, and an open session in store %q can be of any age", o.Store)
+	}
 	lastAffected := o.Windows.Reach(missing) + max(0, o.Windows.AfterMS, o.Windows.BeforeMS)
 	if lastAffected >= c.closedUntil(was)-was.keepsClosedMS() {
 		return because("the input may have lost records until %s, which windows in store %q need", plan.TimeText(missing), o.Store)

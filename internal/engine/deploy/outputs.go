@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
@@ -168,12 +169,15 @@ func (m *Manifest) outdatedRows(table, sink *ManifestOperator, old *Manifest) (p
 	readsRowsDifferently := previous.Fold != find(m.Stores, table.Store).Fold && len(m.rowFunctions(place)) > 0
 	// A store that started late has rows for its first windows, but has never emitted them.
 	_, hasWithheldRows := old.Deployment().Began[previous.Name]
-	return previous, needsAllRows || readsRowsDifferently || hasWithheldRows
+	// The comparison skips the windows that the previous store has expired.
+	keepsMoreWindows := find(m.Stores, table.Store).keepsClosedMS() > previous.keepsClosedMS()
+	return previous, needsAllRows || readsRowsDifferently || hasWithheldRows || keepsMoreWindows
 }
 
 // correctedOutputs describes the corrections that no store's decision mentions, and refuses the impossible ones.
 func (c *comparison) correctedOutputs() {
 	for _, table := range c.new.storeOperators() {
+		c.checkOpenWindows(table)
 		for _, sink := range c.new.correctableOutputs(table) {
 			previous, needsAllRows := c.new.outdatedRows(table, sink, c.old)
 			if (previous == nil && !needsAllRows) || c.decisions[table.Store].Action == Refuse {
@@ -192,6 +196,52 @@ func (c *comparison) correctedOutputs() {
 			}
 		}
 	}
+}
+
+// checkOpenWindows refuses the existing outputs for which a rebuilt store can't take over the previous open windows.
+func (c *comparison) checkOpenWindows(o *ManifestOperator) {
+	was := find(c.old.Stores, o.Store)
+	if was == nil || !c.new.isRebuilt(o.Store) {
+		return
+	}
+	outputs := c.old.outputsOf(find(c.old.Operators, was.Operator))
+	affected := outputs.tables
+	var why string
+	switch {
+	case areSessions(was.Windows) && c.mayGetOtherRecords(was, o):
+		// If a new filter splits a session that has been open for a day, the rebuild closes the earlier parts. No pin
+		// can prevent that without also reopening other keys' sessions.
+		why = "the change upstream can split open sessions, whose earlier parts would be lost"
+		affected = append(affected, outputs.streams...)
+	case o.Final():
+		why = "nothing would delete the outdated rows of open windows"
+	default:
+		return
+	}
+	for _, sink := range affected {
+		if c.new.hasPlace(c.old.place(sink)) {
+			output := c.old.describeOutputs([]*ManifestOperator{sink})
+			c.add(Incompatible, sink.Name, "", fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, o.Store, why),
+				"write to a new topic with topology.WithHistory(), or to a sink with a new name and an empty target")
+		}
+	}
+}
+
+func areSessions(w *plan.Windows) bool { return w != nil && w.Kind == plan.SessionWindows }
+
+// mayGetOtherRecords reports whether anything upstream of a store's operator has visibly changed.
+func (c *comparison) mayGetOtherRecords(was *ManifestStore, o *ManifestOperator) bool {
+	describe := func(m *Manifest, last *ManifestOperator) (lines []string) {
+		for _, from := range m.walk(last.Inputs, m.dependencies) {
+			store := cmp.Or(find(m.Stores, from.Store), &ManifestStore{})
+			if from.Role == prop.Source || from.Store != "" || from.isFunction() || from.Version > 1 {
+				lines = append(lines, fmt.Sprint(from.version(), from.Topic, store.Rebuild))
+			}
+		}
+		slices.Sort(lines)
+		return append(lines, m.feedOf(last.senders()...).keys)
+	}
+	return !slices.Equal(describe(c.old, find(c.old.Operators, was.Operator)), describe(c.new, o))
 }
 
 // whyNotCorrectable says why an output can't receive a correction, or returns "". previous may be nil.

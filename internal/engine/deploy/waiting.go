@@ -72,8 +72,13 @@ func (d Difference) CanAwaitDrain(p Place) bool {
 	return p.Drains() && d.Class != Incompatible && !d.needsManualDrain && !d.Dropped
 }
 
-// AwaitsDrain tells the user that a place will be checked after the old processes have left.
-func (d *Difference) AwaitsDrain(p Place) {
+// AwaitsDrain tells the user that a place will be checked after the old processes have left. That is worth
+// showing if the place has records now, because the old program may be stuck on one.
+func (d *Difference) AwaitsDrain(p Place, hasRecords bool) {
+	if d.isRoutine && hasRecords {
+		d.isRoutine = false
+		d.Do = "if the running program fails on a record, first deploy only the fixed function"
+	}
 	d.store = "" // the decision doesn't include this note
 	d.What += fmt.Sprintf("; the program will wait until the running processes have drained and stopped, "+
 		"and will refuse to start if records remain in %s", p)
@@ -90,7 +95,7 @@ func (s *ManifestStore) neverEmpties() bool {
 func (d *Difference) Loses(p Place, why string) {
 	if d.Dropped {
 		d.store = "" // the decision doesn't include the warning
-		d.What += ", although " + why + ", whose results will never be written"
+		d.What += ", although " + why + ", whose results will never be written or counted downstream"
 		return
 	}
 	if d.Class == Orphaned {

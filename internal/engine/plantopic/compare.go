@@ -255,7 +255,7 @@ func findLosses(ctx context.Context, c *client.Client, old *deploy.Manifest, dif
 	for _, p := range abandoned {
 		switch d := &differences[first(p)]; {
 		case former == formerWillDrain && d.CanAwaitDrain(p):
-			d.AwaitsDrain(p)
+			d.AwaitsDrain(p, slices.Contains(waiting, p))
 		case slices.Contains(waiting, p):
 			d.Loses(p, "unfinished records wait in it")
 		case former != formerStopped && d.Class != deploy.Incompatible:

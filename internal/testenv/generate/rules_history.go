@@ -36,7 +36,8 @@ func (o *oracle) lacksWindows(g graph, id int) bool {
 	if !overlap(g.sources(id), o.Truncated) {
 		return false
 	}
-	if o.old.keepsAllWindows(id) {
+	hasSessions := o.old.has(id) && g.steps[id].Windows.Kind == model.Session
+	if hasSessions || o.old.keepsAllWindows(id) {
 		return true
 	}
 	var margin int64

@@ -30,6 +30,7 @@ func (o *oracle) decideOutput(id int) {
 	if o.Exempt != "" {
 		return
 	}
+	o.checkSessions(id)
 	if !g.isTableOutput(id) {
 		o.exemptIf(!o.old.has(id) && !o.isRebuilt(id) && o.streamsRows(id), rowsAsStream)
 		return
@@ -63,6 +64,31 @@ func (o *oracle) decideOutput(id int) {
 	o.corrected = append(o.corrected, id)
 	if getsAllRows || !o.running.IsRepeatedBy(o.Next, o.Facts) {
 		o.Next.onlyRows = append(slices.Clip(o.Next.onlyRows), id)
+	}
+}
+
+// checkSessions refuses an existing output of sessions that are rebuilt after a change upstream.
+func (o *oracle) checkSessions(output int) {
+	if !o.old.has(output) {
+		return
+	}
+	direct := reach(func(id int) []int {
+		if o.old.hasState(id) {
+			return nil
+		}
+		return o.old.senders(id)
+	}, output)
+	for _, id := range where(direct, o.isRebuilt) {
+		if o.old.steps[id].Windows.Kind != model.Session {
+			continue
+		}
+		before, after := reach(o.old.inputs, o.old.inputs(id)...), reach(o.new.inputs, o.new.inputs(id)...)
+		if slices.ContainsFunc(after, o.isReplaced) || !slices.Equal(o.old.versions(before), o.new.versions(after)) {
+			o.refuse(NeedsOutput, output)
+		} else {
+			hasOtherSteps := len(except(before, after))+len(except(after, before)) > 0
+			o.exemptIf(hasOtherSteps || o.hasOtherInputs(id), "steps without a version change upstream of rebuilt sessions")
+		}
 	}
 }
 

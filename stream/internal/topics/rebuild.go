@@ -99,7 +99,11 @@ func (m *Manager) refuseDeadLetters(ctx context.Context, compared *deploy.Compar
 	if compared.Rebuild == nil {
 		return nil
 	}
-	for _, t := range slices.Concat(compared.Running.Topics, compared.Program.Topics) {
+	topics := compared.Running.Topics
+	if !compared.Running.IsRecorded() {
+		topics = compared.Program.Topics
+	}
+	for _, t := range topics {
 		if t.Role != "sink" || t.Value != "" { // dead letters have no serde
 			continue
 		}
