@@ -648,3 +648,26 @@ func TestLostPlanDoesNotReviveAReplacedStore(t *testing.T) {
 		t.Errorf("the output has received %q", got)
 	}
 }
+
+// The store's tasks read only a new repartition topic, so they have no checkpoint when the process is killed.
+func TestNewOutputOfARebuiltStoreSurvivesAKill(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, row("k", "a", 1))
+	r.run(planOf(t, func(from func(string) texts) { from(r.in).To(textTopic(r.events)) }))
+	next := planOf(t, func(from func(string) texts) {
+		from(r.in).GroupBy("one", everything).Reduce("all", concatenate).To(textTopic(r.rows))
+	})
+	dir := t.TempDir()
+	onDisk := func(cfg *stream.Config) { cfg.StateDir = dir }
+	app := r.start(next, onDisk)
+	app.atStep.Store(new(func(step string) {
+		if step == "after offsets" {
+			app.cutOff()
+		}
+	}))
+	await.True(t, "the first commit is cut off", app.cut.Load)
+	app.kill()
+	_ = app.wait() // it was killed
+	r.finish(r.start(next, onDisk))
+	r.expect(r.rows, "all=a")
+}

@@ -59,23 +59,7 @@ type Correction struct {
 // isPending reports whether some task has yet to commit the correction.
 func (c Correction) isPending(m *Manifest, commits Commits) bool {
 	s := find(m.Stores, c.Store)
-	if s == nil {
-		return false
-	}
-	for _, topic := range s.Sources {
-		if isRedriveTopic(m, topic) {
-			continue
-		}
-		if len(commits[topic]) < int(m.partitionsOf(topic)) {
-			return true
-		}
-		for _, commit := range commits[topic] {
-			if commit.Checkpoint.Work.Deployed.Backfilled < c.Generation {
-				return true
-			}
-		}
-	}
-	return false
+	return s != nil && m.backfilledIn(s, commits) < c.Generation
 }
 
 // partitionsOf returns the partition count of a topic that the app reads.

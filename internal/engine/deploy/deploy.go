@@ -306,21 +306,32 @@ func (m *Manifest) retire(old *Manifest, commits Commits) {
 // backfilled returns the generation up to which all tasks have done their backfills.
 func (m *Manifest) backfilled(commits Commits) int64 {
 	least := m.Generation
-	for _, s := range m.Stores {
-		for _, topic := range s.Sources {
-			for _, c := range commits[topic] {
-				if c.Checkpoint.Task.Commits > 0 && !isRedriveTopic(m, topic) {
-					least = min(least, c.Checkpoint.Work.Deployed.Backfilled)
-				}
-			}
-		}
+	for i := range m.Stores {
+		least = min(least, m.backfilledIn(&m.Stores[i], commits))
 	}
 	return max(least, m.Backfilled)
 }
 
-// isRedriveTopic reports whether a source of a store has redriven dead letters.
-func isRedriveTopic(m *Manifest, topic string) bool {
-	return find(m.Repartitions, topic) == nil && m.topic(ManifestTopic{Topic: topic, Role: "source"}) == nil
+// backfilledIn returns the generation up to which all of a store's tasks have done their backfills. A task that has never
+// committed has done none, although it may have the rows of a rebuilt store.
+func (m *Manifest) backfilledIn(s *ManifestStore, commits Commits) int64 {
+	least := m.Generation
+	sources := slices.DeleteFunc(slices.Clone(s.Sources), func(topic string) bool {
+		return slices.ContainsFunc(s.Sources, func(source string) bool { return topic == plan.RedriveTopic(m.App, source) })
+	})
+	for partition := range int(s.Partitions) {
+		if commits.OfTask(sources, partition).Task.Commits == 0 {
+			return 0
+		}
+	}
+	for _, topic := range sources {
+		for _, c := range commits[topic] {
+			if c.Checkpoint.Task.Commits > 0 {
+				least = min(least, c.Checkpoint.Work.Deployed.Backfilled)
+			}
+		}
+	}
+	return least
 }
 
 // Deployment returns the deployment for a manifest after [Manifest.Succeed].

@@ -30,7 +30,7 @@ func (o *oracle) decideOutput(id int) {
 	if o.Exempt != "" {
 		return
 	}
-	o.checkSessions(id)
+	o.checkOpenWindows(id)
 	if !g.isTableOutput(id) {
 		o.exemptIf(!o.old.has(id) && !o.isRebuilt(id) && o.streamsRows(id), rowsAsStream)
 		return
@@ -67,8 +67,19 @@ func (o *oracle) decideOutput(id int) {
 	}
 }
 
-// checkSessions refuses an existing output of sessions that are rebuilt after a change upstream.
-func (o *oracle) checkSessions(output int) {
+// sharesWay reports whether a step's results reach an output through a repartition or a queue that has other readers.
+func (o *oracle) sharesWay(from, output int) bool {
+	g := o.new
+	isOtherReader := func(id int) bool { return id != output && (g.hasState(id) || g.is(id, model.To)) }
+	return slices.ContainsFunc(g.downstream(from), func(id int) bool {
+		waits := g.is(id, model.Repartition) || g.isQueue(id)
+		return waits && slices.Contains(g.downstream(id), output) && slices.ContainsFunc(g.downstream(id), isOtherReader)
+	})
+}
+
+// checkOpenWindows refuses an existing output of sessions that are rebuilt after a change upstream, and one that the
+// results which an outer join owes can't reach.
+func (o *oracle) checkOpenWindows(output int) {
 	if !o.old.has(output) {
 		return
 	}
@@ -79,6 +90,9 @@ func (o *oracle) checkSessions(output int) {
 		return o.old.senders(id)
 	}, output)
 	for _, id := range where(direct, o.isRebuilt) {
+		if o.old.is(id, model.JoinStreams) && o.old.isFinal(id) && o.new.isFinal(id) && o.sharesWay(id, output) {
+			o.refuse(NeedsOutput, output)
+		}
 		if o.old.steps[id].Windows.Kind != model.Session {
 			continue
 		}

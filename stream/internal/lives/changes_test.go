@@ -260,12 +260,18 @@ func (l *life) introduce(p *proposal) {
 func (l *life) checkPlan(p *proposal) {
 	l.introduce(p)
 	l.createTopics()
-	compared, err := admin.ComparePlan(l.t.Context(), l.build(p.Next), l.config("plan", newLine(0)))
-	l.must(err)
-	encoded, err := json.Marshal(compared)
-	l.must(err)
 	var got deploy.Comparison
-	l.must(json.Unmarshal(encoded, &got))
+	// The results of windows that emit updates are complete before the app has committed that the windows are closed.
+	l.await("the app has closed the windows that lack records", func() bool {
+		compared, err := admin.ComparePlan(l.t.Context(), l.build(p.Next), l.config("plan", newLine(0)))
+		l.must(err)
+		encoded, err := json.Marshal(compared)
+		l.must(err)
+		got = deploy.Comparison{}
+		l.must(json.Unmarshal(encoded, &got))
+		l.differs = errors.Join(checkRefusals(&got, p.Prediction), checkActions(&got, p.Prediction))
+		return !says(l.differs, "may have lost records until")
+	})
 	l.checkComparison(&got, p)
 }
 
