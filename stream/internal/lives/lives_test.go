@@ -30,6 +30,7 @@ func TestLives(t *testing.T) { runLives(t, seeds(t, slow.Size(4, len(steps))), s
 // Each of these seeds has failed once, with the steps that existed then.
 func TestFoundLives(t *testing.T) {
 	slow.Test(t)
+	runLives(t, []uint64{1106, 1135, 1251, 1268}, steps[:21], "")
 	runLives(t, []uint64{9012, 9116, 9366}, steps[:19], "")
 	runLives(t, []uint64{143}, steps[19:20], "")
 }

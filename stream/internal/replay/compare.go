@@ -274,6 +274,8 @@ func (c *comparison) judge(old, replay *row) outcome {
 	case !later:
 	case afterLastClosed && (c.deployed.unseen || e.closes > min(e.passed, c.deployed.watermark)):
 		return unwritten // the watermark of the deployed app may still wait for a quiet partition
+	case e.closes > max(0, e.passed, c.deployed.holding):
+		return unwritten // a quiet partition's task still holds it, although other tasks have written later results
 	case e.closes == 0 && replay.Timestamp >= written && c.deployed.unseen:
 		return unwritten
 	}

@@ -24,6 +24,8 @@ type deployed struct {
 	horizon int64
 	// watermark is the time up to which its tasks behind repartition topics have emitted all results.
 	watermark int64
+	// holding is the least time that an input partition has reached whose task holds results for later.
+	holding int64
 	// unseen is set if records can be under way although horizon does not show them.
 	unseen bool
 }
@@ -31,7 +33,7 @@ type deployed struct {
 // survey finds the offsets to process and the progress of the deployed app. The package comment explains the order.
 func (r *replay) survey(ctx context.Context) error {
 	r.cuts = map[client.Partition]cut{}
-	r.deployed = deployed{horizon: latest, watermark: latest, ends: map[client.Partition]int64{}}
+	r.deployed = deployed{horizon: latest, watermark: latest, holding: latest, ends: map[client.Partition]int64{}}
 	if err := r.Client.Reach(ctx); err != nil {
 		return err
 	}
@@ -170,6 +172,9 @@ func (r *replay) findDeployed(ctx context.Context) (err error) {
 			for i := range r.layout.Partitions[topic] {
 				o, known := d.committed[client.Partition{Topic: topic, Partition: i}]
 				d.unseen = d.unseen || !known || o.Checkpoint.UnfinishedSince(i) != 0
+				if saved := &o.Checkpoint; len(saved.Work.Holding) > 0 && saved.Input.Reached > 0 {
+					d.holding = min(d.holding, saved.Input.Reached)
+				}
 			}
 			if source.Internal {
 				if err := r.findUnderWay(ctx, &source); errors.Is(err, client.ErrNotAuthorized) {
