@@ -44,6 +44,7 @@ func (o *oracle) lacksWindows(g graph, id int) bool {
 	for _, from := range reach(g.senders, id) {
 		s := g.steps[from]
 		margin += 2*(s.Windows.Size+s.Grace+2*max(s.Before, s.After)) + o.old.steps[from].Windows.Size
+		o.exemptIf(s.Op == model.Retime, "a function changes the times of records from a truncated topic")
 		isCalendar := s.Windows.Kind != "" && s.Windows.Size == 0
 		o.exemptIf(isCalendar || s.MovesTime || g.is(from, model.Top, model.TopBy), nearTruncation)
 	}
