@@ -46,14 +46,15 @@ func (a *App) handOver(ctx context.Context, p *process) {
 	}
 	var failed []error
 	for _, id := range p.topics.Layout().Tasks {
-		failed = append(failed, a.movePreviousStores(ctx, p, disk, id), a.moveRebuiltStores(p, id))
+		failed = append(failed, movePreviousStores(ctx, a, p, disk, id), a.moveRebuiltStores(p, id))
 	}
 	if err := errors.Join(failed...); err != nil && ctx.Err() == nil {
 		p.rebuild.log.Warn().Err(err).Msg("reusing local files failed; the tasks will restore those stores from their changelogs")
 	}
 }
 
-func (a *App) movePreviousStores(ctx context.Context, p *process, disk *badger.Backend, id plan.TaskID) error {
+// movePreviousStores isn't a method, because every user of App would then compile Badger's generic types.
+func movePreviousStores(ctx context.Context, a *App, p *process, disk *badger.Backend, id plan.TaskID) error {
 	for _, b := range p.topics.Deployment().BackfillsOf(p.topics.Plan().Of(id)) {
 		held, isHeld := disk.Held(id.String(), b.Store)
 		if b.Previous == nil || !isHeld {
