@@ -146,7 +146,7 @@ type walletProcess[S any] struct {
 
 func (c *cluster) startWallets[S any](rows *sinktest.Target[string, wallet], apply func(S, Deposited) S, toRow func(S) wallet) walletProcess[S] {
 	entity := eventsource.New[S]("accounts").
-		Command(func(_ S, d *eventsource.Decision, c Deposit) error { return d.Record(Deposited{Amount: c.Amount}) }).
+		Command(func(_ S, d *eventsource.Decision, c Deposit) error { return d.Record(Deposited(c)) }).
 		Event(apply)
 	top := topologyOf(entity)
 	states := entity.States("all", top.From(entity.Events()))

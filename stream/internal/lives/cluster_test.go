@@ -68,15 +68,6 @@ func (l *life) createTopics() {
 	}
 }
 
-func (l *life) deleteTopics(names ...string) {
-	l.say("the topics %v are deleted", names)
-	l.must(l.client.DeleteTopics(l.t.Context(), names...))
-	l.await("the topics are gone", func() bool {
-		topics, err := l.client.Topics(l.t.Context())
-		return err == nil && !slices.ContainsFunc(names, func(name string) bool { return topics[name] != nil })
-	})
-}
-
 // produce writes each record after the one before it is acknowledged. The pauses spread the records over several commits.
 func (l *life) produce(writes []generate.Write) {
 	if len(writes) == 0 {
