@@ -170,8 +170,11 @@ func (m *Manager) layOut(ctx context.Context, assumed ...string) (ran bool, err 
 	}
 	m.ids.note(topics)
 	layout, err := assign.NewLayout(m.plan, m.app, counts)
+	if err != nil {
+		return ran, err // a process that has started needs its previous layout in order to stop
+	}
 	m.layout.Store(layout)
-	return ran, err
+	return ran, nil
 }
 
 // missingTopics returns the inputs and outputs that the app cannot start without, and that are neither found nor assumed.
