@@ -4,6 +4,7 @@ package main
 
 import (
 	"encoding/binary"
+	"slices"
 	"strings"
 )
 
@@ -117,8 +118,8 @@ func compareCounts(v *violations, topic string, got, want map[string]int64) {
 	}
 }
 
-// checkProgress finds committed offsets of a group that went back, or are not at the end.
-func checkProgress(v *violations, ops []operation, group string, ends map[topicPartition]int64) {
+// checkProgress finds committed offsets of a group that went back. It returns each partition's last offset.
+func checkProgress(v *violations, ops []operation, group string) map[topicPartition]int64 {
 	last := map[topicPartition]int64{}
 	for _, op := range ops {
 		if op.Kind != fetched || op.Group != group || op.Outcome != succeeded {
@@ -130,9 +131,23 @@ func checkProgress(v *violations, ops []operation, group string, ends map[topicP
 		}
 		last[p] = op.Offset
 	}
+	return last
+}
+
+// checkFinished finds offsets that are beyond the end of their partition, and committed records that a group has left
+// unprocessed. log must hold only committed records.
+//
+// An offset need not equal the end. A processor that has lost its tasks without knowing it can still append records
+// after the others have finished. The group refuses that processor's offsets, so its transaction is aborted, but the
+// records and the abort marker take up offsets.
+func checkFinished(v *violations, group string, offsets, ends map[topicPartition]int64, log contents) {
 	for p, end := range ends {
-		if at := last[p]; end > 0 && at != end {
+		at := offsets[p]
+		if at > end {
 			v.add("group %s, %s: the last committed offset is %d, but the partition ends at %d", group, p, at, end)
+		}
+		if i := slices.IndexFunc(log[p], func(e entry) bool { return e.offset >= at }); i >= 0 {
+			v.add("group %s, %s: the last committed offset is %d, so the committed record at offset %d was not processed", group, p, at, log[p][i].offset)
 		}
 	}
 }

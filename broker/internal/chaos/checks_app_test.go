@@ -39,6 +39,13 @@ func TestCheckersNoticeABrokenApp(t *testing.T) {
 		}
 		return ops
 	}
+	// The committed records have the offsets 0 to 3. Any others before the end are aborted records or markers.
+	progress := func(end int64, offsets ...int64) func(*violations) {
+		return func(v *violations) {
+			last := checkProgress(v, asked(offsets...), "app")
+			checkFinished(v, "app", last, map[topicPartition]int64{in: end}, contents{in: input})
+		}
+	}
 	for _, c := range []trial{
 		{"copied", func(v *violations) { checkCopied(v, copied(0, 1, 2, 3), "in", "out") }, ""},
 		{"not copied", func(v *violations) { checkCopied(v, copied(0, 2, 3), "in", "out") }, `"a/2 word-2" (key "l") is missing in out (1 times)`},
@@ -71,11 +78,16 @@ func TestCheckersNoticeABrokenApp(t *testing.T) {
 		{"deleted from the changelog", func(v *violations) {
 			checkReplay(v, contents{out: append(counted("word-1", 3, "word-2", 1), entry{key: "word-2"})}, "out", want)
 		}, "is 0 instead of 1"},
-		{"progress", func(v *violations) { checkProgress(v, asked(-1, 2, 2, 4), "app", map[topicPartition]int64{in: 4}) }, ""},
-		{"progress goes back", func(v *violations) { checkProgress(v, asked(-1, 3, 2, 4), "app", map[topicPartition]int64{in: 4}) }, "went back from 3 to 2"},
-		{"progress is forgotten", func(v *violations) { checkProgress(v, asked(3, -1, 4), "app", map[topicPartition]int64{in: 4}) }, "went back from 3 to -1"},
-		{"progress ends early", func(v *violations) { checkProgress(v, asked(2, 3), "app", map[topicPartition]int64{in: 4}) }, "the last committed offset is 3"},
-		{"progress beyond the end", func(v *violations) { checkProgress(v, asked(2, 5), "app", map[topicPartition]int64{in: 4}) }, "the last committed offset is 5"},
+		{"progress", progress(4, -1, 2, 2, 4), ""},
+		{"progress goes back", progress(4, -1, 3, 2, 4), "went back from 3 to 2"},
+		{"progress is forgotten", progress(4, 3, -1, 4), "went back from 3 to -1"},
+		{"progress ends early", progress(4, 2, 3), "record at offset 3 was not processed"},
+		{"progress never begins", progress(4, -1), "record at offset 0 was not processed"},
+		{"progress is unknown", progress(4), "record at offset 0 was not processed"},
+		{"progress beyond the end", progress(4, 2, 5), "the last committed offset is 5, but the partition ends at 4"},
+		{"progress in an empty partition", progress(0, 5), "the partition ends at 0"},
+		{"aborted transaction at the end", progress(6, 2, 4), ""},
+		{"progress ends early before an aborted transaction", progress(6, 2, 3), "record at offset 3 was not processed"},
 	} {
 		t.Run(c.name, c.run)
 	}

@@ -63,14 +63,22 @@ func (c *cluster) startProcessors(binary string, standbys int) error {
 		}
 	}
 	_, err := await(healing, func(ctx context.Context) error {
-		for _, p := range c.processors {
-			if member, err := c.memberOf(ctx, p); err != nil || member == "" {
-				return errors.Join(fmt.Errorf("%s is not a member of the app", p.Name), err)
-			}
+		if err := c.allJoined(ctx); err != nil {
+			return err
 		}
 		return c.compactSoon(ctx, countsChangelog, windowsChangelog)
 	})
 	return err
+}
+
+// allJoined returns an error unless every processor is a member of the app's group.
+func (c *cluster) allJoined(ctx context.Context) error {
+	for _, p := range c.processors {
+		if member, err := c.memberOf(ctx, p); err != nil || member == "" {
+			return errors.Join(fmt.Errorf("%s is not a member of the app", p.Name), err)
+		}
+	}
+	return nil
 }
 
 // compactSoon makes the cluster compact topics all the time, so that restores happen during compaction.
@@ -128,20 +136,15 @@ func (c *cluster) processed() func(context.Context) error {
 
 // stopProcessors waits until the app has processed its input, and stops it.
 func (r *round) stopProcessors() error {
+	// A processor that has only just been restarted can't handle SIGTERM yet.
+	if _, err := r.until(r.cluster.allJoined); err != nil {
+		return err
+	}
 	// The first round fills the repartition topic, and the second one processes it.
 	for range 2 {
 		if _, err := r.until(r.cluster.processed()); err != nil {
 			return err
 		}
-	}
-	if _, err := r.until(func(ctx context.Context) error {
-		r.last = fetchOffsets(ctx, r.cluster.admin, "chaos", appName, inputTopic, repartitionTopic)
-		if i := slices.IndexFunc(r.last, func(op operation) bool { return op.Outcome != succeeded }); i >= 0 {
-			return errors.New(r.last[i].Error)
-		}
-		return nil
-	}); err != nil {
-		return err
 	}
 	for _, p := range r.cluster.processors {
 		status, err := p.Stop()
@@ -165,16 +168,37 @@ func (r *round) checkApp(v *violations, ops []operation, log contents) error {
 	if err != nil {
 		return err
 	}
-	sources, err := r.cluster.stableEnds(map[string]int32{inputTopic: partitions[inputTopic], repartitionTopic: internalCount})
-	if err != nil {
-		return err
-	}
 	checkCopied(v, log, inputTopic, copiedTopic)
 	words, windows := countWords(log, inputTopic)
 	checkCounts(v, log, countsTopic, words)
 	checkCounts(v, log, windowsTopic, windows)
 	checkReplay(v, changes, countsChangelog, words)
 	checkReplay(v, changes, windowsChangelog, windows)
-	checkProgress(v, ops, appName, sources)
+	return r.checkAppOffsets(v, ops)
+}
+
+// checkAppOffsets compares the stopped app's committed offsets with its source partitions.
+func (r *round) checkAppOffsets(v *violations, ops []operation) error {
+	var final []operation
+	if _, err := await(healing, func(ctx context.Context) error {
+		final = fetchOffsets(ctx, r.cluster.admin, "chaos", appName, inputTopic, repartitionTopic)
+		if i := slices.IndexFunc(final, func(op operation) bool { return op.Outcome != succeeded }); i >= 0 {
+			return errors.New(final[i].Error)
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	offsets := checkProgress(v, slices.Concat(ops, final), appName)
+	ends, err := r.cluster.stableEnds(map[string]int32{inputTopic: partitions[inputTopic], repartitionTopic: internalCount})
+	if err != nil {
+		return err
+	}
+	// The app purges its repartition topic, so the records before the offsets may be gone.
+	rest, err := r.cluster.readFrom(offsets, ends, kgo.ReadCommitted())
+	if err != nil {
+		return err
+	}
+	checkFinished(v, appName, offsets, ends, rest)
 	return nil
 }

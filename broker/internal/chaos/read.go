@@ -41,14 +41,20 @@ func (c *cluster) stableEnds(partitions map[string]int32) (map[topicPartition]in
 
 // read reads all partitions up to their ends.
 func (c *cluster) read(ends map[topicPartition]int64, isolation kgo.IsolationLevel) (contents, error) {
+	return c.readFrom(nil, ends, isolation)
+}
+
+// readFrom reads all partitions from their offsets in starts, or else from offset 0, up to their ends.
+func (c *cluster) readFrom(starts, ends map[topicPartition]int64, isolation kgo.IsolationLevel) (contents, error) {
 	from := map[string]map[int32]kgo.Offset{}
 	missing := map[topicPartition]bool{}
 	for p, end := range ends {
 		if from[p.topic] == nil {
 			from[p.topic] = map[int32]kgo.Offset{}
 		}
-		from[p.topic][p.partition] = kgo.NewOffset().At(0)
-		missing[p] = end > 0
+		start := max(starts[p], 0) // a group without a commit has offset -1
+		from[p.topic][p.partition] = kgo.NewOffset().At(start)
+		missing[p] = end > start
 	}
 	client, err := kgo.NewClient(append(clientOptions(c.addresses()), kgo.ConsumePartitions(from), kgo.FetchIsolationLevel(isolation),
 		kgo.KeepControlRecords(), kgo.FetchMaxWait(100*time.Millisecond))...)

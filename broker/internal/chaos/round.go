@@ -32,7 +32,6 @@ type round struct {
 	dir      string
 	cluster  *cluster
 	clients  []*procs.Process
-	last     []operation // final offsets of the app
 	result   *result
 }
 
@@ -261,7 +260,6 @@ func (r *round) check() error {
 			r.result.errors[producer+": "+op.Error]++
 		}
 	}
-	ops = append(ops, r.last...)
 	ends, err := r.cluster.stableEnds(partitions)
 	if err != nil {
 		return err
