@@ -146,6 +146,9 @@ func (c code) Normalize(event []byte) (n entityinfo.EncodedEvent, err error) {
 		e.Data = nil
 	}
 	n = entityinfo.EncodedEvent{Key: e.Key, Version: e.Version, Time: e.Time}
+	if checkName("id", e.Command) == nil {
+		n.Command = e.Command
+	}
 	n.JSON, err = json.Marshal((*eventFields)(&e))
 	if len(n.JSON) > maxDecisionBytes {
 		err = fmt.Errorf("the event has %d bytes: use at most %d", len(n.JSON), maxDecisionBytes)

@@ -190,6 +190,7 @@ func (h *handling) repeat() (done bool, err error) {
 		return true, h.refuseForNow(refuse(codeNotUnderstood, "%s", notUnderstood))
 	case first == nil || first.Unclear != nil: // it has no outcome yet
 		return false, nil
+	case first.Imported: // only the ID is known, so this counts as a retry
 	case first.Fingerprint != fingerprint && notUnderstood != nil: // only a program that understands it can tell whether it is a retry
 		return false, nil
 	case first.Fingerprint != fingerprint:
@@ -202,6 +203,9 @@ func (h *handling) repeat() (done bool, err error) {
 	}
 	r := reply{Version: h.first.Version, Error: h.first.Error}
 	r.Events, err = h.events(r.Version-h.first.Events+1, r.Version, 2*maxDecisionBytes)
+	if err == nil && h.first.Imported {
+		err = checkPage(r.Events)
+	}
 	if err != nil {
 		return true, h.dismiss(codeFailed, err)
 	}

@@ -50,6 +50,8 @@ type outcome struct {
 	Version     int64    `json:"version"`
 	Events      int64    `json:"events,omitempty"`
 	Error       *refusal `json:"error,omitempty"`
+	// Imported is set if an import has derived the row from events. Events don't hold their command, so there is no fingerprint.
+	Imported bool `json:"imported,omitempty"`
 	// Unclear is set in place of the other fields if the command was not understood, and so has no outcome yet.
 	Unclear *unclearRecord `json:"unclear,omitempty"`
 	// Refused is set with Error if the command came from a stream.
@@ -72,6 +74,7 @@ func outcomesStore(entity string) *topology.EncodedStore {
 
 // decidedStore returns the store with the outcomes of the commands of streams. A stream sends all its commands again when its app is reset
 // or gets another id, which can be years later. So these are never forgotten. They are in the outcomes too.
+// An import adds the commands of its events, whoever sent them.
 func decidedStore(entity string) *topology.EncodedStore {
 	name := entity + "-decided"
 	return topology.NewEncodedStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(outcome)"})
@@ -81,7 +84,7 @@ func decidedStore(entity string) *topology.EncodedStore {
 func (h *handling) findOutcome() (*outcome, error) {
 	first, err := h.remember.find(h.key, h.message.ID)
 	decided := first != nil && first.Unclear == nil
-	if err != nil || decided || !h.fromStream() {
+	if err != nil || decided {
 		return first, err
 	}
 	store, err := h.decided.In(h.c)
@@ -92,8 +95,14 @@ func (h *handling) findOutcome() (*outcome, error) {
 	if err != nil || !found {
 		return first, err
 	}
-	first = &outcome{}
-	return first, json.Unmarshal(row, first)
+	kept := &outcome{}
+	if err := json.Unmarshal(row, kept); err != nil {
+		return nil, err
+	}
+	if kept.Imported || h.fromStream() {
+		return kept, nil
+	}
+	return first, nil
 }
 
 // keepOutcome remembers the outcome of the command of a stream for ever.

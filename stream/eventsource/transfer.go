@@ -16,6 +16,9 @@ import (
 // Export writes all events of the entity as JSON lines, in the form of [Event], and returns their number. The events of each key are in order.
 // It changes nothing, and the app may be running. The option --export-events of package program does the same.
 //
+// After the events, the file lists the stream commands that recorded no event, so that [Entity.Import] can restore their outcomes.
+// Pending timeouts, calls and parked messages are only counted, in the last line and in a warning. A savepoint includes them.
+//
 // Stray records, which the entity ignores, are left out and logged. config needs only the settings of the connection.
 func (e *Entity[S]) Export(ctx context.Context, config stream.Config, to io.Writer) (events int64, err error) {
 	return e.def.withLog(config, func(l *eventlog.Log) (int64, error) { return l.Export(ctx, to) })
@@ -29,6 +32,12 @@ func (e *Entity[S]) Export(ctx context.Context, config stream.Config, to io.Writ
 // It reads the lines twice, and writes nothing unless all of them are right: the entity understands each event completely, the versions of a
 // key follow each other and those that are stored, and its times neither go back nor lie in the future. An event that is stored already
 // must be the same, and is skipped. So an import that was interrupted can simply run again.
+//
+// The entity will remember the command ID of each imported event for ever. If a stream or a caller sends that ID to the same key again,
+// the reply has the imported events, and nothing is decided.
+//
+// If the exported entity had pending timeouts, calls or parked messages, an import anywhere else would lose them, and is refused. Use a
+// savepoint, or set config.AcceptLostRecords.
 //
 // The app of the entity must be stopped, and does not start until the import is complete. Sagas do not react to imported events. config
 // needs only the settings of the connection, and ReplicationFactor if the topics do not exist yet.
@@ -48,7 +57,10 @@ func (d *definition) withLog(config stream.Config, f func(*eventlog.Log) (int64,
 		return 0, err
 	}
 	defer c.Close()
-	n, err := f(&eventlog.Log{Client: c, Entity: new(d.planned()), Partitions: d.partitions, Replication: config.ReplicationFactor, Logger: config.Logger})
+	n, err := f(&eventlog.Log{
+		Client: c, Entity: new(d.planned()), Partitions: d.partitions, Replication: config.ReplicationFactor,
+		Logger: config.Logger, AcceptLoss: config.AcceptLostRecords,
+	})
 	if err != nil {
 		err = fmt.Errorf("eventsource: %s: %w", d.name, err)
 	}

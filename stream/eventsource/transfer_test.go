@@ -10,7 +10,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -75,6 +78,83 @@ func TestImportChecksAllLinesFirst(t *testing.T) {
 	client, _ = c.start(plainWallets())
 	if state, version, err := client.State(c.ctx, "v"); state != 10 || version != 2 || err != nil {
 		t.Errorf("the state is %d at version %d (%v)", state, version, err)
+	}
+}
+
+// moveToNewBroker points the configuration at an empty cluster.
+func (c *cluster) moveToNewBroker() {
+	c.config.Bootstrap = []string{brokertest.Start(c.t, brokertest.InMemoryDisk()).Addr()}
+	c.config.StateDir = c.t.TempDir()
+	var err error
+	c.admin, err = client.New(client.Config{Bootstrap: c.config.Bootstrap})
+	c.must(err)
+	c.t.Cleanup(c.admin.Close)
+	c.createTopic("accounts-commands", nil)
+	c.createTopic("accounts-replies", nil)
+}
+
+func TestImportRestoresDeduplication(t *testing.T) {
+	c := newCluster(t)
+	entity := newAccounts(Account.Deposited).Command(func(_ Account, d *eventsource.Decision, _ Pay) error {
+		return d.Record(Deposited{100}, Deposited{200})
+	})
+	sendAll := func() {
+		t.Helper()
+		accounts, stop := c.start(entity)
+		defer stop()
+		c.expectState(accounts, "nobody", 0, 0) // the app has set up its topics
+		w, err := stream.NewWriter(c.config, entity.Commands())
+		c.must(err)
+		defer w.Close()
+		c.must(w.Write(c.ctx, "ann", eventsource.Command{ID: "rejected", Data: Withdraw{5}}))
+		c.must(w.Write(c.ctx, "ann", eventsource.Command{ID: "accepted", Data: Deposit{10}}))
+		if reply := c.send(accounts, "ann", Pay{}, eventsource.ID("called")); reply.Version != 3 || len(reply.Events) != 2 {
+			t.Errorf("the reply is %+v", reply)
+		}
+		c.expectState(accounts, "ann", 310, 3)
+	}
+	sendAll()
+	lines := c.export()
+
+	// The first import ends within a command, and the entity runs before the next ones.
+	c.moveToNewBroker()
+	for i, part := range [][]string{lines[:2], lines[2:], lines} {
+		_, err := entity.Import(c.ctx, c.config, strings.NewReader(strings.Join(part, "")))
+		c.must(err)
+		if i == 0 {
+			accounts, stop := c.start(entity)
+			c.expectState(accounts, "ann", 110, 2)
+			stop()
+		}
+	}
+	sendAll()
+	if again := c.export(); !slices.Equal(again, lines) {
+		t.Errorf("the export was %q, and is now %q", lines, again)
+	}
+}
+
+// TestCallsSurviveSavepointsAndAreNotReplayed follows the advice to use a savepoint.
+func TestImportThatWouldLosePendingWorkIsRefused(t *testing.T) {
+	c := newCluster(t)
+	entity := new(payments).entity()
+	diary, stop := c.start(entity)
+	for _, command := range []any{Do{Set: waits{"x": time.Hour, "y": time.Hour}}, Do{Cancel: "y"}, Pay{"down"}} {
+		_, err := diary.Send(c.ctx, "a", command)
+		c.must(err)
+	}
+	stop()
+	file := strings.NewReader(strings.Join(c.export(), ""))
+	_, err := entity.Import(c.ctx, c.config, file) // the work is still here
+	c.must(err)
+
+	c.moveToNewBroker()
+	_, err = entity.Import(c.ctx, c.config, file)
+	if text := fmt.Sprint(err); !strings.Contains(text, "timeouts: 1, calls: 1, parked messages: 0") || !strings.Contains(text, "savepoint") {
+		t.Errorf("the error is %v", err)
+	}
+	c.config.AcceptLostRecords = true
+	if added, err := entity.Import(c.ctx, c.config, file); added != 2 || err != nil {
+		t.Errorf("%d events were added (%v)", added, err)
 	}
 }
 

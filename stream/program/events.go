@@ -34,7 +34,7 @@ func (r *Running) copyEvents(ctx context.Context, file eventFile, imports bool) 
 	}
 	log := &eventlog.Log{
 		Client: r.client, Entity: &r.plan.Entities[i], Partitions: r.plan.Declared[file.entity+"-commands"].Partitions,
-		Replication: r.Config.ReplicationFactor, Logger: r.log,
+		Replication: r.Config.ReplicationFactor, Logger: r.log, AcceptLoss: r.Config.AcceptLostRecords,
 	}
 	if imports {
 		f, err := os.Open(file.path)
@@ -49,7 +49,7 @@ func (r *Running) copyEvents(ctx context.Context, file eventFile, imports bool) 
 		return err
 	}
 	if _, err := os.Lstat(file.path); err == nil {
-		return fmt.Errorf("%s exists already: remove it, or choose another name", file.path)
+		return fmt.Errorf("%s exists already: choose another name", file.path)
 	}
 	// A file that ends early would look like a complete one, so it gets its name last.
 	f, err := os.OpenFile(file.path+".partial", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)

@@ -59,6 +59,8 @@ type EncodedEvent struct {
 	Version int64
 	Time    time.Time
 	JSON    []byte
+	// Command is the ID of the event's command, or "" if the event has no valid one.
+	Command string
 }
 
 // The ends of the names of an entity's topics.

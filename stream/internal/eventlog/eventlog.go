@@ -32,6 +32,8 @@ type Log struct {
 	Partitions  int32
 	Replication int16
 	Logger      zerolog.Logger
+	// AcceptLoss allows an import although the exported entity had pending work.
+	AcceptLoss bool
 }
 
 func (l *Log) topic() string { return l.Entity.Name + entityinfo.EventsSuffix }
@@ -74,6 +76,9 @@ func (l *Log) Export(ctx context.Context, to io.Writer) (events int64, err error
 		}); err != nil {
 			return events, err
 		}
+	}
+	if err := l.exportNotes(ctx, w); err != nil {
+		return events, err
 	}
 	return events, w.Flush()
 }
@@ -136,6 +141,9 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 	if err != nil {
 		return 0, fmt.Errorf("the import is not complete, and the app does not start before that: run it again: %w", err)
 	}
+	if added > 0 {
+		l.warnIfSaga()
+	}
 	return added, nil
 }
 
@@ -173,7 +181,7 @@ func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.Rea
 		}
 	}
 	now := time.Now()
-	return program, im.eachLine(ctx, lines, func(e entityinfo.EncodedEvent) error {
+	return program, im.eachLine(ctx, lines, im.checkNote, func(e entityinfo.EncodedEvent) error {
 		h := im.history(e.Key)
 		sum := maphash.Bytes(im.seed, e.JSON)
 		switch known := int64(len(h.sums)); {
@@ -204,10 +212,20 @@ func (im *importing) history(key string) *history {
 // maxLineBytes leaves room for spaces and escapes in the largest event.
 const maxLineBytes = 8 << 20
 
-// eachLine passes the event of each line that is not empty to a function.
-func (im *importing) eachLine(ctx context.Context, lines io.ReadSeeker, each func(entityinfo.EncodedEvent) error) error {
+// eachLine passes each note and each event in the file to a function.
+func (im *importing) eachLine(ctx context.Context, lines io.ReadSeeker, eachNote func(context.Context, note) error, each func(entityinfo.EncodedEvent) error) error {
 	if _, err := lines.Seek(0, io.SeekStart); err != nil {
 		return fmt.Errorf("the lines are read twice, so they must be in a file: %w", err)
+	}
+	take := func(line []byte) error {
+		e, err := im.Entity.Code.Normalize(line)
+		if err == nil {
+			return each(e)
+		}
+		if n, ok := parseNote(line); ok {
+			return eachNote(ctx, n)
+		}
+		return err
 	}
 	s := bufio.NewScanner(lines)
 	number := 1
@@ -215,9 +233,9 @@ func (im *importing) eachLine(ctx context.Context, lines io.ReadSeeker, each fun
 		if len(bytes.TrimSpace(s.Bytes())) == 0 {
 			continue
 		}
-		e, err := im.Entity.Code.Normalize(s.Bytes())
-		if err = cmp.Or(ctx.Err(), s.Err(), err); err == nil {
-			err = each(e)
+		err := cmp.Or(ctx.Err(), s.Err())
+		if err == nil {
+			err = take(s.Bytes())
 		}
 		if err != nil {
 			return fmt.Errorf("line %d: %w", number, err)
@@ -229,7 +247,7 @@ func (im *importing) eachLine(ctx context.Context, lines io.ReadSeeker, each fun
 	return nil
 }
 
-// createTopics creates the topics of the events and the catalog unless they exist, and returns the partitions of the events.
+// createTopics creates the topics of the events, the outcomes and the catalog unless they exist, and returns the partitions of the events.
 func (l *Log) createTopics(ctx context.Context) (int32, error) {
 	commands := l.Entity.Name + "-commands"
 	found, err := l.Client.Topics(ctx, commands, l.topic())
@@ -254,24 +272,47 @@ func (l *Log) createTopics(ctx context.Context) (int32, error) {
 			return 0, fmt.Errorf("nothing was imported, because topic %q would delete events: run `leat topic alter %[1]s --config %s=%s`", t.Name, name, t.Config[name])
 		}
 	}
+	decided, err := offline.CreateTopic(ctx, l.Client, client.NewTopic{
+		Name: l.decidedTopic(), Partitions: int32(len(events.Partitions)), Replication: t.Replication, Config: plantopic.Config("compact"),
+	})
+	if err != nil {
+		return 0, err
+	}
+	if len(decided.Partitions) != len(events.Partitions) {
+		return 0, fmt.Errorf("nothing was imported, because topic %q has %d partitions and topic %q has %d: "+
+			"finish the rescale if one was interrupted, or import under a new entity name", l.decidedTopic(), len(decided.Partitions), t.Name, len(events.Partitions))
+	}
 	_, err = offline.CreateTopic(ctx, l.Client, catalog.Topic(l.Entity.Name, t.Replication))
 	return int32(len(events.Partitions)), err
 }
 
-// write writes the new events that check has seen.
+// write writes the new events that check has seen, and the outcomes of the file's commands.
 func (im *importing) write(ctx context.Context, w *offline.Writer, lines io.ReadSeeker, partitions int32) (added int64, err error) {
 	errChanged := errors.New("the file has changed during the import")
-	if err := im.eachLine(ctx, lines, func(e entityinfo.EncodedEvent) error {
+	outcomes, err := im.newOutcomeWriter(ctx, w, partitions)
+	if err != nil {
+		return 0, err
+	}
+	writeNote := func(ctx context.Context, n note) error {
+		if n.Decided == nil {
+			return nil
+		}
+		return outcomes.addNoted(ctx, *n.Decided)
+	}
+	if err := im.eachLine(ctx, lines, writeNote, func(e entityinfo.EncodedEvent) error {
 		h := im.history(e.Key)
 		if e.Version > min(h.stored+1, int64(len(h.sums))) || h.sums[e.Version-1] != maphash.Bytes(im.seed, e.JSON) {
 			return errChanged
 		} else if e.Version <= h.stored {
-			return nil
+			return outcomes.addEvent(ctx, e, false)
 		}
 		r := &plan.Record{Key: []byte(e.Key), Value: e.JSON, Timestamp: e.Time.UnixMilli()}
 		h.stored = e.Version
 		added++
-		if err := w.Write(ctx, im.topic(), r, r.Value, client.PartitionOf(r.Key, partitions)); err != nil || !w.IsFullAfter(r) {
+		if err := w.Write(ctx, im.topic(), r, r.Value, client.PartitionOf(r.Key, partitions)); err != nil {
+			return err
+		}
+		if err := outcomes.addEvent(ctx, e, true); err != nil || !w.IsFullAfter(r) {
 			return err
 		}
 		return w.Commit(ctx)

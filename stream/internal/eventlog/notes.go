@@ -1,0 +1,115 @@
+package eventlog
+
+import (
+	"context"
+	"encoding/json"
+	jsonv2 "encoding/json/v2"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/stream/internal/offline"
+)
+
+// note is a line in an export that is not an event. Exactly one field is set.
+type note struct {
+	Decided *decidedCommand `json:"decided,omitempty"`
+	Pending *pendingWork    `json:"pending,omitempty"`
+}
+
+// parseNote returns false if a line is not a note.
+func parseNote(line []byte) (n note, ok bool) {
+	err := jsonv2.Unmarshal(line, &n, jsonv2.RejectUnknownMembers(true))
+	return n, err == nil && (n.Decided == nil) != (n.Pending == nil)
+}
+
+// pendingWork counts the unfinished work that an export has left behind.
+type pendingWork struct {
+	Timeouts int `json:"timeouts"`
+	Calls    int `json:"calls"`
+	Parked   int `json:"parked"`
+	// TopicID identifies the topic that holds the work. An import next to that topic loses nothing.
+	TopicID string `json:"topic_id"`
+}
+
+func (p pendingWork) String() string {
+	return fmt.Sprintf("pending work (timeouts: %d, calls: %d, parked messages: %d)", p.Timeouts, p.Calls, p.Parked)
+}
+
+const useSavepoint = "to keep that work, move the app with a savepoint (--save and --restore)"
+
+func (l *Log) pendingTopic() string { return l.Entity.Name + "-pending" }
+
+// exportNotes writes what an import has to know besides the events.
+func (l *Log) exportNotes(ctx context.Context, to io.Writer) error {
+	if err := l.exportOutcomes(ctx, to); err != nil {
+		return err
+	}
+	work, err := l.countPending(ctx)
+	if err != nil || work.Timeouts+work.Calls+work.Parked == 0 {
+		return err
+	}
+	l.Logger.Warn().Str("entity", l.Entity.Name).Msgf("the export leaves out the entity's %v: %s", work, useSavepoint)
+	return json.NewEncoder(to).Encode(note{Pending: &work})
+}
+
+func (l *Log) countPending(ctx context.Context) (pendingWork, error) {
+	topics, err := l.Client.Topics(ctx, l.pendingTopic())
+	topic := topics[l.pendingTopic()]
+	if err != nil || topic == nil {
+		return pendingWork{}, err
+	}
+	counts := map[string]int{}
+	for _, p := range topic.All() {
+		rows := map[string]bool{}
+		if err := offline.EachRecord(ctx, l.Client, p, 0, offline.ToEnd, func(r *plan.Record) error {
+			if r.Value == nil {
+				delete(rows, string(r.Key))
+			} else {
+				rows[string(r.Key)] = true
+			}
+			return nil
+		}); err != nil {
+			return pendingWork{}, fmt.Errorf("read %v: %w", p, err)
+		}
+		for key := range rows {
+			kind, _, _ := strings.Cut(key, "\t")
+			counts[kind]++
+		}
+	}
+	return pendingWork{Timeouts: counts["timeout"], Calls: counts["call"], Parked: counts["parked"], TopicID: plantopic.TopicID(topic.ID)}, nil
+}
+
+// checkNote returns an error if a note is damaged, or says that the import would lose pending work.
+func (l *Log) checkNote(ctx context.Context, n note) error {
+	if n.Decided != nil {
+		_, err := n.Decided.decode()
+		return err
+	}
+	topics, err := l.Client.Topics(ctx, l.pendingTopic())
+	if err != nil {
+		return err
+	}
+	if here := topics[l.pendingTopic()]; here != nil && plantopic.TopicID(here.ID) == n.Pending.TopicID {
+		return nil
+	}
+	if !l.AcceptLoss {
+		return fmt.Errorf("the exported entity had %v, which an import would lose: %s; "+
+			"if the export is all that you have, import it with --accept-lost-records (Config.AcceptLostRecords)", n.Pending, useSavepoint)
+	}
+	l.Logger.Warn().Str("entity", l.Entity.Name).Msgf("importing without the exported entity's %v: %s", n.Pending, useSavepoint)
+	return nil
+}
+
+// warnIfSaga tells the user that imported keys wait for nothing. A file from another tool has no note that would say so.
+func (l *Log) warnIfSaga() {
+	waits := func(t entityinfo.Type) bool { return t.Kind == "timeout" || t.Kind == "call" || t.Kind == "outcome" }
+	if slices.ContainsFunc(l.Entity.Types, waits) {
+		l.Logger.Warn().Str("entity", l.Entity.Name).Msg("imported events set no timeouts, make no calls and send no commands, " +
+			"so a key that was waiting for one will not continue: " + useSavepoint)
+	}
+}
