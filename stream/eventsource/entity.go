@@ -126,8 +126,8 @@ func newDefinition(name string, stateType reflect.Type, options []Option) *defin
 	for _, option := range options {
 		option(d)
 	}
-	if d.remember <= 0 {
-		d.mistake("Remember has %v: it must be positive", d.remember)
+	if d.remember < time.Millisecond {
+		d.mistake("Remember has %v: it must be positive, and at least 1ms", d.remember)
 	}
 	if err := serde.CheckJSON(stateType); err != nil {
 		d.mistake("JSON cannot keep its state: %v", err)
@@ -252,7 +252,7 @@ func (d *definition) checkNew(t dataType, given, taken bool) {
 
 // check returns the mistakes of the definition, including those that show only when it is complete.
 func (d *definition) check() []string {
-	mistakes := append([]string(nil), d.mistakes...)
+	mistakes := append(d.checkRemoved(), d.mistakes...)
 	for _, e := range d.events {
 		t := e
 		for range d.events { // more steps would be a circle

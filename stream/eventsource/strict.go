@@ -48,6 +48,27 @@ func (e *Entity[S]) Removed[T any](fields ...string) *Entity[S] {
 	return e
 }
 
+// checkRemoved returns a mistake for each call of [Entity.Removed] with a type that the entity never decodes.
+func (d *definition) checkRemoved() (mistakes []string) {
+	used := map[*strictness]bool{}
+	for _, e := range d.events {
+		used[e.strictness] = true
+	}
+	for _, h := range d.handlers {
+		used[h.strictness] = true
+		if h.call != nil {
+			used[h.call.value.strictness] = true
+		}
+	}
+	for t, s := range d.strictness {
+		if len(s.removed) > 0 && !used[s] {
+			mistakes = append(mistakes, fmt.Sprintf("Removed has no effect for %v, which is not one of the entity's own commands, events, timeouts or calls: "+
+				"name the outermost type with the field's path, on the entity that handles that type", t))
+		}
+	}
+	return mistakes
+}
+
 // strictnessOf returns the strictness that all uses of a type in the entity share.
 func (d *definition) strictnessOf(t reflect.Type) *strictness {
 	if d.strictness == nil {

@@ -53,6 +53,9 @@ func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.
 	if ownBroker {
 		err = c.startBroker(ctx, o)
 	} else {
+		if o.given["listen"] {
+			log.Warn().Msg("--listen has no effect, because the program uses a cluster and starts no broker: to set the address of its pages, use --http")
+		}
 		// The state belongs to the cluster that holds its changelogs.
 		c.config.StateDir = filepath.Join(c.dir, "cluster-"+fileName(strings.Join(to.Bootstrap, ",")), "state")
 	}
