@@ -95,6 +95,7 @@ var layers = []layer{
 		{"state/badger", impure},
 		{"state/memory", pure},
 		{"stream/internal/budget", impure},
+		{"stream/internal/callslots", impure},
 		{"stream/internal/outage", impure},
 		{"stream/internal/spill", impure},
 		{"topology/internal/graph", pure},

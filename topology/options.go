@@ -85,7 +85,7 @@ type options struct {
 	noHandover  bool
 	partitioner Partitioner
 	partitions  int32
-	concurrency int
+	concurrency *int // nil without the option
 	callTimeout time.Duration
 	onClose     bool
 	idle        *time.Duration

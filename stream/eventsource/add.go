@@ -62,12 +62,17 @@ func newOperator(d *definition, all []*definition) *operator {
 	op.snapshots = topology.NewKeyValueStore[string, *snapshot](d.name+"-states", serde.String, op.snapshotSerde)
 	op.pending = op.pendingStore()
 	for _, other := range all {
-		if other.hasHandlerFor(d, kindEvent) || other.hasHandlerFor(d, kindOutcome) || d.hasHandlerFor(other, kindOutcome) ||
-			other == d { // for ticks, the results of calls, and the outcomes of commands that cannot be sent
+		if d.sendsTo(other) {
 			op.peers = append(op.peers, peer{other, topology.NewOutput[string, message]("to-"+other.name, nil, nil)})
 		}
 	}
 	return op
+}
+
+// sendsTo reports whether the entity can send messages to another one. Every entity sends itself ticks, the results of
+// calls, and the outcomes of commands that cannot be sent.
+func (d *definition) sendsTo(other *definition) bool {
+	return other == d || other.hasHandlerFor(d, kindEvent) || other.hasHandlerFor(d, kindOutcome) || d.hasHandlerFor(other, kindOutcome)
 }
 
 func (d *definition) hasHandlerFor(other *definition, k kind) bool {

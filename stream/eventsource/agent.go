@@ -1,6 +1,7 @@
 package eventsource
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -39,7 +40,8 @@ type agent struct {
 	// tracer is nil unless the app continues traces.
 	tracer report.Tracer
 
-	due index
+	due     index
+	overdue overdue
 	// tickID is the id of the tick that is on its way, or "". It was sent at the wall time tickedAt.
 	tickID   string
 	tickedAt int64
@@ -56,10 +58,17 @@ type agent struct {
 // pendingRow is a timeout, a parked message or a call.
 type pendingRow struct {
 	Message message `json:"message"`
-	// Due is the deadline of a timeout, or the time of the next attempt of a call.
+	// Due is when a timeout fires, or the time of the next attempt of a call.
 	Due time.Time `json:"due,omitzero"`
-	// AtLeastMS is set while a timeout waits for its tick. It is the least time between that and the deadline, see timeouts.go.
-	AtLeastMS int64 `json:"at_least_ms,omitempty"`
+	// Deadline is a timeout's original Due, and is only set if late steps have postponed the timeout. See steps.go.
+	Deadline time.Time `json:"deadline,omitzero"`
+	// Steps and AtLeastMS are set while a timeout waits for steps. It will fire at least AtLeastMS after the last one.
+	Steps     []step `json:"steps,omitempty"`
+	AtLeastMS int64  `json:"at_least_ms,omitempty"`
+	// Ticks are sent when a call's first attempt has ended or has run for TickAfterMS. Ticked is set afterwards.
+	Ticks       []message `json:"ticks,omitempty"`
+	TickAfterMS int64     `json:"tick_after_ms,omitempty"`
+	Ticked      bool      `json:"ticked,omitempty"`
 	// Since is when a parked message has arrived, or when the first failed attempt of a call began.
 	Since    time.Time `json:"since,omitzero"`
 	Attempts int       `json:"attempts,omitempty"`
@@ -157,7 +166,8 @@ func (a *agent) Punctuate() (worked bool, err error) {
 	if worked, err := a.advanceCalls(); worked || err != nil {
 		return worked, err
 	}
-	return false, a.tick()
+	a.checkOverdue()
+	return false, cmp.Or(a.tickForSlowCalls(), a.tick())
 }
 
 // tickAgain is the time after which a task sends another tick although the last one has not come back.
@@ -204,7 +214,7 @@ func (a *agent) Flush() (holds bool, err error) {
 		a.ctx.WakeAt(0)
 	}
 	first, err := a.due.first(a)
-	return first.due != never || a.calls+a.parkedMessages > 0, err
+	return first.due != never || len(a.due.hidden)+a.calls+a.parkedMessages > 0, err
 }
 
 // Figures implements [plan.Agent].

@@ -23,7 +23,9 @@ type calling struct {
 	// uncommitted has the calls that are hidden until the task has more commits than askedAt.
 	uncommitted []queuedCall
 	askedAt     int64
-	returned    []*attempt
+	// attempts are in flight or wait for a slot. Those in returned have ended.
+	attempts []*attempt
+	returned []*attempt
 
 	calls, failingCalls int
 	whyFailing          string
@@ -153,7 +155,13 @@ type attempt struct {
 	lane  *lane
 	key   string
 	row   *pendingRow
+	// began is when the attempt asked for its slot.
 	began time.Time
+	slot  *plan.CallSlot
+	// discarded keeps the attempt from running if an operator gives the call up while it waits for its slot.
+	discarded atomic.Bool
+	// ticked is set once tickForSlowCalls has handled the attempt.
+	ticked bool
 	// answer is nil after a failure. understood is set if the function has been called.
 	answer     *reply
 	failure    error
@@ -175,12 +183,21 @@ func (a *agent) beginAttempt(l *lane, e entry) error {
 	}
 	l.hide(e)
 	l.running++
-	a.ctx.Start(plan.Call{Work: &attempt{agent: a, lane: l, key: e.key, row: row, began: now}, Operator: a.def.name, Timeout: timeout})
+	slot := &plan.CallSlot{Limit: plan.CallLimit{Operator: a.def.name, Type: l.name, Calls: limits.concurrency}}
+	x := &attempt{agent: a, lane: l, key: e.key, row: row, began: now, slot: slot}
+	a.attempts = append(a.attempts, x)
+	a.ctx.Start(plan.Call{Work: x, Operator: a.def.name, Timeout: timeout, Slot: slot})
 	return nil
 }
 
+// startedAt returns when the attempt got its slot.
+func (x *attempt) startedAt() time.Time { return x.began.Add(x.slot.Waited()) }
+
 // Run implements [plan.Work]. It returns at the time limit, also if the function of the user does not.
 func (x *attempt) Run(ctx context.Context) error {
+	if x.discarded.Load() {
+		return nil
+	}
 	ctx, metadata, end := x.agent.startSpan(ctx, report.CallStep, &x.row.Message)
 	x.metadata = metadata
 	err := x.run(contextWith(ctx, metadata))
@@ -232,7 +249,7 @@ func (x *attempt) ID() string { return x.row.Message.ID }
 // Inherit implements [plan.LastingWork].
 func (x *attempt) Inherit(earlier plan.LastingWork) {
 	ran := earlier.(*attempt)
-	x.began = ran.began
+	x.began = ran.startedAt()
 	x.answer = ran.answer
 	x.understood = ran.understood
 	x.metadata = ran.metadata
@@ -249,6 +266,7 @@ func (x *attempt) Finish(err error) error {
 // endAttempt sends the result of a call, or schedules its next attempt.
 func (a *agent) endAttempt(x *attempt) error {
 	x.lane.running--
+	a.attempts = slices.DeleteFunc(a.attempts, func(other *attempt) bool { return other == x })
 	row, err := a.get(callKey(x.key, x.row.Message.ID))
 	switch {
 	case err != nil || row == nil: // it has been discarded
@@ -258,6 +276,9 @@ func (a *agent) endAttempt(x *attempt) error {
 		answered.Message.Metadata = x.metadata
 		return a.endCall(x.key, &answered, x.answer)
 	}
+	if err := a.sendCallTicks(x.key, row); err != nil {
+		return err
+	}
 	m := &row.Message
 	now := a.c.WallTime()
 	next := *row
@@ -266,7 +287,7 @@ func (a *agent) endAttempt(x *attempt) error {
 	pause := min(firstCallPause<<min(row.Attempts, 10), longestCallPause)
 	pause -= pause / 1024 * time.Duration(crc32.ChecksumIEEE([]byte(m.ID))%256) // calls that have failed together are not repeated together
 	if x.understood {
-		next.Since = cmp.Or(row.Since, x.began)
+		next.Since = cmp.Or(row.Since, x.startedAt())
 		left := x.lane.limits().giveUpAfter - max(0, now.Sub(next.Since))
 		if left <= time.Millisecond {
 			a.ctx.Warn(a.def.name, fmt.Errorf("a call is given up: %s", next.Error))
@@ -287,7 +308,7 @@ func (a *agent) endCall(key string, row *pendingRow, answer *reply) error {
 	m.ID = ownID(m.ID)
 	m.Entity = a.def.name
 	m.Outcome = answer
-	return cmp.Or(a.removeCall(key, row), a.send(a.def.name, key, m))
+	return cmp.Or(a.removeCall(key, row), a.send(a.def.name, key, m), a.sendCallTicks(key, row))
 }
 
 // discardCall gives up the call that the message names, and reports whether the key has it.
@@ -295,6 +316,11 @@ func (h *handling) discardCall() (found bool, err error) {
 	row, err := h.get(callKey(h.key, h.message.ID))
 	if err != nil || row == nil {
 		return false, err
+	}
+	for _, x := range h.attempts {
+		if x.ID() == row.Message.ID {
+			x.discarded.Store(true)
+		}
 	}
 	h.report(fmt.Errorf("an operator has given up the call %s", row.Message.Type))
 	return true, h.endCall(h.key, row, &reply{Error: refuse(codeUnknown, "an operator has given it up")})

@@ -64,15 +64,19 @@ type callType struct {
 // CallOption is an option of [Entity.Call]: [AttemptTimeout], [GiveUpAfter] or [ConcurrentCalls].
 type CallOption func(*callType)
 
-// AttemptTimeout sets the time after which an attempt has failed and its context ends, 30 seconds by default.
+const defaultGiveUpAfter = time.Hour
+
+// AttemptTimeout sets the time after which an attempt has failed and its context ends, 30 seconds by default. [GiveUpAfter] ends an
+// attempt too, so for more than an hour you have to raise that option as well.
 func AttemptTimeout(d time.Duration) CallOption { return func(c *callType) { c.attemptTimeout = d } }
 
 // GiveUpAfter sets for how long a call is repeated, an hour by default. The time counts from its first attempt. For a call that must
 // succeed in the end, such as a refund, use [topology.Unlimited].
 func GiveUpAfter(d time.Duration) CallOption { return func(c *callType) { c.giveUpAfter = d } }
 
-// ConcurrentCalls sets how many calls of this type each partition makes at the same time, 64 by default. Further ones wait on disk. A call
-// does not count during the pause between its attempts.
+// ConcurrentCalls sets how many calls of this type a process makes at the same time, 64 by default. All partitions in the process share
+// the limit, so three processes make up to 3n calls. Waiting for a free slot uses up no [AttemptTimeout], and a call holds no slot
+// during the pause between its attempts.
 func ConcurrentCalls(n int) CallOption { return func(c *callType) { c.concurrency = n } }
 
 // Call lets the entity call another system, with [Decision.Call] and a value of type C.
@@ -99,13 +103,16 @@ func (d *definition) addCall(h *handler, c *callType, options []CallOption) {
 	c.value.strictness = d.strictnessOf(c.value.goType)
 	h.call = c
 	c.attemptTimeout = 30 * time.Second
-	c.giveUpAfter = time.Hour
+	c.giveUpAfter = defaultGiveUpAfter
 	c.concurrency = 64
 	for _, option := range options {
 		option(c)
 	}
 	if c.attemptTimeout < time.Millisecond || c.giveUpAfter < time.Millisecond || c.concurrency < 1 {
 		d.mistake("the call %s needs an AttemptTimeout and a GiveUpAfter of at least 1ms, and ConcurrentCalls of at least 1", h.name)
+	}
+	if c.giveUpAfter == defaultGiveUpAfter && c.attemptTimeout > c.giveUpAfter {
+		d.mistake("the call %s is given up after %v, so its AttemptTimeout of %v has no effect: raise GiveUpAfter", h.name, c.giveUpAfter, c.attemptTimeout)
 	}
 	if err := serde.CheckJSON(c.value.goType); err != nil {
 		d.mistake("JSON cannot keep the result of %s: %v", h.name, err)

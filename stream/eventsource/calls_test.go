@@ -290,3 +290,33 @@ func TestCallsSurviveSavepointsAndAreNotReplayed(t *testing.T) {
 		t.Errorf("the good card was charged %d times, and the other one %d times with %d ids", good, requests, ids)
 	}
 }
+
+func TestPartitionsShareTheLimitOfCalls(t *testing.T) {
+	const limit, keys = 3, 12
+	c := newCluster(t)
+	c.config.Workers = 2
+	p := payments{hang: make(chan struct{})}
+	client, _ := c.start(p.entity(eventsource.AttemptTimeout(time.Hour), eventsource.ConcurrentCalls(limit)))
+	for key := range keys {
+		_, err := client.Send(c.ctx, fmt.Sprint(key), Pay{"hangs"})
+		c.must(err)
+	}
+	await.True(t, "the first calls", func() bool { requests, _ := p.count("hangs"); return requests >= limit })
+	if requests, _ := p.count("hangs"); requests != limit {
+		t.Errorf("%d calls run at the same time", requests)
+	}
+	close(p.hang)
+	await.True(t, "all calls", func() bool { _, ids := p.count("hangs"); return ids == keys })
+}
+
+func TestOptionsWithoutEffectAreMistakes(t *testing.T) {
+	for want, entity := range map[string]eventsource.AnyEntity{
+		"raise GiveUpAfter":     new(payments).entity(eventsource.AttemptTimeout(2 * time.Hour)),
+		"Removed has no effect": newDiary(nil).Removed[Receipt]("Tax"),
+		"at least 1ms":          newDiary(nil, eventsource.Remember(48)),
+	} {
+		if _, err := topologyOf(entity).Build(); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("the error lacks %q: %v", want, err)
+		}
+	}
+}

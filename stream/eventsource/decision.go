@@ -113,9 +113,10 @@ func (d *Decision) Send(key string, command any) {
 // cluster has stored before the deadline, and before all others, even if the app was stopped meanwhile. The timeout has the name of its type,
 // and replaces an earlier one with that name. See also [Decision.AfterNamed].
 //
-// The deadline is wait after [Decision.Time]. But if the decision also sends a command or asks for a call, the deadline is at least half of
-// wait after the app has done so. A saga that begins during an outage therefore has time for its first step. That does not apply to the
-// decision about a timeout, so that one which sets itself again keeps its schedule.
+// The deadline is wait after [Decision.Time]. If the decision also takes steps, the timeout fires no earlier than half of wait after they
+// have run, so an outage or a backlog can't make a saga time out before it has started. A step is a command, a call, or an event for a saga
+// that can answer. The timeout's own decision still has the deadline as its time, unless the key has later events. A timeout that sets
+// itself again never waits for steps.
 func (d *Decision) After(wait time.Duration, timeout any) {
 	m, err := d.timeout(timeout)
 	d.add(effect{value: Timer{max(0, wait), timeout}, message: m}, err)

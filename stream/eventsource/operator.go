@@ -56,11 +56,8 @@ func (a *agent) begin(key string, m *message, now time.Time) (h *handling, err e
 // process handles a record of the topic of commands. The agent has done what comes before it.
 func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[string, message]) error {
 	a := op.pending.Agent(c).(*agent)
-	if r.Value.Kind == kindTick && r.Value.Name != "" {
-		return a.settleDeadline(r.Key, &r.Value, r.Time)
-	} else if r.Value.Kind == kindTick {
-		a.ticked(r.Value.ID, r.Time)
-		return nil
+	if r.Value.Kind == kindTick {
+		return a.takeTick(r.Key, &r.Value, r.Time)
 	}
 	h, err := a.begin(r.Key, &r.Value, r.Time)
 	if err != nil {
@@ -242,11 +239,13 @@ func (h *handling) conclude(r reply, effects []effect) error {
 			return err
 		}
 	}
-	awaits := awaitsAnswer(effects)
 	for _, e := range effects {
-		if err := h.write(e, awaits, &r); err != nil {
+		if err := h.write(e, &r); err != nil {
 			return err
 		}
+	}
+	if err := h.awaitSteps(effects); err != nil {
+		return err
 	}
 	if h.first == nil || h.first.Unclear != nil { // otherwise an operator has discarded another command with the same id
 		if err := h.rememberOutcome(m.ID, r); err != nil {
@@ -354,8 +353,8 @@ func (h *handling) addReactions(d *Decision) (err error) {
 	return nil
 }
 
-// write writes an effect of a decision, and adds events to the reply. awaits is that of setTimeout.
-func (h *handling) write(e effect, awaits bool, r *reply) error {
+// write writes an effect of a decision, and adds events to the reply.
+func (h *handling) write(e effect, r *reply) error {
 	switch v := e.value.(type) {
 	case Event:
 		r.Events = append(r.Events, e.encoded)
@@ -368,9 +367,9 @@ func (h *handling) write(e effect, awaits bool, r *reply) error {
 	case delivery:
 		return h.send(v.entity, v.key, e.message)
 	case Timer:
-		return h.setTimeout(v.After, e.message, awaits)
+		return h.setTimeout(v.After, e.message)
 	case NamedTimer:
-		return h.setTimeout(v.After, e.message, awaits)
+		return h.setTimeout(v.After, e.message)
 	case Called:
 		return h.askForCall(e.message)
 	}

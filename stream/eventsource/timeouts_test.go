@@ -175,7 +175,7 @@ func TestSagaThatBeginsInAnOutageHasTimeForItsFirstStep(t *testing.T) {
 		return err != nil || len(times) == 2
 	})
 	c.must(err)
-	if times[0].After(stored) || times[1].Sub(back) < wait/2 {
+	if times[0].After(stored) || time.Since(back) < wait/2 || times[1].Sub(times[0]) != wait {
 		t.Errorf("the command was stored by %v, the app was back at %v, and it has decided at %v", stored, back, times)
 	}
 }

@@ -228,6 +228,9 @@ func (d *Driver) Now() time.Time { return d.now }
 // idle, so windows close without them. Otherwise only records move event time, and Advance closes windows only with
 // [topology.OnWindowCloseOrIdle] and removes rows only with [topology.WallTTL]. Both compare timestamps with the clock (see
 // [StartAt]), and wait while any input is not committed.
+//
+// The clock jumps, as if the app had been stopped. If an entity's timeout takes steps and sets another timeout, the
+// steps run at the new time, so the second timeout needs another Advance.
 func (d *Driver) Advance(by time.Duration) {
 	d.t.Helper()
 	d.now = d.now.Add(by)

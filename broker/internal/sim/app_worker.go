@@ -106,6 +106,9 @@ func (w *appWorker) Start(work func()) worker.Job {
 
 // Call implements worker.Host.
 func (w *appWorker) Call(ctx context.Context, call plan.Call, done func(error)) {
+	if call.Slot != nil { // limits that tasks share are not simulated
+		call.Slot.Grant(0)
+	}
 	w.p.life.goAfter(call.Delay, func() {
 		if ctx.Err() != nil {
 			return

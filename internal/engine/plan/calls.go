@@ -2,6 +2,7 @@ package plan
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 )
 
@@ -28,7 +29,35 @@ type Call struct {
 	Operator string
 	// Delay is the pause before Run starts. Timeout is how long Run may take before its context is canceled.
 	Delay, Timeout time.Duration
+	// Slot is nil unless the call shares a limit with other tasks. Timeout starts when the call has its slot.
+	Slot *CallSlot
 }
+
+// CallLimit says how many calls may run at once in a process. Calls with equal limits share the slots.
+type CallLimit struct {
+	// Type distinguishes the limits within an operator.
+	Operator, Type string
+	Calls          int
+}
+
+// CallSlot is one call's request for a slot. The goroutine that runs the call reports the wait here, and the task reads it.
+type CallSlot struct {
+	Limit   CallLimit
+	granted atomic.Bool
+	waited  atomic.Int64
+}
+
+// Grant notes that the call has its slot, and how long it had to wait.
+func (s *CallSlot) Grant(waited time.Duration) {
+	s.waited.Store(int64(waited))
+	s.granted.Store(true)
+}
+
+// IsWaiting reports whether the call still needs its slot. s may be nil.
+func (s *CallSlot) IsWaiting() bool { return s != nil && !s.granted.Load() }
+
+// Waited returns how long the call had to wait, once the wait is over.
+func (s *CallSlot) Waited() time.Duration { return time.Duration(s.waited.Load()) }
 
 // Work is what a [Call] does.
 type Work interface {

@@ -108,6 +108,9 @@ func (t *Task) oldestCalls() (all []symptom.Calls) {
 	}
 	oldest := map[string]pendingCall{}
 	for _, c := range t.calls.pending {
+		if c.err == nil && c.Slot.IsWaiting() { // its timeout has not started
+			continue
+		}
 		if other, found := oldest[c.Operator]; !found || c.number < other.number {
 			oldest[c.Operator] = c
 		}

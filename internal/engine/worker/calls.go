@@ -46,7 +46,9 @@ func (t *Task) discardCalls() {
 	}
 	for id, l := range t.lasting {
 		l.heir = nil
-		if l.returned { // no operator has asked for it since the previous rewind
+		// No operator has asked for a returned call since the previous rewind, and a waiting call has no progress to keep.
+		if l.returned || l.slot.IsWaiting() {
+			l.cancel()
 			delete(t.lasting, id)
 		}
 	}
@@ -57,6 +59,7 @@ type lastingCall struct {
 	// work is what runs. heir gets the result, and is nil from a rewind until the new operators start the call.
 	work, heir plan.LastingWork
 	operator   string
+	slot       *plan.CallSlot
 	cancel     context.CancelFunc
 	returned   bool
 	err        error
@@ -67,7 +70,7 @@ func (t *Task) beginLasting(call plan.Call, work plan.LastingWork) {
 	l := t.lasting[work.ID()]
 	if l == nil {
 		ctx, cancel := context.WithCancel(context.Background())
-		l = &lastingCall{work: work, operator: call.Operator, cancel: cancel}
+		l = &lastingCall{work: work, operator: call.Operator, slot: call.Slot, cancel: cancel}
 		t.lasting[work.ID()] = l
 		t.worker.host.Call(ctx, call, func(err error) {
 			cancel()

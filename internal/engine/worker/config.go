@@ -118,7 +118,7 @@ type Host interface {
 	// Start runs work in the background.
 	Start(work func()) Job
 	// Call runs the call of an operator after its delay, and with its timeout. Then it calls done between two steps. It
-	// may skip both if ctx has ended.
+	// may skip both if ctx has ended. If the call has a slot, the host grants it first.
 	Call(ctx context.Context, call plan.Call, done func(error))
 	// Jitter returns a random number from 0 to 1.
 	Jitter() float64

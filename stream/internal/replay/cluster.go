@@ -197,9 +197,7 @@ func (e *engine) Call(ctx context.Context, call plan.Call, done func(error)) {
 		if call.Delay > 0 && !pause.For(ctx, call.Delay) {
 			return
 		}
-		limited, cancel := context.WithTimeout(ctx, call.Timeout)
-		defer cancel()
-		err := call.Run(limited)
+		err := e.slots.Run(ctx, call)
 		select {
 		case e.returned <- returnedCall{done, err}:
 		case <-ctx.Done():

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
+	"github.com/leatlog/leat/stream/internal/callslots"
 	"github.com/leatlog/leat/stream/internal/intake"
 	"github.com/leatlog/leat/stream/internal/outage"
 	"github.com/leatlog/leat/stream/internal/spill"
@@ -66,6 +67,7 @@ type engine struct {
 	opened   map[plan.TaskID]bool
 	warned   map[string]bool
 	returned chan returnedCall
+	slots    callslots.Pool
 	// moved is when a task has last made progress, and retryAt when the last failed one tries again, or zero.
 	moved, retryAt time.Time
 	// problem is the last error from which the worker tries to recover. broken is an error of the scratch topics.

@@ -42,9 +42,7 @@ func (h host) Call(ctx context.Context, call plan.Call, done func(error)) {
 		if call.Delay > 0 && !pause.For(ctx, call.Delay+rand.N(call.Delay)/4) {
 			return
 		}
-		limited, cancel := context.WithTimeout(ctx, call.Timeout)
-		defer cancel()
-		err := call.Run(limited)
+		err := h.cfg.slots.Run(ctx, call)
 		h.post(func() { done(err) })
 	}()
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/stream/internal/callslots"
 	"github.com/leatlog/leat/stream/internal/keys"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/rebuild"
@@ -45,6 +46,8 @@ type Config struct {
 	Fenced func()
 	// Follower is nil unless the app is a rebuild.
 	Follower *rebuild.Follower
+
+	slots callslots.Pool
 }
 
 // Runner runs one worker. It is safe for concurrent use.

@@ -19,7 +19,9 @@ const backlogPerCall = 16
 // Async describes an operator whose function runs outside of the task.
 type Async[K, V, R any] struct {
 	run.Input[K, V]
+	// Concurrency limits the calls of a task. If Shared is set, it also limits the sum over the tasks in a process.
 	Concurrency int
+	Shared      bool
 	Timeout     time.Duration
 	F           func(context.Context, *run.Record[K, V]) (R, error)
 }
@@ -107,7 +109,11 @@ type asyncCall[K, V, R any] struct {
 func (a *asyncCall[K, V, R]) start(delay time.Duration) {
 	c := a.caller
 	a.attempts++
-	c.ctx.Start(plan.Call{Work: a, Operator: c.In.Operator, Delay: delay, Timeout: c.spec.Timeout})
+	call := plan.Call{Work: a, Operator: c.In.Operator, Delay: delay, Timeout: c.spec.Timeout}
+	if c.spec.Shared {
+		call.Slot = &plan.CallSlot{Limit: plan.CallLimit{Operator: c.In.Operator, Calls: c.spec.Concurrency}}
+	}
+	c.ctx.Start(call)
 }
 
 // Run implements plan.Work.
