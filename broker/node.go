@@ -69,7 +69,7 @@ func (b *Broker) startNode(context.Context) error {
 	if err := b.node.Start(cfg); errors.Is(err, quorum.ErrOutdated) && b.cfg.clustered() {
 		return b.markOutdated(err)
 	} else if errors.Is(err, quorum.ErrOutdated) {
-		return fmt.Errorf("%w: restore a backup, or delete %s to start without the last changes of topics and settings", err, path.Join(cfg.Dir, quorum.EndFile))
+		return fmt.Errorf("%w: restore a backup, or move %s to a safe place to start without the last changes of topics and settings", err, path.Join(cfg.Dir, quorum.EndFile))
 	} else if err != nil {
 		return err
 	}

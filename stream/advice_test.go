@@ -245,6 +245,17 @@ var remedies = map[string]func(a *advised){
 		a.topic("purses-commands", 2)
 		run(3)
 	},
+	"a repartition for a permanent store": func(a *advised) {
+		program := func(before func(texts) texts) *topology.Plan {
+			return planOf(a.t, func(from func(string) texts) {
+				counts := before(from(a.in)).GroupByKey().Count("n", topology.Permanent(a.prefix+"facts"))
+				counts.To(topology.NewTopic(a.out, serde.String, serde.Int64))
+			})
+		}
+		direct := program(func(in texts) texts { return in })
+		a.outgrow(a.round(direct, 1), direct, 4)
+		a.round(program(func(in texts) texts { return in.Repartition("spread", topology.Partitions(2)) }), 2)
+	},
 	"a redrive before a rescale": func(a *advised) {
 		var broken atomic.Bool
 		dead := a.topic("dead", 1)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -122,4 +123,34 @@ func TestAsyncCallsOutliveTheirProcess(t *testing.T) {
 	repaired.Store(true)
 	c.start(j.plan, static)
 	j.expect(t, 1000)
+}
+
+func TestTasksShareTheLimitOfAsyncCalls(t *testing.T) {
+	t.Parallel()
+	const limit, keys = 3, 20
+	c := newCluster(t)
+	in := c.topic("in", 4)
+	var calls atomic.Int64
+	answer := make(chan struct{})
+	top := topology.New()
+	source := top.From(topology.NewTopic(in, serde.String, serde.String))
+	seen := c.topic("seen", 1)
+	source.MapValues(func(string) string { return "seen" }).To(topology.NewTopic(seen, serde.String, serde.String))
+	source.MapValuesAsync("calls", func(ctx context.Context, _ *topology.Record[string, string]) (string, error) {
+		calls.Add(1)
+		select {
+		case <-answer:
+		case <-ctx.Done():
+		}
+		return "", ctx.Err()
+	}, topology.Concurrency(limit), topology.CallTimeout(time.Hour), topology.InMemory())
+	c.produce(in, lines("N", keys)...)
+	c.start(must(top.Build())(t), nil)
+	c.reader(seen).values(slices.Repeat([]string{"seen"}, keys)...)
+	await.True(t, "the first calls", func() bool { return calls.Load() >= limit })
+	if n := calls.Load(); n != limit {
+		t.Errorf("%d calls run at the same time", n)
+	}
+	close(answer)
+	await.True(t, "all calls", func() bool { return calls.Load() >= keys })
 }

@@ -62,7 +62,7 @@ func (b *Backend) checkSpace() {
 	switch full := b.full.Load() != nil; {
 	case !full && free < b.config.ReserveBytes:
 		b.enough = b.config.ReserveBytes * 3 / 2 // so that the stores do not reach the reserve again at once
-		reason := fmt.Errorf("%w: %s has %d MiB free, less than the reserve of %d MiB: remove files or use a larger disk: %d MiB are enough to go on",
+		reason := fmt.Errorf("%w: %s has %d MiB free, less than the reserve of %d MiB: remove unrelated files or use a larger disk: %d MiB are enough to go on",
 			state.ErrNoSpace, b.config.Dir, free>>20, b.config.ReserveBytes>>20, b.enough>>20)
 		b.full.Store(&reason)
 		for _, e := range b.open {
@@ -82,7 +82,7 @@ func (b *Backend) checkRoom(n int64) error {
 		return fmt.Errorf("look up the free space of %s: %w", b.config.Dir, err)
 	}
 	if free < n {
-		return fmt.Errorf("%w: %s has %d MiB free and writing needs %d MiB: remove files or use a larger disk",
+		return fmt.Errorf("%w: %s has %d MiB free and writing needs %d MiB: remove unrelated files or use a larger disk",
 			state.ErrNoSpace, b.config.Dir, free>>20, n>>20)
 	}
 	return nil

@@ -39,7 +39,7 @@ func TestStoresAreSuspendedBeforeTheDiskIsFull(t *testing.T) {
 	must(t, b.Room())
 	d.free.Store(200 << 20)
 	await.True(t, "no room", func() bool { return errors.Is(b.Room(), state.ErrNoSpace) })
-	if text := b.Room().Error(); !strings.Contains(text, "200 MiB free") || !strings.Contains(text, "remove files") {
+	if text := b.Room().Error(); !strings.Contains(text, "200 MiB free") || !strings.Contains(text, "larger disk") {
 		t.Error(text)
 	}
 	// The store accepts writes until it is suspended, so this one must not change it.

@@ -131,7 +131,7 @@ func openOutcomes(d *definition, c *topology.ProcessorContext, store state.Store
 		err := history.Scan(nil, nil, false, func(row, encoded []byte) bool {
 			if key, _, _ := statekey.SplitVersionKey(nil, row); client.PartitionOf(key, c.Tasks()) != c.Task().Partition {
 				misplaced = fmt.Errorf("partition %d of topic %s-events has events of key %.100q, whose task would not find them: "+
-					"export them, delete the topic, and import them with --import-events, which uses the partitioner murmur2", c.Task().Partition, d.name, key)
+					"export the events, and import them under a new entity name with --import-events, which uses the partitioner murmur2", c.Task().Partition, d.name, key)
 			}
 			var e struct{ Time time.Time }
 			_ = json.Unmarshal(encoded, &e) // the key of a bad event reports it

@@ -58,7 +58,7 @@ func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (s
 		return row, fmt.Errorf("an event of key %q has the key %q here: pass the events to States as they are", e.Key, r.Key)
 	case e.Version == row.Version && last != row.Last:
 		return row, fmt.Errorf("topic %s-events has two events with version %d of key %q, and only the entity knows which is its own: "+
-			"export the events, delete the topic, import them, and reset the app", d.name, e.Version, e.Key)
+			"export the events, which leaves out the stray one, and import them under a new entity name", d.name, e.Version, e.Key)
 	case e.Version <= row.Version:
 		return row, nil
 	case e.Version > row.Version+1:

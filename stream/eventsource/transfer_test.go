@@ -16,7 +16,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
@@ -251,11 +250,16 @@ func TestWrongEventIsRemovedByAnExportAndAnImport(t *testing.T) {
 	c.must(err)
 	first, _, _ := strings.Cut(string(exported), "\n")
 	c.must(os.WriteFile(file, []byte(first), 0o600))
-	c.must(c.admin.DeleteTopics(c.ctx, "accounts-events"))
-	if out, err := c.run(plainWallets(), "--import-events", "accounts="+file); err != nil || out != "imported 1 new events into accounts\n" {
+	renamed := eventsource.New[int]("accounts2").
+		Command(func(_ int, d *eventsource.Decision, c Paid) error { return d.Record(c) }).
+		Event(func(n int, e Paid) int { return n + e.Amount })
+	c.createTopic("accounts2-commands", nil)
+	c.createTopic("accounts2-replies", nil)
+	if out, err := c.run(renamed, "--import-events", "accounts2="+file); err != nil || out != "imported 1 new events into accounts2\n" {
 		t.Fatalf("the import prints %q (%v)", out, err)
 	}
-	_, err = admin.Reset(c.ctx, c.config, admin.ResetOptions{})
-	c.must(err)
-	c.use(plainWallets(), 3, Paid{2})
+	c.use(renamed, 3, Paid{2})
+	if original := strings.Join(c.export(), ""); original != string(exported) {
+		t.Errorf("the original events were %q, and are now %q", exported, original)
+	}
 }

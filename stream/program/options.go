@@ -162,7 +162,8 @@ func (o *options) settle(p *Program) error {
 	if o.rescale > 0 && (o.reset || o.plan != "") {
 		return errors.New("--rescale moves the state of the app: leave out --reset and --plan")
 	}
-	if o.plan != "" && (o.reset || o.drain || o.untilEnd) {
+	needsApp := o.reset || o.drain || o.untilEnd
+	if o.plan != "" && needsApp {
 		return errors.New("--plan does not start the app: leave out --reset, --drain and --until-end")
 	}
 	o.batch = (reads && !terminal.Is(p.Stdin)) || (!reads && loads)

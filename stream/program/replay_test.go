@@ -333,6 +333,7 @@ func TestReplayThatFails(t *testing.T) {
 	for arguments, want := range map[string]string{
 		"--diff":                            "--diff has no effect without --replay",
 		"--replay .. --reset":               "leave out --reset",
+		"--plan --reset":                    "--plan does not start the app",
 		"--replay yesterday":                "FROM..TO",
 		"--replay .. --replay-topics other": `no output "other": use one of out`,
 		"--replay .. --diff":                "broken",

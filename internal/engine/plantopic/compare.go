@@ -200,7 +200,7 @@ func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Compar
 			compared.Differences = append(compared.Differences, deploy.Difference{
 				Class: deploy.Incompatible, Operator: source, Topics: []string{name},
 				What: fmt.Sprintf("redriven dead letters wait in topic %s, but no operator behind topic %s has the policy DeadLetter any more", name, source),
-				Do:   fmt.Sprintf("keep the policy until the app has processed them, for example with --drain; or delete topic %s to give them up", name),
+				Do:   "keep the policy until the app has processed them, for example with --drain",
 			})
 		}
 	}

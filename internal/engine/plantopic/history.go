@@ -176,6 +176,7 @@ func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *d
 			if h.manifest != nil || committed.HasCheckpoint() {
 				startOver += " and " + reset
 			}
+			startOver += ", but only if the original cluster still has those topics"
 			return refuse(fmt.Sprintf("topic %s has records although the app has not run on this cluster: it was probably copied", written), startOver)
 		}
 	}

@@ -149,7 +149,8 @@ func (s *session) refuseState(ctx context.Context, groups []string) error {
 	for _, group := range groups {
 		// Other errors are of groups that are not apps, or appear again when the group is deleted.
 		if manifest, err := plantopic.ReadManifest(ctx, s.Client, group); manifest != nil || errors.Is(err, deploy.ErrManifest) {
-			refused = append(refused, fmt.Errorf("group %q belongs to a stream app that has state: run `leat app reset %s --accept-lost-records` first to delete it", group, group))
+			refused = append(refused, fmt.Errorf("group %q belongs to a stream app that has state: to remove the app, "+
+				"keep a copy with `leat app save`, and then run `leat app reset %s --accept-lost-records`", group, group))
 		}
 	}
 	return errors.Join(refused...)

@@ -240,7 +240,7 @@ func (t *truncatedLog) checkPartitionExists(ctx context.Context, s *session) err
 // restore appends the records to their partition, and then moves the directory, which ends the alert.
 func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error {
 	if metadata.IsInternal(t.partition.Topic) {
-		return fmt.Errorf("only the cluster can write to %s: read the records with `leat log dump`, check the groups or transactions that they name, and delete the directory", t.partition.Topic)
+		return fmt.Errorf("only the cluster can write to %s: read the records with `leat log dump`, check the groups or transactions that they name, and move the directory to a safe place", t.partition.Topic)
 	}
 	if err := t.checkPartitionExists(ctx, s); err != nil {
 		return err

@@ -170,7 +170,7 @@ func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.Rea
 				err = errors.New("it does not follow an event of its key, or is in the wrong partition")
 			}
 			if err != nil && h.problem == nil {
-				h.problem = fmt.Errorf("its event at offset %d of %v is damaged: %w: export the events, correct them, and import them into a new topic", r.Offset, p, err)
+				h.problem = fmt.Errorf("its event at offset %d of %v is damaged: %w: export the events, correct them, and import them under a new entity name", r.Offset, p, err)
 			}
 			h.sums = append(h.sums, maphash.Bytes(im.seed, e.JSON))
 			h.stored++
@@ -188,7 +188,7 @@ func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.Rea
 		case h.problem != nil:
 			return fmt.Errorf("key %q: %w", e.Key, h.problem)
 		case e.Version <= known && h.sums[e.Version-1] != sum:
-			return fmt.Errorf("key %q has another event with version %d already: remove the line, or correct its version", e.Key, e.Version)
+			return fmt.Errorf("key %q has another event with version %d already: correct its version, or import the file under a new entity name", e.Key, e.Version)
 		case e.Version <= known:
 			return nil
 		case e.Version > known+1:

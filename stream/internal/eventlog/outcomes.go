@@ -116,7 +116,8 @@ func (w *outcomeWriter) addEvent(ctx context.Context, e entityinfo.EncodedEvent,
 		next.Events += previous.Events
 	}
 	w.known[w.hash(command)] = next
-	if command.Outcome, err = json.Marshal(next); err != nil {
+	command.Outcome, err = json.Marshal(next)
+	if err != nil {
 		return err
 	}
 	return w.put(ctx, command)

@@ -98,7 +98,7 @@ func (r *restore) fill(ctx context.Context, t *topic, partition int) (err error)
 			return err
 		}
 		if next, err = r.follow(ctx, p, next, saved); err != nil {
-			return fmt.Errorf("partition %d: %w: stop the producers of the topic, and delete it with `leat topic delete %s`", partition, err, t.Name)
+			return fmt.Errorf("partition %d: %w: %s", partition, err, t.remedyIfOccupied())
 		}
 	}
 	pass := func(offset int64) (err error) {
@@ -319,7 +319,7 @@ func (r *restore) missingKeys(ctx context.Context, t *topic) (map[string]bool, e
 	})
 	for key, lacks := range missing {
 		if err == nil && lacks && foreign && !isHeartbeat(&plan.Record{Key: []byte(key)}) {
-			err = fmt.Errorf("vault %s has other keys here than in the savepoint: if nothing needs them, delete it with `leat topic delete %[1]s`", t.Name)
+			err = fmt.Errorf("vault %s has other keys here than in the savepoint: %s", t.Name, restoreElsewhere)
 		}
 	}
 	return missing, err

@@ -92,3 +92,22 @@ func TestRemedyForDamagedCheckpointOfPermanentStore(t *testing.T) {
 	c.resetAccepting(permanent(false))
 	c.expect(c.values(out.Name), "a ab abc")
 }
+
+func TestRestoreNeverAdvisesDeletingAPermanentTopic(t *testing.T) {
+	t.Parallel()
+	old := newCluster(t).create(1, in.Name, out.Name)
+	old.send("a")
+	old.run(permanent(false))
+	dir := old.save(admin.SaveOptions{Retire: true})
+
+	err := newCluster(t).create(2, "facts").tryRestore(dir)
+	old.wantError(err, "on a cluster that doesn't have this topic")
+	if strings.Contains(err.Error(), "delete") {
+		t.Errorf("the advice would destroy facts: %v", err)
+	}
+	c := newCluster(t)
+	c.restore(dir)
+	c.send("b")
+	c.run(permanent(false))
+	c.expect(c.values(out.Name), "ab")
+}

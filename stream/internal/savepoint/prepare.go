@@ -311,7 +311,7 @@ func (r *restore) checkInput(ctx context.Context, t *topic, now *client.Topic) e
 		}
 		if grown && slices.ContainsFunc(a.Manifest.Topics, writes) && slices.Contains(a.sources(), t.Name) {
 			return fmt.Errorf("app %q both writes and reads topic %s, so it would process the records that it has written since the save twice: "+
-				"restore the savepoint on another cluster, or delete the topic and restore again", a.ID, t.Name)
+				"restore the savepoint on another cluster", a.ID, t.Name)
 		}
 	}
 	if len(now.Partitions) > len(t.Parts) {
@@ -319,6 +319,18 @@ func (r *restore) checkInput(ctx context.Context, t *topic, now *client.Topic) e
 			t.Name, len(t.Parts), len(now.Partitions))
 	}
 	return nil
+}
+
+// restoreElsewhere is the remedy if an existing topic is in the way. That topic may hold the only copy of some events or keys.
+const restoreElsewhere = "restore the savepoint on a cluster that doesn't have this topic"
+
+// remedyIfOccupied says what to do if the cluster has another topic with this name.
+func (t *topic) remedyIfOccupied() string {
+	if t.Kind != input {
+		return restoreElsewhere
+	}
+	return fmt.Sprintf("%s. Only if the topic is a mirror, and the former cluster still has all of its records, you can instead stop its producers "+
+		"and the mirror, save the app there again, remove the copy here with `leat topic delete %s`, and restore the new savepoint", restoreElsewhere, t.Name)
 }
 
 // prepareCopy decides about a topic that is not the saved one. The restore writes its records, unless a mirror has done that.
@@ -337,11 +349,7 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 		r.cut[t.Name] = slices.ContainsFunc(t.Parts, func(p *part) bool { return p.From > 0 })
 		return nil
 	}
-	remove := fmt.Sprintf("delete it with `leat topic delete %s`, so that the restore writes it", t.Name)
-	if t.Kind == input {
-		remove += ". That loses the records which it has got since the save. If there can be any, stop its producers and its mirror, " +
-			"save the app again on its former cluster, and restore that savepoint"
-	}
+	remedy := t.remedyIfOccupied()
 	switch {
 	case now == nil:
 		return fill()
@@ -351,7 +359,7 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 		}
 		return fill()
 	case len(now.Partitions) != len(t.Parts) && (positioned || records > 0):
-		return fmt.Errorf("topic %s has %d partitions here, but had %d: %s", t.Name, len(now.Partitions), len(t.Parts), remove)
+		return fmt.Errorf("topic %s has %d partitions here, but had %d: %s", t.Name, len(now.Partitions), len(t.Parts), remedy)
 	case slices.Contains(r.mark.Filled, t.Name):
 		return fill()
 	case !positioned && records == 0:
@@ -363,14 +371,14 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 		return err
 	case written == "":
 		if err := r.checkSettings(ctx, t); err != nil {
-			return fmt.Errorf("%w: change that, or %s", err, remove)
+			return fmt.Errorf("%w: change that, or %s", err, remedy)
 		}
 		if records > 0 && t.Kind == input {
 			r.warn("topic %s exists but is empty, so the restore writes its records: make sure that no mirror is about to copy them too", t.Name)
 		}
 		return fill()
 	case t.Kind == permanent:
-		return fmt.Errorf("topic %s has records here, and they may not fit the state of the savepoint: if they are only a copy, %s", t.Name, remove)
+		return fmt.Errorf("topic %s has records here, and they may not fit the state of the savepoint: %s", t.Name, remedy)
 	case t.Kind == other:
 		r.warn("topic %s has records here, so it does not get those of the savepoint", t.Name)
 		return nil
@@ -378,7 +386,7 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 	for i := range t.Parts {
 		if err := r.findInMirror(ctx, t, i); err != nil {
 			return fmt.Errorf("the position of the app in %s cannot be verified: %w. If a mirror is still copying the topic, wait for it. Otherwise %s",
-				t.partition(i), err, remove)
+				t.partition(i), err, remedy)
 		}
 	}
 	r.ids[t.Name] = now.ID

@@ -110,9 +110,10 @@ func TestAppThatReadsItsOutput(t *testing.T) {
 	dir := c.save(admin.SaveOptions{})
 	c.send("b")
 	run(2)
-	c.wantError(c.tryRestore(dir), "delete the topic and restore again")
-	c.must(c.client.DeleteTopics(t.Context(), out.Name))
+	c.wantError(c.tryRestore(dir), "restore the savepoint on another cluster")
+	c = newCluster(t)
 	c.restore(dir)
+	c.send("b")
 	run(3)
 	c.expect(valuesIn(to), "a ab ab")
 }

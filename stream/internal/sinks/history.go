@@ -150,7 +150,7 @@ func (w *writer) accept(lost *report.LostRecordsError, what, purpose string) err
 		return nil
 	}
 	err := &report.HistoryError{What: what, Err: lost, Do: fmt.Sprintf("%s, start once with --accept-lost-records (Config.AcceptLostRecords); "+
-		"or empty the target and start the app over with `leat app reset %s`", purpose, w.cfg.App)}
+		"or point the sink at a new, empty target and start the app over with `leat app reset %s`", purpose, w.cfg.App)}
 	w.cfg.Monitor.Fail(w.explain(err))
 	return err
 }

@@ -306,7 +306,8 @@ func (m *Manager) checkNeverRebuilt(ctx context.Context, commits deploy.Commits)
 	names, err := m.client.TopicNames(ctx)
 	if slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, plan.RebuildApp(m.app, "")) }) {
 		return &report.PlanError{Differences: []string{fmt.Sprintf("the plan in topic %s is gone, and only it said which changelogs a rebuild "+
-			"has replaced: restore a savepoint, or start over by deleting those of the topics %v that exist and running `leat app reset %s`",
+			"has replaced: restore a savepoint; or, only if the inputs still have all of their records, "+
+			"start over by deleting those of the topics %v that exist and running `leat app reset %s`",
 			m.planTopic().Name, m.Manifest().OwnTopics(), m.app)}}
 	}
 	return err

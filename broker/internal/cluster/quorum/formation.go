@@ -393,7 +393,7 @@ func (f *Formation) Tick() error {
 	case p.Proposer != f.saved.Directory:
 		f.waiting++
 		if f.waiting%boundTicks == 0 {
-			f.cfg.Logger.Warn().Str("cluster", p.Cluster).Msg("waiting for the node that proposed to form a cluster. Start that node. If its disk is lost, and no node of this cluster runs, stop this node and remove its quorum directory")
+			f.cfg.Logger.Warn().Str("cluster", p.Cluster).Msg("waiting for the node that proposed to form a cluster. Start that node. If its disk is lost, and no node of this cluster runs, stop this node and move its quorum directory to a safe place")
 		}
 		f.send(p.Proposer, formationMessage{Kind: askKind, Proposal: p})
 		return nil

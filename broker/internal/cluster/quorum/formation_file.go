@@ -42,10 +42,10 @@ func readFormation(disk vfs.FS, dir string) (r formationRecord, found bool, err 
 		return r, false, fmt.Errorf("quorum: read %s: %w", formationFile, err)
 	}
 	if err := json.Unmarshal(data, &r); err != nil {
-		return r, false, fmt.Errorf("quorum: %s is damaged: remove the quorum directory and join the cluster again: %w", path.Join(dir, formationFile), err)
+		return r, false, fmt.Errorf("quorum: %s is damaged: move the quorum directory to a safe place and join the cluster again: %w", path.Join(dir, formationFile), err)
 	}
 	if r.Version != 1 || r.Checksum != r.sum() {
-		return r, false, fmt.Errorf("quorum: %s: version %d with checksum %08x, computed %08x: it is damaged or was written by a newer version: remove the quorum directory and join the cluster again",
+		return r, false, fmt.Errorf("quorum: %s: version %d with checksum %08x, computed %08x: it is damaged or was written by a newer version: move the quorum directory to a safe place and join the cluster again",
 			path.Join(dir, formationFile), r.Version, r.Checksum, r.sum())
 	}
 	return r, true, nil
@@ -59,7 +59,7 @@ func checkUnused(disk vfs.FS, dir string) error {
 		return fmt.Errorf("quorum: list %s: %w", dir, err)
 	}
 	if slices.ContainsFunc(names, func(name string) bool { return path.Ext(name) == checkpointSuffix }) {
-		return fmt.Errorf("quorum: %s is missing: restore it, or remove the quorum directory and join the cluster again", path.Join(dir, formationFile))
+		return fmt.Errorf("quorum: %s is missing: restore it, or move the quorum directory to a safe place and join the cluster again", path.Join(dir, formationFile))
 	}
 	return nil
 }

@@ -148,7 +148,7 @@ func (m *Manager) diskFull(err error) {
 	}
 	m.mu.Unlock()
 	if say {
-		m.logger.Error().Err(err).Msg("disk full: refusing appends until there is space. Delete a topic, or lower its retention.ms or retention.bytes")
+		m.logger.Error().Err(err).Msg("disk full: refusing appends until there is space. Enlarge the disk, and writes will resume without a restart")
 	}
 }
 

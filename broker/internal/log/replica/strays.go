@@ -43,7 +43,7 @@ func (m *Manager) settleStrays(image *metadata.Image) error {
 			names = append(names, fmt.Sprintf("%s-%d (topic id %s)", id.Topic, id.Partition, metadata.UUID(id.TopicID)))
 		}
 		m.logger.Warn().Int("logs", len(strays)).Strs("first", names).Str("directory", m.cfg.Directory.Root()).
-			Msg("found logs without a topic. Remove their directories if the topics were deleted")
+			Msg("found logs without a topic. They may be the only copy of their records. To free the space, move their directories to another disk")
 	}
 	return nil
 }
