@@ -14,12 +14,11 @@ import (
 // The topic of the events is the input of one task, and the changelog that another task restores at the same time.
 func TestAppReadsItsOwnEventsAfterARestart(t *testing.T) {
 	c := newCluster(t)
-	c.createTopic("accounts-events", forEver)
 	for start := int64(1); start <= 3; start++ {
 		entity := newAccounts(Account.Deposited)
 		top := topology.New()
 		eventsource.Add(top, entity)
-		counts := top.From(entity.Events()).GroupByKey().Count("counts")
+		counts := top.From(entity.Events(), topology.StartLatest()).GroupByKey().Count("counts")
 		plan, err := top.Build()
 		c.must(err)
 		c.config.StateDir = t.TempDir()

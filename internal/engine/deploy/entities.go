@@ -14,6 +14,10 @@ func (c *comparison) entities() {
 			if was.Name != now.Name {
 				continue
 			}
+			if was.Model != now.Model {
+				c.add(Safe, now.Name, "", "its Version, its state's fields or its upgrades have changed",
+					"each state will be recomputed from its events when it is next used")
+			}
 			for _, t := range was.Types {
 				if text, misreads := now.Change(t); misreads {
 					c.add(Safe, now.Name, "", text, "the app starts only if it understands all of these that are stored")

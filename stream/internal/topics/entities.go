@@ -2,6 +2,7 @@ package topics
 
 import (
 	"context"
+	"slices"
 
 	"github.com/leatlog/leat/internal/engine/catalog"
 	"github.com/leatlog/leat/internal/engine/deploy"
@@ -9,6 +10,35 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
+
+// isOwnEvents reports whether a topic has the events of one of the app's entities. Settle creates such a topic along
+// with the changelogs, so it can be missing before that even if it is an input.
+func (m *Manager) isOwnEvents(topic string) bool {
+	return slices.ContainsFunc(m.plan.Entities, func(e entityinfo.Entity) bool { return topic == e.Name+entityinfo.EventsSuffix })
+}
+
+// assumeOwnEvents adds the partition counts with which Settle will create the missing event topics.
+func (m *Manager) assumeOwnEvents(counts map[string]int32) {
+	for _, e := range m.plan.Entities {
+		events := e.Name + entityinfo.EventsSuffix
+		if commands, exist := counts[e.Name+"-commands"]; exist && counts[events] == 0 {
+			counts[events] = commands
+		}
+	}
+}
+
+// createIfOwnEvents makes sure that an input exists and that its ID is known, if it has one of the app's own entities' events.
+func (m *Manager) createIfOwnEvents(ctx context.Context, topic string) error {
+	if !m.isOwnEvents(topic) {
+		return nil
+	}
+	wanted := slices.DeleteFunc(m.internalTopics(), func(t client.NewTopic) bool { return t.Name != topic })
+	if err := m.createInternal(ctx, wanted); err != nil {
+		return err
+	}
+	_, err := m.lookUp(ctx, topic)
+	return err
+}
 
 // checkEntities returns an error unless the program may run its entities. It changes nothing.
 func (m *Manager) checkEntities(ctx context.Context) error {

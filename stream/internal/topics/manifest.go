@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/catalog"
 	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -64,11 +65,14 @@ func (m *Manager) Compare(ctx context.Context) (*deploy.Comparison, error) {
 	return compared, m.compareHistory(ctx, compared)
 }
 
-// missingOutputs returns the topics that do not exist, and that no task reads: outputs, and those of global tables. A comparison does not
-// need them.
+// missingOutputs returns the missing topics that a comparison does not need: outputs that no task reads, the topics of
+// global tables, and the command topics of the app's entities.
 func (m *Manager) missingOutputs(ctx context.Context) ([]string, error) {
 	read, written, _ := m.plan.Topics(m.app)
 	outputs := slices.DeleteFunc(m.plan.ExternalTopics(), func(name string) bool {
+		if slices.ContainsFunc(m.plan.Entities, func(e entityinfo.Entity) bool { return name == e.Name+"-commands" }) {
+			return false
+		}
 		return slices.Contains(read, name) || (!slices.Contains(written, name) && !slices.Contains(m.plan.Globals, name))
 	})
 	if len(outputs) == 0 {

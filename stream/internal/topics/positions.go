@@ -24,6 +24,9 @@ func (m *Manager) settleBeginnings(ctx context.Context) (plantopic.Beginnings, e
 	for i := range m.plan.SubTopologies {
 		for _, s := range m.plan.SubTopologies[i].Sources {
 			if s.Start == plan.Latest && !s.Internal {
+				if err := m.createIfOwnEvents(ctx, s.Name); err != nil {
+					return nil, err
+				}
 				ids[s.Name] = plantopic.TopicID(m.LastID(s.Name).Topic)
 			}
 		}

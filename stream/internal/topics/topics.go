@@ -163,6 +163,7 @@ func (m *Manager) layOut(ctx context.Context, assumed ...string) (ran bool, err 
 	for _, name := range assumed {
 		counts[name] = max(1, m.plan.SettingsOf(name, counts).Partitions)
 	}
+	m.assumeOwnEvents(counts)
 	if ran && m.cfg.Drain {
 		if err := m.keepSinkPartitions(ctx, counts); err != nil {
 			return ran, err
@@ -180,6 +181,9 @@ func (m *Manager) layOut(ctx context.Context, assumed ...string) (ran bool, err 
 // missingTopics returns the inputs and outputs that the app cannot start without, and that are neither found nor assumed.
 func (m *Manager) missingTopics(found map[string]*client.Topic, assumed []string) (missing []string) {
 	need := func(t plan.Topic) {
+		if m.isOwnEvents(t.Name) {
+			return
+		}
 		if !t.Internal && found[t.Name] == nil && !slices.Contains(assumed, t.Name) && !slices.Contains(missing, t.Name) {
 			missing = append(missing, t.Name)
 		}
