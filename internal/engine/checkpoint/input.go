@@ -28,7 +28,8 @@ type Input struct {
 	// Seen is the greatest event time read from the partition if the source has [plan.Source.Leads], and otherwise 0.
 	// It includes records that are still waiting for their turn.
 	Seen int64 `cbor:"6,keyasint,omitzero" unit:"time"`
-	// Postponed is set only while the app drains. No unprocessed record in the partition has a turn before this time.
+	// Postponed is a time while the app drains: no unprocessed record in the partition has an earlier turn. With or
+	// without a drain, it can also be [UntilNextProgram].
 	Postponed int64 `cbor:"7,keyasint,omitzero" unit:"time"`
 	// Shift is added to a record's offset to give the offset in its turn. Suppose that a move to another cluster
 	// copies the record at offset 1000 to offset 0. Stores still contain turns with offsets up to 999, and the record
@@ -196,3 +197,6 @@ func (in Input) Due() int64 {
 	}
 	return in.Writers.Due
 }
+
+// UntilNextProgram is the [Input.Postponed] of a partition whose next record only a newer program can read.
+const UntilNextProgram = 1<<63 - 1

@@ -17,6 +17,18 @@ type OperatorError = report.OperatorError
 // ErrTemporary marks a failure that isn't the record's fault, such as an outage. Users see it as topology.ErrTemporary.
 var ErrTemporary = errors.New("temporary failure")
 
+// ErrOutdated is returned by a serde for a record that only a newer version of the program can read. It is an
+// [ErrTemporary], so a task waits at the record until another process takes over. Code that no other process can take
+// over must not wait for it.
+var ErrOutdated error = outdatedError{}
+
+type outdatedError struct{}
+
+func (outdatedError) Error() string {
+	return "only a newer version of this program can read the record"
+}
+func (outdatedError) Unwrap() error { return ErrTemporary }
+
 // ErrUnattributed means that a flush failed and the responsible record is unknown, because a cache entry combines many
 // records. The task finds the record by reprocessing everything since the last commit. See Context.Isolating.
 var ErrUnattributed = errors.New("the cause is one of the records since the last commit")

@@ -50,6 +50,10 @@ func (t *Task) Begin(source int, offset int64, committed bool, saved checkpoint.
 		s.postponed = saved.Input.Postponed
 		t.drain.wanted = max(t.drain.wanted, saved.Work.WantedHorizon)
 	}
+	if s.postponed == checkpoint.UntilNextProgram { // this may be that program
+		s.postponed = 0
+		t.markDirty()
+	}
 
 	// Other tasks wait on these fields, and a deploy may have changed them. So commit even if no record arrives.
 	current := s.input.save()
@@ -260,6 +264,7 @@ func (t *Task) Rewind(outputs []Output, isolating bool) error {
 		}
 	}
 	t.failures = failures{}
+	t.merge.unreadable = nil
 	t.blocked = 0
 	t.calls.pending = nil
 	t.WriteTo(outputs)

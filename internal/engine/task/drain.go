@@ -3,6 +3,7 @@ package task
 import (
 	"math"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
@@ -77,5 +78,37 @@ func (p *partition) announcePostponed(time int64) {
 
 // isPostponedAt reports whether the partition has announced that it has no unprocessed record before a horizon.
 func (p *partition) isPostponedAt(horizon int64) bool {
-	return p.postponed > 0 && p.postponed >= horizon
+	return p.postponed > 0 && p.postponed >= horizon && p.postponed != checkpoint.UntilNextProgram
+}
+
+// LeaveToNextProgram makes a drain finish without a record that has failed with [plan.ErrOutdated], and without the
+// rest of its partition. It applies until the next Rewind.
+//
+// Suppose that the record is an event from 12:00, and that another partition's event from 12:01 waits for it in a
+// repartition topic. Only the next program can read the record, but that program may need the repartition topic to be
+// empty before it starts. So the drain treats the partition as if its producer were late: the event from 12:01 runs,
+// and the next program counts the record as out of order. The watermark stays at 12:00, so no window closes too early.
+func (t *Task) LeaveToNextProgram(r Record) {
+	if spec := t.sources[r.Source].spec; !spec.Internal && !spec.Redrive {
+		t.merge.unreadable = &r
+	}
+}
+
+// isUnreadable reports whether a source's head is the record given to [Task.LeaveToNextProgram].
+func (m *merge) isUnreadable(s *source) bool {
+	return m.unreadable != nil && *m.unreadable == Record{Source: s.index, Offset: s.input.head(1)[0].Offset}
+}
+
+// announceUnreadable tells drains and rebuilds that this program will get no further in the partition.
+func (p *partition) announceUnreadable() {
+	if p.postponed != checkpoint.UntilNextProgram {
+		p.announcePostponed(checkpoint.UntilNextProgram)
+	}
+}
+
+// withdrawUnreadable undoes announceUnreadable after a retry has succeeded.
+func (p *partition) withdrawUnreadable() {
+	if p.postponed == checkpoint.UntilNextProgram {
+		p.postponed = 0
+	}
 }

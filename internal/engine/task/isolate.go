@@ -96,6 +96,7 @@ func (t *Task) ProcessIsolated() error {
 	r.running = false
 	if err == nil && t.records > before {
 		t.failures.isolated = nil
+		t.sources[r.Source].withdrawUnreadable()
 	}
 	return err
 }

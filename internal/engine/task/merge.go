@@ -21,6 +21,8 @@ type merge struct {
 	ordered []*source
 	// awaited is the source for which the earliest ordered head waits, or nil. It is only for diagnosis.
 	awaited *source
+	// unreadable is the record given to [Task.LeaveToNextProgram], or nil.
+	unreadable *Record
 
 	draining bool
 	host     host
@@ -103,6 +105,10 @@ func (m *merge) earliest() *source {
 			continue
 		}
 		if m.draining {
+			if m.isUnreadable(s) {
+				s.announceUnreadable()
+				continue
+			}
 			c.postponed = s.input.postponeHead(turn.Time)
 		}
 		switch {

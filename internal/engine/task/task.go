@@ -196,6 +196,9 @@ func (t *Task) nextSource() (*source, error) {
 		return nil, t.wrap(err)
 	}
 	if t.failures.stopBefore(s) {
+		if t.merge.isUnreadable(s) {
+			s.announceUnreadable()
+		}
 		return nil, nil
 	}
 	return s, nil

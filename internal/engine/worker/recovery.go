@@ -46,6 +46,8 @@ type failures struct {
 	first           time.Time
 	// resume is the end of the pause.
 	resume time.Time
+	// outdated is set if the last failure was a [plan.ErrOutdated].
+	outdated bool
 }
 
 // is reports whether the task is in a state. r can be nil.
@@ -71,6 +73,7 @@ func (r *recovery) fail(to taskState, record *task.Record, now time.Time) *failu
 // Config.RestartTask, refuses one. jitter is between 0 and 1.
 func (f *failures) add(id plan.TaskID, err error, now time.Time, jitter float64, restart func(report.TaskFailure) bool) (time.Duration, bool) {
 	f.attempts++
+	f.outdated = errors.Is(err, plan.ErrOutdated)
 	pause := firstPause
 	if failed, ok := errors.AsType[*plan.OperatorError](err); ok && failed.RetryAfter > 0 {
 		pause = failed.RetryAfter

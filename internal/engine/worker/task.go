@@ -197,6 +197,9 @@ func (t *Task) run() {
 		t.Operators.RunAgain(r.ofTask.attempts)
 		if r.record != nil {
 			t.Operators.Isolate(*r.record, r.ofRecord.attempts)
+			if r.ofRecord.outdated {
+				t.Operators.LeaveToNextProgram(*r.record)
+			}
 		}
 	}
 	for i := range t.Sources {

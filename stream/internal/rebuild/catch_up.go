@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"maps"
 	"time"
 
 	"github.com/leatlog/leat/stream/report"
@@ -29,6 +30,8 @@ type CatchUp struct {
 	// targets end the current lap, which has taken lapPolls so far.
 	targets  Offsets
 	lapPolls int
+	// stillPolls counts the polls since a task in Status.Sorting last processed a record.
+	stillPolls int
 	// The rebuild was furthest behind at peakAt, by peak offsets.
 	peak   int64
 	peakAt time.Time
@@ -40,6 +43,10 @@ func (c *CatchUp) Observe(s Status, now time.Time) bool {
 		c.peak = left
 		c.peakAt = now
 	}
+	c.stillPolls++
+	if !maps.Equal(s.Sorting, c.last.Sorting) {
+		c.stillPolls = 0
+	}
 	c.last = s
 
 	c.lapPolls++
@@ -47,7 +54,7 @@ func (c *CatchUp) Observe(s Status, now time.Time) bool {
 	if !isShort {
 		c.shortLaps = 0
 	}
-	if s.Behind(c.targets) == 0 {
+	if s.Behind(c.reachableTargets()) == 0 {
 		if isShort {
 			c.shortLaps++
 		}
@@ -55,6 +62,21 @@ func (c *CatchUp) Observe(s Status, now time.Time) bool {
 		c.lapPolls = 0
 	}
 	return s.Complete || c.shortLaps > c.Stages
+}
+
+// reachableTargets returns the lap's targets, except for those that the rebuild can't reach before the cutover.
+//
+// If the serving program can't read an input record, the cut stays before that record. Later records from other
+// partitions then wait in the rebuild's sorters until that program drains. It only does so once this process is ready.
+func (c *CatchUp) reachableTargets() Offsets {
+	if !c.last.ServingIsOutdated || c.stillPolls < closePolls {
+		return c.targets
+	}
+	targets := maps.Clone(c.targets)
+	for p := range c.last.Sorting {
+		delete(targets, p)
+	}
+	return targets
 }
 
 // Progress returns how much work is left, with an estimate of its duration.

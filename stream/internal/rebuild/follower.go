@@ -157,6 +157,10 @@ type Status struct {
 	// Targets has the cut, and the ends of the rebuild's own repartition topics. Committed has the rebuild's offsets in
 	// the same partitions.
 	Targets, Committed Offsets
+	// Sorting has the latest turn of each task that holds back records in one of the rebuild's repartition topics.
+	Sorting map[client.Partition]plan.Turn
+	// ServingIsOutdated is set if the serving program has stopped at an input record that it can't read.
+	ServingIsOutdated bool
 	// Complete is set if the rebuilt changelogs hold the results of all records below the cut.
 	Complete bool
 	// Gap is the result of [cut.Position.CheckSeamless].
@@ -178,6 +182,7 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 		return Status{}, err
 	}
 	s := Status{Cut: Offsets{}, Targets: Offsets{}, Committed: Offsets{}, Complete: position.Complete(), Gap: position.CheckSeamless()}
+	s.Sorting = map[client.Partition]plan.Turn{}
 	topics, _ := f.rebuild.OwnTopics()
 	for _, topic := range topics {
 		served := position.Cut.Inputs[topic]
@@ -186,7 +191,13 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 			s.Committed[p] = at.Committed
 			s.Targets[p] = at.End
 			if i >= len(served) {
+				if at.Checkpoint.Input.Sorter != nil {
+					s.Sorting[p] = at.Checkpoint.Task.LatestTurn
+				}
 				continue
+			}
+			if served[i].Checkpoint.Input.Postponed == checkpoint.UntilNextProgram {
+				s.ServingIsOutdated = true
 			}
 			s.Cut[p] = served[i].Offset
 			s.Targets[p] = served[i].Offset
