@@ -66,19 +66,21 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 				return errEnough
 			}
 			for _, raw := range records {
-				var r *topology.Record[K, V]
+				var decoded []*topology.Record[K, V]
 				err := outage.Outlast(ctx, waiting, func() (err error) {
-					r, err = topic.Decode(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), plan.CloneHeaders(raw.Headers))
+					decoded, err = topic.DecodeAll(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), plan.CloneHeaders(raw.Headers))
 					return err
 				})
-				if errors.Is(err, plan.ErrTemporary) { // ctx has ended
+				if outage.CanPass(err) { // ctx has ended
 					return err
 				}
-				if err != nil {
-					err = wrap(fmt.Errorf("partition %d, offset %d: %w", partition, raw.Offset, err))
-				}
-				if !yield(r, err) {
+				if err != nil && !yield(nil, wrap(fmt.Errorf("partition %d, offset %d: %w", partition, raw.Offset, err))) {
 					return errEnough
+				}
+				for _, r := range decoded {
+					if !yield(r, nil) {
+						return errEnough
+					}
 				}
 			}
 			return nil

@@ -38,6 +38,12 @@ func (t *Topology) From[K, V any](topic Topic[K, V], opts ...SourceOption) *Stre
 	value := serdeOf[V](topic.Value)
 	op := t.source(name, topic.Name, o)
 	s := flow{t: t, key: serde.Bind(key, serde.Place{}), value: serde.Bind(value, serde.Place{})}
+	if unpacker, ok := value.(plan.Unpacker[V]); ok {
+		s.value = unpacker.Unpacked()
+		if err := unpacker.Check(); err != nil {
+			t.Mistake(name, err.Error())
+		}
+	}
 	// The times of a writer include the records that MovesTime and MaxAhead are there to keep out. In a loop, it would wait for itself.
 	op.node.Handover = !topic.noHandover && o.movesTime == nil && o.ahead == nil && !o.feedback
 	op.node.Types = s.types() // for the repartition behind PartitionedBy

@@ -73,6 +73,33 @@ func (topic Topic[K, V]) Decode(key, value []byte, at time.Time, headers []Heade
 	return outerRecord(r), err
 }
 
+// DecodeAll is like [Topic.Decode], but also works for the events of an entity. One stored event results in no record if
+// its type isn't selected, and in several records if an upgrade splits it.
+func (topic Topic[K, V]) DecodeAll(key, value []byte, at time.Time, headers []Header) ([]*Record[K, V], error) {
+	unpacker, unpacks := topic.Value.(plan.Unpacker[V])
+	if !unpacks || value == nil {
+		r, err := topic.Decode(key, value, at, headers)
+		if err != nil {
+			return nil, err
+		}
+		return []*Record[K, V]{r}, nil
+	}
+	values, err := unpacker.Unpack(value)
+	if err != nil {
+		return nil, run.Wrap("value", err)
+	}
+	records := make([]*Record[K, V], len(values))
+	for i := range values {
+		records[i], err = topic.Decode(key, nil, at, headers)
+		if err != nil {
+			return nil, err
+		}
+		records[i].Value = values[i]
+		records[i].nullValue = false
+	}
+	return records, nil
+}
+
 // Encode returns the bytes of the key and the value, or nil for null.
 func (topic Topic[K, V]) Encode(r *Record[K, V]) (key, value []byte, err error) {
 	if r.HasKey() {

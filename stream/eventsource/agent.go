@@ -48,6 +48,10 @@ type agent struct {
 	// lead is a low estimate of how far the clock of the cluster is ahead of that of the app.
 	lead int64
 
+	// epoch is the epoch of the valid snapshots, or 0 before enterEpoch. epochChecked is set by endForeignEpoch.
+	epoch        int64
+	epochChecked bool
+
 	parking
 	calling
 	// unloadable has the errors of keys whose state cannot be computed. Only another program can change that.
@@ -162,6 +166,9 @@ func (a *agent) Approach(timestamp int64) (worked bool, err error) {
 func (a *agent) Punctuate() (worked bool, err error) {
 	if a.ctx.Replaying() {
 		return false, nil
+	}
+	if err := a.endForeignEpoch(); err != nil {
+		return false, err
 	}
 	if worked, err := a.advanceCalls(); worked || err != nil {
 		return worked, err

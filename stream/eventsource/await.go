@@ -37,7 +37,7 @@ func (c *connection) await(ctx context.Context, key string, s *snapshot, reached
 			*s = snapshot{}
 			return err
 		}
-		if reached() {
+		if e.Part == e.Parts && reached() { // the key never had the state between two parts
 			return nil
 		}
 	}

@@ -3,6 +3,7 @@ package eventsource
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"fmt"
 	"iter"
 	"math"
@@ -53,8 +54,14 @@ type Reply struct {
 	Version int64 `json:"version"`
 	// Events are those that the command has caused.
 	Events []Event `json:"events"`
+	// EventsErr is set, and Events is nil, if the command has succeeded but this program can't read its events. During a
+	// deploy, that is an [ErrNotUnderstood] if a newer process has recorded a new type or field. Check it if you use Events.
+	EventsErr error `json:"-"`
 	// Position is behind these events in their topic. A query of a projection can wait for it.
 	Position stream.Position `json:"position"`
+
+	// stored has the encoded events if EventsErr is set.
+	stored []json.RawMessage
 }
 
 // Send sends a command to a key, and returns when its events are committed. A key is UTF-8 without control characters, of up to 512
@@ -84,9 +91,13 @@ func (c *connection) send(ctx context.Context, key string, data any, options []S
 		return result, a.Error.err()
 	}
 	result.Position = stream.Position{Topic: c.def.name + "-events", Partition: a.Partition, Offset: a.end}
-	result.Events, err = c.def.eventsOfReply(a.Events)
-	if err != nil {
-		return result, fmt.Errorf("%w: this program cannot read its reply: %w", ErrUnknownOutcome, err)
+	result.Events, result.EventsErr = c.def.decodeEvents(a.Events)
+	if result.EventsErr != nil {
+		result.stored = a.Events
+		c.warnOfEvents.Do(func() {
+			c.log.Warn().Err(result.EventsErr).Str("entity", c.def.name).
+				Msg("commands succeed, but this program can't read their events, so Reply.EventsErr is set; deploy a newer version")
+		})
 	}
 	return result, nil
 }
@@ -112,7 +123,8 @@ func (c *Client[S]) StateAsOf(ctx context.Context, key string, at time.Time) (S,
 }
 
 // History yields the events of a key after a version, in order. With 0 it yields all of them. It reads only the events of this key. An
-// error ends the loop.
+// error ends the loop, such as [ErrNotUnderstood] at an event that this program doesn't know. To resume later, pass the
+// last complete version: see [Event.Part].
 func (c *Client[S]) History(ctx context.Context, key string, after int64) iter.Seq2[Event, error] {
 	return c.conn.events(ctx, key, after, (*reading).history)
 }

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
@@ -28,6 +30,7 @@ var errClosed = errors.New("the client is closed")
 type connection struct {
 	def *definition
 	app *stream.App
+	log zerolog.Logger
 	// err is a mistake in the configuration or the entity. If it is set, the fields below are not.
 	err error
 
@@ -41,6 +44,8 @@ type connection struct {
 	calls   atomic.Uint64
 	replies *hub[answer]
 	live    *hub[[]byte]
+	// warnOfEvents logs the first [Reply.EventsErr].
+	warnOfEvents sync.Once
 }
 
 // answer is a reply, and an offset of the topic of events that is behind its events.
@@ -51,7 +56,7 @@ type answer struct {
 }
 
 func newConnection(d *definition, config stream.Config, app *stream.App) *connection {
-	c := &connection{def: d, app: app, prefix: rand.Text() + "-"}
+	c := &connection{def: d, app: app, log: config.Logger, prefix: rand.Text() + "-"}
 	if mistakes := d.check(); len(mistakes) > 0 {
 		c.err = &topology.Error{Mistakes: mistakes}
 		return c
@@ -70,7 +75,7 @@ func newConnection(d *definition, config stream.Config, app *stream.App) *connec
 	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.replies = newHub[answer](c, d.repliesTopic().Name, 1, c.takeReplies)
-	c.live = newHub[[]byte](c, d.eventsTopic().Name, followBuffer, c.takeEvents)
+	c.live = newHub[[]byte](c, d.name+"-events", followBuffer, c.takeEvents)
 	c.live.stopsIdle = true
 	return c
 }

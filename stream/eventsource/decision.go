@@ -79,6 +79,7 @@ func (d *Decision) Record(events ...any) error {
 		raw, err := marshal(data)
 		e := Event{Version: d.version, Key: d.Key, Type: t.name, Time: d.Time, Command: d.CommandID, Cause: d.cause, Data: json.RawMessage(raw)}
 		e.Metadata = d.metadata
+		e.Replaces = d.def.replacedBy(t.name)
 		encoded, encodeErr := json.Marshal((*eventFields)(&e))
 		// The state gets the event as it will be read later, so that a rebuild cannot come to another result.
 		var decodeErr error
@@ -157,27 +158,36 @@ func (d *Decision) add(e effect, err error) {
 	}
 }
 
-// input returns the handler of a message and its argument.
+// invocation is a call of a function that decides.
+type invocation struct {
+	run   func(state any, d *Decision, input any) error
+	input any
+}
+
+// invocations returns the calls that make up a key's decision about a message.
+func (d *definition) invocations(key string, m *message) ([]invocation, error) {
+	if m.Kind == kindEvent {
+		return d.reactionInvocations(key, m)
+	}
+	h, input, err := d.input(m)
+	if err != nil {
+		return nil, err
+	}
+	return []invocation{{h.run, input}}, nil
+}
+
+func (d *definition) noFunctionFor(m *message) error {
+	return unclear("%s has no function for the %s %q", d.name, cmp.Or(m.Kind, "command"), shorten(m.Type))
+}
+
+// input returns the handler and the argument for a message other than an event.
 func (d *definition) input(m *message) (h *handler, input any, err error) {
 	if err := m.checkEnvelope(); err != nil {
 		return nil, nil, err
 	}
-	r := m.route()
-	for _, reaction := range d.reactions {
-		if m.Kind == kindEvent && reaction.source.name == m.Entity { // a deploy may have added an upgrade since it was sent
-			r.name, input, err = reaction.source.decodeData(m.Type, m.Data)
-			if err != nil {
-				return nil, nil, err
-			}
-			break
-		}
-	}
-	h = d.handlers[r]
-	switch {
-	case h == nil:
-		return nil, nil, unclear("%s has no function for the %s %q", d.name, cmp.Or(m.Kind, "command"), shorten(m.Type))
-	case m.Kind == kindEvent:
-		return h, input, nil
+	h = d.handlers[m.route()]
+	if h == nil {
+		return nil, nil, d.noFunctionFor(m)
 	}
 	if input, err = h.decode(m.Data); err == nil && m.Kind == kindResult {
 		input, err = h.call.resultOf(m, input)
@@ -189,16 +199,27 @@ func (d *definition) input(m *message) (h *handler, input any, err error) {
 	return h, h.outcome(Outcome[any]{m.Key, input, m.Outcome.Version, events, m.Outcome.Error.err()}), err
 }
 
-// decide runs a handler, and applies the recorded events to the snapshot. After a rejection the snapshot is unchanged. After a failure it
+// decide runs invocations until one is rejected or fails. Each invocation sees the state after the previous one.
+func (d *Decision) decide(s *snapshot, invocations ...invocation) (rejection, failure error) {
+	for _, next := range invocations {
+		if rejection, failure = d.invoke(next, s); rejection != nil || failure != nil {
+			break
+		}
+	}
+	return rejection, failure
+}
+
+// invoke runs an invocation, and applies the recorded events to the snapshot. After a rejection the snapshot is unchanged. After a failure it
 // must not be used any more.
-func (d *Decision) decide(h *handler, input any, s *snapshot) (rejection, failure error) {
+func (d *Decision) invoke(next invocation, s *snapshot) (rejection, failure error) {
 	d.Version = s.Version
 	d.version = s.Version
 	if d.Time.Before(s.Time) {
 		d.Time = s.Time
 	}
 	defer recoverTo(&failure)
-	if rejection = h.run(s.State, d, input); errors.Is(rejection, plan.ErrTemporary) {
+	earlier := len(d.effects)
+	if rejection = next.run(s.State, d, next.input); errors.Is(rejection, plan.ErrTemporary) {
 		return nil, rejection
 	}
 	if d.mistake != nil {
@@ -208,7 +229,7 @@ func (d *Decision) decide(h *handler, input any, s *snapshot) (rejection, failur
 		d.refusal = reject(rejection) // here, because the methods of the error can panic
 		return rejection, nil
 	}
-	for _, effect := range d.effects {
+	for _, effect := range d.effects[earlier:] {
 		if e, ok := effect.value.(Event); ok {
 			if err := s.apply(d.def, e); err != nil {
 				return nil, err

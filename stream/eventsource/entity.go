@@ -3,6 +3,7 @@ package eventsource
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/shape"
@@ -43,6 +44,8 @@ type definition struct {
 
 	events   map[string]*eventType // by stored name
 	handlers map[route]*handler
+	// upgradedFrom has, for each type of events, the types with an upgrade to it.
+	upgradedFrom map[string][]string
 	// targets are the entities that get the commands of Decision.Send.
 	targets   map[reflect.Type]*definition
 	reactions []reaction
@@ -53,13 +56,11 @@ type definition struct {
 	strictness map[reflect.Type]*strictness
 }
 
-// eventType is a type of events. It has one of the two functions.
+// eventType is a type of events. It has either evolve or upgrades.
 type eventType struct {
 	dataType
-	evolve  func(state, event any) any
-	upgrade func(old any) any
-	// newer is the result type of upgrade.
-	newer dataType
+	evolve   func(state any, e Event) any
+	upgrades []upgrade
 }
 
 // route selects the handler of a message. other is the name of the entity that has recorded an event or decided about a command.
@@ -83,7 +84,7 @@ type handler struct {
 type reaction struct {
 	source *definition
 	name   string
-	key    func(key string, event any) string
+	key    func(Event) string
 }
 
 // Option is an option of [New].
@@ -92,8 +93,6 @@ type Option func(*definition)
 // Version sets the version of the functions that compute the state, 1 by default. Raise it when you change what an event does to
 // the state. Each state is then computed again from its events, when it is next used. No command is decided again, and no event
 // is written. A change to the fields of the state, a new upgrade and a removed field of an event have the same effect without a new version.
-//
-// After a rollback, use a number that has never been deployed, because states of the withdrawn version may still be stored.
 func Version(n int) Option { return func(d *definition) { d.version = n } }
 
 // Remember sets for how long a command that is sent again with the same id returns its first outcome, 24 hours by default. Later
@@ -118,6 +117,7 @@ func newDefinition(name string, stateType reflect.Type, options []Option) *defin
 	d := &definition{
 		name: name, state: stateType, version: 1, remember: 24 * time.Hour, partitions: 8, maxParked: 100_000,
 		events: map[string]*eventType{}, handlers: map[route]*handler{}, targets: map[reflect.Type]*definition{},
+		upgradedFrom: map[string][]string{},
 		history: topology.NewEncodedStore(state.Spec{
 			Name: name + "-history", Kind: state.Events, Topic: name + "-events", KeyFormat: "string", ValueFormat: eventFormat,
 		}),
@@ -153,19 +153,11 @@ func (e *Entity[S]) Command[C any](decide func(S, *Decision, C) error) *Entity[S
 }
 
 // Event adds the function that returns the state after an event of type E. It cannot fail, because the event has already happened. It
-// may change the state that it gets and return that.
+// may change the state that it gets and return that. To see the event's time or metadata, take a [Recorded].
 func (e *Entity[S]) Event[E any](evolve func(S, E) S) *Entity[S] {
-	t := e.def.addEvent(reflect.TypeFor[E](), evolve != nil)
-	t.evolve = func(state, event any) any { return evolve(as[S](state), event.(E)) }
-	return e
-}
-
-// Upgrade adds a type of events that is no longer recorded. Whenever such an event is read, f converts it, so that [Entity.Event],
-// histories and projections only deal with the new type. The topic keeps the old event. New can be the Old of another upgrade.
-func (e *Entity[S]) Upgrade[Old, New any](f func(Old) New) *Entity[S] {
-	t := e.def.addEvent(reflect.TypeFor[Old](), f != nil)
-	t.upgrade = func(old any) any { return f(old.(Old)) }
-	t.newer = e.def.typeOf(reflect.TypeFor[New]())
+	data, argument := eventParameter(reflect.TypeFor[E]())
+	t := e.def.addEvent(data, evolve != nil)
+	t.evolve = func(state any, event Event) any { return evolve(as[S](state), argument(event).(E)) }
 	return e
 }
 
@@ -205,11 +197,17 @@ func (e *Entity[S]) Outcome[C any](target AnyEntity, decide func(S, *Decision, O
 
 // React makes the entity decide about each event of type E that the entity source records from now on, exactly once. keyOf gets the key of
 // the event, and returns the key of this entity that reacts, or "" for none. Both entities must be passed to the same call of [Add].
+// To see the event's time or metadata, let both functions take a [Recorded].
 //
 // If keyOf returns an invalid key, the command of a waiting caller fails. After any other cause, the reaction is left out and reported.
 func (e *Entity[S]) React[E any](source AnyEntity, keyOf func(key string, event E) string, decide func(S, *Decision, E) error) *Entity[S] {
-	h := e.def.handle(kindEvent, source.definition(), reflect.TypeFor[E](), keyOf != nil && decide != nil, untyped(decide))
-	e.def.reactions = append(e.def.reactions, reaction{h.other, h.name, func(key string, event any) string { return keyOf(key, event.(E)) }})
+	data, argument := eventParameter(reflect.TypeFor[E]())
+	run := func(state any, d *Decision, event any) error {
+		return decide(as[S](state), d, argument(event.(Event)).(E))
+	}
+	h := e.def.handle(kindEvent, source.definition(), data, keyOf != nil && decide != nil, run)
+	key := func(event Event) string { return keyOf(event.Key, argument(event).(E)) }
+	e.def.reactions = append(e.def.reactions, reaction{h.other, h.name, key})
 	return e
 }
 
@@ -252,18 +250,7 @@ func (d *definition) checkNew(t dataType, given, taken bool) {
 
 // check returns the mistakes of the definition, including those that show only when it is complete.
 func (d *definition) check() []string {
-	mistakes := append(d.checkRemoved(), d.mistakes...)
-	for _, e := range d.events {
-		t := e
-		for range d.events { // more steps would be a circle
-			if t != nil && t.upgrade != nil {
-				t = d.event(t.newer.goType)
-			}
-		}
-		if t == nil || t.evolve == nil {
-			mistakes = append(mistakes, fmt.Sprintf("the upgrade of %s does not lead to an event that changes the state: add %s with Event", e.name, e.newer.name))
-		}
-	}
+	mistakes := slices.Concat(d.checkRemoved(), d.mistakes, d.checkUpgrades())
 	for r, h := range d.handlers {
 		switch r.kind {
 		case kindOutcome:

@@ -7,10 +7,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/entityinfo"
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/topology"
-	"github.com/leatlog/leat/topology/serde"
 )
 
 // Event is something that has happened to one key of an entity. In the topic of the events, the key of the record is that key, and the
@@ -23,6 +19,12 @@ type Event struct {
 	Key     string `json:"key"`
 	// Type is the stored name of the type of Data.
 	Type string `json:"type"`
+	// Part and Parts are 0 unless [Entity.Upgrade] has split the stored event. Its parts then have the same Version, and
+	// Part counts them from 1 to Parts. So a version is complete when Part equals Parts.
+	Part  int `json:"part,omitzero"`
+	Parts int `json:"parts,omitzero"`
+	// Replaces names the previous types that are upgraded to Type. See [Entity.EventsOf] for why readers need them.
+	Replaces []string `json:"replaces,omitempty"`
 	// Time is when the event was recorded, in whole milliseconds. It never goes back within a key.
 	Time time.Time `json:"time"`
 	// Command is the id of the command that has caused the event.
@@ -32,9 +34,8 @@ type Event struct {
 	// Metadata is that of the command of a caller with which it all began. In an app with a tracer, its trace context
 	// is that of the decision, see [Event.Trace].
 	Metadata Metadata `json:"metadata,omitempty"`
-	// Data is a value of one of the types that were added with [Entity.Event], after any upgrades. If a newer program has recorded
-	// a type that this one does not know, it is a [json.RawMessage]. An event with an unknown field is an [ErrNotUnderstood], except
-	// in the [Reply] to a command, where it is a json.RawMessage too.
+	// Data is a value of one of the types that were added with [Entity.Event], after any upgrades. An event with an unknown
+	// type or field never reaches your code: see [ErrNotUnderstood].
 	Data any `json:"data"`
 }
 
@@ -54,78 +55,69 @@ func (e Event) MarshalJSON() ([]byte, error) {
 // eventFormat is the name of the serde of events.
 const eventFormat = entityinfo.EventFormat
 
-// Events returns the topic with the events of all keys. Read it like any other topic, in the same app or in another one. Nothing else
-// may write to it.
-func (e *Entity[S]) Events() topology.Topic[string, Event] { return e.def.eventsTopic() }
-
-func (d *definition) eventsTopic() topology.Topic[string, Event] {
-	return topology.NewTopic[string, Event](d.name+"-events", serde.String, eventSerde{d}, topology.Partitions(d.partitions), topology.Retention(topology.Unlimited))
-}
-
-type eventSerde struct{ def *definition }
-
-func (eventSerde) Name() string { return eventFormat }
-
-func (eventSerde) Append(dst []byte, e Event) ([]byte, error) { return appendJSON(dst, &e) }
-
-func (s eventSerde) Decode(src []byte) (Event, error) {
-	if _, isEvent := statekey.EventVersion(src); !isEvent {
-		return Event{}, fmt.Errorf("%w: it is not an event with a version: check that only the app writes to the topic", plan.ErrStray)
-	}
-	return s.def.decodeEvent(src)
-}
-
 func appendJSON(dst []byte, value any) ([]byte, error) {
 	encoded, err := json.Marshal(value)
 	return append(dst, encoded...), err
 }
 
-// decodeEvent decodes and upgrades an event.
-func (d *definition) decodeEvent(src []byte) (e Event, err error) {
-	var data json.RawMessage
+// decodeEnvelope decodes an event except for its data.
+func decodeEnvelope(src []byte) (e Event, data json.RawMessage, err error) {
 	e.Data = &data
 	if err = jsonv2.Unmarshal(src, &e, strictly); err != nil {
 		_ = json.Unmarshal(src, &e) // for the version and the key
-		err = unclearError{err}
-	} else {
-		e.Type, e.Data, err = d.decodeData(e.Type, data)
+		err = e.explain(unclearError{err})
 	}
+	e.Data = nil
+	return e, data, err
+}
+
+// explain adds the event's version and key to an error.
+func (e Event) explain(err error) error {
+	return fmt.Errorf("event %d of key %.100q: %w", e.Version, e.Key, err)
+}
+
+// decodeEvent decodes and upgrades a stored event. It returns at least one part.
+func (d *definition) decodeEvent(src []byte) ([]Event, error) {
+	e, data, err := decodeEnvelope(src)
 	if err != nil {
-		return Event{}, fmt.Errorf("event %d of key %q: %w", e.Version, e.Key, err)
+		return nil, err
 	}
-	return e, nil
+	return d.decodeData(e, data)
 }
 
 func (d *definition) decodeEvents(encoded []json.RawMessage) (events []Event, err error) {
 	for _, src := range encoded {
-		e, err := d.decodeEvent(src)
+		parts, err := d.decodeEvent(src)
 		if err != nil {
 			return nil, err
 		}
-		events = append(events, e)
+		events = append(events, parts...)
 	}
 	return events, nil
 }
 
-// decodeData returns the data of an event after all upgrades, and the name of its type.
-func (d *definition) decodeData(name string, data json.RawMessage) (_ string, value any, err error) {
-	defer recoverTo(&err)
-	t := d.events[name]
+// decodeData completes an envelope with its data, and returns the event's parts after all upgrades.
+func (d *definition) decodeData(e Event, data json.RawMessage) (parts []Event, err error) {
+	t := d.events[e.Type]
 	if t == nil {
-		return name, data, nil
+		return nil, e.explain(unclear("it has the unknown type %.100q: add it with Event or Upgrade", e.Type))
 	}
-	for value, err = t.decode(data); err == nil && t.upgrade != nil; t = d.events[t.newer.name] {
-		value = t.upgrade(value)
+	e.Data, err = t.decode(data)
+	if err == nil {
+		parts, err = d.upgrade(e)
 	}
-	return t.name, value, err
+	if err != nil {
+		return nil, e.explain(err)
+	}
+	return parts, nil
 }
 
-// evolve returns the state after an event.
+// evolve returns the state after a decoded event.
 func (d *definition) evolve(state any, e Event) (_ any, err error) {
 	defer recoverTo(&err)
 	t := d.events[e.Type]
-	if t == nil {
-		return nil, unclear("event %d of key %q has the type %q, which this program does not know: add it with Event or Upgrade", e.Version, e.Key, e.Type)
+	if t == nil || t.evolve == nil {
+		return nil, e.explain(fmt.Errorf("%s does not record the type %.100q: pass it only its own events", d.name, e.Type))
 	}
-	return t.evolve(state, e.Data), nil
+	return t.evolve(state, e), nil
 }

@@ -2,6 +2,7 @@ package eventsource
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,13 +23,15 @@ type Scenario[S any] struct {
 	def      *definition
 	key      string
 	time     time.Time
+	metadata Metadata
 	snapshot snapshot
 	// effects and rejection are the result of the last When.
 	effects   []any
 	rejection error
 }
 
-// Given begins a test with a key that has had these events. They may be of types that [Entity.Upgrade] converts.
+// Given begins a test with a key that has had these events. They may be of types that [Entity.Upgrade] converts. To give an event
+// a time or metadata, wrap it in a [Recorded]. Otherwise it has the previous event's time, and the first has the zero time.
 //
 //	eventsource.Given(t, accounts, Deposited{10}).When(Withdraw{4}).Then(Withdrawn{4})
 //	eventsource.Given(t, accounts, Deposited{10}).When(Withdraw{30}).ThenRejected(InsufficientFunds{Balance: 10})
@@ -40,17 +43,42 @@ func Given[S any](t T, entity *Entity[S], events ...any) *Scenario[S] {
 	s := &Scenario[S]{t: t, def: entity.def, key: "key", time: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)}
 	if mistakes := s.def.check(); len(mistakes) > 0 {
 		t.Fatalf("the entity %s has mistakes:\n\t%s", s.def.name, strings.Join(mistakes, "\n\t"))
+		return s
 	}
 	for _, data := range events {
-		encoded, err := json.Marshal(Event{Version: s.snapshot.Version + 1, Key: s.key, Type: storedName(reflect.TypeOf(data)), Data: data})
-		e, decodeErr := s.def.decodeEvent(encoded)
-		if err = errors.Join(err, decodeErr); err == nil {
-			err = s.snapshot.apply(s.def, e)
+		e := s.eventOf(data, s.snapshot.Time)
+		e.Version = s.snapshot.Version + 1
+		encoded, err := json.Marshal(e)
+		if err == nil {
+			err = s.snapshot.applyStored(s.def, encoded)
 		}
 		if err != nil {
 			t.Fatalf("given %s: %v", describe(data), err)
 		}
 	}
+	return s
+}
+
+// eventOf returns the event for some data or a [Recorded]. at is the default for its time.
+func (s *Scenario[S]) eventOf(value any, at time.Time) Event {
+	e := Event{Data: value}
+	if r, ok := value.(anyRecorded); ok {
+		e = r.toEvent()
+	}
+	e.Type = storedName(reflect.TypeOf(e.Data))
+	e.Key = cmp.Or(e.Key, s.key)
+	if e.Time.IsZero() {
+		e.Time = at
+	}
+	if e.Metadata == nil {
+		e.Metadata = s.metadata
+	}
+	return e
+}
+
+// Meta sets an entry in the [Metadata] of the following decisions.
+func (s *Scenario[S]) Meta(name, value string) *Scenario[S] {
+	s.metadata = s.metadata.with(name, value)
 	return s
 }
 
@@ -67,16 +95,25 @@ func (s *Scenario[S]) At(at time.Time) *Scenario[S] {
 }
 
 // When decides about a command, a timeout, an [Outcome], a [Result], or an event to which the entity reacts. The test fails if the function for it
-// changes the state.
+// changes the state. An event can be wrapped in a [Recorded].
 func (s *Scenario[S]) When(input any) *Scenario[S] {
 	s.t.Helper()
-	h := s.def.handlerOf(input)
+	h, k := s.def.handlerOf(input)
 	if h == nil {
 		s.t.Fatalf("when %s: %s has no function for this type", describe(input), s.def.name)
 		return s
 	}
-	d := &Decision{Key: s.key, Time: s.time, CommandID: "command", def: s.def}
-	rejection, failure := d.decide(h.watched(), input, &s.snapshot)
+	d := &Decision{Key: s.key, Time: s.time, CommandID: "command", def: s.def, metadata: s.metadata}
+	only := invocation{h.watched().run, input}
+	if k == kindEvent {
+		e := s.eventOf(input, s.time)
+		only.input = e
+		if r, ok := input.(anyRecorded); ok {
+			d.Sender = r.toEvent().Key
+		}
+		d.metadata = e.Metadata
+	}
+	rejection, failure := d.decide(&s.snapshot, only)
 	if failure != nil {
 		s.t.Fatalf("when %s: %v", describe(input), failure)
 	}
@@ -87,8 +124,8 @@ func (s *Scenario[S]) When(input any) *Scenario[S] {
 	}
 	for _, effect := range d.effects {
 		if _, ok := effect.value.(Event); ok {
-			e, _ := s.def.decodeEvent(effect.encoded) // Record has decoded it before, but the state may have changed that copy
-			effect.value = e.Data
+			copies, _ := s.def.decodeEvent(effect.encoded) // Record has decoded it before, but the state may have changed that copy
+			effect.value = copies[0].Data
 		}
 		s.effects = append(s.effects, effect.value)
 	}
@@ -111,8 +148,11 @@ func (h handler) watched() *handler {
 }
 
 // handlerOf returns the handler that takes a value as its argument, or nil. A command comes before other uses of the same type.
-func (d *definition) handlerOf(input any) (found *handler) {
+func (d *definition) handlerOf(input any) (found *handler, k kind) {
 	for r, h := range d.handlers {
+		if event, ok := input.(anyRecorded); ok && r.kind == kindEvent && event.dataType() == h.goType {
+			return h, kindEvent
+		}
 		takes := h.goType
 		if r.kind == kindOutcome {
 			takes = reflect.TypeOf(h.outcome(Outcome[any]{Command: reflect.Zero(h.goType).Interface()}))
@@ -121,9 +161,10 @@ func (d *definition) handlerOf(input any) (found *handler) {
 		}
 		if takes == reflect.TypeOf(input) && (found == nil || r.kind == kindCommand) {
 			found = h
+			k = r.kind
 		}
 	}
-	return found
+	return found, k
 }
 
 // Then checks that the decision has exactly these effects, in this order: events, and for sagas also [Sent], [Called], [Timer],

@@ -45,10 +45,7 @@ func (d *definition) planned() entityinfo.Entity {
 type code struct{ def *definition }
 
 func (c code) CheckEvent(event []byte) error {
-	e, err := c.def.decodeEvent(event)
-	if err == nil && c.def.events[e.Type] == nil {
-		err = fmt.Errorf("event %d of key %.100q has the unknown type %.100q", e.Version, e.Key, e.Type)
-	}
+	_, err := c.def.decodeEvent(event)
 	return err
 }
 
@@ -119,7 +116,7 @@ func (c code) CheckMessage(encoded []byte) error {
 		_, err := h.decode(m.Data)
 		return err
 	}
-	_, _, err := c.def.input(&m)
+	_, err := c.def.invocations("", &m)
 	return err
 }
 
@@ -140,6 +137,9 @@ func (c code) Normalize(event []byte) (n entityinfo.EncodedEvent, err error) {
 	if e.Version < 1 || e.Time.UnixMilli() <= 0 {
 		return n, errors.New("the event needs a version from 1 on, and a time after 1970")
 	}
+	if e.Part != 0 || e.Parts != 0 {
+		return n, errors.New("it is only a part of a stored event: import the result of --export-events")
+	}
 	e.Time = e.Time.UTC()
 	e.Data = data
 	if len(data) == 0 {
@@ -157,11 +157,17 @@ func (c code) Normalize(event []byte) (n entityinfo.EncodedEvent, err error) {
 }
 
 func (c code) Evolve(state any, event []byte) (any, error) {
-	e, err := c.def.decodeEvent(event)
+	parts, err := c.def.decodeEvent(event)
 	if err != nil {
 		return nil, err
 	}
-	return c.def.evolve(state, e)
+	for _, e := range parts {
+		state, err = c.def.evolve(state, e)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return state, nil
 }
 
 func (code) EncodeState(state any) ([]byte, error) { return marshal(state) }

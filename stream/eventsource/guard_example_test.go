@@ -23,7 +23,7 @@ func ExampleEntity_Removed() {
 	}
 	// Output:
 	// {Ann} <nil>
-	// <nil> event 1 of key "1001": decode Opened: it has the unknown field "Name"
+	// <nil> only a newer version of this program can read the record: event 1 of key "1001": decode Opened: it has the unknown field "Name"
 }
 
 // This copies the events of an entity to another cluster.

@@ -96,6 +96,13 @@ func (c *connection) serve(w http.ResponseWriter, r *http.Request, commandFor fu
 		WriteError(w, err)
 		return
 	}
+	if reply.EventsErr != nil { // the caller may well understand them
+		writeJSON(w, http.StatusOK, struct {
+			Reply
+			Events []json.RawMessage `json:"events"`
+		}{reply, reply.stored})
+		return
+	}
 	reply.Events = append([]Event{}, reply.Events...) // never null
 	writeJSON(w, http.StatusOK, reply)
 }
@@ -240,14 +247,13 @@ func (c *Client[S]) stateFor(ctx context.Context, r *http.Request) (state S, ver
 // EventsHandler returns a handler that follows the key in the path value "key", as server-sent events. The data of each is an [Event] as JSON, and
 // its id is the version. The stream begins after the version in the header Last-Event-ID, which browsers send when they reconnect, or else after that
 // in the parameter after. Without both it begins with the first event.
+//
+// If an upgrade splits version 7 into three parts, their ids are 6.1, 6.2 and 7, so a stream can also resume between them.
 func (c *Client[S]) EventsHandler() http.Handler { return http.HandlerFunc(c.conn.serveEvents) }
 
 func (c *connection) serveEvents(w http.ResponseWriter, r *http.Request) {
 	key := r.PathValue("key")
-	after, err := strconv.ParseUint(cmp.Or(r.Header.Get("Last-Event-ID"), r.URL.Query().Get("after"), "0"), 10, 63)
-	if err != nil {
-		err = errors.New("Last-Event-ID and after must be a version")
-	}
+	after, err := parsePlace(cmp.Or(r.Header.Get("Last-Event-ID"), r.URL.Query().Get("after"), "0"))
 	if err = cmp.Or(err, checkName("key", key)); err != nil {
 		WriteError(w, fmt.Errorf("%w: %w", ErrInvalid, err))
 		return
@@ -257,9 +263,12 @@ func (c *connection) serveEvents(w http.ResponseWriter, r *http.Request) {
 	chunks := make(chan string)
 	go func() {
 		defer close(chunks)
-		for e, err := range c.events(ctx, key, int64(after), (*reading).follow) {
+		for e, err := range c.events(ctx, key, after.complete, (*reading).follow) {
+			if err == nil && !placeAfter(e).isAfter(after) {
+				continue
+			}
 			data, encodeErr := json.Marshal(&e)
-			chunk := fmt.Sprintf("id: %d\ndata: %s\n\n", e.Version, data)
+			chunk := fmt.Sprintf("id: %s\ndata: %s\n\n", placeAfter(e), data)
 			if err = cmp.Or(err, encodeErr); err != nil { // the stream ends, and a browser reconnects
 				chunk = fmt.Sprintf("event: failure\ndata: %q\n\n", err)
 			}

@@ -51,6 +51,8 @@ type message struct {
 	// Entity and Key name the sender if it is an entity.
 	Entity string `json:"entity,omitempty"`
 	Key    string `json:"key,omitempty"`
+	// Origin is set in an event.
+	Origin *origin `json:"origin,omitempty"`
 	// Name is that of a timeout.
 	Name string `json:"name,omitempty"`
 	// Outcome is set in an outcome and a result.

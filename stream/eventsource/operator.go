@@ -41,6 +41,12 @@ type handling struct {
 
 func (a *agent) begin(key string, m *message, now time.Time) (h *handling, err error) {
 	m.correlate(a.def.name, key)
+	if m.Kind == kindEvent && m.Origin == nil { // an earlier release has stored the message
+		m.Origin = &origin{Time: now}
+	}
+	if err := a.enterEpoch(); err != nil {
+		return nil, err
+	}
 	h = &handling{agent: a, key: key, message: m, now: now}
 	h.history, err = a.def.history.In(a.c)
 	if err != nil {
@@ -283,7 +289,7 @@ func (h *handling) decide() (r reply, effects []effect, err error) {
 		return r, nil, err
 	}
 	r.Version = s.Version
-	handler, input, err := h.def.input(m)
+	invocations, err := h.def.invocations(h.key, m)
 	if err != nil {
 		return r, nil, err
 	}
@@ -293,7 +299,7 @@ func (h *handling) decide() (r reply, effects []effect, err error) {
 	}
 	h.backUp(s)
 	d := &Decision{Key: h.key, Time: h.now, CommandID: m.ID, Sender: m.Key, def: h.def, cause: m.Cause, metadata: m.Metadata}
-	rejection, err := d.decide(handler, input, s)
+	rejection, err := d.decide(s, invocations...)
 	if err == nil && rejection != nil && m.Kind == kindCommand {
 		r.Error = d.refusal
 		return r, nil, nil
@@ -327,18 +333,18 @@ func (h *handling) addReactions(d *Decision) (err error) {
 				if !ok || reaction.source != h.def || reaction.name != e.Type {
 					continue
 				}
-				if e, err = h.def.decodeEvent(recorded.encoded); err != nil { // the state may share memory with the first copy, and have changed it
+				copies, err := h.def.decodeEvent(recorded.encoded) // the state may share memory with the first copy, and have changed it
+				if err != nil {
 					return err
 				}
-				key := reaction.key(e.Key, e.Data)
+				e = copies[0]
+				key := reaction.key(e)
 				if key == "" {
 					continue
 				}
 				// After a repair of the events, another one can have the same version.
 				id := ownID(h.def.name, e.Key, strconv.FormatInt(e.Version, 10), e.Command)
-				m := message{Kind: kindEvent, ID: id, Cause: e.Command, Type: e.Type, Entity: h.def.name, Key: e.Key}
-				m.Metadata = d.metadata
-				m.Data, err = marshal(e.Data)
+				m, err := h.def.eventMessage(id, e)
 				// Keys often come from callers, who must not be able to stop a saga. If one is waiting, its command fails.
 				if invalid := m.check(key); err == nil && invalid != nil && !h.retriedByCaller() {
 					d.refused = errors.Join(d.refused, fmt.Errorf("%s does not get the event %s: %w", saga.def.name, e.Type, invalid))
@@ -382,8 +388,8 @@ func (h *handling) load() (*snapshot, error) {
 	if err != nil || (found && s.current) {
 		return s, err
 	}
-	if !found {
-		s = &snapshot{}
+	if !found || s.Epoch != h.epoch {
+		s = &snapshot{Epoch: h.epoch}
 	}
 	stored := *s
 	if err = s.catchUp(h.def, h.history, h.key); err == nil && s.Version > stored.Version {

@@ -28,13 +28,15 @@ func (r *reading) take(encoded []byte) (inOrder bool, err error) {
 	if version, _ := statekey.EventVersion(encoded); version != r.version+1 {
 		return version <= r.version, nil
 	}
-	e, err := r.conn.def.decodeEvent(encoded)
+	parts, err := r.conn.def.decodeEvent(encoded)
 	if err != nil {
 		return false, err
 	}
 	r.version++
-	if !r.yield(e) {
-		return false, errEnough
+	for _, e := range parts {
+		if !r.yield(e) {
+			return false, errEnough
+		}
 	}
 	return true, nil
 }

@@ -15,8 +15,10 @@ import (
 // snapshot is the state of a key after its first Version events.
 type snapshot struct {
 	// Model identifies the program that has computed the state: its version, the shape of the type, and how it converts old events.
-	Model   string `json:"model"`
-	Version int64  `json:"version"`
+	Model string `json:"model"`
+	// Epoch tells two deploys of the same model apart, see epoch.go.
+	Epoch   int64 `json:"epoch"`
+	Version int64 `json:"version"`
 	// Time is that of the last event.
 	Time  time.Time `json:"time"`
 	State any       `json:"state"`
@@ -38,8 +40,8 @@ func newSnapshotSerde(d *definition) snapshotSerde {
 	model := fmt.Sprintf("%d/%08x", d.version, d.stateShape)
 	conversions := []string{}
 	for name, e := range d.events {
-		if e.upgrade != nil || len(e.removed) > 0 {
-			conversions = append(conversions, fmt.Sprint(name, " ", e.newer.name, slices.Sorted(slices.Values(e.removed))))
+		if len(e.upgrades) > 0 || len(e.removed) > 0 {
+			conversions = append(conversions, fmt.Sprint(name, " ", e.describeUpgrades(), slices.Sorted(slices.Values(e.removed))))
 		}
 	}
 	if len(conversions) > 0 {
@@ -56,30 +58,44 @@ func (s snapshotSerde) Append(dst []byte, v *snapshot) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	return appendJSON(dst, &snapshot{Model: s.model, Version: v.Version, Time: v.Time, State: json.RawMessage(state)})
+	return appendJSON(dst, &snapshot{Model: s.model, Epoch: v.Epoch, Version: v.Version, Time: v.Time, State: json.RawMessage(state)})
 }
 
 func (s snapshotSerde) Decode(src []byte) (v *snapshot, err error) {
 	var data json.RawMessage
 	v = &snapshot{State: &data}
-	if err = json.Unmarshal(src, v); err == nil && v.Model == s.model {
+	if err = json.Unmarshal(src, v); err == nil && v.Model == s.model && v.Version > 0 {
 		v.State, err = s.def.decodeState(data)
 	}
 	if err != nil || v.Model != s.model {
-		return &snapshot{}, nil
+		return &snapshot{Epoch: v.Epoch}, nil
 	}
 	return v, nil
 }
 
-// apply adds the next event.
+// apply adds the next event, or the next part of the last event.
 func (s *snapshot) apply(d *definition, e Event) (err error) {
-	if e.Version != s.Version+1 {
+	if e.Part <= 1 && e.Version != s.Version+1 {
 		return d.missing(e.Key, s.Version+1)
 	}
 	s.State, err = d.evolve(s.State, e)
 	s.Version = e.Version
 	s.Time = e.Time
 	return err
+}
+
+// applyStored adds all parts of the next stored event.
+func (s *snapshot) applyStored(d *definition, encoded []byte) error {
+	parts, err := d.decodeEvent(encoded)
+	if err != nil {
+		return err
+	}
+	for _, e := range parts {
+		if err := s.apply(d, e); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d *definition) missing(key string, version int64) error {
@@ -101,10 +117,7 @@ func (s *snapshot) catchUp(d *definition, history state.Reader, key string) (err
 		}
 	}
 	scanErr := history.Scan(eventKey(key, s.Version+1), eventKey(key, math.MaxInt64), false, func(_, encoded []byte) bool {
-		var e Event
-		if e, err = d.decodeEvent(encoded); err == nil {
-			err = s.apply(d, e)
-		}
+		err = s.applyStored(d, encoded)
 		return err == nil
 	})
 	return cmp.Or(scanErr, err)

@@ -34,7 +34,9 @@ func (e *Entity[S]) States(name string, events *topology.Stream[string, Event]) 
 // stateRow is a row of the table of states. The state is encoded, because a function for events may change it in place, while a join or an
 // aggregation still needs the one before.
 type stateRow struct {
+	// Version counts the complete events in the row, and Parts the parts that it has of the next one.
 	Version int64           `json:"version"`
+	Parts   int             `json:"parts,omitzero"`
 	State   json.RawMessage `json:"state"`
 	// Later has the events that State lacks, because JSON cannot keep the states after them, such as a mean of no values. The entity
 	// encodes a state only now and then, so it can pass through such a one.
@@ -53,20 +55,22 @@ func (d *definition) states(name string, events *topology.Stream[string, Event])
 func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (stateRow, error) {
 	e := r.Value
 	last := digest(e.Command, strconv.FormatInt(e.Time.UnixMilli(), 10))[:8]
+	reached := place{complete: row.Version, parts: row.Parts}
+	after := placeAfter(e)
 	switch {
 	case e.Key != r.Key:
 		return row, fmt.Errorf("an event of key %q has the key %q here: pass the events to States as they are", e.Key, r.Key)
-	case e.Version == row.Version && last != row.Last:
+	case after == reached && last != row.Last:
 		return row, fmt.Errorf("topic %s-events has two events with version %d of key %q, and only the entity knows which is its own: "+
 			"export the events, which leaves out the stray one, and import them under a new entity name", d.name, e.Version, e.Key)
-	case e.Version <= row.Version:
+	case !after.isAfter(reached):
 		return row, nil
-	case e.Version > row.Version+1:
+	case placeBefore(e) != reached:
 		return row, fmt.Errorf("event %d of key %q has not reached the table: pass all events of %s to States, from their start and without a filter, "+
 			"and reset the app", row.Version+1, e.Key, d.name)
 	}
 	var err error
-	if row.Version == 0 {
+	if reached == (place{}) {
 		row.State, err = marshal(reflect.Zero(d.state).Interface())
 		if err != nil {
 			return row, err
@@ -80,7 +84,7 @@ func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (s
 	if err != nil {
 		return row, err
 	}
-	next := stateRow{Version: e.Version, Last: last}
+	next := stateRow{Version: after.complete, Parts: after.parts, Last: last}
 	next.State, err = marshal(state)
 	if err == nil {
 		_, err = d.decodeState(next.State)
@@ -99,10 +103,11 @@ const maxLater = 1000
 // stateAfter returns the state of a row after one more event.
 func (d *definition) stateAfter(row stateRow, e Event) (state any, err error) {
 	events, err := d.decodeEvents(row.Later)
-	if err == nil && row.Version > int64(len(row.Later)) {
+	events = append(events, e)
+	if err == nil && placeBefore(events[0]) != (place{}) {
 		state, err = d.decodeState(row.State)
 	}
-	for _, e := range append(events, e) {
+	for _, e := range events {
 		if err == nil {
 			state, err = d.evolve(state, e)
 		}

@@ -3,6 +3,7 @@ package eventsource_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -101,15 +102,19 @@ func TestStatesAreRightOrRefused(t *testing.T) {
 		}
 	}
 	type wider struct{ Balance, Limit int64 }
-	reshaped := c.runReport(func(t *topology.Topology) {
-		entity := eventsource.New[wider]("accounts")
-		entity.States("all", t.From(entity.Events()))
-	}, func(ctx context.Context, _ *stream.App) { <-ctx.Done() })
-	if reshaped == nil || !strings.Contains(reshaped.Error(), "the rebuild has failed") {
-		t.Errorf("without functions for the events, the start has ended with %v", reshaped)
+	reshaped := eventsource.New[wider]("accounts") // it knows no events
+	top = topology.New(topology.OnError(topology.Skip()))
+	reshaped.States("all", top.From(reshaped.Events()))
+	reports := *c
+	reports.config = config
+	waiting, stop := reports.startTopology(top)
+	await.True(t, "the rebuild reports its wait", func() bool { return strings.Contains(fmt.Sprint(waiting.Health().Problems), "unknown type") })
+	if waiting.Ready() == nil {
+		t.Error("the process is ready although its rebuild waits")
 	}
+	stop()
 	if balance, err := balanceWith(doubled, "renamed"); balance != 9 || err != nil {
-		t.Errorf("after the failed rebuild, the balance is %d: %v", balance, err)
+		t.Errorf("after the abandoned rebuild, the balance is %d: %v", balance, err)
 	}
 	unrebuildable := c.runReport(func(t *topology.Topology) {
 		first.States("renamed", t.From(first.Events(), topology.StartLatest()))

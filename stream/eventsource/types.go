@@ -20,7 +20,9 @@ type dataType struct {
 // typeOf describes a type, and notes a mistake if its values cannot be stored.
 func (d *definition) typeOf(t reflect.Type) dataType {
 	name := storedName(t)
-	if t.Kind() == reflect.Interface || checkName("name", name) != nil {
+	if data, _ := eventParameter(t); data != t {
+		d.mistake("Recorded is only for the parameters of Event, Upgrade and React: use %v itself", data)
+	} else if t.Kind() == reflect.Interface || checkName("name", name) != nil {
 		d.mistake("%v cannot be a command or an event: use a named type, such as a struct, and not a pointer to it", t)
 	} else if err := serde.CheckJSON(t); err != nil {
 		d.mistake("JSON cannot keep %s: %v", name, err)

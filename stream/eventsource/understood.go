@@ -127,24 +127,6 @@ func codeOf(err error) string {
 	return codeFailed
 }
 
-// eventsOfReply decodes the events of a command that has succeeded. Those that this program does not understand keep their JSON.
-func (d *definition) eventsOfReply(encoded []json.RawMessage) (events []Event, err error) {
-	for _, src := range encoded {
-		e, err := d.decodeEvent(src)
-		if errors.Is(err, ErrNotUnderstood) {
-			var data json.RawMessage
-			e = Event{Data: &data}
-			err = json.Unmarshal(src, &e)
-			e.Data = data
-		}
-		if err != nil {
-			return nil, err
-		}
-		events = append(events, e)
-	}
-	return events, nil
-}
-
 // stateOf returns the state of a key. If its owner has a state with other fields, the client computes its own from the events.
 func (c *connection) stateOf(ctx context.Context, key string) (state any, version int64, err error) {
 	r, err := c.read(ctx, key, message{State: true})

@@ -147,7 +147,7 @@ func TestRollingDeployLosesNoField(t *testing.T) {
 	c.must(err)
 	expect(Trip{5, 2})
 
-	if reply, err := oldClient.Send(c.ctx, "a", oldBook(1)); err != nil || fmt.Sprintf("%s", reply.Events[0].Data) != `{"Insured":false,"Seats":1}` {
+	if reply, err := oldClient.Send(c.ctx, "a", oldBook(1)); err != nil || reply.Events != nil || !errors.Is(reply.EventsErr, eventsource.ErrNotUnderstood) {
 		t.Errorf("the old client has got %+v (%v)", reply, err)
 	}
 	if state, _, err := oldClient.State(c.ctx, "a"); !errors.Is(err, eventsource.ErrNotUnderstood) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -108,16 +109,22 @@ func (p *printer[K, V]) finish(ctx context.Context, r *Running) error {
 	return nil
 }
 
-// format returns the line for a record, or "" if there is none.
+// format returns the lines for a stored record, or "" if there are none.
 func (p *printer[K, V]) format(ctx context.Context, r *Running, at client.Partition, raw *record.Record) string {
-	var decoded *topology.Record[K, V]
+	var decoded []*topology.Record[K, V]
 	err := outage.Outlast(ctx, outage.Log(r.Config.Logger), func() (err error) {
-		decoded, err = p.topic.Decode(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), raw.Headers)
+		decoded, err = p.topic.DecodeAll(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), raw.Headers)
 		return err
 	})
 	if err != nil {
 		r.Config.Logger.Warn().Err(err).Stringer("partition", at).Int64("offset", raw.Offset).Msg("a record cannot be decoded, so it is not printed")
 		return ""
 	}
-	return p.line(decoded)
+	var lines []string
+	for _, one := range decoded {
+		if line := p.line(one); line != "" {
+			lines = append(lines, line)
+		}
+	}
+	return strings.Join(lines, "\n")
 }

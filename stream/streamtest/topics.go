@@ -150,7 +150,7 @@ func (out *Output[K, V]) Read() []Record[K, V] {
 	var list []Record[K, V]
 	for p, records := range d.cluster.Log[out.topic.Name] {
 		for ; out.next[p] < len(records); out.next[p]++ {
-			list = append(list, out.decode(int32(p), &records[out.next[p]]))
+			list = append(list, out.decode(int32(p), &records[out.next[p]])...)
 		}
 	}
 	return list
@@ -166,7 +166,7 @@ func (out *Output[K, V]) ReadStrings() []string {
 	return list
 }
 
-func (out *Output[K, V]) decode(partition int32, raw *plan.Record) Record[K, V] {
+func (out *Output[K, V]) decode(partition int32, raw *plan.Record) []Record[K, V] {
 	d := out.driver
 	d.t.Helper()
 	r := Record[K, V]{
@@ -180,13 +180,23 @@ func (out *Output[K, V]) decode(partition int32, raw *plan.Record) Record[K, V] 
 			d.t.Fatalf("streamtest: key of %s-%d@%d: %v", out.topic.Name, partition, raw.Offset, err)
 		}
 	}
-	if !r.Null {
-		r.Value, err = out.topic.Value.Decode(raw.Value)
-		if err != nil {
-			d.t.Fatalf("streamtest: value of %s-%d@%d: %v", out.topic.Name, partition, raw.Offset, err)
-		}
+	values := make([]V, 1)
+	switch unpacker, unpacks := out.topic.Value.(plan.Unpacker[V]); {
+	case r.Null:
+	case unpacks:
+		values, err = unpacker.Unpack(raw.Value)
+	default:
+		values[0], err = out.topic.Value.Decode(raw.Value)
 	}
-	return r
+	if err != nil {
+		d.t.Fatalf("streamtest: value of %s-%d@%d: %v", out.topic.Name, partition, raw.Offset, err)
+	}
+	var records []Record[K, V]
+	for _, value := range values {
+		r.Value = value
+		records = append(records, r)
+	}
+	return records
 }
 
 // encode returns the bytes of a key or value. They are nil for a nil value, which is null.

@@ -14,3 +14,7 @@ func StatesFormat(entity, model string) string {
 
 // IsStatesFormat reports whether a serde name came from [StatesFormat].
 func IsStatesFormat(name string) bool { return strings.HasPrefix(name, statesFormatPrefix) }
+
+// EpochKeyPrefix begins the key of the row that has a partition's current epoch, in the store of an entity's states.
+// States from other epochs are outdated. No key of an entity has this prefix. EpochKeyEnd is the end of its range.
+const EpochKeyPrefix, EpochKeyEnd = "\t", "\n"

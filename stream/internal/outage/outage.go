@@ -17,12 +17,17 @@ import (
 // The pause between two attempts doubles from the first to the longest.
 const firstPause, longestPause = 100 * time.Millisecond, 5 * time.Second
 
-// Outlast calls try until its error is not temporary, and returns that error. It passes temporary errors to waiting, which can be nil.
+// CanPass reports whether an error may go away while this process waits.
+func CanPass(err error) bool {
+	return errors.Is(err, plan.ErrTemporary) && !errors.Is(err, plan.ErrOutdated)
+}
+
+// Outlast calls try until [CanPass] is false for its error, and returns that error. It passes temporary errors to waiting, which can be nil.
 // If ctx ends first, the result wraps both the error of ctx and the last temporary one.
 func Outlast(ctx context.Context, waiting func(error), try func() error) error {
 	for d := firstPause; ; d = min(2*d, longestPause) {
 		err := try()
-		if !errors.Is(err, plan.ErrTemporary) {
+		if !CanPass(err) {
 			return err
 		}
 		if waiting != nil && ctx.Err() == nil {

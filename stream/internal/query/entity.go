@@ -3,6 +3,7 @@ package query
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"math"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/engine/status"
@@ -108,6 +110,11 @@ func (e entityReader) readState(ctx context.Context, partition int32, key string
 		return err
 	}
 	value := rows[0].Value[statekey.TimestampSize:]
+	epochs, err := e.rows(ctx, status.StatesSuffix, partition,
+		Request{From: []byte(entityinfo.EpochKeyPrefix), To: []byte(entityinfo.EpochKeyEnd), Limit: 1})
+	if len(epochs) == 0 || !sameEpoch(rows[0], epochs[0]) {
+		return err
+	}
 	format := e.sub.RowFormat(e.name + status.StatesSuffix)
 	// The serde reads the state of another program as the empty one, because the entity has to compute it again.
 	if text, version, model := status.ParseState(value); format.Value != nil && strings.Contains(format.Value(value), strconv.Quote(model)) {
@@ -115,6 +122,15 @@ func (e entityReader) readState(ctx context.Context, partition int32, key string
 		out.StateVersion = version
 	}
 	return nil
+}
+
+// sameEpoch reports whether two rows in the store of states are readable and have the same epoch.
+func sameEpoch(a, b Row) bool {
+	var first, second struct{ Epoch int64 }
+	decode := func(row Row, into any) bool {
+		return len(row.Value) >= statekey.TimestampSize && json.Unmarshal(row.Value[statekey.TimestampSize:], into) == nil
+	}
+	return decode(a, &first) && decode(b, &second) && first == second
 }
 
 func (e entityReader) readPending(ctx context.Context, partition int32, key string, out *status.EntityKey) error {

@@ -222,7 +222,10 @@ func (e *engine) finish(c returnedCall) {
 
 func (e *engine) Report(err error) { e.problem = err }
 
-func (e *engine) Failed(_ plan.TaskID, _ error, _ int, retryAt time.Time) {
+func (e *engine) Failed(_ plan.TaskID, err error, _ int, retryAt time.Time) {
+	if errors.Is(err, plan.ErrOutdated) { // no other process will take the task over
+		e.broken = err
+	}
 	if retryAt.After(e.retryAt) {
 		e.retryAt = retryAt
 	}

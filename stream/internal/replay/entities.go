@@ -9,6 +9,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/engine/catalog"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
@@ -55,6 +56,7 @@ func (r *replay) takesCommands(in *input) bool {
 type folding struct {
 	// These are the fields of the deployed state, if there is one.
 	Model   string
+	Epoch   int64
 	Version int64
 	State   json.RawMessage
 
@@ -101,6 +103,7 @@ func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error 
 		if err != nil {
 			return explainAccess(states, err)
 		}
+		keepCurrentEpoch(keys)
 		if err := log.Each(ctx, p, func(event *plan.Record) error {
 			if keys[string(event.Key)] == nil {
 				keys[string(event.Key)] = &folding{}
@@ -119,6 +122,18 @@ func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error 
 		}
 	}
 	return nil
+}
+
+// keepCurrentEpoch removes the row with a partition's epoch from its states, along with the states from earlier epochs.
+func keepCurrentEpoch(states map[string]*folding) {
+	var current int64
+	for key, f := range states {
+		if strings.HasPrefix(key, entityinfo.EpochKeyPrefix) {
+			current = max(current, f.Epoch)
+			delete(states, key)
+		}
+	}
+	maps.DeleteFunc(states, func(_ string, f *folding) bool { return f.Epoch != current })
 }
 
 // add applies the next event. Those after the deployed state can only show that the program fails.

@@ -154,6 +154,9 @@ func Run(ctx context.Context, cfg Config) (_ *Report, err error) {
 // failed reports whether a serde has failed. A record that cannot be decoded just now would falsify the report, so such an error
 // ends the replay later.
 func (r *replay) failed(err error) bool {
+	if r.unavailable == nil && errors.Is(err, plan.ErrOutdated) {
+		r.unavailable = err
+	}
 	if r.unavailable == nil && errors.Is(err, topology.ErrTemporary) {
 		r.unavailable = fmt.Errorf("a serde has failed: %w: try again later", err)
 	}

@@ -85,7 +85,7 @@ func (r *Redrive) Skips(node, element int) bool {
 		return false
 	}
 	failed, several := r.elements[node]
-	return several && failed != element
+	return several && failed != element && failed != wholeRecord
 }
 
 // Count returns how often the current record was redriven.

@@ -134,7 +134,8 @@ func decodesItself(t reflect.Type, seen map[reflect.Type]bool) bool {
 func hasSourceValues(i *Instance, node int, format string) bool {
 	n := i.Graph.Nodes[node]
 	if n.Role == prop.Source || n.Role == prop.Repartition {
-		return i.code[n.Origin].Topic.ValueFormat == format
+		topic := i.code[n.Origin].Topic
+		return topic.ValueFormat == format && !topic.unpacks
 	}
 	return n.KeepsValues && !slices.ContainsFunc(n.Inputs, func(input int) bool { return !hasSourceValues(i, input, format) })
 }

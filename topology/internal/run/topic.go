@@ -24,6 +24,8 @@ type Topic struct {
 	MovesTime any
 	// timeInValue is set if the event time of a record is not its timestamp.
 	timeInValue bool
+	// unpacks is set if the topic is read with a [plan.Unpacker].
+	unpacks bool
 	// NewCodec returns the codec that decodes the records of a topic outside of a task.
 	NewCodec func(registry *serde.Registry, topic string) *plan.Codec
 
@@ -45,6 +47,12 @@ type Ahead struct {
 //go:noinline
 func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 	t := NewWrittenTopic(spec)
+	unpacker, unpacks := spec.Value.(plan.Unpacker[V])
+	if unpacks {
+		t.unpacks = true
+		t.innerValue = unpacker.Unpacked().Name()
+		t.NewCodec = codecs[K, V](spec.Key, firstValue[V]{spec.Value, unpacker})
+	}
 	t.NewCodec = sourceCodecs(t, t.NewCodec, eventTime)
 	t.timeInValue = eventTime != nil
 	t.read = func(s *source, n *graph.Node) sourceFuncs {
@@ -55,6 +63,9 @@ func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 		keys := serde.Bind(spec.Key, placeOf(s.I, n, true))
 		values := serde.Bind(spec.Value, placeOf(s.I, n, false))
 		s.ids = plan.SchemaIDsOf(keys, values)
+		if unpacks && !s.internal {
+			return readUnpacked(s, n, keys, unpacker, eventTime)
+		}
 		decode := recordDecoder(decodeFunc(keys, s.blockSize), valueDecoder(s, values, eventTime != nil), eventTime)
 		return readTopic(s, decode, Next[K, V](s.I, n))
 	}

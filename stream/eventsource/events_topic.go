@@ -1,0 +1,147 @@
+package eventsource
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Events returns the topic with the events of all keys. Read it like any other topic, in the same app or in another
+// one. Nothing else may write to it.
+//
+// If a task reads an event with a type or a field that this program doesn't know, it waits there until a newer version
+// takes it over, whatever its error policy is. The process keeps running, and reports a failing task. Readers outside
+// a topology get an [ErrNotUnderstood].
+func (e *Entity[S]) Events() topology.Topic[string, Event] { return e.def.eventsTopic(e.def.reader()) }
+
+// EventsOf is [Entity.Events] for a reader that wants only some types. Pass a value of each:
+//
+//	t.From(accounts.EventsOf(Deposited{}, Withdrawn{}))
+//
+// The reader passes over all other types, including those that later programs add. But if a later program upgrades
+// Deposited to a new type and records that instead, passing over it would lose deposits. Such an event names Deposited
+// in [Event.Replaces], so the reader waits for a newer version, as it does for an unknown field in a selected type.
+func (e *Entity[S]) EventsOf(event any, more ...any) topology.Topic[string, Event] {
+	r := e.def.reader()
+	r.selected = map[string]bool{}
+	for _, value := range append([]any{event}, more...) {
+		t := e.def.event(reflect.TypeOf(value))
+		if t == nil || t.evolve == nil {
+			r.mistakes = append(r.mistakes, fmt.Sprintf("EventsOf selects %T, which %s does not record: select a type that was added with Event",
+				value, e.def.name))
+			continue
+		}
+		for _, name := range append(e.def.replacedBy(t.name), t.name) {
+			r.selected[name] = true
+		}
+	}
+	return e.def.eventsTopic(r)
+}
+
+func (d *definition) eventsTopic(r *eventReader) topology.Topic[string, Event] {
+	return topology.NewTopic[string, Event](d.name+"-events", serde.String, r, topology.Partitions(d.partitions), topology.Retention(topology.Unlimited))
+}
+
+// eventReader is the serde of the topic of events.
+type eventReader struct {
+	def *definition
+	// selected has the wanted types and those that are upgraded to them. It is nil if all types are wanted.
+	selected map[string]bool
+	// mistakes are those that make decoding impossible.
+	mistakes []string
+}
+
+var _ plan.Unpacker[Event] = (*eventReader)(nil)
+
+func (d *definition) reader() *eventReader {
+	return &eventReader{def: d, mistakes: d.checkUpgrades()}
+}
+
+func (*eventReader) Name() string { return eventFormat }
+
+func (*eventReader) Append(dst []byte, e Event) ([]byte, error) { return appendJSON(dst, &e) }
+
+func (r *eventReader) Check() error {
+	mistakes := slices.Concat(r.def.mistakes, r.mistakes)
+	if len(mistakes) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(mistakes, "; "))
+}
+
+// Unpacked has another name once an upgrade splits a type, because a row has room for only one event. A deploy then
+// drains the internal topics and rebuilds the stores that may hold events of that type.
+func (r *eventReader) Unpacked() serde.Serde[Event] {
+	name := eventFormat
+	if split := r.def.splitTypes(); len(split) > 0 {
+		name = "events with split " + strings.Join(split, ", ")
+	}
+	return serde.WithName[Event](name, r.def.reader())
+}
+
+func (r *eventReader) Decode(src []byte) (Event, error) {
+	parts, err := r.Unpack(src)
+	if err != nil {
+		return Event{}, err
+	}
+	if len(parts) != 1 {
+		return Event{}, fmt.Errorf("the record stands for %d events, because of an Upgrade or EventsOf: "+
+			"read it with Topology.From, stream.Read or Topic.DecodeAll", len(parts))
+	}
+	return parts[0], nil
+}
+
+func (r *eventReader) Unpack(src []byte) ([]Event, error) {
+	if len(r.mistakes) > 0 {
+		return nil, r.Check()
+	}
+	if _, isEvent := statekey.EventVersion(src); !isEvent {
+		return nil, fmt.Errorf("%w: it is not an event with a version: check that only the app writes to the topic", plan.ErrStray)
+	}
+	parts, err := r.selectedParts(src)
+	if err != nil && json.Valid(src) { // no version could read anything else, so the error policy applies to it
+		return nil, fmt.Errorf("%w: %w", plan.ErrOutdated, err)
+	}
+	return parts, err
+}
+
+func (r *eventReader) selectedParts(src []byte) ([]Event, error) {
+	if r.selected == nil {
+		return r.def.decodeEvent(src)
+	}
+	e, data, err := decodeEnvelope(src)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.checkReplaced(e); err != nil {
+		return nil, e.explain(err)
+	}
+	if !r.selected[e.Type] {
+		return nil, nil
+	}
+	parts, err := r.def.decodeData(e, data)
+	return slices.DeleteFunc(parts, func(part Event) bool { return !r.selected[part.Type] }), err
+}
+
+// checkReplaced returns an error if an event's writer had an upgrade that affects the selection, and this program lacks it.
+func (r *eventReader) checkReplaced(e Event) error {
+	for _, old := range e.Replaces {
+		if r.selected[old] == r.selected[e.Type] || slices.Contains(r.def.replacedBy(e.Type), old) {
+			continue
+		}
+		if r.selected[old] {
+			return unclear("its type %.100q replaces the selected type %q: add that Upgrade, or select both types", e.Type, old)
+		}
+		return unclear("its type %q replaces %.100q, whose events this reader has passed over: add that Upgrade or select both types, "+
+			"and raise the source's Version to recompute its results", e.Type, old)
+	}
+	return nil
+}

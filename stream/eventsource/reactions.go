@@ -1,0 +1,80 @@
+package eventsource
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// origin has the fields of an event for which its message has no other place.
+type origin struct {
+	Version int64     `json:"version"`
+	Time    time.Time `json:"time"`
+	Cause   string    `json:"cause,omitempty"`
+}
+
+// eventMessage returns the message that passes one of the entity's events to a saga.
+func (d *definition) eventMessage(id string, e Event) (message, error) {
+	data, err := marshal(e.Data)
+	return message{
+		Kind: kindEvent, ID: id, Cause: e.Command, Metadata: e.Metadata, Type: e.Type, Data: data, Entity: d.name, Key: e.Key,
+		Origin: &origin{Version: e.Version, Time: e.Time, Cause: e.Cause},
+	}, err
+}
+
+// envelope returns the event in a message, without its data.
+func (m *message) envelope() Event {
+	from := cmp.Or(m.Origin, &origin{})
+	return Event{Version: from.Version, Key: m.Key, Type: m.Type, Time: from.Time, Command: m.Cause, Cause: from.Cause, Metadata: m.Metadata}
+}
+
+// reactionInvocations returns a key's invocations for a message with an event.
+//
+// Usually that is one invocation. But a deploy may have added upgrades while the message was in flight or parked. If these
+// split the event, the key decides about its own parts in order, and forwards the parts that belong to other keys.
+func (d *definition) reactionInvocations(key string, m *message) (invocations []invocation, err error) {
+	defer recoverTo(&err)
+	if err := m.checkEnvelope(); err != nil {
+		return nil, err
+	}
+	reactions := slices.DeleteFunc(slices.Clone(d.reactions), func(r reaction) bool { return r.source.name != m.Entity })
+	if len(reactions) == 0 {
+		return nil, d.noFunctionFor(m)
+	}
+	source := reactions[0].source
+	parts, err := source.decodeData(m.envelope(), m.Data)
+	if err != nil {
+		return nil, err
+	}
+	wantsType := func(r reaction) bool { return r.name == m.Type || slices.Contains(source.replacedBy(r.name), m.Type) }
+	if !slices.ContainsFunc(reactions, wantsType) {
+		return nil, d.noFunctionFor(m)
+	}
+	isSplit := slices.Contains(source.splitTypes(), m.Type)
+	for _, e := range parts {
+		i := slices.IndexFunc(reactions, func(r reaction) bool { return r.name == e.Type })
+		if i < 0 {
+			continue
+		}
+		target := key
+		if isSplit {
+			target = reactions[i].key(e)
+		}
+		if target == key {
+			invocations = append(invocations, invocation{d.handlers[route{kindEvent, source.name, e.Type}].run, e})
+		} else if target != "" {
+			invocations = append(invocations, forwardPart(source, target, e))
+		}
+	}
+	return invocations, nil
+}
+
+// forwardPart returns the invocation that sends a part of an event to another key of the saga.
+func forwardPart(source *definition, key string, part Event) invocation {
+	return invocation{run: func(_ any, d *Decision, _ any) error {
+		m, err := source.eventMessage(ownID(d.CommandID, strconv.Itoa(part.Part)), part)
+		d.add(effect{value: delivery{d.def.name, key}, message: m}, cmp.Or(err, m.check(key)))
+		return nil
+	}}
+}

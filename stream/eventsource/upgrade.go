@@ -1,0 +1,142 @@
+package eventsource
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// upgrade is a function of [Entity.Upgrade].
+type upgrade struct {
+	// convert returns a value of the type newer, or a slice of them if toSlice is set.
+	convert func(old Event) any
+	newer   dataType
+	toSlice bool
+}
+
+// Upgrade adds a type of events that is no longer recorded. Whenever such an event is read, f converts it, so that
+// [Entity.Event], histories, reactions and topologies only deal with the new type. The topic keeps the old event. Old
+// can be a [Recorded], and New can be the Old of another upgrade.
+//
+// To split an event, add several upgrades for the same Old, or let f return a slice such as []ItemAdded. Readers get
+// the parts in that order, all with the stored event's version, time and metadata. Each stored event must result in at
+// least one part.
+func (e *Entity[S]) Upgrade[Old, New any](f func(Old) New) *Entity[S] {
+	old, argument := eventParameter(reflect.TypeFor[Old]())
+	e.def.addUpgrade(old, reflect.TypeFor[New](), f != nil, func(event Event) any { return f(argument(event).(Old)) })
+	return e
+}
+
+func (d *definition) addUpgrade(old, result reflect.Type, given bool, convert func(Event) any) {
+	u := upgrade{convert: convert, toSlice: result.Kind() == reflect.Slice && result.Name() == ""}
+	if u.toSlice {
+		result = result.Elem()
+	}
+	if result.Kind() == reflect.Interface {
+		d.mistake("the upgrade of %s returns an interface: to split the event, add one Upgrade for each new type", storedName(old))
+		return
+	}
+	u.newer = d.typeOf(result)
+	t := d.event(old)
+	if t == nil || t.evolve != nil {
+		t = d.addEvent(old, true)
+	}
+	isRepeated := slices.ContainsFunc(t.upgrades, func(other upgrade) bool { return other.newer.goType == result })
+	if isRepeated {
+		d.mistake("it has two upgrades from %s to %s: use one that returns a slice", t.name, u.newer.name)
+	}
+	d.checkNew(t.dataType, given, false)
+	t.upgrades = append(t.upgrades, u)
+	d.upgradedFrom[u.newer.name] = append(d.upgradedFrom[u.newer.name], t.name)
+}
+
+// checkUpgrades returns a mistake for each upgrade that leads to an unknown type or back to its own type.
+func (d *definition) checkUpgrades() (mistakes []string) {
+	for _, t := range d.events {
+		for _, u := range t.upgrades {
+			if d.event(u.newer.goType) == nil || slices.Contains(d.replacedBy(t.name), u.newer.name) {
+				mistakes = append(mistakes, fmt.Sprintf("the upgrade of %s does not lead to an event that changes the state: add %s with Event",
+					t.name, u.newer.name))
+			}
+		}
+	}
+	slices.Sort(mistakes)
+	return mistakes
+}
+
+// replacedBy returns the types whose upgrades lead to a type, in any number of steps.
+func (d *definition) replacedBy(name string) []string {
+	replaced := slices.Clone(d.upgradedFrom[name])
+	for i := 0; i < len(replaced); i++ {
+		for _, older := range d.upgradedFrom[replaced[i]] {
+			if !slices.Contains(replaced, older) {
+				replaced = append(replaced, older)
+			}
+		}
+	}
+	return replaced
+}
+
+// splitTypes returns the sorted names of the types whose events can have several parts.
+func (d *definition) splitTypes() (names []string) {
+	for name, t := range d.events {
+		if len(t.upgrades) > 1 || slices.ContainsFunc(t.upgrades, func(u upgrade) bool { return u.toSlice }) {
+			names = append(append(names, name), d.replacedBy(name)...)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// describeUpgrades returns the result types of the upgrades, such as "Ordered,[]ItemAdded".
+func (t *eventType) describeUpgrades() string {
+	results := make([]string, len(t.upgrades))
+	for i, u := range t.upgrades {
+		results[i] = u.newer.name
+		if u.toSlice {
+			results[i] = "[]" + u.newer.name
+		}
+	}
+	return strings.Join(results, ",")
+}
+
+// upgrade returns the parts into which the upgrades convert an event. Usually there is one.
+func (d *definition) upgrade(e Event) (_ []Event, err error) {
+	defer recoverTo(&err)
+	parts := d.appendUpgraded(nil, e)
+	switch {
+	case len(parts) == 0: // the key's versions would have a gap
+		return nil, unclear("the upgrades of %s return no event: add an Upgrade to an event that leaves the state as it is", e.Type)
+	case len(parts) > 1 && e.Parts > 0:
+		return nil, unclear("it is a copy of one part of an event, and can't be split again: read topic %s-events instead", d.name)
+	case len(parts) > 1:
+		for i := range parts {
+			parts[i].Part = i + 1
+			parts[i].Parts = len(parts)
+		}
+	}
+	return parts, nil
+}
+
+func (d *definition) appendUpgraded(parts []Event, e Event) []Event {
+	t := d.events[e.Type]
+	if len(t.upgrades) == 0 {
+		return append(parts, e)
+	}
+	for _, u := range t.upgrades {
+		part := e
+		part.Type = u.newer.name
+		part.Replaces = d.replacedBy(part.Type)
+		part.Data = u.convert(e)
+		if !u.toSlice {
+			parts = d.appendUpgraded(parts, part)
+			continue
+		}
+		for _, element := range reflect.ValueOf(part.Data).Seq2() {
+			part.Data = element.Interface()
+			parts = d.appendUpgraded(parts, part)
+		}
+	}
+	return parts
+}

@@ -1,0 +1,84 @@
+package run
+
+import (
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// wholeRecord is the element index of a record's only value. If a later program unpacks that record into several
+// values, a redrive must process all of them.
+const wholeRecord = -1
+
+// readUnpacked is [readTopic] for a topic whose serde is a [plan.Unpacker]. The task still sees one record, so no
+// commit falls between its values. They all have the event time of the first.
+//
+//go:noinline
+func readUnpacked[K, V any](s *source, n *graph.Node, keys Serde[K], unpacker plan.Unpacker[V], eventTime func(V) time.Time) sourceFuncs {
+	var values []V // of the record that was decoded last
+	unpack := func(src []byte) (first V, err error) {
+		values, err = unpacker.Unpack(src)
+		if len(values) > 0 {
+			first = values[0]
+		}
+		return first, err
+	}
+
+	// The user's functions can't be asked about a record without values, so such a record doesn't move the time.
+	if movesTime, _ := s.movesTime.(func(V) bool); movesTime != nil || eventTime != nil {
+		s.movesTime = func(first V) bool { return len(values) > 0 && (movesTime == nil || movesTime(first)) }
+	}
+	var timeOfFirst func(V) time.Time
+	if eventTime != nil {
+		timeOfFirst = func(first V) time.Time {
+			if len(values) == 0 {
+				return At(0)
+			}
+			return eventTime(first)
+		}
+	}
+
+	next := Next[K, V](s.I, n)
+	element := s.I.Element(n)
+	out := new(Record[K, V])
+	sendEach := func(r *Record[K, V]) error {
+		if s.I.record.Value == nil || len(values) == 1 {
+			*element = wholeRecord
+			return next.Send(r)
+		}
+		for j, value := range values {
+			if s.I.Redrive.Skips(n.ID, j) {
+				continue
+			}
+			*element = j
+			*out = *r
+			out.Value = value
+			if err := next.Send(out); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return readTopic(s, recordDecoder(decodeFunc(keys, s.blockSize), unpack, timeOfFirst), &Outlet[K, V]{To: sendEach})
+}
+
+// firstValue decodes the value that gives a record its event time.
+type firstValue[V any] struct {
+	Serde[V]
+	unpacker plan.Unpacker[V]
+}
+
+var errNoValue = errors.New("the reader leaves the record out")
+
+func (s firstValue[V]) Decode(src []byte) (first V, err error) {
+	values, err := s.unpacker.Unpack(src)
+	if err != nil {
+		return first, err
+	}
+	if len(values) == 0 {
+		return first, errNoValue
+	}
+	return values[0], nil
+}
