@@ -18,7 +18,7 @@ import (
 // program waits until the previous one has left. For example, an output that only one of them has would get records only
 // while its task is in the right process, and a program that lacks a field would erase it.
 func (m *Manifest) Structure() uint64 {
-	lines := slices.Concat(m.wiring(m), m.storedTypes())
+	lines := slices.Concat(m.wiring(m), m.storedTypes(), m.eventTypes())
 	for _, f := range m.functionsBy(m.inFlight(m)) {
 		if f.after != "" {
 			lines = append(lines, fmt.Sprint(f))
@@ -90,6 +90,20 @@ func (m *Manifest) storedTypes() (lines []string) {
 	}
 	for _, t := range m.Repartitions {
 		describe(t.Topic, t.Types)
+	}
+	return lines
+}
+
+// eventTypes describes the events that the program's entities can record. If a new process recorded a new type or field
+// while old processes were still serving, they could neither take over that key nor answer reads of it.
+func (m *Manifest) eventTypes() (lines []string) {
+	for _, e := range m.Entities {
+		for _, t := range e.Types {
+			if t.Kind == entityinfo.EventKind {
+				shape, _ := json.Marshal(t.Shape) // plain data
+				lines = append(lines, fmt.Sprint("entity ", e.Name, " ", t, string(shape)))
+			}
+		}
 	}
 	return lines
 }
