@@ -14,7 +14,8 @@ import (
 // with status 503. So a load balancer sends it no requests, and no client takes a 404 for "this order does not exist".
 //
 // When the program is told to stop, it closes its port. The app and the parts continue until the open requests have their answers, for
-// at most five seconds. They do not wait for WebSockets, or for requests that accept only text/event-stream.
+// at most 30 seconds. The request contexts of WebSockets and server-sent events end at once, so that their handlers can
+// close them cleanly.
 func Serve(f func(ctx context.Context, r *Running) error) Part { return Part{run: f, adds: addsPages} }
 
 // PagesAdded says that the function of [Serve] has added all its pages. It has no effect in other parts, or if it is called again.

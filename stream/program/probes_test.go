@@ -190,6 +190,28 @@ func TestAProgramThatStopsAnswersItsOpenRequests(t *testing.T) {
 	}
 }
 
+func TestAProgramThatStopsEndsItsEventStreamsFirst(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("group.initial.rebalance.delay.ms", "0"))
+	streaming, began := context.WithCancel(t.Context())
+	defer began()
+	p := startProbed(t, countWords(), b.Addr(), program.Serve(func(_ context.Context, r *program.Running) error {
+		r.Mux.HandleFunc("GET /events", func(w http.ResponseWriter, request *http.Request) {
+			w.Header().Set("Content-Type", "text/event-stream")
+			w.(http.Flusher).Flush()
+			began()
+			<-request.Context().Done()
+			io.WriteString(w, "data: goodbye\n\n")
+		})
+		return nil
+	}))
+	await.True(t, "the program is ready", func() bool { return p.is("/readyz") })
+	context.AfterFunc(streaming, p.stop)
+	if _, body := p.get("/events"); body != "data: goodbye\n\n" || strings.Contains(p.log.String(), "cancels requests") {
+		t.Errorf("the stream is %q, and the log is %s", body, p.log.String())
+	}
+}
+
 type lockedLog struct {
 	mu   sync.Mutex
 	text strings.Builder

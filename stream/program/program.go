@@ -120,8 +120,9 @@ type Running struct {
 	pagesAdded func() // nil except for a part of Serve
 }
 
-// AwaitReady waits until the topology processes records and its tables can be queried. It returns the error of ctx if that
-// ends first.
+// AwaitReady waits until the topology processes records. It returns the error of ctx if that ends first.
+//
+// In a deploy, that can be after the previous version has left, so add your pages first. Queries wait by themselves.
 func (r *Running) AwaitReady(ctx context.Context) error {
 	select {
 	case <-r.ready:

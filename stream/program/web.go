@@ -30,12 +30,26 @@ type web struct {
 	// running has a *Running when the app and the pages of the program exist. endRequests ends the contexts of all requests.
 	running     atomic.Value
 	endRequests context.CancelFunc
-	// open counts the requests that are being answered, except for streams.
-	open atomic.Int32
+	// stopping ends when the program closes its port, and ends the streams.
+	stopping   context.Context
+	endStreams context.CancelFunc
+	// streams counts the running handlers of streams, and open those of other requests.
+	streams, open atomic.Int32
+	// lastRequest is when the latest request arrived, in nanoseconds since the Unix epoch.
+	lastRequest atomic.Int64
 }
 
-// requestGrace limits how long a program that is told to stop waits for its open requests.
-const requestGrace = 5 * time.Second
+const (
+	// requestGrace limits how long a program that is told to stop waits for its open requests.
+	requestGrace = 30 * time.Second
+	// streamGrace limits the wait for the handlers of streams, which may ignore their context.
+	streamGrace = time.Second
+	// arrivalGrace is how long a busy program keeps its port open after it is told to stop, for requests that are already
+	// on their way.
+	arrivalGrace = 250 * time.Millisecond
+	// requestPoll is how often a stopping program counts its open requests.
+	requestPoll = 10 * time.Millisecond
+)
 
 // serve opens the address of --http. A batch has no server unless the user asks for one. tracer can be nil.
 func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer Tracer) (*web, error) {
@@ -58,6 +72,7 @@ func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer Tracer) 
 		handler = localOnly(handler)
 	}
 	ctx, w.endRequests = context.WithCancel(context.WithoutCancel(ctx))
+	w.stopping, w.endStreams = context.WithCancel(ctx)
 	w.server = &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx },
 		ErrorLog: stdlog.New(serverLog{log}, "", 0)}
 	go func() {
@@ -78,10 +93,21 @@ func (s serverLog) Write(message []byte) (int, error) {
 
 // ServeHTTP implements http.Handler.
 func (w *web) ServeHTTP(out http.ResponseWriter, request *http.Request) {
-	if !isStream(request) {
-		w.open.Add(1)
-		defer w.open.Add(-1)
+	w.lastRequest.Store(time.Now().UnixNano())
+	ctx, cancel := context.WithCancel(request.Context())
+	defer cancel()
+	response := w.watch(out, cancel)
+	defer response.close()
+	if request.Header.Get("Accept") == eventStream {
+		response.markAsStream()
 	}
+	routed := request.WithContext(ctx)
+	w.route(response, routed)
+	request.Pattern = routed.Pattern             // the tracer names its span after the pattern
+	request.MultipartForm = routed.MultipartForm // the server removes the form's files
+}
+
+func (w *web) route(out http.ResponseWriter, request *http.Request) {
 	if r, exists := w.running.Load().(*Running); exists {
 		r.servePage(out, request)
 	} else if request.URL.Path == "/livez" {
@@ -89,11 +115,6 @@ func (w *web) ServeHTTP(out http.ResponseWriter, request *http.Request) {
 	} else {
 		answerProbe(out, errors.New("the program is starting"))
 	}
-}
-
-// isStream reports whether a request is one that does not end by itself: for server-sent events, or for a WebSocket.
-func isStream(r *http.Request) bool {
-	return r.Header.Get("Accept") == "text/event-stream" || strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
 }
 
 func answerProbe(w http.ResponseWriter, err error) {
@@ -153,16 +174,32 @@ func (w *web) outlast(ctx context.Context, log zerolog.Logger) (_ context.Contex
 		select {
 		case <-longer.Done():
 		case <-ctx.Done():
-			_ = w.server.Shutdown(ctx) // returns at once, because it would also wait for streams
-			for began := time.Now(); w.open.Load() > 0 && pause.For(longer, 10*time.Millisecond); {
-				if time.Since(began) > requestGrace {
-					log.Warn().Int32("requests", w.open.Load()).Stringer("waited", requestGrace).Msg("the program stops, and cancels requests that have no answer yet")
-					return
-				}
-			}
+			w.finishRequests(longer, log)
 		}
 	}()
 	return longer, func() { end(); <-done }
+}
+
+// finishRequests closes the port, ends the streams and waits for the other requests.
+func (w *web) finishRequests(ctx context.Context, log zerolog.Logger) {
+	if time.Since(time.Unix(0, w.lastRequest.Load())) < time.Second {
+		pause.For(ctx, arrivalGrace)
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestGrace)
+	defer cancel()
+	w.server.RegisterOnShutdown(w.endStreams) // after the port has closed, so that clients reconnect elsewhere
+	// Shutdown alone would also wait for the spare connections that browsers open, so count the requests instead.
+	brief, stopWaiting := context.WithTimeout(ctx, requestPoll)
+	defer stopWaiting()
+	_ = w.server.Shutdown(brief)
+	closed := time.Now()
+	streamsAreEnding := func() bool { return w.streams.Load() > 0 && time.Since(closed) < streamGrace }
+	for w.open.Load() > 0 || streamsAreEnding() {
+		if !pause.For(ctx, requestPoll) {
+			log.Warn().Int32("requests", w.open.Load()).Msg("the program stops, and cancels requests that have no answer yet")
+			return
+		}
+	}
 }
 
 // close closes the port, also if run was not called.

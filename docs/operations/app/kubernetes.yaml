@@ -33,7 +33,7 @@ spec:
       labels: {app.kubernetes.io/name: orders}
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "8080"}
     spec:
-      terminationGracePeriodSeconds: 60 # open requests can take 5 seconds, draining 15, and the last commit 30
+      terminationGracePeriodSeconds: 90 # open requests can take 30 seconds, draining 15, and the last commit 30
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true

@@ -1,0 +1,66 @@
+package program
+
+import (
+	"bufio"
+	"context"
+	"net"
+	"net/http"
+	"strings"
+)
+
+// eventStream is the media type of server-sent events.
+const eventStream = "text/event-stream"
+
+// watchedResponse notices if its handler turns it into a stream: server-sent events, or a WebSocket. A stream doesn't end
+// by itself, so a stopping program cancels the handler's context, and waits only briefly for the handler to return.
+type watchedResponse struct {
+	http.ResponseWriter
+	web    *web
+	cancel context.CancelFunc
+	// stopWatching is nil unless the response is a stream.
+	stopWatching func() bool
+}
+
+func (w *web) watch(out http.ResponseWriter, cancel context.CancelFunc) *watchedResponse {
+	w.open.Add(1)
+	return &watchedResponse{ResponseWriter: out, web: w, cancel: cancel}
+}
+
+func (r *watchedResponse) markAsStream() {
+	if r.stopWatching == nil {
+		r.stopWatching = context.AfterFunc(r.web.stopping, r.cancel)
+		r.web.streams.Add(1)
+		r.web.open.Add(-1)
+	}
+}
+
+func (r *watchedResponse) close() {
+	if r.stopWatching != nil {
+		r.stopWatching()
+		r.web.streams.Add(-1)
+	} else {
+		r.web.open.Add(-1)
+	}
+}
+
+// FlushError supports [http.ResponseController].
+func (r *watchedResponse) FlushError() error {
+	if strings.HasPrefix(r.Header().Get("Content-Type"), eventStream) {
+		r.markAsStream()
+	}
+	return http.NewResponseController(r.ResponseWriter).Flush()
+}
+
+// Flush implements [http.Flusher].
+func (r *watchedResponse) Flush() {
+	_ = r.FlushError() // the next write will fail too
+}
+
+// Hijack implements [http.Hijacker].
+func (r *watchedResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	r.markAsStream()
+	return http.NewResponseController(r.ResponseWriter).Hijack()
+}
+
+// Unwrap supports [http.ResponseController].
+func (r *watchedResponse) Unwrap() http.ResponseWriter { return r.ResponseWriter }
