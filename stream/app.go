@@ -265,3 +265,16 @@ func (a *App) queries() *query.Service {
 	}
 	return nil
 }
+
+// awaitProcess waits until the App has connected. It returns ErrNotRunning if the App has ended.
+func (a *App) awaitProcess(ctx context.Context) (*process, error) {
+	return query.Retry(ctx, func() (*process, error) {
+		if p := a.process.Load(); p != nil {
+			return p, nil
+		}
+		if state := a.State(); state == Stopping || state == Stopped || state == Failed {
+			return nil, ErrNotRunning
+		}
+		return nil, query.ErrStarting
+	})
+}

@@ -71,11 +71,11 @@ func (p *Position) UnmarshalText(text []byte) (err error) {
 // Await returns an [ErrInvalidPosition] or [ErrNotRunning], or the error of ctx together with the partition in which the app is behind.
 // Give ctx a deadline. A program that does not run the app uses a [Waiter].
 func (a *App) Await(ctx context.Context, positions ...Position) error {
-	p := a.process.Load()
-	if p == nil {
-		return ErrNotRunning
+	p, err := a.awaitProcess(ctx)
+	if err != nil {
+		return err
 	}
-	err := awaitAll(ctx, p.included, positions)
+	err = awaitAll(ctx, p.included, positions)
 	if errors.Is(err, coalesce.ErrClosed) {
 		return ErrNotRunning
 	}

@@ -19,21 +19,17 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// Errors of queries. Except for ErrNoStore and ErrNotRunning they are temporary: repeat the query.
+// Errors of queries. A query waits out temporary conditions by itself, so most callers needn't tell its errors apart.
 var (
-	// ErrNotRunning is returned before the App has connected and after it has stopped. Writers of the App return it only after it has stopped.
+	// ErrNotRunning is returned by queries and writers after their App has stopped.
 	ErrNotRunning = query.ErrNotRunning
 	// ErrNoStore is returned if the topology of the App has no such store.
 	ErrNoStore = query.ErrNoStore
-	// ErrNotOwner is returned if the task with the key runs in another process that cannot be asked, or if the task is moving.
-	// The error is a [*NotOwnerError].
+	// ErrNotOwner is returned if another process has the key, and either the query has the option [Here] or that process
+	// has no query port. The error wraps a [*NotOwnerError].
 	ErrNotOwner = report.ErrNotOwner
-	// ErrRestoring is returned if the task belongs to this process but its stores are not restored yet.
-	ErrRestoring = query.ErrRestoring
-	// ErrStale is returned if the store is older than MaxStaleness allows.
-	ErrStale = query.ErrStale
-	// ErrUnreachable is returned if the owner of the task did not answer. It may have ended a moment ago.
-	ErrUnreachable = query.ErrUnreachable
+	// ErrStale is returned together with the context's error if the store was still older than [MaxStaleness] allows.
+	ErrStale error = query.ErrStale
 )
 
 // NotOwnerError is an [ErrNotOwner] with the task and the address of its owner. See [report.NotOwnerError].
@@ -55,7 +51,7 @@ type queryOptions struct {
 	partition int32         // -1: where the key belongs, or all
 	reverse   bool
 	here      bool
-	after     []Position
+	after     []progress.Position
 }
 
 // After makes a query wait until the result includes the effects of all records before the positions, so that a client reads its own
@@ -66,16 +62,23 @@ type queryOptions struct {
 // and asynchronous calls. A foreign-key join skips the result of a row whose foreign key has changed again since. If the app reads a
 // topic that it writes, results are followed through it, but not back into the topic of the position.
 //
-// The query also waits while its task is restored or moves. It fails with an [ErrInvalidPosition], with the error of ctx, which should
-// have a deadline, or with [ErrNotOwner] or [ErrUnreachable] if no owner has answered for 30 seconds.
+// If the app can never reach a position, the query fails at once with [ErrInvalidPosition].
 func After(positions ...Position) QueryOption {
-	return func(o *queryOptions) { o.after = append(o.after, positions...) }
+	return func(o *queryOptions) {
+		for _, at := range positions {
+			if at != (Position{}) {
+				o.after = append(o.after, progress.Position(at))
+			}
+		}
+	}
 }
 
-// MaxStaleness makes a query fail with [ErrStale] if the store lacks input that is older than d. That includes records
+// MaxStaleness makes a query wait while the store lacks input that is older than d. That includes records
 // which wait behind an open transaction. A task learns the end of its input with every fetch, which can take half a second if there
-// is no new record, so a smaller d refuses stores that are up to date. Input that still waits in front of a repartition is measured
+// is no new record, so a smaller d delays queries of stores that are up to date. Input that still waits in front of a repartition is measured
 // only every few seconds, so it can be that much older than d. Without this option, a query accepts any committed state.
+//
+// If the context ends before the store has caught up, the error wraps [ErrStale].
 func MaxStaleness(d time.Duration) QueryOption {
 	return func(o *queryOptions) { o.staleness = max(d, time.Nanosecond) }
 }
@@ -100,7 +103,10 @@ func queryOptionsOf(opts []QueryOption) queryOptions {
 
 // View reads all partitions of a key-value store of a running App. It asks other processes through their Config.Query.Listen.
 // Results are committed state. A range is read in pages, and each page is a consistent snapshot of one partition. A View is
-// safe for concurrent use. During a rebalance, queries can fail with [ErrNotOwner], [ErrRestoring] or [ErrUnreachable].
+// safe for concurrent use.
+//
+// A query waits while the App starts, and while its task moves, is restored or doesn't answer, so give the context a
+// deadline. A range then continues with the next key. Errors that waiting can't fix, such as a wrong token, return at once.
 type View[K, V any] struct{ storeView[K, V] }
 
 // Table returns a view of the store of a table or of a processor:
@@ -199,10 +205,10 @@ func (v *WindowView[K, V]) span(from, to time.Time) query.Request {
 
 // storeView is the common part of all views.
 type storeView[K, V any] struct {
-	queries func() *query.Service // returns nil unless the app runs
-	rows    statekey.Reader[K, V]
-	sub     int
-	err     error // if it is set, the other fields are not, and each query returns it
+	app  *App
+	rows statekey.Reader[K, V]
+	sub  int
+	err  error // if it is set, the other fields are not, and each query returns it
 }
 
 // newStoreView returns the common part of a view. method is the name of the method of App that the user has called.
@@ -216,7 +222,7 @@ func newStoreView[K, V any](app *App, of topology.Queryable[K, V], method string
 	if err != nil {
 		return storeView[K, V]{err: err}
 	}
-	return storeView[K, V]{queries: app.queries, rows: rows, sub: sub}
+	return storeView[K, V]{app: app, rows: rows, sub: sub}
 }
 
 // findStore returns the sub-topology of a store, or an error if the method is not the one for its kind.
@@ -249,31 +255,16 @@ func (v *storeView[K, V]) ranging(each iter.Seq2[Entry[K, V], error]) iter.Seq2[
 	return each
 }
 
-// arrive waits until the results of the records before the positions are in the sources of a sub-topology. It returns the positions
-// in these sources that its stores must include.
-func arrive(ctx context.Context, q *query.Service, sub int, positions []Position) (all []progress.Position, err error) {
-	for _, at := range positions {
-		if at == (Position{}) {
-			continue
-		}
-		ends, err := q.Arrive(ctx, progress.Position(at), sub)
-		if err != nil {
-			return nil, explainWait(at, err)
-		}
-		all = append(all, ends...)
-	}
-	return all, nil
-}
-
 // request returns a request for the partition of a key. From is the encoded key.
 func (v *storeView[K, V]) request(ctx context.Context, key K, opts []QueryOption) (*query.Service, query.Request, error) {
 	if v.err != nil {
 		return nil, query.Request{}, v.err
 	}
-	q := v.queries()
-	if q == nil {
-		return nil, query.Request{}, ErrNotRunning
+	running, err := v.app.awaitProcess(ctx)
+	if err != nil {
+		return nil, query.Request{}, err
 	}
+	q := running.queries
 	o := queryOptionsOf(opts)
 	stored, err := v.rows.AppendKey([]byte{}, key)
 	if err != nil {
@@ -282,11 +273,12 @@ func (v *storeView[K, V]) request(ctx context.Context, key K, opts []QueryOption
 	if o.partition < 0 {
 		o.partition = client.PartitionOf(query.KeyPart(v.rows.Kind(), stored), q.Partitions(v.sub))
 	}
-	after, err := arrive(ctx, q, v.sub, o.after)
-	return q, query.Request{
+	req := query.Request{
 		Task: plan.TaskID{SubTopology: v.sub, Partition: o.partition}, Store: v.rows.Store(), From: stored,
-		LatestStart: math.MaxInt64, MaxStaleness: o.staleness, After: after, Here: o.here,
-	}, err
+		LatestStart: math.MaxInt64, MaxStaleness: o.staleness, Here: o.here,
+	}
+	req.Include(o.after)
+	return q, req, nil
 }
 
 func (v *storeView[K, V]) get(ctx context.Context, key K, opts []QueryOption) (e Entry[K, V], found bool, err error) {
@@ -319,17 +311,13 @@ func (v *storeView[K, V]) entry(r query.Row) (e Entry[K, V], found bool, err err
 // scan yields the rows of one or all partitions in order.
 func (v *storeView[K, V]) scan(ctx context.Context, req query.Request, o queryOptions, yield func(Entry[K, V], error) bool) {
 	fail := func(err error) { yield(Entry[K, V]{}, err) }
-	q := v.queries()
-	if q == nil {
-		fail(ErrNotRunning)
-		return
-	}
-	var err error
-	req.After, err = arrive(ctx, q, v.sub, o.after)
+	running, err := v.app.awaitProcess(ctx)
 	if err != nil {
 		fail(err)
 		return
 	}
+	q := running.queries
+	req.Include(o.after)
 	req.Store = v.rows.Store()
 	req.Reverse = o.reverse
 	req.MaxStaleness = o.staleness

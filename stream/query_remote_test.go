@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/query"
 )
 
 func listening(cfg *stream.Config) { cfg.Query.Listen = "127.0.0.1:0" }
@@ -63,7 +64,7 @@ func TestQueriesOfTwoProcesses(t *testing.T) {
 			t.Errorf("%d partitions are elsewhere, and %q here", elsewhere, here)
 		}
 		// A bound of staleness is the owner's to keep.
-		if _, err := list(counts.All(ctx, stream.MaxStaleness(time.Nanosecond)), plain); !errors.Is(err, stream.ErrStale) {
+		if _, err := list(counts.All(query.WithoutRetries(ctx), stream.MaxStaleness(time.Nanosecond)), plain); !errors.Is(err, stream.ErrStale) {
 			t.Errorf("stale: %v", err)
 		}
 		windows := app.WindowedTable(q.windows)
@@ -115,7 +116,7 @@ func TestQueryEndpoint(t *testing.T) {
 		want   string
 	}{
 		{map[string]any{"App": "another"}, http.StatusNotFound, "no-store"},
-		{map[string]any{"App": c.prefix + "app", "Store": "counts", "Task": plan.TaskID{SubTopology: 7}}, http.StatusMisdirectedRequest, "not-owner"},
+		{map[string]any{"App": c.prefix + "app", "Store": "counts", "Task": plan.TaskID{Partition: 7}}, http.StatusMisdirectedRequest, "not-owner"},
 		{"nonsense", http.StatusBadRequest, "invalid query"},
 	} {
 		if status, body := post(t, addresses[0], "/rows", c.body); status != c.status || !strings.Contains(string(body), c.want) {

@@ -1,6 +1,7 @@
 package stream_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"iter"
@@ -14,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -175,7 +177,7 @@ func TestQueryErrors(t *testing.T) {
 	q := newQueried(t, in)
 	ctx := t.Context()
 	idle := must(stream.New(q.plan, stream.Config{AppID: "idle", Bootstrap: []string{c.addr}}))(t)
-	if _, _, err := idle.Table(q.counts).Get(ctx, "b"); !errors.Is(err, stream.ErrNotRunning) {
+	if _, _, err := idle.Table(q.counts).Get(briefly(t), "b"); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("before Run: %v", err)
 	}
 	if _, err := list(idle.Table(q.windows).All(ctx), func(stream.Entry[topology.WindowedKey[string], int64]) string { return "" }); err == nil ||
@@ -189,17 +191,16 @@ func TestQueryErrors(t *testing.T) {
 	app := c.start(q.plan, nil)
 	app.reach(stream.Running)
 	counts := app.Table(q.counts)
-	if _, _, err := counts.Get(ctx, "b", stream.MaxStaleness(time.Nanosecond)); !errors.Is(err, stream.ErrStale) {
+	if _, _, err := counts.Get(query.WithoutRetries(ctx), "b", stream.MaxStaleness(time.Nanosecond)); !errors.Is(err, stream.ErrStale) {
 		t.Errorf("stale: %v", err)
 	}
 	if _, _, err := counts.Get(ctx, "b", stream.InPartition(7)); !errors.Is(err, stream.ErrNoStore) {
 		t.Errorf("no partition: %v", err)
 	}
 	// An idle task learns that it lacks nothing.
-	eventually(t, func() error {
-		_, _, err := counts.Get(ctx, "b", stream.MaxStaleness(10*time.Second))
-		return err
-	})
+	if _, _, err := counts.Get(ctx, "b", stream.MaxStaleness(10*time.Second)); err != nil {
+		t.Errorf("fresh: %v", err)
+	}
 	app.stopped()
 	if _, _, err := counts.Get(ctx, "b"); !errors.Is(err, stream.ErrNotRunning) {
 		t.Errorf("after Run: %v", err)
@@ -229,7 +230,7 @@ func TestQueriesBesideProcessing(t *testing.T) {
 			for {
 				for e, err := range counts.All(ctx) {
 					switch {
-					case errors.Is(err, stream.ErrNotOwner), errors.Is(err, stream.ErrRestoring):
+					case errors.Is(err, stream.ErrNotOwner):
 					case err != nil:
 						t.Error(err)
 						return

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -81,7 +82,7 @@ func TestQueriesOfVersions(t *testing.T) {
 					asOf(ctx, upper, key, map[int64]string{100: "ONE 100-120", 120: "", 150: "THREE 150-"}),
 				)
 			})
-			if _, _, err := versions.GetAsOf(ctx, key, time.Unix(100, 0), stream.MaxStaleness(time.Nanosecond)); !errors.Is(err, stream.ErrStale) {
+			if _, _, err := versions.GetAsOf(query.WithoutRetries(ctx), key, time.Unix(100, 0), stream.MaxStaleness(time.Nanosecond)); !errors.Is(err, stream.ErrStale) {
 				t.Errorf("stale: %v", err)
 			}
 		}
@@ -161,11 +162,11 @@ func TestQueriesNameTheRightFunction(t *testing.T) {
 		}
 	}
 	versions := app.VersionedTable(q.table)
-	if _, _, err := versions.Get(t.Context(), "a"); err != stream.ErrNotRunning {
+	if _, _, err := versions.Get(briefly(t), "a"); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("before Run: %v", err)
 	}
-	for _, err := range versions.Versions(t.Context(), "a", time.Unix(0, 0), time.Unix(1, 0)) {
-		if err != stream.ErrNotRunning {
+	for _, err := range versions.Versions(briefly(t), "a", time.Unix(0, 0), time.Unix(1, 0)) {
+		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("before Run: %v", err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -150,6 +151,15 @@ func (a *App) runningRebuild() *App {
 		return nil
 	}
 	return p.rebuild.app
+}
+
+// rebuildQueries implements query.Config.Rebuild.
+func (a *App) rebuildQueries(store string) *query.Service {
+	p := a.process.Load()
+	if p == nil || p.rebuild == nil || p.rebuild.caughtUp.Err() == nil || !slices.Contains(p.rebuild.stores, store) {
+		return nil
+	}
+	return p.rebuild.app.queries()
 }
 
 // awaitCatchUp waits until the process may join its group, and reports whether that happened before ctx ended.

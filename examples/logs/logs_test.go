@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -101,8 +100,7 @@ func awaitCounts(ctx context.Context, t *testing.T, app *stream.App, table *perM
 		if strings.Contains(text, want) {
 			return
 		}
-		starting := errors.Is(err, stream.ErrRestoring) || errors.Is(err, stream.ErrNotOwner)
-		if (err != nil && !starting) || ctx.Err() != nil {
+		if err != nil {
 			t.Errorf("lines of the last hour: %q, %v; want %q", text, err, want)
 			return
 		}

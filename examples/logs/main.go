@@ -5,7 +5,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -48,12 +47,12 @@ func parts(table *perMinute) []program.Part {
 func showCounts(ctx context.Context, r *program.Running, table *perMinute) error {
 	for tick := time.Tick(time.Second); ; {
 		text, err := lastHour(ctx, r.App, table)
-		if err != nil {
+		if ctx.Err() != nil {
+			return nil
+		} else if err != nil {
 			text = err.Error()
 		}
-		if !errors.Is(err, stream.ErrNotRunning) { // the app is starting
-			r.Show(text)
-		}
+		r.Show(text)
 		select {
 		case <-ctx.Done():
 			return nil

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/query"
 )
 
 // reading yields the events of a key, each once and in order, from whichever source has the next one.
@@ -73,6 +74,7 @@ func (r *reading) query(ctx context.Context, partition int32, last int64) error 
 	if r.conn.app == nil || r.version >= last {
 		return nil
 	}
+	ctx = query.WithoutRetries(ctx) // the caller falls back to reads, which need no query port
 	rows := r.conn.app.Table(r.conn.def.history).Range(ctx, eventKey(r.key, r.version+1), eventKey(r.key, last+1), stream.InPartition(partition))
 	for row, err := range rows {
 		if err != nil {

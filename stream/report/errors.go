@@ -157,14 +157,14 @@ var ErrNotOwner = errors.New("stream: the task does not run in this process")
 // NotOwnerError is an [ErrNotOwner] with the owner of the task.
 type NotOwnerError struct {
 	Task TaskID
-	// Address is the query address of the owner. It is "" if the owner has none, or if the task has no owner at the moment.
+	// Address is the query address of the owner. It is "" if the owner has none, or runs another version of the app.
 	Address string
 }
 
 // Error implements error.
 func (e *NotOwnerError) Error() string {
 	if e.Address == "" {
-		return fmt.Sprintf("%v: task %s moves, or its owner has no query port", ErrNotOwner, e.Task)
+		return fmt.Sprintf("%v: task %s", ErrNotOwner, e.Task)
 	}
 	return fmt.Sprintf("%v: task %s runs at %s", ErrNotOwner, e.Task, e.Address)
 }

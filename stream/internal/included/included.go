@@ -118,13 +118,31 @@ func (t *Tracker) Arrive(ctx context.Context, at progress.Position, sources []st
 	return append(slices.Clip(ends), at), err
 }
 
-// follow returns the ends of the stages after the first one.
-func (t *Tracker) follow(ctx context.Context, at progress.Position, to []string) (ends []progress.Position, err error) {
-	v := t.latest.Load()
+// Check returns an [ErrInvalid] if the app can never reach a position.
+func (t *Tracker) Check(ctx context.Context, at progress.Position) error {
+	v, err := t.viewFor(ctx, at)
+	if err != nil {
+		return err
+	}
+	return v.check(t.app, at)
+}
+
+// viewFor returns a view that is recent enough to check a position.
+func (t *Tracker) viewFor(ctx context.Context, at progress.Position) (v *view, err error) {
+	v = t.latest.Load()
 	if v == nil || time.Since(v.began) > snapshotLife || v.check(t.app, at) != nil || t.views.Closed() {
 		if v, err = t.views.Fresh(ctx); err != nil {
 			return nil, fmt.Errorf("look up the progress of app %q: %w", t.app, err)
 		}
+	}
+	return v, nil
+}
+
+// follow returns the ends of the stages after the first one.
+func (t *Tracker) follow(ctx context.Context, at progress.Position, to []string) (ends []progress.Position, err error) {
+	v, err := t.viewFor(ctx, at)
+	if err != nil {
+		return nil, err
 	}
 	r := route{at.Topic, strings.Join(to, " ")}
 	var p *proof

@@ -1,6 +1,7 @@
 package monitor_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -22,9 +23,14 @@ func TestRecordsBehindAnOpenTransaction(t *testing.T) {
 		r.sleep(10 * second)
 		end := r.openTransaction("in")
 		r.write("in", 100, plain)
+		briefly := func() context.Context {
+			ctx, cancel := context.WithTimeout(r.ctx, second/10)
+			r.Cleanup(cancel)
+			return ctx
+		}
 		queries := func() (direct, repartitioned error) {
-			_, _, direct = app.Table(table).Get(r.ctx, "k7", stream.MaxStaleness(10*second))
-			_, _, repartitioned = app.Table(counts).Get(r.ctx, "7", stream.MaxStaleness(10*second))
+			_, _, direct = app.Table(table).Get(briefly(), "k7", stream.MaxStaleness(10*second))
+			_, _, repartitioned = app.Table(counts).Get(briefly(), "7", stream.MaxStaleness(10*second))
 			return direct, repartitioned
 		}
 		r.sleep(20 * second)

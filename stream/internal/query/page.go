@@ -32,6 +32,8 @@ type Request struct {
 	App   string
 	Task  plan.TaskID
 	Store string
+	// Identity is the result of identify in the asking process, or "" to accept any store with the name.
+	Identity string `json:",omitempty"`
 	// From and To limit the keys: From <= key < To. If they are nil, there is no limit.
 	From, To []byte
 	Reverse  bool
@@ -43,7 +45,13 @@ type Request struct {
 	Limit       int
 	// MaxStaleness is 0 if any age is accepted.
 	MaxStaleness time.Duration
-	// After has positions that the store must include. Those in partitions that the task does not read are ignored.
+	// Positions are the input positions from [Request.Include]. The asking process normally converts them to After. A
+	// process that hasn't joined the app leaves that to the owner, whose version may have other repartition topics.
+	Positions []progress.Position `json:",omitempty"`
+	// arrived keeps that conversion for all pages and attempts of a query. Otherwise each attempt would wait for later
+	// offsets, and a lagging task would never reach them.
+	arrived map[*Service][]progress.Position
+	// After has positions in the task's sources that the store must include.
 	After []progress.Position `json:",omitempty"`
 	// Here is true if other processes must not be asked.
 	Here bool `json:"-"`
@@ -78,6 +86,9 @@ func (q *Service) local(ctx context.Context, req Request) (Page, error) {
 	if t == nil {
 		return Page{}, q.absent(req.Task)
 	}
+	if err := q.arrive(ctx, &req); err != nil {
+		return Page{}, err
+	}
 	if err := hold(ctx, t, req); err != nil {
 		return Page{}, err
 	}
@@ -101,7 +112,7 @@ func (q *Service) local(ctx context.Context, req Request) (Page, error) {
 	case errors.Is(err, state.ErrClosed): // the task has just left
 		return Page{}, q.absent(req.Task)
 	case errors.Is(err, state.ErrRestoring):
-		return Page{}, fmt.Errorf("%w: store %q of task %s", ErrRestoring, req.Store, req.Task)
+		return Page{}, fmt.Errorf("%w: store %q of task %s", errRestoring, req.Store, req.Task)
 	case err != nil:
 		return Page{}, fmt.Errorf("stream: query of store %q of task %s: %w", req.Store, req.Task, err)
 	}
@@ -111,7 +122,7 @@ func (q *Service) local(ctx context.Context, req Request) (Page, error) {
 // absent returns the reason why a task does not run in this process.
 func (q *Service) absent(id plan.TaskID) error {
 	if slices.Contains(q.cfg.Monitor.Owned(), id) {
-		return fmt.Errorf("%w: task %s", ErrRestoring, id)
+		return fmt.Errorf("%w: task %s", errRestoring, id)
 	}
 	return &report.NotOwnerError{Task: id, Address: q.ownerElsewhere(id)}
 }
@@ -304,27 +315,37 @@ func NextRow(ctx context.Context, readers []*Reader, reverse bool) (best Row, fo
 	return best, true, nil
 }
 
-// Page answers a request. If another process has the task, it asks that one.
+// Page answers a request from whichever process has the task, and waits out temporary conditions. A request names its
+// first key, so a range continues without duplicates or gaps if its task moves between two pages.
 func (q *Service) Page(ctx context.Context, req Request) (Page, error) {
-	if len(req.After) > 0 {
-		return q.patientPage(ctx, req)
-	}
-	return q.page(ctx, req)
+	return Retry(ctx, func() (Page, error) { return q.attempt(ctx, req) })
 }
 
-// page makes one attempt to answer a request.
-func (q *Service) page(ctx context.Context, req Request) (Page, error) {
-	if err := ctx.Err(); err != nil {
-		return Page{}, err
-	}
-	if n := q.counts[req.Task.SubTopology]; req.Task.Partition >= n {
-		return Page{}, fmt.Errorf("%w: store %q has %d partitions and no partition %d", ErrNoStore, req.Store, n, req.Task.Partition)
-	}
-	p, err := q.local(ctx, req)
-	var elsewhere *report.NotOwnerError
-	if req.Here || !errors.As(err, &elsewhere) || elsewhere.Address == "" {
-		return p, err
+// attempt tries once to answer a request.
+func (q *Service) attempt(ctx context.Context, req Request) (Page, error) {
+	store, exists := q.stores[req.Store]
+	switch {
+	case ctx.Err() != nil:
+		return Page{}, ctx.Err()
+	case q.closed.Load():
+		return Page{}, ErrNotRunning
+	case !exists:
+		return Page{}, fmt.Errorf("%w: %q", ErrNoStore, req.Store)
+	case req.Task.Partition >= q.counts[store.sub]:
+		return Page{}, fmt.Errorf("%w: store %q has %d partitions and no partition %d", ErrNoStore, req.Store, q.counts[store.sub], req.Task.Partition)
 	}
 	req.App = q.cfg.App
-	return q.follow(ctx, elsewhere.Address, req)
+	req.Task.SubTopology = store.sub
+	req.Identity = store.identity
+	if !q.cfg.Topics.IsSettled() {
+		return q.beforeJoining(ctx, req)
+	}
+	if err := q.arrive(ctx, &req); err != nil {
+		return Page{}, err
+	}
+	p, err := q.local(ctx, req)
+	if elsewhere, ok := errors.AsType[*report.NotOwnerError](err); ok {
+		return q.askOwner(ctx, elsewhere.Address, req)
+	}
+	return p, err
 }

@@ -2,16 +2,14 @@ package query
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
-	"slices"
-	"strings"
-	"time"
 
-	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/stream/report"
@@ -24,70 +22,20 @@ const (
 	maxAnswerBytes = 256 << 20
 )
 
-// SetOwners sets the query addresses of the tasks.
-func (q *Service) SetOwners(owners []assign.Owner) {
-	addresses := make(map[plan.TaskID]string)
-	for _, o := range owners {
-		for _, id := range o.Tasks {
-			addresses[id] = strings.TrimPrefix(o.Address, status.TLSPrefix)
-		}
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.owners = addresses
-}
-
-// ownerElsewhere returns the query address of a task that does not run in this process.
-func (q *Service) ownerElsewhere(id plan.TaskID) string {
-	q.mu.RLock()
-	defer q.mu.RUnlock()
-	if address := q.owners[id]; address != q.address {
-		return address
-	}
-	return "" // it has left this process, and the new owner is not known yet
-}
-
-// follow sends a request to the owner of its task, beginning with the process at address.
+// follow sends a request to the owner of its task, beginning with the process at address, which is "" if none is known.
 func (q *Service) follow(ctx context.Context, address string, req Request) (Page, error) {
-	for range maxRedirects + 1 {
+	if req.Here && address != "" {
+		return Page{}, &report.NotOwnerError{Task: req.Task, Address: address}
+	}
+	for redirects := 0; address != "" && redirects <= maxRedirects; redirects++ {
 		p, err := q.remote(ctx, address, req)
-		next := ""
-		if moved, ok := errors.AsType[*report.NotOwnerError](err); ok {
-			next = moved.Address
-		} else if errors.Is(err, ErrUnreachable) && q.cfg.Static {
-			next = q.lookUpOwner(ctx, req.Task, address)
-		}
-		if next == "" || next == address {
+		moved, ok := errors.AsType[*report.NotOwnerError](err)
+		if !ok {
 			return p, err
 		}
-		address = next
+		address = moved.Address
 	}
-	return Page{}, &report.NotOwnerError{Task: req.Task}
-}
-
-// lookUpOwner asks the group for the address of a task's owner, which does not answer at the former one. A static member restarts
-// without a new assignment, but can have another port then. It returns "" if it has asked within the last second.
-func (q *Service) lookUpOwner(ctx context.Context, id plan.TaskID, former string) string {
-	if now := time.Now().Unix(); q.lookedUp.Swap(now) == now {
-		return ""
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	group, err := q.cfg.Client.DescribeGroup(ctx, q.cfg.App)
-	if err != nil {
-		return "" // the query fails with its own error
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, m := range group.Members {
-		p := status.ProcessOf(group.Group, m)
-		for task, address := range q.owners {
-			if address == former && slices.Contains(p.Tasks, task.String()) {
-				q.owners[task] = strings.TrimPrefix(p.Address, status.TLSPrefix)
-			}
-		}
-	}
-	return q.owners[id]
+	return Page{}, fmt.Errorf("%w: task %s", errMoving, req.Task)
 }
 
 // remote sends a request to another process.
@@ -104,31 +52,45 @@ func (q *Service) remote(ctx context.Context, address string, req Request) (p Pa
 			_ = resp.Body.Close()
 		}
 		return p, ctx.Err()
+	case isCertificateError(err):
+		return p, fmt.Errorf("stream: query of task %s: %w: check Config.Query.KeyStore and Query.TrustStore in all processes", req.Task, err)
 	case err != nil:
-		return p, fmt.Errorf("%w: task %s: %w", ErrUnreachable, req.Task, err)
+		return p, fmt.Errorf("%w: task %s: %w", errUnreachable, req.Task, err)
 	}
 	defer func() { _ = resp.Body.Close() }()
 	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
 	if err != nil {
-		return p, fmt.Errorf("%w: task %s: %w", ErrUnreachable, req.Task, err)
+		return p, fmt.Errorf("%w: task %s: %w", errUnreachable, req.Task, err)
 	}
 	if to, err := resp.Location(); err == nil && resp.StatusCode == http.StatusTemporaryRedirect {
 		return p, &report.NotOwnerError{Task: req.Task, Address: to.Host}
 	}
 	if resp.StatusCode != http.StatusOK {
-		return p, refusal(req.Task, address, resp.Status, answer)
+		return p, refusal(req.Task, address, resp.StatusCode, answer)
 	}
 	if err := json.Unmarshal(answer, &p); err != nil {
-		return p, fmt.Errorf("%w: task %s at %s: %w", ErrUnreachable, req.Task, address, err)
+		return p, fmt.Errorf("%w: task %s at %s: %w", errUnreachable, req.Task, address, err)
 	}
 	return p, nil
 }
 
+// isCertificateError reports whether one side of a TLS connection has rejected the other.
+func isCertificateError(err error) bool {
+	if network, ok := errors.AsType[*net.OpError](err); ok {
+		return network.Op == "remote error" // how crypto/tls reports an alert
+	}
+	return errors.As(err, new(*tls.CertificateVerificationError))
+}
+
 // refusal returns the error in a response.
-func refusal(task plan.TaskID, address, code string, answer []byte) error {
+func refusal(task plan.TaskID, address string, code int, answer []byte) error {
 	var said status.Error
 	if err := json.Unmarshal(answer, &said); err != nil {
-		return fmt.Errorf("%w: task %s: %s at %s: check that a process of this app uses the address", ErrUnreachable, task, code, address)
+		if code >= http.StatusInternalServerError { // a proxy can't reach the owner
+			return fmt.Errorf("%w: task %s: status %d at %s", errUnreachable, task, code, address)
+		}
+		return fmt.Errorf("stream: query of task %s: status %d at %s: check that a process of this app uses the address, "+
+			"and that all processes agree on Config.Query", task, code, address)
 	}
 	for _, known := range queryReasons {
 		switch {
@@ -139,5 +101,5 @@ func refusal(task plan.TaskID, address, code string, answer []byte) error {
 			return fmt.Errorf("%w: at %s: %s", known.err, address, said.Message)
 		}
 	}
-	return fmt.Errorf("stream: query at %s: %s: %s", address, code, said.Message)
+	return fmt.Errorf("stream: query at %s: status %d: %s", address, code, said.Message)
 }

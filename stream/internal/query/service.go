@@ -16,9 +16,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/topics"
@@ -43,9 +45,13 @@ var queryReasons = []struct {
 }{
 	{"no-store", ErrNoStore, http.StatusNotFound},
 	{"not-owner", report.ErrNotOwner, http.StatusMisdirectedRequest},
-	{"restoring", ErrRestoring, http.StatusServiceUnavailable},
-	{"unreachable", ErrUnreachable, http.StatusBadGateway},
+	{"restoring", errRestoring, http.StatusServiceUnavailable},
+	{"unreachable", errUnreachable, http.StatusBadGateway},
 	{"invalid", errParameter, http.StatusBadRequest},
+	{"invalid-position", included.ErrInvalid, http.StatusBadRequest},
+	{"moving", errMoving, http.StatusServiceUnavailable},
+	{"not-joined", errNotJoined, http.StatusServiceUnavailable},
+	{"other-version", errOtherVersion, http.StatusServiceUnavailable},
 	{"behind", errBehind, http.StatusServiceUnavailable},
 	{"stale", ErrStale, http.StatusServiceUnavailable},
 }
@@ -60,9 +66,10 @@ type Config struct {
 	Port    Port
 	// Included follows the progress of the app.
 	Included *included.Tracker
-	// SecuredCluster reports whether the connections to brokers use TLS or SASL, and Static whether the processes are
-	// static members of their group.
-	SecuredCluster, Static bool
+	// SecuredCluster reports whether the connections to brokers use TLS or SASL.
+	SecuredCluster bool
+	// Rebuild returns the service of the rebuild that is recomputing a store and has nearly caught up, or nil.
+	Rebuild func(store string) *Service
 	// Process returns the id of this process, and Health its complete health.
 	Process func() string
 	Health  func() monitor.Health
@@ -72,23 +79,48 @@ type Config struct {
 type Service struct {
 	cfg     Config
 	counts  []int32 // number of tasks of each sub-topology
+	stores  map[string]storeInfo
+	flow    deploy.Flow
 	client  *status.Client
 	address string // at which other processes reach the port, or ""
 	http    http.Server
 	served  sync.WaitGroup
-	// lookedUp is the time of the last lookUpOwner in seconds since the epoch.
-	lookedUp atomic.Int64
-	closed   atomic.Bool
+	members *coalesce.Requests[[]status.Process]
+	// contact is the address that askAnyMember uses until a request fails, or nil.
+	contact atomic.Pointer[string]
+	closed  atomic.Bool
 
 	mu     sync.RWMutex           // never held during a call of another part
 	owners map[plan.TaskID]string // query addresses of all tasks of the app
 }
 
+// storeInfo has a store's sub-topology and the result of identify.
+type storeInfo struct {
+	sub      int
+	identity string
+}
+
+// identify returns a text that two versions of an app share if the deploy keeps a store's rows. A deploy replaces the
+// changelog otherwise. It doesn't check stores without a changelog, so for those the whole structure must match.
+func identify(m *deploy.Manifest, name string) string {
+	for _, s := range m.Stores {
+		if s.Name == name && s.Changelog != "" {
+			return s.Changelog
+		}
+	}
+	return fmt.Sprint(m.Structure())
+}
+
 // Start returns a service, and opens the query port unless it is off.
 func Start(cfg Config) (q *Service, err error) {
-	q = &Service{cfg: cfg}
+	manifest := cfg.Topics.Manifest()
+	q = &Service{cfg: cfg, stores: map[string]storeInfo{}, flow: manifest.Flow(), owners: map[plan.TaskID]string{}}
+	q.members = coalesce.New(lookupGap, q.describeMembers)
 	for i := range cfg.Plan.SubTopologies {
 		q.counts = append(q.counts, cfg.Topics.TaskCount(i))
+		for _, spec := range cfg.Plan.SubTopologies[i].Stores {
+			q.stores[spec.Name] = storeInfo{sub: i, identity: identify(manifest, spec.Name)}
+		}
 	}
 	q.client, err = status.NewClient(cfg.Port.credentials(), cfg.Monitor.Log)
 	if err != nil {
@@ -119,6 +151,8 @@ func (q *Service) serve(listener net.Listener) {
 	q.http = http.Server{
 		Handler: q.guard(mux), ErrorLog: log.New(serverLog{q}, "", 0), MaxHeaderBytes: 16 << 10,
 		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute,
+		// Other processes retry by themselves, and the console shows why a store is unavailable.
+		BaseContext: func(net.Listener) context.Context { return WithoutRetries(context.Background()) },
 	}
 	q.served.Go(func() {
 		if err := q.http.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
@@ -143,6 +177,7 @@ func (q *Service) Close() {
 		_ = q.http.Close() // open queries fail
 	}
 	q.served.Wait()
+	q.members.Close()
 	q.client.Close()
 }
 
@@ -153,10 +188,7 @@ func (q *Service) rows(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, fmt.Sprintf("invalid query: %v", err), http.StatusBadRequest)
 		return
 	}
-	p, err := q.local(r.Context(), req)
-	if req.App != q.cfg.App {
-		err = fmt.Errorf("%w: the address belongs to app %q, not to app %q", ErrNoStore, q.cfg.App, req.App)
-	}
+	p, err := q.forPeer(r.Context(), req)
 	var elsewhere *report.NotOwnerError
 	switch {
 	case err == nil:
@@ -166,6 +198,20 @@ func (q *Service) rows(w http.ResponseWriter, r *http.Request) {
 	default:
 		q.fail(w, err)
 	}
+}
+
+// forPeer answers another process's request. That process may run another version, with other stores and task numbers.
+func (q *Service) forPeer(ctx context.Context, req Request) (Page, error) {
+	store, exists := q.stores[req.Store]
+	switch {
+	case req.App != q.cfg.App:
+		return Page{}, fmt.Errorf("%w: the address belongs to app %q, not to app %q", ErrNoStore, q.cfg.App, req.App)
+	case !exists, req.Identity != "" && req.Identity != store.identity:
+		return Page{}, fmt.Errorf("%w: store %q will be available after the cutover", errOtherVersion, req.Store)
+	}
+	req.Task.SubTopology = store.sub
+	req.Include(req.Positions)
+	return q.local(ctx, req)
 }
 
 // fail answers with an error.

@@ -1,0 +1,79 @@
+package query
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/stream/report"
+)
+
+// A process that waits for a cutover reports ready, so it gets queries although it has no tasks. Those queries can't
+// simply wait, because a rolling deploy may take minutes. Where their rows come from depends on the store:
+//
+//   - A store that the deploy keeps or migrates is read from the previous version's processes. The start has checked that
+//     this program can decode their rows.
+//   - A store that the deploy rebuilds is read from the rebuild, once that has nearly caught up.
+//   - A store that starts empty doesn't exist yet, so its queries do wait for the cutover.
+
+// beforeJoining makes one attempt to answer a request in a process that the app's group hasn't admitted yet.
+func (q *Service) beforeJoining(ctx context.Context, req Request) (page Page, err error) {
+	if req.Here {
+		if q.cfg.Health().WaitsForOthers {
+			return page, &report.NotOwnerError{Task: req.Task}
+		}
+		return page, ErrStarting
+	}
+	for _, at := range req.Positions {
+		if err := q.cfg.Included.Check(ctx, at); err != nil {
+			return page, explainWait(at, err)
+		}
+	}
+	// Whoever answers may read fewer topics than this program, so pass on only the positions that can affect the store.
+	req.Positions = slices.DeleteFunc(slices.Clone(req.Positions), func(at progress.Position) bool {
+		return len(q.flow.Stages(at.Topic, q.sources(req.Task.SubTopology))) == 0
+	})
+	if rebuild := q.cfg.Rebuild(req.Store); rebuild != nil {
+		page, err = q.askRebuild(ctx, rebuild, req)
+	} else {
+		page, err = q.askAnyMember(ctx, req)
+	}
+	if err == nil || errors.Is(err, ErrStale) || errors.Is(err, ctx.Err()) {
+		return page, err
+	}
+	// The cause isn't wrapped, because even a permanent error of another version ends with the cutover.
+	return page, fmt.Errorf("%w: %s", errNotJoined, err.Error())
+}
+
+func (q *Service) askRebuild(ctx context.Context, rebuild *Service, req Request) (Page, error) {
+	for _, at := range req.Positions {
+		for input := range rebuild.flow {
+			if len(q.flow.Stages(at.Topic, []string{input})) > 1 {
+				return Page{}, fmt.Errorf("a rebuild can't follow a position through the app's own output topic %q", input)
+			}
+		}
+	}
+	return rebuild.attempt(ctx, req)
+}
+
+// askAnyMember sends a request to one of the app's processes, which redirects it to the owner. This process can't look up
+// the owner itself, because another version numbers its tasks differently.
+func (q *Service) askAnyMember(ctx context.Context, req Request) (Page, error) {
+	address := q.contact.Load()
+	if address == nil {
+		members := q.currentMembers(ctx)
+		if len(members) == 0 {
+			return Page{}, errors.New("the app is rebalancing, or has no other process")
+		}
+		address = new(hostPort(members[rand.IntN(len(members))].Address))
+		q.contact.Store(address)
+	}
+	page, err := q.follow(ctx, *address, req)
+	if err != nil {
+		q.contact.Store(nil)
+	}
+	return page, err
+}
