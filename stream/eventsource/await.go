@@ -16,11 +16,16 @@ import (
 //
 // If ctx ends first, the error wraps that of ctx, and the results are the last state that Await has seen.
 func (c *Client[S]) Await(ctx context.Context, key string, reached func(S) bool) (state S, version int64, err error) {
+	return c.await(ctx, ctx, key, reached)
+}
+
+// await reads the state within ctx, and then waits for events until patience ends.
+func (c *Client[S]) await(ctx, patience context.Context, key string, reached func(S) bool) (state S, version int64, err error) {
 	if state, version, err = c.State(ctx, key); err != nil || reached(state) {
 		return state, version, err
 	}
 	s := snapshot{Version: version, State: state}
-	err = c.conn.await(ctx, key, &s, func() bool { return reached(as[S](s.State)) })
+	err = c.conn.await(patience, key, &s, func() bool { return reached(as[S](s.State)) })
 	return as[S](s.State), s.Version, err
 }
 
@@ -45,9 +50,12 @@ func (c *connection) await(ctx context.Context, key string, s *snapshot, reached
 }
 
 // AwaitHandler returns a [Client.StateHandler] that first waits as [Client.Await] does, for up to 30 seconds. If the state is not reached by then,
-// the status is 202 with the current state, or 404 for a key without events. The caller can then ask again.
+// the status is 202 with the current state, or 404 for a key without events. The caller can then ask again. Once the server
+// shuts down, the handler waits for at most three more seconds.
 func (c *Client[S]) AwaitHandler(reached func(S) bool) http.Handler {
 	return stateHandler(func(ctx context.Context, r *http.Request) (any, int64, error) {
-		return c.Await(ctx, r.PathValue("key"), reached)
+		patience, cancel := c.conn.shutdowns.limit(ctx, awaitAtShutdown)
+		defer cancel()
+		return c.await(ctx, patience, r.PathValue("key"), reached)
 	})
 }

@@ -3,10 +3,13 @@ package eventsource_test
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/streamtest"
@@ -96,4 +99,34 @@ func TestClaims(t *testing.T) {
 		When(eventsource.Release{For: "a"}).Then(eventsource.Released{For: "a"}).
 		When(eventsource.Claim{}).ThenRejected(errors.New("the key in For is empty")).
 		When(eventsource.Claim{For: "b"}).Then(eventsource.Claimed{For: "b"})
+}
+
+func TestHandlersStopWaitingWhenTheirServerShutsDown(t *testing.T) {
+	c := newCluster(t)
+	accounts, _ := c.start(newAccounts(Account.Deposited))
+	c.send(accounts, "ann", Deposit{1})
+	mux := http.NewServeMux()
+	server := httptest.NewServer(mux)
+	defer server.Close()
+	shutDown := make(chan error, 1)
+	mux.Handle("/events/{key}", accounts.EventsHandler())
+	mux.Handle("/await/{key}", accounts.AwaitHandler(func(Account) bool {
+		go func() {
+			ctx, cancel := context.WithTimeout(c.ctx, 25*time.Second) // less than the handler's own limit
+			defer cancel()
+			shutDown <- server.Config.Shutdown(ctx)
+		}()
+		return false
+	}))
+
+	events, err := server.Client().Get(server.URL + "/events/ann")
+	c.must(err)
+	defer events.Body.Close()
+	awaited, err := server.Client().Get(server.URL + "/await/ann")
+	c.must(err)
+	defer awaited.Body.Close()
+	c.must(<-shutDown)
+	if text, err := io.ReadAll(events.Body); err != nil || strings.Contains(string(text), "failure") || awaited.StatusCode != http.StatusAccepted {
+		t.Errorf("the stream has ended with %q (%v), and the wait with %s", text, err, awaited.Status)
+	}
 }

@@ -67,6 +67,8 @@ type Reply struct {
 // Send sends a command to a key, and returns when its events are committed. A key is UTF-8 without control characters, of up to 512
 // bytes. A command has up to 256 KiB as JSON.
 //
+// If the key's owner doesn't understand the command, as during a deploy, Send repeats it with the same ID until ctx ends.
+//
 // The error is a [*Rejection] if the entity has rejected the command. See [ErrUnknownOutcome] for the others.
 func (c *Client[S]) Send(ctx context.Context, key string, command any, options ...SendOption) (Reply, error) {
 	return c.conn.send(ctx, key, command, options)
@@ -82,7 +84,7 @@ func (c *connection) send(ctx context.Context, key string, data any, options []S
 	if err != nil {
 		return result, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	a, err := c.call(ctx, key, m)
+	a, err := c.callUntilUnderstood(ctx, key, m)
 	if err != nil {
 		return result, err
 	}

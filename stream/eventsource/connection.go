@@ -46,6 +46,8 @@ type connection struct {
 	live    *hub[[]byte]
 	// warnOfEvents logs the first [Reply.EventsErr].
 	warnOfEvents sync.Once
+	// shutdowns tells the HTTP handlers when their server shuts down.
+	shutdowns shutdowns
 }
 
 // answer is a reply, and an offset of the topic of events that is behind its events.
@@ -170,6 +172,6 @@ func (c *connection) read(ctx context.Context, key string, m message) (reply, er
 		return reply{}, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	m.Kind = kindRead
-	a, err := c.call(ctx, key, m)
+	a, err := c.callUntilUnderstood(ctx, key, m)
 	return a.reply, cmp.Or(err, a.Error.err())
 }

@@ -136,7 +136,7 @@ func optionsOf(h http.Header) (options []SendOption, err error) {
 //	412  conflict         ErrConflict
 //	422  rejected         a Rejection
 //	500  failed           ErrFailed and ErrExpired; the reason is only in the log of the app
-//	503  not-understood   ErrNotUnderstood; repeat the request after the deploy
+//	503  not-understood   ErrNotUnderstood; the deploy has outlasted the request
 //	503  parked           ErrParked; repeat the request later
 //	503  unavailable      any other error; nothing has changed
 //	504  unknown-outcome  ErrUnknownOutcome; repeat the request with the Idempotency-Key of the response
@@ -249,6 +249,8 @@ func (c *Client[S]) stateFor(ctx context.Context, r *http.Request) (state S, ver
 // in the parameter after. Without both it begins with the first event.
 //
 // If an upgrade splits version 7 into three parts, their ids are 6.1, 6.2 and 7, so a stream can also resume between them.
+//
+// When the server shuts down, the stream ends after a complete event, and a browser reconnects to another process.
 func (c *Client[S]) EventsHandler() http.Handler { return http.HandlerFunc(c.conn.serveEvents) }
 
 func (c *connection) serveEvents(w http.ResponseWriter, r *http.Request) {
@@ -258,7 +260,7 @@ func (c *connection) serveEvents(w http.ResponseWriter, r *http.Request) {
 		WriteError(w, fmt.Errorf("%w: %w", ErrInvalid, err))
 		return
 	}
-	ctx, cancel := context.WithCancel(r.Context())
+	ctx, cancel := c.shutdowns.limit(r.Context(), 0)
 	defer cancel()
 	chunks := make(chan string)
 	go func() {

@@ -238,9 +238,7 @@ func TestWrongEventIsRemovedByAnExportAndAnImport(t *testing.T) {
 	c.use(plainWallets(), 1, Paid{1})
 	c.importRaw("w", `{"version":2,"key":"w","type":"Test"}`, false)
 	client, stop := c.start(plainWallets())
-	if _, err := client.Send(c.ctx, "w", Paid{2}); !errors.Is(err, eventsource.ErrNotUnderstood) {
-		t.Fatalf("the error is %v", err)
-	}
+	c.expectNotUnderstood(client, "w", Paid{2})
 	stop()
 
 	file := filepath.Join(t.TempDir(), "accounts.jsonl")

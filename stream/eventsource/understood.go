@@ -10,6 +10,9 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"time"
+
+	"github.com/leatlog/leat/stream/internal/pause"
 )
 
 // In a rolling deploy, a new process can send a command to a key that an old one still owns. If the owner does not know its type or one
@@ -21,6 +24,9 @@ import (
 
 // ErrNotUnderstood means that a command, an event or a state has a type or a field that the program which reads it does not know, as
 // happens during a deploy. Nothing has changed, and the command can be sent again with the same [ID]. It is also an [ErrFailed].
+//
+// A [Client] waits for an owner that understands, and returns this error only when its context ends. It returns the error
+// at once if the client's own program can't read an event.
 var ErrNotUnderstood error = notUnderstoodError{}
 
 type notUnderstoodError struct{}
@@ -37,6 +43,53 @@ func (e unclearError) Unwrap() []error { return []error{ErrNotUnderstood, e.erro
 
 func unclear(format string, arguments ...any) error {
 	return unclearError{fmt.Errorf(format, arguments...)}
+}
+
+// The pause before a client repeats a message grows from firstResend to longestResend.
+const firstResend, longestResend = 10 * time.Millisecond, time.Second
+
+// callUntilUnderstood sends a message until the key's owner understands it, or until ctx ends.
+func (c *connection) callUntilUnderstood(ctx context.Context, key string, m message) (answer, error) {
+	var refused error
+	for wait := firstResend; ; wait = min(2*wait, longestResend) {
+		began := time.Now()
+		a, err := c.call(ctx, key, m)
+		switch {
+		case err != nil && refused != nil: // it must not wrap refused, because this attempt may still be decided
+			return a, fmt.Errorf("%w (the previous attempt was %s)", err, refused.Error())
+		case err != nil, a.Error == nil, a.Error.Code != codeNotUnderstood:
+			return a, err
+		case refused == nil && m.Kind == kindCommand:
+			m.Data = c.def.withoutZeroFields(m)
+		}
+		refused = a.Error.err()
+		// An attempt that the deadline cuts off would turn "nothing has changed" into an unknown outcome.
+		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < 2*(wait+time.Since(began)) {
+			<-ctx.Done()
+		}
+		if !pause.For(ctx, wait) {
+			return a, fmt.Errorf("eventsource: %s, key %q: %w: %w: deploy a version that understands it", c.def.name, key, refused, ctx.Err())
+		}
+	}
+}
+
+// withoutZeroFields returns a command's data without its zero fields, unless that would change the command. An old owner
+// can then decide the commands that don't use a new field yet.
+func (d *definition) withoutZeroFields(m message) json.RawMessage {
+	full := m.Data
+	_, command, err := d.input(&m)
+	if err != nil {
+		return full
+	}
+	short, err := canonical(command)
+	if err != nil {
+		return full
+	}
+	m.Data = short
+	if _, same, err := d.input(&m); err != nil || !reflect.DeepEqual(same, command) { // the type may have defaults
+		return full
+	}
+	return short
 }
 
 // unclearRecord identifies the latest record of a command that was not understood, or whose key was parked.

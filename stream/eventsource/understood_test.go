@@ -1,6 +1,7 @@
 package eventsource_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -114,6 +115,47 @@ func newTrips() (*eventsource.Entity[Trip], func(seats int, insured bool) any) {
 		func(seats int, insured bool) any { return Book{insured, seats} }
 }
 
+// expectNotUnderstood sends a command with growing deadlines, until one has passed with no attempt in flight.
+func (c *cluster) expectNotUnderstood[S any](client *eventsource.Client[S], key string, command any, options ...eventsource.SendOption) {
+	c.t.Helper()
+	for patience := 100 * time.Millisecond; ; patience *= 2 {
+		ctx, cancel := context.WithTimeout(c.ctx, patience)
+		_, err := client.Send(ctx, key, command, options...)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || c.ctx.Err() != nil {
+			c.t.Fatalf("the error is %v", err)
+		}
+		if errors.Is(err, eventsource.ErrNotUnderstood) {
+			return
+		}
+	}
+}
+
+func TestSendWaitsForAnOwnerThatUnderstands(t *testing.T) {
+	c := newCluster(t)
+	c.config.StateDir = ""
+	older, oldBook := oldTrips()
+	newer, newBook := newTrips()
+	oldClient, stop := c.start(older)
+	_, err := oldClient.Send(c.ctx, "a", oldBook(1))
+	c.must(err)
+	newClient, _ := c.start(newer)
+	await.True(t, "the process with the changed event waits", func() bool { return c.app.Health().WaitsForOthers })
+
+	sent := make(chan error, 1)
+	go func() {
+		_, err := newClient.Send(c.ctx, "a", newBook(2, true))
+		sent <- err
+	}()
+	_, err = newClient.Send(c.ctx, "a", newBook(4, false)) // it doesn't use the new field, so it needn't wait
+	c.must(err)
+	stop()
+	c.must(<-sent)
+	if got, _, err := newClient.State(c.ctx, "a"); err != nil || got != (Trip{7, 3}) {
+		t.Errorf("the state is %+v (%v)", got, err)
+	}
+}
+
 func TestRollingDeployLosesNoField(t *testing.T) {
 	c := newCluster(t)
 	older, oldBook := oldTrips()
@@ -129,9 +171,7 @@ func TestRollingDeployLosesNoField(t *testing.T) {
 	_, err := oldClient.Send(c.ctx, "a", oldBook(3), eventsource.ID("plain"))
 	c.must(err)
 	for _, id := range []string{"retried", "given up"} {
-		if _, err := newClient.Send(c.ctx, "a", newBook(2, true), eventsource.ID(id)); !errors.Is(err, eventsource.ErrNotUnderstood) {
-			t.Fatalf("the error is %v", err)
-		}
+		c.expectNotUnderstood(newClient, "a", newBook(2, true), eventsource.ID(id))
 	}
 	expect(Trip{3, 1})
 

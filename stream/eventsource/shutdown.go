@@ -1,0 +1,54 @@
+package eventsource
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/stream/internal/pause"
+)
+
+// awaitAtShutdown is how long an AwaitHandler keeps waiting after its server has begun to shut down. Most sagas finish in
+// that time. The others may be waiting for a new version, which can't take over until this process has left.
+const awaitAtShutdown = 3 * time.Second
+
+// shutdowns lets handlers notice [http.Server.Shutdown], which waits for requests but doesn't cancel them. The zero value
+// is ready, and safe for concurrent use.
+type shutdowns struct {
+	mu sync.Mutex
+	// begun has a context for each server, which ends when its shutdown begins. A server never forgets a shutdown hook, so
+	// requests can't register their own.
+	begun map[*http.Server]context.Context
+}
+
+// limit returns a copy of a request's context that also ends some time after the request's server begins to shut down.
+func (s *shutdowns) limit(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	server, ok := ctx.Value(http.ServerContextKey).(*http.Server)
+	if !ok {
+		return ctx, cancel
+	}
+	stopWatching := context.AfterFunc(s.watch(server), func() {
+		pause.For(ctx, grace)
+		cancel()
+	})
+	return ctx, func() {
+		stopWatching()
+		cancel()
+	}
+}
+
+func (s *shutdowns) watch(server *http.Server) context.Context {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.begun == nil {
+		s.begun = map[*http.Server]context.Context{}
+	}
+	if s.begun[server] == nil {
+		begun, begin := context.WithCancel(context.Background())
+		server.RegisterOnShutdown(begin)
+		s.begun[server] = begun
+	}
+	return s.begun[server]
+}
