@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/engine/catalog"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -129,15 +128,12 @@ func TestRollbackWorksUntilSomethingNewIsRecorded(t *testing.T) {
 	c.use(newer, 1, PaidNoted{Amount: 1})
 	c.use(plainWallets(), 2, Paid{1})
 
-	// A process of the older program joins, and so is the last one that the catalog has, before the newer one records its field.
+	// A process of the older program may still start, but it can't share the tasks with a program that may record the field.
 	client, stop := c.start(newer)
 	c.pay(client, 2)
 	c.config.StateDir = t.TempDir()
 	_, stopOlder := c.start(plainWallets())
-	await.True(t, "the older program is in the catalog", func() bool {
-		last, err := catalog.Read(c.ctx, c.admin, "accounts")
-		return err == nil && len(last.Program.Earlier) > 0
-	})
+	await.True(t, "the older program waits", func() bool { return c.app.Health().WaitsForOthers })
 	stopOlder()
 	c.pay(client, 3, PaidNoted{1, "new"})
 	stop()
