@@ -20,15 +20,22 @@ import (
 // This file has the customers of a life, and the checks at its end.
 
 // call sends a request to any process, and repeats it until the answer is final. It returns 0 only when the test ends.
+// With a balancer, it only waits until some process is ready.
 func (l *life) call(line, id, body string) (status int, answer string) {
 	for ctx := l.t.Context(); ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
+		if l.balancer != nil {
+			if status, answer, served := l.balancer.call(line, id, body); served {
+				return status, answer
+			}
+			continue
+		}
 		attempt, cancel := context.WithTimeout(ctx, time.Duration(1+rand.IntN(5000))*time.Millisecond)
 		status, answer = request(attempt, l.anyAddress(), line, id, body)
 		cancel()
 		switch {
 		case status == 0, status == http.StatusAccepted, status == http.StatusServiceUnavailable, status == http.StatusGatewayTimeout:
 			l.retries.Add(1)
-		case status == http.StatusOK, status == http.StatusUnprocessableEntity, status == http.StatusGone:
+		case isFinal(status):
 			return status, answer
 		default:
 			l.t.Errorf("%s: status %d: %s", line, status, answer)
@@ -36,6 +43,11 @@ func (l *life) call(line, id, body string) (status int, answer string) {
 		}
 	}
 	return 0, ""
+}
+
+// isFinal reports whether a status is one of the shop's regular answers.
+func isFinal(status int) bool {
+	return status == http.StatusOK || status == http.StatusUnprocessableEntity || status == http.StatusGone
 }
 
 // send sends a command, and sometimes a second time. Both answers must have the same events.

@@ -22,6 +22,9 @@ type ledger struct {
 	// finished has the orders that a caller has seen after their charge, with the number of the last process that had started by then.
 	finished map[string]int
 	faults   int
+	// attempted is nil, or has the idempotency keys so far. Only a request's first attempt then meets a random fault, so
+	// that bad luck can't make a saga outlast a caller's deadline.
+	attempted map[string]bool
 }
 
 type payment struct {
@@ -41,6 +44,9 @@ func newLedger(t *testing.T, seed uint64) *ledger {
 	return l
 }
 
+// noFault is the first number that makes the service answer normally.
+const noFault = 4
+
 func (l *ledger) serve(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Charge
@@ -51,7 +57,12 @@ func (l *ledger) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	l.mu.Lock()
 	fault := l.random.IntN(12)
-	if fault < 4 || body.Card == "silent" {
+	if id := r.Header.Get("Idempotency-Key"); l.attempted[id] {
+		fault = noFault
+	} else if l.attempted != nil {
+		l.attempted[id] = true
+	}
+	if fault < noFault || body.Card == "silent" {
 		l.faults++
 	}
 	l.mu.Unlock()

@@ -116,6 +116,9 @@ type life struct {
 	client   *client.Client
 	database *pgtest.Server
 	ledger   *ledger
+	// balancer and releaseJSON are only set in TestChanges. The processes then run that release instead of a build.
+	balancer    *balancer
+	releaseJSON string
 	// build is the one that is deployed, and builds is the last one that has run.
 	build, builds, kills int
 	started, retries     atomic.Int64
@@ -133,6 +136,19 @@ type process struct {
 
 func (l *life) live(seed uint64, steps []step) {
 	l.start("")
+	stopCustomers := l.startCustomers(seed)
+	for _, s := range steps {
+		l.awaitOrders()
+		l.t.Log(time.Now().Format(time.TimeOnly), s.name)
+		s.run(l)
+	}
+	l.awaitOrders()
+	stopCustomers()
+	l.check()
+}
+
+// startCustomers lets customers visit the shop until stop is called, which waits for their last answers.
+func (l *life) startCustomers(seed uint64) (stop func()) {
 	open, closeShop := context.WithCancel(l.t.Context())
 	var visits, callers atomic.Int64
 	var running sync.WaitGroup
@@ -146,15 +162,10 @@ func (l *life) live(seed uint64, steps []step) {
 			}
 		})
 	}
-	for _, s := range steps {
-		l.awaitOrders()
-		l.t.Log(time.Now().Format(time.TimeOnly), s.name)
-		s.run(l)
+	return func() {
+		closeShop()
+		l.await("the callers have all answers", func() bool { return callers.Load() == 0 })
 	}
-	l.awaitOrders()
-	closeShop()
-	l.await("the callers have all answers", func() bool { return callers.Load() == 0 })
-	l.check()
 }
 
 func rollingDeploy(l *life) {
@@ -245,7 +256,11 @@ func (l *life) connect(address string) {
 func (l *life) launch(name, dir string, arguments []string) *process {
 	p := &process{dir: cmp.Or(dir, filepath.Join(l.dir, name)), address: brokertest.FreeAddress(l.t)}
 	cmd := exec.Command(os.Args[0], append([]string{"--bootstrap", l.cluster, "--data-dir", p.dir, "--http", p.address, "--console", ""}, arguments...)...)
-	cmd.Env = append(os.Environ(), fmt.Sprint(buildVariable, "=", l.build), "DATABASE_URL="+l.database.URL, "PAYMENTS_URL="+l.ledger.url+"/"+name)
+	version := fmt.Sprint(buildVariable, "=", l.build)
+	if l.releaseJSON != "" {
+		version = releaseVariable + "=" + l.releaseJSON
+	}
+	cmd.Env = append(os.Environ(), version, "DATABASE_URL="+l.database.URL, "PAYMENTS_URL="+l.ledger.url+"/"+name)
 	p.Process = &procs.Process{Name: name, Log: filepath.Join(l.dir, name+".log"), Command: func() *exec.Cmd { return cmd }}
 	l.must(p.Start())
 	l.t.Cleanup(func() {
@@ -310,6 +325,11 @@ func (l *life) stop(p *process) {
 		l.kill(p)
 		return
 	}
+	l.terminate(p)
+}
+
+// terminate ends a process cleanly.
+func (l *life) terminate(p *process) {
 	status, err := p.Stop()
 	l.forget(p)
 	if err != nil || status != 0 {
