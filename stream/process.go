@@ -291,6 +291,7 @@ func (a *App) workerConfig(p *process) *worker.Config {
 		Alignment:        &worker.Alignment{Lead: alignmentLead},
 		Sparing:          task.DefaultSparing,
 		Holds:            p.topics.Holds,
+		EachInherited:    p.topics.EachInherited,
 		Provenance:       p.topics.Provenance,
 		Backend: func(spec state.Spec) state.Backend {
 			if spec.InMemory {

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/outage"
@@ -20,6 +21,8 @@ type ReadOption func(*readOptions)
 type readOptions struct {
 	at       int64 // as for client.ListOffsets
 	untilEnd bool
+	// isEvents is set if the topic has the events of an entity.
+	isEvents bool
 }
 
 // Since begins in each partition with the first record whose timestamp is t or later.
@@ -32,7 +35,8 @@ func OnlyNew() ReadOption { return func(o *readOptions) { o.at = client.LatestOf
 func UntilEnd() ReadOption { return func(o *readOptions) { o.untilEnd = true } }
 
 // Read yields the records of a topic, without a consumer group. By default it begins with the oldest record and waits for
-// new ones until ctx ends. Records of one partition are in order. Records of open and aborted transactions are left out.
+// new ones until ctx ends. Records of one partition are in order, and so are the events of an entity's key, even across a
+// rescale. Records of open and aborted transactions are left out.
 //
 //	for r, err := range stream.Read(ctx, config, orders, stream.UntilEnd()) {
 //		if err != nil {
@@ -59,6 +63,8 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 		}
 		defer c.Close()
 		topic := topic.Using(config.SchemaRegistry)
+		o := o
+		o.isEvents = entityinfo.IsEventTopic(topic.Name, topic.Value.Name())
 		waiting := outage.Log(config.Logger)
 		wrap := func(err error) error { return fmt.Errorf("stream: read topic %q: %w", topic.Name, err) }
 		err = readTopic(ctx, c, topic.Name, o, func(partition int32, records []plan.Record, err error) error {
@@ -96,7 +102,11 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 var errEnough = errors.New("enough records")
 
 func readTopic(ctx context.Context, c *client.Client, topic string, o readOptions, take tail.TakeFunc) error {
-	t, err := tail.Open(ctx, c, topic, o.at)
+	open := tail.Open
+	if o.isEvents {
+		open = tail.OpenInKeyOrder
+	}
+	t, err := open(ctx, c, topic, o.at)
 	if err != nil {
 		return err
 	}

@@ -17,12 +17,17 @@ import (
 // rescaleSaveInterval is roughly the work that a rescale repeats after an interruption.
 const rescaleSaveInterval = 30 * time.Second
 
+// senderDelay is the time within which Leat's own senders of commands notice added partitions. A client looks for them
+// every two seconds, and an app every five.
+const senderDelay = 8 * time.Second
+
 // RescaleOptions are the options of [Rescale].
 type RescaleOptions struct {
 	// Partitions is the new number of partitions. It must be a multiple of the present one.
 	Partitions int32
 	// AddToInputs also adds partitions to the input topics, which affects all of their producers and consumers. By default, state that
-	// is partitioned by an input is rescaled only if that topic already has the new number.
+	// is partitioned by an input is rescaled only if that topic already has the new number. The topics of the app's own
+	// entities always get their partitions.
 	AddToInputs bool
 	// DryRun makes all checks and returns the report, but changes nothing.
 	DryRun bool
@@ -68,7 +73,8 @@ func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options R
 		App: cfg.AppID, Plan: plan.Open(p), Client: c, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(),
 		Partitions: options.Partitions, AddToInputs: options.AddToInputs, DryRun: options.DryRun,
 		ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg), Now: time.Now,
-		SaveInterval: rescaleSaveInterval, Stopped: func(ctx context.Context) error { return offline.CheckStopped(ctx, c, cfg.AppID) },
+		SaveInterval: rescaleSaveInterval, SenderDelay: senderDelay,
+		Stopped: func(ctx context.Context) error { return offline.CheckStopped(ctx, c, cfg.AppID) },
 	})
 	if errors.Is(err, rescale.ErrNoPlan) {
 		err = stream.ErrNoApp

@@ -135,6 +135,9 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 			}
 		}
 	}
+	if err := r.checkEntitiesFit(topics); err != nil {
+		return err
+	}
 	if err := r.chooseOffsets(ctx, partitions, topics, committed); err != nil {
 		return err
 	}

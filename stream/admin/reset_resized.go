@@ -2,9 +2,11 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
@@ -27,7 +29,33 @@ func (r *reset) findResized(ctx context.Context, found map[string]*client.Topic)
 	}
 	for i := range r.report.Inputs {
 		in := &r.report.Inputs[i]
-		in.Resized = in.Resized || resized[in.Topic]
+		in.Resized = (in.Resized || resized[in.Topic]) && !r.hasEvents(in.Topic)
+	}
+	return nil
+}
+
+// hasEvents reports whether an input has the events of an entity. Tasks find those even in their former partitions.
+func (r *reset) hasEvents(topic string) bool {
+	return r.manifest != nil && slices.ContainsFunc(r.manifest.Topics, func(t deploy.ManifestTopic) bool {
+		return t.Topic == topic && entityinfo.IsEventTopic(t.Topic, t.Value)
+	})
+}
+
+// checkEntitiesFit refuses a reset while an entity needs a rescale. Only a rescale can move the entity's timeouts and
+// outcomes, and it needs the plan and the offsets, which the reset would delete.
+func (r *reset) checkEntitiesFit(found map[string]*client.Topic) error {
+	if r.manifest == nil {
+		return nil
+	}
+	for _, t := range r.manifest.Topics {
+		now := found[t.Topic]
+		if now == nil || t.Role != "source" || !r.hasCommands(t.Topic) || r.ranWithOtherTopic(now) {
+			continue
+		}
+		if count := int32(len(now.Partitions)); t.Partitions > 0 && count > t.Partitions {
+			return fmt.Errorf("topic %s had %d partitions and has %d, and a reset can't move an entity's keys: first %s",
+				t.Topic, t.Partitions, count, r.manifest.MorePartitions(t.Topic, t.Partitions, count).Rescale())
+		}
 	}
 	return nil
 }

@@ -59,8 +59,9 @@ func newOperator(d *definition, all []*definition) *operator {
 		def: d, outcomes: outcomesStore(d.name), decided: decidedStore(d.name), replies: topology.NewOutput[string, reply]("replies", nil, nil),
 		snapshotSerde: newSnapshotSerde(d),
 	}
-	op.snapshots = topology.NewKeyValueStore[string, *snapshot](d.name+"-states", serde.String, op.snapshotSerde)
+	op.snapshots = topology.NewKeyValueStore[string, *snapshot](d.name+"-states", serde.String, op.snapshotSerde).SameKeys()
 	op.pending = op.pendingStore()
+	op.routeRows()
 	for _, other := range all {
 		if d.sendsTo(other) {
 			op.peers = append(op.peers, peer{other, topology.NewOutput[string, message]("to-"+other.name, nil, nil)})

@@ -41,6 +41,8 @@ type definition struct {
 	partitions int32
 	maxParked  int
 	formerApp  string
+	// wantedPartitions is 0 if partitions is only the default.
+	wantedPartitions int32
 
 	events   map[string]*eventType // by stored name
 	handlers map[route]*handler
@@ -100,9 +102,17 @@ func Version(n int) Option { return func(d *definition) { d.version = n } }
 // to [Entity.Commands] are kept for ever, like the events.
 func Remember(period time.Duration) Option { return func(d *definition) { d.remember = period } }
 
-// Partitions sets the number of partitions with which the topics of the entity are created, 8 by default. It limits how many workers
-// share the keys, and cannot be changed later.
-func Partitions(n int32) Option { return func(d *definition) { d.partitions = n } }
+// Partitions sets the entity's partition count, which limits how many workers can share its keys. Without the option,
+// new topics get 8 partitions and existing topics keep theirs.
+//
+// To grow, raise n to a multiple of the present count, stop the app, and start it with --rescale n. Without that flag,
+// the app will refuse to start. See docs/guides/rescale.md. Partitions can't be removed, so a lower n only logs a warning.
+func Partitions(n int32) Option {
+	return func(d *definition) {
+		d.partitions = n
+		d.wantedPartitions = n
+	}
+}
 
 // FormerApp lets this app take the entity over from the app with that id. The app does not start while that one runs. Without this
 // option, it does not start at all with an entity that another app has run, because both would record events with the same versions.
@@ -120,7 +130,7 @@ func newDefinition(name string, stateType reflect.Type, options []Option) *defin
 		upgradedFrom: map[string][]string{},
 		history: topology.NewEncodedStore(state.Spec{
 			Name: name + "-history", Kind: state.Events, Topic: name + "-events", KeyFormat: "string", ValueFormat: eventFormat,
-		}),
+		}).RoutedBy(serde.String.Name(), ownerOfEvent),
 	}
 	d.stateShape = shapeOf(stateType)
 	for _, option := range options {

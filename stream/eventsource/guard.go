@@ -16,7 +16,7 @@ import (
 
 // planned describes the entity for the plan of an app. Package catalog compares that with what is stored.
 func (d *definition) planned() entityinfo.Entity {
-	e := entityinfo.Entity{Name: d.name, FormerApp: d.formerApp, Model: newSnapshotSerde(d).model, Code: code{d}}
+	e := entityinfo.Entity{Name: d.name, FormerApp: d.formerApp, Model: newSnapshotSerde(d).model, Partitions: d.wantedPartitions, Code: code{d}}
 	add := func(kind, from string, t dataType) {
 		removed := slices.Compact(slices.Sorted(slices.Values(t.removed)))
 		e.Types = append(e.Types, entityinfo.Type{Kind: kind, Name: t.name, From: from, Shape: shape.Of(t.goType, "json()"), Removed: removed})

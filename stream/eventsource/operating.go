@@ -65,6 +65,7 @@ func (c *Client[S]) Discard(ctx context.Context, key, id string) error {
 }
 
 func (c *connection) pending(ctx context.Context, prefix string) (list []StoredMessage, err error) {
+	// A rescale deletes each moved row from its previous partition. readAll passes that tombstone before the row's copy.
 	rows := map[string]StoredMessage{}
 	err = c.readAll(ctx, pendingTopic(c.def.name), func(r *plan.Record) error {
 		parts := strings.Split(string(r.Key), "\t")
@@ -105,7 +106,7 @@ func (c *connection) readAll(ctx context.Context, topic string, each func(*plan.
 	if c.err != nil {
 		return c.err
 	}
-	t, err := tail.Open(ctx, c.kafka, topic, client.EarliestOffset)
+	t, err := tail.OpenInKeyOrder(ctx, c.kafka, topic, client.EarliestOffset)
 	if err == nil {
 		defer t.Close()
 		t.Take = func(_ int32, records []plan.Record, err error) error {

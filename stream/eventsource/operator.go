@@ -54,7 +54,7 @@ func (a *agent) begin(key string, m *message, now time.Time) (h *handling, err e
 	}
 	store, err := a.outcomes.In(a.c)
 	if err == nil {
-		h.remember, err = openOutcomes(a.def, a.c, store, h.history)
+		h.remember, err = openOutcomes(a.c, store, h.history)
 	}
 	return h, a.c.Fail(err) // it is not the fault of the message, so no policy may skip it
 }
@@ -79,7 +79,7 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 	switch p := client.PartitionOf([]byte(h.key), c.Tasks()); {
 	case p != c.Task().Partition: // two tasks must never decide for the same key, and a copy would lose its place among the timeouts
 		return h.dismiss(codeFailed, fmt.Errorf("it is in partition %d, but its key belongs in %d: use the partitioner murmur2, "+
-			"which is partitioner=murmur2_random in librdkafka", c.Task().Partition, p))
+			"which is partitioner=murmur2_random in librdkafka; or, if it was sent before its producer had noticed a rescale, send it again", c.Task().Partition, p))
 	case h.message.Kind == kindRead:
 		return h.read()
 	case h.remember.expired(r.Time) && !mutant.Is(mutant.ExpiredCommandDecided):

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
-	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
@@ -118,8 +116,8 @@ func (h *handling) keepOutcome(first outcome) error {
 // metadataKey is the key of the row with the two generations, 8 bytes each.
 var metadataKey = statekey.WindowKey(nil, -1, nil)
 
-// openOutcomes reads the metadata row. It returns an error if imported events are in the wrong partition.
-func openOutcomes(d *definition, c *topology.ProcessorContext, store state.Store, history state.Reader) (o outcomes, err error) {
+// openOutcomes reads the metadata row, or creates it.
+func openOutcomes(c *topology.ProcessorContext, store state.Store, history state.Reader) (o outcomes, err error) {
 	o = outcomes{store: store, now: c.WallTime().UnixMilli()}
 	row, found, err := store.Get(nil, metadataKey)
 	if err != nil {
@@ -127,20 +125,15 @@ func openOutcomes(d *definition, c *topology.ProcessorContext, store state.Store
 	}
 	if !found || len(row) < 16 {
 		// Any events were imported, or their outcomes are lost. The commands that have caused them are not later than they are.
-		var misplaced error
-		err := history.Scan(nil, nil, false, func(row, encoded []byte) bool {
-			if key, _, _ := statekey.SplitVersionKey(nil, row); client.PartitionOf(key, c.Tasks()) != c.Task().Partition {
-				misplaced = fmt.Errorf("partition %d of topic %s-events has events of key %.100q, whose task would not find them: "+
-					"export the events, and import them under a new entity name with --import-events, which uses the partitioner murmur2", c.Task().Partition, d.name, key)
-			}
+		err := history.Scan(nil, nil, false, func(_, encoded []byte) bool {
 			var e struct{ Time time.Time }
 			_ = json.Unmarshal(encoded, &e) // the key of a bad event reports it
 			o.previous = max(o.previous, e.Time.UnixMilli()+1)
-			return misplaced == nil
+			return true
 		})
 		o.current = o.previous
-		if err != nil || misplaced != nil {
-			return o, cmp.Or(err, misplaced)
+		if err != nil {
+			return o, err
 		}
 		return o, o.writeMetadata()
 	}

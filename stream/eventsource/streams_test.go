@@ -141,10 +141,16 @@ func TestResetDoesNotHideAddedPartitions(t *testing.T) {
 	c.must(err)
 	stop()
 	c.must(c.admin.AddPartitions(c.ctx, 4, "accounts-commands", "accounts-events", "accounts-outcomes", "accounts-decided", "accounts-pending"))
-	_, err = admin.Reset(c.ctx, c.config, admin.ResetOptions{})
-	c.must(err)
-	if err := c.newApp(entity).Run(c.ctx); !strings.Contains(fmt.Sprint(err), "had 2 partitions and has 4") {
-		t.Errorf("the error is %v", err)
+	_, resetErr := admin.Reset(c.ctx, c.config, admin.ResetOptions{})
+	for _, err := range []error{resetErr, c.newApp(entity).Run(c.ctx)} {
+		if !strings.Contains(fmt.Sprint(err), "--rescale 4") {
+			t.Errorf("the error is %v", err)
+		}
+	}
+	c.rescale(c.config.AppID, topologyOf(entity), 4)
+	client, _ = c.start(entity)
+	if reply, err := client.Send(c.ctx, "a", Do{Text: "second"}); reply.Version != 2 {
+		t.Errorf("after the rescale, the key has version %d: %v", reply.Version, err)
 	}
 }
 

@@ -1,5 +1,5 @@
 // Package catalog guards the events of an entity. It keeps what must be known about them in the topic <entity>-catalog: which app may
-// write them, and which types they can have.
+// write them, which types they can have, and where rescales have split their partitions.
 //
 // The plan of an app is the wrong place for that. A reset deletes it, a savepoint rewinds it, and another app does not see it, while the
 // events stay.
@@ -62,6 +62,8 @@ type Program struct {
 	// Partitions is the number of partitions that the topic of commands with the id CommandsID had. Both are empty if there was none.
 	Partitions int    `json:"partitions,omitempty"`
 	CommandsID string `json:"commands_id,omitempty"`
+	// Splits is passed on from each program to the next.
+	Splits Splits `json:"splits,omitzero"`
 }
 
 // Read returns the entry that is in effect.

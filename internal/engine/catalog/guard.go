@@ -74,8 +74,14 @@ func (g *Guard) Check(ctx context.Context) ([]deploy.Difference, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, found, err := g.Succeed(ctx, last, false)
-	return found, err
+	next, found, err := g.Succeed(ctx, last, false)
+	if err != nil {
+		return nil, err
+	}
+	if err := g.checkWantedPartitions(int32(next.Partitions)); err != nil {
+		return nil, err
+	}
+	return found, g.checkPlacement(ctx, next.Splits.Lineage)
 }
 
 // Claim is Check that makes the app the writer, and records its types. Call it while the process is a member of its group, and after the
@@ -139,6 +145,10 @@ func (g *Guard) Succeed(ctx context.Context, last Entry, alone bool) (next *Prog
 	if err := g.checkPartitions(ctx, last.Program, next); err != nil {
 		return nil, nil, err
 	}
+	next.Splits, err = currentSplits(ctx, g.Client, g.Entity.Name, last.Program)
+	if err != nil {
+		return nil, nil, err
+	}
 	if last.Program == nil { // another program may have written events
 		_, _, found, err = g.checkEvents(ctx, nil, &Program{})
 		return next, found, err
@@ -171,22 +181,6 @@ func (g *Guard) Succeed(ctx context.Context, last Entry, alone bool) (next *Prog
 	}
 	waiting, err := g.checkMessages(ctx, messages, last.App)
 	return next, append(found, waiting...), err
-}
-
-// checkPartitions returns a [refusal] if partitions were added to the commands, and otherwise notes their number. last can be nil.
-func (g *Guard) checkPartitions(ctx context.Context, last, next *Program) error {
-	name := g.Entity.Name + "-commands"
-	topics, err := g.Client.Topics(ctx, name)
-	if err != nil || topics[name] == nil {
-		return err
-	}
-	next.Partitions = len(topics[name].Partitions)
-	next.CommandsID = plantopic.TopicID(topics[name].ID)
-	if last != nil && last.Partitions != 0 && last.CommandsID == next.CommandsID && last.Partitions != next.Partitions {
-		return refusal(fmt.Sprintf("topic %s had %d partitions and has %d, so keys would not find their events: export the events, delete the topics "+
-			"of the entity, and import the events", name, last.Partitions, next.Partitions))
-	}
-	return nil
 }
 
 func sameTypes(a, b entityinfo.Type) bool {
@@ -284,6 +278,7 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 			return nil, err
 		}
 	}
+	offsets := plantopic.SalvageOffsets(committed)
 	misread := map[string]deploy.Difference{} // by the place of the message
 	check := func(place string, message []byte) {
 		var h head
@@ -302,7 +297,7 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 	}
 	for _, t := range topics {
 		for _, p := range t.All() {
-			if _, err := ReadCommitted(ctx, g.Client, p, committed[p].Offset, func(r *plan.Record) error {
+			if _, err := ReadCommitted(ctx, g.Client, p, offsets.Processed(p), func(r *plan.Record) error {
 				var row struct{ Message json.RawMessage }
 				switch key := string(r.Key); {
 				case p.Topic == commands && !slices.ContainsFunc(r.Headers, func(h plan.Header) bool { return h.Key == "leat.call" }):

@@ -1,6 +1,9 @@
 package checkpoint
 
 import (
+	"reflect"
+	"slices"
+
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/watermark"
 )
@@ -25,6 +28,57 @@ type Split struct {
 	Jump int64 `cbor:"6,keyasint,omitzero" unit:"time"`
 	// Earlier is the parent's [Split.LeastStamp] from previous rescales, or plan.NoTime.
 	Earlier int64 `cbor:"7,keyasint,omitzero" unit:"time"`
+	// Later is set while a task follows a [Lineage]. From, Next and End describe its current leg, and Later has the
+	// remaining ones. The last leg is in the task's own partition.
+	Later []Leg `cbor:"8,keyasint,omitzero"`
+}
+
+// Leg is a range of offsets that several tasks read. Each of them processes only its own keys.
+type Leg struct {
+	// From selects the partition: the task with number n reads the leg from partition n % From.
+	From int32 `cbor:"1,keyasint,omitzero"`
+	Next int64 `cbor:"2,keyasint,omitzero" unit:"offset"`
+	End  int64 `cbor:"3,keyasint,omitzero" unit:"offset"`
+}
+
+// Partition returns the partition from which a task reads the leg.
+func (l Leg) Partition(task int32) int32 { return task % l.From }
+
+// isInherited reports whether the leg has unread records, and lies outside a task's own partition.
+func (l Leg) isInherited(task int32) bool { return task >= l.From && l.Next < l.End }
+
+// Inherited returns the legs that a partition's task has yet to read from other partitions, in order.
+func (s Split) Inherited(partition int32) []Leg {
+	if !s.Inherits(partition) {
+		return nil
+	}
+	legs := append([]Leg{{From: s.From, Next: s.Next, End: s.End}}, s.Later...)
+	return slices.DeleteFunc(legs, func(l Leg) bool { return !l.isInherited(partition) })
+}
+
+// NextIn returns the offset at which a partition's task will continue in an ancestor. It returns false if the task
+// needs nothing more from that ancestor.
+func (s Split) NextIn(partition, ancestor int32) (int64, bool) {
+	for _, leg := range s.Inherited(partition) {
+		if leg.Partition(partition) == ancestor {
+			return leg.Next, true
+		}
+	}
+	return 0, false
+}
+
+// SkipFinished moves on to the first leg that a partition's task still inherits, or else to its last leg.
+func (s Split) SkipFinished(partition int32) Split {
+	for len(s.Later) > 0 && !s.Inherits(partition) {
+		s.From = s.Later[0].From
+		s.Next = s.Later[0].Next
+		s.End = s.Later[0].End
+		s.Later = s.Later[1:]
+	}
+	if len(s.Later) == 0 {
+		s.Later = nil // as in a decoded checkpoint
+	}
+	return s
 }
 
 // Parent returns the partition that had a partition's keys before the rescale.
@@ -56,10 +110,11 @@ func (s Split) LeastStamp(partition int32) int64 {
 }
 
 func (s Split) isValid() bool {
-	if s == (Split{}) {
+	if reflect.ValueOf(s).IsZero() {
 		return true
 	}
-	return s.From > 0 && s.To >= s.From
+	lacksPartition := func(l Leg) bool { return l.From <= 0 }
+	return s.From > 0 && s.To >= s.From && !slices.ContainsFunc(s.Later, lacksPartition)
 }
 
 // AsParent prepares a checkpoint for being split. siblings are the same task's checkpoints in its other sources. A new

@@ -1,6 +1,10 @@
 package checkpoint
 
-import "github.com/leatlog/leat/internal/engine/plan"
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+)
 
 // Copy describes a copy of a source topic. Its records have new offsets, because a copy leaves out transaction
 // markers, aborted records, and often the records that were already processed.
@@ -72,6 +76,11 @@ func (s Split) translate(partition int32, to Copy) Split {
 	s.End = to.Offset(parent, s.End)
 	if partition != parent {
 		s.Next = to.Offset(parent, s.Next)
+	}
+	s.Later = slices.Clone(s.Later)
+	for i, leg := range s.Later {
+		s.Later[i].Next = to.bound(leg.Partition(partition), leg.Next)
+		s.Later[i].End = to.bound(leg.Partition(partition), leg.End)
 	}
 	return s
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
@@ -15,6 +16,8 @@ type MorePartitions struct {
 	from, to int32
 	// others are the inputs that need as many partitions as the topic.
 	others []string
+	// Entity names the app's entity to which the topic belongs, or is "". Only a rescale works then.
+	Entity string
 	// Permanent is set if some of the state cannot be computed again, so that nothing works.
 	Permanent bool
 	// NoRescale is the reason why a rescale cannot move the state, or "".
@@ -26,6 +29,12 @@ type MorePartitions struct {
 // MorePartitions returns what works if a topic of the plan gets to partitions instead of from.
 func (m *Manifest) MorePartitions(topic string, from, to int32) MorePartitions {
 	more := MorePartitions{app: m.App, from: from, to: to, Repartition: true}
+	for _, e := range m.Entities {
+		if e.IsPartitionedLike(topic) && to > from {
+			// The rescale can add further partitions to reach a multiple, because the topics belong to the entity.
+			return MorePartitions{app: m.App, from: from, to: plan.RoundUpPartitions(from, to), Entity: e.Name}
+		}
+	}
 	if to < from || to%from != 0 {
 		more.NoRescale = fmt.Sprintf("%d is not a multiple of %d", to, from)
 	}
@@ -63,6 +72,8 @@ func (more MorePartitions) Afterwards() string {
 		"but records that were processed since the change may have been counted in the wrong partition. "+
 		"Add it also if you %s, because the older records of a key are in another partition", more.from, reset)
 	switch {
+	case more.Entity != "":
+		return more.Rescale()
 	case more.Permanent:
 		return fmt.Sprintf("the topic feeds a permanent store, which neither a rescale nor a reset moves to other partitions: "+
 			"delete the topic with its unread records, and create it again with %d partitions", more.from)

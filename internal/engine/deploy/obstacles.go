@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 )
@@ -222,9 +223,14 @@ func (c *comparison) checkRereadable(topic string) obstacle {
 	case now.SkipsByClock:
 		return because("topic %s is read with StartLatest or MaxAhead, so its records count depending on the clock", topic)
 	}
+	isEvents := entityinfo.IsEventTopic(topic, now.Value)
+	if isEvents && c.isCrossingSplit(now) {
+		return because("the app is still reading the events in topic %s from before its rescale", topic).
+			unless("run the previous program until it has caught up")
+	}
 	for _, commit := range c.history.Commits[topic] {
 		input := commit.Checkpoint.Input
-		if input.Split.From > 0 {
+		if input.Split.From > 0 && !isEvents { // a rebuild follows the lineage of events
 			return because("a rescale has left the older records of topic %s in other partitions than their keys", topic)
 		}
 		if input.Unsorted != nil && input.Unsorted.DisorderMS != now.DisorderMS {
@@ -232,6 +238,27 @@ func (c *comparison) checkRereadable(topic string) obstacle {
 		}
 	}
 	return obstacle{}
+}
+
+// isCrossingSplit reports whether some task has yet to take over its keys' earlier events after a rescale. A rebuild
+// always reads all of those, so it would get ahead of the app.
+func (c *comparison) isCrossingSplit(events *ManifestTopic) bool {
+	commits := c.history.Commits[events.Topic]
+	var split, current int32
+	for partition, commit := range commits {
+		own := commit.Checkpoint.Input.Split
+		if own.Inherits(int32(partition)) {
+			return true
+		}
+		if own.To > 0 {
+			split++
+		}
+		if own.To >= events.Partitions {
+			current++
+		}
+	}
+	hasMissedRescale := c.hasRead(events.Topic) && 2*int32(len(commits)) <= events.Partitions
+	return hasMissedRescale || (split > 0 && current < events.Partitions)
 }
 
 // checkAdoptable checks that the rebuild's partitions are the app's.

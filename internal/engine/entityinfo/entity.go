@@ -20,6 +20,8 @@ type Entity struct {
 	Model string `json:"model"`
 	// Types are sorted.
 	Types []Type `json:"types"`
+	// Partitions is the partition count that the program asks for, or 0 if it accepts any.
+	Partitions int32 `json:"-"`
 	// Code is nil in a manifest that was decoded.
 	Code Code `json:"-"`
 }
@@ -65,12 +67,19 @@ type EncodedEvent struct {
 
 // The ends of the names of an entity's topics.
 const (
-	EventsSuffix  = "-events"
-	CatalogSuffix = "-catalog"
+	CommandsSuffix = "-commands"
+	EventsSuffix   = "-events"
+	CatalogSuffix  = "-catalog"
 )
 
 // MemorySuffixes are those of the other topics of an entity that cannot be computed again.
 var MemorySuffixes = []string{"-outcomes", "-decided", "-pending"}
+
+// IsPartitionedLike reports whether a topic belongs to the entity, and has one partition for each of its tasks.
+func (e *Entity) IsPartitionedLike(topic string) bool {
+	suffix, hasName := strings.CutPrefix(topic, e.Name)
+	return hasName && (suffix == CommandsSuffix || suffix == EventsSuffix || slices.Contains(MemorySuffixes, suffix))
+}
 
 // ReplyRetention is for how long the topic of an entity's replies keeps them.
 const ReplyRetention = time.Hour

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/state"
 )
 
@@ -49,7 +50,7 @@ const NoOwner = "its operator does not tell to which key a row belongs: start th
 // RoutingOf returns the routing of a store. A store whose operator has declared none cannot be redistributed.
 func (s *SubTopology) RoutingOf(spec state.Spec) Routing {
 	switch r, declared := s.Routings[spec.Name]; {
-	case spec.Topic != "":
+	case spec.Topic != "" && !s.Answers(): // an entity records its rescales for its readers
 		return Routing{Refusal: fmt.Sprintf("it is permanent, so other programs may rely on the partitions of topic %s: "+
 			"leave the number of partitions of its input as it is", spec.Topic)}
 	case spec.NoChangelog:
@@ -71,3 +72,15 @@ func (s *SubTopology) SharesInput() bool {
 	}
 	return false
 }
+
+// ReadsEvents reports whether a source reads the events of an entity.
+func (s *Source) ReadsEvents() bool {
+	return !s.Internal && !s.Redrive && entityinfo.IsEventTopic(s.Name, s.ValueFormat)
+}
+
+// FollowsLineage reports whether each of a source's tasks reads all events of its keys, including those that a rescale
+// has left in other partitions. Tasks can share a partition only if they take its records in offset order.
+func (s *Source) FollowsLineage() bool { return s.ReadsEvents() && s.DisorderMS == 0 && !s.LoadFirst }
+
+// RoundUpPartitions returns the least count to which a rescale can grow from, and that is at least wanted.
+func RoundUpPartitions(from, wanted int32) int32 { return (wanted + from - 1) / from * from }

@@ -115,3 +115,16 @@ func (o Offsets) ByTopic() deploy.Commits {
 	}
 	return commits
 }
+
+// Processed returns the offset before which the app has processed all records of a partition. That is lower than the
+// committed offset while the tasks of added partitions still inherit from it, see [checkpoint.Split].
+func (o Offsets) Processed(p client.Partition) int64 {
+	processed := o[p].Offset
+	for heir := p.Partition + 1; heir < o[p].Checkpoint.Input.Split.To; heir++ {
+		split := o[client.Partition{Topic: p.Topic, Partition: heir}].Checkpoint.Input.Split
+		if next, inherits := split.NextIn(heir, p.Partition); inherits {
+			processed = min(processed, next)
+		}
+	}
+	return processed
+}

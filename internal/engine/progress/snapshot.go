@@ -84,9 +84,9 @@ func (s *Snapshot) Add(topic string, committed int64, saved checkpoint.Checkpoin
 		saved.Input.Split = checkpoint.Split{}
 	}
 	n := int32(len(partitions))
-	if split := saved.Input.Split; split.Inherits(n) {
-		parent := &partitions[split.Parent(n)]
-		parent.Processed = min(parent.Processed, split.Next)
+	for _, leg := range saved.Input.Split.Inherited(n) {
+		ancestor := &partitions[leg.Partition(n)]
+		ancestor.Processed = min(ancestor.Processed, leg.Next)
 	}
 	s.Topics[topic] = append(partitions, Partition{
 		Committed: committed, Checkpoint: saved, Processed: committed, Calling: saved.UnfinishedSince(n),

@@ -230,10 +230,10 @@ func (t *Task) Committed() error {
 		s.start = offset.Offset
 		s.committed = offset.Checkpoint
 		s.hasCommit = s.hasBegun()
-		if s.inherits() && !s.committed.Input.Split.Inherits(s.number) {
+		if s.hasCommittedLeg() {
 			s.reopen()
 			s.mustRefetch = true
-			t.punctuateSoon() // wakes the owner, which has to fetch the task's own partition now
+			t.punctuateSoon() // wakes the owner, which has to fetch another partition now
 		}
 	}
 	for i := range t.sinks {

@@ -18,6 +18,9 @@ import (
 // would have been late without the rescale. The watermark comes from the task's own partition, and so stays at the time
 // of the rescale. That is necessary because producers notice new partitions at different moments: partition 2 can start
 // with records that are earlier than the last inherited ones, and their windows must still be open.
+//
+// An entity's events have a single producer, which is stopped for the rescale. So a task that follows a
+// [checkpoint.Lineage] keeps one time for all of its legs, and closes windows while it reads years of inherited events.
 type inheritedInput struct {
 	// topicInput reads the parent partition.
 	*topicInput
@@ -29,6 +32,9 @@ func openInherited(p *partition, saved *checkpoint.Input) *inheritedInput {
 	p.buffer.seek(p.split.Next)
 	p.buffer.limit = p.split.End
 	own := openTopic(p, saved)
+	if followsLineage := len(p.split.Later) > 0; followsLineage {
+		return &inheritedInput{topicInput: own, own: own}
+	}
 	parent := &topicInput{
 		externalPartition: own.externalPartition,
 		time:              watermark.PartitionTime{Time: p.split.Time, Jump: p.split.Jump},
@@ -42,6 +48,7 @@ func (in *inheritedInput) save() checkpoint.Input {
 	saved.Split.Next = in.position()
 	saved.Split.Time = in.time.Time
 	saved.Split.Jump = in.time.Jump
+	saved.Split = saved.Split.SkipFinished(in.number)
 	return saved
 }
 
@@ -82,6 +89,9 @@ func (p *partition) fetchedPartition() int32 {
 	}
 	return p.number
 }
+
+// hasCommittedLeg reports whether the last commit has finished the range that the source was inheriting.
+func (s *source) hasCommittedLeg() bool { return s.inherits() && s.input.position() >= s.split.End }
 
 // isShared reports whether other tasks also read the fetched record at an offset.
 func (p *partition) isShared(offset int64) bool { return p.inherits() || offset < p.split.End }

@@ -76,7 +76,7 @@ func (s *source) hasAllBeforeCut() bool {
 
 // isAtCut reports whether a source has processed all input records that belong to the cut.
 func (s *source) isAtCut() bool {
-	if s.input.position() < s.cut.offset {
+	if s.inherits() || s.input.position() < s.cut.offset {
 		return false
 	}
 	if !s.cut.isSorted() {

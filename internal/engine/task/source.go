@@ -101,7 +101,7 @@ func (t *Task) Reading(source int) (partition int32, offset int64) {
 	return s.fetchedPartition(), s.input.position()
 }
 
-// Reread reports, once, that a source has switched from its parent partition to its own. The owner must then discard
+// Reread reports, once, that a source has finished with an ancestor's partition. The owner must then discard
 // what it has fetched, and ask [Task.Reading] where to continue.
 func (t *Task) Reread(source int) bool {
 	s := t.sources[source]

@@ -135,6 +135,9 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 			offsets[p] = checkpoint.Commit{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Checkpoint: o.Checkpoint}
 			encoded[p] = client.Offset{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: metadata}
 		}
+		if err := t.addHeirs(encoded); err != nil {
+			return nil, t.blame(fmt.Errorf("task %s: %w", t.ID, err))
+		}
 	}
 	if err := w.producer.CommitOffsets(ctx, encoded); err != nil || !w.cfg.ExactlyOnce {
 		return offsets, err
@@ -152,6 +155,7 @@ func (w *Worker) apply(committed []*Task) error {
 	var failed []error
 	for _, t := range committed {
 		t.logged = false
+		t.forgetHeirs()
 		if t.calls != nil {
 			clear(t.calls.successors)
 		}

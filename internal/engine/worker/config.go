@@ -52,6 +52,8 @@ type Config struct {
 	Standby func(plan.TaskID) []*changelog.Store
 	// Holds reports whether a changelog still has a record. A store is rebuilt if it does not have the last one of the store.
 	Holds func(ctx context.Context, p client.Partition, r state.RecordID) (bool, error)
+	// EachInherited reads the events that a partition's keys had before a rescale moved them there.
+	EachInherited func(ctx context.Context, p client.Partition, each func(*plan.Record) error) error
 	// Provenance returns the provenance of an offset that is about to be committed. It may be nil.
 	Provenance func(p client.Partition, offset int64) checkpoint.Provenance
 	// FromReset reports whether a topic has replaced an older one in a reset or a rebuild. Stores of the older one are then no loss.
@@ -103,6 +105,9 @@ type Position struct {
 	Committed bool
 	// Checkpoint was committed with the offset. If there is none, it must be [checkpoint.Initial].
 	Checkpoint checkpoint.Checkpoint
+	// Heirs has the first positions of the tasks that take over some of this task's keys, by partition. They must be part
+	// of this task's first commit, see [checkpoint.Lineage.Divide].
+	Heirs map[int32]checkpoint.Commit
 }
 
 // Disk reports whether stores have space.

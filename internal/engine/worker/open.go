@@ -180,6 +180,12 @@ func (c *Config) openStore(ctx context.Context, id plan.TaskID, spec state.Spec,
 		}
 		c.Observer.Lost(p, 0, bounds.Start)
 	}
+	if spec.Kind == state.Events && reason != changelog.FromCheckpoint && c.EachInherited != nil {
+		if err := c.EachInherited(ctx, p, s.Inherit); err != nil {
+			closeAll([]*changelog.Store{s})
+			return nil, err
+		}
+	}
 	return s, nil
 }
 

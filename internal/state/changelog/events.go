@@ -32,6 +32,15 @@ func (s *Store) TakeStrays() (strays Strays) {
 	return strays
 }
 
+// Inherit adds an event that a rescale has left in another partition. If a restore starts without a checkpoint, call
+// Inherit for all such events first. No checkpoint is made meanwhile, so a store that has a checkpoint has all of them.
+func (s *Store) Inherit(event *Record) error {
+	if err := s.restorer.addEvent(event); err != nil || s.restorer.batch.Bytes() < loadBytes {
+		return err
+	}
+	return s.restorer.load()
+}
+
 // addEvent is add for a store of events.
 func (r *restorer) addEvent(record *Record) error {
 	r.records++
@@ -50,7 +59,7 @@ func (r *restorer) addEvent(record *Record) error {
 	}
 	stored, found, err := r.engine.Get(nil, r.key)
 	if errors.Is(err, state.ErrRestoring) {
-		if err = r.Finish(context.Background()); err == nil {
+		if err = r.engine.FinishLoad(context.Background()); err == nil {
 			stored, found, err = r.engine.Get(nil, r.key)
 		}
 	}

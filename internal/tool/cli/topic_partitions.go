@@ -84,8 +84,14 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 			continue
 		}
 		split = true
+		if r.more.Entity != "" {
+			fmt.Fprintf(out, `warning: topic %s belongs to entity %s, and app %s can't run with more partitions until it is rescaled.
+  A rescale adds the partitions by itself: %s.
+`, r.topic, r.more.Entity, r.app, r.more.Rescale())
+			continue
+		}
 		if r.more.Permanent {
-			fmt.Fprintf(out, `warning: app %s keeps events or other permanent state in the partitions of topic %s: %s.
+			fmt.Fprintf(out, `warning: app %s keeps permanent state in the partitions of topic %s: %s.
   With %d partitions, many keys would lose theirs. A reset does not repair that, and partitions cannot be removed.
 `, r.app, r.topic, strings.Join(r.stores, ", "), total)
 			continue

@@ -109,6 +109,9 @@ func permissionsOf(m *deploy.Manifest, also others) []permission {
 		switch {
 		case t.Role == "source":
 			inputs = append(inputs, t.Topic)
+			if entityinfo.IsEventTopic(t.Topic, t.Value) {
+				inputs = append(inputs, entityinfo.CatalogOf(t.Topic))
+			}
 		case t.Value == "": // dead letters have no serde
 			letters = append(letters, t.Topic)
 		default:
@@ -159,13 +162,13 @@ func permissionsOf(m *deploy.Manifest, also others) []permission {
 	all := []permission{
 		{"read the inputs", with("Read DescribeConfigs", ""), topic, literal, inputs},
 		{"write the outputs", with("Write DescribeConfigs", ""), topic, literal, outputs},
-		{"send commands to the entities of the app", with("Write", ""), topic, literal, commands},
+		{"send commands to the entities of the app", with("Write", "Alter"), topic, literal, commands},
 		{"get the replies to these commands", with("Read", ""), topic, literal, replies},
 		{"write dead letters, and count those that wait", with("Write Read DescribeConfigs", ""), topic, literal, letters},
 		{"process dead letters again after a redrive", with("Read Delete", "Create Write Alter DescribeConfigs"), topic, literal, m.RedriveTopics()},
 		{"keep the plan and the state", with(own, "Delete Alter"), topic, literal, kept},
 		{"share how far the app is between processes", with("Create Read Write DescribeConfigs", "Delete"), topic, literal, []string{plan.ProgressTopic(m.App)}},
-		{"keep events and other permanent state, which a reset does not delete", with(own, ""), topic, literal, permanent},
+		{"keep events and other permanent state, which a reset does not delete", with(own, "Alter"), topic, literal, permanent},
 		{"keep repartition topics, sinks and windows, and delete processed and expired records", with(own+" Delete", "Alter"), topic, literal, purged},
 		{"look for the state of earlier plans", with("Describe", "Read Delete"), topic, literal, retired},
 		{"share the work between processes", with("Read", "Delete"), "group", literal, []string{m.App}},

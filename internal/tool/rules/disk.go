@@ -196,24 +196,11 @@ func (d *disk) extents(ctx context.Context, queues map[string]queue, partitions 
 					return nil, err
 				}
 			}
-			e.read = max(e.start, min(e.read, readUntil(committed[app], p)))
+			e.read = max(e.start, min(e.read, committed[app].Processed(p)))
 		}
 		extents[p] = e
 	}
 	return extents, nil
-}
-
-// readUntil returns the offset before which an app needs no record of a partition, which is 0 if it has not begun. After a rescale, the
-// tasks of added partitions read the former ones first.
-func readUntil(committed plantopic.Offsets, p client.Partition) int64 {
-	offset := committed[p].Offset
-	own := committed[p].Checkpoint.Input.Split
-	for heir := p.Partition + own.From; p.Partition < own.From && heir < own.To; heir += own.From {
-		if split := committed[client.Partition{Topic: p.Topic, Partition: heir}].Checkpoint.Input.Split; split.Inherits(heir) {
-			offset = min(offset, split.Next)
-		}
-	}
-	return offset
 }
 
 // expire deletes the records that are read and old enough.

@@ -102,7 +102,7 @@ func TestInheritedSamplesAreNotDeleted(t *testing.T) {
 		return commit
 	}
 	committed := plantopic.Offsets{{Partition: 0}: at(70, 0), {Partition: 2}: at(3, 50), {Partition: 4}: at(0, 20)}
-	if parent, heir := readUntil(committed, client.Partition{}), readUntil(committed, client.Partition{Partition: 2}); parent != 20 || heir != 3 {
+	if parent, heir := committed.Processed(client.Partition{}), committed.Processed(client.Partition{Partition: 2}); parent != 20 || heir != 3 {
 		t.Errorf("the partitions count as read until %d and %d", parent, heir)
 	}
 }

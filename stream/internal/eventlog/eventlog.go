@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
@@ -56,7 +57,28 @@ func (l *Log) Each(ctx context.Context, p client.Partition, each func(*plan.Reco
 	})
 }
 
-// Export writes all events, and returns their number.
+// EachOwned passes the events of the keys that now belong to a partition to a function. It includes their events from
+// before any rescale, and keeps each key's events in order.
+func (l *Log) EachOwned(ctx context.Context, lineage checkpoint.Lineage, p client.Partition, each func(*plan.Record) error) error {
+	if len(lineage) == 0 {
+		return l.Each(ctx, p, each)
+	}
+	ifOwned := func(r *plan.Record) error {
+		if client.PartitionOf(r.Key, lineage.Partitions()) != p.Partition {
+			return nil
+		}
+		return each(r)
+	}
+	for _, leg := range lineage.Ancestors(p.Partition) {
+		if err := l.Each(ctx, client.Partition{Topic: p.Topic, Partition: leg.Partition(p.Partition)}, ifOwned); err != nil {
+			return err
+		}
+	}
+	return l.Each(ctx, p, ifOwned)
+}
+
+// Export writes all events, and returns their number. A rescale moves keys only to higher partitions, so reading the
+// partitions one after the other keeps each key's events in order.
 func (l *Log) Export(ctx context.Context, to io.Writer) (events int64, err error) {
 	partitions, err := l.Client.Partitions(ctx, l.topic())
 	if err != nil {
@@ -166,7 +188,8 @@ func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.Rea
 		if err := im.Each(ctx, p, func(r *plan.Record) error {
 			h := im.history(string(r.Key))
 			e, err := im.Entity.Code.Normalize(r.Value)
-			if err == nil && (e.Version != h.stored+1 || client.PartitionOf(r.Key, int32(len(partitions))) != p.Partition) {
+			isInPlace := program.Splits.Lineage.Holds(p.Partition, r.Offset, client.PartitionOf(r.Key, int32(len(partitions))))
+			if err == nil && (e.Version != h.stored+1 || !isInPlace) {
 				err = errors.New("it does not follow an event of its key, or is in the wrong partition")
 			}
 			if err != nil && h.problem == nil {

@@ -82,8 +82,14 @@ func (f *freshness) lacks(p client.Partition, offset int64) (applied int64, move
 
 // offsetIn returns the committed offset in a partition, and reports whether the source reads that partition.
 func (s *freshSource) offsetIn(p client.Partition) (offset int64, reads bool) {
-	if own := s.partition; p.Topic == own.Topic && s.split.Inherits(own.Partition) && p.Partition == s.split.Parent(own.Partition) {
-		return s.split.Next, true
+	own := s.partition
+	if next, inherits := s.split.NextIn(own.Partition, p.Partition); inherits && p.Topic == own.Topic {
+		return next, true
+	}
+	if p == own && s.split.Inherits(own.Partition) {
+		// A command that is retried after a rescale gets a position in its key's new partition, possibly at offset 0.
+		// Its events are among the inherited ones, so the task hasn't reached that position yet.
+		return s.committed - 1, true
 	}
 	return s.committed, p == s.partition
 }

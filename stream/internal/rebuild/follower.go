@@ -188,7 +188,7 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 		served := position.Cut.Inputs[topic]
 		for i, at := range own.Topics[topic] {
 			p := client.Partition{Topic: topic, Partition: int32(i)}
-			s.Committed[p] = at.Committed
+			s.Committed[p] = at.Processed
 			s.Targets[p] = at.End
 			if i >= len(served) {
 				if at.Checkpoint.Input.Sorter != nil {

@@ -37,14 +37,14 @@ func (e *engine) Positions(_ context.Context, id plan.TaskID, partitions []clien
 	e.opened[id] = true
 	at := map[client.Partition]worker.Position{}
 	for _, p := range partitions {
-		position := worker.Position{Offset: e.cuts[p].begin, Checkpoint: checkpoint.Initial()}
+		position := worker.Position{Offset: e.cuts[p].begin, Checkpoint: e.divided.Checkpoint(p)}
 		for _, source := range e.Plan.Of(id).Sources {
 			if source.LoadFirst && source.Name == p.Topic {
 				position.Checkpoint = e.deployed.committed.Checkpoint(p).ForReplay()
 			}
 		}
 		at[p] = position
-		e.committed[p] = checkpoint.Commit{Offset: position.Offset, Checkpoint: checkpoint.Initial()}
+		e.committed[p] = checkpoint.Commit{Offset: position.Offset, Checkpoint: e.divided.Checkpoint(p)}
 	}
 	return at, nil
 }
@@ -71,7 +71,7 @@ func (e *engine) FetchSource(_ plan.Source, p client.Partition, _ [16]byte, from
 	if from < c.end {
 		f.fetched = e.intake.Add(p, e.topics[p.Topic].ID, from, client.ResetFail)
 	}
-	e.feeds[p] = f
+	e.feeds = append(e.feeds, f)
 	return f
 }
 

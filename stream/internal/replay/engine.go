@@ -55,7 +55,7 @@ type engine struct {
 	worker.Unobserved
 	worker *worker.Worker
 	intake *intake.Intake
-	feeds  map[client.Partition]*inputFeed
+	feeds  []*inputFeed
 
 	phase     phase
 	committed plantopic.Offsets
@@ -87,7 +87,7 @@ func (r *replay) process(ctx context.Context) error {
 	fetcher := r.Client.NewFetcher(client.FetcherConfig{ReadCommitted: true, TotalBytes: r.budget.Fetch(), MaxWait: 10 * time.Millisecond})
 	defer fetcher.Close()
 	e := &engine{
-		replay: r, feeds: map[client.Partition]*inputFeed{}, committed: plantopic.Offsets{},
+		replay: r, committed: plantopic.Offsets{},
 		trackers: newTrackers(r.Plan, r.App), proven: map[int]plan.Progress{}, opened: map[plan.TaskID]bool{}, warned: map[string]bool{},
 		returned: make(chan returnedCall, 1024), moved: time.Now(),
 	}
@@ -192,7 +192,7 @@ func (e *engine) run(ctx context.Context) error {
 		}
 	}
 	for _, p := range slices.SortedFunc(maps.Keys(e.committed), client.Partition.Compare) {
-		if at := e.committed[p].Offset; at < e.end(p) {
+		if at := e.committed.Processed(p); at < e.end(p) {
 			return fmt.Errorf("the task that reads %s waits at offset %d for records that never come: please report this with the topology", p, at)
 		}
 	}

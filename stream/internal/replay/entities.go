@@ -86,6 +86,10 @@ func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error 
 		s.obstacle = "no app has run the entity on this cluster"
 		return err
 	}
+	lineage, err := catalog.ReadLineage(ctx, r.Client, events)
+	if err != nil {
+		return err
+	}
 	log := eventlog.Log{Client: r.Client, Entity: e, Logger: r.Log}
 	for _, p := range topics[events].All() {
 		keys := map[string]*folding{}
@@ -104,7 +108,8 @@ func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error 
 			return explainAccess(states, err)
 		}
 		keepCurrentEpoch(keys)
-		if err := log.Each(ctx, p, func(event *plan.Record) error {
+
+		if err := log.EachOwned(ctx, lineage, p, func(event *plan.Record) error {
 			if keys[string(event.Key)] == nil {
 				keys[string(event.Key)] = &folding{}
 			}

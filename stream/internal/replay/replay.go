@@ -96,6 +96,8 @@ type replay struct {
 	topics map[string]*client.Topic
 	own    map[string]bool
 	layout *assign.Layout
+	// divided has the first positions in the events of rescaled entities.
+	divided plantopic.Offsets
 	// cuts are the offsets to process.
 	cuts     map[client.Partition]cut
 	deployed deployed

@@ -5,26 +5,14 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // This file deals with the inputs of an app that was rescaled.
-
-// inherited returns the least offset of a partition that a new task of the deployed app has yet to read, or latest. See [checkpoint.Split].
-func (d *deployed) inherited(parent client.Partition) int64 {
-	next := latest
-	for p, o := range d.committed {
-		if p.Topic != parent.Topic || p.Partition <= parent.Partition {
-			continue
-		}
-		if split := o.Checkpoint.Input.Split; split.Inherits(p.Partition) && split.Parent(p.Partition) == parent.Partition {
-			next = min(next, split.Next)
-		}
-	}
-	return next
-}
 
 // movedKeys finds the records of an input whose keys have had another partition since a rescale. The deployed app has moved their
 // state there. The replay has the present tasks from its start, so it would keep that state apart from the later records of the key.
@@ -37,7 +25,8 @@ type movedKeys struct {
 
 func (r *replay) findMoved(ctx context.Context, in *input) (*movedKeys, error) {
 	m := &movedKeys{last: earliest}
-	if !in.Keyed && !slices.ContainsFunc(r.graph.outputs, in.isCompactedIn) {
+	partitionsMatter := in.Keyed || slices.ContainsFunc(r.graph.outputs, in.isCompactedIn)
+	if !partitionsMatter || in.FollowsLineage() {
 		return m, nil
 	}
 	committed := r.deployed.committed
@@ -77,4 +66,35 @@ func (r *replay) leaveOut(in *input, m *movedKeys) {
 		r.note("Up to %s, topic %q has records from before a rescale in other partitions than their keys have now. Results that depend on them count as cut at the start.",
 			plan.TimeText(m.last), in.Name)
 	}
+}
+
+// divideEvents makes the tasks read a rescaled entity's events as an app does, see [checkpoint.Lineage].
+func (r *replay) divideEvents(ctx context.Context, in *input) error {
+	if !in.FollowsLineage() {
+		return nil
+	}
+	lineage, err := catalog.ReadLineage(ctx, r.Client, in.Name)
+	if err != nil {
+		return err
+	}
+	commits := make([]checkpoint.Commit, lineage.Partitions())
+	for n := range commits {
+		c := r.cuts[client.Partition{Topic: in.Name, Partition: int32(n)}]
+		commits[n] = checkpoint.Commit{Offset: c.begin, Checkpoint: checkpoint.Initial()}
+		for _, growth := range lineage {
+			if n < len(growth.Ends) {
+				growth.Ends[n] = min(growth.Ends[n], c.end) // the range can end before the split
+			}
+		}
+	}
+	for n := range lineage.Partitions() {
+		if lineage.IsKnownTo(commits[n].Checkpoint) {
+			continue
+		}
+		for heir, commit := range lineage.Divide(commits, n) {
+			commits[heir] = commit
+			r.divided[client.Partition{Topic: in.Name, Partition: heir}] = commit
+		}
+	}
+	return nil
 }

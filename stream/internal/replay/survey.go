@@ -33,6 +33,7 @@ type deployed struct {
 // survey finds the offsets to process and the progress of the deployed app. The package comment explains the order.
 func (r *replay) survey(ctx context.Context) error {
 	r.cuts = map[client.Partition]cut{}
+	r.divided = plantopic.Offsets{}
 	r.deployed = deployed{horizon: latest, watermark: latest, holding: latest, ends: map[client.Partition]int64{}}
 	if err := r.Client.Reach(ctx); err != nil {
 		return err
@@ -244,8 +245,8 @@ func (r *replay) surveyInput(ctx context.Context, in *input, until int64) error 
 	}
 	for _, p := range r.partitions(in.Name) {
 		processed, from := ends[p], skips[p]
-		if o, known := r.deployed.committed[p]; known {
-			processed = min(o.Offset, r.deployed.inherited(p))
+		if _, known := r.deployed.committed[p]; known {
+			processed = r.deployed.committed.Processed(p)
 		}
 		if from < 0 {
 			from = ends[p]
@@ -272,7 +273,7 @@ func (r *replay) surveyInput(ctx context.Context, in *input, until int64) error 
 		r.note("Retention has deleted the beginning of topic %q. The replay takes it to be complete from %s on.", in.Name, plan.TimeText(in.since))
 	}
 	r.leaveOut(in, moved)
-	return nil
+	return r.divideEvents(ctx, in)
 }
 
 // beginnings returns the first offsets of an input that count, and whether the cluster has deleted records that did.

@@ -34,6 +34,14 @@ func (r *rescale) runFirst(do string) string {
 	return do
 }
 
+// catchUpAdvice is the way out if an input has unprocessed records that can't be shared.
+func (r *rescale) catchUpAdvice() string {
+	if r.stuck {
+		return "put a Repartition behind its source, or " + r.resetAdvice()
+	}
+	return "run the app with its present partitions until it has caught up"
+}
+
 func (r *rescale) check(ctx context.Context) error {
 	r.Log.Info().Strs("topics", r.work.topics()).Msg("rescale: checking the state and the unread records")
 	if err := r.checkPermission(ctx); err != nil {
@@ -46,7 +54,7 @@ func (r *rescale) check(ctx context.Context) error {
 	if r.manifest.IsCuttingOver(committed.ByTopic()) {
 		return fmt.Errorf("the app hasn't finished switching to its rebuilt stores: %s", r.runFirst("run it until all of its tasks read input"))
 	}
-	var found []error
+	found := []error{r.checkEntities(ctx)}
 	for _, s := range r.work.Sources {
 		if s.Internal {
 			found = append(found, r.checkComplete(ctx, s.Topic, s.From, committed))
@@ -120,9 +128,12 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 		case saved.IsForOtherTopic(topics[s.Topic].ID):
 			return refusal{fmt.Sprintf("topic %s was deleted and created again since the app ran", s.Topic), r.resetAdvice()}
 		case saved.Input.Split.Inherits(p.Partition), p.Partition < saved.Input.Split.From && o.Offset < saved.Input.Split.End:
-			return refusal{fmt.Sprintf("the app has not processed the records of %s from before its last rescale", p), "put a Repartition behind its source, or " + r.resetAdvice()}
+			return refusal{fmt.Sprintf("the app has not processed the records of %s from before its last rescale", p), r.catchUpAdvice()}
 		case o.Offset < saved.Input.LoadedUntil():
 			return refusal{fmt.Sprintf("the app is still loading the table of %s", p), r.runFirst("run the app until it has loaded the table") + ", or " + r.resetAdvice()}
+		}
+		if r.splitsEntity(s.Topic) { // an entity sorts nothing, and refuses commands that are in the wrong partition
+			continue
 		}
 		sorted := o.Checkpoint.Input.ReadUntil()
 		err := r.eachRecord(ctx, p, o.Offset, offline.ToEnd, func(record *plan.Record) error {

@@ -58,6 +58,12 @@
 // The topics of sinks stay as they are, so the positions in their targets stay valid. Dead letters name their task by its number, so
 // the rescale refuses while any wait for a task with stores.
 //
+// # Entities
+//
+// An entity's commands are an input topic, and its states, outcomes and pending messages are changelogs. Only its events are
+// special, because they are never copied. The rescale records their split offsets in the entity's catalog instead, and
+// readers follow that [checkpoint.Lineage].
+//
 // # Interruptions
 //
 // The first step sets a flag in the manifest, which keeps the app from starting, and the last one clears it. The plan topic has the

@@ -38,6 +38,8 @@ type Config struct {
 	Failpoint func() error
 	// TransactionBytes is roughly the number of bytes that are read for one transaction. The default is 16 MiB.
 	TransactionBytes int
+	// SenderDelay is how long the senders of commands may need to notice added partitions.
+	SenderDelay time.Duration
 	// SaveInterval is the least time between two records of the progress within a step. Each start of the app reads past all of them.
 	SaveInterval time.Duration
 }
@@ -56,6 +58,8 @@ type work struct {
 	To      int32     `json:"to"`
 	Sources []*source `json:"sources"`
 	Stores  []*store  `json:"stores"`
+	// Entities are those whose events are split. Their other topics are among the sources and stores.
+	Entities []entity `json:"entities,omitempty"`
 	// Done is the number of completed steps, and Next the position in a changelog at which the next one continues.
 	Done int    `json:"done"`
 	Next cursor `json:"next"`
@@ -97,8 +101,11 @@ func (w *work) topics() (names []string) {
 	for _, s := range w.Stores {
 		names = append(names, s.Topic)
 	}
+	for _, e := range w.Entities {
+		names = append(names, e.events())
+	}
 	slices.Sort(names)
-	return names
+	return slices.Compact(names) // the app may read its own events
 }
 
 // rescale is a Run in progress.
@@ -195,7 +202,9 @@ type step struct {
 }
 
 func (r *rescale) steps() []step {
-	steps := []step{{"adding partitions", r.addPartitions}, {"noting where the tasks have stopped", r.noteOffsets}}
+	steps := []step{{"adding partitions", r.addPartitions}}
+	steps = append(steps, r.entitySteps()...)
+	steps = append(steps, step{"noting where the tasks have stopped", r.noteOffsets})
 	for _, s := range r.work.Stores {
 		steps = append(steps,
 			step{fmt.Sprintf("copying store %q", s.Name), func(ctx context.Context) error { return r.copyRows(ctx, s) }},

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
-	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 )
@@ -52,8 +51,14 @@ func (r *rescale) survey(ctx context.Context) error {
 		return slices.ContainsFunc(s.Sources, func(topic string) bool { return n.ran[topic] > 0 && n.now[topic] > n.ran[topic] })
 	})
 	var refusals []error
+	for i := range r.Plan.Entities { // first, because the readers of their events have to follow
+		refusals = append(refusals, r.surveyEntity(&r.Plan.Entities[i], n))
+	}
 	for i := range r.Plan.SubTopologies {
 		sub := &r.Plan.SubTopologies[i]
+		if sub.Answers() {
+			continue
+		}
 		sources := slices.DeleteFunc(slices.Clone(sub.Sources), func(s plan.Source) bool { return s.Redrive })
 		if slices.ContainsFunc(sources, func(s plan.Source) bool { return n.ran[s.FullName(r.App)] == 0 || n.now[s.FullName(r.App)] == 0 }) {
 			r.warn("operator %q is new, or its topics are missing, so it is left out", sources[0].Operator)
@@ -131,8 +136,8 @@ func (r *rescale) keeps(s plan.Source, n sizes) string {
 		return fmt.Sprintf("topic %s already has %d partitions, and their number cannot shrink: rescale to at least as many", name, n.now[name])
 	case s.Internal && s.Partitions != 0 && s.Partitions != to:
 		return fmt.Sprintf("operator %q has the option Partitions(%d): change or remove it", s.Operator, s.Partitions)
-	case !s.Internal && n.now[name] < to && s.ValueFormat == entityinfo.EventFormat: // the entity would no longer start
-		return fmt.Sprintf("topic %s has the events of an entity, so its number of partitions never changes", name)
+	case n.now[name] < to && s.ReadsEvents():
+		return fmt.Sprintf("topic %s has the events of an entity with %d partitions: rescale that entity first", name, n.now[name])
 	case !s.Internal && n.now[name] < to && !r.AddToInputs:
 		return fmt.Sprintf("input topic %s has only %d partitions: run %s, and rescale again", name, n.now[name], addCommand(name, to))
 	}
@@ -147,9 +152,9 @@ func (r *rescale) checkSource(s plan.Source, from int32, n sizes) error {
 			name, from, r.App)
 	case to%from != 0 && !s.Internal && n.now[name] == to:
 		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly, but it already has %d partitions: put a Repartition behind its source, "+
-			"start the app, and then rescale to a multiple of %[1]d, such as %[4]d", from, name, to, (to/from+1)*from)
+			"start the app, and then rescale to a multiple of %[1]d, such as %[4]d", from, name, to, plan.RoundUpPartitions(from, to))
 	case to%from != 0:
-		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly: rescale to a multiple of %[1]d, such as %[3]d", from, name, (to/from+1)*from)
+		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly: rescale to a multiple of %[1]d, such as %[3]d", from, name, plan.RoundUpPartitions(from, to))
 	case !s.Internal && s.Partitioner != plan.KafkaHash:
 		return fmt.Errorf("topic %s has another partitioner than Kafka's, so the tasks of its keys are not known: put a Repartition behind its source", name)
 	}
@@ -177,6 +182,9 @@ func (r *rescale) surveyInput(ctx context.Context, s plan.Source, n sizes) error
 	to := r.Partitions
 	if why := r.keeps(s, n); why != "" {
 		r.warn("the tasks that read topic %s are not rescaled, because %s", s.Name, why)
+		return nil
+	}
+	if s.ReadsEvents() { // these tasks divide their unread events when they start, see checkpoint.Lineage
 		return nil
 	}
 	committed, err := plantopic.ReadOffsets(ctx, r.Client, r.App)

@@ -251,6 +251,7 @@ func (r *Runner) TopicsChecked(found map[string]*client.Topic, recreated []*clie
 		for _, t := range recreated {
 			r.worker.Recreated(t.Name, t.ID)
 		}
+		r.worker.FollowRescales()
 	})
 }
 

@@ -415,9 +415,9 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 	}
 	maps.Copy(positions, begins)
 	for _, o := range a.Offsets {
-		if split := o.saved.Input.Split; split.From > 0 && split.Inherits(o.Partition) {
-			parent := client.Partition{Topic: o.Topic, Partition: split.Parent(o.Partition)}
-			positions[parent] = min(positions[parent], split.Next)
+		for _, leg := range o.saved.Input.Split.Inherited(o.Partition) {
+			ancestor := client.Partition{Topic: o.Topic, Partition: leg.Partition(o.Partition)}
+			positions[ancestor] = min(positions[ancestor], leg.Next)
 		}
 	}
 	for _, t := range s.index.Topics {

@@ -33,6 +33,10 @@ type Tail struct {
 	partitions atomic.Int32
 	// offsets are the next to read, and ends those after the last records at the beginning, by partition.
 	offsets, ends []int64
+	// fetched is the number of partitions that are being fetched. The others wait, see [OpenInKeyOrder].
+	fetched int
+	// splits is nil unless keys are kept in order. It has the partitions' ends from when the last ones were added.
+	splits map[client.Partition]int64
 }
 
 // refreshInterval returns the interval of the look-ups of new partitions. The answer lists all partitions, with about 40 bytes each. So a
@@ -43,6 +47,19 @@ func refreshInterval(partitions int) time.Duration {
 
 // Open begins to read at a timestamp of client.ListOffsets.
 func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail, error) {
+	return open(ctx, c, topic, at, false)
+}
+
+// OpenInKeyOrder is Open for the topics of an entity. It keeps each key's records in order across rescales.
+//
+// A rescale multiplies the partitions, so a key only ever moves to a partition whose number is more than twice as high.
+// Before the tail starts a partition, it therefore catches up with the partitions from which keys could have come. That
+// needs no catalog.
+func OpenInKeyOrder(ctx context.Context, c *client.Client, topic string, at int64) (*Tail, error) {
+	return open(ctx, c, topic, at, true)
+}
+
+func open(ctx context.Context, c *client.Client, topic string, at int64, inKeyOrder bool) (*Tail, error) {
 	topics, err := c.Topics(ctx, topic)
 	if err != nil {
 		return nil, err
@@ -73,16 +90,51 @@ func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail,
 		}
 		t.add(start, ends[p])
 	}
+	if inKeyOrder {
+		t.splits = ends
+	}
+	t.fetchReady()
 	return t, nil
 }
 
-// add begins to read the next partition.
+// add adds the next partition.
 func (t *Tail) add(start, end int64) {
-	p := client.Partition{Topic: t.topic, Partition: int32(len(t.offsets))}
 	t.offsets = append(t.offsets, start)
 	t.ends = append(t.ends, end)
-	t.fetcher.OpenOf(t.id, p, start, client.ResetFail, t.inbox)
 	t.partitions.Add(1)
+}
+
+// fetchReady begins to fetch the partitions that don't have to wait for others.
+func (t *Tail) fetchReady() {
+	for ; t.fetched < len(t.offsets); t.fetched++ {
+		for ancestor := 0; t.splits != nil && 2*ancestor < t.fetched; ancestor++ {
+			if t.offsets[ancestor] < t.splits[client.Partition{Topic: t.topic, Partition: int32(ancestor)}] {
+				return
+			}
+		}
+		p := client.Partition{Topic: t.topic, Partition: int32(t.fetched)}
+		t.fetcher.OpenOf(t.id, p, t.offsets[t.fetched], client.ResetFail, t.inbox)
+	}
+}
+
+// addNewPartitions looks for partitions that the topic has got. The fetcher notices if the topic was deleted.
+func (t *Tail) addNewPartitions(ctx context.Context) error {
+	topics, err := t.client.Topics(ctx, t.topic)
+	found := topics[t.topic]
+	if err != nil || found == nil || found.ID != t.id || len(found.Partitions) <= len(t.offsets) {
+		return err
+	}
+	if t.splits != nil {
+		ends, err := t.client.ListOffsets(ctx, found.All(), client.LatestOffset, true)
+		if err != nil {
+			return err
+		}
+		t.splits = ends
+	}
+	for len(t.offsets) < len(found.Partitions) {
+		t.add(0, 0)
+	}
+	return nil
 }
 
 // Partitions returns the number of partitions. It is safe for concurrent use.
@@ -122,21 +174,12 @@ func (t *Tail) CaughtUp() bool {
 
 // Next waits for records and passes them on. With untilEnd it leaves out those that did not exist at the beginning.
 func (t *Tail) Next(ctx context.Context, untilEnd bool) error {
+	defer t.fetchReady()
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-t.refresh.C:
-		topics, err := t.client.Topics(ctx, t.topic)
-		if err != nil {
-			return err
-		}
-		// The fetcher notices if the topic was deleted.
-		if found := topics[t.topic]; found != nil && found.ID == t.id {
-			for len(t.offsets) < len(found.Partitions) {
-				t.add(0, 0)
-			}
-		}
-		return nil
+		return t.addNewPartitions(ctx)
 	case <-t.inbox.Ready():
 	}
 	for _, f := range t.inbox.Take(nil) {

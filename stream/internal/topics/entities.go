@@ -50,6 +50,7 @@ func (m *Manager) checkEntities(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		m.warnOfFewerPartitions(g.Entity)
 		m.guards = append(m.guards, g)
 		found = append(found, differences...)
 	}
@@ -57,6 +58,15 @@ func (m *Manager) checkEntities(ctx context.Context) error {
 		return refusal(found)
 	}
 	return nil
+}
+
+// warnOfFewerPartitions reports an option Partitions that can have no effect. The guard refuses a greater number.
+func (m *Manager) warnOfFewerPartitions(e *entityinfo.Entity) {
+	has := m.Layout().Partitions[e.Name+entityinfo.CommandsSuffix]
+	if e.Partitions != 0 && e.Partitions < has {
+		m.log.Warn().Str("entity", e.Name).Msgf("the program asks for Partitions(%d), but partitions can't be removed: "+
+			"the entity keeps its %d, so change the option to Partitions(%[2]d)", e.Partitions, has)
+	}
 }
 
 // claimEntities makes the app the writer of its entities. The process must be a member of the group.

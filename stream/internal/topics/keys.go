@@ -75,12 +75,13 @@ func (m *Manager) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits
 			}
 			partitioners := map[string]plan.Partitioner{}
 			for _, s := range group {
-				if s.Internal {
+				isRescaled := s.ReadsEvents() && m.isRescaledEntity(ctx, s.Name)
+				if s.Internal || (isRescaled && s.FollowsLineage()) {
 					partitioners[s.FullName(m.app)] = plan.KafkaHash
 					continue
 				}
 				next := m.nextKeys(ctx, s, commits[s.Name])
-				if begins(s) && next.IsResized() {
+				if begins(s) && (isRescaled || next.IsResized()) {
 					found = append(found, resizedInput(s))
 				} else if by, known := next.Partitioner(); known {
 					partitioners[s.Name] = by

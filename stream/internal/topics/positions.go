@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/catalog"
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
@@ -93,8 +94,29 @@ func (m *Manager) firstOffset(p client.Partition, start plan.Offset) int64 {
 	return m.lastSettled().beginnings.Of(p, plantopic.TopicID(m.LastID(p.Topic).Topic))
 }
 
-// Positions implements worker.Topics.
-func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (at map[client.Partition]worker.Position, err error) {
+// Positions implements worker.Topics. If an entity has been rescaled, it may have to wait for another task.
+func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, error) {
+	var reported time.Time
+	for wait := firstDivisionPause; ; wait = min(2*wait, longestDivisionPause) {
+		at, err := m.committedPositions(ctx, id, partitions)
+		if err == nil {
+			err = m.followLineages(ctx, id, at)
+		}
+		if !errors.Is(err, catalog.ErrRescaling) && !errors.Is(err, errUndivided) {
+			return at, err
+		}
+		if wait == longestDivisionPause && time.Since(reported) >= divisionReportInterval {
+			reported = time.Now()
+			m.log.Warn().Err(err).Stringer("task", id).Msg("a task waits before it reads the events of a rescaled entity")
+		}
+		if !pause.For(ctx, wait) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// committedPositions returns where a task continues according to its own commits.
+func (m *Manager) committedPositions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (at map[client.Partition]worker.Position, err error) {
 	done := m.admit(ctx)
 	fetched, err := m.client.CommittedOffsets(ctx, m.app, partitions)
 	done()

@@ -90,10 +90,11 @@ type Manager struct {
 	ending     atomic.Int32 // counts the calls of EndInput that have not resumed
 	drainBegun atomic.Bool  // set by BeginDrain
 	// Each of these has a lock. That of watched is taken first, and the others are never held together.
-	watched watched
-	ids     topicIDs
-	purge   purge
-	inputs  inputs
+	watched  watched
+	ids      topicIDs
+	purge    purge
+	inputs   inputs
+	lineages lineages
 }
 
 var _ worker.Topics = (*Manager)(nil)

@@ -1,0 +1,43 @@
+package worker
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// addHeirs adds [Position.Heirs] to the offsets of a commit.
+func (t *Task) addHeirs(offsets map[client.Partition]client.Offset) error {
+	for p, at := range t.found.positions {
+		for heir, first := range at.Heirs {
+			metadata, err := first.Checkpoint.Encode()
+			if err != nil {
+				return err
+			}
+			offsets[client.Partition{Topic: p.Topic, Partition: heir}] = client.Offset{Offset: first.Offset, LeaderEpoch: first.LeaderEpoch, Metadata: metadata}
+		}
+	}
+	return nil
+}
+
+// forgetHeirs is called after a commit. The heirs are running from then on, and a later commit would rewind them.
+func (t *Task) forgetHeirs() {
+	for _, at := range t.found.positions {
+		clear(at.Heirs)
+	}
+}
+
+// FollowRescales reopens the worker's tasks if one of them reads the events of an entity that has got more partitions.
+// The tasks of the added partitions can't start until that task has committed their positions.
+func (w *Worker) FollowRescales() {
+	now := w.cfg.Topics.Layout().Partitions
+	isOutdated := func(t *Task) bool {
+		return slices.ContainsFunc(t.Sub.Sources, func(s plan.Source) bool {
+			return s.ReadsEvents() && now[s.Name] > t.layout.Partitions[s.Name]
+		})
+	}
+	if slices.ContainsFunc(w.tasks, isOutdated) {
+		w.Reopen()
+	}
+}

@@ -1,0 +1,48 @@
+package eventsource
+
+import (
+	"bytes"
+
+	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// routeRows tells a rescale to which of the entity's keys each row belongs.
+func (op *operator) routeRows() {
+	keyFormat := serde.String.Name()
+	op.outcomes.RoutedBy(keyFormat, ownerOfOutcome)
+	op.decided.RoutedBy(keyFormat, func(row []byte) []byte { return rowKeyPart(row, 0) })
+	op.pending.RoutedBy(keyFormat, ownerOfPending)
+}
+
+// rowKeyPart returns one of the parts that [rowKey] has joined, or nil if that part is empty or missing.
+func rowKeyPart(row []byte, index int) []byte {
+	parts := bytes.Split(row, []byte("\t"))
+	if index >= len(parts) || len(parts[index]) == 0 {
+		return nil
+	}
+	return parts[index]
+}
+
+func ownerOfEvent(row []byte) []byte {
+	key, _, _ := statekey.SplitVersionKey(nil, row)
+	return key
+}
+
+// ownerOfOutcome returns nil for the metadata row and for messages without a valid key. Every new task gets those rows.
+func ownerOfOutcome(row []byte) []byte {
+	_, keyAndID, _ := statekey.SplitWindowKey(row)
+	return rowKeyPart(keyAndID, 0)
+}
+
+// ownerOfPending follows the layout that [agent] describes.
+func ownerOfPending(row []byte) []byte {
+	switch string(rowKeyPart(row, 0)) {
+	case "due":
+		return rowKeyPart(row, 2)
+	case "attempt":
+		return rowKeyPart(row, 3)
+	default:
+		return rowKeyPart(row, 1)
+	}
+}
