@@ -219,7 +219,7 @@ var remedies = map[string]func(a *advised){
 		a.results = a.reader(second)
 		a.round(program(second), 2)
 	},
-	"no partitions for an entity": func(a *advised) {
+	"a rescale for an entity": func(a *advised) {
 		purses := eventsource.New[purse](a.prefix + "purses").
 			Command(func(_ purse, d *eventsource.Decision, _ addCoin) error { return d.Record(coinAdded{}) }).
 			Event(func(p purse, _ coinAdded) purse { return purse{p.Coins + 1} })
@@ -238,12 +238,9 @@ var remedies = map[string]func(a *advised){
 			}
 			return app
 		}
-		run(1).stopped()
-		a.says(must(a.rescale(p, 4))(a.t).Warnings, "leave the number of partitions of its input as it is", "!add-partitions")
-		a.outgrow(run(2), p, 4, "create it again with 2 partitions", "!--rescale")
-		a.deleted(a.in)
-		a.topic("purses-commands", 2)
-		run(3)
+		a.outgrow(run(1), p, 3, "--rescale 4", "!reset", "!delete")
+		must(a.rescale(p, 4))(a.t)
+		run(2)
 	},
 	"a repartition for a permanent store": func(a *advised) {
 		program := func(before func(texts) texts) *topology.Plan {
@@ -253,7 +250,7 @@ var remedies = map[string]func(a *advised){
 			})
 		}
 		direct := program(func(in texts) texts { return in })
-		a.outgrow(a.round(direct, 1), direct, 4)
+		a.outgrow(a.round(direct, 1), direct, 4, "a Repartition with Partitions(2)", "!delete")
 		a.round(program(func(in texts) texts { return in.Repartition("spread", topology.Partitions(2)) }), 2)
 	},
 	"a redrive before a rescale": func(a *advised) {

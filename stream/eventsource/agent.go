@@ -24,6 +24,7 @@ import (
 //	call     key   id               a pendingRow
 //	due      time  key   name       an index of the timeouts
 //	attempt  type  time  key  id    an index of the calls
+//	epoch                           an entityinfo.Epoch
 //
 // Suppose that a seat is held until 12:00, the cluster stores its payment at 11:59, and the app is down until 12:05. By the clock of
 // the app, the seat would expire before the payment is read. So the only clock of an entity is the time at which the cluster has appended
@@ -48,9 +49,8 @@ type agent struct {
 	// lead is a low estimate of how far the clock of the cluster is ahead of that of the app.
 	lead int64
 
-	// epoch is the epoch of the valid snapshots, or 0 before enterEpoch. epochChecked is set by endForeignEpoch.
-	epoch        int64
-	epochChecked bool
+	// epoch is the epoch of the valid snapshots, or 0 before enterEpoch.
+	epoch int64
 
 	parking
 	calling
@@ -118,14 +118,14 @@ func (a *agent) get(key string) (*pendingRow, error) {
 	return row, a.decodeRow(key, encoded, row)
 }
 
-func (a *agent) decodeRow(key string, encoded []byte, row *pendingRow) error {
+func (a *agent) decodeRow(key string, encoded []byte, row any) error {
 	if err := json.Unmarshal(encoded, row); err != nil {
 		return a.c.Fail(fmt.Errorf("the row %q of topic %s is damaged: restore the topic from a backup: %w", key, pendingTopic(a.def.name), err))
 	}
 	return nil
 }
 
-func (a *agent) put(key string, row *pendingRow) error {
+func (a *agent) put(key string, row any) error {
 	encoded, err := json.Marshal(row)
 	if err != nil {
 		return a.c.Fail(err)
@@ -167,7 +167,7 @@ func (a *agent) Punctuate() (worked bool, err error) {
 	if a.ctx.Replaying() {
 		return false, nil
 	}
-	if err := a.endForeignEpoch(); err != nil {
+	if err := a.enterEpoch(); err != nil {
 		return false, err
 	}
 	if worked, err := a.advanceCalls(); worked || err != nil {

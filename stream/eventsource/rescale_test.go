@@ -326,8 +326,8 @@ func TestWindowsAndReplaysCoverEventsFromBeforeARescale(t *testing.T) {
 		got[r.Key.Key] = append(got[r.Key.Key], r.Value)
 	}
 	for _, key := range rescaledKeys {
-		if !slices.Equal(slices.Sorted(slices.Values(got[key])), []int64{1, 2, 2, 2, 2}) {
-			t.Errorf("the closed windows of key %q have the counts %v", key, got[key])
+		if !slices.Equal(got[key], []int64{1, 2, 2, 2, 2, 1}) { // --until-end also emits the open window
+			t.Errorf("the windows of key %q have the counts %v", key, got[key])
 		}
 	}
 	if out, err := c.runTopology(top, "--replay", "start..end", "--diff"); err != nil || !strings.Contains(out, " 160 ") {

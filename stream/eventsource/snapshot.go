@@ -64,11 +64,11 @@ func (s snapshotSerde) Append(dst []byte, v *snapshot) ([]byte, error) {
 func (s snapshotSerde) Decode(src []byte) (v *snapshot, err error) {
 	var data json.RawMessage
 	v = &snapshot{State: &data}
-	if err = json.Unmarshal(src, v); err == nil && v.Model == s.model && v.Version > 0 {
+	if err = json.Unmarshal(src, v); err == nil && v.Model == s.model {
 		v.State, err = s.def.decodeState(data)
 	}
 	if err != nil || v.Model != s.model {
-		return &snapshot{Epoch: v.Epoch}, nil
+		return &snapshot{}, nil
 	}
 	return v, nil
 }

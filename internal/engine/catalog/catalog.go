@@ -52,7 +52,6 @@ type Entry struct {
 
 // Program describes the last program that has run the entity or imported events.
 type Program struct {
-	Model string            `json:"model"`
 	Types []entityinfo.Type `json:"types"`
 	// Earlier are types of events that it would misread, and that another program could still record. The events before the offsets in
 	// Checked do not have them. CheckedIn is the id of their topic.

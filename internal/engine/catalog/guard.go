@@ -141,7 +141,7 @@ func (g *Guard) checkWriter(ctx context.Context, last Entry) error {
 // Succeed returns what the catalog is to have of the program after an entry, and the changes with which it would misread what is stored.
 // alone is set if no other process can be writing.
 func (g *Guard) Succeed(ctx context.Context, last Entry, alone bool) (next *Program, found []deploy.Difference, err error) {
-	next = &Program{Model: g.Entity.Model, Types: g.Entity.Types}
+	next = &Program{Types: g.Entity.Types}
 	if err := g.checkPartitions(ctx, last.Program, next); err != nil {
 		return nil, nil, err
 	}

@@ -76,7 +76,7 @@ func (more MorePartitions) Afterwards() string {
 		return more.Rescale()
 	case more.Permanent:
 		return fmt.Sprintf("the topic feeds a permanent store, which neither a rescale nor a reset moves to other partitions: "+
-			"delete the topic with its unread records, and create it again with %d partitions", more.from)
+			"put a Repartition with Partitions(%d) directly after the source, and start again", more.from)
 	case more.NoRescale == "":
 		return more.Rescale() + ". Or put " + keep
 	case more.Repartition:

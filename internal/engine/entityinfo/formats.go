@@ -15,9 +15,15 @@ func StatesFormat(entity, model string) string {
 // IsStatesFormat reports whether a serde name came from [StatesFormat].
 func IsStatesFormat(name string) bool { return strings.HasPrefix(name, statesFormatPrefix) }
 
-// EpochKeyPrefix begins the key of the row that has a partition's current epoch, in the store of an entity's states.
-// States from other epochs are outdated. No key of an entity has this prefix. EpochKeyEnd is the end of its range.
-const EpochKeyPrefix, EpochKeyEnd = "\t", "\n"
+// Epoch is a period in which programs with the same model have run a partition of an entity. States from other epochs
+// are outdated. The current epoch is stored as JSON under [EpochKey], in the entity's store of pending messages.
+type Epoch struct {
+	Number int64  `json:"number"`
+	Model  string `json:"model"`
+}
+
+// EpochKey belongs to none of the entity's keys, so a rescale copies its row to all new partitions.
+const EpochKey = "epoch"
 
 // IsEventTopic reports whether a topic with a value format holds the events of an entity.
 func IsEventTopic(topic, valueFormat string) bool {

@@ -177,9 +177,6 @@ func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.Rea
 	} else if len(misread) > 0 {
 		return nil, fmt.Errorf("this program would misread what is stored: %s: %s", misread[0].What, misread[0].Do)
 	}
-	if last.Program != nil {
-		program.Model = last.Program.Model // of the states, which an import leaves as they are
-	}
 	partitions, err := im.Client.Partitions(ctx, im.topic())
 	if err != nil && !errors.Is(err, client.ErrUnknownTopic) {
 		return nil, err

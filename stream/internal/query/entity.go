@@ -110,9 +110,7 @@ func (e entityReader) readState(ctx context.Context, partition int32, key string
 		return err
 	}
 	value := rows[0].Value[statekey.TimestampSize:]
-	epochs, err := e.rows(ctx, status.StatesSuffix, partition,
-		Request{From: []byte(entityinfo.EpochKeyPrefix), To: []byte(entityinfo.EpochKeyEnd), Limit: 1})
-	if len(epochs) == 0 || !sameEpoch(rows[0], epochs[0]) {
+	if isCurrent, err := e.isFromCurrentEpoch(ctx, partition, value); !isCurrent || err != nil {
 		return err
 	}
 	format := e.sub.RowFormat(e.name + status.StatesSuffix)
@@ -124,13 +122,19 @@ func (e entityReader) readState(ctx context.Context, partition int32, key string
 	return nil
 }
 
-// sameEpoch reports whether two rows in the store of states are readable and have the same epoch.
-func sameEpoch(a, b Row) bool {
-	var first, second struct{ Epoch int64 }
-	decode := func(row Row, into any) bool {
-		return len(row.Value) >= statekey.TimestampSize && json.Unmarshal(row.Value[statekey.TimestampSize:], into) == nil
+// isFromCurrentEpoch reports whether the entity would use a stored state, see [entityinfo.Epoch].
+func (e entityReader) isFromCurrentEpoch(ctx context.Context, partition int32, encoded []byte) (bool, error) {
+	key := entityinfo.EpochKey
+	rows, err := e.rows(ctx, status.PendingSuffix, partition, Request{From: []byte(key), To: []byte(key + "\x00"), Limit: 1})
+	if err != nil || len(rows) == 0 {
+		return false, err
 	}
-	return decode(a, &first) && decode(b, &second) && first == second
+	var current entityinfo.Epoch
+	var stored struct{ Epoch int64 }
+	if err := cmp.Or(json.Unmarshal(rows[0].Value, &current), json.Unmarshal(encoded, &stored)); err != nil {
+		return false, err
+	}
+	return stored.Epoch == current.Number, nil
 }
 
 func (e entityReader) readPending(ctx context.Context, partition int32, key string, out *status.EntityKey) error {

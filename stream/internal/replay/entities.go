@@ -9,7 +9,6 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/engine/catalog"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
@@ -55,7 +54,6 @@ func (r *replay) takesCommands(in *input) bool {
 // folding is the comparison for one key.
 type folding struct {
 	// These are the fields of the deployed state, if there is one.
-	Model   string
 	Epoch   int64
 	Version int64
 	State   json.RawMessage
@@ -94,21 +92,11 @@ func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error 
 	for _, p := range topics[events].All() {
 		keys := map[string]*folding{}
 		if topics[states] != nil { // first, so that no state is ahead of the events
-			_, err = catalog.ReadCommitted(ctx, r.Client, client.Partition{Topic: states, Partition: p.Partition}, 0, func(row *plan.Record) error {
-				f := &folding{}
-				delete(keys, string(row.Key))
-				// The deployed app would not use a state of another model either.
-				if json.Unmarshal(row.Value[min(len(row.Value), statekey.TimestampSize):], f) == nil && f.Model == deployed.Program.Model {
-					keys[string(row.Key)] = f
-				}
-				return nil
-			})
+			keys, err = r.deployedStates(ctx, e, client.Partition{Topic: states, Partition: p.Partition})
+			if err != nil {
+				return err
+			}
 		}
-		if err != nil {
-			return explainAccess(states, err)
-		}
-		keepCurrentEpoch(keys)
-
 		if err := log.EachOwned(ctx, lineage, p, func(event *plan.Record) error {
 			if keys[string(event.Key)] == nil {
 				keys[string(event.Key)] = &folding{}
@@ -129,16 +117,30 @@ func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error 
 	return nil
 }
 
-// keepCurrentEpoch removes the row with a partition's epoch from its states, along with the states from earlier epochs.
-func keepCurrentEpoch(states map[string]*folding) {
-	var current int64
-	for key, f := range states {
-		if strings.HasPrefix(key, entityinfo.EpochKeyPrefix) {
-			current = max(current, f.Epoch)
-			delete(states, key)
+// deployedStates returns the states in a changelog partition that the deployed app would use, by key.
+func (r *replay) deployedStates(ctx context.Context, e *entityinfo.Entity, p client.Partition) (map[string]*folding, error) {
+	var epoch entityinfo.Epoch
+	pending := client.Partition{Topic: e.Name + "-pending", Partition: p.Partition}
+	_, err := catalog.ReadCommitted(ctx, r.Client, pending, 0, func(row *plan.Record) error {
+		if string(row.Key) != entityinfo.EpochKey {
+			return nil
 		}
+		return json.Unmarshal(row.Value, &epoch)
+	})
+	if err != nil {
+		return nil, explainAccess(pending.Topic, err)
 	}
-	maps.DeleteFunc(states, func(_ string, f *folding) bool { return f.Epoch != current })
+
+	states := map[string]*folding{}
+	_, err = catalog.ReadCommitted(ctx, r.Client, p, 0, func(row *plan.Record) error {
+		f := &folding{}
+		delete(states, string(row.Key))
+		if json.Unmarshal(row.Value[min(len(row.Value), statekey.TimestampSize):], f) == nil && f.Epoch == epoch.Number {
+			states[string(row.Key)] = f
+		}
+		return nil
+	})
+	return states, explainAccess(p.Topic, err)
 }
 
 // add applies the next event. Those after the deployed state can only show that the program fails.

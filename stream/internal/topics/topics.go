@@ -287,7 +287,7 @@ func (m *Manager) createInternal(ctx context.Context, wanted []client.NewTopic) 
 			if n := int32(len(t.Partitions)); n != w.Partitions && !m.ignoresAddedPartitions(w.Name) {
 				if spec, permanent := m.permanent(w.Name); permanent {
 					return fmt.Errorf("topic %q has %d partitions, but the input of its store %q has %d, so keys would not find their rows: "+
-						"create the input again with %[2]d partitions", w.Name, n, spec.Name, w.Partitions)
+						"give the store an input with %[2]d partitions, for example through a Repartition with Partitions(%[2]d)", w.Name, n, spec.Name, w.Partitions)
 				}
 				return fmt.Errorf("internal topic %q has %d partitions, but the topology needs %d, because its input has changed: "+
 					"start the app over with `leat app reset %s`, or run it under another AppID", w.Name, n, w.Partitions, m.app)
