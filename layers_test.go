@@ -51,6 +51,7 @@ var layers = []layer{
 	{"descriptions of optional features", []entry{
 		{"internal/engine/entityinfo", pure},
 		{"internal/engine/rollupinfo", pure},
+		{"topology/source", pure},
 	}},
 	{"formats and the plan", []entry{
 		{"broker/internal/log/vfs", impure},

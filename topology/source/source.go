@@ -1,0 +1,123 @@
+// Package source is the interface between a topology and the systems that its input comes from, such as files and databases.
+// Pass a [Source] to topology.Topology.FromSource or TableFromSource. The packages below this one have ready-made sources, and
+// package sourcetest checks the ones that you write.
+//
+// Leat runs each source in one process at a time. It writes the source's records and its position to the cluster in one
+// transaction, so each record arrives exactly once.
+package source
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// ErrCannotResume means that the input after the stored position is gone, or is no longer the same input. Wrap it with the
+// reason. Leat stops the source, reports a problem, and tells the user how to start the source over.
+var ErrCannotResume = errors.New("the source cannot continue from its stored position")
+
+// MaxPosition is the size limit of a position, in bytes.
+const MaxPosition = 512 << 10
+
+// Source reads records from another system.
+//
+// If a source has a method Validate() error, Topology.Build reports its error. If it has a method Close() error, an app calls
+// it when it stops. [Opener], [Confirmer], [Local] and [Serdes] are optional too.
+type Source[K, V any] interface {
+	// Read emits the records after a position. The position is nil at first, and after the user has started the source over.
+	// Read returns nil at the end of the input, which must follow a checkpoint. It must return soon after ctx ends, or after
+	// a method of out has failed.
+	//
+	// After any error except [ErrCannotResume], Leat discards the uncommitted records, waits, and calls Read again with the
+	// last committed position. Calls in one process never overlap.
+	Read(ctx context.Context, from []byte, out Output[K, V]) error
+}
+
+// Output takes the records of one call to [Source.Read]. Only Report and Host are safe for concurrent use.
+type Output[K, V any] interface {
+	// Emit adds a record, and encodes it before it returns. It blocks while the cluster can't keep up.
+	Emit(r Record[K, V]) error
+	// Reject applies the error policy to input that can't be decoded. The origin says where the input is, such as
+	// "orders.csv:17". If Reject returns nil, continue with the next record.
+	Reject(origin string, raw []byte, cause error) error
+	// Clear deletes every row that the source has emitted so far, including those of earlier runs. Use it when the table
+	// was truncated, or when a snapshot starts over. For a stream, Clear does nothing.
+	Clear() error
+	// Checkpoint says that a Read from this position would continue after the records emitted so far. It copies the position,
+	// which must not be empty. Leat commits only at checkpoints, and decides at which ones. So checkpoint often, and always
+	// before you wait for input. The records between two checkpoints needn't fit in memory, but must take under ten minutes.
+	Checkpoint(position []byte) error
+	// Commit waits until the last checkpoint is durable. Call it right after Checkpoint, and only if somebody is waiting for
+	// an answer. After an error, the position of the next Read shows whether the commit took effect.
+	Commit() error
+	// CaughtUp says that the other system has nothing after the last checkpoint, which holds until the next record. Call it
+	// whenever that is so; it is cheap. Until then, windows and joins wait for the source, and --until-end doesn't finish.
+	CaughtUp() error
+	// Report publishes a figure as a metric and in the console. The name ends with the unit, as in "retained_wal_bytes".
+	Report(name string, value float64)
+	// Host describes the app that runs the source.
+	Host() Host
+}
+
+// Record is a record of a [Source].
+type Record[K, V any] struct {
+	Key   K
+	Value V
+	// NoKey makes the key null. All records without a key go to one partition, so they keep their order.
+	NoKey bool
+	// Null makes the value null, which deletes the key from a table.
+	Null bool
+	// Time is the event time, unless the topology sets EventTime. The zero value stands for the current time.
+	Time time.Time
+	// Snapshot marks a row that existed before the source first ran. A table's first snapshot comes before all other input of
+	// the app. It ends with the first unmarked record, or when the source has caught up. Later marks are ignored, and so are
+	// the marks in a stream.
+	Snapshot bool
+}
+
+// Host describes the app that runs a source.
+type Host struct {
+	// App is the app's ID, and Name is the source's name in the topology. Together they identify the source, for example
+	// in the name of a replication slot.
+	App, Name string
+	// Table reports whether the source feeds a table.
+	Table bool
+	// Logger writes to the app's log.
+	Logger *slog.Logger
+	// Position fetches the last committed position, or nil. It works in every process, and asks the cluster each time.
+	Position func(ctx context.Context) ([]byte, error)
+}
+
+// Opener is an optional interface of a [Source] that has work to do in every process, even where Read isn't running.
+//
+// For example, an endpoint behind a load balancer listens in all processes. Read stores its own address in the position, and the
+// other processes forward their requests to the address that they find with [Host.Position].
+type Opener interface {
+	// Open is called once when the app starts, before any Read. An error stops the app. ctx only covers the call.
+	Open(ctx context.Context, host Host) error
+}
+
+// Confirmer is an optional interface of a [Source] whose system keeps input until it is acknowledged.
+type Confirmer interface {
+	// Confirm is called after a position was committed, possibly while Read runs in another goroutine or after Read has
+	// returned. It must not wait for Read or use the Output. An error is treated like an error of Read.
+	//
+	// Not every checkpoint is confirmed, and a crash can lose the call. The position that Read starts from is always committed.
+	Confirm(ctx context.Context, position []byte) error
+}
+
+// Local is an optional interface of a [Source] whose input belongs to one process, such as standard input.
+type Local interface {
+	// Local reports whether other processes would read different input. If so, a process stops with an error when the source
+	// is assigned to another process, because nobody would read its input.
+	Local() bool
+}
+
+// Serdes is an optional interface of a [Source] that chooses how its records are stored in its topic.
+type Serdes[K, V any] interface {
+	// Serdes returns the serdes for keys and values. nil stands for the default serde of the type.
+	Serdes() (serde.Serde[K], serde.Serde[V])
+}
