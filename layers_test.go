@@ -69,6 +69,7 @@ var layers = []layer{
 		{"topology/sink/jsonl", impure},
 		{"topology/sink/postgres", impure},
 		{"topology/sink/sinktest", impure},
+		{"topology/source/sourcetest", impure},
 	}},
 	{"event time", []entry{
 		{"internal/engine/watermark", pure},

@@ -9,6 +9,7 @@ package source
 import (
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"time"
 
@@ -25,7 +26,7 @@ const MaxPosition = 512 << 10
 // Source reads records from another system.
 //
 // If a source has a method Validate() error, Topology.Build reports its error. If it has a method Close() error, an app calls
-// it when it stops. [Opener], [Confirmer], [Local] and [Serdes] are optional too.
+// it when it stops. [Opener], [Confirmer], [Finite], [Local] and [Serdes] are optional too.
 type Source[K, V any] interface {
 	// Read emits the records after a position. The position is nil at first, and after the user has started the source over.
 	// Read returns nil at the end of the input, which must follow a checkpoint. It must return soon after ctx ends, or after
@@ -87,6 +88,10 @@ type Host struct {
 	Table bool
 	// Logger writes to the app's log.
 	Logger *slog.Logger
+	// Warn reports a problem that doesn't stop the source. The problem lasts until the next call, and nil ends it.
+	Warn func(err error)
+	// Stdin is the program's standard input.
+	Stdin io.Reader
 	// Position fetches the last committed position, or nil. It works in every process, and asks the cluster each time.
 	Position func(ctx context.Context) ([]byte, error)
 }
@@ -107,6 +112,13 @@ type Confirmer interface {
 	//
 	// Not every checkpoint is confirmed, and a crash can lose the call. The position that Read starts from is always committed.
 	Confirm(ctx context.Context, position []byte) error
+}
+
+// Finite is an optional interface of a [Source].
+type Finite interface {
+	// Finite reports whether Read will return at the end of the input instead of waiting for more. If all of a program's
+	// sources are finite, and it reads no topic that others write, the program ends with its input.
+	Finite() bool
 }
 
 // Local is an optional interface of a [Source] whose input belongs to one process, such as standard input.

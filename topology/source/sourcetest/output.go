@@ -1,0 +1,107 @@
+package sourcetest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/leatlog/leat/topology/source"
+)
+
+var (
+	errStopped = errors.New("sourcetest: the source was stopped")
+	errCrashed = errors.New("sourcetest: the process has crashed")
+)
+
+// output implements source.Output in memory.
+type output[K, V any] struct {
+	run       *Run[K, V]
+	ctx       context.Context
+	host      source.Host
+	confirmer source.Confirmer // can be nil
+	crashes   func() bool
+	// uncommitted has the changes since the last checkpoint.
+	uncommitted []func(*State[K, V])
+}
+
+// step marks a place at which the process can crash. It returns an error if the run is over.
+func (o *output[K, V]) step() error {
+	if o.ctx.Err() == nil && o.crashes() {
+		o.run.cancel(errCrashed)
+	}
+	return context.Cause(o.ctx)
+}
+
+func (o *output[K, V]) fail(err error) error {
+	o.run.cancel(err)
+	return err
+}
+
+func (o *output[K, V]) add(change func(*State[K, V])) error {
+	o.run.update(func(s *State[K, V]) { s.CaughtUp = false })
+	o.uncommitted = append(o.uncommitted, change)
+	return o.step()
+}
+
+func (o *output[K, V]) Emit(r source.Record[K, V]) error {
+	return o.add(func(s *State[K, V]) { s.Records = append(s.Records, r) })
+}
+
+func (o *output[K, V]) Reject(origin string, raw []byte, cause error) error {
+	rejection := Rejection{Origin: origin, Raw: bytes.Clone(raw), Cause: cause}
+	return o.add(func(s *State[K, V]) { s.Rejected = append(s.Rejected, rejection) })
+}
+
+func (o *output[K, V]) Clear() error {
+	if !o.host.Table {
+		return nil
+	}
+	return o.add(func(s *State[K, V]) { s.Records = nil })
+}
+
+func (o *output[K, V]) Checkpoint(position []byte) error {
+	if len(position) == 0 || len(position) > source.MaxPosition {
+		return o.fail(fmt.Errorf("the position has %d bytes: it needs between 1 and %d", len(position), source.MaxPosition))
+	}
+	if err := o.step(); err != nil {
+		return err
+	}
+	o.run.update(func(s *State[K, V]) {
+		for _, change := range o.uncommitted {
+			change(s)
+		}
+		s.Position = bytes.Clone(position)
+	})
+	o.uncommitted = nil
+	if err := o.step(); err != nil || o.confirmer == nil {
+		return err
+	}
+	if err := o.confirmer.Confirm(o.ctx, bytes.Clone(position)); err != nil {
+		return o.fail(err)
+	}
+	return nil
+}
+
+func (o *output[K, V]) requireCheckpoint(what string) error {
+	if len(o.uncommitted) > 0 {
+		return o.fail(fmt.Errorf("the last records have no position: call Checkpoint before %s", what))
+	}
+	return o.step()
+}
+
+func (o *output[K, V]) Commit() error { return o.requireCheckpoint("Commit") }
+
+func (o *output[K, V]) CaughtUp() error {
+	if err := o.requireCheckpoint("CaughtUp"); err != nil {
+		return err
+	}
+	o.run.update(func(s *State[K, V]) { s.CaughtUp = true })
+	return nil
+}
+
+func (o *output[K, V]) Report(name string, value float64) {
+	o.run.update(func(s *State[K, V]) { s.Figures[name] = value })
+}
+
+func (o *output[K, V]) Host() source.Host { return o.host }
