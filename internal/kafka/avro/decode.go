@@ -77,20 +77,23 @@ func (d *decoders) create(b binding) decode {
 	case kind == reflect.Pointer:
 		read := d.of(binding{t, b.own, b.goType.Elem()})
 		return func(r *reader, v reflect.Value) {
-			v.Set(reflect.New(b.goType.Elem()))
+			v.Set(r.newValue(b.goType.Elem()))
 			read(r, v.Elem())
 		}
 	case kind == reflect.Interface && b.goType.NumMethod() == 0:
 		natural := t.natural()
 		read := d.of(binding{t, b.own, natural})
 		return func(r *reader, v reflect.Value) {
-			value := reflect.New(natural).Elem()
+			value := r.newValue(natural).Elem()
 			read(r, value)
 			v.Set(value)
 		}
 	case d.Columns && t.Kind == String && t.meaning == plain && b.goType == reflect.TypeFor[[]byte]():
 		return refusal(errField("is a text, which can also stand for bytes in base64 or hex: make the field a string, or remove binary.handling.mode from the connector"))
 	case t.Kind == Record && IsStruct(b.goType):
+		if all := d.variantsOf(b); all != nil {
+			return d.variant(b, all, t)
+		}
 		return d.structure(b)
 	case t.Kind == Record && isStringMap(b.goType):
 		return d.recordAsMap(b)
@@ -99,7 +102,7 @@ func (d *decoders) create(b binding) decode {
 	case t.Kind == Map && isStringMap(b.goType):
 		read := d.of(b.ofItems())
 		return func(r *reader, v reflect.Value) {
-			v.Set(reflect.MakeMap(b.goType))
+			v.Set(r.makeMap(b.goType))
 			r.items(func() { readEntry(r, v, string(r.bytes(stringType)), read) })
 		}
 	}
@@ -145,11 +148,19 @@ func (d *decoders) union(b binding) decode {
 	if isStruct {
 		record, err = d.recordFor(b, false)
 	}
+	all := d.variantsOf(b)
+	target := withoutPointers(b.goType)
+	needsLabels := (target.Kind() == reflect.Interface || isStringMap(target)) && b.t.needsLabels()
 	reads := make([]decode, len(b.t.Branches))
 	for i, branch := range b.t.Branches {
-		if isStruct && branch.Kind == Record && branch != record {
-			reads[i] = refusal(cmp.Or(err, errField("is a %.100q, and its Go type is for another record of the union", branch.Name)))
-		} else {
+		switch {
+		case all != nil && branch.Kind != Null:
+			reads[i] = d.variant(b, all, branch)
+		case needsLabels && branch.takesLabel():
+			reads[i] = d.labeled(b, branch)
+		case isStruct && branch.Kind == Record && branch != record:
+			reads[i] = refusal(cmp.Or(err, errField("is a %.100q, and its Go type is for another record of the union: use a struct with a pointer for each", branch.Name)))
+		default:
 			reads[i] = d.of(binding{branch, b.own, b.goType})
 		}
 	}
@@ -172,7 +183,13 @@ func (d *decoders) array(b binding) decode {
 		r.items(func() {
 			n++
 			if v.Kind() == reflect.Slice {
-				v.Grow(1)
+				if n > v.Cap() {
+					r.allocate(2 * uintptr(n) * b.goType.Elem().Size())
+					if r.err != nil {
+						return
+					}
+					v.Grow(n)
+				}
 				v.SetLen(n)
 			}
 			if n <= v.Len() {
@@ -188,7 +205,14 @@ func (d *decoders) array(b binding) decode {
 }
 
 func readEntry(r *reader, to reflect.Value, key string, read decode) {
-	value := reflect.New(to.Type().Elem()).Elem()
+	// A Go map starts with eight slots. Doubling from there allocates about four slots for each entry.
+	slot := to.Type().Key().Size() + to.Type().Elem().Size()
+	if to.Len() == 0 {
+		r.allocate(8 * slot)
+	} else if to.Len() >= 8 {
+		r.allocate(4 * slot)
+	}
+	value := r.newValue(to.Type().Elem()).Elem()
 	read(r, value)
 	to.SetMapIndex(reflect.ValueOf(key).Convert(to.Type().Key()), value)
 }
@@ -199,7 +223,7 @@ func (d *decoders) recordAsMap(b binding) decode {
 		reads = append(reads, d.of(binding{f.Type, nil, b.goType.Elem()}))
 	}
 	return func(r *reader, v reflect.Value) {
-		v.Set(reflect.MakeMap(b.goType))
+		v.Set(r.makeMap(b.goType))
 		r.fields(b.t, func(i int) { readEntry(r, v, b.t.Fields[i].Name, reads[i]) })
 	}
 }
@@ -315,7 +339,9 @@ func (d *decoders) missing(f goField, defined *Field) decode {
 	read := d.of(binding{defined.Type, nil, f.goType})
 	return func(r *reader, v reflect.Value) {
 		standard := newReader(data)
+		standard.memory = r.memory
 		read(standard, fieldOf(v, f.index))
+		r.memory = standard.memory
 		if err := standard.close(); err != nil {
 			r.fail(within(f.name, errField("has a default that does not fit: %v", err)))
 		}
@@ -416,6 +442,9 @@ func scalar(b binding) decode {
 func textDecoder(b binding, set func(text string, v reflect.Value) error) decode {
 	return func(r *reader, v reflect.Value) {
 		text, usual := r.text(b.t)
+		if b.t.meaning == decimal { // a large scale makes a long text, which is copied several times while it is parsed
+			r.allocate(8 * uintptr(len(text)))
+		}
 		if own := b.own; own != nil && own.Kind == Enum && !slices.Contains(own.symbols, text) {
 			if own.otherSymbol == "" {
 				r.fail(errField("is %.100q, which is not a symbol in the Definition", text))

@@ -59,9 +59,14 @@ func (e encoders) create(b binding) (encode, error) {
 	t := b.t
 	kind := b.goType.Kind()
 	isList := (kind == reflect.Slice || kind == reflect.Array) && !isByteSlice(b.goType)
+	all := Options{}.variantsOf(b)
 	switch {
 	case kind == reflect.Pointer || kind == reflect.Interface:
 		return e.indirect(b)
+	case all != nil:
+		return e.variants(b, all)
+	case t.needsLabels() && anyMapType.AssignableTo(b.goType):
+		return e.labeled(b)
 	case t.Kind == Union:
 		return e.union(b)
 	case t.Kind == Record && IsStruct(b.goType):

@@ -258,10 +258,9 @@ func (o Options) recordFor(b binding, writes bool) (*Type, error) {
 	if own := (binding{t: variableDecimal, own: b.own}).narrowed().own; own != nil { // the only type besides null
 		names = append(append(names, own.Name), own.aliases...)
 	}
-	short := func(name string) string { return name[strings.LastIndexByte(name, '.')+1:] }
 	narrow(func(t *Type) bool { return slices.Contains(names, t.Name) })
 	narrow(func(t *Type) bool {
-		return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(short(name), short(t.Name)) })
+		return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(shortName(name), shortName(t.Name)) })
 	})
 	if len(records) > 1 {
 		fields := o.fieldsOf(goType)
@@ -280,13 +279,18 @@ func (o Options) recordFor(b binding, writes bool) (*Type, error) {
 // fieldOf returns a field of a struct, and creates the embedded structs on the way to it.
 func fieldOf(v reflect.Value, index []int) reflect.Value {
 	for _, i := range index {
-		for v.Kind() == reflect.Pointer {
-			if v.IsNil() {
-				v.Set(reflect.New(v.Type().Elem()))
-			}
-			v = v.Elem()
+		v = pointee(v).Field(i)
+	}
+	return v
+}
+
+// pointee follows pointers to their value, and creates the ones that are nil.
+func pointee(v reflect.Value) reflect.Value {
+	for v.Kind() == reflect.Pointer {
+		if v.IsNil() {
+			v.Set(reflect.New(v.Type().Elem()))
 		}
-		v = v.Field(i)
+		v = v.Elem()
 	}
 	return v
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"reflect"
 	"strconv"
 	"sync"
 )
@@ -18,7 +19,13 @@ const (
 	maxDepth = 1000
 )
 
+// A record that takes one byte can become a Go map of 400 bytes, and records can be nested. So a reader has a second
+// budget, for the bytes that it allocates. Strings don't count, because they are no larger than their data.
+const baseMemory, memoryPerByte = 24 << 20, 128
+
 var (
+	errMemory = fmt.Errorf("the value would take more than %d MiB plus %d times its encoded size in memory: "+
+		"read it into structs that have only the fields you need", baseMemory>>20, memoryPerByte)
 	errShort   = errors.New("the data ends too early")
 	errBudget  = errors.New("the data stands for far more values than it has bytes")
 	errTooDeep = fmt.Errorf("values are nested more than %d deep", maxDepth)
@@ -28,6 +35,7 @@ var (
 type reader struct {
 	data          []byte
 	budget, depth int
+	memory        int64
 	err           error
 }
 
@@ -35,7 +43,7 @@ var readers = sync.Pool{New: func() any { return new(reader) }}
 
 func newReader(data []byte) *reader {
 	r := readers.Get().(*reader)
-	*r = reader{data: data, budget: baseBudget + budgetPerByte*len(data)}
+	*r = reader{data: data, budget: baseBudget + budgetPerByte*len(data), memory: baseMemory + memoryPerByte*int64(len(data))}
 	return r
 }
 
@@ -66,6 +74,27 @@ func (r *reader) spend(cost int) bool {
 		r.fail(errTooDeep)
 	}
 	return r.err == nil
+}
+
+// allocate charges the memory budget. Once the budget is used up, the reader stops at the next field or item.
+func (r *reader) allocate(size uintptr) {
+	r.memory -= int64(size)
+	if r.memory < 0 {
+		r.fail(errMemory)
+	}
+}
+
+// newValue returns a pointer to a new zero value.
+func (r *reader) newValue(t reflect.Type) reflect.Value {
+	r.allocate(t.Size())
+	return reflect.New(t)
+}
+
+// makeMap returns an empty map. [readEntry] charges for its entries.
+func (r *reader) makeMap(t reflect.Type) reflect.Value {
+	const headerSize = 48
+	r.allocate(headerSize)
+	return reflect.MakeMap(t)
 }
 
 func (r *reader) take(n int64) []byte {

@@ -42,8 +42,17 @@ import (
 // any other field that is an error, so that a misspelled name does not read as zero. It is always an error if the schema has the name with
 // other case or underscores. A field that a producer has renamed is found by the aliases in its schema.
 //
-// Of a union of several records, a struct holds the one with the name of its Go type, or else the only one whose fields fit. The
-// others are errors of their records.
+// For a union of several records, use a struct with a pointer for each. Exactly one of them is set. A pointer gets the record that
+// is named by its tag, or else by the name of the field or of its Go type. Any other branch is an error, unless the struct has a
+// string field without a tag, which then gets the branch's name. To [Register] a union, pass a [Definition].
+//
+//	type Payload struct {
+//		Deposited *Deposited
+//		Paid      *Payment `avro:"bank.Withdrawn"`
+//	}
+//
+// A field of type any gets such a record under its full name, as in {"bank.Deposited": {"cents": 50}}. An ordinary struct holds
+// the record with the name of its Go type, or else the only one whose fields fit, and the other records are errors.
 //
 // A tag can have these options after the name:
 //
