@@ -133,3 +133,40 @@ func TestTableJoinsAgainstModel(t *testing.T) {
 		}
 	}
 }
+
+func TestLookupsBeforeTheFirstRowWarn(t *testing.T) {
+	const started = 1000
+	for name, c := range map[string]struct {
+		lookup, row     int64
+		olderRow, warns bool
+	}{
+		"imported table":                         {lookup: 10, row: 900, warns: true},
+		"live stream":                            {lookup: 1100, row: 1200},
+		"row that is merely out of order":        {lookup: 10, row: 5},
+		"table with a row from before a restart": {lookup: 10, row: 900, olderRow: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			top := topology.New()
+			table := top.From(left).ToTable("a").MapValues(strings.ToUpper)
+			stream := top.From(in)
+			concat := func(v, row string) string { return v + row }
+			stream.JoinTable(table, concat).To(joined)
+			d := newDriver(t, top)
+			if c.olderRow {
+				d.send("left", rec("other", "x", 1))
+				d.commit()
+			}
+			d.wallTime = started
+			d.restart()
+			d.send("in", rec("k", "?", c.lookup), rec("k", "?", c.lookup))
+			if len(d.warnings) > 0 {
+				t.Errorf("an empty table causes the warnings %q", d.warnings)
+			}
+			d.send("left", rec("k", "a", c.row), rec("k", "b", c.row))
+			warnings := strings.Count(fmt.Sprint(d.warnings), "LoadFirst")
+			if warnings > 1 || (warnings == 1) != c.warns {
+				t.Errorf("the warnings are %q", d.warnings)
+			}
+		})
+	}
+}

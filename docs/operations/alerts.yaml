@@ -333,6 +333,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has dropped records without a matching row"
           description: "Let the join wait longer, or read its second stream."
+      - alert: LeatEarlyLookups
+        expr: max by (app, subject) (leat_stream_problem{kind="early-lookups"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Join {{ $labels.subject }} has processed records before the first row of its table"
+          description: "The table's rows are later than these records. If the rows also apply to older records, read them with `LoadFirst` into a table without versions, and run `leat app reset`."
       - alert: LeatLateSamples
         expr: max by (app, subject) (leat_stream_problem{kind="late-samples"})
         for: 2m

@@ -92,6 +92,26 @@ func (e *LateError) Error() string {
 		record, TimeText(e.Timestamp), TimeText(e.Stamp.Time), e.Missing)
 }
 
+// EarlyLookupsError warns that a join has found no rows, because its table's first row is later than the stream's records.
+type EarlyLookupsError struct {
+	Join, Table string
+	// Records is the number of records that have found the table's partition empty.
+	Records int64
+	// Earliest is the time of the earliest of these records, and FirstRow the time of the partition's first row.
+	Earliest, FirstRow int64
+	Versioned          bool
+}
+
+// Error implements error.
+func (e *EarlyLookupsError) Error() string {
+	remedy := "pass topology.LoadFirst() to the table's From"
+	if e.Versioned {
+		remedy = "give them an earlier EventTime, or use ToTable with topology.LoadFirst()"
+	}
+	return fmt.Sprintf("the stream's records begin at %s, but the first row in their partition of table %q is from %s: "+
+		"if the rows also apply to older records, %s, and reset the app", TimeText(e.Earliest), e.Table, TimeText(e.FirstRow), remedy)
+}
+
 // DisorderError warns that a record's position in its partition has affected results. Apps count these warnings.
 type DisorderError struct {
 	Kind DisorderKind

@@ -64,6 +64,7 @@ const (
 	Disorder             = "disorder"
 	RecordsLackKey       = "records-without-key"
 	UnmatchedRecords     = "unmatched-records"
+	EarlyLookups         = "early-lookups"
 	LateSamples          = "late-samples"
 	UnorderedSamples     = "unordered-samples"
 	CollidingSamples     = "colliding-samples"
@@ -174,6 +175,8 @@ var ProblemKinds = []ProblemKind{
 		"Set a key in the producer, or use `GroupBy`."},
 	{UnmatchedRecords, Warning, "Operator {subject} has dropped {count} without a matching row", "record",
 		"Let the join wait longer, or read its second stream."},
+	{EarlyLookups, Warning, "Join {subject} has processed {count} before the first row of its table", "record",
+		"The table's rows are later than these records. If the rows also apply to older records, read them with `LoadFirst` into a table without versions, and run `leat app reset`."},
 	{LateSamples, Warning, "Rollup {subject} has got {count}", "late sample",
 		"Increase `grace` for new series, `silence` for senders that pause, or `max_delay` for senders that are far behind."},
 	{UnorderedSamples, Warning, "Rollup {subject} has dropped {count} that a later one had overtaken", "sample",

@@ -42,6 +42,7 @@ var summaries = map[string]struct{ subject, message string }{
 	status.LateRecords:    {"operator", "late records are missing from the results; this one was furthest behind"},
 	status.ClosedWindows:  {"operator", "records are missing from the results, because their windows had closed"},
 	status.ExpiredResults: {"topic", "results are older than the retention of their topic, so the cluster is about to delete them: raise retention.ms of the topic"},
+	status.EarlyLookups:   {"operator", "records found no match, because the table's rows are later than they are"},
 	status.Disorder:       {"operator", "records were too far behind later ones of their partition; sort them with topology.Disorder at their source"},
 	status.OutOfOrder: {"topic", "records arrived after later ones of other partitions, so a replay can have other results; " +
 		"if their producer is slow, increase Config.OrderDelay, and if a table is newer than its stream, use topology.LoadFirst; " +

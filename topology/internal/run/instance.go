@@ -49,6 +49,8 @@ type Instance struct {
 	// standIns encode the records that cannot be stored in a dead letter, by their *Record[K, V]. See [StandIn].
 	standIns   map[any]func() encodedInput
 	afterFlush []func() error
+	// earlyLookups is indexed by the node of the table.
+	earlyLookups map[int]*EarlyLookups
 	// before has the functions of BeforeRecords, by source.
 	before map[int]func(timestamp int64) (bool, error)
 }

@@ -63,6 +63,7 @@ func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 func JoinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R) run.Compile {
 	return joinTable(spec, left, f, func(i *run.Instance, n *graph.Node, in *run.Inlet[K, V]) finder[K, V, T] {
 		var table stores.Lookup[K, T] // compiled after this operator
+		countMiss := i.MissCounter(n)
 		return func(r *run.Record[K, V]) (value T, found, noKey bool, err error) {
 			if in.NoKey(r) {
 				return value, false, true, nil
@@ -71,6 +72,9 @@ func JoinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 				table = i.Tables[n.Tables[0]].(stores.Lookup[K, T])
 			}
 			value, found, err = table.Lookup(r.Key, r.Time.UnixMilli())
+			if err == nil && !found {
+				err = countMiss(r.Time.UnixMilli())
+			}
 			return value, found, false, err
 		}
 	})

@@ -33,13 +33,14 @@ type waitingJoiner[K, V, T, R any] struct {
 	out       run.Record[K, R]
 	waiting   run.Record[K, V]
 	raw       []byte
+	countMiss func(timestamp int64) error
 }
 
 // Compile creates the operator.
 func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any {
 	j := &waitingJoiner[K, V, T, R]{
 		Queues: backlog.NewQueues(i, n), in: run.NewInlet(i, n, spec.Input), spec: spec, ctx: i.Ctx, node: n,
-		next: run.Next[K, R](i, n), unmatched: run.Side[K, V](i, spec.Unmatched),
+		next: run.Next[K, R](i, n), unmatched: run.Side[K, V](i, spec.Unmatched), countMiss: i.MissCounter(n),
 	}
 	if len(i.Graph.Readers(spec.Unmatched)) == 0 {
 		j.unmatched = &run.Outlet[K, V]{To: func(r *run.Record[K, V]) error {
@@ -141,7 +142,10 @@ func (j *waitingJoiner[K, V, T, R]) emitQueue(w *backlog.Queued, giveUp bool) (w
 		done, err := j.joinWaiting(&j.waiting)
 		if !done && giveUp {
 			done = true
-			err = j.unmatched.Send(&j.waiting)
+			err = j.countMiss(j.waiting.Time.UnixMilli())
+			if err == nil {
+				err = j.unmatched.Send(&j.waiting)
+			}
 		}
 		i.Trace = former
 		if !done || err != nil {

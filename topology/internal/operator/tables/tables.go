@@ -12,6 +12,8 @@ import (
 // Table keeps the last value of each key.
 func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 	t := stores.NewKeyedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K]))
+	early := i.EarlyLookups(n)
+	early.Watch()
 	in := run.NewInlet(i, n, spec)
 	return run.Sink[K, V](func(r *run.Record[K, V]) error {
 		if in.NoKey(r) {
@@ -31,6 +33,7 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 				return in.Handle(err, r)
 			}
 			t.Set(e, r.Value, r.Time.UnixMilli())
+			early.RowArrived(r.Time.UnixMilli(), false)
 		}
 		e.Timestamp = r.Time.UnixMilli() // even if it is earlier, because the value is that of this record
 		if err := stores.CheckLateCopy(i, n, r.Key, r.Time.UnixMilli()); err != nil {
@@ -43,6 +46,8 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 // Versioned keeps the values of each key by event time.
 func Versioned[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 	v := stores.NewVersionedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K]))
+	early := i.EarlyLookups(n)
+	early.Watch()
 	in := run.NewInlet(i, n, spec)
 	return run.Sink[K, V](func(r *run.Record[K, V]) error {
 		if in.NoKey(r) {
@@ -57,6 +62,7 @@ func Versioned[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) a
 		case !stored:
 			return in.Drop(plan.DropLate)
 		}
+		early.RowArrived(r.Time.UnixMilli(), true)
 		if err := stores.CheckLateCopy(i, n, r.Key, r.Time.UnixMilli()); err != nil {
 			return err
 		}
