@@ -62,6 +62,7 @@ var onlyIn = map[string][]string{
 	"go.opentelemetry.io/proto":               {"stream/metrics"},
 	"go.opentelemetry.io/otel":                {"stream/tracing", "examples/tickets"},
 	"go.opentelemetry.io/contrib":             {"stream/tracing"},
+	"github.com/nats-io/nats.go":              {"topology/source/natssource"},
 	"go.etcd.io/raft/v3":                      {"broker/internal/cluster/quorum"},
 }
 
@@ -72,6 +73,7 @@ var public = []string{
 	"stream/admin", "stream/personal", "stream/report", "stream/tracing",
 	"topology/serde/fastjson", "topology/serde/schema", "topology/debezium",
 	"topology/sketch",
+	"topology/source/file", "topology/source/natssource",
 	"topology/rollup", "stream/metrics",
 	"topology/sink", "topology/sink/jsonl", "topology/sink/postgres", "topology/sink/sinktest",
 }

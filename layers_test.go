@@ -69,6 +69,8 @@ var layers = []layer{
 		{"topology/sink/jsonl", impure},
 		{"topology/sink/postgres", impure},
 		{"topology/sink/sinktest", impure},
+		{"topology/source/file", impure},
+		{"topology/source/natssource", impure},
 		{"topology/source/sourcetest", impure},
 	}},
 	{"event time", []entry{

@@ -1,0 +1,192 @@
+// Package file reads lines, JSON lines and CSV from files or from standard input.
+//
+//	lines := t.FromSource("lines", file.Lines("/var/log/nginx/*.log", file.Follow()))
+//	sales := t.FromSource("sales", file.CSV[Sale]("sales-*.csv.gz").KeyBy(Sale.Shop))
+//
+// A pattern has the syntax of [filepath.Match]. Files whose names end in ".gz" are decompressed. The source remembers how
+// far it has read each file, so a later run reads only new files and new lines. See docs/guides/files.md.
+package file
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/topology/source"
+)
+
+// Stdin is the pattern for standard input. A pipe can't be read twice, so if the process crashes, it loses the lines that
+// it has read but not yet committed.
+const Stdin = "-"
+
+// Source reads the files that match a pattern. A record's key is the path of its file, unless you call [Source.KeyBy].
+// Records from standard input have no key.
+type Source[K, V any] struct {
+	options
+	format format[V]
+	// record adds the key to a value from the file with this name.
+	record func(name string, value V) source.Record[K, V]
+	// pipe is set by the first Read of standard input.
+	pipe atomic.Pointer[pipe]
+}
+
+// Option configures a [Source].
+type Option func(*options)
+
+type options struct {
+	pattern    string
+	follow     bool
+	acceptLoss bool
+	csv        csvOptions
+}
+
+// Follow keeps reading as files grow and new files appear, like tail -F. It also reads the rotated copies of the files, such
+// as app.log.1 and app.log-20260131.gz, even if the pattern doesn't match them. Their records have the key "app.log" too.
+func Follow() Option { return func(o *options) { o.follow = true } }
+
+// AcceptLoss logs a warning and continues if a file has disappeared before it was read to its end. Without this option,
+// the source stops.
+func AcceptLoss() Option { return func(o *options) { o.acceptLoss = true } }
+
+// Separator sets the ASCII character between the fields of a [CSV] file. The default is a comma.
+func Separator(c rune) Option { return func(o *options) { o.csv.separator = c } }
+
+// TimeZone sets the zone of the times in a [CSV] file that don't name one. The default is UTC.
+func TimeZone(zone *time.Location) Option { return func(o *options) { o.csv.zone = zone } }
+
+// TimeLayout adds a layout, as in [time.Parse], for the times in a [CSV] file. It is tried before the built-in layouts.
+func TimeLayout(layout string) Option {
+	return func(o *options) { o.csv.layouts = append(o.csv.layouts, layout) }
+}
+
+// Lines returns a source with one record per line. The value doesn't include the line ending.
+func Lines(pattern string, opts ...Option) *Source[string, string] {
+	return newSource(collect(pattern, opts), linesFormat())
+}
+
+// JSON returns a source for files with one JSON value per line. It ignores blank lines.
+func JSON[V any](pattern string, opts ...Option) *Source[string, V] {
+	return newSource(collect(pattern, opts), jsonFormat[V]())
+}
+
+// CSV returns a source for CSV files whose first line names the columns. V is a struct. Each exported field needs a column
+// with its name, or with the name in its tag `csv:"name"`. Other columns are ignored. For a column that can be empty, use a
+// pointer or the tag `csv:"name,omitempty"`.
+//
+// A time.Time field accepts Unix timestamps and the common unambiguous formats, such as "2026-01-31 14:05". A date such as
+// 01/02/2026 could be in January or February, so it needs [TimeLayout].
+func CSV[V any](pattern string, opts ...Option) *Source[string, V] {
+	o := collect(pattern, opts)
+	return newSource(o, csvFormat[V](o.csv))
+}
+
+func collect(pattern string, opts []Option) options {
+	o := options{pattern: pattern}
+	for _, apply := range opts {
+		apply(&o)
+	}
+	return o
+}
+
+func newSource[V any](o options, f format[V]) *Source[string, V] {
+	return &Source[string, V]{options: o, format: f, record: func(name string, value V) source.Record[string, V] {
+		return source.Record[string, V]{Key: name, NoKey: name == "", Value: value}
+	}}
+}
+
+// KeyBy returns a source that takes each record's key from its value.
+func (s *Source[K, V]) KeyBy[Key any](key func(V) Key) *Source[Key, V] {
+	return &Source[Key, V]{options: s.options, format: s.format, record: func(_ string, value V) source.Record[Key, V] {
+		return source.Record[Key, V]{Key: key(value), Value: value}
+	}}
+}
+
+// Validate reports mistakes in the pattern and the options.
+func (s *Source[K, V]) Validate() error {
+	if _, err := filepath.Match(s.pattern, ""); err != nil || s.pattern == "" {
+		return fmt.Errorf("%q is not a valid file pattern: use a path, a pattern such as logs/*.log, or file.Stdin", s.pattern)
+	}
+	if !s.format.isCSV() && s.csv.given() {
+		return errors.New("the options Separator, TimeZone and TimeLayout apply only to file.CSV: remove them")
+	}
+	return s.format.mistake
+}
+
+// Finite implements [source.Finite].
+func (s *Source[K, V]) Finite() bool { return !s.follow || s.pattern == Stdin }
+
+// Local implements [source.Local].
+func (s *Source[K, V]) Local() bool { return s.pattern == Stdin }
+
+// Read implements [source.Source].
+func (s *Source[K, V]) Read(ctx context.Context, from []byte, out source.Output[K, V]) error {
+	at, err := decodePosition(from)
+	if err != nil {
+		return err
+	}
+	if s.pattern == Stdin {
+		return s.readPipe(ctx, at.Pipe, out)
+	}
+	r := &reader[K, V]{src: s, out: out, tracker: newTracker(s.options, at.Files, out.Host().Logger)}
+	return r.run(ctx)
+}
+
+// Confirm implements [source.Confirmer]. It frees the committed lines of standard input.
+func (s *Source[K, V]) Confirm(_ context.Context, committed []byte) error {
+	p := s.pipe.Load()
+	if p == nil {
+		return nil
+	}
+	at, err := decodePosition(committed)
+	if err == nil {
+		p.confirm(at.Pipe)
+	}
+	return err
+}
+
+// Close stops reading standard input. An app calls it when it stops.
+func (s *Source[K, V]) Close() error {
+	if p := s.pipe.Swap(nil); p != nil {
+		p.stop()
+	}
+	return nil
+}
+
+// input is one file, or standard input, whose entries become records.
+type input[K, V any] struct {
+	src *Source[K, V]
+	out source.Output[K, V]
+	// name is the default key, and path appears in errors.
+	name, path string
+	decode     decoder[V]
+}
+
+// restoreHeader prepares the decoder for continuing in the middle of CSV input.
+func (in *input[K, V]) restoreHeader(text []byte) {
+	if in.src.format.isCSV() {
+		_, _ = in.decode(text) // the decoder reports an invalid header again with every row
+	}
+}
+
+func (in *input[K, V]) emit(e entry) error {
+	if e.mistake != nil {
+		return in.reject(e, e.mistake)
+	}
+	value, err := in.decode(e.text)
+	switch {
+	case err == nil:
+		record := in.src.record(in.name, value)
+		record.Snapshot = true // Leat ignores the mark once the source has caught up for the first time
+		return in.out.Emit(record)
+	case errors.Is(err, errNoRecord):
+		return nil
+	}
+	return in.reject(e, err)
+}
+
+func (in *input[K, V]) reject(e entry, cause error) error {
+	return in.out.Reject(fmt.Sprintf("%s:%d", in.path, e.line), e.text, cause)
+}

@@ -1,0 +1,250 @@
+package file
+
+import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/topology/source"
+	"github.com/leatlog/leat/topology/source/sourcetest"
+)
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func gzipped(text string) string {
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	w.Write([]byte(text))
+	w.Close()
+	return packed.String()
+}
+
+func appendTo(t testing.TB, path, text string) {
+	t.Helper()
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	must(t, err)
+	_, err = f.WriteString(text)
+	must(t, errors.Join(err, f.Close()))
+}
+
+// recorder is an output for tests that call the reader step by step.
+type recorder struct {
+	source.Output[string, string]
+	lines    []string
+	position []byte
+	onEmit   func()
+}
+
+func (r *recorder) Emit(record source.Record[string, string]) error {
+	r.lines = append(r.lines, record.Value)
+	if r.onEmit != nil {
+		r.onEmit()
+	}
+	return nil
+}
+
+func (r *recorder) Reject(_ string, raw []byte, _ error) error {
+	r.lines = append(r.lines, "rejected:"+string(raw))
+	return nil
+}
+
+func (r *recorder) Checkpoint(position []byte) error {
+	r.position = position
+	return nil
+}
+
+func (r *recorder) Report(string, float64) {}
+
+// scene is a directory in which a script changes files while a source follows *.log.
+type scene struct {
+	t      *testing.T
+	dir    string
+	clock  time.Time
+	out    recorder
+	log    strings.Builder
+	reader *reader[string, string]
+}
+
+func newScene(t *testing.T) *scene {
+	s := &scene{t: t, dir: t.TempDir(), clock: time.Now().Add(-time.Hour)}
+	s.restart()
+	return s
+}
+
+func (s *scene) restart(opts ...Option) {
+	at, err := decodePosition(s.out.position)
+	must(s.t, err)
+	src := Lines(filepath.Join(s.dir, "*.log"), append(opts, Follow())...)
+	s.reader = &reader[string, string]{src: src, out: &s.out, unfinished: map[stamp]time.Time{},
+		tracker: newTracker(src.options, at.Files, slog.New(slog.NewTextHandler(&s.log, nil)))}
+}
+
+// do runs one command. In a file's text, a comma stands for a line ending.
+func (s *scene) do(command string) error {
+	words := append(strings.Fields(command), "", "")
+	path := filepath.Join(s.dir, words[1])
+	text := strings.ReplaceAll(words[2], ",", "\n")
+	switch words[0] {
+	case "read":
+		return s.reader.pass(s.t.Context())
+	case "restart":
+		s.restart()
+		return nil
+	case "wait":
+		for file := range s.reader.unfinished {
+			s.reader.unfinished[file] = s.clock
+		}
+		return nil
+	case "mv":
+		return os.Rename(path, filepath.Join(s.dir, words[2]))
+	case "rm":
+		return os.Remove(path)
+	case "add":
+		appendTo(s.t, path, text)
+	case "set": // keeps the inode, like a truncation or a new file that reuses it
+		must(s.t, os.WriteFile(path, []byte(text), 0o600))
+	case "gzip":
+		must(s.t, os.WriteFile(path, []byte(gzipped(text)), 0o600))
+	}
+	s.clock = s.clock.Add(time.Second)
+	return os.Chtimes(path, s.clock, s.clock)
+}
+
+func (s *scene) run(script string) error {
+	for command := range strings.SplitSeq(script, ";") {
+		if err := s.do(command); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *scene) expect(want string) {
+	s.t.Helper()
+	if got := strings.Join(s.out.lines, " "); got != want {
+		s.t.Fatalf("got the lines %q, want %q\n%s", got, want, &s.log)
+	}
+}
+
+// Each script runs once for every subset of the moments at which the source could look at the files.
+func TestRotationAtEveryStep(t *testing.T) {
+	for name, c := range map[string]struct{ script, want string }{
+		"rename":          {"add a.log 1,; mv a.log a.log.1; add a.log.1 2,; add a.log 3,; mv a.log.1 a.log.2; mv a.log a.log.1", "1 2 3"},
+		"compression":     {"add a.log 1,; add a.log 2,; mv a.log a.log.1; gzip a.log.1.gz 1,2,; rm a.log.1; add a.log 3,", "1 2 3"},
+		"copytruncate":    {"add a.log 1,; add a.log 2,; add a.log.1 1; add a.log.1 ,2,; set a.log; add a.log 3,4,5,", "1 2 3 4 5"},
+		"inode reuse":     {"add a.log 1,; gzip a.log-20260131.gz 1,; set a.log 2,", "1 2"},
+		"partial line":    {"add a.log 1,2; add a.log 2; mv a.log a.log.1; add a.log.1 2,; add a.log 3,4", "1 222 3"},
+		"same first line": {"add a.log hi,; add a.log 1,; mv a.log a.log.1; add a.log hi,; add a.log 2,", "hi 1 hi 2"},
+		"equal files":     {"add a.log 1,; add b.log 1,; add b.log 2,", "1 1 2"},
+		"lumberjack":      {"add a.log 1,; mv a.log a-2026-01-31T14-05-00.000.log; add a.log 2,", "1 2"},
+	} {
+		commands := strings.Split(c.script, ";")
+		for looks := range 1 << len(commands) {
+			t.Run(fmt.Sprintf("%s/%b", name, looks), func(t *testing.T) {
+				s := newScene(t)
+				for i, command := range commands {
+					must(t, s.do(command))
+					if looks&(1<<i) != 0 {
+						must(t, s.run("read; restart"))
+					}
+				}
+				must(t, s.run("read; read"))
+				s.expect(c.want)
+			})
+		}
+	}
+}
+
+func TestIrregularRotation(t *testing.T) {
+	for name, c := range map[string]struct{ script, want, logged string }{
+		"truncation":            {"add a.log 1,; read; set a.log 2,3,", "1 2 3", "truncated"},
+		"unknown name":          {"add a.log 1,; read; add a.log 2,; mv a.log old; add a.log 3,; restart; read", "1 2 3", ""},
+		"write after the copy":  {"add a.log 1,2,; add a.log.1 1,2,; add a.log 3,; read; set a.log 4,", "1 2 3 4", "rotate it by renaming"},
+		"lasting copy":          {"add a.log 1,; add a.log.1 1,", "1", "is a copy"},
+		"oldest file expires":   {"add a.log.1 1,; add a.log 2,; read; rm a.log.1; restart", "1 2", ""},
+		"line that never ends":  {"add a.log.1 1,2; read; wait", "1 2", ""},
+		"line that ends late":   {"add a.log.1 1; read; wait; read; add a.log.1 1,2,", "1 rejected:1 2", ""},
+		"late line ending only": {"add a.log.1 1; read; wait; read; add a.log.1 ,2,", "1 2", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScene(t)
+			must(t, s.run(c.script+"; read"))
+			s.expect(c.want)
+			if !strings.Contains(s.log.String(), c.logged) {
+				t.Errorf("the log doesn't mention %q:\n%s", c.logged, &s.log)
+			}
+		})
+	}
+}
+
+func TestLostFileStopsTheSource(t *testing.T) {
+	for name, remedy := range map[string]func(*scene){
+		"put the file back": func(s *scene) { must(t, s.run("add a.log.1 1,; restart")) },
+		"file.AcceptLoss":   func(s *scene) { s.restart(AcceptLoss()) },
+	} {
+		s := newScene(t)
+		err := s.run("add a.log 1,; read; rm a.log; add a.log 2,; restart; read")
+		if !errors.Is(err, source.ErrCannotResume) || !strings.Contains(err.Error(), name) {
+			t.Fatalf("got %v", err)
+		}
+		remedy(s)
+		must(t, s.do("read"))
+		s.expect("1 2")
+	}
+}
+
+func numbers(from, to int) string {
+	var text strings.Builder
+	for i := from; i < to; i++ {
+		fmt.Fprintf(&text, "%09d,", i)
+	}
+	return text.String()
+}
+
+func TestCopytruncateInTheMiddleOfARead(t *testing.T) {
+	s := newScene(t)
+	must(t, s.do("add a.log "+numbers(0, 20_000)))
+	s.out.onEmit = func() {
+		s.out.onEmit = nil
+		must(t, s.run("add a.log.1 "+numbers(0, 20_000)+"; set a.log "+numbers(20_000, 40_000)))
+	}
+	if err := s.do("read"); !errors.Is(err, errRotated) {
+		t.Fatalf("got %v", err)
+	}
+	must(t, s.do("read"))
+	if strings.Join(s.out.lines, ",")+"," != numbers(0, 40_000) {
+		t.Errorf("got %d lines, sorted: %t", len(s.out.lines), slices.IsSorted(s.out.lines))
+	}
+}
+
+func TestConformance(t *testing.T) {
+	type row struct{ Text string }
+	long := strings.Repeat("x", checkpointBytes) // causes a checkpoint within the file
+	for _, opts := range [][]Option{nil, {Follow()}} {
+		sourcetest.Conform(t, func(t *testing.T) sourcetest.Case[int, row] {
+			dir := t.TempDir()
+			appendTo(t, filepath.Join(dir, "a.csv"), "Text\n"+long+"\n\"a\nb\"\n")
+			appendTo(t, filepath.Join(dir, "b.csv.gz"), gzipped("Other,Text\n,"+long+"\n,c"))
+			c := sourcetest.Case[int, row]{New: func() source.Source[int, row] {
+				return CSV[row](filepath.Join(dir, "*"), opts...).KeyBy(func(r row) int { return len(r.Text) })
+			}}
+			for _, text := range []string{long, "a\nb", long, "c"} {
+				c.Want = append(c.Want, source.Record[int, row]{Key: len(text), Value: row{text}})
+			}
+			return c
+		})
+	}
+}

@@ -1,0 +1,359 @@
+package file
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/leatlog/leat/topology/source"
+)
+
+// quietTime is how long a rotated file must stay unchanged before we assume that its writer is done with it.
+const quietTime = 10 * time.Second
+
+// tracker finds out which file on disk each cursor belongs to. It holds no open files, so a running source and a
+// restarted one take the same path through this code.
+//
+// Say that a cursor has read 100 lines of app.log, and logrotate runs with copytruncate and compress:
+//
+//  1. It copies app.log to app.log.1. The cursor stays with app.log. The copy begins like its original, so it is left out.
+//  2. It truncates app.log. Now only app.log.1 has the 100 lines, so the cursor moves there, and app.log is a new file.
+//  3. It writes app.log.1.gz, which is left out as a copy, and deletes app.log.1. The cursor moves to app.log.1.gz.
+//
+// A scan isn't atomic, so it changes the cursors only after it has verified that no such step happened in the meantime.
+type tracker struct {
+	options
+	log     *slog.Logger
+	cursors []*cursor
+	// scanned is set after the first scan. Before it, the files may have been unwatched for any length of time.
+	scanned bool
+	// copies holds the paths that have been reported as copies.
+	copies map[string]bool
+	// lost counts the files that were given up with a warning.
+	lost int
+}
+
+func newTracker(o options, cursors []*cursor, log *slog.Logger) *tracker {
+	return &tracker{options: o, log: log, cursors: cursors, copies: map[string]bool{}}
+}
+
+// scan returns the files to read, in order and with their cursors.
+func (t *tracker) scan() ([]*diskFile, error) {
+	files, err := t.list()
+	if err != nil {
+		return nil, err
+	}
+	lost, err := match(t.cursors, files)
+	if err != nil {
+		return nil, err
+	}
+	fresh, err := t.newFiles(files)
+	if err != nil {
+		return nil, err
+	}
+	if len(lost) > 0 || len(fresh) > 0 {
+		if err := t.verify(files); err != nil {
+			return nil, err
+		}
+	}
+	for _, c := range lost {
+		if err := t.handleLost(c, files, fresh); err != nil {
+			return nil, err
+		}
+	}
+	for _, f := range fresh {
+		f.cursor = cmp.Or(f.cursor, &cursor{Path: f.path, Head: prefixOf(f.head, headBytes), Tail: xxhash.Sum64(nil)})
+	}
+	if len(files) == 0 && !t.scanned {
+		if !t.follow {
+			return nil, fmt.Errorf("no file matches %s: check the path, or use file.Follow to wait for files", t.pattern)
+		}
+		t.log.Warn("no file matches the pattern yet", "pattern", t.pattern)
+	}
+	files = slices.DeleteFunc(files, func(f *diskFile) bool { return f.cursor == nil })
+	t.adopt(files)
+	return files, nil
+}
+
+// adopt moves each cursor to the file that the scan has found for it.
+func (t *tracker) adopt(files []*diskFile) {
+	t.scanned = true
+	t.cursors = nil
+	for _, f := range files {
+		c := f.cursor
+		if c.Path != f.path && familyOf(c.Path) != f.family {
+			t.log.Warn("a file seems to have been renamed, so the lines that were already read won't be read again", "file", c.Path, "name", f.path, "lines_read", c.Lines)
+		}
+		if c.Stamp != f.stamp {
+			c.Settled = false
+			c.Behind = c.Behind || c.Offset == 0 || (f.stage != compressed && f.stamp.Size > c.Offset)
+		}
+		c.Path = f.path
+		c.Stamp = f.stamp
+		t.cursors = append(t.cursors, c)
+	}
+}
+
+// list returns the files of the pattern. When following, it adds the known files that were renamed to something else.
+func (t *tracker) list() ([]*diskFile, error) {
+	paths, err := t.glob()
+	if err != nil {
+		return nil, err
+	}
+	files, err := statAll(paths)
+	if err != nil || !t.follow {
+		return files, err
+	}
+	listed := map[uint64]bool{0: true}
+	for _, f := range files {
+		listed[f.stamp.Inode] = true
+	}
+	for _, c := range t.cursors {
+		if listed[c.Stamp.Inode] {
+			continue
+		}
+		if f, found, err := findRenamed(c); err != nil {
+			return nil, err
+		} else if found {
+			files = append(files, f)
+		}
+	}
+	slices.SortFunc(files, oldestFirst)
+	return files, nil
+}
+
+// findRenamed searches a cursor's directory for its inode.
+func findRenamed(c *cursor) (f *diskFile, found bool, err error) {
+	dir := filepath.Dir(c.Path)
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, false, err
+	}
+	for _, e := range entries {
+		info, err := e.Info() // fails if the file has just been removed
+		if err == nil && info.Mode().IsRegular() && inodeOf(info) == c.Stamp.Inode {
+			f = newDiskFile(filepath.Join(dir, e.Name()), info)
+			f.family = familyOf(c.Path)
+			f.stage = max(f.stage, rotated)
+			found, err = c.recognizes(f)
+			return f, found, err
+		}
+	}
+	return nil, false, nil
+}
+
+// match gives each cursor to one file, and returns the cursors whose content is in no file. Several files can have the
+// same content, so the candidates with the strongest evidence come first.
+func match(cursors []*cursor, files []*diskFile) (lost []*cursor, err error) {
+	free := slices.Clone(files)
+	slices.SortStableFunc(free, func(a, b *diskFile) int { return cmp.Compare(a.stage, b.stage) })
+	for _, isCandidate := range []func(*cursor, *diskFile) bool{
+		func(c *cursor, f *diskFile) bool { return c.Stamp.Inode == f.stamp.Inode && c.Path == f.path },
+		func(c *cursor, f *diskFile) bool { return c.Stamp.Inode == f.stamp.Inode },
+		func(c *cursor, f *diskFile) bool { return familyOf(c.Path) == f.family },
+		func(*cursor, *diskFile) bool { return true },
+	} {
+		lost = nil
+		for _, c := range cursors {
+			i := slices.IndexFunc(free, func(f *diskFile) (found bool) {
+				if isCandidate(c, f) {
+					found, err = c.recognizes(f)
+				}
+				return found || err != nil
+			})
+			switch {
+			case err != nil:
+				return nil, err
+			case i < 0:
+				lost = append(lost, c)
+			default:
+				free[i].cursor = c
+				free = slices.Delete(free, i, i+1)
+			}
+		}
+		cursors = lost
+	}
+	return lost, nil
+}
+
+// recognizes reports whether a file begins with the content that the cursor has read.
+func (c *cursor) recognizes(f *diskFile) (bool, error) {
+	if c.Settled && c.Stamp == f.stamp {
+		return true, nil
+	}
+	if err := f.loadHead(); err != nil || !c.Head.begins(f.head) {
+		return false, err
+	}
+	rest, err := f.open(c.Offset)
+	if isShort(err) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	defer rest.Close()
+	return xxhash.Sum64(rest.tail) == c.Tail, nil
+}
+
+// newFiles returns the files that have no cursor, except for empty files and copies.
+func (t *tracker) newFiles(files []*diskFile) (fresh []*diskFile, err error) {
+	for _, f := range files {
+		if f.cursor != nil || f.stamp.Size == 0 {
+			continue
+		}
+		if err := f.loadHead(); err != nil {
+			return nil, err
+		}
+		inProgress := t.follow && f.age < quietTime
+		if inProgress && len(f.head) == 0 {
+			continue
+		}
+		original, isCopy, err := findOriginal(f, files)
+		switch {
+		case err != nil:
+			return nil, err
+		case !isCopy:
+			fresh = append(fresh, f)
+		case !inProgress && !t.copies[f.path]:
+			t.copies[f.path] = true
+			t.log.Warn("a file is left out because it is a copy of another file", "file", f.path, "original", original.path)
+		}
+	}
+	return fresh, nil
+}
+
+// findOriginal returns the file that rotation is copying or compressing into f.
+func findOriginal(f *diskFile, files []*diskFile) (original *diskFile, found bool, err error) {
+	for _, other := range files {
+		if other.stage >= f.stage || other.family != f.family || len(f.head) == 0 {
+			continue
+		}
+		if err := other.loadHead(); err != nil {
+			return nil, false, err
+		}
+		// A copy can be ahead of its original, if the original has grown since it was listed.
+		if bytes.HasPrefix(other.head, f.head) || (bytes.HasPrefix(f.head, other.head) && other.hasChanged()) {
+			return other, true, nil
+		}
+	}
+	return nil, false, nil
+}
+
+func (f *diskFile) hasChanged() bool {
+	info, err := os.Stat(f.path)
+	return err != nil || newDiskFile(f.path, info).stamp != f.stamp
+}
+
+// verify returns errRotated if rotation has taken a step since the files were listed.
+func (t *tracker) verify(files []*diskFile) error {
+	now, err := t.list()
+	if err != nil {
+		return err
+	}
+	current := map[string]*diskFile{}
+	for _, f := range now {
+		current[f.path] = f
+	}
+	if len(now) != len(files) {
+		return errRotated
+	}
+	for _, f := range files {
+		after := current[f.path]
+		switch {
+		case after == nil || after.stamp.Inode != f.stamp.Inode || after.stamp.Size < f.stamp.Size:
+			return errRotated
+		case after.stamp == f.stamp && f.age > stampResolution:
+		case after.stamp != f.stamp && f.cursor == nil && hasEarlierStage(f, files):
+			return errRotated // it may be a copy that we saw before it was complete
+		case f.cursor != nil && f.cursor.Settled && f.cursor.Stamp == f.stamp:
+			return errRotated // it was recognized only by its stamp
+		default:
+			if err := f.checkHead(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func hasEarlierStage(f *diskFile, files []*diskFile) bool {
+	return slices.ContainsFunc(files, func(other *diskFile) bool { return other.family == f.family && other.stage < f.stage })
+}
+
+// handleLost decides what it means that a cursor's content is in no file.
+func (t *tracker) handleLost(c *cursor, files, fresh []*diskFile) error {
+	wasLive := stageOf(c.Path) == live
+	if wasLive {
+		if found, err := t.findShortCopy(c, fresh); found || err != nil {
+			return err
+		}
+	}
+	family := familyOf(c.Path)
+	replaced := slices.ContainsFunc(files, func(f *diskFile) bool { return f.path == c.Path })
+	if replaced && !t.follow && c.Offset == 0 {
+		return nil // the file was edited before we read any of it
+	}
+	// Rotation deletes the oldest files first, so nothing is missing as long as another known file of the family remains.
+	hasSuccessor := slices.ContainsFunc(files, func(f *diskFile) bool { return f.cursor != nil && f.family == family })
+	mayHaveGrown := t.follow && (wasLive || !hasSuccessor)
+	likelyLoss := c.Behind || (mayHaveGrown && !t.scanned)
+	switch {
+	case likelyLoss && !t.acceptLoss:
+		return fmt.Errorf("%w: %s was deleted, truncated or rewritten, so the lines after line %d can't be read: "+
+			"put the file back, or add the option file.AcceptLoss to continue without them", source.ErrCannotResume, c.Path, c.Lines)
+	case c.Behind, mayHaveGrown, replaced && !t.follow:
+		t.lost++
+		t.log.Warn("a file was deleted, truncated or rewritten: any unread lines are lost, and new content is read from its start",
+			"file", c.Path, "lines_read", c.Lines)
+	}
+	return nil
+}
+
+// findShortCopy handles lines that were written and read between the two steps of copytruncate. The cursor is then beyond
+// the end of the copy, and the whole copy has been read already.
+func (t *tracker) findShortCopy(c *cursor, fresh []*diskFile) (found bool, err error) {
+	for _, f := range fresh {
+		if f.cursor != nil || f.stage == live || f.family != c.Path {
+			continue
+		}
+		sameStart := c.Head.begins(f.head) || (len(f.head) < c.Head.Length && c.First.begins(f.head))
+		if !sameStart {
+			continue
+		}
+		end, err := f.cursorAtEnd()
+		if err != nil {
+			return false, err
+		}
+		if end.Offset < c.Offset {
+			f.cursor = end
+			t.log.Warn("a file was written between being copied and truncated, which can lose lines: rotate it by renaming", "file", c.Path)
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+func (f *diskFile) cursorAtEnd() (*cursor, error) {
+	all, err := f.open(0)
+	if err != nil {
+		return nil, err
+	}
+	defer all.Close()
+	p := &progress{cursor: &cursor{Path: f.path}, head: f.head}
+	for split := newSplitter(all, 0); err == nil; p.advance(split) {
+		_, err = split.next()
+	}
+	if !isShort(err) {
+		return nil, err
+	}
+	p.updateHashes()
+	return p.cursor, nil
+}
