@@ -182,6 +182,7 @@ var layers = []layer{
 		{"stream/internal/runner", impure},
 		{"stream/internal/savepoint", impure},
 		{"stream/internal/sinks", impure},
+		{"stream/internal/sources", impure},
 	}},
 	{"group membership", []entry{
 		{"internal/testenv/moving", impure},

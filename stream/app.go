@@ -47,7 +47,7 @@ type App struct {
 
 // New returns an App for a plan from topology.Topology.Build. It reports all mistakes in cfg and does not connect yet.
 func New(compiled *topology.Plan, cfg Config) (*App, error) {
-	p := plan.Open(compiled)
+	p := plan.Open(compiled).For(cfg.AppID)
 	if cfg.RestartTask == nil {
 		cfg.RestartTask = defaultRestart(p)
 	}
@@ -182,6 +182,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer p.sinks.Start()()
 	stopWorkers := p.startWorkers()
 	defer func() { err = errors.Join(err, stopWorkers()) }()
+	defer start(p.whenSettled(p.sources.Run))() // also during a drain, in which a join may need the rest of a snapshot
 	defer start(p.tidy)()
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
 	defer start(p.whenSettled(func(ctx context.Context) {

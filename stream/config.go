@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"runtime"
 	"strings"
@@ -151,6 +152,9 @@ type Config struct {
 	// order, so the results are the same as without a drain. It does not wait for timers and windows. Stop all other processes of
 	// the app first. You need Drain only if the last process has crashed, or has given up its own drain, see [App.Run].
 	Drain bool
+
+	// Stdin is what a source reads as its standard input. Default: os.Stdin.
+	Stdin io.Reader
 
 	// AcceptLostRecords lets the app continue after records of its internal topics were lost, or records
 	// that it had processed or written to a sink, as after the restore of a broker from a backup. Results

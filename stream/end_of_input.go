@@ -19,7 +19,10 @@ import (
 // EndInput is for input that has ended, such as a file. It returns when the app has processed the records that its input topics have
 // now, and has written the results. Call it while the app runs.
 //
-// Meanwhile a partition without unread records is idle at once. So watermarks move to the greatest partition time, and no
+// It first waits until the topology's finite sources have ended, and its other sources have caught up. It returns the error of a
+// source that keeps failing. If another process runs the sources, EndInput waits until that process has left.
+//
+// From then on, a partition without unread records is idle at once. So watermarks move to the greatest partition time, and no
 // further. What is due by then is final.
 //
 // The tasks of this process then emit the results that still wait for their windows to close or in a Suppress, as they are now.
@@ -39,6 +42,9 @@ func (a *App) EndInput(ctx context.Context) error {
 }
 
 func (a *App) endInput(ctx context.Context, p *process) error {
+	if err := a.awaitSources(ctx, p); err != nil {
+		return err
+	}
 	defer p.topics.EndInput()()
 	defer start(func(ctx context.Context) { a.reportOpenTransactions(ctx, p) })()
 	atRest := func() bool {
@@ -57,6 +63,19 @@ func (a *App) endInput(ctx context.Context, p *process) error {
 	}
 	results.Finish(a.monitor.Warn)
 	return a.awaitProcessed(ctx, p, func() bool { return true })
+}
+
+// awaitSources waits until the sources have written their present input to their topics.
+func (a *App) awaitSources(ctx context.Context, p *process) error {
+	began := a.cfg.tuning.Now()
+	for {
+		if finished, err := p.sources.Finished(began); finished || err != nil {
+			return err
+		}
+		if !pause.For(ctx, 25*time.Millisecond) || a.process.Load() != p {
+			return cmp.Or(ctx.Err(), ErrNotRunning)
+		}
+	}
 }
 
 // awaitProcessed waits until the app has processed the records that its input topics have now, and has written the results.

@@ -54,6 +54,8 @@ type Health struct {
 	Tasks []report.TaskHealth `json:"tasks"`
 	// Standbys are the copies of the state of other tasks in this process, in order.
 	Standbys []report.StandbyHealth `json:"standbys,omitempty"`
+	// Sources are the sources that run in this process. One process runs all of an app's sources.
+	Sources []report.SourceHealth `json:"sources,omitempty"`
 	// Sinks are the partitions that this process writes to the targets of topology.Stream.ToSink, in order.
 	Sinks []report.SinkHealth `json:"sinks,omitempty"`
 	// LastError is the last error that was passed to Config.OnError, nil if there was none. The App may have recovered from it.
@@ -117,6 +119,7 @@ func (a *App) addHealth(h *monitor.Health) {
 		return
 	}
 	h.MissingTopics = p.topics.Missing()
+	h.Sources = p.sources.Health()
 	h.Sinks = p.sinks.Health()
 	h.Standbys, _ = p.standbys.Following()
 }

@@ -1,9 +1,12 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -26,6 +29,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/runner"
 	"github.com/leatlog/leat/stream/internal/sinks"
+	"github.com/leatlog/leat/stream/internal/sources"
 	"github.com/leatlog/leat/stream/internal/spill"
 	"github.com/leatlog/leat/stream/internal/standby"
 	"github.com/leatlog/leat/stream/internal/topics"
@@ -47,6 +51,7 @@ const (
 //
 //	query      answers queries, and serves the query port
 //	included   waits until the results include a position
+//	sources    writes the records of external systems to topics
 //	sinks      writes topics to external targets
 //	member     joins the group and applies its assignments to the runners and standbys
 //	standby    copies the state of other processes
@@ -75,6 +80,7 @@ type process struct {
 	standbys     *standby.Set
 	member       *member.Member
 	sinks        *sinks.Sinks
+	sources      *sources.Sources
 	included     *included.Tracker
 	queries      *query.Service
 	// rebuild is nil unless the process has started with stores to rebuild.
@@ -135,7 +141,22 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	if err := a.createParts(ctx, p); err != nil {
 		return err
 	}
+	if err := a.openSources(ctx, p); err != nil {
+		return err
+	}
 	return a.prepareRebuild(ctx, p)
+}
+
+func (a *App) openSources(ctx context.Context, p *process) (err error) {
+	cfg := &a.cfg
+	p.sources, err = sources.Open(ctx, sources.Config{
+		App: cfg.AppID, Feeds: a.plan.Feeds, Client: p.client, Topics: p.topics, Poller: p.poller, Monitor: a.monitor,
+		BufferBytes: p.budget.Produce(cfg.Workers + len(a.plan.Feeds)),
+		Codec:       cfg.codec(), CommitInterval: cfg.CommitInterval, Now: cfg.tuning.Now, Stdin: cmp.Or[io.Reader](cfg.Stdin, os.Stdin),
+	})
+	p.closers = append(p.closers, p.sources.Close)
+	p.topics.Fed = p.sources.Fed
+	return err
 }
 
 // clusterWentBack ends the process. What it has in memory, from stores to watermarks, can stem from records that no longer exist.

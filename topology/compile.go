@@ -80,7 +80,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(g, n), Operator: n.Name, Start: start, IdleTimeout: n.IdleTimeout,
 			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed || (n.ReadsTurns && n.Role == prop.Source), Ordered: n.Merged,
 			Held: n.Held, Follows: n.Role == prop.Source && (n.Awaited || len(leaders) > 0), Leaders: leaders, Leads: n.Leads, Rank: n.Rank,
-			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, Written: pass.IsWritten(g, n), Meets: pass.Meets(g, n)})
+			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, HasSnapshot: n.HasSnapshot, Written: pass.IsWritten(g, n), Meets: pass.Meets(g, n)})
 		if topic := t.code[n.Origin].Topic; n.Role == prop.Source && topic != nil {
 			s.Sources[len(s.Sources)-1].Fields = stores.FieldsOf(topic.Value)
 			s.Sources[len(s.Sources)-1].LimitsAhead = topic.Ahead != nil

@@ -18,7 +18,13 @@ type (
 	TopicOption interface{ ofTopic() }
 	// SourceOption is an option of [Topology.From]: [EventTime], [StartLatest], [MaxAhead], [MovesTime], [TimeGuards],
 	// [Disorder], [LoadFirst], [IdleTimeout], [PartitionedBy], and every [Option].
-	SourceOption interface{ ofSource() }
+	SourceOption interface {
+		FromSourceOption
+		ofSource()
+	}
+	// FromSourceOption is an option of [Topology.FromSource] and [Topology.TableFromSource]: [Partitions], [Retention],
+	// [ValueSerde], and every [SourceOption] that is about time or errors.
+	FromSourceOption interface{ ofFromSource() }
 	// Option is an option of the operators that take no name, such as [Stream.Filter] and [Stream.To]: [Named], [OnError].
 	Option interface {
 		SourceOption
@@ -56,6 +62,7 @@ type option func(*options)
 
 func (option) ofTopic()       {}
 func (option) ofSource()      {}
+func (option) ofFromSource()  {}
 func (option) ofUnnamed()     {}
 func (option) ofRepartition() {}
 func (option) ofTable()       {}
@@ -130,6 +137,7 @@ func OnError(policy ErrorPolicy) ErrorOption { return option(func(o *options) { 
 
 // PartitionsOption is the result of [Partitions].
 type PartitionsOption interface {
+	FromSourceOption
 	TopicOption
 	RepartitionOption
 }
@@ -150,6 +158,7 @@ func AppendTime() TopicOption { return option(func(o *options) { o.appendTime = 
 
 // RetentionOption is the result of [Retention].
 type RetentionOption interface {
+	FromSourceOption
 	TopicOption
 	WindowOption
 }
@@ -218,6 +227,7 @@ func Merger[A any](f func(A, A) A) MergerOption { return option(func(o *options)
 
 // SerdeOption is the result of [ValueSerde] and [Migrate].
 type SerdeOption interface {
+	FromSourceOption
 	RepartitionOption
 	StoreOption
 	SinkOption

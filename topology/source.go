@@ -15,7 +15,10 @@ import (
 // From reads a topic. Read each topic once, and use the stream as often as you like. By default an app
 // without committed offsets starts at the oldest record.
 func (t *Topology) From[K, V any](topic Topic[K, V], opts ...SourceOption) *Stream[K, V] {
-	o := collect(opts)
+	return from(t, topic, collect(opts))
+}
+
+func from[K, V any](t *Topology, topic Topic[K, V], o *options) *Stream[K, V] {
 	name := o.nameOr(t, topic.Name)
 	eventTime, fits := o.eventTime.(func(V) time.Time)
 	switch {

@@ -102,6 +102,7 @@ type Topology struct {
 	globals      map[string]bool
 	declared     map[string]plan.TopicSettings
 	targets      map[int]*plan.Target // by node
+	feeds        []plan.Feed
 	entities     []entityinfo.Entity
 	dropped      []droppedStore
 	// keyTypes has the types of the keys of sources and repartitions, by node.
@@ -179,7 +180,7 @@ func (t *Topology) Build(opts ...BuildOption) (*Plan, error) {
 	if len(problems) > 0 {
 		return nil, errorOf(problems)
 	}
-	return &Plan{plan.Seal(t.plan(g))}, nil
+	return &Plan{plan.Seal(t.planWithFeeds(g))}, nil
 }
 
 func errorOf(problems []pass.Problem) *Error {

@@ -28,7 +28,7 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 	if _, err := stream.New(p, cfg); err != nil { // the mistakes that a start would report
 		return nil, err
 	}
-	physical := plan.Open(p).Using(cfg.SchemaRegistry)
+	physical := plan.Open(p).For(cfg.AppID).Using(cfg.SchemaRegistry)
 	m, err := monitor.New(monitor.Config{App: cfg.AppID, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(), Plan: physical})
 	if err != nil {
 		return nil, err

@@ -70,7 +70,7 @@ func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options R
 	}
 	defer c.Close()
 	report, err := rescale.Run(ctx, rescale.Config{
-		App: cfg.AppID, Plan: plan.Open(p), Client: c, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(),
+		App: cfg.AppID, Plan: plan.Open(p).For(cfg.AppID), Client: c, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(),
 		Partitions: options.Partitions, AddToInputs: options.AddToInputs, DryRun: options.DryRun,
 		ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg), Now: time.Now,
 		SaveInterval: rescaleSaveInterval, SenderDelay: senderDelay,

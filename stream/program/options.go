@@ -29,6 +29,7 @@ type options struct {
 	yes, drain                        bool
 	acceptLost, retire                bool
 	save, restore                     string // directories of savepoints
+	restartSource                     string
 	events                            eventFile
 	replay                            replayOptions
 	rescale                           int32 // the number of partitions, or 0
@@ -116,6 +117,8 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.StringVar(&o.save, "save", "", "write a savepoint of the stopped app to the new directory `DIR`, and end; on its own broker, with all topics")
 	f.BoolVar(&o.retire, "retire", false, "with --save: keep the app from starting on this cluster again, because it moves")
 	f.StringVar(&o.restore, "restore", "", "make the stopped app continue from the savepoint in `DIR`, which can come from another cluster, and end")
+	f.StringVar(&o.restartSource, "restart-source", "", "make the source `NAME` of the stopped app forget its position, and end; "+
+		"a table is then loaded again, and a stream can get records twice")
 	f.Func("export-events", "write the events of an entity to a new file as JSON lines, and end; the value is `ENTITY=FILE`", o.events.set)
 	f.Func("import-events", "check the JSON lines in a file, add them to the events of an entity of the stopped app, and end; the value is `ENTITY=FILE`", o.events.set)
 	f.Func("rescale", "move the state of the stopped app to `N` partitions first, a multiple of the present number", func(value string) error {
@@ -145,7 +148,7 @@ func (o *options) register(f *flag.FlagSet, console string) {
 
 // settle checks the options against the parts of a program, and derives how it runs.
 func (o *options) settle(p *Program) error {
-	if err := o.checkSavepoint(); err != nil || o.usesSavepoint() {
+	if err := o.checkSavepoint(); err != nil || o.isMaintenance() {
 		return err
 	}
 	if err := o.checkReplay(); err != nil || o.given["replay"] {

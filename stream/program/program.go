@@ -278,6 +278,7 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	if err != nil {
 		return err
 	}
+	o.settleSources(plan.Open(built), p.Stdin)
 	terminal := newScreen(p.Stdout)
 	stderr := terminal.above(p.Stderr)
 	log, appLog := p.loggers(o, stderr)
@@ -294,6 +295,7 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
+	c.config.Stdin = p.Stdin
 	for _, part := range p.parts {
 		if part.configure != nil {
 			part.configure(&c.config)
@@ -305,9 +307,9 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 		return o.replay.run(ctx, built, c, p.Stdout, p.Stderr)
 	}
 	r := &Running{Config: c.config, DataDir: c.dir, Stdout: terminal.above(p.Stdout), Mux: http.NewServeMux(), stdin: p.Stdin, stderr: stderr, screen: terminal,
-		batch: o.batch, plan: plan.Open(built), client: c.client, log: c.log}
-	if o.usesSavepoint() {
-		return o.runSavepoint(ctx, c, r, p.Stdout)
+		batch: o.batch, plan: plan.Open(built).For(c.config.AppID), client: c.client, log: c.log}
+	if o.isMaintenance() {
+		return o.runMaintenance(ctx, c, r, p.Stdout)
 	}
 	r.watchState(c.config.OnState)
 	if o.plan == "" || c.broker != nil { // --plan does not change a cluster that others use

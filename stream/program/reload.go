@@ -133,7 +133,7 @@ func (r *Running) with(v version, c *cluster) *Running {
 	next.App = nil
 	next.Config = c.lasting
 	next.Mux = http.NewServeMux()
-	next.plan = plan.Open(v.built)
+	next.plan = plan.Open(v.built).For(next.Config.AppID)
 	next.watchState(c.config.OnState)
 	return &next
 }

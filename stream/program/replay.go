@@ -77,7 +77,7 @@ func (o *replayOptions) run(ctx context.Context, built *topology.Plan, c *cluste
 	}
 	c.log.Warn().Msg("the replay writes nothing to the cluster and calls no sink, but the functions of the topology really run: " +
 		"if they call a service or write to a database, they do so now")
-	physical := plan.Open(built)
+	physical := plan.Open(built).For(c.config.AppID)
 	if registry := c.config.SchemaRegistry; registry != nil {
 		scratch := *registry
 		scratch.Scratch = true

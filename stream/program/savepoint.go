@@ -14,24 +14,24 @@ import (
 
 // checkSavepoint checks --save and --restore against the other options.
 func (o *options) checkSavepoint() error {
-	actions := []string{"save", "restore", "export-events", "import-events", "reset", "rescale", "drain", "plan", "replay", "until-end"}
+	actions := []string{"save", "restore", "export-events", "import-events", "restart-source", "reset", "rescale", "drain", "plan", "replay", "until-end"}
 	actions = slices.DeleteFunc(actions, func(name string) bool { return !o.given[name] })
 	switch {
 	case o.retire && !o.given["save"]:
 		return errors.New("--retire belongs to a move: add --save DIR")
-	case o.usesSavepoint() && len(actions) > 1:
+	case o.isMaintenance() && len(actions) > 1:
 		return fmt.Errorf("the program ends after --%s: leave out --%s", actions[0], actions[1])
 	}
 	return nil
 }
 
-// usesSavepoint reports whether the program copies data from or to files, and then ends.
-func (o *options) usesSavepoint() bool {
-	return o.given["save"] || o.given["restore"] || o.events.entity != ""
+// isMaintenance reports whether the program works on the stopped app, and then ends.
+func (o *options) isMaintenance() bool {
+	return o.given["save"] || o.given["restore"] || o.given["restart-source"] || o.events.entity != ""
 }
 
-// runSavepoint saves or restores the app. It does not start it, because a restart with the same options would then go back again.
-func (o *options) runSavepoint(ctx context.Context, c *cluster, r *Running, out io.Writer) (err error) {
+// runMaintenance saves or changes the stopped app. It does not start it, because a restart with the same options would then go back again.
+func (o *options) runMaintenance(ctx context.Context, c *cluster, r *Running, out io.Writer) (err error) {
 	defer func() {
 		if err != nil && ctx.Err() != nil { // an interruption is otherwise a normal end
 			err = errors.New("the program was interrupted: run it again with the same options")
@@ -45,6 +45,9 @@ func (o *options) runSavepoint(ctx context.Context, c *cluster, r *Running, out 
 		if err != nil {
 			return err
 		}
+	}
+	if o.given["restart-source"] {
+		return r.restartSource(ctx, o.restartSource)
 	}
 	if o.events.entity != "" {
 		return r.copyEvents(ctx, o.events, o.given["import-events"])

@@ -15,7 +15,11 @@ import (
 // prepareTopics creates the topics that the topology reads, writes or declares and that do not exist. If create is false, it
 // returns an error with the commands that create them.
 func (r *Running) prepareTopics(ctx context.Context, create bool) error {
-	names := r.plan.ExternalTopics()
+	createdByApp := func(topic string) bool { return r.plan.FeedOf(topic) != nil }
+	names := slices.DeleteFunc(r.plan.ExternalTopics(), createdByApp)
+	if len(names) == 0 {
+		return nil
+	}
 	lookUp := r.client.Topics
 	if !create {
 		lookUp = r.client.NeededTopics

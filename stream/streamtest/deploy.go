@@ -31,7 +31,7 @@ func (d *Driver) Deploy(top *topology.Topology) error {
 	d.t.Helper()
 	built, err := top.Build()
 	d.must(err)
-	next := plan.Open(built).Using(d.registry)
+	next := plan.Open(built).For(appID).Using(d.registry)
 	readBack(next)
 	change, err := d.cluster.Compare(next)
 	if err == nil && change.NeedsDrain && d.err == nil {

@@ -129,7 +129,7 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 		t.Fatal(err)
 	}
 	d := &Driver{
-		t: t, plan: plan.Open(p), registry: plan.Offline, counts: make(map[string]int32),
+		t: t, plan: plan.Open(p).For(appID), registry: plan.Offline, counts: make(map[string]int32),
 		observer: newObserver(),
 		now:      time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), partitions: 1, cacheBytes: 1 << 20,
 	}

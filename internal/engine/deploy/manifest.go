@@ -113,6 +113,8 @@ type ManifestTopic struct {
 	SkipsByClock bool `json:"skips_by_clock,omitempty"`
 	// DisorderMS is a source's disorder bound.
 	DisorderMS int64 `json:"disorder_ms,omitempty"`
+	// Feed is the name of the [plan.Feed] that writes an input, or "".
+	Feed string `json:"feed,omitempty"`
 }
 
 // ManifestOperator is an operator.
@@ -204,6 +206,9 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 				input.Partitioner = source.Partitioner
 				input.DisorderMS = source.DisorderMS
 				input.SkipsByClock = source.Start == plan.Latest || source.LimitsAhead
+				if feed := p.FeedOf(source.Name); feed != nil {
+					input.Feed = feed.Name
+				}
 			}
 		}
 		for _, sink := range s.Sinks {
@@ -320,7 +325,8 @@ func (m *Manifest) sortOwn() {
 // Durable reports whether the manifest has anything that a later plan needs to know.
 func (m *Manifest) Durable() bool {
 	hasHistory := slices.ContainsFunc(m.Operators, func(o ManifestOperator) bool { return o.WithHistory })
-	return len(m.Stores) > 0 || len(m.Repartitions) > 0 || len(m.Renewed) > 0 || hasHistory
+	hasFeed := slices.ContainsFunc(m.Topics, func(t ManifestTopic) bool { return t.Feed != "" })
+	return len(m.Stores) > 0 || len(m.Repartitions) > 0 || len(m.Renewed) > 0 || hasHistory || hasFeed
 }
 
 // IsRecorded is false for nil, and for the empty manifest that stands for an app without state.

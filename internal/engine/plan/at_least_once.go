@@ -7,12 +7,16 @@ import (
 	"strings"
 )
 
-// CheckAtLeastOnce returns an error if the plan has a store, because stores need transactions.
+// CheckAtLeastOnce returns an error if the plan has a store or a feed, because these need transactions.
 //
 // Only transactions fence a process. Suppose that a process is suspended just before it writes the count 5, and its
 // successor counts on to 90. When the first process resumes, it appends 5 to the changelog, and the next restore loses
 // 85 records. Global tables are safe, because the app only reads their topics.
 func (p *Physical) CheckAtLeastOnce() error {
+	if len(p.Feeds) > 0 {
+		return fmt.Errorf("Config.Guarantee is AtLeastOnce, but source %q stores its position in transactions: "+
+			"remove Config.Guarantee to use ExactlyOnce", p.Feeds[0].Name)
+	}
 	var names []string
 	for _, sub := range p.SubTopologies {
 		for _, store := range sub.Stores {

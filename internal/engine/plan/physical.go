@@ -28,6 +28,10 @@ type Physical struct {
 	Exceptions []string
 	// Recoders holds the [Recoder] constructors for global tables, by topic.
 	Recoders map[string]func(*serde.Registry) Recoder
+	// Feeds are the sources that the app runs. A rebuild's plan has none, and only reads their topics.
+	Feeds []Feed
+	// NameFeeds implements [Physical.For]. It is nil if there is nothing to name.
+	NameFeeds func(app string) *Physical
 	// ForRebuild returns a new plan with only the named operators, which must include everything upstream of them. That
 	// plan skips Peek and writes no dead letters.
 	ForRebuild func(operators []string) *Physical

@@ -66,6 +66,8 @@ type Source struct {
 	Meets bool
 	// LoadFirst is set if the records that exist when the app first starts are processed before all other input.
 	LoadFirst bool
+	// HasSnapshot is set if the records with [HeaderSnapshot] are processed before all other input.
+	HasSnapshot bool
 	// Timed is set if any downstream operator, even in another sub-topology, depends on the source's watermark or
 	// turns.
 	Timed bool

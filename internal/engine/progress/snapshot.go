@@ -22,6 +22,9 @@ type Snapshot struct {
 	Topics map[string][]Partition
 	// IDs has the topics that were asked for and exist. An id is zero if the brokers have none.
 	IDs map[string][16]byte
+	// Fed has an entry for each topic that a [plan.Feed] writes. All input that the other system had at this wall time is below
+	// the topic's ends. The time is 0 if the feed is down or has never caught up, and it can be [CaughtUp].
+	Fed map[string]int64
 }
 
 // Unknown is an offset that was not asked for, or whose partition has no leader or does not exist.
@@ -136,7 +139,7 @@ func (s *Snapshot) Offline(topic string) bool {
 // Select returns the part of the snapshot with some topics, each with at least the given number of partitions. It keeps partitions of which
 // the caller does not know yet, and returns an error if it lacks the end of one, because a proof that overlooks a partition is wrong.
 func (s *Snapshot) Select(topics []string, partitions map[string]int32) (*Snapshot, error) {
-	part := &Snapshot{Began: s.Began, Ended: s.Ended, Topics: make(map[string][]Partition, len(topics)), IDs: s.IDs}
+	part := &Snapshot{Began: s.Began, Ended: s.Ended, Topics: make(map[string][]Partition, len(topics)), IDs: s.IDs, Fed: s.Fed}
 	for _, topic := range topics {
 		all := s.Topics[topic]
 		n := int(partitions[topic])

@@ -36,6 +36,8 @@ type Tracker struct {
 	limits Limits
 	// all has the stages of topics up to and including the sources. ordered has those in front of the ordered sources.
 	all, ordered [][]string
+	// merged is ordered with the ordered sources themselves.
+	merged [][]string
 	// complete is the proof for Progress.Complete that is in progress, or nil. rounds are the proofs of order, oldest first.
 	complete *round
 	rounds   []*round
@@ -76,8 +78,8 @@ type round struct {
 func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 	t := &Tracker{plan: p, app: app, sub: &p.SubTopologies[sub], limits: limits, quiet: map[string][]quiet{}}
 	t.all = p.Upstream(app, sub, func(plan.Source) bool { return true })
-	t.ordered = p.Upstream(app, sub, func(s plan.Source) bool { return s.Ordered })
-	t.ordered = t.ordered[:len(t.ordered)-1] // the task cannot commit the records that wait for the proof
+	t.merged = p.Upstream(app, sub, func(s plan.Source) bool { return s.Ordered })
+	t.ordered = t.merged[:len(t.merged)-1] // the task cannot commit the records that wait for the proof
 	t.written = map[string]*written{}
 	for _, s := range t.sub.Sources {
 		if s.Internal && s.Timed {
@@ -185,7 +187,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 
 func (t *Tracker) proveComplete(snapshot *Snapshot) {
 	if r := t.complete; r.advance(snapshot) {
-		t.progress.Complete = r.first.Began
+		t.progress.Complete = r.first.fedUntil(t.all...)
 		t.progress.Available = t.available
 		t.complete = nil
 	}
@@ -194,7 +196,7 @@ func (t *Tracker) proveComplete(snapshot *Snapshot) {
 // proveOrder advances the proofs of order and starts another one. It returns the latest proof that is complete now, or nil.
 func (t *Tracker) proveOrder(snapshot *Snapshot) (proven *round) {
 	done := func(r *round) bool {
-		if r.targets == nil && snapshot.Began >= r.first.Ended+t.limits.Order.Milliseconds() {
+		if r.targets == nil && snapshot.fedUntil(t.merged...) >= r.first.Ended+t.limits.Order.Milliseconds() {
 			r.targets = snapshot
 		}
 		if r.targets == nil {
@@ -276,8 +278,8 @@ type idleness struct {
 
 // update updates the partitions of a source and of all sources that feed it.
 //
-// A partition of an input topic is idle if it has been drained for the idle time. A partition of a repartition topic is idle
-// if it is drained and all writers are idle.
+// A partition of an input topic is idle if it has been drained for the idle time, unless its feed is behind. A partition of a
+// repartition topic is idle if it is drained and all writers are idle.
 func (d idleness) update(s plan.Source) {
 	topic := s.FullName(d.app)
 	if d.done[topic] {
@@ -285,7 +287,8 @@ func (d idleness) update(s plan.Source) {
 	}
 	d.done[topic] = true
 	now := d.snapshot.Began
-	fed := false
+	fedUntil := d.snapshot.fedUntil([]string{topic})
+	fed := d.snapshot.feedIsBehind(topic)
 	wait := cmp.Or(s.IdleTimeout.Milliseconds(), max(d.limits.Idle.Milliseconds(), s.DisorderMS))
 	if s.Internal {
 		fed = !d.writers(topic).idle
@@ -307,7 +310,7 @@ func (d idleness) update(s plan.Source) {
 		if !drained || !q.drained || q.end != p.End {
 			*q = quiet{end: p.End, drained: drained, since: quietSince}
 		}
-		q.idle = drained && !fed && now-q.since >= wait
+		q.idle = drained && !fed && fedUntil-q.since >= wait
 		if drained && !fed && !q.idle {
 			d.idleAt = plan.EarlierDue(d.idleAt, q.since+wait)
 		}

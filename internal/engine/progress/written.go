@@ -190,11 +190,11 @@ func (w *written) underWay() plan.Watermark {
 
 func (w *written) proveComplete(s *Snapshot) {
 	if r := w.completing; r != nil && r.advance(s) {
-		w.complete = r.first.Began
+		w.complete = r.first.fedUntil(w.stages...)
 		w.completing = nil
 	}
 	if r := (&round{first: s, stages: w.stages, targets: s}); w.completing == nil && r.advance(s) {
-		w.complete = s.Began
+		w.complete = s.fedUntil(w.stages...)
 	} else if w.completing == nil {
 		w.completing = r
 	}

@@ -44,6 +44,9 @@ const (
 	SplitKeys            = "split-keys"
 	MissedDeletions      = "missed-deletions"
 	RejectedCalls        = "rejected-calls"
+	StoppedSource        = "stopped-source"
+	FailingSource        = "failing-source"
+	SourceWarning        = "source-warning"
 	StuckSink            = "stuck-sink"
 	PausedAfterFailures  = "paused-after-failures"
 	FailingRecords       = "failing-records"
@@ -89,6 +92,10 @@ var ProblemKinds = []ProblemKind{
 		"Create the topic again. The app then continues by itself."},
 	{FailingTasks, Critical, "Errors have stopped {count}", "task",
 		"Fix the cause of the error, or give the operator a policy with `OnError`."},
+	{StoppedSource, Critical, "Source {subject} cannot continue from its position", "",
+		"Bring the missing input back and restart the process, or start the source over with `--restart-source`. Windows and joins wait for the source."},
+	{FailingSource, Critical, "Source {subject} cannot read", "",
+		"Fix the cause of the error. The source tries again by itself, and windows and joins wait for it."},
 	{StuckProcess, Critical, "A process waits for its cluster or its group", "",
 		"Check that it can reach all brokers, and look for another process that is stuck or keeps restarting. It continues by itself."},
 	{StuckTasks, Critical, "Something blocks {count}", "task",
@@ -109,6 +116,8 @@ var ProblemKinds = []ProblemKind{
 		"Repair the batch with `leat partition verify`. If no replica has its records, continue without them with `leat app skip`."},
 	{OutOfSpace, Critical, "The disk of the stores is full", "",
 		"Free some space in the state directory. The tasks then continue by themselves."},
+	{SourceWarning, Warning, "Source {subject} needs attention", "",
+		"Follow the advice in the source's message. The source keeps reading."},
 	{AppRestarts, Warning, "A process has crashed {count} in a row, and has only just started again", "time",
 		"The end of its former log has the reason. If there is none, check whether it has run out of memory."},
 	{FallingBehind, Warning, "The app falls further and further behind in {count} of {subject}", "partition",

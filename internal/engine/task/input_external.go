@@ -61,7 +61,9 @@ func (e *externalPartition) learnLoadedUntil(p *plan.InputProgress) {
 	}
 }
 
-func (e *externalPartition) isLoadedFirst(r *plan.Record) bool { return r.Offset < e.loadedUntil }
+func (e *externalPartition) isLoadedFirst(r *plan.Record) bool {
+	return r.Offset < e.loadedUntil || (e.spec.HasSnapshot && plan.IsSnapshot(r.Headers))
+}
 
 // turnAt returns the turn of a record that is read at a partition time. Only records that are loaded first have turns
 // with plan.NoTime. Any other record has at least time 0, even if its partition has no time yet.

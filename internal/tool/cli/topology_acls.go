@@ -181,12 +181,23 @@ func permissionsOf(m *deploy.Manifest, also others) []permission {
 		{"write topics outside the topology", with("Write DescribeConfigs", ""), topic, literal, also.write},
 		{"read topics outside the topology", with("Read", ""), topic, literal, also.read},
 	}
-	all = append(all, rebuildPermissions(m)...)
+	all = slices.Concat(all, sourcePermissions(m, with(own+" Delete", "Alter")), rebuildPermissions(m))
 	for i := range all {
 		slices.Sort(all[i].Names)
 		all[i].Names = slices.DeleteFunc(slices.Compact(all[i].Names), func(name string) bool { return name == "" })
 	}
 	return slices.DeleteFunc(all, func(p permission) bool { return len(p.Names) == 0 })
+}
+
+// sourcePermissions allows operations on the topics that a program's sources write.
+func sourcePermissions(m *deploy.Manifest, operations []string) []permission {
+	var topics []string
+	for _, t := range m.Topics {
+		if t.Feed != "" {
+			topics = append(topics, t.Topic, plan.PositionTopic(m.App, t.Feed))
+		}
+	}
+	return []permission{{"keep the records and positions of sources, and delete old records", operations, "topic", "literal", topics}}
 }
 
 // rebuildPermissions returns what a program needs to rebuild stores, unless it has no rebuilt ones.

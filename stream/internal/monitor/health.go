@@ -23,6 +23,7 @@ type Health struct {
 	MissingTopics  []string               `json:"missing_topics,omitempty"`
 	Tasks          []report.TaskHealth    `json:"tasks"`
 	Standbys       []report.StandbyHealth `json:"standbys,omitempty"`
+	Sources        []report.SourceHealth  `json:"sources,omitempty"`
 	Sinks          []report.SinkHealth    `json:"sinks,omitempty"`
 	LastError      *report.HealthError    `json:"last_error,omitempty"`
 }

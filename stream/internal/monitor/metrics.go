@@ -52,6 +52,10 @@ type Metrics struct {
 	SinkRecords *prometheus.CounterVec
 	SinkErrors  *prometheus.CounterVec
 	SinkLag     *prometheus.GaugeVec
+
+	SourceRecords *prometheus.CounterVec
+	SourceErrors  *prometheus.CounterVec
+	SourceFigures *prometheus.GaugeVec
 }
 
 // problemMetric is the metric leat_stream_problem. It calls the function at each scrape, so it always agrees with the health.
@@ -109,6 +113,11 @@ func newMetrics(r prometheus.Registerer, app string, health func() Health, flow 
 		SinkRecords: counter("sink_records_total", "Number of records that the target of a sink has confirmed.", "sink"),
 		SinkErrors:  counter("sink_failures_total", "Number of failures after which a sink tried again.", "sink"),
 		SinkLag:     gauge("sink_lag_records", "Number of offsets that wait for the target of a sink.", "sink", "partition"),
+
+		SourceRecords: counter("source_records_total", "Number of records that a source has committed to its topic.", "source"),
+		SourceErrors:  counter("source_failures_total", "Number of failures of a source.", "source"),
+		SourceFigures: gauge("source_figure", "A number that a source reports. The figure's name ends with its unit.", "source", "figure"),
+
 		commits: f.NewHistogram(prometheus.HistogramOpts{
 			Name: "commit_seconds", Help: "Duration of the commits of a worker.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
 		}),

@@ -24,6 +24,8 @@ const (
 	// fewestOutOfOrder is the number of records out of order from which they are a problem. They are processed all the same, and one
 	// slow request of a producer is enough for a few. Those are only logged and counted.
 	fewestOutOfOrder = 10
+	// fewestSourceFailures is the number of consecutive failures from which a source has a problem. They take about three seconds.
+	fewestSourceFailures = 6
 	// summaryInterval is the least time between two log lines about the late records of an operator.
 	summaryInterval = time.Minute
 )
@@ -315,6 +317,16 @@ func (h *Health) standstills() (problems []status.Problem) {
 	}
 	for _, s := range h.Sinks {
 		addPause(s.Failure)
+	}
+	for _, s := range h.Sources {
+		if s.State == report.SourceStopped {
+			add(status.StoppedSource, s.Source, 0, s.Failure.Error)
+		} else if s.Failure != nil && s.Failure.Attempts >= fewestSourceFailures {
+			add(status.FailingSource, s.Source, 0, s.Failure.Error)
+		}
+		if s.Warning != "" {
+			add(status.SourceWarning, s.Source, 0, s.Warning)
+		}
 	}
 	for _, topic := range h.MissingTopics {
 		add(status.MissingTopic, topic, 0, "")

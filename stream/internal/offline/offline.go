@@ -38,6 +38,12 @@ func CheckStopped(ctx context.Context, c *client.Client, app string) error {
 		client.ErrGroupNotEmpty, strings.Join(members, ", "))
 }
 
+// AbortFeed aborts the transaction that a killed process may have left open in a source's topic. That transaction would
+// otherwise block readers for minutes.
+func AbortFeed(ctx context.Context, c *client.Client, app, name string) error {
+	return c.Fence(ctx, plan.FeedTransactionalID(app, name), time.Minute)
+}
+
 // CheckDeletable returns an error if the user may not delete some topics. The user of an app may delete only a part of its topics, so a
 // reset or a restore asks first. It would otherwise stop halfway, and leave an app that cannot start.
 func CheckDeletable(ctx context.Context, c *client.Client, names []string) error {

@@ -65,6 +65,17 @@ func (c *cutter) add(r *plan.Record, eventTime int64, moves bool) {
 	}
 }
 
+// addSnapshotRow adds a row of a table's first snapshot. It precedes all other input, so it belongs to every range and moves no time.
+func (c *cutter) addSnapshotRow(r *plan.Record) {
+	c.begun = true
+	c.since++
+	c.end = r.Offset + 1
+	c.records = c.since
+	if r.Offset >= c.processed {
+		c.unprocessed = earliest
+	}
+}
+
 // add adds the times of a partition to those of its topic. skipped is set if the cutter has not got its first records, which are
 // before from. truncated is set if the cluster has deleted records.
 //

@@ -254,6 +254,10 @@ func (r *replay) surveyInput(ctx context.Context, in *input, until int64) error 
 		from = min(max(starts[p], min(from, processed)), ends[p])
 		c := newCutter(times, until, in.Guards, from, processed)
 		if err := r.read(ctx, p, from, ends[p], func(record *plan.Record) error {
+			if in.HasSnapshot && plan.IsSnapshot(record.Headers) {
+				c.addSnapshotRow(record)
+				return nil
+			}
 			eventTime, moves, err := in.codec.Time(record)
 			if r.failed(err) { // the error policy of the source deals with the record
 				eventTime, moves = record.Timestamp, false

@@ -120,6 +120,11 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 	if err != nil || topics[s.Topic] == nil {
 		return errors.Join(err, client.ErrUnknownTopic)
 	}
+	if feed := r.Plan.FeedOf(s.Topic); feed != nil {
+		if err := offline.AbortFeed(ctx, r.Client, r.App, feed.Name); err != nil {
+			return err
+		}
+	}
 	sources := r.reader(s.Topic).Sources
 	source := &sources[slices.IndexFunc(sources, func(source plan.Source) bool { return source.FullName(r.App) == s.Topic })]
 	for _, p := range partitionsOf(s.Topic, 0, int32(len(topics[s.Topic].Partitions))) {
@@ -130,13 +135,16 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 		case saved.Input.Split.Inherits(p.Partition), p.Partition < saved.Input.Split.From && o.Offset < saved.Input.Split.End:
 			return refusal{fmt.Sprintf("the app has not processed the records of %s from before its last rescale", p), r.catchUpAdvice()}
 		case o.Offset < saved.Input.LoadedUntil():
-			return refusal{fmt.Sprintf("the app is still loading the table of %s", p), r.runFirst("run the app until it has loaded the table") + ", or " + r.resetAdvice()}
+			return r.stillLoading(p)
 		}
 		if r.splitsEntity(s.Topic) { // an entity sorts nothing, and refuses commands that are in the wrong partition
 			continue
 		}
 		sorted := o.Checkpoint.Input.ReadUntil()
 		err := r.eachRecord(ctx, p, o.Offset, offline.ToEnd, func(record *plan.Record) error {
+			if source.HasSnapshot && plan.IsSnapshot(record.Headers) {
+				return r.stillLoading(p)
+			}
 			if source.Sorts(record) || record.Offset < sorted {
 				return refusal{
 					fmt.Sprintf("the record at %s@%d has yet to be sorted, which several tasks cannot share", p, record.Offset),
@@ -241,4 +249,8 @@ func (r *rescale) checkDeadLetters(ctx context.Context) error {
 		return fmt.Errorf("redriven dead letters wait in %s: %s", waiting[0], r.runFirst("run the app until it has processed them"))
 	}
 	return err
+}
+
+func (r *rescale) stillLoading(p client.Partition) refusal {
+	return refusal{fmt.Sprintf("the app is still loading the table of %s", p), r.runFirst("run the app until it has loaded the table") + ", or " + r.resetAdvice()}
 }

@@ -224,6 +224,7 @@ func (s *save) addApp(ctx context.Context, id string) error {
 	for _, name := range slices.Compact(sources) {
 		s.add(name, input, id, s.WholeTopics)
 		s.add(plan.RedriveTopic(id, name), queue, id, false)
+		err = errors.Join(err, s.addPosition(ctx, id, name))
 	}
 	for _, t := range m.Topics {
 		if t.Role == "sink" && t.Value == "" { // dead letters have no serde
@@ -244,6 +245,17 @@ func (s *save) addApp(ctx context.Context, id string) error {
 		s.warn("app %q has no state, so the cluster does not know its outputs, dead letters and global tables: name those that are to move with --topic", id)
 	}
 	return err
+}
+
+// addPosition adds the position of the source that writes an input, if there is one. Like a permanent store, a position is
+// copied to another cluster, but never rewound. It is found by its name, because a reset deletes the manifest.
+func (s *save) addPosition(ctx context.Context, app, input string) error {
+	name, isFeed := plan.FeedName(app, input)
+	if !isFeed || s.found[plan.PositionTopic(app, name)] == nil {
+		return nil
+	}
+	s.add(plan.PositionTopic(app, name), permanent, app, true)
+	return offline.AbortFeed(ctx, s.Client, app, name)
 }
 
 // add adds a topic if it exists. whole asks for all of its records, and not only the unread ones.

@@ -118,7 +118,7 @@ func (m *Manager) nextKeys(ctx context.Context, s plan.Source, commits []checkpo
 	if partitions < 2 || (s.Start == plan.Latest && commits == nil) {
 		return keys.NewOldest(partitions)
 	}
-	if m.isOwnEvents(s.Name) { // reading a missing topic would wait for it to appear
+	if m.isOwnEvents(s.Name) || m.plan.FeedOf(s.Name) != nil { // reading a missing topic would wait for it to appear
 		if found, err := m.client.Topics(ctx, s.Name); err == nil && found[s.Name] == nil {
 			return keys.NewOldest(partitions)
 		}

@@ -131,10 +131,12 @@ func (m *Manager) MeasureProgress(ctx context.Context, limits progress.Limits, c
 }
 
 // role says whether other processes have tasks too, and whether this one reads the snapshots for them. A process that drains, or whose
-// input has ended, draws other conclusions than they do, and keeps to itself.
+// input has ended, draws other conclusions than they do, and keeps to itself. But if the app has sources, their end
+// concerns all processes, and only the reports tell the others that the sources have caught up.
 func (t *meter) role() (shares, leads bool) {
 	owned, all := t.monitor.Owned(), t.Layout().Tasks
-	shares = len(owned) > 0 && len(owned) < len(all) && !t.isDraining() && t.ending.Load() == 0
+	endsAlone := t.ending.Load() > 0 && len(t.plan.Feeds) == 0
+	shares = len(owned) > 0 && len(owned) < len(all) && !t.isDraining() && !endsAlone
 	return shares, shares && slices.Contains(owned, all[0])
 }
 
@@ -248,7 +250,11 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 	ended := t.ending.Load() > 0
 	draining := t.isDraining()
 	t.signs.clear()
+	fed := t.Fed()
 	s, withLag, err := t.read(ctx, layout, probe)
+	if err == nil && len(fed) > 0 {
+		s = t.withFeeds(s, fed)
+	}
 	t.measuredAt = time.Now()
 	if ctx.Err() != nil {
 		return nil

@@ -36,7 +36,8 @@ const (
 	rebalancePoll = 100 * time.Millisecond
 )
 
-// Prepare combines the plan with the topics of the cluster, and compares it with the plan of the last run. It changes nothing.
+// Prepare combines the plan with the topics of the cluster, and compares it with the plan of the last run. It changes nothing,
+// except that it creates the empty topics of new sources: like all inputs, they must exist before a rebuild starts.
 func (m *Manager) Prepare(ctx context.Context) error {
 	for began := time.Now(); ; {
 		v, err := m.compareAtStart(ctx)
@@ -57,6 +58,9 @@ func (m *Manager) Prepare(ctx context.Context) error {
 		}
 		if err == nil && !bytes.Equal(v.encoded, v.recorded) { // a recorded plan was checked when it was written
 			err = plantopic.CheckNeighbours(ctx, m.client, m.Manifest())
+		}
+		if err == nil {
+			err = m.createFeeds(ctx)
 		}
 		if err != nil {
 			return err

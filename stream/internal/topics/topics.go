@@ -53,6 +53,8 @@ type Manager struct {
 	Checked func(found map[string]*client.Topic, recreated []*client.Topic)
 	// AwaitRebuild waits until the [Manager.PendingRebuild] is complete. If there is one, set this before Settle.
 	AwaitRebuild func(context.Context) error
+	// Fed returns a new map for progress.Snapshot.Fed. Set it before MeasureProgress.
+	Fed func() map[string]int64
 
 	cfg     Config
 	app     string
@@ -103,6 +105,7 @@ var _ worker.Topics = (*Manager)(nil)
 func New(cfg Config) *Manager {
 	m := &Manager{
 		cfg: cfg, app: cfg.App, plan: cfg.Plan, client: cfg.Client, monitor: cfg.Monitor, log: cfg.Monitor.Log,
+		Fed:      func() map[string]int64 { return nil },
 		progress: make([]atomic.Value, len(cfg.Plan.SubTopologies)), signs: signs{given: make(chan struct{}, 1)},
 		repartition: make(map[string]bool), tombstones: make(map[string]int64),
 		watched: watched{missing: make(map[string]int), sums: make(map[string]uint64), differs: make(chan struct{}, 1)},
@@ -165,6 +168,10 @@ func (m *Manager) layOut(ctx context.Context, assumed ...string) (ran bool, err 
 		counts[name] = max(1, m.plan.SettingsOf(name, counts).Partitions)
 	}
 	m.assumeOwnEvents(counts)
+	m.assumeFeeds(counts)
+	if err := m.checkFeeds(ctx); err != nil {
+		return ran, err
+	}
 	if ran && m.cfg.Drain {
 		if err := m.keepSinkPartitions(ctx, counts); err != nil {
 			return ran, err
@@ -182,7 +189,7 @@ func (m *Manager) layOut(ctx context.Context, assumed ...string) (ran bool, err 
 // missingTopics returns the inputs and outputs that the app cannot start without, and that are neither found nor assumed.
 func (m *Manager) missingTopics(found map[string]*client.Topic, assumed []string) (missing []string) {
 	need := func(t plan.Topic) {
-		if m.isOwnEvents(t.Name) {
+		if m.isOwnEvents(t.Name) || m.plan.FeedOf(t.Name) != nil {
 			return
 		}
 		if !t.Internal && found[t.Name] == nil && !slices.Contains(assumed, t.Name) && !slices.Contains(missing, t.Name) {

@@ -95,6 +95,8 @@ type Node struct {
 	IdleTimeout time.Duration
 	Guards      plan.Guards
 	LoadFirst   bool
+	// HasSnapshot is set if the topic of a Source has the marked snapshot of a table.
+	HasSnapshot bool
 	// Disorder is the bound within which the records of a Source are sorted by event time, or 0.
 	Disorder time.Duration
 	// Handover is set for a Sink that writes a plan.Handover, and for a Source that uses it. A pass can clear it.

@@ -45,7 +45,7 @@ func (f *failure) deadLetter() *plan.Record {
 		if i.Graph.Nodes[from].Role == prop.Repartition && plan.PartialOf(i.record) == 0 {
 			l.record.Headers = plan.WithoutStamp(l.record.Headers)
 		}
-		l.record.Headers = plan.WithoutHandover(l.record.Headers)
+		l.record.Headers = plan.UserHeaders(l.record.Headers)
 		l.add(plan.HeaderTopic, i.Ctx.TopicName(i.source))
 		l.addNumber(plan.HeaderOffset, i.record.Offset)
 	}

@@ -29,7 +29,7 @@ func recordDecoder[K, V any](key func([]byte) (K, error), value func([]byte) (V,
 	nullKey := NullCheck[K]()
 	nullValue := NullCheck[V]()
 	return func(in *plan.Record, r *Record[K, V]) (err error) {
-		*r = Record[K, V]{Time: At(in.Timestamp), Headers: plan.WithoutHandover(in.Headers)}
+		*r = Record[K, V]{Time: At(in.Timestamp), Headers: plan.UserHeaders(in.Headers)}
 		if in.Key == nil {
 			r.NullKey = !nullKey.Possible()
 		} else {

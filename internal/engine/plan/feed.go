@@ -1,0 +1,96 @@
+package plan
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/topology/source"
+)
+
+// Feed is a [source.Source] together with the topic that it writes. Tasks read that topic like any other input, so inside
+// the engine, "source" keeps its meaning of a topic that is read.
+type Feed struct {
+	// Name is the name that the user has chosen, and Operator is the operator that reads Topic.
+	Name, Operator, Topic string
+	// Table is set if the topic holds a table, and is compacted.
+	Table bool
+	// Retention is how long a stream's topic keeps processed records, counted from their arrival.
+	Retention time.Duration
+	// Source is the user's source, for its optional interfaces.
+	Source any
+	// Read calls the source's Read method, and encodes the records.
+	Read func(ctx context.Context, from []byte, out source.Output[[]byte, []byte]) error
+	// Serdes is a topology.Topic with the serdes of the records.
+	Serdes any
+
+	// Skip, PauseAfter and DeadLetter are the error policy, as in [Target].
+	Skip       bool
+	PauseAfter int
+	DeadLetter string
+}
+
+// IsFinite reports whether the source ends by itself.
+func (f *Feed) IsFinite() bool {
+	s, ok := f.Source.(source.Finite)
+	return ok && s.Finite()
+}
+
+// IsLocal reports whether the source's input belongs to one process.
+func (f *Feed) IsLocal() bool {
+	s, ok := f.Source.(source.Local)
+	return ok && s.Local()
+}
+
+// FeedSuffix ends the name of a feed's topic.
+const FeedSuffix = "-source"
+
+// FeedTopic returns the name of the topic that a feed writes.
+func FeedTopic(app, name string) string { return app + "-" + name + FeedSuffix }
+
+// FeedName is the inverse of [FeedTopic]. ok is false if the topic's name has another form.
+func FeedName(app, topic string) (name string, ok bool) {
+	name, hasPrefix := strings.CutPrefix(topic, app+"-")
+	name, hasSuffix := strings.CutSuffix(name, FeedSuffix)
+	return name, hasPrefix && hasSuffix
+}
+
+// PositionTopic returns the name of the topic that stores a feed's position.
+func PositionTopic(app, name string) string { return FeedTopic(app, name) + "-position" }
+
+// FeedTransactionalID returns the transactional ID with which any process writes a feed's topics.
+func FeedTransactionalID(app, name string) string { return TransactionalID(app, "source:"+name) }
+
+// For returns the plan in which the feeds' topics have their full names for an app. It doesn't modify p.
+//
+// Unlike internal topics, these topics are named only once. A rebuild runs under another app ID, but must read the same input.
+func (p *Physical) For(app string) *Physical {
+	if p.NameFeeds == nil {
+		return p
+	}
+	return p.NameFeeds(app)
+}
+
+// FeedOf returns the feed that writes a topic, or nil.
+func (p *Physical) FeedOf(topic string) *Feed {
+	if i := slices.IndexFunc(p.Feeds, func(f Feed) bool { return f.Topic == topic }); i >= 0 {
+		return &p.Feeds[i]
+	}
+	return nil
+}
+
+// HeaderSnapshot marks the rows of a table's first snapshot in a feed's topic. It is the only header of such a record. In each
+// partition, the marked records precede all others.
+const HeaderSnapshot = "leat.snapshot"
+
+// IsSnapshot reports whether the headers mark a row of a first snapshot.
+func IsSnapshot(headers []Header) bool { return len(headers) == 1 && headers[0].Key == HeaderSnapshot }
+
+// UserHeaders returns an input record's headers without those that only tell its task when to process it.
+func UserHeaders(headers []Header) []Header {
+	if IsSnapshot(headers) {
+		return nil
+	}
+	return WithoutHandover(headers)
+}

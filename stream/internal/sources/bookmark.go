@@ -1,0 +1,132 @@
+package sources
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/topology/source"
+)
+
+const bookmarkFormat = 1
+
+// transactionTimeout limits the time between two checkpoints. It doesn't delay a failover, because the next owner aborts the
+// open transaction. Kafka allows up to 15 minutes by default.
+const transactionTimeout = 10 * time.Minute
+
+// bookmark is what each commit writes to the source's position topic, as JSON.
+type bookmark struct {
+	Format int `json:"format"`
+	// App tells source "eu-orders" of app "shop" from source "orders" of app "shop-eu", whose topics have the same names.
+	App      string `json:"app"`
+	Position []byte `json:"position,omitempty"`
+	// Loaded is set once the first snapshot has ended.
+	Loaded bool `json:"loaded,omitempty"`
+
+	// TopicID identifies the topic to which the following offsets refer. A copy on another cluster has different offsets.
+	TopicID string `json:"topic_id,omitempty"`
+	// Cleared has, by partition, the offset below which all of a table's rows have been deleted.
+	Cleared map[int32]int64 `json:"cleared,omitempty"`
+	// Arrivals says when a stream's records were written, oldest first.
+	Arrivals []arrival `json:"arrivals,omitempty"`
+}
+
+// readBookmark returns the last committed bookmark, or an empty one if none is found. It waits for an open transaction.
+func readBookmark(ctx context.Context, c *client.Client, app, name string) (b bookmark, found bool, err error) {
+	p := client.Partition{Topic: plan.PositionTopic(app, name)}
+	end, err := c.ListOffset(ctx, p, client.LatestOffset)
+	var last []byte
+	for span := int64(2); err == nil && end > 0 && !found; span *= 8 {
+		from := max(0, end-span)
+		err = c.ReadRange(ctx, p, from, end, true, func(r *plan.Record) error {
+			last = append(last[:0], r.Value...)
+			found = true
+			return nil
+		})
+		end = from
+	}
+	if err != nil || !found {
+		return bookmark{Format: bookmarkFormat, App: app}, false, err
+	}
+	switch err := json.Unmarshal(last, &b); {
+	case err != nil:
+		return bookmark{}, false, fmt.Errorf("%w: the last record of topic %q is not a position: %w", source.ErrCannotResume, p.Topic, err)
+	case b.Format != bookmarkFormat:
+		return bookmark{}, false, fmt.Errorf("%w: it has format %d, so use the version of Leat that wrote it", source.ErrCannotResume, b.Format)
+	case b.App != app:
+		return bookmark{}, false, fmt.Errorf("topic %q belongs to app %q: give the source another name", p.Topic, b.App)
+	}
+	return b, true, nil
+}
+
+// commit adds the bookmark to the producer's transaction, and commits the transaction.
+func (b *bookmark) commit(ctx context.Context, producer *client.Producer, name string, now time.Time) error {
+	value, err := json.Marshal(b)
+	if err != nil {
+		return err
+	}
+	topic, err := producer.Topic(ctx, plan.PositionTopic(b.App, name))
+	if err != nil {
+		return err
+	}
+	if err := topic.Append(0, now.UnixMilli(), []byte(name), value, nil); err != nil {
+		return err
+	}
+	if err := producer.Flush(ctx); err != nil {
+		return err
+	}
+	return producer.EndTransaction(ctx, true)
+}
+
+// Restart makes a source of a stopped app forget its position.
+func Restart(ctx context.Context, c *client.Client, app, name string) error {
+	topics, err := c.Topics(ctx, plan.PositionTopic(app, name))
+	if err != nil {
+		return err
+	}
+	if len(topics) == 0 {
+		return errors.New("the app has never run a source with this name: use the name that the program passes to FromSource or TableFromSource")
+	}
+	producer, err := c.NewProducer(ctx, client.ProducerConfig{TransactionalID: plan.FeedTransactionalID(app, name)})
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	b, found, err := readBookmark(ctx, c, app, name)
+	if err != nil && !errors.Is(err, source.ErrCannotResume) {
+		return err
+	}
+	if !found {
+		written, err := hasRecords(ctx, c, plan.FeedTopic(app, name))
+		if err != nil {
+			return err
+		}
+		b = bookmark{Format: bookmarkFormat, App: app, Loaded: written} // marked rows must not follow unmarked ones
+	}
+	b.Position = nil
+	return b.commit(ctx, producer, name, time.Now())
+}
+
+// endsOf returns the end offsets of a topic's partitions.
+func endsOf(ctx context.Context, c *client.Client, topic string) (map[client.Partition]int64, error) {
+	partitions, err := c.Partitions(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	return c.ListOffsets(ctx, partitions, client.LatestOffset, false)
+}
+
+// hasRecords reports whether anything was ever written to a topic.
+func hasRecords(ctx context.Context, c *client.Client, topic string) (bool, error) {
+	ends, err := endsOf(ctx, c, topic)
+	for _, end := range ends {
+		if end > 0 {
+			return true, nil
+		}
+	}
+	return false, err
+}

@@ -1,0 +1,213 @@
+package sources
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/topology/source"
+)
+
+const (
+	// rememberedKeyBytes limits the memory with which Clear avoids deleting a key twice. keyOverhead is a map entry's size.
+	rememberedKeyBytes = 8 << 20
+	keyOverhead        = 48
+	// shortenedLetterBytes is what a dead letter keeps of input that is too large for its topic.
+	shortenedLetterBytes = 16 << 10
+)
+
+var (
+	snapshotMark    = []plan.Header{{Key: plan.HeaderSnapshot}}
+	errNoCheckpoint = errors.New("the source's last records have no position: it must call Checkpoint before CaughtUp, Commit and the end of Read")
+)
+
+// Emit implements source.Output. A nil key or value is null.
+func (s *session) Emit(r source.Record[[]byte, []byte]) error {
+	return s.do(func() error {
+		if s.Table && r.Key == nil {
+			return s.reject("a row", r.Value, errors.New("a table's rows need a key"))
+		}
+		s.beginWrite()
+		if !r.Snapshot {
+			s.endSnapshot()
+		}
+		// A repeated snapshot takes the time of its tombstones, so that no lookup falls between them and finds an empty table.
+		at := r.Time
+		if at.IsZero() {
+			at = cmp.Or(s.clearedAt, s.cfg.Now())
+		}
+		err := s.write(at, r.Key, r.Value)
+		if errors.Is(err, plan.ErrRejected) {
+			return s.reject(fmt.Sprintf("the record with key %.100q", r.Key), r.Value, err)
+		}
+		s.streak.Length = 0
+		return err
+	})
+}
+
+// beginWrite notes that the source has found new input.
+func (s *session) beginWrite() {
+	s.open.changed = true
+	s.open.unfinished = true
+	if s.readUntil == progress.CaughtUp {
+		s.readUntil = s.cfg.Now().UnixMilli()
+		s.fedUntil.CompareAndSwap(progress.CaughtUp, s.readUntil)
+	}
+}
+
+func (s *session) endSnapshot() {
+	s.clearedAt = time.Time{}
+	if !s.bookmark.Loaded {
+		s.bookmark.Loaded = true
+		s.open.changed = true
+	}
+}
+
+func (s *session) write(at time.Time, key, value []byte) error {
+	var headers []plan.Header
+	if s.Table && !s.bookmark.Loaded {
+		headers = snapshotMark
+	}
+	partition := int32(0)
+	if n := s.topic.Partitions(); key != nil && n > 1 {
+		partition = client.PartitionOf(key, n)
+	}
+	if err := s.topic.Append(partition, at.UnixMilli(), key, value, headers); err != nil {
+		return err
+	}
+	s.open.records++
+	return nil
+}
+
+// Reject implements source.Output.
+func (s *session) Reject(origin string, raw []byte, cause error) error {
+	return s.do(func() error { return s.reject(origin, raw, cause) })
+}
+
+func (s *session) reject(origin string, raw []byte, cause error) error {
+	cause = fmt.Errorf("%s: %w", origin, cause)
+	switch {
+	case errors.Is(cause, plan.ErrTemporary):
+		return cause
+	case !s.Skip:
+		return fmt.Errorf("%w: correct the input, or give the source topology.OnError with DeadLetter or Skip", cause)
+	case s.PauseAfter > 0 && s.streak.Length >= s.PauseAfter:
+		return plan.PausedError(s.streak.Length, cause)
+	}
+	s.beginWrite()
+	reason := plan.DropError
+	if s.DeadLetter != "" {
+		reason = plan.DropDeadLetter
+		err := s.writeLetter(raw, cause)
+		if errors.Is(err, plan.ErrRejected) && len(raw) > shortenedLetterBytes {
+			err = s.writeLetter(raw[:shortenedLetterBytes], fmt.Errorf("(shortened from %d bytes) %w", len(raw), cause))
+		}
+		if err != nil {
+			return fmt.Errorf("write the dead letter for %s to topic %q: %w", origin, s.DeadLetter, err)
+		}
+	}
+	if long := s.streak.Extend(cause); long != nil {
+		s.cfg.Monitor.Warn(s.Operator, long)
+	}
+	s.cfg.Monitor.Dropped(s.Operator, reason, cause)
+	return nil
+}
+
+// writeLetter adds a dead letter to the transaction. It can't be redriven, because only the source could decode it.
+func (s *session) writeLetter(raw []byte, cause error) error {
+	letters, err := s.producer.Topic(s.writing, s.DeadLetter)
+	if err != nil {
+		return err
+	}
+	return letters.AppendByKey(s.cfg.Now().UnixMilli(), []byte(s.Name), raw, []plan.Header{
+		{Key: plan.HeaderOperator, Value: []byte(s.Operator)},
+		{Key: plan.HeaderError, Value: fmt.Appendf(nil, "%.1000s", cause)},
+		{Key: plan.HeaderApp, Value: []byte(s.cfg.App)},
+	})
+}
+
+// Clear implements source.Output.
+func (s *session) Clear() error {
+	if !s.Table {
+		return nil
+	}
+	return s.do(s.deleteRows)
+}
+
+// deleteRows writes a tombstone for each key that has had a row since the last Clear. It has to see the open transaction's rows,
+// so it reads uncommitted records. It therefore deletes the keys of aborted rows too, which changes nothing.
+func (s *session) deleteRows() error {
+	s.beginWrite()
+	s.clearedAt = s.cfg.Now()
+	if err := s.producer.Flush(s.writing); err != nil {
+		return err
+	}
+	ends, err := endsOf(s.reading, s.cfg.Client, s.Topic)
+	if err != nil {
+		return err
+	}
+	deleted := map[string]bool{}
+	size := 0
+	deleteRow := func(r *plan.Record) error {
+		if r.Value == nil || deleted[string(r.Key)] {
+			return nil
+		}
+		if size < rememberedKeyBytes {
+			size += len(r.Key) + keyOverhead
+			deleted[string(r.Key)] = true
+		}
+		return s.write(s.clearedAt, r.Key, nil)
+	}
+	cleared := map[int32]int64{}
+	for p, end := range ends {
+		if err := s.cfg.Client.ReadRange(s.reading, p, s.bookmark.Cleared[p.Partition], end, false, deleteRow); err != nil {
+			return fmt.Errorf("delete the table's rows: %w", err)
+		}
+		cleared[p.Partition] = end
+	}
+	s.bookmark.Cleared = cleared
+	return nil
+}
+
+// Checkpoint implements source.Output.
+func (s *session) Checkpoint(position []byte) error {
+	return s.do(func() error {
+		if len(position) == 0 || len(position) > source.MaxPosition {
+			return fmt.Errorf("the source's position has %d bytes: it needs between 1 and %d", len(position), source.MaxPosition)
+		}
+		s.open.unfinished = false
+		if !bytes.Equal(position, s.bookmark.Position) {
+			s.bookmark.Position = append(s.bookmark.Position[:0], position...)
+			s.open.changed = true
+			s.open.moved = true
+		}
+		return s.commitAfter(s.cfg.CommitInterval)
+	})
+}
+
+// Commit implements source.Output.
+func (s *session) Commit() error {
+	return s.do(func() error {
+		if s.open.unfinished {
+			return errNoCheckpoint
+		}
+		return s.commit()
+	})
+}
+
+// CaughtUp implements source.Output.
+func (s *session) CaughtUp() error {
+	return s.do(func() error {
+		if s.open.unfinished {
+			return errNoCheckpoint
+		}
+		s.endSnapshot()
+		s.readUntil = progress.CaughtUp
+		return s.commitAfter(s.cfg.CommitInterval / 2)
+	})
+}

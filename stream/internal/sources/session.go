@@ -1,0 +1,248 @@
+package sources
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/report"
+	"github.com/leatlog/leat/topology/source"
+)
+
+// stopTimeout is how long a stopping session may take for its last commit and confirmation.
+const stopTimeout = 5 * time.Second
+
+// session is one call to a source's Read method, and implements its source.Output.
+//
+// Records go straight into an open transaction, so the session buffers no more than its producer does. The transaction is
+// committed only while no record follows the last checkpoint. A busy source commits inside Checkpoint, and a background goroutine
+// commits for a source that has gone quiet.
+type session struct {
+	*feed
+	// reading ends when the source must stop, and its cause is the session's first error. writing lasts a little longer.
+	reading, writing context.Context
+	interrupt        context.CancelCauseFunc
+	// unconfirmed holds the last committed position until the source is told about it.
+	unconfirmed chan []byte
+
+	// lock protects the producer and all following fields.
+	lock     sync.Mutex
+	producer *client.Producer
+	topic    *client.ProducerTopic
+	// bookmark, streak and readUntil include the open transaction. readUntil becomes feed.fedUntil at the commit.
+	bookmark  bookmark
+	streak    plan.Streak
+	readUntil int64
+	open      transaction
+	// committedAt is when the last commit ended.
+	committedAt time.Time
+	// clearedAt is the timestamp of the last Clear's tombstones, until the snapshot that follows them has ended.
+	clearedAt time.Time
+}
+
+// transaction describes what a session has done since its last commit.
+type transaction struct {
+	records int
+	// changed is set if there is anything to commit, and moved if that includes a new position.
+	changed, moved bool
+	// unfinished is set if something was written after the last checkpoint, so that the transaction must not commit.
+	unfinished bool
+}
+
+// runSession reads the source from its committed position. It returns after an error, or when ctx ends.
+func (f *feed) runSession(ctx context.Context) (err error) {
+	s := &session{feed: f, unconfirmed: make(chan []byte, 1), streak: f.committedStreak}
+	s.reading, s.interrupt = context.WithCancelCause(ctx)
+	defer s.interrupt(nil)
+	// The new producer fences the previous one, so the position can't change after we have read it.
+	s.producer, err = f.cfg.Client.NewProducer(ctx, client.ProducerConfig{
+		Codec: f.cfg.Codec, BufferBytes: f.cfg.BufferBytes,
+		TransactionalID: plan.FeedTransactionalID(f.cfg.App, f.Name), TransactionTimeout: transactionTimeout,
+	})
+	if err != nil {
+		return err
+	}
+	defer s.producer.Close()
+
+	writing, giveUp := context.WithCancel(context.WithoutCancel(ctx))
+	defer giveUp()
+	s.writing = writing
+	context.AfterFunc(s.reading, func() {
+		if pause.For(writing, stopTimeout) {
+			giveUp()
+			s.producer.Abort()
+		}
+	})
+	defer s.finish()
+	if err := s.resume(); err != nil {
+		s.open.unfinished = true
+		return err
+	}
+
+	from := bytes.Clone(s.bookmark.Position)
+	var background sync.WaitGroup
+	background.Go(s.commitWhileQuiet)
+	background.Go(s.confirmCommits)
+	background.Go(s.expireRecords)
+	if err := s.readToEnd(from); err != nil {
+		s.interrupt(err)
+	}
+	<-s.reading.Done()
+	f.fedUntil.Store(0)
+	background.Wait()
+	return context.Cause(s.reading)
+}
+
+// resume loads the bookmark. If the source starts over, resume also deletes the table's rows.
+func (s *session) resume() (err error) {
+	s.topic, err = s.producer.Topic(s.reading, s.Topic)
+	if err != nil {
+		return err
+	}
+	var found bool
+	s.bookmark, found, err = readBookmark(s.reading, s.cfg.Client, s.cfg.App, s.Name)
+	if err != nil {
+		return err
+	}
+	if id := plantopic.TopicID(s.topic.ID()); id != s.bookmark.TopicID {
+		s.bookmark.TopicID = id
+		s.bookmark.Cleared = nil
+		s.bookmark.Arrivals = nil
+	}
+	if s.bookmark.Position != nil {
+		return nil
+	}
+	if !found {
+		// A bookmark is committed before the first record, so a topic with records always has one.
+		if written, err := hasRecords(s.reading, s.cfg.Client, s.Topic); err != nil {
+			return err
+		} else if written {
+			return fmt.Errorf("%w: topic %q has records, but their position is missing", source.ErrCannotResume, s.Topic)
+		}
+	}
+	if err := s.Clear(); err != nil {
+		return err
+	}
+	s.open = transaction{changed: true}
+	return s.commit()
+}
+
+func (s *session) readToEnd(from []byte) error {
+	if err := s.Read(s.reading, from, s); err != nil {
+		return err
+	}
+	if err := cmp.Or(s.CaughtUp(), s.Commit()); err != nil {
+		return err
+	}
+	s.setState(report.SourceEnded)
+	return nil
+}
+
+// finish commits what the source has checkpointed, or aborts the transaction so that it doesn't block readers.
+func (s *session) finish() {
+	s.readUntil = 0
+	s.fedUntil.Store(0)
+	var err error
+	if s.open.unfinished {
+		err = cmp.Or(s.producer.Flush(s.writing), s.producer.EndTransaction(s.writing, false))
+	} else {
+		err = s.commit()
+	}
+	if len(s.unconfirmed) > 0 {
+		err = cmp.Or(err, s.confirm(<-s.unconfirmed))
+	}
+	if err != nil {
+		s.log.Debug().Err(err).Msg("a source didn't end cleanly; its next run will continue from the last commit")
+	}
+}
+
+// do runs a step under the lock, unless the session is over. An error ends the session, even if the source ignores it.
+func (s *session) do(step func() error) error {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	if s.reading.Err() != nil {
+		return context.Cause(s.reading)
+	}
+	err := step()
+	if err != nil {
+		s.interrupt(err)
+	}
+	return err
+}
+
+// commitAfter commits if that is possible, and if the last commit is at least this old.
+func (s *session) commitAfter(age time.Duration) error {
+	if s.open.unfinished || time.Since(s.committedAt) < age {
+		return nil
+	}
+	return s.commit()
+}
+
+func (s *session) commit() error {
+	done := s.open
+	if done.changed {
+		if err := s.bookmark.commit(s.writing, s.producer, s.Name, s.cfg.Now()); err != nil {
+			s.open.unfinished = true
+			return fmt.Errorf("commit to topic %q: %w", s.Topic, err)
+		}
+		s.open = transaction{}
+		s.committedAt = time.Now()
+		s.committedStreak = s.streak
+		s.cfg.Monitor.SetStreaks(s.Topic, s.streak)
+		s.cfg.Monitor.Metrics.SourceRecords.WithLabelValues(s.Name).Add(float64(done.records))
+	}
+	if done.moved {
+		select {
+		case <-s.unconfirmed: // the new position covers it
+		default:
+		}
+		s.unconfirmed <- bytes.Clone(s.bookmark.Position)
+	}
+	before := s.fedUntil.Swap(s.readUntil)
+	firstCatchUp := before == 0 && s.readUntil > 0
+	if firstCatchUp {
+		s.cfg.Topics.Hurry()
+	}
+	// Rows of a snapshot prove no recovery, because a snapshot may start over and fail at the same row each time.
+	advanced := done.records > 0 && s.clearedAt.IsZero() && s.reading.Err() == nil
+	if firstCatchUp || advanced {
+		s.setState(report.SourceBehind)
+	}
+	return nil
+}
+
+func (s *session) commitWhileQuiet() {
+	for pause.For(s.reading, s.cfg.CommitInterval/2) {
+		if s.do(func() error { return s.commitAfter(s.cfg.CommitInterval) }) != nil {
+			return
+		}
+	}
+}
+
+// confirmCommits has its own goroutine, because a source may hold its own locks while it calls the Output.
+func (s *session) confirmCommits() {
+	for {
+		select {
+		case <-s.reading.Done():
+			return
+		case position := <-s.unconfirmed:
+			if err := s.confirm(position); err != nil {
+				s.interrupt(fmt.Errorf("confirm the committed position: %w", err))
+			}
+		}
+	}
+}
+
+func (s *session) confirm(position []byte) error {
+	if confirmer, ok := s.Source.(source.Confirmer); ok {
+		return confirmer.Confirm(s.writing, position)
+	}
+	return nil
+}

@@ -1,0 +1,164 @@
+// Package sources runs the sources of topology.Topology.FromSource. Each source writes its records to one topic and its position
+// to another, in one transaction. Tasks read the first topic like any other input.
+//
+// All sources run in the process that has the app's first task. That process also measures the app's progress for all others, so
+// it can tell them that a source is behind without any further message. A process that gets no progress reports takes every source
+// for behind. docs/contributing/decisions/sources.md explains the design.
+package sources
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/poller"
+	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/report"
+	"github.com/leatlog/leat/topology/source"
+)
+
+const (
+	// pollInterval is how often the process checks whether it has the first task.
+	pollInterval = 25 * time.Millisecond
+	// elsewhereAfter is how long a running process must lack the first task before it concludes that another process has it.
+	elsewhereAfter = 3 * time.Second
+)
+
+// Config configures [Sources].
+type Config struct {
+	App     string
+	Feeds   []plan.Feed
+	Client  *client.Client
+	Topics  *topics.Manager
+	Poller  *poller.Poller
+	Monitor *monitor.Monitor
+	// BufferBytes limits each source's unacknowledged records.
+	BufferBytes int
+	// These come from stream.Config.
+	Codec          record.Codec
+	CommitInterval time.Duration
+	Now            func() time.Time
+	Stdin          io.Reader
+}
+
+// Sources runs the sources of a process. It is safe for concurrent use.
+type Sources struct {
+	cfg   *Config
+	feeds []*feed
+}
+
+// Open opens the sources. Call Close even after an error.
+func Open(ctx context.Context, cfg Config) (*Sources, error) {
+	s := &Sources{cfg: &cfg}
+	for _, spec := range cfg.Feeds {
+		f := newFeed(&cfg, spec)
+		if opener, ok := f.Source.(source.Opener); ok {
+			if err := opener.Open(ctx, f.Host()); err != nil {
+				return s, fmt.Errorf("open source %q: %w", f.Name, err)
+			}
+		}
+		s.feeds = append(s.feeds, f)
+	}
+	return s, nil
+}
+
+// Close closes the sources.
+func (s *Sources) Close() error {
+	var failed []error
+	for _, f := range s.feeds {
+		if closer, ok := f.Source.(io.Closer); ok {
+			failed = append(failed, closer.Close())
+		}
+	}
+	return errors.Join(failed...)
+}
+
+// Run runs the sources whenever this process has the first task, until ctx ends.
+func (s *Sources) Run(ctx context.Context) {
+	for len(s.feeds) > 0 && s.awaitOwnership(ctx) {
+		owned, release := context.WithCancel(ctx)
+		var running sync.WaitGroup
+		for _, f := range s.feeds {
+			running.Go(func() { f.run(owned) })
+		}
+		for pause.For(ctx, pollInterval) {
+			if !s.isOwner() {
+				break
+			}
+		}
+		release()
+		running.Wait()
+	}
+}
+
+func (s *Sources) isOwner() bool {
+	return slices.Contains(s.cfg.Monitor.Owned(), s.cfg.Topics.Layout().Tasks[0])
+}
+
+// awaitOwnership reports whether the process has got the first task before ctx ended.
+func (s *Sources) awaitOwnership(ctx context.Context) bool {
+	runningSince := time.Now()
+	explain := sync.OnceFunc(s.explainElsewhere)
+	for !s.isOwner() && pause.For(ctx, pollInterval) {
+		if s.cfg.Monitor.State() != report.Running {
+			runningSince = time.Now()
+		} else if time.Since(runningSince) > elsewhereAfter && !s.isOwner() {
+			explain()
+		}
+	}
+	return ctx.Err() == nil
+}
+
+func (s *Sources) explainElsewhere() {
+	s.cfg.Monitor.Log.Info().Msg("another process runs the app's sources; --until-end and --drain in this process will wait until that one has left")
+	for _, f := range s.feeds {
+		if f.IsLocal() {
+			s.cfg.Monitor.Fail(fmt.Errorf("source %q reads input that only this process has, but another process runs the app's sources: "+
+				"run one process at a time", f.Name))
+		}
+	}
+}
+
+// Fed returns a new map for progress.Snapshot.Fed.
+func (s *Sources) Fed() map[string]int64 {
+	fed := make(map[string]int64, len(s.feeds))
+	for _, f := range s.feeds {
+		fed[f.Topic] = f.fedUntil.Load()
+	}
+	return fed
+}
+
+// Health describes the sources that run in this process.
+func (s *Sources) Health() (list []report.SourceHealth) {
+	for _, f := range s.feeds {
+		if h := f.health(); h.State != "" {
+			list = append(list, h)
+		}
+	}
+	return list
+}
+
+// Finished reports whether each finite source has ended, and each other source has committed the input that it had at a time.
+// It returns an error if a source won't get there without help.
+func (s *Sources) Finished(at time.Time) (bool, error) {
+	finished := true
+	for _, f := range s.feeds {
+		if err := f.lastingFailure(); err != nil {
+			return false, err
+		}
+		isReading := f.IsFinite() && f.health().State != report.SourceEnded
+		if isReading || f.fedUntil.Load() < at.UnixMilli() {
+			finished = false
+		}
+	}
+	return finished, nil
+}

@@ -1,0 +1,43 @@
+package program
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/terminal"
+	"github.com/leatlog/leat/stream/admin"
+)
+
+// settleSources makes the program end with its input, if all of that input comes from finite sources.
+func (o *options) settleSources(p *plan.Physical, stdin io.Reader) {
+	readsInput := !o.isMaintenance() && !o.given["replay"] && !o.drain && o.plan == ""
+	if !readsInput || !hasFiniteInput(p) {
+		return
+	}
+	isTyped := terminal.Is(stdin) && slices.ContainsFunc(p.Feeds, func(f plan.Feed) bool { return f.IsLocal() })
+	o.untilEnd = true
+	o.batch = !isTyped
+}
+
+func hasFiniteInput(p *plan.Physical) bool {
+	for _, sub := range p.SubTopologies {
+		for _, s := range sub.Sources {
+			feed := p.FeedOf(s.Name)
+			isFinite := feed != nil && feed.IsFinite()
+			if !isFinite && !s.Internal && !s.Written {
+				return false
+			}
+		}
+	}
+	return len(p.Feeds) > 0
+}
+
+func (r *Running) restartSource(ctx context.Context, name string) error {
+	if err := admin.RestartSource(ctx, r.Config, name); err != nil {
+		return err
+	}
+	r.log.Info().Str("source", name).Msg("the source has forgotten its position, and will read its input from the beginning at the next start")
+	return nil
+}

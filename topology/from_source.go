@@ -1,0 +1,176 @@
+package topology
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/source"
+)
+
+// defaultFeedRetention is Kafka's default retention.
+const defaultFeedRetention = 7 * 24 * time.Hour
+
+// FromSource reads a stream from another system, exactly once:
+//
+//	lines := t.FromSource("lines", file.Lines("logs/*.log", file.Follow()))
+//
+// The records pass through the topic <app>-<name>-source, so replays, rebuilds and resets work as for any other input. Unless
+// you set [Partitions], the topic has one partition, or as many as the topics that it is joined with. The app deletes a record
+// once it is processed and has been in the topic for the [Retention], which is seven days by default.
+//
+// While the source is down or behind, windows and joins wait for it. [OnError] also applies to input that the source can't decode.
+func (t *Topology) FromSource[K, V any](name string, src source.Source[K, V], opts ...FromSourceOption) *Stream[K, V] {
+	return fromSource(t, plan.Feed{Name: name}, src, collect(opts))
+}
+
+// TableFromSource reads a table from another system, like [Topology.FromSource] followed by [Stream.ToTable]. name is also the
+// name of the table's store. The source's topic is compacted.
+//
+// The rows of the source's first snapshot come before all other input. So last year's orders find the customers that you
+// import today.
+func (t *Topology) TableFromSource[K, V any](name string, src source.Source[K, V], opts ...FromSourceOption) *Table[K, V] {
+	return fromSource(t, plan.Feed{Name: name, Table: true}, src, collect(opts)).ToTable(name)
+}
+
+//go:noinline
+func fromSource[K, V any](t *Topology, feed plan.Feed, src source.Source[K, V], o *options) *Stream[K, V] {
+	var key Serde[K]
+	var value Serde[V]
+	if s, ok := src.(source.Serdes[K, V]); ok {
+		key, value = s.Serdes()
+	}
+	stored := flow{t: t, key: serdeOf[K](key), value: serdeOf[V](value)}.stored(feed.Name, o)
+	topic := NewTopic(feed.Name+plan.FeedSuffix, serdeOf[K](stored.key), serdeOf[V](stored.value))
+	topic.declared = plan.TopicSettings{Partitions: o.partitions, Compacted: feed.Table}
+	topic.noHandover = true
+
+	feed.Topic = topic.Name
+	feed.Source = src
+	feed.Serdes = topic
+	feed.Read = func(ctx context.Context, from []byte, out source.Output[[]byte, []byte]) error {
+		return src.Read(ctx, from, &encodingOutput[K, V]{Output: out, topic: topic, nullValue: run.NullCheck[V]().IsNull, buffer: []byte{}})
+	}
+	o.name = o.nameOr(t, feed.Name+".source")
+	s := from(t, topic, o)
+	t.addFeed(feed, t.graph.Nodes[s.out.node], o)
+	return s
+}
+
+// addFeed completes and checks a feed whose topic is read by a node.
+func (t *Topology) addFeed(feed plan.Feed, reader *graph.Node, o *options) {
+	switch {
+	case feed.Source == nil:
+		t.mistake(feed.Name, "the source is nil")
+	case feed.Name == "":
+		t.mistake(reader.Name, "the source has no name: give it one, because its topic is named after it")
+	case o.latest, o.loadFirst, o.feedback, o.partitioner != "":
+		t.mistake(feed.Name, "StartLatest, LoadFirst, Feedback and PartitionedBy only apply to topics that others write: remove the option")
+	case len(o.migrations) > 0:
+		t.mistake(feed.Name, "a source's topic can't be migrated: remove Migrate, and give the source a new name to read its input again")
+	case o.retention < 0:
+		t.mistake(feed.Name, "Retention is %v: it must be positive", o.retention)
+	case feed.Table && o.retention != 0:
+		t.mistake(feed.Name, "a table's topic keeps the latest row of each key forever: remove Retention")
+	}
+	if v, ok := feed.Source.(interface{ Validate() error }); ok {
+		if err := v.Validate(); err != nil {
+			t.mistake(feed.Name, "%v", err)
+		}
+	}
+	policy := cmp.Or(o.policy, &t.policy).policy
+	feed.Skip = policy.Skip
+	feed.PauseAfter = policy.PauseAfter
+	feed.DeadLetter = policy.DeadLetter
+	feed.Operator = reader.Name
+	feed.Retention = cmp.Or(o.retention, defaultFeedRetention)
+	t.feeds = append(t.feeds, feed)
+
+	typeName, _, _ := strings.Cut(fmt.Sprintf("%T", feed.Source), "[")
+	reader.Detail = "from " + strings.TrimPrefix(typeName, "*")
+	reader.HasSnapshot = feed.Table
+}
+
+// planWithFeeds returns the plan of a compiled graph. The app's ID isn't known yet, see [plan.Physical.For].
+func (t *Topology) planWithFeeds(g *graph.Graph) *plan.Physical {
+	p := t.plan(g)
+	if len(t.feeds) == 0 {
+		return p
+	}
+	p.Feeds = slices.Clone(t.feeds)
+	built := *t // without the operators that are added later
+	p.NameFeeds = func(app string) *plan.Physical {
+		fullName := func(topic string) string {
+			if feed := p.FeedOf(topic); feed != nil {
+				return plan.FeedTopic(app, feed.Name)
+			}
+			return topic
+		}
+		named := built
+		named.declared = map[string]plan.TopicSettings{}
+		for topic, settings := range p.Declared {
+			named.declared[fullName(topic)] = settings
+		}
+		renamed := g.Clone()
+		for _, n := range renamed.Nodes {
+			if n.Role == prop.Source {
+				n.Topic = fullName(n.Topic)
+			}
+		}
+		result := named.plan(renamed)
+		for _, feed := range p.Feeds {
+			feed.Topic = fullName(feed.Topic)
+			result.Feeds = append(result.Feeds, feed)
+		}
+		return result
+	}
+	return p
+}
+
+// encodingOutput encodes a source's records for its topic.
+type encodingOutput[K, V any] struct {
+	source.Output[[]byte, []byte]
+	topic     Topic[K, V]
+	nullValue func(V) bool
+	buffer    []byte // never nil, because nil stands for null
+}
+
+func (o *encodingOutput[K, V]) Emit(r source.Record[K, V]) error {
+	encoded, err := o.encode(r)
+	if err != nil {
+		return o.Reject(fmt.Sprintf("the record with key %v", r.Key), fmt.Appendf(nil, "%+v", r.Value), err)
+	}
+	return o.Output.Emit(encoded)
+}
+
+func (o *encodingOutput[K, V]) encode(r source.Record[K, V]) (encoded source.Record[[]byte, []byte], err error) {
+	encoded.Time = r.Time
+	encoded.Snapshot = r.Snapshot
+	if !r.Time.IsZero() {
+		if _, err := run.TimestampOf(r.Time); err != nil {
+			return encoded, err
+		}
+	}
+	buffer := o.buffer[:0]
+	if !r.NoKey {
+		if buffer, err = o.topic.Key.Append(buffer, r.Key); err != nil {
+			return encoded, fmt.Errorf("encode the key: %w", err)
+		}
+		encoded.Key = buffer
+	}
+	if !r.Null && !o.nullValue(r.Value) {
+		if buffer, err = o.topic.Value.Append(buffer, r.Value); err != nil {
+			return encoded, fmt.Errorf("encode the value: %w", err)
+		}
+		encoded.Value = buffer[len(encoded.Key):]
+	}
+	o.buffer = buffer
+	return encoded, nil
+}
