@@ -61,6 +61,7 @@ var layers = []layer{
 		{"internal/kafka/logcheck", impure},
 		{"internal/kafka/metadata", pure},
 		{"internal/kafka/wire", impure},
+		{"internal/testenv/browser", impure},
 		{"internal/testenv/pgtest", impure},
 		{"stream/awslogin", impure},
 		{"stream/internal/coalesce", impure},

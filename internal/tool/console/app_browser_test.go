@@ -31,7 +31,7 @@ func TestBrowserFindsTheOperatorThatDropsRecords(t *testing.T) {
 	await.True(t, "the page shows a sample", func() bool {
 		a.sell(hostile, "EUR", now)
 		time.Sleep(200 * time.Millisecond)
-		return b.eval(`document.querySelector("#samples td.key")?.innerText`) == hostile
+		return b.Eval(`document.querySelector("#samples td.key")?.innerText`) == hostile
 	})
 
 	b.follow(".crumbs a", "revenue")
@@ -70,7 +70,7 @@ func TestBrowserComparesTwoPlans(t *testing.T) {
 	a := newFixture(t).newRevenue("out")
 	a.start()
 	b := a.open("/apps/revenue/plan")
-	b.eval(fmt.Sprintf(`{const d = new DataTransfer(); d.items.add(new File([%q], "plan.json")); document.querySelector("[type=file]").files = d.files; 0}`, a.export(time.Hour)))
+	b.Eval(fmt.Sprintf(`{const d = new DataTransfer(); d.items.add(new File([%q], "plan.json")); document.querySelector("[type=file]").files = d.files; 0}`, a.export(time.Hour)))
 	b.follow("button", "Compare")
 	b.see(".notice", "would refuse to start")
 	b.see("#differences li:has(.critical)", "totals")

@@ -67,26 +67,26 @@ func TestBrowserFitsAndZoomsTheGraph(t *testing.T) {
 	const canvas, scale = `document.querySelector(".canvas")`, `document.querySelector(".graph").getScreenCTM().a`
 	const fits = canvas + ".scrollWidth <= " + canvas + ".clientWidth && " + canvas + ".scrollHeight <= " + canvas + ".clientHeight && " + canvas + ".clientHeight < innerHeight"
 	for _, width := range []int{1440, 390} {
-		b.resize(width, 700)
-		b.await(fits)
-		fitted := b.eval(scale).(float64)
+		b.Resize(width, 700)
+		b.Await(fits)
+		fitted := b.Eval(scale).(float64)
 		b.click("[data-zoom]", "+")
-		b.await("%s > %v && !(%s) && document.documentElement.scrollWidth <= innerWidth", scale, 1.4*fitted, fits)
-		b.eval(`document.querySelector(".stats dd").textContent = "old"`)
-		b.await(`document.querySelector(".stats dd").textContent !== "old" && %s > %v`, scale, 1.4*fitted) // the zoom survives an update
+		b.Await("%s > %v && !(%s) && document.documentElement.scrollWidth <= innerWidth", scale, 1.4*fitted, fits)
+		b.Eval(`document.querySelector(".stats dd").textContent = "old"`)
+		b.Await(`document.querySelector(".stats dd").textContent !== "old" && %s > %v`, scale, 1.4*fitted) // the zoom survives an update
 		b.click("[data-zoom]", "Fit")
-		b.await(fits)
+		b.Await(fits)
 	}
 
-	fitted := b.eval(scale).(float64)
-	b.call("Emulation.setTouchEmulationEnabled", params{"enabled": true, "maxTouchPoints": 2}, nil)
-	b.eval(canvas + `.scrollIntoView({block: "center"})`)
+	fitted := b.Eval(scale).(float64)
+	b.Call("Emulation.setTouchEmulationEnabled", params{"enabled": true, "maxTouchPoints": 2}, nil)
+	b.Eval(canvas + `.scrollIntoView({block: "center"})`)
 	for i, kind := range []string{"touchStart", "touchMove", "touchMove"} {
-		b.call("Input.dispatchTouchEvent", params{"type": kind, "touchPoints": []params{{"x": 165 - 30*i, "y": 350, "id": 1}, {"x": 225 + 30*i, "y": 350, "id": 2}}}, nil)
+		b.Call("Input.dispatchTouchEvent", params{"type": kind, "touchPoints": []params{{"x": 165 - 30*i, "y": 350, "id": 1}, {"x": 225 + 30*i, "y": 350, "id": 2}}}, nil)
 	}
-	b.await("%s > %v", scale, 1.4*fitted)
+	b.Await("%s > %v", scale, 1.4*fitted)
 
-	boxes := b.eval(`document.querySelectorAll(".box").length`)
+	boxes := b.Eval(`document.querySelectorAll(".box").length`)
 	b.follow("#graph footer a", "Unfold")
-	b.await(`document.querySelectorAll(".box").length > %v`, boxes)
+	b.Await(`document.querySelectorAll(".box").length > %v`, boxes)
 }

@@ -106,13 +106,13 @@ func TestBrowserFindsEachProblemFromTheOverview(t *testing.T) {
 	} {
 		b.visit("/")
 		entry := fmt.Sprintf(`[...document.querySelectorAll(".problems li")].find(e => e.innerText.includes(%q) && e.innerText.includes(%q))`, c.title, c.next)
-		b.await("%s", entry)
-		b.leave(func() { b.eval(entry + `.querySelector(".button").click()`) })
+		b.Await("%s", entry)
+		b.leave(func() { b.Eval(entry + `.querySelector(".button").click()`) })
 		b.see(c.where, c.evidence)
 	}
 	b.visit("/apps")
 	b.see("table tr:has([href$=revenue])", "3 problems")
-	if b.eval(`!!document.querySelector("table .good")`) == true {
+	if b.Eval(`!!document.querySelector("table .good")`) == true {
 		t.Error("an app with problems is green")
 	}
 }

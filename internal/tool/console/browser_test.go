@@ -24,7 +24,7 @@ func TestBrowserFindsARecordAmongAMillion(t *testing.T) {
 	})
 	b := f.open("/")
 	b.press("Control+k")
-	b.call("Input.insertText", params{"text": "ord"}, nil)
+	b.Call("Input.insertText", params{"text": "ord"}, nil)
 	b.see("dialog", "orders-archive")
 	b.leave(func() { b.press("Enter") })
 	b.see("#records", "order-999996")
@@ -33,7 +33,7 @@ func TestBrowserFindsARecordAmongAMillion(t *testing.T) {
 	b.see("#records", "1 record · 1,000,000 of 1,000,000 searched")
 	b.follow(".records a", "1177")
 	b.see("#value", `"n": 4711`)
-	if path := b.eval("location.pathname"); path != "/topics/orders/records/3/1177" {
+	if path := b.Eval("location.pathname"); path != "/topics/orders/records/3/1177" {
 		t.Errorf("the record has the address %s", path)
 	}
 }
@@ -59,7 +59,7 @@ func TestBrowserExplainsLagAndSkipsARecord(t *testing.T) {
 	b.see(".problems", "Partition orders-1")
 	b.see(".problems", "billing-1 on 127.0.0.1")
 	b.see("#offsets", "up to 2,000")
-	b.await(`document.querySelector(".chart polyline")`)
+	b.Await(`document.querySelector(".chart polyline")`)
 	b.follow(".problems a", "Show the next record")
 	b.see(".records tbody tr:first-child", "poison")
 
@@ -92,7 +92,7 @@ func TestBrowserShowsHostileRecordsAsText(t *testing.T) {
 	})
 	intact := func() {
 		t.Helper()
-		b.await(`!document.querySelector("main :is(img, script, b)") && document.documentElement.scrollWidth <= innerWidth && document.body.innerHTML.length < 2e5`)
+		b.Await(`!document.querySelector("main :is(img, script, b)") && document.documentElement.scrollWidth <= innerWidth && document.body.innerHTML.length < 2e5`)
 	}
 	for _, c := range cases {
 		b.see(".records .content", c.shown)
@@ -113,7 +113,7 @@ func TestBrowserShowsHostileRecordsAsText(t *testing.T) {
 	b.click("button", "Produce")
 	b.see("[role=alert]", `invalid value: "</pre></td><img`)
 	intact()
-	if logged := b.takeErrors(); len(logged) != 1 || !strings.Contains(logged[0], "status of 400") {
+	if logged := b.TakeErrors(); len(logged) != 1 || !strings.Contains(logged[0], "status of 400") {
 		t.Errorf("the console of the browser shows %q, want only the refused form", logged)
 	}
 	b.fill("value_format", "string")

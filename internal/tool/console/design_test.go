@@ -119,13 +119,13 @@ func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), ax
 			b := *shared
 			b.t = t
 			b.visit(page.path)
-			b.await(`!document.querySelector("[data-live=search]")`)
+			b.Await(`!document.querySelector("[data-live=search]")`)
 			switch page.name {
 			case "error":
-				b.takeErrors() // the browser logs the status
+				b.TakeErrors() // the browser logs the status
 			case "app-rollups":
 				b.click("#metrics summary", "Cut")
-				b.call("Runtime.evaluate", params{"expression": `document.querySelector("[data-copy]").click()`, "userGesture": true}, nil)
+				b.Call("Runtime.evaluate", params{"expression": `document.querySelector("[data-copy]").click()`, "userGesture": true}, nil)
 				b.see("#metrics button", "Copied")
 				b.see("#metrics details[open] button", "Copy the rule")
 			case "search":
@@ -136,13 +136,13 @@ func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), ax
 				b.display(1280, page.documented)
 				b.screenshot("../../../docs/operations/console/"+page.name+".webp", false)
 			}
-			b.eval(`document.querySelector("#pause").click()`)
+			b.Eval(`document.querySelector("#pause").click()`)
 			for _, v := range []struct {
 				width  int
 				scheme string
 			}{{1440, "light"}, {1024, "dark"}, {390, "light"}} {
 				b.display(v.width, v.scheme)
-				if b.eval("document.documentElement.scrollWidth > innerWidth") == true {
+				if b.Eval("document.documentElement.scrollWidth > innerWidth") == true {
 					t.Errorf("the page is wider than %d pixels", v.width)
 				}
 				if all != "" {
@@ -153,36 +153,36 @@ func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), ax
 				}
 			}
 			b.click("#columns input", "")
-			b.await(`[...document.querySelectorAll("th.wide")].every(e => getComputedStyle(e).display !== "none") && document.documentElement.scrollWidth <= innerWidth`)
+			b.Await(`[...document.querySelectorAll("th.wide")].every(e => getComputedStyle(e).display !== "none") && document.documentElement.scrollWidth <= innerWidth`)
 		})
 	}
 }
 
 func (b *tab) display(width int, scheme string) {
 	height := 800
-	if b.eval(`!!document.querySelector(".graph, .cut")`) == true {
+	if b.Eval(`!!document.querySelector(".graph, .cut")`) == true {
 		height = 1080
 	}
-	b.resize(width, height)
-	b.call("Emulation.setEmulatedMedia", params{"features": []params{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
+	b.Resize(width, height)
+	b.Call("Emulation.setEmulatedMedia", params{"features": []params{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
 }
 
 // screenshot writes the whole page, or the part that fits the window.
 func (b *tab) screenshot(file string, whole bool) {
 	var picture struct{ Data []byte }
-	b.call("Page.captureScreenshot", params{"format": filepath.Ext(file)[1:], "quality": 92, "captureBeyondViewport": whole}, &picture)
+	b.Call("Page.captureScreenshot", params{"format": filepath.Ext(file)[1:], "quality": 92, "captureBeyondViewport": whole}, &picture)
 	must(b.t, os.MkdirAll(filepath.Dir(file), 0o755))
 	must(b.t, os.WriteFile(file, picture.Data, 0o644))
 }
 
 // checkAccessibility reports all violations of WCAG 2.2 AA and of the best practices of axe.
 func (b *tab) checkAccessibility(axe string) {
-	if b.eval("!window.axe") == true {
+	if b.Eval("!window.axe") == true {
 		source, err := os.ReadFile(axe)
 		must(b.t, err)
-		b.eval(string(source) + ";0")
+		b.Eval(string(source) + ";0")
 	}
-	for _, violation := range b.eval(`axe.run({preload: false, resultTypes: ["violations"], rules: {"target-size": {enabled: true}}}).then(r =>
+	for _, violation := range b.Eval(`axe.run({preload: false, resultTypes: ["violations"], rules: {"target-size": {enabled: true}}}).then(r =>
 		r.violations.map(v => [innerWidth, v.impact, v.id, v.nodes[0].html, v.nodes[0].failureSummary].join(": ")))`).([]any) {
 		b.t.Error(violation)
 	}

@@ -373,5 +373,5 @@ func TestBrowserFollowsASagaAndDiscardsAMessage(t *testing.T) {
 	b.see("form", "no tax rate")
 	b.follow("button", "Discard")
 	b.see(".notice", "has discarded it")
-	b.await(`!document.querySelector("#parked")`)
+	b.Await(`!document.querySelector("#parked")`)
 }

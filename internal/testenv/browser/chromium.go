@@ -1,4 +1,5 @@
-package console
+// Package browser lets tests open pages in a headless Chromium.
+package browser
 
 import (
 	"bufio"
@@ -11,7 +12,6 @@ import (
 	"os/exec"
 	"runtime"
 	"sync"
-	"testing"
 	"time"
 
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -39,11 +39,8 @@ var (
 	stopChromium   = func() {}
 )
 
-func TestMain(m *testing.M) {
-	await.Together()
-	m.Run()
-	stopChromium()
-}
+// Stop ends the browser if a test has started it. Call it at the end of TestMain.
+func Stop() { stopChromium() }
 
 func startChromium() (*chromium, error) {
 	var program string
