@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/gokastream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -91,13 +93,18 @@ func tick(ctx context.Context, r *program.Running) error {
 }
 
 func parts(t tables) []program.Part {
+	return append(reports(), program.Go(tick), program.Serve(t.serve))
+}
+
+// reports runs the goka program, and prints each session that has ended along with goka's total.
+func reports() []program.Part {
+	guest := gokastream.NewGuest(totals())
 	return []program.Part{
-		program.Go(tick),
-		program.Serve(t.serve),
+		program.Configure(func(c *stream.Config) { c.Guests = []stream.Guest{guest} }),
 		program.PrintFunc(ended, func(r *topology.Record[topology.WindowedKey[string], Session]) string {
 			start, end := r.Key.StartTime(), r.Key.EndTime()
-			return fmt.Sprintf("%s  %s clicked %d times in %v and saw %s", end.Local().Format(time.TimeOnly), r.Key.Key, r.Value.Clicks,
-				end.Sub(start).Round(time.Second), strings.Join(r.Value.Pages, ", "))
+			return fmt.Sprintf("%s  %s clicked %d times in %v and saw %s%s", end.Local().Format(time.TimeOnly), r.Key.Key, r.Value.Clicks,
+				end.Sub(start).Round(time.Second), strings.Join(r.Value.Pages, ", "), describeTotal(guest, r.Key.Key))
 		}),
 	}
 }

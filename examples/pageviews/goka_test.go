@@ -15,33 +15,20 @@ import (
 	"github.com/lovoo/goka/storage"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/program"
-	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 )
 
-func TestCountPerWindow(t *testing.T) {
-	d := streamtest.New(t, countPerWindow())
-	in := d.Input(clicks)
-	out := d.Output(perWindow)
-	start := d.Now().Truncate(window)
-	for _, after := range []time.Duration{0, time.Second, window, 3 * window} {
-		in.Send("ada", "click", start.Add(after))
-	}
-	got := out.Read()
-	if len(got) != 2 || got[0].Value != 2 || got[1].Value != 1 || !got[1].Key.StartTime().Equal(start.Add(window)) {
-		t.Errorf("got %v", got)
-	}
-}
-
-// hurry writes clicks whose timestamps run ahead of the clock, so that windows close early. It advances at.
-func hurry(at *time.Time) program.Part {
+// visitEachMinute writes a view for each minute after at, which it advances. Each view ends the previous session.
+func visitEachMinute(at *time.Time) program.Part {
 	return program.Go(func(ctx context.Context, r *program.Running) error {
+		w := r.App.Writer(activities)
 		var err error
 		for ; err == nil; time.Sleep(200 * time.Millisecond) {
-			*at = at.Add(window)
-			err = r.App.Writer(clicks).WriteRecords(ctx, &topology.Record[string, string]{Key: "ada", Value: "click", Time: *at})
+			*at = at.Add(time.Minute)
+			view := &topology.Record[string, Activity]{Key: "ada", Value: Activity{"view", "/"}, Time: *at}
+			tick := &topology.Record[string, Activity]{Value: Activity{Kind: "tick"}, Time: *at}
+			err = errors.Join(w.WriteRecords(ctx, view), w.WriteToAll(ctx, tick))
 		}
 		if ctx.Err() != nil {
 			return nil
@@ -50,19 +37,16 @@ func hurry(at *time.Time) program.Part {
 	})
 }
 
-// goka's table gets all clicks that the topology has counted, also those before a restart.
-func TestProgram(t *testing.T) {
+// goka's table gets all views that the topology has counted, also those before a restart.
+func TestGokaInTheApp(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	counted := map[string]int{} // clicks by user
-	ahead := time.Now()
+	sessions := 0 // each has one view
+	at := time.Now().Add(-24 * time.Hour)
 	for run := range 2 {
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
-		all := parts()
-		if !slow.Enabled() {
-			all = append(all, hurry(&ahead))
-		}
-		p := program.New("goka", countPerWindow(), all...)
+		top, _ := follow()
+		p := program.New("pageviews", top, append(reports(), visitEachMinute(&at))...)
 		p.Args = []string{"--data-dir", dir, "--listen", "127.0.0.1:0", "--http", ""}
 		out, in := io.Pipe()
 		p.Stdout = in
@@ -70,31 +54,31 @@ func TestProgram(t *testing.T) {
 		go func() { in.CloseWithError(p.Run(ctx)) }()
 		found := false
 		for lines := bufio.NewScanner(out); lines.Scan(); {
-			var at, user, size string
-			var n, total int
-			_, err := fmt.Sscanf(strings.ReplaceAll(lines.Text(), ",", ""), "%s %s %d clicks in %s %d in total", &at, &user, &n, &size, &total)
-			counted[user] += n
-			if err == nil && total >= counted[user] { // otherwise goka needs more time
+			sessions++
+			var total int
+			_, described, _ := strings.Cut(lines.Text(), "(")
+			_, err := fmt.Sscanf(described, "%d views", &total)
+			if err == nil && total >= sessions { // otherwise goka needs more time
 				found = true
 				stop()
 			}
 		}
 		if !found {
-			t.Errorf("run %d: the topology has counted %v, and goka did not", run, counted)
+			t.Errorf("run %d: the topology has counted %v, and goka did not", run, sessions)
 		}
 		stop()
 	}
 }
 
 // The goka program also runs without an app, on a broker of Leat instead of Apache Kafka.
-func TestByItself(t *testing.T) {
+func TestGokaByItself(t *testing.T) {
 	t.Parallel()
 	brokers := []string{brokertest.Start(t).Addr()}
-	emitter, err := goka.NewEmitter(brokers, goka.Stream(clicks.Name), new(codec.String))
+	emitter, err := goka.NewEmitter(brokers, goka.Stream(activities.Name), new(codec.String))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := emitter.EmitSync("ada", "click"); err != nil { // creates the topic
+	if err := emitter.EmitSync("ada", `{"kind":"view"}`); err != nil { // creates the topic
 		t.Fatal(err)
 	}
 	topics := goka.NewTopicManagerConfig()
@@ -110,7 +94,7 @@ func TestByItself(t *testing.T) {
 	go func() { ended <- p.Run(ctx) }()
 	var total any
 	for total == nil && ctx.Err() == nil {
-		if err := emitter.EmitSync("ada", "click"); err != nil {
+		if err := emitter.EmitSync("ada", `{"kind":"view"}`); err != nil {
 			t.Fatal(err)
 		}
 		if p.Recovered() {
