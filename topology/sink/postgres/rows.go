@@ -64,9 +64,9 @@ func (r rows[K, V, R]) checkKey(key K, row reflect.Value) error {
 		return nil // a delete is then rejected, so it cannot miss the row unnoticed
 	}
 	for _, c := range r.keys {
-		if !reflect.DeepEqual(row.FieldByIndex(c.field).Interface(), deleted.FieldByIndex(c.field).Interface()) {
+		if !reflect.DeepEqual(row.FieldByIndex(c.Field.Index).Interface(), deleted.FieldByIndex(c.Field.Index).Interface()) {
 			return fmt.Errorf("the key column %q depends on the value, which a delete does not have: "+
-				"take it from the key of the record (see topology.SelectKey), or add postgres.NoDeletes()", c.name)
+				"take it from the key of the record (see topology.SelectKey), or add postgres.NoDeletes()", c.Name)
 		}
 	}
 	return nil

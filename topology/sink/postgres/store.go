@@ -12,34 +12,16 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/leatlog/leat/internal/pgmap"
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// describeTable follows domains and arrays down to the types of their values.
-const describeTable = `WITH RECURSIVE c (name, declared, type, is_array) AS (
-		SELECT attname, format_type(atttypid, atttypmod), atttypid, false
-		FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped
-	UNION ALL
-		SELECT name, declared, CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END, is_array OR typtype <> 'd'
-		FROM c JOIN pg_type ON oid = type WHERE typtype = 'd' OR typcategory = 'A')
-	SELECT name, declared, type, typcategory::text, is_array, type = 'money'::regtype AND 1.5::money::text LIKE '%1,5%'
-	FROM c JOIN pg_type ON oid = type WHERE typtype <> 'd' AND typcategory <> 'A'`
-
 // columnTypes has the types of the columns of a table by name. Each batch reads them again, because they can change, and a
 // value that is formatted for the former type can be valid text for the new one, with another meaning.
-type columnTypes map[string]columnType
+type columnTypes map[string]pgmap.Type
 
 func (t table) describe(ctx context.Context, tx pgx.Tx) (columnTypes, error) {
-	var (
-		types = columnTypes{}
-		name  string
-		c     columnType
-	)
-	rows, _ := tx.Query(ctx, describeTable, t.name.Sanitize()) // ForEachRow returns the error
-	_, err := pgx.ForEachRow(rows, []any{&name, &c.name, &c.oid, &c.category, &c.array, &c.decimalComma}, func() error {
-		types[name] = c
-		return nil
-	})
+	types, err := pgmap.Describe(ctx, tx, t.name)
 	if err != nil {
 		return nil, err
 	}
@@ -47,8 +29,8 @@ func (t table) describe(ctx context.Context, tx pgx.Tx) (columnTypes, error) {
 		return nil, fmt.Errorf("table %s does not exist: create it, or add postgres.CreateTable()", t.name.Sanitize())
 	}
 	for _, c := range t.columns {
-		if _, ok := types[c.name]; !ok {
-			return nil, fmt.Errorf("table %s has no column %q: add it, or tag the field with `db:\"-\"`", t.name.Sanitize(), c.name)
+		if _, ok := types[c.Name]; !ok {
+			return nil, fmt.Errorf("table %s has no column %q: add it, or tag the field with `db:\"-\"`", t.name.Sanitize(), c.Name)
 		}
 	}
 	return types, nil
@@ -63,9 +45,9 @@ func (types columnTypes) texts(row reflect.Value, of columns) (texts [][]byte, e
 	}()
 	texts = make([][]byte, len(of))
 	for i, c := range of {
-		texts[i], err = types[c.name].text(row.FieldByIndex(c.field))
+		texts[i], err = columnType(types[c.Name]).text(row.FieldByIndex(c.Field.Index))
 		if err != nil {
-			return nil, fmt.Errorf("%w: column %q: %w", sink.ErrRejected, c.name, err)
+			return nil, fmt.Errorf("%w: column %q: %w", sink.ErrRejected, c.Name, err)
 		}
 	}
 	return texts, nil

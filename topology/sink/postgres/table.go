@@ -1,19 +1,16 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
-	"database/sql/driver"
 	"fmt"
-	"math/big"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/leatlog/leat/internal/pgmap"
 )
 
 // table maps a struct to a table.
@@ -24,105 +21,29 @@ type table struct {
 	provisional   []int // the field that marks provisional results, or nil
 }
 
-type column struct {
-	name, sqlType string
-	field         []int
-}
+type columns []pgmap.Column
 
-type columns []column
-
-func newTable(name string, row reflect.Type, create bool) (table, error) {
-	t := table{name: strings.Split(name, ".")}
-	if slices.Contains(t.name, "") || len(t.name) > 2 {
-		return t, fmt.Errorf("invalid table %q: use NAME or SCHEMA.NAME", name)
+func newTable(name string, row reflect.Type, create bool) (t table, err error) {
+	t.name, err = pgmap.TableName(name)
+	if err != nil {
+		return t, err
 	}
 	t.positions = append(slices.Clone(t.name[:len(t.name)-1]), "leat_positions").Sanitize()
-	if row.Kind() == reflect.Struct {
-		if err := t.addFields(row, nil, create); err != nil {
-			return t, fmt.Errorf("%v: %w", row, err)
-		}
+	t.columns, err = pgmap.Columns(row)
+	if err != nil {
+		return t, err
 	}
-	if len(t.columns) == 0 {
-		return t, fmt.Errorf("%v has no columns: use a struct with exported fields", row)
+	for _, c := range t.columns {
+		switch {
+		case create && pgmap.SQLType(c.Field.Type) == "":
+			return t, fmt.Errorf("%v: CreateTable knows no column type for field %s, a %v: create the table yourself", row, c.Field.Name, c.Field.Type)
+		case c.Key:
+			t.keys = append(t.keys, c)
+		case c.Provisional:
+			t.provisional = c.Field.Index
+		}
 	}
 	return t, nil
-}
-
-// addFields adds a column for each field of a struct and of the structs that it embeds.
-func (t *table) addFields(row reflect.Type, path []int, create bool) error {
-	for f := range row.Fields() {
-		name, option, _ := strings.Cut(f.Tag.Get("db"), ",")
-		option = strings.TrimPrefix(readingOptions.ReplaceAllString(","+option, ""), ",")
-		c := column{cmp.Or(name, snakeCase(f.Name)), sqlType(f.Type), slices.Concat(path, f.Index)}
-		switch {
-		case f.Anonymous && f.Tag.Get("db") == "" && f.Type.Kind() == reflect.Struct && c.sqlType == "jsonb":
-			if err := t.addFields(f.Type, c.field, create); err != nil {
-				return err
-			}
-		case name == "-" || !f.IsExported():
-		case option != "" && option != "key" && option != "provisional":
-			return fmt.Errorf("field %s has the unknown option %q: use \"key\" or \"provisional\"", f.Name, option)
-		case option == "provisional" && (f.Type.Kind() != reflect.Bool || t.provisional != nil):
-			return fmt.Errorf("field %s cannot mark provisional results: give that option to one field of type bool", f.Name)
-		case slices.Contains(t.columns.names(), c.name):
-			return fmt.Errorf("two fields are the column %q: rename one with `db:\"name\"`", c.name)
-		case create && c.sqlType == "":
-			return fmt.Errorf("CreateTable knows no column type for field %s, a %v: create the table yourself", f.Name, f.Type)
-		default:
-			t.columns = append(t.columns, c)
-			if option == "key" {
-				t.keys = append(t.keys, c)
-			} else if option == "provisional" {
-				t.provisional = c.field
-			}
-		}
-	}
-	return nil
-}
-
-// readingOptions matches the options of a tag that are for package debezium, whose rows a program often passes on.
-var readingOptions = regexp.MustCompile(`,default=.*|,alias=[^,]*`)
-
-var wordBoundary = regexp.MustCompile(`([a-z0-9])([A-Z])|([A-Z])([A-Z][a-z]{2})`)
-
-func snakeCase(name string) string {
-	return strings.ToLower(wordBoundary.ReplaceAllString(name, "${1}${3}_${2}${4}"))
-}
-
-// sqlType returns the type of the column for a field, or "" if it is not known.
-func sqlType(t reflect.Type) string {
-	switch kind, zero := t.Kind(), reflect.Zero(t); {
-	case t.Implements(reflect.TypeFor[driver.Valuer]()):
-		return ""
-	case kind == reflect.Pointer:
-		return sqlType(t.Elem())
-	case t == reflect.TypeFor[time.Time]():
-		return "timestamptz"
-	case t == reflect.TypeFor[time.Duration]():
-		return "interval"
-	case t == reflect.TypeFor[big.Rat]():
-		return "numeric"
-	case t == reflect.TypeFor[[]byte]():
-		return "bytea"
-	case kind == reflect.Bool:
-		return "boolean"
-	case kind == reflect.String:
-		return "text"
-	case zero.CanInt(), zero.CanUint():
-		return "bigint"
-	case zero.CanFloat():
-		return "double precision"
-	case kind == reflect.Struct, kind == reflect.Map, kind == reflect.Slice:
-		return "jsonb"
-	}
-	return ""
-}
-
-func (cs columns) names() (names []string) {
-	for _, c := range cs {
-		names = append(names, c.name)
-	}
-	return names
 }
 
 // Formats for columns.list.
@@ -137,7 +58,7 @@ const (
 func (cs columns) list(format string) string {
 	items := make([]string, len(cs))
 	for i, c := range cs {
-		items[i] = fmt.Sprintf(format, pgx.Identifier{c.name}.Sanitize(), c.sqlType, i+1)
+		items[i] = fmt.Sprintf(format, pgx.Identifier{c.Name}.Sanitize(), pgmap.SQLType(c.Field.Type), i+1)
 	}
 	return strings.Join(items, ", ")
 }
@@ -160,8 +81,8 @@ func (t table) delete(types columnTypes) string {
 	parameters := make([]string, len(t.keys))
 	for i, key := range t.keys {
 		parameters[i] = fmt.Sprint("$", i+1)
-		if c := types[key.name]; c.category == categoryNumber || c.category == categoryDateTime {
-			parameters[i] += "::" + c.name
+		if c := types[key.Name]; c.Category == pgmap.Number || c.Category == pgmap.DateTime {
+			parameters[i] += "::" + c.Name
 		}
 	}
 	return fmt.Sprintf("DELETE FROM %s WHERE (%s) = (%s)", t.name.Sanitize(), t.keys.list(asName), strings.Join(parameters, ", "))

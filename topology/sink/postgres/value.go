@@ -15,34 +15,18 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/leatlog/leat/internal/pgmap"
 )
 
 // Values travel as text, which PostgreSQL parses like a quoted literal in a statement. The binary format would leave the
 // conversion to the client, and nothing would notice if the bytes of a float were read as an amount of money.
 
-// Categories of types, see pg_type.typcategory.
-const (
-	categoryBoolean  = "B"
-	categoryDateTime = "D"
-	categoryNumber   = "N"
-	categoryRange    = "R"
-	categoryString   = "S"
-	categoryInterval = "T"
-)
-
-// columnType is the type that a column has in the database.
-type columnType struct {
-	name string // such as "numeric(10,2)[]"
-	// oid and category are those of the elements for an array, and of the base type for a domain.
-	oid      uint32
-	category string
-	array    bool
-	// decimalComma is set for money in a locale that reads 1.5 as 15.
-	decimalComma bool
-}
+// columnType formats values for a column.
+type columnType pgmap.Type
 
 func (c columnType) isJSON() bool {
-	return !c.array && (c.oid == pgtype.JSONOID || c.oid == pgtype.JSONBOID)
+	return !c.Array && (c.OID == pgtype.JSONOID || c.OID == pgtype.JSONBOID)
 }
 
 // text returns the text of a value for the column, or nil for NULL.
@@ -72,26 +56,26 @@ func (c columnType) text(v reflect.Value) ([]byte, error) {
 		return jsonText(v)
 	case kind == reflect.String:
 		return append([]byte{}, v.String()...), nil
-	case c.array && (kind == reflect.Slice || kind == reflect.Array):
+	case c.Array && (kind == reflect.Slice || kind == reflect.Array):
 		return c.arrayText(v)
-	case c.array:
+	case c.Array:
 		return nil, c.mismatch(v)
 	}
 	return c.scalarText(v, pointer)
 }
 
 func (c columnType) mismatch(v reflect.Value) error {
-	return fmt.Errorf("a %v does not fit the type %s: convert it in the function for the rows", v.Type(), c.name)
+	return fmt.Errorf("a %v does not fit the type %s: convert it in the function for the rows", v.Type(), c.Name)
 }
 
 // scalarText returns the text of a value that is not a string. It refuses text that the column would read as something
 // else, such as the number 20260701 as a date.
 func (c columnType) scalarText(v reflect.Value, pointer any) ([]byte, error) {
 	number := v.CanInt() || v.CanUint() || v.CanFloat()
-	toString := c.category == categoryString
+	toString := c.Category == pgmap.String
 	switch p := pointer.(type) {
 	case *time.Time:
-		if c.category == categoryDateTime {
+		if c.Category == pgmap.DateTime {
 			return timeText(*p), nil
 		} else if !toString {
 			return nil, c.mismatch(v)
@@ -103,9 +87,9 @@ func (c columnType) scalarText(v reflect.Value, pointer any) ([]byte, error) {
 		}
 		return c.withLocale(p.FloatString(digits)), nil
 	case *time.Duration:
-		if c.category == categoryInterval || c.oid == pgtype.TimeOID {
+		if c.Category == pgmap.Interval || c.OID == pgtype.TimeOID {
 			return durationText(*p), nil
-		} else if !toString && c.category != categoryNumber {
+		} else if !toString && c.Category != pgmap.Number {
 			return nil, c.mismatch(v)
 		}
 	}
@@ -115,13 +99,13 @@ func (c columnType) scalarText(v reflect.Value, pointer any) ([]byte, error) {
 	asPlainString := toString && !hasOwnText
 	isByteSlice := isBytes(v.Type()) && v.Kind() == reflect.Slice
 	switch {
-	case number && (c.category == categoryNumber || asPlainString):
+	case number && (c.Category == pgmap.Number || asPlainString):
 		return c.numberText(v), nil
-	case v.Kind() == reflect.Bool && (c.category == categoryBoolean || asPlainString):
+	case v.Kind() == reflect.Bool && (c.Category == pgmap.Boolean || asPlainString):
 		return strconv.AppendBool(nil, v.Bool()), nil
-	case isBytes(v.Type()) && c.oid == pgtype.ByteaOID:
+	case isBytes(v.Type()) && c.OID == pgtype.ByteaOID:
 		return hex.AppendEncode([]byte(`\x`), v.Bytes()), nil
-	case isBytes(v.Type()) && c.oid == pgtype.UUIDOID && v.Len() == 16:
+	case isBytes(v.Type()) && c.OID == pgtype.UUIDOID && v.Len() == 16:
 		return hex.AppendEncode(nil, v.Bytes()), nil
 	case isByteSlice && (v.Type() == reflect.TypeFor[json.RawMessage]() || !hasOwnText):
 		return v.Bytes(), nil
@@ -130,8 +114,8 @@ func (c columnType) scalarText(v reflect.Value, pointer any) ([]byte, error) {
 		return append([]byte{}, text...), err
 	case prints:
 		return append([]byte{}, stringer.String()...), nil
-	case c.category == categoryRange && v.Kind() == reflect.Struct:
-		return pgtype.NewMap().Encode(c.oid, pgtype.TextFormatCode, v.Interface(), nil)
+	case c.Category == pgmap.Range && v.Kind() == reflect.Struct:
+		return pgtype.NewMap().Encode(c.OID, pgtype.TextFormatCode, v.Interface(), nil)
 	}
 	return nil, c.mismatch(v)
 }
@@ -165,7 +149,7 @@ func (c columnType) numberText(v reflect.Value) []byte {
 
 // withLocale returns a number with the decimal separator that the column expects.
 func (c columnType) withLocale(text string) []byte {
-	if c.decimalComma {
+	if c.DecimalComma {
 		text = strings.Replace(text, ".", ",", 1)
 	}
 	return []byte(text)
@@ -196,8 +180,8 @@ var arrayEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 func (c columnType) arrayText(v reflect.Value) ([]byte, error) {
 	element := c
 	inner := v.Type().Elem()
-	element.array = false
-	element.array = (inner.Kind() == reflect.Slice || inner.Kind() == reflect.Array) && !isBytes(inner) && !element.isJSON()
+	element.Array = false
+	element.Array = (inner.Kind() == reflect.Slice || inner.Kind() == reflect.Array) && !isBytes(inner) && !element.isJSON()
 	array := []byte{'{'}
 	for i := range v.Len() {
 		if i > 0 {
@@ -208,7 +192,7 @@ func (c columnType) arrayText(v reflect.Value) ([]byte, error) {
 			return nil, err
 		case text == nil:
 			array = append(array, "NULL"...)
-		case element.array:
+		case element.Array:
 			array = append(array, text...)
 		default:
 			array = fmt.Appendf(array, `"%s"`, arrayEscapes.Replace(string(text)))

@@ -1,0 +1,116 @@
+// Package pgmap maps Go structs to PostgreSQL tables. The sink and the source share it, so one struct works for both.
+package pgmap
+
+import (
+	"cmp"
+	"database/sql/driver"
+	"fmt"
+	"math/big"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// TableName parses "name" or "schema.name".
+func TableName(name string) (pgx.Identifier, error) {
+	parts := strings.Split(name, ".")
+	if slices.Contains(parts, "") || len(parts) > 2 {
+		return nil, fmt.Errorf("invalid table %q: use NAME or SCHEMA.NAME", name)
+	}
+	return parts, nil
+}
+
+// Column is a struct field that stands for a column.
+type Column struct {
+	Name string
+	// Field has an Index that starts at the outermost struct.
+	Field reflect.StructField
+	// Key and Provisional are the options in the field's tag.
+	Key, Provisional bool
+}
+
+// Columns returns a column for each field of a struct, including the fields of embedded structs.
+func Columns(row reflect.Type) ([]Column, error) {
+	var list columnList
+	if row.Kind() == reflect.Struct {
+		if err := list.addFields(row, nil); err != nil {
+			return nil, fmt.Errorf("%v: %w", row, err)
+		}
+	}
+	if len(list) == 0 {
+		return nil, fmt.Errorf("%v has no columns: use a struct with exported fields", row)
+	}
+	return list, nil
+}
+
+// IsRow reports whether a type is a struct whose fields are columns, rather than a single value such as a time.Time.
+func IsRow(t reflect.Type) bool { return t.Kind() == reflect.Struct && SQLType(t) == "jsonb" }
+
+type columnList []Column
+
+func (l *columnList) addFields(row reflect.Type, path []int) error {
+	for f := range row.Fields() {
+		name, option, _ := strings.Cut(f.Tag.Get("db"), ",")
+		option = strings.TrimPrefix(readingOptions.ReplaceAllString(","+option, ""), ",")
+		f.Index = slices.Concat(path, f.Index)
+		c := Column{Name: cmp.Or(name, snakeCase(f.Name)), Field: f, Key: option == "key", Provisional: option == "provisional"}
+		switch {
+		case f.Anonymous && f.Tag.Get("db") == "" && IsRow(f.Type):
+			if err := l.addFields(f.Type, f.Index); err != nil {
+				return err
+			}
+		case name == "-" || !f.IsExported():
+		case option != "" && !c.Key && !c.Provisional:
+			return fmt.Errorf("field %s has the unknown option %q: use \"key\" or \"provisional\"", f.Name, option)
+		case c.Provisional && (f.Type.Kind() != reflect.Bool || slices.ContainsFunc(*l, func(other Column) bool { return other.Provisional })):
+			return fmt.Errorf("field %s cannot mark provisional results: give that option to one field of type bool", f.Name)
+		case slices.ContainsFunc(*l, func(other Column) bool { return other.Name == c.Name }):
+			return fmt.Errorf("two fields are the column %q: rename one with `db:\"name\"`", c.Name)
+		default:
+			*l = append(*l, c)
+		}
+	}
+	return nil
+}
+
+// readingOptions matches the options of a tag that are for package debezium, whose rows a program often passes on.
+var readingOptions = regexp.MustCompile(`,default=.*|,alias=[^,]*`)
+
+var wordBoundary = regexp.MustCompile(`([a-z0-9])([A-Z])|([A-Z])([A-Z][a-z]{2})`)
+
+func snakeCase(name string) string {
+	return strings.ToLower(wordBoundary.ReplaceAllString(name, "${1}${3}_${2}${4}"))
+}
+
+// SQLType returns the type of the column for a field, or "" if it is not known.
+func SQLType(t reflect.Type) string {
+	switch kind, zero := t.Kind(), reflect.Zero(t); {
+	case t.Implements(reflect.TypeFor[driver.Valuer]()):
+		return ""
+	case kind == reflect.Pointer:
+		return SQLType(t.Elem())
+	case t == reflect.TypeFor[time.Time]():
+		return "timestamptz"
+	case t == reflect.TypeFor[time.Duration]():
+		return "interval"
+	case t == reflect.TypeFor[big.Rat]():
+		return "numeric"
+	case t == reflect.TypeFor[[]byte]():
+		return "bytea"
+	case kind == reflect.Bool:
+		return "boolean"
+	case kind == reflect.String:
+		return "text"
+	case zero.CanInt(), zero.CanUint():
+		return "bigint"
+	case zero.CanFloat():
+		return "double precision"
+	case kind == reflect.Struct, kind == reflect.Map, kind == reflect.Slice:
+		return "jsonb"
+	}
+	return ""
+}

@@ -1,0 +1,56 @@
+package pgmap
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Categories of types, see pg_type.typcategory.
+const (
+	Boolean  = "B"
+	DateTime = "D"
+	Number   = "N"
+	Range    = "R"
+	String   = "S"
+	Interval = "T"
+)
+
+// Type is the type that a column has in the database.
+type Type struct {
+	Name string // such as "numeric(10,2)[]"
+	// OID and Category describe the elements of an array, and the base type of a domain.
+	OID      uint32
+	Category string
+	Array    bool
+	// DecimalComma is set for money in a locale that reads 1.5 as 15.
+	DecimalComma bool
+	// MoneyScale is the number of decimal places that money has in the locale.
+	MoneyScale int
+}
+
+// describeTable follows domains and arrays down to the types of their values.
+const describeTable = `WITH RECURSIVE c (name, declared, type, is_array) AS (
+		SELECT attname, format_type(atttypid, atttypmod), atttypid, false
+		FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped
+	UNION ALL
+		SELECT name, declared, CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END, is_array OR typtype <> 'd'
+		FROM c JOIN pg_type ON oid = type WHERE typtype = 'd' OR typcategory = 'A')
+	SELECT name, declared, type, typcategory::text, is_array, type = 'money'::regtype AND 1.5::money::text LIKE '%1,5%',
+		scale(1::money::numeric)
+	FROM c JOIN pg_type ON oid = type WHERE typtype <> 'd' AND typcategory <> 'A'`
+
+// Describe returns the types of a table's columns by name. The result is empty if the table doesn't exist.
+func Describe(ctx context.Context, tx pgx.Tx, table pgx.Identifier) (map[string]Type, error) {
+	var (
+		types = map[string]Type{}
+		name  string
+		t     Type
+	)
+	rows, _ := tx.Query(ctx, describeTable, table.Sanitize()) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, []any{&name, &t.Name, &t.OID, &t.Category, &t.Array, &t.DecimalComma, &t.MoneyScale}, func() error {
+		types[name] = t
+		return nil
+	})
+	return types, err
+}
