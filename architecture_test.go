@@ -57,7 +57,8 @@ var onlyIn = map[string][]string{
 	"github.com/dgraph-io/badger/v4":          {"state/badger"},
 	"github.com/twmb/avro":                    {"topology/serde/schema"},
 	"github.com/hashicorp/memberlist":         {"broker/internal/net/gossip"},
-	"github.com/jackc/pgx/v5":                 {"topology/sink/postgres", "benchmarks/peers", "internal/testenv/pgtest"},
+	"github.com/jackc/pgx/v5":                 {"topology/sink/postgres", "topology/source/pgsource", "internal/pgmap", "benchmarks/peers", "internal/testenv/pgtest"},
+	"github.com/jackc/pglogrepl":              {"topology/source/pgsource"},
 	"github.com/prometheus/client_golang/exp": {"stream/metrics"},
 	"go.opentelemetry.io/proto":               {"stream/metrics"},
 	"go.opentelemetry.io/otel":                {"stream/tracing", "examples/tickets"},
@@ -73,7 +74,7 @@ var public = []string{
 	"stream/admin", "stream/personal", "stream/report", "stream/tracing",
 	"topology/serde/fastjson", "topology/serde/schema", "topology/debezium",
 	"topology/sketch",
-	"topology/source/file", "topology/source/natssource",
+	"topology/source/file", "topology/source/natssource", "topology/source/pgsource",
 	"topology/rollup", "stream/metrics",
 	"topology/sink", "topology/sink/jsonl", "topology/sink/postgres", "topology/sink/sinktest",
 }

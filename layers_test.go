@@ -29,6 +29,7 @@ var layers = []layer{
 		{"internal/kafka/scram", pure},
 		{"internal/metric", pure},
 		{"internal/mutant", impure},
+		{"internal/pgmap", impure},
 		{"internal/security/certs", impure},
 		{"internal/security/httpguard", impure},
 		{"internal/security/printable", pure},
@@ -72,6 +73,7 @@ var layers = []layer{
 		{"topology/sink/sinktest", impure},
 		{"topology/source/file", impure},
 		{"topology/source/natssource", impure},
+		{"topology/source/pgsource", impure},
 		{"topology/source/sourcetest", impure},
 	}},
 	{"event time", []entry{

@@ -21,14 +21,14 @@ import (
 type Server struct {
 	Dir, URL string
 	bin      string
-	settings []string            // further arguments of the server
+	Settings []string            // further arguments of the server
 	user     *syscall.Credential // PostgreSQL refuses to run as root
 	process  *os.Process
 	ended    chan struct{}
 }
 
 // New starts a server that runs until the test ends, or skips the test.
-func New(t *testing.T) *Server {
+func New(t testing.TB) *Server {
 	s := new(Server)
 	t.Cleanup(s.Remove)
 	s.Create(t)
@@ -37,10 +37,10 @@ func New(t *testing.T) *Server {
 }
 
 // NewPublisher is like [New] for a server whose changes other programs can follow at a free address.
-func NewPublisher(t *testing.T, address string) *Server {
+func NewPublisher(t testing.TB, address string) *Server {
 	host, port, err := net.SplitHostPort(address)
 	must(t, err)
-	s := &Server{settings: []string{"-h", host, "-p", port, "--wal_level=logical"}}
+	s := &Server{Settings: []string{"-h", host, "-p", port, "--wal_level=logical"}}
 	t.Cleanup(s.Remove)
 	s.Create(t)
 	s.URL += " port=" + port
@@ -58,14 +58,14 @@ func (s *Server) Remove() {
 }
 
 // Create creates the files of a server, or skips the test.
-func (s *Server) Create(t *testing.T) {
+func (s *Server) Create(t testing.TB) {
 	s.prepare(t)
 	s.run(t, "initdb", "-D", s.Dir, "-U", "postgres", "-E", "UTF8", "--no-locale", "--no-sync")
 }
 
 // Replica starts a server that follows s until the test ends.
-func (s *Server) Replica(t *testing.T) *Server {
-	r := new(Server)
+func (s *Server) Replica(t testing.TB) *Server {
+	r := &Server{Settings: s.Settings}
 	r.prepare(t)
 	t.Cleanup(r.Remove)
 	r.run(t, "pg_basebackup", "-D", r.Dir, "-d", s.URL, "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
@@ -75,7 +75,7 @@ func (s *Server) Replica(t *testing.T) *Server {
 }
 
 // prepare creates the empty directory of a server.
-func (s *Server) prepare(t *testing.T) {
+func (s *Server) prepare(t testing.TB) {
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if err != nil || len(found) == 0 {
 		t.Skip("PostgreSQL is not installed: apt-get install postgresql")
@@ -94,7 +94,7 @@ func (s *Server) prepare(t *testing.T) {
 	}
 }
 
-func (s *Server) run(t *testing.T, name string, arguments ...string) {
+func (s *Server) run(t testing.TB, name string, arguments ...string) {
 	if out, err := s.Command(name, arguments...).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", name, err, out)
 	}
@@ -111,10 +111,10 @@ func (s *Server) Command(name string, arguments ...string) *exec.Cmd {
 
 // Start waits until the server answers. Without synchronous_commit, a kill loses transactions that were acknowledged, as
 // a failover does.
-func (s *Server) Start(t *testing.T) {
+func (s *Server) Start(t testing.TB) {
 	launch := func() {
 		cmd := s.Command("postgres", "-D", s.Dir, "-k", s.Dir, "-h", "", "--fsync=off", "--synchronous_commit=off", "--dynamic_shared_memory_type=mmap")
-		cmd.Args = append(cmd.Args, s.settings...)
+		cmd.Args = append(cmd.Args, s.Settings...)
 		must(t, cmd.Start())
 		ended := make(chan struct{})
 		s.process = cmd.Process
@@ -134,7 +134,7 @@ func (s *Server) Start(t *testing.T) {
 }
 
 // Kill ends all processes of the server like kill -9.
-func (s *Server) Kill(t *testing.T) {
+func (s *Server) Kill(t testing.TB) {
 	must(t, s.process.Signal(syscall.SIGSTOP)) // so that it neither starts nor reaps children
 	children, err := (&process.Process{Pid: int32(s.process.Pid)}).Children()
 	for _, child := range children {
@@ -146,7 +146,7 @@ func (s *Server) Kill(t *testing.T) {
 }
 
 // Query runs statements and returns the rows of the last one, like "[[a 1] [b 2]]".
-func (s *Server) Query(t *testing.T, sql string) string {
+func (s *Server) Query(t testing.TB, sql string) string {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), s.URL)
 	must(t, err)
@@ -157,14 +157,14 @@ func (s *Server) Query(t *testing.T, sql string) string {
 }
 
 // Expect fails the test unless Query returns want.
-func (s *Server) Expect(t *testing.T, sql, want string) {
+func (s *Server) Expect(t testing.TB, sql, want string) {
 	t.Helper()
 	if got := s.Query(t, sql); got != want {
 		t.Fatalf("%s: got %s, want %s", sql, got, want)
 	}
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,139 @@
+package pgsource
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/leatlog/leat/internal/pgmap"
+)
+
+// table is what the catalog says about a table at one moment.
+type table struct {
+	oid         uint32
+	name        string // quoted where SQL needs it
+	fields      []field
+	leaves      []leaf
+	enumValues  descriptions
+	publication publication
+}
+
+type column struct {
+	Name      string
+	Number    int16
+	Type      uint32
+	Version   string // the transaction that last altered the column
+	InKey     bool
+	Generated bool
+	Large     bool // values of this type are routinely stored out of line (TOAST)
+}
+
+// A deferrable primary key doesn't count, because two rows can have the same key in the middle of a transaction.
+const selectColumns = `SELECT attname, attnum, atttypid, a.xmin::text,
+		EXISTS (SELECT FROM pg_constraint WHERE conrelid = attrelid AND contype = 'p' AND NOT condeferrable AND attnum = ANY (conkey)),
+		attgenerated <> '', typstorage IN ('x', 'e')
+	FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY attnum`
+
+// leaf is a relation that holds rows: a partition, or the table itself if it isn't partitioned.
+type leaf struct {
+	OID             uint32
+	Name            string
+	File            string
+	Attachments     string // the transactions that attached the leaf and its ancestors
+	CreatedAttached bool   // one transaction created the leaf and attached it directly to the table
+	Supported       bool
+	Readable        bool
+	HasTOAST        bool
+	// SendsKey and SendsRow say what the replica identity includes of a row's previous version.
+	SendsKey, SendsRow bool
+}
+
+const selectLeaves = `WITH RECURSIVE tree (oid, attachments) AS (
+		SELECT $1::oid, ''
+	UNION ALL
+		SELECT inhrelid, ltrim(attachments || ' ' || i.xmin::text) FROM tree JOIN pg_inherits i ON inhparent = tree.oid)
+	SELECT c.oid, c.oid::regclass::text, relfilenode::text, attachments,
+		EXISTS (SELECT FROM pg_type t WHERE t.oid = reltype AND t.xmin::text = attachments),
+		relkind = 'r' AND relpersistence = 'p' AND (relispartition OR c.oid = $1),
+		has_table_privilege(c.oid, 'SELECT') IS TRUE, reltoastrelid <> 0,
+		relreplident IN ('d', 'f') OR EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indisreplident),
+		relreplident = 'f'
+	FROM tree JOIN pg_class c ON c.oid = tree.oid WHERE relkind <> 'p' ORDER BY 1`
+
+type publication struct {
+	version  string // empty if the publication doesn't exist
+	complete bool   // it publishes all changes of the table, and nothing else
+}
+
+// Changes must be published under the names of their partitions, because otherwise the server omits a partition's TRUNCATE.
+// to_jsonb reads the row filter and the column list, which older servers don't have.
+const selectPublication = `SELECT coalesce(string_agg(concat(p.xmin, ' ', r.oid), ' ' ORDER BY r.oid), ''),
+		bool_and(pubinsert AND pubupdate AND pubdelete AND pubtruncate AND NOT pubviaroot AND prrelid IS NOT DISTINCT FROM $2
+			AND to_jsonb(r) ->> 'prqual' IS NULL AND to_jsonb(r) ->> 'prattrs' IS NULL) IS TRUE
+	FROM pg_publication p LEFT JOIN pg_publication_rel r ON prpubid = p.oid WHERE pubname = $1`
+
+// inspect reads the catalog, and checks that the program's types fit the table.
+func (r *reader) inspect(ctx context.Context) (*table, error) {
+	t := new(table)
+	err := pgx.BeginTxFunc(ctx, r.pool, consistentRead, func(tx pgx.Tx) error {
+		name := r.mapping.table.Sanitize()
+		err := tx.QueryRow(ctx, `SELECT oid, oid::regclass::text FROM pg_class WHERE oid = to_regclass($1)`, name).Scan(&t.oid, &t.name)
+		if errors.Is(err, pgx.ErrNoRows) {
+			return fmt.Errorf("table %s does not exist: create it, or correct the name or the URL", name)
+		}
+		if err != nil {
+			return err
+		}
+		if err := t.readLeaves(ctx, tx); err != nil {
+			return err
+		}
+		if err := t.readFields(ctx, tx, r.mapping); err != nil {
+			return err
+		}
+		return tx.QueryRow(ctx, selectPublication, r.slot, t.oid).Scan(&t.publication.version, &t.publication.complete)
+	})
+	return t, err
+}
+
+func (t *table) readLeaves(ctx context.Context, tx pgx.Tx) (err error) {
+	rows, _ := tx.Query(ctx, selectLeaves, t.oid) // CollectRows returns the error
+	t.leaves, err = pgx.CollectRows(rows, pgx.RowToStructByPos[leaf])
+	if err != nil {
+		return err
+	}
+	for _, l := range t.leaves {
+		if !l.Supported {
+			return fmt.Errorf("%s is a view, or an unlogged, foreign or inheriting table: read an ordinary or partitioned table instead", l.Name)
+		}
+	}
+	return nil
+}
+
+func (t *table) readFields(ctx context.Context, tx pgx.Tx, m mapping) error {
+	rows, _ := tx.Query(ctx, selectColumns, t.oid) // CollectRows returns the error
+	columns, err := pgx.CollectRows(rows, pgx.RowToStructByPos[column])
+	if err != nil {
+		return err
+	}
+	types, err := pgmap.Describe(ctx, tx, m.table)
+	if err != nil {
+		return err
+	}
+	t.fields, err = m.bind(columns, types)
+	if err != nil {
+		return fmt.Errorf("table %s: %w", t.name, err)
+	}
+	var used []uint32
+	for _, f := range t.fields {
+		used = append(used, types[f.column.Name].OID)
+	}
+	const selectEnumValues = `SELECT coalesce(json_object_agg(oid, enumlabel), '{}') FROM pg_enum WHERE enumtypid = ANY ($1)`
+	return tx.QueryRow(ctx, selectEnumValues, used).Scan(&t.enumValues)
+}
+
+func (t *table) hasLeaf(oid uint32) bool {
+	return slices.ContainsFunc(t.leaves, func(l leaf) bool { return l.OID == oid })
+}

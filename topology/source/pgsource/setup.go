@@ -1,0 +1,90 @@
+package pgsource
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// selectFixes returns a statement for each setting or privilege that is missing. $1 is the slot, $2 is the table, and $3 lists
+// the columns that the program reads. Amazon RDS grants replication through a role.
+const selectFixes = `SELECT fix FROM pg_roles, LATERAL (VALUES
+	(current_setting('wal_level') <> 'logical',
+		'ALTER SYSTEM SET wal_level = logical; -- then restart the server'),
+	(current_setting('max_replication_slots')::int <= (SELECT count(*) FROM pg_replication_slots WHERE slot_name <> $1),
+		format('ALTER SYSTEM SET max_replication_slots = %s; -- then restart the server', current_setting('max_replication_slots')::int + 10)),
+	(current_setting('max_wal_senders')::int <= (SELECT count(*) FROM pg_stat_replication),
+		format('ALTER SYSTEM SET max_wal_senders = %s; -- then restart the server', current_setting('max_wal_senders')::int + 10)),
+	(NOT rolsuper AND NOT rolreplication AND pg_has_role(to_regrole('rds_replication'), 'MEMBER') IS NOT TRUE,
+		format('ALTER ROLE %I REPLICATION;', rolname)),
+	(EXISTS (SELECT FROM unnest($3::text[]) c WHERE NOT has_column_privilege($2::oid, c, 'SELECT')),
+		format('GRANT SELECT ON %s TO %I;', $2::regclass, rolname)),
+	(row_security_active($2),
+		format('ALTER ROLE %I BYPASSRLS; -- row security would hide rows from the snapshot', rolname))
+	) checks (failed, fix) WHERE rolname = current_user AND failed`
+
+const selectMayPublish = `SELECT pg_has_role(relowner, 'USAGE') AND has_database_privilege(current_database(), 'CREATE')
+	FROM pg_class WHERE oid = $1`
+
+// prepare checks the server and the table, and creates the publication. If anything is wrong, it changes nothing and returns
+// all the fixes at once.
+func (r *reader) prepare(ctx context.Context) (*table, error) {
+	t, err := r.inspect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	rows, _ := r.pool.Query(ctx, selectFixes, r.slot, t.oid, t.columnNames()) // CollectRows returns the error
+	fixes, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil {
+		return nil, err
+	}
+	fixes = append(fixes, t.identityFixes()...)
+
+	var mayPublish bool
+	if err := r.pool.QueryRow(ctx, selectMayPublish, t.oid).Scan(&mayPublish); err != nil {
+		return nil, err
+	}
+	publish := fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s;", r.slot, t.name)
+	if t.publication.version != "" {
+		publish = fmt.Sprintf("DROP PUBLICATION %s; %s", r.slot, publish)
+	}
+	if !t.publication.complete && !mayPublish {
+		fixes = append(fixes, publish)
+	}
+	if len(fixes) > 0 {
+		return nil, fmt.Errorf("the database isn't set up to replicate table %s: run this as an administrator:\n%s", t.name, strings.Join(fixes, "\n"))
+	}
+	if t.publication.complete {
+		return t, nil
+	}
+	if _, err := r.pool.Exec(ctx, publish); err != nil {
+		return nil, fmt.Errorf("create the publication: %w: run this as an administrator:\n%s", err, publish)
+	}
+	return r.inspect(ctx)
+}
+
+// identityFixes returns the statements that make updates and deletes carry all the values that the source needs.
+func (t *table) identityFixes() (fixes []string) {
+	large := slices.IndexFunc(t.fields, func(f field) bool { return f.column.Large && !f.column.InKey })
+	for _, l := range t.leaves {
+		fix := "ALTER TABLE " + l.Name + " REPLICA IDENTITY FULL; -- otherwise "
+		switch {
+		case !l.SendsKey:
+			fixes = append(fixes, fix+"deletes omit the primary key")
+		case large >= 0 && l.HasTOAST && !l.SendsRow:
+			fixes = append(fixes, fix+fmt.Sprintf("updates omit large unchanged values of %q", t.fields[large].column.Name))
+		}
+	}
+	return fixes
+}
+
+// columnNames returns the column name of each field.
+func (t *table) columnNames() (names []string) {
+	for _, f := range t.fields {
+		names = append(names, f.column.Name)
+	}
+	return names
+}

@@ -1,0 +1,78 @@
+package pgsource_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/topology/source"
+	"github.com/leatlog/leat/topology/source/pgsource"
+	"github.com/leatlog/leat/topology/source/sourcetest"
+)
+
+// fixes returns the SQL in an error.
+func fixes(err error) string {
+	_, sql, _ := strings.Cut(err.Error(), "\n")
+	return sql
+}
+
+func TestPrintedSQLSetsUpTheServer(t *testing.T) {
+	t.Parallel()
+	db := ownServer(t, "--synchronous_commit=on")
+	restartWith := func(statements string) {
+		for statement := range strings.Lines(statements) {
+			db.Query(t, statement)
+		}
+		db.Kill(t)
+		db.Start(t)
+	}
+	restartWith(`ALTER SYSTEM SET max_replication_slots = 0
+		ALTER SYSTEM SET max_wal_senders = 0
+		CREATE ROLE app LOGIN; CREATE TABLE items (id int PRIMARY KEY, v text); INSERT INTO items VALUES (1, 'a')
+		ALTER TABLE items ENABLE ROW LEVEL SECURITY`)
+	table := pgsource.Table[int, item](db.URL+" user=app", "items")
+	err := sourcetest.Start(t, table, nil, db.host).Wait()
+	expectError(t, err, "wal_level", "REPLICA IDENTITY FULL")
+	restartWith(fixes(err))
+	if got := sourcetest.Read(t, table, db.host).Records; len(got) != 1 {
+		t.Errorf("got the records %v", got)
+	}
+}
+
+func TestUnsuitableTablesAreRefused(t *testing.T) {
+	t.Parallel()
+	for tables, want := range map[string]string{
+		`SELECT`:                             "does not exist",
+		`CREATE TABLE items (id int, v int)`: "ADD PRIMARY KEY",
+		`CREATE TABLE items (id int PRIMARY KEY DEFERRABLE, v int)`:                      "deferrable",
+		`CREATE TABLE items (id int, v int, PRIMARY KEY (id, v))`:                        "primary key (id, v)",
+		`CREATE TABLE items (id date PRIMARY KEY, v int)`:                                `column "id" has the type date`,
+		`CREATE TABLE items (id int PRIMARY KEY, v int GENERATED ALWAYS AS (id) STORED)`: "is generated",
+		`CREATE UNLOGGED TABLE items (id int PRIMARY KEY, v int)`:                        "unlogged",
+		items + `CREATE TABLE child () INHERITS (items)`:                                 "child is",
+		partitioned + `ALTER TABLE low REPLICA IDENTITY NOTHING`:                         "ALTER TABLE low REPLICA IDENTITY FULL",
+	} {
+		r := newRig(t, newDatabase(t), tables)
+		r.start()
+		expectError(t, r.run.Wait(), want)
+		// Publishing such a table could make the user's own updates fail.
+		r.db.Expect(t, "SELECT count(*) FROM pg_publication_rel WHERE prrelid = to_regclass('items')", "[[0]]")
+		r.db.Expect(t, "SELECT count(*)"+r.db.slot(), "[[0]]")
+	}
+}
+
+func validate[Row any]() error {
+	return pgsource.Table[int, Row]("", "items").(interface{ Validate() error }).Validate()
+}
+
+func TestMistakesNeedNoDatabase(t *testing.T) {
+	type hidden struct {
+		V string `json:"-"`
+	}
+	type omitted struct {
+		V []int `json:",omitempty"`
+	}
+	expectError(t, validate[string](), "has no columns")
+	expectError(t, validate[hidden](), "would be lost")
+	expectError(t, validate[omitted](), "omitzero")
+	expectError(t, pgsource.Table[int, item]("", "items").(source.Opener).Open(t.Context(), source.Host{}), "TableFromSource")
+}
