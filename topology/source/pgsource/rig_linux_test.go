@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -33,6 +34,10 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	if os.Getenv(appVariable) != "" {
+		fmt.Println(runApp(os.Args[1], os.Args[2], os.Args[3]))
+		os.Exit(1)
+	}
 	await.Together()
 	m.Run()
 	shared.Remove()

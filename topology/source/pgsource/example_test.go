@@ -1,0 +1,28 @@
+package pgsource_test
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/source/pgsource"
+)
+
+// This topology counts the unshipped lines of each order. The table's primary key has two columns.
+func ExampleTable() {
+	type LineKey struct{ OrderID, Number int64 }
+	type Line struct {
+		Product   string     `db:"sku"`
+		ShippedAt *time.Time // can be NULL
+	}
+
+	t := topology.New()
+	lines := t.TableFromSource("lines", pgsource.Table[LineKey, Line]("postgres://localhost/shop", "order_lines"))
+	lines.Filter(func(l Line) bool { return l.ShippedAt == nil }).
+		GroupBy("by-order", func(k LineKey, l Line) (int64, string) { return k.OrderID, l.Product }).
+		Count("unshipped")
+
+	_, err := t.Build() // the source connects only when the app runs
+	fmt.Println(err)
+	// Output: <nil>
+}
