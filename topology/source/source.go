@@ -45,8 +45,9 @@ type Output[K, V any] interface {
 	// "orders.csv:17". If Reject returns nil, continue with the next record.
 	Reject(origin string, raw []byte, cause error) error
 	// Clear deletes every row that the source has emitted so far, including those of earlier runs. Use it when the table
-	// was truncated, or when a snapshot starts over. For a stream, Clear does nothing.
-	Clear() error
+	// was truncated, or when a snapshot starts over. The deletions have the event time at, where the zero value stands for
+	// the current time. For a stream, Clear does nothing.
+	Clear(at time.Time) error
 	// Checkpoint says that a Read from this position would continue after the records emitted so far. It copies the position,
 	// which must not be empty. Leat commits only at checkpoints, and decides at which ones. So checkpoint often, and always
 	// before you wait for input. The records between two checkpoints needn't fit in memory, but must take under ten minutes.

@@ -38,7 +38,8 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 		}
 		// A repeated snapshot takes the time of its tombstones, so that no lookup falls between them and finds an empty table.
 		at := r.Time
-		if at.IsZero() {
+		afterTombstones := !s.clearedAt.IsZero() && at.After(s.clearedAt)
+		if at.IsZero() || afterTombstones {
 			at = cmp.Or(s.clearedAt, s.cfg.Now())
 		}
 		err := s.write(at, r.Key, r.Value)
@@ -132,18 +133,18 @@ func (s *session) writeLetter(raw []byte, cause error) error {
 }
 
 // Clear implements source.Output.
-func (s *session) Clear() error {
+func (s *session) Clear(at time.Time) error {
 	if !s.Table {
 		return nil
 	}
-	return s.do(s.deleteRows)
+	return s.do(func() error { return s.deleteRows(cmp.Or(at, s.cfg.Now())) })
 }
 
 // deleteRows writes a tombstone for each key that has had a row since the last Clear. It has to see the open transaction's rows,
 // so it reads uncommitted records. It therefore deletes the keys of aborted rows too, which changes nothing.
-func (s *session) deleteRows() error {
+func (s *session) deleteRows(at time.Time) error {
 	s.beginWrite()
-	s.clearedAt = s.cfg.Now()
+	s.clearedAt = at
 	if err := s.producer.Flush(s.writing); err != nil {
 		return err
 	}

@@ -99,7 +99,7 @@ func emit(r record) step { return func(_ context.Context, out output) error { re
 func event(key, value string) step { return emit(record{Key: key, Value: value, Time: lastYear}) }
 func row(key, value string) step   { return emit(record{Key: key, Value: value, Snapshot: true}) }
 
-func truncate(_ context.Context, out output) error { return out.Clear() }
+func truncate(_ context.Context, out output) error { return out.Clear(time.Time{}) }
 
 func garbage(_ context.Context, out output) error {
 	return out.Reject("orders.csv:17", []byte("?"), errors.New("not a number"))

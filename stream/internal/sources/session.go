@@ -127,7 +127,7 @@ func (s *session) resume() (err error) {
 			return fmt.Errorf("%w: topic %q has records, but their position is missing", source.ErrCannotResume, s.Topic)
 		}
 	}
-	if err := s.Clear(); err != nil {
+	if err := s.Clear(time.Time{}); err != nil {
 		return err
 	}
 	s.open = transaction{changed: true}

@@ -55,7 +55,7 @@ func (f *follower) apply(message pglogrepl.Message) error {
 				return fmt.Errorf("%w: some of its partitions were truncated", errStale)
 			}
 		}
-		return f.out.Clear()
+		return f.out.Clear(time.UnixMicro(f.current.CommitMicros))
 	}
 	return nil
 }

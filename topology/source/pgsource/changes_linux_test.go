@@ -95,6 +95,16 @@ func TestChangesDuringTheSnapshotArriveOnce(t *testing.T) {
 	}
 }
 
+func TestTruncateHasItsCommitTime(t *testing.T) {
+	t.Parallel()
+	r := copied(t, newDatabase(t))
+	r.db.Query(t, `TRUNCATE items; INSERT INTO items VALUES (1, 'c')`)
+	r.start()
+	if got := r.awaitCopy().Records; len(got) != 2 || got[0].Time.IsZero() || !got[0].Time.Equal(got[1].Time) {
+		t.Errorf("got the records %v", got)
+	}
+}
+
 func TestOmittedTOASTValueIsNeverEmitted(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, newDatabase(t), items+`UPDATE items SET v = `+largeText)

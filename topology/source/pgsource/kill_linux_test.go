@@ -153,7 +153,7 @@ func TestResultsEqualSQLAfterKills(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	broker := brokertest.Start(t, brokertest.InMemoryDisk())
-	testKills(t, 3, broker.Addr(), func(seed uint64) {
+	testKills(t, 6, broker.Addr(), func(seed uint64) {
 		broker.PowerCut(seed)
 		broker.Restart()
 	})

@@ -82,6 +82,8 @@ type tableSource[K, Row any] struct {
 	mistake error
 	// committed is the LSN of the last committed position. The server may discard the WAL before it.
 	committed atomic.Uint64
+	// badRow is the row that stopped the previous call to Read, or nil.
+	badRow *badRow
 }
 
 // sessionSettings override the defaults of the server, the database and the role.
@@ -158,12 +160,16 @@ func (s *tableSource[K, Row]) Read(ctx context.Context, from []byte, out source.
 	if err := r.measureSlot(ctx); err != nil {
 		return err
 	}
+	if s.badRow != nil && !start.hasSnapshot() && s.badRow.unchanged(ctx, pool) {
+		return s.badRow
+	}
 	ctx, stop := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer stop(nil)
 	watching.Go(func() { stop(r.watchSlot(ctx)) })
 	err = r.run(ctx)
+	s.badRow, _ = errors.AsType[*badRow](err)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}

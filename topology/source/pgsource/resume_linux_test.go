@@ -45,6 +45,27 @@ func TestCrashDuringTheSnapshot(t *testing.T) {
 	r.db.Expect(t, "SELECT count(*)"+r.db.slot(), "[[1]]")
 }
 
+func TestBadRowDoesNotRepeatTheSnapshot(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(t)
+	db.Query(t, items+`INSERT INTO items VALUES (3, NULL)`)
+	emitted := 0
+	var table source.Source[int, item] = hooked{pgsource.Table[int, item](db.URL, "items"), func(record) error {
+		emitted++
+		return nil
+	}}
+	for range 3 {
+		expectError(t, sourcetest.Start(t, table, nil, db.host).Wait(), "can't hold NULL")
+	}
+	if emitted != 2 {
+		t.Errorf("three attempts emitted %d rows, want 2", emitted)
+	}
+	db.Query(t, `UPDATE items SET v = '' WHERE id = 3`)
+	if got := sourcetest.Read(t, table, db.host).Records; len(got) != 3 {
+		t.Errorf("got the records %v", got)
+	}
+}
+
 func TestCrashesInALargeTransaction(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, newDatabase(t), items)

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/pgtest"
@@ -187,7 +188,10 @@ type hookedOutput struct {
 	beforeEmit func(record) error
 }
 
-func (o hookedOutput) Clear() error { return o.Output.Emit(record{Key: cleared}) }
+func (o hookedOutput) Clear(at time.Time) error { return o.Output.Emit(record{Key: cleared, Time: at}) }
+
+// Reject behaves like the default error policy.
+func (o hookedOutput) Reject(_ string, _ []byte, cause error) error { return cause }
 
 func (o hookedOutput) Emit(r record) error {
 	if err := o.beforeEmit(r); err != nil {

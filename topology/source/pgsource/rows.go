@@ -136,7 +136,7 @@ type change struct {
 // output is a source.Output without type parameters, so that the reader isn't compiled again for each table.
 type output interface {
 	emit(t *table, c change) error
-	Clear() error
+	Clear(at time.Time) error
 	Checkpoint(position []byte) error
 	Commit() error
 	CaughtUp() error
@@ -159,7 +159,11 @@ func (o *typedOutput[K, Row]) emit(t *table, c change) error {
 	if err != nil {
 		return err
 	}
-	return o.Reject(t.origin(c), raw, cause)
+	err = o.Reject(t.origin(c), raw, cause)
+	if c.snapshot && errors.Is(err, cause) {
+		return newBadRow(t, c, err)
+	}
+	return err
 }
 
 func (t *table) decode(c change, key, row reflect.Value) error {

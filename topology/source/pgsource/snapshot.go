@@ -1,12 +1,15 @@
 package pgsource
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"reflect"
 	"strings"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 )
 
 // snapshot replaces the copy of the table. It creates a new slot, and reads the rows as they were at the point where the slot's
@@ -76,21 +79,17 @@ func (r *reader) createSlot(ctx context.Context, tx pgx.Tx) (pglogrepl.LSN, erro
 }
 
 func (r *reader) copyRows(ctx context.Context, tx pgx.Tx, t *table) error {
-	if r.position.Snapshots > 1 {
-		if err := r.out.Clear(); err != nil {
-			return err
-		}
-	}
 	row := change{snapshot: true}
 	if err := tx.QueryRow(ctx, `SELECT now()`).Scan(&row.time); err != nil {
 		return err
 	}
-	names := t.columnNames()
-	for i, name := range names {
-		names[i] = pgx.Identifier{name}.Sanitize()
+	if r.position.Snapshots > 1 {
+		if err := r.out.Clear(row.time); err != nil {
+			return err
+		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	rows := tx.Conn().PgConn().ExecParams(ctx, "SELECT "+strings.Join(names, ", ")+" FROM "+t.name, nil, nil, nil, nil)
+	rows := tx.Conn().PgConn().ExecParams(ctx, t.selectRows(), nil, nil, nil, nil)
 	defer rows.Close()
 	defer cancel() // otherwise Close would read the rest of the table after an error
 	for n := 1; rows.NextRow(); n++ {
@@ -106,4 +105,49 @@ func (r *reader) copyRows(ctx context.Context, tx pgx.Tx, t *table) error {
 	}
 	_, err := rows.Close()
 	return err
+}
+
+func (t *table) selectRows() string {
+	names := t.columnNames()
+	for i, name := range names {
+		names[i] = pgx.Identifier{name}.Sanitize()
+	}
+	return "SELECT " + strings.Join(names, ", ") + " FROM " + t.name
+}
+
+// badRow is the error policy's error for a row that has stopped a snapshot. The source doesn't try again until the row has changed,
+// because every attempt would delete and repeat all the rows before it.
+type badRow struct {
+	error
+	query      string // selects the row by its key
+	key, texts [][]byte
+}
+
+func newBadRow(t *table, c change, err error) *badRow {
+	b := &badRow{error: err}
+	var conditions []string
+	for i, f := range t.fields {
+		b.texts = append(b.texts, bytes.Clone(c.texts[i]))
+		if f.inKey {
+			b.key = append(b.key, b.texts[i])
+			conditions = append(conditions, fmt.Sprintf("%s = $%d", pgx.Identifier{f.column.Name}.Sanitize(), len(b.key)))
+		}
+	}
+	b.query = t.selectRows() + " WHERE " + strings.Join(conditions, " AND ")
+	return b
+}
+
+func (b *badRow) Unwrap() error { return b.error }
+
+// unchanged reports whether the row still has the same values. If the query fails, the table may have been altered, so another
+// snapshot is worth a try.
+func (b *badRow) unchanged(ctx context.Context, pool *pgxpool.Pool) bool {
+	same := false
+	err := pool.AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
+		rows := conn.Conn().PgConn().ExecParams(ctx, b.query, b.key, nil, nil, nil)
+		same = rows.NextRow() && reflect.DeepEqual(rows.Values(), b.texts)
+		_, err := rows.Close()
+		return err
+	})
+	return err == nil && same
 }

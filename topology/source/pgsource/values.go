@@ -300,7 +300,8 @@ func parseDuration(text []byte, v reflect.Value) error {
 	if match == nil {
 		return doesNotFit(text, v)
 	}
-	days, hours, minutes, seconds := match[1], match[2], match[3], match[4]
+	days, hours := match[1], match[2]
+	minutes, seconds := match[3], match[4]
 	total := new(big.Int)
 	if days != "" {
 		total.SetString(days, 10)

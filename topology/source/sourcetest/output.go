@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/leatlog/leat/topology/source"
 )
@@ -53,7 +54,7 @@ func (o *output[K, V]) Reject(origin string, raw []byte, cause error) error {
 	return o.add(func(s *State[K, V]) { s.Rejected = append(s.Rejected, rejection) })
 }
 
-func (o *output[K, V]) Clear() error {
+func (o *output[K, V]) Clear(time.Time) error {
 	if !o.host.Table {
 		return nil
 	}
