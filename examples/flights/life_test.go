@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/browser"
 	"github.com/leatlog/leat/internal/testenv/procs"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
@@ -140,7 +141,7 @@ func firstRelease(to topics) *topology.Topology {
 	flights := t.From(to.flights, topology.EventTime(func(f Flight) time.Time { return f.Departure }))
 	totals := flights.GroupBy("by-dest", func(f Flight) string { return f.Dest }).
 		Window(topology.Tumbling(day).Grace(time.Hour)).
-		Count("totals", topology.OnWindowClose())
+		Count("totals", topology.OnWindowClose(), topology.Retention(week))
 	totals.To(to.totals)
 	totals.Top("top", 3, cmp.Compare).To(to.top)
 	weather := t.From(to.weather, topology.EventTime(func(w Weather) time.Time { return w.Time })).
@@ -168,6 +169,7 @@ func TestMain(m *testing.M) {
 		program.Main("flights", release(newTopics(4)))
 	}
 	m.Run()
+	browser.Stop()
 }
 
 // life is a cluster, and the process of the app that runs on it.

@@ -12,7 +12,34 @@ import (
 
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
+
+// topics adds input topics to the outputs, for the tests that decide when each record arrives.
+type topics struct {
+	outputs
+	flights topology.Topic[string, Flight]  // by flight number
+	weather topology.Topic[string, Weather] // by airport
+}
+
+func newTopics(partitions int32) topics {
+	n := topology.Partitions(partitions)
+	return topics{
+		outputs: newOutputs(partitions),
+		flights: topology.NewTopic("flights", serde.String, serde.JSON[Flight](), n),
+		weather: topology.NewTopic("weather", serde.String, serde.JSON[Weather](), n),
+	}
+}
+
+// flightsTopology reads the input from topics.
+func flightsTopology(to topics, weatherStore ...topology.StoreOption) *topology.Topology {
+	t := topology.New()
+	flights := t.From(to.flights, topology.EventTime(Flight.eventTime))
+	reports := t.From(to.weather, topology.EventTime(Weather.eventTime))
+	analyze(flights, reports, to.outputs, weatherStore...)
+	return t
+}
 
 // TestAnswersOfDuckDB compares every row with the answers that prepare.py has computed. LEAT_TEST_FLIGHTS names a directory
 // with more data than the week in the repository.
@@ -21,12 +48,9 @@ func TestAnswersOfDuckDB(t *testing.T) {
 	answers := unpack(t, filepath.Join(dir, "answers.txt.gz"))
 	for _, partitions := range []int32{4, 16}[:slow.Size(1, 2)] {
 		t.Run(fmt.Sprint(partitions, " partitions"), func(t *testing.T) {
-			to := newTopics(partitions)
-			p := program.New("flights", flightsTopology(to), parts(to)...)
-			p.Args = []string{
-				"--all", "--flights", filepath.Join(dir, "flights.csv.gz"), "--weather", filepath.Join(dir, "weather.csv.gz"),
-				"--http", "", "--listen", "127.0.0.1:0",
-			}
+			top := batchTopology(filepath.Join(dir, "flights.csv.gz"), filepath.Join(dir, "weather.csv.gz"), partitions)
+			p := program.New("flights", top, printers(newOutputs(partitions))...)
+			p.Args = []string{"--all", "--http", "", "--listen", "127.0.0.1:0"}
 			var printed strings.Builder
 			p.Stdout = &printed
 			p.Stderr = io.Discard

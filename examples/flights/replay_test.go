@@ -19,6 +19,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 )
@@ -57,9 +58,27 @@ func deploy(t *testing.T) *deployment {
 	for _, acl := range created {
 		must(t, acl.Err)
 	}
-	_, err = d.run("admin", newTopics(4), "--flights", "data/flights.csv.gz", "--weather", "data/weather.csv.gz")
+	to := newTopics(4)
+	_, err = d.run("admin", to, "--until-end") // creates the topics
+	must(t, err)
+	load(d, to.flights, "data/flights.csv.gz")
+	load(d, to.weather, "data/weather.csv.gz")
+	_, err = d.run("admin", to, "--until-end")
 	must(t, err)
 	return d
+}
+
+func load[V recorded[V]](d *deployment, topic topology.Topic[string, V], file string) {
+	rows, err := readRows[V](file)
+	must(d.t, err)
+	var records []*topology.Record[string, V]
+	for _, row := range rows {
+		records = append(records, &topology.Record[string, V]{Key: row.key(), Value: row})
+	}
+	w, err := stream.NewWriter(stream.Config{Bootstrap: []string{d.addr}, SASL: plain.Auth{User: "admin", Pass: "admin-secret"}.AsMechanism()}, topic)
+	must(d.t, err)
+	defer w.Close()
+	must(d.t, w.WriteRecords(d.t.Context(), records...))
 }
 
 func (d *deployment) run(user string, to topics, arguments ...string) (string, error) {
@@ -67,7 +86,7 @@ func (d *deployment) run(user string, to topics, arguments ...string) (string, e
 	must(d.t, os.WriteFile(properties, fmt.Appendf(nil, "bootstrap.servers=%s\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"+
 		"sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=%q password=\"%[2]s-secret\";\n", d.addr, user), 0o600))
 	var out strings.Builder
-	p := program.New("flights", flightsTopology(to), parts(to)...)
+	p := program.New("flights", flightsTopology(to), printers(to.outputs)...)
 	p.Args = append(arguments, "--command-config", properties, "--data-dir", d.dir, "--http", "")
 	p.Stdout = &out
 	p.Stderr = io.Discard

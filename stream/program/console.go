@@ -42,7 +42,8 @@ func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), er
 	if err != nil {
 		return nil, fmt.Errorf("--console %s: %w: choose another address, or \"\" for none", o.console, err)
 	}
-	r.log.Info().Str("console", "http://"+l.Addr().String()).Msg("serving the web console")
+	r.ConsoleURL = "http://" + l.Addr().String()
+	r.log.Info().Str("console", r.ConsoleURL).Msg("serving the web console")
 	ctx, cancel := context.WithCancel(ctx)
 	var serving sync.WaitGroup
 	serving.Go(func() {

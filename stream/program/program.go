@@ -102,6 +102,8 @@ type Running struct {
 	Mux *http.ServeMux
 	// URL is the address of Mux, or "" if it is not served.
 	URL string
+	// ConsoleURL is the address of the web console, or "" if it is not served.
+	ConsoleURL string
 	// DataDir is the directory of --data-dir, where the program can keep files.
 	DataDir string
 	// Stdout is the standard output of the program.

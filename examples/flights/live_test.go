@@ -1,0 +1,145 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/browser"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/program"
+)
+
+// startLive runs the live program until stop is called or the test ends.
+func startLive(t *testing.T, dir string, speed time.Duration) (r *program.Running, stop func()) {
+	top, tables := liveTopology(speed)
+	ready := make(chan *program.Running, 1)
+	p := program.New("flights", top, program.Serve(tables.serve), program.Go(func(ctx context.Context, r *program.Running) error {
+		err := r.AwaitReady(ctx)
+		ready <- r
+		return err
+	}))
+	p.Args = []string{"--data-dir", dir, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--console", "127.0.0.1:0"}
+	p.Stdout = io.Discard
+	p.Stderr = t.Output()
+	ctx, cancel := context.WithCancel(context.Background()) // the program must outlive the browser's tab
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		if err := p.Run(ctx); err != nil {
+			t.Error(err)
+		}
+	}()
+	stop = sync.OnceFunc(func() {
+		cancel()
+		<-ended
+	})
+	t.Cleanup(stop)
+	select {
+	case r = <-ready:
+	case <-ended:
+		t.FailNow()
+	}
+	return r, stop
+}
+
+// Across a restart, the live replay joins each flight of the week exactly once, and with the same weather as DuckDB.
+func TestLiveReplayContinues(t *testing.T) {
+	*all = true
+	dir := t.TempDir()
+	departuresBefore := func(end time.Time) string {
+		r, stop := startLive(t, dir, 2*day)
+		defer stop()
+		ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
+		defer cancel()
+		var lines strings.Builder
+		for d, err := range stream.Read(ctx, r.Config, newOutputs(1).departures) {
+			must(t, err)
+			if !d.Time.Before(end) {
+				break
+			}
+			fmt.Fprintln(&lines, flightLine(d))
+		}
+		return lines.String()
+	}
+	var want strings.Builder
+	for line := range strings.Lines(unpack(t, "data/answers.txt.gz")) {
+		if strings.HasPrefix(line, "flight ") {
+			want.WriteString(line)
+		}
+	}
+	departuresBefore(firstMorning.Add(day))
+	compareRows(t, departuresBefore(firstMorning.Add(week)), want.String())
+}
+
+type params = map[string]any
+
+func openPage(t *testing.T, speed time.Duration) *browser.Tab {
+	browser.Need(t)
+	r, _ := startLive(t, t.TempDir(), speed)
+	await.True(t, "the page is served", func() bool { return isServed(r.URL + "/state") })
+	b := browser.Open(t)
+	b.Call("Page.navigate", params{"url": r.URL}, nil)
+	b.Await(`document.querySelectorAll("#boards td").length === 60 && document.querySelectorAll("#top li").length === 6`)
+	return b
+}
+
+func isServed(url string) bool {
+	response, err := http.Get(url)
+	if err != nil {
+		return false
+	}
+	defer response.Body.Close()
+	return response.StatusCode == http.StatusOK
+}
+
+func openConsole(b *browser.Tab) {
+	b.Call("Page.navigate", params{"url": b.Eval(`document.querySelector("#console:not([hidden])").href`)}, nil)
+	b.Await(`document.querySelector(".topology").textContent.includes("by-aircraft")`)
+}
+
+func TestPageInABrowser(t *testing.T) {
+	b := openPage(t, defaultSpeed)
+	const clock = `document.querySelector("#clock").textContent`
+	b.Await(clock+`.includes("Jan 2013") && `+clock+` !== %q`, b.Eval(clock))
+	b.Await(`document.querySelector("#hours :last-child").offsetHeight > 0`)
+	for _, width := range []int{320, 840, 1280} {
+		b.Resize(width, 800)
+		b.Await(`innerWidth === %d && document.documentElement.scrollWidth <= innerWidth`, width)
+	}
+	openConsole(b)
+}
+
+// TestScreenshots takes the frames for animate.py.
+func TestScreenshots(t *testing.T) {
+	dir := os.Getenv("LEAT_TEST_FRAMES")
+	if dir == "" {
+		t.Skip("animate.py runs this test")
+	}
+	b := openPage(t, defaultSpeed)
+	shoot := func(name string, frames int, interval time.Duration) {
+		tick := time.Tick(interval)
+		for i := range frames {
+			<-tick
+			var picture struct{ Data []byte }
+			b.Call("Page.captureScreenshot", params{"format": "png", "optimizeForSpeed": true}, &picture)
+			must(t, os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%02d.png", name, i)), picture.Data, 0o644))
+		}
+	}
+	b.Resize(360, 1600)
+	shoot("phone", 1, time.Second)
+	b.Resize(1100, 730)
+	b.Await(`document.querySelector("#clock").textContent.includes("03 Jan 2013 1")`) // the chart is full
+	shoot("page", 10, 500*time.Millisecond)
+	openConsole(b)
+	b.Eval(`document.querySelector(".topology").scrollIntoView(); scrollBy(0, -72)`)
+	shoot("console", 3, time.Second)
+}
