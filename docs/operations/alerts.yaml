@@ -21,6 +21,22 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Errors have stopped tasks"
           description: "Fix the cause of the error, or give the operator a policy with `OnError`."
+      - alert: LeatStoppedSource
+        expr: max by (app, subject) (leat_stream_problem{kind="stopped-source"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: Source {{ $labels.subject }} cannot continue from its position"
+          description: "Bring the missing input back and restart the process, or start the source over with `--restart-source`. Windows and joins wait for the source."
+      - alert: LeatFailingSource
+        expr: max by (app, subject) (leat_stream_problem{kind="failing-source"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: Source {{ $labels.subject }} cannot read"
+          description: "Fix the cause of the error. The source tries again by itself, and windows and joins wait for it."
       - alert: LeatStuckProcess
         expr: max by (app, subject) (leat_stream_problem{kind="stuck-process"})
         for: 2m
@@ -101,6 +117,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: The disk of the stores is full"
           description: "Free some space in the state directory. The tasks then continue by themselves."
+      - alert: LeatSourceWarning
+        expr: max by (app, subject) (leat_stream_problem{kind="source-warning"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Source {{ $labels.subject }} needs attention"
+          description: "Follow the advice in the source's message. The source keeps reading."
       - alert: LeatFallingBehind
         expr: max by (app, subject) (leat_stream_problem{kind="falling-behind"})
         for: 2m

@@ -31,7 +31,7 @@ func hasFiniteInput(p *plan.Physical) bool {
 			}
 		}
 	}
-	return len(p.Feeds) > 0
+	return len(p.Feeds) > 0 && len(p.Entities) == 0 // anybody can send commands to an entity
 }
 
 func (r *Running) restartSource(ctx context.Context, name string) error {

@@ -118,6 +118,7 @@ func (o *Operator) Add(other Operator) {
 	slices.SortFunc(o.HotKeys, func(a, b HotKey) int { return cmp.Or(cmp.Compare(b.Share, a.Share), cmp.Compare(a.Key, b.Key)) })
 	o.HotKeys = o.HotKeys[:min(len(o.HotKeys), maxHotKeys)]
 
+	o.Feed = cmp.Or(o.Feed, other.Feed)
 	o.DecodingJSON += other.DecodingJSON
 	o.In += other.In
 	o.Out += other.Out

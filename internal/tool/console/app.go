@@ -208,7 +208,7 @@ func (p *processRow) ask(ctx context.Context, ports *status.Lease) error {
 func plausible(g *status.Graph) bool {
 	parts := len(g.Operators) + len(g.Edges) + len(g.Sources) + len(g.Stores) + len(g.Topics) + len(g.DeadLetters)
 	for _, o := range g.Operators {
-		parts += len(o.HotKeys) + len(o.Dropped)
+		parts += len(o.HotKeys) + len(o.Dropped) + len(orZero(o.Feed).Figures)
 		if min(o.InRate, o.OutRate, o.Busy, o.DecodingJSON) < 0 || max(o.InRate, o.OutRate, o.Busy, o.DecodingJSON) > 1e15 {
 			return false
 		}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -13,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const maxSamples = 20
@@ -36,6 +38,21 @@ func (o operatorRow) AllDropped() (sum uint64) {
 		sum += n
 	}
 	return sum
+}
+
+// FeedIsDown reports whether the operator reads from a source that is failing or has stopped.
+func (o operatorRow) FeedIsDown() bool {
+	state := orZero(o.Feed).State
+	return state == report.SourceFailing || state == report.SourceStopped
+}
+
+// FeedFigures returns the numbers that the operator's source reports, as text by their labels.
+func (o operatorRow) FeedFigures() map[string]string {
+	figures := map[string]string{}
+	for name, value := range orZero(o.Feed).Figures {
+		figures[strings.ReplaceAll(name, "_", " ")] = rate(value)
+	}
+	return figures
 }
 
 // Loses reports whether the operator has dropped records although that is not its purpose.

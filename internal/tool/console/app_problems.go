@@ -133,6 +133,13 @@ func (a *app) pageOf(p status.Problem) (path, text string) {
 		return link("apps", a.App, "dead-letters"), "Show dead letters"
 	case slices.Contains(a.EntityNames, p.Subject):
 		return link("apps", a.App, "entities", p.Subject), "Show the entity"
+	case p.Kind == status.StoppedSource, p.Kind == status.FailingSource, p.Kind == status.SourceWarning:
+		for _, o := range a.graph.Operators {
+			if orZero(o.Feed).Source == p.Subject {
+				return link("apps", a.App, "operators", o.Name), "Show the source"
+			}
+		}
+		return link("apps", a.App), "Show the app"
 	case p.Kind == status.StuckSink:
 		return link("apps", a.App, "operators", p.Subject), "Show the sink"
 	case slices.Contains(aboutTopics, p.Kind), a.graph.Operator(p.Subject) == nil:

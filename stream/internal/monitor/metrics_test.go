@@ -22,7 +22,8 @@ func TestMetricsOfDocsAreRegistered(t *testing.T) {
 	for d := range descriptions {
 		registered[named.FindStringSubmatch(d.String())[1]] = true
 	}
-	for _, file := range []string{"../../../docs/concepts/time.md", "../../../docs/operations/apps.md", "../../../docs/guarantees.md", "../../../docs/guides/sinks.md", "../../../docs/operations/alerts.yaml"} {
+	for _, file := range []string{"../../../docs/concepts/time.md", "../../../docs/operations/apps.md", "../../../docs/guarantees.md",
+		"../../../docs/guides/sinks.md", "../../../docs/guides/sources.md", "../../../docs/operations/alerts.yaml"} {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

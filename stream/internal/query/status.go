@@ -16,6 +16,13 @@ func (q *Service) status(w http.ResponseWriter, _ *http.Request) {
 		App: h.App, Process: q.cfg.Process(), State: h.State.String(), Paused: h.Paused, Problems: h.Problems, CatchUp: h.CatchUp, Rebuild: h.Rebuild,
 		Graph: status.NewGraph(q.cfg.Plan, h.App), Tasks: taskStatus(&h), Plan: q.cfg.Topics.Manifest(),
 	}
+	for _, s := range h.Sources {
+		s.Failure = nil // errors can quote records, so only the problems have them
+		s.Warning = ""
+		if reader := out.Operator(s.Operator); reader != nil {
+			reader.Feed = &s
+		}
+	}
 	for _, s := range h.Sinks {
 		out.SinkLag += s.Lag
 	}
@@ -77,6 +84,12 @@ func withhold(h *monitor.Health) {
 	}
 	for i := range h.Tasks {
 		hide(&h.Tasks[i].Failure)
+	}
+	for i := range h.Sources {
+		hide(&h.Sources[i].Failure)
+		if h.Sources[i].Warning != "" {
+			h.Sources[i].Warning = status.WithheldText
+		}
 	}
 	for i := range h.Sinks {
 		hide(&h.Sinks[i].Failure)

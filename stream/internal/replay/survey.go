@@ -256,6 +256,7 @@ func (r *replay) surveyInput(ctx context.Context, in *input, until int64) error 
 		if err := r.read(ctx, p, from, ends[p], func(record *plan.Record) error {
 			if in.HasSnapshot && plan.IsSnapshot(record.Headers) {
 				c.addSnapshotRow(record)
+				moved.add(record, p.Partition, record.Timestamp)
 				return nil
 			}
 			eventTime, moves, err := in.codec.Time(record)

@@ -125,3 +125,30 @@ func TestReplaysAndRebuildsLoadTheSnapshotFirst(t *testing.T) {
 	c.must(c.runToEnd(history(orders, customers, 2)))
 	c.want(c.rows(), "1A++2A++3A")
 }
+
+func TestAddingATableToAnExistingApp(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	orders := newScript(event("a", "1"))
+	first := topology.New()
+	first.FromSource("orders", orders).GroupByKey().Reduce("history", concat).To(out)
+	c.must(c.runToEnd(first))
+	orders.add(event("a", "2"))
+	c.must(c.runToEnd(history(orders, newScript(row("a", "A")), 1)))
+	c.want(c.rows(), "1+2A")
+}
+
+func TestResetAfterARescale(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	orders := newScript(event("d", "1"))
+	customers := newScript(row("d", "D"))
+	top := history(orders, customers, 1)
+	c.must(c.runToEnd(top))
+	get(admin.Rescale(t.Context(), get(top.Build())(t), c.config, admin.RescaleOptions{Partitions: 4}))(t)
+	get(admin.Reset(t.Context(), c.config, admin.ResetOptions{}))(t)
+	orders.add(event("d", "2"))
+	c.wantError(c.runToEnd(top), "OtherHash")
+	c.must(c.runToEnd(history(orders, customers, 1, topology.PartitionedBy(topology.OtherHash))))
+	c.want(c.rows(), "1D+2D")
+}

@@ -247,7 +247,12 @@ func concat(a, b string) string { return a + b }
 // history appends each order, with its customer's name, to that customer's row.
 func history(orders, customers *script, version int, opts ...topology.FromSourceOption) *topology.Topology {
 	t := topology.New()
-	joined := t.FromSource("orders", orders).JoinTable(t.TableFromSource("customers", customers, opts...), concat)
-	joined.GroupByKey().Reduce("history", func(a, b string) string { return a + strings.Repeat("+", version) + b }, topology.Version(version)).To(out)
+	joined := t.FromSource("orders", orders, opts...).JoinTable(t.TableFromSource("customers", customers, opts...), concat)
+	add := func(a, b string) string { return a + strings.Repeat("+", version) + b }
+	var rebuild []topology.AggregateOption
+	if version > 1 { // the table's topic is compacted, so the user has to accept its latest rows
+		rebuild = append(rebuild, topology.Version(version).FromRetained())
+	}
+	joined.GroupByKey().Reduce("history", add, rebuild...).To(out)
 	return t
 }

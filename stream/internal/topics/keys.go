@@ -81,6 +81,9 @@ func (m *Manager) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits
 					continue
 				}
 				next := m.nextKeys(ctx, s, commits[s.Name])
+				if m.plan.FeedOf(s.Name) != nil { // only Leat writes this topic, so a single moved key is proof
+					isRescaled = next.MayBeResized()
+				}
 				if begins(s) && (isRescaled || next.IsResized()) {
 					found = append(found, resizedInput(s))
 				} else if by, known := next.Partitioner(); known {

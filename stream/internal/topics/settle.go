@@ -37,7 +37,7 @@ const (
 )
 
 // Prepare combines the plan with the topics of the cluster, and compares it with the plan of the last run. It changes nothing,
-// except that it creates the empty topics of new sources: like all inputs, they must exist before a rebuild starts.
+// except that it creates the empty topics of new sources: like all inputs, they must exist before their IDs are recorded.
 func (m *Manager) Prepare(ctx context.Context) error {
 	for began := time.Now(); ; {
 		v, err := m.compareAtStart(ctx)
