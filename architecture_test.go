@@ -75,6 +75,7 @@ var public = []string{
 	"topology/serde/fastjson", "topology/serde/schema", "topology/debezium",
 	"topology/sketch",
 	"topology/source/file", "topology/source/natssource", "topology/source/pgsource",
+	"topology/source", "topology/source/sourcetest",
 	"topology/rollup", "stream/metrics",
 	"topology/sink", "topology/sink/jsonl", "topology/sink/postgres", "topology/sink/sinktest",
 }

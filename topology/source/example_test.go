@@ -46,6 +46,12 @@ func Example() {
 	}
 	fmt.Print(description)
 	// Output:
+	// sub-topology 0: reads drinks-source
+	//   from      drinks.source  topic drinks-source; from source_test.list
+	//   to-table  drinks         <- drinks.source; store drinks
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: drinks.source
 }
 
 func TestList(t *testing.T) {

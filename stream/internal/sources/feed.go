@@ -39,6 +39,8 @@ type feed struct {
 	fedUntil atomic.Int64
 	// committedStreak counts the consecutive rejected records before the committed position. Only the session uses it.
 	committedStreak plan.Streak
+	// longestSession is the most records that one session has committed. Only the session uses it.
+	longestSession int
 
 	mu sync.Mutex
 	// status has no State while the source runs elsewhere. failure is the error behind status.Failure.

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime/debug"
 	"sync"
 	"time"
 
@@ -41,8 +42,9 @@ type session struct {
 	streak    plan.Streak
 	readUntil int64
 	open      transaction
-	// committedAt is when the last commit ended.
-	committedAt time.Time
+	// committedAt is when the last commit ended, and committedRecords counts the records of all commits.
+	committedAt      time.Time
+	committedRecords int
 	// clearedAt is the timestamp of the last Clear's tombstones, until the snapshot that follows them has ended.
 	clearedAt time.Time
 }
@@ -134,7 +136,12 @@ func (s *session) resume() (err error) {
 	return s.commit()
 }
 
-func (s *session) readToEnd(from []byte) error {
+func (s *session) readToEnd(from []byte) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
+		}
+	}()
 	if err := s.Read(s.reading, from, s); err != nil {
 		return err
 	}
@@ -147,6 +154,8 @@ func (s *session) readToEnd(from []byte) error {
 
 // finish commits what the source has checkpointed, or aborts the transaction so that it doesn't block readers.
 func (s *session) finish() {
+	s.lock.Lock()
+	defer s.lock.Unlock()
 	s.readUntil = 0
 	s.fedUntil.Store(0)
 	var err error
@@ -210,8 +219,11 @@ func (s *session) commit() error {
 	if firstCatchUp {
 		s.cfg.Topics.Hurry()
 	}
-	// Rows of a snapshot prove no recovery, because a snapshot may start over and fail at the same row each time.
-	advanced := done.records > 0 && s.clearedAt.IsZero() && s.reading.Err() == nil
+	// A snapshot may start over and fail at the same row each time. So it has recovered only once it gets further than before.
+	s.committedRecords += done.records
+	repeats := !s.clearedAt.IsZero() && s.committedRecords <= s.longestSession
+	s.longestSession = max(s.longestSession, s.committedRecords)
+	advanced := done.records > 0 && !repeats && s.reading.Err() == nil
 	if firstCatchUp || advanced {
 		s.setState(report.SourceBehind)
 	}

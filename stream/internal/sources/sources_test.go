@@ -2,7 +2,6 @@ package sources_test
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,7 +28,7 @@ func TestFailuresAndFencingNeitherLoseNorRepeatRecords(t *testing.T) {
 		}
 		switch attempts.Add(1) {
 		case 1:
-			return errors.New("connection reset")
+			panic("a bug in the source")
 		case 2: // as the next owner would
 			return c.client.Fence(ctx, plan.FeedTransactionalID("shop", "orders"), time.Minute)
 		}

@@ -2,6 +2,7 @@ package topics
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -34,7 +35,9 @@ func (m *Manager) checkFeeds(ctx context.Context) error {
 			continue
 		}
 		settings, err := m.client.TopicConfigs(ctx, f.Topic)
-		if err != nil {
+		if errors.Is(err, client.ErrUnknownTopic) { // another process has just created it
+			continue
+		} else if err != nil {
 			return err
 		}
 		if policy := settings[f.Topic]["cleanup.policy"].Value; policy != feedPolicy(f) {
