@@ -122,6 +122,7 @@ func TestReplaysAndRebuildsLoadTheSnapshotFirst(t *testing.T) {
 			t.Errorf("the replay of %s prints:\n%s", times, got)
 		}
 	}
+	c.command(history(orders, customers, 1), "--replay", "start..end", "--diff")
 	c.must(c.runToEnd(history(orders, customers, 2)))
 	c.want(c.rows(), "1A++2A++3A")
 }

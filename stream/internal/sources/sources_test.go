@@ -59,6 +59,7 @@ func TestJoinsInAllProcessesWaitForASnapshotAndSurviveAFailover(t *testing.T) {
 	})
 	c.want(c.rows(), "")
 	up.Store(true)
+	await.True(t, "the source recovers", func() bool { return customers.confirmed.Load() == 5 })
 	c.must(processes[owner].EndInput(t.Context()))
 	c.want(c.rows(), "1A 2B 3C 4D")
 	c.must(processes[owner].stop())
