@@ -3,6 +3,7 @@ package moving
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -14,11 +15,14 @@ import (
 // Commands are the arguments with which the guide runs a program.
 type Commands struct{ Save, Restore, Continue []string }
 
-// Read returns the commands that move a program from its own broker in a data directory to a cluster. The test must run in the
-// directory of an example.
+// Read returns the commands that move a program from its own broker in a data directory to a cluster.
 func Read(t *testing.T, dataDir, cluster string) Commands {
 	t.Helper()
-	guide, err := os.ReadFile("../../docs/guides/savepoints.md")
+	goMod, err := exec.CommandContext(t.Context(), "go", "env", "GOMOD").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	guide, err := os.ReadFile(filepath.Join(filepath.Dir(string(goMod)), "docs", "guides", "savepoints.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
