@@ -140,6 +140,6 @@ func TestScreenshots(t *testing.T) {
 	b.Await(`document.querySelector("#clock").textContent.includes("03 Jan 2013 1")`) // the chart is full
 	shoot("page", 10, 500*time.Millisecond)
 	openConsole(b)
-	b.Eval(`document.querySelector(".topology").scrollIntoView(); scrollBy(0, -72)`)
+	b.Eval(`document.querySelector(".topology").scrollIntoView(); scrollBy(0, -104)`)
 	shoot("console", 3, time.Second)
 }
