@@ -23,6 +23,7 @@ import (
 	"github.com/klauspost/compress/snappy"
 
 	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/security/httpguard"
 )
 
 // protocol is one way to send samples.
@@ -93,6 +94,7 @@ func (r *Receiver) Serve(ctx context.Context, l net.Listener, h http.Handler) er
 		config.NextProtos = []string{"h2", "http/1.1"}
 		l = tls.NewListener(l, config)
 	}
+	h = httpguard.ProtectService(h, l.Addr())
 	server := &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 6 * time.Minute, ErrorLog: log.New(serverLog{r}, "", 0)}
 	server.Protocols = new(http.Protocols)
 	server.Protocols.SetHTTP1(true)

@@ -399,7 +399,7 @@ func TestTLSAndStalledSenders(t *testing.T) {
 		stalled, err := tls.Dial("tcp", l.Addr().String(), trust.Client())
 		must(t, err)
 		defer stalled.Close()
-		io.WriteString(stalled, "POST /api/v1/write HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer secret\r\nContent-Length: 16000000\r\n\r\nx")
+		io.WriteString(stalled, "POST /api/v1/write HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer secret\r\nContent-Length: 16000000\r\n\r\nx")
 	}
 	target := RemoteWrite("https://"+l.Addr().String()+writePath, Header("Authorization", "Bearer secret"),
 		HTTPClient(&http.Client{Transport: &http.Transport{TLSClientConfig: trust.Client()}}))

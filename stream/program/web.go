@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/pause"
 )
@@ -68,9 +69,7 @@ func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer Tracer) 
 	if tracer != nil {
 		handler = traced(tracer, handler)
 	}
-	if address, ok := l.Addr().(*net.TCPAddr); ok && address.IP.IsLoopback() {
-		handler = localOnly(handler)
-	}
+	handler = httpguard.ProtectService(handler, l.Addr())
 	ctx, w.endRequests = context.WithCancel(context.WithoutCancel(ctx))
 	w.stopping, w.endStreams = context.WithCancel(ctx)
 	w.server = &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx },
@@ -215,19 +214,4 @@ func (w *web) close() {
 	}
 	for range w.failed { // until Serve has returned
 	}
-}
-
-// localOnly rejects requests for other host names, so that other sites cannot read a page of this machine (DNS rebinding).
-func localOnly(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		host, _, err := net.SplitHostPort(r.Host)
-		if err != nil {
-			host = r.Host
-		}
-		if host != "localhost" && net.ParseIP(host) == nil {
-			http.Error(w, "use localhost or an IP address to open this page", http.StatusForbidden)
-			return
-		}
-		next.ServeHTTP(w, r)
-	})
 }

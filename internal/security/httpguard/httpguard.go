@@ -4,9 +4,12 @@ package httpguard
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
+	"os"
+	"slices"
 	"strings"
 )
 
@@ -19,24 +22,55 @@ import (
 //
 // hosts are names with or without a port. The port is ignored, because it can be forwarded.
 func Protect(next http.Handler, hosts ...string) http.Handler {
-	known := map[string]bool{"localhost": true}
-	for _, host := range hosts {
-		known[hostName(host)] = true
+	return &guard{next: next, hosts: hosts, hostRemedy: "use localhost, an IP address or a configured name of this server",
+		originRemedy: "open the address of this server directly"}
+}
+
+// allowVariable is the environment variable with the exceptions of [ProtectService].
+const allowVariable = "LEAT_HTTP_ALLOW"
+
+// ProtectService is [Protect] for a port that serves an app's own clients. They reach it through load balancers whose names
+// the app doesn't know, so the Host header is checked only if the port is on loopback.
+//
+// LEAT_HTTP_ALLOW lists further host names, and origins such as https://shop.example, separated by commas.
+func ProtectService(next http.Handler, listening net.Addr) http.Handler {
+	g := &guard{next: next, anyHost: !IsLoopback(listening.String()),
+		hostRemedy: "use localhost or an IP address, or add the name to " + allowVariable, originRemedy: "add the origin to " + allowVariable}
+	for allowed := range strings.FieldsSeq(strings.ReplaceAll(os.Getenv(allowVariable), ",", " ")) {
+		if strings.Contains(allowed, "://") {
+			g.origins = append(g.origins, allowed)
+		} else {
+			g.hosts = append(g.hosts, allowed)
+		}
 	}
-	delete(known, "")
-	var changes http.CrossOriginProtection
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		name := hostName(r.Host)
-		if _, err := netip.ParseAddr(name); err != nil && !known[name] {
-			http.Error(w, fmt.Sprintf("unknown host %q: use localhost, an IP address or a configured name of this server", name), http.StatusForbidden)
-			return
-		}
-		if !sameOrigin(r) || changes.Check(r) != nil {
-			http.Error(w, "the request comes from another origin: open the address of this server directly", http.StatusForbidden)
-			return
-		}
-		next.ServeHTTP(w, r)
-	})
+	return g
+}
+
+type guard struct {
+	next                     http.Handler
+	anyHost                  bool
+	hosts, origins           []string
+	hostRemedy, originRemedy string
+	changes                  http.CrossOriginProtection
+}
+
+func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	foreign := !sameOrigin(r) || g.changes.Check(r) != nil
+	switch name := hostName(r.Host); {
+	case !g.knows(name):
+		http.Error(w, fmt.Sprintf("unknown host %q: %s", name, g.hostRemedy), http.StatusForbidden)
+	case foreign && !slices.Contains(g.origins, r.Header.Get("Origin")):
+		http.Error(w, "the request comes from another origin: "+g.originRemedy, http.StatusForbidden)
+	default:
+		g.next.ServeHTTP(w, r)
+	}
+}
+
+func (g *guard) knows(name string) bool {
+	if _, err := netip.ParseAddr(name); err == nil || g.anyHost || name == "localhost" {
+		return true
+	}
+	return name != "" && slices.ContainsFunc(g.hosts, func(host string) bool { return hostName(host) == name })
 }
 
 // IsLoopback reports whether an address, HOST or HOST:PORT, can be reached only from this machine.

@@ -1,6 +1,7 @@
 package httpguard
 
 import (
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -46,6 +47,30 @@ func TestIsLoopback(t *testing.T) {
 	} {
 		if IsLoopback(address) != want {
 			t.Errorf("%q: want %v", address, want)
+		}
+	}
+}
+
+func TestProtectService(t *testing.T) {
+	t.Setenv(allowVariable, "proxy.example, https://shop.example")
+	for _, c := range []struct {
+		listening, host, origin string
+		allowed                 bool
+	}{
+		{"127.0.0.1", "localhost", "", true},
+		{"127.0.0.1", "proxy.example:80", "", true},
+		{"127.0.0.1", "evil.example", "http://evil.example", false},
+		{"127.0.0.1", "localhost", "http://evil.example", false},
+		{"0.0.0.0", "service.example", "", true},
+		{"0.0.0.0", "service.example", "http://evil.example", false},
+		{"0.0.0.0", "service.example", "https://shop.example", true},
+	} {
+		r := httptest.NewRequest("POST", "http://"+c.host, nil)
+		r.Header.Set("Origin", c.origin)
+		w := httptest.NewRecorder()
+		ProtectService(http.NotFoundHandler(), &net.TCPAddr{IP: net.ParseIP(c.listening)}).ServeHTTP(w, r)
+		if allowed := w.Code != http.StatusForbidden; allowed != c.allowed {
+			t.Errorf("%+v: got %d %s", c, w.Code, w.Body)
 		}
 	}
 }
