@@ -74,7 +74,7 @@ var public = []string{
 	"stream/admin", "stream/personal", "stream/report", "stream/tracing",
 	"topology/serde/fastjson", "topology/serde/schema", "topology/debezium",
 	"topology/sketch",
-	"topology/source/file", "topology/source/natssource", "topology/source/pgsource",
+	"topology/source/file", "topology/source/httpsource", "topology/source/natssource", "topology/source/pgsource",
 	"topology/source", "topology/source/sourcetest",
 	"topology/rollup", "stream/metrics",
 	"topology/sink", "topology/sink/jsonl", "topology/sink/postgres", "topology/sink/sinktest",

@@ -72,6 +72,7 @@ var layers = []layer{
 		{"topology/sink/postgres", impure},
 		{"topology/sink/sinktest", impure},
 		{"topology/source/file", impure},
+		{"topology/source/httpsource", impure},
 		{"topology/source/natssource", impure},
 		{"topology/source/pgsource", impure},
 		{"topology/source/sourcetest", impure},

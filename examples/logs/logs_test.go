@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -16,9 +17,9 @@ import (
 )
 
 func TestTopology(t *testing.T) {
-	top, _ := countLines()
+	top, _ := countLines("*.log")
 	d := streamtest.New(t, top, streamtest.Partitions(2))
-	in := d.Input(lines)
+	in := d.SourceInput[string, string]("lines")
 	out := d.Output(counts)
 	minute := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 	for i := range 10 {
@@ -53,13 +54,13 @@ func TestProgram(t *testing.T) {
 	for round := range 2 {
 		more()
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
-		top, table := countLines()
+		top, table := countLines(file)
 		apps := make(chan *stream.App, 1)
 		p := program.New("logs", top, append(parts(table), program.Go(func(_ context.Context, r *program.Running) error {
 			apps <- r.App
 			return nil
 		}))...)
-		p.Args = []string{"--files", file, "--data-dir", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--http", ""}
+		p.Args = []string{"--data-dir", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--http", ""}
 		out, in := io.Pipe()
 		p.Stdout = in
 		p.Stderr = io.Discard
@@ -104,5 +105,19 @@ func awaitCounts(ctx context.Context, t *testing.T, app *stream.App, table *perM
 			t.Errorf("lines of the last hour: %q, %v; want %q", text, err, want)
 			return
 		}
+	}
+}
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := f.WriteString(text); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.Close(); err != nil {
+		t.Fatal(err)
 	}
 }

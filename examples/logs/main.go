@@ -17,18 +17,17 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-var files = flag.String("files", "/var/log/*.log,/var/log/*/*.log", "`PATTERN,...` of the files to follow")
+var files = flag.String("files", "*.log", "`PATTERN` of the files to follow")
 
 func main() {
 	program.ParseFlags()
-	t, table := countLines()
+	t, table := countLines(*files)
 	program.Main("logs", t, parts(table)...)
 }
 
 // parts returns what runs beside the topology. Log lines are quoted, because they must not control the terminal.
 func parts(table *perMinute) []program.Part {
 	return []program.Part{
-		program.Go(ship),
 		program.Go(func(ctx context.Context, r *program.Running) error { return showCounts(ctx, r, table) }),
 		program.PrintFunc(entries, func(r *topology.Record[string, Entry]) string {
 			e := r.Value

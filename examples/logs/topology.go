@@ -5,11 +5,11 @@ import (
 
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/source/file"
 )
 
 // The topics. The key is the file.
 var (
-	lines       = topology.NewTopic("log-lines", serde.String, serde.String, topology.Partitions(2), week)
 	entries     = topology.NewTopic("log-entries", serde.String, serde.JSON[Entry](), topology.Partitions(2), week)
 	counts      = topology.NewTopic("log-counts", serde.String, serde.JSON[Count](), topology.Partitions(2), week)
 	deadLetters = topology.NewTopic("log-dead-letters", serde.String, serde.String)
@@ -40,13 +40,14 @@ type perMinute = topology.WindowedTable[kind, int64]
 
 // countLines returns its table and this topology:
 //
-//	log-lines ── parse ─┬─> log-entries ── by level and source ── 1 m ── count ──> log-counts
+//	log files ── parse ─┬─> log-entries ── by level and source ── 1 m ── count ──> log-counts
 //	                    └─ (invalid) ──> log-dead-letters
 //
 // The time in a line decides its minute. Lines that come after the grace are in log-entries, but not in log-counts.
-func countLines() (*topology.Topology, *perMinute) {
+func countLines(pattern string) (*topology.Topology, *perMinute) {
 	t := topology.New()
-	t.From(lines).MapValuesRecord(func(r *topology.Record[string, string]) (Entry, error) {
+	lines := t.FromSource("lines", file.Lines(pattern, file.Follow()), topology.Partitions(2), topology.OnError(topology.DeadLetter(deadLetters.Name)))
+	lines.MapValuesRecord(func(r *topology.Record[string, string]) (Entry, error) {
 		return parse(r.Key, r.Value, r.Time)
 	}, topology.Named("parse"), topology.OnError(topology.DeadLetter(deadLetters.Name))).To(entries)
 

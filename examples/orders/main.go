@@ -10,10 +10,10 @@ import (
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/source/file"
 )
 
 var (
-	orders     = topology.NewTopic("orders", serde.String, serde.String) // lines such as "17 ann 20 EUR"
 	customers  = topology.NewTopic("customers", serde.String, serde.JSON[Customer](), topology.Compacted())
 	deliveries = topology.NewTopic("deliveries", serde.String, serde.JSON[Delivery]())
 	unmatched  = topology.NewTopic("unmatched-orders", serde.String, serde.JSON[Order]())
@@ -39,8 +39,9 @@ func parse(r *topology.Record[string, string]) (number string, o Order, err erro
 
 func deliver() *topology.Topology {
 	t := topology.New()
+	orders := t.FromSource("orders", file.Lines(file.Stdin)) // lines such as "17 ann 20 EUR"
 	// The name of the operator is in the dead letters. They return to it when they are processed again.
-	joined, unknown := t.From(orders).
+	joined, unknown := orders.
 		MapRecord(parse, topology.Named("parse"), topology.OnError(topology.DeadLetter(invalid.Name))).
 		Repartition("by-number").Distinct("seen-orders", 24*time.Hour).
 		SelectKey(func(o Order) string { return o.Customer }).Repartition("by-customer").
@@ -58,7 +59,7 @@ func addCustomers(ctx context.Context, r *program.Running) error {
 }
 
 func main() {
-	program.Main("orders", deliver(), program.Go(addCustomers), program.ReadLines(orders),
+	program.Main("orders", deliver(), program.Go(addCustomers),
 		program.PrintFunc(deliveries, func(r *topology.Record[string, Delivery]) string {
 			return fmt.Sprintf("Order %s: %.2f EUR, to %s in %s", r.Value.Order.Number, r.Value.Order.Euros, r.Value.To.Name, r.Value.To.City)
 		}),

@@ -21,7 +21,7 @@ func expect[V comparable](t *testing.T, out *streamtest.Output[string, V], want 
 
 func TestDeliver(t *testing.T) {
 	d := streamtest.New(t, deliver(), streamtest.Partitions(3))
-	in := d.Input(orders)
+	in := d.SourceInput[string, string]("orders")
 	delivered := d.Output(deliveries)
 	for _, line := range []string{"1 ann 10 USD", "2 eve 5 EUR", "1 ann 10 USD", "3 ann 5 SEK", "hello"} {
 		in.Send("", line, d.Now())

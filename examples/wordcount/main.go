@@ -7,21 +7,20 @@ import (
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/source/file"
 )
 
-var (
-	lines  = topology.NewTopic("lines", serde.String, serde.String)
-	counts = topology.NewTopic("word-counts", serde.String, serde.Int64, topology.Compacted())
-)
+var counts = topology.NewTopic("word-counts", serde.String, serde.Int64, topology.Compacted())
 
 func countWords() *topology.Topology {
 	t := topology.New()
-	t.From(lines).FlatMapValues(strings.Fields).
+	t.FromSource("lines", file.Lines(file.Stdin)).
+		FlatMapValues(strings.Fields).
 		GroupBy("by-word", strings.ToLower).
 		Count("counts").To(counts)
 	return t
 }
 
 func main() {
-	program.Main("wordcount", countWords(), program.ReadLines(lines), program.Print(counts))
+	program.Main("wordcount", countWords(), program.Print(counts))
 }

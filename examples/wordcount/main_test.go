@@ -10,7 +10,7 @@ import (
 
 func TestCountWords(t *testing.T) {
 	d := streamtest.New(t, countWords())
-	d.Input(lines).Send("", "To be or not to be", time.Now())
+	d.SourceInput[string, string]("lines").Send("", "To be or not to be", time.Now())
 	got := map[string]int64{}
 	for _, r := range d.Output(counts).Read() {
 		got[r.Key] = r.Value

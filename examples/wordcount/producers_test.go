@@ -13,6 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // This part needs no download, so CI runs it for each change.
@@ -43,6 +45,7 @@ func countTextOf(t *testing.T, address string, producers ...string) {
 			t.Fatal(err)
 		}
 	}
+	lines := topology.NewTopic("lines", serde.String, serde.String)
 	text, err := os.ReadFile("../../docs/guarantees.md")
 	must(err)
 	c, err := client.New(client.Config{Bootstrap: []string{address}})
@@ -50,7 +53,9 @@ func countTextOf(t *testing.T, address string, producers ...string) {
 	defer c.Close()
 	must(c.CreateTopics(t.Context(), client.NewTopic{Name: lines.Name, Partitions: 2, Replication: 1},
 		client.NewTopic{Name: counts.Name, Partitions: 2, Replication: 1}))
-	plan, err := countWords().Build()
+	top := topology.New()
+	top.From(lines).FlatMapValues(strings.Fields).GroupBy("by-word", strings.ToLower).Count("counts").To(counts)
+	plan, err := top.Build()
 	must(err)
 	config := stream.Config{AppID: "wordcount", Bootstrap: []string{address}, StateDir: t.TempDir()}
 	app, err := stream.New(plan, config)

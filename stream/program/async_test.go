@@ -12,7 +12,7 @@ import (
 func TestFilterWaitsForCalls(t *testing.T) {
 	t.Parallel()
 	top := topology.New()
-	top.From(lines).MapValuesAsync("lengths", func(_ context.Context, r *topology.Record[string, string]) (int64, error) {
+	fromStdin(top).MapValuesAsync("lengths", func(_ context.Context, r *topology.Record[string, string]) (int64, error) {
 		time.Sleep(500 * time.Millisecond)
 		return int64(len(r.Value)), nil
 	}).To(counts)

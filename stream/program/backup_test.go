@@ -51,11 +51,11 @@ func TestBackUpARunningProgram(t *testing.T) {
 	if out, err := extract.CombinedOutput(); err != nil {
 		t.Fatalf("tar: %v: %s", err, out)
 	}
-	if out, err := run(t, "be", countWords(), []string{"--data-dir", restored}); out != "be 2\n" || err != nil {
+	if out, err := run(t, "be", withStdin(countWords()), []string{"--data-dir", restored}); out != "be 2\n" || err != nil {
 		t.Errorf("the restored program printed %q, %v, want be 2", out, err)
 	}
 	// That is what a program finds if the backup was extracted into its data directory, and not into "broker".
-	if out, err := run(t, "be", countWords(), []string{"--data-dir", extract.Dir}); err == nil || !strings.Contains(err.Error(), "has the files of a broker") {
+	if out, err := run(t, "be", withStdin(countWords()), []string{"--data-dir", extract.Dir}); err == nil || !strings.Contains(err.Error(), "has the files of a broker") {
 		t.Errorf("beside the files of the backup, the program printed %q, %v", out, err)
 	}
 }

@@ -16,7 +16,7 @@ func TestConsole(t *testing.T) {
 	t.Parallel()
 	address := brokertest.FreeAddress(t)
 	input, w := io.Pipe()
-	p := program.New("words", countWords(), program.ReadLines(lines))
+	p := program.New("words", countStdin())
 	p.Args = []string{"--console", address}
 	p.Stdin = io.MultiReader(strings.NewReader("be be\n"), input)
 	p.Stdout = io.Discard

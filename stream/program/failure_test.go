@@ -15,7 +15,7 @@ func TestErrorOfTheAppComesFirst(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("broken")
 	top := topology.New()
-	top.From(lines).MapValuesRecord(func(*topology.Record[string, string]) (int64, error) { return 0, broken }).To(counts)
+	fromStdin(top).MapValuesRecord(func(*topology.Record[string, string]) (int64, error) { return 0, broken }).To(counts)
 	failed, ended := make(chan struct{}), make(chan struct{})
 	_, err := run(t, "a", top, nil, program.Configure(func(c *stream.Config) {
 		c.RestartTask = stream.RestartFor(0)

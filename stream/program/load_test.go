@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/source/file"
 )
 
 type sale struct {
@@ -22,28 +23,27 @@ type sale struct {
 
 func TestLoad(t *testing.T) {
 	t.Parallel()
-	sales := topology.NewTopic("sales", serde.String, serde.JSON[sale](), topology.Partitions(2))
 	sums := topology.NewTopic("sums", serde.String, serde.Int64, topology.Compacted())
-	dir := t.TempDir() // all runs share their data, so a file with a mistake must add nothing
+	dir := t.TempDir() // all runs share their data, and these short files fail before their first checkpoint
 	for _, c := range []struct{ name, content, printed, err string }{
-		{"bad.jsonl", `{"product":"tea","amount":100}` + "\n\n{", "", "line 3"},
-		{"bad.csv", "product,amount\ntea,100\ntea,many\n", "", "line 3"},
+		{"bad.jsonl", `{"product":"tea","amount":100}` + "\n\n{", "", "bad.jsonl:3"},
+		{"bad.csv", "product,amount\ntea,100\ntea,many\n", "", "bad.csv:3"},
 		{"short.csv", "product\ntea\n", "", `"amount"`},
 		{"good.jsonl", `{"product":"tea","amount":1}` + "\n\n" + `{"product":"pen","amount":2}`, "pen 2\ntea 1\n", ""},
 		{"good.csv", "amount,shop,product\n3,a,tea\n4,b,tea\n", "tea 8\n", ""},
 	} {
-		file := filepath.Join(t.TempDir(), c.name)
-		if err := os.WriteFile(file, []byte(c.content), 0o644); err != nil {
+		path := filepath.Join(t.TempDir(), c.name)
+		if err := os.WriteFile(path, []byte(c.content), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		load := program.LoadJSON[string, sale]
-		if strings.HasSuffix(file, ".csv") {
-			load = program.LoadCSV[string, sale]
+		load := file.JSON[sale]
+		if strings.HasSuffix(path, ".csv") {
+			load = file.CSV[sale]
 		}
 		top := topology.New()
 		add := func(sum int64, s sale) int64 { return sum + s.Amount }
-		top.From(sales).GroupByKey().Aggregate("sums", add).To(sums)
-		p := program.New("sales", top, load(sales, &file, func(s sale) string { return s.Product }), program.Print(sums))
+		top.FromSource("sales", load(path).KeyBy(func(s sale) string { return s.Product }), topology.Partitions(2)).GroupByKey().Aggregate("sums", add).To(sums)
+		p := program.New("sales", top, program.Print(sums))
 		var printed strings.Builder
 		p.Args = []string{"--http", "", "--listen", "127.0.0.1:0", "--data-dir", dir}
 		p.Stdout = &printed

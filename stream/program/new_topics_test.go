@@ -64,7 +64,7 @@ func laggingCluster(t *testing.T, denials int) string {
 func TestStartWithTopicsThatBrokersDoNotKnowYet(t *testing.T) {
 	t.Parallel()
 	for _, create := range []string{"--create-topics=true", "--create-topics=false"} {
-		out, err := run(t, "to be", countWords(), []string{"--bootstrap", laggingCluster(t, 5), "--data-dir", t.TempDir(), create})
+		out, err := run(t, "to be", withStdin(countWords()), []string{"--bootstrap", laggingCluster(t, 5), "--data-dir", t.TempDir(), create})
 		if want := "be 1\nto 1\n"; out != want || err != nil {
 			t.Errorf("with %s, the program printed %q, %v, want %q", create, out, err, want)
 		}

@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/status"
-	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -36,6 +35,9 @@ type options struct {
 
 	given map[string]bool // the flags of the command line
 	batch bool            // the input ends, and the program with it
+	// If the program ends with its standard input, typed is set for a terminal, and pipe for anything else.
+	typed bool
+	pipe  *inputPipe
 }
 
 // commandLine is the result of ParseFlags, or nil.
@@ -146,18 +148,13 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	})
 }
 
-// settle checks the options against the parts of a program, and derives how it runs.
-func (o *options) settle(p *Program) error {
+// checkConflicts refuses options that exclude each other.
+func (o *options) checkConflicts() error {
 	if err := o.checkSavepoint(); err != nil || o.isMaintenance() {
 		return err
 	}
 	if err := o.checkReplay(); err != nil || o.given["replay"] {
 		return err // a replay runs no parts
-	}
-	reads := slices.ContainsFunc(p.parts, func(part Part) bool { return part.isInput })
-	loads := slices.ContainsFunc(p.parts, func(part Part) bool { return part.file != nil && *part.file != "" })
-	if o.untilEnd && reads {
-		return errors.New("the program reads its standard input and ends with it: leave out --until-end")
 	}
 	if o.drain && (o.reset || o.untilEnd) {
 		return errors.New("--drain leaves the input unread: leave out --reset and --until-end")
@@ -169,8 +166,6 @@ func (o *options) settle(p *Program) error {
 	if o.plan != "" && needsApp {
 		return errors.New("--plan does not start the app: leave out --reset, --drain and --until-end")
 	}
-	o.batch = (reads && !terminal.Is(p.Stdin)) || (!reads && loads)
-	o.untilEnd = o.untilEnd || (!reads && loads)
 	return nil
 }
 

@@ -16,8 +16,12 @@ import (
 
 // Print prints the new records of a topic, one in each line, as KEY VALUE. Deleted keys have no value.
 //
-// If the program reads its input from a pipe or a file, Print prints the result when everything is processed. For a topic that
-// is [topology.Compacted] that is the last value of each key, sorted.
+// If the program ends with its files, Print prints the result when everything is processed. For a topic that is
+// [topology.Compacted], that is the last value of each key, sorted.
+//
+// If the program reads a pipe, Print prints records as they are committed. It holds back a compacted topic only until the
+// program has had to wait for input for a second. So `cat log | program` prints the final table, and `tail -f log | program`
+// prints its updates.
 func Print[K, V any](topic topology.Topic[K, V]) Part {
 	return PrintFunc(topic, func(r *topology.Record[K, V]) string {
 		if !r.HasValue() {
@@ -38,11 +42,14 @@ type printer[K, V any] struct {
 	topic topology.Topic[K, V]
 	line  func(*topology.Record[K, V]) string
 	next  map[client.Partition]int64 // the next offset to print
+	// finalRows is set if only the last value of each key will be printed.
+	finalRows bool
 }
 
 // start finds the ends of the topic, because the app has not written its results yet.
 func (p *printer[K, V]) start(ctx context.Context, r *Running) error {
 	p.topic = p.topic.Using(r.Config.SchemaRegistry)
+	p.finalRows = r.batch && r.plan.Declared[p.topic.Name].Compacted
 	topics, err := r.client.NeededTopics(ctx, p.topic.Name)
 	if err != nil {
 		return err
@@ -54,17 +61,26 @@ func (p *printer[K, V]) start(ctx context.Context, r *Running) error {
 	return err
 }
 
+// awaitLive reports whether records should be printed before the input ends.
+func (p *printer[K, V]) awaitLive(ctx context.Context, r *Running) bool {
+	if r.pipe == nil {
+		return !r.batch
+	}
+	if p.finalRows && r.pipe.awaitLive(ctx, r.log) {
+		p.finalRows = false
+	}
+	return !p.finalRows
+}
+
 // follow prints records as they come.
 func (p *printer[K, V]) follow(ctx context.Context, r *Running) error {
-	if r.batch {
+	if !p.awaitLive(ctx, r) {
 		return nil
 	}
 	cfg := client.FetcherConfig{ReadCommitted: true}
 	err := r.client.Read(ctx, cfg, client.ResetEarliest, maps.Clone(p.next), func(at client.Partition, records *client.Records) error {
 		for i := range records.Records {
-			if line := p.format(ctx, r, at, &records.Records[i]); line != "" {
-				fmt.Fprintln(r.Stdout, line)
-			}
+			r.printLine(p.format(ctx, r, at, &records.Records[i]))
 		}
 		p.next[at] = records.Next
 		return nil
@@ -82,14 +98,13 @@ func (p *printer[K, V]) finish(ctx context.Context, r *Running) error {
 	if err != nil {
 		return err
 	}
-	var lines []string
 	rows := map[string]string{} // the lines of a table, by key
 	for _, at := range partitions {
 		err := r.client.ReadRange(ctx, at, p.next[at], ends[at], true, func(raw *record.Record) error {
 			line := p.format(ctx, r, at, raw)
 			switch {
-			case !r.batch || !r.plan.Declared[p.topic.Name].Compacted:
-				lines = append(lines, line)
+			case !p.finalRows:
+				r.printLine(line)
 			case raw.Value == nil:
 				delete(rows, string(raw.Key))
 			default:
@@ -101,12 +116,16 @@ func (p *printer[K, V]) finish(ctx context.Context, r *Running) error {
 			return err
 		}
 	}
-	for _, line := range slices.Concat(lines, slices.Sorted(maps.Values(rows))) {
-		if line != "" {
-			fmt.Fprintln(r.Stdout, line)
-		}
+	for _, line := range slices.Sorted(maps.Values(rows)) {
+		r.printLine(line)
 	}
 	return nil
+}
+
+func (r *Running) printLine(line string) {
+	if line != "" {
+		fmt.Fprintln(r.Stdout, line)
+	}
 }
 
 // format returns the lines for a stored record, or "" if there are none.

@@ -3,8 +3,9 @@
 //
 //	func main() {
 //		t := topology.New()
-//		t.From(lines).FlatMapValues(strings.Fields).GroupBy("by-word", strings.ToLower).Count("counts").To(counts)
-//		program.Main("wordcount", t, program.ReadLines(lines), program.Print(counts))
+//		lines := t.FromSource("lines", file.Lines(file.Stdin))
+//		lines.FlatMapValues(strings.Fields).GroupBy("by-word", strings.ToLower).Count("counts").To(counts)
+//		program.Main("wordcount", t, program.Print(counts))
 //	}
 //
 // The program starts a broker of its own, which keeps its data in the cache directory of the user. Options of the command
@@ -68,7 +69,7 @@ type Program struct {
 	parts    []Part
 }
 
-// Part is something that a program does beside its topology: [Go], [Serve], [Configure], [Logger], [Trace], [ReadLines], [Print], [PrintFunc], [Reload].
+// Part is something that a program does beside its topology: [Go], [Serve], [Configure], [Logger], [Trace], [Print], [PrintFunc], [Reload].
 type Part struct {
 	configure func(*stream.Config)
 	logger    *slog.Logger
@@ -83,10 +84,6 @@ type Part struct {
 	adds adding
 	// end is called after the app has processed all input and has stopped.
 	end func(context.Context, *Running) error
-	// file points to the name of the file that the part loads, or is nil.
-	file *string
-	// isInput is set if the program ends with the input of the part.
-	isInput bool
 	// reload is set by Reload, and lasting by GoAcrossReloads.
 	reload  *reloader
 	lasting func(context.Context, *Running) error
@@ -110,6 +107,7 @@ type Running struct {
 	Stdout io.Writer
 
 	stdin  io.Reader
+	pipe   *inputPipe // as in options
 	stderr io.Writer
 	screen *screen // nil if Stdout is not a terminal
 	batch  bool    // the input ends, and the program with it
@@ -208,7 +206,7 @@ func (p *Program) Run(ctx context.Context) error {
 	o, err := p.parseArgs()
 	if err == nil {
 		err = p.run(ctx, o)
-		stoppedEarly := (o.untilEnd || o.batch) && !o.finished && ctx.Err() != nil
+		stoppedEarly := o.untilEnd && !o.typed && !o.finished && ctx.Err() != nil
 		if stoppedEarly && (err == nil || isInterruption(err)) {
 			err = errUnfinished
 		}
@@ -221,7 +219,7 @@ func (p *Program) Run(ctx context.Context) error {
 func (p *Program) CheckArgs() error {
 	o, err := p.parseArgs()
 	if err == nil {
-		err = o.settle(p)
+		err = o.checkConflicts()
 	}
 	return p.result(context.Background(), err)
 }
@@ -273,7 +271,7 @@ func (r *Running) watchState(onState func(from, to stream.State)) {
 }
 
 func (p *Program) run(ctx context.Context, o *options) (err error) {
-	if err := o.settle(p); err != nil {
+	if err := o.checkConflicts(); err != nil {
 		return err
 	}
 	built, err := p.build()
@@ -297,7 +295,7 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
-	c.config.Stdin = p.Stdin
+	c.config.Stdin = o.stdinForSources(p.Stdin)
 	for _, part := range p.parts {
 		if part.configure != nil {
 			part.configure(&c.config)
@@ -309,7 +307,7 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 		return o.replay.run(ctx, built, c, p.Stdout, p.Stderr)
 	}
 	r := &Running{Config: c.config, DataDir: c.dir, Stdout: terminal.above(p.Stdout), Mux: http.NewServeMux(), stdin: p.Stdin, stderr: stderr, screen: terminal,
-		batch: o.batch, plan: plan.Open(built).For(c.config.AppID), client: c.client, log: c.log}
+		batch: o.batch, pipe: o.pipe, plan: plan.Open(built).For(c.config.AppID), client: c.client, log: c.log}
 	if o.isMaintenance() {
 		return o.runMaintenance(ctx, c, r, p.Stdout)
 	}
@@ -415,6 +413,9 @@ func (p *Program) runApp(ctx context.Context, o *options, r *Running) error {
 		if part.run != nil {
 			running.Go(func() error { return r.runPart(ctx, part) })
 		}
+	}
+	if o.typed {
+		running.Go(func() error { r.prompt(ctx); return nil })
 	}
 	if o.untilEnd {
 		running.Go(func() error { return cmp.Or(r.finish(ctx), errProcessed) })

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/source/file"
 )
 
 var (
@@ -36,11 +37,28 @@ func countWords() *topology.Topology {
 	return t
 }
 
+func fromStdin(t *topology.Topology) *topology.Stream[string, string] {
+	return t.FromSource("stdin", file.Lines(file.Stdin), topology.Partitions(2))
+}
+
+// countStdin counts the words of standard input.
+func countStdin() *topology.Topology {
+	t := topology.New()
+	fromStdin(t).FlatMapValues(strings.Fields).GroupBy("by-word", strings.ToLower).Count("counts").To(counts)
+	return t
+}
+
+// withStdin copies standard input to the topic lines.
+func withStdin(t *topology.Topology) *topology.Topology {
+	fromStdin(t).To(lines)
+	return t
+}
+
 // run runs a program with an input that ends, and returns its output.
 func run(t *testing.T, input string, t2 *topology.Topology, arguments []string, parts ...program.Part) (string, error) {
 	t.Helper()
 	var out, log bytes.Buffer
-	p := program.New("words", t2, append(parts, program.ReadLines(lines), program.Print(counts))...)
+	p := program.New("words", t2, append(parts, program.Print(counts))...)
 	p.Args = arguments
 	p.Stdin = strings.NewReader(input)
 	p.Stdout = &out
@@ -58,7 +76,7 @@ func run(t *testing.T, input string, t2 *topology.Topology, arguments []string, 
 func TestFilter(t *testing.T) {
 	t.Parallel()
 	for range 2 {
-		out, err := run(t, "To be or\nnot to be", countWords(), nil)
+		out, err := run(t, "To be or\nnot to be", countStdin(), nil)
 		if want := "be 2\nnot 1\nor 1\nto 2\n"; out != want || err != nil {
 			t.Errorf("printed %q, %v, want %q", out, err, want)
 		}
@@ -71,7 +89,7 @@ func TestInterruptedInput(t *testing.T) {
 	input, w := io.Pipe()
 	defer w.Close()
 	ctx, interrupt := context.WithCancel(t.Context())
-	p := program.New("words", countWords(), program.ReadLines(lines), program.Go(func(context.Context, *program.Running) error {
+	p := program.New("words", countStdin(), program.Go(func(context.Context, *program.Running) error {
 		_, err := io.WriteString(w, "a line\n") // returns when the program reads its input
 		interrupt()
 		return err
@@ -97,7 +115,7 @@ func TestDataDir(t *testing.T) {
 		{"b c", "b 2\nc 1\n", []string{dir}},
 		{"c", "a 1\nb 2\nc 2\n", []string{dir, "--reset"}},
 	} {
-		if out, err := run(t, c.input, countWords(), c.arguments); out != c.want || err != nil {
+		if out, err := run(t, c.input, countStdin(), c.arguments); out != c.want || err != nil {
 			t.Errorf("%v with the input %q printed %q, %v, want %q", c.arguments, c.input, out, err, c.want)
 		}
 	}
@@ -108,11 +126,11 @@ func TestChangedTopology(t *testing.T) {
 	t.Parallel()
 	dir := []string{"--data-dir=" + t.TempDir()}
 	longSession := program.Configure(func(c *stream.Config) { c.SessionTimeout = 10 * time.Minute })
-	if _, err := run(t, "a", countWords(), dir, longSession); err != nil {
+	if _, err := run(t, "a", countStdin(), dir, longSession); err != nil {
 		t.Fatal(err)
 	}
 	changed := topology.New()
-	lengths := changed.From(lines).MapValues(func(line string) int64 { return int64(len(line)) })
+	lengths := fromStdin(changed).MapValues(func(line string) int64 { return int64(len(line)) })
 	lengths.To(counts)
 	if out, err := run(t, "four", changed, dir, longSession); out != " 4\n" || err != nil {
 		t.Errorf("printed %q, %v", out, err)
@@ -123,7 +141,7 @@ func TestMissingTopics(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	arguments := []string{"--bootstrap", b.Addr(), "--data-dir", t.TempDir()}
-	_, err := run(t, "", countWords(), append(arguments, "--create-topics=false"))
+	_, err := run(t, "", withStdin(countWords()), append(arguments, "--create-topics=false"))
 	for _, command := range []string{
 		"leat topic create lines --bootstrap " + b.Addr() + " --partitions 2 --config retention.ms=-1",
 		"leat topic create counts --bootstrap " + b.Addr() + " --config cleanup.policy=compact",
@@ -132,10 +150,10 @@ func TestMissingTopics(t *testing.T) {
 			t.Errorf("the error is %v, and lacks %q", err, command)
 		}
 	}
-	if out, err := run(t, "a", countWords(), arguments); out != "a 1\n" || err != nil {
+	if out, err := run(t, "a", withStdin(countWords()), arguments); out != "a 1\n" || err != nil {
 		t.Errorf("with topics it printed %q, %v", out, err)
 	}
-	if _, err := run(t, "", countWords(), append(arguments, "--create-topics=false")); err != nil {
+	if _, err := run(t, "", withStdin(countWords()), append(arguments, "--create-topics=false")); err != nil {
 		t.Errorf("all topics exist, but the program fails: %v", err)
 	}
 }
@@ -172,7 +190,7 @@ func TestTopicOfDeadLetters(t *testing.T) {
 	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	invalid := topology.NewTopic("invalid", serde.String, serde.String, topology.Retention(topology.Unlimited))
 	parse := topology.New()
-	numbers := parse.From(lines).MapRecord(func(r *topology.Record[string, string]) (string, int64, error) {
+	numbers := fromStdin(parse).MapRecord(func(r *topology.Record[string, string]) (string, int64, error) {
 		n, err := strconv.ParseInt(r.Value, 10, 64)
 		return r.Value, n, err
 	}, topology.Named("parse"), topology.OnError(topology.DeadLetter(invalid.Name)))
@@ -188,17 +206,17 @@ func TestTopicOfDeadLetters(t *testing.T) {
 func TestPlan(t *testing.T) {
 	t.Parallel()
 	dir := "--data-dir=" + t.TempDir()
-	if out, err := run(t, "", countWords(), []string{dir, "--plan"}); !strings.Contains(out, "has not run yet") || err != nil {
+	if out, err := run(t, "", countStdin(), []string{dir, "--plan"}); !strings.Contains(out, "has not run yet") || err != nil {
 		t.Errorf("before the first run: %q, %v", out, err)
 	}
-	if _, err := run(t, "a", countWords(), []string{dir}); err != nil {
+	if _, err := run(t, "a", countStdin(), []string{dir}); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := run(t, "", countWords(), []string{dir, "--plan"}); !strings.Contains(out, "is the one that ran last") || err != nil {
+	if out, err := run(t, "", countStdin(), []string{dir, "--plan"}); !strings.Contains(out, "is the one that ran last") || err != nil {
 		t.Errorf("the same program: %q, %v", out, err)
 	}
 	other := topology.New()
-	byLength := other.From(lines).GroupBy("by-word", func(line string) int64 { return int64(len(line)) })
+	byLength := fromStdin(other).GroupBy("by-word", func(line string) int64 { return int64(len(line)) })
 	byLength.Count("counts").To(topology.NewTopic(counts.Name, serde.Int64, serde.Int64))
 	if out, err := run(t, "", other, []string{dir, "--plan"}); !strings.Contains(out, "incompatible") || !errors.Is(err, program.ErrIncompatiblePlan) {
 		t.Errorf("another program: %q, %v", out, err)
@@ -271,12 +289,12 @@ func TestService(t *testing.T) {
 func TestFailures(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("broken")
-	_, err := run(t, "", countWords(), nil, program.Go(func(context.Context, *program.Running) error { return broken }))
+	_, err := run(t, "", countStdin(), nil, program.Go(func(context.Context, *program.Running) error { return broken }))
 	if !errors.Is(err, broken) || !strings.HasPrefix(err.Error(), "words: ") {
 		t.Errorf("a part failed: %v", err)
 	}
 	for _, arguments := range [][]string{{"--plan=else"}, {"more"}, {"--bootstrap", "nowhere"}, {"--unknown"}} {
-		if _, err := run(t, "", countWords(), arguments); err == nil {
+		if _, err := run(t, "", countStdin(), arguments); err == nil {
 			t.Errorf("%q: no error", arguments)
 		}
 	}
@@ -285,12 +303,12 @@ func TestFailures(t *testing.T) {
 func TestChangedProgramNeedsNoOption(t *testing.T) {
 	t.Parallel()
 	dir := "--data-dir=" + t.TempDir()
-	if _, err := run(t, "a", countWords(), []string{dir}); err != nil {
+	if _, err := run(t, "a", countStdin(), []string{dir}); err != nil {
 		t.Fatal(err)
 	}
 	changed := func() *topology.Topology { // its store has other keys
 		top := topology.New()
-		top.From(lines).GroupBy("by-line", strings.ToLower).Count("counts").To(counts)
+		fromStdin(top).GroupBy("by-line", strings.ToLower).Count("counts").To(counts)
 		return top
 	}
 	if out, err := run(t, "a", changed(), []string{dir}); err != nil || !strings.Contains(out, "2") {
@@ -306,19 +324,19 @@ func TestResetComesLast(t *testing.T) {
 	}
 	defer taken.Close()
 	dir := "--data-dir=" + t.TempDir()
-	if _, err := run(t, "a", countWords(), []string{dir}); err != nil {
+	if _, err := run(t, "a", countStdin(), []string{dir}); err != nil {
 		t.Fatal(err)
 	}
 	for _, option := range []string{"--http=", "--query-listen="} {
-		if _, err := run(t, "", countWords(), []string{dir, "--reset", option + taken.Addr().String()}); !errors.Is(err, syscall.EADDRINUSE) {
+		if _, err := run(t, "", countStdin(), []string{dir, "--reset", option + taken.Addr().String()}); !errors.Is(err, syscall.EADDRINUSE) {
 			t.Errorf("%s with a port that is in use: %v", option, err)
 		}
 	}
-	if out, err := run(t, "ignored", countWords(), []string{dir, "--drain"}); out != "" || err != nil {
+	if out, err := run(t, "ignored", countStdin(), []string{dir, "--drain"}); out != "" || err != nil {
 		t.Errorf("--drain printed %q, %v", out, err)
 	}
 	// After a reset, the program would print the count of a again.
-	if out, err := run(t, "b", countWords(), []string{dir}); out != "b 1\n" || err != nil {
+	if out, err := run(t, "b", countStdin(), []string{dir}); out != "b 1\n" || err != nil {
 		t.Errorf("the next run printed %q, %v", out, err)
 	}
 }

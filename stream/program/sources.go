@@ -2,8 +2,10 @@ package program
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/terminal"
@@ -16,12 +18,38 @@ func (o *options) settleSources(p *plan.Physical, stdin io.Reader) {
 	if !readsInput || !hasFiniteInput(p) {
 		return
 	}
-	isTyped := terminal.Is(stdin) && slices.ContainsFunc(p.Feeds, func(f plan.Feed) bool { return f.IsLocal() })
 	o.untilEnd = true
-	o.batch = !isTyped
+	o.typed = readsStdin(p) && terminal.Is(stdin)
+	o.batch = !o.typed
+	if readsStdin(p) && !o.typed {
+		o.pipe = &inputPipe{in: stdin}
+	}
+}
+
+func (o *options) stdinForSources(stdin io.Reader) io.Reader {
+	switch {
+	case o.drain: // leaves the input unread
+		return strings.NewReader("")
+	case o.pipe != nil:
+		return o.pipe
+	}
+	return stdin
+}
+
+func readsStdin(p *plan.Physical) bool {
+	return slices.ContainsFunc(p.Feeds, func(f plan.Feed) bool { return f.IsLocal() })
+}
+
+func (r *Running) prompt(ctx context.Context) {
+	if r.AwaitReady(ctx) == nil {
+		fmt.Fprintln(r.stderr, "Type some lines. Ctrl-D ends the program.")
+	}
 }
 
 func hasFiniteInput(p *plan.Physical) bool {
+	if readsStdin(p) { // a filter ends with its input, even if it also reads topics
+		return !slices.ContainsFunc(p.Feeds, func(f plan.Feed) bool { return !f.IsFinite() })
+	}
 	for _, sub := range p.SubTopologies {
 		for _, s := range sub.Sources {
 			feed := p.FeedOf(s.Name)

@@ -46,7 +46,7 @@ func TestTopicsOfHandlers(t *testing.T) {
 		}
 	}
 
-	top := countWords()
+	top := countStdin()
 	top.Declare(plain)
 	top.Declare(audit)
 	arguments := []string{"--bootstrap", b.Addr(), "--data-dir", t.TempDir()}
@@ -67,7 +67,7 @@ func TestExistingTopicWithOtherSettingsIsLogged(t *testing.T) {
 	dir := t.TempDir()
 	logOf := func(partitions int32, retention time.Duration) string {
 		var log bytes.Buffer
-		top := countWords()
+		top := countStdin()
 		top.Declare(topology.NewTopic("audit", serde.String, serde.String, topology.Partitions(partitions), topology.Retention(retention)))
 		if _, err := run(t, "", top, []string{"--bootstrap", b.Addr(), "--data-dir", dir}, program.Logger(slog.New(slog.NewTextHandler(&log, nil)))); err != nil {
 			t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/source/file"
 )
 
 // The last window is printed although nothing closes it, and a second run continues it. So is the day that sums up
@@ -20,10 +21,9 @@ func TestOpenWindowsAtTheEndOfInput(t *testing.T) {
 	dir := t.TempDir()
 	run := func(input string, want ...string) {
 		t.Helper()
-		in := topology.NewTopic("in", serde.String, serde.String, topology.Partitions(8))
 		out := topology.NewTopic("out", serde.String, serde.Int64, topology.Compacted())
 		top := topology.New()
-		hours := top.From(in, topology.EventTime(func(line string) time.Time {
+		hours := top.FromSource("in", file.Lines(file.Stdin), topology.Partitions(8), topology.EventTime(func(line string) time.Time {
 			hour, _ := strconv.Atoi(line)
 			return time.Unix(int64(hour)*3600, 0)
 		}))
@@ -40,7 +40,7 @@ func TestOpenWindowsAtTheEndOfInput(t *testing.T) {
 		sums.Stream().Map(name("day", 24*3600_000)).To(out)
 
 		var printed strings.Builder
-		p := program.New("file", top, program.ReadLines(in), program.Print(out))
+		p := program.New("file", top, program.Print(out))
 		p.Args = []string{"--http", "", "--data-dir", dir}
 		p.Stdin = strings.NewReader(input)
 		p.Stdout = &printed

@@ -58,6 +58,11 @@ type Output[K, V any] interface {
 	// CaughtUp says that the other system has nothing after the last checkpoint, which holds until the next record. Call it
 	// whenever that is so; it is cheap. Until then, windows and joins wait for the source, and --until-end doesn't finish.
 	CaughtUp() error
+	// Note stores a value under a key, in the same transaction as the records around it. nil deletes the key. Use notes for
+	// state that is too large to repeat in every position, such as idempotency keys. They remain if the source starts over.
+	Note(key string, value []byte) error
+	// Notes fetches all notes. Call it at the start of Read.
+	Notes() (map[string][]byte, error)
 	// Report publishes a figure as a metric and in the console. The name ends with the unit, as in "retained_wal_bytes".
 	Report(name string, value float64)
 	// Host describes the app that runs the source.

@@ -1,6 +1,7 @@
 package sources
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -43,8 +44,10 @@ func readBookmark(ctx context.Context, c *client.Client, app, name string) (b bo
 	for span := int64(2); err == nil && end > 0 && !found; span *= 8 {
 		from := max(0, end-span)
 		err = c.ReadRange(ctx, p, from, end, true, func(r *plan.Record) error {
-			last = append(last[:0], r.Value...)
-			found = true
+			if !bytes.HasPrefix(r.Key, []byte(notePrefix)) {
+				last = append(last[:0], r.Value...)
+				found = true
+			}
 			return nil
 		})
 		end = from

@@ -8,18 +8,17 @@ import (
 
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
-	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink/sinktest"
+	"github.com/leatlog/leat/topology/source/file"
 )
 
 // A program that reads a pipe ends when the target has all results.
 func Example() {
-	lines := topology.NewTopic("lines", serde.String, serde.String, topology.Partitions(1))
 	var target sinktest.Target[string, string]
 	t := topology.New()
-	t.From(lines).FlatMapValues(strings.Fields).ToSink("words", &target)
+	t.FromSource("lines", file.Lines(file.Stdin)).FlatMapValues(strings.Fields).ToSink("words", &target)
 
-	p := program.New("split", t, program.ReadLines(lines))
+	p := program.New("split", t)
 	p.Args = []string{"--listen", "127.0.0.1:0"}
 	p.Stdin = strings.NewReader("exactly once")
 	p.Stderr = io.Discard

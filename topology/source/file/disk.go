@@ -75,11 +75,16 @@ func (o options) glob() ([]string, error) {
 		return filepath.Glob(pattern)
 	}
 	paths, err := filepath.Glob(filepath.Join(filepath.Dir(pattern), "*"))
+	return slices.DeleteFunc(paths, func(path string) bool { return !o.covers(path) }), err
+}
+
+// covers reports whether a path matches the pattern, or did so before it was rotated.
+func (o options) covers(path string) bool {
 	matches := func(path string) bool {
-		ok, _ := filepath.Match(pattern, path) // Validate has checked the pattern
+		ok, _ := filepath.Match(filepath.Clean(o.pattern), path) // Validate has checked the pattern
 		return ok
 	}
-	return slices.DeleteFunc(paths, func(path string) bool { return !matches(path) && !matches(familyOf(path)) }), err
+	return matches(path) || matches(familyOf(path))
 }
 
 // statAll describes the files at the paths. A file that has several names through links appears once.

@@ -23,7 +23,7 @@ import (
 const Stdin = "-"
 
 // Source reads the files that match a pattern. A record's key is the path of its file, unless you call [Source.KeyBy].
-// Records from standard input have no key.
+// Records from standard input have an empty key.
 type Source[K, V any] struct {
 	options
 	format format[V]
@@ -93,7 +93,7 @@ func collect(pattern string, opts []Option) options {
 
 func newSource[V any](o options, f format[V]) *Source[string, V] {
 	return &Source[string, V]{options: o, format: f, record: func(name string, value V) source.Record[string, V] {
-		return source.Record[string, V]{Key: name, NoKey: name == "", Value: value}
+		return source.Record[string, V]{Key: name, Value: value}
 	}}
 }
 
@@ -130,7 +130,7 @@ func (s *Source[K, V]) Read(ctx context.Context, from []byte, out source.Output[
 	if s.pattern == Stdin {
 		return s.readPipe(ctx, at.Pipe, out)
 	}
-	r := &reader[K, V]{src: s, out: out, tracker: newTracker(s.options, at.Files, out.Host().Logger)}
+	r := &reader[K, V]{src: s, out: out, tracker: newTracker(s.options, at, out.Host().Logger)}
 	return r.run(ctx)
 }
 

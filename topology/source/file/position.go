@@ -21,6 +21,7 @@ type position struct {
 	Version int          `cbor:"1,keyasint"`
 	Files   []*cursor    `cbor:"2,keyasint"`
 	Pipe    pipePosition `cbor:"3,keyasint"`
+	Pattern string       `cbor:"4,keyasint"`
 }
 
 // cursor says how far a file has been read. Rotation changes names and inodes, and both get reused, so a cursor recognizes

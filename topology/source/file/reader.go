@@ -83,7 +83,7 @@ func (r *reader[K, V]) pass(ctx context.Context) error {
 
 // checkpoint stores the cursors if they have changed, so that an idle source commits nothing.
 func (r *reader[K, V]) checkpoint() error {
-	encoded, err := position{Files: r.tracker.cursors}.encode()
+	encoded, err := position{Pattern: r.src.pattern, Files: r.tracker.cursors}.encode()
 	if err != nil || bytes.Equal(encoded, r.stored) {
 		return err
 	}

@@ -89,7 +89,7 @@ func (s *scene) restart(opts ...Option) {
 	must(s.t, err)
 	src := Lines(filepath.Join(s.dir, "*.log"), append(opts, Follow())...)
 	s.reader = &reader[string, string]{src: src, out: &s.out, unfinished: map[stamp]time.Time{},
-		tracker: newTracker(src.options, at.Files, slog.New(slog.NewTextHandler(&s.log, nil)))}
+		tracker: newTracker(src.options, at, slog.New(slog.NewTextHandler(&s.log, nil)))}
 }
 
 // do runs one command. In a file's text, a comma stands for a line ending.
@@ -173,6 +173,7 @@ func TestIrregularRotation(t *testing.T) {
 		"truncation":            {"add a.log 1,; read; set a.log 2,3,", "1 2 3", "truncated"},
 		"unknown name":          {"add a.log 1,; read; add a.log 2,; mv a.log old; add a.log 3,; restart; read", "1 2 3", ""},
 		"write after the copy":  {"add a.log 1,2,; add a.log.1 1,2,; add a.log 3,; read; set a.log 4,", "1 2 3 4", "rotate it by renaming"},
+		"equal successor":       {"add a.log 1,; read; rm a.log; add b.log 1,", "1 1", "deleted"},
 		"lasting copy":          {"add a.log 1,; add a.log.1 1,", "1", "is a copy"},
 		"oldest file expires":   {"add a.log.1 1,; add a.log 2,; read; rm a.log.1; restart", "1 2", ""},
 		"line that never ends":  {"add a.log.1 1,2; read; wait", "1 2", ""},
@@ -204,6 +205,14 @@ func TestLostFileStopsTheSource(t *testing.T) {
 		must(t, s.do("read"))
 		s.expect("1 2")
 	}
+}
+
+func TestChangedPattern(t *testing.T) {
+	s := newScene(t)
+	must(t, s.run("add a.log 1,; add b.log 2,; read; add a.log 3,; add b.log 4,"))
+	s.restart(func(o *options) { o.pattern = filepath.Join(s.dir, "b.*") })
+	must(t, s.run("read; read"))
+	s.expect("1 2 4")
 }
 
 func numbers(from, to int) string {

@@ -36,14 +36,16 @@ type tracker struct {
 	cursors []*cursor
 	// scanned is set after the first scan. Before it, the files may have been unwatched for any length of time.
 	scanned bool
+	// patternChanged is set while the cursors come from a run with a different pattern.
+	patternChanged bool
 	// copies holds the paths that have been reported as copies.
 	copies map[string]bool
 	// lost counts the files that were given up with a warning.
 	lost int
 }
 
-func newTracker(o options, cursors []*cursor, log *slog.Logger) *tracker {
-	return &tracker{options: o, log: log, cursors: cursors, copies: map[string]bool{}}
+func newTracker(o options, from position, log *slog.Logger) *tracker {
+	return &tracker{options: o, log: log, cursors: from.Files, patternChanged: from.Pattern != o.pattern, copies: map[string]bool{}}
 }
 
 // scan returns the files to read, in order and with their cursors.
@@ -87,6 +89,7 @@ func (t *tracker) scan() ([]*diskFile, error) {
 // adopt moves each cursor to the file that the scan has found for it.
 func (t *tracker) adopt(files []*diskFile) {
 	t.scanned = true
+	t.patternChanged = false
 	t.cursors = nil
 	for _, f := range files {
 		c := f.cursor
@@ -118,7 +121,7 @@ func (t *tracker) list() ([]*diskFile, error) {
 		listed[f.stamp.Inode] = true
 	}
 	for _, c := range t.cursors {
-		if listed[c.Stamp.Inode] {
+		if listed[c.Stamp.Inode] || t.isExcluded(c) {
 			continue
 		}
 		if f, found, err := findRenamed(c); err != nil {
@@ -130,6 +133,9 @@ func (t *tracker) list() ([]*diskFile, error) {
 	slices.SortFunc(files, oldestFirst)
 	return files, nil
 }
+
+// isExcluded reports whether the user has changed the pattern so that it leaves out the cursor's file.
+func (t *tracker) isExcluded(c *cursor) bool { return t.patternChanged && !t.covers(c.Path) }
 
 // findRenamed searches a cursor's directory for its inode.
 func findRenamed(c *cursor) (f *diskFile, found bool, err error) {
@@ -158,9 +164,12 @@ func match(cursors []*cursor, files []*diskFile) (lost []*cursor, err error) {
 	slices.SortStableFunc(free, func(a, b *diskFile) int { return cmp.Compare(a.stage, b.stage) })
 	for _, isCandidate := range []func(*cursor, *diskFile) bool{
 		func(c *cursor, f *diskFile) bool { return c.Stamp.Inode == f.stamp.Inode && c.Path == f.path },
-		func(c *cursor, f *diskFile) bool { return c.Stamp.Inode == f.stamp.Inode },
+		func(c *cursor, f *diskFile) bool {
+			return c.Stamp.Inode == f.stamp.Inode && c.Stamp.Size < f.stamp.Size
+		},
+		func(c *cursor, f *diskFile) bool { return c.Stamp == f.stamp },
 		func(c *cursor, f *diskFile) bool { return familyOf(c.Path) == f.family },
-		func(*cursor, *diskFile) bool { return true },
+		(*cursor).mayHaveMovedTo,
 	} {
 		lost = nil
 		for _, c := range cursors {
@@ -183,6 +192,13 @@ func match(cursors []*cursor, files []*diskFile) (lost []*cursor, err error) {
 		cursors = lost
 	}
 	return lost, nil
+}
+
+// mayHaveMovedTo reports whether a file with an unrelated path and inode could be the cursor's file. Equal content isn't
+// enough, because today's export can be the same as yesterday's.
+func (c *cursor) mayHaveMovedTo(f *diskFile) bool {
+	wasCompressed := f.stage == compressed && stageOf(c.Path) != compressed
+	return wasCompressed || c.Stamp.Modified == f.stamp.Modified || filepath.Base(familyOf(c.Path)) == filepath.Base(f.family)
 }
 
 // recognizes reports whether a file begins with the content that the cursor has read.
@@ -290,6 +306,10 @@ func hasEarlierStage(f *diskFile, files []*diskFile) bool {
 
 // handleLost decides what it means that a cursor's content is in no file.
 func (t *tracker) handleLost(c *cursor, files, fresh []*diskFile) error {
+	if t.isExcluded(c) {
+		t.log.Info("a file no longer matches the pattern, so its position is forgotten", "file", c.Path, "lines_read", c.Lines)
+		return nil
+	}
 	wasLive := stageOf(c.Path) == live
 	if wasLive {
 		if found, err := t.findShortCopy(c, fresh); found || err != nil {

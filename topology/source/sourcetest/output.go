@@ -61,6 +61,20 @@ func (o *output[K, V]) Clear(time.Time) error {
 	return o.add(func(s *State[K, V]) { s.Records = nil })
 }
 
+func (o *output[K, V]) Note(key string, value []byte) error {
+	value = bytes.Clone(value)
+	return o.add(func(s *State[K, V]) {
+		s.Notes[key] = value
+		if value == nil {
+			delete(s.Notes, key)
+		}
+	})
+}
+
+func (o *output[K, V]) Notes() (map[string][]byte, error) {
+	return o.run.State().Notes, o.requireCheckpoint("Notes")
+}
+
 func (o *output[K, V]) Checkpoint(position []byte) error {
 	if len(position) == 0 || len(position) > source.MaxPosition {
 		return o.fail(fmt.Errorf("the position has %d bytes: it needs between 1 and %d", len(position), source.MaxPosition))

@@ -29,6 +29,8 @@ type State[K, V any] struct {
 	Rejected []Rejection
 	// Position is the last committed position.
 	Position []byte
+	// Notes are the committed notes.
+	Notes map[string][]byte
 	// CaughtUp is set if the source has caught up since its last record. Ended is set once Read has returned.
 	CaughtUp, Ended bool
 	// Figures has the last value of each reported figure, and Warning is the current warning.
@@ -78,6 +80,8 @@ func start[K, V any](t testing.TB, src source.Source[K, V], earlier State[K, V],
 	ctx, cancel := context.WithCancelCause(context.Background())
 	r := &Run[K, V]{t: t, cancel: cancel, done: make(chan struct{})}
 	r.state = State[K, V]{Records: earlier.Records, Rejected: earlier.Rejected, Position: earlier.Position, Figures: map[string]float64{}}
+	r.state.Notes = map[string][]byte{}
+	maps.Copy(r.state.Notes, earlier.Notes)
 	host := source.Host{
 		App: "test", Name: "source", Logger: slog.New(slog.DiscardHandler), Stdin: strings.NewReader(""),
 		Warn:     func(err error) { r.update(func(s *State[K, V]) { s.Warning = err }) },
@@ -135,6 +139,7 @@ func (r *Run[K, V]) State() State[K, V] {
 	s := r.state
 	s.Records = slices.Clip(s.Records)
 	s.Rejected = slices.Clip(s.Rejected)
+	s.Notes = maps.Clone(s.Notes)
 	s.Figures = maps.Clone(s.Figures)
 	return s
 }

@@ -1,0 +1,53 @@
+package program
+
+import (
+	"context"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/stream/internal/pause"
+)
+
+const (
+	pipeSampleInterval = 100 * time.Millisecond
+	// liveSamples is how many consecutive samples must find the program waiting for input.
+	liveSamples = 10
+	// noticeSamples is the number of samples after which the program explains why it prints no table.
+	noticeSamples = 300
+)
+
+// inputPipe is standard input that isn't a terminal. It tells `tail -f log | program`, which wants each update of a table,
+// from `cat log | program`, which wants only the final rows. The difference is that the first keeps the program waiting.
+type inputPipe struct {
+	in             io.Reader
+	waiting, ended atomic.Bool
+}
+
+func (p *inputPipe) Read(buffer []byte) (int, error) {
+	p.waiting.Store(true)
+	defer p.waiting.Store(false)
+	n, err := p.in.Read(buffer)
+	p.ended.Store(err != nil)
+	return n, err
+}
+
+// awaitLive reports whether the pipe turns out to be live, before the input or ctx ends.
+func (p *inputPipe) awaitLive(ctx context.Context, log zerolog.Logger) bool {
+	waited := 0
+	for sample := 1; pause.For(ctx, pipeSampleInterval) && !p.ended.Load(); sample++ {
+		waited++
+		if !p.waiting.Load() {
+			waited = 0
+		}
+		if waited == liveSamples {
+			return true
+		}
+		if sample == noticeSamples {
+			log.Warn().Msg("still reading; tables will be printed when the input ends or slows down")
+		}
+	}
+	return false
+}

@@ -1,0 +1,92 @@
+package httpsource
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+type process struct {
+	*Source[string, click]
+	stop func()
+}
+
+func startProcess(t *testing.T, config stream.Config) process {
+	s := JSON[click]("127.0.0.1:0")
+	top := topology.New()
+	top.FromSource("clicks", s, topology.Partitions(2)).GroupBy("by-page", func(c click) string { return c.Page }).Count("counts")
+	built, err := top.Build()
+	must(t, err)
+	app, err := stream.New(built, config)
+	must(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- app.Run(ctx) }()
+	stop := sync.OnceFunc(func() { cancel(); must(t, <-ended) })
+	t.Cleanup(stop)
+	await.True(t, "the process runs", func() bool { return app.State() == stream.Running })
+	return process{s, stop}
+}
+
+func TestKeysSurviveFailedCommitsAndFailover(t *testing.T) {
+	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("group.initial.rebalance.delay.ms", "0"))
+	config := stream.Config{AppID: "web", Bootstrap: []string{b.Addr()}}
+	processes := []process{startProcess(t, config), startProcess(t, config)}
+	sendToAll := func(numbers ...int) {
+		for _, n := range numbers {
+			for _, p := range processes {
+				await.True(t, "the request is stored", func() bool {
+					return strings.HasPrefix(post(t.Context(), p.Source, fmt.Sprintf(`{"N":%d}`, n), fmt.Sprint("Idempotency-Key: ", n)), "200 ")
+				})
+			}
+		}
+	}
+	sendToAll(1)
+
+	c, err := client.New(client.Config{Bootstrap: config.Bootstrap})
+	must(t, err)
+	defer c.Close()
+	must(t, c.Fence(t.Context(), plan.FeedTransactionalID("web", "clicks"), await.Timeout))
+	sendToAll(2, 1)
+
+	var reader int
+	await.True(t, "a process reads the source", func() bool {
+		reader = slices.IndexFunc(processes, func(p process) bool { return p.server.reading.Load() })
+		return reader >= 0
+	})
+	processes[reader].stop()
+	processes[reader] = startProcess(t, config)
+	sendToAll(1, 2, 3)
+
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
+	defer cancel()
+	var got []int
+	for r, err := range stream.Read(ctx, config, topology.NewTopic("web-clicks-source", serde.String, serde.JSON[click]())) {
+		must(t, err)
+		got = append(got, r.Value.N)
+		if r.Value.N == 3 {
+			break
+		}
+	}
+	if !slices.Equal(got, []int{1, 2, 3}) {
+		t.Errorf("stored %v", got)
+	}
+}

@@ -1,0 +1,181 @@
+// Package httpsource receives records as JSON over HTTP.
+//
+//	clicks := t.FromSource("clicks", httpsource.JSON[Click]("127.0.0.1:8090").KeyBy(Click.User))
+//
+// A request is stored completely or not at all, and gets its response once its records are durable. A client that sends the
+// header Idempotency-Key can retry without creating duplicates. Every process of the app accepts requests, so you can put
+// them behind a load balancer. See docs/guides/http.md.
+package httpsource
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/source"
+)
+
+// Source is an HTTP endpoint. Its records have no key, unless you call [Source.KeyBy].
+type Source[K, V any] struct {
+	options
+	record func(V) source.Record[K, V]
+	// server is set by Open.
+	server *server
+}
+
+// Option configures a [Source].
+type Option func(*options)
+
+type options struct {
+	address, advertise string
+	needsToken         bool
+	token, keyStore    string
+	maxBody            int64
+	maxKeys            int
+	// queueTime is how long a request waits for its turn before it gets status 429.
+	queueTime time.Duration
+}
+
+// Token accepts only requests with the header "Authorization: Bearer TOKEN".
+func Token(token string) Option {
+	return func(o *options) {
+		o.needsToken = true
+		o.token = token
+	}
+}
+
+// KeyStore serves HTTPS with the key and the certificate in a PEM file, which is read again when it changes. All processes
+// of the app need the same certificate, because they recognize each other by it.
+func KeyStore(path string) Option { return func(o *options) { o.keyStore = path } }
+
+// MaxBody limits the size of a request's body. The default is 1 MiB. A process buffers up to 32 times as much.
+func MaxBody(bytes int64) Option { return func(o *options) { o.maxBody = bytes } }
+
+// RememberKeys sets how many of the most recent idempotency keys are remembered. The default is 100,000.
+func RememberKeys(n int) Option { return func(o *options) { o.maxKeys = n } }
+
+// Advertise sets the HOST:PORT at which the app's other processes reach this one. The default is the address of the
+// listener, with the machine's first IP address if it listens on all interfaces.
+func Advertise(address string) Option { return func(o *options) { o.advertise = address } }
+
+// JSON returns a source that listens at HOST:PORT for POST requests to any path. A body holds one JSON value, an array
+// of values, or JSON lines.
+func JSON[V any](address string, opts ...Option) *Source[string, V] {
+	o := options{address: address, maxBody: 1 << 20, maxKeys: 100_000, queueTime: 5 * time.Second}
+	for _, apply := range opts {
+		apply(&o)
+	}
+	return &Source[string, V]{options: o, record: func(v V) source.Record[string, V] { return source.Record[string, V]{NoKey: true, Value: v} }}
+}
+
+// KeyBy returns a source that takes each record's key from its value. The function may be called concurrently, and
+// more than once for a value.
+func (s *Source[K, V]) KeyBy[Key any](key func(V) Key) *Source[Key, V] {
+	return &Source[Key, V]{options: s.options, record: func(v V) source.Record[Key, V] { return source.Record[Key, V]{Key: key(v), Value: v} }}
+}
+
+// Validate reports mistakes in the address and the options.
+func (s *Source[K, V]) Validate() error {
+	for _, address := range []string{s.address, cmp.Or(s.advertise, s.address)} {
+		if _, _, err := net.SplitHostPort(address); err != nil {
+			return fmt.Errorf("%w: use HOST:PORT, such as 127.0.0.1:8090", err)
+		}
+	}
+	if s.maxBody < 1 || s.maxKeys < 1 {
+		return errors.New("httpsource.MaxBody and RememberKeys must be positive")
+	}
+	return nil
+}
+
+// Serdes implements [source.Serdes].
+func (s *Source[K, V]) Serdes() (serde.Serde[K], serde.Serde[V]) { return nil, serde.JSON[V]() }
+
+// Open implements [source.Opener]. It opens the port.
+func (s *Source[K, V]) Open(_ context.Context, host source.Host) (err error) {
+	s.server, err = listen(s.options, host, s.check)
+	return err
+}
+
+// Close closes the port. An app calls it when it stops.
+func (s *Source[K, V]) Close() error {
+	if s.server == nil {
+		return nil
+	}
+	return s.server.close()
+}
+
+// idleInterval is how often a source without requests says that it has caught up.
+const idleInterval = 50 * time.Millisecond
+
+// Read implements [source.Source]. All requests that are waiting share one commit.
+func (s *Source[K, V]) Read(ctx context.Context, from []byte, out source.Output[K, V]) error {
+	if _, err := decodePosition(from); err != nil {
+		return err
+	}
+	keys, err := loadKeys(out, s.maxKeys)
+	if err != nil {
+		return err
+	}
+	s.server.reading.Store(true)
+	defer s.server.reading.Store(false)
+	err = s.commit(nil, keys, out) // tells the other processes where to forward their requests
+	for err == nil {
+		if err := out.CaughtUp(); err != nil {
+			return err
+		}
+		out.Report("refused_requests", float64(s.server.refused.Load()))
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(idleInterval):
+		case first := <-s.server.requests:
+			err = s.commit(s.server.gather(first), keys, out)
+		}
+	}
+	return err
+}
+
+// commit stores requests and answers them. A duplicate waits for the commit too, because its original may be in the same batch.
+func (s *Source[K, V]) commit(batch []*request, keys *keyMemory, out source.Output[K, V]) error {
+	committed := false
+	answers := make([]answer, len(batch))
+	defer func() {
+		for i, r := range batch {
+			if !committed {
+				answers[i] = outcomeUnknown
+			}
+			r.done <- answers[i]
+		}
+	}()
+	for i, r := range batch {
+		var err error
+		if answers[i], err = s.store(r, keys, out); err != nil {
+			return err
+		}
+	}
+	if err := out.Checkpoint(s.server.position); err != nil {
+		return err
+	}
+	err := out.Commit()
+	committed = err == nil
+	return err
+}
+
+func (s *Source[K, V]) store(r *request, keys *keyMemory, out source.Output[K, V]) (answer, error) {
+	if r.key != "" {
+		switch known, sameBody := keys.find(r); {
+		case known && sameBody:
+			return stored(r.records, true), nil
+		case known:
+			return keyReused, nil
+		}
+		if err := keys.add(r); err != nil {
+			return answer{}, err
+		}
+	}
+	return stored(r.records, false), decodeBody(r.body, func(v V) error { return out.Emit(s.record(v)) })
+}

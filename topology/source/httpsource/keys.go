@@ -1,0 +1,89 @@
+package httpsource
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+const receiptVersion = 1
+
+// keyDigest stands for an idempotency key of any length.
+type keyDigest [16]byte
+
+func digestOf(key string) keyDigest {
+	sum := sha256.Sum256([]byte(key))
+	return keyDigest(sum[:len(keyDigest{})])
+}
+
+// receipt is the note about a stored request. It is committed together with the request's records.
+type receipt struct {
+	Version uint8
+	// Slot is the key of the note. A new receipt takes the slot of the oldest one, so the number of notes is bounded.
+	Slot     uint32
+	Sequence uint64
+	Key      keyDigest
+	BodyHash uint64
+}
+
+// notebook is the part of source.Output that stores receipts.
+type notebook interface {
+	Note(key string, value []byte) error
+	Notes() (map[string][]byte, error)
+}
+
+// keyMemory remembers the most recent idempotency keys. It lasts for one Read, so a failed commit leaves nothing in it.
+type keyMemory struct {
+	notes      notebook
+	limit      int
+	receipts   []receipt // oldest first
+	bodyHashes map[keyDigest]uint64
+}
+
+func loadKeys(notes notebook, limit int) (*keyMemory, error) {
+	all, err := notes.Notes()
+	if err != nil {
+		return nil, err
+	}
+	m := &keyMemory{notes: notes, limit: limit, bodyHashes: map[keyDigest]uint64{}}
+	for _, note := range all {
+		var r receipt
+		if _, err := binary.Decode(note, binary.BigEndian, &r); err != nil || r.Version != receiptVersion {
+			return nil, fmt.Errorf("the stored idempotency key %.40x has an unknown format: use the version of Leat that wrote it, or rename the source", note)
+		}
+		m.receipts = append(m.receipts, r)
+		m.bodyHashes[r.Key] = r.BodyHash
+	}
+	slices.SortFunc(m.receipts, func(a, b receipt) int { return cmp.Compare(a.Sequence, b.Sequence) })
+	return m, nil
+}
+
+func (m *keyMemory) find(r *request) (known, sameBody bool) {
+	hash, known := m.bodyHashes[digestOf(r.key)]
+	return known, known && hash == xxhash.Sum64(r.body)
+}
+
+func (m *keyMemory) add(r *request) error {
+	next := receipt{Version: receiptVersion, Slot: uint32(len(m.receipts)), Key: digestOf(r.key), BodyHash: xxhash.Sum64(r.body)}
+	if len(m.receipts) > 0 {
+		next.Sequence = m.receipts[len(m.receipts)-1].Sequence + 1
+	}
+	if len(m.receipts) >= m.limit {
+		oldest := m.receipts[0]
+		m.receipts = m.receipts[1:]
+		delete(m.bodyHashes, oldest.Key)
+		next.Slot = oldest.Slot
+	}
+	m.receipts = append(m.receipts, next)
+	m.bodyHashes[next.Key] = next.BodyHash
+	note, err := binary.Append(nil, binary.BigEndian, next)
+	if err != nil {
+		return err
+	}
+	return m.notes.Note(strconv.Itoa(int(next.Slot)), note)
+}

@@ -1,0 +1,250 @@
+package httpsource
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/subtle"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/security/httpguard"
+	"github.com/leatlog/leat/topology/source"
+)
+
+const (
+	keyHeader = "Idempotency-Key"
+	// requestTimeout limits the upload of a body, and then the wait for its commit.
+	requestTimeout = 30 * time.Second
+	// bufferedBodies is the memory for requests, as a multiple of the largest body.
+	bufferedBodies = 32
+	// maxBatch is the most requests in one commit.
+	maxBatch = 1024
+)
+
+// request is a valid request that waits to be stored.
+type request struct {
+	key     string
+	body    []byte
+	records int
+	done    chan answer // has room for the answer, because the client may have left
+}
+
+// answer is a response. Its text is JSON for status 200, and otherwise an explanation.
+type answer struct {
+	status int
+	text   string
+}
+
+var (
+	overloaded     = answer{http.StatusTooManyRequests, "the app can't keep up, and has stored nothing of this request: retry later"}
+	noReader       = answer{http.StatusServiceUnavailable, "the source is starting or moving to another process: retry later"}
+	outcomeUnknown = answer{http.StatusServiceUnavailable, "the request may or may not have been stored: retry it with the same " + keyHeader}
+	keyReused      = answer{http.StatusUnprocessableEntity, "this " + keyHeader + " was already used with a different body: use a new key for each request"}
+)
+
+func stored(records int, duplicate bool) answer {
+	return answer{http.StatusOK, fmt.Sprintf(`{"records":%d,"duplicate":%t}`, records, duplicate)}
+}
+
+// server is the port of one process. It passes requests to Source.Read, or to the process in which Read is running.
+type server struct {
+	options
+	http  *http.Server
+	ended chan struct{}
+	log   *slog.Logger
+	check func(body []byte) (records int, err error)
+	// id identifies this server, and position is the encoded position that names it as the reader.
+	id       string
+	position []byte
+	// While reading is set, Read receives from requests. The channel is unbuffered, so a request that has given up on
+	// sending was certainly not stored.
+	reading   atomic.Bool
+	requests  chan *request
+	forwarder *forwarder
+	// buffered counts the bytes of all open requests, and refused counts the responses other than 200.
+	buffered, refused atomic.Int64
+	// lastLogged is the Unix time of the last log line about a refused request.
+	lastLogged atomic.Int64
+}
+
+func listen(o options, host source.Host, check func([]byte) (int, error)) (*server, error) {
+	if o.needsToken && o.token == "" {
+		return nil, errors.New("httpsource.Token is empty: set a token, or remove the option to accept all clients")
+	}
+	warnings := slog.NewLogLogger(host.Logger.Handler(), slog.LevelWarn)
+	var encryption *tls.Config
+	if o.keyStore != "" {
+		store, err := certs.Open(certs.Files{KeyStore: o.keyStore}, zerolog.New(warnings.Writer()))
+		if err != nil {
+			return nil, fmt.Errorf("httpsource.KeyStore: %w", err)
+		}
+		encryption = store.Server(tls.NoClientCert)
+	}
+	l, err := net.Listen("tcp", o.address)
+	if err != nil {
+		return nil, fmt.Errorf("%w: give each process on this machine its own port", err)
+	}
+	s := &server{options: o, log: host.Logger, check: check, id: rand.Text(), ended: make(chan struct{}),
+		requests: make(chan *request), forwarder: newForwarder(host, o.token, encryption)}
+	s.position, err = json.Marshal(position{Version: positionVersion, Reader: s.id, Address: o.advertised(l.Addr().(*net.TCPAddr))})
+	if err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	if encryption != nil {
+		l = tls.NewListener(l, encryption)
+	}
+	if !o.needsToken && !httpguard.IsLoopback(l.Addr().String()) {
+		s.log.Warn("every host that reaches this port can send records: set httpsource.Token", "address", l.Addr().String())
+	}
+	s.log.Info("receiving records over HTTP", "address", l.Addr().String())
+	s.http = &http.Server{Handler: httpguard.ProtectService(s, l.Addr()), ErrorLog: warnings,
+		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: requestTimeout, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 16 << 10}
+	go func() {
+		defer close(s.ended)
+		if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+			host.Warn(fmt.Errorf("the HTTP port has failed: %w: restart the process", err))
+		}
+	}()
+	return s, nil
+}
+
+// close gives open requests a moment to send their responses.
+func (s *server) close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	err := s.http.Shutdown(ctx)
+	if err != nil {
+		err = s.http.Close()
+	}
+	<-s.ended
+	s.forwarder.transport.CloseIdleConnections()
+	return err
+}
+
+func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	a := s.answer(w, r)
+	w.Header().Set(readerHeader, s.id)
+	switch a.status {
+	case http.StatusOK:
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprintln(w, a.text)
+		return
+	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
+		w.Header().Set("Retry-After", "1")
+	}
+	http.Error(w, a.text, a.status)
+	total := s.refused.Add(1)
+	now := time.Now().Unix()
+	if last := s.lastLogged.Load(); now-last >= 60 && s.lastLogged.CompareAndSwap(last, now) {
+		s.log.Warn("a request was refused", "client", r.RemoteAddr, "status", a.status, "reason", a.text, "refused_so_far", total)
+	}
+}
+
+func (s *server) answer(w http.ResponseWriter, r *http.Request) answer {
+	switch {
+	case !s.authorized(r):
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		return answer{http.StatusUnauthorized, "the token is missing or wrong: send the header Authorization: Bearer TOKEN"}
+	case r.Method != http.MethodPost:
+		w.Header().Set("Allow", http.MethodPost)
+		return answer{http.StatusMethodNotAllowed, "send records with POST"}
+	case cmp.Or(r.Header.Get("Content-Encoding"), "identity") != "identity":
+		return answer{http.StatusUnsupportedMediaType, "compressed bodies aren't supported: send plain JSON"}
+	}
+	upload := &meteredBody{body: http.MaxBytesReader(w, r.Body, s.maxBody), server: s}
+	defer upload.release()
+	body, err := io.ReadAll(upload)
+	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
+	case tooLarge:
+		return answer{http.StatusRequestEntityTooLarge, fmt.Sprintf("the body has more than %d bytes: split it, or raise httpsource.MaxBody", s.maxBody)}
+	case errors.Is(err, errBuffersFull):
+		return overloaded
+	case err != nil:
+		return answer{http.StatusRequestTimeout, "the body didn't arrive completely: send the request again"}
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	switch meantFor := r.Header.Get(readerHeader); {
+	case s.reading.Load() && (meantFor == "" || meantFor == s.id):
+		return s.submit(ctx, r.Header.Get(keyHeader), body)
+	case meantFor == "":
+		return s.forwarder.forward(ctx, r.Header.Get(keyHeader), body)
+	}
+	return noReader // a request is forwarded only once
+}
+
+func (s *server) authorized(r *http.Request) bool {
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	got, want := sha256.Sum256([]byte(token)), sha256.Sum256([]byte(s.token))
+	return !s.needsToken || (strings.EqualFold(scheme, "Bearer") && subtle.ConstantTimeCompare(got[:], want[:]) == 1)
+}
+
+// submit passes a request to Source.Read, and waits for the commit.
+func (s *server) submit(ctx context.Context, key string, body []byte) answer {
+	records, err := s.check(body)
+	if err != nil {
+		return answer{http.StatusBadRequest, fmt.Sprintf("%.500s", err)}
+	}
+	r := &request{key: key, body: body, records: records, done: make(chan answer, 1)}
+	select {
+	case s.requests <- r:
+	case <-time.After(s.queueTime):
+		return overloaded
+	case <-ctx.Done():
+		return overloaded
+	}
+	select {
+	case a := <-r.done:
+		return a
+	case <-ctx.Done():
+		return outcomeUnknown
+	}
+}
+
+// gather returns a request together with the others that are waiting.
+func (s *server) gather(first *request) []*request {
+	batch := []*request{first}
+	for len(batch) < maxBatch {
+		select {
+		case r := <-s.requests:
+			batch = append(batch, r)
+		default:
+			return batch
+		}
+	}
+	return batch
+}
+
+var errBuffersFull = errors.New("too many bytes are waiting")
+
+// meteredBody counts bytes as they arrive, so a client can't reserve the server's memory just by announcing a large body.
+type meteredBody struct {
+	body   io.Reader
+	server *server
+	bytes  int64
+}
+
+func (m *meteredBody) Read(p []byte) (int, error) {
+	n, err := m.body.Read(p)
+	m.bytes += int64(n)
+	if m.server.buffered.Add(int64(n))/bufferedBodies > m.server.maxBody {
+		return n, errBuffersFull
+	}
+	return n, err
+}
+
+func (m *meteredBody) release() { m.server.buffered.Add(-m.bytes) }
