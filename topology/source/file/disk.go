@@ -148,7 +148,8 @@ func (f *diskFile) open(offset int64) (_ *content, err error) {
 	start := max(0, offset-tailBytes)
 	c := &content{Closer: file, tail: make([]byte, offset-start)}
 	if f.stage == compressed {
-		if c.Reader, err = gzip.NewReader(file); err == nil {
+		c.Reader, err = gzip.NewReader(file)
+		if err == nil {
 			_, err = io.CopyN(io.Discard, c, start)
 		}
 	} else {

@@ -153,7 +153,8 @@ func (s *Source[K, V]) commit(batch []*request, keys *keyMemory, out source.Outp
 	}()
 	for i, r := range batch {
 		var err error
-		if answers[i], err = s.store(r, keys, out); err != nil {
+		answers[i], err = s.store(r, keys, out)
+		if err != nil {
 			return err
 		}
 	}

@@ -73,7 +73,8 @@ type reader[V any] struct {
 }
 
 func (r *reader[V]) subscribe(ctx context.Context, js jetstream.JetStream) (err error) {
-	if r.stream, err = js.Stream(ctx, r.name); err != nil {
+	r.stream, err = js.Stream(ctx, r.name)
+	if err != nil {
 		return err
 	}
 	if r.stream.CachedInfo().Config.Retention != jetstream.LimitsPolicy {
