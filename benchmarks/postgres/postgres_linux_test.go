@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -123,7 +124,8 @@ func (r rig) await(query string) {
 // connector is a process that copies changes to topics.
 type connector struct {
 	procs.Process
-	cmd *exec.Cmd
+	cmd     *exec.Cmd
+	peakMiB float64
 }
 
 func (r rig) start(name string, line ...string) *connector {
@@ -185,31 +187,45 @@ func (r rig) cpuSeconds(c *connector) float64 {
 	return times.User + times.System
 }
 
-func (r rig) peakMiB(c *connector) float64 {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.cmd.Process.Pid))
-	r.must(err)
-	kib, err := strconv.ParseFloat(string(regexp.MustCompile(`VmHWM:\s*(\d+)`).FindSubmatch(status)[1]), 64)
-	r.must(err)
-	return kib / 1024
+var anonymousMemory = regexp.MustCompile(`RssAnon:\s*(\d+)`)
+
+// watchMemory samples the connector's memory until ctx or the process ends. Like the other memory benchmarks, it leaves out the
+// page cache, through which stores read their files.
+func (c *connector) watchMemory(ctx context.Context) {
+	for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.cmd.Process.Pid))
+		match := anonymousMemory.FindSubmatch(status)
+		if err != nil || match == nil {
+			return
+		}
+		kib, _ := strconv.ParseFloat(string(match[1]), 64) // it consists of digits
+		c.peakMiB = max(c.peakMiB, kib/1024)
+	}
 }
 
 // measure reports a connector's wall time, CPU time and peak memory until work returns.
 func (r rig) measure(c *connector, work func()) time.Duration {
+	ctx, stop := context.WithCancel(r.Context())
+	var watching sync.WaitGroup
+	watching.Go(func() { c.watchMemory(ctx) })
 	cpu := r.cpuSeconds(c)
 	began := time.Now()
 	work()
 	elapsed := time.Since(began)
+	stop()
+	watching.Wait()
 	r.ReportMetric(elapsed.Seconds(), c.Name+"-wall-s")
 	r.ReportMetric(r.cpuSeconds(c)-cpu, c.Name+"-cpu-s")
-	r.ReportMetric(r.peakMiB(c), c.Name+"-peak-MiB")
+	r.ReportMetric(c.peakMiB, c.Name+"-peak-MiB")
+	r.Logf("%s: %v, %.1f s of CPU, %.0f MiB", c.Name, elapsed, r.cpuSeconds(c)-cpu, c.peakMiB) // a failed benchmark prints no metrics
 	return elapsed
 }
 
 // counter counts the committed records that a connector has written to a topic.
 type counter struct {
-	writer              *connector
-	topic               string
-	records, lastOffset atomic.Int64
+	writer  *connector
+	topic   string
+	records atomic.Int64
 }
 
 func (r rig) count(writer *connector, topic string) *counter {
@@ -220,11 +236,10 @@ func (r rig) count(writer *connector, topic string) *counter {
 	reading.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) { // the topic may not exist yet
 			c.records.Store(0)
-			for record, err := range stream.Read(ctx, stream.Config{Bootstrap: []string{r.bootstrap}}, topology.NewTopic(topic, serde.Bytes, serde.Bytes)) {
+			for _, err := range stream.Read(ctx, stream.Config{Bootstrap: []string{r.bootstrap}}, topology.NewTopic(topic, serde.Bytes, serde.Bytes)) {
 				if err != nil {
 					break
 				}
-				c.lastOffset.Store(record.Offset)
 				c.records.Add(1)
 			}
 		}
@@ -246,10 +261,12 @@ func (r rig) awaitProcessed(c *counter) {
 	r.must(err)
 	defer cluster.Close()
 	partition := client.Partition{Topic: c.topic}
+	ends, err := cluster.EndOffsets(r.Context(), []client.Partition{partition})
+	r.must(err)
 	for ; !c.writer.Died(); time.Sleep(100 * time.Millisecond) {
 		offsets, err := cluster.CommittedSoFar(r.Context(), "app", []client.Partition{partition})
 		r.must(err)
-		if offsets[partition].Offset > c.lastOffset.Load() {
+		if offsets[partition].Offset >= ends[partition]-1 { // the last offset is a commit marker
 			return
 		}
 	}
@@ -295,8 +312,8 @@ func BenchmarkBacklog(b *testing.B) {
 	r.awaitRecords(debezium, accounts)
 	r.await(`SELECT count(*) = 2 FROM pg_stat_replication WHERE state = 'streaming'`)
 	leat.writer.Kill()
-	_, err := debezium.writer.Stop()
-	r.must(err)
+	debezium.writer.Signal(syscall.SIGTERM) // so that it stores its offsets
+	<-debezium.writer.Ended()
 	r.db.Query(b, fmt.Sprintf(`DO $$ BEGIN FOR i IN 1..%d LOOP
 			UPDATE pgbench_accounts SET abalance = i WHERE aid BETWEEN i * 10 %% %d + 1 AND i * 10 %% %[2]d + 10; COMMIT;
 		END LOOP; END $$`, *backlog/10, accounts))
@@ -318,11 +335,11 @@ func BenchmarkLargeTransaction(b *testing.B) {
 	c := r.count(app, "app-accounts-source")
 	r.awaitRecords(c, accounts)
 	r.db.Query(b, fmt.Sprintf(`INSERT INTO pgbench_accounts SELECT n + %d, 1, n, md5(n::text) FROM generate_series(1, %d) n`, accounts, *rows))
-	elapsed := r.measure(app, func() {
+	r.measure(app, func() {
 		r.awaitRecords(c, accounts+*rows)
 		r.awaitProcessed(c)
 	})
-	if peak := r.peakMiB(app); peak > budgetMiB {
-		b.Errorf("the app needed %.0f MiB, with a budget of %d MiB, and took %v", peak, budgetMiB, elapsed)
+	if app.peakMiB > 1.1*budgetMiB { // the garbage collector's limit is soft
+		b.Errorf("the app needed %.0f MiB, with a budget of %d MiB", app.peakMiB, budgetMiB)
 	}
 }

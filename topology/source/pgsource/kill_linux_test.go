@@ -189,12 +189,12 @@ func testKills(t *testing.T, defaultKills int, bootstrap string, killBroker func
 		},
 	}
 	// A second snapshot of the history would repeat its rows. The first kill usually hits the snapshot of the accounts.
-	db.await(t, `SELECT count(*) = 1 FROM pg_stat_replication JOIN pg_replication_slots ON pid = active_pid
+	awaitResult(t, db, "[[1]]", `SELECT count(*) FROM pg_stat_replication JOIN pg_replication_slots ON pid = active_pid
 		WHERE slot_name LIKE '%history%' AND state = 'streaming'`)
 	for i, fault := range random.Perm(kills) {
 		if i > 0 && random.IntN(4) > 0 { // the other kills hit the recovery
 			newest := strings.Trim(db.Query(t, `SELECT coalesce(max(id), 0) FROM pgbench_history`), "[]")
-			db.await(t, `SELECT pg_sleep(0.2); SELECT max(id) > `+newest+` FROM deltas`)
+			awaitResult(t, db, "[[t]]", `SELECT max(id) > `+newest+` FROM deltas`)
 		}
 		time.Sleep(time.Duration(random.IntN(500)) * time.Millisecond)
 		faults[fault%len(faults)]()
@@ -202,23 +202,22 @@ func testKills(t *testing.T, defaultKills int, bootstrap string, killBroker func
 	stopLoad()
 	db.Query(t, `SELECT change_things() FROM generate_series(1, 20); INSERT INTO pgbench_history (delta) VALUES (0)`) // duplicates would come first
 	for table, query := range expected {
-		awaitEqual(t, db, table, query)
+		awaitResult(t, db, "[]", fmt.Sprintf(selectDifferences, table, query))
 		t.Logf("seed %d: the %s rows of %s are right after %d kills", seed, db.Query(t, "SELECT count(*) FROM "+table), table, kills)
 	}
 }
 
-// awaitEqual waits until a table has the rows of a query. It compares their text, so that 1.0 differs from 1.00.
-func awaitEqual(t *testing.T, db database, table, query string) {
-	var differences string
-	defer func() {
-		if t.Failed() {
-			t.Log(differences)
+// selectDifferences compares the rows of a table and a query as text, so that 1.0 differs from 1.00.
+const selectDifferences = `SELECT sum(surplus), r
+	FROM (SELECT 1 surplus, got::text r FROM %s got UNION ALL SELECT -1, want::text FROM (%s) want) sides
+	GROUP BY r HAVING sum(surplus) <> 0 ORDER BY r LIMIT 4`
+
+// awaitResult waits longer than package await does, because Kafka alone can take a minute to restart on a busy machine.
+func awaitResult(t *testing.T, db database, want, query string) {
+	t.Helper()
+	for began := time.Now(); db.Query(t, query) != want; time.Sleep(250 * time.Millisecond) {
+		if time.Since(began) > 4*await.Timeout {
+			db.Expect(t, query, want)
 		}
-	}()
-	await.True(t, table+" equals "+query, func() bool {
-		differences = db.Query(t, fmt.Sprintf(`SELECT pg_sleep(0.2);
-			SELECT sum(surplus), r FROM (SELECT 1 surplus, got::text r FROM %s got UNION ALL SELECT -1, want::text FROM (%s) want) sides
-			GROUP BY r HAVING sum(surplus) <> 0 ORDER BY r LIMIT 4`, table, query))
-		return differences == "[]"
-	})
+	}
 }

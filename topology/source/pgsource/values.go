@@ -34,7 +34,7 @@ func parsesItself(t reflect.Type) bool {
 }
 
 func doesNotFit(text []byte, v reflect.Value) error {
-	return fmt.Errorf("the value %.100q doesn't fit a %v: use a type that can hold it, such as string", text, v.Type())
+	return fmt.Errorf("the value %.100q doesn't fit a %v: read the column into a field with a new name and a wider type, such as string", text, v.Type())
 }
 
 // newParser returns the parser for a Go type and a column type, or nil if they don't fit.

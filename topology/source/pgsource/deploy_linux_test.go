@@ -1,0 +1,58 @@
+package pgsource_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/sink/postgres"
+	"github.com/leatlog/leat/topology/source/pgsource"
+)
+
+// deploy runs an app that copies the table items as JSON, until the end of its input.
+func deploy[Row any](t *testing.T, db database, broker *brokertest.Broker) error {
+	type row struct {
+		ID    int `db:",key"`
+		Value Row
+	}
+	top := topology.New()
+	top.TableFromSource("items", pgsource.Table[int, Row](db.URL, "items")).
+		ToSink("copy", postgres.Upsert(db.URL, "copies", func(id int, v Row) row { return row{id, v} }, postgres.CreateTable()))
+	p := program.New(db.schema, top)
+	p.Args = []string{"--until-end", "--bootstrap", broker.Addr(), "--data-dir", t.TempDir(), "--http", "127.0.0.1:0"}
+	p.Stdout = t.Output()
+	p.Stderr = t.Output()
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
+	defer cancel()
+	return p.Run(ctx)
+}
+
+// The errors for a value that doesn't fit suggest a pointer, or a string field with a new name.
+func TestDeployWithOtherFields(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	db := newDatabase(t)
+	broker := brokertest.Start(t, brokertest.InMemoryDisk())
+	const query = `SELECT value FROM copies WHERE id = 1`
+	db.Query(t, items+`UPDATE items SET other = 7`)
+	must(t, deploy[item](t, db, broker))
+
+	type wider struct {
+		V     *string
+		Other int
+	}
+	db.Query(t, `UPDATE items SET v = NULL`)
+	must(t, deploy[wider](t, db, broker))
+	db.Expect(t, query, `[[{"V": null, "Other": 7}]]`)
+
+	type texts struct {
+		V    *string
+		Text string `db:"other"`
+	}
+	must(t, deploy[texts](t, db, broker))
+	db.Expect(t, query, `[[{"V": null, "Text": "7"}]]`)
+}
