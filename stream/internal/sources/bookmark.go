@@ -39,7 +39,7 @@ type bookmark struct {
 // readBookmark returns the last committed bookmark, or an empty one if none is found. It waits for an open transaction.
 func readBookmark(ctx context.Context, c *client.Client, app, name string) (b bookmark, found bool, err error) {
 	p := client.Partition{Topic: plan.PositionTopic(app, name)}
-	end, err := c.ListOffset(ctx, p, client.LatestOffset)
+	end, err := currentEnd(ctx, c, app, p)
 	var last []byte
 	for span := int64(2); err == nil && end > 0 && !found; span *= 8 {
 		from := max(0, end-span)
@@ -64,6 +64,16 @@ func readBookmark(ctx context.Context, c *client.Client, app, name string) (b bo
 		return bookmark{}, false, fmt.Errorf("topic %q belongs to app %q: give the source another name", p.Topic, b.App)
 	}
 	return b, true, nil
+}
+
+// currentEnd returns a partition's end according to its current leader. A leader that was cut off and replaced could report an
+// earlier end. The source would then resume from an older position, and write records twice.
+func currentEnd(ctx context.Context, c *client.Client, app string, p client.Partition) (int64, error) {
+	standing, err := c.Standing(ctx, app, []string{p.Topic}, func(string, client.PartitionState) bool { return true })
+	if end, known := standing.Ends[p]; known || err != nil {
+		return end, err
+	}
+	return c.ListOffset(ctx, p, client.LatestOffset) // the topic is so new that some brokers don't know it yet
 }
 
 // commit adds the bookmark to the producer's transaction, and commits the transaction.

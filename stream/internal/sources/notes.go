@@ -33,7 +33,7 @@ func (s *session) Notes() (map[string][]byte, error) {
 			return err
 		}
 		p := client.Partition{Topic: plan.PositionTopic(s.cfg.App, s.Name)}
-		end, err := s.cfg.Client.ListOffset(s.reading, p, client.LatestOffset)
+		end, err := currentEnd(s.reading, s.cfg.Client, s.cfg.App, p)
 		if err != nil {
 			return err
 		}
