@@ -170,7 +170,7 @@ func testKills(t *testing.T, defaultKills int, bootstrap string, killBroker func
 	kills = cmp.Or(kills, defaultKills)
 	seed, _ := strconv.ParseUint(os.Getenv("LEAT_SEED"), 10, 64)
 	random := rand.New(rand.NewPCG(seed, 0))
-	db := ownServer(t, "--wal_level=logical")
+	db := ownServer(t, "--wal_level=logical", "--synchronous_commit=on")
 	must(t, db.Command("pgbench", "-i", db.URL).Run())
 	db.Query(t, workload)
 	dir := t.TempDir()
