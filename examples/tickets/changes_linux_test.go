@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/pgtest"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
@@ -67,6 +68,10 @@ func runChanges(t *testing.T, cluster string) {
 	s.deploy("add a saga")
 	s.receiptsSince = time.Now()
 	s.awaitReceipt()
+	s.rescale(8)
+	s.awaitReceipt()
+	s.release.FixesFold = true
+	s.deploy("fix the fold again, which rebuilds a table across the split")
 
 	stopCustomers()
 	stopReader()
@@ -91,6 +96,22 @@ func (s *changingShop) deploy(change string) {
 	if s.t.Failed() {
 		s.t.FailNow()
 	}
+}
+
+// rescale stops all processes while sagas are under way, and starts them with more partitions.
+func (s *changingShop) rescale(partitions int32) {
+	s.t.Log(time.Now().Format(time.TimeOnly), "rescale")
+	stopped := slices.Clone(s.processes)
+	for _, p := range stopped {
+		s.retire(p)
+	}
+	s.release.Partitions = partitions
+	s.startReady(stopped[0].dir, "--rescale", fmt.Sprint(partitions))
+	for _, p := range stopped[1:] {
+		s.startReady(p.dir)
+	}
+	last := client.Partition{Topic: "orders-events", Partition: partitions - 1}
+	s.await("the last partition has events", func() bool { return s.ends()[last] > 0 })
 }
 
 func (s *changingShop) startReady(dir string, arguments ...string) *process {
