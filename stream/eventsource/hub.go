@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/internal/tail"
 )
 
@@ -84,7 +87,7 @@ func (h *hub[T]) close() {
 
 // read reads the topic until an error. Unreadable records are errors too, because a subscriber may be waiting for them.
 func (h *hub[T]) read(run *hubRun) error {
-	t, err := tail.Open(run.ctx, h.conn.kafka, h.topic, client.LatestOffset)
+	t, err := h.open(run.ctx)
 	if errors.Is(err, client.ErrUnknownTopic) {
 		return fmt.Errorf("topic %q: %w: start the app that runs the entity", h.topic, err)
 	}
@@ -100,6 +103,21 @@ func (h *hub[T]) read(run *hubRun) error {
 		err = t.Next(run.ctx, false)
 	}
 	return fmt.Errorf("read topic %q: %w", h.topic, err)
+}
+
+// topicPoll is how often a hub looks for a topic that its app has yet to create.
+const topicPoll = 250 * time.Millisecond
+
+// open opens the topic at its end. A process that waits for a cutover already gets requests for its new entities, but
+// creates their event topics only when it takes over.
+func (h *hub[T]) open(ctx context.Context) (*tail.Tail, error) {
+	for {
+		mayCreate := h.conn.app != nil && h.conn.app.State() == stream.Rebalancing
+		t, err := tail.Open(ctx, h.conn.kafka, h.topic, client.LatestOffset)
+		if !mayCreate || !errors.Is(err, client.ErrUnknownTopic) || !pause.For(ctx, topicPoll) {
+			return t, err
+		}
+	}
 }
 
 // has reports whether a name has subscribers.

@@ -156,6 +156,38 @@ func TestSendWaitsForAnOwnerThatUnderstands(t *testing.T) {
 	}
 }
 
+func TestFollowWaitsForTheCutoverThatAddsItsEntity(t *testing.T) {
+	c := newCluster(t)
+	c.config.StateDir = ""
+	c.createTopic("notes-commands", nil)
+	c.createTopic("notes-replies", nil)
+	old, stop := c.start(plainWallets())
+	c.pay(old, 0)
+	notes := eventsource.New[int]("notes").Event(func(n int, _ Noted) int { return n }).
+		Command(func(_ int, d *eventsource.Decision, n Noted) error { return d.Record(n) })
+	top := topology.New()
+	eventsource.Add(top, plainWallets(), notes)
+	built, err := top.Build()
+	c.must(err)
+	app, err := stream.New(built, c.config)
+	c.must(err)
+	client, _ := c.startApp(notes, app)
+	await.True(t, "the new process waits", func() bool { return app.Health().WaitsForOthers })
+
+	followed := make(chan error, 1)
+	go func() {
+		for _, err := range client.Follow(c.ctx, "a", 0) {
+			followed <- err
+			return
+		}
+		followed <- c.ctx.Err()
+	}()
+	c.pay(old, 0)
+	stop()
+	_, err = client.Send(c.ctx, "a", Noted{})
+	c.must(errors.Join(err, <-followed))
+}
+
 func TestRollingDeployLosesNoField(t *testing.T) {
 	c := newCluster(t)
 	older, oldBook := oldTrips()
