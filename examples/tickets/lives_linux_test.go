@@ -199,7 +199,7 @@ func replay(l *life) {
 	}
 }
 
-// rescale can do nothing, because the partitions of entities never change.
+// rescale must change nothing, because the program still declares three partitions. TestChanges does a real rescale.
 func rescale(l *life) {
 	dirs := l.stopAll()
 	l.await("the transactions of killed processes have ended", func() bool {
