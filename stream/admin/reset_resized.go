@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
-	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
@@ -36,9 +35,7 @@ func (r *reset) findResized(ctx context.Context, found map[string]*client.Topic)
 
 // hasEvents reports whether an input has the events of an entity. Tasks find those even in their former partitions.
 func (r *reset) hasEvents(topic string) bool {
-	return r.manifest != nil && slices.ContainsFunc(r.manifest.Topics, func(t deploy.ManifestTopic) bool {
-		return t.Topic == topic && entityinfo.IsEventTopic(t.Topic, t.Value)
-	})
+	return r.manifest != nil && r.manifest.ReadsEvents(topic)
 }
 
 // checkEntitiesFit refuses a reset while an entity needs a rescale. Only a rescale can move the entity's timeouts and

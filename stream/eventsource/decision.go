@@ -79,7 +79,7 @@ func (d *Decision) Record(events ...any) error {
 		raw, err := marshal(data)
 		e := Event{Version: d.version, Key: d.Key, Type: t.name, Time: d.Time, Command: d.CommandID, Cause: d.cause, Data: json.RawMessage(raw)}
 		e.Metadata = d.metadata
-		e.Replaces = d.def.replacedBy(t.name)
+		e.Replaces = d.def.predecessorsOf(t.name)
 		encoded, encodeErr := json.Marshal((*eventFields)(&e))
 		// The state gets the event as it will be read later, so that a rebuild cannot come to another result.
 		var decodeErr error

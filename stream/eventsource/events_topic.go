@@ -39,7 +39,7 @@ func (e *Entity[S]) EventsOf(event any, more ...any) topology.Topic[string, Even
 				value, e.def.name))
 			continue
 		}
-		for _, name := range append(e.def.replacedBy(t.name), t.name) {
+		for _, name := range append(e.def.predecessorsOf(t.name), t.name) {
 			r.selected[name] = true
 		}
 	}
@@ -77,8 +77,8 @@ func (r *eventReader) Check() error {
 	return errors.New(strings.Join(mistakes, "; "))
 }
 
-// Unpacked has another name once an upgrade splits a type, because a row has room for only one event. A deploy then
-// drains the internal topics and rebuilds the stores that may hold events of that type.
+// Unpacked returns a serde whose name changes once an upgrade splits a type, because a row has room for only one
+// event. A deploy then drains the internal topics and rebuilds the stores that may hold events of that type.
 func (r *eventReader) Unpacked() serde.Serde[Event] {
 	name := eventFormat
 	if split := r.def.splitTypes(); len(split) > 0 {
@@ -107,7 +107,8 @@ func (r *eventReader) Unpack(src []byte) ([]Event, error) {
 		return nil, fmt.Errorf("%w: it is not an event with a version: check that only the app writes to the topic", plan.ErrStray)
 	}
 	parts, err := r.selectedParts(src)
-	if err != nil && json.Valid(src) { // no version could read anything else, so the error policy applies to it
+	// A newer version may understand valid JSON. No version could read invalid JSON, so the error policy applies to that.
+	if err != nil && json.Valid(src) {
 		return nil, fmt.Errorf("%w: %w", plan.ErrOutdated, err)
 	}
 	return parts, err
@@ -134,7 +135,9 @@ func (r *eventReader) selectedParts(src []byte) ([]Event, error) {
 // checkReplaced returns an error if an event's writer had an upgrade that affects the selection, and this program lacks it.
 func (r *eventReader) checkReplaced(e Event) error {
 	for _, old := range e.Replaces {
-		if r.selected[old] == r.selected[e.Type] || slices.Contains(r.def.replacedBy(e.Type), old) {
+		treatsBothAlike := r.selected[old] == r.selected[e.Type]
+		hasUpgrade := slices.Contains(r.def.predecessorsOf(e.Type), old)
+		if treatsBothAlike || hasUpgrade {
 			continue
 		}
 		if r.selected[old] {

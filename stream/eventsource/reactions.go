@@ -2,6 +2,8 @@ package eventsource
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -33,6 +35,7 @@ func (m *message) envelope() Event {
 //
 // Usually that is one invocation. But a deploy may have added upgrades while the message was in flight or parked. If these
 // split the event, the key decides about its own parts in order, and forwards the parts that belong to other keys.
+// A forwarded part can arrive after later events, which the source has sent directly to those keys.
 func (d *definition) reactionInvocations(key string, m *message) (invocations []invocation, err error) {
 	defer recoverTo(&err)
 	if err := m.checkEnvelope(); err != nil {
@@ -47,7 +50,9 @@ func (d *definition) reactionInvocations(key string, m *message) (invocations []
 	if err != nil {
 		return nil, err
 	}
-	wantsType := func(r reaction) bool { return r.name == m.Type || slices.Contains(source.replacedBy(r.name), m.Type) }
+	wantsType := func(r reaction) bool {
+		return r.name == m.Type || slices.Contains(source.predecessorsOf(r.name), m.Type)
+	}
 	if !slices.ContainsFunc(reactions, wantsType) {
 		return nil, d.noFunctionFor(m)
 	}
@@ -74,7 +79,11 @@ func (d *definition) reactionInvocations(key string, m *message) (invocations []
 func forwardPart(source *definition, key string, part Event) invocation {
 	return invocation{run: func(_ any, d *Decision, _ any) error {
 		m, err := source.eventMessage(ownID(d.CommandID, strconv.Itoa(part.Part)), part)
-		d.add(effect{value: delivery{d.def.name, key}, message: m}, cmp.Or(err, m.check(key)))
+		if invalid := m.check(key); invalid != nil { // keys often come from callers, who must not be able to stop a saga
+			d.refused = errors.Join(d.refused, fmt.Errorf("%s does not get the event %s: %w", d.def.name, part.Type, invalid))
+			return nil
+		}
+		d.add(effect{value: delivery{d.def.name, key}, message: m}, err)
 		return nil
 	}}
 }

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -143,15 +146,24 @@ func TestEverythingFollowsItsKeyInARescale(t *testing.T) {
 	stop()
 	write("unread")
 
+	// This app has nothing to do during the rescale, but must notice the new partitions before its next command.
+	requests := topology.NewTopic("requests", serde.String, serde.String)
+	c.createTopic(requests.Name, nil)
+	sender := topology.New()
+	sender.From(requests).MapValues(func(name string) eventsource.Command { return eventsource.Command{ID: name, Data: Chore{name}} }).To(small.Commands())
+	senderApp, _ := c.launch("sender", sender)
+
 	c.expectRefusal(large, "--rescale 8")
+	c.checkInterruptedRescale(large)
 	c.rescale(c.config.AppID, topologyOf(large), 8)
 	if !allAreParked() {
 		t.Error("the list of parked messages has changed")
 	}
 	write("streamed")
-	write("last")
+	requestWriter := senderApp.Writer(requests)
+	c.forEachKey(func(key string) error { return requestWriter.Write(c.ctx, key, "last") })
 	isFixed.Store(true)
-	c.start(large)
+	_, stop = c.start(large)
 	c.forEachKey(sendFirst)
 	c.forEachKey(func(key string) error {
 		done, _, err := chores.Await(c.ctx, key, func(done []string) bool {
@@ -166,6 +178,62 @@ func TestEverythingFollowsItsKeyInARescale(t *testing.T) {
 	if tasks := len(c.app.Health().Tasks); tasks != 8 {
 		t.Errorf("the entity has %d tasks", tasks)
 	}
+
+	// Without its offsets, the entity reads the commands from before the rescale again.
+	stop()
+	c.must(c.admin.DeleteGroups(c.ctx, c.config.AppID))
+	_, err = admin.Reset(c.ctx, c.config, admin.ResetOptions{})
+	c.must(err)
+	c.start(large)
+	c.forEachKey(func(key string) error {
+		done, _, err := chores.State(c.ctx, key)
+		if len(done) != 7 {
+			return fmt.Errorf("after the loss of the offsets, the events are %v: %v", done, err)
+		}
+		return nil
+	})
+}
+
+// checkInterruptedRescale interrupts a rescale to 8 partitions, and checks that nothing else can take its place.
+func (c *cluster) checkInterruptedRescale(entity eventsource.AnyEntity) {
+	c.t.Helper()
+	savepoint := c.t.TempDir() + "/savepoint"
+	_, err := admin.Save(c.ctx, c.config, savepoint, admin.SaveOptions{})
+	c.must(err)
+	plan, err := topologyOf(entity).Build()
+	c.must(err)
+
+	ctx, interrupt := context.WithCancel(c.ctx)
+	defer interrupt()
+	config := c.config
+	config.Logger = zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+		if strings.Contains(message, `copying store "accounts-pending"`) {
+			interrupt()
+		}
+	}))
+	if _, err := admin.Rescale(ctx, plan, config, admin.RescaleOptions{Partitions: 8}); err == nil {
+		c.t.Fatal("the rescale was not interrupted")
+	}
+	_, restoreErr := admin.Restore(c.ctx, c.config, savepoint, admin.RestoreOptions{})
+	_, resetErr := admin.Reset(c.ctx, c.config, admin.ResetOptions{})
+	for _, err := range []error{restoreErr, resetErr} {
+		if !strings.Contains(fmt.Sprint(err), "--rescale 8") {
+			c.t.Fatalf("during the rescale, the error is %v", err)
+		}
+	}
+}
+
+func TestCommandsGetThePartitionsOfImportedEvents(t *testing.T) {
+	c := newCluster(t)
+	c.config.Bootstrap = []string{brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}
+	imported := plainWallets(eventsource.Partitions(2))
+	_, err := imported.Import(c.ctx, c.config, strings.NewReader(paidLine("w", 1, 5)))
+	c.must(err)
+	_, err = c.run(plainWallets(eventsource.Partitions(8)), "--create-topics", "--rescale", "8", "--until-end")
+	if !strings.Contains(fmt.Sprint(err), "first run it once with Partitions(2)") {
+		t.Fatalf("the error is %v", err)
+	}
+	c.use(imported, 5)
 }
 
 // versionList is a topology whose table has the versions of each key's events, in the order in which they arrived.

@@ -16,6 +16,7 @@ import (
 //
 // The timeout above fires at 12:35. Its decision still has the time 12:10, so schedules don't drift. Counting the whole
 // wait would delay every timeout by the app's latency, while half of it changes nothing for an app that keeps up.
+// There are two exceptions: only the first maxSteps steps count, and a timeout that sets itself again never waits.
 //
 // The app's clock must not decide when a timeout fires, see [agent]. So each step is confirmed by a tick in the saga's
 // partition, and the tick's append time counts:
@@ -187,12 +188,13 @@ func (a *agent) tickForSlowCalls() error {
 // takeTick handles a tick that the cluster has appended at a given time.
 func (a *agent) takeTick(key string, tick *message, appended time.Time) error {
 	switch {
-	case tick.Name == "":
+	case tick.Name == "": // it only tells the time
 		a.ticked(tick.ID, appended)
 		return nil
-	case tick.Entity == "":
+	case tick.Entity == "": // it has come back to the saga
 		return a.confirmStep(key, tick, appended)
 	}
+	// The tick has followed a saga's step to this entity, and must be returned.
 	invalid := cmp.Or(checkName("key", tick.Key), checkName("id", tick.ID), checkName("name", tick.Name), checkName("cause", tick.Cause))
 	if invalid != nil || a.peer(tick.Entity) == nil { // during a deploy, the sender will ask again
 		return nil

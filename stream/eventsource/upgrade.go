@@ -55,7 +55,7 @@ func (d *definition) addUpgrade(old, result reflect.Type, given bool, convert fu
 func (d *definition) checkUpgrades() (mistakes []string) {
 	for _, t := range d.events {
 		for _, u := range t.upgrades {
-			if d.event(u.newer.goType) == nil || slices.Contains(d.replacedBy(t.name), u.newer.name) {
+			if d.event(u.newer.goType) == nil || slices.Contains(d.predecessorsOf(t.name), u.newer.name) {
 				mistakes = append(mistakes, fmt.Sprintf("the upgrade of %s does not lead to an event that changes the state: add %s with Event",
 					t.name, u.newer.name))
 			}
@@ -65,8 +65,8 @@ func (d *definition) checkUpgrades() (mistakes []string) {
 	return mistakes
 }
 
-// replacedBy returns the types whose upgrades lead to a type, in any number of steps.
-func (d *definition) replacedBy(name string) []string {
+// predecessorsOf returns the types whose upgrades lead to a type, in any number of steps.
+func (d *definition) predecessorsOf(name string) []string {
 	replaced := slices.Clone(d.upgradedFrom[name])
 	for i := 0; i < len(replaced); i++ {
 		for _, older := range d.upgradedFrom[replaced[i]] {
@@ -82,7 +82,7 @@ func (d *definition) replacedBy(name string) []string {
 func (d *definition) splitTypes() (names []string) {
 	for name, t := range d.events {
 		if len(t.upgrades) > 1 || slices.ContainsFunc(t.upgrades, func(u upgrade) bool { return u.toSlice }) {
-			names = append(append(names, name), d.replacedBy(name)...)
+			names = append(append(names, name), d.predecessorsOf(name)...)
 		}
 	}
 	slices.Sort(names)
@@ -127,7 +127,7 @@ func (d *definition) appendUpgraded(parts []Event, e Event) []Event {
 	for _, u := range t.upgrades {
 		part := e
 		part.Type = u.newer.name
-		part.Replaces = d.replacedBy(part.Type)
+		part.Replaces = d.predecessorsOf(part.Type)
 		part.Data = u.convert(e)
 		if !u.toSlice {
 			parts = d.appendUpgraded(parts, part)

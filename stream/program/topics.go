@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -31,6 +32,16 @@ func (r *Running) prepareTopics(ctx context.Context, create bool) error {
 	partitions := make(map[string]int32)
 	for name, topic := range existing {
 		partitions[name] = int32(len(topic.Partitions))
+	}
+	for _, e := range r.plan.Entities { // an import may have created the events
+		events := e.Name + entityinfo.EventsSuffix
+		found, err := r.client.Topics(ctx, events)
+		if err != nil {
+			return fmt.Errorf("look for topics: %w", err)
+		}
+		if found[events] != nil {
+			partitions[events] = int32(len(found[events].Partitions))
+		}
 	}
 	var commands, created []string
 	for _, name := range names {

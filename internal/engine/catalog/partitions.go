@@ -69,7 +69,8 @@ func currentSplits(ctx context.Context, c *client.Client, entity string, program
 	if hasID := events.ID != [16]byte{}; hasID && current.TopicID == recorded.TopicID {
 		return recorded, nil
 	}
-	if wasLaidOutAnew := len(events.Partitions) != int(recorded.Lineage.Partitions()) && current.TopicID != recorded.TopicID; wasLaidOutAnew {
+	// A copy with a different partition count can't have kept the events in their partitions, so it has no lineage.
+	if current.TopicID != recorded.TopicID && len(events.Partitions) != int(recorded.Lineage.Partitions()) {
 		return Splits{}, nil
 	}
 	for _, was := range recorded.Lineage {
@@ -188,8 +189,8 @@ func (g *Guard) checkWantedPartitions(has int32) error {
 	if multiple := plan.RoundUpPartitions(has, wanted); multiple != wanted {
 		do = fmt.Sprintf("choose a multiple such as Partitions(%d), stop all processes and run the program with --rescale %[1]d", multiple)
 	}
-	return refusal(fmt.Sprintf("entity %s has %d partitions, but the program asks for Partitions(%d): %s; "+
-		"or use Partitions(%[2]d), with which a new or reset app has to run once before it can be rescaled", g.Entity.Name, has, wanted, do))
+	return refusal(fmt.Sprintf("entity %s has %d partitions, but the program asks for Partitions(%d): %s. "+
+		"If the app is new or was just reset, first run it once with Partitions(%[2]d)", g.Entity.Name, has, wanted, do))
 }
 
 // checkPlacement returns a [refusal] if another program has written events to partitions in which their keys' tasks

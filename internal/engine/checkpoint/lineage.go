@@ -146,8 +146,9 @@ func (l Lineage) firstCommit(heir int32, c Checkpoint, from Commit) Commit {
 	parentInput := from.Checkpoint.Input
 	legs := append(parentInput.Split.Inherited(parent), Leg{From: l.firstCount(parent), Next: from.Offset, End: end})
 
-	// An heir continues its parent's time. But a parent that is past the split has seen later events, which must not
-	// make the heir's events late. Its time then only keeps the heir's events from overtaking earlier ones.
+	// Suppose that the split was at 12:00. If the parent is at 11:00, the heir continues with that time. If the parent is
+	// already at 12:05, that time would make the heir's event from 12:01 late. So the heir starts without a time, but
+	// stamps that event with 12:05, which keeps it behind everything that the parent has sent downstream.
 	leastStamp := parentInput.Split.Earlier
 	if from.Offset <= end {
 		c.Input.Clock = parentInput.Clock

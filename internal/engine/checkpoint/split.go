@@ -16,14 +16,15 @@ import (
 // own keys from partition 1, with Next 70 and End 100, and only then turns to partition 3. Task 1 continues at offset
 // 70, and skips the keys of task 3 until End.
 type Split struct {
-	// From and To are the partition counts before and after the rescale. To is a multiple of From.
+	// From and To are the partition counts before and after the rescale. To is a multiple of From. In a [Lineage],
+	// From is the current [Leg.From] instead.
 	From int32 `cbor:"1,keyasint,omitzero"`
 	To   int32 `cbor:"2,keyasint,omitzero"`
 	// Next is the offset in the parent partition at which a new task continues. The parent's task doesn't use it.
 	Next int64 `cbor:"3,keyasint,omitzero" unit:"offset"`
 	// End is the offset in the parent partition after the last record to inherit or skip, or 0 if there is none.
 	End int64 `cbor:"4,keyasint,omitzero" unit:"offset"`
-	// Time and Jump are the parent's [watermark.PartitionTime] at Next. Only a new task has them.
+	// Time and Jump are the parent's [watermark.PartitionTime] at Next. They matter only to a task that inherits.
 	Time int64 `cbor:"5,keyasint,omitzero" unit:"time"`
 	Jump int64 `cbor:"6,keyasint,omitzero" unit:"time"`
 	// Earlier is the parent's [Split.LeastStamp] from previous rescales, or plan.NoTime.

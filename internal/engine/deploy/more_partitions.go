@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 )
@@ -16,6 +17,8 @@ type MorePartitions struct {
 	from, to int32
 	// others are the inputs that need as many partitions as the topic.
 	others []string
+	// hasEvents is set if the topic has an entity's events, which a reset app finds in their previous partitions.
+	hasEvents bool
 	// Entity names the app's entity to which the topic belongs, or is "". Only a rescale works then.
 	Entity string
 	// Permanent is set if some of the state cannot be computed again, so that nothing works.
@@ -35,6 +38,7 @@ func (m *Manifest) MorePartitions(topic string, from, to int32) MorePartitions {
 			return MorePartitions{app: m.App, from: from, to: plan.RoundUpPartitions(from, to), Entity: e.Name}
 		}
 	}
+	more.hasEvents = m.ReadsEvents(topic)
 	if to < from || to%from != 0 {
 		more.NoRescale = fmt.Sprintf("%d is not a multiple of %d", to, from)
 	}
@@ -54,6 +58,12 @@ func (m *Manifest) MorePartitions(topic string, from, to int32) MorePartitions {
 		}
 	}
 	return more
+}
+
+// ReadsEvents reports whether a topic is an input with the events of an entity.
+func (m *Manifest) ReadsEvents(topic string) bool {
+	input := m.topic(ManifestTopic{Topic: topic, Role: "source"})
+	return input != nil && entityinfo.IsEventTopic(topic, input.Value)
 }
 
 // Rescale returns the steps of a rescale, which NoRescale must allow.
@@ -77,6 +87,8 @@ func (more MorePartitions) Afterwards() string {
 	case more.Permanent:
 		return fmt.Sprintf("the topic feeds a permanent store, which neither a rescale nor a reset moves to other partitions: "+
 			"put a Repartition with Partitions(%d) directly after the source, and start again", more.from)
+	case more.NoRescale == "" && more.hasEvents:
+		return more.Rescale()
 	case more.NoRescale == "":
 		return more.Rescale() + ". Or put " + keep
 	case more.Repartition:

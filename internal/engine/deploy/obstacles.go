@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 )
@@ -223,14 +222,15 @@ func (c *comparison) checkRereadable(topic string) obstacle {
 	case now.SkipsByClock:
 		return because("topic %s is read with StartLatest or MaxAhead, so its records count depending on the clock", topic)
 	}
-	isEvents := entityinfo.IsEventTopic(topic, now.Value)
+	isEvents := c.new.ReadsEvents(topic)
 	if isEvents && c.isCrossingSplit(now) {
 		return because("the app is still reading the events in topic %s from before its rescale", topic).
-			unless("run the previous program until it has caught up")
+			unless("run the previous program until it has caught up (if it waits at an unknown event, first deploy only that event's type)")
 	}
 	for _, commit := range c.history.Commits[topic] {
 		input := commit.Checkpoint.Input
-		if input.Split.From > 0 && !isEvents { // a rebuild follows the lineage of events
+		// A rebuild finds events in their previous partitions. If a source can't, the check of its keys refuses the start.
+		if input.Split.From > 0 && !isEvents {
 			return because("a rescale has left the older records of topic %s in other partitions than their keys", topic)
 		}
 		if input.Unsorted != nil && input.Unsorted.DisorderMS != now.DisorderMS {
@@ -244,21 +244,21 @@ func (c *comparison) checkRereadable(topic string) obstacle {
 // always reads all of those, so it would get ahead of the app.
 func (c *comparison) isCrossingSplit(events *ManifestTopic) bool {
 	commits := c.history.Commits[events.Topic]
-	var split, current int32
+	var knowsAnyRescale bool
+	var tasksUpToDate int32
 	for partition, commit := range commits {
-		own := commit.Checkpoint.Input.Split
-		if own.Inherits(int32(partition)) {
+		split := commit.Checkpoint.Input.Split
+		if split.Inherits(int32(partition)) {
 			return true
 		}
-		if own.To > 0 {
-			split++
-		}
-		if own.To >= events.Partitions {
-			current++
+		knowsAnyRescale = knowsAnyRescale || split.To > 0
+		if split.To >= events.Partitions {
+			tasksUpToDate++
 		}
 	}
+	// A rescale at least doubles the partitions, so an app that was stopped at that time has offsets in at most half.
 	hasMissedRescale := c.hasRead(events.Topic) && 2*int32(len(commits)) <= events.Partitions
-	return hasMissedRescale || (split > 0 && current < events.Partitions)
+	return hasMissedRescale || (knowsAnyRescale && tasksUpToDate < events.Partitions)
 }
 
 // checkAdoptable checks that the rebuild's partitions are the app's.

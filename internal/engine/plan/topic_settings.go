@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
 // TopicSettings say how to create a topic. Zero fields take the cluster's defaults.
@@ -92,6 +94,11 @@ func (p *Physical) ExternalTopics() []string {
 // partition counts of the topics that exist.
 func (p *Physical) SettingsOf(topic string, existing map[string]int32) TopicSettings {
 	settings := p.Declared[topic]
+	for _, e := range p.Entities {
+		if imported := existing[e.Name+entityinfo.EventsSuffix]; imported > 0 && e.IsPartitionedLike(topic) {
+			settings.Partitions = imported // commands must meet the events of their keys
+		}
+	}
 	if settings.Partitions > 0 {
 		return settings
 	}

@@ -66,7 +66,7 @@ func (s *Snapshot) Draining(p *plan.Physical, app string) (_ *Snapshot, horizon 
 	return s.Edit(inputs, func(topic string, i int, p *Partition) {
 		unread := horizon == 0 || !timed[topic]
 		postpones := unread || p.Checkpoint.Input.Postponed >= horizon || mutant.Is(mutant.DrainSkipsInput)
-		if unread && p.Checkpoint.Input.Split.Inherits(int32(i)) {
+		if postpones && p.Checkpoint.Input.Split.Inherits(int32(i)) {
 			p.Calling = p.Checkpoint.Work.CallingSince
 			p.Unread = Postponed
 		} else if p.Committed < p.End && postpones {

@@ -280,3 +280,20 @@ func TestEndOfInputDoesNotFetchTheBacklog(t *testing.T) {
 		t.Errorf("%d inspections, want 2", inspections)
 	}
 }
+
+func TestDrainDoesNotWaitForAnUnreadableInheritedRecord(t *testing.T) {
+	p := &plan.Physical{SubTopologies: []plan.SubTopology{{Sources: []plan.Source{{Topic: plan.Topic{Name: "events"}, Timed: true}}}}}
+	heir := checkpoint.Initial()
+	heir.Work.WantedHorizon = 100
+	heir.Input.Split = checkpoint.Split{From: 1, To: 2, Next: 3, End: 8}
+	for postponed, wantsWait := range map[int64]bool{0: true, checkpoint.UntilNextProgram: false} {
+		heir.Input.Postponed = postponed
+		s := NewSnapshot(0)
+		s.Add("events", 8, checkpoint.Initial(), 8)
+		s.Add("events", 0, heir, 0)
+		draining, _ := s.Draining(p, "app")
+		if waits := draining.Topics["events"][1].Calling != 0; waits != wantsWait {
+			t.Errorf("with Postponed at %d, the drain waits for the heir: %t", postponed, waits)
+		}
+	}
+}

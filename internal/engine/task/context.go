@@ -158,7 +158,7 @@ func (c taskContext) Changed() { c.t.markDirty() }
 func (c taskContext) PartitionOf(operator string, key []byte) (int32, bool) {
 	for i, s := range c.t.cfg.Sub.Sinks {
 		if s.Operator == operator {
-			return c.t.cfg.PartitionOf(key, c.t.sinks[i].partitions), true
+			return c.t.cfg.PartitionOf(key, c.t.sinks[i].out.Partitions()), true
 		}
 	}
 	return 0, false

@@ -88,6 +88,8 @@ func (p *partition) isPostponedAt(horizon int64) bool {
 // repartition topic. Only the next program can read the record, but that program may need the repartition topic to be
 // empty before it starts. So the drain treats the partition as if its producer were late: the event from 12:01 runs,
 // and the next program counts the record as out of order. The watermark stays at 12:00, so no window closes too early.
+//
+// A record in an internal topic is in flight, so a drain can't leave it behind.
 func (t *Task) LeaveToNextProgram(r Record) {
 	if spec := t.sources[r.Source].spec; !spec.Internal && !spec.Redrive {
 		t.merge.unreadable = &r

@@ -14,6 +14,7 @@ import (
 //	turns come from                      offered in offset order    sorted by turn
 //	the partition time                   topicInput                 (offset order is turn order)
 //	the parent partition's time          inheritedInput             (offset order is turn order)
+//	one time for a whole lineage         ancestorInput              (offset order is turn order)
 //	a disorder bound, or another app     stampingInput              sortingInput
 //	the upstream task's stamps           repartitionInput           sortingRepartitionInput
 //	nowhere: redriven dead letters       redriveInput
@@ -82,6 +83,8 @@ func openInput(p *partition, saved *checkpoint.Input) input {
 		return &redriveInput{p}
 	case p.spec.Internal:
 		return openRepartition(p, saved)
+	case p.inherits() && len(p.split.Later) > 0:
+		return openAncestor(p, saved)
 	case p.inherits():
 		return openInherited(p, saved)
 	case saved.Unsorted != nil:

@@ -18,9 +18,6 @@ import (
 // would have been late without the rescale. The watermark comes from the task's own partition, and so stays at the time
 // of the rescale. That is necessary because producers notice new partitions at different moments: partition 2 can start
 // with records that are earlier than the last inherited ones, and their windows must still be open.
-//
-// An entity's events have a single producer, which is stopped for the rescale. So a task that follows a
-// [checkpoint.Lineage] keeps one time for all of its legs, and closes windows while it reads years of inherited events.
 type inheritedInput struct {
 	// topicInput reads the parent partition.
 	*topicInput
@@ -32,9 +29,6 @@ func openInherited(p *partition, saved *checkpoint.Input) *inheritedInput {
 	p.buffer.seek(p.split.Next)
 	p.buffer.limit = p.split.End
 	own := openTopic(p, saved)
-	if followsLineage := len(p.split.Later) > 0; followsLineage {
-		return &inheritedInput{topicInput: own, own: own}
-	}
 	parent := &topicInput{
 		externalPartition: own.externalPartition,
 		time:              watermark.PartitionTime{Time: p.split.Time, Jump: p.split.Jump},
@@ -44,7 +38,11 @@ func openInherited(p *partition, saved *checkpoint.Input) *inheritedInput {
 }
 
 func (in *inheritedInput) save() checkpoint.Input {
-	saved := in.own.save()
+	return in.withInheritedPosition(in.own.save())
+}
+
+// withInheritedPosition adds to a checkpoint how far an input has read another task's partition.
+func (in *topicInput) withInheritedPosition(saved checkpoint.Input) checkpoint.Input {
 	saved.Split.Next = in.position()
 	saved.Split.Time = in.time.Time
 	saved.Split.Jump = in.time.Jump
@@ -75,6 +73,27 @@ func (in *inheritedInput) greatestSeen() int64 { return in.own.greatestSeen() }
 func (in *inheritedInput) postponeHead(time int64) bool {
 	return in.drain.leavesUnread(in.spec) || in.awaitHorizon(time, plan.NoTime)
 }
+
+// ancestorInput reads one inherited leg of a [checkpoint.Lineage].
+//
+// An entity's events have a single producer, which is stopped for the rescale, so each leg is later than the previous
+// one. Unlike an [inheritedInput], the task can therefore keep one time for all legs. It closes windows while it reads
+// years of inherited events, and a drain can postpone them like any other input.
+type ancestorInput struct{ *topicInput }
+
+func openAncestor(p *partition, saved *checkpoint.Input) ancestorInput {
+	p.buffer.seek(p.split.Next)
+	p.buffer.limit = p.split.End
+	return ancestorInput{openTopic(p, saved)}
+}
+
+func (in ancestorInput) save() checkpoint.Input {
+	return in.withInheritedPosition(in.topicInput.save())
+}
+
+func (in ancestorInput) readAhead() (input, error) { return in, nil }
+
+func (in ancestorInput) examinedUntil() (int64, bool) { return 0, false }
 
 // wasSplit reports whether a rescale has added partitions to the topic.
 func (p *partition) wasSplit() bool { return p.split.From > 0 }
@@ -112,6 +131,7 @@ func (t *Task) ownPrefix(s *source, records []plan.Record) []plan.Record {
 		if heir == s.number {
 			continue
 		}
+		// A misplaced record that is not shared starts the next batch, so that it is reported only when it is about to run.
 		if i > 0 || s.isShared(r.Offset) {
 			return records[:i]
 		}

@@ -144,7 +144,7 @@ func (c provisionalContext) Emit(i int, r *plan.Record) error {
 	}
 	to := destination{sink.Operator, sink.FullName(t.cfg.App), t.sinks[i].sticky}
 	if r.Key != nil {
-		to.partition = t.cfg.PartitionOf(r.Key, t.sinks[i].partitions)
+		to.partition = t.cfg.PartitionOf(r.Key, t.sinks[i].out.Partitions())
 	}
 	c.results.records[to] = append(c.results.records[to], plan.Record{
 		Offset: -1, Timestamp: r.Timestamp, Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value), Headers: plan.CloneHeaders(r.Headers),

@@ -9,10 +9,9 @@ import (
 
 // sink is one of the sub-topology's sinks in this task.
 type sink struct {
-	spec       *plan.Sink
-	topic      string
-	out        Output
-	partitions int32
+	spec  *plan.Sink
+	topic string
+	out   Output
 	// sticky is the partition for records without a key.
 	sticky int32
 
@@ -41,11 +40,10 @@ func (t *Task) WriteTo(outputs []Output) {
 			spec:         spec,
 			topic:        spec.FullName(t.cfg.App),
 			out:          out,
-			partitions:   out.Partitions(),
 			hasWatermark: slices.ContainsFunc(spec.Feeds, t.Reads),
 			progress:     plan.OutputProgress{Watermark: plan.NoTime},
 		}
-		s.sticky = t.cfg.ID.Partition % s.partitions
+		s.sticky = t.cfg.ID.Partition % s.out.Partitions()
 		if s.hasWatermark && !promised[s.topic] {
 			s.promises = true
 			promised[s.topic] = true
@@ -54,11 +52,10 @@ func (t *Task) WriteTo(outputs []Output) {
 	}
 }
 
-// committed picks up new partitions, and moves keyless records to the next partition unless they must stay in order.
+// committed moves keyless records to the next partition unless they must stay in order.
 func (s *sink) committed() {
-	s.partitions = s.out.Partitions()
 	if !s.spec.OrdersKeyless {
-		s.sticky = (s.sticky + 1) % s.partitions
+		s.sticky = (s.sticky + 1) % s.out.Partitions()
 	}
 }
 
@@ -68,7 +65,7 @@ func (c taskContext) Emit(sink int, r *plan.Record) error {
 	s := &t.sinks[sink]
 	partition := s.sticky
 	if r.Key != nil {
-		partition = t.cfg.PartitionOf(r.Key, s.partitions)
+		partition = t.cfg.PartitionOf(r.Key, s.out.Partitions())
 	}
 	headers := r.Headers
 	if s.spec.DeadLetter {

@@ -84,6 +84,10 @@ func (l *Log) Export(ctx context.Context, to io.Writer) (events int64, err error
 	if err != nil {
 		return 0, fmt.Errorf("look for topic %q: %w", l.topic(), err)
 	}
+	pendingBefore, err := l.countPending(ctx)
+	if err != nil {
+		return 0, err
+	}
 	w := bufio.NewWriter(to)
 	var line bytes.Buffer
 	for _, p := range partitions {
@@ -99,7 +103,7 @@ func (l *Log) Export(ctx context.Context, to io.Writer) (events int64, err error
 			return events, err
 		}
 	}
-	if err := l.exportNotes(ctx, w); err != nil {
+	if err := l.exportNotes(ctx, w, pendingBefore); err != nil {
 		return events, err
 	}
 	return events, w.Flush()
@@ -169,7 +173,7 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 	return added, nil
 }
 
-// check reads the stored events and the lines. It returns what the catalog is to have of the program.
+// check reads the stored events and the lines. It returns the program for the next catalog entry.
 func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.ReadSeeker) (*catalog.Program, error) {
 	program, misread, err := (&catalog.Guard{Client: im.Client, Entity: im.Entity}).Succeed(ctx, last, true)
 	if err != nil {

@@ -36,6 +36,8 @@ type pendingWork struct {
 	TopicID string `json:"topic_id"`
 }
 
+func (p pendingWork) isEmpty() bool { return p.Timeouts+p.Calls+p.Parked == 0 }
+
 func (p pendingWork) String() string {
 	return fmt.Sprintf("pending work (timeouts: %d, calls: %d, parked messages: %d)", p.Timeouts, p.Calls, p.Parked)
 }
@@ -44,13 +46,17 @@ const useSavepoint = "to keep that work, move the app with a savepoint (--save a
 
 func (l *Log) pendingTopic() string { return l.Entity.Name + "-pending" }
 
-// exportNotes writes what an import has to know besides the events.
-func (l *Log) exportNotes(ctx context.Context, to io.Writer) error {
+// exportNotes writes what an import has to know besides the events. before is the pending work at the start of the
+// export. A running app may have finished that work since, with events that came too late for the export.
+func (l *Log) exportNotes(ctx context.Context, to io.Writer, before pendingWork) error {
 	if err := l.exportOutcomes(ctx, to); err != nil {
 		return err
 	}
 	work, err := l.countPending(ctx)
-	if err != nil || work.Timeouts+work.Calls+work.Parked == 0 {
+	if work.isEmpty() {
+		work = before
+	}
+	if err != nil || work.isEmpty() {
 		return err
 	}
 	l.Logger.Warn().Str("entity", l.Entity.Name).Msgf("the export leaves out the entity's %v: %s", work, useSavepoint)

@@ -22,7 +22,7 @@ import (
 // beforeJoining makes one attempt to answer a request in a process that the app's group hasn't admitted yet.
 func (q *Service) beforeJoining(ctx context.Context, req Request) (page Page, err error) {
 	if req.Here {
-		if q.cfg.Health().WaitsForOthers {
+		if q.cfg.Health().WaitsForOthers { // the other version owns every task
 			return page, &report.NotOwnerError{Task: req.Task}
 		}
 		return page, ErrStarting
@@ -51,7 +51,7 @@ func (q *Service) beforeJoining(ctx context.Context, req Request) (page Page, er
 func (q *Service) askRebuild(ctx context.Context, rebuild *Service, req Request) (Page, error) {
 	for _, at := range req.Positions {
 		for input := range rebuild.flow {
-			if len(q.flow.Stages(at.Topic, []string{input})) > 1 {
+			if isIndirect := len(q.flow.Stages(at.Topic, []string{input})) > 1; isIndirect {
 				return Page{}, fmt.Errorf("a rebuild can't follow a position through the app's own output topic %q", input)
 			}
 		}

@@ -68,10 +68,11 @@ func (q *Service) askOwner(ctx context.Context, address string, req Request) (Pa
 		return page, err
 	}
 	current := hostPort(owner.Address)
+	agreesOnTLS := q.cfg.Port.Published(current) == owner.Address // a published address has a prefix for TLS
 	switch {
 	case current == "":
 		return page, fmt.Errorf("%w: its owner has no query port: set Config.Query.Listen in all processes", &report.NotOwnerError{Task: req.Task})
-	case q.cfg.Port.Published(current) != owner.Address:
+	case !agreesOnTLS:
 		return page, fmt.Errorf("stream: query at %s: only one of the two processes uses TLS: set Config.Query.KeyStore in all processes", current)
 	case current != address:
 		q.mu.Lock()

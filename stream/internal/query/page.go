@@ -49,7 +49,7 @@ type Request struct {
 	// process that hasn't joined the app leaves that to the owner, whose version may have other repartition topics.
 	Positions []progress.Position `json:",omitempty"`
 	// arrived keeps that conversion for all pages and attempts of a query. Otherwise each attempt would wait for later
-	// offsets, and a lagging task would never reach them.
+	// offsets, and a lagging task would never reach them. An app and its rebuild each have their own conversion.
 	arrived map[*Service][]progress.Position
 	// After has positions in the task's sources that the store must include.
 	After []progress.Position `json:",omitempty"`

@@ -46,6 +46,7 @@ func Retry[T any](ctx context.Context, attempt func() (T, error)) (T, error) {
 		wasInterrupted := ctx.Err() != nil && errors.Is(err, ctx.Err())
 		switch {
 		case wasInterrupted && condition != nil: // the previous attempt has the better explanation
+			return result, fmt.Errorf("%w: %w", condition, ctx.Err())
 		case wasInterrupted, !isTemporary, ctx.Value(noRetriesKey{}) != nil:
 			return result, err
 		default:

@@ -204,8 +204,8 @@ func (q *Service) rows(w http.ResponseWriter, r *http.Request) {
 func (q *Service) forPeer(ctx context.Context, req Request) (Page, error) {
 	store, exists := q.stores[req.Store]
 	switch {
-	case req.App != q.cfg.App:
-		return Page{}, fmt.Errorf("%w: the address belongs to app %q, not to app %q", ErrNoStore, q.cfg.App, req.App)
+	case req.App != q.cfg.App: // the owner may have died, and its address was reused
+		return Page{}, fmt.Errorf("%w: the address belongs to app %q, not to app %q", errUnreachable, q.cfg.App, req.App)
 	case !exists, req.Identity != "" && req.Identity != store.identity:
 		return Page{}, fmt.Errorf("%w: store %q will be available after the cutover", errOtherVersion, req.Store)
 	}

@@ -137,7 +137,7 @@ func (r *rescale) keeps(s plan.Source, n sizes) string {
 	case s.Internal && s.Partitions != 0 && s.Partitions != to:
 		return fmt.Sprintf("operator %q has the option Partitions(%d): change or remove it", s.Operator, s.Partitions)
 	case n.now[name] < to && s.ReadsEvents():
-		return fmt.Sprintf("topic %s has the events of an entity with %d partitions: rescale that entity first", name, n.now[name])
+		return fmt.Sprintf("topic %s has the events of an entity with %d partitions: rescale to %[2]d, which its readers can't exceed", name, n.now[name])
 	case !s.Internal && n.now[name] < to && !r.AddToInputs && r.Plan.FeedOf(name) == nil:
 		return fmt.Sprintf("input topic %s has only %d partitions: run %s, and rescale again", name, n.now[name], addCommand(name, to))
 	}

@@ -135,6 +135,10 @@ func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 	if err != nil {
 		return err
 	}
+	if m := now.manifest; m != nil && !now.Copied && m.Rescaling != 0 && len(m.Entities) > 0 {
+		return fmt.Errorf("a rescale of app %q is not complete, and a restore would leave its entities half moved: "+
+			"first run its program with --rescale %d again", a.ID, m.Rescaling)
+	}
 	ran := now.manifest != nil && now.AtHome && !now.Copied
 	r.present[a.ID] = now
 	if now.manifest == nil {

@@ -35,8 +35,8 @@ type Tail struct {
 	offsets, ends []int64
 	// fetched is the number of partitions that are being fetched. The others wait, see [OpenInKeyOrder].
 	fetched int
-	// splits is nil unless keys are kept in order. It has the partitions' ends from when the last ones were added.
-	splits map[client.Partition]int64
+	// catchUpTo is nil unless keys are kept in order. It has the partitions' ends from when the last ones were added.
+	catchUpTo map[client.Partition]int64
 }
 
 // refreshInterval returns the interval of the look-ups of new partitions. The answer lists all partitions, with about 40 bytes each. So a
@@ -91,7 +91,7 @@ func open(ctx context.Context, c *client.Client, topic string, at int64, inKeyOr
 		t.add(start, ends[p])
 	}
 	if inKeyOrder {
-		t.splits = ends
+		t.catchUpTo = ends
 	}
 	t.fetchReady()
 	return t, nil
@@ -107,8 +107,8 @@ func (t *Tail) add(start, end int64) {
 // fetchReady begins to fetch the partitions that don't have to wait for others.
 func (t *Tail) fetchReady() {
 	for ; t.fetched < len(t.offsets); t.fetched++ {
-		for ancestor := 0; t.splits != nil && 2*ancestor < t.fetched; ancestor++ {
-			if t.offsets[ancestor] < t.splits[client.Partition{Topic: t.topic, Partition: int32(ancestor)}] {
+		for ancestor := 0; t.catchUpTo != nil && 2*ancestor < t.fetched; ancestor++ {
+			if t.offsets[ancestor] < t.catchUpTo[client.Partition{Topic: t.topic, Partition: int32(ancestor)}] {
 				return
 			}
 		}
@@ -124,12 +124,12 @@ func (t *Tail) addNewPartitions(ctx context.Context) error {
 	if err != nil || found == nil || found.ID != t.id || len(found.Partitions) <= len(t.offsets) {
 		return err
 	}
-	if t.splits != nil {
+	if t.catchUpTo != nil {
 		ends, err := t.client.ListOffsets(ctx, found.All(), client.LatestOffset, true)
 		if err != nil {
 			return err
 		}
-		t.splits = ends
+		t.catchUpTo = ends
 	}
 	for len(t.offsets) < len(found.Partitions) {
 		t.add(0, 0)

@@ -69,6 +69,9 @@ func (m *Manager) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits
 		})
 	}
 	for i := range p.SubTopologies {
+		if p.SubTopologies[i].Answers() { // an entity refuses each command that is in the wrong partition
+			continue
+		}
 		for _, group := range keyedSources(&p.SubTopologies[i]) {
 			if !slices.ContainsFunc(group, begins) {
 				continue

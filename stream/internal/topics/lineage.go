@@ -106,8 +106,9 @@ func (m *Manager) divide(ctx context.Context, lineage checkpoint.Lineage, s *pla
 		return at, err
 	}
 	// If the second lookup has the rescale, an ancestor has committed this task's position since the first lookup.
-	isOutdated := lineage.IsKnownTo(commits[partition].Checkpoint)
-	if isOutdated || lineage.AwaitsParent(commits, partition) {
+	// The next attempt will find that position.
+	wasJustDivided := lineage.IsKnownTo(commits[partition].Checkpoint)
+	if wasJustDivided || lineage.AwaitsParent(commits, partition) {
 		return at, fmt.Errorf("partition %d of topic %s: %w", partition, s.Name, errUndivided)
 	}
 
