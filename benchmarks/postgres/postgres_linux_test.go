@@ -339,7 +339,7 @@ func BenchmarkLargeTransaction(b *testing.B) {
 		r.awaitRecords(c, accounts+*rows)
 		r.awaitProcessed(c)
 	})
-	if app.peakMiB > 1.1*budgetMiB { // the garbage collector's limit is soft
+	if app.peakMiB > budgetMiB {
 		b.Errorf("the app needed %.0f MiB, with a budget of %d MiB", app.peakMiB, budgetMiB)
 	}
 }
