@@ -79,7 +79,8 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 	switch p := client.PartitionOf([]byte(h.key), c.Tasks()); {
 	case p != c.Task().Partition: // two tasks must never decide for the same key, and a copy would lose its place among the timeouts
 		return h.dismiss(codeFailed, fmt.Errorf("it is in partition %d, but its key belongs in %d: use the partitioner murmur2, "+
-			"which is partitioner=murmur2_random in librdkafka; or, if it was sent before its producer had noticed a rescale, send it again", c.Task().Partition, p))
+			"which is partitioner=murmur2_random in librdkafka; if the entity was rescaled and its commands are being read again, "+
+			"this one is probably decided already, so resend it only if it is missing from the key's history, and with the same ID", c.Task().Partition, p))
 	case h.message.Kind == kindRead:
 		return h.read()
 	case h.remember.expired(r.Time) && !mutant.Is(mutant.ExpiredCommandDecided):

@@ -367,8 +367,8 @@ func TestWindowsAndReplaysCoverEventsFromBeforeARescale(t *testing.T) {
 	entity := plainWallets()
 	importHours := func(first, last int) {
 		var lines strings.Builder
-		for hour := first; hour <= last; hour++ {
-			for _, key := range rescaledKeys {
+		for _, key := range rescaledKeys { // the import has to sort them by time
+			for hour := first; hour <= last; hour++ {
 				fmt.Fprintf(&lines, `{"version":%d,"key":%q,"type":"Paid","time":"2020-01-01T%02[1]d:00:00Z"}`+"\n", hour, key)
 			}
 		}

@@ -125,6 +125,8 @@ type importing struct {
 	*Log
 	seed maphash.Seed
 	keys map[string]*history
+	// lines locates the file's events and notes, once eachLine has read them.
+	lines []lineRef
 }
 
 // Import adds the events that are not stored yet, and returns their number.
@@ -233,44 +235,6 @@ func (im *importing) history(key string) *history {
 	return im.keys[key]
 }
 
-// maxLineBytes leaves room for spaces and escapes in the largest event.
-const maxLineBytes = 8 << 20
-
-// eachLine passes each note and each event in the file to a function.
-func (im *importing) eachLine(ctx context.Context, lines io.ReadSeeker, eachNote func(context.Context, note) error, each func(entityinfo.EncodedEvent) error) error {
-	if _, err := lines.Seek(0, io.SeekStart); err != nil {
-		return fmt.Errorf("the lines are read twice, so they must be in a file: %w", err)
-	}
-	take := func(line []byte) error {
-		e, err := im.Entity.Code.Normalize(line)
-		if err == nil {
-			return each(e)
-		}
-		if n, ok := parseNote(line); ok {
-			return eachNote(ctx, n)
-		}
-		return err
-	}
-	s := bufio.NewScanner(lines)
-	number := 1
-	for s.Buffer(nil, maxLineBytes); s.Scan(); number++ {
-		if len(bytes.TrimSpace(s.Bytes())) == 0 {
-			continue
-		}
-		err := cmp.Or(ctx.Err(), s.Err())
-		if err == nil {
-			err = take(s.Bytes())
-		}
-		if err != nil {
-			return fmt.Errorf("line %d: %w", number, err)
-		}
-	}
-	if s.Err() != nil {
-		return fmt.Errorf("line %d: %w", number, s.Err())
-	}
-	return nil
-}
-
 // createTopics creates the topics of the events, the outcomes and the catalog unless they exist, and returns the partitions of the events.
 func (l *Log) createTopics(ctx context.Context) (int32, error) {
 	commands := l.Entity.Name + "-commands"
@@ -323,7 +287,7 @@ func (im *importing) write(ctx context.Context, w *offline.Writer, lines io.Read
 		}
 		return outcomes.addNoted(ctx, *n.Decided)
 	}
-	if err := im.eachLine(ctx, lines, writeNote, func(e entityinfo.EncodedEvent) error {
+	if err := im.eachLineByTime(ctx, lines, writeNote, func(e entityinfo.EncodedEvent) error {
 		h := im.history(e.Key)
 		if e.Version > min(h.stored+1, int64(len(h.sums))) || h.sums[e.Version-1] != maphash.Bytes(im.seed, e.JSON) {
 			return errChanged

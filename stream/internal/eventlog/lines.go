@@ -1,0 +1,103 @@
+package eventlog
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+)
+
+// maxLineBytes leaves room for spaces and escapes in the largest event.
+const maxLineBytes = 8 << 20
+
+// lineRef locates a line in the file that is being imported.
+type lineRef struct {
+	offset int64
+	size   int
+	// timeMS is the event's time, or afterAllEvents for a note.
+	timeMS int64
+}
+
+const afterAllEvents = math.MaxInt64
+
+type (
+	noteFunc  func(context.Context, note) error
+	eventFunc func(entityinfo.EncodedEvent) error
+)
+
+// eachLine passes each note and each event in the file to a function, in the file's order.
+func (im *importing) eachLine(ctx context.Context, file io.ReadSeeker, eachNote noteFunc, each eventFunc) error {
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return fmt.Errorf("the lines are read twice, so they must be in a file: %w", err)
+	}
+	var start, end int64 // of the current line
+	s := bufio.NewScanner(file)
+	s.Buffer(nil, maxLineBytes)
+	s.Split(func(data []byte, atEOF bool) (int, []byte, error) {
+		advance, line, err := bufio.ScanLines(data, atEOF)
+		start = end
+		end += int64(advance)
+		return advance, line, err
+	})
+
+	number := 1
+	for ; s.Scan() && s.Err() == nil; number++ {
+		if len(bytes.TrimSpace(s.Bytes())) == 0 {
+			continue
+		}
+		timeMS, err := im.takeLine(ctx, s.Bytes(), eachNote, each)
+		if err != nil {
+			return fmt.Errorf("line %d: %w", number, err)
+		}
+		im.lines = append(im.lines, lineRef{offset: start, size: len(s.Bytes()), timeMS: timeMS})
+	}
+	if s.Err() != nil {
+		return fmt.Errorf("line %d: %w", number, s.Err())
+	}
+	return nil
+}
+
+// eachLineByTime reads the lines that eachLine has found again, ordered by the events' times.
+//
+// A file may list one key's whole year before the next key's January. If the topic had that order, windows over the
+// events would drop January as late. Each key's events keep their order, because their times never go back.
+func (im *importing) eachLineByTime(ctx context.Context, file io.ReadSeeker, eachNote noteFunc, each eventFunc) error {
+	slices.SortFunc(im.lines, func(a, b lineRef) int {
+		return cmp.Or(cmp.Compare(a.timeMS, b.timeMS), cmp.Compare(a.offset, b.offset))
+	})
+	var line []byte
+	for _, ref := range im.lines {
+		line = slices.Grow(line[:0], ref.size)[:ref.size]
+		if _, err := file.Seek(ref.offset, io.SeekStart); err != nil {
+			return err
+		}
+		if _, err := io.ReadFull(file, line); err != nil {
+			return fmt.Errorf("read the file again: %w", err)
+		}
+		if _, err := im.takeLine(ctx, line, eachNote, each); err != nil {
+			return fmt.Errorf("the line at byte %d: %w", ref.offset, err)
+		}
+	}
+	return nil
+}
+
+// takeLine passes a line to one of two functions, and returns its [lineRef.timeMS].
+func (im *importing) takeLine(ctx context.Context, line []byte, eachNote noteFunc, each eventFunc) (timeMS int64, err error) {
+	if err := ctx.Err(); err != nil {
+		return 0, err
+	}
+	e, err := im.Entity.Code.Normalize(line)
+	if err == nil {
+		return e.Time.UnixMilli(), each(e)
+	}
+	if n, ok := parseNote(line); ok {
+		return afterAllEvents, eachNote(ctx, n)
+	}
+	return 0, err
+}
