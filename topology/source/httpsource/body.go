@@ -7,19 +7,30 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+
+	"github.com/leatlog/leat/topology/serde"
 )
 
-// maxValue keeps a value and a key taken from it within the 1 MiB that brokers accept by default.
+// maxValue limits both a key and a value, so that together they fit in the 1 MiB that brokers accept by default.
 const maxValue = 500_000
 
 // check counts the records in a body, and makes sure that they can be stored, so that a bad request can't fail a commit.
 // It doesn't keep the values, because they can take far more memory than their JSON.
 func (s *Source[K, V]) check(body []byte) (records int, err error) {
 	_, values := s.Serdes()
+	keys := serde.For[K]()
 	var encoded []byte
 	err = decodeBody(body, func(v V) (err error) {
 		records++
-		encoded, err = values.Append(encoded[:0], s.record(v).Value) // if the key function panics, only this request fails
+		record := s.record(v) // if the key function panics, only this request fails
+		encoded, err = keys.Append(encoded[:0], record.Key)
+		if err != nil {
+			return fmt.Errorf("the record's key is invalid: %w", err)
+		}
+		if len(encoded) > maxValue {
+			return fmt.Errorf("the record's key has %d bytes, and the limit is %d", len(encoded), maxValue)
+		}
+		encoded, err = values.Append(encoded[:0], record.Value)
 		if len(encoded) > maxValue {
 			return fmt.Errorf("the record has %d bytes, and the limit is %d", len(encoded), maxValue)
 		}

@@ -3,7 +3,10 @@ package httpsource
 import (
 	"bytes"
 	"context"
+	"crypto/hmac"
+	"crypto/sha256"
 	"crypto/tls"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,9 +21,10 @@ import (
 
 const (
 	positionVersion = 1
-	// readerHeader holds a server's ID. A forwarded request names the server that it is meant for, and a response names its
-	// sender. The address alone proves nothing, because another program may have taken it over.
+	// readerHeader holds the ID of the server that a forwarded request is meant for.
 	readerHeader = "Leat-Reader"
+	// proofHeader holds the server's proof, in the response to such a request.
+	proofHeader = "Leat-Proof"
 	// lookupInterval is the shortest time between two lookups of the reader.
 	lookupInterval = 250 * time.Millisecond
 )
@@ -30,6 +34,16 @@ type position struct {
 	Version int    `json:"http"`
 	Reader  string `json:"reader"`
 	Address string `json:"address"`
+	// Proof is a random secret that never appears in a request. So a program that takes over a dead reader's address can't
+	// answer in the reader's name.
+	Proof string `json:"proof"`
+}
+
+// forwardingToken replaces the user's token in a forwarded request. Only the server with this proof accepts it.
+func forwardingToken(token, proof string) string {
+	mac := hmac.New(sha256.New, []byte(proof))
+	mac.Write([]byte(token))
+	return hex.EncodeToString(mac.Sum(nil))
 }
 
 func decodePosition(data []byte) (p position, err error) {
@@ -132,7 +146,7 @@ func (f *forwarder) send(ctx context.Context, reader position, key string, body 
 		return answer{}, err
 	}
 	r.Header.Set(readerHeader, reader.Reader)
-	r.Header.Set("Authorization", "Bearer "+f.token)
+	r.Header.Set("Authorization", "Bearer "+forwardingToken(f.token, reader.Proof))
 	if key != "" { // net/http may repeat a request that has this header, even if it is empty
 		r.Header.Set(keyHeader, key)
 	}
@@ -141,7 +155,7 @@ func (f *forwarder) send(ctx context.Context, reader position, key string, body 
 		return answer{}, err
 	}
 	defer response.Body.Close()
-	if response.Header.Get(readerHeader) != reader.Reader {
+	if proof := response.Header.Get(proofHeader); proof == "" || proof != reader.Proof {
 		return answer{}, errors.New("a different process has answered")
 	}
 	text, err := io.ReadAll(io.LimitReader(response.Body, 4<<10))

@@ -23,6 +23,7 @@ import (
 type Source[K, V any] struct {
 	options
 	record func(V) source.Record[K, V]
+	keyed  bool
 	// server is set by Open.
 	server *server
 }
@@ -75,7 +76,9 @@ func JSON[V any](address string, opts ...Option) *Source[string, V] {
 // KeyBy returns a source that takes each record's key from its value. The function may be called concurrently, and
 // more than once for a value.
 func (s *Source[K, V]) KeyBy[Key any](key func(V) Key) *Source[Key, V] {
-	return &Source[Key, V]{options: s.options, record: func(v V) source.Record[Key, V] { return source.Record[Key, V]{Key: key(v), Value: v} }}
+	return &Source[Key, V]{options: s.options, keyed: true, record: func(v V) source.Record[Key, V] {
+		return source.Record[Key, V]{Key: key(v), Value: v}
+	}}
 }
 
 // Validate reports mistakes in the address and the options.
@@ -96,6 +99,9 @@ func (s *Source[K, V]) Serdes() (serde.Serde[K], serde.Serde[V]) { return nil, s
 
 // Open implements [source.Opener]. It opens the port.
 func (s *Source[K, V]) Open(_ context.Context, host source.Host) (err error) {
+	if host.Table && !s.keyed {
+		return errors.New("a table's rows need a key: call KeyBy on the HTTP source")
+	}
 	s.server, err = listen(s.options, host, s.check)
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -99,6 +100,24 @@ func TestRequests(t *testing.T) {
 	}
 }
 
+func TestUnusableKeysAreRefused(t *testing.T) {
+	long := newSource().KeyBy(func(c click) string { return strings.Repeat("x", c.N) })
+	run := start(t, long)
+	expect(t, long, "400 line 1: the record's key", `{"N":1} {"N":2000000}`)
+	if len(run.State().Records) > 0 {
+		t.Error("a part of a refused request was stored")
+	}
+	type ratio struct{ Value float64 }
+	infinite := newSource().KeyBy(func(c click) ratio { return ratio{1 / float64(c.N)} })
+	if _, err := infinite.check([]byte("{}")); err == nil {
+		t.Error("a key that can't be encoded was accepted")
+	}
+	if err := newSource().Open(t.Context(), source.Host{Table: true}); err == nil || !strings.Contains(err.Error(), "KeyBy") {
+		t.Errorf("a table without keys: got %v", err)
+	}
+	sourcetest.Read(t, newSource().KeyBy(func(c click) int { return c.N }), func(h *source.Host) { h.Table = true })
+}
+
 func TestIdempotencyKeys(t *testing.T) {
 	s := newSource(RememberKeys(2))
 	run := start(t, s)
@@ -147,7 +166,12 @@ func TestForwardingFollowsTheReader(t *testing.T) {
 		"different certificate": {Token("secret"), KeyStore(files.KeyStore)},
 	} {
 		s := newSource(opts...)
-		stranger := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+		stranger := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			maps.Copy(w.Header(), r.Header)
+			if strings.Contains(fmt.Sprint(r.Header), "secret") {
+				t.Errorf("a stranger has received a secret: %v", r.Header)
+			}
+		}))
 		if s.keyStore == "" {
 			stranger.Start()
 		} else {
@@ -155,7 +179,7 @@ func TestForwardingFollowsTheReader(t *testing.T) {
 		}
 		defer stranger.Close()
 		var committed atomic.Value
-		committed.Store(fmt.Appendf(nil, `{"http":1,"reader":"gone","address":%q}`, stranger.Listener.Addr()))
+		committed.Store(fmt.Appendf(nil, `{"http":1,"reader":"gone","proof":"secret too","address":%q}`, stranger.Listener.Addr()))
 		sourcetest.Start(t, standby{s}, nil, func(h *source.Host) {
 			h.Position = func(context.Context) ([]byte, error) { return committed.Load().([]byte), nil }
 		})

@@ -67,9 +67,9 @@ type server struct {
 	ended chan struct{}
 	log   *slog.Logger
 	check func(body []byte) (records int, err error)
-	// id identifies this server, and position is the encoded position that names it as the reader.
-	id       string
-	position []byte
+	// id and proof identify this server, and position is the encoded position that names it as the reader.
+	id, proof string
+	position  []byte
 	// While reading is set, Read receives from requests. The channel is unbuffered, so a request that has given up on
 	// sending was certainly not stored.
 	reading   atomic.Bool
@@ -98,9 +98,9 @@ func listen(o options, host source.Host, check func([]byte) (int, error)) (*serv
 	if err != nil {
 		return nil, fmt.Errorf("%w: give each process on this machine its own port", err)
 	}
-	s := &server{options: o, log: host.Logger, check: check, id: rand.Text(), ended: make(chan struct{}),
+	s := &server{options: o, log: host.Logger, check: check, id: rand.Text(), proof: rand.Text(), ended: make(chan struct{}),
 		requests: make(chan *request), forwarder: newForwarder(host, o.token, encryption)}
-	s.position, err = json.Marshal(position{Version: positionVersion, Reader: s.id, Address: o.advertised(l.Addr().(*net.TCPAddr))})
+	s.position, err = json.Marshal(position{Version: positionVersion, Reader: s.id, Proof: s.proof, Address: o.advertised(l.Addr().(*net.TCPAddr))})
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
@@ -137,7 +137,9 @@ func (s *server) close() error {
 
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a := s.answer(w, r)
-	w.Header().Set(readerHeader, s.id)
+	if r.Header.Get(readerHeader) == s.id {
+		w.Header().Set(proofHeader, s.proof)
+	}
 	switch a.status {
 	case http.StatusOK:
 		w.Header().Set("Content-Type", "application/json")
@@ -155,7 +157,10 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *server) answer(w http.ResponseWriter, r *http.Request) answer {
+	meantFor := r.Header.Get(readerHeader)
 	switch {
+	case meantFor != "" && meantFor != s.id:
+		return noReader // it was forwarded to an earlier process at this address
 	case !s.authorized(r):
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		return answer{http.StatusUnauthorized, "the token is missing or wrong: send the header Authorization: Bearer TOKEN"}
@@ -178,8 +183,8 @@ func (s *server) answer(w http.ResponseWriter, r *http.Request) answer {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	switch meantFor := r.Header.Get(readerHeader); {
-	case s.reading.Load() && (meantFor == "" || meantFor == s.id):
+	switch {
+	case s.reading.Load():
 		return s.submit(ctx, r.Header.Get(keyHeader), body)
 	case meantFor == "":
 		return s.forwarder.forward(ctx, r.Header.Get(keyHeader), body)
@@ -189,7 +194,11 @@ func (s *server) answer(w http.ResponseWriter, r *http.Request) answer {
 
 func (s *server) authorized(r *http.Request) bool {
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	got, want := sha256.Sum256([]byte(token)), sha256.Sum256([]byte(s.token))
+	expected := s.token
+	if r.Header.Get(readerHeader) == s.id {
+		expected = forwardingToken(s.token, s.proof)
+	}
+	got, want := sha256.Sum256([]byte(token)), sha256.Sum256([]byte(expected))
 	return !s.needsToken || (strings.EqualFold(scheme, "Bearer") && subtle.ConstantTimeCompare(got[:], want[:]) == 1)
 }
 
