@@ -68,12 +68,15 @@ func newDiskFile(path string, info fs.FileInfo) *diskFile {
 	}
 }
 
-// glob returns the paths that match the pattern. When following, it adds their rotated copies.
-func (o options) glob() ([]string, error) {
+// isSucceededBy reports whether the file's writer has gone on to another file. A compressed file is no evidence, because
+// its modification time may be the time of the compression.
+func (f *diskFile) isSucceededBy(other *diskFile) bool {
+	return other.family == f.family && other.stage != compressed && other.stamp.Modified >= f.stamp.Modified && oldestFirst(f, other) < 0
+}
+
+// globWithRotated returns the paths that match the pattern, and their rotated copies.
+func (o options) globWithRotated() ([]string, error) {
 	pattern := filepath.Clean(o.pattern)
-	if !o.follow {
-		return filepath.Glob(pattern)
-	}
 	paths, err := filepath.Glob(filepath.Join(filepath.Dir(pattern), "*"))
 	return slices.DeleteFunc(paths, func(path string) bool { return !o.covers(path) }), err
 }
@@ -101,6 +104,7 @@ func statAll(paths []string) ([]*diskFile, error) {
 		case err != nil:
 			return nil, err
 		case info.IsDir(), os.SameFile(info, seen[inodeOf(info)]):
+			continue
 		case !info.Mode().IsRegular():
 			return nil, fmt.Errorf("%s is not a regular file: to read a pipe, use file.Stdin", path)
 		default:
@@ -113,11 +117,17 @@ func statAll(paths []string) ([]*diskFile, error) {
 
 // oldestFirst orders files by name, but puts the rotated copies of a file before it, in the order in which they were written.
 func oldestFirst(a, b *diskFile) int {
-	return cmp.Or(
-		cmp.Compare(a.family, b.family),
-		cmp.Compare(min(b.stage, rotated), min(a.stage, rotated)),
-		cmp.Compare(a.stamp.Modified, b.stamp.Modified),
-		cmp.Compare(b.path, a.path))
+	switch {
+	case a.family != b.family:
+		return cmp.Compare(a.family, b.family)
+	case a.stage != live && b.stage == live:
+		return -1
+	case a.stage == live && b.stage != live:
+		return 1
+	case a.stamp.Modified != b.stamp.Modified:
+		return cmp.Compare(a.stamp.Modified, b.stamp.Modified)
+	}
+	return cmp.Compare(b.path, a.path) // app.log.2 is older than app.log.1
 }
 
 // content is an open file's uncompressed content from some offset on.

@@ -4,7 +4,8 @@
 //	sales := t.FromSource("sales", file.CSV[Sale]("sales-*.csv.gz").KeyBy(Sale.Shop))
 //
 // A pattern has the syntax of [filepath.Match]. Files whose names end in ".gz" are decompressed. The source remembers how
-// far it has read each file, so a later run reads only new files and new lines. See docs/guides/files.md.
+// far it has read each file, so a later run reads only new files and new lines. A table is loaded again if one of its
+// files is replaced or removed. See docs/guides/files.md.
 package file
 
 import (
@@ -45,6 +46,8 @@ type options struct {
 
 // Follow keeps reading as files grow and new files appear, like tail -F. It also reads the rotated copies of the files, such
 // as app.log.1 and app.log-20260131.gz, even if the pattern doesn't match them. Their records have the key "app.log" too.
+//
+// A table doesn't read rotated copies. For a table from [Stdin], Follow ends the first snapshot at the first pause in the input.
 func Follow() Option { return func(o *options) { o.follow = true } }
 
 // AcceptLoss logs a warning and continues if a file has disappeared before it was read to its end. Without this option,
@@ -130,7 +133,7 @@ func (s *Source[K, V]) Read(ctx context.Context, from []byte, out source.Output[
 	if s.pattern == Stdin {
 		return s.readPipe(ctx, at.Pipe, out)
 	}
-	r := &reader[K, V]{src: s, out: out, tracker: newTracker(s.options, at, out.Host().Logger)}
+	r := &reader[K, V]{src: s, out: out, tracker: newTracker(s.options, at, out.Host())}
 	return r.run(ctx)
 }
 

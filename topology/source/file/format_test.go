@@ -52,6 +52,13 @@ func TestFormats(t *testing.T) {
 		TimeLayout("02/01/2006"), TimeZone(time.FixedZone("CET", 3600)))
 }
 
+func TestOpenQuoteCostsOneRow(t *testing.T) {
+	const start = "product,amount\n\"tea,1\npen,2\n"
+	checkFormat(t, CSV[sale], start+"bad\nink,3", "{pen 2}|{ink 3}|:2|:4")
+	checkFormat(t, CSV[sale], start+"\"a\nb\",3\n\"c,4\n", "{pen 2}|{a\nb 3}|:2|:6")
+	checkFormat(t, CSV[sale], start+strings.Repeat("x", 2*maxEntry)+"\nink,3\n", "{pen 2}|{ink 3}|:2|:4")
+}
+
 func TestTimes(t *testing.T) {
 	p := &timeParser{zone: time.FixedZone("CET", 3600)}
 	for want, texts := range map[string][]string{

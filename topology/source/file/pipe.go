@@ -25,36 +25,39 @@ type pipePosition struct {
 // pipe reads standard input. It keeps each entry until it is committed, because a failed commit makes Leat ask for it again.
 type pipe struct {
 	session string
+	split   *splitter
 	// incoming is closed at the end of the input, after err is set.
 	incoming chan entry
 	err      error
 	stop     context.CancelFunc
 	// committed is the number of committed entries. It is the only field that Confirm changes.
 	committed atomic.Int64
-	// kept holds the entries that follow the first dropped ones.
+	// kept holds the entries that Leat may ask for again. dropped counts the earlier entries, which were committed and freed.
+	// For example, if 100 entries have arrived and 70 were freed, dropped is 70 and kept holds the last 30.
 	kept    []entry
 	dropped int64
-	// header is the first dropped entry that isn't empty.
+	// header is the first non-empty entry, once it has been freed. A later Read needs it to decode CSV.
 	header []byte
 }
 
 // openPipe starts a goroutine that reads ahead. A read can't be interrupted, so the goroutine may outlive stop.
 func openPipe(stdin io.Reader, separator byte) *pipe {
 	ctx, stop := context.WithCancel(context.Background())
-	p := &pipe{session: rand.Text(), incoming: make(chan entry, 128), stop: stop}
+	p := &pipe{session: rand.Text(), split: newSplitter(nil, separator), incoming: make(chan entry, 128), stop: stop}
 	go func() {
 		defer close(p.incoming)
-		p.err = p.fill(ctx, stdin, separator)
+		p.err = p.fill(ctx, stdin)
 	}()
 	return p
 }
 
-func (p *pipe) fill(ctx context.Context, stdin io.Reader, separator byte) error {
+func (p *pipe) fill(ctx context.Context, stdin io.Reader) error {
 	text, err := decompress(bufio.NewReaderSize(stdin, bufferBytes))
-	for split := newSplitter(text, separator); err == nil; {
+	p.split.in.Reset(text)
+	for err == nil {
 		var e entry
-		e, err = split.next()
-		if err == nil || (err == io.EOF && len(split.raw) > 0) {
+		e, err = p.split.next()
+		if err == nil || (err == io.EOF && len(p.split.raw) > 0) {
 			e.text = bytes.Clone(e.text)
 			select {
 			case p.incoming <- e:
@@ -127,15 +130,22 @@ func (s *Source[K, V]) readPipe(ctx context.Context, from pipePosition, out sour
 	}
 	in := &input[K, V]{src: s, out: out, path: "stdin", decode: s.format.newDecoder()}
 	in.restoreHeader(p.header)
+	held := hold{warn: out.Host().Warn}
+	defer held.update(nil)
 	lastCaughtUp := time.Now()
 	for entries, open := p.kept, true; open; entries, open = p.receive(ctx) {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := in.emitPiped(entries, pipePosition{Session: p.session, Entries: p.dropped + int64(len(p.kept))}); err != nil {
+		if err := in.emitPiped(entries, pipePosition{Session: p.session, Entries: p.received()}); err != nil {
 			return err
 		}
-		if len(p.incoming) == 0 && time.Since(lastCaughtUp) >= pollInterval {
+		if len(entries) >= cap(p.incoming) {
+			held.update(nil) // a long load is no problem while the writer keeps the buffer full
+		}
+		missing := s.missingFromPipe(p, out.Host().Table)
+		held.update(missing)
+		if missing == nil && len(p.incoming) == 0 && time.Since(lastCaughtUp) >= pollInterval {
 			lastCaughtUp = time.Now()
 			if err := out.CaughtUp(); err != nil {
 				return err
@@ -143,6 +153,22 @@ func (s *Source[K, V]) readPipe(ctx context.Context, from pipePosition, out sour
 		}
 	}
 	return p.err
+}
+
+func (p *pipe) received() int64 { return p.dropped + int64(len(p.kept)) }
+
+// missingFromPipe returns the reason why a quiet pipe hasn't caught up, or nil. Catching up ends a table's first snapshot,
+// and a pause in `psql ... | app` doesn't mean that all rows have arrived.
+func (s *Source[K, V]) missingFromPipe(p *pipe, table bool) error {
+	switch {
+	case p.split.inQuotes.Load():
+		return awaitingQuote("stdin")
+	case table && !s.follow:
+		return errOpenPipe
+	case table && p.received() == 0:
+		return errNoTableInput
+	}
+	return nil
 }
 
 func (in *input[K, V]) emitPiped(entries []entry, after pipePosition) error {

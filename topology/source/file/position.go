@@ -18,10 +18,11 @@ const (
 
 // position is the stored position of a source.
 type position struct {
-	Version int          `cbor:"1,keyasint"`
-	Files   []*cursor    `cbor:"2,keyasint"`
-	Pipe    pipePosition `cbor:"3,keyasint"`
-	Pattern string       `cbor:"4,keyasint"`
+	Version  int          `cbor:"1,keyasint"`
+	Files    []*cursor    `cbor:"2,keyasint"`
+	Pipe     pipePosition `cbor:"3,keyasint"`
+	Pattern  string       `cbor:"4,keyasint"`
+	Vanished []*cursor    `cbor:"5,keyasint,omitempty"`
 }
 
 // cursor says how far a file has been read. Rotation changes names and inodes, and both get reused, so a cursor recognizes

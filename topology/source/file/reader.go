@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -22,8 +23,12 @@ const (
 	stampResolution = 2 * time.Second
 )
 
-var errRestOfLine = errors.New("this text continues a line that was already read as the file's last line: " +
-	"use file.Follow for files that are still being written")
+var (
+	errRestOfLine = errors.New("this text continues a line that was already read as the file's last line: " +
+		"use file.Follow for files that are still being written")
+	errRestOfRotatedLine = errors.New("this text continues a line that was already read as a rotated file's last line: " +
+		"make the writer finish its line before it starts a new file")
+)
 
 // reader is one call to Source.Read for files.
 type reader[K, V any] struct {
@@ -34,18 +39,23 @@ type reader[K, V any] struct {
 	stored []byte
 	// unfinished says since when each rotated file has been waiting for the end of its last line.
 	unfinished map[stamp]time.Time
+	// missing is the reason why the last pass hasn't caught up, or nil.
+	missing error
 }
 
 func (r *reader[K, V]) run(ctx context.Context) error {
 	r.unfinished = map[stamp]time.Time{}
+	held := hold{warn: r.out.Host().Warn}
+	defer held.update(nil)
 	for {
 		err := r.pass(ctx)
+		held.update(r.missing)
 		switch {
 		case errors.Is(err, errRotated):
 			err = r.checkpoint()
 		case err == nil && !r.src.follow:
 			return nil
-		case err == nil:
+		case err == nil && r.missing == nil:
 			err = r.out.CaughtUp()
 		}
 		if err != nil {
@@ -61,7 +71,15 @@ func (r *reader[K, V]) run(ctx context.Context) error {
 
 // pass reads everything that is in the files now.
 func (r *reader[K, V]) pass(ctx context.Context) error {
+	r.missing = nil
 	files, err := r.tracker.scan()
+	if errors.Is(err, errTableReplaced) {
+		if err := r.out.Clear(time.Time{}); err != nil {
+			return err
+		}
+		r.stored = nil // the deletions need a checkpoint
+		files, err = r.tracker.scan()
+	}
 	if err != nil {
 		return err
 	}
@@ -71,19 +89,23 @@ func (r *reader[K, V]) pass(ctx context.Context) error {
 		if f.cursor.Settled {
 			continue
 		}
-		if err := r.readFile(ctx, f); err != nil {
+		if err := r.readFile(ctx, f, files); err != nil {
 			return err
 		}
 		if err := r.checkpoint(); err != nil {
 			return err
 		}
 	}
+	hasInput := slices.ContainsFunc(files, func(f *diskFile) bool { return f.cursor.Offset > 0 })
+	if r.tracker.table && !hasInput && r.missing == nil {
+		r.missing = fmt.Errorf("%s: %w", r.src.pattern, errNoTableInput)
+	}
 	return r.checkpoint()
 }
 
 // checkpoint stores the cursors if they have changed, so that an idle source commits nothing.
 func (r *reader[K, V]) checkpoint() error {
-	encoded, err := position{Pattern: r.src.pattern, Files: r.tracker.cursors}.encode()
+	encoded, err := position{Pattern: r.src.pattern, Files: r.tracker.cursors, Vanished: r.tracker.vanished}.encode()
 	if err != nil || bytes.Equal(encoded, r.stored) {
 		return err
 	}
@@ -92,7 +114,7 @@ func (r *reader[K, V]) checkpoint() error {
 }
 
 // readFile reads a file from its cursor to the size that it had in the listing.
-func (r *reader[K, V]) readFile(ctx context.Context, f *diskFile) error {
+func (r *reader[K, V]) readFile(ctx context.Context, f *diskFile, listing []*diskFile) error {
 	c := f.cursor
 	in := &input[K, V]{src: r.src, out: r.out, name: f.path, path: f.path, decode: r.src.format.newDecoder()}
 	if r.src.follow {
@@ -111,6 +133,7 @@ func (r *reader[K, V]) readFile(ctx context.Context, f *diskFile) error {
 	split := newSplitter(rest, r.src.format.separator)
 	split.offset = c.Offset
 	split.lines = c.Lines
+	split.isComplete = func() bool { return r.isComplete(f, listing) }
 	if xxhash.Sum64(rest.tail) != c.Tail {
 		return errRotated
 	}
@@ -129,13 +152,23 @@ func (r *reader[K, V]) readFile(ctx context.Context, f *diskFile) error {
 			return nil // the compressed file is still being written
 		case err != nil && !atEnd:
 			return fmt.Errorf("read %s after line %d: %w", f.path, c.Lines, err)
-		case atEnd && (len(split.raw) == 0 || !r.isComplete(f)):
+		case atEnd && split.inQuotes.Load():
+			c.Behind = true
+			r.missing = awaitingQuote(fmt.Sprintf("%s:%d", f.path, e.line))
+			return nil
+		case atEnd && (len(split.raw) == 0 || !split.isComplete()):
 			c.Behind = false
 			c.Settled = len(split.raw) == 0 && f.age > stampResolution
+			if r.tracker.table && len(split.raw) > 0 {
+				r.missing = fmt.Errorf("%s:%d: %w", f.path, e.line, errUnfinishedRow)
+			}
 			return nil
 		}
 		if p.inLine() {
 			e.mistake = errRestOfLine
+			if r.src.follow && f.stage != live {
+				e.mistake = errRestOfRotatedLine
+			}
 		}
 		lateLineEnding := p.inLine() && len(e.text) == 0
 		if !lateLineEnding {
@@ -157,12 +190,13 @@ func (r *reader[K, V]) readFile(ctx context.Context, f *diskFile) error {
 }
 
 // isComplete reports whether a file's last line counts although it has no line ending. A writer can finish the line even
-// after its file was renamed.
-func (r *reader[K, V]) isComplete(f *diskFile) bool {
+// after its file was renamed. A name such as app.log.2026-01-31 can also belong to the current file, so only a newer
+// file shows that the writer has moved on.
+func (r *reader[K, V]) isComplete(f *diskFile, listing []*diskFile) bool {
 	if !r.src.follow || f.stage == compressed {
 		return true
 	}
-	if f.stage == live {
+	if f.stage == live || !slices.ContainsFunc(listing, f.isSucceededBy) {
 		return false
 	}
 	since, waiting := r.unfinished[f.stamp]

@@ -66,12 +66,18 @@ func (r *recorder) Checkpoint(position []byte) error {
 	return nil
 }
 
+func (r *recorder) Clear(time.Time) error {
+	r.lines = append(r.lines, "clear")
+	return nil
+}
+
 func (r *recorder) Report(string, float64) {}
 
 // scene is a directory in which a script changes files while a source follows *.log.
 type scene struct {
 	t      *testing.T
 	dir    string
+	table  bool
 	clock  time.Time
 	out    recorder
 	log    strings.Builder
@@ -89,7 +95,7 @@ func (s *scene) restart(opts ...Option) {
 	must(s.t, err)
 	src := Lines(filepath.Join(s.dir, "*.log"), append(opts, Follow())...)
 	s.reader = &reader[string, string]{src: src, out: &s.out, unfinished: map[stamp]time.Time{},
-		tracker: newTracker(src.options, at, slog.New(slog.NewTextHandler(&s.log, nil)))}
+		tracker: newTracker(src.options, at, source.Host{Table: s.table, Logger: slog.New(slog.NewTextHandler(&s.log, nil))})}
 }
 
 // do runs one command. In a file's text, a comma stands for a line ending.
@@ -108,6 +114,10 @@ func (s *scene) do(command string) error {
 			s.reader.unfinished[file] = s.clock
 		}
 		return nil
+	case "unmount":
+		return os.Rename(s.dir, s.dir+"-away")
+	case "mount":
+		return os.Rename(s.dir+"-away", s.dir)
 	case "mv":
 		return os.Rename(path, filepath.Join(s.dir, words[2]))
 	case "rm":
@@ -176,9 +186,12 @@ func TestIrregularRotation(t *testing.T) {
 		"equal successor":       {"add a.log 1,; read; rm a.log; add b.log 1,", "1 1", "deleted"},
 		"lasting copy":          {"add a.log 1,; add a.log.1 1,", "1", "is a copy"},
 		"oldest file expires":   {"add a.log.1 1,; add a.log 2,; read; rm a.log.1; restart", "1 2", ""},
-		"line that never ends":  {"add a.log.1 1,2; read; wait", "1 2", ""},
-		"line that ends late":   {"add a.log.1 1; read; wait; read; add a.log.1 1,2,", "1 rejected:1 2", ""},
-		"late line ending only": {"add a.log.1 1; read; wait; read; add a.log.1 ,2,", "1 2", ""},
+		"line that never ends":  {"add a.log.1 1,2; add a.log 3,; read; wait", "1 3 2", ""},
+		"line that ends late":   {"add a.log.1 1; add a.log 3,; read; wait; read; add a.log.1 1,2,", "3 1 rejected:1 2", ""},
+		"late line ending only": {"add a.log.1 1; add a.log 3,; read; wait; read; add a.log.1 ,2,", "3 1 2", ""},
+		"dated current file":    {"add a.log.2026-01-30 1,; add a.log.2026-01-31 2; read; wait; read; add a.log.2026-01-31 2,", "1 22", ""},
+		"remount":               {"add a.log.1 1,; add a.log 2,; read; unmount; read; restart; read; mount; add a.log 3,", "1 2 3", ""},
+		"emptied directory":     {"add a.log 1,; read; rm a.log; read; restart; add a.log 1,", "1 1", "deleted"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScene(t)
@@ -187,6 +200,27 @@ func TestIrregularRotation(t *testing.T) {
 			if !strings.Contains(s.log.String(), c.logged) {
 				t.Errorf("the log doesn't mention %q:\n%s", c.logged, &s.log)
 			}
+		})
+	}
+}
+
+func TestTableMirrorsItsFiles(t *testing.T) {
+	for script, want := range map[string]string{
+		"add a.log 3,":                          "3",
+		"set a.log 2,":                          "clear 2",
+		"set a.log 1,2,":                        "clear 1 2",
+		"set a.log; read; add a.log 2,":         "clear 2",
+		"rm a.log; read; restart; add a.log 2,": "clear 2",
+		"mv a.log a.log.1; add a.log 2,":        "clear 2",
+		"add b.log 3,; read; set a.log 2,":      "3 clear 2 3",
+		"add b.log 3,; read; rm a.log":          "3 clear 3",
+		"unmount; read; mount; add a.log 3,":    "3",
+	} {
+		t.Run(script, func(t *testing.T) {
+			s := newScene(t)
+			s.table = true
+			must(t, s.run("restart; add a.log 1,2,; read;"+script+"; read; read"))
+			s.expect("1 2 " + want)
 		})
 	}
 }

@@ -4,7 +4,10 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
+	"slices"
+	"sync/atomic"
 )
 
 const (
@@ -16,7 +19,8 @@ const (
 )
 
 var (
-	errTooLong    = errors.New("the line is longer than 1 MB: check the file's line endings and quotes")
+	errTooLong    = errors.New("the line is longer than 1 MB: check the file's line endings")
+	errOpenQuote  = errors.New("a quoted field in this row isn't properly closed within 1 MB: check the row's quotes")
 	byteOrderMark = []byte("\ufeff")
 )
 
@@ -36,57 +40,118 @@ type splitter struct {
 	offset, lines int64
 	// raw is the last entry with its line ending. It holds only the start and the end of an entry that is too long.
 	raw []byte
+	// putBack is text that was taken from in, but must be split again. ended is set once in has returned io.EOF.
+	putBack []byte
+	ended   bool
+	// isComplete is asked at the end of the stream. It returns false if a writer may still add to the last entry.
+	isComplete func() bool
+	// inQuotes is set while whole lines are waiting for a closing quote. Other goroutines may read it.
+	inQuotes atomic.Bool
 }
 
 func newSplitter(in io.Reader, separator byte) *splitter {
-	return &splitter{in: bufio.NewReaderSize(in, bufferBytes), separator: separator}
+	return &splitter{in: bufio.NewReaderSize(in, bufferBytes), separator: separator, isComplete: func() bool { return true }}
 }
 
 // next returns the next entry, whose text is valid until the following call. At the end of the stream it returns io.EOF,
-// together with whatever follows the last line ending.
+// together with the unfinished entry, if there is one.
 func (s *splitter) next() (e entry, err error) {
 	e.line = s.lines + 1
 	s.raw = s.raw[:0]
-	start := s.offset
-	state := fieldStart
-	for {
-		var chunk []byte
-		chunk, err = s.in.ReadSlice('\n')
-		s.offset += int64(len(chunk))
-		s.raw = append(s.raw, chunk...)
+	var mark []byte
+	if s.offset == 0 {
+		mark = byteOrderMark
+	}
+	for err = bufio.ErrBufferFull; err == bufio.ErrBufferFull; {
+		_, err = s.readChunk()
 		if len(s.raw) > maxEntry {
 			e.mistake = errTooLong
 			s.raw = append(s.raw[:excerptBytes], lastBytes(s.raw)...)
 		}
-		if s.separator != 0 {
-			state = state.after(chunk, s.separator)
-		}
-		if err == nil {
-			s.lines++
-		}
-		// A quote that is never closed must not swallow the whole file.
-		inQuotes := err == nil && state == quoted && e.mistake == nil
-		if !inQuotes && !errors.Is(err, bufio.ErrBufferFull) {
-			break
-		}
+	}
+	mayContinue := s.separator != 0 && err == nil && e.mistake == nil
+	if mayContinue && fieldStart.after(bytes.TrimPrefix(s.raw, mark), s.separator) == quoted {
+		err = s.readRestOfRow()
 	}
 	e.text = bytes.TrimSuffix(bytes.TrimSuffix(s.raw, []byte("\n")), []byte("\r"))
-	if e.mistake != nil {
+	if e.mistake == errTooLong {
 		e.text = e.text[:excerptBytes]
 	}
-	if start == 0 {
-		e.text = bytes.TrimPrefix(e.text, byteOrderMark)
+	e.text = bytes.TrimPrefix(e.text, mark)
+	if err == errOpenQuote {
+		e.mistake = err
+		return e, nil
 	}
 	return e, err
+}
+
+// readRestOfRow continues a CSV row whose first line ends inside quotes. If the row turns out to be malformed, the later
+// lines are probably rows of their own. So readRestOfRow puts them back, and returns errOpenQuote.
+func (s *splitter) readRestOfRow() error {
+	firstLineBytes := len(s.raw)
+	lines := s.lines
+	s.inQuotes.Store(true)
+	for state := quoted; ; {
+		chunk, err := s.readChunk()
+		state = state.after(chunk, s.separator)
+		atEnd := err == io.EOF
+		neverClosed := atEnd && state == quoted && s.isComplete()
+		switch {
+		case err != nil && err != bufio.ErrBufferFull && !atEnd:
+			return err
+		case neverClosed || state == malformed || len(s.raw) > maxEntry:
+			s.putBack = slices.Concat(s.raw[firstLineBytes:], s.putBack)
+			s.offset -= int64(len(s.raw) - firstLineBytes)
+			s.lines = lines
+			s.raw = s.raw[:firstLineBytes]
+			s.inQuotes.Store(false)
+			return errOpenQuote
+		case state != quoted && err != bufio.ErrBufferFull:
+			s.inQuotes.Store(false)
+			return err
+		case atEnd:
+			return err
+		}
+	}
+}
+
+// readChunk adds the text up to the next line ending to raw. It returns bufio.ErrBufferFull if the line continues.
+func (s *splitter) readChunk() (chunk []byte, err error) {
+	switch end := bytes.IndexByte(s.putBack, '\n'); {
+	case end >= 0:
+		chunk = s.putBack[:end+1]
+		s.putBack = s.putBack[end+1:]
+	case len(s.putBack) > 0:
+		chunk, err = s.putBack, bufio.ErrBufferFull
+		s.putBack = nil
+	case s.ended:
+		return nil, io.EOF
+	default:
+		chunk, err = s.in.ReadSlice('\n')
+		s.ended = err == io.EOF
+	}
+	s.offset += int64(len(chunk))
+	s.raw = append(s.raw, chunk...)
+	if err == nil {
+		s.lines++
+	}
+	return chunk, err
+}
+
+// awaitingQuote describes input that ends inside a quoted field for now.
+func awaitingQuote(origin string) error {
+	return fmt.Errorf("%s: a quoted field isn't closed yet, so the rows after it can't be read: add the closing quote", origin)
 }
 
 // quoting tracks whether a line ending is inside a quoted CSV field.
 type quoting int
 
 const (
-	fieldStart quoting = iota // also after a closing quote, where a second quote reopens the field
+	fieldStart quoting = iota
 	unquoted
 	quoted
+	closed    // after a closing quote, where a second quote reopens the field
+	malformed // after a quote in the middle of a field
 )
 
 func (q quoting) after(text []byte, separator byte) quoting {
@@ -94,12 +159,16 @@ func (q quoting) after(text []byte, separator byte) quoting {
 		switch {
 		case q == quoted:
 			if c == '"' {
-				q = fieldStart
+				q = closed
 			}
-		case c == '"' && q == fieldStart:
+		case c == '"' && q == unquoted:
+			return malformed
+		case c == '"':
 			q = quoted
 		case c == separator:
 			q = fieldStart
+		case q == closed && c != '\r' && c != '\n':
+			return malformed
 		default:
 			q = unquoted
 		}

@@ -20,6 +20,9 @@ import (
 // quietTime is how long a rotated file must stay unchanged before we assume that its writer is done with it.
 const quietTime = 10 * time.Second
 
+// errTableReplaced means that a scan has dropped all cursors. The caller clears the table and scans again.
+var errTableReplaced = errors.New("a file of the table was replaced or removed")
+
 // tracker finds out which file on disk each cursor belongs to. It holds no open files, so a running source and a
 // restarted one take the same path through this code.
 //
@@ -34,6 +37,10 @@ type tracker struct {
 	options
 	log     *slog.Logger
 	cursors []*cursor
+	// table is set if the files hold a table's rows. Such files get replaced instead of rotated.
+	table bool
+	// vanished holds the last cursors while no file matches at all, because the files may return after a remount.
+	vanished []*cursor
 	// scanned is set after the first scan. Before it, the files may have been unwatched for any length of time.
 	scanned bool
 	// patternChanged is set while the cursors come from a run with a different pattern.
@@ -44,8 +51,11 @@ type tracker struct {
 	lost int
 }
 
-func newTracker(o options, from position, log *slog.Logger) *tracker {
-	return &tracker{options: o, log: log, cursors: from.Files, patternChanged: from.Pattern != o.pattern, copies: map[string]bool{}}
+func newTracker(o options, from position, host source.Host) *tracker {
+	return &tracker{
+		options: o, log: host.Logger, table: host.Table, cursors: from.Files, vanished: from.Vanished,
+		patternChanged: from.Pattern != o.pattern, copies: map[string]bool{},
+	}
 }
 
 // scan returns the files to read, in order and with their cursors.
@@ -54,15 +64,31 @@ func (t *tracker) scan() ([]*diskFile, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(files) == 0 && !t.follow {
+		return nil, fmt.Errorf("no file matches %s: check the path, or use file.Follow to wait for files", t.pattern)
+	}
+	hasContent := slices.ContainsFunc(files, func(f *diskFile) bool { return f.stamp.Size > 0 })
+	if t.table && t.follow && !hasContent {
+		return nil, nil // the table keeps its rows and cursors until the new file arrives
+	}
 	lost, err := match(t.cursors, files)
 	if err != nil {
+		return nil, err
+	}
+	wasReplaced := len(lost) > 0 || slices.ContainsFunc(files, (*diskFile).mayBeEdited)
+	if t.table && wasReplaced {
+		t.log.Info("a file was replaced or removed, so the table is loaded again", "pattern", t.pattern)
+		t.cursors = nil
+		return nil, errTableReplaced
+	}
+	if err := t.matchVanished(files); err != nil {
 		return nil, err
 	}
 	fresh, err := t.newFiles(files)
 	if err != nil {
 		return nil, err
 	}
-	if len(lost) > 0 || len(fresh) > 0 {
+	if len(lost) > 0 || len(fresh) > 0 || len(t.vanished) > 0 {
 		if err := t.verify(files); err != nil {
 			return nil, err
 		}
@@ -75,15 +101,38 @@ func (t *tracker) scan() ([]*diskFile, error) {
 	for _, f := range fresh {
 		f.cursor = cmp.Or(f.cursor, &cursor{Path: f.path, Head: prefixOf(f.head, headBytes), Tail: xxhash.Sum64(nil)})
 	}
-	if len(files) == 0 && !t.scanned {
-		if !t.follow {
-			return nil, fmt.Errorf("no file matches %s: check the path, or use file.Follow to wait for files", t.pattern)
+	if len(files) == 0 {
+		if !t.scanned {
+			t.log.Warn("no file matches the pattern yet", "pattern", t.pattern)
 		}
-		t.log.Warn("no file matches the pattern yet", "pattern", t.pattern)
+		t.vanished = append(t.vanished, lost...)
+	} else {
+		t.vanished = nil
 	}
 	files = slices.DeleteFunc(files, func(f *diskFile) bool { return f.cursor == nil })
 	t.adopt(files)
 	return files, nil
+}
+
+// mayBeEdited reports whether a recognized file has changed in another way than by growing. A cursor verifies only the two
+// ends of what it has read, so it would miss a new price in the middle of a table.
+func (f *diskFile) mayBeEdited() bool {
+	return f.cursor != nil && !f.cursor.isUnchangedIn(f) && !f.cursor.hasGrownInto(f)
+}
+
+// matchVanished gives the files that have returned their previous cursors.
+func (t *tracker) matchVanished(files []*diskFile) error {
+	if len(t.vanished) == 0 {
+		return nil
+	}
+	_, err := match(t.vanished, files) // handleLost has already reported the files that don't return
+	for _, f := range files {
+		writtenAgain := f.cursor != nil && f.cursor.Stamp.Size == f.stamp.Size && f.cursor.Stamp.Modified != f.stamp.Modified
+		if writtenAgain { // today's export can be the same as yesterday's
+			f.cursor = nil
+		}
+	}
+	return err
 }
 
 // adopt moves each cursor to the file that the scan has found for it.
@@ -106,15 +155,27 @@ func (t *tracker) adopt(files []*diskFile) {
 	}
 }
 
-// list returns the files of the pattern. When following, it adds the known files that were renamed to something else.
+// list returns the files to consider, in the order in which they are read.
 func (t *tracker) list() ([]*diskFile, error) {
-	paths, err := t.glob()
+	if t.follow && !t.table {
+		return t.listWithRotated()
+	}
+	paths, err := filepath.Glob(filepath.Clean(t.pattern))
+	if err != nil {
+		return nil, err
+	}
+	return statAll(paths)
+}
+
+// listWithRotated returns the pattern's files, their rotated copies, and the known files that were renamed to something else.
+func (t *tracker) listWithRotated() ([]*diskFile, error) {
+	paths, err := t.globWithRotated()
 	if err != nil {
 		return nil, err
 	}
 	files, err := statAll(paths)
-	if err != nil || !t.follow {
-		return files, err
+	if err != nil {
+		return nil, err
 	}
 	listed := map[uint64]bool{0: true}
 	for _, f := range files {
@@ -163,12 +224,10 @@ func match(cursors []*cursor, files []*diskFile) (lost []*cursor, err error) {
 	free := slices.Clone(files)
 	slices.SortStableFunc(free, func(a, b *diskFile) int { return cmp.Compare(a.stage, b.stage) })
 	for _, isCandidate := range []func(*cursor, *diskFile) bool{
-		func(c *cursor, f *diskFile) bool { return c.Stamp.Inode == f.stamp.Inode && c.Path == f.path },
-		func(c *cursor, f *diskFile) bool {
-			return c.Stamp.Inode == f.stamp.Inode && c.Stamp.Size < f.stamp.Size
-		},
-		func(c *cursor, f *diskFile) bool { return c.Stamp == f.stamp },
-		func(c *cursor, f *diskFile) bool { return familyOf(c.Path) == f.family },
+		(*cursor).isStillAt,
+		(*cursor).hasGrownInto,
+		(*cursor).isUnchangedIn,
+		(*cursor).mayHaveRotatedTo,
 		(*cursor).mayHaveMovedTo,
 	} {
 		lost = nil
@@ -193,6 +252,22 @@ func match(cursors []*cursor, files []*diskFile) (lost []*cursor, err error) {
 	}
 	return lost, nil
 }
+
+// isStillAt reports whether a file has the cursor's path and inode.
+func (c *cursor) isStillAt(f *diskFile) bool {
+	return c.Stamp.Inode == f.stamp.Inode && c.Path == f.path
+}
+
+// hasGrownInto reports whether the cursor's inode has grown, possibly under a new name.
+func (c *cursor) hasGrownInto(f *diskFile) bool {
+	return c.Stamp.Inode == f.stamp.Inode && c.Stamp.Size < f.stamp.Size
+}
+
+// isUnchangedIn reports whether a file is as the cursor last saw it, except for its name.
+func (c *cursor) isUnchangedIn(f *diskFile) bool { return c.Stamp == f.stamp }
+
+// mayHaveRotatedTo reports whether rotation could have copied or compressed the cursor's file into this one.
+func (c *cursor) mayHaveRotatedTo(f *diskFile) bool { return familyOf(c.Path) == f.family }
 
 // mayHaveMovedTo reports whether a file with an unrelated path and inode could be the cursor's file. Equal content isn't
 // enough, because today's export can be the same as yesterday's.
@@ -287,6 +362,7 @@ func (t *tracker) verify(files []*diskFile) error {
 		case after == nil || after.stamp.Inode != f.stamp.Inode || after.stamp.Size < f.stamp.Size:
 			return errRotated
 		case after.stamp == f.stamp && f.age > stampResolution:
+			continue // any write to a file of this age would have changed its stamp
 		case after.stamp != f.stamp && f.cursor == nil && hasEarlierStage(f, files):
 			return errRotated // it may be a copy that we saw before it was complete
 		case f.cursor != nil && f.cursor.Settled && f.cursor.Stamp == f.stamp:
@@ -318,7 +394,8 @@ func (t *tracker) handleLost(c *cursor, files, fresh []*diskFile) error {
 	}
 	family := familyOf(c.Path)
 	replaced := slices.ContainsFunc(files, func(f *diskFile) bool { return f.path == c.Path })
-	if replaced && !t.follow && c.Offset == 0 {
+	rewrittenBetweenRuns := replaced && !t.follow
+	if rewrittenBetweenRuns && c.Offset == 0 {
 		return nil // the file was edited before we read any of it
 	}
 	// Rotation deletes the oldest files first, so nothing is missing as long as another known file of the family remains.
@@ -329,7 +406,7 @@ func (t *tracker) handleLost(c *cursor, files, fresh []*diskFile) error {
 	case likelyLoss && !t.acceptLoss:
 		return fmt.Errorf("%w: %s was deleted, truncated or rewritten, so the lines after line %d can't be read: "+
 			"put the file back, or add the option file.AcceptLoss to continue without them", source.ErrCannotResume, c.Path, c.Lines)
-	case c.Behind, mayHaveGrown, replaced && !t.follow:
+	case c.Behind || mayHaveGrown || rewrittenBetweenRuns:
 		t.lost++
 		t.log.Warn("a file was deleted, truncated or rewritten: any unread lines are lost, and new content is read from its start",
 			"file", c.Path, "lines_read", c.Lines)
