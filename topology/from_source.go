@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/source"
 )
 
@@ -55,6 +56,9 @@ func fromSource[K, V any](t *Topology, feed plan.Feed, src source.Source[K, V], 
 	feed.Topic = topic.Name
 	feed.Source = src
 	feed.Serdes = topic
+	if stored.key != nil && stored.value != nil { // otherwise Build reports the missing serde
+		feed.Types = append(stores.ValueTypes("values", stored.value), stores.KeyType("keys", stored.key))
+	}
 	feed.Read = func(ctx context.Context, from []byte, out source.Output[[]byte, []byte]) error {
 		return src.Read(ctx, from, &encodingOutput[K, V]{Output: out, topic: topic, nullValue: run.NullCheck[V]().IsNull, buffer: []byte{}})
 	}

@@ -102,7 +102,7 @@ type ManifestTopic struct {
 	// Partials and Combined are those of [plan.Topic].
 	Partials string `json:"partials,omitempty"`
 	Combined bool   `json:"combined,omitempty"`
-	// Types are the user's types in the records of an internal topic.
+	// Types are the user's types in the records of an internal topic or a feed's topic.
 	Types []plan.StoredType `json:"types,omitempty"`
 	// ID is the id of the topic of a source, or "" if it is not known. It changes when the topic is
 	// deleted and created again. Compare ignores it.
@@ -208,6 +208,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 				input.SkipsByClock = source.Start == plan.Latest || source.LimitsAhead
 				if feed := p.FeedOf(source.Name); feed != nil {
 					input.Feed = feed.Name
+					input.Types = feed.Types
 				}
 			}
 		}

@@ -24,6 +24,8 @@ type Feed struct {
 	Read func(ctx context.Context, from []byte, out source.Output[[]byte, []byte]) error
 	// Serdes is a topology.Topic with the serdes of the records.
 	Serdes any
+	// Types describes the keys and values in the topic.
+	Types []StoredType
 
 	// Skip, PauseAfter and DeadLetter are the error policy, as in [Target].
 	Skip       bool

@@ -49,6 +49,13 @@ func TestDeployWithOtherFields(t *testing.T) {
 	must(t, deploy[wider](t, db, broker))
 	db.Expect(t, query, `[[{"V": null, "Other": 7}]]`)
 
+	type sameName struct {
+		V     *string
+		Other string
+	}
+	err := deploy[sameName](t, db, broker)
+	expectError(t, err, `field "Other" changed from int`, "give the changed field a new name")
+
 	type texts struct {
 		V    *string
 		Text string `db:"other"`
