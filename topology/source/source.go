@@ -20,6 +20,10 @@ import (
 // reason. Leat stops the source, reports a problem, and tells the user how to start the source over.
 var ErrCannotResume = errors.New("the source cannot continue from its stored position")
 
+// ErrBadRecord matches an error of Emit or Reject if the error policy has stopped the source at that record. The same record
+// will fail again, so a source can check for this error to avoid an expensive retry.
+var ErrBadRecord = errors.New("the error policy has stopped the source at a record")
+
 // MaxPosition is the size limit of a position, in bytes.
 const MaxPosition = 512 << 10
 
@@ -46,7 +50,8 @@ type Output[K, V any] interface {
 	Reject(origin string, raw []byte, cause error) error
 	// Clear deletes every row that the source has emitted so far, including those of earlier runs. Use it when the table
 	// was truncated, or when a snapshot starts over. The deletions have the event time at, where the zero value stands for
-	// the current time. For a stream, Clear does nothing.
+	// the current time. If the snapshot after a previous Clear hasn't ended, they keep that Clear's time. For a stream,
+	// Clear does nothing.
 	Clear(at time.Time) error
 	// Checkpoint says that a Read from this position would continue after the records emitted so far. It copies the position,
 	// which must not be empty. Leat commits only at checkpoints, and decides at which ones. So checkpoint often, and always
@@ -55,9 +60,12 @@ type Output[K, V any] interface {
 	// Commit waits until the last checkpoint is durable. Call it right after Checkpoint, and only if somebody is waiting for
 	// an answer. After an error, the position of the next Read shows whether the commit took effect.
 	Commit() error
-	// CaughtUp says that the other system has nothing after the last checkpoint, which holds until the next record. Call it
-	// whenever that is so; it is cheap. Until then, windows and joins wait for the source, and --until-end doesn't finish.
-	CaughtUp() error
+	// CaughtUp says that the last checkpoint covers all input that the other system had at the time asOf. Take asOf from
+	// time.Now before you ask that system for more. If clients push their input to the source, pass the current time.
+	//
+	// Joins, windows and --until-end wait for a recent asOf, so a source that hangs can't be mistaken for a quiet one. Call
+	// CaughtUp several times a second, also while nothing arrives; it is cheap. After two seconds, the source counts as behind.
+	CaughtUp(asOf time.Time) error
 	// Note stores a value under a key, in the same transaction as the records around it. nil deletes the key. Use notes for
 	// state that is too large to repeat in every position, such as idempotency keys. They remain if the source starts over.
 	Note(key string, value []byte) error

@@ -2,11 +2,14 @@ package progress
 
 import "math"
 
-// CaughtUp is the value in [Snapshot.Fed] for a feed that has committed all input that exists.
-const CaughtUp = math.MaxInt64
+// FeedEnded is the value in [Snapshot.Fed] for a feed that has committed the end of its input.
+const FeedEnded = math.MaxInt64
 
-// behindAfterMS is how long ago a feed must have last caught up to count as behind. Under a steady load, a feed catches up many
-// times a second, but hardly ever at the moment of a snapshot.
+// behindAfterMS is the age at which a feed's time in [Snapshot.Fed] means that the feed is behind. Even a healthy feed's time is
+// as old as its polling interval plus a commit, which is a few hundred milliseconds.
+//
+// Proofs of order don't depend on this limit, and neither does the start of idleness: both use the feed's time itself. The limit
+// decides how long a partition that is already idle stays idle when its feed hangs.
 const behindAfterMS = 2000
 
 // fedUntil returns the wall time before which all input for some stages of topics has been written to them.

@@ -23,7 +23,7 @@ type Snapshot struct {
 	// IDs has the topics that were asked for and exist. An id is zero if the brokers have none.
 	IDs map[string][16]byte
 	// Fed has an entry for each topic that a [plan.Feed] writes. All input that the other system had at this wall time is below
-	// the topic's ends. The time is 0 if the feed is down or has never caught up, and it can be [CaughtUp].
+	// the topic's ends. The time is 0 if the feed is down or has never caught up, and it can be [FeedEnded].
 	Fed map[string]int64
 }
 

@@ -195,29 +195,42 @@ func (t *Tracker) proveComplete(snapshot *Snapshot) {
 
 // proveOrder advances the proofs of order and starts another one. It returns the latest proof that is complete now, or nil.
 func (t *Tracker) proveOrder(snapshot *Snapshot) (proven *round) {
-	done := func(r *round) bool {
-		if r.targets == nil && snapshot.fedUntil(t.merged...) >= r.first.Ended+t.limits.Order.Milliseconds() {
-			r.targets = snapshot
-		}
-		if r.targets == nil {
-			return false
-		}
-		passed := r.advance(snapshot)
-		if r.targets == snapshot && !passed {
-			for topic, w := range t.written {
-				r.withheld[topic] = r.withheld[topic].Merge(w.underWay())
-			}
-		}
-		if passed {
+	pending := t.rounds[:0]
+	for _, r := range t.rounds {
+		if t.advanceOrder(r, snapshot) {
 			proven = r
+		} else {
+			pending = append(pending, r)
 		}
-		return passed
 	}
-	t.rounds = slices.DeleteFunc(t.rounds, done)
-	if r := (&round{first: snapshot, stages: t.ordered, withheld: map[string]plan.Watermark{}}); len(t.rounds) < maxRounds && !done(r) {
+	clear(t.rounds[len(pending):]) // releases the snapshots of the completed proofs
+	t.rounds = pending
+	if len(t.rounds) < maxRounds {
+		r := &round{first: snapshot, stages: t.ordered, withheld: map[string]plan.Watermark{}}
+		if t.advanceOrder(r, snapshot) {
+			return r
+		}
 		t.rounds = append(t.rounds, r)
 	}
 	return proven
+}
+
+// advanceOrder advances one proof of order, and reports whether it is complete. The proof starts once producers and feeds have
+// had Limits.Order to write their earlier records.
+func (t *Tracker) advanceOrder(r *round, snapshot *Snapshot) bool {
+	if r.targets == nil {
+		if snapshot.fedUntil(t.merged...) < r.first.Ended+t.limits.Order.Milliseconds() {
+			return false
+		}
+		r.targets = snapshot
+	}
+	passed := r.advance(snapshot)
+	if r.targets == snapshot && !passed {
+		for topic, w := range t.written {
+			r.withheld[topic] = r.withheld[topic].Merge(w.underWay())
+		}
+	}
+	return passed
 }
 
 // withheld returns [plan.InputProgress.Withheld] for a proof that the last snapshot has completed.
@@ -288,10 +301,10 @@ func (d idleness) update(s plan.Source) {
 	d.done[topic] = true
 	now := d.snapshot.Began
 	fedUntil := d.snapshot.fedUntil([]string{topic})
-	fed := d.snapshot.feedIsBehind(topic)
+	expectsMore := d.snapshot.feedIsBehind(topic) && !d.Ended
 	wait := cmp.Or(s.IdleTimeout.Milliseconds(), max(d.limits.Idle.Milliseconds(), s.DisorderMS))
 	if s.Internal {
-		fed = !d.writers(topic).idle
+		expectsMore = !d.writers(topic).idle
 		wait = 0
 	} else if d.Ended {
 		wait = min(wait, d.limits.Order.Milliseconds())
@@ -310,8 +323,8 @@ func (d idleness) update(s plan.Source) {
 		if !drained || !q.drained || q.end != p.End {
 			*q = quiet{end: p.End, drained: drained, since: quietSince}
 		}
-		q.idle = drained && !fed && fedUntil-q.since >= wait
-		if drained && !fed && !q.idle {
+		q.idle = drained && !expectsMore && fedUntil-q.since >= wait
+		if drained && !expectsMore && !q.idle {
 			d.idleAt = plan.EarlierDue(d.idleAt, q.since+wait)
 		}
 	}

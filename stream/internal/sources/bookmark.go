@@ -27,6 +27,9 @@ type bookmark struct {
 	Position []byte `json:"position,omitempty"`
 	// Loaded is set once the first snapshot has ended.
 	Loaded bool `json:"loaded,omitempty"`
+	// ClearedAt is the timestamp of the last Clear's tombstones, until the snapshot that follows them has ended. The snapshot's
+	// rows get the same timestamp, even if it takes several attempts, so that no lookup falls in between and finds an empty table.
+	ClearedAt time.Time `json:"cleared_at,omitzero"`
 
 	// TopicID identifies the topic to which the following offsets refer. A copy on another cluster has different offsets.
 	TopicID string `json:"topic_id,omitempty"`

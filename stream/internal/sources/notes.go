@@ -26,7 +26,7 @@ func (s *session) Note(key string, value []byte) error {
 func (s *session) Notes() (map[string][]byte, error) {
 	notes := map[string][]byte{}
 	return notes, s.do(func() error {
-		if s.open.unfinished {
+		if s.open.needsCheckpoint {
 			return errNoCheckpoint
 		}
 		if err := s.commit(); err != nil { // the read would otherwise wait for our own transaction

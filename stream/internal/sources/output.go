@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/topology/source"
 )
@@ -36,11 +35,11 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 		if !r.Snapshot {
 			s.endSnapshot()
 		}
-		// A repeated snapshot takes the time of its tombstones, so that no lookup falls between them and finds an empty table.
+		clearedAt := s.bookmark.ClearedAt
 		at := r.Time
-		afterTombstones := !s.clearedAt.IsZero() && at.After(s.clearedAt)
+		afterTombstones := !clearedAt.IsZero() && at.After(clearedAt)
 		if at.IsZero() || afterTombstones {
-			at = cmp.Or(s.clearedAt, s.cfg.Now())
+			at = cmp.Or(clearedAt, s.cfg.Now())
 		}
 		err := s.write(at, r.Key, r.Value)
 		if errors.Is(err, plan.ErrRejected) {
@@ -54,16 +53,13 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 // beginWrite notes that the source has found new input.
 func (s *session) beginWrite() {
 	s.open.changed = true
-	s.open.unfinished = true
-	if s.readUntil == progress.CaughtUp {
-		s.readUntil = s.cfg.Now().UnixMilli()
-		s.fedUntil.CompareAndSwap(progress.CaughtUp, s.readUntil)
-	}
+	s.open.needsCheckpoint = true
 }
 
 func (s *session) endSnapshot() {
-	s.clearedAt = time.Time{}
-	if !s.bookmark.Loaded {
+	s.startedOver = false
+	if !s.bookmark.Loaded || !s.bookmark.ClearedAt.IsZero() {
+		s.bookmark.ClearedAt = time.Time{}
 		s.bookmark.Loaded = true
 		s.open.changed = true
 	}
@@ -96,9 +92,9 @@ func (s *session) reject(origin string, raw []byte, cause error) error {
 	case errors.Is(cause, plan.ErrTemporary):
 		return cause
 	case !s.Skip:
-		return fmt.Errorf("%w: correct the input, or give the source topology.OnError with DeadLetter or Skip", cause)
+		return badRecord{fmt.Errorf("%w: correct the input, or give the source topology.OnError with DeadLetter or Skip", cause)}
 	case s.PauseAfter > 0 && s.streak.Length >= s.PauseAfter:
-		return plan.PausedError(s.streak.Length, cause)
+		return badRecord{plan.PausedError(s.streak.Length, cause)}
 	}
 	s.beginWrite()
 	reason := plan.DropError
@@ -118,6 +114,11 @@ func (s *session) reject(origin string, raw []byte, cause error) error {
 	s.cfg.Monitor.Dropped(s.Operator, reason, cause)
 	return nil
 }
+
+// badRecord makes an error match source.ErrBadRecord without changing its text.
+type badRecord struct{ error }
+
+func (b badRecord) Unwrap() []error { return []error{b.error, source.ErrBadRecord} }
 
 // writeLetter adds a dead letter to the transaction. It can't be redriven, because only the source could decode it.
 func (s *session) writeLetter(raw []byte, cause error) error {
@@ -144,7 +145,10 @@ func (s *session) Clear(at time.Time) error {
 // so it reads uncommitted records. It therefore deletes the keys of aborted rows too, which changes nothing.
 func (s *session) deleteRows(at time.Time) error {
 	s.beginWrite()
-	s.clearedAt = at
+	s.startedOver = true
+	if s.bookmark.ClearedAt.IsZero() {
+		s.bookmark.ClearedAt = at
+	}
 	if err := s.producer.Flush(s.writing); err != nil {
 		return err
 	}
@@ -162,7 +166,7 @@ func (s *session) deleteRows(at time.Time) error {
 			size += len(r.Key) + keyOverhead
 			deleted[string(r.Key)] = true
 		}
-		return s.write(s.clearedAt, r.Key, nil)
+		return s.write(s.bookmark.ClearedAt, r.Key, nil)
 	}
 	cleared := map[int32]int64{}
 	for p, end := range ends {
@@ -181,7 +185,7 @@ func (s *session) Checkpoint(position []byte) error {
 		if len(position) == 0 || len(position) > source.MaxPosition {
 			return fmt.Errorf("the source's position has %d bytes: it needs between 1 and %d", len(position), source.MaxPosition)
 		}
-		s.open.unfinished = false
+		s.open.needsCheckpoint = false
 		if !bytes.Equal(position, s.bookmark.Position) {
 			s.bookmark.Position = append(s.bookmark.Position[:0], position...)
 			s.open.changed = true
@@ -194,7 +198,7 @@ func (s *session) Checkpoint(position []byte) error {
 // Commit implements source.Output.
 func (s *session) Commit() error {
 	return s.do(func() error {
-		if s.open.unfinished {
+		if s.open.needsCheckpoint {
 			return errNoCheckpoint
 		}
 		return s.commit()
@@ -202,13 +206,24 @@ func (s *session) Commit() error {
 }
 
 // CaughtUp implements source.Output.
-func (s *session) CaughtUp() error {
+func (s *session) CaughtUp(asOf time.Time) error {
+	now := s.cfg.Now() // the app's clock, which tests can shift
+	age := max(0, time.Since(asOf))
+	return s.caughtUpUntil(max(0, now.Add(-age).UnixMilli()))
+}
+
+// caughtUpUntil takes a value for progress.Snapshot.Fed, and publishes it once the records before it are committed.
+func (s *session) caughtUpUntil(until int64) error {
 	return s.do(func() error {
-		if s.open.unfinished {
+		if s.open.needsCheckpoint {
 			return errNoCheckpoint
 		}
 		s.endSnapshot()
-		s.readUntil = progress.CaughtUp
+		s.readUntil = until
+		caughtUpBefore := s.fedUntil.Load() > 0 // the first time, the end of the snapshot has to be committed too
+		if caughtUpBefore && s.open.records == 0 {
+			s.fedUntil.Store(until)
+		}
 		return s.commitAfter(s.cfg.CommitInterval / 2)
 	})
 }

@@ -69,6 +69,7 @@ func (s *script) add(steps ...step) []step {
 func (s *script) Read(ctx context.Context, from []byte, out output) error {
 	next, err := strconv.Atoi("0" + string(from))
 	for err == nil {
+		asOf := time.Now()
 		switch steps := s.add(); {
 		case next > len(steps):
 			return fmt.Errorf("%w: the script has become shorter", source.ErrCannotResume)
@@ -81,7 +82,7 @@ func (s *script) Read(ctx context.Context, from []byte, out output) error {
 		case s.finite:
 			return nil
 		default:
-			err = out.CaughtUp()
+			err = out.CaughtUp(asOf)
 			pause.For(ctx, 5*time.Millisecond)
 		}
 	}

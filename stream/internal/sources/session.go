@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/report"
@@ -45,8 +46,8 @@ type session struct {
 	// committedAt is when the last commit ended, and committedRecords counts the records of all commits.
 	committedAt      time.Time
 	committedRecords int
-	// clearedAt is the timestamp of the last Clear's tombstones, until the snapshot that follows them has ended.
-	clearedAt time.Time
+	// startedOver is set from a Clear in this session until the snapshot that follows it has ended.
+	startedOver bool
 }
 
 // transaction describes what a session has done since its last commit.
@@ -54,9 +55,13 @@ type transaction struct {
 	records int
 	// changed is set if there is anything to commit, and moved if that includes a new position.
 	changed, moved bool
-	// unfinished is set if something was written after the last checkpoint, so that the transaction must not commit.
-	unfinished bool
+	// needsCheckpoint is set if something was written after the last checkpoint.
+	needsCheckpoint bool
+	// failed is set if the session couldn't resume or commit. The transaction can then only be aborted.
+	failed bool
 }
+
+func (t transaction) canCommit() bool { return !t.needsCheckpoint && !t.failed }
 
 // runSession reads the source from its committed position. It returns after an error, or when ctx ends.
 func (f *feed) runSession(ctx context.Context) (err error) {
@@ -84,7 +89,7 @@ func (f *feed) runSession(ctx context.Context) (err error) {
 	})
 	defer s.finish()
 	if err := s.resume(); err != nil {
-		s.open.unfinished = true
+		s.open.failed = true
 		return err
 	}
 
@@ -132,7 +137,11 @@ func (s *session) resume() (err error) {
 	if err := s.Clear(time.Time{}); err != nil {
 		return err
 	}
-	s.open = transaction{changed: true}
+	// The tombstones need no checkpoint, because the empty position already describes an empty table. The bookmark is
+	// committed even without tombstones, so that it precedes the first record.
+	s.open.needsCheckpoint = false
+	s.open.changed = true
+	s.open.records = 0 // deleting rows doesn't show that a failing source has recovered
 	return s.commit()
 }
 
@@ -145,7 +154,7 @@ func (s *session) readToEnd(from []byte) (err error) {
 	if err := s.Read(s.reading, from, s); err != nil {
 		return err
 	}
-	if err := cmp.Or(s.CaughtUp(), s.Commit()); err != nil {
+	if err := cmp.Or(s.caughtUpUntil(progress.FeedEnded), s.Commit()); err != nil {
 		return err
 	}
 	s.setState(report.SourceEnded)
@@ -159,7 +168,7 @@ func (s *session) finish() {
 	s.readUntil = 0
 	s.fedUntil.Store(0)
 	var err error
-	if s.open.unfinished {
+	if !s.open.canCommit() {
 		err = cmp.Or(s.producer.Flush(s.writing), s.producer.EndTransaction(s.writing, false))
 	} else {
 		err = s.commit()
@@ -188,7 +197,7 @@ func (s *session) do(step func() error) error {
 
 // commitAfter commits if that is possible, and if the last commit is at least this old.
 func (s *session) commitAfter(age time.Duration) error {
-	if s.open.unfinished || time.Since(s.committedAt) < age {
+	if !s.open.canCommit() || time.Since(s.committedAt) < age {
 		return nil
 	}
 	return s.commit()
@@ -198,7 +207,7 @@ func (s *session) commit() error {
 	done := s.open
 	if done.changed {
 		if err := s.bookmark.commit(s.writing, s.producer, s.Name, s.cfg.Now()); err != nil {
-			s.open.unfinished = true
+			s.open.failed = true
 			return fmt.Errorf("commit to topic %q: %w", s.Topic, err)
 		}
 		s.open = transaction{}
@@ -219,15 +228,22 @@ func (s *session) commit() error {
 	if firstCatchUp {
 		s.cfg.Topics.Hurry()
 	}
-	// A snapshot may start over and fail at the same row each time. So it has recovered only once it gets further than before.
-	s.committedRecords += done.records
-	repeats := !s.clearedAt.IsZero() && s.committedRecords <= s.longestSession
-	s.longestSession = max(s.longestSession, s.committedRecords)
-	advanced := done.records > 0 && !repeats && s.reading.Err() == nil
-	if firstCatchUp || advanced {
-		s.setState(report.SourceBehind)
-	}
+	s.noteRecovery(done.records, firstCatchUp)
 	return nil
+}
+
+// noteRecovery ends the source's reported failure if a commit shows that the source works again.
+//
+// Committing records isn't always enough. A snapshot may start over and fail at row 5,000 each time, so it has recovered only
+// once it gets further than all previous attempts.
+func (s *session) noteRecovery(records int, firstCatchUp bool) {
+	s.committedRecords += records
+	repeats := s.startedOver && s.committedRecords <= s.longestSession
+	s.longestSession = max(s.longestSession, s.committedRecords)
+	advanced := records > 0 && !repeats && s.reading.Err() == nil
+	if firstCatchUp || advanced {
+		s.setState(report.SourceBehind) // feed.health decides whether it has caught up
+	}
 }
 
 func (s *session) commitWhileQuiet() {

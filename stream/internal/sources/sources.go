@@ -2,8 +2,8 @@
 // to another, in one transaction. Tasks read the first topic like any other input.
 //
 // All sources run in the process that has the app's first task. That process also measures the app's progress for all others, so
-// it can tell them that a source is behind without any further message. A process that gets no progress reports takes every source
-// for behind. docs/contributing/decisions/sources.md explains the design.
+// it can tell them that a source is behind without any further message. A process that gets no progress reports assumes that
+// every source is behind. docs/contributing/decisions/sources.md explains the design.
 package sources
 
 import (
@@ -156,7 +156,7 @@ func (s *Sources) Finished(at time.Time) (bool, error) {
 			return false, err
 		}
 		isReading := f.IsFinite() && f.health().State != report.SourceEnded
-		if isReading || f.fedUntil.Load() < at.UnixMilli() {
+		if isReading || f.fedUntil.Load() <= at.UnixMilli() {
 			finished = false
 		}
 	}

@@ -2,6 +2,7 @@ package sources_test
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,7 +15,9 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/source"
 )
 
 func TestFailuresAndFencingNeitherLoseNorRepeatRecords(t *testing.T) {
@@ -81,6 +84,62 @@ func TestWindowsWaitForASourceThatIsDown(t *testing.T) {
 	up.Store(true)
 	await.True(t, "the window closes", func() bool { return c.values() != "" })
 	c.want(c.values(), "2")
+}
+
+func TestJoinsWaitForASourceThatHangsAfterCatchingUp(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	orders := newScript(event("a", "1"))
+	customers := newScript(emit(record{Key: "a", Value: "A", Time: lastYear, Snapshot: true}))
+	p := c.start(history(orders, customers, 1))
+	await.True(t, "the first order is joined", func() bool { return c.rows() == "1A" })
+
+	var hangs atomic.Bool
+	outage, endOutage := context.WithCancel(t.Context())
+	defer endOutage()
+	hang := func(context.Context, output) error {
+		hangs.Store(true)
+		<-outage.Done()
+		return nil
+	}
+	customers.add(hang, emit(record{Key: "a", Value: "B", Time: lastYear.Add(time.Minute)}))
+	await.True(t, "the source hangs", hangs.Load)
+	orders.add(emit(record{Key: "a", Value: "2", Time: lastYear.Add(time.Hour)}))
+	isBehind := func(h report.SourceHealth) bool { return h.Source == "customers" && h.State == report.SourceBehind }
+	await.True(t, "the source counts as behind", func() bool { return slices.ContainsFunc(p.Health().Sources, isBehind) })
+	endOutage()
+	c.must(p.EndInput(t.Context()))
+	c.want(c.rows(), "1A+2B")
+}
+
+func TestInterruptedReloadKeepsTheTimeOfItsTombstones(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	s := newScript(row("a", "A"), row("b", "B"))
+	c.must(c.runToEnd(copyTable(s)))
+	var failed atomic.Bool
+	failOnce := func(_ context.Context, out output) error {
+		if failed.Swap(true) {
+			return nil
+		}
+		err := out.Emit(record{Key: "b", Time: time.Unix(-1, 0), Snapshot: true})
+		if !errors.Is(err, source.ErrBadRecord) {
+			t.Errorf("got the error %v, want ErrBadRecord", err)
+		}
+		return err
+	}
+	s.add(truncate, row("a", "C"), failOnce, truncate, row("a", "C"), row("b", "D"))
+	c.must(c.runToEnd(copyTable(s)))
+	c.want(c.rows(), "C D")
+	times := map[int64]bool{}
+	c.each("shop-orders-source", func(r *plan.Record) {
+		if !plan.IsSnapshot(r.Headers) {
+			times[r.Timestamp] = true
+		}
+	})
+	if len(times) != 1 {
+		t.Errorf("the reload has the timestamps %v, want only one", times)
+	}
 }
 
 func TestUndecodableInputFollowsTheErrorPolicy(t *testing.T) {

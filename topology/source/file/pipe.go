@@ -147,7 +147,7 @@ func (s *Source[K, V]) readPipe(ctx context.Context, from pipePosition, out sour
 		held.update(missing)
 		if missing == nil && len(p.incoming) == 0 && time.Since(lastCaughtUp) >= pollInterval {
 			lastCaughtUp = time.Now()
-			if err := out.CaughtUp(); err != nil {
+			if err := out.CaughtUp(lastCaughtUp); err != nil {
 				return err
 			}
 		}

@@ -48,6 +48,7 @@ func (r *reader[K, V]) run(ctx context.Context) error {
 	held := hold{warn: r.out.Host().Warn}
 	defer held.update(nil)
 	for {
+		began := time.Now()
 		err := r.pass(ctx)
 		held.update(r.missing)
 		switch {
@@ -56,7 +57,7 @@ func (r *reader[K, V]) run(ctx context.Context) error {
 		case err == nil && !r.src.follow:
 			return nil
 		case err == nil && r.missing == nil:
-			err = r.out.CaughtUp()
+			err = r.out.CaughtUp(began)
 		}
 		if err != nil {
 			return err

@@ -130,7 +130,8 @@ func (s *Source[K, V]) Read(ctx context.Context, from []byte, out source.Output[
 	defer s.server.reading.Store(false)
 	err = s.commit(nil, keys, out) // tells the other processes where to forward their requests
 	for err == nil {
-		if err := out.CaughtUp(); err != nil {
+		// A request only becomes input when this loop accepts it, so there is never a backlog.
+		if err := out.CaughtUp(time.Now()); err != nil {
 			return err
 		}
 		out.Report("refused_requests", float64(s.server.refused.Load()))

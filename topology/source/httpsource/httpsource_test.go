@@ -205,11 +205,11 @@ type clientOutput struct {
 	done atomic.Bool
 }
 
-func (o *clientOutput) CaughtUp() error {
+func (o *clientOutput) CaughtUp(asOf time.Time) error {
 	if !o.done.Load() {
 		return nil
 	}
-	return o.Output.CaughtUp()
+	return o.Output.CaughtUp(asOf)
 }
 
 func (s withClient) Read(ctx context.Context, from []byte, out source.Output[string, click]) error {

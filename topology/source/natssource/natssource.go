@@ -108,15 +108,17 @@ func (r *reader[V]) checkRetained(ctx context.Context) error {
 }
 
 func (r *reader[V]) fetch(ctx context.Context) error {
+	requested := time.Now()
 	batch, err := r.consumer.Fetch(256, jetstream.FetchMaxWait(250*time.Millisecond))
 	if err != nil {
 		return err
 	}
 	for message := range batch.Messages() {
-		if err := r.emit(ctx, message); err != nil {
+		if err := r.emit(ctx, message, requested); err != nil {
 			return err
 		}
 	}
+	checked := time.Now()
 	info, err := r.consumer.Info(ctx)
 	if err := errors.Join(batch.Error(), err); err != nil {
 		return err
@@ -128,10 +130,11 @@ func (r *reader[V]) fetch(ctx context.Context) error {
 	if err := r.checkRetained(ctx); err != nil || info.NumPending > 0 {
 		return err
 	}
-	return r.out.CaughtUp()
+	return r.out.CaughtUp(checked)
 }
 
-func (r *reader[V]) emit(ctx context.Context, message jetstream.Msg) error {
+// emit emits a message that the server has sent after the time requested.
+func (r *reader[V]) emit(ctx context.Context, message jetstream.Msg, requested time.Time) error {
 	meta, err := message.Metadata()
 	if err != nil {
 		return err
@@ -164,5 +167,5 @@ func (r *reader[V]) emit(ctx context.Context, message jetstream.Msg) error {
 	if err := r.out.Checkpoint(encoded); err != nil || meta.NumPending > 0 {
 		return err
 	}
-	return r.out.CaughtUp()
+	return r.out.CaughtUp(requested)
 }

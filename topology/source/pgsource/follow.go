@@ -26,13 +26,25 @@ type follower struct {
 	current  transaction // zero between transactions
 	received uint64      // the number of changes so far in the current transaction
 
-	expectsLast        bool // the server has yet to repeat the position's last transaction
-	verified           bool // the server has reached the starting position without contradicting it
+	phase              phase
+	probes             probeQueue
 	lastIdleCheckpoint time.Time
 
 	conn    *pgconn.PgConn
 	sending sync.Mutex // guards writes to conn
 }
+
+// phase says how much of its starting position a follower has verified. It only moves forward.
+type phase int
+
+const (
+	// awaitingLast: the server has yet to repeat the position's last transaction. This phase is skipped if the slot is past it.
+	awaitingLast phase = iota
+	// awaitingPosition: the server has yet to reach the position's LSN, and must send no other change before it.
+	awaitingPosition
+	// verified: the server has reached the position without contradicting it.
+	verified
+)
 
 // follow emits the changes after the position, which must be committed. It only returns with an error.
 func (r *reader) follow(ctx context.Context) error {
@@ -53,13 +65,7 @@ func (r *reader) follow(ctx context.Context) error {
 	defer reporting.Wait()
 	defer stop(nil)
 	context.AfterFunc(ctx, func() { _ = conn.Conn().Close() }) // interrupts reads and writes
-	reporting.Go(func() {
-		err := f.sendStatus(ctx)
-		for err == nil && pause(ctx, pollInterval) {
-			err = f.sendStatus(ctx)
-		}
-		stop(err)
-	})
+	reporting.Go(func() { stop(f.sendProbes(ctx)) })
 	for {
 		message, err := conn.Frontend().Receive()
 		if err != nil {
@@ -89,7 +95,9 @@ func (f *follower) start(ctx context.Context) error {
 	if startErr != nil {
 		return fmt.Errorf("start replication: %w", startErr)
 	}
-	f.expectsLast = confirmed <= f.position.Last.CommitLSN
+	if confirmed > f.position.Last.CommitLSN {
+		f.phase = awaitingPosition
+	}
 	return f.refreshTable(ctx)
 }
 
@@ -133,7 +141,7 @@ func (f *follower) receiveData(ctx context.Context, data []byte) error {
 		if err != nil {
 			return err
 		}
-		return f.keepalive(ctx, keepalive.ServerWALEnd)
+		return f.keepalive(ctx, keepalive.ServerWALEnd, keepalive.ServerTime)
 	}
 	wal, err := pglogrepl.ParseXLogData(data[1:])
 	if err != nil {
@@ -163,14 +171,14 @@ var errDiverged = cannotResume("the server's transactions differ from those that
 
 // advance moves the position, once the server has sent all transactions that committed before lsn.
 func (f *follower) advance(ctx context.Context, lsn pglogrepl.LSN) error {
-	if f.expectsLast && lsn > f.position.Last.CommitLSN {
+	if f.phase == awaitingLast && lsn > f.position.Last.CommitLSN {
 		return errDiverged
 	}
-	if f.expectsLast || lsn < f.position.LSN {
+	if f.phase == awaitingLast || lsn < f.position.LSN {
 		return nil
 	}
-	if !f.verified {
-		f.verified = true
+	if f.phase == awaitingPosition {
+		f.phase = verified
 		f.committed.Store(uint64(f.position.LSN))
 		if err := f.sendStatus(ctx); err != nil {
 			return err
@@ -205,8 +213,8 @@ func (f *follower) receiveChange(ctx context.Context, m pglogrepl.Message) error
 func (f *follower) firstChange(ctx context.Context) error {
 	switch {
 	case f.current == f.position.Last:
-		f.expectsLast = false
-	case f.expectsLast || f.current.CommitLSN < f.position.LSN:
+		f.phase = max(f.phase, awaitingPosition)
+	case f.phase == awaitingLast || f.current.CommitLSN < f.position.LSN:
 		return errDiverged
 	default:
 		f.position.Last = f.current
@@ -220,22 +228,25 @@ func (f *follower) commit(ctx context.Context, end pglogrepl.LSN) error {
 	if err := f.advance(ctx, end); err != nil {
 		return err
 	}
-	if !f.verified || f.received == 0 {
+	if f.phase != verified || f.received == 0 {
 		return nil
 	}
-	return f.checkpoint()
+	if err := f.checkpoint(); err != nil {
+		return err
+	}
+	return f.reportProgress(end, time.Time{})
 }
 
 // keepalive handles the server's report that it has decoded the WAL up to an LSN. If the table is idle in a busy database, only
 // these reports move the position, and so let the server discard WAL.
-func (f *follower) keepalive(ctx context.Context, decoded pglogrepl.LSN) error {
+func (f *follower) keepalive(ctx context.Context, decoded pglogrepl.LSN, sentAt time.Time) error {
 	if f.inTransaction() {
 		return nil
 	}
 	if err := f.advance(ctx, decoded); err != nil {
 		return err
 	}
-	if !f.verified {
+	if f.phase != verified {
 		return nil
 	}
 	if uint64(decoded) > f.committed.Load() && time.Since(f.lastIdleCheckpoint) >= pollInterval {
@@ -244,8 +255,5 @@ func (f *follower) keepalive(ctx context.Context, decoded pglogrepl.LSN) error {
 			return err
 		}
 	}
-	if uint64(decoded) < f.walEnd.Load() {
-		return nil
-	}
-	return f.out.CaughtUp()
+	return f.reportProgress(decoded, sentAt)
 }

@@ -48,7 +48,7 @@ import (
 )
 
 const (
-	// pollInterval is how often the source reads the catalog, measures its slot, and reports its position to the server.
+	// pollInterval is how often the source reads the catalog and measures its slot.
 	pollInterval = time.Second
 	// answerTimeout is how long the server may take to accept a connection or answer a trivial query.
 	answerTimeout = 30 * time.Second
@@ -104,7 +104,7 @@ func parseConfig(url string) (*pgxpool.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	config.MaxConns = 2 // one for the catalog and the snapshot, and one for watchSlot
+	config.MaxConns = 2 // one for the catalog and the snapshot, and one for watchSlot and sendProbes
 	c := config.ConnConfig
 	maps.DeleteFunc(c.RuntimeParams, func(name, _ string) bool { return sessionSettings[strings.ToLower(name)] != "" })
 	maps.Copy(c.RuntimeParams, sessionSettings)
@@ -195,7 +195,6 @@ type reader struct {
 	encoded  []byte // a buffer for the position
 
 	committed *atomic.Uint64 // see tableSource
-	walEnd    atomic.Uint64  // the end of the server's WAL at the last poll
 }
 
 // errStale means that rows may have changed in a way that logical replication doesn't report, so only a new snapshot can make

@@ -66,6 +66,23 @@ func TestBadRowDoesNotRepeatTheSnapshot(t *testing.T) {
 	}
 }
 
+func TestRowThatEmitRejectsDoesNotRepeatTheSnapshot(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(t)
+	db.Query(t, items)
+	emitted := 0
+	var table source.Source[int, item] = hooked{pgsource.Table[int, item](db.URL, "items"), func(record) error {
+		emitted++
+		return source.ErrBadRecord
+	}}
+	for range 2 {
+		expectError(t, sourcetest.Start(t, table, nil, db.host).Wait(), "when the row changes")
+	}
+	if emitted != 1 {
+		t.Errorf("two attempts emitted %d rows, want 1", emitted)
+	}
+}
+
 func TestCrashesInALargeTransaction(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, newDatabase(t), items)

@@ -191,7 +191,9 @@ type hookedOutput struct {
 func (o hookedOutput) Clear(at time.Time) error { return o.Output.Emit(record{Key: cleared, Time: at}) }
 
 // Reject behaves like the default error policy.
-func (o hookedOutput) Reject(_ string, _ []byte, cause error) error { return cause }
+func (o hookedOutput) Reject(_ string, _ []byte, cause error) error {
+	return errors.Join(cause, source.ErrBadRecord)
+}
 
 func (o hookedOutput) Emit(r record) error {
 	if err := o.beforeEmit(r); err != nil {

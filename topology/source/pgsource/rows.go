@@ -139,7 +139,7 @@ type output interface {
 	Clear(at time.Time) error
 	Checkpoint(position []byte) error
 	Commit() error
-	CaughtUp() error
+	CaughtUp(asOf time.Time) error
 	Report(name string, value float64)
 	Host() source.Host
 }
@@ -150,6 +150,14 @@ type typedOutput[K, Row any] struct {
 }
 
 func (o *typedOutput[K, Row]) emit(t *table, c change) error {
+	err := o.emitOrReject(t, c)
+	if c.snapshot && errors.Is(err, source.ErrBadRecord) {
+		return newBadRow(t, c, err)
+	}
+	return err
+}
+
+func (o *typedOutput[K, Row]) emitOrReject(t *table, c change) error {
 	o.record = source.Record[K, Row]{Null: c.deleted, Time: c.time, Snapshot: c.snapshot}
 	cause := t.decode(c, reflect.ValueOf(&o.record.Key).Elem(), reflect.ValueOf(&o.record.Value).Elem())
 	if cause == nil {
@@ -159,11 +167,7 @@ func (o *typedOutput[K, Row]) emit(t *table, c change) error {
 	if err != nil {
 		return err
 	}
-	err = o.Reject(t.origin(c), raw, cause)
-	if c.snapshot && errors.Is(err, cause) {
-		return newBadRow(t, c, err)
-	}
-	return err
+	return o.Reject(t.origin(c), raw, cause)
 }
 
 func (t *table) decode(c change, key, row reflect.Value) error {

@@ -36,18 +36,16 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// measureSlot reports how many bytes of WAL the slot retains, and notes where the WAL ends.
+// measureSlot reports how many bytes of WAL the slot retains.
 func (r *reader) measureSlot(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	const query = `SELECT wal::text, greatest(wal - restart_lsn, 0)::bigint, greatest(wal - confirmed_flush_lsn, 0)::bigint
+	const query = `SELECT greatest(wal - restart_lsn, 0)::bigint, greatest(wal - confirmed_flush_lsn, 0)::bigint
 		FROM pg_current_wal_flush_lsn() wal LEFT JOIN pg_replication_slots ON slot_name = $1`
-	var end pglogrepl.LSN
 	var retained, lag int64
-	if err := r.pool.QueryRow(ctx, query, r.slot).Scan(&end, &retained, &lag); err != nil {
+	if err := r.pool.QueryRow(ctx, query, r.slot).Scan(&retained, &lag); err != nil {
 		return fmt.Errorf("measure replication slot %s: %w", r.slot, err)
 	}
-	r.walEnd.Store(uint64(end))
 	r.out.Report("retained_wal_bytes", float64(retained))
 	r.out.Report("unconfirmed_wal_bytes", float64(lag))
 	var warning error

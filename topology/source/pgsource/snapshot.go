@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
+	"time"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
@@ -33,6 +34,7 @@ func (r *reader) snapshot(ctx context.Context) error {
 	if err := r.dropSlot(ctx); err != nil {
 		return err
 	}
+	began := time.Now()
 	var start pglogrepl.LSN
 	err = pgx.BeginTxFunc(ctx, r.pool, consistentRead, func(tx pgx.Tx) (err error) {
 		start, err = r.createSlot(ctx, tx)
@@ -46,6 +48,9 @@ func (r *reader) snapshot(ctx context.Context) error {
 	}
 	r.position.LSN = start
 	if err := r.checkpoint(); err != nil {
+		return err
+	}
+	if err := r.out.CaughtUp(began); err != nil { // ends the snapshot, so that a TRUNCATE will keep its own time
 		return err
 	}
 	return r.out.Commit() // follow starts from a committed position
@@ -124,7 +129,7 @@ type badRow struct {
 }
 
 func newBadRow(t *table, c change, err error) *badRow {
-	b := &badRow{error: err}
+	b := &badRow{error: fmt.Errorf("%w; the snapshot will start again when the row changes or the process restarts", err)}
 	var conditions []string
 	for i, f := range t.fields {
 		b.texts = append(b.texts, bytes.Clone(c.texts[i]))

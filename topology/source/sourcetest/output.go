@@ -24,6 +24,8 @@ type output[K, V any] struct {
 	crashes   func() bool
 	// uncommitted has the changes since the last checkpoint.
 	uncommitted []func(*State[K, V])
+	// changedAt is when the last change was added.
+	changedAt time.Time
 }
 
 // step marks a place at which the process can crash. It returns an error if the run is over.
@@ -41,6 +43,7 @@ func (o *output[K, V]) fail(err error) error {
 
 func (o *output[K, V]) add(change func(*State[K, V])) error {
 	o.run.update(func(s *State[K, V]) { s.CaughtUp = false })
+	o.changedAt = time.Now()
 	o.uncommitted = append(o.uncommitted, change)
 	return o.step()
 }
@@ -107,11 +110,11 @@ func (o *output[K, V]) requireCheckpoint(what string) error {
 
 func (o *output[K, V]) Commit() error { return o.requireCheckpoint("Commit") }
 
-func (o *output[K, V]) CaughtUp() error {
+func (o *output[K, V]) CaughtUp(asOf time.Time) error {
 	if err := o.requireCheckpoint("CaughtUp"); err != nil {
 		return err
 	}
-	o.run.update(func(s *State[K, V]) { s.CaughtUp = true })
+	o.run.update(func(s *State[K, V]) { s.CaughtUp = asOf.After(o.changedAt) })
 	return nil
 }
 

@@ -31,7 +31,7 @@ type State[K, V any] struct {
 	Position []byte
 	// Notes are the committed notes.
 	Notes map[string][]byte
-	// CaughtUp is set if the source has caught up since its last record. Ended is set once Read has returned.
+	// CaughtUp is set if the source has caught up as of a time after its last record. Ended is set once Read has returned.
 	CaughtUp, Ended bool
 	// Figures has the last value of each reported figure, and Warning is the current warning.
 	Figures map[string]float64
