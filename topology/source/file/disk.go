@@ -29,6 +29,13 @@ func familyOf(path string) string {
 	return rotationMark.ReplaceAllString(strings.TrimSuffix(path, ".gz"), "$1")
 }
 
+// serialNumber matches the numbers that tell the files of a series apart, as in app-2026-01-31.log and app.1.log.
+var serialNumber = regexp.MustCompile(`[-_./]\d[T\d]*`)
+
+func seriesOf(path string) string {
+	return serialNumber.ReplaceAllString(strings.TrimSuffix(path, ".gz"), "")
+}
+
 // stage is a step in the life of a log file. Rotation only copies content to a later stage.
 type stage int
 

@@ -61,6 +61,7 @@ func Separator(c rune) Option { return func(o *options) { o.csv.separator = c } 
 func TimeZone(zone *time.Location) Option { return func(o *options) { o.csv.zone = zone } }
 
 // TimeLayout adds a layout, as in [time.Parse], for the times in a [CSV] file. It is tried before the built-in layouts.
+// The layout "unix" says that a number such as 2026013114 is a Unix time, although it looks like a date and an hour.
 func TimeLayout(layout string) Option {
 	return func(o *options) { o.csv.layouts = append(o.csv.layouts, layout) }
 }
@@ -184,6 +185,8 @@ func (in *input[K, V]) emit(e entry) error {
 		record := in.src.record(in.name, value)
 		record.Snapshot = true // Leat ignores the mark once the source has caught up for the first time
 		return in.out.Emit(record)
+	case errors.Is(err, errBadHeader):
+		return fmt.Errorf("%s: %w", in.path, err)
 	case errors.Is(err, errNoRecord):
 		return nil
 	}

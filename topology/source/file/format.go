@@ -19,6 +19,16 @@ import (
 // errNoRecord is a decoder's result for a header or a blank line.
 var errNoRecord = errors.New("the line holds no record")
 
+// errBadHeader marks a mistake that affects all rows of a file. It bypasses the error policy, which would drop them all.
+var errBadHeader = errors.New("the CSV header can't be used")
+
+var errCarriageReturns = fmt.Errorf("%w: the lines end with CR alone, so convert the line endings to LF or CRLF", errBadHeader)
+
+// hasOnlyCarriageReturns reports whether an entry is really several lines with the line endings of classic Mac OS.
+func hasOnlyCarriageReturns(text []byte) bool {
+	return bytes.ContainsRune(text, '\r') && !bytes.ContainsRune(text, '\n')
+}
+
 // decoder decodes the entries of one file.
 type decoder[V any] func(text []byte) (V, error)
 
@@ -103,22 +113,29 @@ func (d *csvDecoder[V]) decode(text []byte) (value V, err error) {
 	case d.badHeader != nil:
 		return value, d.badHeader
 	case d.rows == nil:
-		d.badHeader = d.readHeader()
+		d.badHeader = d.readHeader(text)
 		return value, cmp.Or(d.badHeader, errNoRecord)
 	}
 	err = d.rows.Decode(&value)
 	if _, ok := errors.AsType[*csvutil.MissingColumnsError](err); ok {
-		err = fmt.Errorf("%w: the header has %q, so check the struct's csv tags and file.Separator", err, d.rows.Header())
+		return value, fmt.Errorf("%w: %w: the header has %q, so check the struct's csv tags and file.Separator", errBadHeader, err, d.rows.Header())
+	}
+	if err != nil && len(bytes.Trim(text, string(d.fields.Comma))) == 0 {
+		return value, errNoRecord // spreadsheets export a blank line as a row of separators
 	}
 	return value, err
 }
 
-func (d *csvDecoder[V]) readHeader() error {
+func (d *csvDecoder[V]) readHeader(text []byte) error {
+	if hasOnlyCarriageReturns(text) {
+		return errCarriageReturns
+	}
 	rows, err := csvutil.NewDecoder(d)
 	if err != nil {
-		return fmt.Errorf("the file's header is invalid: %w", err)
+		return fmt.Errorf("%w: %w: check its quotes and file.Separator", errBadHeader, err)
 	}
 	rows.DisallowMissingColumns = true
+	rows.Map = tidyField
 	times := &timeParser{own: d.options.layouts, zone: cmp.Or(d.options.zone, time.UTC)}
 	rows.WithUnmarshalers(csvutil.UnmarshalFunc(func(text []byte, t *time.Time) (err error) {
 		*t, err = times.parse(strings.TrimSpace(string(text)))
@@ -127,4 +144,16 @@ func (d *csvDecoder[V]) readHeader() error {
 	d.rows = rows
 	d.fields.ReuseRecord = true
 	return nil
+}
+
+// tidyField removes the spaces around a number or a bool. It also turns 1.0 into 1 for an integer, because pandas writes
+// integers that way in a column with gaps.
+func tidyField(text, _ string, target any) string {
+	switch target.(type) {
+	case int, int8, int16, int32, int64, uint, uint8, uint16, uint32, uint64:
+		return strings.TrimSuffix(strings.TrimSpace(text), ".0")
+	case float32, float64, bool:
+		return strings.TrimSpace(text)
+	}
+	return text
 }

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/leatlog/leat/topology/source"
@@ -47,7 +48,7 @@ func TestFormats(t *testing.T) {
 	checkFormat(t, JSON[sale], `{"product":"tea","amount":1}`+"\n\n{\n"+`{"product":"pen"}`, "{tea 1}|{pen 0}|:3")
 	checkFormat(t, CSV[sale], "\ufeffamount,product\r\n1,\"a\"\"\nb\"\nmany,tea\n2,5\" disk\n3\n\n4,pen", "{a\"\nb 1}|{pen 4}|:4|:5|:6")
 	checkFormat(t, CSV[sale], "product;shop;amount\ntea;a;1\n", "{tea 1}", Separator(';'))
-	checkFormat(t, CSV[sale], "product\ntea\npen\n", ":2|:3")
+	checkFormat(t, CSV[sale], "product,amount\na, 2\nb,1.0\nc,1.5\nd,1.000\n,\n", "{a 2}|{b 1}|:4|:5")
 	checkFormat(t, CSV[struct{ At *time.Time }], "At,X\n01/02/2026,\n,\n", "{2026-02-01 00:00:00 +0100 CET}|{<nil>}",
 		TimeLayout("02/01/2006"), TimeZone(time.FixedZone("CET", 3600)))
 }
@@ -76,6 +77,33 @@ func TestTimes(t *testing.T) {
 	for _, text := range []string{"01/02/2026", "2026-01-31 14:05:00 PST", "2026", ""} {
 		if got, err := p.parse(text); err == nil {
 			t.Errorf("%q was taken for %v", text, got)
+		}
+	}
+}
+
+func TestAmbiguousNumberNeedsALayout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // the fake clock starts in 2000
+		if got, err := (&timeParser{zone: time.UTC}).parse("2026013114"); err == nil {
+			t.Errorf("got %v", got)
+		}
+		for layout, year := range map[string]int{"2006010215": 2026, "unix": 2034} {
+			p := &timeParser{zone: time.UTC, own: []string{layout}}
+			if got, err := p.parse("2026013114"); err != nil || got.Year() != year {
+				t.Errorf("%s: got %v, %v", layout, got, err)
+			}
+		}
+	})
+}
+
+func TestBadHeaderBypassesTheErrorPolicy(t *testing.T) {
+	for text, want := range map[string]string{"product\ntea\n": "csv tags", "product,amount\rtea,1\r": "CR alone"} {
+		path := filepath.Join(t.TempDir(), "sales.csv")
+		appendTo(t, path, text)
+		for _, src := range []*Source[string, sale]{CSV[sale](path), CSV[sale](path, Follow()), CSV[sale](Stdin)} {
+			err := sourcetest.Start(t, src, nil, func(h *source.Host) { h.Stdin = strings.NewReader(text) }).Wait()
+			if err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%q: got %v", text, err)
+			}
 		}
 	}
 }

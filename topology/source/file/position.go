@@ -23,6 +23,7 @@ type position struct {
 	Pipe     pipePosition `cbor:"3,keyasint"`
 	Pattern  string       `cbor:"4,keyasint"`
 	Vanished []*cursor    `cbor:"5,keyasint,omitempty"`
+	Excluded []*cursor    `cbor:"6,keyasint,omitempty"`
 }
 
 // cursor says how far a file has been read. Rotation changes names and inodes, and both get reused, so a cursor recognizes

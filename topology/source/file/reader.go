@@ -106,7 +106,7 @@ func (r *reader[K, V]) pass(ctx context.Context) error {
 
 // checkpoint stores the cursors if they have changed, so that an idle source commits nothing.
 func (r *reader[K, V]) checkpoint() error {
-	encoded, err := position{Pattern: r.src.pattern, Files: r.tracker.cursors, Vanished: r.tracker.vanished}.encode()
+	encoded, err := r.tracker.position().encode()
 	if err != nil || bytes.Equal(encoded, r.stored) {
 		return err
 	}
@@ -153,6 +153,8 @@ func (r *reader[K, V]) readFile(ctx context.Context, f *diskFile, listing []*dis
 			return nil // the compressed file is still being written
 		case err != nil && !atEnd:
 			return fmt.Errorf("read %s after line %d: %w", f.path, c.Lines, err)
+		case c.Offset == 0 && r.src.format.isCSV() && hasOnlyCarriageReturns(e.text):
+			return fmt.Errorf("%s: %w", f.path, errCarriageReturns) // don't wait for a line ending that will never come
 		case atEnd && split.inQuotes.Load():
 			c.Behind = true
 			r.missing = awaitingQuote(fmt.Sprintf("%s:%d", f.path, e.line))

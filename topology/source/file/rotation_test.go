@@ -190,6 +190,8 @@ func TestIrregularRotation(t *testing.T) {
 		"line that ends late":   {"add a.log.1 1; add a.log 3,; read; wait; read; add a.log.1 1,2,", "3 1 rejected:1 2", ""},
 		"late line ending only": {"add a.log.1 1; add a.log 3,; read; wait; read; add a.log.1 ,2,", "3 1 2", ""},
 		"dated current file":    {"add a.log.2026-01-30 1,; add a.log.2026-01-31 2; read; wait; read; add a.log.2026-01-31 2,", "1 22", ""},
+		"dated file expires":    {"add a-0130.log 1,; add a-0131.log 2,; read; rm a-0130.log; restart", "1 2", "deleted"},
+		"numbered file expires": {"add a.1.log 1,; add a.log 2,; read; mv a.log a.1.log; add a.log 3,; restart", "1 2 3", "deleted"},
 		"remount":               {"add a.log.1 1,; add a.log 2,; read; unmount; read; restart; read; mount; add a.log 3,", "1 2 3", ""},
 		"emptied directory":     {"add a.log 1,; read; rm a.log; read; restart; add a.log 1,", "1 1", "deleted"},
 	} {
@@ -247,6 +249,15 @@ func TestChangedPattern(t *testing.T) {
 	s.restart(func(o *options) { o.pattern = filepath.Join(s.dir, "b.*") })
 	must(t, s.run("read; read"))
 	s.expect("1 2 4")
+	must(t, s.run("mv a.log a.log.1; restart; read; restart; read"))
+	s.expect("1 2 4 3")
+}
+
+func TestLosingTheNewestDatedFileStopsTheSource(t *testing.T) {
+	err := newScene(t).run("add a-0130.log 1,; add a-0131.log 2,; read; rm a-0131.log; restart; read")
+	if !errors.Is(err, source.ErrCannotResume) {
+		t.Fatalf("got %v", err)
+	}
 }
 
 func numbers(from, to int) string {

@@ -3,6 +3,7 @@ package file
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -49,7 +50,8 @@ func (p *timeParser) parse(text string) (time.Time, error) {
 	if parts := unixTime.FindStringSubmatch(text); parts != nil {
 		fraction := (parts[2] + parts[4] + "000000000")[:9]
 		if nanos, err := strconv.ParseInt(parts[1]+parts[3]+fraction, 10, 64); err == nil {
-			return time.Unix(0, nanos).UTC(), nil
+			t := time.Unix(0, nanos).UTC()
+			return t, p.checkUnix(text, t)
 		}
 	}
 	for i, layout := range layouts {
@@ -59,6 +61,19 @@ func (p *timeParser) parse(text string) (time.Time, error) {
 		}
 	}
 	return time.Time{}, fmt.Errorf("the time %q has an unknown format or zone: set file.TimeLayout or file.TimeZone", text)
+}
+
+// checkUnix refuses a number such as 2026013114, which is more likely an hour in January 2026 than a Unix time in 2034.
+// Unix times up to tomorrow are plausible, so current timestamps will still be accepted in 2034.
+func (p *timeParser) checkUnix(text string, t time.Time) error {
+	const dateAndHour = "2006010215"
+	if time.Until(t) < 24*time.Hour || slices.Contains(p.own, "unix") {
+		return nil
+	}
+	if date, ok := p.try(dateAndHour, text); ok && date.Year() >= 1900 && date.Year() < 2100 {
+		return fmt.Errorf(`the time %q could be a date with an hour, or a Unix time: set file.TimeLayout to %q or "unix"`, text, dateAndHour)
+	}
+	return nil
 }
 
 func (p *timeParser) try(layout, text string) (t time.Time, ok bool) {

@@ -20,6 +20,9 @@ import (
 // quietTime is how long a rotated file must stay unchanged before we assume that its writer is done with it.
 const quietTime = 10 * time.Second
 
+// maxExcluded limits the share of a position that files outside the pattern can take.
+const maxExcluded = 500
+
 // errTableReplaced means that a scan has dropped all cursors. The caller clears the table and scans again.
 var errTableReplaced = errors.New("a file of the table was replaced or removed")
 
@@ -41,6 +44,8 @@ type tracker struct {
 	table bool
 	// vanished holds the last cursors while no file matches at all, because the files may return after a remount.
 	vanished []*cursor
+	// excluded holds the cursors that a changed pattern has left out, so that a rollback doesn't repeat their lines.
+	excluded []*cursor
 	// scanned is set after the first scan. Before it, the files may have been unwatched for any length of time.
 	scanned bool
 	// patternChanged is set while the cursors come from a run with a different pattern.
@@ -52,10 +57,22 @@ type tracker struct {
 }
 
 func newTracker(o options, from position, host source.Host) *tracker {
-	return &tracker{
+	t := &tracker{
 		options: o, log: host.Logger, table: host.Table, cursors: from.Files, vanished: from.Vanished,
 		patternChanged: from.Pattern != o.pattern, copies: map[string]bool{},
 	}
+	for _, c := range from.Excluded {
+		if t.covers(c.Path) {
+			t.cursors = append(t.cursors, c)
+		} else {
+			t.excluded = append(t.excluded, c)
+		}
+	}
+	return t
+}
+
+func (t *tracker) position() position {
+	return position{Pattern: t.pattern, Files: t.cursors, Vanished: t.vanished, Excluded: t.excluded}
 }
 
 // scan returns the files to read, in order and with their cursors.
@@ -101,17 +118,31 @@ func (t *tracker) scan() ([]*diskFile, error) {
 	for _, f := range fresh {
 		f.cursor = cmp.Or(f.cursor, &cursor{Path: f.path, Head: prefixOf(f.head, headBytes), Tail: xxhash.Sum64(nil)})
 	}
-	if len(files) == 0 {
-		if !t.scanned {
-			t.log.Warn("no file matches the pattern yet", "pattern", t.pattern)
-		}
-		t.vanished = append(t.vanished, lost...)
-	} else {
-		t.vanished = nil
+	if len(files) == 0 && !t.scanned {
+		t.log.Warn("no file matches the pattern yet", "pattern", t.pattern)
 	}
+	t.setAside(lost, files)
 	files = slices.DeleteFunc(files, func(f *diskFile) bool { return f.cursor == nil })
 	t.adopt(files)
 	return files, nil
+}
+
+// setAside keeps the lost cursors whose files may return.
+func (t *tracker) setAside(lost []*cursor, files []*diskFile) {
+	if len(files) > 0 {
+		t.vanished = nil
+	}
+	for _, c := range lost {
+		if t.isExcluded(c) {
+			t.excluded = append(t.excluded, c)
+		} else if len(files) == 0 {
+			t.vanished = append(t.vanished, c)
+		}
+	}
+	if extra := len(t.excluded) - maxExcluded; extra > 0 {
+		t.log.Warn("too many files no longer match the pattern, so some are forgotten: if they match again, their lines will be repeated", "files", extra)
+		t.excluded = t.excluded[extra:]
+	}
 }
 
 // mayBeEdited reports whether a recognized file has changed in another way than by growing. A cursor verifies only the two
@@ -383,7 +414,7 @@ func hasEarlierStage(f *diskFile, files []*diskFile) bool {
 // handleLost decides what it means that a cursor's content is in no file.
 func (t *tracker) handleLost(c *cursor, files, fresh []*diskFile) error {
 	if t.isExcluded(c) {
-		t.log.Info("a file no longer matches the pattern, so its position is forgotten", "file", c.Path, "lines_read", c.Lines)
+		t.log.Info("a file no longer matches the pattern", "file", c.Path, "lines_read", c.Lines)
 		return nil
 	}
 	wasLive := stageOf(c.Path) == live
@@ -401,7 +432,10 @@ func (t *tracker) handleLost(c *cursor, files, fresh []*diskFile) error {
 	// Rotation deletes the oldest files first, so nothing is missing as long as another known file of the family remains.
 	hasSuccessor := slices.ContainsFunc(files, func(f *diskFile) bool { return f.cursor != nil && f.family == family })
 	mayHaveGrown := t.follow && (wasLive || !hasSuccessor)
-	likelyLoss := c.Behind || (mayHaveGrown && !t.scanned)
+	hasNewContent := slices.ContainsFunc(files, func(f *diskFile) bool { return f.path == c.Path && f.cursor == nil })
+	cleanedUp := !hasNewContent && slices.ContainsFunc(t.cursors, c.precedesInSeries)
+	mayHaveGrownUnwatched := mayHaveGrown && !t.scanned && !cleanedUp
+	likelyLoss := c.Behind || mayHaveGrownUnwatched
 	switch {
 	case likelyLoss && !t.acceptLoss:
 		return fmt.Errorf("%w: %s was deleted, truncated or rewritten, so the lines after line %d can't be read: "+
@@ -412,6 +446,14 @@ func (t *tracker) handleLost(c *cursor, files, fresh []*diskFile) error {
 			"file", c.Path, "lines_read", c.Lines)
 	}
 	return nil
+}
+
+// precedesInSeries reports whether the cursor's file had already been followed by another file when both were last seen,
+// as app-0130.log is followed by app-0131.log. The names are only a hint, so deleting such a file still causes a warning.
+func (c *cursor) precedesInSeries(other *cursor) bool {
+	isOlder := cmp.Or(cmp.Compare(c.Stamp.Modified, other.Stamp.Modified), cmp.Compare(c.Path, other.Path)) < 0
+	isNumbered := filepath.Dir(c.Path) != filepath.Dir(other.Path) || serialNumber.MatchString(filepath.Base(c.Path))
+	return isOlder && isNumbered && seriesOf(c.Path) == seriesOf(other.Path)
 }
 
 // findShortCopy handles lines that were written and read between the two steps of copytruncate. The cursor is then beyond
