@@ -14,6 +14,8 @@ import (
 // or repartition whose records you can't drain.
 // The results of the waiting records will never be written, and the app logs a warning about that.
 //
+// If you replace a source by one that has different input, name the old source. Otherwise the deploy is refused as a rename.
+//
 // A store has its operator's name, or the name in the operator's [Formerly] option. The declaration has no effect once
 // the store is gone, so you can leave it in the program. The store's changelog stays until you run `leat app prune`.
 func (t *Topology) Dropped(store string) {

@@ -23,7 +23,7 @@ const defaultFeedRetention = 7 * 24 * time.Hour
 //
 //	lines := t.FromSource("lines", file.Lines("logs/*.log", file.Follow()))
 //
-// The records pass through the topic <app>-<name>-source, so replays, rebuilds and resets work as for any other input. Unless
+// The records pass through the topic <app>-<name>-source, which is all that replays, rebuilds and resets read. Unless
 // you set [Partitions], the topic has one partition, or as many as the topics that it is joined with. The app deletes a record
 // once it is processed and has been in the topic for the [Retention], which is seven days by default.
 //
@@ -80,7 +80,7 @@ func (t *Topology) addFeed(feed plan.Feed, reader *graph.Node, o *options) {
 	case o.partitioner != "" && o.partitioner != OtherHash: // OtherHash is for records from before a rescale
 		t.mistake(feed.Name, "Leat partitions a source's topic itself: remove PartitionedBy")
 	case len(o.migrations) > 0:
-		t.mistake(feed.Name, "a source's topic can't be migrated: remove Migrate, and give the source a new name to read its input again")
+		t.mistake(feed.Name, "a source's topic can't be migrated: remove Migrate, give the source a new name, and start once with --reset")
 	case o.retention < 0:
 		t.mistake(feed.Name, "Retention is %v: it must be positive", o.retention)
 	case feed.Table && o.retention != 0:

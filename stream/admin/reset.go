@@ -106,6 +106,9 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 		}
 		for _, t := range r.manifest.Topics {
 			inputs[t.Topic] = inputs[t.Topic] || t.Role == "source"
+			if t.Feed != "" {
+				r.report.Sources = append(r.report.Sources, t.Feed)
+			}
 		}
 	}
 	for p := range committed {

@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // ResetReport describes what a [Reset] does.
@@ -20,6 +23,8 @@ type ResetReport struct {
 	Outputs []string `json:"outputs,omitempty"`
 	// Inexact has one sentence for each input that has lost records which stores or outputs depend on.
 	Inexact []string `json:"inexact,omitempty"`
+	// Sources names the app's sources. They keep their records and positions.
+	Sources []string `json:"sources,omitempty"`
 }
 
 // ResetInput is a partition that an app reads.
@@ -64,6 +69,10 @@ func (r *ResetReport) Warnings() (warnings []string) {
 		}
 	}
 	warnings = append(warnings, r.lostHistory()...)
+	for _, name := range r.Sources {
+		warnings = append(warnings, fmt.Sprintf("topics %s and %s will stay, so earlier records won't reflect corrected input, new fields or new keys; %s",
+			plan.FeedTopic(r.App, name), plan.PositionTopic(r.App, name), deploy.RereadAdvice(name)))
+	}
 	for _, name := range r.Unwritten {
 		warnings = append(warnings, "the reset deletes records in "+name+" that may not have reached the target of the sink")
 	}

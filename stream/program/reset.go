@@ -3,8 +3,10 @@ package program
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -24,12 +26,29 @@ func (r *Running) prepareReset(ctx context.Context, yes bool) error {
 	if report.ReadsAgain() {
 		report.Outputs = deploy.NewManifest(r.plan, r.Config.AppID, nil).Outputs() // of this program, and not of the last one
 	}
-	warnings := report.Warnings()
+	removed := r.takeRemovedSources(report)
+	warnings := append(report.Warnings(), removed...)
 	r.warn(warnings)
 	if len(warnings) > 0 && !yes && terminal.Is(r.stdin) && !terminal.Confirm(ctx, r.stdin, r.stderr, "Reset the app?") {
 		return errors.New("nothing was changed: use --yes to reset without this question")
 	}
 	return nil
+}
+
+// takeRemovedSources removes the sources that this program lacks from a report, and returns a warning for each.
+func (r *Running) takeRemovedSources(report *admin.ResetReport) (warnings []string) {
+	var kept []string
+	for _, name := range report.Sources {
+		topic := plan.FeedTopic(report.App, name)
+		if r.plan.FeedOf(topic) != nil {
+			kept = append(kept, name)
+			continue
+		}
+		warnings = append(warnings, fmt.Sprintf("the records of the removed source %q will no longer count; once you don't want to roll back, "+
+			"delete topics %s and %s, and the source's replication slot if it has one", name, topic, plan.PositionTopic(report.App, name)))
+	}
+	report.Sources = kept
+	return warnings
 }
 
 // reset makes the app forget its state and process its input again.

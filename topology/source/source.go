@@ -142,6 +142,13 @@ type Local interface {
 	Local() bool
 }
 
+// Reloader is an optional interface of a table's [Source].
+type Reloader interface {
+	// Reloads reports whether Read notices that the rows have a new field, and then clears the table and emits all rows again.
+	// Otherwise, a deploy won't rebuild a changed store from rows that lack the field.
+	Reloads() bool
+}
+
 // Serdes is an optional interface of a [Source] that chooses how its records are stored in its topic.
 type Serdes[K, V any] interface {
 	// Serdes returns the serdes for keys and values. nil stands for the default serde of the type.

@@ -79,6 +79,7 @@ func Compare(old, new *Manifest) []Difference {
 // differences describes the decisions, and compares everything other than stores.
 func (c *comparison) differences() []Difference {
 	c.findBackfills()
+	c.feeds()
 	c.stores()
 	c.entities()
 	c.staleOutputs()

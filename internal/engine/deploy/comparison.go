@@ -35,6 +35,7 @@ type Comparison struct {
 func NewComparison(running, program *Manifest, history *History) *Comparison {
 	program = program.withChangelogsOf(running)
 	result := &Comparison{App: program.App, Class: Safe, Differences: []Difference{}, Running: running, Program: program}
+	result.Amend(program.UnreadableFeeds())
 	if running == nil {
 		return result
 	}

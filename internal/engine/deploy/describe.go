@@ -89,6 +89,11 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 	if compacted != nil {
 		cost += "; if the app lags on the compacted " + listOf("topic", compacted) + ", rows with an unread update can be missing until it catches up"
 	}
+	for _, input := range c.new.feedsBefore(o) {
+		if !input.Reloads {
+			cost += fmt.Sprintf("; source %q won't read its input again, so earlier records keep their keys and values", input.Feed)
+		}
+	}
 	d.Why = clauses(d.Why, cost, c.effects(o))
 	c.addForStore(Rebuilt, now, "rebuilt: "+d.Why, "")
 }
@@ -176,6 +181,9 @@ func (c *comparison) refused(d *Decision, o *ManifestOperator) {
 func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
 	now := find(c.new.Stores, o.Store)
 	was := c.old.anyStore(o.Store)
+	if c.followsRenamedFeed(o) { // keeping the state would count the input twice
+		return "follow the advice for its source"
+	}
 	if entityinfo.IsStatesFormat(now.Value) { // a state that lacks an event would be wrong forever
 		return clauses(d.obstacle.remedy, fmt.Sprintf("undo the change, or compute it from all events with `leat app reset %s`", c.new.App))
 	}

@@ -115,6 +115,10 @@ type ManifestTopic struct {
 	DisorderMS int64 `json:"disorder_ms,omitempty"`
 	// Feed is the name of the [plan.Feed] that writes an input, or "".
 	Feed string `json:"feed,omitempty"`
+	// Reloads is set if the feed loads its table again when the rows get a new field.
+	Reloads bool `json:"reloads,omitempty"`
+	// Formats describes the records that the feed has already written. It is read from the cluster before a comparison.
+	Formats []FeedFormat `json:"-"`
 }
 
 // ManifestOperator is an operator.
@@ -209,6 +213,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 				if feed := p.FeedOf(source.Name); feed != nil {
 					input.Feed = feed.Name
 					input.Types = feed.Types
+					input.Reloads = feed.Reloads()
 				}
 			}
 		}

@@ -8,14 +8,13 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/engine/shape"
 )
 
 // obstacle is a reason why some stores can't be rebuilt exactly. The zero value stands for none.
 type obstacle struct {
 	// why is a clause, and remedy says how to remove the obstacle, or is "".
 	why, remedy string
-	// isLoss is set if records are missing and nothing else is wrong, so that FromRetained would help.
+	// isLoss is set if records or their fields are missing and nothing else is wrong, so that FromRetained would help.
 	isLoss bool
 }
 
@@ -47,7 +46,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 			found = append(found, because("store %q starts from now", o.Store))
 		}
 		if o.Role == prop.Source {
-			found = append(found, c.checkRereadable(o.Topic), c.checkFeedTypes(o.Topic))
+			found = append(found, c.checkRereadable(o.Topic))
 		}
 	}
 	for _, o := range c.new.walk(names, c.new.feeders) {
@@ -59,7 +58,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 		}
 	}
 	for _, o := range c.needingAllInput(rebuilt) {
-		loss := c.checkComplete(o)
+		loss := cmp.Or(c.checkFeedFields(o), c.checkComplete(o))
 		loss.isLoss = loss.why != "" && !c.followsKeptTable(rebuilt[0], rebuilt)
 		found = append(found, loss)
 	}
@@ -236,25 +235,6 @@ func (c *comparison) checkRereadable(topic string) obstacle {
 		}
 		if input.Unsorted != nil && input.Unsorted.DisorderMS != now.DisorderMS {
 			return because("the Disorder of topic %s has changed too", topic).unless("change the Disorder in a separate deploy")
-		}
-	}
-	return obstacle{}
-}
-
-// checkFeedTypes checks that the program can decode the records that the previous program's feed has written to an input.
-// Fields may be added or removed, and numbers may change their size.
-func (c *comparison) checkFeedTypes(topic string) obstacle {
-	now := c.new.topic(ManifestTopic{Topic: topic, Role: "source"})
-	was := c.old.topic(*now)
-	if was == nil || now.Feed == "" || !c.hasRead(topic) {
-		return obstacle{}
-	}
-	for i := range min(len(was.Types), len(now.Types)) {
-		for _, change := range shape.Compare(was.Types[i].Current().Shape, now.Types[i].Current().Shape, false) {
-			if change.Check == shape.Never {
-				return because("the %s that source %q has stored in topic %s have the previous type (%s)", now.Types[i].Role, now.Feed, topic, change.Text).
-					unless("give the changed field a new name, or give the source a new name to read its input again")
-			}
 		}
 	}
 	return obstacle{}

@@ -98,7 +98,9 @@ func (c *Cluster) Compare(p *plan.Physical) (*Deploy, error) {
 			}
 		}
 	}
-	d := &Deploy{serving: c, Comparison: deploy.NewComparison(c.Manifest, deploy.NewManifest(p, c.app, layout.Partitions), history)}
+	program := deploy.NewManifest(p, c.app, layout.Partitions)
+	program.AssumeFeedFormats(c.Manifest, history.Commits)
+	d := &Deploy{serving: c, Comparison: deploy.NewComparison(c.Manifest, program, history)}
 	d.next = New(p.WithRebuilds(d.Program.Rebuilds()), c.app, layout, sizes)
 	d.settleDifferences(history.Commits)
 	return d, nil

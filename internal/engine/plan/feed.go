@@ -45,6 +45,12 @@ func (f *Feed) IsLocal() bool {
 	return ok && s.Local()
 }
 
+// Reloads reports whether the source loads its table again when the rows get a new field.
+func (f *Feed) Reloads() bool {
+	s, ok := f.Source.(source.Reloader)
+	return ok && f.Table && s.Reloads()
+}
+
 // FeedSuffix ends the name of a feed's topic.
 const FeedSuffix = "-source"
 

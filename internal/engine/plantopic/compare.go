@@ -35,6 +35,9 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 			return nil, err
 		}
 	}
+	if err := ReadFeedFormats(ctx, c, program); err != nil {
+		return nil, err
+	}
 	var history *deploy.History
 	if running != nil && deploy.NeedsHistory(running, program) {
 		var err error
@@ -61,7 +64,7 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 // settleDifferences decides about the differences that depend on the offsets and the records of the app.
 func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.Comparison, o CompareOptions, restructures bool) (err error) {
 	running := compared.Running
-	if len(compared.Differences) == 0 {
+	if running == nil || len(compared.Differences) == 0 {
 		return nil
 	}
 	former := formerStopped

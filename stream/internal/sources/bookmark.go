@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/topology/source"
 )
@@ -30,6 +31,7 @@ type bookmark struct {
 	// ClearedAt is the timestamp of the last Clear's tombstones, until the snapshot that follows them has ended. The snapshot's
 	// rows get the same timestamp, even if it takes several attempts, so that no lookup falls in between and finds an empty table.
 	ClearedAt time.Time `json:"cleared_at,omitzero"`
+	plantopic.FeedFormats
 
 	// TopicID identifies the topic to which the following offsets refer. A copy on another cluster has different offsets.
 	TopicID string `json:"topic_id,omitempty"`

@@ -46,6 +46,7 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 			return s.reject(fmt.Sprintf("the record with key %.100q", r.Key), r.Value, err)
 		}
 		s.streak.Length = 0
+		s.noteFormat()
 		return err
 	})
 }
@@ -176,6 +177,7 @@ func (s *session) deleteRows(at time.Time) error {
 		cleared[p.Partition] = end
 	}
 	s.bookmark.Cleared = cleared
+	s.clearFormats()
 	return nil
 }
 

@@ -43,11 +43,16 @@ func (s *session) expireOnce() error {
 		return err
 	}
 	expired := s.noteArrival(arrival{At: snapshot.Ended, Ends: snapshot.Ends(s.Topic)})
-	return s.cfg.Client.DeleteRecords(s.reading, deletable(s.Topic, snapshot.Topics[s.Topic], expired))
+	below := deletable(s.Topic, snapshot.Topics[s.Topic], expired.Ends)
+	if err := s.cfg.Client.DeleteRecords(s.reading, below); err != nil {
+		return err
+	}
+	s.forgetFormats(expired, below)
+	return nil
 }
 
-// noteArrival updates the bookmark, and returns the offsets below which the retention has passed.
-func (s *session) noteArrival(now arrival) (expired []int64) {
+// noteArrival updates the bookmark, and returns the latest arrival whose retention has passed, or the zero value.
+func (s *session) noteArrival(now arrival) (expired arrival) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	retention := s.Retention.Milliseconds()
@@ -64,9 +69,9 @@ func (s *session) noteArrival(now arrival) (expired []int64) {
 	}
 	s.bookmark.Arrivals = arrivals
 	if now.At-arrivals[0].At < retention {
-		return nil
+		return arrival{}
 	}
-	return arrivals[0].Ends
+	return arrivals[0]
 }
 
 // deletable returns the offsets below which records are both expired and processed.

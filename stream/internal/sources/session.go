@@ -48,6 +48,8 @@ type session struct {
 	committedRecords int
 	// startedOver is set from a Clear in this session until the snapshot that follows it has ended.
 	startedOver bool
+	// formatNoted is set while the bookmark's formats include the program's.
+	formatNoted bool
 }
 
 // transaction describes what a session has done since its last commit.

@@ -42,7 +42,7 @@ func (m *Manager) checkFeeds(ctx context.Context) error {
 		}
 		if policy := settings[f.Topic]["cleanup.policy"].Value; policy != feedPolicy(f) {
 			return fmt.Errorf("source %q needs cleanup.policy=%s, but its topic %q has %s: "+
-				"if the source has changed between a stream and a table, give it a new name", f.Name, feedPolicy(f), f.Topic, policy)
+				"if the source has changed between a stream and a table, give it a new name and start once with --reset", f.Name, feedPolicy(f), f.Topic, policy)
 		}
 	}
 	return nil

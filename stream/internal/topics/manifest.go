@@ -84,8 +84,17 @@ func (m *Manager) missingOutputs(ctx context.Context) ([]string, error) {
 
 // Check returns an error if the topics that the plan reads and writes do not fit it. It changes nothing.
 func (m *Manager) Check(ctx context.Context) error {
-	_, err := m.layOut(ctx)
-	return err
+	if _, err := m.layOut(ctx); err != nil {
+		return err
+	}
+	program := m.Manifest()
+	if err := plantopic.ReadFeedFormats(ctx, m.client, program); err != nil {
+		return err
+	}
+	if unreadable := program.UnreadableFeeds(); len(unreadable) > 0 {
+		return refusal(unreadable)
+	}
+	return nil
 }
 
 // Manifest describes the durable state of the app.

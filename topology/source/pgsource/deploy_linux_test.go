@@ -14,16 +14,17 @@ import (
 )
 
 // deploy runs an app that copies the table items as JSON, until the end of its input.
-func deploy[Row any](t *testing.T, db database, broker *brokertest.Broker) error {
+func deploy[Row any](t *testing.T, db database, broker *brokertest.Broker, name string, flags ...string) error {
 	type row struct {
 		ID    int `db:",key"`
 		Value Row
 	}
 	top := topology.New()
-	top.TableFromSource("items", pgsource.Table[int, Row](db.URL, "items")).
+	top.TableFromSource(name, pgsource.Table[int, Row](db.URL, "items")).
 		ToSink("copy", postgres.Upsert(db.URL, "copies", func(id int, v Row) row { return row{id, v} }, postgres.CreateTable()))
 	p := program.New(db.schema, top)
 	p.Args = []string{"--until-end", "--bootstrap", broker.Addr(), "--data-dir", t.TempDir(), "--http", "127.0.0.1:0"}
+	p.Args = append(p.Args, flags...)
 	p.Stdout = t.Output()
 	p.Stderr = t.Output()
 	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
@@ -39,27 +40,30 @@ func TestDeployWithOtherFields(t *testing.T) {
 	broker := brokertest.Start(t, brokertest.InMemoryDisk())
 	const query = `SELECT value FROM copies WHERE id = 1`
 	db.Query(t, items+`UPDATE items SET other = 7`)
-	must(t, deploy[item](t, db, broker))
+	must(t, deploy[item](t, db, broker, "items"))
 
 	type wider struct {
 		V     *string
 		Other int
 	}
 	db.Query(t, `UPDATE items SET v = NULL`)
-	must(t, deploy[wider](t, db, broker))
+	must(t, deploy[wider](t, db, broker, "items"))
 	db.Expect(t, query, `[[{"V": null, "Other": 7}]]`)
 
 	type sameName struct {
 		V     *string
 		Other string
 	}
-	err := deploy[sameName](t, db, broker)
-	expectError(t, err, `field "Other" changed from int`, "give the changed field a new name")
+	err := deploy[sameName](t, db, broker, "items")
+	expectError(t, err, `field "Other" changed from int`, `give source "items" a new name`)
 
 	type texts struct {
 		V    *string
 		Text string `db:"other"`
 	}
-	must(t, deploy[texts](t, db, broker))
+	must(t, deploy[texts](t, db, broker, "items"))
 	db.Expect(t, query, `[[{"V": null, "Text": "7"}]]`)
+
+	must(t, deploy[sameName](t, db, broker, "items2", "--reset"))
+	db.Expect(t, query, `[[{"V": null, "Other": "7"}]]`)
 }

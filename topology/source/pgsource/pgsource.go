@@ -119,6 +119,9 @@ func parseConfig(url string) (*pgxpool.Config, error) {
 
 func (s *tableSource[K, Row]) Validate() error { return s.mistake }
 
+// Reloads implements [source.Reloader].
+func (s *tableSource[K, Row]) Reloads() bool { return true }
+
 // Open refuses to feed a stream, because a snapshot that starts over would repeat the stream's records.
 func (s *tableSource[K, Row]) Open(_ context.Context, host source.Host) error {
 	if !host.Table {
