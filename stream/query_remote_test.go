@@ -115,7 +115,7 @@ func TestQueryEndpoint(t *testing.T) {
 		status int
 		want   string
 	}{
-		{map[string]any{"App": "another"}, http.StatusNotFound, "no-store"},
+		{map[string]any{"App": "another"}, http.StatusBadGateway, "unreachable"},
 		{map[string]any{"App": c.prefix + "app", "Store": "counts", "Task": plan.TaskID{Partition: 7}}, http.StatusMisdirectedRequest, "not-owner"},
 		{"nonsense", http.StatusBadRequest, "invalid query"},
 	} {
