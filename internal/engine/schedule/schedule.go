@@ -234,7 +234,7 @@ func (w *World) newProducers(last *plan.Physical, records map[string][][]plan.Re
 func loadsFirst(plans []*plan.Physical, topic string) bool {
 	return slices.ContainsFunc(plans, func(p *plan.Physical) bool {
 		return slices.Contains(p.Globals, topic) || slices.ContainsFunc(p.SubTopologies, func(sub plan.SubTopology) bool {
-			return slices.ContainsFunc(sub.Sources, func(s plan.Source) bool { return s.LoadFirst && s.Name == topic })
+			return slices.ContainsFunc(sub.Sources, func(s plan.Source) bool { return (s.LoadFirst || s.HasSnapshot) && s.Name == topic })
 		})
 	})
 }

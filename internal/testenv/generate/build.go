@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -22,7 +23,12 @@ type (
 )
 
 // Topic returns the name of the topic of a From, a Global or a To, or for the dead letters of another step.
-func (c Case) Topic(step int) string { return cmp.Or(c.Program[step].How.Topic, fmt.Sprint("t", step)) }
+func (c Case) Topic(step int) string {
+	if c.Program[step].How.Source {
+		return plan.FeedTopic(c.appOf(step), stepName(step))
+	}
+	return cmp.Or(c.Program[step].How.Topic, fmt.Sprint("t", step))
+}
 
 // Build returns the topology of the program. prefix is put before the names of its topics.
 func (c Case) Build(prefix string) *topology.Topology { return c.BuildAll(prefix)[0] }
@@ -217,6 +223,10 @@ func (s *step) build() {
 		for _, store := range s.Dropped[s.id] {
 			s.top.Dropped(store)
 		}
+	case s.How.Source:
+		s.fromSource()
+	case s.Op == model.ToTable && s.from(0).rows != nil: // TableFromSource includes this step
+		s.rows = s.from(0).rows
 	case s.Op == model.From:
 		s.stream = s.top.From(s.topic(), s.sourceOptions()...)
 		if s.Spread {
@@ -248,7 +258,7 @@ func (s *step) sourceOptions() []topology.SourceOption {
 	if s.MovesTime {
 		list = append(list, topology.MovesTime(func(v string) bool { return s.Accepts(v) }))
 	}
-	if s.LoadFirst {
+	if s.LoadFirst && !s.How.Source {
 		list = append(list, topology.LoadFirst())
 	}
 	switch form := s.choose(8); {

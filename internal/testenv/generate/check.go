@@ -98,6 +98,9 @@ func (c Case) Writes() (writes []Write) {
 	for _, t := range c.inWriteOrder() {
 		r := plan.Record{Key: bytes(t.Key), Value: bytes(t.Value), Timestamp: t.Time - t.Ahead}
 		s := &c.Program[t.Source]
+		if s.LoadFirst && s.How.Source {
+			r.Headers = []plan.Header{{Key: plan.HeaderSnapshot}}
+		}
 		writes = append(writes, Write{r, t.Source, t.Partition, t.At, s.Op == model.Global || s.LoadFirst})
 	}
 	return writes

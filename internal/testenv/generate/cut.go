@@ -162,12 +162,12 @@ func (c Case) appOf(step int) string {
 
 // plans builds the apps of the case.
 func (c Case) plans() (plans []*plan.Physical, err error) {
-	for _, top := range c.BuildAll("") {
+	for app, top := range c.BuildAll("") {
 		built, err := top.Build()
 		if err != nil {
 			return nil, err
 		}
-		plans = append(plans, plan.Open(built))
+		plans = append(plans, plan.Open(built).For(schedule.AppID(app)))
 	}
 	return plans, nil
 }

@@ -44,9 +44,10 @@ type Case struct {
 }
 
 // New returns the case of a seed.
-func New(seed uint64) Case { return newCase(seed, false) }
+func New(seed uint64) Case { return newGenerator(seed, false).finish(seed) }
 
-func newCase(seed uint64, replayable bool) Case {
+// newGenerator returns a generator that has drawn its program, but no input yet.
+func newGenerator(seed uint64, replayable bool) *generator {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 47)), unit: 1, replayable: replayable}
 	g.start = pick(g, 0, 1000, time.Date(2024, 3, 20, 0, 0, 0, 0, time.UTC).UnixMilli())
 	if g.oneIn(12) { // for calendar windows, around the day on which the clocks change
@@ -57,6 +58,11 @@ func newCase(seed uint64, replayable bool) Case {
 		g.program()
 	}
 	g.sortAndCut(seed)
+	return g
+}
+
+// finish draws the input and the schedule. It runs the model, so it costs far more than drawing the program.
+func (g *generator) finish(seed uint64) Case {
 	c := Case{Program: g.p, Partitions: pick[int32](g, 1, 2, 2, 3, 3, 4), Tail: g.span(0, 1, 7, 30, 500, 500)}
 	c.Pace = pick(g, schedule.Backlog, schedule.Backlog, schedule.Live, schedule.Live, schedule.Paused)
 	c.Schedule = 1 + g.Uint64N(1e6)
@@ -66,7 +72,7 @@ func newCase(seed uint64, replayable bool) Case {
 	for n := 10; len(c.Input) < len(input) && c.volume() < 350; n += n / 2 {
 		c.Input = input[:min(n, len(input))]
 	}
-	if !replayable {
+	if !g.replayable {
 		c.addLife(seed)
 	}
 	c.addWrongDates(seed, g.unit)

@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	seeds    = flag.String("seeds", "", "Run the programs of these seeds, such as 17 or 0-100000. Default: 0-100, or 0-400 with LEAT_TEST_SLOW.")
+	seeds    = flag.String("seeds", "", "Run the programs of these seeds, such as 17 or 0-100000. By default, each test runs its first seeds, and more with LEAT_TEST_SLOW.")
 	shrinks  = flag.Int("shrink", 20, "Shrink at most this many failures. The others are only listed.")
 	describe = flag.Bool("describe", false, "Print the plan of each failure, and why programs are refused.")
 )
@@ -31,9 +31,13 @@ func check(t *testing.T, c Case) {
 	}
 }
 
-func TestPrograms(t *testing.T) {
+func TestPrograms(t *testing.T) { checkSeeds(t, ForMemory, slow.Size[uint64](100, 400)) }
+
+func TestSourcePrograms(t *testing.T) { checkSeeds(t, WithSources, slow.Size[uint64](40, 100)) }
+
+// checkSeeds checks the cases of the seeds from 0 up to a limit, unless -seeds names others.
+func checkSeeds(t *testing.T, caseOf func(seed uint64) Case, to uint64) {
 	var from uint64
-	to := slow.Size[uint64](100, 400)
 	if n, _ := fmt.Sscanf(*seeds, "%d-%d", &from, &to); n == 1 {
 		to = from + 1
 	}
@@ -41,7 +45,7 @@ func TestPrograms(t *testing.T) {
 	var failed []uint64
 	began := time.Now()
 	for seed := from; seed < to; seed++ {
-		switch err := ForMemory(seed).Check(); {
+		switch err := caseOf(seed).Check(); {
 		case errors.Is(err, ErrRefused):
 			refused++
 			if *describe {
@@ -58,15 +62,15 @@ func TestPrograms(t *testing.T) {
 	if to-from >= 200 && refused*20 >= int(to-from) {
 		t.Errorf("Build refuses %d of %d programs: it must be fewer than 5 %%", refused, to-from)
 	}
-	report(t, failed)
+	report(t, caseOf, failed)
 }
 
 // report shrinks failures, and prints the smallest one for each set of operators.
-func report(t *testing.T, failed []uint64) {
+func report(t *testing.T, caseOf func(seed uint64) Case, failed []uint64) {
 	groups := map[string][]uint64{}
 	small := map[uint64]Case{}
 	for _, seed := range failed[:min(len(failed), *shrinks)] {
-		c := ForMemory(seed).Shrink()
+		c := caseOf(seed).Shrink()
 		small[seed] = c
 		groups[c.Operators()] = append(groups[c.Operators()], seed)
 	}

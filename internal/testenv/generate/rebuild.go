@@ -21,13 +21,18 @@ var replayableOperators = append(
 	slices.Repeat([]model.Op{model.Aggregate, model.Aggregate, model.JoinStreams}, 6)...)
 
 // ForMemory is [New], except that about a third of the cases rebuild stores in the middle of their run.
-func ForMemory(seed uint64) Case {
-	if seed%3 != 0 {
-		return New(seed)
-	}
-	c := newCase(seed, seed%4 != 0)
+func ForMemory(seed uint64) Case { return memoryGenerator(seed).finishForMemory(seed) }
+
+func mayRebuild(seed uint64) bool { return seed%3 == 0 }
+
+func memoryGenerator(seed uint64) *generator {
+	return newGenerator(seed, mayRebuild(seed) && seed%4 != 0)
+}
+
+func (g *generator) finishForMemory(seed uint64) Case {
+	c := g.finish(seed)
 	hasTwoApps := slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Op == model.Cut })
-	if !hasTwoApps && c.added() == nil {
+	if mayRebuild(seed) && !hasTwoApps && c.added() == nil {
 		c.Raises = 1 + seed%1000
 	}
 	return c

@@ -124,6 +124,8 @@ type How struct {
 	// Topic is the name of the topic of a From, a Global or a To, if not the default one. Sink is set for a To that is a ToSink.
 	Topic string
 	Sink  bool
+	// Source is set for a From that is a FromSource. With LoadFirst, it is a TableFromSource whose records are all in its snapshot.
+	Source bool
 	// Quiet is set for a source whose records stop early.
 	Quiet bool
 	// AnyOrder is set for an aggregation that opts out of order.
