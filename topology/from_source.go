@@ -86,6 +86,9 @@ func (t *Topology) addFeed(feed plan.Feed, reader *graph.Node, o *options) {
 	case feed.Table && o.retention != 0:
 		t.mistake(feed.Name, "a table's topic keeps the latest row of each key forever: remove Retention")
 	}
+	if s, ok := feed.Source.(source.Reloader); ok && s.Reloads() && !feed.Table {
+		t.mistake(feed.Name, "this source can't be read as a stream: use TableFromSource, and call Stream on the result")
+	}
 	if v, ok := feed.Source.(interface{ Validate() error }); ok {
 		if err := v.Validate(); err != nil {
 			t.mistake(feed.Name, "%v", err)
@@ -151,12 +154,17 @@ type encodingOutput[K, V any] struct {
 func (o *encodingOutput[K, V]) Emit(r source.Record[K, V]) error {
 	encoded, err := o.encode(r)
 	if err != nil {
-		return o.Reject(fmt.Sprintf("the record with key %v", r.Key), fmt.Appendf(nil, "%+v", r.Value), err)
+		origin := fmt.Sprintf("the record with key %v", r.Key)
+		if r.Origin != nil {
+			origin = r.Origin.String()
+		}
+		return o.Reject(origin, fmt.Appendf(nil, "%+v", r.Value), err)
 	}
 	return o.Output.Emit(encoded)
 }
 
 func (o *encodingOutput[K, V]) encode(r source.Record[K, V]) (encoded source.Record[[]byte, []byte], err error) {
+	encoded.Origin = r.Origin
 	encoded.Time = r.Time
 	encoded.Snapshot = r.Snapshot
 	if !r.Time.IsZero() {

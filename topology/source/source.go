@@ -9,6 +9,7 @@ package source
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"time"
@@ -30,7 +31,7 @@ const MaxPosition = 512 << 10
 // Source reads records from another system.
 //
 // If a source has a method Validate() error, Topology.Build reports its error. If it has a method Close() error, an app calls
-// it when it stops. [Opener], [Confirmer], [Finite], [Local] and [Serdes] are optional too.
+// it when it stops. [Opener], [Confirmer], [Finite], [Local], [Reloader] and [Serdes] are optional too.
 type Source[K, V any] interface {
 	// Read emits the records after a position. The position is nil at first, and after the user has started the source over.
 	// Read returns nil at the end of the input, which must follow a checkpoint. It must return soon after ctx ends, or after
@@ -49,9 +50,9 @@ type Output[K, V any] interface {
 	// "orders.csv:17". If Reject returns nil, continue with the next record.
 	Reject(origin string, raw []byte, cause error) error
 	// Clear deletes every row that the source has emitted so far, including those of earlier runs. Use it when the table
-	// was truncated, or when a snapshot starts over. The deletions have the event time at, where the zero value stands for
-	// the current time. If the snapshot after a previous Clear hasn't ended, they keep that Clear's time. For a stream,
-	// Clear does nothing.
+	// was truncated, or when a snapshot starts over. The deletions have the event time at. Pass zero if you don't know
+	// when the rows changed, and Leat will date the deletions like the rows of a later snapshot; see [Record]. If the snapshot
+	// after a previous Clear hasn't ended, they keep that Clear's time. For a stream, Clear does nothing.
 	Clear(at time.Time) error
 	// Checkpoint says that a Read from this position would continue after the records emitted so far. It copies the position,
 	// which must not be empty. Leat commits only at checkpoints, and decides at which ones. So checkpoint often, and always
@@ -87,10 +88,16 @@ type Record[K, V any] struct {
 	Null bool
 	// Time is the event time, unless the topology sets EventTime. The zero value stands for the current time.
 	Time time.Time
-	// Snapshot marks a row that existed before the source first ran. A table's first snapshot comes before all other input of
-	// the app. It ends with the first unmarked record, or when the source has caught up. Later marks are ignored, and so are
-	// the marks in a stream.
+	// Snapshot marks a row that the source has found without knowing when it was written. Streams ignore the mark. A snapshot
+	// ends with the first unmarked record, or when the source has caught up.
+	//
+	// A table's first snapshot comes before all other input of the app. In a later snapshot, a zero Time stands for the last
+	// time at which the table was known to be current, so the row precedes the input that has waited since. After Clear, a
+	// later snapshot's rows always take the time of the deletions.
 	Snapshot bool
+	// Origin is optional, and says where the record comes from, such as "orders.csv:17". Emit uses it if the record can't be
+	// stored, and doesn't keep it.
+	Origin fmt.Stringer
 }
 
 // Host describes the app that runs a source.
@@ -142,7 +149,8 @@ type Local interface {
 	Local() bool
 }
 
-// Reloader is an optional interface of a table's [Source].
+// Reloader is an optional interface of a table's [Source]. FromSource refuses a source that reloads, because a reload would
+// repeat the stream's records.
 type Reloader interface {
 	// Reloads reports whether Read notices that the rows have a new field, and then clears the table and emits all rows again.
 	// Otherwise, a deploy won't rebuild a changed store from rows that lack the field.

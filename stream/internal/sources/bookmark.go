@@ -31,6 +31,8 @@ type bookmark struct {
 	// ClearedAt is the timestamp of the last Clear's tombstones, until the snapshot that follows them has ended. The snapshot's
 	// rows get the same timestamp, even if it takes several attempts, so that no lookup falls in between and finds an empty table.
 	ClearedAt time.Time `json:"cleared_at,omitzero"`
+	// CurrentAt is the last time at which a table is known to have been current. See timestamps.go.
+	CurrentAt time.Time `json:"current_at,omitzero"`
 	plantopic.FeedFormats
 
 	// TopicID identifies the topic to which the following offsets refer. A copy on another cluster has different offsets.

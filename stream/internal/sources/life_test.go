@@ -153,3 +153,27 @@ func TestResetAfterARescale(t *testing.T) {
 	c.must(c.runToEnd(history(orders, customers, 1, topology.PartitionedBy(topology.OtherHash))))
 	c.want(c.rows(), "1D+2D")
 }
+
+func TestWaitingOrdersJoinALaterSnapshot(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	orders := newScript()
+	customers := newScript(row("a", "A"))
+	order := func(number, want string) {
+		t.Helper()
+		orders.add(emit(record{Key: "a", Value: number, Time: time.Now()}))
+		c.must(c.runToEnd(history(orders, customers, 1)))
+		c.want(c.rows(), want)
+	}
+	order("1", "1A")
+	customers.add(row("a", "B"))
+	order("2", "1A+2B")
+	customers.add(truncate, row("a", "C"))
+	order("3", "1A+2B+3C")
+	customers = newScript(row("a", "D"))
+	c.must(admin.RestartSource(t.Context(), c.config, "customers"))
+	order("4", "1A+2B+3C+4D")
+	if got := c.command(history(orders, customers, 1), "--replay", "start..end"); !strings.Contains(got, "1A+2B+3C+4D") {
+		t.Errorf("the replay prints:\n%s", got)
+	}
+}

@@ -35,15 +35,13 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 		if !r.Snapshot {
 			s.endSnapshot()
 		}
-		clearedAt := s.bookmark.ClearedAt
-		at := r.Time
-		afterTombstones := !clearedAt.IsZero() && at.After(clearedAt)
-		if at.IsZero() || afterTombstones {
-			at = cmp.Or(clearedAt, s.cfg.Now())
-		}
-		err := s.write(at, r.Key, r.Value)
+		err := s.write(s.timestampOf(r), r.Key, r.Value)
 		if errors.Is(err, plan.ErrRejected) {
-			return s.reject(fmt.Sprintf("the record with key %.100q", r.Key), r.Value, err)
+			origin := fmt.Sprintf("the record with key %.100q", r.Key)
+			if r.Origin != nil {
+				origin = r.Origin.String()
+			}
+			return s.reject(origin, r.Value, err)
 		}
 		s.streak.Length = 0
 		s.noteFormat()
@@ -79,6 +77,7 @@ func (s *session) write(at time.Time, key, value []byte) error {
 		return err
 	}
 	s.open.records++
+	s.noteCurrent(at)
 	return nil
 }
 
@@ -139,7 +138,7 @@ func (s *session) Clear(at time.Time) error {
 	if !s.Table {
 		return nil
 	}
-	return s.do(func() error { return s.deleteRows(cmp.Or(at, s.cfg.Now())) })
+	return s.do(func() error { return s.deleteRows(cmp.Or(at, s.bookmark.CurrentAt, s.cfg.Now())) })
 }
 
 // deleteRows writes a tombstone for each key that has had a row since the last Clear. It has to see the open transaction's rows,
@@ -222,6 +221,7 @@ func (s *session) caughtUpUntil(until int64) error {
 		}
 		s.endSnapshot()
 		s.readUntil = until
+		s.saveCurrent(saveCurrentInterval)
 		caughtUpBefore := s.fedUntil.Load() > 0 // the first time, the end of the snapshot has to be committed too
 		if caughtUpBefore && s.open.records == 0 {
 			s.fedUntil.Store(until)

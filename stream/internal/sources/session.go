@@ -167,6 +167,7 @@ func (s *session) readToEnd(from []byte) (err error) {
 func (s *session) finish() {
 	s.lock.Lock()
 	defer s.lock.Unlock()
+	s.saveCurrent(0)
 	s.readUntil = 0
 	s.fedUntil.Store(0)
 	var err error

@@ -1,6 +1,7 @@
 package sources_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -145,7 +146,9 @@ func TestInterruptedReloadKeepsTheTimeOfItsTombstones(t *testing.T) {
 func TestUndecodableInputFollowsTheErrorPolicy(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	s := newScript(event("k", "1"), garbage, emit(record{Key: "old", Time: time.Unix(-1, 0)}), event("k", "2"))
+	old := record{Key: "old", Time: time.Unix(-1, 0)}
+	located := record{Time: old.Time, Origin: bytes.NewBufferString("orders.csv:19")}
+	s := newScript(event("k", "1"), garbage, emit(old), emit(located), event("k", "2"))
 	s.finite = true
 	letters := topology.DeadLetter("letters")
 	c.wantError(c.runToEnd(copyStream(s)), `source "orders": orders.csv:17: not a number`)
@@ -158,7 +161,7 @@ func TestUndecodableInputFollowsTheErrorPolicy(t *testing.T) {
 		origin, _, _ := strings.Cut(string(added[plan.HeaderError]), ": ")
 		origins = append(origins, origin)
 	})
-	c.want(strings.Join(origins, ", "), "orders.csv:17, the record with key old")
+	c.want(strings.Join(origins, ", "), "orders.csv:17, the record with key old, orders.csv:19")
 }
 
 func TestClearDeletesCommittedAndUncommittedRows(t *testing.T) {

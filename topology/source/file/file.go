@@ -166,7 +166,17 @@ type input[K, V any] struct {
 	// name is the default key, and path appears in errors.
 	name, path string
 	decode     decoder[V]
+	// origin is the current record's origin. It is reused to save an allocation per record.
+	origin origin
 }
+
+// origin identifies a line in errors.
+type origin struct {
+	path string
+	line int64
+}
+
+func (o origin) String() string { return fmt.Sprintf("%s:%d", o.path, o.line) }
 
 // restoreHeader prepares the decoder for continuing in the middle of CSV input.
 func (in *input[K, V]) restoreHeader(text []byte) {
@@ -183,7 +193,9 @@ func (in *input[K, V]) emit(e entry) error {
 	switch {
 	case err == nil:
 		record := in.src.record(in.name, value)
-		record.Snapshot = true // Leat ignores the mark once the source has caught up for the first time
+		record.Snapshot = true // a file doesn't say when its rows were written
+		in.origin = origin{in.path, e.line}
+		record.Origin = &in.origin
 		return in.out.Emit(record)
 	case errors.Is(err, errBadHeader):
 		return fmt.Errorf("%s: %w", in.path, err)
@@ -194,5 +206,5 @@ func (in *input[K, V]) emit(e entry) error {
 }
 
 func (in *input[K, V]) reject(e entry, cause error) error {
-	return in.out.Reject(fmt.Sprintf("%s:%d", in.path, e.line), e.text, cause)
+	return in.out.Reject(origin{in.path, e.line}.String(), e.text, cause)
 }

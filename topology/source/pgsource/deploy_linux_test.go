@@ -67,3 +67,10 @@ func TestDeployWithOtherFields(t *testing.T) {
 	must(t, deploy[sameName](t, db, broker, "items2", "--reset"))
 	db.Expect(t, query, `[[{"V": null, "Other": "7"}]]`)
 }
+
+func TestBuildRefusesAStream(t *testing.T) {
+	top := topology.New()
+	top.FromSource("items", pgsource.Table[int, item]("postgres://localhost/shop", "items"))
+	_, err := top.Build()
+	expectError(t, err, "use TableFromSource")
+}

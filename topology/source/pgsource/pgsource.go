@@ -122,14 +122,6 @@ func (s *tableSource[K, Row]) Validate() error { return s.mistake }
 // Reloads implements [source.Reloader].
 func (s *tableSource[K, Row]) Reloads() bool { return true }
 
-// Open refuses to feed a stream, because a snapshot that starts over would repeat the stream's records.
-func (s *tableSource[K, Row]) Open(_ context.Context, host source.Host) error {
-	if !host.Table {
-		return errors.New("a PostgreSQL table can't be read as a stream: use TableFromSource, and call Stream on the result")
-	}
-	return nil
-}
-
 func (s *tableSource[K, Row]) Confirm(_ context.Context, encoded []byte) error {
 	p, err := decodePosition(encoded)
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/topology/source"
 	"github.com/leatlog/leat/topology/source/pgsource"
 	"github.com/leatlog/leat/topology/source/sourcetest"
 )
@@ -74,5 +73,4 @@ func TestMistakesNeedNoDatabase(t *testing.T) {
 	expectError(t, validate[string](), "has no columns")
 	expectError(t, validate[hidden](), "would be lost")
 	expectError(t, validate[omitted](), "omitzero")
-	expectError(t, pgsource.Table[int, item]("", "items").(source.Opener).Open(t.Context(), source.Host{}), "TableFromSource")
 }

@@ -89,7 +89,7 @@ func (r *reader) copyRows(ctx context.Context, tx pgx.Tx, t *table) error {
 		return err
 	}
 	if r.position.Snapshots > 1 {
-		if err := r.out.Clear(row.time); err != nil {
+		if err := r.out.Clear(time.Time{}); err != nil {
 			return err
 		}
 	}

@@ -49,6 +49,7 @@ func (o *output[K, V]) add(change func(*State[K, V])) error {
 }
 
 func (o *output[K, V]) Emit(r source.Record[K, V]) error {
+	r.Origin = nil // only valid during the call
 	return o.add(func(s *State[K, V]) { s.Records = append(s.Records, r) })
 }
 
