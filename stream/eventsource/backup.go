@@ -25,7 +25,7 @@ func (h *handling) backUp(s *snapshot) {
 func (h *handling) restore(spoiled *snapshot) error {
 	s, err := h.snapshotSerde.Decode(spoiled.backup) // without a copy it is the empty one
 	if err == nil {
-		s.Epoch = h.epoch
+		s.epoch = h.epoch
 		s.backup = spoiled.backup
 		s.backupVersion = spoiled.backupVersion
 		if err = s.catchUp(h.def, h.history, h.key); err == nil && s.Version > 0 {

@@ -389,8 +389,8 @@ func (h *handling) load() (*snapshot, error) {
 	if err != nil || (found && s.current) {
 		return s, err
 	}
-	if !found || s.Epoch != h.epoch {
-		s = &snapshot{Epoch: h.epoch}
+	if !found || s.epoch != h.epoch {
+		s = &snapshot{epoch: h.epoch}
 	}
 	stored := *s
 	if err = s.catchUp(h.def, h.history, h.key); err == nil && s.Version > stored.Version {

@@ -15,19 +15,26 @@ import (
 // snapshot is the state of a key after its first Version events.
 type snapshot struct {
 	// Model identifies the program that has computed the state: its version, the shape of the type, and how it converts old events.
-	Model string `json:"model"`
-	// Epoch tells two deploys of the same model apart, see epoch.go.
-	Epoch   int64 `json:"epoch"`
-	Version int64 `json:"version"`
+	Model   string `json:"model"`
+	Version int64  `json:"version"`
 	// Time is that of the last event.
 	Time  time.Time `json:"time"`
 	State any       `json:"state"`
 
+	// epoch tells two deploys of the same model apart, see epoch.go.
+	epoch int64
 	// current is set if the key is known to have exactly these events. It is lost when the snapshot leaves the cache.
 	current bool
 	// backup is the encoded snapshot as of backupVersion, or nil. See [backupEvents].
 	backup        []byte
 	backupVersion int64
+}
+
+// storedSnapshot adds the epoch to a snapshot's JSON. A deploy would refuse a new exported field in snapshot itself,
+// although a snapshot without an epoch is simply computed again.
+type storedSnapshot struct {
+	snapshot
+	Epoch int64 `json:"epoch"`
 }
 
 // snapshotSerde stores snapshots. It reads those of another model as the empty snapshot, from which the state is computed again.
@@ -58,18 +65,21 @@ func (s snapshotSerde) Append(dst []byte, v *snapshot) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	return appendJSON(dst, &snapshot{Model: s.model, Epoch: v.Epoch, Version: v.Version, Time: v.Time, State: json.RawMessage(state)})
+	encoded := snapshot{Model: s.model, Version: v.Version, Time: v.Time, State: json.RawMessage(state)}
+	return appendJSON(dst, &storedSnapshot{snapshot: encoded, Epoch: v.epoch})
 }
 
 func (s snapshotSerde) Decode(src []byte) (v *snapshot, err error) {
 	var data json.RawMessage
-	v = &snapshot{State: &data}
-	if err = json.Unmarshal(src, v); err == nil && v.Model == s.model {
+	stored := &storedSnapshot{snapshot: snapshot{State: &data}}
+	v = &stored.snapshot
+	if err = json.Unmarshal(src, stored); err == nil && v.Model == s.model {
 		v.State, err = s.def.decodeState(data)
 	}
 	if err != nil || v.Model != s.model {
 		return &snapshot{}, nil
 	}
+	v.epoch = stored.Epoch
 	return v, nil
 }
 
