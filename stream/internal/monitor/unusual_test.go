@@ -65,12 +65,14 @@ var unusualApps = []struct {
 	}},
 	{"a replay for which a table waits", func(r *rig) {
 		r.From(in).Peek(r.taking(160*time.Millisecond)).LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft).To(out)
+		r.write("rows", 100, firstRows)
 		r.write("in", 1500, history(1500))
 		r.feed("rows", 10, 2*second, plain)
 	}},
 	{"a replay in two processes for which a later task waits", func(r *rig) {
 		keyed := r.From(in).Peek(r.taking(240 * time.Millisecond)).SelectKey(topology.Identity)
 		keyed.Repartition("again").LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft).To(out)
+		r.write("rows", 100, firstRows)
 		r.write("in", 1500, history(1500))
 		r.feed("rows", 10, 2*second, plain)
 		r.start()
@@ -255,4 +257,11 @@ var unusualApps = []struct {
 			return inPartition(client.PartitionBy(plan.SaramaHash, plain(i).Key, 2), plain(i))
 		})
 	}},
+}
+
+// firstRows are older than any history. Without them, a join would rightly report that it has found its table empty.
+func firstRows(i int) plan.Record {
+	row := plain(i)
+	row.Timestamp -= (366 * 24 * time.Hour).Milliseconds()
+	return row
 }
