@@ -47,7 +47,7 @@ var summaries = map[string]struct{ subject, message string }{
 	status.EarlyLookups:   {"operator", "records found no match, because the table's rows are later than they are"},
 	status.Disorder:       {"operator", "records were too far behind later ones of their partition; sort them with topology.Disorder at their source"},
 	status.OutOfOrder: {"topic", "records arrived after later ones of other partitions, so a replay can have other results; " +
-		"if their producer is slow, increase Config.OrderDelay, and if a table is newer than its stream, use topology.LoadFirst; " +
+		"if their producer is slow, increase Config.OrderDelay, and if a table that is read with From is newer than its stream, use topology.LoadFirst; " +
 		"if another app writes the topic, look for a process of that app which was stuck"},
 }
 

@@ -35,7 +35,11 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 		if !r.Snapshot {
 			s.endSnapshot()
 		}
-		err := s.write(s.timestampOf(r), r.Key, r.Value)
+		at := s.timestampOf(r)
+		if s.Table && r.Snapshot && s.bookmark.Loaded {
+			s.laterSnapshot.Do(func() { s.warnOfLaterSnapshot(at) })
+		}
+		err := s.write(at, r.Key, r.Value)
 		if errors.Is(err, plan.ErrRejected) {
 			origin := fmt.Sprintf("the record with key %.100q", r.Key)
 			if r.Origin != nil {
@@ -47,6 +51,12 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 		s.noteFormat()
 		return err
 	})
+}
+
+// warnOfLaterSnapshot says that reloaded or appended rows, unlike a table's first snapshot, don't precede all other input.
+func (s *session) warnOfLaterSnapshot(at time.Time) {
+	s.log.Warn().Time("from", at).Msg("the table's new rows apply from this time on, so records with earlier event times will still " +
+		"join against its previous rows; to apply the new rows to all input, give the source a new name and start with --reset")
 }
 
 // beginWrite notes that the source has found new input.

@@ -33,6 +33,8 @@ type session struct {
 	interrupt        context.CancelCauseFunc
 	// unconfirmed holds the last committed position until the source is told about it.
 	unconfirmed chan []byte
+	// laterSnapshot limits warnOfLaterSnapshot to one line.
+	laterSnapshot sync.Once
 
 	// lock protects the producer and all following fields.
 	lock     sync.Mutex

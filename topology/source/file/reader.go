@@ -25,7 +25,7 @@ const (
 
 var (
 	errRestOfLine = errors.New("this text continues a line that was already read as the file's last line: " +
-		"use file.Follow for files that are still being written")
+		"use file.Follow for files that are still being written, or --restart-source if you have replaced a table's file")
 	errRestOfRotatedLine = errors.New("this text continues a line that was already read as a rotated file's last line: " +
 		"make the writer finish its line before it starts a new file")
 )
@@ -83,6 +83,10 @@ func (r *reader[K, V]) pass(ctx context.Context) error {
 	}
 	if err != nil {
 		return err
+	}
+	hasContent := slices.ContainsFunc(files, func(f *diskFile) bool { return f.stamp.Size > 0 })
+	if r.tracker.table && !r.src.follow && !hasContent { // probably a failed export, so the deletions must not be committed
+		return fmt.Errorf("%s: %w", r.src.pattern, errNoTableInput)
 	}
 	r.out.Report("tracked_files", float64(len(files)))
 	r.out.Report("lost_files", float64(r.tracker.lost))

@@ -227,6 +227,16 @@ func TestTableMirrorsItsFiles(t *testing.T) {
 	}
 }
 
+func TestEmptyExportOfATableIsRefused(t *testing.T) {
+	s := newScene(t)
+	s.table = true
+	must(t, s.run("restart; add a.log 1,2,; read"))
+	s.reader.src.follow = false
+	if err := s.run("set a.log; read"); !errors.Is(err, errNoTableInput) {
+		t.Fatalf("got %v, want %v", err, errNoTableInput)
+	}
+}
+
 func TestLostFileStopsTheSource(t *testing.T) {
 	for name, remedy := range map[string]func(*scene){
 		"put the file back": func(s *scene) { must(t, s.run("add a.log.1 1,; restart")) },
