@@ -103,7 +103,7 @@ type Running struct {
 	ConsoleURL string
 	// DataDir is the directory of --data-dir, where the program can keep files.
 	DataDir string
-	// Stdout is the standard output of the program.
+	// Stdout is the program's standard output. It is safe for concurrent use.
 	Stdout io.Writer
 
 	stdin  io.Reader
@@ -306,7 +306,8 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	if o.given["replay"] {
 		return o.replay.run(ctx, built, c, p.Stdout, p.Stderr)
 	}
-	r := &Running{Config: c.config, DataDir: c.dir, Stdout: terminal.above(p.Stdout), Mux: http.NewServeMux(), stdin: p.Stdin, stderr: stderr, screen: terminal,
+	stdout := zerolog.SyncWriter(terminal.above(p.Stdout))
+	r := &Running{Config: c.config, DataDir: c.dir, Stdout: stdout, Mux: http.NewServeMux(), stdin: p.Stdin, stderr: stderr, screen: terminal,
 		batch: o.batch, pipe: o.pipe, plan: plan.Open(built).For(c.config.AppID), client: c.client, log: c.log}
 	if o.isMaintenance() {
 		return o.runMaintenance(ctx, c, r, p.Stdout)
