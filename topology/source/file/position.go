@@ -39,6 +39,8 @@ type cursor struct {
 	First, Head prefix
 	// Tail is the hash of up to tailBytes before Offset.
 	Tail uint64
+	// Checksum is the CRC-32C of everything before Offset. Only tables verify it, because that means reading the file again.
+	Checksum uint32
 	// Behind is set if the file is known to have unread lines.
 	Behind bool
 	// Settled is set if there is nothing to read until Stamp changes.

@@ -138,6 +138,7 @@ func (r *reader[K, V]) readFile(ctx context.Context, f *diskFile, listing []*dis
 	split := newSplitter(rest, r.src.format.separator)
 	split.offset = c.Offset
 	split.lines = c.Lines
+	split.checksum = c.Checksum
 	split.isComplete = func() bool { return r.isComplete(f, listing) }
 	if xxhash.Sum64(rest.tail) != c.Tail {
 		return errRotated
@@ -247,6 +248,7 @@ func (p *progress) advance(s *splitter) {
 	}
 	p.cursor.Offset = s.offset
 	p.cursor.Lines = s.lines
+	p.cursor.Checksum = s.checksum
 	if len(p.tail) > bufferBytes {
 		p.tail = append(p.tail[:0], lastBytes(p.tail)...)
 	}

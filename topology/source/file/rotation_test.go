@@ -227,6 +227,18 @@ func TestTableMirrorsItsFiles(t *testing.T) {
 	}
 }
 
+// A shell's ">" keeps the inode, so an export with one more row looks like an append at both ends.
+func TestTableNoticesAnEditInAFileThatHasGrown(t *testing.T) {
+	padding := strings.Repeat("x", headBytes) + ","
+	s := newScene(t)
+	s.table = true
+	must(t, s.run("restart; add a.log "+padding+"10,"+padding+"; read"))
+	must(t, s.run("restart; add a.log appended,; read"))
+	must(t, s.run("set a.log "+padding+"20,"+padding+"appended,new,; read"))
+	s.out.lines = slices.DeleteFunc(s.out.lines, func(line string) bool { return len(line) == headBytes })
+	s.expect("10 appended clear 20 appended new")
+}
+
 func TestEmptyExportOfATableIsRefused(t *testing.T) {
 	s := newScene(t)
 	s.table = true

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"slices"
 	"sync/atomic"
@@ -22,6 +23,7 @@ var (
 	errTooLong    = errors.New("the line is longer than 1 MB: check the file's line endings")
 	errOpenQuote  = errors.New("a quoted field in this row isn't properly closed within 1 MB: check the row's quotes")
 	byteOrderMark = []byte("\ufeff")
+	castagnoli    = crc32.MakeTable(crc32.Castagnoli)
 )
 
 // entry is the text of one record: a line, or a CSV row that may span several lines.
@@ -38,6 +40,7 @@ type splitter struct {
 	separator byte // as in format
 	// offset and lines count the bytes and line endings of all entries so far.
 	offset, lines int64
+	checksum      uint32 // of the bytes before offset
 	// raw is the last entry with its line ending. It holds only the start and the end of an entry that is too long.
 	raw []byte
 	// putBack is text that was taken from in, but must be split again. ended is set once in has returned io.EOF.
@@ -90,6 +93,7 @@ func (s *splitter) next() (e entry, err error) {
 func (s *splitter) readRestOfRow() error {
 	firstLineBytes := len(s.raw)
 	lines := s.lines
+	checksum := s.checksum
 	s.inQuotes.Store(true)
 	for state := quoted; ; {
 		chunk, err := s.readChunk()
@@ -103,6 +107,7 @@ func (s *splitter) readRestOfRow() error {
 			s.putBack = slices.Concat(s.raw[firstLineBytes:], s.putBack)
 			s.offset -= int64(len(s.raw) - firstLineBytes)
 			s.lines = lines
+			s.checksum = checksum
 			s.raw = s.raw[:firstLineBytes]
 			s.inQuotes.Store(false)
 			return errOpenQuote
@@ -131,6 +136,7 @@ func (s *splitter) readChunk() (chunk []byte, err error) {
 		s.ended = err == io.EOF
 	}
 	s.offset += int64(len(chunk))
+	s.checksum = crc32.Update(s.checksum, castagnoli, chunk)
 	s.raw = append(s.raw, chunk...)
 	if err == nil {
 		s.lines++

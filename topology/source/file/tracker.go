@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -92,11 +94,10 @@ func (t *tracker) scan() ([]*diskFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	wasReplaced := len(lost) > 0 || slices.ContainsFunc(files, (*diskFile).mayBeEdited)
-	if t.table && wasReplaced {
-		t.log.Info("a file was replaced or removed, so the table is loaded again", "pattern", t.pattern)
-		t.cursors = nil
-		return nil, errTableReplaced
+	if t.table {
+		if err := t.checkTable(files, lost); err != nil {
+			return nil, err
+		}
 	}
 	if err := t.matchVanished(files); err != nil {
 		return nil, err
@@ -145,10 +146,43 @@ func (t *tracker) setAside(lost []*cursor, files []*diskFile) {
 	}
 }
 
-// mayBeEdited reports whether a recognized file has changed in another way than by growing. A cursor verifies only the two
-// ends of what it has read, so it would miss a new price in the middle of a table.
-func (f *diskFile) mayBeEdited() bool {
-	return f.cursor != nil && !f.cursor.isUnchangedIn(f) && !f.cursor.hasGrownInto(f)
+// checkTable returns errTableReplaced unless the files still hold all the rows that were read.
+func (t *tracker) checkTable(files []*diskFile, lost []*cursor) error {
+	wasReplaced := len(lost) > 0
+	for _, f := range files {
+		edited, err := f.mayBeEdited()
+		if err != nil {
+			return err
+		}
+		wasReplaced = wasReplaced || edited
+	}
+	if !wasReplaced {
+		return nil
+	}
+	t.log.Info("a file was replaced or removed, so the table is loaded again", "pattern", t.pattern)
+	t.cursors = nil
+	return errTableReplaced
+}
+
+// mayBeEdited reports whether a recognized file has changed in another way than by appending. A cursor recognizes its file
+// by the two ends of what it has read, which would miss a new price in the middle of a table.
+func (f *diskFile) mayBeEdited() (bool, error) {
+	if f.cursor == nil || f.cursor.isUnchangedIn(f) {
+		return false, nil
+	}
+	if !f.cursor.hasGrownInto(f) {
+		return true, nil
+	}
+	all, err := f.open(0)
+	if err != nil {
+		return false, err
+	}
+	defer all.Close()
+	checksum := crc32.New(castagnoli)
+	if _, err := io.Copy(checksum, io.LimitReader(all, f.cursor.Offset)); err != nil {
+		return false, fmt.Errorf("read %s: %w", f.path, err)
+	}
+	return checksum.Sum32() != f.cursor.Checksum, nil
 }
 
 // matchVanished gives the files that have returned their previous cursors.
