@@ -75,6 +75,19 @@ const selectPublication = `SELECT coalesce(string_agg(concat(p.xmin, ' ', r.oid)
 			AND to_jsonb(r) ->> 'prqual' IS NULL AND to_jsonb(r) ->> 'prattrs' IS NULL) IS TRUE
 	FROM pg_publication p LEFT JOIN pg_publication_rel r ON prpubid = p.oid WHERE pubname = $1`
 
+// awaitVisible waits until queries see a committed transaction. Replication sends a transaction as soon as its commit is on
+// disk, so it can report a renamed column while the catalog still shows the old name.
+func (r *reader) awaitVisible(ctx context.Context, xid uint32) error {
+	const query = `SELECT NOT EXISTS (SELECT FROM pg_locks WHERE transactionid = $1::xid)`
+	for running := true; running; running = pause(ctx, probeInterval) {
+		var visible bool
+		if err := r.pool.QueryRow(ctx, query, xid).Scan(&visible); err != nil || visible {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
 // inspect reads the catalog, and checks that the program's types fit the table.
 func (r *reader) inspect(ctx context.Context) (*table, error) {
 	t := new(table)

@@ -3,6 +3,7 @@ package pgsource_test
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -136,6 +137,23 @@ func TestRenamedColumnWaitsForTheProgram(t *testing.T) {
 	if got := resume[renamed](r); len(got) != 1 || got[0].Value.V != "c" {
 		t.Errorf("got the records %v", got)
 	}
+}
+
+// A commit that waits for a synchronous standby is already replicated, but queries don't see it yet.
+func TestReloadWaitsUntilItsCauseIsVisible(t *testing.T) {
+	t.Parallel()
+	db := ownServer(t, "--wal_level=logical", "--synchronous_commit=local", "--synchronous_standby_names=absent")
+	r := newRig(t, db, items)
+	r.start()
+	r.awaitCopy()
+	var renaming sync.WaitGroup
+	renaming.Go(func() {
+		db.Query(t, `SET LOCAL synchronous_commit = on; ALTER TABLE items RENAME v TO w; UPDATE items SET w = 'c'`)
+	})
+	db.await(t, `SELECT count(*) > 0 FROM pg_stat_activity WHERE query ~ 'FROM pg_locks' AND query !~ 'pg_stat_activity'`)
+	db.await(t, `SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'`)
+	renaming.Wait()
+	expectError(t, r.run.Wait(), `there is no column "v"`)
 }
 
 func TestNewFieldIsBackfilled(t *testing.T) {

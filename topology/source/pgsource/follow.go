@@ -155,6 +155,7 @@ func (f *follower) receiveData(ctx context.Context, data []byte) error {
 	case *pglogrepl.BeginMessage:
 		f.current = transaction{m.FinalLSN, m.CommitTime.UnixMicro()}
 		f.received = 0
+		f.lastXID = m.Xid
 	case *pglogrepl.CommitMessage:
 		return f.commit(ctx, m.TransactionEndLSN)
 	case *pglogrepl.RelationMessage:

@@ -188,6 +188,7 @@ type reader struct {
 	slot     string // also the name of the publication
 	position position
 	encoded  []byte // a buffer for the position
+	lastXID  uint32 // the ID of the last transaction that the server has sent
 
 	committed *atomic.Uint64 // see tableSource
 }
@@ -208,6 +209,9 @@ func (r *reader) run(ctx context.Context) error {
 			return err
 		}
 		r.out.Host().Logger.Warn("reloading a PostgreSQL table", "table", r.mapping.table.Sanitize(), "reason", err.Error())
+		if err := r.awaitVisible(ctx, r.lastXID); err != nil {
+			return err
+		}
 		if err := r.snapshot(ctx); err != nil {
 			return err
 		}
