@@ -34,7 +34,7 @@ type web struct {
 	// stopping ends when the program closes its port, and ends the streams.
 	stopping   context.Context
 	endStreams context.CancelFunc
-	// streams counts the running handlers of streams, and open those of other requests.
+	// streams counts the running stream handlers, and open counts all other running handlers.
 	streams, open atomic.Int32
 	// lastRequest is when the latest request arrived, in nanoseconds since the Unix epoch.
 	lastRequest atomic.Int64
