@@ -72,7 +72,7 @@ var public = []string{
 	"broker", "broker/brokertest", "broker/filesystem", "state", "state/badger", "state/memory", "state/statetest",
 	"stream", "stream/awslogin", "stream/eventsource", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
 	"stream/admin", "stream/personal", "stream/report", "stream/tracing",
-	"topology/serde/fastjson", "topology/serde/schema", "topology/debezium",
+	"topology/serde/schema", "topology/debezium",
 	"topology/sketch",
 	"topology/source/file", "topology/source/httpsource", "topology/source/natssource", "topology/source/pgsource",
 	"topology/source", "topology/source/sourcetest",

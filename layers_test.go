@@ -14,6 +14,9 @@ var layers = []layer{
 	{"reflection", []entry{
 		{"internal/jsonfield", pure},
 	}},
+	{"the fast path for JSON", []entry{
+		{"internal/jsonplan", pure},
+	}},
 	{"foundations", []entry{
 		{"broker/filesystem", pure},
 		{"broker/internal/access/audit", impure},
@@ -67,7 +70,6 @@ var layers = []layer{
 		{"stream/awslogin", impure},
 		{"stream/internal/coalesce", impure},
 		{"stream/tracing", impure},
-		{"topology/serde/fastjson", pure},
 		{"topology/sink/jsonl", impure},
 		{"topology/sink/postgres", impure},
 		{"topology/sink/sinktest", impure},

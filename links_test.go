@@ -35,7 +35,7 @@ var optionalPackages = []string{
 	module + "/broker", module + "/internal/tool", module + "/internal/testenv", module + "/stream/awslogin", module + "/stream/gokastream",
 	module + "/stream/personal", module + "/stream/tracing",
 	module + "/topology/serde/schema", module + "/internal/kafka/schemas",
-	module + "/topology/sketch", module + "/topology/serde/fastjson", module + "/topology/sink/postgres", "text/template", "testing",
+	module + "/topology/sketch", module + "/topology/sink/postgres", "text/template", "testing",
 	module + "/topology/rollup", module + "/stream/metrics", module + "/internal/metric",
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
-	"github.com/leatlog/leat/topology/serde/fastjson"
 )
 
 // legacyPrice reads the whole euros of old producers as cents. Its own JSON would be multiplied again.
@@ -59,7 +58,6 @@ func TestValuesOfAJSONTopicComeBackFromStateAsTheyWere(t *testing.T) {
 		}
 	}
 	expect(passState(t, serde.JSON[fields](), `{"n":1.5}`, addID), "map[id:9007199254740993 n:1.5]")
-	expect(passState(t, fastjson.Serde[fields](), `{"n":1.5}`, addID), "map[id:9007199254740993 n:1.5]")
 	expect(passState(t, serde.Pointer(serde.JSON[fields]()), `{"n":1.5}`, func(f *fields) *fields { return new(addID(*f)) }), "&map[id:9007199254740993 n:1.5]")
 	expect(passState(t, serde.JSON[legacyPrice](), `{"Version":77,"Cents":3}`, func(p legacyPrice) legacyPrice { return p }), "{77 300}")
 	expect(passState(t, serde.JSON[fields](), `{"n":1.5}`, addID, topology.ValueSerde(serde.JSON[fields]())), "map[id:9.007199254740992e+15 n:1.5]")

@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
-	"github.com/leatlog/leat/topology/serde/fastjson"
 )
 
 // observeAll runs the tests of all operators while they examine their records, which must not change any result.
@@ -77,27 +76,5 @@ func TestObserveOperators(t *testing.T) {
 	readings = 0
 	if _, err := p.Process(0, []plan.Record{rec("k", "a b", 7)}); err != nil || readings > 0 {
 		t.Errorf("a record after the observation has read the clock %d times: %v", readings, err)
-	}
-}
-
-// Only the decoder that has a faster alternative is measured, also if the task decodes a record before its turn.
-func TestObserveDecoding(t *testing.T) {
-	for want, values := range map[int]serde.Serde[sum]{32: serde.JSON[sum](), 0: fastjson.Serde[sum]()} {
-		top := topology.New()
-		top.From(topology.NewTopic("in", serde.String, values)).ToTable("t")
-		p, records := newDriver(t, top).tasks[0].processor, slices.Repeat([]plan.Record{rec("k", "{}", 7)}, 100)
-		var now time.Duration
-		p.(plan.Observable).Observe(plan.Observation{Elapsed: func() time.Duration { now += ms; return now }})
-		for i := range records {
-			p.EventTime(0, &records[i])
-			if _, err := p.Process(0, records[i:i+1]); err != nil {
-				t.Fatal(err)
-			}
-		}
-		p.(plan.Observable).Operators(func(f plan.OperatorFigures) {
-			if f.Operator == "in" && (f.Decoded != want || f.Decoding.Round(ms) != time.Duration(want)*ms) {
-				t.Errorf("%T: %d records took %v, want %d and a millisecond for each", values, f.Decoded, f.Decoding, want)
-			}
-		})
 	}
 }

@@ -118,11 +118,8 @@ func (j *job) stateDir(instance int) string {
 
 func (j *job) start(ctx context.Context, engine *process, instance int) error {
 	name := j.name
-	switch j.system {
-	case quickStreams:
+	if j.system == quickStreams {
 		name += "-10ms"
-	case fastLeat:
-		name += fastSuffix
 	}
 	_, err := engine.ask(ctx, "start", name, j.app, j.broker.address, j.stateDir(instance))
 	return err

@@ -17,7 +17,6 @@ import (
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
-	"github.com/leatlog/leat/topology/serde/fastjson"
 )
 
 // The stream jobs. The programs of the competitors use the same names.
@@ -39,9 +38,6 @@ const (
 
 // hoppingAdds counts the calls of the function of hoppingJob in this process.
 var hoppingAdds atomic.Int64
-
-// fastSuffix, behind the name of a job, makes Leat decode with package fastjson.
-const fastSuffix = "-fastjson"
 
 const sessionGap = 30 * time.Second
 
@@ -70,10 +66,6 @@ type summary struct {
 func leatTopology(job string, number int) *topology.Topology {
 	t := topology.New()
 	decoder := serde.JSON[event]()
-	job, fast := strings.CutSuffix(job, fastSuffix)
-	if fast {
-		decoder = fastjson.Serde[event]()
-	}
 	if job == accountsJob {
 		eventsource.Add(t, accountsWith(int32(number)))
 		return t

@@ -8,7 +8,6 @@ import (
 // The systems. The first word of each is its name in the flag --systems.
 const (
 	leat            = "Leat"
-	fastLeat        = "Leat with fastjson"
 	kafkaStreams    = "Kafka Streams"
 	quickStreams    = "Kafka Streams, 10 ms" // between commits, instead of 100 ms
 	flink           = "Flink"
@@ -34,10 +33,10 @@ var allBrokers = []string{leat, kafka, syncedKafka}
 
 // workloads are in the order in which they run.
 var workloads = []workload{
-	{"stream-filter", backlog(filterJob), []string{leat, fastLeat, kafkaStreams, flink, goka}},
-	{"stream-windows", backlog(windowsJob), []string{leat, fastLeat, kafkaStreams, flink}},
-	{"stream-sessions", backlog(sessionsJob), []string{leat, fastLeat, kafkaStreams, flink}},
-	{"stream-join", backlog(joinJob), []string{leat, fastLeat, kafkaStreams}},
+	{"stream-filter", backlog(filterJob), []string{leat, kafkaStreams, flink, goka}},
+	{"stream-windows", backlog(windowsJob), []string{leat, kafkaStreams, flink}},
+	{"stream-sessions", backlog(sessionsJob), []string{leat, kafkaStreams, flink}},
+	{"stream-join", backlog(joinJob), []string{leat, kafkaStreams}},
 	{"stream-latency", latency, []string{leat, kafkaStreams, quickStreams}},
 	{"java-producer", javaProducer, allBrokers},
 	{"large-state", largeState, []string{leat, kafkaStreams}},
@@ -48,7 +47,7 @@ var workloads = []workload{
 	{"commands-256", commands{callers: 256, keys: 10_000}.run, []string{leat, postgres}},
 	{"commands-hot", commands{callers: 256, keys: 1}.run, []string{leat, postgres, lockingPostgres, serialPostgres}},
 
-	{"stream-totals", backlog(totalsJob), []string{leat, fastLeat, kafkaStreams, goka}},
+	{"stream-totals", backlog(totalsJob), []string{leat, kafkaStreams, goka}},
 	{"restart", crash{processes: 1}.run, []string{leat, kafkaStreams}},
 	{"failover", crash{processes: 2}.run, []string{leat, kafkaStreams}},
 	{"produce-sync-1k-1", produce{1 << 10, 1, true}.run, allBrokers},

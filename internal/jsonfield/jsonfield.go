@@ -27,8 +27,8 @@ type Field struct {
 	Excluded bool
 	// Embedded is the struct type if the field embeds a struct or a pointer to a struct. Otherwise it is nil.
 	Embedded reflect.Type
-
-	depth int // the number of embedded structs that enclose the field
+	// Index is the path to the field through the embedded structs that enclose it, for reflect.Value.FieldByIndex.
+	Index []int
 }
 
 // Parse reads a field's tag. key is "json", or the tag key of a format that follows the same rules.
@@ -36,6 +36,7 @@ func Parse(f reflect.StructField, key string) Field {
 	tag := f.Tag.Get(key)
 	parts := strings.Split(tag, ",")
 	field := Field{Go: f, Name: cmp.Or(parts[0], f.Name), Named: parts[0] != "", Options: parts[1:], Excluded: tag == "-"}
+	field.Index = f.Index
 	if f.Anonymous {
 		field.Embedded = structOf(f.Type)
 	}
@@ -76,11 +77,13 @@ func flatten(t reflect.Type, key string, inline func(Field) bool, outer []reflec
 	}
 	for declared := range t.Fields() {
 		f := Parse(declared, key)
-		f.depth = len(outer)
 		switch {
 		case f.Ignored():
 		case inline(f):
-			fields = append(fields, flatten(structOf(declared.Type), key, inline, append(slices.Clip(outer), t))...)
+			for _, promoted := range flatten(structOf(declared.Type), key, inline, append(slices.Clip(outer), t)) {
+				promoted.Index = slices.Concat(f.Index, promoted.Index)
+				fields = append(fields, promoted)
+			}
 		default:
 			fields = append(fields, f)
 		}
@@ -93,7 +96,7 @@ func flatten(t reflect.Type, key string, inline func(Field) bool, outer []reflec
 // unknown members, is listed like an ordinary field.
 func Visible(t reflect.Type) (visible []Field) {
 	all := flatten(t, "json", Field.inlined, nil)
-	slices.SortStableFunc(all, func(a, b Field) int { return cmp.Compare(a.depth, b.depth) })
+	slices.SortStableFunc(all, func(a, b Field) int { return cmp.Compare(len(a.Index), len(b.Index)) })
 	for i, f := range all {
 		if !slices.ContainsFunc(all[:i], f.hiddenBy) && !slices.ContainsFunc(all[i+1:], f.hiddenBy) {
 			visible = append(visible, f)
@@ -114,8 +117,8 @@ func (f Field) hiddenBy(other Field) bool {
 	switch {
 	case other.Name != f.Name:
 		return false
-	case other.depth != f.depth:
-		return other.depth < f.depth
+	case len(other.Index) != len(f.Index):
+		return len(other.Index) < len(f.Index)
 	}
 	return other.Named || !f.Named
 }

@@ -12,11 +12,13 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/leatlog/leat/internal/jsonplan"
 )
 
-// JSON encodes T with encoding/json. Every tool can read it, but decoding an event of 300 bytes costs several
-// microseconds. Package fastjson and [Proto] are faster. A T with a MarshalJSON method can be a key only
-// if equal values give equal text.
+// JSON encodes T with encoding/json. A fast path handles ordinary structs, with the same values, bytes and errors. For an
+// unusual record, a field's marshal or unmarshal method can run twice. A T with a MarshalJSON method can be a key only if
+// equal values give equal text.
 //
 // State must survive the encoding, so [Check] rejects types of which JSON loses a part, such as structs with unexported
 // fields. Tag a field with `json:"-"` if it may be lost. Losses that depend on the value are not found: a number in a
@@ -33,6 +35,7 @@ type jsonFormat struct {
 	lost    error // see Check
 	garbled error // why encoding/json would write wrong values, or nil
 	options jsonv2.Options
+	plan    *jsonplan.Plan // the fast path, or nil
 	// forState is the format of [For] if this one could change a value that it keeps. Otherwise it is this one.
 	forState *jsonFormat
 }
@@ -42,7 +45,7 @@ type jsonFormat struct {
 //go:noinline
 func newJSON(t reflect.Type, exact bool) *jsonFormat {
 	checked := checkJSON(t, exact)
-	f := &jsonFormat{"json(" + t.String() + ")", checked.lost, checked.garbled, json.DefaultOptionsV1(), nil}
+	f := &jsonFormat{name: "json(" + t.String() + ")", lost: checked.lost, garbled: checked.garbled, options: json.DefaultOptionsV1()}
 	f.forState = f
 	if !exact {
 		if other := checkJSON(t, true); other.lost == nil && (other.hasAny || other.ownForm) {
@@ -58,9 +61,35 @@ func newJSON(t reflect.Type, exact bool) *jsonFormat {
 		f.options = onlyUTF8
 	}
 	if len(checked.substitutes) > 0 {
-		f.options = checked.substitutes.addTo(f.options)
+		f.options = checked.substitutes.addTo(f.options) // which changes ordinary types, so a plan would write other bytes
+	} else if f.garbled == nil {
+		f.plan = jsonplan.New(t, f.options)
 	}
 	return f
+}
+
+// append encodes the value behind a pointer. Without the pointer, encoding/json would not call the methods of a big.Int.
+func (f *jsonFormat) append(dst []byte, pointer any) ([]byte, error) {
+	if extended, ok := f.plan.Append(dst, pointer); ok {
+		return extended, nil
+	}
+	encoded, err := jsonv2.Marshal(pointer, f.options)
+	if err = cmp.Or(f.garbled, err); err != nil {
+		return dst, f.encodingError(pointer, err)
+	}
+	return append(dst, encoded...), nil
+}
+
+// decode decodes into the zero value behind a pointer.
+func (f *jsonFormat) decode(src []byte, pointer any) error {
+	if f.plan.Decode(src, pointer) {
+		return nil
+	}
+	reflect.ValueOf(pointer).Elem().SetZero()
+	if err := jsonv2.Unmarshal(src, pointer, f.options); err != nil {
+		return fmt.Errorf("%w: %s: %w", ErrFormat, f.name, err)
+	}
+	return nil
 }
 
 // encodingError adds the field to the error for the value behind a pointer. The errors of encoding/json lack it, and those of its
@@ -82,18 +111,14 @@ func (f *jsonFormat) encodingError(pointer any, err error) error {
 func (s *jsonSerde[T]) Name() string { return s.name }
 
 func (s *jsonSerde[T]) Append(dst []byte, v T) ([]byte, error) {
-	encoded, err := jsonv2.Marshal(&v, s.options) // without the pointer, it would not call the methods of a big.Int
-	if err = cmp.Or(s.garbled, err); err != nil {
-		return dst, (*jsonFormat)(s).encodingError(&v, err)
-	}
-	return append(dst, encoded...), nil
+	return (*jsonFormat)(s).append(dst, &v)
 }
 
 func (s *jsonSerde[T]) Decode(src []byte) (T, error) {
 	var v T
-	if err := jsonv2.Unmarshal(src, &v, s.options); err != nil {
+	if err := (*jsonFormat)(s).decode(src, &v); err != nil {
 		var zero T
-		return zero, fmt.Errorf("%w: %s: %w", ErrFormat, s.name, err)
+		return zero, err
 	}
 	return v, nil
 }
@@ -157,6 +182,3 @@ func (s pointerSerde[T]) ForState() any {
 	}
 	return s
 }
-
-// StandardJSON tells a source to measure the decoding, because package fastjson would be faster.
-func (*jsonSerde[T]) StandardJSON() {}

@@ -51,10 +51,6 @@ type OperatorFigures struct {
 	// Timed counts the examined records. Spent is the time they took, excluding downstream operators.
 	Timed int
 	Spent time.Duration
-	// Decoded counts the values whose decoding by encoding/json was timed, and Decoding is the time they took. Spent
-	// includes Decoding, unless the task decoded the records in advance to sort them.
-	Decoded  int
-	Decoding time.Duration
 	// Keys has the key of each examined record if the operator works by key.
 	Keys []string
 	// Samples are results, see Observation.Sampled.

@@ -119,7 +119,6 @@ func (o *Operator) Add(other Operator) {
 	o.HotKeys = o.HotKeys[:min(len(o.HotKeys), maxHotKeys)]
 
 	o.Feed = cmp.Or(o.Feed, other.Feed)
-	o.DecodingJSON += other.DecodingJSON
 	o.In += other.In
 	o.Out += other.Out
 	o.InRate += other.InRate

@@ -74,8 +74,6 @@ type Operator struct {
 	OutRate float64 `json:"out_rate"`
 	// Busy is the estimated number of seconds that it works each second.
 	Busy float64 `json:"busy"`
-	// DecodingJSON is the part of Busy in which encoding/json decodes the values of its topic.
-	DecodingJSON float64 `json:"decoding_json,omitempty"`
 	// Dropped counts records by plan.DropReason, including the late ones.
 	Dropped map[string]uint64 `json:"dropped,omitempty"`
 	// HotKeys are its most frequent keys, the hottest first.

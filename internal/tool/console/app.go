@@ -209,7 +209,7 @@ func plausible(g *status.Graph) bool {
 	parts := len(g.Operators) + len(g.Edges) + len(g.Sources) + len(g.Stores) + len(g.Topics) + len(g.DeadLetters)
 	for _, o := range g.Operators {
 		parts += len(o.HotKeys) + len(o.Dropped) + len(orZero(o.Feed).Figures)
-		if min(o.InRate, o.OutRate, o.Busy, o.DecodingJSON) < 0 || max(o.InRate, o.OutRate, o.Busy, o.DecodingJSON) > 1e15 {
+		if min(o.InRate, o.OutRate, o.Busy) < 0 || max(o.InRate, o.OutRate, o.Busy) > 1e15 {
 			return false
 		}
 		parts += len(o.Decisions)

@@ -93,31 +93,6 @@ func (a *app) problems() (problems []problem) {
 	return append(problems, a.rebuildProblems()...)
 }
 
-// busyFrom is the number of seconds that the operators of a process must work each second for it to count as busy. Fetches, flushes
-// and commits take much of the rest.
-const busyFrom = 0.25
-
-// advice returns how a busy app could be faster. That is not a problem, so only the pages of the app show it.
-func (a *app) advice() []problem {
-	var busy, decoding float64
-	var most status.Operator
-	for _, o := range a.graph.Operators {
-		busy, decoding = busy+o.Busy, decoding+o.DecodingJSON
-		if o.DecodingJSON > most.DecodingJSON {
-			most = o
-		}
-	}
-	if busy < busyFrom*float64(len(a.answering())) || decoding <= busy/2 {
-		return nil
-	}
-	return []problem{{
-		Severity: info, Title: fmt.Sprintf("Decoding JSON takes %.0f %% of the time of the operators", 100*min(1, decoding/busy)),
-		Action: "Use `fastjson.Serde` in place of `serde.JSON`, first for the records of " + quoted(most.Name) +
-			". It decodes more than twice as fast and writes the same bytes, so the app needs no reset.",
-		Link: link("apps", a.App, "operators", most.Name), LinkText: "Show the operator",
-	}}
-}
-
 // aboutTopics has the kinds of problems whose subject is a topic, although its source can have the same name.
 var aboutTopics = []string{
 	status.DeadLetters, status.UncountedDeadLetters, status.MissingTopic, status.LostRecords, status.OutOfOrder, status.StuckInput,
@@ -150,7 +125,7 @@ func (a *app) pageOf(p status.Problem) (path, text string) {
 
 // problemsAt returns the problems for the page of the app with this path. They neither name the app nor lead to that page.
 func (a *app) problemsAt(path string, others bool) []problem {
-	problems := slices.DeleteFunc(append(a.problems(), a.advice()...), func(p problem) bool { return !others && p.Link != path })
+	problems := slices.DeleteFunc(a.problems(), func(p problem) bool { return !others && p.Link != path })
 	for i := range problems {
 		problems[i].App = ""
 		if problems[i].Link == path {

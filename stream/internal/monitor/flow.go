@@ -49,8 +49,8 @@ type operatorFlow struct {
 	in, out meter
 	// unwatched counts the records since Watch last looked.
 	unwatched symptom.Flow
-	// spent is the time in seconds for timed records, and decoding that for decoded ones.
-	spent, timed, decoding, decoded float64
+	// spent is the time in seconds for timed records.
+	spent, timed float64
 	// keys has the estimated number of records of the most frequent keys, among keyed records.
 	keys  map[string]float64
 	keyed float64
@@ -158,8 +158,6 @@ func (o *operatorFlow) add(now time.Time, figures plan.OperatorFigures) {
 	}
 	o.spent += figures.Spent.Seconds()
 	o.timed += float64(figures.Timed)
-	o.decoding += figures.Decoding.Seconds()
-	o.decoded += float64(figures.Decoded)
 	for _, key := range figures.Keys {
 		// Each task examines the same number of records, so those of a busy task stand for more.
 		weight := float64(figures.In) / float64(len(figures.Keys))
@@ -179,8 +177,6 @@ func (o *operatorFlow) scale(by float64) {
 	o.timed = o.timed * by
 	o.keyed = o.keyed * by
 	o.examined = o.examined * by
-	o.decoding = o.decoding * by
-	o.decoded = o.decoded * by
 	for key := range o.keys {
 		o.keys[key] *= by
 	}
@@ -197,8 +193,7 @@ func (f *flow) addTo(now time.Time, g *status.Graph) {
 		if part.In == 0 { // it reads a repartition topic
 			rate = part.OutRate
 		}
-		part.DecodingJSON = o.decoding / max(1, o.decoded) * rate
-		part.Busy = max(o.spent/max(1, o.timed)*rate, part.DecodingJSON)
+		part.Busy = o.spent / max(1, o.timed) * rate
 		for key, n := range o.keys {
 			if n > o.keyed/100 {
 				part.HotKeys = append(part.HotKeys, status.HotKey{Key: key, Share: n / o.keyed})

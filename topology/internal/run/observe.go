@@ -21,8 +21,6 @@ type probe struct {
 	figures plan.OperatorFigures
 	sampled bool
 	left    int // number of results that the observation still wants
-	// leftToDecode is the same for the values that it decodes, see [timedDecoder].
-	leftToDecode int
 	// decode is set if its results lack their values, because the source does not decode them.
 	decode func([]byte) (any, error)
 	// passed is the number of records that each reader has got. Only Operators uses it.
@@ -53,7 +51,6 @@ func (o *observer) Observe(with plan.Observation) {
 	}
 	for _, n := range o.all.ordered {
 		n.left = recordsPerObservation
-		n.leftToDecode = recordsPerObservation
 		n.sampled = slices.Contains(with.Sampled, n.Name)
 	}
 	o.interceptAll()
@@ -124,24 +121,6 @@ func (o *observer) sampleValue(n *node, value any) string {
 func (o *observer) sampleKey(n *node, begin time.Duration, key any) {
 	n.figures.Keys = append(n.figures.Keys, plan.Text(key))
 	o.exclude(begin)
-}
-
-// timedDecoder returns a function that measures the first calls of decode in each observation. The time of the source would not do:
-// it has other work too, and an ordered task decodes records before their turn.
-//
-//go:noinline
-func timedDecoder[V any](o *observer, n *node, decode func([]byte) (V, error)) func([]byte) (V, error) {
-	return func(src []byte) (V, error) {
-		if n.leftToDecode == 0 {
-			return decode(src)
-		}
-		begin := o.elapsed()
-		v, err := decode(src)
-		n.figures.Decoding += max(0, o.elapsed()-begin-o.reading)
-		n.figures.Decoded++
-		n.leftToDecode--
-		return v, err
-	}
 }
 
 // examineSource processes the records of a source and measures the first of them, including their decoding.

@@ -34,9 +34,6 @@ func valueDecoder[V any](s *source, values Serde[V], hasEventTime bool) func([]b
 	if !hasEventTime && !NullCheck[V]().Possible() && s.skipsValues(func(src []byte) (any, error) { return values.Decode(src) }) {
 		return func([]byte) (zero V, _ error) { return zero, nil }
 	}
-	if _, standard := values.(interface{ StandardJSON() }); standard {
-		return timedDecoder(&s.I.observer, s.I.nodes.byID[s.node], values.Decode)
-	}
 	return decodeFunc(values, s.blockSize)
 }
 

@@ -1,0 +1,220 @@
+// Package jsonplan is a fast path for encoding/json. It examines a Go type once, and then decodes and encodes ordinary
+// values of that type in a single pass.
+//
+// encoding/json defines the behavior. A [Plan] either produces exactly what encoding/json would, or gives up. It never
+// reports an error: if it gives up, the caller starts over with encoding/json, which returns the result or the error.
+//
+// A plan hands work back in two ways:
+//
+//   - It delegates an unusual type. In a struct with ten strings and a uuid.UUID, the plan reads the strings, and passes
+//     only the UUID's text to encoding/json.
+//   - It gives up on an unusual document or value, such as invalid JSON, invalid UTF-8, a number that doesn't fit its
+//     field, or deep nesting. The methods of delegated types may have run by then, and will run again.
+//
+// FuzzPlan compares the two on generated types and documents. The reasons for this package are in
+// docs/contributing/decisions/json.md.
+package jsonplan
+
+import (
+	"encoding"
+	jsonv2 "encoding/json/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/jsonfield"
+)
+
+// maxDepth is the nesting at which a plan gives up. It bounds the recursion, and leaves cyclic values to encoding/json.
+const maxDepth = 64
+
+// Plan decodes and encodes the values of one type. It is safe for concurrent use. A nil Plan always gives up.
+type Plan struct {
+	root    *node
+	options jsonv2.Options
+}
+
+// New returns the plan for a type, or nil if the whole type would be delegated.
+//
+// options must be json.DefaultOptionsV1, with changes only for what a plan doesn't handle itself: delegated types,
+// invalid UTF-8, and times whose zone offset has seconds.
+func New(t reflect.Type, options jsonv2.Options) *Plan {
+	root := planner{}.nodeFor(t)
+	if root.kind == delegated {
+		return nil
+	}
+	return &Plan{root: root, options: options}
+}
+
+// kind says how a plan handles a type.
+type kind uint8
+
+const (
+	delegated kind = iota
+	boolKind
+	intKind
+	uintKind
+	floatKind
+	stringKind
+	timeKind
+	pointerKind
+	sliceKind
+	mapKind
+	structKind
+)
+
+// node is the part of a plan for one type. The nodes of a recursive type form a cycle.
+type node struct {
+	kind    kind
+	element *node // of a pointer, slice or map
+
+	fields []*field // of a struct, in declaration order
+	// byPriority has the same fields, in the order in which encoding/json tries them when it ignores case.
+	byPriority []*field
+	byName     map[string]*field
+}
+
+// field is a struct field, which may be promoted from an embedded struct.
+type field struct {
+	node     *node
+	index    []int // for reflect.Value.FieldByIndex
+	position int   // in node.fields
+	name     []byte
+	label    string // the quoted name and a colon
+
+	omitEmpty bool
+	omitZero  bool
+}
+
+var (
+	timeType   = reflect.TypeFor[time.Time]()
+	zeroerType = reflect.TypeFor[interface{ IsZero() bool }]()
+	// customEncodings are the interfaces with which a type takes over its own encoding.
+	customEncodings = []reflect.Type{
+		reflect.TypeFor[jsonv2.Marshaler](), reflect.TypeFor[jsonv2.MarshalerTo](),
+		reflect.TypeFor[jsonv2.Unmarshaler](), reflect.TypeFor[jsonv2.UnmarshalerFrom](),
+		reflect.TypeFor[encoding.TextMarshaler](), reflect.TypeFor[encoding.TextAppender](),
+		reflect.TypeFor[encoding.TextUnmarshaler](),
+	}
+)
+
+// planner has the node of each type that it has begun to examine.
+type planner map[reflect.Type]*node
+
+func (p planner) nodeFor(t reflect.Type) *node {
+	if n, found := p[t]; found {
+		return n
+	}
+	n := &node{kind: kindOf(t)}
+	p[t] = n
+	switch n.kind {
+	case pointerKind, sliceKind, mapKind:
+		n.element = p.nodeFor(t.Elem())
+		if n.element.kind == delegated {
+			n.kind = delegated // one call of encoding/json is faster than one for each element
+		}
+	case structKind:
+		p.addFields(n, t)
+	}
+	return n
+}
+
+func (p planner) addFields(n *node, t reflect.Type) {
+	n.byName = map[string]*field{}
+	for _, visible := range jsonfield.Visible(t) {
+		f := &field{
+			node:      p.nodeFor(visible.Go.Type),
+			index:     visible.Index,
+			name:      []byte(visible.Name),
+			label:     `"` + visible.Name + `":`,
+			omitEmpty: slices.Contains(visible.Options, "omitempty"),
+			omitZero:  slices.Contains(visible.Options, "omitzero"),
+		}
+		n.byName[visible.Name] = f
+		n.byPriority = append(n.byPriority, f)
+	}
+	n.fields = slices.Clone(n.byPriority)
+	slices.SortFunc(n.fields, func(a, b *field) int { return slices.Compare(a.index, b.index) })
+	for position, f := range n.fields {
+		f.position = position
+	}
+}
+
+func kindOf(t reflect.Type) kind {
+	if t == timeType {
+		return timeKind
+	}
+	if slices.ContainsFunc(customEncodings, reflect.PointerTo(t).Implements) {
+		return delegated
+	}
+	switch t.Kind() {
+	case reflect.Bool:
+		return boolKind
+	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
+		return intKind
+	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
+		return uintKind
+	case reflect.Float32, reflect.Float64:
+		return floatKind
+	case reflect.String:
+		return stringKind
+	case reflect.Pointer:
+		if t.Name() == "" { // only a named pointer type can point to itself
+			return pointerKind
+		}
+	case reflect.Slice:
+		if t.Elem().Kind() != reflect.Uint8 { // bytes are written in base64
+			return sliceKind
+		}
+	case reflect.Map:
+		if kindOf(t.Key()) == stringKind {
+			return mapKind
+		}
+	case reflect.Struct:
+		if isOrdinaryStruct(t) {
+			return structKind
+		}
+	}
+	return delegated
+}
+
+// isOrdinaryStruct reports whether a struct needs none of encoding/json's rules for conflicting names, names that need
+// escaping, embedded pointers and rare tag options.
+func isOrdinaryStruct(t reflect.Type) bool {
+	declared := jsonfield.Declared(t, "json")
+	for _, f := range declared {
+		hasPlainName := needsNoEscaping(f.Name) && !strings.ContainsAny(f.Name, "'`") // quotes make a tag malformed
+		if !f.Go.IsExported() || !hasPlainName || !hasOrdinaryOptions(f) || isPromotedThroughPointer(t, f) {
+			return false
+		}
+	}
+	return len(declared) == len(jsonfield.Visible(t))
+}
+
+func hasOrdinaryOptions(f jsonfield.Field) bool {
+	t := f.Go.Type
+	for _, option := range f.Options {
+		switch option {
+		case "omitempty":
+		case "omitzero":
+			hasIsZero := t.Implements(zeroerType) || reflect.PointerTo(t).Implements(zeroerType)
+			if hasIsZero && t != timeType {
+				return false
+			}
+		default:
+			return false
+		}
+	}
+	return true
+}
+
+func isPromotedThroughPointer(t reflect.Type, f jsonfield.Field) bool {
+	for _, i := range f.Index {
+		if t.Kind() == reflect.Pointer {
+			return true
+		}
+		t = t.Field(i).Type
+	}
+	return false
+}
