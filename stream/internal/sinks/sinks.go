@@ -189,7 +189,7 @@ func (s *Sinks) drain() {
 		}
 		w.stop()
 		h = w.health()
-		if h.Position > w.committed {
+		if w.opened && h.Position > w.committed {
 			_ = w.commit(ctx) // the next writer commits it, too
 		}
 		if h.Lag > 0 || err != nil {

@@ -55,6 +55,9 @@ type writer struct {
 	replaced  bool // the topic was deleted and created again while the writer ran
 	size      batchSize
 	streak    plan.Streak
+	// opened is set while the position and the metadata belong together. A failed open leaves them apart, and they must
+	// not be committed then.
+	opened bool
 	// beyondEnd is set if the fetcher has found the position behind the end of the topic. formers has the positions of the target under other ids.
 	beyondEnd bool
 	formers   map[string]int64
@@ -157,6 +160,7 @@ func (w *writer) follow(ctx context.Context) error {
 
 // open reads the position and returns the id of the topic.
 func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
+	w.opened = false
 	name := w.partition.Topic
 	current, err := w.cfg.Topics.ID(ctx, name)
 	if err != nil {
@@ -180,6 +184,7 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 		return topic, err
 	}
 	w.position.Store(position)
+	w.opened = true
 	w.beyondEnd = false
 	return topic, w.commit(ctx)
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -44,6 +45,7 @@ func newRig(t *testing.T) *rig {
 	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.InMemoryNetwork())
 	r := &rig{T: t, metrics: prometheus.NewRegistry()}
 	r.config = stream.Config{AppID: "app", Bootstrap: []string{b.Addr()}, Dialer: b.Dial, Workers: 1, Metrics: r.metrics}
+	r.config.Logger = zerolog.New(zerolog.NewTestWriter(t)).Level(zerolog.WarnLevel)
 	var err error
 	r.client, err = client.New(client.Config{Bootstrap: r.config.Bootstrap, Dialer: b.Dial})
 	r.must(err)
@@ -76,7 +78,11 @@ func (r *rig) run(t *topology.Topology) {
 	r.must(err)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error)
-	go func() { ended <- app.Run(ctx) }()
+	go func() {
+		err := app.Run(ctx)
+		r.Logf("the app has ended: %v", err)
+		ended <- err
+	}()
 	stop := sync.OnceValue(func() error { cancel(); return <-ended })
 	r.Cleanup(func() { _ = stop() })
 	r.app = app
