@@ -13,12 +13,19 @@ import (
 // sorter is a priority queue of records. It knows its earliest record (by turn), which runs next, and its oldest record
 // (by offset), whose offset gets committed. Records that don't fit into memory are spilled in blocks, see spill.go.
 //
+// Records mostly arrive in sorted batches, one writer at a time. So the sorter links consecutive entries into chains,
+// in which both keys and offsets ascend, and merges the chains. The times 10 20 30 15 25 form two chains, and only 10
+// and 15 are in the heaps. Adding to a chain takes one comparison, however many records wait.
+//
 // After an error the sorter has lost records, and must be discarded.
 type sorter struct {
-	// byTurn and byOffset are heaps of the same entries. The top of byTurn is never a block.
+	// byTurn and byOffset are heaps of each chain's first entry. The top of byTurn is never a block.
 	byTurn   turnHeap
 	byOffset offsetHeap
-	// bytes is the sum of the entries' sizes.
+	// last is the entry that was pushed last, or nil if it has left the sorter.
+	last *entry
+	// count is the number of entries, and bytes the sum of their sizes.
+	count  int
 	bytes  int
 	memory sortMemory
 }
@@ -36,8 +43,9 @@ type entry struct {
 	isBlock bool
 	blockID int64 // from Spill.Put
 
-	size        int // approximate bytes of memory
-	offsetIndex int // in sorter.byOffset
+	size        int    // approximate bytes of memory
+	offsetIndex int    // in sorter.byOffset, for the first entry of a chain
+	next        *entry // in the chain, or nil
 }
 
 // restartPoint is what a checkpoint needs to know about the oldest waiting record.
@@ -60,6 +68,11 @@ func newEntry(r *plan.Record, key checkpoint.SortKey, origin plan.Origin, oldest
 		origin: origin,
 		size:   payloadSize(r) + len(key.Turn.Path) + entryOverhead,
 	}
+}
+
+// canFollow reports whether e can come after another entry in a chain.
+func (e *entry) canFollow(previous *entry) bool {
+	return e.oldest.offset > previous.oldest.offset && compareKeys(&e.key, &previous.key) > 0
 }
 
 func compareKeys(a, b *checkpoint.SortKey) int {
@@ -107,14 +120,34 @@ func (s *sorter) removeEarliest() error {
 }
 
 func (s *sorter) push(e *entry) {
-	heap.Push(&s.byTurn, e)
-	heap.Push(&s.byOffset, e)
+	if s.last != nil && e.canFollow(s.last) {
+		s.last.next = e
+	} else {
+		heap.Push(&s.byTurn, e)
+		heap.Push(&s.byOffset, e)
+	}
+	s.last = e
+	s.count++
 	s.bytes += e.size
 }
 
 func (s *sorter) pop() *entry {
-	e := heap.Pop(&s.byTurn).(*entry)
-	heap.Remove(&s.byOffset, e.offsetIndex)
+	e := s.earliest()
+	if next := e.next; next != nil {
+		e.next = nil
+		next.offsetIndex = e.offsetIndex
+		s.byTurn[0] = next
+		s.byOffset[next.offsetIndex] = next
+		heap.Fix(&s.byTurn, 0)
+		heap.Fix(&s.byOffset, next.offsetIndex)
+	} else {
+		heap.Pop(&s.byTurn)
+		heap.Remove(&s.byOffset, e.offsetIndex)
+	}
+	if e == s.last {
+		s.last = nil
+	}
+	s.count--
 	s.bytes -= e.size
 	return e
 }

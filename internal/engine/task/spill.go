@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -73,14 +74,17 @@ const (
 // spillIfFull spills the later half of the entries if the sorter exceeds its limit.
 func (s *sorter) spillIfFull() error {
 	isFull := s.memory.limit > 0 && s.bytes > s.memory.limit
-	half := len(s.byTurn) / 2
+	half := s.count / 2
 	if !isFull || half < minBlockEntries {
 		return nil
 	}
-	entries := s.byTurn
-	slices.SortFunc(entries, func(a, b *entry) int { return compareKeys(&a.key, &b.key) })
+	entries := make([]*entry, s.count)
+	for i := range entries {
+		entries[i] = s.pop()
+	}
 
-	*s = sorter{memory: s.memory}
+	// In the order of their arrival, the remaining entries form long chains again.
+	slices.SortFunc(entries[:half], func(a, b *entry) int { return cmp.Compare(a.oldest.offset, b.oldest.offset) })
 	for _, e := range entries[:half] {
 		s.push(e)
 	}

@@ -49,6 +49,7 @@ func expectEntries(t *testing.T, s *sorter, want []entry) {
 	for i := range want {
 		got := *s.earliest()
 		got.offsetIndex = 0
+		got.next = nil
 		oldest, _ := s.oldest()
 		if !reflect.DeepEqual(got, want[i]) || *oldest != wantOldest[i] || s.bytes > s.memory.limit {
 			t.Fatalf("record %d is %+v, the oldest %+v, with %d bytes; want %+v and %+v", i, got, oldest, s.bytes, want[i], wantOldest[i])
@@ -86,6 +87,19 @@ func TestSpilledRecordsComeBackInOrderAtLinearCost(t *testing.T) {
 			t.Errorf("%s: want at most one more pass for four times the backlog", name)
 		}
 	}
+}
+
+func TestSorterMergesBatchesInsteadOfRecords(t *testing.T) {
+	const batches, each = 8, 100
+	s := &sorter{memory: sortMemory{limit: 1 << 20}}
+	want, err := fill(t, s, batches*each, func(offset int64) int64 { return offset % each })
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(s.byTurn) != batches {
+		t.Errorf("the heap has %d entries, want one for each of the %d batches", len(s.byTurn), batches)
+	}
+	expectEntries(t, s, want)
 }
 
 type fullSpill struct{ MemorySpill }
