@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/statekey"
@@ -37,9 +38,8 @@ const (
 type logged struct {
 	cfg     loggedConfig
 	overlay overlay
-	batch   state.Batch // reused
-	key     []byte      // reused
-	expired *expired    // nil if rows do not expire or there is no changelog
+	key     []byte   // reused
+	expired *expired // nil if rows do not expire or there is no changelog
 
 	uncheckpointed   int64     // bytes committed since the last checkpoint
 	checkpointed     time.Time // time of the last checkpoint, or of the first call of CheckpointDue
@@ -179,6 +179,9 @@ func (l *logged) Dirty() bool { return l.overlay.rows.Len() > 0 || l.overlay.flo
 // UncommittedBytes returns the memory of these writes.
 func (l *logged) UncommittedBytes() int { return l.overlay.rows.Bytes() }
 
+// spareBatches is shared by all stores. If each store had its own batch, it would keep a copy of its largest commit forever.
+var spareBatches = sync.Pool{New: func() any { return new(state.Batch) }}
+
 // Commit applies the writes since the last Commit to the engine. Call it after the changelog
 // records are committed. After an error, restart the task: the store is then restored from the
 // changelog.
@@ -189,12 +192,14 @@ func (l *logged) Commit() error {
 	if !l.Dirty() {
 		return nil
 	}
-	l.batch.Reset()
-	l.overlay.appendTo(&l.batch)
-	if err := l.cfg.Engine.Apply(&l.batch); err != nil {
+	batch := spareBatches.Get().(*state.Batch)
+	defer spareBatches.Put(batch)
+	batch.Reset()
+	l.overlay.appendTo(batch)
+	if err := l.cfg.Engine.Apply(batch); err != nil {
 		return fmt.Errorf("changelog: store %q: apply a commit: %w", l.cfg.Spec.Name, err)
 	}
-	l.uncheckpointed += int64(l.batch.Bytes()) + 1
+	l.uncheckpointed += int64(batch.Bytes()) + 1
 	l.overlay.reset()
 	return nil
 }

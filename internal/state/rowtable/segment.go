@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"iter"
+	"sync"
 )
 
 // SegmentBytes is the size of a segment. A larger row has a segment of its own. A segment is a list of
@@ -70,18 +71,19 @@ func (t *Table) append(hash uint32, key, value []byte, flags byte) slot {
 	return newSlot(hash, t.first+uint64(last), offset)
 }
 
+// spareSegments has the memory of tables that were reset. The garbage collector frees it when a burst of writes has ended.
+var spareSegments = sync.Pool{New: func() any { return new([SegmentBytes]byte) }}
+
 // roll begins a segment for a row of this size.
 func (t *Table) roll(size int) {
 	if last := len(t.segments) - 1; last >= 0 && cap(t.segments[last])-len(t.segments[last]) > SegmentBytes/4 {
 		t.segments[last] = bytes.Clone(t.segments[last]) // Bytes does not count unused capacity
 	}
-	if n := len(t.spare) - 1; n >= 0 && size <= SegmentBytes {
-		t.segments = append(t.segments, t.spare[n])
-		t.spare[n] = nil
-		t.spare = t.spare[:n]
+	if size > SegmentBytes {
+		t.segments = append(t.segments, make([]byte, 0, size))
 		return
 	}
-	t.segments = append(t.segments, make([]byte, 0, max(size, SegmentBytes)))
+	t.segments = append(t.segments, spareSegments.Get().(*[SegmentBytes]byte)[:0])
 }
 
 // Segments returns the numbers of the segments: from first up to, but not including, next.

@@ -33,7 +33,6 @@ type Table struct {
 	// attached are the open results of Range that have not read all their rows from the table. mu guards them.
 	mu       sync.Mutex
 	attached []*Range
-	spare    [][]byte // memory for segments, from Reset
 	// prefetched keeps the compiler from removing the loads of Prefetch.
 	prefetched byte
 }
@@ -153,13 +152,11 @@ func (t *Table) DeleteBefore(bound []byte) {
 // All returns the latest write of each key. The order depends only on the sequence of writes.
 func (t *Table) All() iter.Seq[Row] { return t.Oldest(len(t.segments)) }
 
-// Reset removes all rows and the order. It keeps as much memory as they needed.
+// Reset removes all rows and the order. Any table can then reuse their memory.
 func (t *Table) Reset() {
-	clear(t.spare)
-	t.spare = t.spare[:0]
 	for _, s := range t.segments {
 		if cap(s) == SegmentBytes {
-			t.spare = append(t.spare, s[:0])
+			spareSegments.Put((*[SegmentBytes]byte)(s[:SegmentBytes]))
 		}
 	}
 	t.index.reset()
