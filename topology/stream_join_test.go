@@ -105,6 +105,50 @@ func TestStreamStreamSelfJoin(t *testing.T) {
 	d.expect("right: k=aa @1", "right: k=ba @2", "right: k=ab @2", "right: k=bb @2")
 }
 
+// countingSerde counts the strings that it decodes.
+type countingSerde struct {
+	topology.Serde[string]
+	decoded int
+}
+
+func (s *countingSerde) Decode(src []byte) (string, error) {
+	s.decoded++
+	return s.Serde.Decode(src)
+}
+
+func TestStreamStreamJoinCachesOnlyRowsInUse(t *testing.T) {
+	values := &countingSerde{Serde: serde.String}
+	top := topology.New()
+	top.From(topology.NewTopic[string, string]("left", serde.String, values)).
+		Join("pairs", top.From(right), topology.Within(time.Hour), func(a, b string) string { return a[:1] + b }).
+		To(topology.NewTopic("out", serde.String, serde.String))
+	d := newDriver(t, top)
+
+	const keys, size = 1000, 300
+	for n := range keys {
+		d.send("left", rec(fmt.Sprint(n), strings.Repeat("a", size), 1), rec("busy", "b", 1))
+		if n%100 == 99 {
+			d.commit()
+		}
+	}
+	var cache plan.CacheFigures
+	d.tasks[0].processor.(plan.Cached).Caches(func(f plan.CacheFigures) { cache = f })
+	if cache.Bytes > keys*size/4 {
+		t.Errorf("the cache has %d bytes, want at most a quarter of the records' %d", cache.Bytes, keys*size)
+	}
+	if cache.Misses > 0 {
+		t.Errorf("the join read the store %d times, want no reads for new or busy keys", cache.Misses)
+	}
+
+	d.send("left", rec("1", "c", 2))
+	values.decoded = 0
+	d.send("right", rec("1", "X", 3), rec("1", "Y", 3))
+	d.expect("out: 1=aX @3", "out: 1=cX @3", "out: 1=aY @3", "out: 1=cY @3")
+	if values.decoded != 1 {
+		t.Errorf("the released record was decoded %d times for its partners, want once", values.decoded)
+	}
+}
+
 // joinModel computes the results of the joins above.
 type joinModel struct {
 	before, after, grace, now int64

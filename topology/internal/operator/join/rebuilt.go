@@ -82,6 +82,9 @@ func (j *streamJoiner[K, A, B, R]) emitOwed(raw []byte, owed map[owedRecord]bool
 			}
 		}
 	}
+	if err := all.decode(j.spec.A, j.spec.B); err != nil {
+		return j.cache.Broken(err)
+	}
 	for _, a := range all.a {
 		for _, b := range between(all.b, a.timestamp-j.spec.Before, a.timestamp+j.spec.After) {
 			if !owed[owedRecord{a.timestamp, false}] && !owed[owedRecord{b.timestamp, true}] {

@@ -25,12 +25,28 @@ import (
 // joinRecord is a record that waits for partners.
 type joinRecord[V any] struct {
 	timestamp int64
-	value     V
+	// value is valid if decoded is set. A record from the store is decoded only when a result needs it.
+	value V
 	// encoded is the value as its serde writes it. A row is written whenever one of its records changes, but
 	// each record is encoded once.
 	encoded []byte
+	decoded bool
 	// joined is set if it found a partner.
 	joined bool
+}
+
+// decode makes the record's value valid.
+func (r *joinRecord[V]) decode(values run.Serde[V]) error {
+	if r.decoded {
+		return nil
+	}
+	value, err := values.Decode(r.encoded)
+	if err != nil {
+		return fmt.Errorf("a stored record of a join: %w", err)
+	}
+	r.value = value
+	r.decoded = true
+	return nil
 }
 
 // fullJoinRow is the maximum size of a row. Each commit that adds to a row writes it again, and a record
@@ -43,6 +59,23 @@ type joinRows[A, B any] struct {
 	b []joinRecord[B]
 	// size is the size of the encoded records.
 	size int
+	// leasedUntil says how long the row stays cached, see [rowLeases]. It isn't stored.
+	leasedUntil int64
+}
+
+// decode makes the values of all records valid.
+func (rows *joinRows[A, B]) decode(a run.Serde[A], b run.Serde[B]) error {
+	for k := range rows.a {
+		if err := rows.a[k].decode(a); err != nil {
+			return err
+		}
+	}
+	for k := range rows.b {
+		if err := rows.b[k].decode(b); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 const joinRecordHeader = 8 + 1 + 4
@@ -74,8 +107,9 @@ func between[V any](list []joinRecord[V], from, to int64) []joinRecord[V] {
 var errJoinRow = errors.New("a stored row of a join is truncated")
 
 type joinRowsSerde[A, B any] struct {
-	a run.Serde[A]
-	b run.Serde[B]
+	a        run.Serde[A]
+	b        run.Serde[B]
+	instance *run.Instance
 }
 
 // Name implements Serde.
@@ -93,20 +127,23 @@ func (s joinRowsSerde[A, B]) Decode(src []byte) (*joinRows[A, B], error) {
 		return nil, errJoinRow
 	}
 	count := binary.BigEndian.Uint32(src)
-	src = src[4:]
+	src = bytes.Clone(src[4:]) // the records share this copy
 	rows := &joinRows[A, B]{size: len(src)}
 	var err error
 	for range count {
-		rows.a, src, err = decodeJoinRecord(rows.a, src, s.a)
+		rows.a, src, err = decodeJoinRecord(rows.a, src)
 		if err != nil {
 			return nil, err
 		}
 	}
 	for len(src) > 0 {
-		rows.b, src, err = decodeJoinRecord(rows.b, src, s.b)
+		rows.b, src, err = decodeJoinRecord(rows.b, src)
 		if err != nil {
 			return nil, err
 		}
+	}
+	if s.instance.ReadsBack { // a test should notice a broken serde even if no partner arrives
+		return rows, rows.decode(s.a, s.b)
 	}
 	return rows, nil
 }
@@ -124,7 +161,7 @@ func appendJoinRecords[V any](dst []byte, list []joinRecord[V]) []byte {
 	return dst
 }
 
-func decodeJoinRecord[V any](list []joinRecord[V], src []byte, value run.Serde[V]) ([]joinRecord[V], []byte, error) {
+func decodeJoinRecord[V any](list []joinRecord[V], src []byte) ([]joinRecord[V], []byte, error) {
 	if len(src) < joinRecordHeader {
 		return nil, nil, errJoinRow
 	}
@@ -133,12 +170,7 @@ func decodeJoinRecord[V any](list []joinRecord[V], src []byte, value run.Serde[V
 	if !ok {
 		return nil, nil, errJoinRow
 	}
-	var err error
-	r.value, err = value.Decode(encoded)
-	if err != nil {
-		return nil, nil, fmt.Errorf("a stored record of a join: %w", err)
-	}
-	r.encoded = bytes.Clone(encoded)
+	r.encoded = encoded
 	return append(list, r), rest, nil
 }
 

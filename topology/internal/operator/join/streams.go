@@ -57,8 +57,9 @@ func (spec *StreamJoin[K, A, B, R]) Bucket() int64 {
 // streamJoiner joins two streams. Its results do not depend on when the watermark moves: once that has passed the deadline of
 // a record, all further partners are late.
 type streamJoiner[K, A, B, R any] struct {
-	cache stores.WindowCache
-	node  *graph.Node
+	cache  stores.WindowCache
+	leases rowLeases
+	node   *graph.Node
 	// spare passes the key of the current record to the cache, and takes rows that are not cached.
 	spare stores.Cell[K, *joinRows[A, B]]
 	spec  StreamJoin[K, A, B, R]
@@ -92,6 +93,7 @@ type joinSide[K, A, B, X, Y, R any] struct {
 	before, after int64
 	both          func(X, Y) R
 	encode        func([]byte, X) ([]byte, error)
+	partnerSerde  run.Serde[Y]
 	// only is nil if a record without a partner has no result. partnersWait is set if partners have one.
 	only         func(X) R
 	partnersWait bool
@@ -101,22 +103,24 @@ type joinSide[K, A, B, X, Y, R any] struct {
 
 // Compile creates the operator.
 func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any {
-	cells := stores.NewCellType[K, *joinRows[A, B]](spec.Key, joinRowsSerde[A, B]{spec.A, spec.B})
+	cells := stores.NewCellType[K, *joinRows[A, B]](spec.Key, joinRowsSerde[A, B]{spec.A, spec.B, i})
 	j := &streamJoiner[K, A, B, R]{
 		cache: stores.NewWindowCache(i, n, cells, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec, node: n,
 		buckets: buckets{bucket: spec.Bucket(), span: spec.span()}, next: run.Next[K, R](i, n), overflow: map[fullKey]int64{}, alone: map[int64]int{},
 		first: joinSide[K, A, B, A, B, R]{
 			Inlet: run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.A}), before: spec.Before, after: spec.After,
 			encode: run.ValueEncoder(i, n.Inputs[0], spec.A), both: spec.Both, only: spec.OnlyA, partnersWait: spec.OnlyB != nil,
-			mine:   func(rows *joinRows[A, B]) *[]joinRecord[A] { return &rows.a },
-			theirs: func(rows *joinRows[A, B]) []joinRecord[B] { return rows.b },
+			partnerSerde: spec.B,
+			mine:         func(rows *joinRows[A, B]) *[]joinRecord[A] { return &rows.a },
+			theirs:       func(rows *joinRows[A, B]) []joinRecord[B] { return rows.b },
 		},
 		second: joinSide[K, A, B, B, A, R]{
 			Inlet: run.NewInlet(i, n, run.Input[K, B]{Policy: spec.Policy, Key: spec.Key, Value: spec.B}), second: true, before: spec.After, after: spec.Before,
 			encode: run.ValueEncoder(i, n.Inputs[1], spec.B),
 			both:   func(b B, a A) R { return spec.Both(a, b) }, only: spec.OnlyB, partnersWait: spec.OnlyA != nil,
-			mine:   func(rows *joinRows[A, B]) *[]joinRecord[B] { return &rows.b },
-			theirs: func(rows *joinRows[A, B]) []joinRecord[A] { return rows.a },
+			partnerSerde: spec.A,
+			mine:         func(rows *joinRows[A, B]) *[]joinRecord[B] { return &rows.b },
+			theirs:       func(rows *joinRows[A, B]) []joinRecord[A] { return rows.a },
 		},
 	}
 	i.Register(j)
@@ -178,7 +182,7 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	if err != nil {
 		return err
 	}
-	record := joinRecord[X]{r.Time.UnixMilli(), r.Value, encoded, joined}
+	record := joinRecord[X]{timestamp: r.Time.UnixMilli(), value: r.Value, encoded: encoded, decoded: true, joined: joined}
 	e, err := j.rowFor(r.Time.UnixMilli(), record.size())
 	if err != nil {
 		return err
@@ -190,6 +194,8 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	mine := s.mine(rows)
 	*mine = insert(*mine, record)
 	rows.size += record.size()
+	j.leases.now += int64(record.size())
+	j.renewLease(rows, 1)
 	j.cell(e).Value = rows
 	j.cache.Changed(e, true, r.Time.UnixMilli())
 	if !joined && s.only == nil {
@@ -273,7 +279,7 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 	for at := first; at < len(j.cache.Pages) && j.cache.Pages[at].Start/j.bucket*j.bucket <= to; at++ {
 		p := j.cache.Pages[at]
 		e := p.Entries[string(j.raw)]
-		if e == nil && p.Complete {
+		if e == nil && !p.MayBeStored(j.raw) {
 			continue
 		}
 		if e, err = j.cache.Find(p, j.raw, &j.spare); err != nil {
@@ -285,6 +291,7 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 		}
 		changed := false
 		partners := between(s.theirs(rows), from, to)
+		j.renewLease(rows, len(partners))
 		for k := range partners {
 			partner := &partners[k]
 			if !partner.joined {
@@ -296,6 +303,9 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 				}
 				partner.joined = true
 				changed = true
+			}
+			if err := partner.decode(s.partnerSerde); err != nil {
+				return false, false, j.cache.Broken(err)
 			}
 			joined = true
 			j.out = run.Record[K, R]{Key: r.Key, Value: s.both(r.Value, partner.value), Time: run.At(max(r.Time.UnixMilli(), partner.timestamp)), Headers: r.Headers}
@@ -415,6 +425,9 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 			j.cache.I.Ctx.Dropped(j.node.Name, plan.DropPartial, nil)
 			continue
 		}
+		if err := r.decode(s.Value); err != nil {
+			return j.cache.Broken(err)
+		}
 		j.cache.I.Stamp = j.cache.Clock.Closing(d.deadline+1, d.raw, d.timestamp, side)
 		*j.cache.I.Unmatched(j.node)++
 		j.out = run.Record[K, R]{Key: key, Value: s.only(r.value), Time: run.At(r.timestamp)}
@@ -440,17 +453,8 @@ func (j *streamJoiner[K, A, B, R]) Flush() error {
 		j.cache.DropFirst()
 		maps.DeleteFunc(j.overflow, func(k fullKey, _ int64) bool { return k.start <= start-j.bucket })
 	}
-	if err := j.cache.FlushEntries(nil); err != nil {
+	if err := j.flushRows(); err != nil {
 		return err
 	}
 	return j.flushBuckets(&j.cache)
-}
-
-// relieve makes room in a full cache. It flushes early and evicts entries, the oldest ones first.
-func (j *streamJoiner[K, A, B, R]) relieve() error {
-	if err := j.cache.FlushEntries(nil); err != nil {
-		return err
-	}
-	j.cache.Evict(j.cache.Pages...)
-	return nil
 }

@@ -34,8 +34,10 @@ type Page struct {
 	// not depend on the order of a map.
 	Entries map[string]*Entry
 	List    []*Entry
-	// Complete is set if the store has no other entries.
+	// Complete is set if the store has no other entries, apart from released ones.
 	Complete bool
+	// released has the key hashes of the entries that [WindowCache.Release] has removed from a complete page.
+	released map[uint32]bool
 	// closed is set if the window is closed. Its entries are not written any more.
 	closed bool
 }
@@ -112,7 +114,7 @@ func (c *cache) FindEncoded(p *Page, raw []byte) (*Entry, error) {
 // Add is Find for a key that is not cached. Hot paths call Cached and Add, so that they fill a cell only after a miss.
 func (c *cache) Add(p *Page, raw []byte, key AnyCell) (*Entry, error) {
 	e := c.newEntry(p, raw, key)
-	if p.Complete {
+	if !p.MayBeStored(raw) {
 		c.Counted.Hits++
 	} else if err := c.read(e); err != nil {
 		return nil, c.Broken(err)
@@ -283,6 +285,7 @@ func (c *cache) Evict(pages ...*Page) {
 			if c.Bytes <= target {
 				return
 			}
+			c.forgetReleased(p)
 			p.List = slices.DeleteFunc(p.List, func(e *Entry) bool {
 				if c.Keeps(e.Dirty, &e.used, target) {
 					return false
@@ -315,6 +318,7 @@ func (c *cache) drop(p *Page) {
 	for _, e := range p.List {
 		c.Bytes -= c.weight(e)
 	}
+	c.forgetReleased(p)
 	p.Entries = nil
 	p.List = nil
 }

@@ -1,0 +1,55 @@
+package join
+
+import "github.com/leatlog/leat/topology/internal/run/stores"
+
+// rowLeases decides how long a stream join caches a row that it has written to the store.
+//
+// A cached record is in memory three times: decoded, encoded, and in the store. That pays off for a busy key, whose
+// records are joined again and again. But an order usually meets its payment once, and then only waits for the window
+// to end. So each use gives a row a short lease, and the join releases the row when the lease has run out. A lookup that
+// finds ten partners in a row gives it ten times the lease, because a reload would have to decode ten records.
+//
+// Leases are measured in bytes of input, so the cache's size doesn't depend on the input rate. No result depends on them.
+type rowLeases struct {
+	// now is the total size of the records that the join has received since it was opened.
+	now int64
+	// leastCached is the cache's least size since the last release.
+	leastCached int
+}
+
+// leasesPerCache is the ratio between the cache's limit and the shortest lease.
+const leasesPerCache = 256
+
+// renewLease notes that the join has used a row, and needed the values of some of its records.
+func (j *streamJoiner[K, A, B, R]) renewLease(rows *joinRows[A, B], values int) {
+	lease := int64(j.cache.Limit/leasesPerCache) * int64(max(1, values))
+	rows.leasedUntil = max(rows.leasedUntil, j.leases.now+lease)
+}
+
+// flushRows writes the changed rows, and releases the rows whose lease has run out. A release visits all cached rows,
+// so it waits until the cache has grown by an eighth.
+func (j *streamJoiner[K, A, B, R]) flushRows() error {
+	if err := j.cache.FlushEntries(nil); err != nil {
+		return err
+	}
+	least := min(j.leases.leastCached, j.cache.Bytes)
+	if j.cache.Bytes > least+least/8 {
+		j.cache.Release(func(e *stores.Entry) bool {
+			rows := j.cell(e).Value
+			return rows == nil || rows.leasedUntil <= j.leases.now
+		})
+		least = j.cache.Bytes
+	}
+	j.leases.leastCached = least
+	return nil
+}
+
+// relieve makes room in a full cache. It flushes early and evicts entries, the oldest ones first.
+func (j *streamJoiner[K, A, B, R]) relieve() error {
+	if err := j.flushRows(); err != nil {
+		return err
+	}
+	j.cache.Evict(j.cache.Pages...)
+	j.leases.leastCached = min(j.leases.leastCached, j.cache.Bytes)
+	return nil
+}
