@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/benchmarks/nexmark"
+	"github.com/leatlog/leat/benchmarks/inmemory"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -13,7 +13,7 @@ import (
 // engine runs a topology over records in memory. It measures operators, serdes and write-back caches
 // without a network.
 type engine struct {
-	run    *nexmark.Run
+	run    *inmemory.Run
 	chunks [][]plan.Record
 	next   int
 }
@@ -24,7 +24,7 @@ const (
 )
 
 func newEngine(top *topology.Topology) (*engine, error) {
-	run, err := nexmark.NewRun(top, 64<<20, nil)
+	run, err := inmemory.NewRun(top, 64<<20, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -5,11 +5,12 @@
 //	go run -C benchmarks . peers report RESULTS.json...
 //	go run -C benchmarks . scale [FLAGS]
 //	go run -C benchmarks . scale report RESULTS.json...
-//	go run -C benchmarks . nexmark [EVENTS]
+//	go run -C benchmarks . goals [FLAGS]
+//	go run -C benchmarks . goals report RESULTS.json...
 //
 // Without arguments it prints the cost of operators and of the start of a broker. peers compares Leat with its competitors, and scale
-// measures what partitions, processes and a network cost. With report, both put their results into docs/benchmarks.md. nexmark runs the
-// queries of Nexmark in memory.
+// measures what partitions, processes and a network cost. With report, both put their results into docs/benchmarks.md. goals measures
+// the figures for which we have set goals, and prints them as a table.
 package main
 
 import (
@@ -46,10 +47,10 @@ func run(args []string) error {
 		return peers.Main(args[1:])
 	case len(args) > 0 && args[0] == "scale":
 		return peers.Scale(args[1:])
-	case len(args) > 0 && len(args) <= 2 && args[0] == "nexmark":
-		return printNexmark(args[1:])
+	case len(args) > 0 && args[0] == "goals":
+		return peers.Goals(args[1:])
 	case len(args) > 0:
-		return errors.New("usage: go run -C benchmarks . [peers [FLAGS] | scale [FLAGS] | nexmark [EVENTS]]")
+		return errors.New("usage: go run -C benchmarks . [peers [FLAGS] | scale [FLAGS] | goals [FLAGS]]")
 	}
 	fmt.Printf("%s %s/%s, %d processors\n", runtime.Version(), runtime.GOOS, runtime.GOARCH, runtime.NumCPU())
 	if err := printEngine(); err != nil {

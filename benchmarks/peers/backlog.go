@@ -17,10 +17,14 @@ func backlog(name string) func(context.Context, *trial) error {
 			return err
 		}
 		// Starting is not a part of the warm-up.
-		if _, err := j.process(ctx, j.inputs(j.next(1))); err != nil {
+		if _, err := j.process(ctx, j.nextBacklog(1)); err != nil {
 			return err
 		}
-		return t.warmAndRecord(ctx, j.engine, j.measureBacklogs(float64(10*t.data.records)))
+		backlogs := j.measureBacklogs(float64(10 * partitions * t.batchRecords))
+		if name != joinJob { // its stores would go on compacting during another system's sample
+			t.nextSample = func(ctx context.Context) error { return t.recordWarm(ctx, j.engine, backlogs) }
+		}
+		return t.warmAndRecord(ctx, j.engine, backlogs)
 	}
 }
 
@@ -29,11 +33,19 @@ func backlog(name string) func(context.Context, *trial) error {
 func (j *job) measureBacklogs(rate float64) measure {
 	return func(ctx context.Context, d time.Duration) (sample, error) {
 		blocks := min(int(rate*d.Seconds())/j.data.records+1, maxBacklog/j.data.bytes)
-		s, err := j.process(ctx, j.inputs(j.next(blocks)))
+		s, err := j.process(ctx, j.nextBacklog(blocks))
 		// The wait for the last commit does not grow with the backlog.
-		rate = float64(blocks*j.data.records) / max(s.Seconds-j.commitInterval().Seconds()/2, s.Seconds/2)
+		rate = float64(blocks*j.data.records) / max(s.Seconds-commitInterval.Seconds()/2, s.Seconds/2)
 		return s, err
 	}
+}
+
+// nextBacklog returns the next n blocks, or n rounds for Nexmark.
+func (j *job) nextBacklog(n int) []input {
+	if isNexmark(j.name) {
+		return j.nextRounds(n)
+	}
+	return j.inputs(j.next(n))
 }
 
 // next returns the next n blocks.
@@ -83,7 +95,7 @@ func (j *job) process(ctx context.Context, inputs []input) (sample, error) {
 	if err := j.feed(ctx, tx, inputs); err != nil {
 		return sample{}, err
 	}
-	records := int64(len(inputs) * j.data.records)
+	records := countRecords(inputs)
 	return j.metered(j.engine, func() (sample, float64, error) {
 		start := time.Now()
 		if err := tx.commit(ctx); err != nil {

@@ -32,7 +32,8 @@ type bench struct {
 	kafka       *broker
 	kafkaScope  scope
 
-	data *dataset // of the workload that runs, shared by its systems
+	data    *dataset          // of the workload that runs, shared by its systems
+	waiting map[string]*trial // for their next sample, by system
 }
 
 func newBench(o options, log io.Writer) (*bench, error) {
@@ -46,6 +47,7 @@ func newBench(o options, log io.Writer) (*bench, error) {
 	}
 	return &bench{
 		options: o, log: log, report: saveReport, dir: dir, child: []string{program, "peers", childArgument}, engineJVMs: map[string]*process{},
+		waiting:     map[string]*trial{},
 		engineScope: scope{dir: filepath.Join(dir, "engines")}, kafkaScope: scope{dir: filepath.Join(dir, "kafka")},
 		setup: setup{Date: time.Now().UTC().Format(time.DateOnly), Machine: describeMachine(dir), Time: o.time, WarmUp: o.warmUp, Keys: o.keys, Samples: o.samples},
 	}, nil
@@ -53,7 +55,11 @@ func newBench(o options, log io.Writer) (*bench, error) {
 
 // close kills all children and removes their data.
 func (b *bench) close() {
-	if err := errors.Join(b.engineScope.reset(), b.kafkaScope.reset(), os.RemoveAll(b.dir)); err != nil {
+	var err error
+	for _, t := range b.waiting {
+		err = errors.Join(err, t.scope.reset())
+	}
+	if err := errors.Join(err, b.engineScope.reset(), b.kafkaScope.reset(), os.RemoveAll(b.dir)); err != nil {
 		fmt.Fprintln(b.log, "data was left behind:", err)
 	}
 }
@@ -61,16 +67,19 @@ func (b *bench) close() {
 // attempt is a trial that has yet to run.
 type attempt struct {
 	workload
-	system string
-	point  point
+	system  string
+	point   point
+	repeats bool // the same system has another attempt at this workload
 }
 
 // compare measures the workloads with each of their systems. The systems take turns, so that a slow phase of the machine hits them all.
 func (b *bench) compare(ctx context.Context, selected []workload) error {
 	var attempts []attempt
 	for _, w := range selected {
-		for _, system := range slices.Repeat(w.systems, max(1, b.samples)) {
-			attempts = append(attempts, attempt{workload: w, system: system})
+		for left := max(1, b.samples); left > 0; left-- {
+			for _, system := range w.systems {
+				attempts = append(attempts, attempt{workload: w, system: system, repeats: left > 1})
+			}
 		}
 	}
 	return b.tryAll(ctx, attempts)
@@ -119,14 +128,28 @@ type trial struct {
 	row    string     // that is being measured
 	jvms   []*process // that take part
 	cold   bool       // one of them has just started
+	// A workload can set nextSample if its processes have next to nothing to do between samples. They then keep running while the other
+	// systems are measured, and don't have to start and warm up again.
+	nextSample func(context.Context) error
 }
 
-func (b *bench) try(ctx context.Context, a attempt) error {
+func (b *bench) try(ctx context.Context, a attempt) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
-	t := &trial{bench: b, scope: scope{dir: filepath.Join(b.dir, "trial")}, system: a.system, point: a.point, row: a.name}
 	b.syncDisks()
-	err := a.run(ctx, t)
+	t, resumed := b.waiting[a.system]
+	if resumed {
+		delete(b.waiting, a.system)
+		err = t.nextSample(ctx)
+	} else {
+		dir := filepath.Join(b.dir, fmt.Sprint("trial-", slices.Index(a.systems, a.system)))
+		t = &trial{bench: b, scope: scope{dir: dir}, system: a.system, point: a.point, row: a.name}
+		err = a.run(ctx, t)
+	}
+	if err == nil && a.repeats && t.nextSample != nil {
+		b.waiting[a.system] = t
+		return nil
+	}
 	if err != nil {
 		for _, p := range t.jvms {
 			p.kill() // it may hang, so the next trial starts another one
@@ -163,7 +186,7 @@ const warmTries = 3
 // warm takes short samples until one has had nearly the planned duration and the JIT compilers are done, or until the
 // time is over.
 func (t *trial) warm(ctx context.Context, m measure) error {
-	limit, d := t.warmUp, min(t.warmUp/4, 5*time.Second)
+	limit, d := t.warmUp, min(t.warmUp/4, t.time, 5*time.Second)
 	if t.cold {
 		limit *= 3
 	}
@@ -189,7 +212,7 @@ func (t *trial) record(ctx context.Context, p *process, m measure) error {
 		return err
 	}
 	if refusal := s.refusal(t.longestQueue); refusal != "" {
-		fmt.Fprintf(t.log, "         %s: refused: %s\n", t.row, refusal)
+		fmt.Fprintf(t.log, "         %s: refused %s: %s\n", t.row, s.value(rowNamed(t.row).unit), refusal)
 		t.failed = append(t.failed, fmt.Sprintf("%s (%s)", t.row, list(t.system, t.point.String())))
 		return t.save(result{Error: refusal}) // the further rows of the workload can still be measured
 	}
@@ -216,6 +239,11 @@ func (t *trial) warmAndRecord(ctx context.Context, p *process, m measure) error 
 	if err := t.warm(ctx, m); err != nil {
 		return err
 	}
+	return t.recordWarm(ctx, p, m)
+}
+
+// recordWarm records a sample, and tries again if a JVM was still compiling.
+func (t *trial) recordWarm(ctx context.Context, p *process, m measure) error {
 	return t.record(ctx, p, func(ctx context.Context, d time.Duration) (s sample, err error) {
 		for range warmTries {
 			if s, err = m(ctx, d); err != nil || s.JIT <= warmJIT {

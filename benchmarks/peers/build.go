@@ -50,7 +50,7 @@ func (b *bench) buildFamily(ctx context.Context, name string) (string, error) {
 		version, err := b.buildJava(ctx, ".", "kafka_2.13-", "Jobs.java")
 		return "Kafka and Kafka Streams " + version, err
 	case family(flink):
-		version, err := b.buildJava(ctx, "flink", "flink-runtime-", "FlinkJobs.java")
+		version, err := b.buildJava(ctx, "flink", "flink-runtime-", "FlinkJobs.java", "Nexmark.java")
 		return "Flink " + version, err
 	case family(goka):
 		if _, err := output(ctx, b.competitors(), "go", "build", "-buildvcs=false", "-o", "target/", "./goka"); err != nil {
@@ -78,7 +78,7 @@ func (b *bench) competitors(names ...string) string {
 
 // buildJava downloads the jars of a Maven project and compiles a program. It returns the version of the jar whose name
 // begins with prefix.
-func (b *bench) buildJava(ctx context.Context, project, prefix, program string) (version string, err error) {
+func (b *bench) buildJava(ctx context.Context, project, prefix string, sources ...string) (version string, err error) {
 	java, err := output(ctx, "", "java", "--version")
 	if err != nil {
 		return "", err
@@ -95,7 +95,8 @@ func (b *bench) buildJava(ctx context.Context, project, prefix, program string) 
 	if len(jars) != 1 {
 		return "", fmt.Errorf("found %d versions: remove %q", len(jars), filepath.Join(dir, "target"))
 	}
-	_, err = output(ctx, dir, "javac", "-J"+quickJVM, "-proc:none", "-cp", "target/dependency/*", "-d", "target", b.competitors("Event.java"), program)
+	javac := []string{"javac", "-J" + quickJVM, "-proc:none", "-cp", "target/dependency/*", "-d", "target", b.competitors("Event.java")}
+	_, err = output(ctx, dir, append(javac, sources...)...)
 	return fmt.Sprintf("%s (%s)", strings.TrimSuffix(jars[0][len(prefix):], ".jar"), java), err
 }
 

@@ -34,6 +34,7 @@ var panels = []panel{
 	{row{"state-load", "Written to disk while loading them", unit{"bytes per key", "", true}}, func(s sample) float64 { return s.Written }},
 	{row{"state-load", "Peak memory while loading them", unit{"MiB", "", true}}, func(s sample) float64 { return s.Memory }},
 	valuePanel("stream-latency"), valuePanel("java-producer"),
+	valuePanel("commands-1"), valuePanel("commands-eight"),
 }
 
 const chartFrame = `<svg xmlns="http://www.w3.org/2000/svg" width="%[1]d" height="%[2]d" viewBox="0 0 %[1]d %[2]d" role="img">

@@ -70,6 +70,10 @@ func (c *checker) matches(ctx context.Context, out *topic, ends []int64) (bool, 
 		from := read.next
 		read.next = ends[p]
 		return out.read(ctx, p, from, ends[p], func(r *record.Record) {
+			if isNexmark(c.job) {
+				read.checksum += nexmarkChecksum(r.Value)
+				return
+			}
 			key := hash(r.Key)
 			if c.job == filterJob || c.job == joinJob {
 				read.checksum += key * hash(r.Value)

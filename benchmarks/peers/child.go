@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/tool/cli"
+	"github.com/leatlog/leat/stream"
 )
 
 // childArgument turns this program into a measured process.
@@ -34,11 +35,13 @@ func runChild(args []string) error {
 // serveCommands reads lines of tab-separated words from the standard input, and prints a number for each.
 // The programs of the competitors do the same, and print 0 for commands that they do not have.
 //
-//	start JOB APP BROKER DIR     start a stream job
+//	start JOB APP BROKER DIR     start a stream job; two more words are Leat's Query.Listen and Query.Advertise
 //	stop                         stop the job or the producer
 //	tasks                        print the number of tasks that run
 //	adds                         print how often the job with hopping windows has added a record
 //	records                      print the number of records that Flink has read
+//	results                      print the number of results that Flink has emitted
+//	heap                         print the live heap in bytes
 //	profile FILE                 start a CPU profile
 //	end-profile                  complete the profile, and write one of the heap to FILE.heap
 //	connect BROKER               start the Java producer
@@ -51,13 +54,15 @@ func serveCommands() (err error) {
 		reply := 0
 		switch words := strings.Split(lines.Text(), "\t"); words[0] {
 		case "start":
-			app, err = startLeatApp(words[1], words[2], words[3], words[4])
+			app, err = startLeatApp(words[1], words[2], words[3], words[4], stream.QueryPort{Listen: words[5], Advertise: words[6]})
 		case "stop":
 			app.stop()
 		case "tasks":
 			reply = app.runningTasks()
 		case "adds":
 			reply = int(hoppingAdds.Load())
+		case "heap":
+			reply = liveHeap()
 		case "profile":
 			if profile, err = os.Create(words[1]); err == nil {
 				err = pprof.StartCPUProfile(profile)
@@ -72,6 +77,14 @@ func serveCommands() (err error) {
 		fmt.Println(reply)
 	}
 	return lines.Err()
+}
+
+func liveHeap() int {
+	runtime.GC()
+	runtime.GC() // pools keep their contents for one more collection
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int(stats.HeapAlloc)
 }
 
 func writeHeapProfile(name string) error {

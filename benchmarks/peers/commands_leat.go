@@ -27,6 +27,8 @@ type leatAccounts struct {
 	*job
 	entity *eventsource.Entity[account]
 	client *eventsource.Client[account]
+	// topicsOnly keeps new clients from connecting to the app.
+	topicsOnly bool
 }
 
 // startAccounts also returns the process of the app.
@@ -57,7 +59,11 @@ func (t *trial) newAccounts(ctx context.Context, b *broker, partitions int32) (s
 }
 
 func (s leatAccounts) withNewClient() leatAccounts {
-	s.client = s.entity.Client(stream.Config{Bootstrap: []string{s.broker.address}}, nil)
+	config := stream.Config{Bootstrap: []string{s.broker.address}}
+	if s.topicsOnly {
+		config.Query.Listen = "off"
+	}
+	s.client = s.entity.Client(config, nil)
 	s.scope.onReset(s.client.Close)
 	return s
 }

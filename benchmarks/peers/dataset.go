@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 
+	"github.com/leatlog/leat/benchmarks/nexmark"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
@@ -24,17 +25,33 @@ const (
 // dataset is the input of a job. It is encoded once, and is the same for all systems and in every run.
 type dataset struct {
 	blocks []*block
-	// records and bytes are the size of a block.
+	// round takes the place of blocks for Nexmark.
+	round *nexmarkRound
+	// records and bytes are the size of a block, or of the round.
 	records, bytes int
 }
 
-// block is one encoded batch for each partition of each input topic.
+// block is one encoded batch for each partition of each input topic. A partition without records has a nil batch.
+// Timestamps are relative to the time that the block gets as an [input].
 type block struct {
 	batches [][partitions][]byte
 	// checksum is what the block adds to the checksum of the job's output (see [checker]).
 	checksum uint64
 	// payments are the records of the block, for sessions only.
 	payments []payment
+	// eventBytes is the size of the block's JSON values.
+	eventBytes int
+}
+
+// all yields the block's batches.
+func (b *block) all(yield func(record.Batch) bool) {
+	for _, topic := range b.batches {
+		for _, batch := range topic {
+			if batch != nil && !yield(batch) {
+				return
+			}
+		}
+	}
 }
 
 type payment struct {
@@ -43,6 +60,9 @@ type payment struct {
 }
 
 func newDataset(job string, batchRecords, keys int) *dataset {
+	if query, ok := nexmark.Queries[job]; ok {
+		return newNexmarkDataset(query, batchRecords)
+	}
 	g := &generator{job: job, random: rand.New(rand.NewPCG(1, 1)), batchRecords: batchRecords}
 	blocks, topics := eventBlocks, len(inputTopics(job))
 	switch job {
@@ -77,6 +97,9 @@ func newDataset(job string, batchRecords, keys int) *dataset {
 }
 
 func inputTopics(job string) []string {
+	if query, ok := nexmark.Queries[job]; ok {
+		return query.Topics
+	}
 	switch job {
 	case joinJob:
 		return []string{"events", "payments"}
@@ -137,16 +160,21 @@ func (g *generator) add(b *block, batches []*record.Builder, user int32) {
 		b.checksum += hash(g.key)
 		return
 	}
-	e := g.event(g.key)
-	batches[0].Append(0, g.key, toJSON(e), nil)
+	addEvent := func(to *record.Builder) event {
+		e := g.event(g.key)
+		value := toJSON(e)
+		to.Append(0, g.key, value, nil)
+		b.eventBytes += len(value)
+		return e
+	}
+	e := addEvent(batches[0])
 	switch g.job {
 	case filterJob:
 		if e.Type != "view" {
 			b.checksum += hash(g.key) * hash(toJSON(summary{e.ID, e.Page, e.Amount}))
 		}
 	case joinJob:
-		payment := g.event(g.key)
-		batches[1].Append(0, g.key, toJSON(payment), nil)
+		payment := addEvent(batches[1])
 		b.checksum += hash(g.key) * hash(toJSON(summary{e.ID, e.Page, payment.Amount}))
 	case windowsJob:
 		b.checksum += hash([]byte(e.Page))

@@ -61,13 +61,22 @@ type input struct {
 	timestamp int64
 }
 
+func countRecords(inputs []input) (n int64) {
+	for _, in := range inputs {
+		for batch := range in.all {
+			n += int64(batch.Count())
+		}
+	}
+	return n
+}
+
 // feed appends to the input topics. tx may be nil.
 func (j *job) feed(ctx context.Context, tx *transaction, inputs []input) error {
 	if err := j.broker.write(ctx, tx, j.in, inputs); err != nil {
 		return err
 	}
 	j.fed = 0
-	j.records += int64(len(inputs) * j.data.records)
+	j.records += countRecords(inputs)
 	for _, to := range j.in {
 		ends, err := to.ends(ctx, written)
 		if err != nil {
@@ -89,17 +98,21 @@ func (b *broker) write(ctx context.Context, tx *transaction, topics []*topic, in
 		}
 		for address, led := range leaders {
 			var frame []byte
-			var sequence int32
+			var sequences [partitions]int32
 			batches := make([][]byte, len(led))
 			group.Go(func() error {
 				return pipeline(ctx, address, len(inputs), func(n int) []byte {
-					request := produceRequest(to.name, 0, batches...)
+					request := produceRequest(to.name, 0)
+					sent := &request.Topics[0]
 					for k, p := range led {
 						batches[k] = append(batches[k][:0], inputs[n].batches[i][p]...)
-						stamp(batches[k], inputs[n].timestamp, tx, sequence)
-						request.Topics[0].Partitions[k] = kmsg.ProduceRequestTopicPartition{Partition: p, Records: batches[k]}
+						if len(batches[k]) == 0 {
+							continue
+						}
+						stamp(batches[k], inputs[n].timestamp, tx, sequences[p])
+						sequences[p] += record.Batch(batches[k]).Count()
+						sent.Partitions = append(sent.Partitions, kmsg.ProduceRequestTopicPartition{Partition: p, Records: batches[k]})
 					}
-					sequence += record.Batch(batches[0]).Count()
 					if tx != nil {
 						request.TransactionID = &tx.id
 					}
@@ -134,10 +147,10 @@ func pipeline(ctx context.Context, address string, n int, request func(i int) []
 	return group.Wait()
 }
 
-// stamp changes the header of a batch, whose layout package record describes.
+// stamp changes the header of a batch, whose layout package record describes. It adds timestamp to the records' times.
 func stamp(batch record.Batch, timestamp int64, tx *transaction, sequence int32) {
-	binary.BigEndian.PutUint64(batch[27:], uint64(timestamp))
-	binary.BigEndian.PutUint64(batch[35:], uint64(timestamp))
+	binary.BigEndian.PutUint64(batch[27:], binary.BigEndian.Uint64(batch[27:])+uint64(timestamp))
+	binary.BigEndian.PutUint64(batch[35:], binary.BigEndian.Uint64(batch[35:])+uint64(timestamp))
 	if tx != nil {
 		batch[22] |= 1 << 4
 		binary.BigEndian.PutUint64(batch[43:], uint64(tx.producer))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream"
 )
 
 // app is the name of a job that has a broker of its own, and of its consumer group.
@@ -25,6 +26,8 @@ type job struct {
 	// engines are all processes of a job of the command scale.
 	engines []*process
 	check   *checker
+	// queryPorts configures Leat's processes, by number. Processes without an entry use the default.
+	queryPorts map[int]stream.QueryPort
 
 	position int                // in the blocks of the dataset
 	now      int64              // event time in Unix milliseconds
@@ -81,7 +84,9 @@ func (b *bench) engineCommand(system string) []string {
 	case family(kafkaStreams):
 		return b.java(".", "-Xms1g -Xmx1g -XX:+UseParallelGC", "Jobs")
 	case family(flink):
-		return b.java("flink", "-Xms1g -Xmx2g -XX:+UseParallelGC -Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "FlinkJobs")
+		// The Kafka sink's metrics would log a warning at every checkpoint.
+		const logging = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn -Dorg.slf4j.simpleLogger.log.org.apache.flink.metrics=error"
+		return b.java("flink", "-Xms1g -Xmx2g -XX:+UseParallelGC "+logging, "FlinkJobs")
 	case family(goka):
 		return []string{b.competitors("target", "goka")}
 	}
@@ -118,28 +123,30 @@ func (j *job) stateDir(instance int) string {
 
 func (j *job) start(ctx context.Context, engine *process, instance int) error {
 	name := j.name
-	if j.system == quickStreams {
+	switch j.system {
+	case quickStreams:
 		name += "-10ms"
+	case orderedLeat:
+		name = orderedWindowsJob
 	}
-	_, err := engine.ask(ctx, "start", name, j.app, j.broker.address, j.stateDir(instance))
+	port := j.queryPorts[instance]
+	_, err := engine.ask(ctx, "start", name, j.app, j.broker.address, j.stateDir(instance), port.Listen, port.Advertise)
 	return err
 }
 
-// commitInterval returns the usual time between two commits of the job under load.
-func (j *job) commitInterval() time.Duration {
-	if j.system == flink {
-		return time.Second
-	}
-	return 100 * time.Millisecond
-}
+// commitInterval is the usual time between two commits of a job under load.
+const commitInterval = 100 * time.Millisecond
 
 // await waits until the job has committed all input and the correct output, and returns the time of its last commit.
 // Meanwhile it calls progress with the sum of the committed offsets.
 //
 // The offsets do not tell when the job is done, because records may still be in a repartition topic. Only the output
 // does, but reading it would take CPU time from the job. So await reads it when the job has committed nothing for a moment.
+//
+// Flink commits only once a second, and that wait would distort a short sample. So for Flink, await returns the time at which it has read
+// its last record or emitted its last result.
 func (j *job) await(ctx context.Context, patience time.Duration, progress func(offsets int64)) (time.Time, error) {
-	quiet := min(j.time/10, j.commitInterval()+300*time.Millisecond)
+	quiet := min(j.time/10, commitInterval+300*time.Millisecond)
 	var offsets int64
 	var output []int64
 	for changed := time.Now(); ; time.Sleep(min(quiet, 50*time.Millisecond)) {
@@ -147,7 +154,7 @@ func (j *job) await(ctx context.Context, patience time.Duration, progress func(o
 		if err != nil {
 			return changed, err
 		}
-		newOutput, err := j.out.ends(ctx, committed)
+		newOutput, err := j.outputProgress(ctx)
 		if err != nil {
 			return changed, err
 		}
@@ -160,7 +167,13 @@ func (j *job) await(ctx context.Context, patience time.Duration, progress func(o
 		}
 		idle := time.Since(changed)
 		if consumed && idle >= quiet {
-			if ok, err := j.check.matches(ctx, j.out, output); ok || err != nil {
+			ends := output
+			if j.system == flink {
+				if ends, err = j.out.ends(ctx, committed); err != nil {
+					return changed, err
+				}
+			}
+			if ok, err := j.check.matches(ctx, j.out, ends); ok || err != nil {
 				return changed, err
 			}
 		}
@@ -173,6 +186,15 @@ func (j *job) await(ctx context.Context, patience time.Duration, progress func(o
 			return changed, fmt.Errorf("the job is stuck after %d of %d offsets\n%s", offsets, j.fed, j.engine.endOfLog())
 		}
 	}
+}
+
+// outputProgress returns the output topic's committed offsets, or the number of results that Flink has emitted.
+func (j *job) outputProgress(ctx context.Context) ([]int64, error) {
+	if j.system == flink {
+		emitted, err := j.engine.ask(ctx, "results")
+		return []int64{emitted}, err
+	}
+	return j.out.ends(ctx, committed)
 }
 
 // committedInput returns the sum of the committed offsets of the job, and reports whether they include all input.

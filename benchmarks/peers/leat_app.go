@@ -13,6 +13,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/benchmarks/nexmark"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/topology"
@@ -30,6 +31,8 @@ const (
 	hopsJob     = "hops"
 	pricesJob   = "prices"
 	orderedJob  = "ordered"
+	// orderedWindowsJob has the same results as windowsJob, but each whole event passes the repartition topic and is aggregated in order.
+	orderedWindowsJob = "ordered-windows"
 	// These can have a number behind a space.
 	accountsJob = "accounts" // of partitions
 	hoppingJob  = "hopping"  // of windows that a record is in
@@ -65,7 +68,10 @@ type summary struct {
 
 func leatTopology(job string, number int) *topology.Topology {
 	t := topology.New()
-	decoder := serde.JSON[event]()
+	if query, ok := nexmark.Queries[job]; ok {
+		query.AddTo(t)
+		return t
+	}
 	if job == accountsJob {
 		eventsource.Add(t, accountsWith(int32(number)))
 		return t
@@ -94,7 +100,7 @@ func leatTopology(job string, number int) *topology.Topology {
 		return t
 	}
 	eventsIn := func(name string) topology.Topic[string, event] {
-		return topology.NewTopic(name, serde.String, decoder)
+		return topology.NewTopic(name, serde.String, serde.JSON[event]())
 	}
 	events := t.From(eventsIn("events"))
 	summaries := topology.NewTopic("out", serde.String, serde.JSON[summary]())
@@ -106,6 +112,9 @@ func leatTopology(job string, number int) *topology.Topology {
 			MapValues(func(e event) summary { return summary{e.ID, e.Page, e.Amount} }).To(summaries)
 	case windowsJob, standbysJob:
 		events.GroupBy("by-page", page).Window(topology.Tumbling(time.Minute)).Count("views").
+			To(topology.NewTopic("out", serde.Windowed(serde.String, time.Minute), serde.Int64))
+	case orderedWindowsJob:
+		events.GroupBy("by-page", page).Window(topology.Tumbling(time.Minute)).Aggregate("views", func(n int64, _ event) int64 { return n + 1 }).
 			To(topology.NewTopic("out", serde.Windowed(serde.String, time.Minute), serde.Int64))
 	case joinJob:
 		events.Join("paid", t.From(eventsIn("payments")), topology.Within(time.Minute).Grace(time.Minute),
@@ -141,7 +150,7 @@ type leatApp struct {
 	stop func()
 }
 
-func startLeatApp(job, app, broker, dir string) (*leatApp, error) {
+func startLeatApp(job, app, broker, dir string, port stream.QueryPort) (*leatApp, error) {
 	job, argument, _ := strings.Cut(job, " ")
 	number, _ := strconv.Atoi(argument)
 	plan, err := leatTopology(job, number).Build()
@@ -149,6 +158,7 @@ func startLeatApp(job, app, broker, dir string) (*leatApp, error) {
 		return nil, err
 	}
 	config := stream.Config{AppID: app, Bootstrap: []string{broker}, StateDir: dir, Logger: zerolog.New(os.Stderr).Level(zerolog.WarnLevel)}
+	config.Query = port
 	switch job {
 	case standbysJob:
 		config.StandbyReplicas = number

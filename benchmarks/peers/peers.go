@@ -50,7 +50,7 @@ func (o *options) define(flags *flag.FlagSet, workloads []workload, sample time.
 	flags.DurationVar(&o.timeout, "timeout", 15*time.Minute, "Give up on a system if it needs longer for one workload.")
 	flags.StringVar(&o.parent, "data", os.TempDir(), "Keep the data below this `directory`, which must be on a disk.")
 	flags.StringVar(&o.out, "out", "results", "Write the results to this `directory`.")
-	flags.StringVar(&o.profiles, "profile", "", "Write a CPU and a heap profile of each sample of Leat to this `directory`.")
+	flags.StringVar(&o.profiles, "profile", "", "Write a CPU and a heap profile of Leat's last sample in each row to this `directory`.")
 	flags.BoolVar(&o.verbose, "verbose", false, "Also print the samples of the warm-up.")
 }
 

@@ -112,28 +112,34 @@ func lead(own, other result, u unit) float64 {
 func weakPoints(all results) (text string) {
 	for _, row := range rows {
 		found := all.of(row.name)
-		for _, other := range found {
-			own := found[0]
-			points := []string{}
-			ratio := lead(own, other, row.unit)
-			if ratio == 0 {
-				continue
-			}
-			if ratio < 1 {
-				points = append(points, fmt.Sprintf("is slower (%s against %s %s)", number(own.Value), number(other.Value), row.unit.name))
-			}
-			if own.Memory > 1.5*other.Memory {
-				points = append(points, fmt.Sprintf("needs more memory (%s against %s MiB)", number(own.Memory), number(other.Memory)))
-			}
-			if own.Written > 1.5*other.Written && own.Written >= 10 {
-				points = append(points, fmt.Sprintf("writes more (%s against %s bytes per %s)", number(own.Written), number(other.Written), row.unit.per))
-			}
-			if len(points) > 0 {
-				text += fmt.Sprintf("- **%s.** Compared with %s, Leat %s.\n", own.Setup.fillIn(row.title), other.System, strings.Join(points, " and "))
+		for _, own := range found {
+			for _, other := range found {
+				if points := weaknesses(own, other, row.unit); points != "" {
+					text += fmt.Sprintf("- **%s.** Compared with %s, %s %s.\n", own.Setup.fillIn(row.title), other.System, own.System, points)
+				}
 			}
 		}
 	}
 	return cmp.Or(text, "In none of the results on this page.\n")
+}
+
+// weaknesses describes how Leat's result is worse than another system's. It returns "" if the two can't be compared.
+func weaknesses(own, other result, u unit) string {
+	ratio := lead(own, other, u)
+	if ratio == 0 {
+		return ""
+	}
+	var points []string
+	if ratio < 1 {
+		points = append(points, fmt.Sprintf("is slower (%s against %s %s)", number(own.Value), number(other.Value), u.name))
+	}
+	if own.Memory > 1.5*other.Memory {
+		points = append(points, fmt.Sprintf("needs more memory (%s against %s MiB)", number(own.Memory), number(other.Memory)))
+	}
+	if own.Written > 1.5*other.Written && own.Written >= 10 {
+		points = append(points, fmt.Sprintf("writes more (%s against %s bytes per %s)", number(own.Written), number(other.Written), u.per))
+	}
+	return strings.Join(points, " and ")
 }
 
 func table(all results) string {

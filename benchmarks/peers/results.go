@@ -150,7 +150,7 @@ func (all results) of(row string) results {
 }
 
 func rowNamed(name string) row {
-	all := slices.Concat(rows, scaleRows)
+	all := slices.Concat(rows, scaleRows, goalRows)
 	return all[slices.IndexFunc(all, func(r row) bool { return r.name == name })]
 }
 

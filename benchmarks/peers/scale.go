@@ -37,6 +37,7 @@ var (
 var scaleWorkloads = []scaleWorkload{
 	{workload{"windows", scaleWindows, bothEngines}, []int{1}, 0, 1},
 	{workload{"join", scaleJoin, bothEngines}, []int{1}, 0, 1},
+	{workload{"ordered", scaleOrdered, onlyLeat}, []int{1}, 0, 1},
 	{workload{"standbys", scaleStandbys, onlyLeat}, []int{1}, 0, 2},
 	{workload{"entities", scaleEntities, onlyLeat}, []int{1}, 0, 1},
 	{workload{"catch-up-short", catchUp(1), onlyLeat}, []int{1}, partitions, 1},
@@ -57,6 +58,7 @@ var (
 var scaleRows = []row{
 	{"windows", "", milliseconds}, {"windows-idle", "", networkRate}, {"windows-slow", "", networkRate},
 	{"join", "", milliseconds}, {"join-idle", "", networkRate}, {"join-slow", "", networkRate},
+	{"ordered", "", milliseconds}, {"ordered-idle", "", networkRate}, {"ordered-slow", "", networkRate},
 	{"standbys-idle", "", networkRate}, {"standbys-slow", "", networkRate},
 	{"entities-idle", "", networkRate}, {"entities-slow", "", networkRate},
 	{"catch-up-short", "", megabytes}, {"catch-up-long", "", megabytes},
@@ -82,10 +84,10 @@ func Scale(args []string) error {
 	m := matrix{partitions: []int{4, 64, 256, 1024}, processes: []int{1, 4}}
 	choices(flags, &m.systems, "systems", "leat,kafka", "Run the jobs with these `engines`. kafka is Kafka Streams.")
 	choices(flags, &m.brokers, "brokers", "leat,kafka", "Run them on these `brokers`.")
-	numbers(flags, &m.partitions, "partitions", "Give the topics of windows, join, standbys and entities these `numbers` of partitions.")
+	numbers(flags, &m.partitions, "partitions", "Give the topics of windows, join, ordered, standbys and entities these `numbers` of partitions.")
 	numbers(flags, &m.processes, "processes", "Run each job with these `numbers` of processes.")
 	flags.DurationVar(&o.settle, "settle", 5*time.Second, "Wait this long after the last record before an app counts as idle.")
-	flags.BoolVar(&o.onlyCounts, "counts", false, "Only count bytes and requests in windows and join. That needs no warm-up, and no quiet machine.")
+	flags.BoolVar(&o.onlyCounts, "counts", false, "Only count bytes and requests in windows, join and ordered, which needs no quiet machine.")
 	selected, err := o.parse(flags, args, all)
 	if err != nil {
 		return err
@@ -147,7 +149,8 @@ func (m matrix) attemptsOf(w scaleWorkload, broker string) (all []attempt) {
 			for _, processes := range m.processes {
 				for _, partitions := range m.partitions {
 					if slices.Contains(m.systems, family(system)) && processes >= w.fewestProcesses && processes <= partitions {
-						all = append(all, attempt{w.workload, system, point{Broker: broker, Nodes: nodes, Partitions: partitions, Processes: processes}})
+						at := point{Broker: broker, Nodes: nodes, Partitions: partitions, Processes: processes}
+						all = append(all, attempt{workload: w.workload, system: system, point: at})
 					}
 				}
 			}

@@ -58,15 +58,20 @@ func replicatedCommands(ctx context.Context, t *trial) error {
 		if err := (commands{callers: 8, keys: 10_000}).record(ctx, t, s, s.engine, &all); err != nil {
 			return err
 		}
-		t.row = "produce"
-		return t.warmAndRecord(ctx, nil, func(ctx context.Context, d time.Duration) (sample, error) {
-			return t.meteredTogether(func() (sample, float64, error) { return to.produceOneByOne(ctx, d) })
-		})
+		return t.recordProduce(ctx, to)
 	})
 	if err != nil {
 		return err
 	}
 	return checkEvents(ctx, s, all)
+}
+
+// recordProduce records the latency of single produce requests.
+func (t *trial) recordProduce(ctx context.Context, to *topic) error {
+	t.row = "produce"
+	return t.warmAndRecord(ctx, nil, func(ctx context.Context, d time.Duration) (sample, error) {
+		return t.meteredTogether(func() (sample, float64, error) { return to.produceOneByOne(ctx, d) })
+	})
 }
 
 // produceOneByOne returns the median time of a produce request for a topic with one partition, and the number of requests.

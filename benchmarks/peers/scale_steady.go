@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/stream"
 )
 
 // steadyJob is a job with two sub-topologies that gets single events at a fixed rate.
@@ -37,6 +38,9 @@ func scaleWindows(ctx context.Context, t *trial) error {
 }
 func scaleJoin(ctx context.Context, t *trial) error {
 	return t.runSteady(ctx, pricesJob, !t.onlyCounts)
+}
+func scaleOrdered(ctx context.Context, t *trial) error {
+	return t.runSteady(ctx, orderedWindowsJob, !t.onlyCounts)
 }
 func scaleStandbys(ctx context.Context, t *trial) error {
 	return t.runSteady(ctx, standbysJob+" 1", false)
@@ -167,5 +171,25 @@ func (t *trial) startScaleAccounts(ctx context.Context) (s leatAccounts, err err
 	if err != nil {
 		return s, err
 	}
+	if err := s.proxyQueryPorts(); err != nil {
+		return s, err
+	}
 	return s, s.startBalanced(ctx, 1)
+}
+
+// proxyQueryPorts puts the app's query ports on the brokers' network. Otherwise, commands that go straight to the app would skip the delay.
+func (j *job) proxyQueryPorts() error {
+	addresses, err := freeAddresses(j.point.Processes)
+	if err != nil {
+		return err
+	}
+	j.queryPorts = map[int]stream.QueryPort{}
+	for i, listen := range addresses {
+		advertise, err := j.broker.network.proxy(listen, false)
+		if err != nil {
+			return err
+		}
+		j.queryPorts[i] = stream.QueryPort{Listen: listen, Advertise: advertise}
+	}
+	return nil
 }

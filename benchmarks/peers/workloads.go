@@ -8,6 +8,7 @@ import (
 // The systems. The first word of each is its name in the flag --systems.
 const (
 	leat            = "Leat"
+	orderedLeat     = "Leat with ordering" // an Aggregate without a Merger, instead of Count
 	kafkaStreams    = "Kafka Streams"
 	quickStreams    = "Kafka Streams, 10 ms" // between commits, instead of 100 ms
 	flink           = "Flink"
@@ -34,9 +35,14 @@ var allBrokers = []string{leat, kafka, syncedKafka}
 // workloads are in the order in which they run.
 var workloads = []workload{
 	{"stream-filter", backlog(filterJob), []string{leat, kafkaStreams, flink, goka}},
-	{"stream-windows", backlog(windowsJob), []string{leat, kafkaStreams, flink}},
+	{"stream-windows", backlog(windowsJob), []string{leat, orderedLeat, kafkaStreams, flink}},
 	{"stream-sessions", backlog(sessionsJob), []string{leat, kafkaStreams, flink}},
 	{"stream-join", backlog(joinJob), []string{leat, kafkaStreams}},
+	{"nexmark-q3", backlog("q3"), []string{leat, flink}},
+	{"nexmark-q5", backlog("q5"), []string{leat, flink}},
+	{"nexmark-q7", backlog("q7"), []string{leat, flink}},
+	{"nexmark-q8", backlog("q8"), []string{leat, flink}},
+	{"nexmark-q11", backlog("q11"), []string{leat, flink}},
 	{"stream-latency", latency, []string{leat, kafkaStreams, quickStreams}},
 	{"java-producer", javaProducer, allBrokers},
 	{"large-state", largeState, []string{leat, kafkaStreams}},
@@ -44,6 +50,7 @@ var workloads = []workload{
 	{"rollup-otlp", rollupLoad{otlp: true}.run, []string{leat}},
 	{"rollup-pass", rollupLoad{passes: true}.run, []string{leat}},
 	{"commands-1", commands{callers: 1, keys: 10_000}.run, []string{leat, postgres}},
+	{"commands-eight", commands{callers: 8, keys: 10_000}.run, []string{leat, postgres}},
 	{"commands-256", commands{callers: 256, keys: 10_000}.run, []string{leat, postgres}},
 	{"commands-hot", commands{callers: 256, keys: 1}.run, []string{leat, postgres, lockingPostgres, serialPostgres}},
 
@@ -87,6 +94,11 @@ var rows = []row{
 	{"stream-windows", "New key, one-minute windows", recordRate},
 	{"stream-join", "Join of two streams", recordRate},
 	{"stream-sessions", "Sessions", recordRate},
+	{"nexmark-q3", "Nexmark q3: local sellers", recordRate},
+	{"nexmark-q5", "Nexmark q5: hot auctions", recordRate},
+	{"nexmark-q7", "Nexmark q7: highest bids", recordRate},
+	{"nexmark-q8", "Nexmark q8: new sellers", recordRate},
+	{"nexmark-q11", "Nexmark q11: bidder sessions", recordRate},
 	{"state-load", "Loading KEYS keys", recordRate},
 	{"state-update", "Updating KEYS keys", recordRate},
 	{"state-restore", "Restoring KEYS keys", restoreTime},
@@ -96,6 +108,7 @@ var rows = []row{
 	{"rollup-pass", "Pass-through of SERIES series", sampleRate},
 	{"java-producer", "Broker: Java producer, 16 partitions", byteRate},
 	{"commands-1", "Event sourcing: one caller", replyTime},
+	{"commands-eight", "Event sourcing: eight callers", commandRate},
 	{"commands-256", "Event sourcing: 256 callers, 10,000 keys", commandRate},
 	{"commands-hot", "Event sourcing: 256 callers, one key", commandRate},
 

@@ -1,6 +1,9 @@
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.ObjectReader;
 import java.io.BufferedReader;
+import java.io.IOException;
 import java.io.InputStreamReader;
 import java.nio.ByteBuffer;
 import java.nio.file.Path;
@@ -8,6 +11,7 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.atomic.LongAdder;
 import org.apache.flink.api.common.eventtime.WatermarkStrategy;
+import org.apache.flink.api.common.serialization.DeserializationSchema;
 import org.apache.flink.api.common.typeinfo.TypeInformation;
 import org.apache.flink.api.common.typeinfo.Types;
 import org.apache.flink.api.java.tuple.Tuple2;
@@ -32,7 +36,8 @@ public class FlinkJobs {
     private static final TypeInformation<Tuple2<String, Long>> NUMBERS = Types.TUPLE(Types.STRING, Types.LONG);
     private static final TypeInformation<Tuple2<byte[], byte[]>> OUTPUT =
         Types.TUPLE(Types.PRIMITIVE_ARRAY(Types.BYTE), Types.PRIMITIVE_ARRAY(Types.BYTE));
-    private static final LongAdder parsed = new LongAdder();
+    private static final LongAdder parsed = new LongAdder(), emitted = new LongAdder();
+    private static final ObjectMapper MAPPER = new ObjectMapper();
     private static volatile boolean stopping;
 
     public static void main(String[] args) throws Exception {
@@ -44,6 +49,7 @@ public class FlinkJobs {
             switch (words[0]) {
                 case "start" -> job = start(words[1], words[2], words[3], words[4]);
                 case "records" -> reply = parsed.sum();
+                case "results" -> reply = emitted.sum();
                 case "stop" -> {
                     var ended = job.getJobExecutionResult().handle((result, e) -> 0);
                     stopping = true;
@@ -63,15 +69,16 @@ public class FlinkJobs {
                 "execution.checkpointing.interval", "1s",
                 "execution.checkpointing.dir", Path.of(dir).toUri().toString(),
                 "pipeline.object-reuse", "true",
+                "pipeline.generic-types", "false", // fail instead of falling back to Kryo, which is slow
                 "restart-strategy.type", "none")));
-        var source = KafkaSource.<Event>builder().setBootstrapServers(broker).setTopics("events").setGroupId(app)
-            .setProperty("isolation.level", "read_committed").setProperty("max.partition.fetch.bytes", "4194304")
-            .setDeserializer(new Parser()).build();
         var sink = KafkaSink.<Tuple2<byte[], byte[]>>builder().setBootstrapServers(broker)
             .setDeliveryGuarantee(DeliveryGuarantee.EXACTLY_ONCE).setTransactionalIdPrefix(app)
             .setProperty("transaction.timeout.ms", "600000").setProperty("compression.type", "lz4").setProperty("batch.size", "262144")
-            .setRecordSerializer((result, context, time) -> new ProducerRecord<>("out", result.f0, result.f1)).build();
-        results(job, env.fromSource(source, WatermarkStrategy.forMonotonousTimestamps(), "events")).sinkTo(sink);
+            .setRecordSerializer((result, context, time) -> {
+                emitted.increment();
+                return new ProducerRecord<>("out", result.f0, result.f1);
+            }).build();
+        results(job, new Topics(env, broker, app)).sinkTo(sink);
 
         stopping = false;
         parsed.reset();
@@ -85,7 +92,22 @@ public class FlinkJobs {
         return client;
     }
 
-    private static DataStream<Tuple2<byte[], byte[]>> results(String job, DataStream<Event> events) {
+    /** Reads topics with JSON values. */
+    record Topics(StreamExecutionEnvironment env, String broker, String app) {
+        <T> DataStream<T> read(String topic, Class<T> type) {
+            var source = KafkaSource.<T>builder().setBootstrapServers(broker).setTopics(topic).setGroupId(app).setClientIdPrefix(topic)
+                .setProperty("isolation.level", "read_committed").setProperty("max.partition.fetch.bytes", "4194304")
+                .setDeserializer(new Parser<>(type)).build();
+            return env.fromSource(source, WatermarkStrategy.forMonotonousTimestamps(), topic);
+        }
+    }
+
+    private static DataStream<Tuple2<byte[], byte[]>> results(String job, Topics topics) {
+        if (job.startsWith("q")) {
+            return Nexmark.query(job, topics)
+                .map(r -> Tuple2.of(ByteBuffer.allocate(8).putLong(r.person != 0 ? r.person : r.auction).array(), r.toJson()), OUTPUT);
+        }
+        var events = topics.read("events", Event.class);
         return switch (job) {
             case "filter" -> events.filter(e -> !e.type.equals("view"))
                 .map(e -> Tuple2.of(e.user.getBytes(UTF_8), new Event.Summary(e.id, e.page, e.amount).toJson()), OUTPUT);
@@ -101,13 +123,20 @@ public class FlinkJobs {
             .reduce((a, b) -> Tuple2.of(a.f0, a.f1 + b.f1), new Encoder(sessions), OUTPUT);
     }
 
-    private static class Parser implements KafkaRecordDeserializationSchema<Event> {
-        public void deserialize(ConsumerRecord<byte[], byte[]> record, Collector<Event> out) {
-            out.collect(Event.fromJson(record.value()));
+    private static class Parser<T> implements KafkaRecordDeserializationSchema<T> {
+        private final Class<T> type;
+        private transient ObjectReader reader;
+
+        Parser(Class<T> type) { this.type = type; }
+
+        public void open(DeserializationSchema.InitializationContext context) { reader = MAPPER.readerFor(type); }
+
+        public void deserialize(ConsumerRecord<byte[], byte[]> record, Collector<T> out) throws IOException {
+            out.collect(reader.readValue(record.value()));
             parsed.increment();
         }
 
-        public TypeInformation<Event> getProducedType() { return TypeInformation.of(Event.class); }
+        public TypeInformation<T> getProducedType() { return TypeInformation.of(type); }
     }
 
     /** Encodes the result of a window as Kafka Streams does. */

@@ -1,4 +1,4 @@
-package nexmark
+package inmemory
 
 import (
 	"fmt"

@@ -1,4 +1,5 @@
-package nexmark
+// Package inmemory runs a topology without a broker, to measure what its operators cost.
+package inmemory
 
 import (
 	"context"
@@ -73,13 +74,6 @@ func (r *Run) queue(topic plan.Topic) *queue {
 		}
 	}
 	return nil
-}
-
-// Reads reports whether the topology reads a topic.
-func (r *Run) Reads(topic string) bool {
-	return slices.ContainsFunc(r.tasks, func(t *task) bool {
-		return slices.ContainsFunc(t.part.Sources, func(s plan.Source) bool { return s.Name == topic && !s.Internal })
-	})
 }
 
 // Feed processes records of a topic up to the next repartition topics. The records must be in the order of their
@@ -199,7 +193,7 @@ func (t *task) arrivals() (some bool, err error) {
 }
 
 func (t *task) Task() plan.TaskID                 { return plan.TaskID{SubTopology: t.part.ID} }
-func (t *task) TopicName(source int) string       { return t.part.Sources[source].FullName("nexmark") }
+func (t *task) TopicName(source int) string       { return t.part.Sources[source].FullName("app") }
 func (t *task) Store(name string) state.Store     { return t.stores[name] }
 func (t *task) App() string                       { return "app" }
 func (t *task) Tasks() int32                      { return 1 }

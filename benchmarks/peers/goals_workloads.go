@@ -1,0 +1,116 @@
+package peers
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+)
+
+// joinHeap measures how much a stream join's live heap grows, relative to the JSON that it must keep. With the default batch size, the
+// join first gets 20,000 events to fill its buffers, and then the 100,000 that count. All of them stay within its window.
+func joinHeap(ctx context.Context, t *trial) error {
+	const warmBlocks, measuredBlocks = 5, 25
+	j, err := t.startJob(ctx, joinJob)
+	if err != nil {
+		return err
+	}
+	// The blocks arrive one at a time, because a backlog would also grow the fetch buffers.
+	heapAfter := func(blocks []*block) (int64, error) {
+		for _, in := range j.inputs(blocks) {
+			if _, err := j.process(ctx, []input{in}); err != nil {
+				return 0, err
+			}
+		}
+		return j.engine.ask(ctx, "heap")
+	}
+	before, err := heapAfter(j.next(warmBlocks))
+	if err != nil {
+		return err
+	}
+	blocks := j.next(measuredBlocks)
+	bytes := 0
+	for _, b := range blocks {
+		bytes += b.eventBytes
+	}
+	return t.record(ctx, j.engine, func(context.Context, time.Duration) (sample, error) {
+		return t.metered(j.engine, func() (sample, float64, error) {
+			after, err := heapAfter(blocks)
+			return sample{Value: float64(after-before) / float64(bytes)}, 0, err
+		})
+	})
+}
+
+// commandSteps measures one caller's latency, and then a synced produce request on the same cluster.
+func commandSteps(ctx context.Context, t *trial) error {
+	s, err := t.startScaleAccounts(ctx)
+	if err != nil {
+		return err
+	}
+	to, err := s.broker.createTopic(ctx, "single", 1)
+	if err != nil {
+		return err
+	}
+	s.broker.network.roundTrip.Store(int64(t.point.RoundTrip))
+	var all []call
+	t.nextSample = func(ctx context.Context) error {
+		t.row = "commands"
+		if err := (commands{callers: 1, keys: 10_000}).record(ctx, t, s, s.engine, &all); err != nil {
+			return err
+		}
+		if err := checkEvents(ctx, s, all); err != nil {
+			return err
+		}
+		return t.recordProduce(ctx, to)
+	}
+	return t.nextSample(ctx)
+}
+
+// clientBytes is a workload that counts the bytes which clients read per command, first with one client and then with 64.
+type clientBytes struct{ topicsOnly bool }
+
+func (w clientBytes) run(ctx context.Context, t *trial) error {
+	store, _, err := t.startAccounts(ctx)
+	if err != nil {
+		return err
+	}
+	s := store.(leatAccounts)
+	s.topicsOnly = w.topicsOnly
+	name := t.row
+	var group callers
+	for _, size := range []int{1, 64} {
+		for len(group.clients) < size {
+			group.clients = append(group.clients, s.withNewClient())
+		}
+		t.row = fmt.Sprint(name, "-", size)
+		// A client's first commands also pay for its connections and metadata.
+		if _, err := group.bytesPerCommand(ctx, t.time); err != nil {
+			return err
+		}
+		if err := t.record(ctx, s.engine, group.bytesPerCommand); err != nil {
+			return err
+		}
+	}
+	return checkEvents(ctx, s, group.calls)
+}
+
+// callers are clients with one caller each, and the calls that they have made.
+type callers struct {
+	clients []leatAccounts
+	calls   []call
+}
+
+// bytesPerCommand is a [measure]. It uses the kernel's count for this whole process, so that no connection can be overlooked.
+func (c *callers) bytesPerCommand(ctx context.Context, d time.Duration) (sample, error) {
+	bytesRead := func() float64 { return procValue(pid(os.Getpid()).proc("io"), "rchar:") }
+	before := bytesRead()
+	byClient := make([][]call, len(c.clients))
+	err := parallel(ctx, len(c.clients), func(ctx context.Context, i int) (err error) {
+		byClient[i], err = commands{callers: 1, keys: 10_000}.send(ctx, c.clients[i], d)
+		return err
+	})
+	calls := slices.Concat(byClient...)
+	c.calls = append(c.calls, calls...)
+	return sample{Value: (bytesRead() - before) / float64(len(calls)), Seconds: d.Seconds()}, err
+}
