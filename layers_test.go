@@ -166,6 +166,7 @@ var layers = []layer{
 		{"stream/internal/intake", impure},
 		{"stream/internal/monitor", impure},
 		{"stream/internal/rebuild", impure},
+		{"stream/internal/replies", impure},
 		{"stream/internal/tail", impure},
 		{"topology", pure},
 	}},

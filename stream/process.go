@@ -268,6 +268,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 		return err
 	}
 	p.atEnd(p.queries.Close)
+	engine.Listeners = p.queries.Listeners()
 
 	shared := &runner.Config{
 		Worker: engine, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m,

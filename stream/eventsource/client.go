@@ -23,6 +23,9 @@ type Client[S any] struct{ conn *connection }
 
 // Client returns a client with the connection settings of config, which needs no AppID. It connects at its first use.
 //
+// If the client can reach the app's query ports, it gets its replies from there, which is faster than their topic. It uses
+// the credentials in config.Query. Set config.Query.Listen to "off" if the client must connect only to the cluster.
+//
 // app is the app that runs the entity in this process, or nil. With it, the client reads long histories from the stores of the app and does
 // not need to copy them through the topic of the replies.
 func (e *Entity[S]) Client(config stream.Config, app *stream.App) *Client[S] {

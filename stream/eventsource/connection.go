@@ -4,29 +4,26 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/internal/replies"
 	"github.com/leatlog/leat/topology"
 )
 
 var errClosed = errors.New("the client is closed")
 
-// connection is a [Client] without its type parameter.
-//
-// Replies come back through a topic, and not over a connection to the process that owns the key. That needs no addresses, ports or
-// credentials besides those of the cluster. It also makes a reply part of the transaction: a process that has lost its task without knowing
-// cannot answer. The price is that each client reads the replies of all clients, though it looks only at one header of the others.
+// connection is a [Client] without its type parameter. replies.go explains how it gets its replies.
 type connection struct {
 	def *definition
 	app *stream.App
@@ -44,17 +41,13 @@ type connection struct {
 	calls   atomic.Uint64
 	replies *hub[answer]
 	live    *hub[[]byte]
+	// owners has the streams from the keys' owners. The client opens streams only if listens is set.
+	owners  *replies.Client
+	listens bool
 	// warnOfEvents logs the first [Reply.EventsErr].
 	warnOfEvents sync.Once
 	// shutdowns tells the HTTP handlers when their server shuts down.
 	shutdowns shutdowns
-}
-
-// answer is a reply, and an offset of the topic of events that is behind its events.
-type answer struct {
-	reply
-	end int64
-	err error
 }
 
 func newConnection(d *definition, config stream.Config, app *stream.App) *connection {
@@ -75,8 +68,20 @@ func newConnection(d *definition, config stream.Config, app *stream.App) *connec
 		c.writer.Close()
 		return c
 	}
+	files := certs.Files{KeyStore: config.Query.KeyStore, TrustStore: config.Query.TrustStore}
+	c.owners, c.err = replies.NewClient(replies.Config{
+		Credentials: status.Credentials{Token: config.Query.Token, Files: files}, NeedsTLS: config.TLS != nil, NeedsLogin: config.SASL != nil,
+		Take: c.takeDirectReply, Log: config.Logger.With().Str("entity", d.name).Logger(),
+	})
+	if c.err != nil {
+		c.writer.Close()
+		c.kafka.Close()
+		return c
+	}
+	c.listens = config.Query.Listen != query.Off
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.replies = newHub[answer](c, d.repliesTopic().Name, 1, c.takeReplies)
+	c.replies.choose = c.chooseReplyPartitions
 	c.live = newHub[[]byte](c, d.name+"-events", followBuffer, c.takeEvents)
 	c.live.stopsIdle = true
 	return c
@@ -90,80 +95,9 @@ func (c *connection) close() {
 	c.replies.close()
 	c.live.close()
 	c.running.Wait()
+	c.owners.Close()
 	c.writer.Close()
 	c.kafka.Close()
-}
-
-// call sends a message and waits for its reply.
-func (c *connection) call(ctx context.Context, key string, m message) (a answer, err error) {
-	failed := func(err error) (answer, error) {
-		return a, fmt.Errorf("eventsource: %s, key %q: %w", c.def.name, key, err)
-	}
-	if c.err != nil {
-		return failed(c.err)
-	}
-	call := c.prefix + strconv.FormatUint(c.calls.Add(1), 36)
-	if m.Kind == kindCommand {
-		call += needsEnd
-	}
-	s, err := c.replies.subscribe(ctx, call)
-	if err != nil {
-		return failed(err)
-	}
-	defer s.cancel()
-	err = c.writer.WriteRecords(ctx, &topology.Record[string, message]{Key: key, Value: m, Headers: []topology.Header{{Key: callHeader, Value: []byte(call)}}})
-	if err != nil && !errors.Is(err, stream.ErrUnacknowledged) {
-		return failed(err)
-	}
-	if err == nil {
-		a, err = s.next(ctx)
-	}
-	switch err = cmp.Or(err, a.err); {
-	case err == nil:
-		return a, nil
-	case m.Kind == kindCommand:
-		return failed(fmt.Errorf("%w: %w: send it again with the id %q", ErrUnknownOutcome, err, m.ID))
-	}
-	return failed(fmt.Errorf("no answer: %w: check that the app runs", err))
-}
-
-// needsEnd is the end of a call that wants a position.
-const needsEnd = "+"
-
-// takeReplies passes replies to the calls of this client.
-//
-// The task does not know at which offsets its events will be. But the cluster had them before the transaction ended, so they are below the
-// high watermark when the reply becomes visible. One lookup serves all replies of a commit.
-func (c *connection) takeReplies(records []plan.Record) {
-	waiting := map[string]answer{}
-	partitions := map[client.Partition]bool{}
-	for i := range records {
-		r := &records[i]
-		if len(r.Headers) == 0 || !c.replies.has(r.Headers[0].Value) {
-			continue
-		}
-		call := string(r.Headers[0].Value)
-		var a answer
-		a.err = json.Unmarshal(r.Value, &a.reply)
-		if a.err != nil || a.Error != nil || call[len(call)-1:] != needsEnd {
-			c.replies.publish(call, a)
-			continue
-		}
-		waiting[call] = a
-		partitions[client.Partition{Topic: c.live.topic, Partition: a.Partition}] = true
-	}
-	for p := range partitions {
-		c.running.Go(func() { // a partition without a leader must not delay the others
-			ends, err := c.kafka.ListOffsets(c.ctx, []client.Partition{p}, client.LatestOffset, false)
-			for call, a := range waiting {
-				if a.Partition == p.Partition {
-					a.end = ends[p]
-					a.err = err
-					c.replies.publish(call, a)
-				}
-			}
-		})
-	}
 }
 
 // read sends a read.

@@ -24,7 +24,8 @@
 // Kafka cannot append a record on the condition that a key has a certain version. So callers do not append events. They append
 // commands, and the one task that owns the partition of a key decides about them one after the other. It writes the events,
 // the reply, the commands of a saga and the offset of the command in one transaction. A task that has lost its partition
-// cannot commit, so each version of a key is written once.
+// cannot commit, so each version of a key is written once. If the caller can reach the task's query port, the reply
+// skips its topic, and is sent straight to the caller once the transaction has committed.
 //
 // An entity named "accounts" has these topics:
 //

@@ -94,7 +94,7 @@ const (
 	codeFailed   = "failed"
 	codeInvalid  = "invalid"
 	codeParked   = "parked"
-	codeUnknown  = "unknown-outcome" // only in the result of a call
+	codeUnknown  = "unknown-outcome" // only in a call's result, and in the reply to a resent command
 )
 
 var errorOfCode = map[string]error{

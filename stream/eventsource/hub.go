@@ -25,6 +25,8 @@ type hub[T any] struct {
 	buffer int
 	// stopsIdle ends the reading with the last subscription.
 	stopsIdle bool
+	// choose is optional, and returns hubRun.partitions.
+	choose func(context.Context) ([]int32, error)
 
 	mu          sync.Mutex
 	run         *hubRun // nil unless it reads
@@ -36,6 +38,8 @@ type hubRun struct {
 	opened chan struct{} // closed when it knows where to begin
 	ctx    context.Context
 	stop   context.CancelCauseFunc
+	// partitions are the partitions to read, or nil for all. The field is set before opened is closed.
+	partitions []int32
 }
 
 type subscription[T any] struct {
@@ -87,7 +91,7 @@ func (h *hub[T]) close() {
 
 // read reads the topic until an error. Unreadable records are errors too, because a subscriber may be waiting for them.
 func (h *hub[T]) read(run *hubRun) error {
-	t, err := h.open(run.ctx)
+	t, err := h.open(run)
 	if errors.Is(err, client.ErrUnknownTopic) {
 		return fmt.Errorf("topic %q: %w: start the app that runs the entity", h.topic, err)
 	}
@@ -110,10 +114,16 @@ const topicPoll = 250 * time.Millisecond
 
 // open opens the topic at its end. A process that waits for a cutover already gets requests for its new entities, but
 // creates their event topics only when it takes over.
-func (h *hub[T]) open(ctx context.Context) (*tail.Tail, error) {
+func (h *hub[T]) open(run *hubRun) (_ *tail.Tail, err error) {
+	ctx := run.ctx
+	if h.choose != nil {
+		if run.partitions, err = h.choose(ctx); err != nil {
+			return nil, err
+		}
+	}
 	for {
 		mayCreate := h.conn.app != nil && h.conn.app.State() == stream.Rebalancing
-		t, err := tail.Open(ctx, h.conn.kafka, h.topic, client.LatestOffset)
+		t, err := tail.OpenAtEnd(ctx, h.conn.kafka, h.topic, run.partitions)
 		if !mayCreate || !errors.Is(err, client.ErrUnknownTopic) || !pause.For(ctx, topicPoll) {
 			return t, err
 		}
@@ -142,11 +152,16 @@ func (h *hub[T]) publish(name string, value T) {
 	}
 }
 
-// next waits for the next value.
-func (s *subscription[T]) next(ctx context.Context) (value T, err error) {
+// next waits for the next value. It returns errStreamEnded if streamEnded, which can be nil, is closed first.
+func (s *subscription[T]) next(ctx context.Context, streamEnded <-chan struct{}) (value T, err error) {
 	select {
 	case value = <-s.values:
 		return value, nil
+	case <-streamEnded:
+		if len(s.values) > 0 {
+			return s.next(ctx, nil)
+		}
+		return value, errStreamEnded
 	case <-s.run.ctx.Done():
 		return value, context.Cause(s.run.ctx)
 	case <-ctx.Done():

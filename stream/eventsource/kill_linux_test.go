@@ -45,10 +45,11 @@ type trial struct {
 	*cluster
 	brokers, apps []*procs.Process
 	bank          bankcase.Bank
-	clients       map[string]*eventsource.Client[bankcase.State]
-	start         time.Time
+	// clients get their replies from the owners, and topicClients from the topics.
+	clients, topicClients map[string]*eventsource.Client[bankcase.State]
+	start                 time.Time
 	// answered counts the calls that have ended, and retries the tries without a reply.
-	answered, retries atomic.Int64
+	answered, tries, retries atomic.Int64
 }
 
 func survive(t *testing.T, startBrokers func(*testing.T) ([]*procs.Process, []string), duration time.Duration) {
@@ -101,6 +102,7 @@ func survive(t *testing.T, startBrokers func(*testing.T) ([]*procs.Process, []st
 
 func newTrial(ctx context.Context, t *testing.T, startBrokers func(*testing.T) ([]*procs.Process, []string)) *trial {
 	r := &trial{cluster: &cluster{t: t, ctx: ctx}, bank: killedBank(), clients: map[string]*eventsource.Client[bankcase.State]{}, start: time.Now()}
+	r.topicClients = map[string]*eventsource.Client[bankcase.State]{}
 	var addresses []string
 	r.brokers, addresses = startBrokers(t)
 	r.config = stream.Config{Bootstrap: addresses}
@@ -120,6 +122,7 @@ func newTrial(ctx context.Context, t *testing.T, startBrokers func(*testing.T) (
 			r.must(r.admin.CreateTopics(ctx, client.NewTopic{Name: topic, Partitions: bankPartitions, Replication: 3}))
 		}
 		r.clients[name] = r.client(r.bank[name], nil)
+		r.topicClients[name] = r.topicClient(r.bank[name])
 	}
 	for n := range 3 {
 		r.apps = append(r.apps, startProcess(t, fmt.Sprint("app ", n), child("bank", append([]string{t.TempDir()}, addresses...)...)))
@@ -159,12 +162,16 @@ func (r *trial) call(c bankcase.Call) bankcase.Call {
 	for c.Began = time.Since(r.start); c.Result == bankcase.Unknown && r.ctx.Err() == nil; c.Ended = time.Since(r.start) {
 		ctx, cancel := context.WithTimeout(r.ctx, patience)
 		patience += patience / 4
+		entity := r.clients[c.Entity]
+		if r.tries.Add(1)%3 == 0 { // so retries also cross from one path to the other
+			entity = r.topicClients[c.Entity]
+		}
 		var err error
 		if c.Command == nil {
-			c.State, c.Version, err = r.clients[c.Entity].State(ctx, c.Key)
+			c.State, c.Version, err = entity.State(ctx, c.Key)
 		} else {
 			var reply eventsource.Reply
-			reply, err = r.clients[c.Entity].Send(ctx, c.Key, c.Command, options...)
+			reply, err = entity.Send(ctx, c.Key, c.Command, options...)
 			c.Version = reply.Version
 		}
 		switch _, rejected := errors.AsType[*eventsource.Rejection](err); {

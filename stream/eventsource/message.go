@@ -97,9 +97,6 @@ type reply struct {
 	Shape uint32 `json:"shape,omitempty"`
 }
 
-// callHeader is the header of a command that its reply repeats. A client finds its replies by it, without decoding those of others.
-const callHeader = "leat.call"
-
 func (d *definition) messagesTopic() topology.Topic[string, message] {
 	return topology.NewTopic(d.name+"-commands", serde.String, topology.Serde[message](messageSerde{serde.WithName(commandFormat, serde.JSON[message]())}),
 		d.commandsOptions()...)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
@@ -25,8 +26,11 @@ type handling struct {
 	*agent
 	key     string
 	message *message
-	// call is the value of callHeader, or nil.
-	call []byte
+	// call is the value of [worker.CallHeader], or nil. replyTo has the other headers that the reply repeats.
+	call    []byte
+	replyTo []topology.Header
+	// resent is set if the message is a caller's command with resentHeader.
+	resent bool
 	// now is the time at which the cluster has appended the message, the deadline of a timeout, or the time at which a parked message is tried.
 	now      time.Time
 	history  state.Store
@@ -69,9 +73,7 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 	if err != nil {
 		return err
 	}
-	if call := r.Header(callHeader); len(call) <= maxNameBytes {
-		h.call = call
-	}
+	h.noteCaller(r)
 	if err := h.message.check(h.key); err != nil {
 		return h.dismiss(codeFailed, err)
 	}
@@ -92,6 +94,20 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 		return err
 	}
 	return h.take()
+}
+
+// noteCaller reads the headers that say who waits for the reply.
+func (h *handling) noteCaller(r *topology.Record[string, message]) {
+	if call := r.Header(worker.CallHeader); len(call) <= maxNameBytes {
+		h.call = call
+	}
+	for _, key := range []string{worker.ListenerHeader, worker.PartitionHeader} {
+		if value, found := worker.FindHeader(r.Headers, key); found && len(value) <= maxNameBytes {
+			h.replyTo = append(h.replyTo, topology.Header{Key: key, Value: value})
+		}
+	}
+	_, resent := worker.FindHeader(r.Headers, resentHeader)
+	h.resent = resent && h.retriedByCaller()
 }
 
 // expire handles a message that is older than the outcomes that are remembered.
@@ -122,6 +138,9 @@ func (h *handling) dismiss(code string, err error) error {
 	why := refuse(code, "%s", err)
 	h.report(err)
 	h.count(why)
+	if h.resent { // the original may have succeeded
+		why = refuse(codeUnknown, "%s", err)
+	}
 	if h.fromStream() { // its key and its id can be anything, so its trace has others
 		m := message{ID: shorten(h.message.ID), Type: shorten(h.message.Type)}
 		if len(h.message.Data) <= maxCommandBytes {
@@ -149,7 +168,7 @@ func (h *handling) answerCaller(r reply) error {
 	r.Partition = h.c.Task().Partition
 	record := &topology.Record[string, reply]{Key: shorten(h.key), Value: r, Time: h.c.WallTime()}
 	if h.call != nil {
-		record.Headers = []topology.Header{{Key: callHeader, Value: h.call}}
+		record.Headers = append([]topology.Header{{Key: worker.CallHeader, Value: h.call}}, h.replyTo...)
 	}
 	return h.replies.ForwardRecord(h.c, record)
 }
@@ -189,6 +208,10 @@ func (h *handling) repeat() (done bool, err error) {
 		return false, err
 	}
 	switch first, notUnderstood := h.first, cmp.Or(notUnderstood, h.wasRefused()); {
+	case h.resent && first == nil:
+		return true, h.dismiss(codeExpired, errors.New("its reply was lost, and its outcome isn't remembered: check the key's history"))
+	case h.resent && notUnderstood != nil && first.Unclear == nil: // a newer owner has decided the original
+		return true, h.dismiss(codeNotUnderstood, notUnderstood)
 	case notUnderstood != nil && h.retriedByCaller():
 		h.report(notUnderstood)
 		return true, h.refuseForNow(refuse(codeNotUnderstood, "%s", notUnderstood))

@@ -109,7 +109,7 @@ func (r *reading) follow(ctx context.Context) (err error) {
 		err = r.history(ctx)
 		for inOrder := true; err == nil && inOrder; {
 			var encoded []byte
-			if encoded, err = s.next(ctx); err == nil {
+			if encoded, err = s.next(ctx, nil); err == nil {
 				inOrder, err = r.take(encoded)
 			}
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/worker"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/topology"
 )
@@ -29,6 +30,8 @@ type streamApp struct {
 	// clock returns the clock of a new process.
 	clock func() func() time.Time
 	away  bool // no process may start
+	// listeners is nil unless the program has entities.
+	listeners worker.Listeners
 	// reportedEnds has the last end of each changelog that a process has looked up.
 	reportedEnds map[kafka.Partition]int64
 

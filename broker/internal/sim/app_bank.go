@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/worker"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/bankcase"
@@ -39,13 +40,12 @@ type bankReply struct {
 	Error   struct{ Code, Reason string }
 }
 
-const callHeader = "leat.call"
-
 func newBank(a *streamApp) *bank {
 	s := a.c.s
 	b := &bank{streamApp: a, remember: s.between(10*time.Minute, time.Hour), replies: map[string]*bankReply{}}
 	b.entities = bankcase.New(s.between(time.Second, 10*time.Second), eventsource.Remember(b.remember))
 	a.clock = b.newClock
+	a.listeners = bankListeners{b}
 	return b
 }
 
@@ -143,20 +143,60 @@ func (a *bank) readReplies(x *client, tp topicPartition) {
 			continue
 		}
 		for _, r := range got.committed() {
-			if len(r.Headers) == 0 {
-				continue
-			}
-			if earlier, waits := a.replies[string(r.Headers[0].Value)]; waits && earlier == nil {
-				reply := &bankReply{}
-				if err := json.Unmarshal(r.Value, reply); err != nil {
-					a.c.fail("I13: %v at offset %d: %v", tp, r.Offset, err)
-				}
-				a.replies[string(r.Headers[0].Value)] = reply
+			if len(r.Headers) > 0 {
+				a.takeReply(string(r.Headers[0].Value), r.Value)
 			}
 		}
 		next = got.next()
 	}
 }
+
+// takeReply passes a reply to its call, if that still waits.
+func (a *bank) takeReply(call string, value []byte) {
+	if earlier, waits := a.replies[call]; !waits || earlier != nil {
+		return
+	}
+	reply := &bankReply{}
+	if err := json.Unmarshal(value, reply); err != nil {
+		a.c.fail("I13: the reply to call %s: %v", call, err)
+	}
+	a.replies[call] = reply
+}
+
+// headersOf returns a call's headers. Each try chooses the path of its reply anew, so retries cross from one path to another.
+func (a *bank) headersOf(call string) []record.Header {
+	random := a.c.s.random
+	headers := []record.Header{{Key: worker.CallHeader, Value: []byte(call)}}
+	if random.IntN(3) > 0 {
+		headers = append(headers, record.Header{Key: worker.ListenerHeader, Value: []byte(call)})
+	}
+	if random.IntN(2) > 0 {
+		headers = append(headers, record.Header{Key: worker.PartitionHeader, Value: fmt.Append(nil, random.Int32N(appPartitions+1))})
+	}
+	return headers
+}
+
+// bankListeners connects the waiting calls to every process, even to one that is fenced or cut off from the cluster. It
+// implements [worker.Listeners] and [worker.Listener].
+type bankListeners struct{ bank *bank }
+
+func (l bankListeners) Port() worker.Port { return worker.Port{} }
+
+func (l bankListeners) Find(id string) (worker.Listener, bool) {
+	_, waits := l.bank.replies[id]
+	return l, waits
+}
+
+// Send loses some replies.
+func (l bankListeners) Send(r worker.Reply) {
+	if c := l.bank.c; c.healed || c.s.random.IntN(20) > 0 {
+		c.stats.DirectReplies++
+		l.bank.takeReply(r.Call, r.Value)
+	}
+}
+
+// Cut does nothing, because the callers retry after a while anyway.
+func (l bankListeners) Cut() {}
 
 // bankCaller makes one call after the other.
 type bankCaller struct {
@@ -236,9 +276,7 @@ func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
 		a.c.stats.CommandsRetried++
 		a.holds++
 	}
-	x.write(c.Entity+"-commands", record.Record{
-		Timestamp: at.UnixMilli(), Key: []byte(c.Key), Value: value, Headers: []record.Header{{Key: callHeader, Value: []byte(name)}},
-	})
+	x.write(c.Entity+"-commands", record.Record{Timestamp: at.UnixMilli(), Key: []byte(c.Key), Value: value, Headers: a.headersOf(name)})
 	if retry {
 		a.holds--
 	}

@@ -81,6 +81,7 @@ func (h *appHost) start() *appProcess {
 		Sparing:            apptask.Sparing{PausePerTask: apptask.DefaultSparing.PausePerTask, RecordsPerWatermark: 1 << s.random.IntN(8)},
 		Alignment:          &worker.Alignment{Lead: 16 << s.random.IntN(8)},
 		Standby:            p.promote,
+		Listeners:          a.listeners,
 		Failpoint: func(step string) {
 			if p.atFailpoint != nil {
 				p.atFailpoint(step)

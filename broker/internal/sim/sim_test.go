@@ -86,7 +86,7 @@ func TestSimulatedBank(t *testing.T) {
 		}
 		total.Add(&result.Stats)
 	}
-	if total.CallsChecked < 50 || total.CommandsRetried == 0 || total.RecordsRepeated == 0 || total.CalendarSkips == 0 {
+	if total.CallsChecked < 50 || total.CommandsRetried == 0 || total.DirectReplies == 0 || total.RecordsRepeated == 0 || total.CalendarSkips == 0 {
 		t.Errorf("a bank that does little shows little:\n%s", total.String())
 	}
 }

@@ -35,7 +35,7 @@ type Stats struct {
 	StreamCommits, ProducersReplaced, WorkersFenced, TasksStarted, TasksFailed, StallsReported, TasksRevoked                          int
 	RestoresFromZero, RestoresContinued, StandbysPromoted, ResultsCompared                                                            int
 	// The bank and its faults.
-	CallsChecked, CommandsRetried, RecordsRepeated, RecordsExpired, CalendarSkips, LongAbsences int
+	CallsChecked, CommandsRetried, DirectReplies, RecordsRepeated, RecordsExpired, CalendarSkips, LongAbsences int
 	// Checks.
 	ComparedBatches, MetadataEntries, AckedOffsets int
 }

@@ -79,6 +79,17 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Do sends a request to a published address. target is the path and the query.
 func (c *Client) Do(ctx context.Context, method, address, target string, body []byte) (*http.Response, error) {
+	return c.do(ctx, &c.http, method, address, target, body)
+}
+
+// Stream sends a GET request whose response can stay open until ctx ends.
+func (c *Client) Stream(ctx context.Context, address, target string) (*http.Response, error) {
+	patient := c.http
+	patient.Timeout = 0
+	return c.do(ctx, &patient, http.MethodGet, address, target, nil)
+}
+
+func (c *Client) do(ctx context.Context, with *http.Client, method, address, target string, body []byte) (*http.Response, error) {
 	scheme := "http://"
 	if strings.HasPrefix(address, TLSPrefix) {
 		scheme, address = TLSPrefix, address[len(TLSPrefix):]
@@ -90,7 +101,7 @@ func (c *Client) Do(ctx context.Context, method, address, target string, body []
 	if c.token != "" {
 		r.Header.Set("Authorization", signature(c.token, address, r, hashOf(body), time.Now().Unix()))
 	}
-	resp, err := c.http.Do(r)
+	resp, err := with.Do(r)
 	if err != nil {
 		return nil, noResponse(address, err)
 	}

@@ -78,6 +78,9 @@ func (w *Worker) commit(ctx context.Context) error {
 	w.restarts = restarts{}
 	w.slow = nil
 	w.cfg.Observer.Committed(dirty, offsets, w.cfg.Now().Sub(begin))
+	for _, t := range dirty {
+		t.sendReplies()
+	}
 	w.failpoint("before checkpoint")
 	defer w.failpoint("after checkpoint")
 	return w.checkpointStores()

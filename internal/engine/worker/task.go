@@ -58,6 +58,7 @@ type Task struct {
 	logged     bool     // a changelog was written since the last commit
 	calls      *calls   // nil before the first call of an operator
 	lasting    map[string]*lastingCall
+	held       heldReplies
 	aligned
 }
 
@@ -236,6 +237,7 @@ func (t *Task) halt() {
 		}
 	}
 	t.discardCalls()
+	t.abandonReplies()
 	if slow := t.worker.slow; slow != nil && slow.task == t {
 		t.worker.slow = nil // its record is not part of the next transaction
 	}
@@ -280,7 +282,7 @@ func (t *Task) connect() []task.Output {
 		if w.singly[name] {
 			out = singleOutput{out, w}
 		}
-		outputs = append(outputs, out)
+		outputs = append(outputs, t.routeReplies(name, out))
 	}
 	return outputs
 }

@@ -19,10 +19,12 @@ import (
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/replies"
 	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -89,6 +91,8 @@ type Service struct {
 	// contact is the address that askAnyMember uses until a request fails, or nil.
 	contact atomic.Pointer[string]
 	closed  atomic.Bool
+	// listeners is nil unless the port sends replies to the clients of entities.
+	listeners worker.Listeners
 
 	mu     sync.RWMutex           // never held during a call of another part
 	owners map[plan.TaskID]string // query addresses of all tasks of the app
@@ -154,6 +158,7 @@ func (q *Service) serve(listener net.Listener) {
 		// Other processes retry by themselves, and the console shows why a store is unavailable.
 		BaseContext: func(net.Listener) context.Context { return WithoutRetries(context.Background()) },
 	}
+	q.serveReplies(mux)
 	q.served.Go(func() {
 		if err := q.http.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			q.cfg.Monitor.Log.Warn().Err(err).Msg("the query endpoint has ended; other processes cannot query the stores of this one")
@@ -161,6 +166,22 @@ func (q *Service) serve(listener net.Listener) {
 	})
 	q.cfg.Monitor.Log.Debug().Str("address", q.address).Msg("answering queries")
 }
+
+// serveReplies lets the clients of entities listen for their replies, unless that would bypass the cluster's login.
+func (q *Service) serveReplies(mux *http.ServeMux) {
+	secured := q.cfg.Port.secured()
+	bypassesLogin := q.cfg.SecuredCluster && !secured
+	if len(q.cfg.Plan.Entities) == 0 || bypassesLogin {
+		return
+	}
+	server := replies.NewServer(worker.Port{Address: q.cfg.Port.Published(q.address), Secured: secured})
+	mux.Handle("GET "+replies.Path, server)
+	q.http.RegisterOnShutdown(server.Close)
+	q.listeners = server
+}
+
+// Listeners returns the value for [worker.Config.Listeners].
+func (q *Service) Listeners() worker.Listeners { return q.listeners }
 
 // Address returns the address, HOST:PORT, at which other processes reach the query port, or "" if there is none.
 func (q *Service) Address() string { return q.address }

@@ -4,6 +4,7 @@ package tail
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -37,6 +38,8 @@ type Tail struct {
 	fetched int
 	// catchUpTo is nil unless keys are kept in order. It has the partitions' ends from when the last ones were added.
 	catchUpTo map[client.Partition]int64
+	// only has the partitions to read, or is nil for all of them.
+	only []int32
 }
 
 // refreshInterval returns the interval of the look-ups of new partitions. The answer lists all partitions, with about 40 bytes each. So a
@@ -47,7 +50,12 @@ func refreshInterval(partitions int) time.Duration {
 
 // Open begins to read at a timestamp of client.ListOffsets.
 func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail, error) {
-	return open(ctx, c, topic, at, false)
+	return open(ctx, c, topic, at, false, nil)
+}
+
+// OpenAtEnd begins to read the new records in some partitions, or in all of them if only is nil.
+func OpenAtEnd(ctx context.Context, c *client.Client, topic string, only []int32) (*Tail, error) {
+	return open(ctx, c, topic, client.LatestOffset, false, only)
 }
 
 // OpenInKeyOrder is Open for the topics of an entity. It keeps each key's records in order across rescales.
@@ -55,11 +63,14 @@ func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail,
 // A rescale multiplies the partitions, so a key only ever moves to a partition whose number is more than twice as high.
 // Before the tail starts a partition, it therefore catches up with the partitions from which keys could have come. That
 // needs no catalog.
+//
+// A caller can get its reply before the transaction's markers are written. To include every acknowledged command, the
+// tail isn't caught up until the transactions that were open at its beginning have ended.
 func OpenInKeyOrder(ctx context.Context, c *client.Client, topic string, at int64) (*Tail, error) {
-	return open(ctx, c, topic, at, true)
+	return open(ctx, c, topic, at, true, nil)
 }
 
-func open(ctx context.Context, c *client.Client, topic string, at int64, inKeyOrder bool) (*Tail, error) {
+func open(ctx context.Context, c *client.Client, topic string, at int64, inKeyOrder bool, only []int32) (*Tail, error) {
 	topics, err := c.Topics(ctx, topic)
 	if err != nil {
 		return nil, err
@@ -79,16 +90,25 @@ func open(ctx context.Context, c *client.Client, topic string, at int64, inKeyOr
 			return nil, err
 		}
 	}
+	written := ends
+	if inKeyOrder {
+		if written, err = c.ListOffsets(ctx, partitions, client.LatestOffset, false); err != nil {
+			return nil, err
+		}
+	}
 	c.Outlast() // the addresses are right, so brokers that do not answer will come back
-	t := &Tail{client: c, topic: topic, id: found.ID, inbox: client.NewInbox(), opened: time.Now()}
+	t := &Tail{client: c, topic: topic, id: found.ID, inbox: client.NewInbox(), opened: time.Now(), only: only}
 	t.refresh = time.NewTicker(refreshInterval(len(partitions)))
+	if only != nil {
+		t.refresh.Stop()
+	}
 	t.fetcher = c.NewFetcher(client.FetcherConfig{ReadCommitted: true})
 	for _, p := range partitions {
 		start := starts[p]
 		if start < 0 {
 			start = ends[p] // all records are older
 		}
-		t.add(start, ends[p])
+		t.add(start, written[p])
 	}
 	if inKeyOrder {
 		t.catchUpTo = ends
@@ -107,6 +127,9 @@ func (t *Tail) add(start, end int64) {
 // fetchReady begins to fetch the partitions that don't have to wait for others.
 func (t *Tail) fetchReady() {
 	for ; t.fetched < len(t.offsets); t.fetched++ {
+		if t.only != nil && !slices.Contains(t.only, int32(t.fetched)) {
+			continue
+		}
 		for ancestor := 0; t.catchUpTo != nil && 2*ancestor < t.fetched; ancestor++ {
 			if t.offsets[ancestor] < t.catchUpTo[client.Partition{Topic: t.topic, Partition: int32(ancestor)}] {
 				return

@@ -1,0 +1,171 @@
+package worker
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/state"
+)
+
+// This file routes the replies of event-sourced entities.
+//
+// An entity writes every reply to its replies topic. If the caller has a connection to this process, the worker takes the
+// reply out of the transaction, and sends it over that connection after the commit. Two invariants hold:
+//
+//   - A reply is sent only after its transaction has committed, so a fenced worker confirms nothing.
+//   - If a reply was taken and won't be sent, its connection is cut. The transaction may have committed after all, in
+//     which case nobody will process the command again, and the caller has to ask.
+
+// A reply repeats these headers from its command.
+const (
+	// CallHeader identifies the call that waits for the reply.
+	CallHeader = "leat.call"
+	// ListenerHeader has the ID of the caller's [Listener]. It is empty if the caller would like to open one.
+	ListenerHeader = "leat.listener"
+	// PartitionHeader has the decimal number of the replies partition that the caller reads besides partition 0.
+	PartitionHeader = "leat.reply-partition"
+)
+
+// OwnerHeader has an [Owner] as JSON. The worker adds it to a reply if it doesn't know the listener in [ListenerHeader].
+const OwnerHeader = "leat.owner"
+
+// Owner tells a caller where to listen for a partition's replies.
+type Owner struct {
+	Port
+	// Partition is the task's partition, and Partitions is the entity's partition count.
+	Partition  int32 `json:"partition"`
+	Partitions int32 `json:"partitions"`
+}
+
+// Port is where a process accepts listeners.
+type Port struct {
+	Address string `json:"address"`
+	// Secured reports whether listeners need credentials.
+	Secured bool `json:"secured,omitempty"`
+}
+
+// Listeners are the callers that are connected to a process.
+type Listeners interface {
+	Port() Port
+	Find(id string) (Listener, bool)
+}
+
+// Listener is a caller's connection. Its methods don't block.
+type Listener interface {
+	// Send sends a committed reply, or else cuts the connection.
+	Send(Reply)
+	// Cut ends the connection, which tells the caller that replies may be lost.
+	Cut()
+}
+
+// Reply is a committed reply.
+type Reply struct {
+	Call  string          `json:"call"`
+	Value json.RawMessage `json:"value"`
+	// End is the offset after the task's committed events.
+	End int64 `json:"end"`
+}
+
+// maxHeldBytes limits the replies that a task holds for listeners. Further replies go to the topic.
+const maxHeldBytes = 4 << 20
+
+// heldReplies are a task's replies that wait for the commit.
+type heldReplies struct {
+	list  []heldReply
+	bytes int
+}
+
+type heldReply struct {
+	Reply
+	to Listener
+	// events is the index of the entity's event store.
+	events int
+}
+
+// sendReplies sends the held replies. Call it directly after a commit.
+func (t *Task) sendReplies() {
+	for _, r := range t.held.list {
+		r.End = t.Stores[r.events].End()
+		r.to.Send(r.Reply)
+	}
+	t.held = heldReplies{}
+}
+
+// abandonReplies drops the replies of a transaction that isn't known to be committed.
+func (t *Task) abandonReplies() {
+	for _, r := range t.held.list {
+		r.to.Cut()
+	}
+	t.held = heldReplies{}
+}
+
+// routeReplies wraps the output for an entity's replies topic, and returns any other output unchanged.
+func (t *Task) routeReplies(topic string, out Output) Output {
+	entity, isReplies := strings.CutSuffix(topic, "-replies")
+	events := slices.IndexFunc(t.Sub.Stores, func(spec state.Spec) bool {
+		return spec.Kind == state.Events && spec.Topic == entity+entityinfo.EventsSuffix
+	})
+	if !isReplies || events < 0 {
+		return out
+	}
+	return replyOutput{Output: out, task: t, events: events}
+}
+
+// replyOutput sends each reply where its headers ask for it.
+type replyOutput struct {
+	Output
+	task   *Task
+	events int
+}
+
+// Append implements task.Output.
+func (o replyOutput) Append(partition int32, timestamp int64, key, value []byte, headers []plan.Header) error {
+	listeners := o.task.worker.cfg.Listeners
+	if id, listens := FindHeader(headers, ListenerHeader); listens && listeners != nil {
+		if to, found := listeners.Find(string(id)); found && o.task.held.bytes < maxHeldBytes {
+			o.hold(to, value, headers)
+			return nil
+		}
+		owner, err := json.Marshal(Owner{Port: listeners.Port(), Partition: o.task.ID.Partition, Partitions: o.task.Operators.Tasks()})
+		if err != nil {
+			return err
+		}
+		headers = append(slices.Clip(headers), plan.Header{Key: OwnerHeader, Value: owner})
+	}
+	if wanted, chooses := FindHeader(headers, PartitionHeader); chooses {
+		partition = o.partitionFor(wanted)
+	}
+	return o.Output.Append(partition, timestamp, key, value, headers)
+}
+
+func (o replyOutput) hold(to Listener, value []byte, headers []plan.Header) {
+	call, _ := FindHeader(headers, CallHeader)
+	held := &o.task.held
+	held.list = append(held.list, heldReply{Reply: Reply{Call: string(call), Value: bytes.Clone(value)}, to: to, events: o.events})
+	held.bytes += len(call) + len(value)
+}
+
+// partitionFor returns the partition that a caller wants. If the producer doesn't know that partition, as happens for
+// a few seconds after the topic has grown, the result is partition 0.
+func (o replyOutput) partitionFor(wanted []byte) int32 {
+	n, err := strconv.ParseUint(string(wanted), 10, 31)
+	if err != nil || int32(n) >= o.Partitions() {
+		return 0
+	}
+	return int32(n)
+}
+
+// FindHeader returns the value of the first header with a key.
+func FindHeader(headers []plan.Header, key string) (value []byte, found bool) {
+	for _, h := range headers {
+		if h.Key == key {
+			return h.Value, true
+		}
+	}
+	return nil, false
+}
