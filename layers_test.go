@@ -63,6 +63,7 @@ var layers = []layer{
 		{"internal/engine/statekey", pure},
 		{"internal/kafka/avro", pure},
 		{"internal/kafka/logcheck", impure},
+		{"internal/kafka/overlap", pure},
 		{"internal/kafka/metadata", pure},
 		{"internal/kafka/wire", impure},
 		{"internal/testenv/browser", impure},

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/overlap"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/state/memory"
@@ -217,7 +218,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	m := a.monitor
 	// Aborted records are never input.
 	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
-	engine := a.workerConfig(p)
+	engine := a.workerConfig(ctx, p)
 	damages, stopWatching := p.topics.WatchDamages()
 	p.atEnd(stopWatching)
 	globals, err := openGlobalTables(ctx, globalConfig{
@@ -293,7 +294,19 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	return nil
 }
 
-func (a *App) workerConfig(p *process) *worker.Config {
+// overlapsOffsets returns [worker.Config.OverlapOffsets].
+func (a *App) overlapsOffsets(ctx context.Context, c *client.Client) bool {
+	if len(a.plan.Entities) == 0 {
+		return false
+	}
+	pays, err := overlap.Pays(ctx, c)
+	if err != nil {
+		a.monitor.Log.Info().Err(err).Msg("a broker hasn't answered, so commands may take one more round trip until the next start")
+	}
+	return pays
+}
+
+func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 	cfg := &a.cfg
 	m := a.monitor
 	var cut func() *task.Cut
@@ -315,6 +328,7 @@ func (a *App) workerConfig(p *process) *worker.Config {
 		Holds:            p.topics.Holds,
 		EachInherited:    p.topics.EachInherited,
 		Provenance:       p.topics.Provenance,
+		OverlapOffsets:   a.overlapsOffsets(ctx, p.client),
 		Backend: func(spec state.Spec) state.Backend {
 			if spec.InMemory {
 				return p.memory

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/overlap"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
@@ -190,5 +191,12 @@ func TestTopicClientHasItsOwnReplyPartition(t *testing.T) {
 	}
 	if len(used) != 1 {
 		t.Errorf("the client's replies are in %v, want one partition", used)
+	}
+}
+
+func TestBrokerInvitesOverlappingOffsets(t *testing.T) {
+	c := newCluster(t)
+	if pays, err := overlap.Pays(c.ctx, c.admin); err != nil || !pays {
+		t.Errorf("got %v and the error %v", pays, err)
 	}
 }

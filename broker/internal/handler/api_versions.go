@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/overlap"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
@@ -38,6 +39,7 @@ func apiVersions(h *Handler, _ context.Context, request *wire.Request, respond w
 			response.ApiKeys = append(response.ApiKeys, versionRange(&rows[i]))
 		}
 		h.addFeatures(response)
+		overlap.Confirm(body, response)
 	}
 	respond(wire.Response{Body: response})
 }

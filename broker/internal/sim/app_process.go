@@ -82,6 +82,7 @@ func (h *appHost) start() *appProcess {
 		Alignment:          &worker.Alignment{Lead: 16 << s.random.IntN(8)},
 		Standby:            p.promote,
 		Listeners:          a.listeners,
+		OverlapOffsets:     a.c.cfg.Seed%4 != 0,
 		Failpoint: func(step string) {
 			if p.atFailpoint != nil {
 				p.atFailpoint(step)

@@ -27,10 +27,41 @@ import (
 // formerLeaderTimeout is for how long a task asks for the end of a changelog before it considers the missing records lost.
 const formerLeaderTimeout = time.Minute
 
-// changelogEnds returns the ends for the metadata of a commit. The producer must have been flushed.
-func (t *Task) changelogEnds() (ends checkpoint.ChangelogEnds) {
+// endFunc returns the end of a store's changelog.
+type endFunc func(t *Task, store int) int64
+
+// acknowledgedEnd is the exact [endFunc]. The producer must have been flushed.
+func (t *Task) acknowledgedEnd(store int) int64 { return t.Stores[store].End() }
+
+// forecast predicts a changelog's end before the cluster has acknowledged the records. That usually works, because the
+// task is the only writer. It fails in a producer's first transaction, and if a coordinator has repeated a marker.
+type forecast struct {
+	// first is the expected offset of the open transaction's first record.
+	first   int64
+	records int64
+}
+
+// expectedEnd is the [endFunc] that doesn't need a flush, and can be wrong.
+func (t *Task) expectedEnd(store int) int64 {
+	if f := t.forecasts[store]; f.records > 0 {
+		return f.first + f.records
+	}
+	return t.acknowledgedEnd(store)
+}
+
+// expectMarkers begins the next forecasts after a commit, which adds one marker to each changelog that it has written.
+func (t *Task) expectMarkers() {
+	for i, f := range t.forecasts {
+		if f.records > 0 {
+			t.forecasts[i] = forecast{first: t.acknowledgedEnd(i) + 1}
+		}
+	}
+}
+
+// changelogEnds returns the ends for the metadata of a commit.
+func (t *Task) changelogEnds(endOf endFunc) (ends checkpoint.ChangelogEnds) {
 	for i, s := range t.Stores {
-		if end := s.End(); end > 0 {
+		if end := endOf(t, i); end > 0 {
 			p := t.worker.cfg.Changelog(t.ID, t.Sub.Stores[i])
 			ends = ends.With(p.Topic, p.Partition, s.LogID(), end)
 		}

@@ -1,9 +1,11 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -116,33 +118,16 @@ func (w *Worker) flush(t *Task) error {
 // publish commits the output and the offsets.
 func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partition]checkpoint.Commit, error) {
 	w.failpoint("before produce")
-	if err := w.producer.Flush(ctx); err != nil {
+	early, err := w.produce(ctx, tasks)
+	if err != nil {
 		return nil, err
 	}
 	w.failpoint("after produce")
-	encoded := make(map[client.Partition]client.Offset)
-	offsets := make(map[client.Partition]checkpoint.Commit)
-	for _, t := range tasks {
-		for i, o := range t.Operators.Offsets(nil) {
-			p := client.Partition{Topic: o.Topic, Partition: t.ID.Partition}
-			if i == 0 {
-				o.Checkpoint.Changelogs = t.changelogEnds()
-			}
-			if w.cfg.Provenance != nil {
-				o.Checkpoint.Provenance = w.cfg.Provenance(p, o.Offset)
-			}
-			metadata, err := o.Checkpoint.Encode()
-			if err != nil {
-				return nil, t.blame(fmt.Errorf("task %s: %w", t.ID, err))
-			}
-			offsets[p] = checkpoint.Commit{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Checkpoint: o.Checkpoint}
-			encoded[p] = client.Offset{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: metadata}
-		}
-		if err := t.addHeirs(encoded); err != nil {
-			return nil, t.blame(fmt.Errorf("task %s: %w", t.ID, err))
-		}
+	offsets, encoded, err := w.offsetsOf(tasks, (*Task).acknowledgedEnd)
+	if err == nil && (early == nil || !maps.Equal(early, encoded)) {
+		err = w.producer.CommitOffsets(ctx, encoded)
 	}
-	if err := w.producer.CommitOffsets(ctx, encoded); err != nil || !w.cfg.ExactlyOnce {
+	if err != nil || !w.cfg.ExactlyOnce {
 		return offsets, err
 	}
 	w.failpoint("after offsets")
@@ -153,11 +138,58 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 	return offsets, nil
 }
 
+// produce waits until the cluster has all output. If a caller waits for the commit, produce sends the offsets at the same time,
+// and returns them. Their changelog ends are only expected, so publish sends the offsets again if an end turns out different.
+func (w *Worker) produce(ctx context.Context, tasks []*Task) (early map[client.Partition]client.Offset, err error) {
+	hurries := w.cfg.OverlapOffsets && w.cfg.ExactlyOnce && w.state == Normal && slices.ContainsFunc(tasks, (*Task).owesReplies)
+	if !hurries {
+		return nil, w.producer.Flush(ctx)
+	}
+	_, early, err = w.offsetsOf(tasks, (*Task).expectedEnd)
+	if err != nil {
+		return nil, err
+	}
+	w.producer.Send()
+	err = w.producer.CommitOffsets(ctx, early)
+	if errors.Is(err, client.ErrFenced) {
+		return nil, err
+	}
+	return early, cmp.Or(w.producer.Flush(ctx), err) // a refused batch also fails the offsets, and Flush has the cause
+}
+
+// offsetsOf returns what the tasks commit, both decoded and encoded.
+func (w *Worker) offsetsOf(tasks []*Task, end endFunc) (map[client.Partition]checkpoint.Commit, map[client.Partition]client.Offset, error) {
+	encoded := make(map[client.Partition]client.Offset)
+	offsets := make(map[client.Partition]checkpoint.Commit)
+	for _, t := range tasks {
+		for i, o := range t.Operators.Offsets(nil) {
+			p := client.Partition{Topic: o.Topic, Partition: t.ID.Partition}
+			if i == 0 {
+				o.Checkpoint.Changelogs = t.changelogEnds(end)
+			}
+			if w.cfg.Provenance != nil {
+				o.Checkpoint.Provenance = w.cfg.Provenance(p, o.Offset)
+			}
+			metadata, err := o.Checkpoint.Encode()
+			if err != nil {
+				return nil, nil, t.blame(fmt.Errorf("task %s: %w", t.ID, err))
+			}
+			offsets[p] = checkpoint.Commit{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Checkpoint: o.Checkpoint}
+			encoded[p] = client.Offset{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: metadata}
+		}
+		if err := t.addHeirs(encoded); err != nil {
+			return nil, nil, t.blame(fmt.Errorf("task %s: %w", t.ID, err))
+		}
+	}
+	return offsets, encoded, nil
+}
+
 // apply applies a commit to the stores.
 func (w *Worker) apply(committed []*Task) error {
 	var failed []error
 	for _, t := range committed {
 		t.logged = false
+		t.expectMarkers()
 		t.forgetHeirs()
 		if t.calls != nil {
 			clear(t.calls.successors)

@@ -72,6 +72,8 @@ type Config struct {
 	Sparing task.Sparing
 	// Hurry is called while records wait for Topics.Progress.
 	Hurry func()
+	// OverlapOffsets lets a commit for which callers wait send its offsets together with its records.
+	OverlapOffsets bool
 	// Listeners receive the replies of entities directly, see replies.go.
 	Listeners Listeners
 	// Failpoint is called with the name of each step of a commit, so that tests can crash there.

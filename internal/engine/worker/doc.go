@@ -28,8 +28,8 @@
 //
 // The offsets and the state must belong to the same commit, although the former owner may still be running. The lookup
 // of offsets waits while one of its transactions has offsets pending, and the group refuses offsets that it sends later.
-// So the lookup finds its last commit. The changelog records of that commit were acknowledged before its offsets were
-// sent, so they are below the high watermarks. The restores end there, and not at the last stable offsets, which a
+// So the lookup finds its last commit. The changelog records of that commit were acknowledged before its transaction
+// ended, so they are below the high watermarks. The restores end there, and not at the last stable offsets, which a
 // transaction that will be aborted can hold back. A broker that has been replaced as the leader can report an older high
 // watermark, so the commit also says how far its changelogs go, see changelog_ends.go.
 //
@@ -43,6 +43,8 @@
 //  3. It adds the offsets of the sources to the transaction. The group checks that this process is still a member.
 //  4. It ends the transaction. This is the moment at which everything takes effect.
 //  5. The stores apply the writes that they have kept in memory since the last commit.
+//
+// If an entity's callers wait for the commit, steps 2 and 3 can overlap, and the replies are sent after step 5 (replies.go).
 //
 // Three invariants follow:
 //

@@ -58,6 +58,7 @@ type Task struct {
 	logged     bool     // a changelog was written since the last commit
 	calls      *calls   // nil before the first call of an operator
 	lasting    map[string]*lastingCall
+	forecasts  []forecast // one for each store
 	held       heldReplies
 	aligned
 }
@@ -269,6 +270,7 @@ func (t *Task) rewind() error {
 // connect takes the changelogs of the present producer, and returns its outputs for the sinks.
 func (t *Task) connect() []task.Output {
 	w := t.worker
+	t.forecasts = make([]forecast, len(t.Sub.Stores))
 	t.changelogs = make([]Output, len(t.Sub.Stores))
 	for i, spec := range t.Sub.Stores {
 		if t.writesChangelog(i) {
@@ -308,6 +310,7 @@ type changelogWriter struct {
 func (c changelogWriter) Append(timestamp int64, key, value []byte) error {
 	t := c.task
 	t.logged = true
+	t.forecasts[c.store].records++
 	return t.changelogs[c.store].Append(t.ID.Partition, timestamp, key, value, nil)
 }
 

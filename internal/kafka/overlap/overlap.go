@@ -1,0 +1,39 @@
+// Package overlap finds out whether it pays to send a transaction's records and offsets at the same time.
+//
+// Every cluster allows that. But both requests add partitions to the transaction, and Kafka's coordinator makes the second
+// one back off, which costs more than the overlap saves. Leat's coordinator serves both with one write, and says so by
+// repeating a tagged field in ApiVersions. Other brokers ignore the field.
+package overlap
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const tag = 10_070
+
+// Pays asks a cluster.
+func Pays(ctx context.Context, cluster kmsg.Requestor) (bool, error) {
+	request := kmsg.NewPtrApiVersionsRequest()
+	request.ClientSoftwareName = "leat"
+	request.ClientSoftwareVersion = "1"
+	request.UnknownTags.Set(tag, []byte{1})
+	response, err := request.RequestWith(ctx, cluster)
+	if err != nil {
+		return false, err
+	}
+	return hasTag(&response.UnknownTags), nil
+}
+
+// Confirm adds the broker's answer to a response, if the request has asked.
+func Confirm(request *kmsg.ApiVersionsRequest, response *kmsg.ApiVersionsResponse) {
+	if hasTag(&request.UnknownTags) {
+		response.UnknownTags.Set(tag, []byte{1})
+	}
+}
+
+func hasTag(tags *kmsg.Tags) (found bool) {
+	tags.Each(func(key uint32, _ []byte) { found = found || key == tag })
+	return found
+}
