@@ -117,7 +117,8 @@ const topicPoll = 250 * time.Millisecond
 func (h *hub[T]) open(run *hubRun) (_ *tail.Tail, err error) {
 	ctx := run.ctx
 	if h.choose != nil {
-		if run.partitions, err = h.choose(ctx); err != nil {
+		run.partitions, err = h.choose(ctx)
+		if err != nil {
 			return nil, err
 		}
 	}
