@@ -18,8 +18,8 @@ func joinHeap(ctx context.Context, t *trial) error {
 	}
 	// The blocks arrive one at a time, because a backlog would also grow the fetch buffers.
 	heapAfter := func(blocks []*block) (int64, error) {
-		for _, in := range j.inputs(blocks) {
-			if _, err := j.process(ctx, []input{in}); err != nil {
+		for _, b := range blocks {
+			if _, err := j.process(ctx, j.inputs([]*block{b})); err != nil {
 				return 0, err
 			}
 		}
