@@ -154,6 +154,10 @@ func (item *fetchItem) read(op *fetchOp, who authorize.Caller, image *metadata.I
 	if err == nil {
 		item.partition, err = op.h.Partitions.Partition(id, item.fetchKey.partition)
 	}
+	if err == kerr.UnknownTopicOrPartition && partitionExists(image, id, item.fetchKey.partition) {
+		err = kerr.NotLeaderForPartition // as in Kafka; apps notice added partitions by this difference
+		item.leaderID, item.result.LeaderEpoch = leaderOf(image, id, item.fetchKey.partition)
+	}
 	if err != nil {
 		item.result.Err = err
 		return
@@ -166,6 +170,11 @@ func (item *fetchItem) read(op *fetchOp, who authorize.Caller, image *metadata.I
 	if movedLeader(item.result.Err) {
 		item.leaderID, item.result.LeaderEpoch = leaderOf(image, id, item.fetchKey.partition)
 	}
+}
+
+func partitionExists(image *metadata.Image, id metadata.UUID, index int32) bool {
+	t, ok := image.TopicByID(id)
+	return ok && index >= 0 && int(index) < len(t.Partitions)
 }
 
 // fetchWait is a fetch that waits. Its partitions, the deadline and the end of its connection can
