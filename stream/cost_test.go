@@ -122,6 +122,44 @@ func TestRecordCostsTheSameWithMorePartitions(t *testing.T) {
 	}
 }
 
+// meteredConn counts the bytes that a process receives.
+type meteredConn struct {
+	net.Conn
+	received *atomic.Int64
+}
+
+func (c meteredConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.received.Add(int64(n))
+	return n, err
+}
+
+// An ordered record needs at least two snapshots, and one complete snapshot takes more than 150 bytes for each task. Complete
+// snapshots still occur now and then, so the test waits for a record that gets by without one.
+func TestOrderedRecordNeedsNoCompleteSnapshot(t *testing.T) {
+	t.Parallel()
+	slow.Test(t)
+	const tasks = 256
+	v := newPageViews(t, tasks/2, true)
+	var received atomic.Int64
+	var apps []*running
+	for range 2 {
+		apps = append(apps, v.start(v.plan, func(cfg *stream.Config) {
+			cfg.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
+				conn, err := new(net.Dialer).DialContext(ctx, network, address)
+				return meteredConn{conn, &received}, err
+			}
+		}))
+		await.True(t, "tasks in the new process", func() bool { return len(ranTasks(apps[len(apps)-1])) > 0 })
+		v.pass(tasks)
+		await.True(t, fmt.Sprint("a cheap record with ", len(apps), " processes"), func() bool {
+			received.Store(0)
+			v.pass(1)
+			return received.Load() < 150*tasks
+		})
+	}
+}
+
 // An app without input only looks at the ends of its input now and then.
 func TestIdleAppReadsNoCommittedOffsets(t *testing.T) {
 	slow.Test(t)

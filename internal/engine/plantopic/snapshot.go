@@ -3,6 +3,7 @@ package plantopic
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -21,22 +22,42 @@ type Query struct {
 	SkipUnreadable bool
 }
 
-// ReadSnapshot reads all committed offsets of an app, and then the offsets of a query.
-func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, now func() time.Time) (*progress.Snapshot, error) {
-	s := progress.NewSnapshot(now().UnixMilli())
-	names := slices.Compact(slices.Sorted(slices.Values(slices.Concat(q.Ends, q.Lag))))
-	if len(names) == 0 {
-		return s, nil
-	}
-	standing, err := c.Standing(ctx, app, names, func(topic string, p client.PartitionState) bool {
+func (q Query) topics() []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(q.Ends, q.Lag))))
+}
+
+func (q Query) standing(ctx context.Context, c *client.Client, app string) (client.Standing, error) {
+	return c.Standing(ctx, app, q.topics(), func(topic string, p client.PartitionState) bool {
 		return slices.Contains(q.Ends, topic) && (p.Leader >= 0 || !q.SkipOffline)
 	})
+}
+
+// ReadSnapshot reads all committed offsets of an app, and then the offsets of a query.
+func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, now func() time.Time) (*progress.Snapshot, error) {
+	began := now()
+	if len(q.topics()) == 0 {
+		return progress.NewSnapshot(began.UnixMilli()), nil
+	}
+	standing, err := q.standing(ctx, c, app)
 	if err != nil {
 		return nil, err
 	}
-	topics := standing.Topics
-	ends := standing.Ends
-	committed := SalvageOffsets(standing.Committed)
+	return reading{began, standing.Topics, SalvageOffsets(standing.Committed), standing.Ends}.snapshot(ctx, c, app, q, now)
+}
+
+// reading has the committed offsets and the ends for a snapshot.
+type reading struct {
+	began     time.Time
+	topics    map[string]*client.Topic
+	committed Offsets
+	ends      map[client.Partition]int64
+}
+
+// snapshot reads the further offsets that the lag needs, and builds the snapshot.
+func (r reading) snapshot(ctx context.Context, c *client.Client, app string, q Query, now func() time.Time) (*progress.Snapshot, error) {
+	s := progress.NewSnapshot(r.began.UnixMilli())
+	topics := r.topics
+	committed := r.committed
 	if err := committed.Refusal(app); err != nil && !q.SkipUnreadable {
 		return nil, err
 	}
@@ -57,7 +78,7 @@ func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, no
 	if err != nil {
 		return nil, err
 	}
-	stable, err := c.ListOffsets(ctx, partitionsOf(q.Lag), client.LatestOffset, true)
+	stable, err := r.stableOffsets(ctx, c, partitionsOf(q.Lag))
 	if err != nil {
 		return nil, err
 	}
@@ -70,9 +91,10 @@ func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, no
 		counts[name] = int32(len(t.Partitions))
 	}
 	for name, count := range counts {
+		s.Topics[name] = make([]progress.Partition, 0, count)
 		for n := range count {
 			p := client.Partition{Topic: name, Partition: n}
-			added := s.Add(name, committed[p].Offset, committed.Checkpoint(p), offsetOrUnknown(ends, p))
+			added := s.Add(name, committed[p].Offset, committed.Checkpoint(p), offsetOrUnknown(r.ends, p))
 			_, claimed := committed[p]
 			added.Start = starts[p]
 			added.Stable = offsetOrUnknown(stable, p)
@@ -81,6 +103,23 @@ func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, no
 	}
 	s.Ended = now().UnixMilli()
 	return s, nil
+}
+
+// stableOffsets returns the last stable offsets of some partitions. A task can't read past an open transaction, so a partition
+// that is committed up to its end needs no request.
+func (r reading) stableOffsets(ctx context.Context, c *client.Client, partitions []client.Partition) (map[client.Partition]int64, error) {
+	stable := make(map[client.Partition]int64, len(partitions))
+	var behind []client.Partition
+	for _, p := range partitions {
+		if end, known := r.ends[p]; known && r.committed[p].Offset == end {
+			stable[p] = end
+		} else {
+			behind = append(behind, p)
+		}
+	}
+	listed, err := c.ListOffsets(ctx, behind, client.LatestOffset, true)
+	maps.Copy(stable, listed)
+	return stable, err
 }
 
 // Probe reads only the ends of some topics. If they are those of an earlier snapshot, it returns that with the present time. Otherwise

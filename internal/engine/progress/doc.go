@@ -12,8 +12,9 @@
 //	[Partition.Lag]      how many offsets are left
 //	[Freshness]          up to which time a task has all input
 //
-// plantopic.ReadSnapshot reads a snapshot from a cluster. In a running app, all readers share the one of package poller. [Pace] decides
-// when the tasks get one, and one process passes its conclusions to the others as a [Report].
+// plantopic.ReadSnapshot reads snapshots from a cluster. In a running app, readers share them through package poller, but
+// the tasks of a large app get theirs from a plantopic.Series, which reads only the changes. [Pace] decides when the tasks get a
+// snapshot, and one process passes its conclusions to the others as a [Report].
 //
 // # Offsets that are no records
 //

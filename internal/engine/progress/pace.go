@@ -12,9 +12,8 @@ import (
 
 // Pace decides when an app reads its next snapshot.
 //
-// A snapshot costs about 200 bytes for each partition, whether that has changed or not. But windows close and ordered records run only
-// after one. Twenty a second are right for a busy app with four partitions. For 256 partitions with ten records a second they would be
-// a hundred times the traffic of the records. So the pause follows what happens in the app:
+// Windows close and ordered records run only after a snapshot. But a complete snapshot costs about 200 bytes for each partition,
+// and even an incremental one makes every task check its watermarks. So the pause follows what happens in the app:
 //
 //	records wait for their turn   as soon as a task has committed, and otherwise after 50 ms
 //	offsets change                50 ms if all do, and longer the fewer do

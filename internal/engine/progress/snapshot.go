@@ -15,6 +15,10 @@ import (
 // The committed offsets must be read before the ends. Then the results of all committed records lie before the ends of
 // the next topics, and a record that is still under way lies between a committed offset and an end. The ends must not come from
 // a leader that was replaced before those commits, see client.Client.Standing.
+//
+// The ends must be current, but a [Tracker] accepts an earlier commit for a task, provided that all of the task's partitions show
+// that commit. The task then looks slow, and its newer output looks like an open transaction. Every proof has to allow for both
+// anyway, so an outdated commit can delay results but can't change them.
 type Snapshot struct {
 	// Began is the wall time before the first request and Ended that after the last response, in milliseconds since the Unix epoch.
 	Began, Ended int64

@@ -116,7 +116,7 @@ func (t *Tracker) Fail() {
 }
 
 // FindsIdle reports whether a snapshot in which nothing has changed would make a further partition idle. That moves watermarks, so it
-// must be a complete one. A probe would overlook the records in added partitions.
+// must be more than a probe, which would overlook the records in added partitions.
 func (t *Tracker) FindsIdle(s *Snapshot) bool { return t.idleAt != 0 && s.Began >= t.idleAt }
 
 // Observe takes the next snapshot, which it keeps, and returns the progress. The result never changes, so other goroutines can

@@ -104,7 +104,7 @@
 //
 // # Added partitions
 //
-// An unknown partition cannot hold back a watermark. But a snapshot lists the partitions after it has read the committed offsets.
+// An unknown partition cannot hold back a watermark. But a snapshot checks for partitions after it has read the committed offsets.
 // So a partition that it lacks was added after all records were written from which its watermarks come. One that it has counts at once,
 // as a writer that has promised nothing, although no task reads it yet. So producers that write in the order of time lose nothing.
 //

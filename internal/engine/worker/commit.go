@@ -19,7 +19,7 @@ func (w *Worker) commitDue() error {
 	if w.state == Deferring && w.overdue() > w.cfg.TransactionTimeout/4 {
 		w.enter(Deferring) // the functions are still as slow
 	}
-	w.eachRunning(w.cfg.Observer.Measure)
+	w.measure()
 	dirty := w.dirty()
 	err := w.commit(w.ctx)
 	w.schedule(dirty)
@@ -27,6 +27,20 @@ func (w *Worker) commitDue() error {
 		return err
 	}
 	return w.settle()
+}
+
+// measure shows the tasks to the observer. A worker with many tasks includes the unchanged ones only now and then, because
+// otherwise each commit of a single record would cost work for every task.
+func (w *Worker) measure() {
+	all := len(w.tasks) <= fewTasks || w.now.Sub(w.measuredAll).Abs() >= measureAllInterval
+	if all {
+		w.measuredAll = w.now
+	}
+	w.eachRunning(func(t *Task) {
+		if all || t.Dirty() {
+			w.cfg.Observer.Measure(t)
+		}
+	})
 }
 
 // dirty reports whether a commit would change something.
@@ -76,6 +90,9 @@ func (w *Worker) commit(ctx context.Context) error {
 	}
 	for p, o := range offsets {
 		w.cfg.Topics.Processed(p, o.Offset)
+		if w.cfg.Announce != nil {
+			w.cfg.Announce(p, o)
+		}
 	}
 	w.restarts = restarts{}
 	w.slow = nil

@@ -76,6 +76,8 @@ type Config struct {
 	OverlapOffsets bool
 	// Listeners receive the replies of entities directly, see replies.go.
 	Listeners Listeners
+	// Announce, unless it is nil, is called for each offset that the worker has committed.
+	Announce func(client.Partition, checkpoint.Commit)
 	// Failpoint is called with the name of each step of a commit, so that tests can crash there.
 	Failpoint func(step string)
 }

@@ -16,7 +16,7 @@ type Observer interface {
 	// Started reports that a task has new operators, after its restore or after a rewind.
 	Started(t *Task)
 	// Sample is called five times a second for a busy task, and before its operators are discarded. Measure is called
-	// when a commit is due.
+	// when a commit is due, but possibly only once a second for a task with nothing to commit.
 	Sample(t *Task)
 	Measure(t *Task)
 	// Committed reports a commit of these tasks.

@@ -22,6 +22,10 @@ const (
 	punctuateInterval = time.Second
 	// sampleInterval is the time between two calls of Observer.Sample.
 	sampleInterval = 200 * time.Millisecond
+	// A worker with more than fewTasks measures its unchanged tasks once in measureAllInterval. The interval is a little shorter
+	// than an idle worker's sleep.
+	fewTasks           = 16
+	measureAllInterval = punctuateInterval * 9 / 10
 )
 
 // Worker runs tasks. Only Yield, Pause and CurrentTask are safe for concurrent use.
@@ -51,6 +55,7 @@ type Worker struct {
 	ctx                                   context.Context
 	began, now                            time.Time
 	nextCommit, nextPunctuate, nextSample time.Time
+	measuredAll                           time.Time
 	// sliceDeadline is the time at which time slices are cut short for the commit. It counts from the end of the last commit, and
 	// nextCommit from its beginning. Otherwise a commit that takes longer than the interval would leave time for one record.
 	sliceDeadline time.Time

@@ -146,6 +146,28 @@ func (c *Client) CommittedSoFar(ctx context.Context, group string, partitions []
 	return c.fetchOffsets(ctx, group, partitions, false)
 }
 
+// CommittedIn is [Client.CommittedSoFar] for a caller that has the topics' metadata, which is far larger than a few offsets.
+// It skips partitions of other topics, sends no request if none remain, and doesn't retry.
+func (c *Client) CommittedIn(ctx context.Context, group string, topics map[string]*Topic, of []Partition) (map[Partition]Offset, error) {
+	rg := kmsg.NewOffsetFetchRequestGroup()
+	rg.Group = group
+	for _, asked := range byTopic(slices.Values(of)) {
+		if topic := topics[asked.Topic]; topic != nil {
+			rg.Topics = append(rg.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: topic.Name, TopicID: topic.ID, Partitions: asked.Partitions})
+		}
+	}
+	if len(rg.Topics) == 0 {
+		return nil, nil
+	}
+	req := kmsg.NewPtrOffsetFetchRequest()
+	req.Groups = append(req.Groups, rg)
+	resp, err := req.RequestWith(ctx, c.kgo)
+	if err != nil {
+		return nil, fmt.Errorf("client: offsets of group %q: %w", group, c.closedOr(err))
+	}
+	return c.committed(resp)
+}
+
 func (c *Client) fetchOffsets(ctx context.Context, group string, partitions []Partition, stable bool) (map[Partition]Offset, error) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.RequireStable = stable

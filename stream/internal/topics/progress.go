@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/progress"
@@ -28,8 +29,10 @@ const (
 	outageAfter = 5 * time.Second
 	// reportsLateAfter is how long a process waits for a report beyond the time at which that is due.
 	reportsLateAfter = 2 * time.Second
-	// probesFor is the longest time without a complete snapshot. The commit of another process goes unnoticed if it cannot ring.
+	// probesFor is the longest time with nothing but probes. The commit of another process goes unnoticed if it cannot ring.
 	probesFor = time.Minute
+	// manyTasks is the number of tasks from which snapshots are incremental.
+	manyTasks = 16
 	// roleInterval is the time after which a process notices that it has got or lost the first task.
 	roleInterval = 100 * time.Millisecond
 )
@@ -66,6 +69,17 @@ func (m *Manager) Progress(sub int) plan.Progress {
 	return plan.Progress{}
 }
 
+// Announce takes a commit of one of this process's tasks, and brings the next snapshot forward.
+func (m *Manager) Announce(p client.Partition, commit checkpoint.Commit) {
+	if hasManyTasks(m.Layout()) {
+		m.announced.committed(p, commit)
+	}
+	m.signs.give(&m.signs.committed)
+}
+
+// hasManyTasks reports whether incremental snapshots are worth their fetch sessions.
+func hasManyTasks(layout *assign.Layout) bool { return len(layout.Tasks) >= manyTasks }
+
 // Hurry brings the next snapshot forward.
 func (m *Manager) Hurry() { m.signs.give(&m.signs.hurried) }
 
@@ -85,11 +99,17 @@ type meter struct {
 	lag               lagMeter
 	lagAt             time.Time
 
-	// These are for the snapshots of this process. last is the last one, which ended at measuredAt. The last complete one began at readAt.
+	// These are for the snapshots of this process. last is the last one, which ended at measuredAt. The last one that was
+	// more than a probe began at readAt.
 	trackers           map[int]*progress.Tracker
 	pace               *progress.Pace
 	last               *progress.Snapshot
 	measuredAt, readAt time.Time
+	// series reads the incremental snapshots. ownedTasks is the number of tasks that this process had at the last snapshot.
+	series           *plantopic.Series
+	reads            taskReads
+	ownedTasks       int
+	fallbackLoggedAt time.Time
 	// endedAtCut is set if the last snapshot of a rebuild ended at the cut.
 	endedAtCut bool
 	// A probe needs fewer requests than a complete snapshot, so each has its own timeout.
@@ -104,6 +124,23 @@ type meter struct {
 	allowance time.Duration
 }
 
+// taskReads caches what the tasks of a layout read.
+type taskReads struct {
+	layout *assign.Layout
+	topics []string
+	byTask [][]client.Partition
+}
+
+func (t *meter) readsOf(layout *assign.Layout) *taskReads {
+	if t.reads.layout != layout {
+		t.reads = taskReads{layout: layout, topics: topicNames(t.Reads(layout, layout.Tasks...))}
+		for _, id := range layout.Tasks {
+			t.reads.byTask = append(t.reads.byTask, t.Reads(layout, id))
+		}
+	}
+	return &t.reads
+}
+
 // MeasureProgress measures the lag, and the progress of the sub-topologies that need it, until ctx ends. It calls changed when
 // there is a new [Manager.Progress].
 func (m *Manager) MeasureProgress(ctx context.Context, limits progress.Limits, changed func()) {
@@ -116,6 +153,8 @@ func (m *Manager) MeasureProgress(ctx context.Context, limits progress.Limits, c
 			t.trackers[sub.ID] = progress.NewTracker(m.plan, m.app, sub.ID, limits)
 		}
 	}
+	t.series = plantopic.NewSeries(m.client, m.app, m.cfg.Now, t.logFallback)
+	defer t.series.Close()
 	defer func() { t.reports.close() }()
 	for sleep := time.NewTimer(0); ; {
 		select {
@@ -194,6 +233,7 @@ func (t *meter) forget() {
 		t.signs.committed.Store(true)
 		t.last = nil
 		t.pace.Forget()
+		t.series.Forget()
 		for _, tracker := range t.trackers {
 			tracker.Fail()
 		}
@@ -286,7 +326,7 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 	t.noticeAdded(s, layout)
 	r.Next = t.pace.Next(progress.Signs{})
 	if r.Next.Probe { // all is processed, so the lag needs no request
-		r.SetLag(s.Edit(topicNames(t.Reads(layout, layout.Tasks...)), func(_ string, _ int, p *progress.Partition) { p.Stable = p.End }))
+		r.SetLag(s.Edit(t.readsOf(layout).topics, func(_ string, _ int, p *progress.Partition) { p.Stable = p.End }))
 	} else if withLag {
 		r.SetLag(s)
 	}
@@ -309,7 +349,7 @@ func (t *meter) read(ctx context.Context, layout *assign.Layout, probe bool) (s 
 			return s, false, nil
 		}
 	}
-	q := plantopic.Query{Ends: topicNames(t.Reads(layout, layout.Tasks...))}
+	q := plantopic.Query{Ends: slices.Clone(t.readsOf(layout).topics), SkipOffline: true}
 	for _, tracker := range t.trackers {
 		q.Ends = append(q.Ends, tracker.Topics()...)
 	}
@@ -320,10 +360,37 @@ func (t *meter) read(ctx context.Context, layout *assign.Layout, probe bool) (s 
 	}
 	// The poller's own timeout would miss an outage that passes while this call waits behind another caller's read.
 	err = t.readTimeout.Try(ctx, outageAfter, func(ctx context.Context) (err error) {
-		s, err = t.cfg.Poller.Try(ctx, q)
+		s, err = t.readSnapshot(ctx, layout, q)
 		return err
 	})
 	return s, withLag, err
+}
+
+// readSnapshot reads only the changes if the app is large, and if this process hears about the commits of all tasks.
+func (t *meter) readSnapshot(ctx context.Context, layout *assign.Layout, q plantopic.Query) (*progress.Snapshot, error) {
+	if owned := len(t.monitor.Owned()); owned != t.ownedTasks {
+		t.ownedTasks = owned
+		t.series.Forget() // a process that has left may not have announced its last commits
+	}
+	ownsAll := t.ownedTasks == len(layout.Tasks)
+	hearsAll := ownsAll || t.reports.hearsAnnouncements()
+	if !hasManyTasks(layout) || !hearsAll {
+		t.series.Forget()
+		return t.cfg.Poller.Try(ctx, q)
+	}
+	s, err := t.series.Read(ctx, q, plantopic.Commits{Tasks: t.readsOf(layout).byTask, Announced: t.announced.all()})
+	if err == nil && t.cfg.Poller.Complete != nil {
+		s = t.cfg.Poller.Complete(s)
+	}
+	return s, err
+}
+
+func (t *meter) logFallback(cause error) {
+	if time.Since(t.fallbackLoggedAt) >= 10*time.Minute {
+		t.fallbackLoggedAt = time.Now()
+		t.log.Info().Err(cause).Msg("the app reads all of its offsets instead of only the changes for now, which costs more traffic; " +
+			"that is normal while brokers restart or topics change")
+	}
 }
 
 func (t *meter) findsIdle(s *progress.Snapshot) bool {

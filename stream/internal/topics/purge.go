@@ -16,7 +16,6 @@ type purge struct {
 
 // Processed implements worker.Topics.
 func (m *Manager) Processed(p client.Partition, before int64) {
-	m.signs.give(&m.signs.committed)
 	if m.repartition[p.Topic] {
 		m.Expired(p, before)
 	}

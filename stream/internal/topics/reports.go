@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync"
@@ -16,10 +17,14 @@ import (
 	"github.com/leatlog/leat/stream/internal/tail"
 )
 
-// The keys of the records in [plan.ProgressTopic]. A report has a [progress.Report] as its value. The two others have none: with
-// these, a process rings for the next report, see [progress.Signs].
+// The keys of the records in [plan.ProgressTopic].
 const (
-	reportKey    = "report"
+	// The value is a [progress.Report], either whole or as a delta, see report_delta.go.
+	reportKey = "report"
+	deltaKey  = "delta"
+	// The value is an announcement.
+	announcementKey = "announcement"
+	// These records have no value. A process sends them to ring for the next report, see [progress.Signs].
 	committedKey = "committed"
 	hurriedKey   = "hurried"
 )
@@ -33,7 +38,10 @@ type reports struct {
 	rings             signs
 	// leads is set while this process sends the reports.
 	leads atomic.Bool
-	stop  func()
+	// connected is set while the topic is being read. base is the last whole report from there.
+	connected atomic.Bool
+	base      []byte
+	stop      func()
 }
 
 func (m *Manager) openReports(program, identity uint64) *reports {
@@ -46,7 +54,7 @@ func (m *Manager) openReports(program, identity uint64) *reports {
 	return r
 }
 
-// close and arrived also accept nil.
+// close, arrived and hearsAnnouncements also accept nil.
 func (r *reports) close() {
 	if r != nil {
 		r.stop()
@@ -59,6 +67,8 @@ func (r *reports) arrived() <-chan *progress.Report {
 	}
 	return r.in
 }
+
+func (r *reports) hearsAnnouncements() bool { return r != nil && r.leads.Load() && r.connected.Load() }
 
 func (r *reports) send(report *progress.Report) { replace(r.out, report) }
 
@@ -116,6 +126,8 @@ func (r *reports) connect(ctx context.Context) error {
 	}
 	defer reader.Close()
 	reader.Take = r.take
+	r.connected.Store(true)
+	defer r.connected.Store(false)
 	ctx, fail := context.WithCancelCause(ctx)
 	var writing sync.WaitGroup
 	writing.Go(func() { fail(r.write(ctx, topic.Name)) })
@@ -135,13 +147,31 @@ func (r *reports) take(_ int32, records []plan.Record, _ error) error {
 			r.signs.give(&r.signs.committed)
 		case key == hurriedKey && r.leads.Load():
 			r.signs.give(&r.signs.hurried)
+		case key == announcementKey && r.leads.Load():
+			if r.announced.receive(record.Value, r.Layout().Partitions) == nil {
+				r.signs.give(&r.signs.committed)
+			}
 		case key == reportKey && !r.leads.Load():
-			if report := progress.DecodeReport(record.Value, r.plan, r.program); report != nil && report.From != r.identity {
-				replace(r.in, report)
+			if r.takeReport(record.Value) {
+				r.base = bytes.Clone(record.Value)
+			}
+		case key == deltaKey && !r.leads.Load():
+			if text, err := applyDelta(r.base, record.Value); err == nil {
+				r.takeReport(text)
 			}
 		}
 	}
 	return nil
+}
+
+// takeReport passes on an encoded report. It returns false unless another process with the same program has sent it.
+func (r *reports) takeReport(text []byte) bool {
+	report := progress.DecodeReport(text, r.plan, r.program)
+	if report == nil || report.From == r.identity {
+		return false
+	}
+	replace(r.in, report)
+	return true
 }
 
 func (r *reports) write(ctx context.Context, name string) error {
@@ -150,6 +180,7 @@ func (r *reports) write(ctx context.Context, name string) error {
 		return err
 	}
 	defer producer.Close()
+	var deltas deltaWriter
 	topic, err := producer.Topic(ctx, name)
 	for err == nil {
 		add := func(key string, value []byte) {
@@ -159,7 +190,15 @@ func (r *reports) write(ctx context.Context, name string) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case report := <-r.out:
-			add(reportKey, report.Encode())
+			key, value, err := deltas.record(report.Encode(), time.Now())
+			if err != nil {
+				return err
+			}
+			add(key, value)
+		case <-r.announced.due:
+			if text := r.announced.takeUnsent(); text != nil && !r.leads.Load() {
+				add(announcementKey, text)
+			}
 		case <-r.rings.given:
 			if r.rings.committed.Swap(false) {
 				add(committedKey, nil)

@@ -1,9 +1,12 @@
 package topics
 
 import (
+	"bytes"
 	"reflect"
 	"testing"
+	"time"
 
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/progress"
 )
 
@@ -19,11 +22,37 @@ func TestReportWithoutOffsetsKeepsThoseThatItReplaces(t *testing.T) {
 }
 
 func TestProcessThatHasMeasuredAloneRingsForItsCommits(t *testing.T) {
-	m := &meter{Manager: &Manager{}, pace: &progress.Pace{}, last: &progress.Snapshot{}, reports: &reports{}}
+	m := &meter{Manager: &Manager{}, pace: &progress.Pace{}, series: &plantopic.Series{}, last: &progress.Snapshot{}, reports: &reports{}}
 	m.heeds.Committed = true
 	m.forget()
 	m.ring()
 	if !m.reports.rings.peek().Committed {
 		t.Error("the reporting process hasn't been told")
+	}
+}
+
+func TestDeltaIsSmallAndNeedsItsBase(t *testing.T) {
+	ends := make([]int64, 1000)
+	for i := range ends {
+		ends[i] = int64(i * i * 7919)
+	}
+	report := &progress.Report{Offsets: progress.Offsets{Ends: map[string][]int64{"t": ends}}}
+	var w deltaWriter
+	send := func(at time.Duration, wantKey string) []byte {
+		t.Helper()
+		ends[500]++
+		key, value, err := w.record(report.Encode(), time.Unix(0, 0).Add(at))
+		if err != nil || key != wantKey {
+			t.Fatalf("after %v, the key is %q, want %q: %v", at, key, wantKey, err)
+		}
+		return value
+	}
+	base := send(0, reportKey)
+	delta := send(time.Second, deltaKey)
+	if got, err := applyDelta(base, delta); err != nil || !bytes.Equal(got, report.Encode()) || len(delta) > 100 {
+		t.Errorf("a delta of %d bytes gives %.50q: %v", len(delta), got, err)
+	}
+	if _, err := applyDelta(send(baseInterval, reportKey), delta); err == nil {
+		t.Error("the delta was applied to another base")
 	}
 }

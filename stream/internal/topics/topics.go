@@ -80,9 +80,10 @@ type Manager struct {
 	// restore is that of the plantopic.Mark. It does not change after the first Settle.
 	restore [16]byte
 
-	layout   atomic.Pointer[assign.Layout]
-	progress []atomic.Value // a *plan.Progress for each sub-topology
-	signs    signs
+	layout    atomic.Pointer[assign.Layout]
+	progress  []atomic.Value // a *plan.Progress for each sub-topology
+	signs     signs
+	announced *announcements
 	// offsetChecks runs checkOffsets once for all tasks that wait for it. lookups has a value for each task that admit has let in.
 	offsetChecks interface { // with the generic type, each program would compile its methods again
 		Fresh(context.Context) (struct{}, error)
@@ -110,7 +111,7 @@ func New(cfg Config) *Manager {
 		repartition: make(map[string]bool), tombstones: make(map[string]int64),
 		watched: watched{missing: make(map[string]int), sums: make(map[string]uint64), differs: make(chan struct{}, 1)},
 		purge:   purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
-		lookups: make(chan struct{}, lookupsAtOnce), ready: make(chan struct{}),
+		lookups: make(chan struct{}, lookupsAtOnce), ready: make(chan struct{}), announced: newAnnouncements(),
 	}
 	for _, s := range cfg.Plan.SubTopologies {
 		for _, source := range s.Sources {

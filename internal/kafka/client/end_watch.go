@@ -1,0 +1,207 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+)
+
+// EndWatch keeps the ends in a [Standing] up to date, at a cost that follows the number of changed partitions. It is not safe
+// for concurrent use.
+//
+// It has a fetch session with each broker, positioned at the known ends. A fetch that doesn't wait then lists exactly the
+// partitions whose high watermark has moved. [Client.Standing] also reads the metadata each time, to notice two events that
+// the sessions have to detect in other ways:
+//
+//   - A replaced leader may still answer, with an old end. So the sessions include all replicas, each with the known leader
+//     epoch. The new leader is one of those replicas, and refuses the old epoch.
+//   - Partitions may have been added. So the sessions also ask for the partition after each topic's last one, and expect to
+//     hear that it doesn't exist.
+//
+// The watch doesn't adapt to such events. It returns an error, and the caller starts over with a new Standing.
+type EndWatch struct {
+	client  *Client
+	topics  map[string]*Topic
+	ends    map[Partition]int64
+	brokers map[int32]*watchedBroker
+}
+
+// watchedBroker is an EndWatch's session with one broker.
+type watchedBroker struct {
+	connection fetchConnection
+	session    *fetchSession
+}
+
+// changeBytes is roughly what a changed partition adds to a response and to the next request.
+const changeBytes = 70
+
+// NewEndWatch returns a watch without partitions. Call Close when you no longer need it.
+func (c *Client) NewEndWatch() *EndWatch {
+	return &EndWatch{client: c, brokers: map[int32]*watchedBroker{}}
+}
+
+// Reset makes the watch continue from a Standing. It sends no request. After an error, don't call Poll.
+func (w *EndWatch) Reset(s Standing) error {
+	w.topics = s.Topics
+	w.ends = maps.Clone(s.Ends)
+	for _, b := range w.brokers {
+		for p := range b.session.wanted {
+			b.session.forget(p)
+		}
+	}
+	for name, topic := range s.Topics {
+		beyondLast := Partition{name, int32(len(topic.Partitions))}
+		for i, state := range topic.Partitions {
+			p := Partition{name, int32(i)}
+			end, known := s.Ends[p]
+			if !known || state.LeaderEpoch < 0 || len(state.ISR) < max(1, len(state.Replicas)) {
+				return fmt.Errorf("client: partition %s lacks a leader, a leader epoch or an in-sync replica", p)
+			}
+			w.moveTo(p, end)
+			w.broker(state.Leader).session.want(beyondLast, fetchPosition{topic: topic.ID, leaderEpoch: -1, maxBytes: 1})
+		}
+	}
+	return nil
+}
+
+func (w *EndWatch) broker(id int32) *watchedBroker {
+	if w.brokers[id] == nil {
+		w.brokers[id] = &watchedBroker{connection: fetchConnection{client: w.client, broker: id}, session: newFetchSession()}
+	}
+	return w.brokers[id]
+}
+
+// moveTo records a partition's end, and positions the sessions with its replicas there.
+func (w *EndWatch) moveTo(p Partition, end int64) {
+	w.ends[p] = end
+	topic := w.topics[p.Topic]
+	state := &topic.Partitions[p.Partition]
+	for _, replica := range state.ISR {
+		w.broker(replica).session.want(p, fetchPosition{topic: topic.ID, offset: end, leaderEpoch: state.LeaderEpoch, maxBytes: 1})
+	}
+}
+
+// Ends returns the high watermarks. The next Poll changes the map.
+func (w *EndWatch) Ends() map[Partition]int64 { return w.ends }
+
+// Poll asks each broker once, and updates the ends. After an error, call Reset before the next Poll.
+//
+// It returns roughly how many bytes the changes have cost. A broker can't be kept from sending the first new batch, however
+// large, so listing all ends may be cheaper for a busy topic.
+func (w *EndWatch) Poll(ctx context.Context) (bytes int, err error) {
+	var (
+		mu     sync.Mutex
+		moved  = map[Partition]int64{}
+		asking errgroup.Group
+	)
+	for id, b := range w.brokers {
+		if len(b.session.wanted) == 0 {
+			continue
+		}
+		asking.Go(func() error {
+			listsAll := b.session.epoch == openEpoch
+			resp, err := b.fetch(ctx)
+			if err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				bytes += bytesOfChanges(resp, listsAll)
+				err = w.collect(id, resp, moved)
+			}
+			if err != nil {
+				b.session.restart()
+				return fmt.Errorf("client: watch the partitions on broker %d: %w", id, err)
+			}
+			return nil
+		})
+	}
+	if err := asking.Wait(); err != nil {
+		return 0, err
+	}
+	for p, end := range moved {
+		w.moveTo(p, end)
+	}
+	return bytes, nil
+}
+
+// fetch returns a response in which a missing partition is an unchanged one.
+func (b *watchedBroker) fetch(ctx context.Context) (*kmsg.FetchResponse, error) {
+	req := b.session.request(func(Partition) bool { return false })
+	req.MaxBytes = 1
+	resp, err := b.connection.fetch(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	rejected := b.session.received(resp)
+	switch {
+	case rejected: // brokers evict unused sessions
+		return b.fetch(ctx)
+	case resp.ErrorCode != 0:
+		return nil, codeError(resp.ErrorCode)
+	case resp.ThrottleMillis > 0: // such a response is empty, whatever has changed (KIP-219)
+		return nil, errors.New("the client has exceeded its fetch quota")
+	case resp.SessionID == 0 && req.SessionEpoch != noEpoch:
+		return nil, errors.New("the broker has no room for another fetch session")
+	}
+	return resp, nil
+}
+
+func bytesOfChanges(resp *kmsg.FetchResponse, listsAll bool) (bytes int) {
+	for _, topic := range resp.Topics {
+		for i := range topic.Partitions {
+			bytes += len(topic.Partitions[i].RecordBatches)
+		}
+		if !listsAll {
+			bytes += changeBytes * len(topic.Partitions)
+		}
+	}
+	return bytes
+}
+
+// collect checks a broker's response, and adds the ends of the partitions that the broker leads to moved.
+func (w *EndWatch) collect(broker int32, resp *kmsg.FetchResponse, moved map[Partition]int64) error {
+	for _, rt := range resp.Topics {
+		name := w.client.metadata.name(rt.Topic, rt.TopicID)
+		for i := range rt.Partitions {
+			rp := &rt.Partitions[i]
+			p := Partition{name, rp.Partition}
+			end, existed := w.ends[p]
+			if !existed {
+				if rp.ErrorCode != kerr.UnknownTopicOrPartition.Code {
+					return fmt.Errorf("topic %q has been replaced or has more partitions", name)
+				}
+				continue
+			}
+			leads := w.topics[name].Partitions[p.Partition].Leader == broker
+			followerLags := !leads && rp.ErrorCode == kerr.OffsetNotAvailable.Code
+			switch {
+			case rp.ErrorCode != 0 && !followerLags:
+				return fmt.Errorf("partition %s: %w", p, codeError(rp.ErrorCode))
+			case leads && rp.HighWatermark < end:
+				return fmt.Errorf("the end of partition %s has gone back from %d to %d", p, end, rp.HighWatermark)
+			case leads:
+				moved[p] = rp.HighWatermark
+			}
+		}
+	}
+	return nil
+}
+
+// Close frees the sessions and closes the connections.
+func (w *EndWatch) Close() {
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	for id, b := range w.brokers {
+		if req := b.session.closing(); req != nil && b.session.epoch != openEpoch { // after a failure, the broker may hang
+			if _, err := b.connection.fetch(ctx, req); err != nil {
+				w.client.log.Debug().Err(err).Int32("broker", id).Msg("fetch: cannot close the session")
+			}
+		}
+		b.connection.close()
+	}
+}
