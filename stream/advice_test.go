@@ -150,7 +150,8 @@ var remedies = map[string]func(a *advised){
 		a.counts.reach(a.results, 1, "k")
 		app.stopped()
 		a.deleted(a.prefix + "app-n-index-changelog")
-		a.says(a.start(program(1), nil).wait(), "raise the operator's topology.Version")
+		noRestarts := func(c *stream.Config) { c.RestartTask = func(stream.TaskFailure) bool { return false } }
+		a.says(a.start(program(1), noRestarts).wait(), "raise the operator's topology.Version")
 		a.start(program(2), nil)
 		a.produce(a.in, valueFrom(116, "k", ""), valueFrom(125, "k", ""))
 		a.counts.reach(a.results, 3, "k")

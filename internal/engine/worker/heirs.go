@@ -28,7 +28,7 @@ func (t *Task) forgetHeirs() {
 	}
 }
 
-// FollowRescales reopens the worker's tasks if one of them reads the events of an entity that has got more partitions.
+// FollowRescales reopens the worker's tasks if one of them reads the events of an entity that was rescaled.
 // The tasks of the added partitions can't start until that task has committed their positions.
 func (w *Worker) FollowRescales() {
 	now := w.cfg.Topics.Layout().Partitions
