@@ -33,27 +33,36 @@ type leatAccounts struct {
 
 // startAccounts also returns the process of the app.
 func (t *trial) startAccounts(ctx context.Context) (eventStore, *process, error) {
-	b, err := t.startLeat(ctx, "group.initial.rebalance.delay.ms=0")
+	s, err := t.startAccountsWith(ctx, partitions)
 	if err != nil {
 		return nil, nil, err
 	}
-	s, err := t.newAccounts(ctx, b, partitions)
+	return s, s.engine, nil
+}
+
+// startAccountsWith starts a broker and an app whose replies topic has this number of partitions.
+func (t *trial) startAccountsWith(ctx context.Context, replyPartitions int32) (leatAccounts, error) {
+	b, err := t.startLeat(ctx, "group.initial.rebalance.delay.ms=0")
+	if err != nil {
+		return leatAccounts{}, err
+	}
+	s, err := t.newAccounts(ctx, b, partitions, replyPartitions)
 	if err == nil {
 		s.engine, err = t.startEngine(t.system, 0)
 	}
 	if err != nil {
-		return nil, nil, err
+		return s, err
 	}
-	return s, s.engine, s.start(ctx, s.engine, 0)
+	return s, s.start(ctx, s.engine, 0)
 }
 
 // newAccounts creates the topics that a client needs.
-func (t *trial) newAccounts(ctx context.Context, b *broker, partitions int32) (s leatAccounts, err error) {
+func (t *trial) newAccounts(ctx context.Context, b *broker, partitions, replyPartitions int32) (s leatAccounts, err error) {
 	s = leatAccounts{job: &job{trial: t, name: fmt.Sprint(accountsJob, " ", partitions), app: app, broker: b}, entity: accountsWith(partitions)}
 	commands, err := b.createTopic(ctx, "accounts-commands", partitions)
 	if err == nil {
 		s.in = []*topic{commands}
-		s.out, err = b.createTopic(ctx, "accounts-replies", partitions)
+		s.out, err = b.createTopic(ctx, "accounts-replies", replyPartitions)
 	}
 	return s.withNewClient(), err
 }
@@ -80,7 +89,7 @@ func (s leatAccounts) balance(ctx context.Context, key string) (int64, error) {
 
 func (s leatAccounts) events(ctx context.Context, each func(storedDeposit)) error {
 	topic := s.entity.Events()
-	for _, n := range s.out.partitions {
+	for _, n := range s.in[0].partitions {
 		p := client.Partition{Topic: topic.Name, Partition: n}
 		end, err := s.broker.client.ListOffset(ctx, p, client.LatestOffset)
 		if err != nil {

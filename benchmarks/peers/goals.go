@@ -25,8 +25,8 @@ var goalWorkloads = []workload{
 	{"ordered", runAt(manyPartitions, scaleOrdered), onlyLeat},
 	{"command-steps-1", runAt(oneBroker, commandSteps), onlyLeat},
 	{"command-steps-3", runAt(threeBrokers, commandSteps), onlyLeat},
-	{"client-bytes-direct", clientBytes{}.run, onlyLeat},
-	{"client-bytes-topic", clientBytes{topicsOnly: true}.run, onlyLeat},
+	{"client-bytes-direct", clientBytes{replyPartitions: partitions}.run, onlyLeat},
+	{"client-bytes-topic", clientBytes{topicsOnly: true, replyPartitions: 128}.run, onlyLeat},
 	workloadNamed("commands-1"),
 	workloadNamed("commands-eight"),
 }
@@ -109,11 +109,13 @@ func goalSummary(all results) string {
 	t.show("Ordered windows, 256 partitions, 1,000 records/s: median latency in ms", own("ordered", manyPartitions))
 	t.atMost("One command in synced produce requests, one broker", steps(oneBroker), 4)
 	t.atMost("One command in synced produce requests, three brokers 2 ms apart", steps(threeBrokers), 4)
-	for _, path := range []string{"direct", "topic"} {
-		alone := own("client-bytes-"+path+"-1", point{})
-		t.show("Bytes read per command, "+path+" path, 1 client", alone)
-		t.atMost("Bytes read per command, "+path+" path, 64 clients", own("client-bytes-"+path+"-64", point{}), 2*alone)
+	compareClients := func(workload, path string) {
+		alone := own(workload+"-1", point{})
+		t.show("Bytes read per command, "+path+", 1 client", alone)
+		t.atMost("Bytes read per command, "+path+", 64 clients", own(workload+"-64", point{}), 2*alone)
 	}
+	compareClients("client-bytes-direct", "direct replies")
+	compareClients("client-bytes-topic", "replies topic with 128 partitions")
 	t.show("One caller: speed relative to PostgreSQL", ratio("commands-1", postgres, leat))
 	t.show("Eight callers: speed relative to PostgreSQL", ratio("commands-eight", leat, postgres))
 	return t.text

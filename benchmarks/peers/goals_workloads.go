@@ -68,14 +68,16 @@ func commandSteps(ctx context.Context, t *trial) error {
 }
 
 // clientBytes is a workload that counts the bytes which clients read per command, first with one client and then with 64.
-type clientBytes struct{ topicsOnly bool }
+type clientBytes struct {
+	topicsOnly      bool
+	replyPartitions int32
+}
 
 func (w clientBytes) run(ctx context.Context, t *trial) error {
-	store, _, err := t.startAccounts(ctx)
+	s, err := t.startAccountsWith(ctx, w.replyPartitions)
 	if err != nil {
 		return err
 	}
-	s := store.(leatAccounts)
 	s.topicsOnly = w.topicsOnly
 	name := t.row
 	var group callers

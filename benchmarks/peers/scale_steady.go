@@ -166,7 +166,7 @@ func scaleEntities(ctx context.Context, t *trial) error {
 func (t *trial) startScaleAccounts(ctx context.Context) (s leatAccounts, err error) {
 	b, err := t.startCluster(ctx)
 	if err == nil {
-		s, err = t.newAccounts(ctx, b, int32(t.point.Partitions))
+		s, err = t.newAccounts(ctx, b, int32(t.point.Partitions), int32(t.point.Partitions))
 	}
 	if err != nil {
 		return s, err
