@@ -124,6 +124,10 @@ func TestStreamStreamJoinCachesOnlyRowsInUse(t *testing.T) {
 		To(topology.NewTopic("out", serde.String, serde.String))
 	d := newDriver(t, top)
 
+	d.send("left", rec("many", "a", 1), rec("many", "b", 1), rec("many", "c", 1))
+	d.send("right", rec("many", "X", 1))
+	d.expect("out: many=aX @1", "out: many=bX @1", "out: many=cX @1")
+
 	const keys, size = 1000, 300
 	for n := range keys {
 		d.send("left", rec(fmt.Sprint(n), strings.Repeat("a", size), 1), rec("busy", "b", 1))
@@ -131,6 +135,8 @@ func TestStreamStreamJoinCachesOnlyRowsInUse(t *testing.T) {
 			d.commit()
 		}
 	}
+	d.send("left", rec("many", "d", 1))
+	d.expect("out: many=dX @1")
 	var cache plan.CacheFigures
 	d.tasks[0].processor.(plan.Cached).Caches(func(f plan.CacheFigures) { cache = f })
 	if cache.Bytes > keys*size/4 {

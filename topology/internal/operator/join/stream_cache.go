@@ -7,7 +7,7 @@ import "github.com/leatlog/leat/topology/internal/run/stores"
 // A cached record is in memory three times: decoded, encoded, and in the store. That pays off for a busy key, whose
 // records are joined again and again. But an order usually meets its payment once, and then only waits for the window
 // to end. So each use gives a row a short lease, and the join releases the row when the lease has run out. A lookup that
-// finds ten partners in a row gives it ten times the lease, because a reload would have to decode ten records.
+// finds many partners in a row gives it a long lease, because a reload would have to decode all of them.
 //
 // Leases are measured in bytes of input, so the cache's size doesn't depend on the input rate. No result depends on them.
 type rowLeases struct {
@@ -17,12 +17,20 @@ type rowLeases struct {
 	leastCached int
 }
 
-// leasesPerCache is the ratio between the cache's limit and the shortest lease.
-const leasesPerCache = 256
+const (
+	// leasesPerCache is the ratio between the cache's limit and a short lease.
+	leasesPerCache = 256
+	// manyPartners is the number of partners from which a lookup earns a long lease. With six records for each key and
+	// stream, short leases made a join take 50 % more CPU time.
+	manyPartners = 3
+)
 
-// renewLease notes that the join has used a row, and needed the values of some of its records.
-func (j *streamJoiner[K, A, B, R]) renewLease(rows *joinRows[A, B], values int) {
-	lease := int64(j.cache.Limit/leasesPerCache) * int64(max(1, values))
+// renewLease notes that the join has used a row, and how many partners it has found there.
+func (j *streamJoiner[K, A, B, R]) renewLease(rows *joinRows[A, B], partners int) {
+	lease := int64(j.cache.Limit)
+	if partners < manyPartners {
+		lease /= leasesPerCache
+	}
 	rows.leasedUntil = max(rows.leasedUntil, j.leases.now+lease)
 }
 

@@ -195,7 +195,7 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	*mine = insert(*mine, record)
 	rows.size += record.size()
 	j.leases.now += int64(record.size())
-	j.renewLease(rows, 1)
+	j.renewLease(rows, 0)
 	j.cell(e).Value = rows
 	j.cache.Changed(e, true, r.Time.UnixMilli())
 	if !joined && s.only == nil {
