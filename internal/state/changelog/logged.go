@@ -179,7 +179,7 @@ func (l *logged) Dirty() bool { return l.overlay.rows.Len() > 0 || l.overlay.flo
 // UncommittedBytes returns the memory of these writes.
 func (l *logged) UncommittedBytes() int { return l.overlay.rows.Bytes() }
 
-// spareBatches is shared by all stores. If each store had its own batch, it would keep a copy of its largest commit forever.
+// spareBatches is shared by all stores. If each store had its own batch, it would keep the keys of its largest commit forever.
 var spareBatches = sync.Pool{New: func() any { return new(state.Batch) }}
 
 // Commit applies the writes since the last Commit to the engine. Call it after the changelog
@@ -194,7 +194,7 @@ func (l *logged) Commit() error {
 	}
 	batch := spareBatches.Get().(*state.Batch)
 	defer spareBatches.Put(batch)
-	batch.Reset()
+	defer batch.Reset()
 	l.overlay.appendTo(batch)
 	if err := l.cfg.Engine.Apply(batch); err != nil {
 		return fmt.Errorf("changelog: store %q: apply a commit: %w", l.cfg.Spec.Name, err)

@@ -85,7 +85,7 @@ func (o *overlay) within(from, to []byte, reverse bool) func() (rowtable.Row, bo
 	}
 }
 
-// appendTo adds the writes to a batch.
+// appendTo adds the writes to a batch, which is valid until the overlay changes.
 func (o *overlay) appendTo(b *state.Batch) {
 	if o.floor != nil {
 		b.DeleteBefore(o.floor)
@@ -93,7 +93,7 @@ func (o *overlay) appendTo(b *state.Batch) {
 	for row := range o.rows.All() {
 		switch {
 		case !row.Deleted:
-			b.Put(row.Key(), row.Value())
+			b.PutBorrowed(row.Key(), row.Value())
 		case !o.expired(row.Key()):
 			b.Delete(row.Key())
 		}
