@@ -27,6 +27,7 @@ type Series struct {
 	// base is nil if the next read must be complete.
 	base *seriesBase
 	// resumeAt is the time until which all reads are complete, because incremental ones have failed or were too expensive.
+	// It follows the real clock, since now may stand still in a test.
 	resumeAt time.Time
 }
 
@@ -49,7 +50,7 @@ type Commits struct {
 }
 
 const (
-	// completeInterval is the longest time between two complete reads, and so the longest delay from a lost announcement.
+	// completeInterval is the age at which the last complete read is repeated, which makes up for lost announcements.
 	completeInterval = 10 * time.Second
 	// updateTimeout leaves time for a complete read, which doesn't depend on followers, before the caller assumes an outage.
 	updateTimeout = 2 * time.Second

@@ -1,6 +1,9 @@
 package plantopic_test
 
 import (
+	"context"
+	"errors"
+	"os"
 	"testing"
 	"time"
 
@@ -30,7 +33,8 @@ func TestSeriesFindsCommitsThatMoveNoOffset(t *testing.T) {
 		check(c.CommitOffsets(t.Context(), "app", map[client.Partition]client.Offset{task[0]: offset, task[1]: offset}))
 	}
 	now := time.Now()
-	series := plantopic.NewSeries(c, "app", func() time.Time { return now }, func(err error) { t.Log(err) })
+	var fellBack error
+	series := plantopic.NewSeries(c, "app", func() time.Time { return now }, func(err error) { fellBack = err })
 	defer series.Close()
 	commits := plantopic.Commits{Tasks: [][]client.Partition{task}, Announced: map[client.Partition]int64{}}
 	expect := func(when string, number int64) {
@@ -51,6 +55,12 @@ func TestSeriesFindsCommitsThatMoveNoOffset(t *testing.T) {
 	commit(2)
 	expect("once it is visible", 2)
 	commit(3)
+	s, err := series.Read(t.Context(), plantopic.Query{Ends: []string{"t"}}, commits)
+	check(err)
+	timedOut := errors.Is(fellBack, context.DeadlineExceeded) || errors.Is(fellBack, os.ErrDeadlineExceeded)
+	if s.Topics["t"][0].Checkpoint.Task.Commits != 2 && !timedOut {
+		t.Errorf("the series has reread an idle task's offsets without an announcement; its last failure was %v", fellBack)
+	}
 	now = now.Add(10 * time.Second)
 	expect("ten seconds after a lost announcement", 3)
 }

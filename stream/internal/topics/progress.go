@@ -31,6 +31,8 @@ const (
 	reportsLateAfter = 2 * time.Second
 	// probesFor is the longest time with nothing but probes. The commit of another process goes unnoticed if it cannot ring.
 	probesFor = time.Minute
+	// commitVisibleWithin is the time that we allow a cluster to show a commit's offsets after it has confirmed the commit.
+	commitVisibleWithin = time.Second
 	// manyTasks is the number of tasks from which snapshots are incremental.
 	manyTasks = 16
 	// roleInterval is the time after which a process notices that it has got or lost the first task.
@@ -105,6 +107,8 @@ type meter struct {
 	pace               *progress.Pace
 	last               *progress.Snapshot
 	measuredAt, readAt time.Time
+	// committedAt is the last time at which a snapshot followed the sign of a commit.
+	committedAt time.Time
 	// series reads the incremental snapshots. ownedTasks is the number of tasks that this process had at the last snapshot.
 	series           *plantopic.Series
 	reads            taskReads
@@ -289,6 +293,9 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 	layout := t.Layout()
 	ended := t.ending.Load() > 0
 	draining := t.isDraining()
+	if t.signs.peek().Committed {
+		t.committedAt = time.Now()
+	}
 	t.signs.clear()
 	fed := t.Fed()
 	s, withLag, err := t.read(ctx, layout, probe)
@@ -333,9 +340,15 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 	return r
 }
 
+// knowsCommits reports whether the committed offsets that were read last are good enough for a probe, which doesn't read them.
+// A read directly after a commit can miss that commit. If the commit has only moved a watermark, the app would then look idle.
+func (t *meter) knowsCommits() bool {
+	return t.readAt.Sub(t.committedAt) >= commitVisibleWithin && time.Since(t.readAt) < probesFor
+}
+
 // read returns the next snapshot, and whether that has the lag.
 func (t *meter) read(ctx context.Context, layout *assign.Layout, probe bool) (s *progress.Snapshot, withLag bool, err error) {
-	if probe && time.Since(t.readAt) < probesFor {
+	if probe && t.knowsCommits() {
 		timedOut := false
 		err = t.probeTimeout.Try(ctx, outageAfter, func(ctx context.Context) (err error) {
 			s, err = plantopic.Probe(ctx, t.client, t.last, t.pace.Inputs, t.cfg.Now)
