@@ -9,7 +9,8 @@ import "github.com/leatlog/leat/topology/internal/run/stores"
 // to end. So each use gives a row a short lease, and the join releases the row when the lease has run out. A lookup that
 // finds many partners in a row gives it a long lease, because a reload would have to decode all of them.
 //
-// Leases are measured in bytes of input, so the cache's size doesn't depend on the input rate. No result depends on them.
+// Leases are measured in bytes of input, so the cache's size doesn't depend on the input rate. They can't change a result,
+// provided that the serde returns each value as it was.
 type rowLeases struct {
 	// now is the total size of the records that the join has received since it was opened.
 	now int64

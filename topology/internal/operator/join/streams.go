@@ -379,7 +379,8 @@ func (j *streamJoiner[K, A, B, R]) ClosesAt() int64 { return j.due[0].deadline +
 // Fire implements run.TimerQueue. It emits all records with the first deadline, because the clock cannot record a part of them.
 func (j *streamJoiner[K, A, B, R]) Fire() error {
 	deadline := j.due[0].deadline
-	for j.cache.Clock.SkipTo(deadline + 1); len(j.due) > 0 && j.due[0].deadline == deadline; {
+	j.cache.Clock.SkipTo(deadline + 1)
+	for len(j.due) > 0 && j.due[0].deadline == deadline {
 		d := j.due.Pop()
 		for len(j.due) > 0 && j.due[0] == d { // emitAlone emits all of these records at once
 			j.due.Pop()
@@ -403,6 +404,11 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 	p := j.cache.PageAt(d.start)
 	e := p.Entries[d.raw]
 	if e == nil {
+		if j.cache.Full() { // a jump of the watermark can load every row
+			if err := j.relieve(); err != nil {
+				return err
+			}
+		}
 		var err error
 		if e, err = j.cache.FindEncoded(p, []byte(d.raw)); err != nil {
 			return err
