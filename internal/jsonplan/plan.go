@@ -160,7 +160,7 @@ func kindOf(t reflect.Type) kind {
 	case reflect.String:
 		return stringKind
 	case reflect.Pointer:
-		if t.Name() == "" { // only a named pointer type can point to itself
+		if t.Name() == "" { // a named pointer type could point to itself, and recurse forever
 			return pointerKind
 		}
 	case reflect.Slice:
@@ -189,7 +189,7 @@ func isOrdinaryStruct(t reflect.Type) bool {
 			return false
 		}
 	}
-	return len(declared) == len(jsonfield.Visible(t))
+	return len(declared) == len(jsonfield.Visible(t)) // otherwise, one field hides another
 }
 
 func hasOrdinaryOptions(f jsonfield.Field) bool {

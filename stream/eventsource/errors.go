@@ -13,7 +13,8 @@ import (
 // Errors of [Client.Send] besides a [*Rejection]. Only after ErrUnknownOutcome may this call have changed something.
 var (
 	// ErrUnknownOutcome means that the call has ended before the reply arrived, for example at the deadline of its context. The
-	// command may have been decided, or may be decided later. To find out, send it again with the same [ID].
+	// command may have been decided, or may be decided later. To find out, send it again with the same [ID]. If that retry
+	// ends with ErrFailed or ErrExpired, the first call may still have succeeded, so check the key's history before you use a new ID.
 	ErrUnknownOutcome = errors.New("the outcome is unknown")
 	// ErrConflict means that the key has another version than the one in [Expect].
 	ErrConflict = errors.New("the key has another version")

@@ -24,8 +24,8 @@ import (
 // Suppose that the owner commits a deposit, and crashes before it has sent the reply. No later owner will read that command
 // again. So when a stream ends, each call that relied on it writes its message once more, with resentHeader.
 
-// resentHeader marks the copy of a message that is already stored. The copy only asks for the outcome, so a single Send
-// never counts twice, even if the entity has forgotten the original by then.
+// resentHeader marks the copy of a message that is already stored. The entity decides the copy only if it remembers
+// that it didn't understand the original. So a single Send never counts twice, even if the original is forgotten by then.
 const resentHeader = "leat.resent"
 
 // errStreamEnded means that a message is stored, and that its reply may be lost.
@@ -79,7 +79,7 @@ func (c *connection) exchange(
 	}
 	call := c.prefix + strconv.FormatUint(c.calls.Add(1), 36)
 	if m.Kind == kindCommand {
-		call += needsEnd
+		call += positionSuffix
 	}
 	s, err := c.replies.subscribe(ctx, call)
 	if err != nil {
@@ -125,8 +125,8 @@ func (c *connection) takeDirectReply(r worker.Reply) {
 	c.replies.publish(r.Call, a)
 }
 
-// needsEnd is the end of a call that wants a position.
-const needsEnd = "+"
+// positionSuffix marks the ID of a call that wants a position.
+const positionSuffix = "+"
 
 // takeReplies passes replies from the topic to this client's calls.
 //
@@ -146,7 +146,7 @@ func (c *connection) takeReplies(records []plan.Record) {
 		call := string(r.Headers[0].Value)
 		var a answer
 		a.err = json.Unmarshal(r.Value, &a.reply)
-		if a.err != nil || a.Error != nil || call[len(call)-1:] != needsEnd {
+		if a.err != nil || a.Error != nil || call[len(call)-1:] != positionSuffix {
 			c.replies.publish(call, a)
 			continue
 		}

@@ -23,8 +23,8 @@ import (
 // State must survive the encoding, so [Check] rejects types of which JSON loses a part, such as structs with unexported
 // fields. Tag a field with `json:"-"` if it may be lost. Losses that depend on the value are not found: a number in a
 // field of type any returns as a float64, bytes of a string that are not UTF-8 are replaced, and a marshal or unmarshal method
-// without its counterpart can change a value. The JSON of [For] has none of these losses. So stores and internal topics use that
-// for such values, unless the program chooses this serde for them in particular.
+// without its counterpart can change a value. The JSON of [For] has none of these losses. If a value could suffer one,
+// stores and internal topics use For instead, unless you choose this serde for them explicitly.
 func JSON[T any]() Serde[T] { return (*jsonSerde[T])(newJSON(reflect.TypeFor[T](), false)) }
 
 type jsonSerde[T any] jsonFormat
@@ -36,11 +36,11 @@ type jsonFormat struct {
 	garbled error // why encoding/json would write wrong values, or nil
 	options jsonv2.Options
 	plan    *jsonplan.Plan // the fast path, or nil
-	// forState is the format of [For] if this one could change a value that it keeps. Otherwise it is this one.
+	// forState is the format for stores: [For]'s if it preserves values that this format would change, and otherwise this format.
 	forState *jsonFormat
 }
 
-// newJSON returns the format of [JSON], or if exact is set that of [For].
+// newJSON returns [For]'s format if exact is set, and otherwise [JSON]'s.
 //
 //go:noinline
 func newJSON(t reflect.Type, exact bool) *jsonFormat {
