@@ -135,7 +135,9 @@ func (s *script) transactionalCommit(name string, a arguments) {
 			{Partition: partition, Offset: one.Offset, LeaderEpoch: one.LeaderEpoch, Metadata: one.Metadata}}})
 	}
 	note := s.note(name)
+	asked := 0
 	enlist := func(partition int32, add bool, done func(*kerr.Error)) {
+		asked++
 		if add {
 			fmt.Fprintf(&s.out, "%s: adds partition %d\n", name, partition)
 		}
@@ -146,6 +148,12 @@ func (s *script) transactionalCommit(name string, a arguments) {
 			done(kerr.NetworkException)
 		case "overtaken": // by the end of a transaction
 			s.transactions.end(name, s.producers[name], false)
+			done(nil)
+		case "overtaken-once":
+			fmt.Fprintf(&s.out, "%s: verified\n", name)
+			if asked == 1 {
+				s.transactions.end(name, s.producers[name], false)
+			}
 			done(nil)
 		case "later":
 			s.queue = append(s.queue, func() { done(nil) })

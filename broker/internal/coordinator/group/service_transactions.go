@@ -22,15 +22,15 @@ const abortableVersion = 4
 // STALE_MEMBER_EPOCH. Older ones get ILLEGAL_GENERATION for both.
 const groupErrorsVersion = 6
 
+// Enlist asks the transaction coordinator whether a partition of the offsets topic is part of a transaction. If add is
+// set, the coordinator adds the partition.
+type Enlist = func(partition int32, add bool, done func(*kerr.Error))
+
 // TxnOffsetCommit handles a TxnOffsetCommit request. It commits the offsets in topics, which exist,
 // instead of those in r. They become valid when the transaction commits, see
 // [Service.CompleteTransaction]. respond gets the error codes of the partitions, in the order of
 // the request.
-//
-// enlist asks the coordinator of the transaction whether it includes a partition of
-// `__consumer_offsets`. If add is true, the coordinator first adds the partition. enlist calls done
-// with the error or nil.
-func (s *Service) TxnOffsetCommit(r *kmsg.TxnOffsetCommitRequest, topics []kmsg.OffsetCommitRequestTopic, enlist func(partition int32, add bool, done func(*kerr.Error)), respond func(codes []int16)) {
+func (s *Service) TxnOffsetCommit(r *kmsg.TxnOffsetCommitRequest, topics []kmsg.OffsetCommitRequestTopic, enlist Enlist, respond func(codes []int16)) {
 	commit := &CommitRequest{GroupID: r.Group, MemberID: r.MemberID, InstanceID: r.InstanceID, Generation: r.Generation, RetentionMillis: -1}
 	commit.add(topics, r.Version >= 2)
 	answer := func(err *kerr.Error, errs []*kerr.Error) {
@@ -56,25 +56,45 @@ func (s *Service) TxnOffsetCommit(r *kmsg.TxnOffsetCommitRequest, topics []kmsg.
 		return
 	}
 	partition := PartitionFor(r.Group, n)
-	open, ended, err := s.runtime.TransactionState(partition, r.ProducerID, r.ProducerEpoch)
-	if err != nil {
-		answer(kerr.NotCoordinator, nil)
-		return
-	}
-	commit.Transaction = &coordinator.Transaction{ProducerID: r.ProducerID, Epoch: r.ProducerEpoch, Ended: ended}
-	enlisted := func(err *kerr.Error) {
+	s.verify(partition, r, enlist, verifyTries, func(ended uint32, err *kerr.Error) {
 		if err == nil {
+			commit.Transaction = &coordinator.Transaction{ProducerID: r.ProducerID, Epoch: r.ProducerEpoch, Ended: ended}
 			err = s.on(partition, func(shard *Shard, now time.Time) coordinator.Result { return shard.Commit(commit, now, answer) })
 		}
 		if err != nil {
 			answer(err, nil)
 		}
-	}
-	if open {
-		enlisted(nil) // the append checks this too
+	})
+}
+
+// verifyTries limits how often the transaction coordinator is asked about one request.
+const verifyTries = 3
+
+// verify makes sure that a partition is part of the request's transaction. done receives the number of the producer's
+// transactions that had ended there beforehand, and the append will fail if that number has changed.
+//
+// A quick producer sends its offsets before its previous transaction's marker has arrived, so the number changes while
+// we wait for the answer. We then ask again, because a refusal would make the client back off for about 250 ms.
+func (s *Service) verify(partition int32, r *kmsg.TxnOffsetCommitRequest, enlist Enlist, tries int, done func(uint32, *kerr.Error)) {
+	open, ended, err := s.runtime.TransactionState(partition, r.ProducerID, r.ProducerEpoch)
+	if err != nil {
+		done(0, kerr.NotCoordinator)
 		return
 	}
-	enlist(partition, r.Version >= implicitAddVersion, enlisted)
+	if open {
+		done(ended, nil)
+		return
+	}
+	enlist(partition, r.Version >= implicitAddVersion, func(refusal *kerr.Error) {
+		if refusal == nil && tries > 1 {
+			_, endedNow, err := s.runtime.TransactionState(partition, r.ProducerID, r.ProducerEpoch)
+			if err == nil && endedNow != ended {
+				s.verify(partition, r, enlist, tries-1, done)
+				return
+			}
+		}
+		done(ended, refusal)
+	})
 }
 
 // CompleteTransaction applies or drops the offsets of a transaction, after its marker was appended
