@@ -35,6 +35,7 @@ var commandBytes = unit{"bytes/command", "", true}
 
 // goalRows are the rows that only the command goals has.
 var goalRows = []row{
+	{"transaction", "", milliseconds},
 	{"join-heap", "", unit{"times the records", "", true}},
 	{"client-bytes-direct-1", "", commandBytes}, {"client-bytes-direct-64", "", commandBytes},
 	{"client-bytes-topic-1", "", commandBytes}, {"client-bytes-topic-64", "", commandBytes},
@@ -96,7 +97,7 @@ func goalSummary(all results) string {
 	ratio := func(row, system, other string) float64 {
 		return find(row, system, point{}, mainFigure) / find(row, other, point{}, mainFigure)
 	}
-	steps := func(at point) float64 { return own("commands", at) / own("produce", at) }
+	steps := func(row string, at point) float64 { return own(row, at) / own("produce", at) }
 	cores := func(s sample) float64 { return s.Cost.App / 100 }
 
 	t := &verdicts{text: head("figure", "result", "goal", "")}
@@ -107,8 +108,10 @@ func goalSummary(all results) string {
 	t.atMost("Ordered windows, 256 partitions, 10 records/s: kB/s of network", own("ordered-slow", manyPartitions), 100)
 	t.show("Ordered windows, 256 partitions, 10 records/s: cores", find("ordered-slow", leat, manyPartitions, cores))
 	t.show("Ordered windows, 256 partitions, 1,000 records/s: median latency in ms", own("ordered", manyPartitions))
-	t.atMost("One command in synced produce requests, one broker", steps(oneBroker), 4)
-	t.atMost("One command in synced produce requests, three brokers 2 ms apart", steps(threeBrokers), 4)
+	t.atMost("One command in synced produce requests, one broker", steps("commands", oneBroker), 4)
+	t.show("A bare transaction, for comparison", steps("transaction", oneBroker))
+	t.atMost("One command in synced produce requests, three brokers 2 ms apart", steps("commands", threeBrokers), 4)
+	t.show("A bare transaction, for comparison", steps("transaction", threeBrokers))
 	compareClients := func(workload, path string) {
 		alone := own(workload+"-1", point{})
 		t.show("Bytes read per command, "+path+", 1 client", alone)

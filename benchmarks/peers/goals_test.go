@@ -16,7 +16,7 @@ func TestGoalWorkloadsRun(t *testing.T) {
 	b := smallBench(t)
 	names := []string{"join-heap", "command-steps-1", "client-bytes-direct"} // the others share their code with tested workloads
 	must(t, b.compare(t.Context(), slices.DeleteFunc(slices.Clone(goalWorkloads), func(w workload) bool { return !slices.Contains(names, w.name) })))
-	for _, row := range []string{"join-heap", "commands", "produce", "client-bytes-direct-1", "client-bytes-direct-64"} {
+	for _, row := range []string{"join-heap", "commands", "transaction", "produce", "client-bytes-direct-1", "client-bytes-direct-64"} {
 		if found := b.results.of(row); len(found) != 1 {
 			t.Errorf("%s has the results %+v", row, found)
 		}

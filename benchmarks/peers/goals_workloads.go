@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // joinHeap measures how much a stream join's live heap grows, relative to the JSON that it must keep. With the default batch size, the
@@ -42,7 +44,7 @@ func joinHeap(ctx context.Context, t *trial) error {
 	})
 }
 
-// commandSteps measures one caller's latency, and then a synced produce request on the same cluster.
+// commandSteps measures one caller's latency, and then a bare transaction and a synced produce request on the same cluster.
 func commandSteps(ctx context.Context, t *trial) error {
 	s, err := t.startScaleAccounts(ctx)
 	if err != nil {
@@ -62,9 +64,41 @@ func commandSteps(ctx context.Context, t *trial) error {
 		if err := checkEvents(ctx, s, all); err != nil {
 			return err
 		}
+		if err := t.recordTransaction(ctx, to); err != nil {
+			return err
+		}
 		return t.recordProduce(ctx, to)
 	}
 	return t.nextSample(ctx)
+}
+
+// recordTransaction records the latency of consecutive transactions with one record and no offsets. A command that is
+// decided in a transaction can't be faster, however it reaches its owner.
+func (t *trial) recordTransaction(ctx context.Context, to *topic) error {
+	producer, err := to.client.NewProducer(ctx, client.ProducerConfig{TransactionalID: "bare"})
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	out, err := producer.Topic(ctx, to.name)
+	if err != nil {
+		return err
+	}
+	commitOne := func(ctx context.Context) error {
+		if err := out.Append(0, time.Now().UnixMilli(), nil, make([]byte, 200), nil); err != nil {
+			return err
+		}
+		if err := producer.Flush(ctx); err != nil {
+			return err
+		}
+		return producer.EndTransaction(ctx, true)
+	}
+	t.row = "transaction"
+	return t.warmAndRecord(ctx, nil, func(ctx context.Context, d time.Duration) (sample, error) {
+		return t.meteredTogether(func() (sample, float64, error) {
+			return timeOneByOne(d, func() error { return commitOne(ctx) })
+		})
+	})
 }
 
 // clientBytes is a workload that counts the bytes which clients read per command, first with one client and then with 64.

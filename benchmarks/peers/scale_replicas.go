@@ -83,15 +83,22 @@ func (t *topic) produceOneByOne(ctx context.Context, d time.Duration) (sample, f
 	for address := range leaders {
 		c, err = dial(ctx, address)
 	}
-	request := encode(produceRequest(t.name, 0, randomBatch(200)))
-	var calls []call
-	for start := time.Now(); err == nil && (len(calls) == 0 || time.Since(start) < d); {
-		began := time.Since(start)
-		err = c.produce(request)
-		calls = append(calls, call{began: began, ended: time.Since(start)})
-	}
 	if err != nil {
 		return sample{}, 0, err
+	}
+	request := encode(produceRequest(t.name, 0, randomBatch(200)))
+	return timeOneByOne(d, func() error { return c.produce(request) })
+}
+
+// timeOneByOne repeats a step for a duration. It returns the step's median time, and the number of steps.
+func timeOneByOne(d time.Duration, step func() error) (sample, float64, error) {
+	var calls []call
+	for start := time.Now(); len(calls) == 0 || time.Since(start) < d; {
+		began := time.Since(start)
+		if err := step(); err != nil {
+			return sample{}, 0, err
+		}
+		calls = append(calls, call{began: began, ended: time.Since(start)})
 	}
 	return summarize(calls, true), float64(len(calls)), nil
 }
