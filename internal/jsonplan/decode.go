@@ -10,12 +10,13 @@ import (
 )
 
 // Decode decodes src into *pointer, which must be a zero value of the plan's type. If the plan gives up, Decode returns
-// false, and the caller must discard the value.
-func (p *Plan) Decode(src []byte, pointer any) bool {
+// false, and the caller must discard the value. newString returns a copy of its argument, and lets the caller decide
+// where strings are allocated.
+func (p *Plan) Decode(src []byte, pointer any, newString func([]byte) string) bool {
 	if p == nil {
 		return false
 	}
-	d := decoder{scanner: scanner{src: src}, options: p.options}
+	d := decoder{scanner: scanner{src: src}, options: p.options, newString: newString}
 	return d.value(p.root, reflect.ValueOf(pointer).Elem()) && d.atEnd()
 }
 
@@ -23,6 +24,7 @@ func (p *Plan) Decode(src []byte, pointer any) bool {
 type decoder struct {
 	scanner
 	options   jsonv2.Options
+	newString func([]byte) string
 	validated bool // whether the whole document is known to be valid JSON
 }
 
@@ -63,7 +65,7 @@ func (d *decoder) value(n *node, to reflect.Value) bool {
 		return ok && err == nil
 	case stringKind:
 		text, ok := d.text()
-		to.SetString(string(text))
+		to.SetString(d.newString(text))
 		return ok
 	case timeKind:
 		text, ok := d.text()
@@ -105,7 +107,7 @@ func (d *decoder) mapValue(n *node, to reflect.Value) bool {
 		if !ok || !d.value(n.element, element) {
 			return false
 		}
-		key.SetString(string(name))
+		key.SetString(d.newString(name))
 		to.SetMapIndex(key, element)
 		return true
 	})
@@ -119,7 +121,7 @@ func (d *decoder) structValue(n *node, to reflect.Value) bool {
 			return ok && d.skip()
 		}
 		expected = f.position + 1
-		return d.value(f.node, to.FieldByIndex(f.index))
+		return d.value(f.node, f.in(to))
 	})
 }
 

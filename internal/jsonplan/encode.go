@@ -168,7 +168,7 @@ func (e *encoder) mapValue(n *node, v reflect.Value) bool {
 func (e *encoder) structValue(n *node, v reflect.Value) bool {
 	e.open('{')
 	for _, f := range n.fields {
-		member := v.FieldByIndex(f.index)
+		member := f.in(v)
 		if f.omitEmpty && isEmpty(member) {
 			continue
 		}

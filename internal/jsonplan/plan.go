@@ -31,8 +31,9 @@ const maxDepth = 64
 
 // Plan decodes and encodes the values of one type. It is safe for concurrent use. A nil Plan always gives up.
 type Plan struct {
-	root    *node
-	options jsonv2.Options
+	root      *node
+	options   jsonv2.Options
+	delegates bool
 }
 
 // New returns the plan for a type, or nil if the whole type would be delegated.
@@ -40,12 +41,20 @@ type Plan struct {
 // options must be json.DefaultOptionsV1, with changes only for what a plan doesn't handle itself: delegated types,
 // invalid UTF-8, and times whose zone offset has seconds.
 func New(t reflect.Type, options jsonv2.Options) *Plan {
-	root := planner{}.nodeFor(t)
+	nodes := planner{}
+	root := nodes.nodeFor(t)
 	if root.kind == delegated {
 		return nil
 	}
-	return &Plan{root: root, options: options}
+	p := &Plan{root: root, options: options}
+	for _, n := range nodes {
+		p.delegates = p.delegates || n.kind == delegated
+	}
+	return p
 }
+
+// Delegates reports whether any part of the type is delegated. Only then can decoding call a user's method.
+func (p *Plan) Delegates() bool { return p == nil || p.delegates }
 
 // kind says how a plan handles a type.
 type kind uint8
@@ -78,13 +87,21 @@ type node struct {
 // field is a struct field, which may be promoted from an embedded struct.
 type field struct {
 	node     *node
-	index    []int // for reflect.Value.FieldByIndex
+	index    []int // the path through embedded structs
 	position int   // in node.fields
 	name     []byte
 	label    string // the quoted name and a colon
 
 	omitEmpty bool
 	omitZero  bool
+}
+
+// in returns the field of a struct value.
+func (f *field) in(v reflect.Value) reflect.Value {
+	for _, i := range f.index {
+		v = v.Field(i)
+	}
+	return v
 }
 
 var (

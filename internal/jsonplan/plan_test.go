@@ -18,6 +18,8 @@ type comparison struct {
 	plan *Plan
 }
 
+func newString(text []byte) string { return string(text) }
+
 func compare(t *testing.T, typ reflect.Type) comparison {
 	return comparison{T: t, typ: typ, plan: New(typ, json.DefaultOptionsV1())}
 }
@@ -26,7 +28,7 @@ func compare(t *testing.T, typ reflect.Type) comparison {
 func (c comparison) decode(src []byte) bool {
 	got := reflect.New(c.typ).Interface()
 	reused := bytes.Clone(src)
-	if !c.plan.Decode(reused, got) {
+	if !c.plan.Decode(reused, got, newString) {
 		return false
 	}
 	clear(reused) // as the engine does
@@ -160,7 +162,7 @@ func TestOrdinaryRecordsTakeTheFastPath(t *testing.T) {
 		`{"address":"10.0.0.1","parent":{"tags":[]},"labels":{"b":"<","a":""}}`,
 	} {
 		var v visit
-		if !c.decode([]byte(src)) || !c.plan.Decode([]byte(src), &v) || !c.encode(&v, &v) {
+		if !c.decode([]byte(src)) || !c.plan.Decode([]byte(src), &v, newString) || !c.encode(&v, &v) {
 			t.Errorf("the plan gave up on %s", src)
 		}
 	}
@@ -179,7 +181,7 @@ func BenchmarkEvent(b *testing.B) {
 	src := []byte(eventJSON)
 	buffer := make([]byte, 0, len(src))
 	var e event
-	plan.Decode(src, &e)
+	plan.Decode(src, &e, newString)
 	run := func(name string, step func()) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
@@ -188,7 +190,7 @@ func BenchmarkEvent(b *testing.B) {
 			}
 		})
 	}
-	run("decode/plan", func() { plan.Decode(src, new(event)) })
+	run("decode/plan", func() { plan.Decode(src, new(event), newString) })
 	run("decode/standard", func() { _ = json.Unmarshal(src, new(event)) })
 	run("encode/plan", func() { plan.Append(buffer, &e) })
 	run("encode/standard", func() { _, _ = json.Marshal(&e) })

@@ -80,13 +80,15 @@ func (f *jsonFormat) append(dst []byte, pointer any) ([]byte, error) {
 	return append(dst, encoded...), nil
 }
 
-// decode decodes into the zero value behind a pointer.
-func (f *jsonFormat) decode(src []byte, pointer any) error {
-	if f.plan.Decode(src, pointer) {
+// decode decodes into the zero value behind a pointer. After an error, the value is still zero.
+func (f *jsonFormat) decode(src []byte, pointer any, newString func([]byte) string) error {
+	if f.plan.Decode(src, pointer, newString) {
 		return nil
 	}
-	reflect.ValueOf(pointer).Elem().SetZero()
+	value := reflect.ValueOf(pointer).Elem()
+	value.SetZero()
 	if err := jsonv2.Unmarshal(src, pointer, f.options); err != nil {
+		value.SetZero()
 		return fmt.Errorf("%w: %s: %w", ErrFormat, f.name, err)
 	}
 	return nil
@@ -116,11 +118,24 @@ func (s *jsonSerde[T]) Append(dst []byte, v T) ([]byte, error) {
 
 func (s *jsonSerde[T]) Decode(src []byte) (T, error) {
 	var v T
-	if err := (*jsonFormat)(s).decode(src, &v); err != nil {
+	err := (*jsonFormat)(s).decode(src, &v, allocateString)
+	return v, err
+}
+
+func allocateString(text []byte) string { return string(text) }
+
+// Decoder returns a Decode function for use by one goroutine, which allocates less. newString must return a copy.
+func (s *jsonSerde[T]) Decoder(newString func([]byte) string) func([]byte) (T, error) {
+	var scratch *T
+	return func(src []byte) (T, error) {
+		if scratch == nil || s.plan.Delegates() { // an unmarshal method may keep a pointer to its receiver
+			scratch = new(T)
+		}
 		var zero T
-		return zero, err
+		*scratch = zero
+		err := (*jsonFormat)(s).decode(src, scratch, newString)
+		return *scratch, err
 	}
-	return v, nil
 }
 
 // Message is a pointer to a generated protobuf message.

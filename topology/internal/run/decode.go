@@ -67,24 +67,40 @@ const (
 
 // decodeFunc returns the Decode function of a serde, for use by one goroutine. Strings share blocks of the given size.
 func decodeFunc[T any](s Serde[T], blockSize int) func([]byte) (T, error) {
-	if any(s) != any(serde.String) {
-		return s.Decode
+	if any(s) == any(serde.String) {
+		return any(stringDecoder(blockSize)).(func([]byte) (T, error))
 	}
-	return any(stringDecoder(blockSize)).(func([]byte) (T, error))
+	if s, ok := s.(sharesStrings[T]); ok {
+		return s.Decoder(stringAllocator(blockSize))
+	}
+	return s.Decode
+}
+
+// sharesStrings is a serde that lets its caller allocate the strings within a value, as the JSON serdes do.
+type sharesStrings[T any] interface {
+	Decoder(newString func([]byte) string) func([]byte) (T, error)
 }
 
 //go:noinline
 func stringDecoder(blockSize int) func([]byte) (string, error) {
+	newString := stringAllocator(blockSize)
+	return func(src []byte) (string, error) { return newString(src), nil }
+}
+
+// stringAllocator returns a function that copies bytes into a string.
+//
+//go:noinline
+func stringAllocator(blockSize int) func([]byte) string {
 	var block strings.Builder
-	return func(src []byte) (string, error) {
-		if len(src) > blockSize/2 {
-			return string(src), nil
+	return func(src []byte) string {
+		if len(src) == 0 || len(src) > blockSize/2 {
+			return string(src)
 		}
 		if len(src) > block.Cap()-block.Len() {
 			block.Reset()
 			block.Grow(blockSize)
 		}
 		block.Write(src)
-		return block.String()[block.Len()-len(src):], nil
+		return block.String()[block.Len()-len(src):]
 	}
 }

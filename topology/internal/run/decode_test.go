@@ -2,6 +2,7 @@ package run
 
 import (
 	"bytes"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -25,5 +26,44 @@ func TestStringsThatShareABlockDoNotChange(t *testing.T) {
 	key := []byte("key")
 	if n := testing.AllocsPerRun(1000, func() { _, _ = decode(key) }); n > 0 {
 		t.Errorf("%v allocations for each string", n)
+	}
+}
+
+// selfAware remembers where it was decoded.
+type selfAware struct {
+	Text string
+	self *selfAware
+}
+
+func (s *selfAware) UnmarshalText(text []byte) error {
+	*s = selfAware{Text: string(text), self: s}
+	return nil
+}
+
+func TestDecodedJSONValuesAreIndependent(t *testing.T) {
+	type visit struct {
+		User, Page string
+		Tags       []string
+	}
+	decode := decodeFunc(serde.JSON[visit](), statelessBlock)
+	var got []visit
+	for _, text := range []string{`{"User":"a","Tags":["x"]}`, `{"User":"b","Page":1}`, `{"Page":"c","Tags":["y"]}`} {
+		src := []byte(text)
+		v, _ := decode(src) // the second one fails
+		clear(src)
+		got = append(got, v)
+	}
+	if want := []visit{{User: "a", Tags: []string{"x"}}, {}, {Page: "c", Tags: []string{"y"}}}; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	src := []byte(`{"User":"ann","Page":"home"}`)
+	if n := testing.AllocsPerRun(100, func() { _, _ = decode(src) }); n > 0 {
+		t.Errorf("a record with two short strings takes %v allocations", n)
+	}
+
+	decodeCustom := decodeFunc(serde.JSON[struct{ V selfAware }](), statelessBlock)
+	first, _ := decodeCustom([]byte(`{"V":"first"}`))
+	if _, err := decodeCustom([]byte(`{"V":"second"}`)); err != nil || first.V.self.Text != "first" {
+		t.Errorf("the first value has become %q, and the error is %v", first.V.self.Text, err)
 	}
 }
