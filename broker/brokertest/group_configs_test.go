@@ -73,7 +73,11 @@ func TestGroupConfigsSetTheTimesOfMembers(t *testing.T) {
 	beat.RebalanceTimeoutMillis = 60_000
 	beat.SubscribedTopicNames = []string{"orders"}
 	beat.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-	joined := ask[*kmsg.ConsumerGroupHeartbeatResponse](t, c, beat)
+	var joined *kmsg.ConsumerGroupHeartbeatResponse
+	await.True(t, "the coordinator has loaded", func() bool { // kgo doesn't retry this request
+		joined = ask[*kmsg.ConsumerGroupHeartbeatResponse](t, c, beat)
+		return !kerr.IsRetriable(kerr.ErrorForCode(joined.ErrorCode))
+	})
 	if joined.ErrorCode != 0 || joined.HeartbeatIntervalMillis != 5000 {
 		t.Fatalf("%+v", joined)
 	}

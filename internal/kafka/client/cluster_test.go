@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -515,9 +516,16 @@ func TestGroupOfTheConsumerProtocol(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer broker.Close()
-	if out, err := join.RequestWith(t.Context(), broker); err != nil || out.ErrorCode != 0 {
-		t.Fatalf("joined: %+v, %v", out, err)
-	}
+	await.True(t, "the member has joined", func() bool { // kgo doesn't retry this request while the coordinator loads
+		out, err := join.RequestWith(t.Context(), broker)
+		if err == nil {
+			err = kerr.ErrorForCode(out.ErrorCode)
+		}
+		if err != nil && !kerr.IsRetriable(err) {
+			t.Fatal(err)
+		}
+		return err == nil
+	})
 	d, err := c.DescribeGroup(t.Context(), group)
 	if err != nil || d.State != "Stable" || d.Protocol != "uniform" || len(d.Members) != 1 || d.Members[0].ID != "m" || len(d.Members[0].Partitions) != 3 {
 		t.Errorf("group %+v, %v", d, err)
