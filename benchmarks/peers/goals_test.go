@@ -15,7 +15,8 @@ func TestGoalWorkloadsRun(t *testing.T) {
 	slow.Test(t)
 	b := smallBench(t)
 	names := []string{"join-heap", "command-steps-1", "client-bytes-direct"} // the others share their code with tested workloads
-	must(t, b.compare(t.Context(), slices.DeleteFunc(slices.Clone(goalWorkloads), func(w workload) bool { return !slices.Contains(names, w.name) })))
+	selected := slices.DeleteFunc(slices.Clone(goalWorkloads), func(w workload) bool { return !slices.Contains(names, w.name) })
+	must(t, b.compare(t.Context(), selected))
 	for _, row := range []string{"join-heap", "commands", "transaction", "produce", "client-bytes-direct-1", "client-bytes-direct-64"} {
 		if found := b.results.of(row); len(found) != 1 {
 			t.Errorf("%s has the results %+v", row, found)
