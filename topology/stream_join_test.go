@@ -155,6 +155,35 @@ func TestStreamStreamJoinCachesOnlyRowsInUse(t *testing.T) {
 	}
 }
 
+func TestLeftJoinKeepsItsCacheLimitWhenTheWatermarkJumps(t *testing.T) {
+	const keys, limit = 1000, 32 << 10
+	var d *driver
+	var largest int64
+	top := topology.New()
+	top.From(left).LeftJoin("pairs", top.From(right), topology.Within(time.Second), func(_, _ string, _ bool) string {
+		d.tasks[0].processor.(plan.Cached).Caches(func(f plan.CacheFigures) { largest = max(largest, f.Bytes) })
+		return "alone"
+	}).To(topology.NewTopic("out", serde.String, serde.String))
+	d = newDriver(t, top)
+	d.cacheBytes = limit
+	d.restart()
+
+	var want []string
+	for n := range keys {
+		key := fmt.Sprintf("%04d", n)
+		d.send("left", rec(key, strings.Repeat("a", 300), 1))
+		want = append(want, "out: "+key+"=alone @1")
+	}
+	d.commit()
+	d.send("right", rec("other", "X", time.Hour.Milliseconds()))
+	d.expect(want...)
+
+	const oneRow = 2 << 10
+	if largest == 0 || largest > limit+oneRow {
+		t.Errorf("the cache peaked at %d bytes, want a nonempty cache within one row of its limit, %d", largest, limit)
+	}
+}
+
 // joinModel computes the results of the joins above.
 type joinModel struct {
 	before, after, grace, now int64
