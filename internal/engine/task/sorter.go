@@ -19,7 +19,8 @@ import (
 //
 // After an error the sorter has lost records, and must be discarded.
 type sorter struct {
-	// byTurn and byOffset are heaps of each chain's first entry. The top of byTurn is never a block.
+	// byTurn and byOffset are heaps of each chain's first entry. The top of byTurn is never a block, because
+	// spillIfFull keeps the earlier half in memory, and removeEarliest loads any block that reaches the top.
 	byTurn   turnHeap
 	byOffset offsetHeap
 	// last is the entry that was pushed last, or nil if it has left the sorter.

@@ -12,8 +12,8 @@ import "github.com/leatlog/leat/topology/internal/run/stores"
 // Leases are measured in bytes of input, so the cache's size doesn't depend on the input rate. They can't change a result,
 // provided that the serde returns each value as it was.
 type rowLeases struct {
-	// now is the total size of the records that the join has received since it was opened.
-	now int64
+	// inputBytes is the total size of the records that the join has received since it was opened.
+	inputBytes int64
 	// leastCached is the cache's least size since the last release.
 	leastCached int
 }
@@ -32,7 +32,7 @@ func (j *streamJoiner[K, A, B, R]) renewLease(rows *joinRows[A, B], partners int
 	if partners < manyPartners {
 		lease /= leasesPerCache
 	}
-	rows.leasedUntil = max(rows.leasedUntil, j.leases.now+lease)
+	rows.leasedUntil = max(rows.leasedUntil, j.leases.inputBytes+lease)
 }
 
 // flushRows writes the changed rows, and releases the rows whose lease has run out. A release visits all cached rows,
@@ -45,7 +45,7 @@ func (j *streamJoiner[K, A, B, R]) flushRows() error {
 	if j.cache.Bytes > least+least/8 {
 		j.cache.Release(func(e *stores.Entry) bool {
 			rows := j.cell(e).Value
-			return rows == nil || rows.leasedUntil <= j.leases.now
+			return rows == nil || rows.leasedUntil <= j.leases.inputBytes
 		})
 		least = j.cache.Bytes
 	}

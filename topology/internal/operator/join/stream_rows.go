@@ -49,8 +49,8 @@ func (r *joinRecord[V]) decode(values run.Serde[V]) error {
 	return nil
 }
 
-// fullJoinRow is the maximum size of a row. Each commit that adds to a row writes it again, and a record
-// of the changelog must have room for it.
+// fullJoinRow is the size at which a key continues in another row. Each commit that adds to a row writes it again, and the
+// row must fit into a changelog record. A row is only larger if it has a single record, or is the last one in its bucket.
 const fullJoinRow = 32 << 10
 
 // joinRows has the records of a key and a span of time.

@@ -29,6 +29,11 @@ type StreamJoin[K, A, B, R any] struct {
 	OnlyB func(B) R
 }
 
+// emitsUnmatched reports whether a record without a partner can have a result, as in a left or outer join.
+func (spec *StreamJoin[K, A, B, R]) emitsUnmatched() bool {
+	return spec.OnlyA != nil || spec.OnlyB != nil
+}
+
 // span returns how long a record is kept for partners.
 func (spec *StreamJoin[K, A, B, R]) span() int64 {
 	return max(spec.Before, 0) + max(spec.After, 0) + spec.Grace
@@ -71,11 +76,12 @@ type streamJoiner[K, A, B, R any] struct {
 	overflow map[fullKey]int64
 	// due has the records that are emitted without a partner if they do not find one.
 	due timers.MinHeap[dueRecord]
-	// alone counts the other records that have not found one, by the start of their rows. They count as dropped when these expire.
-	alone map[int64]int
-	next  *run.Outlet[K, R]
-	out   run.Record[K, R]
-	raw   []byte
+	// pendingDrops counts, by row start, the unmatched records that have no result without a partner, as in an inner join.
+	// They are reported as dropped when their rows expire.
+	pendingDrops map[int64]int
+	next         *run.Outlet[K, R]
+	out          run.Record[K, R]
+	raw          []byte
 }
 
 // fullKey is a key that has several rows in a bucket.
@@ -106,7 +112,8 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 	cells := stores.NewCellType[K, *joinRows[A, B]](spec.Key, joinRowsSerde[A, B]{spec.A, spec.B, i})
 	j := &streamJoiner[K, A, B, R]{
 		cache: stores.NewWindowCache(i, n, cells, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec, node: n,
-		buckets: buckets{bucket: spec.Bucket(), span: spec.span()}, next: run.Next[K, R](i, n), overflow: map[fullKey]int64{}, alone: map[int64]int{},
+		buckets: buckets{bucket: spec.Bucket(), span: spec.span()}, next: run.Next[K, R](i, n), overflow: map[fullKey]int64{},
+		pendingDrops: map[int64]int{},
 		first: joinSide[K, A, B, A, B, R]{
 			Inlet: run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.A}), before: spec.Before, after: spec.After,
 			encode: run.ValueEncoder(i, n.Inputs[0], spec.A), both: spec.Both, only: spec.OnlyA, partnersWait: spec.OnlyB != nil,
@@ -124,7 +131,7 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 		},
 	}
 	i.Register(j)
-	if spec.OnlyA != nil {
+	if spec.emitsUnmatched() {
 		i.Timers.Add(j, n, 0)
 		i.AddRowSource(n, j)
 	}
@@ -142,6 +149,9 @@ func (s *joinSide[K, A, B, X, Y, R]) deadline(timestamp, grace int64) int64 {
 func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) error {
 	i := j.cache.I
 	closes := r.Time.UnixMilli() + j.spec.Grace + 1
+	late := j.cache.Clock.Reached(closes)
+	// A record can be in time for its own partition and still miss its partners, if the watermark has skipped that partition as idle.
+	pastDeadline := s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time
 	switch {
 	case s.NoValue(r):
 		return s.Drop(plan.DropNullValue)
@@ -151,7 +161,7 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 		*i.Unmatched(j.node)++
 		j.out = *run.WithValue(r, s.only(r.Value))
 		return j.next.Send(&j.out)
-	case j.cache.Clock.Reached(closes), s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time:
+	case late, pastDeadline:
 		if i.KeepsExpired() {
 			return s.Handle(run.Expired(r.Time.UnixMilli(), "its partners had expired"), r)
 		}
@@ -170,6 +180,8 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	if err != nil {
 		return s.Handle(run.Wrap("value", err), r)
 	}
+	// Mark the pairs as the join's results, so that downstream operators allow for the join's lag when they judge lateness.
+	// Other readers of this stream must still see the original stamp.
 	stamp := i.Stamp
 	if stamp.Origin == plan.Read {
 		i.Stamp.Origin = plan.Created
@@ -194,12 +206,12 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	mine := s.mine(rows)
 	*mine = insert(*mine, record)
 	rows.size += record.size()
-	j.leases.now += int64(record.size())
+	j.leases.inputBytes += int64(record.size())
 	j.renewLease(rows, 0)
 	j.cell(e).Value = rows
 	j.cache.Changed(e, true, r.Time.UnixMilli())
 	if !joined && s.only == nil {
-		j.alone[e.Page.Start]++
+		j.pendingDrops[e.Page.Start]++
 	} else if !joined {
 		deadline := s.deadline(r.Time.UnixMilli(), j.spec.Grace)
 		j.due.Push(dueRecord{deadline, r.Time.UnixMilli(), s.second, e.Page.Start, e.Raw})
@@ -248,6 +260,7 @@ func (j *streamJoiner[K, A, B, R]) EmitOpen() error {
 }
 
 // rowFor returns the row for a record of the current key: the first one of its bucket that is not full.
+// A bucket has at most one row per millisecond, so its last row takes all remaining records.
 func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*stores.Entry, error) {
 	first := max(0, timestamp) / j.bucket * j.bucket
 	start := first
@@ -259,7 +272,10 @@ func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*stores.En
 		if err != nil {
 			return nil, err
 		}
-		if rows := j.cell(e).Value; rows == nil || rows.size+size <= fullJoinRow || rows.size == 0 || start+1 == first+j.bucket {
+		rows := j.cell(e).Value
+		isEmpty := rows == nil || rows.size == 0
+		isLast := start+1 == first+j.bucket
+		if isEmpty || isLast || rows.size+size <= fullJoinRow {
 			return e, nil
 		}
 		start++
@@ -296,7 +312,7 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 			partner := &partners[k]
 			if !partner.joined {
 				if !s.partnersWait {
-					j.alone[p.Start]--
+					j.pendingDrops[p.Start]--
 				} else if partner.timestamp+max(s.before, 0)+j.spec.Grace < now {
 					missed = true // it is emitted without a partner
 					continue
@@ -332,12 +348,12 @@ func (j *streamJoiner[K, A, B, R]) Open() error {
 		}
 		first, second := withoutPartner(stored[min(len(stored), stores.TimestampSize):])
 		if j.first.only == nil && !j.hasExpired(start) {
-			j.alone[start] += first
+			j.pendingDrops[start] += first
 		}
 		if j.second.only == nil && !j.hasExpired(start) {
-			j.alone[start] += second
+			j.pendingDrops[start] += second
 		}
-		if j.first.only == nil && j.second.only == nil {
+		if !j.spec.emitsUnmatched() {
 			return nil
 		}
 		_, err := j.cache.Decode(&j.spare, stored)
@@ -452,10 +468,10 @@ func (j *streamJoiner[K, A, B, R]) hasExpired(start int64) bool {
 func (j *streamJoiner[K, A, B, R]) Flush() error {
 	for len(j.cache.Pages) > 0 && j.hasExpired(j.cache.Pages[0].Start) {
 		start := j.cache.Pages[0].Start
-		for range j.alone[start] {
+		for range j.pendingDrops[start] {
 			j.cache.I.Ctx.Dropped(j.node.Name, plan.DropUnmatched, nil)
 		}
-		delete(j.alone, start)
+		delete(j.pendingDrops, start)
 		j.cache.DropFirst()
 		maps.DeleteFunc(j.overflow, func(k fullKey, _ int64) bool { return k.start <= start-j.bucket })
 	}
