@@ -60,8 +60,13 @@ func (w *EndWatch) Reset(s Standing) error {
 		for i, state := range topic.Partitions {
 			p := Partition{name, int32(i)}
 			end, known := s.Ends[p]
-			if !known || state.LeaderEpoch < 0 || len(state.ISR) < max(1, len(state.Replicas)) {
-				return fmt.Errorf("client: partition %s lacks a leader, a leader epoch or an in-sync replica", p)
+			switch {
+			case !known:
+				return fmt.Errorf("client: no leader has reported the end of partition %s", p)
+			case state.LeaderEpoch < 0:
+				return fmt.Errorf("client: the cluster reports no leader epoch for partition %s", p)
+			case len(state.ISR) < max(1, len(state.Replicas)): // a missing replica could catch up and take over unnoticed
+				return fmt.Errorf("client: partition %s has only %d of its %d replicas in sync", p, len(state.ISR), len(state.Replicas))
 			}
 			w.moveTo(p, end)
 			w.broker(state.Leader).session.want(beyondLast, fetchPosition{topic: topic.ID, leaderEpoch: -1, maxBytes: 1})
@@ -139,7 +144,7 @@ func (b *watchedBroker) fetch(ctx context.Context) (*kmsg.FetchResponse, error) 
 	}
 	rejected := b.session.received(resp)
 	switch {
-	case rejected: // brokers evict unused sessions
+	case rejected: // Brokers evict unused sessions. The retry opens a new session, so it can't be rejected again.
 		return b.fetch(ctx)
 	case resp.ErrorCode != 0:
 		return nil, codeError(resp.ErrorCode)

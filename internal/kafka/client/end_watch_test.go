@@ -3,6 +3,7 @@ package client_test
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -72,12 +73,25 @@ func TestEndWatch(t *testing.T) {
 		req.Topics = []kmsg.CreatePartitionsRequestTopic{
 			{Topic: "grown", Count: 2, Assignment: []kmsg.CreatePartitionsRequestTopicAssignment{{Replicas: []int32{other}}}},
 		}
-		await.True(t, "an error", func() bool {
+		await.True(t, "an error about the new partition", func() bool {
 			if _, err := req.RequestWith(t.Context(), c); err != nil {
 				return false
 			}
 			_, err := w.Poll(t.Context())
-			return err != nil
+			if err == nil {
+				return false
+			}
+			if strings.Contains(err.Error(), "has more partitions") {
+				return true
+			}
+			// An overloaded cluster can fail in other ways. Start over with the current epoch, but only the first partition.
+			current := resetWatch(t, c, w, "grown")
+			topic := *current.Topics["grown"]
+			topic.Partitions = topic.Partitions[:1]
+			current.Topics = map[string]*client.Topic{topic.Name: &topic}
+			delete(current.Ends, client.Partition{Topic: "grown", Partition: 1})
+			must(t, w.Reset(current))
+			return false
 		})
 	})
 
